@@ -35,186 +35,192 @@ type Account struct {
 }
 
 const (
-	// heldShare is the share of its operations that an open loop must get answered in time.
-	heldShare = 0.98
-	// hangsAfter is how much longer than the median an operation must have waited to count as hanging.
-	hangsAfter = time.Second
-	// lastMoment bounds the time before the end in which the generator may leave operations unsent with any target.
-	lastMoment = 100 * time.Millisecond
-	// longestOpening bounds the opening: the first tenth of the measured part, which shows the usual latency.
-	longestOpening = time.Second
-	// openingParts divides the planned opening, because an interruption can shorten the run and so the opening.
-	openingParts = 10
+	// minInTimeShare is the share of its operations that an open loop must get answered in time.
+	minInTimeShare = 0.98
+	// hangThreshold is how much longer than the median an operation must have waited to count as hanging.
+	hangThreshold = time.Second
+	// maxUnsentGracePeriod bounds the time before the end in which the generator may leave operations unsent with any target.
+	maxUnsentGracePeriod = 100 * time.Millisecond
+	// maxBaselineDuration bounds the opening: the first tenth of the measured part, which shows the usual latency.
+	maxBaselineDuration = time.Second
+	// baselineBuckets divides the planned opening, because an interruption can shorten the run and so the opening.
+	baselineBuckets = 10
 )
 
-// fate is how an operation has ended.
-type fate uint8
+// opOutcome is how an operation has ended.
+type opOutcome uint8
 
 const (
-	answered fate = iota
-	failed
-	waiting  // sent, and cut off by an interruption
-	skipped  // never sent, because it was too late or got no connection
-	withheld // never sent, because an interruption came while it waited for a connection
+	outcomeAnswered opOutcome = iota
+	outcomeFailed
+	outcomeInterrupted       // sent, and cut off by an interruption
+	outcomeSkipped           // never sent, because it was too late or got no connection
+	outcomeInterruptedUnsent // never sent, because an interruption came while it waited for a connection
 )
 
-// entry is one operation in the account.
-type entry struct {
-	kind             Kind
-	fate             fate
-	due, sent, ended time.Time
-	code             kverr.Code // of a failed operation
-	written          int        // bytes of key and value, for a write
-	wire
+// opRecord is one operation in the account.
+type opRecord struct {
+	kind                         Kind
+	outcome                      opOutcome
+	scheduledAt, sentAt, endedAt time.Time
+	code                         kverr.Code // of a failed operation
+	writtenBytes                 int        // bytes of key and value, for a write
+	connTrace
 }
 
-func (e *entry) latency() time.Duration { return e.ended.Sub(e.due) }
+func (e *opRecord) latency() time.Duration { return e.endedAt.Sub(e.scheduledAt) }
 
-// period holds the borders of a run.
-type period struct {
-	begin time.Time     // of the warm-up
-	start time.Time     // of the measured part
-	end   time.Time     // of the measured part; zero if none is planned
-	part  time.Duration // of the planned opening
+// runPeriod holds the borders of a run.
+type runPeriod struct {
+	warmUpStart         time.Time     // of the warm-up
+	measureStart        time.Time     // of the measured part
+	measureEnd          time.Time     // of the measured part; zero if none is planned
+	baselineBucketWidth time.Duration // of the planned opening
 }
 
-func newPeriod(begin time.Time, warmUp, duration time.Duration) period {
-	p := period{begin: begin, start: begin.Add(warmUp), part: longestOpening / openingParts}
+func newRunPeriod(begin time.Time, warmUp, duration time.Duration) runPeriod {
+	p := runPeriod{warmUpStart: begin, measureStart: begin.Add(warmUp), baselineBucketWidth: maxBaselineDuration / baselineBuckets}
 	if duration > 0 {
-		p.end, p.part = p.start.Add(duration), max(1, min(p.part, duration/10/openingParts))
+		p.measureEnd, p.baselineBucketWidth = p.measureStart.Add(duration), max(1, min(p.baselineBucketWidth, duration/10/baselineBuckets))
 	}
 	return p
 }
 
-func (p *period) measures(due time.Time) bool { return !due.Before(p.start) }
+func (p *runPeriod) isAfterWarmUp(due time.Time) bool { return !due.Before(p.measureStart) }
 
-func (p *period) over(t time.Time) bool { return !p.end.IsZero() && !t.Before(p.end) }
-
-// tally is what one worker knows about the borders of the run. The Recorder has the rest of the account.
-type tally struct {
-	arrived    uint64                      // answers that came in the measured part, also for operations of the warm-up
-	shortest   time.Duration               // latency of the fastest answer
-	opening    [openingParts]time.Duration // highest latency in each part
-	lastAnswer time.Time
-	// open has the operations that were in progress at the end. A worker has at most one.
-	open []entry
+func (p *runPeriod) hasEnded(t time.Time) bool {
+	return !p.measureEnd.IsZero() && !t.Before(p.measureEnd)
 }
 
-func (t *tally) add(p *period, e *entry) {
-	if e.fate == waiting || e.fate == withheld || e.fate == answered && p.over(e.ended) {
-		t.open = append(t.open, *e)
+// workerStats is what one worker knows about the borders of the run. The Recorder has the rest of the account.
+type workerStats struct {
+	measuredAnswers      uint64                         // answers that came in the measured part, also for operations of the warm-up
+	minLatency           time.Duration                  // latency of the fastest answer
+	baselineMaxLatencies [baselineBuckets]time.Duration // highest latency in each part
+	lastAnswerAt         time.Time
+	// inFlightAtEnd has the operations that were in progress at the end. A worker has at most one.
+	inFlightAtEnd []opRecord
+}
+
+func (t *workerStats) add(p *runPeriod, e *opRecord) {
+	if e.outcome == outcomeInterrupted || e.outcome == outcomeInterruptedUnsent || e.outcome == outcomeAnswered && p.hasEnded(e.endedAt) {
+		t.inFlightAtEnd = append(t.inFlightAtEnd, *e)
 	}
-	if e.fate != answered {
+	if e.outcome != outcomeAnswered {
 		return
 	}
 	latency := e.latency()
-	if t.lastAnswer.IsZero() || latency < t.shortest {
-		t.shortest = latency
+	if t.lastAnswerAt.IsZero() || latency < t.minLatency {
+		t.minLatency = latency
 	}
-	t.lastAnswer = e.ended
-	if !e.ended.Before(p.start) && !p.over(e.ended) {
-		t.arrived++
+	t.lastAnswerAt = e.endedAt
+	if !e.endedAt.Before(p.measureStart) && !p.hasEnded(e.endedAt) {
+		t.measuredAnswers++
 	}
 	// A run cannot tell a latency above half its length from an outage.
-	if since := e.due.Sub(p.start); since >= 0 && since < openingParts*p.part && (p.end.IsZero() || latency <= p.end.Sub(p.start)/2) {
-		t.opening[since/p.part] = max(t.opening[since/p.part], latency-e.connecting) // only the first operations connect
+	if since := e.scheduledAt.Sub(p.measureStart); since >= 0 && since < baselineBuckets*p.baselineBucketWidth && (p.measureEnd.IsZero() || latency <= p.measureEnd.Sub(p.measureStart)/2) {
+		t.baselineMaxLatencies[since/p.baselineBucketWidth] = max(t.baselineMaxLatencies[since/p.baselineBucketWidth], latency-e.connectionWait) // only the first operations connect
 	}
 }
 
-func (t *tally) merge(from *tally) {
-	if !from.lastAnswer.IsZero() && (t.lastAnswer.IsZero() || from.shortest < t.shortest) {
-		t.shortest = from.shortest
+func (t *workerStats) merge(from *workerStats) {
+	if !from.lastAnswerAt.IsZero() && (t.lastAnswerAt.IsZero() || from.minLatency < t.minLatency) {
+		t.minLatency = from.minLatency
 	}
-	if from.lastAnswer.After(t.lastAnswer) {
-		t.lastAnswer = from.lastAnswer
+	if from.lastAnswerAt.After(t.lastAnswerAt) {
+		t.lastAnswerAt = from.lastAnswerAt
 	}
-	for i, latency := range from.opening {
-		t.opening[i] = max(t.opening[i], latency)
+	for i, latency := range from.baselineMaxLatencies {
+		t.baselineMaxLatencies[i] = max(t.baselineMaxLatencies[i], latency)
 	}
-	t.arrived, t.open = t.arrived+from.arrived, append(t.open, from.open...)
+	t.measuredAnswers, t.inFlightAtEnd = t.measuredAnswers+from.measuredAnswers, append(t.inFlightAtEnd, from.inFlightAtEnd...)
 }
 
-// books holds all that is known when the last worker has ended.
-type books struct {
-	period
-	tally
-	total     *counts
-	rate      float64   // of an open loop
-	until     time.Time // no operation was due from then on: the planned end, or an earlier one
-	cut       time.Time // of the interruption; zero if there was none
-	counted   bool      // Config.Operations has ended the run
-	scheduled uint64    // slots of an open loop before until
-	lastSlots uint64    // those of them in the last moment
+// runTotals holds all that is known when the last worker has ended.
+type runTotals struct {
+	runPeriod
+	workerStats
+	total            *opStats
+	targetRate       float64   // of an open loop
+	scheduleEnd      time.Time // no operation was due from then on: the planned end, or an earlier one
+	interruptedAt    time.Time // of the interruption; zero if there was none
+	reachedOpLimit   bool      // Config.Operations has ended the run
+	scheduledOps     uint64    // slots of an open loop before until
+	opsInGracePeriod uint64    // those of them in the last moment
 
-	usual time.Duration // highest latency in the opening; set by settle
+	baselineLatency time.Duration // highest latency in the opening; set by settle
 }
 
-func (b *books) length() time.Duration { return max(0, b.until.Sub(b.start)) }
-
-// tolerance is the growth of the latency that a backlog within heldShare causes.
-func (b *books) tolerance() time.Duration {
-	return time.Duration((1 - heldShare) * float64(b.length()))
+func (b *runTotals) measuredDuration() time.Duration {
+	return max(0, b.scheduleEnd.Sub(b.measureStart))
 }
 
-// settle returns the account and the rate of answers.
-func (b *books) settle() (a *Account, rate float64) {
-	t, answers := b.total, b.total.all()
-	parts := max(1, min(b.length()/10/b.part, openingParts))
-	b.usual = min(slices.Max(b.opening[:parts]), b.length()/2)
-	a = &Account{Answered: uint64(answers.count()), Failed: uint64(t.failed.count()), Waiting: t.waiting}
-	left := b.left()
-	a.Unsent, a.Dropped = t.skipped+t.withheld+left, t.skipped
-	if left > b.lastSlots {
+// latencyGrowthTolerance is the growth of the latency that a backlog within minInTimeShare causes.
+func (b *runTotals) latencyGrowthTolerance() time.Duration {
+	return time.Duration((1 - minInTimeShare) * float64(b.measuredDuration()))
+}
+
+// computeAccount returns the account and the rate of answers.
+func (b *runTotals) computeAccount() (a *Account, rate float64) {
+	t, answers := b.total, b.total.mergedLatency()
+	parts := max(1, min(b.measuredDuration()/10/b.baselineBucketWidth, baselineBuckets))
+	b.baselineLatency = min(slices.Max(b.baselineMaxLatencies[:parts]), b.measuredDuration()/2)
+	a = &Account{Answered: uint64(answers.count()), Failed: uint64(t.failedLatency.count()), Waiting: t.interruptedOps}
+	left := b.unstartedOps()
+	a.Unsent, a.Dropped = t.skippedOps+t.interruptedUnsentOps+left, t.skippedOps
+	if left > b.opsInGracePeriod {
 		a.Dropped += left
 	}
 	a.Due = a.Answered + a.Failed + a.Waiting + a.Unsent
 
 	timed := histogram{} // all operations but the Unanswered
 	mergeHistogram(&timed, answers)
-	mergeHistogram(&timed, t.refused)
-	hangs := answers.at(0.5) + hangsAfter
-	undecided := b.settleOpen(a, hangs, &timed)
-	a.Unanswered = a.Hanging + a.Dropped + a.Failed - uint64(t.refused.count())
+	mergeHistogram(&timed, t.refusedLatency)
+	hangs := answers.atQuantile(0.5) + hangThreshold
+	undecided := b.classifyInFlight(a, hangs, &timed)
+	a.Unanswered = a.Hanging + a.Dropped + a.Failed - uint64(t.refusedLatency.count())
 	if rank := rankOf(0.99, timed.count()+int64(a.Unanswered)); a.Answered > 0 && rank <= timed.count() {
-		p99 := micros(int64(max(answers.at(0.99), timed.atRank(rank))))
+		p99 := nanosToMicros(int64(max(answers.atQuantile(0.99), timed.atRank(rank))))
 		a.P99 = &p99
 	}
-	if silence := min(b.cut.Sub(b.lastAnswer), b.cut.Sub(b.begin)); a.Hanging > 0 && silence > hangsAfter {
+	if silence := min(b.interruptedAt.Sub(b.lastAnswerAt), b.interruptedAt.Sub(b.warmUpStart)); a.Hanging > 0 && silence > hangThreshold {
 		a.Outage = silence.Seconds()
 	}
 
-	rate = b.arrivals()
+	rate = b.answerRate()
 	switch inTime := float64(a.Answered-a.Behind) / float64(max(1, a.Due-undecided)); {
-	case b.rate == 0:
-	case b.counted:
-		a.Held = rate >= heldShare*b.rate
-	case inTime >= heldShare:
-		a.Held, rate = true, inTime*b.rate
+	case b.targetRate == 0:
+	case b.reachedOpLimit:
+		a.Held = rate >= minInTimeShare*b.targetRate
+	case inTime >= minInTimeShare:
+		a.Held, rate = true, inTime*b.targetRate
 	}
 	return a, rate
 }
 
-// left returns the number of slots that no worker has reached.
-func (b *books) left() uint64 { return b.scheduled - min(b.scheduled, b.total.entries) }
+// unstartedOps returns the number of slots that no worker has reached.
+func (b *runTotals) unstartedOps() uint64 {
+	return b.scheduledOps - min(b.scheduledOps, b.total.totalOps)
+}
 
-// settleOpen judges the operations that were in progress at the end. It returns how many say nothing about the rate, because
+// classifyInFlight judges the operations that were in progress at the end. It returns how many say nothing about the rate, because
 // an interruption came within their usual latency.
-func (b *books) settleOpen(a *Account, hangs time.Duration, timed *histogram) (undecided uint64) {
-	for i := range b.open {
-		e := &b.open[i]
+func (b *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *histogram) (undecided uint64) {
+	for i := range b.inFlightAtEnd {
+		e := &b.inFlightAtEnd[i]
 		switch latency := e.latency(); {
-		case !b.measures(e.due):
-		case e.fate == answered:
-			if latency > b.usual+b.tolerance() {
+		case !b.isAfterWarmUp(e.scheduledAt):
+		case e.outcome == outcomeAnswered:
+			if latency > b.baselineLatency+b.latencyGrowthTolerance() {
 				a.Behind++
 			}
-		case latency > hangs && e.fate == waiting:
+		case latency > hangs && e.outcome == outcomeInterrupted:
 			a.Hanging++
 		case latency > hangs:
 			a.Dropped++
 		default:
-			use(timed).record(latency)
-			if latency <= b.usual {
+			ensureHistogram(timed).record(latency)
+			if latency <= b.baselineLatency {
 				undecided++
 			}
 		}
@@ -222,20 +228,20 @@ func (b *books) settleOpen(a *Account, hangs time.Duration, timed *histogram) (u
 	return undecided
 }
 
-// arrivals returns the answers a second that came in the measured part. No answer can come before the shortest latency has
+// answerRate returns the answers a second that came in the measured part. No answer can come before the shortest latency has
 // passed. So unless the warm-up covers that time, the count begins and ends that much later.
-func (b *books) arrivals() float64 {
-	from := b.begin.Add(min(b.shortest, b.usual))
-	if b.counted || from.Before(b.start) {
-		from = b.start
+func (b *runTotals) answerRate() float64 {
+	from := b.warmUpStart.Add(min(b.minLatency, b.baselineLatency))
+	if b.reachedOpLimit || from.Before(b.measureStart) {
+		from = b.measureStart
 	}
-	to := from.Add(b.length())
-	if !b.cut.IsZero() && b.cut.Before(to) {
-		to = b.cut
+	to := from.Add(b.measuredDuration())
+	if !b.interruptedAt.IsZero() && b.interruptedAt.Before(to) {
+		to = b.interruptedAt
 	}
-	n := b.arrived
-	for i := range b.open {
-		if e := &b.open[i]; e.fate == answered && e.ended.Before(to) {
+	n := b.measuredAnswers
+	for i := range b.inFlightAtEnd {
+		if e := &b.inFlightAtEnd[i]; e.outcome == outcomeAnswered && e.endedAt.Before(to) {
 			n++
 		}
 	}
@@ -254,8 +260,8 @@ func (r *Result) Dropped() uint64 {
 	return r.Account.Dropped
 }
 
-// lost returns the number of operations that count as failures for a threshold or a comparison.
-func (r *Result) lost() uint64 {
+// failedOrMissingOps returns the number of operations that count as failures for a threshold or a comparison.
+func (r *Result) failedOrMissingOps() uint64 {
 	if a := r.Account; a != nil {
 		return a.Failed + a.Hanging + a.Dropped
 	}

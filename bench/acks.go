@@ -17,12 +17,12 @@ import (
 type Acks struct {
 	Settings AuditSettings
 
-	mu     sync.Mutex
-	acked  map[uint64]uint64 // index → version
-	maybe  map[uint64]bool   // outcome unknown
-	file   *os.File
-	writer *bufio.Writer
-	err    error // first write error; later calls return it
+	mu              sync.Mutex
+	ackedVersions   map[uint64]uint64 // index → version
+	unknownOutcomes map[uint64]bool   // outcome unknown
+	file            *os.File
+	writer          *bufio.Writer
+	err             error // first write error; later calls return it
 }
 
 // AuditSettings determine the keys and values of an audit. They are the first line of the file of acknowledgements.
@@ -39,7 +39,7 @@ const acksFormat = 1
 // NewAcks returns an Acks that keeps acknowledgements in memory only.
 func NewAcks(s AuditSettings) *Acks {
 	s.Format = acksFormat
-	return &Acks{Settings: s, acked: make(map[uint64]uint64), maybe: make(map[uint64]bool)}
+	return &Acks{Settings: s, ackedVersions: make(map[uint64]uint64), unknownOutcomes: make(map[uint64]bool)}
 }
 
 // CreateAcks returns an Acks that also writes to a new file. It fails if the file exists. The first line holds the
@@ -91,13 +91,13 @@ func ReadAcks(path string) (*Acks, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read acknowledgements of %s: %w", path, err)
 		}
-		if err := a.parse(strings.TrimSuffix(line, "\n")); err != nil {
+		if err := a.parseLine(strings.TrimSuffix(line, "\n")); err != nil {
 			return nil, fmt.Errorf("read acknowledgements of %s, line %d: %w", path, n, err)
 		}
 	}
 }
 
-func (a *Acks) parse(line string) error {
+func (a *Acks) parseLine(line string) error {
 	fields := strings.Fields(line)
 	if len(fields) < 2 {
 		return fmt.Errorf("%q is no acknowledgement", line)
@@ -112,9 +112,9 @@ func (a *Acks) parse(line string) error {
 		if err != nil {
 			return fmt.Errorf("%q: version: %w", line, err)
 		}
-		a.acked[index] = version
+		a.ackedVersions[index] = version
 	case fields[0] == "u" && len(fields) == 2:
-		a.maybe[index] = true
+		a.unknownOutcomes[index] = true
 	default:
 		return fmt.Errorf("%q is no acknowledgement", line)
 	}
@@ -125,24 +125,24 @@ func (a *Acks) parse(line string) error {
 func (a *Acks) Acknowledge(i, version uint64) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.acked[i] = version
-	delete(a.maybe, i)
-	return a.line("a %d %d\n", i, version)
+	a.ackedVersions[i] = version
+	delete(a.unknownOutcomes, i)
+	return a.appendLine("a %d %d\n", i, version)
 }
 
 // Suspect records that key i may have been written. It does nothing if the key is already acknowledged.
 func (a *Acks) Suspect(i uint64) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if _, acked := a.acked[i]; acked {
+	if _, acked := a.ackedVersions[i]; acked {
 		return nil
 	}
-	a.maybe[i] = true
-	return a.line("u %d\n", i)
+	a.unknownOutcomes[i] = true
+	return a.appendLine("u %d\n", i)
 }
 
-// line appends a line to the file, if there is one. The caller holds mu.
-func (a *Acks) line(format string, args ...any) error {
+// appendLine appends a line to the file, if there is one. The caller holds mu.
+func (a *Acks) appendLine(format string, args ...any) error {
 	if a.writer == nil {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (a *Acks) line(format string, args ...any) error {
 func (a *Acks) Acknowledged(i uint64) (version uint64, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	version, ok = a.acked[i]
+	version, ok = a.ackedVersions[i]
 	return version, ok
 }
 
@@ -166,7 +166,7 @@ func (a *Acks) Acknowledged(i uint64) (version uint64, ok bool) {
 func (a *Acks) Len() (acknowledged, suspected int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.acked), len(a.maybe)
+	return len(a.ackedVersions), len(a.unknownOutcomes)
 }
 
 // Close flushes, syncs and closes the file. The acknowledgements stay readable in memory.

@@ -63,36 +63,36 @@ func (r AuditReport) Err() error {
 		r.Acknowledged, r.Missing, r.Corrupt, r.Older, r.Unreadable)
 }
 
-// auditor builds a report from the results of many workers.
-type auditor struct {
-	audit *Audit
-	mu    sync.Mutex
-	r     AuditReport
-	done  uint64
+// auditProgress builds a report from the results of many workers.
+type auditProgress struct {
+	audit    *Audit
+	mu       sync.Mutex
+	report   AuditReport
+	keysDone uint64
 }
 
-func (a *auditor) note(change func(r *AuditReport)) {
+func (a *auditProgress) recordResult(change func(r *AuditReport)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	change(&a.r)
-	a.done++
+	change(&a.report)
+	a.keysDone++
 }
 
-// find adds a finding, up to maxFindings. It is called only inside note, which holds mu.
-func (r *AuditReport) find(format string, args ...any) {
+// addFinding adds a finding, up to maxFindings. It is called only inside note, which holds mu.
+func (r *AuditReport) addFinding(format string, args ...any) {
 	if len(r.Findings) < maxFindings {
 		r.Findings = append(r.Findings, fmt.Sprintf(format, args...))
 	}
 }
 
-func (r *AuditReport) failed(err error) {
+func (r *AuditReport) countError(err error) {
 	if r.Errors == nil {
 		r.Errors = ErrorCounts{}
 	}
 	r.Errors[kverr.Name(kverr.CodeOf(err))]++
 }
 
-func (c *Audit) check() error {
+func (c *Audit) validate() error {
 	switch {
 	case c.Target == nil || c.Acks == nil:
 		return errors.New("an audit needs a target and acknowledgements to fill or to check")
@@ -104,31 +104,31 @@ func (c *Audit) check() error {
 	return nil
 }
 
-// run calls f for every key, and OnSecond every second. It returns the report even if ctx ends early.
-func (c *Audit) run(ctx context.Context, f func(ctx context.Context, a *auditor, i uint64) error) (AuditReport, error) {
-	if err := c.check(); err != nil {
+// forEachKey calls f for every key, and OnSecond every second. It returns the report even if ctx ends early.
+func (c *Audit) forEachKey(ctx context.Context, f func(ctx context.Context, a *auditProgress, i uint64) error) (AuditReport, error) {
+	if err := c.validate(); err != nil {
 		return AuditReport{}, err
 	}
-	start, a := time.Now(), &auditor{audit: c}
+	start, a := time.Now(), &auditProgress{audit: c}
 	stop := everySecond(func() {
 		a.mu.Lock()
-		done := a.done
+		done := a.keysDone
 		a.mu.Unlock()
 		if c.OnSecond != nil {
 			c.OnSecond(done)
 		}
 	})
-	err := each(ctx, c.Acks.Settings.Count, orDefault(c.Workers, 64), func(ctx context.Context, _ int, i uint64) error {
+	err := forEachParallel(ctx, c.Acks.Settings.Count, orDefault(c.Workers, 64), func(ctx context.Context, _ int, i uint64) error {
 		return f(ctx, a, i)
 	})
 	stop()
 	acknowledged, suspected := c.Acks.Len()
-	a.r.Keys, a.r.Acknowledged, a.r.Suspected = c.Acks.Settings.Count, uint64(acknowledged), uint64(suspected)
-	a.r.Elapsed = time.Since(start)
-	return a.r, err
+	a.report.Keys, a.report.Acknowledged, a.report.Suspected = c.Acks.Settings.Count, uint64(acknowledged), uint64(suspected)
+	a.report.Elapsed = time.Since(start)
+	return a.report, err
 }
 
-func (s AuditSettings) pair(i uint64) (key, value []byte) {
+func (s AuditSettings) keyAndValue(i uint64) (key, value []byte) {
 	key = Keys{Prefix: s.Prefix}.Append(nil, i)
 	return key, AppendValue(nil, key, s.Seed+i, s.ValueSize)
 }
@@ -136,8 +136,8 @@ func (s AuditSettings) pair(i uint64) (key, value []byte) {
 // Write writes every key once. The report counts failed writes. The error reports only what ended the audit itself: the
 // end of ctx, or a failed write to the file of acknowledgements.
 func (c *Audit) Write(ctx context.Context) (AuditReport, error) {
-	return c.run(ctx, func(ctx context.Context, a *auditor, i uint64) error {
-		key, value := c.Acks.Settings.pair(i)
+	return c.forEachKey(ctx, func(ctx context.Context, a *auditProgress, i uint64) error {
+		key, value := c.Acks.Settings.keyAndValue(i)
 		var version uint64
 		unknown := false
 		err := retry(ctx, orDefault(c.Attempts, 1), func() (err error) {
@@ -148,13 +148,13 @@ func (c *Audit) Write(ctx context.Context) (AuditReport, error) {
 		})
 		switch {
 		case err == nil:
-			a.note(func(*AuditReport) {})
+			a.recordResult(func(*AuditReport) {})
 			return c.Acks.Acknowledge(i, version)
 		case unknown:
-			a.note(func(r *AuditReport) { r.failed(err) })
+			a.recordResult(func(r *AuditReport) { r.countError(err) })
 			return c.Acks.Suspect(i)
 		}
-		a.note(func(r *AuditReport) { r.Refused++; r.failed(err) })
+		a.recordResult(func(r *AuditReport) { r.Refused++; r.countError(err) })
 		return nil
 	})
 }
@@ -162,8 +162,8 @@ func (c *Audit) Write(ctx context.Context) (AuditReport, error) {
 // Verify reads every key, including keys that were never acknowledged, and compares bytes and versions. The report
 // holds the findings (see AuditReport.Err). The error reports only an early end.
 func (c *Audit) Verify(ctx context.Context) (AuditReport, error) {
-	return c.run(ctx, func(ctx context.Context, a *auditor, i uint64) error {
-		key, want := c.Acks.Settings.pair(i)
+	return c.forEachKey(ctx, func(ctx context.Context, a *auditProgress, i uint64) error {
+		key, want := c.Acks.Settings.keyAndValue(i)
 		version, acknowledged := c.Acks.Acknowledged(i)
 		var read Read
 		err := retry(ctx, orDefault(c.Attempts, 10), func() (err error) {
@@ -173,30 +173,30 @@ func (c *Audit) Verify(ctx context.Context) (AuditReport, error) {
 		if err != nil && ctx.Err() != nil {
 			return kverr.As(ctx.Err())
 		}
-		a.note(func(r *AuditReport) { r.judge(key, want, version, acknowledged, read, err) })
+		a.recordResult(func(r *AuditReport) { r.classifyRead(key, want, version, acknowledged, read, err) })
 		return nil
 	})
 }
 
-func (r *AuditReport) judge(key, want []byte, version uint64, acknowledged bool, read Read, err error) {
-	write, found := acked.Write{Version: version}, acked.Found{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
+func (r *AuditReport) classifyRead(key, want []byte, version uint64, acknowledged bool, read Read, err error) {
+	write, found := acked.Write{Version: version}, acked.ReadResult{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
 	if acknowledged {
 		write.Outcome = acked.Acknowledged
 	}
 	if err != nil && !found.Absent {
-		r.failed(err)
+		r.countError(err)
 	}
 	if err == nil && string(read.Value) != string(want) {
-		_, found.Wrong = CheckValue(key, read.Value)
-		found.Wrong = cmp.Or(found.Wrong, errors.New("a sound value, but not the one that this audit wrote"))
+		_, found.ValueErr = CheckValue(key, read.Value)
+		found.ValueErr = cmp.Or(found.ValueErr, errors.New("a sound value, but not the one that this audit wrote"))
 	}
-	verdict, why := acked.Judge(write, found)
+	verdict, why := acked.Classify(write, found)
 	counts := [...]*uint64{
 		acked.Verified: &r.Verified, acked.Appeared: &r.Appeared, acked.Undecided: new(uint64), acked.Missing: &r.Missing,
 		acked.Unreadable: &r.Unreadable, acked.Corrupt: &r.Corrupt, acked.Older: &r.Older, acked.Unexpected: &r.Corrupt,
 	}
 	*counts[verdict]++
 	if why != "" {
-		r.find("key %q: %s", key, why)
+		r.addFinding("key %q: %s", key, why)
 	}
 }

@@ -30,30 +30,30 @@ type Difference struct {
 
 // Values of Difference.Verdict.
 const (
-	verdictWorse   = "WORSE"  // beyond the bound
-	verdictALittle = "worse"  // within the bound
-	verdictBetter  = "better" //
-	verdictSame    = "no change seen"
-	verdictUnknown = "needs repeats"
+	verdictWorse         = "WORSE"  // beyond the bound
+	verdictSlightlyWorse = "worse"  // within the bound
+	verdictBetter        = "better" //
+	verdictSame          = "no change seen"
+	verdictUnknown       = "needs repeats"
 )
 
-// figure is one measured quantity of a run. of returns 0 if the run does not have it.
-type figure struct {
-	name   string
-	higher bool
-	of     func(*Result) float64
-	second func(*Second) float64 // nil if the seconds lack it
+// metric is one measured quantity of a run. of returns 0 if the run does not have it.
+type metric struct {
+	name           string
+	higherIsBetter bool
+	runValue       func(*Result) float64
+	perSecondValue func(*Second) float64 // nil if the seconds lack it
 }
 
-// rarestFigure depends on so few operations that equal runs differ by large factors.
-const rarestFigure = "p99.9 (µs)"
+// p999MetricName depends on so few operations that equal runs differ by large factors.
+const p999MetricName = "p99.9 (µs)"
 
-func figures(all []*Result) []figure {
-	fs := []figure{
+func metricsOf(all []*Result) []metric {
+	fs := []metric{
 		{"operations a second", true, func(r *Result) float64 { return r.Throughput }, func(s *Second) float64 { return s.PerSecond }},
 		{"p50 (µs)", false, func(r *Result) float64 { return r.Latency.P50 }, func(s *Second) float64 { return s.P50 }},
 		{"p99 (µs)", false, func(r *Result) float64 { return r.Latency.P99 }, func(s *Second) float64 { return s.P99 }},
-		{rarestFigure, false, func(r *Result) float64 { return r.Latency.P999 }, func(s *Second) float64 { return s.P999 }},
+		{p999MetricName, false, func(r *Result) float64 { return r.Latency.P999 }, func(s *Second) float64 { return s.P999 }},
 	}
 	kinds := map[string]bool{}
 	for _, r := range all {
@@ -64,31 +64,31 @@ func figures(all []*Result) []figure {
 	if len(kinds) > 1 {
 		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 			fs = append(fs,
-				figure{kind + " p50 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P50 }, nil},
-				figure{kind + " p99 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P99 }, nil})
+				metric{kind + " p50 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P50 }, nil},
+				metric{kind + " p99 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P99 }, nil})
 		}
 	}
 	return append(fs,
-		figure{"CPU seconds a million", false, func(r *Result) (sum float64) {
+		metric{"CPU seconds a million", false, func(r *Result) (sum float64) {
 			for _, p := range r.Processes {
 				sum += p.PerMillion
 			}
 			return sum
 		}, nil},
-		figure{"peak memory (bytes)", false, func(r *Result) (sum float64) {
+		metric{"peak memory (bytes)", false, func(r *Result) (sum float64) {
 			for _, p := range r.Processes {
 				sum += float64(p.PeakMemory)
 			}
 			return sum
 		}, nil},
-		figure{"disk bytes a user byte", false, func(r *Result) float64 { return r.DiskPerUserByte }, nil})
+		metric{"disk bytes a user byte", false, func(r *Result) float64 { return r.DiskPerUserByte }, nil})
 }
 
 const (
-	// falseAlarms is the highest chance that any interval of a comparison misses the truth. Each figure gets an equal part of it.
-	falseAlarms = 0.05
-	// leastSeconds is how many seconds of a single run can stand in for repeats.
-	leastSeconds = 3
+	// maxFalseAlarmRate is the highest chance that any interval of a comparison misses the truth. Each figure gets an equal part of it.
+	maxFalseAlarmRate = 0.05
+	// minSecondsForVariance is how many seconds of a single run can stand in for repeats.
+	minSecondsForVariance = 3
 )
 
 // Diff compares runs b with runs a. bound is the fraction by which b may be worse, such as 0.05. Diff skips figures
@@ -99,24 +99,24 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 		return nil, nil, errors.New("a comparison needs a run on each side, and a bound of 0 or more")
 	}
 	runs := slices.Concat(a, b)
-	if notes, err = alike(runs); err != nil {
+	if notes, err = checkComparable(runs); err != nil {
 		return nil, nil, err
 	}
-	compared := slices.DeleteFunc(figures(runs), func(f figure) bool {
-		return slices.ContainsFunc(runs, func(r *Result) bool { return !(f.of(r) > 0) })
+	compared := slices.DeleteFunc(metricsOf(runs), func(f metric) bool {
+		return slices.ContainsFunc(runs, func(r *Result) bool { return !(f.runValue(r) > 0) })
 	})
-	chance := falseAlarms / float64(len(compared)+1) // one more for the failures
+	chance := maxFalseAlarmRate / float64(len(compared)+1) // one more for the failures
 	single := len(runs) == 2
-	blind := single && min(len(wholeSeconds(a[0])), len(wholeSeconds(b[0]))) < leastSeconds
+	blind := single && min(len(wholeSeconds(a[0])), len(wholeSeconds(b[0]))) < minSecondsForVariance
 	if blind {
 		notes = append(notes, "two short runs cannot tell a change from chance, so the ratio alone decides: use --repeat")
 	}
 	for _, f := range compared {
-		d := compare(f, sampleOf(a, f, math.Log, single), sampleOf(b, f, math.Log, single), chance)
-		if f.second != nil && f.name != rarestFigure {
-			d.narrow(leastWorse(f, a, b))
+		d := compareSamples(f, sampleStatsOf(a, f, math.Log, single), sampleStatsOf(b, f, math.Log, single), chance)
+		if f.perSecondValue != nil && f.name != p999MetricName {
+			d.narrowInterval(minLogRegression(f, a, b))
 		}
-		d.judge(bound, blind)
+		d.setVerdict(bound, blind)
 		all = append(all, d)
 	}
 	failures := compareFailures(a, b)
@@ -126,9 +126,9 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	return append(all, failures, compareOutages(a, b)), notes, nil
 }
 
-// alike returns an error if the runs differ in their settings or the format is wrong. It returns a note for anything
+// checkComparable returns an error if the runs differ in their settings or the format is wrong. It returns a note for anything
 // else that weakens the comparison.
-func alike(runs []*Result) (notes []string, err error) {
+func checkComparable(runs []*Result) (notes []string, err error) {
 	note := func(text string) {
 		if !slices.Contains(notes, text) {
 			notes = append(notes, text)
@@ -182,49 +182,49 @@ func wholeSeconds(r *Result) []Second {
 	return slices.DeleteFunc(slices.Clone(r.Seconds), func(s Second) bool { return s.Length < 0.5 })
 }
 
-// sampleOf returns a figure of the runs on a scale. If single is set, there are no repeats, and a run is taken to vary as much as one
+// sampleStatsOf returns a figure of the runs on a scale. If single is set, there are no repeats, and a run is taken to vary as much as one
 // of its seconds.
-func sampleOf(runs []*Result, f figure, scale func(float64) float64, single bool) sample {
+func sampleStatsOf(runs []*Result, f metric, scale func(float64) float64, single bool) sampleStats {
 	var values []float64
 	for _, r := range runs {
-		values = append(values, scale(f.of(r)))
+		values = append(values, scale(f.runValue(r)))
 	}
-	s := newSample(values)
-	if !single || f.second == nil {
+	s := newSampleStats(values)
+	if !single || f.perSecondValue == nil {
 		return s
 	}
-	if seconds := secondsOf(runs[0], f, scale); len(seconds) >= leastSeconds {
-		within := newSample(seconds)
-		s.variance, s.freedom = within.variance, within.freedom
+	if seconds := perSecondValues(runs[0], f, scale); len(seconds) >= minSecondsForVariance {
+		within := newSampleStats(seconds)
+		s.variance, s.degreesOfFreedom = within.variance, within.degreesOfFreedom
 	}
 	return s
 }
 
-// secondsOf returns a figure on a scale, for each whole second that has it.
-func secondsOf(r *Result, f figure, scale func(float64) float64) (values []float64) {
+// perSecondValues returns a figure on a scale, for each whole second that has it.
+func perSecondValues(r *Result, f metric, scale func(float64) float64) (values []float64) {
 	for _, second := range wholeSeconds(r) {
-		if v := scale(f.second(&second)); !math.IsInf(v, 0) {
+		if v := scale(f.perSecondValue(&second)); !math.IsInf(v, 0) {
 			values = append(values, v)
 		}
 	}
 	return values
 }
 
-// compare returns the ratio of two samples of logarithms, and its interval.
-func compare(f figure, a, b sample, chance float64) Difference {
+// compareSamples returns the ratio of two samples of logarithms, and its interval.
+func compareSamples(f metric, a, b sampleStats, chance float64) Difference {
 	d := Difference{
-		Figure: f.name, HigherIsBetter: f.higher, A: math.Exp(a.mean), B: math.Exp(b.mean), RunsA: a.runs, RunsB: b.runs,
+		Figure: f.name, HigherIsBetter: f.higherIsBetter, A: math.Exp(a.mean), B: math.Exp(b.mean), RunsA: a.runs, RunsB: b.runs,
 		Ratio: math.Exp(b.mean - a.mean),
 	}
-	if half, known := margin(a, b, chance); known {
-		half = min(half, widestMargin)
+	if half, known := confidenceMargin(a, b, chance); known {
+		half = min(half, maxLogMargin)
 		d.Low, d.High = new(d.Ratio*math.Exp(-half)), new(d.Ratio*math.Exp(half))
 	}
 	return d
 }
 
-// narrow moves one end of the interval, if B is certainly worse by the factor whose logarithm is least.
-func (d *Difference) narrow(least float64) {
+// narrowInterval moves one end of the interval, if B is certainly worse by the factor whose logarithm is least.
+func (d *Difference) narrowInterval(least float64) {
 	switch {
 	case least <= 0 || d.Low == nil:
 	case d.HigherIsBetter:
@@ -234,11 +234,11 @@ func (d *Difference) narrow(least float64) {
 	}
 }
 
-// widestMargin keeps an interval finite, as JSON needs it.
-const widestMargin = 20
+// maxLogMargin keeps an interval finite, as JSON needs it.
+const maxLogMargin = 20
 
-// judge sets the verdict. If blind is set, a ratio without an interval counts as a change.
-func (d *Difference) judge(bound float64, blind bool) {
+// setVerdict sets the verdict. If blind is set, a ratio without an interval counts as a change.
+func (d *Difference) setVerdict(bound float64, blind bool) {
 	worse := d.Ratio // factor by which b is worse; below 1 it is better
 	if d.HigherIsBetter {
 		worse = 1 / d.Ratio
@@ -251,7 +251,7 @@ func (d *Difference) judge(bound float64, blind bool) {
 	case worse > 1+bound:
 		d.Verdict, d.Regression = verdictWorse, true
 	case worse > 1:
-		d.Verdict = verdictALittle
+		d.Verdict = verdictSlightlyWorse
 	default:
 		d.Verdict = verdictBetter
 	}

@@ -11,24 +11,24 @@ import (
 // much they vary by chance. Otherwise a longer outage would excuse itself.
 
 const (
-	// maxMoreFailed is the largest increase of the share of failed operations that is never a regression. If none failed before,
-	// clearlyFailed is always one.
-	maxMoreFailed, clearlyFailed = 0.001, 0.01
-	// failedSpread is the assumed standard deviation of that share between equal runs, as a part of the share.
-	failedSpread = 0.03
-	// failedDeviations is how many standard deviations the share exceeds by chance in one of a hundred comparisons.
-	failedDeviations = 2.33
-	// maxLongerOutage is by how many seconds an outage may grow. It is below 1, because the usual latency hides a part of it.
-	maxLongerOutage = 0.7
-	// outageSpread is the part by which an outage that both sets have may grow, such as that of a failover.
-	outageSpread = 0.25
-	// outageShare is the part of a second's usual answers that must be lost for the second to belong to an outage.
-	outageShare = 0.1
+	// maxFailedShareIncrease is the largest increase of the share of failed operations that is never a regression. If none failed before,
+	// regressionFailedShare is always one.
+	maxFailedShareIncrease, regressionFailedShare = 0.001, 0.01
+	// failedShareRelStdDev is the assumed standard deviation of that share between equal runs, as a part of the share.
+	failedShareRelStdDev = 0.03
+	// failedShareZScore is how many standard deviations the share exceeds by chance in one of a hundred comparisons.
+	failedShareZScore = 2.33
+	// maxOutageGrowthSeconds is by how many seconds an outage may grow. It is below 1, because the usual latency hides a part of it.
+	maxOutageGrowthSeconds = 0.7
+	// maxOutageGrowthShare is the part by which an outage that both sets have may grow, such as that of a failover.
+	maxOutageGrowthShare = 0.25
+	// minOutageLossShare is the part of a second's usual answers that must be lost for the second to belong to an outage.
+	minOutageLossShare = 0.1
 )
 
 // failedShare returns the share of the operations that failed, hung or were never sent.
 func failedShare(r *Result) float64 {
-	return float64(r.lost()) / float64(max(1, r.lost()+r.Operations))
+	return float64(r.failedOrMissingOps()) / float64(max(1, r.failedOrMissingOps()+r.Operations))
 }
 
 func failedShareOfSecond(s *Second) float64 {
@@ -41,32 +41,32 @@ func failedShareOfSecond(s *Second) float64 {
 
 // compareFailures compares the mean shares of the operations that failed.
 func compareFailures(a, b []*Result) Difference {
-	share := figure{name: "share that failed", of: failedShare, second: failedShareOfSecond}
+	share := metric{name: "share that failed", runValue: failedShare, perSecondValue: failedShareOfSecond}
 	plain := func(v float64) float64 { return v }
-	before, after := sampleOf(a, share, plain, false), sampleOf(b, share, plain, false)
+	before, after := sampleStatsOf(a, share, plain, false), sampleStatsOf(b, share, plain, false)
 
 	// Even a constant chance of failure gives each run another share.
 	operations := func(runs []*Result) (n float64) {
 		for _, r := range runs {
-			n += float64(max(1, r.lost()+r.Operations))
+			n += float64(max(1, r.failedOrMissingOps()+r.Operations))
 		}
 		return n
 	}
 	na, nb := operations(a), operations(b)
 	common := (before.mean*na + after.mean*nb) / (na + nb)
-	half := failedDeviations * math.Sqrt(common*(1-common)*(1/na+1/nb))
+	half := failedShareZScore * math.Sqrt(common*(1-common)*(1/na+1/nb))
 
-	seconds := newSample(secondsOr(a[0], share, plain))
-	spread := failedSpread * before.mean
+	seconds := newSampleStats(perSecondOrRunValues(a[0], share, plain))
+	spread := failedShareRelStdDev * before.mean
 	usual := spread*spread + seconds.variance/float64(seconds.runs)
 	if len(a) == 1 {
-		before.variance, before.freedom = usual, seconds.freedom
+		before.variance, before.degreesOfFreedom = usual, seconds.degreesOfFreedom
 	}
-	half = max(half, maxMoreFailed, ownMargin(before, usual, len(b), largeChance))
+	half = max(half, maxFailedShareIncrease, baselineMargin(before, usual, len(b), largeChangeSignificance))
 	if before.mean == 0 {
-		half = min(half, 0.9*clearlyFailed)
+		half = min(half, 0.9*regressionFailedShare)
 	}
-	return byDifference(share.name, before.mean, after.mean, half, a, b)
+	return compareByDifference(share.name, before.mean, after.mean, half, a, b)
 }
 
 // compareOutages compares the longest outage of any run, and that of the typical run.
@@ -80,7 +80,7 @@ func compareOutages(a, b []*Result) (d Difference) {
 	slowness := 2 * a[0].Latency.P50 / 1e6 // the slowest of long operations varies by more than a second
 	for _, pick := range []func([]float64) float64{slices.Max[[]float64], stats.Median[float64]} {
 		before, after := pick(outages(a)), pick(outages(b))
-		if one := byDifference("longest outage (s)", before, after, max(maxLongerOutage, outageSpread*before, slowness), a, b); !d.Regression && (one.Regression || d.Figure == "") {
+		if one := compareByDifference("longest outage (s)", before, after, max(maxOutageGrowthSeconds, maxOutageGrowthShare*before, slowness), a, b); !d.Regression && (one.Regression || d.Figure == "") {
 			d = one
 		}
 	}
@@ -103,25 +103,25 @@ func longestOutage(r *Result) float64 {
 	if len(rates) == 0 {
 		return longest
 	}
-	usual, stretch := stats.Median(rates), 0.0
+	usual, outageSeconds := stats.Median(rates), 0.0
 	for i := range r.Seconds {
 		s := &r.Seconds[i]
 		lost := min(failedShareOfSecond(s), 1-s.PerSecond/usual)
-		if s.Operations == 0 && r.lost() > 0 && usual*s.Length >= 1/outageShare { // the operations wait, and fail in a later second
+		if s.Operations == 0 && r.failedOrMissingOps() > 0 && usual*s.Length >= 1/minOutageLossShare { // the operations wait, and fail in a later second
 			lost = 1
 		}
-		if lost < outageShare {
-			stretch = 0
+		if lost < minOutageLossShare {
+			outageSeconds = 0
 			continue
 		}
-		stretch += lost * s.Length
-		longest = max(longest, stretch)
+		outageSeconds += lost * s.Length
+		longest = max(longest, outageSeconds)
 	}
 	return longest
 }
 
-// byDifference judges a figure that may change by half through chance.
-func byDifference(name string, before, after, half float64, a, b []*Result) Difference {
+// compareByDifference judges a figure that may change by half through chance.
+func compareByDifference(name string, before, after, half float64, a, b []*Result) Difference {
 	d := Difference{Figure: name, A: before, B: after, RunsA: len(a), RunsB: len(b), Verdict: verdictSame}
 	switch {
 	case after-before > half:

@@ -11,54 +11,54 @@ import (
 // such large changes. They take the variation from the runs before the change alone.
 
 const (
-	// largeChange is the least factor between the typical seconds of two sets, and suddenChange that between two single runs whose
+	// minLargeChangeFactor is the least factor between the typical seconds of two sets, and minStallChangeFactor that between two single runs whose
 	// typical seconds are alike.
-	largeChange, suddenChange = 1.5, 2
-	// largeChance is how often each of these tests exceeds its margin by chance, in either direction. The least factors make false
+	minLargeChangeFactor, minStallChangeFactor = 1.5, 2
+	// largeChangeSignificance is how often each of these tests exceeds its margin by chance, in either direction. The least factors make false
 	// alarms much rarer than that.
-	largeChance = 0.04
-	// usualSpread is the assumed standard deviation of a figure's logarithm between equal runs. It weighs as much as assumedRuns
+	largeChangeSignificance = 0.04
+	// priorLogStdDev is the assumed standard deviation of a figure's logarithm between equal runs. It weighs as much as priorWeightRuns
 	// further runs.
-	usualSpread, assumedRuns = 0.1, 3
+	priorLogStdDev, priorWeightRuns = 0.1, 3
 )
 
-// leastWorse returns the logarithm of the factor by which b is certainly worse than a. It is 0 unless the change is large.
-func leastWorse(f figure, a, b []*Result) float64 {
+// minLogRegression returns the logarithm of the factor by which b is certainly worse than a. It is 0 unless the change is large.
+func minLogRegression(f metric, a, b []*Result) float64 {
 	badness := func(v float64) float64 {
-		if f.higher {
+		if f.higherIsBetter {
 			return -math.Log(v)
 		}
 		return math.Log(v)
 	}
 	typical := func(runs []*Result) (values []float64) {
 		for _, r := range runs {
-			values = append(values, stats.Median(secondsOr(r, f, badness)))
+			values = append(values, stats.Median(perSecondOrRunValues(r, f, badness)))
 		}
 		return values
 	}
-	each := secondsOr(a[0], f, badness)
-	before, seconds := newSample(typical(a)), newSample(each)
+	each := perSecondOrRunValues(a[0], f, badness)
+	before, seconds := newSampleStats(typical(a)), newSampleStats(each)
 	if len(a) == 1 {
-		before.variance, before.freedom = usualSpread*usualSpread+min(seconds.variance, typicalVariance(each))/float64(seconds.runs), seconds.freedom
+		before.variance, before.degreesOfFreedom = priorLogStdDev*priorLogStdDev+min(seconds.variance, robustVariance(each))/float64(seconds.runs), seconds.degreesOfFreedom
 	}
 	shift := stats.Median(typical(b)) - before.mean
-	if half := ownMargin(before, usualSpread*usualSpread, len(b), largeChance); shift > max(half, math.Log(largeChange)) {
+	if half := baselineMargin(before, priorLogStdDev*priorLogStdDev, len(b), largeChangeSignificance); shift > max(half, math.Log(minLargeChangeFactor)) {
 		return shift - half
 	}
-	if len(a) > 1 || len(b) > 1 || seconds.freedom == 0 {
+	if len(a) > 1 || len(b) > 1 || seconds.degreesOfFreedom == 0 {
 		return 0
 	}
 	// A stall spoils the figure of the whole run, and leaves the typical second as it was.
-	shift = badness(f.of(b[0])) - badness(f.of(a[0]))
-	if half := student(seconds.freedom, largeChance/4) * math.Sqrt(2*seconds.variance); shift > max(half, math.Log(suddenChange)) {
+	shift = badness(f.runValue(b[0])) - badness(f.runValue(a[0]))
+	if half := studentCriticalValue(seconds.degreesOfFreedom, largeChangeSignificance/4) * math.Sqrt(2*seconds.variance); shift > max(half, math.Log(minStallChangeFactor)) {
 		return shift - half
 	}
 	return 0
 }
 
-// typicalVariance estimates a variance from the median deviation. It ignores a few outliers, such as the first second of a run without
+// robustVariance estimates a variance from the median deviation. It ignores a few outliers, such as the first second of a run without
 // a warm-up.
-func typicalVariance(values []float64) float64 {
+func robustVariance(values []float64) float64 {
 	const deviationsPerMedian = 1.4826 // of a normal distribution
 	middle, deviations := stats.Median(values), make([]float64, len(values))
 	for i, v := range values {
@@ -68,17 +68,17 @@ func typicalVariance(values []float64) float64 {
 	return spread * spread
 }
 
-// ownMargin returns how far the mean of so many other runs may lie from that of s by chance. usual is the assumed variance of a run.
-func ownMargin(s sample, usual float64, runs int, chance float64) float64 {
-	freedom := s.freedom + assumedRuns
-	variance := (float64(s.freedom)*s.variance + assumedRuns*usual) / float64(freedom)
-	return student(freedom, chance) * math.Sqrt(variance/float64(s.runs)+variance/float64(runs))
+// baselineMargin returns how far the mean of so many other runs may lie from that of s by chance. usual is the assumed variance of a run.
+func baselineMargin(s sampleStats, usual float64, runs int, chance float64) float64 {
+	freedom := s.degreesOfFreedom + priorWeightRuns
+	variance := (float64(s.degreesOfFreedom)*s.variance + priorWeightRuns*usual) / float64(freedom)
+	return studentCriticalValue(freedom, chance) * math.Sqrt(variance/float64(s.runs)+variance/float64(runs))
 }
 
-// secondsOr returns a figure of each second on a scale, or that of the whole run if too few seconds have it.
-func secondsOr(r *Result, f figure, scale func(float64) float64) []float64 {
-	if values := secondsOf(r, f, scale); len(values) >= leastSeconds {
+// perSecondOrRunValues returns a figure of each second on a scale, or that of the whole run if too few seconds have it.
+func perSecondOrRunValues(r *Result, f metric, scale func(float64) float64) []float64 {
+	if values := perSecondValues(r, f, scale); len(values) >= minSecondsForVariance {
 		return values
 	}
-	return []float64{scale(f.of(r))}
+	return []float64{scale(f.runValue(r))}
 }

@@ -56,7 +56,7 @@ func TestDiffFindsRegressions(t *testing.T) {
 	steady := repeats(100, 101, 99, 100)
 	assert.True(t, diff(t, steady, repeats(90, 91, 89, 90), 0.05)[figure].Regression, "worse beyond the bound")
 	d := diff(t, steady, repeats(97, 97.5, 96.5, 97), 0.05)[figure]
-	assert.Equal(t, []any{verdictALittle, false}, []any{d.Verdict, d.Regression}, "within the bound")
+	assert.Equal(t, []any{verdictSlightlyWorse, false}, []any{d.Verdict, d.Regression}, "within the bound")
 	d = diff(t, steady, repeats(140, 60, 110, 50), 0.05)[figure]
 	assert.Less(t, d.Ratio, 0.9)
 	assert.Equal(t, []any{verdictSame, false}, []any{d.Verdict, d.Regression}, "which may be chance")
@@ -102,7 +102,7 @@ func TestDiffRefusesTheUnlike(t *testing.T) {
 }
 
 func TestStudent(t *testing.T) {
-	got := []float64{student(1, 0.05), student(2, 0.05), student(4, 0.05), student(5, 0.01), student(30, 0.05), student(9, 0.001)}
+	got := []float64{studentCriticalValue(1, 0.05), studentCriticalValue(2, 0.05), studentCriticalValue(4, 0.05), studentCriticalValue(5, 0.01), studentCriticalValue(30, 0.05), studentCriticalValue(9, 0.001)}
 	assert.InDeltaSlice(t, []float64{12.706, 4.303, 2.776, 4.032, 2.042, 4.781}, got, 0.001)
 }
 

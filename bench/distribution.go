@@ -33,32 +33,32 @@ type Hot struct {
 // DefaultHot is the default of YCSB.
 var DefaultHot = Hot{Keys: 0.2, Operations: 0.8}
 
-// chooser returns key indexes in [0, n). It is not safe for concurrent use: each worker has its own.
-type chooser interface {
+// keyChooser returns key indexes in [0, n). It is not safe for concurrent use: each worker has its own.
+type keyChooser interface {
 	next(r *rand.Rand) uint64
 }
 
-// newChooser returns a chooser for the keys that existed at the start. With Latest it also chooses keys that were
+// newKeyChooser returns a chooser for the keys that existed at the start. With Latest it also chooses keys that were
 // inserted since.
-func newChooser(d Distribution, hot Hot, keys *inserts) (chooser, error) {
-	n := keys.first
+func newKeyChooser(d Distribution, hot Hot, keys *insertTracker) (keyChooser, error) {
+	n := keys.firstNewKey
 	if n == 0 {
 		return nil, fmt.Errorf("the number of keys must be at least 1")
 	}
 	switch d {
 	case Uniform:
-		return uniform{n}, nil
+		return uniformChooser{n}, nil
 	case Zipfian:
-		return scrambledZipfian{zipfian: ycsbZipfian, n: n}, nil
+		return scrambledZipfian{zipfian: ycsbZipfian, keyCount: n}, nil
 	case Latest:
-		return &latest{keys: keys}, nil
+		return &latestChooser{inserts: keys}, nil
 	case Hotspot:
 		if !(hot.Keys > 0 && hot.Keys < 1) || !(hot.Operations >= 0 && hot.Operations <= 1) {
 			return nil, fmt.Errorf("a hotspot of %g of the keys for %g of the operations: both are shares, such as 0.2 and 0.8",
 				hot.Keys, hot.Operations)
 		}
-		h := hotspot{hot: uint64(hot.Keys * float64(n)), n: n, share: hot.Operations}
-		if h.hot == 0 || h.hot == n {
+		h := hotspotChooser{hotKeyCount: uint64(hot.Keys * float64(n)), keyCount: n, hotOpShare: hot.Operations}
+		if h.hotKeyCount == 0 || h.hotKeyCount == n {
 			return nil, fmt.Errorf("%g of %d keys is none of them, or all: give more keys or another share", hot.Keys, n)
 		}
 		return h, nil
@@ -66,9 +66,9 @@ func newChooser(d Distribution, hot Hot, keys *inserts) (chooser, error) {
 	return nil, fmt.Errorf("unknown distribution %q: write uniform, zipfian, latest or hotspot", d)
 }
 
-type uniform struct{ n uint64 }
+type uniformChooser struct{ keyCount uint64 }
 
-func (u uniform) next(r *rand.Rand) uint64 { return r.Uint64N(u.n) }
+func (u uniformChooser) next(r *rand.Rand) uint64 { return r.Uint64N(u.keyCount) }
 
 // zipfian draws ranks in [0, items). The probability of rank i is proportional to 1/(i+1)^theta. Like YCSB, it uses the
 // rejection-free approximation of Gray et al., "Quickly Generating Billion-Record Synthetic Databases". The
@@ -76,7 +76,7 @@ func (u uniform) next(r *rand.Rand) uint64 { return r.Uint64N(u.n) }
 type zipfian struct {
 	items             float64
 	theta, alpha      float64
-	zetan, eta, half2 float64
+	zetan, eta, zeta2 float64
 }
 
 // YCSB draws from ten billion ranks, whatever the number of keys, and uses this zeta. So the skew after scrambling is
@@ -94,7 +94,7 @@ func makeZipfian(items, theta, zetan float64) zipfian {
 	return zipfian{
 		items: items, theta: theta, alpha: 1 / (1 - theta), zetan: zetan,
 		eta:   (1 - math.Pow(2/items, 1-theta)) / (1 - zeta2/zetan),
-		half2: zeta2,
+		zeta2: zeta2,
 	}
 }
 
@@ -104,25 +104,25 @@ func (z zipfian) next(r *rand.Rand) uint64 {
 	switch {
 	case uz < 1:
 		return 0
-	case uz < z.half2:
+	case uz < z.zeta2:
 		return 1
 	}
 	return min(uint64(z.items*math.Pow(z.eta*u-z.eta+1, z.alpha)), uint64(z.items)-1)
 }
 
-// zetaExact is the largest n for which zeta adds up all terms.
-const zetaExact = 1000
+// maxExactZetaTerms is the largest n for which zeta adds up all terms.
+const maxExactZetaTerms = 1000
 
-// zetaRest is the difference between the exact sum up to zetaExact and zetaTail. It depends only on theta.
-var zetaRest = zetaSum(zetaExact) - zetaTail(zetaExact)
+// zetaTailOffset is the difference between the exact sum up to maxExactZetaTerms and zetaTail. It depends only on theta.
+var zetaTailOffset = zetaSum(maxExactZetaTerms) - zetaTail(maxExactZetaTerms)
 
 // zeta returns the sum of 1/i^ycsbTheta for i from 1 to n. For a large n it uses the Euler–Maclaurin formula, exact to
 // 12 digits. It must be fast, because Latest computes it again after every insert.
 func zeta(n uint64) float64 {
-	if n <= zetaExact {
+	if n <= maxExactZetaTerms {
 		return zetaSum(n)
 	}
-	return zetaRest + zetaTail(float64(n))
+	return zetaTailOffset + zetaTail(float64(n))
 }
 
 func zetaSum(n uint64) (sum float64) {
@@ -137,39 +137,39 @@ func zetaTail(n float64) float64 {
 	return n*p/(1-ycsbTheta) + p/2 - ycsbTheta*p/n/12
 }
 
-// latest draws the number of keys that are newer than the chosen key.
-type latest struct {
-	keys *inserts
-	n    uint64 // number of keys for which zipfian was made
+// latestChooser draws the number of keys that are newer than the chosen key.
+type latestChooser struct {
+	inserts  *insertTracker
+	keyCount uint64 // number of keys for which zipfian was made
 	zipfian
 }
 
-func (l *latest) next(r *rand.Rand) uint64 {
-	if n := l.keys.readable(); n != l.n {
-		l.n, l.zipfian = n, makeZipfian(float64(n), ycsbTheta, zeta(n))
+func (l *latestChooser) next(r *rand.Rand) uint64 {
+	if n := l.inserts.readableKeyCount(); n != l.keyCount {
+		l.keyCount, l.zipfian = n, makeZipfian(float64(n), ycsbTheta, zeta(n))
 	}
-	return l.n - 1 - l.zipfian.next(r)
+	return l.keyCount - 1 - l.zipfian.next(r)
 }
 
-// hotspot chooses uniformly among the first hot keys, or uniformly among the others.
-type hotspot struct {
-	hot, n uint64
-	share  float64 // share of the operations that goes to the first hot keys
+// hotspotChooser chooses uniformly among the first hot keys, or uniformly among the others.
+type hotspotChooser struct {
+	hotKeyCount, keyCount uint64
+	hotOpShare            float64 // share of the operations that goes to the first hot keys
 }
 
-func (h hotspot) next(r *rand.Rand) uint64 {
-	if r.Float64() < h.share {
-		return r.Uint64N(h.hot)
+func (h hotspotChooser) next(r *rand.Rand) uint64 {
+	if r.Float64() < h.hotOpShare {
+		return r.Uint64N(h.hotKeyCount)
 	}
-	return h.hot + r.Uint64N(h.n-h.hot)
+	return h.hotKeyCount + r.Uint64N(h.keyCount-h.hotKeyCount)
 }
 
 type scrambledZipfian struct {
 	zipfian
-	n uint64
+	keyCount uint64
 }
 
-func (s scrambledZipfian) next(r *rand.Rand) uint64 { return fnv64(s.zipfian.next(r)) % s.n }
+func (s scrambledZipfian) next(r *rand.Rand) uint64 { return fnv64(s.zipfian.next(r)) % s.keyCount }
 
 // fnv64 returns the FNV-1a hash of the eight bytes of v, low byte first, as an absolute value. YCSB scrambles in the
 // same way, so the same keys are popular.

@@ -11,7 +11,7 @@ import (
 )
 
 // draws returns how often c chose each key in n draws.
-func draws(c chooser, n, keys int) []int {
+func draws(c keyChooser, n, keys int) []int {
 	random := rand.New(rand.NewPCG(7, 11))
 	counts := make([]int, keys)
 	for range n {
@@ -56,7 +56,7 @@ func TestZipfianFollowsItsLaw(t *testing.T) {
 
 func TestScrambledZipfianSpreadsThePopularKeys(t *testing.T) {
 	const keys, n = 10_000, 1_000_000
-	c, err := newChooser(Zipfian, Hot{}, newInserts(keys))
+	c, err := newKeyChooser(Zipfian, Hot{}, newInsertTracker(keys))
 	require.NoError(t, err)
 	counts := draws(c, n, keys)
 	hottest := slices.Index(counts, slices.Max(counts))
@@ -69,7 +69,7 @@ func TestScrambledZipfianSpreadsThePopularKeys(t *testing.T) {
 
 func TestUniformIsUniform(t *testing.T) {
 	const keys, n = 100, 1_000_000
-	c, err := newChooser(Uniform, Hot{}, newInserts(keys))
+	c, err := newKeyChooser(Uniform, Hot{}, newInsertTracker(keys))
 	require.NoError(t, err)
 	chi := 0.0
 	for _, count := range draws(c, n, keys) {
@@ -81,7 +81,7 @@ func TestUniformIsUniform(t *testing.T) {
 }
 
 func TestZetaIsTheSum(t *testing.T) {
-	for _, n := range []uint64{1, 2, zetaExact, zetaExact + 1, 5_000, 1_000_000} {
+	for _, n := range []uint64{1, 2, maxExactZetaTerms, maxExactZetaTerms + 1, 5_000, 1_000_000} {
 		assert.InEpsilon(t, zetaSum(n), zeta(n), 1e-12, "n = %d", n)
 	}
 	assert.InEpsilon(t, ycsbZeta, zeta(ycsbItems), 1e-9, "YCSB has it precomputed")
@@ -91,12 +91,12 @@ func TestZetaIsTheSum(t *testing.T) {
 // SkewedLatestGenerator does the same.
 func TestLatestFollowsItsLaw(t *testing.T) {
 	const before, keys, n = 900, 1000, 1_000_000
-	all := newInserts(before)
-	c, err := newChooser(Latest, Hot{}, all)
+	all := newInsertTracker(before)
+	c, err := newKeyChooser(Latest, Hot{}, all)
 	require.NoError(t, err)
 	assert.Zero(t, draws(c, n/10, keys)[before], "nothing beyond the last key")
 	for range keys - before {
-		all.ended(all.take(), true)
+		all.finishInsert(all.allocateNumber(), true)
 	}
 	counts := draws(c, n, keys)
 	for i := range 2 {
@@ -116,7 +116,7 @@ func TestLatestFollowsItsLaw(t *testing.T) {
 // part.
 func TestHotspotFollowsItsLaw(t *testing.T) {
 	const keys, n = 100, 1_000_000
-	c, err := newChooser(Hotspot, DefaultHot, newInserts(keys))
+	c, err := newKeyChooser(Hotspot, DefaultHot, newInsertTracker(keys))
 	require.NoError(t, err)
 	chi := 0.0
 	for key, count := range draws(c, n, keys) {
@@ -131,8 +131,8 @@ func TestHotspotFollowsItsLaw(t *testing.T) {
 }
 
 func TestUnknownDistribution(t *testing.T) {
-	_, err := newChooser("normal", Hot{}, newInserts(1))
+	_, err := newKeyChooser("normal", Hot{}, newInsertTracker(1))
 	assert.ErrorContains(t, err, "latest or hotspot")
-	_, err = newChooser(Uniform, Hot{}, newInserts(0))
+	_, err = newKeyChooser(Uniform, Hot{}, newInsertTracker(0))
 	assert.Error(t, err)
 }

@@ -35,49 +35,49 @@ type EventSource interface {
 }
 
 const (
-	eventsPause   = 250 * time.Millisecond // between two requests
-	eventsTimeout = 3 * time.Second        // of the requests that delay the start and the end of a run
-	eventsTries   = 3                      // within eventsTimeout; the next gateway may answer
-	maxEvents     = 2000                   // from the cluster, in one run
+	eventsPollInterval = 250 * time.Millisecond // between two requests
+	eventsTimeout      = 3 * time.Second        // of the requests that delay the start and the end of a run
+	maxEventsAttempts  = 3                      // within eventsTimeout; the next gateway may answer
+	maxEvents          = 2000                   // from the cluster, in one run
 )
 
-// eventFollower copies the events of a cluster to the timeline of a run.
-type eventFollower struct {
+// eventPoller copies the events of a cluster to the timeline of a run.
+type eventPoller struct {
 	source EventSource
 
-	after    uint64
-	placed   bool      // after is known, so that all later events belong to the run
-	asked    time.Time // start of the last request that was answered
-	recorded int
-	lost     bool
-	err      error // of the last request
+	lastEventID      uint64
+	lastEventIDKnown bool      // after is known, so that all later events belong to the run
+	lastPollAt       time.Time // start of the last request that was answered
+	recordedEvents   int
+	eventsLost       bool
+	lastErr          error // of the last request
 
-	moving     bool // copies may be moving
-	askedMoves time.Time
+	movesInProgress bool // copies may be moving
+	lastMovesPollAt time.Time
 }
 
-// begin finds the newest event before the run.
-func (f *eventFollower) begin(ctx context.Context) {
-	f.moving = true
-	f.pollBriefly(ctx, nil)
-	if !f.placed {
-		f.asked = time.Now()
+// skipEarlierEvents finds the newest event before the run.
+func (f *eventPoller) skipEarlierEvents(ctx context.Context) {
+	f.movesInProgress = true
+	f.pollWithRetries(ctx, nil)
+	if !f.lastEventIDKnown {
+		f.lastPollAt = time.Now()
 	}
 }
 
-// run records events until stop is called. stop records the last ones, even if ctx has ended.
-func (f *eventFollower) run(ctx context.Context, to *Recorder) (stop func()) {
+// startPolling records events until stop is called. stop records the last ones, even if ctx has ended.
+func (f *eventPoller) startPolling(ctx context.Context, to *Recorder) (stop func()) {
 	polling, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		ticker := time.NewTicker(eventsPause)
+		ticker := time.NewTicker(eventsPollInterval)
 		defer ticker.Stop()
-		for !refused(polling, f.err) {
+		for !isPermanentError(polling, f.lastErr) {
 			select {
 			case <-ticker.C:
 				f.poll(polling, to)
-				f.askProgress(polling, to)
+				f.pollMoveProgress(polling, to)
 			case <-polling.Done():
 				return
 			}
@@ -86,56 +86,56 @@ func (f *eventFollower) run(ctx context.Context, to *Recorder) (stop func()) {
 	return func() {
 		cancel()
 		<-ended
-		f.pollBriefly(context.WithoutCancel(ctx), to)
+		f.pollWithRetries(context.WithoutCancel(ctx), to)
 	}
 }
 
-func (f *eventFollower) pollBriefly(ctx context.Context, to *Recorder) {
+func (f *eventPoller) pollWithRetries(ctx context.Context, to *Recorder) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	f.err = retry(ctx, eventsTries, func() error {
+	f.lastErr = retry(ctx, maxEventsAttempts, func() error {
 		f.poll(ctx, to)
-		return f.err
+		return f.lastErr
 	})
 }
 
 // poll makes one request. If to is nil, it records nothing.
-func (f *eventFollower) poll(ctx context.Context, to *Recorder) {
+func (f *eventPoller) poll(ctx context.Context, to *Recorder) {
 	asked := time.Now()
-	answer, err := f.source.Events(ctx, f.after)
-	f.err = err
+	answer, err := f.source.Events(ctx, f.lastEventID)
+	f.lastErr = err
 	if err != nil {
 		return
 	}
 	for _, e := range answer.Events {
 		switch {
-		case to == nil, !f.placed && e.Time.Before(f.asked):
-		case e.Type == typeMoves || e.Type == typeHandover:
-			f.moving = true
-			to.progress(func(s *Second) { s.Moved += max(e.Count, 1) })
-		case f.recorded == maxEvents:
-			f.lost = true
+		case to == nil, !f.lastEventIDKnown && e.Time.Before(f.lastPollAt):
+		case e.Type == eventTypeMoves || e.Type == eventTypeHandover:
+			f.movesInProgress = true
+			to.updateMoveProgress(func(s *Second) { s.Moved += max(e.Count, 1) })
+		case f.recordedEvents == maxEvents:
+			f.eventsLost = true
 		default:
 			// The event happened between the last request and now. That bounds the error if the clocks differ.
-			since := min(max(e.Time.Sub(f.asked), 0), time.Since(f.asked))
-			to.event(f.asked.Add(since), e.Text)
-			f.recorded++
+			since := min(max(e.Time.Sub(f.lastPollAt), 0), time.Since(f.lastPollAt))
+			to.recordEvent(f.lastPollAt.Add(since), e.Text)
+			f.recordedEvents++
 		}
 	}
-	f.lost = f.lost || f.placed && answer.Lost
-	f.after, f.placed, f.asked = max(f.after, answer.Newest), true, asked
+	f.eventsLost = f.eventsLost || f.lastEventIDKnown && answer.Lost
+	f.lastEventID, f.lastEventIDKnown, f.lastPollAt = max(f.lastEventID, answer.Newest), true, asked
 }
 
 // notes returns what is missing from the timeline. An empty timeline must not pass for a quiet cluster.
-func (f *eventFollower) notes() []string {
-	switch code := kverr.CodeOf(f.err); {
+func (f *eventPoller) notes() []string {
+	switch code := kverr.CodeOf(f.lastErr); {
 	case code == kverr.Unauthenticated || code == kverr.Forbidden:
 		return []string{"the cluster's events are not recorded: they need an admin token"}
-	case !f.placed:
-		return []string{fmt.Sprintf("the cluster's events are not recorded: %v", f.err)}
-	case f.err != nil:
-		return []string{fmt.Sprintf("the cluster's last events may be missing: %v", f.err)}
-	case f.lost:
+	case !f.lastEventIDKnown:
+		return []string{fmt.Sprintf("the cluster's events are not recorded: %v", f.lastErr)}
+	case f.lastErr != nil:
+		return []string{fmt.Sprintf("the cluster's last events may be missing: %v", f.lastErr)}
+	case f.eventsLost:
 		return []string{"some of the cluster's events are missing, because there were too many"}
 	}
 	return nil

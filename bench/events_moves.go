@@ -14,8 +14,8 @@ import (
 
 // The types of the events that are steps of a rebalance, in the words of the REST API.
 const (
-	typeMoves    = "moves"
-	typeHandover = "handover"
+	eventTypeMoves    = "moves"
+	eventTypeHandover = "handover"
 )
 
 // movesSource is an EventSource that knows how many copies must still move.
@@ -23,30 +23,30 @@ type movesSource interface {
 	movesLeft(ctx context.Context) (int, error)
 }
 
-// movesPause is the time between two questions for the progress.
-const movesPause = 900 * time.Millisecond
+// movesPollInterval is the time between two questions for the progress.
+const movesPollInterval = 900 * time.Millisecond
 
-// askProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while copies move.
+// pollMoveProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while copies move.
 // Without an answer, the seconds show only the steps.
-func (f *eventFollower) askProgress(ctx context.Context, to *Recorder) {
+func (f *eventPoller) pollMoveProgress(ctx context.Context, to *Recorder) {
 	source, ok := f.source.(movesSource)
-	if !ok || !f.moving || time.Since(f.askedMoves) < movesPause {
+	if !ok || !f.movesInProgress || time.Since(f.lastMovesPollAt) < movesPollInterval {
 		return
 	}
-	f.askedMoves = time.Now()
+	f.lastMovesPollAt = time.Now()
 	left, err := source.movesLeft(ctx)
 	if err != nil {
 		left = 0
 	}
-	f.moving = left > 0
-	to.progress(func(s *Second) { s.MovesLeft = left })
+	f.movesInProgress = left > 0
+	to.updateMoveProgress(func(s *Second) { s.MovesLeft = left })
 }
 
-// progress changes the figures about moves that the next Second gets.
-func (r *Recorder) progress(change func(*Second)) {
+// updateMoveProgress changes the figures about moves that the next Second gets.
+func (r *Recorder) updateMoveProgress(change func(*Second)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	change(&r.moves)
+	change(&r.moveProgress)
 }
 
 // movesText returns the progress of a rebalance for the line of a second; empty: nothing moves.

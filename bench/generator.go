@@ -28,25 +28,25 @@ type Generator struct {
 }
 
 // Limits for judging the generator. At bottleneckCPUShare it is the bottleneck. It is also the bottleneck if WakeLag at
-// p99 is above both other bottleneck limits and operations were dropped. At machineBusyNote there is only a note.
+// p99 is above both other bottleneck limits and operations were dropped. At machineBusyThreshold there is only a note.
 const (
-	bottleneckCPUShare  = 0.9
-	bottleneckWakeLag   = 2 * time.Millisecond
-	bottleneckWakeShare = 0.25 // of the latency at p99
-	machineBusyNote     = 0.95
-	// unloadedService is the multiple of the shortest service time up to which a target shows no queue of its own.
-	unloadedService = 1.25
+	bottleneckCPUShare   = 0.9
+	bottleneckWakeLag    = 2 * time.Millisecond
+	bottleneckWakeShare  = 0.25 // of the latency at p99
+	machineBusyThreshold = 0.95
+	// maxUnloadedServiceFactor is the multiple of the shortest service time up to which a target shows no queue of its own.
+	maxUnloadedServiceFactor = 1.25
 )
 
-// newGenerator returns the figures of the generator itself. res has all other figures of the operations.
-func newGenerator(res *Result, t *counts, u usage) Generator {
+// newGeneratorStats returns the figures of the generator itself. res has all other figures of the operations.
+func newGeneratorStats(res *Result, t *opStats, u cpuUsage) Generator {
 	a := res.Account
 	g := Generator{
-		Late: t.late, LateBlocked: t.lateBlocked, Skipped: t.skipped, Unsent: a.Unsent - t.skipped,
-		WakeLag: t.wakeLag.summarize(), ConnectionWait: t.connecting.summarize(), CPUSeconds: u.process.Seconds(),
+		Late: t.lateOps, LateBlocked: t.lateBlockedOps, Skipped: t.skippedOps, Unsent: a.Unsent - t.skippedOps,
+		WakeLag: t.wakeLag.summarize(), ConnectionWait: t.connectionWait.summarize(), CPUSeconds: u.processCPU.Seconds(),
 	}
 	if u.elapsed > 0 {
-		g.CPUShare = u.process.Seconds() / u.elapsed.Seconds() / float64(runtime.GOMAXPROCS(0))
+		g.CPUShare = u.processCPU.Seconds() / u.elapsed.Seconds() / float64(runtime.GOMAXPROCS(0))
 	}
 	if all := u.machineBusy + u.machineIdle; all > 0 {
 		g.MachineBusy = float64(u.machineBusy) / float64(all)
@@ -54,73 +54,73 @@ func newGenerator(res *Result, t *counts, u usage) Generator {
 	if res.Settings.Rate > 0 {
 		g.Scheduled = a.Due
 	}
-	g.judge(res.Latency.P99, a.Dropped)
-	g.judgeConnections(res, t.queued)
-	g.judgeWorkers(res)
-	if t.exhausted > 0 {
+	g.checkCPUBottleneck(res.Latency.P99, a.Dropped)
+	g.checkConnectionBottleneck(res, t.queuedForConnOps)
+	g.checkWorkerBottleneck(res)
+	if t.outOfSocketsOps > 0 {
 		g.Bottleneck = true
-		g.note("this machine had no file or port for the connections of %s operations: raise ulimit -n, or set --connections",
-			formatCount(float64(t.exhausted)))
+		g.addNote("this machine had no file or port for the connections of %s operations: raise ulimit -n, or set --connections",
+			formatCount(float64(t.outOfSocketsOps)))
 	}
 	if a.Dropped > 0 {
-		g.note("%s operations were never sent, so the latencies are a lower bound", formatCount(float64(a.Dropped)))
+		g.addNote("%s operations were never sent, so the latencies are a lower bound", formatCount(float64(a.Dropped)))
 	}
 	return g
 }
 
-func (g *Generator) note(format string, args ...any) {
+func (g *Generator) addNote(format string, args ...any) {
 	g.Notes = append(g.Notes, fmt.Sprintf(format, args...))
 }
 
-// matters reports whether a delay is a large part of the latency at p99. Both are in microseconds.
-func matters(delay, p99 float64) bool {
-	return delay > max(micros(int64(bottleneckWakeLag)), bottleneckWakeShare*p99)
+// isSignificantDelay reports whether a delay is a large part of the latency at p99. Both are in microseconds.
+func isSignificantDelay(delay, p99 float64) bool {
+	return delay > max(nanosToMicros(int64(bottleneckWakeLag)), bottleneckWakeShare*p99)
 }
 
-// judge decides whether the generator lacked CPU time. p99 is the measured latency in microseconds, and dropped is Account.Dropped.
-func (g *Generator) judge(p99 float64, dropped uint64) {
+// checkCPUBottleneck decides whether the generator lacked CPU time. p99 is the measured latency in microseconds, and dropped is Account.Dropped.
+func (g *Generator) checkCPUBottleneck(p99 float64, dropped uint64) {
 	if g.CPUShare >= bottleneckCPUShare {
 		g.Bottleneck = true
-		g.note("the generator used %.0f%% of the CPU time it may use: give it more cores or lower the load", 100*g.CPUShare)
+		g.addNote("the generator used %.0f%% of the CPU time it may use: give it more cores or lower the load", 100*g.CPUShare)
 	}
-	if matters(g.WakeLag.P99, p99) {
+	if isSignificantDelay(g.WakeLag.P99, p99) {
 		g.Bottleneck = g.Bottleneck || dropped > 0
-		g.note("%s of the latency at p99 is this machine's: the generator started operations late, because it had to wait for a CPU",
+		g.addNote("%s of the latency at p99 is this machine's: the generator started operations late, because it had to wait for a CPU",
 			formatMicros(g.WakeLag.P99))
 	}
 }
 
-// judgeConnections decides whether the connections were the limit. queued operations found all of them in use. That also
+// checkConnectionBottleneck decides whether the connections were the limit. queued operations found all of them in use. That also
 // happens in a stall of the target. So the connections are the limit only if the rate needs more of them on average.
-func (g *Generator) judgeConnections(res *Result, queued uint64) {
+func (g *Generator) checkConnectionBottleneck(res *Result, queued uint64) {
 	s, wait, some := res.Settings, g.ConnectionWait, res.Account.Due/100
 	mean, _ := res.serviceSeconds()
 	switch {
 	case queued > some && s.Connections < s.Workers:
-		g.Bottleneck = g.Bottleneck || s.Rate == 0 || s.Rate*mean > heldShare*float64(s.Connections)
-		g.note("%s operations waited up to %s for one of %d connections: raise --connections, or leave it out. "+
+		g.Bottleneck = g.Bottleneck || s.Rate == 0 || s.Rate*mean > minInTimeShare*float64(s.Connections)
+		g.addNote("%s operations waited up to %s for one of %d connections: raise --connections, or leave it out. "+
 			"That wait counts as latency, not as service time", formatCount(float64(queued)), formatMicros(wait.Max), s.Connections)
-	case wait.Count > some && matters(wait.P99, res.Latency.P99):
-		g.note("%s operations waited up to %s while the generator opened connections: use --warm-up to open them earlier",
+	case wait.Count > some && isSignificantDelay(wait.P99, res.Latency.P99):
+		g.addNote("%s operations waited up to %s while the generator opened connections: use --warm-up to open them earlier",
 			formatCount(float64(wait.Count)), formatMicros(wait.Max))
 	}
 }
 
-// judgeWorkers decides whether an open loop had too few workers. An overloaded target also keeps all of them busy. So they are
+// checkWorkerBottleneck decides whether an open loop had too few workers. An overloaded target also keeps all of them busy. So they are
 // the limit only if they could not hold the rate with a target that has no queue.
-func (g *Generator) judgeWorkers(res *Result) {
+func (g *Generator) checkWorkerBottleneck(res *Result) {
 	s := res.Settings
 	if g.LateBlocked == 0 && res.Account.Dropped == 0 {
 		return
 	}
 	mean, shortest := res.serviceSeconds()
-	switch needed := s.Rate * min(mean, unloadedService*shortest); {
+	switch needed := s.Rate * min(mean, maxUnloadedServiceFactor*shortest); {
 	case needed > float64(s.Workers):
 		g.Bottleneck = true
-		g.note("this rate and service time need about %s operations under way, and --outstanding allows %d: raise it",
+		g.addNote("this rate and service time need about %s operations under way, and --outstanding allows %d: raise it",
 			formatCount(needed), s.Workers)
 	case g.LateBlocked > 0 && !g.Bottleneck:
-		g.note("%s operations waited because %d were under way: the target did not hold the rate, or --outstanding is too low",
+		g.addNote("%s operations waited because %d were under way: the target did not hold the rate, or --outstanding is too low",
 			formatCount(float64(g.LateBlocked)), s.Workers)
 	}
 }
@@ -134,9 +134,9 @@ func (r *Result) serviceSeconds() (mean, shortest float64) {
 	return mean, shortest
 }
 
-// blame adds a note if the machine was busy, with the part of each user. members is the CPU time of the measured processes.
-func (g *Generator) blame(members, elapsed float64) {
-	if g.MachineBusy < machineBusyNote || elapsed <= 0 {
+// explainBusyMachine adds a note if the machine was busy, with the part of each user. members is the CPU time of the measured processes.
+func (g *Generator) explainBusyMachine(members, elapsed float64) {
+	if g.MachineBusy < machineBusyThreshold || elapsed <= 0 {
 		return
 	}
 	all := elapsed * float64(runtime.NumCPU())

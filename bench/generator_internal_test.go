@@ -15,10 +15,10 @@ func TestLateStartsMatterAsAPartOfLatencies(t *testing.T) {
 		matters  bool
 	}{{4, 26, false}, {4, 10, true}, {1.9, 2, false}, {50, 100, true}} {
 		g := Generator{WakeLag: Summary{P99: c.lag * 1000}, Unsent: 1} // a slot of the last moment
-		g.judge(c.p99*1000, 0)
+		g.checkCPUBottleneck(c.p99*1000, 0)
 		require.False(t, g.Bottleneck, "%+v", c)
 		require.Equal(t, c.matters, len(g.Notes) > 0)
-		g.judge(c.p99*1000, 1)
+		g.checkCPUBottleneck(c.p99*1000, 1)
 		require.Equal(t, c.matters, g.Bottleneck, "%+v", c)
 	}
 }
@@ -27,9 +27,9 @@ func TestLateStartsMatterAsAPartOfLatencies(t *testing.T) {
 func TestBusyMachine(t *testing.T) {
 	cpus := float64(runtime.NumCPU())
 	g := Generator{MachineBusy: 0.96, CPUSeconds: cpus}
-	g.blame(5*cpus, 10)
+	g.explainBusyMachine(5*cpus, 10)
 	require.Equal(t, []string{"this machine was 96% busy: 10% with the generator, 50% with the measured members, 36% with other programs"}, g.Notes)
 	g = Generator{MachineBusy: 0.5, CPUSeconds: 1}
-	g.blame(0, 10)
+	g.explainBusyMachine(0, 10)
 	require.Empty(t, g.Notes)
 }

@@ -42,8 +42,10 @@ func (h histogram) count() int64 {
 // rankOf returns the rank of a quantile among n values. It rounds as HdrHistogram does.
 func rankOf(quantile float64, n int64) int64 { return int64(quantile*float64(n) + 0.5) }
 
-// at returns a quantile, or 0 if there are no values.
-func (h histogram) at(quantile float64) time.Duration { return h.atRank(rankOf(quantile, h.count())) }
+// atQuantile returns a quantile, or 0 if there are no values.
+func (h histogram) atQuantile(quantile float64) time.Duration {
+	return h.atRank(rankOf(quantile, h.count()))
+}
 
 // atRank returns the value with this rank, counted from 1.
 func (h histogram) atRank(rank int64) time.Duration {
@@ -71,7 +73,7 @@ type Summary struct {
 	HDR string `json:"hdr,omitempty"`
 }
 
-func micros(ns int64) float64 { return float64(ns) / 1e3 }
+func nanosToMicros(ns int64) float64 { return float64(ns) / 1e3 }
 
 // summarize returns a summary without HDR.
 func (h histogram) summarize() Summary {
@@ -80,8 +82,8 @@ func (h histogram) summarize() Summary {
 	}
 	p := h.ValueAtPercentilesSlice([]float64{50, 90, 95, 99, 99.9, 99.99})
 	return Summary{
-		Count: uint64(h.TotalCount()), Mean: h.Mean() / 1e3, StdDev: h.StdDev() / 1e3, Min: micros(h.Min()), Max: micros(h.Max()),
-		P50: micros(p[0]), P90: micros(p[1]), P95: micros(p[2]), P99: micros(p[3]), P999: micros(p[4]), P9999: micros(p[5]),
+		Count: uint64(h.TotalCount()), Mean: h.Mean() / 1e3, StdDev: h.StdDev() / 1e3, Min: nanosToMicros(h.Min()), Max: nanosToMicros(h.Max()),
+		P50: nanosToMicros(p[0]), P90: nanosToMicros(p[1]), P95: nanosToMicros(p[2]), P99: nanosToMicros(p[3]), P999: nanosToMicros(p[4]), P9999: nanosToMicros(p[5]),
 	}
 }
 
@@ -132,7 +134,7 @@ func (s Summary) Percentiles() ([]Percentile, error) {
 	var all []Percentile
 	for i := 0; ; i++ {
 		percent := min(last, 100*(1-math.Pow(2, -float64(i)/percentileTicks)))
-		all = append(all, Percentile{percent, micros(h.ValueAtPercentile(percent))})
+		all = append(all, Percentile{percent, nanosToMicros(h.ValueAtPercentile(percent))})
 		if percent == last {
 			return all, nil
 		}

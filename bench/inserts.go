@@ -10,104 +10,104 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// inserts assigns the numbers of new keys. It also knows the limit below which every key is written. As in YCSB, no
+// insertTracker assigns the numbers of new keys. It also knows the limit below which every key is written. As in YCSB, no
 // operation reads a key before its insert was acknowledged.
-type inserts struct {
-	first uint64 // number of the first new key
-	limit atomic.Uint64
-	// earlier is the number of keys from first on that belong to earlier runs. The new keys follow them.
-	earlier atomic.Uint64
+type insertTracker struct {
+	firstNewKey uint64 // number of the first new key
+	ackedLimit  atomic.Uint64
+	// earlierRunKeys is the number of keys from first on that belong to earlier runs. The new keys follow them.
+	earlierRunKeys atomic.Uint64
 
-	mu   sync.Mutex
-	next uint64
-	// failed holds numbers to assign again: a gap would hold limit back forever.
-	failed []uint64
-	// written holds the keys above limit that were written while the insert at limit is in progress.
-	written map[uint64]struct{}
+	mu         sync.Mutex
+	nextNumber uint64
+	// failedNumbers holds numbers to assign again: a gap would hold limit back forever.
+	failedNumbers []uint64
+	// ackedAboveLimit holds the keys above limit that were written while the insert at limit is in progress.
+	ackedAboveLimit map[uint64]struct{}
 }
 
-func newInserts(first uint64) *inserts {
-	n := &inserts{first: first, next: first, written: make(map[uint64]struct{})}
-	n.limit.Store(first)
+func newInsertTracker(first uint64) *insertTracker {
+	n := &insertTracker{firstNewKey: first, nextNumber: first, ackedAboveLimit: make(map[uint64]struct{})}
+	n.ackedLimit.Store(first)
 	return n
 }
 
-// key returns the number in the name of a key. It leaves out the keys of earlier runs, which may have gaps.
-func (n *inserts) key(number uint64) uint64 {
-	if number < n.first {
+// storedKeyNumber returns the number in the name of a key. It leaves out the keys of earlier runs, which may have gaps.
+func (n *insertTracker) storedKeyNumber(number uint64) uint64 {
+	if number < n.firstNewKey {
 		return number
 	}
-	return number + n.earlier.Load()
+	return number + n.earlierRunKeys.Load()
 }
 
-// readable returns the limit below which every key is written.
-func (n *inserts) readable() uint64 { return n.limit.Load() }
+// readableKeyCount returns the limit below which every key is written.
+func (n *insertTracker) readableKeyCount() uint64 { return n.ackedLimit.Load() }
 
-// end returns the number after the last one that take has returned.
-func (n *inserts) end() uint64 {
+// allocatedEnd returns the number after the last one that take has returned.
+func (n *insertTracker) allocatedEnd() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.next
+	return n.nextNumber
 }
 
-// take returns the number of a key to insert. The caller must call ended afterwards.
-func (n *inserts) take() uint64 {
+// allocateNumber returns the number of a key to insert. The caller must call ended afterwards.
+func (n *insertTracker) allocateNumber() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if last := len(n.failed) - 1; last >= 0 {
-		number := n.failed[last]
-		n.failed = n.failed[:last]
+	if last := len(n.failedNumbers) - 1; last >= 0 {
+		number := n.failedNumbers[last]
+		n.failedNumbers = n.failedNumbers[:last]
 		return number
 	}
-	n.next++
-	return n.next - 1
+	n.nextNumber++
+	return n.nextNumber - 1
 }
 
-func (n *inserts) ended(number uint64, written bool) {
+func (n *insertTracker) finishInsert(number uint64, written bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !written {
-		n.failed = append(n.failed, number)
+		n.failedNumbers = append(n.failedNumbers, number)
 		return
 	}
-	n.written[number] = struct{}{}
-	limit := n.limit.Load()
+	n.ackedAboveLimit[number] = struct{}{}
+	limit := n.ackedLimit.Load()
 	for ; ; limit++ {
-		if _, there := n.written[limit]; !there {
+		if _, there := n.ackedAboveLimit[limit]; !there {
 			break
 		}
-		delete(n.written, limit)
+		delete(n.ackedAboveLimit, limit)
 	}
-	n.limit.Store(limit)
+	n.ackedLimit.Store(limit)
 }
 
 // beginRun gives a run keys of its own, and returns notes for its result.
 func (m *Mix) beginRun(ctx context.Context, t Target) (notes []string) {
-	if m.runs.Add(1) > 1 || !m.has(OpInsert) {
+	if m.runsStarted.Add(1) > 1 || !m.hasOpKind(OpInsert) {
 		return nil
 	}
-	end, err := listEnd(ctx, t, m.Keys)
+	end, err := findKeyEndByListing(ctx, t, m.Keys)
 	if err != nil {
-		end, err = probeEnd(ctx, t, m.Keys)
+		end, err = findKeyEndByProbing(ctx, t, m.Keys)
 	}
 	if err != nil {
 		return []string{fmt.Sprintf("inserts may have overwritten those of an earlier run, whose keys could not be read: %v", err)}
 	}
-	m.keys.earlier.Store(end - m.Keys.Count)
+	m.inserts.earlierRunKeys.Store(end - m.Keys.Count)
 	return nil
 }
 
-// listEnd returns the number after the last key that earlier runs have inserted behind keys.
-func listEnd(ctx context.Context, t Target, keys Keys) (uint64, error) {
-	target, ok := t.(bulk)
+// findKeyEndByListing returns the number after the last key that earlier runs have inserted behind keys.
+func findKeyEndByListing(ctx context.Context, t Target, keys Keys) (uint64, error) {
+	target, ok := t.(bulkTarget)
 	if !ok {
 		return 0, errNoListing
 	}
 	all, end := KeyRange{Prefix: keys.Prefix}, keys.Count
 	for start := all.key(end); ; {
-		page, more, err := target.page(ctx, start, append(all.key(MaxKeys-1), 0), false)
+		page, more, err := target.listPage(ctx, start, append(all.key(MaxKeys-1), 0), false)
 		for _, k := range page {
-			if number, ok := all.number(k.key); ok {
+			if number, ok := all.parseKeyNumber(k.key); ok {
 				end = number + 1
 			}
 		}
@@ -118,9 +118,9 @@ func listEnd(ctx context.Context, t Target, keys Keys) (uint64, error) {
 	}
 }
 
-// probeEnd is listEnd for a target without listings. It reads keys at growing distances, and starts again behind the last one
+// findKeyEndByProbing is findKeyEndByListing for a target without listings. It reads keys at growing distances, and starts again behind the last one
 // that exists. So it passes the gaps that failed inserts have left.
-func probeEnd(ctx context.Context, t Target, keys Keys) (uint64, error) {
+func findKeyEndByProbing(ctx context.Context, t Target, keys Keys) (uint64, error) {
 	end := keys.Count
 	for from := uint64(0); from != end; {
 		from = end

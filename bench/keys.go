@@ -30,8 +30,8 @@ func (r KeyRange) String() string {
 	return fmt.Sprintf("%s to %s", r.key(r.First), r.key(r.First+max(r.Count, 1)-1))
 }
 
-// number returns the number of a key. ok is false unless the key is the prefix and exactly twelve digits.
-func (r KeyRange) number(key []byte) (number uint64, ok bool) {
+// parseKeyNumber returns the number of a key. ok is false unless the key is the prefix and exactly twelve digits.
+func (r KeyRange) parseKeyNumber(key []byte) (number uint64, ok bool) {
 	digits, ok := bytes.CutPrefix(key, []byte(r.Prefix))
 	if !ok || len(digits) != keyDigits {
 		return 0, false
@@ -40,8 +40,8 @@ func (r KeyRange) number(key []byte) (number uint64, ok bool) {
 	return number, err == nil
 }
 
-// owns reports whether the harness wrote the value of k. The name of a key is no proof: an application may use it, too.
-func (r KeyRange) owns(k storedKey) bool {
+// hasBenchValue reports whether the harness wrote the value of k. The name of a key is no proof: an application may use it, too.
+func (r KeyRange) hasBenchValue(k storedKey) bool {
 	switch {
 	case r.Counters:
 		_, err := strconv.ParseUint(string(k.value), 10, 63)
@@ -49,7 +49,7 @@ func (r KeyRange) owns(k storedKey) bool {
 	case len(k.value) == 0:
 		return r.Empty
 	case len(k.value) < MinValueSize:
-		return bytes.Equal(k.value, AppendValue(nil, k.key, loadCounter+k.number, len(k.value)))
+		return bytes.Equal(k.value, AppendValue(nil, k.key, loadCounterBase+k.number, len(k.value)))
 	}
 	_, err := CheckValue(k.key, k.value)
 	return err == nil
@@ -62,50 +62,50 @@ type storedKey struct {
 	number        uint64 // set by keyWalk
 }
 
-// change is a conditional write or delete of one key.
-type change struct {
-	key, value []byte
-	version    uint64 // that the key must have; 0: the key must be absent
-	remove     bool
+// keyMutation is a conditional write or delete of one key.
+type keyMutation struct {
+	key, value      []byte
+	expectedVersion uint64 // that the key must have; 0: the key must be absent
+	isDelete        bool
 }
 
-// bulk is a Target that reads and changes many keys in one request. Servers of older releases refuse these requests.
-type bulk interface {
-	// page lists the first keys from start on and below end. more is false if no key follows them.
-	page(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error)
-	// batch returns the error of each change, or one error for the whole request.
-	batch(ctx context.Context, changes []change) ([]error, error)
+// bulkTarget is a Target that reads and changes many keys in one request. Servers of older releases refuse these requests.
+type bulkTarget interface {
+	// listPage lists the first keys from start on and below end. more is false if no key follows them.
+	listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error)
+	// applyBatch returns the error of each change, or one error for the whole request.
+	applyBatch(ctx context.Context, changes []keyMutation) ([]error, error)
 }
 
 // Limits of one request to a bulk target.
 const (
-	pageLimit  = 2000    // keys
-	batchLimit = 500     // changes
-	batchBytes = 1 << 20 // of values; the last value may exceed it
-	pageBytes  = 8 << 20 // likewise; a gateway has the same limit
+	maxPageKeys       = 2000    // keys
+	maxBatchMutations = 500     // changes
+	maxBatchBytes     = 1 << 20 // of values; the last value may exceed it
+	maxPageBytes      = 8 << 20 // likewise; a gateway has the same limit
 )
 
 // errNoListing means that a target cannot list its keys.
 var errNoListing = errors.New("the target does not list keys")
 
-// refused reports whether a target lacks a kind of request, or does not allow it. A retry would not help.
-func refused(ctx context.Context, err error) bool {
+// isPermanentError reports whether a target lacks a kind of request, or does not allow it. A retry would not help.
+func isPermanentError(ctx context.Context, err error) bool {
 	code := kverr.CodeOf(err)
 	return err != nil && ctx.Err() == nil && !kverr.Retryable(code) && code != kverr.OutcomeUnknown
 }
 
 // keyWalk visits the keys of a range that exist.
 type keyWalk struct {
-	target Target
-	keys   KeyRange
-	values func() bool             // reports whether the next page needs values
-	visit  func([]storedKey) error // gets the keys in order
+	target      Target
+	keys        KeyRange
+	needsValues func() bool             // reports whether the next page needs values
+	visit       func([]storedKey) error // gets the keys in order
 }
 
-// list walks by listings. It returns errNoListing if the target refuses one. Keys that were visited before are below
+// walkByListing walks by listings. It returns errNoListing if the target refuses one. Keys that were visited before are below
 // w.keys.First then, so that read can continue.
-func (w *keyWalk) list(ctx context.Context) error {
-	target, ok := w.target.(bulk)
+func (w *keyWalk) walkByListing(ctx context.Context) error {
+	target, ok := w.target.(bulkTarget)
 	if !ok {
 		return errNoListing
 	}
@@ -114,11 +114,11 @@ func (w *keyWalk) list(ctx context.Context) error {
 	for more := true; more; {
 		var page []storedKey
 		err := retry(ctx, loadAttempts, func() (err error) {
-			page, more, err = target.page(ctx, start, end, w.values())
+			page, more, err = target.listPage(ctx, start, end, w.needsValues())
 			return err
 		})
 		switch {
-		case refused(ctx, err):
+		case isPermanentError(ctx, err):
 			return fmt.Errorf("%w: %w", errNoListing, err)
 		case err != nil:
 			return fmt.Errorf("list the keys: %w", err)
@@ -128,7 +128,7 @@ func (w *keyWalk) list(ctx context.Context) error {
 		start = append(bytes.Clone(page[len(page)-1].key), 0)
 		var numbered []storedKey
 		for _, k := range page {
-			k.number, ok = w.keys.number(k.key)
+			k.number, ok = w.keys.parseKeyNumber(k.key)
 			if ok {
 				numbered = append(numbered, k)
 				w.keys.First, w.keys.Count = k.number+1, limit-k.number-1
@@ -141,11 +141,11 @@ func (w *keyWalk) list(ctx context.Context) error {
 	return nil
 }
 
-// read walks with one read for each number of the range.
-func (w *keyWalk) read(ctx context.Context) error {
+// walkByGets walks with one read for each number of the range.
+func (w *keyWalk) walkByGets(ctx context.Context) error {
 	for w.keys.Count > 0 {
 		found := make([]storedKey, min(w.keys.Count, defaultWorkers))
-		err := each(ctx, uint64(len(found)), len(found), func(ctx context.Context, _ int, i uint64) error {
+		err := forEachParallel(ctx, uint64(len(found)), len(found), func(ctx context.Context, _ int, i uint64) error {
 			number := w.keys.First + i
 			key := w.keys.key(number)
 			err := retry(ctx, loadAttempts, func() error {
@@ -171,15 +171,15 @@ func (w *keyWalk) read(ctx context.Context) error {
 	return nil
 }
 
-// apply makes the changes, and returns how many took effect. It skips a change whose condition fails. The conditions
+// applyMutations makes the changes, and returns how many took effect. It skips a change whose condition fails. The conditions
 // make every retry safe.
-func apply(ctx context.Context, t Target, changes []change) (uint64, error) {
+func applyMutations(ctx context.Context, t Target, changes []keyMutation) (uint64, error) {
 	var applied atomic.Uint64
-	if target, ok := t.(bulk); ok && len(changes) > 0 {
+	if target, ok := t.(bulkTarget); ok && len(changes) > 0 {
 		// Whatever the batch leaves undone is sent key by key, with retries. That also reports the cause of a failure.
-		failures, err := target.batch(ctx, changes)
+		failures, err := target.applyBatch(ctx, changes)
 		if err == nil {
-			var undone []change
+			var undone []keyMutation
 			for i, failure := range failures {
 				if failure == nil {
 					applied.Add(1)
@@ -190,8 +190,8 @@ func apply(ctx context.Context, t Target, changes []change) (uint64, error) {
 			changes = undone
 		}
 	}
-	err := each(ctx, uint64(len(changes)), defaultWorkers, func(ctx context.Context, _ int, i uint64) error {
-		err := retry(ctx, loadAttempts, func() error { return applyOne(ctx, t, changes[i]) })
+	err := forEachParallel(ctx, uint64(len(changes)), defaultWorkers, func(ctx context.Context, _ int, i uint64) error {
+		err := retry(ctx, loadAttempts, func() error { return applyMutation(ctx, t, changes[i]) })
 		switch code := kverr.CodeOf(err); {
 		case err == nil:
 			applied.Add(1)
@@ -205,16 +205,16 @@ func apply(ctx context.Context, t Target, changes []change) (uint64, error) {
 
 // versionDeleter is a Target that can delete a key only if it has a given version.
 type versionDeleter interface {
-	deleteVersion(ctx context.Context, key []byte, version uint64) error
+	deleteIfVersion(ctx context.Context, key []byte, version uint64) error
 }
 
-func applyOne(ctx context.Context, t Target, c change) (err error) {
+func applyMutation(ctx context.Context, t Target, c keyMutation) (err error) {
 	conditional, ok := t.(versionDeleter)
 	switch {
-	case !c.remove:
-		_, err = t.CompareAndSwap(ctx, c.key, c.value, c.version)
+	case !c.isDelete:
+		_, err = t.CompareAndSwap(ctx, c.key, c.value, c.expectedVersion)
 	case ok:
-		err = conditional.deleteVersion(ctx, c.key, c.version)
+		err = conditional.deleteIfVersion(ctx, c.key, c.expectedVersion)
 	default:
 		_, err = t.Delete(ctx, c.key)
 	}

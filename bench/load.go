@@ -43,9 +43,9 @@ type Loaded struct {
 
 const loadAttempts = 10
 
-// loadCounter is the base of the counters in the values of a load phase. It is above every counter that a workload
+// loadCounterBase is the base of the counters in the values of a load phase. It is above every counter that a workload
 // reaches.
-const loadCounter = 1 << 62
+const loadCounterBase = 1 << 62
 
 // Load writes each key once, with a value that CheckValue accepts. It returns when all writes are acknowledged, or with
 // the first error that remains after the retries.
@@ -71,7 +71,7 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 		seed       rand.PCG
 	}
 	perWorker := make([]state, c.Workers)
-	err := each(ctx, c.Keys.Count, c.Workers, func(ctx context.Context, worker int, i uint64) error {
+	err := forEachParallel(ctx, c.Keys.Count, c.Workers, func(ctx context.Context, worker int, i uint64) error {
 		if err := limiter.Wait(ctx); err != nil {
 			return kverr.As(context.Cause(ctx))
 		}
@@ -80,7 +80,7 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 		i = c.First + bits.Rem64(high, low, c.Keys.Count)
 		b.seed.Seed(c.Seed, i)
 		b.key = c.Keys.Append(b.key[:0], i)
-		b.value = AppendValue(b.value[:0], b.key, loadCounter+i, c.Sizes.next(rand.New(&b.seed)))
+		b.value = AppendValue(b.value[:0], b.key, loadCounterBase+i, c.Sizes.next(rand.New(&b.seed)))
 		err := retry(ctx, c.Attempts, func() error {
 			_, err := c.Target.Put(ctx, b.key, b.value)
 			return err
@@ -97,7 +97,7 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 
 // Thin deletes all keys but the first of each every.
 func Thin(ctx context.Context, t Target, keys Keys, every uint64, workers int) error {
-	return each(ctx, keys.Count, workers, func(ctx context.Context, _ int, i uint64) error {
+	return forEachParallel(ctx, keys.Count, workers, func(ctx context.Context, _ int, i uint64) error {
 		if i%every == 0 {
 			return nil
 		}

@@ -18,9 +18,9 @@ import (
 // the logs of several generators or runs. Err returns the first write error. HistogramLog is not safe for concurrent
 // use.
 type HistogramLog struct {
-	w     *hdr.HistogramLogWriter
-	begun bool
-	err   error
+	w           *hdr.HistogramLogWriter
+	wroteHeader bool
+	err         error
 }
 
 // NewHistogramLog returns a HistogramLog that writes to w.
@@ -31,7 +31,7 @@ func NewHistogramLog(w io.Writer) *HistogramLog {
 // Err returns the first write error.
 func (l *HistogramLog) Err() error { return l.err }
 
-func (l *HistogramLog) do(write func() error) {
+func (l *HistogramLog) writeUnlessFailed(write func() error) {
 	if l.err != nil {
 		return
 	}
@@ -40,24 +40,24 @@ func (l *HistogramLog) do(write func() error) {
 	}
 }
 
-func (l *HistogramLog) begin(start time.Time) {
-	l.begun = true
+func (l *HistogramLog) writeHeader(start time.Time) {
+	l.wroteHeader = true
 	// Times in the log count from its base time, which is in whole seconds.
 	base := start.Truncate(time.Second).UnixMilli()
 	l.w.SetBaseTime(base)
-	l.do(func() error {
+	l.writeUnlessFailed(func() error {
 		return l.w.OutputComment("[Logged by kring bench; latency from the intended start, in nanoseconds]")
 	})
-	l.do(l.w.OutputLogFormatVersion)
-	l.do(func() error { return l.w.OutputBaseTime(base) })
-	l.do(func() error { return l.w.OutputStartTime(base) })
-	l.do(l.w.OutputLegend)
+	l.writeUnlessFailed(l.w.OutputLogFormatVersion)
+	l.writeUnlessFailed(func() error { return l.w.OutputBaseTime(base) })
+	l.writeUnlessFailed(func() error { return l.w.OutputStartTime(base) })
+	l.writeUnlessFailed(l.w.OutputLegend)
 }
 
-// interval writes the operations that ended between from and to. It sets the tag and the times of the histograms in c.
-func (l *HistogramLog) interval(from, to time.Time, c *counts) {
-	if !l.begun {
-		l.begin(from)
+// writeInterval writes the operations that ended between from and to. It sets the tag and the times of the histograms in c.
+func (l *HistogramLog) writeInterval(from, to time.Time, c *opStats) {
+	if !l.wroteHeader {
+		l.writeHeader(from)
 	}
 	for k := range kindCount {
 		h := c.latency[k]
@@ -67,14 +67,14 @@ func (l *HistogramLog) interval(from, to time.Time, c *counts) {
 		h.SetTag(k.String())
 		h.SetStartTimeMs(from.UnixMilli())
 		h.SetEndTimeMs(to.UnixMilli())
-		l.do(func() error { return l.w.OutputIntervalHistogram(h.Histogram) })
+		l.writeUnlessFailed(func() error { return l.w.OutputIntervalHistogram(h.Histogram) })
 	}
 }
 
 // CSV writes one line a second. Err returns the first write error. CSV is not safe for concurrent use.
 type CSV struct {
-	w      *csv.Writer
-	header bool
+	w           *csv.Writer
+	wroteHeader bool
 }
 
 // NewCSV returns a CSV that writes to w.
@@ -100,8 +100,8 @@ var csvLastColumns = []string{"rate", "cut_off", "unsent"}
 
 // Second writes one line. It can serve as Config.OnSecond.
 func (c *CSV) Second(s Second) {
-	if !c.header {
-		c.header = true
+	if !c.wroteHeader {
+		c.wroteHeader = true
 		_ = c.w.Write(slices.Concat(csvColumns, kindNames[:], csvLastColumns)) // Err returns the error
 	}
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }

@@ -194,7 +194,7 @@ func (w *world) truth(all []request) (t truth) {
 	}
 	from := max(w.warmUp, min(shortest, usual))
 	to := min(from+length, w.stop)
-	var inTime, judged float64
+	var inTime, evaluated float64
 	for _, q := range all {
 		if w.answered(q) && q.end >= from && q.end < to {
 			t.rate += 1 / (to - from).Seconds()
@@ -217,11 +217,11 @@ func (w *world) truth(all []request) (t truth) {
 				inTime++
 			}
 		}
-		judged++
+		evaluated++
 	}
 	t.held = !w.pace.Open()
-	if !t.held && inTime/max(judged, 1) >= 0.98 {
-		t.held, t.rate = true, w.pace.Rate*inTime/judged
+	if !t.held && inTime/max(evaluated, 1) >= 0.98 {
+		t.held, t.rate = true, w.pace.Rate*inTime/evaluated
 	}
 	return t
 }

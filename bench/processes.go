@@ -38,62 +38,62 @@ type ProcessSecond struct {
 
 // processReading is the resource use of a process since it started.
 type processReading struct {
-	life    string // differs after every restart
-	cpu     float64
-	memory  uint64
-	highest uint64 // peak memory; 0 if not known
-	written *uint64
+	incarnation       string // differs after every restart
+	cpuSeconds        float64
+	residentBytes     uint64
+	peakResidentBytes uint64 // peak memory; 0 if not known
+	diskWrittenBytes  *uint64
 }
 
-// meter adds up the resource use of processes across restarts.
-type meter struct {
-	find func() map[string]ProcessRef
-	read func(ctx context.Context, ref ProcessRef) (processReading, error)
+// processMeter adds up the resource use of processes across restarts.
+type processMeter struct {
+	listProcesses func() map[string]ProcessRef
+	readProcess   func(ctx context.Context, ref ProcessRef) (processReading, error)
 
 	start time.Time
-	// begun is true after the first reading. A process that appears later was started during the run.
-	begun    bool
-	uses     map[string]*metered
-	seconds  []ProcessSecond
-	lastLook time.Time
+	// hasFirstSample is true after the first reading. A process that appears later was started during the run.
+	hasFirstSample bool
+	processes      map[string]*meteredProcess
+	seconds        []ProcessSecond
+	lastSampleAt   time.Time
 }
 
-type metered struct {
-	use  ProcessUse
-	last processReading
-	// highestBefore is the peak memory that this process had reached before the run. Only a higher peak belongs to the
+type meteredProcess struct {
+	usage       ProcessUse
+	lastReading processReading
+	// peakMemoryBeforeRun is the peak memory that this process had reached before the run. Only a higher peak belongs to the
 	// run.
-	highestBefore uint64
+	peakMemoryBeforeRun uint64
 }
 
-func newMeter(find func() map[string]ProcessRef, start time.Time) *meter {
-	return &meter{find: find, read: readProcess, start: start, uses: make(map[string]*metered)}
+func newProcessMeter(find func() map[string]ProcessRef, start time.Time) *processMeter {
+	return &processMeter{listProcesses: find, readProcess: readProcess, start: start, processes: make(map[string]*meteredProcess)}
 }
 
-// lookTimeout bounds one reading: the metrics of a process that hangs must not delay the next reading.
-const lookTimeout = 900 * time.Millisecond
+// processSampleTimeout bounds one reading: the metrics of a process that hangs must not delay the next reading.
+const processSampleTimeout = 900 * time.Millisecond
 
-// run reads all processes now and every second, until stop is called. stop takes the last reading.
-func (m *meter) run(ctx context.Context) (stop func()) {
-	m.look(ctx, time.Now())
-	end := everySecond(func() { m.look(ctx, time.Now()) })
+// startSampling reads all processes now and every second, until stop is called. stop takes the last reading.
+func (m *processMeter) startSampling(ctx context.Context) (stop func()) {
+	m.sampleProcesses(ctx, time.Now())
+	end := everySecond(func() { m.sampleProcesses(ctx, time.Now()) })
 	return func() {
 		end()
-		m.look(ctx, time.Now())
+		m.sampleProcesses(ctx, time.Now())
 	}
 }
 
-// look reads all processes. A process that it cannot read counts as not running.
-func (m *meter) look(ctx context.Context, now time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+// sampleProcesses reads all processes. A process that it cannot read counts as not running.
+func (m *processMeter) sampleProcesses(ctx context.Context, now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, processSampleTimeout)
 	defer cancel()
-	refs := m.find()
+	refs := m.listProcesses()
 	readings := make(map[string]processReading, len(refs))
 	var mu sync.Mutex
 	var reading sync.WaitGroup
 	for name, ref := range refs {
 		reading.Go(func() {
-			r, err := m.read(ctx, ref)
+			r, err := m.readProcess(ctx, ref)
 			if err != nil {
 				return
 			}
@@ -103,66 +103,66 @@ func (m *meter) look(ctx context.Context, now time.Time) {
 		})
 	}
 	reading.Wait()
-	m.take(now, readings)
+	m.recordReadings(now, readings)
 }
 
-// take adds one reading of all processes.
-func (m *meter) take(now time.Time, readings map[string]processReading) {
+// recordReadings adds one reading of all processes.
+func (m *processMeter) recordReadings(now time.Time, readings map[string]processReading) {
 	second := ProcessSecond{At: now.Sub(m.start).Seconds(), CPU: map[string]float64{}, Memory: map[string]uint64{}}
 	for name, r := range readings {
-		used := m.add(name, r)
-		if length := now.Sub(m.lastLook).Seconds(); m.begun && length > 0 {
+		used := m.addReading(name, r)
+		if length := now.Sub(m.lastSampleAt).Seconds(); m.hasFirstSample && length > 0 {
 			second.CPU[name] = used / length
 		}
-		second.Memory[name] = r.memory
+		second.Memory[name] = r.residentBytes
 	}
-	if m.begun {
+	if m.hasFirstSample {
 		m.seconds = append(m.seconds, second)
 	}
-	m.begun, m.lastLook = true, now
+	m.hasFirstSample, m.lastSampleAt = true, now
 }
 
-// add adds one reading of a process. It returns the CPU seconds since the previous reading.
-func (m *meter) add(name string, r processReading) float64 {
-	u := m.uses[name]
+// addReading adds one reading of a process. It returns the CPU seconds since the previous reading.
+func (m *processMeter) addReading(name string, r processReading) float64 {
+	u := m.processes[name]
 	if u == nil {
-		u = &metered{use: ProcessUse{Name: name}}
-		m.uses[name] = u
-		if !m.begun {
-			u.last, u.highestBefore = r, r.highest
+		u = &meteredProcess{usage: ProcessUse{Name: name}}
+		m.processes[name] = u
+		if !m.hasFirstSample {
+			u.lastReading, u.peakMemoryBeforeRun = r, r.peakResidentBytes
 		}
 	}
 	// The process is new or was restarted, so all of its use belongs to the run.
-	if r.life != u.last.life {
-		u.use.Starts++
-		u.last, u.highestBefore = processReading{}, 0
+	if r.incarnation != u.lastReading.incarnation {
+		u.usage.Starts++
+		u.lastReading, u.peakMemoryBeforeRun = processReading{}, 0
 	}
-	used := max(0, r.cpu-u.last.cpu)
-	u.use.CPUSeconds += used
-	if r.written != nil {
+	used := max(0, r.cpuSeconds-u.lastReading.cpuSeconds)
+	u.usage.CPUSeconds += used
+	if r.diskWrittenBytes != nil {
 		before := uint64(0)
-		if u.last.written != nil {
-			before = *u.last.written
+		if u.lastReading.diskWrittenBytes != nil {
+			before = *u.lastReading.diskWrittenBytes
 		}
-		if u.use.DiskWritten == nil {
-			u.use.DiskWritten = new(uint64)
+		if u.usage.DiskWritten == nil {
+			u.usage.DiskWritten = new(uint64)
 		}
-		*u.use.DiskWritten += *r.written - min(before, *r.written)
+		*u.usage.DiskWritten += *r.diskWrittenBytes - min(before, *r.diskWrittenBytes)
 	}
-	u.use.PeakMemory = max(u.use.PeakMemory, r.memory)
-	if r.highest > u.highestBefore {
-		u.use.PeakMemory = max(u.use.PeakMemory, r.highest)
+	u.usage.PeakMemory = max(u.usage.PeakMemory, r.residentBytes)
+	if r.peakResidentBytes > u.peakMemoryBeforeRun {
+		u.usage.PeakMemory = max(u.usage.PeakMemory, r.peakResidentBytes)
 	}
-	u.last = r
+	u.lastReading = r
 	return used
 }
 
-// fill writes the measured resource use into res.
-func (m *meter) fill(res *Result) {
+// fillResult writes the measured resource use into res.
+func (m *processMeter) fillResult(res *Result) {
 	var disk uint64
-	known := len(m.uses) > 0
-	for _, name := range slices.Sorted(maps.Keys(m.uses)) {
-		u := m.uses[name].use
+	known := len(m.processes) > 0
+	for _, name := range slices.Sorted(maps.Keys(m.processes)) {
+		u := m.processes[name].usage
 		if res.Operations > 0 {
 			u.PerMillion = u.CPUSeconds / float64(res.Operations) * 1e6
 		}
@@ -181,11 +181,11 @@ func (m *meter) fill(res *Result) {
 
 // UseDuring returns what the processes use while work runs, in the order of their names.
 func UseDuring(ctx context.Context, find func() map[string]ProcessRef, work func() error) ([]ProcessUse, error) {
-	m := newMeter(find, time.Now())
-	stop := m.run(ctx)
+	m := newProcessMeter(find, time.Now())
+	stop := m.startSampling(ctx)
 	err := work()
 	stop()
 	var r Result
-	m.fill(&r)
+	m.fillResult(&r)
 	return r.Processes, err
 }

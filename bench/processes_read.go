@@ -30,10 +30,10 @@ func readProcess(ctx context.Context, ref ProcessRef) (processReading, error) {
 	if response.StatusCode != http.StatusOK {
 		return processReading{}, fmt.Errorf("metrics of %s: %s", ref.Metrics, response.Status)
 	}
-	return readMetrics(io.LimitReader(response.Body, metricsBytes))
+	return readMetrics(io.LimitReader(response.Body, maxMetricsBytes))
 }
 
-const metricsBytes = 16 << 20
+const maxMetricsBytes = 16 << 20
 
 // readMetrics reads the process metrics of Prometheus' client libraries. They do not include disk writes.
 func readMetrics(r io.Reader) (processReading, error) {
@@ -57,8 +57,8 @@ func readMetrics(r io.Reader) (processReading, error) {
 		return processReading{}, errors.New("metrics: there is no process_cpu_seconds_total")
 	}
 	return processReading{
-		life: strconv.FormatFloat(values["process_start_time_seconds"], 'f', -1, 64), cpu: cpu,
-		memory: uint64(values["process_resident_memory_bytes"]),
+		incarnation: strconv.FormatFloat(values["process_start_time_seconds"], 'f', -1, 64), cpuSeconds: cpu,
+		residentBytes: uint64(values["process_resident_memory_bytes"]),
 	}, nil
 }
 
@@ -85,18 +85,18 @@ func readProc(dir string) (processReading, error) {
 	if err := errors.Join(err, errSystem); err != nil {
 		return processReading{}, fmt.Errorf("process: %s/stat: %w", dir, err)
 	}
-	r := processReading{life: dir + " " + fields[startTime], cpu: float64(user+system) / ticksPerSecond}
+	r := processReading{incarnation: dir + " " + fields[startTime], cpuSeconds: float64(user+system) / ticksPerSecond}
 	kib := func(name string) uint64 {
-		n, err := strconv.ParseUint(strings.TrimSuffix(firstField(dir+"/status", name), " kB"), 10, 64)
+		n, err := strconv.ParseUint(strings.TrimSuffix(readProcField(dir+"/status", name), " kB"), 10, 64)
 		if err != nil {
 			return 0
 		}
 		return n << 10
 	}
-	r.memory, r.highest = kib("VmRSS"), kib("VmHWM")
+	r.residentBytes, r.peakResidentBytes = kib("VmRSS"), kib("VmHWM")
 	// The system may hide io for the processes of other users.
-	if n, err := strconv.ParseUint(firstField(dir+"/io", "write_bytes"), 10, 64); err == nil {
-		r.written = &n
+	if n, err := strconv.ParseUint(readProcField(dir+"/io", "write_bytes"), 10, 64); err == nil {
+		r.diskWrittenBytes = &n
 	}
 	return r, nil
 }

@@ -21,10 +21,10 @@ func written(n uint64) *uint64 { return &n }
 func TestMeterAddsUpLives(t *testing.T) {
 	start := time.Now()
 	now := map[string]processReading{}
-	m := newMeter(func() map[string]ProcessRef {
+	m := newProcessMeter(func() map[string]ProcessRef {
 		return map[string]ProcessRef{"n1": {Pid: 1}, "n2": {Pid: 2}, "n3": {Metrics: "n3"}}
 	}, start)
-	m.read = func(_ context.Context, ref ProcessRef) (processReading, error) {
+	m.readProcess = func(_ context.Context, ref ProcessRef) (processReading, error) {
 		r, ok := now[fmt.Sprint(ref.Pid, ref.Metrics)]
 		if !ok {
 			return r, errors.New("away")
@@ -33,25 +33,25 @@ func TestMeterAddsUpLives(t *testing.T) {
 	}
 	look := func(second int, readings map[string]processReading) {
 		now = readings
-		m.look(t.Context(), start.Add(time.Duration(second)*time.Second))
+		m.sampleProcesses(t.Context(), start.Add(time.Duration(second)*time.Second))
 	}
 	// n1 runs all the time, n2 is killed and restarted, n3 joins.
 	look(0, map[string]processReading{
-		"1": {life: "a", cpu: 100, memory: 50, highest: 900, written: written(1000)},
-		"2": {life: "b", cpu: 200, memory: 60, highest: 60, written: written(1)},
+		"1": {incarnation: "a", cpuSeconds: 100, residentBytes: 50, peakResidentBytes: 900, diskWrittenBytes: written(1000)},
+		"2": {incarnation: "b", cpuSeconds: 200, residentBytes: 60, peakResidentBytes: 60, diskWrittenBytes: written(1)},
 	})
 	look(1, map[string]processReading{
-		"1": {life: "a", cpu: 101, memory: 70, highest: 900, written: written(1500)},
-		"2": {life: "b", cpu: 200.5, memory: 60, highest: 80, written: written(11)},
+		"1": {incarnation: "a", cpuSeconds: 101, residentBytes: 70, peakResidentBytes: 900, diskWrittenBytes: written(1500)},
+		"2": {incarnation: "b", cpuSeconds: 200.5, residentBytes: 60, peakResidentBytes: 80, diskWrittenBytes: written(11)},
 	})
-	look(2, map[string]processReading{"1": {life: "a", cpu: 101, memory: 65, highest: 900, written: written(1500)}})
+	look(2, map[string]processReading{"1": {incarnation: "a", cpuSeconds: 101, residentBytes: 65, peakResidentBytes: 900, diskWrittenBytes: written(1500)}})
 	look(4, map[string]processReading{
-		"1":   {life: "a", cpu: 102, memory: 65, highest: 900, written: written(1600)},
-		"2":   {life: "c", cpu: 3, memory: 40, highest: 45, written: written(7)},
-		"0n3": {life: "d", cpu: 0.25, memory: 20},
+		"1":   {incarnation: "a", cpuSeconds: 102, residentBytes: 65, peakResidentBytes: 900, diskWrittenBytes: written(1600)},
+		"2":   {incarnation: "c", cpuSeconds: 3, residentBytes: 40, peakResidentBytes: 45, diskWrittenBytes: written(7)},
+		"0n3": {incarnation: "d", cpuSeconds: 0.25, residentBytes: 20},
 	})
 	r := &Result{Operations: 500_000, UserBytes: 100}
-	m.fill(r)
+	m.fillResult(r)
 	assert.Equal(t, []ProcessUse{
 		{Name: "n1", CPUSeconds: 2, PerMillion: 4, PeakMemory: 70, DiskWritten: written(600)},
 		{Name: "n2", CPUSeconds: 3.5, PerMillion: 7, PeakMemory: 80, DiskWritten: written(17), Starts: 1},
@@ -63,9 +63,9 @@ func TestMeterAddsUpLives(t *testing.T) {
 	assert.Equal(t, map[string]float64{"n1": 0}, r.ProcessSeconds[1].CPU)
 	assert.Equal(t, map[string]float64{"n1": 0.5, "n2": 1.5, "n3": 0.125}, r.ProcessSeconds[2].CPU)
 
-	delete(m.uses, "n3")
+	delete(m.processes, "n3")
 	r = &Result{Operations: 1, UserBytes: 100}
-	m.fill(r)
+	m.fillResult(r)
 	assert.InDelta(t, 6.17, r.DiskPerUserByte, 1e-9)
 }
 
@@ -79,11 +79,11 @@ func TestReadProc(t *testing.T) {
 	file("io", "rchar: 1\nwrite_bytes: 4096\ncancelled_write_bytes: 0\n")
 	r, err := readProc(dir)
 	require.NoError(t, err)
-	assert.Equal(t, processReading{life: dir + " 5555", cpu: 1.5, memory: 1 << 20, highest: 2 << 20, written: written(4096)}, r)
+	assert.Equal(t, processReading{incarnation: dir + " 5555", cpuSeconds: 1.5, residentBytes: 1 << 20, peakResidentBytes: 2 << 20, diskWrittenBytes: written(4096)}, r)
 	require.NoError(t, os.Remove(filepath.Join(dir, "io")))
 	r, err = readProc(dir)
 	require.NoError(t, err)
-	assert.Nil(t, r.written, "not known is not none")
+	assert.Nil(t, r.diskWrittenBytes, "not known is not none")
 	file("stat", "42 (a) Z 1 42 42 0 -1 4194560 1 0 0 0 123 27 0 0 20 0 9 0 5555\n")
 	_, err = readProc(dir)
 	assert.ErrorContains(t, err, "ended")
@@ -95,7 +95,7 @@ func TestReadProc(t *testing.T) {
 
 	own, err := readProcess(t.Context(), ProcessRef{Pid: os.Getpid()})
 	require.NoError(t, err)
-	assert.Positive(t, own.memory)
+	assert.Positive(t, own.residentBytes)
 }
 
 func TestReadMetrics(t *testing.T) {
@@ -108,7 +108,7 @@ func TestReadMetrics(t *testing.T) {
 	defer server.Close()
 	r, err := readProcess(t.Context(), ProcessRef{Metrics: server.URL})
 	require.NoError(t, err)
-	assert.Equal(t, processReading{life: "1500000000", cpu: 12.5, memory: 3e6}, r)
+	assert.Equal(t, processReading{incarnation: "1500000000", cpuSeconds: 12.5, residentBytes: 3e6}, r)
 	text = strings.ReplaceAll(text, "process_cpu", "cpu")
 	_, err = readProcess(t.Context(), ProcessRef{Metrics: server.URL})
 	assert.ErrorContains(t, err, "process_cpu_seconds_total")

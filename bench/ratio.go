@@ -58,7 +58,7 @@ func Ratio(ctx context.Context, c RatioConfig) (Ratios, error) {
 	}
 	out := Ratios{A: c.A.Describe(), B: c.B.Describe(), Machine: readMachine()}
 	for n := 1; n <= c.Rounds; n++ {
-		round, err := c.round(ctx, n)
+		round, err := c.runRound(ctx, n)
 		if err != nil {
 			return out, fmt.Errorf("round %d: %w", n, err)
 		}
@@ -75,12 +75,12 @@ func Ratio(ctx context.Context, c RatioConfig) (Ratios, error) {
 	return out, nil
 }
 
-func (c *RatioConfig) round(ctx context.Context, n int) (Round, error) {
+func (c *RatioConfig) runRound(ctx context.Context, n int) (Round, error) {
 	turns := []Target{c.A, c.B}
 	results := make([]*Result, 2)
 	for i := range turns {
 		which := (i + n + 1) % 2 // odd rounds begin with A
-		r, err := c.turn(ctx, turns[which])
+		r, err := c.measureTarget(ctx, turns[which])
 		if err != nil {
 			return Round{}, fmt.Errorf("%s %v: %w", []string{"a", "b"}[which], turns[which].Describe().Endpoints, err)
 		}
@@ -93,7 +93,7 @@ func (c *RatioConfig) round(ctx context.Context, n int) (Round, error) {
 	}, nil
 }
 
-func (c *RatioConfig) turn(ctx context.Context, t Target) (*Result, error) {
+func (c *RatioConfig) measureTarget(ctx context.Context, t Target) (*Result, error) {
 	runner, err := NewRunner(Config{
 		Target: t, Workload: c.Workload, Pace: Pace{Workers: c.Workers}, WarmUp: c.WarmUp, Duration: c.Duration,
 	})

@@ -42,101 +42,101 @@ type Second struct {
 
 // Recorder collects operations and events. Workers are spread over shards, so that they rarely contend for a lock.
 type Recorder struct {
-	start  time.Time // of the measured part
-	shards []shard
-	log    *HistogramLog // nil for no log
-	rate   float64       // of an open loop
+	measureStart time.Time // of the measured part
+	shards       []shard
+	histogramLog *HistogramLog // nil for no log
+	targetRate   float64       // of an open loop
 
 	// mu guards the fields below. It is locked before a shard's lock, never after it.
-	mu       sync.Mutex
-	lastTick time.Time
-	total    counts
-	second   counts // keeps its histograms from one tick to the next
-	seconds  []Second
-	events   []Event
-	reported int    // number of events that are already in a Second
-	moves    Second // only Moved and MovesLeft, for the next Second
+	mu             sync.Mutex
+	lastTick       time.Time
+	total          opStats
+	tickCounts     opStats // keeps its histograms from one tick to the next
+	seconds        []Second
+	events         []Event
+	reportedEvents int    // number of events that are already in a Second
+	moveProgress   Second // only Moved and MovesLeft, for the next Second
 }
 
 type shard struct {
 	mu      sync.Mutex
-	current *counts
-	spare   *counts
+	current *opStats
+	spare   *opStats
 	_       [64]byte // keeps the locks of neighbouring shards on separate cache lines
 }
 
-// counts holds the totals of operations.
-type counts struct {
-	latency, service [kindCount]histogram // of successful operations; the Histogram inside is nil until its first use
-	failed           histogram            // latency of failed operations
-	refused          histogram            // latency of the failed operations that the target has answered
-	connecting       histogram            // waits for a connection
-	wakeLag          histogram            // how late the generator woke up for slots that it waited for
-	errors           map[kverr.Code]uint64
-	errorsByKind     [kindCount]map[kverr.Code]uint64
-	entries          uint64 // all operations, whatever their fate
-	userBytes        uint64 // bytes of keys and values in successful writes
-	waiting          uint64
-	withheld         uint64
-	queued           uint64 // operations that found all connections in use
-	exhausted        uint64 // operations for which this machine could open no connection
-	late             uint64
-	lateBlocked      uint64
-	skipped          uint64
+// opStats holds the totals of operations.
+type opStats struct {
+	latency, serviceTime [kindCount]histogram // of successful operations; the Histogram inside is nil until its first use
+	failedLatency        histogram            // latency of failed operations
+	refusedLatency       histogram            // latency of the failed operations that the target has answered
+	connectionWait       histogram            // waits for a connection
+	wakeLag              histogram            // how late the generator woke up for slots that it waited for
+	errors               map[kverr.Code]uint64
+	errorsByKind         [kindCount]map[kverr.Code]uint64
+	totalOps             uint64 // all operations, whatever their fate
+	userBytes            uint64 // bytes of keys and values in successful writes
+	interruptedOps       uint64
+	interruptedUnsentOps uint64
+	queuedForConnOps     uint64 // operations that found all connections in use
+	outOfSocketsOps      uint64 // operations for which this machine could open no connection
+	lateOps              uint64
+	lateBlockedOps       uint64
+	skippedOps           uint64
 }
 
 func newRecorder(start time.Time) *Recorder {
-	r := &Recorder{start: start, lastTick: start, shards: make([]shard, min(16, 2*runtime.GOMAXPROCS(0)))}
+	r := &Recorder{measureStart: start, lastTick: start, shards: make([]shard, min(16, 2*runtime.GOMAXPROCS(0)))}
 	for i := range r.shards {
-		r.shards[i].current, r.shards[i].spare = new(counts), new(counts)
+		r.shards[i].current, r.shards[i].spare = new(opStats), new(opStats)
 	}
 	return r
 }
 
 func (r *Recorder) shard(worker int) *shard { return &r.shards[worker%len(r.shards)] }
 
-func (r *Recorder) record(worker int, e *entry) {
+func (r *Recorder) record(worker int, e *opRecord) {
 	sh := r.shard(worker)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	sh.current.add(e)
 }
 
-// waited records how late the generator started a slot that it had waited for.
-func (r *Recorder) waited(worker int, lag time.Duration) {
+// recordWakeLag records how late the generator started a slot that it had waited for.
+func (r *Recorder) recordWakeLag(worker int, lag time.Duration) {
 	sh := r.shard(worker)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	use(&sh.current.wakeLag).record(lag)
+	ensureHistogram(&sh.current.wakeLag).record(lag)
 }
 
-// late counts a slot that was started late. blocked means that all other workers were busy.
-func (r *Recorder) late(worker int, blocked bool) {
+// recordLateStart counts a slot that was started late. blocked means that all other workers were busy.
+func (r *Recorder) recordLateStart(worker int, blocked bool) {
 	sh := r.shard(worker)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	sh.current.late++
+	sh.current.lateOps++
 	if blocked {
-		sh.current.lateBlocked++
+		sh.current.lateBlockedOps++
 	}
 }
 
-// event adds an event at the given time.
-func (r *Recorder) event(at time.Time, label string) {
+// recordEvent adds an event at the given time.
+func (r *Recorder) recordEvent(at time.Time, label string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.events = append(r.events, Event{At: at.Sub(r.start).Seconds(), Label: label})
+	r.events = append(r.events, Event{At: at.Sub(r.measureStart).Seconds(), Label: label})
 }
 
-// tick closes the second that ends now, and adds its counts to the total. It returns false if the second has no length
+// finishSecond closes the second that ends now, and adds its counts to the total. It returns false if the second has no length
 // and no content. For the last second, scheduled is the number of slots in the run: those without an entry are unsent.
-func (r *Recorder) tick(now time.Time, outstanding int, scheduled uint64) (Second, bool) {
+func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64) (Second, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Before(r.lastTick) { // the run has ended in its warm-up
 		now = r.lastTick
 	}
-	sum := &r.second
+	sum := &r.tickCounts
 	sum.reset()
 	for i := range r.shards {
 		sh := &r.shards[i]
@@ -147,67 +147,67 @@ func (r *Recorder) tick(now time.Time, outstanding int, scheduled uint64) (Secon
 		sh.spare.reset()
 	}
 	r.total.merge(sum)
-	if r.log != nil {
-		r.log.interval(r.lastTick, now, sum)
+	if r.histogramLog != nil {
+		r.histogramLog.writeInterval(r.lastTick, now, sum)
 	}
-	s := sum.second()
-	s.At, s.Length = now.Sub(r.start).Seconds(), now.Sub(r.lastTick).Seconds()
+	s := sum.summarizeSecond()
+	s.At, s.Length = now.Sub(r.measureStart).Seconds(), now.Sub(r.lastTick).Seconds()
 	if s.Length > 0 {
 		s.PerSecond = float64(s.Operations) / s.Length
 	}
-	s.Outstanding, s.Rate = outstanding, r.rate
-	s.Unsent += scheduled - min(scheduled, r.total.entries)
-	s.Moved, s.MovesLeft, r.moves.Moved = r.moves.Moved, r.moves.MovesLeft, 0
-	s.Events = append(s.Events, r.events[r.reported:]...)
-	r.reported, r.lastTick = len(r.events), now
-	if s.Length == 0 && sum.entries+s.Unsent == 0 && len(s.Events) == 0 {
+	s.Outstanding, s.Rate = outstanding, r.targetRate
+	s.Unsent += scheduled - min(scheduled, r.total.totalOps)
+	s.Moved, s.MovesLeft, r.moveProgress.Moved = r.moveProgress.Moved, r.moveProgress.MovesLeft, 0
+	s.Events = append(s.Events, r.events[r.reportedEvents:]...)
+	r.reportedEvents, r.lastTick = len(r.events), now
+	if s.Length == 0 && sum.totalOps+s.Unsent == 0 && len(s.Events) == 0 {
 		return s, false
 	}
 	r.seconds = append(r.seconds, s)
 	return s, true
 }
 
-// use returns h, and creates its Histogram at the first use.
-func use(h *histogram) histogram {
+// ensureHistogram returns h, and creates its Histogram at the first use.
+func ensureHistogram(h *histogram) histogram {
 	if h.Histogram == nil {
 		*h = newHistogram()
 	}
 	return *h
 }
 
-func (c *counts) add(e *entry) {
-	c.entries++
-	if e.connecting > 0 {
-		use(&c.connecting).record(e.connecting)
+func (c *opStats) add(e *opRecord) {
+	c.totalOps++
+	if e.connectionWait > 0 {
+		ensureHistogram(&c.connectionWait).record(e.connectionWait)
 	}
-	if e.queued {
-		c.queued++
+	if e.queuedForConn {
+		c.queuedForConnOps++
 	}
-	if e.exhausted {
-		c.exhausted++
+	if e.outOfSockets {
+		c.outOfSocketsOps++
 	}
-	switch e.fate {
-	case answered:
-		use(&c.latency[e.kind]).record(e.latency())
-		use(&c.service[e.kind]).record(e.ended.Sub(e.sent))
-		c.userBytes += uint64(e.written)
-	case failed:
-		use(&c.failed).record(e.latency())
-		if !e.silent {
-			use(&c.refused).record(e.latency())
+	switch e.outcome {
+	case outcomeAnswered:
+		ensureHistogram(&c.latency[e.kind]).record(e.latency())
+		ensureHistogram(&c.serviceTime[e.kind]).record(e.endedAt.Sub(e.sentAt))
+		c.userBytes += uint64(e.writtenBytes)
+	case outcomeFailed:
+		ensureHistogram(&c.failedLatency).record(e.latency())
+		if !e.unanswered {
+			ensureHistogram(&c.refusedLatency).record(e.latency())
 		}
-		addTo(&c.errors, e.code, 1)
-		addTo(&c.errorsByKind[e.kind], e.code, 1)
-	case waiting:
-		c.waiting++
-	case skipped:
-		c.skipped++
-	case withheld:
-		c.withheld++
+		addErrorCount(&c.errors, e.code, 1)
+		addErrorCount(&c.errorsByKind[e.kind], e.code, 1)
+	case outcomeInterrupted:
+		c.interruptedOps++
+	case outcomeSkipped:
+		c.skippedOps++
+	case outcomeInterruptedUnsent:
+		c.interruptedUnsentOps++
 	}
 }
 
-func addTo(m *map[kverr.Code]uint64, code kverr.Code, n uint64) {
+func addErrorCount(m *map[kverr.Code]uint64, code kverr.Code, n uint64) {
 	if *m == nil {
 		*m = make(map[kverr.Code]uint64)
 	}
@@ -217,47 +217,47 @@ func addTo(m *map[kverr.Code]uint64, code kverr.Code, n uint64) {
 // mergeHistogram adds the counts of the histogram from to the histogram to.
 func mergeHistogram(to *histogram, from histogram) {
 	if from.Histogram != nil && from.TotalCount() > 0 {
-		use(to).merge(from)
+		ensureHistogram(to).merge(from)
 	}
 }
 
-func (c *counts) merge(from *counts) {
+func (c *opStats) merge(from *opStats) {
 	for k := range kindCount {
 		mergeHistogram(&c.latency[k], from.latency[k])
-		mergeHistogram(&c.service[k], from.service[k])
+		mergeHistogram(&c.serviceTime[k], from.serviceTime[k])
 		for code, n := range from.errorsByKind[k] {
-			addTo(&c.errorsByKind[k], code, n)
+			addErrorCount(&c.errorsByKind[k], code, n)
 		}
 	}
-	mergeHistogram(&c.failed, from.failed)
-	mergeHistogram(&c.refused, from.refused)
-	mergeHistogram(&c.connecting, from.connecting)
+	mergeHistogram(&c.failedLatency, from.failedLatency)
+	mergeHistogram(&c.refusedLatency, from.refusedLatency)
+	mergeHistogram(&c.connectionWait, from.connectionWait)
 	mergeHistogram(&c.wakeLag, from.wakeLag)
 	for code, n := range from.errors {
-		addTo(&c.errors, code, n)
+		addErrorCount(&c.errors, code, n)
 	}
-	c.entries += from.entries
+	c.totalOps += from.totalOps
 	c.userBytes += from.userBytes
-	c.waiting += from.waiting
-	c.withheld += from.withheld
-	c.queued += from.queued
-	c.exhausted += from.exhausted
-	c.late += from.late
-	c.lateBlocked += from.lateBlocked
-	c.skipped += from.skipped
+	c.interruptedOps += from.interruptedOps
+	c.interruptedUnsentOps += from.interruptedUnsentOps
+	c.queuedForConnOps += from.queuedForConnOps
+	c.outOfSocketsOps += from.outOfSocketsOps
+	c.lateOps += from.lateOps
+	c.lateBlockedOps += from.lateBlockedOps
+	c.skippedOps += from.skippedOps
 }
 
 // reset sets all counts to zero, and keeps the memory of the histograms.
-func (c *counts) reset() {
+func (c *opStats) reset() {
 	old := *c
-	*c = counts{latency: old.latency, service: old.service, failed: old.failed, refused: old.refused, connecting: old.connecting, wakeLag: old.wakeLag}
+	*c = opStats{latency: old.latency, serviceTime: old.serviceTime, failedLatency: old.failedLatency, refusedLatency: old.refusedLatency, connectionWait: old.connectionWait, wakeLag: old.wakeLag}
 	for k := range kindCount {
 		clearHistogram(c.latency[k])
-		clearHistogram(c.service[k])
+		clearHistogram(c.serviceTime[k])
 	}
-	clearHistogram(c.failed)
-	clearHistogram(c.refused)
-	clearHistogram(c.connecting)
+	clearHistogram(c.failedLatency)
+	clearHistogram(c.refusedLatency)
+	clearHistogram(c.connectionWait)
 	clearHistogram(c.wakeLag)
 }
 
@@ -267,8 +267,8 @@ func clearHistogram(h histogram) {
 	}
 }
 
-// all returns one latency histogram for all kinds.
-func (c *counts) all() histogram {
+// mergedLatency returns one latency histogram for all kinds.
+func (c *opStats) mergedLatency() histogram {
 	var all histogram
 	for k := range kindCount {
 		mergeHistogram(&all, c.latency[k])
@@ -276,19 +276,19 @@ func (c *counts) all() histogram {
 	return all
 }
 
-func (c *counts) second() Second {
-	s := Second{ByKind: make(map[string]uint64), Errors: byName(c.errors), Late: c.late, Skipped: c.skipped, CutOff: c.waiting, Unsent: c.withheld}
+func (c *opStats) summarizeSecond() Second {
+	s := Second{ByKind: make(map[string]uint64), Errors: errorCountsByName(c.errors), Late: c.lateOps, Skipped: c.skippedOps, CutOff: c.interruptedOps, Unsent: c.interruptedUnsentOps}
 	for k := range kindCount {
 		if h := c.latency[k]; h.Histogram != nil && h.TotalCount() > 0 {
 			s.ByKind[k.String()] = uint64(h.TotalCount())
 		}
 	}
-	sum := c.all().summarize()
+	sum := c.mergedLatency().summarize()
 	s.Operations, s.P50, s.P99, s.P999, s.Max = sum.Count, sum.P50, sum.P99, sum.P999, sum.Max
 	return s
 }
 
-func byName(errors map[kverr.Code]uint64) map[string]uint64 {
+func errorCountsByName(errors map[kverr.Code]uint64) map[string]uint64 {
 	named := make(map[string]uint64, len(errors))
 	for code, n := range errors {
 		named[kverr.Name(code)] += n

@@ -20,9 +20,9 @@ func TestRecorderLosesNothing(t *testing.T) {
 	for w := range workers {
 		group.Go(func() {
 			for i := range each {
-				e := entry{kind: Kind(i % int(kindCount)), ended: time.Time{}.Add(time.Duration(i) * time.Microsecond)}
+				e := opRecord{kind: Kind(i % int(kindCount)), endedAt: time.Time{}.Add(time.Duration(i) * time.Microsecond)}
 				if i%10 == 0 {
-					e.fate, e.code = failed, kverr.Busy
+					e.outcome, e.code = outcomeFailed, kverr.Busy
 				}
 				r.record(w, &e)
 			}
@@ -32,7 +32,7 @@ func TestRecorderLosesNothing(t *testing.T) {
 	go func() { group.Wait(); close(done) }()
 	var ops, failed uint64
 	add := func() {
-		s, _ := r.tick(time.Now(), 0, 0)
+		s, _ := r.finishSecond(time.Now(), 0, 0)
 		ops += s.Operations
 		failed += s.Errors["busy"]
 	}
@@ -46,9 +46,9 @@ func TestRecorderLosesNothing(t *testing.T) {
 	}
 	assert.EqualValues(t, workers*each*9/10, ops)
 	assert.EqualValues(t, workers*each/10, failed)
-	assert.EqualValues(t, ops, r.total.all().TotalCount())
-	assert.EqualValues(t, workers*each, r.total.entries)
-	assert.EqualValues(t, failed, r.total.failed.TotalCount())
+	assert.EqualValues(t, ops, r.total.mergedLatency().TotalCount())
+	assert.EqualValues(t, workers*each, r.total.totalOps)
+	assert.EqualValues(t, failed, r.total.failedLatency.TotalCount())
 }
 
 func TestHistogramKeepsThreeDigitsAndClamps(t *testing.T) {
@@ -99,7 +99,7 @@ func BenchmarkRecord(b *testing.B) {
 		next++
 		workers.Unlock()
 		for p.Next() {
-			r.record(worker, &entry{kind: OpGet, due: r.start, sent: r.start, ended: r.start.Add(100 * time.Microsecond)})
+			r.record(worker, &opRecord{kind: OpGet, scheduledAt: r.measureStart, sentAt: r.measureStart, endedAt: r.measureStart.Add(100 * time.Microsecond)})
 		}
 	})
 }

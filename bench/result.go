@@ -83,30 +83,30 @@ type Settings struct {
 
 const closedLoopNote = "a closed loop sends nothing during a stall, so its p99 hides stalls: look at the slowest operation, or measure with --rate"
 
-// result computes the result of the run. stopped is the time when the last worker ended.
-func (r *Runner) result(b *books, stopped time.Time, u usage) (*Result, error) {
+// buildResult computes the result of the run. stopped is the time when the last worker ended.
+func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Result, error) {
 	c, rec := r.config, r.recorder
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	total := &rec.total
 	res := &Result{
-		Format: ResultFormat, Started: r.start.UTC(), Elapsed: max(0, stopped.Sub(r.start).Seconds()), Interrupted: !b.cut.IsZero(),
+		Format: ResultFormat, Started: r.measureStart.UTC(), Elapsed: max(0, stopped.Sub(r.measureStart).Seconds()), Interrupted: !b.interruptedAt.IsZero(),
 		Target: c.Target.Describe(), Settings: r.settings(), Machine: readMachine(), Versions: readVersions(),
-		Errors: byName(total.errors), CutOff: total.waiting, Notes: slices.Clone(c.Notes),
+		Errors: errorCountsByName(total.errors), CutOff: total.interruptedOps, Notes: slices.Clone(c.Notes),
 		Kinds: map[string]ByKind{}, Events: append([]Event{}, rec.events...), Seconds: append([]Second{}, rec.seconds...),
 	}
-	res.Account, res.Throughput = b.settle()
+	res.Account, res.Throughput = b.computeAccount()
 	res.Failed = res.Account.Failed
 	if !c.Pace.Open() {
-		res.FewestOfAWorker = slices.MinFunc(r.tallies, func(a, b tally) int { return cmp.Compare(a.arrived, b.arrived) }).arrived
+		res.FewestOfAWorker = slices.MinFunc(r.statsByWorker, func(a, b workerStats) int { return cmp.Compare(a.measuredAnswers, b.measuredAnswers) }).measuredAnswers
 		res.Notes = append(res.Notes, closedLoopNote)
 	}
 	var err error
-	if res.Latency, err = total.all().summarizeWithHDR(); err != nil {
+	if res.Latency, err = total.mergedLatency().summarizeWithHDR(); err != nil {
 		return nil, err
 	}
 	res.Operations, res.UserBytes = res.Latency.Count, total.userBytes
-	if res.FailedAfter, err = total.failed.summarizeWithHDR(); err != nil {
+	if res.FailedAfter, err = total.failedLatency.summarizeWithHDR(); err != nil {
 		return nil, err
 	}
 	for k := range kindCount {
@@ -114,28 +114,28 @@ func (r *Runner) result(b *books, stopped time.Time, u usage) (*Result, error) {
 		if of.Latency, err = total.latency[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
-		if of.Service, err = total.service[k].summarizeWithHDR(); err != nil {
+		if of.Service, err = total.serviceTime[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
-		of.Errors = byName(total.errorsByKind[k])
+		of.Errors = errorCountsByName(total.errorsByKind[k])
 		if of.Latency.Count > 0 || len(of.Errors) > 0 {
 			res.Kinds[k.String()] = of
 		}
 	}
-	res.Generator = newGenerator(res, total, u)
+	res.Generator = newGeneratorStats(res, total, u)
 	members := 0.0
-	if r.meter != nil {
-		r.meter.fill(res)
+	if r.processMeter != nil {
+		r.processMeter.fillResult(res)
 		for i := range res.Processes {
 			members += res.Processes[i].CPUSeconds
 		}
 	}
-	res.Generator.blame(members, u.elapsed.Seconds())
-	res.Notes = append(res.Notes, r.silences.notes()...)
-	if r.events != nil {
-		res.Notes = append(res.Notes, r.events.notes()...)
+	res.Generator.explainBusyMachine(members, u.elapsed.Seconds())
+	res.Notes = append(res.Notes, r.unanswered.notes()...)
+	if r.eventPoller != nil {
+		res.Notes = append(res.Notes, r.eventPoller.notes()...)
 	}
-	res.Thresholds = c.Thresholds.judge(res)
+	res.Thresholds = c.Thresholds.evaluate(res)
 	return res, nil
 }
 
@@ -148,7 +148,7 @@ func (r *Runner) settings() Settings {
 	if c.Pace.Open() {
 		s.Loop, s.Rate, s.MaxLag = "open", c.Pace.Rate, c.Pace.MaxLag.Seconds()
 	}
-	for _, h := range r.silences.hosts {
+	for _, h := range r.unanswered.pools {
 		s.Connections = min(s.Connections+h.config.Connections, s.Workers)
 	}
 	if m, ok := c.Workload.(*Mix); ok {
@@ -181,8 +181,8 @@ func (r *Result) Err() error {
 		return fmt.Errorf("%d values were read back wrong", n)
 	case r.Operations == 0 && r.Failed > 0:
 		return fmt.Errorf("all of %d operations failed: %s", r.Failed, formatErrors(r.Errors))
-	case r.Operations == 0 && r.lost() > 0:
-		return fmt.Errorf("none of %d operations was answered", r.lost())
+	case r.Operations == 0 && r.failedOrMissingOps() > 0:
+		return fmt.Errorf("none of %d operations was answered", r.failedOrMissingOps())
 	}
 	return nil
 }

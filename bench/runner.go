@@ -125,16 +125,16 @@ func (c *Config) setDefaults() {
 type Runner struct {
 	config Config
 
-	period
-	recorder *Recorder
-	meter    *meter         // nil if no process is measured
-	events   *eventFollower // nil if no events are recorded
-	silences *silenceWatch
+	runPeriod
+	recorder     *Recorder
+	processMeter *processMeter // nil if no process is measured
+	eventPoller  *eventPoller  // nil if no events are recorded
+	unanswered   *unansweredMonitor
 
-	tallies     []tally       // by worker; each worker writes its own when it ends
-	claimed     atomic.Uint64 // number of claimed slots, or of operations in a closed loop
-	outstanding atomic.Int64
-	running     chan struct{} // closed when Run has set the fields above
+	statsByWorker []workerStats // by worker; each worker writes its own when it ends
+	claimedOps    atomic.Uint64 // number of claimed slots, or of operations in a closed loop
+	inFlightOps   atomic.Int64
+	started       chan struct{} // closed when Run has set the fields above
 }
 
 // NewRunner returns a Runner for c, or an error if c is not valid. It does not start the run.
@@ -143,14 +143,14 @@ func NewRunner(c Config) (*Runner, error) {
 		return nil, err
 	}
 	c.setDefaults()
-	return &Runner{config: c, running: make(chan struct{}), tallies: make([]tally, c.Pace.Workers)}, nil
+	return &Runner{config: c, started: make(chan struct{}), statsByWorker: make([]workerStats, c.Pace.Workers)}, nil
 }
 
 // Mark adds an event to the timeline, with the current time. It waits until Run begins. Events after the end of the run
 // are not in the result.
 func (r *Runner) Mark(label string) {
-	<-r.running
-	r.recorder.event(time.Now(), label)
+	<-r.started
+	r.recorder.recordEvent(time.Now(), label)
 }
 
 // Run loads the target until the duration is over, the operations are done, or ctx ends. It returns the measured
@@ -158,32 +158,32 @@ func (r *Runner) Mark(label string) {
 // in progress, which the target ends by its own timeout. When ctx ends, they are cut off. Run may be called once.
 func (r *Runner) Run(ctx context.Context) (*Result, error) {
 	if r.config.Events != nil {
-		r.events = &eventFollower{source: r.config.Events}
-		r.events.begin(ctx)
+		r.eventPoller = &eventPoller{source: r.config.Events}
+		r.eventPoller.skipEarlierEvents(ctx)
 	}
 	if m, ok := r.config.Workload.(*Mix); ok {
 		r.config.Notes = slices.Concat(r.config.Notes, m.beginRun(ctx, r.config.Target))
 	}
-	r.silences = newSilenceWatch(r.config.Target)
-	r.period = newPeriod(time.Now(), r.config.WarmUp, r.config.Duration)
-	r.recorder = newRecorder(r.start)
-	r.recorder.log, r.recorder.rate = r.config.Histograms, r.config.Pace.Rate
+	r.unanswered = newUnansweredMonitor(r.config.Target)
+	r.runPeriod = newRunPeriod(time.Now(), r.config.WarmUp, r.config.Duration)
+	r.recorder = newRecorder(r.measureStart)
+	r.recorder.histogramLog, r.recorder.targetRate = r.config.Histograms, r.config.Pace.Rate
 	interruption := make(chan time.Time, 1)
 	unwatch := context.AfterFunc(ctx, func() { interruption <- time.Now() })
-	close(r.running)
+	close(r.started)
 
 	var workers sync.WaitGroup
 	for i := range r.config.Pace.Workers {
-		workers.Go(func() { r.work(ctx, i) })
+		workers.Go(func() { r.runWorker(ctx, i) })
 	}
 	done := make(chan struct{})
 	go func() { workers.Wait(); close(done) }()
 
 	stopEvents := func() {}
-	if r.events != nil {
-		stopEvents = r.events.run(ctx, r.recorder)
+	if r.eventPoller != nil {
+		stopEvents = r.eventPoller.startPolling(ctx, r.recorder)
 	}
-	usage, stopped := r.watch(ctx, done)
+	usage, stopped := r.monitorUntilDone(ctx, done)
 	var cut time.Time
 	switch {
 	case !unwatch():
@@ -192,41 +192,41 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 		cut = stopped
 	}
 	stopEvents()
-	b := r.closeBooks(stopped, cut)
-	r.second(stopped, b.scheduled)
-	return r.result(b, stopped, usage)
+	b := r.collectTotals(stopped, cut)
+	r.reportSecond(stopped, b.scheduledOps)
+	return r.buildResult(b, stopped, usage)
 }
 
-// closeBooks collects what the workers know. stopped is the time when the last of them ended, and cut that of an interruption.
-func (r *Runner) closeBooks(stopped, cut time.Time) *books {
+// collectTotals collects what the workers know. stopped is the time when the last of them ended, and cut that of an interruption.
+func (r *Runner) collectTotals(stopped, cut time.Time) *runTotals {
 	c := &r.config
-	b := &books{period: r.period, total: &r.recorder.total, rate: c.Pace.Rate, cut: cut, until: r.end}
-	for i := range r.tallies {
-		b.merge(&r.tallies[i])
+	b := &runTotals{runPeriod: r.runPeriod, total: &r.recorder.total, targetRate: c.Pace.Rate, interruptedAt: cut, scheduleEnd: r.measureEnd}
+	for i := range r.statsByWorker {
+		b.merge(&r.statsByWorker[i])
 	}
 	switch {
-	case !cut.IsZero() && !r.over(cut):
-		b.until = cut
-	case c.Operations > 0 && r.claimed.Load() >= c.Operations && !r.over(stopped):
-		b.until, b.counted = stopped, true
+	case !cut.IsZero() && !r.hasEnded(cut):
+		b.scheduleEnd = cut
+	case c.Operations > 0 && r.claimedOps.Load() >= c.Operations && !r.hasEnded(stopped):
+		b.scheduleEnd, b.reachedOpLimit = stopped, true
 	}
-	if c.Pace.Open() && b.until.After(r.start) {
-		b.scheduled = r.slotsBefore(b.until) - r.slotsBefore(r.start)
-		b.lastSlots = r.slotsBefore(b.until) - r.slotsBefore(b.until.Add(-min(lastMoment, b.tolerance())))
+	if c.Pace.Open() && b.scheduleEnd.After(r.measureStart) {
+		b.scheduledOps = r.opsScheduledBefore(b.scheduleEnd) - r.opsScheduledBefore(r.measureStart)
+		b.opsInGracePeriod = r.opsScheduledBefore(b.scheduleEnd) - r.opsScheduledBefore(b.scheduleEnd.Add(-min(maxUnsentGracePeriod, b.latencyGrowthTolerance())))
 	}
 	return b
 }
 
-// due returns the time of slot n of an open loop.
-func (r *Runner) due(n uint64) time.Time {
+// scheduledTime returns the time of slot n of an open loop.
+func (r *Runner) scheduledTime(n uint64) time.Time {
 	const never = 1 << 62 // nanoseconds: the slots of a very low rate must not overflow
-	return r.begin.Add(time.Duration(min(math.Round(float64(n)/r.config.Pace.Rate*float64(time.Second)), never)))
+	return r.warmUpStart.Add(time.Duration(min(math.Round(float64(n)/r.config.Pace.Rate*float64(time.Second)), never)))
 }
 
-// slotsBefore returns the number of slots of an open loop that are due before t.
-func (r *Runner) slotsBefore(t time.Time) uint64 {
-	n := uint64(max(0, t.Sub(r.begin).Seconds()*r.config.Pace.Rate-1)) // due decides at the border
-	for r.due(n).Before(t) {
+// opsScheduledBefore returns the number of slots of an open loop that are due before t.
+func (r *Runner) opsScheduledBefore(t time.Time) uint64 {
+	n := uint64(max(0, t.Sub(r.warmUpStart).Seconds()*r.config.Pace.Rate-1)) // due decides at the border
+	for r.scheduledTime(n).Before(t) {
 		n++
 	}
 	if r.config.Operations > 0 {
@@ -235,9 +235,9 @@ func (r *Runner) slotsBefore(t time.Time) uint64 {
 	return n
 }
 
-// watch closes a second every second until the workers are done. It returns the CPU use of the measured part, and its
+// monitorUntilDone closes a second every second until the workers are done. It returns the CPU use of the measured part, and its
 // end. The last second stays open for late events.
-func (r *Runner) watch(ctx context.Context, done <-chan struct{}) (usage, time.Time) {
+func (r *Runner) monitorUntilDone(ctx context.Context, done <-chan struct{}) (cpuUsage, time.Time) {
 	if r.config.WarmUp > 0 {
 		select {
 		case <-done:
@@ -246,29 +246,29 @@ func (r *Runner) watch(ctx context.Context, done <-chan struct{}) (usage, time.T
 	}
 	stop := func() {}
 	if r.config.Processes != nil {
-		r.meter = newMeter(r.config.Processes, r.start)
-		stop = r.meter.run(context.WithoutCancel(ctx))
+		r.processMeter = newProcessMeter(r.config.Processes, r.measureStart)
+		stop = r.processMeter.startSampling(context.WithoutCancel(ctx))
 	}
-	before := readUsage()
+	before := readCPUUsage()
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
 		select {
 		case now := <-ticker.C:
-			r.second(now, 0)
+			r.reportSecond(now, 0)
 		case <-done:
-			after := readUsage()
+			after := readCPUUsage()
 			stop()
 			return after.since(before), time.Now()
 		}
 	}
 }
 
-func (r *Runner) second(now time.Time, scheduled uint64) {
-	for _, label := range r.silences.look() {
-		r.recorder.event(now, label)
+func (r *Runner) reportSecond(now time.Time, scheduled uint64) {
+	for _, label := range r.unanswered.pollEvents() {
+		r.recorder.recordEvent(now, label)
 	}
-	s, some := r.recorder.tick(now, int(r.outstanding.Load()), scheduled)
+	s, some := r.recorder.finishSecond(now, int(r.inFlightOps.Load()), scheduled)
 	if some && r.config.OnSecond != nil {
 		r.config.OnSecond(s)
 	}

@@ -16,12 +16,12 @@ import (
 
 // Sizes determines the lengths of values, in bytes. With the zero value, all values are empty.
 type Sizes struct {
-	kind        string // "" for one size
-	least, most int
-	zipfian     zipfian
-	file        string
-	block       int      // of a histogram: bytes per bucket
-	cumulative  []uint64 // of a histogram: number of values in this bucket and all before
+	kind               string // "" for one size
+	minBytes, maxBytes int
+	zipfian            zipfian
+	file               string
+	bucketBytes        int      // of a histogram: bytes per bucket
+	cumulativeCounts   []uint64 // of a histogram: number of values in this bucket and all before
 }
 
 const (
@@ -34,7 +34,7 @@ const (
 )
 
 // FixedSize returns Sizes that give all values the same length.
-func FixedSize(bytes int) Sizes { return Sizes{least: bytes, most: bytes} }
+func FixedSize(bytes int) Sizes { return Sizes{minBytes: bytes, maxBytes: bytes} }
 
 // ParseSizes parses one of these forms:
 //
@@ -60,7 +60,7 @@ func ParseSizes(text string) (Sizes, error) {
 		if err := errors.Join(err, errMost); !ok || err != nil || least >= most {
 			return Sizes{}, fmt.Errorf("value sizes %q: write %s:MIN-MAX, in bytes", text, kind)
 		}
-		s := Sizes{kind: kind, least: least, most: most}
+		s := Sizes{kind: kind, minBytes: least, maxBytes: most}
 		n := uint64(most - least + 1)
 		s.zipfian = makeZipfian(float64(n), ycsbTheta, zeta(n))
 		return s, nil
@@ -107,12 +107,12 @@ func readSizes(name string, r io.Reader) (Sizes, error) {
 		switch bucket, errBucket := strconv.Atoi(fields[0]); {
 		case err != nil:
 			return bad(number, "the second word must be a number")
-		case s.block == 0:
+		case s.bucketBytes == 0:
 			if fields[0] != "BlockSize" || n == 0 || n > MaxValueSize {
 				return bad(number, "the first line must be BlockSize and a number of bytes")
 			}
-			s.block = int(n)
-		case errBucket != nil || bucket < 0 || bucket >= maxBuckets || (bucket+1)*s.block > MaxValueSize:
+			s.bucketBytes = int(n)
+		case errBucket != nil || bucket < 0 || bucket >= maxBuckets || (bucket+1)*s.bucketBytes > MaxValueSize:
 			return bad(number, "the first word must be the number of a bucket, from 0")
 		default:
 			counts[bucket] += n
@@ -125,38 +125,38 @@ func readSizes(name string, r io.Reader) (Sizes, error) {
 	sum := uint64(0)
 	for bucket := range last + 1 {
 		sum += counts[bucket]
-		s.cumulative = append(s.cumulative, sum)
+		s.cumulativeCounts = append(s.cumulativeCounts, sum)
 	}
 	if sum == 0 {
 		return bad(number, "there is no value in any bucket")
 	}
-	s.least, s.most = s.sizeAt(0), s.sizeAt(sum-1)
+	s.minBytes, s.maxBytes = s.sizeAt(0), s.sizeAt(sum-1)
 	return s, nil
 }
 
 // sizeAt returns the size of the n-th value of a histogram.
 func (s Sizes) sizeAt(n uint64) int {
-	bucket, _ := slices.BinarySearch(s.cumulative, n+1)
-	return (bucket + 1) * s.block
+	bucket, _ := slices.BinarySearch(s.cumulativeCounts, n+1)
+	return (bucket + 1) * s.bucketBytes
 }
 
 func (s Sizes) next(r *rand.Rand) int {
 	switch s.kind {
 	case sizesUniform:
-		return s.least + r.IntN(s.most-s.least+1)
+		return s.minBytes + r.IntN(s.maxBytes-s.minBytes+1)
 	case sizesZipfian:
-		return s.least + int(s.zipfian.next(r))
+		return s.minBytes + int(s.zipfian.next(r))
 	case sizesHistogram:
-		return s.sizeAt(r.Uint64N(s.cumulative[len(s.cumulative)-1]))
+		return s.sizeAt(r.Uint64N(s.cumulativeCounts[len(s.cumulativeCounts)-1]))
 	}
-	return s.least
+	return s.minBytes
 }
 
 // Least returns the smallest size, in bytes.
-func (s Sizes) Least() int { return s.least }
+func (s Sizes) Least() int { return s.minBytes }
 
 // Fixed returns the size of all values. ok is false if sizes differ.
-func (s Sizes) Fixed() (bytes int, ok bool) { return s.least, s.kind == "" }
+func (s Sizes) Fixed() (bytes int, ok bool) { return s.minBytes, s.kind == "" }
 
 // String returns the form that ParseSizes parses.
 func (s Sizes) String() string {
@@ -164,7 +164,7 @@ func (s Sizes) String() string {
 	case sizesHistogram:
 		return s.kind + ":" + s.file
 	case "":
-		return strconv.Itoa(s.least)
+		return strconv.Itoa(s.minBytes)
 	}
-	return fmt.Sprintf("%s:%d-%d", s.kind, s.least, s.most)
+	return fmt.Sprintf("%s:%d-%d", s.kind, s.minBytes, s.maxBytes)
 }

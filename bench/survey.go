@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// surveyBytes limits the values that a survey reads. Of later keys it lists only names and sizes, so that a large data
+// maxSurveyValueBytes limits the values that a survey reads. Of later keys it lists only names and sizes, so that a large data
 // set is not read before each run.
-const surveyBytes = 256 << 20
+const maxSurveyValueBytes = 256 << 20
 
 // Survey is the state of a workload's keys before a run.
 type Survey struct {
@@ -29,48 +29,48 @@ type Survey struct {
 	// Listed is false if the target does not list keys. The survey then knows only the keys that the workload reads.
 	Listed bool
 
-	mix  *Mix
-	gaps []gap  // in order
-	next uint64 // number after the last visited key
-	read uint64 // bytes of values
+	mix            *Mix
+	missingRanges  []missingKeyRange // in order
+	nextKeyNumber  uint64            // number after the last visited key
+	valueBytesRead uint64            // bytes of values
 }
 
-// gap is a run of keys to write, each only if it has this version.
-type gap struct{ first, count, version uint64 }
+// missingKeyRange is a run of keys to write, each only if it has this version.
+type missingKeyRange struct{ first, count, version uint64 }
 
 // TakeSurvey looks at the keys of m in the target, and changes none. onSecond, if not nil, is called once a second with
 // the number of keys found.
 func TakeSurvey(ctx context.Context, t Target, m *Mix, onSecond func(found uint64)) (*Survey, error) {
 	s := &Survey{mix: m, Listed: true}
-	found, stop := progress(onSecond)
+	found, stop := startProgressCounter(onSecond)
 	defer stop()
-	walk := keyWalk{target: t, keys: m.Range(), values: func() bool { return s.read < surveyBytes }}
+	walk := keyWalk{target: t, keys: m.Range(), needsValues: func() bool { return s.valueBytesRead < maxSurveyValueBytes }}
 	walk.visit = func(keys []storedKey) error {
 		for _, k := range keys {
-			s.add(k)
+			s.recordKey(k)
 		}
 		found.Add(uint64(len(keys)))
 		return nil
 	}
-	if m.has(OpInsert) {
+	if m.hasOpKind(OpInsert) {
 		walk.keys.Count = MaxKeys
 	}
-	err := walk.list(ctx)
+	err := walk.walkByListing(ctx)
 	if errors.Is(err, errNoListing) {
 		s.Listed, err = false, nil
 		if m.Reads() {
 			walk.keys.Count = m.Keys.Count - min(walk.keys.First, m.Keys.Count)
-			err = walk.read(ctx)
+			err = walk.walkByGets(ctx)
 		}
 	}
-	s.absentBelow(m.Keys.Count)
+	s.markAbsentBelow(m.Keys.Count)
 	return s, err
 }
 
-func (s *Survey) add(k storedKey) {
-	s.absentBelow(k.number)
-	s.next, s.read = k.number+1, s.read+uint64(len(k.value))
-	if k.value != nil && !s.mix.Range().owns(k) {
+func (s *Survey) recordKey(k storedKey) {
+	s.markAbsentBelow(k.number)
+	s.nextKeyNumber, s.valueBytesRead = k.number+1, s.valueBytesRead+uint64(len(k.value))
+	if k.value != nil && !s.mix.Range().hasBenchValue(k) {
 		s.Foreign++
 		if s.Foreign == 1 {
 			s.FirstForeign = string(k.key)
@@ -82,33 +82,33 @@ func (s *Survey) add(k storedKey) {
 	switch {
 	case !s.mix.Reads() || k.number >= s.mix.Keys.Count:
 	case k.size < MinValueSize && s.mix.Verifies() && k.version != 0: // without a version, it cannot be replaced safely
-		s.gaps, s.Missing = append(s.gaps, gap{first: k.number, count: 1, version: k.version}), s.Missing+1
+		s.missingRanges, s.Missing = append(s.missingRanges, missingKeyRange{first: k.number, count: 1, version: k.version}), s.Missing+1
 	case fixed && k.size != uint64(size):
 		s.OtherSize++
 	}
 }
 
-// absentBelow records that no key exists between the last visited one and number.
-func (s *Survey) absentBelow(number uint64) {
+// markAbsentBelow records that no key exists between the last visited one and number.
+func (s *Survey) markAbsentBelow(number uint64) {
 	number = min(number, s.mix.Keys.Count)
-	if s.mix.Reads() && s.next < number {
-		s.gaps, s.Missing = append(s.gaps, gap{first: s.next, count: number - s.next}), s.Missing+number-s.next
+	if s.mix.Reads() && s.nextKeyNumber < number {
+		s.missingRanges, s.Missing = append(s.missingRanges, missingKeyRange{first: s.nextKeyNumber, count: number - s.nextKeyNumber}), s.Missing+number-s.nextKeyNumber
 	}
 }
 
-// loadBatches is the number of batches that Survey.Load has in progress.
-const loadBatches = 4
+// maxConcurrentLoadBatches is the number of batches that Survey.Load has in progress.
+const maxConcurrentLoadBatches = 4
 
 // Load writes the missing keys, with the values that the function Load gives them. It overwrites no key that has
 // changed since the survey. onSecond, if not nil, is called once a second with the number of finished keys. Load may be
 // called once.
 func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64)) (Loaded, error) {
 	start := time.Now()
-	done, stop := progress(onSecond)
+	done, stop := startProgressCounter(onSecond)
 	defer stop()
 	var mu sync.Mutex // guards s.gaps and loaded
 	var loaded Loaded
-	err := each(ctx, loadBatches, loadBatches, func(ctx context.Context, _ int, _ uint64) error {
+	err := forEachParallel(ctx, maxConcurrentLoadBatches, maxConcurrentLoadBatches, func(ctx context.Context, _ int, _ uint64) error {
 		for {
 			mu.Lock()
 			changes, bytes := s.nextBatch()
@@ -116,7 +116,7 @@ func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64))
 			if len(changes) == 0 {
 				return nil
 			}
-			if _, err := apply(ctx, t, changes); err != nil {
+			if _, err := applyMutations(ctx, t, changes); err != nil {
 				return fmt.Errorf("load %w", err)
 			}
 			mu.Lock()
@@ -129,23 +129,23 @@ func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64))
 }
 
 // nextBatch takes the next keys out of the gaps. bytes counts their names and values.
-func (s *Survey) nextBatch() (changes []change, bytes uint64) {
-	for len(s.gaps) > 0 && len(changes) < batchLimit && bytes < batchBytes {
-		g := &s.gaps[0]
+func (s *Survey) nextBatch() (changes []keyMutation, bytes uint64) {
+	for len(s.missingRanges) > 0 && len(changes) < maxBatchMutations && bytes < maxBatchBytes {
+		g := &s.missingRanges[0]
 		key := s.mix.Keys.Append(nil, g.first)
 		size := s.mix.Sizes.next(rand.New(rand.NewPCG(s.mix.Seed, g.first)))
-		changes = append(changes, change{key: key, value: AppendValue(nil, key, loadCounter+g.first, size), version: g.version})
+		changes = append(changes, keyMutation{key: key, value: AppendValue(nil, key, loadCounterBase+g.first, size), expectedVersion: g.version})
 		bytes += uint64(len(key) + size)
 		g.first, g.count = g.first+1, g.count-1
 		if g.count == 0 {
-			s.gaps = s.gaps[1:]
+			s.missingRanges = s.missingRanges[1:]
 		}
 	}
 	return changes, bytes
 }
 
-// progress returns a counter, and calls onSecond with it once a second until stop is called. onSecond may be nil.
-func progress(onSecond func(uint64)) (counter *atomic.Uint64, stop func()) {
+// startProgressCounter returns a counter, and calls onSecond with it once a second until stop is called. onSecond may be nil.
+func startProgressCounter(onSecond func(uint64)) (counter *atomic.Uint64, stop func()) {
 	counter = new(atomic.Uint64)
 	return counter, everySecond(func() {
 		if onSecond != nil {

@@ -38,11 +38,11 @@ type Sweep struct {
 }
 
 const (
-	defaultGrowth  = 1.5
-	defaultSteps   = 20
-	defaultRefine  = 3
-	sweepFirst     = 0.1 // of the closed loop's throughput
-	sweepTolerance = 10  // times the first step's p99
+	defaultGrowth         = 1.5
+	defaultSteps          = 20
+	defaultBisections     = 3
+	sweepInitialRateShare = 0.1 // of the closed loop's throughput
+	sweepP99LimitFactor   = 10  // times the first step's p99
 )
 
 // SweepStep is the result of one rate. Times are in microseconds.
@@ -88,15 +88,15 @@ func (s Sweep) Run(ctx context.Context) (*SweepResult, error) {
 	if err := s.setDefaults(); err != nil {
 		return nil, err
 	}
-	r := &SweepResult{Format: ResultFormat, Started: time.Now().UTC(), LimitP99: micros(int64(s.Limit))}
-	err := s.search(ctx, r)
+	r := &SweepResult{Format: ResultFormat, Started: time.Now().UTC(), LimitP99: nanosToMicros(int64(s.Limit))}
+	err := s.searchKnee(ctx, r)
 	slices.SortFunc(r.Steps, func(a, b SweepStep) int {
 		if a.Rate < b.Rate {
 			return -1
 		}
 		return 1
 	})
-	r.judge()
+	r.setKneeAndVerdict()
 	r.Interrupted = ctx.Err() != nil
 	if least := s.Thresholds.MinRate; least > 0 {
 		r.Thresholds = []Threshold{{Name: "min_rate", Met: r.Knee >= least, Text: fmt.Sprintf("%.1f/s held, at least %g/s required", r.Knee, least)}}
@@ -113,10 +113,10 @@ func (s *Sweep) setDefaults() error {
 	}
 	s.Steps = orDefault(s.Steps, defaultSteps)
 	if s.Refine == 0 {
-		s.Refine = defaultRefine
+		s.Refine = defaultBisections
 	}
 	if s.measure == nil {
-		s.measure = s.run
+		s.measure = s.runAtPace
 	}
 	switch {
 	case !(s.Growth > 1) || math.IsInf(s.Growth, 0):
@@ -131,7 +131,7 @@ func (s *Sweep) setDefaults() error {
 	return s.Validate()
 }
 
-func (s *Sweep) run(ctx context.Context, p Pace) (*Result, error) {
+func (s *Sweep) runAtPace(ctx context.Context, p Pace) (*Result, error) {
 	c := s.Config
 	c.Pace = p
 	runner, err := NewRunner(c)
@@ -141,22 +141,22 @@ func (s *Sweep) run(ctx context.Context, p Pace) (*Result, error) {
 	return runner.Run(ctx)
 }
 
-func (s *Sweep) search(ctx context.Context, r *SweepResult) error {
+func (s *Sweep) searchKnee(ctx context.Context, r *SweepResult) error {
 	rate := s.Pace.Rate
 	if rate == 0 {
-		res, err := s.step(ctx, r, Pace{})
+		res, err := s.runStep(ctx, r, Pace{})
 		if err != nil {
 			return err
 		}
 		closed := stepOf(0, res)
 		r.Closed = &closed
-		if rate = sweepFirst * closed.Throughput; rate == 0 {
+		if rate = sweepInitialRateShare * closed.Throughput; rate == 0 {
 			return errors.New("a closed loop got no answer")
 		}
 	}
 	var held, missed float64
 	for n := 0; n < s.Steps && missed == 0 && rate <= maxRate; n++ {
-		step, err := s.add(ctx, r, rate)
+		step, err := s.tryRate(ctx, r, rate)
 		switch {
 		case err != nil:
 			return err
@@ -168,7 +168,7 @@ func (s *Sweep) search(ctx context.Context, r *SweepResult) error {
 	}
 	for n := 0; n < s.Refine && held > 0 && missed > 0; n++ {
 		rate = (held + missed) / 2
-		step, err := s.add(ctx, r, rate)
+		step, err := s.tryRate(ctx, r, rate)
 		switch {
 		case err != nil:
 			return err
@@ -178,20 +178,20 @@ func (s *Sweep) search(ctx context.Context, r *SweepResult) error {
 			missed = rate
 		}
 	}
-	return s.overload(ctx, r, held, missed)
+	return s.runOverloadSteps(ctx, r, held, missed)
 }
 
-// overload offers multiples of the knee. Each rate gets one step, because the target is not expected to hold it.
-func (s *Sweep) overload(ctx context.Context, r *SweepResult, knee, missed float64) error {
+// runOverloadSteps offers multiples of the knee. Each rate gets one step, because the target is not expected to hold it.
+func (s *Sweep) runOverloadSteps(ctx context.Context, r *SweepResult, knee, missed float64) error {
 	for times := 1.5; knee > 0 && missed > 0 && s.Beyond > 0; times *= 2 {
 		p := s.Pace
 		p.Rate = min(min(times, s.Beyond)*knee, maxRate)
 		if p.Rate > missed {
-			res, err := s.step(ctx, r, p)
+			res, err := s.runStep(ctx, r, p)
 			if err != nil {
 				return err
 			}
-			s.report(r, judgeStep(p.Rate, res, r.LimitP99))
+			s.recordStep(r, evaluateStep(p.Rate, res, r.LimitP99))
 		}
 		if times >= s.Beyond || p.Rate == maxRate {
 			break
@@ -200,48 +200,48 @@ func (s *Sweep) overload(ctx context.Context, r *SweepResult, knee, missed float
 	return nil
 }
 
-func (s *Sweep) report(r *SweepResult, step SweepStep) {
+func (s *Sweep) recordStep(r *SweepResult, step SweepStep) {
 	r.Steps = append(r.Steps, step)
 	if s.OnStep != nil {
 		s.OnStep(step)
 	}
 }
 
-// add runs one step of an open loop, and adds it to the result.
-func (s *Sweep) add(ctx context.Context, r *SweepResult, rate float64) (SweepStep, error) {
+// tryRate runs one step of an open loop, and adds it to the result.
+func (s *Sweep) tryRate(ctx context.Context, r *SweepResult, rate float64) (SweepStep, error) {
 	p := s.Pace
 	p.Rate = rate
 	var step SweepStep
 	for range 2 {
-		res, err := s.step(ctx, r, p)
+		res, err := s.runStep(ctx, r, p)
 		if err != nil {
 			return step, err
 		}
 		if r.LimitP99 == 0 { // all other rates are compared with this one, so it gets two steps
-			again, err := s.step(ctx, r, p)
+			again, err := s.runStep(ctx, r, p)
 			if err != nil {
 				return step, err
 			}
 			if again.Latency.P99 < res.Latency.P99 {
 				res = again
 			}
-			r.LimitP99 = sweepTolerance * res.Latency.P99
+			r.LimitP99 = sweepP99LimitFactor * res.Latency.P99
 		}
-		step = judgeStep(rate, res, r.LimitP99)
+		step = evaluateStep(rate, res, r.LimitP99)
 		if step.Held {
 			break
 		}
 	}
-	s.report(r, step)
+	s.recordStep(r, step)
 	return step, nil
 }
 
-func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (*Result, error) {
+func (s *Sweep) runStep(ctx context.Context, r *SweepResult, p Pace) (*Result, error) {
 	res, err := s.measure(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	r.collect(res)
+	r.addEventsAndNotes(res)
 	if err := ctx.Err(); err != nil { // an incomplete step says nothing
 		return nil, fmt.Errorf("the sweep was cut short: %w", err)
 	}
@@ -261,8 +261,8 @@ func stepOf(rate float64, res *Result) SweepStep {
 	}
 }
 
-// collect adds the events and the new notes of a step. If the generator has missed a rate, a note says why.
-func (r *SweepResult) collect(step *Result) {
+// addEventsAndNotes adds the events and the new notes of a step. If the generator has missed a rate, a note says why.
+func (r *SweepResult) addEventsAndNotes(step *Result) {
 	for _, e := range step.Events {
 		r.Events = append(r.Events, Event{At: step.Started.Sub(r.Started).Seconds() + e.At, Label: e.Label})
 	}
@@ -280,17 +280,17 @@ func (r *SweepResult) collect(step *Result) {
 	}
 }
 
-// judgeStep returns the step for the result of an open loop. limit is the highest allowed p99.
-func judgeStep(rate float64, res *Result, limit float64) SweepStep {
+// evaluateStep returns the step for the result of an open loop. limit is the highest allowed p99.
+func evaluateStep(rate float64, res *Result, limit float64) SweepStep {
 	s := stepOf(rate, res)
 	p99, known := res.p99()
-	switch held := res.held(rate); {
+	switch held := res.sustainedRate(rate); {
 	case held && known && p99 <= limit:
 		s.Held = true
 	case s.Bottleneck:
 		s.Why = "the generator was the bottleneck"
 	case !held:
-		s.Why = fmt.Sprintf("only %.0f%% succeeded in time", 100*min(s.Throughput/rate, heldShare))
+		s.Why = fmt.Sprintf("only %.0f%% succeeded in time", 100*min(s.Throughput/rate, minInTimeShare))
 	case !known:
 		s.Why = "over 1% got no answer"
 	default:
@@ -299,9 +299,9 @@ func judgeStep(rate float64, res *Result, limit float64) SweepStep {
 	return s
 }
 
-// judge finds the knee in the sorted steps: the highest rate below the first one that was not held. It ignores higher
+// setKneeAndVerdict finds the knee in the sorted steps: the highest rate below the first one that was not held. It ignores higher
 // rates, even if they were held.
-func (r *SweepResult) judge() {
+func (r *SweepResult) setKneeAndVerdict() {
 	var missed *SweepStep
 	for i := range r.Steps {
 		if !r.Steps[i].Held {
@@ -337,8 +337,8 @@ func (r *SweepResult) WriteJSON(w io.Writer) error {
 
 // Step prints one line of a sweep. It can serve as Sweep.OnStep.
 func (p *Printer) Step(s SweepStep) {
-	if !p.header {
-		p.header = true
+	if !p.wroteHeader {
+		p.wroteHeader = true
 		p.printf("%9s %9s %9s %9s %9s %9s %9s  %s\n", "rate/s", "ops/s", "p50", "p99", "p99.9", "failed", "generator", "held")
 	}
 	held := "yes"
@@ -373,5 +373,5 @@ func (p *Printer) SweepFigures(r *SweepResult) {
 	for _, n := range r.Notes {
 		p.printf("note: %s\n", n)
 	}
-	p.thresholds(r.Thresholds)
+	p.printThresholds(r.Thresholds)
 }

@@ -67,7 +67,7 @@ func TestSweepFindsTheKnee(t *testing.T) {
 
 	// With a lax limit, the share of operations that succeed in time decides.
 	r, _ = sweep(t, Sweep{measure: queue(10_000, 1e9), Refine: 10, Limit: time.Hour})
-	assert.InDelta(t, 10_000/heldShare, r.Knee, 20)
+	assert.InDelta(t, 10_000/minInTimeShare, r.Knee, 20)
 	assert.Contains(t, r.Verdict, "succeeded in time")
 }
 

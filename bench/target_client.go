@@ -10,9 +10,9 @@ import (
 
 // Client is the Target that uses the Go client: there is no gateway between the generator and the nodes.
 type Client struct {
-	client *client.Client
-	seeds  []string
-	owned  bool
+	client     *client.Client
+	seeds      []string
+	ownsClient bool
 }
 
 // OpenClient opens a Go client, and returns once the client holds the partition map. Close also closes the client.
@@ -21,7 +21,7 @@ func OpenClient(ctx context.Context, c client.Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the client: %w", err)
 	}
-	return &Client{client: opened, seeds: c.Seeds(), owned: true}, nil
+	return &Client{client: opened, seeds: c.Seeds(), ownsClient: true}, nil
 }
 
 // NewClient returns a Client that uses c. Close leaves c open.
@@ -44,37 +44,37 @@ func (t *Client) Get(ctx context.Context, key, _ []byte) (Read, error) {
 
 // Put implements Target.
 func (t *Client) Put(ctx context.Context, key, value []byte) (uint64, error) {
-	return version(t.client.Put(ctx, key, value))
+	return versionOrError(t.client.Put(ctx, key, value))
 }
 
 // Delete implements Target.
 func (t *Client) Delete(ctx context.Context, key []byte) (uint64, error) {
-	return version(t.client.Delete(ctx, key))
+	return versionOrError(t.client.Delete(ctx, key))
 }
 
 // CompareAndSwap implements Target.
 func (t *Client) CompareAndSwap(ctx context.Context, key, value []byte, expected uint64) (uint64, error) {
-	return version(t.client.Put(ctx, key, value, client.IfVersion(expected)))
+	return versionOrError(t.client.Put(ctx, key, value, client.IfVersion(expected)))
 }
 
 // Increment implements Incrementer.
 func (t *Client) Increment(ctx context.Context, key []byte, delta int64) (int64, uint64, error) {
 	number, r, err := t.client.Incr(ctx, key, delta)
-	v, err := version(r, err)
+	v, err := versionOrError(r, err)
 	return number, v, err
 }
 
 // Scan implements Scanner.
 func (t *Client) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	return t.list(ctx, client.Range{Start: from, Limit: limit})
+	return t.countListedKeys(ctx, client.Range{Start: from, Limit: limit})
 }
 
 // ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
 func (t *Client) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
-	return t.list(ctx, client.Range{Prefix: prefix, Values: true})
+	return t.countListedKeys(ctx, client.Range{Prefix: prefix, Values: true})
 }
 
-func (t *Client) list(ctx context.Context, r client.Range) (keys int, err error) {
+func (t *Client) countListedKeys(ctx context.Context, r client.Range) (keys int, err error) {
 	for _, err := range t.client.Scan(ctx, r) {
 		if err != nil {
 			return keys, kverr.As(err)
@@ -86,7 +86,7 @@ func (t *Client) list(ctx context.Context, r client.Range) (keys int, err error)
 
 // PutAll implements Transactor.
 func (t *Client) PutAll(ctx context.Context, keys, values [][]byte) error {
-	if _, err := t.client.Atomic(ctx, puts(keys, values)); err != nil {
+	if _, err := t.client.Atomic(ctx, putOps(keys, values)); err != nil {
 		return kverr.As(err)
 	}
 	return nil
@@ -103,7 +103,7 @@ func (t *Client) Transfer(ctx context.Context, keys, values [][]byte, check func
 				return nil, err
 			}
 		}
-		return puts(keys, values), nil
+		return putOps(keys, values), nil
 	})
 	if err != nil {
 		return kverr.As(err)
@@ -111,7 +111,7 @@ func (t *Client) Transfer(ctx context.Context, keys, values [][]byte, check func
 	return nil
 }
 
-func puts(keys, values [][]byte) []client.Op {
+func putOps(keys, values [][]byte) []client.Op {
 	ops := make([]client.Op, len(keys))
 	for i, key := range keys {
 		ops[i] = client.Op{Kind: client.OpPut, Key: key, Value: values[i]}
@@ -119,7 +119,7 @@ func puts(keys, values [][]byte) []client.Op {
 	return ops
 }
 
-func version(r client.Result, err error) (uint64, error) {
+func versionOrError(r client.Result, err error) (uint64, error) {
 	if err != nil {
 		return 0, kverr.As(err)
 	}
@@ -128,7 +128,7 @@ func version(r client.Result, err error) (uint64, error) {
 
 // Close implements Target.
 func (t *Client) Close() error {
-	if !t.owned {
+	if !t.ownsClient {
 		return nil
 	}
 	if err := t.client.Close(); err != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// page implements bulk.
-func (t *Client) page(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
+// listPage implements bulk.
+func (t *Client) listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
 	bytes := 0
-	for item, err := range t.client.Scan(ctx, client.Range{Start: start, End: end, Limit: pageLimit, Values: values}) {
+	for item, err := range t.client.Scan(ctx, client.Range{Start: start, End: end, Limit: maxPageKeys, Values: values}) {
 		if err != nil {
 			return nil, false, kverr.As(err)
 		}
@@ -19,19 +19,19 @@ func (t *Client) page(ctx context.Context, start, end []byte, values bool) (keys
 			k.value = append([]byte{}, item.Value...)
 		}
 		keys, bytes = append(keys, k), bytes+len(k.value)
-		if bytes >= pageBytes {
+		if bytes >= maxPageBytes {
 			return keys, true, nil
 		}
 	}
-	return keys, len(keys) == pageLimit, nil
+	return keys, len(keys) == maxPageKeys, nil
 }
 
-// batch implements bulk.
-func (t *Client) batch(ctx context.Context, changes []change) ([]error, error) {
+// applyBatch implements bulk.
+func (t *Client) applyBatch(ctx context.Context, changes []keyMutation) ([]error, error) {
 	ops := make([]client.Op, len(changes))
 	for i, c := range changes {
-		ops[i] = client.Op{Kind: client.OpPut, Key: c.key, Value: c.value, Options: []client.Option{client.IfVersion(c.version)}}
-		if c.remove {
+		ops[i] = client.Op{Kind: client.OpPut, Key: c.key, Value: c.value, Options: []client.Option{client.IfVersion(c.expectedVersion)}}
+		if c.isDelete {
 			ops[i].Kind = client.OpDelete
 		}
 	}
@@ -42,8 +42,8 @@ func (t *Client) batch(ctx context.Context, changes []change) ([]error, error) {
 	return failures, nil
 }
 
-// deleteVersion implements versionDeleter.
-func (t *Client) deleteVersion(ctx context.Context, key []byte, expected uint64) error {
-	_, err := version(t.client.Delete(ctx, key, client.IfVersion(expected)))
+// deleteIfVersion implements versionDeleter.
+func (t *Client) deleteIfVersion(ctx context.Context, key []byte, expected uint64) error {
+	_, err := versionOrError(t.client.Delete(ctx, key, client.IfVersion(expected)))
 	return err
 }

@@ -18,9 +18,9 @@ import (
 // redisTarget sends each operation as one Redis command. It uses the connections of REST, because a client library would
 // repeat commands, and would not say whether a failed one was sent.
 type redisTarget struct {
-	config RESTConfig
-	hosts  []*restHost
-	next   atomic.Uint64
+	config        RESTConfig
+	pools         []*connPool
+	nextPoolIndex atomic.Uint64
 }
 
 // NewRedis returns the Target that speaks Redis's protocol. The addresses are redis://HOST:PORT, or with rediss for TLS. The
@@ -40,7 +40,7 @@ func NewRedis(c RESTConfig) (Target, error) {
 		if u.Scheme == "rediss" {
 			u.Scheme = "https"
 		}
-		t.hosts = append(t.hosts, newRESTHost(u, c))
+		t.pools = append(t.pools, newConnPool(u, c))
 	}
 	return t, nil
 }
@@ -49,10 +49,10 @@ func (t *redisTarget) Describe() Description {
 	return Description{Name: "redis", Endpoints: t.config.Addresses}
 }
 
-func (t *redisTarget) addresses() []*restHost { return t.hosts }
+func (t *redisTarget) connPools() []*connPool { return t.pools }
 
 func (t *redisTarget) Close() error {
-	for _, h := range t.hosts {
+	for _, h := range t.pools {
 		h.close()
 	}
 	return nil
@@ -60,7 +60,7 @@ func (t *redisTarget) Close() error {
 
 func (t *redisTarget) Get(ctx context.Context, key, buffer []byte) (Read, error) {
 	r, err := t.do(ctx, false, buffer, []byte("GET"), key)
-	if err == nil && r.null {
+	if err == nil && r.isNull {
 		err = kverr.New(kverr.NotFound, "")
 	}
 	return Read{Value: r.text}, err
@@ -81,7 +81,7 @@ func (t *redisTarget) CompareAndSwap(ctx context.Context, key, value []byte, ver
 		return 0, kverr.New(kverr.BadRequest, "keys have no versions in Redis's protocol")
 	}
 	r, err := t.do(ctx, true, nil, []byte("SET"), key, value, []byte("NX"))
-	if err == nil && r.null {
+	if err == nil && r.isNull {
 		err = kverr.New(kverr.PreconditionFailed, "the key exists")
 	}
 	return 0, err
@@ -101,25 +101,25 @@ func (t *redisTarget) Increment(ctx context.Context, key []byte, delta int64) (i
 
 // do sends one command, exactly once. The text of the reply may be in buffer.
 func (t *redisTarget) do(ctx context.Context, mutates bool, buffer []byte, words ...[]byte) (r redisReply, err error) {
-	h := t.hosts[t.next.Add(1)%uint64(len(t.hosts))]
-	err = h.use(ctx, mutates, func(c *restConn) (sent bool, err error) {
-		if c.fresh && t.config.Token != "" {
-			r, err = t.command(c, nil, []byte("AUTH"), []byte(t.config.Token))
-			if err != nil || r.failed {
+	h := t.pools[t.nextPoolIndex.Add(1)%uint64(len(t.pools))]
+	err = h.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
+		if c.needsAuth && t.config.Token != "" {
+			r, err = t.sendCommand(c, nil, []byte("AUTH"), []byte(t.config.Token))
+			if err != nil || r.isError {
 				return false, err
 			}
 		}
-		c.fresh = false
-		r, err = t.command(c, buffer, words...)
+		c.needsAuth = false
+		r, err = t.sendCommand(c, buffer, words...)
 		return true, err
 	})
-	if err == nil && r.failed {
+	if err == nil && r.isError {
 		return redisReply{}, redisError(r.text)
 	}
 	return r, err
 }
 
-func (t *redisTarget) command(c *restConn, buffer []byte, words ...[]byte) (redisReply, error) {
+func (t *redisTarget) sendCommand(c *pooledConn, buffer []byte, words ...[]byte) (redisReply, error) {
 	// The writer keeps its first error for Flush.
 	head := func(kind byte, n int) {
 		_, _ = c.writer.Write(append(strconv.AppendInt(append(c.writer.AvailableBuffer(), kind), int64(n), 10), "\r\n"...))
@@ -138,8 +138,8 @@ func (t *redisTarget) command(c *restConn, buffer []byte, words ...[]byte) (redi
 
 // redisReply is a string, a number, an error or a null.
 type redisReply struct {
-	text         []byte
-	null, failed bool
+	text            []byte
+	isNull, isError bool
 }
 
 var errNoRedisReply = errors.New("the answer is not one of Redis's protocol")
@@ -154,14 +154,14 @@ func readRedisReply(from *bufio.Reader, buffer []byte, most int) (redisReply, er
 		return redisReply{}, errNoRedisReply
 	}
 	if line[0] == '+' || line[0] == ':' || line[0] == '-' {
-		return redisReply{text: append(buffer[:0], line[1:]...), failed: line[0] == '-'}, nil
+		return redisReply{text: append(buffer[:0], line[1:]...), isError: line[0] == '-'}, nil
 	}
 	size, err := strconv.Atoi(string(line[1:]))
 	switch {
 	case line[0] != '$' || err != nil || size < -1 || size > most:
 		return redisReply{}, errNoRedisReply
 	case size == -1:
-		return redisReply{null: true}, nil
+		return redisReply{isNull: true}, nil
 	}
 	text := append(buffer[:0], make([]byte, size+2)...)
 	if _, err := io.ReadFull(from, text); err != nil {

@@ -50,9 +50,9 @@ const (
 // CPU of net/http's client. REST manages a fixed number of connections itself. So a context can cut off a single call,
 // and no request is ever repeated without the caller's knowledge.
 type REST struct {
-	config RESTConfig
-	hosts  []*restHost
-	next   atomic.Uint64
+	config        RESTConfig
+	pools         []*connPool
+	nextPoolIndex atomic.Uint64
 }
 
 // Config returns the configuration, with its defaults filled in.
@@ -81,7 +81,7 @@ func NewREST(c RESTConfig) (*REST, error) {
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
 			return nil, fmt.Errorf("address %q: write http://HOST:PORT", a)
 		}
-		t.hosts = append(t.hosts, newRESTHost(u, c))
+		t.pools = append(t.pools, newConnPool(u, c))
 	}
 	return t, nil
 }
@@ -91,11 +91,11 @@ func (t *REST) Describe() Description {
 	return Description{Name: "rest", Endpoints: t.config.Addresses}
 }
 
-func (t *REST) addresses() []*restHost { return t.hosts }
+func (t *REST) connPools() []*connPool { return t.pools }
 
 // Close implements Target.
 func (t *REST) Close() error {
-	for _, h := range t.hosts {
+	for _, h := range t.pools {
 		h.close()
 	}
 	return nil
@@ -141,17 +141,17 @@ func (t *REST) Increment(ctx context.Context, key []byte, delta int64) (number i
 	return number, version, err
 }
 
-// host returns the next gateway in turn.
-func (t *REST) host() *restHost {
-	if len(t.hosts) == 1 {
-		return t.hosts[0]
+// nextPool returns the next gateway in turn.
+func (t *REST) nextPool() *connPool {
+	if len(t.pools) == 1 {
+		return t.pools[0]
 	}
-	return t.hosts[t.next.Add(1)%uint64(len(t.hosts))]
+	return t.pools[t.nextPoolIndex.Add(1)%uint64(len(t.pools))]
 }
 
 // do sends one request. If it succeeds, do calls ok with the answer, which is valid only during that call.
 func (t *REST) do(ctx context.Context, kind Kind, key, value []byte, version uint64, ok func(*fasthttp.Response)) error {
-	return t.host().exchange(ctx, kind.Mutates(), func(c *restConn) {
+	return t.nextPool().roundTrip(ctx, kind.Mutates(), func(c *pooledConn) {
 		c.uri = appendPath(append(c.uri[:0], kvPath...), key)
 		if kind == OpIncr {
 			c.uri = append(append(c.uri, "?incr="...), value...)
@@ -177,7 +177,7 @@ func (t *REST) do(ctx context.Context, kind Kind, key, value []byte, version uin
 		c.request.SetBodyRaw(value)
 	}, func(r *fasthttp.Response) error {
 		if s := r.StatusCode(); s/100 != 2 {
-			return problem(r, kind)
+			return responseError(r, kind)
 		}
 		ok(r)
 		return nil
@@ -232,8 +232,8 @@ var codeByStatus = map[int]kverr.Code{
 	fasthttp.StatusInsufficientStorage:   kverr.DiskFull,
 }
 
-// problem returns the error that an answer describes.
-func problem(r *fasthttp.Response, kind Kind) error {
+// responseError returns the error that an answer describes.
+func responseError(r *fasthttp.Response, kind Kind) error {
 	var body struct {
 		Code, Title, Detail string
 		Outcome             kverr.Outcome

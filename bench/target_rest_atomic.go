@@ -42,7 +42,7 @@ func (t *REST) putAll(ctx context.Context, keys, values [][]byte, versions []uin
 		}
 		body = append(body, "}\n"...)
 	}
-	_, err := t.atomic(ctx, body)
+	_, err := t.sendAtomicBatch(ctx, body)
 	return err
 }
 
@@ -52,7 +52,7 @@ func (t *REST) getAll(ctx context.Context, keys [][]byte, check func(key, value 
 	for _, key := range keys {
 		body = append(base64.RawURLEncoding.AppendEncode(append(body, `{"op":"get","key_base64":"`...), key), "\"}\n"...)
 	}
-	answer, err := t.atomic(ctx, body)
+	answer, err := t.sendAtomicBatch(ctx, body)
 	if kverr.CodeOf(err) == kverr.OutcomeUnknown { // Send takes every POST for a write
 		err = kverr.New(kverr.Unavailable, kverr.As(err).Message)
 	}
@@ -84,7 +84,7 @@ func (t *REST) getAll(ctx context.Context, keys [][]byte, check func(key, value 
 	return versions, nil
 }
 
-func (t *REST) atomic(ctx context.Context, body []byte) ([]byte, error) {
+func (t *REST) sendAtomicBatch(ctx context.Context, body []byte) ([]byte, error) {
 	a, err := t.Send(ctx, Request{Method: http.MethodPost, Path: "/v1/batch", Query: "atomic=true", Body: body})
 	return a.Body, err
 }

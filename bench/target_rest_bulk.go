@@ -13,11 +13,11 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// page implements bulk.
-func (t *REST) page(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
+// listPage implements bulk.
+func (t *REST) listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
 	encode := base64.RawURLEncoding.EncodeToString
 	query := url.Values{
-		"start_base64": {encode(start)}, "end_base64": {encode(end)}, "limit": {strconv.Itoa(pageLimit)}, "values": {strconv.FormatBool(values)},
+		"start_base64": {encode(start)}, "end_base64": {encode(end)}, "limit": {strconv.Itoa(maxPageKeys)}, "values": {strconv.FormatBool(values)},
 	}
 	a, err := t.Send(ctx, Request{Method: http.MethodGet, Path: "/v1/kv", Query: query.Encode()})
 	if err != nil {
@@ -67,12 +67,12 @@ func textOrBase64(text, encoded string) ([]byte, error) {
 	return b, nil
 }
 
-// batch implements bulk.
-func (t *REST) batch(ctx context.Context, changes []change) ([]error, error) {
+// applyBatch implements bulk.
+func (t *REST) applyBatch(ctx context.Context, changes []keyMutation) ([]error, error) {
 	var body []byte
 	for _, c := range changes {
-		body = base64.RawURLEncoding.AppendEncode(fmt.Appendf(body, `{"if_version":%d,"key_base64":"`, c.version), c.key)
-		if c.remove {
+		body = base64.RawURLEncoding.AppendEncode(fmt.Appendf(body, `{"if_version":%d,"key_base64":"`, c.expectedVersion), c.key)
+		if c.isDelete {
 			body = append(body, `","op":"delete`...)
 		} else {
 			body = base64.RawURLEncoding.AppendEncode(append(body, `","value_base64":"`...), c.value)
@@ -108,8 +108,8 @@ func decodeBatch(body []byte, n int) ([]error, error) {
 	return nil, kverr.New(kverr.OutcomeUnknown, "the answer to a batch is incomplete")
 }
 
-// deleteVersion implements versionDeleter.
-func (t *REST) deleteVersion(ctx context.Context, key []byte, version uint64) error {
+// deleteIfVersion implements versionDeleter.
+func (t *REST) deleteIfVersion(ctx context.Context, key []byte, version uint64) error {
 	_, err := t.Send(ctx, Request{Method: http.MethodDelete, Key: key, Header: [][2]string{{"If-Match", fmt.Sprintf(`"%d"`, version)}}})
 	return err
 }

@@ -18,102 +18,102 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// restHost is the fixed set of connections to one address. A connection is in idle, in unused, or used by one exchange.
-type restHost struct {
-	address  string // HOST:PORT to dial
-	name     []byte // of the Host header
-	config   RESTConfig
-	secure   *tls.Config   // nil: plain connections
-	token    string        // the value of the Authorization header
-	idle     chan struct{} // has an element for each connection in open
-	unused   chan *restConn
-	dialing  chan struct{} // has an element for each exchange that may connect
-	silences silences
+// connPool is the fixed set of connections to one address. A connection is in idle, in unused, or used by one exchange.
+type connPool struct {
+	address       string // HOST:PORT to dial
+	hostHeader    []byte // of the Host header
+	config        RESTConfig
+	tlsConfig     *tls.Config   // nil: plain connections
+	authHeader    string        // the value of the Authorization header
+	idleTokens    chan struct{} // has an element for each connection in open
+	undialedConns chan *pooledConn
+	dialSlots     chan struct{} // has an element for each exchange that may connect
+	unanswered    unansweredCounter
 
 	// open has the idle connections, with the last used one on top. If they were used in turn, the many that a stall has opened
-	// would each stay idle for maxIdle, and every request would connect again.
-	mu   sync.Mutex
-	open []*restConn
+	// would each stay idle for maxIdleDuration, and every request would connect again.
+	mu        sync.Mutex
+	idleConns []*pooledConn
 }
 
-// restConn is one connection with the buffers of the request that uses it.
-type restConn struct {
-	net      net.Conn // nil if not connected
-	reader   *bufio.Reader
-	writer   *bufio.Writer
-	lastUsed time.Time
-	fresh    bool // Redis's protocol: the connection is not authenticated yet
-	request  fasthttp.Request
-	response fasthttp.Response
-	uri      []byte
+// pooledConn is one connection with the buffers of the request that uses it.
+type pooledConn struct {
+	netConn   net.Conn // nil if not connected
+	reader    *bufio.Reader
+	writer    *bufio.Writer
+	lastUsed  time.Time
+	needsAuth bool // Redis's protocol: the connection is not authenticated yet
+	request   fasthttp.Request
+	response  fasthttp.Response
+	uri       []byte
 }
 
 const (
 	connBufferBytes = 16 << 10
-	// maxIdle is the idle time after which a connection is replaced. It is below the idle timeout of common servers. A
+	// maxIdleDuration is the idle time after which a connection is replaced. It is below the idle timeout of common servers. A
 	// mutation on a connection that the server is just closing would have an unknown outcome for no good reason.
-	maxIdle = 5 * time.Second
-	// checkIdle is the idle time after which a connection is checked before its next use. The check costs a system
+	maxIdleDuration = 5 * time.Second
+	// idleCheckThreshold is the idle time after which a connection is checked before its next use. The check costs a system
 	// call.
-	checkIdle = 50 * time.Millisecond
-	// maxDialing is how many connections are opened at a time. Without a bound, a generator that is late opens thousands.
+	idleCheckThreshold = 50 * time.Millisecond
+	// maxConcurrentDials is how many connections are opened at a time. Without a bound, a generator that is late opens thousands.
 	// It then spends its time on them, and its requests time out before it has sent them.
-	maxDialing = 64
-	// keepBodyBytes is the largest body buffer that a connection keeps for the next response.
-	keepBodyBytes = 1 << 20
+	maxConcurrentDials = 64
+	// maxRetainedBodyBytes is the largest body buffer that a connection keeps for the next response.
+	maxRetainedBodyBytes = 1 << 20
 )
 
-func newRESTHost(u *url.URL, c RESTConfig) *restHost {
-	h := &restHost{address: u.Host, name: []byte(u.Host), config: c}
-	h.idle, h.unused, h.dialing = make(chan struct{}, c.Connections), make(chan *restConn, c.Connections), make(chan struct{}, maxDialing)
+func newConnPool(u *url.URL, c RESTConfig) *connPool {
+	h := &connPool{address: u.Host, hostHeader: []byte(u.Host), config: c}
+	h.idleTokens, h.undialedConns, h.dialSlots = make(chan struct{}, c.Connections), make(chan *pooledConn, c.Connections), make(chan struct{}, maxConcurrentDials)
 	port := "80"
 	if u.Scheme == "https" {
-		port, h.secure = "443", &tls.Config{MinVersion: tls.VersionTLS12}
+		port, h.tlsConfig = "443", &tls.Config{MinVersion: tls.VersionTLS12}
 		if c.TLS != nil {
-			h.secure = c.TLS.Clone()
+			h.tlsConfig = c.TLS.Clone()
 		}
-		h.secure.ServerName = u.Hostname()
+		h.tlsConfig.ServerName = u.Hostname()
 	}
 	if u.Port() == "" {
 		h.address = net.JoinHostPort(u.Hostname(), port)
 	}
 	if c.Token != "" {
-		h.token = "Bearer " + c.Token
+		h.authHeader = "Bearer " + c.Token
 	}
 	for range c.Connections {
-		h.unused <- &restConn{}
+		h.undialedConns <- &pooledConn{}
 	}
 	return h
 }
 
-func (h *restHost) close() {
+func (h *connPool) close() {
 	for range h.config.Connections {
 		select {
-		case <-h.idle:
+		case <-h.idleTokens:
 			h.takeIdle().disconnect()
-		case <-h.unused:
+		case <-h.undialedConns:
 		}
 	}
 }
 
-func (c *restConn) disconnect() {
-	if c.net != nil {
+func (c *pooledConn) disconnect() {
+	if c.netConn != nil {
 		// Nothing is buffered for sending, so an error of Close does not matter.
-		_ = c.net.Close()
-		c.net = nil
+		_ = c.netConn.Close()
+		c.netConn = nil
 	}
 }
 
-// exchange sends the request that fill builds on one of the connections, and passes the response to read.
-func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restConn), read func(*fasthttp.Response) error) error {
+// roundTrip sends the request that fill builds on one of the connections, and passes the response to read.
+func (h *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*pooledConn), read func(*fasthttp.Response) error) error {
 	var answer error
-	err := h.use(ctx, mutates, func(c *restConn) (sent bool, err error) {
+	err := h.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
 		c.request.Reset()
 		c.response.Reset()
 		c.request.Header.SetNoDefaultContentType(true)
-		c.request.Header.SetHostBytes(h.name)
-		if h.token != "" {
-			c.request.Header.Set(fasthttp.HeaderAuthorization, h.token)
+		c.request.Header.SetHostBytes(h.hostHeader)
+		if h.authHeader != "" {
+			c.request.Header.Set(fasthttp.HeaderAuthorization, h.authHeader)
 		}
 		fill(c)
 		c.response.SkipBody = c.request.Header.IsHead() // the length in the answer is that of GET
@@ -132,28 +132,28 @@ func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restCo
 	return answer
 }
 
-// use calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no answer. sent
+// withConn calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no answer. sent
 // says that bytes of its request may have left.
-func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (sent bool, err error)) error {
+func (h *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooledConn) (sent bool, err error)) error {
 	c, err := h.acquire(ctx)
 	if err != nil {
-		wireOf(ctx).unsent = true
+		connTraceFrom(ctx).neverSent = true
 		return err
 	}
 	defer h.release(c)
 	deadline := h.deadline(ctx) // the server gets the whole timeout, however long the request has waited here
-	dials := c.net == nil
+	dials := c.netConn == nil
 	sent, err := false, h.connect(ctx, c, deadline)
 	if dials {
-		<-h.dialing
+		<-h.dialSlots
 	}
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.EADDRNOTAVAIL) {
-		w := wireOf(ctx)
-		w.unsent, w.exhausted = true, true
+		w := connTraceFrom(ctx)
+		w.neverSent, w.outOfSockets = true, true
 		return kverr.Newf(kverr.Unavailable, "this machine cannot open another connection: %v", err)
 	}
 	if err == nil {
-		sent, err = c.talk(ctx, deadline, talk)
+		sent, err = c.doWithDeadline(ctx, deadline, talk)
 	}
 	if err == nil {
 		c.lastUsed = time.Now()
@@ -161,13 +161,13 @@ func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (
 	}
 	c.disconnect()
 	if ctx.Err() == nil {
-		h.silences.note(err)
-		wireOf(ctx).silent = true
+		h.unanswered.recordError(err)
+		connTraceFrom(ctx).unanswered = true
 	}
-	return lost(ctx, err, mutates && sent)
+	return noResponseError(ctx, err, mutates && sent)
 }
 
-func (h *restHost) deadline(ctx context.Context) time.Time {
+func (h *connPool) deadline(ctx context.Context) time.Time {
 	deadline := time.Now().Add(h.config.Timeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		return d
@@ -177,30 +177,30 @@ func (h *restHost) deadline(ctx context.Context) time.Time {
 
 // acquire waits for a connection, and prefers an open one. If one is idle already, acquire takes it without setting a timer.
 // With a connection that is not open, the caller has a place in dialing.
-func (h *restHost) acquire(ctx context.Context) (*restConn, error) {
+func (h *connPool) acquire(ctx context.Context) (*pooledConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, kverr.As(err)
 	}
 	select {
-	case <-h.idle:
+	case <-h.idleTokens:
 		return h.takeIdle(), nil
 	default:
 	}
-	w := wireOf(ctx)
-	w.queued = w.queued || len(h.unused) == 0
-	defer w.waitedSince(time.Now())
+	w := connTraceFrom(ctx)
+	w.queuedForConn = w.queuedForConn || len(h.undialedConns) == 0
+	defer w.addWaitSince(time.Now())
 	timer := time.NewTimer(time.Until(h.deadline(ctx)))
 	defer timer.Stop()
-	dialing, unused := h.dialing, (chan *restConn)(nil)
-	var c *restConn
+	dialing, unused := h.dialSlots, (chan *pooledConn)(nil)
+	var c *pooledConn
 	var err error
 	for c == nil && err == nil {
 		select {
 		case dialing <- struct{}{}:
-			dialing, unused = nil, h.unused
+			dialing, unused = nil, h.undialedConns
 		case c = <-unused:
 			return c, nil
-		case <-h.idle:
+		case <-h.idleTokens:
 			c = h.takeIdle()
 		case <-ctx.Done():
 			err = kverr.As(ctx.Err())
@@ -209,59 +209,59 @@ func (h *restHost) acquire(ctx context.Context) (*restConn, error) {
 		}
 	}
 	if dialing == nil {
-		<-h.dialing
+		<-h.dialSlots
 	}
 	return c, err
 }
 
 // takeIdle returns the last used connection. The caller has taken an element from idle.
-func (h *restHost) takeIdle() *restConn {
+func (h *connPool) takeIdle() *pooledConn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	c := h.open[len(h.open)-1]
-	h.open = h.open[:len(h.open)-1]
+	c := h.idleConns[len(h.idleConns)-1]
+	h.idleConns = h.idleConns[:len(h.idleConns)-1]
 	return c
 }
 
-func (h *restHost) release(c *restConn) {
-	if cap(c.response.Body()) > keepBodyBytes {
+func (h *connPool) release(c *pooledConn) {
+	if cap(c.response.Body()) > maxRetainedBodyBytes {
 		c.response = fasthttp.Response{}
 	}
 	c.request.ResetBody() // the body is the caller's memory
-	if c.net == nil {
-		h.unused <- c
+	if c.netConn == nil {
+		h.undialedConns <- c
 		return
 	}
 	h.mu.Lock()
-	h.open = append(h.open, c)
+	h.idleConns = append(h.idleConns, c)
 	h.mu.Unlock()
-	h.idle <- struct{}{}
+	h.idleTokens <- struct{}{}
 }
 
-func (h *restHost) connect(ctx context.Context, c *restConn, deadline time.Time) error {
-	if c.net != nil {
-		if idle := time.Since(c.lastUsed); idle > maxIdle || idle > checkIdle && !quiet(c.net) {
+func (h *connPool) connect(ctx context.Context, c *pooledConn, deadline time.Time) error {
+	if c.netConn != nil {
+		if idle := time.Since(c.lastUsed); idle > maxIdleDuration || idle > idleCheckThreshold && !isConnReusable(c.netConn) {
 			c.disconnect()
 		}
 	}
-	if c.net != nil {
+	if c.netConn != nil {
 		return nil
 	}
-	defer wireOf(ctx).waitedSince(time.Now())
+	defer connTraceFrom(ctx).addWaitSince(time.Now())
 	dialing, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	conn, err := dial(dialing, h.address)
 	if err != nil {
 		return err
 	}
-	if h.secure != nil {
-		secured := tls.Client(conn, h.secure)
+	if h.tlsConfig != nil {
+		secured := tls.Client(conn, h.tlsConfig)
 		if err := secured.HandshakeContext(dialing); err != nil {
 			return errors.Join(err, conn.Close())
 		}
 		conn = secured
 	}
-	c.net, c.fresh = conn, true
+	c.netConn, c.needsAuth = conn, true
 	if c.reader == nil {
 		c.reader, c.writer = bufio.NewReaderSize(conn, connBufferBytes), bufio.NewWriterSize(conn, connBufferBytes)
 	}
@@ -270,9 +270,9 @@ func (h *restHost) connect(ctx context.Context, c *restConn, deadline time.Time)
 	return nil
 }
 
-// quiet reports whether conn has nothing to read, not even its end. If the server closed the connection or sent data
+// isConnReusable reports whether conn has nothing to read, not even its end. If the server closed the connection or sent data
 // without a request, the connection is not fit for a request.
-func quiet(conn net.Conn) bool {
+func isConnReusable(conn net.Conn) bool {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
 	}
@@ -293,13 +293,13 @@ func quiet(conn net.Conn) bool {
 	return err == nil && nothing
 }
 
-// talk calls do, whose reads and writes end at the deadline or with ctx.
-func (c *restConn) talk(ctx context.Context, deadline time.Time, do func(*restConn) (bool, error)) (sent bool, err error) {
-	if err := c.net.SetDeadline(deadline); err != nil {
+// doWithDeadline calls do, whose reads and writes end at the deadline or with ctx.
+func (c *pooledConn) doWithDeadline(ctx context.Context, deadline time.Time, do func(*pooledConn) (bool, error)) (sent bool, err error) {
+	if err := c.netConn.SetDeadline(deadline); err != nil {
 		return false, err
 	}
 	// The function below uses a copy of c.net, because it may still run when this call is over.
-	conn := c.net
+	conn := c.netConn
 	stop := context.AfterFunc(ctx, func() {
 		// A deadline in the past ends reads and writes at once. An error means that the connection is already closed.
 		_ = conn.SetDeadline(time.Unix(1, 0))
@@ -314,7 +314,7 @@ func (c *restConn) talk(ctx context.Context, deadline time.Time, do func(*restCo
 }
 
 // roundTrip writes the request and reads the response.
-func (c *restConn) roundTrip(maxBody int) error {
+func (c *pooledConn) roundTrip(maxBody int) error {
 	if err := c.request.Write(c.writer); err != nil {
 		return err
 	}
@@ -324,8 +324,8 @@ func (c *restConn) roundTrip(maxBody int) error {
 	return c.response.ReadLimitBody(c.reader, maxBody)
 }
 
-// lost returns the error of a call that got no answer.
-func lost(ctx context.Context, err error, mayHaveHappened bool) error {
+// noResponseError returns the error of a call that got no answer.
+func noResponseError(ctx context.Context, err error, mayHaveHappened bool) error {
 	timedOut := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, fasthttp.ErrTimeout)
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the connection was closed before the answer")

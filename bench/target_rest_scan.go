@@ -11,21 +11,21 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-const largestPage = 10_000
+const maxScanPageKeys = 10_000
 
 // Scan implements Scanner. It requests page after page.
 func (t *REST) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	return t.list(ctx, url.Values{"start_base64": {base64.RawURLEncoding.EncodeToString(from)}}, limit)
+	return t.countListedKeys(ctx, url.Values{"start_base64": {base64.RawURLEncoding.EncodeToString(from)}}, limit)
 }
 
 // ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
 func (t *REST) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
-	return t.list(ctx, url.Values{"prefix_base64": {base64.RawURLEncoding.EncodeToString(prefix)}, "values": {"true"}}, 0)
+	return t.countListedKeys(ctx, url.Values{"prefix_base64": {base64.RawURLEncoding.EncodeToString(prefix)}, "values": {"true"}}, 0)
 }
 
-func (t *REST) list(ctx context.Context, query url.Values, limit int) (keys int, err error) {
+func (t *REST) countListedKeys(ctx context.Context, query url.Values, limit int) (keys int, err error) {
 	for {
-		page := largestPage
+		page := maxScanPageKeys
 		if limit > 0 {
 			page = min(page, limit-keys)
 		}

@@ -34,7 +34,7 @@ func (t *REST) Send(ctx context.Context, r Request) (Answer, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		kind = OpPut
 	}
-	err := t.host().exchange(ctx, kind.Mutates(), func(c *restConn) {
+	err := t.nextPool().roundTrip(ctx, kind.Mutates(), func(c *pooledConn) {
 		if r.Path == "" {
 			c.uri = appendPath(append(c.uri[:0], kvPath...), r.Key)
 		} else {
@@ -55,7 +55,7 @@ func (t *REST) Send(ctx context.Context, r Request) (Answer, error) {
 			Epoch: string(response.Header.Peek("Kring-Epoch")), Node: string(response.Header.Peek("Kring-Node")),
 		}
 		if a.Status/100 != 2 {
-			return problem(response, kind)
+			return responseError(response, kind)
 		}
 		a.Body = append([]byte{}, response.Body()...)
 		return nil

@@ -17,10 +17,10 @@ const keyPlaceholder = "{key}"
 // URL is a read-only Target that sends GET requests to one URL of any server, with the same HTTP driver as REST. The
 // key replaces {key} in the path. Without {key}, every key uses the same URL.
 type URL struct {
-	raw           string
-	before, after string
-	perKey        bool
-	host          *restHost
+	raw                  string
+	uriPrefix, uriSuffix string
+	hasKeyPlaceholder    bool
+	pool                 *connPool
 }
 
 // NewURL returns a URL for raw, which must be "http://HOST:PORT/path". 0 connections means 64.
@@ -34,8 +34,8 @@ func NewURL(raw string, connections int) (*URL, error) {
 	}
 	t := &URL{raw: raw}
 	uri := strings.ReplaceAll(u.RequestURI(), "KRING-KEY", keyPlaceholder)
-	t.before, t.after, t.perKey = strings.Cut(uri, keyPlaceholder)
-	t.host = newRESTHost(u, RESTConfig{
+	t.uriPrefix, t.uriSuffix, t.hasKeyPlaceholder = strings.Cut(uri, keyPlaceholder)
+	t.pool = newConnPool(u, RESTConfig{
 		Connections: orDefault(connections, defaultConnections), Timeout: defaultRESTTimeout, MaxValueBytes: defaultMaxBody,
 	})
 	return t, nil
@@ -46,15 +46,15 @@ func (t *URL) Describe() Description { return Description{Name: "url", Endpoints
 
 // Get implements Target.
 func (t *URL) Get(ctx context.Context, key, buffer []byte) (read Read, err error) {
-	err = t.host.exchange(ctx, false, func(c *restConn) {
-		c.uri = append(c.uri[:0], t.before...)
-		if t.perKey {
-			c.uri = append(appendPath(c.uri, key), t.after...)
+	err = t.pool.roundTrip(ctx, false, func(c *pooledConn) {
+		c.uri = append(c.uri[:0], t.uriPrefix...)
+		if t.hasKeyPlaceholder {
+			c.uri = append(appendPath(c.uri, key), t.uriSuffix...)
 		}
 		c.request.Header.SetRequestURIBytes(c.uri)
 	}, func(r *fasthttp.Response) error {
 		if r.StatusCode()/100 != 2 {
-			return problem(r, OpGet)
+			return responseError(r, OpGet)
 		}
 		read = Read{Value: append(buffer[:0], r.Body()...), Version: versionOf(r)}
 		return nil
@@ -77,6 +77,6 @@ func (t *URL) CompareAndSwap(context.Context, []byte, []byte, uint64) (uint64, e
 
 // Close implements Target.
 func (t *URL) Close() error {
-	t.host.close()
+	t.pool.close()
 	return nil
 }

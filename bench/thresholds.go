@@ -20,8 +20,8 @@ type Thresholds struct {
 
 // FailureLimit is a number or a percentage of operations that fail, hang or are never sent. The zero value is no limit.
 type FailureLimit struct {
-	set, percent bool
-	most         float64
+	isSet, isPercent bool
+	maxFailures      float64
 }
 
 // ParseFailureLimit reads a number, such as "0", or a percentage, such as "0.1%".
@@ -31,7 +31,7 @@ func ParseFailureLimit(text string) (FailureLimit, error) {
 	if err != nil || !(most >= 0) || math.IsInf(most, 0) || percent && most > 100 || !percent && most != math.Trunc(most) {
 		return FailureLimit{}, errors.New("write a whole number of operations, such as 0, or a percentage, such as 0.1%")
 	}
-	return FailureLimit{set: true, percent: percent, most: most}, nil
+	return FailureLimit{isSet: true, isPercent: percent, maxFailures: most}, nil
 }
 
 // Threshold is the outcome of one limit in a Result.
@@ -41,17 +41,17 @@ type Threshold struct {
 	Text string `json:"text"` // the measured figure and the limit
 }
 
-// judge compares a result with the limits.
-func (t Thresholds) judge(r *Result) []Threshold {
+// evaluate compares a result with the limits.
+func (t Thresholds) evaluate(r *Result) []Threshold {
 	var all []Threshold
 	if t.MaxP99 > 0 {
-		all = append(all, t.judgeP99(r))
+		all = append(all, t.evaluateP99(r))
 	}
-	if t.MaxFailed.set {
-		all = append(all, t.MaxFailed.judge(r))
+	if t.MaxFailed.isSet {
+		all = append(all, t.MaxFailed.evaluate(r))
 	}
 	if t.MinRate > 0 {
-		all = append(all, t.judgeRate(r))
+		all = append(all, t.evaluateRate(r))
 	}
 	// A part of the planned run proves nothing. A run without a duration always ends by an interruption, and must not end in an outage.
 	switch {
@@ -64,7 +64,7 @@ func (t Thresholds) judge(r *Result) []Threshold {
 	return all
 }
 
-func (t Thresholds) judgeP99(r *Result) Threshold {
+func (t Thresholds) evaluateP99(r *Result) Threshold {
 	us, known := r.p99()
 	p99 := time.Duration(us * 1e3).Round(time.Microsecond)
 	text := fmt.Sprintf("p99 %v, at most %v allowed", p99, t.MaxP99)
@@ -79,7 +79,7 @@ func (t Thresholds) judgeP99(r *Result) Threshold {
 	return Threshold{Name: "max_p99", Met: known && p99 <= t.MaxP99, Text: text}
 }
 
-func (t Thresholds) judgeRate(r *Result) Threshold {
+func (t Thresholds) evaluateRate(r *Result) Threshold {
 	reached := fmt.Sprintf("%.1f/s reached", r.Throughput)
 	held := r.Settings.Rate >= t.MinRate && r.Held()
 	if held {
@@ -89,31 +89,31 @@ func (t Thresholds) judgeRate(r *Result) Threshold {
 	return Threshold{Name: "min_rate", Met: held || r.Throughput >= t.MinRate, Text: text}
 }
 
-func (l FailureLimit) judge(r *Result) Threshold {
-	lost, what := float64(r.lost()), "failed"
-	if r.lost() > r.Failed {
+func (l FailureLimit) evaluate(r *Result) Threshold {
+	lost, what := float64(r.failedOrMissingOps()), "failed"
+	if r.failedOrMissingOps() > r.Failed {
 		what = fmt.Sprintf("failed or missing (%s)", r.Account.missingText())
 	}
 	all := lost + float64(r.Operations)
 	switch {
 	case all == 0:
 		return Threshold{Name: "max_failed", Text: "no operation has ended"}
-	case l.percent:
-		return Threshold{Name: "max_failed", Met: 100*lost <= l.most*all, Text: fmt.Sprintf("%.3g%% %s, at most %g%% allowed", 100*lost/all, what, l.most)}
+	case l.isPercent:
+		return Threshold{Name: "max_failed", Met: 100*lost <= l.maxFailures*all, Text: fmt.Sprintf("%.3g%% %s, at most %g%% allowed", 100*lost/all, what, l.maxFailures)}
 	}
-	return Threshold{Name: "max_failed", Met: lost <= l.most, Text: fmt.Sprintf("%.0f %s, at most %.0f allowed", lost, what, l.most)}
+	return Threshold{Name: "max_failed", Met: lost <= l.maxFailures, Text: fmt.Sprintf("%.0f %s, at most %.0f allowed", lost, what, l.maxFailures)}
 }
 
 // Missed returns an error that names the thresholds which the run has missed, or nil.
-func (r *Result) Missed() error { return missedOf(r.Thresholds, r.Generator.Bottleneck) }
+func (r *Result) Missed() error { return missedThresholdsError(r.Thresholds, r.Generator.Bottleneck) }
 
 // Missed returns an error if the knee is below Thresholds.MinRate, which is the only threshold of a sweep.
 func (r *SweepResult) Missed() error {
 	first := slices.IndexFunc(r.Steps, func(s SweepStep) bool { return !s.Held })
-	return missedOf(r.Thresholds, first >= 0 && r.Steps[first].Bottleneck)
+	return missedThresholdsError(r.Thresholds, first >= 0 && r.Steps[first].Bottleneck)
 }
 
-func missedOf(all []Threshold, bottleneck bool) error {
+func missedThresholdsError(all []Threshold, bottleneck bool) error {
 	var missed []string
 	for _, t := range all {
 		if !t.Met {

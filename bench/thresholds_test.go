@@ -46,7 +46,7 @@ func TestThresholds(t *testing.T) {
 			Account: &Account{Due: 100, Answered: 99, Failed: 1, P99: new(50_000.0), Held: true},
 		}
 		test.change(r)
-		r.Thresholds = test.limits.judge(r)
+		r.Thresholds = test.limits.evaluate(r)
 		if test.missed == "" {
 			assert.NoError(t, r.Missed(), name)
 		} else {

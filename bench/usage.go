@@ -14,29 +14,29 @@ import (
 	"github.com/kringdb/kring/bench/internal/cputime"
 )
 
-// usage is the CPU time of this process and of the machine. The machine fields are zero if the system does not report
+// cpuUsage is the CPU time of this process and of the machine. The machine fields are zero if the system does not report
 // them.
-type usage struct {
-	at                       time.Time
+type cpuUsage struct {
+	sampledAt                time.Time
 	elapsed                  time.Duration
-	process                  time.Duration
+	processCPU               time.Duration
 	machineBusy, machineIdle time.Duration
 }
 
-func readUsage() usage {
-	u := usage{at: time.Now()}
+func readCPUUsage() cpuUsage {
+	u := cpuUsage{sampledAt: time.Now()}
 	var r unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &r) == nil {
-		u.process = time.Duration(r.Utime.Nano() + r.Stime.Nano())
+		u.processCPU = time.Duration(r.Utime.Nano() + r.Stime.Nano())
 	}
 	machine := cputime.Read()
 	u.machineBusy, u.machineIdle = time.Duration(machine.Busy), time.Duration(machine.Idle)
 	return u
 }
 
-func (u usage) since(before usage) usage {
-	return usage{
-		elapsed: u.at.Sub(before.at), process: u.process - before.process,
+func (u cpuUsage) since(before cpuUsage) cpuUsage {
+	return cpuUsage{
+		elapsed: u.sampledAt.Sub(before.sampledAt), processCPU: u.processCPU - before.processCPU,
 		machineBusy: u.machineBusy - before.machineBusy, machineIdle: u.machineIdle - before.machineIdle,
 	}
 }
@@ -72,15 +72,15 @@ func readMachine() Machine {
 	if unix.Uname(&name) == nil {
 		m.Kernel = unix.ByteSliceToString(name.Release[:])
 	}
-	m.CPU = firstField("/proc/cpuinfo", "model name")
-	if kib, err := strconv.ParseUint(strings.TrimSuffix(firstField("/proc/meminfo", "MemTotal"), " kB"), 10, 64); err == nil {
+	m.CPU = readProcField("/proc/cpuinfo", "model name")
+	if kib, err := strconv.ParseUint(strings.TrimSuffix(readProcField("/proc/meminfo", "MemTotal"), " kB"), 10, 64); err == nil {
 		m.MemoryBytes = kib << 10
 	}
 	return m
 }
 
-// firstField returns the value of the first line "name : value", or "" if there is none.
-func firstField(path, name string) string {
+// readProcField returns the value of the first line "name : value", or "" if there is none.
+func readProcField(path, name string) string {
 	f, err := os.Open(path)
 	if err != nil {
 		return ""

@@ -26,15 +26,15 @@ const (
 	MinValueSize = checksumBytes + counterBytes
 )
 
-// fillBytes is the length of the incompressible data from which values are cut. Larger values repeat the data. Block
+// fillerBytes is the length of the incompressible data from which values are cut. Larger values repeat the data. Block
 // compression with a window below 64 KiB does not notice that.
-const fillBytes = 1 << 16
+const fillerBytes = 1 << 16
 
-var fill = makeFill()
+var fillerData = makeFillerData()
 
-func makeFill() []byte {
+func makeFillerData() []byte {
 	source := rand.New(rand.NewPCG(1, 2))
-	b := make([]byte, fillBytes)
+	b := make([]byte, fillerBytes)
 	for i := 0; i < len(b); i += 8 {
 		binary.LittleEndian.PutUint64(b[i:], source.Uint64())
 	}
@@ -59,8 +59,8 @@ func AppendValue(dst, key []byte, counter uint64, size int) []byte {
 		dst = binary.BigEndian.AppendUint16(dst, uint16(len(key)))
 		dst = append(dst, key...)
 	}
-	for at := int(counter * 2654435761 % fillBytes); len(dst)-start < size; at = 0 {
-		dst = append(dst, fill[at:min(fillBytes, at+size-(len(dst)-start))]...)
+	for at := int(counter * 2654435761 % fillerBytes); len(dst)-start < size; at = 0 {
+		dst = append(dst, fillerData[at:min(fillerBytes, at+size-(len(dst)-start))]...)
 	}
 	binary.BigEndian.PutUint64(dst[start:], checksum(key, dst[start+checksumBytes:]))
 	return dst
@@ -75,14 +75,14 @@ func CheckValue(key, value []byte) (counter uint64, err error) {
 	want := binary.BigEndian.Uint64(value)
 	if have := checksum(key, value[checksumBytes:]); have != want {
 		return 0, kverr.Newf(kverr.Corrupt, "key %q: %d bytes with checksum %016x, written as %016x%s",
-			key, len(value), have, want, whose(key, value))
+			key, len(value), have, want, describeValueOwner(key, value))
 	}
 	return binary.BigEndian.Uint64(value[checksumBytes:]), nil
 }
 
-// whose names the key to which a wrong value belongs, if it is a complete value of another key. Otherwise it returns
+// describeValueOwner names the key to which a wrong value belongs, if it is a complete value of another key. Otherwise it returns
 // "".
-func whose(key, value []byte) string {
+func describeValueOwner(key, value []byte) string {
 	rest := value[MinValueSize:]
 	if len(rest) < 2 {
 		return ""

@@ -7,30 +7,30 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// work runs one worker, which claims slots until the run is over.
-func (r *Runner) work(ctx context.Context, worker int) {
+// runWorker runs one worker, which claims slots until the run is over.
+func (r *Runner) runWorker(ctx context.Context, worker int) {
 	w := &workerState{runner: r, id: worker, source: r.config.Workload.Source(worker), timer: time.NewTimer(time.Hour)}
 	w.finisher, _ = w.source.(Finisher)
 	defer w.timer.Stop()
-	defer func() { r.tallies[worker] = w.tally }()
+	defer func() { r.statsByWorker[worker] = w.stats }()
 	// Each request registers with its context. With one for each worker, they do not contend for its lock.
-	ctx, cancel := context.WithCancel(withWire(ctx, &w.wire))
+	ctx, cancel := context.WithCancel(withConnTrace(ctx, &w.connTrace))
 	defer cancel()
 	for ctx.Err() == nil {
-		n := r.claimed.Add(1) - 1
+		n := r.claimedOps.Add(1) - 1
 		if r.config.Operations > 0 && n >= r.config.Operations {
 			return
 		}
-		intended, ok := w.await(ctx, n)
+		intended, ok := w.awaitScheduledStart(ctx, n)
 		if !ok {
 			return
 		}
 		if intended.IsZero() {
 			continue
 		}
-		err := w.do(ctx, intended)
+		err := w.runNextOp(ctx, intended)
 		if err != nil && !r.config.Pace.Open() {
-			w.pause(ctx, err)
+			w.backOffAfterError(ctx, err)
 		}
 	}
 }
@@ -40,48 +40,48 @@ type workerState struct {
 	id     int
 	source Source
 	// finisher is source if it implements Finisher, otherwise nil.
-	finisher Finisher
-	timer    *time.Timer
-	op       Operation
-	buffer   []byte
-	wire     wire
-	tally    tally
+	finisher  Finisher
+	timer     *time.Timer
+	op        Operation
+	buffer    []byte
+	connTrace connTrace
+	stats     workerStats
 }
 
-// await waits until slot n is due, and returns its intended start. It returns false if the run is over, and a zero time
+// awaitScheduledStart waits until slot n is due, and returns its intended start. It returns false if the run is over, and a zero time
 // if the slot was skipped.
-func (w *workerState) await(ctx context.Context, n uint64) (time.Time, bool) {
+func (w *workerState) awaitScheduledStart(ctx context.Context, n uint64) (time.Time, bool) {
 	r, now := w.runner, time.Now()
 	if !r.config.Pace.Open() {
-		return now, !r.over(now)
+		return now, !r.hasEnded(now)
 	}
-	intended := r.due(n)
-	if r.over(intended) || r.over(now) {
+	intended := r.scheduledTime(n)
+	if r.hasEnded(intended) || r.hasEnded(now) {
 		return intended, false
 	}
-	measured := r.measures(intended)
+	measured := r.isAfterWarmUp(intended)
 	if wait := intended.Sub(now); wait > 0 {
 		if !w.sleep(ctx, wait) {
 			return intended, false
 		}
 		lag := time.Since(intended)
 		if measured {
-			r.recorder.waited(w.id, lag)
+			r.recorder.recordWakeLag(w.id, lag)
 			if lag > LateAfter {
-				r.recorder.late(w.id, false)
+				r.recorder.recordLateStart(w.id, false)
 			}
 		}
 		return intended, true
 	}
 	lag := -intended.Sub(now)
 	if lag > r.config.Pace.MaxLag {
-		w.enter(&entry{fate: skipped, due: intended, ended: now})
+		w.recordOp(&opRecord{outcome: outcomeSkipped, scheduledAt: intended, endedAt: now})
 		return time.Time{}, true
 	}
 	if lag > LateAfter && measured {
 		// If all other workers are busy, the limit of operations in progress delayed this slot, not the generator.
-		blocked := int(r.outstanding.Load()) >= r.config.Pace.Workers-1
-		r.recorder.late(w.id, blocked)
+		blocked := int(r.inFlightOps.Load()) >= r.config.Pace.Workers-1
+		r.recorder.recordLateStart(w.id, blocked)
 	}
 	return intended, true
 }
@@ -96,7 +96,7 @@ func (w *workerState) sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func (w *workerState) pause(ctx context.Context, err error) {
+func (w *workerState) backOffAfterError(ctx context.Context, err error) {
 	e := kverr.As(err)
 	if e.Code != kverr.Busy && e.Code != kverr.Unavailable {
 		return
@@ -104,27 +104,27 @@ func (w *workerState) pause(ctx context.Context, err error) {
 	w.sleep(ctx, min(max(errorPause, e.RetryAfter), maxErrorPause))
 }
 
-// do carries out the next operation of the source, and records it.
-func (w *workerState) do(ctx context.Context, intended time.Time) error {
+// runNextOp carries out the next operation of the source, and records it.
+func (w *workerState) runNextOp(ctx context.Context, intended time.Time) error {
 	r := w.runner
 	w.source.Next(&w.op)
-	w.wire = wire{}
-	r.outstanding.Add(1)
+	w.connTrace = connTrace{}
+	r.inFlightOps.Add(1)
 	start := time.Now()
 	if !r.config.Pace.Open() {
 		intended = start
 	}
-	value, version, err := w.call(ctx)
+	value, version, err := w.callTarget(ctx)
 	end := time.Now()
-	r.outstanding.Add(-1)
+	r.inFlightOps.Add(-1)
 	if w.finisher != nil {
 		w.finisher.Done(err)
 	}
 	code := kverr.CodeOf(err)
-	w.wire.silent = w.wire.silent || code == kverr.Deadline || code == kverr.OutcomeUnknown
-	w.enter(&entry{
-		kind: w.op.Kind, fate: w.fate(ctx, err), due: intended, sent: start.Add(w.wire.connecting), ended: end, code: code,
-		written: w.written(), wire: w.wire,
+	w.connTrace.unanswered = w.connTrace.unanswered || code == kverr.Deadline || code == kverr.OutcomeUnknown
+	w.recordOp(&opRecord{
+		kind: w.op.Kind, outcome: w.classifyOutcome(ctx, err), scheduledAt: intended, sentAt: start.Add(w.connTrace.connectionWait), endedAt: end, code: code,
+		writtenBytes: w.writtenBytes(), connTrace: w.connTrace,
 	})
 	if r.config.Observe != nil {
 		r.config.Observe(Observation{
@@ -135,34 +135,34 @@ func (w *workerState) do(ctx context.Context, intended time.Time) error {
 	return err
 }
 
-// fate returns how the operation has ended that returned err.
-func (w *workerState) fate(ctx context.Context, err error) fate {
+// classifyOutcome returns how the operation has ended that returned err.
+func (w *workerState) classifyOutcome(ctx context.Context, err error) opOutcome {
 	if err == nil {
-		return answered
+		return outcomeAnswered
 	}
 	interrupted := ctx.Err() != nil && kverr.CodeOf(err) != kverr.Corrupt
 	switch {
-	case w.wire.unsent && interrupted:
-		return withheld
-	case w.wire.unsent:
-		return skipped
+	case w.connTrace.neverSent && interrupted:
+		return outcomeInterruptedUnsent
+	case w.connTrace.neverSent:
+		return outcomeSkipped
 	case interrupted:
-		return waiting
+		return outcomeInterrupted
 	}
-	return failed
+	return outcomeFailed
 }
 
-// enter adds an operation to the account. Every operation that a worker has reached passes here once.
-func (w *workerState) enter(e *entry) {
+// recordOp adds an operation to the account. Every operation that a worker has reached passes here once.
+func (w *workerState) recordOp(e *opRecord) {
 	r := w.runner
-	w.tally.add(&r.period, e)
-	if r.measures(e.due) {
+	w.stats.add(&r.runPeriod, e)
+	if r.isAfterWarmUp(e.scheduledAt) {
 		r.recorder.record(w.id, e)
 	}
 }
 
-// written returns the number of bytes of key and value in a write, and 0 for other operations.
-func (w *workerState) written() int {
+// writtenBytes returns the number of bytes of key and value in a write, and 0 for other operations.
+func (w *workerState) writtenBytes() int {
 	if w.op.Value == nil {
 		return 0
 	}
@@ -186,7 +186,7 @@ func (w *workerState) get(ctx context.Context) (Read, error) {
 	return read, err
 }
 
-func (w *workerState) call(ctx context.Context) (value []byte, version uint64, err error) {
+func (w *workerState) callTarget(ctx context.Context) (value []byte, version uint64, err error) {
 	target, op := w.runner.config.Target, &w.op
 	switch op.Kind {
 	case OpGet:

@@ -67,45 +67,45 @@ type MixConfig struct {
 // Mix is a workload with a fixed share for each kind of operation, such as YCSB's core workloads.
 type Mix struct {
 	MixConfig
-	shares  []share
-	keys    *inserts
-	counter atomic.Uint64 // for written values; unique in the run
-	runs    atomic.Uint64 // that have begun
+	opShares     []opShare
+	inserts      *insertTracker
+	valueCounter atomic.Uint64 // for written values; unique in the run
+	runsStarted  atomic.Uint64 // that have begun
 }
 
-// share is the part of a workload that belongs to one kind of operation. The parts of a workload add up to 1.
-type share struct {
-	kind Kind
-	part float64
+// opShare is the part of a workload that belongs to one kind of operation. The parts of a workload add up to 1.
+type opShare struct {
+	kind     Kind
+	fraction float64
 }
 
-type mixKind struct {
-	shares       []share
+type mixSpec struct {
+	shares       []opShare
 	distribution Distribution
 }
 
-// mixes holds the workloads by name. The workloads with one letter are those that YCSB publishes. put and get measure
+// mixSpecs holds the workloads by name. The workloads with one letter are those that YCSB publishes. put and get measure
 // raw speed.
-var mixes = map[string]mixKind{
-	"a":   {[]share{{OpGet, 0.5}, {OpPut, 0.5}}, Zipfian},
-	"b":   {[]share{{OpGet, 0.95}, {OpPut, 0.05}}, Zipfian},
-	"c":   {[]share{{OpGet, 1}}, Zipfian},
-	"d":   {[]share{{OpGet, 0.95}, {OpInsert, 0.05}}, Latest},
-	"e":   {[]share{{OpScan, 0.95}, {OpInsert, 0.05}}, Zipfian},
-	"f":   {[]share{{OpGet, 0.5}, {OpReadModifyWrite, 0.5}}, Zipfian},
-	"get": {[]share{{OpGet, 1}}, Uniform},
-	"put": {[]share{{OpPut, 1}}, Uniform},
+var mixSpecs = map[string]mixSpec{
+	"a":   {[]opShare{{OpGet, 0.5}, {OpPut, 0.5}}, Zipfian},
+	"b":   {[]opShare{{OpGet, 0.95}, {OpPut, 0.05}}, Zipfian},
+	"c":   {[]opShare{{OpGet, 1}}, Zipfian},
+	"d":   {[]opShare{{OpGet, 0.95}, {OpInsert, 0.05}}, Latest},
+	"e":   {[]opShare{{OpScan, 0.95}, {OpInsert, 0.05}}, Zipfian},
+	"f":   {[]opShare{{OpGet, 0.5}, {OpReadModifyWrite, 0.5}}, Zipfian},
+	"get": {[]opShare{{OpGet, 1}}, Uniform},
+	"put": {[]opShare{{OpPut, 1}}, Uniform},
 	// All workers increment the same counters. With zipfian keys, the most popular counter gets a large share of the
 	// operations.
-	workloadIncr: {[]share{{OpIncr, 1}}, Zipfian},
-	workloadPage: {[]share{{OpScan, 1}}, Uniform},
-	workloadList: {[]share{{OpScan, 1}}, Uniform},
+	workloadIncr: {[]opShare{{OpIncr, 1}}, Zipfian},
+	workloadPage: {[]opShare{{OpScan, 1}}, Uniform},
+	workloadList: {[]opShare{{OpScan, 1}}, Uniform},
 
-	workloadPrefix: {[]share{{OpScan, 1}}, Uniform},
+	workloadPrefix: {[]opShare{{OpScan, 1}}, Uniform},
 
-	workloadTransfer: {[]share{{OpTransfer, 1}}, Uniform},
-	workloadPair:     {[]share{{OpPutAll, 1}}, Uniform},
-	workloadWide:     {[]share{{OpPutAll, 1}}, Uniform},
+	workloadTransfer: {[]opShare{{OpTransfer, 1}}, Uniform},
+	workloadPair:     {[]opShare{{OpPutAll, 1}}, Uniform},
+	workloadWide:     {[]opShare{{OpPutAll, 1}}, Uniform},
 }
 
 const (
@@ -126,10 +126,10 @@ func WorkloadNames() []string {
 	}
 }
 
-func mixKindOf(name string) (mixKind, error) {
+func mixSpecOf(name string) (mixSpec, error) {
 	text, isShare := strings.CutPrefix(name, "reads:")
 	if !isShare {
-		kind, ok := mixes[name]
+		kind, ok := mixSpecs[name]
 		if !ok {
 			return kind, fmt.Errorf("unknown workload %q: write one of %s", name, strings.Join(WorkloadNames(), ", "))
 		}
@@ -141,16 +141,16 @@ func mixKindOf(name string) (mixKind, error) {
 		reads /= 100
 	}
 	if inRange := reads >= 0 && reads <= 1; err != nil || !inRange {
-		return mixKind{}, fmt.Errorf("the share of reads is %q: write one from 0%% to 100%%, such as 80%% or 0.8", text)
+		return mixSpec{}, fmt.Errorf("the share of reads is %q: write one from 0%% to 100%%, such as 80%% or 0.8", text)
 	}
-	shares := slices.DeleteFunc([]share{{OpGet, reads}, {OpPut, 1 - reads}}, func(s share) bool { return s.part == 0 })
-	return mixKind{shares, Uniform}, nil
+	shares := slices.DeleteFunc([]opShare{{OpGet, reads}, {OpPut, 1 - reads}}, func(s opShare) bool { return s.fraction == 0 })
+	return mixSpec{shares, Uniform}, nil
 }
 
 // NewMix returns the workload that c names. If Distribution is empty, it uses the workload's own distribution.
 func NewMix(c MixConfig) (*Mix, error) {
 	c.Workload = strings.ToLower(c.Workload)
-	base, err := mixKindOf(c.Workload)
+	base, err := mixSpecOf(c.Workload)
 	if err != nil {
 		return nil, err
 	}
@@ -166,8 +166,8 @@ func NewMix(c MixConfig) (*Mix, error) {
 	if c.Hot == (Hot{}) {
 		c.Hot = DefaultHot
 	}
-	m := &Mix{MixConfig: c, shares: base.shares, keys: newInserts(c.Keys.Count)}
-	if _, err := newChooser(c.Distribution, c.Hot, m.keys); err != nil {
+	m := &Mix{MixConfig: c, opShares: base.shares, inserts: newInsertTracker(c.Keys.Count)}
+	if _, err := newKeyChooser(c.Distribution, c.Hot, m.inserts); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -180,30 +180,32 @@ func (m *Mix) Name() string { return m.Workload }
 func (m *Mix) ReadsLoaded() bool { return m.Workload != workloadIncr }
 
 // Reads reports whether the workload reads or lists keys, which must exist then.
-func (m *Mix) Reads() bool { return m.has(OpGet) || m.has(OpScan) || m.has(OpTransfer) }
+func (m *Mix) Reads() bool {
+	return m.hasOpKind(OpGet) || m.hasOpKind(OpScan) || m.hasOpKind(OpTransfer)
+}
 
 // Writes reports whether the workload changes keys.
 func (m *Mix) Writes() bool {
-	return slices.ContainsFunc(m.shares, func(s share) bool { return s.kind.Mutates() })
+	return slices.ContainsFunc(m.opShares, func(s opShare) bool { return s.kind.Mutates() })
 }
 
-func (m *Mix) has(kind Kind) bool {
-	return slices.ContainsFunc(m.shares, func(s share) bool { return s.kind == kind })
+func (m *Mix) hasOpKind(kind Kind) bool {
+	return slices.ContainsFunc(m.opShares, func(s opShare) bool { return s.kind == kind })
 }
 
 // Range returns the keys from the workload's first one to the last one that it has begun to insert. Those of earlier runs may lie between.
 func (m *Mix) Range() KeyRange {
-	return KeyRange{Prefix: m.Keys.Prefix, Count: m.keys.key(m.keys.end()), Counters: m.has(OpIncr), Empty: m.Sizes.Least() == 0}
+	return KeyRange{Prefix: m.Keys.Prefix, Count: m.inserts.storedKeyNumber(m.inserts.allocatedEnd()), Counters: m.hasOpKind(OpIncr), Empty: m.Sizes.Least() == 0}
 }
 
 // OwnRanges returns the keys of the workload, and those that it has begun to insert. It leaves out the further keys of earlier runs.
 func (m *Mix) OwnRanges() []KeyRange {
 	loaded := m.Range()
-	if m.keys.earlier.Load() == 0 {
+	if m.inserts.earlierRunKeys.Load() == 0 {
 		return []KeyRange{loaded}
 	}
 	inserted := loaded
-	loaded.Count, inserted.First = m.Keys.Count, m.keys.key(m.Keys.Count)
+	loaded.Count, inserted.First = m.Keys.Count, m.inserts.storedKeyNumber(m.Keys.Count)
 	inserted.Count -= inserted.First
 	if inserted.Count == 0 {
 		return []KeyRange{loaded}
@@ -225,36 +227,36 @@ func (m *Mix) Check(key, value []byte) error {
 
 // Source implements Workload. Each further run of m gets other operations, so that it does not read what the last one has cached.
 func (m *Mix) Source(worker int) Source {
-	c, err := newChooser(m.Distribution, m.Hot, m.keys)
+	c, err := newKeyChooser(m.Distribution, m.Hot, m.inserts)
 	if err != nil {
 		panic("bench: a Mix that NewMix did not check: " + err.Error())
 	}
-	stream := (max(m.runs.Load(), 1)-1)*maxWorkers + uint64(worker)
+	stream := (max(m.runsStarted.Load(), 1)-1)*maxWorkers + uint64(worker)
 	return &mixSource{mix: m, chooser: c, random: rand.New(rand.NewPCG(m.Seed, stream))}
 }
 
 type mixSource struct {
-	mix          *Mix
-	chooser      chooser
-	random       *rand.Rand
-	key, value   []byte
-	keys, values [][]byte // of a transaction
-	inserting    bool
-	inserted     uint64
+	mix            *Mix
+	chooser        keyChooser
+	random         *rand.Rand
+	key, value     []byte
+	keys, values   [][]byte // of a transaction
+	insertInFlight bool
+	insertNumber   uint64
 }
 
 // Next implements Source.
 func (s *mixSource) Next(op *Operation) {
-	kind := s.kind()
-	s.inserting = kind == OpInsert
+	kind := s.chooseOpKind()
+	s.insertInFlight = kind == OpInsert
 	var number uint64
-	if s.inserting {
-		s.inserted = s.mix.keys.take()
-		number = s.inserted
+	if s.insertInFlight {
+		s.insertNumber = s.mix.inserts.allocateNumber()
+		number = s.insertNumber
 	} else {
 		number = s.chooser.next(s.random)
 	}
-	number = s.mix.keys.key(number)
+	number = s.mix.inserts.storedKeyNumber(number)
 	s.key = s.mix.Keys.Append(s.key[:0], number)
 	*op = Operation{Kind: kind, Key: s.key}
 	switch kind {
@@ -279,28 +281,28 @@ func (s *mixSource) Next(op *Operation) {
 
 // appendValue appends a new value for the key with this number.
 func (s *mixSource) appendValue(dst, key []byte, number uint64) []byte {
-	counter, size := s.mix.counter.Add(1), s.mix.Sizes.next(s.random)
+	counter, size := s.mix.valueCounter.Add(1), s.mix.Sizes.next(s.random)
 	if size < MinValueSize { // without a checksum, only a value that follows from the key shows who wrote it
-		counter = loadCounter + number
+		counter = loadCounterBase + number
 	}
 	return AppendValue(dst, key, counter, size)
 }
 
-func (s *mixSource) kind() Kind {
+func (s *mixSource) chooseOpKind() Kind {
 	drawn := s.random.Float64()
-	for _, share := range s.mix.shares {
-		drawn -= share.part
+	for _, share := range s.mix.opShares {
+		drawn -= share.fraction
 		if drawn < 0 {
 			return share.kind
 		}
 	}
-	return s.mix.shares[len(s.mix.shares)-1].kind // rounding may leave the sum of the parts slightly below 1
+	return s.mix.opShares[len(s.mix.opShares)-1].kind // rounding may leave the sum of the parts slightly below 1
 }
 
 // Done implements Finisher. A key becomes readable once its insert is acknowledged.
 func (s *mixSource) Done(err error) {
-	if s.inserting {
-		s.inserting = false
-		s.mix.keys.ended(s.inserted, err == nil)
+	if s.insertInFlight {
+		s.insertInFlight = false
+		s.mix.inserts.finishInsert(s.insertNumber, err == nil)
 	}
 }

@@ -29,8 +29,8 @@ type accessState struct {
 	known bool
 }
 
-// shareAccess publishes the list of tokens if it has changed. mu must be held.
-func (m *machine) shareAccess() {
+// publishAccess publishes the list of tokens if it has changed. mu must be held.
+func (m *stateMachine) publishAccess() {
 	old := m.tokens()
 	next := accessState{encoded: m.state.Access, list: old.list, known: m.state.Table.Settings.ClusterID != "" && m.state.Restored == nil}
 	if next == old {
@@ -42,7 +42,7 @@ func (m *machine) shareAccess() {
 	m.access.Store(&next)
 }
 
-func (m *machine) tokens() accessState {
+func (m *stateMachine) tokens() accessState {
 	if a := m.access.Load(); a != nil {
 		return *a
 	}
@@ -52,9 +52,9 @@ func (m *machine) tokens() accessState {
 // checkToken judges the token of a caller whose certificate does not allow the call. If the call is forwarded to the
 // leader, the leader judges the token again.
 func (c *Coordinator) checkToken(ctx context.Context, token string, needs guard.Token) (context.Context, error) {
-	tokens := c.machine.tokens()
+	tokens := c.fsm.tokens()
 	if !tokens.known {
-		return ctx, kverr.Retry(kverr.Unavailable, retryNoLeader, "this coordinator does not know the tokens yet: use admin.pem with --identity, or wait")
+		return ctx, kverr.Retry(kverr.Unavailable, noLeaderRetryDelay, "this coordinator does not know the tokens yet: use admin.pem with --identity, or wait")
 	}
 	h, err := tokens.list.Find(token, time.Now())
 	if err == nil && needs == guard.AdminToken {
@@ -65,34 +65,34 @@ func (c *Coordinator) checkToken(ctx context.Context, token string, needs guard.
 
 // audit logs administrative calls, and at most one refused call a second.
 func (c *Coordinator) audit(ctx context.Context, method string, caller guard.Caller, err error) {
-	who := caller.Name(c.machine.tokens().list.NameOf)
+	who := caller.Name(c.fsm.tokens().list.NameOf)
 	if err == nil {
 		c.cfg.Logger.Info("an administrator calls", "audit", true, "method", path.Base(method), "by", who, "from", guard.AddressOf(ctx))
 		return
 	}
-	c.refusals.Do(func() {
+	c.refusalLogLimiter.Do(func() {
 		c.cfg.Logger.Warn("refused a call", "audit", true, "method", path.Base(method), "by", who, "from", guard.AddressOf(ctx), "reason", err)
 	})
 }
 
-// newerAccess returns the list of tokens for a member that has another version; nil if it has this one.
-func (c *Coordinator) newerAccess(has uint64) *kringv1.AccessList {
-	if list := c.machine.tokens().encoded; list.GetVersion() != has {
+// accessListIfChanged returns the list of tokens for a member that has another version; nil if it has this one.
+func (c *Coordinator) accessListIfChanged(has uint64) *kringv1.AccessList {
+	if list := c.fsm.tokens().encoded; list.GetVersion() != has {
 		return list
 	}
 	return nil
 }
 
 func (s server) PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "PutToken", req, s.putToken, peer.PutToken)
+	return runOperatorChange(ctx, s.Coordinator, "PutToken", req, s.putToken, peerClient.PutToken)
 }
 
 func (s server) RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "RevokeToken", req, s.revokeToken, peer.RevokeToken)
+	return runOperatorChange(ctx, s.Coordinator, "RevokeToken", req, s.revokeToken, peerClient.RevokeToken)
 }
 
 func (s server) ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
-	return onLeader(ctx, s.Coordinator, "ListTokens", req, s.listTokens, peer.ListTokens)
+	return runOnLeader(ctx, s.Coordinator, "ListTokens", req, s.listTokens, peerClient.ListTokens)
 }
 
 func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
@@ -101,7 +101,7 @@ func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest
 	}
 	req.Token.Copied = false
 	err := c.setToken(ctx, req.GetToken().GetName(), req.GetToken())
-	return &kringv1.PutTokenResponse{Version: c.machine.tokens().encoded.GetVersion()}, err
+	return &kringv1.PutTokenResponse{Version: c.fsm.tokens().encoded.GetVersion()}, err
 }
 
 // firstTokenName is the name of the token in Config.BootstrapToken.
@@ -109,7 +109,7 @@ const firstTokenName = "root"
 
 // createFirstToken stores Config.BootstrapToken before the cluster forms. So a token that is revoked later stays revoked.
 func (l *leader) createFirstToken(now time.Time) error {
-	list := l.machine.tokens().encoded
+	list := l.fsm.tokens().encoded
 	if l.cfg.BootstrapToken == "" || l.mapFeed.table().Formed() || list == nil || len(list.GetTokens()) > 0 {
 		return nil
 	}
@@ -123,51 +123,51 @@ func (l *leader) createFirstToken(now time.Time) error {
 }
 
 func (c *Coordinator) revokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	if settings, note := c.machine.fence(); settings.Fence.Standby() && settings.Level < role.RecordLevel && slices.Contains(note.GetTokens(), req.GetName()) {
+	if settings, note := c.fsm.settingsAndStandby(); settings.Fence.Standby() && settings.Level < role.StandbyRecordLevel && slices.Contains(note.GetTokens(), req.GetName()) {
 		return nil, kverr.Newf(kverr.Conflict, "below cluster level %d, this standby would copy the token again: revoke it at the source, or "+
-			"first run 'kring level raise' here", role.RecordLevel)
+			"first run 'kring level raise' here", role.StandbyRecordLevel)
 	}
-	existed := c.machine.tokens().encoded == nil && req.GetName() == access.Anonymous
-	for _, t := range c.machine.tokens().encoded.GetTokens() {
+	existed := c.fsm.tokens().encoded == nil && req.GetName() == access.Anonymous
+	for _, t := range c.fsm.tokens().encoded.GetTokens() {
 		existed = existed || t.GetName() == req.GetName()
 	}
 	err := c.setToken(ctx, req.GetName(), nil)
-	return &kringv1.RevokeTokenResponse{Version: c.machine.tokens().encoded.GetVersion(), Existed: existed}, err
+	return &kringv1.RevokeTokenResponse{Version: c.fsm.tokens().encoded.GetVersion(), Existed: existed}, err
 }
 
 func (c *Coordinator) setToken(_ context.Context, name string, token *kringv1.Token) error {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return err
 	}
-	_, err := c.proposeRepeatable("set_token", state.SetToken(name, token))
+	_, err := c.proposeIdempotent("set_token", state.SetToken(name, token))
 	return err
 }
 
 func (c *Coordinator) listTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
-	list := proto.CloneOf(c.machine.tokens().encoded)
+	list := proto.CloneOf(c.fsm.tokens().encoded)
 	if list != nil { // backups carry the list into clusters of any level
 		list.Revoked, list.SourceUnixMillis = nil, 0
 		for _, t := range list.Tokens {
 			t.Copied = false
 		}
 	}
-	return &kringv1.ListTokensResponse{List: list, Behind: c.beats.behindAccess(c.mapFeed.table(), list.GetVersion(), time.Now())}, nil
+	return &kringv1.ListTokensResponse{List: list, Behind: c.heartbeats.membersWithStaleTokens(c.mapFeed.table(), list.GetVersion(), time.Now())}, nil
 }
 
-// behindAccess returns the members that have not confirmed this version of the list of tokens. A silent node may
+// membersWithStaleTokens returns the members that have not confirmed this version of the list of tokens. A silent node may
 // only be cut off from the coordinators, so it counts as long as it has keys to serve.
-func (h *heartbeats) behindAccess(t *ring.Table, version uint64, now time.Time) (behind []string) {
+func (h *heartbeatTracker) membersWithStaleTokens(t *ring.Table, version uint64, now time.Time) (behind []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range t.Members {
 		m := &t.Members[i]
-		stopped := m.State == ring.MemberDown || m.State == ring.MemberDraining && h.silence(m, now) > h.silentAfter
+		stopped := m.State == ring.MemberDown || m.State == ring.MemberDraining && h.silenceDuration(m, now) > h.silentAfter
 		if h.nodes[m.Node].accessVersion != version && (!stopped || hasCopies(t, m.Node)) {
 			behind = append(behind, "node "+string(m.Node))
 		}
 	}
 	for id, g := range h.gateways {
-		if g.accessVersion != version && now.Sub(g.at) < gatewayForgets {
+		if g.accessVersion != version && now.Sub(g.receivedAt) < gatewayExpiry {
 			behind = append(behind, "gateway "+id)
 		}
 	}
@@ -182,7 +182,7 @@ func hasCopies(t *ring.Table, id ring.NodeID) bool {
 }
 
 // PutToken explains the error of a leader whose release knows no tokens.
-func (p peer) PutToken(ctx context.Context, req *kringv1.PutTokenRequest, options ...grpc.CallOption) (*kringv1.PutTokenResponse, error) {
+func (p peerClient) PutToken(ctx context.Context, req *kringv1.PutTokenRequest, options ...grpc.CallOption) (*kringv1.PutTokenResponse, error) {
 	resp, err := p.AccessServiceClient.PutToken(ctx, req, options...)
 	if status.Code(err) == codes.Unimplemented {
 		return nil, kverr.New(kverr.UpgradeFirst, "the leading coordinator runs an older release, which knows no tokens: restart it with this one")

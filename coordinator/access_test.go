@@ -76,7 +76,7 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 			require.NoError(t, err)
 			p.start()
 			await.Until(t, "the nodes' word is taken over", func() bool { return p.coordinator.mapFeed.table().Formed() })
-			tokens := p.coordinator.machine.tokens()
+			tokens := p.coordinator.fsm.tokens()
 			require.True(t, tokens.known)
 			if c.want == nil {
 				require.Nil(t, tokens.encoded)
@@ -146,17 +146,17 @@ func TestRebuildKeepsTokens(t *testing.T) {
 // TestTokensOfANewCoordinator: a coordinator that does not have the state of its cluster yet refuses all tokens. So does
 // one that was restored, until it has asked the nodes.
 func TestTokensOfANewCoordinator(t *testing.T) {
-	c := &Coordinator{machine: newMachine(newMapFeed())}
+	c := &Coordinator{fsm: newStateMachine(newMapFeed())}
 	check := func() error {
 		_, err := c.checkToken(context.Background(), "", guard.AnyToken)
 		return err
 	}
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(check()))
-	c.machine.state.Table = &ring.Table{Settings: ring.Settings{ClusterID: "k"}}
-	c.machine.shareAccess()
+	c.fsm.state.Table = &ring.Table{Settings: ring.Settings{ClusterID: "k"}}
+	c.fsm.publishAccess()
 	require.NoError(t, check(), "the cluster has no tokens")
-	c.machine.state.Restored = &kringv1.CoordinatorSnapshot_Restored{}
-	c.machine.shareAccess()
+	c.fsm.state.Restored = &kringv1.CoordinatorSnapshot_Restored{}
+	c.fsm.publishAccess()
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(check()))
 }
 
@@ -180,14 +180,14 @@ func TestBootstrapToken(t *testing.T) {
 		require.NoError(t, err)
 		node.beat(t, c)
 		c.formed()
-		holder, err := p.coordinator.machine.tokens().list.Find(secret, time.Now())
+		holder, err := p.coordinator.fsm.tokens().list.Find(secret, time.Now())
 		require.NoError(t, err)
 		require.Equal(t, "root", holder.Name())
 		require.NoError(t, holder.Admin())
 
 		require.NoError(t, p.coordinator.setToken(t.Context(), "root", nil))
 		require.NoError(t, (&leader{Coordinator: p.coordinator}).createFirstToken(time.Now()))
-		require.Empty(t, p.coordinator.machine.tokens().encoded.GetTokens())
+		require.Empty(t, p.coordinator.fsm.tokens().encoded.GetTokens())
 	})
 }
 
@@ -199,7 +199,7 @@ func TestNoDecisionBeforeTheClusterID(t *testing.T) {
 		p.create()
 		p.coordinator.cfg.Partitions = 0 // the state refuses these settings, so the moment lasts
 		p.run()
-		await.Until(t, "a leader", p.coordinator.led.Load)
+		await.Until(t, "a leader", p.coordinator.leaderReady.Load)
 
 		s := server{Coordinator: p.coordinator}
 		_, created := s.PutToken(timeout(t), &kringv1.PutTokenRequest{Token: token("root")})

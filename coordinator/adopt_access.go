@@ -13,7 +13,7 @@ import (
 // adoptAccess replaces the list of tokens from the backup with the newest one that a node knows. Otherwise, tokens that
 // were revoked after the backup would be valid again. Until the partition map is adopted too, this coordinator sends its
 // list to no member.
-func (l *leader) adoptAccess(f *adopt.Finding) error {
+func (l *leader) adoptAccess(f *adopt.Result) error {
 	if f.Access == nil {
 		l.cfg.Logger.Warn("restored: no node knows the tokens, so tokens that were revoked after the backup are valid again: see 'kring token list'")
 		return nil
@@ -22,7 +22,7 @@ func (l *leader) adoptAccess(f *adopt.Finding) error {
 	if err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
 	}
-	s := l.machine.times()
+	s := l.fsm.cloneState()
 	if f.Access.GetList().GetVersion() <= s.Access.GetVersion() && s.Access.GetVersion() < first {
 		return nil // the backup is as new. A version from first on shows that an earlier attempt was cut off.
 	}
@@ -32,8 +32,8 @@ func (l *leader) adoptAccess(f *adopt.Finding) error {
 	}
 	// The state accepts tokens only from a certain level on, and the backup may be older than that level.
 	needed := uint32(ring.TokenLevel)
-	if role.OfStandby(f.Access.GetList()) {
-		needed = role.RecordLevel
+	if role.HasStandbyTokenFields(f.Access.GetList()) {
+		needed = role.StandbyRecordLevel
 	}
 	f.Table.Settings.Level = max(f.Table.Settings.Level, needed)
 	if s.Table.Settings.Level < needed {

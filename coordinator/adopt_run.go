@@ -22,36 +22,36 @@ import (
 )
 
 const (
-	adoptEvery     = time.Second     // between two rounds of requests to the nodes
-	recordsTimeout = 3 * time.Second // for the answer of one node
-	recordsAtOnce  = 32              // nodes asked at a time
+	adoptInterval              = time.Second     // between two rounds of requests to the nodes
+	recordsTimeout             = 3 * time.Second // for the answer of one node
+	maxConcurrentRecordFetches = 32              // nodes asked at a time
 )
 
-// adopt requests the records of all nodes and adopts the newest configurations (rule 23 of the protocol). Until then,
+// adoptNodeRecords requests the records of all nodes and adopts the newest configurations (rule 23 of the protocol). Until then,
 // the leader of restored coordinators does nothing else. Its own state may be old: a decision based on it could treat
 // copies as complete that lack acknowledged writes.
-func (l *leader) adopt(ctx context.Context, now time.Time, restored *kringv1.CoordinatorSnapshot_Restored) error {
-	if now.Sub(l.adoptAsked) < adoptEvery {
+func (l *leader) adoptNodeRecords(ctx context.Context, now time.Time, restored *kringv1.CoordinatorSnapshot_Restored) error {
+	if now.Sub(l.lastRecordsFetch) < adoptInterval {
 		return nil
 	}
-	defer func() { l.adoptAsked = time.Now() }()
-	if text, err := l.othersDecide(); text != "" || err != nil {
-		l.setWaiting(text)
+	defer func() { l.lastRecordsFetch = time.Now() }()
+	if text, err := l.checkForeignCoordinators(); text != "" || err != nil {
+		l.setWaitReason(text)
 		return err
 	}
-	found, err := l.hear(ctx, restored)
+	found, err := l.collectNodeRecords(ctx, restored)
 	if err != nil {
 		return err
 	}
-	l.awaited.Store(&found.Awaited)
+	l.awaitedNodes.Store(&found.AwaitedNodes)
 	if !found.Ready() {
-		l.setWaiting(found.WaitingFor())
+		l.setWaitReason(found.WaitingFor())
 		return nil
 	}
 	if err := l.adoptAccess(found); err != nil {
 		return err
 	}
-	if err := l.noteDoubt(found); err != nil {
+	if err := l.warnOfUncertainSettings(found); err != nil {
 		return err
 	}
 	cmd, err := found.Command(uint16(restored.GetRestores()), l.consensus.LastIndex())
@@ -60,37 +60,37 @@ func (l *leader) adopt(ctx context.Context, now time.Time, restored *kringv1.Coo
 	}
 	_, err = l.propose("adopt", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Adopt{Adopt: cmd}})
 	if err == nil {
-		l.setWaiting("")
+		l.setWaitReason("")
 		l.cfg.Logger.Warn("restored: took over what the nodes follow", "nodes", len(cmd.GetMembers()), "partitions", len(cmd.GetPartitions()),
-			"answered", len(found.Answered), "without", strings.Join(restored.GetAcceptedMissing(), ","))
+			"answered", len(found.AnsweredNodes), "without", strings.Join(restored.GetAcceptedMissing(), ","))
 	}
 	return err
 }
 
-// noteDoubt asks the operator to check settings of unknown age. The status shows the event as a warning.
-func (l *leader) noteDoubt(f *adopt.Finding) error {
-	if f.Doubt == "" {
+// warnOfUncertainSettings asks the operator to check settings of unknown age. The status shows the event as a warning.
+func (l *leader) warnOfUncertainSettings(f *adopt.Result) error {
+	if f.SettingsWarning == "" {
 		return nil
 	}
-	l.cfg.Logger.Warn(f.Doubt)
+	l.cfg.Logger.Warn(f.SettingsWarning)
 	if f.Table.Settings.Level < ring.ConcernLevel {
 		return nil
 	}
 	_, err := l.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{
-		NoteEvents: &kringv1.NoteEventsCommand{Events: []*kringv1.Event{{Type: kringv1.Event_TYPE_SETTINGS, Text: f.Doubt}}},
+		NoteEvents: &kringv1.NoteEventsCommand{Events: []*kringv1.Event{{Type: kringv1.Event_TYPE_SETTINGS, Text: f.SettingsWarning}}},
 	}})
 	return err
 }
 
-// othersDecide returns a message for operators if other coordinators may still decide for this cluster, because they
+// checkForeignCoordinators returns a message for operators if other coordinators may still decide for this cluster, because they
 // were not lost after all. While any of them runs, the leader does not ask the nodes. A node that answers no longer
 // accepts the decisions of the other coordinators.
-func (l *leader) othersDecide() (string, error) {
+func (l *leader) checkForeignCoordinators() (string, error) {
 	servers, err := l.consensus.Servers()
 	if err != nil {
 		return "", err
 	}
-	others := strangers(servers, l.coordinatorsNow())
+	others := foreignCoordinators(servers, l.gossipCoordinators())
 	if len(others) == 0 {
 		return "", nil
 	}
@@ -98,9 +98,9 @@ func (l *leader) othersDecide() (string, error) {
 		"good, or, if most of them were never lost, stop the restored ones and delete their directories", nil
 }
 
-// strangers returns the live coordinators with data that are not in servers. It also returns the servers whose id is
+// foreignCoordinators returns the live coordinators with data that are not in servers. It also returns the servers whose id is
 // used by two live processes. It is a pure function.
-func strangers(servers []raft.Server, seen map[string]gossip.Member) []string {
+func foreignCoordinators(servers []raft.Server, seen map[string]gossip.Member) []string {
 	var out []string
 	for _, id := range slices.Sorted(maps.Keys(seen)) {
 		m := seen[id]
@@ -116,18 +116,18 @@ func strangers(servers []raft.Server, seen map[string]gossip.Member) []string {
 	return out
 }
 
-// hear requests the records of the nodes and evaluates them.
-func (l *leader) hear(ctx context.Context, restored *kringv1.CoordinatorSnapshot_Restored) (*adopt.Finding, error) {
-	s := l.machine.times()
+// collectNodeRecords requests the records of the nodes and evaluates them.
+func (l *leader) collectNodeRecords(ctx context.Context, restored *kringv1.CoordinatorSnapshot_Restored) (*adopt.Result, error) {
+	s := l.fsm.cloneState()
 	e := &adopt.Evidence{
-		ClusterID: s.Table.Settings.ClusterID, Base: s.Table, Overrides: s.Overrides, Retired: map[ring.StoreID]bool{},
-		Without: map[ring.NodeID]bool{},
+		ClusterID: s.Table.Settings.ClusterID, BaseTable: s.Table, Overrides: s.Overrides, RetiredStores: map[ring.StoreID]bool{},
+		AcceptedMissing: map[ring.NodeID]bool{},
 	}
 	for id := range s.Retired {
-		e.Retired[id] = true
+		e.RetiredStores[id] = true
 	}
 	for _, id := range restored.GetAcceptedMissing() {
-		e.Without[ring.NodeID(id)] = true
+		e.AcceptedMissing[ring.NodeID(id)] = true
 	}
 	seeds := map[string]bool{}
 	for _, m := range l.cfg.Gossip.Members() {
@@ -140,43 +140,43 @@ func (l *leader) hear(ctx context.Context, restored *kringv1.CoordinatorSnapshot
 	defer cancel()
 	// Every later leader has the applied entries in its log, so its partition maps have higher versions. It may lack
 	// the end of this log.
-	asker := &asker{options: l.connections.options, tablesAbove: l.consensus.AppliedIndex(), clusterID: e.ClusterID}
-	if err := e.Gather(asker.within(ctx), seeds); err != nil {
+	fetcher := &recordsFetcher{dialOptions: l.connections.options, tableVersionFloor: l.consensus.AppliedIndex(), clusterID: e.ClusterID}
+	if err := e.FetchRecords(fetcher.fetchFunc(ctx), seeds); err != nil {
 		return nil, err
 	}
-	found := e.Find()
+	found := e.Reconcile()
 	found.CheckVersion(l.consensus.LastIndex())
 	return found, nil
 }
 
-// asker asks nodes for their records.
-type asker struct {
-	options     []grpc.DialOption
-	tablesAbove uint64 // see GetRecordsRequest; 0: the caller decides nothing
-	clusterID   string // see GetRecordsRequest
+// recordsFetcher asks nodes for their records.
+type recordsFetcher struct {
+	dialOptions       []grpc.DialOption
+	tableVersionFloor uint64 // see GetRecordsRequest; 0: the caller decides nothing
+	clusterID         string // see GetRecordsRequest
 }
 
-// within returns a function that asks nodes until ctx ends.
-func (a *asker) within(ctx context.Context) adopt.Ask {
+// fetchFunc returns a function that asks nodes until ctx ends.
+func (a *recordsFetcher) fetchFunc(ctx context.Context) adopt.FetchFunc {
 	return func(addresses map[string]bool, table bool) map[string]*adopt.Records {
-		return a.all(ctx, addresses, table)
+		return a.fetchAll(ctx, addresses, table)
 	}
 }
 
-// all returns the records of the nodes that answered, by address. The caller judges whether a missing answer matters.
-func (a *asker) all(ctx context.Context, addresses map[string]bool, table bool) map[string]*adopt.Records {
+// fetchAll returns the records of the nodes that answered, by address. The caller judges whether a missing answer matters.
+func (a *recordsFetcher) fetchAll(ctx context.Context, addresses map[string]bool, table bool) map[string]*adopt.Records {
 	var mu sync.Mutex
 	out := map[string]*adopt.Records{}
 	var asking sync.WaitGroup
-	places := make(chan struct{}, recordsAtOnce)
+	slots := make(chan struct{}, maxConcurrentRecordFetches)
 	for address := range addresses {
 		if address == "" {
 			continue
 		}
-		places <- struct{}{}
+		slots <- struct{}{}
 		asking.Go(func() {
-			defer func() { <-places }()
-			if r, err := a.one(ctx, address, table); err == nil {
+			defer func() { <-slots }()
+			if r, err := a.fetchOne(ctx, address, table); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				out[address] = r
@@ -187,9 +187,9 @@ func (a *asker) all(ctx context.Context, addresses map[string]bool, table bool) 
 	return out
 }
 
-func (a *asker) one(ctx context.Context, address string, table bool) (_ *adopt.Records, err error) {
+func (a *recordsFetcher) fetchOne(ctx context.Context, address string, table bool) (_ *adopt.Records, err error) {
 	all := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	conn, err := grpc.NewClient("passthrough:///"+address, append(all, a.options...)...)
+	conn, err := grpc.NewClient("passthrough:///"+address, append(all, a.dialOptions...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (a *asker) one(ctx context.Context, address string, table bool) (_ *adopt.R
 	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
 	defer cancel()
 	resp, err := kringv1.NewRecordsServiceClient(conn).GetRecords(ctx, &kringv1.GetRecordsRequest{
-		WithTable: table, TablesAbove: a.tablesAbove, ClusterId: a.clusterID,
+		WithTable: table, TablesAbove: a.tableVersionFloor, ClusterId: a.clusterID,
 	})
 	if err != nil {
 		return nil, kverr.FromGRPC(err)
@@ -205,23 +205,23 @@ func (a *asker) one(ctx context.Context, address string, table bool) (_ *adopt.R
 	return adopt.DecodeRecords(resp)
 }
 
-// checkDeciding returns an error if this coordinator does not lead, if it was restored and still waits for the nodes, or if
+// checkCanPropose returns an error if this coordinator does not lead, if it was restored and still waits for the nodes, or if
 // a new cluster has no settings yet. Calls that make decisions or return them check it first.
-func (c *Coordinator) checkDeciding() error {
+func (c *Coordinator) checkCanPropose() error {
 	if err := c.checkLeading(); err != nil {
 		return err
 	}
-	if c.machine.restored() != nil {
-		return kverr.Retry(kverr.Unavailable, adoptEvery, c.waitingText())
+	if c.fsm.pendingRestore() != nil {
+		return kverr.Retry(kverr.Unavailable, adoptInterval, c.waitReasonText())
 	}
 	if c.mapFeed.table().Settings.ClusterID == "" {
-		return kverr.Retry(kverr.Unavailable, leadEvery, "the cluster has no id yet: ask again")
+		return kverr.Retry(kverr.Unavailable, leaderTickInterval, "the cluster has no id yet: ask again")
 	}
 	return nil
 }
 
 func (s server) AcceptMissing(ctx context.Context, req *kringv1.AcceptMissingRequest) (*kringv1.AcceptMissingResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "AcceptMissing", req, s.acceptMissing, peer.AcceptMissing)
+	return runOperatorChange(ctx, s.Coordinator, "AcceptMissing", req, s.acceptMissing, peerClient.AcceptMissing)
 }
 
 // acceptMissing records that an operator accepts nodes as missing. It runs only on the leader.
@@ -232,7 +232,7 @@ func (c *Coordinator) acceptMissing(_ context.Context, req *kringv1.AcceptMissin
 	if err := c.checkAwaited(req.GetNodeIds()); err != nil {
 		return nil, err
 	}
-	if _, err := c.proposeRepeatable("accept_missing", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_AcceptMissing{
+	if _, err := c.proposeIdempotent("accept_missing", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_AcceptMissing{
 		AcceptMissing: &kringv1.AcceptMissingCommand{NodeIds: req.GetNodeIds()},
 	}}); err != nil {
 		return nil, err
@@ -244,19 +244,19 @@ func (c *Coordinator) acceptMissing(_ context.Context, req *kringv1.AcceptMissin
 // checkAwaited refuses nodes that the coordinators do not wait for. Either the operator mistyped an id, or the node has
 // answered in the meantime.
 func (c *Coordinator) checkAwaited(ids []string) error {
-	restored := c.machine.restored()
-	awaited := c.awaited.Load()
+	restored := c.fsm.pendingRestore()
+	awaited := c.awaitedNodes.Load()
 	switch {
 	case len(ids) == 0 || len(ids) > ring.MaxMembers:
 		return kverr.New(kverr.BadRequest, "name the nodes not to wait for")
 	case restored == nil:
 		return nil // the state refuses the command
 	case awaited == nil:
-		return kverr.Retry(kverr.Unavailable, adoptEvery, "the nodes are being asked what they follow: ask again")
+		return kverr.Retry(kverr.Unavailable, adoptInterval, "the nodes are being asked what they follow: ask again")
 	}
 	for _, id := range ids {
 		if !slices.Contains(*awaited, ring.NodeID(id)) && !slices.Contains(restored.GetAcceptedMissing(), id) {
-			return kverr.Newf(kverr.BadRequest, "the coordinators do not wait for %s, but for %s", id, c.waitingText())
+			return kverr.Newf(kverr.BadRequest, "the coordinators do not wait for %s, but for %s", id, c.waitReasonText())
 		}
 	}
 	return nil

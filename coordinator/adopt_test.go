@@ -43,7 +43,7 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 	s.Restored = &kringv1.CoordinatorSnapshot_Restored{Restores: 1}
 	b, err := state.Encode(s)
 	require.NoError(t, err)
-	m := newMachine(newMapFeed())
+	m := newStateMachine(newMapFeed())
 	require.NoError(t, m.Restore(io.NopCloser(bytes.NewReader(b))))
 	m = throughSnapshot(t, m)
 	require.False(t, m.mapFeed.table().Formed())
@@ -57,8 +57,8 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 		return m.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: data}).(state.Result).Err
 	}
 	adoptAt := func(index uint64, restores uint16) error {
-		e := &adopt.Evidence{ClusterID: "k", Base: backedUp()}
-		cmd, err := e.Find().Command(restores, 0)
+		e := &adopt.Evidence{ClusterID: "k", BaseTable: backedUp()}
+		cmd, err := e.Reconcile().Command(restores, 0)
 		require.NoError(t, err)
 		for _, p := range cmd.GetPartitions() {
 			p.Epoch = uint64(ring.NewEpoch(restores, ring.Epoch(p.GetEpoch()).Number()))
@@ -67,13 +67,13 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 	}
 	require.NoError(t, apply(100, &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_AcceptMissing{
 		AcceptMissing: &kringv1.AcceptMissingCommand{NodeIds: []string{"n9", "n8", "n9"}}}}))
-	require.Equal(t, []string{"n8", "n9"}, m.restored().GetAcceptedMissing())
+	require.Equal(t, []string{"n8", "n9"}, m.pendingRestore().GetAcceptedMissing())
 	require.Equal(t, kverr.StaleEpoch, kverr.CodeOf(adoptAt(101, 0)), "epochs of before the restore")
 	require.False(t, m.mapFeed.table().Formed())
 	require.NoError(t, adoptAt(102, 1))
 	require.EqualValues(t, 102, m.mapFeed.table().Version)
 	require.Equal(t, ring.NewEpoch(1, 6), m.mapFeed.table().Partitions[0].Epoch)
-	require.Nil(t, m.restored())
+	require.Nil(t, m.pendingRestore())
 	require.Equal(t, state.OpFailed, m.operations()[0].GetState())
 	require.Contains(t, m.operations()[0].GetMessage(), "start it again")
 	require.Error(t, adoptAt(103, 2), "once")
@@ -83,9 +83,9 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 	require.Equal(t, kringv1.Event_TYPE_RECOVERED, last.GetType())
 }
 
-// TestStrangersAmongCoordinators: every coordinator with data that is not one of the restored ones may still decide for
+// TestForeignCoordinators: every coordinator with data that is not one of the restored ones may still decide for
 // the same nodes.
-func TestStrangersAmongCoordinators(t *testing.T) {
+func TestForeignCoordinators(t *testing.T) {
 	seen := map[string]gossip.Member{
 		"c7": {ID: "c7", Alive: true, Disk: gossip.DiskUsed},                // itself
 		"c8": {ID: "c8", Alive: true, Disk: gossip.DiskFresh},               // to be added
@@ -93,9 +93,9 @@ func TestStrangersAmongCoordinators(t *testing.T) {
 		"c6": {ID: "c6", Alive: true, Leaving: true, Disk: gossip.DiskUsed}, // stopping
 	}
 	servers := []raft.Server{{ID: "c7"}}
-	require.Empty(t, strangers(servers, seen))
+	require.Empty(t, foreignCoordinators(servers, seen))
 	seen["c1"] = gossip.Member{ID: "c1", Alive: true, Disk: gossip.DiskUsed}
 	seen["c2"] = gossip.Member{ID: "c2", Alive: true, Disk: gossip.DiskCatchingUp}
 	seen["c7"] = gossip.Member{ID: "c7", Alive: true, Disk: gossip.DiskUsed, Rivals: 1}
-	require.Equal(t, []string{"c1", "c2", "c7 (two processes)"}, strangers(servers, seen))
+	require.Equal(t, []string{"c1", "c2", "c7 (two processes)"}, foreignCoordinators(servers, seen))
 }

@@ -27,10 +27,10 @@ import (
 //   - the state, a CoordinatorSnapshot whose length is in the header;
 //   - the SHA-256 of everything before it.
 const (
-	backupMagic     = "kring-coordinators-backup 1\n"
-	maxBackupHeader = 64 << 10
-	backupChunk     = 256 << 10
-	maxBackupBytes  = len(backupMagic) + 4 + maxBackupHeader + state.MaxSnapshotBytes + sha256.Size
+	backupMagic      = "kring-coordinators-backup 1\n"
+	maxBackupHeader  = 64 << 10
+	backupChunkBytes = 256 << 10
+	maxBackupBytes   = len(backupMagic) + 4 + maxBackupHeader + state.MaxSnapshotBytes + sha256.Size
 )
 
 // encodeBackup encodes a backup. It sets the fields of the header that follow from the state.
@@ -103,12 +103,12 @@ func (s server) Backup(_ *kringv1.BackupRequest, stream grpc.ServerStreamingServ
 	if !s.consensus.Leading() {
 		return s.relayBackup(ctx, stream)
 	}
-	b, err := s.backup()
+	b, err := s.createBackup()
 	if err != nil {
 		return err
 	}
 	for len(b) > 0 {
-		n := min(knob.Value("coordinator.backup-chunk", backupChunk), len(b))
+		n := min(knob.Value("coordinator.backup-chunk", backupChunkBytes), len(b))
 		knob.MarkIf("coordinator.backup-chunk", n < len(b))
 		if err := stream.Send(&kringv1.BackupResponse{Data: b[:n]}); err != nil {
 			return err
@@ -119,14 +119,14 @@ func (s server) Backup(_ *kringv1.BackupRequest, stream grpc.ServerStreamingServ
 }
 
 func (s server) relayBackup(ctx context.Context, stream grpc.ServerStreamingServer[kringv1.BackupResponse]) error {
-	if forwarded(ctx) {
-		return kverr.Retry(kverr.NotLeader, retryNoLeader, "this coordinator is no longer the leader: ask again")
+	if isForwarded(ctx) {
+		return kverr.Retry(kverr.NotLeader, noLeaderRetryDelay, "this coordinator is no longer the leader: ask again")
 	}
 	client, err := s.leaderClient()
 	if err != nil {
 		return err
 	}
-	from, err := client.Backup(s.forwarding(ctx), &kringv1.BackupRequest{})
+	from, err := client.Backup(s.forwardingContext(ctx), &kringv1.BackupRequest{})
 	for err == nil {
 		var piece *kringv1.BackupResponse
 		if piece, err = from.Recv(); err == nil {
@@ -139,19 +139,19 @@ func (s server) relayBackup(ctx context.Context, stream grpc.ServerStreamingServ
 	return kverr.FromGRPC(err)
 }
 
-// backup returns a backup that contains everything that was decided before the call.
-func (c *Coordinator) backup() ([]byte, error) {
-	if err := c.checkDeciding(); err != nil {
+// createBackup returns a backup that contains everything that was decided before the call.
+func (c *Coordinator) createBackup() ([]byte, error) {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	if err := c.consensus.Barrier(); err != nil {
-		return nil, kverr.Retry(kverr.NotLeader, retryNoLeader, "this coordinator lost the leadership: ask again")
+		return nil, kverr.Retry(kverr.NotLeader, noLeaderRetryDelay, "this coordinator lost the leadership: ask again")
 	}
 	header := &kringv1.BackupHeader{
 		CoordinatorId: c.cfg.ID, Release: c.cfg.Release, UnixMillis: time.Now().UnixMilli(), AppliedIndex: c.consensus.AppliedIndex(),
 		Term: c.consensus.Term(),
 	}
-	s := c.machine.times()
+	s := c.fsm.cloneState()
 	if !s.Table.Formed() {
 		return nil, kverr.New(kverr.Conflict, "the cluster has not formed yet: there is nothing to back up")
 	}

@@ -29,15 +29,15 @@ func validTargetName(name string) bool {
 }
 
 func (s server) NoteBackup(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
-	return onLeader(ctx, s.Coordinator, "NoteBackup", req, s.noteBackup, peer.NoteBackup)
+	return runOnLeader(ctx, s.Coordinator, "NoteBackup", req, s.recordBackup, peerClient.NoteBackup)
 }
 
 func (s server) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersions, peer.RaiseVersions)
+	return runOperatorChange(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersions, peerClient.RaiseVersions)
 }
 
-// noteBackup also proposes an empty request, so that the answer has everything that was decided before.
-func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+// recordBackup also proposes an empty request, so that the answer has everything that was decided before.
+func (c *Coordinator) recordBackup(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	if r := req.GetRestore(); len(r.GetToPrefix()) > ring.MaxKeyBytes || len(r.GetOptions()) > sha256.Size {
 		return nil, kverr.New(kverr.BadRequest, "the prefix or the options of the restore are too long")
 	}
@@ -59,7 +59,7 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all continuous backups
 		req.StreamTarget, req.ReadOnlyFence = nil, 0
 	}
-	req.NewestLevel = notedLevel(c.mapFeed.table(), req.GetNewestLevel())
+	req.NewestLevel = levelToRecord(c.mapFeed.table(), req.GetNewestLevel())
 	if r := req.GetRestore(); r != nil {
 		r.Inherited = false
 	}
@@ -71,11 +71,11 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	if err != nil {
 		return nil, err
 	}
-	return c.machine.backups(), nil
+	return c.fsm.backupNotes(), nil
 }
 
 func (c *Coordinator) raiseVersions(_ context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
-	if own := c.machine.clusterID(); req.GetClusterId() != own {
+	if own := c.fsm.clusterID(); req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the request is for cluster %q, this is cluster %s", req.GetClusterId(), own)
 	}
 	if len(req.GetPartitions()) > ring.MaxPartitions {
@@ -87,26 +87,26 @@ func (c *Coordinator) raiseVersions(_ context.Context, req *kringv1.RaiseVersion
 
 // proposeForBackup proposes a command only if every coordinator knows it and all its fields.
 func (c *Coordinator) proposeForBackup(name string, needs uint32, cmd *kringv1.CoordinatorCommand) error {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return err
 	}
 	if level := c.mapFeed.table().Settings.Level; level < needs {
 		return kverr.Newf(kverr.UpgradeFirst, "these backups need cluster level %d, and the level is %d", needs, level)
 	}
 	state.DiscardUnknown(cmd.ProtoReflect())
-	_, err := c.proposeRepeatable(name, cmd)
+	_, err := c.proposeIdempotent(name, cmd)
 	return err
 }
 
-// backups returns the notes, which must not be modified; nil: there are none.
-func (m *machine) backups() *kringv1.BackupNotes {
+// backupNotes returns the notes, which must not be modified; nil: there are none.
+func (m *stateMachine) backupNotes() *kringv1.BackupNotes {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Backups
 }
 
-// publicNotes returns the notes without prefixes, which may be confidential.
-func publicNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
+// redactedBackupNotes returns the notes without prefixes, which may be confidential.
+func redactedBackupNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
 	notes = proto.CloneOf(notes)
 	for _, r := range notes.GetRestores() {
 		r.ToPrefix, r.Options = nil, nil
@@ -115,15 +115,15 @@ func publicNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
 }
 
 func (m *metrics) addBackups(c *Coordinator) {
-	m.gauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
-		return float64(c.machine.backups().GetNewestUnixMillis()) / 1000
+	m.addGauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
+		return float64(c.fsm.backupNotes().GetNewestUnixMillis()) / 1000
 	})
-	m.gauge("backup_stream_timestamp_seconds", "The newest moment that all continuous backups have reported as saved; 0: there is none.", func() float64 {
-		return float64(c.machine.backups().GetStreamUnixMillis()) / 1000
+	m.addGauge("backup_stream_timestamp_seconds", "The newest moment that all continuous backups have reported as saved; 0: there is none.", func() float64 {
+		return float64(c.fsm.backupNotes().GetStreamUnixMillis()) / 1000
 	})
-	m.gauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {
+	m.addGauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {
 		idle := 0.0
-		for _, r := range c.machine.backups().GetRestores() {
+		for _, r := range c.fsm.backupNotes().GetRestores() {
 			idle = max(idle, time.Since(time.UnixMilli(r.GetNotedUnixMillis())).Seconds())
 		}
 		return idle

@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	bootstrapPoll  = 100 * time.Millisecond // while the disk is fresh
-	aloneJoinGrace = 3 * time.Second        // how long a single coordinator looks for others at its join addresses
-	maxNamedNodes  = 5                      // in a message
+	bootstrapPollInterval        = 100 * time.Millisecond // while the disk is fresh
+	singleCoordinatorJoinTimeout = 3 * time.Second        // how long a single coordinator looks for others at its join addresses
+	maxNamedNodes                = 5                      // in a message
 )
 
-// census is how a fresh coordinator sees all coordinators.
-type census struct {
-	waiting string          // what is missing, for operators; empty: the census is complete
-	fresh   uint64          // digest of the settings and of the fresh coordinators seen; sent to the others
-	members []gossip.Member // all coordinators, sorted by id; only if the census is complete
+// bootstrapStatus is how a fresh coordinator sees all coordinators.
+type bootstrapStatus struct {
+	waitReason string          // what is missing, for operators; empty: the census is complete
+	digest     uint64          // digest of the settings and of the fresh coordinators seen; sent to the others
+	members    []gossip.Member // all coordinators, sorted by id; only if the census is complete
 }
 
-// takeCensus checks whether exactly the expected coordinators are there, all with empty disks and the same view. It is
+// evaluateBootstrap checks whether exactly the expected coordinators are there, all with empty disks and the same view. It is
 // a pure function of what gossip reports. self is the id of this coordinator.
-func takeCensus(self string, expected int, settings string, members []gossip.Member) census {
+func evaluateBootstrap(self string, expected int, settings string, members []gossip.Member) bootstrapStatus {
 	var fresh []gossip.Member
 	var used, starting, doubled, ids []string
 	for _, m := range members {
@@ -51,40 +51,40 @@ func takeCensus(self string, expected int, settings string, members []gossip.Mem
 		}
 	}
 	slices.SortFunc(fresh, func(a, b gossip.Member) int { return cmp.Compare(a.ID, b.ID) })
-	c := census{fresh: digestOf(expected, settings, fresh)}
-	switch differences := foundersDiffer(fresh); {
+	c := bootstrapStatus{digest: bootstrapDigest(expected, settings, fresh)}
+	switch differences := describeFoundingMismatch(fresh); {
 	case len(used) > 0:
-		c.waiting = fmt.Sprintf("coordinator %s has the data of a cluster and %s has none: waiting to be taken in by its leader; where %[2]s "+
+		c.waitReason = fmt.Sprintf("coordinator %s has the data of a cluster and %s has none: waiting to be taken in by its leader; where %[2]s "+
 			"is new, add it: kring coordinator add %[2]s", strings.Join(used, ", "), self)
 	case expected == 0:
-		c.waiting = fmt.Sprintf("no coordinator with data is reachable, and %s does not form a cluster (bootstrap-coordinators 0): waiting for "+
+		c.waitReason = fmt.Sprintf("no coordinator with data is reachable, and %s does not form a cluster (bootstrap-coordinators 0): waiting for "+
 			"one", self)
 	case len(doubled) > 0:
-		c.waiting = fmt.Sprintf("coordinator %s is seen twice: it has just restarted, or two processes share the id",
+		c.waitReason = fmt.Sprintf("coordinator %s is seen twice: it has just restarted, or two processes share the id",
 			strings.Join(doubled, ", "))
 	case len(ids) > expected:
-		c.waiting = fmt.Sprintf("%d coordinators are there (%s) and %d are expected: stop those that do not belong, or start all with "+
+		c.waitReason = fmt.Sprintf("%d coordinators are there (%s) and %d are expected: stop those that do not belong, or start all with "+
 			"bootstrap-coordinators %d", len(ids), strings.Join(ids, ", "), expected, len(ids))
 	case differences != "":
-		c.waiting = differences
+		c.waitReason = differences
 	case len(ids) < expected:
-		c.waiting = fmt.Sprintf("%d of %d coordinators are there (%s): start %d more", len(ids), expected, strings.Join(ids, ", "),
+		c.waitReason = fmt.Sprintf("%d of %d coordinators are there (%s): start %d more", len(ids), expected, strings.Join(ids, ", "),
 			expected-len(ids))
 	case len(starting) > 0:
-		c.waiting = fmt.Sprintf("coordinator %s is starting", strings.Join(starting, ", "))
+		c.waitReason = fmt.Sprintf("coordinator %s is starting", strings.Join(starting, ", "))
 	default:
-		c.waiting = disagreement(c.fresh, self, fresh)
+		c.waitReason = describeDigestMismatch(c.digest, self, fresh)
 		c.members = fresh
 	}
 	return c
 }
 
-// awaitNodes returns why coordinators with empty disks must not found a cluster yet; empty if they may. A node of an
+// reasonToAwaitNodes returns why coordinators with empty disks must not found a cluster yet; empty if they may. A node of an
 // existing cluster shows that the coordinators have lost their disks. Such a node needs some seconds to find a new
 // coordinator. So unless enough new nodes have arrived, the coordinators wait while patient is set.
 //
 // A node that gossip reports as dead counts too, because it may only be restarting.
-func awaitNodes(members []gossip.Member, needed int, patient bool) string {
+func reasonToAwaitNodes(members []gossip.Member, needed int, withinBootstrapWait bool) string {
 	var used []string
 	fresh := 0
 	for _, m := range members {
@@ -101,14 +101,14 @@ func awaitNodes(members []gossip.Member, needed int, patient bool) string {
 		return fmt.Sprintf("nodes of an existing cluster are there (%s), and no coordinator has its data: start the coordinators with their "+
 			"old directories, or run 'kring coordinator restore' or 'kring coordinator rebuild'; for a new cluster, stop these nodes and "+
 			"restart the coordinators", strings.Join(used[:min(len(used), maxNamedNodes)], ", "))
-	case patient && fresh < needed:
+	case withinBootstrapWait && fresh < needed:
 		return fmt.Sprintf("nodes: %d of %d are there, start %d more", fresh, needed, needed-fresh)
 	}
 	return ""
 }
 
-// disagreement names the coordinators that have not sent the same digest.
-func disagreement(digest uint64, self string, fresh []gossip.Member) string {
+// describeDigestMismatch names the coordinators that have not sent the same digest.
+func describeDigestMismatch(digest uint64, self string, fresh []gossip.Member) string {
 	var others []string
 	for _, m := range fresh {
 		if m.ID != self && m.FreshSeen != digest {
@@ -122,8 +122,8 @@ func disagreement(digest uint64, self string, fresh []gossip.Member) string {
 		"partitions, replicas, min-insync, group-size)", strings.Join(others, ", "))
 }
 
-// digestOf returns a digest that is never 0, because 0 means that a coordinator has sent none.
-func digestOf(expected int, settings string, fresh []gossip.Member) uint64 {
+// bootstrapDigest returns a digest that is never 0, because 0 means that a coordinator has sent none.
+func bootstrapDigest(expected int, settings string, fresh []gossip.Member) uint64 {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d\x00%s", expected, settings)
 	for _, m := range fresh {
@@ -132,30 +132,30 @@ func digestOf(expected int, settings string, fresh []gossip.Member) uint64 {
 	return xxhash.Sum64String(b.String()) | 1
 }
 
-// beginLife turns a coordinator with an empty disk into one with a vote.
-func (c *Coordinator) beginLife(ctx context.Context, d *consensus.Disk) error {
+// bootstrapAndCatchUp turns a coordinator with an empty disk into one with a vote.
+func (c *Coordinator) bootstrapAndCatchUp(ctx context.Context, d *consensus.Disk) error {
 	if d.Fresh() {
 		if err := c.bootstrap(ctx); err != nil {
 			return err
 		}
 	}
-	return c.earnVote(ctx, d)
+	return c.enableVoteWhenCaughtUp(ctx, d)
 }
 
 // bootstrap runs while the disk is fresh. It ends when the log has its first entry, either from this coordinator or
 // from another one. Only the coordinator with the lowest id bootstraps, so there is only one first entry. A disk that
 // holds this entry never bootstraps again.
 func (c *Coordinator) bootstrap(ctx context.Context) error {
-	if err := c.cfg.Gossip.SetFounding(c.cfg.founding()); err != nil { // before any digest, which the others wait for
+	if err := c.cfg.Gossip.SetFounding(c.cfg.foundingValues()); err != nil { // before any digest, which the others wait for
 		return err
 	}
 	changes := c.cfg.Gossip.Subscribe()
 	defer changes.Close()
-	ticks := time.Tick(bootstrapPoll)
+	ticks := time.Tick(bootstrapPollInterval)
 	started := time.Now()
 	for {
 		if c.consensus.LastIndex() > 0 {
-			c.setWaiting("")
+			c.setWaitReason("")
 			return errors.Join(c.cfg.Gossip.SetDisk(gossip.DiskCatchingUp), c.cfg.Gossip.SetFounding(""))
 		}
 		if err := c.bootstrapStep(time.Since(started)); err != nil {
@@ -173,23 +173,23 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	joined := c.cfg.Gossip.Joined() // before Members, so that the list has everyone whom the join has found
 	members := c.cfg.Gossip.Members()
-	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.olderFounding(), members)
-	if err := c.cfg.Gossip.SetFreshSeen(census.fresh); err != nil {
+	census := evaluateBootstrap(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.legacyFoundingValues(), members)
+	if err := c.cfg.Gossip.SetFreshSeen(census.digest); err != nil {
 		return err
 	}
 	// The census of a single coordinator is complete immediately. If this coordinator has addresses to join, it must
 	// look for others there before it founds a cluster.
-	if census.waiting == "" && c.cfg.BootstrapCoordinators == 1 && !joined && waited < aloneJoinGrace {
-		census.waiting = "an answer from the addresses in --join"
+	if census.waitReason == "" && c.cfg.BootstrapCoordinators == 1 && !joined && waited < singleCoordinatorJoinTimeout {
+		census.waitReason = "an answer from the addresses in --join"
 	}
-	if census.waiting == "" {
-		census.waiting = awaitNodes(members, c.cfg.BootstrapNodes, waited < c.cfg.BootstrapWait)
+	if census.waitReason == "" {
+		census.waitReason = reasonToAwaitNodes(members, c.cfg.BootstrapNodes, waited < c.cfg.BootstrapWait)
 	}
-	last := c.waiting.Swap(&census.waiting)
-	if census.waiting != "" && (last == nil || *last != census.waiting) {
-		c.cfg.Logger.Info("this coordinator has no data, and founds no cluster yet", "reason", census.waiting)
+	last := c.waitReason.Swap(&census.waitReason)
+	if census.waitReason != "" && (last == nil || *last != census.waitReason) {
+		c.cfg.Logger.Info("this coordinator has no data, and founds no cluster yet", "reason", census.waitReason)
 	}
-	if census.waiting != "" || census.members[0].ID != c.cfg.ID {
+	if census.waitReason != "" || census.members[0].ID != c.cfg.ID {
 		return nil
 	}
 	var voters []raft.Server

@@ -14,7 +14,7 @@ func freshMember(id string) gossip.Member {
 
 // told returns the members, each with the digest of all of them.
 func told(members ...gossip.Member) []gossip.Member {
-	digest := takeCensus(members[0].ID, len(members), "s", members).fresh
+	digest := evaluateBootstrap(members[0].ID, len(members), "s", members).digest
 	for i := range members {
 		members[i].FreshSeen = digest
 	}
@@ -51,26 +51,26 @@ func TestCensus(t *testing.T) {
 		"other expectation": {5, func(m []gossip.Member) []gossip.Member { return m }, "3 of 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := takeCensus("c1", test.expected, "s", test.spoil(three()))
+			c := evaluateBootstrap("c1", test.expected, "s", test.spoil(three()))
 			if test.waiting == "" {
-				require.Empty(t, c.waiting)
+				require.Empty(t, c.waitReason)
 				require.Len(t, c.members, 3)
 				require.Equal(t, "c1", c.members[0].ID)
 				return
 			}
-			require.Contains(t, c.waiting, test.waiting)
+			require.Contains(t, c.waitReason, test.waiting)
 		})
 	}
-	require.Contains(t, takeCensus("c1", 3, "other settings", three()).waiting, "other settings")
+	require.Contains(t, evaluateBootstrap("c1", 3, "other settings", three()).waitReason, "other settings")
 }
 
 func TestAwaitNodes(t *testing.T) {
 	fresh, used := gossip.Member{ID: "n1", Role: gossip.RoleNode, Alive: true}, gossip.Member{ID: "n2", Role: gossip.RoleNode, HasCluster: true}
 	gateway := gossip.Member{ID: "g1", Role: gossip.RoleGateway, Alive: true, HasCluster: true}
-	require.Empty(t, awaitNodes(nil, 1, false))
-	require.Empty(t, awaitNodes([]gossip.Member{fresh, gateway}, 1, true))
-	require.Equal(t, "nodes: 1 of 3 are there, start 2 more", awaitNodes([]gossip.Member{fresh, gateway}, 3, true))
-	for _, patient := range []bool{false, true} {
-		require.Contains(t, awaitNodes([]gossip.Member{fresh, used}, 1, patient), "nodes of an existing cluster are there (n2)")
+	require.Empty(t, reasonToAwaitNodes(nil, 1, false))
+	require.Empty(t, reasonToAwaitNodes([]gossip.Member{fresh, gateway}, 1, true))
+	require.Equal(t, "nodes: 1 of 3 are there, start 2 more", reasonToAwaitNodes([]gossip.Member{fresh, gateway}, 3, true))
+	for _, withinBootstrapWait := range []bool{false, true} {
+		require.Contains(t, reasonToAwaitNodes([]gossip.Member{fresh, used}, 1, withinBootstrapWait), "nodes of an existing cluster are there (n2)")
 	}
 }

@@ -16,10 +16,10 @@ import (
 
 // The sources of changes, as metrics and logs name them.
 const (
-	byPrimary  = "primary"
-	byFailover = "failover"
-	byPlan     = "planner"
-	byPerson   = "person"
+	sourcePrimary  = "primary"
+	sourceFailover = "failover"
+	sourcePlanner  = "planner"
+	sourceOperator = "person"
 )
 
 // changePartition decides one compare-and-set that the partition's primary requests. It runs only on the leader.
@@ -42,7 +42,7 @@ func (c *Coordinator) changePartition(ctx context.Context, req *kringv1.ChangePa
 // changePartitions decides many changes in one log entry. It runs only on the leader. ring.Ask defines which changes a
 // replica may request.
 func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePartitionsRequest) (*kringv1.ChangePartitionsResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	t := c.mapFeed.table()
@@ -59,12 +59,12 @@ func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePar
 		resp.Results = append(resp.Results, &kringv1.ChangePartitionsResponse_Result{})
 		if err := checkChange(t, ringpb.ToReplica(req.GetAskedBy()), change); err != nil {
 			resp.Results[i].Code, resp.Results[i].Message = kverr.As(err).Code, kverr.As(err).Message
-			c.metrics.changes.WithLabelValues(byPrimary, codeLabel(err)).Inc()
+			c.metrics.changes.WithLabelValues(sourcePrimary, codeLabel(err)).Inc()
 			continue
 		}
 		places = append(places, i)
 		desired := ringpb.ToPartition(change.GetDesired())
-		c.beats.noteAdditions(t.Partition(desired.ID), &desired)
+		c.heartbeats.recordInSyncAdditions(t.Partition(desired.ID), &desired)
 		canWait = canWait && ring.CanWait(t.Partition(desired.ID), &desired, int(t.Settings.MinInSync))
 		passed = append(passed, &kringv1.ChangePartitionCommand{
 			ExpectedEpoch: change.GetExpectedEpoch(), Desired: change.GetDesired(), Reason: state.Cut(change.GetReason(), state.MaxReasonBytes),
@@ -77,9 +77,9 @@ func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePar
 	var r state.Result
 	var err error
 	if canWait {
-		r, err = c.decideSoon(passed)
+		r, err = c.proposeChangesBatched(passed)
 	} else {
-		r, err = c.decide(byPrimary, passed)
+		r, err = c.proposeChanges(sourcePrimary, passed)
 	}
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePar
 func checkChanges(t *ring.Table, req *kringv1.ChangePartitionsRequest) error {
 	switch {
 	case !t.Formed():
-		return kverr.Retry(kverr.Unavailable, leadEvery, "the cluster has not formed yet")
+		return kverr.Retry(kverr.Unavailable, leaderTickInterval, "the cluster has not formed yet")
 	case req.GetClusterId() != t.Settings.ClusterID:
 		return kverr.Newf(kverr.WrongCluster, "the change is for cluster %q, this is cluster %s", req.GetClusterId(), t.Settings.ClusterID)
 	case len(req.GetChanges()) > ring.MaxPartitions:
@@ -130,8 +130,8 @@ func checkChange(t *ring.Table, asker ring.Replica, change *kringv1.ChangePartit
 	return nil
 }
 
-// decide proposes changes in one command. It counts and logs the results and returns them.
-func (c *Coordinator) decide(by string, changes []*kringv1.ChangePartitionCommand) (state.Result, error) {
+// proposeChanges proposes changes in one command. It counts and logs the results and returns them.
+func (c *Coordinator) proposeChanges(by string, changes []*kringv1.ChangePartitionCommand) (state.Result, error) {
 	r, err := c.propose("change_partitions", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangePartitions{
 		ChangePartitions: &kringv1.ChangePartitionsCommand{Changes: changes},
 	}})
@@ -151,14 +151,14 @@ func (c *Coordinator) decide(by string, changes []*kringv1.ChangePartitionComman
 		reasons[changes[i].GetReason()]++
 	}
 	if len(reasons) > 0 {
-		c.cfg.Logger.Info("partitions changed", "by", by, "asked_by", changes[0].GetAskedBy().GetNodeId(), "why", tally(reasons),
+		c.cfg.Logger.Info("partitions changed", "by", by, "asked_by", changes[0].GetAskedBy().GetNodeId(), "why", formatReasonCounts(reasons),
 			"refused", refused, "version", r.Version)
 	}
 	return r, nil
 }
 
-// tally returns "reason (count), …", sorted by reason.
-func tally(reasons map[string]int) string {
+// formatReasonCounts returns "reason (count), …", sorted by reason.
+func formatReasonCounts(reasons map[string]int) string {
 	var out []string
 	for _, reason := range slices.Sorted(maps.Keys(reasons)) {
 		out = append(out, fmt.Sprintf("%s (%d)", reason, reasons[reason]))

@@ -290,7 +290,7 @@ func (c *cluster) leader() *process {
 	var found *process
 	await.Until(c.t, "a leader", func() bool {
 		for _, p := range c.processes {
-			if p.running() && p.coordinator.Ready() && p.coordinator.led.Load() && p.coordinator.consensus.Leading() {
+			if p.running() && p.coordinator.Ready() && p.coordinator.leaderReady.Load() && p.coordinator.consensus.Leading() {
 				found = p
 				return true
 			}

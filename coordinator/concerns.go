@@ -17,85 +17,85 @@ import (
 // This file gathers what package health judges, and stores the resulting events.
 
 const (
-	concernsEvery = 500 * time.Millisecond
+	concernsInterval = 500 * time.Millisecond
 	// staleAfter is how long a member may lack a decision.
 	staleAfter = 5 * time.Second
-	// gatewayReports is how long the report of a gateway counts. A stopped gateway stays in the list for longer.
-	gatewayReports = 3 * time.Second
+	// gatewayReportTTL is how long the report of a gateway counts. A stopped gateway stays in the list for longer.
+	gatewayReportTTL = 3 * time.Second
 )
 
-// concerns is the leader's memory of concerns.
-type concerns struct {
-	mu      sync.Mutex
-	journal health.Journal
-	logged  []*kringv1.Event // below ring.ConcernLevel, the events that only the log has
-	version lagging          // of the partition map
+// concernTracker is the leader's memory of concerns.
+type concernTracker struct {
+	mu             sync.Mutex
+	journal        health.Journal
+	unstoredEvents []*kringv1.Event // below ring.ConcernLevel, the events that only the log has
+	tableVersion   delayedCounter   // of the partition map
 }
 
-func (c *concerns) forget() {
+func (c *concernTracker) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.journal, c.logged, c.version = health.Journal{}, nil, lagging{}
+	c.journal, c.unstoredEvents, c.tableVersion = health.Journal{}, nil, delayedCounter{}
 }
 
-// lagging follows a rising number with a delay of one to two times staleAfter.
-type lagging struct {
-	old, next uint64
-	at        time.Time
+// delayedCounter follows a rising number with a delay of one to two times staleAfter.
+type delayedCounter struct {
+	delayed, pending uint64
+	advancedAt       time.Time
 }
 
-func (l *lagging) note(value uint64, now time.Time) {
-	if now.Sub(l.at) >= staleAfter {
-		l.old, l.next, l.at = l.next, value, now
+func (l *delayedCounter) observe(value uint64, now time.Time) {
+	if now.Sub(l.advancedAt) >= staleAfter {
+		l.delayed, l.pending, l.advancedAt = l.pending, value, now
 	}
 }
 
-// verdict is the health of the cluster at one moment.
-type verdict struct {
+// healthReport is the health of the cluster at one moment.
+type healthReport struct {
 	problems []*kringv1.PartitionProblem
 	waits    []*kringv1.Wait
 	concerns []*kringv1.Concern
 	balance  *kringv1.Balance
 }
 
-// judge returns the health of the cluster. Only the leader knows of concerns.
-func (c *Coordinator) judge(s *state.State, now time.Time) (v verdict) {
-	in := &health.Input{Now: now, State: s, View: c.beats.view(s.Table, c.gossipsNow(), now)}
+// evaluateHealth returns the health of the cluster. Only the leader knows of concerns.
+func (c *Coordinator) evaluateHealth(s *state.State, now time.Time) (v healthReport) {
+	in := &health.Input{Now: now, State: s, View: c.heartbeats.healthView(s.Table, c.gossipLiveness(), now)}
 	if in.View == nil || s.Restored != nil {
 		v.problems, v.waits = health.Partitions(in)
 		return v
 	}
 	c.concerns.mu.Lock()
-	oldVersion := c.concerns.version.old
+	oldVersion := c.concerns.tableVersion.delayed
 	c.concerns.mu.Unlock()
-	offset := c.beats.wall(s.Table, now).Sub(wallNow(now))
-	in.Nodes, in.Gateways = c.beats.reports(s.Table, oldVersion, offset, now)
-	in.Slow = c.slow.Slow()
-	if sample := c.sizes.lastSample(); sample != nil {
+	offset := c.heartbeats.clusterTime(s.Table, now).Sub(wallNow(now))
+	in.Nodes, in.Gateways = c.heartbeats.healthReports(s.Table, oldVersion, offset, now)
+	in.Slow = c.slowDetector.SlowNodes()
+	if sample := c.copySizes.lastSample(); sample != nil {
 		v.balance = weigh.Balance(s.Table, s.Weights, sample, c.planner.Targets())
 		in.Balance, in.BusiestKeys, in.LargestKeys = v.balance, sample.BusiestKeys, sample.LargestKeys
 	}
 	if c.started.Load() {
-		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), clashes(c.cfg.Gossip.Clashes()), c.level(s.Table, now)
+		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), duplicateIDsToProto(c.cfg.Gossip.Clashes()), c.levelStatus(s.Table, now)
 	}
 	v.problems, v.waits = health.Partitions(in)
 	v.concerns = slices.Concat(
-		concernsOfHistory(c.witnesses.Finding()), health.Concerns(in, v.waits), concernsOfMoves(c.moves, now))
+		rollbackConcerns(c.rollbackDetector.Result()), health.Concerns(in, v.waits), concernsOfMoves(c.moves, now))
 	c.concerns.mu.Lock()
 	defer c.concerns.mu.Unlock()
 	c.concerns.journal.Stamp(v.concerns, now)
 	return v
 }
 
-// noteConcerns logs the concerns that have begun or ended, and stores them as events.
-func (l *leader) noteConcerns(now time.Time) error {
-	if now.Sub(l.concernsLooked) < concernsEvery {
+// recordConcerns logs the concerns that have begun or ended, and stores them as events.
+func (l *leader) recordConcerns(now time.Time) error {
+	if now.Sub(l.lastConcernsCheck) < concernsInterval {
 		return nil
 	}
-	l.concernsLooked = now
-	s := l.machine.times()
+	l.lastConcernsCheck = now
+	s := l.fsm.cloneState()
 	stores := s.Table.Settings.Level >= ring.ConcernLevel
-	due := l.concerns.look(s, l.judge(s, now).concerns, stores, now)
+	due := l.concerns.pendingEvents(s, l.evaluateHealth(s, now).concerns, stores, now)
 	for _, e := range due {
 		if e.GetType() == kringv1.Event_TYPE_CONCERN {
 			l.cfg.Logger.Warn(e.GetText(), "concern", e.GetConcern())
@@ -112,53 +112,53 @@ func (l *leader) noteConcerns(now time.Time) error {
 	return err
 }
 
-// look returns the events that are due. Unless the cluster stores them, look remembers them itself.
-func (c *concerns) look(s *state.State, present []*kringv1.Concern, stores bool, now time.Time) []*kringv1.Event {
+// pendingEvents returns the events that are due. Unless the cluster stores them, look remembers them itself.
+func (c *concernTracker) pendingEvents(s *state.State, present []*kringv1.Concern, stores bool, now time.Time) []*kringv1.Event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.version.note(s.Table.Version, now)
+	c.tableVersion.observe(s.Table.Version, now)
 	if stores {
 		return c.journal.Look(present, s.Events, now)
 	}
-	due := c.journal.Look(present, c.logged, now)
-	c.logged = append(c.logged, due...)
-	c.logged = c.logged[max(len(c.logged)-state.MaxEvents, 0):]
+	due := c.journal.Look(present, c.unstoredEvents, now)
+	c.unstoredEvents = append(c.unstoredEvents, due...)
+	c.unstoredEvents = c.unstoredEvents[max(len(c.unstoredEvents)-state.MaxEvents, 0):]
 	return due
 }
 
-// reports returns what nodes and gateways have reported. Every node should have the partition map of oldVersion. offset
+// healthReports returns what nodes and gateways have reported. Every node should have the partition map of oldVersion. offset
 // is how far the cluster's clock is ahead of this coordinator's.
-func (h *heartbeats) reports(t *ring.Table, oldVersion uint64, offset time.Duration, now time.Time) (map[ring.NodeID]health.Node, []health.Member) {
+func (h *heartbeatTracker) healthReports(t *ring.Table, oldVersion uint64, offset time.Duration, now time.Time) (map[ring.NodeID]health.Node, []health.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	nodes := make(map[ring.NodeID]health.Node, len(t.Members))
 	for i := range t.Members {
 		m := &t.Members[i]
-		if b, ok := h.nodes[m.Node]; ok && b.boot == m.Boot && b.load != nil {
-			nodes[m.Node] = h.reportOf(&b, t, oldVersion, offset, now)
+		if b, ok := h.nodes[m.Node]; ok && b.bootCount == m.Boot && b.load != nil {
+			nodes[m.Node] = h.nodeHealthReport(&b, t, oldVersion, offset, now)
 		}
 	}
 	var gateways []health.Member
 	for _, id := range slices.Sorted(maps.Keys(h.gateways)) {
-		if g := h.gateways[id]; now.Sub(g.at) <= gatewayReports {
-			gateways = append(gateways, health.Member{ID: id, Concerns: g.concerns, Ahead: g.clock.ahead(offset)})
+		if g := h.gateways[id]; now.Sub(g.receivedAt) <= gatewayReportTTL {
+			gateways = append(gateways, health.Member{ID: id, Concerns: g.concerns, Ahead: g.clock.skewFromCluster(offset)})
 		}
 	}
 	return nodes, gateways
 }
 
-func (h *heartbeats) reportOf(b *beat, t *ring.Table, oldVersion uint64, offset time.Duration, now time.Time) health.Node {
+func (h *heartbeatTracker) nodeHealthReport(b *nodeHeartbeat, t *ring.Table, oldVersion uint64, offset time.Duration, now time.Time) health.Node {
 	n := health.Node{
-		Member: health.Member{Concerns: b.concerns, Ahead: clockReading{b.skew, b.told}.ahead(offset)},
-		Load:   b.load, Stalls: b.stalls, StalledSince: b.stalledSince,
-		StaleMap: b.tableVersion < oldVersion && now.Sub(b.began) >= staleAfter,
-		SetBack:  h.copiesAhead(b, t, now),
+		Member: health.Member{Concerns: b.concerns, Ahead: clockReading{b.clockSkew, b.hasClock}.skewFromCluster(offset)},
+		Load:   b.load, Stalls: b.partitionStalls, StalledSince: b.stalledSince,
+		StaleMap: b.tableVersion < oldVersion && now.Sub(b.registeredAt) >= staleAfter,
+		SetBack:  h.copiesAheadOfTable(b, t, now),
 	}
-	if b.kept != 0 { // without the delay of the heartbeat
-		n.Ahead = time.Duration(b.wall - b.kept)
+	if b.expiryClockNanos != 0 { // without the delay of the heartbeat
+		n.Ahead = time.Duration(b.wallNanos - b.expiryClockNanos)
 	}
-	for id, since := range b.silent {
-		if now.Sub(since) > h.hungAfter && now.Sub(h.nodes[id].began) > h.hungAfter {
+	for id, since := range b.unreachablePeers {
+		if now.Sub(since) > h.hungAfter && now.Sub(h.nodes[id].registeredAt) > h.hungAfter {
 			n.Unreachable = append(n.Unreachable, id)
 		}
 	}
@@ -176,8 +176,8 @@ func readClock(unixNanos int64, now time.Time) clockReading {
 	return clockReading{time.Unix(0, unixNanos).Sub(wallNow(now)), unixNanos != 0}
 }
 
-// ahead returns how far the member's clock is ahead of a clock that is offset ahead of this coordinator's.
-func (r clockReading) ahead(offset time.Duration) time.Duration {
+// skewFromCluster returns how far the member's clock is ahead of a clock that is offset ahead of this coordinator's.
+func (r clockReading) skewFromCluster(offset time.Duration) time.Duration {
 	if !r.known {
 		return 0
 	}

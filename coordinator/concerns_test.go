@@ -82,7 +82,7 @@ func TestConcernsShowEverywhere(t *testing.T) {
 		c.processes[0].start()
 		c.found(ring.NewestLevel)
 		events := func(kind kringv1.Event_Type) (n int) {
-			for _, e := range c.leader().coordinator.machine.times().Events {
+			for _, e := range c.leader().coordinator.fsm.cloneState().Events {
 				if e.GetType() == kind && e.GetMember() == "coordinator c1" {
 					n++
 				}

@@ -24,39 +24,39 @@ import (
 
 // Coordinator is one member of the raft group that manages the cluster. Create it with New, then call Run once.
 type Coordinator struct {
-	cfg         Config
-	mapFeed     *mapFeed
-	loss        *leaderLoss
-	machine     *machine
-	events      *eventFeed
-	beats       *heartbeats
-	replacing   *replacing
-	metrics     *metrics
-	refusals    rate.Sometimes         // limits how many refused calls are logged
-	gossips     func() []gossip.Member // all members that gossip knows
-	connections *connections
-	preferred   plan.PreferredCache
-	handovers   *plan.Handovers
-	moves       *plan.Moves
-	planner     plan.Planner
-	slow        slow.Judge
-	sizes       copySizes
-	gatherer    gatherer
-	concerns    concerns
-	colleagues  colleagues
-	witnesses   history.Witnesses
-	voting      sync.Mutex // serializes requests that change which coordinators there are
+	cfg               Config
+	mapFeed           *mapFeed
+	leaderLoss        *leaderLoss
+	fsm               *stateMachine
+	events            *eventFeed
+	heartbeats        *heartbeatTracker
+	diskReplacements  *diskReplacements
+	metrics           *metrics
+	refusalLogLimiter rate.Sometimes         // limits how many refused calls are logged
+	gossipMembers     func() []gossip.Member // all members that gossip knows
+	connections       *connections
+	preferredNodes    plan.PreferredCache
+	handovers         *plan.Handovers
+	moves             *plan.Moves
+	planner           plan.Planner
+	slowDetector      slow.Detector
+	copySizes         copySizes
+	changeBatcher     changeBatcher
+	concerns          concernTracker
+	peers             peerTracker
+	rollbackDetector  history.RollbackDetector
+	voterChangeMu     sync.Mutex // serializes requests that change which coordinators there are
 
-	consensus *consensus.Group       // set by Run before it serves anything
-	started   atomic.Bool            // consensus is set
-	led       atomic.Bool            // this coordinator leads and has applied all earlier decisions
-	waiting   atomic.Pointer[string] // what the coordinator waits for, for operators; empty: nothing special
-	// awaited lists the nodes that a restored leader waits for. nil: it does not know them yet, or does not wait.
-	awaited  atomic.Pointer[[]ring.NodeID]
-	look     chan struct{} // wakes the leader's loop
-	calls    chan struct{} // one for each unary call in flight
-	watchers chan struct{} // one for each watcher
-	stopping chan struct{} // closed when Run begins to stop
+	consensus   *consensus.Group       // set by Run before it serves anything
+	started     atomic.Bool            // consensus is set
+	leaderReady atomic.Bool            // this coordinator leads and has applied all earlier decisions
+	waitReason  atomic.Pointer[string] // what the coordinator waits for, for operators; empty: nothing special
+	// awaitedNodes lists the nodes that a restored leader waits for. nil: it does not know them yet, or does not wait.
+	awaitedNodes atomic.Pointer[[]ring.NodeID]
+	leaderWakeup chan struct{} // wakes the leader's loop
+	callSlots    chan struct{} // one for each unary call in flight
+	watcherSlots chan struct{} // one for each watcher
+	stopping     chan struct{} // closed when Run begins to stop
 }
 
 // New checks the configuration and registers the metrics. It starts nothing and does not access the disk.
@@ -77,14 +77,14 @@ func New(cfg Config) (*Coordinator, error) {
 		return nil, err
 	}
 	f := newMapFeed()
-	m := newMachine(f)
+	m := newStateMachine(f)
 	c := &Coordinator{
-		cfg: cfg, mapFeed: f, loss: newLeaderLoss(), machine: m, events: m.events,
-		gossips: cfg.Gossip.Members, beats: newHeartbeats(cfg.SilentAfter, cfg.HungAfter, cfg.MinDiskFree), replacing: newReplacing(),
+		cfg: cfg, mapFeed: f, leaderLoss: newLeaderLoss(), fsm: m, events: m.events,
+		gossipMembers: cfg.Gossip.Members, heartbeats: newHeartbeatTracker(cfg.SilentAfter, cfg.HungAfter, cfg.MinDiskFree), diskReplacements: newDiskReplacements(),
 		connections: newConnections(cfg.DialOptions), handovers: plan.NewHandovers(), moves: plan.NewMoves(),
-		look: make(chan struct{}, 1), calls: make(chan struct{}, maxCallsInFlight),
-		watchers: make(chan struct{}, maxWatchers), stopping: make(chan struct{}),
-		refusals: rate.Sometimes{Interval: time.Second}, colleagues: colleagues{found: map[string]colleague{}},
+		leaderWakeup: make(chan struct{}, 1), callSlots: make(chan struct{}, maxCallsInFlight),
+		watcherSlots: make(chan struct{}, maxWatchers), stopping: make(chan struct{}),
+		refusalLogLimiter: rate.Sometimes{Interval: time.Second}, peers: peerTracker{statuses: map[string]peerStatus{}},
 	}
 	cfg.Gossip.SetRemoved(m.hasRemoved)
 	c.metrics = newMetrics(c)
@@ -158,7 +158,7 @@ func (c *Coordinator) Run(ctx context.Context) (err error) {
 	case d.CatchingUp():
 		state = gossip.DiskCatchingUp
 	}
-	if err := errors.Join(c.cfg.Gossip.SetDisk(state), c.publishCluster(d)); err != nil {
+	if err := errors.Join(c.cfg.Gossip.SetDisk(state), c.publishClusterID(d)); err != nil {
 		return errors.Join(err, c.cfg.RaftListener.Close(), c.cfg.Listener.Close())
 	}
 	if c.consensus, err = c.startConsensus(d); err != nil {
@@ -176,13 +176,13 @@ func (c *Coordinator) startConsensus(d *consensus.Disk) (*consensus.Group, error
 	cfg := &c.cfg
 	return consensus.Start(&consensus.Options{
 		ID: cfg.ID, ClusterName: cfg.Gossip.ClusterName(), Listener: cfg.RaftListener, Advertise: cfg.RaftAdvertise,
-		Security: cfg.RaftSecurity, Timeout: cfg.RaftTimeout, Logger: cfg.Logger, Invited: cfg.Gossip.Invited,
+		Security: cfg.RaftSecurity, Timeout: cfg.RaftTimeout, Logger: cfg.Logger, MayJoin: cfg.Gossip.Invited,
 		Address: func(id string) string {
 			m, _ := cfg.Gossip.Member(gossip.RoleCoordinator, id)
 			return m.RaftAddress
 		},
-		MostAreNew: func() bool { return mostAreNew(cfg.BootstrapCoordinators, cfg.Gossip.Members()) },
-	}, d, c.machine)
+		MajorityIsNew: func() bool { return majorityIsNew(cfg.BootstrapCoordinators, cfg.Gossip.Members()) },
+	}, d, c.fsm)
 }
 
 // runAll runs the server and the background loops. When ctx ends or one of them fails, it stops them all.
@@ -190,16 +190,16 @@ func (c *Coordinator) runAll(ctx context.Context, d *consensus.Disk) error {
 	server := c.newServer()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.serve(server) })
-	group.Go(func() error { return c.followLeadership(ctx) })
-	group.Go(func() error { return c.watchMachine(ctx) })
-	group.Go(func() error { return c.watchLeader(ctx) })
+	group.Go(func() error { return c.watchLeadership(ctx) })
+	group.Go(func() error { return c.watchFSMFailure(ctx) })
+	group.Go(func() error { return c.watchLeaderLoss(ctx) })
 	group.Go(func() error { return c.watchRemoval(ctx, d) })
-	group.Go(func() error { return c.keepCluster(ctx, d) })
-	group.Go(func() error { return c.watchDisplaced(ctx) })
-	group.Go(func() error { return c.watchColleagues(ctx) })
-	group.Go(func() error { c.beats.stalls.Run(ctx); return nil })
+	group.Go(func() error { return c.awaitAndSaveClusterID(ctx, d) })
+	group.Go(func() error { return c.watchDuplicateID(ctx) })
+	group.Go(func() error { return c.watchPeers(ctx) })
+	group.Go(func() error { c.heartbeats.stallMeter.Run(ctx); return nil })
 	if d.CatchingUp() {
-		group.Go(func() error { return c.beginLife(ctx, d) })
+		group.Go(func() error { return c.bootstrapAndCatchUp(ctx, d) })
 	}
 	group.Go(func() error {
 		<-ctx.Done()
@@ -210,15 +210,15 @@ func (c *Coordinator) runAll(ctx context.Context, d *consensus.Disk) error {
 }
 
 func (c *Coordinator) stop(server *grpc.Server) {
-	c.handOver()
+	c.transferLeadership()
 	close(c.stopping)
 	stopServer(server, c.cfg.StopTimeout)
 }
 
-// handOver transfers the leadership, so that a clean stop does not cost an election timeout. The stop continues even if
+// transferLeadership transfers the leadership, so that a clean stop does not cost an election timeout. The stop continues even if
 // no coordinator takes over.
-func (c *Coordinator) handOver() {
-	if !c.mayBeReplaced() || !c.consensus.Leading() {
+func (c *Coordinator) transferLeadership() {
+	if !c.hasPeers() || !c.consensus.Leading() {
 		return
 	}
 	if err := c.consensus.TransferLeadership(); err != nil {
@@ -226,26 +226,26 @@ func (c *Coordinator) handOver() {
 	}
 }
 
-// watchMachine ends Run if the state machine cannot continue.
-func (c *Coordinator) watchMachine(ctx context.Context) error {
+// watchFSMFailure ends Run if the state machine cannot continue.
+func (c *Coordinator) watchFSMFailure(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case <-c.machine.fatal:
-		return c.machine.failure()
+	case <-c.fsm.fatal:
+		return c.fsm.failure()
 	}
 }
 
-// lookAgain wakes the leader's loop.
-func (c *Coordinator) lookAgain() {
+// wakeLeader wakes the leader's loop.
+func (c *Coordinator) wakeLeader() {
 	select {
-	case c.look <- struct{}{}:
+	case c.leaderWakeup <- struct{}{}:
 	default:
 	}
 }
 
-// sample reads a value from raft. It returns 0 before raft has started.
-func (c *Coordinator) sample(read func() float64) float64 {
+// readRaftMetric reads a value from raft. It returns 0 before raft has started.
+func (c *Coordinator) readRaftMetric(read func() float64) float64 {
 	if !c.started.Load() {
 		return 0
 	}

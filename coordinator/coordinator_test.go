@@ -153,9 +153,9 @@ func TestRegistration(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, n.clusterID, again.GetClusterId())
 
-		stranger := newNode(7)
-		stranger.clusterID = "another"
-		_, err = stranger.register(t, follower)
+		foreignNode := newNode(7)
+		foreignNode.clusterID = "another"
+		_, err = foreignNode.register(t, follower)
 		statetest.Refused(t, kverr.WrongCluster, err)
 
 		twin := newNode(1)
@@ -506,7 +506,7 @@ func TestPanicsEndOneCall(t *testing.T) {
 	virtually(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1)
 		c.allReady()
-		_, err := c.processes[0].coordinator.unary(context.Background(), nil, &grpc.UnaryServerInfo{FullMethod: "/x/Y"},
+		_, err := c.processes[0].coordinator.interceptUnary(context.Background(), nil, &grpc.UnaryServerInfo{FullMethod: "/x/Y"},
 			func(context.Context, any) (any, error) { panic("oh") })
 		statetest.Refused(t, kverr.Internal, kverr.FromGRPC(err))
 	})

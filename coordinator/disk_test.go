@@ -75,7 +75,7 @@ func TestLeaderWithAHangingDiskIsReplaced(t *testing.T) {
 	defer end()
 	await.Until(t, "another leader", func() bool {
 		for _, p := range c.processes {
-			if p != first && p.coordinator.led.Load() && p.coordinator.consensus.Leading() {
+			if p != first && p.coordinator.leaderReady.Load() && p.coordinator.consensus.Leading() {
 				return true
 			}
 		}
@@ -99,7 +99,7 @@ func TestCoordinatorsOutlastFullDisks(t *testing.T) {
 			_, err := c.leader().client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
 			require.Error(t, err)
 			await.Until(t, "no leader", func() bool {
-				return !slices.ContainsFunc(c.processes, func(p *process) bool { return p.coordinator.led.Load() })
+				return !slices.ContainsFunc(c.processes, func(p *process) bool { return p.coordinator.leaderReady.Load() })
 			})
 			for _, d := range disks {
 				d.fail(nil)
@@ -118,6 +118,6 @@ func TestCoordinatorStopsWhileItsDiskFails(t *testing.T) {
 	disks[p].fail(syscall.EIO)
 	_, err := p.client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
 	require.Error(t, err)
-	require.True(t, p.coordinator.consensus.Stuck())
+	require.True(t, p.coordinator.consensus.DiskStuck())
 	p.halt() // fails the test on an error
 }

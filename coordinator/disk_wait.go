@@ -9,12 +9,12 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 )
 
-const diskWaitEvery = time.Second
+const diskRetryInterval = time.Second
 
 // openDisk opens the data directory. While the disk is full or fails, it tries again, so that no operator has to
 // restart this coordinator when the disk recovers. If ctx ends first, it returns nil without an error.
 func (c *Coordinator) openDisk(ctx context.Context) (*consensus.Disk, error) {
-	said := ""
+	lastLogged := ""
 	for {
 		d, err := consensus.OpenDisk(c.cfg.DataDir, c.cfg.ID, c.cfg.Logger, c.cfg.DiskFault)
 		if err == nil {
@@ -23,15 +23,15 @@ func (c *Coordinator) openDisk(ctx context.Context) (*consensus.Disk, error) {
 		if !isDiskFault(err) {
 			return nil, err
 		}
-		if err.Error() != said {
+		if err.Error() != lastLogged {
 			c.cfg.Logger.Warn("could not open the data directory: trying again every second", "error", err)
-			said = err.Error()
+			lastLogged = err.Error()
 		}
-		c.setWaiting("the disk: " + err.Error())
+		c.setWaitReason("the disk: " + err.Error())
 		select {
 		case <-ctx.Done():
 			return nil, nil
-		case <-time.After(diskWaitEvery):
+		case <-time.After(diskRetryInterval):
 		}
 	}
 }

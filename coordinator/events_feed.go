@@ -14,15 +14,15 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-const maxEventsSent = 256 // in one answer
+const maxEventsPerResponse = 256 // in one answer
 
 // eventFeed serves events to watchers. Like mapFeed, it keeps no list of them: each watcher requests the events after the
 // last id that it has sent. So a slow watcher does not affect the others, and learns if it missed events.
 type eventFeed struct {
-	mu      sync.Mutex
-	events  []*kringv1.Event // the newest events, by rising id; never modified
-	newest  uint64           // all events up to this id are published
-	changed chan struct{}    // closed and replaced by publish
+	mu          sync.Mutex
+	events      []*kringv1.Event // the newest events, by rising id; never modified
+	publishedID uint64           // all events up to this id are published
+	changed     chan struct{}    // closed and replaced by publish
 }
 
 func newEventFeed() *eventFeed { return &eventFeed{changed: make(chan struct{})} }
@@ -31,26 +31,26 @@ func newEventFeed() *eventFeed { return &eventFeed{changed: make(chan struct{})}
 func (f *eventFeed) publish(events []*kringv1.Event, index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	newest := max(f.newest, index<<state.EventIDBits|(1<<state.EventIDBits-1))
+	newest := max(f.publishedID, index<<state.EventIDBits|(1<<state.EventIDBits-1))
 	if n := len(events); n > 0 {
 		newest = max(newest, events[n-1].GetId())
 	}
-	if newest == f.newest && same(f.events, events) {
+	if newest == f.publishedID && sameEvents(f.events, events) {
 		return
 	}
-	f.events, f.newest = events[:len(events):len(events)], newest
+	f.events, f.publishedID = events[:len(events):len(events)], newest
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
 
-// same reports whether both end with the same event.
-func same(a, b []*kringv1.Event) bool {
+// sameEvents reports whether both end with the same event.
+func sameEvents(a, b []*kringv1.Event) bool {
 	return len(a) == len(b) && (len(a) == 0 || a[len(a)-1].GetId() == b[len(b)-1].GetId())
 }
 
-// after returns the stored events that follow id, at most maxEventsSent. lost means that some of the following events
+// eventsAfter returns the stored events that follow id, at most maxEventsPerResponse. lost means that some of the following events
 // are no longer stored. newest is the id from which to continue. If it is below position, there are more events.
-func (f *eventFeed) after(id uint64) (events []*kringv1.Event, lost bool, newest uint64, changed <-chan struct{}) {
+func (f *eventFeed) eventsAfter(id uint64) (events []*kringv1.Event, lost bool, newest uint64, changed <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	at, _ := slices.BinarySearchFunc(f.events, id+1, func(e *kringv1.Event, id uint64) int { return cmp.Compare(e.GetId(), id) })
@@ -58,37 +58,37 @@ func (f *eventFeed) after(id uint64) (events []*kringv1.Event, lost bool, newest
 	// One stored event up to id is enough to know that none is lost.
 	lost = len(f.events) >= state.MaxEvents && at == 0
 	rest := f.events[at:]
-	if len(rest) > maxEventsSent {
-		rest = rest[:maxEventsSent]
+	if len(rest) > maxEventsPerResponse {
+		rest = rest[:maxEventsPerResponse]
 		return rest, lost, rest[len(rest)-1].GetId(), f.changed
 	}
-	return rest, lost, max(f.newest, id), f.changed
+	return rest, lost, max(f.publishedID, id), f.changed
 }
 
 // position returns the id up to which all events are published.
 func (f *eventFeed) position() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.newest
+	return f.publishedID
 }
 
 // WatchEvents serves events from this coordinator's own state. Like WatchRing, it ends when there has been no leader
 // for a while, because other coordinators may know newer events.
 func (s server) WatchEvents(req *kringv1.WatchEventsRequest, stream grpc.ServerStreamingServer[kringv1.WatchEventsResponse]) error {
 	select {
-	case s.watchers <- struct{}{}:
-		defer func() { <-s.watchers }()
+	case s.watcherSlots <- struct{}{}:
+		defer func() { <-s.watcherSlots }()
 	default:
 		return kverr.Retry(kverr.Busy, time.Second, "this coordinator has reached its limit of watchers: ask another")
 	}
 	s.metrics.watchers.Inc()
 	defer s.metrics.watchers.Dec()
-	w := eventWatcher{c: s.Coordinator, at: req.GetAfterId(), all: req.GetAll()}
-	if err := w.begin(stream.Context()); err != nil {
+	w := eventWatcher{c: s.Coordinator, lastSentID: req.GetAfterId(), fromStart: req.GetAll()}
+	if err := w.seekStart(stream.Context()); err != nil {
 		return err
 	}
 	for {
-		if err := w.step(stream.Context(), stream.Send); err != nil {
+		if err := w.sendOrWait(stream.Context(), stream.Send); err != nil {
 			return err
 		}
 	}
@@ -96,41 +96,41 @@ func (s server) WatchEvents(req *kringv1.WatchEventsRequest, stream grpc.ServerS
 
 // eventWatcher is one stream. It stores only its position.
 type eventWatcher struct {
-	c       *Coordinator
-	at      uint64 // all events up to this id were sent or not requested
-	all     bool
-	lost    bool // the next answer reports lost events
-	greeted bool
-	more    bool // the last answer announced more events, so another answer must follow
+	c                 *Coordinator
+	lastSentID        uint64 // all events up to this id were sent or not requested
+	fromStart         bool
+	missedEvents      bool // the next answer reports lost events
+	sentFirstResponse bool
+	hasMore           bool // the last answer announced more events, so another answer must follow
 }
 
-// begin finds the start position. If the client names an id that this coordinator does not know yet, another
+// seekStart finds the start position. If the client names an id that this coordinator does not know yet, another
 // coordinator has sent it. The client then waits until this coordinator has caught up. The leader is never behind, so
 // there an unknown id means that its state was set back.
-func (w *eventWatcher) begin(ctx context.Context) error {
+func (w *eventWatcher) seekStart(ctx context.Context) error {
 	switch {
-	case w.all:
-		w.at = 0
+	case w.fromStart:
+		w.lastSentID = 0
 		return nil
-	case w.at == 0:
-		w.at = w.c.events.position()
+	case w.lastSentID == 0:
+		w.lastSentID = w.c.events.position()
 		return nil
 	}
-	timer := time.NewTimer(behindTimeout)
+	timer := time.NewTimer(catchUpTimeout)
 	defer timer.Stop()
-	for w.at > w.c.events.position() {
-		if w.c.led.Load() && w.c.consensus.Leading() {
-			w.at, w.lost = 0, true
+	for w.lastSentID > w.c.events.position() {
+		if w.c.leaderReady.Load() && w.c.consensus.Leading() {
+			w.lastSentID, w.missedEvents = 0, true
 			return nil
 		}
-		_, _, _, changed := w.c.events.after(w.at)
+		_, _, _, changed := w.c.events.eventsAfter(w.lastSentID)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-w.c.stopping:
 			return errStopping
 		case <-timer.C:
-			return kverr.Newf(kverr.Unavailable, "this coordinator does not know of event %d yet: ask another", w.at)
+			return kverr.Newf(kverr.Unavailable, "this coordinator does not know of event %d yet: ask another", w.lastSentID)
 		case <-changed:
 		}
 	}
@@ -139,13 +139,13 @@ func (w *eventWatcher) begin(ctx context.Context) error {
 
 var errStopping = kverr.New(kverr.Unavailable, "this coordinator is stopping: ask another")
 
-// step sends new events, or waits until there are some.
-func (w *eventWatcher) step(ctx context.Context, send func(*kringv1.WatchEventsResponse) error) error {
-	leaderless := w.c.loss.channel()
-	events, lost, newest, changed := w.c.events.after(w.at)
-	if len(events) > 0 || !w.greeted || w.more {
-		resp := &kringv1.WatchEventsResponse{Events: inPlainWords(events), NewestId: newest, Lost: w.lost || lost && !w.all, More: len(events) == maxEventsSent}
-		w.at, w.lost, w.all, w.greeted, w.more = newest, false, false, true, resp.GetMore()
+// sendOrWait sends new events, or waits until there are some.
+func (w *eventWatcher) sendOrWait(ctx context.Context, send func(*kringv1.WatchEventsResponse) error) error {
+	leaderless := w.c.leaderLoss.lostChannel()
+	events, lost, newest, changed := w.c.events.eventsAfter(w.lastSentID)
+	if len(events) > 0 || !w.sentFirstResponse || w.hasMore {
+		resp := &kringv1.WatchEventsResponse{Events: withDisplayTexts(events), NewestId: newest, Lost: w.missedEvents || lost && !w.fromStart, More: len(events) == maxEventsPerResponse}
+		w.lastSentID, w.missedEvents, w.fromStart, w.sentFirstResponse, w.hasMore = newest, false, false, true, resp.GetMore()
 		return send(resp)
 	}
 	select {
@@ -154,7 +154,7 @@ func (w *eventWatcher) step(ctx context.Context, send func(*kringv1.WatchEventsR
 	case <-w.c.stopping:
 		return errStopping
 	case <-leaderless:
-		return kverr.Retry(kverr.Unavailable, retryNoLeader, "this coordinator knows no leader, and may miss what happens: ask another")
+		return kverr.Retry(kverr.Unavailable, noLeaderRetryDelay, "this coordinator knows no leader, and may miss what happens: ask another")
 	case <-changed:
 		return nil
 	}

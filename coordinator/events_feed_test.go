@@ -25,18 +25,18 @@ func someEvents(from, to uint64) []*kringv1.Event {
 
 func TestEventFeed(t *testing.T) {
 	f := newEventFeed()
-	_, _, _, changed := f.after(0)
+	_, _, _, changed := f.eventsAfter(0)
 	f.publish(someEvents(1, 600), 700)
 	<-changed
 	require.Equal(t, uint64(700<<8|255), f.position())
-	events, lost, newest, changed := f.after(100 << 8)
-	require.Len(t, events, maxEventsSent)
+	events, lost, newest, changed := f.eventsAfter(100 << 8)
+	require.Len(t, events, maxEventsPerResponse)
 	require.Equal(t, []uint64{101 << 8, 356 << 8}, []uint64{events[0].GetId(), newest})
 	require.False(t, lost)
-	events, _, newest, _ = f.after(500 << 8)
+	events, _, newest, _ = f.eventsAfter(500 << 8)
 	require.Len(t, events, 100)
 	require.Equal(t, f.position(), newest, "all of them: what follows comes after the position")
-	events, _, newest, _ = f.after(900 << 8)
+	events, _, newest, _ = f.eventsAfter(900 << 8)
 	require.Empty(t, events)
 	require.Equal(t, uint64(900<<8), newest, "never back")
 	f.publish(someEvents(1, 600), 700)
@@ -47,9 +47,9 @@ func TestEventFeed(t *testing.T) {
 	}
 	f.publish(someEvents(601, 601+state.MaxEvents-1), 9000)
 	<-changed
-	_, lost, _, _ = f.after(599 << 8)
+	_, lost, _, _ = f.eventsAfter(599 << 8)
 	require.True(t, lost)
-	_, lost, _, _ = f.after(601 << 8)
+	_, lost, _, _ = f.eventsAfter(601 << 8)
 	require.False(t, lost)
 }
 

@@ -11,9 +11,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// plainWords translates stored event texts into the texts that clients see. The state keeps the texts of the first
+// eventTextReplacer translates stored event texts into the texts that clients see. The state keeps the texts of the first
 // release, so that coordinators of all releases compute the same state from one log.
-var plainWords = strings.NewReplacer(
+var eventTextReplacer = strings.NewReplacer(
 	"is heard of again", "is up again",
 	"are heard of again", "are up again",
 	"has come with another data directory, which takes the old one's place", "has joined with a new data directory, which replaces the old one",
@@ -33,28 +33,28 @@ var plainWords = strings.NewReplacer(
 	"have taken over what the nodes follow", "have adopted the partition map of the nodes",
 )
 
-var startCount = regexp.MustCompile(`has started for the (\d+)\. time`)
+var startCountPattern = regexp.MustCompile(`has started for the (\d+)\. time`)
 
-// plainText translates one text. A change of the limits of moves is stored with a number of bytes.
-func plainText(text string) string {
+// displayText translates one text. A change of the limits of moves is stored with a number of bytes.
+func displayText(text string) string {
 	var each, all, rate uint64
 	if _, err := fmt.Sscanf(text, "moves: %d a node and %d in the cluster at once, %d bytes a second a node", &each, &all, &rate); err != nil {
 		if strings.HasPrefix(text, "others lead the ") {
 			text = strings.TrimSuffix(text, " now")
 		}
-		return startCount.ReplaceAllString(plainWords.Replace(text), "has started (start $1 with this data directory)")
+		return startCountPattern.ReplaceAllString(eventTextReplacer.Replace(text), "has started (start $1 with this data directory)")
 	}
 	return fmt.Sprintf("transfer limits: %d copies at a time for each node, %d in the cluster; %v MiB/s for each node",
 		each, all, math.Round(10*float64(rate)/(1<<20))/10)
 }
 
-// inPlainWords returns the events as clients see them. It copies the events that it changes, because the state shares
+// withDisplayTexts returns the events as clients see them. It copies the events that it changes, because the state shares
 // them.
-func inPlainWords(events []*kringv1.Event) []*kringv1.Event {
+func withDisplayTexts(events []*kringv1.Event) []*kringv1.Event {
 	shown := make([]*kringv1.Event, len(events))
 	for i, e := range events {
 		shown[i] = e
-		if text := plainText(e.GetText()); text != e.GetText() {
+		if text := displayText(e.GetText()); text != e.GetText() {
 			shown[i] = proto.CloneOf(e)
 			shown[i].Text = text
 		}

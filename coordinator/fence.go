@@ -24,11 +24,11 @@ type fenceServer struct {
 }
 
 func (s fenceServer) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
-	return operatorsChange(ctx, s.c, "ChangeFence", req, s.changeFence, peer.ChangeFence)
+	return runOperatorChange(ctx, s.c, "ChangeFence", req, s.changeFence, peerClient.ChangeFence)
 }
 
 func (s fenceServer) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
-	return onLeader(ctx, s.c, "NoteStandby", req, s.noteStandby, peer.NoteStandby)
+	return runOnLeader(ctx, s.c, "NoteStandby", req, s.recordStandby, peerClient.NoteStandby)
 }
 
 func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
@@ -40,23 +40,23 @@ func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequ
 			return nil, err
 		}
 	}
-	return s.decide("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
+	return s.proposeFenceCommand("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
 }
 
-// noteStandby also proposes an empty request, so that the answer has everything that was decided before.
-func (s fenceServer) noteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
-	if err := checkHistory(ctx, s.c); err != nil {
+// recordStandby also proposes an empty request, so that the answer has everything that was decided before.
+func (s fenceServer) recordStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+	if err := checkNoRollback(ctx, s.c); err != nil {
 		return nil, err
 	}
 	if p := req.GetProgress(); proto.Size(p) > maxProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
 		return nil, kverr.New(kverr.BadRequest, "the progress of the standby is too long")
 	}
-	req.NewestLevel = notedLevel(s.c.mapFeed.table(), req.GetNewestLevel())
-	return s.decide("note_standby", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
+	req.NewestLevel = levelToRecord(s.c.mapFeed.table(), req.GetNewestLevel())
+	return s.proposeFenceCommand("note_standby", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
 }
 
-func (s fenceServer) decide(name string, cmd *kringv1.CoordinatorCommand) (*kringv1.FenceState, error) {
-	if err := s.c.checkDeciding(); err != nil {
+func (s fenceServer) proposeFenceCommand(name string, cmd *kringv1.CoordinatorCommand) (*kringv1.FenceState, error) {
+	if err := s.c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	level := s.c.mapFeed.table().Settings.Level
@@ -64,30 +64,30 @@ func (s fenceServer) decide(name string, cmd *kringv1.CoordinatorCommand) (*krin
 		return nil, kverr.Newf(kverr.UpgradeFirst, "read-only clusters and standbys need cluster level %d, and the level is %d", ring.FenceLevel, level)
 	}
 	state.DiscardUnknown(cmd.ProtoReflect())
-	if p := cmd.GetNoteStandby().GetProgress(); level < role.RecordLevel &&
-		(p.GetRound() != 0 || p.GetRecoveries() != 0 || p.GetTokensStale() || role.OfStandby(cmd.GetChangeFence().GetTokens())) {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "this request needs cluster level %d, and the level is %d", role.RecordLevel, level)
+	if p := cmd.GetNoteStandby().GetProgress(); level < role.StandbyRecordLevel &&
+		(p.GetRound() != 0 || p.GetRecoveries() != 0 || p.GetTokensStale() || role.HasStandbyTokenFields(cmd.GetChangeFence().GetTokens())) {
+		return nil, kverr.Newf(kverr.UpgradeFirst, "this request needs cluster level %d, and the level is %d", role.StandbyRecordLevel, level)
 	}
-	if _, err := s.c.proposeRepeatable(name, cmd); err != nil {
+	if _, err := s.c.proposeIdempotent(name, cmd); err != nil {
 		return nil, err
 	}
-	m := s.c.machine
+	m := s.c.fsm
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return role.StateOf(m.state.Table, m.state.Standby, m.state.Access), nil
+	return role.FenceStateOf(m.state.Table, m.state.Standby, m.state.Access), nil
 }
 
-// closeNewCluster obeys Config.BootstrapReadOnly, and reports whether the cluster may form. No write can be in flight yet.
-func (l *leader) closeNewCluster() (bool, error) {
+// fenceNewCluster obeys Config.BootstrapReadOnly, and reports whether the cluster may form. No write can be in flight yet.
+func (l *leader) fenceNewCluster() (bool, error) {
 	if !l.cfg.BootstrapReadOnly {
 		return true, nil
 	}
 	if l.mapFeed.table().Settings.Level < ring.FenceLevel {
-		l.setWaiting("an upgrade: the cluster must form read-only, and a member runs a release that cannot")
+		l.setWaitReason("an upgrade: the cluster must form read-only, and a member runs a release that cannot")
 		return false, nil
 	}
 	for _, mode := range []ring.FenceMode{ring.FenceClosing, ring.FenceReadOnly} {
-		settings, _ := l.machine.fence()
+		settings, _ := l.fsm.settingsAndStandby()
 		if settings.Fence.Mode == ring.FenceReadOnly {
 			break
 		}
@@ -99,15 +99,15 @@ func (l *leader) closeNewCluster() (bool, error) {
 	return true, nil
 }
 
-// fence returns the settings, and the note of a standby, which must not be modified.
-func (m *machine) fence() (ring.Settings, *kringv1.StandbyNote) {
+// settingsAndStandby returns the settings, and the note of a standby, which must not be modified.
+func (m *stateMachine) settingsAndStandby() (ring.Settings, *kringv1.StandbyNote) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Table.Settings, m.state.Standby
 }
 
-// publicStandby returns the note of a standby without the names of tokens; nil: the cluster is no standby.
-func publicStandby(s *state.State) *kringv1.StandbyNote {
+// redactedStandbyNote returns the note of a standby without the names of tokens; nil: the cluster is no standby.
+func redactedStandbyNote(s *state.State) *kringv1.StandbyNote {
 	if !s.Table.Settings.Fence.Standby() {
 		return nil
 	}
@@ -118,12 +118,12 @@ func publicStandby(s *state.State) *kringv1.StandbyNote {
 }
 
 func (m *metrics) addFence(c *Coordinator) {
-	m.gauge("read_only", "1 while the cluster refuses the writes of clients: it is read-only, or a standby.", func() float64 {
-		settings, _ := c.machine.fence()
-		return flag(settings.Fence.Closed())
+	m.addGauge("read_only", "1 while the cluster refuses the writes of clients: it is read-only, or a standby.", func() float64 {
+		settings, _ := c.fsm.settingsAndStandby()
+		return boolToFloat(settings.Fence.Closed())
 	})
-	m.gauge("standby_lag_seconds", "The age of the source's newest state that this standby has; 0: the cluster is no standby.", func() float64 {
-		settings, note := c.machine.fence()
+	m.addGauge("standby_lag_seconds", "The age of the source's newest state that this standby has; 0: the cluster is no standby.", func() float64 {
+		settings, note := c.fsm.settingsAndStandby()
 		if !settings.Fence.Standby() {
 			return 0
 		}

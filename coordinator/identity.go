@@ -12,25 +12,25 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// keepClusterAgain is the pause after the ID of the cluster could not be saved.
-const keepClusterAgain = time.Second
+// saveClusterIDRetryInterval is the pause after the ID of the cluster could not be saved.
+const saveClusterIDRetryInterval = time.Second
 
-// publishCluster tells gossip the cluster that the directory belongs to. A coordinator with an empty directory follows only
+// publishClusterID tells gossip the cluster that the directory belongs to. A coordinator with an empty directory follows only
 // a cluster that answers it there.
-func (c *Coordinator) publishCluster(d *consensus.Disk) error {
+func (c *Coordinator) publishClusterID(d *consensus.Disk) error {
 	if d.Cluster() == "" {
 		return nil
 	}
 	return c.cfg.Gossip.SetCluster(d.Cluster())
 }
 
-// keepCluster waits until the ID of the cluster is known. Then it saves the ID in the data directory, and this
+// awaitAndSaveClusterID waits until the ID of the cluster is known. Then it saves the ID in the data directory, and this
 // coordinator accepts only members of that cluster.
-func (c *Coordinator) keepCluster(ctx context.Context, d *consensus.Disk) error {
+func (c *Coordinator) awaitAndSaveClusterID(ctx context.Context, d *consensus.Disk) error {
 	for {
-		_, changed := c.mapFeed.wait()
-		if id := c.machine.clusterID(); id != "" {
-			return c.joinCluster(ctx, d, id)
+		_, changed := c.mapFeed.watchTable()
+		if id := c.fsm.clusterID(); id != "" {
+			return c.saveClusterID(ctx, d, id)
 		}
 		select {
 		case <-ctx.Done():
@@ -40,7 +40,7 @@ func (c *Coordinator) keepCluster(ctx context.Context, d *consensus.Disk) error 
 	}
 }
 
-func (c *Coordinator) joinCluster(ctx context.Context, d *consensus.Disk, id string) error {
+func (c *Coordinator) saveClusterID(ctx context.Context, d *consensus.Disk, id string) error {
 	if known := d.Cluster(); known != "" && known != id {
 		return fmt.Errorf("coordinator: the directory %s belongs to cluster %s, and the log in it to cluster %s: move the directory away, and "+
 			"start this coordinator with an empty one", d.Dir(), known, id)
@@ -49,25 +49,25 @@ func (c *Coordinator) joinCluster(ctx context.Context, d *consensus.Disk, id str
 	if err := c.cfg.Gossip.SetCluster(id); err != nil {
 		return fmt.Errorf("coordinator: %w", err)
 	}
-	for said := false; ; said = true {
+	for logged := false; ; logged = true {
 		err := d.SetCluster(id)
 		if err == nil {
 			return nil
 		}
-		if !said {
+		if !logged {
 			c.cfg.Logger.Warn("could not save the ID of the cluster: trying again", "error", err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(keepClusterAgain):
+		case <-time.After(saveClusterIDRetryInterval):
 		}
 	}
 }
 
-// watchDisplaced ends this coordinator if another process already runs as the same one. Two processes with one vote
+// watchDuplicateID ends this coordinator if another process already runs as the same one. Two processes with one vote
 // could elect two leaders.
-func (c *Coordinator) watchDisplaced(ctx context.Context) error {
+func (c *Coordinator) watchDuplicateID(ctx context.Context) error {
 	changes := c.cfg.Gossip.Subscribe()
 	defer changes.Close()
 	for {
@@ -83,39 +83,39 @@ func (c *Coordinator) watchDisplaced(ctx context.Context) error {
 	}
 }
 
-// checkCopy refuses a node whose data directory is a copy of that of a running node. A node that was restarted comes
+// checkClonedStore refuses a node whose data directory is a copy of that of a running node. A node that was restarted comes
 // from the same address, or its former process no longer runs. So it is not delayed. Other data directories are subject
 // to checkTakeover.
-func (c *Coordinator) checkCopy(t *ring.Table, m *kringv1.Member) error {
+func (c *Coordinator) checkClonedStore(t *ring.Table, m *kringv1.Member) error {
 	known := t.Member(ring.NodeID(m.GetNodeId()))
 	if known == nil || uint64(known.Store) != m.GetStoreId() || known.Address == m.GetAddress() {
 		return nil
 	}
 	other, runs := c.cfg.Gossip.Elsewhere(gossip.RoleNode, m.GetNodeId(), m.GetAddress())
 	if !runs || other.GRPCAddress != known.Address { // only the registered process is known to have the same data
-		return c.beats.checkMoved(known, time.Now())
+		return c.heartbeats.checkAddressChange(known, time.Now())
 	}
 	return kverr.Newf(kverr.WrongStore, "node %s already runs at %s with the same data: this directory is a copy; start this node with an "+
 		"--id of its own and an empty directory", m.GetNodeId(), other.GRPCAddress)
 }
 
-// checkMoved refuses a start at another address while heartbeats of the node still arrive from its present one. On a busy
+// checkAddressChange refuses a start at another address while heartbeats of the node still arrive from its present one. On a busy
 // machine, a running process may not answer gossip's pings in time. The refusal is temporary: a node that has ended sends
 // none. Only heartbeats that came count, because a coordinator that hears no node at all takes itself for deaf, and all nodes
 // may have been restarted at once.
-func (h *heartbeats) checkMoved(known *ring.Member, now time.Time) error {
+func (h *heartbeatTracker) checkAddressChange(known *ring.Member, now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.heardWithin(known, h.silentAfter, now) {
 		return nil
 	}
-	since := now.Sub(h.nodes[known.Node].at)
+	since := now.Sub(h.nodes[known.Node].receivedAt)
 	return kverr.Retry(kverr.Unavailable, h.silentAfter-since, fmt.Sprintf("node %s was seen %s ago at %s with the same data: stop that "+
 		"process, or start this node with an --id of its own and an empty directory", known.Node, since.Round(time.Millisecond), known.Address))
 }
 
-// clashes lists the members as which several processes run.
-func clashes(found []gossip.Clash) []*kringv1.GetClusterResponse_Clash {
+// duplicateIDsToProto lists the members as which several processes run.
+func duplicateIDsToProto(found []gossip.Clash) []*kringv1.GetClusterResponse_Clash {
 	out := make([]*kringv1.GetClusterResponse_Clash, 0, len(found))
 	for i := range found {
 		c := &found[i]

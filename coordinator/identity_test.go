@@ -25,7 +25,7 @@ func TestCoordinatorKeepsToItsCluster(t *testing.T) {
 	virtually(t, func(t *testing.T) {
 		c := newCluster(t, 3, 1)
 		c.form(1)
-		id := c.leader().coordinator.machine.clusterID()
+		id := c.leader().coordinator.fsm.clusterID()
 		for _, p := range c.processes {
 			await.Until(t, "the directory names the cluster", func() bool {
 				_, kept, err := ReadIdentity(p.dir)
@@ -47,7 +47,7 @@ func TestCoordinatorKeepsToItsCluster(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, swapped.Close()) }()
 		require.NoError(t, swapped.SetCluster("other"))
-		require.ErrorContains(t, c.processes[0].coordinator.joinCluster(timeout(t), swapped, id), swapped.Dir()+" belongs to cluster other")
+		require.ErrorContains(t, c.processes[0].coordinator.saveClusterID(timeout(t), swapped, id), swapped.Dir()+" belongs to cluster other")
 	})
 }
 
@@ -73,7 +73,7 @@ func TestCopyOfANodeIsRefused(t *testing.T) {
 		copied := newNode(1)
 		copied.clusterID = n.clusterID
 		copied.member.Address, copied.member.BootCount = "127.0.0.1:1", n.member.GetBootCount()+1
-		err = leader.checkCopy(leader.mapFeed.table(), copied.member)
+		err = leader.checkClonedStore(leader.mapFeed.table(), copied.member)
 		statetest.Refused(t, kverr.Unavailable, err) // gossip knows nothing of the first one, but its heartbeats arrive
 		join(t, talk)
 		await.Until(t, "gossip knows the node", func() bool {
@@ -86,7 +86,7 @@ func TestCopyOfANodeIsRefused(t *testing.T) {
 		require.NoError(t, errors.Join(talk.Close(), serving.Close()))
 		known := leader.mapFeed.table().Member(ring.NodeID(n.member.GetNodeId()))
 		later := time.Now().Add(leader.cfg.SilentAfter + time.Second)
-		require.NoError(t, leader.beats.checkMoved(known, later), "an ordinary restart with a new address")
+		require.NoError(t, leader.heartbeats.checkAddressChange(known, later), "an ordinary restart with a new address")
 		_, runs := leader.cfg.Gossip.Elsewhere(gossip.RoleNode, n.member.GetNodeId(), copied.member.GetAddress())
 		require.False(t, runs)
 	})
@@ -108,9 +108,9 @@ func join(t *testing.T, talk *gossip.Gossip) {
 
 // TestListKeepsTheFirstGateway: the list of gateways has one entry for each ID.
 func TestListKeepsTheFirstGateway(t *testing.T) {
-	h := newHeartbeats(time.Second, time.Second, 0)
+	h := newHeartbeatTracker(time.Second, time.Second, 0)
 	beat := func(address string, millis int) string {
-		require.NoError(t, h.heardGateway("g1", gatewayBeat{at: after(millis), address: address}))
+		require.NoError(t, h.recordGatewayHeartbeat("g1", gatewayHeartbeat{receivedAt: after(millis), address: address}))
 		return h.gateways["g1"].address
 	}
 	require.Equal(t, "a:1", beat("a:1", 0))
@@ -124,10 +124,10 @@ func TestMetricsOfALeaderEnd(t *testing.T) {
 		p := prepareCluster(t, 1, 1).processes[0]
 		p.create()
 		m := p.coordinator.metrics
-		m.ahead.Set(3)
-		m.noteMoves(plan.Counts{UnderWay: 1, Waiting: 2, Held: 3})
-		(&leader{Coordinator: p.coordinator}).endLead()
-		require.Zero(t, valueOf(t, m.ahead))
+		m.copiesAhead.Set(3)
+		m.recordMoves(plan.Counts{UnderWay: 1, Waiting: 2, Held: 3})
+		(&leader{Coordinator: p.coordinator}).resetLeaderState()
+		require.Zero(t, valueOf(t, m.copiesAhead))
 		for _, s := range []string{"under_way", "waiting", "held"} {
 			require.Zero(t, valueOf(t, m.moves.WithLabelValues(s)), s)
 		}

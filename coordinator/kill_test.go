@@ -61,7 +61,7 @@ func runChild(encoded string) error {
 		return err
 	}
 	if c.Scale != nil {
-		coordinator.gossips = c.Scale.gossipOf(talk.Members)
+		coordinator.gossipMembers = c.Scale.gossipOf(talk.Members)
 		if err := c.Scale.serveProfiles(); err != nil {
 			return err
 		}

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	leadEvery      = 100 * time.Millisecond // between two rounds of the leader's loop
-	stallAfter     = 3 * leadEvery          // a longer gap means that this process was stopped or starved
-	clusterIDBytes = 16
+	leaderTickInterval   = 100 * time.Millisecond // between two rounds of the leader's loop
+	leaderStallThreshold = 3 * leaderTickInterval // a longer gap means that this process was stopped or starved
+	clusterIDBytes       = 16
 )
 
-// followLeadership runs lead each time this coordinator is elected. Raft's channel keeps only the newest value, so
+// watchLeadership runs lead each time this coordinator is elected. Raft's channel keeps only the newest value, so
 // leadership that was lost and won again may appear as won twice. While the disk is stuck, raft waits for it and
 // reports nothing. Then only this coordinator still believes that it leads.
-func (c *Coordinator) followLeadership(ctx context.Context) error {
+func (c *Coordinator) watchLeadership(ctx context.Context) error {
 	var stop func()
 	end := func() {
 		if stop != nil {
@@ -35,7 +35,7 @@ func (c *Coordinator) followLeadership(ctx context.Context) error {
 		}
 	}
 	defer end()
-	stuck := c.consensus.StuckChanged()
+	stuck := c.consensus.DiskStuckChanged()
 	for {
 		select {
 		case <-ctx.Done():
@@ -44,7 +44,7 @@ func (c *Coordinator) followLeadership(ctx context.Context) error {
 		case <-stuck:
 		}
 		end()
-		stuck = c.consensus.StuckChanged() // before the call of Leading, so that no change is missed
+		stuck = c.consensus.DiskStuckChanged() // before the call of Leading, so that no change is missed
 		if c.consensus.Leading() {
 			stop = c.startLeading(ctx)
 		}
@@ -57,7 +57,7 @@ func (c *Coordinator) startLeading(ctx context.Context) (stop func()) {
 	go func() {
 		defer close(done)
 		var settling sync.WaitGroup
-		settling.Go(func() { c.changeVoters(ctx) })
+		settling.Go(func() { c.runVoterChanges(ctx) })
 		(&leader{Coordinator: c}).lead(ctx)
 		settling.Wait()
 	}()
@@ -71,18 +71,18 @@ func (c *Coordinator) startLeading(ctx context.Context) (stop func()) {
 type leader struct {
 	*Coordinator
 
-	planned        time.Time // when the planner last proposed changes
-	trouble        string    // the last failure
-	allWell        uint64    // version of a partition map that needs no failover
-	setBackSaid    time.Time // when noticeSetBack last logged an error
-	adoptAsked     time.Time // when the nodes were last asked for their records
-	concernsLooked time.Time // when noteConcerns last judged the cluster
-	endsLooked     time.Time // when endOperations last looked at the operations
-	starvation     starvation
-	grouped        *ring.Table // the last partition map whose groups were right
-	weigher        weigh.Weigher
-	stories        stories
-	drainersLooked time.Time // by noteDrainers
+	lastPlanProposal    time.Time // when the planner last proposed changes
+	lastStepError       string    // the last failure
+	healthyTableVersion uint64    // version of a partition map that needs no failover
+	lastRollbackLog     time.Time // when reportRollback last logged an error
+	lastRecordsFetch    time.Time // when the nodes were last asked for their records
+	lastConcernsCheck   time.Time // when recordConcerns last judged the cluster
+	lastOperationsCheck time.Time // when completeOperations last looked at the operations
+	starvation          starvationDetector
+	lastGroupedTable    *ring.Table // the last partition map whose groups were right
+	weigher             weigh.Weigher
+	progressReporter    progressReporter
+	lastDrainingCheck   time.Time // by recordDrainingNodeEvents
 }
 
 // lead does the work of the leader until ctx ends.
@@ -92,53 +92,53 @@ func (l *leader) lead(ctx context.Context) {
 		return
 	}
 	l.cfg.Logger.Info("leading the coordinators")
-	l.beats.listen(time.Now())
+	l.heartbeats.startListening(time.Now())
 	l.moves.Forget(time.Now())
-	l.led.Store(true)
-	defer l.endLead()
+	l.leaderReady.Store(true)
+	defer l.resetLeaderState()
 	members := l.cfg.Gossip.Subscribe()
 	defer members.Close()
-	ticks := time.Tick(leadEvery)
+	ticks := time.Tick(leaderTickInterval)
 	for last := time.Now(); ; {
 		now := time.Now()
-		l.beats.kept(last, now)
-		l.lookAround(ctx, now)
-		if l.mayBeReplaced() {
+		l.heartbeats.recordLoopGap(last, now)
+		l.tick(ctx, now)
+		if l.hasPeers() {
 			l.consensus.ProbeDisk(now)
 		}
 		last = time.Now()
-		_, changed := l.mapFeed.wait()
+		_, changed := l.mapFeed.watchTable()
 		select {
 		case <-ctx.Done():
 			return
 		case <-members.C:
-		case <-l.look:
+		case <-l.leaderWakeup:
 		case <-changed:
 		case <-ticks:
 		}
 	}
 }
 
-// endLead forgets what only a leader knows, and resets the metrics that show it.
-func (l *leader) endLead() {
-	l.led.Store(false)
-	l.beats.follow()
+// resetLeaderState forgets what only a leader knows, and resets the metrics that show it.
+func (l *leader) resetLeaderState() {
+	l.leaderReady.Store(false)
+	l.heartbeats.stopListening()
 	l.handovers.Forget()
 	l.moves.Forget(time.Now())
 	l.planner.Forget()
-	l.slow.Forget()
-	l.sizes.forget()
-	l.concerns.forget()
-	l.witnesses.Forget()
-	l.metrics.noteMoves(plan.Counts{})
-	l.metrics.ahead.Set(0)
-	l.setWaiting("")
-	l.awaited.Store(nil)
+	l.slowDetector.Reset()
+	l.copySizes.reset()
+	l.concerns.reset()
+	l.rollbackDetector.Reset()
+	l.metrics.recordMoves(plan.Counts{})
+	l.metrics.copiesAhead.Set(0)
+	l.setWaitReason("")
+	l.awaitedNodes.Store(nil)
 	l.cfg.Logger.Info("no longer leading the coordinators")
 }
 
-// mayBeReplaced reports whether another coordinator could lead.
-func (c *Coordinator) mayBeReplaced() bool {
+// hasPeers reports whether another coordinator could lead.
+func (c *Coordinator) hasPeers() bool {
 	servers, err := c.consensus.Servers()
 	return err == nil && len(servers) > 1
 }
@@ -159,42 +159,42 @@ func (l *leader) catchUp(ctx context.Context) bool {
 	return false
 }
 
-// lookAround proposes everything that is due. It repeats a failed step in the next round, if this coordinator still
+// tick proposes everything that is due. It repeats a failed step in the next round, if this coordinator still
 // leads.
-func (l *leader) lookAround(ctx context.Context, now time.Time) {
-	if restored := l.machine.restored(); restored != nil {
-		if err := l.adopt(ctx, now, restored); err != nil && ctx.Err() == nil {
-			l.complain("take over what the nodes follow", err)
+func (l *leader) tick(ctx context.Context, now time.Time) {
+	if restored := l.fsm.pendingRestore(); restored != nil {
+		if err := l.adoptNodeRecords(ctx, now, restored); err != nil && ctx.Err() == nil {
+			l.logStepError("take over what the nodes follow", err)
 		}
 		return
 	}
 	for _, step := range []struct {
 		name string
 		do   func(time.Time) error
-	}{{"give the cluster its id", l.mint}, {"create the first token", l.createFirstToken},
-		{"lay the cluster out", l.form}, {"fail over", l.failOver},
-		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"weigh partitions", l.weighPartitions},
-		{"group the nodes", l.regroup}, {"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
-		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"tell of changes", l.tellChanges},
-		{"note draining nodes", l.noteDrainers}, {"step down", l.stepDownIfStarved}} {
+	}{{"give the cluster its id", l.assignClusterID}, {"create the first token", l.createFirstToken},
+		{"lay the cluster out", l.formCluster}, {"fail over", l.failOver},
+		{"mark members", l.updateMemberStates}, {"sideline slow nodes", l.sidelineSlowNodes}, {"weigh partitions", l.weighPartitions},
+		{"group the nodes", l.updateGroups}, {"pace moves", l.throttleMoves}, {"plan moves", l.planMoves}, {"end operations", l.completeOperations},
+		{"compare epochs", l.reportRollback}, {"note concerns", l.recordConcerns}, {"tell of changes", l.recordProgressEvents},
+		{"note draining nodes", l.recordDrainingNodeEvents}, {"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
-			l.complain(step.name, err)
+			l.logStepError(step.name, err)
 			return
 		}
 	}
-	l.trouble = ""
+	l.lastStepError = ""
 }
 
-// complain logs a failure once, and not again in every round.
-func (l *leader) complain(step string, err error) {
-	if trouble := step + ": " + err.Error(); l.consensus.Leading() && trouble != l.trouble {
+// logStepError logs a failure once, and not again in every round.
+func (l *leader) logStepError(step string, err error) {
+	if trouble := step + ": " + err.Error(); l.consensus.Leading() && trouble != l.lastStepError {
 		l.cfg.Logger.Warn("could not "+step, "error", err)
-		l.trouble = trouble
+		l.lastStepError = trouble
 	}
 }
 
-// mint gives the cluster its permanent id.
-func (l *leader) mint(time.Time) error {
+// assignClusterID gives the cluster its permanent id.
+func (l *leader) assignClusterID(time.Time) error {
 	if l.mapFeed.table().Settings.ClusterID != "" {
 		return nil
 	}
@@ -216,24 +216,24 @@ func (l *leader) mint(time.Time) error {
 	return err
 }
 
-// form assigns the partitions to nodes once enough nodes are registered and alive. Nodes that register later are
+// formCluster assigns the partitions to nodes once enough nodes are registered and alive. Nodes that register later are
 // members without copies.
-func (l *leader) form(now time.Time) error {
+func (l *leader) formCluster(now time.Time) error {
 	t := l.mapFeed.table()
 	if t.Formed() {
-		l.setWaiting("")
+		l.setWaitReason("")
 		return nil
 	}
-	alive := l.beats.alive(t, now)
+	alive := l.heartbeats.liveMembers(t, now)
 	if missing := l.cfg.BootstrapNodes - len(alive); missing > 0 {
-		l.setWaiting(fmt.Sprintf("nodes: %d of %d are registered and alive%s, start %d more", len(alive), l.cfg.BootstrapNodes,
-			names(alive), missing))
+		l.setWaitReason(fmt.Sprintf("nodes: %d of %d are registered and alive%s, start %d more", len(alive), l.cfg.BootstrapNodes,
+			formatMemberNames(alive), missing))
 		return nil
 	}
-	if err := l.raiseToFounders(t, now); err != nil {
+	if err := l.raiseInitialLevel(t, now); err != nil {
 		return err
 	}
-	if ready, err := l.closeNewCluster(); !ready {
+	if ready, err := l.fenceNewCluster(); !ready {
 		return err
 	}
 	settings := l.mapFeed.table().Settings
@@ -254,13 +254,13 @@ func (l *leader) form(now time.Time) error {
 		Form: &kringv1.FormClusterCommand{Partitions: wire, GroupSize: settings.GroupSize},
 	}})
 	if err == nil {
-		l.setWaiting("")
+		l.setWaitReason("")
 		l.cfg.Logger.Info("the cluster has formed", "nodes", len(alive), "partitions", len(partitions))
 	}
 	return err
 }
 
-func names(members []ring.Member) string {
+func formatMemberNames(members []ring.Member) string {
 	if len(members) == 0 {
 		return ""
 	}
@@ -271,12 +271,12 @@ func names(members []ring.Member) string {
 	return " (" + strings.Join(ids, ", ") + ")"
 }
 
-// gossipsNow returns a function that reports whether a node is alive according to gossip. The function reads the
+// gossipLiveness returns a function that reports whether a node is alive according to gossip. The function reads the
 // members of gossip once, at its first call.
-func (c *Coordinator) gossipsNow() func(ring.NodeID) bool {
+func (c *Coordinator) gossipLiveness() func(ring.NodeID) bool {
 	alive := sync.OnceValue(func() map[ring.NodeID]bool {
 		out := map[ring.NodeID]bool{}
-		for _, m := range c.gossips() {
+		for _, m := range c.gossipMembers() {
 			if m.Role == gossip.RoleNode {
 				out[ring.NodeID(m.ID)] = m.Alive && !m.Leaving
 			}

@@ -19,7 +19,7 @@ import (
 
 // raiseLevel raises the cluster level for an operator. It runs only on the leader.
 func (c *Coordinator) raiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	t, now := c.mapFeed.table(), time.Now()
@@ -34,33 +34,33 @@ func (c *Coordinator) raiseLevel(ctx context.Context, req *kringv1.RaiseLevelReq
 		return nil, kverr.Newf(kverr.BadRequest, "level %d is not known, the newest is %d", to, ring.NewestLevel)
 	}
 	if to != t.Settings.Level {
-		if held := c.heldBack(t, to, now); len(held) > 0 {
-			return nil, kverr.Newf(kverr.Conflict, "the cluster level stays %d: %s", t.Settings.Level, shortList(held))
+		if held := c.levelBlockers(t, to, now); len(held) > 0 {
+			return nil, kverr.Newf(kverr.Conflict, "the cluster level stays %d: %s", t.Settings.Level, abbreviateReasons(held))
 		}
-		if _, err := c.proposeRepeatable("raise_level", state.RaiseLevelTo(to)); err != nil {
+		if _, err := c.proposeIdempotent("raise_level", state.RaiseLevelTo(to)); err != nil {
 			return nil, err
 		}
 		c.cfg.Logger.Info("raised the cluster level", "from", t.Settings.Level, "to", to)
 	}
-	if err := c.beats.awaitNodes(ctx, c.mapFeed.table); err != nil {
+	if err := c.heartbeats.awaitTablePropagation(ctx, c.mapFeed.table); err != nil {
 		return nil, err
 	}
-	return &kringv1.RaiseLevelResponse{Level: c.level(c.mapFeed.table(), time.Now())}, nil
+	return &kringv1.RaiseLevelResponse{Level: c.levelStatus(c.mapFeed.table(), time.Now())}, nil
 }
 
-// raiseToFounders gives a cluster that is about to form the highest level that all its members support.
-func (l *leader) raiseToFounders(t *ring.Table, now time.Time) error {
-	level, err := l.foundersLevel(t, now)
+// raiseInitialLevel gives a cluster that is about to form the highest level that all its members support.
+func (l *leader) raiseInitialLevel(t *ring.Table, now time.Time) error {
+	level, err := l.initialLevel(t, now)
 	if err != nil || level <= t.Settings.Level {
 		return err
 	}
-	_, err = l.proposeRepeatable("raise_level", state.RaiseLevelTo(level))
+	_, err = l.proposeIdempotent("raise_level", state.RaiseLevelTo(level))
 	return err
 }
 
-// foundersLevel returns the lowest of the levels that the members support, and of Config.BootstrapLevel. A coordinator or
+// initialLevel returns the lowest of the levels that the members support, and of Config.BootstrapLevel. A coordinator or
 // a registered node whose release is unknown counts as the oldest.
-func (l *leader) foundersLevel(t *ring.Table, now time.Time) (uint32, error) {
+func (l *leader) initialLevel(t *ring.Table, now time.Time) (uint32, error) {
 	infos, err := l.coordinatorInfos(l.cfg.ID)
 	if err != nil {
 		return 0, err
@@ -70,13 +70,13 @@ func (l *leader) foundersLevel(t *ring.Table, now time.Time) (uint32, error) {
 		level = min(level, i.GetNewestLevel())
 	}
 	for i := range t.Members {
-		b, _ := l.beats.node(&t.Members[i])
+		b, _ := l.heartbeats.lastHeartbeat(&t.Members[i])
 		level = min(level, b.newestLevel)
 	}
-	for _, g := range l.beats.gatewayList(now) {
+	for _, g := range l.heartbeats.gatewayList(now) {
 		level = min(level, g.GetNewestLevel())
 	}
-	for _, m := range l.gossips() { // also those that have not registered or sent a heartbeat yet
+	for _, m := range l.gossipMembers() { // also those that have not registered or sent a heartbeat yet
 		if m.Alive && !m.Leaving {
 			level = min(level, m.NewestLevel)
 		}
@@ -85,7 +85,7 @@ func (l *leader) foundersLevel(t *ring.Table, now time.Time) (uint32, error) {
 }
 
 // RaiseLevel explains the error of a leader whose release does not know cluster levels.
-func (p peer) RaiseLevel(
+func (p peerClient) RaiseLevel(
 	ctx context.Context, req *kringv1.RaiseLevelRequest, options ...grpc.CallOption,
 ) (*kringv1.RaiseLevelResponse, error) {
 	resp, err := p.CoordinatorServiceClient.RaiseLevel(ctx, req, options...)
@@ -95,18 +95,18 @@ func (p peer) RaiseLevel(
 	return resp, err
 }
 
-// level describes the cluster level for operators.
-func (c *Coordinator) level(t *ring.Table, now time.Time) *kringv1.Level {
+// levelStatus describes the cluster level for operators.
+func (c *Coordinator) levelStatus(t *ring.Table, now time.Time) *kringv1.Level {
 	l := &kringv1.Level{Now: t.Settings.Level, Newest: ring.NewestLevel}
 	if l.GetNow() < l.GetNewest() {
-		l.HeldBack = c.heldBack(t, ring.NewestLevel, now)
+		l.HeldBack = c.levelBlockers(t, ring.NewestLevel, now)
 	}
 	return l
 }
 
-// heldBack lists the members that do not support a level, or whose supported level is unknown. It also says what to do
+// levelBlockers lists the members that do not support a level, or whose supported level is unknown. It also says what to do
 // about each.
-func (c *Coordinator) heldBack(t *ring.Table, level uint32, now time.Time) []string {
+func (c *Coordinator) levelBlockers(t *ring.Table, level uint32, now time.Time) []string {
 	infos, err := c.coordinatorInfos(c.cfg.ID)
 	if err != nil {
 		return []string{err.Error()}
@@ -114,37 +114,37 @@ func (c *Coordinator) heldBack(t *ring.Table, level uint32, now time.Time) []str
 	var held []string
 	for _, i := range infos {
 		if i.GetNewestLevel() < level {
-			held = append(held, remedy("coordinator "+i.GetId(), i.GetAlive(), "kring coordinator remove"))
+			held = append(held, upgradeAdvice("coordinator "+i.GetId(), i.GetAlive(), "kring coordinator remove"))
 		}
 	}
 	for i := range t.Members {
 		m := &t.Members[i]
-		if b, ok := c.beats.node(m); !ok || b.newestLevel < level {
-			held = append(held, remedy("node "+string(m.Node), ok && m.State != ring.MemberDown, "kring remove"))
+		if b, ok := c.heartbeats.lastHeartbeat(m); !ok || b.newestLevel < level {
+			held = append(held, upgradeAdvice("node "+string(m.Node), ok && m.State != ring.MemberDown, "kring remove"))
 		}
 	}
-	for _, g := range c.beats.gatewayList(now) {
+	for _, g := range c.heartbeats.gatewayList(now) {
 		if g.GetNewestLevel() < level {
-			held = append(held, remedy("gateway "+g.GetId(), true, ""))
+			held = append(held, upgradeAdvice("gateway "+g.GetId(), true, ""))
 		}
 	}
 	return held
 }
 
-func remedy(member string, alive bool, remove string) string {
+func upgradeAdvice(member string, alive bool, remove string) string {
 	if alive {
 		return member + " runs an older release: restart it with this one"
 	}
 	return fmt.Sprintf("%s is down and its release is not known: start it with this release, or remove it (%s)", member, remove)
 }
 
-const maxHeldBackNamed = 5
+const maxListedReasons = 5
 
-// shortList joins the first reasons and counts the rest.
-func shortList(reasons []string) string {
+// abbreviateReasons joins the first reasons and counts the rest.
+func abbreviateReasons(reasons []string) string {
 	text := ""
 	for i, r := range reasons {
-		if i == maxHeldBackNamed {
+		if i == maxListedReasons {
 			return fmt.Sprintf("%s; and %d more", text, len(reasons)-i)
 		}
 		if i > 0 {
@@ -172,11 +172,11 @@ func roleText(r kringv1.HeartbeatRole) string {
 	return gossip.RoleNode.String()
 }
 
-// notedLevel returns what the coordinators note of the newest level that an applier or a continuous backup reports. Older releases
+// levelToRecord returns what the coordinators note of the newest level that an applier or a continuous backup reports. Older releases
 // report none.
-func notedLevel(t *ring.Table, reported uint32) uint32 {
-	if t.Settings.Level < role.AgeLevel {
+func levelToRecord(t *ring.Table, reported uint32) uint32 {
+	if t.Settings.Level < role.RevisionLevel {
 		return 0
 	}
-	return max(reported, role.AgeLevel-1)
+	return max(reported, role.RevisionLevel-1)
 }

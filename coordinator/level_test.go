@@ -40,7 +40,7 @@ func TestFieldsOfLaterReleasesStopACoordinator(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b, err := proto.Marshal(cmd)
 			require.NoError(t, err)
-			m := newMachine(newMapFeed())
+			m := newStateMachine(newMapFeed())
 			r, ok := m.Apply(&raft.Log{Index: 1, Type: raft.LogCommand, Data: b}).(state.Result)
 			require.True(t, ok)
 			require.ErrorContains(t, r.Err, "start a newer release")
@@ -82,7 +82,7 @@ func TestRaiseLevel(t *testing.T) {
 
 		for i := range 2 {
 			n := newNode(i + 1)
-			n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.machine.clusterID(), ring.NewestLevel, 2
+			n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.fsm.clusterID(), ring.NewestLevel, 2
 			_, err := n.register(t, c.processes[0])
 			require.NoError(t, err)
 			n.followsMap = true

@@ -23,11 +23,11 @@ const (
 type mapFeed struct {
 	current atomic.Pointer[ring.Table]
 
-	mu      sync.Mutex
-	history []ring.TableChange // without gaps; the last one leads to current
-	items   int                // in history
-	changed chan struct{}      // closed and replaced by publish
-	frames  map[frameKey]frame // answers that lead to current, encoded at the first request
+	mu           sync.Mutex
+	history      []ring.TableChange // without gaps; the last one leads to current
+	historyItems int                // in history
+	changed      chan struct{}      // closed and replaced by publish
+	frames       map[frameKey]frame // answers that lead to current, encoded at the first request
 }
 
 func newMapFeed() *mapFeed {
@@ -39,8 +39,8 @@ func newMapFeed() *mapFeed {
 // table returns the newest partition map. It must not be modified.
 func (f *mapFeed) table() *ring.Table { return f.current.Load() }
 
-// wait returns the newest partition map, and a channel that is closed when there is a newer one.
-func (f *mapFeed) wait() (*ring.Table, <-chan struct{}) {
+// watchTable returns the newest partition map, and a channel that is closed when there is a newer one.
+func (f *mapFeed) watchTable() (*ring.Table, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current.Load(), f.changed
@@ -51,13 +51,13 @@ func (f *mapFeed) publish(t *ring.Table) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if change, err := ring.Diff(f.current.Load(), t); err != nil {
-		f.history, f.items = nil, 0 // a first or restored partition map: watchers get all of it
+		f.history, f.historyItems = nil, 0 // a first or restored partition map: watchers get all of it
 	} else {
 		f.history = append(f.history, change)
-		f.items += itemsOf(&change)
+		f.historyItems += countChangeItems(&change)
 		for len(f.history) > 0 &&
-			(knob.Exceeds("coordinator.map-history", len(f.history), maxHistory) || f.items > maxHistoryItems) {
-			f.items -= itemsOf(&f.history[0])
+			(knob.Exceeds("coordinator.map-history", len(f.history), maxHistory) || f.historyItems > maxHistoryItems) {
+			f.historyItems -= countChangeItems(&f.history[0])
 			f.history = f.history[1:]
 		}
 	}
@@ -67,23 +67,23 @@ func (f *mapFeed) publish(t *ring.Table) {
 	f.changed = make(chan struct{})
 }
 
-func itemsOf(c *ring.TableChange) int {
+func countChangeItems(c *ring.TableChange) int {
 	return 1 + len(c.Members) + len(c.RemovedMembers) + len(c.Partitions)
 }
 
-// since returns the changes from version from to the newest partition map. If no stored change begins at from, ok is false and the
+// changesSince returns the changes from version from to the newest partition map. If no stored change begins at from, ok is false and the
 // whole map must be sent. Another coordinator may have sent a version that lies inside a change. That change would omit
 // a member that has failed before from and returned after it. mu must be held.
-func (f *mapFeed) since(from uint64) (change ring.TableChange, ok bool) {
+func (f *mapFeed) changesSince(from uint64) (change ring.TableChange, ok bool) {
 	first, found := slices.BinarySearchFunc(f.history, from, func(c ring.TableChange, v uint64) int { return cmp.Compare(c.From, v) })
 	if !found {
 		return ring.TableChange{}, false
 	}
-	return merge(from, f.current.Load().Version, f.history[first:]), true
+	return mergeTableChanges(from, f.current.Load().Version, f.history[first:]), true
 }
 
-// merge combines consecutive changes into one.
-func merge(from, to uint64, changes []ring.TableChange) ring.TableChange {
+// mergeTableChanges combines consecutive changes into one.
+func mergeTableChanges(from, to uint64, changes []ring.TableChange) ring.TableChange {
 	if len(changes) == 1 {
 		return changes[0]
 	}

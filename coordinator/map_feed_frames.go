@@ -22,9 +22,9 @@ type frame struct {
 
 // frameKey distinguishes the answers that lead to one version.
 type frameKey struct {
-	from    uint64 // the version that the watcher holds
-	resumed bool   // the watcher holds from; false: it holds nothing, and from is ignored
-	leader  string
+	fromVersion uint64 // the version that the watcher holds
+	hasVersion  bool   // the watcher holds from; false: it holds nothing, and from is ignored
+	leader      string
 }
 
 // frame returns the answer that brings a watcher to the newest partition map: the changes since its version, or the
@@ -37,10 +37,10 @@ func (f *mapFeed) frame(key frameKey) (frame, error) {
 	}
 	t := f.current.Load()
 	resp := &kringv1.WatchRingResponse{LeaderId: key.leader}
-	change, ok := f.since(key.from)
+	change, ok := f.changesSince(key.fromVersion)
 	switch {
-	case key.resumed && key.from == t.Version: // nothing is new
-	case key.resumed && ok:
+	case key.hasVersion && key.fromVersion == t.Version: // nothing is new
+	case key.hasVersion && ok:
 		resp.Update = &kringv1.WatchRingResponse_Change{Change: ringpb.FromChange(&change)}
 	default:
 		resp.Update = &kringv1.WatchRingResponse_Table{Table: ringpb.FromTable(t)}

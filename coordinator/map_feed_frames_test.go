@@ -35,30 +35,30 @@ func TestFramesAreShared(t *testing.T) {
 	require.Equal(t, second, got)
 	require.Equal(t, second.Version, whole.version)
 
-	next, err := f.frame(frameKey{from: first.Version, resumed: true, leader: "c1"})
+	next, err := f.frame(frameKey{fromVersion: first.Version, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	resp := decodeFrame(t, next)
 	require.Equal(t, "c1", resp.GetLeaderId())
 	got, err = ring.Apply(first, ringpb.ToChange(resp.GetChange()))
 	require.NoError(t, err)
 	require.Equal(t, second, got)
-	again, err := f.frame(frameKey{from: first.Version, resumed: true, leader: "c1"})
+	again, err := f.frame(frameKey{fromVersion: first.Version, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	require.Same(t, &next.encoded[0].ReadOnlyData()[0], &again.encoded[0].ReadOnlyData()[0], "encoded twice")
 
-	other, err := f.frame(frameKey{from: first.Version, resumed: true, leader: "c2"})
+	other, err := f.frame(frameKey{fromVersion: first.Version, hasVersion: true, leader: "c2"})
 	require.NoError(t, err)
 	require.Equal(t, "c2", decodeFrame(t, other).GetLeaderId(), "the leader of long ago")
-	nothing, err := f.frame(frameKey{from: second.Version, resumed: true, leader: "c1"})
+	nothing, err := f.frame(frameKey{fromVersion: second.Version, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	require.Nil(t, decodeFrame(t, nothing).GetUpdate())
-	unknown, err := f.frame(frameKey{from: second.Version + 7, resumed: true, leader: "c1"})
+	unknown, err := f.frame(frameKey{fromVersion: second.Version + 7, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	require.NotNil(t, decodeFrame(t, unknown).GetTable(), "a version that is not remembered")
 
 	third := second.WithoutMember(second.Version+1, "n9")
 	f.publish(third)
-	next, err = f.frame(frameKey{from: first.Version, resumed: true, leader: "c1"})
+	next, err = f.frame(frameKey{fromVersion: first.Version, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	require.Equal(t, third.Version, next.version, "bytes of before the change")
 	for i := range 3 * maxFrames {
@@ -101,7 +101,7 @@ func BenchmarkFrames(b *testing.B) {
 	f := newMapFeed()
 	f.publish(table)
 	f.publish(table.WithPartitions(2, next...))
-	for name, key := range map[string]frameKey{"change": {from: 1, resumed: true}, "whole": {}} {
+	for name, key := range map[string]frameKey{"change": {fromVersion: 1, hasVersion: true}, "whole": {}} {
 		for _, shared := range []bool{false, true} {
 			b.Run(fmt.Sprintf("%s/shared=%t", name, shared), func(b *testing.B) {
 				b.ReportAllocs()

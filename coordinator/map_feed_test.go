@@ -33,7 +33,7 @@ func TestMapFeedMergesWhatAWatcherMissed(t *testing.T) {
 			if old.Version == f.table().Version {
 				continue
 			}
-			change, ok := f.since(old.Version)
+			change, ok := f.changesSince(old.Version)
 			require.True(t, ok)
 			got, err := ring.Apply(old, change)
 			require.NoError(t, err)
@@ -49,9 +49,9 @@ func TestMapFeedContinuesOnlyItsOwnVersions(t *testing.T) {
 	between := before.WithMember(2, ring.Member{Node: "n1", State: ring.MemberDown})
 	f.publish(before)
 	f.publish(between.WithMember(3, up))
-	_, ok := f.since(between.Version)
+	_, ok := f.changesSince(between.Version)
 	require.False(t, ok, "the watcher would keep n1 down")
-	_, ok = f.since(before.Version)
+	_, ok = f.changesSince(before.Version)
 	require.True(t, ok)
 }
 
@@ -59,19 +59,19 @@ func TestMapFeedForgets(t *testing.T) {
 	f := newMapFeed()
 	table := &ring.Table{Version: 1, Settings: ring.Settings{ClusterID: "k", Partitions: 1}}
 	f.publish(table)
-	_, ok := f.since(0)
+	_, ok := f.changesSince(0)
 	require.False(t, ok, "settings do not travel in changes")
 	for v := uint64(2); v < 3*maxHistory; v++ {
 		table = table.WithMember(v, ring.Member{Node: "n1", Boot: v})
 		f.publish(table)
 		require.LessOrEqual(t, len(f.history), maxHistory)
 	}
-	_, ok = f.since(5)
+	_, ok = f.changesSince(5)
 	require.False(t, ok)
-	change, ok := f.since(table.Version - 3)
+	change, ok := f.changesSince(table.Version - 3)
 	require.True(t, ok)
 	require.Len(t, change.Members, 1)
-	_, ok = f.since(table.Version + 1)
+	_, ok = f.changesSince(table.Version + 1)
 	require.False(t, ok)
 }
 
@@ -87,6 +87,6 @@ func TestMapFeedBoundsItems(t *testing.T) {
 		}
 		table = table.WithPartitions(v, next...)
 		f.publish(table)
-		require.LessOrEqual(t, f.items, maxHistoryItems)
+		require.LessOrEqual(t, f.historyItems, maxHistoryItems)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // register registers the start of a node. It runs only on the leader.
 func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	if err := checkLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
@@ -27,43 +27,43 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 		return nil, kverr.Newf(kverr.WrongStore, "node %s was removed from the cluster: stop the process; to join as a new node, "+
 			"delete the data directory and start it again", id)
 	}
-	if t := c.mapFeed.table(); !c.machine.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
-		replaced := c.checkReplaced(t, req.GetMember(), time.Now())
-		if err := c.beats.checkTakeover(t, req.GetMember(), time.Now()); err != nil {
+	if t := c.mapFeed.table(); !c.fsm.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
+		replaced := c.checkDiskReplacement(t, req.GetMember(), time.Now())
+		if err := c.heartbeats.checkTakeover(t, req.GetMember(), time.Now()); err != nil {
 			return nil, err
 		}
 		if replaced != nil {
 			return nil, replaced
 		}
 	}
-	if err := c.checkCopy(c.mapFeed.table(), req.GetMember()); err != nil {
+	if err := c.checkClonedStore(c.mapFeed.table(), req.GetMember()); err != nil {
 		return nil, err
 	}
 	m := ringpb.ToMember(req.GetMember())
-	c.beats.expect(arrivalOf(&m), time.Now())
+	c.heartbeats.beginRegistration(pendingRegistrationOf(&m), time.Now())
 	r, err := c.propose("register", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Register{
 		Register: &kringv1.RegisterMemberCommand{ClusterId: req.GetClusterId(), Member: req.GetMember(),
 			StartsBefore: req.GetStartsBefore(), MayReplace: true, StartsJoin: true},
 	}})
 	if kverr.CodeOf(err) == kverr.OutcomeUnknown {
-		return nil, kverr.Retry(kverr.Unavailable, leadEvery, kverr.As(err).Message+"; registering twice does no harm")
+		return nil, kverr.Retry(kverr.Unavailable, leaderTickInterval, kverr.As(err).Message+"; registering twice does no harm")
 	}
-	defer c.beats.decided(arrivalOf(&m))
+	defer c.heartbeats.endRegistration(pendingRegistrationOf(&m))
 	if err != nil {
 		c.cfg.Logger.Warn("registration refused", "node", req.GetMember().GetNodeId(), "address", req.GetMember().GetAddress(),
 			"error", err)
 		return nil, err
 	}
-	c.beats.registered(req, time.Now())
+	c.heartbeats.recordRegistration(req, time.Now())
 	c.cfg.Logger.Info("node registered", "node", req.GetMember().GetNodeId(), "start", req.GetMember().GetBootCount(),
 		"address", req.GetMember().GetAddress(), "table_version", r.Version)
-	c.lookAgain()
+	c.wakeLeader()
 	return &kringv1.RegisterResponse{ClusterId: c.mapFeed.table().Settings.ClusterID, TableVersion: r.Version}, nil
 }
 
 // heartbeat records a heartbeat and answers it. It runs only on the leader.
 func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
@@ -72,33 +72,33 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 		}
 	}
 	t := c.mapFeed.table()
-	if err := check(t, req); err != nil {
+	if err := checkHeartbeat(t, req); err != nil {
 		return nil, err
 	}
 	if err := checkLevel(t, roleText(req.GetRole())+" "+req.GetId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	if err := c.beats.heard(req, now); err != nil {
+	if err := c.heartbeats.recordHeartbeat(req, now); err != nil {
 		return nil, err
 	}
 	c.moves.Heard(req, now)
-	c.slow.Heard(req, now)
+	c.slowDetector.RecordHeartbeat(req, now)
 	resp := &kringv1.HeartbeatResponse{
 		TableVersion: t.Version, LeaderId: c.cfg.ID, LeaderAddress: c.cfg.AdvertiseAddress, ClusterId: t.Settings.ClusterID,
 	}
-	resp.Access = c.newerAccess(req.GetAccessVersion())
-	tellHistory(c, req, resp)
+	resp.Access = c.accessListIfChanged(req.GetAccessVersion())
+	addHistoryToResponse(c, req, resp)
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
 		resp.Handovers = c.handovers.Of(ring.Replica{Node: ring.NodeID(req.GetId()), Store: ring.StoreID(req.GetStoreId())})
 		resp.TransferLimits = c.moves.Limits(ring.NodeID(req.GetId()))
-		resp.Survey, resp.SurveyIsRoutine = c.sizes.heard(t, ring.NodeID(req.GetId()), req.GetCopySizes(), now)
-		resp.NobodyStays = req.GetLeaving() && c.beats.nobodyStays(t, time.Now())
-		resp.Clocks = c.beats.clocks(t, time.Now())
-		resp.Behind = c.beats.behind(t)
+		resp.Survey, resp.SurveyIsRoutine = c.copySizes.recordHeartbeat(t, ring.NodeID(req.GetId()), req.GetCopySizes(), now)
+		resp.NobodyStays = req.GetLeaving() && c.heartbeats.allNodesStopping(t, time.Now())
+		resp.Clocks = c.heartbeats.clusterClocks(t, time.Now())
+		resp.Behind = c.heartbeats.laggingSidelinedNodes(t)
 		if req.GetWantsEmptyStore() {
-			judge := c.beats.judgeSoundness(t, c.beats.view(t, c.gossipsNow(), now))
-			resp.EmptyStorePermitted = c.beats.permits.ask(t, t.Member(ring.NodeID(req.GetId())).Replica(), judge, now)
+			healthOf := c.heartbeats.classifyStores(t, c.heartbeats.healthView(t, c.gossipLiveness(), now))
+			resp.EmptyStorePermitted = c.heartbeats.wipePermits.tryGrant(t, t.Member(ring.NodeID(req.GetId())).Replica(), healthOf, now)
 		}
 	}
 	return resp, nil

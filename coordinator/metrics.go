@@ -14,21 +14,21 @@ import (
 
 // metrics holds the metrics of one coordinator.
 type metrics struct {
-	watchers  prometheus.Gauge
-	inFlight  prometheus.Gauge
-	forwarded *prometheus.CounterVec // by method and code
-	proposals *prometheus.CounterVec // by command and code
-	decided   prometheus.Histogram   // seconds from proposal to applied
-	changes   *prometheus.CounterVec // by source and code
-	failovers prometheus.Counter
-	handovers prometheus.Counter
-	sidelines *prometheus.CounterVec // by cause
-	ahead     prometheus.Gauge
-	moves     *prometheus.GaugeVec // by state
-	begun     prometheus.Counter
-	detected  prometheus.Histogram   // seconds of silence before a failover
-	calls     *prometheus.CounterVec // by method and code
-	sampled   []prometheus.Collector // read when scraped
+	watchers             prometheus.Gauge
+	inFlight             prometheus.Gauge
+	forwarded            *prometheus.CounterVec // by method and code
+	proposals            *prometheus.CounterVec // by command and code
+	proposalLatency      prometheus.Histogram   // seconds from proposal to applied
+	changes              *prometheus.CounterVec // by source and code
+	failovers            prometheus.Counter
+	handovers            prometheus.Counter
+	sidelines            *prometheus.CounterVec // by cause
+	copiesAhead          prometheus.Gauge
+	moves                *prometheus.GaugeVec // by state
+	movesStarted         prometheus.Counter
+	failureDetectionTime prometheus.Histogram   // seconds of silence before a failover
+	calls                *prometheus.CounterVec // by method and code
+	scrapeCollectors     []prometheus.Collector // read when scraped
 }
 
 const metricPrefix = "kring_coordinator_"
@@ -37,9 +37,9 @@ func metricOpts(name, help string) prometheus.GaugeOpts {
 	return prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}
 }
 
-// gauge adds a metric that is read at each scrape.
-func (m *metrics) gauge(name, help string, read func() float64) {
-	m.sampled = append(m.sampled, prometheus.NewGaugeFunc(metricOpts(name, help), read))
+// addGauge adds a metric that is read at each scrape.
+func (m *metrics) addGauge(name, help string, read func() float64) {
+	m.scrapeCollectors = append(m.scrapeCollectors, prometheus.NewGaugeFunc(metricOpts(name, help), read))
 }
 
 func newMetrics(c *Coordinator) *metrics {
@@ -50,45 +50,49 @@ func newMetrics(c *Coordinator) *metrics {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: metricPrefix + name, Help: help, Buckets: buckets})
 	}
 	m := &metrics{
-		watchers:  prometheus.NewGauge(metricOpts("watchers", "Streams that follow the partition map.")),
-		inFlight:  prometheus.NewGauge(metricOpts("calls_in_flight", "Unary calls being answered.")),
-		forwarded: counter("forwarded_total", "Calls handed on to the leader.", "method", "code"),
-		proposals: counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
-		changes:   counter("partition_changes_total", "Changes of configurations decided or refused while leading.", "by", "code"),
-		calls:     counter("calls_total", "Calls answered.", "method", "code"),
-		sidelines: counter("sidelines_total", "Nodes that this coordinator has sidelined automatically: disk, cpu, network or failures.", "cause"),
-		decided:   histogram("decision_seconds", "From a proposal to its being applied.", prometheus.ExponentialBuckets(0.0005, 2, 14)...),
+		watchers:        prometheus.NewGauge(metricOpts("watchers", "Streams that follow the partition map.")),
+		inFlight:        prometheus.NewGauge(metricOpts("calls_in_flight", "Unary calls being answered.")),
+		forwarded:       counter("forwarded_total", "Calls handed on to the leader.", "method", "code"),
+		proposals:       counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
+		changes:         counter("partition_changes_total", "Changes of configurations decided or refused while leading.", "by", "code"),
+		calls:           counter("calls_total", "Calls answered.", "method", "code"),
+		sidelines:       counter("sidelines_total", "Nodes that this coordinator has sidelined automatically: disk, cpu, network or failures.", "cause"),
+		proposalLatency: histogram("decision_seconds", "From a proposal to its being applied.", prometheus.ExponentialBuckets(0.0005, 2, 14)...),
 	}
 	m.failovers = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("failovers_total", "Nodes whose roles were given to others because they failed.")))
 	m.handovers = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("handovers_total", "Partitions whose lead was handed over because the leader asked for it.")))
 	m.moves = prometheus.NewGaugeVec(metricOpts("moves", "Copies that are to come to their place, by state: under_way, waiting, held; only while leading."), []string{"state"})
-	m.begun = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("moves_begun_total", "Copies that the planner had join.")))
-	m.ahead = prometheus.NewGauge(metricOpts("copies_ahead", "Copies on nodes whose epoch is above the partition map's for long: the coordinators were set back."))
-	m.detected = histogram("failover_silence_seconds", "How long a failed node had been silent when it was failed over.",
+	m.movesStarted = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("moves_begun_total", "Copies that the planner had join.")))
+	m.copiesAhead = prometheus.NewGauge(metricOpts("copies_ahead", "Copies on nodes whose epoch is above the partition map's for long: the coordinators were set back."))
+	m.failureDetectionTime = histogram("failover_silence_seconds", "How long a failed node had been silent when it was failed over.",
 		0.25, 0.5, 0.75, 1, 1.25, 1.5, 2, 3, 4, 6, 10)
-	m.gauge("leader", "1 while this coordinator leads.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leading()) }) })
-	m.gauge("has_leader", "1 while a leader is known.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leader() != "") }) })
-	m.gauge("has_vote", "1 unless the disk was empty and not everything decided is on it yet.", func() float64 {
-		return c.sample(func() float64 { return flag(c.consensus.HasVote()) })
+	m.addGauge("leader", "1 while this coordinator leads.", func() float64 { return c.readRaftMetric(func() float64 { return boolToFloat(c.consensus.Leading()) }) })
+	m.addGauge("has_leader", "1 while a leader is known.", func() float64 {
+		return c.readRaftMetric(func() float64 { return boolToFloat(c.consensus.Leader() != "") })
 	})
-	m.gauge("raft_state", "0 follower, 1 candidate, 2 leader, 3 stopped.", func() float64 {
-		return c.sample(func() float64 { return float64(c.consensus.State()) })
+	m.addGauge("has_vote", "1 unless the disk was empty and not everything decided is on it yet.", func() float64 {
+		return c.readRaftMetric(func() float64 { return boolToFloat(c.consensus.HasVote()) })
 	})
-	m.gauge("raft_applied_index", "Log index applied.", func() float64 {
-		return c.sample(func() float64 { return float64(c.consensus.AppliedIndex()) })
+	m.addGauge("raft_state", "0 follower, 1 candidate, 2 leader, 3 stopped.", func() float64 {
+		return c.readRaftMetric(func() float64 { return float64(c.consensus.State()) })
 	})
-	m.gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.mapFeed.table().Version) })
-	m.gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })
-	m.gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
-		func() float64 { return c.beats.oldest(shownTable(c, time.Now()), time.Now()).Seconds() })
+	m.addGauge("raft_applied_index", "Log index applied.", func() float64 {
+		return c.readRaftMetric(func() float64 { return float64(c.consensus.AppliedIndex()) })
+	})
+	m.addGauge("table_version", "Version of the partition map.", func() float64 { return float64(c.mapFeed.table().Version) })
+	m.addGauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.fsm.operatorControl().Open)) })
+	m.addGauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
+		func() float64 {
+			return c.heartbeats.maxHeartbeatAge(tableForMetrics(c, time.Now()), time.Now()).Seconds()
+		})
 	m.addMoves(c.moves)
 	m.addBackups(c)
 	m.addFence(c)
-	m.sampled = append(m.sampled, &problemMetrics{c})
+	m.scrapeCollectors = append(m.scrapeCollectors, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
 		o := metricOpts("members", "Storage nodes by state. A draining node that has failed counts as down.")
 		o.ConstLabels = prometheus.Labels{"state": s.String()}
-		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(o, func() float64 { return float64(countState(shownTable(c, time.Now()), s)) }))
+		m.scrapeCollectors = append(m.scrapeCollectors, prometheus.NewGaugeFunc(o, func() float64 { return float64(countMembersInState(tableForMetrics(c, time.Now()), s)) }))
 	}
 	return m
 }
@@ -98,7 +102,7 @@ func (m *metrics) register(r prometheus.Registerer) error {
 		return nil
 	}
 	var errs []error
-	for _, c := range append([]prometheus.Collector{m.watchers, m.inFlight, m.forwarded, m.proposals, m.changes, m.failovers, m.handovers, m.sidelines, m.moves, m.begun, m.ahead, m.detected, m.calls, m.decided}, m.sampled...) {
+	for _, c := range append([]prometheus.Collector{m.watchers, m.inFlight, m.forwarded, m.proposals, m.changes, m.failovers, m.handovers, m.sidelines, m.moves, m.movesStarted, m.copiesAhead, m.failureDetectionTime, m.calls, m.proposalLatency}, m.scrapeCollectors...) {
 		errs = append(errs, r.Register(c))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -107,14 +111,14 @@ func (m *metrics) register(r prometheus.Registerer) error {
 	return nil
 }
 
-// noteMoves updates the metrics of planned moves.
-func (m *metrics) noteMoves(s plan.Counts) {
+// recordMoves updates the metrics of planned moves.
+func (m *metrics) recordMoves(s plan.Counts) {
 	m.moves.WithLabelValues("under_way").Set(float64(s.UnderWay))
 	m.moves.WithLabelValues("waiting").Set(float64(s.Begun + s.Waiting))
 	m.moves.WithLabelValues("held").Set(float64(s.Held))
 }
 
-func countState(t *ring.Table, s ring.MemberState) int {
+func countMembersInState(t *ring.Table, s ring.MemberState) int {
 	n := 0
 	for i := range t.Members {
 		if t.Members[i].State == s {
@@ -124,7 +128,7 @@ func countState(t *ring.Table, s ring.MemberState) int {
 	return n
 }
 
-func flag(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

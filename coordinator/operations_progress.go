@@ -13,11 +13,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// left returns what the current plan has left to do. It reads the operations before the partition map, so a plan for
+// remainingWork returns what the current plan has left to do. It reads the operations before the partition map, so a plan for
 // this map takes them into account.
-func (c *Coordinator) left(now time.Time) *plan.Remaining {
-	l := &plan.Remaining{Control: c.machine.control(), Table: c.mapFeed.table(), Under: map[ring.PartitionID]plan.Share{}, Pace: c.moves.Pace(), Now: now,
-		CopyCost: movecost.Copy}
+func (c *Coordinator) remainingWork(now time.Time) *plan.Remaining {
+	l := &plan.Remaining{Control: c.fsm.operatorControl(), Table: c.mapFeed.table(), Under: map[ring.PartitionID]plan.Share{}, Pace: c.moves.Pace(), Now: now,
+		CopyCost: movecost.OverheadBytes}
 	var report kringv1.GetRebalanceResponse
 	c.moves.Report(&report, now)
 	for _, t := range report.GetTransfers() {
@@ -25,18 +25,18 @@ func (c *Coordinator) left(now time.Time) *plan.Remaining {
 		s.Bytes, s.PerSecond = s.Bytes+t.GetBytesDone(), s.PerSecond+t.GetBytesPerSecond()
 		l.Under[ring.PartitionID(t.GetPartition())] = s
 	}
-	l.Received, l.Unopened = c.moves.Received(now), c.beats.unopened(l.Table)
+	l.Received, l.Unopened = c.moves.Received(now), c.heartbeats.unopenedPartitions(l.Table)
 	c.planner.Tell(l)
 	return l
 }
 
-// unopened returns the partitions whose restarted primary waits for the log of another copy, with the reason.
-func (h *heartbeats) unopened(t *ring.Table) map[ring.PartitionID]string {
+// unopenedPartitions returns the partitions whose restarted primary waits for the log of another copy, with the reason.
+func (h *heartbeatTracker) unopenedPartitions(t *ring.Table) map[ring.PartitionID]string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	reasons := map[ring.PartitionID]string{}
 	for id := range h.nodes {
-		for _, stall := range h.nodes[id].stalls {
+		for _, stall := range h.nodes[id].partitionStalls {
 			for _, number := range stall.GetPartitions() {
 				if p := t.Partition(ring.PartitionID(number)); p != nil && p.Primary.Node == id && stall.GetCause() == kringv1.Stall_CAUSE_LOG_END {
 					reasons[p.ID] = string(id) + " has restarted, and needs an answer of " + stall.GetNodeId() + ": see kring status"
@@ -47,51 +47,51 @@ func (h *heartbeats) unopened(t *ring.Table) map[ring.PartitionID]string {
 	return reasons
 }
 
-// previewed returns the cluster as package preview needs it. s is a copy of the decided state.
-func (c *Coordinator) previewed(s *state.State, now time.Time) (*preview.Cluster, error) {
-	v := c.beats.view(s.Table, c.gossipsNow(), now)
+// clusterForPreview returns the cluster as package preview needs it. s is a copy of the decided state.
+func (c *Coordinator) clusterForPreview(s *state.State, now time.Time) (*preview.Cluster, error) {
+	v := c.heartbeats.healthView(s.Table, c.gossipLiveness(), now)
 	if v == nil {
-		return nil, kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator was elected a moment ago: ask again")
+		return nil, kverr.Retry(kverr.NotLeader, leaderTickInterval, "this coordinator was elected a moment ago: ask again")
 	}
 	limits := s.Control().Rebalance
 	return &preview.Cluster{
 		State: s, UnixMillis: now.UnixMilli(),
 		// Paused moves will resume later, so the plan includes them.
 		Input: plan.Input{
-			View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)),
-			Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk), Measured: c.sizes.measured(),
-			Weights: weigh.ForPlan(s.Weights, c.beats.wall(s.Table, now)),
+			View: v, Out: nodesToReplace(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.heartbeats.clusterTime(s.Table, now)),
+			Rebalance: state.WithDefaults(nil), Bytes: c.copySizes.estimator(c.heartbeats.meanCopyOnDisk), Measured: c.copySizes.measuredSizes(),
+			Weights: weigh.ForPlan(s.Weights, c.heartbeats.clusterTime(s.Table, now)),
 		},
 		Load: func(m *ring.Member) *kringv1.Load {
-			if b, ok := c.beats.node(m); ok {
+			if b, ok := c.heartbeats.lastHeartbeat(m); ok {
 				return b.load
 			}
 			return nil
 		},
-		Duration: func(in plan.Input, moves []plan.Move) time.Duration {
+		EstimateDuration: func(in plan.Input, moves []plan.Move) time.Duration {
 			in.Rebalance = limits
-			return c.moves.LeastDuration(&in, moves, movecost.Copy)
+			return c.moves.LeastDuration(&in, moves, movecost.OverheadBytes)
 		},
 	}, nil
 }
 
-// endOperations ends the operations that have nothing left to do. For a removal or a replacement, it also removes the
+// completeOperations ends the operations that have nothing left to do. For a removal or a replacement, it also removes the
 // nodes from the cluster.
-func (l *leader) endOperations(now time.Time) error {
-	open := l.machine.control().Open
+func (l *leader) completeOperations(now time.Time) error {
+	open := l.fsm.operatorControl().Open
 	if len(open) == 0 || !l.mapFeed.table().Formed() {
 		return nil
 	}
-	if now.Sub(l.endsLooked) < leadEvery {
+	if now.Sub(l.lastOperationsCheck) < leaderTickInterval {
 		return nil // to list the remaining moves costs too much for every decision
 	}
-	l.endsLooked = now
-	left := l.left(now)
+	l.lastOperationsCheck = now
+	left := l.remainingWork(now)
 	for _, op := range left.Control.Open {
 		if op.GetState() == state.OpPaused || !left.Done(op) {
 			continue
 		}
-		cmd, name := changeOperationTo(op.GetId(), state.OpDone, ""), "change_operation"
+		cmd, name := changeOperationCommand(op.GetId(), state.OpDone, ""), "change_operation"
 		minimum := left.Minimum(op)
 		cmd.GetChangeOperation().Minimum = minimum
 		if m := left.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && state.Removes(op) {

@@ -14,53 +14,53 @@ import (
 )
 
 func (s server) StartOperation(ctx context.Context, req *kringv1.StartOperationRequest) (*kringv1.StartOperationResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "StartOperation", req, s.startOperation, peer.StartOperation)
+	return runOperatorChange(ctx, s.Coordinator, "StartOperation", req, s.startOperation, peerClient.StartOperation)
 }
 
 func (s server) ChangeOperation(ctx context.Context, req *kringv1.ChangeOperationRequest) (*kringv1.ChangeOperationResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "ChangeOperation", req, s.changeOperation, peer.ChangeOperation)
+	return runOperatorChange(ctx, s.Coordinator, "ChangeOperation", req, s.changeOperation, peerClient.ChangeOperation)
 }
 
 func (s server) ListOperations(ctx context.Context, req *kringv1.ListOperationsRequest) (*kringv1.ListOperationsResponse, error) {
-	return onLeader(ctx, s.Coordinator, "ListOperations", req, s.listOperations, peer.ListOperations)
+	return runOnLeader(ctx, s.Coordinator, "ListOperations", req, s.listOperations, peerClient.ListOperations)
 }
 
 func (s server) SetRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "SetRebalance", req, s.setRebalance, peer.SetRebalance)
+	return runOperatorChange(ctx, s.Coordinator, "SetRebalance", req, s.setRebalance, peerClient.SetRebalance)
 }
 
 func (s server) GetRebalance(ctx context.Context, req *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {
-	return onLeader(ctx, s.Coordinator, "GetRebalance", req, s.getRebalance, peer.GetRebalance)
+	return runOnLeader(ctx, s.Coordinator, "GetRebalance", req, s.getRebalance, peerClient.GetRebalance)
 }
 
-// proposeRepeatable proposes a command that can safely be decided twice. If the outcome is unknown, the caller may try
+// proposeIdempotent proposes a command that can safely be decided twice. If the outcome is unknown, the caller may try
 // again.
-func (c *Coordinator) proposeRepeatable(name string, cmd *kringv1.CoordinatorCommand) (state.Result, error) {
+func (c *Coordinator) proposeIdempotent(name string, cmd *kringv1.CoordinatorCommand) (state.Result, error) {
 	r, err := c.propose(name, cmd)
 	if kverr.CodeOf(err) == kverr.OutcomeUnknown {
-		return r, kverr.Retry(kverr.Unavailable, leadEvery, kverr.As(err).Message+"; to ask again does no harm")
+		return r, kverr.Retry(kverr.Unavailable, leaderTickInterval, kverr.As(err).Message+"; to ask again does no harm")
 	}
-	c.lookAgain()
+	c.wakeLeader()
 	return r, err
 }
 
 // startOperation first tries the operation on a copy of the state. So it can refuse, plan or count the operation before
 // it is decided. It runs only on the leader.
 func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOperationRequest) (*kringv1.StartOperationResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	c.sizes.refresh(ctx, slices.ContainsFunc(c.machine.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
-	trial := c.machine.times()
+	c.copySizes.refresh(ctx, slices.ContainsFunc(c.fsm.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
+	trial := c.fsm.cloneState()
 	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)
 	}
-	cluster, err := c.previewed(trial, time.Now())
+	cluster, err := c.clusterForPreview(trial, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	if req.GetDryRun() {
-		return cluster.Try(req.GetOperation())
+		return cluster.DryRun(req.GetOperation())
 	}
 	cmd, obstacle, err := cluster.Prepare(req.GetOperation(), req.GetToken())
 	if err != nil {
@@ -68,7 +68,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	}
 	propose := c.propose
 	if cmd.Token != "" {
-		propose = c.proposeRepeatable
+		propose = c.proposeIdempotent
 	}
 	r, err := propose("start_operation", &kringv1.CoordinatorCommand{
 		Command: &kringv1.CoordinatorCommand_StartOperation{StartOperation: cmd},
@@ -77,7 +77,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 		return nil, err
 	}
 	c.cfg.Logger.Info("operation", "id", r.Operation.GetId(), "what", state.Describe(r.Operation), "copies", r.Operation.GetCopiesTotal())
-	c.lookAgain()
+	c.wakeLeader()
 	op := proto.CloneOf(r.Operation)
 	if obstacle != "" && !state.Ended(op) {
 		op.Message = "cannot finish yet: " + obstacle
@@ -88,7 +88,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 // changeOperation pauses, resumes or cancels an operation for an operator. An operator cannot mark it as done. It runs
 // only on the leader.
 func (c *Coordinator) changeOperation(ctx context.Context, req *kringv1.ChangeOperationRequest) (*kringv1.ChangeOperationResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	if !slices.Contains([]kringv1.OperationState{state.OpRunning, state.OpPaused, state.OpCanceled}, req.GetState()) {
@@ -97,7 +97,7 @@ func (c *Coordinator) changeOperation(ctx context.Context, req *kringv1.ChangeOp
 	if join := c.operation(req.GetId()); req.GetState() == state.OpCanceled && join.GetKind() == state.OpJoin && !state.Ended(join) {
 		return c.cancelJoin(ctx, join)
 	}
-	r, err := c.proposeRepeatable("change_operation", changeOperationTo(req.GetId(), req.GetState(), ""))
+	r, err := c.proposeIdempotent("change_operation", changeOperationCommand(req.GetId(), req.GetState(), ""))
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (c *Coordinator) changeOperation(ctx context.Context, req *kringv1.ChangeOp
 
 // operation returns the operation with this id, or nil.
 func (c *Coordinator) operation(id uint64) *kringv1.Operation {
-	all := c.machine.operations()
+	all := c.fsm.operations()
 	if at := slices.IndexFunc(all, func(op *kringv1.Operation) bool { return op.GetId() == id }); at >= 0 {
 		return all[at]
 	}
@@ -129,7 +129,7 @@ func (c *Coordinator) cancelJoin(ctx context.Context, join *kringv1.Operation) (
 	return nil, state.NoOperation(join.GetId())
 }
 
-func changeOperationTo(id uint64, state kringv1.OperationState, message string) *kringv1.CoordinatorCommand {
+func changeOperationCommand(id uint64, state kringv1.OperationState, message string) *kringv1.CoordinatorCommand {
 	return &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeOperation{
 		ChangeOperation: &kringv1.ChangeOperationCommand{Id: id, State: state, Message: message},
 	}}
@@ -137,10 +137,10 @@ func changeOperationTo(id uint64, state kringv1.OperationState, message string) 
 
 // listOperations returns the operations, newest first. It runs only on the leader.
 func (c *Coordinator) listOperations(_ context.Context, req *kringv1.ListOperationsRequest) (*kringv1.ListOperationsResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	all := c.machine.operations()
+	all := c.fsm.operations()
 	if id := req.GetId(); id != 0 {
 		at := slices.IndexFunc(all, func(op *kringv1.Operation) bool { return op.GetId() == id })
 		if at < 0 {
@@ -148,7 +148,7 @@ func (c *Coordinator) listOperations(_ context.Context, req *kringv1.ListOperati
 		}
 		all = all[at : at+1]
 	}
-	l := c.left(time.Now())
+	l := c.remainingWork(time.Now())
 	resp := &kringv1.ListOperationsResponse{Operations: make([]*kringv1.OperationProgress, 0, len(all))}
 	for _, op := range slices.Backward(all) {
 		resp.Operations = append(resp.Operations, l.Progress(op))
@@ -158,7 +158,7 @@ func (c *Coordinator) listOperations(_ context.Context, req *kringv1.ListOperati
 
 // setRebalance replaces the limits of moves. It runs only on the leader.
 func (c *Coordinator) setRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	if err := state.CheckRebalance(req.GetRebalance()); err != nil {
@@ -168,23 +168,23 @@ func (c *Coordinator) setRebalance(ctx context.Context, req *kringv1.SetRebalanc
 		return nil, kverr.Newf(kverr.UpgradeFirst, "a pause of the balance needs cluster level %d, and the cluster has %d: "+
 			"run 'kring level raise'", ring.BalanceLevel, level)
 	}
-	if _, err := c.proposeRepeatable("set_rebalance", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_SetRebalance{
+	if _, err := c.proposeIdempotent("set_rebalance", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_SetRebalance{
 		SetRebalance: &kringv1.SetRebalanceCommand{Rebalance: req.GetRebalance()},
 	}}); err != nil {
 		return nil, err
 	}
-	updateLimits(c, time.Now())
-	c.beats.awaitAnswers(ctx, c.mapFeed.table())
+	updateMoveLimits(c, time.Now())
+	c.heartbeats.awaitNextHeartbeats(ctx, c.mapFeed.table())
 	return &kringv1.SetRebalanceResponse{Rebalance: state.WithDefaults(req.GetRebalance())}, nil
 }
 
 // getRebalance returns the moves in progress and the moves that are left. It runs only on the leader.
 func (c *Coordinator) getRebalance(context.Context, *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	l := c.left(now)
+	l := c.remainingWork(now)
 	resp := &kringv1.GetRebalanceResponse{Rebalance: l.Control.Rebalance, Chosen: l.Control.Chosen}
 	c.moves.Report(resp, now)
 	transfers := map[ring.PartitionID][]*kringv1.Transfer{}

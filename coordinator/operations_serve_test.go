@@ -256,7 +256,7 @@ func TestRemovalOfSeveralNodes(t *testing.T) {
 		}
 		c.formed()
 		await.Until(t, "the joins have ended", func() bool {
-			left := c.leader().coordinator.left(time.Now())
+			left := c.leader().coordinator.remainingWork(time.Now())
 			return len(left.Control.Open) == 0 && len(left.Moves) == 0
 		})
 		held := plan.CountCopies(c.leader().coordinator.mapFeed.table())

@@ -10,19 +10,19 @@ import (
 // planMoves takes the next steps of the plan: it proposes changes and requests handovers.
 func (l *leader) planMoves(now time.Time) error {
 	t := l.mapFeed.table()
-	v := l.beats.view(t, l.gossipsNow(), now)
+	v := l.heartbeats.healthView(t, l.gossipLiveness(), now)
 	if !t.Formed() || v == nil {
 		return nil
 	}
-	if l.witnesses.Finding().SetBack() { // an old map may name too few copies, or the wrong ones
+	if l.rollbackDetector.Result().RolledBack() { // an old map may name too few copies, or the wrong ones
 		return nil
 	}
-	control := l.machine.control()
+	control := l.fsm.operatorControl()
 	in := &plan.Input{
-		Table: t, View: v, Preferred: l.preferredOf(t),
-		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
-		Rebalance: weigh.Limits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
-		Weights: weigh.ForPlan(control.Weights, l.beats.wall(t, now)), HasClients: l.moves.HasClients(),
+		Table: t, View: v, Preferred: l.preferredOwners(t),
+		Out:       nodesToReplace(t, v, l.fsm.memberStateTimes(), l.fsm.sidelining(), l.cfg.OutAfter, l.heartbeats.clusterTime(t, now)),
+		Rebalance: weigh.EffectiveLimits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.copySizes.estimator(l.heartbeats.meanCopyOnDisk), Measured: l.copySizes.measuredSizes(),
+		Weights: weigh.ForPlan(control.Weights, l.heartbeats.clusterTime(t, now)), HasClients: l.moves.HasClients(),
 		LightLoad: l.moves.LightLoad(),
 	}
 	took, err := l.planner.Refresh(in, time.Now)
@@ -35,19 +35,19 @@ func (l *leader) planMoves(now time.Time) error {
 			"held", counts.Held)
 	}
 	if counts.UnderWay+counts.Begun+counts.Waiting+counts.Held > 0 || counts.Cramped {
-		l.sizes.begin(surveyEvery, now)
+		l.copySizes.maybeStartFullSurvey(surveyInterval, now)
 	}
-	l.metrics.noteMoves(counts)
+	l.metrics.recordMoves(counts)
 	l.metrics.handovers.Add(float64(l.handovers.RemoveFinished(t, now)))
 	l.handovers.Ask(t, leads, counts.Ill == 0, now)
-	if len(changes) == 0 || counts.Ill == 0 && now.Sub(l.planned) < l.moves.GatherFor() {
+	if len(changes) == 0 || counts.Ill == 0 && now.Sub(l.lastPlanProposal) < l.moves.GatherFor() {
 		return nil // the next round follows soon
 	}
-	l.planned = now
-	r, err := l.decide(byPlan, changes)
+	l.lastPlanProposal = now
+	r, err := l.proposeChanges(sourcePlanner, changes)
 	for i := range r.Changes {
 		if p := &r.Changes[i].Partition; r.Changes[i].Err == nil {
-			l.metrics.begun.Add(float64(len(plan.Without(p.Joining, t.Partitions[p.ID].Joining...))))
+			l.metrics.movesStarted.Add(float64(len(plan.Without(p.Joining, t.Partitions[p.ID].Joining...))))
 		}
 	}
 	return err

@@ -18,7 +18,7 @@ func TestProblemsOfSuspects(t *testing.T) {
 	h := listener()
 	beats(t, h, 0, 10_000, nil, 1, 2, 3, 4)
 	at := func(millis int) *kringv1.PartitionProblem {
-		return plan.ProblemOf(s.State, h.view(s.State.Table, gossipAlive, after(millis)), after(millis), &p)
+		return plan.ProblemOf(s.State, h.healthView(s.State.Table, gossipAlive, after(millis)), after(millis), &p)
 	}
 	require.Nil(t, at(10_000))
 	living := []int{}
@@ -33,7 +33,7 @@ func TestProblemsOfSuspects(t *testing.T) {
 	require.Equal(t, kringv1.PartitionProblem_KIND_LEADERLESS, got.GetKind())
 	require.Equal(t, after(10_000).UnixMilli(), got.GetSinceUnixMillis(), "since it was last heard")
 
-	h.listen(after(20_000))
+	h.startListening(after(20_000))
 	require.Nil(t, at(20_100), "a new leader has not listened for long enough to say anything")
 	beats(t, h, 20_200, 20_600, nil, living...)
 	require.NotNil(t, at(20_600))

@@ -16,11 +16,11 @@ func (c *Coordinator) propose(name string, cmd *kringv1.CoordinatorCommand) (sta
 	// Remove fields that only a newer release knows. A member of that release may have sent them, and they would stop
 	// every coordinator.
 	state.DiscardUnknown(cmd.ProtoReflect())
-	cmd.UnixMillis = c.beats.wall(c.mapFeed.table(), started).UnixMilli()
+	cmd.UnixMillis = c.heartbeats.clusterTime(c.mapFeed.table(), started).UnixMilli()
 	r, err := c.commit(cmd)
 	c.metrics.proposals.WithLabelValues(name, codeLabel(err)).Inc()
 	if err == nil {
-		c.metrics.decided.Observe(time.Since(started).Seconds())
+		c.metrics.proposalLatency.Observe(time.Since(started).Seconds())
 	}
 	return r, err
 }
@@ -45,8 +45,8 @@ func (c *Coordinator) commit(cmd *kringv1.CoordinatorCommand) (state.Result, err
 
 // checkLeading returns an error if this coordinator does not lead or has not applied all earlier decisions yet.
 func (c *Coordinator) checkLeading() error {
-	if !c.led.Load() || !c.consensus.Leading() {
-		return kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator was elected a moment ago, or has just lost the leadership: ask again")
+	if !c.leaderReady.Load() || !c.consensus.Leading() {
+		return kverr.Retry(kverr.NotLeader, leaderTickInterval, "this coordinator was elected a moment ago, or has just lost the leadership: ask again")
 	}
 	return nil
 }

@@ -17,16 +17,16 @@ import (
 // judges the copies by what it sees itself. A new leader has not listened for long, so it treats no node as lost and
 // refuses.
 func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverPartitionsRequest) (*kringv1.RecoverPartitionsResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	t := c.mapFeed.table()
 	if err := checkRecover(t, req); err != nil {
 		return nil, err
 	}
-	v := c.beats.view(t, c.gossipsNow(), time.Now())
+	v := c.heartbeats.healthView(t, c.gossipLiveness(), time.Now())
 	if v == nil {
-		return nil, kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator has just lost the leadership: ask again")
+		return nil, kverr.Retry(kverr.NotLeader, leaderTickInterval, "this coordinator has just lost the leadership: ask again")
 	}
 	resp := &kringv1.RecoverPartitionsResponse{TableVersion: t.Version}
 	cmd := &kringv1.RecoverPartitionsCommand{}
@@ -35,13 +35,13 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 		resp.Results = append(resp.Results, &kringv1.RecoverPartitionsResponse_Result{})
 		if err := plan.MayOverride(t, v, item); err != nil {
 			resp.Results[i].Code, resp.Results[i].Message = kverr.As(err).Code, kverr.As(err).Message
-			c.metrics.changes.WithLabelValues(byPerson, codeLabel(err)).Inc()
+			c.metrics.changes.WithLabelValues(sourceOperator, codeLabel(err)).Inc()
 			continue
 		}
 		places = append(places, i)
 		cmd.Items = append(cmd.Items, &kringv1.RecoverPartitionsCommand_Item{
 			Partition: item.GetPartition(), ExpectedEpoch: item.GetExpectedEpoch(), Chosen: item.GetChosen(),
-			HighestKnownSeq: role.LossyAbove(t.Partitions[item.GetPartition()].SeqFloor, item.GetHighestKnownSeq()),
+			HighestKnownSeq: role.NextLossySeq(t.Partitions[item.GetPartition()].SeqFloor, item.GetHighestKnownSeq()),
 		})
 	}
 	if len(places) == 0 {
@@ -51,12 +51,12 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 		RecoverPartitions: cmd,
 	}})
 	if err != nil {
-		c.metrics.changes.WithLabelValues(byPerson, codeLabel(err)).Add(float64(len(places)))
+		c.metrics.changes.WithLabelValues(sourceOperator, codeLabel(err)).Add(float64(len(places)))
 		return nil, err
 	}
 	resp.TableVersion = r.Version
 	for i, change := range r.Changes {
-		c.metrics.changes.WithLabelValues(byPerson, codeLabel(change.Err)).Inc()
+		c.metrics.changes.WithLabelValues(sourceOperator, codeLabel(change.Err)).Inc()
 		result := resp.Results[places[i]]
 		if change.Err != nil {
 			result.Code, result.Message = kverr.As(change.Err).Code, kverr.As(change.Err).Message
@@ -74,7 +74,7 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 func checkRecover(t *ring.Table, req *kringv1.RecoverPartitionsRequest) error {
 	switch {
 	case !t.Formed():
-		return kverr.Retry(kverr.Unavailable, leadEvery, "the cluster has not formed yet")
+		return kverr.Retry(kverr.Unavailable, leaderTickInterval, "the cluster has not formed yet")
 	case req.GetClusterId() != t.Settings.ClusterID:
 		return kverr.Newf(kverr.WrongCluster, "the request is for cluster %q, this is cluster %s", req.GetClusterId(), t.Settings.ClusterID)
 	case len(req.GetItems()) > ring.MaxPartitions:

@@ -53,7 +53,7 @@ func replay(t *testing.T, dir string) string {
 	d, err := consensus.OpenDisk(dir, "c1", slog.New(slog.DiscardHandler), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, d.Close()) }()
-	m := newMachine(newMapFeed())
+	m := newStateMachine(newMapFeed())
 	last, commands := uint64(0), 0
 	require.NoError(t, d.ReadLog(func(entry *raft.Log) {
 		last = entry.Index

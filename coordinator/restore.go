@@ -23,8 +23,8 @@ const (
 	// is above the index of the backup. The versions of partition maps and the ids of events and operations follow from
 	// the index. So they rise with every restore, even with a second one from the same backup. This fails only if the
 	// coordinators have decided more than 4096 entries a second ever since the first restore.
-	restoredIndexShift = 12
-	restoredIndexLeast = 1 << 20 // least distance to the index of the backup, whatever the clock says
+	restoredIndexShift  = 12
+	minRestoredIndexGap = 1 << 20 // least distance to the index of the backup, whatever the clock says
 )
 
 // RestoreConfig describes the coordinator that Restore or Rebuild creates.
@@ -54,7 +54,7 @@ func Restore(cfg RestoreConfig, backup io.Reader) (*kringv1.BackupHeader, error)
 	if err := cfg.checkEmpty(); err != nil {
 		return nil, err
 	}
-	return header, cfg.write(s, header.GetAppliedIndex(), header.GetTerm(), nil)
+	return header, cfg.writeDataDir(s, header.GetAppliedIndex(), header.GetTerm(), nil)
 }
 
 // BackupTokens returns the list of tokens in a backup; nil: no token had been made.
@@ -92,15 +92,15 @@ func (cfg RestoreConfig) checkEmpty() error {
 	return nil
 }
 
-// write creates the data directory. without lists the nodes that are accepted as missing.
-func (cfg RestoreConfig) write(s *state.State, index, term uint64, without []string) (err error) {
+// writeDataDir creates the data directory. without lists the nodes that are accepted as missing.
+func (cfg RestoreConfig) writeDataDir(s *state.State, index, term uint64, without []string) (err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	if _, leaves := s.Leaving[cfg.ID]; leaves {
 		return fmt.Errorf("coordinator: %s was removed from these coordinators before: choose another id", cfg.ID)
 	}
-	restores := highestRestores(s.Table)
+	restores := maxRestoreCount(s.Table)
 	if restores == math.MaxUint16 {
 		return fmt.Errorf("coordinator: the restore count of epochs is at its end, %d", restores)
 	}
@@ -110,7 +110,7 @@ func (cfg RestoreConfig) write(s *state.State, index, term uint64, without []str
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	index = max(index+restoredIndexLeast, uint64(time.Now().Unix())<<restoredIndexShift)
+	index = max(index+minRestoredIndexGap, uint64(time.Now().Unix())<<restoredIndexShift)
 	if err := d.WriteFirstSnapshot(snapshot{s}, index, term+1, raft.Server{
 		Suffrage: raft.Voter, ID: raft.ServerID(cfg.ID), Address: raft.ServerAddress(cfg.RaftAdvertise),
 	}); err != nil {
@@ -119,7 +119,7 @@ func (cfg RestoreConfig) write(s *state.State, index, term uint64, without []str
 	return d.MarkCaughtUp() // the disk holds all known decisions
 }
 
-func highestRestores(t *ring.Table) uint16 {
+func maxRestoreCount(t *ring.Table) uint16 {
 	highest := uint16(0)
 	for i := range t.Partitions {
 		highest = max(highest, t.Partitions[i].Epoch.Restores())

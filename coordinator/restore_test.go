@@ -129,7 +129,7 @@ func newLossy(t *testing.T) *lossy {
 			}
 		}
 		next.Primary = next.InSync[0]
-		_, err := l.processes[0].coordinator.decide(byPerson, []*kringv1.ChangePartitionCommand{{
+		_, err := l.processes[0].coordinator.proposeChanges(sourceOperator, []*kringv1.ChangePartitionCommand{{
 			ExpectedEpoch: uint64(p.Epoch), Desired: ringpb.FromPartition(&next), Reason: "a test",
 		}})
 		require.NoError(t, err)
@@ -332,7 +332,7 @@ func TestRestoreBelowWhatNodesTake(t *testing.T) {
 		require.NoError(t, err)
 		p.start()
 		l.waitsFor(p, "nodes know of tables up to version 1152921504606846976, above ")
-		require.NotNil(t, p.coordinator.machine.restored())
+		require.NotNil(t, p.coordinator.fsm.pendingRestore())
 		p.halt()
 
 		p = l.fresh("c8")
@@ -362,7 +362,7 @@ func TestRestoreOfAnotherClustersBackup(t *testing.T) {
 		l.waitsFor(p, "they belong to several clusters: ")
 		require.Contains(t, l.waitingFor(p), "n1, n2, n3 of another")
 		require.Contains(t, l.waitingFor(p), "the coordinators of "+l.before.Settings.ClusterID)
-		require.NotNil(t, p.coordinator.machine.restored())
+		require.NotNil(t, p.coordinator.fsm.pendingRestore())
 	})
 }
 

@@ -25,7 +25,7 @@ import (
 // makes.
 const (
 	scaleCore = 1.0
-	scaleLook = int(time.Second / leadEvery)
+	scaleLook = int(time.Second / leaderTickInterval)
 )
 
 // TestScaleCosts measures, step by step and in one process, what a leader of a large cluster does. It takes the lowest
@@ -37,7 +37,7 @@ func TestScaleCosts(t *testing.T) {
 	c, index := loneLeader(t, s)
 	times := 10 * s.runs
 	each := func(f func()) time.Duration {
-		return leastOf(s.runs, func() {
+		return fastestOfRuns(s.runs, func() {
 			for range times {
 				f()
 			}
@@ -45,8 +45,8 @@ func TestScaleCosts(t *testing.T) {
 	}
 	now := time.Now()
 	l := &leader{Coordinator: c}
-	look := each(func() { l.lookAround(t.Context(), now) })
-	require.Empty(t, l.trouble, "something was to be decided at rest")
+	look := each(func() { l.tick(t.Context(), now) })
+	require.Empty(t, l.lastStepError, "something was to be decided at rest")
 	t.Logf("a look of the leader, %d nodes, %d partitions, nothing to do: %s of CPU", s.nodes, s.partitions, look)
 	beats := each(func() { hearAll(t, c, s, now) }) / time.Duration(s.nodes)
 	t.Logf("what one heartbeat changes: %s", beats)
@@ -58,7 +58,7 @@ func TestScaleCosts(t *testing.T) {
 		require.Less(t, cores, scaleCore)
 	}
 
-	table, preferred := c.mapFeed.table(), l.preferredOf(c.mapFeed.table())
+	table, preferred := c.mapFeed.table(), l.preferredOwners(c.mapFeed.table())
 	v := viewOf(table, plan.Failed, "n0003")
 	var changes []*kringv1.ChangePartitionCommand
 	t.Logf("which partitions fail over: %s", each(func() { changes = plan.Failover(table, v, preferred) }))
@@ -68,9 +68,9 @@ func TestScaleCosts(t *testing.T) {
 	}}
 	t.Logf("the command: %d partitions, %d bytes", len(changes), proto.Size(command))
 	before := table.Version
-	applied := leastOf(1, func() { apply(t, c, index+1, command) })
+	applied := fastestOfRuns(1, func() { apply(t, c, index+1, command) })
 	t.Logf("applying and publishing it: %s", applied.cpu)
-	f, err := c.mapFeed.frame(frameKey{from: before, resumed: true, leader: "c1"})
+	f, err := c.mapFeed.frame(frameKey{fromVersion: before, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	t.Logf("the change: %d bytes to each of %d watchers", f.encoded.Len(), s.nodes)
 	require.Equal(t, len(changes), len(decodeFrame(t, f).GetChange().GetPartitions()))
@@ -79,12 +79,12 @@ func TestScaleCosts(t *testing.T) {
 	t.Logf("the whole table: %d bytes, %d of them members", whole.encoded.Len(), proto.Size(&kringv1.Table{Members: decodeFrame(t, whole).GetTable().GetMembers()}))
 
 	var snapshot []byte
-	t.Logf("writing a snapshot: %s", leastOf(s.runs, func() {
+	t.Logf("writing a snapshot: %s", fastestOfRuns(s.runs, func() {
 		var err error
-		snapshot, err = state.Encode(c.machine.times())
+		snapshot, err = state.Encode(c.fsm.cloneState())
 		require.NoError(t, err)
 	}).cpu)
-	t.Logf("reading it, %d bytes: %s", len(snapshot), leastOf(s.runs, func() {
+	t.Logf("reading it, %d bytes: %s", len(snapshot), fastestOfRuns(s.runs, func() {
 		_, err := state.Read(bytes.NewReader(snapshot))
 		require.NoError(t, err)
 	}).cpu)
@@ -109,7 +109,7 @@ func loneLeader(t *testing.T, s scaleSize) (*Coordinator, uint64) {
 	})
 	c, err := New(cfg)
 	require.NoError(t, err)
-	c.gossips = (&scaleChild{Nodes: s.nodes}).gossipOf(talk.Members)
+	c.gossipMembers = (&scaleChild{Nodes: s.nodes}).gossipOf(talk.Members)
 	apply(t, c, 1, &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Mint{Mint: &kringv1.MintClusterCommand{Settings: ringpb.FromSettings(s.settings())}}})
 	table := s.table(t)
 	for i := range table.Members {
@@ -118,7 +118,7 @@ func loneLeader(t *testing.T, s scaleSize) (*Coordinator, uint64) {
 	form := &kringv1.FormClusterCommand{Partitions: ringpb.FromTable(table).GetPartitions()}
 	index := uint64(2 + s.nodes)
 	apply(t, c, index, &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Form{Form: form}})
-	c.beats.listen(time.Now())
+	c.heartbeats.startListening(time.Now())
 	hearAll(t, c, s, time.Now())
 	return c, index
 }
@@ -127,7 +127,7 @@ func apply(t *testing.T, c *Coordinator, index uint64, cmd *kringv1.CoordinatorC
 	t.Helper()
 	b, err := proto.Marshal(cmd)
 	require.NoError(t, err)
-	r, ok := c.machine.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: b}).(state.Result)
+	r, ok := c.fsm.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: b}).(state.Result)
 	require.True(t, ok)
 	require.NoError(t, r.Err)
 }
@@ -139,7 +139,7 @@ func hearAll(t *testing.T, c *Coordinator, s scaleSize, now time.Time) {
 	for i := range s.nodes {
 		m := s.node(i)
 		req := (&simNode{swarm: &swarm{size: s}, member: ringpb.FromMember(&m), clusterID: "k"}).pulse()
-		if check(table, req) != nil || c.beats.heard(req, now) != nil {
+		if checkHeartbeat(table, req) != nil || c.heartbeats.recordHeartbeat(req, now) != nil {
 			require.FailNow(t, "a heartbeat is refused")
 		}
 		c.moves.Heard(req, now)
@@ -157,7 +157,7 @@ func callCost(t *testing.T) time.Duration {
 	node := c.form(1)[0]
 	m := ringpb.ToMember(node.member)
 	sender := &simNode{swarm: &swarm{size: scaleSize{nodes: 1, partitions: 16}}, member: ringpb.FromMember(&m), clusterID: node.clusterID}
-	return leastOf(3, func() {
+	return fastestOfRuns(3, func() {
 		var wg sync.WaitGroup
 		for range callers {
 			wg.Go(func() {

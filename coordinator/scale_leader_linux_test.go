@@ -46,7 +46,7 @@ func (c *scaleCluster) killLeader(what string, ids ...ring.NodeID) {
 		"what a node asked for after %s, and every node had that after %s", ms(seen.elected), ms(seen.half), ms(seen.all), ms(seen.decided),
 		ms(seen.everywhere))
 	limit := testDeadline
-	if c.size.full && !c.size.patient {
+	if c.size.full && !c.size.relaxedTimeouts {
 		limit = 10 * time.Second
 	}
 	require.Less(c.t, max(seen.all, seen.everywhere), limit, "the next leader takes too long")

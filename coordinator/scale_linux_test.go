@@ -109,8 +109,8 @@ func startScale(t *testing.T, size scaleSize) *scaleCluster {
 		switch {
 		case !size.full:
 			s.RaftTimeout, s.SilentAfter, s.HungAfter, s.OutAfter = testRaftTimeout, testSilentAfter, testHungAfter, testHungAfter
-		case size.patient:
-			s.RaftTimeout, s.SilentAfter, s.HungAfter, s.OutAfter = patientRaft, patientSilent, 2*patientSilent, 2*patientSilent
+		case size.relaxedTimeouts:
+			s.RaftTimeout, s.SilentAfter, s.HungAfter, s.OutAfter = relaxedRaftTimeout, relaxedSilentAfter, 2*relaxedSilentAfter, 2*relaxedSilentAfter
 		}
 		encoded, err := json.Marshal(child{p.id, p.dir, p.grpc, p.raft, p.gossip, p.join, s})
 		require.NoError(t, err)
@@ -285,7 +285,7 @@ func (c *scaleCluster) rest(what string) {
 	})
 	profiled.Wait()
 	c.swarm.until("all copies", wellReplicated)
-	if c.size.full && !c.size.patient { // otherwise the machine may be too busy for heartbeats to arrive in time
+	if c.size.full && !c.size.relaxedTimeouts { // otherwise the machine may be too busy for heartbeats to arrive in time
 		require.Equal(c.t, table.Version, c.swarm.table.Load().Version, "something was decided at rest")
 	}
 }
@@ -354,7 +354,7 @@ func (c *scaleCluster) failedOver(started time.Time, leads int, ids []ring.NodeI
 	c.swarm.holdEverywhere(c.swarm.table.Load().Version)
 	c.log("    first lead given to another after %s, all after %s, and every node had that after %s", ms(first), ms(all), ms(time.Since(started)))
 	limit := testDeadline
-	if c.size.full && !c.size.patient {
+	if c.size.full && !c.size.relaxedTimeouts {
 		limit = 5 * time.Second
 	}
 	require.Less(c.t, all, limit, "a failover takes too long")

@@ -144,11 +144,11 @@ func (s *swarm) take(t *ring.Table) {
 func (s *swarm) until(what string, condition func(*ring.Table) bool) time.Duration {
 	s.t.Helper()
 	started := time.Now()
-	patience := 2 * testDeadline
+	timeout := 2 * testDeadline
 	if s.size.full {
-		patience *= 5
+		timeout *= 5
 	}
-	deadline := time.NewTimer(patience)
+	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	for {
 		s.mu.Lock()

@@ -28,14 +28,14 @@ const scaleVariable = "KRING_TEST_SCALE"
 // default of 1,000.
 const scaleNodes = "KRING_TEST_SCALE_NODES"
 
-// With scalePatience in the value of scaleVariable, the coordinators use these longer times, for a machine that is busy
+// With scaleRelaxedOption in the value of scaleVariable, the coordinators use these longer times, for a machine that is busy
 // with other things. Failovers then take longer too. Heartbeats are less frequent, so their measured cost has to be
 // multiplied.
 const (
-	scalePatience = "patient"
-	patientRaft   = 5 * time.Second
-	patientSilent = 15 * time.Second
-	patientBeat   = 2 * time.Second
+	scaleRelaxedOption       = "patient"
+	relaxedRaftTimeout       = 5 * time.Second
+	relaxedSilentAfter       = 15 * time.Second
+	relaxedHeartbeatInterval = 2 * time.Second
 )
 
 // scaleCoordinators, in the value of scaleVariable, limits the campaign to a cluster at rest and the deaths of leaders and
@@ -49,7 +49,7 @@ const scaleGoal = time.Second
 type scaleSize struct {
 	nodes, partitions, zones int
 	full                     bool // the campaign: its goals apply, and all times are the defaults
-	patient                  bool // like full, but with longer times
+	relaxedTimeouts          bool // like full, but with longer times
 	failoverOnly             bool // only the parts about coordinators
 	runs                     int  // number of runs, of which the fastest counts
 	rest, beat               time.Duration
@@ -58,13 +58,13 @@ type scaleSize struct {
 func sizeOfScale() scaleSize {
 	if v := os.Getenv(scaleVariable); v != "" {
 		s := scaleSize{
-			nodes: 1000, partitions: 16384, zones: 10, full: true, patient: strings.Contains(v, scalePatience),
+			nodes: 1000, partitions: 16384, zones: 10, full: true, relaxedTimeouts: strings.Contains(v, scaleRelaxedOption),
 			failoverOnly: strings.Contains(v, scaleCoordinators) || strings.Contains(v, "masters"), // its earlier name
 			runs:         5, rest: 20 * time.Second,
 			beat: DefaultHeartbeatEvery,
 		}
-		if s.patient {
-			s.beat = patientBeat
+		if s.relaxedTimeouts {
+			s.beat = relaxedHeartbeatInterval
 		}
 		if n, err := strconv.Atoi(os.Getenv(scaleNodes)); err == nil {
 			s.nodes = n
@@ -155,9 +155,9 @@ func TestScalePlans(t *testing.T) {
 	table := s.table(t)
 	perNode := 3 * s.partitions / s.nodes
 	t.Logf("| %d nodes, %d partitions: plan after | ms | ms of CPU | allocations | MiB allocated | copies to make |", s.nodes, s.partitions)
-	form := leastOf(s.runs, func() { _, err := ring.Initial(table.Settings, table.Members); require.NoError(t, err) })
+	form := fastestOfRuns(s.runs, func() { _, err := ring.Initial(table.Settings, table.Members); require.NoError(t, err) })
 	form.record(t, "the first layout", "")
-	preferred := leastOf(s.runs, func() { _, err := table.PreferredOwners(); require.NoError(t, err) })
+	preferred := fastestOfRuns(s.runs, func() { _, err := table.PreferredOwners(); require.NoError(t, err) })
 	preferred.record(t, "the hash ring, once for each change of members", "")
 	for _, c := range []struct {
 		name        string
@@ -172,7 +172,7 @@ func TestScalePlans(t *testing.T) {
 		{"ten nodes drain", scaleInput(t, drainTen(table)), perNode * 8, perNode * 12},
 	} {
 		var next *plan.Plan
-		cost := leastOf(s.runs, func() {
+		cost := fastestOfRuns(s.runs, func() {
 			var err error
 			next, err = plan.Make(c.in)
 			require.NoError(t, err)
@@ -209,7 +209,7 @@ func TestScalePlanAfterMany(t *testing.T) {
 		options.Closed = append(options.Closed, s.node(i*7%1000).Node)
 	}
 	var target *ring.Target
-	cost := leastOf(1, func() { target, err = ring.Plan(table, options) })
+	cost := fastestOfRuns(1, func() { target, err = ring.Plan(table, options) })
 	require.NoError(t, err)
 	copies, most := 0, 0
 	for i := range target.Nodes {
@@ -230,8 +230,8 @@ type cost struct {
 	mallocs, bytes uint64
 }
 
-// leastOf runs f several times and returns the lowest value of each cost, because other processes use the machine too.
-func leastOf(runs int, f func()) cost {
+// fastestOfRuns runs f several times and returns the lowest value of each cost, because other processes use the machine too.
+func fastestOfRuns(runs int, f func()) cost {
 	var least cost
 	for i := range runs {
 		var before, after runtime.MemStats
@@ -255,7 +255,7 @@ func (c cost) record(t *testing.T, name, copies string) {
 	t.Helper()
 	met := "-" // the first layout happens once
 	if copies != "" {
-		met = sheet.Met(c.cpu < scaleGoal)
+		met = sheet.MetCell(c.cpu < scaleGoal)
 	}
 	sheet.New("scale", "plan after", "ms", "ms of CPU", "allocations", "MiB allocated", "copies to make", "goal met").Row(t, name,
 		fmt.Sprintf("%.1f", c.wall.Seconds()*1e3), fmt.Sprintf("%.1f", c.cpu.Seconds()*1e3), fmt.Sprint(c.mallocs),

@@ -35,7 +35,7 @@ type server struct {
 
 func (c *Coordinator) newServer() *grpc.Server {
 	options := append(codec.ServerOptions(),
-		grpc.ChainUnaryInterceptor(c.unary), grpc.ChainStreamInterceptor(c.streaming))
+		grpc.ChainUnaryInterceptor(c.interceptUnary), grpc.ChainStreamInterceptor(c.interceptStream))
 	options = append(options, guard.ServerOptions(c.checkToken, c.audit)...)
 	s := grpc.NewServer(append(options, c.cfg.GRPCOptions...)...)
 	kringv1.RegisterCoordinatorServiceServer(s, server{Coordinator: c})
@@ -51,36 +51,36 @@ func (c *Coordinator) newServer() *grpc.Server {
 }
 
 func (s server) Register(ctx context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
-	return onLeader(ctx, s.Coordinator, "Register", req, s.register, peer.Register)
+	return runOnLeader(ctx, s.Coordinator, "Register", req, s.register, peerClient.Register)
 }
 
 func (s server) Heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
-	return onLeader(ctx, s.Coordinator, "Heartbeat", req, s.heartbeat, peer.Heartbeat)
+	return runOnLeader(ctx, s.Coordinator, "Heartbeat", req, s.heartbeat, peerClient.Heartbeat)
 }
 
 func (s server) ChangePartition(ctx context.Context, req *kringv1.ChangePartitionRequest) (*kringv1.ChangePartitionResponse, error) {
-	return onLeader(ctx, s.Coordinator, "ChangePartition", req, s.changePartition, peer.ChangePartition)
+	return runOnLeader(ctx, s.Coordinator, "ChangePartition", req, s.changePartition, peerClient.ChangePartition)
 }
 
 func (s server) ChangePartitions(ctx context.Context, req *kringv1.ChangePartitionsRequest) (*kringv1.ChangePartitionsResponse, error) {
-	return onLeader(ctx, s.Coordinator, "ChangePartitions", req, s.changePartitions, peer.ChangePartitions)
+	return runOnLeader(ctx, s.Coordinator, "ChangePartitions", req, s.changePartitions, peerClient.ChangePartitions)
 }
 
 func (s server) RecoverPartitions(
 	ctx context.Context, req *kringv1.RecoverPartitionsRequest,
 ) (*kringv1.RecoverPartitionsResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "RecoverPartitions", req, s.recoverPartitions, peer.RecoverPartitions)
+	return runOperatorChange(ctx, s.Coordinator, "RecoverPartitions", req, s.recoverPartitions, peerClient.RecoverPartitions)
 }
 
 func (s server) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "RaiseLevel", req, s.raiseLevel, peer.RaiseLevel)
+	return runOperatorChange(ctx, s.Coordinator, "RaiseLevel", req, s.raiseLevel, peerClient.RaiseLevel)
 }
 
 // GetCluster returns the leader's view. If the leader's view is unavailable, it returns what this coordinator knows
 // itself. That answer names no leader and says what is missing, so that the caller can ask other coordinators.
 func (s server) GetCluster(ctx context.Context, req *kringv1.GetClusterRequest) (*kringv1.GetClusterResponse, error) {
-	resp, err := onLeader(ctx, s.Coordinator, "GetCluster", req, s.cluster, peer.GetCluster)
-	if err != nil && ctx.Err() == nil && !forwarded(ctx) {
+	resp, err := runOnLeader(ctx, s.Coordinator, "GetCluster", req, s.getCluster, peerClient.GetCluster)
+	if err != nil && ctx.Err() == nil && !isForwarded(ctx) {
 		return s.clusterWithoutLeader(err)
 	}
 	return resp, err
@@ -93,7 +93,7 @@ func (s server) Locate(_ context.Context, req *kringv1.LocateRequest) (*kringv1.
 func (c *Coordinator) locate(req *kringv1.LocateRequest) (*kringv1.LocateResponse, error) {
 	t := c.mapFeed.table()
 	if !t.Formed() {
-		return nil, kverr.Retry(kverr.Unavailable, retryNoLeader, "the cluster has not formed yet: "+c.waitingText())
+		return nil, kverr.Retry(kverr.Unavailable, noLeaderRetryDelay, "the cluster has not formed yet: "+c.waitReasonText())
 	}
 	var id ring.PartitionID
 	switch target := req.GetTarget().(type) {
@@ -113,7 +113,7 @@ func (c *Coordinator) locate(req *kringv1.LocateRequest) (*kringv1.LocateRespons
 	if t.Partition(id) == nil {
 		return nil, kverr.Newf(kverr.BadRequest, "partition %d: there are 0 to %d", id, len(t.Partitions)-1)
 	}
-	owners, err := c.preferred.All(t)
+	owners, err := c.preferredNodes.All(t)
 	if err != nil {
 		return nil, kverr.Newf(kverr.Internal, "preferred node: %v", err)
 	}
@@ -124,23 +124,23 @@ func (c *Coordinator) locate(req *kringv1.LocateRequest) (*kringv1.LocateRespons
 	return ringpb.FromLocation(&l), nil
 }
 
-// unary handles every unary call. It limits the number and the duration of calls, counts them, survives panics, and
+// interceptUnary handles every unary call. It limits the number and the duration of calls, counts them, survives panics, and
 // encodes errors.
-func (c *Coordinator) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+func (c *Coordinator) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	defer func() {
 		c.panicToError(recover(), info.FullMethod, &err)
 		c.metrics.calls.WithLabelValues(methodLabel(info.FullMethod), codeLabel(err)).Inc()
 		err = kverr.ToGRPC(err)
 	}()
 	select {
-	case c.calls <- struct{}{}:
-		defer func() { <-c.calls }()
+	case c.callSlots <- struct{}{}:
+		defer func() { <-c.callSlots }()
 	default:
-		return nil, kverr.Retry(kverr.Busy, retryNoLeader, "this coordinator has reached its limit of concurrent calls: ask again later")
+		return nil, kverr.Retry(kverr.Busy, noLeaderRetryDelay, "this coordinator has reached its limit of concurrent calls: ask again later")
 	}
 	c.metrics.inFlight.Inc()
 	defer c.metrics.inFlight.Dec()
-	if err := guard.CheckCluster(ctx, c.machine.clusterID()); err != nil {
+	if err := guard.CheckCluster(ctx, c.fsm.clusterID()); err != nil {
 		return nil, err
 	}
 	if info.FullMethod == kringv1.DiagnosisService_GetDiagnosis_FullMethodName {
@@ -151,13 +151,13 @@ func (c *Coordinator) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	return handler(ctx, req)
 }
 
-func (c *Coordinator) streaming(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+func (c *Coordinator) interceptStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	defer func() {
 		c.panicToError(recover(), info.FullMethod, &err)
 		c.metrics.calls.WithLabelValues(methodLabel(info.FullMethod), codeLabel(err)).Inc()
 		err = kverr.ToGRPC(err)
 	}()
-	if err := guard.CheckCluster(stream.Context(), c.machine.clusterID()); err != nil {
+	if err := guard.CheckCluster(stream.Context(), c.fsm.clusterID()); err != nil {
 		return err
 	}
 	return handler(srv, stream)

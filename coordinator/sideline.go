@@ -14,14 +14,14 @@ import (
 
 // This file connects package slow to the leader's loop and to operators.
 
-// sidelineSlow sidelines a node that has become slow, or takes back one that is well.
-func (l *leader) sidelineSlow(now time.Time) error {
+// sidelineSlowNodes sidelines a node that has become slow, or takes back one that is well.
+func (l *leader) sidelineSlowNodes(now time.Time) error {
 	t := l.mapFeed.table()
-	v := l.beats.view(t, l.gossipsNow(), now)
+	v := l.heartbeats.healthView(t, l.gossipLiveness(), now)
 	if !t.Formed() || v == nil {
 		return nil
 	}
-	cmd := l.slow.Look(&slow.Input{Now: now, Wall: l.beats.wall(t, now), Table: t, Sidelining: l.machine.sidelining(), Status: statusOf(v)})
+	cmd := l.slowDetector.Evaluate(&slow.Input{Now: now, ClusterTime: l.heartbeats.clusterTime(t, now), Table: t, Sidelining: l.fsm.sidelining(), Status: slowDetectorStatuses(v)})
 	if cmd == nil {
 		return nil
 	}
@@ -38,16 +38,16 @@ func (l *leader) sidelineSlow(now time.Time) error {
 	return nil
 }
 
-func statusOf(v plan.View) map[ring.NodeID]slow.Status {
+func slowDetectorStatuses(v plan.View) map[ring.NodeID]slow.Status {
 	status := make(map[ring.NodeID]slow.Status, len(v))
 	for id, c := range v {
 		switch {
 		case c.Leaving:
-			status[id] = slow.Excused
+			status[id] = slow.Stopping
 		case c.Health == plan.Failed, c.Reporters >= 2:
-			status[id] = slow.Away
+			status[id] = slow.Failed
 		case c.Health == plan.Healthy && c.Reporters == 0:
-			status[id] = slow.Present
+			status[id] = slow.Reachable
 		}
 	}
 	return status
@@ -57,38 +57,40 @@ func sidelineCommand(cmd *kringv1.SidelineCommand) *kringv1.CoordinatorCommand {
 	return &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Sideline{Sideline: cmd}}
 }
 
-// outOf returns the members whose copies are replaced, because they have been down or sidelined for after.
-func outOf(t *ring.Table, v plan.View, since map[ring.NodeID]int64, all *kringv1.Sidelining, after time.Duration, wall time.Time) map[ring.NodeID]bool {
+// nodesToReplace returns the members whose copies are replaced, because they have been down or sidelined for after.
+func nodesToReplace(t *ring.Table, v plan.View, since map[ring.NodeID]int64, all *kringv1.Sidelining, after time.Duration, wall time.Time) map[ring.NodeID]bool {
 	out := plan.OutOf(t, v, since, after, wall)
-	for _, id := range slow.Overdue(t, all, after, wall) {
+	for _, id := range slow.SidelinedTooLong(t, all, after, wall) {
 		out[id] = true
 	}
 	return out
 }
 
 func (s server) SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "SetSideline", req, s.setSideline, peer.SetSideline)
+	return runOperatorChange(ctx, s.Coordinator, "SetSideline", req, s.setSideline, peerClient.SetSideline)
 }
 
 // setSideline decides what an operator requests. It runs only on the leader.
 func (c *Coordinator) setSideline(_ context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
-	if err := c.checkDeciding(); err != nil {
+	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	cmd, err := operatorsSideline(c.mapFeed.table(), req)
+	cmd, err := sidelineCommandFromRequest(c.mapFeed.table(), req)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.proposeRepeatable("sideline", sidelineCommand(cmd)); err != nil {
+	if _, err := c.proposeIdempotent("sideline", sidelineCommand(cmd)); err != nil {
 		return nil, err
 	}
-	return &kringv1.SetSidelineResponse{Sidelining: currentSidelines(c.machine.times())}, nil
+	return &kringv1.SetSidelineResponse{Sidelining: currentSidelines(c.fsm.cloneState())}, nil
 }
 
-func currentSidelines(s *state.State) *kringv1.Sidelining { return slow.Current(s.Table, s.Sidelining) }
+func currentSidelines(s *state.State) *kringv1.Sidelining {
+	return slow.ActiveSidelines(s.Table, s.Sidelining)
+}
 
-// operatorsSideline checks a request, and returns its command.
-func operatorsSideline(t *ring.Table, req *kringv1.SetSidelineRequest) (*kringv1.SidelineCommand, error) {
+// sidelineCommandFromRequest checks a request, and returns its command.
+func sidelineCommandFromRequest(t *ring.Table, req *kringv1.SetSidelineRequest) (*kringv1.SidelineCommand, error) {
 	if level := t.Settings.Level; level < ring.SidelineLevel {
 		return nil, kverr.Newf(kverr.UpgradeFirst, "sidelining needs cluster level %d, and the level is %d: once all members run this release, "+
 			"run 'kring level raise'", ring.SidelineLevel, level)
@@ -96,7 +98,7 @@ func operatorsSideline(t *ring.Table, req *kringv1.SetSidelineRequest) (*kringv1
 	cmd := &kringv1.SidelineCommand{ByOperator: true}
 	switch change := req.GetChange().(type) {
 	case *kringv1.SetSidelineRequest_Begin:
-		if m := t.Member(ring.NodeID(change.Begin)); m != nil && !m.Sidelined && !slow.HasRoom(t, m) {
+		if m := t.Member(ring.NodeID(change.Begin)); m != nil && !m.Sidelined && !slow.CanSideline(t, m) {
 			return nil, kverr.Newf(kverr.Conflict, "too many nodes would be sidelined with %s: take another one back first; 'kring sideline' lists them", m.Node)
 		}
 		cmd.Change = &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{
@@ -113,7 +115,7 @@ func operatorsSideline(t *ring.Table, req *kringv1.SetSidelineRequest) (*kringv1
 }
 
 // sidelining returns what is stored about slow nodes, perhaps nil. The result must not be modified.
-func (m *machine) sidelining() *kringv1.Sidelining {
+func (m *stateMachine) sidelining() *kringv1.Sidelining {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Sidelining

@@ -26,10 +26,10 @@ func TestSkewedNodesDoNotLead(t *testing.T) {
 			for n, skew := range []time.Duration{0, 900 * time.Millisecond, 1100 * time.Millisecond, -10 * time.Second} {
 				b := beatOf(n+1, 1)
 				b.UnixNanos = after(at).Add(own + skew).UnixNano()
-				require.NoError(t, h.heard(b, after(at)))
+				require.NoError(t, h.recordHeartbeat(b, after(at)))
 			}
 		}
-		v := h.view(table, gossipAlive, after(1000))
+		v := h.healthView(table, gossipAlive, after(1000))
 		var may []bool
 		for i := range table.Members {
 			may = append(may, v.MayBePrimary(&table.Members[i]))
@@ -39,5 +39,5 @@ func TestSkewedNodesDoNotLead(t *testing.T) {
 
 	h := listener()
 	beats(t, h, 0, 1000, func(r *kringv1.HeartbeatRequest) { r.UnixNanos = 0 }, 1, 2, 3, 4)
-	require.True(t, h.view(table, gossipAlive, after(1000)).MayBePrimary(&table.Members[0]), "a release that tells no time")
+	require.True(t, h.healthView(table, gossipAlive, after(1000)).MayBePrimary(&table.Members[0]), "a release that tells no time")
 }

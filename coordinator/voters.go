@@ -16,21 +16,21 @@ import (
 
 const maxCoordinators = 9 // more would only make decisions slower
 
-// changeVoters runs on the leader until ctx ends. It gives added coordinators their votes when they have caught
+// runVoterChanges runs on the leader until ctx ends. It gives added coordinators their votes when they have caught
 // up, and removes those that have to leave. Every step follows from raft's configuration and the state, so any leader
-// continues the work. changeVoters waits for raft, so it has its own goroutine.
-func (c *Coordinator) changeVoters(ctx context.Context) {
-	ticks := time.Tick(leadEvery)
-	said := ""
+// continues the work. runVoterChanges waits for raft, so it has its own goroutine.
+func (c *Coordinator) runVoterChanges(ctx context.Context) {
+	ticks := time.Tick(leaderTickInterval)
+	lastLogged := ""
 	for {
-		if c.led.Load() {
+		if c.leaderReady.Load() {
 			err := c.takeVoterStep()
-			if err != nil && err.Error() != said && c.consensus.Leading() {
+			if err != nil && err.Error() != lastLogged && c.consensus.Leading() {
 				c.cfg.Logger.Warn("could not change the coordinators", "error", err)
-				said = err.Error()
+				lastLogged = err.Error()
 			}
 			if err == nil {
-				said = ""
+				lastLogged = ""
 			}
 		}
 		select {
@@ -47,18 +47,18 @@ func (c *Coordinator) takeVoterStep() error {
 	if err != nil {
 		return err
 	}
-	seen := c.coordinatorsNow()
-	if moved, ok := readdress(servers, seen); ok {
-		return c.readdress(moved)
+	seen := c.gossipCoordinators()
+	if moved, ok := nextAddressChange(servers, seen); ok {
+		return c.updateRaftAddress(moved)
 	}
-	due := nextVoterStep(servers, c.machine.leaving(), seen)
-	switch due.what {
+	due := nextVoterStep(servers, c.fsm.leavingCoordinators(), seen)
+	switch due.kind {
 	case voterPromote:
-		return c.promote(due.server)
-	case voterConfirm:
+		return c.promoteToVoter(due.server)
+	case voterConfirmRemoval:
 		return c.confirmLeaving(due.server)
 	case voterRemove:
-		return c.takeOut(due.server)
+		return c.removeFromRaft(due.server)
 	}
 	return nil
 }
@@ -68,12 +68,12 @@ type voterStepKind uint8
 const (
 	voterNothing voterStepKind = iota
 	voterPromote
-	voterConfirm // its replacement votes, so it leaves permanently
+	voterConfirmRemoval // its replacement votes, so it leaves permanently
 	voterRemove
 )
 
 type voterStep struct {
-	what   voterStepKind
+	kind   voterStepKind
 	server raft.Server
 }
 
@@ -92,7 +92,7 @@ func nextVoterStep(servers []raft.Server, leavers map[string]state.Leaving, seen
 		case leaves && l.After == "":
 			return voterStep{voterRemove, s}
 		case leaves && votes[l.After]:
-			return voterStep{voterConfirm, s}
+			return voterStep{voterConfirmRemoval, s}
 		case s.Suffrage != raft.Voter && m.Alive && !m.Leaving && m.Disk == gossip.DiskUsed && m.RaftAddress == string(s.Address):
 			return voterStep{voterPromote, s}
 		}
@@ -100,12 +100,12 @@ func nextVoterStep(servers []raft.Server, leavers map[string]state.Leaving, seen
 	return voterStep{}
 }
 
-func (c *Coordinator) promote(s raft.Server) error {
+func (c *Coordinator) promoteToVoter(s raft.Server) error {
 	if err := c.consensus.Promote(s); err != nil {
 		return fmt.Errorf("give %s its vote: %w", s.ID, err)
 	}
 	c.cfg.Logger.Info("a coordinator has caught up and votes", "id", s.ID, "raft", s.Address)
-	return c.proposeCoordinator(&kringv1.ChangeCoordinatorCommand{
+	return c.proposeCoordinatorChange(&kringv1.ChangeCoordinatorCommand{
 		Id: string(s.ID), Kind: kringv1.ChangeCoordinatorCommand_KIND_VOTES,
 	})
 }
@@ -113,16 +113,16 @@ func (c *Coordinator) promote(s raft.Server) error {
 // confirmLeaving makes the removal of a replaced coordinator final before it is carried out. Otherwise a later removal
 // of the new coordinator would bring the old one back.
 func (c *Coordinator) confirmLeaving(s raft.Server) error {
-	if err := c.checkRest(string(s.ID), false); err != nil {
+	if err := c.checkQuorumWithout(string(s.ID), false); err != nil {
 		return err
 	}
-	return c.proposeCoordinator(&kringv1.ChangeCoordinatorCommand{
+	return c.proposeCoordinatorChange(&kringv1.ChangeCoordinatorCommand{
 		Id: string(s.ID), Kind: kringv1.ChangeCoordinatorCommand_KIND_LEAVES,
 	})
 }
 
-// takeOut removes a coordinator. If it is this one, takeOut hands over the leadership, and the next leader removes it.
-func (c *Coordinator) takeOut(s raft.Server) error {
+// removeFromRaft removes a coordinator. If it is this one, removeFromRaft hands over the leadership, and the next leader removes it.
+func (c *Coordinator) removeFromRaft(s raft.Server) error {
 	if string(s.ID) == c.cfg.ID {
 		c.cfg.Logger.Info("this coordinator will be removed: it hands over the leadership first")
 		if err := c.consensus.TransferLeadership(); err != nil {
@@ -137,15 +137,15 @@ func (c *Coordinator) takeOut(s raft.Server) error {
 	return nil
 }
 
-func (c *Coordinator) proposeCoordinator(cmd *kringv1.ChangeCoordinatorCommand) error {
-	_, err := c.proposeRepeatable("change_coordinator", &kringv1.CoordinatorCommand{
+func (c *Coordinator) proposeCoordinatorChange(cmd *kringv1.ChangeCoordinatorCommand) error {
+	_, err := c.proposeIdempotent("change_coordinator", &kringv1.CoordinatorCommand{
 		Command: &kringv1.CoordinatorCommand_ChangeCoordinator{ChangeCoordinator: cmd},
 	})
 	return err
 }
 
-// coordinatorsNow returns the coordinators that gossip knows, by id.
-func (c *Coordinator) coordinatorsNow() map[string]gossip.Member {
+// gossipCoordinators returns the coordinators that gossip knows, by id.
+func (c *Coordinator) gossipCoordinators() map[string]gossip.Member {
 	out := map[string]gossip.Member{}
 	for _, m := range c.cfg.Gossip.Members() {
 		if m.Role == gossip.RoleCoordinator {
@@ -155,18 +155,18 @@ func (c *Coordinator) coordinatorsNow() map[string]gossip.Member {
 	return out
 }
 
-// checkRest returns an error if the other coordinators could decide nothing without the voter id. Gossip may be wrong
-// about which of them are alive: with force, checkRest does not require live ones.
-func (c *Coordinator) checkRest(id string, force bool) error {
+// checkQuorumWithout returns an error if the other coordinators could decide nothing without the voter id. Gossip may be wrong
+// about which of them are alive: with force, checkQuorumWithout does not require live ones.
+func (c *Coordinator) checkQuorumWithout(id string, force bool) error {
 	servers, err := c.consensus.Servers()
 	if err != nil {
 		return err
 	}
-	return checkRest(servers, c.machine.leaving(), c.coordinatorsNow(), id, force)
+	return checkQuorumWithout(servers, c.fsm.leavingCoordinators(), c.gossipCoordinators(), id, force)
 }
 
-// checkRest is the pure part of the method with this name. It treats other coordinators that have to leave as gone.
-func checkRest(servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member, id string, force bool) error {
+// checkQuorumWithout is the pure part of the method with this name. It treats other coordinators that have to leave as gone.
+func checkQuorumWithout(servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member, id string, force bool) error {
 	voters, living, voted := 0, 0, false
 	for _, s := range servers {
 		_, leaves := leavers[string(s.ID)]
@@ -194,8 +194,8 @@ func checkRest(servers []raft.Server, leavers map[string]state.Leaving, seen map
 	return nil
 }
 
-// leaving returns a copy of the coordinators that have left or have to leave.
-func (m *machine) leaving() map[string]state.Leaving {
+// leavingCoordinators returns a copy of the coordinators that have left or have to leave.
+func (m *stateMachine) leavingCoordinators() map[string]state.Leaving {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.state.Leaving)

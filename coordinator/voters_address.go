@@ -8,13 +8,13 @@ import (
 	"github.com/kringdb/kring/coordinator/gossip"
 )
 
-// readdress returns the next change that brings the addresses in raft's configuration up to date with gossip.
+// nextAddressChange returns the next change that brings the addresses in raft's configuration up to date with gossip.
 // Coordinators of earlier releases use these addresses. All coordinators use them while gossip knows none. readdress is
 // a pure function.
 //
 // Raft refuses a configuration in which two coordinators have the same address. Coordinators may have exchanged their
 // addresses, so readdress first takes an address away from its old owner.
-func readdress(servers []raft.Server, seen map[string]gossip.Member) (raft.Server, bool) {
+func nextAddressChange(servers []raft.Server, seen map[string]gossip.Member) (raft.Server, bool) {
 	holders := map[raft.ServerAddress]raft.Server{}
 	for _, s := range servers {
 		holders[s.Address] = s
@@ -33,20 +33,22 @@ func readdress(servers []raft.Server, seen map[string]gossip.Member) (raft.Serve
 		if h := seen[string(holder.ID)]; h.Alive && h.RaftAddress == m.RaftAddress {
 			continue // both claim it, and one is wrong
 		}
-		holder.Address = noAddress(holder.ID)
+		holder.Address = placeholderAddress(holder.ID)
 		return holder, true
 	}
 	return raft.Server{}, false
 }
 
-// noAddress returns an address that no coordinator has: the domain .invalid is reserved for names that do not exist.
-func noAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(id) + ".invalid:1" }
+// placeholderAddress returns an address that no coordinator has: the domain .invalid is reserved for names that do not exist.
+func placeholderAddress(id raft.ServerID) raft.ServerAddress {
+	return raft.ServerAddress(id) + ".invalid:1"
+}
 
-func (c *Coordinator) readdress(s raft.Server) error {
-	if err := c.consensus.Readdress(s); err != nil {
+func (c *Coordinator) updateRaftAddress(s raft.Server) error {
+	if err := c.consensus.UpdateAddress(s); err != nil {
 		return fmt.Errorf("change the address of %s to %s: %w", s.ID, s.Address, err)
 	}
-	if s.Address != noAddress(s.ID) {
+	if s.Address != placeholderAddress(s.ID) {
 		c.cfg.Logger.Info("a coordinator has a new address", "id", s.ID, "raft", s.Address)
 	}
 	return nil

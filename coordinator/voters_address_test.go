@@ -32,7 +32,7 @@ func TestReaddress(t *testing.T) {
 		}
 		var changes []string
 		for range 10 {
-			s, ok := readdress(servers, seen)
+			s, ok := nextAddressChange(servers, seen)
 			if !ok {
 				break
 			}

@@ -16,25 +16,25 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-const askPeerTimeout = time.Second // of one request to another coordinator
+const peerRequestTimeout = time.Second // of one request to another coordinator
 
 func (s server) ListCoordinators(ctx context.Context, req *kringv1.ListCoordinatorsRequest) (*kringv1.ListCoordinatorsResponse, error) {
-	resp, err := onLeader(ctx, s.Coordinator, "ListCoordinators", req, s.listCoordinators, peer.ListCoordinators)
-	if err == nil || ctx.Err() != nil || forwarded(ctx) {
+	resp, err := runOnLeader(ctx, s.Coordinator, "ListCoordinators", req, s.listCoordinators, peerClient.ListCoordinators)
+	if err == nil || ctx.Err() != nil || isForwarded(ctx) {
 		return resp, err
 	}
-	if resp := s.listOfOthers(ctx, req); resp != nil {
+	if resp := s.fetchListFromPeers(ctx, req); resp != nil {
 		return resp, nil
 	}
 	return s.coordinatorList(ctx, "")
 }
 
-// listOfOthers asks all other coordinators, because one of them may lead. While its disk hangs or while it is cut off,
-// this coordinator does not know the leader. listOfOthers returns nil if none of them leads.
-func (c *Coordinator) listOfOthers(ctx context.Context, req *kringv1.ListCoordinatorsRequest) *kringv1.ListCoordinatorsResponse {
-	ctx, cancel := context.WithTimeout(c.forwarding(ctx), askPeerTimeout)
+// fetchListFromPeers asks all other coordinators, because one of them may lead. While its disk hangs or while it is cut off,
+// this coordinator does not know the leader. fetchListFromPeers returns nil if none of them leads.
+func (c *Coordinator) fetchListFromPeers(ctx context.Context, req *kringv1.ListCoordinatorsRequest) *kringv1.ListCoordinatorsResponse {
+	ctx, cancel := context.WithTimeout(c.forwardingContext(ctx), peerRequestTimeout)
 	defer cancel()
-	others := c.coordinatorsNow()
+	others := c.gossipCoordinators()
 	answers := make(chan *kringv1.ListCoordinatorsResponse, len(others))
 	asked := 0
 	for id, m := range others {
@@ -65,15 +65,15 @@ func (c *Coordinator) listOfOthers(ctx context.Context, req *kringv1.ListCoordin
 }
 
 func (s server) AddCoordinator(ctx context.Context, req *kringv1.AddCoordinatorRequest) (*kringv1.AddCoordinatorResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "AddCoordinator", req, s.addCoordinator, peer.AddCoordinator)
+	return runOperatorChange(ctx, s.Coordinator, "AddCoordinator", req, s.addCoordinator, peerClient.AddCoordinator)
 }
 
 func (s server) RemoveCoordinator(ctx context.Context, req *kringv1.RemoveCoordinatorRequest) (*kringv1.RemoveCoordinatorResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "RemoveCoordinator", req, s.removeCoordinator, peer.RemoveCoordinator)
+	return runOperatorChange(ctx, s.Coordinator, "RemoveCoordinator", req, s.removeCoordinator, peerClient.RemoveCoordinator)
 }
 
 func (s server) ReplaceCoordinator(ctx context.Context, req *kringv1.ReplaceCoordinatorRequest) (*kringv1.ReplaceCoordinatorResponse, error) {
-	return operatorsChange(ctx, s.Coordinator, "ReplaceCoordinator", req, s.replaceCoordinator, peer.ReplaceCoordinator)
+	return runOperatorChange(ctx, s.Coordinator, "ReplaceCoordinator", req, s.replaceCoordinator, peerClient.ReplaceCoordinator)
 }
 
 func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStateRequest) (*kringv1.GetCoordinatorStateResponse, error) {
@@ -82,9 +82,9 @@ func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStat
 		return nil, err
 	}
 	resp := &kringv1.GetCoordinatorStateResponse{
-		Id: s.cfg.ID, ClusterId: s.machine.clusterID(), AppliedIndex: s.consensus.AppliedIndex(), Removed: s.machine.gone(),
-		Concerns: s.ownConcerns(servers), UnixNanos: wallNow(time.Now()).UnixNano(),
-		StallMicros: uint32(min(s.beats.stalls.Mean(reportedWindow, time.Now()), time.Hour).Microseconds()) + 1,
+		Id: s.cfg.ID, ClusterId: s.fsm.clusterID(), AppliedIndex: s.consensus.AppliedIndex(), Removed: s.fsm.removedCoordinators(),
+		Concerns: s.localConcerns(servers), UnixNanos: wallNow(time.Now()).UnixNano(),
+		StallMicros: uint32(min(s.heartbeats.stallMeter.MeanLag(stallReportWindow, time.Now()), time.Hour).Microseconds()) + 1,
 	}
 	for _, other := range servers {
 		resp.Members = append(resp.Members, string(other.ID))
@@ -92,7 +92,7 @@ func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStat
 	return resp, nil
 }
 
-func (m *machine) gone() []string {
+func (m *stateMachine) removedCoordinators() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Gone()
@@ -113,7 +113,7 @@ func (c *Coordinator) coordinatorList(ctx context.Context, leader string) (*krin
 	if err != nil {
 		return nil, err
 	}
-	list := statuses(servers, c.machine.leaving(), c.coordinatorsNow(), leader)
+	list := coordinatorStatuses(servers, c.fsm.leavingCoordinators(), c.gossipCoordinators(), leader)
 	var asking sync.WaitGroup
 	for _, s := range list {
 		if s.GetId() == c.cfg.ID {
@@ -121,18 +121,18 @@ func (c *Coordinator) coordinatorList(ctx context.Context, leader string) (*krin
 		} else if s.GetAlive() && s.GetAddress() != "" {
 			asking.Go(func() {
 				// A coordinator that does not answer is listed without an index.
-				if state, err := c.askCoordinator(ctx, s.GetAddress()); err == nil && state.GetId() == s.GetId() {
+				if state, err := c.fetchPeerState(ctx, s.GetAddress()); err == nil && state.GetId() == s.GetId() {
 					s.AppliedIndex = state.GetAppliedIndex()
 				}
 			})
 		}
 	}
 	asking.Wait()
-	return &kringv1.ListCoordinatorsResponse{Coordinators: list, ClusterId: c.machine.clusterID()}, nil
+	return &kringv1.ListCoordinatorsResponse{Coordinators: list, ClusterId: c.fsm.clusterID()}, nil
 }
 
-// statuses returns raft's servers and the live coordinators that wait to be added, sorted by id. It is a pure function.
-func statuses(servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member, leader string) []*kringv1.CoordinatorStatus {
+// coordinatorStatuses returns raft's servers and the live coordinators that wait to be added, sorted by id. It is a pure function.
+func coordinatorStatuses(servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member, leader string) []*kringv1.CoordinatorStatus {
 	var out []*kringv1.CoordinatorStatus
 	in := map[string]bool{}
 	for _, s := range servers {
@@ -141,7 +141,7 @@ func statuses(servers []raft.Server, leavers map[string]state.Leaving, seen map[
 		l, leaves := leavers[id]
 		m := seen[id]
 		address := string(s.Address)
-		if s.Address == noAddress(s.ID) {
+		if s.Address == placeholderAddress(s.ID) {
 			address = m.RaftAddress
 		}
 		out = append(out, &kringv1.CoordinatorStatus{
@@ -161,33 +161,33 @@ func statuses(servers []raft.Server, leavers map[string]state.Leaving, seen map[
 	return out
 }
 
-func (c *Coordinator) askCoordinator(ctx context.Context, address string) (*kringv1.GetCoordinatorStateResponse, error) {
+func (c *Coordinator) fetchPeerState(ctx context.Context, address string) (*kringv1.GetCoordinatorStateResponse, error) {
 	client, err := c.connections.client(address)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askPeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
 	defer cancel()
-	return client.GetCoordinatorState(c.forwarding(ctx), &kringv1.GetCoordinatorStateRequest{})
+	return client.GetCoordinatorState(c.forwardingContext(ctx), &kringv1.GetCoordinatorStateRequest{})
 }
 
 // addCoordinator adds a fresh coordinator, at first without a vote. It runs only on the leader.
 func (c *Coordinator) addCoordinator(ctx context.Context, req *kringv1.AddCoordinatorRequest) (*kringv1.AddCoordinatorResponse, error) {
-	c.voting.Lock()
-	defer c.voting.Unlock()
-	servers, err := c.takeIn(ctx, req.GetId())
+	c.voterChangeMu.Lock()
+	defer c.voterChangeMu.Unlock()
+	servers, err := c.addNonvoter(ctx, req.GetId())
 	if err != nil {
 		return nil, err
 	}
 	resp := &kringv1.AddCoordinatorResponse{}
-	if n := countAfter(servers, c.machine.leaving(), req.GetId(), ""); n%2 == 0 {
-		resp.Warnings = append(resp.Warnings, evenWarning(n))
+	if n := coordinatorCountAfter(servers, c.fsm.leavingCoordinators(), req.GetId(), ""); n%2 == 0 {
+		resp.Warnings = append(resp.Warnings, evenCountWarning(n))
 	}
 	return resp, nil
 }
 
-// takeIn adds a coordinator to raft's configuration. It returns raft's servers from before the change.
-func (c *Coordinator) takeIn(ctx context.Context, id string) ([]raft.Server, error) {
+// addNonvoter adds a coordinator to raft's configuration. It returns raft's servers from before the change.
+func (c *Coordinator) addNonvoter(ctx context.Context, id string) ([]raft.Server, error) {
 	if err := c.checkLeading(); err != nil {
 		return nil, err
 	}
@@ -195,16 +195,16 @@ func (c *Coordinator) takeIn(ctx context.Context, id string) ([]raft.Server, err
 	if err != nil {
 		return nil, err
 	}
-	seen := c.coordinatorsNow()
-	if m := seen[id]; m.Disk == gossip.DiskUsed && !c.hasState(ctx, m) {
+	seen := c.gossipCoordinators()
+	if m := seen[id]; m.Disk == gossip.DiskUsed && !c.peerHasState(ctx, m) {
 		m.Disk = gossip.DiskUnknown
 		seen[id] = m
 	}
-	m, err := checkNew(id, servers, c.machine.leaving(), seen)
+	m, err := checkNewCoordinator(id, servers, c.fsm.leavingCoordinators(), seen)
 	if err != nil || m.ID == "" {
 		return servers, err
 	}
-	err = c.consensus.Add(raft.ServerID(id), raft.ServerAddress(m.RaftAddress))
+	err = c.consensus.AddNonvoter(raft.ServerID(id), raft.ServerAddress(m.RaftAddress))
 	if err != nil {
 		return nil, err
 	}
@@ -212,15 +212,15 @@ func (c *Coordinator) takeIn(ctx context.Context, id string) ([]raft.Server, err
 	return servers, nil
 }
 
-// hasState asks a coordinator whether its directory holds a cluster's state. For a moment after a start with an empty
+// peerHasState asks a coordinator whether its directory holds a cluster's state. For a moment after a start with an empty
 // directory, gossip may still describe the directory before. A coordinator that does not answer counts as without state.
-func (c *Coordinator) hasState(ctx context.Context, m gossip.Member) bool {
-	answer, err := c.askCoordinator(ctx, m.GRPCAddress)
+func (c *Coordinator) peerHasState(ctx context.Context, m gossip.Member) bool {
+	answer, err := c.fetchPeerState(ctx, m.GRPCAddress)
 	return err == nil && answer.GetId() == m.ID && (answer.GetClusterId() != "" || len(answer.GetMembers()) > 0)
 }
 
-// checkNew returns the member to add, or an empty one if raft's configuration already has it. It is a pure function.
-func checkNew(id string, servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member) (gossip.Member, error) {
+// checkNewCoordinator returns the member to add, or an empty one if raft's configuration already has it. It is a pure function.
+func checkNewCoordinator(id string, servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member) (gossip.Member, error) {
 	none := gossip.Member{}
 	if _, leaves := leavers[id]; leaves {
 		return none, kverr.Newf(kverr.Conflict, "coordinator %s was removed, or has to leave, and ids are not used again: start the new one with "+
@@ -244,7 +244,7 @@ func checkNew(id string, servers []raft.Server, leavers map[string]state.Leaving
 	case m.Rivals > 0:
 		return none, kverr.Retry(kverr.Unavailable, time.Second, "coordinator "+id+" is seen twice: it has just restarted, or two processes share the id")
 	case m.Disk == gossip.DiskUnknown:
-		return none, kverr.Retry(kverr.Unavailable, leadEvery, "coordinator "+id+" does not yet say what is in its directory: ask again")
+		return none, kverr.Retry(kverr.Unavailable, leaderTickInterval, "coordinator "+id+" does not yet say what is in its directory: ask again")
 	case m.Disk == gossip.DiskUsed:
 		return none, kverr.Newf(kverr.Conflict, "coordinator %s has a directory that was used before: start it with an empty one", id)
 	case len(servers) >= maxCoordinators:
@@ -255,37 +255,37 @@ func checkNew(id string, servers []raft.Server, leavers map[string]state.Leaving
 
 // removeCoordinator decides that a coordinator leaves. It runs only on the leader.
 func (c *Coordinator) removeCoordinator(_ context.Context, req *kringv1.RemoveCoordinatorRequest) (*kringv1.RemoveCoordinatorResponse, error) {
-	c.voting.Lock()
-	defer c.voting.Unlock()
+	c.voterChangeMu.Lock()
+	defer c.voterChangeMu.Unlock()
 	if err := c.checkLeading(); err != nil {
 		return nil, err
 	}
-	servers, done, err := c.findOld(req.GetId())
+	servers, done, err := c.findCoordinatorToRemove(req.GetId())
 	if done || err != nil {
 		return &kringv1.RemoveCoordinatorResponse{}, err
 	}
-	if err := c.checkRest(req.GetId(), req.GetForce()); err != nil {
+	if err := c.checkQuorumWithout(req.GetId(), req.GetForce()); err != nil {
 		return nil, err
 	}
-	if err := c.proposeCoordinator(&kringv1.ChangeCoordinatorCommand{
+	if err := c.proposeCoordinatorChange(&kringv1.ChangeCoordinatorCommand{
 		Id: req.GetId(), Kind: kringv1.ChangeCoordinatorCommand_KIND_LEAVES,
 	}); err != nil {
 		return nil, err
 	}
 	resp := &kringv1.RemoveCoordinatorResponse{}
-	if n := countAfter(servers, c.machine.leaving(), "", req.GetId()); n%2 == 0 {
-		resp.Warnings = append(resp.Warnings, evenWarning(n))
+	if n := coordinatorCountAfter(servers, c.fsm.leavingCoordinators(), "", req.GetId()); n%2 == 0 {
+		resp.Warnings = append(resp.Warnings, evenCountWarning(n))
 	}
 	return resp, nil
 }
 
-// findOld checks that the coordinator to remove exists, and returns raft's servers. done means that its removal is
+// findCoordinatorToRemove checks that the coordinator to remove exists, and returns raft's servers. done means that its removal is
 // already decided.
-func (c *Coordinator) findOld(id string) (servers []raft.Server, done bool, err error) {
+func (c *Coordinator) findCoordinatorToRemove(id string) (servers []raft.Server, done bool, err error) {
 	if servers, err = c.consensus.Servers(); err != nil {
 		return nil, false, err
 	}
-	l, leaves := c.machine.leaving()[id]
+	l, leaves := c.fsm.leavingCoordinators()[id]
 	if leaves && l.After == "" {
 		return servers, true, nil
 	}
@@ -298,36 +298,36 @@ func (c *Coordinator) findOld(id string) (servers []raft.Server, done bool, err 
 // replaceCoordinator adds one coordinator and decides that another one leaves once the new one votes. It runs only on
 // the leader.
 func (c *Coordinator) replaceCoordinator(ctx context.Context, req *kringv1.ReplaceCoordinatorRequest) (*kringv1.ReplaceCoordinatorResponse, error) {
-	c.voting.Lock()
-	defer c.voting.Unlock()
+	c.voterChangeMu.Lock()
+	defer c.voterChangeMu.Unlock()
 	if err := c.checkLeading(); err != nil {
 		return nil, err
 	}
-	_, done, err := c.findOld(req.GetOldId())
+	_, done, err := c.findCoordinatorToRemove(req.GetOldId())
 	if err != nil {
 		return nil, err
 	}
-	servers, err := c.takeIn(ctx, req.GetNewId())
+	servers, err := c.addNonvoter(ctx, req.GetNewId())
 	if err != nil {
 		return nil, err
 	}
 	if !done {
-		if err := c.proposeCoordinator(&kringv1.ChangeCoordinatorCommand{
+		if err := c.proposeCoordinatorChange(&kringv1.ChangeCoordinatorCommand{
 			Id: req.GetOldId(), Kind: kringv1.ChangeCoordinatorCommand_KIND_LEAVES, After: req.GetNewId(),
 		}); err != nil {
 			return nil, err
 		}
 	}
 	resp := &kringv1.ReplaceCoordinatorResponse{}
-	if n := countAfter(servers, c.machine.leaving(), req.GetNewId(), req.GetOldId()); n%2 == 0 {
-		resp.Warnings = append(resp.Warnings, evenWarning(n))
+	if n := coordinatorCountAfter(servers, c.fsm.leavingCoordinators(), req.GetNewId(), req.GetOldId()); n%2 == 0 {
+		resp.Warnings = append(resp.Warnings, evenCountWarning(n))
 	}
 	return resp, nil
 }
 
-// countAfter returns how many coordinators there will be after all decided changes, with added and without removed.
+// coordinatorCountAfter returns how many coordinators there will be after all decided changes, with added and without removed.
 // Either may be empty.
-func countAfter(servers []raft.Server, leavers map[string]state.Leaving, added, removed string) int {
+func coordinatorCountAfter(servers []raft.Server, leavers map[string]state.Leaving, added, removed string) int {
 	ids := map[string]bool{}
 	for _, s := range servers {
 		ids[string(s.ID)] = true
@@ -342,6 +342,6 @@ func countAfter(servers []raft.Server, leavers map[string]state.Leaving, added, 
 	return len(ids)
 }
 
-func evenWarning(n int) string {
+func evenCountWarning(n int) string {
 	return fmt.Sprintf("%d coordinators survive the loss of %d, as %d would: use an odd number", n, (n-1)/2, max(n-1, 1))
 }

@@ -64,10 +64,10 @@ func TestNextVoterStep(t *testing.T) {
 		"replaced, the new one votes first": {four, map[string]state.Leaving{"c1": {After: "c4"}}, all, voterPromote, "c4"},
 		"replaced, the new one is not there": {three, map[string]state.Leaving{"c1": {After: "c4"}}, all, voterNothing,
 			""},
-		"replaced": {append(three[:3:3], voter("c4")), map[string]state.Leaving{"c1": {After: "c4"}}, all, voterConfirm, "c1"},
+		"replaced": {append(three[:3:3], voter("c4")), map[string]state.Leaving{"c1": {After: "c4"}}, all, voterConfirmRemoval, "c1"},
 	} {
 		got := nextVoterStep(test.servers, test.leavers, test.seen)
-		require.Equal(t, test.what, got.what, name)
+		require.Equal(t, test.what, got.kind, name)
 		require.EqualValues(t, test.expected, got.server.ID, name)
 	}
 }
@@ -92,7 +92,7 @@ func TestNoMajorityIsGivenAway(t *testing.T) {
 		"all others are leaving":   {servers: three, leavers: map[string]state.Leaving{"c2": {}, "c3": {}}, alive: []string{"c1", "c2", "c3"}, id: "c1", expected: "the last coordinator"},
 		"another is leaving, dead": {servers: three, leavers: map[string]state.Leaving{"c2": {}}, alive: []string{"c1"}, id: "c3"},
 	} {
-		err := checkRest(test.servers, test.leavers, seen(test.alive...), test.id, test.force)
+		err := checkQuorumWithout(test.servers, test.leavers, seen(test.alive...), test.id, test.force)
 		if test.expected == "" {
 			require.NoError(t, err, name)
 			continue
@@ -109,10 +109,10 @@ func TestWhoMayBeAdded(t *testing.T) {
 		change(&m)
 		return map[string]gossip.Member{"c4": m}
 	}
-	got, err := checkNew("c4", servers, nil, fresh(func(*gossip.Member) {}))
+	got, err := checkNewCoordinator("c4", servers, nil, fresh(func(*gossip.Member) {}))
 	require.NoError(t, err)
 	require.Equal(t, "c4", got.ID)
-	got, err = checkNew("c2", servers, nil, nil)
+	got, err = checkNewCoordinator("c2", servers, nil, nil)
 	require.NoError(t, err, "it is in")
 	require.Empty(t, got.ID)
 	many := make([]raft.Server, maxCoordinators)
@@ -130,7 +130,7 @@ func TestWhoMayBeAdded(t *testing.T) {
 		"was removed":    {servers, func(*gossip.Member) {}, map[string]state.Leaving{"c4": {}}, "ids are not used again"},
 		"enough of them": {many, func(*gossip.Member) {}, nil, "are enough"},
 	} {
-		_, err := checkNew("c4", test.servers, test.leavers, fresh(test.change))
+		_, err := checkNewCoordinator("c4", test.servers, test.leavers, fresh(test.change))
 		require.ErrorContains(t, err, test.expected, name)
 	}
 }
@@ -147,7 +147,7 @@ func (c *cluster) join(id string) *process {
 	p.start()
 	for _, other := range c.processes {
 		await.Until(c.t, other.id+" hears of "+id, func() bool {
-			return !other.running() || other.coordinator.coordinatorsNow()[id].Disk == gossip.DiskFresh
+			return !other.running() || other.coordinator.gossipCoordinators()[id].Disk == gossip.DiskFresh
 		})
 	}
 	c.processes = append(c.processes, p)
@@ -257,7 +257,7 @@ func TestCoordinatorsAreAdded(t *testing.T) {
 		})
 		require.NoError(t, c2.talk.SetDisk(gossip.DiskUsed))
 		await.Until(t, "c1 believes that the directory of c2 was used", func() bool {
-			return c.processes[0].coordinator.coordinatorsNow()["c2"].Disk == gossip.DiskUsed
+			return c.processes[0].coordinator.gossipCoordinators()["c2"].Disk == gossip.DiskUsed
 		})
 		_, err = c.processes[0].coordinatorsClient().AddCoordinator(timeout(t), &kringv1.AddCoordinatorRequest{Id: "c2"})
 		statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err)) // c2 itself knows better
@@ -338,7 +338,7 @@ func TestRemovedWhileAway(t *testing.T) {
 		away := c.followers()[0]
 		away.halt()
 		await.Until(t, "its death is known", func() bool {
-			return !c.leader().coordinator.coordinatorsNow()[away.id].Alive
+			return !c.leader().coordinator.gossipCoordinators()[away.id].Alive
 		})
 		other := c.followers()[0]
 		_, err := c.remove(c.leader(), other.id)

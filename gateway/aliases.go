@@ -6,9 +6,9 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/admin"
 )
 
-// What a gateway needs from its Config.Client. *client.Client implements all of these.
+// What a gateway needs from its Config.ClientName. *client.Client implements all of these.
 type (
-	// Backend has the calls that every Config.Client must have: KV and Cluster.
+	// Backend has the calls that every Config.ClientName must have: KV and Cluster.
 	Backend = core.Backend
 	// KV has the calls that read and write one key.
 	KV = core.KV

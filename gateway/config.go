@@ -24,7 +24,7 @@ const (
 	// MaxAttributeBytes bounds Content-Type, Content-Encoding and Kring-Meta-* of one value together. A name counts
 	// without its prefix Kring-Meta-.
 	MaxAttributeBytes = web.MaxAttributeBytes
-	largestValueBytes = 16 << 20 // upper limit of Config.MaxValueBytes
+	valueBytesCeiling = 16 << 20 // upper limit of Config.MaxValueBytes
 )
 
 // Config says what a gateway serves, and sets its limits. Start with DefaultConfig, and set ID, Listener and Client.
@@ -112,7 +112,7 @@ func DefaultConfig() Config {
 	shared, rest := core.DefaultConfig(), web.DefaultConfig()
 	return Config{
 		Version:         shared.Version,
-		HeartbeatEvery:  shared.HeartbeatEvery,
+		HeartbeatEvery:  shared.HeartbeatInterval,
 		MaxValueBytes:   shared.MaxValueBytes,
 		MaxTimeout:      shared.MaxTimeout,
 		MaxInFlight:     shared.MaxInFlight,
@@ -144,8 +144,8 @@ func (c *Config) Validate() error {
 	check(c.ID != "", "ID is empty: give the gateway a name, such as g1")
 	check(c.Listener != nil, "Listener is nil: bind one first")
 	check(c.Client != nil, "Client is nil: open one first")
-	check(c.MaxValueBytes > 0 && c.MaxValueBytes <= largestValueBytes,
-		"MaxValueBytes is %d: set 1 to %d", c.MaxValueBytes, largestValueBytes)
+	check(c.MaxValueBytes > 0 && c.MaxValueBytes <= valueBytesCeiling,
+		"MaxValueBytes is %d: set 1 to %d", c.MaxValueBytes, valueBytesCeiling)
 	check(c.DefaultTimeout >= 0 && c.DefaultTimeout <= c.MaxTimeout,
 		"DefaultTimeout is %v: set 0 to MaxTimeout (%v)", c.DefaultTimeout, c.MaxTimeout)
 	check(c.MaxTimeout > 0, "MaxTimeout is %v: set a minute", c.MaxTimeout)
@@ -169,11 +169,11 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-func (c *Config) forCore() core.Config {
+func (c *Config) coreConfig() core.Config {
 	return core.Config{
 		ID: c.ID, AdvertiseAddress: c.AdvertiseAddress, Version: c.Version, Client: c.Client, Secure: c.Secure,
-		Heartbeat: c.Heartbeat, HeartbeatEvery: c.HeartbeatEvery, Concerns: c.Concerns, AskAccess: c.AskAccess,
-		AuditWrites: c.AuditWrites, NoteBusy: c.NoteBusy,
+		Heartbeat: c.Heartbeat, HeartbeatInterval: c.HeartbeatEvery, Concerns: c.Concerns, FetchAccess: c.AskAccess,
+		AuditWrites: c.AuditWrites, ReportRates: c.NoteBusy,
 		Logger: c.Logger, Registry: c.Registry,
 		Limits: core.Limits{
 			MaxValueBytes: c.MaxValueBytes, MaxBodyBytes: c.MaxBodyBytes, MaxAnswerBytes: c.MaxAnswerBytes,
@@ -185,7 +185,7 @@ func (c *Config) forCore() core.Config {
 	}
 }
 
-func (c *Config) forWeb() web.Config {
+func (c *Config) webConfig() web.Config {
 	return web.Config{
 		Address: c.Listener.Addr(), AdvertiseAddress: c.AdvertiseAddress,
 		AllowedHosts: c.AllowedHosts, AllowedOrigins: c.AllowedOrigins, TrustedProxies: c.TrustedProxies,

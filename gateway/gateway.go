@@ -25,22 +25,22 @@ func New(config Config) (*Gateway, error) {
 	if config.AdvertiseAddress == "" {
 		config.AdvertiseAddress = config.Listener.Addr().String()
 	}
-	shared, err := core.New(config.forCore())
+	shared, err := core.New(config.coreConfig())
 	if err != nil {
 		return nil, err
 	}
-	rest, err := web.New(shared, config.forWeb())
+	rest, err := web.New(shared, config.webConfig())
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{core: shared, web: rest, ports: []core.Port{{Door: rest, Listener: config.Listener}}}
+	g := &Gateway{core: shared, web: rest, ports: []core.Port{{Frontend: rest, Listener: config.Listener}}}
 	if config.RedisListener == nil && config.RedisTLSListener == nil {
 		return g, nil
 	}
-	door := redis.New(shared, redis.Config{AllowFlush: config.RedisAllowFlush, KeyOrder: config.RedisKeyOrder})
+	frontend := redis.New(shared, redis.Config{AllowFlush: config.RedisAllowFlush, KeyOrder: config.RedisKeyOrder})
 	for _, l := range []net.Listener{config.RedisListener, config.RedisTLSListener} {
 		if l != nil {
-			g.ports = append(g.ports, core.Port{Door: door, Listener: l})
+			g.ports = append(g.ports, core.Port{Frontend: frontend, Listener: l})
 		}
 	}
 	return g, nil

@@ -64,7 +64,7 @@ func TestEverySettingReachesItsPart(t *testing.T) {
 	}
 	config.Listener, config.Client, config.Control = listen(t), new(Opening), new(client.Coordinators)
 	config.Debug, config.Dev, config.Logger, config.Registry = http.NewServeMux(), http.NewServeMux(), slog.Default(), prometheus.NewRegistry()
-	for _, part := range []reflect.Value{reflect.ValueOf(config.forCore()), reflect.ValueOf(config.forWeb())} {
+	for _, part := range []reflect.Value{reflect.ValueOf(config.coreConfig()), reflect.ValueOf(config.webConfig())} {
 		for _, f := range reflect.VisibleFields(part.Type()) {
 			got := part.FieldByIndex(f.Index)
 			require.False(t, got.IsZero(), f.Name)

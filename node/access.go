@@ -33,7 +33,7 @@ func callerOf(ctx context.Context) *caller {
 // returned context has.
 func (n *Node) checkToken(ctx context.Context, token string, needs guard.Token) (context.Context, error) {
 	c := &caller{node: n, token: access.Finder{Secret: token}}
-	h, err := c.holder()
+	h, err := c.currentRights()
 	if err != nil {
 		return ctx, err
 	}
@@ -43,31 +43,31 @@ func (n *Node) checkToken(ctx context.Context, token string, needs guard.Token) 
 	return context.WithValue(ctx, callerKey{}, c), nil
 }
 
-// audit logs at most one refused call a second. Administrators change nothing here.
-func (n *Node) audit(ctx context.Context, method string, caller guard.Caller, err error) {
-	n.refusals.Do(func() {
-		n.log.Warn("refused a call", "audit", true, "method", path.Base(method), "by", caller.Name(n.access.Load().NameOf),
+// logRefusedCall logs at most one refused call a second. Administrators change nothing here.
+func (n *Node) logRefusedCall(ctx context.Context, method string, caller guard.Caller, err error) {
+	n.refusalLogLimiter.Do(func() {
+		n.log.Warn("refused a call", "audit", true, "method", path.Base(method), "by", caller.Name(n.accessList.Load().NameOf),
 			"from", guard.AddressOf(ctx), "reason", err)
 	})
 }
 
-// learnAccess takes the list of tokens from an answer to a heartbeat.
-func (n *Node) learnAccess(answer *kringv1.HeartbeatResponse) {
-	before := n.access.Load()
+// updateAccessList takes the list of tokens from an answer to a heartbeat.
+func (n *Node) updateAccessList(answer *kringv1.HeartbeatResponse) {
+	before := n.accessList.Load()
 	if before == nil && answer.GetSetBack() { // the coordinators' list may have revoked tokens
-		if kept := n.knownAccess().GetList(); kept != nil {
+		if kept := n.lastKnownAccessList().GetList(); kept != nil {
 			answer.Access = kept
 		}
 	}
-	access.Learn(&n.access, answer)
-	if n.access.Load() != before {
-		wake(n.newAccess)
+	access.Learn(&n.accessList, answer)
+	if n.accessList.Load() != before {
+		wake(n.accessChanged)
 	}
 }
 
-// keepAccess stores every new list of tokens on disk until ctx ends. Heartbeats do not wait for the disk.
-func (n *Node) keepAccess(ctx context.Context) {
-	keeper := n.abilities.access
+// persistAccessLoop stores every new list of tokens on disk until ctx ends. Heartbeats do not wait for the disk.
+func (n *Node) persistAccessLoop(ctx context.Context) {
+	keeper := n.capabilities.accessKeeper
 	if keeper == nil {
 		return
 	}
@@ -75,9 +75,9 @@ func (n *Node) keepAccess(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.newAccess:
+		case <-n.accessChanged:
 		}
-		known := n.access.Load().Known()
+		known := n.accessList.Load().Known()
 		known.ClusterId = n.clusterID()
 		b, err := proto.Marshal(known)
 		if err == nil {
@@ -89,13 +89,13 @@ func (n *Node) keepAccess(ctx context.Context) {
 	}
 }
 
-// knownAccess returns the list of tokens that the coordinators sent last, perhaps before this start of the node. It
+// lastKnownAccessList returns the list of tokens that the coordinators sent last, perhaps before this start of the node. It
 // returns nil if the node does not know the list.
-func (n *Node) knownAccess() *kringv1.KnownAccess {
-	if list := n.access.Load(); list != nil {
+func (n *Node) lastKnownAccessList() *kringv1.KnownAccess {
+	if list := n.accessList.Load(); list != nil {
 		return list.Known()
 	}
-	keeper := n.abilities.access
+	keeper := n.capabilities.accessKeeper
 	if keeper == nil {
 		return nil
 	}
@@ -118,25 +118,25 @@ func (n *Node) GetAccess(_ context.Context, req *kringv1.GetAccessRequest) (*kri
 	if own := n.cfg.Store.Identity().ClusterID; req.GetClusterId() != own {
 		return nil, kverr.ToGRPC(kverr.Newf(kverr.WrongCluster, "the call is for cluster %s, this node belongs to cluster %s", req.GetClusterId(), own))
 	}
-	return &kringv1.GetAccessResponse{Access: n.knownAccess()}, nil
+	return &kringv1.GetAccessResponse{Access: n.lastKnownAccessList()}, nil
 }
 
-// holder returns the present rights of the caller. They end when the token is revoked or expires.
-func (c *caller) holder() (*access.Holder, error) {
-	list := c.node.access.Load()
+// currentRights returns the present rights of the caller. They end when the token is revoked or expires.
+func (c *caller) currentRights() (*access.Holder, error) {
+	list := c.node.accessList.Load()
 	if list == nil {
 		return nil, kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node has just started, and does not know the tokens yet")
 	}
 	return c.token.Find(list, time.Now())
 }
 
-// check returns an error unless the caller may make this request.
-func (c *caller) check(req *kringv1.Request) error {
-	h, err := c.holder()
+// authorize returns an error unless the caller may make this request.
+func (c *caller) authorize(req *kringv1.Request) error {
+	h, err := c.currentRights()
 	if err != nil {
 		return err
 	}
-	if !c.node.overload.repeats.take(c.token.Secret, req) {
+	if !c.node.overload.repeatCredits.consume(c.token.Secret, req) {
 		if err := h.Take(); err != nil {
 			return err
 		}
@@ -149,11 +149,11 @@ func (c *caller) check(req *kringv1.Request) error {
 		return h.Read(req.Key)
 	case kringv1.Op_OP_TRANSACT:
 		for _, part := range req.Parts {
-			judge := h.Write
+			authorize := h.Write
 			if part.Op == kringv1.Op_OP_GET || part.Op == kringv1.Op_OP_UNSPECIFIED {
-				judge = h.Read
+				authorize = h.Read
 			}
-			if err := judge(part.Key); err != nil {
+			if err := authorize(part.Key); err != nil {
 				return err
 			}
 			if part.Op == kringv1.Op_OP_GET && (req.Reservation != 0 || req.Guarded) && h.Write(part.Key) != nil {

@@ -55,12 +55,12 @@ func TestTokensOutliveARestart(t *testing.T) {
 // TestReservationsNeedTheRightToWrite: a caller that may only read a key cannot delay its writes.
 func TestReservationsNeedTheRightToWrite(t *testing.T) {
 	var n Node
-	access.Learn(&n.access, &kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
+	access.Learn(&n.accessList, &kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
 		{Name: "anonymous", Read: [][]byte{[]byte("public/"), []byte("own/")}, Write: [][]byte{[]byte("own/")}},
 	}}})
 	for key, want := range map[string]uint64{"own/a": 7, "public/a": 0} {
 		req := &kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Reservation: 7, Parts: []*kringv1.Request_Part{{Op: kringv1.Op_OP_GET, Key: []byte(key)}}}
-		require.NoError(t, (&caller{node: &n}).check(req))
+		require.NoError(t, (&caller{node: &n}).authorize(req))
 		require.Equal(t, want, req.GetReservation(), key)
 	}
 }

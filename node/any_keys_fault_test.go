@@ -281,7 +281,7 @@ func TestVirtualLastingLock(t *testing.T) {
 		c.fabric.isolate(string(home.id), true)
 		resume()
 		c.kill(home)
-		c.pass(2 * lastingLock)
+		c.pass(2 * lockAgeForConcern)
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -391,7 +391,7 @@ func TestVirtualManyReadsOfALargeValue(t *testing.T) {
 				values <- v
 			}()
 		}
-		await.Until(t, "all reads wait", func() bool { return c.primary(otherPartition).node.engine.transactions().Waiting == readers })
+		await.Until(t, "all reads wait", func() bool { return c.primary(otherPartition).node.engine.transactionStats().Waiting == readers })
 		before := c.gets.Load()
 		resume()
 		require.NoError(t, <-done)

@@ -31,7 +31,7 @@ func TestVirtualTransactionBeforeThePartitionMap(t *testing.T) {
 	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
 		s, r := &session{node: c.primary(homePartition).node}, &request{mutation: new(mutation)}
 		refusal := s.admit(r, c.transaction(partOf(kringv1.Op_OP_PUT, c.a, nil), partOf(kringv1.Op_OP_PUT, c.b, nil)), 0, 0)
-		s.node.discharge(r)
+		s.node.releaseInFlight(r)
 		require.NotNil(t, refusal, "the entry of the home has %d keys", len(r.mutation.entry.Parts))
 		require.Equal(t, kverr.Unavailable, refusal.Code)
 	})
@@ -79,19 +79,19 @@ func TestVirtualUnreadReadsUnderLocks(t *testing.T) {
 			frame.Requests = append(frame.Requests, c.transaction(partOf(kringv1.Op_OP_GET, c.a, nil), partOf(kringv1.Op_OP_GET, c.b, nil)))
 		}
 		s := &session{node: n, sending: true} // as if the client had blocked a send
-		s.sent.L = &s.mu
+		s.sentCond.L = &s.mu
 		var handling sync.WaitGroup
-		handling.Go(func() { s.handle(frame) })
+		handling.Go(func() { s.handleFrame(frame) })
 		defer handling.Wait()
 		defer s.close()
 		kept, last := 0, kverr.Code(0)
 		await.Until(t, "all requests are answered", func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if len(s.out) < len(frame.Requests) {
+			if len(s.sendQueue) < len(frame.Requests) {
 				return false
 			}
-			kept, last = s.outBytes, s.out[len(s.out)-1].response.GetCode()
+			kept, last = s.sendQueueBytes, s.sendQueue[len(s.sendQueue)-1].response.GetCode()
 			return true
 		})
 		require.Less(t, kept, n.cfg.MaxInFlightBytes+2*size)
@@ -107,6 +107,6 @@ func TestSizeOfTransaction(t *testing.T) {
 		{Attributes: &kringv1.Attributes{Metadata: map[string]string{"name": strings.Repeat("x", size)}}},
 		{Condition: &kringv1.Condition{IfNotVersions: make([]uint64, size)}},
 	} {
-		require.GreaterOrEqual(t, sizeOf(&kringv1.Request{Parts: []*kringv1.Request_Part{part}}), size)
+		require.GreaterOrEqual(t, requestBytes(&kringv1.Request{Parts: []*kringv1.Request_Part{part}}), size)
 	}
 }

@@ -72,7 +72,7 @@ func (c *cluster) nothingPending() {
 	c.t.Helper()
 	await.Until(c.t, "no lock or decision is left", func() bool {
 		for _, m := range c.members {
-			if s := m.node.engine.transactions(); s.LockedKeys+s.Decisions+s.Waiting > 0 {
+			if s := m.node.engine.transactionStats(); s.LockedKeys+s.Decisions+s.Waiting > 0 {
 				return false
 			}
 			for p := range c.coordinator.settings.Partitions {

@@ -24,11 +24,11 @@ import (
 // every primary pause its decisions and complete the earlier ones.
 
 const (
-	maxHold = time.Second
-	// After a hold, a node refuses the next one for holdRest times as long. So callers cannot stop the writes.
-	holdRest = 4
-	// backupRetains is how long a node keeps more of its log after a backup has asked for positions.
-	backupRetains = 2 * time.Minute
+	maxHoldDuration = time.Second
+	// After a hold, a node refuses the next one for holdCooldownFactor times as long. So callers cannot stop the writes.
+	holdCooldownFactor = 4
+	// backupLogRetention is how long a node keeps more of its log after a backup has asked for positions.
+	backupLogRetention = 2 * time.Minute
 )
 
 // backupServer adds the calls that need the engine to those of package backup.
@@ -39,16 +39,16 @@ type backupServer struct {
 
 // backupState is what the engine knows of backups. engine.mu guards it.
 type backupState struct {
-	hold        uint64 // while it is not 0, applyLoop takes no entries
-	heldSince   replica.Time
-	timer       *time.Timer // ends the hold
-	restsUntil  replica.Time
-	retainUntil replica.Time
+	holdID            uint64 // while it is not 0, applyLoop takes no entries
+	holdStartedAt     replica.Time
+	holdTimer         *time.Timer // ends the hold
+	holdCooldownUntil replica.Time
+	retainLogUntil    replica.Time
 
-	pause       uint64 // the hold for which decisions are paused; 0: none
-	pausedSince replica.Time
-	pauseRests  replica.Time  // no pause begins before
-	settled     chan struct{} // closed and set to nil once no decision is left; nil: no call waits for that
+	pauseID            uint64 // the hold for which decisions are paused; 0: none
+	pausedSince        replica.Time
+	pauseCooldownUntil replica.Time  // no pause begins before
+	decisionsDrained   chan struct{} // closed and set to nil once no decision is left; nil: no call waits for that
 }
 
 // HoldWrites stops applying entries until GetPositions ends the hold, or until its time is over.
@@ -57,8 +57,8 @@ func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesReq
 		return nil, err
 	}
 	id, limit := req.GetHold(), time.Duration(req.GetMillis())*time.Millisecond
-	if id == 0 || limit > maxHold {
-		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "a hold has a number, and lasts at most %v", maxHold))
+	if id == 0 || limit > maxHoldDuration {
+		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "a hold has a number, and lasts at most %v", maxHoldDuration))
 	}
 	e := s.engine
 	if req.GetDecisions() {
@@ -67,14 +67,14 @@ func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesReq
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	b, now := &e.backup, e.now()
-	if b.hold != 0 || now < b.restsUntil {
-		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Duration(max(b.restsUntil-now, 0)), "this node has just held writes for a backup"))
+	if b.holdID != 0 || now < b.holdCooldownUntil {
+		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Duration(max(b.holdCooldownUntil-now, 0)), "this node has just held writes for a backup"))
 	}
-	b.hold, b.heldSince = id, now
-	b.timer = time.AfterFunc(limit, func() {
+	b.holdID, b.holdStartedAt = id, now
+	b.holdTimer = time.AfterFunc(limit, func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.endHold(id)
+		e.endWriteHold(id)
 	})
 	return &kringv1.HoldWritesResponse{}, nil
 }
@@ -84,10 +84,10 @@ func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesReq
 func (e *engine) pauseDecisions(ctx context.Context, id uint64, limit time.Duration) error {
 	settled := make(chan struct{})
 	var rest time.Duration
-	e.do(func(now replica.Time, core *replica.Core) {
+	e.withCore(func(now replica.Time, core *replica.Core) {
 		b := &e.backup
-		if rest = time.Duration(b.pauseRests - now); rest <= 0 {
-			b.pause, b.pausedSince, b.pauseRests, b.settled = id, now, now+replica.Time((1+holdRest)*limit), settled
+		if rest = time.Duration(b.pauseCooldownUntil - now); rest <= 0 {
+			b.pauseID, b.pausedSince, b.pauseCooldownUntil, b.decisionsDrained = id, now, now+replica.Time((1+holdCooldownFactor)*limit), settled
 			core.Step(now, &replica.Pause{Until: now + replica.Time(limit)})
 		}
 	})
@@ -104,26 +104,26 @@ func (e *engine) pauseDecisions(ctx context.Context, id uint64, limit time.Durat
 	}
 }
 
-// endPause ends the pause of decisions that belongs to a hold.
-func (e *engine) endPause(id uint64) {
-	e.do(func(now replica.Time, core *replica.Core) {
-		if b := &e.backup; id != 0 && b.pause == id {
-			b.pause, b.pauseRests = 0, min(b.pauseRests, now+holdRest*(now-b.pausedSince))
+// resumeDecisions ends the pause of decisions that belongs to a hold.
+func (e *engine) resumeDecisions(id uint64) {
+	e.withCore(func(now replica.Time, core *replica.Core) {
+		if b := &e.backup; id != 0 && b.pauseID == id {
+			b.pauseID, b.pauseCooldownUntil = 0, min(b.pauseCooldownUntil, now+holdCooldownFactor*(now-b.pausedSince))
 			core.Step(now, &replica.Pause{})
 		}
 	})
 }
 
-// endHold ends a hold and returns how long it has lasted, or false if it has ended before. mu must be held.
-func (e *engine) endHold(id uint64) (time.Duration, bool) {
+// endWriteHold ends a hold and returns how long it has lasted, or false if it has ended before. mu must be held.
+func (e *engine) endWriteHold(id uint64) (time.Duration, bool) {
 	b, now := &e.backup, e.now()
-	if b.hold != id {
+	if b.holdID != id {
 		return 0, false
 	}
-	held := time.Duration(now - b.heldSince)
-	b.timer.Stop()
-	b.hold, b.restsUntil = 0, now+replica.Time(holdRest*min(held, maxHold))
-	wake(e.applies)
+	held := time.Duration(now - b.holdStartedAt)
+	b.holdTimer.Stop()
+	b.holdID, b.holdCooldownUntil = 0, now+replica.Time(holdCooldownFactor*min(held, maxHoldDuration))
+	wake(e.applyReady)
 	return held, true
 }
 
@@ -132,21 +132,21 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	e, disks := s.engine, s.Disks(s.Table(), req.GetStream())
-	defer e.endPause(req.GetHold())
+	e, disks := s.engine, s.DiskHistories(s.Table(), req.GetStream())
+	defer e.resumeDecisions(req.GetHold())
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := e.now()
 	resp := &kringv1.BackupPositions{UnixMillis: int64(e.clock.millis(now)), Disks: disks}
 	if req.GetHold() != 0 {
-		held, ok := e.endHold(req.GetHold())
+		held, ok := e.endWriteHold(req.GetHold())
 		if !ok {
 			return nil, kverr.ToGRPC(kverr.New(kverr.Unavailable, "its hold of writes ended before all nodes had answered"))
 		}
 		resp.HeldMicros = uint64(held.Microseconds())
 	}
 	if !req.GetStream() { // a continuous backup never stops asking, and a longer recent log makes restarts slower
-		e.backup.retainUntil = now + replica.Time(backupRetains)
+		e.backup.retainLogUntil = now + replica.Time(backupLogRetention)
 	}
 	for _, p := range e.core.LeasedPositions(now) {
 		if p.Unsettled && req.GetHold() != 0 {

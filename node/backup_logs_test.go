@@ -97,7 +97,7 @@ func TestContinuousBackupKeepsNoAdditionalLog(t *testing.T) {
 		_, err := n.backups.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Stream: continuous})
 		require.NoError(t, err)
 		var retains bool
-		n.engine.do(func(now replica.Time, _ *replica.Core) { retains = n.engine.backup.retainUntil > now })
+		n.engine.withCore(func(now replica.Time, _ *replica.Core) { retains = n.engine.backup.retainLogUntil > now })
 		require.Equal(t, !continuous, retains)
 	}
 }

@@ -30,8 +30,8 @@ func TestVirtualContinuousBackupRestsAfterFailedCuts(t *testing.T) {
 		paused, e := 0, c.primary(homePartition).node.engine
 		for range looks {
 			c.pass(lookEvery)
-			e.do(func(replica.Time, *replica.Core) {
-				if e.backup.pause != 0 {
+			e.withCore(func(replica.Time, *replica.Core) {
+				if e.backup.pauseID != 0 {
 					paused++
 				}
 			})

@@ -24,7 +24,7 @@ import (
 func delayPositions(cfg *Config) {
 	late := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		if r, _ := req.(*kringv1.GetPositionsRequest); r.GetHold() != 0 && cfg.ID == "n2" {
-			backoff.Pause(ctx, 25*time.Millisecond)
+			backoff.Sleep(ctx, 25*time.Millisecond)
 		}
 		return handle(ctx, req)
 	}
@@ -133,8 +133,8 @@ func TestPages(t *testing.T) {
 	s := c.members[0].node.backups
 	_, err = s.ReadPage(ctx, &kringv1.ReadPageRequest{Until: last.Version + 1})
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "a primary that is behind serves no page")
-	c.members[0].node.budget.Tell(&kringv1.TransferLimits{BytesPerSecond: 1})
-	s.Charge(1 << 30)
+	c.members[0].node.moveBudget.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 1})
+	s.ChargeBudget(1 << 30)
 	require.Equal(t, "a=1 b deleted 0 false", read(log), "the log must not wait for the limit")
 	resp, err := b.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: id, Records: records[:2]})
 	require.NoError(t, err)
@@ -148,7 +148,7 @@ func TestOnlyAThrottledRestoreUsesSmallTransactions(t *testing.T) {
 		req.Records = append(req.Records, &kringv1.BackupRecord{Key: fmt.Append(nil, i), Value: make([]byte, 4000)})
 	}
 	for throttled, transactions := range map[bool]int{false: 1, true: 3} {
-		c.members[0].node.budget.Tell(&kringv1.TransferLimits{BytesPerSecond: 4 << 20, TimePermille: 600, Throttled: throttled})
+		c.members[0].node.moveBudget.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 4 << 20, TimePermille: 600, Throttled: throttled})
 		resp, err := b.RestoreKeys(ctx, req)
 		require.NoError(t, err)
 		require.Empty(t, resp.Postponed)

@@ -10,11 +10,11 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// clockRig is the keptClock of one node, which compares clocks five times a second. The node's monotonic clock is the
+// clockRig is the clusterClock of one node, which compares clocks five times a second. The node's monotonic clock is the
 // true time.
 type clockRig struct {
 	t    *testing.T
-	k    keptClock
+	k    clusterClock
 	at   replica.Time
 	most time.Duration // largest error of the kept time so far
 }
@@ -28,7 +28,7 @@ func (r *clockRig) pass(d time.Duration, walls, kept []time.Duration) {
 		if len(kept) > 0 {
 			c.KeptFrom, c.KeptTo = r.middle(kept)
 		}
-		r.k.learn(r.at, time.Duration(r.at)+walls[0], c)
+		r.k.adjust(r.at, time.Duration(r.at)+walls[0], c)
 		r.most = max(r.most, r.off().Abs())
 	}
 }
@@ -62,7 +62,7 @@ func TestNoSingleClockMovesTheTime(t *testing.T) {
 		r := startClock(t, 0)
 		r.pass(time.Second, right, nil)
 		r.pass(time.Hour, walls, nil)
-		require.Less(t, r.most, clockNear, name)
+		require.Less(t, r.most, clockTolerance, name)
 	}
 }
 
@@ -70,20 +70,20 @@ func TestMostClocksAreFollowedOnceTheyStay(t *testing.T) {
 	r := startClock(t, 0)
 	r.pass(time.Second, right, nil)
 	wrong := []time.Duration{hours, hours, hours}
-	r.pass(followWalls-time.Minute, wrong, nil)
+	r.pass(wallClockStepDelay-time.Minute, wrong, nil)
 	r.pass(time.Second, right, nil)
-	r.pass(followWalls-time.Minute, wrong, nil)
-	require.Less(t, r.most, clockNear, "they were right in between")
+	r.pass(wallClockStepDelay-time.Minute, wrong, nil)
+	require.Less(t, r.most, clockTolerance, "they were right in between")
 	r.pass(2*time.Minute, wrong, nil)
-	require.InDelta(t, hours, r.off(), float64(clockNear))
+	require.InDelta(t, hours, r.off(), float64(clockTolerance))
 }
 
 func TestClockFollowsSmallDifferencesSlowly(t *testing.T) {
 	r := startClock(t, 0)
 	r.pass(time.Second, right, nil)
-	off := clockNear * 9 / 10
+	off := clockTolerance * 9 / 10
 	r.pass(time.Second, []time.Duration{off, off, off}, nil)
-	require.LessOrEqual(t, r.off(), time.Second/clockRate+time.Millisecond)
+	require.LessOrEqual(t, r.off(), time.Second/clockSlewDivisor+time.Millisecond)
 	r.pass(time.Minute, []time.Duration{off, off, off}, nil)
 	require.InDelta(t, off, r.off(), float64(time.Millisecond))
 }
@@ -92,32 +92,32 @@ func TestClockFollowsSmallDifferencesSlowly(t *testing.T) {
 // and all other wall clocks show.
 func TestStartTakesTheTimeOfTheOthers(t *testing.T) {
 	r := startClock(t, hours)
-	r.k.learn(r.at, hours, &kringv1.Clocks{WallFrom: 1, WallTo: 1, Early: true})
-	require.False(t, r.k.told, "the coordinator has not heard the others yet")
+	r.k.adjust(r.at, hours, &kringv1.Clocks{WallFrom: 1, WallTo: 1, Early: true})
+	require.False(t, r.k.synced, "the coordinator has not heard the others yet")
 	r.pass(time.Second, []time.Duration{hours, hours, hours}, right)
-	require.Less(t, r.off().Abs(), clockNear)
+	require.Less(t, r.off().Abs(), clockTolerance)
 
 	r = startClock(t, hours)
 	r.pass(time.Second, []time.Duration{0, 0, hours}, nil)
-	require.Less(t, r.off().Abs(), clockNear, "no member keeps a time yet: that of most wall clocks")
+	require.Less(t, r.off().Abs(), clockTolerance, "no member keeps a time yet: that of most wall clocks")
 
 	r = startClock(t, hours)
 	r.pass(time.Second, []time.Duration{0, hours}, nil)
-	require.Less(t, r.off().Abs(), clockNear, "of two the earlier")
+	require.Less(t, r.off().Abs(), clockTolerance, "of two the earlier")
 
 	r = startClock(t, hours)
-	r.k.learn(r.at, time.Duration(r.at)+hours, nil)
+	r.k.adjust(r.at, time.Duration(r.at)+hours, nil)
 	require.Equal(t, hours, r.off(), "coordinators of an earlier version tell nothing")
 }
 
 func TestGuessCorrectsOnlyAWrongClockAtTheStart(t *testing.T) {
-	for wall, want := range map[time.Duration]time.Duration{hours: 0, -hours: 0, clockNear / 2: clockNear / 2} {
+	for wall, want := range map[time.Duration]time.Duration{hours: 0, -hours: 0, clockTolerance / 2: clockTolerance / 2} {
 		r := startClock(t, wall)
-		r.k.guess(r.at, &kringv1.Clocks{WallFrom: int64(r.at), WallTo: int64(r.at), Early: true})
+		r.k.adjustCoarsely(r.at, &kringv1.Clocks{WallFrom: int64(r.at), WallTo: int64(r.at), Early: true})
 		require.Equal(t, want, r.off())
-		require.False(t, r.k.told, "a guess must not steer other nodes")
+		require.False(t, r.k.synced, "a guess must not steer other nodes")
 		r.pass(time.Second, right, right)
-		require.Zero(t, r.k.guess(r.at, &kringv1.Clocks{WallFrom: 1, WallTo: 1}))
+		require.Zero(t, r.k.adjustCoarsely(r.at, &kringv1.Clocks{WallFrom: 1, WallTo: 1}))
 	}
 }
 
@@ -127,23 +127,23 @@ func TestLateClockRejoinsTheOthers(t *testing.T) {
 	r := startClock(t, 0)
 	r.pass(time.Second, right, right)
 	r.k.offset -= hours
-	r.pass(followNodes+time.Second, right, right)
-	require.Less(t, r.off().Abs(), clockNear)
+	r.pass(nodeClockStepDelay+time.Second, right, right)
+	require.Less(t, r.off().Abs(), clockTolerance)
 }
 
 // TestLongTripsCompareNoClocks: a node that has just opened its connection, or has waited for a busy coordinator, would
 // otherwise let keys expire early.
 func TestLongTripsCompareNoClocks(t *testing.T) {
-	var near trips
-	require.False(t, near.usable(300*time.Millisecond), "the first one opens the connection")
-	require.True(t, near.usable(time.Millisecond))
-	require.False(t, near.usable(100*time.Millisecond), "a busy coordinator")
-	require.True(t, near.usable(2*time.Millisecond))
+	var near rttFilter
+	require.False(t, near.acceptSample(300*time.Millisecond), "the first one opens the connection")
+	require.True(t, near.acceptSample(time.Millisecond))
+	require.False(t, near.acceptSample(100*time.Millisecond), "a busy coordinator")
+	require.True(t, near.acceptSample(2*time.Millisecond))
 
 	far := near
-	for n := 1; !far.usable(150 * time.Millisecond); n++ { // the coordinators are elsewhere now
+	for n := 1; !far.acceptSample(150 * time.Millisecond); n++ { // the coordinators are elsewhere now
 		require.Less(t, n, 20)
 	}
-	require.True(t, far.usable(150*time.Millisecond))
-	require.False(t, far.usable(clockTrip+1))
+	require.True(t, far.acceptSample(150*time.Millisecond))
+	require.False(t, far.acceptSample(maxClockSyncRTT+1))
 }

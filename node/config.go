@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// DefaultCheckEvery is the default of Config.CheckEvery.
+// DefaultCheckEvery is the default of Config.CheckInterval.
 const DefaultCheckEvery = 7 * 24 * time.Hour
 
 // Config configures a node. DefaultConfig sets every field that has a default.
@@ -114,7 +114,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-func (c *Config) protocol() replica.Config {
+func (c *Config) replicaConfig() replica.Config {
 	p := replica.DefaultConfig()
 	p.Lease, p.Drift, p.BeaconEvery, p.SilentAfter = c.Lease, c.Drift, c.BeaconEvery, c.SilentAfter
 	identity := c.Store.Identity()

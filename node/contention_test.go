@@ -99,7 +99,7 @@ func timePerCommit(t *testing.T, cl *client.Client, load sharedKeyLoad, callers,
 
 func (v *virtual) restarts() (n uint64) {
 	for _, m := range v.members {
-		n += m.node.engine.transactions().Restarts
+		n += m.node.engine.transactionStats().Restarts
 	}
 	return n
 }

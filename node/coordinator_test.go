@@ -191,7 +191,7 @@ func (m *coordinator) nextBeat(t testing.TB, of *member) (beat *kringv1.Heartbea
 	for range 2 { // the first may be on its way
 		before := m.beat(of.id)
 		await.Until(t, "a heartbeat", func() bool {
-			wake(of.node.beat)
+			wake(of.node.heartbeatNow)
 			beat = m.beat(of.id)
 			return beat != before
 		})

@@ -140,7 +140,7 @@ func (f *fragile) lead(m *member) {
 		}
 	}
 	await.Until(f.t, "the node is the only primary", func() bool {
-		primaries, _ := m.node.counts()
+		primaries, _ := m.node.partitionCounts()
 		return primaries == fragilePartitions
 	})
 }
@@ -275,5 +275,5 @@ func (f *fragile) wipe(m *member) {
 	f.kill(m)
 	delete(f.disks, m.id)
 	f.start(m)
-	await.Until(f.t, "the node has the partition map", m.node.formed)
+	await.Until(f.t, "the node has the partition map", m.node.isClusterFormed)
 }

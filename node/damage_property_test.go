@@ -53,7 +53,7 @@ func anyDamage(t *testing.T, seed uint64) {
 		f.stopOrCrash(m, crashed)
 		f.damage(m, kind)
 		f.start(m)
-		await.Until(t, "the node has the partition map", m.node.formed)
+		await.Until(t, "the node has the partition map", m.node.isClusterFormed)
 		f.lead(m)
 	}
 	if kind == "*.val" || kind == "OPTIONS-*" {
@@ -69,7 +69,7 @@ func anyDamage(t *testing.T, seed uint64) {
 	repaired := m.node.self()
 	f.stopOrCrash(m, true)
 	f.start(m)
-	await.Until(t, "the node has the partition map", m.node.formed)
+	await.Until(t, "the node has the partition map", m.node.isClusterFormed)
 	if !running || kind != "marker.*" { // only a start looks for these
 		require.Equal(t, repaired, m.node.self(), "the check has left damage")
 	}

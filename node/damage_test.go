@@ -86,7 +86,7 @@ func TestDamagedStrayCopy(t *testing.T) {
 		state := f.check(out, func() {})
 		require.Empty(t, state.GetDamage(), "kring check --wait ends at the first report of damage")
 		require.False(t, state.GetRunning())
-		require.Greater(t, time.Since(began), strayFor/2)
+		require.Greater(t, time.Since(began), strayGracePeriod/2)
 		require.Zero(t, out.node.repairer.Damage().Pending)
 	})
 }

@@ -22,11 +22,11 @@ import (
 // protocol without its stored state, and the protocol loads that in the same pool.
 
 const (
-	protocolReaders = 32 // of the log and of locks
-	// A node is disk-bound while so many reads of requests wait on average, over about boundSamples heartbeats.
-	boundReads, boundSamples = 4, 16
+	maxConcurrentProtocolReads = 32 // of the log and of locks
+	// A node is disk-bound while so many reads of requests wait on average, over about diskBoundSamples heartbeats.
+	diskBoundReads, diskBoundSamples = 4, 16
 	// Reads and background work explain slower syncs if they wait for the device for so much of the time.
-	choresPercent = 10
+	busyDiskQueuedPercent = 10
 )
 
 // errNotInMemory means that a read would have to wait for the disk.
@@ -38,84 +38,86 @@ type coldStore interface {
 	// InMemory is Get or Head without a read of a file. If known is false, the other results mean nothing.
 	InMemory(p ring.PartitionID, key []byte, withValue bool) (v store.Value, size int, found, known bool)
 	// GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
-	GetUpTo(p ring.PartitionID, key []byte, most int) (v store.Value, size int, found bool, err error)
+	GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v store.Value, size int, found bool, err error)
 }
 
 // diskReads runs the reads that may wait for the disk.
 type diskReads struct {
-	store    coldStore // nil: the disk is never cold
-	disk     *cold.Disk
-	requests *cold.Pool // admit and the protocol bound its queue
-	protocol *cold.Pool // so that applies and replication never queue behind clients
-	refused  atomic.Uint64
+	store        coldStore // nil: the disk is never cold
+	disk         *cold.Disk
+	requestPool  *cold.Pool // admit and the protocol bound its queue
+	protocolPool *cold.Pool // so that applies and replication never queue behind clients
+	refusedCount atomic.Uint64
 
 	// Only heartbeats use these.
 	meanWaiting float64
-	use         cold.Use // at the last report of delays
-	usedAt      time.Time
+	lastUsage   cold.Usage // at the last report of delays
+	lastUsageAt time.Time
 }
 
 func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
-	d := &diskReads{disk: cold.New(p), protocol: cold.NewPool(func() int { return protocolReaders })}
+	d := &diskReads{disk: cold.New(p), protocolPool: cold.NewPool(func() int { return maxConcurrentProtocolReads })}
 	if s != nil {
 		d.store, d.disk = s, s.Disk()
 	}
-	d.requests = cold.NewPool(d.disk.Readers)
-	d.use, d.usedAt = d.disk.Use(), time.Now()
+	d.requestPool = cold.NewPool(d.disk.MaxConcurrentReaders)
+	d.lastUsage, d.lastUsageAt = d.disk.Usage(), time.Now()
 	return d
 }
 
 func (d *diskReads) close() {
-	d.requests.Close()
-	d.protocol.Close()
+	d.requestPool.Close()
+	d.protocolPool.Close()
 }
 
-// waiting returns the number of reads of requests that wait for the disk.
-func (d *diskReads) waiting() int {
+// waitingReads returns the number of reads of requests that wait for the disk.
+func (d *diskReads) waitingReads() int {
 	if !d.disk.Cold() {
 		return 0
 	}
-	reads, _ := d.requests.Load()
+	reads, _ := d.requestPool.Load()
 	return reads
 }
 
-// inUse reports whether the next requests are likely to wait for the disk.
-func (d *diskReads) inUse() bool { return d.disk.Cold() && d.requests.UsedWithin(100*time.Millisecond) }
-
-// refusal returns Busy for a request that would spend more than half its time in the queue.
-func (d *diskReads) refusal(req *kringv1.Request) *kverr.Error {
-	_, waited := d.requests.Load()
-	if waited <= min(time.Duration(deadline(req, 0))/2, longestBacklog) || req.Reservation != 0 {
-		return nil
-	}
-	return d.refuse()
+// likelyToWait reports whether the next requests are likely to wait for the disk.
+func (d *diskReads) likelyToWait() bool {
+	return d.disk.Cold() && d.requestPool.UsedWithin(100*time.Millisecond)
 }
 
-func (d *diskReads) refuse() *kverr.Error {
-	d.refused.Add(1)
-	return kverr.Retry(kverr.Busy, longestBacklog/2,
+// checkQueueDelay returns Busy for a request that would spend more than half its time in the queue.
+func (d *diskReads) checkQueueDelay(req *kringv1.Request) *kverr.Error {
+	_, waited := d.requestPool.Load()
+	if waited <= min(time.Duration(deadline(req, 0))/2, maxBacklogDelay) || req.Reservation != 0 {
+		return nil
+	}
+	return d.refuseAsBusy()
+}
+
+func (d *diskReads) refuseAsBusy() *kverr.Error {
+	d.refusedCount.Add(1)
+	return kverr.Retry(kverr.Busy, maxBacklogDelay/2,
 		"this node's disk cannot keep up with the reads: send fewer requests, or give the node more memory")
 }
 
-// readLater answers a read whose key is not in memory. It has arrived at the given time.
-func (d *diskReads) readLater(n *Node, r *request, arrived replica.Time) {
-	req, to := r.asked, r.sink
-	if refusal := d.refusal(req); refusal != nil {
+// readAsync answers a read whose key is not in memory. It has arrived at the given time.
+func (d *diskReads) readAsync(n *Node, r *request, arrived replica.Time) {
+	req, to := r.req, r.sink
+	if refusal := d.checkQueueDelay(req); refusal != nil {
 		r.refuse(refusal)
 		return
 	}
-	r.late = true
-	d.requests.Go(func() {
+	r.waitedForDisk = true
+	d.requestPool.Go(func() {
 		defer to.wakeWriter()
 		at, until := n.cfg.Clock(), deadline(req, arrived)
 		if at >= until {
-			r.refuse(d.refuse())
+			r.refuse(d.refuseAsBusy())
 			return
 		}
-		claim := d.disk.Claim(replica.MaxReadBytes)
-		n.read(n.disk().within(claim), r, req)
+		claim := d.disk.NewMemoryClaim(replica.MaxReadBytes)
+		n.readIntoResponse(n.diskReader().withMemoryClaim(claim), r, req)
 		claim.Release() // the value now counts as in flight
-		n.ask(&frameWork{reads: []replica.Read{r.readEvent(req, at, until)}})
+		n.submitBatch(&eventBatch{reads: []replica.Read{r.readEvent(req, at, until)}})
 	})
 }
 
@@ -123,14 +125,14 @@ func (d *diskReads) readLater(n *Node, r *request, arrived replica.Time) {
 func (e *engine) startLoads() {
 	out := &e.core.Out
 	for _, l := range out.Loads {
-		pool := e.reader.reads.protocol
+		pool := e.reader.diskReads.protocolPool
 		if l.OfKeys {
-			pool = e.reader.reads.requests
+			pool = e.reader.diskReads.requestPool
 		}
 		pool.Go(func() {
-			claim := e.reader.reads.disk.Claim(replica.MaxReadBytes)
+			claim := e.reader.diskReads.disk.NewMemoryClaim(replica.MaxReadBytes)
 			defer claim.Release() // the protocol then counts the values
-			l.Run(new(e.reader.within(claim)))
+			l.Run(new(e.reader.withMemoryClaim(claim)))
 			e.step(l)
 		})
 	}
@@ -138,41 +140,41 @@ func (e *engine) startLoads() {
 	out.Loads = out.Loads[:0]
 }
 
-// within returns a reader that adds all its values to a claim.
-func (d diskReader) within(claim *cold.Claim) diskReader {
-	if d.reads.store != nil {
-		d.store = claimingStore{d.store, d.reads.store, claim}
+// withMemoryClaim returns a reader that adds all its values to a claim.
+func (d diskReader) withMemoryClaim(claim *cold.MemoryClaim) diskReader {
+	if d.diskReads.store != nil {
+		d.store = memoryClaimingStore{d.store, d.diskReads.store, claim}
 	}
 	return d
 }
 
-// claimingStore claims the memory of a large value before it reads that value.
-type claimingStore struct {
+// memoryClaimingStore claims the memory of a large value before it reads that value.
+type memoryClaimingStore struct {
 	store.Store
-	sized coldStore
-	claim *cold.Claim
+	coldStore   coldStore
+	memoryClaim *cold.MemoryClaim
 }
 
-func (s claimingStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
-	if !s.sized.Disk().Cold() { // the request reads one value after the other
+func (s memoryClaimingStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
+	if !s.coldStore.Disk().Cold() { // the request reads one value after the other
 		return s.Store.Get(p, key)
 	}
 	for claimed := 0; ; { // a third attempt needs a write that has made the value longer
-		most := max(claimed, cold.FreeBytes)
-		v, size, found, err := s.sized.GetUpTo(p, key, most)
-		if size > claimed && !s.claim.Add(size-claimed) {
+		maxBytes := max(claimed, cold.UnmeteredBytes)
+		v, size, found, err := s.coldStore.GetUpTo(p, key, maxBytes)
+		if size > claimed && !s.memoryClaim.Add(size-claimed) {
 			return store.Value{}, false, replica.ErrReadTooLarge
 		}
-		if size <= most {
+		if size <= maxBytes {
 			return v, found, err
 		}
 		claimed = size
 	}
 }
 
-// withoutWaits returns a reader that fails with errNotInMemory where it would probably wait for the disk.
-func (d diskReader) withoutWaits() diskReader {
-	d.onlyMemory = d.reads.disk.Cold()
+// nonBlocking returns a reader that fails with errNotInMemory where it would probably wait for the disk.
+func (d diskReader) nonBlocking() diskReader {
+	d.onlyMemory = d.diskReads.disk.Cold()
 	return d
 }
 
@@ -180,7 +182,7 @@ func (d diskReader) withoutWaits() diskReader {
 func (d diskReader) get(p ring.PartitionID, key []byte, withValue bool) (store.Value, int, bool, error) {
 	switch {
 	case d.onlyMemory:
-		if v, size, found, known := d.reads.store.InMemory(p, key, withValue); known {
+		if v, size, found, known := d.diskReads.store.InMemory(p, key, withValue); known {
 			return v, size, found, nil
 		}
 		return store.Value{}, 0, false, errNotInMemory
@@ -193,34 +195,34 @@ func (d diskReader) get(p ring.PartitionID, key []byte, withValue bool) (store.V
 
 // Each lets the protocol read the keys of one request concurrently.
 func (d diskReader) Each(count int, read func(i int) error) error {
-	if !d.reads.disk.Cold() {
-		return d.reads.disk.Each(count, read)
+	if !d.diskReads.disk.Cold() {
+		return d.diskReads.disk.Each(count, read)
 	}
-	return d.reads.requests.Each(count, read)
+	return d.diskReads.requestPool.Each(count, read)
 }
 
-// report tells the coordinators if the node is disk-bound. It adds the device's work to a report of delays.
-func (d *diskReads) report(req *kringv1.HeartbeatRequest) {
-	waiting := d.waiting()
-	d.meanWaiting += (float64(min(waiting, 4*boundReads)) - d.meanWaiting) / boundSamples // one burst is not enough
-	if d.meanWaiting >= boundReads {
+// addToHeartbeat tells the coordinators if the node is disk-bound. It adds the device's work to a report of delays.
+func (d *diskReads) addToHeartbeat(req *kringv1.HeartbeatRequest) {
+	waiting := d.waitingReads()
+	d.meanWaiting += (float64(min(waiting, 4*diskBoundReads)) - d.meanWaiting) / diskBoundSamples // one burst is not enough
+	if d.meanWaiting >= diskBoundReads {
 		req.Concerns = append(req.Concerns, concern.New(concern.DiskBound,
 			"if the latency is too high, give the node more memory or a faster disk, or add nodes",
 			"waits for its disk: many requests need keys that are not in memory"))
 	}
-	passed := time.Since(d.usedAt)
+	passed := time.Since(d.lastUsageAt)
 	if req.Delays == nil || passed <= 0 {
 		return
 	}
-	use := d.disk.Use()
+	use := d.disk.Usage()
 	req.Delays.Disk = &kringv1.Delays_Disk{
-		Operations:    uint32(float64(use.Operations-d.use.Operations) / passed.Seconds()),
-		Kibibytes:     uint32(float64((use.Bytes-d.use.Bytes)>>10) / passed.Seconds()),
-		BusyPercent:   uint32(100 * (use.Busy - d.use.Busy) / passed),
-		QueuedPercent: uint32(100 * (use.Queued - d.use.Queued) / passed),
+		Operations:    uint32(float64(use.Operations-d.lastUsage.Operations) / passed.Seconds()),
+		Kibibytes:     uint32(float64((use.Bytes-d.lastUsage.Bytes)>>10) / passed.Seconds()),
+		BusyPercent:   uint32(100 * (use.BusyTime - d.lastUsage.BusyTime) / passed),
+		QueuedPercent: uint32(100 * (use.QueuedTime - d.lastUsage.QueuedTime) / passed),
 	}
-	req.Delays.Chores = req.Delays.Chores || req.Delays.Disk.QueuedPercent >= choresPercent
-	d.use, d.usedAt = use, d.usedAt.Add(passed)
+	req.Delays.Chores = req.Delays.Chores || req.Delays.Disk.QueuedPercent >= busyDiskQueuedPercent
+	d.lastUsage, d.lastUsageAt = use, d.lastUsageAt.Add(passed)
 }
 
 func (d *diskReads) collectors() []prometheus.Collector {
@@ -237,13 +239,13 @@ func (d *diskReads) collectors() []prometheus.Collector {
 			return waited.Seconds()
 		}),
 		counter("kring_node_disk_refused_total", "Requests refused because the disk could not keep up.", func() float64 {
-			return float64(d.refused.Load())
+			return float64(d.refusedCount.Load())
 		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kring_node_disk_waiting_reads", Help: "Reads of requests that wait for the disk.",
-		}, func() float64 { return float64(d.waiting()) }),
+		}, func() float64 { return float64(d.waitingReads()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kring_node_disk_queue_depth", Help: "Limit on the small operations that the disk gets at a time, 1 to 128.",
-		}, func() float64 { return float64(d.disk.Depth()) }),
+		}, func() float64 { return float64(d.disk.QueueDepth()) }),
 	}
 }

@@ -113,7 +113,7 @@ func withColdNode(t *testing.T, partitions uint32, valueBytes int, test func(*te
 		require.False(t, c.node.diskReads.disk.Cold())
 		disk.latency.Store(int64(readTakes))
 		defer disk.latency.Store(0)
-		for i := coldKeys - 1; !c.node.diskReads.inUse(); i-- {
+		for i := coldKeys - 1; !c.node.diskReads.likelyToWait(); i-- {
 			require.Greater(t, i, coldKeys-30, "a few misses make the disk cold")
 			_, err := c.cl.Get(t.Context(), coldKey(i))
 			require.NoError(t, err)
@@ -149,7 +149,7 @@ func TestVirtualNoRequestWaitsForAnothersRead(t *testing.T) {
 				var hot sync.WaitGroup
 				hot.Go(func() {
 					<-time.After(readTakes / 4)
-					assert.Greater(t, c.node.diskReads.waiting(), len(ops)/2)
+					assert.Greater(t, c.node.diskReads.waitingReads(), len(ops)/2)
 					assert.Zero(t, inReads(func() {
 						_, err := c.cl.Get(t.Context(), hotKey)
 						assert.NoError(t, err)
@@ -231,10 +231,10 @@ func TestVirtualOverloadedDiskRefusesEarly(t *testing.T) {
 		}
 		concerns := func() []*kringv1.Concern {
 			reads, req := c.node.diskReads, new(kringv1.HeartbeatRequest)
-			own := &diskReads{disk: reads.disk, requests: reads.requests}
-			for range boundSamples {
+			own := &diskReads{disk: reads.disk, requestPool: reads.requestPool}
+			for range diskBoundSamples {
 				req.Concerns = nil
-				own.report(req)
+				own.addToHeartbeat(req)
 			}
 			return req.Concerns
 		}
@@ -243,7 +243,7 @@ func TestVirtualOverloadedDiskRefusesEarly(t *testing.T) {
 		for i := range 400 {
 			callers.Go(func() { get(coldKey(i)) })
 		}
-		<-time.After(longestBacklog + readTakes)
+		<-time.After(maxBacklogDelay + readTakes)
 		assert.Zero(t, inReads(func() {
 			assert.Equal(t, kverr.Busy, get(coldKey(500)))
 			assert.Zero(t, get(hotKey))
@@ -269,7 +269,7 @@ func TestVirtualTooManyColdListingsAreBusy(t *testing.T) {
 			return err
 		}
 		began := time.Now()
-		behindAnother := c.node.diskReads.disk.Turns.Take(nil, began.Add(time.Minute), list)
+		behindAnother := c.node.diskReads.disk.Listings.Do(nil, began.Add(time.Minute), list)
 		require.Equal(t, kverr.Busy, kverr.CodeOf(behindAnother))
 		require.Less(t, time.Since(began), 3*time.Second)
 		require.NoError(t, list())
@@ -282,7 +282,7 @@ func TestVirtualWatchWaitsForABusyDisk(t *testing.T) {
 		defer other.Wait()
 		other.Go(func() {
 			listing := func() error { <-time.After(4 * time.Second); return nil }
-			assert.NoError(t, c.node.diskReads.disk.Turns.Take(nil, time.Now().Add(time.Minute), listing))
+			assert.NoError(t, c.node.diskReads.disk.Listings.Do(nil, time.Now().Add(time.Minute), listing))
 		})
 		keys := client.Range{Prefix: []byte("cold/000")}
 		for change, err := range c.cl.Watch(t.Context(), keys, client.WatchOptions{Initial: true}) {

@@ -5,10 +5,10 @@
 //
 //  1. A client's stream delivers a frame of requests (session.receive). The node checks each request against the limits
 //     (session.admit).
-//  2. The node proposes all writes of the frame to the protocol under one lock (engine.do, replica.Propose). Under the
+//  2. The node proposes all writes of the frame to the protocol under one lock (engine.withCore, replica.Propose). Under the
 //     same lock it queues the resulting entries for the log. So the log has the protocol's order.
 //  3. The store's goroutine writes and syncs all queued entries, from all partitions, and reports the position
-//     (engine.synced). At the same time, the link to each follower collects the new entries and sends them in one frame
+//     (engine.onLogSynced). At the same time, the link to each follower collects the new entries and sends them in one frame
 //     (link.send).
 //  4. The follower receives the frame (Node.Exchange) and logs the entries in the same way. It acknowledges them in its
 //     next frame to the primary.
@@ -23,14 +23,14 @@
 //
 // # The path of a move
 //
-//  1. The coordinators make this node a joiner of a partition. Its cached ring delivers that (Node.take).
+//  1. The coordinators make this node a joiner of a partition. Its cached ring delivers that (Node.applyMap).
 //  2. If the primary's log cannot supply what the joiner lacks, the protocol requests a snapshot. The joiner asks the primary
 //     for it (move_receive.go).
 //  3. The primary sends the snapshot in chunks (move_send.go), within the coordinators' limits (package budget). It keeps the later
 //     entries in its log (package account).
-//  4. The joiner installs the snapshot into a new generation of its store, and the protocol switches to that (incoming.finish).
+//  4. The joiner installs the snapshot into a new generation of its store, and the protocol switches to that (incomingSnapshot.reportInstalled).
 //     The later entries follow as for any write. Heartbeats report the progress (move_progress.go).
-//  5. When the joiner has caught up, the primary asks the coordinators to add it to the in-sync set (change.go).
+//  5. When the joiner has caught up, the primary asks the coordinators to add it to the in-sync set (config_change.go).
 //  6. The coordinators remove the old copy from the configuration. Its node deletes it 30 s later (move_stray.go).
 //
 // # Side jobs

@@ -26,46 +26,46 @@ type engine struct {
 	reader diskReader
 	now    func() replica.Time
 
-	mu    sync.Mutex
-	core  *replica.Core
-	clock keptClock        // guarded by mu
-	links linkSet          // guarded by mu
-	spare []replica.Answer // buffer to swap with core.Out.Answers
+	mu           sync.Mutex
+	core         *replica.Core
+	clock        clusterClock     // guarded by mu
+	links        linkSet          // guarded by mu
+	answerBuffer []replica.Answer // buffer to swap with core.Out.Answers
 
-	changes  *changer
-	joins    *changer // for changes that can wait, so that they do not delay urgent ones
-	receiver *receiver
-	setBack  func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
-	left     chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
+	urgentChanges     *configChanger
+	deferrableChanges *configChanger // for changes that can wait, so that they do not delay urgent ones
+	snapshotReceiver  *snapshotReceiver
+	reportSetBack     func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
+	leaveDone         chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
 
-	retained bool        // guarded by mu; the last argument of store.RetainMore
-	backup   backupState // guarded by mu
+	retainingMoreLog bool        // guarded by mu; the last argument of store.RetainMore
+	backup           backupState // guarded by mu
 
-	expiring     sync.Mutex  // held during a round of expiry; locked before mu
-	expiryBusy   atomic.Bool // keys have expired in the last rounds
+	expiryMu     sync.Mutex  // held during a round of expiry; locked before mu
+	expiryActive atomic.Bool // keys have expired in the last rounds
 	expiryRounds int         // rounds that found expired keys; guarded by expiring
 	expiryDelay  prometheus.Histogram
-	expired      atomic.Uint64 // see countExpired
+	expiredKeys  atomic.Uint64 // see countExpired
 
 	feeds feed.Server
 
-	tickAt replica.Time  // guarded by mu; when the next tick is due
-	hurry  chan struct{} // capacity 1: tickAt has become earlier
+	nextTickAt      replica.Time  // guarded by mu; when the next tick is due
+	tickRescheduled chan struct{} // capacity 1: nextTickAt has become earlier
 
-	applies chan struct{} // capacity 1: committed entries wait to be applied
-	failed  chan error    // capacity 1: the first error that stops the node
+	applyReady chan struct{} // capacity 1: committed entries wait to be applied
+	fatalErr   chan error    // capacity 1: the first error that stops the node
 }
 
 func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time) (*engine, error) {
 	disk := reader.store
 	e := &engine{
-		store:   disk,
-		reader:  reader,
-		now:     clock,
-		links:   linkSet{all: make(map[ring.Replica]*link)},
-		applies: make(chan struct{}, 1),
-		hurry:   make(chan struct{}, 1),
-		failed:  make(chan error, 1),
+		store:           disk,
+		reader:          reader,
+		now:             clock,
+		links:           linkSet{byPeer: make(map[ring.Replica]*link)},
+		applyReady:      make(chan struct{}, 1),
+		tickRescheduled: make(chan struct{}, 1),
+		fatalErr:        make(chan error, 1),
 
 		expiryDelay: newExpiryDelay(),
 	}
@@ -79,11 +79,11 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 
 // diskReader lets the protocol read the store.
 type diskReader struct {
-	store      store.Store
-	abilities  *abilities
-	peers      *fullPeers
-	reads      *diskReads
-	onlyMemory bool // see withoutWaits
+	store        store.Store
+	capabilities *storeCapabilities
+	peerDisks    *peerDisks
+	diskReads    *diskReads
+	onlyMemory   bool // see nonBlocking
 }
 
 func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (replica.State, error) {
@@ -93,14 +93,14 @@ func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (repli
 
 // Replayed implements replayed.Store.
 func (d diskReader) Replayed(p ring.PartitionID, seq uint64) (replayed.Request, bool) {
-	if d.abilities.replayed == nil {
+	if d.capabilities.replayedRequests == nil {
 		return replayed.Request{}, false
 	}
-	return d.abilities.replayed.Replayed(p, seq)
+	return d.capabilities.replayedRequests.Replayed(p, seq)
 }
 
-// states reads the keys of a transaction. It stops where their values are too large, which the protocol refuses.
-func (d diskReader) states(p ring.PartitionID, checks []replica.Check, limit int) ([]replica.State, error) {
+// readStates reads the keys of a transaction. It stops where their values are too large, which the protocol refuses.
+func (d diskReader) readStates(p ring.PartitionID, checks []replica.Check, limit int) ([]replica.State, error) {
 	states := make([]replica.State, len(checks))
 	size := 0
 	for i := range checks {
@@ -124,7 +124,7 @@ func (d diskReader) Kept(p ring.PartitionID, idempotencyKey []byte) (replica.Kep
 
 // Pending returns nothing for a store that is no PendingKeeper. applyLoop stops the node before such a store gets a lock.
 func (d diskReader) Pending(p ring.PartitionID) ([]*entry.Entry, error) {
-	if keeper := d.abilities.pending; keeper != nil {
+	if keeper := d.capabilities.pendingKeeper; keeper != nil {
 		return keeper.Pending(p)
 	}
 	return nil, nil
@@ -140,80 +140,80 @@ func (d diskReader) Entries(p ring.PartitionID, from, to uint64, maxBytes int) (
 	return encoded, err
 }
 
-// do passes events to the protocol under the lock, and then carries out the output. steps must not keep the core.
-func (e *engine) do(steps func(now replica.Time, core *replica.Core)) {
+// withCore passes events to the protocol under the lock, and then carries out the output. steps must not keep the core.
+func (e *engine) withCore(steps func(now replica.Time, core *replica.Core)) {
 	e.mu.Lock()
 	steps(e.now(), e.core)
-	answers := e.drain()
+	answers := e.processOutput()
 	e.mu.Unlock()
-	e.deliver(answers)
+	e.deliverAnswers(answers)
 }
 
 // step is do for one event.
 func (e *engine) step(ev replica.Event) {
 	e.mu.Lock()
 	e.core.Step(e.now(), ev)
-	answers := e.drain()
+	answers := e.processOutput()
 	e.mu.Unlock()
-	e.deliver(answers)
+	e.deliverAnswers(answers)
 }
 
-// drain carries out the core's output in order, except for the answers. It returns the answers, which the caller
+// processOutput carries out the core's output in order, except for the answers. It returns the answers, which the caller
 // delivers without the lock. mu must be held.
-func (e *engine) drain() []replica.Answer {
+func (e *engine) processOutput() []replica.Answer {
 	out := &e.core.Out
 	if len(out.Records) > 0 {
 		e.store.Append(out.Records)
 	}
 	for _, r := range out.Wake {
-		if l := e.links.all[r]; l != nil {
-			l.signal()
+		if l := e.links.byPeer[r]; l != nil {
+			l.wakeSender()
 		}
 	}
 	for _, r := range out.Dials {
-		e.links.use(r)
+		e.links.ensureOpen(r)
 	}
 	if out.Applies {
-		wake(e.applies)
+		wake(e.applyReady)
 	}
 	if len(out.Changes) > 0 {
-		e.changes.add(out.Changes, false)
-		e.joins.add(out.Changes, true)
+		e.urgentChanges.add(out.Changes, false)
+		e.deferrableChanges.add(out.Changes, true)
 	}
 	e.startLoads()
 	if len(out.Fetches) > 0 {
-		e.receiver.add(out.Fetches)
+		e.snapshotReceiver.add(out.Fetches)
 	}
 	for i := range out.SetBack {
-		e.setBack(&out.SetBack[i])
+		e.reportSetBack(&out.SetBack[i])
 	}
-	if out.TickAt != 0 && out.TickAt < e.tickAt {
-		e.tickAt = out.TickAt
-		wake(e.hurry)
+	if out.TickAt != 0 && out.TickAt < e.nextTickAt {
+		e.nextTickAt = out.TickAt
+		wake(e.tickRescheduled)
 	}
-	if e.backup.settled != nil && e.core.Decisions() == 0 {
-		close(e.backup.settled)
-		e.backup.settled = nil
+	if e.backup.decisionsDrained != nil && e.core.Decisions() == 0 {
+		close(e.backup.decisionsDrained)
+		e.backup.decisionsDrained = nil
 	}
-	if e.left != nil && e.core.Left() {
-		close(e.left)
-		e.left = nil
+	if e.leaveDone != nil && e.core.Left() {
+		close(e.leaveDone)
+		e.leaveDone = nil
 	}
 	var answers []replica.Answer
 	if len(out.Answers) > 0 {
 		answers = out.Answers
-		out.Answers, e.spare = e.spare[:0], nil
+		out.Answers, e.answerBuffer = e.answerBuffer[:0], nil
 	}
 	out.Reset()
 	return answers
 }
 
-// deliver sends answers to the streams that their requests came from. Then it keeps the buffer for reuse.
-func (e *engine) deliver(answers []replica.Answer) {
+// deliverAnswers sends answers to the streams that their requests came from. Then it keeps the buffer for reuse.
+func (e *engine) deliverAnswers(answers []replica.Answer) {
 	if len(answers) == 0 {
 		return
 	}
-	var last sink
+	var last responseSink
 	for i := range answers {
 		r := answers[i].Token.(*request)
 		if last != nil && r.sink != last {
@@ -225,14 +225,14 @@ func (e *engine) deliver(answers []replica.Answer) {
 	last.wakeWriter()
 	clear(answers)
 	e.mu.Lock()
-	if e.spare == nil {
-		e.spare = answers[:0]
+	if e.answerBuffer == nil {
+		e.answerBuffer = answers[:0]
 	}
 	e.mu.Unlock()
 }
 
-// synced is called by the store when all records up to position are on disk, or when the disk has failed.
-func (e *engine) synced(position store.Position, err error) {
+// onLogSynced is called by the store when all records up to position are on disk, or when the disk has failed.
+func (e *engine) onLogSynced(position store.Position, err error) {
 	if err != nil {
 		e.fail(fmt.Errorf("node: its disk is unreliable, so this node stops: %w", err))
 		return
@@ -243,31 +243,31 @@ func (e *engine) synced(position store.Position, err error) {
 // fail stops the node with the first error.
 func (e *engine) fail(err error) {
 	select {
-	case e.failed <- err:
+	case e.fatalErr <- err:
 	default:
 	}
 }
 
-const applyBytes = 1 << 20 // about the most bytes of entries that the store applies in one batch
+const maxApplyBatchBytes = 1 << 20 // about the most bytes of entries that the store applies in one batch
 
-// applyLoop makes committed entries visible to reads. Each batch contains all waiting entries, up to applyBytes.
+// applyLoop makes committed entries visible to reads. Each batch contains all waiting entries, up to maxApplyBatchBytes.
 func (e *engine) applyLoop(ctx context.Context) {
 	var batch []replica.Apply
 	var forStore []store.Applied
-	keepsPending := e.reader.abilities.pending != nil
+	keepsPending := e.reader.capabilities.pendingKeeper != nil
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.applies:
+		case <-e.applyReady:
 		}
 		runtime.Gosched() // more commits join the batch
 		for {
 			var err error
 			e.mu.Lock()
 			batch = batch[:0]
-			if e.backup.hold == 0 {
-				batch, err = e.core.TakeApplies(batch, applyBytes)
+			if e.backup.holdID == 0 {
+				batch, err = e.core.TakeApplies(batch, maxApplyBatchBytes)
 			}
 			e.startLoads()
 			millis := e.clock.millis(e.now())
@@ -292,7 +292,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 				return
 			}
 			e.step(&replica.Applied{Batch: batch})
-			e.feeds.Mark(forStore)
+			e.feeds.NotifyApplied(forStore)
 			e.countExpired(batch)
 		}
 		clear(batch)
@@ -311,64 +311,64 @@ func (e *engine) tickLoop(ctx context.Context, every time.Duration) {
 			return
 		case <-timer.C:
 			timer.Reset(e.tick(every))
-		case <-e.hurry:
+		case <-e.tickRescheduled:
 			e.mu.Lock()
-			timer.Reset(max(time.Duration(e.tickAt-e.now()), leastTick))
+			timer.Reset(max(time.Duration(e.nextTickAt-e.now()), minTickInterval))
 			e.mu.Unlock()
 		}
 	}
 }
 
-// leastTick is the shortest time between two ticks.
-const leastTick = 2 * time.Millisecond
+// minTickInterval is the shortest time between two ticks.
+const minTickInterval = 2 * time.Millisecond
 
 // tick sends one tick and returns the time until the next one.
 func (e *engine) tick(every time.Duration) time.Duration {
 	e.mu.Lock()
 	at := e.now()
-	for _, l := range e.links.all {
-		l.tellTransit(at)
+	for _, l := range e.links.byPeer {
+		l.reportTransit(at)
 	}
 	e.core.Step(at, &replica.Tick{})
 	if opens := e.core.OpensAt(); opens > 0 {
-		every = max(min(every, time.Duration(opens-at)), leastTick)
+		every = max(min(every, time.Duration(opens-at)), minTickInterval)
 	}
-	e.tickAt = at + replica.Time(every)
-	e.resetSilent(at)
-	e.links.endIdle(at)
-	e.retain()
-	answers := e.drain()
+	e.nextTickAt = at + replica.Time(every)
+	e.resetSilentLinks(at)
+	e.links.closeIdle(at)
+	e.updateLogRetention()
+	answers := e.processOutput()
 	e.mu.Unlock()
-	e.deliver(answers)
+	e.deliverAnswers(answers)
 	return every
 }
 
-// retain makes the store keep more of the log while a replica or a backup may need it. mu must be held.
-func (e *engine) retain() {
-	if more := e.core.NeedsLog() || e.now() < e.backup.retainUntil; more != e.retained {
-		e.retained = more
+// updateLogRetention makes the store keep more of the log while a replica or a backup may need it. mu must be held.
+func (e *engine) updateLogRetention() {
+	if more := e.core.NeedsLog() || e.now() < e.backup.retainLogUntil; more != e.retainingMoreLog {
+		e.retainingMoreLog = more
 		e.store.RetainMore(more)
 	}
 }
 
-// receive passes a peer's frame to the protocol. piece says that a part of a larger frame has come with it.
-func (e *engine) receive(ev *replica.Received, piece bool) {
+// receiveFrame passes a peer's frame to the protocol. piece says that a part of a larger frame has come with it.
+func (e *engine) receiveFrame(ev *replica.Received, piece bool) {
 	e.mu.Lock()
 	at := e.now()
 	if needsLink(ev.Frame) {
-		e.links.use(ev.From)
+		e.links.ensureOpen(ev.From)
 	}
-	if l := e.links.all[ev.From]; l != nil {
-		l.heard, l.unanswered = at, l.unanswered && ev.Frame.BeaconAck == nil
-		l.bulk.Note(at, ev.Frame, piece)
+	if l := e.links.byPeer[ev.From]; l != nil {
+		l.lastReceivedAt, l.beaconUnacked = at, l.beaconUnacked && ev.Frame.BeaconAck == nil
+		l.bulkActivity.ObserveFrame(at, ev.Frame, piece)
 		if piece {
-			l.pieceAt = at
+			l.lastPieceAt = at
 		}
 	}
 	e.core.Step(at, ev)
-	answers := e.drain()
+	answers := e.processOutput()
 	e.mu.Unlock()
-	e.deliver(answers)
+	e.deliverAnswers(answers)
 }
 
 // isPrimaryFor reports whether this node is the primary of a partition that joiner joins, so that joiner may fetch a
@@ -379,15 +379,15 @@ func (e *engine) isPrimaryFor(p ring.PartitionID, epoch ring.Epoch, joiner ring.
 	return e.core.IsPrimaryFor(p, epoch, joiner)
 }
 
-// requests returns the recent request IDs of a partition, encoded for a snapshot.
-func (e *engine) requests(p ring.PartitionID) [][]byte {
+// exportRequestIDs returns the recent request IDs of a partition, encoded for a snapshot.
+func (e *engine) exportRequestIDs(p ring.PartitionID) [][]byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.core.Requests(p)
 }
 
-// ahead returns the number of partitions for which this node knows a newer configuration than t has.
-func (e *engine) ahead(t *ring.Table) int {
+// countPartitionsAhead returns the number of partitions for which this node knows a newer configuration than t has.
+func (e *engine) countPartitionsAhead(t *ring.Table) int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.core.Ahead(t)

@@ -18,19 +18,19 @@ import (
 )
 
 // Expired keys that no request reads are deleted in the background, each by an entry in the log. A round searches up to
-// expirePartitions at once, and the next round follows soon while there are more. The longer keys have waited, the more
+// expiryPartitionsPerRound at once, and the next round follows soon while there are more. The longer keys have waited, the more
 // of them a round takes, until only the log limits the rate (replica.Core.ExpiryDue). A round that finds no expired keys
 // costs a look at one number in memory for each partition.
 const (
-	expireEvery = 250 * time.Millisecond
-	expireSoon  = 10 * time.Millisecond
-	// expireLinger is the number of rounds without expired keys after which rounds become rare again. By then, the last
+	expiryIdleInterval = 250 * time.Millisecond
+	expiryBusyInterval = 10 * time.Millisecond
+	// expiryRoundsUntilIdle is the number of rounds without expired keys after which rounds become rare again. By then, the last
 	// logged expiries are applied.
-	expireLinger     = 25
-	expirePartitions = 16
-	expireKeys       = 128 // of a partition in a round: about 0.2 ms of the protocol's time
-	// A round takes expireKeys more for each second of delay, up to expireMostKeys.
-	expireMostKeys = 2048
+	expiryRoundsUntilIdle    = 25
+	expiryPartitionsPerRound = 16
+	expiryBatchKeys          = 128 // of a partition in a round: about 0.2 ms of the protocol's time
+	// A round takes expiryBatchKeys more for each second of delay, up to maxExpiryBatchKeys.
+	maxExpiryBatchKeys = 2048
 )
 
 func newExpiryDelay() prometheus.Histogram {
@@ -42,10 +42,10 @@ func newExpiryDelay() prometheus.Histogram {
 
 // expireLoop looks for expired keys until ctx ends. An error comes from the store.
 func (e *engine) expireLoop(ctx context.Context) error {
-	timer := time.NewTimer(expireEvery)
+	timer := time.NewTimer(expiryIdleInterval)
 	defer timer.Stop()
 	delays := make(map[ring.PartitionID]time.Duration)
-	for idle := expireLinger; ; {
+	for idle := expiryRoundsUntilIdle; ; {
 		select {
 		case <-ctx.Done():
 			return nil
@@ -59,11 +59,11 @@ func (e *engine) expireLoop(ctx context.Context) error {
 		if busy {
 			idle = 0
 		}
-		e.expiryBusy.Store(idle < expireLinger)
-		if idle < expireLinger {
-			timer.Reset(expireSoon)
+		e.expiryActive.Store(idle < expiryRoundsUntilIdle)
+		if idle < expiryRoundsUntilIdle {
+			timer.Reset(expiryBusyInterval)
 		} else {
-			timer.Reset(expireEvery)
+			timer.Reset(expiryIdleInterval)
 		}
 	}
 }
@@ -72,8 +72,8 @@ func (e *engine) expireLoop(ctx context.Context) error {
 // may hide some, or if more partitions may be due: after a start, all of them are. delays has the delay of each
 // partition's last search.
 func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bool, err error) {
-	e.expiring.Lock()
-	defer e.expiring.Unlock()
+	e.expiryMu.Lock()
+	defer e.expiryMu.Unlock()
 	found := 0
 	defer func() {
 		if found > 0 {
@@ -81,14 +81,14 @@ func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bo
 		}
 	}()
 	e.mu.Lock()
-	due, before := e.core.ExpiryDue(expirePartitions)
+	due, before := e.core.ExpiryDue(expiryPartitionsPerRound)
 	e.mu.Unlock()
 	searches := make([]expirySearch, len(due))
 	var group errgroup.Group
 	for i, p := range due {
-		limit := min(1+int(delays[p].Seconds()), expireMostKeys/expireKeys) * knob.Value("expiry.keys", expireKeys)
+		limit := min(1+int(delays[p].Seconds()), maxExpiryBatchKeys/expiryBatchKeys) * knob.Value("expiry.keys", expiryBatchKeys)
 		group.Go(func() (err error) {
-			searches[i], err = e.expire(p, before, limit)
+			searches[i], err = e.expirePartition(p, before, limit)
 			return err
 		})
 	}
@@ -99,7 +99,7 @@ func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bo
 		knob.MarkIf("expiry.keys", s.more)
 		found, busy, delays[due[i]] = found+s.found, busy || s.more, s.delay
 	}
-	return busy || found > 0 || len(due) == expirePartitions, nil
+	return busy || found > 0 || len(due) == expiryPartitionsPerRound, nil
 }
 
 // expirySearch is the result of a search in one partition.
@@ -109,16 +109,16 @@ type expirySearch struct {
 	delay time.Duration // since the expiry of the oldest key that a primary has found
 }
 
-// expire reports up to limit expired keys of a partition to the protocol. On a follower, its only effect is that the
+// expirePartition reports up to limit expired keys of a partition to the protocol. On a follower, its only effect is that the
 // store removes outdated records from its index of expiries.
-func (e *engine) expire(p ring.PartitionID, before uint64, limit int) (s expirySearch, err error) {
+func (e *engine) expirePartition(p ring.PartitionID, before uint64, limit int) (s expirySearch, err error) {
 	e.mu.Lock()
 	mark, _ := e.core.AppliedMark(p)
 	primary := e.core.LogsExpiries(p)
 	e.mu.Unlock()
 	due, next, err := e.store.Expired(p, before, limit)
 	s.more = next != 0 && next <= before
-	if errors.Is(err, repair.ErrConfined) {
+	if errors.Is(err, repair.ErrAwaitingRepair) {
 		due, next, err = nil, before, nil // the partition stays due, and reads judge each key's expiry themselves
 	}
 	if err != nil {
@@ -140,8 +140,8 @@ func (e *engine) expire(p ring.PartitionID, before uint64, limit int) (s expiryS
 // countExpired counts the keys of users whose expiry this node has applied as their primary.
 func (e *engine) countExpired(batch []replica.Apply) {
 	for i := range batch {
-		if a := &batch[i]; a.Led && a.Entry.Op == entry.OpExpire && (string(a.Entry.Key) < ownkeys.First || string(a.Entry.Key) >= ownkeys.End) {
-			e.expired.Add(1)
+		if a := &batch[i]; a.Led && a.Entry.Op == entry.OpExpire && (string(a.Entry.Key) < ownkeys.RangeStart || string(a.Entry.Key) >= ownkeys.RangeEnd) {
+			e.expiredKeys.Add(1)
 		}
 	}
 }

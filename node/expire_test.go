@@ -29,7 +29,7 @@ func TestExpiryKeepsUp(t *testing.T) {
 	const keys, writers = 20_000, 64
 	expires := client.Attributes{Expires: time.Now().Add(-time.Second)}
 	e := c.members[0].node.engine
-	e.expiring.Lock() // no round starts until all keys are written
+	e.expiryMu.Lock() // no round starts until all keys are written
 	var tasks sync.WaitGroup
 	for w := range writers {
 		tasks.Go(func() {
@@ -43,10 +43,10 @@ func TestExpiryKeepsUp(t *testing.T) {
 	tasks.Wait()
 	require.EqualValues(t, keys, c.keys())
 	before := e.expiryRounds
-	e.expiring.Unlock()
+	e.expiryMu.Unlock()
 	await.Until(t, "what expired is on no disk", func() bool { return c.keys() == 0 })
-	e.expiring.Lock()
-	defer e.expiring.Unlock()
+	e.expiryMu.Lock()
+	defer e.expiryMu.Unlock()
 	require.Less(t, e.expiryRounds-before, keys/200, "rounds in which something was found")
 }
 

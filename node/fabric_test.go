@@ -17,13 +17,13 @@ import (
 type fabric struct {
 	network *memnet.Network
 
-	mu    sync.Mutex
-	hosts map[string]netip.Addr
-	mends map[[2]string]func() // of the cut links: from, to
+	mu        sync.Mutex
+	hosts     map[string]netip.Addr
+	healFuncs map[[2]string]func() // of the cut links: from, to
 }
 
 func newFabric() *fabric {
-	return &fabric{network: memnet.New(0), hosts: map[string]netip.Addr{}, mends: map[[2]string]func(){}}
+	return &fabric{network: memnet.New(0), hosts: map[string]netip.Addr{}, healFuncs: map[[2]string]func(){}}
 }
 
 func (f *fabric) address(host string) netip.Addr {
@@ -55,12 +55,12 @@ func (f *fabric) setCut(from, to string, cut bool) {
 	link, source, destination := [2]string{from, to}, f.address(from), f.address(to)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch mend := f.mends[link]; {
-	case cut && mend == nil:
-		f.mends[link] = f.network.Cut(source, destination)
-	case !cut && mend != nil:
-		mend()
-		delete(f.mends, link)
+	switch heal := f.healFuncs[link]; {
+	case cut && heal == nil:
+		f.healFuncs[link] = f.network.Cut(source, destination)
+	case !cut && heal != nil:
+		heal()
+		delete(f.healFuncs, link)
 	}
 }
 

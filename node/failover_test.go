@@ -36,7 +36,7 @@ func (c *cluster) healthy() {
 		open := 0
 		for _, m := range c.members {
 			if m.cancel != nil {
-				primaries, _ := m.node.counts()
+				primaries, _ := m.node.partitionCounts()
 				open += primaries
 			}
 		}

@@ -193,7 +193,7 @@ func (f idleFeed) Recv() (*kringv1.FeedRequest, error) {
 func TestWatchAboveTheLimitOfFeeds(t *testing.T) {
 	c := newCluster(t, 1, watchable(1, 1))
 	cl, n := c.client(), c.members[0].node
-	await.Until(t, "the node has its partition map", n.formed)
+	await.Until(t, "the node has its partition map", n.isClusterFormed)
 	idle := idleFeed{ctx: t.Context(), open: make(chan struct{})}
 	var feeds sync.WaitGroup
 	t.Cleanup(feeds.Wait)

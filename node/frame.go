@@ -15,20 +15,20 @@ import (
 // returned, and all that it refers to.
 type frameEncoder struct {
 	frame    kringv1.PeerFrame
-	appends  pool[kringv1.Append]
-	acks     pool[kringv1.Ack]
-	messages pool[kringv1.TransactionMessage]
+	appends  messagePool[kringv1.Append]
+	acks     messagePool[kringv1.Ack]
+	messages messagePool[kringv1.TransactionMessage]
 	entries  [][]byte
 }
 
-// pool reuses messages for the next frame. No code reads them after the current frame is sent.
-type pool[T any] struct {
+// messagePool reuses messages for the next frame. No code reads them after the current frame is sent.
+type messagePool[T any] struct {
 	all  []*T
 	used int
 }
 
 // next returns a message that may have been used before. The caller must set every field.
-func (p *pool[T]) next() *T {
+func (p *messagePool[T]) next() *T {
 	if p.used == len(p.all) {
 		p.all = append(p.all, new(T))
 	}
@@ -36,31 +36,31 @@ func (p *pool[T]) next() *T {
 	return p.all[p.used-1]
 }
 
-// taken returns the messages that next has returned since the last reset.
-func (p *pool[T]) taken() []*T { return p.all[:p.used] }
+// inUse returns the messages that next has returned since the last reset.
+func (p *messagePool[T]) inUse() []*T { return p.all[:p.used] }
 
-const keptMessages = 1024 // most messages that a pool keeps; a frame rarely has more
+const maxPooledMessages = 1024 // most messages that a pool keeps; a frame rarely has more
 
-func (p *pool[T]) reset() {
-	if len(p.all) > keptMessages {
+func (p *messagePool[T]) reset() {
+	if len(p.all) > maxPooledMessages {
 		p.all = nil
 	}
 	p.used = 0
 }
 
-// forget releases everything that the last frame refers to.
-func (e *frameEncoder) forget() {
-	for _, a := range e.appends.taken() {
+// reset releases everything that the last frame refers to.
+func (e *frameEncoder) reset() {
+	for _, a := range e.appends.inUse() {
 		a.Entries, a.Configuration = nil, nil
 	}
 	clear(e.entries)
-	if len(e.entries) > keptMessages {
+	if len(e.entries) > maxPooledMessages {
 		e.entries = nil
 	}
 	e.entries = e.entries[:0]
 	e.appends.reset()
 	e.acks.reset()
-	for _, m := range e.messages.taken() {
+	for _, m := range e.messages.inUse() {
 		m.Parts, m.States = nil, nil
 	}
 	e.messages.reset()
@@ -68,13 +68,13 @@ func (e *frameEncoder) forget() {
 }
 
 func (e *frameEncoder) encode(f *replica.Frame, boot uint64) *kringv1.PeerFrame {
-	e.forget()
+	e.reset()
 	out := &e.frame
 	out.SentAt = int64(f.SentAt)
 	for i := range f.Appends {
 		e.encodeAppend(e.appends.next(), &f.Appends[i])
 	}
-	out.Appends = e.appends.taken()
+	out.Appends = e.appends.inUse()
 	for i := range f.Acks {
 		a, to := &f.Acks[i], e.acks.next()
 		to.Partition, to.Epoch, to.Match = uint32(a.Partition), uint64(a.Epoch), a.Match
@@ -82,11 +82,11 @@ func (e *frameEncoder) encode(f *replica.Frame, boot uint64) *kringv1.PeerFrame 
 		to.SentAt, to.BootCount = int64(a.SentAt), boot
 		to.TellsEnd, to.EndEpoch, to.EndSeq, to.EndCommitted = a.TellsEnd, uint64(a.EndEpoch), a.EndSeq, a.EndCommitted
 	}
-	out.Acks = e.acks.taken()
+	out.Acks = e.acks.inUse()
 	for _, m := range f.Messages {
 		encodeMessage(e.messages.next(), m)
 	}
-	out.Messages = e.messages.taken()
+	out.Messages = e.messages.inUse()
 	for i := range f.Decided {
 		out.Decided = append(out.Decided, ringpb.FromPartition(&f.Decided[i]))
 	}

@@ -16,34 +16,34 @@ import (
 // only those puts continue that free more than they write. Without them, a deleted tree would keep its pages.
 
 // transientPrefixes have the keys with which gateways serve Redis's SCAN and messages. They hold no data, and expire soon.
-var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Messages)}
+var transientPrefixes = [][]byte{[]byte(ownkeys.CursorsPrefix), []byte(ownkeys.MessagesPrefix)}
 
-// maxRecordBytes is more than the record of a standby with the most partitions takes.
-const maxRecordBytes = 128 << 10
+// maxStandbyRecordBytes is more than the record of a standby with the most partitions takes.
+const maxStandbyRecordBytes = 128 << 10
 
-func (n *Node) disk() diskReader {
-	return diskReader{store: n.cfg.Store, abilities: &n.abilities, peers: &n.fullPeers, reads: n.diskReads}
+func (n *Node) diskReader() diskReader {
+	return diskReader{store: n.cfg.Store, capabilities: &n.capabilities, peerDisks: &n.peerDisks, diskReads: n.diskReads}
 }
 
-// fullest returns the in-sync copy of a partition whose disk is fullest.
-func (d diskReader) fullest(p ring.PartitionID) (ring.NodeID, pressure) {
-	node, most := d.peers.fullest(p)
-	if own := d.ownPressure(); own != pressureNone && own >= most {
+// fullestReplica returns the in-sync copy of a partition whose disk is fullest.
+func (d diskReader) fullestReplica(p ring.PartitionID) (ring.NodeID, diskPressure) {
+	node, maxPressure := d.peerDisks.fullestFollower(p)
+	if own := d.localDiskPressure(); own != pressureNone && own >= maxPressure {
 		return d.store.Identity().Node, own
 	}
-	return node, most
+	return node, maxPressure
 }
 
-// lacksRoom returns the node whose disk has no room for a checked request, or "". The other partitions of a transaction ask
+// nodeWithoutSpace returns the node whose disk has no room for a checked request, or "". The other partitions of a transaction ask
 // for themselves.
-func (d diskReader) lacksRoom(r *request, req *kringv1.Request) ring.NodeID {
+func (d diskReader) nodeWithoutSpace(r *request, req *kringv1.Request) ring.NodeID {
 	if !isMutation(req.Op) || req.Op == kringv1.Op_OP_DELETE {
 		return ""
 	}
 	p := ring.PartitionID(req.Partition)
-	node, most := d.fullest(p)
+	node, maxPressure := d.fullestReplica(p)
 	switch {
-	case most == pressureNone, req.Op == kringv1.Op_OP_TOUCH && most == pressureFull:
+	case maxPressure == pressureNone, req.Op == kringv1.Op_OP_TOUCH && maxPressure == pressureFull:
 		return ""
 	case req.Op == kringv1.Op_OP_PUT:
 		return d.Refuses(p, []entry.Entry{r.mutation.entry})
@@ -56,50 +56,50 @@ func (d diskReader) lacksRoom(r *request, req *kringv1.Request) ring.NodeID {
 // Refuses returns the node whose full disk does not take these writes, or "". It compares them with the applied state, which
 // is exact enough for that.
 func (d diskReader) Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID {
-	node, most := d.fullest(p)
-	if most == pressureNone {
+	node, maxPressure := d.fullestReplica(p)
+	if maxPressure == pressureNone {
 		return ""
 	}
 	// The record of a standby is small, and comes with every delete.
 	writes = slices.DeleteFunc(slices.Clone(writes), func(w entry.Entry) bool {
-		return bytes.HasPrefix(w.Key, []byte(ownkeys.Standby)) && len(w.Value) <= maxRecordBytes
+		return bytes.HasPrefix(w.Key, []byte(ownkeys.StandbyPrefix)) && len(w.Value) <= maxStandbyRecordBytes
 	})
-	if most < pressureExhausted && d.addsNothing(p, writes) || d.frees(p, writes) {
+	if maxPressure < pressureExhausted && d.addsNoBytes(p, writes) || d.freesSpace(p, writes) {
 		return ""
 	}
 	return node
 }
 
-// addsNothing reports whether the data is no larger after the writes.
-func (d diskReader) addsNothing(p ring.PartitionID, writes []entry.Entry) bool {
+// addsNoBytes reports whether the data is no larger after the writes.
+func (d diskReader) addsNoBytes(p ring.PartitionID, writes []entry.Entry) bool {
 	ofTrees := 0
 	for i := range writes {
 		switch w := &writes[i]; {
-		case tree.IsHead(w.Attributes.ContentType) || isPage(w):
-			growth, _ := d.growth(p, w)
+		case tree.IsHead(w.Attributes.ContentType) || isTreePage(w):
+			growth, _ := d.sizeDelta(p, w)
 			ofTrees += growth
-		case w.Op == entry.OpPut && d.grows(p, w):
+		case w.Op == entry.OpPut && d.needsMoreSpace(p, w):
 			return false
 		}
 	}
 	return ofTrees <= 0 // a removal from a tree can enlarge single pages, by a merge
 }
 
-// frees reports whether the writes are deletes, or free more bytes than their puts take in the log. So a script that removes
+// freesSpace reports whether the writes are deletes, or free more bytes than their puts take in the log. So a script that removes
 // many jobs may also write its event.
-func (d diskReader) frees(p ring.PartitionID, writes []entry.Entry) bool {
+func (d diskReader) freesSpace(p ring.PartitionID, writes []entry.Entry) bool {
 	if !slices.ContainsFunc(writes, func(w entry.Entry) bool { return w.Op == entry.OpPut }) {
 		return true
 	}
 	written, ofKeys, ofPages, ofItems := 0, 0, 0, 0
 	for i := range writes {
 		w := &writes[i]
-		growth, exists := d.growth(p, w)
+		growth, exists := d.sizeDelta(p, w)
 		if w.Op == entry.OpPut {
 			written += len(w.Value)
 		}
 		switch {
-		case isPage(w):
+		case isTreePage(w):
 			ofPages -= growth
 		case w.Op == entry.OpPut && !exists:
 			ofKeys -= len(w.Key) + growth
@@ -107,14 +107,14 @@ func (d diskReader) frees(p ring.PartitionID, writes []entry.Entry) bool {
 			ofKeys -= growth
 		}
 		if tree.IsHead(w.Attributes.ContentType) {
-			ofItems += d.removedWeight(p, w)
+			ofItems += d.removedTreeBytes(p, w)
 		}
 	}
 	return ofKeys+max(ofPages, ofItems) > written // the items include those of subtrees that a sweeper deletes later
 }
 
-// removedWeight returns by how many bytes the put of a head makes its tree smaller.
-func (d diskReader) removedWeight(p ring.PartitionID, put *entry.Entry) int {
+// removedTreeBytes returns by how many bytes the put of a head makes its tree smaller.
+func (d diskReader) removedTreeBytes(p ring.PartitionID, put *entry.Entry) int {
 	stored, exists, err := d.store.Get(p, put.Key)
 	if err != nil || !exists {
 		return 0
@@ -122,40 +122,40 @@ func (d diskReader) removedWeight(p ring.PartitionID, put *entry.Entry) int {
 	return tree.RemovedBytes(string(stored.Value), string(put.Value))
 }
 
-func isPage(w *entry.Entry) bool { return tree.UserKey(w.Key, nil) == nil }
+func isTreePage(w *entry.Entry) bool { return tree.UserKey(w.Key, nil) == nil }
 
-func (d diskReader) grows(p ring.PartitionID, put *entry.Entry) bool {
+func (d diskReader) needsMoreSpace(p ring.PartitionID, put *entry.Entry) bool {
 	if slices.ContainsFunc(transientPrefixes, func(prefix []byte) bool { return bytes.HasPrefix(put.Key, prefix) }) {
 		return false
 	}
-	growth, exists := d.growth(p, put)
+	growth, exists := d.sizeDelta(p, put)
 	return !exists || growth > 0 || growth == 0 && put.Attributes.ExpiresMillis == 0
 }
 
-// growth returns how many bytes a write adds to its key. A key that cannot be read counts as absent.
-func (d diskReader) growth(p ring.PartitionID, w *entry.Entry) (bytes int, exists bool) {
+// sizeDelta returns how many bytes a write adds to its key. A key that cannot be read counts as absent.
+func (d diskReader) sizeDelta(p ring.PartitionID, w *entry.Entry) (bytes int, exists bool) {
 	if w.Op != entry.OpPut && w.Op != entry.OpDelete {
 		return 0, false
 	}
-	bytes = len(w.Value) + bytesBesideExpiry(w.Attributes)
+	bytes = len(w.Value) + attributeBytesWithoutExpiry(w.Attributes)
 	old, size, exists, err := d.store.Head(p, w.Key)
 	if err != nil || !exists {
 		return bytes, false
 	}
-	return bytes - size - bytesBesideExpiry(old.Attributes), true
+	return bytes - size - attributeBytesWithoutExpiry(old.Attributes), true
 }
 
-func bytesBesideExpiry(a entry.Attributes) int {
+func attributeBytesWithoutExpiry(a entry.Attributes) int {
 	a.ExpiresMillis = 0
 	return a.EncodedBytes()
 }
 
-// ownPressure returns how full this node's disk is. A full store that cannot tell more counts as exhausted.
-func (d diskReader) ownPressure() pressure {
+// localDiskPressure returns how full this node's disk is. A full store that cannot tell more counts as exhausted.
+func (d diskReader) localDiskPressure() diskPressure {
 	if !d.Full() {
 		return pressureNone
 	}
-	if s := d.abilities.space; s != nil && !s.Exhausted() {
+	if s := d.capabilities.diskSpace; s != nil && !s.Exhausted() {
 		return pressureFull
 	}
 	return pressureExhausted

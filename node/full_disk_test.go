@@ -48,12 +48,12 @@ func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
 
 		c.room.Store(false)
 		require.Equal(t, kverr.DiskFull, put(c.a, "aaa"))
-		require.Zero(t, put(keyIn(homePartition, ownkeys.Standby), "a stamp"))
+		require.Zero(t, put(keyIn(homePartition, ownkeys.StandbyPrefix), "a stamp"))
 		require.Equal(t, []string{"aaaa", "bbbb"}, valuesOf(t, c.cl, c.a, c.b))
 	})
 }
 
-func TestVirtualFullDiskJudgesATreeAsAWhole(t *testing.T) {
+func TestVirtualFullDiskEvaluatesATreeAsAWhole(t *testing.T) {
 	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
 		left, right, mark := keyIn(homePartition, ".redis/pages/left"), keyIn(homePartition, ".redis/pages/right"), keyIn(homePartition, ".redis/trees/")
 		write := func(ops ...client.Op) kverr.Code {
@@ -84,7 +84,7 @@ func TestVirtualFullFollowerStopsWrites(t *testing.T) {
 			_, err := c.cl.Put(t.Context(), c.a, []byte("v"))
 			return err
 		}
-		c.free.Store(2 * hopelessBytes)
+		c.free.Store(2 * criticalFreeBytes)
 		c.full.Store(follower.id)
 		await.Until(t, "the primary refuses writes", func() bool { return put() != nil })
 		require.Equal(t, kverr.DiskFull, kverr.CodeOf(put()))
@@ -92,9 +92,9 @@ func TestVirtualFullFollowerStopsWrites(t *testing.T) {
 		_, err := c.cl.Delete(t.Context(), c.a)
 		require.NoError(t, err)
 
-		c.free.Store(hopelessBytes - 1)
+		c.free.Store(criticalFreeBytes - 1)
 		await.Until(t, "the cluster gives the disk up", func() bool { return put() == nil })
-		c.free.Store(2 * hopelessBytes)
+		c.free.Store(2 * criticalFreeBytes)
 		await.Until(t, "the primary refuses writes again", func() bool { return put() != nil })
 		c.full.Store(ring.NodeID(""))
 		await.Until(t, "there is room again", func() bool { return put() == nil })
@@ -134,4 +134,4 @@ type noPages struct{}
 
 func (noPages) Read([]tree.Page) ([]string, error) { return nil, tree.ErrChanged }
 func (noPages) Charge(int, int) error              { return nil }
-func (noPages) Take(int) error                     { return nil }
+func (noPages) ReserveMemory(int) error            { return nil }

@@ -149,7 +149,7 @@ func TestVirtualFrozenState(t *testing.T) {
 		}
 		keys := []string{"{t}p/1", "{t}p/2", "{t}p/3", "{t}outside"}
 		for _, key := range keys {
-			mustPut(t, cl, key, "old"+string(make([]byte, scanBytes/2))) // so that the answer has two parts
+			mustPut(t, cl, key, "old"+string(make([]byte, maxScanBytes/2))) // so that the answer has two parts
 		}
 		_, err := read()
 		require.NoError(t, err)

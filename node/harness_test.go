@@ -69,7 +69,7 @@ func (c *cluster) startAll(nodes int, settings ring.Settings) {
 	c.t.Cleanup(c.crashAll)
 	// A client may get the partition map before a node does. That node ends its stream, which puts a first write in doubt.
 	for _, m := range c.members {
-		await.Until(c.t, "a node has the partition map", m.node.formed)
+		await.Until(c.t, "a node has the partition map", m.node.isClusterFormed)
 	}
 }
 

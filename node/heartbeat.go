@@ -16,16 +16,16 @@ import (
 
 // lastHeartbeat contains the values of the previous heartbeat that the next one is compared with.
 type lastHeartbeat struct {
-	at            time.Time
-	reads, writes uint64
-	failures      uint64
-	appended      store.Position
-	waited        *waitWindow
+	at               time.Time
+	reads, writes    uint64
+	failures         uint64
+	appendedPosition store.Position
+	latencyWindow    *latencyWindow
 }
 
-// heartbeats regularly tells the coordinators that this node is alive and how loaded it is. It continues if no
+// heartbeatLoop regularly tells the coordinators that this node is alive and how loaded it is. It continues if no
 // coordinator answers.
-func (n *Node) heartbeats(ctx context.Context) {
+func (n *Node) heartbeatLoop(ctx context.Context) {
 	ticks := time.Tick(n.cfg.HeartbeatEvery)
 	last := lastHeartbeat{at: time.Now()}
 	for {
@@ -33,25 +33,25 @@ func (n *Node) heartbeats(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticks:
-		case <-n.beat: // a heartbeat is due at once
+		case <-n.heartbeatNow: // a heartbeat is due at once
 		}
 		n.Ready() // notes the moment even if nothing asks at /readyz
-		n.heartbeat(ctx, n.nextHeartbeat(&last))
+		n.sendHeartbeat(ctx, n.buildHeartbeat(&last))
 	}
 }
 
-// nextHeartbeat collects the figures of a heartbeat. Work that decides something or may wait for Pebble is in upkeep.
-func (n *Node) nextHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
-	stats := n.upkeep.read()
-	next := lastHeartbeat{at: time.Now(), reads: n.reads.Load(), writes: n.writes.Load(), failures: n.failures.Load(), appended: stats.Appended,
-		waited: cmp.Or(last.waited, new(waitWindow))}
-	load := n.load(stats.Stats)
+// buildHeartbeat collects the figures of a heartbeat. Work that decides something or may wait for Pebble is in upkeep.
+func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
+	stats := n.statsSampler.currentStats()
+	next := lastHeartbeat{at: time.Now(), reads: n.readCount.Load(), writes: n.writeCount.Load(), failures: n.failureCount.Load(), appendedPosition: stats.Appended,
+		latencyWindow: cmp.Or(last.latencyWindow, new(latencyWindow))}
+	load := n.loadReport(stats.Stats)
 	if seconds := next.at.Sub(last.at).Seconds(); seconds > 0 {
 		load.ReadsPerSecond = float64(next.reads-last.reads) / seconds
 		load.WritesPerSecond = float64(next.writes-last.writes) / seconds
 		load.ErrorsPerSecond = float64(next.failures-last.failures) / seconds
 	}
-	load.P50Micros, load.P99Micros = next.waited.quantiles(&n.waits, next.at)
+	load.P50Micros, load.P99Micros = next.latencyWindow.quantiles(&n.latencies, next.at)
 	identity := n.cfg.Store.Identity()
 	req := &kringv1.HeartbeatRequest{
 		ClusterId:    n.clusterID(),
@@ -61,43 +61,43 @@ func (n *Node) nextHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 		BootCount:    identity.Boot,
 		Load:         load,
 		DiskProgress: stats.Syncs,
-		DiskWaiting:  stats.Synced < last.appended, // records from before the last heartbeat are still not on disk
+		DiskWaiting:  stats.Synced < last.appendedPosition, // records from before the last heartbeat are still not on disk
 		UnixNanos:    wallclock.UnixNano(time.Now()),
 		SilentPeers:  n.silentPeers(),
 		Leaving:      n.leaving.Load(),
 
-		Latency:               n.directWaits.take(next.at.Sub(last.at)),
-		Transfers:             n.movesTold(),
-		TransferBytesSent:     n.pacedSent.Load(),
-		TransferBytesReceived: n.pacedReceived.Load(),
-		MoveTimes:             n.budget.Times(),
-		MoveAccounts:          n.accounts.Report(),
-		ClientLoad:            n.meter.Load(),
+		Latency:               n.directClientLatencies.takeCounts(next.at.Sub(last.at)),
+		Transfers:             n.movesToReport(),
+		TransferBytesSent:     n.moveBytesSent.Load(),
+		TransferBytesReceived: n.moveBytesReceived.Load(),
+		MoveTimes:             n.moveBudget.Times(),
+		MoveAccounts:          n.moveAccounts.Report(),
+		ClientLoad:            n.partitionLoad.Load(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
-		Stalls:                n.stalls(),
+		Stalls:                n.stalledPartitions(),
 		Standbys:              n.sidelinedCopies(),
 		RefusingPeers:         n.refusingPeers(),
 		CopySizes:             n.surveyor.Report(),
-		Decision:              n.lineage.Decision(),
-		Fence:                 ringpb.FromFence(n.fence.Obeyed()),
+		Decision:              n.lineage.LatestDecision(),
+		Fence:                 ringpb.FromFence(n.fence.CurrentFence()),
 	}
-	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
+	req.KeptUnixNanos, req.AccessVersion = n.engine.clusterUnixNanos(), n.accessList.Load().Version()
 	if t := n.table.Load(); t != nil {
-		req.TableVersion, req.PartitionsAhead = t.Version, uint32(n.engine.ahead(t))
+		req.TableVersion, req.PartitionsAhead = t.Version, uint32(n.engine.countPartitionsAhead(t))
 	}
-	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks), settingsConcerns(n.coordinatorsBehind.Load()))
+	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactionStats().Locks), settingsConcerns(n.coordinatorsBehind.Load()))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
-	n.delays.report(req, n.engine, n.pacer, n.table.Load(), &stats, next.at)
-	n.diskReads.report(req)
+	n.delayReporter.addToHeartbeat(req, n.engine, n.pacer, n.table.Load(), &stats, next.at)
+	n.diskReads.addToHeartbeat(req)
 	n.repairer.Report(req, stats.Stats)
 	*last = next
 	return req
 }
 
-func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
+func (n *Node) sendHeartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	timeout, cancel := context.WithTimeout(ctx, max(n.cfg.HeartbeatEvery, time.Second))
 	defer cancel()
 	sent := n.engine.now()
@@ -109,18 +109,18 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 		}
 		return
 	}
-	n.lineage.Learn(resp)
-	n.learnAccess(resp)
-	n.compareClocks(sent, n.engine.now(), resp.GetClocks())
-	n.heard.Store(&heard{at: time.Now(), version: resp.GetTableVersion(), behind: resp.GetBehind()})
+	n.lineage.ObserveHeartbeat(resp)
+	n.updateAccessList(resp)
+	n.syncClock(sent, n.engine.now(), resp.GetClocks())
+	n.lastHeartbeatResponse.Store(&heartbeatResponse{receivedAt: time.Now(), tableVersion: resp.GetTableVersion(), laggingNodes: resp.GetBehind()})
 	if req.GetLeaving() && resp.GetNobodyStays() {
-		wake(n.alone)
+		wake(n.allNodesStopping)
 	}
-	if n.budget.Tell(resp.GetTransferLimits()) {
-		wake(n.receiver.due) // there may be more places for snapshots
+	if n.moveBudget.SetLimits(resp.GetTransferLimits()) {
+		wake(n.snapshotReceiver.wakeup) // there may be more places for snapshots
 	}
 	if resp.GetEmptyStorePermitted() {
-		n.repairer.Permitted()
+		n.repairer.OnEmptyStorePermitted()
 	}
 	n.surveyor.Request(resp.GetSurvey(), resp.GetSurveyIsRoutine())
 	n.handOver(resp.GetHandovers())
@@ -132,7 +132,7 @@ func (n *Node) handOver(handovers []*kringv1.Handover) {
 	if len(handovers) == 0 {
 		return
 	}
-	n.engine.do(func(t replica.Time, core *replica.Core) {
+	n.engine.withCore(func(t replica.Time, core *replica.Core) {
 		for _, h := range handovers {
 			core.Step(t, &replica.Release{
 				Partition: ring.PartitionID(h.GetPartition()), Epoch: ring.Epoch(h.GetEpoch()), To: ringpb.ToReplica(h.GetTo()),
@@ -158,16 +158,16 @@ func (n *Node) silentPeers() []string {
 func (n *Node) refusingPeers() (refusing []string) {
 	n.engine.mu.Lock()
 	defer n.engine.mu.Unlock()
-	for _, l := range n.engine.links.all {
-		if l.refused {
+	for _, l := range n.engine.links.byPeer {
+		if l.connRefused {
 			refusing = append(refusing, string(l.peer.Node))
 		}
 	}
 	return refusing
 }
 
-// stalls returns the partitions that take no writes here, grouped by cause.
-func (n *Node) stalls() []*kringv1.Stall {
+// stalledPartitions returns the partitions that take no writes here, grouped by cause.
+func (n *Node) stalledPartitions() []*kringv1.Stall {
 	n.engine.mu.Lock()
 	all := n.engine.core.Stalls()
 	n.engine.mu.Unlock()
@@ -199,8 +199,8 @@ func (n *Node) sidelinedCopies() (out []*kringv1.Standby) {
 	return out
 }
 
-func (n *Node) load(stats store.Stats) *kringv1.Load {
-	primaries, held := n.counts()
+func (n *Node) loadReport(stats store.Stats) *kringv1.Load {
+	primaries, held := n.partitionCounts()
 	return &kringv1.Load{
 		BytesOnDisk:       stats.LogBytes + stats.DataBytes,
 		LogBytes:          stats.LogBytes,
@@ -210,11 +210,11 @@ func (n *Node) load(stats store.Stats) *kringv1.Load {
 		SyncP99Millis:     stats.SyncP99,
 		DiskFreeBytes:     stats.FreeBytes,
 		DiskFull:          n.cfg.Store.Full(),
-		ExpiredKeys:       n.engine.expired.Load(),
+		ExpiredKeys:       n.engine.expiredKeys.Load(),
 	}
 }
 
-func (n *Node) counts() (primaries, held int) {
+func (n *Node) partitionCounts() (primaries, held int) {
 	n.engine.mu.Lock()
 	defer n.engine.mu.Unlock()
 	return n.engine.core.Counts()

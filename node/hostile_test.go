@@ -108,12 +108,12 @@ func TestManyLargeValuesAtOnce(t *testing.T) {
 			require.Len(t, r.Value, len(value))
 			got++
 		}
-		require.LessOrEqual(t, primary.inFlightBytes.Load(), int64(maxOutBytes))
+		require.LessOrEqual(t, primary.inFlightBytes.Load(), int64(maxSendQueueBytes))
 	}
 }
 
-// TestStrangersAreNotGreeted: a peer must be in the partition map, with its disk and its start.
-func TestStrangersAreNotGreeted(t *testing.T) {
+// TestForeignMembersAreRefused: a peer must be in the partition map, with its disk and its start.
+func TestForeignMembersAreRefused(t *testing.T) {
 	c := newCluster(t, 3, small)
 	c.client()
 	n := c.members[0].node

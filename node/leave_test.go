@@ -41,7 +41,7 @@ func TestAllStopAtOnce(t *testing.T) {
 			v.coordinator.deaf = is
 		}
 		deaf(true) // so that nothing can be handed over
-		require.Less(t, v.stopAtOnce(v.members), leaveTimeout/4)
+		require.Less(t, v.stopAtOnce(v.members), leaveStepTimeout/4)
 		deaf(false)
 		for _, m := range v.members {
 			v.start(m)
@@ -55,7 +55,7 @@ func TestAllStopAtOnce(t *testing.T) {
 			require.Equal(t, "value", string(got.Value))
 		}
 		deaf(true)
-		require.GreaterOrEqual(t, v.stopAtOnce(v.members[:2]), leaveTimeout, "one stays")
+		require.GreaterOrEqual(t, v.stopAtOnce(v.members[:2]), leaveStepTimeout, "one stays")
 	})
 }
 
@@ -85,16 +85,16 @@ func TestStopWaitsWhileHandoversAdvance(t *testing.T) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.allowed = nil
-		return took, dutiesOf(m.table, v.members[0].id)
+		return took, countRoles(m.table, v.members[0].id)
 	}
 	bubble.Run(t, func(t *testing.T) {
 		took, duties := stop(t, 800*time.Millisecond)
-		require.Greater(t, took, leaveTimeout)
+		require.Greater(t, took, leaveStepTimeout)
 		require.Zero(t, duties)
 	})
 	bubble.Run(t, func(t *testing.T) {
 		took, duties := stop(t, 2*time.Second)
-		require.InDelta(t, leaveLimit, took, float64(time.Second))
+		require.InDelta(t, leaveTotalTimeout, took, float64(time.Second))
 		require.Positive(t, duties)
 	})
 }

@@ -25,25 +25,25 @@ import (
 // link sends everything that this node has for one peer. It has its own stream, and opens a new one whenever that
 // breaks.
 type link struct {
-	node    *Node
-	peer    ring.Replica
-	address string
-	due     chan struct{} // capacity 1
-	cancel  context.CancelFunc
-	loss    lossMeter
+	node       *Node
+	peer       ring.Replica
+	address    string
+	wakeup     chan struct{} // capacity 1
+	cancel     context.CancelFunc
+	packetLoss packetLossMeter
 
 	// Guarded by engine.mu.
-	ended   bool               // the protocol no longer hears of this link, because another one may have replaced it
-	used    replica.Time       // when the link was last needed; see needsLink
-	heard   replica.Time       // when the last frame came from the peer, or when the link was made
-	refused bool               // the peer's address refuses connections: its process has ended
-	reset   context.CancelFunc // ends the connection; nil without one
-	since   replica.Time       // when the connection was made
+	closed         bool               // the protocol no longer hears of this link, because another one may have replaced it
+	lastUsedAt     replica.Time       // when the link was last needed; see needsLink
+	lastReceivedAt replica.Time       // when the last frame came from the peer, or when the link was made
+	connRefused    bool               // the peer's address refuses connections: its process has ended
+	resetConn      context.CancelFunc // ends the connection; nil without one
+	connectedAt    replica.Time       // when the connection was made
 
-	window     *transit.Sender // of the connection; nil without one, or if the peer sends no receipts
-	unanswered bool            // the last beacon
-	pieceAt    replica.Time    // when the last piece of a large frame came from the peer
-	bulk       transit.Bulk
+	sendWindow    *transit.Sender // of the connection; nil without one, or if the peer sends no receipts
+	beaconUnacked bool            // the last beacon
+	lastPieceAt   replica.Time    // when the last piece of a large frame came from the peer
+	bulkActivity  transit.BulkActivity
 }
 
 const (
@@ -52,12 +52,12 @@ const (
 	// helloTimeout limits connecting and both Hellos. After a cut link is restored, TCP alone takes longer to try
 	// again.
 	helloTimeout = 1500 * time.Millisecond
-	// resetAfter is how long a peer may be silent before the link replaces the connection. A connection that has lost
+	// linkSilenceTimeout is how long a peer may be silent before the link replaces the connection. A connection that has lost
 	// packets for a while retransmits less and less often.
-	resetAfter = 2 * time.Second
+	linkSilenceTimeout = 2 * time.Second
 )
 
-func (l *link) signal() { wake(l.due) }
+func (l *link) wakeSender() { wake(l.wakeup) }
 
 // run keeps the stream open until ctx ends.
 func (l *link) run(ctx context.Context) {
@@ -69,69 +69,69 @@ func (l *link) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		l.lost(err)
-		log.Log(ctx, levelOf(err), "connection to peer lost", "error", err)
+		l.recordDisconnect(err)
+		log.Log(ctx, logLevelOf(err), "connection to peer lost", "error", err)
 		if time.Since(start) > time.Second {
 			retry.Reset()
 		}
-		backoff.Pause(ctx, retry.Exact())
+		backoff.Sleep(ctx, retry.NextWithoutJitter())
 	}
 }
 
-// levelOf returns the log level for a lost connection. Errors that the restart of a peer causes are logged only at
+// logLevelOf returns the log level for a lost connection. Errors that the restart of a peer causes are logged only at
 // debug level.
-func levelOf(err error) slog.Level {
+func logLevelOf(err error) slog.Level {
 	if kverr.CodeOf(err) == kverr.Unavailable {
 		return slog.LevelDebug
 	}
 	return slog.LevelWarn
 }
 
-// lost records how a connection, or an attempt to connect, has ended. If the peer's process has ended, lost triggers a
+// recordDisconnect records how a connection, or an attempt to connect, has ended. If the peer's process has ended, lost triggers a
 // heartbeat, so that the coordinators learn it at once.
-func (l *link) lost(err error) {
+func (l *link) recordDisconnect(err error) {
 	e := l.node.engine
 	e.mu.Lock()
-	before := l.refused
-	l.refused = isRefused(err)
-	news := l.refused && !before
+	before := l.connRefused
+	l.connRefused = isConnRefused(err)
+	news := l.connRefused && !before
 	e.mu.Unlock()
 	if news {
-		wake(l.node.beat)
+		wake(l.node.heartbeatNow)
 	}
 }
 
-// isRefused reports whether the address refused the connection. It compares the text of the error, because gRPC keeps
+// isConnRefused reports whether the address refused the connection. It compares the text of the error, because gRPC keeps
 // nothing else.
-func isRefused(err error) bool {
+func isConnRefused(err error) bool {
 	return kverr.CodeOf(err) == kverr.Unavailable && strings.Contains(err.Error(), syscall.ECONNREFUSED.Error())
 }
 
-// up records that frames can be sent, and down that they cannot. Both tell the protocol.
-func (l *link) up(boot uint64, reset context.CancelFunc, window *transit.Sender) {
-	l.node.engine.do(func(now replica.Time, core *replica.Core) {
-		if !l.ended {
-			l.refused, l.reset, l.since, l.window = false, reset, now, window
+// markUp records that frames can be sent, and down that they cannot. Both tell the protocol.
+func (l *link) markUp(boot uint64, reset context.CancelFunc, window *transit.Sender) {
+	l.node.engine.withCore(func(now replica.Time, core *replica.Core) {
+		if !l.closed {
+			l.connRefused, l.resetConn, l.connectedAt, l.sendWindow = false, reset, now, window
 			core.Step(now, &replica.PeerUp{Peer: l.peer, Boot: boot})
 		}
 	})
 }
 
-func (l *link) down() {
-	l.node.engine.do(func(now replica.Time, core *replica.Core) {
-		if !l.ended {
-			l.reset, l.window = nil, nil
+func (l *link) markDown() {
+	l.node.engine.withCore(func(now replica.Time, core *replica.Core) {
+		if !l.closed {
+			l.resetConn, l.sendWindow = nil, nil
 			core.Step(now, &replica.PeerDown{Peer: l.peer})
 		}
 	})
 }
 
-// resetSilent ends the connection to each peer that has been silent for longer than resetAfter, because a new one is
+// resetSilentLinks ends the connection to each peer that has been silent for longer than linkSilenceTimeout, because a new one is
 // more likely to work. A peer that has nothing to send does not count as silent. mu must be held.
-func (e *engine) resetSilent(at replica.Time) {
+func (e *engine) resetSilentLinks(at replica.Time) {
 	var overdue []*link
-	for _, l := range e.links.all {
-		if l.reset != nil && at-max(l.heard, l.since) > replica.Time(resetAfter) {
+	for _, l := range e.links.byPeer {
+		if l.resetConn != nil && at-max(l.lastReceivedAt, l.connectedAt) > replica.Time(linkSilenceTimeout) {
 			overdue = append(overdue, l)
 		}
 	}
@@ -141,8 +141,8 @@ func (e *engine) resetSilent(at replica.Time) {
 	silent := e.core.Silent()
 	for _, l := range overdue {
 		if slices.Contains(silent, l.peer.Node) {
-			l.reset()
-			l.reset = nil
+			l.resetConn()
+			l.resetConn = nil
 		}
 	}
 }
@@ -151,7 +151,7 @@ func (e *engine) resetSilent(at replica.Time) {
 func (l *link) connect(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	conn, err := grpc.NewClient(l.address, l.node.dialOptions(grpc.WithContextDialer(l.node.delays.network.Count(l.loss.dial)))...)
+	conn, err := grpc.NewClient(l.address, l.node.dialOptions(grpc.WithContextDialer(l.node.delayReporter.networkMeter.WrapDialer(l.packetLoss.dial)))...)
 	if err != nil {
 		return fmt.Errorf("node: address %q of peer %s: %w", l.address, l.peer.Node, err)
 	}
@@ -162,20 +162,20 @@ func (l *link) connect(ctx context.Context) error {
 	}
 	hang := time.AfterFunc(helloTimeout, cancel)
 	began := time.Now()
-	hello, err := l.introduce(stream)
+	hello, err := l.handshake(stream)
 	hang.Stop()
 	if hello.GetQuickAcks() {
-		err = l.loss.expectQuickAcks()
+		err = l.packetLoss.expectQuickAcks()
 	}
 	if err != nil {
 		return err
 	}
-	sender := &frameSender{link: l, stream: stream, pace: budget.Link{Budget: l.node.budget}}
+	sender := &frameSender{link: l, stream: stream, moveLimiter: budget.LinkLimiter{Budget: l.node.moveBudget}}
 	if hello.GetReceipts() {
-		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began), l.loss.capacity)
+		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began), l.packetLoss.capacity)
 	}
-	l.up(hello.GetBootCount(), cancel, sender.window)
-	defer l.down()
+	l.markUp(hello.GetBootCount(), cancel, sender.window)
+	defer l.markDown()
 
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -185,8 +185,8 @@ func (l *link) connect(ctx context.Context) error {
 	return sender.run(ctx, broken)
 }
 
-// introduce exchanges Hellos. It returns an error if another node than the peer answers at the address.
-func (l *link) introduce(stream grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame]) (*kringv1.Hello, error) {
+// handshake exchanges Hellos. It returns an error if another node than the peer answers at the address.
+func (l *link) handshake(stream grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame]) (*kringv1.Hello, error) {
 	if err := stream.Send(&kringv1.PeerFrame{Hello: l.node.hello()}); err != nil {
 		_, err = stream.Recv() // the error of Send does not contain the reason
 		return nil, kverr.FromGRPC(err)
@@ -205,8 +205,8 @@ func (l *link) introduce(stream grpc.BidiStreamingClient[kringv1.PeerFrame, krin
 	return hello, nil
 }
 
-// count adds the entries that were sent to the peer as a joiner to the move metrics.
-func (l *link) count(frame *replica.Frame) {
+// recordJoinerBytes adds the entries that were sent to the peer as a joiner to the move metrics.
+func (l *link) recordJoinerBytes(frame *replica.Frame) {
 	t := l.node.table.Load()
 	if t == nil {
 		return
@@ -220,42 +220,42 @@ func (l *link) count(frame *replica.Frame) {
 		for _, e := range a.Entries {
 			bytes += len(e.Bytes)
 		}
-		l.node.sentToJoiner(a.Partition, viaLog, bytes)
+		l.node.recordBytesSentToJoiner(a.Partition, viaLog, bytes)
 	}
 }
 
-// collect fills f with what the protocol has for the peer, and reports whether more is left. overdue means that f has
+// collectFrame fills f with what the protocol has for the peer, and reports whether more is left. overdue means that f has
 // a beacon, and that the one before it has no answer yet.
-func (l *link) collect(f *replica.Frame) (more, overdue bool, err error) {
+func (l *link) collectFrame(f *replica.Frame) (more, overdue bool, err error) {
 	e := l.node.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if l.ended {
+	if l.closed {
 		return false, false, nil
 	}
 	defer e.startLoads()
 	more, err = e.core.Collect(e.now(), l.peer, f)
 	if needsLink(f) {
-		l.used = f.SentAt
+		l.lastUsedAt = f.SentAt
 	}
-	l.bulk.Note(f.SentAt, f, f.Room != nil && f.Room.Unfinished.SentAt != 0)
+	l.bulkActivity.ObserveFrame(f.SentAt, f, f.Room != nil && f.Room.Unfinished.SentAt != 0)
 	if f.Beacon != nil {
-		overdue, l.unanswered = l.unanswered, true
+		overdue, l.beaconUnacked = l.beaconUnacked, true
 	}
 	return more, overdue, err
 }
 
-// tellTransit tells the protocol what is on its way. engine.mu must be held.
-func (l *link) tellTransit(now replica.Time) {
-	if l.window == nil {
+// reportTransit tells the protocol what is on its way. engine.mu must be held.
+func (l *link) reportTransit(now replica.Time) {
+	if l.sendWindow == nil {
 		return
 	}
-	oldest, confirmed := l.window.Progress()
-	receiving := l.pieceAt != 0 && now-l.pieceAt < replica.Time(time.Second)
+	oldest, confirmed := l.sendWindow.Progress()
+	receiving := l.lastPieceAt != 0 && now-l.lastPieceAt < replica.Time(time.Second)
 	if oldest != 0 || receiving {
-		l.used = now
+		l.lastUsedAt = now
 	}
 	l.node.engine.core.Step(now, &replica.Transit{
-		Peer: l.peer, Oldest: oldest, Moved: min(confirmed, l.heard), OneWay: l.bulk.OneWay(confirmed, l.heard), Receiving: receiving,
+		Peer: l.peer, Oldest: oldest, Moved: min(confirmed, l.lastReceivedAt), OneWay: l.bulkActivity.LastOneWayProgress(confirmed, l.lastReceivedAt), Receiving: receiving,
 	})
 }

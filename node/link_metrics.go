@@ -18,9 +18,9 @@ func (linkMetrics) Describe(out chan<- *prometheus.Desc) { out <- linkWindowDesc
 func (m linkMetrics) Collect(out chan<- prometheus.Metric) {
 	windows := map[ring.NodeID]*transit.Sender{} // a peer whose disk was replaced can briefly have two links
 	m.engine.mu.Lock()
-	for _, l := range m.engine.links.all {
-		if l.window != nil {
-			windows[l.peer.Node] = l.window
+	for _, l := range m.engine.links.byPeer {
+		if l.sendWindow != nil {
+			windows[l.peer.Node] = l.sendWindow
 		}
 	}
 	m.engine.mu.Unlock()

@@ -9,18 +9,18 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// linkIdle is how long a link to another node than a neighbour lasts without use. Its beacons cost about as much in that time as
+// linkIdleTimeout is how long a link to another node than a neighbour lasts without use. Its beacons cost about as much in that time as
 // a new connection with TLS.
-const linkIdle = 10 * time.Second
+const linkIdleTimeout = 10 * time.Second
 
 // linkSet has the links of a node. The links to its neighbours are permanent. Others open when either side needs them, and end when
 // they are idle. engine.mu must be held for all methods.
 type linkSet struct {
-	node      *Node
-	all       map[ring.Replica]*link
-	permanent map[ring.Replica]bool
-	closed    bool // the node stops
-	running   sync.WaitGroup
+	node       *Node
+	byPeer     map[ring.Replica]*link
+	permanent  map[ring.Replica]bool
+	closed     bool // the node stops
+	goroutines sync.WaitGroup
 }
 
 // needsLink reports whether a frame keeps the links between two nodes open. Empty beacons and their answers do not, because every
@@ -39,11 +39,11 @@ func (s *linkSet) address(r ring.Replica) string {
 	return ""
 }
 
-// use opens the link to a member, or keeps it open.
-func (s *linkSet) use(r ring.Replica) {
+// ensureOpen opens the link to a member, or keeps it open.
+func (s *linkSet) ensureOpen(r ring.Replica) {
 	now := s.node.engine.now()
-	if l := s.all[r]; l != nil {
-		l.used = now
+	if l := s.byPeer[r]; l != nil {
+		l.lastUsedAt = now
 		return
 	}
 	address := s.address(r)
@@ -51,63 +51,63 @@ func (s *linkSet) use(r ring.Replica) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &link{node: s.node, peer: r, address: address, due: make(chan struct{}, 1), cancel: cancel, heard: now, used: now}
-	s.all[r] = l
-	s.running.Go(func() { l.run(ctx) })
+	l := &link{node: s.node, peer: r, address: address, wakeup: make(chan struct{}, 1), cancel: cancel, lastReceivedAt: now, lastUsedAt: now}
+	s.byPeer[r] = l
+	s.goroutines.Go(func() { l.run(ctx) })
 }
 
-// end ends a link. The protocol learns that at once, so a new link can follow before the goroutine has returned.
-func (s *linkSet) end(l *link) {
-	l.ended = true
+// closeLink ends a link. The protocol learns that at once, so a new link can follow before the goroutine has returned.
+func (s *linkSet) closeLink(l *link) {
+	l.closed = true
 	l.cancel()
-	delete(s.all, l.peer)
+	delete(s.byPeer, l.peer)
 	e := s.node.engine
 	e.core.Step(e.now(), &replica.PeerDown{Peer: l.peer})
 }
 
-// endIdle ends the links that are neither permanent nor in use.
-func (s *linkSet) endIdle(now replica.Time) {
-	for r, l := range s.all {
+// closeIdle ends the links that are neither permanent nor in use.
+func (s *linkSet) closeIdle(now replica.Time) {
+	for r, l := range s.byPeer {
 		if s.permanent[r] {
-			l.used = now // the other node may get the next partition map later
-		} else if now-l.used > replica.Time(linkIdle) {
-			s.end(l)
+			l.lastUsedAt = now // the other node may get the next partition map later
+		} else if now-l.lastUsedAt > replica.Time(linkIdleTimeout) {
+			s.closeLink(l)
 		}
 	}
 }
 
-// keepLinks follows a new partition map. It makes the links to the neighbours permanent, and ends those to former addresses.
-func (e *engine) keepLinks(neighbours map[ring.Replica]bool) {
-	e.do(func(replica.Time, *replica.Core) {
+// updateLinks follows a new partition map. It makes the links to the neighbours permanent, and ends those to former addresses.
+func (e *engine) updateLinks(neighbours map[ring.Replica]bool) {
+	e.withCore(func(replica.Time, *replica.Core) {
 		s := &e.links
-		for r, l := range s.all {
+		for r, l := range s.byPeer {
 			if s.address(r) != l.address {
-				s.end(l)
+				s.closeLink(l)
 			}
 		}
 		s.permanent = neighbours
 		for r := range neighbours {
-			s.use(r)
+			s.ensureOpen(r)
 		}
 	})
 }
 
-// expect opens the link to a node that has just connected, so that it is ready for the first answer.
-func (e *engine) expect(from ring.Replica) {
+// ensureLink opens the link to a node that has just connected, so that it is ready for the first answer.
+func (e *engine) ensureLink(from ring.Replica) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.links.all[from] == nil {
-		e.links.use(from)
+	if e.links.byPeer[from] == nil {
+		e.links.ensureOpen(from)
 	}
 }
 
 // closeLinks ends all links permanently, and waits for their goroutines.
 func (e *engine) closeLinks() {
-	e.do(func(replica.Time, *replica.Core) {
+	e.withCore(func(replica.Time, *replica.Core) {
 		e.links.closed = true
-		for _, l := range e.links.all {
-			e.links.end(l)
+		for _, l := range e.links.byPeer {
+			e.links.closeLink(l)
 		}
 	})
-	e.links.running.Wait()
+	e.links.goroutines.Wait()
 }

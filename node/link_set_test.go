@@ -19,20 +19,20 @@ import (
 
 var idleNodes = flag.Int("idle.nodes", 18, "nodes of the larger cluster in TestVirtualIdleCost; a multiple of 3")
 
-var inGroups = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, Level: demandLevel, GroupSize: 3}
+var inGroups = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, Level: onDemandLinksLevel, GroupSize: 3}
 
 func (m *member) linkCount() int {
 	e := m.node.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return len(e.links.all)
+	return len(e.links.byPeer)
 }
 
 func (m *member) hasLink(to *member) bool {
 	e := m.node.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.links.all[to.node.self()] != nil
+	return e.links.byPeer[to.node.self()] != nil
 }
 
 // idleCost returns the most links of a node, and the most frames that a node sends in a second.
@@ -67,7 +67,7 @@ func TestVirtualIdleCost(t *testing.T) {
 			_, err := v.client().Atomic(t.Context(), puts("v", keys...))
 			require.NoError(t, err)
 			require.True(t, slices.ContainsFunc(v.members, func(m *member) bool { return m.linkCount() > 2 }))
-			v.pass(linkIdle + 2*time.Second)
+			v.pass(linkIdleTimeout + 2*time.Second)
 			links, frames := v.idleCost(t)
 			t.Logf("%d nodes: at most %d links and %.1f frames a second for each", nodes, links, frames)
 			require.Equal(t, 2, links)
@@ -80,9 +80,9 @@ func TestVirtualIdleCost(t *testing.T) {
 func TestVirtualLinksWaitForTheLevel(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 6, inGroups)
-		for _, c := range []struct{ level, links uint32 }{{demandLevel - 1, 5}, {demandLevel, 2}} {
+		for _, c := range []struct{ level, links uint32 }{{onDemandLinksLevel - 1, 5}, {onDemandLinksLevel, 2}} {
 			v.setLevel(c.level)
-			v.pass(linkIdle + time.Second)
+			v.pass(linkIdleTimeout + time.Second)
 			links, _ := v.idleCost(t)
 			require.EqualValues(t, c.links, links, "level %d", c.level)
 		}
@@ -120,7 +120,7 @@ func TestVirtualTransactionOpensLinks(t *testing.T) {
 		c.unlinked()
 		transfer(10 * time.Millisecond)
 		for early := 100 * time.Millisecond; early >= -100*time.Millisecond; early -= 50 * time.Millisecond {
-			c.pass(linkIdle - early) // the links are about to end, or have just ended
+			c.pass(linkIdleTimeout - early) // the links are about to end, or have just ended
 			began := time.Now()
 			require.Equal(t, []string{"-1", "1"}, valuesOf(t, c.cl, c.a, c.b))
 			require.Less(t, time.Since(began), 10*time.Millisecond)

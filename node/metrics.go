@@ -21,18 +21,18 @@ type metrics struct {
 	peerFrames        prometheus.Counter
 	heartbeatFailures prometheus.Counter
 
-	changesAsked   prometheus.Counter
-	changesDecided prometheus.Counter
-	changesRefused *prometheus.CounterVec // by code
-	changeFailures prometheus.Counter
+	changesRequested prometheus.Counter
+	changesDecided   prometheus.Counter
+	changesRefused   *prometheus.CounterVec // by code
+	changeFailures   prometheus.Counter
 
-	snapshots          *prometheus.CounterVec // by direction and result
-	sending, receiving prometheus.Gauge
-	sentBytes          byCause
-	receivedBytes      byCause
-	strays             prometheus.Gauge
-	copiesDropped      prometheus.Counter
-	copiesSetBack      prometheus.Counter
+	snapshots                            *prometheus.CounterVec // by direction and result
+	snapshotsSending, snapshotsReceiving prometheus.Gauge
+	sentBytes                            moveByteCounters
+	receivedBytes                        moveByteCounters
+	strayCopies                          prometheus.Gauge
+	copiesDropped                        prometheus.Counter
+	copiesSetBack                        prometheus.Counter
 }
 
 func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
@@ -54,7 +54,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 			Name: "kring_node_heartbeat_failures_total", Help: "Heartbeats that no coordinator took.",
 		}),
 	}
-	moveBytes := m.moveMetrics()
+	moveBytes := m.initMoveMetrics()
 	for code := range kringv1.ErrorCode_name {
 		m.answers[kringv1.ErrorCode(code)] = answers.WithLabelValues(codeName(kringv1.ErrorCode(code)))
 	}
@@ -62,14 +62,14 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 		return m, nil
 	}
 	collectors := append([]prometheus.Collector{
-		answers, m.frames, m.frameRequests, m.peerFrames, m.heartbeatFailures, m.changesAsked, m.changesDecided, m.changesRefused,
-		m.changeFailures, m.snapshots, m.sending, m.receiving, moveBytes,
-		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, linkMetrics{n.engine},
+		answers, m.frames, m.frameRequests, m.peerFrames, m.heartbeatFailures, m.changesRequested, m.changesDecided, m.changesRefused,
+		m.changeFailures, m.snapshots, m.snapshotsSending, m.snapshotsReceiving, moveBytes,
+		m.strayCopies, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, linkMetrics{n.engine},
 		n.engine.expiryDelay,
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.Gauges()...)
 	collectors = append(collectors, n.diskReads.collectors()...)
-	collectors = append(collectors, backlog.Gauges(n.abilities.backlog)...)
+	collectors = append(collectors, backlog.Gauges(n.capabilities.gcBacklog)...)
 	m.registry = registry
 	for _, c := range collectors {
 		if err := registry.Register(c); err != nil {
@@ -89,16 +89,16 @@ func (m *metrics) unregister() {
 	m.registered = nil
 }
 
-// moveMetrics creates the metrics of configuration changes and of moves to joiners. It returns the collector of
+// initMoveMetrics creates the metrics of configuration changes and of moves to joiners. It returns the collector of
 // the moved bytes, of which m contains only the single counters.
-func (m *metrics) moveMetrics() prometheus.Collector {
+func (m *metrics) initMoveMetrics() prometheus.Collector {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	gauge := func(name, help string) prometheus.Gauge {
 		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
-	m.changesAsked = counter("kring_node_changes_asked_total", "Changes of a partition's configuration asked of the coordinators.")
+	m.changesRequested = counter("kring_node_changes_asked_total", "Changes of a partition's configuration asked of the coordinators.")
 	m.changesDecided = counter("kring_node_changes_decided_total", "Those that were decided.")
 	m.changesRefused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "kring_node_changes_refused_total", Help: "Those that were refused, by code.",
@@ -107,9 +107,9 @@ func (m *metrics) moveMetrics() prometheus.Collector {
 	m.snapshots = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "kring_node_snapshots_total", Help: "Snapshots of a partition sent (out) and taken in (in), by how they ended.",
 	}, []string{"direction", "result"})
-	m.sending = gauge("kring_node_snapshots_sending", "Snapshots being sent.")
-	m.receiving = gauge("kring_node_snapshots_receiving", "Snapshots being taken in.")
-	m.strays = gauge("kring_node_partitions_stray", "Partitions that this node has a copy of and is no member of.")
+	m.snapshotsSending = gauge("kring_node_snapshots_sending", "Snapshots being sent.")
+	m.snapshotsReceiving = gauge("kring_node_snapshots_receiving", "Snapshots being taken in.")
+	m.strayCopies = gauge("kring_node_partitions_stray", "Partitions that this node has a copy of and is no member of.")
 	m.copiesSetBack = counter("kring_node_copies_set_back_total", "In-sync copies found to lack committed entries, because a data directory was replaced by an older copy.")
 	m.copiesDropped = counter("kring_node_copies_dropped_total", "Copies deleted because the partition has all its replicas without them.")
 	bytes := prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -119,40 +119,40 @@ func (m *metrics) moveMetrics() prometheus.Collector {
 	}, []string{"direction", "via", "cause"})
 	for via := range m.sentBytes {
 		for cause := range m.sentBytes[via] {
-			m.sentBytes[via][cause] = bytes.WithLabelValues("out", moveVias[via], moveCauses[cause])
-			m.receivedBytes[via][cause] = bytes.WithLabelValues("in", moveVias[via], moveCauses[cause])
+			m.sentBytes[via][cause] = bytes.WithLabelValues("out", moveViaLabels[via], moveCauseLabels[cause])
+			m.receivedBytes[via][cause] = bytes.WithLabelValues("in", moveViaLabels[via], moveCauseLabels[cause])
 		}
 	}
 	return bytes
 }
 
-// The ways in which joiners catch up, as indexes of moveVias.
+// The ways in which joiners catch up, as indexes of moveViaLabels.
 const (
 	viaSnapshot = iota
 	viaLog
 )
 
 var (
-	moveVias   = [...]string{viaSnapshot: "snapshot", viaLog: "log"}
-	moveCauses = [...]string{"move", "repair"}
+	moveViaLabels   = [...]string{viaSnapshot: "snapshot", viaLog: "log"}
+	moveCauseLabels = [...]string{"move", "repair"}
 )
 
-// byCause contains one counter for each way and cause of a move.
-type byCause [len(moveVias)][len(moveCauses)]prometheus.Counter
+// moveByteCounters contains one counter for each way and cause of a move.
+type moveByteCounters [len(moveViaLabels)][len(moveCauseLabels)]prometheus.Counter
 
-// sentToJoiner counts bytes that this node sent to a joiner.
-func (n *Node) sentToJoiner(id ring.PartitionID, via, bytes int) {
-	n.pacedSent.Add(uint64(bytes))
+// recordBytesSentToJoiner counts bytes that this node sent to a joiner.
+func (n *Node) recordBytesSentToJoiner(id ring.PartitionID, via, bytes int) {
+	n.moveBytesSent.Add(uint64(bytes))
 	n.metrics.sentBytes[via][n.moveCause(id)].Add(float64(bytes))
 }
 
-// receivedAsJoiner counts bytes that this node received as a joiner.
-func (n *Node) receivedAsJoiner(id ring.PartitionID, via, bytes int) {
-	n.pacedReceived.Add(uint64(bytes))
+// recordBytesReceivedAsJoiner counts bytes that this node received as a joiner.
+func (n *Node) recordBytesReceivedAsJoiner(id ring.PartitionID, via, bytes int) {
+	n.moveBytesReceived.Add(uint64(bytes))
 	n.metrics.receivedBytes[via][n.moveCause(id)].Add(float64(bytes))
 }
 
-// moveCause returns the index in moveCauses for a partition: "repair" if it lacks in-sync copies, otherwise
+// moveCause returns the index in moveCauseLabels for a partition: "repair" if it lacks in-sync copies, otherwise
 // "move".
 func (n *Node) moveCause(id ring.PartitionID) int {
 	if t := n.table.Load(); t != nil {
@@ -163,8 +163,8 @@ func (n *Node) moveCause(id ring.PartitionID) int {
 	return 0
 }
 
-// snapshotEnded counts a snapshot that has ended, by its result.
-func (m *metrics) snapshotEnded(direction string, err error) {
+// recordSnapshotResult counts a snapshot that has ended, by its result.
+func (m *metrics) recordSnapshotResult(direction string, err error) {
 	m.snapshots.WithLabelValues(direction, codeName(kverr.CodeOf(err))).Inc()
 }
 
@@ -175,7 +175,7 @@ func codeName(c kringv1.ErrorCode) string {
 	return kverr.Name(c)
 }
 
-func (m *metrics) answered(code kringv1.ErrorCode) {
+func (m *metrics) recordAnswer(code kringv1.ErrorCode) {
 	if c := m.answers[code]; c != nil {
 		c.Inc()
 	}
@@ -200,22 +200,22 @@ func (n *Node) gauges() []prometheus.Collector {
 		counter("kring_node_cache_misses_total", "Reads that went to the data.", func(s store.Stats) uint64 { return s.CacheMisses }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "kring_node_overload_refused_total", Help: "Writes refused because the node could not have answered them in time.",
-		}, func() float64 { return float64(n.overload.refused.Load()) }),
+		}, func() float64 { return float64(n.overload.refusedCount.Load()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "kring_node_audit_dropped_total", Help: "Lines of --audit-writes that were dropped, because the log was too slow.",
 		}, n.traffic.Audit.Dropped),
 		gauge("kring_node_in_flight_requests", "Requests in progress.", func() float64 { return float64(n.inFlight.Load()) }),
 		gauge("kring_node_in_flight_bytes", "Keys and values of requests in progress.", func() float64 { return float64(n.inFlightBytes.Load()) }),
 		gauge("kring_node_partitions_primary", "Partitions of which this node is the open primary.", func() float64 {
-			primaries, _ := n.counts()
+			primaries, _ := n.partitionCounts()
 			return float64(primaries)
 		}),
 		gauge("kring_node_partitions_held", "Partitions of which this node has a copy.", func() float64 {
-			_, held := n.counts()
+			_, held := n.partitionCounts()
 			return float64(held)
 		}),
 		gauge("kring_node_clock_skew_seconds", "How far this node's wall clock is ahead of the time by which keys expire.", func() float64 {
-			return n.engine.skew().Seconds()
+			return n.engine.clockSkew().Seconds()
 		}),
 		gauge("kring_node_table_version", "Version of the partition map that this node obeys.", func() float64 { return float64(n.tableVersion()) }),
 		stat("kring_node_log_bytes", "Bytes of log segments on disk.", func(s store.Stats) float64 { return float64(s.LogBytes) }),

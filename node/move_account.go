@@ -6,19 +6,19 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// newAccounts gives package account what it needs of n.
-func newAccounts(n *Node) *account.Tracker {
-	disk := n.abilities.accounts
+// newMoveAccounts gives package account what it needs of n.
+func newMoveAccounts(n *Node) *account.Tracker {
+	disk := n.capabilities.moveAccounts
 	if disk == nil {
 		n.log.Warn("slow moves may start over, because the store is not the one that store.New returned")
 	}
 	return account.New(account.Config{
-		Store: disk, Log: n.log, Hurry: n.budget.Hurry,
+		Store: disk, Log: n.log, SetMinRates: n.moveBudget.SetMinRates,
 		Status: func() (status []replica.Status) {
-			n.engine.do(func(_ replica.Time, core *replica.Core) { status = core.Status() })
+			n.engine.withCore(func(_ replica.Time, core *replica.Core) { status = core.Status() })
 			return status
 		},
-		Size: func(id ring.PartitionID) uint64 {
+		CopyBytes: func(id ring.PartitionID) uint64 {
 			if bytes, measured := n.surveyor.Size(id); measured {
 				return bytes
 			}

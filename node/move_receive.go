@@ -19,41 +19,41 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// receiver receives the snapshots that the protocol requests, a few at a time. It answers each request exactly once, with
+// snapshotReceiver receives the snapshots that the protocol requests, a few at a time. It answers each request exactly once, with
 // Installed or InstallFailed. After a failure the protocol requests the snapshot again, and the next attempt for that
 // partition starts after a longer pause.
-type receiver struct {
-	node *Node
-	due  chan struct{} // capacity 1: a request waits, or a place is free
+type snapshotReceiver struct {
+	node   *Node
+	wakeup chan struct{} // capacity 1: a request waits, or a place is free
 
-	connections moveConnections
+	connections moveConnPool
 
-	mu        sync.Mutex
-	waiting   []replica.Fetch // at most one for each partition, because the protocol requests one at a time
-	running   map[ring.PartitionID]*incoming
-	failures  map[ring.PartitionID]failures
-	receiving places // of running
-	storing   int    // of running: they are complete and wait for the store, so they take no place
+	mu           sync.Mutex
+	queued       []replica.Fetch // at most one for each partition, because the protocol requests one at a time
+	running      map[ring.PartitionID]*incomingSnapshot
+	retries      map[ring.PartitionID]retryState
+	slots        snapshotSlots // of running
+	storingCount int           // of running: they are complete and wait for the store, so they take no place
 }
 
-// places counts the running snapshots.
-type places struct{ all, rereplications int }
+// snapshotSlots counts the running snapshots.
+type snapshotSlots struct{ total, rereplications int }
 
-// free reports whether another snapshot may start. A re-replication waits only for others of its kind, because other moves
+// hasFree reports whether another snapshot may start. A re-replication waits only for others of its kind, because other moves
 // may be very slow.
-func (p *places) free(limit int, rereplication bool) bool {
-	return p.all < limit || rereplication && p.rereplications < limit
+func (p *snapshotSlots) hasFree(limit int, rereplication bool) bool {
+	return p.total < limit || rereplication && p.rereplications < limit
 }
 
-func (p *places) add(n int, rereplication bool) {
-	p.all += n
+func (p *snapshotSlots) add(n int, rereplication bool) {
+	p.total += n
 	if rereplication {
 		p.rereplications += n
 	}
 }
 
-type failures struct {
-	count     int
+type retryState struct {
+	failures  int
 	notBefore time.Time
 }
 
@@ -63,27 +63,27 @@ const (
 	moveRetryMax = 5 * time.Second
 )
 
-// storingPerPlace limits the snapshots that wait for the store. The store makes those that wait together durable in one step.
-const storingPerPlace = 8
+// maxStoringPerSlot limits the snapshots that wait for the store. The store makes those that wait together durable in one step.
+const maxStoringPerSlot = 8
 
-func newReceiver(n *Node) *receiver {
-	return &receiver{
-		node: n, due: make(chan struct{}, 1),
-		connections: moveConnections{options: n.dialOptions, network: &n.delays.network},
-		running:     make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
+func newSnapshotReceiver(n *Node) *snapshotReceiver {
+	return &snapshotReceiver{
+		node: n, wakeup: make(chan struct{}, 1),
+		connections: moveConnPool{dialOptions: n.dialOptions, networkMeter: &n.delayReporter.networkMeter},
+		running:     make(map[ring.PartitionID]*incomingSnapshot), retries: make(map[ring.PartitionID]retryState),
 	}
 }
 
 // add queues requests. It may be called while any lock is held.
-func (r *receiver) add(requests []replica.Fetch) {
+func (r *snapshotReceiver) add(requests []replica.Fetch) {
 	r.mu.Lock()
-	r.waiting = append(r.waiting, requests...)
+	r.queued = append(r.queued, requests...)
 	r.mu.Unlock()
-	wake(r.due)
+	wake(r.wakeup)
 }
 
 // run receives snapshots until ctx ends. That also cancels the running snapshots, and run waits for their end.
-func (r *receiver) run(ctx context.Context) {
+func (r *snapshotReceiver) run(ctx context.Context) {
 	defer func() { r.connections.closeIdle(0, time.Now()) }()
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -93,14 +93,14 @@ func (r *receiver) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.due:
+		case <-r.wakeup:
 		case <-timer.C:
 		}
-		if r.connections.closeIdle(spareFor, time.Now()) {
-			timer.Reset(spareFor)
+		if r.connections.closeIdle(moveConnIdleTimeout, time.Now()) {
+			timer.Reset(moveConnIdleTimeout)
 		}
 		for {
-			inCtx, in, after := r.next(ctx, time.Now())
+			inCtx, in, after := r.reserveNext(ctx, time.Now())
 			if in == nil {
 				if after > 0 {
 					timer.Reset(after)
@@ -115,45 +115,45 @@ func (r *receiver) run(ctx context.Context) {
 	}
 }
 
-// next returns a request that can start now, and reserves a place for it. The partition with the fewest copies comes first. If
+// reserveNext returns a request that can start now, and reserves a place for it. The partition with the fewest copies comes first. If
 // there is none, after is the time until one can start; 0: wait for due.
-func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
+func (r *snapshotReceiver) reserveNext(ctx context.Context, now time.Time) (inCtx context.Context, in *incomingSnapshot, after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	limit := r.node.budget.Places()
-	if len(r.waiting) == 0 || !r.receiving.free(limit, true) || r.storing >= storingPerPlace*limit {
+	limit := r.node.moveBudget.MaxConcurrentSnapshots()
+	if len(r.queued) == 0 || !r.slots.hasFree(limit, true) || r.storingCount >= maxStoringPerSlot*limit {
 		return nil, nil, 0
 	}
-	if r.node.disk().ownPressure() == pressureExhausted {
+	if r.node.diskReader().localDiskPressure() == pressureExhausted {
 		return nil, nil, moveRetryMax
 	}
-	t, best, most := r.node.table.Load(), -1, -1
-	for i, request := range r.waiting {
+	t, best, maxMissing := r.node.table.Load(), -1, -1
+	for i, request := range r.queued {
 		if r.running[request.Partition] != nil {
 			continue
 		}
-		if wait := r.failures[request.Partition].notBefore.Sub(now); wait > 0 {
+		if wait := r.retries[request.Partition].notBefore.Sub(now); wait > 0 {
 			if after == 0 || wait < after {
 				after = wait
 			}
 			continue
 		}
 		missing := missingCopies(t, request.Partition)
-		if r.node.budget.Rereplicates(request.Partition) { // a dead copy stays in an in-sync set that cannot shrink
+		if r.node.moveBudget.IsRereplication(request.Partition) { // a dead copy stays in an in-sync set that cannot shrink
 			missing = max(missing, 1)
 		}
-		if missing > most {
-			best, most = i, missing
+		if missing > maxMissing {
+			best, maxMissing = i, missing
 		}
 	}
-	if best < 0 || !r.receiving.free(limit, most > 0) {
+	if best < 0 || !r.slots.hasFree(limit, maxMissing > 0) {
 		return nil, nil, after
 	}
-	in = &incoming{node: r.node, Fetch: r.waiting[best], rereplication: most > 0}
+	in = &incomingSnapshot{node: r.node, Fetch: r.queued[best], rereplication: maxMissing > 0}
 	inCtx, in.cancel = context.WithCancel(ctx)
-	r.waiting = slices.Delete(r.waiting, best, best+1)
+	r.queued = slices.Delete(r.queued, best, best+1)
 	r.running[in.Partition] = in
-	r.receiving.add(1, in.rereplication)
+	r.slots.add(1, in.rereplication)
 	return inCtx, in, 0
 }
 
@@ -171,7 +171,7 @@ func prioritizeMove(disk *cold.Disk, t *ring.Table, id ring.PartitionID) (releas
 	if t == nil || t.Partition(id) == nil || liveCopies(t, id) >= int(t.Settings.MinInSync) {
 		return func() {}
 	}
-	return disk.Prioritize(cold.Tables, cold.Copies)
+	return disk.Prioritize(cold.WorkTables, cold.WorkCopies)
 }
 
 // liveCopies counts the in-sync copies whose nodes have not failed. A dead copy stays in a set that cannot shrink.
@@ -184,8 +184,8 @@ func liveCopies(t *ring.Table, id ring.PartitionID) (count int) {
 	return count
 }
 
-// moved cancels the snapshots of partitions that this node no longer joins.
-func (r *receiver) moved(partitions []ring.Partition) {
+// cancelObsolete cancels the snapshots of partitions that this node no longer joins.
+func (r *snapshotReceiver) cancelObsolete(partitions []ring.Partition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.running) == 0 {
@@ -201,42 +201,42 @@ func (r *receiver) moved(partitions []ring.Partition) {
 }
 
 // receive handles one request and reports the result to the protocol.
-func (r *receiver) receive(ctx context.Context, in *incoming) {
+func (r *snapshotReceiver) receive(ctx context.Context, in *incomingSnapshot) {
 	n, request := r.node, in.Fetch
-	n.metrics.receiving.Inc()
-	defer n.metrics.receiving.Dec()
+	n.metrics.snapshotsReceiving.Inc()
+	defer n.metrics.snapshotsReceiving.Dec()
 	defer prioritizeMove(n.diskReads.disk, n.table.Load(), in.Partition)()
 	start := time.Now()
 	err := in.run(ctx)
-	r.received(in)
+	r.releaseSlot(in)
 	if err == nil {
 		err = in.install.Finish()
 	}
-	n.metrics.snapshotEnded("in", err)
-	n.moveProgress.ends(request.Partition, err == nil)
+	n.metrics.recordSnapshotResult("in", err)
+	n.moveProgress.recordSnapshotEnd(request.Partition, err == nil)
 	log := n.log.With("partition", request.Partition, "epoch", request.Epoch, "from", request.From.Node, "bytes", in.bytes,
 		"took", time.Since(start))
 	r.mu.Lock()
 	delete(r.running, request.Partition)
-	r.storing--
+	r.storingCount--
 	if err == nil {
-		delete(r.failures, request.Partition)
+		delete(r.retries, request.Partition)
 	} else {
-		fail := r.failures[request.Partition]
-		pause := min(moveRetryMin<<min(fail.count, 10), moveRetryMax)
+		fail := r.retries[request.Partition]
+		pause := min(moveRetryMin<<min(fail.failures, 10), moveRetryMax)
 		if kverr.CodeOf(err) == kverr.Busy {
 			pause = 0 // a primary of an older release limits its snapshots; meanwhile, others can be received
 		} else {
-			fail.count++
+			fail.failures++
 		}
 		fail.notBefore = time.Now().Add(max(pause, kverr.As(err).RetryAfter))
-		r.failures[request.Partition] = fail
+		r.retries[request.Partition] = fail
 	}
 	r.mu.Unlock()
-	wake(r.due)
+	wake(r.wakeup)
 	if err == nil {
-		log.Info("snapshot taken in", "seq", in.header.GetSeq(), "items", in.sum.count)
-		in.finish()
+		log.Info("snapshot taken in", "seq", in.header.GetSeq(), "items", in.checksum.count)
+		in.reportInstalled()
 		return
 	}
 	switch kverr.CodeOf(err) {
@@ -248,29 +248,29 @@ func (r *receiver) receive(ctx context.Context, in *incoming) {
 	in.abort()
 }
 
-// received frees the place of a snapshot. The next one may use it while the store makes this one durable.
-func (r *receiver) received(in *incoming) {
+// releaseSlot frees the place of a snapshot. The next one may use it while the store makes this one durable.
+func (r *snapshotReceiver) releaseSlot(in *incomingSnapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.receiving.add(-1, in.rereplication)
-	r.storing++
-	wake(r.due)
+	r.slots.add(-1, in.rereplication)
+	r.storingCount++
+	wake(r.wakeup)
 }
 
-// incoming is one snapshot that this node receives.
-type incoming struct {
+// incomingSnapshot is one snapshot that this node receives.
+type incomingSnapshot struct {
 	replica.Fetch
 	node          *Node
 	cancel        context.CancelFunc
 	rereplication bool          // the partition lacked copies when the snapshot started
 	install       store.Install // nil until the header has arrived
 	header        *kringv1.SnapshotHeader
-	sum           *itemSum
+	checksum      *itemChecksum
 	bytes         int
 }
 
 // run receives the whole snapshot.
-func (in *incoming) run(ctx context.Context) (err error) {
+func (in *incomingSnapshot) run(ctx context.Context) (err error) {
 	n := in.node
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -278,27 +278,27 @@ func (in *incoming) run(ctx context.Context) (err error) {
 	if address == "" {
 		return kverr.Newf(kverr.Unavailable, "the partition map has no address of %v", in.From)
 	}
-	conn, err := n.receiver.connections.take(address)
+	conn, err := n.snapshotReceiver.connections.get(address)
 	if err != nil {
 		return kverr.New(kverr.Unavailable, err.Error())
 	}
 	defer func() {
 		if err == nil {
-			n.receiver.connections.keep(address, conn, time.Now())
+			n.snapshotReceiver.connections.put(address, conn, time.Now())
 		} else {
 			conn.Close()
 		}
 	}()
-	stall := conn.meter.Watch(moveStall, cancel)
+	stall := conn.meter.Watch(moveStallTimeout, cancel)
 	defer stall.Stop()
 	stream, err := kringv1.NewPeerServiceClient(conn).Snapshot(ctx, &kringv1.SnapshotRequest{
-		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
+		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.bootCount(),
 		Partition: uint32(in.Partition), Epoch: uint64(in.Epoch),
 	})
 	if err != nil {
 		return kverr.FromGRPC(err)
 	}
-	in.sum = newItemSum()
+	in.checksum = newItemChecksum()
 	for last := false; !last; {
 		asked := time.Now()
 		chunk, err := stream.Recv()
@@ -308,74 +308,74 @@ func (in *incoming) run(ctx context.Context) (err error) {
 		stall.Reset()
 		began := time.Now()
 		if in.header != nil { // the wait for the header is mostly the sender's work
-			n.budget.NoteReceiving(began.Sub(asked))
+			n.moveBudget.RecordReceiveTime(began.Sub(asked))
 		}
-		if last, err = in.take(chunk); err != nil {
+		if last, err = in.storeChunk(chunk); err != nil {
 			return err
 		}
 		if len(chunk.Items) > 0 {
-			n.budget.Yield(ctx, in.Partition, time.Since(began))
+			n.moveBudget.Yield(ctx, in.Partition, time.Since(began))
 		}
 	}
 	return nil
 }
 
-// moveWindow is the most bytes that a sender may have in flight: a few chunks. The joiner reads the next chunk
+// moveWindowBytes is the most bytes that a sender may have in flight: a few chunks. The joiner reads the next chunk
 // only when it has stored the previous one. So a slow disk slows the sender down.
-const moveWindow = 4 * budget.ChunkBytes
+const moveWindowBytes = 4 * budget.ChunkBytes
 
-func moveWindows() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(moveWindow), grpc.WithStaticConnWindowSize(moveWindow)}
+func moveWindowOptions() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(moveWindowBytes), grpc.WithStaticConnWindowSize(moveWindowBytes)}
 }
 
-// take stores one chunk and reports whether it was the last.
-func (in *incoming) take(chunk *kringv1.SnapshotChunk) (last bool, err error) {
+// storeChunk stores one chunk and reports whether it was the last.
+func (in *incomingSnapshot) storeChunk(chunk *kringv1.SnapshotChunk) (last bool, err error) {
 	if in.install == nil {
 		if chunk.Header == nil {
 			return false, kverr.New(kverr.Corrupt, "a snapshot begins with its header")
 		}
-		if err := in.begin(chunk.Header); err != nil {
+		if err := in.beginInstall(chunk.Header); err != nil {
 			return false, err
 		}
 	}
 	items := make([]store.Item, len(chunk.Items))
 	for i, item := range chunk.Items {
 		items[i] = store.Item{Key: item.Key, Value: item.Value}
-		if err := in.sum.add(item.Key, item.Value); err != nil {
+		if err := in.checksum.add(item.Key, item.Value); err != nil {
 			return false, err
 		}
 	}
 	size := chunk.SizeVT()
 	in.bytes += size
-	in.node.receivedAsJoiner(in.Partition, viaSnapshot, size)
+	in.node.recordBytesReceivedAsJoiner(in.Partition, viaSnapshot, size)
 	if len(items) > 0 {
-		in.node.moveProgress.takes(in.Partition, size)
+		in.node.moveProgress.recordSnapshotBytes(in.Partition, size)
 		if err := in.install.Add(items); err != nil {
 			return false, fmt.Errorf("node: partition %d: what was received cannot be stored: %w", in.Partition, err)
 		}
 	}
-	if chunk.Last && (chunk.ItemsSent != in.sum.count || chunk.Digest != in.sum.digest.Sum64()) {
+	if chunk.Last && (chunk.ItemsSent != in.checksum.count || chunk.Digest != in.checksum.digest.Sum64()) {
 		return false, kverr.Newf(kverr.Corrupt, "of partition %d %d items arrived with digest %x, %d were sent with %x", in.Partition,
-			in.sum.count, in.sum.digest.Sum64(), chunk.ItemsSent, chunk.Digest)
+			in.checksum.count, in.checksum.digest.Sum64(), chunk.ItemsSent, chunk.Digest)
 	}
 	return chunk.Last, nil
 }
 
-// begin opens a new generation for the snapshot, and tells the protocol.
-func (in *incoming) begin(header *kringv1.SnapshotHeader) error {
+// beginInstall opens a new generation for the snapshot, and tells the protocol.
+func (in *incomingSnapshot) beginInstall(header *kringv1.SnapshotHeader) error {
 	install, err := in.node.cfg.Store.Install(in.Partition)
 	if err != nil {
 		return fmt.Errorf("node: partition %d: new generation: %w", in.Partition, err)
 	}
 	in.install, in.header = install, header
-	in.node.moveProgress.begins(in.Partition, in.From, header.GetBytes())
+	in.node.moveProgress.recordSnapshotStart(in.Partition, in.From, header.GetBytes())
 	in.node.engine.step(&replica.Installing{Partition: in.Partition, Epoch: in.Epoch, Generation: install.Generation()})
 	return nil
 }
 
-// finish reports the complete snapshot to the protocol. The protocol switches to the new generation, or drops it in the
+// reportInstalled reports the complete snapshot to the protocol. The protocol switches to the new generation, or drops it in the
 // log.
-func (in *incoming) finish() {
+func (in *incomingSnapshot) reportInstalled() {
 	installed := &replica.Installed{
 		Partition: in.Partition, Epoch: in.Epoch, Generation: in.install.Generation(),
 		Seq: in.header.Seq, SeqEpoch: ring.Epoch(in.header.SeqEpoch), HybridTime: in.header.HybridTime, Requests: in.header.Requests,
@@ -387,7 +387,7 @@ func (in *incoming) finish() {
 }
 
 // abort reports the failure to the protocol, which drops the generation in the log. Then abort deletes the generation.
-func (in *incoming) abort() {
+func (in *incomingSnapshot) abort() {
 	failed := &replica.InstallFailed{Partition: in.Partition, Epoch: in.Epoch}
 	if in.install != nil {
 		failed.Generation = in.install.Generation()
@@ -399,7 +399,7 @@ func (in *incoming) abort() {
 }
 
 // discard deletes the data that was received.
-func (in *incoming) discard() {
+func (in *incomingSnapshot) discard() {
 	if err := in.install.Abort(); err != nil {
 		in.node.log.Warn("an unfinished snapshot could not be deleted; it is at the next start", "partition", in.Partition, "error", err)
 	}

@@ -18,39 +18,39 @@ import (
 )
 
 func TestSnapshotsReuseConnections(t *testing.T) {
-	c := moveConnections{options: func(extra ...grpc.DialOption) []grpc.DialOption {
+	c := moveConnPool{dialOptions: func(extra ...grpc.DialOption) []grpc.DialOption {
 		return append(extra, grpc.WithTransportCredentials(insecure.NewCredentials())) // connects only for a call
 	}}
 	now := time.Now()
 	take := func(address string) *moveConnection {
-		conn, err := c.take(address)
+		conn, err := c.get(address)
 		require.NoError(t, err)
 		t.Cleanup(func() { conn.Close() })
 		return conn
 	}
 	first := take("127.0.0.1:1")
-	c.keep("127.0.0.1:1", first, now)
+	c.put("127.0.0.1:1", first, now)
 	require.NotSame(t, first, take("127.0.0.1:2"))
 	require.Same(t, first, take("127.0.0.1:1"))
 	require.NotSame(t, first, take("127.0.0.1:1"), "it is in use")
 
-	c.keep("127.0.0.1:1", first, now)
-	require.True(t, c.closeIdle(spareFor, now.Add(spareFor-1)))
-	require.False(t, c.closeIdle(spareFor, now.Add(spareFor)))
+	c.put("127.0.0.1:1", first, now)
+	require.True(t, c.closeIdle(moveConnIdleTimeout, now.Add(moveConnIdleTimeout-1)))
+	require.False(t, c.closeIdle(moveConnIdleTimeout, now.Add(moveConnIdleTimeout)))
 	require.Equal(t, connectivity.Shutdown, first.GetState())
 }
 
 func TestMovesBeginWithTheFewestCopies(t *testing.T) {
-	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, budget: budget.New(pacer.New())}
+	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, moveBudget: budget.New(pacer.New())}
 	table := &ring.Table{Settings: ring.Settings{Replicas: 3}}
 	for id, copies := range []int{3, 3, 2, 1} {
 		table.Partitions = append(table.Partitions, ring.Partition{ID: ring.PartitionID(id), InSync: make([]ring.Replica, copies)})
 	}
 	n.table.Store(table)
-	n.budget.Tell(&kringv1.TransferLimits{Transfers: 1})
-	f := newReceiver(n)
-	next := func() *incoming {
-		_, in, _ := f.next(t.Context(), time.Now())
+	n.moveBudget.SetLimits(&kringv1.TransferLimits{Transfers: 1})
+	f := newSnapshotReceiver(n)
+	next := func() *incomingSnapshot {
+		_, in, _ := f.reserveNext(t.Context(), time.Now())
 		return in
 	}
 	f.add([]replica.Fetch{{Partition: 0}})
@@ -61,10 +61,10 @@ func TestMovesBeginWithTheFewestCopies(t *testing.T) {
 		require.NotNil(t, rereplication, "the move holds up no repair")
 		require.Equal(t, id, rereplication.Partition)
 		require.Nil(t, next(), "one repair at a time")
-		f.received(rereplication)
+		f.releaseSlot(rereplication)
 	}
 	require.Nil(t, next(), "one move at a time")
-	f.received(move)
+	f.releaseSlot(move)
 	require.EqualValues(t, 1, next().Partition)
 }
 
@@ -81,8 +81,8 @@ func TestOnlyMovesThatWritesWaitForHaveDiskPriority(t *testing.T) {
 			Members:    []ring.Member{{Node: "n1", Store: 1, State: ring.MemberUp}, second},
 			Partitions: []ring.Partition{{InSync: []ring.Replica{{Node: "n1", Store: 1}, {Node: "n2", Store: 2}}}},
 		}, 0)
-		require.Equal(t, want, disk.Prioritized(cold.Copies), second)
+		require.Equal(t, want, disk.Prioritized(cold.WorkCopies), second)
 		release()
-		require.False(t, disk.Prioritized(cold.Copies))
+		require.False(t, disk.Prioritized(cold.WorkCopies))
 	}
 }

@@ -27,7 +27,7 @@ func asking(t *testing.T) (c *cluster, source *member, p ring.Partition, req *kr
 	_, err := cl.Put(t.Context(), []byte("k"), []byte("v"))
 	require.NoError(t, err)
 	joiner := c.members[2]
-	self, boot := joiner.node.self(), joiner.node.boot()
+	self, boot := joiner.node.self(), joiner.node.bootCount()
 	c.kill(joiner)
 	await.Until(t, "the stopped node joins", func() bool {
 		for _, p := range c.coordinator.current().Partitions {
@@ -115,8 +115,8 @@ func TestSnapshotEndsWithItsJoiner(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, source, _, req := asking(t)
-			source.node.budget.Tell(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
-			source.node.budget.Charge(0, budget.ChunkBytes)
+			source.node.moveBudget.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+			source.node.moveBudget.Charge(0, budget.ChunkBytes)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			stream, err := kringv1.NewPeerServiceClient(dial(t, source.node)).Snapshot(ctx, req)
@@ -129,7 +129,7 @@ func TestSnapshotEndsWithItsJoiner(t *testing.T) {
 			require.Equal(t, end.code, kverr.CodeOf(kverr.FromGRPC(err)))
 			await.Until(t, "the sender has stopped", func() bool {
 				var sending dto.Metric
-				require.NoError(t, source.node.metrics.sending.Write(&sending))
+				require.NoError(t, source.node.metrics.snapshotsSending.Write(&sending))
 				return sending.GetGauge().GetValue() == 0
 			})
 		})
@@ -142,7 +142,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	cl := c.client()
 	n := c.members[0].node
 	item := &kringv1.SnapshotItem{Key: []byte("Dk"), Value: make([]byte, 40)}
-	sum := newItemSum()
+	sum := newItemChecksum()
 	require.NoError(t, sum.add(item.Key, item.Value))
 	header := &kringv1.SnapshotHeader{Seq: 5, SeqEpoch: 1}
 	for name, chunk := range map[string]*kringv1.SnapshotChunk{
@@ -150,13 +150,13 @@ func TestDamagedSnapshot(t *testing.T) {
 		"fewer items":    {Header: header, Last: true, ItemsSent: 1, Digest: sum.digest.Sum64()},
 		"another digest": {Header: header, Last: true, Digest: 1},
 	} {
-		in := &incoming{Fetch: replica.Fetch{Partition: 3}, node: n, sum: newItemSum()}
-		_, err := in.take(chunk)
+		in := &incomingSnapshot{Fetch: replica.Fetch{Partition: 3}, node: n, checksum: newItemChecksum()}
+		_, err := in.storeChunk(chunk)
 		require.Equal(t, kverr.Corrupt, kverr.CodeOf(err), name)
 		in.abort()
 	}
-	in := &incoming{Fetch: replica.Fetch{Partition: 3}, node: n, sum: newItemSum()}
-	_, err := in.take(&kringv1.SnapshotChunk{Header: header, Items: []*kringv1.SnapshotItem{item}})
+	in := &incomingSnapshot{Fetch: replica.Fetch{Partition: 3}, node: n, checksum: newItemChecksum()}
+	_, err := in.storeChunk(&kringv1.SnapshotChunk{Header: header, Items: []*kringv1.SnapshotItem{item}})
 	require.Error(t, err, "an item whose own checksum is wrong")
 	in.abort()
 	got, err := c.members[0].store.Count(3)

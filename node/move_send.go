@@ -23,30 +23,30 @@ import (
 )
 
 const (
-	moveStall = 15 * time.Second // a snapshot without progress for this long is aborted
-	// moveRest is how long a joiner waits after its snapshot was abandoned. The sender frees the space meanwhile.
-	moveRest  = 5 * time.Second
-	moveAlive = moveStall / 3 // how often a sender that waits for a limit shows that it is alive
+	moveStallTimeout = 15 * time.Second // a snapshot without progress for this long is aborted
+	// abandonedMoveRetryDelay is how long a joiner waits after its snapshot was abandoned. The sender frees the space meanwhile.
+	abandonedMoveRetryDelay = 5 * time.Second
+	moveKeepaliveInterval   = moveStallTimeout / 3 // how often a sender that waits for a limit shows that it is alive
 )
 
 // Snapshot sends a partition to one of its joiners. This node must be the primary.
 func (n *Node) Snapshot(req *kringv1.SnapshotRequest, stream grpc.ServerStreamingServer[kringv1.SnapshotChunk]) error {
-	joiner, refusal := n.greetJoiner(req)
+	joiner, refusal := n.validateJoiner(req)
 	if refusal != nil {
 		return kverr.ToGRPC(refusal)
 	}
-	out := &outgoing{node: n, id: ring.PartitionID(req.Partition), joiner: joiner, stream: stream}
+	out := &outgoingSnapshot{node: n, partition: ring.PartitionID(req.Partition), joiner: joiner, stream: stream}
 	done := make(chan error, 1)
-	n.sending.Go(func() { done <- out.run() }) // Run waits for it before the caller closes the store
-	err := out.watch(done)
-	n.metrics.snapshotEnded("out", err)
+	n.snapshotSenders.Go(func() { done <- out.run() }) // Run waits for it before the caller closes the store
+	err := out.awaitCompletion(done)
+	n.metrics.recordSnapshotResult("out", err)
 	return kverr.ToGRPC(err)
 }
 
-// greetJoiner checks the identity of the caller, and that it is a joiner of a partition of which this node is the
+// validateJoiner checks the identity of the caller, and that it is a joiner of a partition of which this node is the
 // primary.
-func (n *Node) greetJoiner(req *kringv1.SnapshotRequest) (joiner ring.Replica, refusal *kverr.Error) {
-	joiner, _, refusal = n.meet(req.GetClusterId(), ringpb.ToReplica(req.GetReplica()), req.GetBootCount())
+func (n *Node) validateJoiner(req *kringv1.SnapshotRequest) (joiner ring.Replica, refusal *kverr.Error) {
+	joiner, _, refusal = n.validatePeer(req.GetClusterId(), ringpb.ToReplica(req.GetReplica()), req.GetBootCount())
 	switch {
 	case refusal != nil:
 		return joiner, refusal
@@ -59,93 +59,93 @@ func (n *Node) greetJoiner(req *kringv1.SnapshotRequest) (joiner ring.Replica, r
 	return joiner, nil
 }
 
-// outgoing is one snapshot that this node sends.
-type outgoing struct {
-	node   *Node
-	id     ring.PartitionID
-	joiner ring.Replica
-	stream grpc.ServerStreamingServer[kringv1.SnapshotChunk]
+// outgoingSnapshot is one snapshot that this node sends.
+type outgoingSnapshot struct {
+	node      *Node
+	partition ring.PartitionID
+	joiner    ring.Replica
+	stream    grpc.ServerStreamingServer[kringv1.SnapshotChunk]
 
-	begun   bool                            // movecost.Copy is counted
-	account atomic.Pointer[account.Sending] // nil until the snapshot is open
+	fixedCostCharged bool                                     // movecost.OverheadBytes is counted
+	tracking         atomic.Pointer[account.OutgoingSnapshot] // nil until the snapshot is open
 
-	mu    sync.Mutex
-	moved time.Time // time of the last progress
+	mu             sync.Mutex
+	lastProgressAt time.Time // time of the last progress
 }
 
-// watch returns when the snapshot has been sent. It returns early if sending makes no progress, if the move is abandoned, or if the
+// awaitCompletion returns when the snapshot has been sent. It returns early if sending makes no progress, if the move is abandoned, or if the
 // replica no longer joins the partition. gRPC ends the stream when its handler returns. That also ends a Send that is blocked
 // because the joiner does not read.
-func (o *outgoing) watch(done <-chan error) error {
-	o.progress(0)
+func (o *outgoingSnapshot) awaitCompletion(done <-chan error) error {
+	o.recordProgress(0)
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
 		var abandoned <-chan struct{}
-		if sending := o.account.Load(); sending != nil {
+		if sending := o.tracking.Load(); sending != nil {
 			abandoned = sending.Abandoned()
 		}
 		select {
 		case err := <-done:
 			return err
 		case <-abandoned:
-			return kverr.Retry(kverr.Unavailable, moveRest, "the snapshot keeps too much of the sender's disk")
+			return kverr.Retry(kverr.Unavailable, abandonedMoveRetryDelay, "the snapshot keeps too much of the sender's disk")
 		case <-o.stream.Context().Done():
 			return kverr.New(kverr.Canceled, "the joiner went away")
 		case now := <-ticker.C:
 			o.mu.Lock()
-			stalled := now.Sub(o.moved) > moveStall
+			stalled := now.Sub(o.lastProgressAt) > moveStallTimeout
 			o.mu.Unlock()
 			if stalled {
-				return kverr.Newf(kverr.Deadline, "nothing of partition %d was taken for %v", o.id, moveStall)
+				return kverr.Newf(kverr.Deadline, "nothing of partition %d was taken for %v", o.partition, moveStallTimeout)
 			}
 			// The epoch does not matter: the snapshot stays a correct state of the partition.
-			if t := o.node.table.Load(); !t.Partitions[o.id].IsJoining(o.joiner) {
-				return kverr.Newf(kverr.StaleEpoch, "%s no longer joins partition %d", o.joiner.Node, o.id)
+			if t := o.node.table.Load(); !t.Partitions[o.partition].IsJoining(o.joiner) {
+				return kverr.Newf(kverr.StaleEpoch, "%s no longer joins partition %d", o.joiner.Node, o.partition)
 			}
 		}
 	}
 }
 
-// progress notes that the stream has accepted a chunk. The part above the window still has to cross, and only the joiner
+// recordProgress notes that the stream has accepted a chunk. The part above the window still has to cross, and only the joiner
 // can observe that.
-func (o *outgoing) progress(bytes int) {
+func (o *outgoingSnapshot) recordProgress(bytes int) {
 	o.mu.Lock()
-	o.moved = time.Now().Add(trickle.Longest(max(bytes-moveWindow, 0)))
+	o.lastProgressAt = time.Now().Add(trickle.MaxTransferTime(max(bytes-moveWindowBytes, 0)))
 	o.mu.Unlock()
 }
 
 // run sends the header at once, then the items, and finally their count and digest.
-func (o *outgoing) run() (err error) {
+func (o *outgoingSnapshot) run() (err error) {
 	n := o.node
-	n.metrics.sending.Inc()
-	defer n.metrics.sending.Dec()
-	defer prioritizeMove(n.diskReads.disk, n.table.Load(), o.id)()
+	n.metrics.snapshotsSending.Inc()
+	defer n.metrics.snapshotsSending.Dec()
+	defer prioritizeMove(n.diskReads.disk, n.table.Load(), o.partition)()
 	began := time.Now()
-	snapshot, err := n.cfg.Store.Snapshot(o.id)
+	snapshot, err := n.cfg.Store.Snapshot(o.partition)
 	if err != nil {
-		return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
+		return fmt.Errorf("node: partition %d: snapshot: %w", o.partition, err)
 	}
-	sending := n.accounts.Begin(o.id, o.joiner, snapshot)
-	o.account.Store(sending)
+	sending := n.moveAccounts.BeginSnapshot(o.partition, o.joiner, snapshot)
+	o.tracking.Store(sending)
 	defer func() {
 		sending.End(err == nil)
 		err = errors.Join(err, snapshot.Close())
 	}()
 	header := &kringv1.SnapshotChunk{Header: &kringv1.SnapshotHeader{
 		Seq: snapshot.Seq(), SeqEpoch: uint64(snapshot.SeqEpoch()), HybridTime: snapshot.HybridTime(), Bytes: sending.Size(),
-		Requests: n.engine.requests(o.id),
+		Requests: n.engine.exportRequestIDs(o.partition),
 	}}
-	if err := o.send(header); err != nil {
+	if err := o.sendRateLimited(header); err != nil {
 		return err
 	}
-	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
+	sum, chunk := newItemChecksum(), new(kringv1.SnapshotChunk)
 	reader := chunkReader{snapshot: snapshot}
 	for worked := time.Since(began); ; {
-		n.budget.Yield(o.stream.Context(), o.id, worked) // before the first chunk too: a small copy has few others
+		n.moveBudget.Yield(o.stream.Context(), o.partition, worked) // before the first chunk too: a small copy has few others
 		began = time.Now()
-		if chunk.Items, err = reader.next(n.budget.NextChunkBytes(o.id)); err != nil {
-			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
+		if chunk.Items, err = reader.next(n.moveBudget.NextChunkBytes(o.partition)); err != nil {
+			return fmt.Errorf("node: partition %d: snapshot: %w", o.partition, err)
 		}
 		for _, item := range chunk.Items {
 			if err := sum.add(item.Key, item.Value); err != nil {
@@ -156,7 +156,7 @@ func (o *outgoing) run() (err error) {
 			chunk.Last, chunk.ItemsSent, chunk.Digest = true, sum.count, sum.digest.Sum64()
 		}
 		worked = time.Since(began)
-		if err := o.send(chunk); err != nil || chunk.Last {
+		if err := o.sendRateLimited(chunk); err != nil || chunk.Last {
 			return err
 		}
 	}
@@ -165,7 +165,7 @@ func (o *outgoing) run() (err error) {
 // chunkReader reads all chunks of a snapshot into the same memory. On a busy node, each garbage collection makes requests pile up.
 type chunkReader struct {
 	snapshot store.Snapshot
-	room     []byte
+	buffer   []byte
 	items    []store.Item
 	messages []*kringv1.SnapshotItem
 }
@@ -175,8 +175,8 @@ func (r *chunkReader) next(bytes int) (_ []*kringv1.SnapshotItem, err error) {
 	if disk, ok := r.snapshot.(interface {
 		NextIn(dst []store.Item, room []byte) ([]store.Item, error)
 	}); ok {
-		r.room = slices.Grow(r.room, bytes)
-		r.items, err = disk.NextIn(r.items[:0], r.room[:bytes])
+		r.buffer = slices.Grow(r.buffer, bytes)
+		r.items, err = disk.NextIn(r.items[:0], r.buffer[:bytes])
 	} else {
 		r.items, err = r.snapshot.Next(r.items[:0], bytes)
 	}
@@ -189,46 +189,46 @@ func (r *chunkReader) next(bytes int) (_ []*kringv1.SnapshotItem, err error) {
 	return r.messages[:len(r.items)], err
 }
 
-// send sends a chunk as soon as the limits allow it.
-func (o *outgoing) send(chunk *kringv1.SnapshotChunk) error {
+// sendRateLimited sends a chunk as soon as the limits allow it.
+func (o *outgoingSnapshot) sendRateLimited(chunk *kringv1.SnapshotChunk) error {
 	n, size := o.node, chunk.SizeVT()
 	if chunk.Header == nil {
-		alive := func() error { return o.put(new(kringv1.SnapshotChunk), 0) }
+		alive := func() error { return o.sendNow(new(kringv1.SnapshotChunk), 0) }
 		cost := size
-		if !o.begun {
-			cost, o.begun = size+movecost.Copy, true
+		if !o.fixedCostCharged {
+			cost, o.fixedCostCharged = size+movecost.OverheadBytes, true
 		}
-		if err := n.budget.Take(o.stream.Context(), o.id, cost, moveAlive, alive); err != nil {
+		if err := n.moveBudget.Acquire(o.stream.Context(), o.partition, cost, moveKeepaliveInterval, alive); err != nil {
 			return err
 		}
 	}
-	return o.put(chunk, size)
+	return o.sendNow(chunk, size)
 }
 
-func (o *outgoing) put(chunk *kringv1.SnapshotChunk, size int) error {
+func (o *outgoingSnapshot) sendNow(chunk *kringv1.SnapshotChunk, size int) error {
 	if err := o.stream.Send(chunk); err != nil {
 		return kverr.FromGRPC(err)
 	}
-	o.node.sentToJoiner(o.id, viaSnapshot, size)
-	o.account.Load().Sent(size)
-	o.progress(size)
+	o.node.recordBytesSentToJoiner(o.partition, viaSnapshot, size)
+	o.tracking.Load().RecordSent(size)
+	o.recordProgress(size)
 	return nil
 }
 
-// itemSum counts the items of a snapshot and computes their digest, as described at SnapshotChunk.digest.
-type itemSum struct {
+// itemChecksum counts the items of a snapshot and computes their digest, as described at SnapshotChunk.digest.
+type itemChecksum struct {
 	count  uint64
 	digest xxhash.Digest
 	length [4]byte
 }
 
-func newItemSum() *itemSum {
-	s := new(itemSum)
+func newItemChecksum() *itemChecksum {
+	s := new(itemChecksum)
 	s.digest.Reset()
 	return s
 }
 
-func (s *itemSum) add(key, value []byte) error {
+func (s *itemChecksum) add(key, value []byte) error {
 	s.count++
 	for _, b := range [][]byte{key, value} {
 		binary.LittleEndian.PutUint32(s.length[:], uint32(len(b)))

@@ -66,7 +66,7 @@ func TestLimitsHoldMoves(t *testing.T) {
 	c.coordinator.limit(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1, Transfers: 1})
 	for _, other := range c.members {
 		if other != m {
-			await.Until(t, "the limits are known", func() bool { return other.node.budget.Places() == 1 })
+			await.Until(t, "the limits are known", func() bool { return other.node.moveBudget.MaxConcurrentSnapshots() == 1 })
 		}
 	}
 	c.start(m)
@@ -89,7 +89,7 @@ func TestLimitsHoldMoves(t *testing.T) {
 	c.coordinator.limit(&kringv1.TransferLimits{})
 	c.healthy()
 	await.Until(t, "it has ended", func() bool { return len(c.coordinator.beat(m.id).GetTransfers()) == 0 })
-	require.Greater(t, m.node.pacedReceived.Load(), uint64(4<<20))
+	require.Greater(t, m.node.moveBytesReceived.Load(), uint64(4<<20))
 	require.Greater(t, counted(t, m.node.metrics.receivedBytes[viaSnapshot][1]), 4e6, "the partition lacked a copy")
 	var source *member
 	for _, other := range c.members {
@@ -97,10 +97,10 @@ func TestLimitsHoldMoves(t *testing.T) {
 			source = other
 		}
 	}
-	require.GreaterOrEqual(t, source.node.pacedSent.Load(), uint64(4<<20))
+	require.GreaterOrEqual(t, source.node.moveBytesSent.Load(), uint64(4<<20))
 	await.Until(t, "heartbeats tell it", func() bool {
-		return c.coordinator.beat(m.id).GetTransferBytesReceived() == m.node.pacedReceived.Load() &&
-			c.coordinator.beat(source.id).GetTransferBytesSent() == source.node.pacedSent.Load()
+		return c.coordinator.beat(m.id).GetTransferBytesReceived() == m.node.moveBytesReceived.Load() &&
+			c.coordinator.beat(source.id).GetTransferBytesSent() == source.node.moveBytesSent.Load()
 	})
 }
 
@@ -123,7 +123,7 @@ func TestSnapshotHasCredit(t *testing.T) {
 		return p.IsJoining(self)
 	})
 	options := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	conn, err := grpc.NewClient(source.node.cfg.AdvertiseAddress, append(options, moveWindows()...)...)
+	conn, err := grpc.NewClient(source.node.cfg.AdvertiseAddress, append(options, moveWindowOptions()...)...)
 	require.NoError(t, err)
 	defer conn.Close()
 	p := source.node.table.Load().Partitions[0]
@@ -134,11 +134,11 @@ func TestSnapshotHasCredit(t *testing.T) {
 	chunk, err := stream.Recv()
 	require.NoError(t, err)
 	require.NotNil(t, chunk.Header)
-	sent := source.node.pacedSent.Load
-	await.Until(t, "the window is used", func() bool { return sent() > moveWindow })
+	sent := source.node.moveBytesSent.Load
+	await.Until(t, "the window is used", func() bool { return sent() > moveWindowBytes })
 	before := sent()
-	require.Never(t, func() bool { return sent() > moveWindow+3*budget.ChunkBytes }, 300*time.Millisecond, time.Millisecond)
-	t.Logf("%d KiB, then %d KiB are under way, of a window of %d KiB", before>>10, sent()>>10, moveWindow>>10)
+	require.Never(t, func() bool { return sent() > moveWindowBytes+3*budget.ChunkBytes }, 300*time.Millisecond, time.Millisecond)
+	t.Logf("%d KiB, then %d KiB are under way, of a window of %d KiB", before>>10, sent()>>10, moveWindowBytes>>10)
 	items := 0
 	for !chunk.Last {
 		chunk, err = stream.Recv()

@@ -49,10 +49,10 @@ type slowMove struct {
 const slowMoveReserve = 2 << 20
 
 type slowMoveResult struct {
-	took                time.Duration
-	leastFree, mostKept uint64
-	hurried             bool
-	fromLog             float64
+	took                           time.Duration
+	minFreeBytes, maxRetainedBytes uint64
+	hurried                        bool
+	fromLog                        float64
 }
 
 func (s slowMove) run(t *testing.T) (r slowMoveResult) {
@@ -82,12 +82,12 @@ func (s slowMove) run(t *testing.T) (r slowMoveResult) {
 	})
 	v.start(joiner)
 	primary, began := v.coordinator.current().Partitions[0].Primary.Node, time.Now()
-	for r.leastFree = uint64(s.disk); !v.coordinator.current().Partitions[0].IsInSync(joiner.node.self()); v.pass(200 * time.Millisecond) {
+	for r.minFreeBytes = uint64(s.disk); !v.coordinator.current().Partitions[0].IsInSync(joiner.node.self()); v.pass(200 * time.Millisecond) {
 		require.Less(t, time.Since(began), 3*time.Minute, "the move ends")
 		beat := v.coordinator.beat(primary)
-		r.leastFree = min(r.leastFree, beat.GetLoad().GetDiskFreeBytes())
+		r.minFreeBytes = min(r.minFreeBytes, beat.GetLoad().GetDiskFreeBytes())
 		for _, a := range beat.GetMoveAccounts() {
-			r.mostKept, r.hurried = max(r.mostKept, a.GetKeptBytes()), r.hurried || a.GetHurryBytesPerSecond() > 0
+			r.maxRetainedBytes, r.hurried = max(r.maxRetainedBytes, a.GetKeptBytes()), r.hurried || a.GetHurryBytesPerSecond() > 0
 		}
 	}
 	r.took, r.fromLog = time.Since(began), counted(t, joiner.node.metrics.receivedBytes[viaLog][1])
@@ -101,7 +101,7 @@ func TestVirtualSlowMoveKeepsToItsLimit(t *testing.T) {
 		r := slowMove{disk: 16 << 20}.run(t)
 		require.Greater(t, r.took, 30*time.Second)
 		require.False(t, r.hurried)
-		require.Less(t, r.mostKept, uint64(1<<10))
+		require.Less(t, r.maxRetainedBytes, uint64(1<<10))
 	})
 }
 
@@ -111,7 +111,7 @@ func TestVirtualSlowMoveOfAHotPartitionEnds(t *testing.T) {
 		r := slowMove{disk: 1 << 30, writes: 8}.run(t)
 		require.False(t, r.hurried)
 		require.Less(t, r.took, 85*time.Second)
-		require.InEpsilon(t, 9<<20, r.mostKept, 0.25, "the writes during the snapshot")
+		require.InEpsilon(t, 9<<20, r.maxRetainedBytes, 0.25, "the writes during the snapshot")
 	})
 }
 
@@ -119,6 +119,6 @@ func TestVirtualSlowMoveHurriesBeforeTheDiskIsLow(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		r := slowMove{disk: 14 << 20, writes: 16}.run(t)
 		require.True(t, r.hurried)
-		require.Greater(t, r.leastFree, uint64(2*slowMoveReserve))
+		require.Greater(t, r.minFreeBytes, uint64(2*slowMoveReserve))
 	})
 }

@@ -52,13 +52,13 @@ func TestVirtualStrayCopy(t *testing.T) {
 		require.Equal(t, had, keys(), "the partition has two copies without it")
 		v.fabric.isolate(string(in.id), false)
 		v.healthy()
-		v.pass(strayFor - strayEvery)
+		v.pass(strayGracePeriod - strayCheckInterval)
 		require.Equal(t, had, keys())
 		v.fabric.isolate(string(out.id), true)
 		v.pass(2 * time.Minute)
 		require.Equal(t, had, keys(), "it knows nothing of what has happened since")
 		v.fabric.isolate(string(out.id), false)
-		require.Eventually(t, func() bool { return keys() == 0 }, 2*strayFor, time.Second)
+		require.Eventually(t, func() bool { return keys() == 0 }, 2*strayGracePeriod, time.Second)
 
 		v.kill(out)
 		v.start(out)
@@ -85,14 +85,14 @@ func TestUseless(t *testing.T) {
 		}},
 	}
 	stray := replica.Stray{Epoch: 5}
-	require.True(t, useless(table, stray, nil))
-	require.False(t, useless(table, replica.Stray{Epoch: 6}, nil), "the protocol knows of more")
-	require.False(t, useless(table, replica.Stray{Epoch: 4}, nil))
-	require.False(t, useless(table, replica.Stray{Partition: 1, Epoch: 5}, nil))
-	require.False(t, useless(table.WithMember(2, member("n2", 2, ring.MemberDown)), stray, nil), "a copy is on a node that is down")
-	require.False(t, useless(table.WithMember(2, member("n2", 4, ring.MemberUp)), stray, nil), "a copy's disk is gone")
-	require.False(t, useless(table.WithoutMember(2, "n2"), stray, nil))
+	require.True(t, isStrayRedundant(table, stray, nil))
+	require.False(t, isStrayRedundant(table, replica.Stray{Epoch: 6}, nil), "the protocol knows of more")
+	require.False(t, isStrayRedundant(table, replica.Stray{Epoch: 4}, nil))
+	require.False(t, isStrayRedundant(table, replica.Stray{Partition: 1, Epoch: 5}, nil))
+	require.False(t, isStrayRedundant(table.WithMember(2, member("n2", 2, ring.MemberDown)), stray, nil), "a copy is on a node that is down")
+	require.False(t, isStrayRedundant(table.WithMember(2, member("n2", 4, ring.MemberUp)), stray, nil), "a copy's disk is gone")
+	require.False(t, isStrayRedundant(table.WithoutMember(2, "n2"), stray, nil))
 	p := table.Partitions[0].Clone()
 	p.InSync, p.Joining = p.InSync[:2], p.InSync[2:]
-	require.False(t, useless(table.WithPartition(2, p), stray, nil), "one joins")
+	require.False(t, isStrayRedundant(table.WithPartition(2, p), stray, nil), "one joins")
 }

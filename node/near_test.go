@@ -172,13 +172,13 @@ func TestVirtualPrimaryAnswersForADamagedNearCopy(t *testing.T) {
 	})
 }
 
-// stretchedLeases multiplies the near leases that arrive on a stream.
-type stretchedLeases struct {
+// prolongedLeases multiplies the near leases that arrive on a stream.
+type prolongedLeases struct {
 	grpc.ServerStream
 	by int64
 }
 
-func (s stretchedLeases) RecvMsg(m any) error {
+func (s prolongedLeases) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
 	if frame, ok := m.(*kringv1.PeerFrame); ok && err == nil {
 		for _, l := range frame.GetNearGrant().GetLeases() {
@@ -191,12 +191,12 @@ func (s stretchedLeases) RecvMsg(m any) error {
 // TestVirtualRemovedFollowerReturnsNoOldValue removes a follower, and neither it nor its reader learns of that. The same steps with
 // a lease that is too long must return the old value. Otherwise the test would prove nothing.
 func TestVirtualRemovedFollowerReturnsNoOldValue(t *testing.T) {
-	for stretch, want := range map[int64]string{1: "new", 2: "old"} {
-		t.Run(fmt.Sprint("leases times ", stretch), func(t *testing.T) {
+	for factor, want := range map[int64]string{1: "new", 2: "old"} {
+		t.Run(fmt.Sprint("leases times ", factor), func(t *testing.T) {
 			bubble.Run(t, func(t *testing.T) {
 				z := newZoned(t, unstartedVirtual(t), grpc.ChainStreamInterceptor(
 					func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-						return handle(server, stretchedLeases{stream, stretch})
+						return handle(server, prolongedLeases{stream, factor})
 					}))
 				follower := string(z.follower.id)
 				for _, link := range [][2]string{{"coordinator", follower}, {"coordinator", clientHost}, {string(z.primary.id), follower}} {

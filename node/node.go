@@ -48,73 +48,73 @@ type Node struct {
 
 	coordinators *client.Coordinators
 
-	inFlight      atomic.Int64
-	inFlightBytes atomic.Int64
-	overload      overload
-	diskReads     *diskReads
-	reads, writes atomic.Uint64 // passed to the protocol since the start
-	failures      atomic.Uint64 // requests that failed because of this node, since the start
-	waits         waits
-	directWaits   waits             // of Go clients, since the last heartbeat
-	traffic       *traffic.Observer // of Go clients
-	meter         *survey.Meter     // of partitions
-	busyNotes     busyNotes
-	delays        delayReports
-	fullPeers     fullPeers
+	inFlight              atomic.Int64
+	inFlightBytes         atomic.Int64
+	overload              loadShedder
+	diskReads             *diskReads
+	readCount, writeCount atomic.Uint64 // passed to the protocol since the start
+	failureCount          atomic.Uint64 // requests that failed because of this node, since the start
+	latencies             latencyHistogram
+	directClientLatencies latencyHistogram  // of Go clients, since the last heartbeat
+	traffic               *traffic.Observer // of Go clients
+	partitionLoad         *survey.Meter     // of partitions
+	gatewayRates          gatewayRates
+	delayReporter         delayReporter
+	peerDisks             peerDisks
 
-	cluster    atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
-	minVersion uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
-	table      atomic.Pointer[ring.Table]
-	heard      atomic.Pointer[heard] // nil: no heartbeat was answered yet
-	setBacks   setBacks
-	toldSkew   time.Duration               // skew of the wall clock that was logged last; used only by heartbeats
-	trips      trips                       // used only by heartbeats
-	access     atomic.Pointer[access.List] // nil: no coordinator has sent the list since the start
-	newAccess  chan struct{}               // capacity 1: access has changed
-	refusals   rate.Sometimes              // limits how many refused calls are logged
+	joinedClusterID       atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
+	minTableVersion       uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
+	table                 atomic.Pointer[ring.Table]
+	lastHeartbeatResponse atomic.Pointer[heartbeatResponse] // nil: no heartbeat was answered yet
+	loggedSetBacks        setBackReplicas
+	lastLoggedSkew        time.Duration               // skew of the wall clock that was logged last; used only by heartbeats
+	rttFilter             rttFilter                   // used only by heartbeats
+	accessList            atomic.Pointer[access.List] // nil: no coordinator has sent the list since the start
+	accessChanged         chan struct{}               // capacity 1: access has changed
+	refusalLogLimiter     rate.Sometimes              // limits how many refused calls are logged
 
-	taking sync.Mutex // held while the node adopts decisions, and while it reports them to coordinators
+	configMu sync.Mutex // held while the node adopts decisions, and while it reports them to coordinators
 	// coordinatorsBehind says that the partition map has an older role or older settings than the disk.
 	coordinatorsBehind atomic.Bool
 
-	changer      *changer
-	joins        *changer
-	receiver     *receiver
-	pacer        *pacer.Pacer
-	listings     *listing.Reader // nil: the store cannot list keys
-	budget       *budget.Budget
-	checker      *integrity.Checker
-	repairer     *integrity.Repairer
-	frozen       *frozen.States
-	surveyor     *survey.Surveyor
-	relay        *relay.Server
-	usage        *usage.Server
-	moveProgress moveProgress
-	catchUp      catchUp
-	accounts     *account.Tracker
-	abilities    abilities
-	upkeep       *upkeep
-	backups      backupServer
-	fence        fence.Server
-	lineage      *lineage.Record
-	sending      sync.WaitGroup // snapshots that are being sent
+	urgentChanges     *configChanger
+	deferrableChanges *configChanger
+	snapshotReceiver  *snapshotReceiver
+	pacer             *pacer.Pacer
+	listings          *listing.Reader // nil: the store cannot list keys
+	moveBudget        *budget.Budget
+	checker           *integrity.Checker
+	repairer          *integrity.Repairer
+	frozenStates      *frozen.States
+	surveyor          *survey.Surveyor
+	relay             *relay.Server
+	usage             *usage.Server
+	moveProgress      moveProgress
+	catchUp           catchUp
+	moveAccounts      *account.Tracker
+	capabilities      storeCapabilities
+	statsSampler      *statsSampler
+	backups           backupServer
+	fence             fence.Server
+	lineage           *lineage.Record
+	snapshotSenders   sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
-	pacedSent, pacedReceived atomic.Uint64
+	moveBytesSent, moveBytesReceived atomic.Uint64
 
-	beat    chan struct{} // capacity 1: a heartbeat is due now
-	leaving atomic.Bool   // a clean stop is in progress
-	alone   chan struct{} // capacity 1: while leaving, the coordinators reported that no node stays
-	unnamed chan struct{} // capacity 1: a partition map does not contain this node
-	halt    sync.Once     // closes halted
-	halted  chan struct{} // closed: stop at once, like a crash
+	heartbeatNow     chan struct{} // capacity 1: a heartbeat is due now
+	leaving          atomic.Bool   // a clean stop is in progress
+	allNodesStopping chan struct{} // capacity 1: while leaving, the coordinators reported that no node stays
+	missingFromMap   chan struct{} // capacity 1: a partition map does not contain this node
+	haltOnce         sync.Once     // closes halted
+	halted           chan struct{} // closed: stop at once, like a crash
 
 	// Run shuts down in this order.
-	draining  atomic.Bool    // new requests are refused
-	closing   chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
-	sessions  atomic.Int64   // batch streams that are open
-	drained   chan struct{}  // capacity 1: while draining, inFlight or sessions has reached 0
-	parting   chan struct{}  // closed: the streams of peers end too
-	receiving sync.WaitGroup // goroutines that wait for messages of streams
+	draining           atomic.Bool    // new requests are refused
+	closeClientStreams chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
+	openSessions       atomic.Int64   // batch streams that are open
+	drained            chan struct{}  // capacity 1: while draining, inFlight or sessions has reached 0
+	closePeerStreams   chan struct{}  // closed: the streams of peers end too
+	streamReceivers    sync.WaitGroup // goroutines that wait for messages of streams
 }
 
 // New creates a node.
@@ -136,28 +136,28 @@ func New(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("node: the store belongs to node %q, not %q: give the data directory of %[2]s or --id %[1]s", identity.Node, cfg.ID)
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), refusals: rate.Sometimes{Interval: time.Second},
-		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
-		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
-		closing: make(chan struct{}), parting: make(chan struct{}),
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), refusalLogLimiter: rate.Sometimes{Interval: time.Second},
+		heartbeatNow: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
+		allNodesStopping: make(chan struct{}, 1), missingFromMap: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1),
+		closeClientStreams: make(chan struct{}), closePeerStreams: make(chan struct{}),
 	}
-	n.abilities = abilitiesOf(cfg.Store)
-	n.pacer = pacerOf(n.abilities.pacer, n.log)
-	n.diskReads = newDiskReads(n.abilities.cold, n.pacer)
-	n.budget = budget.New(n.pacer)
+	n.capabilities = capabilitiesOf(cfg.Store)
+	n.pacer = pacerOf(n.capabilities.pacerOwner, n.log)
+	n.diskReads = newDiskReads(n.capabilities.coldStore, n.pacer)
+	n.moveBudget = budget.New(n.pacer)
 	n.traffic = traffic.NewObserver(n.log, cfg.AuditWrites)
-	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
+	n.urgentChanges, n.deferrableChanges, n.snapshotReceiver = newConfigChanger(n), newConfigChanger(n), newSnapshotReceiver(n)
 	var err error
-	n.fullPeers.table = &n.table
-	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
+	n.peerDisks.table = &n.table
+	if n.engine, err = newEngine(cfg.replicaConfig(), n.diskReader(), cfg.Clock); err != nil {
 		return nil, err
 	}
-	n.engine.changes, n.engine.joins, n.engine.receiver, n.engine.setBack = n.changer, n.joins, n.receiver, n.reportSetBack
+	n.engine.urgentChanges, n.engine.deferrableChanges, n.engine.snapshotReceiver, n.engine.reportSetBack = n.urgentChanges, n.deferrableChanges, n.snapshotReceiver, n.reportSetBack
 	n.engine.links.node = n
-	n.lineage = lineage.New(cfg.Store, n.abilities.lineage, n.log)
+	n.lineage = lineage.New(cfg.Store, n.capabilities.lineage, n.log)
 	n.createSideJobs()
-	n.upkeep = &upkeep{node: n}
-	n.backups.Disks = n.lineage.Disks
+	n.statsSampler = &statsSampler{node: n}
+	n.backups.DiskHistories = n.lineage.DiskHistories
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
 	})
@@ -168,9 +168,9 @@ func New(cfg Config) (*Node, error) {
 	return n, err
 }
 
-// formed reports whether this node has the partition map of a formed cluster. From then on it serves the partitions of
+// isClusterFormed reports whether this node has the partition map of a formed cluster. From then on it serves the partitions of
 // which it is the primary.
-func (n *Node) formed() bool {
+func (n *Node) isClusterFormed() bool {
 	t := n.table.Load()
 	return t != nil && t.Formed()
 }
@@ -179,10 +179,10 @@ func (n *Node) self() ring.Replica {
 	return ring.Replica{Node: n.cfg.ID, Store: n.cfg.Store.Identity().Store}
 }
 
-func (n *Node) boot() uint64 { return n.cfg.Store.Identity().Boot }
+func (n *Node) bootCount() uint64 { return n.cfg.Store.Identity().Boot }
 
 func (n *Node) clusterID() string {
-	if id := n.cluster.Load(); id != nil {
+	if id := n.joinedClusterID.Load(); id != nil {
 		return *id
 	}
 	return ""
@@ -196,8 +196,8 @@ func (n *Node) partitionCount() uint32 {
 	return 0
 }
 
-// level returns the cluster level that this node knows.
-func (n *Node) level() uint32 {
+// clusterLevel returns the cluster level that this node knows.
+func (n *Node) clusterLevel() uint32 {
 	if t := n.table.Load(); t != nil {
 		return t.Settings.Level
 	}
@@ -210,9 +210,9 @@ func (n *Node) dialOptions(extra ...grpc.DialOption) []grpc.DialOption {
 	return append(append(options, extra...), n.cfg.DialOptions...)
 }
 
-// tickEvery is the interval between ticks. The protocol needs at least two in each beacon interval. Every tick wakes an
+// tickInterval is the interval between ticks. The protocol needs at least two in each beacon interval. Every tick wakes an
 // idle process, so there are not many more.
-const tickEvery = 100 * time.Millisecond
+const tickInterval = 100 * time.Millisecond
 
 // Run serves until ctx ends or the node fails. When ctx ends, the node first hands over the partitions of which it is
 // the primary (leave). Then it shuts down: it stops accepting requests, ends the streams of peers, and stops the
@@ -220,12 +220,12 @@ const tickEvery = 100 * time.Millisecond
 func (n *Node) Run(ctx context.Context) error {
 	work, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	n.cfg.Store.Start(n.engine.synced)
+	n.cfg.Store.Start(n.engine.onLogSynced)
 
 	// Stop waits for the handlers, because they use parts that are closed after the server.
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
-	options = append(options, guard.ServerOptions(n.checkToken, n.audit)...)
-	options = append(options, grpc.ChainUnaryInterceptor(n.directWaits.measureCalls))
+	options = append(options, guard.ServerOptions(n.checkToken, n.logRefusedCall)...)
+	options = append(options, grpc.ChainUnaryInterceptor(n.directClientLatencies.unaryInterceptor))
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)
 	if n.cfg.Services != nil {
 		n.cfg.Services(server)
@@ -251,31 +251,33 @@ func (n *Node) Run(ctx context.Context) error {
 	forever := func(f func(context.Context)) {
 		run(func(ctx context.Context) error { f(ctx); return nil })
 	}
-	run(func(context.Context) error { return server.Serve(n.delays.network.Listen(n.cfg.Listener)) })
+	run(func(context.Context) error {
+		return server.Serve(n.delayReporter.networkMeter.WrapListener(n.cfg.Listener))
+	})
 	forever(n.engine.applyLoop)
-	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickEvery) })
-	forever(n.changer.run)
-	forever(n.joins.run)
-	forever(n.receiver.run)
-	forever(n.keepAccess)
+	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickInterval) })
+	forever(n.urgentChanges.run)
+	forever(n.deferrableChanges.run)
+	forever(n.snapshotReceiver.run)
+	forever(n.persistAccessLoop)
 	forever(n.lineage.Run)
-	forever(n.delays.stalls.Run)
+	forever(n.delayReporter.stallMeter.Run)
 	forever(n.probeDisk)
 	run(n.engine.expireLoop)
-	run(n.dropStrays)
-	run(n.frozen.Run)
+	run(n.dropStraysLoop)
+	run(n.frozenStates.Run)
 	forever(n.checker.Run)
 	forever(n.repairer.Run)
-	forever(n.meter.Run)
+	forever(n.partitionLoad.Run)
 	forever(n.surveyor.Run)
-	run(n.takePart)
+	run(n.runMembership)
 
 	var err error
 	select {
 	case <-n.halted:
-	case err = <-n.engine.failed:
+	case err = <-n.engine.fatalErr:
 	case <-ctx.Done():
-		err = n.leave()
+		err = n.handOverBeforeStop()
 	}
 	if err != nil {
 		n.log.Error("node stops", "error", err)
@@ -284,9 +286,9 @@ func (n *Node) Run(ctx context.Context) error {
 	end()
 	n.engine.closeLinks()
 	tasks.Wait()
-	n.receiving.Wait()
+	n.streamReceivers.Wait()
 	n.diskReads.close()
-	n.sending.Wait()
+	n.snapshotSenders.Wait()
 	n.traffic.Audit.Flush()
 	n.metrics.unregister()
 	return errors.Join(err, n.coordinators.Close())
@@ -297,8 +299,8 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) stopServer(server *grpc.Server, canEnd bool) {
 	n.draining.Store(true)
 	if canEnd && n.drain() {
-		close(n.parting)
-		n.sayGoodbye(server)
+		close(n.closePeerStreams)
+		n.stopServerGracefully(server)
 	}
 	server.Stop()
 }
@@ -306,10 +308,10 @@ func (n *Node) stopServer(server *grpc.Server, canEnd bool) {
 // drain waits until all requests in flight are answered and all batch streams have ended. It returns false if that
 // takes longer than drainTimeout, or after Halt.
 func (n *Node) drain() bool {
-	close(n.closing)
+	close(n.closeClientStreams)
 	timer := time.NewTimer(drainTimeout)
 	defer timer.Stop()
-	for n.inFlight.Load() > 0 || n.sessions.Load() > 0 {
+	for n.inFlight.Load() > 0 || n.openSessions.Load() > 0 {
 		select {
 		case <-n.drained:
 		case <-timer.C:
@@ -321,21 +323,21 @@ func (n *Node) drain() bool {
 	return true
 }
 
-// sayGoodbye closes the connections after the final status of every stream is sent. It waits at most goodbyeTimeout for
+// stopServerGracefully closes the connections after the final status of every stream is sent. It waits at most gracefulStopTimeout for
 // that.
-func (n *Node) sayGoodbye(server *grpc.Server) {
-	said := make(chan struct{})
+func (n *Node) stopServerGracefully(server *grpc.Server) {
+	stopped := make(chan struct{})
 	go func() {
-		defer close(said)
+		defer close(stopped)
 		server.GracefulStop()
 	}()
 	select {
-	case <-said:
-	case <-time.After(goodbyeTimeout):
+	case <-stopped:
+	case <-time.After(gracefulStopTimeout):
 		server.Stop() // also ends GracefulStop
-		<-said
+		<-stopped
 	case <-n.halted:
 		server.Stop()
-		<-said
+		<-stopped
 	}
 }

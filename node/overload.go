@@ -12,41 +12,41 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// overload refuses the writes that the node could not answer in time.
+// loadShedder refuses the writes that the node could not answer in time.
 //
 // Each client limits its own requests, and lets the others wait where they cost the node nothing. But the limits of many
 // clients add up, and clients of older releases have none. Reads from memory need no such check: the node answers them at
 // once, so their queue is in their own stream. diskReads refuses the others.
-type overload struct {
-	backlog admission.Backlog
-	refused atomic.Uint64
-	report  admission.Report
-	repeats paidRepeats
+type loadShedder struct {
+	backlog       admission.Backlog
+	refusedCount  atomic.Uint64
+	report        admission.OverloadReport
+	repeatCredits repeatCredits
 }
 
-// longestBacklog bounds the backlog also for patient callers, so that it leaves time for those with a short timeout.
-const longestBacklog = 500 * time.Millisecond
+// maxBacklogDelay bounds the backlog also for patient callers, so that it leaves time for those with a short timeout.
+const maxBacklogDelay = 500 * time.Millisecond
 
-// check returns Busy for a write that would spend more than half its time behind the others. It spares a stream with
+// admitWrite returns Busy for a write that would spend more than half its time behind the others. It spares a stream with
 // less than its share of the node's requests.
 //
 // The pause that it asks for is the budget of retries: a client repeats each write at most about twice within the time
 // that the node needs for its backlog.
-func (o *overload) check(s *session, req *kringv1.Request, at replica.Time, onStream int64) *kverr.Error {
+func (o *loadShedder) admitWrite(s *session, req *kringv1.Request, at replica.Time, onStream int64) *kverr.Error {
 	if !isMutation(req.Op) || req.Reservation != 0 {
 		return nil
 	}
 	ahead := s.node.inFlight.Load()
-	wait := o.backlog.Wait(time.Duration(at), ahead)
-	if wait == 0 || wait <= min(time.Duration(deadline(req, 0))/2, longestBacklog) || onStream*s.node.sessions.Load() < ahead/2 {
+	wait := o.backlog.EstimateWait(time.Duration(at), ahead)
+	if wait == 0 || wait <= min(time.Duration(deadline(req, 0))/2, maxBacklogDelay) || onStream*s.node.openSessions.Load() < ahead/2 {
 		return nil
 	}
-	o.refused.Add(1)
-	return kverr.Retry(kverr.Busy, min(wait, longestBacklog)/2, "this node is overloaded: nothing was written; send fewer requests")
+	o.refusedCount.Add(1)
+	return kverr.Retry(kverr.Busy, min(wait, maxBacklogDelay)/2, "this node is overloaded: nothing was written; send fewer requests")
 }
 
-func (o *overload) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
-	if refused := o.report.Read(now, o.refused.Load()); refused > 0 {
+func (o *loadShedder) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
+	if refused := o.report.Read(now, o.refusedCount.Load()); refused > 0 {
 		return concern.OfOverloadBy(refused, meter.BusiestClient(now))
 	}
 	return nil

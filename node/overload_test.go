@@ -16,13 +16,13 @@ import (
 // TestOverloadRefusesWhatWouldBeLate has a node whose 1,000 writes in flight take 400 ms each.
 func TestOverloadRefusesWhatWouldBeLate(t *testing.T) {
 	n := &Node{}
-	n.sessions.Store(4)
+	n.openSessions.Store(4)
 	for i := range 11 {
 		n.overload.backlog.Observe(time.Duration(i)*10*time.Millisecond, 395*time.Millisecond, 1000)
 	}
 	check := func(op kringv1.Op, timeoutMillis uint32, onNode, onStream int64) *kverr.Error {
 		n.inFlight.Store(onNode)
-		return n.overload.check(&session{node: n}, &kringv1.Request{Op: op, TimeoutMillis: timeoutMillis}, replica.Time(100*time.Millisecond), onStream)
+		return n.overload.admitWrite(&session{node: n}, &kringv1.Request{Op: op, TimeoutMillis: timeoutMillis}, replica.Time(100*time.Millisecond), onStream)
 	}
 	now := time.Now()
 	assert.Empty(t, n.overload.concerns(now, new(traffic.Meter)))
@@ -33,7 +33,7 @@ func TestOverloadRefusesWhatWouldBeLate(t *testing.T) {
 	refusal := check(kringv1.Op_OP_PUT, 5000, 3000, 1500)
 	require.NotNil(t, refusal)
 	assert.Equal(t, kverr.Busy, refusal.Code)
-	assert.Equal(t, longestBacklog/2, refusal.RetryAfter)
+	assert.Equal(t, maxBacklogDelay/2, refusal.RetryAfter)
 	var meter traffic.Meter
 	meter.Count(&traffic.Request{Token: "shop"}, true, 0, 100, now)
 	concerns := n.overload.concerns(now.Add(time.Second), &meter)

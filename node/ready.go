@@ -9,19 +9,19 @@ import (
 
 // Ready reports whether this node has its copies, so that another node may stop. After a start, the node waits until no
 // partition lacks a copy that can be made now. Once the node has all its copies, it stays ready.
-func (n *Node) Ready() bool { return n.formed() && n.catchUp.done(n.table.Load(), n.self()) }
+func (n *Node) Ready() bool { return n.isClusterFormed() && n.catchUp.isDone(n.table.Load(), n.self()) }
 
 // catchUp notes when this node has had its copies for the first time since its start.
-type catchUp struct{ over atomic.Bool }
+type catchUp struct{ completed atomic.Bool }
 
-// done reports whether the catch-up is over, or cannot continue now, according to the partition map t of a formed cluster.
-func (c *catchUp) done(t *ring.Table, self ring.Replica) bool {
-	if c.over.Load() {
+// isDone reports whether the catch-up is over, or cannot continue now, according to the partition map t of a formed cluster.
+func (c *catchUp) isDone(t *ring.Table, self ring.Replica) bool {
+	if c.completed.Load() {
 		return true
 	}
 	ok, final := spare.CaughtUp(t, self)
 	if final {
-		c.over.Store(true)
+		c.completed.Store(true)
 	}
 	return ok
 }

@@ -39,10 +39,10 @@ func TestReadyMeansItHasItsCopies(t *testing.T) {
 		"another copy is missing":             {table("", set(n1, self), nil), true, true},
 	} {
 		var r catchUp
-		require.Equal(t, c.ready, r.done(c.table, self), name)
-		require.Equal(t, c.stays, r.done(table("", set(n1, n2), set(self)), self), name)
+		require.Equal(t, c.ready, r.isDone(c.table, self), name)
+		require.Equal(t, c.stays, r.isDone(table("", set(n1, n2), set(self)), self), name)
 	}
 	sidelined := table("", set(n1, n2), set(self))
 	sidelined.Member(self.Node).Sidelined = true
-	require.True(t, new(catchUp).done(sidelined, self), "it stays a joiner on purpose")
+	require.True(t, new(catchUp).isDone(sidelined, self), "it stays a joiner on purpose")
 }

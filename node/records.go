@@ -20,20 +20,20 @@ func (n *Node) GetRecords(_ context.Context, req *kringv1.GetRecordsRequest) (*k
 	if n.leaving.Load() || n.draining.Load() {
 		return nil, kverr.ToGRPC(kverr.New(kverr.Unavailable, "this node is stopping"))
 	}
-	resp := &kringv1.GetRecordsResponse{ClusterId: n.cfg.Store.Identity().ClusterID, Member: ringpb.FromMember(n.member())}
-	n.taking.Lock()
-	defer n.taking.Unlock()
+	resp := &kringv1.GetRecordsResponse{ClusterId: n.cfg.Store.Identity().ClusterID, Member: ringpb.FromMember(n.selfAsMember())}
+	n.configMu.Lock()
+	defer n.configMu.Unlock()
 	if resp.GetClusterId() != "" && req.GetClusterId() == resp.GetClusterId() {
 		if err := n.cfg.Store.RaiseTablesAbove(req.GetTablesAbove()); err != nil {
 			n.log.Error("could not keep on the disk that coordinators were restored, so they are not answered", "error", err)
 			return nil, kverr.ToGRPC(kverr.New(kverr.Unavailable, "this node's disk does not keep that coordinators were restored"))
 		}
 	}
-	resp.TablesAbove, resp.Access = n.cfg.Store.TablesAbove(), n.knownAccess()
+	resp.TablesAbove, resp.Access = n.cfg.Store.TablesAbove(), n.lastKnownAccessList()
 	t := n.table.Load()
 	settings := n.cfg.Store.Settings()
 	if t != nil && t.Formed() {
-		resp.TableVersion, settings = t.Version, role.Later(t.Settings, settings)
+		resp.TableVersion, settings = t.Version, role.MergeNewerSettings(t.Settings, settings)
 		if req.GetWithTable() {
 			resp.Table = ringpb.FromTable(t)
 		}
@@ -50,9 +50,9 @@ func (n *Node) GetRecords(_ context.Context, req *kringv1.GetRecordsRequest) (*k
 	return resp, nil
 }
 
-// outdated reports whether a decision with this version comes from coordinators from before a restore for which this
+// predatesRestore reports whether a decision with this version comes from coordinators from before a restore for which this
 // node has returned its records. It also logs that. The caller must hold taking if it then changes partitions.
-func (n *Node) outdated(version uint64) bool {
+func (n *Node) predatesRestore(version uint64) bool {
 	above := n.cfg.Store.TablesAbove()
 	if above == 0 || version > above {
 		return false
@@ -63,8 +63,8 @@ func (n *Node) outdated(version uint64) bool {
 	return true
 }
 
-// member returns this node as it registers.
-func (n *Node) member() *ring.Member {
+// selfAsMember returns this node as it registers.
+func (n *Node) selfAsMember() *ring.Member {
 	identity := n.cfg.Store.Identity()
 	start, _ := n.cfg.Store.Starts()
 	return &ring.Member{
@@ -73,18 +73,18 @@ func (n *Node) member() *ring.Member {
 	}
 }
 
-// keepSettings stores the newest settings on disk. If that fails, this node still serves, and tries again with the next
+// persistSettings stores the newest settings on disk. If that fails, this node still serves, and tries again with the next
 // partition map. It returns the map that the node obeys: older settings must not make keys expire.
-func (n *Node) keepSettings(t *ring.Table) *ring.Table {
+func (n *Node) persistSettings(t *ring.Table) *ring.Table {
 	if !t.Formed() {
 		return t
 	}
 	kept := n.cfg.Store.Settings()
-	next := role.Later(t.Settings, kept)
+	next := role.MergeNewerSettings(t.Settings, kept)
 	// The log of coordinators that were set back soon passes the revision. Restored ones have had this node's records.
 	restored := kept.Revision <= n.cfg.Store.TablesAbove()
-	if n.lineage.SetBack() && !restored {
-		next = role.WithRevised(next, kept)
+	if n.lineage.CoordinatorsSetBack() && !restored {
+		next = role.WithRevisedSettings(next, kept)
 	}
 	behind := next != t.Settings
 	if was := n.coordinatorsBehind.Swap(behind); behind && !was {

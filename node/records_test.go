@@ -80,7 +80,7 @@ func TestDecisionsOfBeforeARestoreAreRefused(t *testing.T) {
 	take := func(version uint64) bool {
 		table := *held
 		table.Version = version
-		n.take(&table)
+		n.applyMap(&table)
 		return n.tableVersion() == version
 	}
 	v := held.Version
@@ -118,7 +118,7 @@ func TestDecisionsOfBeforeARestoreAreRefusedAfterARestart(t *testing.T) {
 	n := m.node
 	table := *held
 	table.Version = above
-	n.take(&table)
+	n.applyMap(&table)
 	require.Zero(t, n.tableVersion())
 	require.Equal(t, above, records(t, n, &kringv1.GetRecordsRequest{}).GetTablesAbove())
 

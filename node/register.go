@@ -17,9 +17,9 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// takePart registers this node. Then it sends heartbeats and follows the partition map until ctx ends.
-func (n *Node) takePart(ctx context.Context) error {
-	for hasTime := false; !hasTime; hasTime = n.askTime(ctx) { // the coordinators refuse heartbeats if the registration no longer holds
+// runMembership registers this node. Then it sends heartbeats and follows the partition map until ctx ends.
+func (n *Node) runMembership(ctx context.Context) error {
+	for hasTime := false; !hasTime; hasTime = n.fetchClusterTime(ctx) { // the coordinators refuse heartbeats if the registration no longer holds
 		if err := n.register(ctx); err != nil {
 			return err
 		}
@@ -35,27 +35,27 @@ func (n *Node) takePart(ctx context.Context) error {
 	// forever.
 	ctx, expel := context.WithCancelCause(ctx)
 	defer expel(nil)
-	var beside sync.WaitGroup
-	beside.Go(func() { n.upkeep.run(ctx) })
-	beside.Go(func() { n.heartbeats(ctx) })
-	beside.Go(func() { n.staysMember(ctx, expel) })
-	err = cachedRing.Run(ctx, n.take)
-	beside.Wait()
+	var background sync.WaitGroup
+	background.Go(func() { n.statsSampler.run(ctx) })
+	background.Go(func() { n.heartbeatLoop(ctx) })
+	background.Go(func() { n.reregisterLoop(ctx, expel) })
+	err = cachedRing.Run(ctx, n.applyMap)
+	background.Wait()
 	if expelled := context.Cause(ctx); err == nil && !errors.Is(expelled, context.Canceled) {
 		return expelled
 	}
 	return err
 }
 
-// staysMember registers this node again whenever a partition map does not name this process. If the node was removed, or another
-// process has taken its place, the coordinators refuse the registration. staysMember then calls expel with the error.
+// reregisterLoop registers this node again whenever a partition map does not name this process. If the node was removed, or another
+// process has taken its place, the coordinators refuse the registration. reregisterLoop then calls expel with the error.
 // If the coordinators were set back, the node becomes a member again.
-func (n *Node) staysMember(ctx context.Context, expel context.CancelCauseFunc) {
+func (n *Node) reregisterLoop(ctx context.Context, expel context.CancelCauseFunc) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.unnamed:
+		case <-n.missingFromMap:
 		}
 		if err := n.register(ctx); err != nil && ctx.Err() == nil {
 			expel(err)
@@ -70,19 +70,19 @@ func (n *Node) register(ctx context.Context) error {
 	identity := n.cfg.Store.Identity()
 	n.log.Info("registering", "store", fmt.Sprintf("%x", uint64(identity.Store)), "boot", identity.Boot)
 	_, before := n.cfg.Store.Starts()
-	req := &kringv1.RegisterRequest{Member: ringpb.FromMember(n.member()), ClusterId: identity.ClusterID, StartsBefore: before,
-		NewestLevel: ring.NewestLevel, Decision: n.lineage.Decision()}
-	resp, err := n.askRestored(ctx, req)
+	req := &kringv1.RegisterRequest{Member: ringpb.FromMember(n.selfAsMember()), ClusterId: identity.ClusterID, StartsBefore: before,
+		NewestLevel: ring.NewestLevel, Decision: n.lineage.LatestDecision()}
+	resp, err := n.registerWithCurrentCoordinators(ctx, req)
 	if err != nil {
 		return fmt.Errorf("node: the cluster refuses %s: %w", n.cfg.ID, err)
 	}
 	if err := n.cfg.Store.SetClusterID(resp.ClusterId); err != nil {
 		return fmt.Errorf("node: cluster %s: %w", resp.ClusterId, err)
 	}
-	n.taking.Lock()
-	n.minVersion = max(n.minVersion, resp.TableVersion)
-	n.taking.Unlock()
-	n.cluster.Store(&resp.ClusterId)
+	n.configMu.Lock()
+	n.minTableVersion = max(n.minTableVersion, resp.TableVersion)
+	n.configMu.Unlock()
+	n.joinedClusterID.Store(&resp.ClusterId)
 	n.coordinators.SetCluster(resp.ClusterId)
 	if n.cfg.Joined != nil {
 		n.cfg.Joined(resp.ClusterId)
@@ -92,86 +92,86 @@ func (n *Node) register(ctx context.Context) error {
 }
 
 const (
-	registerTells = 10 * time.Second // how often the node logs a warning while no coordinator decides
-	registerAgain = time.Second      // pause after an answer from coordinators from before a restore
+	registerWarnInterval = 10 * time.Second // how often the node logs a warning while no coordinator decides
+	registerRetryDelay   = time.Second      // pause after an answer from coordinators from before a restore
 )
 
-// askRestored calls askToRegister, and repeats that if coordinators from before a restore have answered. The restored
+// registerWithCurrentCoordinators calls registerWithRetry, and repeats that if coordinators from before a restore have answered. The restored
 // coordinators do not know a start that those have accepted. They would refuse this data directory as one that was set
 // back.
-func (n *Node) askRestored(ctx context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
+func (n *Node) registerWithCurrentCoordinators(ctx context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
 	for {
-		resp, err := n.askToRegister(ctx, registerTells, req)
-		if err != nil || !n.outdated(resp.GetTableVersion()) {
+		resp, err := n.registerWithRetry(ctx, registerWarnInterval, req)
+		if err != nil || !n.predatesRestore(resp.GetTableVersion()) {
 			return resp, err
 		}
-		if !backoff.Pause(ctx, registerAgain) {
+		if !backoff.Sleep(ctx, registerRetryDelay) {
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// askToRegister retries until a coordinator has decided. From time to time it logs why none has, so that operators see
+// registerWithRetry retries until a coordinator has decided. From time to time it logs why none has, so that operators see
 // why the node is not ready. If only coordinators of other clusters answer, it waits for those of its own cluster.
-func (n *Node) askToRegister(
-	ctx context.Context, every time.Duration, req *kringv1.RegisterRequest,
+func (n *Node) registerWithRetry(
+	ctx context.Context, warnInterval time.Duration, req *kringv1.RegisterRequest,
 ) (*kringv1.RegisterResponse, error) {
-	var said time.Time
+	var lastWarnedAt time.Time
 	reached := false // its own cluster answers
 	for {
-		attempt, cancel := context.WithTimeout(ctx, every)
+		attempt, cancel := context.WithTimeout(ctx, warnInterval)
 		resp, err := n.coordinators.Register(attempt, req)
 		late := attempt.Err() != nil && ctx.Err() == nil && kverr.CodeOf(err) == kverr.Deadline
 		cancel()
-		strangers := kverr.CodeOf(err) == kverr.WrongCluster && req.GetClusterId() != ""
-		if err == nil || !late && (!strangers || reached) {
+		foreignCluster := kverr.CodeOf(err) == kverr.WrongCluster && req.GetClusterId() != ""
+		if err == nil || !late && (!foreignCluster || reached) {
 			return resp, err // its own cluster may refuse it with WrongCluster too, because of the cluster level
 		}
-		if late || time.Since(said) >= every {
+		if late || time.Since(lastWarnedAt) >= warnInterval {
 			n.log.Warn("no coordinator takes this node's registration; they are asked again", "cluster", req.GetClusterId(), "error", err)
-			said = time.Now()
+			lastWarnedAt = time.Now()
 		}
-		if strangers {
-			reached = n.reaches(ctx, req.GetClusterId())
-			if !backoff.Pause(ctx, registerAgain) {
+		if foreignCluster {
+			reached = n.canReachCluster(ctx, req.GetClusterId())
+			if !backoff.Sleep(ctx, registerRetryDelay) {
 				return nil, ctx.Err()
 			}
 		}
 	}
 }
 
-// reaches reports whether a coordinator of this cluster answers.
-func (n *Node) reaches(ctx context.Context, clusterID string) bool {
-	ctx, cancel := context.WithTimeout(ctx, registerAgain)
+// canReachCluster reports whether a coordinator of this cluster answers.
+func (n *Node) canReachCluster(ctx context.Context, clusterID string) bool {
+	ctx, cancel := context.WithTimeout(ctx, registerRetryDelay)
 	defer cancel()
 	cluster, err := n.coordinators.GetCluster(ctx)
 	return err == nil && cluster.GetSettings().GetClusterId() == clusterID
 }
 
-// take adopts a newer partition map, and passes its changes to the protocol. It ignores maps from before this node's
+// applyMap adopts a newer partition map, and passes its changes to the protocol. It ignores maps from before this node's
 // registration. They may name this node as primary in an epoch from before its restart, which it must never resume
 // (rule 6).
-func (n *Node) take(t *ring.Table) {
-	n.taking.Lock()
-	defer n.taking.Unlock()
-	if t.Version < n.minVersion || n.outdated(t.Version) {
+func (n *Node) applyMap(t *ring.Table) {
+	n.configMu.Lock()
+	defer n.configMu.Unlock()
+	if t.Version < n.minTableVersion || n.predatesRestore(t.Version) {
 		return
 	}
 	if t.Formed() && (!t.Holds(n.self()) || t.Member(n.cfg.ID).Boot > n.cfg.Store.Identity().Boot) {
-		wake(n.unnamed)
+		wake(n.missingFromMap)
 	}
 	changed, retired := changedPartitions(n.table.Load(), t), retiredSince(n.table.Load(), t)
 	if old := n.table.Load(); old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
 		n.engine.step(&replica.Standings{Members: t.Members, Settings: t.Settings})
 	}
-	t = n.keepSettings(t) // first, so that the disk has the role before it has a write of that role
+	t = n.persistSettings(t) // first, so that the disk has the role before it has a write of that role
 	n.fence.Set(t.Settings.Fence, n.cfg.Store.Settings().Fence)
 	n.table.Store(t)
-	n.engine.keepLinks(neighbours(t, n.self()))
+	n.engine.updateLinks(permanentPeers(t, n.self()))
 	if len(retired) > 0 {
 		n.engine.step(&replica.Configure{Retired: retired})
 	}
-	n.configure(changed)
+	n.applyConfigurations(changed)
 }
 
 // retiredSince returns the in-sync replicas of t whose data directory is no longer that of a member. It may omit those that were
@@ -196,20 +196,20 @@ func retiredSince(old, t *ring.Table) []ring.Replica {
 	return retired
 }
 
-// configure passes decided configurations to the protocol, and to the moves that this node receives.
-func (n *Node) configure(partitions []ring.Partition) {
+// applyConfigurations passes decided configurations to the protocol, and to the moves that this node receives.
+func (n *Node) applyConfigurations(partitions []ring.Partition) {
 	if len(partitions) == 0 {
 		return
 	}
-	n.receiver.moved(partitions)
-	n.moveProgress.moved(n.self(), partitions)
+	n.snapshotReceiver.cancelObsolete(partitions)
+	n.moveProgress.applyConfigurations(n.self(), partitions)
 	ev := &replica.Configure{Partitions: partitions}
 	if t := n.table.Load(); t != nil {
 		ev.MinInSync, ev.Replicas = int(t.Settings.MinInSync), int(t.Settings.Replicas)
 	}
 	n.engine.step(ev)
-	n.changer.forget(partitions)
-	n.joins.forget(partitions)
+	n.urgentChanges.dropOutdated(partitions)
+	n.deferrableChanges.dropOutdated(partitions)
 }
 
 // changedPartitions returns the partitions of t whose epoch is not that in old. If the settings have changed, it

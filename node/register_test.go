@@ -31,7 +31,7 @@ func TestRegistrationTellsWhatItWaitsFor(t *testing.T) {
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := n.askToRegister(ctx, 10*time.Millisecond, &kringv1.RegisterRequest{})
+		_, err := n.registerWithRetry(ctx, 10*time.Millisecond, &kringv1.RegisterRequest{})
 		ended <- err
 		_ = writer.Close()
 	}()
@@ -50,18 +50,18 @@ func TestRegistrationTellsWhatItWaitsFor(t *testing.T) {
 	require.NoError(t, coordinators.Close())
 }
 
-// strangers is a coordinator of another cluster, until it has answered so often.
-type strangers struct {
+// foreignCoordinator is a coordinator of another cluster, until it has answered so often.
+type foreignCoordinator struct {
 	kringv1.UnimplementedCoordinatorServiceServer
 	left    int
 	cluster string
 }
 
-func (s *strangers) GetCluster(context.Context, *kringv1.GetClusterRequest) (*kringv1.GetClusterResponse, error) {
+func (s *foreignCoordinator) GetCluster(context.Context, *kringv1.GetClusterRequest) (*kringv1.GetClusterResponse, error) {
 	return &kringv1.GetClusterResponse{Settings: &kringv1.Settings{ClusterId: s.cluster}, Coordinators: []*kringv1.CoordinatorInfo{{Leader: true}}}, nil
 }
 
-func (s *strangers) Register(context.Context, *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
+func (s *foreignCoordinator) Register(context.Context, *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
 	s.left--
 	if s.left >= 0 {
 		return nil, kverr.ToGRPC(kverr.New(kverr.WrongCluster, "this is another cluster"))
@@ -73,14 +73,14 @@ func (s *strangers) Register(context.Context, *kringv1.RegisterRequest) (*kringv
 // cluster is final.
 func TestRegistrationWaitsForItsOwnCluster(t *testing.T) {
 	slowtest.Mark(t)
-	resp, err := registerAt(t, &strangers{left: 2, cluster: "other"})
+	resp, err := registerAt(t, &foreignCoordinator{left: 2, cluster: "other"})
 	require.NoError(t, err)
 	require.Equal(t, "mine", resp.GetClusterId())
-	_, err = registerAt(t, &strangers{left: 9, cluster: "mine"})
+	_, err = registerAt(t, &foreignCoordinator{left: 9, cluster: "mine"})
 	require.Equal(t, kverr.WrongCluster, kverr.CodeOf(err))
 }
 
-func registerAt(t *testing.T, coordinator *strangers) (*kringv1.RegisterResponse, error) {
+func registerAt(t *testing.T, coordinator *foreignCoordinator) (*kringv1.RegisterResponse, error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -91,7 +91,7 @@ func registerAt(t *testing.T, coordinator *strangers) (*kringv1.RegisterResponse
 	coordinators, err := client.NewCoordinators(client.CoordinatorsConfig{Seeds: client.StaticSeeds(l.Addr().String())})
 	require.NoError(t, err)
 	n := &Node{coordinators: coordinators, log: slog.New(slog.DiscardHandler)}
-	resp, registered := n.askToRegister(t.Context(), time.Minute, &kringv1.RegisterRequest{ClusterId: "mine"})
+	resp, registered := n.registerWithRetry(t.Context(), time.Minute, &kringv1.RegisterRequest{ClusterId: "mine"})
 	require.NoError(t, coordinators.Close())
 	server.Stop()
 	require.NoError(t, <-served)

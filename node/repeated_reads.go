@@ -10,32 +10,32 @@ import (
 // The Go client tries a read with a limit, and repeats it on its other stream if the values are larger. The two
 // requests count as one: the first for the token's rate, and the second in the metrics.
 
-// willRepeat reports whether an answered request is such a first try.
-func (r *request) willRepeat() bool {
-	return r.response.Code == kverr.ValueTooLarge && r.asked.ReadLimit > 0 && !r.asked.RepeatsRead
+// willRepeatAsLargeRead reports whether an answered request is such a first try.
+func (r *request) willRepeatAsLargeRead() bool {
+	return r.response.Code == kverr.ValueTooLarge && r.req.ReadLimit > 0 && !r.req.RepeatsRead
 }
 
-// paidRepeats counts the repeats for which each token has paid, because any client can set Request.RepeatsRead.
-type paidRepeats struct {
+// repeatCredits counts the repeats for which each token has paid, because any client can set Request.RepeatsRead.
+type repeatCredits struct {
 	mu      sync.Mutex
 	byToken map[string]int // no zeros
 }
 
-// maxPaidRepeats bounds the burst that a token can save up.
-const maxPaidRepeats = 4096
+// maxRepeatCredits bounds the burst that a token can save up.
+const maxRepeatCredits = 4096
 
-func (p *paidRepeats) add(token string) {
+func (p *repeatCredits) add(token string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.byToken == nil {
 		p.byToken = map[string]int{}
 	}
-	p.byToken[token] = min(p.byToken[token]+1, maxPaidRepeats)
+	p.byToken[token] = min(p.byToken[token]+1, maxRepeatCredits)
 }
 
-// take reports whether req is a repeat for which the token has paid.
-func (p *paidRepeats) take(token string, req *kringv1.Request) bool {
-	if !req.RepeatsRead || req.Op != kringv1.Op_OP_GET && (req.Op != kringv1.Op_OP_TRANSACT || writes(req)) {
+// consume reports whether req is a repeat for which the token has paid.
+func (p *repeatCredits) consume(token string, req *kringv1.Request) bool {
+	if !req.RepeatsRead || req.Op != kringv1.Op_OP_GET && (req.Op != kringv1.Op_OP_TRANSACT || transactionWrites(req)) {
 		return false
 	}
 	p.mu.Lock()

@@ -16,26 +16,26 @@ import (
 )
 
 // This file follows a request through the node: admit counts it, check validates it, prepare and ask pass it to the
-// protocol. look_ahead.go reads what the protocol needs, and response.go writes the answer.
+// protocol. prefetch.go reads what the protocol needs, and response.go writes the answer.
 
 // request is one request until it is answered. It is also the protocol's token for it.
 type request struct {
-	sink     sink
-	asked    *kringv1.Request // nil after the answer, so that an unsent answer keeps no frame in memory
-	response kringv1.Response // a read's value waits here until the protocol allows the answer
-	bytes    int              // that the node counts as in flight
-	counted  bool             // the node counts this request as in flight
-	size     int              // of the encoded response, once it is answered
-	mutation *mutation        // nil for a read
-	pass     *fence.Pass      // of an admitted write
-	fenced   error            // the answer to a write unless it is a repeat; nil: the fence admits it
+	sink            responseSink
+	req             *kringv1.Request // nil after the answer, so that an unsent answer keeps no frame in memory
+	response        kringv1.Response // a read's value waits here until the protocol allows the answer
+	inFlightBytes   int              // that the node counts as in flight
+	countedInFlight bool             // the node counts this request as in flight
+	responseBytes   int              // of the encoded response, once it is answered
+	mutation        *mutation        // nil for a read
+	fencePermit     *fence.Permit    // of an admitted write
+	fenceErr        error            // the answer to a write unless it is a repeat; nil: the fence admits it
 
-	withoutValue bool // a read that returns only the length of the value
-	late         bool // a read that has left its frame to wait for the disk
+	withoutValue  bool // a read that returns only the length of the value
+	waitedForDisk bool // a read that has left its frame to wait for the disk
 
-	direct  int32        // requests of a Go client that this one's latency stands for; 0: a gateway has sent it
-	arrived replica.Time // 0: the latency of this request is not measured
-	ahead   int64        // requests that the node had in flight when this one arrived
+	directClientRequests int32        // requests of a Go client that this one's latency stands for; 0: a gateway has sent it
+	arrivedAt            replica.Time // 0: the latency of this request is not measured
+	inFlightAtArrival    int64        // requests that the node had in flight when this one arrived
 }
 
 // mutation is what the node asks the protocol to log.
@@ -43,11 +43,11 @@ type mutation struct {
 	propose     replica.Propose
 	entry       entry.Entry
 	idempotency entry.Idempotency // used by entry if the request has an idempotency key
-	order       []int             // of a transaction over several partitions: for each state of the answer, its place in the response
+	stateOrder  []int             // of a transaction over several partitions: for each state of the answer, its place in the response
 }
 
-// sink takes the answer of a request.
-type sink interface {
+// responseSink takes the answer of a request.
+type responseSink interface {
 	respond(r *request) // queues the answer
 	wakeWriter()        // to be called after one or more calls of respond
 }
@@ -61,7 +61,7 @@ type sink interface {
 // The limits are in Config: by default 4,096 requests on a stream, and 16,384 or 64 MiB on the node.
 func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at replica.Time) *kverr.Error {
 	n := s.node
-	r.bytes = sizeOf(req)
+	r.inFlightBytes = requestBytes(req)
 	onStream := s.inFlight.Add(1)
 	switch {
 	case n.draining.Load():
@@ -70,73 +70,73 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 		return kverr.Retry(kverr.Busy, busyRetryAfter, "this stream has too much in flight")
 	}
 	if s.caller != nil {
-		if err := s.caller.check(req); err != nil {
+		if err := s.caller.authorize(req); err != nil {
 			return kverr.As(err)
 		}
 	}
 	n.addDefaultTTLs(req)
 	for _, part := range req.Parts {
-		part.Renewal = part.Renewal && n.level() >= role.AtomicRenewalLevel
+		part.Renewal = part.Renewal && n.clusterLevel() >= role.AtomicRenewalLevel
 	}
-	if err := r.check(req, partitions); err != nil {
+	if err := r.validate(req, partitions); err != nil {
 		return err
 	}
 	if partitions == 0 && req.Op == kringv1.Op_OP_TRANSACT {
-		// check could not split the keys by partition. checkLevel is no protection, because the map may have arrived since.
+		// check could not split the keys by partition. checkClusterLevel is no protection, because the map may have arrived since.
 		return wire.ErrNoMap
 	}
-	if err := n.checkLevel(r, req); err != nil {
+	if err := n.checkClusterLevel(r, req); err != nil {
 		return err
 	}
 	if req.Op == kringv1.Op_OP_TOUCH {
-		r.mutation.entry.Renewal = n.level() >= role.RenewalLevel
+		r.mutation.entry.Renewal = n.clusterLevel() >= role.RenewalLevel
 	}
-	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || writes(req)) && !fence.Exempt(req) {
+	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || transactionWrites(req)) && !fence.Exempt(req) {
 		var refusal *kverr.Error
-		if r.pass, refusal = n.fence.Enter(req.Fence); refusal != nil {
-			if refusal.Code != kverr.ReadOnly || !fence.MayRepeat(req) {
+		if r.fencePermit, refusal = n.fence.AdmitWrite(req.Fence); refusal != nil {
+			if refusal.Code != kverr.ReadOnly || !fence.MayBeRetry(req) {
 				return refusal
 			}
-			r.fenced = refusal
+			r.fenceErr = refusal
 		}
 	}
-	if full := n.disk().lacksRoom(r, req); full != "" && r.fenced == nil {
+	if full := n.diskReader().nodeWithoutSpace(r, req); full != "" && r.fenceErr == nil {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)
 	}
-	if err := n.overload.check(s, req, at, onStream); err != nil {
+	if err := n.overload.admitWrite(s, req, at, onStream); err != nil {
 		return err
 	}
-	r.counted = true
-	requests, bytes := n.inFlight.Add(1), n.inFlightBytes.Add(int64(r.bytes))
-	r.ahead = requests - 1
+	r.countedInFlight = true
+	requests, bytes := n.inFlight.Add(1), n.inFlightBytes.Add(int64(r.inFlightBytes))
+	r.inFlightAtArrival = requests - 1
 	if requests > int64(n.cfg.MaxInFlight) || bytes > int64(n.cfg.MaxInFlightBytes) && requests > 1 {
 		return kverr.Retry(kverr.Busy, busyRetryAfter, "this node has too much in flight")
 	}
 	return nil
 }
 
-// discharge removes an answered request from the node's counts.
-func (n *Node) discharge(r *request) {
-	r.pass.Leave()
-	r.pass = nil
-	if !r.counted {
+// releaseInFlight removes an answered request from the node's counts.
+func (n *Node) releaseInFlight(r *request) {
+	r.fencePermit.Release()
+	r.fencePermit = nil
+	if !r.countedInFlight {
 		return
 	}
-	r.counted = false
-	n.inFlightBytes.Add(int64(-r.bytes))
-	n.endOne(&n.inFlight)
+	r.countedInFlight = false
+	n.inFlightBytes.Add(int64(-r.inFlightBytes))
+	n.decrementAndSignalDrain(&n.inFlight)
 }
 
-// endOne lowers a count that must reach 0 before the node stops.
-func (n *Node) endOne(count *atomic.Int64) {
+// decrementAndSignalDrain lowers a count that must reach 0 before the node stops.
+func (n *Node) decrementAndSignalDrain(count *atomic.Int64) {
 	if count.Add(-1) == 0 && n.draining.Load() {
 		wake(n.drained)
 	}
 }
 
-// charge adds the bytes that a read has found to the request's count. It returns Busy if the node's limit is exceeded.
-func (n *Node) charge(r *request, bytes int) *kverr.Error {
-	r.bytes += bytes
+// chargeInFlightBytes adds the bytes that a read has found to the request's count. It returns Busy if the node's limit is exceeded.
+func (n *Node) chargeInFlightBytes(r *request, bytes int) *kverr.Error {
+	r.inFlightBytes += bytes
 	if n.inFlightBytes.Add(int64(bytes)) > int64(n.cfg.MaxInFlightBytes) && n.inFlight.Load() > 1 {
 		return kverr.Retry(kverr.Busy, busyRetryAfter, "this node has too much in flight")
 	}
@@ -158,8 +158,8 @@ func isMutation(op kringv1.Op) bool {
 		op == kringv1.Op_OP_TRANSACT
 }
 
-// check returns an error for a request that no node would serve.
-func (r *request) check(req *kringv1.Request, partitions uint32) *kverr.Error {
+// validate returns an error for a request that no node would serve.
+func (r *request) validate(req *kringv1.Request, partitions uint32) *kverr.Error {
 	switch {
 	case len(req.Key) == 0:
 		return kverr.New(kverr.BadRequest, "a key has at least one byte")
@@ -176,14 +176,14 @@ func (r *request) check(req *kringv1.Request, partitions uint32) *kverr.Error {
 	case kringv1.Op_OP_GET, kringv1.Op_OP_HEAD:
 		return nil
 	case kringv1.Op_OP_PUT, kringv1.Op_OP_DELETE, kringv1.Op_OP_INCREMENT, kringv1.Op_OP_TOUCH:
-		return r.checkMutation(req)
+		return r.validateMutation(req)
 	case kringv1.Op_OP_TRANSACT:
-		return r.checkTransaction(req, partitions)
+		return r.validateTransaction(req, partitions)
 	}
 	return kverr.Newf(kverr.BadRequest, "operation %d is not known here", req.Op)
 }
 
-func (r *request) checkMutation(req *kringv1.Request) *kverr.Error {
+func (r *request) validateMutation(req *kringv1.Request) *kverr.Error {
 	e := &r.mutation.entry
 	switch {
 	case len(req.RequestId) != len(entry.RequestID{}):
@@ -245,7 +245,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Entry:     e,
 		Condition: wire.ToCondition(req.Condition),
 		Deadline:  deadline(req, at),
-		Refusal:   r.fenced,
+		Refusal:   r.fenceErr,
 
 		KnownCommitted: req.KnownCommitted,
 		Increment:      req.Op == kringv1.Op_OP_INCREMENT,
@@ -266,23 +266,23 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 	return &r.mutation.propose
 }
 
-// frameWork contains the events for the protocol from one frame of requests, or from a part of it.
-type frameWork struct {
+// eventBatch contains the events for the protocol from one frame of requests, or from a part of it.
+type eventBatch struct {
 	reads     []replica.Read
 	proposals []*replica.Propose
 }
 
-// prepare adds a request to b, or leaves it to a pool if it is a read that must wait for the disk. For any other read, it
+// prepareRequest adds a request to b, or leaves it to a pool if it is a read that must wait for the disk. For any other read, it
 // first reads the value, and returns its length.
-func (n *Node) prepare(b *frameWork, r *request, req *kringv1.Request, at replica.Time) (valueBytes int) {
+func (n *Node) prepareRequest(b *eventBatch, r *request, req *kringv1.Request, at replica.Time) (valueBytes int) {
 	switch {
 	case isMutation(req.Op):
 		b.proposals = append(b.proposals, r.proposal(req, at))
-	case n.read(n.disk().withoutWaits(), r, req):
+	case n.readIntoResponse(n.diskReader().nonBlocking(), r, req):
 		b.reads = append(b.reads, r.readEvent(req, at, deadline(req, at)))
 		return len(r.response.Value)
 	default:
-		n.diskReads.readLater(n, r, at)
+		n.diskReads.readAsync(n, r, at)
 	}
 	return 0
 }
@@ -295,15 +295,15 @@ func (r *request) readEvent(req *kringv1.Request, at, until replica.Time) replic
 	}
 }
 
-// ask passes the reads and proposals in b to the protocol, and empties b.
-func (n *Node) ask(b *frameWork) {
+// submitBatch passes the reads and proposals in b to the protocol, and empties b.
+func (n *Node) submitBatch(b *eventBatch) {
 	if len(b.reads)+len(b.proposals) == 0 {
 		return
 	}
-	n.reads.Add(uint64(len(b.reads)))
-	n.writes.Add(uint64(len(b.proposals)))
-	b.proposals = n.lookAhead(b.proposals)
-	n.engine.do(func(t replica.Time, core *replica.Core) {
+	n.readCount.Add(uint64(len(b.reads)))
+	n.writeCount.Add(uint64(len(b.proposals)))
+	b.proposals = n.prefetchProposalStates(b.proposals)
+	n.engine.withCore(func(t replica.Time, core *replica.Core) {
 		for i := range b.reads {
 			core.Step(t, &b.reads[i])
 		}
@@ -328,9 +328,9 @@ func (n *Node) ask(b *frameWork) {
 	b.reads, b.proposals = b.reads[:0], b.proposals[:0]
 }
 
-// read reads the applied state into the response. The protocol decides later whether the response may be sent.
+// readIntoResponse reads the applied state into the response. The protocol decides later whether the response may be sent.
 // It returns false if disk does not wait, and the key is not in memory.
-func (n *Node) read(disk diskReader, r *request, req *kringv1.Request) bool {
+func (n *Node) readIntoResponse(disk diskReader, r *request, req *kringv1.Request) bool {
 	r.withoutValue = req.Op == kringv1.Op_OP_HEAD
 	v, size, found, err := disk.get(ring.PartitionID(req.Partition), req.Key, !r.withoutValue)
 	if errors.Is(err, errNotInMemory) {
@@ -338,7 +338,7 @@ func (n *Node) read(disk diskReader, r *request, req *kringv1.Request) bool {
 	}
 	resp := &r.response
 	if err == nil && found {
-		if refusal := n.charge(r, len(v.Value)); refusal != nil {
+		if refusal := n.chargeInFlightBytes(r, len(v.Value)); refusal != nil {
 			fillRefusal(resp, refusal)
 			return true
 		}

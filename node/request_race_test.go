@@ -50,10 +50,10 @@ func rangeRead(template *kringv1.ScanRequest) nodeRead {
 }
 
 func coldRead(_ context.Context, n *Node, epoch uint64) error {
-	answer := &scanWait{done: make(chan struct{})}
-	answer.left.Store(1)
-	r := &request{sink: answer, asked: &kringv1.Request{Op: kringv1.Op_OP_GET, Key: raceKey, Epoch: epoch}}
-	n.diskReads.readLater(n, r, n.cfg.Clock())
+	answer := &scanSink{done: make(chan struct{})}
+	answer.remaining.Store(1)
+	r := &request{sink: answer, req: &kringv1.Request{Op: kringv1.Op_OP_GET, Key: raceKey, Epoch: epoch}}
+	n.diskReads.readAsync(n, r, n.cfg.Clock())
 	<-answer.done
 	return errorOf(&r.response, nil)
 }
@@ -208,7 +208,7 @@ func TestRaceRetryReachesACopyFromASnapshot(t *testing.T) {
 func TestRaceRetryLearnsThatItsIDIsForgotten(t *testing.T) {
 	for _, forgotten := range []bool{false, true} {
 		var resp kringv1.Response
-		fill(&resp, &replica.Answer{Verdict: replica.OutcomeUnknown, Forgotten: forgotten})
+		fillResponse(&resp, &replica.Answer{Verdict: replica.OutcomeUnknown, Forgotten: forgotten})
 		require.Equal(t, kverr.OutcomeUnknown, resp.GetCode())
 		require.Equal(t, forgotten, resp.GetForgotten())
 	}
@@ -259,11 +259,11 @@ func TestRaceBackupPositionCoversAVisibleWrite(t *testing.T) {
 func TestRaceFrameArrivesAfterTheEndOfItsStream(t *testing.T) {
 	withRace(t, 1, func(t *testing.T, c *raceCluster) {
 		s := newSession(c.n1.node, idleFeed{ctx: t.Context()})
-		require.True(t, s.handleUnlessEnded(&kringv1.BatchRequest{}))
-		require.NoError(t, s.finish())
-		require.False(t, s.handleUnlessEnded(&kringv1.BatchRequest{}))
+		require.True(t, s.handleFrameIfOpen(&kringv1.BatchRequest{}))
+		require.NoError(t, s.drainResponses())
+		require.False(t, s.handleFrameIfOpen(&kringv1.BatchRequest{}))
 		s.close()
-		require.Error(t, s.finish(), "the stream may have dropped answers")
+		require.Error(t, s.drainResponses(), "the stream may have dropped answers")
 
 		c.n1.node.draining.Store(true)
 		require.ErrorContains(t, errorOf(c.incrementAt(t.Context(), c.n1, 1, 1)), "stopping")
@@ -279,7 +279,7 @@ type growingStore struct {
 func (s *growingStore) GetUpTo(
 	_ ring.PartitionID, _ []byte, limit int,
 ) (v store.Value, size int, found bool, _ error) {
-	s.size = min(2*s.size, 8*cold.FreeBytes)
+	s.size = min(2*s.size, 8*cold.UnmeteredBytes)
 	if s.size <= limit {
 		v.Value = make([]byte, s.size)
 	}
@@ -288,10 +288,10 @@ func (s *growingStore) GetUpTo(
 
 func TestRaceValueGrowsDuringAColdRead(t *testing.T) {
 	withColdNode(t, 1, 1500, func(t *testing.T, c *coldNode) {
-		growing := &growingStore{c.node.diskReads.store, cold.FreeBytes}
-		claim := c.node.diskReads.disk.Claim(replica.MaxReadBytes)
+		growing := &growingStore{c.node.diskReads.store, cold.UnmeteredBytes}
+		claim := c.node.diskReads.disk.NewMemoryClaim(replica.MaxReadBytes)
 		defer claim.Release()
-		v, _, err := claimingStore{sized: growing, claim: claim}.Get(0, raceKey)
+		v, _, err := memoryClaimingStore{coldStore: growing, memoryClaim: claim}.Get(0, raceKey)
 		require.NoError(t, err)
 		require.Equal(t, growing.size, len(v.Value))
 	})
@@ -313,8 +313,8 @@ func TestRaceDecisionArrivesAfterARestore(t *testing.T) {
 
 func TestRaceOnlyACurrentMapDropsAStrayCopy(t *testing.T) {
 	n, now := new(Node), time.Now()
-	n.heard.Store(&heard{at: now, version: 7})
-	require.True(t, n.inTouch(&ring.Table{Version: 7}, now))
-	require.False(t, n.inTouch(&ring.Table{Version: 6}, now))
-	require.False(t, n.inTouch(&ring.Table{Version: 7}, now.Add(2*inTouchAfter)))
+	n.lastHeartbeatResponse.Store(&heartbeatResponse{receivedAt: now, tableVersion: 7})
+	require.True(t, n.isMapCurrent(&ring.Table{Version: 7}, now))
+	require.False(t, n.isMapCurrent(&ring.Table{Version: 6}, now))
+	require.False(t, n.isMapCurrent(&ring.Table{Version: 7}, now.Add(2*maxHeartbeatResponseAge)))
 }

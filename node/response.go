@@ -12,9 +12,9 @@ import (
 
 // finish fills the response from the protocol's answer and queues it.
 func (r *request) finish(a *replica.Answer) {
-	fill(&r.response, a)
+	fillResponse(&r.response, a)
 	if len(a.States) > 0 {
-		r.response.States = r.mutation.inOrder(wire.FromStates(a.States))
+		r.response.States = r.mutation.inRequestOrder(wire.FromStates(a.States))
 	}
 	if a.Read != nil {
 		fillState(&r.response, a.Read, r.withoutValue)
@@ -22,9 +22,9 @@ func (r *request) finish(a *replica.Answer) {
 	r.sink.respond(r)
 }
 
-// fill writes the protocol's answer into a response. A read that has waited and is allowed keeps the value that it has
+// fillResponse writes the protocol's answer into a response. A read that has waited and is allowed keeps the value that it has
 // read.
-func fill(resp *kringv1.Response, a *replica.Answer) {
+func fillResponse(resp *kringv1.Response, a *replica.Answer) {
 	resp.Committed = a.Committed
 	if a.Verdict == replica.OK {
 		resp.Number, resp.Replayed, resp.TtlMillis = a.Number, a.Replayed, a.TTLMillis

@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	maxScanKeys  = listing.MaxKeys  // in an answer
-	scanBytes    = listing.MaxBytes // of keys and values in an answer
-	maxListings  = 256              // that share a request
-	scanPatience = 5 * time.Second
+	maxScanKeys      = listing.MaxKeys  // in an answer
+	maxScanBytes     = listing.MaxBytes // of keys and values in an answer
+	maxListings      = 256              // that share a request
+	scanLeaseTimeout = 5 * time.Second
 )
 
 // Scan serves a part of a listing. It reads first, and then asks the protocol whether this node is still the primary of
@@ -39,15 +39,15 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		return nil, err
 	}
 	n.inFlight.Add(1)
-	defer n.endOne(&n.inFlight)
+	defer n.decrementAndSignalDrain(&n.inFlight)
 	if n.draining.Load() {
 		return nil, kverr.ToGRPC(kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node is stopping"))
 	}
 	if len(req.GetListings()) > 0 {
-		resp, err := scanShared(ctx, n, req)
+		resp, err := scanBatch(ctx, n, req)
 		return resp, kverr.ToGRPC(err)
 	}
-	if err := mayList(ctx, req); err != nil {
+	if err := authorizeListing(ctx, req); err != nil {
 		return nil, kverr.ToGRPC(err)
 	}
 	partitions, err := n.scannedPartitions(req)
@@ -55,7 +55,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		return nil, kverr.ToGRPC(err)
 	}
 	if req.GetPositions() {
-		return n.positions(ctx, req)
+		return n.appliedPositions(ctx, req)
 	}
 	at := n.cfg.Clock()
 	found, failure := readListing(ctx, n, partitions, req)
@@ -70,16 +70,16 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		wire.FillError(resp, failure)
 		return nil, kverr.ToGRPC(kverr.New(resp.Code, resp.Message))
 	}
-	refused, committed, failure := n.mayAnswer(ctx, req, at)
+	refused, committed, failure := n.confirmReadLeases(ctx, req, at)
 	if failure != nil {
 		return nil, kverr.ToGRPC(failure)
 	}
 	if len(refused) > 0 && (!req.GetPartial() || req.GetCount() || len(refused) == len(partitions)) {
 		return &kringv1.ScanResponse{Refused: refused}, nil
 	}
-	resp := omitLarge(scanResponse(&found, req.GetValues()), req)
-	n.meter.CountScan(partitions, resp)
-	n.leaveOut(resp, refused, foldersOf(req))
+	resp := omitLargeValues(scanResponse(&found, req.GetValues()), req)
+	n.partitionLoad.CountScan(partitions, resp)
+	n.omitRefusedPartitions(resp, refused, folderRuleOf(req))
 	if req.GetWantCommitted() {
 		resp.Committed = committed
 	}
@@ -94,7 +94,7 @@ func readListing(ctx context.Context, n *Node, partitions []ring.PartitionID, re
 		defer cancel()
 	}
 	if req.GetFrozen() != 0 {
-		found, err = n.listings.Costly(ctx, func(func() error) (store.Scanned, error) { return n.frozen.Scan(partitions, req) })
+		found, err = n.listings.ReadCostly(ctx, func(func() error) (store.Scanned, error) { return n.frozenStates.Scan(partitions, req) })
 	} else {
 		r := rangeOf(ctx, req)
 		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
@@ -106,21 +106,21 @@ func readListing(ctx context.Context, n *Node, partitions []ring.PartitionID, re
 	return found, err
 }
 
-// mayList returns an error unless the caller may list the range of req.
-func mayList(ctx context.Context, req listingRequest) error {
+// authorizeListing returns an error unless the caller may list the range of req.
+func authorizeListing(ctx context.Context, req listingRequest) error {
 	c := callerOf(ctx)
 	if c == nil {
 		return nil
 	}
-	h, err := c.holder()
+	h, err := c.currentRights()
 	if err != nil {
 		return err
 	}
 	return h.List(nil, req.GetFrom(), req.GetTo())
 }
 
-// scanShared is Scan for listings that share a request. It answers the cheap ones, with one check of the leases.
-func scanShared(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
+// scanBatch is Scan for listings that share a request. It answers the cheap ones, with one check of the leases.
+func scanBatch(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
 	partitions, refusal := n.scannedPartitions(req)
 	if refusal != nil {
 		return nil, refusal
@@ -129,32 +129,32 @@ func scanShared(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv
 		return nil, kverr.Newf(kverr.BadRequest, "%d listings in a request: send at most %d", len(req.GetListings()), maxListings)
 	}
 	answers := slices.Repeat([]*kringv1.ScanResponse{{Alone: true}}, len(req.GetListings()))
-	ranges, places := make([]store.ScanRange, 0, len(answers)), make([]int, 0, len(answers))
+	ranges, indexes := make([]store.ScanRange, 0, len(answers)), make([]int, 0, len(answers))
 	for i, l := range req.GetListings() {
-		if mayList(ctx, l) == nil {
-			ranges, places = append(ranges, rangeOf(ctx, l)), append(places, i)
+		if authorizeListing(ctx, l) == nil {
+			ranges, indexes = append(ranges, rangeOf(ctx, l)), append(indexes, i)
 		}
 	}
 	at := n.cfg.Clock()
-	found, err := n.listings.Cheap(ctx, partitions, ranges, scanBytes)
+	found, err := n.listings.ReadCheap(ctx, partitions, ranges, maxScanBytes)
 	if err != nil || !slices.ContainsFunc(found, func(f *store.Scanned) bool { return f != nil }) {
 		return &kringv1.ScanResponse{Listings: answers}, err
 	}
-	if refused, _, err := n.mayAnswer(ctx, req, at); err != nil || len(refused) > 0 {
+	if refused, _, err := n.confirmReadLeases(ctx, req, at); err != nil || len(refused) > 0 {
 		return &kringv1.ScanResponse{Refused: refused}, err
 	}
 	for i, f := range found {
 		if f != nil {
-			answers[places[i]] = omitLarge(scanResponse(f, ranges[i].Values), req.GetListings()[places[i]])
-			n.meter.CountScan(partitions, answers[places[i]])
+			answers[indexes[i]] = omitLargeValues(scanResponse(f, ranges[i].Values), req.GetListings()[indexes[i]])
+			n.partitionLoad.CountScan(partitions, answers[indexes[i]])
 		}
 	}
 	return &kringv1.ScanResponse{Listings: answers}, nil
 }
 
-// leaveOut removes the keys of refused partitions from an answer. While a node hands over many partitions, it refuses some at any
+// omitRefusedPartitions removes the keys of refused partitions from an answer. While a node hands over many partitions, it refuses some at any
 // time. Without the keys of the others, no listing would proceed until the last handover has ended.
-func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanResponse_Refusal, folders folder.Rule) {
+func (n *Node) omitRefusedPartitions(resp *kringv1.ScanResponse, refused []*kringv1.ScanResponse_Refusal, folders folder.Rule) {
 	if len(refused) == 0 {
 		return
 	}
@@ -177,9 +177,9 @@ func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanRespo
 	resp.Items = kept
 }
 
-// positions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
-func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
-	history := n.abilities.Historian
+// appliedPositions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
+func (n *Node) appliedPositions(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
+	history := n.capabilities.Historian
 	if history == nil {
 		return nil, kverr.ToGRPC(feed.ErrNoHistory)
 	}
@@ -188,7 +188,7 @@ func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv
 	for i, p := range req.GetPartitions() {
 		applied[i] = history.LastApplied(ring.PartitionID(p.GetId()))
 	}
-	refused, _, err := n.mayAnswer(ctx, req, at)
+	refused, _, err := n.confirmReadLeases(ctx, req, at)
 	if err != nil || len(refused) > 0 {
 		return &kringv1.ScanResponse{Refused: refused}, kverr.ToGRPC(err)
 	}
@@ -208,15 +208,15 @@ type listingRequest interface {
 	GetPrefixBytes() uint32
 }
 
-func foldersOf(req listingRequest) folder.Rule {
+func folderRuleOf(req listingRequest) folder.Rule {
 	return folder.Rule{Separator: req.GetSeparator(), PrefixBytes: int(min(req.GetPrefixBytes(), ring.MaxKeyBytes))}
 }
 
 func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 	r := store.ScanRange{
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
-		Keys: maxScanKeys, Bytes: scanBytes, Done: ctx.Done(),
-		Separator: req.GetSeparator(), PrefixBytes: foldersOf(req).PrefixBytes,
+		Keys: maxScanKeys, Bytes: maxScanBytes, Done: ctx.Done(),
+		Separator: req.GetSeparator(), PrefixBytes: folderRuleOf(req).PrefixBytes,
 	}
 	r.Deadline, _ = ctx.Deadline()
 	if limit := req.GetMaxBytes(); limit > 0 {
@@ -272,8 +272,8 @@ func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
 	return resp
 }
 
-// omitLarge removes the values that exceed the request's limit of bytes.
-func omitLarge(resp *kringv1.ScanResponse, req listingRequest) *kringv1.ScanResponse {
+// omitLargeValues removes the values that exceed the request's limit of bytes.
+func omitLargeValues(resp *kringv1.ScanResponse, req listingRequest) *kringv1.ScanResponse {
 	limit := int(req.GetMaxBytes())
 	for _, item := range resp.Items {
 		if limit > 0 && len(item.Value) > limit {
@@ -283,36 +283,36 @@ func omitLarge(resp *kringv1.ScanResponse, req listingRequest) *kringv1.ScanResp
 	return resp
 }
 
-// mayAnswer asks the protocol whether this node may answer for each partition from data that was read at a time or
+// confirmReadLeases asks the protocol whether this node may answer for each partition from data that was read at a time or
 // later. If a lease has expired, the answer waits until the other replicas have confirmed the epoch. committed has
 // the commit point of each partition that is not refused.
-func (n *Node) mayAnswer(
+func (n *Node) confirmReadLeases(
 	ctx context.Context, req *kringv1.ScanRequest, at replica.Time,
 ) (refused []*kringv1.ScanResponse_Refusal, committed []uint64, err error) {
-	patience := scanPatience
+	timeout := scanLeaseTimeout
 	if millis := req.GetTimeoutMillis(); millis > 0 {
-		patience = min(patience, time.Duration(millis)*time.Millisecond)
+		timeout = min(timeout, time.Duration(millis)*time.Millisecond)
 	}
-	wait := &scanWait{done: make(chan struct{})}
-	wait.left.Store(1) // until all partitions are asked
+	wait := &scanSink{done: make(chan struct{})}
+	wait.remaining.Store(1) // until all partitions are asked
 	// Each watching client asks about all partitions every 2 s, and nearly all answer at once. A request for each of them would
 	// keep the garbage collector busy, which delays changes.
-	var open []scanned
+	var open []pendingScanPartition
 	committed = make([]uint64, len(req.GetPartitions()))
-	n.engine.do(func(t replica.Time, core *replica.Core) {
+	n.engine.withCore(func(t replica.Time, core *replica.Core) {
 		r, read := &request{sink: wait}, new(replica.Read)
 		for i, p := range req.GetPartitions() {
 			*read = replica.Read{
 				Token: r, Partition: ring.PartitionID(p.GetId()), Epoch: ring.Epoch(p.GetEpoch()),
-				Deadline: at + replica.Time(patience), ReadAt: at,
+				Deadline: at + replica.Time(timeout), ReadAt: at,
 			}
 			core.Step(t, read)
 			if read.Result == replica.ReadAllowed {
 				committed[i] = read.Committed
 				continue
 			}
-			wait.left.Add(1)
-			open = append(open, scanned{i, r, read})
+			wait.remaining.Add(1)
+			open = append(open, pendingScanPartition{i, r, read})
 			r, read = &request{sink: wait}, new(replica.Read)
 		}
 	})
@@ -337,23 +337,23 @@ func (n *Node) mayAnswer(
 	return refused, committed, nil
 }
 
-// scanned is a partition of a scan that the protocol has not allowed at once.
-type scanned struct {
+// pendingScanPartition is a partition of a scan that the protocol has not allowed at once.
+type pendingScanPartition struct {
 	index   int // in the scan's request
 	request *request
 	read    *replica.Read
 }
 
-// scanWait is the sink of a scan's requests. done is closed when all are answered.
-type scanWait struct {
-	left atomic.Int64
-	done chan struct{}
+// scanSink is the sink of a scan's requests. done is closed when all are answered.
+type scanSink struct {
+	remaining atomic.Int64
+	done      chan struct{}
 }
 
-func (w *scanWait) respond(*request) {
-	if w.left.Add(-1) == 0 {
+func (w *scanSink) respond(*request) {
+	if w.remaining.Add(-1) == 0 {
 		close(w.done)
 	}
 }
 
-func (w *scanWait) wakeWriter() {}
+func (w *scanSink) wakeWriter() {}

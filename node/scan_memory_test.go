@@ -69,7 +69,7 @@ func TestALargePageWaitsForItsSlotWithoutMemory(t *testing.T) {
 		for limit, want := range map[int][]int64{3: nil, 10_001: {0}} {
 			var heldInWaits []int64
 			budget := admission.NewBudget(size)
-			ctx := admission.WithCostly(admission.WithReadAhead(t.Context(), budget), func() bool {
+			ctx := admission.WithCostlyScanWait(admission.WithReadAhead(t.Context(), budget), func() bool {
 				heldInWaits = append(heldInWaits, budget.Used())
 				return true
 			})
@@ -85,7 +85,7 @@ func TestALargePageWaitsForItsSlotWithoutMemory(t *testing.T) {
 func TestAPageWithoutASlotReadsNoKeys(t *testing.T) {
 	cl := newCluster(t, 3, anyKeys).client()
 	putEqualValues(t, cl, 1500, make([]byte, 2000))
-	ctx := admission.WithCostly(t.Context(), func() bool { return false })
+	ctx := admission.WithCostlyScanWait(t.Context(), func() bool { return false })
 	got, err := list(ctx, cl, client.Range{Values: true, Limit: 10_001})
 	require.ErrorContains(t, err, "no slot")
 	require.Empty(t, got)
@@ -128,7 +128,7 @@ func TestVirtualAPageTakesASlotBeforeItRetries(t *testing.T) {
 		v.healthy()
 		slots := func(failure kverr.Code, limit int) (taken int) {
 			code.Store(int32(failure))
-			ctx := admission.WithCostly(t.Context(), func() bool { taken++; return true })
+			ctx := admission.WithCostlyScanWait(t.Context(), func() bool { taken++; return true })
 			_, err := list(ctx, cl, client.Range{Limit: limit})
 			require.NoError(t, err)
 			return taken

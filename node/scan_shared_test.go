@@ -202,7 +202,7 @@ func TestASharedRequestChecksTheRightsOfEachListing(t *testing.T) {
 	mustPut(t, cl, "public/a", "v")
 	mustPut(t, cl, "secret/a", "v")
 	tokens := new(Node)
-	access.Learn(&tokens.access, &kringv1.HeartbeatResponse{Access: &kringv1.AccessList{
+	access.Learn(&tokens.accessList, &kringv1.HeartbeatResponse{Access: &kringv1.AccessList{
 		Version: 1, Tokens: []*kringv1.Token{{Name: "anonymous", Read: [][]byte{[]byte("public/")}}},
 	}})
 	ctx, err := tokens.checkToken(t.Context(), "", 0)

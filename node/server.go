@@ -25,8 +25,8 @@ func (n *Node) Batch(stream grpc.BidiStreamingServer[kringv1.BatchRequest, kring
 	if err := n.checkCluster(stream.Context()); err != nil {
 		return err
 	}
-	n.sessions.Add(1)
-	defer n.endOne(&n.sessions)
+	n.openSessions.Add(1)
+	defer n.decrementAndSignalDrain(&n.openSessions)
 	return newSession(n, stream).serve()
 }
 
@@ -46,18 +46,18 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 	if err := n.checkCluster(ctx); err != nil {
 		return nil, err
 	}
-	s := &session{node: n, caller: callerOf(ctx), ofGateway: guard.FromGateway(ctx), address: guard.AddressOf(ctx)}
-	one := &single{session: s, done: make(chan struct{})}
-	r := &request{sink: one, asked: req, mutation: new(mutation)}
+	s := &session{node: n, caller: callerOf(ctx), fromGateway: guard.FromGateway(ctx), address: guard.AddressOf(ctx)}
+	one := &unarySink{session: s, done: make(chan struct{})}
+	r := &request{sink: one, req: req, mutation: new(mutation)}
 	r.response.Id = req.Id
 	at := n.cfg.Clock()
 	if refusal := s.admit(r, req, n.partitionCount(), at); refusal != nil {
 		r.refuse(refusal)
 		return &r.response, nil
 	}
-	var work frameWork
-	n.prepare(&work, r, req, at)
-	n.ask(&work)
+	var work eventBatch
+	n.prepareRequest(&work, r, req, at)
+	n.submitBatch(&work)
 	select {
 	case <-one.done:
 		return &r.response, nil
@@ -66,20 +66,20 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 	}
 }
 
-// single is the sink of one unary call.
-type single struct {
+// unarySink is the sink of one unary call.
+type unarySink struct {
 	session *session
 	done    chan struct{}
 }
 
-func (s *single) respond(r *request) {
-	s.session.node.discharge(r)
-	r.size = r.response.SizeVT()
-	s.session.observe(r)
+func (s *unarySink) respond(r *request) {
+	s.session.node.releaseInFlight(r)
+	r.responseBytes = r.response.SizeVT()
+	s.session.recordTraffic(r)
 	close(s.done)
 }
 
-func (s *single) wakeWriter() {}
+func (s *unarySink) wakeWriter() {}
 
 // Exchange receives the frames of another node.
 func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv1.PeerFrame]) error {
@@ -87,29 +87,29 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 	if err != nil {
 		return err
 	}
-	from, boot, refusal := n.greet(first.GetHello())
+	from, boot, refusal := n.validateHello(first.GetHello())
 	if refusal != nil {
 		return kverr.ToGRPC(refusal)
 	}
-	n.engine.expect(from)
+	n.engine.ensureLink(from)
 	if err := stream.Send(&kringv1.PeerFrame{Hello: n.hello()}); err != nil {
 		return err
 	}
 	received := make(chan error, 1)
-	n.receiving.Go(func() { received <- n.receive(stream, from, boot, first.GetHello().GetReceipts()) })
+	n.streamReceivers.Go(func() { received <- n.receivePeerFrames(stream, from, boot, first.GetHello().GetReceipts()) })
 	select {
 	case err := <-received:
 		return err
-	case <-n.parting:
+	case <-n.closePeerStreams:
 		return kverr.ToGRPC(kverr.New(kverr.Unavailable, "this node is stopping"))
 	}
 }
 
-// receive passes a peer's frames to the protocol until the stream ends.
-func (n *Node) receive(stream grpc.ServerStream, from ring.Replica, boot uint64, receipts bool) error {
+// receivePeerFrames passes a peer's frames to the protocol until the stream ends.
+func (n *Node) receivePeerFrames(stream grpc.ServerStream, from ring.Replica, boot uint64, receipts bool) error {
 	var receiver transit.Receiver
 	var in kringv1.PeerFrame
-	defer n.fullPeers.set(from, pressureNone)
+	defer n.peerDisks.setPressure(from, pressureNone)
 	for {
 		// The arrays are used again, because decoded frames refer only to the frame's bytes.
 		appends, acks := in.Appends, in.Acks
@@ -122,14 +122,14 @@ func (n *Node) receive(stream grpc.ServerStream, from ring.Replica, boot uint64,
 		} else if err != nil {
 			return err
 		}
-		n.fullPeers.set(from, pressure(in.DiskPressure))
-		n.fence.Hear(in.ClosedFence)
-		joined, err := receiver.Join(&in)
+		n.peerDisks.setPressure(from, diskPressure(in.DiskPressure))
+		n.fence.ObservePeerFence(in.ClosedFence)
+		joined, err := receiver.Reassemble(&in)
 		if err == nil {
-			err = takeFrame(n, from, boot, &in)
+			err = handlePeerFrame(n, from, boot, &in)
 		}
 		if err == nil && joined != nil {
-			err = takeFrame(n, from, boot, joined)
+			err = handlePeerFrame(n, from, boot, joined)
 		}
 		if err != nil {
 			n.log.Error("frame from peer refused", "peer", from.Node, "error", err)
@@ -143,31 +143,31 @@ func (n *Node) receive(stream grpc.ServerStream, from ring.Replica, boot uint64,
 	}
 }
 
-// takeFrame checks a peer's frame, and passes it to the protocol.
-func takeFrame(n *Node, from ring.Replica, boot uint64, in *kringv1.PeerFrame) error {
+// handlePeerFrame checks a peer's frame, and passes it to the protocol.
+func handlePeerFrame(n *Node, from ring.Replica, boot uint64, in *kringv1.PeerFrame) error {
 	frame, err := decodeFrame(in, n.partitionCount())
 	if err != nil {
 		return err
 	}
-	n.spareDisk(frame)
-	n.moveProgress.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
-	n.engine.receive(&replica.Received{From: from, Boot: boot, Frame: frame}, len(in.Piece) > 0)
+	n.dropJoinerAppendsIfExhausted(frame)
+	n.moveProgress.recordLogBytes(frame, func(id ring.PartitionID, bytes int) { n.recordBytesReceivedAsJoiner(id, viaLog, bytes) })
+	n.engine.receiveFrame(&replica.Received{From: from, Boot: boot, Frame: frame}, len(in.Piece) > 0)
 	return nil
 }
 
 func (n *Node) hello() *kringv1.Hello {
 	return &kringv1.Hello{
-		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
+		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.bootCount(),
 		LeaseNanos: int64(n.cfg.Lease), Drift: n.cfg.Drift, Receipts: true, QuickAcks: flow.QuickAcks(),
 	}
 }
 
-// greet checks the identity of the calling node, and that it uses the same lease settings as this node.
-func (n *Node) greet(h *kringv1.Hello) (from ring.Replica, boot uint64, refusal *kverr.Error) {
+// validateHello checks the identity of the calling node, and that it uses the same lease settings as this node.
+func (n *Node) validateHello(h *kringv1.Hello) (from ring.Replica, boot uint64, refusal *kverr.Error) {
 	if h == nil {
 		return from, 0, kverr.New(kverr.BadRequest, "the first frame says who sends it")
 	}
-	from, boot, refusal = n.meet(h.GetClusterId(), ringpb.ToReplica(h.GetReplica()), h.GetBootCount())
+	from, boot, refusal = n.validatePeer(h.GetClusterId(), ringpb.ToReplica(h.GetReplica()), h.GetBootCount())
 	if refusal == nil && (h.GetLeaseNanos() != int64(n.cfg.Lease) || h.GetDrift() != n.cfg.Drift) {
 		refusal = kverr.Newf(kverr.Conflict, "leases here last %v at a drift of %g, those of %s %v at %g: give all nodes the same settings",
 			n.cfg.Lease, n.cfg.Drift, from.Node, time.Duration(h.GetLeaseNanos()), h.GetDrift())
@@ -175,9 +175,9 @@ func (n *Node) greet(h *kringv1.Hello) (from ring.Replica, boot uint64, refusal 
 	return from, boot, refusal
 }
 
-// meet checks that another node belongs to this cluster, and that the partition map contains it with this disk and this
+// validatePeer checks that another node belongs to this cluster, and that the partition map contains it with this disk and this
 // start.
-func (n *Node) meet(theirs string, from ring.Replica, boot uint64) (ring.Replica, uint64, *kverr.Error) {
+func (n *Node) validatePeer(theirs string, from ring.Replica, boot uint64) (ring.Replica, uint64, *kverr.Error) {
 	cluster := n.clusterID()
 	switch {
 	case from.IsZero() || boot == 0:
@@ -186,7 +186,7 @@ func (n *Node) meet(theirs string, from ring.Replica, boot uint64) (ring.Replica
 		return from, 0, kverr.New(kverr.Unavailable, "this node has not been accepted by its cluster yet")
 	case theirs != cluster:
 		return from, 0, kverr.Newf(kverr.WrongCluster, "this node belongs to cluster %s, the caller to %s", cluster, theirs)
-	case !n.knows(from, boot):
+	case !n.isKnownMember(from, boot):
 		return from, 0, kverr.Newf(kverr.Unavailable, "this node's partition map does not know %v in its start %d (yet)", from, boot)
 	case from.Node == n.cfg.ID:
 		return from, 0, kverr.Newf(kverr.WrongStore, "two nodes run under the name %s", n.cfg.ID)
@@ -194,8 +194,8 @@ func (n *Node) meet(theirs string, from ring.Replica, boot uint64) (ring.Replica
 	return from, boot, nil
 }
 
-// knows reports whether the partition map contains this replica as a member, in this start or a later one.
-func (n *Node) knows(r ring.Replica, boot uint64) bool {
+// isKnownMember reports whether the partition map contains this replica as a member, in this start or a later one.
+func (n *Node) isKnownMember(r ring.Replica, boot uint64) bool {
 	t := n.table.Load()
 	if t == nil {
 		return false
@@ -211,7 +211,7 @@ func (n *Node) CountCopies(ctx context.Context, req *kringv1.CountCopiesRequest)
 	}
 	wanted := req.GetPartitions()
 	if len(wanted) == 0 {
-		wanted = n.held()
+		wanted = n.localPartitions()
 	}
 	resp := &kringv1.CountCopiesResponse{NodeId: string(n.cfg.ID)}
 	for _, p := range wanted {
@@ -222,7 +222,7 @@ func (n *Node) CountCopies(ctx context.Context, req *kringv1.CountCopiesRequest)
 		if err != nil {
 			return nil, kverr.ToGRPC(err)
 		}
-		newest, err := n.newest(&c)
+		newest, err := n.lastHybridTime(&c)
 		if err != nil {
 			return nil, kverr.ToGRPC(err)
 		}
@@ -234,9 +234,9 @@ func (n *Node) CountCopies(ctx context.Context, req *kringv1.CountCopiesRequest)
 	return resp, nil
 }
 
-// newest returns the hybrid time of a copy's last entry, applied or not. After a restart, a node applies entries only
+// lastHybridTime returns the hybrid time of a copy's last entry, applied or not. After a restart, a node applies entries only
 // when it has learned that they are committed.
-func (n *Node) newest(c *store.Copy) (uint64, error) {
+func (n *Node) lastHybridTime(c *store.Copy) (uint64, error) {
 	if c.Last <= c.Applied {
 		return c.HybridTime, nil
 	}
@@ -254,8 +254,8 @@ func (n *Node) newest(c *store.Copy) (uint64, error) {
 	return max(c.HybridTime, e.HybridTime), nil
 }
 
-// held returns the partitions of which this node is a member, from the partition map.
-func (n *Node) held() []uint32 {
+// localPartitions returns the partitions of which this node is a member, from the partition map.
+func (n *Node) localPartitions() []uint32 {
 	var out []uint32
 	if t := n.table.Load(); t != nil {
 		self := n.self()

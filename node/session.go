@@ -21,42 +21,42 @@ import (
 // that is the goroutine that received the frame, so that a frame of reads costs no wake-up. For mutations, it is the
 // session's writer.
 type session struct {
-	node   *Node
-	caller *caller
-	stream grpc.ServerStream
-	wake   chan struct{} // capacity 1
+	node       *Node
+	caller     *caller
+	stream     grpc.ServerStream
+	writerWake chan struct{} // capacity 1
 
-	ofGateway bool   // a gateway observes its clients itself
-	address   string // of the client
+	fromGateway bool   // a gateway observes its clients itself
+	address     string // of the client
 
 	inFlight atomic.Int64 // requests received whose answers are not sent yet, including refused ones
 
-	taking sync.Mutex // held while a frame is handled; locked before mu
-	ended  bool       // no more frames are handled; guarded by taking
+	handleMu    sync.Mutex // held while a frame is handled; locked before mu
+	inputClosed bool       // no more frames are handled; guarded by taking
 
-	mu       sync.Mutex
-	sent     sync.Cond // signalled when out gets shorter; uses mu
-	out      []*request
-	outBytes int // encoded
-	sending  bool
-	closed   bool
+	mu             sync.Mutex
+	sentCond       sync.Cond // signalled when out gets shorter; uses mu
+	sendQueue      []*request
+	sendQueueBytes int // encoded
+	sending        bool
+	closed         bool
 
-	frame kringv1.BatchResponse // being sent; used only by the goroutine that has set sending
-	batch []*request
-	work  frameWork // used only by the receiving goroutine
+	frame  kringv1.BatchResponse // being sent; used only by the goroutine that has set sending
+	batch  []*request
+	events eventBatch // used only by the receiving goroutine
 }
 
 const (
-	maxFrameBytes  = 1 << 20 // of a frame with more than one answer
-	maxOutBytes    = 8 << 20 // of unsent answers; above that, the session waits before it handles more requests
-	maxFrameAnswer = 4096
-	// aloneBytes is the size from which an answer has its own frame. A client must copy a value out of a shared frame.
-	aloneBytes = 64 << 10
+	maxFrameBytes      = 1 << 20 // of a frame with more than one answer
+	maxSendQueueBytes  = 8 << 20 // of unsent answers; above that, the session waits before it handles more requests
+	maxAnswersPerFrame = 4096
+	// dedicatedFrameBytes is the size from which an answer has its own frame. A client must copy a value out of a shared frame.
+	dedicatedFrameBytes = 64 << 10
 )
 
 func newSession(n *Node, stream grpc.ServerStream) *session {
-	s := &session{node: n, caller: callerOf(stream.Context()), stream: stream, wake: make(chan struct{}, 1)}
-	s.sent.L, s.ofGateway, s.address = &s.mu, guard.FromGateway(stream.Context()), guard.AddressOf(stream.Context())
+	s := &session{node: n, caller: callerOf(stream.Context()), stream: stream, writerWake: make(chan struct{}, 1)}
+	s.sentCond.L, s.fromGateway, s.address = &s.mu, guard.FromGateway(stream.Context()), guard.AddressOf(stream.Context())
 	return s
 }
 
@@ -75,15 +75,15 @@ func (s *session) serve() error {
 	defer s.close()
 	received := make(chan error, 1)
 	// receive has its own goroutine, because only the end of the stream interrupts its wait for a frame.
-	s.node.receiving.Go(func() { received <- s.receive() })
+	s.node.streamReceivers.Go(func() { received <- s.receive() })
 	select {
 	case err := <-received:
 		if !errors.Is(err, io.EOF) {
 			return err
 		}
-	case <-s.node.closing:
+	case <-s.node.closeClientStreams:
 	}
-	return s.finish()
+	return s.drainResponses()
 }
 
 // receive handles frames until the stream ends or finish was called.
@@ -97,30 +97,30 @@ func (s *session) receive() error {
 			return kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "the frame holds %d requests, the most is %d",
 				len(frame.Requests), s.node.cfg.MaxStreamInFlight))
 		}
-		if !s.handleUnlessEnded(frame) {
+		if !s.handleFrameIfOpen(frame) {
 			return kverr.ToGRPC(kverr.New(kverr.Canceled, "the stream has ended"))
 		}
 	}
 }
 
-// handleUnlessEnded calls handle, unless finish was called.
-func (s *session) handleUnlessEnded(frame *kringv1.BatchRequest) bool {
-	s.taking.Lock()
-	defer s.taking.Unlock()
-	return !s.ended && s.handle(frame)
+// handleFrameIfOpen calls handle, unless finish was called.
+func (s *session) handleFrameIfOpen(frame *kringv1.BatchRequest) bool {
+	s.handleMu.Lock()
+	defer s.handleMu.Unlock()
+	return !s.inputClosed && s.handleFrame(frame)
 }
 
-// finish stops the handling of frames, and waits until all answers are sent. It returns an error if the stream ends
+// drainResponses stops the handling of frames, and waits until all answers are sent. It returns an error if the stream ends
 // before.
-func (s *session) finish() error {
-	s.taking.Lock()
-	s.ended = true
-	s.taking.Unlock()
+func (s *session) drainResponses() error {
+	s.handleMu.Lock()
+	s.inputClosed = true
+	s.handleMu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.inFlight.Load() > 0 && !s.closed {
-		wake(s.wake)
-		s.sent.Wait()
+		wake(s.writerWake)
+		s.sentCond.Wait()
 	}
 	if s.closed {
 		return kverr.ToGRPC(kverr.New(kverr.Canceled, "the stream has ended"))
@@ -128,13 +128,13 @@ func (s *session) finish() error {
 	return nil
 }
 
-// handle handles one frame: it reads the values for reads, asks the protocol, and sends the answers that are ready.
+// handleFrame handles one frame: it reads the values for reads, asks the protocol, and sends the answers that are ready.
 // Before it reads many more values, it sends those that it has. It reports whether the stream is still open.
-func (s *session) handle(frame *kringv1.BatchRequest) bool {
+func (s *session) handleFrame(frame *kringv1.BatchRequest) bool {
 	n := s.node
 	n.metrics.frames.Inc()
 	n.metrics.frameRequests.Observe(float64(len(frame.Requests)))
-	b := &s.work
+	b := &s.events
 	partitions := n.partitionCount()
 	at := n.cfg.Clock()
 	// Two allocations for each frame. They live until the last request of the frame is answered.
@@ -145,30 +145,30 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 		if isMutation(req.Op) {
 			r.mutation, mutated = &mutated[0], mutated[1:]
 		}
-		r.sink, r.asked, r.response.Id = s, req, req.Id
+		r.sink, r.req, r.response.Id = s, req, req.Id
 		if refusal := s.admit(r, req, partitions, at); refusal != nil {
 			r.refuse(refusal)
 			continue
 		}
 		if i == 0 {
-			r.arrived = at
-			if !s.ofGateway {
-				r.direct = int32(len(requests))
+			r.arrivedAt = at
+			if !s.fromGateway {
+				r.directClientRequests = int32(len(requests))
 			}
 		}
-		unsent += n.prepare(b, r, req, at)
+		unsent += n.prepareRequest(b, r, req, at)
 		if unsent > maxFrameBytes {
-			n.ask(b)
+			n.submitBatch(b)
 			s.flush(1)
-			if !s.throttle() {
+			if !s.waitForQueueSpace() {
 				return false
 			}
 			unsent, at = 0, n.cfg.Clock()
 		}
 	}
-	n.ask(b)
+	n.submitBatch(b)
 	s.flush(1)
-	return s.throttle()
+	return s.waitForQueueSpace()
 }
 
 func countMutations(frame *kringv1.BatchRequest) int {
@@ -183,31 +183,31 @@ func countMutations(frame *kringv1.BatchRequest) int {
 
 // respond queues an answer. The caller must then call flush or wake the writer.
 func (s *session) respond(r *request) {
-	if len(r.response.States) > 0 || r.late {
-		s.refuseIfUnread(r)
+	if len(r.response.States) > 0 || r.waitedForDisk {
+		s.refuseIfSendQueueFull(r)
 	}
-	if !r.willRepeat() {
-		s.node.metrics.answered(r.response.Code)
+	if !r.willRepeatAsLargeRead() {
+		s.node.metrics.recordAnswer(r.response.Code)
 	}
-	s.node.measure(r)
-	s.node.discharge(r)
-	r.size = r.response.SizeVT()
-	s.observe(r)
+	s.node.recordLatencyAndFailure(r)
+	s.node.releaseInFlight(r)
+	r.responseBytes = r.response.SizeVT()
+	s.recordTraffic(r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		s.inFlight.Add(-1)
 		return
 	}
-	s.out = append(s.out, r)
-	s.outBytes += r.size
+	s.sendQueue = append(s.sendQueue, r)
+	s.sendQueueBytes += r.responseBytes
 }
 
-// refuseIfUnread replaces values with Busy if too many answers wait for the client. throttle cannot limit the values
+// refuseIfSendQueueFull replaces values with Busy if too many answers wait for the client. throttle cannot limit the values
 // from other partitions or from a cold disk: they arrive after the session has accepted the whole frame.
-func (s *session) refuseIfUnread(r *request) {
+func (s *session) refuseIfSendQueueFull(r *request) {
 	s.mu.Lock()
-	full := s.outBytes > s.node.cfg.MaxInFlightBytes
+	full := s.sendQueueBytes > s.node.cfg.MaxInFlightBytes
 	s.mu.Unlock()
 	if full && r.response.Code == 0 { // a successful answer has states only if the transaction writes nothing
 		r.response.States, r.response.Value = nil, nil
@@ -215,7 +215,7 @@ func (s *session) refuseIfUnread(r *request) {
 	}
 }
 
-func (s *session) wakeWriter() { wake(s.wake) }
+func (s *session) wakeWriter() { wake(s.writerWake) }
 
 // writeLoop sends the answers that come from other goroutines than the receiving one.
 func (s *session) writeLoop(ctx context.Context) {
@@ -223,7 +223,7 @@ func (s *session) writeLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.wake:
+		case <-s.writerWake:
 			runtime.Gosched() // more answers join the frame
 			s.flush(1 << 30)
 		}
@@ -239,44 +239,44 @@ func (s *session) flush(frames int) {
 		return
 	}
 	s.sending = true
-	for len(s.out) > 0 && frames > 0 && !s.closed {
+	for len(s.sendQueue) > 0 && frames > 0 && !s.closed {
 		frames--
-		s.take()
+		s.fillNextFrame()
 		s.mu.Unlock()
 		err := s.stream.SendMsg(&s.frame)
 		s.inFlight.Add(int64(-len(s.batch)))
 		clear(s.batch)
 		s.mu.Lock()
-		s.sent.Broadcast()
+		s.sentCond.Broadcast()
 		if err != nil {
 			s.closeLocked()
 		}
 	}
 	s.sending = false
-	rest := len(s.out) > 0
+	rest := len(s.sendQueue) > 0
 	s.mu.Unlock()
 	if rest {
-		wake(s.wake)
+		wake(s.writerWake)
 	}
 }
 
-// take moves answers from out into the next frame.
-func (s *session) take() {
+// fillNextFrame moves answers from out into the next frame.
+func (s *session) fillNextFrame() {
 	n, bytes := 0, 0
-	for n < len(s.out) && n < maxFrameAnswer {
-		size := s.out[n].size
-		if n > 0 && (bytes+size > maxFrameBytes || max(size, s.out[0].size) >= aloneBytes) {
+	for n < len(s.sendQueue) && n < maxAnswersPerFrame {
+		size := s.sendQueue[n].responseBytes
+		if n > 0 && (bytes+size > maxFrameBytes || max(size, s.sendQueue[0].responseBytes) >= dedicatedFrameBytes) {
 			break
 		}
 		bytes += size
 		n++
 	}
-	s.batch = append(s.batch[:0], s.out[:n]...)
-	rest := copy(s.out, s.out[n:])
-	clear(s.out[rest:])
-	s.out = s.out[:rest]
-	s.outBytes -= bytes
-	s.frame.WaitsForDisk = s.node.diskReads.inUse()
+	s.batch = append(s.batch[:0], s.sendQueue[:n]...)
+	rest := copy(s.sendQueue, s.sendQueue[n:])
+	clear(s.sendQueue[rest:])
+	s.sendQueue = s.sendQueue[:rest]
+	s.sendQueueBytes -= bytes
+	s.frame.WaitsForDisk = s.node.diskReads.likelyToWait()
 	clear(s.frame.Responses)
 	s.frame.Responses = s.frame.Responses[:0]
 	for _, r := range s.batch {
@@ -284,13 +284,13 @@ func (s *session) take() {
 	}
 }
 
-// throttle waits while the client does not read its answers. It returns false if the stream has ended.
-func (s *session) throttle() bool {
+// waitForQueueSpace waits while the client does not read its answers. It returns false if the stream has ended.
+func (s *session) waitForQueueSpace() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for (s.outBytes > min(maxOutBytes, s.node.cfg.MaxStreamInFlightBytes) || len(s.out) > s.node.cfg.MaxStreamInFlight) && !s.closed {
-		wake(s.wake)
-		s.sent.Wait()
+	for (s.sendQueueBytes > min(maxSendQueueBytes, s.node.cfg.MaxStreamInFlightBytes) || len(s.sendQueue) > s.node.cfg.MaxStreamInFlight) && !s.closed {
+		wake(s.writerWake)
+		s.sentCond.Wait()
 	}
 	return !s.closed
 }
@@ -304,7 +304,7 @@ func (s *session) close() {
 // closeLocked drops the waiting answers. Answers that come later are dropped too. mu must be held.
 func (s *session) closeLocked() {
 	s.closed = true
-	s.inFlight.Add(int64(-len(s.out)))
-	s.out, s.outBytes = nil, 0
-	s.sent.Broadcast()
+	s.inFlight.Add(int64(-len(s.sendQueue)))
+	s.sendQueue, s.sendQueueBytes = nil, 0
+	s.sentCond.Broadcast()
 }

@@ -28,26 +28,26 @@ import (
 func (n *Node) createSideJobs() {
 	h := host.Host{
 		Store: n.cfg.Store, Pacer: n.pacer, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
-		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount, Disk: n.diskReads.disk,
-		Abilities: n.abilities.Abilities,
+		Table: n.table.Load, IsClusterFormed: n.isClusterFormed, PartitionCount: n.partitionCount, Disk: n.diskReads.disk,
+		Capabilities: n.capabilities.Capabilities,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
-	n.relay = &relay.Server{Host: h, Dial: flow.TCP(), Go: n.receiving.Go, Parting: n.parting}
-	n.meter = survey.NewMeter(n.partitionCount)
-	n.surveyor, n.accounts = newSurveyor(n), newAccounts(n)
-	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}
+	n.relay = &relay.Server{Host: h, Dial: flow.TCP(), Go: n.streamReceivers.Go, Closing: n.closePeerStreams}
+	n.partitionLoad = survey.NewMeter(n.partitionCount)
+	n.surveyor, n.moveAccounts = newSurveyor(n), newMoveAccounts(n)
+	n.engine.feeds = feed.Server{Host: h, Go: n.streamReceivers.Go, Closing: n.closeClientStreams, RecordLoad: n.partitionLoad.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{
-		Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced, Pace: n.budget.ThrottledRate,
+		Host: h, Position: n.engine.position, WaitForBudget: n.reserveSentBytes, ChargeBudget: n.chargeSentBytes, ThrottledRate: n.moveBudget.ThrottledRate,
 	}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
-		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
-		HasTokens: func() bool { return n.access.Load().Version() != 0 },
+		Host: h, CheckInterval: n.cfg.CheckEvery, DialOptions: n.dialOptions(), WaitForBudget: n.waitForMoveBudget, Fail: n.engine.fail,
+		HasTokens: func() bool { return n.accessList.Load().Version() != 0 },
 	})
-	if scanner := n.abilities.scanner; scanner != nil {
+	if scanner := n.capabilities.scanner; scanner != nil {
 		n.listings = listing.New(h, scanner)
 	}
-	n.frozen = &frozen.States{
-		Store: n.cfg.Store, Freezer: n.abilities.freezer, MaxKeys: maxScanKeys, MaxBytes: scanBytes,
+	n.frozenStates = &frozen.States{
+		Store: n.cfg.Store, Freezer: n.capabilities.freezer, MaxKeys: maxScanKeys, MaxBytes: maxScanBytes,
 	}
 	connectFence(&n.fence, n.engine, n.checkCluster)
 }
@@ -64,12 +64,12 @@ func pacerOf(owner pacer.Owner, log *slog.Logger) *pacer.Pacer {
 // connectFence gives package fence what it needs of the engine.
 func connectFence(s *fence.Server, e *engine, checkCluster func(context.Context) error) {
 	s.CheckCluster = checkCluster
-	s.Logs = func() (logs []replica.Status) {
-		e.do(func(_ replica.Time, core *replica.Core) { logs = core.Status() })
+	s.LogStatuses = func() (logs []replica.Status) {
+		e.withCore(func(_ replica.Time, core *replica.Core) { logs = core.Status() })
 		return logs
 	}
-	s.Leased = func() (leased []replica.Position) {
-		e.do(func(now replica.Time, core *replica.Core) { leased = core.LeasedPositions(now) })
+	s.LeasedPositions = func() (leased []replica.Position) {
+		e.withCore(func(now replica.Time, core *replica.Core) { leased = core.LeasedPositions(now) })
 		return leased
 	}
 }
@@ -77,31 +77,31 @@ func connectFence(s *fence.Server, e *engine, checkCluster func(context.Context)
 // noPartition makes side jobs share the rate limit of moves, and never that of re-replications.
 const noPartition = ring.PartitionID(ring.MaxPartitions)
 
-// pace waits until the rate limit of moves allows a side job to use bytes.
-func (n *Node) pace(ctx context.Context, bytes int) error {
-	return n.budget.Take(ctx, noPartition, bytes, time.Hour, func() error { return nil })
+// waitForMoveBudget waits until the rate limit of moves allows a side job to use bytes.
+func (n *Node) waitForMoveBudget(ctx context.Context, bytes int) error {
+	return n.moveBudget.Acquire(ctx, noPartition, bytes, time.Hour, func() error { return nil })
 }
 
-// reservePaced is pace for bytes that count as sent.
-func (n *Node) reservePaced(ctx context.Context, bytes int) error {
-	err := n.pace(ctx, bytes)
+// reserveSentBytes is pace for bytes that count as sent.
+func (n *Node) reserveSentBytes(ctx context.Context, bytes int) error {
+	err := n.waitForMoveBudget(ctx, bytes)
 	if err == nil {
-		n.pacedSent.Add(uint64(bytes))
+		n.moveBytesSent.Add(uint64(bytes))
 	}
 	return err
 }
 
-// chargePaced is reservePaced without the wait. It may overdraw the limit.
-func (n *Node) chargePaced(bytes int) {
-	n.budget.Charge(noPartition, bytes)
-	n.pacedSent.Add(uint64(bytes))
+// chargeSentBytes is reserveSentBytes without the wait. It may overdraw the limit.
+func (n *Node) chargeSentBytes(bytes int) {
+	n.moveBudget.Charge(noPartition, bytes)
+	n.moveBytesSent.Add(uint64(bytes))
 }
 
 // newSurveyor gives package survey what it needs of n.
 func newSurveyor(n *Node) *survey.Surveyor {
 	return survey.New(survey.Config{
-		Store: n.abilities.measurer, Logs: n.abilities.logs,
-		Load: n.meter, Log: n.log, Pacer: n.pacer, Answered: func() { wake(n.beat) },
+		Store: n.capabilities.measurer, Logs: n.capabilities.logReader,
+		Load: n.partitionLoad, Log: n.log, Pacer: n.pacer, OnAnswer: func() { wake(n.heartbeatNow) },
 		Primaries: func() (ids []ring.PartitionID) {
 			t, self := n.table.Load(), n.self()
 			for i := 0; t != nil && i < len(t.Partitions); i++ {
@@ -128,7 +128,7 @@ func (n *Node) Echo(_ context.Context, req *kringv1.EchoRequest) (*kringv1.EchoR
 // Feed serves the watches of a client.
 func (n *Node) Feed(stream grpc.BidiStreamingServer[kringv1.FeedRequest, kringv1.FeedResponse]) error {
 	if c := callerOf(stream.Context()); c != nil {
-		return n.engine.feeds.Serve(stream, c.holder)
+		return n.engine.feeds.Serve(stream, c.currentRights)
 	}
 	return n.engine.feeds.Serve(stream, nil)
 }

@@ -36,18 +36,18 @@ func TestVirtualStartReadsNoEntryAgain(t *testing.T) {
 		disk, err := v.disk(m)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, disk.Close()) }()
-		start := func(a abilities) (requests [][]byte, reads int64) {
+		start := func(a storeCapabilities) (requests [][]byte, reads int64) {
 			log := &countedLog{Store: disk}
 			cfg := replica.DefaultConfig()
 			cfg.Self = ring.Replica{Node: m.id, Store: disk.Identity().Store}
 			cfg.Boot = disk.Identity().Boot
-			e, err := newEngine(cfg, diskReader{store: log, abilities: &a}, func() replica.Time { return 1 })
+			e, err := newEngine(cfg, diskReader{store: log, capabilities: &a}, func() replica.Time { return 1 })
 			require.NoError(t, err)
 			return append(e.core.Requests(0), e.core.Requests(1)...), log.reads.Load()
 		}
-		fromLog, reads := start(abilities{})
+		fromLog, reads := start(storeCapabilities{})
 		require.Positive(t, reads)
-		fromNotes, reads := start(abilitiesOf(disk))
+		fromNotes, reads := start(capabilitiesOf(disk))
 		require.Zero(t, reads)
 		require.Equal(t, fromLog, fromNotes)
 	})

@@ -12,15 +12,15 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// checkTransaction is check for a transaction. It also sets the entry, the checks, the TTLs and the shares of other
+// validateTransaction is check for a transaction. It also sets the entry, the checks, the TTLs and the shares of other
 // partitions.
-func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kverr.Error {
+func (r *request) validateTransaction(req *kringv1.Request, partitions uint32) *kverr.Error {
 	if err := checkParts(req.Parts, req.Guarded); err != nil {
 		return err
 	}
 	e, propose := &r.mutation.entry, &r.mutation.propose
 	own := txn.Share{Partition: ring.PartitionID(req.Partition)}
-	if err := r.split(&own, req.Parts, partitions); err != nil {
+	if err := r.splitByPartition(&own, req.Parts, partitions); err != nil {
 		return err
 	}
 	e.Op, e.Parts, propose.Checks, propose.TTLs = entry.OpTransaction, own.Writes, own.Checks, own.TTLs
@@ -30,7 +30,7 @@ func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kve
 		}
 	}
 	switch {
-	case !writes(req):
+	case !transactionWrites(req):
 		req.RequestId = nil // nothing is changed, so a repeat needs no request ID
 		return nil
 	case len(req.RequestId) != len(entry.RequestID{}):
@@ -43,7 +43,7 @@ func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kve
 	r.setIdempotency(req)
 	logged := e
 	if len(propose.Others) > 0 {
-		largest := &entry.Run{Votes: make([]entry.Vote, len(propose.Others)), Forgotten: mostForgotten[:]}
+		largest := &entry.Run{Votes: make([]entry.Vote, len(propose.Others)), Forgotten: maxForgottenSlots[:]}
 		logged = &entry.Entry{Op: entry.OpDecide, Idempotency: e.Idempotency, Parts: e.Parts, Run: largest}
 	}
 	if err := logged.Validate(); err != nil {
@@ -52,17 +52,17 @@ func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kve
 	return nil
 }
 
-// mostForgotten stands for the slots that a decision may forget. Only its length matters.
-var mostForgotten [entry.MaxForgotten]uint32
+// maxForgottenSlots stands for the slots that a decision may forget. Only its length matters.
+var maxForgottenSlots [entry.MaxForgotten]uint32
 
 // checkParts checks the number, the keys and the kinds of a transaction's parts.
 func checkParts(parts []*kringv1.Request_Part, guarded bool) *kverr.Error {
-	most := entry.MaxParts
+	maxParts := entry.MaxParts
 	if guarded && len(parts) > 0 && parts[0].Op != kringv1.Op_OP_GET {
-		most = entry.MaxGuardedParts
+		maxParts = entry.MaxGuardedParts
 	}
-	if len(parts) == 0 || len(parts) > most {
-		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: 1 to %d are possible", len(parts), most)
+	if len(parts) == 0 || len(parts) > maxParts {
+		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: 1 to %d are possible", len(parts), maxParts)
 	}
 	seen := make(map[string]bool, len(parts))
 	for _, part := range parts {
@@ -79,8 +79,8 @@ func checkParts(parts []*kringv1.Request_Part, guarded bool) *kverr.Error {
 	return nil
 }
 
-// split adds the parts of the request's partition to own. The other parts become the proposal's Others.
-func (r *request) split(own *txn.Share, parts []*kringv1.Request_Part, partitions uint32) *kverr.Error {
+// splitByPartition adds the parts of the request's partition to own. The other parts become the proposal's Others.
+func (r *request) splitByPartition(own *txn.Share, parts []*kringv1.Request_Part, partitions uint32) *kverr.Error {
 	type placed struct {
 		partition ring.PartitionID
 		part      *kringv1.Request_Part
@@ -121,7 +121,7 @@ func (r *request) split(own *txn.Share, parts []*kringv1.Request_Part, partition
 		}
 	}
 	if len(shares) > 0 {
-		r.mutation.propose.Others, r.mutation.order = shares, order
+		r.mutation.propose.Others, r.mutation.stateOrder = shares, order
 	}
 	return nil
 }
@@ -173,12 +173,12 @@ func addPart(s *txn.Share, part *kringv1.Request_Part) *kverr.Error {
 	return nil
 }
 
-// checkLevel returns an error if the cluster level that this node knows is too low for a checked request.
-func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
-	level := n.level()
+// checkClusterLevel returns an error if the cluster level that this node knows is too low for a checked request.
+func (n *Node) checkClusterLevel(r *request, req *kringv1.Request) *kverr.Error {
+	level := n.clusterLevel()
 	needs, what := uint32(0), ""
 	switch {
-	case level < ring.GuardLevel && (req.Guarded || slices.ContainsFunc(req.Parts, namesGuards)):
+	case level < ring.GuardLevel && (req.Guarded || slices.ContainsFunc(req.Parts, referencesGuards)):
 		needs, what = ring.GuardLevel, "guarded transactions need"
 	case len(req.Parts) > entry.MaxPartsAtLevel6 && level < ring.LargeTransactionLevel:
 		needs, what = ring.LargeTransactionLevel, "transactions of so many keys need"
@@ -203,31 +203,31 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 	return nil
 }
 
-func namesGuards(part *kringv1.Request_Part) bool { return len(part.Condition.GetGuards()) > 0 }
+func referencesGuards(part *kringv1.Request_Part) bool { return len(part.Condition.GetGuards()) > 0 }
 
-// inOrder returns the states of an answer in the order of the request's parts. If a faulty client has used the ID of a running
+// inRequestOrder returns the states of an answer in the order of the request's parts. If a faulty client has used the ID of a running
 // request again, the states are those of the other request, and their number may differ.
-func (m *mutation) inOrder(states []*kringv1.Response_State) []*kringv1.Response_State {
-	if len(m.order) != len(states) {
+func (m *mutation) inRequestOrder(states []*kringv1.Response_State) []*kringv1.Response_State {
+	if len(m.stateOrder) != len(states) {
 		return states
 	}
 	out := make([]*kringv1.Response_State, len(states))
 	for i, s := range states {
-		out[m.order[i]] = s
+		out[m.stateOrder[i]] = s
 	}
 	return out
 }
 
-// writes reports whether a transaction puts or deletes a key.
-func writes(req *kringv1.Request) bool {
+// transactionWrites reports whether a transaction puts or deletes a key.
+func transactionWrites(req *kringv1.Request) bool {
 	return slices.ContainsFunc(req.Parts, func(p *kringv1.Request_Part) bool {
 		return p.Op == kringv1.Op_OP_PUT || p.Op == kringv1.Op_OP_DELETE
 	})
 }
 
-// sizeOf returns the bytes of keys and values in a request. Of a transaction, it also counts the attributes and the conditions,
+// requestBytes returns the bytes of keys and values in a request. Of a transaction, it also counts the attributes and the conditions,
 // because they can take 16 MiB too.
-func sizeOf(req *kringv1.Request) int {
+func requestBytes(req *kringv1.Request) int {
 	n := len(req.Key) + len(req.Value)
 	for _, part := range req.Parts {
 		n += len(part.Key) + len(part.Value) + part.Attributes.SizeVT() + part.Condition.SizeVT()

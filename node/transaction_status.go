@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// lastingLock is the age from which a lock is a concern. A failover of its home ends it sooner.
-	lastingLock = 5 * time.Second
-	// shownLock is the age from which a lock's home has a time series of its own. So busy clusters have none.
-	shownLock = time.Second
-	// homesNamed is the largest number of partitions that the concern names.
-	homesNamed = 5
+	// lockAgeForConcern is the age from which a lock is a concern. A failover of its home ends it sooner.
+	lockAgeForConcern = 5 * time.Second
+	// lockAgeForMetric is the age from which a lock's home has a time series of its own. So busy clusters have none.
+	lockAgeForMetric = time.Second
+	// maxHomesInConcern is the largest number of partitions that the concern names.
+	maxHomesInConcern = 5
 )
 
-func (e *engine) transactions() txn.Stats {
+func (e *engine) transactionStats() txn.Stats {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.core.Transactions()
@@ -33,7 +33,7 @@ func lockConcerns(locks []txn.LockStat) []*kringv1.Concern {
 	var homes []string
 	keys := 0
 	for _, l := range locks {
-		if l.Oldest >= lastingLock {
+		if l.Oldest >= lockAgeForConcern {
 			homes, keys = append(homes, strconv.Itoa(int(l.Home))), keys+l.Keys
 		}
 	}
@@ -45,14 +45,14 @@ func lockConcerns(locks []txn.LockStat) []*kringv1.Concern {
 		what = fmt.Sprintf("%d keys", keys)
 	}
 	if len(homes) > 1 {
-		which = "partitions " + strings.Join(homes[:min(len(homes), homesNamed)], ", ")
+		which = "partitions " + strings.Join(homes[:min(len(homes), maxHomesInConcern)], ", ")
 	}
-	if len(homes) > homesNamed {
-		which += fmt.Sprintf(" and %d more", len(homes)-homesNamed)
+	if len(homes) > maxHomesInConcern {
+		which += fmt.Sprintf(" and %d more", len(homes)-maxHomesInConcern)
 	}
 	return []*kringv1.Concern{concern.New(concern.Locked,
 		"bring the named partitions back, and the locks end automatically; if they serve, check the network between the nodes",
-		"has %s locked for more than %v, by transactions that wait for %s", what, lastingLock, which)}
+		"has %s locked for more than %v, by transactions that wait for %s", what, lockAgeForConcern, which)}
 }
 
 // transactionMetrics exports the transactions over several partitions. It takes the engine's lock once for each scrape.
@@ -65,21 +65,21 @@ func transactionDesc(name, help string, labels ...string) *prometheus.Desc {
 var (
 	transactionsDesc = transactionDesc("transactions_total",
 		"Transactions over several partitions that this node has run, by outcome. Reads count only if they have needed locks.", "outcome")
-	restartsDesc   = transactionDesc("transaction_restarts_total", "Tries of such transactions that gave way to an older request.")
-	decisionsDesc  = transactionDesc("transaction_decisions", "Committed transactions whose decision this node still keeps.")
-	lockedDesc     = transactionDesc("locked_keys", "Keys that transactions have locked.")
-	oldestLockDesc = transactionDesc("oldest_lock_seconds", "Age of the oldest lock; 0: there is none.")
-	lastingDesc    = transactionDesc("lasting_lock_seconds", "Age of the oldest lock that waits for this partition, from one second on.", "partition")
-	waitingDesc    = transactionDesc("lock_waiting_requests", "Requests that wait for locked or reserved keys.")
-	waitsDesc      = transactionDesc("lock_waits_total", "Requests that have waited for locked or reserved keys.")
-	refusedDesc    = transactionDesc("lock_refusals_total", "Requests that were refused because a key stayed locked, or too many requests waited.")
-	waitedDesc     = transactionDesc("lock_wait_seconds_total", "Time that they have waited.")
+	restartsDesc    = transactionDesc("transaction_restarts_total", "Tries of such transactions that gave way to an older request.")
+	decisionsDesc   = transactionDesc("transaction_decisions", "Committed transactions whose decision this node still keeps.")
+	lockedDesc      = transactionDesc("locked_keys", "Keys that transactions have locked.")
+	oldestLockDesc  = transactionDesc("oldest_lock_seconds", "Age of the oldest lock; 0: there is none.")
+	longLockDesc    = transactionDesc("lasting_lock_seconds", "Age of the oldest lock that waits for this partition, from one second on.", "partition")
+	waitingDesc     = transactionDesc("lock_waiting_requests", "Requests that wait for locked or reserved keys.")
+	waitsDesc       = transactionDesc("lock_waits_total", "Requests that have waited for locked or reserved keys.")
+	refusedDesc     = transactionDesc("lock_refusals_total", "Requests that were refused because a key stayed locked, or too many requests waited.")
+	waitSecondsDesc = transactionDesc("lock_wait_seconds_total", "Time that they have waited.")
 )
 
 // Describe implements prometheus.Collector.
 func (transactionMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		transactionsDesc, restartsDesc, decisionsDesc, lockedDesc, oldestLockDesc, lastingDesc, waitingDesc, waitsDesc, waitedDesc,
+		transactionsDesc, restartsDesc, decisionsDesc, lockedDesc, oldestLockDesc, longLockDesc, waitingDesc, waitsDesc, waitSecondsDesc,
 		refusedDesc,
 	} {
 		ch <- d
@@ -94,7 +94,7 @@ func (m transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
-	s := m.engine.transactions()
+	s := m.engine.transactionStats()
 	counter(transactionsDesc, float64(s.Committed), "committed")
 	counter(transactionsDesc, float64(s.Read), "read")
 	counter(transactionsDesc, float64(s.ConditionFailed), "precondition_failed")
@@ -102,15 +102,15 @@ func (m transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 	counter(restartsDesc, float64(s.Restarts))
 	counter(waitsDesc, float64(s.Waits))
 	counter(refusedDesc, float64(s.WaitsRefused))
-	counter(waitedDesc, s.Waited.Seconds())
+	counter(waitSecondsDesc, s.Waited.Seconds())
 	gauge(decisionsDesc, float64(s.Decisions))
 	gauge(lockedDesc, float64(s.LockedKeys))
 	gauge(waitingDesc, float64(s.Waiting))
 	var oldest time.Duration
 	for _, l := range s.Locks {
 		oldest = max(oldest, l.Oldest)
-		if l.Oldest >= shownLock {
-			gauge(lastingDesc, l.Oldest.Seconds(), strconv.Itoa(int(l.Home)))
+		if l.Oldest >= lockAgeForMetric {
+			gauge(longLockDesc, l.Oldest.Seconds(), strconv.Itoa(int(l.Home)))
 		}
 	}
 	gauge(oldestLockDesc, oldest.Seconds())

@@ -15,16 +15,16 @@ type View struct {
 	Current bool
 }
 
-// currentBeats is the number of heartbeat intervals for which an answer counts as recent.
-const currentBeats = 3
+// maxViewAgeHeartbeats is the number of heartbeat intervals for which an answer counts as recent.
+const maxViewAgeHeartbeats = 3
 
 // View returns what this node knows of its cluster. The caller must not modify the result.
 func (n *Node) View() *View {
-	last := n.heard.Load()
+	last := n.lastHeartbeatResponse.Load()
 	v := &View{Table: n.table.Load(), Silent: n.silentPeers()}
-	v.Current = last != nil && v.Table != nil && v.Table.Version >= last.version && time.Since(last.at) <= currentBeats*n.cfg.HeartbeatEvery
+	v.Current = last != nil && v.Table != nil && v.Table.Version >= last.tableVersion && time.Since(last.receivedAt) <= maxViewAgeHeartbeats*n.cfg.HeartbeatEvery
 	if last != nil {
-		v.Behind = last.behind
+		v.Behind = last.laggingNodes
 	}
 	return v
 }

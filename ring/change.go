@@ -79,16 +79,16 @@ func Change(current Partition, expected Epoch, desired Partition, minInSync int)
 	next := desired.Clone()
 	sortReplicas(next.InSync)
 	sortReplicas(next.Joining)
-	if err := checkShape(&next); err != nil {
+	if err := checkConfiguration(&next); err != nil {
 		return Partition{}, err
 	}
-	if err := checkStep(&current, &next, minInSync); err != nil {
+	if err := checkTransition(&current, &next, minInSync); err != nil {
 		return Partition{}, err
 	}
 	next.Released = desired.Released && next.Primary != current.Primary
 	next.SeqFloor = current.SeqFloor // the requester may not know it
 	next.Recovered = current.Recovered && len(next.InSync) < minInSync
-	return raise(next, current.Epoch)
+	return withNextEpoch(next, current.Epoch)
 }
 
 // Ask is Change for a request by one of the partition's replicas. The primary may request any change. It may also
@@ -106,7 +106,7 @@ func Ask(current Partition, expected Epoch, desired Partition, minInSync int, by
 		return Reopen(current)
 	case err != nil || primary:
 		return next, err
-	case !stepsBack(&current, &next, by):
+	case !isSelfDemotion(&current, &next, by):
 		return Partition{}, fmt.Errorf("partition %d: %w: it is led by %s, the change was asked for by %s", current.ID, ErrNotToAsk,
 			current.Primary, by)
 	}
@@ -127,9 +127,9 @@ func CanWait(current, desired *Partition, minInSync int) bool {
 	return len(desired.InSync) > len(current.InSync)
 }
 
-// stepsBack reports whether the change does nothing but take replica by out of the in-sync set. The replica becomes a
+// isSelfDemotion reports whether the change does nothing but take replica by out of the in-sync set. The replica becomes a
 // joiner, or is removed if its node joins with another disk.
-func stepsBack(current, next *Partition, by Replica) bool {
+func isSelfDemotion(current, next *Partition, by Replica) bool {
 	if next.Primary != current.Primary || !current.IsInSync(by) || next.IsInSync(by) {
 		return false
 	}
@@ -144,10 +144,10 @@ func stepsBack(current, next *Partition, by Replica) bool {
 func Reopen(current Partition) (Partition, error) {
 	next := current.Clone()
 	next.Released = false // it applies to one epoch only
-	return raise(next, current.Epoch)
+	return withNextEpoch(next, current.Epoch)
 }
 
-func raise(p Partition, from Epoch) (Partition, error) {
+func withNextEpoch(p Partition, from Epoch) (Partition, error) {
 	if from.Number() == 1<<epochNumberBits-1 {
 		return Partition{}, fmt.Errorf("partition %d: %w after %s", p.ID, ErrEpochsSpent, from)
 	}
@@ -155,8 +155,8 @@ func raise(p Partition, from Epoch) (Partition, error) {
 	return p, nil
 }
 
-// checkStep checks what must hold between two consecutive configurations.
-func checkStep(current, next *Partition, minInSync int) error {
+// checkTransition checks what must hold between two consecutive configurations.
+func checkTransition(current, next *Partition, minInSync int) error {
 	if next.Primary == current.Primary &&
 		slices.Equal(next.InSync, current.InSync) && slices.Equal(next.Joining, current.Joining) {
 		return fmt.Errorf("partition %d: %w", current.ID, ErrNoChange)
@@ -181,8 +181,8 @@ func checkStep(current, next *Partition, minInSync int) error {
 	return nil
 }
 
-// checkShape checks what must hold in every single configuration. The sets of p must be sorted.
-func checkShape(p *Partition) error {
+// checkConfiguration checks what must hold in every single configuration. The sets of p must be sorted.
+func checkConfiguration(p *Partition) error {
 	if count := len(p.InSync) + len(p.Joining); count > MaxCopies {
 		return fmt.Errorf("partition %d: %w: %d, at most %d", p.ID, ErrTooManyCopies, count, MaxCopies)
 	}

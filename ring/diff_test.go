@@ -90,7 +90,7 @@ func TestApplyKeepsWhatIsNewer(t *testing.T) {
 	require.Equal(t, uint64(2), got.Version)
 }
 
-func TestDiffOfStrangers(t *testing.T) {
+func TestDiffOfUnrelatedTables(t *testing.T) {
 	a := formed(t, testSettings(8, 3), testMembers(3))
 	b := formed(t, testSettings(8, 3), testMembers(3))
 	b.Settings.ClusterID = "other"

@@ -21,8 +21,8 @@ func TestZoneWithMachine(t *testing.T) {
 	}
 }
 
-// mostCopies returns the most copies that any partition has on one machine, and in one zone.
-func mostCopies(table *Table) (onMachine, inZone int) {
+// maxColocatedCopies returns the most copies that any partition has on one machine, and in one zone.
+func maxColocatedCopies(table *Table) (onMachine, inZone int) {
 	for i := range table.Partitions {
 		machines, zones := map[string]int{}, map[string]int{}
 		for _, r := range table.Partitions[i].InSync {
@@ -61,7 +61,7 @@ func TestCopiesSpreadOverMachinesAndZones(t *testing.T) {
 			}
 			grown, _ = settle(t, grown, PlanOptions{}, 40)
 			for _, table := range []*Table{formed(t, testSettings(128, 3), members), grown} {
-				onMachine, inZone := mostCopies(table)
+				onMachine, inZone := maxColocatedCopies(table)
 				require.Equal(t, []int{test.onMachine, test.inZone}, []int{onMachine, inZone})
 				checkBalance(t, table)
 			}
@@ -98,10 +98,10 @@ func TestRandomHistoriesWithMachines(t *testing.T) {
 			for _, m := range h.table.Members {
 				machines[m.Zone] = true
 			}
-			if onMachine, _ := mostCopies(h.table); len(machines) >= replicas {
+			if onMachine, _ := maxColocatedCopies(h.table); len(machines) >= replicas {
 				require.Equal(t, 1, onMachine)
 			}
-			if len(machines) >= replicas || replicas <= 3 { // see fillMachineShares
+			if len(machines) >= replicas || replicas <= 3 { // see computeMachineShares
 				checkBalance(t, h.table)
 			}
 		})

@@ -44,10 +44,10 @@ func Override(current Partition, expected Epoch, chosen Replica, highestKnown ui
 		}
 	}
 	sortReplicas(next.Joining)
-	if err := checkShape(&next); err != nil {
+	if err := checkConfiguration(&next); err != nil {
 		return Partition{}, err
 	}
-	return raise(next, current.Epoch)
+	return withNextEpoch(next, current.Epoch)
 }
 
 // Override is the function Override for partition id of t. It is refused unless every in-sync copy is lost. A copy is
@@ -71,12 +71,12 @@ func (t *Table) Override(id PartitionID, expected Epoch, chosen Replica, highest
 		return Partition{}, fmt.Errorf("partition %d: %w that is up: %s", id, ErrUnknownReplica, chosen)
 	}
 	present := current.Clone()
-	present.InSync, present.Joining = t.held(present.InSync), t.held(present.Joining)
+	present.InSync, present.Joining = t.existingReplicas(present.InSync), t.existingReplicas(present.Joining)
 	return Override(present, expected, chosen, highestKnown)
 }
 
-// held returns set without the replicas whose disk is gone.
-func (t *Table) held(set []Replica) []Replica {
+// existingReplicas returns set without the replicas whose disk is gone.
+func (t *Table) existingReplicas(set []Replica) []Replica {
 	var out []Replica
 	for _, r := range set {
 		if t.Holds(r) {

@@ -143,23 +143,23 @@ type PlanOptions struct {
 //
 // If each plan is carried out before the next one is made, nothing is left to move after a few rounds.
 func Plan(t *Table, options PlanOptions) (*Target, error) {
-	p, err := placerOf(t, options)
+	p, err := loadPlacer(t, options)
 	if err != nil {
 		return nil, err
 	}
 	p.run(t)
-	target := p.target(t.Partitions)
+	target := p.buildTarget(t.Partitions)
 	target.Version = t.Version
 	return target, nil
 }
 
-func placerOf(t *Table, options PlanOptions) (*placer, error) {
+func loadPlacer(t *Table, options PlanOptions) (*placer, error) {
 	if !t.Formed() {
 		return nil, ErrNotFormed
 	}
 	p, err := newPlacer(t.Settings, t.Members, options, false)
 	if err == nil {
-		p.load(t.Partitions)
+		p.loadPartitions(t.Partitions)
 	}
 	return p, err
 }
@@ -169,11 +169,11 @@ func placerOf(t *Table, options PlanOptions) (*placer, error) {
 // partition without a surviving copy, the result is the current primary. If each result is carried out before the next
 // call, nothing is left to move after a few rounds.
 func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
-	p, err := placerOf(t, options)
+	p, err := loadPlacer(t, options)
 	if err != nil {
 		return nil, err
 	}
-	p.levelHot()
+	p.balanceHotByHandover()
 	p.choosePrimaries()
 	leaders := make([]Replica, len(t.Partitions))
 	for i := range leaders {
@@ -202,7 +202,7 @@ func Initial(settings Settings, members []Member) ([]Partition, error) {
 		return nil, err
 	}
 	p.run(&Table{Settings: settings, Members: up})
-	target := p.target(nil)
+	target := p.buildTarget(nil)
 	partitions := make([]Partition, settings.Partitions)
 	for i := range partitions {
 		placed := &target.Placements[i]

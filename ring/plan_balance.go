@@ -12,7 +12,7 @@ func (p *placer) dropSurplus() {
 		p.dropSurplusOf(part)
 	}
 	if len(p.large.parts) > 0 {
-		p.setBounds()
+		p.setCopyBounds()
 	}
 	for i := range p.partitions {
 		p.dropSurplusOf(&p.partitions[i])
@@ -20,43 +20,43 @@ func (p *placer) dropSurplus() {
 }
 
 func (p *placer) dropSurplusOf(part *placedPartition) {
-	for !part.offline && part.enough && len(part.holders) > p.copies {
-		h := p.leastNeeded(part, func(holder) bool { return true })
-		if h.data && (!p.mayEvict(part, h) || part.withData() == 1) {
+	for !part.offline && part.fullyReplicated && len(part.holders) > p.copiesPerPartition {
+		h := p.pickCopyToEvict(part, func(holder) bool { return true })
+		if h.hasData && (!p.mayEvict(part, h) || part.copiesWithData() == 1) {
 			return
 		}
-		p.remove(part, h.node)
+		p.removeCopy(part, h.node)
 	}
 }
 
-func (part *placedPartition) withData() (count int) {
+func (part *placedPartition) copiesWithData() (count int) {
 	for _, h := range part.holders {
-		count += oneIf(h.data)
+		count += oneIf(h.hasData)
 	}
 	return count
 }
 
-// moveOff moves at most one copy of each partition: off draining nodes for ReasonDrain, and otherwise off yielding ones. An operator
+// evacuateNodes moves at most one copy of each partition: off draining nodes for ReasonDrain, and otherwise off yielding ones. An operator
 // has decided a drain, so it takes any place. A yielding node keeps its copy unless the new place is better in every respect.
-func (p *placer) moveOff(why Reason) {
+func (p *placer) evacuateNodes(why Reason) {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		to := none
-		from := p.leastNeeded(part, func(h holder) bool {
+		from := p.pickCopyToEvict(part, func(h holder) bool {
 			n := &p.nodes[h.node]
-			if n.counts || n.drains != (why == ReasonDrain) || !h.data || !p.movable(part, h) {
+			if n.hasShare || n.draining != (why == ReasonDrain) || !h.hasData || !p.movable(part, h) {
 				return false
 			}
-			p.rank(part)
-			place := p.pick(part, h.node, why)
-			if place != none && (n.drains || p.keepsSpread(part, h.node, place)) {
+			p.computeNodeCosts(part)
+			place := p.pickNodeForCopy(part, h.node, why)
+			if place != none && (n.draining || p.keepsSpread(part, h.node, place)) {
 				to = place
 				return true
 			}
 			return false
 		})
 		if to != none {
-			p.replace(part, from.node, to)
+			p.replaceCopy(part, from.node, to)
 		}
 	}
 }
@@ -78,42 +78,42 @@ func (p *placer) spreadOnce(part *placedPartition) bool {
 		if !p.movable(part, h) {
 			continue
 		}
-		count := p.crowding(part, h.node, h.node)
-		if count > crowd || count == crowd && from.node != none && p.lessNeeded(part, h, from) {
+		count := p.colocationScore(part, h.node, h.node)
+		if count > crowd || count == crowd && from.node != none && p.evictsBefore(part, h, from) {
 			from, crowd = h, count
 		}
 	}
 	if from.node == none {
 		return false
 	}
-	p.rank(part)
-	to := p.pick(part, from.node, ReasonSpread)
-	if to == none || p.crowding(part, to, from.node) >= crowd {
+	p.computeNodeCosts(part)
+	to := p.pickNodeForCopy(part, from.node, ReasonSpread)
+	if to == none || p.colocationScore(part, to, from.node) >= crowd {
 		return false
 	}
-	p.replace(part, from.node, to)
+	p.replaceCopy(part, from.node, to)
 	return true
 }
 
-// fillLow fills nodes that are below their share up to the lower bound. New nodes need this most. The copies come from
+// fillUnderloaded fills nodes that are below their share up to the lower bound. New nodes need this most. The copies come from
 // the most loaded holders: first of partitions that prefer the node, then in the order of rendezvous hashing.
 //
 // A plan moves one copy of a partition at most. If the nodes lack more than that, each first gets its part of the partitions. Otherwise
 // the last node would stay empty until the next plan.
-func (p *placer) fillLow() {
+func (p *placer) fillUnderloaded() {
 	lacking, movable := 0, 0
 	for i := range p.nodes {
-		if n := &p.nodes[i]; n.receives {
-			lacking += max(n.copies.low-n.copies.load, 0)
+		if n := &p.nodes[i]; n.acceptsCopies {
+			lacking += max(n.copies.minLoad-n.copies.load, 0)
 		}
 	}
 	for i := range p.partitions {
-		movable += oneIf(p.mayGive(&p.partitions[i]))
+		movable += oneIf(p.hasMovableCopy(&p.partitions[i]))
 	}
 	for _, portion := range [...]int{min(movable, lacking), lacking} {
 		for i := range p.nodes {
-			if n := &p.nodes[i]; n.receives && n.copies.lacks() {
-				p.fillNode(int32(i), n.copies.load+(n.copies.low-n.copies.load)*portion/lacking)
+			if n := &p.nodes[i]; n.acceptsCopies && n.copies.belowMin() {
+				p.fillNode(int32(i), n.copies.load+(n.copies.minLoad-n.copies.load)*portion/lacking)
 			}
 		}
 		if portion == lacking {
@@ -122,27 +122,27 @@ func (p *placer) fillLow() {
 	}
 }
 
-// mayGive reports whether part is ordinary and has a copy that may move.
-func (p *placer) mayGive(part *placedPartition) bool {
-	return part.large == 0 && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) })
+// hasMovableCopy reports whether part is ordinary and has a copy that may move.
+func (p *placer) hasMovableCopy(part *placedPartition) bool {
+	return part.largeWeight == 0 && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) })
 }
 
 // fillNode moves copies to a node until it has as many as goal.
 func (p *placer) fillNode(node int32, goal int) {
-	candidates := cheapestFirst{rest: make(candidateHeap, 0, len(p.partitions))}
+	candidates := lazySortedCandidates{unsorted: make(candidateHeap, 0, len(p.partitions))}
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		if !part.holds(node) && p.mayGive(part) {
-			candidates.rest = append(candidates.rest, candidate{part, p.cost(part, node)})
+		if !part.hasCopyOn(node) && p.hasMovableCopy(part) {
+			candidates.unsorted = append(candidates.unsorted, candidate{part, p.nodeCost(part, node)})
 		}
 	}
-	heap.Init(&candidates.rest)
+	heap.Init(&candidates.unsorted)
 	n := &p.nodes[node]
 	// The first round takes partitions that prefer the node, from every holder that can spare them. Each later round
 	// accepts less loaded givers, so that taking copies also levels the other nodes. If the followers' copies are not enough, as in
 	// a preferred zone, the rounds repeat with the primaries' copies.
-	for turn := range 2 * giverRounds {
-		round, primaries := turn%giverRounds, turn >= giverRounds || p.copies == 1
+	for turn := range 2 * donorRounds {
+		round, primaries := turn%donorRounds, turn >= donorRounds || p.copiesPerPartition == 1
 		for c := range candidates.all {
 			if n.copies.load >= goal {
 				return
@@ -150,32 +150,32 @@ func (p *placer) fillNode(node int32, goal int) {
 			if round == 0 && c.cost >= 0 {
 				break
 			}
-			if !n.fits(c.part) {
+			if !n.checkSpace(c.part) {
 				continue
 			}
-			if from := p.giver(c.part, node, round, primaries); from != none {
-				p.replace(c.part, from, node)
+			if from := p.pickDonor(c.part, node, round, primaries); from != none {
+				p.replaceCopy(c.part, from, node)
 			}
 		}
 	}
 }
 
-const giverRounds = 5
+const donorRounds = 5
 
-// giver returns the most loaded holder of part that can give its copy to node in this round, or none.
-func (p *placer) giver(part *placedPartition, node int32, round int, primaries bool) int32 {
-	if part.holds(node) {
+// pickDonor returns the most loaded holder of part that can give its copy to node in this round, or none.
+func (p *placer) pickDonor(part *placedPartition, node int32, round int, primaries bool) int32 {
+	if part.hasCopyOn(node) {
 		return none
 	}
 	best := none
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
-		limits := [giverRounds]int{n.copies.low, n.copies.high, n.copies.tight, int(n.copies.share), n.copies.low}
-		if h.node == part.primary && !primaries || n.copies.load <= limits[round] || part.pinned(h.node) || !p.movable(part, h) ||
-			!p.mayBalance(part, h.node, node) {
+		limits := [donorRounds]int{n.copies.minLoad, n.copies.maxLoad, n.copies.targetLoad, int(n.copies.share), n.copies.minLoad}
+		if h.node == part.primary && !primaries || n.copies.load <= limits[round] || part.isPinnedTo(h.node) || !p.movable(part, h) ||
+			!p.mayMoveForBalance(part, h.node, node) {
 			continue
 		}
-		if best == none || n.copies.ratio(0) > p.nodes[best].copies.ratio(0) {
+		if best == none || n.copies.loadRatio(0) > p.nodes[best].copies.loadRatio(0) {
 			best = h.node
 		}
 	}

@@ -8,17 +8,17 @@ type candidate struct {
 	cost float64
 }
 
-// cheapestFirst sorts candidates only as far as they are read. In a large cluster, a node needs 50 of 16,000.
-type cheapestFirst struct {
-	sorted []candidate
-	rest   candidateHeap
+// lazySortedCandidates sorts candidates only as far as they are read. In a large cluster, a node needs 50 of 16,000.
+type lazySortedCandidates struct {
+	sorted   []candidate
+	unsorted candidateHeap
 }
 
-func (c *cheapestFirst) all(yield func(candidate) bool) {
-	for i := 0; i < len(c.sorted) || len(c.rest) > 0; i++ {
+func (c *lazySortedCandidates) all(yield func(candidate) bool) {
+	for i := 0; i < len(c.sorted) || len(c.unsorted) > 0; i++ {
 		if i == len(c.sorted) {
-			c.sorted = append(c.sorted, c.rest[0])
-			heap.Pop(&c.rest)
+			c.sorted = append(c.sorted, c.unsorted[0])
+			heap.Pop(&c.unsorted)
 		}
 		if !yield(c.sorted[i]) {
 			return

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// With groups, each partition has a group (plan_assign.go), and its copies prefer the nodes of that group. Zones, standing and room come
+// With groups, each partition has a group (plan_groups_assign.go), and its copies prefer the nodes of that group. Zones, standing and room come
 // first. A copy on a node of another group is borrowed. It returns when a node of its own group can take it.
 
 // group is a group of nodes in the working state of Plan.
@@ -24,7 +24,7 @@ func (p *placer) addGroups(t *Table) {
 	}
 	for i := range p.nodes {
 		n, number := &p.nodes[i], numbers[p.nodes[i].replica.Node]
-		if number == 0 || !n.counts {
+		if number == 0 || !n.hasShare {
 			continue
 		}
 		if _, known := index[number]; !known {
@@ -36,29 +36,29 @@ func (p *placer) addGroups(t *Table) {
 	if len(groups) < 2 {
 		return
 	}
-	sizes := make([]int, p.zones)
+	sizes := make([]int, p.zoneCount)
 	for i := range p.nodes {
-		sizes[p.nodes[i].zone] += oneIf(p.nodes[i].counts)
+		sizes[p.nodes[i].zone] += oneIf(p.nodes[i].hasShare)
 	}
-	_, perZone := zoneLevels(sizes, p.copies)
+	_, perZone := copiesPerZone(sizes, p.copiesPerPartition)
 	sum := 0.0
 	for i := range groups {
-		groups[i].fair = p.capacity(&groups[i], perZone)
-		sum += groups[i].fair
+		groups[i].fairShare = p.groupCapacity(&groups[i], perZone)
+		sum += groups[i].fairShare
 	}
 	if sum < 1 {
 		return
 	}
 	p.groups = groups
 	for i := range groups {
-		groups[i].fair *= float64(len(p.partitions)) / sum
-		p.classify(&groups[i], perZone)
+		groups[i].fairShare *= float64(len(p.partitions)) / sum
+		p.markGroupImbalance(&groups[i], perZone)
 	}
 }
 
-// within returns how many copies of so many partitions g can hold, in all and by zone. No node exceeds its share, and no zone its limit of
+// copiesFittingGroup returns how many copies of so many partitions g can hold, in all and by zone. No node exceeds its share, and no zone its limit of
 // copies of one partition.
-func (p *placer) within(g *group, partitions float64, perZone []int) (copies float64, unlimited map[int32]float64) {
+func (p *placer) copiesFittingGroup(g *group, partitions float64, perZone []int) (copies float64, unlimited map[int32]float64) {
 	unlimited = map[int32]float64{}
 	var zones []int32 // in a fixed order, so that the sum is always the same
 	for _, i := range g.nodes {
@@ -66,109 +66,109 @@ func (p *placer) within(g *group, partitions float64, perZone []int) (copies flo
 		if !slices.Contains(zones, n.zone) {
 			zones = append(zones, n.zone)
 		}
-		unlimited[n.zone] += min(partitions, n.copies.fair)
+		unlimited[n.zone] += min(partitions, n.copies.fairShare)
 	}
 	for _, zone := range zones {
 		copies += min(unlimited[zone], float64(perZone[zone])*partitions)
 	}
-	return min(copies, float64(p.copies)*partitions), unlimited
+	return min(copies, float64(p.copiesPerPartition)*partitions), unlimited
 }
 
-// capacity returns how many partitions suit the shares of g's nodes best. A further partition suits if at least half of its copies
+// groupCapacity returns how many partitions suit the shares of g's nodes best. A further partition suits if at least half of its copies
 // find a place in g. So one node with another weight, or one missing node, does not change the capacity.
-func (p *placer) capacity(g *group, perZone []int) float64 {
+func (p *placer) groupCapacity(g *group, perZone []int) float64 {
 	const little = 1e-3
 	capacity := bisect(1, func(partitions float64) float64 {
-		now, _ := p.within(g, partitions, perZone)
-		more, _ := p.within(g, partitions+little, perZone)
-		return float64(oneIf(more-now < little*(float64(p.copies)/2-little)))
+		now, _ := p.copiesFittingGroup(g, partitions, perZone)
+		more, _ := p.copiesFittingGroup(g, partitions+little, perZone)
+		return float64(oneIf(more-now < little*(float64(p.copiesPerPartition)/2-little)))
 	})
 	return math.Round(capacity*100) / 100
 }
 
-// classify marks the nodes of g whose shares differ from what the group gives them, because of their weights or zones.
-func (p *placer) classify(g *group, perZone []int) {
-	_, unlimited := p.within(g, g.fair, perZone)
+// markGroupImbalance marks the nodes of g whose shares differ from what the group gives them, because of their weights or zones.
+func (p *placer) markGroupImbalance(g *group, perZone []int) {
+	_, unlimited := p.copiesFittingGroup(g, g.fairShare, perZone)
 	own := make([]*quota, len(g.nodes))
 	for at, i := range g.nodes {
-		zone, fair := p.nodes[i].zone, p.nodes[i].copies.fair
-		own[at] = &quota{weight: fair, most: g.fair * min(1, float64(perZone[zone])*min(g.fair, fair)/max(unlimited[zone], 1e-9))}
+		zone, fair := p.nodes[i].zone, p.nodes[i].copies.fairShare
+		own[at] = &quota{weight: fair, maxShare: g.fairShare * min(1, float64(perZone[zone])*min(g.fairShare, fair)/max(unlimited[zone], 1e-9))}
 	}
-	pourOver(own, float64(p.copies)*g.fair)
+	distributeByWeight(own, float64(p.copiesPerPartition)*g.fairShare)
 	for at, i := range g.nodes {
 		n := &p.nodes[i]
-		n.lends, n.overflows = own[at].share < n.copies.fair*(1-slack/2), own[at].share > n.copies.fair*(1+slack/2)
+		n.underfilledByGroup, n.overfilledByGroup = own[at].share < n.copies.fairShare*(1-balanceTolerance/2), own[at].share > n.copies.fairShare*(1+balanceTolerance/2)
 	}
 }
 
-// borrowed reports whether a copy of part on node is outside its group.
-func (p *placer) borrowed(part *placedPartition, node int32) bool {
+// isOutsideGroup reports whether a copy of part on node is outside its group.
+func (p *placer) isOutsideGroup(part *placedPartition, node int32) bool {
 	return part.group != none && p.nodes[node].group != part.group
 }
 
-// keepsPlace reports whether a copy may move for balance: it keeps the zones, and does not leave its group.
-func (p *placer) keepsPlace(part *placedPartition, from, to int32) bool {
-	return (!p.borrowed(part, to) || p.borrowed(part, from)) && p.keepsSpread(part, from, to)
+// keepsGroupAndSpread reports whether a copy may move for balance: it keeps the zones, and does not leave its group.
+func (p *placer) keepsGroupAndSpread(part *placedPartition, from, to int32) bool {
+	return (!p.isOutsideGroup(part, to) || p.isOutsideGroup(part, from)) && p.keepsSpread(part, from, to)
 }
 
-// mayBalance is keepsPlace, but a copy may leave its group for a node whose group cannot give it its share. That waits until no other
+// mayMoveForBalance is keepsGroupAndSpread, but a copy may leave its group for a node whose group cannot give it its share. That waits until no other
 // copy is on its way back, because those change the loads.
-func (p *placer) mayBalance(part *placedPartition, from, to int32) bool {
-	if !p.returning && (p.nodes[to].lends || p.nodes[from].overflows) {
+func (p *placer) mayMoveForBalance(part *placedPartition, from, to int32) bool {
+	if !p.returningToGroups && (p.nodes[to].underfilledByGroup || p.nodes[from].overfilledByGroup) {
 		return p.keepsSpread(part, from, to)
 	}
-	return p.keepsPlace(part, from, to)
+	return p.keepsGroupAndSpread(part, from, to)
 }
 
-// returnBorrowed moves borrowed copies to their groups. One move can make room for another.
-func (p *placer) returnBorrowed() {
+// returnCopiesToGroups moves borrowed copies to their groups. One move can make room for another.
+func (p *placer) returnCopiesToGroups() {
 	for moved := len(p.groups) > 0; moved; { // terminates: each move leaves one borrowed copy fewer
 		moved = false
 		for i := range p.partitions {
-			moved = p.returnCopy(&p.partitions[i]) || moved
+			moved = p.returnCopyToGroup(&p.partitions[i]) || moved
 		}
-		p.returning = p.returning || moved && !p.initial
+		p.returningToGroups = p.returningToGroups || moved && !p.initialLayout
 	}
 }
 
-// returnCopy moves the borrowed copy that part needs least, of those that can return. It reports whether there is one.
-func (p *placer) returnCopy(part *placedPartition) bool {
+// returnCopyToGroup moves the borrowed copy that part needs least, of those that can return. It reports whether there is one.
+func (p *placer) returnCopyToGroup(part *placedPartition) bool {
 	to := none
-	from := p.leastNeeded(part, func(h holder) bool {
-		if !p.borrowed(part, h.node) || !p.movable(part, h) {
+	from := p.pickCopyToEvict(part, func(h holder) bool {
+		if !p.isOutsideGroup(part, h.node) || !p.movable(part, h) {
 			return false
 		}
-		place := p.placeInGroup(part, h.node)
+		place := p.pickNodeInGroup(part, h.node)
 		if place != none {
 			to = place
 		}
 		return place != none
 	})
 	if to != none {
-		p.replace(part, from.node, to)
+		p.replaceCopy(part, from.node, to)
 	}
-	part.returning = part.returning || to != none || part.enough && (!part.complete || part.evicted)
+	part.returningToGroup = part.returningToGroup || to != none || part.fullyReplicated && (!part.stable || part.copyEvicted)
 	return to != none
 }
 
-// mayReturn reports whether an ordinary copy may move back to a node that then has so many more. A copy that mayBalance has sent away
+// mayReturnToGroup reports whether an ordinary copy may move back to a node that then has so many more. A copy that mayMoveForBalance has sent away
 // returns only if both nodes stay within their bounds. Otherwise the two rules would undo each other.
-func mayReturn(borrower, to *placedNode, more int) bool {
-	return !borrower.lends && !to.overflows || borrower.copies.canGive() && to.copies.load+more <= to.copies.high
+func mayReturnToGroup(borrower, to *placedNode, more int) bool {
+	return !borrower.underfilledByGroup && !to.overfilledByGroup || borrower.copies.aboveMin() && to.copies.load+more <= to.copies.maxLoad
 }
 
-// placeInGroup returns the emptiest node of the group that can take the copy on from, or none.
-func (p *placer) placeInGroup(part *placedPartition, from int32) int32 {
+// pickNodeInGroup returns the emptiest node of the group that can take the copy on from, or none.
+func (p *placer) pickNodeInGroup(part *placedPartition, from int32) int32 {
 	best, least, giver := none, math.Inf(1), &p.nodes[from]
 	for _, to := range p.groups[part.group].nodes {
 		n := &p.nodes[to]
-		ratio := n.copies.ratio(1)
-		if part.large > 0 {
-			ratio = n.largeRatio(part.large)
-		} else if !mayReturn(giver, n, 1) {
+		ratio := n.copies.loadRatio(1)
+		if part.largeWeight > 0 {
+			ratio = n.largeLoadRatio(part.largeWeight)
+		} else if !mayReturnToGroup(giver, n, 1) {
 			continue
 		}
-		if (best == none || ratio < least) && !part.holds(to) && p.keepsSpread(part, from, to) && n.takes(part) {
+		if (best == none || ratio < least) && !part.hasCopyOn(to) && p.keepsSpread(part, from, to) && n.canAccept(part) {
 			best, least = to, ratio
 		}
 	}

@@ -2,29 +2,29 @@ package ring
 
 import "iter"
 
-// levelLarge evens out the copies of large partitions.
-func (p *placer) levelLarge() {
+// balanceLarge evens out the copies of large partitions.
+func (p *placer) balanceLarge() {
 	if len(p.large.parts) == 0 {
 		return
 	}
-	s := &scale{bins: make([]bin, len(p.nodes)), weight: func(part *placedPartition) float64 { return part.large }}
+	s := &binBalancer{bins: make([]bin, len(p.nodes)), weight: func(part *placedPartition) float64 { return part.largeWeight }}
 	for i := range p.nodes {
-		s.bins[i].fair = p.weightOfShare(p.nodes[i].copies.fair)
+		s.bins[i].fairShare = p.weightOfShare(p.nodes[i].copies.fairShare)
 	}
 	for _, part := range p.large.parts {
 		for _, h := range part.holders {
-			s.put(part, h.node)
+			s.addToBin(part, h.node)
 		}
 	}
-	s.level(func(from int32) bool {
-		next, found := s.bestStep(from, p.copyTakers)
+	s.balance(func(from int32) bool {
+		next, found := s.bestMove(from, p.copyReceivers)
 		if found {
-			s.move(next)
-			p.replace(next.part, from, next.to)
+			s.applyMove(next)
+			p.replaceCopy(next.part, from, next.to)
 		}
 		return found
 	})
-	p.setBounds()
+	p.setCopyBounds()
 }
 
 // weightOfShare converts a number of partitions to their weight if all were equal.
@@ -32,18 +32,18 @@ func (p *placer) weightOfShare(partitions float64) float64 {
 	return partitions / float64(len(p.partitions)) * WholeWeight
 }
 
-// copyTakers returns the nodes to which the copy of part on a node may move for balance.
-func (p *placer) copyTakers(part *placedPartition, from int32, wanted func(int32) bool) iter.Seq[int32] {
+// copyReceivers returns the nodes to which the copy of part on a node may move for balance.
+func (p *placer) copyReceivers(part *placedPartition, from int32, wanted func(int32) bool) iter.Seq[int32] {
 	nodes := len(p.nodes)
-	if !p.movable(part, part.holder(from)) {
+	if !p.movable(part, part.holderOn(from)) {
 		nodes = 0
 	}
-	return among(nodes, wanted, func(to int32) bool {
-		return !part.holds(to) && p.keepsPlace(part, from, to) && p.nodes[to].takes(part)
+	return filterIndexes(nodes, wanted, func(to int32) bool {
+		return !part.hasCopyOn(to) && p.keepsGroupAndSpread(part, from, to) && p.nodes[to].canAccept(part)
 	})
 }
 
-// largeRatio returns how full n is of large copies after adding more weight. It compares only with that of other nodes.
-func (n *placedNode) largeRatio(more float64) float64 {
-	return (n.large + more) / max(n.copies.fair, 1e-9)
+// largeLoadRatio returns how full n is of large copies after adding more weight. It compares only with that of other nodes.
+func (n *placedNode) largeLoadRatio(more float64) float64 {
+	return (n.largeWeight + more) / max(n.copies.fairShare, 1e-9)
 }

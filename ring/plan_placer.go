@@ -15,7 +15,7 @@ import (
 //
 //  1. Each node's share is 75 copies. Its quota allows 71 (low) to 79 (high). Without this slack, each small change of a share would move
 //     copies. tight is the share rounded up: a refill prefers nodes below it, so that the slack stays free.
-//  2. fillLow gives n4 71 copies from the fullest holders. The others keep 76 or 77, so drainHigh has nothing to do.
+//  2. fillUnderloaded gives n4 71 copies from the fullest holders. The others keep 76 or 77, so shedOverloaded has nothing to do.
 //  3. choosePrimaries does the same with a share of 25 primaries, among the copies that have the data.
 //
 // Now partition 7 gets as many requests as ten others. It is heavy: hot by its requests, as another may be large by its bytes. Its lead is
@@ -26,73 +26,77 @@ import (
 
 // placedNode is a member in the working state of Plan.
 type placedNode struct {
-	replica  Replica
-	zone     int32
-	machine  int32 // lies in one zone
-	cause    cause.Node
-	seed     uint64 // of rendezvous hashing
-	keeps    bool   // its copies survive: it is not out
-	drains   bool
-	counts   bool // has a share: neither out, draining nor yielding
-	receives bool // counts, and is fit or reluctant: may receive copies for any reason
-	alive    bool // neither out nor down
-	standing Standing
-	rank     int // as a primary
+	replica       Replica
+	zone          int32
+	machine       int32 // lies in one zone
+	causeInput    cause.Node
+	hashSeed      uint64 // of rendezvous hashing
+	keepsCopies   bool   // its copies survive: it is not out
+	draining      bool
+	hasShare      bool // has a share: neither out, draining nor yielding
+	acceptsCopies bool // counts, and is fit or reluctant: may receive copies for any reason
+	alive         bool // neither out nor down
+	standing      Standing
+	primaryRank   int // as a primary
 
 	group int32 // or none
 	// Its group gives it clearly less than its share, or clearly more.
-	lends, overflows bool
+	underfilledByGroup, overfilledByGroup bool
 
-	room     Room // after the copies that the plan has added so far
-	cramped  bool
-	promised int64 // bytes of the copies that are on their way to its group
+	freeSpace          Room // after the copies that the plan has added so far
+	lacksSpace         bool
+	groupReservedBytes int64 // bytes of the copies that are on their way to its group
 
 	copies, primaries quota
-	large             float64 // weight of its large copies in the plan so far
-	near              float64 // weight of its near reads
+	largeWeight       float64 // weight of its large copies in the plan so far
+	nearReadWeight    float64 // weight of its near reads
 }
 
-// count notes that n has gained (1) or lost (-1) a copy of part.
-func (n *placedNode) count(part *placedPartition, change int) {
-	n.copies.count(part.large, change)
-	n.large += float64(change) * part.large
+// adjustCopyCount notes that n has gained (1) or lost (-1) a copy of part.
+func (n *placedNode) adjustCopyCount(part *placedPartition, change int) {
+	n.copies.adjustCount(part.largeWeight, change)
+	n.largeWeight += float64(change) * part.largeWeight
 }
 
-// takes reports whether n may get a copy of part for any reason.
-func (n *placedNode) takes(part *placedPartition) bool { return n.receives && n.fits(part) }
-
-// fits reports whether n has ample room for a copy of part. If not, it notes that.
-func (n *placedNode) fits(part *placedPartition) bool {
-	n.cramped = n.cramped || part.bytes > n.room.Ample
-	return part.bytes <= n.room.Ample
+// canAccept reports whether n may get a copy of part for any reason.
+func (n *placedNode) canAccept(part *placedPartition) bool {
+	return n.acceptsCopies && n.checkSpace(part)
 }
 
-func (n *placedNode) reserve(bytes int64) { n.room = Room{n.room.Ample - bytes, n.room.Tight - bytes} }
+// checkSpace reports whether n has ample room for a copy of part. If not, it notes that.
+func (n *placedNode) checkSpace(part *placedPartition) bool {
+	n.lacksSpace = n.lacksSpace || part.bytes > n.freeSpace.Ample
+	return part.bytes <= n.freeSpace.Ample
+}
+
+func (n *placedNode) reserveSpace(bytes int64) {
+	n.freeSpace = Room{n.freeSpace.Ample - bytes, n.freeSpace.Tight - bytes}
+}
 
 // holder is a copy of a partition in the plan.
 type holder struct {
-	node   int32
-	data   bool // it is in sync today
-	coming bool // it is joining today; if neither is set, the plan adds it
+	node    int32
+	hasData bool // it is in sync today
+	joining bool // it is joining today; if neither is set, the plan adds it
 }
 
 // placedPartition is a partition in the working state of Plan.
 type placedPartition struct {
-	id       PartitionID
-	holders  []holder
-	primary  int32 // node, or none
-	owner    int32 // preferred node, or none
-	bytes    int64 // of one copy
-	rank     int   // the best among its holders with data, as primaries
-	enough   bool  // at least placer.copies in-sync copies are alive
-	complete bool  // the same, and none is joining: one copy may move
-	evicted  bool  // a copy with data has moved in this plan
-	offline  bool
+	id              PartitionID
+	holders         []holder
+	primary         int32 // node, or none
+	preferredNode   int32 // preferred node, or none
+	bytes           int64 // of one copy
+	bestPrimaryRank int   // the best among its holders with data, as primaries
+	fullyReplicated bool  // at least placer.copiesPerPartition in-sync copies are alive
+	stable          bool  // the same, and none is joining: one copy may move
+	copyEvicted     bool  // a copy with data has moved in this plan
+	offline         bool
 
-	hot, large float64 // its weights; 0: it is ordinary
-	group      int32   // or none
-	returning  bool    // a copy moves there in this plan, or is moving
-	lead       int32   // of a hot partition, or none
+	hotWeight, largeWeight float64 // its weights; 0: it is ordinary
+	group                  int32   // or none
+	returningToGroup       bool    // a copy moves there in this plan, or is moving
+	desiredPrimary         int32   // of a hot partition, or none
 }
 
 const none = int32(-1)
@@ -100,74 +104,74 @@ const none = int32(-1)
 // placer is the working state of Plan. Nodes are numbered in the order of their names, and partitions are visited in a
 // fixed order. So equal inputs give equal plans.
 type placer struct {
-	nodes      []placedNode
-	index      map[NodeID]int32
-	zones      int
-	machines   int
-	partitions []placedPartition
-	held       [][]int32 // sorted partitions of each node, see indexCopies; nil until a step needs them
-	copies     int       // of each partition: Settings.Replicas, or fewer if there are fewer nodes
-	preferred  []NodeID
-	even       bool // all nodes with a share have the same one
-	initial    bool // nothing is stored yet, so every copy counts as caught up
-	costs      []float64
+	nodes              []placedNode
+	nodeIndex          map[NodeID]int32
+	zoneCount          int
+	machineCount       int
+	partitions         []placedPartition
+	partitionsByNode   [][]int32 // sorted partitions of each node, see indexCopies; nil until a step needs them
+	copiesPerPartition int       // of each partition: Settings.Replicas, or fewer if there are fewer nodes
+	preferredNodes     []NodeID
+	equalShares        bool // all nodes with a share have the same one
+	initialLayout      bool // nothing is stored yet, so every copy counts as caught up
+	nodeCosts          []float64
 
-	replicas     int  // Settings.Replicas
-	prefersZones bool // Settings.PrimaryZones has a zone
-	hot, large   heavySet
-	movableBytes int64
-	groups       []group // nil: the plan has none
-	returning    bool    // the plan moves a copy to its group
+	replicas          int  // Settings.Replicas
+	hasPrimaryZones   bool // Settings.PrimaryZones has a zone
+	hot, large        heavySet
+	maxHotMoveBytes   int64
+	groups            []group // nil: the plan has none
+	returningToGroups bool    // the plan moves a copy to its group
 }
 
 func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
-	p := &placer{preferred: options.Preferred, initial: initial, replicas: int(settings.Replicas), prefersZones: settings.PrimaryZones != ""}
+	p := &placer{preferredNodes: options.Preferred, initialLayout: initial, replicas: int(settings.Replicas), hasPrimaryZones: settings.PrimaryZones != ""}
 	if err := p.addNodes(settings, members, options); err != nil {
 		return nil, err
 	}
 	var counting []NodeID
 	keeping := 0
 	for i := range p.nodes {
-		if p.nodes[i].keeps && !p.nodes[i].drains {
+		if p.nodes[i].keepsCopies && !p.nodes[i].draining {
 			counting = append(counting, p.nodes[i].replica.Node)
 		}
-		keeping += oneIf(p.nodes[i].keeps)
+		keeping += oneIf(p.nodes[i].keepsCopies)
 	}
-	if p.preferred == nil && len(counting) > 0 {
+	if p.preferredNodes == nil && len(counting) > 0 {
 		owners, err := Preferred(counting, settings.Partitions)
 		if err != nil {
 			return nil, err
 		}
-		p.preferred = owners
+		p.preferredNodes = owners
 	}
-	if p.preferred != nil && len(p.preferred) != int(settings.Partitions) {
-		return nil, fmt.Errorf("%w: %d preferred owners for %d partitions", ErrBadPartition, len(p.preferred),
+	if p.preferredNodes != nil && len(p.preferredNodes) != int(settings.Partitions) {
+		return nil, fmt.Errorf("%w: %d preferred owners for %d partitions", ErrBadPartition, len(p.preferredNodes),
 			settings.Partitions)
 	}
-	p.copies = min(int(settings.Replicas), keeping)
+	p.copiesPerPartition = min(int(settings.Replicas), keeping)
 	p.partitions = make([]placedPartition, settings.Partitions)
-	p.setBounds()
-	p.even = true
+	p.setCopyBounds()
+	p.equalShares = true
 	first := 0.0
 	for i := range p.nodes {
 		q := &p.nodes[i].copies
-		q.fair, first = q.share, cmp.Or(first, q.share)
-		p.even = p.even && (q.share == 0 || q.share == first)
+		q.fairShare, first = q.share, cmp.Or(first, q.share)
+		p.equalShares = p.equalShares && (q.share == 0 || q.share == first)
 	}
-	p.costs = make([]float64, len(p.nodes))
+	p.nodeCosts = make([]float64, len(p.nodes))
 	for i := range p.partitions {
 		owner := none
-		if p.preferred != nil {
-			owner = p.find(p.preferred[i])
+		if p.preferredNodes != nil {
+			owner = p.indexOfNode(p.preferredNodes[i])
 		}
-		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, lead: none, group: none, owner: owner, enough: true, complete: true}
+		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, desiredPrimary: none, group: none, preferredNode: owner, fullyReplicated: true, stable: true}
 		if options.Bytes != nil && len(options.Rooms) > 0 {
 			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
 		}
 	}
-	p.hot = p.newHeavySet(options.Weights.Load, 1, p.near(func(*placedNode) bool { return true }), func(part *placedPartition) *float64 { return &part.hot })
-	p.large = p.newHeavySet(options.Weights.Bytes, p.copies, 0, func(part *placedPartition) *float64 { return &part.large })
-	p.movableBytes = int64(min(options.Weights.MovableBytes, math.MaxInt64))
+	p.hot = p.newHeavySet(options.Weights.Load, 1, p.nearReadWeight(func(*placedNode) bool { return true }), func(part *placedPartition) *float64 { return &part.hotWeight })
+	p.large = p.newHeavySet(options.Weights.Bytes, p.copiesPerPartition, 0, func(part *placedPartition) *float64 { return &part.largeWeight })
+	p.maxHotMoveBytes = int64(min(options.Weights.MovableBytes, math.MaxInt64))
 	return p, nil
 }
 
@@ -178,13 +182,13 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 		return fmt.Errorf("%w: %d members, at most %d", ErrMembers, len(members), MaxMembers)
 	}
 	p.nodes = make([]placedNode, len(members))
-	p.index = make(map[NodeID]int32, len(members))
-	zones, machines := numbering{}, numbering{}
+	p.nodeIndex = make(map[NodeID]int32, len(members))
+	zones, machines := keyNumbers{}, keyNumbers{}
 	for i, m := range members {
-		if _, twice := p.index[m.Node]; twice || m.Node == "" {
+		if _, twice := p.nodeIndex[m.Node]; twice || m.Node == "" {
 			return fmt.Errorf("%w: %q twice, or a member without a name", ErrMembers, m.Node)
 		}
-		p.index[m.Node] = int32(i)
+		p.nodeIndex[m.Node] = int32(i)
 		zone, machine := failureDomains(&m)
 		keeps, drains, standing := !slices.Contains(options.Out, m.Node), m.State == MemberDraining, m.Standing()
 		switch {
@@ -199,26 +203,26 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 			room = Room{math.MaxInt64, math.MaxInt64}
 		}
 		p.nodes[i] = placedNode{
-			replica:  m.Replica(),
-			zone:     zones.of(zone),
-			group:    none,
-			machine:  machines.of(machine),
-			seed:     xxhash.Sum64String(string(m.Node)),
-			copies:   quota{weight: float64(cmp.Or(m.Weight, DefaultWeight))},
-			cause:    cause.Node{Leaves: !counts},
-			keeps:    keeps,
-			drains:   drains,
-			counts:   counts,
-			receives: counts && standing <= StandingReluctant,
-			standing: standing,
-			rank:     settings.PrimaryRank(standing, m.Zone),
-			room:     room,
-			near:     float64(options.Weights.Near[m.Node]),
-			alive:    keeps && m.State != MemberDown,
+			replica:        m.Replica(),
+			zone:           zones.numberOf(zone),
+			group:          none,
+			machine:        machines.numberOf(machine),
+			hashSeed:       xxhash.Sum64String(string(m.Node)),
+			copies:         quota{weight: float64(cmp.Or(m.Weight, DefaultWeight))},
+			causeInput:     cause.Node{Evacuating: !counts},
+			keepsCopies:    keeps,
+			draining:       drains,
+			hasShare:       counts,
+			acceptsCopies:  counts && standing <= StandingReluctant,
+			standing:       standing,
+			primaryRank:    settings.PrimaryRank(standing, m.Zone),
+			freeSpace:      room,
+			nearReadWeight: float64(options.Weights.Near[m.Node]),
+			alive:          keeps && m.State != MemberDown,
 		}
-		p.nodes[i].cause.Zone, p.nodes[i].cause.Machine = SplitZone(m.Zone)
+		p.nodes[i].causeInput.Zone, p.nodes[i].causeInput.Machine = SplitZone(m.Zone)
 	}
-	p.zones, p.machines = len(zones), len(machines)
+	p.zoneCount, p.machineCount = len(zones), len(machines)
 	return nil
 }
 
@@ -236,58 +240,58 @@ func failureDomains(m *Member) (zoneKey, machineKey string) {
 	return own, own
 }
 
-// numbering numbers keys from 0, in the order of their first use.
-type numbering map[string]int32
+// keyNumbers numbers keys from 0, in the order of their first use.
+type keyNumbers map[string]int32
 
-func (n numbering) of(key string) int32 {
+func (n keyNumbers) numberOf(key string) int32 {
 	if _, known := n[key]; !known {
 		n[key] = int32(len(n))
 	}
 	return n[key]
 }
 
-func (p *placer) find(id NodeID) int32 {
-	if i, ok := p.index[id]; ok {
+func (p *placer) indexOfNode(id NodeID) int32 {
+	if i, ok := p.nodeIndex[id]; ok {
 		return i
 	}
 	return none
 }
 
-// setBounds derives the bounds of every node from its share of the ordinary copies. A node with more than its share of the large copies
+// setCopyBounds derives the bounds of every node from its share of the ordinary copies. A node with more than its share of the large copies
 // gets fewer ordinary ones.
-func (p *placer) setBounds() {
+func (p *placer) setCopyBounds() {
 	for i := range p.nodes {
-		p.nodes[i].copies.offset = p.large.inUnits(p.nodes[i].large)
+		p.nodes[i].copies.heavyOffset = p.large.asOrdinaryPartitions(p.nodes[i].largeWeight)
 	}
-	p.fillMachineShares(len(p.partitions) - len(p.large.parts))
+	p.computeMachineShares(len(p.partitions) - len(p.large.parts))
 	for i := range p.nodes {
-		p.nodes[i].copies.setBounds(p.slack())
+		p.nodes[i].copies.setBounds(p.copyTolerance())
 	}
 }
 
-// slack is that of copies. The first layout has none, because evenness costs no moves there.
-func (p *placer) slack() float64 { return slack * float64(oneIf(!p.initial)) }
+// copyTolerance is that of copies. The first layout has none, because evenness costs no moves there.
+func (p *placer) copyTolerance() float64 { return balanceTolerance * float64(oneIf(!p.initialLayout)) }
 
-// survivor returns the node of r, or none if that copy is lost.
-func (p *placer) survivor(r Replica) int32 {
-	if at := p.find(r.Node); at != none && p.nodes[at].keeps && p.nodes[at].replica == r {
+// survivingNode returns the node of r, or none if that copy is lost.
+func (p *placer) survivingNode(r Replica) int32 {
+	if at := p.indexOfNode(r.Node); at != none && p.nodes[at].keepsCopies && p.nodes[at].replica == r {
 		return at
 	}
 	return none
 }
 
-// load reads the surviving copies and the joiners of all partitions into the plan.
-func (p *placer) load(partitions []Partition) {
+// loadPartitions reads the surviving copies and the joiners of all partitions into the plan.
+func (p *placer) loadPartitions(partitions []Partition) {
 	for i := range partitions {
 		from, to := &partitions[i], &p.partitions[i]
 		alive := 0
-		to.holders = make([]holder, 0, max(len(from.InSync), p.copies)+1)
+		to.holders = make([]holder, 0, max(len(from.InSync), p.copiesPerPartition)+1)
 		for _, r := range from.InSync {
-			at := p.survivor(r)
+			at := p.survivingNode(r)
 			if at == none {
 				continue
 			}
-			to.holders = append(to.holders, holder{node: at, data: true})
+			to.holders = append(to.holders, holder{node: at, hasData: true})
 			alive += oneIf(p.nodes[at].alive)
 			if r == from.Primary {
 				to.primary = at
@@ -297,22 +301,22 @@ func (p *placer) load(partitions []Partition) {
 			to.offline = true
 			continue
 		}
-		to.enough, to.complete = alive >= p.copies, alive >= p.copies
+		to.fullyReplicated, to.stable = alive >= p.copiesPerPartition, alive >= p.copiesPerPartition
 		for _, r := range from.Joining {
-			if at := p.survivor(r); at != none && !p.nodes[at].drains && !to.holds(at) {
-				to.holders, to.complete = append(to.holders, holder{node: at, coming: true}), false
-				p.nodes[at].reserve(to.bytes)
+			if at := p.survivingNode(r); at != none && !p.nodes[at].draining && !to.hasCopyOn(at) {
+				to.holders, to.stable = append(to.holders, holder{node: at, joining: true}), false
+				p.nodes[at].reserveSpace(to.bytes)
 			}
 		}
 		for _, h := range to.holders {
-			p.nodes[h.node].count(to, 1)
+			p.nodes[h.node].adjustCopyCount(to, 1)
 		}
-		if to.hot > 0 {
-			to.lead = to.primary
+		if to.hotWeight > 0 {
+			to.desiredPrimary = to.primary
 		}
 	}
 	if len(p.large.parts) > 0 {
-		p.setBounds()
+		p.setCopyBounds()
 	}
 }
 
@@ -322,28 +326,28 @@ func (p *placer) run(t *Table) {
 		p.addGroups(t.Grouped())
 		p.assignGroups()
 	}
-	p.refill()
-	p.levelHot() // before copies are dropped, so that a copy stays that has come for its load
+	p.addMissingCopies()
+	p.balanceHotByHandover() // before copies are dropped, so that a copy stays that has come for its load
 	p.dropSurplus()
-	p.moveOff(ReasonDrain)
+	p.evacuateNodes(ReasonDrain)
 	p.spreadZones()
-	p.moveOff(ReasonBalance) // after the zones, so that it takes no place that would add one
-	p.returnBorrowed()
-	p.levelLarge()
-	p.moveHot()
-	p.fillLow()
-	p.drainHigh()
+	p.evacuateNodes(ReasonBalance) // after the zones, so that it takes no place that would add one
+	p.returnCopiesToGroups()
+	p.balanceLarge()
+	p.balanceHotWithMoves()
+	p.fillUnderloaded()
+	p.shedOverloaded()
 	p.choosePrimaries()
 }
 
-// target converts the plan to a Target.
-func (p *placer) target(now []Partition) *Target {
+// buildTarget converts the plan to a Target.
+func (p *placer) buildTarget(now []Partition) *Target {
 	t := &Target{Placements: make([]Placement, len(p.partitions)), Nodes: make([]NodeTarget, len(p.nodes))}
-	arena := make([]Replica, 0, len(p.partitions)*p.copies)
+	arena := make([]Replica, 0, len(p.partitions)*p.copiesPerPartition)
 	for i := range p.partitions {
 		from, to := &p.partitions[i], &t.Placements[i]
-		if p.preferred != nil {
-			to.Preferred = p.preferred[i]
+		if p.preferredNodes != nil {
+			to.Preferred = p.preferredNodes[i]
 		}
 		if from.offline {
 			to.Holders, to.Primary, to.Offline = now[i].InSync, now[i].Primary, true
@@ -353,44 +357,44 @@ func (p *placer) target(now []Partition) *Target {
 		start := len(arena)
 		for _, h := range from.holders {
 			arena = append(arena, p.nodes[h.node].replica)
-			to.Later += oneIf(from.returning && p.borrowed(from, h.node))
+			to.Later += oneIf(from.returningToGroup && p.isOutsideGroup(from, h.node))
 		}
 		to.Holders = arena[start:len(arena):len(arena)]
 		to.Primary = p.nodes[from.primary].replica
-		if from.lead != none {
-			to.Lead = p.nodes[from.lead].replica
+		if from.desiredPrimary != none {
+			to.Lead = p.nodes[from.desiredPrimary].replica
 		}
 		if now != nil {
-			to.Reason = p.reason(to, &now[i])
+			to.Reason = p.changeReason(to, &now[i])
 		}
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		t.Nodes[i] = NodeTarget{
-			Node: n.replica.Node, Share: n.copies.share + float64(n.copies.heavy), Copies: n.copies.load + n.copies.heavy,
-			Primaries: n.primaries.load + n.primaries.heavy, Cramped: n.cramped,
-			BytesShare: n.copies.fair / float64(len(p.partitions)), LoadShare: n.primaries.fair / float64(len(p.partitions)),
+			Node: n.replica.Node, Share: n.copies.share + float64(n.copies.heavyCount), Copies: n.copies.load + n.copies.heavyCount,
+			Primaries: n.primaries.load + n.primaries.heavyCount, Cramped: n.lacksSpace,
+			BytesShare: n.copies.fairShare / float64(len(p.partitions)), LoadShare: n.primaries.fairShare / float64(len(p.partitions)),
 		}
-		if n.copies.lacks() || n.copies.exceeds() {
+		if n.copies.belowMin() || n.copies.aboveMax() {
 			t.Nodes[i].Off = int(math.Ceil(math.Abs(float64(n.copies.load) - n.copies.share)))
 		}
 	}
 	return t
 }
 
-// reason returns why a partition should change to its placement.
-func (p *placer) reason(placed *Placement, now *Partition) Reason {
+// changeReason returns why a partition should change to its placement.
+func (p *placer) changeReason(placed *Placement, now *Partition) Reason {
 	adds, drops := placed.Adds(now), placed.Drops(now)
 	switch {
 	case len(adds)+len(drops) == 0:
 		return ReasonLead * Reason(oneIf(placed.Primary != now.Primary))
-	case len(adds) > len(drops) && len(now.InSync) < p.copies:
+	case len(adds) > len(drops) && len(now.InSync) < p.copiesPerPartition:
 		return ReasonRepair
 	}
 	from := slices.Concat(drops, now.InSync)[0] // a single copy stays until its successor has the data
 	return Reason(cause.OfMove(from, append(adds, from)[0], now.InSync, func(r Replica) *cause.Node {
-		if at := p.survivor(r); at != none {
-			return &p.nodes[at].cause
+		if at := p.survivingNode(r); at != none {
+			return &p.nodes[at].causeInput
 		}
 		return nil
 	}))

@@ -10,98 +10,98 @@ func (p *placer) choosePrimaries() {
 	p.setPrimaryShares()
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		if part.primary != none && p.nodes[part.primary].rank > part.rank && p.fewestPrimaries(part) != none {
+		if part.primary != none && p.nodes[part.primary].primaryRank > part.bestPrimaryRank && p.holderWithFewestPrimaries(part) != none {
 			part.primary = none // another holder is better
 		}
-		if part.lead != none && p.canBePrimary(part, part.lead) {
-			part.primary = part.lead
+		if part.desiredPrimary != none && p.canBePrimary(part, part.desiredPrimary) {
+			part.primary = part.desiredPrimary
 		}
 		if part.primary != none {
-			p.nodes[part.primary].primaries.count(part.hot, 1)
+			p.nodes[part.primary].primaries.adjustCount(part.hotWeight, 1)
 		}
 	}
 	p.eachWithoutPrimary(func(part *placedPartition) {
-		if owner := part.owner; owner != none && p.canBePrimary(part, owner) && p.nodes[owner].primaries.canTake() {
+		if owner := part.preferredNode; owner != none && p.canBePrimary(part, owner) && p.nodes[owner].primaries.belowMax() {
 			p.setPrimary(part, owner)
 		}
 	})
 	p.eachWithoutPrimary(func(part *placedPartition) {
-		if node := p.fewestPrimaries(part); node != none {
+		if node := p.holderWithFewestPrimaries(part); node != none {
 			p.setPrimary(part, node)
-		} else if at := slices.IndexFunc(part.holders, func(h holder) bool { return h.data }); at >= 0 { // all are away
+		} else if at := slices.IndexFunc(part.holders, func(h holder) bool { return h.hasData }); at >= 0 { // all are away
 			p.setPrimary(part, part.holders[at].node)
 		}
 	})
-	p.returnToOwners()
-	p.levelPrimaries()
-	p.returnToOwners() // otherwise the next plan would use the room that levelling has left
-	if p.prefersZones {
+	p.restorePreferredPrimaries()
+	p.balancePrimaries()
+	p.restorePreferredPrimaries() // otherwise the next plan would use the room that levelling has left
+	if p.hasPrimaryZones {
 		p.fillPrimaries()
 	}
 }
 
-// setRanks finds the best rank of each partition, among the holders that count. The nodes of a rank share its partitions by weight,
+// setPrimaryRanks finds the best rank of each partition, among the holders that count. The nodes of a rank share its partitions by weight,
 // whatever their zones make of their copies.
-func (p *placer) setRanks(counts func(holder) bool) {
+func (p *placer) setPrimaryRanks(counts func(holder) bool) {
 	partitions, shares := map[int]float64{}, map[int]float64{}
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		part.rank = math.MaxInt
+		part.bestPrimaryRank = math.MaxInt
 		for _, h := range part.holders {
 			if counts(h) {
-				part.rank = min(part.rank, p.nodes[h.node].rank)
+				part.bestPrimaryRank = min(part.bestPrimaryRank, p.nodes[h.node].primaryRank)
 			}
 		}
-		partitions[part.rank]++
+		partitions[part.bestPrimaryRank]++
 	}
-	shareOf := func(n *placedNode) float64 { return max(n.copies.weight*float64(oneIf(n.counts)), 1) } // each may have copies
+	shareOf := func(n *placedNode) float64 { return max(n.copies.weight*float64(oneIf(n.hasShare)), 1) } // each may have copies
 	for i := range p.nodes {
-		shares[p.nodes[i].rank] += shareOf(&p.nodes[i])
+		shares[p.nodes[i].primaryRank] += shareOf(&p.nodes[i])
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		n.primaries.fair = shareOf(n) / shares[n.rank] * partitions[n.rank]
+		n.primaries.fairShare = shareOf(n) / shares[n.primaryRank] * partitions[n.primaryRank]
 	}
 }
 
 // setPrimaryShares sets how many ordinary primaries each node should have.
 func (p *placer) setPrimaryShares() {
-	p.setRanks(func(h holder) bool { return h.data })
+	p.setPrimaryRanks(func(h holder) bool { return h.hasData })
 	for i := range p.nodes {
 		q := &p.nodes[i].primaries
-		q.weight, q.share, q.offset = q.fair, q.fair, p.hot.inUnits(p.nodes[i].near)
+		q.weight, q.share, q.heavyOffset = q.fairShare, q.fairShare, p.hot.asOrdinaryPartitions(p.nodes[i].nearReadWeight)
 	}
-	if len(p.hot.parts)+len(p.large.parts) > 0 || p.near(func(*placedNode) bool { return true }) > 0 {
-		p.makeUpForHeavy()
+	if len(p.hot.parts)+len(p.large.parts) > 0 || p.nearReadWeight(func(*placedNode) bool { return true }) > 0 {
+		p.adjustSharesForHeavy()
 	}
 	for i := range p.nodes {
 		q := &p.nodes[i].primaries
-		q.setBounds(slack)
+		q.setBounds(balanceTolerance)
 		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
-		q.high = min(q.high, max(q.tight, int(float64((q.share+q.offset)*(1+2*slack))-q.offset)))
+		q.maxLoad = min(q.maxLoad, max(q.targetLoad, int(float64((q.share+q.heavyOffset)*(1+2*balanceTolerance))-q.heavyOffset)))
 	}
 }
 
-// makeUpForHeavy corrects the shares of ordinary primaries. A node with hot partitions or near reads gets fewer. So does one that has few ordinary
+// adjustSharesForHeavy corrects the shares of ordinary primaries. A node with hot partitions or near reads gets fewer. So does one that has few ordinary
 // copies beside its large ones.
-func (p *placer) makeUpForHeavy() {
+func (p *placer) adjustSharesForHeavy() {
 	ordinary, ofRank := map[int]float64{}, map[int][]*quota{}
 	for i := range p.partitions {
 		switch part := &p.partitions[i]; {
-		case part.lead != none:
-			p.nodes[part.lead].primaries.offset += p.hot.inUnits(part.hot)
-		case part.hot == 0:
-			ordinary[part.rank]++
+		case part.desiredPrimary != none:
+			p.nodes[part.desiredPrimary].primaries.heavyOffset += p.hot.asOrdinaryPartitions(part.hotWeight)
+		case part.hotWeight == 0:
+			ordinary[part.bestPrimaryRank]++
 			for _, h := range part.holders {
-				p.nodes[h.node].primaries.most += float64(oneIf(h.data && p.nodes[h.node].rank == part.rank))
+				p.nodes[h.node].primaries.maxShare += float64(oneIf(h.hasData && p.nodes[h.node].primaryRank == part.bestPrimaryRank))
 			}
 		}
 	}
 	for i := range p.nodes {
-		ofRank[p.nodes[i].rank] = append(ofRank[p.nodes[i].rank], &p.nodes[i].primaries)
+		ofRank[p.nodes[i].primaryRank] = append(ofRank[p.nodes[i].primaryRank], &p.nodes[i].primaries)
 	}
 	for rank, quotas := range ofRank {
-		pourOver(quotas, ordinary[rank])
+		distributeByWeight(quotas, ordinary[rank])
 	}
 }
 
@@ -115,29 +115,29 @@ func (p *placer) eachWithoutPrimary(f func(*placedPartition)) {
 
 func (p *placer) setPrimary(part *placedPartition, node int32) {
 	if part.primary != none {
-		p.nodes[part.primary].primaries.count(part.hot, -1)
+		p.nodes[part.primary].primaries.adjustCount(part.hotWeight, -1)
 	}
 	part.primary = node
-	p.nodes[node].primaries.count(part.hot, 1)
+	p.nodes[node].primaries.adjustCount(part.hotWeight, 1)
 }
 
 // canBePrimary reports whether node has part's data in the plan and may become primary.
 func (p *placer) canBePrimary(part *placedPartition, node int32) bool {
-	return p.nodes[node].mayLead(part) && part.holder(node).data
+	return p.nodes[node].eligibleAsPrimary(part) && part.holderOn(node).hasData
 }
 
-// mayLead reports whether n answers, and no holder of part has a better rank.
-func (n *placedNode) mayLead(part *placedPartition) bool {
-	return n.rank == part.rank && n.standing < StandingAway
+// eligibleAsPrimary reports whether n answers, and no holder of part has a better rank.
+func (n *placedNode) eligibleAsPrimary(part *placedPartition) bool {
+	return n.primaryRank == part.bestPrimaryRank && n.standing < StandingAway
 }
 
-// fewestPrimaries returns the holder that can be primary of part and is primary of the fewest partitions for its share, or
+// holderWithFewestPrimaries returns the holder that can be primary of part and is primary of the fewest partitions for its share, or
 // none.
-func (p *placer) fewestPrimaries(part *placedPartition) int32 {
+func (p *placer) holderWithFewestPrimaries(part *placedPartition) int32 {
 	best, ratio := none, 0.0
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
-		if !h.data || !n.mayLead(part) {
+		if !h.hasData || !n.eligibleAsPrimary(part) {
 			continue
 		}
 		r := float64(n.primaries.load+1) / n.primaries.share
@@ -148,19 +148,19 @@ func (p *placer) fewestPrimaries(part *placedPartition) int32 {
 	return best
 }
 
-// returnToOwners makes the preferred owner primary if both nodes then stay within their slack. One return can
+// restorePreferredPrimaries makes the preferred owner primary if both nodes then stay within their slack. One return can
 // make room for another, so it repeats until none is possible.
-func (p *placer) returnToOwners() {
+func (p *placer) restorePreferredPrimaries() {
 	for returned := true; returned; { // terminates: each return gives one more partition to its owner
 		returned = false
 		for i := range p.partitions {
 			part := &p.partitions[i]
-			if part.offline || part.hot > 0 || part.owner == none || part.owner == part.primary || !p.canBePrimary(part, part.owner) {
+			if part.offline || part.hotWeight > 0 || part.preferredNode == none || part.preferredNode == part.primary || !p.canBePrimary(part, part.preferredNode) {
 				continue
 			}
-			giver, taker := &p.nodes[part.primary], &p.nodes[part.owner]
-			if taker.primaries.canTake() && giver.primaries.canGive() {
-				p.setPrimary(part, part.owner)
+			giver, taker := &p.nodes[part.primary], &p.nodes[part.preferredNode]
+			if taker.primaries.belowMax() && giver.primaries.aboveMin() {
+				p.setPrimary(part, part.preferredNode)
 				returned = true
 			}
 		}
@@ -174,46 +174,46 @@ func (p *placer) fillPrimaries() {
 		part := &p.partitions[i]
 		for _, h := range part.holders {
 			giver, taker := &p.nodes[part.primary], &p.nodes[h.node]
-			if part.hot == 0 && taker.primaries.lacks() && giver.primaries.canGive() && p.canBePrimary(part, h.node) {
+			if part.hotWeight == 0 && taker.primaries.belowMin() && giver.primaries.aboveMin() && p.canBePrimary(part, h.node) {
 				p.setPrimary(part, h.node)
 			}
 		}
 	}
 }
 
-// levelPrimaries moves primaries away from nodes that have more than their cap. If necessary it does so over several
+// balancePrimaries moves primaries away from nodes that have more than their cap. If necessary it does so over several
 // nodes: a hands b a partition that b also holds, and b hands another one to c.
-func (p *placer) levelPrimaries() {
+func (p *placer) balancePrimaries() {
 	primaryOf := make([][]*placedPartition, len(p.nodes))
 	for i := range p.partitions {
-		if part := &p.partitions[i]; !part.offline && part.hot == 0 {
+		if part := &p.partitions[i]; !part.offline && part.hotWeight == 0 {
 			primaryOf[part.primary] = append(primaryOf[part.primary], part)
 		}
 	}
 	noShare, noRoom := make([]bool, len(p.nodes)), make([]bool, len(p.nodes))
 	for i := range p.nodes {
-		for n := &p.nodes[i]; n.standing < StandingAway && n.primaries.exceeds(); {
-			if !p.passOn(int32(i), primaryOf, false, noShare) && !p.passOn(int32(i), primaryOf, true, noRoom) {
+		for n := &p.nodes[i]; n.standing < StandingAway && n.primaries.aboveMax(); {
+			if !p.shedPrimaryViaChain(int32(i), primaryOf, false, noShare) && !p.shedPrimaryViaChain(int32(i), primaryOf, true, noRoom) {
 				break
 			}
 		}
 	}
 }
 
-// handover is how a search reached a node: node from gives part to it.
-type handover struct {
+// chainLink is how a search reached a node: node from gives part to it.
+type chainLink struct {
 	from int32
 	part *placedPartition
 }
 
-// passOn takes one primary from node, along the shortest chain of co-holders. The chain ends at a
-// node below its share or, if need is set, below its cap. passOn reports whether there is such a chain.
+// shedPrimaryViaChain takes one primary from node, along the shortest chain of co-holders. The chain ends at a
+// node below its share or, if need is set, below its cap. shedPrimaryViaChain reports whether there is such a chain.
 // If there is none, it adds the nodes that it has reached to deadEnds. No later handover opens a way out of those nodes.
-func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool, deadEnds []bool) bool {
+func (p *placer) shedPrimaryViaChain(node int32, primaryOf [][]*placedPartition, upToMax bool, deadEnds []bool) bool {
 	if deadEnds[node] {
 		return false
 	}
-	came := make([]handover, len(p.nodes))
+	reachedBy := make([]chainLink, len(p.nodes))
 	queue := []int32{node}
 	for next := 0; next < len(queue); next++ {
 		at := queue[next]
@@ -222,14 +222,14 @@ func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool, d
 				continue
 			}
 			for _, h := range part.holders {
-				if h.node == node || deadEnds[h.node] || came[h.node].part != nil || !h.data || !p.nodes[h.node].mayLead(part) {
+				if h.node == node || deadEnds[h.node] || reachedBy[h.node].part != nil || !h.hasData || !p.nodes[h.node].eligibleAsPrimary(part) {
 					continue
 				}
-				came[h.node] = handover{at, part}
-				if n := &p.nodes[h.node]; float64(n.primaries.load+1) <= n.primaries.share || need && n.primaries.canTake() {
-					for to := h.node; to != node; to = came[to].from {
-						p.setPrimary(came[to].part, to)
-						primaryOf[to] = append(primaryOf[to], came[to].part) // its giver lists it too, and skips it
+				reachedBy[h.node] = chainLink{at, part}
+				if n := &p.nodes[h.node]; float64(n.primaries.load+1) <= n.primaries.share || upToMax && n.primaries.belowMax() {
+					for to := h.node; to != node; to = reachedBy[to].from {
+						p.setPrimary(reachedBy[to].part, to)
+						primaryOf[to] = append(primaryOf[to], reachedBy[to].part) // its giver lists it too, and skips it
 					}
 					return true
 				}

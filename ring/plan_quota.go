@@ -6,60 +6,60 @@ import (
 	"slices"
 )
 
-// slack is ε: how far, relative to its share, a node may deviate before copies or primaries move for balance alone.
-const slack = 0.05
+// balanceTolerance is ε: how far, relative to its share, a node may deviate before copies or primaries move for balance alone.
+const balanceTolerance = 0.05
 
 // quota says how many partitions of some kind a node or a group should have, and how many it has in the plan so far. The copies of a
 // node, its primaries, and the partitions of a group each have one.
 type quota struct {
-	fair  float64 // what it would get if all partitions were equal
-	heavy int     // heavy partitions that it has; all further fields count ordinary ones
+	fairShare  float64 // what it would get if all partitions were equal
+	heavyCount int     // heavy partitions that it has; all further fields count ordinary ones
 
 	// pour computes the share from these.
-	weight float64
-	offset float64 // that its heavy partitions stand for
-	most   float64 // that it can have
+	weight      float64
+	heavyOffset float64 // that its heavy partitions stand for
+	maxShare    float64 // that it can have
 
-	share            float64
-	low, tight, high int // filled up to low; refilled up to tight, if necessary to high; drained down to high
-	load             int
+	share                        float64
+	minLoad, targetLoad, maxLoad int // filled up to low; refilled up to tight, if necessary to high; drained down to high
+	load                         int
 }
 
 // setBounds derives the bounds from the share. The slack applies to the share and the offset together.
 func (q *quota) setBounds(slack float64) {
-	q.low, q.tight, q.high = 0, 0, 0
-	if whole := q.share + q.offset; q.share != 0 {
-		q.low, q.tight = int(math.Floor(float64(whole*(1-slack))-q.offset)), int(math.Ceil(q.share))
-		q.high = int(math.Ceil(float64(whole*(1+slack)) - q.offset))
+	q.minLoad, q.targetLoad, q.maxLoad = 0, 0, 0
+	if whole := q.share + q.heavyOffset; q.share != 0 {
+		q.minLoad, q.targetLoad = int(math.Floor(float64(whole*(1-slack))-q.heavyOffset)), int(math.Ceil(q.share))
+		q.maxLoad = int(math.Ceil(float64(whole*(1+slack)) - q.heavyOffset))
 	}
 }
 
-// count notes that q has gained (1) or lost (-1) a partition with this weight; 0: an ordinary one.
-func (q *quota) count(weight float64, change int) {
+// adjustCount notes that q has gained (1) or lost (-1) a partition with this weight; 0: an ordinary one.
+func (q *quota) adjustCount(weight float64, change int) {
 	if weight > 0 {
-		q.heavy += change
+		q.heavyCount += change
 	} else {
 		q.load += change
 	}
 }
 
-func (q *quota) lacks() bool   { return q.load < q.low }
-func (q *quota) canGive() bool { return q.load > q.low }
-func (q *quota) canTake() bool { return q.load < q.high }
-func (q *quota) exceeds() bool { return q.load > q.high }
+func (q *quota) belowMin() bool { return q.load < q.minLoad }
+func (q *quota) aboveMin() bool { return q.load > q.minLoad }
+func (q *quota) belowMax() bool { return q.load < q.maxLoad }
+func (q *quota) aboveMax() bool { return q.load > q.maxLoad }
 
-// ratio is the load after adding more partitions, relative to the share.
-func (q *quota) ratio(more int) float64 {
-	if q.share+q.offset == 0 {
+// loadRatio is the load after adding more partitions, relative to the share.
+func (q *quota) loadRatio(more int) float64 {
+	if q.share+q.heavyOffset == 0 {
 		return math.Inf(1)
 	}
-	return (float64(q.load+more) + q.offset) / (q.share + q.offset)
+	return (float64(q.load+more) + q.heavyOffset) / (q.share + q.heavyOffset)
 }
 
-// zoneLevels returns how many copies of one partition each zone should hold: at least low[z] and at most high[z]. This
+// copiesPerZone returns how many copies of one partition each zone should hold: at least low[z] and at most high[z]. This
 // is the most even spread of copies over zones of these sizes (in nodes). Zones fill level by level. A full zone stays
 // full, and the zones that still have room share the last level.
-func zoneLevels(sizes []int, copies int) (low, high []int) {
+func copiesPerZone(sizes []int, copies int) (low, high []int) {
 	filled := func(level int) (sum int) {
 		for _, n := range sizes {
 			sum += min(n, level)
@@ -77,20 +77,20 @@ func zoneLevels(sizes []int, copies int) (low, high []int) {
 	return low, high
 }
 
-// fillShares sets the share of every node: how many of the copies·partitions copies it should hold. Shares follow the
+// computeShares sets the share of every node: how many of the copies·partitions copies it should hold. Shares follow the
 // weights as far as two limits allow. A node holds a partition at most once, and a zone holds as many copies of each
-// partition as zoneLevels says. So nodes in small zones get more copies, and nodes in large zones get fewer. Without
+// partition as copiesPerZone says. So nodes in small zones get more copies, and nodes in large zones get fewer. Without
 // these limits, caps derived from the shares could be impossible to keep.
 //
 // The method is water-filling: the level rises until all copies are placed. zones has the quotas of the nodes that take copies.
-func fillShares(zones [][]*quota, copies, partitions int) {
+func computeShares(zones [][]*quota, copies, partitions int) {
 	sizes, total := make([]int, len(zones)), 0
 	for z := range zones {
 		sizes[z], total = len(zones[z]), total+len(zones[z])
 	}
-	low, high := zoneLevels(sizes, copies)
+	low, high := copiesPerZone(sizes, copies)
 	zoneTotal := func(z int, level float64) float64 {
-		return min(max(sharesAt(level, zones[z]...), float64(low[z]*partitions)), float64(high[z]*partitions))
+		return min(max(sharesAtLevel(level, zones[z]...), float64(low[z]*partitions)), float64(high[z]*partitions))
 	}
 	level := bisect(float64(min(copies, total)*partitions), func(level float64) (sum float64) {
 		for z := range zones {
@@ -99,27 +99,27 @@ func fillShares(zones [][]*quota, copies, partitions int) {
 		return sum
 	})
 	for z := range zones {
-		pour(zones[z], zoneTotal(z, level))
+		distributeSameCap(zones[z], zoneTotal(z, level))
 	}
 }
 
-// fillMachineShares is fillShares for nodes that may share machines. If there is a machine for each copy, a machine holds a
+// computeMachineShares is computeShares for nodes that may share machines. If there is a machine for each copy, a machine holds a
 // partition at most once, and its nodes divide its share by weight. Otherwise the copies are spread evenly over the machines.
 // The shares then ignore zones. With more than three copies, zones may keep a node from reaching its share.
-func (p *placer) fillMachineShares(partitions int) {
-	zones, onMachine := make([][]*quota, p.zones), make([][]*quota, p.machines)
-	machines, zoneOf, counting := make([]quota, p.machines), make([]int32, p.machines), 0
+func (p *placer) computeMachineShares(partitions int) {
+	zones, onMachine := make([][]*quota, p.zoneCount), make([][]*quota, p.machineCount)
+	machines, zoneOf, counting := make([]quota, p.machineCount), make([]int32, p.machineCount), 0
 	for i := range p.nodes {
-		if n := &p.nodes[i]; n.counts {
+		if n := &p.nodes[i]; n.hasShare {
 			m := &machines[n.machine]
 			counting += oneIf(m.weight == 0)
-			n.copies.most, m.most = float64(partitions), float64(partitions)
-			m.weight, m.offset, zoneOf[n.machine] = m.weight+n.copies.weight, m.offset+n.copies.offset, n.zone
+			n.copies.maxShare, m.maxShare = float64(partitions), float64(partitions)
+			m.weight, m.heavyOffset, zoneOf[n.machine] = m.weight+n.copies.weight, m.heavyOffset+n.copies.heavyOffset, n.zone
 			onMachine[n.machine] = append(onMachine[n.machine], &n.copies)
 		}
 	}
-	if counting < p.replicas && p.machines < len(p.nodes) {
-		fillShares(onMachine, p.replicas, partitions)
+	if counting < p.replicas && p.machineCount < len(p.nodes) {
+		computeShares(onMachine, p.replicas, partitions)
 		return
 	}
 	for m := range machines {
@@ -127,24 +127,24 @@ func (p *placer) fillMachineShares(partitions int) {
 			zones[zoneOf[m]] = append(zones[zoneOf[m]], &machines[m])
 		}
 	}
-	fillShares(zones, p.replicas, partitions)
+	computeShares(zones, p.replicas, partitions)
 	for m := range machines {
-		pour(onMachine[m], machines[m].share)
+		distributeSameCap(onMachine[m], machines[m].share)
 	}
 }
 
-// sharesAt returns what the quotas get together if the water has this level. Their offsets lie beneath.
-func sharesAt(level float64, quotas ...*quota) (sum float64) {
+// sharesAtLevel returns what the quotas get together if the water has this level. Their offsets lie beneath.
+func sharesAtLevel(level float64, quotas ...*quota) (sum float64) {
 	for _, q := range quotas {
-		sum += min(q.most, max(float64(level*q.weight)-q.offset, 0))
+		sum += min(q.maxShare, max(float64(level*q.weight)-q.heavyOffset, 0))
 	}
 	return sum
 }
 
-// pour is pourOver for quotas with the same upper limit. Without offsets, it needs no search.
-func pour(quotas []*quota, amount float64) {
-	if slices.ContainsFunc(quotas, func(q *quota) bool { return q.offset > 0 }) {
-		pourOver(quotas, amount)
+// distributeSameCap is distributeByWeight for quotas with the same upper limit. Without offsets, it needs no search.
+func distributeSameCap(quotas []*quota, amount float64) {
+	if slices.ContainsFunc(quotas, func(q *quota) bool { return q.heavyOffset > 0 }) {
+		distributeByWeight(quotas, amount)
 		return
 	}
 	weight := 0.0
@@ -153,20 +153,20 @@ func pour(quotas []*quota, amount float64) {
 	}
 	for _, q := range slices.SortedStableFunc(slices.Values(quotas), func(a, b *quota) int { return cmp.Compare(b.weight, a.weight) }) {
 		// Rounding keeps the last bits of bisect from turning a whole share into the next higher cap.
-		q.share = math.Round(min(q.most, amount*q.weight/weight)*1e6) / 1e6
+		q.share = math.Round(min(q.maxShare, amount*q.weight/weight)*1e6) / 1e6
 		amount, weight = amount-q.share, weight-q.weight
 	}
 }
 
-// pourOver divides amount among the quotas by weight, as far as their offsets and upper limits allow.
-func pourOver(quotas []*quota, amount float64) {
+// distributeByWeight divides amount among the quotas by weight, as far as their offsets and upper limits allow.
+func distributeByWeight(quotas []*quota, amount float64) {
 	if len(quotas) == 1 {
-		quotas[0].share = min(amount, quotas[0].most)
+		quotas[0].share = min(amount, quotas[0].maxShare)
 		return
 	}
-	level := bisect(amount, func(level float64) float64 { return sharesAt(level, quotas...) })
+	level := bisect(amount, func(level float64) float64 { return sharesAtLevel(level, quotas...) })
 	for _, q := range quotas {
-		q.share = math.Round(sharesAt(level, q)*1e6) / 1e6
+		q.share = math.Round(sharesAtLevel(level, q)*1e6) / 1e6
 	}
 }
 

@@ -21,7 +21,7 @@ func TestZoneLevels(t *testing.T) {
 		{[]int{2, 0}, 3, []int{1, 0}, []int{2, 0}}, // fewer nodes than copies; an empty zone
 		{[]int{0}, 3, []int{0}, []int{0}},
 	} {
-		low, high := zoneLevels(test.sizes, test.copies)
+		low, high := copiesPerZone(test.sizes, test.copies)
 		require.Equal(t, test.low, low, "%v", test.sizes)
 		require.Equal(t, test.high, high, "%v", test.sizes)
 	}
@@ -64,8 +64,8 @@ func TestSharesAddUpAndFit(t *testing.T) {
 		copies := rapid.IntRange(1, MaxReplicas).Draw(t, "copies")
 		p, err := newPlacer(testSettings(256, uint32(copies)), members, PlanOptions{}, false)
 		require.NoError(t, err)
-		total, byZone := 0.0, make([]float64, p.zones)
-		zoneSizes := make([]int, p.zones)
+		total, byZone := 0.0, make([]float64, p.zoneCount)
+		zoneSizes := make([]int, p.zoneCount)
 		for i := range p.nodes {
 			n := &p.nodes[i]
 			require.LessOrEqual(t, n.copies.share, 256.0)
@@ -75,7 +75,7 @@ func TestSharesAddUpAndFit(t *testing.T) {
 			zoneSizes[n.zone]++
 		}
 		require.InDelta(t, float64(256*min(copies, len(members))), total, 0.01)
-		low, high := zoneLevels(zoneSizes, copies)
+		low, high := copiesPerZone(zoneSizes, copies)
 		for z := range byZone {
 			require.GreaterOrEqual(t, byZone[z], float64(256*low[z])-0.01)
 			require.LessOrEqual(t, byZone[z], float64(256*high[z])+0.01)

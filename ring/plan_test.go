@@ -90,20 +90,20 @@ func checkBalance(t testing.TB, table *Table) {
 	t.Helper()
 	p, err := newPlacer(table.Settings, table.Members, PlanOptions{}, false)
 	require.NoError(t, err)
-	p.load(table.Partitions)
+	p.loadPartitions(table.Partitions)
 	p.setPrimaryShares()
 	copies, primaries := loads(table)
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		id := n.replica.Node
-		require.LessOrEqual(t, copies[id], n.copies.high, "copies on %s, its share is %.1f", id, n.copies.share)
-		require.LessOrEqual(t, primaries[id], n.primaries.high, "primaries on %s, its share is %.1f", id, n.primaries.share)
-		if n.counts {
-			require.GreaterOrEqual(t, copies[id], n.copies.low, "copies on %s, its share is %.1f", id, n.copies.share)
+		require.LessOrEqual(t, copies[id], n.copies.maxLoad, "copies on %s, its share is %.1f", id, n.copies.share)
+		require.LessOrEqual(t, primaries[id], n.primaries.maxLoad, "primaries on %s, its share is %.1f", id, n.primaries.share)
+		if n.hasShare {
+			require.GreaterOrEqual(t, copies[id], n.copies.minLoad, "copies on %s, its share is %.1f", id, n.copies.share)
 		}
 	}
 	for i := range table.Partitions {
-		require.Len(t, table.Partitions[i].InSync, p.copies, "partition %d", i)
+		require.Len(t, table.Partitions[i].InSync, p.copiesPerPartition, "partition %d", i)
 	}
 }
 

@@ -43,8 +43,8 @@ func (w *Weights) Equal(other *Weights) bool {
 // heavySet is a Skew in the working state of Plan.
 type heavySet struct {
 	parts []*placedPartition // the heaviest first
-	// unit is the weight of an ordinary partition; 0: they cannot make up for heavy ones.
-	unit float64
+	// ordinaryWeight is the weight of an ordinary partition; 0: they cannot make up for heavy ones.
+	ordinaryWeight float64
 }
 
 // newHeavySet stores the weights of s in the field that weightOf returns. Each partition counts on perPartition nodes. near is
@@ -63,19 +63,19 @@ func (p *placer) newHeavySet(s Skew, perPartition int, near float64, weightOf fu
 	})
 	counting := 0
 	for i := range p.nodes {
-		counting += oneIf(p.nodes[i].counts)
+		counting += oneIf(p.nodes[i].hasShare)
 	}
 	ordinary := len(p.partitions) - len(set.parts)
-	if ordinary > 0 && rest > slack*(WholeWeight+near) && rest*float64(perPartition) > float64(s.Least)*float64(counting) {
-		set.unit = rest / float64(ordinary)
+	if ordinary > 0 && rest > balanceTolerance*(WholeWeight+near) && rest*float64(perPartition) > float64(s.Least)*float64(counting) {
+		set.ordinaryWeight = rest / float64(ordinary)
 	}
 	return set
 }
 
-// inUnits returns how many ordinary partitions make up for a weight.
-func (s *heavySet) inUnits(weight float64) float64 {
-	if s.unit == 0 {
+// asOrdinaryPartitions returns how many ordinary partitions make up for a weight.
+func (s *heavySet) asOrdinaryPartitions(weight float64) float64 {
+	if s.ordinaryWeight == 0 {
 		return 0
 	}
-	return weight / s.unit
+	return weight / s.ordinaryWeight
 }

@@ -11,12 +11,12 @@ import (
 
 // The parameters of the library's ring are part of the layout; testdata/preferred.golden checks them.
 const (
-	virtualNodes = 100  // points of a member on the ring
-	boundedLoad  = 1.25 // limit of the partitions that prefer one member, relative to the mean
+	virtualNodes  = 100  // points of a member on the ring
+	maxLoadFactor = 1.25 // limit of the partitions that prefer one member, relative to the mean
 
-	// libraryMembers is the largest number of members for which the library computes the layout. It sorts the whole
+	// maxLibraryMembers is the largest number of members for which the library computes the layout. It sorts the whole
 	// ring again for each member that it gets: 0.1 s for 128 members, 10 s for 1,000.
-	libraryMembers = 128
+	maxLibraryMembers = 128
 )
 
 // MaxMembers bounds the storage nodes of a cluster.
@@ -51,7 +51,7 @@ func Preferred(members []NodeID, partitions uint32) ([]NodeID, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(sorted) > libraryMembers {
+	if len(sorted) > maxLibraryMembers {
 		return largeLayout(sorted, partitions)
 	}
 	return libraryLayout(sorted, partitions)
@@ -74,7 +74,7 @@ func libraryLayout(members []NodeID, partitions uint32) (owners []NodeID, err er
 		Hasher:            libraryHasher{},
 		PartitionCount:    int(partitions),
 		ReplicationFactor: virtualNodes,
-		Load:              boundedLoad,
+		Load:              maxLoadFactor,
 	})
 	owners = make([]NodeID, partitions)
 	for p := range owners {

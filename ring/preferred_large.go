@@ -11,8 +11,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// point is one virtual node on the ring.
-type point struct {
+// ringPoint is one virtual node on the ring.
+type ringPoint struct {
 	hash   uint64
 	member int32 // index in the sorted members
 }
@@ -21,14 +21,14 @@ type point struct {
 // the ring once and counts in slices. Tests check that both results are equal.
 func largeLayout(members []NodeID, partitions uint32) ([]NodeID, error) {
 	points := libraryPoints(members)
-	bound := int(math.Ceil(float64(partitions) / float64(len(members)) * boundedLoad))
+	bound := int(math.Ceil(float64(partitions) / float64(len(members)) * maxLoadFactor))
 	loads := make([]int, len(members))
 	owners := make([]NodeID, partitions)
 	var id [8]byte
 	for p := range owners {
 		binary.LittleEndian.PutUint64(id[:], uint64(p))
 		hash := xxhash.Sum64(id[:])
-		at, _ := slices.BinarySearchFunc(points, hash, func(q point, h uint64) int { return cmp.Compare(q.hash, h) })
+		at, _ := slices.BinarySearchFunc(points, hash, func(q ringPoint, h uint64) int { return cmp.Compare(q.hash, h) })
 		owner := int32(-1)
 		for i := range points {
 			if m := points[(at+i)%len(points)].member; loads[m] < bound {
@@ -47,18 +47,18 @@ func largeLayout(members []NodeID, partitions uint32) ([]NodeID, error) {
 
 // libraryPoints returns the virtual nodes of members in the order of their hashes. Point i of a member is the hash of
 // "i:name". If two points have the same hash, both belong to the member added last, as in the library.
-func libraryPoints(members []NodeID) []point {
-	points := make([]point, 0, len(members)*virtualNodes)
+func libraryPoints(members []NodeID) []ringPoint {
+	points := make([]ringPoint, 0, len(members)*virtualNodes)
 	var name []byte
 	for m, id := range members {
 		for i := range virtualNodes {
 			name = strconv.AppendInt(name[:0], int64(i), 10)
 			name = append(name, ':')
 			name = append(name, id...)
-			points = append(points, point{xxhash.Sum64(name), int32(m)})
+			points = append(points, ringPoint{xxhash.Sum64(name), int32(m)})
 		}
 	}
-	slices.SortFunc(points, func(a, b point) int {
+	slices.SortFunc(points, func(a, b ringPoint) int {
 		if c := cmp.Compare(a.hash, b.hash); c != 0 {
 			return c
 		}

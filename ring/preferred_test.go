@@ -37,7 +37,7 @@ func TestPreferredIsBounded(t *testing.T) {
 			counts := make(map[NodeID]int)
 			for _, owner := range owners {
 				counts[owner]++
-				require.LessOrEqual(t, counts[owner], int(math.Ceil(float64(partitions)/float64(members)*boundedLoad)))
+				require.LessOrEqual(t, counts[owner], int(math.Ceil(float64(partitions)/float64(members)*maxLoadFactor)))
 			}
 		}
 	}

@@ -174,7 +174,7 @@ func (p *Partition) validate(id PartitionID) error {
 	if !sortedByNode(p.InSync) || !sortedByNode(p.Joining) {
 		return fmt.Errorf("partition %d: replicas are not sorted by node", id)
 	}
-	return checkShape(p)
+	return checkConfiguration(p)
 }
 
 func sortedByNode(set []Replica) bool {

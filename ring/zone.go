@@ -11,9 +11,9 @@ import (
 // MaxZoneBytes is the longest name of a zone.
 const MaxZoneBytes = 128
 
-// machineMark begins the name of a machine in Member.Zone. The zone has both names, so that released coordinators store
+// machinePrefix begins the name of a machine in Member.Zone. The zone has both names, so that released coordinators store
 // and pass on the machine too. They treat each machine as a zone.
-const machineMark = "machine="
+const machinePrefix = "machine="
 
 // JoinZone returns the Member.Zone of a node on a machine in a zone, such as "eu-1a/machine=host3". Either may be empty.
 func JoinZone(zone, machine string) string {
@@ -21,17 +21,17 @@ func JoinZone(zone, machine string) string {
 	case machine == "":
 		return zone
 	case zone == "":
-		return machineMark + machine
+		return machinePrefix + machine
 	}
-	return zone + "/" + machineMark + machine
+	return zone + "/" + machinePrefix + machine
 }
 
 // SplitZone returns the zone and the machine in a Member.Zone. It reverses JoinZone.
 func SplitZone(joined string) (zone, machine string) {
-	if machine, found := strings.CutPrefix(joined, machineMark); found {
+	if machine, found := strings.CutPrefix(joined, machinePrefix); found {
 		return "", machine
 	}
-	zone, machine, _ = strings.Cut(joined, "/"+machineMark)
+	zone, machine, _ = strings.Cut(joined, "/"+machinePrefix)
 	return zone, machine
 }
 

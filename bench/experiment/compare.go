@@ -42,18 +42,18 @@ func RunCompare(ctx context.Context, c CompareConfig) (*Compare, error) {
 	}
 	r := newCompare(&c)
 	for round := 1; round <= c.Rounds; round++ {
-		for _, s := range inRound(round, c.Systems) {
-			if err := c.turn(ctx, r, round, s); err != nil {
+		for _, s := range orderForRound(round, c.Systems) {
+			if err := c.measureSystem(ctx, r, round, s); err != nil {
 				return nil, fmt.Errorf("round %d, %s: %w", round, s.Name, err)
 			}
 		}
 	}
 	r.Elapsed = time.Since(r.Started).Seconds()
-	return r, r.compare()
+	return r, r.computeRatios()
 }
 
-// turn starts, loads, measures and stops one system.
-func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s System) (err error) {
+// measureSystem starts, loads, measures and stops one system.
+func (c *CompareConfig) measureSystem(ctx context.Context, r *Compare, round int, s System) (err error) {
 	if err := ctx.Err(); err != nil {
 		return context.Cause(ctx)
 	}
@@ -83,17 +83,17 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 	if err != nil {
 		return err
 	}
-	r.opened(s, opened)
-	c.say("round %d of %d: %s runs, %.0f keys loaded a second", round, c.Rounds, s.Name, opened.LoadedPerSecond)
+	r.recordOpened(s, opened)
+	c.printf("round %d of %d: %s runs, %.0f keys loaded a second", round, c.Rounds, s.Name, opened.LoadedPerSecond)
 	for _, step := range steps {
 		if !slices.Contains(s.Steps, step.Name) {
 			continue
 		}
 		step.Duration, step.WarmUp = c.Duration, c.WarmUp
-		if len(step.halfOf) > 0 {
+		if len(step.peakRateSteps) > 0 {
 			step.Rate = r.halfOfPeak(step)
 			if step.Rate == 0 {
-				c.say("%-16s %-12s left out: it takes %s's peak rate, which was not measured", s.Name, step.Name, reference)
+				c.printf("%-16s %-12s left out: it takes %s's peak rate, which was not measured", s.Name, step.Name, referenceSystem)
 				continue
 			}
 		}
@@ -102,8 +102,8 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 			return fmt.Errorf("%s: %w", step.Name, err)
 		}
 		f := newTurnFigures(round, result)
-		r.add(s, step, f, result)
-		c.say("%-16s %-12s %s", s.Name, step.Name, f.line(f.CPU))
+		r.recordStep(s, step, f, result)
+		c.printf("%-16s %-12s %s", s.Name, step.Name, f.progressLine(f.CPU))
 	}
 	return nil
 }

@@ -20,14 +20,14 @@ type Comparison struct {
 	Unequal []string `json:"unequal_guarantees"`
 }
 
-// compare computes the ratio of every goal for which both systems were measured.
-func (r *Compare) compare() error {
+// computeRatios computes the ratio of every goal for which both systems were measured.
+func (r *Compare) computeRatios() error {
 	for _, g := range goals {
-		of, against := r.system(g.Of), r.system(g.Against)
+		of, against := r.findSystem(g.Of), r.findSystem(g.Against)
 		if of == nil || against == nil {
 			continue
 		}
-		a, b := of.step(g.Step), against.step(g.againstStep())
+		a, b := of.findStep(g.Step), against.findStep(g.againstStep())
 		if a == nil || b == nil {
 			continue
 		}
@@ -39,7 +39,7 @@ func (r *Compare) compare() error {
 			continue
 		}
 		c.Unequal = differences
-		c.Refused = unusable(a, b, g)
+		c.Refused = incomparableReason(a, b, g)
 		if c.Refused == "" {
 			ratios, err := ratiosByRound(a, b, g.Figure)
 			if err != nil {
@@ -53,15 +53,15 @@ func (r *Compare) compare() error {
 	return nil
 }
 
-// unusable returns the reason why a figure of the two steps must not be compared, or "" if it may.
-func unusable(a, b *MeasuredStep, g Goal) string {
+// incomparableReason returns the reason why a figure of the two steps must not be compared, or "" if it may.
+func incomparableReason(a, b *MeasuredStep, g Goal) string {
 	for i, s := range []*MeasuredStep{a, b} {
 		name := []string{g.Of, g.Against}[i]
 		for _, f := range s.Figures {
 			switch {
 			case f.Failed > 0:
 				return fmt.Sprintf("%d operations of %s failed in round %d", f.Failed, name, f.Round)
-			case f.of(g.Figure) <= 0:
+			case f.valueOf(g.Figure) <= 0:
 				return fmt.Sprintf("%s has no such figure in round %d", name, f.Round)
 			case f.Unserved > 0:
 				return fmt.Sprintf("%s did not hold the rate in round %d", name, f.Round)
@@ -78,7 +78,7 @@ func ratiosByRound(a, b *MeasuredStep, of Figure) ([]float64, error) {
 	}
 	byRound := make(map[int]float64, len(b.Figures))
 	for _, f := range b.Figures {
-		byRound[f.Round] = f.of(of)
+		byRound[f.Round] = f.valueOf(of)
 	}
 	ratios := make([]float64, len(a.Figures))
 	for i, f := range a.Figures {
@@ -86,7 +86,7 @@ func ratiosByRound(a, b *MeasuredStep, of Figure) ([]float64, error) {
 		if !ok {
 			return nil, fmt.Errorf("round %d is of one side only", f.Round)
 		}
-		ratios[i] = f.of(of) / against
+		ratios[i] = f.valueOf(of) / against
 	}
 	return ratios, nil
 }

@@ -74,8 +74,8 @@ func newTurnFigures(round int, r *bench.Result) TurnFigures {
 	return f
 }
 
-// of returns the value of one figure.
-func (f TurnFigures) of(what Figure) float64 {
+// valueOf returns the value of one figure.
+func (f TurnFigures) valueOf(what Figure) float64 {
 	switch what {
 	case P50:
 		return f.P50
@@ -99,7 +99,7 @@ func newCompare(c *CompareConfig) *Compare {
 	return r
 }
 
-func (r *Compare) system(name string) *Measured {
+func (r *Compare) findSystem(name string) *Measured {
 	i := slices.IndexFunc(r.Systems, func(m *Measured) bool { return m.Name == name })
 	if i < 0 {
 		return nil
@@ -107,7 +107,7 @@ func (r *Compare) system(name string) *Measured {
 	return r.Systems[i]
 }
 
-func (m *Measured) step(name string) *MeasuredStep {
+func (m *Measured) findStep(name string) *MeasuredStep {
 	i := slices.IndexFunc(m.Steps, func(s *MeasuredStep) bool { return s.Name == name })
 	if i < 0 {
 		return nil
@@ -115,18 +115,18 @@ func (m *Measured) step(name string) *MeasuredStep {
 	return m.Steps[i]
 }
 
-func (r *Compare) opened(s System, o *Opened) {
-	m := r.system(s.Name)
+func (r *Compare) recordOpened(s System, o *Opened) {
+	m := r.findSystem(s.Name)
 	m.Info = o.Info
 	m.LoadedPerSecond = append(m.LoadedPerSecond, o.LoadedPerSecond)
 }
 
-func (r *Compare) add(s System, step Step, f TurnFigures, result *bench.Result) {
+func (r *Compare) recordStep(s System, step Step, f TurnFigures, result *bench.Result) {
 	if s.Name != Baseline {
 		r.Machine, r.Versions = result.Machine, result.Versions
 	}
-	m := r.system(s.Name)
-	measured := m.step(step.Name)
+	m := r.findSystem(s.Name)
+	measured := m.findStep(step.Name)
 	if measured == nil {
 		measured = &MeasuredStep{Name: step.Name, Rate: step.Rate}
 		m.Steps = append(m.Steps, measured)
@@ -135,15 +135,15 @@ func (r *Compare) add(s System, step Step, f TurnFigures, result *bench.Result) 
 }
 
 // halfOfPeak returns half of the highest throughput that the reference reached in the first round, in the steps that
-// s.halfOf names. All systems get that rate in all rounds. halfOfPeak returns 0 if the reference was not measured.
+// s.peakRateSteps names. All systems get that rate in all rounds. halfOfPeak returns 0 if the reference was not measured.
 func (r *Compare) halfOfPeak(s Step) float64 {
-	m := r.system(reference)
+	m := r.findSystem(referenceSystem)
 	if m == nil {
 		return 0
 	}
 	peak := 0.0
-	for _, name := range s.halfOf {
-		if measured := m.step(name); measured != nil {
+	for _, name := range s.peakRateSteps {
+		if measured := m.findStep(name); measured != nil {
 			peak = max(peak, measured.Figures[0].Throughput)
 		}
 	}

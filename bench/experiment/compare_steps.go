@@ -30,8 +30,8 @@ type Step struct {
 	// Timeout is when a caller gives up a write, and the most that it may start late; 0: the system's own timeout.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 
-	// halfOf names the steps that determine Rate: half of the highest throughput that the reference reached in them.
-	halfOf []string
+	// peakRateSteps names the steps that determine Rate: half of the highest throughput that the reference reached in them.
+	peakRateSteps []string
 }
 
 // The steps.
@@ -66,11 +66,11 @@ const (
 	WideHot      = "wide-hot"      // one caller writes 1,024 keys at a time, while 64 callers write 10 of them
 )
 
-// largeSteps are the steps with large values.
-var largeSteps = []string{Put4K, Put16K, Put256K, Get256K}
+// largeValueSteps are the steps with large values.
+var largeValueSteps = []string{Put4K, Put16K, Put256K, Get256K}
 
-// reference is the system whose peak rates determine the rates of open loops.
-const reference = "etcd"
+// referenceSystem is the system whose peak rates determine the rates of open loops.
+const referenceSystem = "etcd"
 
 // steps lists all steps, in the order in which each system runs them. Open loops have 0 workers, which means the
 // default of package bench.
@@ -81,19 +81,19 @@ var steps = []Step{
 	{Name: Get64, Workload: "get", Workers: 64},
 	{Name: A64, Workload: "a", Workers: 64},
 	{Name: B64, Workload: "b", Workers: 64},
-	{Name: PutHalf, Workload: "put", halfOf: []string{Put64, Put256}},
-	{Name: GetHalf, Workload: "get", halfOf: []string{Get64}},
+	{Name: PutHalf, Workload: "put", peakRateSteps: []string{Put64, Put256}},
+	{Name: GetHalf, Workload: "get", peakRateSteps: []string{Get64}},
 	{Name: Page, Workload: "page", Workers: 1},
 	{Name: List, Workload: "list", Workers: 1},
 	{Name: prefix64, Workload: "prefix", Workers: 64},
 	{Name: Pair1, Workload: "pair", Workers: 1},
 	{Name: Transfer64, Workload: "transfer", Workers: 64},
-	{Name: TransferHot, Workload: "transfer", Workers: 64, Keys: hotKeys},
+	{Name: TransferHot, Workload: "transfer", Workers: 64, Keys: hotKeyCount},
 	// These add keys, so they come after the listings.
 	{Name: Tag64, Workload: "pair", Workers: 64, Prefix: "{tag}"},
 	{Name: WideHot, Workload: "wide", Workers: 1, Prefix: "wide", Keys: bench.WideKeys, HotWrites: true},
-	{Name: WatchDelay, Workload: "put", Rate: 50, WatchClients: watchers},
-	{Name: Watch, Workload: "put", Workers: 64, WatchClients: watchers},
+	{Name: WatchDelay, Workload: "put", Rate: 50, WatchClients: watcherCount},
+	{Name: Watch, Workload: "put", Workers: 64, WatchClients: watcherCount},
 	{Name: WatchShared, Workload: "put", Workers: 64, WatchClients: 1},
 	{Name: Put4K, Workload: "put", Workers: 64, ValueSize: 4 << 10},
 	{Name: Put16K, Workload: "put", Workers: 64, ValueSize: 16 << 10},
@@ -126,7 +126,7 @@ const (
 	Baseline        = "kring-baseline"         // the Go client and the servers of another build
 	BaselineServers = "kring-baseline-servers" // the servers of another build, for steps that it does not know
 	Handler         = "handler"                // net/http and chi, without a store
-	Etcd            = reference
+	Etcd            = referenceSystem
 	NATS            = "nats"           // with a sync of every message
 	NATSDefaults    = "nats-defaults"  // with default settings
 	Redis           = "redis"          // with the safest settings
@@ -138,7 +138,7 @@ const (
 var systems = []System{
 	{Name: Etcd, Peer: Etcd, Steps: append(
 		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, prefix64, WatchDelay, Watch, WatchShared, Pair1, Transfer64, TransferHot},
-		largeSteps...)},
+		largeValueSteps...)},
 	{Name: Redis, Peer: Redis, Steps: []string{Put64, Put256, Get64, A64, B64, Page, List}},
 	{Name: RedisDefaults, Peer: Redis, Steps: []string{Put64, Get64, A64, B64}},
 	{Name: NATS, Peer: NATS, Steps: []string{Put64, Put256, Get64}},
@@ -147,7 +147,7 @@ var systems = []System{
 	{Name: Baseline, Steps: []string{Put64, Put1, Get64}},
 	{Name: BaselineServers, Steps: []string{Tag64}},
 	{Name: KringTwo, Steps: []string{Put64}},
-	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List, prefix64, Transfer64}, largeSteps...)},
+	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List, prefix64, Transfer64}, largeValueSteps...)},
 	{Name: Handler, Steps: []string{Get64}},
 }
 

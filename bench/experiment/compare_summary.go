@@ -26,20 +26,20 @@ var summaryRows = []struct{ title, step string }{
 func (r *Compare) Summary() string {
 	t := table.Table{Header: []string{"64 callers", "Kring, Go client", "Kring, REST", "etcd, Go client"}}
 	for _, s := range summaryRows {
-		t.Rows = append(t.Rows, []string{s.title, r.headline(Kring, s.step), r.headline(KringREST, s.step), r.headline(Etcd, s.step)})
+		t.Rows = append(t.Rows, []string{s.title, r.medianThroughputText(Kring, s.step), r.medianThroughputText(KringREST, s.step), r.medianThroughputText(Etcd, s.step)})
 	}
 	return fmt.Sprintf("%s\n%s of %g s on %s, with %d cores (%s) for all servers and clients. Other values have %d bytes.\n",
 		t.Markdown(), roundsText(r.Rounds), r.Duration, r.Started.Format("2006-01-02"),
 		r.Machine.Cores, strings.TrimSpace(r.Machine.CPU), r.ValueSize)
 }
 
-// headline returns a median throughput with two significant digits. Runs differ by more than a third digit could show.
-func (r *Compare) headline(system, step string) string {
-	m := r.system(system)
-	if m == nil || m.step(step) == nil {
+// medianThroughputText returns a median throughput with two significant digits. Runs differ by more than a third digit could show.
+func (r *Compare) medianThroughputText(system, step string) string {
+	m := r.findSystem(system)
+	if m == nil || m.findStep(step) == nil {
 		return "-"
 	}
-	rounds := m.step(step).Figures
+	rounds := m.findStep(step).Figures
 	median := spreadBy(rounds, func(f *TurnFigures) float64 { return f.Throughput }).Median
 	if failed := spreadBy(rounds, func(f *TurnFigures) float64 { return float64(f.Failed) }); failed.Highest > 0 || median <= 0 {
 		return "-"

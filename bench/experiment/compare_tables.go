@@ -22,7 +22,7 @@ func (r *Compare) WriteText(w io.Writer) error {
 
 func (r *Compare) heading() string {
 	return fmt.Sprintf("%s %d keys, values of %d bytes, %g s a step. %s, with the lowest and highest.",
-		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Duration, roundsText(r.Rounds))
+		describeEnvironment(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Duration, roundsText(r.Rounds))
 }
 
 func (r *Compare) tables() []table.Table {
@@ -49,7 +49,7 @@ func (r *Compare) tables() []table.Table {
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P50 / 1e3 }).Text(2),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P99 / 1e3 }).Text(2),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.CPU }).Text(0),
-				diskOverRounds(s.Figures),
+				writeAmplificationText(s.Figures),
 			})
 			load := spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.LoadAverage })
 			loads, loadKnown = append(loads, load.Text(1)), loadKnown || load.Highest > 0
@@ -71,10 +71,10 @@ func (r *Compare) tables() []table.Table {
 	return []table.Table{systems, figures, ratios}
 }
 
-// diskOverRounds returns the disk bytes of all rounds for each of their user bytes, or "-" if none are known. Stores write in bursts
+// writeAmplificationText returns the disk bytes of all rounds for each of their user bytes, or "-" if none are known. Stores write in bursts
 // that one round may or may not contain: three nodes of Kring fill their next log files with 48 MiB of zeros at once. The ratio of a
 // slow round would charge such a burst to its few operations, and a median would omit it.
-func diskOverRounds(rounds []TurnFigures) string {
+func writeAmplificationText(rounds []TurnFigures) string {
 	var disk, user float64
 	for _, f := range rounds {
 		if f.Disk > 0 { // the rounds are equally long, so their user bytes follow their throughput
@@ -93,7 +93,7 @@ func (c *Comparison) ratioText(notes []string) string {
 		return "none: " + c.Refused
 	}
 	text := c.Ratio.Text(2)
-	if note := c.note(); note != "" {
+	if note := c.guaranteeNote(); note != "" {
 		for i := range notes {
 			if notes[i] == note {
 				return fmt.Sprintf("%s, unequal: note %d", text, i+1)
@@ -108,11 +108,11 @@ func (c *Comparison) metText() string {
 	if c.Ratio == nil || c.Goal == "-" {
 		return "-"
 	}
-	return sheet.Met(c.Met)
+	return sheet.MetCell(c.Met)
 }
 
-// note describes the differences between the guarantees, or returns "" if there are none.
-func (c *Comparison) note() string {
+// guaranteeNote describes the differences between the guarantees, or returns "" if there are none.
+func (c *Comparison) guaranteeNote() string {
 	if len(c.Unequal) == 0 {
 		return ""
 	}
@@ -123,7 +123,7 @@ func (c *Comparison) note() string {
 func (r *Compare) notes() (all []string) {
 	seen := map[string]bool{}
 	for i := range r.Comparisons {
-		if note := r.Comparisons[i].note(); note != "" && !seen[note] {
+		if note := r.Comparisons[i].guaranteeNote(); note != "" && !seen[note] {
 			seen[note] = true
 			all = append(all, note)
 		}

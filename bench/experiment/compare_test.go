@@ -98,7 +98,7 @@ func TestRoundsAlternateAndEtcdsPeakDecidesTheRates(t *testing.T) {
 	assert.InDelta(t, 1.11, first.Ratio.Median, 0.01)
 	assert.InDelta(t, 10, first.Ratio.Highest, 0.01)
 	assert.False(t, first.Met, "5 × is wanted")
-	assert.InDelta(t, 30, r.system(Kring).step(Put64).Figures[0].CPU, 0.01, "of all servers")
+	assert.InDelta(t, 30, r.findSystem(Kring).findStep(Put64).Figures[0].CPU, 0.01, "of all servers")
 }
 
 func TestNoRateWithoutEtcd(t *testing.T) {
@@ -182,9 +182,9 @@ func TestARateThatWasNotHeldIsNotCompared(t *testing.T) {
 	g := Goal{Of: Kring, Against: Etcd, Figure: P99}
 	held := &MeasuredStep{Figures: []TurnFigures{{Round: 1, Speed: Speed{P99: 5}}}}
 	late := &MeasuredStep{Figures: []TurnFigures{{Round: 1, Speed: Speed{P99: 5}}, {Round: 2, Speed: Speed{P99: 5, Unserved: 3}}}}
-	assert.Empty(t, unusable(held, held, g))
-	assert.Equal(t, "etcd did not hold the rate in round 2", unusable(held, late, g))
-	assert.Equal(t, "kring has no such figure in round 1", unusable(&MeasuredStep{Figures: []TurnFigures{{Round: 1}}}, held, g))
+	assert.Empty(t, incomparableReason(held, held, g))
+	assert.Equal(t, "etcd did not hold the rate in round 2", incomparableReason(held, late, g))
+	assert.Equal(t, "kring has no such figure in round 1", incomparableReason(&MeasuredStep{Figures: []TurnFigures{{Round: 1}}}, held, g))
 }
 
 // Each operation writes 20 bytes for a user byte. In one round, the servers also prepare log files.
@@ -209,7 +209,7 @@ func TestSelect(t *testing.T) {
 	all, err := SelectWithBaseline(Peers(), nil)
 	require.NoError(t, err)
 	require.Len(t, all, len(systems))
-	assert.Equal(t, reference, all[0].Name, "its peak is the others' measure")
+	assert.Equal(t, referenceSystem, all[0].Name, "its peak is the others' measure")
 	own, err := Select(nil, []string{B64})
 	require.NoError(t, err)
 	require.Len(t, own, 1)
@@ -246,7 +246,7 @@ func TestGoalsOfTransactions(t *testing.T) {
 		{Name: WideHot, Figures: []TurnFigures{{FewestOfAWorker: 1, Longest: 9e6}}},
 		{Name: TransferKill, Figures: []TurnFigures{{FewestOfAWorker: 9, Longest: 1e6}, {FewestOfAWorker: 9, Longest: 3.1e6}}},
 	}}}}
-	require.NoError(t, r.compare())
+	require.NoError(t, r.computeRatios())
 	require.Len(t, r.Comparisons, 1)
 	assert.InDelta(t, 3, r.Comparisons[0].Ratio.Median, 0.01, "two keys against a PUT")
 	var met []string

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// hotKeys is the number of keys on which callers conflict.
-	hotKeys = 10
+	// hotKeyCount is the number of keys on which callers conflict.
+	hotKeyCount = 10
 	// hotCallers is the number of callers that write the hot keys beside a step.
 	hotCallers = 64
-	// longestWait is how long a transaction may take while a server fails.
-	longestWait = 3 * time.Second
+	// maxFailoverLatency is how long a transaction may take while a server fails.
+	maxFailoverLatency = 3 * time.Second
 )
 
-// disturb starts what runs beside a step. end stops it, and returns its error.
-func (r *Running) disturb(ctx context.Context, d *Data, s Step) (end func() error) {
+// startInterference starts what runs beside a step. end stops it, and returns its error.
+func (r *Running) startInterference(ctx context.Context, d *Data, s Step) (end func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() {
@@ -41,8 +41,8 @@ func (r *Running) disturb(ctx context.Context, d *Data, s Step) (end func() erro
 
 // writeHotKeys puts the first keys until ctx ends.
 func (r *Running) writeHotKeys(ctx context.Context, d Data) error {
-	d.Keys = hotKeys
-	mix, err := d.mix("put")
+	d.Keys = hotKeyCount
+	mix, err := d.newMix("put")
 	if err != nil {
 		return err
 	}
@@ -72,13 +72,13 @@ func (r *Running) killAfter(ctx context.Context, wait time.Duration) error {
 // progressGoal is a goal of a step that is no ratio. In addition, no operation may fail, and every caller must complete one.
 type progressGoal struct {
 	step, title, goal string
-	longest           time.Duration // 0: any
+	maxLatency        time.Duration // 0: any
 }
 
 var progressGoals = []progressGoal{
 	{TransferHot, "transfers, 64 callers on 10 keys", "every caller makes progress", 0},
 	{WideHot, "writes of 1,024 keys, beside 64 callers on 10 of them", "they finish", 0},
-	{TransferKill, "transfers, 64 callers, while a node is killed", "none takes over 3 s", longestWait},
+	{TransferKill, "transfers, 64 callers, while a node is killed", "none takes over 3 s", maxFailoverLatency},
 }
 
 // progressTable shows the worst round of the steps in progressGoals.
@@ -86,7 +86,7 @@ func (r *Compare) progressTable() table.Table {
 	t := table.Table{Header: []string{"", "of", "operations/s", "fewest of a caller", "longest ms", "failed", "goal", "met"}}
 	for _, g := range progressGoals {
 		for _, m := range r.Systems {
-			s := m.step(g.step)
+			s := m.findStep(g.step)
 			if s == nil {
 				continue
 			}
@@ -98,9 +98,9 @@ func (r *Compare) progressTable() table.Table {
 				fmt.Sprintf("%.0f", fewest), fmt.Sprintf("%.0f", longest/1e3), fmt.Sprintf("%.0f", failed),
 			}
 			switch {
-			case m.Name == reference:
+			case m.Name == referenceSystem:
 				row = append(row, "-", "-")
-			case fewest > 0 && failed == 0 && (g.longest == 0 || longest <= float64(g.longest.Microseconds())):
+			case fewest > 0 && failed == 0 && (g.maxLatency == 0 || longest <= float64(g.maxLatency.Microseconds())):
 				row = append(row, g.goal, "yes")
 			default:
 				row = append(row, g.goal, "no")

@@ -33,13 +33,13 @@ func (p Point) String() string {
 	return fmt.Sprintf("%d nodes, values of %s, %s keys", p.Nodes, report.Bytes.Text(float64(p.ValueSize)), report.Count.Text(float64(p.Keys)))
 }
 
-// check returns an error that names the wrong setting and the allowed values.
-func (p Point) check() error {
+// validate returns an error that names the wrong setting and the allowed values.
+func (p Point) validate() error {
 	switch {
 	case p.Nodes < standardNodes:
 		return fmt.Errorf("%d nodes cannot hold three copies: write %d or more", p.Nodes, standardNodes)
-	case p.ValueSize < bench.MinValueSize || p.ValueSize > costLargest:
-		return fmt.Errorf("values of %d bytes: write %d to %d", p.ValueSize, bench.MinValueSize, costLargest)
+	case p.ValueSize < bench.MinValueSize || p.ValueSize > costMaxValueSize:
+		return fmt.Errorf("values of %d bytes: write %d to %d", p.ValueSize, bench.MinValueSize, costMaxValueSize)
 	case p.Keys < 1:
 		return errors.New("there must be 1 key or more")
 	}
@@ -47,12 +47,12 @@ func (p Point) check() error {
 }
 
 const (
-	costLargest    = 1 << 20   // largest value that clusters accept by default
-	costValueBytes = 128 << 20 // maximum size of one copy of all values, along ByValueSize
-	costValueKeys  = 10_000    // maximum number of keys, along ByValueSize
-	costWorkers    = 64        // of closed loops
-	costSmall      = 4096      // largest value in bytes that loadWorkers load; costWorkers load larger ones
-	costSayEvery   = 10        // seconds between two progress messages of a load
+	costMaxValueSize            = 1 << 20   // largest value that clusters accept by default
+	costMaxTotalValueBytes      = 128 << 20 // maximum size of one copy of all values, along ByValueSize
+	costMaxValueAxisKeys        = 10_000    // maximum number of keys, along ByValueSize
+	costWorkers                 = 64        // of closed loops
+	costMaxSmallValueSize       = 4096      // largest value in bytes that loadWorkers load; costWorkers load larger ones
+	costProgressIntervalSeconds = 10        // seconds between two progress messages of a load
 )
 
 // ManyKeys is a number of keys that takes a long time to load.
@@ -68,7 +68,7 @@ type CostAxes struct {
 // DefaultCostAxes returns 3, 5 and 9 nodes, value sizes from 16 B to 1 MiB by factors of four, and 10^4 to 10^6 keys.
 func DefaultCostAxes() CostAxes {
 	a := CostAxes{Nodes: []int{3, 5, 9}, Keys: []uint{10_000, 100_000, 1_000_000}}
-	for size := bench.MinValueSize; size <= costLargest; size *= 4 {
+	for size := bench.MinValueSize; size <= costMaxValueSize; size *= 4 {
 		a.ValueSizes = append(a.ValueSizes, size)
 	}
 	return a
@@ -82,7 +82,7 @@ func CostPoints(base Data, a CostAxes) []Point {
 		all = append(all, Point{ByNodes, n, base.ValueSize, base.Keys})
 	}
 	for _, size := range a.ValueSizes {
-		all = append(all, Point{ByValueSize, standardNodes, size, min(base.Keys, costValueKeys, uint64(costValueBytes/max(size, 1)))})
+		all = append(all, Point{ByValueSize, standardNodes, size, min(base.Keys, costMaxValueAxisKeys, uint64(costMaxTotalValueBytes/max(size, 1)))})
 	}
 	for _, n := range a.Keys {
 		all = append(all, Point{ByKeys, standardNodes, base.ValueSize, uint64(n)})
@@ -109,7 +109,7 @@ func (c *CostConfig) Validate() error {
 		return errors.New("there is no point to measure: give an axis a value")
 	}
 	for _, p := range c.Points {
-		if err := p.check(); err != nil {
+		if err := p.validate(); err != nil {
 			return fmt.Errorf("%s: %w", p.Axis, err)
 		}
 	}
@@ -156,8 +156,8 @@ func RunCost(ctx context.Context, c CostConfig) (r *Cost, err error) {
 	}
 	r = &Cost{Format: CostFormat, Started: time.Now().UTC(), Data: c.Data, Rate: c.Rate}
 	for i, p := range c.Points {
-		c.say("point %d of %d, after %s: %s", i+1, len(c.Points), time.Since(r.Started).Round(time.Second), p)
-		if err = c.point(ctx, r, p); err != nil {
+		c.printf("point %d of %d, after %s: %s", i+1, len(c.Points), time.Since(r.Started).Round(time.Second), p)
+		if err = c.measurePoint(ctx, r, p); err != nil {
 			err = fmt.Errorf("%s: %w", p, err)
 			break
 		}
@@ -173,7 +173,7 @@ func RunCost(ctx context.Context, c CostConfig) (r *Cost, err error) {
 	return r, err
 }
 
-func (c *CostConfig) point(ctx context.Context, r *Cost, p Point) (err error) {
+func (c *CostConfig) measurePoint(ctx context.Context, r *Cost, p Point) (err error) {
 	cluster, err := c.Start(ctx, Spec{Nodes: p.Nodes})
 	if err != nil {
 		return fmt.Errorf("start the cluster: %w", err)
@@ -182,7 +182,7 @@ func (c *CostConfig) point(ctx context.Context, r *Cost, p Point) (err error) {
 	data := c.Data
 	data.Keys, data.ValueSize = p.Keys, p.ValueSize
 	done := CostPoint{Point: p}
-	if done.LoadedPerSecond, err = c.load(ctx, cluster, &data); err != nil {
+	if done.LoadedPerSecond, err = c.loadWithProgress(ctx, cluster, &data); err != nil {
 		return err
 	}
 	steps := []CostStep{{Workload: "put"}, {Workload: "get"}}
@@ -201,22 +201,22 @@ func (c *CostConfig) point(ctx context.Context, r *Cost, p Point) (err error) {
 		s.Figures = newFigures(cluster, result)
 		r.Machine, r.Versions = result.Machine, result.Versions
 		done.Steps = append(done.Steps, s)
-		c.say("  %-18s %s", s.name(), &s.Figures)
+		c.printf("  %-18s %s", s.name(), &s.Figures)
 	}
 	r.Points = append(r.Points, done)
 	return nil
 }
 
-// load loads the cluster, and reports its progress every costSayEvery seconds.
-func (c *CostConfig) load(ctx context.Context, cluster *Cluster, data *Data) (perSecond float64, err error) {
+// loadWithProgress loads the cluster, and reports its progress every costProgressIntervalSeconds seconds.
+func (c *CostConfig) loadWithProgress(ctx context.Context, cluster *Cluster, data *Data) (perSecond float64, err error) {
 	workers, seconds := loadWorkers, 0
-	if data.ValueSize > costSmall {
+	if data.ValueSize > costMaxSmallValueSize {
 		workers = costWorkers
 	}
-	return data.load(ctx, cluster.Client, workers, func(written uint64) {
+	return data.loadKeys(ctx, cluster.Client, workers, func(written uint64) {
 		seconds++
-		if seconds%costSayEvery == 0 {
-			c.say("  loaded %s of %s keys", report.Count.Text(float64(written)), report.Count.Text(float64(data.Keys)))
+		if seconds%costProgressIntervalSeconds == 0 {
+			c.printf("  loaded %s of %s keys", report.Count.Text(float64(written)), report.Count.Text(float64(data.Keys)))
 		}
 	})
 }

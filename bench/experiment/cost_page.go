@@ -12,10 +12,10 @@ import (
 
 // costAxis describes an axis in tables and plots.
 type costAxis struct {
-	name, against string
-	between       string // format of a range of values
-	x             report.Axis
-	of            func(Point) float64
+	name, description string
+	rangeFormat       string // format of a range of values
+	xAxis             report.Axis
+	xValue            func(Point) float64
 }
 
 func costAxes() []costAxis {
@@ -44,13 +44,13 @@ func (r *Cost) Page() report.Document {
 	}
 	d := report.Document{Title: "What a request costs", Study: study}
 	for _, a := range costAxes() {
-		if points := r.along(a.name); len(points) > 0 {
-			study.Plots = append(study.Plots, a.cpu(points), a.throughput(points))
+		if points := r.pointsOnAxis(a.name); len(points) > 0 {
+			study.Plots = append(study.Plots, a.cpuPlot(points), a.throughputPlot(points))
 			d.Facts = append(d.Facts, a.facts(points)...)
 		}
 	}
 	for _, t := range r.tables() {
-		study.Tables = append(study.Tables, withoutConstants(t))
+		study.Tables = append(study.Tables, withoutConstantColumns(t))
 	}
 	return d
 }
@@ -58,9 +58,9 @@ func (r *Cost) Page() report.Document {
 // pointColumns is the number of table columns that describe a point.
 const pointColumns = 3
 
-// withoutConstants makes a table narrower. If a column that describes the points has the same value in all rows, the
+// withoutConstantColumns makes a table narrower. If a column that describes the points has the same value in all rows, the
 // value moves to a note.
-func withoutConstants(t table.Table) report.Table {
+func withoutConstantColumns(t table.Table) report.Table {
 	var constant []string
 	shown := report.Table{Title: t.Title, Rows: make([][]string, len(t.Rows))}
 	for i, name := range t.Header {
@@ -77,8 +77,8 @@ func withoutConstants(t table.Table) report.Table {
 	return shown
 }
 
-// along returns the points of an axis.
-func (r *Cost) along(axis string) (all []CostPoint) {
+// pointsOnAxis returns the points of an axis.
+func (r *Cost) pointsOnAxis(axis string) (all []CostPoint) {
 	for _, p := range r.Points {
 		if p.Axis == axis {
 			all = append(all, p)
@@ -87,26 +87,26 @@ func (r *Cost) along(axis string) (all []CostPoint) {
 	return all
 }
 
-func (a *costAxis) cpu(points []CostPoint) report.Plot {
+func (a *costAxis) cpuPlot(points []CostPoint) report.Plot {
 	p := report.Plot{
-		Title: "CPU a request, against " + a.against,
+		Title: "CPU a request, against " + a.description,
 		Note:  "CPU microseconds of all servers, without the generator's.",
-		X:     a.x, Y: report.Axis{Unit: report.Micros}, Lines: a.lines(points, true, (*Figures).servers),
+		X:     a.xAxis, Y: report.Axis{Unit: report.Micros}, Lines: a.plotLines(points, true, (*Figures).serverCPU),
 	}
-	return a.scaled(p)
+	return a.maybeLogScale(p)
 }
 
-// throughput plots closed loops only: the rate of an open loop is given.
-func (a *costAxis) throughput(points []CostPoint) report.Plot {
+// throughputPlot plots closed loops only: the rate of an open loop is given.
+func (a *costAxis) throughputPlot(points []CostPoint) report.Plot {
 	p := report.Plot{
-		Title: "Throughput, against " + a.against, Note: "Operations a second that succeeded, in closed loops.",
-		X: a.x, Y: report.Axis{Unit: report.PerSecond}, Lines: a.lines(points, false, func(f *Figures) float64 { return f.Throughput }),
+		Title: "Throughput, against " + a.description, Note: "Operations a second that succeeded, in closed loops.",
+		X: a.xAxis, Y: report.Axis{Unit: report.PerSecond}, Lines: a.plotLines(points, false, func(f *Figures) float64 { return f.Throughput }),
 	}
-	return a.scaled(p)
+	return a.maybeLogScale(p)
 }
 
-// scaled makes the y axis logarithmic too along ByValueSize, where figures span decades.
-func (a *costAxis) scaled(p report.Plot) report.Plot {
+// maybeLogScale makes the y axis logarithmic too along ByValueSize, where figures span decades.
+func (a *costAxis) maybeLogScale(p report.Plot) report.Plot {
 	if a.name == ByValueSize {
 		p.Y.Log = true
 		p.Note += " Both axes are logarithmic."
@@ -114,9 +114,9 @@ func (a *costAxis) scaled(p report.Plot) report.Plot {
 	return p
 }
 
-// lines returns a line for each kind of step, in the order of measurement. Lines of the same workload have the same
+// plotLines returns a line for each kind of step, in the order of measurement. Lines of the same workload have the same
 // colour.
-func (a *costAxis) lines(points []CostPoint, open bool, of func(*Figures) float64) (all []report.Line) {
+func (a *costAxis) plotLines(points []CostPoint, open bool, of func(*Figures) float64) (all []report.Line) {
 	at, colours := map[string]int{}, map[string]int{}
 	for _, p := range points {
 		for i := range p.Steps {
@@ -133,23 +133,23 @@ func (a *costAxis) lines(points []CostPoint, open bool, of func(*Figures) float6
 				all = append(all, report.Line{Name: name, Colour: colours[s.Workload], Dashed: s.Rate > 0})
 			}
 			line := &all[at[name]]
-			line.Values = append(line.Values, report.Value{X: a.of(p.Point), Y: unlessNone(of(&s.Figures))})
+			line.Values = append(line.Values, report.Value{X: a.xValue(p.Point), Y: nanIfZero(of(&s.Figures))})
 		}
 	}
 	return all
 }
 
-// unlessNone returns v, or NaN if v is 0: that figure was not measured.
-func unlessNone(v float64) float64 {
+// nanIfZero returns v, or NaN if v is 0: that figure was not measured.
+func nanIfZero(v float64) float64 {
 	if v == 0 {
 		return math.NaN()
 	}
 	return v
 }
 
-func (s *CostStep) name() string { return strings.ToUpper(s.Workload) + ", " + s.loop() }
+func (s *CostStep) name() string { return strings.ToUpper(s.Workload) + ", " + s.loopText() }
 
-func (s *CostStep) loop() string {
+func (s *CostStep) loopText() string {
 	if s.Rate > 0 {
 		return fmt.Sprintf("open, %.0f/s", s.Rate)
 	}
@@ -158,22 +158,22 @@ func (s *CostStep) loop() string {
 
 // facts returns the cost of a request at both ends of an axis.
 func (a *costAxis) facts(points []CostPoint) (all []report.Fact) {
-	for _, l := range a.lines(points, true, (*Figures).servers) {
+	for _, l := range a.plotLines(points, true, (*Figures).serverCPU) {
 		first, last := l.Values[0], l.Values[len(l.Values)-1]
 		if l.Dashed || first.X == last.X || math.IsNaN(first.Y) || math.IsNaN(last.Y) {
 			continue
 		}
 		workload, _, _ := strings.Cut(l.Name, ",")
 		all = append(all, report.Fact{
-			Name:  "CPU of a " + workload + ", " + fmt.Sprintf(a.between, a.x.Unit.Text(first.X), a.x.Unit.Text(last.X)),
+			Name:  "CPU of a " + workload + ", " + fmt.Sprintf(a.rangeFormat, a.xAxis.Unit.Text(first.X), a.xAxis.Unit.Text(last.X)),
 			Value: report.Count.Text(last.Y/first.Y) + " ×", Note: report.Micros.Text(first.Y) + " to " + report.Micros.Text(last.Y),
 		})
 	}
 	return all
 }
 
-// differs returns the value of the point on its axis, in words.
-func (p Point) differs() string {
+// axisValueText returns the value of the point on its axis, in words.
+func (p Point) axisValueText() string {
 	switch p.Axis {
 	case ByNodes:
 		return fmt.Sprintf("%d nodes", p.Nodes)
@@ -193,7 +193,7 @@ func (r *Cost) warnings() (all []string) {
 		p := &r.Points[i]
 		for j := range p.Steps {
 			s := &p.Steps[j]
-			where := s.name() + " with " + p.differs()
+			where := s.name() + " with " + p.axisValueText()
 			if s.Figures.Bottleneck {
 				limited = append(limited, where)
 			}

@@ -13,7 +13,7 @@ const CostPlace Place = "kring bench cost"
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
 func (r *Cost) WriteMarkdown(w io.Writer, command string) error {
 	heading := fmt.Sprintf("%s Each row is a cluster of its own with a coordinator and a gateway, and three synced copies; the Go client, one for all "+
-		"callers; %g s a step.", taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Duration.Seconds())
+		"callers; %g s a step.", describeEnvironment(r.Started, r.Elapsed, r.Machine, r.Versions), r.Duration.Seconds())
 	for _, warning := range r.warnings() {
 		heading += " " + warning
 	}
@@ -25,11 +25,11 @@ func (r *Cost) WriteText(w io.Writer) error { return writeText(w, r.tables()) }
 
 func (r *Cost) tables() (all []table.Table) {
 	for _, axis := range costAxes() {
-		t := table.Table{Title: "Cost against " + axis.against, Header: []string{
+		t := table.Table{Title: "Cost against " + axis.description, Header: []string{
 			"nodes", "value, bytes", "keys", "", "loop", "operations/s", "p99 ms", "nodes' CPU µs an operation", "all servers' CPU µs", "generator's CPU µs",
 			"nodes' memory, MiB", "write amplification", "failed or not served",
 		}}
-		for _, p := range r.along(axis.name) {
+		for _, p := range r.pointsOnAxis(axis.name) {
 			for i := range p.Steps {
 				t.Rows = append(t.Rows, p.row(&p.Steps[i]))
 			}
@@ -45,15 +45,15 @@ func (r *Cost) tables() (all []table.Table) {
 func (p *CostPoint) row(s *CostStep) []string {
 	f := &s.Figures
 	return []string{
-		fmt.Sprint(p.Nodes), fmt.Sprint(p.ValueSize), fmt.Sprint(p.Keys), s.Workload, s.loop(), known(0, f.Throughput), known(2, f.P99/1e3),
-		known(1, f.CPU[Node]), known(1, f.servers()), known(1, f.CPU[Generator]), known(0, float64(f.Memory[Node])/(1<<20)), known(1, f.Disk),
+		fmt.Sprint(p.Nodes), fmt.Sprint(p.ValueSize), fmt.Sprint(p.Keys), s.Workload, s.loopText(), formatOrDash(0, f.Throughput), formatOrDash(2, f.P99/1e3),
+		formatOrDash(1, f.CPU[Node]), formatOrDash(1, f.serverCPU()), formatOrDash(1, f.CPU[Generator]), formatOrDash(0, float64(f.Memory[Node])/(1<<20)), formatOrDash(1, f.Disk),
 		fmt.Sprint(f.Failed + f.Unserved),
 	}
 }
 
-// known formats a figure. A 0 was not measured, for example because no operation ended in time. It is shown as "-", so
+// formatOrDash formats a figure. A 0 was not measured, for example because no operation ended in time. It is shown as "-", so
 // that it does not look like zero cost.
-func known(digits int, v float64) string {
+func formatOrDash(digits int, v float64) string {
 	if v == 0 {
 		return "-"
 	}

@@ -28,8 +28,8 @@ func speedOf(r *bench.Result) Speed {
 	}
 }
 
-// line returns a progress message. cpu is the servers' CPU seconds for a million operations.
-func (f Speed) line(cpu float64) string {
+// progressLine returns a progress message. cpu is the servers' CPU seconds for a million operations.
+func (f Speed) progressLine(cpu float64) string {
 	text := fmt.Sprintf("%8.0f/s  p50 %6.2f ms  p99 %7.2f ms  servers %5.0f CPU s/M", f.Throughput, f.P50/1e3, f.P99/1e3, cpu)
 	if f.Failed > 0 {
 		text += fmt.Sprintf("  %d FAILED", f.Failed)
@@ -71,11 +71,11 @@ func newFigures(c *Cluster, r *bench.Result) Figures {
 	return f
 }
 
-// servers returns the CPU seconds of all processes except the generator.
-func (f *Figures) servers() float64 { return f.CPU[Node] + f.CPU[Coordinator] + f.CPU[Gateway] }
+// serverCPU returns the CPU seconds of all processes except the generator.
+func (f *Figures) serverCPU() float64 { return f.CPU[Node] + f.CPU[Coordinator] + f.CPU[Gateway] }
 
 func (f *Figures) String() string {
-	text := f.line(f.servers())
+	text := f.progressLine(f.serverCPU())
 	if f.Bottleneck {
 		text += "  GENERATOR WAS THE BOTTLENECK"
 	}

@@ -30,8 +30,8 @@ type Guarantee struct {
 	Reads        Reads  `json:"reads"`
 }
 
-// stated reports whether the guarantee is complete.
-func (g Guarantee) stated() bool { return g.Sync != "" && g.Reads != "" }
+// isComplete reports whether the guarantee is complete.
+func (g Guarantee) isComplete() bool { return g.Sync != "" && g.Reads != "" }
 
 // Access says whether a comparison reads or writes keys.
 type Access uint8
@@ -48,14 +48,14 @@ type Side struct {
 	Guarantee Guarantee
 }
 
-// errUnstated means that no ratio is possible, because a side does not state its guarantee.
-var errUnstated = errors.New("a side does not state its guarantee: no ratio is given")
+// errGuaranteeUnstated means that no ratio is possible, because a side does not state its guarantee.
+var errGuaranteeUnstated = errors.New("a side does not state its guarantee: no ratio is given")
 
 // Differences lists the differences between the guarantees of a and b that matter for the given access. The list is
 // empty if there are none. Differences fails if a side does not state its guarantee: then there must be no ratio.
 func Differences(a, b Side, does Access) ([]string, error) {
-	if !a.Guarantee.stated() || !b.Guarantee.stated() {
-		return nil, errUnstated
+	if !a.Guarantee.isComplete() || !b.Guarantee.isComplete() {
+		return nil, errGuaranteeUnstated
 	}
 	ga, gb := a.Guarantee, b.Guarantee
 	if ga.Reads == NoStore || gb.Reads == NoStore {

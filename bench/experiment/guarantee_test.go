@@ -37,8 +37,8 @@ func TestDifferences(t *testing.T) {
 	}
 	for _, unstated := range []Guarantee{{}, {Copies: 3, Reads: Linearizable}, {Copies: 3, Sync: "all"}} {
 		_, err := Differences(Side{"a", whole}, Side{"b", unstated}, Writing)
-		require.ErrorIs(t, err, errUnstated)
+		require.ErrorIs(t, err, errGuaranteeUnstated)
 		_, err = Differences(Side{"a", unstated}, Side{"b", whole}, Writing)
-		require.ErrorIs(t, err, errUnstated)
+		require.ErrorIs(t, err, errGuaranteeUnstated)
 	}
 }

@@ -48,7 +48,7 @@ type Data struct {
 	Duration  time.Duration `json:"duration_ns"` // of the measured part of a step
 	WarmUp    time.Duration `json:"warm_up_ns"`  // before the measured part
 
-	prefix string // of the keys; empty: the default
+	keyPrefix string // of the keys; empty: the default
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -65,16 +65,16 @@ func (d *Data) Validate() error {
 const loadWorkers = 256
 
 func (d *Data) keys() bench.Keys {
-	return bench.Keys{Prefix: cmp.Or(d.prefix, bench.DefaultKeyPrefix), Count: d.Keys}
+	return bench.Keys{Prefix: cmp.Or(d.keyPrefix, bench.DefaultKeyPrefix), Count: d.Keys}
 }
 
-func (d *Data) mix(workload string) (*bench.Mix, error) {
+func (d *Data) newMix(workload string) (*bench.Mix, error) {
 	return bench.NewMix(bench.MixConfig{Workload: workload, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed})
 }
 
-// load writes every key once, and returns the number of keys a second. onSecond, if not nil, is called once a second
+// loadKeys writes every key once, and returns the number of keys a second. onSecond, if not nil, is called once a second
 // with the number of written keys.
-func (d *Data) load(ctx context.Context, t bench.Target, workers int, onSecond func(written uint64)) (perSecond float64, err error) {
+func (d *Data) loadKeys(ctx context.Context, t bench.Target, workers int, onSecond func(written uint64)) (perSecond float64, err error) {
 	loaded, err := bench.Load(ctx, bench.LoadConfig{
 		Target: t, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed, Workers: workers, OnSecond: onSecond,
 	})
@@ -96,7 +96,7 @@ func (d *Data) measure(ctx context.Context, c *Cluster, t bench.Target, workload
 
 // run completes config and runs it. It fails if the run was interrupted.
 func (d *Data) run(ctx context.Context, workload string, servers map[string]bench.ProcessRef, config bench.Config) (*bench.Result, error) {
-	mix, err := d.mix(workload)
+	mix, err := d.newMix(workload)
 	if err != nil {
 		return nil, err
 	}
@@ -113,9 +113,9 @@ func (d *Data) run(ctx context.Context, workload string, servers map[string]benc
 	return result, err
 }
 
-// inRound returns all in the order of a round: as given in odd rounds, and reversed in even ones. So a machine that
+// orderForRound returns all in the order of a round: as given in odd rounds, and reversed in even ones. So a machine that
 // slows down or warms up affects all equally.
-func inRound[T any](round int, all []T) []T {
+func orderForRound[T any](round int, all []T) []T {
 	all = slices.Clone(all)
 	if round%2 == 0 {
 		slices.Reverse(all)
@@ -126,7 +126,7 @@ func inRound[T any](round int, all []T) []T {
 // Progress receives progress messages. It may be nil.
 type Progress func(line string)
 
-func (p Progress) say(format string, args ...any) {
+func (p Progress) printf(format string, args ...any) {
 	if p != nil {
 		p(fmt.Sprintf(format, args...))
 	}

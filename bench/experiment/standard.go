@@ -24,8 +24,8 @@ type StandardStep struct {
 	HalfOf []string `json:"half_of,omitempty"`
 }
 
-// connections is the number of connections that REST steps use.
-const connections = 64
+// restConnections is the number of connections that REST steps use.
+const restConnections = 64
 
 // StandardSteps returns the steps of the standard set, in the order of odd rounds.
 func StandardSteps() []StandardStep {
@@ -39,8 +39,8 @@ func StandardSteps() []StandardStep {
 		{Name: "b-64", Title: "YCSB B, zipfian", Workload: "b", Workers: 64},
 		{Name: "put-half", Title: "PUT, half of the peak", Workload: "put", HalfOf: []string{"put-1", "put-64", "put-256"}},
 		{Name: "get-half", Title: "GET, half of the peak", Workload: "get", HalfOf: []string{"get-64", "get-256"}},
-		{Name: "rest-get-64", Title: "GET", Workload: "get", REST: true, Workers: connections},
-		{Name: "rest-put-64", Title: "PUT", Workload: "put", REST: true, Workers: connections},
+		{Name: "rest-get-64", Title: "GET", Workload: "get", REST: true, Workers: restConnections},
+		{Name: "rest-put-64", Title: "PUT", Workload: "put", REST: true, Workers: restConnections},
 	}
 }
 
@@ -103,24 +103,24 @@ func RunStandard(ctx context.Context, c StandardConfig) (r *Standard, err error)
 		return nil, fmt.Errorf("start the cluster: %w", err)
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
-	if r.LoadedPerSecond, err = c.load(ctx, cluster.Client, loadWorkers, nil); err != nil {
+	if r.LoadedPerSecond, err = c.loadKeys(ctx, cluster.Client, loadWorkers, nil); err != nil {
 		return nil, err
 	}
-	c.say("the cluster runs, %.0f keys loaded a second", r.LoadedPerSecond)
+	c.printf("the cluster runs, %.0f keys loaded a second", r.LoadedPerSecond)
 	for round := 1; round <= c.Rounds; round++ {
-		if err := c.round(ctx, cluster, r, round); err != nil {
+		if err := c.runRound(ctx, cluster, r, round); err != nil {
 			return nil, err
 		}
 	}
-	if err := c.ratio(ctx, cluster, r); err != nil {
+	if err := c.compareWithBareHandler(ctx, cluster, r); err != nil {
 		return nil, err
 	}
 	r.Elapsed = time.Since(r.Started).Seconds()
 	return r, nil
 }
 
-func (c *StandardConfig) round(ctx context.Context, cluster *Cluster, r *Standard, round int) error {
-	for _, s := range inRound(round, r.Steps) {
+func (c *StandardConfig) runRound(ctx context.Context, cluster *Cluster, r *Standard, round int) error {
+	for _, s := range orderForRound(round, r.Steps) {
 		if len(s.HalfOf) > 0 && round == 1 {
 			s.Rate = r.halfOfPeak(s.HalfOf)
 		}
@@ -139,7 +139,7 @@ func (c *StandardConfig) round(ctx context.Context, cluster *Cluster, r *Standar
 		f := newFigures(cluster, result)
 		s.Figures = append(s.Figures, f)
 		r.Machine, r.Versions = result.Machine, result.Versions
-		c.say("round %d of %d: %-12s %s", round, c.Rounds, s.Name, &f)
+		c.printf("round %d of %d: %-12s %s", round, c.Rounds, s.Name, &f)
 	}
 	return nil
 }
@@ -155,8 +155,8 @@ func (r *Standard) halfOfPeak(names []string) float64 {
 	return peak / 2
 }
 
-// ratio compares the gateway with the bare handler.
-func (c *StandardConfig) ratio(ctx context.Context, cluster *Cluster, r *Standard) error {
+// compareWithBareHandler compares the gateway with the bare handler.
+func (c *StandardConfig) compareWithBareHandler(ctx context.Context, cluster *Cluster, r *Standard) error {
 	// The handler's value does not belong to the keys, so its answers cannot be verified. Both sides must do the same
 	// work. So the mix has no Sizes, which turns off the verification.
 	mix, err := bench.NewMix(bench.MixConfig{Workload: "get", Keys: c.keys(), Seed: c.Seed})
@@ -164,9 +164,9 @@ func (c *StandardConfig) ratio(ctx context.Context, cluster *Cluster, r *Standar
 		return err
 	}
 	r.REST, err = bench.Ratio(ctx, bench.RatioConfig{
-		A: cluster.REST, B: cluster.Bare, Workload: mix, Workers: connections, Duration: c.Duration, WarmUp: c.WarmUp, Rounds: c.Rounds,
+		A: cluster.REST, B: cluster.Bare, Workload: mix, Workers: restConnections, Duration: c.Duration, WarmUp: c.WarmUp, Rounds: c.Rounds,
 		OnRound: func(n bench.Round) {
-			c.say("round %d of %d: REST GET %.0f/s, bare handler %.0f/s, ratio %.2f", n.Number, c.Rounds, n.A, n.B, n.Ratio)
+			c.printf("round %d of %d: REST GET %.0f/s, bare handler %.0f/s, ratio %.2f", n.Number, c.Rounds, n.A, n.B, n.Ratio)
 		},
 	})
 	if err != nil {

@@ -17,7 +17,7 @@ const StandardPlace Place = "kring bench standard"
 func (r *Standard) WriteMarkdown(w io.Writer, command string) error {
 	heading := fmt.Sprintf("%s Three nodes, a coordinator, a gateway and the load generator, all on this machine; three synced copies. %d keys, values of "+
 		"%d bytes, %g s a step. %s, with the lowest and highest.",
-		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Duration.Seconds(), roundsText(r.Rounds))
+		describeEnvironment(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Duration.Seconds(), roundsText(r.Rounds))
 	var limited []string
 	for _, s := range r.Steps {
 		if slices.ContainsFunc(s.Figures, func(f Figures) bool { return f.Bottleneck }) {
@@ -44,27 +44,27 @@ func (r *Standard) tables() []table.Table {
 		"", "client", "callers", "nodes", "coordinator", "gateway",
 	}}
 	for _, s := range r.Steps {
-		what := s.name()
+		what := s.labelCells()
 		speed.Rows = append(speed.Rows, append(what,
-			s.text(0, func(f *Figures) float64 { return f.Throughput }), s.text(2, func(f *Figures) float64 { return f.P50 / 1e3 }),
-			s.text(2, func(f *Figures) float64 { return f.P99 / 1e3 }), s.text(2, func(f *Figures) float64 { return f.P999 / 1e3 }),
-			s.sum(func(f *Figures) uint64 { return f.Failed }), s.sum(func(f *Figures) uint64 { return f.Unserved }),
+			s.spreadText(0, func(f *Figures) float64 { return f.Throughput }), s.spreadText(2, func(f *Figures) float64 { return f.P50 / 1e3 }),
+			s.spreadText(2, func(f *Figures) float64 { return f.P99 / 1e3 }), s.spreadText(2, func(f *Figures) float64 { return f.P999 / 1e3 }),
+			s.sumText(func(f *Figures) uint64 { return f.Failed }), s.sumText(func(f *Figures) uint64 { return f.Unserved }),
 		))
 		role := func(role string) string {
-			return s.text(1, func(f *Figures) float64 { return f.CPU[role] })
+			return s.spreadText(1, func(f *Figures) float64 { return f.CPU[role] })
 		}
-		cost.Rows = append(cost.Rows, append(s.name(), role(Node), role(Coordinator), role(Gateway), s.text(1, (*Figures).servers), role(Generator),
-			s.text(1, func(f *Figures) float64 { return f.Disk })))
+		cost.Rows = append(cost.Rows, append(s.labelCells(), role(Node), role(Coordinator), role(Gateway), s.spreadText(1, (*Figures).serverCPU), role(Generator),
+			s.spreadText(1, func(f *Figures) float64 { return f.Disk })))
 		resident := func(role string) string {
-			return s.text(0, func(f *Figures) float64 { return float64(f.Memory[role]) / (1 << 20) })
+			return s.spreadText(0, func(f *Figures) float64 { return float64(f.Memory[role]) / (1 << 20) })
 		}
-		memory.Rows = append(memory.Rows, append(s.name(), resident(Node), resident(Coordinator), resident(Gateway)))
+		memory.Rows = append(memory.Rows, append(s.labelCells(), resident(Node), resident(Coordinator), resident(Gateway)))
 	}
-	return []table.Table{speed, r.ratio(), cost, memory}
+	return []table.Table{speed, r.ratioTable(), cost, memory}
 }
 
-// ratio returns the table that compares the gateway with the bare handler.
-func (r *Standard) ratio() table.Table {
+// ratioTable returns the table that compares the gateway with the bare handler.
+func (r *Standard) ratioTable() table.Table {
 	spread := func(digits int, of func(*bench.Round) float64) string {
 		return spreadBy(r.REST.Rounds, of).Text(digits)
 	}
@@ -78,8 +78,8 @@ func (r *Standard) ratio() table.Table {
 	}
 }
 
-// name returns the first cells of a step's row.
-func (s *StandardFigures) name() []string {
+// labelCells returns the first cells of a step's row.
+func (s *StandardFigures) labelCells() []string {
 	client, loop := "Go", fmt.Sprint(s.Workers)
 	if s.REST {
 		client = "REST"
@@ -90,12 +90,12 @@ func (s *StandardFigures) name() []string {
 	return []string{s.Title, client, loop}
 }
 
-func (s *StandardFigures) text(digits int, of func(*Figures) float64) string {
+func (s *StandardFigures) spreadText(digits int, of func(*Figures) float64) string {
 	return spreadBy(s.Figures, of).Text(digits)
 }
 
-// sum adds up a count over all rounds, so that a failure in any round counts.
-func (s *StandardFigures) sum(of func(*Figures) uint64) string {
+// sumText adds up a count over all rounds, so that a failure in any round counts.
+func (s *StandardFigures) sumText(of func(*Figures) uint64) string {
 	n := uint64(0)
 	for i := range s.Figures {
 		n += of(&s.Figures[i])

@@ -37,7 +37,7 @@ func TestTheSet(t *testing.T) {
 	var names []string
 	for _, s := range StandardSteps() {
 		names = append(names, s.Name)
-		mix, err := (&Data{Keys: 10, ValueSize: 128}).mix(s.Workload)
+		mix, err := (&Data{Keys: 10, ValueSize: 128}).newMix(s.Workload)
 		require.NoError(t, err)
 		assert.True(t, mix.ReadsLoaded())
 		assert.NotEqual(t, s.Workers > 0, len(s.HalfOf) > 0, "%s is an open loop or a closed one", s.Name)

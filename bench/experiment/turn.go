@@ -44,8 +44,8 @@ type Opened struct {
 	LoadedPerSecond float64 `json:"loaded_per_second"`
 }
 
-// reply is the answer of a turn to Setup and to each Step, on one line.
-type reply struct {
+// turnReply is the answer of a turn to Setup and to each Step, on one line.
+type turnReply struct {
 	Error  string        `json:"error,omitempty"`
 	Opened *Opened       `json:"opened,omitempty"`
 	Result *bench.Result `json:"result,omitempty"`
@@ -70,9 +70,9 @@ type Running struct {
 // Open starts a system, and returns once it accepts requests.
 type Open func(ctx context.Context, s Setup) (*Running, error)
 
-// processors returns the number of processors for a generator that shares the machine with the servers. It is half of
+// generatorMaxProcs returns the number of processors for a generator that shares the machine with the servers. It is half of
 // them, unless GOMAXPROCS is set. With all processors, Redis reached the same throughput, and Kring a lower one.
-func processors() int {
+func generatorMaxProcs() int {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return runtime.GOMAXPROCS(0)
 	}
@@ -83,7 +83,7 @@ func processors() int {
 // other, and answers each with a line on out. When in ends, Serve returns, even in the middle of a step. So a turn ends
 // with its parent.
 func Serve(ctx context.Context, in io.Reader, out io.Writer, open Open) (err error) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(processors()))
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(generatorMaxProcs()))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	decoder, encoder := json.NewDecoder(in), json.NewEncoder(out)
@@ -107,24 +107,24 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, open Open) (err err
 			}
 		}
 	}()
-	answer := func(r reply, err error) error {
+	answer := func(r turnReply, err error) error {
 		if err != nil {
-			r = reply{Error: err.Error()}
+			r = turnReply{Error: err.Error()}
 		}
 		return errors.Join(err, encoder.Encode(r))
 	}
 	running, err := open(ctx, setup)
 	if err != nil {
-		return answer(reply{}, fmt.Errorf("start %s: %w", setup.System, err))
+		return answer(turnReply{}, fmt.Errorf("start %s: %w", setup.System, err))
 	}
 	defer func() { err = errors.Join(err, running.Target.Close(), running.Close()) }()
-	opened, err := running.load(ctx, setup)
-	if err := answer(reply{Opened: opened}, err); err != nil {
+	opened, err := running.loadKeys(ctx, setup)
+	if err := answer(turnReply{Opened: opened}, err); err != nil {
 		return err
 	}
 	for s := range requests {
 		result, err := running.measure(ctx, setup, s)
-		if err := answer(reply{Result: result}, err); err != nil {
+		if err := answer(turnReply{Result: result}, err); err != nil {
 			return err
 		}
 	}
@@ -133,14 +133,14 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, open Open) (err err
 
 func (s Setup) data() *Data { return &Data{Keys: s.Keys, ValueSize: s.ValueSize, Seed: s.Seed} }
 
-// load writes every key once, unless the system is not a store.
-func (r *Running) load(ctx context.Context, s Setup) (*Opened, error) {
+// loadKeys writes every key once, unless the system is not a store.
+func (r *Running) loadKeys(ctx context.Context, s Setup) (*Opened, error) {
 	o := &Opened{Info: r.Info}
 	if r.Info.Guarantee.Reads == NoStore {
 		return o, nil
 	}
 	var err error
-	o.LoadedPerSecond, err = s.data().load(ctx, r.Target, loadWorkers, nil)
+	o.LoadedPerSecond, err = s.data().loadKeys(ctx, r.Target, loadWorkers, nil)
 	return o, err
 }
 
@@ -155,18 +155,18 @@ func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Resu
 		return r.measureWatching(ctx, d, s)
 	}
 	if s.ValueSize > 0 {
-		d.prefix, d.ValueSize, d.Keys = s.Name, s.ValueSize, max(1, d.Keys*largeBytesPerKey/uint64(s.ValueSize))
+		d.keyPrefix, d.ValueSize, d.Keys = s.Name, s.ValueSize, max(1, d.Keys*largeBytesPerKey/uint64(s.ValueSize))
 	}
 	if s.ValueSize > 0 && s.Workload == "get" {
-		if _, err := d.load(ctx, r.Target, s.Workers, nil); err != nil {
+		if _, err := d.loadKeys(ctx, r.Target, s.Workers, nil); err != nil {
 			return nil, err
 		}
 	}
-	d.prefix, d.Keys = cmp.Or(s.Prefix, d.prefix), cmp.Or(s.Keys, d.Keys)
-	end := r.disturb(ctx, d, s)
+	d.keyPrefix, d.Keys = cmp.Or(s.Prefix, d.keyPrefix), cmp.Or(s.Keys, d.Keys)
+	end := r.startInterference(ctx, d, s)
 	target := r.Target
 	if s.Timeout > 0 {
-		target = impatient{target, s.Timeout}
+		target = putTimeoutTarget{target, s.Timeout}
 	}
 	result, err := d.run(ctx, s.Workload, r.Processes, bench.Config{
 		Target: target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers, MaxLag: s.Timeout}, Unverified: r.Unverified,
@@ -174,13 +174,13 @@ func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Resu
 	return result, errors.Join(err, end())
 }
 
-// impatient is a Target whose writes end after a timeout.
-type impatient struct {
+// putTimeoutTarget is a Target whose writes end after a timeout.
+type putTimeoutTarget struct {
 	bench.Target
 	timeout time.Duration
 }
 
-func (t impatient) Put(ctx context.Context, key, value []byte) (uint64, error) {
+func (t putTimeoutTarget) Put(ctx context.Context, key, value []byte) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	return t.Target.Put(ctx, key, value)

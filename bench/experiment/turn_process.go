@@ -25,19 +25,19 @@ type Turn interface {
 	Close() error
 }
 
-// closeGrace bounds the end of a turn. The clean stops of the servers take most of that time.
-const closeGrace = time.Minute
+// closeTimeout bounds the end of a turn. The clean stops of the servers take most of that time.
+const closeTimeout = time.Minute
 
-// process is a Turn that runs Serve in its own process.
-type process struct {
-	cmd     *exec.Cmd
-	in      io.WriteCloser
-	decoder *json.Decoder
-	encoder *json.Encoder
-	errors  *tail
-	done    chan struct{}
-	err     error // of Wait; valid once done is closed
-	closing sync.Once
+// turnProcess is a Turn that runs Serve in its own process.
+type turnProcess struct {
+	cmd        *exec.Cmd
+	stdin      io.WriteCloser
+	decoder    *json.Decoder
+	encoder    *json.Encoder
+	stderrTail *tailBuffer
+	done       chan struct{}
+	waitErr    error // of Wait; valid once done is closed
+	closeOnce  sync.Once
 }
 
 // StartTurn starts binary, which must call Serve with its standard input and output.
@@ -51,31 +51,31 @@ func StartTurn(binary string, args ...string) (Turn, error) {
 	if err != nil {
 		return nil, errors.Join(err, in.Close(), input.Close())
 	}
-	p := &process{
-		cmd: cmd, in: input, decoder: json.NewDecoder(output), encoder: json.NewEncoder(input), errors: &tail{}, done: make(chan struct{}),
+	p := &turnProcess{
+		cmd: cmd, stdin: input, decoder: json.NewDecoder(output), encoder: json.NewEncoder(input), stderrTail: &tailBuffer{}, done: make(chan struct{}),
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, p.errors
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, p.stderrTail
 	err = errors.Join(spawn.Start(cmd), in.Close(), out.Close())
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", binary, err), input.Close(), output.Close())
 	}
 	go func() {
-		p.err = cmd.Wait()
+		p.waitErr = cmd.Wait()
 		close(p.done)
 	}()
 	return p, nil
 }
 
-// ask sends a request and waits for its reply. When ctx ends, ask ends the turn, which also ends this call.
-func (p *process) ask(ctx context.Context, request any) (reply, error) {
-	stop := context.AfterFunc(ctx, p.end)
+// roundTrip sends a request and waits for its reply. When ctx ends, ask ends the turn, which also ends this call.
+func (p *turnProcess) roundTrip(ctx context.Context, request any) (turnReply, error) {
+	stop := context.AfterFunc(ctx, p.closeStdin)
 	defer stop()
-	var r reply
+	var r turnReply
 	if err := p.encoder.Encode(request); err != nil {
-		return r, p.broken(ctx, err)
+		return r, p.wrapPipeError(ctx, err)
 	}
 	if err := p.decoder.Decode(&r); err != nil {
-		return r, p.broken(ctx, err)
+		return r, p.wrapPipeError(ctx, err)
 	}
 	if r.Error != "" {
 		return r, errors.New(r.Error)
@@ -83,19 +83,19 @@ func (p *process) ask(ctx context.Context, request any) (reply, error) {
 	return r, nil
 }
 
-// end closes the standard input of the turn. The turn then stops its work, so an error of Close does not matter.
-func (p *process) end() { p.closing.Do(func() { _ = p.in.Close() }) }
+// closeStdin closes the standard input of the turn. The turn then stops its work, so an error of Close does not matter.
+func (p *turnProcess) closeStdin() { p.closeOnce.Do(func() { _ = p.stdin.Close() }) }
 
-func (p *process) broken(ctx context.Context, err error) error {
+func (p *turnProcess) wrapPipeError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return fmt.Errorf("%s ended: %w%s", p.cmd.Path, err, p.errors)
+	return fmt.Errorf("%s ended: %w%s", p.cmd.Path, err, p.stderrTail)
 }
 
 // Begin implements Turn.
-func (p *process) Begin(ctx context.Context, s Setup) (*Opened, error) {
-	r, err := p.ask(ctx, s)
+func (p *turnProcess) Begin(ctx context.Context, s Setup) (*Opened, error) {
+	r, err := p.roundTrip(ctx, s)
 	if err == nil && r.Opened == nil {
 		err = errors.New("the turn did not say what it opened")
 	}
@@ -103,8 +103,8 @@ func (p *process) Begin(ctx context.Context, s Setup) (*Opened, error) {
 }
 
 // Do implements Turn.
-func (p *process) Do(ctx context.Context, s Step) (*bench.Result, error) {
-	r, err := p.ask(ctx, s)
+func (p *turnProcess) Do(ctx context.Context, s Step) (*bench.Result, error) {
+	r, err := p.roundTrip(ctx, s)
 	if err == nil && r.Result == nil {
 		err = errors.New("the turn gave no result")
 	}
@@ -112,30 +112,30 @@ func (p *process) Do(ctx context.Context, s Step) (*bench.Result, error) {
 }
 
 // Close implements Turn.
-func (p *process) Close() error {
-	p.end()
-	timer := time.NewTimer(closeGrace)
+func (p *turnProcess) Close() error {
+	p.closeStdin()
+	timer := time.NewTimer(closeTimeout)
 	defer timer.Stop()
 	select {
 	case <-p.done:
 	case <-timer.C:
-		return errors.Join(fmt.Errorf("%s did not end within %s", p.cmd.Path, closeGrace), p.cmd.Process.Kill())
+		return errors.Join(fmt.Errorf("%s did not end within %s", p.cmd.Path, closeTimeout), p.cmd.Process.Kill())
 	}
-	if p.err != nil {
-		return fmt.Errorf("%s: %w%s", p.cmd.Path, p.err, p.errors)
+	if p.waitErr != nil {
+		return fmt.Errorf("%s: %w%s", p.cmd.Path, p.waitErr, p.stderrTail)
 	}
 	return nil
 }
 
-// tail keeps the last tailBytes bytes that were written to it.
-type tail struct {
+// tailBuffer keeps the last tailBytes bytes that were written to it.
+type tailBuffer struct {
 	mu   sync.Mutex
 	text []byte
 }
 
 const tailBytes = 4 << 10
 
-func (t *tail) Write(b []byte) (int, error) {
+func (t *tailBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.text = append(t.text, b...)
@@ -143,7 +143,7 @@ func (t *tail) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (t *tail) String() string {
+func (t *tailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if text := bytes.TrimSpace(t.text); len(text) > 0 {

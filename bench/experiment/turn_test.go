@@ -119,7 +119,7 @@ func TestATurnWhoseParentIsGone(t *testing.T) {
 }
 
 func TestTailKeepsTheEnd(t *testing.T) {
-	var kept tail
+	var kept tailBuffer
 	n, err := kept.Write(bytes.Repeat([]byte("x"), 3*tailBytes))
 	require.NoError(t, err)
 	assert.Equal(t, 3*tailBytes, n)

@@ -31,8 +31,8 @@ type VolumeConfig struct {
 	Progress
 }
 
-// spaceGoal is the size of the data that a node should reach after overwrites and deletes, as a multiple of the values.
-const spaceGoal = 1.5
+// spaceAmplificationGoal is the size of the data that a node should reach after overwrites and deletes, as a multiple of the values.
+const spaceAmplificationGoal = 1.5
 
 // Validate returns an error that names the wrong setting and the allowed values.
 func (c *VolumeConfig) Validate() error {
@@ -40,8 +40,8 @@ func (c *VolumeConfig) Validate() error {
 		return errors.New("there must be 1 volume or more, and the patience must be above 0")
 	}
 	for _, bytes := range c.Bytes {
-		if bytes < keptOfDeleted*int64(c.ValueSize) {
-			return fmt.Errorf("a volume must hold %d values or more", keptOfDeleted)
+		if bytes < keepOneKeyIn*int64(c.ValueSize) {
+			return fmt.Errorf("a volume must hold %d values or more", keepOneKeyIn)
 		}
 	}
 	d := c.Data
@@ -63,7 +63,7 @@ func RunVolume(ctx context.Context, c VolumeConfig) (*Volume, error) {
 		run := volumeRun{VolumeConfig: c, node: node, report: r, figures: VolumeFigures{Bytes: bytes}}
 		run.Keys = uint64(bytes) / uint64(c.ValueSize)
 		if err := errors.Join(run.measure(ctx), node.Close()); err != nil {
-			return nil, fmt.Errorf("%s: %w", gigabytes(bytes), err)
+			return nil, fmt.Errorf("%s: %w", formatGigabytes(bytes), err)
 		}
 		r.Volumes = append(r.Volumes, run.figures)
 	}
@@ -81,15 +81,15 @@ type volumeRun struct {
 
 const (
 	volumeWorkers = 64
-	keptOfDeleted = 10 // one key in so many is not deleted
-	// scatter is a prime above any number of keys. As a stride, it overwrites the values of all files evenly, which is
+	keepOneKeyIn  = 10 // one key in so many is not deleted
+	// overwriteStride is a prime above any number of keys. As a stride, it overwrites the values of all files evenly, which is
 	// the worst case for freeing space.
-	scatter = 1_000_000_007
+	overwriteStride = 1_000_000_007
 )
 
 func (v *volumeRun) measure(ctx context.Context) (err error) {
 	f := &v.figures
-	if f.Load, err = v.write(ctx, "load", 1); err != nil {
+	if f.Load, err = v.writeAllKeys(ctx, "load", 1); err != nil {
 		return err
 	}
 	read, err := v.run(ctx, "get", v.node.Node(), bench.Config{Target: v.node.Client, Pace: bench.Pace{Workers: volumeWorkers}})
@@ -104,20 +104,20 @@ func (v *volumeRun) measure(ctx context.Context) (err error) {
 	if f.RestartSeconds, err = v.restart(ctx); err != nil {
 		return fmt.Errorf("restart: %w", err)
 	}
-	v.say("%s: GET p99 %.2f ms, restart %.1f s", gigabytes(f.Bytes), f.Get.P99/1e3, f.RestartSeconds)
-	if f.Overwrite, err = v.write(ctx, "overwrite", scatter); err != nil {
+	v.printf("%s: GET p99 %.2f ms, restart %.1f s", formatGigabytes(f.Bytes), f.Get.P99/1e3, f.RestartSeconds)
+	if f.Overwrite, err = v.writeAllKeys(ctx, "overwrite", overwriteStride); err != nil {
 		return err
 	}
-	if err := bench.Thin(ctx, v.node.Client, v.keys(), keptOfDeleted, volumeWorkers); err != nil {
+	if err := bench.Thin(ctx, v.node.Client, v.keys(), keepOneKeyIn, volumeWorkers); err != nil {
 		return err
 	}
-	f.Deleted, err = v.awaitSpace(ctx, f.Bytes/keptOfDeleted)
-	v.say("%s: after deleting, data is %.2f times the values after %.0f s", gigabytes(f.Bytes), f.Deleted.Data, f.Deleted.Seconds)
+	f.Deleted, err = v.awaitSpaceReclaimed(ctx, f.Bytes/keepOneKeyIn)
+	v.printf("%s: after deleting, data is %.2f times the values after %.0f s", formatGigabytes(f.Bytes), f.Deleted.Data, f.Deleted.Seconds)
 	return err
 }
 
-// write writes every key once. The figures include the node's work until its space has reached the goal.
-func (v *volumeRun) write(ctx context.Context, step string, stride uint64) (w Writes, err error) {
+// writeAllKeys writes every key once. The figures include the node's work until its space has reached the goal.
+func (v *volumeRun) writeAllKeys(ctx context.Context, step string, stride uint64) (w Writes, err error) {
 	uses, err := bench.UseDuring(ctx, v.node.Node, func() error {
 		loaded, err := bench.Load(ctx, bench.LoadConfig{
 			Target: v.node.Client, Keys: v.keys(), Sizes: bench.FixedSize(v.ValueSize), Seed: v.Seed, Workers: volumeWorkers, Stride: stride,
@@ -126,7 +126,7 @@ func (v *volumeRun) write(ctx context.Context, step string, stride uint64) (w Wr
 			return err
 		}
 		w.PerSecond, w.LoadAverage = float64(loaded.Keys)/loaded.Elapsed.Seconds(), bench.LoadAverage()
-		w.Space, err = v.awaitSpace(ctx, v.figures.Bytes)
+		w.Space, err = v.awaitSpaceReclaimed(ctx, v.figures.Bytes)
 		return err
 	})
 	if err != nil {
@@ -139,8 +139,8 @@ func (v *volumeRun) write(ctx context.Context, step string, stride uint64) (w Wr
 			w.Disk = float64(*u.DiskWritten) / bytes
 		}
 	}
-	v.say("%s: %s %.0f values/s, %.2f disk bytes a byte, %.1f CPU s a GB, data %.2f times the values",
-		gigabytes(v.figures.Bytes), step, w.PerSecond, w.Disk, w.CPU, w.Space.Data)
+	v.printf("%s: %s %.0f values/s, %.2f disk bytes a byte, %.1f CPU s a GB, data %.2f times the values",
+		formatGigabytes(v.figures.Bytes), step, w.PerSecond, w.Disk, w.CPU, w.Space.Data)
 	return w, nil
 }
 
@@ -157,26 +157,26 @@ func (v *volumeRun) restart(ctx context.Context) (seconds float64, err error) {
 	return time.Since(begun).Seconds(), err
 }
 
-// awaitSpace waits until the data has shrunk to the goal, or for Patience.
-func (v *volumeRun) awaitSpace(ctx context.Context, live int64) (s Space, err error) {
+// awaitSpaceReclaimed waits until the data has shrunk to the goal, or for Patience.
+func (v *volumeRun) awaitSpaceReclaimed(ctx context.Context, live int64) (s Space, err error) {
 	begun := time.Now()
 	var failure error
 	err = v.poll(ctx, time.Second, func() bool {
 		var data, log int64
 		data, log, failure = v.node.Space()
 		s = Space{Data: float64(data) / float64(live), LogBytes: log, Seconds: time.Since(begun).Seconds()}
-		return failure != nil || s.Data <= spaceGoal
+		return failure != nil || s.Data <= spaceAmplificationGoal
 	})
-	if errors.Is(err, errImpatient) {
+	if errors.Is(err, errPollTimeout) {
 		err = nil // the figure shows it
 	}
 	return s, errors.Join(err, failure)
 }
 
-var errImpatient = errors.New("not done within --patience")
+var errPollTimeout = errors.New("not done within --patience")
 
 func (v *volumeRun) poll(ctx context.Context, every time.Duration, done func() bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, v.Patience, errImpatient)
+	ctx, cancel := context.WithTimeoutCause(ctx, v.Patience, errPollTimeout)
 	defer cancel()
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()

@@ -56,7 +56,7 @@ type Space struct {
 	Seconds  float64 `json:"seconds"`
 }
 
-func gigabytes(bytes int64) string { return fmt.Sprintf("%g GB", float64(bytes)/1e9) }
+func formatGigabytes(bytes int64) string { return fmt.Sprintf("%g GB", float64(bytes)/1e9) }
 
 // volumeRows are the rows of the table. Rows with a ratio compare the last volume with the first.
 var volumeRows = []struct {
@@ -89,21 +89,21 @@ var volumeRows = []struct {
 func (r *Volume) tables() []table.Table {
 	t := table.Table{Header: []string{""}}
 	for i := range r.Volumes {
-		t.Header = append(t.Header, gigabytes(r.Volumes[i].Bytes))
+		t.Header = append(t.Header, formatGigabytes(r.Volumes[i].Bytes))
 	}
 	t.Header = append(t.Header, "ratio", "goal", "met")
 	for _, row := range volumeRows {
-		cells, ratio, judged := []string{row.title}, "-", []float64(nil)
+		cells, ratio, evaluated := []string{row.title}, "-", []float64(nil)
 		for i := range r.Volumes {
 			figure, first := row.of(&r.Volumes[i]), row.of(&r.Volumes[0])
 			cells = append(cells, fmt.Sprintf("%.*f", row.digits, figure))
 			if row.ratio && i > 0 && first > 0 {
-				ratio, judged = fmt.Sprintf("%.2f", figure/first), []float64{figure / first}
+				ratio, evaluated = fmt.Sprintf("%.2f", figure/first), []float64{figure / first}
 			} else if !row.ratio {
-				judged = append(judged, figure)
+				evaluated = append(evaluated, figure)
 			}
 		}
-		goal, met := judge(judged, row.least, row.most)
+		goal, met := evaluateGoal(evaluated, row.least, row.most)
 		if row.ratio && goal != "-" {
 			goal = "ratio " + goal
 		}
@@ -112,20 +112,20 @@ func (r *Volume) tables() []table.Table {
 	return []table.Table{t}
 }
 
-// judge returns the cells for a goal, and for whether all figures meet it.
-func judge(figures []float64, least, most float64) (goal, met string) {
+// evaluateGoal returns the cells for a goal, and for whether all figures meet it.
+func evaluateGoal(figures []float64, least, most float64) (goal, met string) {
 	switch {
 	case len(figures) > 0 && least > 0:
-		return fmt.Sprintf("≥ %g", least), sheet.Met(slices.Min(figures) >= least)
+		return fmt.Sprintf("≥ %g", least), sheet.MetCell(slices.Min(figures) >= least)
 	case len(figures) > 0 && most > 0:
-		return fmt.Sprintf("≤ %g", most), sheet.Met(slices.Max(figures) <= most)
+		return fmt.Sprintf("≤ %g", most), sheet.MetCell(slices.Max(figures) <= most)
 	}
 	return "-", "-"
 }
 
 // WriteMarkdown writes the table for a page. command is the command that measured it.
 func (r *Volume) WriteMarkdown(w io.Writer, command string) error {
-	heading := fmt.Sprintf("%s One node, values of %d bytes, %d callers.", taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.ValueSize, volumeWorkers)
+	heading := fmt.Sprintf("%s One node, values of %d bytes, %d callers.", describeEnvironment(r.Started, r.Elapsed, r.Machine, r.Versions), r.ValueSize, volumeWorkers)
 	return writeMarkdown(w, heading, command, r.tables())
 }
 

@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	watchers       = 100
-	watchPrefix    = "watched/"
-	watchesReady   = 2 * time.Minute  // until all watchers have begun
-	deliveryWithin = 10 * time.Second // after its acknowledgement, or the write has failed
+	watcherCount        = 100
+	watchPrefix         = "watched/"
+	watchesReadyTimeout = 2 * time.Minute  // until all watchers have begun
+	deliveryTimeout     = 10 * time.Second // after its acknowledgement, or the write has failed
 
-	// delayGarbage is GOGC while a step measures the delay. All watchers share this process, so each of its collections would delay
+	// watchDelayGCPercent is GOGC while a step measures the delay. All watchers share this process, so each of its collections would delay
 	// them all. With the default, those collections were the p99: 30 ms, and 17 ms without them.
-	delayGarbage = 1000
+	watchDelayGCPercent = 1000
 )
 
 // WatchClient is a client with connections of its own.
@@ -58,35 +58,35 @@ func (r *Running) measureWatching(ctx context.Context, d *Data, s Step) (result 
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	target := &watchedTarget{Target: r.Target, prefix: watchPrefix + s.Name + "/"}
-	ready := make(chan struct{}, watchers)
-	for i := range watchers {
+	ready := make(chan struct{}, watcherCount)
+	for i := range watcherCount {
 		watching.Go(func() {
 			err := clients[i%len(clients)].Watch(ctx, target.prefix, sync.OnceFunc(func() { ready <- struct{}{} }),
-				func(key, value []byte) { target.received(i, key, value) })
+				func(key, value []byte) { target.recordDelivery(i, key, value) })
 			stop(errors.Join(fmt.Errorf("watcher %d has ended", i+1), err))
 		})
 	}
-	timeout := time.After(watchesReady)
-	for i := range watchers {
+	timeout := time.After(watchesReadyTimeout)
+	for i := range watcherCount {
 		select {
 		case <-ready:
 		case <-timeout:
-			return nil, fmt.Errorf("only %d of %d watchers began within %s", i, watchers, watchesReady)
+			return nil, fmt.Errorf("only %d of %d watchers began within %s", i, watcherCount, watchesReadyTimeout)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 	if s.Rate > 0 {
-		defer debug.SetGCPercent(debug.SetGCPercent(delayGarbage))
+		defer debug.SetGCPercent(debug.SetGCPercent(watchDelayGCPercent))
 		runtime.GC()
 	}
 	result, err = d.run(ctx, s.Workload, r.Processes, bench.Config{Target: target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}})
 	if err != nil {
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
-	result.Throughput *= watchers
+	result.Throughput *= watcherCount
 	for i := range result.Processes {
-		result.Processes[i].PerMillion /= watchers
+		result.Processes[i].PerMillion /= watcherCount
 	}
 	return result, nil
 }
@@ -94,25 +94,25 @@ func (r *Running) measureWatching(ctx context.Context, d *Data, s Step) (result 
 // watchedTarget is a Target whose Put waits for the watchers.
 type watchedTarget struct {
 	bench.Target
-	prefix  string
-	writes  atomic.Uint64
-	pending sync.Map // *delivery by key
+	prefix            string
+	writes            atomic.Uint64
+	pendingDeliveries sync.Map // *delivery by key
 }
 
-// delivery is a write that some watchers still lack.
-type delivery struct {
-	size  int            // of the value
-	seen  [watchers]bool // each watcher uses only its own element
-	count atomic.Int32
-	done  chan struct{}
+// pendingDelivery is a write that some watchers still lack.
+type pendingDelivery struct {
+	valueSize     int                // of the value
+	seenByWatcher [watcherCount]bool // each watcher uses only its own element
+	receivedCount atomic.Int32
+	done          chan struct{}
 }
 
 // Put writes a new key, by which the watchers recognize the write.
 func (t *watchedTarget) Put(ctx context.Context, _, value []byte) (uint64, error) {
 	key := t.prefix + strconv.FormatUint(t.writes.Add(1), 10)
-	d := &delivery{size: len(value), done: make(chan struct{})}
-	t.pending.Store(key, d)
-	defer t.pending.Delete(key)
+	d := &pendingDelivery{valueSize: len(value), done: make(chan struct{})}
+	t.pendingDeliveries.Store(key, d)
+	defer t.pendingDeliveries.Delete(key)
 	version, err := t.Target.Put(ctx, []byte(key), value)
 	if err != nil {
 		return 0, err
@@ -120,18 +120,18 @@ func (t *watchedTarget) Put(ctx context.Context, _, value []byte) (uint64, error
 	select {
 	case <-d.done:
 		return version, nil
-	case <-time.After(deliveryWithin):
+	case <-time.After(deliveryTimeout):
 	case <-ctx.Done():
 	}
-	return 0, kverr.Newf(kverr.Deadline, "only %d of %d watchers received the write", d.count.Load(), watchers)
+	return 0, kverr.Newf(kverr.Deadline, "only %d of %d watchers received the write", d.receivedCount.Load(), watcherCount)
 }
 
-// received counts an event, unless it is repeated or lacks the value.
-func (t *watchedTarget) received(watcher int, key, value []byte) {
-	found, _ := t.pending.Load(string(key))
-	if d, ok := found.(*delivery); ok && !d.seen[watcher] && len(value) == d.size {
-		d.seen[watcher] = true
-		if d.count.Add(1) == watchers {
+// recordDelivery counts an event, unless it is repeated or lacks the value.
+func (t *watchedTarget) recordDelivery(watcher int, key, value []byte) {
+	found, _ := t.pendingDeliveries.Load(string(key))
+	if d, ok := found.(*pendingDelivery); ok && !d.seenByWatcher[watcher] && len(value) == d.valueSize {
+		d.seenByWatcher[watcher] = true
+		if d.receivedCount.Add(1) == watcherCount {
 			close(d.done)
 		}
 	}

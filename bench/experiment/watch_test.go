@@ -69,7 +69,7 @@ func TestWatchingMeasuresTheSlowestWatcher(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, result.Failed)
 	require.InDelta(t, 20_000, result.Latency.P50, 100)
-	require.InDelta(t, 50*watchers, result.Throughput, watchers+1)
+	require.InDelta(t, 50*watcherCount, result.Throughput, watcherCount+1)
 }
 
 func TestRepeatedEventsDoNotHideALostOne(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// taken returns a sentence that says when, on which machine and with which versions the figures were measured.
-func taken(started time.Time, seconds float64, m bench.Machine, v bench.Versions) string {
+// describeEnvironment returns a sentence that says when, on which machine and with which versions the figures were measured.
+func describeEnvironment(started time.Time, seconds float64, m bench.Machine, v bench.Versions) string {
 	revision := v.Revision
 	if len(revision) > 12 {
 		revision = revision[:12]
@@ -70,7 +70,7 @@ func writeText(w io.Writer, all []table.Table, notes ...string) error {
 	for _, t := range all {
 		b.WriteString("\n" + t.Text())
 	}
-	_, err := io.WriteString(w, b.String()+numbered(notes))
+	_, err := io.WriteString(w, b.String()+numberedList(notes))
 	return err
 }
 
@@ -81,13 +81,13 @@ func writeMarkdown(w io.Writer, heading, command string, all []table.Table, note
 		parts = append(parts, t.Markdown())
 	}
 	if len(notes) > 0 {
-		parts = append(parts, numbered(notes))
+		parts = append(parts, numberedList(notes))
 	}
 	_, err := io.WriteString(w, strings.Join(parts, "\n"))
 	return err
 }
 
-func numbered(notes []string) (text string) {
+func numberedList(notes []string) (text string) {
 	for i, note := range notes {
 		text += fmt.Sprintf("%d. %s\n", i+1, note)
 	}

@@ -33,7 +33,7 @@ func TestSpread(t *testing.T) {
 }
 
 func TestTakenNamesMachineAndVersions(t *testing.T) {
-	text := taken(time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC), 200, bench.Machine{Cores: 2, CPU: "A chip ", MemoryBytes: 3 << 29, Kernel: "6.1"},
+	text := describeEnvironment(time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC), 200, bench.Machine{Cores: 2, CPU: "A chip ", MemoryBytes: 3 << 29, Kernel: "6.1"},
 		bench.Versions{Go: "go1.26", Revision: "0123456789abcdef", Modified: true})
 	assert.Equal(t, "Taken on 2026-03-04 in 3 minutes: 2 cores (A chip), 1.5 GiB of memory, Linux 6.1, go1.26, revision 0123456789ab with changes.", text)
 }

@@ -10,75 +10,75 @@ import (
 	"time"
 )
 
-// action defines how a kind of fault is injected. Each step may be nil.
-type action struct {
-	// begin injects the fault and returns its targets.
-	begin func(ctx context.Context, s *strike) (targets []string, err error)
-	// proof reports whether the fault took effect, with the evidence. It is repeated until it returns true or the hold
+// faultAction defines how a kind of fault is injected. Each step may be nil.
+type faultAction struct {
+	// inject injects the fault and returns its targets.
+	inject func(ctx context.Context, s *activeFault) (targets []string, err error)
+	// checkEffect reports whether the fault took effect, with the evidence. It is repeated until it returns true or the hold
 	// is over.
-	proof func(ctx context.Context, s *strike) (effective bool, evidence string, err error)
-	// end undoes the fault: all members run and reach each other again. It also runs after begin has failed.
-	end func(ctx context.Context, s *strike) error
-	// after reports an effect that shows only once the fault is over. It is repeated until it returns true or
-	// confirmWithin is over.
-	after func(ctx context.Context, s *strike) (effective bool, evidence string, err error)
-	// must: a fault without effect is a violation. The proof then runs at the end of the hold, not before.
-	must bool
-	// mayEnd: the fault may make a member exit. recover restarts such a member. For other faults, the exit is also a
+	checkEffect func(ctx context.Context, s *activeFault) (effective bool, evidence string, err error)
+	// heal undoes the fault: all members run and reach each other again. It also runs after begin has failed.
+	heal func(ctx context.Context, s *activeFault) error
+	// checkEffectAfterHeal reports an effect that shows only once the fault is over. It is repeated until it returns true or
+	// confirmTimeout is over.
+	checkEffectAfterHeal func(ctx context.Context, s *activeFault) (effective bool, evidence string, err error)
+	// mustTakeEffect: a fault without effect is a violation. The proof then runs at the end of the hold, not before.
+	mustTakeEffect bool
+	// memberMayExit: the fault may make a member exit. recover restarts such a member. For other faults, the exit is also a
 	// violation.
-	mayEnd bool
-	// unnoticed: no request may fail because of the fault.
-	unnoticed bool
-	// served: no request may be refused because of the fault. A client's first write to a partition may have an unknown
+	memberMayExit bool
+	// forbidsFailedRequests: no request may fail because of the fault.
+	forbidsFailedRequests bool
+	// forbidsRefusedRequests: no request may be refused because of the fault. A client's first write to a partition may have an unknown
 	// outcome if the fault interrupts it.
-	served bool
-	// damages: the targets lose data and may return with a new store.
-	damages bool
+	forbidsRefusedRequests bool
+	// damagesData: the targets lose data and may return with a new store.
+	damagesData bool
 }
 
-// strike is one fault in progress.
-type strike struct {
+// activeFault is one fault in progress.
+type activeFault struct {
 	*runner
-	plan    Planned
-	random  *rand.Rand
-	targets []string
-	before  map[string]string // store IDs by node, before the fault
-	where   []string          // details that begin reports
-	done    bool              // begin itself has proven the effect
+	plan           Planned
+	random         *rand.Rand
+	targets        []string
+	storeIDsBefore map[string]string // store IDs by node, before the fault
+	evidence       []string          // details that begin reports
+	effectProven   bool              // begin itself has proven the effect
 
-	links             []link // links that were cut
-	swapped, restored bool   // directories that are in use by another node, or replaced by a copy
+	cutLinks                 []link // links that were cut
+	dirsSwapped, dirRestored bool   // directories that are in use by another node, or replaced by a copy
 }
 
-// proven records the effect of an action that is complete when begin returns.
-func (s *strike) proven(format string, args ...any) {
-	s.done = true
-	s.where = append(s.where, fmt.Sprintf(format, args...))
+// markEffectProven records the effect of an action that is complete when begin returns.
+func (s *activeFault) markEffectProven(format string, args ...any) {
+	s.effectProven = true
+	s.evidence = append(s.evidence, fmt.Sprintf(format, args...))
 }
 
 // actionOf returns the action of a kind, or an error if this environment cannot inject it.
-func (r *runner) actionOf(k Kind) (action, error) {
-	for _, group := range []map[Kind]action{
-		processActions, networkActions, diskActions, errorActions, memberActions, strangerActions, versionActions, moveActions, illActions(),
+func (r *runner) actionOf(k Kind) (faultAction, error) {
+	for _, group := range []map[Kind]faultAction{
+		processActions, networkActions, diskActions, diskErrorActions, memberActions, foreignMemberActions, versionActions, moveActions, degradationActions(),
 	} {
 		if a, ok := group[k]; ok {
-			return a, r.possible(k)
+			return a, r.checkSupported(k)
 		}
 	}
-	return action{}, fmt.Errorf("no fault is called %q", k)
+	return faultAction{}, fmt.Errorf("no fault is called %q", k)
 }
 
-// errImpossible marks a kind that the environment cannot inject.
-var errImpossible = errors.New("cannot be done here")
+// errUnsupportedFault marks a kind that the environment cannot inject.
+var errUnsupportedFault = errors.New("cannot be done here")
 
-func (r *runner) possible(k Kind) error {
+func (r *runner) checkSupported(k Kind) error {
 	need := func(there bool, what string) error {
 		if there {
 			return nil
 		}
-		return fmt.Errorf("%s %w: %s", k, errImpossible, what)
+		return fmt.Errorf("%s %w: %s", k, errUnsupportedFault, what)
 	}
-	if slices.Contains(illKinds, k) {
+	if slices.Contains(degradationKinds, k) {
 		if r.config.Illnesses == nil {
 			return need(false, "the nodes cannot be made ill")
 		}
@@ -121,12 +121,12 @@ func (r *runner) possible(k Kind) error {
 	return nil
 }
 
-// ended proves that the targets' processes have ended.
-func ended(_ context.Context, s *strike) (bool, string, error) {
-	return s.allAre(Ended, s.targets)
+// checkTargetsExited proves that the targets' processes have ended.
+func checkTargetsExited(_ context.Context, s *activeFault) (bool, string, error) {
+	return s.allInState(Ended, s.targets)
 }
 
-func (s *strike) allAre(want State, ids []string) (bool, string, error) {
+func (s *activeFault) allInState(want State, ids []string) (bool, string, error) {
 	for _, id := range ids {
 		state, err := s.config.Cluster.State(id)
 		if err != nil {
@@ -139,8 +139,8 @@ func (s *strike) allAre(want State, ids []string) (bool, string, error) {
 	return true, strings.Join(ids, ", ") + " " + string(want), nil
 }
 
-// startEnded starts the given members that do not run.
-func (s *strike) startEnded(ids []string) error {
+// restartExited starts the given members that do not run.
+func (s *activeFault) restartExited(ids []string) error {
 	var failures []error
 	for _, id := range ids {
 		state, err := s.config.Cluster.State(id)
@@ -152,14 +152,14 @@ func (s *strike) startEnded(ids []string) error {
 	return errors.Join(failures...)
 }
 
-func startTargets(_ context.Context, s *strike) error { return s.startEnded(s.targets) }
+func startTargets(_ context.Context, s *activeFault) error { return s.restartExited(s.targets) }
 
-func (s *strike) kill(ids ...string) ([]string, error) {
-	return ids, atOnce(s.config.Cluster.Kill, ids)
+func (s *activeFault) kill(ids ...string) ([]string, error) {
+	return ids, forEachConcurrently(s.config.Cluster.Kill, ids)
 }
 
-// atOnce calls do for all members at the same time.
-func atOnce(do func(id string) error, ids []string) error {
+// forEachConcurrently calls do for all members at the same time.
+func forEachConcurrently(do func(id string) error, ids []string) error {
 	ends := make(chan error, len(ids))
 	for _, id := range ids {
 		go func() { ends <- do(id) }()
@@ -171,24 +171,24 @@ func atOnce(do func(id string) error, ids []string) error {
 	return errors.Join(failures...)
 }
 
-// primary returns the primary of the fault's hot key.
-func (s *strike) primary(ctx context.Context) (string, error) {
+// hotKeyPrimary returns the primary of the fault's hot key.
+func (s *activeFault) hotKeyPrimary(ctx context.Context) (string, error) {
 	return s.config.Cluster.Primary(ctx, s.hotKeys[s.plan.HotKey%len(s.hotKeys)])
 }
 
-// wait pauses within a fault.
-func (s *strike) wait(ctx context.Context, d time.Duration) error {
-	if !pause(ctx, d) {
+// sleep pauses within a fault.
+func (s *activeFault) sleep(ctx context.Context, d time.Duration) error {
+	if !sleep(ctx, d) {
 		return ctx.Err()
 	}
 	return nil
 }
 
-func (s *strike) everybody() []string {
+func (s *activeFault) coordinatorsAndNodes() []string {
 	return slices.Concat(s.config.Cluster.Coordinators(), s.config.Cluster.Nodes())
 }
 
-// well returns the given members without the one that has a lasting condition.
-func (s *strike) well(ids []string) []string {
+// withoutDegradedNode returns the given members without the one that has a lasting condition.
+func (s *activeFault) withoutDegradedNode(ids []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == s.config.Plan.Ill })
 }

@@ -16,10 +16,10 @@ type Weights interface {
 // lowWeight makes a node with the default weight lose about a quarter of its copies.
 const lowWeight = 70
 
-var moveActions = map[Kind]action{MovedCopies: {begin: beginMove, end: endMove}}
+var moveActions = map[Kind]faultAction{MovedCopies: {inject: injectLowWeight, heal: healLowWeight}}
 
-// beginMove lowers the weight of a node, and waits until the node has lost a copy.
-func beginMove(ctx context.Context, s *strike) ([]string, error) {
+// injectLowWeight lowers the weight of a node, and waits until the node has lost a copy.
+func injectLowWeight(ctx context.Context, s *activeFault) ([]string, error) {
 	id := s.plan.Nodes[0]
 	before, err := s.config.Cluster.Node(ctx, id)
 	if err != nil {
@@ -28,25 +28,25 @@ func beginMove(ctx context.Context, s *strike) ([]string, error) {
 	if err := s.config.Weights.SetWeight(ctx, id, lowWeight); err != nil {
 		return []string{id}, err
 	}
-	return []string{id}, s.await(ctx, "move copies", func(ctx context.Context) (bool, string, error) {
+	return []string{id}, s.awaitCondition(ctx, "move copies", func(ctx context.Context) (bool, string, error) {
 		now, err := s.config.Cluster.Node(ctx, id)
 		if err != nil || now.Copies >= before.Copies {
 			return false, fmt.Sprintf("%s still has %d copies", id, now.Copies), err
 		}
-		s.proven("%s had %d copies and has %d", id, before.Copies, now.Copies)
+		s.markEffectProven("%s had %d copies and has %d", id, before.Copies, now.Copies)
 		return true, "", nil
 	})
 }
 
-// endMove restores the weight, and waits until the copies have moved back.
-func endMove(ctx context.Context, s *strike) error {
-	err := s.await(ctx, "restore the weight", func(ctx context.Context) (bool, string, error) {
+// healLowWeight restores the weight, and waits until the copies have moved back.
+func healLowWeight(ctx context.Context, s *activeFault) error {
+	err := s.awaitCondition(ctx, "restore the weight", func(ctx context.Context) (bool, string, error) {
 		return true, "", s.config.Weights.SetWeight(ctx, s.plan.Nodes[0], 0)
 	})
 	if err != nil {
 		return err
 	}
-	return s.await(ctx, "move copies back", func(ctx context.Context) (bool, string, error) {
+	return s.awaitCondition(ctx, "move copies back", func(ctx context.Context) (bool, string, error) {
 		moving, err := s.config.Weights.Moving(ctx)
 		return !moving, "they are still in transfer", err
 	})

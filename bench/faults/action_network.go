@@ -13,7 +13,7 @@ type link struct{ from, to string }
 
 func (l link) String() string { return l.from + "→" + l.to }
 
-func bothWays(a string, others []string) []link {
+func bidirectionalLinks(a string, others []string) []link {
 	var links []link
 	for _, b := range others {
 		if b != a {
@@ -24,43 +24,43 @@ func bothWays(a string, others []string) []link {
 }
 
 // networkActions are link faults.
-var networkActions = map[Kind]action{
-	CutBoth: cut(func(_ context.Context, s *strike) ([]link, error) {
-		return bothWays(s.plan.Nodes[0], s.plan.Nodes[1:2]), nil
+var networkActions = map[Kind]faultAction{
+	CutBoth: cutAction(func(_ context.Context, s *activeFault) ([]link, error) {
+		return bidirectionalLinks(s.plan.Nodes[0], s.plan.Nodes[1:2]), nil
 	}),
-	CutOneWay: cut(func(_ context.Context, s *strike) ([]link, error) {
+	CutOneWay: cutAction(func(_ context.Context, s *activeFault) ([]link, error) {
 		return []link{{s.plan.Nodes[0], s.plan.Nodes[1]}}, nil
 	}),
-	CutOff: cut(func(ctx context.Context, s *strike) ([]link, error) {
-		id, err := s.primary(ctx)
-		return bothWays(id, slices.Concat(s.everybody(), s.config.Cluster.Gateways())), err
+	CutOff: cutAction(func(ctx context.Context, s *activeFault) ([]link, error) {
+		id, err := s.hotKeyPrimary(ctx)
+		return bidirectionalLinks(id, slices.Concat(s.coordinatorsAndNodes(), s.config.Cluster.Gateways())), err
 	}),
-	CutCoordinators: cut(func(_ context.Context, s *strike) ([]link, error) {
-		return bothWays(s.plan.Nodes[0], s.config.Cluster.Coordinators()), nil
+	CutCoordinators: cutAction(func(_ context.Context, s *activeFault) ([]link, error) {
+		return bidirectionalLinks(s.plan.Nodes[0], s.config.Cluster.Coordinators()), nil
 	}),
-	CutGateway: servedCut(func(ctx context.Context, s *strike) ([]link, error) {
-		id, err := s.primary(ctx)
-		return bothWays(id, s.config.Cluster.Gateways()[:1]), err
+	CutGateway: cutActionWithoutRefusals(func(ctx context.Context, s *activeFault) ([]link, error) {
+		id, err := s.hotKeyPrimary(ctx)
+		return bidirectionalLinks(id, s.config.Cluster.Gateways()[:1]), err
 	}),
 }
 
-// servedCut is a cut because of which no request may be refused.
-func servedCut(choose func(ctx context.Context, s *strike) ([]link, error)) action {
-	a := cut(choose)
-	a.served = true
+// cutActionWithoutRefusals is a cut because of which no request may be refused.
+func cutActionWithoutRefusals(choose func(ctx context.Context, s *activeFault) ([]link, error)) faultAction {
+	a := cutAction(choose)
+	a.forbidsRefusedRequests = true
 	return a
 }
 
-// cut returns an action that cuts the links that choose returns.
-func cut(choose func(ctx context.Context, s *strike) ([]link, error)) action {
-	return action{
-		begin: func(ctx context.Context, s *strike) ([]string, error) {
+// cutAction returns an action that cuts the links that choose returns.
+func cutAction(choose func(ctx context.Context, s *activeFault) ([]link, error)) faultAction {
+	return faultAction{
+		inject: func(ctx context.Context, s *activeFault) ([]string, error) {
 			links, err := choose(ctx, s)
 			if err != nil {
 				return nil, err
 			}
 			for _, l := range links {
-				s.links = append(s.links, l)
+				s.cutLinks = append(s.cutLinks, l)
 				s.targets = append(s.targets, l.String())
 				if err := s.config.Network.Cut(l.from, l.to); err != nil {
 					return s.targets, err
@@ -68,14 +68,14 @@ func cut(choose func(ctx context.Context, s *strike) ([]link, error)) action {
 			}
 			return s.targets, nil
 		},
-		proof: linksCut,
-		end: func(_ context.Context, s *strike) error {
+		checkEffect: checkLinksCut,
+		heal: func(_ context.Context, s *activeFault) error {
 			var failures []error
-			for _, l := range s.links {
+			for _, l := range s.cutLinks {
 				failures = append(failures, s.config.Network.Mend(l.from, l.to))
 			}
-			passing, err := s.passing(s.links)
-			for i, l := range s.links {
+			passing, err := s.probeLinks(s.cutLinks)
+			for i, l := range s.cutLinks {
 				if !passing[i] {
 					failures = append(failures, fmt.Errorf("%v is still cut", l))
 				}
@@ -85,8 +85,8 @@ func cut(choose func(ctx context.Context, s *strike) ([]link, error)) action {
 	}
 }
 
-// passing sends packets over all links at once and reports for each link whether one arrived.
-func (s *strike) passing(links []link) ([]bool, error) {
+// probeLinks sends packets over all links at once and reports for each link whether one arrived.
+func (s *activeFault) probeLinks(links []link) ([]bool, error) {
 	passing, failures := make([]bool, len(links)), make([]error, len(links))
 	var probing sync.WaitGroup
 	for i, l := range links {
@@ -96,23 +96,23 @@ func (s *strike) passing(links []link) ([]bool, error) {
 	return passing, errors.Join(failures...)
 }
 
-// linksCut proves with packets that the links are cut. For a link that is cut one way, it also proves that the other
+// checkLinksCut proves with packets that the links are cut. For a link that is cut one way, it also proves that the other
 // direction works.
-func linksCut(_ context.Context, s *strike) (bool, string, error) {
-	links := slices.Clone(s.links)
-	for _, l := range s.links {
-		if back := (link{l.to, l.from}); !slices.Contains(s.links, back) {
+func checkLinksCut(_ context.Context, s *activeFault) (bool, string, error) {
+	links := slices.Clone(s.cutLinks)
+	for _, l := range s.cutLinks {
+		if back := (link{l.to, l.from}); !slices.Contains(s.cutLinks, back) {
 			links = append(links, back)
 		}
 	}
-	passing, err := s.passing(links)
+	passing, err := s.probeLinks(links)
 	if err != nil {
 		return false, "", err
 	}
 	for i, l := range links {
-		if cut := i < len(s.links); passing[i] == cut {
+		if cut := i < len(s.cutLinks); passing[i] == cut {
 			return false, fmt.Sprintf("%v is to be cut: %t, packets pass: %t", l, cut, passing[i]), nil
 		}
 	}
-	return true, fmt.Sprintf("no packet passes %v", s.links), nil
+	return true, fmt.Sprintf("no packet passes %v", s.cutLinks), nil
 }

@@ -20,16 +20,16 @@ type Repairs interface {
 }
 
 const (
-	flippedBytes = 4 << 10 // large enough to be stored apart from its key
-	flipAttempts = 64      // keys that are written until the node has a copy of one
+	flippedValueBytes = 4 << 10 // large enough to be stored apart from its key
+	flipAttempts      = 64      // keys that are written until the node has a copy of one
 )
 
-// flipEverywhere flips a bit in a value on every running node, each in another key, and one in a table of the first node.
+// flipBitsOnAllNodes flips a bit in a value on every running node, each in another key, and one in a table of the first node.
 // Clients must read the right values, and every node must repair itself with the store that it has. A node drops its history
 // with a damaged log file. Here all replicas do so at once, so a watch that resumes may get a reset.
-func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
-	s.allowResets()
-	nodes, repairs := s.well(s.config.Cluster.Nodes()), s.config.Repairs
+func flipBitsOnAllNodes(ctx context.Context, s *activeFault) ([]string, error) {
+	s.allowWatchResets()
+	nodes, repairs := s.withoutDegradedNode(s.config.Cluster.Nodes()), s.config.Repairs
 	written, before := make(map[string][]byte), make(map[string]uint64)
 	for _, id := range nodes {
 		var err error
@@ -41,11 +41,11 @@ func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
 		}
 	}
 	if where, err := s.config.Disks.FlipTable(s.plan.Nodes[0], s.random.IntN); err == nil {
-		s.where = append(s.where, where)
+		s.evidence = append(s.evidence, where)
 	} else if !errors.Is(err, ErrNothingThere) {
 		return nodes, err
 	}
-	if err := errors.Join(s.readFlipped(ctx, written), repairs.Check(ctx)); err != nil {
+	if err := errors.Join(s.verifyFlippedKeys(ctx, written), repairs.Check(ctx)); err != nil {
 		return nodes, err
 	}
 	for _, id := range nodes {
@@ -53,14 +53,14 @@ func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
 			return nodes, errors.Join(fmt.Errorf("%s has repaired nothing", id), err)
 		}
 	}
-	s.proven("all %d nodes have repaired themselves", len(nodes))
+	s.markEffectProven("all %d nodes have repaired themselves", len(nodes))
 	return nodes, nil
 }
 
 // flipNewValue writes new keys until the node has a copy of one, and damages that copy.
-func (s *strike) flipNewValue(ctx context.Context, id string, written map[string][]byte) error {
+func (s *activeFault) flipNewValue(ctx context.Context, id string, written map[string][]byte) error {
 	for range flipAttempts {
-		key, value := fmt.Sprintf("flipped/%016x", rand.Uint64()), make([]byte, flippedBytes)
+		key, value := fmt.Sprintf("flipped/%016x", rand.Uint64()), make([]byte, flippedValueBytes)
 		for i := range value {
 			value[i] = byte(rand.Uint32())
 		}
@@ -69,14 +69,14 @@ func (s *strike) flipNewValue(ctx context.Context, id string, written map[string
 		}
 		written[key] = value
 		if where, err := s.config.Repairs.FlipValue(id, value, s.random.IntN); !errors.Is(err, ErrNothingThere) {
-			s.where = append(s.where, where)
+			s.evidence = append(s.evidence, where)
 			return err
 		}
 	}
 	return fmt.Errorf("%s has a copy of none of %d new keys", id, flipAttempts)
 }
 
-func (s *strike) readFlipped(ctx context.Context, written map[string][]byte) error {
+func (s *activeFault) verifyFlippedKeys(ctx context.Context, written map[string][]byte) error {
 	for key, value := range written {
 		got, err := s.config.Store.Get(ctx, key)
 		if err != nil {
@@ -89,12 +89,12 @@ func (s *strike) readFlipped(ctx context.Context, written map[string][]byte) err
 	return nil
 }
 
-// repairedOrReplaced proves that the target has repaired damage since its start, or has returned with a new store.
-func repairedOrReplaced(ctx context.Context, s *strike) (bool, string, error) {
+// checkRepairedOrReplaced proves that the target has repaired damage since its start, or has returned with a new store.
+func checkRepairedOrReplaced(ctx context.Context, s *activeFault) (bool, string, error) {
 	if s.config.Repairs != nil {
 		if count, err := s.config.Repairs.Repaired(ctx, s.targets[0]); err == nil && count > 0 {
 			return true, s.targets[0] + " has repaired the damage", nil
 		}
 	}
-	return storeChanged(ctx, s)
+	return checkStoreReplaced(ctx, s)
 }

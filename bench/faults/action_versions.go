@@ -13,45 +13,45 @@ type Versions interface {
 	RaiseVersions(ctx context.Context, chosen func(partition uint32) bool) (raised int, err error)
 }
 
-// resetsFor is how long after a fault a watch may still get the reset that it causes.
-const resetsFor = 30 * time.Second
+// watchResetGracePeriod is how long after a fault a watch may still get the reset that it causes.
+const watchResetGracePeriod = 30 * time.Second
 
-// allowResets accepts resets of watches until resetsFor after endResets.
-func (s *strike) allowResets() { s.load.AllowResets(true) }
+// allowWatchResets accepts resets of watches until watchResetGracePeriod after disallowWatchResets.
+func (s *activeFault) allowWatchResets() { s.load.AllowResets(true) }
 
-func endResets(_ context.Context, s *strike) error {
+func disallowWatchResets(_ context.Context, s *activeFault) error {
 	s.load.AllowResets(false)
 	return nil
 }
 
 // AllowResets says whether a fault drops the history of watches now. The checks accept their resets until 30 s after its end.
 func (l *Load) AllowResets(allowed bool) {
-	until := l.shared.clock.Now() + resetsFor
+	until := l.env.clock.Now() + watchResetGracePeriod
 	if allowed {
 		until = math.MaxInt64
 	}
-	l.shared.resetsUntil.Store(int64(until))
+	l.env.watchResetsAllowedUntil.Store(int64(until))
 }
 
-var versionActions = map[Kind]action{
+var versionActions = map[Kind]faultAction{
 	RaisedVersions: {
-		begin: beginRaise,
-		end: func(ctx context.Context, s *strike) error {
-			return errors.Join(endResets(ctx, s), s.startEnded(s.targets))
+		inject: injectRaisedVersions,
+		heal: func(ctx context.Context, s *activeFault) error {
+			return errors.Join(disallowWatchResets(ctx, s), s.restartExited(s.targets))
 		},
 	},
 }
 
-// beginRaise raises the versions of a quarter of the partitions. With probability 1/2, it then kills a node, which is the only
+// injectRaisedVersions raises the versions of a quarter of the partitions. With probability 1/2, it then kills a node, which is the only
 // in-sync replica of some of them.
-func beginRaise(ctx context.Context, s *strike) ([]string, error) {
-	s.allowResets()
+func injectRaisedVersions(ctx context.Context, s *activeFault) ([]string, error) {
+	s.allowWatchResets()
 	quarter := s.random.Uint32N(4)
 	raised, err := s.config.Versions.RaiseVersions(ctx, func(partition uint32) bool { return partition%4 == quarter })
 	if err != nil || raised == 0 {
 		return nil, err
 	}
-	s.proven("the versions of %d partitions were raised", raised)
+	s.markEffectProven("the versions of %d partitions were raised", raised)
 	if s.random.IntN(2) == 0 {
 		return nil, nil
 	}

@@ -47,9 +47,9 @@ func TestRegistersAudited(t *testing.T) {
 					value := bench.AppendValue(nil, []byte("r"), test.there.value, registerValueBytes)
 					store.entries["r"] = fakeEntry{value: value, version: test.there.version}
 				}
-				r := newRegisters(&shared{store: store, config: LoadConfig{}.withDefaults()}, rand.New(rand.NewPCG(1, 1)))
-				r.auditOne(t.Context(), endOf(&registerKey{name: "r", history: test.history}))
-				require.Equal(t, test.wrong, r.final.result().Violations > 0, "%v", r.final.result().Findings)
+				r := newRegisterWorkload(&workloadEnv{store: store, config: LoadConfig{}.withDefaults()}, rand.New(rand.NewPCG(1, 1)))
+				r.auditOne(t.Context(), summarizeRegister(&registerKey{name: "r", history: test.history}))
+				require.Equal(t, test.wrong, r.finalStateCheck.result().Violations > 0, "%v", r.finalStateCheck.result().Findings)
 			})
 		})
 	}
@@ -91,18 +91,18 @@ func TestExpiredKeysAudited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newFakeStore(flaw{})
 		audit := func(s Store, c *expiringClient) Verdict {
-			w := newExpiring(&shared{store: s, clock: NewClock(), tally: newTally(), config: LoadConfig{}.withDefaults()}, rand.New(rand.NewPCG(1, 1)))
-			c.w, w.all = w, []*expiringClient{c}
+			w := newExpiryWorkload(&workloadEnv{store: s, clock: NewClock(), opCounter: newOpCounter(), config: LoadConfig{}.withDefaults()}, rand.New(rand.NewPCG(1, 1)))
+			c.workload, w.allClients = w, []*expiringClient{c}
 			w.audit(t.Context())
-			return w.gone.result()
+			return w.staysExpiredCheck.result()
 		}
-		seenGone := func() *expiringClient { return &expiringClient{past: []string{"gone"}} }
+		seenGone := func() *expiringClient { return &expiringClient{expiredKeys: []string{"gone"}} }
 		require.Zero(t, audit(store, seenGone()).Violations)
 		require.NotZero(t, audit(unreadable{store}, seenGone()).Violations, "unreadable")
 
 		// The audit also covers a key that was seen absent just before the load ended.
 		store.entries["back"] = fakeEntry{value: []byte("v"), version: 3}
-		live := &expiringClient{live: []*expiringKey{{name: "back", ttl: time.Second, looks: 1}, {name: "unseen"}}}
+		live := &expiringClient{liveKeys: []*expiringKey{{name: "back", ttl: time.Second, absentReads: 1}, {name: "unseen"}}}
 		require.EqualValues(t, 1, audit(store, live).Violations)
 	})
 }

@@ -13,70 +13,70 @@ type Backups interface {
 	BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error)
 }
 
-// backupPause is the shortest time between two backups.
-const backupPause = time.Second
+// minBackupInterval is the shortest time between two backups.
+const minBackupInterval = time.Second
 
-// bankBackups takes one backup after the other, and checks the bank's total in each. A fault may make a backup fail.
-type bankBackups struct {
-	bank    *transfers
-	backups Backups
-	same    *findings
+// backupWorkload takes one backup after the other, and checks the bank's total in each. A fault may make a backup fail.
+type backupWorkload struct {
+	bank              *transferWorkload
+	backups           Backups
+	totalBalanceCheck *checkRecorder
 
-	next      time.Duration // when the next backup may begin
-	failures  int
-	lastError error
+	nextBackupAt time.Duration // when the next backup may begin
+	failures     int
+	lastError    error
 }
 
-func newBankBackups(bank *transfers, backups Backups) *bankBackups {
-	return &bankBackups{
+func newBackupWorkload(bank *transferWorkload, backups Backups) *backupWorkload {
+	return &backupWorkload{
 		bank: bank, backups: backups,
-		same: newFindings("accounts have the same total in every restored backup", "backups"),
+		totalBalanceCheck: newCheckRecorder("accounts have the same total in every restored backup", "backups"),
 	}
 }
 
-func (w *bankBackups) clients() []client { return []client{w} }
+func (w *backupWorkload) clients() []client { return []client{w} }
 
 // step takes a backup if one is due. Backups run at most half of the time, so that large ones leave room for the load.
-func (w *bankBackups) step(ctx context.Context) {
+func (w *backupWorkload) step(ctx context.Context) {
 	began := w.bank.clock.Now()
-	if began < w.next || !w.bank.opened.Load() {
+	if began < w.nextBackupAt || !w.bank.accountsExist.Load() {
 		return
 	}
-	if err := w.check(ctx); err != nil {
+	if err := w.backUpAndVerify(ctx); err != nil {
 		w.failures, w.lastError = w.failures+1, err
 	}
 	now := w.bank.clock.Now()
-	w.next = now + max(backupPause, now-began)
+	w.nextBackupAt = now + max(minBackupInterval, now-began)
 }
 
-func (w *bankBackups) check(ctx context.Context) error {
+func (w *backupWorkload) backUpAndVerify(ctx context.Context) error {
 	values, err := w.backups.BackUpAndRestore(ctx, w.bank.prefix)
 	if err != nil {
 		return err
 	}
-	w.same.checked(1)
+	w.totalBalanceCheck.addChecked(1)
 	found := make([]Answer, len(w.bank.keys))
 	for i, key := range w.bank.keys {
 		found[i].Value = []byte(values[key])
 	}
 	if _, err := balancesOf(found); err != nil {
-		w.same.violation("the backup that ended at %v: %v", ms(w.bank.clock.Now()), err)
+		w.totalBalanceCheck.addViolation("the backup that ended at %v: %v", roundToMillis(w.bank.clock.Now()), err)
 	}
 	return nil
 }
 
 // audit takes a last backup, which must succeed.
-func (w *bankBackups) audit(ctx context.Context) {
-	if !w.bank.opened.Load() {
+func (w *backupWorkload) audit(ctx context.Context) {
+	if !w.bank.accountsExist.Load() {
 		return
 	}
-	if err := w.check(ctx); err != nil {
-		w.same.violation("the backup after healing has failed: %v", err)
+	if err := w.backUpAndVerify(ctx); err != nil {
+		w.totalBalanceCheck.addViolation("the backup after healing has failed: %v", err)
 	}
 }
 
-func (w *bankBackups) verdicts() []Verdict {
-	v := w.same.result()
+func (w *backupWorkload) verdicts() []Verdict {
+	v := w.totalBalanceCheck.result()
 	if w.failures > 0 {
 		v.Note = fmt.Sprintf("%d more backups failed during faults, the last with: %.300v", w.failures, w.lastError)
 	}

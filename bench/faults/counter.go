@@ -11,128 +11,128 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// counters adds 1 to hot counters.
-type counters struct {
-	*shared
-	hot     []*counter
-	total   atomic.Uint64 // acknowledged increments
-	numbers *findings
-	sum     *findings
+// counterWorkload adds 1 to hot counters.
+type counterWorkload struct {
+	*workloadEnv
+	hotCounters     []*counter
+	ackedIncrements atomic.Uint64 // acknowledged increments
+	monotonicCheck  *checkRecorder
+	sumCheck        *checkRecorder
 }
 
 // counter is one counter and the answers so far.
 type counter struct {
 	name string
 
-	mu           sync.Mutex
-	given        map[int64]struct{} // numbers that increments returned
-	highest      int64              // highest of these numbers
-	acknowledged int64
-	unknown      int64
+	mu               sync.Mutex
+	returnedValues   map[int64]struct{} // numbers that increments returned
+	maxReturnedValue int64              // highest of these numbers
+	ackedIncrements  int64
+	unknownOutcomes  int64
 }
 
-func newCounters(s *shared) *counters {
-	w := &counters{
-		shared: s, numbers: newFindings("an increment's number is new and above those before", "increments"),
-		sum: newFindings("a counter is the sum of its increments", "increments"),
+func newCounterWorkload(s *workloadEnv) *counterWorkload {
+	w := &counterWorkload{
+		workloadEnv: s, monotonicCheck: newCheckRecorder("an increment's number is new and above those before", "increments"),
+		sumCheck: newCheckRecorder("a counter is the sum of its increments", "increments"),
 	}
 	for k := range s.config.HotKeys {
-		w.hot = append(w.hot, &counter{name: s.hot(k) + "counter", given: make(map[int64]struct{})})
+		w.hotCounters = append(w.hotCounters, &counter{name: s.hotHashTag(k) + "counter", returnedValues: make(map[int64]struct{})})
 	}
 	return w
 }
 
-func (w *counters) clients() []client {
+func (w *counterWorkload) clients() []client {
 	var all []client
-	for k := range w.hot {
+	for k := range w.hotCounters {
 		for range w.config.Counters {
-			all = append(all, &counterClient{w: w, hot: k})
+			all = append(all, &counterClient{workload: w, hotKeyIndex: k})
 		}
 	}
 	return all
 }
 
 type counterClient struct {
-	w   *counters
-	hot int
+	workload    *counterWorkload
+	hotKeyIndex int
 }
 
 func (c *counterClient) step(ctx context.Context) {
-	w, n := c.w, c.w.hot[c.hot]
-	if w.config.Increments > 0 && w.total.Load() >= w.config.Increments {
+	w, n := c.workload, c.workload.hotCounters[c.hotKeyIndex]
+	if w.config.Increments > 0 && w.ackedIncrements.Load() >= w.config.Increments {
 		return
 	}
 	n.mu.Lock()
-	floor := n.highest
+	floor := n.maxReturnedValue
 	n.mu.Unlock()
 	call := w.clock.Now()
 	a, err := w.store.Increment(ctx, n.name, 1)
-	w.tally.count(kindIncrement, err, call)
+	w.opCounter.record(kindIncrement, err, call)
 	switch outcomeOf(err) {
 	case Failed:
 		return
 	case Unknown:
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.unknown++
+		n.unknownOutcomes++
 		return
 	case OK:
 	}
-	w.gaps.Acknowledged(c.hot, call)
-	w.primaries.answered(w.shared.hot(c.hot), a.Served)
-	w.total.Add(1)
+	w.writeGaps.Acknowledged(c.hotKeyIndex, call)
+	w.primaryChecker.recordPrimaryAnswer(w.workloadEnv.hotHashTag(c.hotKeyIndex), a.Served)
+	w.ackedIncrements.Add(1)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.acknowledged++
-	w.numbers.checked(1)
-	if _, twice := n.given[a.Number]; twice {
-		w.numbers.violation("key %q: %d was answered to two increments", n.name, a.Number)
+	n.ackedIncrements++
+	w.monotonicCheck.addChecked(1)
+	if _, twice := n.returnedValues[a.Number]; twice {
+		w.monotonicCheck.addViolation("key %q: %d was answered to two increments", n.name, a.Number)
 	}
 	if a.Number <= floor {
-		w.numbers.violation("key %q: %d was answered after %d", n.name, a.Number, floor)
+		w.monotonicCheck.addViolation("key %q: %d was answered after %d", n.name, a.Number, floor)
 	}
-	n.given[a.Number] = struct{}{}
-	n.highest = max(n.highest, a.Number)
+	n.returnedValues[a.Number] = struct{}{}
+	n.maxReturnedValue = max(n.maxReturnedValue, a.Number)
 }
 
-func (w *counters) audit(ctx context.Context) {
-	for _, n := range w.hot {
+func (w *counterWorkload) audit(ctx context.Context) {
+	for _, n := range w.hotCounters {
 		w.auditOne(ctx, n)
 	}
 }
 
-func (w *counters) auditOne(ctx context.Context, n *counter) {
-	w.sum.checked(uint64(n.acknowledged))
+func (w *counterWorkload) auditOne(ctx context.Context, n *counter) {
+	w.sumCheck.addChecked(uint64(n.ackedIncrements))
 	a, err := readBack(ctx, w.store, n.name)
 	text := "0"
 	switch {
 	case err == nil:
 		text = strings.TrimSpace(string(a.Value))
 	case kverr.CodeOf(err) != kverr.NotFound:
-		w.sum.violation("key %q: unreadable: %v", n.name, err)
+		w.sumCheck.addViolation("key %q: unreadable: %v", n.name, err)
 		return
 	}
 	have, err := strconv.ParseInt(text, 10, 64)
 	switch {
 	case err != nil:
-		w.sum.violation("key %q: holds %.40q", n.name, text)
-	case have < n.acknowledged:
-		w.sum.violation("key %q: is %d, %d increments were acknowledged", n.name, have, n.acknowledged)
-	case have > n.acknowledged+n.unknown:
-		w.sum.violation("key %q: is %d, %d increments were acknowledged and %d of unknown outcome", n.name, have, n.acknowledged, n.unknown)
-	case have < n.highest:
-		w.sum.violation("key %q: is %d, %d was answered", n.name, have, n.highest)
+		w.sumCheck.addViolation("key %q: holds %.40q", n.name, text)
+	case have < n.ackedIncrements:
+		w.sumCheck.addViolation("key %q: is %d, %d increments were acknowledged", n.name, have, n.ackedIncrements)
+	case have > n.ackedIncrements+n.unknownOutcomes:
+		w.sumCheck.addViolation("key %q: is %d, %d increments were acknowledged and %d of unknown outcome", n.name, have, n.ackedIncrements, n.unknownOutcomes)
+	case have < n.maxReturnedValue:
+		w.sumCheck.addViolation("key %q: is %d, %d was answered", n.name, have, n.maxReturnedValue)
 	}
 }
 
-func (w *counters) verdicts() []Verdict {
-	sum := w.sum.result()
+func (w *counterWorkload) verdicts() []Verdict {
+	sum := w.sumCheck.result()
 	var acknowledged, unknown int64
-	for _, n := range w.hot {
+	for _, n := range w.hotCounters {
 		n.mu.Lock()
-		acknowledged, unknown = acknowledged+n.acknowledged, unknown+n.unknown
+		acknowledged, unknown = acknowledged+n.ackedIncrements, unknown+n.unknownOutcomes
 		n.mu.Unlock()
 	}
 	sum.Note = fmt.Sprintf("%d acknowledged, %d of unknown outcome", acknowledged, unknown)
-	return []Verdict{w.numbers.result(), sum}
+	return []Verdict{w.monotonicCheck.result(), sum}
 }

@@ -72,7 +72,7 @@ func (s *fakeStore) enter(ctx context.Context) error {
 	s.mu.Lock()
 	wait := time.Duration(s.random.IntN(int(4 * time.Millisecond)))
 	s.mu.Unlock()
-	if !pause(ctx, wait) {
+	if !sleep(ctx, wait) {
 		return kverr.As(ctx.Err())
 	}
 	if s.cluster != nil && !s.cluster.serves() {
@@ -310,12 +310,12 @@ func (s *fakeStore) BackUpAndRestore(ctx context.Context, prefix string) (map[st
 	values := make(map[string]string)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range accounts {
+	for i := range accountCount {
 		key := prefix + strconv.Itoa(i)
 		values[key] = string(s.entries[key].value)
 		if s.flaw.tornBackups {
 			s.mu.Unlock()
-			pause(ctx, 20*time.Millisecond)
+			sleep(ctx, 20*time.Millisecond)
 			s.mu.Lock()
 		}
 	}

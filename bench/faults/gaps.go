@@ -10,21 +10,21 @@ import (
 
 // Gaps measures times without an acknowledged write, for each key and over all keys.
 type Gaps struct {
-	clock Clock
-	mu    sync.Mutex
-	last  []time.Duration // time of the last acknowledgement, by key
-	marks map[*Mark]struct{}
-	whole *Mark // since NewGaps
+	clock        Clock
+	mu           sync.Mutex
+	lastAckByKey []time.Duration // time of the last acknowledgement, by key
+	activeMarks  map[*Mark]struct{}
+	wholeRunMark *Mark // since NewGaps
 }
 
 // NewGaps starts to measure the keys 0 to keys-1.
 func NewGaps(clock Clock, keys int) *Gaps {
-	g := &Gaps{clock: clock, last: make([]time.Duration, keys), marks: make(map[*Mark]struct{})}
+	g := &Gaps{clock: clock, lastAckByKey: make([]time.Duration, keys), activeMarks: make(map[*Mark]struct{})}
 	now := clock.Now()
-	for i := range g.last {
-		g.last[i] = now
+	for i := range g.lastAckByKey {
+		g.lastAckByKey[i] = now
 	}
-	g.whole = g.Mark()
+	g.wholeRunMark = g.Mark()
 	return g
 }
 
@@ -33,22 +33,22 @@ func (g *Gaps) Acknowledged(key int, call time.Duration) {
 	now := g.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for m := range g.marks {
-		m.acknowledged(key, g.last[key], call, now)
+	for m := range g.activeMarks {
+		m.recordAck(key, g.lastAckByKey[key], call, now)
 	}
-	g.last[key] = now
+	g.lastAckByKey[key] = now
 }
 
 // Mark is a measurement of gaps that starts at one moment. The caller must call End.
 type Mark struct {
-	gaps    *Gaps
-	from    time.Duration
-	longest []time.Duration // longest time since from without an acknowledgement, by key
-	first   []time.Duration // first acknowledgement of a write sent after from, by key; 0: none yet
-	any     time.Duration   // last acknowledgement of any key
-	overall time.Duration   // longest time without an acknowledgement of any key
-	missing int             // keys without an entry in first
-	all     chan struct{}   // closed when missing is 0
+	gaps              *Gaps
+	startedAt         time.Duration
+	longestGapByKey   []time.Duration // longest time since from without an acknowledgement, by key
+	firstAckByKey     []time.Duration // first acknowledgement of a write sent after from, by key; 0: none yet
+	lastAckOfAnyKey   time.Duration   // last acknowledgement of any key
+	longestOverallGap time.Duration   // longest time without an acknowledgement of any key
+	unackedKeys       int             // keys without an entry in first
+	allKeysAcked      chan struct{}   // closed when missing is 0
 }
 
 // Mark starts a measurement now.
@@ -57,29 +57,29 @@ func (g *Gaps) Mark() *Mark {
 	defer g.mu.Unlock()
 	now := g.clock.Now()
 	m := &Mark{
-		gaps: g, from: now, longest: make([]time.Duration, len(g.last)), first: make([]time.Duration, len(g.last)),
-		any: now, missing: len(g.last), all: make(chan struct{}),
+		gaps: g, startedAt: now, longestGapByKey: make([]time.Duration, len(g.lastAckByKey)), firstAckByKey: make([]time.Duration, len(g.lastAckByKey)),
+		lastAckOfAnyKey: now, unackedKeys: len(g.lastAckByKey), allKeysAcked: make(chan struct{}),
 	}
-	g.marks[m] = struct{}{}
+	g.activeMarks[m] = struct{}{}
 	return m
 }
 
-// acknowledged requires the mutex of Gaps.
-func (m *Mark) acknowledged(key int, before, call, now time.Duration) {
-	m.longest[key] = max(m.longest[key], now-max(before, m.from))
-	m.overall = max(m.overall, now-m.any)
-	m.any = now
-	if m.first[key] == 0 && call >= m.from {
-		m.first[key] = now
-		m.missing--
-		if m.missing == 0 {
-			close(m.all)
+// recordAck requires the mutex of Gaps.
+func (m *Mark) recordAck(key int, before, call, now time.Duration) {
+	m.longestGapByKey[key] = max(m.longestGapByKey[key], now-max(before, m.startedAt))
+	m.longestOverallGap = max(m.longestOverallGap, now-m.lastAckOfAnyKey)
+	m.lastAckOfAnyKey = now
+	if m.firstAckByKey[key] == 0 && call >= m.startedAt {
+		m.firstAckByKey[key] = now
+		m.unackedKeys--
+		if m.unackedKeys == 0 {
+			close(m.allKeysAcked)
 		}
 	}
 }
 
 // All returns a channel that closes once every key has an acknowledged write that was sent after the mark.
-func (m *Mark) All() <-chan struct{} { return m.all }
+func (m *Mark) All() <-chan struct{} { return m.allKeysAcked }
 
 // GapReport is the result of a Mark.
 type GapReport struct {
@@ -96,19 +96,19 @@ func (m *Mark) End() GapReport {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := g.clock.Now()
-	delete(g.marks, m)
-	longest := slices.Clone(m.longest)
+	delete(g.activeMarks, m)
+	longest := slices.Clone(m.longestGapByKey)
 	for key := range longest {
-		longest[key] = max(longest[key], now-max(g.last[key], m.from))
+		longest[key] = max(longest[key], now-max(g.lastAckByKey[key], m.startedAt))
 	}
-	r := GapReport{Overall: max(m.overall, now-m.any)}
+	r := GapReport{Overall: max(m.longestOverallGap, now-m.lastAckOfAnyKey)}
 	for key, d := range longest {
 		if d > r.Longest {
 			r.Longest, r.Key = d, key
 		}
 	}
-	if m.missing == 0 {
-		r.First = slices.Max(m.first) - m.from
+	if m.unackedKeys == 0 {
+		r.First = slices.Max(m.firstAckByKey) - m.startedAt
 	}
 	r.Median = stats.Median(longest)
 	return r

@@ -11,37 +11,37 @@ import (
 // Inferring Isolation Anomalies from Experimental Observations" (2020). Each element is unique, so a list shows the order of
 // its writes, and a read shows which writes came before it. If the resulting dependencies have a cycle, no serial order exists.
 
-// access is what a transaction did with one list.
-type access struct {
-	key     int
-	read    []int // the elements that it saw, or on which its condition depends
-	appends bool
+// listAccess is what a transaction did with one list.
+type listAccess struct {
+	key          int
+	elementsRead []int // the elements that it saw, or on which its condition depends
+	isAppend     bool
 }
 
 // transaction is one request of a history. A request for a single key is a transaction with one access.
 type transaction struct {
-	id        int // unique in its history; also the element that it appends
-	call, ret time.Duration
-	outcome   Outcome
-	accesses  []access
+	id                   int // unique in its history; also the element that it appends
+	callTime, returnTime time.Duration
+	outcome              Outcome
+	accesses             []listAccess
 }
 
 func (t *transaction) String() string {
 	var parts []string
 	for _, a := range t.accesses {
 		verb := "reads"
-		if a.appends {
+		if a.isAppend {
 			verb = "appends to"
 		}
-		parts = append(parts, fmt.Sprintf("%s list %d at length %d", verb, a.key, len(a.read)))
+		parts = append(parts, fmt.Sprintf("%s list %d at length %d", verb, a.key, len(a.elementsRead)))
 	}
-	return fmt.Sprintf("T%d (%v to %v, %s: %s)", t.id, t.call, t.ret, t.outcome, strings.Join(parts, ", "))
+	return fmt.Sprintf("T%d (%v to %v, %s: %s)", t.id, t.callTime, t.returnTime, t.outcome, strings.Join(parts, ", "))
 }
 
 // history is the transactions on one set of lists.
 type history struct {
-	applied []*transaction // acknowledged, or of unknown outcome and seen by another one
-	lists   map[int][]int  // by key: the longest known contents
+	appliedTxns []*transaction // acknowledged, or of unknown outcome and seen by another one
+	lists       map[int][]int  // by key: the longest known contents
 }
 
 // newHistory finds the applied transactions and the contents of the lists. It returns an error if the lists alone prove a
@@ -52,7 +52,7 @@ func newHistory(all []*transaction) (*history, error) {
 	for _, t := range all {
 		byID[t.id] = t
 		for _, a := range t.accesses {
-			for _, element := range a.read {
+			for _, element := range a.elementsRead {
 				seen[element] = true
 			}
 		}
@@ -64,16 +64,16 @@ func newHistory(all []*transaction) (*history, error) {
 		if t.outcome == Failed || t.outcome == Unknown && !seen[t.id] {
 			continue
 		}
-		h.applied = append(h.applied, t)
+		h.appliedTxns = append(h.appliedTxns, t)
 		for _, a := range t.accesses {
-			if err := h.extend(t, a); err != nil {
+			if err := h.extendList(t, a); err != nil {
 				return nil, err
 			}
 		}
 	}
 	for key, list := range h.lists {
 		for place, element := range list {
-			wrote := func(a access) bool { return a.appends && a.key == key && len(a.read) == place }
+			wrote := func(a listAccess) bool { return a.isAppend && a.key == key && len(a.elementsRead) == place }
 			if t := byID[element]; t == nil || !slices.ContainsFunc(t.accesses, wrote) {
 				return nil, fmt.Errorf("list %d has element %d at index %d, where no transaction has put it", key, element, place)
 			}
@@ -82,10 +82,10 @@ func newHistory(all []*transaction) (*history, error) {
 	return h, nil
 }
 
-// extend adds the contents that an access shows. Of any two contents of a list, one must continue the other.
-func (h *history) extend(t *transaction, a access) error {
-	contents, known := a.read, h.lists[a.key]
-	if a.appends {
+// extendList adds the contents that an access shows. Of any two contents of a list, one must continue the other.
+func (h *history) extendList(t *transaction, a listAccess) error {
+	contents, known := a.elementsRead, h.lists[a.key]
+	if a.isAppend {
 		contents = append(slices.Clip(contents), t.id)
 	}
 	for i := range min(len(contents), len(known)) {
@@ -101,26 +101,26 @@ func (h *history) extend(t *transaction, a access) error {
 
 // dependency says that a transaction precedes another one in every valid serial order.
 type dependency struct {
-	from, to int // indexes in history.applied
-	why      string
+	from, to int // indexes in history.appliedTxns
+	reason   string
 }
 
 // dependencies returns the dependencies that start at each applied transaction. Every append also reads its list, so the
 // order of two writes needs no dependency of its own.
 func (h *history) dependencies() [][]dependency {
-	index := make(map[int]int, len(h.applied))
-	for i, t := range h.applied {
+	index := make(map[int]int, len(h.appliedTxns))
+	for i, t := range h.appliedTxns {
 		index[t.id] = i
 	}
-	graph := make([][]dependency, len(h.applied))
+	graph := make([][]dependency, len(h.appliedTxns))
 	add := func(from, to int, why string) {
 		if from != to {
 			graph[from] = append(graph[from], dependency{from, to, why})
 		}
 	}
-	for i, t := range h.applied {
+	for i, t := range h.appliedTxns {
 		for _, a := range t.accesses {
-			list, n := h.lists[a.key], len(a.read)
+			list, n := h.lists[a.key], len(a.elementsRead)
 			if n > 0 {
 				add(index[list[n-1]], i, "wrote what was read by")
 			}
@@ -129,19 +129,19 @@ func (h *history) dependencies() [][]dependency {
 			}
 		}
 	}
-	for i, t := range h.applied {
+	for i, t := range h.appliedTxns {
 		if t.outcome == Unknown { // it may have been applied at any later time
 			continue
 		}
 		// Only successors that begin before the first of them ends need a dependency. The others follow that one.
 		firstEnd := time.Duration(1<<63 - 1)
-		for _, later := range h.applied {
-			if t.ret < later.call && later.outcome == OK {
-				firstEnd = min(firstEnd, later.ret)
+		for _, later := range h.appliedTxns {
+			if t.returnTime < later.callTime && later.outcome == OK {
+				firstEnd = min(firstEnd, later.returnTime)
 			}
 		}
-		for j, later := range h.applied {
-			if t.ret < later.call && later.call <= firstEnd {
+		for j, later := range h.appliedTxns {
+			if t.returnTime < later.callTime && later.callTime <= firstEnd {
 				add(i, j, "ended before the start of")
 			}
 		}
@@ -152,19 +152,19 @@ func (h *history) dependencies() [][]dependency {
 // checkCycles returns an error that describes a cycle of dependencies, if there is one.
 func (h *history) checkCycles() error {
 	graph := h.dependencies()
-	start, found := onCycle(graph)
+	start, found := findVertexOnCycle(graph)
 	if !found {
 		return nil
 	}
 	var text strings.Builder
 	for _, d := range shortestCycle(graph, start) {
-		fmt.Fprintf(&text, "\n\t%v %s T%d", h.applied[d.from], d.why, h.applied[d.to].id)
+		fmt.Fprintf(&text, "\n\t%v %s T%d", h.appliedTxns[d.from], d.reason, h.appliedTxns[d.to].id)
 	}
 	return fmt.Errorf("no serial order exists:%s", text.String())
 }
 
-// onCycle returns a transaction that is part of a cycle.
-func onCycle(graph [][]dependency) (int, bool) {
+// findVertexOnCycle returns a transaction that is part of a cycle.
+func findVertexOnCycle(graph [][]dependency) (int, bool) {
 	entered, left := make([]bool, len(graph)), make([]bool, len(graph))
 	var visit func(i int) (int, bool)
 	visit = func(i int) (int, bool) {

@@ -7,12 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestHistoriesAreJudged(t *testing.T) {
+func TestHistoriesAreChecked(t *testing.T) {
 	const x, y = 0, 1
-	reads := func(key int, list ...int) access { return access{key: key, read: list} }
-	appendsTo := func(key int, list ...int) access { return access{key: key, read: list, appends: true} }
-	txn := func(id int, call, ret time.Duration, o Outcome, accesses ...access) *transaction {
-		return &transaction{id: id, call: call, ret: ret, outcome: o, accesses: accesses}
+	reads := func(key int, list ...int) listAccess { return listAccess{key: key, elementsRead: list} }
+	appendsTo := func(key int, list ...int) listAccess { return listAccess{key: key, elementsRead: list, isAppend: true} }
+	txn := func(id int, call, ret time.Duration, o Outcome, accesses ...listAccess) *transaction {
+		return &transaction{id: id, callTime: call, returnTime: ret, outcome: o, accesses: accesses}
 	}
 	both := txn(1, 0, 10, OK, appendsTo(x), appendsTo(y))
 	unknown := txn(1, 0, 10, Unknown, appendsTo(x), appendsTo(y))

@@ -10,61 +10,61 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// inserts writes new keys, each once and only if absent. After healing, an acknowledged key must be present with its
+// insertWorkload writes new keys, each once and only if absent. After healing, an acknowledged key must be present with its
 // bytes and version. A refused key must be absent.
-type inserts struct {
-	*shared
-	all      []*insertClient
-	accepted *findings
-	final    *findings
+type insertWorkload struct {
+	*workloadEnv
+	allClients      []*insertClient
+	noConflictCheck *checkRecorder
+	finalStateCheck *checkRecorder
 }
 
 // insertClient owns the keys PREFIXinsert/NUMBER/0, 1, …
 type insertClient struct {
-	w      *inserts
-	number int
+	workload *insertWorkload
+	id       int
 
-	mu   sync.Mutex
-	done []acked.Write
+	mu           sync.Mutex
+	writeResults []acked.Write
 }
 
 const insertValueBytes = 128
 
-func newInserts(s *shared) *inserts {
-	w := &inserts{
-		shared: s, accepted: newFindings("an insert meets no other", "inserts"),
-		final: newFindings("acknowledged inserts are there after healing, refused ones are not", "keys"),
+func newInsertWorkload(s *workloadEnv) *insertWorkload {
+	w := &insertWorkload{
+		workloadEnv: s, noConflictCheck: newCheckRecorder("an insert meets no other", "inserts"),
+		finalStateCheck: newCheckRecorder("acknowledged inserts are there after healing, refused ones are not", "keys"),
 	}
 	for n := range s.config.Inserts {
-		w.all = append(w.all, &insertClient{w: w, number: n})
+		w.allClients = append(w.allClients, &insertClient{workload: w, id: n})
 	}
 	return w
 }
 
-func (w *inserts) clients() []client {
-	all := make([]client, len(w.all))
-	for i, c := range w.all {
+func (w *insertWorkload) clients() []client {
+	all := make([]client, len(w.allClients))
+	for i, c := range w.allClients {
 		all[i] = c
 	}
 	return all
 }
 
 func (c *insertClient) key(i int) string {
-	return fmt.Sprintf("%sinsert/%d/%d", c.w.config.Prefix, c.number, i)
+	return fmt.Sprintf("%sinsert/%d/%d", c.workload.config.Prefix, c.id, i)
 }
 
 func (c *insertClient) value(i int) []byte {
-	return bench.AppendValue(nil, []byte(c.key(i)), uint64(i), c.w.config.valueBytes(uint64(i), insertValueBytes, insertSizes))
+	return bench.AppendValue(nil, []byte(c.key(i)), uint64(i), c.workload.config.valueBytes(uint64(i), insertValueBytes, insertSizes))
 }
 
 func (c *insertClient) step(ctx context.Context) {
-	i := len(c.done) // only this client appends
+	i := len(c.writeResults) // only this client appends
 	absent := uint64(0)
-	call := c.w.clock.Now()
-	a, err := c.w.store.Put(ctx, c.key(i), c.value(i), PutOptions{IfVersion: &absent})
-	c.w.tally.count(kindInsert, err, call)
-	c.w.accepted.checked(1)
-	result := acked.Write{Outcome: acked.Acknowledged, Version: a.Version, Only: true}
+	call := c.workload.clock.Now()
+	a, err := c.workload.store.Put(ctx, c.key(i), c.value(i), PutOptions{IfVersion: &absent})
+	c.workload.opCounter.record(kindInsert, err, call)
+	c.workload.noConflictCheck.addChecked(1)
+	result := acked.Write{Outcome: acked.Acknowledged, Version: a.Version, WrittenOnce: true}
 	switch outcomeOf(err) {
 	case Failed:
 		result = acked.Write{Outcome: acked.Refused}
@@ -75,38 +75,40 @@ func (c *insertClient) step(ctx context.Context) {
 	if kverr.CodeOf(err) == kverr.PreconditionFailed {
 		// Only this client writes the key, and it sent one request. So the key holds this client's own write, which the
 		// cluster applied and then retried.
-		c.w.accepted.violation("key %q: the only insert of it was refused, the key is at version %d", c.key(i), kverr.As(err).Version)
+		c.workload.noConflictCheck.addViolation("key %q: the only insert of it was refused, the key is at version %d", c.key(i), kverr.As(err).Version)
 		result.Outcome = acked.Unknown
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.done = append(c.done, result)
+	c.writeResults = append(c.writeResults, result)
 }
 
-func (w *inserts) audit(ctx context.Context) {
-	reading := newWorkers(auditWorkers)
-	for _, c := range w.all {
-		for i, result := range c.done {
-			reading.do(func() { w.auditOne(ctx, c.key(i), c.value(i), result) })
+func (w *insertWorkload) audit(ctx context.Context) {
+	reading := newWorkerPool(auditWorkers)
+	for _, c := range w.allClients {
+		for i, result := range c.writeResults {
+			reading.submit(func() { w.auditOne(ctx, c.key(i), c.value(i), result) })
 		}
 	}
 	reading.wait()
 }
 
-func (w *inserts) auditOne(ctx context.Context, key string, want []byte, was acked.Write) {
-	w.final.checked(1)
+func (w *insertWorkload) auditOne(ctx context.Context, key string, want []byte, was acked.Write) {
+	w.finalStateCheck.addChecked(1)
 	a, err := readBack(ctx, w.store, key)
-	found := acked.Found{Absent: kverr.CodeOf(err) == kverr.NotFound, Version: a.Version}
+	found := acked.ReadResult{Absent: kverr.CodeOf(err) == kverr.NotFound, Version: a.Version}
 	if err != nil && !found.Absent { // whatever the outcome was: the cluster has healed
-		w.final.violation("key %q: unreadable: %v", key, err)
+		w.finalStateCheck.addViolation("key %q: unreadable: %v", key, err)
 		return
 	}
 	if string(a.Value) != string(want) {
-		found.Wrong = fmt.Errorf("%d bytes that are not those written", len(a.Value))
+		found.ValueErr = fmt.Errorf("%d bytes that are not those written", len(a.Value))
 	}
-	if _, why := acked.Judge(was, found); why != "" {
-		w.final.violation("key %q: %s", key, why)
+	if _, why := acked.Classify(was, found); why != "" {
+		w.finalStateCheck.addViolation("key %q: %s", key, why)
 	}
 }
 
-func (w *inserts) verdicts() []Verdict { return []Verdict{w.accepted.result(), w.final.result()} }
+func (w *insertWorkload) verdicts() []Verdict {
+	return []Verdict{w.noConflictCheck.result(), w.finalStateCheck.result()}
+}

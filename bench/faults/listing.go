@@ -16,164 +16,164 @@ type Lister interface {
 	List(ctx context.Context, prefix, cursor string) (keys []string, next string, err error)
 }
 
-// levelLister is a Lister that can list folders. A page has its keys and folders in one order.
-type levelLister interface {
-	listLevel(ctx context.Context, prefix, separator, cursor string) (entries []string, next string, err error)
+// folderLister is a Lister that can list folders. A page has its keys and folders in one order.
+type folderLister interface {
+	listWithFolders(ctx context.Context, prefix, separator, cursor string) (entries []string, next string, err error)
 }
 
-// listedSeparator groups the numbered keys into folders of 1, 10 and 100 keys.
-const listedSeparator = "1"
+// folderSeparator groups the numbered keys into folders of 1, 10 and 100 keys.
+const folderSeparator = "1"
 
-// tooOld reports whether a cluster has refused a parameter that its release or level lacks.
-func tooOld(err error) bool {
+// isUnsupportedByCluster reports whether a cluster has refused a parameter that its release or level lacks.
+func isUnsupportedByCluster(err error) bool {
 	return kverr.CodeOf(err) == kverr.UpgradeFirst || err != nil && strings.Contains(err.Error(), "unknown query parameter")
 }
 
-// listings writes keys that never change, and then lists them again and again. Every listing must have each key once, in
+// listingWorkload writes keys that never change, and then lists them again and again. Every listing must have each key once, in
 // order. Each page is a step of its own, so faults happen between the pages.
-type listings struct {
-	*shared
-	lister Lister
-	all    []*listingClient
-	whole  *findings
+type listingWorkload struct {
+	*workloadEnv
+	lister            Lister
+	allClients        []*listingClient
+	completenessCheck *checkRecorder
 }
 
 // listingClient owns the keys PREFIXlisted/NUMBER/0000, 0001, …
 type listingClient struct {
-	w       *listings
-	number  int
-	written int
-	cursor  string
-	seen    []string // by the listing in progress
-	folders bool     // that listing has a separator, as every second one does
+	workload      *listingWorkload
+	id            int
+	keysWritten   int
+	cursor        string
+	listedEntries []string // by the listing in progress
+	withFolders   bool     // that listing has a separator, as every second one does
 }
 
 const (
-	listedKeys = 200
-	levelEvery = 25 // writes between two listings with folders, so that short runs have some
+	keysPerListing         = 200
+	writesPerFolderListing = 25 // writes between two listings with folders, so that short runs have some
 )
 
-func newListings(s *shared, lister Lister) *listings {
-	w := &listings{shared: s, lister: lister, whole: newFindings("a listing has every key once, in order", "listings")}
+func newListingWorkload(s *workloadEnv, lister Lister) *listingWorkload {
+	w := &listingWorkload{workloadEnv: s, lister: lister, completenessCheck: newCheckRecorder("a listing has every key once, in order", "listings")}
 	for n := range s.config.Listings {
-		w.all = append(w.all, &listingClient{w: w, number: n})
+		w.allClients = append(w.allClients, &listingClient{workload: w, id: n})
 	}
 	return w
 }
 
-func (w *listings) clients() []client {
-	all := make([]client, len(w.all))
-	for i, c := range w.all {
+func (w *listingWorkload) clients() []client {
+	all := make([]client, len(w.allClients))
+	for i, c := range w.allClients {
 		all[i] = c
 	}
 	return all
 }
 
 func (c *listingClient) prefix() string {
-	return fmt.Sprintf("%slisted/%d/", c.w.config.Prefix, c.number)
+	return fmt.Sprintf("%slisted/%d/", c.workload.config.Prefix, c.id)
 }
 
 func (c *listingClient) key(i int) string { return fmt.Sprintf("%s%04d", c.prefix(), i) }
 
 func (c *listingClient) step(ctx context.Context) {
-	if lister, ok := c.w.lister.(levelLister); ok && c.folders {
-		c.pageOfLevel(ctx, lister)
+	if lister, ok := c.workload.lister.(folderLister); ok && c.withFolders {
+		c.readFolderPage(ctx, lister)
 		return
 	}
-	if c.written == listedKeys {
-		_ = c.page(ctx) // counted; the next step tries again
+	if c.keysWritten == keysPerListing {
+		_ = c.readPage(ctx) // counted; the next step tries again
 		return
 	}
-	call := c.w.clock.Now()
-	_, err := c.w.store.Put(ctx, c.key(c.written), []byte("listed"), PutOptions{})
-	c.w.tally.count(kindPut, err, call)
+	call := c.workload.clock.Now()
+	_, err := c.workload.store.Put(ctx, c.key(c.keysWritten), []byte("listed"), PutOptions{})
+	c.workload.opCounter.record(kindPut, err, call)
 	if err == nil {
-		c.written++
-		c.folders = c.written%levelEvery == 0
+		c.keysWritten++
+		c.withFolders = c.keysWritten%writesPerFolderListing == 0
 	}
 }
 
-// page reads the next page, and judges the listing after the last one.
-func (c *listingClient) page(ctx context.Context) error {
-	call := c.w.clock.Now()
-	keys, next, err := c.w.lister.List(ctx, c.prefix(), c.cursor)
-	c.w.tally.count(kindGet, err, call)
+// readPage reads the next page, and judges the listing after the last one.
+func (c *listingClient) readPage(ctx context.Context) error {
+	call := c.workload.clock.Now()
+	keys, next, err := c.workload.lister.List(ctx, c.prefix(), c.cursor)
+	c.workload.opCounter.record(kindGet, err, call)
 	if err != nil {
 		return err
 	}
-	c.seen, c.cursor = append(c.seen, keys...), next
+	c.listedEntries, c.cursor = append(c.listedEntries, keys...), next
 	if next == "" {
-		c.judge()
-		c.seen, c.folders = nil, c.written == listedKeys
+		c.checkListing()
+		c.listedEntries, c.withFolders = nil, c.keysWritten == keysPerListing
 	}
 	return nil
 }
 
-// pageOfLevel is page for a listing with folders.
-func (c *listingClient) pageOfLevel(ctx context.Context, lister levelLister) {
-	call := c.w.clock.Now()
-	entries, next, err := lister.listLevel(ctx, c.prefix(), listedSeparator, c.cursor)
-	if tooOld(err) {
-		c.seen, c.cursor, c.folders = nil, "", false
+// readFolderPage is page for a listing with folders.
+func (c *listingClient) readFolderPage(ctx context.Context, lister folderLister) {
+	call := c.workload.clock.Now()
+	entries, next, err := lister.listWithFolders(ctx, c.prefix(), folderSeparator, c.cursor)
+	if isUnsupportedByCluster(err) {
+		c.listedEntries, c.cursor, c.withFolders = nil, "", false
 		return
 	}
-	c.w.tally.count(kindGet, err, call)
+	c.workload.opCounter.record(kindGet, err, call)
 	if err != nil {
 		return
 	}
-	c.seen, c.cursor = append(c.seen, entries...), next
+	c.listedEntries, c.cursor = append(c.listedEntries, entries...), next
 	if next != "" {
 		return
 	}
-	want := make([]string, c.written)
+	want := make([]string, c.keysWritten)
 	for i := range want {
-		want[i] = c.prefix() + strings.SplitAfter(strings.TrimPrefix(c.key(i), c.prefix()), listedSeparator)[0]
+		want[i] = c.prefix() + strings.SplitAfter(strings.TrimPrefix(c.key(i), c.prefix()), folderSeparator)[0]
 	}
-	c.w.whole.checked(1)
-	if want = slices.Compact(want); !slices.Equal(c.seen, want) {
-		c.w.whole.violation("a listing with a separator has %q instead of %q", c.seen, want)
+	c.workload.completenessCheck.addChecked(1)
+	if want = slices.Compact(want); !slices.Equal(c.listedEntries, want) {
+		c.workload.completenessCheck.addViolation("a listing with a separator has %q instead of %q", c.listedEntries, want)
 	}
-	c.seen, c.folders = nil, false
+	c.listedEntries, c.withFolders = nil, false
 }
 
-func (c *listingClient) judge() {
-	c.w.whole.checked(1)
-	if len(c.seen) == c.written+1 && c.written < listedKeys {
-		c.seen = c.seen[:c.written] // the last write was not acknowledged, and may be there
+func (c *listingClient) checkListing() {
+	c.workload.completenessCheck.addChecked(1)
+	if len(c.listedEntries) == c.keysWritten+1 && c.keysWritten < keysPerListing {
+		c.listedEntries = c.listedEntries[:c.keysWritten] // the last write was not acknowledged, and may be there
 	}
-	for i := range c.written {
-		if i < len(c.seen) && c.seen[i] == c.key(i) {
+	for i := range c.keysWritten {
+		if i < len(c.listedEntries) && c.listedEntries[i] == c.key(i) {
 			continue
 		}
 		got := "the end"
-		if i < len(c.seen) {
-			got = fmt.Sprintf("%q", c.seen[i])
+		if i < len(c.listedEntries) {
+			got = fmt.Sprintf("%q", c.listedEntries[i])
 		}
-		c.w.whole.violation("a listing of %q has %s where %q belongs (in it elsewhere: %t)", c.prefix(), got, c.key(i),
-			slices.Contains(c.seen, c.key(i)))
+		c.workload.completenessCheck.addViolation("a listing of %q has %s where %q belongs (in it elsewhere: %t)", c.prefix(), got, c.key(i),
+			slices.Contains(c.listedEntries, c.key(i)))
 		return
 	}
-	if len(c.seen) > c.written {
-		c.w.whole.violation("a listing of %q goes on with %q after its last key", c.prefix(), c.seen[c.written])
+	if len(c.listedEntries) > c.keysWritten {
+		c.workload.completenessCheck.addViolation("a listing of %q goes on with %q after its last key", c.prefix(), c.listedEntries[c.keysWritten])
 	}
 }
 
 // audit makes one more listing.
-func (w *listings) audit(ctx context.Context) {
-	for _, c := range w.all {
-		c.cursor, c.seen, c.folders = "", nil, false
+func (w *listingWorkload) audit(ctx context.Context) {
+	for _, c := range w.allClients {
+		c.cursor, c.listedEntries, c.withFolders = "", nil, false
 		attempts := 0
 		for again := true; again; again = c.cursor != "" {
-			err := c.page(ctx)
-			for ; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && pause(ctx, readBackPause); attempts++ {
-				err = c.page(ctx)
+			err := c.readPage(ctx)
+			for ; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && sleep(ctx, readBackRetryDelay); attempts++ {
+				err = c.readPage(ctx)
 			}
 			if err != nil {
-				w.whole.violation("%q cannot be listed: %v", c.prefix(), err)
+				w.completenessCheck.addViolation("%q cannot be listed: %v", c.prefix(), err)
 				break
 			}
 		}
 	}
 }
 
-func (w *listings) verdicts() []Verdict { return []Verdict{w.whole.result()} }
+func (w *listingWorkload) verdicts() []Verdict { return []Verdict{w.completenessCheck.result()} }

@@ -88,106 +88,106 @@ type workload interface {
 
 // Load runs the clients of a run.
 type Load struct {
-	config    LoadConfig
-	shared    *shared
-	workloads []workload
-	pause     atomic.Int64 // the present average
-	stop      chan struct{}
-	running   sync.WaitGroup
+	config         LoadConfig
+	env            *workloadEnv
+	workloads      []workload
+	meanPauseNanos atomic.Int64 // the present average
+	stop           chan struct{}
+	wg             sync.WaitGroup
 }
 
-// shared is the state that all workloads use.
-type shared struct {
-	store     Store
-	clock     Clock
-	config    LoadConfig
-	tally     *tally
-	gaps      *Gaps
-	primaries *primaries
-	// resetsUntil is the time of the clock until which a watch may get a reset, because a fault has dropped history.
-	resetsUntil atomic.Int64
+// workloadEnv is the state that all workloads use.
+type workloadEnv struct {
+	store          Store
+	clock          Clock
+	config         LoadConfig
+	opCounter      *opCounter
+	writeGaps      *Gaps
+	primaryChecker *primaryChecker
+	// watchResetsAllowedUntil is the time of the clock until which a watch may get a reset, because a fault has dropped history.
+	watchResetsAllowedUntil atomic.Int64
 }
 
 // NewLoad creates the load. Start starts it. All times are those of clock.
 func NewLoad(store Store, clock Clock, seed uint64, c LoadConfig) *Load {
 	c = c.withDefaults()
-	s := &shared{
-		store: store, clock: clock, config: c, tally: newTally(), gaps: NewGaps(clock, c.HotKeys), primaries: newPrimaries(),
+	s := &workloadEnv{
+		store: store, clock: clock, config: c, opCounter: newOpCounter(), writeGaps: NewGaps(clock, c.HotKeys), primaryChecker: newPrimaryChecker(),
 	}
 	random := rand.New(rand.NewPCG(seed, 1))
-	l := &Load{config: c, shared: s, stop: make(chan struct{})}
+	l := &Load{config: c, env: s, stop: make(chan struct{})}
 	if c.Registers > 0 {
-		l.workloads = append(l.workloads, newRegisters(s, random))
+		l.workloads = append(l.workloads, newRegisterWorkload(s, random))
 	}
 	if c.Inserts > 0 {
-		l.workloads = append(l.workloads, newInserts(s))
+		l.workloads = append(l.workloads, newInsertWorkload(s))
 	}
 	if c.Lists > 0 {
-		l.workloads = append(l.workloads, newLists(s))
+		l.workloads = append(l.workloads, newListWorkload(s))
 	}
 	if c.Counters > 0 {
-		l.workloads = append(l.workloads, newCounters(s))
+		l.workloads = append(l.workloads, newCounterWorkload(s))
 	}
 	if c.Expiring > 0 {
-		l.workloads = append(l.workloads, newExpiring(s, random))
+		l.workloads = append(l.workloads, newExpiryWorkload(s, random))
 	}
 	if lister, ok := store.(Lister); ok && c.Listings > 0 {
-		l.workloads = append(l.workloads, newListings(s, lister))
+		l.workloads = append(l.workloads, newListingWorkload(s, lister))
 	}
 	if transactor, ok := store.(Transactor); ok && c.Transfers > 0 {
-		l.workloads = append(l.workloads, newTransfers(s, transactor))
+		l.workloads = append(l.workloads, newSinglePartitionTransfers(s, transactor))
 	}
 	if transactor, ok := store.(Transactor); ok && c.Bank > 0 {
-		bank := newBank(s, transactor)
+		bank := newCrossPartitionTransfers(s, transactor)
 		l.workloads = append(l.workloads, bank)
 		if c.Backups != nil {
-			l.workloads = append(l.workloads, newBankBackups(bank, c.Backups))
+			l.workloads = append(l.workloads, newBackupWorkload(bank, c.Backups))
 		}
 	}
 	if transactor, ok := store.(OnceTransactor); ok && c.Appends > 0 {
-		l.workloads = append(l.workloads, newAppends(s, transactor))
+		l.workloads = append(l.workloads, newAppendWorkload(s, transactor))
 	}
 	if watcher, ok := store.(Watcher); ok && c.Watchers > 0 {
-		l.workloads = append(l.workloads, newWatchers(s, watcher))
+		l.workloads = append(l.workloads, newWatchWorkload(s, watcher))
 	}
 	return l
 }
 
-// hot returns the hash tag that keeps a key in the k-th hot partition.
-func (s *shared) hot(k int) string { return fmt.Sprintf("{%shot%d}", s.config.Prefix, k) }
+// hotHashTag returns the hash tag that keeps a key in the k-th hot partition.
+func (s *workloadEnv) hotHashTag(k int) string { return fmt.Sprintf("{%shot%d}", s.config.Prefix, k) }
 
 // HotKeys returns one key for each hot partition.
 func (l *Load) HotKeys() []string {
 	keys := make([]string, l.config.HotKeys)
 	for k := range keys {
-		keys[k] = l.shared.hot(k)
+		keys[k] = l.env.hotHashTag(k)
 	}
 	return keys
 }
 
 // Gaps returns the measurement of the times without an acknowledged write of the hot keys.
-func (l *Load) Gaps() *Gaps { return l.shared.gaps }
+func (l *Load) Gaps() *Gaps { return l.env.writeGaps }
 
 // Counts returns the operations so far.
-func (l *Load) Counts() Counts { return l.shared.tally.result() }
+func (l *Load) Counts() Counts { return l.env.opCounter.snapshot() }
 
 // Start starts the clients. They run until Stop is called or ctx ends, whatever happens to the cluster.
 func (l *Load) Start(ctx context.Context) {
-	l.pause.Store(int64(l.config.LongestPause))
+	l.meanPauseNanos.Store(int64(l.config.LongestPause))
 	if l.config.LongestPause > l.config.Pause {
-		l.running.Go(func() { l.pace(ctx) })
+		l.wg.Go(func() { l.adaptPauseToCPU(ctx) })
 	}
 	number := 0
 	for _, w := range l.workloads {
 		for _, c := range w.clients() {
 			number++
 			random := rand.New(rand.NewPCG(uint64(number), 2))
-			l.running.Go(func() { l.run(ctx, c, random) })
+			l.wg.Go(func() { l.runClient(ctx, c, random) })
 		}
 	}
 }
 
-func (l *Load) run(ctx context.Context, c client, random *rand.Rand) {
+func (l *Load) runClient(ctx context.Context, c client, random *rand.Rand) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -199,15 +199,15 @@ func (l *Load) run(ctx context.Context, c client, random *rand.Rand) {
 		case <-timer.C:
 		}
 		c.step(ctx)
-		timer.Reset(time.Duration(random.Int64N(2*l.pause.Load() + 1)))
+		timer.Reset(time.Duration(random.Int64N(2*l.meanPauseNanos.Load() + 1)))
 	}
 }
 
-// counted reports whether all requested increments are acknowledged.
-func (l *Load) counted() bool {
+// reachedIncrementLimit reports whether all requested increments are acknowledged.
+func (l *Load) reachedIncrementLimit() bool {
 	for _, w := range l.workloads {
-		if c, ok := w.(*counters); ok {
-			return l.config.Increments > 0 && c.total.Load() >= l.config.Increments
+		if c, ok := w.(*counterWorkload); ok {
+			return l.config.Increments > 0 && c.ackedIncrements.Load() >= l.config.Increments
 		}
 	}
 	return false
@@ -216,7 +216,7 @@ func (l *Load) counted() bool {
 // Stop ends every client after its current operation and returns when all have ended.
 func (l *Load) Stop() {
 	close(l.stop)
-	l.running.Wait()
+	l.wg.Wait()
 }
 
 // Audit reads back all data that must be present. The load must be stopped and the cluster whole.
@@ -228,7 +228,7 @@ func (l *Load) Audit(ctx context.Context) {
 
 // Verdicts returns the results of all checks. They are final after Audit.
 func (l *Load) Verdicts() []Verdict {
-	verdicts := []Verdict{l.shared.primaries.result()}
+	verdicts := []Verdict{l.env.primaryChecker.result()}
 	for _, w := range l.workloads {
 		verdicts = append(verdicts, w.verdicts()...)
 	}

@@ -13,15 +13,15 @@ type Locks interface {
 
 // checkLocks checks that every node releases all locks and forgets all decisions. The load must be stopped.
 func (r *runner) checkLocks(ctx context.Context) Verdict {
-	released := newFindings("no lock remains", "nodes")
+	released := newCheckRecorder("no lock remains", "nodes")
 	for _, id := range r.config.Cluster.Nodes() {
-		released.checked(1)
-		missing := r.until(ctx, "the locks of "+id, func(ctx context.Context) (bool, string, error) {
+		released.addChecked(1)
+		missing := r.pollUntil(ctx, "the locks of "+id, func(ctx context.Context) (bool, string, error) {
 			keys, decisions, err := r.config.Locks.Locked(ctx, id)
 			return keys == 0 && decisions == 0, fmt.Sprintf("%d keys are locked, and %d decisions are kept", keys, decisions), err
 		})
 		if missing != "" {
-			released.violation("%s: %s", id, missing)
+			released.addViolation("%s: %s", id, missing)
 		}
 	}
 	return released.result()

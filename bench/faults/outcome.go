@@ -59,23 +59,23 @@ type Verdict struct {
 	MayBeEmpty bool `json:"may_be_empty,omitempty"`
 }
 
-// findings collects a Verdict from many goroutines.
-type findings struct {
+// checkRecorder collects a Verdict from many goroutines.
+type checkRecorder struct {
 	mu      sync.Mutex
 	verdict Verdict
 }
 
-func newFindings(check, unit string) *findings {
-	return &findings{verdict: Verdict{Check: check, Unit: unit}}
+func newCheckRecorder(check, unit string) *checkRecorder {
+	return &checkRecorder{verdict: Verdict{Check: check, Unit: unit}}
 }
 
-func (f *findings) checked(n uint64) {
+func (f *checkRecorder) addChecked(n uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.verdict.Checked += n
 }
 
-func (f *findings) violation(format string, args ...any) {
+func (f *checkRecorder) addViolation(format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.verdict.Violations++
@@ -84,7 +84,7 @@ func (f *findings) violation(format string, args ...any) {
 	}
 }
 
-func (f *findings) result() Verdict {
+func (f *checkRecorder) result() Verdict {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := f.verdict
@@ -142,42 +142,42 @@ func newCounts() Counts {
 	}
 }
 
-// tally counts operations.
-type tally struct {
-	mu     sync.Mutex
-	counts Counts
-	from   time.Duration // operations sent earlier do not count in window
-	window window
+// opCounter counts operations.
+type opCounter struct {
+	mu          sync.Mutex
+	counts      Counts
+	windowStart time.Duration // operations sent earlier do not count in window
+	window      failureWindow
 }
 
-// window counts the failures among operations sent since a given time.
-type window struct {
-	failed  uint64 // requests that failed with an error other than NotFound and PreconditionFailed
-	unknown uint64 // mutations among them of unknown outcome
-	first   string // text of the first error
+// failureWindow counts the failures among operations sent since a given time.
+type failureWindow struct {
+	failedRequests  uint64 // requests that failed with an error other than NotFound and PreconditionFailed
+	unknownOutcomes uint64 // mutations among them of unknown outcome
+	firstError      string // text of the first error
 }
 
-// open starts a window.
-func (t *tally) open(now time.Duration) {
+// startWindow starts a window.
+func (t *opCounter) startWindow(now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.from, t.window = now, window{}
+	t.windowStart, t.window = now, failureWindow{}
 }
 
-// soFar returns the current window.
-func (t *tally) soFar() window {
+// currentWindow returns the current window.
+func (t *opCounter) currentWindow() failureWindow {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.window
 }
 
-func newTally() *tally {
-	return &tally{counts: newCounts()}
+func newOpCounter() *opCounter {
+	return &opCounter{counts: newCounts()}
 }
 
-// count records one operation that was sent at call. NotFound and PreconditionFailed are answers: they count as ok for
+// record records one operation that was sent at call. NotFound and PreconditionFailed are answers: they count as ok for
 // reads, as failed for mutations, and never as errors.
-func (t *tally) count(kind string, err error, call time.Duration) {
+func (t *opCounter) record(kind string, err error, call time.Duration) {
 	code := kverr.CodeOf(err)
 	answered := code == kverr.NotFound || code == kverr.PreconditionFailed
 	outcome := outcomeOf(err)
@@ -201,24 +201,24 @@ func (t *tally) count(kind string, err error, call time.Duration) {
 			t.counts.Samples[name] = kind + ": " + err.Error()
 		}
 		t.counts.Errors[name]++
-		if call >= t.from {
+		if call >= t.windowStart {
 			t.window.add(kind, err)
 		}
 	}
 }
 
-func (w *window) add(kind string, err error) {
-	w.failed++
-	if w.failed == 1 {
-		w.first = kind + ": " + err.Error()
+func (w *failureWindow) add(kind string, err error) {
+	w.failedRequests++
+	if w.failedRequests == 1 {
+		w.firstError = kind + ": " + err.Error()
 	}
 	if kind != kindGet && outcomeOf(err) == Unknown {
-		w.unknown++
+		w.unknownOutcomes++
 	}
 }
 
-// result returns a copy of the counts.
-func (t *tally) result() Counts {
+// snapshot returns a copy of the counts.
+func (t *opCounter) snapshot() Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := newCounts()

@@ -2,44 +2,44 @@ package faults
 
 import "sync"
 
-// primaries checks that at most one node answers in each epoch of a partition. The hash tag of a hot key stands for its
+// primaryChecker checks that at most one node answers in each epoch of a partition. The hash tag of a hot key stands for its
 // partition.
-type primaries struct {
-	*findings
-	mu   sync.Mutex
-	seen map[reign]string // first node that answered
+type primaryChecker struct {
+	*checkRecorder
+	mu             sync.Mutex
+	primaryByEpoch map[partitionEpoch]string // first node that answered
 }
 
-type reign struct{ partition, epoch string }
+type partitionEpoch struct{ partition, epoch string }
 
-func newPrimaries() *primaries {
-	return &primaries{findings: newFindings("one primary an epoch", "epochs of hot partitions"), seen: make(map[reign]string)}
+func newPrimaryChecker() *primaryChecker {
+	return &primaryChecker{checkRecorder: newCheckRecorder("one primary an epoch", "epochs of hot partitions"), primaryByEpoch: make(map[partitionEpoch]string)}
 }
 
-// byFollower reports whether another node than the known primary has answered.
-func (p *primaries) byFollower(partition string, s Served) bool {
+// servedByFollower reports whether another node than the known primary has answered.
+func (p *primaryChecker) servedByFollower(partition string, s Served) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	primary, known := p.seen[reign{partition, s.Epoch}]
+	primary, known := p.primaryByEpoch[partitionEpoch{partition, s.Epoch}]
 	return known && primary != s.Node
 }
 
-// answered records an answer that only the primary of the partition may give.
-func (p *primaries) answered(partition string, s Served) {
+// recordPrimaryAnswer records an answer that only the primary of the partition may give.
+func (p *primaryChecker) recordPrimaryAnswer(partition string, s Served) {
 	if s.Epoch == "" || s.Node == "" {
 		return
 	}
-	r := reign{partition, s.Epoch}
+	r := partitionEpoch{partition, s.Epoch}
 	p.mu.Lock()
-	first, known := p.seen[r]
+	first, known := p.primaryByEpoch[r]
 	if !known {
-		p.seen[r] = s.Node
+		p.primaryByEpoch[r] = s.Node
 	}
 	p.mu.Unlock()
 	switch {
 	case !known:
-		p.checked(1)
+		p.addChecked(1)
 	case first != s.Node:
-		p.violation("partition of %s: both %s and %s answered in epoch %s", partition, first, s.Node, s.Epoch)
+		p.addViolation("partition of %s: both %s and %s answered in epoch %s", partition, first, s.Node, s.Epoch)
 	}
 }

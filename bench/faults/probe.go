@@ -15,15 +15,15 @@ import (
 
 // Probe measures how long keys are not writable. Each key has one writer, which writes again soon after each answer.
 type Probe struct {
-	store  Store
-	keys   []string
-	pause  time.Duration
-	clock  Clock
-	gaps   *Gaps
-	tally  *tally
-	stop   chan struct{}
-	active sync.WaitGroup
-	newest []uint64 // version of each key's last acknowledged write
+	store             Store
+	keys              []string
+	meanPause         time.Duration
+	clock             Clock
+	writeGaps         *Gaps
+	opCounter         *opCounter
+	stop              chan struct{}
+	wg                sync.WaitGroup
+	lastAckedVersions []uint64 // version of each key's last acknowledged write
 }
 
 const probeValueBytes = 128
@@ -32,21 +32,21 @@ const probeValueBytes = 128
 func NewProbe(store Store, keys []string, pause time.Duration) *Probe {
 	clock := NewClock()
 	return &Probe{
-		store: store, keys: keys, pause: pause, clock: clock, gaps: NewGaps(clock, len(keys)), tally: newTally(),
-		stop: make(chan struct{}), newest: make([]uint64, len(keys)),
+		store: store, keys: keys, meanPause: pause, clock: clock, writeGaps: NewGaps(clock, len(keys)), opCounter: newOpCounter(),
+		stop: make(chan struct{}), lastAckedVersions: make([]uint64, len(keys)),
 	}
 }
 
 // Start starts the writers.
 func (p *Probe) Start(ctx context.Context) {
 	for i := range p.keys {
-		p.active.Go(func() { p.write(ctx, i) })
+		p.wg.Go(func() { p.runWriter(ctx, i) })
 	}
 }
 
-func (p *Probe) write(ctx context.Context, i int) {
+func (p *Probe) runWriter(ctx context.Context, i int) {
 	random := rand.New(rand.NewPCG(uint64(i), 6))
-	timer := time.NewTimer(time.Duration(random.Int64N(int64(2*p.pause) + 1)))
+	timer := time.NewTimer(time.Duration(random.Int64N(int64(2*p.meanPause) + 1)))
 	defer timer.Stop()
 	for counter := uint64(1); ; counter++ {
 		select {
@@ -58,37 +58,37 @@ func (p *Probe) write(ctx context.Context, i int) {
 		}
 		call := p.clock.Now()
 		a, err := p.store.Put(ctx, p.keys[i], bench.AppendValue(nil, []byte(p.keys[i]), counter, probeValueBytes), PutOptions{})
-		p.tally.count(kindPut, err, call)
+		p.opCounter.record(kindPut, err, call)
 		if err == nil {
-			p.gaps.Acknowledged(i, call)
-			p.newest[i] = a.Version
+			p.writeGaps.Acknowledged(i, call)
+			p.lastAckedVersions[i] = a.Version
 		}
-		timer.Reset(time.Duration(random.Int64N(int64(2*p.pause) + 1)))
+		timer.Reset(time.Duration(random.Int64N(int64(2*p.meanPause) + 1)))
 	}
 }
 
 // Gaps returns the measurement of the times without an acknowledged write. Its key i is the probe's i-th key.
-func (p *Probe) Gaps() *Gaps { return p.gaps }
+func (p *Probe) Gaps() *Gaps { return p.writeGaps }
 
 // Counts returns the writes so far.
-func (p *Probe) Counts() Counts { return p.tally.result() }
+func (p *Probe) Counts() Counts { return p.opCounter.snapshot() }
 
 // Stop ends the writers and then reads every key. It returns an error if an acknowledged write is missing.
 func (p *Probe) Stop(ctx context.Context) error {
 	close(p.stop)
-	p.active.Wait()
+	p.wg.Wait()
 	var reading errgroup.Group
 	reading.SetLimit(auditWorkers)
 	for i, key := range p.keys {
 		reading.Go(func() error {
 			a, err := readBack(ctx, p.store, key)
 			switch {
-			case kverr.CodeOf(err) == kverr.NotFound && p.newest[i] == 0:
+			case kverr.CodeOf(err) == kverr.NotFound && p.lastAckedVersions[i] == 0:
 				return nil
 			case err != nil:
-				return fmt.Errorf("key %q, acknowledged at version %d: %w", key, p.newest[i], err)
-			case a.Version < p.newest[i]:
-				return fmt.Errorf("key %q: acknowledged at version %d, there at %d", key, p.newest[i], a.Version)
+				return fmt.Errorf("key %q, acknowledged at version %d: %w", key, p.lastAckedVersions[i], err)
+			case a.Version < p.lastAckedVersions[i]:
+				return fmt.Errorf("key %q: acknowledged at version %d, there at %d", key, p.lastAckedVersions[i], a.Version)
 			}
 			_, err = bench.CheckValue([]byte(key), a.Value)
 			return err //nolint:wrapcheck // it names the key

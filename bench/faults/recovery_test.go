@@ -54,10 +54,10 @@ func TestFaultLastsUntilARelapseEnds(t *testing.T) {
 	for _, healed := range []time.Duration{0, 15 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			c := relapses{newFakeCluster(), NewClock(), healed}
-			s := &strike{runner: &runner{config: Config{Cluster: c, RecoverWithin: time.Minute}, clock: c.clock, watch: health.NewWatch(c.clock.Now)}}
-			go s.watch.Run(t.Context(), askPause, c.Whole)
+			s := &activeFault{runner: &runner{config: Config{Cluster: c, RecoverWithin: time.Minute}, clock: c.clock, healthWatch: health.NewWatch(c.clock.Now)}}
+			go s.healthWatch.Run(t.Context(), pollInterval, c.Whole)
 			var f Fault
-			s.confirm(t.Context(), action{after: func(context.Context, *strike) (bool, string, error) { return false, "", nil }}, &f)
+			s.confirmEffectAfterHeal(t.Context(), faultAction{checkEffectAfterHeal: func(context.Context, *activeFault) (bool, string, error) { return false, "", nil }}, &f)
 			require.Empty(t, f.Errors)
 			require.InDelta(t, healed, f.Whole, float64(time.Second))
 		})

@@ -13,88 +13,88 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// registers runs get, put, compare-and-set and delete on hot keys.
-type registers struct {
-	*shared
-	hot      []*hotRegister
-	values   atomic.Uint64 // number of the last written value
-	judging  *workers
-	linear   *findings
-	versions *findings
-	bytes    *findings
-	final    *findings
-	seeds    []uint64
+// registerWorkload runs get, put, compare-and-set and delete on hot keys.
+type registerWorkload struct {
+	*workloadEnv
+	hotRegisters         []*hotRegister
+	valueCounter         atomic.Uint64 // number of the last written value
+	historyCheckers      *workerPool
+	linearizabilityCheck *checkRecorder
+	versionOrderCheck    *checkRecorder
+	valueIntegrityCheck  *checkRecorder
+	finalStateCheck      *checkRecorder
+	seeds                []uint64
 
-	near              *findings // nil without LoadConfig.NearReads
-	reads, byFollower atomic.Uint64
+	nearReadCheck        *checkRecorder // nil without LoadConfig.NearReads
+	reads, followerReads atomic.Uint64
 }
 
 // hotRegister holds the successive registers of one hot key.
 type hotRegister struct {
-	mu      sync.Mutex
-	current *registerKey
-	past    []registerEnd
-	opened  int
+	mu                sync.Mutex
+	current           *registerKey
+	finishedRegisters []registerSummary
+	registersCreated  int
 }
 
 // registerKey is one register, from its first operation to its last.
 type registerKey struct {
-	name string
-	last atomic.Uint64 // a recently reported version; 0: absent, or none reported yet
+	name            string
+	lastSeenVersion atomic.Uint64 // a recently reported version; 0: absent, or none reported yet
 
 	// The hotRegister's mutex guards the fields below.
-	history []registerOp
-	begun   int  // operations that have begun
-	open    int  // operations that have not ended
-	unknown int  // operations of unknown outcome
-	sealed  bool // no further operation may begin
+	history         []registerOp
+	startedOps      int  // operations that have begun
+	inFlightOps     int  // operations that have not ended
+	unknownOutcomes int  // operations of unknown outcome
+	sealed          bool // no further operation may begin
 }
 
-// registerEnd is the summary of a register for the audit.
-type registerEnd struct {
-	name    string
-	newest  registerOp          // the acknowledged write with the highest version
-	unknown map[uint64]struct{} // values of unknown outcome, which may have been written after newest
-	// Deletes have no version. mayBeGone: a delete may have been applied after newest. mustBeGone: one was.
-	mayBeGone, mustBeGone bool
+// registerSummary is the summary of a register for the audit.
+type registerSummary struct {
+	name                 string
+	newestAckedWrite     registerOp          // the acknowledged write with the highest version
+	unknownOutcomeValues map[uint64]struct{} // values of unknown outcome, which may have been written after newest
+	// Deletes have no version. mayBeDeleted: a delete may have been applied after newest. mustBeDeleted: one was.
+	mayBeDeleted, mustBeDeleted bool
 }
 
 const (
 	registerValueBytes = 64
-	// maxUnknown is the number of operations of unknown outcome after which a register is sealed. Each may have been
+	// maxUnknownOutcomes is the number of operations of unknown outcome after which a register is sealed. Each may have been
 	// applied at any later time, which makes a history hard to check.
-	maxUnknown = 12
-	// judgesAtATime bounds the histories that are checked at the same time. If all places are taken, the register
+	maxUnknownOutcomes = 12
+	// maxConcurrentHistoryChecks bounds the histories that are checked at the same time. If all places are taken, the register
 	// clients wait.
-	judgesAtATime = 2
-	auditWorkers  = 32
+	maxConcurrentHistoryChecks = 2
+	auditWorkers               = 32
 	// With LoadConfig.NearReads, followers must answer at least one in so many reads.
-	nearOneIn = 50
+	maxReadsPerFollowerRead = 50
 )
 
-func newRegisters(s *shared, random *rand.Rand) *registers {
-	r := &registers{
-		shared: s, linear: newFindings("registers are linearizable (Porcupine)", "histories"),
-		versions: newFindings("versions rise", "histories"), bytes: newFindings("values are those written", "values read"),
-		final:   newFindings("acknowledged register writes are there after healing", "registers"),
-		judging: newWorkers(judgesAtATime),
+func newRegisterWorkload(s *workloadEnv, random *rand.Rand) *registerWorkload {
+	r := &registerWorkload{
+		workloadEnv: s, linearizabilityCheck: newCheckRecorder("registers are linearizable (Porcupine)", "histories"),
+		versionOrderCheck: newCheckRecorder("versions rise", "histories"), valueIntegrityCheck: newCheckRecorder("values are those written", "values read"),
+		finalStateCheck: newCheckRecorder("acknowledged register writes are there after healing", "registers"),
+		historyCheckers: newWorkerPool(maxConcurrentHistoryChecks),
 	}
 	if s.config.NearReads {
-		r.near = newFindings("the histories have reads at followers", "reads")
+		r.nearReadCheck = newCheckRecorder("the histories have reads at followers", "reads")
 	}
 	for range s.config.HotKeys {
-		r.hot = append(r.hot, &hotRegister{})
+		r.hotRegisters = append(r.hotRegisters, &hotRegister{})
 		r.seeds = append(r.seeds, random.Uint64())
 	}
 	return r
 }
 
-func (r *registers) clients() []client {
+func (r *registerWorkload) clients() []client {
 	var all []client
-	for k := range r.hot {
+	for k := range r.hotRegisters {
 		for range r.config.Registers {
 			n := len(all)
-			all = append(all, &registerClient{r: r, hot: k, number: n, random: rand.New(rand.NewPCG(r.seeds[k], uint64(n)))})
+			all = append(all, &registerClient{workload: r, hotKeyIndex: k, id: n, random: rand.New(rand.NewPCG(r.seeds[k], uint64(n)))})
 		}
 	}
 	return all
@@ -102,27 +102,27 @@ func (r *registers) clients() []client {
 
 // registerClient runs operations on one hot register.
 type registerClient struct {
-	r           *registers
-	hot, number int
-	random      *rand.Rand
+	workload        *registerWorkload
+	hotKeyIndex, id int
+	random          *rand.Rand
 }
 
 func (c *registerClient) step(ctx context.Context) {
-	key := c.r.begin(c.hot)
-	o := registerOp{client: c.number, kind: c.choose(), expect: key.last.Load()}
-	o.call = c.r.clock.Now()
-	err := c.r.carryOut(ctx, c.hot, key, &o)
-	o.ret = c.r.clock.Now()
-	c.r.tally.count(o.kind.String(), err, o.call)
-	if o.kind != registerGet && o.outcome == OK && !o.refused {
-		c.r.gaps.Acknowledged(c.hot, o.call)
+	key := c.workload.beginOp(c.hotKeyIndex)
+	o := registerOp{client: c.id, kind: c.chooseOpKind(), expectedVersion: key.lastSeenVersion.Load()}
+	o.callTime = c.workload.clock.Now()
+	err := c.workload.executeOp(ctx, c.hotKeyIndex, key, &o)
+	o.returnTime = c.workload.clock.Now()
+	c.workload.opCounter.record(o.kind.String(), err, o.callTime)
+	if o.kind != registerGet && o.outcome == OK && !o.conditionFailed {
+		c.workload.writeGaps.Acknowledged(c.hotKeyIndex, o.callTime)
 	}
-	c.r.end(c.hot, key, o)
+	c.workload.endOp(c.hotKeyIndex, key, o)
 }
 
-func (c *registerClient) choose() registerKind {
+func (c *registerClient) chooseOpKind() registerKind {
 	switch n := c.random.IntN(100); {
-	case n < 40, c.r.config.NearReads && c.hot%2 == 1 && c.random.IntN(10) > 0: // a follower refuses a key that has just changed
+	case n < 40, c.workload.config.NearReads && c.hotKeyIndex%2 == 1 && c.random.IntN(10) > 0: // a follower refuses a key that has just changed
 		return registerGet
 	case n < 65:
 		return registerPut
@@ -132,55 +132,55 @@ func (c *registerClient) choose() registerKind {
 	return registerDelete
 }
 
-// begin returns the register to work on. It creates a new one if the last is sealed.
-func (r *registers) begin(hot int) *registerKey {
-	h := r.hot[hot]
+// beginOp returns the register to work on. It creates a new one if the last is sealed.
+func (r *registerWorkload) beginOp(hot int) *registerKey {
+	h := r.hotRegisters[hot]
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.current == nil {
-		h.opened++
-		h.current = &registerKey{name: fmt.Sprintf("%sregister/%d", r.shared.hot(hot), h.opened)}
+		h.registersCreated++
+		h.current = &registerKey{name: fmt.Sprintf("%sregister/%d", r.workloadEnv.hotHashTag(hot), h.registersCreated)}
 	}
 	key := h.current
-	key.begun++
-	key.open++
-	if key.begun >= r.config.EpochOperations {
+	key.startedOps++
+	key.inFlightOps++
+	if key.startedOps >= r.config.EpochOperations {
 		key.sealed, h.current = true, nil
 	}
 	return key
 }
 
-// end records the result of an operation. After the last operation of a sealed register, its history is checked.
-func (r *registers) end(hot int, key *registerKey, o registerOp) {
-	h := r.hot[hot]
+// endOp records the result of an operation. After the last operation of a sealed register, its history is checked.
+func (r *registerWorkload) endOp(hot int, key *registerKey, o registerOp) {
+	h := r.hotRegisters[hot]
 	h.mu.Lock()
 	key.history = append(key.history, o)
-	key.open--
+	key.inFlightOps--
 	if o.outcome == Unknown {
-		key.unknown++
+		key.unknownOutcomes++
 	}
-	if key.unknown >= maxUnknown && !key.sealed {
+	if key.unknownOutcomes >= maxUnknownOutcomes && !key.sealed {
 		key.sealed, h.current = true, nil
 	}
-	full := key.sealed && key.open == 0
+	full := key.sealed && key.inFlightOps == 0
 	if full {
-		h.past = append(h.past, endOf(key))
+		h.finishedRegisters = append(h.finishedRegisters, summarizeRegister(key))
 	}
 	h.mu.Unlock()
 	if full {
-		r.judging.do(func() { r.judge(key.name, key.history) })
+		r.historyCheckers.submit(func() { r.checkHistory(key.name, key.history) })
 	}
 }
 
-// carryOut runs one operation and stores the result in o.
-func (r *registers) carryOut(ctx context.Context, hot int, key *registerKey, o *registerOp) error {
+// executeOp runs one operation and stores the result in o.
+func (r *registerWorkload) executeOp(ctx context.Context, hot int, key *registerKey, o *registerOp) error {
 	var (
 		a     Answer
 		err   error
 		value []byte
 	)
 	if o.kind == registerPut || o.kind == registerCAS {
-		o.value = r.values.Add(1)
+		o.value = r.valueCounter.Add(1)
 		value = bench.AppendValue(nil, []byte(key.name), o.value, r.config.valueBytes(o.value, registerValueBytes, registerSizes))
 	}
 	switch o.kind {
@@ -189,97 +189,97 @@ func (r *registers) carryOut(ctx context.Context, hot int, key *registerKey, o *
 	case registerPut:
 		a, err = r.store.Put(ctx, key.name, value, PutOptions{})
 	case registerCAS:
-		a, err = r.store.Put(ctx, key.name, value, PutOptions{IfVersion: &o.expect})
+		a, err = r.store.Put(ctx, key.name, value, PutOptions{IfVersion: &o.expectedVersion})
 	case registerDelete:
 		_, err = r.store.Delete(ctx, key.name)
 	}
 	o.outcome = outcomeOf(err)
 	if err == nil || kverr.CodeOf(err) == kverr.NotFound || kverr.CodeOf(err) == kverr.PreconditionFailed {
-		r.noteServed(hot, o.kind, a.Served)
+		r.recordServingNode(hot, o.kind, a.Served)
 	}
 	switch {
 	case err == nil && o.kind == registerGet:
-		r.read(key.name, o, a)
-		key.last.Store(a.Version)
+		r.decodeRead(key.name, o, a)
+		key.lastSeenVersion.Store(a.Version)
 	case err == nil:
 		o.version = a.Version
-		key.last.Store(a.Version)
+		key.lastSeenVersion.Store(a.Version)
 	case kverr.CodeOf(err) == kverr.NotFound && o.kind == registerGet:
-		o.absent, o.outcome = true, OK
-		key.last.Store(0)
+		o.keyAbsent, o.outcome = true, OK
+		key.lastSeenVersion.Store(0)
 	case kverr.CodeOf(err) == kverr.PreconditionFailed && o.kind == registerCAS:
-		o.refused, o.outcome, o.version = true, OK, kverr.As(err).Version
-		key.last.Store(o.version)
+		o.conditionFailed, o.outcome, o.version = true, OK, kverr.As(err).Version
+		key.lastSeenVersion.Store(o.version)
 	}
 	return err
 }
 
-// noteServed records which node has answered.
-func (r *registers) noteServed(hot int, kind registerKind, s Served) {
-	if kind != registerGet || r.near == nil {
-		r.primaries.answered(r.shared.hot(hot), s)
+// recordServingNode records which node has answered.
+func (r *registerWorkload) recordServingNode(hot int, kind registerKind, s Served) {
+	if kind != registerGet || r.nearReadCheck == nil {
+		r.primaryChecker.recordPrimaryAnswer(r.workloadEnv.hotHashTag(hot), s)
 		return
 	}
 	r.reads.Add(1)
-	if r.primaries.byFollower(r.shared.hot(hot), s) {
-		r.byFollower.Add(1)
-		r.near.checked(1)
+	if r.primaryChecker.servedByFollower(r.workloadEnv.hotHashTag(hot), s) {
+		r.followerReads.Add(1)
+		r.nearReadCheck.addChecked(1)
 	}
 }
 
-// read extracts the number of a value. Wrong bytes are a violation of their own, and the history then excludes the
+// decodeRead extracts the number of a value. Wrong bytes are a violation of their own, and the history then excludes the
 // read.
-func (r *registers) read(name string, o *registerOp, a Answer) {
-	r.bytes.checked(1)
+func (r *registerWorkload) decodeRead(name string, o *registerOp, a Answer) {
+	r.valueIntegrityCheck.addChecked(1)
 	number, err := bench.CheckValue([]byte(name), a.Value)
 	if err != nil {
-		r.bytes.violation("%v", err)
+		r.valueIntegrityCheck.addViolation("%v", err)
 		o.outcome = Failed
 		return
 	}
 	o.value, o.version = number, a.Version
 }
 
-// endOf summarizes a register.
-func endOf(key *registerKey) registerEnd {
-	e := registerEnd{name: key.name, unknown: make(map[uint64]struct{})}
+// summarizeRegister summarizes a register.
+func summarizeRegister(key *registerKey) registerSummary {
+	e := registerSummary{name: key.name, unknownOutcomeValues: make(map[uint64]struct{})}
 	var deletes []registerOp
 	for _, o := range key.history {
 		switch {
-		case o.kind == registerGet || o.refused || o.outcome == Failed:
+		case o.kind == registerGet || o.conditionFailed || o.outcome == Failed:
 		case o.kind == registerDelete:
 			deletes = append(deletes, o)
 		case o.outcome == Unknown:
-			e.unknown[o.value] = struct{}{}
-		case o.version > e.newest.version:
-			e.newest = o
+			e.unknownOutcomeValues[o.value] = struct{}{}
+		case o.version > e.newestAckedWrite.version:
+			e.newestAckedWrite = o
 		}
 	}
 	for _, d := range deletes {
-		e.mayBeGone = e.mayBeGone || d.outcome == Unknown || d.ret >= e.newest.call
-		e.mustBeGone = e.mustBeGone || d.outcome == OK && d.call > e.newest.ret
+		e.mayBeDeleted = e.mayBeDeleted || d.outcome == Unknown || d.returnTime >= e.newestAckedWrite.callTime
+		e.mustBeDeleted = e.mustBeDeleted || d.outcome == OK && d.callTime > e.newestAckedWrite.returnTime
 	}
 	return e
 }
 
-func (r *registers) judge(name string, history []registerOp) {
-	r.linear.checked(1)
-	r.versions.checked(1)
-	if earlier, later, ok := versionsRise(history); !ok {
-		r.versions.violation("key %q: %v, and after it %v", name, earlier, later)
+func (r *registerWorkload) checkHistory(name string, history []registerOp) {
+	r.linearizabilityCheck.addChecked(1)
+	r.versionOrderCheck.addChecked(1)
+	if earlier, later, ok := checkVersionsIncrease(history); !ok {
+		r.versionOrderCheck.addViolation("key %q: %v, and after it %v", name, earlier, later)
 	}
-	if j := judgeRegister(history, r.config.JudgeLimit); j != linearizable {
-		r.linear.violation("key %q, %d operations: %s\n%s", name, len(history), j, transcript(resolve(history)))
+	if j := checkLinearizable(history, r.config.JudgeLimit); j != linearizable {
+		r.linearizabilityCheck.addViolation("key %q, %d operations: %s\n%s", name, len(history), j, transcript(simplifyHistory(history)))
 	}
 }
 
-// transcriptOps bounds the operations of a history in a report.
-const transcriptOps = 600
+// maxTranscriptOps bounds the operations of a history in a report.
+const maxTranscriptOps = 600
 
 func transcript(history []registerOp) string {
 	var text strings.Builder
 	for i, o := range history {
-		if i == transcriptOps {
+		if i == maxTranscriptOps {
 			fmt.Fprintf(&text, "\t… and %d more\n", len(history)-i)
 			break
 		}
@@ -289,62 +289,62 @@ func transcript(history []registerOp) string {
 }
 
 // audit ends and checks the current registers. It reads back every register of the run.
-func (r *registers) audit(ctx context.Context) {
-	for _, h := range r.hot {
+func (r *registerWorkload) audit(ctx context.Context) {
+	for _, h := range r.hotRegisters {
 		h.mu.Lock()
 		if key := h.current; key != nil {
 			h.current = nil
-			h.past = append(h.past, endOf(key))
-			r.judging.do(func() { r.judge(key.name, key.history) })
+			h.finishedRegisters = append(h.finishedRegisters, summarizeRegister(key))
+			r.historyCheckers.submit(func() { r.checkHistory(key.name, key.history) })
 		}
 		h.mu.Unlock()
 	}
-	reading := newWorkers(auditWorkers)
-	for _, h := range r.hot {
-		for _, e := range h.past {
-			reading.do(func() { r.auditOne(ctx, e) })
+	reading := newWorkerPool(auditWorkers)
+	for _, h := range r.hotRegisters {
+		for _, e := range h.finishedRegisters {
+			reading.submit(func() { r.auditOne(ctx, e) })
 		}
 	}
 	reading.wait()
-	r.judging.wait()
-	if reads, near := r.reads.Load(), r.byFollower.Load(); near*nearOneIn < reads {
-		r.near.violation("followers answered only %d of %d reads, so the run proves little about near reads", near, reads)
+	r.historyCheckers.wait()
+	if reads, near := r.reads.Load(), r.followerReads.Load(); near*maxReadsPerFollowerRead < reads {
+		r.nearReadCheck.addViolation("followers answered only %d of %d reads, so the run proves little about near reads", near, reads)
 	}
 }
 
-func (r *registers) auditOne(ctx context.Context, e registerEnd) {
-	r.final.checked(1)
+func (r *registerWorkload) auditOne(ctx context.Context, e registerSummary) {
+	r.finalStateCheck.addChecked(1)
 	a, err := readBack(ctx, r.store, e.name)
 	if kverr.CodeOf(err) == kverr.NotFound {
-		if !e.mayBeGone && e.newest.version != 0 {
-			r.final.violation("key %q: acknowledged at version %d, missing", e.name, e.newest.version)
+		if !e.mayBeDeleted && e.newestAckedWrite.version != 0 {
+			r.finalStateCheck.addViolation("key %q: acknowledged at version %d, missing", e.name, e.newestAckedWrite.version)
 		}
 		return
 	}
 	if err != nil {
-		r.final.violation("key %q: unreadable: %v", e.name, err)
+		r.finalStateCheck.addViolation("key %q: unreadable: %v", e.name, err)
 		return
 	}
 	number, err := bench.CheckValue([]byte(e.name), a.Value)
-	_, maybe := e.unknown[number]
+	_, maybe := e.unknownOutcomeValues[number]
 	switch {
 	case err != nil:
-		r.final.violation("%v", err)
-	case a.Version < e.newest.version:
-		r.final.violation("key %q: acknowledged at version %d, there at %d", e.name, e.newest.version, a.Version)
-	case a.Version == e.newest.version && number != e.newest.value:
-		r.final.violation("key %q: version %d was value %d, and is %d", e.name, a.Version, e.newest.value, number)
-	case a.Version == e.newest.version && e.mustBeGone:
-		r.final.violation("key %q: deleted after version %d was written, which is there again", e.name, a.Version)
-	case a.Version > e.newest.version && !maybe:
-		r.final.violation("key %q: value %d at version %d, which nobody was to have written last; acknowledged was version %d",
-			e.name, number, a.Version, e.newest.version)
+		r.finalStateCheck.addViolation("%v", err)
+	case a.Version < e.newestAckedWrite.version:
+		r.finalStateCheck.addViolation("key %q: acknowledged at version %d, there at %d", e.name, e.newestAckedWrite.version, a.Version)
+	case a.Version == e.newestAckedWrite.version && number != e.newestAckedWrite.value:
+		r.finalStateCheck.addViolation("key %q: version %d was value %d, and is %d", e.name, a.Version, e.newestAckedWrite.value, number)
+	case a.Version == e.newestAckedWrite.version && e.mustBeDeleted:
+		r.finalStateCheck.addViolation("key %q: deleted after version %d was written, which is there again", e.name, a.Version)
+	case a.Version > e.newestAckedWrite.version && !maybe:
+		r.finalStateCheck.addViolation("key %q: value %d at version %d, which nobody was to have written last; acknowledged was version %d",
+			e.name, number, a.Version, e.newestAckedWrite.version)
 	}
 }
 
 const (
-	readBackAttempts = 20
-	readBackPause    = 250 * time.Millisecond
+	readBackAttempts   = 20
+	readBackRetryDelay = 250 * time.Millisecond
 )
 
 // readBack reads a key from a whole cluster. It repeats the read up to readBackAttempts times if the error is
@@ -358,7 +358,7 @@ func readBack(ctx context.Context, store Store, key string) (Answer, error) {
 		if err == nil || attempt == readBackAttempts || !kverr.Retryable(kverr.CodeOf(err)) {
 			return a, err
 		}
-		timer.Reset(readBackPause)
+		timer.Reset(readBackRetryDelay)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -367,10 +367,10 @@ func readBack(ctx context.Context, store Store, key string) (Answer, error) {
 	}
 }
 
-func (r *registers) verdicts() []Verdict {
-	all := []Verdict{r.linear.result(), r.versions.result(), r.bytes.result(), r.final.result()}
-	if r.near != nil {
-		all = append(all, r.near.result())
+func (r *registerWorkload) verdicts() []Verdict {
+	all := []Verdict{r.linearizabilityCheck.result(), r.versionOrderCheck.result(), r.valueIntegrityCheck.result(), r.finalStateCheck.result()}
+	if r.nearReadCheck != nil {
+		all = append(all, r.nearReadCheck.result())
 	}
 	return all
 }

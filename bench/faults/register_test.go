@@ -13,7 +13,7 @@ import (
 
 // at returns o with its begin and end, in milliseconds after the start.
 func at(call, ret int, o registerOp) registerOp {
-	o.call, o.ret = time.Duration(call)*time.Millisecond, time.Duration(ret)*time.Millisecond
+	o.callTime, o.returnTime = time.Duration(call)*time.Millisecond, time.Duration(ret)*time.Millisecond
 	if o.outcome == "" {
 		o.outcome = OK
 	}
@@ -29,11 +29,11 @@ func get(value, version uint64) registerOp {
 }
 
 func cas(expect, value, version uint64) registerOp {
-	return registerOp{kind: registerCAS, expect: expect, value: value, version: version}
+	return registerOp{kind: registerCAS, expectedVersion: expect, value: value, version: version}
 }
 
 func refusedAt(expect, value, current uint64) registerOp {
-	return registerOp{kind: registerCAS, expect: expect, value: value, version: current, refused: true}
+	return registerOp{kind: registerCAS, expectedVersion: expect, value: value, version: current, conditionFailed: true}
 }
 
 func unknown(o registerOp) registerOp {
@@ -42,15 +42,15 @@ func unknown(o registerOp) registerOp {
 }
 
 var (
-	gone    = registerOp{kind: registerGet, absent: true}
+	gone    = registerOp{kind: registerGet, keyAbsent: true}
 	deleted = registerOp{kind: registerDelete}
 )
 
-func TestJudgeRegister(t *testing.T) {
+func TestCheckLinearizable(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		history []registerOp
-		want    judgement
+		want    linearizabilityResult
 	}{
 		{"nothing", nil, linearizable},
 		{"written and read", []registerOp{at(0, 1, put(1, 5)), at(2, 3, get(1, 5))}, linearizable},
@@ -85,42 +85,42 @@ func TestJudgeRegister(t *testing.T) {
 		{"a read that failed says nothing", []registerOp{at(0, 1, put(1, 5)), at(2, 3, registerOp{kind: registerGet, value: 9, outcome: Failed})}, linearizable},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			require.Equal(t, test.want, judgeRegister(test.history, time.Minute), "%s", transcript(test.history))
+			require.Equal(t, test.want, checkLinearizable(test.history, time.Minute), "%s", transcript(test.history))
 		})
 	}
 }
 
 func TestVersionsRise(t *testing.T) {
-	_, _, ok := versionsRise([]registerOp{at(0, 1, put(1, 5)), at(2, 9, put(2, 7)), at(3, 4, put(3, 6)), at(10, 11, get(2, 7)), at(10, 12, get(2, 7))})
+	_, _, ok := checkVersionsIncrease([]registerOp{at(0, 1, put(1, 5)), at(2, 9, put(2, 7)), at(3, 4, put(3, 6)), at(10, 11, get(2, 7)), at(10, 12, get(2, 7))})
 	require.True(t, ok)
-	earlier, later, ok := versionsRise([]registerOp{at(0, 1, put(1, 5)), at(2, 3, put(2, 7)), at(4, 5, get(1, 5))})
+	earlier, later, ok := checkVersionsIncrease([]registerOp{at(0, 1, put(1, 5)), at(2, 3, put(2, 7)), at(4, 5, get(1, 5))})
 	require.False(t, ok)
 	require.Equal(t, uint64(7), earlier.version)
 	require.Equal(t, uint64(5), later.version)
-	_, _, ok = versionsRise([]registerOp{at(0, 1, put(1, 5)), at(2, 3, put(2, 5))})
+	_, _, ok = checkVersionsIncrease([]registerOp{at(0, 1, put(1, 5)), at(2, 3, put(2, 5))})
 	require.False(t, ok, "two writes cannot have one version")
-	_, _, ok = versionsRise([]registerOp{at(0, 3, put(1, 7)), at(2, 5, get(2, 6))})
+	_, _, ok = checkVersionsIncrease([]registerOp{at(0, 3, put(1, 7)), at(2, 5, get(2, 6))})
 	require.True(t, ok, "they were under way at the same time")
 }
 
-// TestJudgeLongHistories checks a long history of a correct register with many writes of unknown outcome. It is
+// TestCheckLongHistories checks a long history of a correct register with many writes of unknown outcome. It is
 // linearizable, but not after one read was changed.
-func TestJudgeLongHistories(t *testing.T) {
+func TestCheckLongHistories(t *testing.T) {
 	slowtest.Mark(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	for round := range 8 {
 		history := simulate(random, 400)
-		require.Equal(t, linearizable, judgeRegister(history, time.Minute), "round %d", round)
+		require.Equal(t, linearizable, checkLinearizable(history, time.Minute), "round %d", round)
 		doctored := slices.Clone(history)
 		for {
 			i := random.IntN(len(doctored))
-			if o := &doctored[i]; i > len(doctored)/2 && o.kind == registerGet && !o.absent {
-				first := slices.IndexFunc(history, func(w registerOp) bool { return w.kind == registerGet && !w.absent && w.value != o.value })
+			if o := &doctored[i]; i > len(doctored)/2 && o.kind == registerGet && !o.keyAbsent {
+				first := slices.IndexFunc(history, func(w registerOp) bool { return w.kind == registerGet && !w.keyAbsent && w.value != o.value })
 				o.value, o.version = history[first].value, history[first].version
 				break
 			}
 		}
-		require.Equal(t, notLinearizable, judgeRegister(doctored, time.Minute), "round %d", round)
+		require.Equal(t, notLinearizable, checkLinearizable(doctored, time.Minute), "round %d", round)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestJudgeLongHistories(t *testing.T) {
 func simulate(random *rand.Rand, n int) []registerOp {
 	var (
 		history []registerOp
-		state   register
+		state   registerState
 		next    [4]int // time at which the client is free
 		value   uint64
 	)
@@ -144,15 +144,15 @@ func simulate(random *rand.Rand, n int) []registerOp {
 		o := registerOp{client: client, kind: registerKind(random.IntN(3))}
 		switch {
 		case o.kind == registerGet:
-			o.value, o.version, o.absent = state.value, state.version, !state.exists
+			o.value, o.version, o.keyAbsent = state.value, state.version, !state.exists
 		case o.kind == registerCAS && random.IntN(2) == 0 && state.exists:
-			o.expect, o.refused, o.version = state.version+1, true, state.version
+			o.expectedVersion, o.conditionFailed, o.version = state.version+1, true, state.version
 		default:
 			if o.kind == registerCAS && state.exists {
-				o.expect = state.version
+				o.expectedVersion = state.version
 			}
 			o.value, o.version = value, state.version+1+uint64(random.IntN(3))
-			state = register{exists: true, value: o.value, version: o.version}
+			state = registerState{exists: true, value: o.value, version: o.version}
 			if random.IntN(20) == 0 {
 				o = unknown(o)
 			}

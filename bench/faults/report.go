@@ -46,14 +46,14 @@ func (f Fault) String() string {
 		effect = "effective"
 	}
 	text := fmt.Sprintf("#%d %s of %s: %s; written again after %v, longest gap %v, whole %v after its end",
-		f.Number, f.Kind, strings.Join(f.Targets, ", "), effect, ms(f.Written), ms(f.Gaps.Longest), ms(f.Whole-f.End))
+		f.Number, f.Kind, strings.Join(f.Targets, ", "), effect, roundToMillis(f.Written), roundToMillis(f.Gaps.Longest), roundToMillis(f.Whole-f.End))
 	for _, e := range f.Errors {
 		text += "\n\tERROR " + e
 	}
 	return text
 }
 
-func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+func roundToMillis(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
 // KindCount counts the faults of one kind, those that took effect, and those after which the cluster healed.
 type KindCount struct {
@@ -98,25 +98,25 @@ func (r *Report) Err() error {
 // audit reads back the data and compares the copies. It returns the verdicts of all checks. The cluster must be whole.
 func (r *runner) audit(ctx context.Context) []Verdict {
 	r.load.Audit(ctx)
-	copies := newFindings("copies are equal to the byte", "partitions")
-	unequal, equal, err := r.settleCopies(ctx)
-	copies.checked(uint64(equal + len(unequal)))
+	copies := newCheckRecorder("copies are equal to the byte", "partitions")
+	unequal, equal, err := r.awaitEqualCopies(ctx)
+	copies.addChecked(uint64(equal + len(unequal)))
 	if err != nil {
-		copies.violation("they could not be compared: %v", err)
+		copies.addViolation("they could not be compared: %v", err)
 	}
 	for _, u := range unequal {
-		copies.violation("%s", u)
+		copies.addViolation("%s", u)
 	}
-	r.checkStores(ctx, "the comparison of the copies")
-	verdicts := append(r.load.Verdicts(), copies.result(), r.stores.findings.result(), r.faults.result())
+	r.checkStoreIDs(ctx, "the comparison of the copies")
+	verdicts := append(r.load.Verdicts(), copies.result(), r.storeIDs.check.result(), r.faultCheck.result())
 	if r.config.Locks != nil {
 		verdicts = append(verdicts, r.checkLocks(ctx))
 	}
 	return verdicts
 }
 
-// finish completes the report.
-func (r *runner) finish(verdicts []Verdict) {
+// finishReport completes the report.
+func (r *runner) finishReport(verdicts []Verdict) {
 	p := r.report
 	p.Took, p.Counts, p.Verdicts = r.clock.Now(), r.load.Counts(), verdicts
 	p.countKinds()
@@ -156,12 +156,12 @@ func (r *Report) countKinds() {
 	}
 }
 
-// settleCopies compares the copies until they are equal, because backups apply the last writes a little later.
-func (r *runner) settleCopies(ctx context.Context) (unequal []string, equal int, err error) {
-	until, remind := r.clock.Now()+r.config.RecoverWithin, r.reminder("equal copies")
+// awaitEqualCopies compares the copies until they are equal, because backups apply the last writes a little later.
+func (r *runner) awaitEqualCopies(ctx context.Context) (unequal []string, equal int, err error) {
+	until, remind := r.clock.Now()+r.config.RecoverWithin, r.newWaitLogger("equal copies")
 	for {
 		unequal, equal, err = r.config.Cluster.Unequal(ctx)
-		if err == nil && len(unequal) == 0 || r.clock.Now() >= until || !pause(ctx, confirmPause) {
+		if err == nil && len(unequal) == 0 || r.clock.Now() >= until || !sleep(ctx, confirmPollInterval) {
 			return unequal, equal, err
 		}
 		if err != nil {
@@ -181,11 +181,11 @@ func (r *Report) Text(w io.Writer) error {
 	for _, why := range r.LeftOut {
 		fmt.Fprintf(t, "left out: %s\n", why)
 	}
-	r.faultsText(t)
-	r.kindsText(t)
-	r.countsText(t)
+	r.printFaults(t)
+	r.printKinds(t)
+	r.printCounts(t)
 	fmt.Fprintf(t, "\nlongest time without an acknowledged write: of any one hot key %v, of all %v\n\n",
-		ms(r.Gaps.Longest), ms(r.Gaps.Overall))
+		roundToMillis(r.Gaps.Longest), roundToMillis(r.Gaps.Overall))
 	for _, v := range r.Verdicts {
 		word := "ok"
 		if v.Violations > 0 {
@@ -209,7 +209,7 @@ func (r *Report) Text(w io.Writer) error {
 	return t.Flush()
 }
 
-func (r *Report) faultsText(w io.Writer) {
+func (r *Report) printFaults(w io.Writer) {
 	fmt.Fprintln(w, "\n#\tbegan\tfault\tof\tlasted\teffect\tnoticed\twritten again\tlongest gap\twhole after end\tacked\tfailed\tof them unknown")
 	for _, f := range r.Faults {
 		effect, noticed := "none", "-"
@@ -217,14 +217,14 @@ func (r *Report) faultsText(w io.Writer) {
 			effect = "yes"
 		}
 		if f.WasDetected {
-			noticed = ms(f.Detected).String()
+			noticed = roundToMillis(f.Detected).String()
 		}
 		targets := strings.Join(f.Targets, " ")
 		if len(f.Targets) > 4 {
 			targets = fmt.Sprintf("%s … (%d)", strings.Join(f.Targets[:3], " "), len(f.Targets))
 		}
-		fmt.Fprintf(w, "%d\t%v\t%s\t%s\t%v\t%s\t%s\t%v\t%v\t%v\t%d\t%d\t%d\n", f.Number, ms(f.Begin), f.Kind, targets,
-			ms(f.End-f.Begin), effect, noticed, ms(f.Written), ms(f.Gaps.Longest), ms(f.Whole-f.End), f.Acknowledged, f.FailedRequests, f.Unknown)
+		fmt.Fprintf(w, "%d\t%v\t%s\t%s\t%v\t%s\t%s\t%v\t%v\t%v\t%d\t%d\t%d\n", f.Number, roundToMillis(f.Begin), f.Kind, targets,
+			roundToMillis(f.End-f.Begin), effect, noticed, roundToMillis(f.Written), roundToMillis(f.Gaps.Longest), roundToMillis(f.Whole-f.End), f.Acknowledged, f.FailedRequests, f.Unknown)
 	}
 	fmt.Fprintln(w, "\n#\tevidence")
 	for _, f := range r.Faults {
@@ -232,7 +232,7 @@ func (r *Report) faultsText(w io.Writer) {
 	}
 }
 
-func (r *Report) kindsText(w io.Writer) {
+func (r *Report) printKinds(w io.Writer) {
 	fmt.Fprintln(w, "\nkind\tfaults\teffective\thealed")
 	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
 		c := r.Kinds[kind]
@@ -240,7 +240,7 @@ func (r *Report) kindsText(w io.Writer) {
 	}
 }
 
-func (r *Report) countsText(w io.Writer) {
+func (r *Report) printCounts(w io.Writer) {
 	fmt.Fprintln(w, "\noperation\tok\tfailed\tunknown")
 	for _, kind := range slices.Sorted(maps.Keys(r.Counts.Operations)) {
 		by := r.Counts.Operations[kind]

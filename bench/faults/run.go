@@ -87,16 +87,16 @@ func (c Config) withDefaults() (Config, error) {
 
 // runner is one run in progress.
 type runner struct {
-	config  Config
-	clock   Clock
-	load    *Load
-	hotKeys []string
-	watch   *health.Watch
-	faults  *findings // violations that the faults themselves showed
-	stores  *stores
-	report  *Report
-	// unrecovered is what the cluster still lacked after RecoverWithin. If it is set, the run ends.
-	unrecovered string
+	config      Config
+	clock       Clock
+	load        *Load
+	hotKeys     []string
+	healthWatch *health.Watch
+	faultCheck  *checkRecorder // violations that the faults themselves showed
+	storeIDs    *storeIDChecker
+	report      *Report
+	// recoveryFailure is what the cluster still lacked after RecoverWithin. If it is set, the run ends.
+	recoveryFailure string
 }
 
 // Run executes a run and returns its report. It returns an error only if the run could not be completed. For the
@@ -106,33 +106,33 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{config: c, clock: NewClock(), faults: newFindings("faults end as they must", "faults")}
+	r := &runner{config: c, clock: NewClock(), faultCheck: newCheckRecorder("faults end as they must", "faults")}
 	r.load = NewLoad(c.Store, r.clock, c.Seed, c.Load)
 	r.hotKeys = r.load.HotKeys()
 	r.report = &Report{Seed: c.Seed, Began: r.clock.At(0), LeastEffective: c.LeastEffective, LeastAcknowledged: c.LeastAcknowledged}
-	r.stores = newStores()
-	r.choose()
-	r.watch = health.NewWatch(r.clock.Now)
+	r.storeIDs = newStoreIDChecker()
+	r.selectFaultKinds()
+	r.healthWatch = health.NewWatch(r.clock.Now)
 	watching, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
-	watcher.Go(func() { r.watch.Run(watching, 2*askPause, c.Cluster.Whole) })
+	watcher.Go(func() { r.healthWatch.Run(watching, 2*pollInterval, c.Cluster.Whole) })
 	defer watcher.Wait()
 	defer stop()
 
 	begin := r.load.Gaps().Mark()
 	r.load.Start(ctx)
-	r.checkStores(ctx, "before the first fault")
-	r.strikeAll(ctx)
-	missing := r.untilWhole(ctx)
+	r.checkStoreIDs(ctx, "before the first fault")
+	r.injectFaults(ctx)
+	missing := r.awaitHealthy(ctx)
 	r.load.Stop()
 	r.report.Gaps = begin.End()
 	if missing == "" {
-		r.finish(r.audit(ctx))
+		r.finishReport(r.audit(ctx))
 		return r.report, ctx.Err()
 	}
 	// An audit needs a whole cluster. It would retry each unreadable key for seconds.
-	r.faults.violation("the cluster is not whole at the end, so nothing was read back: %s", missing)
-	r.finish(append(r.load.Verdicts(), r.stores.findings.result(), r.faults.result()))
+	r.faultCheck.addViolation("the cluster is not whole at the end, so nothing was read back: %s", missing)
+	r.finishReport(append(r.load.Verdicts(), r.storeIDs.check.result(), r.faultCheck.result()))
 	stop()
 	r.load.Audit(watching) // with an ended context, this only ends the goroutines of the checks
 	return r.report, ctx.Err()
@@ -150,8 +150,8 @@ func RunValid(ctx context.Context, c Config) ([]*Report, error) {
 	return []*Report{first, second}, err
 }
 
-// choose completes the plan and reports the kinds that are skipped.
-func (r *runner) choose() {
+// selectFaultKinds completes the plan and reports the kinds that are skipped.
+func (r *runner) selectFaultKinds() {
 	p := &r.config.Plan
 	wanted := p.Kinds
 	if len(wanted) == 0 {
@@ -167,49 +167,49 @@ func (r *runner) choose() {
 	}
 }
 
-// strikeAll injects faults until the run's limits are reached.
-func (r *runner) strikeAll(ctx context.Context) {
+// injectFaults injects faults until the run's limits are reached.
+func (r *runner) injectFaults(ctx context.Context) {
 	if len(r.config.Plan.Kinds) == 0 {
 		return
 	}
 	schedule := NewSchedule(r.config.Seed, r.config.Plan)
-	for r.unrecovered == "" {
+	for r.recoveryFailure == "" {
 		p := schedule.Next()
 		over := r.config.Duration > 0 && r.clock.Now() >= r.config.Duration
-		if over || r.load.counted() || r.config.Faults > 0 && p.Number > r.config.Faults || !pause(ctx, p.Pause) {
+		if over || r.load.reachedIncrementLimit() || r.config.Faults > 0 && p.Number > r.config.Faults || !sleep(ctx, p.Pause) {
 			return
 		}
-		s := &strike{runner: r, plan: p, random: rand.New(rand.NewPCG(p.Seed, 4)), before: make(map[string]string)}
-		f := s.do(ctx)
+		s := &activeFault{runner: r, plan: p, random: rand.New(rand.NewPCG(p.Seed, 4)), storeIDsBefore: make(map[string]string)}
+		f := s.run(ctx)
 		r.report.Faults = append(r.report.Faults, f)
 		r.config.Logger.Info(f.String())
 	}
 }
 
-// untilWhole waits until the cluster is whole. If that takes longer than RecoverWithin, it returns what is missing. All later calls
+// awaitHealthy waits until the cluster is whole. If that takes longer than RecoverWithin, it returns what is missing. All later calls
 // then return the same at once.
-func (r *runner) untilWhole(ctx context.Context) (missing string) {
-	if r.unrecovered == "" {
-		r.unrecovered = r.until(ctx, "the cluster to recover", r.config.Cluster.Whole)
+func (r *runner) awaitHealthy(ctx context.Context) (missing string) {
+	if r.recoveryFailure == "" {
+		r.recoveryFailure = r.pollUntil(ctx, "the cluster to recover", r.config.Cluster.Whole)
 	}
-	return r.unrecovered
+	return r.recoveryFailure
 }
 
-// recover waits until the cluster is whole. Meanwhile it restarts members that exit, as a supervisor would.
-func (s *strike) recover(ctx context.Context, a action, f *Fault) (missing string) {
+// awaitRecovery waits until the cluster is whole. Meanwhile it restarts members that exit, as a supervisor would.
+func (s *activeFault) awaitRecovery(ctx context.Context, a faultAction, f *Fault) (missing string) {
 	watching, stop := context.WithCancel(ctx)
 	supervised := make(chan struct{})
 	go func() {
 		defer close(supervised)
-		for restarts := 0; restarts < restartsAtMost && pause(watching, askPause); {
-			for _, id := range slices.Concat(s.everybody(), s.config.Cluster.Gateways()) {
+		for restarts := 0; restarts < maxRestarts && sleep(watching, pollInterval); {
+			for _, id := range slices.Concat(s.coordinatorsAndNodes(), s.config.Cluster.Gateways()) {
 				if state, err := s.config.Cluster.State(id); err != nil || state != Ended {
 					continue
 				}
 				restarts++
 				f.Evidence = append(f.Evidence, id+" ended unexpectedly and was started again")
 				err := s.config.Cluster.Start(id)
-				if !a.mayEnd {
+				if !a.memberMayExit {
 					err = errors.Join(fmt.Errorf("%s ended unexpectedly", id), err)
 				}
 				if err != nil {
@@ -218,22 +218,22 @@ func (s *strike) recover(ctx context.Context, a action, f *Fault) (missing strin
 			}
 		}
 	}()
-	if missing = s.untilWhole(ctx); missing == "" && a.mayEnd && pause(ctx, s.config.EndWithin) {
-		missing = s.untilWhole(ctx)
+	if missing = s.awaitHealthy(ctx); missing == "" && a.memberMayExit && sleep(ctx, s.config.EndWithin) {
+		missing = s.awaitHealthy(ctx)
 	}
 	stop()
 	<-supervised
 	return missing
 }
 
-// restartsAtMost bounds the restarts of exited members after one fault.
-const restartsAtMost = 5
+// maxRestarts bounds the restarts of exited members after one fault.
+const maxRestarts = 5
 
-// askPause is the time between two repeated requests for the same state.
-const askPause = 50 * time.Millisecond
+// pollInterval is the time between two repeated requests for the same state.
+const pollInterval = 50 * time.Millisecond
 
-// do runs one fault from its begin to the recovery.
-func (s *strike) do(ctx context.Context) Fault {
+// run runs one fault from its begin to the recovery.
+func (s *activeFault) run(ctx context.Context) Fault {
 	a, err := s.actionOf(s.plan.Kind)
 	f := Fault{Planned: s.plan}
 	if err != nil {
@@ -247,60 +247,60 @@ func (s *strike) do(ctx context.Context) Fault {
 	}
 	for _, id := range s.config.Cluster.Nodes() {
 		if node, err := s.config.Cluster.Node(ctx, id); err == nil {
-			s.before[id] = node.Store
+			s.storeIDsBefore[id] = node.Store
 		}
 	}
 	before := s.load.Counts().Acknowledged()
 	mark := s.load.Gaps().Mark()
 	f.Begin = s.clock.Now()
-	s.load.shared.tally.open(f.Begin)
+	s.load.env.opCounter.startWindow(f.Begin)
 	s.config.Logger.Info("begins: " + s.plan.String())
-	s.targets, err = a.begin(ctx, s)
-	if a.damages {
-		s.runner.stores.mayChange(s.targets)
+	s.targets, err = a.inject(ctx, s)
+	if a.damagesData {
+		s.runner.storeIDs.allowNewStore(s.targets)
 	}
 	note("begin", err)
 	f.Begun, f.Targets = s.clock.Now(), s.targets
 	begun := s.load.Gaps().Mark()
 
 	if err == nil {
-		s.hold(ctx, a, &f)
+		s.holdAndCheckEffect(ctx, a, &f)
 	}
-	note("end", a.end(ctx, s))
+	note("end", a.heal(ctx, s))
 	f.End = s.clock.Now()
-	missing := s.recover(ctx, a, &f)
+	missing := s.awaitRecovery(ctx, a, &f)
 	f.Whole = s.clock.Now()
 	if missing != "" {
 		f.Errors = append(f.Errors, fmt.Sprintf("not whole %v after its end: %s", f.Whole-f.End, missing))
 	} else {
-		s.confirm(ctx, a, &f)
+		s.confirmEffectAfterHeal(ctx, a, &f)
 	}
-	if s.unrecovered == "" {
-		s.checkStores(ctx, s.plan.String())
+	if s.recoveryFailure == "" {
+		s.checkStoreIDs(ctx, s.plan.String())
 		s.awaitWrites(ctx, begun, &f)
 	}
 	f.Written, f.Gaps = begun.End().First, mark.End()
-	f.Healed = s.unrecovered == "" && f.Written > 0
-	if at, ok := s.watch.Noticed(f.Begin, f.Whole+1); ok {
+	f.Healed = s.recoveryFailure == "" && f.Written > 0
+	if at, ok := s.healthWatch.FirstTurnedUnhealthy(f.Begin, f.Whole+1); ok {
 		f.Detected, f.WasDetected = at-f.Begin, true
 	}
-	f.Evidence = append(s.where, f.Evidence...)
+	f.Evidence = append(s.evidence, f.Evidence...)
 	f.Acknowledged = s.load.Counts().Acknowledged() - before
-	failed := s.load.shared.tally.soFar()
-	f.FailedRequests, f.Unknown, f.FirstFailed = failed.failed, failed.unknown, failed.first
-	s.judge(a, &f)
+	failed := s.load.env.opCounter.currentWindow()
+	f.FailedRequests, f.Unknown, f.FirstFailed = failed.failedRequests, failed.unknownOutcomes, failed.firstError
+	s.recordViolations(a, &f)
 	return f
 }
 
-// hold proves the effect of the fault while the fault lasts.
-func (s *strike) hold(ctx context.Context, a action, f *Fault) {
+// holdAndCheckEffect proves the effect of the fault while the fault lasts.
+func (s *activeFault) holdAndCheckEffect(ctx context.Context, a faultAction, f *Fault) {
 	until := f.Begun + s.plan.Hold
-	if a.must && !pause(ctx, until-s.clock.Now()) {
+	if a.mustTakeEffect && !sleep(ctx, until-s.clock.Now()) {
 		return
 	}
-	f.Effective = s.done
-	for a.proof != nil {
-		yes, evidence, err := a.proof(ctx, s)
+	f.Effective = s.effectProven
+	for a.checkEffect != nil {
+		yes, evidence, err := a.checkEffect(ctx, s)
 		if err == nil && (yes || s.clock.Now() >= until) {
 			f.Effective = f.Effective || yes
 			f.Evidence = append(f.Evidence, evidence)
@@ -308,30 +308,30 @@ func (s *strike) hold(ctx context.Context, a action, f *Fault) {
 		if err != nil && s.clock.Now() >= until {
 			f.Errors = append(f.Errors, "proof: "+err.Error())
 		}
-		if err == nil && yes || s.clock.Now() >= until || !pause(ctx, askPause) {
+		if err == nil && yes || s.clock.Now() >= until || !sleep(ctx, pollInterval) {
 			break
 		}
 	}
-	if !s.done {
-		pause(ctx, until-s.clock.Now())
+	if !s.effectProven {
+		sleep(ctx, until-s.clock.Now())
 	}
 }
 
-// confirm proves an effect that shows only after the fault.
-func (s *strike) confirm(ctx context.Context, a action, f *Fault) {
-	if a.after == nil || f.Effective {
+// confirmEffectAfterHeal proves an effect that shows only after the fault.
+func (s *activeFault) confirmEffectAfterHeal(ctx context.Context, a faultAction, f *Fault) {
+	if a.checkEffectAfterHeal == nil || f.Effective {
 		return
 	}
-	until := s.clock.Now() + confirmWithin
+	until := s.clock.Now() + confirmTimeout
 	for {
-		yes, evidence, err := a.after(ctx, s)
+		yes, evidence, err := a.checkEffectAfterHeal(ctx, s)
 		if err == nil {
 			f.Effective = yes
 			// The requests of a.after may have made a member exit, or find damage that it must now repair.
-			if missing := s.recover(ctx, a, f); missing != "" {
+			if missing := s.awaitRecovery(ctx, a, f); missing != "" {
 				f.Errors = append(f.Errors, "not whole: "+missing)
 			}
-			if _, relapsed := s.watch.Noticed(f.Whole, s.clock.Now()); yes || relapsed {
+			if _, relapsed := s.healthWatch.FirstTurnedUnhealthy(f.Whole, s.clock.Now()); yes || relapsed {
 				f.Whole = s.clock.Now()
 			}
 		}
@@ -343,24 +343,24 @@ func (s *strike) confirm(ctx context.Context, a action, f *Fault) {
 			f.Evidence = append(f.Evidence, evidence)
 			return
 		}
-		pause(ctx, confirmPause)
+		sleep(ctx, confirmPollInterval)
 	}
 }
 
 const (
-	// confirmWithin bounds the wait for an effect that shows only after the fault.
-	confirmWithin = 10 * time.Second
-	confirmPause  = 250 * time.Millisecond
+	// confirmTimeout bounds the wait for an effect that shows only after the fault.
+	confirmTimeout      = 10 * time.Second
+	confirmPollInterval = 250 * time.Millisecond
 )
 
 // awaitWrites waits until every hot key has been written again.
-func (s *strike) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
+func (s *activeFault) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
 	timer := time.NewTimer(s.config.RecoverWithin)
 	defer timer.Stop()
-	ask := time.NewTicker(confirmPause)
+	ask := time.NewTicker(confirmPollInterval)
 	defer ask.Stop()
-	remind := s.reminder("writes to resume")
-	for !s.load.counted() { // afterwards nobody writes any more
+	remind := s.newWaitLogger("writes to resume")
+	for !s.load.reachedIncrementLimit() { // afterwards nobody writes any more
 		select {
 		case <-mark.All():
 			return
@@ -377,19 +377,19 @@ func (s *strike) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
 	}
 }
 
-// judge records the violations that the fault itself showed.
-func (s *strike) judge(a action, f *Fault) {
-	s.faults.checked(1)
-	if a.must && !f.Effective {
-		s.faults.violation("%v: %s", s.plan, strings.Join(f.Evidence, "; "))
+// recordViolations records the violations that the fault itself showed.
+func (s *activeFault) recordViolations(a faultAction, f *Fault) {
+	s.faultCheck.addChecked(1)
+	if a.mustTakeEffect && !f.Effective {
+		s.faultCheck.addViolation("%v: %s", s.plan, strings.Join(f.Evidence, "; "))
 	}
-	if a.unnoticed && f.FailedRequests > 0 {
-		s.faults.violation("%v: %d requests failed, none was to; the first: %s", s.plan, f.FailedRequests, f.FirstFailed)
+	if a.forbidsFailedRequests && f.FailedRequests > 0 {
+		s.faultCheck.addViolation("%v: %d requests failed, none was to; the first: %s", s.plan, f.FailedRequests, f.FirstFailed)
 	}
-	if a.served && f.FailedRequests > f.Unknown {
-		s.faults.violation("%v: %d requests were refused, none was to be; the first failure: %s", s.plan, f.FailedRequests-f.Unknown, f.FirstFailed)
+	if a.forbidsRefusedRequests && f.FailedRequests > f.Unknown {
+		s.faultCheck.addViolation("%v: %d requests were refused, none was to be; the first failure: %s", s.plan, f.FailedRequests-f.Unknown, f.FirstFailed)
 	}
 	for _, e := range f.Errors {
-		s.faults.violation("%v: %s", s.plan, e)
+		s.faultCheck.addViolation("%v: %s", s.plan, e)
 	}
 }

@@ -27,7 +27,7 @@ func violated(t *testing.T, f flaw, d time.Duration, c LoadConfig, mayBeEmpty ..
 		c.Backups = store
 		l := NewLoad(store, NewClock(), 1, c)
 		l.Start(t.Context())
-		require.True(t, pause(t.Context(), d))
+		require.True(t, sleep(t.Context(), d))
 		l.Stop()
 		l.Audit(t.Context())
 		for _, v := range l.Verdicts() {
@@ -132,15 +132,15 @@ func TestFlawsOfTransactionsAreFound(t *testing.T) {
 }
 
 func TestListsThatChangeAfterTheirCheckAreFound(t *testing.T) {
-	unknown := &transaction{id: 2, outcome: Unknown, accesses: []access{{key: 0, appends: true}, {key: 1, appends: true}}}
+	unknown := &transaction{id: 2, outcome: Unknown, accesses: []listAccess{{key: 0, isAppend: true}, {key: 1, isAppend: true}}}
 	for lists, want := range map[[2]string]string{
 		{"1 ", ""}: "", {"1 2 ", "2 "}: "", {"", ""}: "list 0 was", {"1 3 ", ""}: "refused or never sent", {"1 2 ", ""}: "only a part of T2",
 	} {
 		store := newFakeStore(flaw{})
 		store.set("g/0", []byte(lists[0]), PutOptions{})
 		store.set("g/1", []byte(lists[1]), PutOptions{})
-		w := newAppends(&shared{store: store, tally: newTally()}, store)
-		err := w.auditOne(t.Context(), &groupEnd{name: "g", lists: [groupLists]string{"1 "}, unknown: []*transaction{unknown}})
+		w := newAppendWorkload(&workloadEnv{store: store, opCounter: newOpCounter()}, store)
+		err := w.auditOne(t.Context(), &groupSummary{name: "g", lists: [listsPerGroup]string{"1 "}, unknownOutcomeWrites: []*transaction{unknown}})
 		if want == "" {
 			require.NoError(t, err)
 		} else {
@@ -224,7 +224,7 @@ func TestRun(t *testing.T) {
 // processes beside the members.
 func memberKinds() []Kind {
 	return slices.Concat(
-		slices.Collect(maps.Keys(errorActions)), slices.Collect(maps.Keys(memberActions)), slices.Collect(maps.Keys(strangerActions)),
+		slices.Collect(maps.Keys(diskErrorActions)), slices.Collect(maps.Keys(memberActions)), slices.Collect(maps.Keys(foreignMemberActions)),
 	)
 }
 
@@ -317,15 +317,15 @@ func TestNewStoresAreReported(t *testing.T) {
 		require.NoError(t, err)
 		require.ErrorContains(t, report.Err(), "nodes keep their stores")
 	})
-	s := newStores()
-	s.seen("n1", "a", "the start")
-	s.seen("n1", "a", "a fault")
-	s.mayChange([]string{"n1"})
-	s.seen("n1", "a", "a flipped bit that nothing has read")
-	s.seen("n1", "b", "the reading of it")
-	require.Zero(t, s.findings.result().Violations)
-	s.seen("n1", "c", "nothing")
-	require.Equal(t, uint64(1), s.findings.result().Violations, "one damage explains one new store")
+	s := newStoreIDChecker()
+	s.observeStoreID("n1", "a", "the start")
+	s.observeStoreID("n1", "a", "a fault")
+	s.allowNewStore([]string{"n1"})
+	s.observeStoreID("n1", "a", "a flipped bit that nothing has read")
+	s.observeStoreID("n1", "b", "the reading of it")
+	require.Zero(t, s.check.result().Violations)
+	s.observeStoreID("n1", "c", "nothing")
+	require.Equal(t, uint64(1), s.check.result().Violations, "one damage explains one new store")
 }
 
 func TestScheduleComesFromTheSeed(t *testing.T) {
@@ -348,7 +348,7 @@ func TestScheduleComesFromTheSeed(t *testing.T) {
 func TestGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGaps(NewClock(), 3)
-		wait := func(d time.Duration) { require.True(t, pause(t.Context(), d)) }
+		wait := func(d time.Duration) { require.True(t, sleep(t.Context(), d)) }
 		acknowledge := func(keys ...int) {
 			for _, k := range keys {
 				g.Acknowledged(k, g.clock.Now())
@@ -385,11 +385,11 @@ func TestProbe(t *testing.T) {
 		store.cluster = cluster
 		p := NewProbe(store, []string{"a", "b", "c"}, 10*time.Millisecond)
 		p.Start(t.Context())
-		require.True(t, pause(t.Context(), time.Second))
+		require.True(t, sleep(t.Context(), time.Second))
 		require.Empty(t, p.Counts().Errors)
 		m := p.Gaps().Mark()
 		require.NoError(t, cluster.Kill("n1"))
-		require.True(t, pause(t.Context(), 700*time.Millisecond))
+		require.True(t, sleep(t.Context(), 700*time.Millisecond))
 		require.NoError(t, cluster.Start("n1"))
 		<-m.All()
 		r := m.End()
@@ -405,7 +405,7 @@ func TestProbe(t *testing.T) {
 		}
 		p := NewProbe(newFakeStore(flaw{loseAcknowledged: true}), keys, time.Millisecond)
 		p.Start(t.Context())
-		require.True(t, pause(t.Context(), time.Second))
+		require.True(t, sleep(t.Context(), time.Second))
 		require.ErrorContains(t, p.Stop(t.Context()), "acknowledged at version")
 	})
 }

@@ -64,7 +64,7 @@ func Kinds() []Kind {
 		SwapDirectories, CopiedDirectory, RollingRestart, KillGateway, KillDuringRepair,
 		DiskError, CoordinatorDiskError, LeaderDiskError, LeaderDiskHang, ClockJump, RestoredDirectory, StuckLog, NewAddresses,
 		CopiedMember, RepeatedID, SecondCluster, RaisedVersions, MovedCopies, FlipEverywhere,
-		slowDisk, throttled, pauses, longPauses, slowLink, lossyLink,
+		slowDisk, throttledCPU, shortPauses, longPauses, slowLink, lossyLink,
 	}
 }
 
@@ -111,15 +111,15 @@ type Plan struct {
 
 // Schedule is an endless sequence of faults.
 type Schedule struct {
-	plan   Plan
-	random *rand.Rand
-	bag    []Kind // remaining kinds of this round; each round contains every kind once
-	number int
+	plan           Plan
+	random         *rand.Rand
+	remainingKinds []Kind // remaining kinds of this round; each round contains every kind once
+	faultCount     int
 }
 
-// noticed is the time after which the coordinators have always detected an unreachable node. It is longer than their
+// maxFailureDetectionTime is the time after which the coordinators have always detected an unreachable node. It is longer than their
 // longest wait.
-const noticed = 5 * time.Second
+const maxFailureDetectionTime = 5 * time.Second
 
 // NewSchedule returns the schedule that seed and p determine.
 func NewSchedule(seed uint64, p Plan) *Schedule {
@@ -139,27 +139,27 @@ func NewSchedule(seed uint64, p Plan) *Schedule {
 
 // Next returns the next fault.
 func (s *Schedule) Next() Planned {
-	if len(s.bag) == 0 {
-		s.bag = slices.Clone(s.plan.Kinds)
-		s.random.Shuffle(len(s.bag), func(i, j int) { s.bag[i], s.bag[j] = s.bag[j], s.bag[i] })
+	if len(s.remainingKinds) == 0 {
+		s.remainingKinds = slices.Clone(s.plan.Kinds)
+		s.random.Shuffle(len(s.remainingKinds), func(i, j int) { s.remainingKinds[i], s.remainingKinds[j] = s.remainingKinds[j], s.remainingKinds[i] })
 		for _, k := range slices.Backward(s.plan.First) {
-			if at := slices.Index(s.bag, k); at >= 0 {
-				s.bag = slices.Insert(slices.Delete(s.bag, at, at+1), 0, k)
+			if at := slices.Index(s.remainingKinds, k); at >= 0 {
+				s.remainingKinds = slices.Insert(slices.Delete(s.remainingKinds, at, at+1), 0, k)
 			}
 		}
 	}
-	kind := s.bag[0]
-	s.bag = s.bag[1:]
-	s.number++
+	kind := s.remainingKinds[0]
+	s.remainingKinds = s.remainingKinds[1:]
+	s.faultCount++
 	nodes := slices.Clone(s.plan.Nodes)
 	s.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	if at := slices.Index(nodes, s.plan.Ill); at >= 0 {
 		nodes = append(slices.Delete(nodes, at, at+1), s.plan.Ill)
 	}
 	p := Planned{
-		Number: s.number, Kind: kind, Nodes: nodes, HotKey: s.random.IntN(max(s.plan.HotKeys, 1)),
-		Hold:  s.between(s.plan.HoldLeast, s.plan.HoldMost),
-		Pause: s.between(0, s.plan.Pause), Seed: s.random.Uint64(),
+		Number: s.faultCount, Kind: kind, Nodes: nodes, HotKey: s.random.IntN(max(s.plan.HotKeys, 1)),
+		Hold:  s.randomDuration(s.plan.HoldLeast, s.plan.HoldMost),
+		Pause: s.randomDuration(0, s.plan.Pause), Seed: s.random.Uint64(),
 	}
 	switch kind {
 	case PauseShort:
@@ -173,15 +173,15 @@ func (s *Schedule) Next() Planned {
 	case SyncHang:
 		p.Hold = s.plan.SyncHang
 	case SwapDirectories, CopiedDirectory:
-		p.Hold = max(p.Hold, noticed) // by then the coordinators have detected that the refused node is missing
+		p.Hold = max(p.Hold, maxFailureDetectionTime) // by then the coordinators have detected that the refused node is missing
 	case CopiedMember, RepeatedID, SecondCluster:
-		p.Hold = max(p.Hold, noticed) // by then a wrong process would have taken over
+		p.Hold = max(p.Hold, maxFailureDetectionTime) // by then a wrong process would have taken over
 	case ClockJump:
-		p.Hold = max(p.Hold, noticed) // longer than the longest TTL in the load
+		p.Hold = max(p.Hold, maxFailureDetectionTime) // longer than the longest TTL in the load
 	}
 	return p
 }
 
-func (s *Schedule) between(least, most time.Duration) time.Duration {
+func (s *Schedule) randomDuration(least, most time.Duration) time.Duration {
 	return (least + time.Duration(s.random.Int64N(int64(max(most-least, 0))+1))).Round(time.Millisecond)
 }

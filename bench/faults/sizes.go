@@ -2,7 +2,7 @@ package faults
 
 // sizeShare says that one value in every so many has this size.
 type sizeShare struct {
-	every uint64
+	oneIn uint64
 	bytes int
 }
 
@@ -16,7 +16,7 @@ var (
 // valueBytes returns the size of the value with this number.
 func (c *LoadConfig) valueBytes(number uint64, usual int, mixed []sizeShare) int {
 	for _, s := range mixed {
-		if c.MixedSizes && (number+1)%s.every == 0 {
+		if c.MixedSizes && (number+1)%s.oneIn == 0 {
 			return s.bytes
 		}
 	}

@@ -95,16 +95,16 @@ func (r *REST) Increment(ctx context.Context, key string, delta int64) (Answer, 
 	return a, nil
 }
 
-// listedPage is how many keys List requests. It is small, so that a listing has many pages.
-const listedPage = "20"
+// listPageLimit is how many keys List requests. It is small, so that a listing has many pages.
+const listPageLimit = "20"
 
 // List implements Lister.
 func (r *REST) List(ctx context.Context, prefix, cursor string) (keys []string, next string, err error) {
-	return r.listLevel(ctx, prefix, "", cursor)
+	return r.listWithFolders(ctx, prefix, "", cursor)
 }
 
-func (r *REST) listLevel(ctx context.Context, prefix, separator, cursor string) (keys []string, next string, _ error) {
-	query := url.Values{"prefix": {prefix}, "limit": {listedPage}, "cursor": {cursor}}
+func (r *REST) listWithFolders(ctx context.Context, prefix, separator, cursor string) (keys []string, next string, _ error) {
+	query := url.Values{"prefix": {prefix}, "limit": {listPageLimit}, "cursor": {cursor}}
 	if separator != "" {
 		query.Set("separator", separator)
 	}

@@ -26,62 +26,62 @@ type Write struct {
 	CheckOnly  bool   // only the condition applies; the key stays as it is
 }
 
-// transfers moves amounts between accounts. Every read of all accounts must find the same total, because each transfer
+// transferWorkload moves amounts between accounts. Every read of all accounts must find the same total, because each transfer
 // changes two of them at once.
-type transfers struct {
-	*shared
-	transactor Transactor
-	count      int // of clients
-	prefix     string
-	keys       []string
-	same       *findings
-	opened     atomic.Bool // a read has found the accounts
+type transferWorkload struct {
+	*workloadEnv
+	transactor        Transactor
+	clientCount       int // of clients
+	prefix            string
+	keys              []string
+	totalBalanceCheck *checkRecorder
+	accountsExist     atomic.Bool // a read has found the accounts
 }
 
 const (
-	accounts     = 8
-	firstBalance = 100
+	accountCount   = 8
+	initialBalance = 100
 )
 
-// newTransfers returns transfers between accounts that share a hash tag.
-func newTransfers(s *shared, t Transactor) *transfers {
-	return newAccounts(s, t, s.config.Transfers, "{"+s.config.Prefix+"bank}", "accounts have the same total in every read")
+// newSinglePartitionTransfers returns transfers between accounts that share a hash tag.
+func newSinglePartitionTransfers(s *workloadEnv, t Transactor) *transferWorkload {
+	return newTransferWorkload(s, t, s.config.Transfers, "{"+s.config.Prefix+"bank}", "accounts have the same total in every read")
 }
 
-// newBank returns transfers between accounts without a hash tag, which are in different partitions.
-func newBank(s *shared, t Transactor) *transfers {
-	return newAccounts(s, t, s.config.Bank, s.config.Prefix+"bank/", "accounts without a hash tag have the same total in every read")
+// newCrossPartitionTransfers returns transfers between accounts without a hash tag, which are in different partitions.
+func newCrossPartitionTransfers(s *workloadEnv, t Transactor) *transferWorkload {
+	return newTransferWorkload(s, t, s.config.Bank, s.config.Prefix+"bank/", "accounts without a hash tag have the same total in every read")
 }
 
-func newAccounts(s *shared, t Transactor, clients int, prefix, check string) *transfers {
-	w := &transfers{shared: s, transactor: t, count: clients, prefix: prefix, same: newFindings(check, "reads")}
-	for i := range accounts {
+func newTransferWorkload(s *workloadEnv, t Transactor, clients int, prefix, check string) *transferWorkload {
+	w := &transferWorkload{workloadEnv: s, transactor: t, clientCount: clients, prefix: prefix, totalBalanceCheck: newCheckRecorder(check, "reads")}
+	for i := range accountCount {
 		w.keys = append(w.keys, prefix+strconv.Itoa(i))
 	}
 	return w
 }
 
-func (w *transfers) clients() []client {
-	all := make([]client, w.count)
+func (w *transferWorkload) clients() []client {
+	all := make([]client, w.clientCount)
 	for i := range all {
-		all[i] = &transferClient{w: w, random: rand.New(rand.NewPCG(uint64(i), 3))}
+		all[i] = &transferClient{workload: w, random: rand.New(rand.NewPCG(uint64(i), 3))}
 	}
 	return all
 }
 
 type transferClient struct {
-	w      *transfers
-	random *rand.Rand
+	workload *transferWorkload
+	random   *rand.Rand
 }
 
 // step reads all accounts and moves an amount from one to another. The first step opens the accounts.
 func (c *transferClient) step(ctx context.Context) {
-	w := c.w
-	found, balances, err := w.read(ctx)
+	w := c.workload
+	found, balances, err := w.readAccounts(ctx)
 	if err != nil || len(balances) == 0 {
 		return
 	}
-	from, to := c.random.IntN(accounts), c.random.IntN(accounts-1)
+	from, to := c.random.IntN(accountCount), c.random.IntN(accountCount-1)
 	if to >= from {
 		to++
 	}
@@ -91,27 +91,27 @@ func (c *transferClient) step(ctx context.Context) {
 		{Key: w.keys[from], Value: strconv.Itoa(balances[from] - amount), IfVersion: found[from].Version},
 		{Key: w.keys[to], Value: strconv.Itoa(balances[to] + amount), IfVersion: found[to].Version},
 	})
-	w.tally.count(kindTransfer, err, call)
-	if store, ok := w.transactor.(currentReporter); ok && err == nil && amount%4 == 0 {
-		w.checkCurrent(ctx, store, found)
+	w.opCounter.record(kindTransfer, err, call)
+	if store, ok := w.transactor.(conflictReporter); ok && err == nil && amount%4 == 0 {
+		w.checkConflictValues(ctx, store, found)
 	}
 }
 
-// read returns all accounts and checks their total. It returns no balances if it has just opened the accounts.
-func (w *transfers) read(ctx context.Context) (found []Answer, balances []int, err error) {
-	opened, call := w.opened.Load(), w.clock.Now()
+// readAccounts returns all accounts and checks their total. It returns no balances if it has just opened the accounts.
+func (w *transferWorkload) readAccounts(ctx context.Context) (found []Answer, balances []int, err error) {
+	opened, call := w.accountsExist.Load(), w.clock.Now()
 	found, err = w.transactor.GetAll(ctx, w.keys)
-	w.tally.count(kindGet, err, call)
+	w.opCounter.record(kindGet, err, call)
 	if err != nil {
 		return nil, nil, err
 	}
 	if !opened && !slices.ContainsFunc(found, func(a Answer) bool { return a.Version != 0 }) {
-		return nil, nil, w.open(ctx)
+		return nil, nil, w.createAccounts(ctx)
 	}
-	w.opened.Store(true)
-	w.same.checked(1)
+	w.accountsExist.Store(true)
+	w.totalBalanceCheck.addChecked(1)
 	if balances, err = balancesOf(found); err != nil {
-		w.same.violation("the read at %v: %v", ms(call), err)
+		w.totalBalanceCheck.addViolation("the read at %v: %v", roundToMillis(call), err)
 	}
 	return found, balances, err
 }
@@ -127,32 +127,32 @@ func balancesOf(found []Answer) (balances []int, err error) {
 		total += balance
 		balances = append(balances, balance)
 	}
-	if total != accounts*firstBalance {
-		return nil, fmt.Errorf("the accounts hold %v: %d in total instead of %d", balances, total, accounts*firstBalance)
+	if total != accountCount*initialBalance {
+		return nil, fmt.Errorf("the accounts hold %v: %d in total instead of %d", balances, total, accountCount*initialBalance)
 	}
 	return balances, nil
 }
 
-func (w *transfers) open(ctx context.Context) error {
-	writes := make([]Write, accounts)
+func (w *transferWorkload) createAccounts(ctx context.Context) error {
+	writes := make([]Write, accountCount)
 	for i, key := range w.keys {
-		writes[i] = Write{Key: key, Value: strconv.Itoa(firstBalance)}
+		writes[i] = Write{Key: key, Value: strconv.Itoa(initialBalance)}
 	}
 	call := w.clock.Now()
 	err := w.transactor.PutAll(ctx, writes)
-	w.tally.count(kindTransfer, err, call)
+	w.opCounter.record(kindTransfer, err, call)
 	return err
 }
 
 // audit reads all accounts once more.
-func (w *transfers) audit(ctx context.Context) {
-	_, _, err := w.read(ctx)
-	for attempts := 0; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && pause(ctx, readBackPause); attempts++ {
-		_, _, err = w.read(ctx)
+func (w *transferWorkload) audit(ctx context.Context) {
+	_, _, err := w.readAccounts(ctx)
+	for attempts := 0; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && sleep(ctx, readBackRetryDelay); attempts++ {
+		_, _, err = w.readAccounts(ctx)
 	}
 	if err != nil {
-		w.same.violation("the accounts cannot be read: %v", err)
+		w.totalBalanceCheck.addViolation("the accounts cannot be read: %v", err)
 	}
 }
 
-func (w *transfers) verdicts() []Verdict { return []Verdict{w.same.result()} }
+func (w *transferWorkload) verdicts() []Verdict { return []Verdict{w.totalBalanceCheck.result()} }

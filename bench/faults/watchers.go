@@ -54,8 +54,8 @@ func (r *REST) renew(ctx context.Context, key string) error {
 	return err
 }
 
-// open sends a request to any of the gateways, on a connection of its own.
-func (r *REST) open(ctx context.Context, method, target string, body io.Reader) (*http.Response, error) {
+// sendOnNewConn sends a request to any of the gateways, on a connection of its own.
+func (r *REST) sendOnNewConn(ctx context.Context, method, target string, body io.Reader) (*http.Response, error) {
 	c := r.target.Config()
 	request, err := http.NewRequestWithContext(ctx, method, c.Addresses[rand.IntN(len(c.Addresses))]+target, body)
 	if err != nil {
@@ -74,7 +74,7 @@ func (r *REST) watch(ctx context.Context, prefix, since string, skipRenewals boo
 	if skipRenewals {
 		query.Set("skip_renewals", "true")
 	}
-	answer, err := r.open(ctx, http.MethodGet, "/v1/watch?"+query.Encode(), nil)
+	answer, err := r.sendOnNewConn(ctx, http.MethodGet, "/v1/watch?"+query.Encode(), nil)
 	if err != nil {
 		return err
 	}
@@ -94,73 +94,73 @@ func (r *REST) watch(ctx context.Context, prefix, since string, skipRenewals boo
 	}
 }
 
-// watchers put and delete keys, and watch them. Each must see every acknowledged change in order, and end with the state
+// watchWorkload put and delete keys, and watch them. Each must see every acknowledged change in order, and end with the state
 // of a listing. No fault loses the history of all replicas, so a reset is a violation, too. Only raised versions
 // cause one. The watch must then send the present state, and continue from there.
-type watchers struct {
-	*shared
-	watcher      Watcher
-	all          []*watchClient
-	every, final *findings
-	running      sync.WaitGroup
+type watchWorkload struct {
+	*workloadEnv
+	watcher                           Watcher
+	allClients                        []*watchClient
+	everyChangeCheck, finalStateCheck *checkRecorder
+	wg                                sync.WaitGroup
 }
 
 // watchClient owns the keys PREFIXwatched/NUMBER/0, 1, …
 type watchClient struct {
-	w      *watchers
-	number int
-	writes int
-	stop   context.CancelFunc
-	renews atomic.Bool // it also renews its keys, and its watch must leave that out
+	workload   *watchWorkload
+	id         int
+	writes     int
+	stop       context.CancelFunc
+	renewsKeys atomic.Bool // it also renews its keys, and its watch must leave that out
 
-	mu       sync.Mutex
-	keys     map[string]*watchedKey
-	position string
-	synced   bool  // it has been
-	resync   bool  // it receives the present state after a reset
-	broken   error // why the last stream ended
+	mu            sync.Mutex
+	keys          map[string]*watchedKey
+	position      string
+	hasSynced     bool  // it has been
+	resyncing     bool  // it receives the present state after a reset
+	lastStreamErr error // why the last stream ended
 }
 
 // watchedKey has the changes of a key. A change is the value of a put, or empty for a delete.
 type watchedKey struct {
-	acknowledged, seen []string
-	version            uint64 // of the last that was seen
-	stale              bool   // the watch has not sent it since a reset
+	ackedChanges, seenChanges []string
+	lastSeenVersion           uint64 // of the last that was seen
+	unseenSinceReset          bool   // the watch has not sent it since a reset
 }
 
 const (
-	watchedKeys = 50
-	// The streams of every second watcher end after watchBriefly, so that it resumes in the middle of faults.
-	watchBriefly  = 3 * time.Second
-	watchAttempts = 4 * readBackAttempts // of the audit
-	watchLong     = 10 * time.Minute
+	keysPerWatcher = 50
+	// The streams of every second watcher end after shortWatchDuration, so that it resumes in the middle of faults.
+	shortWatchDuration = 3 * time.Second
+	watchAuditAttempts = 4 * readBackAttempts // of the audit
+	longWatchDuration  = 10 * time.Minute
 )
 
-func newWatchers(s *shared, watcher Watcher) *watchers {
-	w := &watchers{
-		shared: s, watcher: watcher, every: newFindings("a watch has every acknowledged change, in order", "changes"),
-		final: newFindings("a watch ends with the state of a listing", "watches"),
+func newWatchWorkload(s *workloadEnv, watcher Watcher) *watchWorkload {
+	w := &watchWorkload{
+		workloadEnv: s, watcher: watcher, everyChangeCheck: newCheckRecorder("a watch has every acknowledged change, in order", "changes"),
+		finalStateCheck: newCheckRecorder("a watch ends with the state of a listing", "watches"),
 	}
 	for n := range s.config.Watchers {
-		w.all = append(w.all, &watchClient{w: w, number: n, keys: make(map[string]*watchedKey)})
+		w.allClients = append(w.allClients, &watchClient{workload: w, id: n, keys: make(map[string]*watchedKey)})
 	}
 	return w
 }
 
-func (w *watchers) clients() []client {
-	all := make([]client, len(w.all))
-	for i, c := range w.all {
+func (w *watchWorkload) clients() []client {
+	all := make([]client, len(w.allClients))
+	for i, c := range w.allClients {
 		all[i] = c
 	}
 	return all
 }
 
 func (c *watchClient) prefix() string {
-	return fmt.Sprintf("%swatched/%d/", c.w.config.Prefix, c.number)
+	return fmt.Sprintf("%swatched/%d/", c.workload.config.Prefix, c.id)
 }
 
-// key returns the changes of a key. mu must be held.
-func (c *watchClient) key(name string) *watchedKey {
+// keyState returns the changes of a key. mu must be held.
+func (c *watchClient) keyState(name string) *watchedKey {
 	if c.keys[name] == nil {
 		c.keys[name] = &watchedKey{}
 	}
@@ -169,65 +169,65 @@ func (c *watchClient) key(name string) *watchedKey {
 
 func (c *watchClient) step(ctx context.Context) {
 	if c.stop == nil {
-		_, canRenew := c.w.watcher.(renewer)
-		c.renews.Store(canRenew && c.number%2 == 1)
+		_, canRenew := c.workload.watcher.(renewer)
+		c.renewsKeys.Store(canRenew && c.id%2 == 1)
 		var watching context.Context
 		watching, c.stop = context.WithCancel(ctx)
-		c.w.running.Go(func() { c.watch(watching) })
+		c.workload.wg.Go(func() { c.watch(watching) })
 	}
-	name := c.prefix() + strconv.Itoa(c.writes%watchedKeys)
+	name := c.prefix() + strconv.Itoa(c.writes%keysPerWatcher)
 	c.mu.Lock()
-	synced, k := c.synced, c.key(name)
-	exists := len(k.acknowledged) > 0 && k.acknowledged[len(k.acknowledged)-1] != ""
+	synced, k := c.hasSynced, c.keyState(name)
+	exists := len(k.ackedChanges) > 0 && k.ackedChanges[len(k.ackedChanges)-1] != ""
 	c.mu.Unlock()
 	if !synced {
 		return
 	}
 	c.writes++
 	var err error
-	call, value := c.w.clock.Now(), ""
+	call, value := c.workload.clock.Now(), ""
 	if c.writes%7 == 0 && exists {
-		_, err = c.w.store.Delete(ctx, name)
+		_, err = c.workload.store.Delete(ctx, name)
 	} else {
 		value = strconv.Itoa(c.writes)
-		_, err = c.w.store.Put(ctx, name, []byte(value), PutOptions{})
+		_, err = c.workload.store.Put(ctx, name, []byte(value), PutOptions{})
 	}
-	c.w.tally.count(kindPut, err, call)
+	c.workload.opCounter.record(kindPut, err, call)
 	if err == nil {
 		c.mu.Lock()
-		k.acknowledged = append(k.acknowledged, value)
+		k.ackedChanges = append(k.ackedChanges, value)
 		c.mu.Unlock()
 	}
-	if err == nil && value != "" && c.renews.Load() {
-		call = c.w.clock.Now()
-		c.w.tally.count(kindPut, c.w.watcher.(renewer).renew(ctx, name), call)
+	if err == nil && value != "" && c.renewsKeys.Load() {
+		call = c.workload.clock.Now()
+		c.workload.opCounter.record(kindPut, c.workload.watcher.(renewer).renew(ctx, name), call)
 	}
 }
 
 // watch resumes one stream after the other.
 func (c *watchClient) watch(ctx context.Context) {
-	for pause(ctx, askPause) {
-		stream, cancel := context.WithTimeout(ctx, [...]time.Duration{watchLong, watchBriefly}[c.number%2])
+	for sleep(ctx, pollInterval) {
+		stream, cancel := context.WithTimeout(ctx, [...]time.Duration{longWatchDuration, shortWatchDuration}[c.id%2])
 		versions := make(map[string]uint64)
-		err := c.stream(stream, func(change Change) { c.take(change, versions) })
+		err := c.runStream(stream, func(change Change) { c.recordChange(change, versions) })
 		cancel()
 		c.mu.Lock()
-		c.broken = err
+		c.lastStreamErr = err
 		c.mu.Unlock()
 	}
 }
 
-func (c *watchClient) stream(ctx context.Context, take func(Change)) error {
-	if !c.renews.Load() {
-		return c.w.watcher.Watch(ctx, c.prefix(), c.position, take)
+func (c *watchClient) runStream(ctx context.Context, take func(Change)) error {
+	if !c.renewsKeys.Load() {
+		return c.workload.watcher.Watch(ctx, c.prefix(), c.position, take)
 	}
-	err := c.w.watcher.(renewer).watch(ctx, c.prefix(), c.position, true, take)
-	c.renews.Store(!errors.Is(err, errors.ErrUnsupported)) // an older cluster
+	err := c.workload.watcher.(renewer).watch(ctx, c.prefix(), c.position, true, take)
+	c.renewsKeys.Store(!errors.Is(err, errors.ErrUnsupported)) // an older cluster
 	return err
 }
 
-// take records an event. Only a new stream may repeat changes, so versions has those of this stream.
-func (c *watchClient) take(change Change, versions map[string]uint64) {
+// recordChange records an event. Only a new stream may repeat changes, so versions has those of this stream.
+func (c *watchClient) recordChange(change Change, versions map[string]uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if change.Position != "" {
@@ -235,98 +235,98 @@ func (c *watchClient) take(change Change, versions map[string]uint64) {
 	}
 	switch change.Event {
 	case "synced":
-		c.synced = true
+		c.hasSynced = true
 		c.endResync()
 	case "reset":
 		clear(versions)
-		if c.synced && int64(c.w.clock.Now()) >= c.w.resetsUntil.Load() {
-			c.w.every.violation("the watch of %q was reset at %v", c.prefix(), c.w.clock.Now())
+		if c.hasSynced && int64(c.workload.clock.Now()) >= c.workload.watchResetsAllowedUntil.Load() {
+			c.workload.everyChangeCheck.addViolation("the watch of %q was reset at %v", c.prefix(), c.workload.clock.Now())
 		}
-		c.resync = true
+		c.resyncing = true
 		for _, k := range c.keys {
-			k.stale = true
+			k.unseenSinceReset = true
 		}
 	case "put", "delete":
 		if change.Version <= versions[change.Key] {
-			c.w.every.violation("key %q: version %d follows %d in one stream", change.Key, change.Version, versions[change.Key])
+			c.workload.everyChangeCheck.addViolation("key %q: version %d follows %d in one stream", change.Key, change.Version, versions[change.Key])
 		}
-		versions[change.Key], c.key(change.Key).stale = change.Version, false
-		if k := c.key(change.Key); change.Version > k.version {
-			renewal := change.Event == "put" && len(k.seen) > 0 && k.seen[len(k.seen)-1] == change.Value
-			if renewal && c.renews.Load() && !c.resync {
-				c.w.every.violation("key %q: version %d is only a renewal", change.Key, change.Version)
+		versions[change.Key], c.keyState(change.Key).unseenSinceReset = change.Version, false
+		if k := c.keyState(change.Key); change.Version > k.lastSeenVersion {
+			renewal := change.Event == "put" && len(k.seenChanges) > 0 && k.seenChanges[len(k.seenChanges)-1] == change.Value
+			if renewal && c.renewsKeys.Load() && !c.resyncing {
+				c.workload.everyChangeCheck.addViolation("key %q: version %d is only a renewal", change.Key, change.Version)
 			}
-			k.seen, k.version = append(k.seen, change.Value), change.Version
+			k.seenChanges, k.lastSeenVersion = append(k.seenChanges, change.Value), change.Version
 		}
 	}
 }
 
 // endResync forgets the changes from before a reset. Keys that the present state lacks were deleted. mu must be held.
 func (c *watchClient) endResync() {
-	if !c.resync {
+	if !c.resyncing {
 		return
 	}
-	c.resync = false
+	c.resyncing = false
 	for _, k := range c.keys {
-		k.acknowledged = nil
-		if k.stale {
-			k.seen = append(k.seen, "")
+		k.ackedChanges = nil
+		if k.unseenSinceReset {
+			k.seenChanges = append(k.seenChanges, "")
 		}
 	}
 }
 
 // audit waits until each watch has caught up, and ends it.
-func (w *watchers) audit(ctx context.Context) {
-	defer w.running.Wait()
-	for _, c := range w.all {
-		missing, differs := c.missing(), c.differs(ctx)
-		for n := 0; (missing != nil || differs != nil) && n < watchAttempts && pause(ctx, readBackPause); n++ {
-			missing, differs = c.missing(), c.differs(ctx)
+func (w *watchWorkload) audit(ctx context.Context) {
+	defer w.wg.Wait()
+	for _, c := range w.allClients {
+		missing, differs := c.checkAllChangesSeen(), c.compareWithListing(ctx)
+		for n := 0; (missing != nil || differs != nil) && n < watchAuditAttempts && sleep(ctx, readBackRetryDelay); n++ {
+			missing, differs = c.checkAllChangesSeen(), c.compareWithListing(ctx)
 		}
 		if c.stop != nil {
 			c.stop()
 		}
-		w.every.checked(uint64(c.writes))
+		w.everyChangeCheck.addChecked(uint64(c.writes))
 		if missing != nil {
-			w.every.violation("%v", missing)
+			w.everyChangeCheck.addViolation("%v", missing)
 		}
-		w.final.checked(1)
+		w.finalStateCheck.addChecked(1)
 		if differs != nil {
-			w.final.violation("%q: %v", c.prefix(), differs)
+			w.finalStateCheck.addViolation("%q: %v", c.prefix(), differs)
 		}
 	}
 }
 
-// missing returns an error unless the acknowledged changes were seen in their order. Others had an unknown outcome.
-func (c *watchClient) missing() error {
+// checkAllChangesSeen returns an error unless the acknowledged changes were seen in their order. Others had an unknown outcome.
+func (c *watchClient) checkAllChangesSeen() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, k := range c.keys {
-		left := k.acknowledged
-		for _, value := range k.seen {
+		left := k.ackedChanges
+		for _, value := range k.seenChanges {
 			if len(left) > 0 && left[0] == value {
 				left = left[1:]
 			}
 		}
 		if len(left) > 0 {
 			return fmt.Errorf("key %q: change %d of %d, to %q, was not seen in its place (last end of a stream: %s)",
-				name, len(k.acknowledged)-len(left)+1, len(k.acknowledged), left[0], fmt.Sprint(c.broken))
+				name, len(k.ackedChanges)-len(left)+1, len(k.ackedChanges), left[0], fmt.Sprint(c.lastStreamErr))
 		}
 	}
 	return nil
 }
 
-// differs returns an error unless the watch has the keys of a listing, with their values.
-func (c *watchClient) differs(ctx context.Context) error {
+// compareWithListing returns an error unless the watch has the keys of a listing, with their values.
+func (c *watchClient) compareWithListing(ctx context.Context) error {
 	listed, watched := make(map[string]string), make(map[string]string)
 	for cursor, again := "", true; again; again = cursor != "" {
-		names, next, err := c.w.watcher.List(ctx, c.prefix(), cursor)
+		names, next, err := c.workload.watcher.List(ctx, c.prefix(), cursor)
 		cursor = next
 		if err != nil {
 			return err
 		}
 		for _, name := range names {
-			a, err := c.w.store.Get(ctx, name)
+			a, err := c.workload.store.Get(ctx, name)
 			listed[name] = string(a.Value)
 			if err != nil {
 				return err
@@ -336,8 +336,8 @@ func (c *watchClient) differs(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, k := range c.keys {
-		if n := len(k.seen); n > 0 && k.seen[n-1] != "" {
-			watched[name] = k.seen[n-1]
+		if n := len(k.seenChanges); n > 0 && k.seenChanges[n-1] != "" {
+			watched[name] = k.seenChanges[n-1]
 		}
 	}
 	if !maps.Equal(listed, watched) {
@@ -346,4 +346,6 @@ func (c *watchClient) differs(ctx context.Context) error {
 	return nil
 }
 
-func (w *watchers) verdicts() []Verdict { return []Verdict{w.every.result(), w.final.result()} }
+func (w *watchWorkload) verdicts() []Verdict {
+	return []Verdict{w.everyChangeCheck.result(), w.finalStateCheck.result()}
+}

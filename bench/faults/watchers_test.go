@@ -19,15 +19,15 @@ func TestWatchersNoticeGapsAndDisorder(t *testing.T) {
 		"a lost delete":         {[][]Change{{one}, {two}}, false},
 		"a late delete":         {[][]Change{{one, two}, {gone, two}}, false},
 	} {
-		w := newWatchers(&shared{config: LoadConfig{Watchers: 1}}, nil)
-		c := w.all[0]
-		c.key("k").acknowledged = []string{"1", "", "2"}
+		w := newWatchWorkload(&workloadEnv{config: LoadConfig{Watchers: 1}}, nil)
+		c := w.allClients[0]
+		c.keyState("k").ackedChanges = []string{"1", "", "2"}
 		for _, stream := range test.streams {
 			versions := map[string]uint64{}
 			for _, change := range stream {
-				c.take(change, versions)
+				c.recordChange(change, versions)
 			}
 		}
-		require.Equal(t, test.good, c.missing() == nil && w.every.result().Violations == 0, name)
+		require.Equal(t, test.good, c.checkAllChangesSeen() == nil && w.everyChangeCheck.result().Violations == 0, name)
 	}
 }

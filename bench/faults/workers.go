@@ -2,22 +2,22 @@ package faults
 
 import "sync"
 
-// workers runs functions concurrently, at most one for each place.
-type workers struct {
-	running sync.WaitGroup
-	places  chan struct{}
+// workerPool runs functions concurrently, at most one for each place.
+type workerPool struct {
+	wg    sync.WaitGroup
+	slots chan struct{}
 }
 
-func newWorkers(places int) *workers { return &workers{places: make(chan struct{}, places)} }
+func newWorkerPool(places int) *workerPool { return &workerPool{slots: make(chan struct{}, places)} }
 
-// do waits for a free place and starts f.
-func (w *workers) do(f func()) {
-	w.places <- struct{}{}
-	w.running.Go(func() {
-		defer func() { <-w.places }()
+// submit waits for a free place and starts f.
+func (w *workerPool) submit(f func()) {
+	w.slots <- struct{}{}
+	w.wg.Go(func() {
+		defer func() { <-w.slots }()
 		f()
 	})
 }
 
 // wait returns once every started function has ended.
-func (w *workers) wait() { w.running.Wait() }
+func (w *workerPool) wait() { w.wg.Wait() }

@@ -22,7 +22,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := command().ExecuteContext(ctx)
+	err := newRootCommand().ExecuteContext(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -30,27 +30,27 @@ func main() {
 	}
 }
 
-func command() *cobra.Command {
+func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use: "kring-bench-peer", Short: "Measure peers for kring bench compare, which starts this", SilenceUsage: true, SilenceErrors: true,
 	}
 	turn := &cobra.Command{
 		Use: "turn", Short: "Start, load, measure and stop one system, as standard input says", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return experiment.Serve(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), open)
+			return experiment.Serve(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), openPeer)
 		},
 	}
 	var binaries string
 	check := &cobra.Command{
 		Use: "check PEER...", Short: "Look whether the peers' servers are there", Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, peers []string) error { return present(binaries, peers) },
+		RunE: func(cmd *cobra.Command, peers []string) error { return checkInstalled(binaries, peers) },
 	}
 	check.Flags().StringVar(&binaries, "binaries", filepath.Join("bin", "peers"), "directory of etcd and nats-server")
 	root.AddCommand(turn, check)
 	return root
 }
 
-func open(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
+func openPeer(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
 	switch s.System {
 	case experiment.Etcd:
 		return etcd.Open(ctx, s)
@@ -62,8 +62,8 @@ func open(ctx context.Context, s experiment.Setup) (*experiment.Running, error) 
 	return nil, fmt.Errorf("there is no peer %q", s.System)
 }
 
-// present returns an error that says how to install the servers that are missing.
-func present(binaries string, peers []string) error {
+// checkInstalled returns an error that says how to install the servers that are missing.
+func checkInstalled(binaries string, peers []string) error {
 	var missing []error
 	built := func(name string) {
 		if _, err := exec.LookPath(filepath.Join(binaries, name)); err != nil {
@@ -77,7 +77,7 @@ func present(binaries string, peers []string) error {
 		case experiment.NATS:
 			built("nats-server")
 		case experiment.Redis:
-			for _, name := range []string{redis.Server, redis.Interpreter} {
+			for _, name := range []string{redis.ServerBinary, redis.CLIBinary} {
 				if _, err := exec.LookPath(name); err != nil {
 					missing = append(missing, fmt.Errorf("%s is not in PATH: install it (Debian: apt-get install redis-server; "+
 						"`systemctl disable --now redis-server` ends the service that comes with it), or leave redis out of --peers", name))

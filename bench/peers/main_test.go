@@ -31,19 +31,19 @@ func binaries(t *testing.T) string {
 
 func TestPresentSaysHowToGetWhatIsMissing(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	err := present(t.TempDir(), experiment.Peers())
+	err := checkInstalled(t.TempDir(), experiment.Peers())
 	for _, want := range []string{"etcd is not in", "nats-server is not in", "make bench-peers", "redis-server is not in PATH", "apt-get install redis-server"} {
 		require.ErrorContains(t, err, want)
 	}
-	require.ErrorContains(t, present("", []string{"oracle"}), "oracle")
+	require.ErrorContains(t, checkInstalled("", []string{"oracle"}), "oracle")
 }
 
 func TestPeersAreStores(t *testing.T) {
 	dir := filepath.Join(binaries(t), "peers")
-	require.NoError(t, present(dir, experiment.Peers()))
+	require.NoError(t, checkInstalled(dir, experiment.Peers()))
 	for _, system := range []string{experiment.Etcd, experiment.Redis, experiment.RedisDefaults, experiment.NATS, experiment.NATSDefaults} {
 		t.Run(system, func(t *testing.T) {
-			running, err := open(t.Context(), experiment.Setup{System: system, Dir: t.TempDir(), Binaries: dir})
+			running, err := openPeer(t.Context(), experiment.Setup{System: system, Dir: t.TempDir(), Binaries: dir})
 			require.NoError(t, err)
 			defer func() {
 				require.NoError(t, running.Target.Close())

@@ -12,155 +12,155 @@ import (
 
 // point is one value of a line. If y is NaN, the line has a gap there.
 type point struct {
-	x, y float64
-	text string // tooltip; if empty, it is made from the values
+	x, y    float64
+	tooltip string // tooltip; if empty, it is made from the values
 }
 
 // series is one line of a chart.
 type series struct {
-	name   string
-	class  string // CSS class of the colour: c1 to c8, bad or faint
-	points []point
-	dots   bool // no line between the points
-	dotted bool // a line with visible points
-	area   bool // filled down to the axis
+	name       string
+	cssClass   string // CSS class of the colour: c1 to c8, bad or faint
+	points     []point
+	pointsOnly bool // no line between the points
+	showPoints bool // a line with visible points
+	fillArea   bool // filled down to the axis
 }
 
-// mark is a vertical line for an event. n is the number of the event in the list of events.
-type mark struct {
-	x    float64
-	text string
-	n    int
+// eventMarker is a vertical line for an event. n is the number of the event in the list of events.
+type eventMarker struct {
+	x           float64
+	text        string
+	eventNumber int
 }
 
 // chart is one plot.
 type chart struct {
-	title      string
-	half       bool // half as wide: two such charts stand side by side if there is room
-	note       string
-	x, y       scale
-	xFormat    func(float64) string
-	yFormat    func(float64) string
-	xTicks     []tick // nil for the ticks of x
-	xName      string
-	series     []series
-	marks      []mark
-	horizontal []tick // horizontal lines with a label
+	title          string
+	isHalfWidth    bool // half as wide: two such charts stand side by side if there is room
+	note           string
+	xScale, yScale scale
+	xFormat        func(float64) string
+	yFormat        func(float64) string
+	xTicks         []tick // nil for the ticks of x
+	xName          string
+	series         []series
+	eventMarkers   []eventMarker
+	referenceLines []tick // horizontal lines with a label
 }
 
 // Sizes of a chart, in SVG units.
 const (
-	pictureWidth, pictureHeight = 960, 270
-	halfWidth                   = 560 // width of a half chart
-	left, right, top, bottom    = 70, 30, 20, 40
-	plotHeight                  = pictureHeight - top - bottom
+	pictureWidth, pictureHeight                      = 960, 270
+	halfWidth                                        = 560 // width of a half chart
+	marginLeft, marginRight, marginTop, marginBottom = 70, 30, 20, 40
+	plotHeight                                       = pictureHeight - marginTop - marginBottom
 )
 
 func (c *chart) width() int {
-	if c.half {
+	if c.isHalfWidth {
 		return halfWidth
 	}
 	return pictureWidth
 }
 
-func (c *chart) plotWidth() int { return c.width() - left - right }
+func (c *chart) plotWidth() int { return c.width() - marginLeft - marginRight }
 
 // digitWidth is an upper bound for the average width of a character in a tick label, in SVG units.
 const digitWidth = 7
 
-// roomyTick is a distance between ticks of the x axis, in SVG units. Below it, narrow screens hide every other label.
-const roomyTick = 80
+// minTickSpacing is a distance between ticks of the x axis, in SVG units. Below it, narrow screens hide every other label.
+const minTickSpacing = 80
 
-func (c *chart) px(v float64) (float64, bool) {
-	p, ok := c.x.at(v)
-	return left + p*float64(c.plotWidth()), ok
+func (c *chart) pixelX(v float64) (float64, bool) {
+	p, ok := c.xScale.position(v)
+	return marginLeft + p*float64(c.plotWidth()), ok
 }
 
-func (c *chart) py(v float64) (float64, bool) {
-	p, ok := c.y.at(v)
-	return top + (1-p)*plotHeight, ok
+func (c *chart) pixelY(v float64) (float64, bool) {
+	p, ok := c.yScale.position(v)
+	return marginTop + (1-p)*plotHeight, ok
 }
 
 // svg draws the chart. It escapes all texts, so the page can include the result unchanged.
 func (c *chart) svg() template.HTML {
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %d %d" role="img" aria-label="%s">`, c.width(), pictureHeight, html.EscapeString(c.title))
-	c.grid(&b)
+	c.drawGrid(&b)
 	for _, s := range c.series {
-		c.draw(&b, s)
+		c.drawSeries(&b, s)
 	}
-	for _, h := range c.horizontal {
-		if y, ok := c.py(h.value); ok {
-			fmt.Fprintf(&b, `<line class="limit" x1="%d" x2="%d" y1="%.1f" y2="%.1f"/>`, left, left+c.plotWidth(), y, y)
-			fmt.Fprintf(&b, `<text class="tick halo" text-anchor="end" x="%d" y="%.1f">%s</text>`, left+c.plotWidth()-4, y-4, html.EscapeString(h.text))
+	for _, h := range c.referenceLines {
+		if y, ok := c.pixelY(h.value); ok {
+			fmt.Fprintf(&b, `<line class="limit" x1="%d" x2="%d" y1="%.1f" y2="%.1f"/>`, marginLeft, marginLeft+c.plotWidth(), y, y)
+			fmt.Fprintf(&b, `<text class="tick halo" text-anchor="end" x="%d" y="%.1f">%s</text>`, marginLeft+c.plotWidth()-4, y-4, html.EscapeString(h.text))
 		}
 	}
-	c.drawMarks(&b)
+	c.drawEventMarkers(&b)
 	b.WriteString(`</svg>`)
 	return template.HTML(b.String()) //nolint:gosec // every text above is escaped
 }
 
-func (c *chart) grid(b *strings.Builder) {
-	for _, t := range c.y.ticks(c.yFormat) {
-		y, _ := c.py(t.value)
+func (c *chart) drawGrid(b *strings.Builder) {
+	for _, t := range c.yScale.ticks(c.yFormat) {
+		y, _ := c.pixelY(t.value)
 		class := "grid"
 		if t.text == "" {
 			class = "minor"
 		}
-		fmt.Fprintf(b, `<line class="%s" x1="%d" x2="%d" y1="%.1f" y2="%.1f"/>`, class, left, left+c.plotWidth(), y, y)
-		fmt.Fprintf(b, `<text class="tick" text-anchor="end" x="%d" y="%.1f">%s</text>`, left-8, y+4, html.EscapeString(t.text))
+		fmt.Fprintf(b, `<line class="%s" x1="%d" x2="%d" y1="%.1f" y2="%.1f"/>`, class, marginLeft, marginLeft+c.plotWidth(), y, y)
+		fmt.Fprintf(b, `<text class="tick" text-anchor="end" x="%d" y="%.1f">%s</text>`, marginLeft-8, y+4, html.EscapeString(t.text))
 	}
 	ticks := c.xTicks
 	if ticks == nil {
-		ticks = c.x.ticks(c.xFormat)
+		ticks = c.xScale.ticks(c.xFormat)
 	}
 	taken := math.Inf(-1)
 	for i, t := range ticks {
-		x, _ := c.px(t.value)
+		x, _ := c.pixelX(t.value)
 		if t.text == "" {
 			continue
 		}
-		fmt.Fprintf(b, `<line class="axis" x1="%.1f" x2="%.1f" y1="%d" y2="%d"/>`, x, x, top+plotHeight, top+plotHeight+5)
+		fmt.Fprintf(b, `<line class="axis" x1="%.1f" x2="%.1f" y1="%d" y2="%d"/>`, x, x, marginTop+plotHeight, marginTop+plotHeight+5)
 		half := float64(len(t.text)) * digitWidth / 2
 		if x-half < taken {
 			continue // its label would overlap the previous one
 		}
 		taken = x + half + digitWidth
 		class := "tick"
-		if i%2 == 1 && len(ticks)*roomyTick > c.plotWidth() {
+		if i%2 == 1 && len(ticks)*minTickSpacing > c.plotWidth() {
 			class = "tick odd"
 		}
-		fmt.Fprintf(b, `<text class="%s" text-anchor="middle" x="%.1f" y="%d">%s</text>`, class, x, top+plotHeight+18, html.EscapeString(t.text))
+		fmt.Fprintf(b, `<text class="%s" text-anchor="middle" x="%.1f" y="%d">%s</text>`, class, x, marginTop+plotHeight+18, html.EscapeString(t.text))
 	}
-	fmt.Fprintf(b, `<line class="axis" x1="%d" x2="%d" y1="%d" y2="%d"/>`, left, left+c.plotWidth(), top+plotHeight, top+plotHeight)
-	fmt.Fprintf(b, `<text class="tick" text-anchor="middle" x="%d" y="%d">%s</text>`, left+c.plotWidth()/2, pictureHeight-5, html.EscapeString(c.xName))
+	fmt.Fprintf(b, `<line class="axis" x1="%d" x2="%d" y1="%d" y2="%d"/>`, marginLeft, marginLeft+c.plotWidth(), marginTop+plotHeight, marginTop+plotHeight)
+	fmt.Fprintf(b, `<text class="tick" text-anchor="middle" x="%d" y="%d">%s</text>`, marginLeft+c.plotWidth()/2, pictureHeight-5, html.EscapeString(c.xName))
 }
 
-// draw draws each unbroken part of a line, and a dot with a tooltip at each point. The dots are invisible until the
+// drawSeries draws each unbroken part of a line, and a dot with a tooltip at each point. The dots are invisible until the
 // reader points at them, except for isolated points and for series with dots or dotted.
-func (c *chart) draw(b *strings.Builder, s series) {
+func (c *chart) drawSeries(b *strings.Builder, s series) {
 	var piece []string
 	var dots strings.Builder
 	var first, last float64
 	flush := func() {
-		if len(piece) > 1 && s.area {
-			fmt.Fprintf(b, `<path class="area %s" d="M%.1f,%d L%s L%.1f,%d Z"/>`, s.class, first, top+plotHeight, strings.Join(piece, " "), last, top+plotHeight)
+		if len(piece) > 1 && s.fillArea {
+			fmt.Fprintf(b, `<path class="area %s" d="M%.1f,%d L%s L%.1f,%d Z"/>`, s.cssClass, first, marginTop+plotHeight, strings.Join(piece, " "), last, marginTop+plotHeight)
 		}
-		if len(piece) > 1 && !s.dots {
-			fmt.Fprintf(b, `<polyline class="line %s" points="%s"/>`, s.class, strings.Join(piece, " "))
+		if len(piece) > 1 && !s.pointsOnly {
+			fmt.Fprintf(b, `<polyline class="line %s" points="%s"/>`, s.cssClass, strings.Join(piece, " "))
 		}
-		if len(piece) == 1 && !s.dots {
-			fmt.Fprintf(b, `<circle class="dot %s" cx="%s" cy="%s" r="2.5"/>`, s.class, piece[0][:strings.IndexByte(piece[0], ',')], piece[0][strings.IndexByte(piece[0], ',')+1:])
+		if len(piece) == 1 && !s.pointsOnly {
+			fmt.Fprintf(b, `<circle class="dot %s" cx="%s" cy="%s" r="2.5"/>`, s.cssClass, piece[0][:strings.IndexByte(piece[0], ',')], piece[0][strings.IndexByte(piece[0], ',')+1:])
 		}
 		piece = nil
 	}
 	class := "point"
-	if s.dots || s.dotted {
+	if s.pointsOnly || s.showPoints {
 		class = "dot"
 	}
 	for _, p := range s.points {
-		x, okX := c.px(p.x)
-		y, okY := c.py(p.y)
+		x, okX := c.pixelX(p.x)
+		y, okY := c.pixelY(p.y)
 		if !okX || !okY {
 			flush()
 			continue
@@ -170,11 +170,11 @@ func (c *chart) draw(b *strings.Builder, s series) {
 		}
 		last = x
 		piece = append(piece, fmt.Sprintf("%.1f,%.1f", x, y))
-		text := p.text
+		text := p.tooltip
 		if text == "" {
 			text = fmt.Sprintf("%s: %s at %s", s.name, c.yFormat(p.y), c.xFormat(p.x))
 		}
-		fmt.Fprintf(&dots, `<circle class="%s %s" cx="%.1f" cy="%.1f" r="4"><title>%s</title></circle>`, class, s.class, x, y, html.EscapeString(text))
+		fmt.Fprintf(&dots, `<circle class="%s %s" cx="%.1f" cy="%.1f" r="4"><title>%s</title></circle>`, class, s.cssClass, x, y, html.EscapeString(text))
 	}
 	flush()
 	b.WriteString(dots.String())
@@ -183,24 +183,24 @@ func (c *chart) draw(b *strings.Builder, s series) {
 // Sizes of the label of a mark, in SVG units.
 const markHeight, markPadding = 16, 9
 
-// drawMarks draws a line for each mark. Marks that are too close for a label each share one, such as "3–7".
-func (c *chart) drawMarks(b *strings.Builder) {
+// drawEventMarkers draws a line for each mark. Marks that are too close for a label each share one, such as "3–7".
+func (c *chart) drawEventMarkers(b *strings.Builder) {
 	type label struct {
 		left, width float64
 		first       int
 		text, title string
 	}
 	var labels []label
-	for _, m := range c.marks {
-		x, ok := c.px(m.x)
+	for _, m := range c.eventMarkers {
+		x, ok := c.pixelX(m.x)
 		if !ok {
 			continue
 		}
-		fmt.Fprintf(b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%d"/>`, x, x, top, top+plotHeight)
-		l := label{left: x - markHeight/2, first: m.n, text: strconv.Itoa(m.n), title: m.text}
+		fmt.Fprintf(b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%d"/>`, x, x, marginTop, marginTop+plotHeight)
+		l := label{left: x - markHeight/2, first: m.eventNumber, text: strconv.Itoa(m.eventNumber), title: m.text}
 		if n := len(labels) - 1; n >= 0 && l.left < labels[n].left+labels[n].width {
 			l, labels = labels[n], labels[:n]
-			l.text, l.title = fmt.Sprintf("%d–%d", l.first, m.n), l.title+"\n"+m.text
+			l.text, l.title = fmt.Sprintf("%d–%d", l.first, m.eventNumber), l.title+"\n"+m.text
 		}
 		l.width = float64(markPadding + digitWidth*utf8.RuneCountInString(l.text))
 		labels = append(labels, l)
@@ -208,8 +208,8 @@ func (c *chart) drawMarks(b *strings.Builder) {
 	for _, l := range labels {
 		x := min(l.left, float64(c.width())-l.width)
 		fmt.Fprintf(b, `<g><title>%s</title><rect class="markdot" x="%.1f" y="%d" width="%.0f" height="%d" rx="8"/>`,
-			html.EscapeString(l.title), x, top-markHeight-2, l.width, markHeight)
-		fmt.Fprintf(b, `<text class="marktext" text-anchor="middle" x="%.1f" y="%d">%s</text></g>`, x+l.width/2, top-6, l.text)
+			html.EscapeString(l.title), x, marginTop-markHeight-2, l.width, markHeight)
+		fmt.Fprintf(b, `<text class="marktext" text-anchor="middle" x="%.1f" y="%d">%s</text></g>`, x+l.width/2, marginTop-6, l.text)
 	}
 }
 
@@ -223,11 +223,11 @@ type bar struct {
 const (
 	barHeight, barGap = 18, 8
 	barLeft           = 110
-	barTextRoom       = 80
+	barLabelWidth     = 80
 )
 
-// bars draws horizontal bars, each with its value.
-func bars(title string, all []bar, format func(float64) string) template.HTML {
+// barChartSVG draws horizontal bars, each with its value.
+func barChartSVG(title string, all []bar, format func(float64) string) template.HTML {
 	most := 0.
 	for _, x := range all {
 		most = max(most, x.value)
@@ -237,7 +237,7 @@ func bars(title string, all []bar, format func(float64) string) template.HTML {
 	for i, x := range all {
 		y, width := i*(barHeight+barGap), 0.
 		if most > 0 {
-			width = x.value / most * (pictureWidth - barLeft - barTextRoom)
+			width = x.value / most * (pictureWidth - barLeft - barLabelWidth)
 		}
 		fmt.Fprintf(&b, `<text class="tick" text-anchor="end" x="%d" y="%d">%s</text>`, barLeft-8, y+barHeight-5, html.EscapeString(x.name))
 		fmt.Fprintf(&b, `<rect class="bar %s" x="%d" y="%d" width="%.1f" height="%d" rx="2"/>`, x.class, barLeft, y, width, barHeight)

@@ -51,10 +51,10 @@ type Move struct {
 //go:embed page.html
 var pageText string
 
-var page = template.Must(template.New("page").Parse(pageText))
+var pageTemplate = template.Must(template.New("page").Parse(pageText))
 
-// view is the data for the page template.
-type view struct {
+// pageView is the data for the page template.
+type pageView struct {
 	Title, Subtitle string
 	Verdict         *verdictView
 	Facts           []Fact
@@ -89,7 +89,7 @@ func WriteAll(w io.Writer, documents []Document) error {
 	var all struct {
 		Title    string
 		Overview *Table
-		Views    []view
+		Views    []pageView
 	}
 	overview := Table{Title: fmt.Sprint(len(documents), " results"), Header: []string{"result", "verdict"}}
 	for i, d := range documents {
@@ -104,47 +104,47 @@ func WriteAll(w io.Writer, documents []Document) error {
 		}
 		all.Views = append(all.Views, v)
 	}
-	if err := page.Execute(w, all); err != nil {
+	if err := pageTemplate.Execute(w, all); err != nil {
 		return fmt.Errorf("write the report: %w", err)
 	}
 	return nil
 }
 
-func (d Document) view() (v view, err error) {
-	v = view{Title: d.Title, Facts: slices.Clone(d.Facts), Before: d.Tables}
+func (d Document) view() (v pageView, err error) {
+	v = pageView{Title: d.Title, Facts: slices.Clone(d.Facts), Before: d.Tables}
 	switch {
 	case d.Result != nil:
-		err = v.result(d)
+		err = v.addResult(d)
 	case d.Sweep != nil:
-		v.sweep(d.Sweep)
+		v.addSweep(d.Sweep)
 	case d.Study != nil:
-		err = v.study(d.Study)
+		err = v.addStudy(d.Study)
 	default:
 		err = errors.New("a report needs the result of a run or of a sweep, or a study")
 	}
 	return v, err
 }
 
-func (v *view) chart(c chart) {
-	shown := chartView{Title: c.title, Note: c.note, Half: c.half, Picture: c.svg()}
-	if len(c.marks) > 0 { // a phone must show all marks without scrolling
-		c.half = true
+func (v *pageView) addChart(c chart) {
+	shown := chartView{Title: c.title, Note: c.note, Half: c.isHalfWidth, Picture: c.svg()}
+	if len(c.eventMarkers) > 0 { // a phone must show all marks without scrolling
+		c.isHalfWidth = true
 		shown.Narrow = c.svg()
 	}
 	for _, s := range c.series {
-		shown.Legend = append(shown.Legend, legendView{s.name, s.class})
+		shown.Legend = append(shown.Legend, legendView{s.name, s.cssClass})
 	}
 	v.Charts = append(v.Charts, shown)
 }
 
-func (v *view) result(d Document) error {
+func (v *pageView) addResult(d Document) error {
 	r := d.Result
-	v.Subtitle = fmt.Sprintf("%s, workload %s, %s", r.Target.Name, r.Settings.Workload, loop(r.Settings))
+	v.Subtitle = fmt.Sprintf("%s, workload %s, %s", r.Target.Name, r.Settings.Workload, loopText(r.Settings))
 	v.Facts = append(v.Facts,
-		Fact{Name: "Throughput", Value: count(r.Throughput) + "/s", Note: count(float64(r.Operations)) + " operations succeeded"},
-		Fact{Name: "p50", Value: micros(r.Latency.P50)}, Fact{Name: "p99", Value: micros(r.Latency.P99)},
-		Fact{Name: "p99.9", Value: micros(r.Latency.P999)}, Fact{Name: "Slowest", Value: micros(r.Latency.Max)},
-		Fact{Name: "Failed", Value: count(float64(r.Failed)), Note: errorsText(r.Errors), Bad: r.Failed > 0},
+		Fact{Name: "Throughput", Value: formatCount(r.Throughput) + "/s", Note: formatCount(float64(r.Operations)) + " operations succeeded"},
+		Fact{Name: "p50", Value: formatMicros(r.Latency.P50)}, Fact{Name: "p99", Value: formatMicros(r.Latency.P99)},
+		Fact{Name: "p99.9", Value: formatMicros(r.Latency.P999)}, Fact{Name: "Slowest", Value: formatMicros(r.Latency.Max)},
+		Fact{Name: "Failed", Value: formatCount(float64(r.Failed)), Note: errorsText(r.Errors), Bad: r.Failed > 0},
 	)
 	if r.Generator.Bottleneck {
 		v.Warnings = append(v.Warnings, "The generator was the bottleneck: these figures say more of it than of the target.")
@@ -153,50 +153,50 @@ func (v *view) result(d Document) error {
 	if len(d.Facts) == 0 || r.Interrupted { // a scenario brings its own answer, in its facts
 		v.Verdict = verdictOf(r)
 	}
-	v.events(eventsOf(r))
+	v.addEvents(eventsOf(r))
 	t := newTimeline(r)
-	v.chart(t.throughput(r.Settings))
-	v.chart(t.latency())
+	v.addChart(t.throughputChart(r.Settings))
+	v.addChart(t.latencyChart())
 	if len(d.Moves) > 0 {
-		for _, c := range t.moves(d.Moves) {
-			v.chart(c)
+		for _, c := range t.moveCharts(d.Moves) {
+			v.addChart(c)
 		}
 	}
 	if len(r.ProcessSeconds) > 0 {
-		v.chart(t.processes(r, "CPU", "Cores that each process was busy with; a gap where it did not run.", digits,
+		v.addChart(t.processChart(r, "CPU", "Cores that each process was busy with; a gap where it did not run.", formatThreeDigits,
 			func(s bench.ProcessSecond, name string) (float64, bool) { cores, ok := s.CPU[name]; return cores, ok }))
-		v.chart(t.processes(r, "Memory", "Resident memory of each process.", size,
+		v.addChart(t.processChart(r, "Memory", "Resident memory of each process.", formatBytes,
 			func(s bench.ProcessSecond, name string) (float64, bool) {
 				n, ok := s.Memory[name]
 				return float64(n), ok
-			}).inBytes())
+			}).withByteAxis())
 	}
-	byPercentile, err := percentiles(r)
+	byPercentile, err := percentileChart(r)
 	if err != nil {
 		return err
 	}
-	v.chart(byPercentile)
+	v.addChart(byPercentile)
 	if len(r.Processes) > 0 && r.Operations > 0 {
-		v.Charts = append(v.Charts, cost(r))
+		v.Charts = append(v.Charts, cpuCostChart(r))
 	}
-	v.Tables = append(v.Tables, kinds(r))
+	v.Tables = append(v.Tables, latencyTable(r))
 	if len(r.Processes) > 0 {
-		v.Tables = append(v.Tables, processes(r))
+		v.Tables = append(v.Tables, processTable(r))
 	}
-	v.Settings = settings(r.Started, r.Settings, r.Machine, r.Versions, r.Target)
+	v.Settings = settingsFacts(r.Started, r.Settings, r.Machine, r.Versions, r.Target)
 	return nil
 }
 
-func (v *view) sweep(r *bench.SweepResult) {
+func (v *pageView) addSweep(r *bench.SweepResult) {
 	v.Subtitle = fmt.Sprintf("%s, workload %s, open loops at rising rates", r.Target.Name, r.Settings.Workload)
-	v.Facts = append(v.Facts, Fact{Name: "Knee", Value: count(r.Knee) + "/s", Note: r.Verdict, Bad: r.LowerBound})
+	v.Facts = append(v.Facts, Fact{Name: "Knee", Value: formatCount(r.Knee) + "/s", Note: r.Verdict, Bad: r.LowerBound})
 	if r.Closed != nil {
-		v.Facts = append(v.Facts, Fact{Name: "Closed loop", Value: count(r.Closed.Throughput) + "/s"})
+		v.Facts = append(v.Facts, Fact{Name: "Closed loop", Value: formatCount(r.Closed.Throughput) + "/s"})
 	}
 	v.Verdict, v.Warnings = verdictOfSweep(r), r.Notes
-	v.events(r.Events)
-	v.chart(knee(r))
-	v.chart(goodput(r))
+	v.addEvents(r.Events)
+	v.addChart(kneeChart(r))
+	v.addChart(goodputChart(r))
 	t := Table{Title: "Steps", Header: []string{"rate", "throughput", "p50", "p99", "p99.9", "failed", "unsent", "generator's CPU", "held"}}
 	for _, s := range r.Steps {
 		held := "yes"
@@ -204,20 +204,20 @@ func (v *view) sweep(r *bench.SweepResult) {
 			held = "no: " + s.Why
 		}
 		t.Rows = append(t.Rows, []string{
-			count(s.Rate) + "/s", count(s.Throughput) + "/s", micros(s.P50), micros(s.P99), micros(s.P999), count(float64(s.Failed)),
-			count(float64(s.Unsent)), fmt.Sprintf("%.0f%%", 100*s.CPUShare), held,
+			formatCount(s.Rate) + "/s", formatCount(s.Throughput) + "/s", formatMicros(s.P50), formatMicros(s.P99), formatMicros(s.P999), formatCount(float64(s.Failed)),
+			formatCount(float64(s.Unsent)), fmt.Sprintf("%.0f%%", 100*s.CPUShare), held,
 		})
 	}
 	v.Tables = append(v.Tables, t)
-	v.Settings = settings(r.Started, r.Settings, r.Machine, r.Versions, r.Target)
+	v.Settings = settingsFacts(r.Started, r.Settings, r.Machine, r.Versions, r.Target)
 }
 
-func kinds(r *bench.Result) Table {
+func latencyTable(r *bench.Result) Table {
 	t := Table{Title: "Latency", Header: []string{"operation", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"}}
 	row := func(name string, s bench.Summary) {
 		if s.Count > 0 {
-			t.Rows = append(t.Rows, []string{name, count(float64(s.Count)), micros(s.Mean), micros(s.P50), micros(s.P90), micros(s.P99),
-				micros(s.P999), micros(s.P9999), micros(s.Max)})
+			t.Rows = append(t.Rows, []string{name, formatCount(float64(s.Count)), formatMicros(s.Mean), formatMicros(s.P50), formatMicros(s.P90), formatMicros(s.P99),
+				formatMicros(s.P999), formatMicros(s.P9999), formatMicros(s.Max)})
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
@@ -230,59 +230,59 @@ func kinds(r *bench.Result) Table {
 	return t
 }
 
-func processes(r *bench.Result) Table {
+func processTable(r *bench.Result) Table {
 	t := Table{
 		Title: "Processes", Header: []string{"process", "CPU seconds", "CPU seconds a million operations", "peak memory", "written to disk", "started"},
 		Note: "During the measured part.",
 	}
 	if r.DiskPerUserByte > 0 {
 		t.Note = fmt.Sprintf("During the measured part. %s bytes went to disk, all copies together, for each byte of keys and values (%s).",
-			digits(r.DiskPerUserByte), size(float64(r.UserBytes)))
+			formatThreeDigits(r.DiskPerUserByte), formatBytes(float64(r.UserBytes)))
 	}
 	var cpu, million float64
 	for _, u := range r.Processes {
 		disk, starts := "not known", ""
 		if u.DiskWritten != nil {
-			disk = size(float64(*u.DiskWritten))
+			disk = formatBytes(float64(*u.DiskWritten))
 		}
 		if u.Starts > 0 {
 			starts = fmt.Sprintf("%d×", u.Starts)
 		}
 		cpu, million = cpu+u.CPUSeconds, million+u.PerMillion
-		t.Rows = append(t.Rows, []string{u.Name, digits(u.CPUSeconds), digits(u.PerMillion), size(float64(u.PeakMemory)), disk, starts})
+		t.Rows = append(t.Rows, []string{u.Name, formatThreeDigits(u.CPUSeconds), formatThreeDigits(u.PerMillion), formatBytes(float64(u.PeakMemory)), disk, starts})
 	}
-	t.Rows = append(t.Rows, []string{"all", digits(cpu), digits(million), "", "", ""})
+	t.Rows = append(t.Rows, []string{"all", formatThreeDigits(cpu), formatThreeDigits(million), "", "", ""})
 	return t
 }
 
-func settings(started time.Time, s bench.Settings, m bench.Machine, versions bench.Versions, target bench.Description) []Fact {
+func settingsFacts(started time.Time, s bench.Settings, m bench.Machine, versions bench.Versions, target bench.Description) []Fact {
 	facts := []Fact{
-		begun(started),
+		startTimeFact(started),
 		{Name: "Target", Value: strings.Join(append([]string{target.Name}, target.Endpoints...), " ")},
-		{Name: "Keys", Value: fmt.Sprintf("%s, %s", count(float64(s.Keys)), s.Distribution)},
+		{Name: "Keys", Value: fmt.Sprintf("%s, %s", formatCount(float64(s.Keys)), s.Distribution)},
 		{Name: "Values", Value: s.ValueSizes + " bytes"}, {Name: "Seed", Value: fmt.Sprint(s.Seed)},
 	}
-	facts = append(facts, machine(m, versions)...)
+	facts = append(facts, machineFacts(m, versions)...)
 	if target.Guarantee != "" {
 		facts = append(facts, Fact{Name: "Guarantee", Value: target.Guarantee})
 	}
 	return facts
 }
 
-func begun(at time.Time) Fact {
+func startTimeFact(at time.Time) Fact {
 	return Fact{Name: "Begun", Value: at.UTC().Format("2006-01-02 15:04:05 UTC")}
 }
 
-func machine(m bench.Machine, versions bench.Versions) []Fact {
+func machineFacts(m bench.Machine, versions bench.Versions) []Fact {
 	return []Fact{
-		{Name: "Machine", Value: fmt.Sprintf("%s, %d cores, %s of memory, %s %s", m.CPU, m.Cores, size(float64(m.MemoryBytes)), m.OS, m.Kernel)},
+		{Name: "Machine", Value: fmt.Sprintf("%s, %d cores, %s of memory, %s %s", m.CPU, m.Cores, formatBytes(float64(m.MemoryBytes)), m.OS, m.Kernel)},
 		{Name: "Versions", Value: strings.TrimSpace(versions.Go + " " + versions.Revision)},
 	}
 }
 
-func loop(s bench.Settings) string {
+func loopText(s bench.Settings) string {
 	if s.Loop == "open" {
-		return fmt.Sprintf("open loop at %s/s", count(s.Rate))
+		return fmt.Sprintf("open loop at %s/s", formatCount(s.Rate))
 	}
 	return "closed loop, " + wording.Plural(s.Workers, "worker")
 }
@@ -290,7 +290,7 @@ func loop(s bench.Settings) string {
 func errorsText(errors map[string]uint64) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(errors)) {
-		parts = append(parts, fmt.Sprintf("%s %s", count(float64(errors[name])), name))
+		parts = append(parts, fmt.Sprintf("%s %s", formatCount(float64(errors[name])), name))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -103,8 +103,8 @@ func TestEmptyRunHasAPage(t *testing.T) {
 // isolated point is visible.
 func TestLinesStandWhereTheirValuesAre(t *testing.T) {
 	gap := math.NaN()
-	c := chart{x: ofTime(10), y: linear(10), xFormat: seconds, yFormat: count}
-	c.series = []series{{name: "s", class: "c1", points: []point{{x: 0, y: 0}, {x: 5, y: 5}, {x: 6, y: gap}, {x: 8, y: 10}, {x: 9, y: gap}, {x: 9.5, y: 1}, {x: 10, y: 1}}}}
+	c := chart{xScale: timeScale(10), yScale: linearScale(10), xFormat: formatSeconds, yFormat: formatCount}
+	c.series = []series{{name: "s", cssClass: "c1", points: []point{{x: 0, y: 0}, {x: 5, y: 5}, {x: 6, y: gap}, {x: 8, y: 10}, {x: 9, y: gap}, {x: 9.5, y: 1}, {x: 10, y: 1}}}}
 	svg := string(c.svg())
 	assert.Equal(t, 2, strings.Count(svg, "<polyline"))
 	assert.Contains(t, svg, `points="70.0,230.0 500.0,125.0"`)
@@ -113,9 +113,9 @@ func TestLinesStandWhereTheirValuesAre(t *testing.T) {
 }
 
 func TestMarksThatComeTogetherCanBeRead(t *testing.T) {
-	c := chart{x: ofTime(100), y: linear(10), xFormat: seconds, yFormat: count, marks: []mark{{x: 10, n: 1}}}
+	c := chart{xScale: timeScale(100), yScale: linearScale(10), xFormat: formatSeconds, yFormat: formatCount, eventMarkers: []eventMarker{{x: 10, eventNumber: 1}}}
 	for n := 2; n <= 80; n++ {
-		c.marks = append(c.marks, mark{x: 99, n: n})
+		c.eventMarkers = append(c.eventMarkers, eventMarker{x: 99, eventNumber: n})
 	}
 	svg := string(c.svg())
 	assert.Equal(t, 2, strings.Count(svg, `class="marktext"`))
@@ -131,18 +131,18 @@ func TestScales(t *testing.T) {
 		}
 		return all
 	}
-	assert.Equal(t, []string{"0", "500", "1,000", "1,500", "2,000", "2,500"}, texts(linear(2100), count))
-	assert.Equal(t, []string{"0", "0.02", "0.04", "0.06", "0.08", "0.1"}, texts(linear(0.1), digits))
-	assert.Equal(t, []string{"0 B", "20 MiB", "40 MiB", "60 MiB"}, texts(linearBytes(59<<20), size))
-	assert.Equal(t, []string{"100 µs", "1 ms", "10 ms"}, texts(logarithmic(150, 10_000), micros))
-	assert.Equal(t, []string{"0 s", "15 s", "30 s", "45 s", "60 s", "75 s", "90 s", "105 s", "120 s"}, texts(ofTime(120), seconds))
-	for _, s := range []scale{linear(0), linear(math.NaN()), linear(math.Inf(1)), logarithmic(0, 0), logarithmic(math.Inf(1), math.Inf(-1)), ofTime(0), logarithmic(10, 10)} {
-		require.NotEmpty(t, s.ticks(plain))
-		assert.Greater(t, s.most, s.least)
+	assert.Equal(t, []string{"0", "500", "1,000", "1,500", "2,000", "2,500"}, texts(linearScale(2100), formatCount))
+	assert.Equal(t, []string{"0", "0.02", "0.04", "0.06", "0.08", "0.1"}, texts(linearScale(0.1), formatThreeDigits))
+	assert.Equal(t, []string{"0 B", "20 MiB", "40 MiB", "60 MiB"}, texts(linearByteScale(59<<20), formatBytes))
+	assert.Equal(t, []string{"100 µs", "1 ms", "10 ms"}, texts(logScale(150, 10_000), formatMicros))
+	assert.Equal(t, []string{"0 s", "15 s", "30 s", "45 s", "60 s", "75 s", "90 s", "105 s", "120 s"}, texts(timeScale(120), formatSeconds))
+	for _, s := range []scale{linearScale(0), linearScale(math.NaN()), linearScale(math.Inf(1)), logScale(0, 0), logScale(math.Inf(1), math.Inf(-1)), timeScale(0), logScale(10, 10)} {
+		require.NotEmpty(t, s.ticks(formatFloat))
+		assert.Greater(t, s.maxValue, s.minValue)
 	}
-	_, ok := logarithmic(1, 10).at(0)
+	_, ok := logScale(1, 10).position(0)
 	assert.False(t, ok)
-	assert.Equal(t, []string{"12,345", "1,234,567", "12.3 M", "0.5", "999"}, []string{count(12345), count(1234567), count(12.34e6), count(0.5), count(999)})
+	assert.Equal(t, []string{"12,345", "1,234,567", "12.3 M", "0.5", "999"}, []string{formatCount(12345), formatCount(1234567), formatCount(12.34e6), formatCount(0.5), formatCount(999)})
 }
 
 func TestLongRunsAreThinned(t *testing.T) {
@@ -153,9 +153,9 @@ func TestLongRunsAreThinned(t *testing.T) {
 	for i := range 10 {
 		points[i].y = math.NaN()
 	}
-	means, worst := thin(points, false), thin(points, true)
-	assert.Len(t, means, pointsAtMost)
+	means, worst := downsample(points, false), downsample(points, true)
+	assert.Len(t, means, maxPoints)
 	assert.True(t, math.IsNaN(means[0].y), "a gap of all of them stays one")
 	assert.Equal(t, []float64{4.5, 9, 19}, []float64{means[1].y, worst[1].y, worst[1].x})
-	assert.Equal(t, points[50:60], thin(points[50:60], true), "few are left as they are")
+	assert.Equal(t, points[50:60], downsample(points[50:60], true), "few are left as they are")
 }

@@ -68,18 +68,18 @@ func (u Unit) Text(v float64) string {
 			return "0"
 		}
 		if v >= 1e6 {
-			return trim(fmt.Sprintf("%.1f", v/1e6)) + " M/s" // 1,000,000/s would be too wide beside an axis
+			return trimTrailingZeros(fmt.Sprintf("%.1f", v/1e6)) + " M/s" // 1,000,000/s would be too wide beside an axis
 		}
-		return count(v) + "/s"
+		return formatCount(v) + "/s"
 	case Bytes:
-		return size(v)
+		return formatBytes(v)
 	case Micros:
-		return micros(v)
+		return formatMicros(v)
 	}
-	return count(v)
+	return formatCount(v)
 }
 
-func (v *view) study(s *Study) error {
+func (v *pageView) addStudy(s *Study) error {
 	v.Subtitle, v.Warnings, v.Tables = s.Subtitle, s.Warnings, s.Tables
 	if len(s.Plots) == 0 {
 		return errors.New("there is nothing to draw: no point was measured")
@@ -89,26 +89,26 @@ func (v *view) study(s *Study) error {
 		if err != nil {
 			return fmt.Errorf("the plot %q: %w", s.Plots[i].Title, err)
 		}
-		v.chart(c)
+		v.addChart(c)
 	}
-	v.Settings = slices.Concat([]Fact{begun(s.Started)}, s.Settings, machine(s.Machine, s.Versions))
+	v.Settings = slices.Concat([]Fact{startTimeFact(s.Started)}, s.Settings, machineFacts(s.Machine, s.Versions))
 	return nil
 }
 
 func (p *Plot) chart() (chart, error) {
-	c := chart{title: p.Title, note: p.Note, half: true, xName: p.X.Name, xFormat: p.X.Unit.Text, yFormat: p.Y.Unit.Text}
+	c := chart{title: p.Title, note: p.Note, isHalfWidth: true, xName: p.X.Name, xFormat: p.X.Unit.Text, yFormat: p.Y.Unit.Text}
 	var places []float64
 	for _, l := range p.Lines {
-		s := series{name: l.Name, class: colour(l.Colour), dotted: true}
+		s := series{name: l.Name, cssClass: colourClass(l.Colour), showPoints: true}
 		if l.Dashed {
-			s.class += " dashed"
+			s.cssClass += " dashed"
 		}
 		for _, v := range l.Values {
-			if err := p.check(v); err != nil {
+			if err := p.checkPlottable(v); err != nil {
 				return c, fmt.Errorf("%s: %w", l.Name, err)
 			}
 			places = append(places, v.X)
-			s.points = append(s.points, point{x: v.X, y: v.Y, text: fmt.Sprintf("%s: %s; %s: %s", l.Name, p.Y.Unit.Text(v.Y), p.X.Name, p.X.Unit.Text(v.X))})
+			s.points = append(s.points, point{x: v.X, y: v.Y, tooltip: fmt.Sprintf("%s: %s; %s: %s", l.Name, p.Y.Unit.Text(v.Y), p.X.Name, p.X.Unit.Text(v.X))})
 		}
 		slices.SortStableFunc(s.points, func(a, b point) int { return cmp.Compare(a.x, b.x) })
 		c.series = append(c.series, s)
@@ -121,16 +121,16 @@ func (p *Plot) chart() (chart, error) {
 	for _, x := range places {
 		c.xTicks = append(c.xTicks, tick{x, p.X.Unit.Text(x)})
 	}
-	c.x = between(places[0], places[len(places)-1], p.X.Log)
-	c.y = linear(highest(c.series) * 1.05)
+	c.xScale = paddedScale(places[0], places[len(places)-1], p.X.Log)
+	c.yScale = linearScale(maxY(c.series) * 1.05)
 	if p.Y.Log {
-		c.y = logarithmic(lowest(c.series), highest(c.series))
+		c.yScale = logScale(minPositiveY(c.series), maxY(c.series))
 	}
 	return c, nil
 }
 
-// check returns an error if an axis cannot show v. Otherwise the plot would show v at its edge, as a different value.
-func (p *Plot) check(v Value) error {
+// checkPlottable returns an error if an axis cannot show v. Otherwise the plot would show v at its edge, as a different value.
+func (p *Plot) checkPlottable(v Value) error {
 	wrong := func(x float64, log bool) bool { return math.IsInf(x, 0) || x < 0 || log && x <= 0 }
 	switch {
 	case math.IsNaN(v.X) || wrong(v.X, p.X.Log):

@@ -22,7 +22,7 @@ func verdictOf(r *bench.Result) *verdictView {
 	if r.Interrupted {
 		planned := ""
 		if r.Settings.Duration > 0 {
-			planned = " of " + seconds(r.Settings.Duration)
+			planned = " of " + formatSeconds(r.Settings.Duration)
 		}
 		v.Interrupted = fmt.Sprintf("The run was interrupted after %.1f s%s. These are the results up to then.", r.Elapsed, planned)
 	}
@@ -46,8 +46,8 @@ func eventsOf(r *bench.Result) []bench.Event {
 	return events
 }
 
-func (v *view) events(events []bench.Event) {
+func (v *pageView) addEvents(events []bench.Event) {
 	for i, e := range events {
-		v.Events = append(v.Events, eventView{i + 1, seconds(e.At), e.Label})
+		v.Events = append(v.Events, eventView{i + 1, formatSeconds(e.At), e.Label})
 	}
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// written keeps the highest acknowledged version of every key that the load wrote. It cannot check the bytes of every
+// ackedWrites keeps the highest acknowledged version of every key that the load wrote. It cannot check the bytes of every
 // write, but it checks every version: a lost write leaves its key at a lower version.
-type written struct {
+type ackedWrites struct {
 	mu       sync.Mutex
 	versions map[string]uint64
 	writes   atomic.Uint64
 }
 
-func newWritten() *written { return &written{versions: make(map[string]uint64)} }
+func newAckedWrites() *ackedWrites { return &ackedWrites{versions: make(map[string]uint64)} }
 
 // observe records an acknowledged write. It serves as bench.Config.Observe.
-func (a *written) observe(o bench.Observation) {
+func (a *ackedWrites) observe(o bench.Observation) {
 	if o.Err != nil || !o.Kind.Mutates() || o.Version == 0 {
 		return
 	}
@@ -38,14 +38,14 @@ func (a *written) observe(o bench.Observation) {
 }
 
 const (
-	auditWorkers  = 32
-	auditAttempts = 20
-	auditPause    = 250 * time.Millisecond
-	findingsKept  = 20
+	auditWorkers    = 32
+	auditAttempts   = 20
+	auditRetryDelay = 250 * time.Millisecond
+	maxFindings     = 20
 )
 
 // audit reads every written key. A key counts as lost if it is missing, older than acknowledged, wrong or unreadable.
-func (a *written) audit(ctx context.Context, target bench.Target, check func(key, value []byte) error) (lost uint64, findings []string, err error) {
+func (a *ackedWrites) audit(ctx context.Context, target bench.Target, check func(key, value []byte) error) (lost uint64, findings []string, err error) {
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(auditWorkers)
 	var mu sync.Mutex
@@ -55,15 +55,15 @@ func (a *written) audit(ctx context.Context, target bench.Target, check func(key
 			if ctx.Err() != nil {
 				return fmt.Errorf("the audit was cut short: %w", ctx.Err())
 			}
-			found := acked.Found{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
+			found := acked.ReadResult{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
 			if err == nil {
-				found.Wrong = check([]byte(key), read.Value)
+				found.ValueErr = check([]byte(key), read.Value)
 			}
-			if _, what := acked.Judge(acked.Write{Outcome: acked.Acknowledged, Version: version}, found); what != "" {
+			if _, what := acked.Classify(acked.Write{Outcome: acked.Acknowledged, Version: version}, found); what != "" {
 				mu.Lock()
 				defer mu.Unlock()
 				lost++
-				if len(findings) < findingsKept {
+				if len(findings) < maxFindings {
 					findings = append(findings, fmt.Sprintf("key %q: %s", key, what))
 				}
 			}
@@ -81,7 +81,7 @@ func readBack(ctx context.Context, target bench.Target, key []byte) (bench.Read,
 		if err == nil || attempt == auditAttempts || !kverr.Retryable(kverr.CodeOf(err)) {
 			return read, err
 		}
-		timer := time.NewTimer(auditPause)
+		timer := time.NewTimer(auditRetryDelay)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():

@@ -130,18 +130,18 @@ func (e *Events) add(at time.Duration, action *yaml.Node) error {
 }
 
 var (
-	alone  = []Verb{AddNode, Rolling}
-	withID = []Verb{Drain, Remove, Kill, Stop, Start, Restart, Pause, Resume}
-	member = regexp.MustCompile(`^[cng][0-9]+$`)
-	node   = regexp.MustCompile(`^n[0-9]+$`)
+	verbsWithoutTarget = []Verb{AddNode, Rolling}
+	verbsWithTarget    = []Verb{Drain, Remove, Kill, Stop, Start, Restart, Pause, Resume}
+	memberIDPattern    = regexp.MustCompile(`^[cng][0-9]+$`)
+	nodeIDPattern      = regexp.MustCompile(`^n[0-9]+$`)
 )
 
 func parseEvent(at time.Duration, text string) (Event, error) {
 	text = strings.Join(strings.Fields(text), " ")
-	if slices.Contains(alone, Verb(text)) {
+	if slices.Contains(verbsWithoutTarget, Verb(text)) {
 		return Event{At: at, Verb: Verb(text)}, nil
 	}
-	for _, verb := range withID {
+	for _, verb := range verbsWithTarget {
 		target, ok := strings.CutPrefix(text, string(verb)+" ")
 		if !ok {
 			continue
@@ -149,9 +149,9 @@ func parseEvent(at time.Duration, text string) (Event, error) {
 		e := Event{at, verb, target}
 		all := target == AllCoordinators && (verb == Kill || verb == Stop || verb == Start)
 		switch {
-		case (verb == Drain || verb == Remove) && !node.MatchString(target):
+		case (verb == Drain || verb == Remove) && !nodeIDPattern.MatchString(target):
 			return e, fmt.Errorf("%q: %s takes a node, such as n2", text, verb)
-		case !all && !member.MatchString(target):
+		case !all && !memberIDPattern.MatchString(target):
 			return e, fmt.Errorf("%q: write a member such as n2, c1 or g1; kill -9, stop and start take coordinators too", text)
 		}
 		return e, nil
@@ -193,18 +193,18 @@ func (s *Scenario) Added() (n int) {
 }
 
 //go:embed *.yaml
-var ready embed.FS
+var builtinScenarios embed.FS
 
-const ending = ".yaml"
+const fileExtension = ".yaml"
 
 // Names returns the names of the built-in scenarios.
 func Names() []string {
-	files, err := fs.Glob(ready, "*"+ending)
+	files, err := fs.Glob(builtinScenarios, "*"+fileExtension)
 	if err != nil {
 		panic(err) // the pattern is wrong
 	}
 	for i := range files {
-		files[i] = strings.TrimSuffix(files[i], ending)
+		files[i] = strings.TrimSuffix(files[i], fileExtension)
 	}
 	return files
 }
@@ -228,7 +228,7 @@ func Text(name string) ([]byte, error) {
 		name = "no-coordinators"
 	}
 	if slices.Contains(Names(), name) {
-		return ready.ReadFile(name + ending)
+		return builtinScenarios.ReadFile(name + fileExtension)
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {

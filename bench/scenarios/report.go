@@ -64,10 +64,10 @@ type Step struct {
 	Failed     uint64  `json:"failed"`       // failed requests
 }
 
-func (r *run) report(result *bench.Result, after map[uint32][]string, missing string) *Report {
+func (r *scenarioRun) buildReport(result *bench.Result, after map[uint32][]string, missing string) *Report {
 	p := &Report{
-		Format: bench.ResultFormat, Scenario: r.Scenario, Result: result, Moves: r.watch.moves, Writes: r.acked.writes.Load(),
-		Keys: len(r.acked.versions), Verdicts: r.sampled.Verdicts(), Missing: missing,
+		Format: bench.ResultFormat, Scenario: r.Scenario, Result: result, Moves: r.monitor.moves, Writes: r.ackedWrites.writes.Load(),
+		Keys: len(r.ackedWrites.versions), Verdicts: r.sampledKeyLoad.Verdicts(), Missing: missing,
 	}
 	end := r.clock.Now()
 	for _, s := range result.Seconds {
@@ -78,16 +78,16 @@ func (r *run) report(result *bench.Result, after map[uint32][]string, missing st
 	// raw holds the copies as the cluster reported them, without those of stopped nodes.
 	raw := make([]map[uint32][]string, len(r.steps))
 	for i, s := range r.steps {
-		raw[i] = maps.Clone(s.before)
+		raw[i] = maps.Clone(s.copiesBefore)
 	}
 	away := map[string]int{} // stopped nodes, and the step that stopped them
 	for i, s := range r.steps {
-		r.addAway(s, away)
+		r.addStoppedNodeCopies(s, away)
 		until, copies := end, after
 		if i+1 < len(r.steps) {
-			until, copies = r.steps[i+1].begun, raw[i+1]
+			until, copies = r.steps[i+1].startedAt, raw[i+1]
 		}
-		p.Steps = append(p.Steps, r.step(s, until, copies, result))
+		p.Steps = append(p.Steps, r.summarizeStep(s, until, copies, result))
 		for _, e := range s.events {
 			switch e.Verb {
 			case Kill, Stop, Pause:
@@ -110,44 +110,44 @@ func (r *run) report(result *bench.Result, after map[uint32][]string, missing st
 	return p
 }
 
-// addAway adds the copies of stopped nodes to s.before. The cluster continues without these nodes, but they have their
+// addStoppedNodeCopies adds the copies of stopped nodes to s.before. The cluster continues without these nodes, but they have their
 // copies when they return.
-func (r *run) addAway(s *step, away map[string]int) {
-	if s.before == nil {
+func (r *scenarioRun) addStoppedNodeCopies(s *step, away map[string]int) {
+	if s.copiesBefore == nil {
 		return
 	}
 	for node, ended := range away {
-		for partition, nodes := range r.steps[ended].before {
-			if slices.Contains(nodes, node) && !slices.Contains(s.before[partition], node) {
-				s.before[partition] = append(slices.Clone(s.before[partition]), node)
+		for partition, nodes := range r.steps[ended].copiesBefore {
+			if slices.Contains(nodes, node) && !slices.Contains(s.copiesBefore[partition], node) {
+				s.copiesBefore[partition] = append(slices.Clone(s.copiesBefore[partition]), node)
 			}
 		}
 	}
 }
 
-func (r *run) step(s *step, until time.Duration, after map[uint32][]string, result *bench.Result) Step {
+func (r *scenarioRun) summarizeStep(s *step, until time.Duration, after map[uint32][]string, result *bench.Result) Step {
 	t := Step{
-		At: s.begun.Seconds(), Took: (s.done - s.begun).Seconds(), Do: s.String(), Errors: s.errs, Gap: s.gaps.Longest.Seconds(),
-		BytesMoved: r.watch.receivedAt(until) - r.watch.receivedAt(s.begun),
+		At: s.startedAt.Seconds(), Took: (s.finishedAt - s.startedAt).Seconds(), Do: s.String(), Errors: s.errs, Gap: s.writeGaps.Longest.Seconds(),
+		BytesMoved: r.monitor.bytesReceivedBefore(until) - r.monitor.bytesReceivedBefore(s.startedAt),
 	}
 	since := func(at time.Duration) *float64 {
-		v := (at - s.begun).Seconds()
+		v := (at - s.startedAt).Seconds()
 		return &v
 	}
-	if at, ok := r.watch.Noticed(s.begun, until); ok {
+	if at, ok := r.monitor.FirstTurnedUnhealthy(s.startedAt, until); ok {
 		t.Noticed = since(at)
 	}
-	if s.gaps.First > 0 {
-		t.Writable = since(s.begun + s.gaps.First)
+	if s.writeGaps.First > 0 {
+		t.Writable = since(s.startedAt + s.writeGaps.First)
 	}
-	if at, ok := r.watch.FirstSteady(s.done, until); ok {
+	if at, ok := r.monitor.FirstSteadilyHealthy(s.finishedAt, until); ok {
 		t.Replicated = since(at)
 	}
-	if s.before != nil && after != nil {
-		moved, least := changes(s.before, after)
+	if s.copiesBefore != nil && after != nil {
+		moved, least := countMovedCopies(s.copiesBefore, after)
 		t.CopiesMoved, t.CopiesLeast = &moved, &least
-		if n := len(s.before); n > 0 {
-			t.BytesLeast = uint64(least) * r.loaded.Bytes / uint64(n)
+		if n := len(s.copiesBefore); n > 0 {
+			t.BytesLeast = uint64(least) * r.loadResult.Bytes / uint64(n)
 		}
 	}
 	for _, second := range result.Seconds {
@@ -164,9 +164,9 @@ func (r *run) step(s *step, until time.Duration, after map[uint32][]string, resu
 	return t
 }
 
-// changes compares the copies before and after. moved is the number of copies on nodes that had no copy of that
+// countMovedCopies compares the copies before and after. moved is the number of copies on nodes that had no copy of that
 // partition before. least is the minimum number of moves that gives each node as many copies as it has after.
-func changes(before, after map[uint32][]string) (moved, least int) {
+func countMovedCopies(before, after map[uint32][]string) (moved, least int) {
 	counts := map[string]int{}
 	for partition, nodes := range after {
 		for _, n := range nodes {
@@ -214,8 +214,8 @@ func (p *Report) Err() error {
 	return fmt.Errorf("scenario %s: %s", p.Scenario.Name, strings.Join(wrong, "; "))
 }
 
-// linearizable returns the verdict on the sampled keys in a few words, and whether it is bad.
-func (p *Report) linearizable() (text string, bad bool) {
+// linearizabilityText returns the verdict on the sampled keys in a few words, and whether it is bad.
+func (p *Report) linearizabilityText() (text string, bad bool) {
 	var checked, violations uint64
 	for _, v := range p.Verdicts {
 		violations += v.Violations
@@ -236,15 +236,15 @@ var stepHeader = []string{
 	"what", "at", "noticed", "writable again", "longest gap", "all in place", "copies moved (least)", "bytes moved (least)", "worst p99", "failed",
 }
 
-// latency formats microseconds.
-func latency(us float64) string {
+// formatLatency formats microseconds.
+func formatLatency(us float64) string {
 	if us < 1e6 {
 		return fmt.Sprintf("%.1f ms", us/1e3)
 	}
 	return fmt.Sprintf("%.2f s", us/1e6)
 }
 
-func after(v *float64) string {
+func formatOptionalSeconds(v *float64) string {
 	if v == nil {
 		return "-"
 	}
@@ -258,8 +258,8 @@ func (s Step) row() []string {
 	}
 	const mib = 1 << 20
 	return []string{
-		s.Do, fmt.Sprintf("%.1f s", s.At), after(s.Noticed), after(s.Writable), fmt.Sprintf("%.2f s", s.Gap), after(s.Replicated), copies,
-		fmt.Sprintf("%.1f MiB (%.1f)", float64(s.BytesMoved)/mib, float64(s.BytesLeast)/mib), latency(s.WorstP99), fmt.Sprint(s.Failed),
+		s.Do, fmt.Sprintf("%.1f s", s.At), formatOptionalSeconds(s.Noticed), formatOptionalSeconds(s.Writable), fmt.Sprintf("%.2f s", s.Gap), formatOptionalSeconds(s.Replicated), copies,
+		fmt.Sprintf("%.1f MiB (%.1f)", float64(s.BytesMoved)/mib, float64(s.BytesLeast)/mib), formatLatency(s.WorstP99), fmt.Sprint(s.Failed),
 	}
 }
 
@@ -272,9 +272,9 @@ func (p *Report) Text(w io.Writer) error {
 	if _, err := io.WriteString(w, "\n"+t.Text()); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
-	verdict, _ := p.linearizable()
+	verdict, _ := p.linearizabilityText()
 	fmt.Fprintf(w, "\nworst one-second p99 %s, at %.0f s; failed requests %d\nacknowledged writes %d, to %d keys; lost %d\nsampled keys linearizable: %s\n",
-		latency(p.WorstP99), p.WorstAt, p.Result.Failed, p.Writes, p.Keys, p.Lost, verdict)
+		formatLatency(p.WorstP99), p.WorstAt, p.Result.Failed, p.Writes, p.Keys, p.Lost, verdict)
 	for _, v := range p.Verdicts {
 		fmt.Fprintf(w, "  %s: %d %s, %d violations\n", v.Check, v.Checked, v.Unit, v.Violations)
 	}
@@ -293,13 +293,13 @@ func (p *Report) WriteJSON(w io.Writer) error {
 
 // Page returns the report as a page with plots.
 func (p *Report) Page() report.Document {
-	verdict, bad := p.linearizable()
+	verdict, bad := p.linearizabilityText()
 	d := report.Document{
 		Title: "Scenario " + p.Scenario.Name, Result: p.Result, Moves: p.Moves,
 		Facts: []report.Fact{
 			{Name: "Acknowledged writes lost", Value: fmt.Sprint(p.Lost), Note: fmt.Sprintf("of %d, to %d keys", p.Writes, p.Keys), Bad: p.Lost > 0},
 			{Name: "Sampled keys linearizable", Value: verdict, Bad: bad},
-			{Name: "Worst one-second p99", Value: latency(p.WorstP99), Note: fmt.Sprintf("at %.0f s", p.WorstAt)},
+			{Name: "Worst one-second p99", Value: formatLatency(p.WorstP99), Note: fmt.Sprintf("at %.0f s", p.WorstAt)},
 		},
 		Tables: []report.Table{
 			{Title: "What was done", Note: p.Scenario.About + " A step's window ends when the next begins. “-”: not within the window.", Header: stepHeader},

@@ -45,28 +45,28 @@ func (c *Config) setDefaults() error {
 	return nil
 }
 
-// run is the state of a run in progress.
-type run struct {
+// scenarioRun is the state of a run in progress.
+type scenarioRun struct {
 	Config
-	clock   faults.Clock
-	runner  *bench.Runner
-	mix     *bench.Mix
-	acked   *written
-	sampled *faults.Load
-	watch   *watch
-	steps   []*step
-	loaded  bench.Loaded
+	clock          faults.Clock
+	runner         *bench.Runner
+	mix            *bench.Mix
+	ackedWrites    *ackedWrites
+	sampledKeyLoad *faults.Load
+	monitor        *clusterMonitor
+	steps          []*step
+	loadResult     bench.Loaded
 }
 
 // step holds the events of one time, and what was measured for them.
 type step struct {
-	at     time.Duration
-	events []Event
+	scheduledAt time.Duration
+	events      []Event
 
-	begun, done time.Duration
-	errs        []string
-	gaps        faults.GapReport
-	before      map[uint32][]string // copies; nil if not known
+	startedAt, finishedAt time.Duration
+	errs                  []string
+	writeGaps             faults.GapReport
+	copiesBefore          map[uint32][]string // copies; nil if not known
 }
 
 func (s *step) String() string {
@@ -83,30 +83,30 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := c.setDefaults(); err != nil {
 		return nil, err
 	}
-	r := &run{Config: c, acked: newWritten()}
+	r := &scenarioRun{Config: c, ackedWrites: newAckedWrites()}
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}
 	r.clock = faults.NewClock()
-	r.sampled = faults.NewLoad(c.Store, r.clock, c.Scenario.Load.Seed, c.Sampled)
-	r.watch = newWatch(r.clock.Now)
+	r.sampledKeyLoad = faults.NewLoad(c.Store, r.clock, c.Scenario.Load.Seed, c.Sampled)
+	r.monitor = newClusterMonitor(r.clock.Now)
 	watching, stop := context.WithCancel(ctx)
 	var others sync.WaitGroup
-	others.Go(func() { r.watch.run(watching, c.Cluster) })
+	others.Go(func() { r.monitor.run(watching, c.Cluster) })
 	defer others.Wait()
 	defer stop()
-	r.sampled.Start(ctx)
+	r.sampledKeyLoad.Start(ctx)
 	// The steps run beside Runner.Run, because Runner.Mark waits until the run begins. When the load has ended, ended
 	// stops their measurements.
 	ended := make(chan struct{})
 	var doing sync.WaitGroup
 	for _, s := range r.steps {
-		doing.Go(func() { r.do(ctx, s, ended) })
+		doing.Go(func() { r.runStep(ctx, s, ended) })
 	}
 	result, err := r.runner.Run(ctx)
 	close(ended)
 	doing.Wait()
-	r.sampled.Stop()
+	r.sampledKeyLoad.Stop()
 	if err != nil || ctx.Err() != nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
@@ -119,17 +119,17 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	stop()
 	others.Wait()
 	r.OnText("reading back what was acknowledged")
-	r.sampled.Audit(ctx)
-	lost, findings, err := r.acked.audit(ctx, c.Target, r.mix.Check)
+	r.sampledKeyLoad.Audit(ctx)
+	lost, findings, err := r.ackedWrites.audit(ctx, c.Target, r.mix.Check)
 	if err != nil {
 		return nil, err
 	}
-	report := r.report(result, after, missing)
+	report := r.buildReport(result, after, missing)
 	report.Lost, report.LostFindings = lost, findings
 	return report, ctx.Err()
 }
 
-func (r *run) prepare(ctx context.Context) error {
+func (r *scenarioRun) prepare(ctx context.Context) error {
 	s := r.Scenario
 	sizes, err := bench.ParseSizes(s.Load.ValueSize)
 	if err != nil {
@@ -143,31 +143,31 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.runner, err = bench.NewRunner(bench.Config{
-		Target: r.Target, Workload: r.mix, Pace: bench.Pace{Rate: s.Load.Rate}, Duration: s.Duration, Observe: r.acked.observe,
+		Target: r.Target, Workload: r.mix, Pace: bench.Pace{Rate: s.Load.Rate}, Duration: s.Duration, Observe: r.ackedWrites.observe,
 		OnSecond: r.OnSecond, Histograms: r.Histograms, Processes: r.Cluster.Processes,
 	})
 	if err != nil {
 		return err
 	}
 	for _, e := range s.Events {
-		if n := len(r.steps); n > 0 && r.steps[n-1].at == e.At {
+		if n := len(r.steps); n > 0 && r.steps[n-1].scheduledAt == e.At {
 			r.steps[n-1].events = append(r.steps[n-1].events, e)
 			continue
 		}
-		r.steps = append(r.steps, &step{at: e.At, events: []Event{e}})
+		r.steps = append(r.steps, &step{scheduledAt: e.At, events: []Event{e}})
 	}
 	if !r.mix.ReadsLoaded() {
 		return nil
 	}
 	r.OnText(fmt.Sprintf("writing %d keys", s.Load.Keys))
-	r.loaded, err = bench.Load(ctx, bench.LoadConfig{Target: r.Target, Keys: r.mix.Keys, Sizes: sizes, Seed: s.Load.Seed})
+	r.loadResult, err = bench.Load(ctx, bench.LoadConfig{Target: r.Target, Keys: r.mix.Keys, Sizes: sizes, Seed: s.Load.Seed})
 	return err
 }
 
-// do waits until the step is due, and carries it out. Then it measures until every sampled key was written again, or
+// runStep waits until the step is due, and carries it out. Then it measures until every sampled key was written again, or
 // until the load has ended.
-func (r *run) do(ctx context.Context, s *step, ended <-chan struct{}) {
-	timer := time.NewTimer(s.at - r.clock.Now())
+func (r *scenarioRun) runStep(ctx context.Context, s *step, ended <-chan struct{}) {
+	timer := time.NewTimer(s.scheduledAt - r.clock.Now())
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -176,40 +176,40 @@ func (r *run) do(ctx context.Context, s *step, ended <-chan struct{}) {
 	}
 	before, err := r.Cluster.Copies(ctx)
 	if err == nil {
-		s.before = before
+		s.copiesBefore = before
 	}
-	s.begun = r.clock.Now()
-	mark := r.sampled.Gaps().Mark()
+	s.startedAt = r.clock.Now()
+	mark := r.sampledKeyLoad.Gaps().Mark()
 	r.runner.Mark(s.String())
 	for _, e := range s.events {
 		r.OnText(e.String())
-		if err := r.act(ctx, e); err != nil {
+		if err := r.executeEvent(ctx, e); err != nil {
 			s.errs = append(s.errs, fmt.Sprintf("%v: %v", e, err))
 		}
 	}
-	s.done = r.clock.Now()
+	s.finishedAt = r.clock.Now()
 	select {
 	case <-mark.All():
 	case <-ended:
 	case <-ctx.Done():
 	}
-	s.gaps = mark.End()
+	s.writeGaps = mark.End()
 }
 
 // awaitHealthy waits until the cluster is healthy after the last step. If that takes longer than Scenario.Settle, it returns
 // what is missing.
-func (r *run) awaitHealthy(ctx context.Context) (missing string) {
+func (r *scenarioRun) awaitHealthy(ctx context.Context) (missing string) {
 	ctx, cancel := context.WithTimeout(ctx, r.Scenario.Settle)
 	defer cancel()
 	from := time.Duration(0)
 	for _, s := range r.steps {
-		from = max(from, s.done)
+		from = max(from, s.finishedAt)
 	}
-	return r.watch.Await(ctx, from)
+	return r.monitor.AwaitHealthy(ctx, from)
 }
 
-// act carries out one event. Work that the event started in the cluster may continue after act returns.
-func (r *run) act(ctx context.Context, e Event) error {
+// executeEvent carries out one event. Work that the event started in the cluster may continue after act returns.
+func (r *scenarioRun) executeEvent(ctx context.Context, e Event) error {
 	c := r.Cluster
 	switch e.Verb {
 	case AddNode:
@@ -221,7 +221,7 @@ func (r *run) act(ctx context.Context, e Event) error {
 	case Drain, Remove:
 		return c.Operate(ctx, string(e.Verb), e.Target)
 	case Rolling:
-		return r.rolling(ctx)
+		return r.rollingRestart(ctx)
 	}
 	targets := []string{e.Target}
 	if e.Target == AllCoordinators {
@@ -244,15 +244,15 @@ func (r *run) act(ctx context.Context, e Event) error {
 	return errors.Join(failures...)
 }
 
-// rolling restarts every node in turn. It continues with the next node once the cluster is healthy again.
-func (r *run) rolling(ctx context.Context) error {
+// rollingRestart restarts every node in turn. It continues with the next node once the cluster is healthy again.
+func (r *scenarioRun) rollingRestart(ctx context.Context) error {
 	for _, id := range slices.Clone(r.Cluster.Nodes()) {
 		r.OnText("restarting " + id)
 		if err := errors.Join(r.Cluster.Stop(id), r.Cluster.Start(id)); err != nil {
 			return err
 		}
 		waiting, cancel := context.WithTimeout(ctx, r.Scenario.Settle)
-		missing := r.watch.Await(waiting, r.clock.Now())
+		missing := r.monitor.AwaitHealthy(waiting, r.clock.Now())
 		cancel()
 		if missing != "" {
 			return fmt.Errorf("after the restart of %s: %s", id, missing)

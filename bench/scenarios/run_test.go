@@ -211,7 +211,7 @@ func TestScenarioMeasuresWhatItDoes(t *testing.T) {
 
 	assert.Positive(t, p.Writes)
 	assert.Zero(t, p.Lost)
-	text, bad := p.linearizable()
+	text, bad := p.linearizabilityText()
 	assert.False(t, bad, text)
 	assert.NotEmpty(t, p.Moves)
 	var labels []string
@@ -244,7 +244,7 @@ func TestScenarioFindsLostWrites(t *testing.T) {
 		assert.Positive(t, p.Lost)
 		assert.ErrorContains(t, p.Err(), "acknowledged writes are lost")
 		assert.ErrorContains(t, p.Err(), "violations", "the sampled keys show it too")
-		text, bad := p.linearizable()
+		text, bad := p.linearizabilityText()
 		assert.True(t, bad)
 		assert.Contains(t, text, "VIOLATED")
 	})
@@ -275,21 +275,21 @@ func TestChangesCountsTheFewestCopies(t *testing.T) {
 		{map[uint32][]string{0: {"a", "c"}, 1: {"b", "a"}}, 1, 1},
 		{map[uint32][]string{0: {"a"}, 1: {"a"}}, 0, 0},
 	} {
-		moved, least := changes(before, test.after)
+		moved, least := countMovedCopies(before, test.after)
 		assert.Equal(t, []int{test.moved, test.least}, []int{moved, least}, "%v", test.after)
 	}
 	// Two copies that swap their nodes move without need.
-	moved, least := changes(map[uint32][]string{0: {"a"}, 1: {"b"}}, map[uint32][]string{0: {"b"}, 1: {"a"}})
+	moved, least := countMovedCopies(map[uint32][]string{0: {"a"}, 1: {"b"}}, map[uint32][]string{0: {"b"}, 1: {"a"}})
 	assert.Equal(t, []int{2, 0}, []int{moved, least})
 }
 
 func TestReceivedSurvivesRestarts(t *testing.T) {
 	now := time.Duration(0)
-	w := newWatch(func() time.Duration { now += time.Second; return now })
+	w := newClusterMonitor(func() time.Duration { now += time.Second; return now })
 	for _, n := range []uint64{500, 700, 50, 80} { // the node restarts before the third
-		w.take(Look{Received: map[string]uint64{"n1": n}})
+		w.recordState(Look{Received: map[string]uint64{"n1": n}})
 	}
-	w.take(Look{Received: map[string]uint64{"n1": 80, "n2": 9}}) // n2 joins
-	assert.EqualValues(t, 200+50+30+9, w.receivedAt(time.Hour))
-	assert.EqualValues(t, 200, w.receivedAt(3*time.Second))
+	w.recordState(Look{Received: map[string]uint64{"n1": 80, "n2": 9}}) // n2 joins
+	assert.EqualValues(t, 200+50+30+9, w.bytesReceivedBefore(time.Hour))
+	assert.EqualValues(t, 200, w.bytesReceivedBefore(3*time.Second))
 }

@@ -23,15 +23,15 @@ func Run(t *testing.T, target bench.Target, prefix string) {
 			t.Error("a target must have a name")
 		}
 	})
-	t.Run("Absent", s.absent)
-	t.Run("PutGet", s.putGet)
-	t.Run("Delete", s.delete)
-	t.Run("CompareAndSwap", s.compareAndSwap)
-	t.Run("Values", s.values)
-	t.Run("Keys", s.keys)
-	t.Run("Buffer", s.buffer)
-	t.Run("Concurrent", s.concurrent)
-	t.Run("EndedContext", s.endedContext)
+	t.Run("Absent", s.testAbsent)
+	t.Run("PutGet", s.testPutGet)
+	t.Run("Delete", s.testDelete)
+	t.Run("CompareAndSwap", s.testCompareAndSwap)
+	t.Run("Values", s.testValues)
+	t.Run("Keys", s.testKeys)
+	t.Run("Buffer", s.testBufferReuse)
+	t.Run("Concurrent", s.testConcurrent)
+	t.Run("EndedContext", s.testCanceledContext)
 }
 
 type suite struct {
@@ -50,8 +50,8 @@ func (s *suite) put(t *testing.T, key, value []byte) uint64 {
 	return version
 }
 
-// wants checks that key holds value. Unless version is 0, it also checks the version.
-func (s *suite) wants(t *testing.T, key, value []byte, version uint64) {
+// requireValue checks that key holds value. Unless version is 0, it also checks the version.
+func (s *suite) requireValue(t *testing.T, key, value []byte, version uint64) {
 	t.Helper()
 	read, err := s.target.Get(t.Context(), key, nil)
 	switch {
@@ -64,7 +64,7 @@ func (s *suite) wants(t *testing.T, key, value []byte, version uint64) {
 	}
 }
 
-func wantsCode(t *testing.T, err error, code kverr.Code) {
+func requireErrorCode(t *testing.T, err error, code kverr.Code) {
 	t.Helper()
 	var e *kverr.Error
 	if !errors.As(err, &e) || e.Code != code {
@@ -72,23 +72,23 @@ func wantsCode(t *testing.T, err error, code kverr.Code) {
 	}
 }
 
-func (s *suite) absent(t *testing.T) {
+func (s *suite) testAbsent(t *testing.T) {
 	_, err := s.target.Get(t.Context(), s.key("absent"), nil)
-	wantsCode(t, err, kverr.NotFound)
+	requireErrorCode(t, err, kverr.NotFound)
 }
 
-func (s *suite) putGet(t *testing.T) {
+func (s *suite) testPutGet(t *testing.T) {
 	key := s.key("put")
 	first := s.put(t, key, []byte("one"))
-	s.wants(t, key, []byte("one"), first)
+	s.requireValue(t, key, []byte("one"), first)
 	second := s.put(t, key, []byte("two"))
-	s.wants(t, key, []byte("two"), second)
+	s.requireValue(t, key, []byte("two"), second)
 	if first != 0 && second <= first {
 		t.Errorf("version %d after %d: versions of a key must grow", second, first)
 	}
 }
 
-func (s *suite) delete(t *testing.T) {
+func (s *suite) testDelete(t *testing.T) {
 	key := s.key("delete")
 	s.put(t, key, []byte("value"))
 	for range 2 { // the second time, the key is absent
@@ -96,11 +96,11 @@ func (s *suite) delete(t *testing.T) {
 			t.Fatalf("delete: %v", err)
 		}
 		_, err := s.target.Get(t.Context(), key, nil)
-		wantsCode(t, err, kverr.NotFound)
+		requireErrorCode(t, err, kverr.NotFound)
 	}
 }
 
-func (s *suite) compareAndSwap(t *testing.T) {
+func (s *suite) testCompareAndSwap(t *testing.T) {
 	key := s.key("cas")
 	first, err := s.target.CompareAndSwap(t.Context(), key, []byte("one"), 0)
 	if err != nil {
@@ -114,21 +114,21 @@ func (s *suite) compareAndSwap(t *testing.T) {
 		first = read.Version
 	}
 	_, err = s.target.CompareAndSwap(t.Context(), key, []byte("again"), 0)
-	wantsCode(t, err, kverr.PreconditionFailed)
+	requireErrorCode(t, err, kverr.PreconditionFailed)
 	second, err := s.target.CompareAndSwap(t.Context(), key, []byte("two"), first)
 	if err != nil {
 		t.Fatalf("swap at version %d: %v", first, err)
 	}
-	s.wants(t, key, []byte("two"), second)
+	s.requireValue(t, key, []byte("two"), second)
 	_, err = s.target.CompareAndSwap(t.Context(), key, []byte("three"), first)
-	wantsCode(t, err, kverr.PreconditionFailed)
+	requireErrorCode(t, err, kverr.PreconditionFailed)
 	if e := kverr.As(err); e.Version != 0 && second != 0 && e.Version != second {
 		t.Errorf("the refusal names version %d, the key is at %d", e.Version, second)
 	}
-	s.wants(t, key, []byte("two"), second)
+	s.requireValue(t, key, []byte("two"), second)
 }
 
-func (s *suite) values(t *testing.T) {
+func (s *suite) testValues(t *testing.T) {
 	all := make([]byte, 256)
 	for i := range all {
 		all[i] = byte(i)
@@ -137,11 +137,11 @@ func (s *suite) values(t *testing.T) {
 	for i, value := range [][]byte{{}, {0}, all, large, large[:64<<10], []byte("small again")} {
 		key := s.key(fmt.Sprintf("value%d", i))
 		s.put(t, key, value)
-		s.wants(t, key, value, 0)
+		s.requireValue(t, key, value, 0)
 	}
 }
 
-func (s *suite) keys(t *testing.T) {
+func (s *suite) testKeys(t *testing.T) {
 	names := []string{
 		"a//b", "a/b", "..", "/../x", ".", "%2e", "%252e", "%", "a b", "a+b", "a?b=c", "a#b", "a;b", "\x00", "\xff\xfe", "é/ü", "trailing/", "//",
 		"{tag}x", "a\r\nb", string(bytes.Repeat([]byte{0xff}, 4096-len(s.prefix))),
@@ -150,12 +150,12 @@ func (s *suite) keys(t *testing.T) {
 		s.put(t, s.key(name), fmt.Appendf(nil, "value %d", i))
 	}
 	for i, name := range names {
-		s.wants(t, s.key(name), fmt.Appendf(nil, "value %d", i), 0)
+		s.requireValue(t, s.key(name), fmt.Appendf(nil, "value %d", i), 0)
 	}
 }
 
-// buffer checks that the target does not keep the buffers that the caller passes to Get and Put.
-func (s *suite) buffer(t *testing.T) {
+// testBufferReuse checks that the target does not keep the buffers that the caller passes to Get and Put.
+func (s *suite) testBufferReuse(t *testing.T) {
 	key, want := s.key("buffer"), []byte("a value")
 	s.put(t, key, want)
 	buffer := make([]byte, 0, 64)
@@ -164,14 +164,14 @@ func (s *suite) buffer(t *testing.T) {
 		t.Fatalf("got %q, %v", read.Value, err)
 	}
 	clear(buffer[:cap(buffer)])
-	s.wants(t, key, want, 0)
+	s.requireValue(t, key, want, 0)
 	value := []byte("changed later")
 	s.put(t, key, value)
 	clear(value)
-	s.wants(t, key, []byte("changed later"), 0)
+	s.requireValue(t, key, []byte("changed later"), 0)
 }
 
-func (s *suite) concurrent(t *testing.T) {
+func (s *suite) testConcurrent(t *testing.T) {
 	var group sync.WaitGroup
 	for worker := range 32 {
 		group.Go(func() {
@@ -194,16 +194,16 @@ func (s *suite) concurrent(t *testing.T) {
 	group.Wait()
 }
 
-func (s *suite) endedContext(t *testing.T) {
+func (s *suite) testCanceledContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := s.target.Get(ctx, s.key("ended"), nil)
-	wantsCode(t, err, kverr.Canceled)
+	requireErrorCode(t, err, kverr.Canceled)
 	if _, err = s.target.Put(ctx, s.key("ended"), []byte("value")); err == nil {
 		t.Error("a put with an ended context must fail")
 	}
 	s.put(t, s.key("ended"), []byte("alive"))
-	s.wants(t, s.key("ended"), []byte("alive"), 0)
+	s.requireValue(t, s.key("ended"), []byte("alive"), 0)
 }
 
 // RunTransactions is Run for the methods of bench.Transactor.
@@ -219,11 +219,11 @@ func RunTransactions(t *testing.T, target interface {
 		read = append(read, bytes.Clone(value))
 		return nil
 	}
-	wantsCode(t, target.Transfer(t.Context(), keys, first, note), kverr.NotFound)
+	requireErrorCode(t, target.Transfer(t.Context(), keys, first, note), kverr.NotFound)
 	if err := target.PutAll(t.Context(), keys, first); err != nil {
 		t.Fatalf("put all: %v", err)
 	}
-	wantsCode(t, target.Transfer(t.Context(), keys, second, func(_, _ []byte) error { return kverr.New(kverr.Corrupt, "") }), kverr.Corrupt)
+	requireErrorCode(t, target.Transfer(t.Context(), keys, second, func(_, _ []byte) error { return kverr.New(kverr.Corrupt, "") }), kverr.Corrupt)
 	if err := target.Transfer(t.Context(), keys, second, note); err != nil {
 		t.Fatalf("transfer: %v", err)
 	}
@@ -231,6 +231,6 @@ func RunTransactions(t *testing.T, target interface {
 		t.Fatalf("transfer has read %q, want %q", read, first)
 	}
 	for i, key := range keys {
-		s.wants(t, key, second[i], 0)
+		s.requireValue(t, key, second[i], 0)
 	}
 }

@@ -26,14 +26,14 @@ var etcdMembers = []string{"e1", "e2", "e3"}
 
 // ailingEtcd is three members of etcd, each with a network of its own. e3 falls ill, and the clients call e1.
 type ailingEtcd struct {
-	links *netns.Network
-	ill   *local.Process
+	links    *netns.Network
+	degraded *local.Process
 }
 
 // figureEtcdAilments gives etcd the illnesses of figureAilments: first a follower, then the leader. Last, it kills each of them.
 // It needs etcd and strace in PATH.
 func figureEtcdAilments(t *testing.T) {
-	require.NoError(t, netns.Possible())
+	require.NoError(t, netns.CheckSupported())
 	out := sheet.New("ailments-etcd", "fault", "slow follower: write", "read", "failed", "slow leader: write", "read", "failed")
 	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
 	out.Note(t, strings.Replace(version, " Version:", "", 1)+".")
@@ -46,17 +46,17 @@ func figureEtcdAilments(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprint(one.kind, ", ", leader, " leads"), func(t *testing.T) {
-				illness := breakage.Illnesses[one.kind]
-				e := startEtcd(t, illness.Sync)
+				degradation := breakage.Degradations[one.kind]
+				e := startEtcd(t, degradation.SyncDelay)
 				await.Until(t, leader+" leads", func() bool { return e.makeLeader(t.Context(), leader) })
-				if illness.Period > 0 {
-					e.ill.Stutter(illness.Stopped, illness.Period)
+				if degradation.PausePeriod > 0 {
+					e.degraded.Stutter(degradation.PauseDuration, degradation.PausePeriod)
 				}
-				if illness.OfLinks() {
-					require.NoError(t, illness.Impair(e.links, "e3", etcdMembers))
+				if degradation.AffectsLinks() {
+					require.NoError(t, degradation.ImpairLinks(e.links, "e3", etcdMembers))
 				}
 				s := offer(t, e.request, noticeFor, measureFor(t))
-				require.NoError(t, e.ill.EndStutter())
+				require.NoError(t, e.degraded.EndStutter())
 				cells = append(cells, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed))
 			})
 		}
@@ -67,7 +67,7 @@ func figureEtcdAilments(t *testing.T) {
 			e := startEtcd(t, 0)
 			await.Until(t, killed.leader+" leads", func() bool { return e.makeLeader(t.Context(), killed.leader) })
 			offer(t, e.request, 2*time.Second, 0) // opens the connections
-			require.NoError(t, e.ill.Kill())
+			require.NoError(t, e.degraded.Kill())
 			sheet.New(out.Sheet, "killed", "after a kill").Row(t, killed.role, gapText(slowest(t, e.request)))
 		})
 	}
@@ -87,7 +87,7 @@ func startEtcd(t *testing.T, slowSync time.Duration) *ailingEtcd {
 		initial = append(initial, id+"="+e.url(id, 2380))
 	}
 	for _, id := range etcdMembers {
-		words := links.Command(id)
+		words := links.CommandPrefix(id)
 		if id == "e3" && slowSync > 0 {
 			words = append(words, "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
 				"-e", fmt.Sprint("inject=fsync,fdatasync:delay_exit=", slowSync.Microseconds()))
@@ -100,7 +100,7 @@ func startEtcd(t *testing.T, slowSync time.Duration) *ailingEtcd {
 		p, err := local.StartProcess(local.Command{Name: id, Binary: words[0], Args: words[1:], Log: filepath.Join(dir, id+".log")})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, p.Kill()) })
-		e.ill = p
+		e.degraded = p
 	}
 	return e
 }

@@ -157,11 +157,11 @@ type ailing struct{ *breakable }
 
 func startAiling(t *testing.T, coordinators, nodes int, kind faults.Kind) ailing {
 	t.Helper()
-	if err := netns.Possible(); err != nil {
+	if err := netns.CheckSupported(); err != nil {
 		t.Skip(err)
 	}
-	request := local.Request{Coordinators: coordinators, Nodes: nodes, Gateways: 1, OutAfter: coordinator.DefaultOutAfter}
-	a := ailing{startBreakable(t, request, isolation{networks: true, syncs: breakage.Illnesses[kind].Sync > 0})}
+	request := local.TopologySpec{Coordinators: coordinators, Nodes: nodes, Gateways: 1, OutAfter: coordinator.DefaultOutAfter}
+	a := ailing{startBreakable(t, request, isolation{networks: true, syncs: breakage.Degradations[kind].SyncDelay > 0})}
 	offer(t, a.request, 2*time.Second, 0) // opens the connections, and lets each partition have a first write
 	return a
 }
@@ -197,7 +197,7 @@ func met(t *testing.T, yes bool) string {
 	if !yes && os.Getenv("KRING_FIGURES_CHECK") != "" {
 		t.Error("the goal is missed")
 	}
-	return sheet.Met(yes)
+	return sheet.MetCell(yes)
 }
 
 // figureAilments makes n3 ill, and in the end kills n1 too.
@@ -208,7 +208,7 @@ func figureAilments(t *testing.T, name string, nodes int) {
 		t.Run(string(one.kind), func(t *testing.T) {
 			a := startAiling(t, 1, nodes, one.kind)
 			if one.kind != noAilment {
-				require.NoError(t, a.ward().Infect("n3", one.kind))
+				require.NoError(t, a.degrader().Infect("n3", one.kind))
 			}
 			began := time.Now()
 			s := offer(t, a.request, noticeFor, measureFor(t))
@@ -221,7 +221,7 @@ func figureAilments(t *testing.T, name string, nodes int) {
 			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), found,
 				met(t, s.near(calm) && named == (one.kind != noAilment)), gapText(gap, failed))
 			if one.kind != noAilment {
-				require.NoError(t, a.ward().Heal("n3", one.kind))
+				require.NoError(t, a.degrader().Heal("n3", one.kind))
 			}
 		})
 	}
@@ -257,7 +257,7 @@ func figureOtherAilments(t *testing.T) {
 			if one.kind == noAilment {
 				settle = 0
 			} else {
-				require.NoError(t, a.ward().Infect(leader, one.kind))
+				require.NoError(t, a.degrader().Infect(leader, one.kind))
 			}
 			s := offer(t, a.request, settle, measureFor(t)/2)
 			if one.kind == noAilment {
@@ -285,7 +285,7 @@ func (a ailing) answerTo(t *testing.T, leader string) string {
 // weight, and backups follow each other. No node may be sidelined.
 func figureFalseAlarms(t *testing.T) {
 	lasts, began := setting(t, "KRING_FIGURES_FOR", 15*time.Minute, time.ParseDuration), time.Now()
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 5, Gateways: 1, OutAfter: time.Hour}, isolation{later: []string{"n5"}})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 5, Gateways: 1, OutAfter: time.Hour}, isolation{later: []string{"n5"}})
 	tr := newTraffic(t, b, setting(t, "KRING_FIGURES_KEYS", 100_000, strconv.Atoi))
 	stop := tr.start(t, 0)
 	letPass(t, lasts/10)
@@ -300,7 +300,7 @@ func figureFalseAlarms(t *testing.T) {
 		o.ok(t, "backup", dir, "--full", "--keep", "1")
 	}
 	rate, sidelined := stop().Throughput, 0.0
-	require.NoError(t, samples(t.Context(), b.Topology().Of(local.Coordinator)[0].Endpoint(), func(sample string, value float64) {
+	require.NoError(t, samples(t.Context(), b.Topology().MembersWithRole(local.Coordinator)[0].Endpoint(), func(sample string, value float64) {
 		if strings.HasPrefix(sample, "kring_coordinator_sidelines_total") {
 			sidelined += value
 		}

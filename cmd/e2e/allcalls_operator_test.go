@@ -18,7 +18,7 @@ import (
 
 // join starts a new node, and waits until it has its share.
 func (r *round) join() string {
-	id, err := r.AddNode(filepath.Dir(r.Topology().Of(local.Node)[0].Data), nil)
+	id, err := r.AddNode(filepath.Dir(r.Topology().MembersWithRole(local.Node)[0].Data), nil)
 	r.ok(err)
 	r.within(roundWithin, id+" has joined", func() bool {
 		var all api.Operations
@@ -88,7 +88,7 @@ func (r *round) changeNodes() {
 		case <-r.ctx.Done():
 			r.end(false, "%s still runs after its removal", gone)
 		}
-		r.ok(r.ForgetNode(filepath.Dir(r.Topology().Of(local.Node)[0].Data), gone))
+		r.ok(r.ForgetNode(filepath.Dir(r.Topology().MembersWithRole(local.Node)[0].Data), gone))
 	}
 	r.cli("wait", "--healthy")
 }
@@ -156,7 +156,9 @@ func (r *round) lookWithGo() {
 	r.equal(0, len(r.client.Detours()))
 }
 
-func (r *round) coordinatorAddress() string { return r.Topology().Of(local.Coordinator)[0].Listen }
+func (r *round) coordinatorAddress() string {
+	return r.Topology().MembersWithRole(local.Coordinator)[0].Listen
+}
 
 func (r *round) changeSettings() {
 	rule := api.DefaultTTLsPath + "?prefix=" + r.prefix

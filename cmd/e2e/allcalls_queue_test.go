@@ -68,7 +68,7 @@ func (r *round) requireJobs(done, pushed string, jobs []string) {
 // queueBackups also checks the queue in each backup of a soak.
 type queueBackups struct {
 	backups *breakage.Backups
-	stream  *breakage.Stream // takes turns with backups
+	stream  *breakage.ContinuousBackup // takes turns with backups
 	calls   *allCalls
 	turn    int
 }
@@ -107,8 +107,8 @@ func (b *queueBackups) BackUpAndRestore(ctx context.Context, prefix string) (map
 // restoredPages is a tree.Host with the pages of some parts.
 type restoredPages map[uint64]string
 
-func (restoredPages) Charge(int, int) error { return nil }
-func (restoredPages) Take(int) error        { return nil }
+func (restoredPages) Charge(int, int) error   { return nil }
+func (restoredPages) ReserveMemory(int) error { return nil }
 
 func (p restoredPages) Read(pages []tree.Page) (values []string, _ error) {
 	for _, page := range pages {

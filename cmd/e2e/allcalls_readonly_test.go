@@ -47,7 +47,7 @@ func (r *recording) note(change func()) {
 func TestAllCallsChangeNothingIfReadOnly(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	o := operate(t, startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true}))
+	o := operate(t, startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true}))
 	a, dir := newAllCalls(t, o.fixture), t.TempDir()
 	o.ok(t, "backup", dir)
 	a.recording, a.keepsKeys = &recording{redis: map[*redisConn][][]string{}}, true

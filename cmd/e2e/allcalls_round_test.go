@@ -85,7 +85,7 @@ func (r *round) within(limit time.Duration, what string, holds func() bool) {
 	ctx, cancel := context.WithTimeout(r.ctx, limit)
 	defer cancel()
 	for !holds() {
-		if !backoff.Pause(ctx, 50*time.Millisecond) {
+		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			r.end(true, "still waiting until %s", what)
 		}
 	}

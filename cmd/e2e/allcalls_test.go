@@ -186,11 +186,11 @@ func (a *allCalls) requireNoPages(t *testing.T) {
 		c.expect("select 1 => OK", "flushdb => OK") // starts a sweep at once
 		r.within(roundWithin, "no page remains", func() bool {
 			staged := map[tree.Name]bool{}
-			for _, prefix := range slices.Backward(tree.Hidden[:]) { // the anchors first
+			for _, prefix := range slices.Backward(tree.HiddenPrefixes[:]) { // the anchors first
 				for item, err := range a.client.Scan(r.ctx, client.Range{Prefix: []byte(prefix), Values: true}) {
 					r.ok(err)
 					name, number, ok := tree.ParseKey(string(item.Key))
-					if anchor, _ := tree.ParseAnchor(string(item.Value)); ok && number == 0 && anchor.Until > 0 {
+					if anchor, _ := tree.ParseAnchor(string(item.Value)); ok && number == 0 && anchor.ProtectedUntil > 0 {
 						staged[name] = true
 					}
 					if ok && !staged[name] {
@@ -208,7 +208,7 @@ var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) .*(deadline|allo
 // playOnHealthyCluster runs all scenes. The calls take turns between a gateway with TLS and one without.
 func playOnHealthyCluster(t *testing.T) *allCalls {
 	t.Helper()
-	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
+	f := startEncrypted(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
 	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
 	played["cli/stream"] = (*round).cliStream

@@ -61,7 +61,7 @@ func TestBackupCommandsUnderFaults(t *testing.T) {
 // fillTarget backs up about 750 KiB into a file system with 256 KiB of free space.
 func (o *operated) fillTarget(t *testing.T) {
 	const size = 16 << 20
-	dir, unmount, err := breakage.MountSmall(size)
+	dir, unmount, err := breakage.MountSmallDisk(size)
 	if err != nil {
 		t.Skipf("no small file system: %v", err)
 	}

@@ -39,7 +39,7 @@ func operate(t *testing.T, f *fixture) *operated {
 	await.Until(t, "every gateway serves", func() bool {
 		var err error
 		for _, c := range f.rest {
-			_, failure := c.Backups(time.Minute, 4).Positions(t.Context(), false)
+			_, failure := c.BackupClient(time.Minute, 4).Positions(t.Context(), false)
 			err = errors.Join(err, failure)
 		}
 		return err == nil
@@ -49,7 +49,7 @@ func operate(t *testing.T, f *fixture) *operated {
 
 func startOperated(t *testing.T, nodes int, partitions uint32) *operated {
 	t.Helper()
-	return operate(t, startProcesses(t, local.Request{Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: partitions}))
+	return operate(t, startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: partitions}))
 }
 
 // begin starts a command. wait returns its output, and an error with its messages.
@@ -116,7 +116,7 @@ func (o *operated) fill(t *testing.T, keys int) {
 			lines = fmt.Appendf(lines, `{"op":"put","key":"%s","value":"%s"}`+"\n", r.Key, r.Value)
 		}
 		return persist(t.Context(), func(ctx context.Context) error {
-			failed, err := o.rest[0].BatchFailures(ctx, lines)
+			failed, err := o.rest[0].SendBatch(ctx, lines)
 			if len(failed) > 0 {
 				return fmt.Errorf("%+v", failed[0])
 			}
@@ -130,7 +130,7 @@ func persist(ctx context.Context, write func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, healthyWithin)
 	defer cancel()
 	for {
-		if err := write(ctx); err == nil || !backoff.Pause(ctx, 20*time.Millisecond) {
+		if err := write(ctx); err == nil || !backoff.Sleep(ctx, 20*time.Millisecond) {
 			return err
 		}
 	}
@@ -175,7 +175,7 @@ func startChains(t *testing.T, gateway *rest.Client, pause time.Duration) *chain
 					return err
 				}
 				if c.acknowledged[chain].Add(1)%8 == 0 { // most writes follow at once
-					backoff.Pause(running, pause)
+					backoff.Sleep(running, pause)
 				}
 			}
 			return nil

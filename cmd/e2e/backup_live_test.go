@@ -25,7 +25,7 @@ func figureBackupLive(t *testing.T) {
 	keys, rate := backupKeys(t), setting(t, "KRING_FIGURES_RATE", 1000, strconv.Atoi)
 	out := newFigures("backup-live", fmt.Sprintf("Backups of %d keys on 4 nodes, beside %d requests a second", keys, rate))
 	defer out.show(t)
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, OutAfter: time.Hour}, isolation{})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 4, Gateways: 1, OutAfter: time.Hour}, isolation{})
 	from, dir := operate(t, b.fixture), t.TempDir()
 	from.fill(t, keys)
 	tr := newTraffic(t, b, 5000)
@@ -46,7 +46,7 @@ func figureBackupLive(t *testing.T) {
 	for range setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi) {
 		during("calm", calm)
 		during("backup", func() {
-			taken := decoded[backup.Taken](t, from.ok(t, "backup", dir, "--full", "--keep", "1", "-o", "json"))
+			taken := decoded[backup.TakeResult](t, from.ok(t, "backup", dir, "--full", "--keep", "1", "-o", "json"))
 			t.Logf("%d bytes; writes were held for %d µs", taken.Bytes, taken.HeldMicros)
 		})
 	}

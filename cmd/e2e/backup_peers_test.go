@@ -76,7 +76,7 @@ func kringSaver(t *testing.T, keys, nodes int) saver {
 	return saver{
 		name: fmt.Sprintf("Kring ×%d", nodes),
 		save: func(t *testing.T, path string) int64 {
-			return decoded[backup.Taken](t, from.ok(t, "backup", path, "-o", "json")).Bytes
+			return decoded[backup.TakeResult](t, from.ok(t, "backup", path, "-o", "json")).Bytes
 		},
 		restore: func(t *testing.T, path string) time.Duration {
 			into, began := start(t), time.Now()

@@ -26,7 +26,7 @@ func figureBackupStream(t *testing.T) {
 	rate, length := setting(t, "KRING_FIGURES_RATE", 2000, strconv.Atoi), setting(t, "KRING_FIGURES_CALM", 20*time.Second, time.ParseDuration)
 	out := newFigures("backup-stream", fmt.Sprintf("Writes of 100 bytes to 3 nodes: %d a second for the latencies, %d callers for the throughput", rate, callers))
 	defer out.show(t)
-	o, dir := operate(t, startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1})), t.TempDir()
+	o, dir := operate(t, startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1})), t.TempDir()
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: o.bases, Connections: 128})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, target.Close()) }()
@@ -63,7 +63,7 @@ func figureBackupStream(t *testing.T) {
 		})
 		measure("with", func(ctx context.Context) string {
 			var ages []time.Duration
-			for backoff.Pause(ctx, 50*time.Millisecond) {
+			for backoff.Sleep(ctx, 50*time.Millisecond) {
 				ages = append(ages, time.Since(newestMoment(t, dir)))
 			}
 			slices.Sort(ages)

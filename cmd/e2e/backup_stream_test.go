@@ -80,11 +80,11 @@ func TestStream(t *testing.T) {
 	for i := range restores {
 		at := began.Add(time.Second + rand.N(ended.Sub(began)-time.Second)).Truncate(time.Second)
 		prefix := fmt.Sprintf("restored/%d/", i)
-		result := decoded[readback.Restored](t, s.ok(t, "restore", s.target, "--at", archive.Stamp(at), "--prefix", livePrefix, "--to-prefix", prefix,
+		result := decoded[readback.RestoreResult](t, s.ok(t, "restore", s.target, "--at", archive.FormatMoment(at), "--prefix", livePrefix, "--to-prefix", prefix,
 			fmt.Sprint("--extend-ttl=", i%2 == 0), "-o", "json"))
 		require.False(t, result.Moment.After(at))
 		require.Empty(t, result.NotRestored)
-		require.NoError(t, load.checkMoment(t.Context(), s.redis, prefix, result.Moment, result.Moment), "at %s", archive.Stamp(result.Moment))
+		require.NoError(t, load.checkMoment(t.Context(), s.redis, prefix, result.Moment, result.Moment), "at %s", archive.FormatMoment(result.Moment))
 		lasting, err := s.redis.Keys(t.Context(), prefix+"kept/*").Result()
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, int(result.Written+result.Expired)-len(lasting), load.unexpired(result.Moment), "keys with a TTL")
@@ -149,7 +149,7 @@ func (s *streamRun) startStream(t *testing.T) {
 func (s *streamRun) awaitMoment(t *testing.T) time.Time {
 	ctx, cancel := context.WithTimeout(t.Context(), healthyWithin)
 	defer cancel()
-	for now := time.Now(); backoff.Pause(ctx, 500*time.Millisecond); {
+	for now := time.Now(); backoff.Sleep(ctx, 500*time.Millisecond); {
 		if periods := periodsIn(s.ok(t, "backup", "list", s.target, "-o", "json")); len(periods) > 0 && periods[len(periods)-1].To.After(now) {
 			return periods[len(periods)-1].To
 		}

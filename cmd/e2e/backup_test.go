@@ -88,16 +88,16 @@ func rehearse(t *testing.T, o *operated, dir string) {
 
 func undoDelete(t *testing.T, o *operated, dir string) {
 	const ten = "users/0000001"
-	good, taken := o.digest(t, ten), decoded[backup.Taken](t, o.ok(t, "backup", dir, "-o", "json"))
+	good, taken := o.digest(t, ten), decoded[backup.TakeResult](t, o.ok(t, "backup", dir, "-o", "json"))
 	o.ok(t, "del", ten+"1")
 	o.ok(t, "put", ten+"2", "newer")
 	require.Contains(t, o.ok(t, "backup", dir, "--keep", "2"), "old backups deleted: 2")
 	restore := func(flags ...string) [3]int64 {
-		r := decoded[readback.Restored](t, o.ok(t, append([]string{"restore", dir, "--prefix", ten, "-o", "json"}, flags...)...))
+		r := decoded[readback.RestoreResult](t, o.ok(t, append([]string{"restore", dir, "--prefix", ten, "-o", "json"}, flags...)...))
 		return [3]int64{r.Written, r.Kept, r.Replaced}
 	}
 	o.fails(t, "--merge adds the missing ones", "restore", dir, "--prefix", ten)
-	at := "--at=" + archive.Stamp(taken.Moment)
+	at := "--at=" + archive.FormatMoment(taken.Moment)
 	require.Equal(t, [3]int64{0, 9, 0}, restore("--merge"), "the newest backup has the delete")
 	require.Equal(t, [3]int64{10, 0, 9}, restore(at, "--overwrite", "--dry-run"))
 	require.Equal(t, [3]int64{1, 9, 0}, restore(at, "--merge"))

@@ -133,7 +133,7 @@ func (w *walk) undoDelete(examples []string) {
 	defer client.Wait()
 	defer stop()
 	client.Go(func() {
-		for ; backoff.Pause(counting, 200*time.Millisecond); visits++ {
+		for ; backoff.Sleep(counting, 200*time.Millisecond); visits++ {
 			cmd := exec.Command("bash", "-c", "kring incr visits")
 			cmd.Dir, cmd.Env = w.dir, env
 			assert.NoError(t, cmd.Run())

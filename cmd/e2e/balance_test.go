@@ -65,7 +65,7 @@ func (b *breakable) skew(t *testing.T, node ring.NodeID, count int) (tags []stri
 func TestSkewInGroups(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 6, Gateways: 1, Partitions: 64}, isolation{})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 6, Gateways: 1, Partitions: 64}, isolation{})
 	b.succeeds(t, "sideline", "--auto", "off")
 	b.putAll(t, 200, 100)
 	watch := watchMoves(t, b.fixture)

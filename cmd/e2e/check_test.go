@@ -22,7 +22,7 @@ func TestCheckRepairsColdData(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const damaged, keys, valueBytes = "n2", 200, 16 << 10
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16}, isolation{})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16}, isolation{})
 	b.putAll(t, keys, valueBytes)
 	load := startLoad(t, b.store, contendedMix)
 	check := func() string {

@@ -48,10 +48,10 @@ func startCold(t *testing.T, nodes, joiners int) *coldCluster {
 	for i := range nodes + joiners {
 		c.disks[fmt.Sprint("n", i+1)] = newColdDisk(t)
 	}
-	request := local.Request{Coordinators: 1, Nodes: nodes, Gateways: 1}
+	request := local.TopologySpec{Coordinators: 1, Nodes: nodes, Gateways: 1}
 	c.operated = operate(t, start(t, request, func(dir string, _ *local.Topology) local.Runner {
 		c.home = dir
-		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Adapt: func(m local.Member, command *local.Command) {
+		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), AdaptCommand: func(m local.Member, command *local.Command) {
 			if m.Role == local.Node {
 				c.disks[m.ID].adapt(command, c.cold)
 			}
@@ -65,13 +65,13 @@ func startCold(t *testing.T, nodes, joiners int) *coldCluster {
 }
 
 func (c *coldCluster) goClient() []string {
-	return []string{"--target=client", "--coordinators=" + c.Topology().Of(local.Coordinator)[0].Listen}
+	return []string{"--target=client", "--coordinators=" + c.Topology().MembersWithRole(local.Coordinator)[0].Listen}
 }
 
 // restart restarts all nodes, and returns the time from their start until the cluster is healthy.
 func (c *coldCluster) restart(t *testing.T, cold bool) time.Duration {
 	c.cold = cold
-	for _, m := range c.Topology().Of(local.Node) {
+	for _, m := range c.Topology().MembersWithRole(local.Node) {
 		require.NoError(t, c.Kill(m.ID))
 		if cold {
 			c.disks[m.ID].detach(t)
@@ -79,7 +79,7 @@ func (c *coldCluster) restart(t *testing.T, cold bool) time.Duration {
 		}
 	}
 	began := time.Now()
-	for _, m := range c.Topology().Of(local.Node) {
+	for _, m := range c.Topology().MembersWithRole(local.Node) {
 		require.NoError(t, c.Start(m.ID))
 	}
 	c.waitHealthy(t)

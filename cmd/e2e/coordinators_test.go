@@ -36,12 +36,12 @@ func startChanging(t *testing.T, nodes int) *changing {
 	kring, err := binary()
 	require.NoError(t, err)
 	c := &changing{dir: t.TempDir()}
-	layout, err := local.NewTopology(local.Request{Dir: c.dir, Coordinators: 5, Nodes: nodes, Gateways: 2, Partitions: 32})
+	layout, err := local.NewTopology(local.TopologySpec{Dir: c.dir, Coordinators: 5, Nodes: nodes, Gateways: 2, Partitions: 32})
 	require.NoError(t, err)
 	replace := func(args []string, flag, value string) { args[slices.Index(args, flag)+1] = value }
 	runner := local.Processes{
-		Binary: kring, LogDir: filepath.Join(c.dir, "logs"), Env: resources.Shares(len(layout.Members)),
-		Adapt: func(m local.Member, p *local.Command) {
+		Binary: kring, LogDir: filepath.Join(c.dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+		AdaptCommand: func(m local.Member, p *local.Command) {
 			if m.Role != local.Coordinator {
 				return
 			}
@@ -71,7 +71,7 @@ func (c *changing) member(t *testing.T, id string) local.Member {
 func (c *changing) direct(t *testing.T, args ...string) (code int, out, errs string) {
 	t.Helper()
 	var addresses []string
-	for _, m := range c.Topology().Of(local.Coordinator) {
+	for _, m := range c.Topology().MembersWithRole(local.Coordinator) {
 		addresses = append(addresses, m.Listen)
 	}
 	return c.offline(t, append(args, "--coordinator", strings.Join(addresses, ","))...)
@@ -279,7 +279,7 @@ func (c *changing) testRebuild(t *testing.T, n int) {
 	l := startLoad(t, c.store, evenMix)
 	c.loseCoordinators(t)
 	var addresses []string
-	for _, m := range c.Topology().Of(local.Node) {
+	for _, m := range c.Topology().MembersWithRole(local.Node) {
 		require.NoError(t, c.Kill(m.ID))
 		addresses = append(addresses, m.Listen)
 	}

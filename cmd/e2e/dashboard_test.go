@@ -33,7 +33,7 @@ func openDashboard(t *testing.T, page *browser.Page, dev *devRun) *dashboard {
 	client, err := rest.New([]string{dev.addr})
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
-	page.Go(dev.addr)
+	page.Navigate(dev.addr)
 	return &dashboard{Page: page, dev: dev, rest: client}
 }
 
@@ -315,11 +315,11 @@ const (
 func (d *dashboard) testFailedNode(t *testing.T) {
 	for try := 1; ; try++ {
 		began := time.Now()
-		d.dev.ok(t, "dev", local.OrderKill, "n2")
+		d.dev.ok(t, "dev", local.ActionKill, "n2")
 		d.UntilText("#story", "n2 is down")
 		took := time.Since(began)
 		require.Empty(t, d.Audit())
-		d.dev.ok(t, "dev", local.OrderStart, "n2")
+		d.dev.ok(t, "dev", local.ActionStart, "n2")
 		d.Until("!document.querySelector('#story').innerText.includes('n2')")
 		t.Logf("shown after %s", took)
 		if took < shownWithin {
@@ -330,11 +330,11 @@ func (d *dashboard) testFailedNode(t *testing.T) {
 }
 
 func (d *dashboard) testRestartedGateway(t *testing.T) {
-	d.dev.ok(t, "dev", local.OrderKill, "g1")
+	d.dev.ok(t, "dev", local.ActionKill, "g1")
 	d.UntilText("#story", "This gateway does not answer")
 	d.UntilText("#live", "as of ")
 	require.Empty(t, d.Audit())
-	d.dev.ok(t, "dev", local.OrderStart, "g1")
+	d.dev.ok(t, "dev", local.ActionStart, "g1")
 	d.UntilText("#live", "live")
 	for _, fault := range d.Faults() {
 		require.Contains(t, fault, "net::ERR_", "only the lost connection is reported")

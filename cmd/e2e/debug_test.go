@@ -51,7 +51,7 @@ func (d *devRun) debug(t *testing.T, members ...string) map[string]string {
 func TestDebugWithANodeDown(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Replicas: 3, MinInSync: 2})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Replicas: 3, MinInSync: 2})
 	d := &devRun{env: append(os.Environ(), "KRING_ADDR="+f.bases[0])}
 	f.until(t, "the gateway knows all members", func(context.Context) bool {
 		return d.debug(t)["missing.txt"] == ""

@@ -19,7 +19,7 @@ import (
 func TestDefaultTTLs(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
 	must := func(args ...string) string {
 		code, out := f.kring(t, args...)
 		require.Equal(t, exit.OK, code, out)

@@ -171,7 +171,7 @@ func TestDevSettingsAndOrders(t *testing.T) {
 			require.Equal(t, 409, status("POST", "/v1/dev/members/n9/kill", admin, nil))
 
 			require.Contains(t, d.ok(t, "dev", "add"), "n2: added")
-			d.ok(t, "dev", local.OrderKill, "n2")
+			d.ok(t, "dev", local.ActionKill, "n2")
 			require.Equal(t, 200, status("POST", "/v1/dev/members/n2/start", admin, nil))
 			require.DirExists(t, filepath.Join(data, "n2"))
 			d.stop(t)

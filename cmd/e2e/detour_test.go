@@ -94,11 +94,11 @@ func (l *lossy) Write(b []byte) (int, error) {
 func TestDetour(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
-	n2 := f.Topology().Of(local.Node)[1]
+	f := startInProcess(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
+	n2 := f.Topology().MembersWithRole(local.Node)[1]
 	p := newPath(n2.Listen)
 	c, err := client.Open(t.Context(), client.Config{
-		Seeds:       client.StaticSeeds(f.Topology().Of(local.Coordinator)[0].Listen),
+		Seeds:       client.StaticSeeds(f.Topology().MembersWithRole(local.Coordinator)[0].Listen),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(p.dial)},
 		Timeout:     healthyWithin,
 	})
@@ -144,16 +144,16 @@ func TestDetour(t *testing.T) {
 func TestDistantNodeIsReachedAgain(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
-	p := newPath(f.Topology().First(local.Node).Listen)
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
+	p := newPath(f.Topology().FirstWithRole(local.Node).Listen)
 	distant := func(ctx context.Context, address string) (net.Conn, error) {
-		if address == p.address && !backoff.Pause(ctx, 800*time.Millisecond) {
+		if address == p.address && !backoff.Sleep(ctx, 800*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 		return p.dial(ctx, address)
 	}
 	c, err := client.Open(t.Context(), client.Config{
-		Seeds: client.StaticSeeds(f.Topology().First(local.Coordinator).Listen), DialOptions: []grpc.DialOption{grpc.WithContextDialer(distant)},
+		Seeds: client.StaticSeeds(f.Topology().FirstWithRole(local.Coordinator).Listen), DialOptions: []grpc.DialOption{grpc.WithContextDialer(distant)},
 		Timeout: healthyWithin,
 	})
 	require.NoError(t, err)

@@ -31,7 +31,7 @@ import (
 )
 
 // startEncrypted is startProcesses with ports for TLS at the last gateway. env is added to that gateway's environment.
-func startEncrypted(t *testing.T, request local.Request, env ...string) *fixture {
+func startEncrypted(t *testing.T, request local.TopologySpec, env ...string) *fixture {
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
@@ -41,8 +41,8 @@ func startEncrypted(t *testing.T, request local.Request, env ...string) *fixture
 	certificate := writeCertificate(t)
 	f := start(t, request, func(dir string, layout *local.Topology) local.Runner {
 		return local.Processes{
-			Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
-			Adapt: func(m local.Member, c *local.Command) {
+			Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+			AdaptCommand: func(m local.Member, c *local.Command) {
 				if m.ID == fmt.Sprint("g", request.Gateways) {
 					c.Args = append(c.Args, "--https", https, "--redis-tls", redisTLS, "--https-cert", certificate)
 					c.Env = append(c.Env, env...)
@@ -134,7 +134,7 @@ func (f *fixture) gatewayShows(t *testing.T, line string) {
 func TestClientsThatLeave(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true})
+	f := startEncrypted(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true})
 	signal := func(s syscall.Signal) { require.NoError(t, syscall.Kill(f.Handle("n1").Pid(), s)) }
 	defer signal(syscall.SIGCONT)
 	for secure, ports := range map[bool][2]string{false: {strings.TrimPrefix(f.bases[0], "http://"), f.redis[0]}, true: {f.https, f.redisTLS}} {

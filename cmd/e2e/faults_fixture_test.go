@@ -33,10 +33,10 @@ type breakable struct {
 	network faults.Network // nil: the members share the machine's network
 	links   *netns.Network // the same network
 	disks   *breakage.Disks
-	syncs   *breakage.Syncs // nil: the binary was built without the tag faults
+	syncs   *breakage.FaultFiles // nil: the binary was built without the tag faults
 
-	strangers *breakage.Strangers
-	backups   *breakage.Backups
+	foreignMembers *breakage.ForeignMembers
+	backups        *breakage.Backups
 }
 
 // isolation sets the resources that members of a breakable cluster do not share, and other options.
@@ -54,7 +54,7 @@ type isolation struct {
 func possible(t *testing.T, kinds []faults.Kind) isolation {
 	t.Helper()
 	i := isolation{networks: slices.ContainsFunc(kinds, faults.Kind.CutsLinks), smallDisks: 1, syncs: true}
-	if err := netns.Possible(); i.networks && err != nil {
+	if err := netns.CheckSupported(); i.networks && err != nil {
 		t.Logf("no faults of links: %v", err)
 		i.networks = false
 	}
@@ -65,7 +65,7 @@ func possible(t *testing.T, kinds []faults.Kind) isolation {
 	return i
 }
 
-func startBreakable(t *testing.T, request local.Request, i isolation) *breakable {
+func startBreakable(t *testing.T, request local.TopologySpec, i isolation) *breakable {
 	t.Helper()
 	get := binary
 	if i.syncs {
@@ -78,18 +78,18 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	layout, err := local.NewTopology(request)
 	require.NoError(t, err)
 	b := &breakable{}
-	syncs := breakage.Syncs{Dir: filepath.Join(dir, "faults")}
+	syncs := breakage.FaultFiles{Dir: filepath.Join(dir, "faults")}
 	if i.syncs {
 		b.syncs = &syncs
 	}
 	dirs, small := make(map[string]string), []string(nil)
 	for n, m := range layout.Members {
-		require.NoError(t, syncs.Make(m.ID))
+		require.NoError(t, syncs.MakeMemberDir(m.ID))
 		if m.Role != local.Node {
 			continue
 		}
 		if len(small) < i.smallDisks {
-			disk, unmount, err := breakage.MountSmall(smallDiskBytes)
+			disk, unmount, err := breakage.MountSmallDisk(smallDiskBytes)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, unmount()) })
 			small = append(small, m.ID)
@@ -103,8 +103,8 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 		b.network = b.links
 	}
 	runner := local.Processes{
-		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
-		Adapt: func(m local.Member, c *local.Command) {
+		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+		AdaptCommand: func(m local.Member, c *local.Command) {
 			expectNodes(layout, c, len(i.later))
 			if zone := i.zones[m.ID]; zone != "" {
 				c.Args = append(c.Args, "--zone", zone)
@@ -112,7 +112,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 			if at := slices.Index(c.Args, "--data"); at >= 0 && m.Role == local.Node {
 				c.Args[at+1] = b.disks.Dir(m.ID)
 			}
-			c.Env, c.Piped = append(c.Env, breakage.Environment+"="+syncs.Of(m.ID)), true
+			c.Env, c.Piped = append(c.Env, breakage.FaultDirEnvVar+"="+syncs.MemberDir(m.ID)), true
 			if b.links != nil {
 				b.moveTo(m.ID, c)
 			}
@@ -125,28 +125,28 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	t.Cleanup(b.control.Close)
 	b.backups, err = breakage.NewBackups(b.control.REST(), t.TempDir())
 	require.NoError(t, err)
-	b.addStrangers(t, kring, filepath.Join(dir, "strangers"))
+	b.addForeignMembers(t, kring, filepath.Join(dir, "strangers"))
 	return b
 }
 
 // elsewhere names the network namespace of the processes that are no members.
 const elsewhere = "elsewhere"
 
-// addStrangers makes it possible to run processes that look like members. They use the network of the members.
-func (b *breakable) addStrangers(t *testing.T, kring, dir string) {
+// addForeignMembers makes it possible to run processes that look like members. They use the network of the members.
+func (b *breakable) addForeignMembers(t *testing.T, kring, dir string) {
 	t.Helper()
 	host, adapt := "127.0.0.1", func(local.Member, *local.Command) {}
 	if b.links != nil {
 		host = b.links.Address(elsewhere)
 		adapt = func(_ local.Member, c *local.Command) { b.moveTo(elsewhere, c) }
 	}
-	b.strangers = breakage.NewStrangers(b.control, kring, host, dir, adapt)
-	t.Cleanup(func() { require.NoError(t, b.strangers.Close()) })
+	b.foreignMembers = breakage.NewForeignMembers(b.control, kring, host, dir, adapt)
+	t.Cleanup(func() { require.NoError(t, b.foreignMembers.Close()) })
 }
 
 // moveTo makes a command run in a network namespace.
 func (b *breakable) moveTo(namespace string, c *local.Command) {
-	inside := b.links.Command(namespace)
+	inside := b.links.CommandPrefix(namespace)
 	c.Args = slices.Concat(inside[1:], []string{c.Binary}, c.Args, []string{"--insecure"})
 	c.Binary = inside[0]
 }
@@ -175,7 +175,7 @@ func connect(t *testing.T, layout *local.Topology) *netns.Network {
 	t.Cleanup(func() { require.NoError(t, links.Close()) })
 	for i := range layout.Members {
 		m := &layout.Members[i]
-		require.NoError(t, m.Place(links.Address(m.ID)))
+		require.NoError(t, m.SetHost(links.Address(m.ID)))
 	}
 	return links
 }
@@ -184,7 +184,7 @@ func connect(t *testing.T, layout *local.Topology) *netns.Network {
 func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
-		Strangers: b.strangers, Versions: b.control, Weights: b.control, Locks: b.control, Illnesses: b.ward(),
+		Strangers: b.foreignMembers, Versions: b.control, Weights: b.control, Locks: b.control, Illnesses: b.degrader(),
 		Repairs: breakage.Repairs{Cluster: b.control, Disks: b.disks},
 		Load:    faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2, Bank: 3, Appends: 6, Backups: b.backups},
 	}
@@ -194,8 +194,8 @@ func (b *breakable) config(seed uint64) faults.Config {
 	return c
 }
 
-func (b *breakable) ward() breakage.Ward {
-	return breakage.Ward{Cluster: b.control, Syncs: b.syncs, Links: b.links}
+func (b *breakable) degrader() breakage.Degrader {
+	return breakage.Degrader{Cluster: b.control, FaultFiles: b.syncs, Links: b.links}
 }
 
 // show logs a report.

@@ -62,7 +62,7 @@ func TestFaults(t *testing.T) {
 	chosen := kinds(slices.Concat(firstKinds, []faults.Kind{
 		faults.PauseShort, faults.PauseLease, faults.CutOff, faults.DiskFull, faults.CopiedDirectory, faults.CopiedMember, faults.StuckLog,
 	})...)
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	c := b.config(seeded.One(t, 1))
 	c.Faults = max(len(chosen), 10)   // with fewer, the run may be void
 	c.RecoverWithin = 3 * time.Minute // on a busy machine
@@ -87,12 +87,12 @@ func TestSoak(t *testing.T) {
 	groups := setting(t, "KRING_E2E_GROUPS", 0, strconv.Atoi)
 	i := possible(t, chosen)
 	i.zones = threeZones // each further node is a zone of its own, so that copies can move anywhere
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: max(5, 2*groups), Gateways: 3, Redis: true}, i)
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: max(5, 2*groups), Gateways: 3, Redis: true}, i)
 	if groups > 0 {
 		b.succeeds(t, "groups", strconv.Itoa(groups), "--wait")
 	}
 	if setting(t, "KRING_E2E_SKEW", false, strconv.ParseBool) {
-		b.skew(t, ill, 3)
+		b.skew(t, degradedNode, 3)
 	}
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seeded.One(t, rand.Uint64()>>12))
@@ -106,7 +106,7 @@ func TestSoak(t *testing.T) {
 	t.Logf("seed %d", c.Seed)
 	b.beneath(t, &c.Plan)
 	calls := newAllCalls(t, b.fixture)
-	stream, err := breakage.NewStream(b.control, t.TempDir(), c.Logger)
+	stream, err := breakage.NewContinuousBackup(b.control, t.TempDir(), c.Logger)
 	require.NoError(t, err)
 	defer stream.Close()
 	c.Load.Backups = &queueBackups{backups: b.backups, stream: stream, calls: calls}
@@ -135,7 +135,7 @@ func TestSoak(t *testing.T) {
 }
 
 // requireWholeStream checks that the stream has outlived the faults, and that none of its segments is damaged.
-func requireWholeStream(t *testing.T, stream *breakage.Stream) {
+func requireWholeStream(t *testing.T, stream *breakage.ContinuousBackup) {
 	t.Helper()
 	_, err := stream.BackUpAndRestore(t.Context(), bankPrefix)
 	require.NoError(t, err)

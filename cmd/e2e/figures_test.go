@@ -106,7 +106,7 @@ var (
 func startProbed(t *testing.T, i isolation, of probing) (*breakable, *faults.Probe) {
 	t.Helper()
 	// As on real machines. In clusters for development, copies of a missing node are re-replicated sooner.
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, OutAfter: coordinator.DefaultConfig().OutAfter}, i)
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2, OutAfter: coordinator.DefaultConfig().OutAfter}, i)
 	var keys []string
 	for k := range of.keys {
 		keys = append(keys, fmt.Sprintf("probe/%d", k))
@@ -261,7 +261,7 @@ func figureReturn(t *testing.T) {
 	away := setting(t, "KRING_FIGURES_AWAY", time.Minute, time.ParseDuration)
 	const id = "n3"
 	bytes := func() uint64 {
-		n, err := b.links.Received(id)
+		n, err := b.links.ReceivedBytes(id)
 		require.NoError(t, err)
 		return n
 	}

@@ -25,7 +25,7 @@ import (
 func TestFoldersMatchAModel(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16})
 	c, err := client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.bases[0])})
 	require.NoError(t, err)
 	defer c.Close()
@@ -36,7 +36,7 @@ func TestFoldersMatchAModel(t *testing.T) {
 		_, err := c.Put(t.Context(), []byte(key), []byte(key))
 		require.NoError(t, err)
 	}
-	put(ownkeys.Pages + "hidden/1") // no listing shows this key, or a folder because of it
+	put(ownkeys.PagesPrefix + "hidden/1") // no listing shows this key, or a folder because of it
 	r, model := rand.New(rand.NewPCG(1, 2)), map[string]bool{}
 	text := func(least, most int) (s string) {
 		for range least + r.IntN(most-least+1) {
@@ -78,7 +78,7 @@ func TestFoldersMatchAModel(t *testing.T) {
 
 // nameOfEntry returns the name of a folder, or of a key whose value must be its name.
 func nameOfEntry(t *testing.T, k api.Key) string {
-	name, value, err := rest.BytesOf(&k)
+	name, value, err := rest.DecodeKeyValue(&k)
 	require.NoError(t, err)
 	if k.Version != 0 {
 		require.Equal(t, name, value)

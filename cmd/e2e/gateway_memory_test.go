@@ -83,7 +83,7 @@ local t = times(s) `
 func TestGatewayStaysWithinItsMemory(t *testing.T) {
 	slowtest.Mark(t)
 	const mib, clients = 256, 20
-	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}, memoryLimit(mib))
+	f := startEncrypted(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}, memoryLimit(mib))
 	large := strings.Repeat("x", 1e6)
 	for _, args := range [][]string{
 		{"set", "text", large}, {"hset", "hash", "f", large}, {"sadd", "set", large}, {"zadd", "zset", "1", large}, {"xadd", "stream", "*", "f", large},

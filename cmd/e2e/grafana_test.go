@@ -33,10 +33,10 @@ func TestGrafanaShowsAJoin(t *testing.T) {
 	if err != nil {
 		t.Skip("no prometheus in PATH: deploy/test/tools installs it")
 	}
-	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
+	f := startInProcess(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
 	_, err = f.rest[0].SetLimits(t.Context(), api.Limits{Paused: true})
 	require.NoError(t, err)
-	_, err = f.AddNode(filepath.Dir(f.Topology().Of(local.Node)[0].Data), nil)
+	_, err = f.AddNode(filepath.Dir(f.Topology().MembersWithRole(local.Node)[0].Data), nil)
 	require.NoError(t, err)
 	g := &grafana{t: t, address: startPrometheus(t, program, f.Topology())}
 	g.readPanels()

@@ -114,7 +114,7 @@ func (g growth) measure(t *testing.T, load float64) (r grown) {
 		for i := range max(g.from, g.to) {
 			all = append(all, "n"+strconv.Itoa(i+1))
 		}
-		b := startBreakable(t, local.Request{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}, isolation{later: all[g.from:]})
+		b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}, isolation{later: all[g.from:]})
 		o := operate(t, b.fixture)
 		limit := func(ids []string) {
 			for _, id := range ids {
@@ -160,7 +160,7 @@ func (o *operated) doneOperations(t *testing.T) int {
 
 // offer measures the capacity, and offers a part of it. It returns when the change should begin. stop stores the seconds in r.
 func (r *grown) offer(t *testing.T, o *operated, callers int, part float64) (stop func()) {
-	run := []string{"bench", "run", "--target", "client", "--coordinators", o.Topology().Of(local.Coordinator)[0].Listen, "--reads", "50%",
+	run := []string{"bench", "run", "--target", "client", "--coordinators", o.Topology().MembersWithRole(local.Coordinator)[0].Listen, "--reads", "50%",
 		"--keys", growthKeys, "--value-size", "1024", "--no-load", "--process", "none", "--quiet", "--json", "-"}
 	var closed, open bench.Result
 	pace := []string{"--closed", strconv.Itoa(saturatingCallers)}

@@ -20,7 +20,7 @@ const (
 // figureGuard measures how a sixth node joins a new cluster. There are three cases: under load on a narrow link with the
 // guard, the same without it, and without load or limits. It needs root.
 func figureGuard(t *testing.T) {
-	require.NoError(t, netns.Possible())
+	require.NoError(t, netns.CheckSupported())
 	out := newFigures("guard", "a sixth node joins, with and without the guard")
 	defer func() { out.show(t) }()
 	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB", figureKeys(t)),
@@ -31,7 +31,7 @@ func figureGuard(t *testing.T) {
 		name := map[bool]string{true: "guard on", false: "guard off"}[guarded]
 		t.Run(name, func(t *testing.T) {
 			r := startRebalancing(t, out, 6, true)
-			require.NoError(t, r.links.Narrow("n6", narrowLink))
+			require.NoError(t, r.links.LimitBandwidth("n6", narrowLink))
 			if rate == 0 { // both runs use the same rate
 				var what string
 				rate, what = r.halfLoad(grown)

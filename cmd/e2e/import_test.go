@@ -110,7 +110,7 @@ func (i *importing) interrupt(t *testing.T, before func(batch []byte) bool, args
 			require.NoError(t, err, "%s", out)
 			return out.String(), false
 		case h := <-batches:
-			i.notePeak(cmd.Process.Pid)
+			i.recordPeakMemory(cmd.Process.Pid)
 			func() {
 				defer close(h.pass) // also if before fails the test
 				killed = !before(h.batch)
@@ -126,7 +126,7 @@ func (i *importing) interrupt(t *testing.T, before func(batch []byte) bool, args
 	}
 }
 
-func (i *importing) notePeak(pid int) {
+func (i *importing) recordPeakMemory(pid int) {
 	if process, err := procfs.NewProc(pid); err == nil { // some systems have no /proc
 		if status, err := process.NewStatus(); err == nil {
 			i.peakMiB = max(i.peakMiB, int(status.VmHWM>>20))
@@ -165,7 +165,7 @@ func TestImportFromRedis(t *testing.T) {
 	slowtest.Mark(t)
 	needRedisServer(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true, RedisFlush: true})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true, RedisFlush: true})
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *importing)
@@ -453,7 +453,7 @@ func TestImportThroughFaults(t *testing.T) {
 	fillStrings(t, s, n)
 	fillCollections(t, s, "", n, n/5)
 	fillOddities(t, s)
-	i := startProcesses(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 16, Redis: true}).importing(t)
+	i := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 16, Redis: true}).importing(t)
 	signal := func(signal syscall.Signal) {
 		for _, id := range []string{"n2", "n3"} {
 			if err := syscall.Kill(i.Handle(id).Pid(), signal); err != nil {

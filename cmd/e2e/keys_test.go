@@ -111,7 +111,7 @@ func random(t *testing.T, n int) []byte {
 
 func TestOneProcess(t *testing.T) {
 	slowtest.Mark(t)
-	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1})
+	f := startInProcess(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1})
 	t.Run("values", func(t *testing.T) { testValues(t, f) })
 	t.Run("keys", func(t *testing.T) { testKeys(t, f) })
 	t.Run("refusals", func(t *testing.T) { testRefusals(t, f) })

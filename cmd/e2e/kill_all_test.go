@@ -22,7 +22,7 @@ import (
 // the time from each start until 100 keys have taken a write.
 func figureKillAll(t *testing.T) {
 	const rounds, writesBetween, goal = 10, 30_000, 5 * time.Second
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1}, isolation{})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1}, isolation{})
 	written := writeFlatOut(t, b.fixture)
 	var keys []string
 	for k := range many.keys {
@@ -68,7 +68,7 @@ func forAll(t *testing.T, ids []string, do func(id string) error) {
 // writeFlatOut writes random keys with 64 callers until the test ends, and counts the acknowledged writes.
 func writeFlatOut(t *testing.T, f *fixture) *atomic.Int64 {
 	t.Helper()
-	c, err := client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.Topology().First(local.Coordinator).Listen)})
+	c, err := client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.Topology().FirstWithRole(local.Coordinator).Listen)})
 	require.NoError(t, err)
 	written, value := new(atomic.Int64), make([]byte, 128)
 	var callers sync.WaitGroup

@@ -31,7 +31,7 @@ const (
 func TestKillsDuringMoves(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, killKeys, killValueBytes)
 	load := startLoad(t, b.store, contendedMix)

@@ -17,8 +17,8 @@ import (
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
-// ill is the node with the lasting condition. It has the small disk.
-const ill = "n1"
+// degradedNode is the node with the lasting condition. It has the small disk.
+const degradedNode = "n1"
 
 // lastingCondition never ends. begin causes it, and the coordinators then show it.
 type lastingCondition struct {
@@ -32,17 +32,17 @@ func noPrimaryAs(standing string) func(api.Node) bool {
 
 var lastingConditions = map[string]lastingCondition{
 	"sidelined": {noPrimaryAs("aside"), func(t *testing.T, b *breakable) {
-		_, err := b.rest[0].Sideline(t.Context(), ill, true)
+		_, err := b.rest[0].Sideline(t.Context(), degradedNode, true)
 		require.NoError(t, err)
 	}},
-	"slow-disk": {noPrimaryAs("aside"), func(t *testing.T, b *breakable) { require.NoError(t, b.ward().Infect(ill, "slow-disk")) }},
+	"slow-disk": {noPrimaryAs("aside"), func(t *testing.T, b *breakable) { require.NoError(t, b.degrader().Infect(degradedNode, "slow-disk")) }},
 	"low-disk":  {noPrimaryAs("reluctant"), func(t *testing.T, b *breakable) { b.leaveFree(t, 200<<20) }},
 	"full-disk": {noPrimaryAs("full"), func(t *testing.T, b *breakable) { b.leaveFree(t, 100<<20) }},
 	"wrong-clock": { // The node follows the cluster's clock, so it stays fit.
 		func(n api.Node) bool {
 			return n.Primaries > 0 && n.Report != nil && (time.Duration(n.Report.ClockSkewMillis)*time.Millisecond).Abs() > time.Minute
 		},
-		func(t *testing.T, b *breakable) { require.NoError(t, b.syncs.SetClock(ill, time.Hour)) },
+		func(t *testing.T, b *breakable) { require.NoError(t, b.syncs.SetClock(degradedNode, time.Hour)) },
 	},
 }
 
@@ -51,7 +51,7 @@ func (b *breakable) leaveFree(t *testing.T, bytes uint64) {
 	if len(b.disks.Small()) == 0 {
 		t.Skip("mounting a small disk needs root")
 	}
-	require.NoError(t, b.disks.Leave(ill, bytes))
+	require.NoError(t, b.disks.LimitFreeSpace(degradedNode, bytes))
 }
 
 // befall begins a lasting condition, and waits until the cluster is whole beside it.
@@ -61,12 +61,12 @@ func (b *breakable) befall(t *testing.T, name string) {
 	require.True(t, known, "no lasting condition is called %q; there are %v", name, slices.Sorted(maps.Keys(lastingConditions)))
 	c.begin(t, b)
 	puts := 0
-	await.Until(t, ill+" shows the condition "+name, func() bool {
+	await.Until(t, degradedNode+" shows the condition "+name, func() bool {
 		puts++ // a slow disk shows only while there are writes
 		if _, err := b.store.Put(t.Context(), fmt.Sprint("lasting/", puts), []byte("v"), faults.PutOptions{}); err != nil {
 			return false
 		}
-		return c.shows(b.member(t, ill))
+		return c.shows(b.member(t, degradedNode))
 	})
 	b.waitHealthy(t)
 }
@@ -76,8 +76,8 @@ func (b *breakable) beneath(t *testing.T, plan *faults.Plan) {
 	t.Helper()
 	if name := os.Getenv("KRING_E2E_LASTING"); name != "" {
 		b.befall(t, name)
-		plan.Ill = ill
-		t.Logf("%s has the lasting condition %s", ill, name)
+		plan.Ill = degradedNode
+		t.Logf("%s has the lasting condition %s", degradedNode, name)
 	}
 }
 
@@ -101,7 +101,7 @@ func (f *fixture) succeeds(t *testing.T, args ...string) string {
 // startFour starts four nodes. Only a test makes one of them slow.
 func startFour(t *testing.T, i isolation) *breakable {
 	t.Helper()
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 32}, i)
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 32}, i)
 	b.succeeds(t, "sideline", "--auto", "off")
 	b.putAll(t, 200, 16<<10)
 	return b
@@ -114,19 +114,19 @@ func TestJobsBesideASidelinedNode(t *testing.T) {
 	t.Parallel()
 	b := startFour(t, isolation{})
 	b.befall(t, "sidelined")
-	sidelined := b.member(t, ill).Report.StandbyCopies
+	sidelined := b.member(t, degradedNode).Report.StandbyCopies
 	require.Positive(t, sidelined)
 	require.Regexp(t, fmt.Sprintf(`n1 +intact +%d `, sidelined), b.succeeds(t, "check", "--wait"))
 	b.loaded(t, 0, "", func(func() map[string]uint64) {
-		for _, id := range []string{"n2", ill} {
+		for _, id := range []string{"n2", degradedNode} {
 			b.restart(t, 0, id, func() {})
 		}
 	})
 	b.succeeds(t, "drain", "n2", "--wait")
 	b.waitHealthy(t)
-	require.Equal(t, 32, b.member(t, ill).Report.StandbyCopies, "no other node could take the copies")
+	require.Equal(t, 32, b.member(t, degradedNode).Report.StandbyCopies, "no other node could take the copies")
 	b.succeeds(t, "undrain", "n2", "--wait")
-	b.succeeds(t, "drain", ill, "--wait")
+	b.succeeds(t, "drain", degradedNode, "--wait")
 	await.Until(t, "the empty node does not degrade the cluster", func() bool {
 		cluster, err := b.rest[0].Cluster(t.Context())
 		return err == nil && cluster.Health == api.HealthHealthy
@@ -138,7 +138,7 @@ func TestJobsBesideAFullDisk(t *testing.T) {
 	t.Parallel()
 	b := startFour(t, isolation{smallDisks: possible(t, nil).smallDisks})
 	b.befall(t, "full-disk")
-	require.Zero(t, b.member(t, ill).Copies)
+	require.Zero(t, b.member(t, degradedNode).Copies)
 	b.putAll(t, 200, 16<<10)
 	b.succeeds(t, "drain", "n2")
 	await.Until(t, "the drain names the full disk", func() bool {

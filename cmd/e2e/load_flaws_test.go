@@ -76,7 +76,7 @@ func requireFinding(t *testing.T, want string, err error) {
 func TestRESTLoadFindsFlaws(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
 	for flaw, want := range map[string]string{
 		"is correct":             "",
 		"loses answers":          "",

@@ -154,5 +154,5 @@ func (f *fixture) restart(t *testing.T, gateway int, id string, change func()) {
 	m, ok := f.Topology().Member(id)
 	require.True(t, ok)
 	require.NoError(t, local.AwaitReady(ctx, m.Endpoint()+"/readyz"))
-	require.NoError(t, f.rest[gateway].Wait(ctx, f.rest[gateway].Steady(time.Second)))
+	require.NoError(t, f.rest[gateway].Wait(ctx, f.rest[gateway].StableHealthCheck(time.Second)))
 }

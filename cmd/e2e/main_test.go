@@ -105,7 +105,7 @@ type fixture struct {
 }
 
 // start creates a cluster, starts it and waits until it is healthy. The cluster stops cleanly at the end of the test.
-func start(t *testing.T, request local.Request, runner func(dir string, t *local.Topology) local.Runner) *fixture {
+func start(t *testing.T, request local.TopologySpec, runner func(dir string, t *local.Topology) local.Runner) *fixture {
 	t.Helper()
 	dir := t.TempDir()
 	request.Dir = dir
@@ -118,7 +118,7 @@ func start(t *testing.T, request local.Request, runner func(dir string, t *local
 func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local.Runner, later ...string) *fixture {
 	t.Helper()
 	f := &fixture{Cluster: local.New(layout, runner), logs: filepath.Join(dir, "logs")}
-	for _, m := range layout.Of(local.Gateway) {
+	for _, m := range layout.MembersWithRole(local.Gateway) {
 		base := "http://" + m.HTTP
 		c, err := rest.New([]string{base})
 		require.NoError(t, err)
@@ -146,7 +146,7 @@ func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local
 	return f
 }
 
-func startInProcess(t *testing.T, request local.Request) *fixture {
+func startInProcess(t *testing.T, request local.TopologySpec) *fixture {
 	t.Helper()
 	return start(t, request, func(string, *local.Topology) local.Runner {
 		logger := slog.New(slog.NewTextHandler(newTestLog(t), &slog.HandlerOptions{Level: slog.LevelInfo}))
@@ -154,12 +154,12 @@ func startInProcess(t *testing.T, request local.Request) *fixture {
 	})
 }
 
-func startProcesses(t *testing.T, request local.Request) *fixture {
+func startProcesses(t *testing.T, request local.TopologySpec) *fixture {
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
 	return start(t, request, func(dir string, layout *local.Topology) local.Runner {
-		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members))}
+		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members))}
 	})
 }
 

@@ -67,7 +67,7 @@ var transferLabels = regexp.MustCompile(`(direction|via|cause)="([^"]*)"`)
 func (f *fixture) transfers(t *testing.T) transferred {
 	t.Helper()
 	all := transferred{}
-	for _, m := range f.Topology().Of(local.Node) {
+	for _, m := range f.Topology().MembersWithRole(local.Node) {
 		if !f.Running(m.ID) {
 			continue
 		}

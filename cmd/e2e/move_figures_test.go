@@ -24,7 +24,7 @@ type spent struct{ seconds, cpu float64 }
 
 // startBeforeJoin starts three nodes. The node n4 starts later.
 func startBeforeJoin(t *testing.T, partitions uint32) *breakable {
-	return startBreakable(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: partitions}, isolation{later: []string{"n4"}})
+	return startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: partitions}, isolation{later: []string{"n4"}})
 }
 
 // figureMoveCost states the cost of a copy and the cost of a GiB apart. It measures the first with nearly empty copies, and the second
@@ -46,7 +46,7 @@ func figureMoveCost(t *testing.T) {
 			require.GreaterOrEqual(t, bytes/copies, float64(4<<20), "the bytes of a copy")
 			perGiB = append(perGiB, spent{(all.seconds - copies*fixed.seconds) * gib / bytes, (all.cpu - copies*fixed.cpu) * gib / bytes})
 			require.NoError(t, b.Kill("n4"))
-			files, size := copyFiles(t, b.Topology().Of(local.Node)[3].Data)
+			files, size := copyFiles(t, b.Topology().MembersWithRole(local.Node)[3].Data)
 			plain = append(plain, spent{files.seconds * gib / size, files.cpu * gib / size})
 		}))
 	}

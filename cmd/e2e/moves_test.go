@@ -24,7 +24,7 @@ const movedWithin = 3 * time.Minute
 // may be lost. Afterwards, copies and primaries must be even.
 func TestANodeJoins(t *testing.T) {
 	slowtest.Mark(t)
-	f := startWithout(t, local.Request{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
+	f := startWithout(t, local.TopologySpec{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
 	n := keyCount(t)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
 	load := startLoad(t, f.store, evenMix)
@@ -39,7 +39,7 @@ func TestANodeJoins(t *testing.T) {
 }
 
 // startWithout starts all nodes but one. The cluster forms without that node.
-func startWithout(t *testing.T, request local.Request, later string) *fixture {
+func startWithout(t *testing.T, request local.TopologySpec, later string) *fixture {
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
@@ -47,8 +47,8 @@ func startWithout(t *testing.T, request local.Request, later string) *fixture {
 	layout, err := local.NewTopology(request)
 	require.NoError(t, err)
 	runner := local.Processes{
-		Binary: kring, LogDir: filepath.Join(request.Dir, "logs"), Env: resources.Shares(len(layout.Members)),
-		Adapt: func(_ local.Member, c *local.Command) { expectNodes(layout, c, 1) },
+		Binary: kring, LogDir: filepath.Join(request.Dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+		AdaptCommand: func(_ local.Member, c *local.Command) { expectNodes(layout, c, 1) },
 	}
 	return startLaidOut(t, request.Dir, layout, runner, later)
 }
@@ -56,7 +56,7 @@ func startWithout(t *testing.T, request local.Request, later string) *fixture {
 // expectNodes makes coordinators form the cluster without the given number of its nodes.
 func expectNodes(layout *local.Topology, c *local.Command, later int) {
 	if at := slices.Index(c.Args, "--bootstrap-nodes"); at >= 0 {
-		c.Args[at+1] = strconv.Itoa(len(layout.Of(local.Node)) - later)
+		c.Args[at+1] = strconv.Itoa(len(layout.MembersWithRole(local.Node)) - later)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestMovingIn(t *testing.T) {
 	slowtest.Mark(t)
 	needRedisServer(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true, RedisFlush: true})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true, RedisFlush: true})
 	for _, test := range []struct {
 		name     string
 		programs []string

@@ -56,11 +56,11 @@ func (z *zoneFigures) nearShare() float64 {
 }
 
 func figureNearReads(t *testing.T) {
-	if err := netns.Possible(); err != nil {
+	if err := netns.CheckSupported(); err != nil {
 		t.Skip(err)
 	}
 	zones := map[string]string{"n1": "a", "n2": "b", "n3": "c"}
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 3, Gateways: 3, OutAfter: coordinator.DefaultOutAfter}, isolation{networks: true, zones: zones})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 3, Gateways: 3, OutAfter: coordinator.DefaultOutAfter}, isolation{networks: true, zones: zones})
 	b.succeeds(t, "sideline", "--auto", "off") // the nodes have seen short round trips before the links were delayed
 	b.preferZoneA(t)
 	keys := setting(t, "KRING_FIGURES_KEYS", 100_000, strconv.Atoi)
@@ -74,7 +74,7 @@ func figureNearReads(t *testing.T) {
 	}
 	without := b.measureZones(t, keys)
 	maps.Copy(zones, threeZones)
-	for _, m := range b.Topology().Of(local.Gateway) {
+	for _, m := range b.Topology().MembersWithRole(local.Gateway) {
 		require.NoError(t, b.Kill(m.ID))
 		require.NoError(t, b.Start(m.ID))
 	}

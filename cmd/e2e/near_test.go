@@ -50,7 +50,7 @@ func (f *fixture) awaitNearReads(t *testing.T, gateway int, read func(i int)) {
 func TestNearReads(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Redis: true}, isolation{zones: threeZones})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Redis: true}, isolation{zones: threeZones})
 	b.succeeds(t, "sideline", "--auto", "off")
 	b.preferZoneA(t)
 	ctx := t.Context()
@@ -62,7 +62,7 @@ func TestNearReads(t *testing.T) {
 	near, err := bench.NewREST(bench.RESTConfig{Addresses: b.bases[1:]})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, near.Close()) }()
-	for door, read := range map[string]func() string{
+	for frontend, read := range map[string]func() string{
 		"REST": func() string {
 			value, err := b.get(ctx, 1, []byte("k"))
 			require.NoError(t, err)
@@ -76,7 +76,7 @@ func TestNearReads(t *testing.T) {
 		"Redis": func() string { return reader.Get(ctx, "k").Val() },
 	} {
 		for round := range 3 {
-			value := fmt.Sprint(door, round)
+			value := fmt.Sprint(frontend, round)
 			put(value)
 			b.awaitNearReads(t, 1, func(int) { require.Contains(t, read(), value) })
 		}

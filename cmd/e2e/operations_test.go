@@ -26,7 +26,7 @@ func TestDrainAndRemove(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const leaving = "n4"
-	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 4, Gateways: 2})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 3, Nodes: 4, Gateways: 2})
 	n := min(keyCount(t), 2000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
 	load := startLoad(t, f.store, evenMix)

@@ -30,9 +30,9 @@ var loadPatterns = []struct {
 	nodes int
 	run   func(c *cell)
 }{
-	{"burst", 1, func(c *cell) { c.patient(1500, 1, 0) }},
-	{"bursts", 1, func(c *cell) { c.patient(1500, 3, 0) }},
-	{"loop", 1, func(c *cell) { c.patient(4000, 1, 3*time.Second) }},
+	{"burst", 1, func(c *cell) { c.loadWithLongTimeout(1500, 1, 0) }},
+	{"bursts", 1, func(c *cell) { c.loadWithLongTimeout(1500, 3, 0) }},
+	{"loop", 1, func(c *cell) { c.loadWithLongTimeout(4000, 1, 3*time.Second) }},
 	{"flood", 1, func(c *cell) { c.besideModest(flood{Callers: 6000, Times: 3}, time.Second) }},
 	{"retries", 1, func(c *cell) {
 		callers := 4000
@@ -91,7 +91,7 @@ type cell struct {
 }
 
 func newCell(t *testing.T, nodes, size, mib int, secure bool) *cell {
-	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: 16}, memoryLimit(mib))
+	f := startEncrypted(t, local.TopologySpec{Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: 16}, memoryLimit(mib))
 	c := &cell{fixture: f, t: t, base: f.bases[0], value: make([]byte, size)}
 	if secure {
 		c.base = "https://" + f.https
@@ -103,7 +103,7 @@ func newCell(t *testing.T, nodes, size, mib int, secure bool) *cell {
 type application struct {
 	*cell
 	token    string
-	patience time.Duration
+	timeout  time.Duration
 	declared bool // the gateway learns the patience
 	client   http.Client
 
@@ -113,8 +113,8 @@ type application struct {
 	failure   string // the last one
 }
 
-func (c *cell) application(token string, patience time.Duration) *application {
-	a := &application{cell: c, token: token, patience: patience, statuses: map[int]int{}}
+func (c *cell) application(token string, timeout time.Duration) *application {
+	a := &application{cell: c, token: token, timeout: timeout, statuses: map[int]int{}}
 	a.client.Transport = &http.Transport{MaxIdleConnsPerHost: 4000, TLSClientConfig: anyCertificate(), DialContext: dialWithSmallBuffer}
 	c.t.Cleanup(a.client.CloseIdleConnections)
 	return a
@@ -153,7 +153,7 @@ func (a *application) call(method, path string, body []byte) {
 }
 
 func (a *application) exchange(method, path string, body []byte) (status int, text string) {
-	ctx, cancel := context.WithTimeout(a.t.Context(), a.patience)
+	ctx, cancel := context.WithTimeout(a.t.Context(), a.timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
 	if err != nil {
@@ -161,7 +161,7 @@ func (a *application) exchange(method, path string, body []byte) (status int, te
 	}
 	request.Header.Set("Authorization", "Bearer "+a.token)
 	if a.declared {
-		request.Header.Set("Request-Timeout", a.patience.String())
+		request.Header.Set("Request-Timeout", a.timeout.String())
 	}
 	response, err := a.client.Do(request)
 	if err != nil {
@@ -197,9 +197,9 @@ func (a *application) requireSuccess(who string) {
 
 func (a *application) p99() time.Duration { return a.latencies[(len(a.latencies)-1)*99/100] }
 
-// patient runs callers that wait for their answers. Their queue can stand longer than a request waits by default: with gigabytes,
+// loadWithLongTimeout runs callers that wait for their answers. Their queue can stand longer than a request waits by default: with gigabytes,
 // or on a busy machine. Then they declare their timeout.
-func (c *cell) patient(callers, rounds int, length time.Duration) {
+func (c *cell) loadWithLongTimeout(callers, rounds int, length time.Duration) {
 	a := c.application("patient", 2*time.Minute)
 	a.declared = len(c.value) > 100 || !c.idle
 	for range rounds {

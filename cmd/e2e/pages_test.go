@@ -38,7 +38,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 	keys, sizes := []string{"app/hash", "app/renamed", "value"}, []int{fields * fieldBytes, fields * fieldBytes / 10, 50_000}
 	noPages := func(text string) string {
 		t.Helper()
-		for _, hidden := range tree.Hidden {
+		for _, hidden := range tree.HiddenPrefixes {
 			require.NotContains(t, text, hidden)
 		}
 		return text
@@ -56,7 +56,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 		require.Equal(t, keys, strings.Fields(run("ls")))
 		require.Equal(t, "value", strings.TrimSpace(run("ls", "--reverse", "--limit", "1")))
 		require.Equal(t, "3\n", run("ls", "--count"))
-		for _, prefix := range append(tree.Hidden[:], ".", ".redis/") {
+		for _, prefix := range append(tree.HiddenPrefixes[:], ".", ".redis/") {
 			require.Empty(t, run("ls", prefix)+run("export", prefix))
 			require.Equal(t, "0\n", run("ls", "--count", prefix))
 			require.Regexp(t, `\n0 B +0% +0 +\(total\)`, run("du", prefix))
@@ -94,7 +94,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 	})
 	t.Run("dashboard", func(t *testing.T) {
 		p := browser.Open(t)
-		p.Go(d.addr + "/#/space")
+		p.Navigate(d.addr + "/#/space")
 		p.UntilText("#panel", "app/renamed")
 		require.Regexp(t, `app/hash\s+1.9 MiB`, noPages(p.Text("#panel")))
 		p.Click("app/hash")

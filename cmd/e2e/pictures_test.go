@@ -93,11 +93,11 @@ func moved(percent int) string {
 // pictures takes pictures of the page in a desktop window, light and dark, and in a phone window. The change of colours
 // comes last: after a resize alone, a headless Chromium can leave parts of the old picture.
 func (d *dashboard) pictures(directory, name string) {
-	d.Picture(filepath.Join(directory, name+".png"))
+	d.Screenshot(filepath.Join(directory, name+".png"))
 	d.Resize(390, 1700) // two screens
-	d.Picture(filepath.Join(directory, name+"-phone.png"))
+	d.Screenshot(filepath.Join(directory, name+"-phone.png"))
 	d.Resize(1440, 900)
 	d.Dark(true)
-	d.Picture(filepath.Join(directory, name+"-dark.png"))
+	d.Screenshot(filepath.Join(directory, name+"-dark.png"))
 	d.Dark(false)
 }

@@ -23,8 +23,8 @@ func (d *devRun) closedRate(t *testing.T, flags ...string) float64 {
 	return r.Throughput
 }
 
-// noteRedis names the version of redis-server, and the unit of the figures.
-func noteRedis(t *testing.T, out sheet.Table, unit string, rounds int) {
+// addRedisNote names the version of redis-server, and the unit of the figures.
+func addRedisNote(t *testing.T, out sheet.Table, unit string, rounds int) {
 	version := regexp.MustCompile(`v=(\S+)`).FindStringSubmatch(program(t, "redis-server", "--version"))
 	require.NotNil(t, version)
 	out.Note(t, fmt.Sprintf("Redis %s. %s a second, medians of %d rounds.", version[1], unit, rounds))
@@ -62,7 +62,7 @@ func figureRedis(t *testing.T) {
 		}
 	}
 	rates, goals := sheet.New("redis", "`redis-benchmark` with", "Kring", "Kring over REST", "Redis"), sheet.New("redis", "Kring", "ratio", "goal", "met")
-	noteRedis(t, rates, "Commands", rounds)
+	addRedisNote(t, rates, "Commands", rounds)
 	text := func(all []float64) string {
 		if len(all) == 0 {
 			return ""

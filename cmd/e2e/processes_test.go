@@ -25,7 +25,7 @@ const callers = 32
 func TestProcesses(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2})
 	n := keyCount(t)
 	for _, step := range []struct {
 		name string
@@ -137,7 +137,7 @@ func testKilledAtWork(t *testing.T, f *fixture, n int) {
 
 // testNoCoordinators runs mixed load through running gateways while no coordinator runs. No request may fail.
 func testNoCoordinators(t *testing.T, f *fixture, n int) {
-	coordinators := f.Topology().Of(local.Coordinator)
+	coordinators := f.Topology().MembersWithRole(local.Coordinator)
 	for i, m := range coordinators {
 		end := f.Kill
 		if i == 0 {

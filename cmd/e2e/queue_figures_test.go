@@ -24,7 +24,7 @@ import (
 // NODE_PATH must have the packages bullmq and ioredis.
 func figureQueues(t *testing.T) {
 	const rounds, elements = 3, "1000000"
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Redis: true})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Redis: true})
 	theirs, job := startSyncedRedis(t), strings.Repeat("x", 100)
 	for _, address := range []string{theirs, f.redis[0]} {
 		fillMillions(t, redisClient(t, address, 2, 0), job)
@@ -64,7 +64,7 @@ func figureQueues(t *testing.T) {
 		}})
 	}
 	out := sheet.New("queues", "load", "gateways", "Kring", "Redis", "ratio", "goal", "met")
-	noteRedis(t, out, "Jobs or commands", rounds)
+	addRedisNote(t, out, "Jobs or commands", rounds)
 	for _, l := range loads {
 		rates := make([][]float64, 1+len(l.goals))
 		for range rounds {

@@ -43,7 +43,7 @@ func startRebalancing(t *testing.T, out *figures, nodes int, networks bool) *reb
 	}
 	r := &rebalancing{
 		t: t, out: out, calm: setting(t, "KRING_FIGURES_CALM", 30*time.Second, time.ParseDuration),
-		breakable: startBreakable(t, local.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{later: later, networks: networks}),
+		breakable: startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{later: later, networks: networks}),
 	}
 	r.watch = watchMoves(t, r.fixture)
 	r.tr = newTraffic(t, r.breakable, figureKeys(t))
@@ -64,7 +64,7 @@ func grownPeak(t *testing.T, nodes int) (peak float64) {
 		return 0
 	}
 	require.True(t, t.Run(fmt.Sprintf("peak of %d nodes", nodes), func(t *testing.T) {
-		b := startBreakable(t, local.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{})
+		b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{})
 		peak = newTraffic(t, b, peakKeys).peak(t, peakFor)
 	}))
 	return peak

@@ -29,7 +29,7 @@ const awayNode = "n3"
 
 func startAbsence(t *testing.T, keys, valueBytes int, partitions uint32) *absence {
 	t.Helper()
-	a := &absence{valueBytes: valueBytes, breakable: startBreakable(t, local.Request{
+	a := &absence{valueBytes: valueBytes, breakable: startBreakable(t, local.TopologySpec{
 		Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: partitions, OutAfter: rebuildOutAfter,
 	}, isolation{})}
 	a.watch = watchMoves(t, a.fixture)
@@ -159,7 +159,7 @@ func TestZones(t *testing.T) {
 	}
 	last := fmt.Sprintf("n%d", 3*size+1)
 	i.later = []string{last}
-	b := startBreakable(t, local.Request{
+	b := startBreakable(t, local.TopologySpec{
 		// The out-delay is the minimum.
 		Coordinators: 1, Nodes: 3*size + 1, Gateways: 1, Partitions: partitions, OutAfter: 3 * time.Second,
 	}, i)

@@ -25,7 +25,7 @@ import (
 func TestRecover(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
 	const n = 300
 	put := func(i, round int) error { return f.putInTheEnd(t.Context(), i, round) }
 	require.NoError(t, each(t, n, func(_ context.Context, i int) error { return put(i, 0) }))

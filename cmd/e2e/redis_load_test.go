@@ -90,7 +90,7 @@ func startRedisLoad(t *testing.T, pace redisPace, ports ...*redis.Client) *redis
 	}))
 	for worker := range 6 {
 		l.clients.Go(func() {
-			for i := worker; backoff.Pause(running, pace.counters); i++ { // the pause leaves gaps in which a WATCH can win
+			for i := worker; backoff.Sleep(running, pace.counters); i++ { // the pause leaves gaps in which a WATCH can win
 				l.history.run(t.Context(), ports[worker%len(ports)], i%len(l.history.done))
 			}
 		})
@@ -146,7 +146,7 @@ func (l *redisLoad) repeat(t *testing.T, pause time.Duration, log *[]sent, write
 	}
 	once(0)
 	l.clients.Go(func() {
-		for i := 1; backoff.Pause(l.running, pause); i++ {
+		for i := 1; backoff.Sleep(l.running, pause); i++ {
 			once(i)
 		}
 	})

@@ -32,7 +32,7 @@ func requirePong(t *testing.T, address string) {
 func TestEveryGatewayHasARedisPort(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true, RedisKeyOrder: true})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true, RedisKeyOrder: true})
 	require.Len(t, f.redis, 2)
 	for _, address := range f.redis {
 		requirePong(t, address)

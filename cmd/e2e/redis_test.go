@@ -32,7 +32,7 @@ func redisClient(t *testing.T, address string, protocol, db int) *redis.Client {
 func TestRedisClients(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true, RedisFlush: true})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true, RedisFlush: true})
 	ctx, first, second := t.Context(), redisClient(t, f.redis[0], 3, 0), redisClient(t, f.redis[1], 2, 0)
 	page := strings.Repeat("0123456789abcdef", 1024)
 

@@ -21,7 +21,7 @@ func TestReplace(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const old, by, keys, valueBytes = "n3", "n5", 3000, 1 << 10
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, keys, valueBytes)
 	load := startLoad(t, b.store, contendedMix)

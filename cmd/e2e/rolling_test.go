@@ -26,7 +26,7 @@ import (
 // KRING_E2E_ROUNDS is the number of rounds (1).
 func TestRollingRestart(t *testing.T) {
 	slowtest.Mark(t)
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
+	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
 	rounds := setting(t, "KRING_E2E_ROUNDS", 1, strconv.Atoi)
 	untilNotVoid(t, func(int) (void string) { return b.rollingRestart(t, rounds) })
 }

@@ -91,8 +91,8 @@ type side struct {
 
 func startSide(t *testing.T, kring string) *side {
 	t.Helper()
-	f := start(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: sidePartitions}, func(dir string, layout *local.Topology) local.Runner {
-		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members))}
+	f := start(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: sidePartitions}, func(dir string, layout *local.Topology) local.Runner {
+		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members))}
 	})
 	s := &side{f, kring, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}, Timeout: auditWithin}}
 	t.Cleanup(s.client.CloseIdleConnections)

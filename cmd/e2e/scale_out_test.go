@@ -48,7 +48,7 @@ func (l shape) start(t *testing.T) *operated {
 	o := startOperated(t, l.groupSize, 0)
 	o.ok(t, "groups", strconv.Itoa(l.groupSize), "--wait")
 	for range l.nodes - l.groupSize {
-		id, err := o.AddNode(filepath.Dir(o.Topology().Of(local.Node)[0].Data), nil)
+		id, err := o.AddNode(filepath.Dir(o.Topology().MembersWithRole(local.Node)[0].Data), nil)
 		require.NoError(t, err)
 		await.Until(t, id+" has joined", func() bool {
 			var all api.Operations
@@ -74,7 +74,7 @@ func figureScaleOut(t *testing.T) {
 			require.True(t, t.Run(fmt.Sprint(l), func(t *testing.T) {
 				o := l.start(t)
 				o.ok(t, "bench", "load", "--keys", scaleOutKeys, "--quiet")
-				for _, m := range o.Topology().Of(local.Node) {
+				for _, m := range o.Topology().MembersWithRole(local.Node) {
 					limitCPU(t, o.Handle(m.ID).(*local.Process).Pid(), shareMicros)
 				}
 				for _, workload := range workloads {
@@ -120,7 +120,7 @@ func (o *operated) repair(t *testing.T, id string) time.Duration {
 
 func (o *operated) runShared(t *testing.T, workload string, callers int) scaleOutRun {
 	count := func(name string) (sum float64) {
-		for _, m := range o.Topology().Of(local.Node) {
+		for _, m := range o.Topology().MembersWithRole(local.Node) {
 			value, err := metric(t.Context(), m.Endpoint(), name)
 			require.NoError(t, err)
 			sum += value
@@ -130,7 +130,7 @@ func (o *operated) runShared(t *testing.T, workload string, callers int) scaleOu
 	const framesSent, logSyncs, warmUp, seconds = "kring_node_peer_frames_total", "kring_node_log_syncs_total", 1, 6
 	frames, syncs := count(framesSent), count(logSyncs)
 	var r bench.Result
-	out := o.ok(t, "bench", "run", "--target", "client", "--coordinators", o.Topology().Of(local.Coordinator)[0].Listen, "--workload", workload,
+	out := o.ok(t, "bench", "run", "--target", "client", "--coordinators", o.Topology().MembersWithRole(local.Coordinator)[0].Listen, "--workload", workload,
 		"--closed", strconv.Itoa(callers), "--keys", scaleOutKeys, "--no-load", "--warm-up", fmt.Sprint(warmUp, "s"), "--duration", fmt.Sprint(seconds, "s"),
 		"--max-failed", "0", "--process", "none", "--quiet", "--json", "-")
 	require.NoError(t, json.Unmarshal([]byte(out), &r), out)

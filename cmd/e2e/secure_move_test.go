@@ -32,12 +32,12 @@ func startSecurable(t *testing.T) *securable {
 	kring, err := binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
-	layout, err := local.NewTopology(local.Request{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
+	layout, err := local.NewTopology(local.TopologySpec{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
 	require.NoError(t, err)
 	s := &securable{dir: filepath.Join(dir, "identities"), flags: map[string][]string{}}
 	runner := local.Processes{
-		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
-		Adapt: func(m local.Member, c *local.Command) {
+		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+		AdaptCommand: func(m local.Member, c *local.Command) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			c.Args = append(c.Args, s.flags[m.ID]...)
@@ -73,7 +73,7 @@ func (s *securable) kring(t *testing.T, args ...string) (output string, err erro
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
-	args = append(args, "--identity", filepath.Join(s.dir, "admin.pem"), "--coordinator", s.Topology().First(local.Coordinator).Listen)
+	args = append(args, "--identity", filepath.Join(s.dir, "admin.pem"), "--coordinator", s.Topology().FirstWithRole(local.Coordinator).Listen)
 	out, err := exec.CommandContext(t.Context(), kring, args...).Output()
 	return strings.TrimSpace(string(out)), err
 }
@@ -84,9 +84,9 @@ func TestMoveToTLS(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	s := startSecurable(t)
-	a, err := identity.NewAuthority(local.Name, 365*24*time.Hour)
+	a, err := identity.NewAuthority(local.ClusterName, 365*24*time.Hour)
 	require.NoError(t, err)
-	require.NoError(t, identity.Write(s.dir, a.Identities(), a.Clients()))
+	require.NoError(t, identity.Write(s.dir, a.Identities(), a.ClientCAs()))
 	s.identify(t, "--insecure")
 	s.identify(t, "--accept-insecure")
 	s.identify(t)
@@ -111,11 +111,11 @@ func TestMoveToTLS(t *testing.T) {
 	for i, base := range s.bases {
 		_, err := s.rest[i].Cluster(t.Context())
 		require.ErrorContains(t, err, "a token is needed")
-		s.rest[i], err = rest.NewWith([]string{base}, rest.Options{Token: token})
+		s.rest[i], err = rest.NewWithOptions([]string{base}, rest.Options{Token: token})
 		require.NoError(t, err)
 		t.Cleanup(s.rest[i].Close)
 	}
-	coordinators := s.Topology().Of(local.Coordinator)
+	coordinators := s.Topology().MembersWithRole(local.Coordinator)
 	s.loaded(t, 0, token, func(errors func() map[string]uint64) {
 		for _, c := range coordinators {
 			require.NoError(t, s.Kill(c.ID))

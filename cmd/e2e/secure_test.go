@@ -145,7 +145,7 @@ func TestDashboardAsksForToken(t *testing.T) {
 	page := browser.Open(t)
 	d, token := startSecure(t)
 	run := (&dashboard{Page: page, dev: d}).addNode(t)
-	page.Go(d.addr)
+	page.Navigate(d.addr)
 	page.UntilText("#story", "needs a token")
 	enter := func(token string) {
 		page.Focus("#token")
@@ -159,7 +159,7 @@ func TestDashboardAsksForToken(t *testing.T) {
 	enter(token)
 	page.UntilText("#status", "healthy")
 	page.Faults() // the browser reports each refusal
-	page.Go(d.addr)
+	page.Navigate(d.addr)
 	page.UntilText("#status", "healthy")
 	require.Empty(t, page.Faults(), "the tab remembers the token")
 

@@ -47,7 +47,7 @@ type standbyGoals struct {
 }
 
 func measureStandby(t *testing.T, length time.Duration, worst *standbyGoals) []measure {
-	request := local.Request{Coordinators: 1, Nodes: 3, Gateways: 1}
+	request := local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1}
 	p := startStandbyPair(t, startProcesses(t, request), startProcesses(t, request))
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: p.source.bases, Connections: 128})
 	require.NoError(t, err)
@@ -114,7 +114,7 @@ func startLagProbe(t *testing.T, p *standbyPair) lagProbe {
 	var last time.Time
 	var lags []time.Duration
 	writer.Go(func() {
-		for backoff.Pause(writing, every) {
+		for backoff.Sleep(writing, every) {
 			now := time.Now()
 			if _, err := p.source.rest[0].Put(writing, []byte("time"), fmt.Append(nil, now.UnixNano()), rest.PutOptions{}); err == nil {
 				last = now
@@ -122,7 +122,7 @@ func startLagProbe(t *testing.T, p *standbyPair) lagProbe {
 		}
 	})
 	reader.Go(func() {
-		for written := time.Now().UnixNano(); backoff.Pause(reading, every); {
+		for written := time.Now().UnixNano(); backoff.Sleep(reading, every); {
 			if value, err := p.standby.get(reading, 0, []byte("time")); err == nil {
 				written, err = strconv.ParseInt(string(value), 10, 64)
 				assert.NoError(t, err)

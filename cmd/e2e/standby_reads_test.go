@@ -22,7 +22,7 @@ import (
 func TestStandbyReadsAndGaps(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	request := local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}
+	request := local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}
 	source := startInProcess(t, request)
 	request.Partitions = 9
 	p := startStandbyPair(t, source, startInProcess(t, request))
@@ -53,7 +53,7 @@ func TestStandbyReadsAndGaps(t *testing.T) {
 		scanned++
 	}
 	require.Equal(t, 2000, scanned, "the cursors pass the fence")
-	lag, err := metric(ctx, p.standby.Topology().Of(local.Coordinator)[0].Endpoint(), "kring_coordinator_standby_lag_seconds")
+	lag, err := metric(ctx, p.standby.Topology().MembersWithRole(local.Coordinator)[0].Endpoint(), "kring_coordinator_standby_lag_seconds")
 	require.NoError(t, err)
 	require.Positive(t, lag)
 
@@ -75,14 +75,14 @@ func TestStandbyReadsAndGaps(t *testing.T) {
 
 // requireHalfAppliedTreeIsRetried takes the place of the follower, and withholds a page of the tree.
 func requireHalfAppliedTreeIsRetried(t *testing.T, p *standbyPair, c *client.Client) {
-	ctx, at, calls := t.Context(), redisOf(t, p.standby.fixture), p.standby.rest[0].Backups(time.Minute, 1)
-	state, err := calls.NoteStandby(ctx, new(kringv1.NoteStandbyRequest))
+	ctx, at, calls := t.Context(), redisOf(t, p.standby.fixture), p.standby.rest[0].BackupClient(time.Minute, 1)
+	state, err := calls.ReportStandby(ctx, new(kringv1.NoteStandbyRequest))
 	require.NoError(t, err)
 	apply := func(fence uint64, r *kringv1.BackupRecord) error {
 		return calls.ApplyChanges(ctx, &kringv1.ApplyChangesRequest{ClusterId: state.GetClusterId(), Fence: fence, Records: []*kringv1.BackupRecord{r}})
 	}
 	var page client.Item
-	for page, err = range c.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Pages), Start: []byte(ownkeys.Pages + "{"), Values: true}) {
+	for page, err = range c.Scan(ctx, client.Range{Prefix: []byte(ownkeys.PagesPrefix), Start: []byte(ownkeys.PagesPrefix + "{"), Values: true}) {
 		require.NoError(t, err)
 	}
 	fence, gone := state.GetFence().GetNumber(), &kringv1.BackupRecord{Key: page.Key, Kind: kringv1.BackupRecord_KIND_DELETED}
@@ -112,7 +112,7 @@ func storedKeys(t *testing.T, f *fixture, withVersions bool) map[string]string {
 		if !withVersions {
 			item.Version = 0
 		}
-		if strings.HasPrefix(string(item.Key), ownkeys.Standby) {
+		if strings.HasPrefix(string(item.Key), ownkeys.StandbyPrefix) {
 			continue
 		}
 		if a := item.Attributes; a.Expires.IsZero() || time.Until(a.Expires) > 2*time.Hour {

@@ -22,7 +22,7 @@ import (
 func TestClientsFollowASwitch(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	request := local.Request{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true}
+	request := local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true}
 	p, ctx := startStandbyPair(t, startInProcess(t, request), startInProcess(t, request)), t.Context()
 	p.source.fill(t, 500)
 	p.sync(t)

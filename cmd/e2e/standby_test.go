@@ -31,7 +31,7 @@ func TestStandby(t *testing.T) {
 	if duration == 0 {
 		t.Parallel()
 	}
-	request := local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16, Redis: true}
+	request := local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16, Redis: true}
 	source := startProcesses(t, request)
 	request.Partitions = 7
 	load := startRedisLoad(t, redisPace{writers: 50 * time.Millisecond, counters: 200 * time.Millisecond}, redisOf(t, source))
@@ -56,7 +56,7 @@ func TestStandby(t *testing.T) {
 	p.backup.kill(t)
 	load.stop()
 	require.NoError(t, p.follower.Signal(syscall.SIGSTOP))
-	promoted := decoded[standby.Promoted](t, p.standby.ok(t, "restore", p.target, "--promote", "-o", "json"))
+	promoted := decoded[standby.PromoteResult](t, p.standby.ok(t, "restore", p.target, "--promote", "-o", "json"))
 	t.Logf("the promotion has taken %s, and its moment is %s before the kill", rounded(time.Since(killed)), rounded(killed.Sub(promoted.Moment)))
 	require.True(t, promoted.Exact)
 	require.False(t, promoted.SourceReadOnly)
@@ -134,7 +134,7 @@ func (p *standbyPair) randomFault(t *testing.T, random *rand.Rand) {
 		require.NoError(t, syscall.Kill(side.Handle(member).Pid(), syscall.SIGSTOP))
 		letPass(t, pause)
 		require.NoError(t, syscall.Kill(side.Handle(member).Pid(), syscall.SIGCONT))
-	case kind == 5 && len(side.Topology().Of(local.Node)) == 3:
+	case kind == 5 && len(side.Topology().MembersWithRole(local.Node)) == 3:
 		t.Logf("a node joins the %s", name)
 		_, err := side.AddNode(filepath.Dir(members[0].Data), nil)
 		require.NoError(t, err)
@@ -159,7 +159,7 @@ func (l *redisLoad) readAt(t *testing.T, c *redis.Client) (stop func()) {
 	running, cancel := context.WithCancel(t.Context())
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		for backoff.Pause(running, 50*time.Millisecond) {
+		for backoff.Sleep(running, 50*time.Millisecond) {
 			for key, size := range map[string]int{kept + "hash/a": hashFields, kept + "hash/b": hashFields, kept + "lease": leaseElements} {
 				elements, err := c.HKeys(running, key).Result()
 				if size == leaseElements {

@@ -33,14 +33,14 @@ func TestHeadlinesAreTrue(t *testing.T) {
 	for nodes := 1; nodes <= 5; nodes++ {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
 			data := t.TempDir()
-			layout, err := local.NewTopology(local.Request{
+			layout, err := local.NewTopology(local.TopologySpec{
 				Dir: data, Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: storyPartitions, OutAfter: 3 * time.Second,
 			})
 			require.NoError(t, err)
 			require.NoError(t, layout.Save(data))
 			d := openDashboard(t, page, startDev(t, "--data", data))
 			for down := 1; down <= nodes; down++ {
-				d.dev.ok(t, "dev", local.OrderKill, "n"+strconv.Itoa(down))
+				d.dev.ok(t, "dev", local.ActionKill, "n"+strconv.Itoa(down))
 				d.awaitTrueStory(t, nodes, down, int(layout.Replicas))
 			}
 		})

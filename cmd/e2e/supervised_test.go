@@ -24,15 +24,15 @@ func startSupervised(t *testing.T) *changing {
 	kring, err := binary()
 	require.NoError(t, err)
 	c := &changing{}
-	c.fixture = start(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16}, func(dir string, layout *local.Topology) local.Runner {
+	c.fixture = start(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16}, func(dir string, layout *local.Topology) local.Runner {
 		c.dir = dir
 		return local.Processes{
 			Binary: kring, LogDir: filepath.Join(dir, "logs"),
-			Env: append(resources.Shares(len(layout.Members)), "KRING_STOP_WAIT=1h", "KRING_BOOTSTRAP_WAIT=24h", "KRING_MACHINE=host1"),
+			Env: append(resources.SharedMachineEnv(len(layout.Members)), "KRING_STOP_WAIT=1h", "KRING_BOOTSTRAP_WAIT=24h", "KRING_MACHINE=host1"),
 		}
 	})
 	t.Cleanup(func() { // if the nodes stopped one after the other, the second one would wait
-		for _, m := range c.Topology().Of(local.Node) {
+		for _, m := range c.Topology().MembersWithRole(local.Node) {
 			if c.Running(m.ID) {
 				require.NoError(t, c.Kill(m.ID))
 			}

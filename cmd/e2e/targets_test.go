@@ -24,7 +24,7 @@ func testTargets(t *testing.T, f *fixture) {
 	})
 	t.Run("client", func(t *testing.T) {
 		var seeds []string
-		for _, m := range f.Topology().Of(local.Coordinator) {
+		for _, m := range f.Topology().MembersWithRole(local.Coordinator) {
 			seeds = append(seeds, m.Listen)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), healthyWithin)

@@ -33,7 +33,7 @@ import (
 func TestTransactionsOverAnyKeys(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 2, Gateways: 1, Partitions: 64, Replicas: 1})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 2, Gateways: 1, Partitions: 64, Replicas: 1})
 	t.Run("command", func(t *testing.T) { testTransactionCommand(t, f) })
 	t.Run("update", func(t *testing.T) { testUpdateExample(t, f) })
 	t.Run("limits", func(t *testing.T) { testTransactionLimits(t, f) })
@@ -156,7 +156,7 @@ func testReleasedClientWaitsAtALock(t *testing.T, f *fixture) {
 	defer resume()
 
 	var messages bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, f.Topology().First(local.Coordinator).Listen, keys["n2"])
+	cmd := exec.CommandContext(ctx, program, f.Topology().FirstWithRole(local.Coordinator).Listen, keys["n2"])
 	cmd.Stderr = &messages
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)

@@ -37,15 +37,15 @@ func startReleased(t *testing.T, from release) *upgradable {
 	kring, err := binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
-	layout, err := local.NewTopology(local.Request{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
+	layout, err := local.NewTopology(local.TopologySpec{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
 	require.NoError(t, err)
 	u := &upgradable{logs: filepath.Join(dir, "logs"), old: map[string]bool{}}
 	for _, m := range layout.Members {
 		u.old[m.ID] = true
 	}
 	runner := local.Processes{
-		Binary: kring, LogDir: u.logs, Env: resources.Shares(len(layout.Members)),
-		Adapt: func(m local.Member, c *local.Command) {
+		Binary: kring, LogDir: u.logs, Env: resources.SharedMachineEnv(len(layout.Members)),
+		AdaptCommand: func(m local.Member, c *local.Command) {
 			u.mu.Lock()
 			defer u.mu.Unlock()
 			if u.old[m.ID] {
@@ -101,11 +101,11 @@ func TestMovesBetweenReleases(t *testing.T) {
 	released, dir := releasedBinary(t, newestRelease(t)), t.TempDir()
 	kring, err := binary()
 	require.NoError(t, err)
-	layout, err := local.NewTopology(local.Request{Coordinators: 1, Nodes: 5, Gateways: 1, Partitions: 64, Dir: dir})
+	layout, err := local.NewTopology(local.TopologySpec{Coordinators: 1, Nodes: 5, Gateways: 1, Partitions: 64, Dir: dir})
 	require.NoError(t, err)
 	f := startLaidOut(t, dir, layout, local.Processes{
-		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
-		Adapt: func(m local.Member, c *local.Command) {
+		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+		AdaptCommand: func(m local.Member, c *local.Command) {
 			if m.ID == "n1" || m.ID == "n4" {
 				c.Binary = released
 			}

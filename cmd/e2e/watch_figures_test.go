@@ -36,10 +36,10 @@ var watchTable = sheet.New("watch", "watchers", "result")
 func figureWatch(t *testing.T) {
 	kring, err := binary()
 	require.NoError(t, err)
-	f := start(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1}, func(dir string, layout *local.Topology) local.Runner {
+	f := start(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1}, func(dir string, layout *local.Topology) local.Runner {
 		return local.Processes{
-			Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
-			Adapt: func(m local.Member, c *local.Command) {
+			Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+			AdaptCommand: func(m local.Member, c *local.Command) {
 				if m.ID == "g1" {
 					c.Env = append(slices.Clone(c.Env), "GOMEMLIMIT=230MiB") // nine tenths, as in a container
 				}

@@ -22,7 +22,7 @@ import (
 func TestWatchKeys(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	t.Run("recipes", func(t *testing.T) { testRecipes(t, f) })
 	t.Run("renewals", func(t *testing.T) { testRenewals(t, f) })
 	t.Run("renewals of Redis", func(t *testing.T) { testRedisRenewals(t, f) })

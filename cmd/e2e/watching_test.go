@@ -40,7 +40,7 @@ type moveTally struct {
 func watchMoves(t *testing.T, f *fixture) *moveWatch {
 	t.Helper()
 	var addresses []string
-	for _, m := range f.Topology().Of(local.Coordinator) {
+	for _, m := range f.Topology().MembersWithRole(local.Coordinator) {
 		addresses = append(addresses, m.Listen)
 	}
 	logger := slog.New(slog.NewTextHandler(t.Output(), nil))

@@ -18,52 +18,52 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// completeWithin limits how long a shell waits for names from a gateway.
-const completeWithin = time.Second
+// completionTimeout limits how long a shell waits for names from a gateway.
+const completionTimeout = time.Second
 
 // Completions for files and directories. Where these are not used, shells offer no files.
 var (
-	files       = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault)
-	directories = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs)
-	yamlFiles   = cobra.FixedCompletions([]string{"yaml", "yml"}, cobra.ShellCompDirectiveFilterFileExt)
+	completeFiles       = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault)
+	completeDirectories = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs)
+	completeYAMLFiles   = cobra.FixedCompletions([]string{"yaml", "yml"}, cobra.ShellCompDirectiveFilterFileExt)
 )
 
 func oneOf(words ...string) cobra.CompletionFunc {
 	return cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
 }
 
-// flagValues complete the values of flags, by the flags' names.
-var flagValues = map[string]cobra.CompletionFunc{
-	config.FileFlag: yamlFiles, "data": directories, "dir": directories, "binaries": directories,
-	"json": files, "html": files, "csv": files, "hlog": files, "markdown": files, "acks": files,
+// flagCompletions complete the values of flags, by the flags' names.
+var flagCompletions = map[string]cobra.CompletionFunc{
+	config.FileFlag: completeYAMLFiles, "data": completeDirectories, "dir": completeDirectories, "binaries": completeDirectories,
+	"json": completeFiles, "html": completeFiles, "csv": completeFiles, "hlog": completeFiles, "markdown": completeFiles, "acks": completeFiles,
 	"output": oneOf(output.Table, output.JSON), "log-format": oneOf("text", "json"), "log-level": oneOf("debug", "info", "warn", "error"),
 	"guard": oneOf("on", "off"), "target": oneOf(lab.Targets()...), "workload": oneOf(lab.Workloads()...),
-	"encrypt-to": files, "decrypt-with": files, "s3-addressing": oneOf("auto", "path", "virtual"), "s3-sse": oneOf("AES256", "aws:kms"),
-	"node": nodeNames(-1), "accept-missing": nodeNames(-1),
+	"encrypt-to": completeFiles, "decrypt-with": completeFiles, "s3-addressing": oneOf("auto", "path", "virtual"), "s3-sse": oneOf("AES256", "aws:kms"),
+	"node": completeNodeNames(-1), "accept-missing": completeNodeNames(-1),
 }
 
-// argumentValues complete the arguments of commands, by the commands' paths.
-var argumentValues = map[string]cobra.CompletionFunc{
-	"kring drain": nodeNames(-1), "kring undrain": nodeNames(1), "kring remove": nodeNames(-1), "kring replace": nodeNames(2),
-	"kring weight": nodeNames(1), "kring zone": nodeNames(1), "kring coordinator accept-missing": nodeNames(-1),
-	"kring coordinator remove": coordinatorNames, "kring coordinator replace": coordinatorNames,
-	"kring dev kill": devNames, "kring dev start": devNames,
-	"kring coordinator backup": files, "kring coordinator restore": files, "kring bench report": files, "kring bench diff": files,
-	"kring recover salvage": directories,
+// argumentCompletions complete the arguments of commands, by the commands' paths.
+var argumentCompletions = map[string]cobra.CompletionFunc{
+	"kring drain": completeNodeNames(-1), "kring undrain": completeNodeNames(1), "kring remove": completeNodeNames(-1), "kring replace": completeNodeNames(2),
+	"kring weight": completeNodeNames(1), "kring zone": completeNodeNames(1), "kring coordinator accept-missing": completeNodeNames(-1),
+	"kring coordinator remove": completeCoordinatorNames, "kring coordinator replace": completeCoordinatorNames,
+	"kring dev kill": completeDevMembers, "kring dev start": completeDevMembers,
+	"kring coordinator backup": completeFiles, "kring coordinator restore": completeFiles, "kring bench report": completeFiles, "kring bench diff": completeFiles,
+	"kring recover salvage": completeDirectories,
 	"kring bench scenario":  cobra.FixedCompletions(lab.Scenarios(), cobra.ShellCompDirectiveDefault),
 }
 
-// complete registers the completions for the flags and arguments of cmd and its subcommands.
-func complete(cmd *cobra.Command) {
+// registerCompletions registers the completions for the flags and arguments of cmd and its subcommands.
+func registerCompletions(cmd *cobra.Command) {
 	if !cmd.HasParent() {
 		cmd.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	}
-	if values, ok := argumentValues[cmd.CommandPath()]; ok {
+	if values, ok := argumentCompletions[cmd.CommandPath()]; ok {
 		cmd.ValidArgsFunction = values
 	}
 	for _, flags := range []*pflag.FlagSet{cmd.Flags(), cmd.PersistentFlags()} {
 		flags.VisitAll(func(f *pflag.Flag) {
-			values, ok := flagValues[f.Name]
+			values, ok := flagCompletions[f.Name]
 			if _, done := cmd.GetFlagCompletionFunc(f.Name); !ok || done {
 				return
 			}
@@ -76,17 +76,17 @@ func complete(cmd *cobra.Command) {
 		})
 	}
 	for _, sub := range cmd.Commands() {
-		complete(sub)
+		registerCompletions(sub)
 	}
 }
 
-// nodeNames completes that many arguments with the names of the cluster's nodes; -1: all arguments.
-func nodeNames(arguments int) cobra.CompletionFunc {
+// completeNodeNames completes that many arguments with the names of the cluster's nodes; -1: all arguments.
+func completeNodeNames(arguments int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if arguments >= 0 && len(args) >= arguments {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		members := membersFor(cmd)
+		members := fetchMembers(cmd)
 		names := make([]string, 0, len(members.Nodes))
 		for i := range members.Nodes {
 			names = append(names, members.Nodes[i].Node)
@@ -95,11 +95,11 @@ func nodeNames(arguments int) cobra.CompletionFunc {
 	}
 }
 
-func coordinatorNames(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+func completeCoordinatorNames(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	members := membersFor(cmd)
+	members := fetchMembers(cmd)
 	names := make([]string, 0, len(members.Coordinators))
 	for _, c := range members.Coordinators {
 		names = append(names, c.ID)
@@ -107,13 +107,13 @@ func coordinatorNames(cmd *cobra.Command, args []string, _ string) ([]string, co
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// membersFor requests the members from the gateway in --addr, KRING_ADDR or the file. Without an answer, it has none.
-func membersFor(cmd *cobra.Command) *api.Members {
+// fetchMembers requests the members from the gateway in --addr, KRING_ADDR or the file. Without an answer, it has none.
+func fetchMembers(cmd *cobra.Command) *api.Members {
 	addresses := []string{cli.DefaultAddr}
 	if err := config.Apply(cmd, os.LookupEnv); err == nil {
 		if given, err := cmd.Flags().GetStringSlice("addr"); err == nil {
 			addresses = given
-		} else if text := os.Getenv(config.Environment("addr")); text != "" { // cmd has no flag --addr
+		} else if text := os.Getenv(config.EnvVarName("addr")); text != "" { // cmd has no flag --addr
 			addresses = strings.Split(text, ",")
 		}
 	}
@@ -122,7 +122,7 @@ func membersFor(cmd *cobra.Command) *api.Members {
 		return &api.Members{}
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), completeWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
@@ -131,8 +131,8 @@ func membersFor(cmd *cobra.Command) *api.Members {
 	return members
 }
 
-// devNames completes with the members of the cluster on which kring dev kill and start would act.
-func devNames(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+// completeDevMembers completes with the members of the cluster on which kring dev kill and start would act.
+func completeDevMembers(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	data, err := cmd.Flags().GetString("data")
 	if err != nil || len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp

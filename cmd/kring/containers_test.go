@@ -102,7 +102,7 @@ func TestCronJobOfDeploy(t *testing.T) {
 	require.NoError(t, cmd.ParseFlags(flags))
 	for _, name := range []string{"backup-target", "addr", "ca"} {
 		require.NotNil(t, cmd.Flags().Lookup(name), name)
-		require.Contains(t, string(text), config.Environment(name))
+		require.Contains(t, string(text), config.EnvVarName(name))
 	}
 }
 

@@ -47,19 +47,19 @@ func newCoordinator() *cobra.Command {
 		Short:   "Run a coordinator",
 		Long:    coordinatorHelp,
 		Example: coordinatorExamples,
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := needData(config.Data, "/var/lib/kring/c1"); err != nil {
+			if err := ensureDataDir(config.Data, "/var/lib/kring/c1"); err != nil {
 				return err
 			}
-			common, err := flags.common(cmd, identity.Coordinator, func() (string, error) {
+			common, err := flags.commonConfig(cmd, identity.Coordinator, func() (string, error) {
 				id, _, err := coordinator.ReadIdentity(config.Data)
 				return id, err
 			})
 			if err != nil {
 				return err
 			}
-			config.Common, config.Release = common, versionName()
+			config.CommonConfig, config.Release = common, versionName()
 			if config.BootstrapToken, err = readBootstrapToken(tokenFile, common.Security); err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ func newCoordinator() *cobra.Command {
 	flags.register(cmd, coordinatorGossip)
 	f, defaults := cmd.Flags(), coordinator.DefaultConfig()
 	f.StringVar(&config.Data, "data", "", "directory for the cluster's metadata")
-	settings.DataDirectory(f, "data", datadir.Coordinator)
+	settings.MarkDataDirectory(f, "data", datadir.Coordinator)
 	f.StringVar(&config.Listen, "listen", cli.CoordinatorListen, "IP:PORT for gRPC, from nodes and gateways")
 	f.StringVar(&config.AdvertiseListen, "advertise-listen", "", "IP:PORT or NAME:PORT at which others reach --listen, if different")
 	f.StringVar(&config.Raft, "raft", cli.CoordinatorRaft, "IP:PORT for raft, from other coordinators")

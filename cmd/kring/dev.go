@@ -51,8 +51,8 @@ const devExamples = `  kring dev --demo
 
 // How long kring dev waits for the cluster before it prints what is missing, and how often it repeats that.
 const (
-	readyWithin = 5 * time.Second
-	reminder    = 30 * time.Second
+	firstReminderDelay = 5 * time.Second
+	reminderInterval   = 30 * time.Second
 )
 
 // devFlags are the flags of kring dev.
@@ -62,7 +62,7 @@ type devFlags struct {
 	data, http                    string
 	processes, secure, insecure   bool
 	demo                          bool
-	gateway                       member.HTTP  // only the settings of requestFlags
+	gateway                       member.HTTP  // only the settings of registerRequestFlags
 	redis                         member.Redis // of the first gateway
 	log                           logFlags
 	audit                         auditFlag
@@ -75,7 +75,7 @@ func newDev() *cobra.Command {
 		Short:   "Run a whole cluster on this machine",
 		Long:    devHelp,
 		Example: devExamples,
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runDev(cmd, &flags) },
 	}
 	f := cmd.Flags()
@@ -89,14 +89,14 @@ func newDev() *cobra.Command {
 	f.BoolVar(&flags.processes, "processes", false, "run each member as a process of its own")
 	f.BoolVar(&flags.secure, "secure", false, "encrypt all connections, and require tokens")
 	f.BoolVar(&flags.demo, "demo", false, "start with sample traffic, and with --processes")
-	requestFlags(f, &flags.gateway)
-	redisFlags(f, &flags.redis)
+	registerRequestFlags(f, &flags.gateway)
+	registerRedisFlags(f, &flags.redis)
 	flags.audit.register(f)
 	flags.log.register(cmd, "error")
-	cmd.AddCommand(newDevAdd(), newDevOrder(local.OrderKill, "killed", "Kill a member as a crash would", devKillHelp),
-		newDevOrder(local.OrderStart, "started", "Start a member that was killed", devStartHelp),
-		newDevOrder(local.OrderSlow, "made slow", "Make a node slow", devSlowHelp),
-		newDevOrder(local.OrderHeal, "healed", "End the slowness of a node", devHealHelp))
+	cmd.AddCommand(newDevAdd(), newDevMemberCommand(local.ActionKill, "killed", "Kill a member as a crash would", devKillHelp),
+		newDevMemberCommand(local.ActionStart, "started", "Start a member that was killed", devStartHelp),
+		newDevMemberCommand(local.ActionSlow, "made slow", "Make a node slow", devSlowHelp),
+		newDevMemberCommand(local.ActionHeal, "healed", "End the slowness of a node", devHealHelp))
 	return cmd
 }
 
@@ -105,17 +105,17 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := flags.settle(cmd); err != nil {
+	if err := flags.checkAndApplyDefaults(cmd); err != nil {
 		return err
 	}
 	began := time.Now()
 	cmd.SetOut(logging.NewWriter(cmd.OutOrStdout(), nil)) // a paused terminal does not stop the cluster
 	defer cli.CloseOutput(cmd.OutOrStdout())
-	limit := stopLimit
+	limit := stopTimeout
 	if flags.processes {
 		limit *= 2 // the processes stop role by role, and those that hang are killed
 	}
-	ctx, stop := service.StopWithin(cmd.Context(), limit)
+	ctx, stop := service.SignalContextWithGrace(cmd.Context(), limit)
 	defer stop()
 	dir, temporary, err := devDir(flags.data)
 	if err != nil {
@@ -134,31 +134,31 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	if err := checkHTTP(t, flags.insecure); err != nil {
 		return err
 	}
-	if err := placeRedis(t, flags, t.Identities != "" || flags.secure && created); err != nil {
+	if err := assignRedisPorts(t, flags, t.Identities != "" || flags.secure && created); err != nil {
 		return err
 	}
 	if flags.secure && created {
-		if err := secure(t, dir); err != nil {
+		if err := secureTopology(t, dir); err != nil {
 			return err
 		}
 	}
 	if err := t.Save(dir); err != nil {
 		return err
 	}
-	d := &dev{
-		cmd: cmd, flags: flags, dir: dir, temporary: temporary, began: began, isReady: make(chan struct{}),
+	d := &devSession{
+		cmd: cmd, flags: flags, dir: dir, temporary: temporary, startTime: began, readyCh: make(chan struct{}),
 		cluster: local.New(t, devRunner(cmd, flags, dir, t, logger)),
 	}
 	return d.run(ctx, logger)
 }
 
-// settle checks the flags, and applies what one implies for another.
-func (f *devFlags) settle(cmd *cobra.Command) error {
+// checkAndApplyDefaults checks the flags, and applies what one implies for another.
+func (f *devFlags) checkAndApplyDefaults(cmd *cobra.Command) error {
 	if err := service.CheckAddress(f.http, f.insecure); err != nil {
 		return exit.With(exit.Usage, fmt.Errorf("--http: %w", err))
 	}
-	if size := f.gateway.MaxValueBytes; size < 1 || size > largestValue {
-		return exit.Usagef("--max-value-bytes is %d: use 1 to %dM", size, largestValue>>20)
+	if size := f.gateway.MaxValueBytes; size < 1 || size > maxValueBytes {
+		return exit.Usagef("--max-value-bytes is %d: use 1 to %dM", size, maxValueBytes>>20)
 	}
 	if f.demo && !cmd.Flags().Changed("processes") {
 		f.processes = true
@@ -166,12 +166,12 @@ func (f *devFlags) settle(cmd *cobra.Command) error {
 	return nil
 }
 
-const largestValue = client.MaxValueBytes
+const maxValueBytes = client.MaxValueBytes
 
 // checkHTTP checks that the first gateway's address, which users know, is free before any member starts. It replaces
 // port 0 with a free port.
 func checkHTTP(t *local.Topology, insecure bool) error {
-	gateway := t.First(local.Gateway)
+	gateway := t.FirstWithRole(local.Gateway)
 	l, err := service.Listen(gateway.HTTP, insecure)
 	if err != nil {
 		return fmt.Errorf("gateway %s: %w; choose another address with --http, port 0 for a free one", gateway.ID, err)
@@ -199,7 +199,7 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 		return nil, false, err
 	}
 	if t == nil {
-		t, err = local.NewTopology(local.Request{
+		t, err = local.NewTopology(local.TopologySpec{
 			Dir: dir, Coordinators: flags.coordinators, Nodes: flags.nodes, Gateways: flags.gateways, HTTP: flags.http,
 			Partitions: flags.partitions,
 		})
@@ -211,7 +211,7 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 	for flag, role := range map[string]local.Role{
 		"coordinators": local.Coordinator, "nodes": local.Node, "gateways": local.Gateway,
 	} {
-		have := len(t.Of(role))
+		have := len(t.MembersWithRole(role))
 		asked, err := cmd.Flags().GetInt(flag)
 		if err != nil {
 			return nil, false, err
@@ -221,23 +221,23 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 		}
 	}
 	if cmd.Flags().Changed("http") {
-		t.First(local.Gateway).HTTP = flags.http
+		t.FirstWithRole(local.Gateway).HTTP = flags.http
 	}
 	return t, false, nil
 }
 
 func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topology, logger *slog.Logger) local.Runner {
 	gateways := flags.gateway
-	if socket, err := local.DevSocket(os.Getpid()); err == nil { // takeOrders reports the error
+	if socket, err := local.DevSocket(os.Getpid()); err == nil { // startControlServer reports the error
 		gateways.DevSocket = socket
 	}
 	if !flags.processes {
 		if os.Getenv("GOMAXPROCS") == "" {
-			runtime.GOMAXPROCS(resources.Threads(len(t.Of(local.Node))))
+			runtime.GOMAXPROCS(resources.MaxProcsFor(len(t.MembersWithRole(local.Node))))
 		}
 		resources.TuneGC(0)
 		return local.InProcess{
-			Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: resources.Memory(), Gateways: gateways,
+			Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: resources.MemoryLimit(), Gateways: gateways,
 			AuditWrites: flags.audit.prefixes(),
 		}
 	}
@@ -246,8 +246,8 @@ func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topolog
 		binary = os.Args[0]
 	}
 	return local.Processes{
-		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members)),
-		Adapt: func(m local.Member, c *local.Command) {
+		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(t.Members)),
+		AdaptCommand: func(m local.Member, c *local.Command) {
 			if m.Role == local.Gateway {
 				c.Args = append(c.Args, requestArgs(&gateways)...)
 			}
@@ -258,15 +258,15 @@ func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topolog
 	}
 }
 
-// dev is a running `kring dev`.
-type dev struct {
+// devSession is a running `kring dev`.
+type devSession struct {
 	cmd       *cobra.Command
 	flags     *devFlags
 	dir       string
 	temporary bool
-	began     time.Time
+	startTime time.Time
 	cluster   *local.Cluster
-	isReady   chan struct{} // closed when the cluster has been healthy once
+	readyCh   chan struct{} // closed when the cluster has been healthy once
 
 	mu       sync.Mutex
 	traffic  *sample.Traffic // nil: it has never run
@@ -275,10 +275,10 @@ type dev struct {
 }
 
 // run starts all members, watches them until ctx ends, and stops them.
-func (d *dev) run(ctx context.Context, logger *slog.Logger) (err error) {
-	publish, endControl := d.takeOrders(logger)
+func (d *devSession) run(ctx context.Context, logger *slog.Logger) (err error) {
+	publish, endControl := d.startControlServer(logger)
 	defer func() { err = errors.Join(err, endControl()) }()
-	d.announce()
+	d.printTopology()
 	if err := d.cluster.StartAll(); err != nil {
 		return err
 	}
@@ -286,50 +286,50 @@ func (d *dev) run(ctx context.Context, logger *slog.Logger) (err error) {
 	defer d.endTraffic()
 	publish()
 	waiting, cancel := context.WithCancel(ctx)
-	told := make(chan struct{})
-	go func() { defer close(told); d.tellReady(waiting) }()
-	defer func() { cancel(); <-told }()
-	return d.watch(ctx, publish)
+	reported := make(chan struct{})
+	go func() { defer close(reported); d.announceWhenReady(waiting) }()
+	defer func() { cancel(); <-reported }()
+	return d.watchMembers(ctx, publish)
 }
 
-// tellReady waits without a limit until the cluster is ready, and prints that. Until then, it prints what is missing.
-func (d *dev) tellReady(ctx context.Context) {
+// announceWhenReady waits without a limit until the cluster is ready, and prints that. Until then, it prints what is missing.
+func (d *devSession) announceWhenReady(ctx context.Context) {
 	if err := d.authorize(ctx); err != nil && ctx.Err() == nil {
 		d.printf("The first token could not be created: %v\n", err)
 	}
-	for patience := readyWithin; ctx.Err() == nil; patience = reminder {
-		if d.readyWithin(ctx, patience) {
-			close(d.isReady)
+	for timeout := firstReminderDelay; ctx.Err() == nil; timeout = reminderInterval {
+		if d.awaitReady(ctx, timeout) {
+			close(d.readyCh)
 			if d.flags.demo {
 				if err := d.Traffic(true); err != nil {
 					d.printf("The sample traffic does not start: %v\n", err)
 				}
 			}
-			d.ready()
+			d.printReady()
 			return
 		}
 	}
 }
 
-// readyWithin reports whether the cluster becomes ready within patience. If not, it prints why and returns only after
+// awaitReady reports whether the cluster becomes ready within patience. If not, it prints why and returns only after
 // all of that time.
-func (d *dev) readyWithin(parent context.Context, patience time.Duration) bool {
-	ctx, cancel := context.WithTimeout(parent, patience)
+func (d *devSession) awaitReady(parent context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
 	err := d.cluster.WaitHealthy(ctx)
 	if err == nil {
 		return true
 	}
 	if parent.Err() == nil {
-		d.printf("Not ready after %.0f s, still waiting: %s\n", time.Since(d.began).Seconds(), strings.ReplaceAll(err.Error(), "\n", "; "))
+		d.printf("Not ready after %.0f s, still waiting: %s\n", time.Since(d.startTime).Seconds(), strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
 	<-ctx.Done() // WaitHealthy returns early if a member ends
 	return false
 }
 
-// takeOrders accepts orders from the dashboard and from commands until the caller calls end. After a change of the members
+// startControlServer accepts orders from the dashboard and from commands until the caller calls end. After a change of the members
 // that no order has made, the caller calls publish.
-func (d *dev) takeOrders(logger *slog.Logger) (publish func(), end func() error) {
+func (d *devSession) startControlServer(logger *slog.Logger) (publish func(), end func() error) {
 	server, err := local.NewDevServer(local.DevState{
 		Pid: os.Getpid(), Data: d.dir, Address: d.address(), Processes: d.flags.processes,
 	}, d)
@@ -338,7 +338,7 @@ func (d *dev) takeOrders(logger *slog.Logger) (publish func(), end func() error)
 		return func() {}, func() error { return nil }
 	}
 	publish = func() {
-		if err := server.Publish(); err != nil {
+		if err := server.SaveState(); err != nil {
 			logger.Error("the state file of kring dev is out of date", "error", err)
 		}
 	}
@@ -351,12 +351,12 @@ func (d *dev) takeOrders(logger *slog.Logger) (publish func(), end func() error)
 	}
 }
 
-// watch prints which members have ended, until ctx ends. If all members run in this process, it returns an error when
+// watchMembers prints which members have ended, until ctx ends. If all members run in this process, it returns an error when
 // one fails. Members that are processes can be started again.
-func (d *dev) watch(ctx context.Context, publish func()) error {
+func (d *devSession) watchMembers(ctx context.Context, publish func()) error {
 	ticker := time.NewTicker(200 * time.Millisecond)
 	defer ticker.Stop()
-	told := make(map[string]local.Handle)
+	reported := make(map[string]local.Handle)
 	for {
 		select {
 		case <-ctx.Done():
@@ -366,11 +366,11 @@ func (d *dev) watch(ctx context.Context, publish func()) error {
 		}
 		for _, m := range d.cluster.Topology().Members {
 			h := d.cluster.Handle(m.ID)
-			if h == nil || told[m.ID] == h || d.cluster.Running(m.ID) {
+			if h == nil || reported[m.ID] == h || d.cluster.Running(m.ID) {
 				continue
 			}
-			told[m.ID] = h
-			if err := d.ended(ctx, &m, h.Err()); err != nil {
+			reported[m.ID] = h
+			if err := d.handleMemberExit(ctx, &m, h.Err()); err != nil {
 				return err
 			}
 			publish()
@@ -378,8 +378,8 @@ func (d *dev) watch(ctx context.Context, publish func()) error {
 	}
 }
 
-// ended prints that a member has ended. failure is nil if it was killed. A node that the cluster has removed ends automatically.
-func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
+// handleMemberExit prints that a member has ended. failure is nil if it was killed. A node that the cluster has removed ends automatically.
+func (d *devSession) handleMemberExit(ctx context.Context, m *local.Member, failure error) error {
 	switch {
 	case failure == nil:
 		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, cli.ProgramName(), m.ID)

@@ -11,23 +11,23 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// placeRedis gives the first gateway the Redis ports of the flags. The ports of an earlier run do not stay open. secure
+// assignRedisPorts gives the first gateway the Redis ports of the flags. The ports of an earlier run do not stay open. secure
 // says whether the cluster has identities.
-func placeRedis(t *local.Topology, flags *devFlags, secure bool) error {
-	if flags.redis.Secure != "" && !secure {
+func assignRedisPorts(t *local.Topology, flags *devFlags, secure bool) error {
+	if flags.redis.ListenTLS != "" && !secure {
 		return exit.Usagef("--redis-tls needs the certificates of a cluster that was created with --secure")
 	}
-	gateway := t.First(local.Gateway)
+	gateway := t.FirstWithRole(local.Gateway)
 	var plainErr, secureErr error
-	gateway.Redis, plainErr = freeAddress("--redis", flags.redis.Listen, flags.insecure)
-	gateway.RedisTLS, secureErr = freeAddress("--redis-tls", flags.redis.Secure, true)
+	gateway.Redis, plainErr = resolveFreeAddress("--redis", flags.redis.Listen, flags.insecure)
+	gateway.RedisTLS, secureErr = resolveFreeAddress("--redis-tls", flags.redis.ListenTLS, true)
 	t.RedisFlush, t.RedisKeyOrder = flags.redis.AllowFlush, flags.redis.KeyOrder
 	return errors.Join(plainErr, secureErr)
 }
 
-// freeAddress checks that the address of a flag is allowed and free. It replaces port 0 with a free port. An empty address
+// resolveFreeAddress checks that the address of a flag is allowed and free. It replaces port 0 with a free port. An empty address
 // stays empty.
-func freeAddress(flag, address string, mayExpose bool) (string, error) {
+func resolveFreeAddress(flag, address string, mayExpose bool) (string, error) {
 	if address == "" {
 		return "", nil
 	}
@@ -45,7 +45,7 @@ func freeAddress(flag, address string, mayExpose bool) (string, error) {
 func redisLines(t *local.Topology) string {
 	var lines strings.Builder
 	line := func(address, options string) {
-		host, port, err := net.SplitHostPort(reachable(address))
+		host, port, err := net.SplitHostPort(localDialAddress(address))
 		if err != nil {
 			return // the gateway has no such port
 		}
@@ -55,7 +55,7 @@ func redisLines(t *local.Topology) string {
 		}
 		fmt.Fprintf(&lines, "redis-cli -h %s -p %s%s\n", host, port, options)
 	}
-	gateway := t.First(local.Gateway)
+	gateway := t.FirstWithRole(local.Gateway)
 	line(gateway.Redis, "")
 	line(gateway.RedisTLS, ` --tls --cacert "$KRING_CA"`)
 	return lines.String()

@@ -24,26 +24,26 @@ const tokenFile = "token"
 
 const devIdentityDays = 3650
 
-// secure gives a new cluster identities, and its first gateway an address for HTTPS.
-func secure(t *local.Topology, dir string) error {
-	a, err := identity.NewAuthority(local.Name, devIdentityDays*24*time.Hour)
+// secureTopology gives a new cluster identities, and its first gateway an address for HTTPS.
+func secureTopology(t *local.Topology, dir string) error {
+	a, err := identity.NewAuthority(local.ClusterName, devIdentityDays*24*time.Hour)
 	if err != nil {
 		return err
 	}
 	t.Identities = filepath.Join(dir, "identities")
-	if err := identity.Write(t.Identities, a.Identities(), a.Clients()); err != nil {
+	if err := identity.Write(t.Identities, a.Identities(), a.ClientCAs()); err != nil {
 		return err
 	}
 	l, err := service.Listen("127.0.0.1:0", false)
 	if err != nil {
 		return err
 	}
-	t.First(local.Gateway).HTTPS = l.Addr().String()
+	t.FirstWithRole(local.Gateway).HTTPS = l.Addr().String()
 	return l.Close()
 }
 
 // authorize makes this process an administrator of a secure cluster. At the first start, it creates the token.
-func (d *dev) authorize(ctx context.Context) error {
+func (d *devSession) authorize(ctx context.Context) error {
 	t := d.cluster.Topology()
 	if t.Identities == "" {
 		return nil
@@ -51,7 +51,7 @@ func (d *dev) authorize(ctx context.Context) error {
 	path := filepath.Join(d.dir, tokenFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		text, err = d.firstToken(ctx, path)
+		text, err = d.createFirstToken(ctx, path)
 	}
 	if err != nil {
 		return err
@@ -59,13 +59,13 @@ func (d *dev) authorize(ctx context.Context) error {
 	return errors.Join(os.Setenv(rest.TokenVariable, strings.TrimSpace(string(text))), os.Setenv("KRING_CA", filepath.Join(t.Identities, "ca.pem")))
 }
 
-func (d *dev) firstToken(ctx context.Context, path string) (text []byte, err error) {
+func (d *devSession) createFirstToken(ctx context.Context, path string) (text []byte, err error) {
 	t := d.cluster.Topology()
 	options, err := identity.AdminOptions(filepath.Join(t.Identities, "admin.pem"), identity.Coordinator)
 	if err != nil {
 		return nil, err
 	}
-	c, err := coordinators.Open([]string{t.First(local.Coordinator).Listen}, options...)
+	c, err := coordinators.Open([]string{t.FirstWithRole(local.Coordinator).Listen}, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ import (
 func keptCluster(t *testing.T, http string) string {
 	t.Helper()
 	dir := t.TempDir()
-	layout, err := local.NewTopology(local.Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1, HTTP: http})
+	layout, err := local.NewTopology(local.TopologySpec{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1, HTTP: http})
 	require.NoError(t, err)
 	require.NoError(t, layout.Save(dir))
 	return dir
@@ -63,8 +63,8 @@ func TestDevNeedsOnlyTheAddressThatItUses(t *testing.T) {
 				return
 			}
 			require.NoError(t, err)
-			require.NotEqual(t, busy, layout.First(local.Gateway).HTTP)
-			require.NotEqual(t, "127.0.0.1:0", layout.First(local.Gateway).HTTP, "a free port was chosen")
+			require.NotEqual(t, busy, layout.FirstWithRole(local.Gateway).HTTP)
+			require.NotEqual(t, "127.0.0.1:0", layout.FirstWithRole(local.Gateway).HTTP, "a free port was chosen")
 		})
 	}
 }
@@ -78,7 +78,7 @@ func TestDevServesOtherMachinesOnlyIfAllowed(t *testing.T) {
 	require.Equal(t, exit.Failed, code)
 	require.Contains(t, errs, "choose another address with --http")
 
-	require.Equal(t, "127.0.0.1:8080", reachable("0.0.0.0:8080"))
-	require.Equal(t, "127.0.0.1:8080", reachable("[::]:8080"))
-	require.Equal(t, "10.0.0.1:8080", reachable("10.0.0.1:8080"))
+	require.Equal(t, "127.0.0.1:8080", localDialAddress("0.0.0.0:8080"))
+	require.Equal(t, "127.0.0.1:8080", localDialAddress("[::]:8080"))
+	require.Equal(t, "10.0.0.1:8080", localDialAddress("10.0.0.1:8080"))
 }

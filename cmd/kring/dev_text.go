@@ -15,17 +15,17 @@ import (
 )
 
 // printf prints to standard output. It ignores errors, so that the cluster keeps running when the terminal is gone.
-func (d *dev) printf(format string, args ...any) {
+func (d *devSession) printf(format string, args ...any) {
 	fmt.Fprintf(d.cmd.OutOrStdout(), format, args...)
 }
 
 // address returns the URL of the first gateway on this machine.
-func (d *dev) address() string {
-	return "http://" + reachable(d.cluster.Topology().Of(local.Gateway)[0].HTTP)
+func (d *devSession) address() string {
+	return "http://" + localDialAddress(d.cluster.Topology().MembersWithRole(local.Gateway)[0].HTTP)
 }
 
-// reachable returns the address at which this machine reaches a listener, which may listen on every interface.
-func reachable(listener string) string {
+// localDialAddress returns the address at which this machine reaches a listener, which may listen on every interface.
+func localDialAddress(listener string) string {
 	a, err := netip.ParseAddrPort(listener)
 	if err != nil || !a.Addr().Unmap().IsUnspecified() {
 		return listener
@@ -33,8 +33,8 @@ func reachable(listener string) string {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), a.Port()).String()
 }
 
-// announce prints which members will run, and where.
-func (d *dev) announce() {
+// printTopology prints which members will run, and where.
+func (d *devSession) printTopology() {
 	t := d.cluster.Topology()
 	how := "in this process"
 	if d.flags.processes {
@@ -45,7 +45,7 @@ func (d *dev) announce() {
 		d.printf("It asks for the token in %s.\n", output.Printable(filepath.Join(d.dir, tokenFile)))
 	}
 	d.printf("\n")
-	amount := func(role local.Role) string { return wording.Plural(len(t.Of(role)), string(role)) }
+	amount := func(role local.Role) string { return wording.Plural(len(t.MembersWithRole(role)), string(role)) }
 	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(local.Coordinator),
 		amount(local.Node), amount(local.Gateway), how)
 	for _, m := range t.Members {
@@ -66,15 +66,15 @@ func (d *dev) announce() {
 	}
 }
 
-// ready prints that the cluster is ready, and which commands to try.
-func (d *dev) ready() {
+// printReady prints that the cluster is ready, and which commands to try.
+func (d *devSession) printReady() {
 	t := d.cluster.Topology()
 	copies := fmt.Sprintf("%d copies of each", t.Replicas)
 	if t.Replicas == 1 {
 		copies = "one copy of each"
 	}
-	d.printf("Ready after %.1f s: %s, %s.\n", time.Since(d.began).Seconds(), wording.Plural(t.Partitions, "partition"), copies)
-	k, addr, nodes := cli.ProgramName(), "", t.Of(local.Node)
+	d.printf("Ready after %.1f s: %s, %s.\n", time.Since(d.startTime).Seconds(), wording.Plural(t.Partitions, "partition"), copies)
+	k, addr, nodes := cli.ProgramName(), "", t.MembersWithRole(local.Node)
 	if d.address() != cli.DefaultAddr {
 		addr = " --addr " + d.address()
 	}
@@ -85,7 +85,7 @@ Every request needs a token. In another terminal, first:
   curl --cacert "$KRING_CA" -H "Authorization: Bearer $KRING_TOKEN" $KRING_ADDR/v1/kv/some/key
 %s
 Ctrl-C ends it.
-`, t.First(local.Gateway).HTTPS, wording.ShellWord(filepath.Join(t.Identities, "ca.pem")), wording.ShellWord(filepath.Join(d.dir, tokenFile)), redisLines(t))
+`, t.FirstWithRole(local.Gateway).HTTPS, wording.ShellWord(filepath.Join(t.Identities, "ca.pem")), wording.ShellWord(filepath.Join(d.dir, tokenFile)), redisLines(t))
 		return
 	}
 	d.printf(`

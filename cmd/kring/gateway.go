@@ -42,20 +42,20 @@ func newGateway() *cobra.Command {
 		Short:   "Run a gateway",
 		Long:    gatewayHelp,
 		Example: gatewayExamples,
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := zone.check(); err != nil {
 				return err
 			}
-			common, err := flags.common(cmd, identity.Gateway, func() (string, error) { return "", nil })
+			common, err := flags.commonConfig(cmd, identity.Gateway, func() (string, error) { return "", nil })
 			if err != nil {
 				return err
 			}
-			c := member.GatewayConfig{Common: common, HTTP: *http.config(), Metrics: metrics}
-			resources.TuneGC(resources.GatewayGC)
-			resources.Outside(c.OutsideHeap())
+			c := member.GatewayConfig{CommonConfig: common, HTTP: *http.config(), Metrics: metrics}
+			resources.TuneGC(resources.GatewayGCPercent)
+			resources.ReserveOffHeap(c.OffHeapBytes())
 			return runMember(cmd, &common, c.HTTP.ShutdownDelay, func() (*member.Member, error) {
-				c.HTTP.Zone = zone.find(cmd.Context(), common.Logger, zone.askKubernetes)
+				c.HTTP.Zone = zone.resolveZone(cmd.Context(), common.Logger, zone.fetchKubernetesZone)
 				return member.NewGateway(c)
 			})
 		},
@@ -87,11 +87,11 @@ func (f *httpFlags) register(cmd *cobra.Command, listen string) {
 		config.MayBeEmpty(flags, "http")
 	}
 	flags.StringVar(&f.Advertise, "advertise-http", "", "IP:PORT or NAME:PORT at which others reach --http, if different")
-	requestFlags(flags, &f.HTTP)
-	redisFlags(flags, &f.Redis)
+	registerRequestFlags(flags, &f.HTTP)
+	registerRedisFlags(flags, &f.Redis)
 	flags.StringVar(&f.DevSocket, devSocketFlag, "", "socket of the kring dev that starts this gateway")
 	flags.Lookup(devSocketFlag).Hidden = true
-	flags.StringVar(&f.Secure, "https", "", "IP:PORT for REST over HTTPS; empty: none")
+	flags.StringVar(&f.ListenTLS, "https", "", "IP:PORT for REST over HTTPS; empty: none")
 	flags.StringVar(&f.Certificate, "https-cert", "",
 		"PEM file with a certificate for --https, read again when it changes; empty: the gateway issues its own")
 	flags.StringVar(&f.Key, "https-key", "", "PEM file with the key of --https-cert, read again when it changes; empty: --https-cert has the key")
@@ -111,8 +111,8 @@ func (f *httpFlags) config() *member.HTTP {
 
 const devSocketFlag = "dev-socket"
 
-// requestFlags registers what clients may send. kring dev has these flags too.
-func requestFlags(flags *pflag.FlagSet, f *member.HTTP) {
+// registerRequestFlags registers what clients may send. kring dev has these flags too.
+func registerRequestFlags(flags *pflag.FlagSet, f *member.HTTP) {
 	flags.StringSliceVar(&f.AllowedHosts, "allow-host", nil,
 		"host names that clients may use, besides localhost, IP addresses and the name in --advertise-http; * for any")
 	flags.StringSliceVar(&f.AllowedOrigins, "allow-origin", nil,
@@ -120,11 +120,11 @@ func requestFlags(flags *pflag.FlagSet, f *member.HTTP) {
 	flags.StringSliceVar(&f.TrustedProxies, "trusted-proxy", nil,
 		"addresses or ranges of proxies, such as 10.0.0.0/8; behind them, X-Forwarded-For tells clients without a token apart")
 	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes,
-		fmt.Sprintf("largest value, at most %dM", largestValue>>20))
-	config.Sizes(flags, "max-value-bytes")
+		fmt.Sprintf("largest value, at most %dM", maxValueBytes>>20))
+	config.MarkSizeFlags(flags, "max-value-bytes")
 }
 
-// requestArgs returns the arguments with which kring dev passes requestFlags and its socket on to a gateway.
+// requestArgs returns the arguments with which kring dev passes registerRequestFlags and its socket on to a gateway.
 func requestArgs(f *member.HTTP) []string {
 	args := []string{"--max-value-bytes", strconv.FormatInt(f.MaxValueBytes, 10)}
 	for _, name := range f.AllowedHosts {

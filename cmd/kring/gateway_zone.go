@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// gatewayZoneWait is how long a gateway asks Kubernetes for its zone. It also serves without one.
-const gatewayZoneWait = 10 * time.Second
+// gatewayZoneTimeout is how long a gateway asks Kubernetes for its zone. It also serves without one.
+const gatewayZoneTimeout = 10 * time.Second
 
 // gatewayZoneFlags say which copies are near a gateway.
 type gatewayZoneFlags struct{ zoneFlags }
@@ -30,14 +30,14 @@ func (f *gatewayZoneFlags) check() error {
 	return f.zoneFlags.check()
 }
 
-// find returns the gateway's zone; empty: it has none.
-func (f *gatewayZoneFlags) find(ctx context.Context, logger *slog.Logger, ask func(context.Context) (string, error)) string {
+// resolveZone returns the gateway's zone; empty: it has none.
+func (f *gatewayZoneFlags) resolveZone(ctx context.Context, logger *slog.Logger, fetchZone func(context.Context) (string, error)) string {
 	if f.service == "" || f.zone != "" {
 		return f.zone
 	}
-	ctx, cancel := context.WithTimeout(ctx, gatewayZoneWait)
+	ctx, cancel := context.WithTimeout(ctx, gatewayZoneTimeout)
 	defer cancel()
-	zone, err := ask(ctx)
+	zone, err := fetchZone(ctx)
 	if err != nil {
 		logger.Error("Kubernetes does not name the zone, so all reads go to the primaries until this gateway restarts", "error", err)
 		return ""

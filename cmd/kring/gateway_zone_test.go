@@ -15,7 +15,7 @@ func TestZoneOfAGateway(t *testing.T) {
 	find := func(f zoneFlags, zone string, err error) string {
 		flags := gatewayZoneFlags{f}
 		require.NoError(t, flags.check())
-		return flags.find(t.Context(), slog.New(slog.NewTextHandler(&log, nil)), func(context.Context) (string, error) { return zone, err })
+		return flags.resolveZone(t.Context(), slog.New(slog.NewTextHandler(&log, nil)), func(context.Context) (string, error) { return zone, err })
 	}
 	require.Empty(t, find(zoneFlags{machine: "m"}, "asked", nil))
 	require.Equal(t, "given", find(zoneFlags{zone: "given", machine: "m", service: "s"}, "asked", nil))

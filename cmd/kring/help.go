@@ -8,11 +8,11 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-// fitHelp folds the help of cmd and its subcommands to helpWidth.
-func fitHelp(cmd *cobra.Command) {
-	cmd.Long = output.Fold(cmd.Long, output.Width)
+// wrapHelp folds the help of cmd and its subcommands to helpWidth.
+func wrapHelp(cmd *cobra.Command) {
+	cmd.Long = output.Wrap(cmd.Long, output.Width)
 	for _, sub := range cmd.Commands() {
-		fitHelp(sub)
+		wrapHelp(sub)
 	}
 }
 

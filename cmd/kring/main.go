@@ -18,7 +18,7 @@ import (
 )
 
 func main() {
-	service.End(cli.Execute(newRoot(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	service.Exit(cli.Execute(newRoot(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
 const rootHelp = `Kring is a distributed key-value store. The hash of a key selects its partition, and each partition has three copies
@@ -48,7 +48,7 @@ func newRoot() *cobra.Command {
 	cli.AddGroup(root, "use", "Use it:", append(keys.Commands(), lab.NewCommand())...)
 	cli.AddGroup(root, "look", "Inspect it:", append(inspect.Commands(), newProbe())...)
 	cli.AddGroup(root, "rule", "Operate it:", append(slices.Concat(operate.Commands(), backup.Commands()), recovery)...)
-	complete(root)
-	fitHelp(root)
+	registerCompletions(root)
+	wrapHelp(root)
 	return root
 }

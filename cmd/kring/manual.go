@@ -16,7 +16,7 @@ func newManual() *cobra.Command {
 		Short:   "Write the manual pages of all commands",
 		Example: "  kring manual /usr/local/share/man/man1",
 		Hidden:  true,
-		Args:    cli.Arguments(1, 1, "a directory"),
+		Args:    cli.RangeArgs(1, 1, "a directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil { //nolint:gosec // everyone reads manual pages
 				return err

@@ -74,12 +74,12 @@ func (f *memberFlags) stopWaitFlag(flags *pflag.FlagSet, until string) {
 	flags.DurationVar(&f.stopWait, "stop-wait", 0, "after SIGTERM, continue for at most this time until "+until+"; 0: stop at once")
 }
 
-// common returns the configuration that all members have. kept reads the ID that is in the data directory. Without --id,
+// commonConfig returns the configuration that all members have. kept reads the ID that is in the data directory. Without --id,
 // the member keeps that one, also if its machine has another name now.
-func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func() (string, error)) (member.Common, error) {
+func (f *memberFlags) commonConfig(cmd *cobra.Command, role identity.Role, kept func() (string, error)) (member.CommonConfig, error) {
 	logger, err := f.log.logger(cmd)
 	if err != nil {
-		return member.Common{}, err
+		return member.CommonConfig{}, err
 	}
 	if !cmd.Flags().Changed("id") {
 		id, err := kept()
@@ -90,18 +90,18 @@ func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func()
 		}
 	}
 	if f.id == "" {
-		return member.Common{}, exit.Usagef("no --id, and the host has no name: name this member")
+		return member.CommonConfig{}, exit.Usagef("no --id, and the host has no name: name this member")
 	}
 	if f.stopWait < 0 {
-		return member.Common{}, exit.Usagef("--stop-wait %s: must not be negative", f.stopWait)
+		return member.CommonConfig{}, exit.Usagef("--stop-wait %s: must not be negative", f.stopWait)
 	}
 	security, err := f.security(cmd, role, logger)
 	if err != nil {
-		return member.Common{}, err
+		return member.CommonConfig{}, err
 	}
-	return member.Common{
+	return member.CommonConfig{
 		Security: security, ID: f.id, ClusterName: f.cluster, Gossip: f.gossip, AdvertiseGossip: f.advertiseGossip, Join: f.join,
-		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: resources.Memory(), Logger: logger.With("member", f.id), Process: processOf(cmd),
+		Insecure: f.insecure, AllowRemoteProfiles: f.pprof, MemoryBytes: resources.MemoryLimit(), Logger: logger.With("member", f.id), Process: processOf(cmd),
 		StopWait: f.stopWait, AuditWrites: f.audit.prefixes(),
 	}, nil
 }
@@ -146,17 +146,17 @@ func (f *logFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
 	return logger, nil
 }
 
-// stopLimit is how long a member may take to stop. After that, its process ends, and others recover as after a crash.
-const stopLimit = 8 * time.Second
+// stopTimeout is how long a member may take to stop. After that, its process ends, and others recover as after a crash.
+const stopTimeout = 8 * time.Second
 
-// runMember opens a member and runs it until a signal. After its --stop-wait, the member may take delay longer than stopLimit
+// runMember opens a member and runs it until a signal. After its --stop-wait, the member may take delay longer than stopTimeout
 // to stop.
-func runMember(cmd *cobra.Command, common *member.Common, delay time.Duration, open func() (*member.Member, error)) error {
+func runMember(cmd *cobra.Command, common *member.CommonConfig, delay time.Duration, open func() (*member.Member, error)) error {
 	logger := common.Logger
-	ctx, stop := service.StopWithin(cmd.Context(), common.StopWait+stopLimit+delay)
+	ctx, stop := service.SignalContextWithGrace(cmd.Context(), common.StopWait+stopTimeout+delay)
 	defer stop()
 	// An opening may read for a long time, or hang. A signal abandons it, as a crash would.
-	m, err := cli.UntilDone(ctx, open)
+	m, err := cli.RunInterruptibly(ctx, open)
 	if errors.Is(err, exit.ErrInterrupted) {
 		logger.Info("stopped while opening")
 		return nil
@@ -169,32 +169,32 @@ func runMember(cmd *cobra.Command, common *member.Common, delay time.Duration, o
 	}
 	logger.Info("started", "version", versionName(), "grpc", m.GRPC(), "gossip", m.Gossip(), "http", m.HTTP(), "https", m.HTTPS(),
 		"redis", m.Redis(), "redis_tls", m.RedisTLS(), "metrics", m.Metrics(), "pid", os.Getpid())
-	if err := runUntilSpared(ctx, m, logger, stopLimit+delay); err != nil {
+	if err := runUntilSafeToStop(ctx, m, logger, stopTimeout+delay); err != nil {
 		return err
 	}
 	logger.Info("stopped")
 	return nil
 }
 
-// runUntilSpared runs a member until ctx has ended and the cluster can spare the member. If the stop then takes longer
+// runUntilSafeToStop runs a member until ctx has ended and the cluster can spare the member. If the stop then takes longer
 // than limit, the process ends.
-func runUntilSpared(ctx context.Context, m *member.Member, logger *slog.Logger, limit time.Duration) error {
+func runUntilSafeToStop(ctx context.Context, m *member.Member, logger *slog.Logger, limit time.Duration) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	alive, ended := context.WithCancel(context.WithoutCancel(ctx))
 	defer ended()
 	defer context.AfterFunc(ctx, func() {
 		logger.Info("stopping")
-		m.AwaitSpare(alive)
-		defer service.EndAfter(limit).Stop()
+		m.AwaitSafeToStop(alive)
+		defer service.ExitAfter(limit).Stop()
 		stop()
 		<-alive.Done()
 	})()
 	return m.Run(running)
 }
 
-// needData creates the data directory if it is missing. If dir is empty, it returns a usage error.
-func needData(dir, example string) error {
+// ensureDataDir creates the data directory if it is missing. If dir is empty, it returns a usage error.
+func ensureDataDir(dir, example string) error {
 	if dir == "" {
 		return exit.Usagef("no --data: say where to keep what must survive, such as --data %s", example)
 	}

@@ -27,7 +27,7 @@ func TestIDOfADirectory(t *testing.T) {
 			cmd := &cobra.Command{Use: "node"}
 			flags.register(cmd, nodeGossip)
 			require.NoError(t, cmd.ParseFlags(test.args))
-			common, err := flags.common(cmd, identity.Node, func() (string, error) { return test.kept, nil })
+			common, err := flags.commonConfig(cmd, identity.Node, func() (string, error) { return test.kept, nil })
 			require.NoError(t, err)
 			require.Equal(t, test.want, common.ID)
 		})

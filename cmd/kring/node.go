@@ -43,38 +43,38 @@ func newNode() *cobra.Command {
 		Short:   "Run a storage node",
 		Long:    nodeHelp,
 		Example: nodeExamples,
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := needData(config.Data, "/var/lib/kring/n1"); err != nil {
+			if err := ensureDataDir(config.Data, "/var/lib/kring/n1"); err != nil {
 				return err
 			}
 			if err := zone.check(); err != nil {
 				return err
 			}
-			common, err := flags.common(cmd, identity.Node, func() (string, error) {
+			common, err := flags.commonConfig(cmd, identity.Node, func() (string, error) {
 				kept, err := store.ReadIdentity(nil, config.Data)
 				return string(kept.Node), err
 			})
 			if err != nil {
 				return err
 			}
-			config.Common = common
-			if config.CheckEvery == 0 {
-				config.CheckEvery = -1
+			config.CommonConfig = common
+			if config.CheckInterval == 0 {
+				config.CheckInterval = -1
 			}
 			delay := time.Duration(0)
 			if http.Listen != "" {
 				config.HTTP, delay = http.config(), http.ShutdownDelay
-			} else if http.Redis.Listen != "" || http.Redis.Secure != "" {
+			} else if http.Redis.Listen != "" || http.Redis.ListenTLS != "" {
 				return exit.Usagef("--redis and --redis-tls need a gateway in this process: also give --http")
 			}
 			resources.TuneGC(0)
 			if config.CacheBytes, err = cacheBytes(cache); err != nil {
 				return err
 			}
-			resources.Outside(config.OutsideHeap())
+			resources.ReserveOffHeap(config.OffHeapBytes())
 			return runMember(cmd, &common, delay, func() (*member.Member, error) {
-				config.Zone, config.ZoneError = zone.find(cmd.Context(), config.Data, common.Logger)
+				config.Zone, config.ZoneError = zone.resolveZone(cmd.Context(), config.Data, common.Logger)
 				if config.HTTP != nil {
 					config.HTTP.Zone, _ = ring.SplitZone(config.Zone)
 				}
@@ -87,7 +87,7 @@ func newNode() *cobra.Command {
 	flags.audit.register(cmd.Flags())
 	f := cmd.Flags()
 	f.StringVar(&config.Data, "data", "", "directory for the data")
-	settings.DataDirectory(f, "data", datadir.Node)
+	settings.MarkDataDirectory(f, "data", datadir.Node)
 	f.StringVar(&config.Listen, "listen", nodeListen, "IP:PORT for gRPC, from gateways and other nodes")
 	f.StringVar(&config.AdvertiseListen, "advertise-listen", "", "IP:PORT or NAME:PORT at which others reach --listen, if different")
 	f.StringVar(&config.Metrics, "metrics", nodeMetrics, "IP:PORT for /metrics, /livez and /readyz; empty: none")
@@ -96,19 +96,19 @@ func newNode() *cobra.Command {
 	f.StringVar(&cache, "cache", "", "memory for the read cache, such as 4G; empty: an eighth of the process's memory")
 	f.DurationVar(&config.History, "history", store.DefaultHistoryFor,
 		"how long changes stay on disk for watches to resume; at most 1 GiB, half the memory and a tenth of the free disk")
-	f.DurationVar(&config.CheckEvery, "check-every", node.DefaultCheckEvery,
+	f.DurationVar(&config.CheckInterval, "check-every", node.DefaultCheckEvery,
 		"how often all data is read and compared with other replicas; 0: only after 'kring check'")
 	settings.MayBeEmpty(f, "metrics")
 	flags.pprofFlag(f, "--metrics")
 	f.Uint32Var(&config.Weight, "weight", ring.DefaultWeight, "share of the data; 100 is the normal share")
-	settings.Shares(f, "weight")
+	settings.MarkPercentFlags(f, "weight")
 	return cmd
 }
 
 // cacheBytes returns the size in --cache in bytes. If text is empty, it returns the default.
 func cacheBytes(text string) (int64, error) {
 	if text == "" {
-		return resources.Cache(), nil
+		return resources.DefaultCacheBytes(), nil
 	}
 	n, err := parse.Bytes(text)
 	if err != nil {

@@ -22,8 +22,8 @@ const (
 	// Released nodes ignore hidden files.
 	zoneFile = ".zone"
 	// How long a node asks Kubernetes for its zone: at its first start on a machine, and later.
-	firstZoneWait = 30 * time.Second
-	laterZoneWait = 5 * time.Second
+	firstZoneTimeout  = 30 * time.Second
+	cachedZoneTimeout = 5 * time.Second
 )
 
 // zoneFlags say which nodes fail together with this one.
@@ -48,12 +48,12 @@ func (f *zoneFlags) check() error {
 	return nil
 }
 
-// find returns the zone with the machine; see ring.JoinZone. If the zone is unknown, it returns the machine and the reason.
-func (f *zoneFlags) find(ctx context.Context, data string, logger *slog.Logger) (joined string, unknown error) {
-	return f.findWith(ctx, data, logger, f.askKubernetes)
+// resolveZone returns the zone with the machine; see ring.JoinZone. If the zone is unknown, it returns the machine and the reason.
+func (f *zoneFlags) resolveZone(ctx context.Context, data string, logger *slog.Logger) (joined string, unknown error) {
+	return f.resolveZoneWith(ctx, data, logger, f.fetchKubernetesZone)
 }
 
-func (f *zoneFlags) askKubernetes(ctx context.Context) (zone string, err error) {
+func (f *zoneFlags) fetchKubernetesZone(ctx context.Context) (zone string, err error) {
 	api, err := kubernetes.Open(kubernetes.AccountDir, os.Getenv)
 	if err != nil {
 		return "", err
@@ -61,8 +61,8 @@ func (f *zoneFlags) askKubernetes(ctx context.Context) (zone string, err error) 
 	return api.Zone(ctx, f.service, f.machine)
 }
 
-func (f *zoneFlags) findWith(
-	ctx context.Context, data string, logger *slog.Logger, ask func(context.Context) (string, error),
+func (f *zoneFlags) resolveZoneWith(
+	ctx context.Context, data string, logger *slog.Logger, fetchZone func(context.Context) (string, error),
 ) (joined string, unknown error) {
 	if f.service == "" || f.zone != "" {
 		return ring.JoinZone(f.zone, f.machine), nil
@@ -73,13 +73,13 @@ func (f *zoneFlags) findWith(
 		logger.Warn("the zone of the last start is unknown", "error", err)
 	}
 	_, machine := ring.SplitZone(string(last))
-	wait := firstZoneWait
+	wait := firstZoneTimeout
 	if machine == f.machine {
-		wait = laterZoneWait
+		wait = cachedZoneTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	zone, err := ask(ctx)
+	zone, err := fetchZone(ctx)
 	switch {
 	case err != nil && machine == f.machine:
 		logger.Warn("Kubernetes does not name the zone, so that of the last start applies", "zone", string(last), "error", err)

@@ -28,7 +28,7 @@ func TestZoneFromKubernetes(t *testing.T) {
 		{zoneFlags{machine: "host2", service: "s", zone: "rack-1"}, "eu-1a", nil, "rack-1/machine=host2", nil},
 		{zoneFlags{zone: "rack-1"}, "eu-1a", nil, "rack-1", nil},
 	} {
-		zone, unknown := start.flags.findWith(t.Context(), data, slog.New(slog.DiscardHandler), func(context.Context) (string, error) {
+		zone, unknown := start.flags.resolveZoneWith(t.Context(), data, slog.New(slog.DiscardHandler), func(context.Context) (string, error) {
 			return start.answer, start.failure
 		})
 		require.Equal(t, start.zone, zone, "%+v", start)

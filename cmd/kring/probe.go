@@ -41,7 +41,7 @@ func newProbe() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "probe [ADDRESS]", Short: "Check whether a member on this machine is ready", Long: probeHelp, Example: probeExamples,
-		Args: cli.Arguments(0, 1, "at most one ADDRESS"),
+		Args: cli.RangeArgs(0, 1, "at most one ADDRESS"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
 				return exit.Usagef("--timeout %s: must be above 0", timeout)
@@ -54,7 +54,7 @@ func newProbe() *cobra.Command {
 			defer cancel()
 			if len(args) == 0 {
 				var err error
-				if args, err = defaultProbeAddresses(mainProcess); err != nil {
+				if args, err = defaultProbeAddresses(mainProcessDir); err != nil {
 					return err
 				}
 			}

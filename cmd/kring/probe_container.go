@@ -14,9 +14,9 @@ import (
 	"github.com/kringdb/kring/cmd/internal/config"
 )
 
-// mainProcess is the directory of process 1. In a container, that is the member, or an init program with the member's
+// mainProcessDir is the directory of process 1. In a container, that is the member, or an init program with the member's
 // command line at the end of its own.
-const mainProcess = "/proc/1"
+const mainProcessDir = "/proc/1"
 
 // probedFlags has, for each command that runs a member, the flags with an address that serves /readyz. The first one
 // that is set applies.
@@ -31,13 +31,13 @@ var probedFlags = map[string][]string{
 // the process is no member, it returns the default addresses of all roles. A health check does not receive the flags of
 // its container's command, so it reads them there.
 func defaultProbeAddresses(process string) ([]string, error) {
-	args := procList(filepath.Join(process, "cmdline"))
+	args := readProcStrings(filepath.Join(process, "cmdline"))
 	cmd, rest := memberCommand(args)
 	if cmd == nil {
 		return probeAddresses, nil
 	}
 	names := probedFlags[cmd.Name()]
-	environment := procList(filepath.Join(process, "environ"))
+	environment := readProcStrings(filepath.Join(process, "environ"))
 	if environment == nil { // the process belongs to another user, and a health check has the same variables
 		environment = os.Environ()
 	}
@@ -69,8 +69,8 @@ func memberCommand(args []string) (*cobra.Command, []string) {
 	return nil, nil
 }
 
-// procList returns the strings in a file of /proc; nil if the file is missing or may not be read.
-func procList(path string) []string {
+// readProcStrings returns the strings in a file of /proc; nil if the file is missing or may not be read.
+func readProcStrings(path string) []string {
 	text, err := os.ReadFile(path)
 	if err != nil || len(text) == 0 {
 		return nil

@@ -8,10 +8,10 @@ import (
 	"github.com/kringdb/kring/cmd/internal/member"
 )
 
-// redisFlags registers the flags for Redis's protocol. The present value of r.AllowFlush is the default of --redis-flush.
-func redisFlags(flags *pflag.FlagSet, r *member.Redis) {
+// registerRedisFlags registers the flags for Redis's protocol. The present value of r.AllowFlush is the default of --redis-flush.
+func registerRedisFlags(flags *pflag.FlagSet, r *member.Redis) {
 	flags.StringVar(&r.Listen, "redis", "", "IP:PORT for Redis's protocol; empty: none")
-	flags.StringVar(&r.Secure, "redis-tls", "", "IP:PORT for Redis's protocol over TLS, with the certificate of HTTPS; empty: none")
+	flags.StringVar(&r.ListenTLS, "redis-tls", "", "IP:PORT for Redis's protocol over TLS, with the certificate of HTTPS; empty: none")
 	flags.BoolVar(&r.AllowFlush, "redis-flush", r.AllowFlush, "allow FLUSHALL, and FLUSHDB in database 0; both also delete the keys of REST")
 	flags.Var((*keyOrder)(&r.KeyOrder), "redis-order",
 		"order of a Redis connection's commands: connection keeps it for all, key keeps it only for each key")

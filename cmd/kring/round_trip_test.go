@@ -23,7 +23,7 @@ import (
 // startCluster runs a whole cluster in this process, and returns the address of its gateway.
 func startCluster(t testing.TB, nodes int, partitions uint32) string {
 	t.Helper()
-	layout, err := local.NewTopology(local.Request{Dir: t.TempDir(), Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: partitions})
+	layout, err := local.NewTopology(local.TopologySpec{Dir: t.TempDir(), Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: partitions})
 	require.NoError(t, err)
 	c := local.New(layout, local.InProcess{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	require.NoError(t, c.StartAll())
@@ -31,7 +31,7 @@ func startCluster(t testing.TB, nodes int, partitions uint32) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	require.NoError(t, c.WaitHealthy(ctx))
-	return layout.First(local.Gateway).Endpoint()
+	return layout.FirstWithRole(local.Gateway).Endpoint()
 }
 
 // stored is a value with its attributes.

@@ -36,7 +36,7 @@ func newSalvage() *cobra.Command {
 		Long:  salvageHelp,
 		Example: "  kring recover salvage /var/lib/kring/n1/quarantine-1 \\\n" +
 			"      /var/lib/kring/n1-saved --id n1-saved",
-		Args: cli.Arguments(2, 2, "FROM and TO"),
+		Args: cli.RangeArgs(2, 2, "FROM and TO"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if id == "" {
 				return exit.Usagef("no --id: name the new node, such as --id n1-saved")
@@ -51,15 +51,15 @@ func newSalvage() *cobra.Command {
 // checkSalvage refuses directories that were named by mistake. The store would create files in from. After it, to holds
 // only what this run writes, so an error may advise deleting it.
 func checkSalvage(from, to string) error {
-	source, err := datadir.Names(from)
+	source, err := datadir.ListNames(from)
 	if err != nil {
 		return err
 	}
-	target, err := datadir.Names(to)
+	target, err := datadir.ListNames(to)
 	switch {
 	case err != nil:
 		return err
-	case datadir.Belongs(datadir.Coordinator, source) && !datadir.Belongs(datadir.Node, source):
+	case datadir.BelongsToRole(datadir.Coordinator, source) && !datadir.BelongsToRole(datadir.Node, source):
 		return fmt.Errorf("%s is the data directory of a coordinator: name that of a node, or its quarantine-N", from)
 	case !slices.Contains(source, "data") && !slices.Contains(source, "log"):
 		return fmt.Errorf("%s holds no data of a node: name its data directory, or its quarantine-N", from)
@@ -87,7 +87,7 @@ func salvage(w io.Writer, from, to string, id ring.NodeID) error {
 		copied++
 		rows = append(rows, []string{fmt.Sprint(p.Partition), fmt.Sprint(p.Keys), fmt.Sprint(p.Last), "copied"})
 	}
-	if err := output.Rows(w, []string{"PARTITION", "KEYS", "LAST ENTRY", "RESULT"}, rows); err != nil {
+	if err := output.WriteTable(w, []string{"PARTITION", "KEYS", "LAST ENTRY", "RESULT"}, rows); err != nil {
 		return err
 	}
 	if damage != nil {

@@ -36,7 +36,7 @@ func TestSalvageLeavesOtherDirectoriesAlone(t *testing.T) {
 			require.Contains(t, stderr, test.reason)
 			require.NotContains(t, stderr, "delete")
 			for dir, before := range content {
-				after, err := datadir.Names(dir)
+				after, err := datadir.ListNames(dir)
 				require.NoError(t, err)
 				require.ElementsMatch(t, before, after)
 			}

@@ -34,11 +34,11 @@ func newVersion() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
-		Args:  cli.Arguments(0, 0, "no arguments"),
+		Args:  cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			platform := runtime.GOOS + "/" + runtime.GOARCH
 			if format == output.JSON {
-				return output.Write(cmd.OutOrStdout(), map[string]string{
+				return output.WriteJSON(cmd.OutOrStdout(), map[string]string{
 					"version": versionName(), "go": runtime.Version(), "platform": platform,
 				})
 			}
@@ -64,7 +64,7 @@ func newCompletion() *cobra.Command {
 		Short:     "Print a shell completion script",
 		Long:      completionHelp,
 		ValidArgs: shells,
-		Args:      cli.Arguments(1, 1, "the name of a shell"),
+		Args:      cli.RangeArgs(1, 1, "the name of a shell"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			root, out := cmd.Root(), cmd.OutOrStdout()
 			switch args[0] {

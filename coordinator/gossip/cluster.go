@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxStrangers limits how many other clusters are remembered as logged. The log names no more than these.
-const maxStrangers = 16
+// maxLoggedForeignClusters limits how many other clusters are remembered as logged. The log names no more than these.
+const maxLoggedForeignClusters = 16
 
 const (
-	// strangerAgain is how long a process does not contact a configured address at which it has met another cluster.
+	// foreignRetryInterval is how long a process does not contact a configured address at which it has met another cluster.
 	// Each contact would pass on the members of its own cluster, which older releases there accept.
-	strangerAgain = time.Minute
-	maxForeign    = 256 // addresses of other clusters that are remembered
+	foreignRetryInterval = time.Minute
+	maxForeignAddresses  = 256 // addresses of other clusters that are remembered
 )
 
-// errStranger refuses a member of another cluster.
-var errStranger = errors.New("it belongs to another cluster with the same name")
+// errForeignMember refuses a member of another cluster.
+var errForeignMember = errors.New("it belongs to another cluster with the same name")
 
 // clusterDigest returns the digest of a cluster's ID as it is published. It is 0 only for an empty ID.
 func clusterDigest(id string) uint64 {
@@ -29,8 +29,8 @@ func clusterDigest(id string) uint64 {
 	return xxhash.Sum64String(id) | 1
 }
 
-// foreign reports whether both digests are known and differ.
-func foreign(a, b uint64) bool { return a != 0 && b != 0 && a != b }
+// isForeignCluster reports whether both digests are known and differ.
+func isForeignCluster(a, b uint64) bool { return a != 0 && b != 0 && a != b }
 
 // NotifyAlive implements memberlist.AliveDelegate. An error makes memberlist ignore the message, and not pass it on. So
 // two clusters with the same name stay apart, even if a process has joined both.
@@ -41,40 +41,40 @@ func (v *view) NotifyAlive(n *memberlist.Node) error {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if !foreign(v.cluster, m.cluster) {
+	if !isForeignCluster(v.clusterDigest, m.clusterDigest) {
 		return nil
 	}
 	// It may have been accepted before its cluster was known.
-	if old, ok := v.boots[n.Name]; ok && old.cluster != m.cluster {
-		old.cluster = m.cluster
-		v.boots[n.Name] = old
+	if old, ok := v.instances[n.Name]; ok && old.clusterDigest != m.clusterDigest {
+		old.clusterDigest = m.clusterDigest
+		v.instances[n.Name] = old
 		v.notify()
 	}
-	v.logStranger(&m)
-	if _, known := v.foreignAt[m.Address]; known || len(v.foreignAt) < maxForeign {
-		v.foreignAt[m.Address] = time.Now()
+	v.logForeignMember(&m)
+	if _, known := v.foreignAddresses[m.Address]; known || len(v.foreignAddresses) < maxForeignAddresses {
+		v.foreignAddresses[m.Address] = time.Now()
 	}
-	return errStranger
+	return errForeignMember
 }
 
-// strangerAt reports whether a member of another cluster was recently seen at this address.
-func (v *view) strangerAt(address string) bool {
+// isForeignAddress reports whether a member of another cluster was recently seen at this address.
+func (v *view) isForeignAddress(address string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	seen, known := v.foreignAt[address]
-	if known && time.Since(seen) > strangerAgain {
-		delete(v.foreignAt, address)
+	seen, known := v.foreignAddresses[address]
+	if known && time.Since(seen) > foreignRetryInterval {
+		delete(v.foreignAddresses, address)
 		return false
 	}
 	return known
 }
 
-// logStranger logs the first member of each other cluster. Called with mu held.
-func (v *view) logStranger(m *Member) {
-	if v.strangers[m.cluster] || len(v.strangers) >= maxStrangers {
+// logForeignMember logs the first member of each other cluster. Called with mu held.
+func (v *view) logForeignMember(m *Member) {
+	if v.loggedForeignClusters[m.clusterDigest] || len(v.loggedForeignClusters) >= maxLoggedForeignClusters {
 		return
 	}
-	v.strangers[m.cluster] = true
+	v.loggedForeignClusters[m.clusterDigest] = true
 	v.logger.Warn("gossip: the members of another cluster with the same name are ignored: give each cluster a --cluster-name of its own, "+
 		"and check --join", "role", m.Role.String(), "id", m.ID, "address", m.Address)
 }
@@ -83,16 +83,16 @@ func (v *view) logStranger(m *Member) {
 func (v *view) setCluster(digest uint64) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if foreign(v.cluster, digest) {
+	if isForeignCluster(v.clusterDigest, digest) {
 		return errors.New("this process belongs to another cluster")
 	}
-	if digest == 0 || v.cluster == digest {
+	if digest == 0 || v.clusterDigest == digest {
 		return nil
 	}
-	v.cluster = digest
-	for _, m := range v.boots {
-		if foreign(digest, m.cluster) {
-			v.logStranger(&m)
+	v.clusterDigest = digest
+	for _, m := range v.instances {
+		if isForeignCluster(digest, m.clusterDigest) {
+			v.logForeignMember(&m)
 		}
 	}
 	v.notify()

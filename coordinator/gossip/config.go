@@ -65,24 +65,24 @@ const (
 // With these settings, gossip detected the death of one of five members in 1.2 s and tolerated pauses of 1 s. Several
 // deaths at once take far longer to detect: there the heartbeats decide.
 const (
-	probeInterval      = 200 * time.Millisecond
-	probeTimeout       = 100 * time.Millisecond
-	gossipInterval     = 50 * time.Millisecond
-	suspicionMult      = 4
-	suspicionMaxMult   = 3
-	streamTimeout      = 2 * time.Second        // for one state exchange over TCP
-	rejoinEvery        = 5 * time.Second        // interval between calls to configured addresses that no live member has
-	searchLeast        = 500 * time.Millisecond // the same interval while no coordinator is alive; see rejoinPause
-	searchPerMember    = 20 * time.Millisecond
-	seekPerMember      = 100 * time.Millisecond // so all members together seek ten times a second
-	joinTells          = 10 * time.Second       // interval between warnings while no other member has been reached
-	lookupTimeout      = 2 * time.Second        // a name may appear while a name server still looks elsewhere for it
-	maxCalls           = 16                     // addresses that are contacted at the same time
-	joinBackoffFirst   = 100 * time.Millisecond
-	joinBackoffLast    = 2 * time.Second
-	askBackoffLast     = time.Second
-	maxRememberedDead  = 1024 // dead boots
-	broadcastQueueTick = time.Second
+	probeInterval              = 200 * time.Millisecond
+	probeTimeout               = 100 * time.Millisecond
+	gossipInterval             = 50 * time.Millisecond
+	suspicionMult              = 4
+	suspicionMaxMult           = 3
+	streamTimeout              = 2 * time.Second        // for one state exchange over TCP
+	rejoinInterval             = 5 * time.Second        // interval between calls to configured addresses that no live member has
+	minRejoinInterval          = 500 * time.Millisecond // the same interval while no coordinator is alive; see rejoinPause
+	rejoinIntervalPerMember    = 20 * time.Millisecond
+	discoveryIntervalPerMember = 100 * time.Millisecond // so all members together seek ten times a second
+	joinWarningInterval        = 10 * time.Second       // interval between warnings while no other member has been reached
+	lookupTimeout              = 2 * time.Second        // a name may appear while a name server still looks elsewhere for it
+	maxConcurrentJoins         = 16                     // addresses that are contacted at the same time
+	minJoinBackoff             = 100 * time.Millisecond
+	maxJoinBackoff             = 2 * time.Second
+	maxQueryBackoff            = time.Second
+	maxRememberedDead          = 1024 // dead boots
+	broadcastQueueTick         = time.Second
 )
 
 const (
@@ -212,6 +212,6 @@ func (c *Config) memberlistConfig(name string, advertise netip.AddrPort, logger 
 	m.TCPTimeout = streamTimeout
 	m.QueueCheckInterval = broadcastQueueTick
 	m.EnableCompression = false // it allocates 64 KiB for each packet; compressed packets of older releases are still read
-	m.LogOutput = libraryLog{logger}
+	m.LogOutput = memberlistLogWriter{logger}
 	return m
 }

@@ -8,7 +8,7 @@
 // first partition map that it receives. It asks only the cluster that has the most addresses in Config.Join (plurality.go).
 //
 // Several processes may run as the same member, with one role and ID. The address that was known first keeps the member
-// for as long as a process runs there (rivals.go).
+// for as long as a process runs there (duplicate_ids.go).
 //
 // This package hides the pitfalls of memberlist from its callers:
 //

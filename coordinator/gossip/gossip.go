@@ -34,26 +34,26 @@ type Gossip struct {
 	keys   *memberlist.Keyring // nil: gossip is not encrypted
 	// list, bootID and address change together, in open. address is read once there: every update changes the result of
 	// LocalNode under memberlist's lock.
-	list        atomic.Pointer[memberlist.Memberlist]
-	bootID      atomic.Uint64
-	address     atomic.Pointer[string]
-	events      *listEvents // of list; guarded by announcing after New
-	joined      atomic.Bool
-	joinAnswers joinAnswers
-	former      []string    // addresses from an earlier run
-	writing     atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
-	// remembered is the text that was last written to Config.Remember.
-	remembered string
-	memorized  []Member                          // whose addresses remember has chosen; only Run uses it
-	removed    atomic.Pointer[func(Member) bool] // see SetRemoved
+	list              atomic.Pointer[memberlist.Memberlist]
+	bootID            atomic.Uint64
+	address           atomic.Pointer[string]
+	events            *eventForwarder // of list; guarded by announcing after New
+	joined            atomic.Bool
+	joinReplies       joinReplies
+	previousAddresses []string    // addresses from an earlier run
+	savingAddresses   atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
+	// savedAddressText is the text that was last written to Config.Remember.
+	savedAddressText string
+	savedMembers     []Member                          // whose addresses remember has chosen; only Run uses it
+	isRemoved        atomic.Pointer[func(Member) bool] // see SetRemoved
 
-	// announcing has one place. Whatever changes meta or list holds it, also while memberlist waits for the network. Readers never need it.
-	announcing chan struct{}
-	meta       *kringv1.GossipMeta
-	closed     atomic.Bool
+	// announceLock has one place. Whatever changes meta or list holds it, also while memberlist waits for the network. Readers never need it.
+	announceLock chan struct{}
+	meta         *kringv1.GossipMeta
+	closed       atomic.Bool
 
-	mu      sync.Mutex
-	cluster string // ID of this process's cluster; empty: it belongs to none yet
+	mu        sync.Mutex
+	clusterID string // ID of this process's cluster; empty: it belongs to none yet
 
 	seedsMu   sync.Mutex
 	lastSeeds []string // the last non-empty result of Seeds
@@ -89,9 +89,9 @@ func New(config Config) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{config: config, logger: config.Logger, view: newView(config.Logger, encoded), meta: meta,
-		cluster: config.ClusterID, announcing: make(chan struct{}, 1)}
-	g.view.cluster = meta.GetCluster()
-	advertise, err := config.advertised()
+		clusterID: config.ClusterID, announceLock: make(chan struct{}, 1)}
+	g.view.clusterDigest = meta.GetCluster()
+	advertise, err := config.resolveAdvertiseAddress()
 	if err != nil {
 		return nil, err
 	}
@@ -100,11 +100,11 @@ func New(config Config) (*Gossip, error) {
 			return nil, fmt.Errorf("gossip: keys: %w", err)
 		}
 	}
-	if err := g.open(advertise); err != nil {
+	if err := g.startMemberlist(advertise); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
-	g.config.keepPort(g.Addr())
-	g.former, g.joinAnswers.answers = g.recall(), map[string]map[string]answer{}
+	g.config.pinBoundPort(g.Addr())
+	g.previousAddresses, g.joinReplies.replies = g.loadAddresses(), map[string]map[string]clusterReply{}
 	return g, nil
 }
 
@@ -113,10 +113,10 @@ type simulatedMachine interface {
 	Gossip(address string) (memberlist.Transport, error)
 }
 
-// open binds the sockets and announces this process with g.meta at this address.
-func (g *Gossip) open(advertise netip.AddrPort) error {
+// startMemberlist binds the sockets and announces this process with g.meta at this address.
+func (g *Gossip) startMemberlist(advertise netip.AddrPort) error {
 	mc := g.config.memberlistConfig(memberName(g.config.Role, g.config.ID, g.meta.GetBootId()), advertise, g.logger)
-	g.events = &listEvents{view: g.view}
+	g.events = &eventForwarder{view: g.view}
 	mc.Delegate, mc.Events, mc.Alive, mc.Keyring = g.view, g.events, g.view, g.keys
 	if m := system.Simulated(); m != nil {
 		var err error
@@ -153,18 +153,20 @@ func (g *Gossip) Addr() string { return *g.address.Load() }
 func (g *Gossip) Members() []Member { return g.view.members() }
 
 // Member returns the member with this role and ID.
-func (g *Gossip) Member(role Role, id string) (Member, bool) { return g.view.member(name{role, id}) }
+func (g *Gossip) Member(role Role, id string) (Member, bool) {
+	return g.view.member(memberKey{role, id})
+}
 
 // Subscribe reports every later change of Members. The caller must close the subscription.
 func (g *Gossip) Subscribe() *Subscription { return g.view.subscribe() }
 
 // Joined reports whether this process has reached another one, or has none to reach because Join names no other
 // address.
-func (g *Gossip) Joined() bool { return g.joined.Load() || len(g.otherJoins()) == 0 }
+func (g *Gossip) Joined() bool { return g.joined.Load() || len(g.otherJoinAddresses()) == 0 }
 
-// found reports whether this process has reached another one, and knows which cluster to join.
-func (g *Gossip) found() bool {
-	_, decided := g.candidates()
+// hasFoundCluster reports whether this process has reached another one, and knows which cluster to join.
+func (g *Gossip) hasFoundCluster() bool {
+	_, decided := g.seedCandidates()
 	return decided && g.Joined()
 }
 
@@ -172,7 +174,7 @@ func (g *Gossip) found() bool {
 // wrong about them. If no coordinator is known, Seeds returns its last non-empty result. If this process has no cluster
 // yet, Seeds returns those of the cluster that answers at the most addresses in Join, and none while that is open.
 func (g *Gossip) Seeds() []string {
-	members, decided := g.candidates()
+	members, decided := g.seedCandidates()
 	if !decided {
 		return nil
 	}
@@ -198,22 +200,22 @@ func (g *Gossip) Seeds() []string {
 
 // SetDisk publishes the state of a coordinator's data directory.
 func (g *Gossip) SetDisk(d Disk) error {
-	return g.update(func(m *kringv1.GossipMeta) { m.Disk = kringv1.GossipDisk(d) })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.Disk = kringv1.GossipDisk(d) })
 }
 
 // SetStop publishes the state of this process's stop.
 func (g *Gossip) SetStop(s Stop) error {
-	return g.update(func(m *kringv1.GossipMeta) { m.Stop = kringv1.GossipStop(s) })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.Stop = kringv1.GossipStop(s) })
 }
 
 // SetFreshSeen publishes a digest of the fresh coordinators that this one sees.
 func (g *Gossip) SetFreshSeen(digest uint64) error {
-	return g.update(func(m *kringv1.GossipMeta) { m.FreshSeen = digest })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.FreshSeen = digest })
 }
 
 // SetFounding publishes the settings with which this coordinator would form a cluster.
 func (g *Gossip) SetFounding(values string) error {
-	return g.update(func(m *kringv1.GossipMeta) { m.Founding = values })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.Founding = values })
 }
 
 // SetCluster says that this process now belongs to the cluster with this ID. From then on it ignores the members of
@@ -223,21 +225,21 @@ func (g *Gossip) SetCluster(id string) error {
 		return fmt.Errorf("gossip: cluster %s: %w", id, err)
 	}
 	g.mu.Lock()
-	g.cluster = id
+	g.clusterID = id
 	g.mu.Unlock()
-	return g.update(func(m *kringv1.GossipMeta) { m.Cluster = clusterDigest(id) })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.Cluster = clusterDigest(id) })
 }
 
 // ClusterID returns the ID of the cluster that this process belongs to; empty if it belongs to none yet.
 func (g *Gossip) ClusterID() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.cluster
+	return g.clusterID
 }
 
 // SetBoot publishes the boot count of a node's data directory, if it was unknown at New.
 func (g *Gossip) SetBoot(boot uint64) error {
-	return g.update(func(m *kringv1.GossipMeta) { m.BootCount = boot })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.BootCount = boot })
 }
 
 // SetKeys replaces the keys of encrypted gossip. This process encrypts with the first, and accepts all. identity is
@@ -261,19 +263,19 @@ func (g *Gossip) SetKeys(keys [][]byte, identity uint64) error {
 			}
 		}
 	}
-	return g.update(func(m *kringv1.GossipMeta) { m.Identity = identity })
+	return g.updateMeta(func(m *kringv1.GossipMeta) { m.Identity = identity })
 }
 
-// takeTurn waits for the place in announcing.
-func (g *Gossip) takeTurn() (release func()) {
-	g.announcing <- struct{}{}
-	return func() { <-g.announcing }
+// lockAnnouncements waits for the place in announcing.
+func (g *Gossip) lockAnnouncements() (release func()) {
+	g.announceLock <- struct{}{}
+	return func() { <-g.announceLock }
 }
 
-// update changes the metadata and queues it for gossip, unless the Gossip is closed. It returns before the update is
+// updateMeta changes the metadata and queues it for gossip, unless the Gossip is closed. It returns before the update is
 // sent: memberlist sends it in the background, within about gossipInterval.
-func (g *Gossip) update(change func(*kringv1.GossipMeta)) error {
-	defer g.takeTurn()()
+func (g *Gossip) updateMeta(change func(*kringv1.GossipMeta)) error {
+	defer g.lockAnnouncements()()
 	if g.closed.Load() {
 		return nil
 	}
@@ -299,7 +301,7 @@ func (g *Gossip) update(change func(*kringv1.GossipMeta)) error {
 // Leave announces a clean stop, waits up to timeout until the announcement is sent, and closes the Gossip. Other
 // members then see this one as dead and Leaving at once.
 func (g *Gossip) Leave(timeout time.Duration) error {
-	defer g.takeTurn()()
+	defer g.lockAnnouncements()()
 	if g.closed.Load() {
 		return nil
 	}
@@ -324,7 +326,7 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 // Close stops without an announcement, so other members detect a death. Close may be called several times, and after
 // Leave.
 func (g *Gossip) Close() error {
-	defer g.takeTurn()()
+	defer g.lockAnnouncements()()
 	return g.shutDown()
 }
 
@@ -340,8 +342,8 @@ func (g *Gossip) shutDown() error {
 	return nil
 }
 
-// otherJoins returns the addresses in Join without this process's own.
-func (g *Gossip) otherJoins() []string {
+// otherJoinAddresses returns the addresses in Join without this process's own.
+func (g *Gossip) otherJoinAddresses() []string {
 	self := g.Addr()
 	var out []string
 	for _, a := range g.config.Join {
@@ -356,37 +358,37 @@ func (g *Gossip) otherJoins() []string {
 // member has, so that a cluster heals after a network partition. Run returns nil when ctx ends. It does not close the
 // Gossip.
 func (g *Gossip) Run(ctx context.Context) error {
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failed := make(chan error, 1)
-	beside.Go(func() { g.probeRivals(ctx) })
-	beside.Go(func() { g.askJoins(ctx) })
-	beside.Go(func() { g.seek(ctx) })
-	beside.Go(func() {
-		if err := g.followName(ctx); err != nil {
+	background.Go(func() { g.runDuplicateProbes(ctx) })
+	background.Go(func() { g.pollJoinAddresses(ctx) })
+	background.Go(func() { g.runDiscovery(ctx) })
+	background.Go(func() {
+		if err := g.watchAdvertisedName(ctx); err != nil {
 			failed <- err
 		}
 	})
-	retry := backoff.Backoff{Base: joinBackoffFirst, Max: joinBackoffLast}
+	retry := backoff.Backoff{Base: minJoinBackoff, Max: maxJoinBackoff}
 	changes := g.Subscribe()
 	defer changes.Close()
-	told := time.Now()
+	lastWarning := time.Now()
 	for {
-		if alone := time.Since(told); alone > joinTells && !g.found() {
+		if alone := time.Since(lastWarning); alone > joinWarningInterval && !g.hasFoundCluster() {
 			g.logger.Warn("no member of this cluster answers at the addresses in --join: check them, --cluster-name, and --identity, "+
-				"without which an encrypted cluster stays silent", "join", g.otherJoins(), "cluster_name", g.config.ClusterName)
-			told = time.Now()
+				"without which an encrypted cluster stays silent", "join", g.otherJoinAddresses(), "cluster_name", g.config.ClusterName)
+			lastWarning = time.Now()
 		}
-		wait := rejoinEvery
-		if !g.callMissing(ctx) {
-			wait = retry.Exact()
+		wait := rejoinInterval
+		if !g.joinMissing(ctx) {
+			wait = retry.NextWithoutJitter()
 		} else {
 			retry.Reset()
 		}
 		for timer := time.After(wait); timer != nil; {
-			g.remember()
+			g.saveAddresses()
 			if pause := rejoinPause(g.Members()); pause < wait {
 				timer, wait = time.After(pause), pause
 			}
@@ -408,31 +410,31 @@ func (g *Gossip) Run(ctx context.Context) error {
 // calls do not flood a coordinator that returns.
 func rejoinPause(members []Member) time.Duration {
 	if slices.ContainsFunc(members, isLiveCoordinator) {
-		return rejoinEvery
+		return rejoinInterval
 	}
-	return min(max(searchLeast, time.Duration(len(members))*searchPerMember), rejoinEvery)
+	return min(max(minRejoinInterval, time.Duration(len(members))*rejoinIntervalPerMember), rejoinInterval)
 }
 
-// callMissing contacts the configured addresses that no live member has. If no other process is alive, it also contacts
+// joinMissing contacts the configured addresses that no live member has. If no other process is alive, it also contacts
 // the addresses from an earlier run. It contacts them at the same time: after a restart of all members with new addresses,
 // most lead nowhere, and each takes seconds. It reports whether another process is alive or no address is missing.
-func (g *Gossip) callMissing(ctx context.Context) bool {
-	missing := g.otherJoins()
+func (g *Gossip) joinMissing(ctx context.Context) bool {
+	missing := g.otherJoinAddresses()
 	configured := len(missing)
 	if !g.othersAlive() {
-		missing = append(missing, g.former...)
+		missing = append(missing, g.previousAddresses...)
 	}
 	if len(missing) == 0 {
 		return true
 	}
 	var calls sync.WaitGroup
-	places := make(chan struct{}, maxCalls)
+	slots := make(chan struct{}, maxConcurrentJoins)
 	for i, address := range missing {
-		places <- struct{}{}
+		slots <- struct{}{}
 		calls.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			if i < configured {
-				g.call(ctx, address)
+				g.resolveAndJoin(ctx, address)
 			} else if ctx.Err() == nil {
 				g.rejoin(address, 0)
 			}
@@ -442,8 +444,8 @@ func (g *Gossip) callMissing(ctx context.Context) bool {
 	return g.othersAlive()
 }
 
-// call contacts one address, unless a live member or another cluster has it.
-func (g *Gossip) call(ctx context.Context, address string) {
+// resolveAndJoin contacts one address, unless a live member or another cluster has it.
+func (g *Gossip) resolveAndJoin(ctx context.Context, address string) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -455,7 +457,7 @@ func (g *Gossip) call(ctx context.Context, address string) {
 		return
 	}
 	for _, ip := range found {
-		if ip != g.Addr() && !g.aliveAt(ip) && !g.view.strangerAt(ip) && ctx.Err() == nil {
+		if ip != g.Addr() && !g.hasLiveMemberAt(ip) && !g.view.isForeignAddress(ip) && ctx.Err() == nil {
 			g.join(ip)
 		}
 	}
@@ -474,7 +476,7 @@ func (g *Gossip) join(address string) {
 	}
 }
 
-func (g *Gossip) aliveAt(address string) bool {
+func (g *Gossip) hasLiveMemberAt(address string) bool {
 	for _, m := range g.Members() {
 		if m.Alive && m.Address == address {
 			return true

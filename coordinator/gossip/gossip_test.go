@@ -263,15 +263,15 @@ func TestOtherClustersAreNotSeen(t *testing.T) {
 	t.Parallel()
 	a := start(t, named("c1"))
 	b := start(t, named("c2", a.Addr()))
-	stranger := start(t, func(c *Config) { c.ClusterName, c.ID, c.Join = "other", "c3", []string{a.Addr(), b.Addr()} })
+	foreignMember := start(t, func(c *Config) { c.ClusterName, c.ID, c.Join = "other", "c3", []string{a.Addr(), b.Addr()} })
 	until(t, a.Gossip, "its own", alive("c2"))
-	require.False(t, stranger.callMissing(context.Background()), "both addresses were called at, to no avail")
+	require.False(t, foreignMember.joinMissing(context.Background()), "both addresses were called at, to no avail")
 	for _, g := range []*peer{a, b} {
 		_, seen := g.Member(RoleCoordinator, "c3")
 		require.False(t, seen)
 	}
-	require.Len(t, stranger.Members(), 1)
-	require.False(t, stranger.Joined())
+	require.Len(t, foreignMember.Members(), 1)
+	require.False(t, foreignMember.Joined())
 }
 
 func TestWrongKeyIsNotSeen(t *testing.T) {
@@ -280,7 +280,7 @@ func TestWrongKeyIsNotSeen(t *testing.T) {
 	b := start(t, func(c *Config) { named("c2", a.Addr())(c); c.SecretKey = []byte("0123456789abcdef") })
 	until(t, a.Gossip, "its own", alive("c2"))
 	open := start(t, named("c3", a.Addr(), b.Addr()))
-	require.False(t, open.callMissing(context.Background()))
+	require.False(t, open.joinMissing(context.Background()))
 	require.Len(t, open.Members(), 1)
 }
 
@@ -378,5 +378,5 @@ func TestTheDeadAreBounded(t *testing.T) {
 		v.NotifyJoin(n)
 		v.NotifyLeave(n)
 	}
-	require.LessOrEqual(t, len(v.boots), maxRememberedDead)
+	require.LessOrEqual(t, len(v.instances), maxRememberedDead)
 }

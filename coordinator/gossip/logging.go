@@ -6,20 +6,20 @@ import (
 	"log/slog"
 )
 
-// libraryLog turns memberlist's log lines ("2026/01/02 15:04:05 [WARN] memberlist: text") into slog records.
-type libraryLog struct{ logger *slog.Logger }
+// memberlistLogWriter turns memberlist's log lines ("2026/01/02 15:04:05 [WARN] memberlist: text") into slog records.
+type memberlistLogWriter struct{ logger *slog.Logger }
 
-// libraryLevels maps memberlist's levels to lower ones, so that operators do not see every late probe.
-var libraryLevels = []struct {
+// memberlistLogLevels maps memberlist's levels to lower ones, so that operators do not see every late probe.
+var memberlistLogLevels = []struct {
 	tag   string
 	level slog.Level
 }{
 	{"[DEBUG] ", slog.LevelDebug}, {"[INFO] ", slog.LevelDebug}, {"[WARN] ", slog.LevelInfo}, {"[ERR] ", slog.LevelWarn},
 }
 
-func (l libraryLog) Write(line []byte) (int, error) {
+func (l memberlistLogWriter) Write(line []byte) (int, error) {
 	text, level := bytes.TrimSpace(line), slog.LevelDebug
-	for _, known := range libraryLevels {
+	for _, known := range memberlistLogLevels {
 		if _, rest, ok := bytes.Cut(text, []byte(known.tag)); ok {
 			text, level = rest, known.level
 			break

@@ -15,7 +15,7 @@ func TestLibraryLines(t *testing.T) {
 		"plain\n": "level=DEBUG msg=\"gossip: plain\"\n",
 	} {
 		var out bytes.Buffer
-		l := libraryLog{slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{
+		l := memberlistLogWriter{slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{
 			Level: slog.LevelDebug,
 			ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 				if a.Key == slog.TimeKey {
@@ -36,8 +36,8 @@ func TestRolesHaveNamesInJSON(t *testing.T) {
 	var out bytes.Buffer
 	v := viewWith(boot(1, "a:1", 0), boot(2, "b:1", 100))
 	v.logger = slog.New(slog.NewJSONHandler(&out, nil))
-	v.judge(1, noon, v.rivals(), map[uint64]liveness{1: running, 2: running})
-	v.logStranger(&Member{Role: RoleGateway, cluster: 7})
+	v.applyProbeResults(1, noon, v.duplicateInstances(), map[uint64]liveness{1: processRunning, 2: processRunning})
+	v.logForeignMember(&Member{Role: RoleGateway, clusterDigest: 7})
 	require.Contains(t, out.String(), `"role":"node"`)
 	require.Contains(t, out.String(), `"role":"gateway"`)
 }

@@ -37,18 +37,18 @@ type Member struct {
 	// an ID.
 	Rivals int
 
-	cluster uint64    // digest of its cluster's ID; 0: unknown
-	held    time.Time // since when a boot with this role and ID is known at this address, by the local clock
-	silent  bool      // it is alive according to gossip, but did not answer this process; see settle
+	clusterDigest     uint64    // digest of its cluster's ID; 0: unknown
+	addressKnownSince time.Time // since when a boot with this role and ID is known at this address, by the local clock
+	probeFailed       bool      // it is alive according to gossip, but did not answer this process; see settle
 }
 
-// name identifies a member across all its boots. Processes of different roles may share an ID.
-type name struct {
+// memberKey identifies a member across all its boots. Processes of different roles may share an ID.
+type memberKey struct {
 	role Role
 	id   string
 }
 
-func (m *Member) name() name { return name{m.Role, m.ID} }
+func (m *Member) key() memberKey { return memberKey{m.Role, m.ID} }
 
 func encodeMeta(m *kringv1.GossipMeta) ([]byte, error) {
 	b, err := proto.Marshal(m)
@@ -80,7 +80,7 @@ func decodeMember(n *memberlist.Node) (Member, error) {
 		Address:     netip.AddrPortFrom(ip.Unmap(), n.Port).String(),
 		GRPCAddress: meta.GetGrpcAddress(), RaftAddress: meta.GetRaftAddress(),
 		Disk: Disk(meta.GetDisk()), FreshSeen: meta.GetFreshSeen(), NewestLevel: meta.GetNewestLevel(),
-		Identity: meta.GetIdentity(), Stop: Stop(meta.GetStop()), HasCluster: meta.GetCluster() != 0, cluster: meta.GetCluster(),
+		Identity: meta.GetIdentity(), Stop: Stop(meta.GetStop()), HasCluster: meta.GetCluster() != 0, clusterDigest: meta.GetCluster(),
 		Founding: meta.GetFounding(),
 	}, nil
 }

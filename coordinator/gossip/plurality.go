@@ -16,40 +16,40 @@ import (
 // over an address in Config.Join. So such a process gets only the coordinators of the cluster that answers at the most of
 // these addresses. Until one has answered, it gets none.
 
-// pluralityWait is how long a process without a cluster waits, after the first answer, for addresses that neither answer nor
+// pluralityTimeout is how long a process without a cluster waits, after the first answer, for addresses that neither answer nor
 // refuse. It waits only while they could change the result.
-const pluralityWait = 2 * time.Second
+const pluralityTimeout = 2 * time.Second
 
-// joinAnswers holds the answers from the addresses in Config.Join.
-type joinAnswers struct {
-	mu      sync.Mutex
-	until   time.Time                    // after it, unfinished questions no longer count; zero: no answer yet
-	answers map[string]map[string]answer // by address in Config.Join, then by IP:PORT; set once the first question has ended
-	warned  bool
+// joinReplies holds the answers from the addresses in Config.Join.
+type joinReplies struct {
+	mu       sync.Mutex
+	deadline time.Time                          // after it, unfinished questions no longer count; zero: no answer yet
+	replies  map[string]map[string]clusterReply // by address in Config.Join, then by IP:PORT; set once the first question has ended
+	warned   bool
 }
 
 // set stores the newest answers from the IP addresses of one address in Config.Join. If there are none, the
 // earlier ones stay.
-func (j *joinAnswers) set(address string, answers map[string]answer) {
+func (j *joinReplies) set(address string, answers map[string]clusterReply) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(answers) > 0 || j.answers[address] == nil {
-		j.answers[address] = answers
+	if len(answers) > 0 || j.replies[address] == nil {
+		j.replies[address] = answers
 	}
-	if len(answers) > 0 && j.until.IsZero() {
-		j.until = time.Now().Add(pluralityWait)
+	if len(answers) > 0 && j.deadline.IsZero() {
+		j.deadline = time.Now().Add(pluralityTimeout)
 	}
 }
 
-// askJoins asks the addresses in Config.Join again and again, until this process has a cluster or ctx ends.
-func (g *Gossip) askJoins(ctx context.Context) {
+// pollJoinAddresses asks the addresses in Config.Join again and again, until this process has a cluster or ctx ends.
+func (g *Gossip) pollJoinAddresses(ctx context.Context) {
 	var asking sync.WaitGroup
-	for _, address := range g.otherJoins() {
+	for _, address := range g.otherJoinAddresses() {
 		asking.Go(func() {
-			retry := backoff.Backoff{Base: joinBackoffFirst, Max: askBackoffLast}
+			retry := backoff.Backoff{Base: minJoinBackoff, Max: maxQueryBackoff}
 			for g.ClusterID() == "" {
-				g.joinAnswers.set(address, g.askAll(ctx, address))
-				if !backoff.Pause(ctx, retry.Exact()) {
+				g.joinReplies.set(address, g.queryAllIPs(ctx, address))
+				if !backoff.Sleep(ctx, retry.NextWithoutJitter()) {
 					return
 				}
 			}
@@ -58,19 +58,19 @@ func (g *Gossip) askJoins(ctx context.Context) {
 	asking.Wait()
 }
 
-// askAll asks all IP addresses of an address in Config.Join. If this process does not know an answering member's cluster
+// queryAllIPs asks all IP addresses of an address in Config.Join. If this process does not know an answering member's cluster
 // yet, it joins there: Run calls addresses only rarely while any other member is alive.
-func (g *Gossip) askAll(ctx context.Context, address string) map[string]answer {
+func (g *Gossip) queryAllIPs(ctx context.Context, address string) map[string]clusterReply {
 	found, err := g.config.lookup(ctx, address)
 	if err != nil {
 		return nil // call logs it
 	}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	answers := map[string]answer{}
-	for _, ip := range found[:min(len(found), maxCalls)] {
+	answers := map[string]clusterReply{}
+	for _, ip := range found[:min(len(found), maxConcurrentJoins)] {
 		asking.Go(func() {
-			a, err := g.ask(ip)
+			a, err := g.queryCluster(ip)
 			if err != nil {
 				if !errors.Is(err, errSelf) {
 					g.logger.Debug("gossip: no answer", "address", ip, "error", err)
@@ -89,24 +89,24 @@ func (g *Gossip) askAll(ctx context.Context, address string) map[string]answer {
 	return answers
 }
 
-// chosen returns the cluster that Config.Join names, and the coordinators without a cluster that its members know. It
+// chosenCluster returns the cluster that Config.Join names, and the coordinators without a cluster that its members know. It
 // returns false while that is open.
-func (g *Gossip) chosen() (choice answer, ok bool) {
-	j := &g.joinAnswers
+func (g *Gossip) chosenCluster() (choice clusterReply, ok bool) {
+	j := &g.joinReplies
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	all, pending := map[string]answer{}, 0
-	for _, address := range g.otherJoins() {
-		answers, finished := j.answers[address]
+	all, pending := map[string]clusterReply{}, 0
+	for _, address := range g.otherJoinAddresses() {
+		answers, finished := j.replies[address]
 		maps.Copy(all, answers)
-		if !finished && time.Now().Before(j.until) {
+		if !finished && time.Now().Before(j.deadline) {
 			pending++
 		}
 	}
 	counts := map[uint64]int{}
 	for _, a := range all {
-		if a.cluster != 0 {
-			counts[a.cluster]++
+		if a.clusterDigest != 0 {
+			counts[a.clusterDigest]++
 		}
 	}
 	cluster, margin := plurality(counts)
@@ -117,26 +117,26 @@ func (g *Gossip) chosen() (choice answer, ok bool) {
 		if !j.warned {
 			j.warned = true
 			g.logger.Error("gossip: the addresses in --join belong to several clusters with the same name, and this member joins none: "+
-				"correct --join, and give each cluster a --cluster-name of its own", "join", g.otherJoins())
+				"correct --join, and give each cluster a --cluster-name of its own", "join", g.otherJoinAddresses())
 		}
 		return choice, false
 	}
-	choice = answer{cluster: cluster, forming: map[uint64]bool{}}
+	choice = clusterReply{clusterDigest: cluster, freshCoordinators: map[uint64]bool{}}
 	for _, a := range all {
-		if a.cluster == cluster {
-			maps.Copy(choice.forming, a.forming)
+		if a.clusterDigest == cluster {
+			maps.Copy(choice.freshCoordinators, a.freshCoordinators)
 		}
 	}
 	return choice, true
 }
 
-// candidates returns the members whose coordinators this process may ask. It returns false while it is open which
+// seedCandidates returns the members whose coordinators this process may ask. It returns false while it is open which
 // cluster those are.
-func (g *Gossip) candidates() ([]Member, bool) {
-	if g.ClusterID() != "" || len(g.otherJoins()) == 0 {
+func (g *Gossip) seedCandidates() ([]Member, bool) {
+	if g.ClusterID() != "" || len(g.otherJoinAddresses()) == 0 {
 		return g.Members(), true
 	}
-	choice, ok := g.chosen()
+	choice, ok := g.chosenCluster()
 	if !ok {
 		return nil, false
 	}
@@ -146,16 +146,16 @@ func (g *Gossip) candidates() ([]Member, bool) {
 // Invited reports whether a coordinator without a cluster may follow the leader of this cluster. Config.Join must name
 // the cluster, or no other address.
 func (g *Gossip) Invited(clusterID string) bool {
-	if len(g.otherJoins()) == 0 {
+	if len(g.otherJoinAddresses()) == 0 {
 		return true
 	}
 	digest := clusterDigest(clusterID)
-	choice, ok := g.chosen()
-	if !ok || choice.cluster != 0 {
-		return ok && choice.cluster == digest
+	choice, ok := g.chosenCluster()
+	if !ok || choice.clusterDigest != 0 {
+		return ok && choice.clusterDigest == digest
 	}
 	// The cluster has got its ID since the last answer.
-	return slices.ContainsFunc(g.view.coordinatorsOf(choice), func(m Member) bool { return m.cluster == digest })
+	return slices.ContainsFunc(g.view.coordinatorsOf(choice), func(m Member) bool { return m.clusterDigest == digest })
 }
 
 // plurality returns the cluster with the highest count, and its lead over the next one. Without any, it returns 0.
@@ -171,14 +171,14 @@ func plurality(counts map[uint64]int) (cluster uint64, margin int) {
 }
 
 // coordinatorsOf returns the coordinators that belong to an answer.
-func (v *view) coordinatorsOf(a answer) []Member {
+func (v *view) coordinatorsOf(a clusterReply) []Member {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	boots := map[string]Member{}
-	for key, m := range v.boots {
-		if m.Role == RoleCoordinator && (m.cluster != 0 && m.cluster == a.cluster || a.forming[m.BootID]) {
+	for key, m := range v.instances {
+		if m.Role == RoleCoordinator && (m.clusterDigest != 0 && m.clusterDigest == a.clusterDigest || a.freshCoordinators[m.BootID]) {
 			boots[key] = m
 		}
 	}
-	return collapse(boots, a.cluster)
+	return membersFromInstances(boots, a.clusterDigest)
 }

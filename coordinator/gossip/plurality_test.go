@@ -22,7 +22,7 @@ func TestSeedsFollowMostOfJoin(t *testing.T) {
 	}
 	c1 := coordinator("own", "c1", "127.0.0.1:1")
 	c2 := coordinator("own", "c2", "127.0.0.1:2", c1)
-	stranger := coordinator("other", "c1", "127.0.0.1:3")
+	foreignMember := coordinator("other", "c1", "127.0.0.1:3")
 	own := []string{"127.0.0.1:1", "127.0.0.1:2"}
 
 	// gateway contacts each address only when the test says so.
@@ -30,21 +30,21 @@ func TestSeedsFollowMostOfJoin(t *testing.T) {
 		g, err := New(Config{ClusterName: "test", ID: "g1", Role: RoleGateway, BindAddr: "127.0.0.1:0", Join: join})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, g.Close()) })
-		g.joinAnswers.until = time.Now().Add(time.Hour)
+		g.joinReplies.deadline = time.Now().Add(time.Hour)
 		return g
 	}
 	reach := func(g *Gossip, address string) {
 		await.Until(t, "an answer", func() bool {
-			g.call(t.Context(), address)
-			g.call(t.Context(), address)
-			answers := g.askAll(t.Context(), address)
-			g.joinAnswers.set(address, answers)
+			g.resolveAndJoin(t.Context(), address)
+			g.resolveAndJoin(t.Context(), address)
+			answers := g.queryAllIPs(t.Context(), address)
+			g.joinReplies.set(address, answers)
 			return len(answers) == 1 && slices.ContainsFunc(g.view.coordinatorsOf(answers[address]), func(m Member) bool { return m.Address == address })
 		})
 	}
 
-	g := gateway(stranger, c1, c2)
-	reach(g, stranger)
+	g := gateway(foreignMember, c1, c2)
+	reach(g, foreignMember)
 	require.Empty(t, g.Seeds(), "the other addresses may outvote the first answer")
 	reach(g, c1)
 	reach(g, c2)
@@ -58,11 +58,11 @@ func TestSeedsFollowMostOfJoin(t *testing.T) {
 	g = gateway(c1, "127.0.0.1:4", "127.0.0.1:5")
 	reach(g, c1)
 	require.Empty(t, g.Seeds())
-	g.joinAnswers.until = time.Now()
+	g.joinReplies.deadline = time.Now()
 	require.Contains(t, g.Seeds(), own[0], "silent addresses delay a start only briefly")
 
-	g = gateway(stranger, c1)
-	reach(g, stranger)
+	g = gateway(foreignMember, c1)
+	reach(g, foreignMember)
 	reach(g, c1)
 	require.Empty(t, g.Seeds(), "neither cluster has more addresses")
 	require.NoError(t, g.SetCluster("other"))
@@ -127,13 +127,13 @@ func TestCallersAreNotJoined(t *testing.T) {
 
 // TestAnswersOfOlderReleases: they do not say who answers.
 func TestAnswersOfOlderReleases(t *testing.T) {
-	q := question{members: []Member{
-		{Role: RoleCoordinator, Address: "a", cluster: 7}, {Role: RoleNode, Address: "b", cluster: 7},
+	q := clusterQuery{members: []Member{
+		{Role: RoleCoordinator, Address: "a", clusterDigest: 7}, {Role: RoleNode, Address: "b", clusterDigest: 7},
 		{Role: RoleGateway, Address: "c"}, {Role: RoleCoordinator, Address: "d", BootID: 4},
 	}}
-	require.Equal(t, answer{cluster: 7, forming: map[uint64]bool{4: true}}, q.answer("a"))
-	require.Zero(t, q.answer("c").cluster, "the member at this address has no cluster")
-	require.EqualValues(t, 7, q.answer("a load balancer").cluster)
+	require.Equal(t, clusterReply{clusterDigest: 7, freshCoordinators: map[uint64]bool{4: true}}, q.reply("a"))
+	require.Zero(t, q.reply("c").clusterDigest, "the member at this address has no cluster")
+	require.EqualValues(t, 7, q.reply("a load balancer").clusterDigest)
 	require.NoError(t, q.NotifyMerge([]*memberlist.Node{{Name: "broken", Meta: []byte{0xff}}}))
 	require.Len(t, q.members, 4)
 }

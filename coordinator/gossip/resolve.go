@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	advertiseWait  = 10 * time.Second // limit for resolving the advertise address
-	advertiseRetry = 200 * time.Millisecond
+	advertiseResolveTimeout = 10 * time.Second // limit for resolving the advertise address
+	advertiseRetryInterval  = 200 * time.Millisecond
 )
 
 // resolve returns all "IP:PORT" addresses of an "IP:PORT" or "HOST:PORT". This package resolves names itself, because
@@ -46,29 +46,29 @@ func (c *Config) lookup(ctx context.Context, address string) ([]string, error) {
 	return resolve(ctx, address)
 }
 
-// advertised returns the address to publish. memberlist publishes only IPs, so it resolves a host name.
-func (c *Config) advertised() (netip.AddrPort, error) {
+// resolveAdvertiseAddress returns the address to publish. memberlist publishes only IPs, so it resolves a host name.
+func (c *Config) resolveAdvertiseAddress() (netip.AddrPort, error) {
 	bind := netip.MustParseAddrPort(c.BindAddr)
 	if c.AdvertiseAddr == "" {
 		return bind, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), advertiseWait)
+	ctx, cancel := context.WithTimeout(context.Background(), advertiseResolveTimeout)
 	defer cancel()
 	for {
 		found, err := c.lookup(ctx, c.AdvertiseAddr)
 		if err == nil {
-			return choose(found, bind.Addr())
+			return chooseAdvertiseAddress(found, bind.Addr())
 		}
 		select {
 		case <-ctx.Done():
 			return netip.AddrPort{}, fmt.Errorf("gossip: advertise address %q: %w", c.AdvertiseAddr, err)
-		case <-time.After(advertiseRetry):
+		case <-time.After(advertiseRetryInterval):
 		}
 	}
 }
 
-// choose prefers the bound address, then one of the same IP family.
-func choose(addresses []string, bound netip.Addr) (netip.AddrPort, error) {
+// chooseAdvertiseAddress prefers the bound address, then one of the same IP family.
+func chooseAdvertiseAddress(addresses []string, bound netip.Addr) (netip.AddrPort, error) {
 	var best netip.AddrPort
 	rank := -1
 	for _, address := range addresses {

@@ -78,18 +78,18 @@ func TestForgedMetadataIsIgnored(t *testing.T) {
 
 func TestRejoinPause(t *testing.T) {
 	members := []Member{{Role: RoleNode, Alive: true}, {Role: RoleCoordinator, Alive: true}}
-	require.Equal(t, rejoinEvery, rejoinPause(members))
+	require.Equal(t, rejoinInterval, rejoinPause(members))
 	members[1].Alive = false
-	require.Equal(t, searchLeast, rejoinPause(members))
-	require.Equal(t, rejoinEvery, rejoinPause(make([]Member, 1000)))
+	require.Equal(t, minRejoinInterval, rejoinPause(members))
+	require.Equal(t, rejoinInterval, rejoinPause(make([]Member, 1000)))
 }
 
 func TestOnlyANewcomerOrAMemberWithoutACoordinatorAsksOthers(t *testing.T) {
 	members := []Member{{Role: RoleCoordinator, Address: "c"}, {Role: RoleNode, Address: "self", Alive: true}, {Role: RoleNode, Address: "n", Alive: true}}
-	require.Equal(t, "n", informant(members, "self", false))
-	require.Empty(t, informant(members[:2], "self", false))
+	require.Equal(t, "n", pickSyncPeer(members, "self", false))
+	require.Empty(t, pickSyncPeer(members[:2], "self", false))
 	members[0].Alive = true
-	require.Empty(t, informant(members, "self", false))
-	require.Equal(t, "n", informant(members, "self", true))
-	require.Empty(t, informant(members[:2], "self", true), "another new coordinator may know as little")
+	require.Empty(t, pickSyncPeer(members, "self", false))
+	require.Equal(t, "n", pickSyncPeer(members, "self", true))
+	require.Empty(t, pickSyncPeer(members[:2], "self", true), "another new coordinator may know as little")
 }

@@ -10,15 +10,15 @@ import (
 
 const (
 	// A partition is too heavy if it exceeds the largest share of a node by this factor.
-	tooHeavy = 1.25
-	// leastTooHot is the load below which no node is busy, in requests a second.
-	leastTooHot = 100
+	heavyPartitionFactor = 1.25
+	// minHotLoad is the load below which no node is busy, in requests a second.
+	minHotLoad = 100
 	// With fewer primaries for each node, one more or less is a quarter of its load.
-	leastPrimaries = 4
+	minPrimariesPerNode = 4
 )
 
-// addHeavy adds a concern for each partition that no placement can balance.
-func (l *list) addHeavy(in *Input) {
+// addHeavyPartitions adds a concern for each partition that no placement can balance.
+func (l *concernList) addHeavyPartitions(in *Input) {
 	var loadShare, bytesShare float64
 	for _, n := range in.Balance.GetNodes() {
 		loadShare, bytesShare = max(loadShare, n.GetLoadShare()), max(bytesShare, float64(n.GetBytesShare()))
@@ -26,11 +26,11 @@ func (l *list) addHeavy(in *Input) {
 	for _, h := range in.Balance.GetHeavy() {
 		id := ring.PartitionID(h.GetPartition())
 		name := fmt.Sprint("partition ", id)
-		if times := h.GetLoad() / loadShare; h.GetHot() && loadShare > 0 && times > tooHeavy && h.GetLoad() >= leastTooHot {
+		if times := h.GetLoad() / loadShare; h.GetHot() && loadShare > 0 && times > heavyPartitionFactor && h.GetLoad() >= minHotLoad {
 			l.add(name, concern.New(concern.HotPartition, "spread these requests over more keys or hash tags, or cache the key in the application",
 				"has %.0f requests a second, %.1f times the share of a node; %s", h.GetLoad(), times, in.keyText("busiest", in.BusiestKeys[id], "kring busy")))
 		}
-		if times := float64(h.GetBytes()) / bytesShare; h.GetLarge() && bytesShare > 0 && times > tooHeavy {
+		if times := float64(h.GetBytes()) / bytesShare; h.GetLarge() && bytesShare > 0 && times > heavyPartitionFactor {
 			l.add(name, concern.New(concern.LargePartition, "spread this data over more keys or hash tags, or delete some",
 				"has %s, %.1f times the share of a node; %s", wording.Size(h.GetBytes()), times, in.keyText("largest", in.LargestKeys[id], "kring du")))
 		}
@@ -45,22 +45,22 @@ func (in *Input) keyText(which, key, command string) string {
 	return fmt.Sprintf("its %s key is %q", which, key)
 }
 
-// addOutgrown adds a concern if the cluster has too few partitions for an even balance.
-func (l *list) addOutgrown(t *ring.Table) {
+// addTooFewPartitions adds a concern if the cluster has too few partitions for an even balance.
+func (l *concernList) addTooFewPartitions(t *ring.Table) {
 	nodes := 0
 	for i := range t.Members {
 		if t.Members[i].State != ring.MemberDraining {
 			nodes++
 		}
 	}
-	if t.Formed() && nodes > int(t.Settings.Replicas) && len(t.Partitions) < leastPrimaries*nodes {
+	if t.Formed() && nodes > int(t.Settings.Replicas) && len(t.Partitions) < minPrimariesPerNode*nodes {
 		l.add("", concern.New(concern.FewPartitions, "use larger nodes, or move the keys to a new cluster with more --partitions ('kring export', 'kring import')",
 			"the cluster has outgrown its %d partitions: %d nodes cannot share them evenly", len(t.Partitions), nodes))
 	}
 }
 
-// addPause adds a concern while the automatic balance is paused, because nothing else shows that skew stays.
-func (l *list) addPause(in *Input) {
+// addBalancePaused adds a concern while the automatic balance is paused, because nothing else shows that skew stays.
+func (l *concernList) addBalancePaused(in *Input) {
 	if in.State.Control().Rebalance.GetBalancePaused() {
 		l.add("", concern.New(concern.BalancePaused, "run 'kring rebalance resume'", "the automatic balance is paused"))
 	}

@@ -22,8 +22,8 @@ func TestTooHeavyPartitionsAreNamed(t *testing.T) {
 		},
 	}
 	reasons := func() (all []string) {
-		var l list
-		l.addHeavy(in)
+		var l concernList
+		l.addHeavyPartitions(in)
 		for _, c := range l {
 			all = append(all, c.GetReason())
 		}
@@ -39,8 +39,8 @@ func TestTooHeavyPartitionsAreNamed(t *testing.T) {
 
 func TestOutgrownPartitions(t *testing.T) {
 	for nodes, concerns := range map[int]int{3: 0, 4: 0, 5: 1} {
-		var l list
-		l.addOutgrown(&ring.Table{Settings: ring.Settings{Replicas: 3}, Members: make([]ring.Member, nodes), Partitions: make([]ring.Partition, 16)})
+		var l concernList
+		l.addTooFewPartitions(&ring.Table{Settings: ring.Settings{Replicas: 3}, Members: make([]ring.Member, nodes), Partitions: make([]ring.Partition, 16)})
 		require.Len(t, l, concerns, "%d nodes", nodes)
 	}
 }
@@ -48,9 +48,9 @@ func TestOutgrownPartitions(t *testing.T) {
 func TestPauseOfTheBalanceIsAWarning(t *testing.T) {
 	s := statetest.Formed(t)
 	for paused, count := range map[bool]int{true: 1, false: 0} {
-		var l list
+		var l concernList
 		s.Must(statetest.RebalanceCommand(&kringv1.Rebalance{BalancePaused: paused}))
-		l.addPause(&Input{State: s.State})
+		l.addBalancePaused(&Input{State: s.State})
 		require.Len(t, l, count)
 	}
 }

@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	// maxAhead is how wrong a wall clock may be. It allows for the delay of the message that reports it.
-	maxAhead = 2 * time.Second
+	// maxClockSkew is how wrong a wall clock may be. It allows for the delay of the message that reports it.
+	maxClockSkew = 2 * time.Second
 	// maxBackupLag is how old the newest moment of a continuous backup may be. It reports every 5 s, and a failover or a
 	// restart takes some more.
 	maxBackupLag = 30 * time.Second
 	// Bounds of what one member reports.
-	maxReported  = 16
-	maxTextBytes = 512
+	maxReportedConcerns = 16
+	maxTextBytes        = 512
 )
 
-// list collects concerns.
-type list []*kringv1.Concern
+// concernList collects concerns.
+type concernList []*kringv1.Concern
 
 // add adds a copy of c for a member.
-func (l *list) add(member string, c *kringv1.Concern) {
+func (l *concernList) add(member string, c *kringv1.Concern) {
 	cut := func(text string) string { return state.Cut(text, maxTextBytes) }
 	*l = append(*l, &kringv1.Concern{
 		Kind: cut(c.GetKind()), Member: member, Degrades: c.GetDegrades(),
@@ -41,9 +41,9 @@ func (l *list) add(member string, c *kringv1.Concern) {
 // Concerns returns the concerns of all members and of the cluster. Those that degrade it come first. waits is the
 // result of Partitions.
 func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
-	var l list
-	l.addWaits(waits)
-	l.addSlow(in)
+	var l concernList
+	l.addUnavailablePartitions(waits)
+	l.addSlowNodes(in)
 	for i := range in.Coordinators {
 		l.addCoordinator(&in.Coordinators[i])
 	}
@@ -51,18 +51,18 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 		l.addNode(in, in.State.Table.Members[i].Node)
 	}
 	for i := range in.Gateways {
-		l.addReported("gateway "+in.Gateways[i].ID, &in.Gateways[i])
+		l.addMemberConcerns("gateway "+in.Gateways[i].ID, &in.Gateways[i])
 	}
-	l.addShared(in.State.Table)
-	l.addHeavy(in)
-	l.addPause(in)
-	l.addOutgrown(in.State.Table)
+	l.addSharedFailureDomains(in.State.Table)
+	l.addHeavyPartitions(in)
+	l.addBalancePaused(in)
+	l.addTooFewPartitions(in.State.Table)
 	l.addStoppedBackups(in)
 	l.addLosses(in)
-	l.addOldJobs(in)
-	l.addUnsureSettings(in)
+	l.addOutdatedJobs(in)
+	l.addUncertainSettings(in)
 	l.addFence(in)
-	l.adaptToFence(in)
+	l.adaptRemediesToFence(in)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
 			"runs at %s and %s", c.GetAddress(), strings.Join(c.GetOthers(), ", ")))
@@ -76,7 +76,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	return l
 }
 
-func (l *list) addWaits(waits []*kringv1.Wait) {
+func (l *concernList) addUnavailablePartitions(waits []*kringv1.Wait) {
 	if len(waits) == 0 {
 		return
 	}
@@ -91,7 +91,7 @@ func (l *list) addWaits(waits []*kringv1.Wait) {
 	l.add("", concern.New(concern.NotServing, waits[0].GetRemedy(), "%s: %s", subject, waits[0].GetReason()))
 }
 
-func (l *list) addStoppedBackups(in *Input) {
+func (l *concernList) addStoppedBackups(in *Input) {
 	for _, n := range state.Streams(in.State.Backups) {
 		saved := time.UnixMilli(n.GetSavedUnixMillis())
 		if in.Now.Sub(saved) <= maxBackupLag {
@@ -107,25 +107,25 @@ func (l *list) addStoppedBackups(in *Input) {
 	}
 }
 
-// addReported adds what any member can report.
-func (l *list) addReported(name string, m *Member) {
-	for _, c := range m.Concerns[:min(len(m.Concerns), maxReported)] {
+// addMemberConcerns adds what any member can report.
+func (l *concernList) addMemberConcerns(name string, m *Member) {
+	for _, c := range m.Concerns[:min(len(m.Concerns), maxReportedConcerns)] {
 		l.add(name, c)
 	}
-	if m.Ahead.Abs() > maxAhead {
+	if m.Ahead.Abs() > maxClockSkew {
 		side := map[bool]string{true: "ahead of", false: "behind"}[m.Ahead > 0]
 		l.add(name, concern.New(concern.Clock, "synchronise its clock",
 			"has a clock that is %s %s the cluster's clock", m.Ahead.Abs().Round(time.Second), side))
 	}
 }
 
-func (l *list) addCoordinator(c *Coordinator) {
+func (l *concernList) addCoordinator(c *Coordinator) {
 	name := "coordinator " + c.ID
 	if !c.Alive {
 		l.add(name, concern.New(concern.CoordinatorDown, "start it, or run 'kring coordinator replace'", "is down"))
 		return
 	}
-	l.addReported(name, &c.Member)
+	l.addMemberConcerns(name, &c.Member)
 	switch {
 	case !c.Answered:
 		l.add(name, concern.New(concern.Raft, "if it lasts, check its --advertise-listen, the firewall and its log", "has not answered the leader"))
@@ -136,8 +136,8 @@ func (l *list) addCoordinator(c *Coordinator) {
 	}
 }
 
-// addByCopies adds a concern that degrades the cluster only while the node has copies. Otherwise it adds a warning.
-func (l *list) addByCopies(in *Input, id ring.NodeID, degrading, warning concern.Kind, remedy, reason string) {
+// addDegradingIfHasCopies adds a concern that degrades the cluster only while the node has copies. Otherwise it adds a warning.
+func (l *concernList) addDegradingIfHasCopies(in *Input, id ring.NodeID, degrading, warning concern.Kind, remedy, reason string) {
 	kind := degrading
 	if in.State.CopiesOf(id) == 0 {
 		kind = warning
@@ -145,26 +145,26 @@ func (l *list) addByCopies(in *Input, id ring.NodeID, degrading, warning concern
 	l.add("node "+string(id), concern.New(kind, remedy, "%s", reason))
 }
 
-func (l *list) addNode(in *Input, id ring.NodeID) {
+func (l *concernList) addNode(in *Input, id ring.NodeID) {
 	n, condition, name := in.Nodes[id], in.View[id], "node "+string(id)
-	l.addReported(name, &n.Member)
+	l.addMemberConcerns(name, &n.Member)
 	const moreSpace = "free space on its disk, delete keys, or add a node"
 	switch free := n.Load.GetDiskFreeBytes() >> 20; {
 	case in.State.Table.Member(id).Full && free > 0 && !n.Load.GetDiskFull():
-		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, "if this lasts for a minute, free more space on its disk, or add a node",
+		l.addDegradingIfHasCopies(in, id, concern.DiskFull, concern.DiskLow, "if this lasts for a minute, free more space on its disk, or add a node",
 			fmt.Sprintf("had a full disk, and now has %d MiB left: partitions continue without it until enough space stays free", free))
 	case in.State.Table.Member(id).Full:
-		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, "free space on its disk, or add a node",
+		l.addDegradingIfHasCopies(in, id, concern.DiskFull, concern.DiskLow, "free space on its disk, or add a node",
 			fmt.Sprintf("has a full disk, with %d MiB left: partitions continue without it, and its copies move where there is room", free))
 	case n.Load.GetDiskFull():
-		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, moreSpace, fmt.Sprintf("has a full disk, with %d MiB left", free))
+		l.addDegradingIfHasCopies(in, id, concern.DiskFull, concern.DiskLow, moreSpace, fmt.Sprintf("has a full disk, with %d MiB left", free))
 	case condition.Full:
 		l.add(name, concern.New(concern.DiskLow, moreSpace, "has %d MiB of disk space left: its primaries and copies move to nodes with room", free))
 	}
 	if condition.Health != plan.Healthy {
 		return // the rest may have ended with its process
 	}
-	if condition.Skewed && n.Ahead.Abs() <= maxAhead {
+	if condition.Skewed && n.Ahead.Abs() <= maxClockSkew {
 		l.add(name, concern.New(concern.Clock, "synchronise its clock", "would expire keys at the wrong time, so it is primary only where no other can be"))
 	}
 	var cut []string

@@ -16,7 +16,7 @@ const (
 )
 
 // addFence adds a warning for a read-only cluster, and a problem for a standby that could not take over with recent keys.
-func (l *list) addFence(in *Input) {
+func (l *concernList) addFence(in *Input) {
 	switch in.State.Table.Settings.Fence.Mode {
 	case ring.FenceClosing:
 		l.add("", concern.New(concern.ReadOnly, "run 'kring readonly on' again, or 'kring readonly off'",
@@ -29,7 +29,7 @@ func (l *list) addFence(in *Input) {
 	}
 }
 
-func (l *list) addStandby(in *Input) {
+func (l *concernList) addStandby(in *Input) {
 	n := in.State.Standby
 	p, noted, current := n.GetProgress(), time.UnixMilli(n.GetNotedUnixMillis()), time.UnixMilli(n.GetCurrentUnixMillis())
 	add := func(remedy, reason string, args ...any) {
@@ -56,8 +56,8 @@ func (l *list) addStandby(in *Input) {
 	}
 }
 
-// adaptToFence corrects the remedies that need a write, which a closed fence refuses.
-func (l list) adaptToFence(in *Input) {
+// adaptRemediesToFence corrects the remedies that need a write, which a closed fence refuses.
+func (l concernList) adaptRemediesToFence(in *Input) {
 	for _, c := range l {
 		c.Remedy = fencedRemedy(in, c.GetRemedy())
 	}

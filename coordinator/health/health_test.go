@@ -57,7 +57,7 @@ func TestRunningBackupHidesNoStoppedOne(t *testing.T) {
 		{Target: &kringv1.StreamTarget{Name: "/near"}, SavedUnixMillis: 99_000},
 		{Target: &kringv1.StreamTarget{Name: "/far away"}, SavedUnixMillis: 60_000},
 	}}}}
-	var l list
+	var l concernList
 	l.addStoppedBackups(&in)
 	require.Len(t, l, 1)
 	require.Contains(t, l[0].GetRemedy(), "kring backup --abandon-stream '/far away'")

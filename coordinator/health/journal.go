@@ -18,63 +18,65 @@ const Settle = 3 * time.Second
 // maxEvents bounds the events of one look. The next look adds more.
 const maxEvents = 64
 
-// topic identifies a concern over time. Its text may change.
-type topic struct{ kind, member string }
+// concernKey identifies a concern over time. Its text may change.
+type concernKey struct{ kind, member string }
 
 // isSideline reports whether t is about a sidelined node. The decision has stored an event already.
-func (t topic) isSideline() bool {
+func (t concernKey) isSideline() bool {
 	return t.kind == string(concern.Sidelined) && strings.HasPrefix(t.member, "node ")
 }
 
 // Journal remembers since when each concern has existed. A leader begins with an empty one. It is not safe for concurrent
 // use.
 type Journal struct {
-	began time.Time // of the first look
-	spans map[topic]span
+	startedAt     time.Time // of the first look
+	seenIntervals map[concernKey]seenInterval
 }
 
-type span struct{ first, last time.Time }
+type seenInterval struct{ first, last time.Time }
 
 // Stamp sets the times of concerns. A concern that no look has seen begins now.
 func (j *Journal) Stamp(concerns []*kringv1.Concern, now time.Time) {
 	for _, c := range concerns {
-		c.SinceUnixMillis = cmp.Or(j.spans[topic{c.GetKind(), c.GetMember()}].first, now).UnixMilli()
+		c.SinceUnixMillis = cmp.Or(j.seenIntervals[concernKey{c.GetKind(), c.GetMember()}].first, now).UnixMilli()
 	}
 }
 
 // Look notes the present concerns, and returns the events that are due. stored are the events so far, the oldest first.
 // They say which concerns were reported, so a new leader repeats none and ends those of its predecessor.
 func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now time.Time) (due []*kringv1.Event) {
-	if j.spans == nil {
-		j.began, j.spans = now, map[topic]span{}
+	if j.seenIntervals == nil {
+		j.startedAt, j.seenIntervals = now, map[concernKey]seenInterval{}
 	}
-	open, present := reported(stored), map[topic]bool{}
+	open, present := openConcernEvents(stored), map[concernKey]bool{}
 	for _, c := range concerns {
-		t := topic{c.GetKind(), c.GetMember()}
+		t := concernKey{c.GetKind(), c.GetMember()}
 		if present[t] {
 			continue
 		}
 		present[t] = true
-		j.spans[t] = span{cmp.Or(j.spans[t].first, now), now}
-		if !t.isSideline() && open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
-			due = append(due, event(kringv1.Event_TYPE_CONCERN, t, c.GetReason()))
+		j.seenIntervals[t] = seenInterval{cmp.Or(j.seenIntervals[t].first, now), now}
+		if !t.isSideline() && open[t] == nil && now.Sub(j.seenIntervals[t].first) >= Settle {
+			due = append(due, newConcernEvent(kringv1.Event_TYPE_CONCERN, t, c.GetReason()))
 		}
 	}
-	maps.DeleteFunc(j.spans, func(t topic, s span) bool { return !present[t] && (open[t] == nil || now.Sub(s.last) >= Settle) })
+	maps.DeleteFunc(j.seenIntervals, func(t concernKey, s seenInterval) bool {
+		return !present[t] && (open[t] == nil || now.Sub(s.last) >= Settle)
+	})
 	for _, e := range slices.SortedFunc(maps.Values(open), func(a, b *kringv1.Event) int { return cmp.Compare(a.GetId(), b.GetId()) }) {
-		t := topic{e.GetConcern(), e.GetMember()}
-		if _, recent := j.spans[t]; !recent && now.Sub(j.began) >= 2*Settle { // a new leader first has to hear every member
-			due = append(due, event(kringv1.Event_TYPE_RESOLVED, t, "no longer so: "+e.GetText()))
+		t := concernKey{e.GetConcern(), e.GetMember()}
+		if _, recent := j.seenIntervals[t]; !recent && now.Sub(j.startedAt) >= 2*Settle { // a new leader first has to hear every member
+			due = append(due, newConcernEvent(kringv1.Event_TYPE_RESOLVED, t, "no longer so: "+e.GetText()))
 		}
 	}
 	return due[:min(len(due), maxEvents)]
 }
 
-// reported returns the events of the concerns that have begun and not ended.
-func reported(stored []*kringv1.Event) map[topic]*kringv1.Event {
-	open := map[topic]*kringv1.Event{}
+// openConcernEvents returns the events of the concerns that have begun and not ended.
+func openConcernEvents(stored []*kringv1.Event) map[concernKey]*kringv1.Event {
+	open := map[concernKey]*kringv1.Event{}
 	for _, e := range stored {
-		t := topic{e.GetConcern(), e.GetMember()}
+		t := concernKey{e.GetConcern(), e.GetMember()}
 		if e.GetType() == kringv1.Event_TYPE_CONCERN {
 			open[t] = e
 		}
@@ -85,7 +87,7 @@ func reported(stored []*kringv1.Event) map[topic]*kringv1.Event {
 	return open
 }
 
-func event(kind kringv1.Event_Type, t topic, text string) *kringv1.Event {
+func newConcernEvent(kind kringv1.Event_Type, t concernKey, text string) *kringv1.Event {
 	e := &kringv1.Event{Type: kind, Concern: t.kind, Member: t.member, Text: text}
 	if node, ok := strings.CutPrefix(t.member, "node "); ok {
 		e.NodeId = node

@@ -11,19 +11,19 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// maxWaits bounds the different explanations. If most nodes of a large cluster are down, each partition has its own.
-const maxWaits = 256
+// maxWaitReasons bounds the different explanations. If most nodes of a large cluster are down, each partition has its own.
+const maxWaitReasons = 256
 
-// wait is why a partition does not serve, and what helps.
-type wait struct{ reason, remedy string }
+// waitReason is why a partition does not serve, and what helps.
+type waitReason struct{ reason, remedy string }
 
-var otherWaits = wait{"they wait for further nodes", "start the nodes that 'kring members' shows as down"}
+var overflowWaitReason = waitReason{"they wait for further nodes", "start the nodes that 'kring members' shows as down"}
 
 // Partitions returns the worst problem of each partition that has one, sorted by partition. It also returns what the
 // partitions that do not serve wait for, the most frequent reason first.
 func Partitions(in *Input) (problems []*kringv1.PartitionProblem, waits []*kringv1.Wait) {
 	t, stalls := in.State.Table, stallsOf(in)
-	byText := map[wait]*kringv1.Wait{}
+	byText := map[waitReason]*kringv1.Wait{}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		problem := problemOf(in, p, stalls[p.ID])
@@ -34,9 +34,9 @@ func Partitions(in *Input) (problems []*kringv1.PartitionProblem, waits []*kring
 		if problem.GetKind() == kringv1.PartitionProblem_KIND_UNDER_REPLICATED {
 			continue
 		}
-		w := explain(in, p, stalls[p.ID])
-		if byText[w] == nil && len(waits) >= maxWaits {
-			w = otherWaits
+		w := explainUnavailable(in, p, stalls[p.ID])
+		if byText[w] == nil && len(waits) >= maxWaitReasons {
+			w = overflowWaitReason
 		}
 		if byText[w] == nil {
 			byText[w] = &kringv1.Wait{Reason: w.reason, Remedy: fencedRemedy(in, w.remedy)}
@@ -97,61 +97,61 @@ func fullNode(in *Input, p *ring.Partition) ring.NodeID {
 	return ""
 }
 
-// copies sorts the replicas of a partition by what they can do.
-type copies struct {
-	live    int      // in sync, and up
-	down    []string // in sync, on nodes that may return
-	lost    []string // in sync, on data directories that are refused
-	joining bool     // a joiner is up
-	mayRun  bool     // one of down may only lack CPU time
+// copyStates sorts the replicas of a partition by what they can do.
+type copyStates struct {
+	live          int      // in sync, and up
+	down          []string // in sync, on nodes that may return
+	lost          []string // in sync, on data directories that are refused
+	hasLiveJoiner bool     // a joiner is up
+	mayBeStarved  bool     // one of down may only lack CPU time
 }
 
-func copiesOf(in *Input, p *ring.Partition) copies {
-	t, c := in.State.Table, copies{}
+func classifyCopies(in *Input, p *ring.Partition) copyStates {
+	t, c := in.State.Table, copyStates{}
 	up := func(r ring.Replica) bool { return t.Holds(r) && !in.View.Doubtful(t.Member(r.Node)) }
 	for _, r := range p.InSync {
 		switch {
 		case up(r):
 			c.live++
 		case t.Holds(r):
-			c.down, c.mayRun = append(c.down, string(r.Node)), c.mayRun || in.View[r.Node].MayRun
+			c.down, c.mayBeStarved = append(c.down, string(r.Node)), c.mayBeStarved || in.View[r.Node].MayRun
 		default:
 			c.lost = append(c.lost, string(r.Node))
 		}
 	}
-	c.joining = slices.ContainsFunc(p.Joining, up)
+	c.hasLiveJoiner = slices.ContainsFunc(p.Joining, up)
 	return c
 }
 
-// explain returns why a partition does not serve. It is the only source of these texts.
-func explain(in *Input, p *ring.Partition, stall *kringv1.Stall) wait {
-	c, needed := copiesOf(in, p), int(in.State.Table.Settings.MinInSync)
+// explainUnavailable returns why a partition does not serve. It is the only source of these texts.
+func explainUnavailable(in *Input, p *ring.Partition, stall *kringv1.Stall) waitReason {
+	c, needed := classifyCopies(in, p), int(in.State.Table.Settings.MinInSync)
 	primary, down := string(p.Primary.Node), strings.Join(c.down, ", ")
 	primaryUp := !slices.Contains(c.down, primary) && !slices.Contains(c.lost, primary)
 	switch cause := stall.GetCause(); {
 	case c.live == 0 && len(c.down) == 0:
-		return wait{"every in-sync copy is lost", "run 'kring recover'"}
-	case c.live == 0 && c.mayRun:
-		return wait{"every in-sync copy is down: " + down, "check that these nodes run, and that their machines and the coordinators' are not overloaded"}
+		return waitReason{"every in-sync copy is lost", "run 'kring recover'"}
+	case c.live == 0 && c.mayBeStarved:
+		return waitReason{"every in-sync copy is down: " + down, "check that these nodes run, and that their machines and the coordinators' are not overloaded"}
 	case c.live == 0:
-		return wait{"every in-sync copy is down: " + down, "start one of these nodes; if their disks are lost, run 'kring recover'"}
+		return waitReason{"every in-sync copy is down: " + down, "start one of these nodes; if their disks are lost, run 'kring recover'"}
 	case primaryUp && (cause == kringv1.Stall_CAUSE_LOG_END || cause == kringv1.Stall_CAUSE_SET_BACK):
 		return explainStall(primary, stall)
 	case c.live < min(needed, len(p.InSync)) || p.Short(needed):
-		return explainTooFew(&c, needed, in.State.Table.Settings.Replicas)
+		return explainTooFewCopies(&c, needed, in.State.Table.Settings.Replicas)
 	case !primaryUp:
-		return wait{"the primary " + primary + " is down", "none: another replica takes over within seconds"}
+		return waitReason{"the primary " + primary + " is down", "none: another replica takes over within seconds"}
 	case stall != nil:
 		return explainStall(primary, stall)
 	}
 	if full := string(fullNode(in, p)); full != primary && full != "" {
-		return wait{"the disk of " + full + " is full", "free space on " + full + ", delete keys, or add a node; to write with fewer copies, stop " + full}
+		return waitReason{"the disk of " + full + " is full", "free space on " + full + ", delete keys, or add a node; to write with fewer copies, stop " + full}
 	}
-	return wait{"the disk of the primary " + primary + " is full", "free space on " + primary + ", delete keys, or add a node"}
+	return waitReason{"the disk of the primary " + primary + " is full", "free space on " + primary + ", delete keys, or add a node"}
 }
 
-func explainTooFew(c *copies, needed int, replicas uint32) wait {
-	w := wait{reason: fmt.Sprintf("a write needs %d in-sync copies, and only %d can be used", needed, c.live)}
+func explainTooFewCopies(c *copyStates, needed int, replicas uint32) waitReason {
+	w := waitReason{reason: fmt.Sprintf("a write needs %d in-sync copies, and only %d can be used", needed, c.live)}
 	if len(c.down) > 0 {
 		w.reason += "; down: " + strings.Join(c.down, ", ")
 	}
@@ -159,7 +159,7 @@ func explainTooFew(c *copies, needed int, replicas uint32) wait {
 		w.reason += "; data directory lost: " + strings.Join(c.lost, ", ")
 	}
 	switch {
-	case c.joining:
+	case c.hasLiveJoiner:
 		w.remedy = "wait until another copy has caught up; 'kring rebalance limits' shows the rate"
 	case len(c.down) > 0:
 		w.remedy = "start " + strings.Join(c.down, " or ") + ", or add a node"
@@ -169,26 +169,26 @@ func explainTooFew(c *copies, needed int, replicas uint32) wait {
 	return w
 }
 
-func explainStall(primary string, stall *kringv1.Stall) wait {
+func explainStall(primary string, stall *kringv1.Stall) waitReason {
 	other := stall.GetNodeId()
 	switch stall.GetCause() {
 	case kringv1.Stall_CAUSE_NO_EPOCH:
-		return wait{"the primary " + primary + " has restarted, and lacks the new partition map", "check that it reaches the coordinators"}
+		return waitReason{"the primary " + primary + " has restarted, and lacks the new partition map", "check that it reaches the coordinators"}
 	case kringv1.Stall_CAUSE_SILENT:
-		return wait{"the primary " + primary + " gets no answer from " + other, "start " + other + ", or check the network between them"}
+		return waitReason{"the primary " + primary + " gets no answer from " + other, "start " + other + ", or check the network between them"}
 	case kringv1.Stall_CAUSE_LOG_END:
-		return wait{
+		return waitReason{
 			"the primary " + primary + " has restarted, and waits for " + other + ", which may have newer writes",
 			"start " + other + ", with an empty directory if its disk is lost; after 5 minutes, another node takes its place if there is one",
 		}
 	case kringv1.Stall_CAUSE_SET_BACK:
-		return wait{
+		return waitReason{
 			"the data directory of " + other + " was replaced by an older copy",
 			"start the other in-sync nodes, then start " + other + " with an empty directory",
 		}
 	case kringv1.Stall_CAUSE_SHORT:
-		return wait{"the primary " + primary + " has too few in-sync copies", "wait until another copy has caught up"}
+		return waitReason{"the primary " + primary + " has too few in-sync copies", "wait until another copy has caught up"}
 	default:
-		return wait{"the primary " + primary + " brings the other copies up to its log", "wait; if it lasts, check the disks and the log of " + primary}
+		return waitReason{"the primary " + primary + " brings the other copies up to its log", "wait; if it lasts, check the disks and the log of " + primary}
 	}
 }

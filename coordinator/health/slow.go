@@ -9,15 +9,15 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// addSlow adds the nodes that are sidelined, and the slow ones that cannot be.
-func (l *list) addSlow(in *Input) {
+// addSlowNodes adds the nodes that are sidelined, and the slow ones that cannot be.
+func (l *concernList) addSlowNodes(in *Input) {
 	t, all := in.State.Table, in.State.Sidelining
-	for _, s := range slow.Current(t, all).GetNodes() {
+	for _, s := range slow.ActiveSidelines(t, all).GetNodes() {
 		remedy := fmt.Sprintf("repair or replace its host; it returns after %s without trouble", time.Duration(s.GetHoldMillis())*time.Millisecond)
 		if s.GetCause() == slow.CauseOperator {
 			remedy = "run 'kring sideline " + s.GetNodeId() + " --end'"
 		}
-		l.addByCopies(in, ring.NodeID(s.GetNodeId()), concern.Sidelined, concern.Slow, remedy, "is sidelined: "+s.GetReason())
+		l.addDegradingIfHasCopies(in, ring.NodeID(s.GetNodeId()), concern.Sidelined, concern.Slow, remedy, "is sidelined: "+s.GetReason())
 	}
 	for i := range t.Members {
 		m := &t.Members[i]
@@ -29,7 +29,7 @@ func (l *list) addSlow(in *Input) {
 			remedy += fmt.Sprintf("from cluster level %d on, the coordinators sideline such a node", ring.SidelineLevel)
 		case all.GetOff():
 			remedy += "automatic sidelining is off, but 'kring sideline " + string(m.Node) + "' works"
-		case !slow.HasRoom(t, m):
+		case !slow.CanSideline(t, m):
 			remedy += "too many other nodes are sidelined"
 		default:
 			continue // it is about to be sidelined

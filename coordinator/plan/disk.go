@@ -15,39 +15,41 @@ import (
 // takes and returns space moves anything back and forth.
 const diskPeriod = 10 * time.Second
 
-// A move for balance leaves 1/growthShare of a node's data free, so that its growth does not push the copy out again at once.
-const growthShare = 20
+// A move for balance leaves 1/growthReserveDivisor of a node's data free, so that its growth does not push the copy out again at once.
+const growthReserveDivisor = 20
 
 const unknownFree = math.MaxInt64 / 2
 
 // Disk is what the leader has heard of a node's disk.
 type Disk struct {
-	load    *kringv1.Load // the newest; nil: none
-	minFree int64
-	least   [2]space // in the present period and in the one before
-	began   time.Time
+	load         *kringv1.Load // the newest; nil: none
+	minFree      int64
+	periodMinima [2]diskSpace // in the present period and in the one before
+	periodStart  time.Time
 }
 
-// space is the free space of a disk, alone and together with the node's own data. The sum shows what other programs leave.
-type space struct{ free, withData int64 }
+// diskSpace is the free space of a disk, alone and together with the node's own data. The sum shows what other programs leave.
+type diskSpace struct{ free, freePlusData int64 }
 
-func (a space) min(b space) space { return space{min(a.free, b.free), min(a.withData, b.withData)} }
+func (a diskSpace) min(b diskSpace) diskSpace {
+	return diskSpace{min(a.free, b.free), min(a.freePlusData, b.freePlusData)}
+}
 
 // Heard returns d after a heartbeat. A disk is low below minFree bytes.
 func (d Disk) Heard(load *kringv1.Load, minFree uint64, now time.Time) Disk {
-	free := space{freeOf(load), freeOf(load) + int64(load.GetBytesOnDisk())}
+	free := diskSpace{freeBytesOf(load), freeBytesOf(load) + int64(load.GetBytesOnDisk())}
 	switch {
 	case d.load == nil:
-		d.least, d.began = [2]space{free, free}, now
-	case now.Sub(d.began) >= diskPeriod:
-		d.least, d.began = [2]space{free, d.least[0]}, now
+		d.periodMinima, d.periodStart = [2]diskSpace{free, free}, now
+	case now.Sub(d.periodStart) >= diskPeriod:
+		d.periodMinima, d.periodStart = [2]diskSpace{free, d.periodMinima[0]}, now
 	}
-	d.load, d.minFree, d.least[0] = load, int64(minFree), free.min(d.least[0])
+	d.load, d.minFree, d.periodMinima[0] = load, int64(minFree), free.min(d.periodMinima[0])
 	return d
 }
 
-// freeOf returns the free bytes of a disk, or -1 if it is full. A report of zero bytes means that they are unknown.
-func freeOf(load *kringv1.Load) int64 {
+// freeBytesOf returns the free bytes of a disk, or -1 if it is full. A report of zero bytes means that they are unknown.
+func freeBytesOf(load *kringv1.Load) int64 {
 	switch {
 	case load.GetDiskFull():
 		return -1
@@ -62,10 +64,10 @@ func (d Disk) Judge(c *Condition, m *ring.Member) {
 	if d.load == nil {
 		return
 	}
-	least, data := d.least[0].min(d.least[1]), int64(d.load.GetBytesOnDisk())
-	lasting, endsLow := min(least.free, least.withData-data), d.minFree+d.minFree/4
+	least, data := d.periodMinima[0].min(d.periodMinima[1]), int64(d.load.GetBytesOnDisk())
+	lasting, endsLow := min(least.free, least.freePlusData-data), d.minFree+d.minFree/4
 	c.NoSpace = d.load.GetDiskFull() || m.Full && lasting < endsLow/2
-	c.Full = c.NoSpace || freeOf(d.load) < d.minFree || m.Reluctant && lasting < endsLow
-	c.Room = ring.Room{Ample: lasting - endsLow - data/growthShare, Tight: lasting - endsLow/2}
+	c.Full = c.NoSpace || freeBytesOf(d.load) < d.minFree || m.Reluctant && lasting < endsLow
+	c.Room = ring.Room{Ample: lasting - endsLow - data/growthReserveDivisor, Tight: lasting - endsLow/2}
 	c.Reported = true
 }

@@ -7,7 +7,7 @@
 //   - failover.go: new primaries for partitions that have lost theirs.
 //   - plan.go: where copies belong, and the next steps. planner.go keeps the plan between two looks.
 //   - handovers.go: handovers of primaries to their planned nodes.
-//   - choose.go, relief.go: the moves that begin now.
-//   - moves.go, throttle.go: the budget of moves, depending on client latency. moves_limit.go finds what limits them.
+//   - choose_changes.go, load_relief.go: the moves that begin now.
+//   - moves.go, throttle.go: the budget of moves, depending on client latency. moves_bottleneck.go finds what limits them.
 //   - remaining.go, problems.go: progress and problems, for operators.
 package plan

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// handoversEvery is the default time between two heartbeats of a node. The answer to each can request new handovers.
-	handoversEvery = 200 * time.Millisecond
-	// A node with one core sends or receives about coreRate bytes a second, if the values have 1 KiB. Beside clients, moves get
-	// partBesideClients of that.
-	coreRate, partBesideClients = 100 << 20, 0.4
-	// roundTakes is the least time for which a move keeps its slot, apart from the waits for its two decisions.
-	roundTakes = 100 * time.Millisecond
+	// handoverInterval is the default time between two heartbeats of a node. The answer to each can request new handovers.
+	handoverInterval = 200 * time.Millisecond
+	// A node with one core sends or receives about bytesPerSecondPerCore bytes a second, if the values have 1 KiB. Beside clients, moves get
+	// cpuShareUnderLoad of that.
+	bytesPerSecondPerCore, cpuShareUnderLoad = 100 << 20, 0.4
+	// minSlotDuration is the least time for which a move keeps its slot, apart from the waits for its two decisions.
+	minSlotDuration = 100 * time.Millisecond
 )
 
 // LeastDuration estimates how long moves take, under the limits of in and the present client load. The name is released: the result is
@@ -32,12 +32,12 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clients := m.throttle.watching
-	apart, share, speed := gatherFor, 1.0, float64(coreRate)
+	clients := m.throttle.hasClients
+	apart, share, speed := idleBatchInterval, 1.0, float64(bytesPerSecondPerCore)
 	if clients {
-		apart, share, speed = GatherForClients, throttleBegin, speed*partBesideClients
+		apart, share, speed = GatherForClients, throttleInitialShare, speed*cpuShareUnderLoad
 	}
-	var bytes, work, sent, received, handovers busiest
+	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
 	plans, ofPartition := 1, map[ring.PartitionID]int{}
 	for i := range moves {
@@ -51,7 +51,7 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		}
 		ofPartition[mv.Partition]++
 		plans = max(plans, ofPartition[mv.Partition])
-		own, cost := uint64(in.parts(mv.Partition)), mv.Bytes+copyCost
+		own, cost := uint64(in.slotUnits(mv.Partition)), mv.Bytes+copyCost
 		charged := cost
 		if m.sendsFromLog(primary.Node, mv.Partition) {
 			charged = mv.Bytes
@@ -64,26 +64,26 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
 	}
-	limits, rate := newSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	ofNode := uint64(limits.ofNode(rankLevel, m.throttle.light && parts == copies))
-	rounds := max(max(sent.most, received.most)/ofNode, parts/uint64(limits.all))
+	limits, rate := newMoveSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
+	ofNode := uint64(limits.nodeLimitFor(priorityBalance, m.throttle.lightLoad && parts == copies))
+	rounds := max(max(sent.highest, received.highest)/ofNode, parts/uint64(limits.clusterLimit))
 	// A node sends only while one of its moves has a slot.
-	senders := min(uint64(limits.all), uint64(len(received.of))*ofNode) * copies / max(parts, 1)
-	return time.Duration(plans)*replanEvery + max(
-		sendingTime(max(bytes.most, all/max(senders, 1)), rate, share),
-		time.Duration(float64(work.most)/speed*float64(time.Second)),
-		time.Duration(rounds)*(2*apart+roundTakes),
-		time.Duration(handovers.most/maxHandoversOfNode)*handoversEvery,
+	senders := min(uint64(limits.clusterLimit), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)
+	return time.Duration(plans)*minReplanInterval + max(
+		sendingTime(max(bytes.highest, all/max(senders, 1)), rate, share),
+		time.Duration(float64(work.highest)/speed*float64(time.Second)),
+		time.Duration(rounds)*(2*apart+minSlotDuration),
+		time.Duration(handovers.highest/maxHandoversPerNode)*handoverInterval,
 	)
 }
 
 // sendsFromLog reports whether a new copy needs no snapshot. The caller must hold mu.
 func (m *Moves) sendsFromLog(primary ring.NodeID, id ring.PartitionID) bool {
 	n := m.nodes[primary]
-	if n != nil && m.throttle.watching {
-		return slices.Contains(n.shortLogs, uint32(id))
+	if n != nil && m.throttle.hasClients {
+		return slices.Contains(n.shortLogPartitions, uint32(id))
 	}
-	return n != nil && slices.Contains(n.wholeLogs, uint32(id))
+	return n != nil && slices.Contains(n.fullLogPartitions, uint32(id))
 }
 
 // coresOf returns the CPU quota of the first of the nodes that has reported one, at most 1. The caller must hold mu.
@@ -99,22 +99,22 @@ func (m *Moves) coresOf(nodes ...ring.NodeID) float64 {
 // sendingTime returns how long bytes take if the share of the rate doubles at each step of the throttle.
 func sendingTime(bytes, rate uint64, share float64) (took time.Duration) {
 	left := float64(bytes) / float64(rate) * float64(time.Second) // at the full rate
-	for ; share < 1 && left > share*float64(throttleEvery); share *= 2 {
-		left, took = left-share*float64(throttleEvery), took+throttleEvery
+	for ; share < 1 && left > share*float64(throttleStepInterval); share *= 2 {
+		left, took = left-share*float64(throttleStepInterval), took+throttleStepInterval
 	}
 	return took + time.Duration(left/min(share, 1))
 }
 
-// busiest sums a figure for each node, and keeps the highest sum.
-type busiest struct {
-	of   map[ring.NodeID]uint64
-	most uint64
+// nodeTotals sums a figure for each node, and keeps the highest sum.
+type nodeTotals struct {
+	byNode  map[ring.NodeID]uint64
+	highest uint64
 }
 
-func (b *busiest) add(node ring.NodeID, n uint64) {
-	if b.of == nil {
-		b.of = map[ring.NodeID]uint64{}
+func (b *nodeTotals) add(node ring.NodeID, n uint64) {
+	if b.byNode == nil {
+		b.byNode = map[ring.NodeID]uint64{}
 	}
-	b.of[node] += n
-	b.most = max(b.most, b.of[node])
+	b.byNode[node] += n
+	b.highest = max(b.highest, b.byNode[node])
 }

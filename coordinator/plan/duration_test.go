@@ -21,11 +21,11 @@ func TestLeastDuration(t *testing.T) {
 	m := NewMoves()
 	least := func(rate uint64, perNode, all uint32) time.Duration {
 		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
-		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10) - replanEvery
+		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10) - minReplanInterval
 	}
 	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
-	require.Equal(t, 10*(2*gatherFor+roundTakes), least(1<<40, 10, 100), "n3 receives ten times ten copies")
-	require.Equal(t, 50*(2*gatherFor+roundTakes), least(1<<40, 10, 2))
+	require.Equal(t, 10*(2*idleBatchInterval+minSlotDuration), least(1<<40, 10, 100), "n3 receives ten times ten copies")
+	require.Equal(t, 50*(2*idleBatchInterval+minSlotDuration), least(1<<40, 10, 2))
 	require.Equal(t, time.Second, least(1<<40, 200, 200), "n3 stores 100 MiB")
 	m.Heard(&kringv1.HeartbeatRequest{Id: "n3", Delays: &kringv1.Delays{Millicores: 500}}, movesBegun)
 	require.Equal(t, 2*time.Second, least(1<<40, 200, 200), "with half a core")
@@ -39,15 +39,15 @@ func TestLeastDuration(t *testing.T) {
 	}
 	require.Equal(t, 37500*time.Millisecond, least(1<<20, 10, 100), "without clients, the copies come from the logs")
 
-	m.throttle.watching = true
+	m.throttle.hasClients = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
-	require.Equal(t, 50*(2*GatherForClients+roundTakes), least(1<<40, 200, 200), "n3 receives two copies at once")
+	require.Equal(t, 50*(2*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
 
 	for i := range moves {
 		moves[i].From, moves[i].Reason = table.Partitions[0].Primary, ring.ReasonDrain
 	}
-	m.throttle.watching = false
-	require.Equal(t, 12*handoversEvery, least(1<<40, 200, 200), "n1 hands over 50 partitions")
+	m.throttle.hasClients = false
+	require.Equal(t, 12*handoverInterval, least(1<<40, 200, 200), "n1 hands over 50 partitions")
 }
 
 // One decision starts many small copies, from all primaries.
@@ -65,7 +65,7 @@ func TestSmallCopiesShareSlots(t *testing.T) {
 		for _, change := range m.changes {
 			from[change.GetDesired().GetPrimary().GetNodeId()] = true
 		}
-		return m.state.Begun, len(from)
+		return m.moveCounts.Begun, len(from)
 	}
 	for bytes, want := range map[uint64]int{0: 64, 200 << 10: 64, 3 << 20: 16, 1 << 30: 8} {
 		copies, senders := begun(bytes, true, nil)

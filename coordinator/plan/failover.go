@@ -22,7 +22,7 @@ import (
 //
 // preferred may be nil.
 func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangePartitionCommand {
-	living := v.living(t)
+	living := v.liveReplicas(t)
 	counts := countPrimaries(t, v, living)
 	var changes []*kringv1.ChangePartitionCommand
 	for i := range t.Partitions {
@@ -33,12 +33,12 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 		next := p.Clone()
 		next.Released = false
 		why := ""
-		if v.lost(t, p.Primary) {
+		if v.isLost(t, p.Primary) {
 			owner := ring.NodeID("")
 			if i < len(preferred) {
 				owner = preferred[i]
 			}
-			primary, ok := counts.choose(t, v, p, owner)
+			primary, ok := counts.choosePrimary(t, v, p, owner)
 			if !ok {
 				continue
 			}
@@ -52,14 +52,14 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 			why = "a joiner's disk is gone"
 		}
 		if why != "" {
-			changes = append(changes, changeTo(&next, why))
+			changes = append(changes, changeCommand(&next, why))
 		}
 	}
 	return changes
 }
 
-// changeTo returns the change from p's epoch to p.
-func changeTo(p *ring.Partition, why string) *kringv1.ChangePartitionCommand {
+// changeCommand returns the change from p's epoch to p.
+func changeCommand(p *ring.Partition, why string) *kringv1.ChangePartitionCommand {
 	return &kringv1.ChangePartitionCommand{ExpectedEpoch: uint64(p.Epoch), Desired: ringpb.FromPartition(p), Reason: why}
 }
 
@@ -85,7 +85,7 @@ func demote(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (
 	live := 0
 	for _, r := range p.InSync {
 		switch {
-		case r != p.Primary && v.lost(t, r):
+		case r != p.Primary && v.isLost(t, r):
 			lost = append(lost, r)
 		case v[r.Node].Health == Healthy:
 			live++
@@ -121,13 +121,13 @@ func demote(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (
 
 // primaryCounts counts the primaries on each node.
 type primaryCounts struct {
-	counts map[ring.NodeID]int
-	shares map[ring.NodeID]float64 // planned number of primaries by weight, for nodes that may be primaries
+	counts       map[ring.NodeID]int
+	targetCounts map[ring.NodeID]float64 // planned number of primaries by weight, for nodes that may be primaries
 }
 
 // countPrimaries counts the primaries. It omits lost ones, because Failover replaces them.
 func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *primaryCounts {
-	c := &primaryCounts{counts: map[ring.NodeID]int{}, shares: map[ring.NodeID]float64{}}
+	c := &primaryCounts{counts: map[ring.NodeID]int{}, targetCounts: map[ring.NodeID]float64{}}
 	for i := range t.Partitions {
 		if r := t.Partitions[i].Primary; living[r] {
 			c.counts[r.Node]++
@@ -136,12 +136,12 @@ func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *primar
 	total := 0.0
 	for i := range t.Members {
 		if m := &t.Members[i]; v.MayBePrimary(m) {
-			c.shares[m.Node] = weightOf(m)
+			c.targetCounts[m.Node] = weightOf(m)
 			total += weightOf(m)
 		}
 	}
-	for id := range c.shares {
-		c.shares[id] *= float64(len(t.Partitions)) / total
+	for id := range c.targetCounts {
+		c.targetCounts[id] *= float64(len(t.Partitions)) / total
 	}
 	return c
 }
@@ -153,14 +153,14 @@ func weightOf(m *ring.Member) float64 {
 	return float64(m.Weight)
 }
 
-// choose returns the in-sync replica that becomes p's primary: one of the best rank. A lost replica is never chosen.
-func (c *primaryCounts) choose(t *ring.Table, v View, p *ring.Partition, owner ring.NodeID) (chosen ring.Replica, ok bool) {
+// choosePrimary returns the in-sync replica that becomes p's primary: one of the best rank. A lost replica is never chosen.
+func (c *primaryCounts) choosePrimary(t *ring.Table, v View, p *ring.Partition, owner ring.NodeID) (chosen ring.Replica, ok bool) {
 	bestRank, bestRatio := 0, 0.0
 	for _, r := range p.InSync {
-		if v.lost(t, r) {
+		if v.isLost(t, r) {
 			continue
 		}
-		m, share := t.Member(r.Node), c.shares[r.Node]
+		m, share := t.Member(r.Node), c.targetCounts[r.Node]
 		rank, ratio := t.Settings.PrimaryRank(v.Standing(m), m.Zone), float64(c.counts[r.Node]+1)/max(share, 1)
 		if r.Node == owner && float64(c.counts[r.Node]) < math.Floor(share) {
 			ratio = 0

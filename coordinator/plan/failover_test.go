@@ -216,7 +216,7 @@ func drawView(t *rapid.T, table *ring.Table) View {
 
 func living(t *ring.Table, v View, set []ring.Replica) (out []ring.Replica) {
 	for _, r := range set {
-		if !v.lost(t, r) {
+		if !v.isLost(t, r) {
 			out = append(out, r)
 		}
 	}

@@ -15,40 +15,40 @@ import (
 // stops the writes of one partition for a few milliseconds. So only a few run at a time, and none for balance alone
 // while copies are missing.
 const (
-	maxHandovers        = 16              // at once
-	maxHandoversOfNode  = 4               // at once
-	handoverTimeout     = 5 * time.Second // after that, the leader stops requesting the handover
-	handoverPause       = time.Minute     // before the leader requests a handover again that got no reaction
-	WellBeforeHandovers = 3 * time.Second // how long the cluster must have been healthy before handovers for balance
+	maxConcurrentHandovers = 16              // at once
+	maxHandoversPerNode    = 4               // at once
+	handoverTimeout        = 5 * time.Second // after that, the leader stops requesting the handover
+	handoverRetryDelay     = time.Minute     // before the leader requests a handover again that got no reaction
+	WellBeforeHandovers    = 3 * time.Second // how long the cluster must have been healthy before handovers for balance
 )
 
 // Handovers holds the handovers that the leader requests from primaries, in its answers to their heartbeats.
 type Handovers struct {
 	mu      sync.Mutex
-	asked   map[ring.PartitionID]handover
-	refused map[ring.PartitionID]time.Time // unsuccessful handovers, and when each may be requested again
+	pending map[ring.PartitionID]handover
+	retryAt map[ring.PartitionID]time.Time // unsuccessful handovers, and when each may be requested again
 
-	wellSince time.Time // zero: the cluster is not healthy
+	healthySince time.Time // zero: the cluster is not healthy
 }
 
 type handover struct {
-	from  ring.Replica
-	to    ring.Replica
-	epoch ring.Epoch
-	at    time.Time
+	from        ring.Replica
+	to          ring.Replica
+	epoch       ring.Epoch
+	requestedAt time.Time
 }
 
 // NewHandovers returns Handovers without requests.
 func NewHandovers() *Handovers {
-	return &Handovers{asked: map[ring.PartitionID]handover{}, refused: map[ring.PartitionID]time.Time{}}
+	return &Handovers{pending: map[ring.PartitionID]handover{}, retryAt: map[ring.PartitionID]time.Time{}}
 }
 
 // Forget drops all requests, because this coordinator is no longer the leader or has more urgent work.
 func (h *Handovers) Forget() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	clear(h.asked)
-	h.wellSince = time.Time{}
+	clear(h.pending)
+	h.healthySince = time.Time{}
 }
 
 // Of returns the handovers requested from r, sorted by partition.
@@ -56,7 +56,7 @@ func (h *Handovers) Of(r ring.Replica) []*kringv1.Handover {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var out []*kringv1.Handover
-	for id, a := range h.asked {
+	for id, a := range h.pending {
 		if a.from == r {
 			out = append(out, &kringv1.Handover{Partition: uint32(id), Epoch: uint64(a.epoch), To: ringpb.FromReplica(a.to)})
 		}
@@ -69,23 +69,23 @@ func (h *Handovers) Of(r ring.Replica) []*kringv1.Handover {
 func (h *Handovers) RemoveFinished(t *ring.Table, now time.Time) (done int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id, a := range h.asked {
+	for id, a := range h.pending {
 		p := t.Partition(id)
 		switch {
-		case p != nil && p.Epoch == a.epoch && now.Sub(a.at) < handoverTimeout:
+		case p != nil && p.Epoch == a.epoch && now.Sub(a.requestedAt) < handoverTimeout:
 			continue
 		case p != nil && p.Primary == a.to:
 			done++
 		case p != nil && p.Epoch != a.epoch: // another change came first, or the primary has refused
-			h.refused[id] = now.Add(handoverTimeout)
+			h.retryAt[id] = now.Add(handoverTimeout)
 		default:
-			h.refused[id] = now.Add(handoverPause)
+			h.retryAt[id] = now.Add(handoverRetryDelay)
 		}
-		delete(h.asked, id)
+		delete(h.pending, id)
 	}
-	for id, at := range h.refused {
+	for id, at := range h.retryAt {
 		if !now.Before(at) {
-			delete(h.refused, id)
+			delete(h.retryAt, id)
 		}
 	}
 	return done
@@ -93,45 +93,45 @@ func (h *Handovers) RemoveFinished(t *ring.Table, now time.Time) (done int) {
 
 // Ask requests the wished handovers within the limits and withdraws those that are no longer wished. Needed ones come
 // first, because a copy can leave only after them. The others wait until the cluster has been healthy for a while.
-func (h *Handovers) Ask(t *ring.Table, wishes []PrimaryWish, well bool, now time.Time) {
+func (h *Handovers) Ask(t *ring.Table, desired []PrimaryWish, healthy bool, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
-	case !well:
-		h.wellSince = time.Time{}
-	case h.wellSince.IsZero():
-		h.wellSince = now
+	case !healthy:
+		h.healthySince = time.Time{}
+	case h.healthySince.IsZero():
+		h.healthySince = now
 	}
-	calm := well && now.Sub(h.wellSince) >= WellBeforeHandovers
-	wanted := make(map[ring.PartitionID]ring.Replica, len(wishes))
-	for _, w := range wishes {
-		if w.needed || calm {
+	calm := healthy && now.Sub(h.healthySince) >= WellBeforeHandovers
+	wanted := make(map[ring.PartitionID]ring.Replica, len(desired))
+	for _, w := range desired {
+		if w.required || calm {
 			wanted[w.partition] = w.to
 		}
 	}
 	ofNode := map[ring.NodeID]int{}
-	for id, a := range h.asked {
+	for id, a := range h.pending {
 		if wanted[id] != a.to {
-			delete(h.asked, id)
+			delete(h.pending, id)
 			continue
 		}
 		ofNode[a.from.Node]++
 	}
 	for _, needed := range [...]bool{true, false} {
-		for _, w := range wishes {
-			if w.needed == needed && wanted[w.partition] == w.to {
-				h.askFor(&t.Partitions[w.partition], w.to, ofNode, now)
+		for _, w := range desired {
+			if w.required == needed && wanted[w.partition] == w.to {
+				h.maybeRequest(&t.Partitions[w.partition], w.to, ofNode, now)
 			}
 		}
 	}
 }
 
-func (h *Handovers) askFor(p *ring.Partition, to ring.Replica, ofNode map[ring.NodeID]int, now time.Time) {
-	_, asked := h.asked[p.ID]
-	_, paused := h.refused[p.ID]
-	if asked || paused || len(h.asked) >= maxHandovers || ofNode[p.Primary.Node] >= maxHandoversOfNode {
+func (h *Handovers) maybeRequest(p *ring.Partition, to ring.Replica, ofNode map[ring.NodeID]int, now time.Time) {
+	_, asked := h.pending[p.ID]
+	_, paused := h.retryAt[p.ID]
+	if asked || paused || len(h.pending) >= maxConcurrentHandovers || ofNode[p.Primary.Node] >= maxHandoversPerNode {
 		return
 	}
 	ofNode[p.Primary.Node]++
-	h.asked[p.ID] = handover{p.Primary, to, p.Epoch, now}
+	h.pending[p.ID] = handover{p.Primary, to, p.Epoch, now}
 }

@@ -54,21 +54,21 @@ func TestLeadershipComesBack(t *testing.T) {
 	in := inputOf(table, viewOf(table, Healthy), nil)
 	plan, err := Make(in)
 	require.NoError(t, err)
-	require.Zero(t, plan.state.Ill)
-	require.NotEmpty(t, plan.wishes)
+	require.Zero(t, plan.moveCounts.Ill)
+	require.NotEmpty(t, plan.desiredPrimaries)
 	h := NewHandovers()
-	h.Ask(table, plan.wishes, true, after(0))
-	require.Empty(t, h.asked, "it may be well for a moment only")
+	h.Ask(table, plan.desiredPrimaries, true, after(0))
+	require.Empty(t, h.pending, "it may be well for a moment only")
 	now := epochStart.Add(WellBeforeHandovers)
 	rounds := 0
 	for ; ; rounds++ {
 		in.Table = table
-		plan.look(in)
-		h.Ask(table, plan.wishes, plan.state.Ill == 0, now)
+		plan.refresh(in)
+		h.Ask(table, plan.desiredPrimaries, plan.moveCounts.Ill == 0, now)
 		all := 0
 		for i := range table.Members {
 			asked := h.Of(table.Members[i].Replica())
-			require.LessOrEqual(t, len(asked), maxHandoversOfNode)
+			require.LessOrEqual(t, len(asked), maxHandoversPerNode)
 			require.Equal(t, asked, h.Of(table.Members[i].Replica()), "until it is done")
 			all += len(asked)
 			for _, a := range asked {
@@ -82,7 +82,7 @@ func TestLeadershipComesBack(t *testing.T) {
 				table = table.WithPartition(table.Version+1, next)
 			}
 		}
-		require.LessOrEqual(t, all, maxHandovers)
+		require.LessOrEqual(t, all, maxConcurrentHandovers)
 		require.Equal(t, all, h.RemoveFinished(table, now))
 		if all == 0 {
 			break
@@ -91,7 +91,7 @@ func TestLeadershipComesBack(t *testing.T) {
 	}
 	require.Greater(t, rounds, 2)
 	require.InDelta(t, led, primariesOf(table)["n2"], float64(led)/10)
-	require.Empty(t, planOf(t, table, in.View, nil).wishes, "and then rests")
+	require.Empty(t, planOf(t, table, in.View, nil).desiredPrimaries, "and then rests")
 }
 
 func TestHandoversThatComeToNothing(t *testing.T) {
@@ -99,9 +99,9 @@ func TestHandoversThatComeToNothing(t *testing.T) {
 	p := &table.Partitions[3]
 	to := Without(p.InSync, p.Primary)[0]
 	for _, needed := range []bool{false, true} {
-		wishes := []PrimaryWish{{partition: 3, to: to, needed: needed}}
+		desired := []PrimaryWish{{partition: 3, to: to, required: needed}}
 		h := NewHandovers()
-		ask := func(millis int) { h.Ask(table, wishes, true, after(millis)) }
+		ask := func(millis int) { h.Ask(table, desired, true, after(millis)) }
 		ask(-5000)
 		require.Equal(t, needed, len(h.Of(p.Primary)) == 1, "what is needed is asked for at once")
 		h.Forget()
@@ -119,11 +119,11 @@ func TestHandoversThatComeToNothing(t *testing.T) {
 		require.Empty(t, h.Of(p.Primary), "it had its time")
 		ask(5000)
 		require.Empty(t, h.Of(p.Primary), "not at once again")
-		require.Zero(t, h.RemoveFinished(table, after(5000).Add(handoverPause)))
+		require.Zero(t, h.RemoveFinished(table, after(5000).Add(handoverRetryDelay)))
 		ask(70_000)
 		require.Len(t, h.Of(p.Primary), 1)
 
-		h.Ask(table, wishes, false, after(70_100))
+		h.Ask(table, desired, false, after(70_100))
 		require.Equal(t, needed, len(h.Of(p.Primary)) == 1, "something else is to be done")
 		ask(70_200)
 		require.Equal(t, needed, len(h.Of(p.Primary)) == 1, "it must be well for a while again")
@@ -162,7 +162,7 @@ func TestWhenTheClusterIsWell(t *testing.T) {
 			for id, c := range test.v {
 				v[id] = c
 			}
-			require.Equal(t, test.want, planOf(t, table, v, nil).state.Ill == 0)
+			require.Equal(t, test.want, planOf(t, table, v, nil).moveCounts.Ill == 0)
 		})
 	}
 }

@@ -43,14 +43,14 @@ type Condition struct {
 // only the partition map shows problems.
 type View map[ring.NodeID]Condition
 
-// lost reports whether r is lost: its node has failed or has another disk now.
-func (v View) lost(t *ring.Table, r ring.Replica) bool {
+// isLost reports whether r is lost: its node has failed or has another disk now.
+func (v View) isLost(t *ring.Table, r ring.Replica) bool {
 	return !t.Holds(r) || v[r.Node].Health == Failed
 }
 
-// living returns all replicas that are not lost. Looking up every copy of a large partition map in the result takes a
+// liveReplicas returns all replicas that are not lost. Looking up every copy of a large partition map in the result takes a
 // fifth of the time that lost takes.
-func (v View) living(t *ring.Table) map[ring.Replica]bool {
+func (v View) liveReplicas(t *ring.Table) map[ring.Replica]bool {
 	out := make(map[ring.Replica]bool, len(t.Members))
 	for i := range t.Members {
 		if m := &t.Members[i]; v[m.Node].Health != Failed {

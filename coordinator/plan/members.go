@@ -12,30 +12,30 @@ import (
 type planMember struct {
 	ring.Member // as judged, without the fields that a restart changes
 	standing    ring.Standing
-	rank        int  // as a primary
-	gone        bool // its copies no longer count: it is out, or draining and failed
-	yields      bool // its copies move to better places: its disk is low, or it has been sidelined for long
+	primaryRank int  // as a primary
+	copiesLost  bool // its copies no longer count: it is out, or draining and failed
+	evacuating  bool // its copies move to better places: its disk is low, or it has been sidelined for long
 	lowDisk     bool
 	noSpace     bool
-	cause       cause.Node
+	causeInfo   cause.Node
 }
 
-func (c *planMember) drains() bool { return c.State == ring.MemberDraining }
+func (c *planMember) isDraining() bool { return c.State == ring.MemberDraining }
 
 // membersOf returns in's members in the order of the partition map.
 func membersOf(in *Input) []planMember {
 	out := make([]planMember, len(in.Table.Members))
 	for i := range in.Table.Members {
 		m := &in.Table.Members[i]
-		c := planMember{Member: in.View.judged(m), standing: in.View.Standing(m), noSpace: in.View[m.Node].NoSpace}
+		c := planMember{Member: in.View.effectiveMember(m), standing: in.View.Standing(m), noSpace: in.View[m.Node].NoSpace}
 		c.Boot, c.Start, c.Address = 0, 0, ""
-		c.rank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)
-		c.gone = c.standing == ring.StandingFailed && (in.Out[m.Node] || c.drains())
+		c.primaryRank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)
+		c.copiesLost = c.standing == ring.StandingFailed && (in.Out[m.Node] || c.isDraining())
 		c.lowDisk = in.View[m.Node].Full || m.Full
-		c.yields = in.Out[m.Node] || c.lowDisk
-		c.cause.Leaves = c.yields || c.drains()
-		c.cause.Lost = c.gone || c.Aside() && c.cause.Leaves
-		c.cause.Zone, c.cause.Machine = ring.SplitZone(m.Zone)
+		c.evacuating = in.Out[m.Node] || c.lowDisk
+		c.causeInfo.Evacuating = c.evacuating || c.isDraining()
+		c.causeInfo.Lost = c.copiesLost || c.Aside() && c.causeInfo.Evacuating
+		c.causeInfo.Zone, c.causeInfo.Machine = ring.SplitZone(m.Zone)
 		out[i] = c
 	}
 	return out
@@ -49,71 +49,71 @@ func (m *Plan) member(r ring.Replica) *planMember {
 	return nil
 }
 
-// lives reports whether r's node has not failed and still has r's disk.
-func (m *Plan) lives(r ring.Replica) bool {
+// isLive reports whether r's node has not failed and still has r's disk.
+func (m *Plan) isLive(r ring.Replica) bool {
 	c := m.member(r)
 	return c != nil && c.standing != ring.StandingFailed
 }
 
-// counts reports whether r's copy is alive or may return, and has room for writes.
-func (m *Plan) counts(r ring.Replica) bool {
+// countsAsCopy reports whether r's copy is alive or may return, and has room for writes.
+func (m *Plan) countsAsCopy(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && !c.gone && !c.Full
+	return c != nil && !c.copiesLost && !c.Full
 }
 
-// answers reports whether r's node is neither away nor failed.
-func (m *Plan) answers(r ring.Replica) bool {
+// isReachable reports whether r's node is neither away nor failed.
+func (m *Plan) isReachable(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && !c.absence().blocks()
+	return c != nil && !c.unreachableReason().blocks()
 }
 
-// drains reports whether r's node is draining.
-func (m *Plan) drains(r ring.Replica) bool { return m.member(r) != nil && m.member(r).drains() }
+// isDraining reports whether r's node is draining.
+func (m *Plan) isDraining(r ring.Replica) bool { return m.member(r) != nil && m.member(r).isDraining() }
 
-// staysJoiner reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It then counts as no move, and a
+// isIndefiniteJoiner reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It then counts as no move, and a
 // plan treats it like an in-sync copy.
-func (m *Plan) staysJoiner(r ring.Replica) bool {
-	return m.lives(r) && (m.member(r).Aside() || m.member(r).noSpace)
+func (m *Plan) isIndefiniteJoiner(r ring.Replica) bool {
+	return m.isLive(r) && (m.member(r).Aside() || m.member(r).noSpace)
 }
 
-// receives reports whether r, a joiner, receives its copy now.
-func (m *Plan) receives(r ring.Replica) bool { return m.lives(r) && !m.staysJoiner(r) }
+// isReceiving reports whether r, a joiner, receives its copy now.
+func (m *Plan) isReceiving(r ring.Replica) bool { return m.isLive(r) && !m.isIndefiniteJoiner(r) }
 
-// comes reports whether r, a joiner, may still complete its move. It may not if its node is draining.
-func (m *Plan) comes(r ring.Replica) bool {
-	return m.counts(r) && !m.staysJoiner(r) && !m.member(r).drains()
+// canFinishJoining reports whether r, a joiner, may still complete its move. It may not if its node is draining.
+func (m *Plan) canFinishJoining(r ring.Replica) bool {
+	return m.countsAsCopy(r) && !m.isIndefiniteJoiner(r) && !m.member(r).isDraining()
 }
 
-// shortage describes which copies a partition has and how many it needs.
-type shortage struct {
-	alive  int            // live in-sync copies
-	held   []ring.Replica // in-sync and sidelined copies that count
-	coming []ring.Replica // other joiners that count
-	need   int            // missing copies
-	urgent bool
+// copyStatus describes which copies a partition has and how many it needs.
+type copyStatus struct {
+	liveCopies    int            // live in-sync copies
+	holders       []ring.Replica // in-sync and sidelined copies that count
+	joining       []ring.Replica // other joiners that count
+	missingCopies int            // missing copies
+	urgent        bool
 }
 
-// assess counts p's copies. Copies on down nodes count, because they will return, and a restart must not move data.
+// assessCopies counts p's copies. Copies on down nodes count, because they will return, and a restart must not move data.
 // They do not count if p is urgent: fewer than min_insync copies could take a write, including joiners. Then p accepts no writes
 // and can hardly afford another failure.
-func (m *Plan) assess(settings *ring.Settings, p *ring.Partition) shortage {
-	s := shortage{alive: len(Filter(p.InSync, m.lives)), held: Filter(p.InSync, m.counts), coming: Filter(p.Joining, m.comes)}
-	missing := int(settings.MinInSync) - len(Filter(s.held, m.lives)) - len(Filter(s.coming, m.lives))
+func (m *Plan) assessCopies(settings *ring.Settings, p *ring.Partition) copyStatus {
+	s := copyStatus{liveCopies: len(Filter(p.InSync, m.isLive)), holders: Filter(p.InSync, m.countsAsCopy), joining: Filter(p.Joining, m.canFinishJoining)}
+	missing := int(settings.MinInSync) - len(Filter(s.holders, m.isLive)) - len(Filter(s.joining, m.isLive))
 	for _, r := range p.Joining {
-		if m.staysJoiner(r) && m.counts(r) {
-			s.held = append(slices.Clip(s.held), r)
+		if m.isIndefiniteJoiner(r) && m.countsAsCopy(r) {
+			s.holders = append(slices.Clip(s.holders), r)
 			if !m.member(r).noSpace {
 				missing--
 			}
 		}
 	}
-	s.need = int(settings.Replicas) - len(s.held) - len(s.coming)
-	s.urgent = s.alive > 0 && missing > 0
+	s.missingCopies = int(settings.Replicas) - len(s.holders) - len(s.joining)
+	s.urgent = s.liveCopies > 0 && missing > 0
 	if s.urgent {
-		s.held, s.coming, s.need = Filter(s.held, m.lives), Filter(s.coming, m.lives), missing
+		s.holders, s.joining, s.missingCopies = Filter(s.holders, m.isLive), Filter(s.joining, m.isLive), missing
 	}
-	if !slices.ContainsFunc(s.held, m.lives) { // only full disks have the data
-		s.held = slices.Concat(s.held, Filter(p.InSync, m.lives)[:min(s.alive, 1)])
+	if !slices.ContainsFunc(s.holders, m.isLive) { // only full disks have the data
+		s.holders = slices.Concat(s.holders, Filter(p.InSync, m.isLive)[:min(s.liveCopies, 1)])
 	}
 	return s
 }
@@ -152,11 +152,11 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 	next.Partitions = slices.Clone(t.Partitions)
 	for i := range next.Partitions {
 		p := &next.Partitions[i]
-		s := m.assess(&t.Settings, p)
-		if s.alive == 0 {
+		s := m.assessCopies(&t.Settings, p)
+		if s.liveCopies == 0 {
 			continue // no live node has the data: the partition stays unchanged
 		}
-		p.InSync, p.Joining = s.held, s.coming
+		p.InSync, p.Joining = s.holders, s.joining
 		if s.urgent {
 			urgent[p.ID] = true
 		}
@@ -169,30 +169,30 @@ func (m *Plan) options(in *Input) ring.PlanOptions {
 	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes, Weights: in.Weights}
 	for i := range m.members {
 		c := &m.members[i]
-		if c.gone {
+		if c.copiesLost {
 			options.Out = append(options.Out, c.Node)
-		} else if c.absence().blocks() {
+		} else if c.unreachableReason().blocks() {
 			options.Closed = append(options.Closed, c.Node)
 		}
-		if c.yields {
+		if c.evacuating {
 			options.Yielding = append(options.Yielding, c.Node)
 		}
-		options.Rooms[c.Node] = in.View.room(&c.Member)
+		options.Rooms[c.Node] = in.View.diskRoom(&c.Member)
 	}
 	return options
 }
 
-// keepsOf returns the replicas that p keeps: the holders of its target, and the copies on full disks that these do not make up
+// replicasToKeep returns the replicas that p keeps: the holders of its target, and the copies on full disks that these do not make up
 // for yet. Such a copy does not count, but it stays while p would otherwise have fewer copies or fewer zones than it should.
-func (m *Plan) keepsOf(p *ring.Partition, holders, present []ring.Replica) []ring.Replica {
+func (m *Plan) replicasToKeep(p *ring.Partition, holders, present []ring.Replica) []ring.Replica {
 	keeps, replicas := holders, int(m.settings.Replicas)
 	for _, set := range [...][]ring.Replica{p.InSync, p.Joining} {
 		for _, r := range set {
-			if c := m.member(r); c == nil || !c.Full || c.gone || c.drains() || slices.Contains(holders, r) {
+			if c := m.member(r); c == nil || !c.Full || c.copiesLost || c.isDraining() || slices.Contains(holders, r) {
 				continue
 			}
 			others := Without(keeps, Without(holders, present...)...)
-			if len(others) < replicas || m.zonesOf(others) < min(m.zonesOf(append(slices.Clip(others), r)), replicas) {
+			if len(others) < replicas || m.countZones(others) < min(m.countZones(append(slices.Clip(others), r)), replicas) {
 				keeps = append(slices.Clip(keeps), r)
 			}
 		}
@@ -200,20 +200,20 @@ func (m *Plan) keepsOf(p *ring.Partition, holders, present []ring.Replica) []rin
 	return keeps
 }
 
-// zonesOf counts the zones of replicas. A machine or a node without a zone is a zone of its own.
-func (m *Plan) zonesOf(set []ring.Replica) int {
+// countZones counts the zones of replicas. A machine or a node without a zone is a zone of its own.
+func (m *Plan) countZones(set []ring.Replica) int {
 	zones := map[string]bool{}
 	for _, r := range set {
 		if c := m.byNode[r.Node]; c != nil {
-			zones[cmp.Or(c.cause.Zone, c.Zone, "node "+string(r.Node))] = true
+			zones[cmp.Or(c.causeInfo.Zone, c.Zone, "node "+string(r.Node))] = true
 		}
 	}
 	return len(zones)
 }
 
-// aimPrimaries computes the primary of each partition for the time when all copies are in place. ring.Plan chooses only among the
+// computeTargetPrimaries computes the primary of each partition for the time when all copies are in place. ring.Plan chooses only among the
 // copies that have the data today, so its primaries would be handed over a second time.
-func (m *Plan) aimPrimaries(planning *ring.Table, options ring.PlanOptions) error {
+func (m *Plan) computeTargetPrimaries(planning *ring.Table, options ring.PlanOptions) error {
 	final := *planning
 	final.Partitions = slices.Clone(planning.Partitions)
 	for i := range final.Partitions {

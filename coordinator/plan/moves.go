@@ -12,12 +12,12 @@ import (
 
 // Limits for stored moves.
 const (
-	nodeForgets      = time.Minute // a node that is silent for this long and no longer a member is dropped
+	nodeExpiry       = time.Minute // a node that is silent for this long and no longer a member is dropped
 	MaxTransfersTold = 256         // in one heartbeat
-	// Moves count as in progress for movingFor after the last report, so that a gap between two is no pause.
-	movingFor   = 5 * time.Second
-	moveForgets = 3 * time.Second // the moves of a node that is silent for this long are no longer reported
-	movesEvery  = 200 * time.Millisecond
+	// Moves count as in progress for moveIdleTimeout after the last report, so that a gap between two is no pause.
+	moveIdleTimeout       = 5 * time.Second
+	moveReportTTL         = 3 * time.Second // the moves of a node that is silent for this long are no longer reported
+	limitsRefreshInterval = 200 * time.Millisecond
 )
 
 // reasonRereplication is the reason of a move whose partition lacks copies.
@@ -26,50 +26,50 @@ const reasonRereplication = "repair"
 // Moves holds the leader's knowledge about moves, and their rate limits. It comes from heartbeats and is only in
 // memory. A new leader starts without it. Until that leader sends limits, nodes keep the last ones.
 type Moves struct {
-	mu             sync.Mutex
-	nodes          map[ring.NodeID]*movingNode
-	clients        clientWindow
-	throttle       throttle
-	moved          time.Time // when a move was last reported
-	looked         time.Time
-	throttled      time.Time // when the throttle last looked
-	version        uint64    // version of the partition map at the last look
-	recent         clientWait
-	settings       *kringv1.Rebalance
-	rereplications map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
-	need           need                     // of the moves at the last look
-	limit          limit                    // of the moves when the throttle last looked
-	accounts       accounts                 // at the last look
-	pace           Pace
+	mu                 sync.Mutex
+	nodes              map[ring.NodeID]*nodeMoveStats
+	clientLatency      latencyTracker
+	throttle           throttle
+	lastMoveReport     time.Time // when a move was last reported
+	lastRefresh        time.Time
+	lastThrottleUpdate time.Time // when the throttle last looked
+	tableVersion       uint64    // version of the partition map at the last look
+	recentLatency      latencySummary
+	settings           *kringv1.Rebalance
+	rereplications     map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
+	urgency            urgency                  // of the moves at the last look
+	bottleneck         bottleneck               // of the moves when the throttle last looked
+	accounts           moveAccounts             // at the last look
+	pace               Pace
 
-	answered, served steadiness // of the requests that have a latency, and of the nodes' work for clients
+	requestSteadiness, loadSteadiness steadyLoadDetector // of the requests that have a latency, and of the nodes' work for clients
 }
 
-// movingNode holds the reports of one node.
-type movingNode struct {
-	boot     uint64
-	at       time.Time
-	backedUp time.Time // when it last worked for a backup or a check
-	load     *kringv1.Load
-	received meter
-	served   meter // the load of clients
-	times    moveTimes
-	incoming map[ring.PartitionID]*incomingMove
-	outgoing []*kringv1.MoveAccount
+// nodeMoveStats holds the reports of one node.
+type nodeMoveStats struct {
+	bootCount          uint64
+	lastHeartbeat      time.Time
+	lastBackupActivity time.Time // when it last worked for a backup or a check
+	load               *kringv1.Load
+	receivedBytes      rateMeter
+	clientLoad         rateMeter // the load of clients
+	times              moveTimes
+	incoming           map[ring.PartitionID]*incomingMove
+	outgoing           []*kringv1.MoveAccount
 
-	wholeLogs, shortLogs []uint32 // as in its last CopySizes
+	fullLogPartitions, shortLogPartitions []uint32 // as in its last CopySizes
 }
 
 // incomingMove is a copy that a node receives.
 type incomingMove struct {
-	told   *kringv1.TransferProgress
-	rate   meter
-	active time.Time // when it was first reported, or last in transfer
+	progress   *kringv1.TransferProgress
+	rate       rateMeter
+	lastActive time.Time // when it was first reported, or last in transfer
 }
 
 // NewMoves returns Moves without moves.
 func NewMoves() *Moves {
-	return &Moves{nodes: map[ring.NodeID]*movingNode{}, throttle: throttle{share: 1}}
+	return &Moves{nodes: map[ring.NodeID]*nodeMoveStats{}, throttle: throttle{rateShare: 1}}
 }
 
 // Forget drops everything, because this coordinator has gained or lost leadership.
@@ -77,11 +77,11 @@ func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.throttle, m.throttled, m.limit, m.accounts = throttle{share: 1}, time.Time{}, limit{}, nil
-	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
-	m.clients.forget(now)
-	m.answered, m.served = steadiness{}, steadiness{}
-	m.pace.forget()
+	m.throttle, m.lastThrottleUpdate, m.bottleneck, m.accounts = throttle{rateShare: 1}, time.Time{}, bottleneck{}, nil
+	m.lastMoveReport, m.lastRefresh, m.tableVersion, m.recentLatency, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, latencySummary{}, nil, nil
+	m.clientLatency.reset(now)
+	m.requestSteadiness, m.loadSteadiness = steadyLoadDetector{}, steadyLoadDetector{}
+	m.pace.reset()
 }
 
 // Pace returns how fast copies finish. It follows the moves.
@@ -91,57 +91,57 @@ func (m *Moves) Pace() *Pace { return &m.pace }
 func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.clients.add(req.GetLatency(), now)
+	m.clientLatency.add(req.GetLatency(), now)
 	var answered uint64
 	for _, count := range req.GetLatency().GetCounts() {
 		answered += count
 	}
-	m.answered.add(answered, now)
+	m.requestSteadiness.add(answered, now)
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
 		return
 	}
 	id := ring.NodeID(req.GetId())
 	n := m.nodes[id]
-	if n == nil || n.boot != req.GetBootCount() {
-		n = &movingNode{boot: req.GetBootCount()}
+	if n == nil || n.bootCount != req.GetBootCount() {
+		n = &nodeMoveStats{bootCount: req.GetBootCount()}
 		m.nodes[id] = n
 	}
-	n.at, n.load = now, req.GetLoad()
-	n.received.add(now, req.GetTransferBytesReceived())
-	m.served.add(req.GetClientLoad()-min(n.served.newest.total, req.GetClientLoad()), now)
-	n.served.add(now, req.GetClientLoad())
+	n.lastHeartbeat, n.load = now, req.GetLoad()
+	n.receivedBytes.add(now, req.GetTransferBytesReceived())
+	m.loadSteadiness.add(req.GetClientLoad()-min(n.clientLoad.newest.total, req.GetClientLoad()), now)
+	n.clientLoad.add(now, req.GetClientLoad())
 	n.times.add(req, now)
 	if sizes := req.GetCopySizes(); sizes.GetSurvey() != 0 {
-		n.wholeLogs, n.shortLogs = sizes.GetWholeLogs(), sizes.GetShortLogs()
+		n.fullLogPartitions, n.shortLogPartitions = sizes.GetWholeLogs(), sizes.GetShortLogs()
 	}
 	n.outgoing = req.GetMoveAccounts()[:min(len(req.GetMoveAccounts()), MaxTransfersTold)]
 	if req.GetBackingUp() {
-		n.backedUp = now
+		n.lastBackupActivity = now
 	}
-	told := req.GetTransfers()
-	if len(told) > 0 || req.GetBackingUp() {
-		m.moved = now
+	reported := req.GetTransfers()
+	if len(reported) > 0 || req.GetBackingUp() {
+		m.lastMoveReport = now
 	}
-	n.take(told[:min(len(told), MaxTransfersTold)], now)
+	n.setIncoming(reported[:min(len(reported), MaxTransfersTold)], now)
 }
 
-// take replaces the moves that the node receives.
-func (n *movingNode) take(told []*kringv1.TransferProgress, now time.Time) {
-	if len(told) == 0 {
+// setIncoming replaces the moves that the node receives.
+func (n *nodeMoveStats) setIncoming(reported []*kringv1.TransferProgress, now time.Time) {
+	if len(reported) == 0 {
 		n.incoming = nil
 		return
 	}
-	next := make(map[ring.PartitionID]*incomingMove, len(told))
-	for _, t := range told {
+	next := make(map[ring.PartitionID]*incomingMove, len(reported))
+	for _, t := range reported {
 		id := ring.PartitionID(t.GetPartition())
 		known := n.incoming[id]
-		if known == nil || known.told.GetStartedUnixMillis() != t.GetStartedUnixMillis() {
-			known = &incomingMove{active: now}
+		if known == nil || known.progress.GetStartedUnixMillis() != t.GetStartedUnixMillis() {
+			known = &incomingMove{lastActive: now}
 		}
 		if t.GetPhase() != kringv1.TransferProgress_PHASE_WAITING {
-			known.active = now
+			known.lastActive = now
 		}
-		known.told = t
+		known.progress = t
 		known.rate.add(now, t.GetBytesDone())
 		next[id] = known
 	}
@@ -152,51 +152,51 @@ func (n *movingNode) take(told []*kringv1.TransferProgress, now time.Time) {
 func (m *Moves) Due(t *ring.Table, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return t.Version != m.version || now.Sub(m.looked) >= movesEvery
+	return t.Version != m.tableVersion || now.Sub(m.lastRefresh) >= limitsRefreshInterval
 }
 
 // Look runs the throttle and computes the limits for the answers to heartbeats. settings must have no zero fields.
 func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now time.Time) {
 	rereplications, needs := rereplicationsOf(t, v)
-	m.pace.limit(settings.GetNodeBytesPerSecond())
-	m.pace.look(t, now)
+	m.pace.setRateLimit(settings.GetNodeBytesPerSecond())
+	m.pace.observeTable(t, now)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.looked, m.version, m.settings, m.rereplications = now, t.Version, settings, rereplications
-	m.need, m.accounts = m.highest(needs, now), m.currentAccounts(now)
+	m.lastRefresh, m.tableVersion, m.settings, m.rereplications = now, t.Version, settings, rereplications
+	m.urgency, m.accounts = m.maxUrgency(needs, now), m.currentAccounts(now)
 	m.pace.setAccounts(m.accounts)
 	for id, n := range m.nodes {
-		if now.Sub(n.at) > nodeForgets && t.Member(id) == nil {
+		if now.Sub(n.lastHeartbeat) > nodeExpiry && t.Member(id) == nil {
 			delete(m.nodes, id)
-			m.limit = limit{}
+			m.bottleneck = bottleneck{}
 		}
 	}
-	if now.Sub(m.throttled) < movesEvery {
+	if now.Sub(m.lastThrottleUpdate) < limitsRefreshInterval {
 		return
 	}
-	m.throttled, m.recent, m.limit = now, m.clients.waited(time.Time{}, now, 0), m.findLimit(now)
-	m.throttle.look(throttleLook{
-		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
-		need: m.need, load: m.load(now), busy: m.limit.busy && m.limit.kind != limitLink,
-		rare:   !m.answered.holds(now) && !m.served.holds(now),
-		recent: m.recent, fresh: m.clients.waited(m.throttle.evidenceFrom(), now, m.throttle.threshold),
+	m.lastThrottleUpdate, m.recentLatency, m.bottleneck = now, m.clientLatency.summarize(time.Time{}, now, 0), m.findBottleneck(now)
+	m.throttle.update(throttleInput{
+		now: now, settings: settings.GetGuard(), moving: !m.lastMoveReport.IsZero() && now.Sub(m.lastMoveReport) < moveIdleTimeout,
+		urgency: m.urgency, load: m.clientLoad(now), cpuBusy: m.bottleneck.cpuBusy && m.bottleneck.kind != bottleneckLink,
+		bursty:        !m.requestSteadiness.isSteady(now) && !m.loadSteadiness.isSteady(now),
+		recentLatency: m.recentLatency, latencySinceStep: m.clientLatency.summarize(m.throttle.stepEffectiveAt(), now, m.throttle.threshold),
 	})
 }
 
-// load returns the work of all nodes for clients, in small requests a second. The caller must hold mu.
-func (m *Moves) load(now time.Time) (sum float64) {
+// clientLoad returns the work of all nodes for clients, in small requests a second. The caller must hold mu.
+func (m *Moves) clientLoad(now time.Time) (sum float64) {
 	for _, n := range m.nodes {
-		sum += n.served.perSecond(now)
+		sum += n.clientLoad.perSecond(now)
 	}
 	return sum
 }
 
-// highest returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. A move
+// maxUrgency returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. A move
 // that keeps waiting for its sender has no need, because it could not use the rate of others. The caller must hold mu.
-func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest need) {
+func (m *Moves) maxUrgency(needs map[ring.PartitionID]urgency, now time.Time) (highest urgency) {
 	for _, n := range m.nodes {
 		for id, move := range n.incoming {
-			if now.Sub(n.at) <= moveForgets && now.Sub(move.active) <= movingFor {
+			if now.Sub(n.lastHeartbeat) <= moveReportTTL && now.Sub(move.lastActive) <= moveIdleTimeout {
 				highest = max(highest, needs[id])
 			}
 		}
@@ -206,8 +206,8 @@ func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest
 
 // rereplicationsOf returns the partitions that have a joiner and fewer live in-sync copies than planned. They are grouped by
 // the nodes that work on them: the primary and the joiners.
-func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]uint32, needs map[ring.PartitionID]need) {
-	rereplications, needs = map[ring.NodeID][]uint32{}, map[ring.PartitionID]need{}
+func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]uint32, needs map[ring.PartitionID]urgency) {
+	rereplications, needs = map[ring.NodeID][]uint32{}, map[ring.PartitionID]urgency{}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		living := len(Filter(p.Joining, func(r ring.Replica) bool { return v.Follows(t, p, r) }))
@@ -215,7 +215,7 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 			continue // no joiner receives anything
 		}
 		for _, r := range p.InSync {
-			if !v.lost(t, r) {
+			if !v.isLost(t, r) {
 				living++
 			}
 		}
@@ -223,24 +223,24 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 			for _, r := range append([]ring.Replica{p.Primary}, p.Joining...) {
 				rereplications[r.Node] = append(rereplications[r.Node], uint32(p.ID))
 			}
-			needs[p.ID] = needRereplication
+			needs[p.ID] = urgencyRereplication
 		}
 		if living < int(t.Settings.MinInSync) {
-			needs[p.ID] = needWrites
+			needs[p.ID] = urgencyWritesBlocked
 		}
 	}
 	return rereplications, needs
 }
 
-// timePermille is the most time that a node's snapshots get beside clients. The times of concurrent ones add up.
-const timePermille = 600
+// maxSnapshotTimePermille is the most time that a node's snapshots get beside clients. The times of concurrent ones add up.
+const maxSnapshotTimePermille = 600
 
-// displacedBy divides the rate of a node's other moves while it works on re-replications. They nearly stop, but keep their progress.
+// preemptedRateDivisor divides the rate of a node's other moves while it works on re-replications. They nearly stop, but keep their progress.
 // Backups share that rate, and a continuous one must not fall behind just then. So a node that serves one is exempt.
-const displacedBy = 8
+const preemptedRateDivisor = 8
 
-// olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
-const olderNodesApartMicros = 16_000
+// legacySnapshotIntervalMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
+const legacySnapshotIntervalMicros = 16_000
 
 // Limits returns the limits of moves for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
@@ -250,14 +250,14 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		return nil
 	}
 	full := float64(m.settings.GetNodeBytesPerSecond())
-	moves, repairs := m.throttle.share, m.throttle.share
-	if m.need > needMove {
+	moves, repairs := m.throttle.rateShare, m.throttle.rateShare
+	if m.urgency > urgencyNormal {
 		moves /= 2
-		if n := m.nodes[id]; len(m.rereplications[id]) > 0 && (n == nil || m.looked.Sub(n.backedUp) > movingFor) {
-			moves /= displacedBy
+		if n := m.nodes[id]; len(m.rereplications[id]) > 0 && (n == nil || m.lastRefresh.Sub(n.lastBackupActivity) > moveIdleTimeout) {
+			moves /= preemptedRateDivisor
 		}
 	}
-	if m.need == needWrites { // clients wait for this re-replication, so a slower one would only harm them
+	if m.urgency == urgencyWritesBlocked { // clients wait for this re-replication, so a slower one would only harm them
 		repairs = 1
 	}
 	limits := &kringv1.TransferLimits{
@@ -266,12 +266,12 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		Transfers:            m.settings.GetTransfersPerNode(),
 		Repairs:              m.rereplications[id],
 	}
-	if m.throttle.watching {
+	if m.throttle.hasClients {
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
-		limits.TimePermille, limits.RepairTimePermille = timePermille, 2*timePermille
-		limits.FetchesApartMicros = olderNodesApartMicros
-		limits.Throttled = m.throttle.share < 1
+		limits.TimePermille, limits.RepairTimePermille = maxSnapshotTimePermille, 2*maxSnapshotTimePermille
+		limits.FetchesApartMicros = legacySnapshotIntervalMicros
+		limits.Throttled = m.throttle.rateShare < 1
 	}
 	return limits
 }
@@ -281,23 +281,23 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 func (m *Moves) Report(resp *kringv1.GetRebalanceResponse, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	resp.Transfers, resp.BytesPerSecond = m.list(now), m.bytesPerSecond(now)
-	resp.GuardShare, resp.GuardP99Micros = m.throttle.share, uint64(m.throttle.threshold.Microseconds())
+	resp.Transfers, resp.BytesPerSecond = m.listTransfers(now), m.bytesPerSecond(now)
+	resp.GuardShare, resp.GuardP99Micros = m.throttle.rateShare, uint64(m.throttle.threshold.Microseconds())
 	if len(resp.Transfers) > 0 {
-		resp.Outrun = m.accounts.outrun(m.settings.GetNodeBytesPerSecond())
-		resp.LimitedBy = m.limitedBy()
+		resp.Outrun = m.accounts.rateLimitAdvice(m.settings.GetNodeBytesPerSecond())
+		resp.LimitedBy = m.describeBottleneck()
 		if resp.Outrun != "" {
 			resp.LimitedBy = "the clients: " + resp.Outrun
 		}
 	}
 	resp.Clients = &kringv1.ClientLatency{
-		RequestsPerSecond: m.recent.perSecond, ErrorsPerSecond: m.recent.errors,
-		P50Micros: uint64(m.recent.p50.Microseconds()), P99Micros: uint64(m.recent.p99.Microseconds()),
+		RequestsPerSecond: m.recentLatency.perSecond, ErrorsPerSecond: m.recentLatency.errorsPerSecond,
+		P50Micros: uint64(m.recentLatency.p50.Microseconds()), P99Micros: uint64(m.recentLatency.p99.Microseconds()),
 	}
 }
 
-// list returns the moves, sorted by partition. The caller must hold mu.
-func (m *Moves) list(now time.Time) []*kringv1.Transfer {
+// listTransfers returns the moves, sorted by partition. The caller must hold mu.
+func (m *Moves) listTransfers(now time.Time) []*kringv1.Transfer {
 	rereplicating := map[uint32]bool{}
 	for _, ids := range m.rereplications {
 		for _, id := range ids {
@@ -306,18 +306,18 @@ func (m *Moves) list(now time.Time) []*kringv1.Transfer {
 	}
 	var out []*kringv1.Transfer
 	for id, n := range m.nodes {
-		if now.Sub(n.at) > moveForgets {
+		if now.Sub(n.lastHeartbeat) > moveReportTTL {
 			continue
 		}
 		for _, moving := range n.incoming {
-			t := moving.told
+			t := moving.progress
 			shown := &kringv1.Transfer{
 				Partition: t.GetPartition(), From: t.GetFrom().GetNodeId(), To: string(id), BytesDone: t.GetBytesDone(),
 				BytesTotal: t.GetBytesTotal(), StartedUnixMillis: t.GetStartedUnixMillis(), Phase: phaseText(t.GetPhase()),
-				BytesPerSecond: uint64(moving.rate.perSecond(now)), Account: m.accounts.of(ring.PartitionID(t.GetPartition()), id),
+				BytesPerSecond: uint64(moving.rate.perSecond(now)), Account: m.accounts.forJoiner(ring.PartitionID(t.GetPartition()), id),
 			}
 			if shown.Account != nil {
-				shown.BytesTotal = shown.BytesDone + lacks(shown.Account)
+				shown.BytesTotal = shown.BytesDone + remainingBytes(shown.Account)
 			}
 			if rereplicating[t.GetPartition()] {
 				shown.Reason = reasonRereplication
@@ -335,7 +335,7 @@ func (m *Moves) list(now time.Time) []*kringv1.Transfer {
 func (m *Moves) bytesPerSecond(now time.Time) uint64 {
 	sum := 0.0
 	for _, n := range m.nodes {
-		sum += n.received.perSecond(now)
+		sum += n.receivedBytes.perSecond(now)
 	}
 	return uint64(sum)
 }
@@ -346,7 +346,7 @@ func (m *Moves) Received(now time.Time) map[ring.NodeID]uint64 {
 	defer m.mu.Unlock()
 	rates := map[ring.NodeID]uint64{}
 	for id, n := range m.nodes {
-		if rate := n.received.perSecond(now); rate > 0 {
+		if rate := n.receivedBytes.perSecond(now); rate > 0 {
 			rates[id] = uint64(rate)
 		}
 	}
@@ -369,22 +369,22 @@ func phaseText(p kringv1.TransferProgress_Phase) string {
 // themselves. So changes that can wait (ring.CanWait) are decided together, and the planner's steps have the same
 // interval. The interval is usually too short to notice. While clients send requests, it is longer.
 const (
-	gatherFor        = 20 * time.Millisecond
-	GatherForClients = 200 * time.Millisecond
+	idleBatchInterval = 20 * time.Millisecond
+	GatherForClients  = 200 * time.Millisecond
 )
 
 // HasClients reports whether moves make way for the requests of clients.
 func (m *Moves) HasClients() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.throttle.watching
+	return m.throttle.hasClients
 }
 
 // LightLoad reports whether the nodes have time to spare, and the present moves have not delayed the clients.
 func (m *Moves) LightLoad() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.throttle.light
+	return m.throttle.lightLoad
 }
 
 // GatherFor returns the interval between decisions about moves.
@@ -394,5 +394,5 @@ func (m *Moves) GatherFor() time.Duration {
 	if m.throttle.throttling {
 		return GatherForClients
 	}
-	return gatherFor
+	return idleBatchInterval
 }

@@ -30,7 +30,7 @@ func TestProgressFollowsTheAccount(t *testing.T) {
 			m.table.Members = append(m.table.Members, ring.Member{Node: node, Store: 1, State: ring.MemberUp})
 		}
 		m.now = m.now.Add(time.Minute)
-		m.pace.setAccounts(accounts{0: {{sender: "n2", MoveAccount: &kringv1.MoveAccount{
+		m.pace.setAccounts(moveAccounts{0: {{sender: "n2", MoveAccount: &kringv1.MoveAccount{
 			To: "n3", Begun: true, CopyBytes: c.copyMiB * mib, LogBytes: c.logMiB * mib, SentBytesPerSecond: c.sent * mib, WrittenBytesPerSecond: c.written * mib,
 		}}}})
 		l := m.remaining(op)
@@ -95,7 +95,7 @@ func TestWaitingRereplicationDisplacesNoMove(t *testing.T) {
 	table, source, _ := movesTable(t)
 	m, full, now := NewMoves(), movesSettings().GetNodeBytesPerSecond(), movesBegun
 	rateIn := func(phase kringv1.TransferProgress_Phase) uint64 {
-		now = now.Add(2 * movingFor)
+		now = now.Add(2 * moveIdleTimeout)
 		m.Heard(movesBeat("n4", 0, 0, &kringv1.TransferProgress{Phase: phase}), now)
 		m.Look(table, viewOf(table, Healthy), movesSettings(), now)
 		return m.Limits(source).GetBytesPerSecond()
@@ -111,9 +111,9 @@ func TestChangeOfCopiesWaitsBesideOtherMoves(t *testing.T) {
 		{ID: 1, InSync: []ring.Replica{copyOn("n1"), copyOn("n2")}, Joining: []ring.Replica{copyOn("n3")}},
 	}, Members: []ring.Member{{Node: "n3", Store: 1, State: ring.MemberUp}}}
 	l, op := &Remaining{Table: table}, &kringv1.Operation{Kind: kringv1.OperationKind_OPERATION_KIND_SET_REPLICATION}
-	require.Empty(t, l.waits(op, l.Of(op)))
+	require.Empty(t, l.waitMessage(op, l.Of(op)))
 	l.Unopened = map[ring.PartitionID]string{0: "n1 has restarted"}
-	require.Equal(t, "waits: n1 has restarted", l.waits(op, l.Of(op)))
+	require.Equal(t, "waits: n1 has restarted", l.waitMessage(op, l.Of(op)))
 }
 
 // With groups, an operation ends only when the whole plan rests.
@@ -121,13 +121,13 @@ func TestJoinNamesTheDeadNodeOfAnotherGroup(t *testing.T) {
 	table := &ring.Table{Settings: ring.Settings{GroupSize: 3}, Members: []ring.Member{
 		{Node: "n1", Store: 1, State: ring.MemberDown}, {Node: "n2", Store: 1, State: ring.MemberUp},
 	}}
-	l := &Remaining{Table: table, View: View{"n1": {Health: Failed}, "n2": {Health: Healthy}}, settled: true, busy: true}
+	l := &Remaining{Table: table, View: View{"n1": {Health: Failed}, "n2": {Health: Healthy}}, planIsCurrent: true, hasStepsLeft: true}
 	op := &kringv1.Operation{Kind: kringv1.OperationKind_OPERATION_KIND_JOIN, NodeId: "n2"}
 	require.False(t, l.Done(op))
-	require.Contains(t, l.waits(op, l.Of(op)), "n1 is down")
-	l.busy = false
+	require.Contains(t, l.waitMessage(op, l.Of(op)), "n1 is down")
+	l.hasStepsLeft = false
 	require.True(t, l.Done(op))
-	require.Empty(t, l.waits(op, l.Of(op)))
+	require.Empty(t, l.waitMessage(op, l.Of(op)))
 }
 
 func TestMoveOfAnUnopenedPartitionWaits(t *testing.T) {
@@ -152,10 +152,10 @@ func TestMoveOfAnUnopenedPartitionWaits(t *testing.T) {
 // At the lowest rate, a sender needs 4 s for the fixed cost of each copy. The snapshots of five tiny copies are open.
 func TestRemainingTimeCountsEachFixedCostOnce(t *testing.T) {
 	for paid, want := range map[int]time.Duration{1: 20 * time.Second, 4: 8 * time.Second, 5: 4 * time.Second} {
-		m, open := newMover(5), accounts{}
+		m, open := newMover(5), moveAccounts{}
 		for id := range 5 {
 			m.change(id, []ring.Replica{copyOn("n3")}, m.table.Partitions[id].InSync)
-			open[ring.PartitionID(id)] = []account{{sender: "n2", MoveAccount: &kringv1.MoveAccount{To: "n3", Begun: true}}}
+			open[ring.PartitionID(id)] = []moveAccount{{sender: "n2", MoveAccount: &kringv1.MoveAccount{To: "n3", Begun: true}}}
 		}
 		m.now = m.now.Add(time.Duration(paid) * 4 * time.Second)
 		m.pace.setAccounts(open)
@@ -179,7 +179,7 @@ func TestRemainingTimeCoversTheBytesOfEachMove(t *testing.T) {
 		m := newMover(1)
 		m.change(0, []ring.Replica{copyOn("n3")}, m.table.Partitions[0].InSync)
 		m.now, a.To, a.Begun = m.now.Add(time.Minute), "n3", true
-		m.pace.setAccounts(accounts{0: {{sender: "n2", MoveAccount: a}}})
+		m.pace.setAccounts(moveAccounts{0: {{sender: "n2", MoveAccount: a}}})
 		l := m.remaining()
 		l.Control.Rebalance = state.WithDefaults(&kringv1.Rebalance{NodeBytesPerSecond: 1 << 20})
 		l.Moves[0].UnderWay, l.Under[0] = true, Share{Bytes: 1000, PerSecond: 1 << 30}

@@ -4,13 +4,13 @@ import "time"
 
 // Rates cover the last few seconds.
 const (
-	meterApart   = time.Second // between two stored samples
-	meterSamples = 6
-	meterStale   = 3 * time.Second // without a sample for this long, the rate is unknown and returned as 0
+	meterSampleInterval = time.Second // between two stored samples
+	meterSamples        = 6
+	meterMaxAge         = 3 * time.Second // without a sample for this long, the rate is unknown and returned as 0
 )
 
-// meter computes the rate of a rising total.
-type meter struct {
+// rateMeter computes the rate of a rising total.
+type rateMeter struct {
 	samples [meterSamples]meterSample // oldest first
 	n       int
 	newest  meterSample
@@ -22,11 +22,11 @@ type meterSample struct {
 }
 
 // add records the total at one moment. If the total has fallen, the meter starts again.
-func (m *meter) add(now time.Time, total uint64) {
+func (m *rateMeter) add(now time.Time, total uint64) {
 	if m.n == 0 || total < m.newest.total {
-		*m = meter{}
+		*m = rateMeter{}
 		m.samples[0], m.n = meterSample{now, total}, 1
-	} else if now.Sub(m.samples[m.n-1].at) >= meterApart {
+	} else if now.Sub(m.samples[m.n-1].at) >= meterSampleInterval {
 		if m.n == meterSamples {
 			copy(m.samples[:], m.samples[1:])
 			m.n--
@@ -38,16 +38,16 @@ func (m *meter) add(now time.Time, total uint64) {
 }
 
 // perSecond returns the mean rate over the stored samples.
-func (m *meter) perSecond(now time.Time) float64 {
-	if m.n == 0 || now.Sub(m.newest.at) > meterStale {
+func (m *rateMeter) perSecond(now time.Time) float64 {
+	if m.n == 0 || now.Sub(m.newest.at) > meterMaxAge {
 		return 0
 	}
 	return rateBetween(m.samples[0], m.newest)
 }
 
-// lately returns the rate of the last one or two seconds.
-func (m *meter) lately(now time.Time) float64 {
-	if m.n == 0 || now.Sub(m.newest.at) > meterStale {
+// recentRate returns the rate of the last one or two seconds.
+func (m *rateMeter) recentRate(now time.Time) float64 {
+	if m.n == 0 || now.Sub(m.newest.at) > meterMaxAge {
 		return 0
 	}
 	return rateBetween(m.samples[max(m.n-2, 0)], m.newest)
@@ -56,7 +56,7 @@ func (m *meter) lately(now time.Time) float64 {
 // rateBetween returns 0 if the samples are too close in time.
 func rateBetween(from, to meterSample) float64 {
 	took := to.at.Sub(from.at)
-	if took < meterApart/4 {
+	if took < meterSampleInterval/4 {
 		return 0
 	}
 	return float64(to.total-from.total) / took.Seconds()

@@ -121,12 +121,12 @@ func TestLimits(t *testing.T) {
 
 	look(viewOf(table, Healthy), 30, 20_000, moving)
 	l = m.Limits(other)
-	require.InDelta(t, state.DefaultNodeBytesPerSecond*throttleFloor, float64(l.BytesPerSecond), 2)
+	require.InDelta(t, state.DefaultNodeBytesPerSecond*throttleMinShare, float64(l.BytesPerSecond), 2)
 	require.True(t, l.Throttled)
 	require.EqualValues(t, state.DefaultRepairFloorBytesPerSecond, l.RepairBytesPerSecond)
 	var r kringv1.GetRebalanceResponse
 	m.Report(&r, now)
-	require.InEpsilon(t, throttleFloor, r.GuardShare, 1e-6)
+	require.InEpsilon(t, throttleMinShare, r.GuardShare, 1e-6)
 	require.EqualValues(t, 10_000, r.GuardP99Micros)
 	require.InEpsilon(t, 500, r.Clients.RequestsPerSecond, 0.1)
 	require.InEpsilon(t, 20_000, float64(r.Clients.P99Micros), 0.02)
@@ -180,7 +180,7 @@ func TestRereplicationsRespectClients(t *testing.T) {
 }
 
 func TestMeter(t *testing.T) {
-	var m meter
+	var m rateMeter
 	now := movesBegun
 	require.Zero(t, m.perSecond(now))
 	total := uint64(1 << 40)
@@ -209,7 +209,7 @@ func TestMeter(t *testing.T) {
 // Decisions have a longer interval while clients send requests.
 func TestGatherFor(t *testing.T) {
 	m := NewMoves()
-	require.Equal(t, gatherFor, m.GatherFor())
+	require.Equal(t, idleBatchInterval, m.GatherFor())
 	m.throttle.throttling = true
 	require.Equal(t, GatherForClients, m.GatherFor())
 }

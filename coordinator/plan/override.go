@@ -17,7 +17,7 @@ func MayOverride(t *ring.Table, v View, item *kringv1.RecoverPartitionsRequest_I
 		return state.ChangeError(err)
 	}
 	for _, r := range t.Partition(id).InSync {
-		if !v.lost(t, r) {
+		if !v.isLost(t, r) {
 			return kverr.Newf(kverr.Conflict, "partition %d: its in-sync copy on %s is not lost: the node was seen, or this "+
 				"coordinator became the leader too recently to know", id, r.Node)
 		}

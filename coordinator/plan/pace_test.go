@@ -26,7 +26,7 @@ func newMover(partitions int) *mover {
 			InSync: []ring.Replica{copyOn("n1"), copyOn("n2")}})
 	}
 	m := &mover{table: t, now: epochStart}
-	m.pace.look(t, m.now)
+	m.pace.observeTable(t, m.now)
 	return m
 }
 
@@ -39,7 +39,7 @@ func (m *mover) change(p int, joining, inSync []ring.Replica) {
 	next.Partitions[p].Epoch++
 	next.Partitions[p].Joining, next.Partitions[p].InSync = joining, inSync
 	m.table = &next
-	m.pace.look(m.table, m.now)
+	m.pace.observeTable(m.table, m.now)
 }
 
 // move moves copies, each of which takes a given time.
@@ -47,8 +47,8 @@ func (m *mover) move(copies int, each time.Duration) {
 	for range copies {
 		m.change(m.moved, []ring.Replica{copyOn("n3")}, []ring.Replica{copyOn("n1"), copyOn("n2")})
 		for end := m.now.Add(each); m.now.Before(end); {
-			m.now = m.now.Add(min(movesEvery, end.Sub(m.now)))
-			m.pace.look(m.table, m.now)
+			m.now = m.now.Add(min(limitsRefreshInterval, end.Sub(m.now)))
+			m.pace.observeTable(m.table, m.now)
 		}
 		m.change(m.moved, nil, []ring.Replica{copyOn("n2"), copyOn("n3")})
 		m.moved++
@@ -58,7 +58,7 @@ func (m *mover) move(copies int, each time.Duration) {
 func (m *mover) remaining(ops ...*kringv1.Operation) *Remaining {
 	l := &Remaining{Table: m.table, Pace: &m.pace, Now: m.now, Control: state.Control{Open: ops}, Under: map[ring.PartitionID]Share{}}
 	for _, op := range ops {
-		l.planned = max(l.planned, op.GetId())
+		l.planVersion = max(l.planVersion, op.GetId())
 	}
 	for i := m.moved; i < len(m.table.Partitions); i++ {
 		l.Moves = append(l.Moves, Move{Partition: ring.PartitionID(i), From: copyOn("n1"), To: copyOn("n3"), Bytes: 1 << 30})
@@ -102,7 +102,7 @@ func TestPaceStartsAgainAfterAPause(t *testing.T) {
 	m := newMover(1000)
 	m.move(100, 100*time.Millisecond)
 	m.now = m.now.Add(time.Hour)
-	m.pace.look(m.table, m.now)
+	m.pace.observeTable(m.table, m.now)
 	require.Zero(t, m.remaining().MillisLeft())
 	m.move(100, 100*time.Millisecond)
 	near(t, 80*time.Second, m.remaining().MillisLeft())
@@ -114,7 +114,7 @@ func TestASidelinedCopyIsNoMove(t *testing.T) {
 	m.change(99, []ring.Replica{copyOn("n4")}, m.table.Partitions[99].InSync)
 	for range 3600 {
 		m.now = m.now.Add(time.Second)
-		m.pace.look(m.table, m.now)
+		m.pace.observeTable(m.table, m.now)
 	}
 	m.move(4, 5*time.Second)
 	near(t, 8*time.Minute, m.remaining().MillisLeft())
@@ -126,7 +126,7 @@ func TestNoRemainingTimeBeforeThePlan(t *testing.T) {
 	m.move(50, 100*time.Millisecond)
 	l := m.remaining(op)
 	near(t, 5*time.Second, l.Progress(op).GetEtaMillis())
-	l.planned--
+	l.planVersion--
 	require.Zero(t, l.Progress(op).GetEtaMillis())
 	require.Zero(t, l.MillisLeft())
 }
@@ -146,12 +146,12 @@ func TestDrainSaysThatItWaitsForARereplication(t *testing.T) {
 
 func TestPaceStartsAgainAtAnotherLimit(t *testing.T) {
 	m := newMover(1000)
-	m.pace.limit(2)
+	m.pace.setRateLimit(2)
 	m.move(500, 10*time.Millisecond)
-	m.pace.limit(2)
+	m.pace.setRateLimit(2)
 	m.move(1, 10*time.Millisecond)
 	near(t, 5*time.Second, m.remaining().MillisLeft())
-	m.pace.limit(1)
+	m.pace.setRateLimit(1)
 	m.move(1, time.Second)
 	require.Zero(t, m.remaining().MillisLeft())
 	m.move(3, time.Second)
@@ -168,11 +168,11 @@ func TestPaceBeforeTheFirstCopy(t *testing.T) {
 		return l.MillisLeft()
 	}
 	m.now = m.now.Add(time.Second)
-	m.pace.look(m.table, m.now)
+	m.pace.observeTable(m.table, m.now)
 	require.Zero(t, left())
 	for range 5 {
 		m.now = m.now.Add(time.Second)
-		m.pace.look(m.table, m.now)
+		m.pace.observeTable(m.table, m.now)
 	}
 	near(t, 24*time.Second, left())
 }
@@ -203,8 +203,8 @@ func TestPaceOfOperations(t *testing.T) {
 func TestPaceForgets(t *testing.T) {
 	m := newMover(100)
 	m.move(50, 50*time.Millisecond)
-	m.pace.forget()
-	m.pace.look(m.table, m.now)
+	m.pace.reset()
+	m.pace.observeTable(m.table, m.now)
 	require.Zero(t, m.remaining().MillisLeft())
 }
 
@@ -213,7 +213,7 @@ func TestProgressBeforeThePlan(t *testing.T) {
 	m := newMover(4)
 	op := &kringv1.Operation{Id: 8, Kind: state.OpUndrain, NodeId: "n3", State: state.OpRunning, CopiesTotal: 3, BytesTotal: 300}
 	progress := func(planned uint64) *kringv1.OperationProgress {
-		p := Planner{in: &Input{Table: m.table}, plan: &Plan{version: planned, stale: outdated}}
+		p := Planner{input: &Input{Table: m.table}, plan: &Plan{tableVersion: planned, staleness: targetsOutdated}}
 		l := &Remaining{Table: m.table}
 		p.Tell(l)
 		return l.Progress(op)

@@ -48,7 +48,7 @@ type Move struct {
 	Reason    ring.Reason
 	Bytes     uint64 // estimated; 0: unknown
 	UnderWay  bool   // To is joining
-	paused    bool   // see verdict.paused
+	paused    bool   // see partitionDiff.addPaused
 	urgent    bool   // the partition accepts no writes until another copy is in sync
 }
 
@@ -59,29 +59,29 @@ func (m *Move) touches(id ring.NodeID) bool { return m.From.Node == id || m.To.N
 type PrimaryWish struct {
 	partition ring.PartitionID
 	to        ring.Replica
-	needed    bool // another replica has a better rank, or the primary's copy must leave, which is possible only after the handover
+	required  bool // another replica has a better rank, or the primary's copy must leave, which is possible only after the handover
 }
 
 // Plan is the result for an Input.
 type Plan struct {
-	version uint64                            // version of the partition map for which the targets were computed
-	changes []*kringv1.ChangePartitionCommand // to decide now
-	wishes  []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
-	state   Counts
-	nodes   []ring.NodeTarget // the final copies of each node, sorted by node
-	stale   staleness         // whether the targets still fit
+	tableVersion     uint64                            // version of the partition map for which the targets were computed
+	changes          []*kringv1.ChangePartitionCommand // to decide now
+	desiredPrimaries []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
+	moveCounts       Counts
+	nodeTargets      []ring.NodeTarget // the final copies of each node, sorted by node
+	staleness        staleness         // whether the targets still fit
 
-	settings  ring.Settings
-	weights   ring.Weights // for which the targets were computed
-	members   []planMember
-	byNode    map[ring.NodeID]*planMember
-	answering int     // members that are neither away nor failed
-	cramped   nodeSet // with more disk space on these, the targets may be others
-	moving    int     // partitions whose target lacks one of their copies
-	partial   bool    // it leaves moves to the next plan, because it moves only one copy of a partition
-	targets   []partitionTarget
-	seen      []verdict // the last verdict on each partition
-	doubtful  bool      // the members have changed since the targets were computed
+	settings         ring.Settings
+	weights          ring.Weights // for which the targets were computed
+	members          []planMember
+	byNode           map[ring.NodeID]*planMember
+	reachableMembers int     // members that are neither away nor failed
+	nodesWithoutRoom nodeSet // with more disk space on these, the targets may be others
+	movingPartitions int     // partitions whose target lacks one of their copies
+	hasDeferredMoves bool    // it leaves moves to the next plan, because it moves only one copy of a partition
+	targets          []partitionTarget
+	diffs            []partitionDiff // the last verdict on each partition
+	membersChanged   bool            // the members have changed since the targets were computed
 }
 
 // Counts counts copies, except for toDrop and Ill, which count partitions.
@@ -97,16 +97,18 @@ type Counts struct {
 
 // partitionTarget is the target configuration of one partition.
 type partitionTarget struct {
-	holders []ring.Replica
-	primary ring.Replica // zero: no node has the data
-	urgent  bool         // computed from the live copies alone
-	bytes   uint64       // the size of a copy for which it was computed
-	interim bool         // several copies are on draining nodes, and only the next plan moves the next one
-	later   int          // copies that later plans move
+	holders       []ring.Replica
+	primary       ring.Replica // zero: no node has the data
+	urgent        bool         // computed from the live copies alone
+	bytes         uint64       // the size of a copy for which it was computed
+	interim       bool         // several copies are on draining nodes, and only the next plan moves the next one
+	deferredMoves int          // copies that later plans move
 }
 
-// outgrown reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
-func (t *partitionTarget) outgrown(bytes uint64) bool { return bytes > t.bytes+t.bytes/8+partBytes }
+// isSizeOutdated reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
+func (t *partitionTarget) isSizeOutdated(bytes uint64) bool {
+	return bytes > t.bytes+t.bytes/8+bytesPerSlotUnit
+}
 
 // bytesOf returns the size of a copy; 0: unknown.
 func (in *Input) bytesOf(id ring.PartitionID) uint64 {
@@ -120,75 +122,75 @@ func (in *Input) bytesOf(id ring.PartitionID) uint64 {
 type staleness uint8
 
 const (
-	fresh      staleness = iota
-	outdated             // the cluster has changed, or a completed plan may need another one: replan when due
-	overturned           // the targets ignore that a partition accepts no writes: replan at once
+	targetsFresh    staleness = iota
+	targetsOutdated           // the cluster has changed, or a completed plan may need another one: replan when due
+	targetsInvalid            // the targets ignore that a partition accepts no writes: replan at once
 )
 
 // Make computes the target placement and the next steps towards it.
 func Make(in *Input) (*Plan, error) {
-	m := &Plan{version: in.Table.Version, weights: in.Weights, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
-	m.remember(in.Table.Settings, membersOf(in))
-	if err := m.aim(in); err != nil {
+	m := &Plan{tableVersion: in.Table.Version, weights: in.Weights, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
+	m.setMembers(in.Table.Settings, membersOf(in))
+	if err := m.computeTargets(in); err != nil {
 		return nil, err
 	}
-	m.look(in)
+	m.refresh(in)
 	return m, nil
 }
 
-// look updates the changes, the handovers and the staleness for the current partition map. It is cheap if few
+// refresh updates the changes, the handovers and the staleness for the current partition map. It is cheap if few
 // partitions have changed. If the members have changed, it only re-replicates missing copies until there are new
 // targets: the new targets may reverse all other moves.
-func (m *Plan) look(in *Input) {
-	m.stale = min(m.stale, outdated) // outdated targets stay outdated until the next ones
+func (m *Plan) refresh(in *Input) {
+	m.staleness = min(m.staleness, targetsOutdated) // outdated targets stay outdated until the next ones
 	if members := membersOf(in); !slices.Equal(members, m.members) || m.settings != in.Table.Settings {
-		m.stale, m.doubtful = outdated, true
-		m.remember(in.Table.Settings, members)
+		m.staleness, m.membersChanged = targetsOutdated, true
+		m.setMembers(in.Table.Settings, members)
 	}
-	if m.doubtful || !m.weights.Equal(&in.Weights) {
-		m.stale = outdated
+	if m.membersChanged || !m.weights.Equal(&in.Weights) {
+		m.staleness = targetsOutdated
 	}
-	m.judge(in)
-	m.choose(in)
-	if (m.idles() || m.runsOut()) && in.Table.Version != m.version {
-		m.stale = max(m.stale, outdated)
+	m.refreshDiffs(in)
+	m.chooseChanges(in)
+	if (m.isIdle() || m.needsNextPlan()) && in.Table.Version != m.tableVersion {
+		m.staleness = max(m.staleness, targetsOutdated)
 	}
 }
 
-// remember stores changed members and settings, and discards all verdicts. The old targets stay until there are new
+// setMembers stores changed members and settings, and discards all verdicts. The old targets stay until there are new
 // ones. They are then judged by the new members.
-func (m *Plan) remember(settings ring.Settings, members []planMember) {
-	m.settings, m.members, m.answering = settings, members, 0
+func (m *Plan) setMembers(settings ring.Settings, members []planMember) {
+	m.settings, m.members, m.reachableMembers = settings, members, 0
 	clear(m.byNode)
 	for i := range members {
 		m.byNode[members[i].Node] = &members[i]
 		if members[i].standing < ring.StandingAway {
-			m.answering++
+			m.reachableMembers++
 		}
 	}
-	clear(m.seen)
+	clear(m.diffs)
 }
 
-// rests reports whether the plan is complete: no copy is joining or about to join or leave, and no handover is planned.
+// isComplete reports whether the plan is complete: no copy is joining or about to join or leave, and no handover is planned.
 // Copies held by a pause do not count.
-func (m *Plan) rests() bool {
-	return m.idles() && m.state.Waiting == 0 && m.state.toDrop == 0
+func (m *Plan) isComplete() bool {
+	return m.isIdle() && m.moveCounts.Waiting == 0 && m.moveCounts.toDrop == 0
 }
 
-// idles reports whether nothing is in progress or can begin. Steps that are left may wait for ever, so they must not keep
+// isIdle reports whether nothing is in progress or can begin. Steps that are left may wait for ever, so they must not keep
 // the next plan from being computed.
-func (m *Plan) idles() bool {
-	return len(m.changes) == 0 && len(m.wishes) == 0 && m.state.UnderWay == 0
+func (m *Plan) isIdle() bool {
+	return len(m.changes) == 0 && len(m.desiredPrimaries) == 0 && m.moveCounts.UnderWay == 0
 }
 
-// runsOut reports whether the plan leaves moves to the next one, and half of its own have begun. The next plan then gives
+// needsNextPlan reports whether the plan leaves moves to the next one, and half of its own have begun. The next plan then gives
 // work to the nodes that would wait for the slowest one. After other plans, it waits: it could cancel a move in progress.
-func (m *Plan) runsOut() bool {
-	return m.partial && m.state.Begun+m.state.Waiting+m.state.Held <= m.moving/2
+func (m *Plan) needsNextPlan() bool {
+	return m.hasDeferredMoves && m.moveCounts.Begun+m.moveCounts.Waiting+m.moveCounts.Held <= m.movingPartitions/2
 }
 
-// aim computes the targets.
-func (m *Plan) aim(in *Input) error {
+// computeTargets computes the targets.
+func (m *Plan) computeTargets(in *Input) error {
 	t, options := in.Table, m.options(in)
 	planning, urgent := m.planningTable(t)
 	target, err := ring.Plan(planning, options)
@@ -196,22 +198,22 @@ func (m *Plan) aim(in *Input) error {
 		return fmt.Errorf("plan: %w", err)
 	}
 	m.targets = make([]partitionTarget, len(t.Partitions))
-	m.seen = make([]verdict, len(t.Partitions))
+	m.diffs = make([]partitionDiff, len(t.Partitions))
 	for i := range m.targets {
 		placed := &target.Placements[i]
 		drops := placed.Drops(&planning.Partitions[i])
-		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, later: placed.Later,
+		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, deferredMoves: placed.Later,
 			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i)),
-			interim: slices.ContainsFunc(placed.Holders, m.drains) && slices.ContainsFunc(drops, m.drains)}
-		m.moving, m.partial = m.moving+min(len(drops), 1), m.partial || m.targets[i].interim
+			interim: slices.ContainsFunc(placed.Holders, m.isDraining) && slices.ContainsFunc(drops, m.isDraining)}
+		m.movingPartitions, m.hasDeferredMoves = m.movingPartitions+min(len(drops), 1), m.hasDeferredMoves || m.targets[i].interim
 	}
-	m.nodes = target.Nodes
-	m.partial = m.partial || m.moving > len(m.targets)/2 && slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Off > 0 })
-	m.cramped = nodeSet{}
-	for _, n := range m.nodes {
+	m.nodeTargets = target.Nodes
+	m.hasDeferredMoves = m.hasDeferredMoves || m.movingPartitions > len(m.targets)/2 && slices.ContainsFunc(m.nodeTargets, func(n ring.NodeTarget) bool { return n.Off > 0 })
+	m.nodesWithoutRoom = nodeSet{}
+	for _, n := range m.nodeTargets {
 		if n.Cramped {
-			m.cramped[n.Node] = true
+			m.nodesWithoutRoom[n.Node] = true
 		}
 	}
-	return m.aimPrimaries(planning, options)
+	return m.computeTargetPrimaries(planning, options)
 }

@@ -132,7 +132,7 @@ func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
 	rereplications := func(c Condition, out bool) int {
 		v := viewOf(table, Failed)
 		v["c"] = c
-		return planOf(t, table, v, map[ring.NodeID]bool{"c": out}).state.Begun
+		return planOf(t, table, v, map[ring.NodeID]bool{"c": out}).moveCounts.Begun
 	}
 	require.Zero(t, rereplications(Condition{Full: true, Leaving: true}, false), "it stops")
 	require.Zero(t, rereplications(Condition{Full: true, Leaving: true, Health: Failed}, false), "it has stopped")
@@ -169,17 +169,17 @@ func TestRereplicationHoldsForAnyTable(t *testing.T) {
 		}
 		for i := range table.Partitions {
 			p := &table.Partitions[i]
-			s := planOf(t, table, v, out).assess(&table.Settings, p)
-			if s.alive == 0 {
+			s := planOf(t, table, v, out).assessCopies(&table.Settings, p)
+			if s.liveCopies == 0 {
 				continue
 			}
-			require.False(t, s.need > 0 && hasRoom(table, v, p), "partition %d still lacks copies: %+v", i, p)
+			require.False(t, s.missingCopies > 0 && hasRoom(table, v, p), "partition %d still lacks copies: %+v", i, p)
 			canLead := slices.ContainsFunc(Without(p.InSync, p.Primary), func(r ring.Replica) bool {
-				return !v.lost(table, r) && v.MayBePrimary(table.Member(r.Node))
+				return !v.isLost(table, r) && v.MayBePrimary(table.Member(r.Node))
 			})
 			// If the primary's copy is the one to leave, it stays until another replica can take over.
 			stays := slices.Contains(planOf(t, table, v, out).targets[i].holders, p.Primary)
-			if s.alive >= int(table.Settings.Replicas) && (canLead || stays && table.Settings.Replicas > 1 && table.Member(p.Primary.Node).State != ring.MemberDraining) {
+			if s.liveCopies >= int(table.Settings.Replicas) && (canLead || stays && table.Settings.Replicas > 1 && table.Member(p.Primary.Node).State != ring.MemberDraining) {
 				require.LessOrEqual(t, len(p.InSync)+len(p.Joining), int(table.Settings.Replicas), "%+v", p)
 			}
 		}
@@ -188,8 +188,8 @@ func TestRereplicationHoldsForAnyTable(t *testing.T) {
 
 // handOverNeeded returns table after all handovers that a copy's removal waits for.
 func handOverNeeded(t *rapid.T, table *ring.Table, v View, out map[ring.NodeID]bool) *ring.Table {
-	for _, w := range planOf(t, table, v, out).wishes {
-		if p := table.Partitions[w.partition].Clone(); w.needed {
+	for _, w := range planOf(t, table, v, out).desiredPrimaries {
+		if p := table.Partitions[w.partition].Clone(); w.required {
 			p.Primary = w.to
 			next, err := table.Change(p.Epoch, p)
 			require.NoError(t, err)
@@ -226,12 +226,12 @@ func takeIn(t *rapid.T, table *ring.Table, v View) *ring.Table {
 	for i := range table.Partitions {
 		p := table.Partitions[i].Clone()
 		joiners := living(table, v, p.Joining)
-		if len(joiners) == 0 || v.lost(table, p.Primary) {
+		if len(joiners) == 0 || v.isLost(table, p.Primary) {
 			continue
 		}
 		p.Joining = Without(p.Joining, joiners[0])
 		for _, r := range p.InSync {
-			if v.lost(table, r) && (r.Node == joiners[0].Node || len(living(table, v, p.InSync))+1 >= int(table.Settings.MinInSync)) {
+			if v.isLost(table, r) && (r.Node == joiners[0].Node || len(living(table, v, p.InSync))+1 >= int(table.Settings.MinInSync)) {
 				p.InSync = Without(p.InSync, r)
 			}
 		}
@@ -265,24 +265,24 @@ func TestOut(t *testing.T) {
 func TestAPrimaryHandsOverBeforeItsCopyMoves(t *testing.T) {
 	table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB, rC)})
 	target := &partitionTarget{holders: reps(rB, rC, rD), primary: rD}
-	verdict := func(table *ring.Table) verdict {
-		return planOf(t, table, viewOf(table, Healthy), nil).verdictOn(&table.Settings, &table.Partitions[0], target)
+	verdict := func(table *ring.Table) partitionDiff {
+		return planOf(t, table, viewOf(table, Healthy), nil).diffPartition(&table.Settings, &table.Partitions[0], target)
 	}
 	v := verdict(table)
-	require.Equal(t, reps(rD), v.adds)
-	require.Zero(t, v.begin)
-	require.True(t, v.wish.needed)
-	require.Contains(t, reps(rB, rC), v.wish.to)
+	require.Equal(t, reps(rD), v.toAdd)
+	require.Zero(t, v.maxConcurrentAdds)
+	require.True(t, v.desiredPrimary.required)
+	require.Contains(t, reps(rB, rC), v.desiredPrimary.to)
 
 	v = verdict(drained(table, "a"))
-	require.Equal(t, 1, v.begin)
-	require.Zero(t, v.wish)
+	require.Equal(t, 1, v.maxConcurrentAdds)
+	require.Zero(t, v.desiredPrimary)
 
 	p := table.Partitions[0].Clone()
 	p.Primary = rB
 	v = verdict(table.WithPartition(10, p))
-	require.Equal(t, 1, v.begin)
-	require.Zero(t, v.wish)
+	require.Equal(t, 1, v.maxConcurrentAdds)
+	require.Zero(t, v.desiredPrimary)
 }
 
 // TestRereplicationOfAFullPartition checks a partition with the maximum number of replicas: only a joiner that has been
@@ -307,7 +307,7 @@ func TestRereplicationOfAFullPartition(t *testing.T) {
 		}
 		v["b"] = Condition{Health: Failed}
 		m := planOf(t, table, v, test.out)
-		next, ok := m.join(&table.Partitions[0], &partitionTarget{holders: reps(rA, rB, rD)}, rD)
+		next, ok := m.withJoiner(&table.Partitions[0], &partitionTarget{holders: reps(rA, rB, rD)}, rD)
 		require.Equal(t, test.want, ok)
 		if test.want {
 			require.True(t, next.IsJoining(rD))

@@ -14,33 +14,33 @@ import (
 // Computing targets takes milliseconds, and about a second in very large clusters. The leader does it after changes in
 // the cluster, but rarely enough to have time for its other work.
 const (
-	replanEvery  = time.Second
-	replanBreaks = 10 // times the duration of the last computation
+	minReplanInterval   = time.Second
+	replanBackoffFactor = 10 // times the duration of the last computation
 	// Free disk space changes all the time, so it causes no new targets. If a copy did not fit, the leader tries again this often.
-	retryCramped = 10 * time.Second
+	lowDiskReplanInterval = 10 * time.Second
 )
 
 // Planner holds the leader's plan and the input of its last refresh. The leader drops both when it loses leadership.
 type Planner struct {
-	mu   sync.Mutex
-	in   *Input
-	plan *Plan     // nil: no plan yet
-	at   time.Time // when its targets were computed
-	took time.Duration
+	mu              sync.Mutex
+	input           *Input
+	plan            *Plan     // nil: no plan yet
+	computedAt      time.Time // when its targets were computed
+	computeDuration time.Duration
 }
 
 // Forget drops the plan, because this coordinator is no longer the leader.
 func (p *Planner) Forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.in, p.plan, p.at, p.took = nil, nil, time.Time{}, 0
+	p.input, p.plan, p.computedAt, p.computeDuration = nil, nil, time.Time{}, 0
 }
 
 // Steps returns the next steps of the plan: the changes to decide and the handovers to request. There must be a plan.
 func (p *Planner) Steps() ([]*kringv1.ChangePartitionCommand, []PrimaryWish, Counts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.plan.changes, p.plan.wishes, p.plan.state
+	return p.plan.changes, p.plan.desiredPrimaries, p.plan.moveCounts
 }
 
 // Targets returns what the plan leaves each node with, sorted by node; nil: there is no plan. The result must not be modified.
@@ -50,7 +50,7 @@ func (p *Planner) Targets() []ring.NodeTarget {
 	if p.plan == nil {
 		return nil
 	}
-	return p.plan.nodes
+	return p.plan.nodeTargets
 }
 
 // Tell adds the remaining steps of the plan to l. It adds nothing if there is no plan: on other coordinators and on a
@@ -59,11 +59,11 @@ func (p *Planner) Tell(l *Remaining) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.plan != nil {
-		l.Moves, l.targets, l.Bytes, l.View = p.plan.List(p.in), p.plan.nodes, p.in.Bytes, p.in.View
-		l.settled = p.in.Table == l.Table && p.plan.stale == fresh
-		l.planned, l.out, l.busy = p.plan.version, p.in.Out, !p.plan.rests()
-		l.later = p.plan.later()
-		l.skips, l.refusals = p.plan.skips(), p.plan.refusals()
+		l.Moves, l.targets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
+		l.planIsCurrent = p.input.Table == l.Table && p.plan.staleness == targetsFresh
+		l.planVersion, l.nodesToReplace, l.hasStepsLeft = p.plan.tableVersion, p.input.Out, !p.plan.isComplete()
+		l.deferredPartitions = p.plan.deferredPartitions()
+		l.skipReasons, l.receiveBlockers = p.plan.skipsByPartition(), p.plan.receiveBlockers()
 	}
 }
 
@@ -73,27 +73,27 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 	defer p.mu.Unlock()
 	now := clock()
 	if p.plan != nil {
-		if !p.plan.unchanged(p.in, in) {
-			p.plan.look(in)
+		if !p.plan.isInputUnchanged(p.input, in) {
+			p.plan.refresh(in)
 		}
-		p.in = in
-		due := now.Sub(p.at) >= max(replanEvery, replanBreaks*p.took)
-		retries := len(p.plan.cramped) > 0 && p.plan.idles() && now.Sub(p.at) >= retryCramped
-		if p.plan.stale != overturned && (!due || p.plan.stale == fresh && !retries) {
+		p.input = in
+		due := now.Sub(p.computedAt) >= max(minReplanInterval, replanBackoffFactor*p.computeDuration)
+		retries := len(p.plan.nodesWithoutRoom) > 0 && p.plan.isIdle() && now.Sub(p.computedAt) >= lowDiskReplanInterval
+		if p.plan.staleness != targetsInvalid && (!due || p.plan.staleness == targetsFresh && !retries) {
 			return 0, nil
 		}
 	}
 	plan, err := Make(in)
-	p.at, p.took = now, clock().Sub(now)
+	p.computedAt, p.computeDuration = now, clock().Sub(now)
 	if err != nil {
 		return 0, err
 	}
-	p.in, p.plan = in, plan
-	return p.took, nil
+	p.input, p.plan = in, plan
+	return p.computeDuration, nil
 }
 
-// unchanged reports whether another look would have the same result.
-func (m *Plan) unchanged(before, in *Input) bool {
+// isInputUnchanged reports whether another look would have the same result.
+func (m *Plan) isInputUnchanged(before, in *Input) bool {
 	return before.Table == in.Table && before.HasClients == in.HasClients && before.LightLoad == in.LightLoad &&
 		proto.Equal(before.Rebalance, in.Rebalance) &&
 		sameNodes(before.Held, in.Held) && before.Weights.Equal(&in.Weights) && slices.Equal(m.members, membersOf(in)) &&

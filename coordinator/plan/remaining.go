@@ -15,21 +15,21 @@ import (
 
 // Remaining holds the remaining steps of the leader's plan at one moment.
 type Remaining struct {
-	Table    *ring.Table
-	Control  state.Control
-	Moves    []Move
-	later    []ring.PartitionID // see Plan.later
-	targets  []ring.NodeTarget
-	skips    map[ring.PartitionID]skip
-	refusals map[ring.NodeID]wait
-	out      map[ring.NodeID]bool // as in Input
-	// settled: the plan is up to date with Table, so a step that it does not contain is done.
-	settled  bool
-	busy     bool   // the plan has steps left, after which another plan may follow
-	planned  uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
-	Bytes    func(ring.PartitionID) uint64
-	Under    map[ring.PartitionID]Share // moves in progress; Bytes counts the received bytes
-	Received map[ring.NodeID]uint64     // bytes a second that each node receives
+	Table              *ring.Table
+	Control            state.Control
+	Moves              []Move
+	deferredPartitions []ring.PartitionID // see Plan.deferredPartitions
+	targets            []ring.NodeTarget
+	skipReasons        map[ring.PartitionID]skipReasons
+	receiveBlockers    map[ring.NodeID]waitReason
+	nodesToReplace     map[ring.NodeID]bool // as in Input
+	// planIsCurrent: the plan is up to date with Table, so a step that it does not contain is done.
+	planIsCurrent bool
+	hasStepsLeft  bool   // the plan has steps left, after which another plan may follow
+	planVersion   uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
+	Bytes         func(ring.PartitionID) uint64
+	Under         map[ring.PartitionID]Share // moves in progress; Bytes counts the received bytes
+	Received      map[ring.NodeID]uint64     // bytes a second that each node receives
 	// Unopened says why the primary of a partition waits for another copy before it opens. Until then, it sends no copy.
 	Unopened map[ring.PartitionID]string
 	View     View
@@ -51,47 +51,47 @@ type Share struct {
 func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 	switch {
 	case state.Leaves(op):
-		leaving := leavingOf(op)
+		leaving := leavingNodes(op)
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
-			if own := leaving.count(p.InSync) + leaving.count(p.Joining); own > 0 {
-				lacking := l.missing(p) + leaving.count(p.InSync) + leaving.count(l.following(p))
+			if own := leaving.countReplicas(p.InSync) + leaving.countReplicas(p.Joining); own > 0 {
+				lacking := l.missingCopies(p) + leaving.countReplicas(p.InSync) + leaving.countReplicas(l.caughtUpSidelined(p))
 				foreign := max(lacking-own, 0) // the first joiners replace copies that other nodes have lost
-				l.add(&s, p.ID, own, min(own, lacking), l.isMoving(p) && leaving.count(p.Joining)+foreign < len(p.Joining))
+				l.addCopies(&s, p.ID, own, min(own, lacking), l.isMoving(p) && leaving.countReplicas(p.Joining)+foreign < len(p.Joining))
 			}
 		}
 		// The map stops naming a failed node when the re-replication of its copy begins.
 		for i, dead := 0, l.anyDead(op); dead && i < len(l.Moves); i++ {
 			m := &l.Moves[i]
-			if p := &l.Table.Partitions[m.Partition]; m.Reason == ring.ReasonRepair && !m.To.IsZero() && !leaving.in(p) {
-				l.add(&s, m.Partition, 1, 1, m.UnderWay)
+			if p := &l.Table.Partitions[m.Partition]; m.Reason == ring.ReasonRepair && !m.To.IsZero() && !leaving.holdsCopyOf(p) {
+				l.addCopies(&s, m.Partition, 1, 1, m.UnderWay)
 			}
 		}
 	case op.GetKind() == state.OpReplication:
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
-			switch missing, moving := l.missing(p), l.isMoving(p); {
+			switch missing, moving := l.missingCopies(p), l.isMoving(p); {
 			case missing > 0 || moving:
-				l.add(&s, p.ID, max(missing, 1), max(missing, 1), moving && missing > 0) // any other move is no progress of op
+				l.addCopies(&s, p.ID, max(missing, 1), max(missing, 1), moving && missing > 0) // any other move is no progress of op
 			case missing < 0:
 				s.Copies++ // to delete a copy moves no bytes
 			}
 		}
 	default:
 		for i := range l.Moves {
-			if m := &l.Moves[i]; l.belongs(m, op) {
-				l.add(&s, m.Partition, 1, 1, m.UnderWay)
+			if m := &l.Moves[i]; l.isMoveRequiredBy(m, op) {
+				l.addCopies(&s, m.Partition, 1, 1, m.UnderWay)
 			}
 		}
-		for _, id := range l.later {
-			l.add(&s, id, 1, 1, false)
+		for _, id := range l.deferredPartitions {
+			l.addCopies(&s, id, 1, 1, false)
 		}
 	}
 	return s
 }
 
-// add adds copies of a partition to s. Only so many of them still need a move: the others wait to be dropped.
-func (l *Remaining) add(s *Share, id ring.PartitionID, copies, moves int, moving bool) {
+// addCopies adds copies of a partition to s. Only so many of them still need a move: the others wait to be dropped.
+func (l *Remaining) addCopies(s *Share, id ring.PartitionID, copies, moves int, moving bool) {
 	size := sizeOf(l.Bytes, id) * uint64(max(moves, 0))
 	if moving && l.Unopened[id] == "" {
 		s.moving++
@@ -105,8 +105,8 @@ func (l *Remaining) add(s *Share, id ring.PartitionID, copies, moves int, moving
 // nodeSet is a set of nodes.
 type nodeSet map[ring.NodeID]bool
 
-// leavingOf returns the nodes that op empties.
-func leavingOf(op *kringv1.Operation) nodeSet {
+// leavingNodes returns the nodes that op empties.
+func leavingNodes(op *kringv1.Operation) nodeSet {
 	if !state.Leaves(op) {
 		return nil
 	}
@@ -117,8 +117,8 @@ func leavingOf(op *kringv1.Operation) nodeSet {
 	return set
 }
 
-// count returns how many of the replicas are on nodes of s.
-func (s nodeSet) count(replicas []ring.Replica) (n int) {
+// countReplicas returns how many of the replicas are on nodes of s.
+func (s nodeSet) countReplicas(replicas []ring.Replica) (n int) {
 	for _, r := range replicas {
 		if s[r.Node] {
 			n++
@@ -127,8 +127,10 @@ func (s nodeSet) count(replicas []ring.Replica) (n int) {
 	return n
 }
 
-// in reports whether p has a copy on a node of s.
-func (s nodeSet) in(p *ring.Partition) bool { return s.count(p.InSync)+s.count(p.Joining) > 0 }
+// holdsCopyOf reports whether p has a copy on a node of s.
+func (s nodeSet) holdsCopyOf(p *ring.Partition) bool {
+	return s.countReplicas(p.InSync)+s.countReplicas(p.Joining) > 0
+}
 
 // anyDead reports whether a node of op has failed.
 func (l *Remaining) anyDead(op *kringv1.Operation) bool {
@@ -145,10 +147,10 @@ func (l *Remaining) isMoving(p *ring.Partition) bool {
 // isDead reports whether the node has failed in the leader's view.
 func (l *Remaining) isDead(node ring.NodeID) bool { return l.View[node].Health == Failed }
 
-// belongs reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for re-replications and
+// isMoveRequiredBy reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for re-replications and
 // drains only if they bring the node the copies of a higher weight. A zone also waits for the moves between other nodes that
 // spread the copies. With groups, whole partitions move for one node, so all moves for balance count.
-func (l *Remaining) belongs(m *Move, op *kringv1.Operation) bool {
+func (l *Remaining) isMoveRequiredBy(m *Move, op *kringv1.Operation) bool {
 	node := ring.NodeID(op.GetNodeId())
 	switch kind := op.GetKind(); {
 	case m.To.IsZero():
@@ -158,11 +160,11 @@ func (l *Remaining) belongs(m *Move, op *kringv1.Operation) bool {
 	case kind == state.OpJoin || kind == state.OpUndrain || m.Reason != ring.ReasonRepair && m.Reason != ring.ReasonDrain:
 		return m.touches(node)
 	}
-	return m.To.Node == node && l.reweighs(op) > 0
+	return m.To.Node == node && l.weightChangeSign(op) > 0
 }
 
-// reweighs returns 1 if op has raised the weight of its node, -1 if it has lowered it, and otherwise 0.
-func (l *Remaining) reweighs(op *kringv1.Operation) int {
+// weightChangeSign returns 1 if op has raised the weight of its node, -1 if it has lowered it, and otherwise 0.
+func (l *Remaining) weightChangeSign(op *kringv1.Operation) int {
 	if m := l.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && op.GetKind() == state.OpWeight {
 		return cmp.Compare(m.Weight, op.GetWeightBefore())
 	}
@@ -171,24 +173,24 @@ func (l *Remaining) reweighs(op *kringv1.Operation) int {
 
 // Done reports whether op is certainly complete.
 func (l *Remaining) Done(op *kringv1.Operation) bool {
-	if l.Of(op).Copies > 0 || l.unplanned(op).blocks() || l.hasSideMoves(op) {
+	if l.Of(op).Copies > 0 || l.planningBlocker(op).blocks() || l.hasIndirectMoves(op) {
 		return false
 	}
 	switch {
 	case state.Leaves(op):
 		// A new leader only suspects a node that has failed, and so does not count the re-replication of its copies yet.
 		worst := Healthy
-		for node := range leavingOf(op) {
-			if l.View[node].Health == Suspect && l.anyMissing() {
+		for node := range leavingNodes(op) {
+			if l.View[node].Health == Suspect && l.anyMissingCopies() {
 				return false
 			}
 			worst = max(worst, l.View[node].Health)
 		}
-		return l.settled || l.View != nil && worst != Failed
+		return l.planIsCurrent || l.View != nil && worst != Failed
 	case op.GetKind() == state.OpReplication:
 		return true
 	}
-	return l.settled
+	return l.planIsCurrent
 }
 
 // Progress returns the progress of op.
@@ -197,50 +199,50 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	if state.Ended(op) {
 		return p
 	}
-	s, total := l.figures(op)
-	hindered := l.unplanned(op).blocks()
+	s, total := l.remainingAndTotal(op)
+	hindered := l.planningBlocker(op).blocks()
 	if !hindered || s.moving > 0 {
 		s.PerSecond = l.rateOf(op, s)
 	}
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
-	if !l.mustWait(op) {
-		p.EtaMillis = l.millisOf(op, s)
+	if !l.isBlocked(op) {
+		p.EtaMillis = l.operationETAMillis(op, s)
 	}
 	shown := proto.CloneOf(op)
 	if shown.GetMessage() == "" {
-		shown.Message = cmp.Or(l.waits(op, s), l.outrun(op))
+		shown.Message = cmp.Or(l.waitMessage(op, s), l.rateLimitAdvice(op))
 	}
 	shown.CopiesTotal, shown.BytesTotal = total.Copies, total.Bytes
 	p.Operation = shown
 	return p
 }
 
-// mustWait reports whether op waits for something else than its own moves, now or after them. It then has no remaining time.
+// isBlocked reports whether op waits for something else than its own moves, now or after them. It then has no remaining time.
 // That includes its plan: before it, only the pace of earlier moves is known.
-func (l *Remaining) mustWait(op *kringv1.Operation) bool {
-	if l.predates(op) || l.unplanned(op).blocks() || l.pausedBy(op).blocks() {
+func (l *Remaining) isBlocked(op *kringv1.Operation) bool {
+	if l.planPredates(op) || l.planningBlocker(op).blocks() || l.pauseBlocker(op).blocks() {
 		return true
 	}
-	return l.Of(op).Copies > 0 && l.obstacle(op).blocks()
+	return l.Of(op).Copies > 0 && l.moveBlocker(op).blocks()
 }
 
-// predates reports whether there is no plan yet, or only one from before op started. The id of an operation and the
+// planPredates reports whether there is no plan yet, or only one from before op started. The id of an operation and the
 // version of a partition map are both log indexes.
-func (l *Remaining) predates(op *kringv1.Operation) bool {
-	return !l.settled && l.planned < op.GetId()
+func (l *Remaining) planPredates(op *kringv1.Operation) bool {
+	return !l.planIsCurrent && l.planVersion < op.GetId()
 }
 
 // rateOf returns the bytes a second that op moves. It uses the counters of the nodes: most moves end between two
 // heartbeats, and so have no rate of their own. If several operations send to the same nodes, each gets a part by its
 // moves in progress.
 func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
-	all := l.received()
+	all := l.totalReceiveRate()
 	switch kind := op.GetKind(); {
 	case s.Copies == 0 || op.GetState() == state.OpPaused:
 		return 0
 	case kind == state.OpJoin || kind == state.OpUndrain:
 		return max(s.PerSecond, l.Received[ring.NodeID(op.GetNodeId())])
-	case l.only() != nil:
+	case l.soleRunningOperation() != nil:
 		return max(s.PerSecond, all)
 	}
 	moving := s.moving
@@ -252,37 +254,37 @@ func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
 	return max(s.PerSecond, all*uint64(s.moving)/uint64(max(moving, 1)))
 }
 
-// received returns the bytes a second that all nodes receive.
-func (l *Remaining) received() (all uint64) {
+// totalReceiveRate returns the bytes a second that all nodes receive.
+func (l *Remaining) totalReceiveRate() (all uint64) {
 	for _, rate := range l.Received {
 		all += rate
 	}
 	return all
 }
 
-// waits returns why op makes no progress, or "".
-func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
+// waitMessage returns why op makes no progress, or "".
+func (l *Remaining) waitMessage(op *kringv1.Operation, s Share) string {
 	switch {
 	case op.GetState() == state.OpPaused:
 		return ""
-	case s.moving > 0 && !l.absentSuccessor(op).blocks() && !l.rereplicationBefore(op).blocks():
+	case s.moving > 0 && !l.successorBlocker(op).blocks() && !l.rereplicationBlocker(op).blocks():
 		return ""
 	case l.Control.Rebalance.GetPaused() && s.Copies > 0:
 		return "waits: moves are paused (kring rebalance resume)"
 	}
-	why := l.unplanned(op)
-	if why.blocks() && !l.stalls(op) && l.joinsWithOthers(op) {
+	why := l.planningBlocker(op)
+	if why.blocks() && !l.isStalled(op) && l.isAnyJoinProgressing(op) {
 		return "" // the change as a whole makes progress
 	}
 	if !why.blocks() && s.Copies > 0 {
-		why = cmp.Or(l.pausedBy(op), l.obstacle(op))
-	} else if !why.blocks() && l.hasSideMoves(op) {
-		why = l.hindrance()
+		why = cmp.Or(l.pauseBlocker(op), l.moveBlocker(op))
+	} else if !why.blocks() && l.hasIndirectMoves(op) {
+		why = l.clusterBlocker()
 	}
 	if !why.blocks() {
 		return ""
 	}
-	return "waits: " + l.explain(why)
+	return "waits: " + l.explainWait(why)
 }
 
 // Balance returns the copies and primaries of every node, now and after the current plan.

@@ -13,30 +13,30 @@ import (
 // that end a running operation, so a preview and the operation agree.
 func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 	l := w.End
-	s, why := l.Of(op), l.unplanned(op)
+	s, why := l.Of(op), l.planningBlocker(op)
 	switch {
 	case s.Copies > 0:
-		return noPlaceFor(s, cmp.Or(l.explain(why), l.explain(l.obstacle(op)), "the plan does not come to an end"))
+		return describeUnplaceable(s, cmp.Or(l.explainWait(why), l.explainWait(l.moveBlocker(op)), "the plan does not come to an end"))
 	case why.blocks():
-		return l.explain(why)
+		return l.explainWait(why)
 	}
 	// The final map omits the copies of a failed node even if they found no place. A running operation waits for them.
-	leaving := leavingOf(op)
+	leaving := leavingNodes(op)
 	for i := range l.Table.Partitions {
-		if p := &l.Table.Partitions[i]; leaving.in(&w.Start.Table.Partitions[i]) && l.missing(p) > 0 {
-			l.add(&s, p.ID, l.missing(p), l.missing(p), false)
+		if p := &l.Table.Partitions[i]; leaving.holdsCopyOf(&w.Start.Table.Partitions[i]) && l.missingCopies(p) > 0 {
+			l.addCopies(&s, p.ID, l.missingCopies(p), l.missingCopies(p), false)
 			if !why.blocks() {
-				why = l.skipped(p.ID)
+				why = l.skipReason(p.ID)
 			}
 		}
 	}
 	if s.Copies == 0 {
 		return ""
 	}
-	return noPlaceFor(s, l.explain(why))
+	return describeUnplaceable(s, l.explainWait(why))
 }
 
-func noPlaceFor(s Share, why string) string {
+func describeUnplaceable(s Share, why string) string {
 	copies := fmt.Sprintf("%d copies", s.Copies)
 	if s.Copies == 1 {
 		copies = "1 copy"

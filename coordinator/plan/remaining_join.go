@@ -9,31 +9,31 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// ofJoin returns the remaining work of a join, and its total. planned and all are the results of account.
+// joinProgress returns the remaining work of a join, and its total. planned and all are the results of account.
 //
-// A join stores no total, and a plan that is hindered lacks moves (hindrance.go). Then the total is the last one that this leader
+// A join stores no total, and a plan that is hindered lacks moves (remaining_blockers.go). Then the total is the last one that this leader
 // has told, or else the node's fair share.
-func (l *Remaining) ofJoin(op *kringv1.Operation, planned, all Share) (left, total Share) {
+func (l *Remaining) joinProgress(op *kringv1.Operation, planned, all Share) (left, total Share) {
 	node := ring.NodeID(op.GetNodeId())
 	if op.GetMoved() == nil { // below ring.OperationsLevel, only the node's copies show what has moved
-		held := l.heldBy(node)
+		held := l.copiesOnNode(node)
 		all = Share{Copies: held.Copies + planned.Copies, Bytes: held.Bytes + planned.Bytes}
 	}
-	off := l.target(node).Off - len(l.later)
-	if off > 0 && l.unplanned(op).blocks() && !l.refusals[node].blocks() {
+	off := l.nodeTarget(node).Off - len(l.deferredPartitions)
+	if off > 0 && l.planningBlocker(op).blocks() && !l.receiveBlockers[node].blocks() {
 		// A partition takes part in one move at a time, so the plan may leave the node short. The next plan has these copies.
 		short := Share{Copies: uint32(off), Bytes: uint64(off) * l.meanBytes()}
 		planned.Copies, planned.Bytes = planned.Copies+short.Copies, planned.Bytes+short.Bytes
 		all.Copies, all.Bytes = all.Copies+short.Copies, all.Bytes+short.Bytes
 	}
 	all = all.atLeast(planned)
-	hindered := l.stalls(op)
-	if !hindered && (planned.Copies > 0 || l.settled) {
-		l.Pace.keepJoin(op.GetId(), all, l.Control.Open)
+	hindered := l.isStalled(op)
+	if !hindered && (planned.Copies > 0 || l.planIsCurrent) {
+		l.Pace.setJoinTotal(op.GetId(), all, l.Control.Open)
 		return planned, all
 	}
-	known := l.Pace.join(op.GetId())
-	if known.Copies == 0 && (hindered && (all.Copies == 0 || l.awayMember().blocks()) || l.predates(op)) {
+	known := l.Pace.joinTotal(op.GetId())
+	if known.Copies == 0 && (hindered && (all.Copies == 0 || l.unreachableMemberBlocker().blocks()) || l.planPredates(op)) {
 		known = l.fairShare(node)
 	}
 	total = all.atLeast(known)
@@ -41,15 +41,15 @@ func (l *Remaining) ofJoin(op *kringv1.Operation, planned, all Share) (left, tot
 	return planned, total
 }
 
-// joinsWithOthers reports whether op is a join, and another node that joins is receiving copies.
-func (l *Remaining) joinsWithOthers(op *kringv1.Operation) bool {
+// isAnyJoinProgressing reports whether op is a join, and another node that joins is receiving copies.
+func (l *Remaining) isAnyJoinProgressing(op *kringv1.Operation) bool {
 	return op.GetKind() == state.OpJoin && slices.ContainsFunc(l.Control.Open, func(other *kringv1.Operation) bool {
 		return other.GetKind() == state.OpJoin && l.Of(other).moving > 0
 	})
 }
 
-// heldBy returns the in-sync copies of a node. It uses only the partition map, so the next leader returns the same.
-func (l *Remaining) heldBy(node ring.NodeID) (held Share) {
+// copiesOnNode returns the in-sync copies of a node. It uses only the partition map, so the next leader returns the same.
+func (l *Remaining) copiesOnNode(node ring.NodeID) (held Share) {
 	for i := range l.Table.Partitions {
 		p := &l.Table.Partitions[i]
 		if !state.NamesNode(p.InSync, node) {
@@ -86,30 +86,30 @@ func (l *Remaining) meanBytes() (bytes uint64) {
 	return bytes / uint64(max(len(l.Table.Partitions), 1))
 }
 
-// keepJoin remembers the total of a join, and forgets those of joins that are not open. p may be nil.
-func (p *Pace) keepJoin(id uint64, total Share, open []*kringv1.Operation) {
+// setJoinTotal remembers the total of a join, and forgets those of joins that are not open. p may be nil.
+func (p *Pace) setJoinTotal(id uint64, total Share, open []*kringv1.Operation) {
 	if p == nil {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, known := p.joins[id]; !known {
-		maps.DeleteFunc(p.joins, func(kept uint64, _ Share) bool {
+	if _, known := p.joinTotals[id]; !known {
+		maps.DeleteFunc(p.joinTotals, func(kept uint64, _ Share) bool {
 			return !slices.ContainsFunc(open, func(op *kringv1.Operation) bool { return op.GetId() == kept })
 		})
 	}
-	if p.joins == nil {
-		p.joins = map[uint64]Share{}
+	if p.joinTotals == nil {
+		p.joinTotals = map[uint64]Share{}
 	}
-	p.joins[id] = total
+	p.joinTotals[id] = total
 }
 
-// join returns what keepJoin has remembered. p may be nil.
-func (p *Pace) join(id uint64) Share {
+// joinTotal returns what setJoinTotal has remembered. p may be nil.
+func (p *Pace) joinTotal(id uint64) Share {
 	if p == nil {
 		return Share{}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.joins[id]
+	return p.joinTotals[id]
 }

@@ -17,29 +17,29 @@ import (
 // Count sets the totals of op, which starts with l's plan. From ring.OperationsLevel on, it also sets what Minimum needs later.
 func (l *Remaining) Count(op *kringv1.Operation) {
 	s := l.Of(op)
-	_, all := l.account(op)
+	_, all := l.attributedWork(op)
 	all = all.atLeast(s)
 	op.CopiesTotal, op.BytesTotal = all.Copies, all.Bytes
 	if l.Table.Settings.Level < ring.OperationsLevel {
 		return
 	}
 	var least Share
-	if leaving := leavingOf(op); leaving != nil || op.GetKind() == state.OpReplication {
+	if leaving := leavingNodes(op); leaving != nil || op.GetKind() == state.OpReplication {
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
-			staying := len(p.InSync) + len(p.Joining) - leaving.count(p.InSync) - leaving.count(p.Joining)
+			staying := len(p.InSync) + len(p.Joining) - leaving.countReplicas(p.InSync) - leaving.countReplicas(p.Joining)
 			if lacking := int(l.Table.Settings.Replicas) - staying; lacking > 0 {
-				l.add(&least, p.ID, lacking, lacking, false)
+				l.addCopies(&least, p.ID, lacking, lacking, false)
 			}
 		}
 	} else if op.GetKind() == state.OpGroups {
 		least = s
 	} else {
-		held := l.heldBy(ring.NodeID(op.GetNodeId()))
+		held := l.copiesOnNode(ring.NodeID(op.GetNodeId()))
 		op.HeldBefore = &kringv1.Amount{Copies: held.Copies, Bytes: held.Bytes}
 		for i := range l.Moves {
 			if m := &l.Moves[i]; op.GetKind() == state.OpZone && m.Reason == ring.ReasonSpread && !m.To.IsZero() && !m.UnderWay {
-				l.add(&least, m.Partition, 1, 1, false)
+				l.addCopies(&least, m.Partition, 1, 1, false)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func (l *Remaining) Minimum(op *kringv1.Operation) *kringv1.Amount {
 	least := &kringv1.Amount{Copies: op.GetMinimum().GetCopies(), Bytes: op.GetMinimum().GetBytes()}
 	if !state.Leaves(op) && !state.OfCluster(op) {
 		node := ring.NodeID(op.GetNodeId())
-		held, before := l.heldBy(node), op.GetHeldBefore()
+		held, before := l.copiesOnNode(node), op.GetHeldBefore()
 		for i := range l.Moves {
 			if m := &l.Moves[i]; m.From.Node == node && m.To.IsZero() && l.Table.Partitions[m.Partition].IsInSync(m.From) {
 				held.Copies, held.Bytes = held.Copies-1, held.Bytes-sizeOf(l.Bytes, m.Partition)

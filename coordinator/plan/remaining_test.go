@@ -31,7 +31,7 @@ func TestJoinKeepsItsTotalWhileItsNodeIsAway(t *testing.T) {
 	require.Zero(t, away.Progress(join).GetEtaMillis())
 	require.Equal(t, "waits: n3 is down: start it, or remove it", away.Progress(join).GetOperation().GetMessage())
 
-	m.pace.forget()
+	m.pace.reset()
 	require.Equal(t, [2]uint32{50, 60}, progress(away), "a new leader tells the fair share")
 }
 
@@ -75,7 +75,7 @@ func TestTimeFollowsTheBytes(t *testing.T) {
 	m.change(999, []ring.Replica{copyOn("n3")}, m.table.Partitions[999].InSync)
 	for range 10 {
 		m.now = m.now.Add(time.Second)
-		m.pace.look(m.table, m.now)
+		m.pace.observeTable(m.table, m.now)
 	}
 	near(t, 400*time.Second, left(16<<20))
 }

@@ -7,37 +7,37 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-var unlimited = ring.Room{Ample: math.MaxInt64, Tight: math.MaxInt64}
+var unlimitedRoom = ring.Room{Ample: math.MaxInt64, Tight: math.MaxInt64}
 
-// judged returns m with the conditions of this moment in place of those in the partition map. Only Member.Full stays as it is,
+// effectiveMember returns m with the conditions of this moment in place of those in the partition map. Only Member.Full stays as it is,
 // because the nodes must act on it before the planner does.
-func (v View) judged(m *ring.Member) ring.Member {
+func (v View) effectiveMember(m *ring.Member) ring.Member {
 	c, known := v[m.Node]
-	judged := *m
+	effective := *m
 	if !known {
-		return judged
+		return effective
 	}
-	judged.Reluctant = c.Full || c.Skewed || c.Damaged
+	effective.Reluctant = c.Full || c.Skewed || c.Damaged
 	switch {
 	case m.State == ring.MemberDraining:
 	case c.Health == Failed:
-		judged.State = ring.MemberDown
+		effective.State = ring.MemberDown
 	default:
-		judged.State = ring.MemberUp
+		effective.State = ring.MemberUp
 	}
-	return judged
+	return effective
 }
 
 // Standing returns m's standing with the conditions of this moment.
 func (v View) Standing(m *ring.Member) ring.Standing {
-	judged := v.judged(m)
+	effective := v.effectiveMember(m)
 	switch c := v[m.Node]; {
 	case c.Health == Failed:
 		return ring.StandingFailed
 	case c.Health == Suspect || c.Leaving:
 		return ring.StandingAway
 	}
-	return judged.Standing()
+	return effective.Standing()
 }
 
 // MayBePrimary reports whether m is fit. Another replica becomes a primary only if no fit one exists.
@@ -45,12 +45,12 @@ func (v View) MayBePrimary(m *ring.Member) bool { return v.Standing(m) == ring.S
 
 // MayReceive reports whether m may receive copies for any reason. Other nodes may receive those of a re-replication or a drain.
 func (v View) MayReceive(m *ring.Member) bool {
-	return v.Standing(m) <= ring.StandingReluctant && v.room(m).Ample >= 0
+	return v.Standing(m) <= ring.StandingReluctant && v.diskRoom(m).Ample >= 0
 }
 
-// room returns how many more bytes m can take.
-func (v View) room(m *ring.Member) ring.Room {
-	c, room := v[m.Node], unlimited
+// diskRoom returns how many more bytes m can take.
+func (v View) diskRoom(m *ring.Member) ring.Room {
+	c, room := v[m.Node], unlimitedRoom
 	if c.Reported {
 		room = c.Room
 	}
@@ -89,7 +89,7 @@ func StateChanges(t *ring.Table, v View) []*kringv1.SetMemberStatesCommand_Membe
 	var changes []*kringv1.SetMemberStatesCommand_MemberStateChange
 	for i := range t.Members {
 		m := &t.Members[i]
-		c, next := v[m.Node], v.judged(m)
+		c, next := v[m.Node], v.effectiveMember(m)
 		if c.Health == Suspect {
 			continue
 		}
@@ -113,7 +113,7 @@ func StateChanges(t *ring.Table, v View) []*kringv1.SetMemberStatesCommand_Membe
 func (v View) othersHaveRoom(t *ring.Table) bool {
 	roomy := uint32(0)
 	for i := range t.Members {
-		if m := &t.Members[i]; v.Standing(m) < ring.StandingFull && v.room(m).Ample >= 0 {
+		if m := &t.Members[i]; v.Standing(m) < ring.StandingFull && v.diskRoom(m).Ample >= 0 {
 			roomy++
 		}
 	}

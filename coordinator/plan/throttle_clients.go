@@ -11,63 +11,63 @@ import (
 
 // Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and dropped with their slot.
 const (
-	clientSlot    = 250 * time.Millisecond
-	clientSlots   = int(latencyWindow/clientSlot) + 1 // one more, because the newest is incomplete
-	clientHighest = int64(time.Minute / time.Microsecond)
-	clientDigits  = 2
+	latencyBucketDuration = 250 * time.Millisecond
+	numLatencyBuckets     = int(latencyWindow/latencyBucketDuration) + 1 // one more, because the newest is incomplete
+	maxLatencyMicros      = int64(time.Minute / time.Microsecond)
+	histogramDigits       = 2
 	// Limits for one heartbeat: more bars than a histogram of two digits has, and more requests than a gateway can
 	// answer.
 	maxLatencyBars  = 8192
 	maxLatencyCount = 1 << 32
 )
 
-// clientWait summarizes the latency of client requests in a period.
-type clientWait struct {
-	requests  uint64
-	perSecond float64
-	errors    float64 // a second
-	p50, p99  time.Duration
-	// late counts the requests that took longer than a threshold, and others counts all requests. Both omit the time
+// latencySummary summarizes the latency of client requests in a period.
+type latencySummary struct {
+	requests        uint64
+	perSecond       float64
+	errorsPerSecond float64 // a second
+	p50, p99        time.Duration
+	// trimmedLate counts the requests that took longer than a threshold, and others counts all requests. Both omit the time
 	// slot with the most late requests: a single disk stall delays all requests at that moment, with or without
 	// moves.
-	late, others uint64
+	trimmedLate, trimmedTotal uint64
 }
 
-// slow reports whether more requests were late than a p99 at the threshold explains, by two standard deviations.
-func (w clientWait) slow() bool {
-	expected := float64(w.others) / 100
-	return float64(w.late) > expected+2*math.Sqrt(expected)
+// exceedsThreshold reports whether more requests were late than a p99 at the threshold explains, by two standard deviations.
+func (w latencySummary) exceedsThreshold() bool {
+	expected := float64(w.trimmedTotal) / 100
+	return float64(w.trimmedLate) > expected+2*math.Sqrt(expected)
 }
 
-// clientWindow merges the reports of the last latencyWindow.
-type clientWindow struct {
-	begun time.Time // no reports from before this time
-	slots [clientSlots]clientHeard
+// latencyTracker merges the reports of the last latencyWindow.
+type latencyTracker struct {
+	startedAt time.Time // no reports from before this time
+	buckets   [numLatencyBuckets]latencyBucket
 }
 
-// clientHeard holds the reports of one time slot.
-type clientHeard struct {
-	at        int64 // number of the slot: Unix time divided by clientSlot
+// latencyBucket holds the reports of one time slot.
+type latencyBucket struct {
+	number    int64 // number of the slot: Unix time divided by latencyBucketDuration
 	histogram *hdr.Histogram
 	failed    uint64
 }
 
-func newClientHistogram() *hdr.Histogram { return hdr.New(1, clientHighest, clientDigits) }
+func newClientHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, histogramDigits) }
 
 // add adds the report of one heartbeat. It ignores a report that covers more time than the window, because its requests
 // may be too old.
-func (w *clientWindow) add(counts *kringv1.LatencyCounts, now time.Time) {
+func (w *latencyTracker) add(counts *kringv1.LatencyCounts, now time.Time) {
 	if counts == nil || counts.GetOverMillis() > uint64(latencyWindow.Milliseconds()) ||
 		len(counts.GetUpperMicros()) != len(counts.GetCounts()) || len(counts.GetCounts()) > maxLatencyBars {
 		return
 	}
-	number := slotOf(now)
-	slot := &w.slots[number%int64(clientSlots)]
+	number := bucketNumber(now)
+	slot := &w.buckets[number%int64(numLatencyBuckets)]
 	if slot.histogram == nil {
 		slot.histogram = newClientHistogram()
 	}
-	if slot.at != number {
-		slot.at = number
+	if slot.number != number {
+		slot.number = number
 		slot.histogram.Reset()
 		slot.failed = 0
 	}
@@ -75,30 +75,30 @@ func (w *clientWindow) add(counts *kringv1.LatencyCounts, now time.Time) {
 	for i, upper := range counts.GetUpperMicros() {
 		if n := counts.GetCounts()[i]; n <= maxLatencyCount {
 			// The value is always in range, so there is no error.
-			_ = slot.histogram.RecordValues(int64(min(upper, uint64(clientHighest))), int64(n))
+			_ = slot.histogram.RecordValues(int64(min(upper, uint64(maxLatencyMicros))), int64(n))
 		}
 	}
 }
 
-func slotOf(t time.Time) int64 { return t.UnixNano() / int64(clientSlot) }
+func bucketNumber(t time.Time) int64 { return t.UnixNano() / int64(latencyBucketDuration) }
 
-// waited summarizes the reports between from and now, but none older than the window. Requests that took longer than
+// summarize summarizes the reports between from and now, but none older than the window. Requests that took longer than
 // threshold are late.
-func (w *clientWindow) waited(from, now time.Time, threshold time.Duration) clientWait {
+func (w *latencyTracker) summarize(from, now time.Time, threshold time.Duration) latencySummary {
 	oldest := now.Add(-latencyWindow)
 	if from.After(oldest) {
 		oldest = from
 	}
-	first, last := slotOf(oldest)+1, slotOf(now) // slots that started after oldest
-	if w.begun.After(oldest) {
-		oldest = w.begun
-		first = slotOf(oldest) // this slot has no older reports
+	first, last := bucketNumber(oldest)+1, bucketNumber(now) // slots that started after oldest
+	if w.startedAt.After(oldest) {
+		oldest = w.startedAt
+		first = bucketNumber(oldest) // this slot has no older reports
 	}
 	all := newClientHistogram()
-	var wait clientWait
+	var wait latencySummary
 	var failed, late, most, there uint64 // there: all requests of the slot with the most late ones
-	for i := range w.slots {
-		if s := &w.slots[i]; s.histogram != nil && s.at >= first && s.at <= last {
+	for i := range w.buckets {
+		if s := &w.buckets[i]; s.histogram != nil && s.number >= first && s.number <= last {
 			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped
 			failed += s.failed
 			n := countAbove(s.histogram, threshold)
@@ -108,10 +108,10 @@ func (w *clientWindow) waited(from, now time.Time, threshold time.Duration) clie
 			}
 		}
 	}
-	span := max(now.Sub(oldest), clientSlot)
-	wait.errors = float64(failed) / span.Seconds()
+	span := max(now.Sub(oldest), latencyBucketDuration)
+	wait.errorsPerSecond = float64(failed) / span.Seconds()
 	wait.requests = uint64(all.TotalCount())
-	wait.late, wait.others = late-most, wait.requests-there
+	wait.trimmedLate, wait.trimmedTotal = late-most, wait.requests-there
 	if wait.requests == 0 {
 		return wait
 	}
@@ -135,10 +135,10 @@ func countAbove(h *hdr.Histogram, threshold time.Duration) uint64 {
 	return uint64(above)
 }
 
-// forget drops all reports.
-func (w *clientWindow) forget(now time.Time) {
-	w.begun = now
-	for i := range w.slots {
-		w.slots[i].at = 0
+// reset drops all reports.
+func (w *latencyTracker) reset(now time.Time) {
+	w.startedAt = now
+	for i := range w.buckets {
+		w.buckets[i].number = 0
 	}
 }

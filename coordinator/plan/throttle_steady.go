@@ -2,38 +2,40 @@ package plan
 
 import "time"
 
-// A load is steady once steadyRequests have arrived again and again for steadyAfter, with no gap above steadyGap.
+// A load is steady once minSteadyRequests have arrived again and again for steadyAfter, with no gap above maxSteadyGap.
 const (
-	steadyRequests = 10
-	steadyGap      = 1500 * time.Millisecond
-	steadyAfter    = 2 * time.Second
+	minSteadyRequests = 10
+	maxSteadyGap      = 1500 * time.Millisecond
+	steadyAfter       = 2 * time.Second
 )
 
-// steadiness tells a steady load from rare bursts, such as a batch every few seconds. Both may have the same mean. But
+// steadyLoadDetector tells a steady load from rare bursts, such as a batch every few seconds. Both may have the same mean. But
 // a burst ends before the throttle can take a step, and slow moves would waste the idle time until the next one.
-type steadiness struct {
-	pending     uint64    // requests since last
-	first, last time.Time // of the present run
-	steady      time.Time // when the load was last steady
+type steadyLoadDetector struct {
+	pendingRequests      uint64    // requests since last
+	runStart, lastActive time.Time // of the present run
+	lastSteady           time.Time // when the load was last steady
 }
 
 // add counts the requests of one heartbeat.
-func (s *steadiness) add(requests uint64, now time.Time) {
-	if s.steady.IsZero() { // a new leader assumes a steady load
-		s.steady = now
+func (s *steadyLoadDetector) add(requests uint64, now time.Time) {
+	if s.lastSteady.IsZero() { // a new leader assumes a steady load
+		s.lastSteady = now
 	}
-	s.pending += requests
-	if s.pending < steadyRequests {
+	s.pendingRequests += requests
+	if s.pendingRequests < minSteadyRequests {
 		return
 	}
-	if now.Sub(s.last) > steadyGap {
-		s.first = now
+	if now.Sub(s.lastActive) > maxSteadyGap {
+		s.runStart = now
 	}
-	s.pending, s.last = 0, now
-	if now.Sub(s.first) >= steadyAfter {
-		s.steady = now
+	s.pendingRequests, s.lastActive = 0, now
+	if now.Sub(s.runStart) >= steadyAfter {
+		s.lastSteady = now
 	}
 }
 
-// holds reports whether the load was steady at some time within the window of client latency.
-func (s *steadiness) holds(now time.Time) bool { return now.Sub(s.steady) < latencyWindow }
+// isSteady reports whether the load was steady at some time within the window of client latency.
+func (s *steadyLoadDetector) isSteady(now time.Time) bool {
+	return now.Sub(s.lastSteady) < latencyWindow
+}

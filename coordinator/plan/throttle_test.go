@@ -18,7 +18,7 @@ import (
 // plant simulates a cluster for the throttle: client latency rises with the actual move rate.
 type plant struct {
 	throttle throttle
-	window   clientWindow
+	window   latencyTracker
 	rng      *rand.Rand
 	now      time.Time
 	settings *kringv1.Guard
@@ -31,14 +31,14 @@ type plant struct {
 func newPlant(requests float64, p99 func(float64) float64) *plant {
 	p := &plant{rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_000_000, 0), requests: requests, p99: p99}
 	p.all = newClientHistogram()
-	p.window.forget(p.now)
+	p.window.reset(p.now)
 	return p
 }
 
 // run advances the time and returns the share at each heartbeat.
 func (p *plant) run(d time.Duration) (shares []float64) {
 	const beat = 200 * time.Millisecond
-	told := p.throttle.share // nodes receive it with their next heartbeat
+	told := p.throttle.rateShare // nodes receive it with their next heartbeat
 	for i := 0; i < int(d/beat); i++ {
 		p.now = p.now.Add(beat)
 		moved := 0.0
@@ -46,17 +46,17 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			moved = told
 		}
 		p.window.add(p.latencies(p.p99(moved), beat), p.now)
-		told = p.throttle.share
+		told = p.throttle.rateShare
 		if i%3 != 0 { // the leader looks at every third heartbeat
-			shares = append(shares, p.throttle.share)
+			shares = append(shares, p.throttle.rateShare)
 			continue
 		}
-		p.throttle.look(throttleLook{
+		p.throttle.update(throttleInput{
 			now: p.now, settings: p.settings, moving: p.moving,
-			recent: p.window.waited(time.Time{}, p.now, 0),
-			fresh:  p.window.waited(p.throttle.evidenceFrom(), p.now, p.throttle.threshold),
+			recentLatency:    p.window.summarize(time.Time{}, p.now, 0),
+			latencySinceStep: p.window.summarize(p.throttle.stepEffectiveAt(), p.now, p.throttle.threshold),
 		})
-		shares = append(shares, p.throttle.share)
+		shares = append(shares, p.throttle.rateShare)
 	}
 	return shares
 }
@@ -98,10 +98,10 @@ func TestThrottleConverges(t *testing.T) {
 		at := fmt.Sprintf("calm %.1f ms, right %.2f, power %.1f, %.0f requests/s", calm, right, power, requests)
 		p := newPlant(requests, func(moved float64) float64 { return calm * (1 + (throttleTolerance-1)*math.Pow(moved/right, power)) })
 		p.run(time.Minute)
-		require.InEpsilon(t, calm*1000, slices.Sorted(slices.Values(p.throttle.calm))[len(p.throttle.calm)/2].Microseconds(), 0.25, at)
+		require.InEpsilon(t, calm*1000, slices.Sorted(slices.Values(p.throttle.baselineP99s))[len(p.throttle.baselineP99s)/2].Microseconds(), 0.25, at)
 		p.moving = true
 		begun := p.run(time.Minute)
-		require.Less(t, begun[3], 2*throttleBegin, "moves begin slowly: %s", at)
+		require.Less(t, begun[3], 2*throttleInitialShare, "moves begin slowly: %s", at)
 		p.all.Reset()
 		settled := p.run(2 * time.Minute)
 		require.InDelta(t, 1, mean(settled)/right, 0.5, "the mean is near the right share: %s", at)
@@ -111,7 +111,7 @@ func TestThrottleConverges(t *testing.T) {
 		require.Greater(t, settled[len(settled)*5/100], right/4, "hardly ever far below: %s", at)
 		p.moving = false
 		p.run(latencyWindow)
-		require.InDelta(t, throttleBegin, p.throttle.share, 1e-9, "the next begin slowly, too: %s", at)
+		require.InDelta(t, throttleInitialShare, p.throttle.rateShare, 1e-9, "the next begin slowly, too: %s", at)
 	}
 }
 
@@ -121,16 +121,16 @@ func TestThrottleFloorAndSettings(t *testing.T) {
 	p.moving = true
 	p.run(10 * time.Second)
 	require.InDelta(t, 30, float64(p.throttle.threshold.Microseconds())/1000, 8)
-	require.InDelta(t, throttleFloor, p.throttle.share, 1e-9, "never below the floor")
+	require.InDelta(t, throttleMinShare, p.throttle.rateShare, 1e-9, "never below the floor")
 
 	p.settings = &kringv1.Guard{P99Micros: 400_000}
 	p.run(2 * time.Minute)
 	require.Equal(t, 400*time.Millisecond, p.throttle.threshold)
-	require.InDelta(t, 0.02, p.throttle.share, 0.01)
+	require.InDelta(t, 0.02, p.throttle.rateShare, 0.01)
 
 	p.settings = &kringv1.Guard{Off: true}
 	p.run(time.Second)
-	require.InDelta(t, 1, p.throttle.share, 1e-9)
+	require.InDelta(t, 1, p.throttle.rateShare, 1e-9)
 	require.Zero(t, p.throttle.threshold)
 }
 
@@ -139,7 +139,7 @@ func TestThrottleLetsGoWithoutClients(t *testing.T) {
 	p := newPlant(5, func(float64) float64 { return 1000 })
 	p.moving = true
 	p.run(10 * time.Second)
-	require.InDelta(t, 1, p.throttle.share, 1e-9)
+	require.InDelta(t, 1, p.throttle.rateShare, 1e-9)
 	p.requests = 30
 	p.run(10 * time.Second)
 	require.True(t, p.throttle.throttling)
@@ -157,11 +157,11 @@ func TestThrottleOfANewLeader(t *testing.T) {
 	p.moving = true
 	shares := p.run(latencyWindow)
 	for _, s := range shares[5:] {
-		require.InDelta(t, throttleBegin, s, 1e-9)
+		require.InDelta(t, throttleInitialShare, s, 1e-9)
 	}
 	p.run(90 * time.Second)
 	require.InDelta(t, 49, float64(p.throttle.threshold.Microseconds())/1000, 10)
-	require.Greater(t, p.throttle.share, 2*throttleBegin)
+	require.Greater(t, p.throttle.rateShare, 2*throttleInitialShare)
 }
 
 // If something else causes the latency, moves do not stay slow permanently.
@@ -172,10 +172,10 @@ func TestThrottleRenewsWhatIsUsual(t *testing.T) {
 	p.moving = true
 	p.run(time.Minute)
 	calm = 40 // the load rises for another reason
-	require.InDelta(t, throttleFloor, slices.Min(p.run(20*time.Second)), 1e-9)
+	require.InDelta(t, throttleMinShare, slices.Min(p.run(20*time.Second)), 1e-9)
 	p.run(5 * time.Second)
 	require.InDelta(t, 40*throttleTolerance, float64(p.throttle.threshold.Microseconds())/1000, 15)
-	require.Greater(t, p.throttle.share, 0.1)
+	require.Greater(t, p.throttle.rateShare, 0.1)
 }
 
 // A failure just before a re-replication does not count as the baseline.
@@ -196,34 +196,34 @@ func TestThrottleForgivesAStallBefore(t *testing.T) {
 }
 
 func TestClientWindow(t *testing.T) {
-	var w clientWindow
+	var w latencyTracker
 	now := time.Unix(1_000_000, 0)
-	w.forget(now)
-	require.Zero(t, w.waited(time.Time{}, now, 0).requests)
+	w.reset(now)
+	require.Zero(t, w.summarize(time.Time{}, now, 0).requests)
 	w.add(&kringv1.LatencyCounts{UpperMicros: []uint64{1000}, Counts: []uint64{1}}, now)
-	require.EqualValues(t, 1, w.waited(time.Time{}, now, 0).requests, "what is heard at once counts")
+	require.EqualValues(t, 1, w.summarize(time.Time{}, now, 0).requests, "what is heard at once counts")
 	for range 50 {
 		now = now.Add(200 * time.Millisecond)
 		w.add(&kringv1.LatencyCounts{UpperMicros: []uint64{1000, 8000}, Counts: []uint64{19, 1}, OverMillis: 200}, now)
 	}
-	all := w.waited(time.Time{}, now, 0)
+	all := w.summarize(time.Time{}, now, 0)
 	require.InEpsilon(t, 100, all.perSecond, 0.1)
 	require.InEpsilon(t, float64(time.Millisecond), float64(all.p50), 0.02)
 	require.InEpsilon(t, float64(8*time.Millisecond), float64(all.p99), 0.02)
-	last := w.waited(now.Add(-time.Second), now, 0)
+	last := w.summarize(now.Add(-time.Second), now, 0)
 	require.InEpsilon(t, 80, float64(last.requests), 0.3)
-	require.Zero(t, w.waited(now, now.Add(time.Minute), 0).requests, "forgotten by then")
+	require.Zero(t, w.summarize(now, now.Add(time.Minute), 0).requests, "forgotten by then")
 
-	before := w.waited(time.Time{}, now, 0).requests
+	before := w.summarize(time.Time{}, now, 0).requests
 	for _, bad := range []*kringv1.LatencyCounts{
 		nil, {UpperMicros: []uint64{1}, OverMillis: 1}, {UpperMicros: []uint64{1}, Counts: []uint64{1}, OverMillis: 6000},
 		{UpperMicros: []uint64{1}, Counts: []uint64{1 << 63}}, {UpperMicros: make([]uint64, 9000), Counts: make([]uint64, 9000)},
 	} {
 		w.add(bad, now)
 	}
-	require.Equal(t, before, w.waited(time.Time{}, now, 0).requests)
+	require.Equal(t, before, w.summarize(time.Time{}, now, 0).requests)
 	w.add(&kringv1.LatencyCounts{UpperMicros: []uint64{1 << 63}, Counts: []uint64{1}}, now)
-	require.Equal(t, before+1, w.waited(time.Time{}, now, 0).requests)
+	require.Equal(t, before+1, w.summarize(time.Time{}, now, 0).requests)
 }
 
 // If moves delay no requests, as on a mostly idle machine, a short move takes seconds.
@@ -255,12 +255,12 @@ func TestThrottleReturnsAfterAFalseAlarm(t *testing.T) {
 }
 
 func TestRereplicationsBeginFaster(t *testing.T) {
-	for need, share := range map[need]float64{needMove: 1.0 / 16, needRereplication: 1.0 / 4} {
+	for need, share := range map[urgency]float64{urgencyNormal: 1.0 / 16, urgencyRereplication: 1.0 / 4} {
 		var g throttle
 		for range 2 {
-			g.look(throttleLook{now: movesBegun, moving: true, need: need, recent: clientWait{perSecond: 100}})
+			g.update(throttleInput{now: movesBegun, moving: true, urgency: need, recentLatency: latencySummary{perSecond: 100}})
 		}
-		require.InEpsilon(t, share, g.share, 1e-9)
+		require.InEpsilon(t, share, g.rateShare, 1e-9)
 	}
 }
 
@@ -323,8 +323,8 @@ func TestOnlyALightLoadLeavesMoreSlots(t *testing.T) {
 		p99         time.Duration
 	}{{false, true, time.Millisecond}, {true, false, time.Millisecond}, {false, false, time.Second}} {
 		var g throttle
-		g.look(throttleLook{now: movesBegun, moving: true, busy: c.busy, recent: clientWait{perSecond: 300, p99: c.p99}})
-		require.Equal(t, c.light, g.light)
+		g.update(throttleInput{now: movesBegun, moving: true, cpuBusy: c.busy, recentLatency: latencySummary{perSecond: 300, p99: c.p99}})
+		require.Equal(t, c.light, g.lightLoad)
 	}
 }
 
@@ -337,7 +337,7 @@ func TestThrottleUndoesOnlyCutsThatHaveNotHelped(t *testing.T) {
 		p.run(20 * time.Second)
 		limit = -1
 		p.run(7 * time.Second)
-		require.Less(t, p.throttle.share, 0.04)
+		require.Less(t, p.throttle.rateShare, 0.04)
 		limit = harmless
 		p.run(8 * time.Second)
 		require.InDelta(t, 0.7*harmless, mean(p.run(10*time.Second)), 0.3*harmless)

@@ -15,9 +15,9 @@ import (
 // maxTokens bounds the list of tokens.
 const maxTokens = 4096
 
-// openAccess is the list of a cluster that did not begin with identities: requests without a token may do everything,
+// openAccessTokens is the list of a cluster that did not begin with identities: requests without a token may do everything,
 // until an operator revokes that.
-var openAccess = []*kringv1.Token{{Name: "anonymous", Admin: true}}
+var openAccessTokens = []*kringv1.Token{{Name: "anonymous", Admin: true}}
 
 // setToken applies the command. The list and its tokens are replaced and never modified, because others read them.
 func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
@@ -54,7 +54,7 @@ func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
 	if c.GetToken() != nil {
 		what = "was created"
 	}
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf("the token %s %s", c.GetName(), what)})
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf("the token %s %s", c.GetName(), what)})
 	return nil
 }
 
@@ -65,7 +65,7 @@ func (s *State) replaceTokens(index uint64, tokens []*kringv1.Token) {
 // tokens returns the present tokens, sorted by name. They must not be modified.
 func (s *State) tokens() []*kringv1.Token {
 	if s.Access == nil {
-		return openAccess
+		return openAccessTokens
 	}
 	return s.Access.GetTokens()
 }

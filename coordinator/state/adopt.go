@@ -11,9 +11,9 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// adopt replaces the partition map with the one that the leader collected from the nodes after a restore. From then on
+// adoptTable replaces the partition map with the one that the leader collected from the nodes after a restore. From then on
 // the map is current, and the coordinators publish it.
-func (s *State) adopt(index uint64, now int64, c *kringv1.AdoptCommand) error {
+func (s *State) adoptTable(index uint64, now int64, c *kringv1.AdoptCommand) error {
 	if s.Restored == nil {
 		return kverr.New(kverr.Conflict, "the coordinators know all that they decided: there is nothing to adopt")
 	}
@@ -29,19 +29,19 @@ func (s *State) adopt(index uint64, now int64, c *kringv1.AdoptCommand) error {
 	if err := s.checkAdopted(next); err != nil {
 		return err
 	}
-	s.endThoseOfBefore(index, now)
+	s.failOpenOperations(index, now)
 	before := s.Table
-	s.Table, s.private = next, true
-	s.doubtStandby()
-	s.doubtRestores()
-	s.noteCopiedTokens()
+	s.Table, s.tableUnpublished = next, true
+	s.markStandbyLost()
+	s.markRestoresInherited()
+	s.recordCopiedTokens()
 	s.MemberSince = SinceThen(before, next, s.MemberSince, now)
 	s.PartitionChanged, s.PartitionShort = make([]int64, len(next.Partitions)), make([]int64, len(next.Partitions))
 	for i := range next.Partitions {
-		s.noteChange(now, &next.Partitions[i])
+		s.recordPartitionChange(now, &next.Partitions[i])
 	}
 	s.Restored, s.Overrides = nil, decodeOverrides(c.GetMemberOverrides())
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_RECOVERED, Count: uint32(len(next.Partitions)),
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_RECOVERED, Count: uint32(len(next.Partitions)),
 		Text: "the coordinators were restored, and have taken over what the nodes follow"})
 	return nil
 }
@@ -64,13 +64,13 @@ func (s *State) checkAdopted(next *ring.Table) error {
 	return nil
 }
 
-// endThoseOfBefore ends all open operations as failed: their later progress is unknown.
-func (s *State) endThoseOfBefore(index uint64, now int64) {
-	for _, op := range s.Operations.open(func(*kringv1.Operation) bool { return true }) {
+// failOpenOperations ends all open operations as failed: their later progress is unknown.
+func (s *State) failOpenOperations(index uint64, now int64) {
+	for _, op := range s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }) {
 		next := proto.CloneOf(op)
 		next.State, next.EndedUnixMillis, next.Message = OpFailed, now, "the coordinators were restored: where it is still wanted, start it again"
 		s.Operations.Put(index, next)
-		s.noteOperation(next, stateText(OpFailed))
+		s.recordOperationEvent(next, stateText(OpFailed))
 	}
 }
 

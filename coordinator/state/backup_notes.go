@@ -20,15 +20,15 @@ const (
 	maxContinuousNotes = 16
 )
 
-// noteBackup applies the command. The notes are replaced and never modified, because others read them.
-func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
+// recordBackup applies the command. The notes are replaced and never modified, because others read them.
+func (s *State) recordBackup(now int64, c *kringv1.NoteBackupRequest) error {
 	next := &kringv1.BackupNotes{
 		// A moment in the future would silence the alert for old backups.
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
 		Restores:         slices.Clone(s.Backups.GetRestores()),
-		Losses:           noteLosses(s.Backups.GetLosses(), c.GetLosses()),
+		Losses:           updateLossNotes(s.Backups.GetLosses(), c.GetLosses()),
 	}
-	continuous, err := noteContinuous(Streams(s.Backups), now, c)
+	continuous, err := updateContinuousNotes(Streams(s.Backups), now, c)
 	if err != nil {
 		return err
 	}
@@ -54,9 +54,9 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 	return nil
 }
 
-// doubtRestores marks the notes of restores that come from the coordinators' backup.
-func (s *State) doubtRestores() {
-	if s.Table.Settings.Level < role.AgeLevel {
+// markRestoresInherited marks the notes of restores that come from the coordinators' backup.
+func (s *State) markRestoresInherited() {
+	if s.Table.Settings.Level < role.RevisionLevel {
 		return
 	}
 	s.Backups = proto.CloneOf(s.Backups)
@@ -73,8 +73,8 @@ func Streams(notes *kringv1.BackupNotes) []*kringv1.StreamNote {
 	return notes.GetStreams()
 }
 
-// noteContinuous returns the notes of the continuous backups after a command.
-func noteContinuous(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupRequest) (next []*kringv1.StreamNote, _ error) {
+// updateContinuousNotes returns the notes of the continuous backups after a command.
+func updateContinuousNotes(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupRequest) (next []*kringv1.StreamNote, _ error) {
 	target := c.GetStreamTarget()
 	own := slices.IndexFunc(old, func(n *kringv1.StreamNote) bool { return proto.Equal(n.GetTarget(), target) })
 	reports := c.GetStreamUnixMillis() > 0 && !c.GetForgetStream()
@@ -125,7 +125,7 @@ func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsR
 	}
 	if len(decided) > 0 {
 		s.setPartitions(index, now, decided)
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Count: uint32(len(decided)), Text: fmt.Sprintf(
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Count: uint32(len(decided)), Text: fmt.Sprintf(
 			"a restore has raised the versions of %s", wording.Plural(len(decided), "partition"))})
 	}
 	return nil

@@ -24,7 +24,7 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 	out := make([]Changed, len(c.GetChanges()))
 	decided := make([]ring.Partition, 0, len(out))
 	seen := make(map[ring.PartitionID]bool, len(out))
-	moves := newMoved()
+	moves := newChangeCounts()
 	var begun []*kringv1.PlannedMove
 	for i, change := range c.GetChanges() {
 		p, err := s.nextPartition(change)
@@ -42,9 +42,9 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 		begun = append(begun, change.GetMoves()...)
 	}
 	if len(decided) > 0 {
-		s.account(index, begun)
+		s.attributeMoves(index, begun)
 		s.setPartitions(index, now, decided)
-		s.noteMoves(moves)
+		s.recordMoveEvents(moves)
 	}
 	return out
 }

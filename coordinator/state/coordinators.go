@@ -33,17 +33,17 @@ func (s *State) changeCoordinator(c *kringv1.ChangeCoordinatorCommand) error {
 		if after != "" {
 			event.Text += " when " + after + " votes"
 		} else {
-			s.keepThoseReplacedBy(id)
+			s.cancelReplacementsBy(id)
 		}
 	default:
 		return kverr.Newf(kverr.BadRequest, "no change of a coordinator has number %d", c.GetKind())
 	}
-	s.note(event)
+	s.recordEvent(event)
 	return nil
 }
 
-// keepThoseReplacedBy cancels the departure of coordinators that were to leave once id votes, because id never will.
-func (s *State) keepThoseReplacedBy(id string) {
+// cancelReplacementsBy cancels the departure of coordinators that were to leave once id votes, because id never will.
+func (s *State) cancelReplacementsBy(id string) {
 	maps.DeleteFunc(s.Leaving, func(_ string, l Leaving) bool { return l.After == id })
 }
 

@@ -31,7 +31,7 @@ func (s *State) setDefaultTTL(index uint64, c *kringv1.SetDefaultTTLRequest) err
 	next := *s.Table
 	next.Version, next.Settings.DefaultTTLs = index, after
 	s.Table = &next
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf("the default TTL of %q %s", rule.Prefix, what)})
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf("the default TTL of %q %s", rule.Prefix, what)})
 	return nil
 }
 

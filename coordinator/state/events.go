@@ -18,52 +18,52 @@ const (
 	MaxNamedInEvents = 32 // nodes with an event each in one command; more nodes share one event
 )
 
-// noting is the context for the events of the current command.
-type noting struct {
-	index  uint64
-	millis int64
-	keeps  bool
-	count  uint64
+// eventContext is the context for the events of the current command.
+type eventContext struct {
+	index      uint64
+	unixMillis int64
+	enabled    bool
+	count      uint64
 }
 
-// note stores an event. Its ID comes from the command's log index, so it is the same on every coordinator.
-func (s *State) note(e *kringv1.Event) {
-	if !s.noting.keeps || s.noting.count >= 1<<EventIDBits {
+// recordEvent stores an event. Its ID comes from the command's log index, so it is the same on every coordinator.
+func (s *State) recordEvent(e *kringv1.Event) {
+	if !s.eventContext.enabled || s.eventContext.count >= 1<<EventIDBits {
 		return // commands create far fewer events than the limit
 	}
-	e.Id, e.UnixMillis = s.noting.index<<EventIDBits|s.noting.count, s.noting.millis
-	s.noting.count++
+	e.Id, e.UnixMillis = s.eventContext.index<<EventIDBits|s.eventContext.count, s.eventContext.unixMillis
+	s.eventContext.count++
 	s.Events = append(s.Events, e)
 	if len(s.Events) > MaxEvents {
 		s.Events = s.Events[len(s.Events)-MaxEvents:]
 	}
 }
 
-// noteEvents applies the command.
-func (s *State) noteEvents(c *kringv1.NoteEventsCommand) {
+// recordEvents applies the command.
+func (s *State) recordEvents(c *kringv1.NoteEventsCommand) {
 	for _, e := range c.GetEvents() {
-		s.note(e)
+		s.recordEvent(e)
 	}
 }
 
-func (s *State) noteMember(kind kringv1.Event_Type, id ring.NodeID, text string) {
-	s.note(&kringv1.Event{Type: kind, NodeId: string(id), Text: string(id) + " " + text, OperationId: s.operationOf(id)})
+func (s *State) recordMemberEvent(kind kringv1.Event_Type, id ring.NodeID, text string) {
+	s.recordEvent(&kringv1.Event{Type: kind, NodeId: string(id), Text: string(id) + " " + text, OperationId: s.operationOf(id)})
 }
 
-// noteMembers stores the same event for several nodes. More than MaxNamedInEvents nodes share one event.
-func (s *State) noteMembers(kind kringv1.Event_Type, ids []ring.NodeID, text, ofMany string) {
+// recordMemberEvents stores the same event for several nodes. More than MaxNamedInEvents nodes share one event.
+func (s *State) recordMemberEvents(kind kringv1.Event_Type, ids []ring.NodeID, text, ofMany string) {
 	if len(ids) <= MaxNamedInEvents {
 		for _, id := range ids {
-			s.noteMember(kind, id, text)
+			s.recordMemberEvent(kind, id, text)
 		}
 		return
 	}
-	s.note(&kringv1.Event{Type: kind, Text: fmt.Sprintf("%d nodes %s, such as %s", len(ids), ofMany, ids[0])})
+	s.recordEvent(&kringv1.Event{Type: kind, Text: fmt.Sprintf("%d nodes %s, such as %s", len(ids), ofMany, ids[0])})
 }
 
 // operationOf returns the ID of the open operation on the node, or 0 if there is none or more than one.
 func (s *State) operationOf(id ring.NodeID) uint64 {
-	of := s.Operations.open(func(op *kringv1.Operation) bool {
+	of := s.Operations.filterOpen(func(op *kringv1.Operation) bool {
 		return slices.Contains(Subjects(op), string(id)) || op.GetOtherNodeId() == string(id)
 	})
 	if len(of) != 1 {
@@ -72,22 +72,22 @@ func (s *State) operationOf(id ring.NodeID) uint64 {
 	return of[0].GetId()
 }
 
-// noteOperation stores an event about an operation.
-func (s *State) noteOperation(op *kringv1.Operation, what string) {
+// recordOperationEvent stores an event about an operation.
+func (s *State) recordOperationEvent(op *kringv1.Operation, what string) {
 	text := Describe(op) + ": " + what
 	if op.GetMessage() != "" {
 		text += ", " + op.GetMessage()
 	}
-	s.note(&kringv1.Event{
+	s.recordEvent(&kringv1.Event{
 		Type: kringv1.Event_TYPE_OPERATION, NodeId: op.GetNodeId(), OperationId: op.GetId(), Text: text, Count: op.GetCopiesTotal(),
 	})
 	if op.GetKind() == OpReplication && (what == "began" || op.GetState() == OpCanceled) {
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, OperationId: op.GetId(), Text: fmt.Sprintf(
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, OperationId: op.GetId(), Text: fmt.Sprintf(
 			"partitions are to have %d copies, %d of them in sync", s.Table.Settings.Replicas, s.Table.Settings.MinInSync)})
 	}
 }
 
-func (s *State) noteRebalance(before, after *kringv1.Rebalance) {
+func (s *State) recordRebalanceEvent(before, after *kringv1.Rebalance) {
 	a := WithDefaults(after)
 	text := fmt.Sprintf("moves: %d a node and %d in the cluster at once, %d bytes a second a node", a.GetTransfersPerNode(), a.GetTransfers(),
 		a.GetNodeBytesPerSecond())
@@ -101,46 +101,46 @@ func (s *State) noteRebalance(before, after *kringv1.Rebalance) {
 	case !a.GetBalancePaused() && before.GetBalancePaused():
 		text = "the automatic balance resumes"
 	}
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Text: text})
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Text: text})
 }
 
-// moved counts how one command changed partitions.
-type moved struct {
+// changeCounts counts how one command changed partitions.
+type changeCounts struct {
 	// Copies by node: started to join, entered the in-sync set, fell back to joining, removed.
-	started, whole, behind, left map[ring.NodeID]int
+	startedJoining, becameInSync, fellBehind, removed map[ring.NodeID]int
 	// Primaries by the node that had them: lost in a failover, handed over.
-	lost, handed map[ring.NodeID]int
-	partitions   uint32
+	failedOver, handedOver map[ring.NodeID]int
+	partitions             uint32
 }
 
-func newMoved() *moved {
-	m := &moved{}
-	for _, counts := range []*map[ring.NodeID]int{&m.started, &m.whole, &m.behind, &m.left, &m.lost, &m.handed} {
+func newChangeCounts() *changeCounts {
+	m := &changeCounts{}
+	for _, counts := range []*map[ring.NodeID]int{&m.startedJoining, &m.becameInSync, &m.fellBehind, &m.removed, &m.failedOver, &m.handedOver} {
 		*counts = map[ring.NodeID]int{}
 	}
 	return m
 }
 
-func (m *moved) add(before, after *ring.Partition) {
+func (m *changeCounts) add(before, after *ring.Partition) {
 	touched := uint32(0)
 	count := func(counts map[ring.NodeID]int, r ring.Replica) { counts[r.Node]++; touched = 1 }
 	for _, r := range after.Joining {
 		switch {
 		case before.IsInSync(r):
-			count(m.behind, r)
+			count(m.fellBehind, r)
 		case !before.IsJoining(r):
-			count(m.started, r)
+			count(m.startedJoining, r)
 		}
 	}
 	for _, r := range after.InSync {
 		if !before.IsInSync(r) {
-			count(m.whole, r)
+			count(m.becameInSync, r)
 		}
 	}
 	for _, set := range [][]ring.Replica{before.InSync, before.Joining} {
 		for _, r := range set {
 			if !after.IsInSync(r) && !after.IsJoining(r) {
-				count(m.left, r)
+				count(m.removed, r)
 			}
 		}
 	}
@@ -148,36 +148,36 @@ func (m *moved) add(before, after *ring.Partition) {
 	switch {
 	case after.Primary == before.Primary:
 	case after.Released:
-		m.handed[before.Primary.Node]++
+		m.handedOver[before.Primary.Node]++
 	default:
-		m.lost[before.Primary.Node]++
+		m.failedOver[before.Primary.Node]++
 	}
 }
 
-// noteMoves stores the events for one command's partition changes: one for each node that lost primaries, one for all
+// recordMoveEvents stores the events for one command's partition changes: one for each node that lost primaries, one for all
 // handovers and one for all copies.
-func (s *State) noteMoves(m *moved) {
-	lost := slices.Sorted(maps.Keys(m.lost))
+func (s *State) recordMoveEvents(m *changeCounts) {
+	lost := slices.Sorted(maps.Keys(m.failedOver))
 	for i, id := range lost {
 		if i == MaxNamedInEvents {
-			s.note(&kringv1.Event{Type: kringv1.Event_TYPE_FAILOVER, Text: fmt.Sprintf("%d more nodes lost their leads", len(lost)-i)})
+			s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_FAILOVER, Text: fmt.Sprintf("%d more nodes lost their leads", len(lost)-i)})
 			break
 		}
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_FAILOVER, NodeId: string(id), Count: uint32(m.lost[id]),
-			Text: fmt.Sprintf("others lead the %s of %s now", wording.Plural(m.lost[id], "partition"), id)})
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_FAILOVER, NodeId: string(id), Count: uint32(m.failedOver[id]),
+			Text: fmt.Sprintf("others lead the %s of %s now", wording.Plural(m.failedOver[id], "partition"), id)})
 	}
-	if n := total(m.handed); n > 0 {
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_HANDOVER, NodeId: onlyOne(m.handed), Count: uint32(n),
-			Text: fmt.Sprintf("leads handed over in good order by %s", tallyNodes(m.handed))})
+	if n := sumCounts(m.handedOver); n > 0 {
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_HANDOVER, NodeId: soleNode(m.handedOver), Count: uint32(n),
+			Text: fmt.Sprintf("leads handed over in good order by %s", formatNodeCounts(m.handedOver))})
 	}
 	var parts []string
 	nodes := map[ring.NodeID]int{}
 	for _, part := range []struct {
 		counts map[ring.NodeID]int
 		text   string
-	}{{m.started, "begin to join"}, {m.whole, "in sync now"}, {m.behind, "behind"}, {m.left, "given up"}} {
+	}{{m.startedJoining, "begin to join"}, {m.becameInSync, "in sync now"}, {m.fellBehind, "behind"}, {m.removed, "given up"}} {
 		if len(part.counts) > 0 {
-			parts = append(parts, part.text+": "+tallyNodes(part.counts))
+			parts = append(parts, part.text+": "+formatNodeCounts(part.counts))
 			for id, n := range part.counts {
 				nodes[id] += n
 			}
@@ -186,7 +186,7 @@ func (s *State) noteMoves(m *moved) {
 	if len(parts) == 0 {
 		return
 	}
-	e := &kringv1.Event{Type: kringv1.Event_TYPE_MOVES, NodeId: onlyOne(nodes), Count: m.partitions, Text: "copies " + strings.Join(parts, "; ")}
+	e := &kringv1.Event{Type: kringv1.Event_TYPE_MOVES, NodeId: soleNode(nodes), Count: m.partitions, Text: "copies " + strings.Join(parts, "; ")}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		if of := s.operationOf(id); of != 0 && e.OperationId != of {
 			if e.OperationId != 0 {
@@ -196,10 +196,10 @@ func (s *State) noteMoves(m *moved) {
 			e.OperationId = of
 		}
 	}
-	s.note(e)
+	s.recordEvent(e)
 }
 
-func total(counts map[ring.NodeID]int) int {
+func sumCounts(counts map[ring.NodeID]int) int {
 	n := 0
 	for _, c := range counts {
 		n += c
@@ -207,8 +207,8 @@ func total(counts map[ring.NodeID]int) int {
 	return n
 }
 
-// onlyOne returns the node if counts has exactly one, else "".
-func onlyOne(counts map[ring.NodeID]int) string {
+// soleNode returns the node if counts has exactly one, else "".
+func soleNode(counts map[ring.NodeID]int) string {
 	if len(counts) != 1 {
 		return ""
 	}
@@ -218,12 +218,12 @@ func onlyOne(counts map[ring.NodeID]int) string {
 	return ""
 }
 
-// tallyNodes returns the counts as text, sorted by node: "n1 (3), n2 (1)".
-func tallyNodes(counts map[ring.NodeID]int) string {
+// formatNodeCounts returns the counts as text, sorted by node: "n1 (3), n2 (1)".
+func formatNodeCounts(counts map[ring.NodeID]int) string {
 	var out []string
 	for i, id := range slices.Sorted(maps.Keys(counts)) {
-		if i == mostNamed {
-			out = append(out, fmt.Sprintf("and %d more", len(counts)-mostNamed))
+		if i == maxListedNodes {
+			out = append(out, fmt.Sprintf("and %d more", len(counts)-maxListedNodes))
 			break
 		}
 		out = append(out, fmt.Sprintf("%s (%d)", id, counts[id]))

@@ -12,8 +12,8 @@ func TestEventsAreBounded(t *testing.T) {
 	s := New()
 	shared := s.Clone()
 	for i := range MaxEvents + 300 {
-		s.noting = noting{index: uint64(100 + i), millis: 1, keeps: true}
-		s.note(&kringv1.Event{})
+		s.eventContext = eventContext{index: uint64(100 + i), unixMillis: 1, enabled: true}
+		s.recordEvent(&kringv1.Event{})
 		if i == 100 {
 			shared = s.Clone()
 		}
@@ -23,7 +23,7 @@ func TestEventsAreBounded(t *testing.T) {
 	require.Len(t, shared.Events, 101, "a clone stays as it was")
 	require.Equal(t, uint64(200)<<8, shared.Events[100].GetId())
 	for range 1000 {
-		s.note(&kringv1.Event{})
+		s.recordEvent(&kringv1.Event{})
 	}
 	require.Equal(t, uint64(100+MaxEvents+299)<<8|255, s.Events[MaxEvents-1].GetId(), "no command reaches into the next one's ids")
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// fenceSteps has the modes that may follow each mode.
-var fenceSteps = map[ring.FenceMode][]ring.FenceMode{
+// fenceTransitions has the modes that may follow each mode.
+var fenceTransitions = map[ring.FenceMode][]ring.FenceMode{
 	ring.FenceOpen:      {ring.FenceClosing},
 	ring.FenceClosing:   {ring.FenceOpen, ring.FenceClosing, ring.FenceReadOnly},
 	ring.FenceReadOnly:  {ring.FenceOpen, ring.FenceStandby},
@@ -43,13 +43,13 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	f := ringpb.ToFence(c.GetNext())
 	promotes := old.Standby() && !f.Closed()
 	f.Number, f.Promoted = max(index, old.Number+1), old.Promoted || promotes
-	withdraws := old.Mode == ring.FenceReadOnly && f.Mode == ring.FenceClosing && s.keepsRecord() // see role.ReadOnlyLasts
+	withdraws := old.Mode == ring.FenceReadOnly && f.Mode == ring.FenceClosing && s.supportsStandbyRecord() // see role.ReadOnlyLeaseDuration
 	switch {
-	case !withdraws && !slices.Contains(fenceSteps[old.Mode], f.Mode):
+	case !withdraws && !slices.Contains(fenceTransitions[old.Mode], f.Mode):
 		return kverr.Newf(kverr.Conflict, "the fence cannot change from mode %d to mode %d", old.Mode, f.Mode)
 	case f.Standby() && old.Promoted:
 		return kverr.New(kverr.Conflict, "this cluster was promoted, and never becomes a standby again")
-	case promotes && !c.GetAbandon() && !role.AtCut(s.Standby):
+	case promotes && !c.GetAbandon() && !role.IsAtConsistentCut(s.Standby):
 		return kverr.New(kverr.Conflict, "the keys of the standby are not those of one moment: run the command again")
 	}
 	next := *s.Table
@@ -59,20 +59,22 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 		s.Standby = &kringv1.StandbyNote{NotedUnixMillis: now, CurrentUnixMillis: now}
 	}
 	if text := fenceEvents[f.Mode]; text != "" && f.Mode != old.Mode {
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
 	}
 	return nil
 }
 
-func (s *State) keepsRecord() bool { return s.Table.Settings.Level >= role.RecordLevel }
+func (s *State) supportsStandbyRecord() bool {
+	return s.Table.Settings.Level >= role.StandbyRecordLevel
+}
 
-// noteStandby applies the command. The note is replaced and never modified, because others read it.
-func (s *State) noteStandby(now int64, c *kringv1.NoteStandbyRequest) {
+// recordStandby applies the command. The note is replaced and never modified, because others read it.
+func (s *State) recordStandby(now int64, c *kringv1.NoteStandbyRequest) {
 	f, p := s.Table.Settings.Fence, c.GetProgress()
 	if !f.Standby() || f.Number != c.GetNumber() || p.GetReport() <= s.Standby.GetProgress().GetReport() {
 		return
 	}
-	next := s.nextStandbyNote()
+	next := s.mutableStandbyNote()
 	if moment := p.GetMomentUnixMillis(); moment != next.GetProgress().GetMomentUnixMillis() {
 		next.CurrentUnixMillis = min(moment, now) // a moment in the future would hide a stopped source
 	}
@@ -80,15 +82,15 @@ func (s *State) noteStandby(now int64, c *kringv1.NoteStandbyRequest) {
 	next.ApplierLevel = c.GetNewestLevel()
 }
 
-// nextStandbyNote replaces the note by a copy, and returns that for changes.
-func (s *State) nextStandbyNote() *kringv1.StandbyNote {
+// mutableStandbyNote replaces the note by a copy, and returns that for changes.
+func (s *State) mutableStandbyNote() *kringv1.StandbyNote {
 	s.Standby = cmp.Or(proto.CloneOf(s.Standby), new(kringv1.StandbyNote))
 	return s.Standby
 }
 
-// doubtStandby notes that a standby may lack writes that its progress counts.
-func (s *State) doubtStandby() {
+// markStandbyLost notes that a standby may lack writes that its progress counts.
+func (s *State) markStandbyLost() {
 	if s.Table.Settings.Fence.Standby() {
-		s.nextStandbyNote().Lost = true
+		s.mutableStandbyNote().Lost = true
 	}
 }

@@ -8,9 +8,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// record adds a command that has succeeded to the history. It omits reports, which their senders repeat: coordinators
+// recordDecision adds a command that has succeeded to the history. It omits reports, which their senders repeat: coordinators
 // that have lost only those need no recovery.
-func (s *State) record(index uint64, cmd *kringv1.CoordinatorCommand) {
+func (s *State) recordDecision(index uint64, cmd *kringv1.CoordinatorCommand) {
 	switch cmd.GetCommand().(type) {
 	case *kringv1.CoordinatorCommand_NoteBackup, *kringv1.CoordinatorCommand_NoteStandby,
 		*kringv1.CoordinatorCommand_NoteEvents, *kringv1.CoordinatorCommand_SetWeights:
@@ -19,7 +19,7 @@ func (s *State) record(index uint64, cmd *kringv1.CoordinatorCommand) {
 		s.Decisions = nil
 	}
 	if s.Table.Settings.Level >= role.HistoryLevel {
-		s.Decisions = s.Decisions.with(&kringv1.Decision{Index: index, UnixMillis: cmd.GetUnixMillis()})
+		s.Decisions = s.Decisions.appendBounded(&kringv1.Decision{Index: index, UnixMillis: cmd.GetUnixMillis()})
 	}
 }
 
@@ -28,8 +28,8 @@ const maxDecisions = 1024
 // decisions are the newest decisions, by rising index. Their elements are never modified.
 type decisions []*kringv1.Decision
 
-// with appends a decision, and drops the oldest one if there are too many.
-func (d decisions) with(next *kringv1.Decision) decisions {
+// appendBounded appends a decision, and drops the oldest one if there are too many.
+func (d decisions) appendBounded(next *kringv1.Decision) decisions {
 	return append(d[max(len(d)+1-maxDecisions, 0):], next)
 }
 

@@ -16,7 +16,7 @@ func TestDecisionsLackOnlyThoseOfAnotherHistory(t *testing.T) {
 	require.False(t, d.Lacks(nil))
 	require.True(t, d.Lacks(at(2, 7)), "the state is from before the level was raised")
 	for i := range uint64(maxDecisions + 10) {
-		d = d.with(at(2*i, 7))
+		d = d.appendBounded(at(2*i, 7))
 	}
 	require.Len(t, d, maxDecisions)
 	require.False(t, d.Lacks(d.Newest()))
@@ -31,8 +31,8 @@ func TestReportEndsOnlyTheLossesThatItsTargetKnows(t *testing.T) {
 	notes := []*kringv1.LossNote{
 		{MomentUnixMillis: 9, Floors: 5}, {Target: "a", MomentUnixMillis: 1}, {Target: "b", MomentUnixMillis: 2},
 	}
-	require.Equal(t, notes, noteLosses(notes, nil))
-	require.Equal(t, notes, noteLosses(notes, &kringv1.LossReport{Target: "c", ComparedFloors: 4}))
-	require.Equal(t, notes[2:], noteLosses(notes, &kringv1.LossReport{Target: "a", ComparedFloors: 5}))
-	require.Equal(t, notes[:2], noteLosses(notes, &kringv1.LossReport{Target: "/mnt/b", ReleasedUnixMillis: []int64{2}}))
+	require.Equal(t, notes, updateLossNotes(notes, nil))
+	require.Equal(t, notes, updateLossNotes(notes, &kringv1.LossReport{Target: "c", ComparedFloors: 4}))
+	require.Equal(t, notes[2:], updateLossNotes(notes, &kringv1.LossReport{Target: "a", ComparedFloors: 5}))
+	require.Equal(t, notes[:2], updateLossNotes(notes, &kringv1.LossReport{Target: "/mnt/b", ReleasedUnixMillis: []int64{2}}))
 }

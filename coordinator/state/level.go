@@ -28,10 +28,10 @@ func (s *State) raiseLevel(index uint64, c *kringv1.RaiseLevelCommand) error {
 	next := *s.Table
 	next.Version, next.Settings.Level = index, c.GetLevel()
 	s.Table = &next
-	if s.keepsRecord() {
+	if s.supportsStandbyRecord() {
 		s.markCopiedTokens(index)
 	}
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf(
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf(
 		"the cluster level is now %d; members that do not support it are refused", c.GetLevel())})
 	return nil
 }

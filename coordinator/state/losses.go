@@ -11,9 +11,9 @@ import (
 
 const maxLossNotes = 32
 
-// noteRecovery notes the loss of a forced recovery before any backup has seen it. It replaces the note of an earlier
+// recordRecoveryLoss notes the loss of a forced recovery before any backup has seen it. It replaces the note of an earlier
 // one, because both have the same last backup. A standby gets its keys back without an operator.
-func (s *State) noteRecovery(now int64) {
+func (s *State) recordRecoveryLoss(now int64) {
 	settings := s.Table.Settings
 	if settings.Level < role.HistoryLevel || settings.Fence.Standby() || s.Backups.GetNewestUnixMillis() == 0 {
 		return
@@ -27,8 +27,8 @@ func (s *State) noteRecovery(now int64) {
 	s.Backups.Losses = append(held, note)
 }
 
-// noteLosses returns the notes of losses after the report of a target, which may be nil.
-func noteLosses(old []*kringv1.LossNote, r *kringv1.LossReport) []*kringv1.LossNote {
+// updateLossNotes returns the notes of losses after the report of a target, which may be nil.
+func updateLossNotes(old []*kringv1.LossNote, r *kringv1.LossReport) []*kringv1.LossNote {
 	if r == nil {
 		return old
 	}

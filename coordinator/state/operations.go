@@ -64,8 +64,8 @@ func (o *operations) find(id uint64) (int, bool) {
 	return slices.BinarySearchFunc(o.List, id, func(op *kringv1.Operation, id uint64) int { return cmp.Compare(op.GetId(), id) })
 }
 
-// open returns the open operations for which want returns true.
-func (o *operations) open(want func(*kringv1.Operation) bool) []*kringv1.Operation {
+// filterOpen returns the open operations for which want returns true.
+func (o *operations) filterOpen(want func(*kringv1.Operation) bool) []*kringv1.Operation {
 	var out []*kringv1.Operation
 	for _, op := range o.List {
 		if !Ended(op) && want(op) {
@@ -97,11 +97,11 @@ func (o *operations) Put(index uint64, op *kringv1.Operation) {
 		}
 	}
 	if count > MaxEndedOperations {
-		o.forget(oldest.GetId())
+		o.remove(oldest.GetId())
 	}
 }
 
-func (o *operations) forget(id uint64) {
+func (o *operations) remove(id uint64) {
 	o.List = slices.DeleteFunc(o.List, func(op *kringv1.Operation) bool { return op.GetId() == id })
 	for token, of := range o.Tokens {
 		if of == id {
@@ -113,7 +113,7 @@ func (o *operations) forget(id uint64) {
 // StartOperation records an operation and applies its setting in the same step. The leader's plans move the copies
 // later.
 func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperationCommand) (*kringv1.Operation, error) {
-	op, err := requested(c.GetOperation())
+	op, err := normalizeOperation(c.GetOperation())
 	if err != nil {
 		return nil, err
 	}
@@ -121,9 +121,9 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 		return nil, kverr.Newf(kverr.BadRequest, "the token has %d bytes, at most %d", len(c.GetToken()), maxTokenBytes)
 	}
 	if id, known := s.Operations.Tokens[c.GetToken()]; known {
-		return s.repeated(id, op)
+		return s.resolveRepeatedRequest(id, op)
 	}
-	if len(s.Operations.open(func(*kringv1.Operation) bool { return true })) >= MaxOperations {
+	if len(s.Operations.filterOpen(func(*kringv1.Operation) bool { return true })) >= MaxOperations {
 		return nil, kverr.Newf(kverr.Busy, "%d operations have not ended, more are not kept: wait for some, or cancel them", MaxOperations)
 	}
 	if err := s.checkOperation(op); err != nil {
@@ -131,19 +131,19 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 	}
 	op.Id, op.State, op.StartedUnixMillis = index, OpRunning, now
 	op.CopiesTotal, op.BytesTotal = c.GetOperation().GetCopiesTotal(), c.GetOperation().GetBytesTotal()
-	s.openAccount(op, c.GetOperation())
-	s.supersede(index, now, op)
+	s.startMoveAccounting(op, c.GetOperation())
+	s.cancelSuperseded(index, now, op)
 	s.applySetting(index, now, op)
 	s.Operations.Put(index, op)
 	if c.GetToken() != "" {
 		s.Operations.Tokens[c.GetToken()] = op.GetId()
 	}
-	s.noteOperation(op, "began")
+	s.recordOperationEvent(op, "began")
 	return op, nil
 }
 
-// requested returns the operation with only the fields that its kind uses.
-func requested(in *kringv1.Operation) (*kringv1.Operation, error) {
+// normalizeOperation returns the operation with only the fields that its kind uses.
+func normalizeOperation(in *kringv1.Operation) (*kringv1.Operation, error) {
 	op := &kringv1.Operation{Kind: in.GetKind(), NodeId: in.GetNodeId()}
 	switch in.GetKind() {
 	case OpDrain, OpRemove:
@@ -169,8 +169,8 @@ func requested(in *kringv1.Operation) (*kringv1.Operation, error) {
 	return op, nil
 }
 
-// repeated returns the operation that the token has already started. It returns an error if the new request differs.
-func (s *State) repeated(id uint64, again *kringv1.Operation) (*kringv1.Operation, error) {
+// resolveRepeatedRequest returns the operation that the token has already started. It returns an error if the new request differs.
+func (s *State) resolveRepeatedRequest(id uint64, again *kringv1.Operation) (*kringv1.Operation, error) {
 	at, found := s.Operations.find(id)
 	if !found {
 		return nil, kverr.Newf(kverr.Internal, "operation %d has a token and is not there", id)
@@ -188,18 +188,18 @@ func (s *State) repeated(id uint64, again *kringv1.Operation) (*kringv1.Operatio
 // startJoin records a join operation for a node that joins a formed cluster. If too many operations are open, the node
 // joins without one.
 func (s *State) startJoin(index uint64, now int64, id ring.NodeID) {
-	if len(s.Operations.open(func(*kringv1.Operation) bool { return true })) >= MaxOperations {
+	if len(s.Operations.filterOpen(func(*kringv1.Operation) bool { return true })) >= MaxOperations {
 		return
 	}
 	op := &kringv1.Operation{Id: index, Kind: OpJoin, NodeId: string(id), State: OpRunning, StartedUnixMillis: now}
-	s.openAccount(op, nil)
+	s.startMoveAccounting(op, nil)
 	s.Operations.Put(index, op)
-	s.noteOperation(op, "began")
+	s.recordOperationEvent(op, "began")
 }
 
-// supersede cancels the operations that by replaces. An operation with further nodes continues for those.
-func (s *State) supersede(index uint64, now int64, by *kringv1.Operation) {
-	for _, op := range s.Operations.open(func(op *kringv1.Operation) bool { return supersedes(by, op) }) {
+// cancelSuperseded cancels the operations that by replaces. An operation with further nodes continues for those.
+func (s *State) cancelSuperseded(index uint64, now int64, by *kringv1.Operation) {
+	for _, op := range s.Operations.filterOpen(func(op *kringv1.Operation) bool { return supersedes(by, op) }) {
 		next := proto.CloneOf(op)
 		if rest := slices.DeleteFunc(slices.Clone(op.GetNodeIds()), func(id string) bool { return slices.Contains(Subjects(by), id) }); len(rest) > 0 {
 			setSubjects(next, rest)
@@ -209,7 +209,7 @@ func (s *State) supersede(index uint64, now int64, by *kringv1.Operation) {
 		next.State, next.EndedUnixMillis = OpCanceled, now
 		next.Message = "operation " + IDText(by.GetId()) + " took its place: " + Describe(by)
 		s.Operations.Put(index, next)
-		s.noteOperation(next, "ended")
+		s.recordOperationEvent(next, "ended")
 	}
 }
 
@@ -237,13 +237,13 @@ func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
 		s.setDrains(index, now, op)
 	case OpReplace:
 		s.setDrains(index, now, op)
-		s.handOn(index, now, op)
+		s.startReplacement(index, now, op)
 	case OpWeight:
 		op.WeightBefore = m.Weight
-		s.override(index, now, m, func(o *Override) { o.Weight = op.GetWeight() })
+		s.updateOverride(index, now, m, func(o *Override) { o.Weight = op.GetWeight() })
 	case OpZone:
 		op.ZoneBefore, op.NoZoneBefore = m.Zone, s.Overrides[m.Node].NoZone
-		s.override(index, now, m, func(o *Override) { o.zone, o.NoZone = op.GetZone(), op.GetNoZone() })
+		s.updateOverride(index, now, m, func(o *Override) { o.zone, o.NoZone = op.GetZone(), op.GetNoZone() })
 	case OpReplication:
 		before := s.Table.Settings
 		op.ReplicasBefore, op.MinInSyncBefore = before.Replicas, before.MinInSync
@@ -257,19 +257,19 @@ func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
 	}
 }
 
-// undo restores the setting from before op. It moves no copies back.
-func (s *State) undo(index uint64, now int64, op *kringv1.Operation) {
+// undoSetting restores the setting from before op. It moves no copies back.
+func (s *State) undoSetting(index uint64, now int64, op *kringv1.Operation) {
 	m := s.Table.Member(ring.NodeID(op.GetNodeId()))
 	switch op.GetKind() {
 	case OpDrain, OpRemove, OpReplace, OpUndrain:
 		s.undoDrains(index, now, op)
 	case OpWeight:
 		if m != nil {
-			s.override(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
+			s.updateOverride(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
 		}
 	case OpZone:
 		if m != nil {
-			s.override(index, now, m, func(o *Override) { s.restoreZone(o, op) })
+			s.updateOverride(index, now, m, func(o *Override) { s.restoreZone(o, op) })
 		}
 	case OpReplication:
 		s.setReplication(index, now, op.GetReplicasBefore(), op.GetMinInSyncBefore())
@@ -302,7 +302,7 @@ func (s *State) setReplication(index uint64, now int64, replicas, minInSync uint
 	}
 	s.Table = &next
 	for i := range next.Partitions {
-		s.noteShort(now, &next.Partitions[i])
+		s.updateUnderReplicatedSince(now, &next.Partitions[i])
 	}
 }
 
@@ -315,7 +315,7 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 	}
 	op := s.Operations.List[at]
 	if op.GetState() == c.GetState() {
-		return s.tellOperation(index, op, c.GetMessage()), nil
+		return s.setOperationMessage(index, op, c.GetMessage()), nil
 	}
 	if Ended(op) {
 		return nil, kverr.Newf(kverr.Conflict, "operation %d, %s, has ended: it is %s", op.GetId(), Describe(op), stateText(op.GetState()))
@@ -331,11 +331,11 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 		if err := s.checkCancel(op); err != nil {
 			return nil, err
 		}
-		s.undo(index, now, op)
+		s.undoSetting(index, now, op)
 		fallthrough
 	case OpDone, OpFailed:
 		next.EndedUnixMillis = now
-		closeAccount(next, c.GetMinimum())
+		finishMoveAccounting(next, c.GetMinimum())
 		// A join starts without a total. At its end, the total is the number of copies that the node has.
 		if op.GetKind() == OpJoin {
 			next.CopiesTotal = uint32(s.CopiesOf(ring.NodeID(op.GetNodeId())))
@@ -345,7 +345,7 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 	}
 	next.Message = Cut(c.GetMessage(), MaxReasonBytes)
 	s.Operations.Put(index, next)
-	s.noteOperation(next, what)
+	s.recordOperationEvent(next, what)
 	return next, nil
 }
 
@@ -355,8 +355,8 @@ func NoOperation(id uint64) error {
 		MaxEndedOperations)
 }
 
-// tellOperation replaces op's message unless op has ended.
-func (s *State) tellOperation(index uint64, op *kringv1.Operation, message string) *kringv1.Operation {
+// setOperationMessage replaces op's message unless op has ended.
+func (s *State) setOperationMessage(index uint64, op *kringv1.Operation, message string) *kringv1.Operation {
 	message = Cut(message, MaxReasonBytes)
 	if message == "" || message == op.GetMessage() || Ended(op) {
 		return op
@@ -379,7 +379,7 @@ func (s *State) setRebalance(index uint64, c *kringv1.SetRebalanceCommand) error
 	if proto.Equal(s.rebalance, next) {
 		return nil
 	}
-	s.noteRebalance(s.rebalance, next)
+	s.recordRebalanceEvent(s.rebalance, next)
 	s.rebalance, s.Operations.Version = next, index
 	return nil
 }

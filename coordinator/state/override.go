@@ -45,13 +45,13 @@ func (s *State) Overridden(m ring.Member) ring.Member {
 		m.Weight = o.Weight
 	}
 	if o.zone != "" || o.NoZone {
-		m.Zone = s.onMachineOf(m.Zone, o.zone)
+		m.Zone = s.zoneWithMachine(m.Zone, o.zone)
 	}
 	return m
 }
 
-// onMachineOf returns an operator's zone for a node that has registered with own. The node keeps its machine, unless zone names one.
-func (s *State) onMachineOf(own, zone string) string {
+// zoneWithMachine returns an operator's zone for a node that has registered with own. The node keeps its machine, unless zone names one.
+func (s *State) zoneWithMachine(own, zone string) string {
 	if _, named := ring.SplitZone(zone); named != "" || s.Table.Settings.Level < ring.BalanceLevel {
 		return zone
 	}
@@ -62,22 +62,22 @@ func (s *State) onMachineOf(own, zone string) string {
 // restoreZone gives o the zone from before op. The node's own machine does not become a part of the override.
 func (s *State) restoreZone(o *Override, op *kringv1.Operation) {
 	before := op.GetZoneBefore()
-	if zone, _ := ring.SplitZone(before); before != o.RegisteredZone && s.onMachineOf(o.RegisteredZone, zone) == before {
+	if zone, _ := ring.SplitZone(before); before != o.RegisteredZone && s.zoneWithMachine(o.RegisteredZone, zone) == before {
 		before = zone
 	}
 	o.SetZone(before, op.GetNoZoneBefore())
 }
 
-// noteRegistered stores the node's own values if it has overrides, so that they apply when the overrides end.
-func (s *State) noteRegistered(m ring.Member) {
+// recordRegisteredValues stores the node's own values if it has overrides, so that they apply when the overrides end.
+func (s *State) recordRegisteredValues(m ring.Member) {
 	if o, ok := s.Overrides[m.Node]; ok {
 		o.RegisteredWeight, o.RegisteredZone = m.Weight, m.Zone
 		s.Overrides[m.Node] = o
 	}
 }
 
-// override changes the overrides of m and applies them.
-func (s *State) override(index uint64, now int64, m *ring.Member, change func(*Override)) {
+// updateOverride changes the overrides of m and applies them.
+func (s *State) updateOverride(index uint64, now int64, m *ring.Member, change func(*Override)) {
 	o, ok := s.Overrides[m.Node]
 	if !ok {
 		o = Override{RegisteredWeight: m.Weight, RegisteredZone: m.Zone}

@@ -24,7 +24,7 @@ func (s *State) setPrimaryZones(index uint64, c *kringv1.SetPrimaryZonesRequest)
 	if zones == "" {
 		text = "primaries prefer no zone"
 	}
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
 	return nil
 }
 

@@ -107,6 +107,6 @@ func (c *Control) Paused() (nodes map[ring.NodeID]bool, all bool) {
 func (s *State) Control() Control {
 	return Control{
 		version: s.Operations.Version, Rebalance: WithDefaults(s.rebalance), Chosen: s.rebalance, Weights: s.Weights,
-		Open: s.Operations.open(func(*kringv1.Operation) bool { return true }),
+		Open: s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }),
 	}
 }

@@ -33,10 +33,10 @@ func (s *State) recoverPartitions(index uint64, now int64, c *kringv1.RecoverPar
 	}
 	if len(decided) > 0 {
 		s.setPartitions(index, now, decided)
-		s.doubtStandby()
-		s.noteRecovery(now)
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_RECOVERED, NodeId: onlyOne(chosen), Count: uint32(len(decided)),
-			Text: "a person has given up lost in-sync copies: go on with older ones: " + tallyNodes(chosen)})
+		s.markStandbyLost()
+		s.recordRecoveryLoss(now)
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_RECOVERED, NodeId: soleNode(chosen), Count: uint32(len(decided)),
+			Text: "a person has given up lost in-sync copies: go on with older ones: " + formatNodeCounts(chosen)})
 	}
 	return out
 }

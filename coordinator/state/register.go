@@ -29,21 +29,21 @@ import (
 //
 // After a replacement, failover and re-replication change the partitions that still name the old disk.
 func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberCommand) error {
-	said := ringpb.ToMember(c.GetMember())
-	said.State = ring.MemberUp
-	old := s.Table.Member(said.Node)
-	said.Sidelined, said.Full, said.Reluctant, said.Group = false, false, false, 0
+	reported := ringpb.ToMember(c.GetMember())
+	reported.State = ring.MemberUp
+	old := s.Table.Member(reported.Node)
+	reported.Sidelined, reported.Full, reported.Reluctant, reported.Group = false, false, false, 0
 	if old != nil { // a restart does not show that the host is well
-		said.Sidelined, said.Full, said.Reluctant, said.Group = old.Sidelined, old.Full, old.Reluctant, old.Group
+		reported.Sidelined, reported.Full, reported.Reluctant, reported.Group = old.Sidelined, old.Full, old.Reluctant, old.Group
 	}
-	if err := s.admit(index, now, c, s.Overridden(said)); err != nil {
+	if err := s.admitMember(index, now, c, s.Overridden(reported)); err != nil {
 		return err
 	}
-	s.noteRegistered(said)
+	s.recordRegisteredValues(reported)
 	return nil
 }
 
-func (s *State) admit(index uint64, now int64, c *kringv1.RegisterMemberCommand, m ring.Member) error {
+func (s *State) admitMember(index uint64, now int64, c *kringv1.RegisterMemberCommand, m ring.Member) error {
 	if err := s.checkCluster(c.GetClusterId()); err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (s *State) admit(index uint64, now int64, c *kringv1.RegisterMemberCommand,
 		return kverr.Newf(kverr.Conflict, "the cluster has %d nodes, more it cannot hold", ring.MaxMembers)
 	}
 	if of, retired := s.Retired[m.Store]; retired {
-		return of.refuse(m.Store)
+		return of.refusalError(m.Store)
 	}
 	for i := range s.Table.Members {
 		if other := &s.Table.Members[i]; other.Store == m.Store && other.Node != m.Node {
@@ -65,10 +65,10 @@ func (s *State) admit(index uint64, now int64, c *kringv1.RegisterMemberCommand,
 	old := s.Table.Member(m.Node)
 	if old == nil {
 		s.setMember(index, now, m)
-		if c.GetStartsJoin() && s.Table.Formed() && !s.succeeds(index, now, m.Node) {
+		if c.GetStartsJoin() && s.Table.Formed() && !s.resumeReplacementBy(index, now, m.Node) {
 			s.startJoin(index, now, m.Node)
 		}
-		s.noteMember(kringv1.Event_TYPE_NODE_JOINED, m.Node, "has joined, at "+m.Address)
+		s.recordMemberEvent(kringv1.Event_TYPE_NODE_JOINED, m.Node, "has joined, at "+m.Address)
 		return nil
 	}
 	if old.State == ring.MemberDraining {
@@ -77,10 +77,10 @@ func (s *State) admit(index uint64, now int64, c *kringv1.RegisterMemberCommand,
 	if old.Store != m.Store {
 		return s.replaceStore(index, now, old, m, c.GetMayReplace())
 	}
-	return s.restart(index, now, old, m, c.GetStartsBefore())
+	return s.registerRestart(index, now, old, m, c.GetStartsBefore())
 }
 
-func (r retiredStore) refuse(id ring.StoreID) error {
+func (r retiredStore) refusalError(id ring.StoreID) error {
 	if r.removed {
 		return kverr.Newf(kverr.WrongStore, "node %s was removed from the cluster, and this data directory (store %x) with it: stop the "+
 			"process; to join as a new node, delete the data directory and start it again", r.node, uint64(id))
@@ -121,7 +121,7 @@ func (s *State) replaceStore(index uint64, now int64, old *ring.Member, m ring.M
 	}
 	s.Retired[old.Store] = retiredStore{node: old.Node}
 	s.setMember(index, now, m)
-	s.noteMember(kringv1.Event_TYPE_NODE_REPLACED, m.Node, "has come with another data directory, which takes the old one's place")
+	s.recordMemberEvent(kringv1.Event_TYPE_NODE_REPLACED, m.Node, "has come with another data directory, which takes the old one's place")
 	return nil
 }
 
@@ -145,7 +145,7 @@ func NodesOf(set []ring.Replica) string {
 	return strings.Join(ids, ", ")
 }
 
-func (s *State) restart(index uint64, now int64, old *ring.Member, m ring.Member, startsBefore []uint64) error {
+func (s *State) registerRestart(index uint64, now int64, old *ring.Member, m ring.Member, startsBefore []uint64) error {
 	if m.Boot <= old.Boot {
 		repeat := *old
 		repeat.State = m.State
@@ -162,7 +162,7 @@ func (s *State) restart(index uint64, now int64, old *ring.Member, m ring.Member
 			"coordinators know: if their directories are old copies, keep this one and run 'kring coordinator rebuild'; otherwise this "+
 			"one is a copy or was set back: start the original, or empty this one", m.Node, uint64(m.Store))
 	}
-	reopened, err := s.reopen(m.Replica())
+	reopened, err := s.reopenPartitions(m.Replica())
 	if err != nil {
 		return err
 	}
@@ -170,12 +170,12 @@ func (s *State) restart(index uint64, now int64, old *ring.Member, m ring.Member
 	if len(reopened) > 0 {
 		s.setPartitions(index, now, reopened)
 	}
-	s.noteMember(kringv1.Event_TYPE_NODE_UP, m.Node, fmt.Sprintf("has started for the %d. time", m.Boot))
+	s.recordMemberEvent(kringv1.Event_TYPE_NODE_UP, m.Node, fmt.Sprintf("has started for the %d. time", m.Boot))
 	return nil
 }
 
-// reopen returns every partition whose primary is r, with its next epoch.
-func (s *State) reopen(r ring.Replica) ([]ring.Partition, error) {
+// reopenPartitions returns every partition whose primary is r, with its next epoch.
+func (s *State) reopenPartitions(r ring.Replica) ([]ring.Partition, error) {
 	var reopened []ring.Partition
 	for i := range s.Table.Partitions {
 		if s.Table.Partitions[i].Primary != r {

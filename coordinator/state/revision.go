@@ -5,11 +5,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// revise gives the settings a new revision if a command has changed them, or if restored coordinators have just adopted them. Until
+// bumpSettingsRevision gives the settings a new revision if a command has changed them, or if restored coordinators have just adopted them. Until
 // then, the settings of a backup keep their old revision.
-func (s *State) revise(index uint64, before ring.Settings, wasRestored bool) {
+func (s *State) bumpSettingsRevision(index uint64, before ring.Settings, wasRestored bool) {
 	now := s.Table.Settings
-	if now.Level < role.AgeLevel || s.Restored != nil || !wasRestored && now.Revision != 0 && role.WithRevised(now, before) == now {
+	if now.Level < role.RevisionLevel || s.Restored != nil || !wasRestored && now.Revision != 0 && role.WithRevisedSettings(now, before) == now {
 		return
 	}
 	next := *s.Table

@@ -22,9 +22,9 @@ func TestRevisionRisesOnlyWithTheSettingsThatItDates(t *testing.T) {
 		s.Must(cmd)
 		return s.State.Table.Settings.Revision > before
 	}
-	require.False(t, rises(state.RaiseLevelTo(role.AgeLevel-1)))
+	require.False(t, rises(state.RaiseLevelTo(role.RevisionLevel-1)))
 	require.False(t, rises(ttl("a")), "older coordinators would not do the same")
-	require.True(t, rises(state.RaiseLevelTo(role.AgeLevel)))
+	require.True(t, rises(state.RaiseLevelTo(role.RevisionLevel)))
 	require.True(t, rises(ttl("b")))
 	require.False(t, rises(ttl("b")))
 	require.False(t, rises(statetest.RegisterCommand("", statetest.Member(1))))

@@ -14,8 +14,8 @@ import (
 // Nodes learn from the partition map that a member is sidelined. State.Sidelining has what only the coordinators need: why, since
 // when, and for how long. It keeps the last sideline of each member after its end, so that a new leader recognises a relapse.
 
-// byOperator is the cause of a sideline that only an operator can end.
-const byOperator = "operator"
+// causeOperator is the cause of a sideline that only an operator can end.
+const causeOperator = "operator"
 
 // sideline applies the command. Repeating it changes nothing.
 func (s *State) sideline(index uint64, now int64, c *kringv1.SidelineCommand) error {
@@ -33,7 +33,7 @@ func (s *State) sideline(index uint64, now int64, c *kringv1.SidelineCommand) er
 	case c.GetByOperator():
 		s.endSideline(index, now, next, m, "an operator took it back")
 		next.Nodes = slices.DeleteFunc(next.Nodes, func(r *kringv1.Sideline) bool { return r.GetNodeId() == id })
-	case sidelineOf(next, m.Node).GetCause() != byOperator:
+	case sidelineOf(next, m.Node).GetCause() != causeOperator:
 		s.endSideline(index, now, next, m, "it is well again")
 	}
 	s.Sidelining = next
@@ -55,9 +55,9 @@ func (s *State) switchSidelining(index uint64, now int64, all *kringv1.Sidelinin
 	}
 	all.Off = off
 	text := map[bool]string{true: "automatic sidelining is off", false: "automatic sidelining is on"}[off]
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
 	for _, m := range s.Table.Members {
-		if off && sidelineOf(all, m.Node).GetCause() != byOperator {
+		if off && sidelineOf(all, m.Node).GetCause() != causeOperator {
 			s.endSideline(index, now, all, &m, text)
 		}
 	}
@@ -66,7 +66,7 @@ func (s *State) switchSidelining(index uint64, now int64, all *kringv1.Sidelinin
 // beginSideline sidelines m. An operator's decision replaces an automatic one. The leader's own decision has no effect if an
 // operator was quicker.
 func (s *State) beginSideline(index uint64, now int64, all *kringv1.Sidelining, m *ring.Member, r *kringv1.Sideline) {
-	if r.GetCause() != byOperator && (m.Sidelined || all.GetOff()) || m.Sidelined && sidelineOf(all, m.Node).GetCause() == byOperator {
+	if r.GetCause() != causeOperator && (m.Sidelined || all.GetOff()) || m.Sidelined && sidelineOf(all, m.Node).GetCause() == causeOperator {
 		return
 	}
 	r = proto.CloneOf(r)
@@ -76,7 +76,7 @@ func (s *State) beginSideline(index uint64, now int64, all *kringv1.Sidelining, 
 	next := *m
 	next.Sidelined = true
 	s.setMember(index, now, next)
-	s.noteMember(kringv1.Event_TYPE_NODE_SIDELINED, m.Node, "is sidelined: "+r.GetReason())
+	s.recordMemberEvent(kringv1.Event_TYPE_NODE_SIDELINED, m.Node, "is sidelined: "+r.GetReason())
 }
 
 func (s *State) endSideline(index uint64, now int64, all *kringv1.Sidelining, m *ring.Member, why string) {
@@ -89,5 +89,5 @@ func (s *State) endSideline(index uint64, now int64, all *kringv1.Sidelining, m 
 	next := *m
 	next.Sidelined = false
 	s.setMember(index, now, next)
-	s.noteMember(kringv1.Event_TYPE_NODE_RETURNED, m.Node, "is no longer sidelined: "+why)
+	s.recordMemberEvent(kringv1.Event_TYPE_NODE_RETURNED, m.Node, "is no longer sidelined: "+why)
 }

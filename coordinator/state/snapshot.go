@@ -25,7 +25,7 @@ const (
 // Encode returns the state as bytes, for the disk and for coordinators that have fallen behind.
 func Encode(s *State) ([]byte, error) {
 	out := &kringv1.CoordinatorSnapshot{
-		Format: formatAt(s.Table.Settings.Level), Table: ringpb.FromTable(s.Table), PartitionChangedUnixMillis: s.PartitionChanged,
+		Format: snapshotFormatForLevel(s.Table.Settings.Level), Table: ringpb.FromTable(s.Table), PartitionChangedUnixMillis: s.PartitionChanged,
 		PartitionShortUnixMillis: s.PartitionShort,
 		Operations:               s.Operations.List, Rebalance: s.rebalance, MemberOverrides: EncodeOverrides(s.Overrides), Events: s.Events,
 		OperationsVersion: s.Operations.Version, LeavingCoordinators: encodeLeaving(s.Leaving), Restored: s.Restored,
@@ -52,7 +52,7 @@ func Encode(s *State) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.Marshal(out)
 }
 
-func formatAt(level uint32) uint32 {
+func snapshotFormatForLevel(level uint32) uint32 {
 	if level == 0 {
 		return FirstFormat
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// A standby has tokens of its own, and copies of its source's. From role.RecordLevel on, the list of tokens says which are which. Nodes
+// A standby has tokens of its own, and copies of its source's. From role.StandbyRecordLevel on, the list of tokens says which are which. Nodes
 // keep that list, so a restore or a rebuild of the coordinators loses nothing of it. Below that level, only StandbyNote.tokens does.
 
-func (s *State) isCopied(t *kringv1.Token) bool {
+func (s *State) isCopiedToken(t *kringv1.Token) bool {
 	_, noted := slices.BinarySearch(s.Standby.GetTokens(), t.GetName())
 	return noted || t.GetCopied()
 }
@@ -32,18 +32,18 @@ func (s *State) copyTokens(index uint64, now int64, source *kringv1.AccessList) 
 		return nil
 	}
 	before := s.tokens()
-	own := slices.DeleteFunc(slices.Clone(before), s.isCopied)
+	own := slices.DeleteFunc(slices.Clone(before), s.isCopiedToken)
 	next := slices.Clone(own)
 	var copied, clashing []string
 	for _, t := range source.GetTokens() {
 		same := func(o *kringv1.Token) bool { return sameSecret(o, t) }
 		switch {
-		case t.GetName() == openAccess[0].GetName() && t.GetAdmin():
+		case t.GetName() == openAccessTokens[0].GetName() && t.GetAdmin():
 		case slices.ContainsFunc(own, func(o *kringv1.Token) bool { return o.GetName() == t.GetName() || same(o) }):
 			clashing = append(clashing, t.GetName())
 		case !slices.Contains(copied, t.GetName()) && !slices.ContainsFunc(s.Access.GetRevoked(), same):
 			t = proto.CloneOf(t)
-			t.Copied = s.keepsRecord()
+			t.Copied = s.supportsStandbyRecord()
 			next, copied = append(next, t), append(copied, t.GetName())
 		}
 	}
@@ -52,12 +52,12 @@ func (s *State) copyTokens(index uint64, now int64, source *kringv1.AccessList) 
 	}
 	slices.SortFunc(next, func(a, b *kringv1.Token) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	slices.Sort(copied)
-	note := s.nextStandbyNote()
+	note := s.mutableStandbyNote()
 	note.Tokens, note.ClashingTokens, note.HasTokens = copied, clashing, true
 	if !slices.EqualFunc(before, next, func(a, b *kringv1.Token) bool { return proto.Equal(a, b) }) {
 		s.replaceTokens(index, next)
 		s.Access.SourceUnixMillis = max(moment, s.Access.SourceUnixMillis)
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: "the standby has taken over a change of its source's tokens"})
+		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: "the standby has taken over a change of its source's tokens"})
 	}
 	return nil
 }
@@ -65,35 +65,35 @@ func (s *State) copyTokens(index uint64, now int64, source *kringv1.AccessList) 
 // retireToken follows an operator's change of a token. The name is the standby's own from now on, and the source never brings the old
 // secret back. s.Access must be new.
 func (s *State) retireToken(old *kringv1.Token) {
-	if s.keepsRecord() && (s.isCopied(old) || s.Table.Settings.Fence.Standby() && len(old.GetHash()) > 0) {
+	if s.supportsStandbyRecord() && (s.isCopiedToken(old) || s.Table.Settings.Fence.Standby() && len(old.GetHash()) > 0) {
 		kept := s.Access.GetRevoked()
 		s.Access.Revoked = slices.Concat(kept[max(len(kept)+1-maxTokens, 0):], []*kringv1.Token{{Name: old.GetName(), Hash: old.GetHash()}})
 	}
 	if i := slices.Index(s.Standby.GetTokens(), old.GetName()); i >= 0 {
-		note := s.nextStandbyNote()
+		note := s.mutableStandbyNote()
 		note.Tokens = slices.Delete(note.Tokens, i, i+1)
 	}
 }
 
-// markCopiedTokens moves the origin of the tokens into their list, when the cluster reaches role.RecordLevel.
+// markCopiedTokens moves the origin of the tokens into their list, when the cluster reaches role.StandbyRecordLevel.
 func (s *State) markCopiedTokens(index uint64) {
-	if len(s.Standby.GetTokens()) == 0 || role.OfStandby(s.Access) {
+	if len(s.Standby.GetTokens()) == 0 || role.HasStandbyTokenFields(s.Access) {
 		return
 	}
 	next := slices.Clone(s.tokens())
 	for i, t := range next {
 		next[i] = proto.CloneOf(t)
-		next[i].Copied = s.isCopied(t)
+		next[i].Copied = s.isCopiedToken(t)
 	}
 	s.replaceTokens(index, next)
 }
 
-// noteCopiedTokens makes the note agree with a list of tokens that came from the nodes.
-func (s *State) noteCopiedTokens() {
-	if !role.OfStandby(s.Access) {
+// recordCopiedTokens makes the note agree with a list of tokens that came from the nodes.
+func (s *State) recordCopiedTokens() {
+	if !role.HasStandbyTokenFields(s.Access) {
 		return
 	}
-	note := s.nextStandbyNote()
+	note := s.mutableStandbyNote()
 	note.Tokens = nil
 	for _, t := range s.tokens() {
 		if t.GetCopied() {

@@ -17,8 +17,8 @@ import (
 type State struct {
 	// Table is the partition map. Its version is the log index of the last command that changed it. A published map is
 	// never modified; private means that this one is not published yet.
-	Table   *ring.Table
-	private bool
+	Table            *ring.Table
+	tableUnpublished bool
 
 	MemberSince      map[ring.NodeID]int64 // when each member's State last changed, in Unix milliseconds
 	PartitionChanged []int64               // when each partition's configuration last changed
@@ -39,11 +39,11 @@ type State struct {
 	Backups  *kringv1.BackupNotes // nil: there are none; never modified
 	Events   []*kringv1.Event     // the newest events, by rising ID; never modified
 	// Sidelining is nil until the first command about it. Never modified.
-	Sidelining *kringv1.Sidelining
-	Weights    *kringv1.Weights     // nil: all partitions are equal; never modified
-	Standby    *kringv1.StandbyNote // nil: the cluster has never followed a backup; never modified
-	Decisions  decisions            // the newest ones, from cluster level 12 on
-	noting     noting
+	Sidelining   *kringv1.Sidelining
+	Weights      *kringv1.Weights     // nil: all partitions are equal; never modified
+	Standby      *kringv1.StandbyNote // nil: the cluster has never followed a backup; never modified
+	Decisions    decisions            // the newest ones, from cluster level 12 on
+	eventContext eventContext
 }
 
 // retiredStore is the reason why a disk is refused: another disk has replaced it, or its node was removed.
@@ -73,14 +73,14 @@ func New() *State {
 // returns known as false. The caller must then stop: otherwise this coordinator's state would differ from the others'.
 func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, known bool) {
 	now, before, restored := cmd.GetUnixMillis(), s.Table.Settings, s.Restored != nil
-	s.noting = noting{index: index, millis: now, keeps: cmd.GetKeepsEvents()}
+	s.eventContext = eventContext{index: index, unixMillis: now, enabled: cmd.GetKeepsEvents()}
 	switch c := cmd.GetCommand().(type) {
 	case *kringv1.CoordinatorCommand_Mint:
-		r.Err = s.mint(index, c.Mint)
+		r.Err = s.assignClusterID(index, c.Mint)
 	case *kringv1.CoordinatorCommand_Register:
 		r.Err = s.register(index, now, c.Register)
 	case *kringv1.CoordinatorCommand_Form:
-		r.Err = s.form(index, now, c.Form)
+		r.Err = s.formCluster(index, now, c.Form)
 	case *kringv1.CoordinatorCommand_ChangePartitions:
 		r.Changes = s.changePartitions(index, now, c.ChangePartitions)
 	case *kringv1.CoordinatorCommand_RecoverPartitions:
@@ -96,7 +96,7 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	case *kringv1.CoordinatorCommand_RemoveMember:
 		r.Operation, r.Err = s.removeMember(index, now, c.RemoveMember)
 	case *kringv1.CoordinatorCommand_Adopt:
-		r.Err = s.adopt(index, now, c.Adopt)
+		r.Err = s.adoptTable(index, now, c.Adopt)
 	case *kringv1.CoordinatorCommand_AcceptMissing:
 		r.Err = s.acceptMissing(c.AcceptMissing)
 	case *kringv1.CoordinatorCommand_RaiseLevel:
@@ -114,29 +114,29 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
-		r.Err = s.noteBackup(now, c.NoteBackup)
+		r.Err = s.recordBackup(now, c.NoteBackup)
 	case *kringv1.CoordinatorCommand_RaiseVersions:
 		r.Err = s.raiseVersions(index, now, c.RaiseVersions)
 	case *kringv1.CoordinatorCommand_ChangeFence:
 		r.Err = s.changeFence(index, now, c.ChangeFence)
 	case *kringv1.CoordinatorCommand_NoteStandby:
-		s.noteStandby(now, c.NoteStandby)
+		s.recordStandby(now, c.NoteStandby)
 	case *kringv1.CoordinatorCommand_NoteEvents:
-		s.noteEvents(c.NoteEvents)
+		s.recordEvents(c.NoteEvents)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:
 		r.Err = s.changeCoordinator(c.ChangeCoordinator)
 	default:
 		return Result{}, false
 	}
-	s.revise(index, before, restored)
+	s.bumpSettingsRevision(index, before, restored)
 	if r.Err == nil {
-		s.record(index, cmd)
+		s.recordDecision(index, cmd)
 	}
 	r.Version = s.Table.Version
 	return r, true
 }
 
-func (s *State) mint(index uint64, c *kringv1.MintClusterCommand) error {
+func (s *State) assignClusterID(index uint64, c *kringv1.MintClusterCommand) error {
 	if s.Table.Settings.ClusterID != "" {
 		return kverr.Newf(kverr.Conflict, "the cluster has its id already: %s", s.Table.Settings.ClusterID)
 	}
@@ -155,9 +155,9 @@ func (s *State) mint(index uint64, c *kringv1.MintClusterCommand) error {
 	return nil
 }
 
-// form creates the partitions as the leader proposes. It does not recompute the placement. It does check that every
+// formCluster creates the partitions as the leader proposes. It does not recompute the placement. It does check that every
 // copy is on its member's current disk.
-func (s *State) form(index uint64, now int64, c *kringv1.FormClusterCommand) error {
+func (s *State) formCluster(index uint64, now int64, c *kringv1.FormClusterCommand) error {
 	t := s.Table
 	switch {
 	case t.Settings.ClusterID == "":
@@ -187,13 +187,13 @@ func (s *State) form(index uint64, now int64, c *kringv1.FormClusterCommand) err
 	}
 	next := *t
 	next.Version, next.Partitions, next.Settings.GroupSize = index, partitions, min(c.GetGroupSize(), ring.MaxGroupSize)
-	s.Table, s.private = &next, true
+	s.Table, s.tableUnpublished = &next, true
 	s.PartitionChanged = make([]int64, len(partitions))
 	s.PartitionShort = make([]int64, len(partitions))
 	for i := range partitions {
-		s.noteChange(now, &partitions[i])
+		s.recordPartitionChange(now, &partitions[i])
 	}
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_FORMED, Count: uint32(len(partitions)), Text: fmt.Sprintf(
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_FORMED, Count: uint32(len(partitions)), Text: fmt.Sprintf(
 		"the cluster has formed: %d partitions with %d copies on %s", len(partitions), t.Settings.Replicas, wording.Plural(len(t.Members), "node"))})
 	return nil
 }
@@ -219,8 +219,8 @@ func (s *State) setMemberStates(index uint64, now int64, c *kringv1.SetMemberSta
 			s.setMember(index, now, next)
 		}
 	}
-	s.noteMembers(kringv1.Event_TYPE_NODE_UP, up, "is heard of again", "are heard of again")
-	s.noteMembers(kringv1.Event_TYPE_NODE_DOWN, down, "is down", "are down")
+	s.recordMemberEvents(kringv1.Event_TYPE_NODE_UP, up, "is heard of again", "are heard of again")
+	s.recordMemberEvents(kringv1.Event_TYPE_NODE_DOWN, down, "is down", "are down")
 }
 
 // setMember stores m. If m's state differs from the old one, MemberSince changes too.
@@ -235,25 +235,25 @@ func (s *State) setMember(index uint64, now int64, m ring.Member) {
 func (s *State) setPartitions(index uint64, now int64, changed []ring.Partition) {
 	next := *s.Table
 	next.Version = index
-	if !s.private {
+	if !s.tableUnpublished {
 		next.Partitions = slices.Clone(next.Partitions)
-		s.private = true
+		s.tableUnpublished = true
 	}
 	for _, p := range changed {
 		next.Partitions[p.ID] = p
-		s.noteChange(now, &p)
+		s.recordPartitionChange(now, &p)
 	}
 	s.Table = &next
 }
 
-// noteChange records now as the time of p's new configuration.
-func (s *State) noteChange(now int64, p *ring.Partition) {
+// recordPartitionChange records now as the time of p's new configuration.
+func (s *State) recordPartitionChange(now int64, p *ring.Partition) {
 	s.PartitionChanged[p.ID] = now
-	s.noteShort(now, p)
+	s.updateUnderReplicatedSince(now, p)
 }
 
-// noteShort records since when p has had too few copies in sync.
-func (s *State) noteShort(now int64, p *ring.Partition) {
+// updateUnderReplicatedSince records since when p has had too few copies in sync.
+func (s *State) updateUnderReplicatedSince(now int64, p *ring.Partition) {
 	switch {
 	case len(p.InSync) >= int(s.Table.Settings.Replicas):
 		s.PartitionShort[p.ID] = 0
@@ -264,13 +264,13 @@ func (s *State) noteShort(now int64, p *ring.Partition) {
 
 // Published returns the partition map for publication. From then on, changes copy it.
 func (s *State) Published() *ring.Table {
-	s.private = false
+	s.tableUnpublished = false
 	return s.Table
 }
 
 // Clone returns a copy that shares only data that is never modified. A snapshot writes the copy while Apply continues.
 func (s *State) Clone() *State {
-	s.private = false
+	s.tableUnpublished = false
 	return &State{
 		Table: s.Table, MemberSince: maps.Clone(s.MemberSince), PartitionChanged: slices.Clone(s.PartitionChanged),
 		PartitionShort: slices.Clone(s.PartitionShort), Retired: maps.Clone(s.Retired),

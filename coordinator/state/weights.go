@@ -21,12 +21,12 @@ func (s *State) setWeights(c *kringv1.Weights) error {
 		}
 	}
 	s.Weights = &kringv1.Weights{Load: cmp.Or(c.GetLoad(), s.Weights.GetLoad()), Bytes: cmp.Or(c.GetBytes(), s.Weights.GetBytes())}
-	s.noteSkew(c.GetLoad(), "hot", "requests", "primaries")
-	s.noteSkew(c.GetBytes(), "large", "bytes", "copies")
+	s.recordSkewEvent(c.GetLoad(), "hot", "requests", "primaries")
+	s.recordSkewEvent(c.GetBytes(), "large", "bytes", "copies")
 	return nil
 }
 
-func (s *State) noteSkew(skew *kringv1.Skew, heavy, quantity, follower string) {
+func (s *State) recordSkewEvent(skew *kringv1.Skew, heavy, quantity, follower string) {
 	if skew == nil {
 		return
 	}
@@ -42,7 +42,7 @@ func (s *State) noteSkew(skew *kringv1.Skew, heavy, quantity, follower string) {
 	if len(skew.GetNearNodes()) > 0 {
 		text += "; nodes with more near reads get fewer"
 	}
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Count: uint32(count), Text: text})
+	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Count: uint32(count), Text: text})
 }
 
 // SetWeights returns the command that replaces the parts of the weights that w has.

@@ -83,7 +83,7 @@ func (n *Node) label() string {
 func (n *Node) note(c *Cluster) string {
 	var notes []string
 	if c != nil && c.Balance != nil {
-		notes = c.Balance.heavyOf(n.Node)
+		notes = c.Balance.describeHeavyPartitions(n.Node)
 	}
 	switch {
 	case n.SidelinedCopies() > 0:
@@ -96,8 +96,8 @@ func (n *Node) note(c *Cluster) string {
 	return strings.Join(notes, ", ")
 }
 
-// heavyOf counts the hot and the large partitions of a node.
-func (s *Spread) heavyOf(node string) (notes []string) {
+// describeHeavyPartitions counts the hot and the large partitions of a node.
+func (s *Spread) describeHeavyPartitions(node string) (notes []string) {
 	count := func(kind string, all int, of func(*HeavyPartition) (isKind, isOwn bool)) {
 		listed, own := 0, 0
 		for i := range s.Heavy {

@@ -46,14 +46,14 @@ func (r *NearReads) Reasons() []string {
 	return reasons
 }
 
-// nearReadsStale is the age of a gateway's heartbeat from which its counts are not recent.
-const nearReadsStale = 3 * time.Second
+// nearReadsMaxAge is the age of a gateway's heartbeat from which its counts are not recent.
+const nearReadsMaxAge = 3 * time.Second
 
 // NearReads returns the sums of the gateways of each zone, sorted by zone. It omits gateways that do not respond.
 func (m *Members) NearReads() (zones []NearReads) {
 	for i := range m.Gateways {
 		g := &m.Gateways[i]
-		if g.NearReads == nil || g.HeartbeatMillisAgo > uint64(nearReadsStale.Milliseconds()) {
+		if g.NearReads == nil || g.HeartbeatMillisAgo > uint64(nearReadsMaxAge.Milliseconds()) {
 			continue
 		}
 		at, known := slices.BinarySearchFunc(zones, g.NearReads.Zone, func(r NearReads, zone string) int { return cmp.Compare(r.Zone, zone) })

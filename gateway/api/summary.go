@@ -49,16 +49,16 @@ func (c *Cluster) Summary() string {
 	if c.Coordinators != nil && c.Coordinators.Up < c.Coordinators.Total {
 		parts = append(parts, fmt.Sprintf("%d of %d coordinators down", c.Coordinators.Total-c.Coordinators.Up, c.Coordinators.Total))
 	}
-	parts = append(parts, c.degradedBy()...)
+	parts = append(parts, c.degradationReasons()...)
 	if len(parts) == 0 {
 		return c.Health
 	}
 	return c.Health + ": " + strings.Join(parts, ", ")
 }
 
-// degradedBy returns the first concern that degrades the cluster, and the number of further ones. It omits coordinators
+// degradationReasons returns the first concern that degrades the cluster, and the number of further ones. It omits coordinators
 // that are down, which Summary counts.
-func (c *Cluster) degradedBy() []string {
+func (c *Cluster) degradationReasons() []string {
 	var reasons []string
 	for i := range c.Concerns {
 		if one := &c.Concerns[i]; one.Degrades && one.Kind != "coordinator_down" {

@@ -27,48 +27,48 @@ func TestAblations(t *testing.T) {
 	}
 	add("costBytes", ablation.Set(&costBytes, math.MaxInt), latencyBeside(64, 256<<10))
 	add("minInFlight", ablation.Set(&minInFlight, 1), waitBehindOneLargeRequest)
-	add("maxPerFree", ablation.Set(&maxPerFree, 1<<30), refusalsOfASecondClient)
+	add("maxHeldToFreeRatio", ablation.Set(&maxHeldToFreeRatio, 1<<30), refusalsOfASecondClient)
 	add("minBacklog", ablation.Set(&minBacklog, 1), backlogAfter(20, 200*ms, 0))
 	add("initialLimit", ablation.Set(&initialLimit, minLimit), burstAtADistance)
 	add("minLimit", ablation.Set(&minLimit, 1), latencyDuringALag)
-	add("minTarget", ablation.Set(&minTarget, maxTarget), latencyBeside(1000, 0))
-	add("fastestOf", ablation.Set(&fastestOf, 2), backlogOfStuckKeys)
-	add("minRound", ablation.Set(&minRound, 0), backlogAfter(1000, 50*ms, 0))
-	add("quietRound", ablation.Set(&quietRound, never), backlogAfter(1000, 200*ms, 2*time.Second))
+	add("minTargetLatency", ablation.Set(&minTargetLatency, maxTargetLatency), latencyBeside(1000, 0))
+	add("baseQuantileDivisor", ablation.Set(&baseQuantileDivisor, 2), backlogOfStuckKeys)
+	add("minRoundDuration", ablation.Set(&minRoundDuration, 0), backlogAfter(1000, 50*ms, 0))
+	add("measurementTTL", ablation.Set(&measurementTTL, never), backlogAfter(1000, 200*ms, 2*time.Second))
 	add("minStep", ablation.Set(&minStep, 1), latencyOfASlowCluster(85*ms))
 	add("maxStep", ablation.Set(&maxStep, 1000), latencyWhenACacheEnds)
 	add("slowMargin", ablation.Set(&slowMargin, 1), latencyOfASlowCluster(200*ms))
-	add("stuckAfter", ablation.Set(&stuckAfter, 1000), latencyBesideStuckKeys)
+	add("stuckLatencyFactor", ablation.Set(&stuckLatencyFactor, 1000), latencyBesideStuckKeys)
 	add("minLag", ablation.Set(&minLag, 0), burstAfterALag(5*ms, 0))
-	add("lagLasts", ablation.Set(&lagLasts, never), burstAfterALag(time.Second, 500*ms))
-	add("lagCut", ablation.Set(&lagCut, 1), latencyBesideALag)
-	add("tickEvery", ablation.Set(&tickEvery, time.Second), timeoutsInAFlood)
+	add("lagDuration", ablation.Set(&lagDuration, never), burstAfterALag(time.Second, 500*ms))
+	add("lagLimitDivisor", ablation.Set(&lagLimitDivisor, 1), latencyBesideALag)
+	add("tickInterval", ablation.Set(&tickInterval, time.Second), timeoutsInAFlood)
 	add("shortWait", ablation.Set(&shortWait, 0), refusalsAfterCallersLeave(20, 60*ms, 0))
-	add("answerTime", ablation.Set(&answerTime, never), failuresOfABurst(200, 1800, 10*time.Second))
-	add("answerShare", ablation.Set(&answerShare, 1), failuresOfABurst(1000, 250, 400*ms))
+	add("maxServiceReserve", ablation.Set(&maxServiceReserve, never), failuresOfABurst(200, 1800, 10*time.Second))
+	add("serviceReserveDivisor", ablation.Set(&serviceReserveDivisor, 1), failuresOfABurst(1000, 250, 400*ms))
 	add("minTimeouts", ablation.Set(&minTimeouts, 1), refusalsAfterCallersLeave(1, 200*ms, 0))
 	add("queuedShare", ablation.Set(&queuedShare, 0), floodsOfStuckKeys)
-	add("hastyRatio", ablation.Set(&hastyRatio, 1000), refusalsAfterCallersLeave(20, 200*ms, time.Second))
-	add("scouts", ablation.Set(&scouts, 0), timeoutsInAFlood)
-	add("scoutsStay", ablation.Set(&scoutsStay, never), slowestOfALoop(7*time.Second))
-	add("growthLasts", ablation.Set(&growthLasts, math.MaxInt), slowestOfALoop(0))
+	add("shortTimeoutRatio", ablation.Set(&shortTimeoutRatio, 1000), refusalsAfterCallersLeave(20, 200*ms, time.Second))
+	add("probeWaiters", ablation.Set(&probeWaiters, 0), timeoutsInAFlood)
+	add("maxProbeWait", ablation.Set(&maxProbeWait, never), slowestOfALoop(7*time.Second))
+	add("growthTicks", ablation.Set(&growthTicks, math.MaxInt), slowestOfALoop(0))
 	add("delayShare", ablation.Set(&delayShare, 1), latencyInAFlood(500, time.Second))
 	add("maxFloodDelay", ablation.Set(&maxFloodDelay, never), latencyInAFlood(100, time.Hour))
 	add("delayDecay", ablation.Set(&delayDecay, 1), standLostToStragglers)
 	add("rateTicks", ablation.Set(&rateTicks, 1), lateRefusals(200*ms))
 	add("queueMargin", ablation.Set(&queueMargin, 1), lateRefusals(0))
-	add("floodLasts", ablation.Set(&floodLasts, 0), timeoutsInWaves)
-	add("pauseShare", ablation.Set(&pauseShare, 0), refusalsOfEagerCallers)
-	add("maxPause", ablation.Set(&maxPause, never), pauseOfPatientCallers)
+	add("floodDuration", ablation.Set(&floodDuration, 0), timeoutsInWaves)
+	add("refusalDelayShare", ablation.Set(&refusalDelayShare, 0), refusalsOfEagerCallers)
+	add("maxRefusalDelay", ablation.Set(&maxRefusalDelay, never), pauseOfLongTimeoutCallers)
 	ablation.Run(t, "factors.go", cases)
 }
 
 // burst sends so many requests at once.
-func (c *cluster) burst(caller Caller, n int, patience time.Duration) *tally {
+func (c *cluster) burst(caller Caller, n int, callerTimeout time.Duration) *tally {
 	var all sync.WaitGroup
 	t := &tally{}
 	for range n {
-		all.Go(func() { c.request(caller, patience, t) })
+		all.Go(func() { c.request(caller, callerTimeout, t) })
 	}
 	all.Wait()
 	return t
@@ -93,8 +93,8 @@ func (c *cluster) modestLatency() float64 {
 }
 
 func (c *cluster) lag(waited time.Duration) {
-	c.gate.NoteLag(waited)
-	c.gate.NoteLag(waited)
+	c.gate.ObserveLag(waited)
+	c.gate.ObserveLag(waited)
 }
 
 func (c *cluster) lagFor(length time.Duration) {
@@ -118,7 +118,7 @@ func latencyBeside(callers, size int) func(*testing.T) float64 {
 func waitBehindOneLargeRequest(t *testing.T) float64 {
 	g, began := NewGate(), time.Now()
 	for _, cost := range []int{maxLimit, 1} {
-		_, err := g.Enter(t.Context(), Request{Cost: cost})
+		_, err := g.Acquire(t.Context(), Request{Cost: cost})
 		require.NoError(t, err)
 	}
 	return time.Since(began).Seconds()
@@ -144,7 +144,7 @@ func backlogAfter(ahead int64, length, pause time.Duration) func(*testing.T) flo
 		for now := ms; now < length; now += ms {
 			b.Observe(now, time.Second, ahead)
 		}
-		return b.Wait(length+pause, ahead).Seconds()
+		return b.EstimateWait(length+pause, ahead).Seconds()
 	}
 }
 
@@ -153,7 +153,7 @@ func backlogOfStuckKeys(*testing.T) float64 {
 	for i := range 200 {
 		b.Observe(time.Duration(i)*ms, 10*ms+time.Duration(min(i%3, 1))*time.Second, 1000)
 	}
-	return b.Wait(200*ms, 1000).Seconds()
+	return b.EstimateWait(200*ms, 1000).Seconds()
 }
 
 func burstAtADistance(t *testing.T) float64 { return burstAfterALag(0, 0)(t) }
@@ -228,12 +228,12 @@ func timeoutsInWaves(*testing.T) (unknown float64) {
 }
 
 // refusalsAfterCallersLeave has a burst, and a few callers with a short timeout that arrive later.
-func refusalsAfterCallersLeave(hasty int, patience, later time.Duration) func(*testing.T) float64 {
+func refusalsAfterCallersLeave(hasty int, callerTimeout, later time.Duration) func(*testing.T) float64 {
 	return func(*testing.T) float64 {
 		c := newCluster(1000)
 		return during(func() {
 			<-time.After(later + ms)
-			c.burst(Caller{}, hasty, patience)
+			c.burst(Caller{}, hasty, callerTimeout)
 		}, func() float64 { return float64(c.burst(Caller{}, 2000, time.Minute).refused) })
 	}
 }
@@ -255,13 +255,13 @@ func floodsOfStuckKeys(t *testing.T) float64 {
 		tickets := make([]Ticket, 8)
 		for i := range tickets {
 			var err error
-			tickets[i], err = c.gate.Enter(ctx, Request{Cost: 1})
+			tickets[i], err = c.gate.Acquire(ctx, Request{Cost: 1})
 			require.NoError(t, err)
 		}
 		<-time.After(time.Second)
 		cancel()
 		for i := range tickets {
-			tickets[i].Leave()
+			tickets[i].Release()
 		}
 		return c.maxQueueDelay().Seconds()
 	})
@@ -283,9 +283,9 @@ func slowestOfALoop(ramp time.Duration) func(*testing.T) float64 {
 	}
 }
 
-func latencyInAFlood(capacity int, patience time.Duration) func(*testing.T) float64 {
+func latencyInAFlood(capacity int, callerTimeout time.Duration) func(*testing.T) float64 {
 	return func(*testing.T) float64 {
-		got := newCluster(capacity).open(Caller{}, 2*capacity, 3*time.Second+3*min(patience, maxWait), patience).latencies
+		got := newCluster(capacity).open(Caller{}, 2*capacity, 3*time.Second+3*min(callerTimeout, maxWait), callerTimeout).latencies
 		return got[len(got)-1].Seconds()
 	}
 }
@@ -321,7 +321,7 @@ func refusalsOfEagerCallers(*testing.T) float64 {
 	for range 400 {
 		all.Go(func() {
 			for time.Now().Before(end) {
-				pause, refused := c.gate.Refuses(Caller{}, false)
+				pause, refused := c.gate.ShouldRefuse(Caller{}, false)
 				if !refused {
 					c.request(Caller{}, time.Second, &tally{})
 				}
@@ -333,11 +333,11 @@ func refusalsOfEagerCallers(*testing.T) float64 {
 	return float64(c.gate.Stats().Refused)
 }
 
-func pauseOfPatientCallers(t *testing.T) float64 {
+func pauseOfLongTimeoutCallers(t *testing.T) float64 {
 	c := newCluster(100)
 	return during(func() { c.open(Caller{}, 300, 10*time.Second, 5*time.Second) }, func() float64 {
 		<-time.After(9 * time.Second)
-		pause, refused := c.gate.Refuses(Caller{}, true)
+		pause, refused := c.gate.ShouldRefuse(Caller{}, true)
 		require.True(t, refused)
 		return pause.Seconds()
 	})

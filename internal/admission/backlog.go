@@ -9,12 +9,12 @@ import (
 // Backlog estimates how long a new request would take, for a server whose requests wait inside it. Times are readings of
 // any one monotonic clock. The zero Backlog is ready, and safe for concurrent use.
 type Backlog struct {
-	perRequest atomic.Int64 // the time that each request in progress adds
-	until      atomic.Int64 // when perRequest is outdated
+	delayPerRequest atomic.Int64 // the time that each request in progress adds
+	expiresAt       atomic.Int64 // when delayPerRequest is outdated
 
-	mu      sync.Mutex
-	began   time.Duration
-	samples []time.Duration // of perRequest
+	mu         sync.Mutex
+	roundStart time.Duration
+	samples    []time.Duration // of delayPerRequest
 }
 
 // Observe notes an answered request. ahead is how many others were in progress when it arrived.
@@ -24,21 +24,21 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.samples) == 0 || now-b.began > quietRound {
-		b.began, b.samples = now, nil
+	if len(b.samples) == 0 || now-b.roundStart > measurementTTL {
+		b.roundStart, b.samples = now, nil
 	}
 	b.samples = append(b.samples, took/time.Duration(ahead))
-	if now-b.began >= minRound {
-		b.perRequest.Store(int64(baseLatency(b.samples)))
-		b.until.Store(int64(now + quietRound))
+	if now-b.roundStart >= minRoundDuration {
+		b.delayPerRequest.Store(int64(baseLatency(b.samples)))
+		b.expiresAt.Store(int64(now + measurementTTL))
 		b.samples = nil
 	}
 }
 
-// Wait returns how long a request behind so many others would take; 0: no queue stands.
-func (b *Backlog) Wait(now time.Duration, ahead int64) time.Duration {
-	if ahead < minBacklog || int64(now) > b.until.Load() {
+// EstimateWait returns how long a request behind so many others would take; 0: no queue stands.
+func (b *Backlog) EstimateWait(now time.Duration, ahead int64) time.Duration {
+	if ahead < minBacklog || int64(now) > b.expiresAt.Load() {
 		return 0
 	}
-	return time.Duration(b.perRequest.Load() * ahead)
+	return time.Duration(b.delayPerRequest.Load() * ahead)
 }

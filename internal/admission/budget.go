@@ -9,28 +9,30 @@ import (
 // concurrent use.
 type Budget struct {
 	queues
-	limit int64
-	used  atomic.Int64
-	most  func(free int64) int64 // that one client may hold
+	limit        int64
+	used         atomic.Int64
+	maxPerClient func(free int64) int64 // that one client may hold
 }
 
 // NewBudget returns a budget of which one client gets seven eighths.
 func NewBudget(limit int64) *Budget {
-	return newBudget(limit, func(free int64) int64 { return maxPerFree * free })
+	return newBudget(limit, func(free int64) int64 { return maxHeldToFreeRatio * free })
 }
 
-// NewSlots returns a budget for many things of one size, such as watches. The next client needs only a few, so one
+// NewSlotBudget returns a budget for many things of one size, such as watches. The next client needs only a few, so one
 // client gets 31 of 32.
-func NewSlots(limit int64) *Budget {
+func NewSlotBudget(limit int64) *Budget {
 	return newBudget(limit, func(free int64) int64 { return 31 * (free + 1) })
 }
 
-// NewTurns returns a budget for what every holder returns soon, such as a processor. One client may use all of it.
-func NewTurns(limit int64) *Budget { return newBudget(limit, func(int64) int64 { return limit }) }
+// NewUncappedBudget returns a budget for what every holder returns soon, such as a processor. One client may use all of it.
+func NewUncappedBudget(limit int64) *Budget {
+	return newBudget(limit, func(int64) int64 { return limit })
+}
 
-func newBudget(limit int64, most func(free int64) int64) *Budget {
-	b := &Budget{limit: limit, most: most}
-	b.modest = int(limit / modestPart)
+func newBudget(limit int64, maxPerClient func(free int64) int64) *Budget {
+	b := &Budget{limit: limit, maxPerClient: maxPerClient}
+	b.smallHolderLimit = int(limit / smallHolderDivisor)
 	b.init(b)
 	return b
 }
@@ -47,7 +49,7 @@ func (b *Budget) Add(n int64) int64 {
 	if n < 0 && b.waiting.Load() > 0 {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.fill(b.now())
+		b.admitWaiters(b.now())
 	}
 	return sum
 }
@@ -60,12 +62,12 @@ func (b *Budget) Charge(caller Caller, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := b.clientOf(caller)
-	c.held += n
+	c.heldCost += n
 	b.used.Add(int64(n))
 	if n < 0 {
-		b.served++
-		b.forget(c)
-		b.fill(b.now())
+		b.servedCount++
+		b.dropIfIdle(c)
+		b.admitWaiters(b.now())
 	}
 }
 
@@ -74,42 +76,44 @@ func (b *Budget) TryCharge(caller Caller, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := b.clientOf(caller)
-	defer b.forget(c)
-	if !b.fits(c.held, n) {
+	defer b.dropIfIdle(c)
+	if !b.fits(c.heldCost, n) {
 		return false
 	}
-	c.held += n
+	c.heldCost += n
 	b.used.Add(int64(n))
 	return true
 }
 
-// Room returns about how much more the caller may take of a budget from NewBudget.
-func (b *Budget) Room(caller Caller) int {
+// Available returns about how much more the caller may take of a budget from NewBudget.
+func (b *Budget) Available(caller Caller) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	room := b.most(b.limit - b.used.Load())
+	room := b.maxPerClient(b.limit - b.used.Load())
 	if c := b.clients[caller]; c != nil {
-		room -= int64(c.held)
+		room -= int64(c.heldCost)
 	}
-	return int(max(room, 0) / (maxPerFree + 1))
+	return int(max(room, 0) / (maxHeldToFreeRatio + 1))
 }
 
-// Yields reports whether the caller holds so much that it must let a waiting client go first.
-func (b *Budget) Yields(caller Caller) bool { return b.wanted(caller, b.modest) }
+// ShouldYield reports whether the caller holds so much that it must let a waiting client go first.
+func (b *Budget) ShouldYield(caller Caller) bool {
+	return b.hasSmallerWaiterAbove(caller, b.smallHolderLimit)
+}
 
 // fits is the dynamic threshold of Choudhury and Hahne (1998).
 func (b *Budget) fits(held, cost int) bool {
 	used := b.used.Load()
 	free := b.limit - used - int64(cost)
-	return used == 0 || free >= 0 && (held == 0 || int64(held+cost) <= b.most(free))
+	return used == 0 || free >= 0 && (held == 0 || int64(held+cost) <= b.maxPerClient(free))
 }
 
-func (b *Budget) take(t Ticket) Ticket {
+func (b *Budget) allocate(t Ticket) Ticket {
 	b.used.Add(int64(t.cost))
 	return t
 }
 
-func (b *Budget) give(_ time.Duration, t Ticket, _ bool) { b.used.Add(-int64(t.cost)) }
+func (b *Budget) deallocate(_ time.Duration, t Ticket, _ bool) { b.used.Add(-int64(t.cost)) }
 
 func (*Budget) advance(time.Duration, bool) {}
 
@@ -124,7 +128,7 @@ func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
 		return true
 	}
 	if cost == 0 {
-		t.Leave()
+		t.Release()
 		return true
 	}
 	b.mu.Lock()
@@ -132,8 +136,8 @@ func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
 	more := cost - t.cost
 	if t.cost == 0 {
 		c := b.clientOf(caller)
-		if !force && !b.passes(c, cost) {
-			b.forget(c)
+		if !force && !b.canSkipQueue(c, cost) {
+			b.dropIfIdle(c)
 			return false
 		}
 		*t = Ticket{queues: &b.queues, client: c}
@@ -141,8 +145,8 @@ func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
 		return false
 	}
 	b.used.Add(int64(more))
-	t.cost, t.client.held = cost, t.client.held+more
-	b.fill(b.now())
+	t.cost, t.client.heldCost = cost, t.client.heldCost+more
+	b.admitWaiters(b.now())
 	return true
 }
 
@@ -157,18 +161,18 @@ func (b *Budget) Share(caller Caller) (share float64, queued int) {
 	if newest := c.waiters.Back(); newest != nil {
 		queued = newest.Value.(*waiter).Cost
 	}
-	return float64(c.held*len(b.clients)) / float64(b.limit), queued
+	return float64(c.heldCost*len(b.clients)) / float64(b.limit), queued
 }
 
-// Wanted reports whether a client waits that holds less than the caller.
-func (b *Budget) Wanted(caller Caller) bool { return b.wanted(caller, 0) }
+// HasSmallerWaiter reports whether a client waits that holds less than the caller.
+func (b *Budget) HasSmallerWaiter(caller Caller) bool { return b.hasSmallerWaiterAbove(caller, 0) }
 
-func (b *Budget) wanted(caller Caller, above int) bool {
+func (b *Budget) hasSmallerWaiterAbove(caller Caller, above int) bool {
 	if b.waiting.Load() == 0 {
 		return false
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := b.clients[caller]
-	return c != nil && c.held > above && b.poorerWaits(c)
+	return c != nil && c.heldCost > above && b.smallerHolderWaits(c)
 }

@@ -3,11 +3,11 @@ package admission
 import "context"
 
 type (
-	admittedKey struct{}
-	callerKey   struct{}
-	meterKey    struct{}
-	aheadKey    struct{}
-	costlyKey   struct{}
+	admittedKey  struct{}
+	callerKey    struct{}
+	meterKey     struct{}
+	readAheadKey struct{}
+	costlyKey    struct{}
 )
 
 // WithAdmitted returns a context for the calls of a server that has gates of its own. Later gates let those calls pass:
@@ -54,36 +54,38 @@ func WithMeter(ctx context.Context, fits func(bytes int) bool) context.Context {
 	return context.WithValue(ctx, meterKey{}, fits)
 }
 
-// Meter counts bytes with the meter of ctx, if it has one. It reports whether the read may continue.
-func Meter(ctx context.Context, bytes int) bool {
+// ChargeBytes counts bytes with the meter of ctx, if it has one. It reports whether the read may continue.
+func ChargeBytes(ctx context.Context, bytes int) bool {
 	fits, ok := ctx.Value(meterKey{}).(func(int) bool)
 	return !ok || fits(bytes)
 }
 
-// Expect reports whether a value of this size may be requested. A meter keeps the memory for it.
-func Expect(ctx context.Context, bytes int) bool { return Meter(ctx, bytes) && Meter(ctx, -bytes) }
+// CanFitBytes reports whether a value of this size may be requested. A meter keeps the memory for it.
+func CanFitBytes(ctx context.Context, bytes int) bool {
+	return ChargeBytes(ctx, bytes) && ChargeBytes(ctx, -bytes)
+}
 
 // WithReadAhead returns a context whose listings charge the answers of nodes to b. They never wait for it.
 func WithReadAhead(ctx context.Context, b *Budget) context.Context {
-	return context.WithValue(ctx, aheadKey{}, b)
+	return context.WithValue(ctx, readAheadKey{}, b)
 }
 
 // ReadAheadOf returns the budget of WithReadAhead, or nil.
 func ReadAheadOf(ctx context.Context) *Budget {
-	b, _ := ctx.Value(aheadKey{}).(*Budget)
+	b, _ := ctx.Value(readAheadKey{}).(*Budget)
 	return b
 }
 
-// WithCostly returns a context whose listings call wait once a node has found them costly, before it reads their keys.
-func WithCostly(ctx context.Context, wait func() bool) context.Context {
+// WithCostlyScanWait returns a context whose listings call wait once a node has found them costly, before it reads their keys.
+func WithCostlyScanWait(ctx context.Context, wait func() bool) context.Context {
 	return context.WithValue(ctx, costlyKey{}, wait)
 }
 
-// QueuesCostly reports whether ctx comes from WithCostly.
+// QueuesCostly reports whether ctx comes from WithCostlyScanWait.
 func QueuesCostly(ctx context.Context) bool { return ctx.Value(costlyKey{}) != nil }
 
-// AwaitCostly reports whether a costly listing may continue.
-func AwaitCostly(ctx context.Context) bool {
+// AwaitCostlyScan reports whether a costly listing may continue.
+func AwaitCostlyScan(ctx context.Context) bool {
 	wait, ok := ctx.Value(costlyKey{}).(func() bool)
 	return !ok || wait()
 }

@@ -16,7 +16,7 @@ func Cost(operations, bytes int) int { return max(operations, 1) + bytes/costByt
 type Caller struct {
 	// Client names a queue. Clients get equal shares of the capacity.
 	Client string
-	// Patient marks a part of a stream, such as an import. Its sender slows down when it waits, so it is not refused for
+	// Backpressured marks a part of a stream, such as an import. Its sender slows down when it waits, so it is not refused for
 	// overload.
-	Patient bool
+	Backpressured bool
 }

@@ -8,12 +8,12 @@ import "time"
 // something of its own, such as a failover or a lock, and must not keep other requests out.
 type Gate struct {
 	queues
-	limit       limit
-	window      int64         // its number
-	windowStart time.Duration // when it began
-	inFlight    int           // the cost in progress, of this window and the one before
-	recent      int           // the part of this window
-	sample      time.Duration // the last one of NoteLag
+	limit          adaptiveLimit
+	window         int64         // its number
+	windowStart    time.Duration // when it began
+	inFlight       int           // the cost in progress, of this window and the one before
+	windowInFlight int           // the part of this window
+	lastLagSample  time.Duration // the last one of ObserveLag
 }
 
 // NewGate returns an open gate.
@@ -24,7 +24,7 @@ func NewGate() *Gate { return newGate(minLimit) }
 func NewNodeGate() *Gate { return newGate(int(minBacklog / 2)) }
 
 func newGate(floor int) *Gate {
-	g := &Gate{limit: limit{value: max(initialLimit, floor), floor: floor, target: minTarget, round: 1}}
+	g := &Gate{limit: adaptiveLimit{value: max(initialLimit, floor), floor: floor, targetLatency: minTargetLatency, round: 1}}
 	g.init(g)
 	return g
 }
@@ -36,14 +36,14 @@ func (g *Gate) Limit() int {
 	return g.limit.value
 }
 
-// NoteLag takes a sample of how long a request has waited before the server read it. A server without enough CPU time has
+// ObserveLag takes a sample of how long a request has waited before the server read it. A server without enough CPU time has
 // its queue there, where no client gets its share. So the gate then admits less, until the requests wait at the gate.
-func (g *Gate) NoteLag(waited time.Duration) {
+func (g *Gate) ObserveLag(waited time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.lag, g.lagUntil, g.sample = min(g.sample, waited), 0, waited // a single request may have waited behind another one of its connection
+	g.lag, g.lagUntil, g.lastLagSample = min(g.lastLagSample, waited), 0, waited // a single request may have waited behind another one of its connection
 	if g.lag >= minLag {
-		g.lagUntil = g.now() + lagLasts
+		g.lagUntil = g.now() + lagDuration
 	}
 }
 
@@ -53,34 +53,34 @@ func (g *Gate) fits(held, _ int) bool {
 		return true
 	}
 	if g.lagUntil != 0 && g.now() < g.lagUntil {
-		return g.inFlight < max(g.limit.value/lagCut, minLimit)
+		return g.inFlight < max(g.limit.value/lagLimitDivisor, minLimit)
 	}
 	return g.inFlight < g.limit.value
 }
 
-func (g *Gate) take(t Ticket) Ticket {
+func (g *Gate) allocate(t Ticket) Ticket {
 	t.cost, t.window = min(t.cost, g.limit.value/minInFlight), g.window
-	g.inFlight, g.recent = g.inFlight+t.cost, g.recent+t.cost
-	g.limit.peak = max(g.limit.peak, g.inFlight)
+	g.inFlight, g.windowInFlight = g.inFlight+t.cost, g.windowInFlight+t.cost
+	g.limit.peakInFlight = max(g.limit.peakInFlight, g.inFlight)
 	if t.waiter != nil && g.inFlight >= g.limit.value { // others do not show what the limit does
 		t.waiter.round = g.limit.round
 	}
 	return t
 }
 
-func (g *Gate) give(now time.Duration, t Ticket, served bool) {
+func (g *Gate) deallocate(now time.Duration, t Ticket, served bool) {
 	if t.window >= g.window-1 {
 		g.inFlight -= t.cost
 	}
 	if t.window == g.window {
-		g.recent -= t.cost
+		g.windowInFlight -= t.cost
 	}
 	if !served {
 		return
 	}
-	g.limit.served += t.cost
+	g.limit.servedCost += t.cost
 	if w := t.waiter; w != nil && w.round == g.limit.round {
-		g.limit.samples = append(g.limit.samples, now-w.admitted)
+		g.limit.samples = append(g.limit.samples, now-w.admittedAt)
 	}
 }
 
@@ -88,6 +88,6 @@ func (g *Gate) advance(now time.Duration, queued bool) {
 	g.limit.advance(now, queued)
 	if now-g.windowStart >= g.limit.stuckLatency() {
 		g.window, g.windowStart = g.window+1, now
-		g.inFlight, g.recent = g.recent, 0
+		g.inFlight, g.windowInFlight = g.windowInFlight, 0
 	}
 }

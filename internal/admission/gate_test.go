@@ -47,27 +47,27 @@ func (t *tally) p99() time.Duration {
 }
 
 // request counts a timeout as an unknown outcome wherever it happens, as a client of HTTP must. The gate learns of it later.
-func (c *cluster) request(caller Caller, patience time.Duration, to *tally) {
+func (c *cluster) request(caller Caller, callerTimeout time.Duration, to *tally) {
 	began, size := time.Now(), c.sizes[caller.Client]
 	r := Request{Caller: caller, Cost: Cost(1, size)}
 	if c.declared {
-		r.Deadline = began.Add(patience)
+		r.Deadline = began.Add(callerTimeout)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	defer time.AfterFunc(patience+c.unnoticed, cancel).Stop()
+	defer time.AfterFunc(callerTimeout+c.unnoticed, cancel).Stop()
 	defer cancel()
-	ticket, err := c.gate.Enter(ctx, r)
+	ticket, err := c.gate.Acquire(ctx, r)
 	if err == nil {
 		select {
 		case <-time.After(c.take(1 + size>>14)):
 		case <-ctx.Done():
 		}
-		ticket.Leave()
+		ticket.Release()
 	}
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	switch {
-	case time.Since(began) >= patience:
+	case time.Since(began) >= callerTimeout:
 		to.unknown++
 	case err != nil:
 		to.refused++
@@ -88,13 +88,13 @@ func (c *cluster) take(work int) time.Duration {
 	return time.Until(c.free) + c.delay(c.n)
 }
 
-func (c *cluster) open(caller Caller, rate int, length, patience time.Duration) *tally {
+func (c *cluster) open(caller Caller, rate int, length, callerTimeout time.Duration) *tally {
 	var all sync.WaitGroup
 	t, ticker := &tally{}, time.NewTicker(time.Second/time.Duration(rate))
 	defer ticker.Stop()
 	for range rate * int(length/time.Second) {
 		<-ticker.C
-		all.Go(func() { c.request(caller, patience, t) })
+		all.Go(func() { c.request(caller, callerTimeout, t) })
 	}
 	all.Wait()
 	return t
@@ -154,7 +154,7 @@ func TestFloodSparesOtherClients(t *testing.T) {
 		var others sync.WaitGroup
 		others.Go(func() { modest = c.open(Caller{Client: "modest"}, 100, 5*time.Second, time.Second) })
 		others.Go(func() { loop = c.closed(Caller{Client: "loop"}, 512, 0, 5*time.Second) })
-		others.Go(func() { stream = c.closed(Caller{Client: "flood", Patient: true}, 256, 0, 5*time.Second) })
+		others.Go(func() { stream = c.closed(Caller{Client: "flood", Backpressured: true}, 256, 0, 5*time.Second) })
 		flood := c.open(Caller{Client: "flood"}, 4000, 5*time.Second, time.Second)
 		others.Wait()
 		assert.Greater(t, flood.refused, 10000)
@@ -180,17 +180,17 @@ func TestClosedLoopIsOnlySlowed(t *testing.T) {
 // TestBurstIsServed has a few callers with a short timeout in the middle of a burst.
 func TestBurstIsServed(t *testing.T) {
 	virtual(t, "5 s of work", func(t *testing.T) {
-		c, patient, hasty := newCluster(1000), &tally{}, &tally{}
+		c, longTimeout, hasty := newCluster(1000), &tally{}, &tally{}
 		var all sync.WaitGroup
 		for range 5000 {
-			all.Go(func() { c.request(Caller{}, 10*time.Second, patient) })
+			all.Go(func() { c.request(Caller{}, 10*time.Second, longTimeout) })
 		}
 		<-time.After(time.Second)
 		for range 4 * minTimeouts {
 			all.Go(func() { c.request(Caller{}, 200*time.Millisecond, hasty) })
 		}
 		all.Wait()
-		assert.Len(t, patient.latencies, 5000)
+		assert.Len(t, longTimeout.latencies, 5000)
 	})
 }
 
@@ -209,7 +209,7 @@ func TestStragglersDoNotShortenAFloodsQueue(t *testing.T) {
 	virtual(t, "1 s, then 150 ms", func(t *testing.T) {
 		c, all := newCluster(1000), sync.WaitGroup{}
 		pause := func() time.Duration {
-			pause, refused := c.gate.Refuses(Caller{}, true)
+			pause, refused := c.gate.ShouldRefuse(Caller{}, true)
 			assert.True(t, refused)
 			return pause
 		}
@@ -242,7 +242,7 @@ func TestBudgetIsShared(t *testing.T) {
 		b, tickets := NewBudget(80), make(chan Ticket, 100)
 		take := func(client string, cost int) {
 			go func() {
-				ticket, err := b.Enter(t.Context(), Request{Caller: Caller{Client: client}, Cost: cost})
+				ticket, err := b.Acquire(t.Context(), Request{Caller: Caller{Client: client}, Cost: cost})
 				assert.NoError(t, err)
 				tickets <- ticket
 			}()
@@ -261,12 +261,12 @@ func TestBudgetIsShared(t *testing.T) {
 		for range 22 {
 			ticket := <-tickets
 			order = append(order, ticket.Cost())
-			ticket.Leave()
+			ticket.Release()
 			synctest.Wait()
 		}
 		assert.Equal(t, 8, slices.Index(order, 60), "small requests do not starve a large one")
 		assert.Zero(t, b.Used())
-		<-time.After(2 * tickEvery)
+		<-time.After(2 * tickInterval)
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		assert.Empty(t, b.clients)
@@ -304,20 +304,20 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 		var err error
 		start := time.Now()
 		for range minInFlight {
-			first, err = g.Enter(t.Context(), Request{Cost: maxLimit})
+			first, err = g.Acquire(t.Context(), Request{Cost: maxLimit})
 			require.NoError(t, err)
 		}
 		require.Zero(t, time.Since(start), "large requests keep no others out")
-		_, err = g.Enter(t.Context(), Request{Cost: 1, Gone: func() bool { return true }})
-		require.ErrorIs(t, err, ErrGone)
-		_, err = g.Enter(t.Context(), Request{Cost: 1, Deadline: time.Now().Add(tickEvery)})
+		_, err = g.Acquire(t.Context(), Request{Cost: 1, CallerGone: func() bool { return true }})
+		require.ErrorIs(t, err, ErrCallerGone)
+		_, err = g.Acquire(t.Context(), Request{Cost: 1, Deadline: time.Now().Add(tickInterval)})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.Zero(t, g.Stats().Refused, "a stuck cluster is not overloaded")
 
-		first.Skip()
-		first.Leave()
+		first.ReleaseUnmeasured()
+		first.Release()
 		began := time.Now()
-		_, err = g.Enter(t.Context(), Request{Cost: 1})
+		_, err = g.Acquire(t.Context(), Request{Cost: 1})
 		require.NoError(t, err)
 		assert.Zero(t, time.Since(began), "a request that blocks has given up its place")
 	})
@@ -327,11 +327,11 @@ func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 	virtual(t, "half full", func(t *testing.T) {
 		g := NewGate()
 		g.inFlight = initialLimit / 2
-		g.NoteLag(time.Second)
+		g.ObserveLag(time.Second)
 		assert.True(t, g.fits(0, 1), "a single sample")
-		g.NoteLag(time.Second)
+		g.ObserveLag(time.Second)
 		assert.False(t, g.fits(0, 1))
-		g.NoteLag(0)
+		g.ObserveLag(0)
 		assert.True(t, g.fits(0, 1))
 	})
 }
@@ -340,26 +340,26 @@ func TestTheWaitInASocketCounts(t *testing.T) {
 	virtual(t, "callers leave as they reach the gate", func(t *testing.T) {
 		g := NewGate()
 		g.inFlight = initialLimit
-		g.NoteLag(time.Second)
-		g.NoteLag(time.Second)
+		g.ObserveLag(time.Second)
+		g.ObserveLag(time.Second)
 		left, cancel := context.WithCancel(t.Context())
 		cancel()
 		for range minTimeouts {
-			assert.False(t, g.Floods())
-			_, err := g.Enter(left, Request{Cost: 1})
+			assert.False(t, g.AnyFlooding())
+			_, err := g.Acquire(left, Request{Cost: 1})
 			require.ErrorIs(t, err, context.Canceled)
 		}
-		for range 2 * floodLasts / shortWait {
-			g.NoteLag(time.Second)
+		for range 2 * floodDuration / shortWait {
+			g.ObserveLag(time.Second)
 			<-time.After(shortWait)
 		}
-		assert.True(t, g.Floods(), "the gate is empty, but the flood's queue stands in its sockets")
-		g.NoteLag(time.Second)
-		pause, refused := g.Refuses(Caller{}, true)
+		assert.True(t, g.AnyFlooding(), "the gate is empty, but the flood's queue stands in its sockets")
+		g.ObserveLag(time.Second)
+		pause, refused := g.ShouldRefuse(Caller{}, true)
 		assert.True(t, refused)
 		assert.Negative(t, pause, "the request has had its pause in its socket")
-		<-time.After(2 * floodLasts)
-		assert.False(t, g.Floods())
+		<-time.After(2 * floodDuration)
+		assert.False(t, g.AnyFlooding())
 	})
 }
 
@@ -371,30 +371,30 @@ func TestBacklog(t *testing.T) {
 		}
 	}
 	observe(0, 20*time.Millisecond)
-	assert.Equal(t, 100*time.Millisecond, b.Wait(100*time.Millisecond, 5000), "many requests that are answered quickly")
+	assert.Equal(t, 100*time.Millisecond, b.EstimateWait(100*time.Millisecond, 5000), "many requests that are answered quickly")
 	observe(time.Second, 400*time.Millisecond)
-	assert.Equal(t, 800*time.Millisecond, b.Wait(1100*time.Millisecond, 2000))
-	assert.Zero(t, b.Wait(1100*time.Millisecond, 400), "few requests: the disk may be slow")
-	assert.Zero(t, b.Wait(3*time.Second, 2000), "no answers: the node is stuck")
+	assert.Equal(t, 800*time.Millisecond, b.EstimateWait(1100*time.Millisecond, 2000))
+	assert.Zero(t, b.EstimateWait(1100*time.Millisecond, 400), "few requests: the disk may be slow")
+	assert.Zero(t, b.EstimateWait(3*time.Second, 2000), "no answers: the node is stuck")
 }
 
 func TestReportOutlastsAShortOverload(t *testing.T) {
-	var r Report
+	var r OverloadReport
 	now := time.Now()
 	assert.Zero(t, r.Read(now, 0))
 	assert.InDelta(t, 250, r.Read(now.Add(2*time.Second), 500), 0.1)
-	assert.InDelta(t, 250, r.Read(now.Add(reportFor), 500), 0.1)
-	assert.Zero(t, r.Read(now.Add(2*reportFor), 500))
+	assert.InDelta(t, 250, r.Read(now.Add(reportDuration), 500), 0.1)
+	assert.Zero(t, r.Read(now.Add(2*reportDuration), 500))
 }
 
 func BenchmarkOpenGate(b *testing.B) {
 	g := NewGate()
 	for b.Loop() {
-		ticket, err := g.Enter(b.Context(), Request{Cost: 1})
+		ticket, err := g.Acquire(b.Context(), Request{Cost: 1})
 		if err != nil {
 			b.Fatal(err)
 		}
-		ticket.Leave()
+		ticket.Release()
 	}
 }
 

@@ -10,27 +10,27 @@ import (
 )
 
 const (
-	// A Link has in flight what it delivers within linkHorizon and two transfers without a queue, plus linkLeast. Two
+	// A Link has in flight what it delivers within linkHorizon and two transfers without a queue, plus minLinkWindow. Two
 	// transfers keep each hop of a write busy, and the horizon covers pauses of disks and processors.
-	linkHorizon = 250 * time.Millisecond
-	linkLeast   = 3 << 19
-	// linkStall is the least time without progress after which a transfer stops counting. It then waits for a lock or
+	linkHorizon   = 250 * time.Millisecond
+	minLinkWindow = 3 << 19
+	// minLinkStallTimeout is the least time without progress after which a transfer stops counting. It then waits for a lock or
 	// a failover, and must not keep others out.
-	linkStall = time.Second
+	minLinkStallTimeout = time.Second
 )
 
 // Link shares one direction of a network link between large transfers. If all began at once, all would be late. It is
 // safe for concurrent use.
 type Link struct {
 	queues
-	window  flow.Window
-	fastest time.Duration // of a transfer, since the last one that had the link to itself
-	latency time.Duration // of the slower recent transfers
+	window     flow.Window
+	minLatency time.Duration // of a transfer, since the last one that had the link to itself
+	latency    time.Duration // of the slower recent transfers
 }
 
 // NewLink returns a Link that knows nothing about its bandwidth.
 func NewLink() *Link {
-	l := &Link{window: flow.Window{Least: linkLeast, Span: linkHorizon}}
+	l := &Link{window: flow.Window{MinBytes: minLinkWindow, Span: linkHorizon}}
 	l.init(l)
 	return l
 }
@@ -50,22 +50,22 @@ func (l *Link) MayBeSlow(bytes int) bool {
 	return 2*bytes > limit || 32*bytes > limit && l.latency > linkHorizon
 }
 
-// Carry calls transfer when the link has room. r.Cost is the bytes to expect, and transfer returns those that have
+// Transfer calls transfer when the link has room. r.Cost is the bytes to expect, and transfer returns those that have
 // crossed. meter is that of the transfer's connection. r needs a Deadline: once it has waited, it must still have twice
 // the time that recent transfers have taken, because one that times out wastes the link.
-func (l *Link) Carry(ctx context.Context, r Request, meter *flow.Meter, transfer func() (bytes int)) error {
+func (l *Link) Transfer(ctx context.Context, r Request, meter *flow.Meter, transfer func() (bytes int)) error {
 	timeout, admitted := time.Until(r.Deadline), false
-	r.Patient = true // its timeout is known, so the queue need not look for a flood
-	r.Gone = func() bool { return !admitted && time.Until(r.Deadline) < min(2*l.latency, timeout*7/8) }
-	ticket, err := l.Enter(ctx, r)
+	r.Backpressured = true // its timeout is known, so the queue need not look for a flood
+	r.CallerGone = func() bool { return !admitted && time.Until(r.Deadline) < min(2*l.latency, timeout*7/8) }
+	ticket, err := l.Acquire(ctx, r)
 	if err != nil {
 		return err
 	}
-	leave := sync.OnceFunc(ticket.Leave)
+	leave := sync.OnceFunc(ticket.Release)
 	defer leave()
 	l.mu.Lock()
 	admitted = true
-	began, alone, stall := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost, max(2*l.latency, linkStall)
+	began, alone, stall := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost, max(2*l.latency, minLinkStallTimeout)
 	l.mu.Unlock()
 	defer meter.Watch(stall, func() {
 		l.mu.Lock()
@@ -80,20 +80,20 @@ func (l *Link) Carry(ctx context.Context, r Request, meter *flow.Meter, transfer
 	now := l.now()
 	took := now - began.At
 	l.latency = max(took, (3*l.latency+took)/4)
-	if 2*bytes >= r.Cost && (alone || took <= cmp.Or(l.fastest, took)) {
-		l.fastest, l.window.Span = took, linkHorizon+max(min(2*took, timeout/3-linkHorizon), 0)
+	if 2*bytes >= r.Cost && (alone || took <= cmp.Or(l.minLatency, took)) {
+		l.minLatency, l.window.Span = took, linkHorizon+max(min(2*took, timeout/3-linkHorizon), 0)
 	}
-	l.window.Delivered(now, began, bytes)
+	l.window.RecordDelivery(now, began, bytes)
 	return nil
 }
 
-func (l *Link) fits(int, int) bool { return l.window.Room(l.now()) >= 0 }
+func (l *Link) fits(int, int) bool { return l.window.Available(l.now()) >= 0 }
 
-func (l *Link) take(t Ticket) Ticket {
+func (l *Link) allocate(t Ticket) Ticket {
 	l.window.Send(l.now(), t.cost)
 	return t
 }
 
-func (l *Link) give(_ time.Duration, t Ticket, _ bool) { l.window.Release(t.cost) }
+func (l *Link) deallocate(_ time.Duration, t Ticket, _ bool) { l.window.Release(t.cost) }
 
 func (*Link) advance(time.Duration, bool) {}

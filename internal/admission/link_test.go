@@ -25,7 +25,7 @@ func TestLinkIsFullAndInTime(t *testing.T) {
 				callers.Go(func() {
 					for time.Now().Before(end) {
 						r := Request{Cost: 1 << 20, Deadline: time.Now().Add(5 * time.Second)}
-						refusal := link.Carry(t.Context(), r, &meter, func() int {
+						refusal := link.Transfer(t.Context(), r, &meter, func() int {
 							wire <- struct{}{}
 							<-time.After(c.each)
 							meter.Received.Add(1 << 20)
@@ -52,11 +52,11 @@ func TestStalledTransferKeepsNoOtherOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link, began := NewLink(), time.Now()
 		r := Request{Cost: 16 << 20, Deadline: began.Add(time.Minute)}
-		assert.NoError(t, link.Carry(t.Context(), r, new(flow.Meter), func() int {
-			assert.NoError(t, link.Carry(t.Context(), r, new(flow.Meter), func() int { return r.Cost }))
+		assert.NoError(t, link.Transfer(t.Context(), r, new(flow.Meter), func() int {
+			assert.NoError(t, link.Transfer(t.Context(), r, new(flow.Meter), func() int { return r.Cost }))
 			return 0
 		}))
-		assert.Equal(t, linkStall, time.Since(began))
+		assert.Equal(t, minLinkStallTimeout, time.Since(began))
 		assert.Zero(t, link.window.InFlight())
 	})
 }
@@ -70,9 +70,9 @@ func TestFullLinkCompletesWholeRequests(t *testing.T) {
 		var carried, complete atomic.Int64
 		for range 100 {
 			began := <-time.After(time.Millisecond)
-			r := Request{Cost: 1 << 20, Began: began, Deadline: began.Add(5 * time.Second)}
+			r := Request{Cost: 1 << 20, StartedAt: began, Deadline: began.Add(5 * time.Second)}
 			step := func() bool {
-				return link.Carry(t.Context(), r, &meter, func() int {
+				return link.Transfer(t.Context(), r, &meter, func() int {
 					wire <- struct{}{}
 					<-time.After(100 * time.Millisecond)
 					meter.Received.Add(1 << 20)

@@ -12,29 +12,29 @@ import (
 // Request describes what wants to pass a Gate, or to take from a Budget.
 type Request struct {
 	Caller
-	Cost   int
-	Waited time.Duration // in earlier queues
+	Cost      int
+	PriorWait time.Duration // in earlier queues
 	// Deadline is when the caller stops waiting. Zero: that of the context, if it has one.
 	Deadline time.Time
-	// Gone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
-	Gone func() bool
-	// Resumes puts the request before the others of its client, because its work has begun.
-	Resumes bool
-	// Began is set for a step of a larger request. The step passes the client's requests that began later. Otherwise,
+	// CallerGone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
+	CallerGone func() bool
+	// Resumed puts the request before the others of its client, because its work has begun.
+	Resumed bool
+	// StartedAt is set for a step of a larger request. The step passes the client's requests that began later. Otherwise,
 	// an overloaded queue would serve the first steps of all requests, and complete none.
-	Began time.Time
-	// Steady says that the queue's past pace predicts its future. The request is then refused as soon as that pace
+	StartedAt time.Time
+	// PredictableRate says that the queue's past pace predicts its future. The request is then refused as soon as that pace
 	// shows that its turn would come too late.
-	Steady bool
+	PredictableRate bool
 }
 
 // resource is the scarce thing. The lock of its queues is held during each call.
 type resource interface {
 	// fits reports whether a client that holds so much may take cost more.
 	fits(held, cost int) bool
-	// take counts a ticket, and may lower its cost. give undoes that.
-	take(t Ticket) Ticket
-	give(now time.Duration, t Ticket, served bool)
+	// allocate counts a ticket, and may lower its cost. give undoes that.
+	allocate(t Ticket) Ticket
+	deallocate(now time.Duration, t Ticket, served bool)
 	// advance does what follows from the time alone.
 	advance(now time.Duration, ticking bool)
 }
@@ -42,62 +42,62 @@ type resource interface {
 // queues lets requests wait for a resource. The client that holds the least goes next. A timer runs only while requests
 // wait, or a client floods.
 type queues struct {
-	of      resource
-	start   time.Time
-	modest  int         // a client that holds no more is never held back for another
-	floods  atomic.Bool // of any client
-	waiting atomic.Int64
-	refused atomic.Uint64
+	resource         resource
+	start            time.Time
+	smallHolderLimit int         // a client that holds no more is never held back for another
+	anyFlooding      atomic.Bool // of any client
+	waiting          atomic.Int64
+	refusedCount     atomic.Uint64
 
-	mu      sync.Mutex
-	clients map[Caller]*client
-	active  list.List // of the *client that have waiters or flood, in the order of their last turn
-	served  uint64    // tickets
-	ticking bool
-	ticked  time.Duration
+	mu          sync.Mutex
+	clients     map[Caller]*client
+	active      list.List // of the *client that have waiters or flood, in the order of their last turn
+	servedCount uint64    // tickets
+	ticking     bool
+	lastTick    time.Duration
 
-	lag, lagUntil time.Duration // until then, requests have waited so long in their sockets; see Gate.NoteLag
+	lag, lagUntil time.Duration // until then, requests have waited so long in their sockets; see Gate.ObserveLag
 }
 
 // client exists while it holds something, or is active.
 type client struct {
 	Caller
 	flood
-	held        int
-	waiters     list.List     // of *waiter, the oldest first
-	turn        *list.Element // in queues.active
-	turns       int           // since the last tick
-	rate        float64       // recent turns in a nanosecond
-	longest     int           // of waiters at a tick, since there were none
-	grows       int           // ticks for which the last rise of longest still counts
-	queuedSince time.Duration // since when it has waiters
-	passed      int           // turns since then
+	heldCost            int
+	waiters             list.List     // of *waiter, the oldest first
+	activeElement       *list.Element // in queues.active
+	admittedSinceTick   int           // since the last tick
+	admitRate           float64       // recent turns in a nanosecond
+	peakWaiters         int           // of waiters at a tick, since there were none
+	growthTicksLeft     int           // ticks for which the last rise of longest still counts
+	queuedSince         time.Duration // since when it has waiters
+	admittedSinceQueued int           // turns since then
 }
 
-// first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
+// nextWaiter returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
 // scouts. If callers have a short timeout that they did not declare, the scouts show it while all others can still get an answer.
-func (c *client) first() *waiter {
-	e, oldest, newest := c.waiters.Front(), c.oldest(), c.waiters.Back().Value.(*waiter)
-	mayStay := !c.Patient && !oldest.Resumes
-	if c.grows > 0 && mayStay && newest.arrived-oldest.arrived < min(scoutsStay, (oldest.deadline-oldest.arrived)/answerShare) {
-		for range min(scouts, c.waiters.Len()-1) {
+func (c *client) nextWaiter() *waiter {
+	e, oldest, newest := c.waiters.Front(), c.oldestWaiter(), c.waiters.Back().Value.(*waiter)
+	mayStay := !c.Backpressured && !oldest.Resumed
+	if c.growthTicksLeft > 0 && mayStay && newest.arrivedAt-oldest.arrivedAt < min(maxProbeWait, (oldest.deadline-oldest.arrivedAt)/serviceReserveDivisor) {
+		for range min(probeWaiters, c.waiters.Len()-1) {
 			e = e.Next()
 		}
 	}
 	return e.Value.(*waiter)
 }
 
-func (c *client) oldest() *waiter { return c.waiters.Front().Value.(*waiter) }
+func (c *client) oldestWaiter() *waiter { return c.waiters.Front().Value.(*waiter) }
 
 // waiter is a request in a queue. The lock of the queues guards it until done is closed.
 type waiter struct {
 	Request
-	arrived, admitted, deadline time.Duration
+	arrivedAt, admittedAt, deadline time.Duration
 
-	served  uint64          // of the queues, when it arrived
-	ctx     context.Context //nolint:containedctx // of the request
-	element *list.Element   // nil: it has left the queue
-	round   uint32          // of a gate's limit, if its latency is a sample; otherwise 0
+	servedAtArrival uint64          // of the queues, when it arrived
+	ctx             context.Context //nolint:containedctx // of the request
+	element         *list.Element   // nil: it has left the queue
+	round           uint32          // of a gate's limit, if its latency is a sample; otherwise 0
 
 	done   chan struct{}
 	ticket Ticket
@@ -114,8 +114,8 @@ type Ticket struct {
 }
 
 func (q *queues) init(of resource) {
-	q.of, q.start, q.clients = of, time.Now(), map[Caller]*client{}
-	q.track()
+	q.resource, q.start, q.clients = of, time.Now(), map[Caller]*client{}
+	q.trackLeaks()
 }
 
 func (q *queues) now() time.Duration { return time.Since(q.start) }
@@ -129,28 +129,28 @@ func (q *queues) clientOf(caller Caller) *client {
 	return c
 }
 
-func (q *queues) forget(c *client) {
-	if c.held == 0 && c.turn == nil {
+func (q *queues) dropIfIdle(c *client) {
+	if c.heldCost == 0 && c.activeElement == nil {
 		delete(q.clients, c.Caller)
 	}
 }
 
-// Enter waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
+// Acquire waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
 // package, that of ctx, and context.DeadlineExceeded.
-func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
+func (q *queues) Acquire(ctx context.Context, r Request) (t Ticket, err error) {
 	now := q.now()
 	q.mu.Lock()
 	if !q.ticking {
-		q.of.advance(now, false)
+		q.resource.advance(now, false)
 	}
 	c := q.clientOf(r.Caller)
 	var w *waiter
 	switch {
-	case q.passes(c, r.Cost):
+	case q.canSkipQueue(c, r.Cost):
 		t = q.admit(c, r.Cost, nil)
-	case q.refuses(now, c):
+	case q.shouldRefuse(now, c):
 		err = ErrOverload
-		q.forget(c)
+		q.dropIfIdle(c)
 	default:
 		w = q.enqueue(ctx, now, c, r)
 	}
@@ -165,22 +165,22 @@ func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
 	}
 	q.mu.Lock()
 	if w.element != nil {
-		q.giveUp(q.now(), c, w, nil)
+		q.abortWait(q.now(), c, w, nil)
 	}
 	q.mu.Unlock()
-	w.ticket.Skip()
+	w.ticket.ReleaseUnmeasured()
 	return Ticket{}, ctx.Err()
 }
 
-// passes reports whether a new request of c need not wait.
-func (q *queues) passes(c *client, cost int) bool {
-	return c.waiters.Len() == 0 && q.of.fits(c.held, cost) && (c.held <= q.modest || !q.poorerWaits(c))
+// canSkipQueue reports whether a new request of c need not wait.
+func (q *queues) canSkipQueue(c *client, cost int) bool {
+	return c.waiters.Len() == 0 && q.resource.fits(c.heldCost, cost) && (c.heldCost <= q.smallHolderLimit || !q.smallerHolderWaits(c))
 }
 
-// poorerWaits reports whether a client waits that holds less than c.
-func (q *queues) poorerWaits(c *client) bool {
+// smallerHolderWaits reports whether a client waits that holds less than c.
+func (q *queues) smallerHolderWaits(c *client) bool {
 	for e := q.active.Front(); e != nil; e = e.Next() {
-		if other := e.Value.(*client); other.waiters.Len() > 0 && other.held < c.held {
+		if other := e.Value.(*client); other.waiters.Len() > 0 && other.heldCost < c.heldCost {
 			return true
 		}
 	}
@@ -188,13 +188,13 @@ func (q *queues) poorerWaits(c *client) bool {
 }
 
 func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
-	t := q.of.take(Ticket{queues: q, client: c, cost: cost, waiter: w})
-	c.held += t.cost
+	t := q.resource.allocate(Ticket{queues: q, client: c, cost: cost, waiter: w})
+	c.heldCost += t.cost
 	return t
 }
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
-	w := &waiter{Request: r, arrived: now, deadline: now + maxWait, served: q.served, ctx: ctx, done: make(chan struct{})}
+	w := &waiter{Request: r, arrivedAt: now, deadline: now + maxWait, servedAtArrival: q.servedCount, ctx: ctx, done: make(chan struct{})}
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -202,13 +202,13 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 		w.deadline = r.Deadline.Sub(q.start)
 	}
 	if c.waiters.Len() == 0 {
-		c.queuedSince, c.passed = now, 0
+		c.queuedSince, c.admittedSinceQueued = now, 0
 	}
 	w.element = c.waiters.PushBack(w)
-	if r.Resumes {
+	if r.Resumed {
 		c.waiters.MoveToFront(w.element)
 	}
-	for e := w.element.Prev(); e != nil && q.began(e.Value.(*waiter)) > q.began(w) && !r.Began.IsZero(); e = w.element.Prev() {
+	for e := w.element.Prev(); e != nil && q.orderTime(e.Value.(*waiter)) > q.orderTime(w) && !r.StartedAt.IsZero(); e = w.element.Prev() {
 		c.waiters.MoveBefore(w.element, e)
 	}
 	q.waiting.Add(1)
@@ -216,83 +216,83 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 	return w
 }
 
-func (q *queues) began(w *waiter) time.Duration {
+func (q *queues) orderTime(w *waiter) time.Duration {
 	switch {
-	case w.Resumes:
+	case w.Resumed:
 		return math.MinInt64
-	case w.Began.IsZero():
-		return w.arrived
+	case w.StartedAt.IsZero():
+		return w.arrivedAt
 	}
-	return w.Began.Sub(q.start)
+	return w.StartedAt.Sub(q.start)
 }
 
 func (q *queues) activate(c *client) {
-	if c.turn == nil {
-		c.turn = q.active.PushBack(c)
+	if c.activeElement == nil {
+		c.activeElement = q.active.PushBack(c)
 	}
 	if !q.ticking {
 		q.ticking = true
-		q.of.advance(q.now(), true)
-		time.AfterFunc(tickEvery, q.tick)
+		q.resource.advance(q.now(), true)
+		time.AfterFunc(tickInterval, q.tick)
 	}
 }
 
-func (q *queues) end(c *client, w *waiter, err error) {
+func (q *queues) finishWait(c *client, w *waiter, err error) {
 	c.waiters.Remove(w.element)
 	q.waiting.Add(-1)
 	w.element, w.err = nil, err
 	if c.waiters.Len() == 0 {
-		c.longest, c.grows = 0, 0
+		c.peakWaiters, c.growthTicksLeft = 0, 0
 	}
 	close(w.done)
 }
 
-// fill admits the waiting requests that fit.
-func (q *queues) fill(now time.Duration) {
-	for c := q.next(); c != nil; c = q.next() {
-		w := c.first()
-		if err := q.expired(now, c, w, true); err != nil {
-			q.giveUp(now, c, w, err)
+// admitWaiters admits the waiting requests that fit.
+func (q *queues) admitWaiters(now time.Duration) {
+	for c := q.nextClient(); c != nil; c = q.nextClient() {
+		w := c.nextWaiter()
+		if err := q.checkExpired(now, c, w, true); err != nil {
+			q.abortWait(now, c, w, err)
 			continue
 		}
-		w.admitted, w.ticket = now, q.admit(c, w.Cost, w)
-		c.turns, c.passed = c.turns+1, c.passed+1
-		q.active.MoveToBack(c.turn)
-		q.end(c, w, nil)
+		w.admittedAt, w.ticket = now, q.admit(c, w.Cost, w)
+		c.admittedSinceTick, c.admittedSinceQueued = c.admittedSinceTick+1, c.admittedSinceQueued+1
+		q.active.MoveToBack(c.activeElement)
+		q.finishWait(c, w, nil)
 	}
 }
 
-// next returns the client whose turn it is, or nil. A request that does not fit holds back the clients that hold more than
+// nextClient returns the client whose turn it is, or nil. A request that does not fit holds back the clients that hold more than
 // its own. Otherwise, small requests would starve a large one.
-func (q *queues) next() (best *client) {
-	if q.waiting.Load() == 0 || !q.of.fits(0, 1) {
+func (q *queues) nextClient() (best *client) {
+	if q.waiting.Load() == 0 || !q.resource.fits(0, 1) {
 		return nil
 	}
 	blocked := math.MaxInt
-	for e := q.active.Front(); e != nil && (best == nil || best.held > 0); e = e.Next() {
+	for e := q.active.Front(); e != nil && (best == nil || best.heldCost > 0); e = e.Next() {
 		switch c := e.Value.(*client); {
 		case c.waiters.Len() == 0:
-		case !q.of.fits(c.held, c.first().Cost):
-			blocked = min(blocked, c.held)
-		case best == nil || c.held < best.held:
+		case !q.resource.fits(c.heldCost, c.nextWaiter().Cost):
+			blocked = min(blocked, c.heldCost)
+		case best == nil || c.heldCost < best.heldCost:
 			best = c
 		}
 	}
-	if best == nil || best.held > max(blocked, q.modest) {
+	if best == nil || best.heldCost > max(blocked, q.smallHolderLimit) {
 		return nil
 	}
 	return best
 }
 
-// Leave ends a request that was worked on. It must precede the end of the context, unless the caller has given up. Further
+// Release ends a request that was worked on. It must precede the end of the context, unless the caller has given up. Further
 // calls do nothing.
-func (t *Ticket) Leave() { t.leave(true) }
+func (t *Ticket) Release() { t.release(true) }
 
-// Skip ends a request whose duration says nothing about the load: it was refused elsewhere, or it begins to wait for an
+// ReleaseUnmeasured ends a request whose duration says nothing about the load: it was refused elsewhere, or it begins to wait for an
 // event. Further calls of Skip and Leave do nothing.
-func (t *Ticket) Skip() { t.leave(false) }
+func (t *Ticket) ReleaseUnmeasured() { t.release(false) }
 
-func (t *Ticket) leave(served bool) {
+func (t *Ticket) release(served bool) {
 	q, c := t.queues, t.client
 	if q == nil {
 		return
@@ -301,16 +301,16 @@ func (t *Ticket) leave(served bool) {
 	defer q.mu.Unlock()
 	now := q.now()
 	if w := t.waiter; served && w != nil && w.abandoned(now) {
-		q.noteTimeout(now, c, w)
+		q.recordTimeout(now, c, w)
 		w.round = 0 // the answer would have come later
 	} else if served {
-		q.served++
+		q.servedCount++
 	}
-	q.of.give(now, *t, served)
-	c.held -= t.cost
+	q.resource.deallocate(now, *t, served)
+	c.heldCost -= t.cost
 	*t = Ticket{}
-	q.forget(c)
-	q.fill(now)
+	q.dropIfIdle(c)
+	q.admitWaiters(now)
 }
 
 // Stats describes a Gate or a Budget at one moment.
@@ -320,4 +320,4 @@ type Stats struct {
 }
 
 // Stats returns the present figures.
-func (q *queues) Stats() Stats { return Stats{int(q.waiting.Load()), q.refused.Load()} }
+func (q *queues) Stats() Stats { return Stats{int(q.waiting.Load()), q.refusedCount.Load()} }

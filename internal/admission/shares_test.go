@@ -15,7 +15,7 @@ import (
 )
 
 func TestOneClientLeavesRoom(t *testing.T) {
-	for want, b := range map[int]*Budget{224: NewBudget(256), 248: NewSlots(256), 256: NewTurns(256)} {
+	for want, b := range map[int]*Budget{224: NewBudget(256), 248: NewSlotBudget(256), 256: NewUncappedBudget(256)} {
 		got := 0
 		for b.TryCharge(Caller{}, 1) {
 			got++
@@ -28,13 +28,13 @@ func TestOneClientLeavesRoom(t *testing.T) {
 func TestWithdrawnRequestsAreNoFlood(t *testing.T) {
 	for cause, floods := range map[error]bool{context.Canceled: true, errors.New("another try follows"): false} {
 		virtual(t, cause.Error(), func(t *testing.T) {
-			b := NewTurns(1)
+			b := NewUncappedBudget(1)
 			b.Charge(Caller{}, 2)
 			ctx, cancel := context.WithCancelCause(t.Context())
 			var all sync.WaitGroup
 			for range minTimeouts {
 				all.Go(func() {
-					_, err := b.Enter(ctx, Request{Cost: 1})
+					_, err := b.Acquire(ctx, Request{Cost: 1})
 					assert.ErrorIs(t, err, context.Canceled)
 				})
 			}
@@ -42,7 +42,7 @@ func TestWithdrawnRequestsAreNoFlood(t *testing.T) {
 			b.Charge(Caller{}, -1)
 			cancel(cause)
 			all.Wait()
-			require.Equal(t, floods, b.Floods())
+			require.Equal(t, floods, b.AnyFlooding())
 		})
 	}
 }
@@ -53,7 +53,7 @@ func TestALargeRequestHoldsBackOnlyLargeHolders(t *testing.T) {
 		b.Charge(modest, 5)
 		b.Charge(large, 50)
 		go func() {
-			_, err := b.Enter(t.Context(), Request{Cost: 150})
+			_, err := b.Acquire(t.Context(), Request{Cost: 150})
 			assert.Error(t, err)
 		}()
 		synctest.Wait()
@@ -68,7 +68,7 @@ func TestAFirstRequestPassesAGateThatFewClientsFill(t *testing.T) {
 		passes := func(client int) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			defer cancel()
-			_, err := g.Enter(ctx, Request{Caller: Caller{Client: strconv.Itoa(client)}, Cost: 1})
+			_, err := g.Acquire(ctx, Request{Caller: Caller{Client: strconv.Itoa(client)}, Cost: 1})
 			return err == nil
 		}
 		for range initialLimit {
@@ -85,15 +85,15 @@ func TestAFirstRequestPassesAGateThatFewClientsFill(t *testing.T) {
 func TestASteadyQueueRefusesEarly(t *testing.T) {
 	for burst, want := range map[int]struct{ served, early int64 }{90: {90, 0}, 300: {94, 170}} {
 		virtual(t, strconv.Itoa(burst), func(t *testing.T) {
-			b, began := NewTurns(1), time.Now()
+			b, began := NewUncappedBudget(1), time.Now()
 			var served, early atomic.Int64
 			var all sync.WaitGroup
 			for range burst {
 				all.Go(func() {
-					ticket, err := b.Enter(t.Context(), Request{Cost: 1, Steady: true, Deadline: began.Add(10 * time.Second)})
+					ticket, err := b.Acquire(t.Context(), Request{Cost: 1, PredictableRate: true, Deadline: began.Add(10 * time.Second)})
 					if err == nil {
 						<-time.After(100 * time.Millisecond)
-						ticket.Leave()
+						ticket.Release()
 						served.Add(1)
 					} else if time.Since(began) < 3*time.Second {
 						early.Add(1)

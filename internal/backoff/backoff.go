@@ -13,8 +13,8 @@ type Backoff struct {
 	last      time.Duration
 }
 
-// Exact returns the next pause. It is for a loop that does not compete with others.
-func (b *Backoff) Exact() time.Duration {
+// NextWithoutJitter returns the next pause. It is for a loop that does not compete with others.
+func (b *Backoff) NextWithoutJitter() time.Duration {
 	b.last = min(max(2*b.last, b.Base), b.Max)
 	return b.last
 }
@@ -22,24 +22,24 @@ func (b *Backoff) Exact() time.Duration {
 // Next returns the next pause, shortened by up to half at random. So callers that were refused together do not retry
 // together.
 func (b *Backoff) Next() time.Duration {
-	d := b.Exact()
+	d := b.NextWithoutJitter()
 	return d/2 + rand.N(d/2+1)
 }
 
-// AtLeast is Next for a server that has asked for a pause. It lengthens that pause by up to a quarter at random, and
+// NextAtLeast is Next for a server that has asked for a pause. It lengthens that pause by up to a quarter at random, and
 // returns the longer of the two.
-func (b *Backoff) AtLeast(asked time.Duration) time.Duration {
+func (b *Backoff) NextAtLeast(asked time.Duration) time.Duration {
 	return max(b.Next(), asked+rand.N(asked/4+1))
 }
 
 // Reset starts again at Base.
 func (b *Backoff) Reset() { b.last = 0 }
 
-// Phase returns a random first pause for work that repeats with this period. So loops that begin together do not stay in step.
-func Phase(period time.Duration) time.Duration { return period - rand.N(period) }
+// RandomOffset returns a random first pause for work that repeats with this period. So loops that begin together do not stay in step.
+func RandomOffset(period time.Duration) time.Duration { return period - rand.N(period) }
 
-// Pause waits for d. It returns false if ctx ends first.
-func Pause(ctx context.Context, d time.Duration) bool {
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	if ctx.Done() == nil { // a flood's refusals pause, and a timer with a channel costs them a tenth more
 		time.Sleep(d)
 		return true

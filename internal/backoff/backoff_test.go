@@ -22,23 +22,23 @@ func TestBackoffGrowsWithinItsBounds(t *testing.T) {
 		}
 		b.Reset()
 	}
-	d := b.AtLeast(time.Second)
+	d := b.NextAtLeast(time.Second)
 	require.GreaterOrEqual(t, d, time.Second)
 	require.LessOrEqual(t, d, time.Second+time.Second/4+1)
-	require.LessOrEqual(t, b.AtLeast(0), b.Max)
+	require.LessOrEqual(t, b.NextAtLeast(0), b.Max)
 }
 
 func TestPauseEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	require.True(t, Pause(ctx, 1))
+	require.True(t, Sleep(ctx, 1))
 	cancel()
-	require.False(t, Pause(ctx, time.Hour))
+	require.False(t, Sleep(ctx, time.Hour))
 }
 
 func TestPhaseSpreadsOverThePeriod(t *testing.T) {
 	seen := map[time.Duration]bool{}
 	for range 1000 {
-		seen[Phase(4)] = true
+		seen[RandomOffset(4)] = true
 	}
 	require.Equal(t, map[time.Duration]bool{1: true, 2: true, 3: true, 4: true}, seen)
 }

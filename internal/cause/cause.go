@@ -16,7 +16,7 @@ const (
 type Node struct {
 	Zone, Machine string // empty: one of its own
 	Lost          bool   // the partition gains an in-sync copy if this one is replaced
-	Leaves        bool   // the node drains or yields
+	Evacuating    bool   // the node drains or yields
 }
 
 // OfMove returns why a partition with the copies inSync replaces one with another. nodeOf must always return the same pointer for a
@@ -26,14 +26,14 @@ func OfMove[Copy any](from, to Copy, inSync []Copy, nodeOf func(Copy) *Node) Cau
 	switch {
 	case giver == nil || giver.Lost:
 		return Repair
-	case giver.Leaves:
+	case giver.Evacuating:
 		return Drain
 	}
 	var zone, machine int // by how many copies the giver's failure domain exceeds the taker's
 	for _, c := range inSync {
 		n := nodeOf(c)
-		giverZone, giverMachine := giver.shares(n)
-		takerZone, takerMachine := taker.shares(n)
+		giverZone, giverMachine := giver.sharedDomains(n)
+		takerZone, takerMachine := taker.sharedDomains(n)
 		zone, machine = zone+giverZone-takerZone, machine+giverMachine-takerMachine
 	}
 	if max(zone, machine) > 1 {
@@ -42,8 +42,8 @@ func OfMove[Copy any](from, to Copy, inSync []Copy, nodeOf func(Copy) *Node) Cau
 	return Balance
 }
 
-// shares returns 1 for each failure domain that has both nodes.
-func (n *Node) shares(other *Node) (zone, machine int) {
+// sharedDomains returns 1 for each failure domain that has both nodes.
+func (n *Node) sharedDomains(other *Node) (zone, machine int) {
 	if n == nil || other == nil {
 		return 0, 0
 	}

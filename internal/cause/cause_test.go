@@ -9,7 +9,7 @@ import (
 func TestOfMove(t *testing.T) {
 	nodes := map[string]*Node{
 		"a1": {Zone: "a", Machine: "m"}, "a2": {Zone: "a", Machine: "m"}, "a3": {Zone: "a"}, "b1": {Zone: "b"}, "b2": {Zone: "b"}, "c1": {Zone: "c"},
-		"lost": {Lost: true, Leaves: true}, "drains": {Leaves: true},
+		"lost": {Lost: true, Evacuating: true}, "drains": {Evacuating: true},
 	}
 	for move, want := range map[[2]string]Cause{
 		{"gone", "c1"}: Repair, {"lost", "c1"}: Repair, {"drains", "c1"}: Drain,

@@ -27,15 +27,15 @@ const LockName = "LOCK"
 // ErrForeign means that a directory holds files of another role, or files that Kring has not written.
 var ErrForeign = errors.New("not a data directory of this member")
 
-// marks holds the files that show whose a directory is. The identity file comes first. If only that one is missing, the
+// markerFiles holds the files that show whose a directory is. The identity file comes first. If only that one is missing, the
 // directory is damaged, and still belongs to the role.
-var marks = map[Role][]string{
+var markerFiles = map[Role][]string{
 	Coordinator: {"coordinator.json", "NEW", "REMOVED", "snapshots"},
 	Node:        {"IDENTITY", "QUARANTINED", "STARTS", "SETTINGS", "RESTORED"},
 }
 
-// early holds the files that a member may write before its identity file.
-var early = map[string]bool{
+// preIdentityFiles holds the files that a member may write before its identity file.
+var preIdentityFiles = map[string]bool{
 	LockName: true, "RESERVE": true, "log": true, "data": true, "gossip-addresses": true, "ACCESS": true, "HISTORY": true,
 	"lost+found": true, // exists in the root of a mounted file system
 }
@@ -43,13 +43,13 @@ var early = map[string]bool{
 // logSuffixes holds the endings of the files in the log of each role.
 var logSuffixes = map[Role][]string{Coordinator: {".wal", ".db"}, Node: {".log"}}
 
-// Belongs reports whether a directory with files of these names belongs to role.
-func Belongs(role Role, names []string) bool {
-	return slices.ContainsFunc(marks[role], func(file string) bool { return slices.Contains(names, file) })
+// BelongsToRole reports whether a directory with files of these names belongs to role.
+func BelongsToRole(role Role, names []string) bool {
+	return slices.ContainsFunc(markerFiles[role], func(file string) bool { return slices.Contains(names, file) })
 }
 
-// Names returns the names in dir. There are none if dir does not exist.
-func Names(dir string) ([]string, error) {
+// ListNames returns the names in dir. There are none if dir does not exist.
+func ListNames(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -63,11 +63,11 @@ func Names(dir string) ([]string, error) {
 
 // CheckDir is Check for a directory of the operating system.
 func CheckDir(role Role, dir string) error {
-	names, err := Names(dir)
+	names, err := ListNames(dir)
 	if err != nil {
 		return err
 	}
-	log, err := Names(filepath.Join(dir, "log"))
+	log, err := ListNames(filepath.Join(dir, "log"))
 	if err != nil {
 		return err
 	}
@@ -77,23 +77,23 @@ func CheckDir(role Role, dir string) error {
 // Check returns ErrForeign unless a member of this role may use dir. names holds the names in dir, and log those in its
 // subdirectory log. Check changes nothing.
 func Check(role Role, dir string, names, log []string) error {
-	if Belongs(role, names) {
+	if BelongsToRole(role, names) {
 		return nil
 	}
-	remedy := fmt.Sprintf("nothing was changed; give the %s a directory of its own, such as %s", role, suggest(role, dir))
-	for other := range marks {
-		if other != role && (Belongs(other, names) || slices.ContainsFunc(log, func(name string) bool { return inLog(other, name) })) {
+	remedy := fmt.Sprintf("nothing was changed; give the %s a directory of its own, such as %s", role, suggestDir(role, dir))
+	for other := range markerFiles {
+		if other != role && (BelongsToRole(other, names) || slices.ContainsFunc(log, func(name string) bool { return isLogFile(other, name) })) {
 			return fmt.Errorf("%w: %s is the data directory of a %s: %s", ErrForeign, dir, other, remedy)
 		}
 	}
 	var unknown []string
 	for _, name := range names {
-		if !early[name] && !passing(name) {
+		if !preIdentityFiles[name] && !isHiddenOrTemp(name) {
 			unknown = append(unknown, name)
 		}
 	}
 	for _, name := range log {
-		if !inLog(role, name) && !passing(name) {
+		if !isLogFile(role, name) && !isHiddenOrTemp(name) {
 			unknown = append(unknown, filepath.Join("log", name))
 		}
 	}
@@ -101,34 +101,34 @@ func Check(role Role, dir string, names, log []string) error {
 		return nil
 	}
 	slices.Sort(unknown)
-	return fmt.Errorf("%w: %s holds no data of a %s and is not empty, there is %s in it: %s", ErrForeign, dir, role, some(unknown), remedy)
+	return fmt.Errorf("%w: %s holds no data of a %s and is not empty, there is %s in it: %s", ErrForeign, dir, role, abbreviateList(unknown), remedy)
 }
 
-// suggest returns a directory for role in place of dir. If dir is named after a role, the suggestion lies beside it: an
+// suggestDir returns a directory for role in place of dir. If dir is named after a role, the suggestion lies beside it: an
 // operator who replaces that member's disk deletes everything inside.
-func suggest(role Role, dir string) string {
+func suggestDir(role Role, dir string) string {
 	dir = filepath.Clean(dir)
-	if named := Role(filepath.Base(dir)); named != role && marks[named] != nil {
+	if named := Role(filepath.Base(dir)); named != role && markerFiles[named] != nil {
 		dir = filepath.Dir(dir)
 	}
 	return filepath.Join(dir, string(role))
 }
 
-func inLog(role Role, name string) bool {
+func isLogFile(role Role, name string) bool {
 	return slices.ContainsFunc(logSuffixes[role], func(suffix string) bool { return strings.HasSuffix(name, suffix) })
 }
 
-// passing reports whether a file is hidden or temporary. File managers, network file systems and interrupted writes
+// isHiddenOrTemp reports whether a file is hidden or temporary. File managers, network file systems and interrupted writes
 // leave such files.
-func passing(name string) bool {
+func isHiddenOrTemp(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".tmp") || strings.HasSuffix(name, ".new")
 }
 
-const maxNamed = 3 // files in a message
+const maxListedFiles = 3 // files in a message
 
-func some(names []string) string {
-	if len(names) <= maxNamed {
+func abbreviateList(names []string) string {
+	if len(names) <= maxListedFiles {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedFiles], ", "), len(names)-maxListedFiles)
 }

@@ -87,11 +87,11 @@ func TestLockWaits(t *testing.T) {
 		dir := t.TempDir()
 		first, err := Lock(dir, false)
 		require.NoError(t, err)
-		time.AfterFunc(lockWait/2, func() { require.NoError(t, first.Close()) })
+		time.AfterFunc(lockTimeout/2, func() { require.NoError(t, first.Close()) })
 		began := time.Now()
 		second, err := Lock(dir, false)
 		require.NoError(t, err)
-		require.GreaterOrEqual(t, time.Since(began), lockWait/2)
+		require.GreaterOrEqual(t, time.Since(began), lockTimeout/2)
 
 		_, err = Lock(dir, false)
 		require.ErrorIs(t, err, ErrInUse, "not forever")

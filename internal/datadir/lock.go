@@ -15,9 +15,9 @@ import (
 var ErrInUse = errors.New("in use by another process")
 
 const (
-	lockMode  = 0o640
-	lockWait  = 5 * time.Second // limit for the end of a member that was replaced or killed
-	lockRetry = 50 * time.Millisecond
+	lockMode          = 0o640
+	lockTimeout       = 5 * time.Second // limit for the end of a member that was replaced or killed
+	lockRetryInterval = 50 * time.Millisecond
 )
 
 // Lock locks dir against coordinators of every release, which lock the file with flock. With all, it also locks dir
@@ -29,9 +29,9 @@ const (
 // If another process uses dir, Lock waits for its end for a few seconds: a scheduler may start a member while the system
 // still ends the last one.
 func Lock(dir string, all bool) (io.Closer, error) {
-	for began := time.Now(); ; time.Sleep(lockRetry) {
+	for began := time.Now(); ; time.Sleep(lockRetryInterval) {
 		lock, err := tryLock(dir, all)
-		if !errors.Is(err, ErrInUse) || time.Since(began) >= lockWait {
+		if !errors.Is(err, ErrInUse) || time.Since(began) >= lockTimeout {
 			return lock, err
 		}
 	}

@@ -41,15 +41,15 @@ func syncDirectory(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err = f.Sync(); cannotSync(dir, err) {
+	if err = f.Sync(); isDirSyncUnsupported(dir, err) {
 		err = nil
 	}
 	return errors.Join(err, f.Close())
 }
 
-// cannotSync reports whether err means that the file system of dir lacks the call. A failed write of a device can have
+// isDirSyncUnsupported reports whether err means that the file system of dir lacks the call. A failed write of a device can have
 // the same codes, so the type of the file system decides.
-func cannotSync(dir string, err error) bool {
+func isDirSyncUnsupported(dir string, err error) bool {
 	refused := errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.ENOTTY)
 	return refused && !syncsDirectories(dir)
 }

@@ -46,7 +46,7 @@ func TestSymbolicLinks(t *testing.T) {
 	link, target := filepath.Join(t.TempDir(), "link"), filepath.Join(t.TempDir(), "target")
 	require.NoError(t, os.Symlink(target, link))
 	require.NoError(t, WriteFile(link, []byte("followed"), 0o644))
-	require.NoError(t, WriteFileVia(link, ".partial-", []byte("replaced")))
+	require.NoError(t, WriteFileWithTempPrefix(link, ".partial-", []byte("replaced")))
 	requireOnlyFile(t, target, "followed", 0o644)
 	requireOnlyFile(t, link, "replaced", 0o600)
 

@@ -11,13 +11,13 @@ import (
 	"syscall"
 )
 
-// private is the mode that os.CreateTemp gives a file.
-const private fs.FileMode = 0o600
+// tempFileMode is the mode that os.CreateTemp gives a file.
+const tempFileMode fs.FileMode = 0o600
 
 // ReplaceFile writes a temporary file in the directory of path, syncs it, renames it and syncs the directory. The file
 // at path is therefore always complete, even after a crash. A symbolic link stays, and its target is replaced.
 func ReplaceFile(path string, mode fs.FileMode, write func(io.Writer) error) error {
-	path, err := behindLinks(path)
+	path, err := resolveSymlinks(path)
 	if err != nil {
 		return err
 	}
@@ -27,16 +27,16 @@ func ReplaceFile(path string, mode fs.FileMode, write func(io.Writer) error) err
 
 // WriteFile is ReplaceFile for data in memory.
 func WriteFile(path string, data []byte, mode fs.FileMode) error {
-	return ReplaceFile(path, mode, writing(data))
+	return ReplaceFile(path, mode, bytesWriter(data))
 }
 
-// WriteFileVia is WriteFile with mode 0600, for callers that clean up after a crash: the name of the temporary file
+// WriteFileWithTempPrefix is WriteFile with mode 0600, for callers that clean up after a crash: the name of the temporary file
 // begins with prefix. It follows no link, so that this file is always in the directory of path.
-func WriteFileVia(path, prefix string, data []byte) error {
-	return replace(path, prefix, private, writing(data))
+func WriteFileWithTempPrefix(path, prefix string, data []byte) error {
+	return replace(path, prefix, tempFileMode, bytesWriter(data))
 }
 
-func writing(data []byte) func(io.Writer) error {
+func bytesWriter(data []byte) func(io.Writer) error {
 	return func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
@@ -48,7 +48,7 @@ func replace(path, pattern string, mode fs.FileMode, write func(io.Writer) error
 	if err != nil {
 		return err
 	}
-	if err = write(f); err == nil && mode != private { // some network mounts refuse every chmod
+	if err = write(f); err == nil && mode != tempFileMode { // some network mounts refuse every chmod
 		err = f.Chmod(mode)
 	}
 	if err == nil {
@@ -66,8 +66,8 @@ func replace(path, pattern string, mode fs.FileMode, write func(io.Writer) error
 // maxLinks limits a chain of symbolic links.
 const maxLinks = 40
 
-// behindLinks returns the path that the symbolic links at path lead to. Nothing may be there yet.
-func behindLinks(path string) (string, error) {
+// resolveSymlinks returns the path that the symbolic links at path lead to. Nothing may be there yet.
+func resolveSymlinks(path string) (string, error) {
 	for range maxLinks {
 		target, err := os.Readlink(path)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EINVAL) { // EINVAL: no link

@@ -32,22 +32,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Environment is the environment variable that names the directory.
-const Environment = "KRING_FAULTS"
+// EnvVar is the environment variable that names the directory.
+const EnvVar = "KRING_FAULTS"
 
 // The names and endings of fault files.
 const (
-	SyncHang = "sync-hang"
-	SyncSlow = "sync-slow"
-	ReadFlip = "read-flip"
-	Clock    = "clock"
-	Any      = "any"
-	Once     = ".once"
-	Struck   = ".struck"
+	SyncHang        = "sync-hang"
+	SyncSlow        = "sync-slow"
+	ReadFlip        = "read-flip"
+	Clock           = "clock"
+	Any             = "any"
+	OnceSuffix      = ".once"
+	TriggeredSuffix = ".struck"
 )
 
-// hangPoll is how often a hanging operation checks whether it may continue.
-const hangPoll = 10 * time.Millisecond
+// hangPollInterval is how often a hanging operation checks whether it may continue.
+const hangPollInterval = 10 * time.Millisecond
 
 // Dir is the path of a directory with fault files.
 type Dir string
@@ -58,7 +58,7 @@ type fault struct {
 	errno      syscall.Errno
 }
 
-var olderNames = map[string]fault{
+var legacyNames = map[string]fault{
 	"sync-error":  {[]string{"sync"}, syscall.EIO},
 	"write-error": {[]string{"write"}, syscall.EIO},
 	"no-space":    {[]string{"write", "create"}, syscall.ENOSPC},
@@ -80,8 +80,8 @@ var errnos = sync.OnceValue(func() map[string]syscall.Errno {
 func Errno(name string) syscall.Errno { return errnos()[name] }
 
 func parse(name string) (fault, bool) {
-	name = strings.TrimSuffix(name, Once)
-	if f, ok := olderNames[name]; ok {
+	name = strings.TrimSuffix(name, OnceSuffix)
+	if f, ok := legacyNames[name]; ok {
 		return f, true
 	}
 	operation, errno, _ := strings.Cut(name, "-")
@@ -96,10 +96,10 @@ func (d Dir) Fail(operation, path string) error {
 		if !ok || !slices.Contains(f.operations, operation) && f.operations[0] != Any || !d.Has(name, path) {
 			continue
 		}
-		if strings.HasSuffix(name, Once) && os.Remove(filepath.Join(string(d), name)) != nil {
+		if strings.HasSuffix(name, OnceSuffix) && os.Remove(filepath.Join(string(d), name)) != nil {
 			continue // another operation has already used this fault
 		}
-		d.note(name, operation+" "+path)
+		d.markTriggered(name, operation+" "+path)
 		return &os.PathError{Op: operation, Path: path, Err: f.errno}
 	}
 	return nil
@@ -123,8 +123,8 @@ func (d Dir) Hang(operation, path string) {
 		}
 	}
 	for d.Has(SyncHang, path) {
-		d.note(SyncHang, operation+" "+path)
-		time.Sleep(hangPoll)
+		d.markTriggered(SyncHang, operation+" "+path)
+		time.Sleep(hangPollInterval)
 	}
 }
 
@@ -138,14 +138,14 @@ func (d Dir) ClockAhead() time.Duration {
 	if err != nil {
 		return 0
 	}
-	d.note(Clock, "ahead by "+ahead.String())
+	d.markTriggered(Clock, "ahead by "+ahead.String())
 	return ahead
 }
 
-// note records the first operation that a fault affects. It ignores write errors: a test without the file concludes
+// markTriggered records the first operation that a fault affects. It ignores write errors: a test without the file concludes
 // that the fault had no effect.
-func (d Dir) note(name, what string) {
-	path := filepath.Join(string(d), strings.TrimSuffix(name, Once)+Struck)
+func (d Dir) markTriggered(name, what string) {
+	path := filepath.Join(string(d), strings.TrimSuffix(name, OnceSuffix)+TriggeredSuffix)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		_ = os.WriteFile(path, []byte(what), 0o600)
 	}

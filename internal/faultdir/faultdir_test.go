@@ -31,7 +31,7 @@ func TestFail(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(string(d), test.name), []byte(test.lines), 0o600))
 		err := d.Fail(test.operation, "/data/x")
 		require.ErrorIs(t, err, test.want, test.name)
-		struck, missing := os.ReadFile(filepath.Join(string(d), test.name+Struck))
+		struck, missing := os.ReadFile(filepath.Join(string(d), test.name+TriggeredSuffix))
 		if test.want == nil {
 			require.ErrorIs(t, missing, os.ErrNotExist)
 			continue
@@ -43,10 +43,10 @@ func TestFail(t *testing.T) {
 
 func TestOnce(t *testing.T) {
 	d := Dir(t.TempDir())
-	require.NoError(t, os.WriteFile(filepath.Join(string(d), "read-EIO"+Once), nil, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(string(d), "read-EIO"+OnceSuffix), nil, 0o600))
 	require.ErrorIs(t, d.Fail("read", "x"), syscall.EIO)
 	require.NoError(t, d.Fail("read", "x"))
-	require.FileExists(t, filepath.Join(string(d), "read-EIO"+Struck))
+	require.FileExists(t, filepath.Join(string(d), "read-EIO"+TriggeredSuffix))
 }
 
 func TestClockAhead(t *testing.T) {
@@ -54,5 +54,5 @@ func TestClockAhead(t *testing.T) {
 	require.Zero(t, d.ClockAhead())
 	require.NoError(t, os.WriteFile(filepath.Join(string(d), Clock), []byte("-30m\n"), 0o600))
 	require.Equal(t, -30*time.Minute, d.ClockAhead())
-	require.FileExists(t, filepath.Join(string(d), Clock+Struck))
+	require.FileExists(t, filepath.Join(string(d), Clock+TriggeredSuffix))
 }

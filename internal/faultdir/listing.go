@@ -12,8 +12,8 @@ import (
 // A node asks for faults at every read of a file. Listing the directory each time would take a quarter of its CPU time, so a
 // listing is kept until the directory's time of modification changes.
 
-// settled is how old that time must be. File systems round it, so it may not show a second change that follows sooner.
-const settled = 2 * time.Second
+// minCacheableAge is how old that time must be. File systems round it, so it may not show a second change that follows sooner.
+const minCacheableAge = 2 * time.Second
 
 type listing struct {
 	modified time.Time
@@ -31,7 +31,7 @@ func (d Dir) names() []string {
 	if kept, ok := listings.Load(d); ok && kept.(listing).modified.Equal(info.ModTime()) {
 		return kept.(listing).names
 	}
-	keep := time.Since(info.ModTime()) > settled
+	keep := time.Since(info.ModTime()) > minCacheableAge
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
 		return nil

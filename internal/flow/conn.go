@@ -10,14 +10,14 @@ import (
 // Dialer opens connections for gRPC.
 type Dialer = func(ctx context.Context, address string) (net.Conn, error)
 
-// TCP returns a dialer for Meter.Count that sets the socket options that gRPC would set, and shortens TCP's timers.
+// TCP returns a dialer for Meter.WrapDialer that sets the socket options that gRPC would set, and shortens TCP's timers.
 func TCP() Dialer {
 	dial := system.Dialer(&net.Dialer{Control: setOptions})
 	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
 }
 
-// Count returns a dialer whose connections m counts.
-func (m *Meter) Count(dial Dialer) Dialer {
+// WrapDialer returns a dialer whose connections m counts.
+func (m *Meter) WrapDialer(dial Dialer) Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
 		if err != nil {
@@ -44,8 +44,8 @@ func (c countingConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Listen returns a listener for gRPC whose connections m counts.
-func (m *Meter) Listen(l net.Listener) net.Listener { return countingListener{l, m} }
+// WrapListener returns a listener for gRPC whose connections m counts.
+func (m *Meter) WrapListener(l net.Listener) net.Listener { return countingListener{l, m} }
 
 type countingListener struct {
 	net.Listener

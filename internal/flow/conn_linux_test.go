@@ -55,7 +55,7 @@ func TestCountingKeepsTheUserTimeout(t *testing.T) {
 	})
 	require.Positive(t, bare)
 	var meter Meter
-	require.Equal(t, bare, userTimeout(t, meter.Count(TCP())))
+	require.Equal(t, bare, userTimeout(t, meter.WrapDialer(TCP())))
 	require.Positive(t, meter.Received.Load())
 }
 
@@ -66,7 +66,7 @@ func TestRetransmissionTimeoutExceedsThePeersAckDelay(t *testing.T) {
 	dialed, err := TCP()(t.Context(), listener.Addr().String())
 	require.NoError(t, err)
 	defer dialed.Close()
-	counting, err := new(Meter).Listen(listener).Accept()
+	counting, err := new(Meter).WrapListener(listener).Accept()
 	require.NoError(t, err)
 	defer counting.Close()
 	accepted := counting.(countingConn).Conn

@@ -9,55 +9,55 @@ import (
 	"github.com/kringdb/kring/internal/flow/trickle"
 )
 
-// looks is how often a Watchdog reads its meter within its timeout.
-const looks = 4
+// pollsPerTimeout is how often a Watchdog reads its meter within its timeout.
+const pollsPerTimeout = 4
 
 // Meter counts the bytes of a connection, and of those that replace it.
 type Meter struct{ Received, Sent atomic.Uint64 }
 
 // Watchdog is a timeout that runs only while no data arrives. It is safe for concurrent use.
 type Watchdog struct {
-	meter   *Meter
-	timeout time.Duration
-	expired func()
+	meter    *Meter
+	timeout  time.Duration
+	onExpire func()
 
-	mu       sync.Mutex
-	timer    *time.Timer // nil: it has stopped
-	began    time.Time
-	received uint64 // at the last look
-	quiet    int    // looks in a row without progress
+	mu           sync.Mutex
+	timer        *time.Timer // nil: it has stopped
+	startedAt    time.Time
+	lastReceived uint64 // at the last look
+	idlePolls    int    // looks in a row without progress
 }
 
 // Watch calls expired once m's connection has made no progress for timeout. The caller must call Stop.
 func (m *Meter) Watch(timeout time.Duration, expired func()) *Watchdog {
-	w := &Watchdog{meter: m, timeout: timeout, expired: expired, began: time.Now(), received: m.Received.Load()}
+	w := &Watchdog{meter: m, timeout: timeout, onExpire: expired, startedAt: time.Now(), lastReceived: m.Received.Load()}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.timer = time.AfterFunc(timeout/looks, func() {
-		if w.look() {
-			w.expired()
+	w.timer = time.AfterFunc(timeout/pollsPerTimeout, func() {
+		if w.poll() {
+			w.onExpire()
 		}
 	})
 	return w
 }
 
-func (w *Watchdog) look() (expired bool) {
+func (w *Watchdog) poll() (expired bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.timer == nil {
 		return false
 	}
-	before := w.received
-	w.received = w.meter.Received.Load()
-	w.quiet++
-	if trickle.Exceeded(w.received-before, w.timeout/looks) && time.Since(w.began) < trickle.LongestWait {
-		w.quiet = 0
+	before := w.lastReceived
+	w.lastReceived = w.meter.Received.Load()
+	w.idlePolls++
+	if trickle.IsProgress(w.lastReceived-before, w.timeout/pollsPerTimeout) && time.Since(w.startedAt) < trickle.MaxWait {
+		w.idlePolls = 0
 	}
-	if w.quiet == looks {
+	if w.idlePolls == pollsPerTimeout {
 		w.timer = nil
 		return true
 	}
-	w.timer.Reset(w.timeout / looks)
+	w.timer.Reset(w.timeout / pollsPerTimeout)
 	return false
 }
 
@@ -66,8 +66,8 @@ func (w *Watchdog) Reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.timer != nil {
-		w.began, w.received, w.quiet = time.Now(), w.meter.Received.Load(), 0
-		w.timer.Reset(w.timeout / looks)
+		w.startedAt, w.lastReceived, w.idlePolls = time.Now(), w.meter.Received.Load(), 0
+		w.timer.Reset(w.timeout / pollsPerTimeout)
 	}
 }
 

@@ -8,19 +8,19 @@ package flow
 
 import "time"
 
-// memory is how long a measured limit counts. Links are shared, so an older one says little.
-const memory = time.Second
+// measurementTTL is how long a measured limit counts. Links are shared, so an older one says little.
+const measurementTTL = time.Second
 
 // Window limits the bytes in flight to what a link delivers within a span of time, plus a least amount. The limit
 // doubles with each round trip until a queue forms. Times count from any fixed moment. The caller serializes the calls.
 type Window struct {
-	Least int
-	Span  time.Duration // must exceed the round trip, or the link stays idle
+	MinBytes int
+	Span     time.Duration // must exceed the round trip, or the link stays idle
 
-	inFlight  int
-	delivered int64
-	measured  int           // the limit, without Least
-	expires   time.Duration // of measured
+	inFlight      int
+	delivered     int64
+	measuredLimit int           // the limit, without Least
+	expiresAt     time.Duration // of measured
 }
 
 // Mark is the state of a Window at the time when some bytes left.
@@ -31,17 +31,17 @@ type Mark struct {
 
 // Limit returns how many bytes may be in flight.
 func (w *Window) Limit(now time.Duration) int {
-	if now >= w.expires {
-		return w.Least
+	if now >= w.expiresAt {
+		return w.MinBytes
 	}
-	return w.Least + w.measured
+	return w.MinBytes + w.measuredLimit
 }
 
 // InFlight returns the bytes that Send has counted, and Release has not.
 func (w *Window) InFlight() int { return w.inFlight }
 
-// Room returns how many more bytes may leave. It is negative if a large value has exceeded the limit.
-func (w *Window) Room(now time.Duration) int { return w.Limit(now) - w.inFlight }
+// Available returns how many more bytes may leave. It is negative if a large value has exceeded the limit.
+func (w *Window) Available(now time.Duration) int { return w.Limit(now) - w.inFlight }
 
 // Send counts bytes as in flight.
 func (w *Window) Send(now time.Duration, bytes int) Mark {
@@ -52,17 +52,17 @@ func (w *Window) Send(now time.Duration, bytes int) Mark {
 // Release ends the flight of bytes, whether or not they have arrived.
 func (w *Window) Release(bytes int) { w.inFlight -= bytes }
 
-// Delivered measures the link by bytes that have arrived, and by all others that have arrived since those left. A quick
+// RecordDelivery measures the link by bytes that have arrived, and by all others that have arrived since those left. A quick
 // arrival does not lower the limit, because the sender may just have had little to send.
-func (w *Window) Delivered(now time.Duration, left Mark, bytes int) {
+func (w *Window) RecordDelivery(now time.Duration, left Mark, bytes int) {
 	if bytes == 0 {
 		return
 	}
 	w.delivered += int64(bytes)
 	took := max(now-left.At, w.Span/2)
 	measured := int(float64(w.delivered-left.delivered) * float64(w.Span) / float64(took))
-	if took > w.Span || measured >= w.measured || now >= w.expires-memory/2 {
-		w.measured, w.expires = measured, now+memory+w.Span
+	if took > w.Span || measured >= w.measuredLimit || now >= w.expiresAt-measurementTTL/2 {
+		w.measuredLimit, w.expiresAt = measured, now+measurementTTL+w.Span
 	}
 }
 
@@ -71,6 +71,6 @@ func (w *Window) Delivered(now time.Duration, left Mark, bytes int) {
 func (w *Window) Raise(now time.Duration, left Mark, estimate int) {
 	limit := min(estimate, 2*int(w.delivered-left.delivered))
 	if limit > w.Limit(now) {
-		w.measured, w.expires = limit-w.Least, now+memory+w.Span
+		w.measuredLimit, w.expiresAt = limit-w.MinBytes, now+measurementTTL+w.Span
 	}
 }

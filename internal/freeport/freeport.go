@@ -23,8 +23,8 @@ const (
 
 var (
 	lastMu sync.Mutex
-	// last is the last port returned. It is random at first, in case processes cannot share it.
-	last = firstPort + rand.IntN(lastPort-firstPort+1)
+	// lastAssigned is the last port returned. It is random at first, in case processes cannot share it.
+	lastAssigned = firstPort + rand.IntN(lastPort-firstPort+1)
 )
 
 // Find returns n loopback ports that are currently free for TCP and UDP. All processes of one user share the search:
@@ -38,9 +38,9 @@ func Find(n int) ([]int, error) {
 		// Without the file, two processes can get the same port, which is unlikely.
 		return search(n)
 	}
-	last = shared.read(last)
+	lastAssigned = shared.read(lastAssigned)
 	ports, err := search(n)
-	_ = shared.close(last) // on a full disk the file stays empty, which is as good as no file
+	_ = shared.close(lastAssigned) // on a full disk the file stays empty, which is as good as no file
 	return ports, err
 }
 
@@ -51,12 +51,12 @@ func search(n int) ([]int, error) {
 		if tried > lastPort-firstPort {
 			return nil, fmt.Errorf("only %d of the loopback ports %d to %d are free, not %d", len(ports), firstPort, lastPort, n)
 		}
-		last++
-		if last > lastPort {
-			last = firstPort
+		lastAssigned++
+		if lastAssigned > lastPort {
+			lastAssigned = firstPort
 		}
-		if free(last) {
-			ports = append(ports, last)
+		if isFree(lastAssigned) {
+			ports = append(ports, lastAssigned)
 		}
 	}
 	return ports, nil
@@ -97,7 +97,7 @@ func (s sharedPort) close(port int) error {
 	return errors.Join(err, s.file.Close())
 }
 
-func free(port int) bool {
+func isFree(port int) bool {
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	l, err := net.Listen("tcp", address)
 	if err != nil {

@@ -30,8 +30,8 @@ func TestPortsInUseAreSkipped(t *testing.T) {
 	packets, err := net.ListenPacket("udp", net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[1])))
 	require.NoError(t, err)
 	defer packets.Close()
-	require.False(t, free(ports[0]))
-	require.False(t, free(ports[1]))
+	require.False(t, isFree(ports[0]))
+	require.False(t, isFree(ports[1]))
 	_, err = search(lastPort - firstPort + 2)
 	require.ErrorContains(t, err, "are free, not 6001")
 }

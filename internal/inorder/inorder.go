@@ -12,9 +12,9 @@ import (
 
 // Task is one call.
 type Task[R any] struct {
-	Key   string // tasks with the same key run one after another
-	Bytes int64  // what the task keeps in memory until its result is delivered
-	Alone bool   // the task runs after all earlier tasks, and before all later ones
+	Key       string // tasks with the same key run one after another
+	Bytes     int64  // what the task keeps in memory until its result is delivered
+	Exclusive bool   // the task runs after all earlier tasks, and before all later ones
 	// Pipelined says that Run makes at most one call of the cluster's client, a write of Key, through Pipeline. Such a
 	// task starts as soon as the previous task of its key has sent its write.
 	Pipelined bool
@@ -25,13 +25,13 @@ type Task[R any] struct {
 type Limit struct {
 	Tasks int
 	Bytes int64
-	// Patience is how long Run waits for a result before it calls idle, and between its further calls. 0: Run calls idle
+	// IdleInterval is how long Run waits for a result before it calls idle, and between its further calls. 0: Run calls idle
 	// at once, and once for each wait.
-	Patience time.Duration
+	IdleInterval time.Duration
 }
 
-// started is a task whose result is not yet delivered.
-type started[R any] struct {
+// runningTask is a task whose result is not yet delivered.
+type runningTask[R any] struct {
 	done   chan struct{}
 	result R
 	weight int64
@@ -48,23 +48,23 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	least := max(limit.Bytes/int64(limit.Tasks), 1) // each task takes at least its share, so this bounds their number
-	room := semaphore.NewWeighted(least * int64(limit.Tasks))
-	queue := make(chan *started[R], limit.Tasks)
+	minWeight := max(limit.Bytes/int64(limit.Tasks), 1) // each task takes at least its share, so this bounds their number
+	room := semaphore.NewWeighted(minWeight * int64(limit.Tasks))
+	queue := make(chan *runningTask[R], limit.Tasks)
 	running.Go(func() {
 		defer close(queue)
 		newest := map[string]predecessor{} // by key
 		for task := range tasks {
-			s := &started[R]{done: make(chan struct{}), weight: min(max(task.Bytes, least), least*int64(limit.Tasks))}
-			if task.Alone {
-				s.weight = least * int64(limit.Tasks)
+			s := &runningTask[R]{done: make(chan struct{}), weight: min(max(task.Bytes, minWeight), minWeight*int64(limit.Tasks))}
+			if task.Exclusive {
+				s.weight = minWeight * int64(limit.Tasks)
 			}
 			if room.Acquire(ctx, s.weight) != nil {
 				return
 			}
 			before := newest[task.Key]
 			if len(newest) >= 2*limit.Tasks {
-				forget(newest)
+				pruneDone(newest)
 			}
 			write := newWrite(ctx, task.Pipelined)
 			newest[task.Key] = predecessor{s.done, write}
@@ -83,7 +83,7 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 		}
 	})
 	for {
-		s, err := next(queue, limit.Patience, idle)
+		s, err := nextFinished(queue, limit.IdleInterval, idle)
 		if err != nil {
 			return err
 		}
@@ -97,8 +97,8 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 	}
 }
 
-// forget removes the tasks that are done.
-func forget(newest map[string]predecessor) {
+// pruneDone removes the tasks that are done.
+func pruneDone(newest map[string]predecessor) {
 	for key, task := range newest {
 		if task.isDone() {
 			delete(newest, key)
@@ -106,31 +106,31 @@ func forget(newest map[string]predecessor) {
 	}
 }
 
-// next returns the next task once it is done, or nil after the last.
-func next[R any](queue chan *started[R], patience time.Duration, idle func() error) (*started[R], error) {
-	s, more, err := await(queue, patience, idle)
+// nextFinished returns the next task once it is done, or nil after the last.
+func nextFinished[R any](queue chan *runningTask[R], idleInterval time.Duration, idle func() error) (*runningTask[R], error) {
+	s, more, err := await(queue, idleInterval, idle)
 	if err != nil || !more {
 		return nil, err
 	}
-	_, _, err = await(s.done, patience, idle)
+	_, _, err = await(s.done, idleInterval, idle)
 	return s, err
 }
 
 // await receives from c. While there is nothing, it calls idle.
-func await[T any](c <-chan T, patience time.Duration, idle func() error) (value T, more bool, err error) {
+func await[T any](c <-chan T, idleInterval time.Duration, idle func() error) (value T, more bool, err error) {
 	select {
 	case value, more = <-c:
 		return value, more, nil
 	default:
 	}
-	if patience == 0 {
+	if idleInterval == 0 {
 		if err := idle(); err != nil {
 			return value, false, err
 		}
 		value, more = <-c
 		return value, more, nil
 	}
-	ticker := time.NewTicker(patience)
+	ticker := time.NewTicker(idleInterval)
 	defer ticker.Stop()
 	for {
 		select {

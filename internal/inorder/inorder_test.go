@@ -23,7 +23,7 @@ func TestResultsComeInOrder(t *testing.T) {
 	const tasks, keys = 2000, 7
 	var mu sync.Mutex
 	byKey := map[string][]int{}
-	var at, most, bytes, mostBytes atomic.Int64
+	var at, most, bytes, peakBytes atomic.Int64
 	sequence := func(yield func(Task[int]) bool) {
 		for i := range tasks {
 			key := fmt.Sprint(i % keys)
@@ -33,7 +33,7 @@ func TestResultsComeInOrder(t *testing.T) {
 			size := int64(i % 40)
 			task := Task[int]{Key: key, Bytes: size, Run: func(context.Context) int {
 				most.Store(max(most.Load(), at.Add(1)))
-				mostBytes.Store(max(mostBytes.Load(), bytes.Add(size)))
+				peakBytes.Store(max(peakBytes.Load(), bytes.Add(size)))
 				mu.Lock()
 				byKey[key] = append(byKey[key], i)
 				mu.Unlock()
@@ -57,7 +57,7 @@ func TestResultsComeInOrder(t *testing.T) {
 		require.True(t, slices.IsSorted(order), key)
 	}
 	require.LessOrEqual(t, most.Load(), int64(8))
-	require.LessOrEqual(t, mostBytes.Load(), int64(100))
+	require.LessOrEqual(t, peakBytes.Load(), int64(100))
 }
 
 // TestIdleComesBeforeEachWait: results that were collected can be sent while the next task runs.
@@ -102,7 +102,7 @@ func TestIdleIsRepeated(t *testing.T) {
 	tasks := func(yield func(Task[int]) bool) {
 		yield(Task[int]{Run: func(context.Context) int { <-enough; return 1 }})
 	}
-	err := Run(t.Context(), Limit{Tasks: 1, Bytes: 1, Patience: time.Millisecond}, tasks, func(int) error { return nil }, func() error {
+	err := Run(t.Context(), Limit{Tasks: 1, Bytes: 1, IdleInterval: time.Millisecond}, tasks, func(int) error { return nil }, func() error {
 		calls++
 		if calls == 3 {
 			close(enough)

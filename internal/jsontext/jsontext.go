@@ -37,8 +37,8 @@ func AppendString[T string | []byte](to []byte, text T) []byte {
 	return append(append(to, text[from:]...), '"')
 }
 
-// HasHalfPair reports whether a valid JSON text has an escape such as \ud83d without its other half, which is no character.
-func HasHalfPair(text []byte) bool {
+// HasLoneSurrogate reports whether a valid JSON text has an escape such as \ud83d without its other half, which is no character.
+func HasLoneSurrogate(text []byte) bool {
 	for {
 		i := bytes.IndexByte(text, '\\')
 		if i < 0 || i+1 >= len(text) {
@@ -48,20 +48,20 @@ func HasHalfPair(text []byte) bool {
 			text = text[i+2:]
 			continue
 		}
-		r := escaped(text[i+2:])
+		r := parseHexRune(text[i+2:])
 		text = text[min(i+6, len(text)):]
 		if !utf16.IsSurrogate(r) {
 			continue
 		}
-		if len(text) < 6 || text[0] != '\\' || text[1] != 'u' || utf16.DecodeRune(r, escaped(text[2:])) == '\ufffd' {
+		if len(text) < 6 || text[0] != '\\' || text[1] != 'u' || utf16.DecodeRune(r, parseHexRune(text[2:])) == '\ufffd' {
 			return true
 		}
 		text = text[6:]
 	}
 }
 
-// escaped returns the value of four hexadecimal digits.
-func escaped(digits []byte) rune {
+// parseHexRune returns the value of four hexadecimal digits.
+func parseHexRune(digits []byte) rune {
 	n, err := strconv.ParseUint(string(digits[:min(4, len(digits))]), 16, 32)
 	if err != nil {
 		return 0 // not in valid JSON

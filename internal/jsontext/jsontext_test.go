@@ -26,17 +26,17 @@ func FuzzString(f *testing.F) {
 		require.Equal(t, text, back)
 		escaped, err := json.Marshal(text)
 		require.NoError(t, err)
-		require.False(t, jsontext.HasHalfPair(escaped))
+		require.False(t, jsontext.HasLoneSurrogate(escaped))
 	})
 }
 
-// FuzzHalfPair checks HasHalfPair against the replacement characters of encoding/json.
+// FuzzHalfPair checks HasLoneSurrogate against the replacement characters of encoding/json.
 func FuzzHalfPair(f *testing.F) {
 	for _, text := range []string{`"\ud83d"`, `"\ud83d\ude00"`, `"\\ud83d"`, `"\ude00\ud83d"`, `"\ud83d\u0061"`, `"\\\ud83d"`, `"\ud83d\ud83d\ude00"`, `"\ud83`, `"\`} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		half := jsontext.HasHalfPair([]byte(text))
+		half := jsontext.HasLoneSurrogate([]byte(text))
 		var back string
 		if json.Unmarshal([]byte(text), &back) != nil || strings.Contains(text, "\ufffd") || !utf8.ValidString(text) ||
 			strings.Contains(strings.ToLower(text), `\ufffd`) {

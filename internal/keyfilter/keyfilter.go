@@ -16,8 +16,8 @@ type Filter struct {
 
 // Index maps filters to values. The zero value is empty.
 type Index[T any] struct {
-	all    map[Filter]T
-	shapes []shape
+	byFilter map[Filter]T
+	shapes   []shape
 }
 
 // shape counts the filters that one lookup finds: those that differ only in the bytes of their keys.
@@ -27,8 +27,8 @@ type shape struct {
 	filters int
 }
 
-// count adds n to the filters with the shape of f.
-func (x *Index[T]) count(f Filter, n int) {
+// adjustShapeCount adds n to the filters with the shape of f.
+func (x *Index[T]) adjustShapeCount(f Filter, n int) {
 	length := -1
 	if f.Prefix {
 		length = len(f.Key)
@@ -46,31 +46,31 @@ func (x *Index[T]) count(f Filter, n int) {
 
 // Get returns the value of f.
 func (x *Index[T]) Get(f Filter) (value T, ok bool) {
-	value, ok = x.all[f]
+	value, ok = x.byFilter[f]
 	return value, ok
 }
 
 // Set adds f, or replaces its value.
 func (x *Index[T]) Set(f Filter, value T) {
-	if x.all == nil {
-		x.all = make(map[Filter]T)
+	if x.byFilter == nil {
+		x.byFilter = make(map[Filter]T)
 	}
-	if _, ok := x.all[f]; !ok {
-		x.count(f, 1)
+	if _, ok := x.byFilter[f]; !ok {
+		x.adjustShapeCount(f, 1)
 	}
-	x.all[f] = value
+	x.byFilter[f] = value
 }
 
 // Delete removes f if it is there.
 func (x *Index[T]) Delete(f Filter) {
-	if _, ok := x.all[f]; ok {
-		delete(x.all, f)
-		x.count(f, -1)
+	if _, ok := x.byFilter[f]; ok {
+		delete(x.byFilter, f)
+		x.adjustShapeCount(f, -1)
 	}
 }
 
 // All returns all filters, in no order. The caller may delete filters meanwhile.
-func (x *Index[T]) All() iter.Seq2[Filter, T] { return maps.All(x.all) }
+func (x *Index[T]) All() iter.Seq2[Filter, T] { return maps.All(x.byFilter) }
 
 // Match calls each with the value of every filter that selects key. It takes one lookup for each length of prefixes.
 func (x *Index[T]) Match(key []byte, each func(T)) {
@@ -81,7 +81,7 @@ func (x *Index[T]) Match(key []byte, each func(T)) {
 		} else if s.length >= 0 {
 			part = key[:s.length]
 		}
-		if value, ok := x.all[Filter{string(part), s.length >= 0, s.values}]; ok {
+		if value, ok := x.byFilter[Filter{string(part), s.length >= 0, s.values}]; ok {
 			each(value)
 		}
 	}

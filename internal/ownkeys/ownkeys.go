@@ -4,24 +4,24 @@ package ownkeys
 // Redis's port keeps the numbered databases, which are data of users, below ".redis/" too. Their names begin with a
 // digit. So the gateways' own keys are those from First up to, and not including, End.
 const (
-	First = ".redis/:"
-	End   = ".redis0"
+	RangeStart = ".redis/:"
+	RangeEnd   = ".redis0"
 )
 
-// Messages is the prefix of the keys that carry Redis's messages, and that count subscribers. They describe running
+// MessagesPrefix is the prefix of the keys that carry Redis's messages, and that count subscribers. They describe running
 // gateways, and a write of one delivers a message. So a restore leaves them out.
-const Messages = ".redis/{pubsub}/"
+const MessagesPrefix = ".redis/{pubsub}/"
 
-// Cursors is the prefix of the keys at which Redis's SCANs continue.
-const Cursors = ".redis/cursors/"
+// CursorsPrefix is the prefix of the keys at which Redis's SCANs continue.
+const CursorsPrefix = ".redis/cursors/"
 
-// Pages and Anchors are the prefixes of the keys that hold large collections; see package tree. They are data of users, but
+// PagesPrefix and Anchors are the prefixes of the keys that hold large collections; see package tree. They are data of users, but
 // only together with the key of their collection.
 const (
-	Pages   = ".redis/pages/"
-	Anchors = ".redis/trees/"
+	PagesPrefix   = ".redis/pages/"
+	AnchorsPrefix = ".redis/trees/"
 )
 
-// Standby is the prefix of the keys in which a standby notes what it has. It lies below Pages, so that listings, watches and
+// StandbyPrefix is the prefix of the keys in which a standby notes what it has. It lies below Pages, so that listings, watches and
 // restores of all releases leave these keys out. The name of a tree begins with a brace, so they are no pages.
-const Standby = Pages + "standby/"
+const StandbyPrefix = PagesPrefix + "standby/"

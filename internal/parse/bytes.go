@@ -17,14 +17,14 @@ func Bytes(s string) (uint64, error) {
 	if !ok {
 		return 0, errBytes
 	}
-	shift, ok := shiftOf(strings.ToLower(strings.TrimSpace(rest)))
+	shift, ok := unitShift(strings.ToLower(strings.TrimSpace(rest)))
 	if !ok {
 		return 0, errBytes
 	}
 	n := new(big.Int).Lsh(value.Num(), shift)
 	n.Quo(n, value.Denom())
 	if !n.IsUint64() {
-		return 0, errLarge
+		return 0, errTooLarge
 	}
 	return n.Uint64(), nil
 }
@@ -40,8 +40,8 @@ func Rate(s string) (uint64, error) {
 	return Bytes(text)
 }
 
-// shiftOf returns the exponent of the power of two that a unit stands for.
-func shiftOf(unit string) (uint, bool) {
+// unitShift returns the exponent of the power of two that a unit stands for.
+func unitShift(unit string) (uint, bool) {
 	for _, bytes := range []string{"bytes", "byte", "b"} {
 		if before, found := strings.CutSuffix(unit, bytes); found {
 			unit = before

@@ -42,7 +42,7 @@ func Duration(s string) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		sum, rest = saturated(sum, d), after
+		sum, rest = saturatingAdd(sum, d), after
 	}
 	if negative {
 		sum = -sum
@@ -82,8 +82,8 @@ func cutDuration(s string, first bool) (d time.Duration, rest string, err error)
 	return time.Duration(whole.Int64()), rest, nil
 }
 
-// saturated returns a+b, or the longest duration if the sum overflows.
-func saturated(a, b time.Duration) time.Duration {
+// saturatingAdd returns a+b, or the longest duration if the sum overflows.
+func saturatingAdd(a, b time.Duration) time.Duration {
 	if a > math.MaxInt64-b {
 		return math.MaxInt64
 	}

@@ -15,11 +15,11 @@ func File(path string, limit int64) (text []byte, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	return Limited(f, path, limit)
+	return ReadLimited(f, path, limit)
 }
 
-// Limited is File for a reader. name is for the error.
-func Limited(r io.Reader, name string, limit int64) ([]byte, error) {
+// ReadLimited is File for a reader. name is for the error.
+func ReadLimited(r io.Reader, name string, limit int64) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
 		return nil, err

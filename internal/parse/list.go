@@ -33,16 +33,16 @@ func cutItem(line string) (item, rest string) {
 			return strings.TrimSpace(line[1 : end+1]), afterSeparator(line[end+2:])
 		}
 	}
-	end := strings.IndexFunc(line, separates)
+	end := strings.IndexFunc(line, isSeparator)
 	if end < 0 {
 		return line, ""
 	}
 	return line[:end], afterSeparator(line[end:])
 }
 
-func separates(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
+func isSeparator(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
 
-func afterSeparator(s string) string { return strings.TrimLeftFunc(s, separates) }
+func afterSeparator(s string) string { return strings.TrimLeftFunc(s, isSeparator) }
 
 // withoutBrackets removes the brackets around a whole list. It keeps those around IPv6 addresses.
 func withoutBrackets(s string) string {

@@ -9,7 +9,7 @@ import (
 // Int parses an integer that fits into the given number of bits. Leading zeros have no meaning: 0100 is one hundred.
 // The prefixes 0x, 0o and 0b select other bases.
 func Int(s string, bits int) (int64, error) {
-	n, err := whole(s)
+	n, err := parseInteger(s)
 	if err != nil {
 		return 0, err
 	}
@@ -22,7 +22,7 @@ func Int(s string, bits int) (int64, error) {
 
 // Uint is Int for unsigned integers.
 func Uint(s string, bits int) (uint64, error) {
-	n, err := whole(s)
+	n, err := parseInteger(s)
 	if err != nil {
 		return 0, err
 	}
@@ -32,28 +32,28 @@ func Uint(s string, bits int) (uint64, error) {
 	return n.Uint64(), nil
 }
 
-func whole(s string) (*big.Int, error) {
+func parseInteger(s string) (*big.Int, error) {
 	text := unquote(s)
 	if len(text) > maxNumberBytes {
-		return nil, errWhole
+		return nil, errNotInteger
 	}
 	unsigned, negative := cutSign(text)
 	if len(unsigned) > 2 && unsigned[0] == '0' && strings.ContainsRune("xXoObB", rune(unsigned[1])) {
 		n, ok := new(big.Int).SetString(unsigned, 0)
-		return signed(n, negative), errUnless(ok, errWhole)
+		return applySign(n, negative), errUnless(ok, errNotInteger)
 	}
 	value, digits, rest, ok := cutNumber(unsigned)
-	if ok && strings.HasPrefix(rest, ",") || grouped(digits) {
-		return nil, errGrouped
+	if ok && strings.HasPrefix(rest, ",") || hasThousandsSeparator(digits) {
+		return nil, errThousandsSeparator
 	}
 	if !ok || rest != "" || !value.IsInt() {
-		return nil, errWhole
+		return nil, errNotInteger
 	}
-	return signed(new(big.Int).Set(value.Num()), negative), nil
+	return applySign(new(big.Int).Set(value.Num()), negative), nil
 }
 
-// grouped reports whether text is ambiguous: 1.000 means a thousand in some countries and one in others.
-func grouped(text string) bool {
+// hasThousandsSeparator reports whether text is ambiguous: 1.000 means a thousand in some countries and one in others.
+func hasThousandsSeparator(text string) bool {
 	before, after, found := strings.Cut(text, ".")
 	return found && len(after) == 3 && before != "" && strings.Trim(after, "0123456789") == ""
 }
@@ -65,7 +65,7 @@ func cutSign(s string) (rest string, negative bool) {
 	return strings.TrimPrefix(s, "+"), false
 }
 
-func signed(n *big.Int, negative bool) *big.Int {
+func applySign(n *big.Int, negative bool) *big.Int {
 	if negative && n != nil {
 		n.Neg(n)
 	}

@@ -9,21 +9,21 @@ import (
 )
 
 var (
-	errDuration = errors.New("write a duration such as 250ms, 30s, 5m, 1h30m or 1d; a number alone is seconds")
-	errBytes    = errors.New("write a size such as 20M, 512K or 4GiB; a number alone is bytes")
-	errLarge    = errors.New("the size is too large: write a smaller one, such as 20M")
-	errWhole    = errors.New("write a number without a fraction, such as 1000")
-	errGrouped  = errors.New("write a number without separators for thousands, such as 1000")
-	errRange    = errors.New("the number is too large or too small here: write a number in range")
-	errFloat    = errors.New("write a number such as 300 or 0.5")
-	errBool     = errors.New("write true or false")
+	errDuration           = errors.New("write a duration such as 250ms, 30s, 5m, 1h30m or 1d; a number alone is seconds")
+	errBytes              = errors.New("write a size such as 20M, 512K or 4GiB; a number alone is bytes")
+	errTooLarge           = errors.New("the size is too large: write a smaller one, such as 20M")
+	errNotInteger         = errors.New("write a number without a fraction, such as 1000")
+	errThousandsSeparator = errors.New("write a number without separators for thousands, such as 1000")
+	errRange              = errors.New("the number is too large or too small here: write a number in range")
+	errFloat              = errors.New("write a number such as 300 or 0.5")
+	errBool               = errors.New("write true or false")
 )
 
 // maxNumberBytes bounds the length of a number, and so the work to parse it.
 const maxNumberBytes = 64
 
-// Null reports whether an unquoted value means null: it is empty, or one of YAML's spellings of null.
-func Null(s string) bool {
+// IsNull reports whether an unquoted value means null: it is empty, or one of YAML's spellings of null.
+func IsNull(s string) bool {
 	switch strings.TrimSpace(s) {
 	case "", "~", "null", "Null", "NULL":
 		return true

@@ -73,8 +73,8 @@ func TestNumbers(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]error{
-		"": errWhole, "x": errWhole, "1x": errWhole, "1.5": errWhole, "5k": errWhole, "1__0": errWhole, "_1": errWhole, "0x": errWhole, "0xg": errWhole,
-		"1,000": errGrouped, "1.000": errGrouped, "9223372036854775808": errRange, "1e99": errRange, "null": errWhole, "--5": errWhole, "0x-5": errWhole,
+		"": errNotInteger, "x": errNotInteger, "1x": errNotInteger, "1.5": errNotInteger, "5k": errNotInteger, "1__0": errNotInteger, "_1": errNotInteger, "0x": errNotInteger, "0xg": errNotInteger,
+		"1,000": errThousandsSeparator, "1.000": errThousandsSeparator, "9223372036854775808": errRange, "1e99": errRange, "null": errNotInteger, "--5": errNotInteger, "0x-5": errNotInteger,
 	} {
 		_, err := Int(text, 64)
 		require.ErrorIs(t, err, want, text)
@@ -118,7 +118,7 @@ func TestNull(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": true, " ": true, "~": true, "null": true, "Null": true, "NULL": true, " null\n": true, "none": false, `"null"`: false, "0": false, "nil": false,
 	} {
-		require.Equal(t, want, Null(text), text)
+		require.Equal(t, want, IsNull(text), text)
 	}
 }
 

@@ -60,8 +60,8 @@ func Encoding(start []byte) string {
 	return "UTF-8"
 }
 
-// Marked reports whether start begins with a byte-order mark.
-func Marked(start []byte) bool {
+// HasBOM reports whether start begins with a byte-order mark.
+func HasBOM(start []byte) bool {
 	_, mark := decoderOf(start)
 	return mark > 0
 }

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Invalid stands for text that cannot be decoded. It is not UTF-8, so a later check refuses the text. The decoders of x/text
+// InvalidByte stands for text that cannot be decoded. It is not UTF-8, so a later check refuses the text. The decoders of x/text
 // write a replacement character instead, which looks like text.
-const Invalid = 0xff
+const InvalidByte = 0xff
 
 // UTF16 returns a decoder for UTF-16 without a byte-order mark. It writes Invalid for half of a surrogate pair, and for an
 // odd byte at the end.
@@ -40,7 +40,7 @@ func (d utf16Decoder) Transform(dst, src []byte, atEOF bool) (written, read int,
 			return written, read, transform.ErrShortDst
 		}
 		if len(left) < 2 {
-			dst[written] = Invalid
+			dst[written] = InvalidByte
 			return written + 1, read + 1, nil
 		}
 		r, size := d.unit(left), 2
@@ -53,7 +53,7 @@ func (d utf16Decoder) Transform(dst, src []byte, atEOF bool) (written, read int,
 				pair = utf16.DecodeRune(r, d.unit(left[2:]))
 			}
 			if pair == utf8.RuneError {
-				dst[written] = Invalid
+				dst[written] = InvalidByte
 				written, read = written+1, read+2
 				continue
 			}

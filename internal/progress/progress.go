@@ -78,7 +78,7 @@ func Deadline(ctx context.Context) (deadline time.Time, ok bool) {
 }
 
 // Observe reports progress while counters of bytes together grow faster than a trickle. The bytes may be those of other
-// transfers, so the reports end after trickle.LongestWait if any message would have arrived by then. The caller must
+// transfers, so the reports end after trickle.MaxWait if any message would have arrived by then. The caller must
 // call stop.
 func Observe(ctx context.Context, counters ...*atomic.Uint64) (stop func()) {
 	sum := func() (bytes uint64) {
@@ -96,11 +96,11 @@ func Observe(ctx context.Context, counters ...*atomic.Uint64) (stop func()) {
 		defer mu.Unlock()
 		before := last
 		last = sum()
-		if timer == nil || last-first > maxBytes && time.Since(began) > trickle.LongestWait {
+		if timer == nil || last-first > maxBytes && time.Since(began) > trickle.MaxWait {
 			return false
 		}
 		timer.Reset(Interval)
-		return trickle.Exceeded(last-before, Interval)
+		return trickle.IsProgress(last-before, Interval)
 	}
 	mu.Lock()
 	defer mu.Unlock()

@@ -21,7 +21,7 @@ func TestATimeoutRunsOnlyWithoutProgress(t *testing.T) {
 		"silence":           {},
 		"a trickle":         {rate: 8_000, bytes: 1e9},
 		"the largest value": {rate: 40_000, bytes: 16e6, extension: 400 * time.Second},
-		"other transfers":   {rate: 1e6, bytes: 1e9, extension: trickle.LongestWait},
+		"other transfers":   {rate: 1e6, bytes: 1e9, extension: trickle.MaxWait},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := WithTimeout(t.Context(), timeout)

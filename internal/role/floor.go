@@ -7,19 +7,21 @@ import "github.com/kringdb/kring/ring"
 // recovery never does. The step is a prime, so no number of recoveries of an empty partition adds up to it in practice.
 const floorStep = 1<<20 - 3
 
-// Lossless reports whether only restores can have moved the floor of a partition from before to after.
-func Lossless(before, after uint64) bool { return after >= before && (after-before)%floorStep == 0 }
-
-// LosslessAbove returns the lowest number from least on for which ring.Override moves a floor as a restore must. least must not be
-// below the floor.
-func LosslessAbove(floor, least uint64) uint64 {
-	return least + (floorStep-(least+ring.OverrideGap-floor)%floorStep)%floorStep
+// IsLosslessFloorChange reports whether only restores can have moved the floor of a partition from before to after.
+func IsLosslessFloorChange(before, after uint64) bool {
+	return after >= before && (after-before)%floorStep == 0
 }
 
-// LossyAbove is LosslessAbove for a recovery.
-func LossyAbove(floor, least uint64) uint64 {
-	if least >= floor && Lossless(floor, least+ring.OverrideGap) {
-		return least + 1
+// NextLosslessSeq returns the lowest number from least on for which ring.Override moves a floor as a restore must. least must not be
+// below the floor.
+func NextLosslessSeq(floor, minSeq uint64) uint64 {
+	return minSeq + (floorStep-(minSeq+ring.OverrideGap-floor)%floorStep)%floorStep
+}
+
+// NextLossySeq is NextLosslessSeq for a recovery.
+func NextLossySeq(floor, minSeq uint64) uint64 {
+	if minSeq >= floor && IsLosslessFloorChange(floor, minSeq+ring.OverrideGap) {
+		return minSeq + 1
 	}
-	return least
+	return minSeq
 }

@@ -12,43 +12,43 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// RecordLevel is the cluster level from which a standby keeps its record among its keys, and tokens say where they came from.
-const RecordLevel = 10
+// StandbyRecordLevel is the cluster level from which a standby keeps its record among its keys, and tokens say where they came from.
+const StandbyRecordLevel = 10
 
-// A cut of a read-only cluster is a lease. A standby relies on it for ReadOnlyLasts. A cluster with a continuous backup takes
-// writes again only ReadOnlyOutlasts after it has ended such cuts. The difference covers the clocks, and the way of the fence to the nodes.
+// A cut of a read-only cluster is a lease. A standby relies on it for ReadOnlyLeaseDuration. A cluster with a continuous backup takes
+// writes again only ReadOnlyReleaseDelay after it has ended such cuts. The difference covers the clocks, and the way of the fence to the nodes.
 const (
-	ReadOnlyLasts    = 10 * time.Second
-	ReadOnlyOutlasts = 15 * time.Second
+	ReadOnlyLeaseDuration = 10 * time.Second
+	ReadOnlyReleaseDelay  = 15 * time.Second
 )
 
 // StillReadOnly reports whether a standby's progress proves that its source refuses writes now.
 func StillReadOnly(p *kringv1.StandbyProgress, now time.Time) bool {
-	return p.GetSourceReadOnly() && now.Sub(time.UnixMilli(p.GetMomentUnixMillis())).Abs() < ReadOnlyLasts
+	return p.GetSourceReadOnly() && now.Sub(time.UnixMilli(p.GetMomentUnixMillis())).Abs() < ReadOnlyLeaseDuration
 }
 
-// AtCut reports whether the keys of a standby have exactly the state of one cut of its source.
-func AtCut(n *kringv1.StandbyNote) bool {
+// IsAtConsistentCut reports whether the keys of a standby have exactly the state of one cut of its source.
+func IsAtConsistentCut(n *kringv1.StandbyNote) bool {
 	p := n.GetProgress()
 	return !n.GetLost() && p.GetApplied() != nil && p.GetApplying() == nil && p.GetLoad() == nil
 }
 
-// Newer returns the later one of two fences of a cluster. A promotion is later than every fence without one, because coordinators
+// NewerFence returns the later one of two fences of a cluster. A promotion is later than every fence without one, because coordinators
 // whose directories were set back use numbers again.
-func Newer(a, b ring.Fence) ring.Fence {
+func NewerFence(a, b ring.Fence) ring.Fence {
 	if a.Promoted && !b.Promoted || a.Promoted == b.Promoted && a.Number > b.Number {
 		return a
 	}
 	return b
 }
 
-// OfStandby reports whether a list of tokens has the fields that a standby sets from RecordLevel on.
-func OfStandby(list *kringv1.AccessList) bool {
+// HasStandbyTokenFields reports whether a list of tokens has the fields that a standby sets from StandbyRecordLevel on.
+func HasStandbyTokenFields(list *kringv1.AccessList) bool {
 	return list.GetSourceUnixMillis() != 0 || len(list.GetRevoked()) > 0 || slices.ContainsFunc(list.GetTokens(), (*kringv1.Token).GetCopied)
 }
 
-// StateOf returns the coordinators' answer to the calls of fence.proto.
-func StateOf(t *ring.Table, note *kringv1.StandbyNote, tokens *kringv1.AccessList) *kringv1.FenceState {
+// FenceStateOf returns the coordinators' answer to the calls of fence.proto.
+func FenceStateOf(t *ring.Table, note *kringv1.StandbyNote, tokens *kringv1.AccessList) *kringv1.FenceState {
 	s := &kringv1.FenceState{
 		Fence: ringpb.FromFence(t.Settings.Fence), Standby: note, ClusterId: t.Settings.ClusterID, Level: t.Settings.Level,
 		TokensUnixMillis: tokens.GetSourceUnixMillis(),
@@ -66,7 +66,7 @@ func StateOf(t *ring.Table, note *kringv1.StandbyNote, tokens *kringv1.AccessLis
 func CutBetween(before, after *kringv1.FenceState) *kringv1.StandbyCut {
 	p := after.GetStandby().GetProgress()
 	unchecked := p.GetRecoveries() != 0 && p.GetRecoveries() != after.GetRecoveries()
-	if unchecked || before.GetRecoveries() != after.GetRecoveries() || !AtCut(before.GetStandby()) || !AtCut(after.GetStandby()) || after.GetFence().GetPromoted() ||
+	if unchecked || before.GetRecoveries() != after.GetRecoveries() || !IsAtConsistentCut(before.GetStandby()) || !IsAtConsistentCut(after.GetStandby()) || after.GetFence().GetPromoted() ||
 		!proto.Equal(before.GetStandby().GetProgress().GetApplied(), p.GetApplied()) {
 		return new(kringv1.StandbyCut)
 	}

@@ -11,12 +11,12 @@ import (
 func TestFloorsTellARestoreFromARecovery(t *testing.T) {
 	for _, floor := range []uint64{0, ring.OverrideGap, 7<<32 + 12345} {
 		for _, ahead := range []uint64{0, 1, floorStep - ring.OverrideGap%floorStep, 1 << 44} {
-			raised := LosslessAbove(floor, floor+ahead) + ring.OverrideGap
-			require.True(t, Lossless(floor, raised))
-			require.False(t, Lossless(raised, floor))
-			recovered := LossyAbove(floor, floor+ahead) + ring.OverrideGap
-			require.False(t, Lossless(floor, recovered))
-			require.False(t, Lossless(floor, LosslessAbove(recovered, recovered+ahead)+ring.OverrideGap), "a later restore hides no recovery")
+			raised := NextLosslessSeq(floor, floor+ahead) + ring.OverrideGap
+			require.True(t, IsLosslessFloorChange(floor, raised))
+			require.False(t, IsLosslessFloorChange(raised, floor))
+			recovered := NextLossySeq(floor, floor+ahead) + ring.OverrideGap
+			require.False(t, IsLosslessFloorChange(floor, recovered))
+			require.False(t, IsLosslessFloorChange(floor, NextLosslessSeq(recovered, recovered+ahead)+ring.OverrideGap), "a later restore hides no recovery")
 		}
 	}
 }
@@ -42,6 +42,6 @@ func TestWritableNeedsOnePartitionThatTakesWrites(t *testing.T) {
 			Partitions: []ring.Partition{{Primary: a, InSync: []ring.Replica{a, b}}, {ID: 1, Primary: b, InSync: []ring.Replica{a, b}}},
 		}
 		c.change(table)
-		require.Equal(t, c.writable, Writable(table, table.Settings.Fence) == nil, name)
+		require.Equal(t, c.writable, CheckWritable(table, table.Settings.Fence) == nil, name)
 	}
 }

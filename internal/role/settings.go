@@ -5,8 +5,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// AgeLevel is the cluster level from which settings have a revision, and coordinators note the releases of appliers and continuous backups.
-const AgeLevel = 11
+// RevisionLevel is the cluster level from which settings have a revision, and coordinators note the releases of appliers and continuous backups.
+const RevisionLevel = 11
 
 // HistoryLevel is the cluster level from which coordinators keep their newest decisions, and notes of losses.
 const HistoryLevel = 12
@@ -23,29 +23,29 @@ const AtomicRenewalLevel = 13
 // PipelineLevel is the cluster level from which a write can name the request that must precede it in the log.
 const PipelineLevel = 14
 
-// UnsureSettings begins the event of restored coordinators that have found different settings of unknown age.
-const UnsureSettings = "the restored coordinators cannot tell which settings are the newest"
+// UncertainSettingsText begins the event of restored coordinators that have found different settings of unknown age.
+const UncertainSettingsText = "the restored coordinators cannot tell which settings are the newest"
 
-// WithRevised returns s with the revision of other, and with the settings that the revision dates.
-func WithRevised(s, other ring.Settings) ring.Settings {
+// WithRevisedSettings returns s with the revision of other, and with the settings that the revision dates.
+func WithRevisedSettings(s, other ring.Settings) ring.Settings {
 	s.Revision, s.Replicas, s.MinInSync, s.DefaultTTLs, s.GroupSize = other.Revision, other.Replicas, other.MinInSync, other.DefaultTTLs, other.GroupSize
 	return s
 }
 
-// Later returns the settings of a partition map, without a step back behind those that a node has kept.
-func Later(mapped, kept ring.Settings) ring.Settings {
+// MergeNewerSettings returns the settings of a partition map, without a step back behind those that a node has kept.
+func MergeNewerSettings(mapped, kept ring.Settings) ring.Settings {
 	if kept.Revision > mapped.Revision {
-		mapped = WithRevised(mapped, kept)
+		mapped = WithRevisedSettings(mapped, kept)
 	}
-	mapped.Fence = Newer(kept.Fence, mapped.Fence)
+	mapped.Fence = NewerFence(kept.Fence, mapped.Fence)
 	if mapped.Fence != (ring.Fence{}) || mapped.Revision != 0 {
 		mapped.Level = max(mapped.Level, kept.Level)
 	}
 	return mapped
 }
 
-// Writable returns an error unless the fence is open, and the partition map shows a partition that can take writes.
-func Writable(t *ring.Table, f ring.Fence) error {
+// CheckWritable returns an error unless the fence is open, and the partition map shows a partition that can take writes.
+func CheckWritable(t *ring.Table, f ring.Fence) error {
 	if f.Closed() {
 		return kverr.New(kverr.ReadOnly, f.Reason())
 	}

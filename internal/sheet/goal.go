@@ -7,27 +7,27 @@ import (
 )
 
 // A table states a goal in a column whose name ends with "met". So Missed finds every goal, whatever has written its table.
-const metColumn, missed = "met", "no"
+const metColumn, missedCell = "met", "no"
 
 var goalHeader = []string{"figure", "result", "goal", metColumn}
 
-// Met returns the cell that says whether a goal is met.
-func Met(yes bool) string {
+// MetCell returns the cell that says whether a goal is met.
+func MetCell(yes bool) string {
 	if yes {
 		return "yes"
 	}
-	return missed
+	return missedCell
 }
 
 // Goal adds a row to the sheet's table of goals.
 func Goal(t Test, sheet, figure, result, goal string, met bool) {
 	t.Helper()
-	New(sheet, goalHeader...).Row(t, figure, result, goal, Met(met))
+	New(sheet, goalHeader...).Row(t, figure, result, goal, MetCell(met))
 }
 
-// Missed returns the rows of a Markdown page that miss their goals. Each cell follows the name of its column. An empty
+// MissedGoals returns the rows of a Markdown page that miss their goals. Each cell follows the name of its column. An empty
 // first cell continues the row above.
-func Missed(page string) (rows []string) {
+func MissedGoals(page string) (rows []string) {
 	var (
 		header []string
 		first  string
@@ -46,7 +46,7 @@ func Missed(page string) (rows []string) {
 		case !isRow:
 		case header == nil:
 			header = cells
-		case met >= 0 && len(cells) == len(header) && cells[met] == missed:
+		case met >= 0 && len(cells) == len(header) && cells[met] == missedCell:
 			for i, name := range header {
 				cells[i] = strings.TrimPrefix(name+": "+cells[i], ": ")
 			}

@@ -16,10 +16,10 @@ func TestCapacityEndsWhenDataWaits(t *testing.T) {
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
 	require.NoError(t, err)
 	defer conn.Close()
-	require.Positive(t, Capacity(Of(conn), time.Second))
+	require.Positive(t, Capacity(TCPConnOf(conn), time.Second))
 	require.Zero(t, Capacity(nil, time.Second))
 
-	for tries := 0; Capacity(Of(conn), time.Second) > 0; tries++ { // the peer never reads
+	for tries := 0; Capacity(TCPConnOf(conn), time.Second) > 0; tries++ { // the peer never reads
 		require.Less(t, tries, 100)
 		require.NoError(t, conn.SetWriteDeadline(time.Now().Add(10*time.Millisecond)))
 		if _, err := conn.Write(make([]byte, 1<<20)); err != nil {

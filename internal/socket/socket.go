@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Of returns the socket below a connection and its layers, or nil.
-func Of(c net.Conn) *net.TCPConn {
+// TCPConnOf returns the socket below a connection and its layers, or nil.
+func TCPConnOf(c net.Conn) *net.TCPConn {
 	switch c := c.(type) {
 	case *net.TCPConn:
 		return c
 	case interface{ NetConn() net.Conn }:
-		return Of(c.NetConn())
+		return TCPConnOf(c.NetConn())
 	}
 	return nil
 }
 
 // Broken reports whether the peer has reset the connection, or the socket is closed. It is false for nil.
-func Broken(socket *net.TCPConn) bool { return ask(socket, broken) }
+func Broken(socket *net.TCPConn) bool { return checkFD(socket, broken) }
 
 func broken(fd int) bool {
 	_, err := unix.Getpeername(fd)
@@ -39,16 +39,16 @@ func AwaitBroken(socket *net.TCPConn) error {
 }
 
 // Readable reports whether a read would return at once. It is false for nil.
-func Readable(socket *net.TCPConn) bool { return has(socket, unix.POLLIN) }
+func Readable(socket *net.TCPConn) bool { return pollEvent(socket, unix.POLLIN) }
 
 // Writable reports whether a short write would return at once. It is false for nil.
-func Writable(socket *net.TCPConn) bool { return has(socket, unix.POLLOUT) }
+func Writable(socket *net.TCPConn) bool { return pollEvent(socket, unix.POLLOUT) }
 
-// Finished reports whether the end of the peer's data has arrived, also behind data that is unread. It is false for nil.
-func Finished(socket *net.TCPConn) bool { return has(socket, pollFinished) }
+// PeerClosed reports whether the end of the peer's data has arrived, also behind data that is unread. It is false for nil.
+func PeerClosed(socket *net.TCPConn) bool { return pollEvent(socket, pollPeerClosed) }
 
-func has(socket *net.TCPConn, event int16) bool {
-	return ask(socket, func(fd int) bool {
+func pollEvent(socket *net.TCPConn, event int16) bool {
+	return checkFD(socket, func(fd int) bool {
 		for {
 			ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: event}}, 0)
 			if err != unix.EINTR {
@@ -58,8 +58,8 @@ func has(socket *net.TCPConn, event int16) bool {
 	})
 }
 
-// ask returns the answer of question. It is true for a closed socket.
-func ask(socket *net.TCPConn, question func(fd int) bool) (yes bool) {
+// checkFD returns the answer of question. It is true for a closed socket.
+func checkFD(socket *net.TCPConn, question func(fd int) bool) (yes bool) {
 	if socket == nil {
 		return false
 	}

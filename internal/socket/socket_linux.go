@@ -2,4 +2,4 @@ package socket
 
 import "golang.org/x/sys/unix"
 
-const pollFinished = unix.POLLRDHUP
+const pollPeerClosed = unix.POLLRDHUP

@@ -4,4 +4,4 @@ package socket
 
 import "golang.org/x/sys/unix"
 
-const pollFinished = unix.POLLHUP
+const pollPeerClosed = unix.POLLHUP

@@ -4,41 +4,41 @@ package spare
 
 import "github.com/kringdb/kring/ring"
 
-// Others counts the replicas of a partition beside one whose node stands aside.
-type Others struct {
-	able   int // in sync, and could commit a write now
-	copies int // in sync or sidelined
+// OtherReplicas counts the replicas of a partition beside one whose node stands aside.
+type OtherReplicas struct {
+	canCommit int // in sync, and could commit a write now
+	copies    int // in sync or sidelined
 }
 
 // Add counts a replica on the member m. answers says whether it holds up no commit.
-func (o *Others) Add(m *ring.Member, inSync, answers bool) {
+func (o *OtherReplicas) Add(m *ring.Member, inSync, answers bool) {
 	if m.Full {
 		return
 	}
 	if inSync && answers {
-		o.able++
+		o.canCommit++
 	}
 	if inSync || m.Sidelined && answers {
 		o.copies++
 	}
 }
 
-// Spare reports whether the in-sync set can do without the replica on m.
+// CanSpare reports whether the in-sync set can do without the replica on m.
 //
 // Two replicas must remain even if min_insync is 1, because a joiner cannot take over after a failure. A full disk stops all writes, so
 // nothing else keeps it in sync. A slow node only delays them, so all other copies must be in sync. During a move there is one
 // copy more, and the set must be able to lose that one too.
-func (o *Others) Spare(m *ring.Member, replicas, minInSync int) bool {
+func (o *OtherReplicas) CanSpare(m *ring.Member, replicas, minInSync int) bool {
 	needed := max(2, minInSync)
 	if !m.Full {
 		needed = max(needed, replicas-1) + max(o.copies+1-replicas, 0)
 	}
-	return minInSync > 0 && o.able >= needed
+	return minInSync > 0 && o.canCommit >= needed
 }
 
-// Stray reports whether p has all its copies on nodes that are up, so that another node may delete its former copy. behind
+// CanDeleteStray reports whether p has all its copies on nodes that are up, so that another node may delete its former copy. behind
 // reports whether the sidelined copies of a node may lack data.
-func Stray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool {
+func CanDeleteStray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool {
 	here := 0
 	for _, r := range t.Copies(p) {
 		if t.Holds(r) && t.Member(r.Node).State != ring.MemberDown && (p.IsInSync(r) || !behind(r.Node)) {

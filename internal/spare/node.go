@@ -9,9 +9,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Node returns why the node id may not stop, or "" if each of its partitions would then lack only that copy. stays reports whether
+// StopBlocker returns why the node id may not stop, or "" if each of its partitions would then lack only that copy. stays reports whether
 // another node runs and will continue. behind reports whether its sidelined copies may lack data.
-func Node(t *ring.Table, id ring.NodeID, stays, behind func(ring.NodeID) bool) (why string) {
+func StopBlocker(t *ring.Table, id ring.NodeID, stays, behind func(ring.NodeID) bool) (why string) {
 	member := t.Member(id)
 	if member == nil {
 		return ""
@@ -64,7 +64,7 @@ func CaughtUp(t *ring.Table, self ring.Replica) (ok, final bool) {
 	final = true
 	for i := range t.Partitions {
 		switch p := &t.Partitions[i]; {
-		case !owed(t, p, self):
+		case !awaitsCopy(t, p, self):
 		case slices.ContainsFunc(p.InSync, down): // the primary may have to wait for it before it admits a joiner
 			final = false
 		default:
@@ -74,9 +74,9 @@ func CaughtUp(t *ring.Table, self ring.Replica) (ok, final bool) {
 	return true, final
 }
 
-// owed reports whether p lacks a copy that self is to make, could make, or has lost. No restart can wait for a joiner that
+// awaitsCopy reports whether p lacks a copy that self is to make, could make, or has lost. No restart can wait for a joiner that
 // stays out of the in-sync set on purpose.
-func owed(t *ring.Table, p *ring.Partition, self ring.Replica) bool {
+func awaitsCopy(t *ring.Table, p *ring.Partition, self ring.Replica) bool {
 	if p.IsInSync(self) {
 		return false
 	}

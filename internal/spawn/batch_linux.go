@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Batch makes this process and its later children batch work for the scheduler (sched(7)). A batch thread that wakes up
+// UseBatchScheduling makes this process and its later children batch work for the scheduler (sched(7)). A batch thread that wakes up
 // does not interrupt the running thread. This changes nothing while processors are free. Where clients and servers
 // share a few processors, a client that wakes up for each answer would delay the server's next answer. Batch raised the
 // read throughput there by 40%.
-func Batch() error {
+func UseBatchScheduling() error {
 	for changed := true; changed; { // a thread that was not batch work yet may have created others
 		changed = false
 		threads, err := os.ReadDir("/proc/self/task")
@@ -24,7 +24,7 @@ func Batch() error {
 			if err != nil {
 				return fmt.Errorf("thread %q: %w", t.Name(), err)
 			}
-			did, err := batchThread(id)
+			did, err := setBatchPolicy(id)
 			if err != nil {
 				return err
 			}
@@ -34,9 +34,9 @@ func Batch() error {
 	return nil
 }
 
-// batchThread makes a thread batch work and reports whether that changed its policy. 0 is the calling thread. A thread
+// setBatchPolicy makes a thread batch work and reports whether that changed its policy. 0 is the calling thread. A thread
 // that has ended is no error.
-func batchThread(id int) (bool, error) {
+func setBatchPolicy(id int) (bool, error) {
 	attributes, err := unix.SchedGetAttr(id, 0)
 	if err == nil && attributes.Policy != unix.SCHED_NORMAL {
 		return false, nil // already batch work, or a policy chosen on purpose

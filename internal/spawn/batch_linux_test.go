@@ -29,7 +29,7 @@ func TestBatch(t *testing.T) {
 		<-ready
 	}
 	thread()
-	require.NoError(t, spawn.Batch())
+	require.NoError(t, spawn.UseBatchScheduling())
 	thread()
 	threads, err := os.ReadDir("/proc/self/task")
 	require.NoError(t, err)

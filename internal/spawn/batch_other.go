@@ -2,5 +2,5 @@
 
 package spawn
 
-// Batch does nothing, because this system has no batch scheduling.
-func Batch() error { return nil }
+// UseBatchScheduling does nothing, because this system has no batch scheduling.
+func UseBatchScheduling() error { return nil }

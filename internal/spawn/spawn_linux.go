@@ -23,7 +23,7 @@ var spawner = sync.OnceValue(func() chan<- request {
 	go func() {
 		runtime.LockOSThread()
 		// If the system refuses these settings, children start with the defaults.
-		_, _ = batchThread(0)
+		_, _ = setBatchPolicy(0)
 		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0)
 		for r := range requests {
 			r.answer <- r.cmd.Start()

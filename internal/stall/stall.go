@@ -15,22 +15,22 @@ import (
 const (
 	// A Meter sleeps for a random time between nap and twice that. A fixed time could always miss the pauses of a CPU limit, which
 	// have a period of their own.
-	nap = 100 * time.Millisecond
-	// kept is the number of samples that a Meter remembers. They cover at least 12 s.
-	kept = 128
+	minSleep = 100 * time.Millisecond
+	// maxSamples is the number of samples that a Meter remembers. They cover at least 12 s.
+	maxSamples = 128
 )
 
 // Meter measures how late a timer fires. The zero Meter is ready for Run. It is safe for concurrent use.
 type Meter struct {
-	mu      sync.Mutex
-	samples [kept]sample
-	next    int       // index of the oldest sample
-	due     time.Time // of the running timer; zero: none
+	mu            sync.Mutex
+	samples       [maxSamples]sample
+	next          int       // index of the oldest sample
+	timerDeadline time.Time // of the running timer; zero: none
 }
 
 type sample struct {
-	at   time.Time
-	late time.Duration
+	at  time.Time
+	lag time.Duration
 }
 
 // Run measures until ctx ends.
@@ -43,44 +43,44 @@ func (m *Meter) Run(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		sleep := nap + rand.N(nap)
-		m.Woke(time.Now(), sleep)
+		sleep := minSleep + rand.N(minSleep)
+		m.RecordWakeup(time.Now(), sleep)
 		timer.Reset(sleep)
 	}
 }
 
-// Woke records that the timer has fired at now, and is due again after sleep. Only Run and tests call it.
-func (m *Meter) Woke(now time.Time, sleep time.Duration) {
+// RecordWakeup records that the timer has fired at now, and is due again after sleep. Only Run and tests call it.
+func (m *Meter) RecordWakeup(now time.Time, sleep time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.due.IsZero() {
-		m.samples[m.next] = sample{now, max(now.Sub(m.due), 0)}
-		m.next = (m.next + 1) % kept
+	if !m.timerDeadline.IsZero() {
+		m.samples[m.next] = sample{now, max(now.Sub(m.timerDeadline), 0)}
+		m.next = (m.next + 1) % maxSamples
 	}
-	m.due = now.Add(sleep)
+	m.timerDeadline = now.Add(sleep)
 }
 
-// each passes the lateness of each sample in the window before now. A timer that is overdue counts already, because the caller
+// forEachLag passes the lateness of each sample in the window before now. A timer that is overdue counts already, because the caller
 // may be the first goroutine that runs after a pause.
-func (m *Meter) each(window time.Duration, now time.Time, do func(late time.Duration)) {
+func (m *Meter) forEachLag(window time.Duration, now time.Time, do func(late time.Duration)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, s := range &m.samples {
 		if !s.at.IsZero() && now.Sub(s.at) <= window {
-			do(s.late)
+			do(s.lag)
 		}
 	}
-	if !m.due.IsZero() && now.After(m.due) {
-		do(now.Sub(m.due))
+	if !m.timerDeadline.IsZero() && now.After(m.timerDeadline) {
+		do(now.Sub(m.timerDeadline))
 	}
 }
 
-// Mean returns the mean lateness in the window before now. Each sample counts by the time that it covers.
-func (m *Meter) Mean(window time.Duration, now time.Time) time.Duration {
+// MeanLag returns the mean lateness in the window before now. Each sample counts by the time that it covers.
+func (m *Meter) MeanLag(window time.Duration, now time.Time) time.Duration {
 	var sum, weight float64
-	m.each(window, now, func(late time.Duration) {
-		sum += float64(late) * (nap + late).Seconds()
-		weight += (nap + late).Seconds()
+	m.forEachLag(window, now, func(late time.Duration) {
+		sum += float64(late) * (minSleep + late).Seconds()
+		weight += (minSleep + late).Seconds()
 	})
 	if weight == 0 {
 		return 0
@@ -88,10 +88,10 @@ func (m *Meter) Mean(window time.Duration, now time.Time) time.Duration {
 	return time.Duration(sum / weight)
 }
 
-// Total returns the sum of the stalls in the window before now that lasted for least or longer, and their number.
-func (m *Meter) Total(least, window time.Duration, now time.Time) (total time.Duration, count int) {
-	m.each(window, now, func(late time.Duration) {
-		if late >= least {
+// TotalStalls returns the sum of the stalls in the window before now that lasted for least or longer, and their number.
+func (m *Meter) TotalStalls(minLag, window time.Duration, now time.Time) (total time.Duration, count int) {
+	m.forEachLag(window, now, func(late time.Duration) {
+		if late >= minLag {
 			total, count = total+late, count+1
 		}
 	})

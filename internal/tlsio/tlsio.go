@@ -19,96 +19,96 @@ const (
 
 // Credentials returns c with fewer system calls.
 func Credentials(c credentials.TransportCredentials) credentials.TransportCredentials {
-	return &buffering{c}
+	return &bufferedCredentials{c}
 }
 
-type buffering struct {
+type bufferedCredentials struct {
 	credentials.TransportCredentials
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (b *buffering) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	below := newBelow(raw)
+func (b *bufferedCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	below := newBufferedConn(raw)
 	conn, info, err := b.TransportCredentials.ClientHandshake(ctx, authority, below)
-	return above(conn, below, err), info, err
+	return wrapTLSConn(conn, below, err), info, err
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
-func (b *buffering) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	below := newBelow(raw)
+func (b *bufferedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	below := newBufferedConn(raw)
 	conn, info, err := b.TransportCredentials.ServerHandshake(below)
-	return above(conn, below, err), info, err
+	return wrapTLSConn(conn, below, err), info, err
 }
 
 // Clone implements credentials.TransportCredentials.
-func (b *buffering) Clone() credentials.TransportCredentials {
-	return &buffering{b.TransportCredentials.Clone()}
+func (b *bufferedCredentials) Clone() credentials.TransportCredentials {
+	return &bufferedCredentials{b.TransportCredentials.Clone()}
 }
 
-func above(conn net.Conn, below *below, err error) net.Conn {
+func wrapTLSConn(conn net.Conn, below *bufferedConn, err error) net.Conn {
 	if err != nil {
 		return conn
 	}
-	return &flushing{conn, below}
+	return &flushingConn{conn, below}
 }
 
-// flushing is a connection above TLS.
-type flushing struct {
+// flushingConn is a connection above TLS.
+type flushingConn struct {
 	net.Conn
-	below *below
+	transport *bufferedConn
 }
 
 // Write sends all records of b in one system call.
-func (f *flushing) Write(b []byte) (int, error) {
+func (f *flushingConn) Write(b []byte) (int, error) {
 	if len(b) <= recordBytes {
 		return f.Conn.Write(b)
 	}
-	f.below.hold()
+	f.transport.startBuffering()
 	n, err := f.Conn.Write(b)
-	if failed := f.below.flush(); err == nil && failed != nil {
+	if failed := f.transport.flush(); err == nil && failed != nil {
 		return 0, failed
 	}
 	return n, err
 }
 
-// below is the connection below TLS.
-type below struct {
+// bufferedConn is the connection below TLS.
+type bufferedConn struct {
 	net.Conn
 	reader *bufio.Reader
 
-	writing sync.Mutex // also TLS itself writes: answers to a renewal of keys
-	held    *[]byte    // nil: what is written is sent at once
+	writeMu       sync.Mutex // also TLS itself writes: answers to a renewal of keys
+	pendingWrites *[]byte    // nil: what is written is sent at once
 }
 
 var buffers = sync.Pool{New: func() any { b := make([]byte, 0, readBytes+recordBytes); return &b }}
 
-func newBelow(raw net.Conn) *below {
-	return &below{Conn: raw, reader: bufio.NewReaderSize(raw, readBytes)}
+func newBufferedConn(raw net.Conn) *bufferedConn {
+	return &bufferedConn{Conn: raw, reader: bufio.NewReaderSize(raw, readBytes)}
 }
 
-func (b *below) Read(p []byte) (int, error) { return b.reader.Read(p) }
+func (b *bufferedConn) Read(p []byte) (int, error) { return b.reader.Read(p) }
 
-func (b *below) Write(p []byte) (int, error) {
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	if b.held == nil {
+func (b *bufferedConn) Write(p []byte) (int, error) {
+	b.writeMu.Lock()
+	defer b.writeMu.Unlock()
+	if b.pendingWrites == nil {
 		return b.Conn.Write(p)
 	}
-	*b.held = append(*b.held, p...)
+	*b.pendingWrites = append(*b.pendingWrites, p...)
 	return len(p), nil
 }
 
-func (b *below) hold() {
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	b.held = buffers.Get().(*[]byte)
+func (b *bufferedConn) startBuffering() {
+	b.writeMu.Lock()
+	defer b.writeMu.Unlock()
+	b.pendingWrites = buffers.Get().(*[]byte)
 }
 
-func (b *below) flush() error {
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	held := b.held
-	b.held = nil
+func (b *bufferedConn) flush() error {
+	b.writeMu.Lock()
+	defer b.writeMu.Unlock()
+	held := b.pendingWrites
+	b.pendingWrites = nil
 	_, err := b.Conn.Write(*held)
 	if cap(*held) <= 2*readBytes {
 		*held = (*held)[:0]

@@ -19,11 +19,11 @@ import (
 const AuditMessage = "a client has sent a write"
 
 const (
-	// auditBytes bounds the lines that wait for the log. It holds those of the largest transaction of a REST client.
-	auditBytes = 8 << 20
-	lineBytes  = 160 // of a waiting line without its key
-	// auditLinger is how long a member that stops waits for the log.
-	auditLinger = time.Second
+	// maxAuditQueueBytes bounds the lines that wait for the log. It holds those of the largest transaction of a REST client.
+	maxAuditQueueBytes = 8 << 20
+	lineOverheadBytes  = 160 // of a waiting line without its key
+	// auditFlushTimeout is how long a member that stops waits for the log.
+	auditFlushTimeout = time.Second
 )
 
 // Audit logs the writes below some prefixes. A request never waits for the log: if too many lines wait, the audit drops and
@@ -33,21 +33,21 @@ type Audit struct {
 	prefixes []string
 	dropped  atomic.Uint64
 
-	mu      sync.Mutex
-	waiting []line
-	bytes   int           // of the waiting lines, and of those that are being logged
-	missed  int           // dropped lines that the log does not tell of yet
-	done    chan struct{} // closed when the goroutine that logs has ended; nil: none runs
+	mu              sync.Mutex
+	queuedLines     []auditLine
+	queuedBytes     int           // of the waiting lines, and of those that are being logged
+	unreportedDrops int           // dropped lines that the log does not tell of yet
+	done            chan struct{} // closed when the goroutine that logs has ended; nil: none runs
 }
 
-type line struct {
+type auditLine struct {
 	at                                time.Time
 	by, from, operation, key, outcome string
 	prefix                            bool
 }
 
-// On reports whether any prefix is audited.
-func (a *Audit) On() bool { return len(a.prefixes) > 0 }
+// Enabled reports whether any prefix is audited.
+func (a *Audit) Enabled() bool { return len(a.prefixes) > 0 }
 
 // Covers reports whether writes of key are audited.
 func (a *Audit) Covers(key string) bool {
@@ -58,26 +58,26 @@ func (a *Audit) Covers(key string) bool {
 func (a *Audit) Dropped() float64 { return float64(a.dropped.Load()) }
 
 func (a *Audit) add(r *Request) {
-	for _, u := range r.Uses {
-		if r.Unchecked || !u.Writes || u.Operation == "" {
+	for _, u := range r.Accesses {
+		if r.Unauthorized || !u.Writes || u.Operation == "" {
 			continue
 		}
 		key := string(u.Key)
 		if a.Covers(key) || u.Prefix && slices.ContainsFunc(a.prefixes, func(p string) bool { return strings.HasPrefix(p, key) }) {
-			a.queue(line{time.Now(), cmp.Or(r.Token, access.Anonymous), r.Address, u.Operation, key, r.Outcome, u.Prefix})
+			a.enqueue(auditLine{time.Now(), cmp.Or(r.Token, access.Anonymous), r.Address, u.Operation, key, r.Outcome, u.Prefix})
 		}
 	}
 }
 
-func (a *Audit) queue(l line) {
+func (a *Audit) enqueue(l auditLine) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.bytes+len(l.key)+lineBytes > auditBytes {
-		a.missed++
+	if a.queuedBytes+len(l.key)+lineOverheadBytes > maxAuditQueueBytes {
+		a.unreportedDrops++
 		a.dropped.Add(1)
 		return
 	}
-	a.waiting, a.bytes = append(a.waiting, l), a.bytes+len(l.key)+lineBytes
+	a.queuedLines, a.queuedBytes = append(a.queuedLines, l), a.queuedBytes+len(l.key)+lineOverheadBytes
 	if a.done == nil {
 		a.done = make(chan struct{})
 		go a.drain()
@@ -88,8 +88,8 @@ func (a *Audit) queue(l line) {
 func (a *Audit) drain() {
 	for logged := 0; ; {
 		a.mu.Lock()
-		lines, missed := a.waiting, a.missed
-		a.waiting, a.missed, a.bytes, logged = nil, 0, a.bytes-logged, 0
+		lines, missed := a.queuedLines, a.unreportedDrops
+		a.queuedLines, a.unreportedDrops, a.queuedBytes, logged = nil, 0, a.queuedBytes-logged, 0
 		if len(lines)+missed == 0 {
 			close(a.done)
 			a.done = nil
@@ -99,7 +99,7 @@ func (a *Audit) drain() {
 		a.mu.Unlock()
 		for i := range lines {
 			a.write(&lines[i])
-			logged += len(lines[i].key) + lineBytes
+			logged += len(lines[i].key) + lineOverheadBytes
 		}
 		if missed > 0 {
 			a.log.Error("audit lines were dropped, because the log is too slow", "audit", true, "lines", missed)
@@ -108,7 +108,7 @@ func (a *Audit) drain() {
 }
 
 // write logs a line whatever the log's level is, because the operator has asked for it.
-func (a *Audit) write(l *line) {
+func (a *Audit) write(l *auditLine) {
 	name, key := "key", l.key
 	if l.prefix {
 		name = "prefix"
@@ -133,6 +133,6 @@ func (a *Audit) Flush() {
 	}
 	select {
 	case <-done:
-	case <-time.After(auditLinger):
+	case <-time.After(auditFlushTimeout):
 	}
 }

@@ -31,17 +31,17 @@ func TestAuditLogsWritesBelowItsPrefixes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, log := auditing("users/")
 		close(log.open)
-		write := func(key string) Use { return Use{Key: []byte(key), Writes: true, Operation: "put"} }
-		wipe := func(prefix string) Use {
-			return Use{Key: []byte(prefix), Prefix: true, Writes: true, Operation: "delete"}
+		write := func(key string) KeyAccess { return KeyAccess{Key: []byte(key), Writes: true, Operation: "put"} }
+		wipe := func(prefix string) KeyAccess {
+			return KeyAccess{Key: []byte(prefix), Prefix: true, Writes: true, Operation: "delete"}
 		}
 		o.Observe(true, 0, func() Request {
-			return Request{Token: "shop", Address: "10.0.0.7:4711", Outcome: "ok", Uses: []Use{
+			return Request{Token: "shop", Address: "10.0.0.7:4711", Outcome: "ok", Accesses: []KeyAccess{
 				write("users/1\nby=root \x1b[2J"), write("users/\xff"), write("user"), {Key: []byte("users/read"), Operation: "get"},
 				wipe("us"), wipe("users/old/"), wipe("carts/"),
 			}}
 		})
-		o.Observe(true, 0, func() Request { return Request{Unchecked: true, Uses: []Use{write("users/2")}} })
+		o.Observe(true, 0, func() Request { return Request{Unauthorized: true, Accesses: []KeyAccess{write("users/2")}} })
 		o.Audit.Flush()
 		const head = `level=INFO msg="a client has sent a write" audit=true by=shop from=10.0.0.7:4711 operation=`
 		require.Equal(t, head+`put key="users/1\nby=root \x1b[2J" outcome=ok`+"\n"+head+"put key_base64=dXNlcnMv_w outcome=ok\n"+
@@ -56,11 +56,11 @@ func TestBlockedLogStallsNoRequest(t *testing.T) {
 		const sent, keyBytes = 3000, 4096
 		for range sent {
 			o.Observe(true, 0, func() Request {
-				return Request{Uses: []Use{{Key: bytes.Repeat([]byte("k"), keyBytes), Writes: true, Operation: "put"}}}
+				return Request{Accesses: []KeyAccess{{Key: bytes.Repeat([]byte("k"), keyBytes), Writes: true, Operation: "put"}}}
 			})
 		}
 		o.Audit.Flush() // gives up
-		const kept = auditBytes / (keyBytes + lineBytes)
+		const kept = maxAuditQueueBytes / (keyBytes + lineOverheadBytes)
 		require.InDelta(t, sent-kept, o.Audit.Dropped(), 0)
 		close(log.open)
 		o.Audit.Flush()

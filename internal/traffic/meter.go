@@ -17,40 +17,40 @@ const (
 	window = 5 * time.Second
 	// windowSamples is about how many requests of a window are counted. A name with 1% of the load then has 25 samples or more.
 	windowSamples = 2500
-	// alwaysBytes is the size from which each request is counted. Few requests are so large, and one of them may change a rate.
-	alwaysBytes = 64 << 10
-	sampleKeys  = 16 // of one request, so that a large transaction does not hold the lock for long
+	// alwaysSampleBytes is the size from which each request is counted. Few requests are so large, and one of them may change a rate.
+	alwaysSampleBytes = 64 << 10
+	maxKeysPerSample  = 16 // of one request, so that a large transaction does not hold the lock for long
 
-	leastShare = 0.01 // of all load, below which a name does not stand out
-	leastHot   = 10   // requests a second, below which no single key or partition matters
-	leastRate  = 0.5  // requests a second; views round to whole numbers
+	minHotShare     = 0.01 // of all load, below which a name does not stand out
+	minHotRate      = 10   // requests a second, below which no single key or partition matters
+	minReportedRate = 0.5  // requests a second; views round to whole numbers
 )
 
 // The kinds of names. A prefix ends with the first or the second separator of a key.
 const (
-	clients = iota
-	firstPrefixes
-	secondPrefixes
-	keys
-	kinds
+	kindClient = iota
+	kindFirstPrefix
+	kindSecondPrefix
+	kindKey
+	numKinds
 )
 
 // Meter estimates which clients, prefixes and keys cause the most load. It counts all requests while they are few,
 // and otherwise a random sample. Its memory is constant. The zero Meter is ready.
 type Meter struct {
-	skips atomic.Uint32 // requests that are not counted for each one that is
+	skipsPerSample atomic.Uint32 // requests that are not counted for each one that is
 
-	mu              sync.Mutex
-	earlier, recent period
+	mu                sync.Mutex
+	previous, current period
 }
 
 // period has the counts of one window.
 type period struct {
-	began    time.Time // zero: it has not been
-	samples  int       // since skips was last set
-	requests float64   // small ones, estimated
-	load     [kinds]float64
-	sketches [kinds]sketch
+	startedAt time.Time // zero: it has not been
+	samples   int       // since skips was last set
+	requests  float64   // small ones, estimated
+	load      [numKinds]float64
+	sketches  [numKinds]sketch
 }
 
 func (p *period) add(kind int, name []byte, a amount) {
@@ -60,9 +60,9 @@ func (p *period) add(kind int, name []byte, a amount) {
 
 // Sample decides whether a request of this size is counted. It returns for how many requests that one stands; 0: it is not counted.
 func (m *Meter) Sample(bytes int) (weight float64) {
-	skips := m.skips.Load()
+	skips := m.skipsPerSample.Load()
 	switch {
-	case skips == 0 || bytes >= alwaysBytes:
+	case skips == 0 || bytes >= alwaysSampleBytes:
 		return 1
 	case rand.Uint32N(skips+1) != 0:
 		return 0
@@ -75,26 +75,26 @@ func (m *Meter) Sample(bytes int) (weight float64) {
 func (m *Meter) Count(r *Request, writes bool, bytes int, weight float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p := m.take(bytes, weight, now)
-	p.add(clients, []byte(r.Client()), amountOf(writes, weight, weight*float64(bytes)))
-	uses := r.Uses
+	p := m.recordSample(bytes, weight, now)
+	p.add(kindClient, []byte(r.Client()), amountOf(writes, weight, weight*float64(bytes)))
+	uses := r.Accesses
 	for len(uses) > 0 && uses[len(uses)-1].Uncounted {
 		uses = uses[:len(uses)-1]
 	}
 	if len(uses) == 0 {
 		return
 	}
-	n, first := min(len(uses), sampleKeys), rand.IntN(len(uses))
+	n, first := min(len(uses), maxKeysPerSample), rand.IntN(len(uses))
 	share := weight / float64(n)
 	for i := range n {
 		u := &uses[(first+i*len(uses)/n)%len(uses)]
 		for depth, prefix := range prefixesOf(u.Key) {
 			if prefix != nil {
-				p.add(firstPrefixes+depth, prefix, amountOf(u.Writes, share, share*float64(bytes)))
+				p.add(kindFirstPrefix+depth, prefix, amountOf(u.Writes, share, share*float64(bytes)))
 			}
 		}
 		if !u.Prefix {
-			p.add(keys, u.Key, amountOf(u.Writes, share*float64(len(uses)), share*float64(bytes)))
+			p.add(kindKey, u.Key, amountOf(u.Writes, share*float64(len(uses)), share*float64(bytes)))
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (m *Meter) Count(r *Request, writes bool, bytes int, weight float64, now ti
 func (m *Meter) CountKey(key []byte, bytes int, weight float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.take(bytes, weight, now).add(keys, key, amount{reads: weight, bytes: weight * float64(bytes)})
+	m.recordSample(bytes, weight, now).add(kindKey, key, amount{reads: weight, bytes: weight * float64(bytes)})
 }
 
 // Keys returns the keys that the meter knows, the busiest first.
@@ -111,25 +111,25 @@ func (m *Meter) Keys(now time.Time) []*Row {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	return Busiest(m.rows(keys, 0, 0, now), 2*sketchEntries)
+	return Busiest(m.rows(kindKey, 0, 0, now), 2*sketchEntries)
 }
 
-// Requests returns for how many small requests one of this size counts.
-func Requests(bytes int) uint32 { return 1 + uint32(bytes/bytesPerRequest) }
+// RequestUnits returns for how many small requests one of this size counts.
+func RequestUnits(bytes int) uint32 { return 1 + uint32(bytes/bytesPerRequest) }
 
-// take returns the period for a sample. If a flood begins within a window, take halves the share of the counted requests.
-func (m *Meter) take(bytes int, weight float64, now time.Time) *period {
+// recordSample returns the period for a sample. If a flood begins within a window, take halves the share of the counted requests.
+func (m *Meter) recordSample(bytes int, weight float64, now time.Time) *period {
 	m.advance(now)
-	p := &m.recent
-	if p.began.IsZero() {
-		p.began = now
+	p := &m.current
+	if p.startedAt.IsZero() {
+		p.startedAt = now
 	}
-	if bytes < alwaysBytes {
+	if bytes < alwaysSampleBytes {
 		p.requests += weight
 		p.samples++
 		if p.samples >= 2*windowSamples {
 			p.samples = windowSamples
-			m.skips.Store(2*m.skips.Load() + 1)
+			m.skipsPerSample.Store(2*m.skipsPerSample.Load() + 1)
 		}
 	}
 	return p
@@ -137,15 +137,15 @@ func (m *Meter) take(bytes int, weight float64, now time.Time) *period {
 
 // advance begins a new window if the recent one is over.
 func (m *Meter) advance(now time.Time) {
-	switch age := now.Sub(m.recent.began); {
-	case m.recent.began.IsZero() || age < window:
+	switch age := now.Sub(m.current.startedAt); {
+	case m.current.startedAt.IsZero() || age < window:
 		return
-	case age < 2*window && m.recent.load != [kinds]float64{}:
-		m.earlier, m.recent = m.recent, period{began: m.recent.began.Add(window)}
+	case age < 2*window && m.current.load != [numKinds]float64{}:
+		m.previous, m.current = m.current, period{startedAt: m.current.startedAt.Add(window)}
 	default:
-		m.earlier, m.recent = period{}, period{}
+		m.previous, m.current = period{}, period{}
 	}
-	m.skips.Store(uint32(m.earlier.requests / windowSamples))
+	m.skipsPerSample.Store(uint32(m.previous.requests / windowSamples))
 }
 
 // redisPrefix begins the keys of Redis's numbered databases, such as ".redis/3/user:42". Their prefixes begin behind the number.
@@ -175,30 +175,30 @@ func (m *Meter) Report(limit int, now time.Time) *kringv1.GetBusyResponse {
 	defer m.mu.Unlock()
 	m.advance(now)
 	return &kringv1.GetBusyResponse{
-		Clients:  Busiest(m.rows(clients, leastRate, 0, now), limit),
-		Prefixes: Busiest(append(m.rows(firstPrefixes, leastRate, 0, now), m.rows(secondPrefixes, leastHot, leastShare, now)...), limit),
-		Keys:     Busiest(m.rows(keys, leastHot, leastShare, now), limit),
+		Clients:  Busiest(m.rows(kindClient, minReportedRate, 0, now), limit),
+		Prefixes: Busiest(append(m.rows(kindFirstPrefix, minReportedRate, 0, now), m.rows(kindSecondPrefix, minHotRate, minHotShare, now)...), limit),
+		Keys:     Busiest(m.rows(kindKey, minHotRate, minHotShare, now), limit),
 	}
 }
 
-// StandingOut removes the rows that do not stand out among them all, by the same bounds that Report has for keys.
-func StandingOut(rows []*Row) []*Row {
+// FilterHot removes the rows that do not stand out among them all, by the same bounds that Report has for keys.
+func FilterHot(rows []*Row) []*Row {
 	all := 0.0
 	for _, r := range rows {
 		all += Load(r)
 	}
-	return slices.DeleteFunc(rows, func(r *Row) bool { return Load(r) < max(leastHot, leastShare*all) })
+	return slices.DeleteFunc(rows, func(r *Row) bool { return Load(r) < max(minHotRate, minHotShare*all) })
 }
 
 // rows returns the rates of the names that have at least this load a second, and this share of the load.
 func (m *Meter) rows(kind int, rate, share float64, now time.Time) (rows []*Row) {
-	seconds := max(now.Sub(m.recent.began), time.Second).Seconds()
-	if !m.earlier.began.IsZero() {
-		seconds = now.Sub(m.earlier.began).Seconds()
+	seconds := max(now.Sub(m.current.startedAt), time.Second).Seconds()
+	if !m.previous.startedAt.IsZero() {
+		seconds = now.Sub(m.previous.startedAt).Seconds()
 	}
 	sums, all := map[string]amount{}, 0.0
-	for _, p := range []*period{&m.earlier, &m.recent} {
-		all += max(p.load[kind], p.load[clients])
+	for _, p := range []*period{&m.previous, &m.current} {
+		all += max(p.load[kind], p.load[kindClient])
 		for _, e := range p.sketches[kind].entries {
 			sums[e.name] = sums[e.name].plus(e.amount)
 		}
@@ -216,7 +216,7 @@ func (m *Meter) BusiestClient(now time.Time) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	for _, r := range Busiest(m.rows(clients, leastRate, 0, now), 1) {
+	for _, r := range Busiest(m.rows(kindClient, minReportedRate, 0, now), 1) {
 		return string(r.GetKey())
 	}
 	return ""

@@ -16,7 +16,7 @@ func send(m *Meter, from time.Time, seconds, perSecond int, request func(i int) 
 		r, bytes := request(i)
 		if weight := m.Sample(bytes); weight > 0 {
 			samples++
-			m.Count(&r, r.Uses[0].Writes, bytes, weight, from.Add(time.Duration(i)*time.Second/time.Duration(perSecond)))
+			m.Count(&r, r.Accesses[0].Writes, bytes, weight, from.Add(time.Duration(i)*time.Second/time.Duration(perSecond)))
 		}
 	}
 	return from.Add(time.Duration(seconds) * time.Second), samples
@@ -25,7 +25,7 @@ func send(m *Meter, from time.Time, seconds, perSecond int, request func(i int) 
 func of(token string, writes bool, keys ...string) Request {
 	r := Request{Token: token, Address: "10.0.0.7:4711"}
 	for _, key := range keys {
-		r.Uses = append(r.Uses, Use{Key: []byte(key), Writes: writes})
+		r.Accesses = append(r.Accesses, KeyAccess{Key: []byte(key), Writes: writes})
 	}
 	return r
 }
@@ -62,7 +62,7 @@ func TestMeterFindsTheCausesOfAFlood(t *testing.T) {
 	require.InEpsilon(t, 10_000, prefixes["users/"].GetReadsPerSecond(), 0.25)
 	require.Len(t, r.GetKeys(), 1)
 	require.InEpsilon(t, 10_000, byName(r.GetKeys())["carts:hot"].GetWritesPerSecond(), 0.25)
-	for _, s := range m.recent.sketches {
+	for _, s := range m.current.sketches {
 		require.LessOrEqual(t, len(s.entries), sketchEntries)
 		require.Len(t, s.index, len(s.entries))
 	}
@@ -75,7 +75,7 @@ func TestMeterCountsFewRequestsExactly(t *testing.T) {
 	var m Meter
 	now, _ := send(&m, start, 8, 20, func(int) (Request, int) {
 		r := of("shop", false, "a/x/1", "a/x/2", ".redis/3/b:1", "plain")
-		r.Uses = append(r.Uses, Use{Key: []byte("audited/1"), Writes: true, Uncounted: true})
+		r.Accesses = append(r.Accesses, KeyAccess{Key: []byte("audited/1"), Writes: true, Uncounted: true})
 		return r, 400
 	})
 	r, rates := m.Report(20, now), map[string]float64{}
@@ -101,6 +101,6 @@ func TestMeterOfKeys(t *testing.T) {
 func BenchmarkObserve(b *testing.B) {
 	o, key := NewObserver(nil, nil), []byte("users/42/name")
 	for b.Loop() {
-		o.Observe(true, 100, func() Request { return Request{Address: "10.0.0.7:4711", Uses: []Use{{Key: key}}} })
+		o.Observe(true, 100, func() Request { return Request{Address: "10.0.0.7:4711", Accesses: []KeyAccess{{Key: key}}} })
 	}
 }

@@ -45,7 +45,7 @@ type entry struct {
 func (s *sketch) add(name []byte, a amount) {
 	at, known := s.index[string(name)]
 	if !known {
-		at = s.place()
+		at = s.allocateEntry()
 		s.entries[at].name = string(name)
 		s.index[s.entries[at].name] = at
 	}
@@ -53,8 +53,8 @@ func (s *sketch) add(name []byte, a amount) {
 	e.weight, e.amount = e.weight+a.load(), e.plus(a)
 }
 
-// place returns the index of an entry for a new name.
-func (s *sketch) place() int {
+// allocateEntry returns the index of an entry for a new name.
+func (s *sketch) allocateEntry() int {
 	if s.index == nil {
 		s.index = map[string]int{}
 	}

@@ -13,17 +13,17 @@ import (
 
 // Request is one answered request, line of a batch, or command.
 type Request struct {
-	Token   string // its name; empty: none
-	Address string // of the sender, with or without a port
-	Uses    []Use
-	Outcome string // "ok", or the code of the error
-	// Unchecked says that the request has not passed the check of its rights. The audit skips it, because otherwise anybody
+	Token    string // its name; empty: none
+	Address  string // of the sender, with or without a port
+	Accesses []KeyAccess
+	Outcome  string // "ok", or the code of the error
+	// Unauthorized says that the request has not passed the check of its rights. The audit skips it, because otherwise anybody
 	// could crowd the real writes out of the log.
-	Unchecked bool
+	Unauthorized bool
 }
 
-// Use is what a request does with one key. The observer does not keep Key.
-type Use struct {
+// KeyAccess is what a request does with one key. The observer does not keep Key.
+type KeyAccess struct {
 	Key       []byte
 	Prefix    bool // the request concerns all keys that begin with Key
 	Writes    bool
@@ -69,7 +69,7 @@ func NewObserver(log *slog.Logger, audited []string) *Observer {
 // Observe notes a request. bytes is its size and that of its answer. Under load, most requests are not in the sample, so Observe
 // calls describe only if it needs the details.
 func (o *Observer) Observe(writes bool, bytes int, describe func() Request) {
-	weight, audited := o.Meter.Sample(bytes), writes && o.Audit.On()
+	weight, audited := o.Meter.Sample(bytes), writes && o.Audit.Enabled()
 	if weight == 0 && !audited {
 		return
 	}

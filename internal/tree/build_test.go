@@ -30,8 +30,8 @@ func TestBuilder(t *testing.T) {
 		})
 		for _, item := range items {
 			require.NoError(t, b.Add(item))
-			for _, open := range b.open {
-				require.LessOrEqual(t, open.changed.size, openPages*pageBytes)
+			for _, open := range b.openNodes {
+				require.LessOrEqual(t, open.dirty.size, openPages*pageBytes)
 			}
 		}
 		encoded, err := b.Finish("k", "meta")

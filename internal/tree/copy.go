@@ -14,12 +14,12 @@ type Copier struct {
 
 // sentPage was handed out with all pages below it.
 type sentPage struct {
-	stamp uint64
-	kids  []uint64
+	stamp    uint64
+	children []uint64
 }
 
-// Pass reports whether all pages of the head at key are now handed out. The heads of all passes must have one name.
-func (c *Copier) Pass(key string, h Head) (complete bool, err error) {
+// CopyPass reports whether all pages of the head at key are now handed out. The heads of all passes must have one name.
+func (c *Copier) CopyPass(key string, h Head) (complete bool, err error) {
 	if h.Name == "" {
 		return true, nil
 	}
@@ -36,17 +36,17 @@ func (c *Copier) Pass(key string, h Head) (complete bool, err error) {
 		}
 		c.sent = map[uint64]sentPage{}
 	}
-	return c.below(h.Name, h.root)
+	return c.copyChildren(h.Name, h.root)
 }
 
-func (c *Copier) below(name Name, n *node) (complete bool, err error) {
-	due := slices.DeleteFunc(slices.Clone(n.kids), func(r ref) bool { return c.sent[r.number].stamp == r.stamp && r.stamp != 0 })
+func (c *Copier) copyChildren(name Name, n *node) (complete bool, err error) {
+	due := slices.DeleteFunc(slices.Clone(n.children), func(r childRef) bool { return c.sent[r.pageNumber].stamp == r.stamp && r.stamp != 0 })
 	complete = true
 	for len(due) > 0 {
 		var pages []Page
 		for bytes := 0; len(pages) < min(len(due), maxBatchPages) && bytes < maxBatchBytes; {
 			r := &due[len(pages)]
-			pages = append(pages, Page{name.PageKey(r.number), r.stamp})
+			pages = append(pages, Page{name.PageKey(r.pageNumber), r.stamp})
 			if n.height == 1 {
 				bytes += r.weight
 			}
@@ -56,7 +56,7 @@ func (c *Copier) below(name Name, n *node) (complete bool, err error) {
 			return false, err
 		}
 		for i, value := range values {
-			whole, err := c.page(name, &due[i], n.height-1, value)
+			whole, err := c.copyPage(name, &due[i], n.height-1, value)
 			if err != nil {
 				return false, err
 			}
@@ -67,7 +67,7 @@ func (c *Copier) below(name Name, n *node) (complete bool, err error) {
 	return complete, nil
 }
 
-func (c *Copier) page(name Name, r *ref, height int, value string) (complete bool, err error) {
+func (c *Copier) copyPage(name Name, r *childRef, height int, value string) (complete bool, err error) {
 	d := decoder{rest: value}
 	if d.stamp() != r.stamp || d.failed {
 		return false, nil
@@ -78,29 +78,29 @@ func (c *Copier) page(name Name, r *ref, height int, value string) (complete boo
 		if n == nil || n.height != height {
 			return false, ErrInvalid
 		}
-		if complete, err := c.below(name, n); !complete {
+		if complete, err := c.copyChildren(name, n); !complete {
 			return false, err
 		}
-		for i := range n.kids {
-			sent.kids = append(sent.kids, n.kids[i].number)
+		for i := range n.children {
+			sent.children = append(sent.children, n.children[i].pageNumber)
 		}
 	}
-	c.sent[r.number] = sent
-	return true, c.Emit(r.number, value)
+	c.sent[r.pageNumber] = sent
+	return true, c.Emit(r.pageNumber, value)
 }
 
-// Unused returns the pages that were handed out, and that the head of the complete pass no longer has.
-func (c *Copier) Unused(h Head) (numbers []uint64) {
+// UnusedPages returns the pages that were handed out, and that the head of the complete pass no longer has.
+func (c *Copier) UnusedPages(h Head) (numbers []uint64) {
 	var keep func(number uint64)
 	keep = func(number uint64) {
-		kids := c.sent[number].kids
+		kids := c.sent[number].children
 		delete(c.sent, number)
 		for _, kid := range kids {
 			keep(kid)
 		}
 	}
-	for i := range h.root.kids {
-		keep(h.root.kids[i].number)
+	for i := range h.root.children {
+		keep(h.root.children[i].pageNumber)
 	}
 	for number := range c.sent {
 		numbers = append(numbers, number)

@@ -32,8 +32,8 @@ func (t *Tree) Delete(key string) bool {
 
 // DeleteAll removes keys, and returns how many existed. It reads their pages in batches.
 func (t *Tree) DeleteAll(keys []string) (deleted int) {
-	for some := range slices.Chunk(keys, MaxExpected) {
-		t.Expect(some)
+	for some := range slices.Chunk(keys, MaxPrefetch) {
+		t.Prefetch(some)
 		for _, key := range some {
 			if t.Delete(key) {
 				deleted++
@@ -57,80 +57,80 @@ func (t *Tree) Insert(position int, items ...Item) {
 // Remove removes the items from one position up to another. It reads only the pages at both ends.
 func (t *Tree) Remove(from, to int) {
 	if from < to {
-		t.remove(&t.top, t.root.height, from, to)
+		t.remove(&t.rootRef, t.root.height, from, to)
 		t.balanceRoot()
 	}
 }
 
 // edit changes the leaf to which childOf leads.
 func (t *Tree) edit(childOf func(*node) int, change func(leaf *node)) {
-	t.editBelow(&t.top, t.root.height, childOf, change)
+	t.editBelow(&t.rootRef, t.root.height, childOf, change)
 	t.balanceRoot()
 }
 
-func (t *Tree) editBelow(r *ref, height int, childOf func(*node) int, change func(leaf *node)) {
-	n := t.own(r, height)
+func (t *Tree) editBelow(r *childRef, height int, childOf func(*node) int, change func(leaf *node)) {
+	n := t.mutableNode(r, height)
 	if height == 0 {
 		change(n)
 		r.count, r.weight = n.totals()
 		return
 	}
 	i := childOf(n)
-	kid := &n.kids[i]
+	kid := &n.children[i]
 	count, weight := kid.count, kid.weight
 	t.editBelow(kid, height-1, childOf, change)
 	r.count, r.weight = r.count+kid.count-count, r.weight+kid.weight-weight
 	t.balance(n, i, kid.weight < weight)
 }
 
-func (t *Tree) remove(r *ref, height, from, to int) {
-	n := t.own(r, height)
+func (t *Tree) remove(r *childRef, height, from, to int) {
+	n := t.mutableNode(r, height)
 	if height == 0 {
 		t.splice(n, max(from, 0), min(to, len(n.items)))
 		r.count, r.weight = n.totals()
 		return
 	}
 	var cut []*node // the children that keep some of their items
-	kept, start := n.kids[:0], 0
-	for _, kid := range n.kids {
+	kept, start := n.children[:0], 0
+	for _, kid := range n.children {
 		end := start + kid.count
 		switch {
 		case from <= start && end <= to:
-			t.discard(&kid, height-1)
+			t.discardSubtree(&kid, height-1)
 		case from < end && start < to:
 			t.remove(&kid, height-1, from-start, to-start)
-			kept, cut = append(kept, kid), append(cut, kid.changed)
+			kept, cut = append(kept, kid), append(cut, kid.dirty)
 		default:
 			kept = append(kept, kid)
 		}
 		start = end
 	}
-	if len(kept) < len(n.kids) {
-		t.setKids(n, kept)
+	if len(kept) < len(n.children) {
+		t.setChildren(n, kept)
 	}
 	r.count, r.weight = n.totals()
 	for _, child := range cut {
-		if i := slices.IndexFunc(n.kids, func(kid ref) bool { return kid.changed == child }); i >= 0 {
+		if i := slices.IndexFunc(n.children, func(kid childRef) bool { return kid.dirty == child }); i >= 0 {
 			t.balance(n, i, true)
 		}
 	}
 }
 
-// own returns the child of a ref, for a change.
-func (t *Tree) own(r *ref, height int) *node {
-	if r.changed == nil {
-		r.changed = t.node(r, height)
-		delete(t.read, r.number)
-		t.readBytes -= r.changed.size
-		t.charge(1, r.changed.size)
+// mutableNode returns the child of a ref, for a change.
+func (t *Tree) mutableNode(r *childRef, height int) *node {
+	if r.dirty == nil {
+		r.dirty = t.loadNode(r, height)
+		delete(t.pageCache, r.pageNumber)
+		t.cachedBytes -= r.dirty.size
+		t.charge(1, r.dirty.size)
 	}
-	return r.changed
+	return r.dirty
 }
 
 func (t *Tree) charge(keys, bytes int) {
-	t.changedBytes += bytes
+	t.dirtyBytes += bytes
 	must(t.host.Charge(keys, bytes))
-	t.reserve()
+	t.reservePageMemory()
 }
 
 // resize sets the size of a changed node. The caller of the package counts the root, as a part of the head.
@@ -143,39 +143,39 @@ func (t *Tree) resize(n *node, size int) {
 }
 
 func (t *Tree) splice(leaf *node, from, to int, items ...Item) {
-	size := leaf.size + (&node{items: items}).measure() - (&node{items: leaf.items[from:to]}).measure()
+	size := leaf.size + (&node{items: items}).computeSize() - (&node{items: leaf.items[from:to]}).computeSize()
 	leaf.items = slices.Replace(leaf.items, from, to, items...)
 	t.resize(leaf, size)
 }
 
-func (t *Tree) setKids(n *node, kids []ref) {
-	n.kids = kids
-	t.resize(n, n.measure())
+func (t *Tree) setChildren(n *node, kids []childRef) {
+	n.children = kids
+	t.resize(n, n.computeSize())
 }
 
-// discard gives up a child with all pages below it. It reads none of them: a sweeper follows a mark later.
-func (t *Tree) discard(r *ref, height int) {
-	switch n := r.changed; {
+// discardSubtree gives up a child with all pages below it. It reads none of them: a sweeper follows a mark later.
+func (t *Tree) discardSubtree(r *childRef, height int) {
+	switch n := r.dirty; {
 	case n != nil:
-		for i := range n.kids {
-			t.discard(&n.kids[i], height-1)
+		for i := range n.children {
+			t.discardSubtree(&n.children[i], height-1)
 		}
-		t.free(r)
+		t.freePage(r)
 	case height == 0:
-		t.free(r)
+		t.freePage(r)
 	default:
-		t.dropped = append(t.dropped, r.number)
+		t.droppedSubtrees = append(t.droppedSubtrees, r.pageNumber)
 		t.charge(1, 0)
 	}
 }
 
-// free gives up the page of a child.
-func (t *Tree) free(r *ref) {
-	if r.changed != nil {
-		t.charge(-1, -r.changed.size)
+// freePage gives up the page of a child.
+func (t *Tree) freePage(r *childRef) {
+	if r.dirty != nil {
+		t.charge(-1, -r.dirty.size)
 	}
-	if r.number != 0 {
-		t.freed = append(t.freed, r.number)
+	if r.pageNumber != 0 {
+		t.freedPages = append(t.freedPages, r.pageNumber)
 		t.charge(1, 0)
 	}
 }

@@ -19,42 +19,42 @@ type Write struct {
 func (t *Tree) Flush(key string) (head []byte, writes []Write) {
 	stamp := rand.Uint64() | 1
 	if t.Name == "" && t.root.height > 0 {
-		t.Name, t.owner = NewName(key), ""
+		t.Name, t.ownerKey = NewName(key), ""
 	}
-	if t.Name != "" && t.owner != key {
-		t.owner, t.AnchorStamp = key, stamp
+	if t.Name != "" && t.ownerKey != key {
+		t.ownerKey, t.AnchorStamp = key, stamp
 		writes = append(writes, Write{Key: t.Name.AnchorKey(), Value: Anchor{Stamp: stamp, Key: key}.Encode()})
 	}
 	writes = t.flushBelow(t.root, stamp, writes)
-	for _, number := range t.freed {
+	for _, number := range t.freedPages {
 		writes = append(writes, Write{Key: t.Name.PageKey(number), Delete: true})
 	}
-	for _, number := range t.dropped {
-		writes = append(writes, Write{Key: t.Name.MarkKey(number)})
+	for _, number := range t.droppedSubtrees {
+		writes = append(writes, Write{Key: t.Name.GarbageMarkKey(number)})
 	}
-	writes = append(writes, t.marks...)
-	t.freed, t.dropped, t.marks, t.changedBytes, t.unstaged = nil, nil, nil, 0, 0
+	writes = append(writes, t.stagingMarks...)
+	t.freedPages, t.droppedSubtrees, t.stagingMarks, t.dirtyBytes, t.unstagedBytes = nil, nil, nil, 0, 0
 	return t.Encode(), writes
 }
 
 // LeavesGarbage reports whether the next Flush leaves pages for a sweeper.
-func (t *Tree) LeavesGarbage() bool { return len(t.dropped) > 0 }
+func (t *Tree) LeavesGarbage() bool { return len(t.droppedSubtrees) > 0 }
 
 func (t *Tree) flushBelow(n *node, stamp uint64, writes []Write) []Write {
 	const headerBytes = 16
-	for i := range n.kids {
-		r := &n.kids[i]
-		if r.changed == nil {
+	for i := range n.children {
+		r := &n.children[i]
+		if r.dirty == nil {
 			continue
 		}
-		writes = t.flushBelow(r.changed, stamp, writes)
-		if r.number == 0 {
-			t.last++
-			r.number = t.last
+		writes = t.flushBelow(r.dirty, stamp, writes)
+		if r.pageNumber == 0 {
+			t.lastPageNumber++
+			r.pageNumber = t.lastPageNumber
 		}
-		value := r.changed.append(binary.BigEndian.AppendUint64(make([]byte, 0, headerBytes+r.changed.size), stamp))
-		writes = append(writes, Write{Key: t.Name.PageKey(r.number), Value: value})
-		r.stamp, r.changed = stamp, nil
+		value := r.dirty.appendEncoded(binary.BigEndian.AppendUint64(make([]byte, 0, headerBytes+r.dirty.size), stamp))
+		writes = append(writes, Write{Key: t.Name.PageKey(r.pageNumber), Value: value})
+		r.stamp, r.dirty = stamp, nil
 	}
 	return writes
 }

@@ -44,14 +44,16 @@ func digest(text string) string {
 }
 
 // StagingKey returns the key that has the progress of the parts that arrive for key.
-func StagingKey(key string) string { return ownkeys.Pages + tagOf(key) + "staging-" + digest(key) }
+func StagingKey(key string) string {
+	return ownkeys.PagesPrefix + tagOf(key) + "staging-" + digest(key)
+}
 
-// Hidden has the prefixes of all keys that belong to trees, besides the heads, in order.
-var Hidden = [...]string{ownkeys.Pages, ownkeys.Anchors}
+// HiddenPrefixes has the prefixes of all keys that belong to trees, besides the heads, in order.
+var HiddenPrefixes = [...]string{ownkeys.PagesPrefix, ownkeys.AnchorsPrefix}
 
 // HiddenPrefixOf returns the member of Hidden with which key begins, or "".
 func HiddenPrefixOf(key []byte) string {
-	for _, prefix := range Hidden {
+	for _, prefix := range HiddenPrefixes {
 		if len(key) >= len(prefix) && string(key[:len(prefix)]) == prefix {
 			return prefix
 		}
@@ -60,24 +62,24 @@ func HiddenPrefixOf(key []byte) string {
 }
 
 // PagePrefix begins the keys of all pages.
-func (n Name) PagePrefix() string { return ownkeys.Pages + string(n) + "/" }
+func (n Name) PagePrefix() string { return ownkeys.PagesPrefix + string(n) + "/" }
 
 // PageKey returns the key of a page.
 func (n Name) PageKey(number uint64) string { return n.PagePrefix() + strconv.FormatUint(number, 10) }
 
 // AnchorKey returns the key of the anchor.
-func (n Name) AnchorKey() string { return ownkeys.Anchors + string(n) }
+func (n Name) AnchorKey() string { return ownkeys.AnchorsPrefix + string(n) }
 
-// MarkKey returns the key whose existence says that a page and all pages below it are garbage.
-func (n Name) MarkKey(number uint64) string {
+// GarbageMarkKey returns the key whose existence says that a page and all pages below it are garbage.
+func (n Name) GarbageMarkKey(number uint64) string {
 	return n.AnchorKey() + "/" + strconv.FormatUint(number, 10)
 }
 
 // ParseKey splits the key of a page, an anchor or a mark. The number of an anchor is 0.
 func ParseKey(key string) (name Name, number uint64, ok bool) {
-	rest, isPage := strings.CutPrefix(key, ownkeys.Pages)
+	rest, isPage := strings.CutPrefix(key, ownkeys.PagesPrefix)
 	if !isPage {
-		if rest, ok = strings.CutPrefix(key, ownkeys.Anchors); !ok {
+		if rest, ok = strings.CutPrefix(key, ownkeys.AnchorsPrefix); !ok {
 			return "", 0, false
 		}
 	}
@@ -98,20 +100,20 @@ func ParseKey(key string) (name Name, number uint64, ok bool) {
 // lists the anchors to find the trees whose head is gone. An empty value in place of an anchor says that a sweeper has begun.
 type Anchor struct {
 	Stamp uint64
-	// Until is a Unix time in milliseconds. Before it, sweepers spare the tree, because its head is still to be written.
-	Until int64
-	Key   string
+	// ProtectedUntil is a Unix time in milliseconds. Before it, sweepers spare the tree, because its head is still to be written.
+	ProtectedUntil int64
+	Key            string
 }
 
 // Encode returns the stored form.
 func (a Anchor) Encode() []byte {
-	return append(binary.AppendUvarint(binary.BigEndian.AppendUint64(nil, a.Stamp), uint64(a.Until)), a.Key...)
+	return append(binary.AppendUvarint(binary.BigEndian.AppendUint64(nil, a.Stamp), uint64(a.ProtectedUntil)), a.Key...)
 }
 
 // ParseAnchor is the inverse of Encode.
 func ParseAnchor(value string) (Anchor, bool) {
 	d := decoder{rest: value}
-	a := Anchor{Stamp: d.stamp(), Until: int64(d.number())}
+	a := Anchor{Stamp: d.stamp(), ProtectedUntil: int64(d.uvarint())}
 	a.Key = d.rest
 	return a, !d.failed && a.Key != ""
 }

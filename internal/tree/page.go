@@ -32,18 +32,18 @@ func (i Item) weight() int { return len(i.Key) + len(i.Value) + ItemBytes }
 
 // node is a page in memory, or the root.
 type node struct {
-	height int
-	items  []Item // at height 0
-	kids   []ref  // above
-	size   int    // the weight of items or kids
+	height   int
+	items    []Item     // at height 0
+	children []childRef // above
+	size     int        // the weight of items or kids
 }
 
-// ref is what a parent knows of a child.
-type ref struct {
-	key           string // no key of the child is lower, and all keys of the child before are; unused in the first child
-	number, stamp uint64 // 0: the page was never stored
-	count, weight int    // of all items below
-	changed       *node  // nil: the stored page is current
+// childRef is what a parent knows of a child.
+type childRef struct {
+	key               string // no key of the child is lower, and all keys of the child before are; unused in the first child
+	pageNumber, stamp uint64 // 0: the page was never stored
+	count, weight     int    // of all items below
+	dirty             *node  // nil: the stored page is current
 }
 
 // totals returns the number and the weight of all items below n.
@@ -51,18 +51,18 @@ func (n *node) totals() (count, weight int) {
 	if n.height == 0 {
 		return len(n.items), n.size
 	}
-	for i := range n.kids {
-		count, weight = count+n.kids[i].count, weight+n.kids[i].weight
+	for i := range n.children {
+		count, weight = count+n.children[i].count, weight+n.children[i].weight
 	}
 	return count, weight
 }
 
-func (n *node) measure() (size int) {
+func (n *node) computeSize() (size int) {
 	for _, item := range n.items {
 		size += item.weight()
 	}
-	for i := range n.kids {
-		size += len(n.kids[i].key) + refBytes
+	for i := range n.children {
+		size += len(n.children[i].key) + refBytes
 	}
 	return size
 }
@@ -71,14 +71,14 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-func (n *node) append(b []byte) []byte {
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(n.height)), uint64(len(n.items)+len(n.kids)))
+func (n *node) appendEncoded(b []byte) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(n.height)), uint64(len(n.items)+len(n.children)))
 	for _, item := range n.items {
 		b = appendText(appendText(b, item.Key), item.Value)
 	}
-	for i := range n.kids {
-		r := &n.kids[i]
-		b = binary.BigEndian.AppendUint64(binary.AppendUvarint(appendText(b, r.key), r.number), r.stamp)
+	for i := range n.children {
+		r := &n.children[i]
+		b = binary.BigEndian.AppendUint64(binary.AppendUvarint(appendText(b, r.key), r.pageNumber), r.stamp)
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.count)), uint64(r.weight))
 	}
 	return b
@@ -92,7 +92,7 @@ type decoder struct {
 
 func (d *decoder) fail() { d.rest, d.failed = "", true }
 
-func (d *decoder) number() (n uint64) {
+func (d *decoder) uvarint() (n uint64) {
 	for i := 0; i < len(d.rest) && i < 9; i++ {
 		n |= uint64(d.rest[i]&0x7f) << (7 * i)
 		if d.rest[i] < 0x80 {
@@ -104,8 +104,8 @@ func (d *decoder) number() (n uint64) {
 	return 0
 }
 
-func (d *decoder) atMost(most int) int {
-	n := d.number()
+func (d *decoder) boundedInt(most int) int {
+	n := d.uvarint()
 	if n > uint64(most) {
 		d.fail()
 		return 0
@@ -122,7 +122,7 @@ func (d *decoder) bytes(n int) (s string) {
 	return s
 }
 
-func (d *decoder) text() string { return d.bytes(d.atMost(len(d.rest))) }
+func (d *decoder) text() string { return d.bytes(d.boundedInt(len(d.rest))) }
 
 func (d *decoder) stamp() (n uint64) {
 	for _, b := range []byte(d.bytes(8)) {
@@ -134,25 +134,25 @@ func (d *decoder) stamp() (n uint64) {
 // node reads the rest as a node, and returns nil if it is none. The texts share memory with the stored form.
 func (d *decoder) node() *node {
 	const spare, most = 8, math.MaxInt64 >> 22 // no sum of a node's entries overflows
-	n := &node{height: d.atMost(maxHeight)}
-	entries := d.atMost(min(len(d.rest)/2, 1<<21))
+	n := &node{height: d.boundedInt(maxHeight)}
+	entries := d.boundedInt(min(len(d.rest)/2, 1<<21))
 	if n.height == 0 {
 		n.items = make([]Item, entries, entries+spare)
 		for i := range n.items {
 			n.items[i] = Item{d.text(), d.text()}
 		}
 	} else {
-		n.kids = make([]ref, min(entries, len(d.rest)/12))
-		for i := range n.kids {
-			r := ref{key: d.text(), number: d.number(), stamp: d.stamp(), count: d.atMost(most), weight: d.atMost(most)}
-			n.kids[i], d.failed = r, d.failed || r.number == 0 || r.count == 0
+		n.children = make([]childRef, min(entries, len(d.rest)/12))
+		for i := range n.children {
+			r := childRef{key: d.text(), pageNumber: d.uvarint(), stamp: d.stamp(), count: d.boundedInt(most), weight: d.boundedInt(most)}
+			n.children[i], d.failed = r, d.failed || r.pageNumber == 0 || r.count == 0
 		}
-		d.failed = d.failed || entries == 0 || len(n.kids) != entries
+		d.failed = d.failed || entries == 0 || len(n.children) != entries
 	}
 	if d.failed || d.rest != "" {
 		return nil
 	}
-	n.size = n.measure()
+	n.size = n.computeSize()
 	return n
 }
 
@@ -162,15 +162,15 @@ type Head struct {
 	AnchorStamp uint64 // valid with a Name
 	Meta        string // belongs to the caller
 
-	last uint64 // the highest page number in use
-	root *node
+	lastPageNumber uint64 // the highest page number in use
+	root           *node
 }
 
 // ParseHead is the inverse of Encode.
 func ParseHead(value string) (Head, bool) {
 	d := decoder{rest: value}
-	format := d.number()
-	h := Head{Name: Name(d.text()), AnchorStamp: d.stamp(), last: d.number(), Meta: d.text(), root: d.node()}
+	format := d.uvarint()
+	h := Head{Name: Name(d.text()), AnchorStamp: d.stamp(), lastPageNumber: d.uvarint(), Meta: d.text(), root: d.node()}
 	if format != headFormat || h.root == nil {
 		return Head{}, false
 	}
@@ -183,21 +183,21 @@ func ParseHead(value string) (Head, bool) {
 
 // Encode returns the stored form.
 func (h Head) Encode() []byte {
-	b := make([]byte, 0, h.bytes())
+	b := make([]byte, 0, h.maxEncodedSize())
 	b = binary.BigEndian.AppendUint64(appendText(append(b, headFormat), string(h.Name)), h.AnchorStamp)
-	return h.root.append(appendText(binary.AppendUvarint(b, h.last), h.Meta))
+	return h.root.appendEncoded(appendText(binary.AppendUvarint(b, h.lastPageNumber), h.Meta))
 }
 
-// bytes returns at least the length of the stored form.
-func (h Head) bytes() int { return 32 + len(h.Name) + len(h.Meta) + h.root.size }
+// maxEncodedSize returns at least the length of the stored form.
+func (h Head) maxEncodedSize() int { return 32 + len(h.Name) + len(h.Meta) + h.root.size }
 
 // Totals returns the number of items and their weight.
 func (h Head) Totals() (count, weight int) { return h.root.totals() }
 
-// Top returns the numbers of the pages directly below the head. Each commit that changes a page changes one of these.
-func (h Head) Top() (numbers []uint64) {
-	for i := range h.root.kids {
-		numbers = append(numbers, h.root.kids[i].number)
+// TopPages returns the numbers of the pages directly below the head. Each commit that changes a page changes one of these.
+func (h Head) TopPages() (numbers []uint64) {
+	for i := range h.root.children {
+		numbers = append(numbers, h.root.children[i].pageNumber)
 	}
 	return numbers
 }
@@ -213,8 +213,8 @@ func Children(page string) (numbers []uint64, leaves, ok bool) {
 	if n == nil {
 		return nil, false, false
 	}
-	for i := range n.kids {
-		numbers = append(numbers, n.kids[i].number)
+	for i := range n.children {
+		numbers = append(numbers, n.children[i].pageNumber)
 	}
 	return numbers, n.height == 1, true
 }

@@ -45,9 +45,9 @@ type Entry struct {
 
 // Part is a piece of a tree.
 type Part struct {
-	Transfer, Index uint64
-	Head, Type      string
-	Entries         []Entry
+	TransferID, Index uint64
+	Head, Type        string
+	Entries           []Entry
 }
 
 // MaxPartEntries leaves room in a transaction for the head and the anchor.
@@ -55,7 +55,7 @@ const MaxPartEntries = 1000
 
 // Encode returns the stored form.
 func (p *Part) Encode() []byte {
-	b := binary.AppendUvarint(binary.BigEndian.AppendUint64([]byte{headFormat}, p.Transfer), p.Index)
+	b := binary.AppendUvarint(binary.BigEndian.AppendUint64([]byte{headFormat}, p.TransferID), p.Index)
 	b = appendText(appendText(b, p.Head), p.Type)
 	for _, e := range p.Entries {
 		b = appendText(binary.AppendUvarint(append(b, byte(e.Kind)), e.Number), e.Page)
@@ -66,10 +66,10 @@ func (p *Part) Encode() []byte {
 // ParsePart is the inverse of Encode.
 func ParsePart(value string) (Part, bool) {
 	d := decoder{rest: value}
-	format := d.number()
-	p := Part{Transfer: d.stamp(), Index: d.number(), Head: d.text(), Type: d.text()}
+	format := d.uvarint()
+	p := Part{TransferID: d.stamp(), Index: d.uvarint(), Head: d.text(), Type: d.text()}
 	for d.rest != "" && len(p.Entries) < MaxPartEntries {
-		e := Entry{EntryKind(d.atMost(int(MarkPage))), d.number(), d.text()}
+		e := Entry{EntryKind(d.boundedInt(int(MarkPage))), d.uvarint(), d.text()}
 		p.Entries, d.failed = append(p.Entries, e), d.failed || e.Number == 0
 	}
 	return p, format == headFormat && !d.failed && d.rest == ""
@@ -112,7 +112,7 @@ func (p *Packer) Finish(contentType, head string) error {
 
 func (p *Packer) send(contentType string) error {
 	if p.part.Index == 0 {
-		p.part.Transfer = rand.Uint64()
+		p.part.TransferID = rand.Uint64()
 	}
 	encoded := p.part.Encode()
 	p.part.Index, p.part.Entries, p.bytes, p.numbers = p.part.Index+1, nil, 0, nil

@@ -9,13 +9,13 @@ import (
 
 // childOf returns the child that has the place of a key.
 func (n *node) childOf(key string) int {
-	return sort.Search(len(n.kids)-1, func(i int) bool { return n.kids[i+1].key > key })
+	return sort.Search(len(n.children)-1, func(i int) bool { return n.children[i+1].key > key })
 }
 
 // childAt returns the child that has a position, and the position within it. The last child has the end.
 func (n *node) childAt(position int) (child, within int) {
-	for child < len(n.kids)-1 && position >= n.kids[child].count {
-		position -= n.kids[child].count
+	for child < len(n.children)-1 && position >= n.children[child].count {
+		position -= n.children[child].count
 		child++
 	}
 	return child, position
@@ -25,7 +25,7 @@ func (n *node) search(key string) (int, bool) {
 	return slices.BinarySearchFunc(n.items, key, func(item Item, key string) int { return strings.Compare(item.Key, key) })
 }
 
-func (t *Tree) child(n *node, i int) *node { return t.node(&n.kids[i], n.height-1) }
+func (t *Tree) child(n *node, i int) *node { return t.loadNode(&n.children[i], n.height-1) }
 
 // Get returns the value of a key.
 func (t *Tree) Get(key string) (value string, found bool) {
@@ -45,7 +45,7 @@ func (t *Tree) Rank(key string) (rank int) {
 	for n.height > 0 {
 		child := n.childOf(key)
 		for i := range child {
-			rank += n.kids[i].count
+			rank += n.children[i].count
 		}
 		n = t.child(n, child)
 	}
@@ -74,16 +74,16 @@ func (t *Tree) Weight(from, to int) int {
 
 func (t *Tree) weightBefore(position int) (weight int) {
 	if position >= t.Len() {
-		return t.top.weight
+		return t.rootRef.weight
 	}
 	for n := t.root; position > 0; {
 		if n.height == 0 {
-			return weight + (&node{items: n.items[:position]}).measure()
+			return weight + (&node{items: n.items[:position]}).computeSize()
 		}
 		var child int
 		child, position = n.childAt(position)
 		for i := range child {
-			weight += n.kids[i].weight
+			weight += n.children[i].weight
 		}
 		if position > 0 {
 			n = t.child(n, child)
@@ -96,7 +96,7 @@ func (t *Tree) weightBefore(position int) (weight int) {
 // The loop must not change the tree.
 func (t *Tree) Between(from, to int, reverse bool) iter.Seq[Item] {
 	return func(yield func(Item) bool) {
-		w := walk{Tree: t, reverse: reverse, ahead: 1, yield: yield}
+		w := walk{Tree: t, reverse: reverse, readAhead: 1, yield: yield}
 		w.visit(t.root, from, to)
 	}
 }
@@ -104,9 +104,9 @@ func (t *Tree) Between(from, to int, reverse bool) iter.Seq[Item] {
 // walk is one loop over items. It reads more leaves at once the longer the loop runs.
 type walk struct {
 	*Tree
-	reverse bool
-	ahead   int
-	yield   func(Item) bool
+	reverse   bool
+	readAhead int
+	yield     func(Item) bool
 }
 
 // visit yields the items of n between two positions, which may lie outside of n. It reports whether the loop continues.
@@ -123,64 +123,64 @@ func (w *walk) visit(n *node, from, to int) bool {
 		}
 		return true
 	}
-	var refs []*ref
+	var refs []*childRef
 	var starts []int
-	for i, start := 0, 0; i < len(n.kids) && start < to; i++ {
-		if max(start, from) < min(start+n.kids[i].count, to) {
-			refs, starts = append(refs, &n.kids[i]), append(starts, start)
+	for i, start := 0, 0; i < len(n.children) && start < to; i++ {
+		if max(start, from) < min(start+n.children[i].count, to) {
+			refs, starts = append(refs, &n.children[i]), append(starts, start)
 		}
-		start += n.kids[i].count
+		start += n.children[i].count
 	}
 	if w.reverse {
 		slices.Reverse(refs)
 		slices.Reverse(starts)
 	}
 	for i, r := range refs {
-		if n.height == 1 && !w.has(r) {
-			w.load(refs[i:min(i+w.ahead, len(refs))], 0)
-			w.ahead = min(4*w.ahead, maxBatchPages)
+		if n.height == 1 && !w.isLoaded(r) {
+			w.loadPages(refs[i:min(i+w.readAhead, len(refs))], 0)
+			w.readAhead = min(4*w.readAhead, maxBatchPages)
 		}
-		if !w.visit(w.node(r, n.height-1), from-starts[i], to-starts[i]) {
+		if !w.visit(w.loadNode(r, n.height-1), from-starts[i], to-starts[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-// MaxExpected is the number of keys or positions whose pages a tree can usually keep at once.
-const MaxExpected = 96
+// MaxPrefetch is the number of keys or positions whose pages a tree can usually keep at once.
+const MaxPrefetch = 96
 
-// Expect reads the pages of keys, with one request for each level. Get, Put and Delete would read them one after the other.
-func (t *Tree) Expect(keys []string) {
-	t.expect(len(keys), func(i int, n *node) int { return n.childOf(keys[i]) })
+// Prefetch reads the pages of keys, with one request for each level. Get, Put and Delete would read them one after the other.
+func (t *Tree) Prefetch(keys []string) {
+	t.prefetch(len(keys), func(i int, n *node) int { return n.childOf(keys[i]) })
 }
 
-// ExpectAt is Expect for positions.
-func (t *Tree) ExpectAt(positions []int) {
+// PrefetchAt is Expect for positions.
+func (t *Tree) PrefetchAt(positions []int) {
 	positions = slices.Clone(positions)
-	t.expect(len(positions), func(i int, n *node) (child int) {
+	t.prefetch(len(positions), func(i int, n *node) (child int) {
 		child, positions[i] = n.childAt(positions[i])
 		return child
 	})
 }
 
-func (t *Tree) expect(paths int, childOf func(path int, n *node) int) {
+func (t *Tree) prefetch(paths int, childOf func(path int, n *node) int) {
 	if paths < 2 {
 		return
 	}
 	nodes := slices.Repeat([]*node{t.root}, paths)
 	for height := t.root.height - 1; height >= 0; height-- {
-		refs, seen := make([]*ref, paths), map[*ref]bool{}
-		var missing []*ref
+		refs, seen := make([]*childRef, paths), map[*childRef]bool{}
+		var missing []*childRef
 		for i, n := range nodes {
-			refs[i] = &n.kids[childOf(i, n)]
-			if !seen[refs[i]] && !t.has(refs[i]) {
+			refs[i] = &n.children[childOf(i, n)]
+			if !seen[refs[i]] && !t.isLoaded(refs[i]) {
 				seen[refs[i]], missing = true, append(missing, refs[i])
 			}
 		}
-		t.load(missing, height) // one batch: the tree could not keep more
+		t.loadPages(missing, height) // one batch: the tree could not keep more
 		for i := 0; i < paths && height > 0; i++ {
-			nodes[i] = t.node(refs[i], height)
+			nodes[i] = t.loadNode(refs[i], height)
 		}
 	}
 }

@@ -13,15 +13,15 @@ import (
 
 // Stager is a Host that can store pages before the commit.
 type Stager interface {
-	// StageFrom returns the bytes of changed pages from which a tree stages its leaves; 0: it must not.
-	StageFrom() int
+	// StageThreshold returns the bytes of changed pages from which a tree stages its leaves; 0: it must not.
+	StageThreshold() int
 	// Stage stores new pages in one transaction, together with a mark whose value has a lease. It returns the mark's version.
 	Stage(pages []Write, mark string) (version uint64, err error)
 }
 
 const (
-	// The numbers of staged pages are random, because several gateways may stage at once. Head.last never reaches them.
-	firstStaged = 1 << 48
+	// The numbers of staged pages are random, because several gateways may stage at once. Head.lastPageNumber never reaches them.
+	firstStagedPage = 1 << 48
 	// maxStagedBytes bounds one transaction, so that the other writes of the partition do not wait long.
 	maxStagedBytes = 1 << 20
 )
@@ -32,48 +32,48 @@ func (t *Tree) stageIfLarge() {
 	if !ok || t.Name == "" {
 		return
 	}
-	if from := stager.StageFrom(); from == 0 || t.changedBytes-t.unstaged < from {
+	if from := stager.StageThreshold(); from == 0 || t.dirtyBytes-t.unstagedBytes < from {
 		return
 	}
 	for leaves := changedLeaves(t.root, nil); len(leaves) > 0; {
 		n := 0
 		for bytes := 0; n < min(len(leaves), MaxPartEntries) && bytes < maxStagedBytes; n++ {
-			bytes += leaves[n].changed.size
+			bytes += leaves[n].dirty.size
 		}
 		t.stage(stager, leaves[:n])
 		leaves = leaves[n:]
 	}
-	t.unstaged = t.changedBytes
+	t.unstagedBytes = t.dirtyBytes
 }
 
-func changedLeaves(n *node, leaves []*ref) []*ref {
-	for i := range n.kids {
-		switch r := &n.kids[i]; {
-		case r.changed == nil:
+func changedLeaves(n *node, leaves []*childRef) []*childRef {
+	for i := range n.children {
+		switch r := &n.children[i]; {
+		case r.dirty == nil:
 		case n.height == 1:
 			leaves = append(leaves, r)
 		default:
-			leaves = changedLeaves(r.changed, leaves)
+			leaves = changedLeaves(r.dirty, leaves)
 		}
 	}
 	return leaves
 }
 
-func (t *Tree) stage(stager Stager, leaves []*ref) {
-	first, stamp := firstStaged+rand.Uint64N(firstStaged), rand.Uint64()|1
+func (t *Tree) stage(stager Stager, leaves []*childRef) {
+	first, stamp := firstStagedPage+rand.Uint64N(firstStagedPage), rand.Uint64()|1
 	page := func(number uint64, n *node) Write {
-		return Write{Key: t.Name.PageKey(number), Value: n.append(binary.BigEndian.AppendUint64(nil, stamp))}
+		return Write{Key: t.Name.PageKey(number), Value: n.appendEncoded(binary.BigEndian.AppendUint64(nil, stamp))}
 	}
 	scaffold := &node{height: 1}
 	var pages []Write
 	for i, r := range leaves {
-		t.free(r)
-		r.number, r.stamp = first+1+uint64(i), stamp
-		pages, r.changed = append(pages, page(r.number, r.changed)), nil
-		scaffold.kids = append(scaffold.kids, ref{number: r.number, stamp: stamp, count: r.count})
+		t.freePage(r)
+		r.pageNumber, r.stamp = first+1+uint64(i), stamp
+		pages, r.dirty = append(pages, page(r.pageNumber, r.dirty)), nil
+		scaffold.children = append(scaffold.children, childRef{pageNumber: r.pageNumber, stamp: stamp, count: r.count})
 	}
-	version, err := stager.Stage(append(pages, page(first, scaffold)), t.Name.MarkKey(first))
+	version, err := stager.Stage(append(pages, page(first, scaffold)), t.Name.GarbageMarkKey(first))
 	must(err)
-	t.freed, t.marks = append(t.freed, first), append(t.marks, Write{Key: t.Name.MarkKey(first), Delete: true, IfVersion: version})
+	t.freedPages, t.stagingMarks = append(t.freedPages, first), append(t.stagingMarks, Write{Key: t.Name.GarbageMarkKey(first), Delete: true, IfVersion: version})
 	t.charge(2, 0)
 }

@@ -21,8 +21,8 @@ type Host interface {
 	Read(pages []Page) ([]string, error)
 	// Charge says how the writes of the next Flush have grown: in keys, and in the bytes of values. Both can be negative.
 	Charge(keys, bytes int) error
-	// Take says that the tree needs more memory.
-	Take(bytes int) error
+	// ReserveMemory says that the tree needs more memory.
+	ReserveMemory(bytes int) error
 }
 
 var (
@@ -66,23 +66,23 @@ type Tree struct {
 	Head
 	host      Host
 	pageBytes int
-	owner     string // the key that the anchor names
-	top       ref    // of the root, which always counts as changed
+	ownerKey  string   // the key that the anchor names
+	rootRef   childRef // of the root, which always counts as changed
 
-	read      map[uint64]*node // unchanged pages, by number
-	readBytes int
+	pageCache   map[uint64]*node // unchanged pages, by number
+	cachedBytes int
 
-	changedBytes   int
-	freed, dropped []uint64 // pages to delete, and subtrees to mark
-	marks          []Write  // of staged pages: the commit deletes them
-	unstaged       int      // of changedBytes: the parents that remained after the last staging
-	taken          int      // of the host's memory
+	dirtyBytes                  int
+	freedPages, droppedSubtrees []uint64 // pages to delete, and subtrees to mark
+	stagingMarks                []Write  // of staged pages: the commit deletes them
+	unstagedBytes               int      // of dirtyBytes: the parents that remained after the last staging
+	reservedBytes               int      // of the host's memory
 }
 
 // New returns an empty tree. Its pages split at pageBytes.
 func New(host Host, pageBytes int) *Tree {
 	root := &node{}
-	return &Tree{Head: Head{root: root}, host: host, pageBytes: pageBytes, top: ref{changed: root}}
+	return &Tree{Head: Head{root: root}, host: host, pageBytes: pageBytes, rootRef: childRef{dirty: root}}
 }
 
 // Open returns the tree whose head is stored at key. It must run within Try.
@@ -91,8 +91,8 @@ func Open(key, head string, host Host, pageBytes int) *Tree {
 	if !ok {
 		Fail(ErrInvalid)
 	}
-	t := &Tree{Head: h, host: host, pageBytes: pageBytes, owner: key, top: ref{changed: h.root}}
-	t.top.count, t.top.weight = h.root.totals()
+	t := &Tree{Head: h, host: host, pageBytes: pageBytes, ownerKey: key, rootRef: childRef{dirty: h.root}}
+	t.rootRef.count, t.rootRef.weight = h.root.totals()
 	if h.Name == "" {
 		return t
 	}
@@ -108,10 +108,10 @@ func Open(key, head string, host Host, pageBytes int) *Tree {
 }
 
 // Len returns the number of items.
-func (t *Tree) Len() int { return t.top.count }
+func (t *Tree) Len() int { return t.rootRef.count }
 
 // HeadBytes returns at least the length of the head that Flush would return.
-func (t *Tree) HeadBytes() int { return t.bytes() }
+func (t *Tree) HeadBytes() int { return t.maxEncodedSize() }
 
 // A tree keeps maxReadBytes of unchanged pages. It reads at most maxBatchBytes at once, or one page.
 const (
@@ -120,25 +120,25 @@ const (
 	maxBatchPages = 256
 )
 
-// node returns the child of a ref, which has the given height.
-func (t *Tree) node(r *ref, height int) *node {
-	if r.changed != nil {
-		return r.changed
+// loadNode returns the child of a ref, which has the given height.
+func (t *Tree) loadNode(r *childRef, height int) *node {
+	if r.dirty != nil {
+		return r.dirty
 	}
-	if t.read[r.number] == nil {
-		t.load([]*ref{r}, height)
+	if t.pageCache[r.pageNumber] == nil {
+		t.loadPages([]*childRef{r}, height)
 	}
-	n := t.read[r.number]
+	n := t.pageCache[r.pageNumber]
 	if count, weight := n.totals(); n.height != height || count != r.count || weight != r.weight {
 		Fail(ErrInvalid)
 	}
 	return n
 }
 
-func (t *Tree) has(r *ref) bool { return r.changed != nil || t.read[r.number] != nil }
+func (t *Tree) isLoaded(r *childRef) bool { return r.dirty != nil || t.pageCache[r.pageNumber] != nil }
 
-// load reads, in one request, as many of the first refs as fit into a batch. It returns how many it has passed.
-func (t *Tree) load(refs []*ref, height int) (passed int) {
+// loadPages reads, in one request, as many of the first refs as fit into a batch. It returns how many it has passed.
+func (t *Tree) loadPages(refs []*childRef, height int) (passed int) {
 	var pages []Page
 	var numbers []uint64
 	for bytes := 0; passed < len(refs); passed++ {
@@ -146,7 +146,7 @@ func (t *Tree) load(refs []*ref, height int) (passed int) {
 			break
 		}
 		r, size := refs[passed], t.pageBytes
-		if t.has(r) {
+		if t.isLoaded(r) {
 			continue
 		}
 		if height == 0 {
@@ -156,15 +156,15 @@ func (t *Tree) load(refs []*ref, height int) (passed int) {
 		if bytes > maxBatchBytes && len(pages) > 0 {
 			break
 		}
-		pages, numbers = append(pages, Page{t.Name.PageKey(r.number), r.stamp}), append(numbers, r.number)
+		pages, numbers = append(pages, Page{t.Name.PageKey(r.pageNumber), r.stamp}), append(numbers, r.pageNumber)
 	}
 	if len(pages) == 0 {
 		return passed
 	}
 	values, err := t.host.Read(pages)
 	must(err)
-	if t.read == nil || t.readBytes > maxReadBytes {
-		t.read, t.readBytes = map[uint64]*node{}, 0
+	if t.pageCache == nil || t.cachedBytes > maxReadBytes {
+		t.pageCache, t.cachedBytes = map[uint64]*node{}, 0
 	}
 	for i, value := range values {
 		d := decoder{rest: value}
@@ -175,24 +175,24 @@ func (t *Tree) load(refs []*ref, height int) (passed int) {
 		if n == nil {
 			Fail(ErrInvalid)
 		}
-		t.read[numbers[i]], t.readBytes = n, t.readBytes+n.size
+		t.pageCache[numbers[i]], t.cachedBytes = n, t.cachedBytes+n.size
 	}
-	t.reserve()
+	t.reservePageMemory()
 	return passed
 }
 
 // Reserve takes memory for what the caller copies from the tree.
-func (t *Tree) Reserve(bytes int) { must(t.host.Take(bytes)) }
+func (t *Tree) Reserve(bytes int) { must(t.host.ReserveMemory(bytes)) }
 
-// reserve takes the memory for the pages that the tree holds: their stored form, their entries, and their next stored form.
-func (t *Tree) reserve() {
-	if needed := 2*t.readBytes + 3*t.changedBytes - t.taken; needed > 0 {
-		t.taken += needed
-		must(t.host.Take(needed))
+// reservePageMemory takes the memory for the pages that the tree holds: their stored form, their entries, and their next stored form.
+func (t *Tree) reservePageMemory() {
+	if needed := 2*t.cachedBytes + 3*t.dirtyBytes - t.reservedBytes; needed > 0 {
+		t.reservedBytes += needed
+		must(t.host.ReserveMemory(needed))
 	}
 }
 
-// Mismatched reports whether err says that a head and its pages do not form a tree.
-func Mismatched(err error) bool {
+// IsMismatch reports whether err says that a head and its pages do not form a tree.
+func IsMismatch(err error) bool {
 	return errors.Is(err, ErrChanged) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrForeign)
 }

@@ -34,7 +34,7 @@ func (s *store) Charge(keys, bytes int) error {
 	return nil
 }
 
-func (s *store) Take(bytes int) error {
+func (s *store) ReserveMemory(bytes int) error {
 	s.memoryTaken += bytes
 	return nil
 }
@@ -75,7 +75,7 @@ func (s *store) sweep(t *testing.T, name Name) {
 		delete(s.values, name.PageKey(number))
 	}
 	for key := range s.values {
-		if _, number, _ := ParseKey(key); key == name.MarkKey(number) {
+		if _, number, _ := ParseKey(key); key == name.GarbageMarkKey(number) {
 			drop(number)
 			delete(s.values, key)
 		}
@@ -83,7 +83,7 @@ func (s *store) sweep(t *testing.T, name Name) {
 }
 
 func (t *Tree) pagesBelow(n *node) (pages int) {
-	for i := range n.kids {
+	for i := range n.children {
 		pages += 1 + t.pagesBelow(t.child(n, i))
 	}
 	return pages
@@ -111,7 +111,7 @@ func TestRandomChanges(t *testing.T) {
 				tree = s.commit(t, tree)
 			case choice < 15:
 				want := append([]Item(nil), model[from:to]...)
-				require.Equal(t, (&node{items: want}).measure(), tree.Weight(from, to))
+				require.Equal(t, (&node{items: want}).computeSize(), tree.Weight(from, to))
 				require.Equal(t, want, slices.Collect(tree.Between(from, to, false)))
 				slices.Reverse(want)
 				require.Equal(t, want, slices.Collect(tree.Between(from, to, true)))
@@ -157,10 +157,10 @@ func TestWorkDoesNotGrowWithTheTree(t *testing.T) {
 	tree = s.commit(t, tree)
 
 	var keys []string
-	for i := range MaxExpected {
+	for i := range MaxPrefetch {
 		keys = append(keys, name(i*2000))
 	}
-	tree.Expect(keys)
+	tree.Prefetch(keys)
 	for _, key := range keys {
 		require.Equal(t, key, tree.At(tree.Rank(key)).Key)
 	}
@@ -216,7 +216,7 @@ func FuzzStoredForms(f *testing.F) {
 		}
 		s.values[key] = page
 		if name, number, ok := ParseKey(key); ok {
-			require.Contains(t, []string{name.AnchorKey(), name.PageKey(number), name.MarkKey(number)}, key)
+			require.Contains(t, []string{name.AnchorKey(), name.PageKey(number), name.GarbageMarkKey(number)}, key)
 		}
 		Children(page)
 		err := Try(func() {

@@ -14,28 +14,28 @@ import (
 
 // Work is counted in keys that are read in order.
 const (
-	// firstKeys of each part are read in every partition. With 1,024 partitions, a part of 15,000 keys needs no more.
-	firstKeys = 32
+	// firstPassKeys of each part are read in every partition. With 1,024 partitions, a part of 15,000 keys needs no more.
+	firstPassKeys = 32
 	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
 	// enough for 15 large parts. The further parts of a partition become one mixed rest.
 	firstPassWork = 1 << 19
 	// The steps of the first pass end at these shares of the time, so that a slow node keeps some for the second pass. The
 	// sizes of the partitions get the most: with 0.25, a node with cold caches missed a hash tag with 8% of all keys. A
 	// partition that the first pass does not reach is the largest error: with 0.75 for the keys, it was up to 12%.
-	sizesTime, anchorsTime, keysTime = 0.5, 0.6, 0.85
-	// Until oddTime, up to oddSurveys rests that stand out get oddWork more. That passes the ordinary keys of a partition in a
+	sizesTimeShare, anchorsTimeShare, keysTimeShare = 0.5, 0.6, 0.85
+	// Until outlierTimeShare, up to maxOutlierScans rests that stand out get outlierWork more. That passes the ordinary keys of a partition in a
 	// cluster of 30 million keys.
-	oddTime, oddSurveys, oddWork = 0.92, 8, 32 << 10
-	// leastWork is for each partition of a node that has thousands. It is enough for two large parts.
-	leastWork = 256
+	outlierTimeShare, maxOutlierScans, outlierWork = 0.92, 8, 32 << 10
+	// minPartitionWork is for each partition of a node that has thousands. It is enough for two large parts.
+	minPartitionWork = 256
 	// seekWork is the work of a seek, or of reading one value.
 	seekWork = 32
 	// turnWork is what a stratum or a partition reads at a time. Each turn begins with a seek.
 	turnWork = 1024
 	// pauseWork is done between two offers of a pause. It takes about 0.1 ms, so requests never wait long for the CPU.
 	pauseWork = 256
-	// maxDistant bounds the memory for distant collections, in bytes of their names.
-	maxDistant = 64 << 10
+	// maxDistantBytes bounds the memory for distant collections, in bytes of their names.
+	maxDistantBytes = 64 << 10
 )
 
 // Source is the data of a node.
@@ -56,25 +56,25 @@ type measurement struct {
 	partitions uint32 // of the cluster
 	keys       spans  // that count
 	tally      *Tally
-	recorded   map[ring.PartitionID][]recording // by the last rehearsal
+	prefetched map[ring.PartitionID][]recording // by the last rehearsal
 
-	work, pausedAt int
-	used           float64 // share of the time
+	work, workAtLastPause int
+	timeShareUsed         float64 // share of the time
 
-	odd       map[ring.PartitionID]bool // partitions that stand out by their size
-	usualSeen int                       // other partitions that the first pass has reached
-	usual     amount                    // of those
+	outliers       map[ring.PartitionID]bool // partitions that stand out by their size
+	typicalScanned int                       // other partitions that the first pass has reached
+	typicalTotal   amount                    // of those
 
-	rests        map[class][]*rest
-	classes      []class // the keys of rests, in the order of their creation
-	distant      []*kringv1.DistantCollection
-	distantBytes int
+	skippedRanges map[class][]*skippedRange
+	classes       []class // the keys of rests, in the order of their creation
+	distant       []*kringv1.DistantCollection
+	distantBytes  int
 }
 
 func newMeasurement(source Source, partitions uint32, keys spans, prefix []byte) *measurement {
 	return &measurement{
 		source: source, partitions: partitions, keys: keys, tally: NewTally(prefix),
-		rests: map[class][]*rest{}, odd: map[ring.PartitionID]bool{},
+		skippedRanges: map[class][]*skippedRange{}, outliers: map[ring.PartitionID]bool{},
 	}
 }
 
@@ -85,38 +85,38 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 		within = [][]byte{req.GetPrefix()}
 	}
 	m := newMeasurement(source, partitions, userSpans(within), req.GetPrefix())
-	unseen, err := m.survey(req.GetPartitions(), random)
+	unseen, err := m.firstPass(req.GetPartitions(), random)
 	if err == nil {
-		err = m.surveyOdd()
+		err = m.scanOutliers()
 	}
 	if err == nil {
-		err = m.sample(m.stratify(random))
+		err = m.sampleStrata(m.stratify(random))
 	}
 	if err != nil {
 		return nil, err
 	}
-	if m.usualSeen == 0 && unseen > 0 { // nothing predicts them
+	if m.typicalScanned == 0 && unseen > 0 { // nothing predicts them
 		return &kringv1.GetUsageResponse{Skipped: req.GetPartitions()}, nil
 	}
-	m.predict(unseen)
+	m.extrapolateUnscanned(unseen)
 	r := m.tally.Result()
 	r.Distant = m.distant
-	shorten(r, cmp.Or(int(req.GetMaxBytes()), tallyBytes))
+	truncateParts(r, cmp.Or(int(req.GetMaxBytes()), maxTallyBytes))
 	return r, nil
 }
 
-// continues pauses if that is due, and reports whether time is left.
-func (m *measurement) continues() bool {
-	if m.used < 1 && m.work-m.pausedAt >= pauseWork {
-		m.used, m.pausedAt = m.source.Pause(), m.work
+// yieldAndCheckTime pauses if that is due, and reports whether time is left.
+func (m *measurement) yieldAndCheckTime() bool {
+	if m.timeShareUsed < 1 && m.work-m.workAtLastPause >= pauseWork {
+		m.timeShareUsed, m.workAtLastPause = m.source.Pause(), m.work
 	}
-	return m.used < 1
+	return m.timeShareUsed < 1
 }
 
 // read calls visit for the keys of s, until it returns false. next is the key for which it has, or empty.
 func (m *measurement) read(p ring.PartitionID, s spans, visit func(key []byte, size uint64) bool) (next string, err error) {
 	for i := 0; i < len(s) && next == "" && err == nil; i++ {
-		err = m.sizes(p, s[i], func(key []byte, valueBytes int) bool {
+		err = m.scanSizes(p, s[i], func(key []byte, valueBytes int) bool {
 			if !visit(key, uint64(len(key)+valueBytes)) {
 				next = string(key)
 				return false
@@ -141,40 +141,40 @@ func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err er
 	return sum, nil
 }
 
-// survey is the first pass. It begins with the partitions that stand out by their size, and takes the others in random order.
+// firstPass is the first pass. It begins with the partitions that stand out by their size, and takes the others in random order.
 // It returns the number of partitions for which it had no time.
-func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen int, err error) {
+func (m *measurement) firstPass(ids []uint32, random *rand.Rand) (unseen int, err error) {
 	ids = slices.Clone(ids)
 	shuffle(random, ids)
 	sized, err := m.sizePartitions(ids)
 	if err != nil {
 		return 0, err
 	}
-	noteAnchors := func(m *measurement, i int) error { return m.noteAnchors(ring.PartitionID(ids[i])) }
+	deferAnchors := func(m *measurement, i int) error { return m.deferAnchors(ring.PartitionID(ids[i])) }
 	for i, id := range ids {
-		if p := ring.PartitionID(id); !m.continues() || m.used >= anchorsTime {
-			m.keep(class{kind: anchors, unseen: true}, &rest{partition: p, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
-		} else if err := m.step(i, len(ids), noteAnchors); err != nil {
+		if p := ring.PartitionID(id); !m.yieldAndCheckTime() || m.timeShareUsed >= anchorsTimeShare {
+			m.deferRange(class{kind: kindAnchors, sizeUnknown: true}, &skippedRange{partition: p, startKey: ownkeys.AnchorsPrefix, span: spanOf(ownkeys.AnchorsPrefix)})
+		} else if err := m.runStep(i, len(ids), deferAnchors); err != nil {
 			return 0, err
 		}
 	}
-	odd := oddAmong(sized)
-	slices.Reverse(odd)
-	for _, r := range odd {
-		m.odd[r.partition] = true
+	outliers := sizeOutliers(sized)
+	slices.Reverse(outliers)
+	for _, r := range outliers {
+		m.outliers[r.partition] = true
 	}
-	usual := sized[:len(sized)-len(odd)]
+	usual := sized[:len(sized)-len(outliers)]
 	shuffle(random, usual)
-	all, limit := slices.Concat(odd, usual), m.work+firstPassWork
+	all, limit := slices.Concat(outliers, usual), m.work+firstPassWork
 	left := all
-	for ; len(left) > 0 && m.continues() && (m.used < keysTime || m.usualSeen < 2); left = left[1:] {
-		p, work := left[0].partition, max((limit-m.work)/len(left), leastWork)
+	for ; len(left) > 0 && m.yieldAndCheckTime() && (m.timeShareUsed < keysTimeShare || m.typicalScanned < 2); left = left[1:] {
+		p, work := left[0].partition, max((limit-m.work)/len(left), minPartitionWork)
 		read := func(m *measurement, i int) error { return m.readFirstKeys(all[i].partition, "", work) }
-		if err := m.step(len(all)-len(left), len(all), read); err != nil {
+		if err := m.runStep(len(all)-len(left), len(all), read); err != nil {
 			return 0, err
 		}
-		if !m.odd[p] {
-			m.usualSeen++
+		if !m.outliers[p] {
+			m.typicalScanned++
 		}
 	}
 	return len(left) + len(ids) - len(sized), nil
@@ -182,7 +182,7 @@ func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen int, err e
 
 // sizePartitions returns the first partitions with their sizes on disk. Only those may predict others, because any further one
 // may stand out. One estimate covers all spans, which costs a third of exact bounds.
-func (m *measurement) sizePartitions(ids []uint32) (sized []*rest, err error) {
+func (m *measurement) sizePartitions(ids []uint32) (sized []*skippedRange, err error) {
 	sizes := make([]uint64, len(ids))
 	size := func(m *measurement, i int) (err error) {
 		if len(m.keys) > 0 {
@@ -190,9 +190,9 @@ func (m *measurement) sizePartitions(ids []uint32) (sized []*rest, err error) {
 		}
 		return err
 	}
-	for i := 0; i < len(ids) && m.continues() && m.used < sizesTime && err == nil; i++ {
-		err = m.step(i, len(ids), size)
-		sized = append(sized, &rest{partition: ring.PartitionID(ids[i]), diskBytes: sizes[i]})
+	for i := 0; i < len(ids) && m.yieldAndCheckTime() && m.timeShareUsed < sizesTimeShare && err == nil; i++ {
+		err = m.runStep(i, len(ids), size)
+		sized = append(sized, &skippedRange{partition: ring.PartitionID(ids[i]), diskBytes: sizes[i]})
 	}
 	return sized, err
 }
@@ -201,45 +201,45 @@ func shuffle[T any](random *rand.Rand, s []T) {
 	random.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] })
 }
 
-// count adds a key that was read in a partition.
-func (m *measurement) count(p ring.PartitionID, key []byte, size uint64) {
+// countKey adds a key that was read in a partition.
+func (m *measurement) countKey(p ring.PartitionID, key []byte, size uint64) {
 	found := m.tally.count(key, size)
-	if found.usual.keys > 0 && found.partition != p {
-		found.spread = true
+	if found.typicalAmount.keys > 0 && found.partition != p {
+		found.multiPartition = true
 	}
 	found.partition = p
-	if !m.odd[p] {
-		m.usual.add(amount{1, size})
-		found.usual.add(amount{1, size})
+	if !m.outliers[p] {
+		m.typicalTotal.add(amount{1, size})
+		found.typicalAmount.add(amount{1, size})
 	}
 }
 
-// predict adds the partitions that the first pass has not reached, by the usual ones that it has.
-func (m *measurement) predict(unseen int) {
+// extrapolateUnscanned adds the partitions that the first pass has not reached, by the usual ones that it has.
+func (m *measurement) extrapolateUnscanned(unseen int) {
 	if unseen == 0 {
 		return
 	}
-	m.tally.Doubt()
-	factor := float64(unseen) / float64(m.usualSeen)
-	m.tally.total.add(m.usual.times(factor))
+	m.tally.MarkRough()
+	factor := float64(unseen) / float64(m.typicalScanned)
+	m.tally.total.add(m.typicalTotal.scaled(factor))
 	for name, p := range m.tally.parts {
-		if p.spread || name == "" {
-			p.add(p.usual.times(factor))
+		if p.multiPartition || name == "" {
+			p.add(p.typicalAmount.scaled(factor))
 		}
 	}
 }
 
-// surveyOdd continues the first pass in the largest mixed rests that stand out. Each probably has a large part with a hash tag
+// scanOutliers continues the first pass in the largest mixed rests that stand out. Each probably has a large part with a hash tag
 // behind many small parts, and no other partition can predict that part.
-func (m *measurement) surveyOdd() error {
-	c := class{kind: mixed}
-	odd := oddAmong(m.rests[c])
-	for _, r := range slices.Backward(slices.Clone(odd[max(len(odd)-oddSurveys, 0):])) {
-		if m.used >= oddTime {
+func (m *measurement) scanOutliers() error {
+	c := class{kind: kindMixed}
+	outliers := sizeOutliers(m.skippedRanges[c])
+	for _, r := range slices.Backward(slices.Clone(outliers[max(len(outliers)-maxOutlierScans, 0):])) {
+		if m.timeShareUsed >= outlierTimeShare {
 			break
 		}
-		m.rests[c] = slices.DeleteFunc(m.rests[c], func(other *rest) bool { return other == r })
-		if err := m.readFirstKeys(r.partition, r.from, oddWork); err != nil {
+		m.skippedRanges[c] = slices.DeleteFunc(m.skippedRanges[c], func(other *skippedRange) bool { return other == r })
+		if err := m.readFirstKeys(r.partition, r.from, outlierWork); err != nil {
 			return err
 		}
 	}
@@ -251,8 +251,8 @@ func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) e
 	var name []byte // of the part of the last key
 	var first amount
 	for limit := m.work + work; ; {
-		if m.work >= limit || !m.continues() {
-			return m.leave(class{kind: mixed}, &rest{partition: p, begin: from, span: span{from, endOfKeys}})
+		if m.work >= limit || !m.yieldAndCheckTime() {
+			return m.sizeAndDeferRange(class{kind: kindMixed}, &skippedRange{partition: p, startKey: from, span: span{from, endOfKeys}})
 		}
 		large, turnEnd := false, min(limit, m.work+turnWork)
 		next, err := m.read(p, m.keys.within(span{from, endOfKeys}), func(key []byte, size uint64) bool {
@@ -260,11 +260,11 @@ func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) e
 				name, first = append(name[:0], part...), amount{}
 			}
 			// Keys without a further part lie between the parts, so they cannot be skipped.
-			if large = len(name) > 0 && first.keys == firstKeys; large || m.work >= turnEnd {
+			if large = len(name) > 0 && first.keys == firstPassKeys; large || m.work >= turnEnd {
 				return false
 			}
 			first.add(amount{1, size})
-			m.count(p, key, size)
+			m.countKey(p, key, size)
 			return true
 		})
 		if err != nil || next == "" {
@@ -275,45 +275,45 @@ func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) e
 			continue
 		}
 		all := spanOf(string(m.tally.prefix) + string(name))
-		if err := m.leave(class{kind: onePart, name: string(name)}, &rest{partition: p, begin: all.from, span: span{next, all.to}, first: first}); err != nil {
+		if err := m.sizeAndDeferRange(class{kind: kindOnePart, name: string(name)}, &skippedRange{partition: p, startKey: all.from, span: span{next, all.to}, firstPassAmount: first}); err != nil {
 			return err
 		}
 		from = all.to
 	}
 }
 
-// keep keeps a rest for the second pass.
-func (m *measurement) keep(c class, r *rest) {
-	if m.rests[c] == nil {
+// deferRange keeps a rest for the second pass.
+func (m *measurement) deferRange(c class, r *skippedRange) {
+	if m.skippedRanges[c] == nil {
 		m.classes = append(m.classes, c)
 	}
-	m.rests[c] = append(m.rests[c], r)
+	m.skippedRanges[c] = append(m.skippedRanges[c], r)
 }
 
-// leave keeps a rest of keys, with its size on disk.
-func (m *measurement) leave(c class, r *rest) (err error) {
+// sizeAndDeferRange keeps a rest of keys, with its size on disk.
+func (m *measurement) sizeAndDeferRange(c class, r *skippedRange) (err error) {
 	r.diskBytes, err = m.diskBytes(r.partition, m.keys.within(r.span))
-	m.keep(c, r)
+	m.deferRange(c, r)
 	return err
 }
 
-// noteAnchors keeps the anchors of a partition for the second pass. Their size is that of their pages, so that a partition
+// deferAnchors keeps the anchors of a partition for the second pass. Their size is that of their pages, so that a partition
 // with a huge collection stands out.
-func (m *measurement) noteAnchors(p ring.PartitionID) error {
-	all := spanOf(ownkeys.Anchors)
+func (m *measurement) deferAnchors(p ring.PartitionID) error {
+	all := spanOf(ownkeys.AnchorsPrefix)
 	first, err := m.read(p, spans{all}, func([]byte, uint64) bool { return false })
 	if err != nil || first == "" {
 		return err
 	}
-	r := &rest{partition: p, begin: all.from, span: all}
-	r.diskBytes, err = m.diskBytes(p, spans{spanOf(ownkeys.Pages)})
-	m.keep(class{kind: anchors}, r)
+	r := &skippedRange{partition: p, startKey: all.from, span: all}
+	r.diskBytes, err = m.diskBytes(p, spans{spanOf(ownkeys.PagesPrefix)})
+	m.deferRange(class{kind: kindAnchors}, r)
 	return err
 }
 
 // readAnchors counts the pages of the collections of some anchors of r, and calls counted for each. next is the first anchor
 // that it has not read, or empty.
-func (m *measurement) readAnchors(r *rest, counted func(key []byte, a amount)) (next string, err error) {
+func (m *measurement) readAnchors(r *skippedRange, counted func(key []byte, a amount)) (next string, err error) {
 	var stored []string
 	next, err = m.read(r.partition, spans{r.span}, func(key []byte, _ uint64) bool {
 		if len(stored) == turnWork/(2*seekWork) { // each takes two values
@@ -341,8 +341,8 @@ func (m *measurement) countPages(p ring.PartitionID, name tree.Name, counted fun
 	}
 	if ring.PartitionOf(key, m.partitions) != p { // RENAME leaves the pages where they are
 		m.distantBytes += len(key) + len(name)
-		if m.distantBytes > maxDistant {
-			m.tally.Doubt()
+		if m.distantBytes > maxDistantBytes {
+			m.tally.MarkRough()
 		} else {
 			m.distant = append(m.distant, &kringv1.DistantCollection{Key: key, Tree: []byte(name)})
 		}

@@ -10,57 +10,57 @@ import (
 
 // This file has the second pass, which reads a sample of the rests and extrapolates it.
 
-// A rest is a stratum of its own if it is more than oddFactor times as large on disk as the median of its class. Overwritten
-// values alone make sizes differ by up to that factor. Below oddBytes, the sizes are too coarse: Pebble counts whole blocks.
+// A rest is a stratum of its own if it is more than outlierFactor times as large on disk as the median of its class. Overwritten
+// values alone make sizes differ by up to that factor. Below minOutlierBytes, the sizes are too coarse: Pebble counts whole blocks.
 const (
-	oddFactor = 2
-	oddBytes  = 32 << 10
+	outlierFactor   = 2
+	minOutlierBytes = 32 << 10
 )
 
 // class says what a rest contains. The rests of one class are alike, unless keys have hash tags.
 type class struct {
-	kind   kind
-	name   string // of the part, for onePart
-	unseen bool   // the sizes on disk are not known
+	kind        kind
+	name        string // of the part, for kindOnePart
+	sizeUnknown bool   // the sizes on disk are not known
 }
 
 type kind uint8
 
 const (
-	anchors kind = iota // of collections
-	mixed               // keys of any parts
-	onePart
+	kindAnchors kind = iota // of collections
+	kindMixed               // keys of any parts
+	kindOnePart
 )
 
-// rest is a range of keys in one partition that the first pass has skipped.
-type rest struct {
-	partition ring.PartitionID
-	span             // not read yet
-	diskBytes uint64 // at the start
-	begin     string // the keys from here up to span.from were read
-	first     amount // those of them that the first pass has read
+// skippedRange is a range of keys in one partition that the first pass has skipped.
+type skippedRange struct {
+	partition       ring.PartitionID
+	span                   // not read yet
+	diskBytes       uint64 // at the start
+	startKey        string // the keys from here up to span.from were read
+	firstPassAmount amount // those of them that the first pass has read
 }
 
 // stratum is a set of rests that are alike. It reads them one after the other.
 type stratum struct {
 	class
-	rests     []*rest // in random order
-	diskBytes uint64  // of all rests
-	begun     int     // rests
-	done      int     // rests that are read
-	complete  amount  // in those
-	partial   amount  // in the next one
-	direct    amount  // of all that was read: the keys without a further part
-	parts     *Tally  // of all that was read; nil for one part, and for one rest
+	ranges        []*skippedRange // in random order
+	diskBytes     uint64          // of all rests
+	rangesStarted int             // rests
+	rangesDone    int             // rests that are read
+	doneAmount    amount          // in those
+	partialAmount amount          // in the next one
+	directKeys    amount          // of all that was read: the keys without a further part
+	parts         *Tally          // of all that was read; nil for one part, and for one rest
 }
 
-// oddAmong sorts the rests of a class by their size, and returns the last ones if they stand out.
-func oddAmong(rests []*rest) []*rest {
+// sizeOutliers sorts the rests of a class by their size, and returns the last ones if they stand out.
+func sizeOutliers(rests []*skippedRange) []*skippedRange {
 	if len(rests) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(rests, func(a, b *rest) int { return cmp.Compare(a.diskBytes, b.diskBytes) })
-	usual, first := max(oddFactor*rests[(len(rests)-1)/2].diskBytes, oddBytes), len(rests)
+	slices.SortStableFunc(rests, func(a, b *skippedRange) int { return cmp.Compare(a.diskBytes, b.diskBytes) })
+	usual, first := max(outlierFactor*rests[(len(rests)-1)/2].diskBytes, minOutlierBytes), len(rests)
 	for rests[first-1].diskBytes > usual {
 		first--
 	}
@@ -69,19 +69,19 @@ func oddAmong(rests []*rest) []*rest {
 
 // stratify returns the strata, the largest first.
 func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
-	add := func(c class, rests ...*rest) {
-		s := &stratum{class: c, rests: rests}
+	add := func(c class, rests ...*skippedRange) {
+		s := &stratum{class: c, ranges: rests}
 		for _, r := range rests {
 			s.diskBytes += r.diskBytes
 		}
-		if c.kind != onePart && len(rests) > 1 {
+		if c.kind != kindOnePart && len(rests) > 1 {
 			s.parts = NewTally(m.tally.prefix)
 		}
 		strata = append(strata, s)
 	}
 	for _, c := range m.classes {
-		rests := m.rests[c]
-		odd := oddAmong(rests)
+		rests := m.skippedRanges[c]
+		odd := sizeOutliers(rests)
 		for _, r := range odd {
 			add(c, r)
 		}
@@ -93,18 +93,18 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 	return strata
 }
 
-// sample lets the strata read in turns, so that all get a sample of the same size. When the time is over, they extrapolate.
-func (m *measurement) sample(strata []*stratum) error {
-	for len(strata) > 0 && m.used < 1 {
+// sampleStrata lets the strata read in turns, so that all get a sample of the same size. When the time is over, they extrapolate.
+func (m *measurement) sampleStrata(strata []*stratum) error {
+	for len(strata) > 0 && m.timeShareUsed < 1 {
 		for _, s := range strata {
 			if err := m.takeTurn(s); err != nil {
 				return err
 			}
 		}
-		strata = slices.DeleteFunc(strata, func(s *stratum) bool { return s.done == len(s.rests) })
+		strata = slices.DeleteFunc(strata, func(s *stratum) bool { return s.rangesDone == len(s.ranges) })
 	}
 	for _, s := range strata {
-		unread, err := m.unread(s)
+		unread, err := m.estimateUnread(s)
 		if err != nil {
 			return err
 		}
@@ -115,8 +115,8 @@ func (m *measurement) sample(strata []*stratum) error {
 
 // takeTurn lets a stratum read.
 func (m *measurement) takeTurn(s *stratum) error {
-	for end := m.work + turnWork; m.work < end && s.done < len(s.rests) && m.continues(); {
-		if err := m.rehearseRests(s); err != nil {
+	for end := m.work + turnWork; m.work < end && s.rangesDone < len(s.ranges) && m.yieldAndCheckTime(); {
+		if err := m.prefetchRanges(s); err != nil {
 			return err
 		}
 		if err := m.readNext(s, end); err != nil {
@@ -128,57 +128,57 @@ func (m *measurement) takeTurn(s *stratum) error {
 
 // readNext reads in the current rest of s, until the rest ends or the work reaches end.
 func (m *measurement) readNext(s *stratum, end int) (err error) {
-	r := s.rests[s.done]
+	r := s.ranges[s.rangesDone]
 	counted := func(key []byte, a amount) {
-		s.partial.add(a)
-		if s.kind == onePart {
+		s.partialAmount.add(a)
+		if s.kind == kindOnePart {
 			return
 		}
 		if name := m.tally.partOf(key); len(name) == 0 {
-			s.direct.add(a)
+			s.directKeys.add(a)
 		} else if s.parts != nil {
-			if p := s.parts.add(name, a); p.lastRest <= s.done {
-				p.rests, p.lastRest = p.rests+1, s.done+1
+			if p := s.parts.add(name, a); p.lastRange <= s.rangesDone {
+				p.rangeCount, p.lastRange = p.rangeCount+1, s.rangesDone+1
 			}
 		}
 	}
 	var next string
-	if s.kind == anchors {
+	if s.kind == kindAnchors {
 		next, err = m.readAnchors(r, counted)
 	} else {
 		next, err = m.read(r.partition, m.keys.within(r.span), func(key []byte, size uint64) bool {
 			if m.work >= end {
 				return false
 			}
-			m.count(r.partition, key, size)
+			m.countKey(r.partition, key, size)
 			counted(key, amount{1, size})
 			return true
 		})
 	}
 	r.from = next
 	if next == "" {
-		s.complete.add(s.partial)
-		s.done, s.partial = s.done+1, amount{}
+		s.doneAmount.add(s.partialAmount)
+		s.rangesDone, s.partialAmount = s.rangesDone+1, amount{}
 	}
 	return err
 }
 
-func (a amount) times(factor float64) amount {
+func (a amount) scaled(factor float64) amount {
 	return amount{uint64(float64(a.keys)*factor + 0.5), uint64(float64(a.bytes)*factor + 0.5)}
 }
 
-// unread estimates what s has not read. Complete rests are the better measure, because sizes on disk include overwritten and
+// estimateUnread estimates what s has not read. Complete rests are the better measure, because sizes on disk include overwritten and
 // deleted keys, and lack recent ones.
-func (m *measurement) unread(s *stratum) (amount, error) {
-	if s.done > 0 {
-		a := s.complete.times(float64(len(s.rests)-s.done) / float64(s.done))
-		return amount{a.keys - min(a.keys, s.partial.keys), a.bytes - min(a.bytes, s.partial.bytes)}, nil
+func (m *measurement) estimateUnread(s *stratum) (amount, error) {
+	if s.rangesDone > 0 {
+		a := s.doneAmount.scaled(float64(len(s.ranges)-s.rangesDone) / float64(s.rangesDone))
+		return amount{a.keys - min(a.keys, s.partialAmount.keys), a.bytes - min(a.bytes, s.partialAmount.bytes)}, nil
 	}
-	r, keys := s.rests[0], m.keys
-	if s.kind == anchors {
-		keys = spans{{r.begin, r.to}}
+	r, keys := s.ranges[0], m.keys
+	if s.kind == kindAnchors {
+		keys = spans{{r.startKey, r.to}}
 	}
-	before, err := m.diskBytes(r.partition, keys.within(span{r.begin, r.from}))
+	before, err := m.diskBytes(r.partition, keys.within(span{r.startKey, r.from}))
 	if err != nil {
 		return amount{}, err
 	}
@@ -186,52 +186,52 @@ func (m *measurement) unread(s *stratum) (amount, error) {
 	if err != nil {
 		return amount{}, err
 	}
-	read := r.first
-	read.add(s.partial)
+	read := r.firstPassAmount
+	read.add(s.partialAmount)
 	var a amount
 	if before > 0 {
-		a = read.times(float64(after) / float64(before))
+		a = read.scaled(float64(after) / float64(before))
 	}
 	one := a
-	one.add(s.partial)
-	a.add(one.times(float64(len(s.rests) - 1)))
+	one.add(s.partialAmount)
+	a.add(one.scaled(float64(len(s.ranges) - 1)))
 	return a, nil
 }
 
 // extrapolate adds what s has not read to the tally.
 func (m *measurement) extrapolate(s *stratum, unread amount) {
-	m.tally.estimate = true
+	m.tally.estimated = true
 	usual := 0.0 // the share of its rests that are in usual partitions
-	for _, r := range s.rests {
-		if s.kind != anchors && !m.odd[r.partition] {
-			usual += 1 / float64(len(s.rests))
+	for _, r := range s.ranges {
+		if s.kind != kindAnchors && !m.outliers[r.partition] {
+			usual += 1 / float64(len(s.ranges))
 		}
 	}
-	m.usual.add(unread.times(usual))
-	if s.kind == onePart {
+	m.typicalTotal.add(unread.scaled(usual))
+	if s.kind == kindOnePart {
 		p := m.tally.add([]byte(s.name), unread)
-		p.estimate = true
-		p.usual.add(unread.times(usual))
+		p.estimated = true
+		p.typicalAmount.add(unread.scaled(usual))
 		return
 	}
-	m.tally.Doubt()
+	m.tally.MarkRough()
 	m.tally.total.add(unread)
-	read := s.complete
-	read.add(s.partial)
+	read := s.doneAmount
+	read.add(s.partialAmount)
 	share := func(name string, a amount) {
-		keys, bytes := a.times(float64(unread.keys)/float64(max(read.keys, 1))), a.times(float64(unread.bytes)/float64(max(read.bytes, 1)))
+		keys, bytes := a.scaled(float64(unread.keys)/float64(max(read.keys, 1))), a.scaled(float64(unread.bytes)/float64(max(read.bytes, 1)))
 		p, more := m.tally.part([]byte(name)), amount{keys.keys, bytes.bytes}
 		p.add(more)
-		p.usual.add(more.times(usual))
+		p.typicalAmount.add(more.scaled(usual))
 	}
-	if s.direct.bytes > 0 {
-		share("", s.direct)
+	if s.directKeys.bytes > 0 {
+		share("", s.directKeys)
 	}
 	if s.parts == nil {
 		return
 	}
 	for name, p := range s.parts.parts {
-		if p.rests > 1 { // a part that only one rest has is probably in no other partition, as with user:1: or {order-7}:
+		if p.rangeCount > 1 { // a part that only one rest has is probably in no other partition, as with user:1: or {order-7}:
 			share(name, p.amount)
 		}
 	}

@@ -42,7 +42,7 @@ func userSpans(prefixes [][]byte) (all spans) {
 			all = append(all, spanOf(prefix))
 		}
 	}
-	for _, prefix := range tree.Hidden {
+	for _, prefix := range tree.HiddenPrefixes {
 		hidden := spanOf(prefix)
 		all = append(all.within(span{"", hidden.from}), all.within(span{hidden.to, endOfKeys})...)
 	}

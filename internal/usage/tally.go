@@ -13,10 +13,10 @@ import (
 const (
 	// LargestKeys is how many of the largest keys a Tally keeps.
 	LargestKeys = 10
-	// tallyBytes bounds the memory for parts. It holds about 30,000 short ones.
-	tallyBytes = 4 << 20
-	// partBytes is the memory of a part besides its name.
-	partBytes = 128
+	// maxTallyBytes bounds the memory for parts. It holds about 30,000 short ones.
+	maxTallyBytes = 4 << 20
+	// partOverheadBytes is the memory of a part besides its name.
+	partOverheadBytes = 128
 )
 
 // NextPart returns the beginning of rest up to the first / or :, including it. Without one, the result is empty.
@@ -37,28 +37,28 @@ func (a *amount) add(b amount) { a.keys, a.bytes = a.keys+b.keys, a.bytes+b.byte
 // part is what a Tally knows of one next part.
 type part struct {
 	amount
-	name     string
-	estimate bool
-	rests    int // how many rests of a stratum have it
-	lastRest int // the last of those, counted from 1
+	name       string
+	estimated  bool
+	rangeCount int // how many rests of a stratum have it
+	lastRange  int // the last of those, counted from 1
 
-	usual     amount           // of its amount: what is in partitions that do not stand out
-	partition ring.PartitionID // of the last key
-	spread    bool             // it has keys in several partitions
+	typicalAmount  amount           // of its amount: what is in partitions that do not stand out
+	partition      ring.PartitionID // of the last key
+	multiPartition bool             // it has keys in several partitions
 }
 
 // Tally adds up the keys of one prefix in bounded memory. If it has too many parts, it forgets the smaller half. They stay in
 // its total.
 type Tally struct {
-	prefix          []byte
-	total           amount
-	read            uint64 // keys of total that are not estimated
-	estimate, rough bool   // as in GetUsageResponse
+	prefix           []byte
+	total            amount
+	keysRead         uint64 // keys of total that are not estimated
+	estimated, rough bool   // as in GetUsageResponse
 
-	parts   map[string]*part
-	recent  *part // keys come in order, so the next one usually has the same part
-	held    int   // bytes of memory in parts
-	largest []*kringv1.UsageRow
+	parts       map[string]*part
+	lastPart    *part // keys come in order, so the next one usually has the same part
+	memoryBytes int   // bytes of memory in parts
+	largest     []*kringv1.UsageRow
 }
 
 // NewTally returns an empty Tally for keys that begin with prefix.
@@ -66,8 +66,8 @@ func NewTally(prefix []byte) *Tally { return &Tally{prefix: prefix, parts: map[s
 
 // count adds a key that was read. size includes the key's own length.
 func (t *Tally) count(key []byte, size uint64) *part {
-	t.read++
-	t.rank(key, size)
+	t.keysRead++
+	t.trackLargest(key, size)
 	return t.add(t.partOf(key), amount{1, size})
 }
 
@@ -77,11 +77,11 @@ func (t *Tally) AddPages(key []byte, headBytes, pagedBytes uint64) {
 		return
 	}
 	t.add(t.partOf(key), amount{0, pagedBytes})
-	t.rank(key, uint64(len(key))+headBytes+pagedBytes)
+	t.trackLargest(key, uint64(len(key))+headBytes+pagedBytes)
 }
 
-// Doubt marks all figures as estimates.
-func (t *Tally) Doubt() { t.estimate, t.rough = true, true }
+// MarkRough marks all figures as estimates.
+func (t *Tally) MarkRough() { t.estimated, t.rough = true, true }
 
 func (t *Tally) partOf(key []byte) []byte { return NextPart(key[len(t.prefix):]) }
 
@@ -94,19 +94,19 @@ func (t *Tally) add(name []byte, a amount) *part {
 
 // part returns the part with this name, and creates it if necessary.
 func (t *Tally) part(name []byte) *part {
-	if t.recent != nil && t.recent.name == string(name) {
-		return t.recent
+	if t.lastPart != nil && t.lastPart.name == string(name) {
+		return t.lastPart
 	}
-	t.recent = t.parts[string(name)]
-	if t.recent != nil {
-		return t.recent
+	t.lastPart = t.parts[string(name)]
+	if t.lastPart != nil {
+		return t.lastPart
 	}
-	for t.held > tallyBytes {
+	for t.memoryBytes > maxTallyBytes {
 		t.forgetSmallerHalf()
 	}
-	t.recent = &part{name: string(name)}
-	t.parts[t.recent.name], t.held = t.recent, t.held+len(name)+partBytes
-	return t.recent
+	t.lastPart = &part{name: string(name)}
+	t.parts[t.lastPart.name], t.memoryBytes = t.lastPart, t.memoryBytes+len(name)+partOverheadBytes
+	return t.lastPart
 }
 
 func (t *Tally) forgetSmallerHalf() {
@@ -118,14 +118,14 @@ func (t *Tally) forgetSmallerHalf() {
 	for name, p := range t.parts {
 		if p.bytes <= sizes[len(sizes)/2] {
 			delete(t.parts, name)
-			t.held -= len(name) + partBytes
+			t.memoryBytes -= len(name) + partOverheadBytes
 		}
 	}
 	t.rough = true
 }
 
-// rank keeps a key if it is among the largest. A collection comes twice: with the size of its head, and with its pages.
-func (t *Tally) rank(key []byte, size uint64) {
+// trackLargest keeps a key if it is among the largest. A collection comes twice: with the size of its head, and with its pages.
+func (t *Tally) trackLargest(key []byte, size uint64) {
 	if len(t.largest) == LargestKeys && size < t.largest[LargestKeys-1].Bytes {
 		return
 	}
@@ -147,22 +147,22 @@ func (t *Tally) rank(key []byte, size uint64) {
 // Merge adds the answer of a node. The caller handles its skipped partitions and distant collections.
 func (t *Tally) Merge(r *kringv1.GetUsageResponse) {
 	t.total.add(amount{r.GetKeys(), r.GetBytes()})
-	t.read += r.GetKeysRead()
-	t.estimate, t.rough = t.estimate || r.GetEstimate(), t.rough || r.GetRough()
+	t.keysRead += r.GetKeysRead()
+	t.estimated, t.rough = t.estimated || r.GetEstimate(), t.rough || r.GetRough()
 	for _, row := range r.GetParts() {
 		p := t.part(row.GetName())
 		p.add(amount{row.GetKeys(), row.GetBytes()})
-		p.estimate = p.estimate || row.GetEstimate()
+		p.estimated = p.estimated || row.GetEstimate()
 	}
 	for _, row := range r.GetLargest() {
-		t.rank(row.GetName(), row.GetBytes())
+		t.trackLargest(row.GetName(), row.GetBytes())
 	}
 }
 
 // Result returns the figures, with all parts that t has kept.
 func (t *Tally) Result() *kringv1.GetUsageResponse {
 	r := &kringv1.GetUsageResponse{
-		Keys: t.total.keys, Bytes: t.total.bytes, KeysRead: t.read, Estimate: t.estimate, Rough: t.rough, Largest: t.largest,
+		Keys: t.total.keys, Bytes: t.total.bytes, KeysRead: t.keysRead, Estimate: t.estimated, Rough: t.rough, Largest: t.largest,
 	}
 	larger := func(a, b *part) int {
 		if a.bytes != b.bytes {
@@ -172,13 +172,13 @@ func (t *Tally) Result() *kringv1.GetUsageResponse {
 	}
 	for _, p := range slices.SortedFunc(maps.Values(t.parts), larger) {
 		keys := max(p.keys, 1) // the sample may have missed the key of a collection
-		r.Parts = append(r.Parts, &kringv1.UsageRow{Name: []byte(p.name), Keys: keys, Bytes: p.bytes, Estimate: p.estimate})
+		r.Parts = append(r.Parts, &kringv1.UsageRow{Name: []byte(p.name), Keys: keys, Bytes: p.bytes, Estimate: p.estimated})
 	}
 	return r
 }
 
-// shorten omits the smallest parts of an answer, so that the others take about maxBytes.
-func shorten(r *kringv1.GetUsageResponse, maxBytes int) {
+// truncateParts omits the smallest parts of an answer, so that the others take about maxBytes.
+func truncateParts(r *kringv1.GetUsageResponse, maxBytes int) {
 	const rowBytes = 16 // at least what the encoding adds to most names
 	for i, row := range r.Parts {
 		maxBytes -= len(row.Name) + rowBytes

@@ -47,7 +47,7 @@ func (m *memory) put(key string, size int) {
 }
 
 func (*memory) Charge(int, int) error              { return nil }
-func (*memory) Take(int) error                     { return nil }
+func (*memory) ReserveMemory(int) error            { return nil }
 func (*memory) Read([]tree.Page) ([]string, error) { return nil, errors.New("no page was stored") }
 
 // putTree stores a list of 1 KB elements. It was created at the first key, and renamed to the others.
@@ -241,13 +241,13 @@ func TestMemoryIsBoundedWithManyParts(t *testing.T) {
 	for i := range 100_000 {
 		tally.count(fmt.Appendf(nil, "%d:name", i), 100)
 		tally.count(fmt.Appendf(nil, "large:%d", i), 10)
-		held = max(held, len(tally.parts)*partBytes)
+		held = max(held, len(tally.parts)*partOverheadBytes)
 	}
-	require.LessOrEqual(t, held, tallyBytes)
+	require.LessOrEqual(t, held, maxTallyBytes)
 	r := tally.Result()
 	require.Equal(t, []any{uint64(200_000), false, true}, []any{r.Keys, r.Estimate, r.Rough})
 	require.Equal(t, amount{100_000, 1_000_000}, partsOf(r)["large:"])
-	shorten(r, 1000)
+	truncateParts(r, 1000)
 	require.Less(t, len(r.Parts), 100)
 	require.Equal(t, "large:", string(r.Parts[0].Name))
 }

@@ -11,21 +11,21 @@ import (
 	"github.com/kringdb/kring/internal/faultdir"
 )
 
-// lookEvery is the time between two reads of the fault file. The clock is read too often to read the file each time.
-const lookEvery = 10 * time.Millisecond
+// pollInterval is the time between two reads of the fault file. The clock is read too often to read the file each time.
+const pollInterval = 10 * time.Millisecond
 
 var (
-	dir    = os.Getenv(faultdir.Environment)
-	start  = time.Now()
-	looked atomic.Int64 // time of the last file read after start, in nanoseconds
-	ahead  atomic.Int64 // nanoseconds
+	dir         = os.Getenv(faultdir.EnvVar)
+	start       = time.Now()
+	lastPoll    atomic.Int64 // time of the last file read after start, in nanoseconds
+	offsetNanos atomic.Int64 // nanoseconds
 )
 
 // UnixNano returns t in nanoseconds since 1970, plus the offset of the fault. The caller must take t from time.Now.
 func UnixNano(t time.Time) int64 {
-	at, last := int64(time.Since(start)), looked.Load()
-	if dir != "" && at-last >= int64(lookEvery) && looked.CompareAndSwap(last, at) {
-		ahead.Store(int64(faultdir.Dir(dir).ClockAhead()))
+	at, last := int64(time.Since(start)), lastPoll.Load()
+	if dir != "" && at-last >= int64(pollInterval) && lastPoll.CompareAndSwap(last, at) {
+		offsetNanos.Store(int64(faultdir.Dir(dir).ClockAhead()))
 	}
-	return t.UnixNano() + ahead.Load()
+	return t.UnixNano() + offsetNanos.Load()
 }

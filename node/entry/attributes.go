@@ -80,7 +80,7 @@ func DecodeAttributes(b []byte, a *Attributes) (rest []byte, err error) {
 	if flags == 0 {
 		return b[2:], nil
 	}
-	return a.decodeFront(b[2:], flags)
+	return a.decodePrefix(b[2:], flags)
 }
 
 func (a *Attributes) appendTo(dst []byte) []byte {
@@ -105,14 +105,14 @@ func (a *Attributes) appendTo(dst []byte) []byte {
 
 // decode decodes b, which must contain exactly the attributes that flags names.
 func (a *Attributes) decode(b []byte, flags uint16) error {
-	rest, err := a.decodeFront(b, flags)
+	rest, err := a.decodePrefix(b, flags)
 	if err == nil && len(rest) != 0 {
 		err = fmt.Errorf("%w: %d bytes left over", ErrMalformed, len(rest))
 	}
 	return err
 }
 
-func (a *Attributes) decodeFront(b []byte, flags uint16) ([]byte, error) {
+func (a *Attributes) decodePrefix(b []byte, flags uint16) ([]byte, error) {
 	d := decoder{b: b}
 	if flags&flagContentType != 0 {
 		a.ContentType = d.string()
@@ -134,7 +134,7 @@ func (a *Attributes) decodeFront(b []byte, flags uint16) ([]byte, error) {
 	if flags&flagExpires != 0 {
 		a.ExpiresMillis = d.uint64()
 	}
-	if d.short {
+	if d.truncated {
 		return nil, fmt.Errorf("%w: attributes cut short", ErrMalformed)
 	}
 	if got := a.flags(); got != flags&flagAttributes {
@@ -153,13 +153,13 @@ func appendString(dst []byte, s string) []byte {
 // decoder reads values from the front of b. Once b is too short, all reads return zeros. So callers check short only
 // once, at the end.
 type decoder struct {
-	b     []byte
-	short bool
+	b         []byte
+	truncated bool
 }
 
-func (d *decoder) take(n int) []byte {
-	if d.short || n > len(d.b) {
-		d.short = true
+func (d *decoder) readBytes(n int) []byte {
+	if d.truncated || n > len(d.b) {
+		d.truncated = true
 		return nil
 	}
 	out := d.b[:n]
@@ -168,31 +168,31 @@ func (d *decoder) take(n int) []byte {
 }
 
 func (d *decoder) byte() byte {
-	if b := d.take(1); b != nil {
+	if b := d.readBytes(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
 func (d *decoder) uint16() uint16 {
-	if b := d.take(2); b != nil {
+	if b := d.readBytes(2); b != nil {
 		return binary.LittleEndian.Uint16(b)
 	}
 	return 0
 }
 
 func (d *decoder) uint32() uint32 {
-	if b := d.take(4); b != nil {
+	if b := d.readBytes(4); b != nil {
 		return binary.LittleEndian.Uint32(b)
 	}
 	return 0
 }
 
 func (d *decoder) uint64() uint64 {
-	if b := d.take(8); b != nil {
+	if b := d.readBytes(8); b != nil {
 		return binary.LittleEndian.Uint64(b)
 	}
 	return 0
 }
 
-func (d *decoder) string() string { return string(d.take(int(d.uint16()))) }
+func (d *decoder) string() string { return string(d.readBytes(int(d.uint16()))) }

@@ -157,9 +157,9 @@ func (i *Idempotency) appendTo(dst []byte) []byte {
 // aliases b.
 func decodeIdempotency(b []byte) (*Idempotency, []byte, error) {
 	d := decoder{b: b}
-	key := d.take(int(d.byte()))
-	hash := d.take(int(d.byte()))
-	if d.short {
+	key := d.readBytes(int(d.byte()))
+	hash := d.readBytes(int(d.byte()))
+	if d.truncated {
 		return nil, nil, fmt.Errorf("%w: idempotency key cut short", ErrMalformed)
 	}
 	return &Idempotency{Key: key[:len(key):len(key)], Hash: hash[:len(hash):len(hash)]}, d.b, nil

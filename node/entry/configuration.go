@@ -80,9 +80,9 @@ func DecodeConfiguration(b []byte) (ring.Partition, error) {
 	p.Joining = d.replicas()
 	if b[0] == formatConfigurationFloor {
 		p.SeqFloor = d.uint64()
-		d.short = d.short || p.SeqFloor == 0
+		d.truncated = d.truncated || p.SeqFloor == 0
 	}
-	if d.short || len(d.b) != 0 {
+	if d.truncated || len(d.b) != 0 {
 		return ring.Partition{}, fmt.Errorf("%w: configuration cut short or too long", ErrMalformed)
 	}
 	return p, nil
@@ -105,14 +105,14 @@ func appendReplicas(b []byte, rs []ring.Replica) []byte {
 }
 
 func (d *decoder) replica() ring.Replica {
-	node := d.take(int(d.byte()))
+	node := d.readBytes(int(d.byte()))
 	return ring.Replica{Node: ring.NodeID(node), Store: ring.StoreID(d.uint64())}
 }
 
 func (d *decoder) replicas() []ring.Replica {
 	n := int(d.byte())
 	if n > MaxMembers {
-		d.short = true
+		d.truncated = true
 		return nil
 	}
 	var out []ring.Replica

@@ -176,13 +176,13 @@ func decodeRun(b []byte, op Op) (*Run, []byte, error) {
 	if op == OpPrepare {
 		r.Age.Home = r.ID.Home
 	}
-	for n := d.uint16(); n > 0 && !d.short; n-- {
+	for n := d.uint16(); n > 0 && !d.truncated; n-- {
 		r.Votes = append(r.Votes, Vote{Partition: ring.PartitionID(d.uint32()), Seq: d.uint64()})
 	}
-	for n := d.uint16(); n > 0 && !d.short; n-- {
+	for n := d.uint16(); n > 0 && !d.truncated; n-- {
 		r.Forgotten = append(r.Forgotten, d.uint32())
 	}
-	if d.short {
+	if d.truncated {
 		return nil, nil, fmt.Errorf("%w: run cut short", ErrMalformed)
 	}
 	return r, d.b, nil

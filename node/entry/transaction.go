@@ -108,8 +108,8 @@ func (e *Entry) decodeParts() error {
 		}
 		part := Entry{Seq: e.Seq, Epoch: e.Epoch, HybridTime: e.HybridTime, Op: Op(d.byte())}
 		flags, keyBytes, valueBytes := d.uint16(), int(d.uint16()), int64(d.uint32())
-		key := d.take(keyBytes)
-		if d.short || valueBytes > int64(len(d.b)) {
+		key := d.readBytes(keyBytes)
+		if d.truncated || valueBytes > int64(len(d.b)) {
 			return fmt.Errorf("%w: transaction cut short", ErrMalformed)
 		}
 		part.Renewal, flags = flags&flagRenewal != 0, flags&^flagRenewal
@@ -117,14 +117,14 @@ func (e *Entry) decodeParts() error {
 			return fmt.Errorf("%w: unknown flags %#x in a transaction", ErrMalformed, flags)
 		}
 		if flags != 0 {
-			rest, err := part.Attributes.decodeFront(d.b, flags)
+			rest, err := part.Attributes.decodePrefix(d.b, flags)
 			if err != nil {
 				return err
 			}
 			d.b = rest
 		}
-		value := d.take(int(valueBytes))
-		if d.short {
+		value := d.readBytes(int(valueBytes))
+		if d.truncated {
 			return fmt.Errorf("%w: transaction cut short", ErrMalformed)
 		}
 		if len(key) > 0 {

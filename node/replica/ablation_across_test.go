@@ -24,8 +24,8 @@ func field(t *txn.Table, name string) reflect.Value {
 }
 
 func eachTable(n *simNode, do func(p *partition)) {
-	for _, p := range n.core.all {
-		if p.table != nil {
+	for _, p := range n.core.partitionList {
+		if p.txnTable != nil {
 			do(p)
 		}
 	}
@@ -97,10 +97,10 @@ func (l *brokenLog) tell(kind txn.Kind, e *entry.Entry, to entry.Vote) {
 func breaking(hooks logHooks) func(*simNode, Event) {
 	return func(n *simNode, _ Event) {
 		eachTable(n, func(p *partition) {
-			if own, ok := field(p.table, "log").Interface().(*partitionLog); ok {
+			if own, ok := field(p.txnTable, "log").Interface().(*partitionLog); ok {
 				l := reflect.ValueOf(&brokenLog{partitionLog: own, transactionHost: transactionHost{n.core}, hooks: &hooks})
-				field(p.table, "log").Set(l)
-				field(p.table, "host").Set(l)
+				field(p.txnTable, "log").Set(l)
+				field(p.txnTable, "host").Set(l)
 			}
 		})
 	}
@@ -123,7 +123,7 @@ func ignoringLocks(which func(Event) bool) func(*simNode, Event) func() {
 		}
 		var undo []func()
 		eachTable(n, func(p *partition) {
-			locked := field(p.table, "locked")
+			locked := field(p.txnTable, "lockByKey")
 			hidden := reflect.ValueOf(locked.Interface())
 			if hidden.Len() == 0 {
 				return
@@ -153,7 +153,7 @@ func isA[T Event](ev Event) bool {
 func proposes(writes bool) func(Event) bool {
 	return func(ev Event) bool {
 		p, ok := ev.(*Propose)
-		return ok && len(p.Others) == 0 && p.writes() == writes
+		return ok && len(p.Others) == 0 && p.mayWrite() == writes
 	}
 }
 
@@ -168,7 +168,7 @@ func carries(kind txn.Kind) func(Event) bool {
 // zeroing returns a hook that clears a field of every Table before every event.
 func zeroing(name string) func(*simNode, Event) func() {
 	return func(n *simNode, _ Event) func() {
-		eachTable(n, func(p *partition) { field(p.table, name).SetZero() })
+		eachTable(n, func(p *partition) { field(p.txnTable, name).SetZero() })
 		return nil
 	}
 }
@@ -178,10 +178,10 @@ func commitAnyLock(l *link, f *Frame) {
 	f.Messages = slices.Clone(f.Messages)
 	for i, m := range f.Messages {
 		p := l.to.core.partitions[m.To]
-		if m.Kind != txn.Commit || p == nil || p.table == nil {
+		if m.Kind != txn.Commit || p == nil || p.txnTable == nil {
 			continue
 		}
-		for _, e := range field(p.table, "log").Interface().(*brokenLog).appended {
+		for _, e := range field(p.txnTable, "log").Interface().(*brokenLog).appended {
 			if e.Op == entry.OpPrepare && e.Run.ID == m.Run {
 				changed := *m
 				changed.Seq, f.Messages[i] = e.Seq, &changed
@@ -344,7 +344,7 @@ var acrossAblations = []ablation{
 	{
 		rule: "13", what: "deletes leave no mark", seeds: 2000, profile: crossingCalmly,
 		onBefore: func(n *simNode, _ Event) func() {
-			eachTable(n, func(p *partition) { p.deletes = txn.NewDeletes(0) })
+			eachTable(n, func(p *partition) { p.recentDeletes = txn.NewDeletes(0) })
 			return nil
 		},
 	},

@@ -48,7 +48,7 @@ func demoting(n *simNode) func(ring.Partition) ring.Partition {
 		if p.Primary == n.replica {
 			return p
 		}
-		return demoted(p, n.replica)
+		return withDemoted(p, n.replica)
 	}
 }
 
@@ -207,7 +207,7 @@ func crossingNearby(p *profile) {
 func onNearRead(change func(p *partition, r *Read) (undo func())) func(*simNode, Event) func() {
 	return func(n *simNode, ev Event) func() {
 		if r, ok := ev.(*Read); ok && r.Near {
-			if p := n.core.partitions[r.Partition]; p != nil && p.near != nil {
+			if p := n.core.partitions[r.Partition]; p != nil && p.nearReads != nil {
 				return change(p, r)
 			}
 		}
@@ -246,9 +246,9 @@ func onLease(change func(l *link, lease *NearLease)) func(*link, *Frame) {
 // forgettingHolders returns a hook that makes a primary forget the leases that it has granted, if when holds.
 func forgettingHolders(when func(*partition, Event) bool) func(*simNode, Event) func() {
 	return func(n *simNode, ev Event) func() {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			if when(p, ev) {
-				p.holders = nil
+				p.nearHolders = nil
 			}
 		}
 		return nil
@@ -257,7 +257,7 @@ func forgettingHolders(when func(*partition, Event) bool) func(*simNode, Event) 
 
 var nearAblations = []ablation{
 	{rule: "32", what: "a near lease never ends", profile: stranding, onBefore: onNearRead(func(p *partition, _ *Read) func() {
-		return replace(&p.near.until, math.MaxInt64)
+		return replace(&p.nearReads.leaseUntil, math.MaxInt64)
 	})},
 	{rule: "32", what: "a near lease makes no allowance for drift", first: 14, profile: stranding, onReceive: onLease(func(_ *link, l *NearLease) {
 		l.Lasts = l.Lasts * 11 / 9
@@ -266,27 +266,27 @@ var nearAblations = []ablation{
 		g.AskedAt = l.to.clock()
 	})},
 	{rule: "32", what: "an overtaken grant is taken", first: 3, profile: removing, onReceive: onGrant(func(l *link, _ *NearGrant) {
-		l.to.core.peer(l.from.replica).nearSource.taken = 0
+		l.to.core.ensurePeer(l.from.replica).nearSource.acceptedGrant = 0
 	})},
 	{rule: "32", what: "a grant from before a restart is taken", first: 390, profile: restarting, onReceive: onGrant(func(l *link, g *NearGrant) {
 		g.Boot = l.to.boot
 	})},
 	{rule: "32", what: "a near lease outlasts its epoch", first: 146, profile: handingNearby, onBefore: func(n *simNode, _ Event) func() {
-		kept := make(map[*partition]*nearCopy)
-		for _, p := range n.core.all {
-			kept[p] = p.near
+		kept := make(map[*partition]*nearReadState)
+		for _, p := range n.core.partitionList {
+			kept[p] = p.nearReads
 		}
 		return func() {
 			for p, near := range kept {
-				if p.near == nil {
-					p.near = near
+				if p.nearReads == nil {
+					p.nearReads = near
 				}
 			}
 		}
 	}},
 	{rule: "33", what: "a follower that was set back takes a lease", profile: settingBackFollower,
 		onReceive: onLease(func(_ *link, l *NearLease) { l.Committed = 0 }),
-		onAfter:   func(n *simNode, _ Event) { eachMember(n, func(_ *partition, m *member) { m.setBack = false }) }},
+		onAfter:   func(n *simNode, _ Event) { eachMember(n, func(_ *partition, m *member) { m.lostCommitted = false }) }},
 	{rule: "33", what: "entries that are only on the disk are overlooked", profile: restarting, onBefore: onNearRead(func(p *partition, _ *Read) func() {
 		return replace(&p.applied, p.tailBase)
 	})},
@@ -294,16 +294,16 @@ var nearAblations = []ablation{
 		return replace(&p.tail, fifo[tailEntry]{})
 	})},
 	{rule: "34", what: "a near read ignores what was applied meanwhile", first: 2, profile: nearby, onBefore: onNearRead(func(p *partition, _ *Read) func() {
-		return replace(&p.near.changedAt, [len(p.near.changedAt)]Time{})
+		return replace(&p.nearReads.changedAt, [len(p.nearReads.changedAt)]Time{})
 	})},
 	{rule: "34", what: "a read from before the first lease is answered", first: 121, profile: crossingNearby, onBefore: onNearRead(func(p *partition, _ *Read) func() {
-		return replace(&p.near.since, 0)
+		return replace(&p.nearReads.trackingSince, 0)
 	})},
 	{rule: "34", what: "a near read returns an expired key", profile: nearbyExpiring, onBefore: onNearRead(func(_ *partition, r *Read) func() {
 		return replace(&r.ExpiresMillis, 0)
 	})},
 	{rule: "35", what: "a near read ignores locks", profile: crossingNearby, onBefore: onNearRead(func(p *partition, _ *Read) func() {
-		return replace(&p.near.locked, nil)
+		return replace(&p.nearReads.lockedKeys, nil)
 	})},
 	{rule: "35", what: "locks from before the first lease are overlooked", profile: crossingNearby, onReceive: onLease(func(_ *link, l *NearLease) {
 		l.Unlocked = math.MaxUint64
@@ -312,15 +312,15 @@ var nearAblations = []ablation{
 		l.Visible = l.Committed
 	})},
 	{rule: "36", what: "a follower answers although it has applied more before its lease", first: 21, profile: restarting, onBefore: onNearRead(func(p *partition, _ *Read) func() {
-		return replace(&p.near.visible, math.MaxUint64)
+		return replace(&p.nearReads.visibleSeq, math.MaxUint64)
 	})},
 	{rule: "37", what: "commits omit a holder at once", first: 7, profile: stranding, onBefore: forgettingHolders(func(p *partition, _ Event) bool {
-		return p.closing == nil
+		return p.handover == nil
 	})},
 	{rule: "37", what: "a revocation needs no confirmation", first: 7, profile: stranding, onFrame: func(n *simNode, f *Frame) {
-		for _, q := range n.core.order {
-			if g := f.NearGrant; g != nil && g.Confirm && g.AskedAt == q.nearAsker.askedAt {
-				q.nearAsker.taken = g.Number
+		for _, q := range n.core.peerList {
+			if g := f.NearGrant; g != nil && g.Confirm && g.AskedAt == q.nearRequester.requestedAt {
+				q.nearRequester.confirmedGrant = g.Number
 			}
 		}
 	}},
@@ -332,13 +332,13 @@ var nearAblations = []ablation{
 	}},
 	{rule: "38", what: "a joiner is added although its wait would end before a near lease", profile: joiningLate, onBefore: func(n *simNode, _ Event) func() {
 		if p := n.core.partitions[0]; p != nil && len(p.config.Joining) > 0 {
-			return replace(&p.holders, nil)
+			return replace(&p.nearHolders, nil)
 		}
 		return nil
 	}},
 	{rule: "39", what: "a primary releases while near leases are in use", first: 7, profile: handingAlone, onBefore: forgettingHolders(func(p *partition, ev Event) bool {
 		_, releases := ev.(*Release)
-		return releases || p.closing != nil
+		return releases || p.handover != nil
 	})},
 }
 

@@ -62,8 +62,8 @@ func (a *ablation) started(n *simNode) {
 
 func (a *ablation) before(n *simNode, ev Event) func() {
 	if a != nil && a.trusts {
-		for _, p := range n.core.all {
-			p.complete = true
+		for _, p := range n.core.partitionList {
+			p.logComplete = true
 		}
 	}
 	if a == nil || a.onBefore == nil {
@@ -269,7 +269,7 @@ func restoring(p *profile) {
 }
 
 func eachMember(n *simNode, do func(*partition, *member)) {
-	for _, p := range n.core.all {
+	for _, p := range n.core.partitionList {
 		for i := range p.members {
 			do(p, &p.members[i])
 		}
@@ -279,13 +279,13 @@ func eachMember(n *simNode, do func(*partition, *member)) {
 // lease extends the leases of all members to the time that until returns. undo restores them after one step.
 func lease(n *simNode, until func(*partition) Time) (undo func()) {
 	var kept []Time
-	eachMember(n, func(_ *partition, m *member) { kept = append(kept, m.lease) })
-	eachMember(n, func(p *partition, m *member) { m.lease = max(m.lease, until(p)) })
+	eachMember(n, func(_ *partition, m *member) { kept = append(kept, m.leaseUntil) })
+	eachMember(n, func(p *partition, m *member) { m.leaseUntil = max(m.leaseUntil, until(p)) })
 	return func() {
 		i := 0
 		eachMember(n, func(_ *partition, m *member) {
 			if i < len(kept) {
-				m.lease = kept[i]
+				m.leaseUntil = kept[i]
 			}
 			i++
 		})
@@ -294,36 +294,38 @@ func lease(n *simNode, until func(*partition) Time) (undo func()) {
 
 func newestLease(p *partition) (t Time) {
 	for i := range p.members {
-		t = max(t, p.members[i].lease)
+		t = max(t, p.members[i].leaseUntil)
 	}
 	return t
 }
 
 var ablations = []ablation{
 	{rule: "1", what: "a silent replica is removed at once", seeds: 4000, onAfter: func(n *simNode, _ Event) {
-		eachMember(n, func(p *partition, m *member) { m.inSync = m.inSync && (p.role != rolePrimary || n.core.usable(m.peer)) })
+		eachMember(n, func(p *partition, m *member) {
+			m.inSync = m.inSync && (p.role != rolePrimary || n.core.isReachable(m.peer))
+		})
 	}},
 	{rule: "2", what: "an addition counts once decided", first: 887, seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) { m.inSync = m.inSync && p.config.IsInSync(m.peer.replica) })
 	}},
 	{rule: "2", what: "an addition asked for is withdrawn after a while", first: 887, seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) {
-			if p.asked != nil && n.core.now-p.asked.first > Time(100*time.Millisecond) {
+			if p.pendingChange != nil && n.core.now-p.pendingChange.firstRequestedAt > Time(100*time.Millisecond) {
 				m.inSync = m.inSync && p.config.IsInSync(m.peer.replica)
 			}
 		})
 	}},
 	{rule: "1", what: "a removal counts once asked for", seeds: 4000, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) {
-			m.inSync = m.inSync && (p.asked == nil || p.asked.desired.IsInSync(m.peer.replica))
+			m.inSync = m.inSync && (p.pendingChange == nil || p.pendingChange.desired.IsInSync(m.peer.replica))
 		})
 	}},
-	{rule: "31", what: "commits skip a sidelined replica at once", seeds: 4000, profile: ailing, onAfter: func(n *simNode, _ Event) {
+	{rule: "31", what: "commits skip a sidelined replica at once", seeds: 4000, profile: withSlowNodes, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(_ *partition, m *member) { m.inSync = m.inSync && !m.peer.sidelined })
 	}},
-	{rule: "31", what: "a sidelined joiner is added without catching up", seeds: 4000, profile: ailing, onAfter: func(n *simNode, _ Event) {
+	{rule: "31", what: "a sidelined joiner is added without catching up", seeds: 4000, profile: withSlowNodes, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) {
-			if m.peer.sidelined && !m.inSync && !n.core.staysAside(p, m) {
+			if m.peer.sidelined && !m.inSync && !n.core.staysSidelined(p, m) {
 				m.match = max(m.match, p.committed)
 			}
 		})
@@ -332,7 +334,7 @@ var ablations = []ablation{
 	{rule: "4", what: "changes without compare-and-set", seeds: 4000, profile: deposing, races: true},
 	{rule: "5", what: "lower epochs are acked", seeds: 4000, profile: deposing, onReceive: ackLowerEpochs},
 	{rule: "6", what: "a restarted primary resumes its epoch", seeds: 4000, keepsEpochs: true, onStart: func(n *simNode) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			if p.config.Primary == n.replica {
 				p.restarted = false
 				n.core.becomePrimary(p)
@@ -340,13 +342,13 @@ var ablations = []ablation{
 		}
 	}},
 	{rule: "6", what: "an epoch is spoken of before its promise is durable", seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			p.promisePosition = 0
 		}
 	}},
 	{rule: "7", what: "an open primary continues across a gap of epochs", seeds: 4000, profile: bouncing, onBefore: acrossGaps},
 	{rule: "7", what: "opens before the no-op is everywhere", seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			if p.role == roleOpening {
 				p.openSeq = 0
 			}
@@ -355,29 +357,29 @@ var ablations = []ablation{
 	{rule: "8", what: "no truncation at a mismatch", seeds: 4000, onReceive: agreeBlindly},
 	{rule: "9", what: "a wiped disk keeps its name", seeds: 4000, wipes: true},
 	{rule: "10", what: "joiners are added too early", seeds: 4000, profile: dropping, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			for i := range p.members {
-				if m := &p.members[i]; p.role == rolePrimary && m.knows && p.config.IsJoining(m.peer.replica) && n.core.canAck(p) {
+				if m := &p.members[i]; p.role == rolePrimary && m.epochAcked && p.config.IsJoining(m.peer.replica) && n.core.isPromiseDurable(p) {
 					desired := p.config.Clone()
-					n.core.admit(p, &desired, m.peer.replica)
-					n.core.ask(p, desired, "much too early")
+					n.core.promoteJoiner(p, &desired, m.peer.replica)
+					n.core.requestChange(p, desired, "much too early")
 				}
 			}
 		}
 	}},
 	{rule: "10", what: "a flip is acked before it is durable", first: 779, seeds: 4000, profile: syncingLate, trusts: true, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
-			if p.durable == 0 && p.tailBase == p.last && p.role == roleFollower {
-				p.durable = p.last
-				n.core.ackDue(p)
+		for _, p := range n.core.partitionList {
+			if p.durableSeq == 0 && p.tailBase == p.lastSeq && p.role == roleFollower {
+				p.durableSeq = p.lastSeq
+				n.core.scheduleAck(p)
 			}
 		}
 	}},
 	{rule: "10", what: "a replica flips whatever it has acked since", first: 2118, seeds: 4000, profile: copying, trusts: true, onBefore: func(n *simNode, ev Event) func() {
 		if ev, ok := ev.(*Installed); ok {
-			if p := n.core.partitions[ev.Partition]; p != nil && p.incoming != nil {
-				p.incoming.void, p.incoming.cap = false, 0
-				p.committed, p.matched = p.applied, 0
+			if p := n.core.partitions[ev.Partition]; p != nil && p.incomingSnapshot != nil {
+				p.incomingSnapshot.obsolete, p.incomingSnapshot.maxAckedSeq = false, 0
+				p.committed, p.matchedSeq = p.applied, 0
 			}
 		}
 		return nil
@@ -388,13 +390,13 @@ var ablations = []ablation{
 			return nil
 		}
 		p := n.core.partitions[d.Partition]
-		config, role, matched := p.config, p.role, p.matched
-		if role != roleFollower || p.queued != p.applied || p.incoming != nil {
+		config, role, matched := p.config, p.role, p.matchedSeq
+		if role != roleFollower || p.applying != p.applied || p.incomingSnapshot != nil {
 			return nil
 		}
 		d.Epoch, p.role = config.Epoch, roleNone
 		p.config.InSync, p.config.Joining = without(config.InSync, n.replica), without(config.Joining, n.replica)
-		return func() { p.config, p.role, p.matched = config, role, min(matched, p.last) }
+		return func() { p.config, p.role, p.matchedSeq = config, role, min(matched, p.lastSeq) }
 	}},
 	{rule: "11", what: "the lease is checked before the read", seeds: 4000, profile: hasty, asksFirst: true},
 	{rule: "11", what: "a read from before the opening is answered", first: 434, seeds: 4000, profile: handing, onBefore: func(_ *simNode, ev Event) func() {
@@ -404,14 +406,14 @@ var ablations = []ablation{
 		return nil
 	}},
 	{rule: "12", what: "a promoted replica does not wait", first: 485, seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
-			p.grantUntil = min(p.grantUntil, n.assumed)
+		for _, p := range n.core.partitionList {
+			p.leaseGrantedUntil = min(p.leaseGrantedUntil, n.assumed)
 		}
 	}},
 	{rule: "12", what: "a primary still serves after its release", seeds: 4000, profile: parting, onAfter: func(n *simNode, _ Event) {
 		for i := range n.core.Out.Changes {
 			if c := &n.core.Out.Changes[i]; c.Desired.Released {
-				n.core.partitions[c.Desired.ID].closing = nil
+				n.core.partitions[c.Desired.ID].handover = nil
 			}
 		}
 	}},
@@ -421,14 +423,14 @@ var ablations = []ablation{
 			return nil
 		}
 		p := n.core.partitions[r.Partition]
-		kept := p.closing
-		p.closing = nil
-		return func() { p.closing = kept }
+		kept := p.handover
+		p.handover = nil
+		return func() { p.handover = kept }
 	}},
 	{rule: "12", what: "a release is believed in later epochs", first: 365, seeds: 4000, profile: handing, keepsReleased: true},
 	{rule: "13", what: "a restarted replica assumes no grant", seeds: 6000, profile: hasty, onStart: func(n *simNode) {
-		for _, p := range n.core.all {
-			p.grantUntil = 0
+		for _, p := range n.core.partitionList {
+			p.leaseGrantedUntil = 0
 		}
 	}},
 	{rule: "14", what: "one member's lease is enough", first: 1034, seeds: 4000, profile: deposing, onBefore: func(n *simNode, ev Event) func() {
@@ -452,16 +454,16 @@ var ablations = []ablation{
 	{rule: "17", what: "a failed condition shows what is not committed", seeds: 4000, profile: deposing, onAfter: func(n *simNode, ev Event) {
 		if ev, ok := ev.(*Propose); ok && n.core.partitions[ev.Partition] != nil {
 			p := n.core.partitions[ev.Partition]
-			for i := range p.waits {
-				p.waits[i].seq, p.waits[i].barrier = 0, 0
+			for i := range p.barrierWaits {
+				p.barrierWaits[i].seq, p.barrierWaits[i].barrier = 0, 0
 			}
-			n.core.releaseWaits(p)
+			n.core.releaseBarrierWaits(p)
 		}
 	}},
 	{rule: "18", what: "no memory of requests", seeds: 500, profile: repeating, onBefore: func(n *simNode, ev Event) func() {
 		if _, ok := ev.(*Propose); ok {
-			clear(n.core.ids.attempts.highest)
-			for _, p := range n.core.all {
+			clear(n.core.requestIDs.attempts.highest)
+			for _, p := range n.core.partitionList {
 				p.requests = partitionRequests{}
 			}
 		}
@@ -469,7 +471,7 @@ var ablations = []ablation{
 	}},
 	{rule: "18", what: "memory blind to what it has forgotten", seeds: 2000, profile: forgetting, onBefore: func(n *simNode, ev Event) func() {
 		if ev, ok := ev.(*Propose); ok && n.core.partitions[ev.Partition] != nil {
-			n.core.partitions[ev.Partition].requests.from = 0
+			n.core.partitions[ev.Partition].requests.coversAfterSeq = 0
 		}
 		return nil
 	}},
@@ -485,36 +487,36 @@ var ablations = []ablation{
 		}
 	}},
 	{rule: "18", what: "a restarted node forgets, and believes that it has not", seeds: 2000, profile: repeating, onStart: func(n *simNode) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			p.requests = partitionRequests{}
 		}
 	}},
 	{rule: "18", what: "a lower attempt is taken after a higher one", seeds: 4000, profile: repeating, onBefore: func(n *simNode, ev Event) func() {
-		clear(n.core.ids.attempts.highest)
+		clear(n.core.requestIDs.attempts.highest)
 		return nil
 	}},
 	{rule: "19", what: "a key is reported as expired before that is committed", seeds: 4000, profile: expiring, onAfter: func(n *simNode, ev Event) {
 		if ev, ok := ev.(*Read); ok && n.core.partitions[ev.Partition] != nil {
 			p := n.core.partitions[ev.Partition]
-			for i := range p.waits {
-				if p.waits[i].answer.Read != nil {
-					p.waits[i].seq, p.waits[i].barrier = 0, 0
+			for i := range p.barrierWaits {
+				if p.barrierWaits[i].answer.Read != nil {
+					p.barrierWaits[i].seq, p.barrierWaits[i].barrier = 0, 0
 				}
 			}
-			n.core.releaseWaits(p)
+			n.core.releaseBarrierWaits(p)
 		}
 	}},
 	{rule: "19", what: "hybrid time follows the clock alone", seeds: 500, profile: expiring, onBefore: func(n *simNode, _ Event) func() {
-		for _, p := range n.core.all {
-			p.hybrid = 0
+		for _, p := range n.core.partitionList {
+			p.hybridTime = 0
 		}
 		return nil
 	}},
 	{rule: "19", what: "keys expire by hybrid time", seeds: 500, profile: poisoned, onStart: func(n *simNode) {
 		n.core.clock = func(Time) uint64 {
 			millis := n.wall()
-			for _, p := range n.core.all {
-				millis = max(millis, p.hybrid>>16)
+			for _, p := range n.core.partitionList {
+				millis = max(millis, p.hybridTime>>16)
 			}
 			return millis
 		}
@@ -523,7 +525,7 @@ var ablations = []ablation{
 		if _, ok := ev.(*Tick); !ok {
 			return
 		}
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			for key, v := range n.disk.state[p.id].values {
 				if p.role == roleFollower && v.expires != 0 && v.expires <= n.wall() {
 					delete(n.disk.state[p.id].write(), key)
@@ -535,9 +537,9 @@ var ablations = []ablation{
 	{rule: "26", what: "an overridden partition continues right above the copy that was chosen", seeds: 4000, profile: overriding, noGap: true},
 	{rule: "26", what: "an overridden partition takes every repeat for new", seeds: 4000, profile: repeatingOver, onAfter: forgetsNothing},
 	{rule: "26", what: "an overridden partition's primary does not wait", seeds: 4000, profile: abandoning, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			if p.role == roleOpening && p.openSeq == p.config.SeqFloor+1 {
-				p.grantUntil = 0
+				p.leaseGrantedUntil = 0
 			}
 		}
 	}},
@@ -569,14 +571,14 @@ var ablations = []ablation{
 	}},
 	{rule: "28", what: "a transaction is judged by what was read before other entries were applied", seeds: 500, profile: transacting, onBefore: func(n *simNode, ev Event) func() {
 		if propose, ok := ev.(*Propose); ok && propose.Ahead != nil && n.core.partitions[propose.Partition] != nil {
-			propose.Ahead.Mark = n.core.partitions[propose.Partition].queued
+			propose.Ahead.Mark = n.core.partitions[propose.Partition].applying
 		}
 		return nil
 	}},
 	{rule: "26", what: "a joiner repeats a jump with whatever log it has", seeds: 500, profile: raising, onAfter: jumpsWithAnyLog},
 	{rule: "30", what: "a write needs only the in-sync set, however small", seeds: 500, profile: raising, onAfter: acceptsOneCopy},
 	{rule: "(clocks)", what: "acks echo an earlier primary's clock", seeds: 4000, onAfter: func(n *simNode, _ Event) {
-		for _, p := range n.core.all {
+		for _, p := range n.core.partitionList {
 			if p.role == roleFollower && p.ackSentAt == 0 {
 				p.ackSentAt = n.clock().add(time.Hour)
 			}
@@ -610,8 +612,8 @@ func ackLowerEpochs(l *link, f *Frame) {
 			keep = append(keep, a)
 			continue
 		}
-		q := c.peer(l.from.replica)
-		q.refusals = append(q.refusals, Ack{
+		q := c.ensurePeer(l.from.replica)
+		q.pendingRejections = append(q.pendingRejections, Ack{
 			Partition: a.Partition, Epoch: a.Epoch, Match: a.PrevSeq + uint64(len(a.Entries)), SentAt: f.SentAt, Barrier: a.Barrier,
 		})
 		c.wakePeer(q)
@@ -624,10 +626,10 @@ func agreeBlindly(l *link, f *Frame) {
 	for i := range f.Appends {
 		a := &f.Appends[i]
 		p := l.to.core.partitions[a.Partition]
-		if p == nil || a.PrevSeq > p.last {
+		if p == nil || a.PrevSeq > p.lastSeq {
 			continue
 		}
-		have := min(uint64(len(a.Entries)), p.last-a.PrevSeq)
+		have := min(uint64(len(a.Entries)), p.lastSeq-a.PrevSeq)
 		a.Entries, a.PrevSeq = a.Entries[have:], a.PrevSeq+have
 		a.PrevEpoch = p.epochAt(a.PrevSeq)
 	}

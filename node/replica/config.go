@@ -96,21 +96,21 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// grant returns how long a follower must keep its promise after it has granted a lease. This allows for the slowest clock
+// leaseGrantDuration returns how long a follower must keep its promise after it has granted a lease. This allows for the slowest clock
 // of the primary and the fastest clock of the follower within Drift. The result is slightly more than Lease·(1+Drift).
-func (c *Config) grant() time.Duration {
+func (c *Config) leaseGrantDuration() time.Duration {
 	return time.Duration(float64(c.Lease) * (1 + c.Drift/2) / (1 - c.Drift/2))
 }
 
-// nearLease returns how long a near lease lasts at most, by the primary's clock. So the lease of a silent follower has about ended
+// nearLeaseDuration returns how long a near lease lasts at most, by the primary's clock. So the lease of a silent follower has about ended
 // when the primary removes it.
-func (c *Config) nearLease() time.Duration { return c.SilentAfter }
+func (c *Config) nearLeaseDuration() time.Duration { return c.SilentAfter }
 
-// nearRequestEvery returns the least time between two requests for near leases. One of them may get lost without a gap between
+// nearRequestInterval returns the least time between two requests for near leases. One of them may get lost without a gap between
 // the leases.
-func (c *Config) nearRequestEvery() time.Duration { return c.SilentAfter / 5 }
+func (c *Config) nearRequestInterval() time.Duration { return c.SilentAfter / 5 }
 
-// byOtherClock returns a duration that has passed on any other clock before d has passed on this one.
-func (c *Config) byOtherClock(d Time) time.Duration {
+// shortenForDrift returns a duration that has passed on any other clock before d has passed on this one.
+func (c *Config) shortenForDrift(d Time) time.Duration {
 	return time.Duration(float64(d) * (1 - c.Drift/2) / (1 + c.Drift/2))
 }

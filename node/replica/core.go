@@ -31,45 +31,45 @@ type Disk interface {
 type Core struct {
 	Out Output
 
-	cfg        Config
-	disk       Disk
-	now        Time
-	clock      func(Time) uint64 // see New
-	partitions map[ring.PartitionID]*partition
-	all        []*partition // in the order of their first appearance; loops use it, so that replays are exact
-	peers      map[ring.Replica]*peer
-	order      []*peer // the same for peers, without those that dropIdlePeers has removed
+	cfg           Config
+	disk          Disk
+	now           Time
+	clock         func(Time) uint64 // see New
+	partitions    map[ring.PartitionID]*partition
+	partitionList []*partition // in the order of their first appearance; loops use it, so that replays are exact
+	peers         map[ring.Replica]*peer
+	peerList      []*peer // the same for peers, without those that dropIdlePeers has removed
 
 	transactions *txn.Machine
 	router       router
 
 	loader loader
 
-	heldCount int // requests in partition.held, of all partitions
-	tailBytes int // bytes of the entries in memory, of all partitions
+	deferredCount int // requests in partition.deferred, of all partitions
+	tailBytes     int // bytes of the entries in memory, of all partitions
 
-	ids         requestIDs
-	expirySwept int // index in all of the partition that ExpiryDue checked last
+	requestIDs   requestIDs
+	expiryCursor int // index in all of the partition that ExpiryDue checked last
 
-	position uint64 // number of records output so far
-	synced   uint64
-	marks    fifo[mark]
-	moved    Time // when synced last rose, or when the first record after it was output
-	gaveAway Time // value of moved when this disk was last found to hang
+	emittedPosition    uint64 // number of records output so far
+	syncedPosition     uint64
+	syncMarks          fifo[syncMark]
+	syncProgressAt     Time // when synced last rose, or when the first record after it was output
+	handledDiskStallAt Time // value of moved when this disk was last found to hang
 
-	leaving       bool // see Leave
-	leavingAtOnce int  // partitions to hand over at a time; 0: not determined yet
-	handedOver    bool // while leaving: there is no handover left to wait for
-	lastTick      Time
-	awake         Time // since when this node has run without a pause; during a pause it sees no answers
+	leaving                bool // see Leave
+	maxConcurrentHandovers int  // partitions to hand over at a time; 0: not determined yet
+	handoversDone          bool // while leaving: there is no handover left to wait for
+	lastTick               Time
+	awakeSince             Time // since when this node has run without a pause; during a pause it sees no answers
 
-	standings ring.Table  // see Standings; it has no partitions
-	own       ring.Member // this node in standings
-	ownDelay  ownDelay
+	standings    ring.Table  // see Standings; it has no partitions
+	selfStanding ring.Member // this node in standings
+	syncDelay    syncDelay
 
-	applies  []*partition // have committed entries that TakeApplies has not returned yet
-	applyLog logReader    // for those that are not in memory
-	active   []*partition // have waiting requests or other work for each tick; see isActive
+	applyQueue       []*partition // have committed entries that TakeApplies has not returned yet
+	applyLogReader   logReader    // for those that are not in memory
+	activePartitions []*partition // have waiting requests or other work for each tick; see isActive
 }
 
 // New returns a Core with the state that the disk had at start. Keys expire by clock, which returns the Unix
@@ -80,41 +80,41 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 		return nil, err
 	}
 	c := &Core{
-		cfg: cfg, disk: disk, clock: clock, now: now, awake: now, lastTick: now,
+		cfg: cfg, disk: disk, clock: clock, now: now, awakeSince: now, lastTick: now,
 		partitions: make(map[ring.PartitionID]*partition),
 		peers:      make(map[ring.Replica]*peer),
-		ids:        newRequestIDs(&cfg),
+		requestIDs: newRequestIDs(&cfg),
 	}
-	c.router = router{self: cfg.Self, node: c, routes: make(map[ring.PartitionID]route)}
-	c.loader = loader{disk: disk, out: &c.Out, deferred: cfg.DefersReads}
+	c.router = router{self: cfg.Self, core: c, routes: make(map[ring.PartitionID]route)}
+	c.loader = loader{disk: disk, out: &c.Out, async: cfg.DefersReads}
 	c.transactions = txn.New(transactionHost{c})
 	for i := range recovered {
-		p, err := c.load(&recovered[i])
+		p, err := c.recoverPartition(&recovered[i])
 		if err != nil {
 			return nil, err
 		}
-		c.add(p)
-		if err := c.ids.load(now, disk, p, &recovered[i]); err != nil {
+		c.addPartition(p)
+		if err := c.requestIDs.recoverFromLog(now, disk, p, &recovered[i]); err != nil {
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-// load builds a partition from its state on disk. The partition grants no lease and serves no request until a
+// recoverPartition builds a partition from its state on disk. The partition grants no lease and serves no request until a
 // configuration arrives. recover assumes that the replica granted a lease just before it stopped (rule 13).
-func (c *Core) load(r *entry.Recovered) (*partition, error) {
+func (c *Core) recoverPartition(r *entry.Recovered) (*partition, error) {
 	p := newPartition(r.Partition)
 	p.restarted = true
-	p.applied, p.queued, p.committed = r.Applied, r.Applied, r.Applied
-	p.last, p.durable = r.Last, r.Last
+	p.applied, p.applying, p.committed = r.Applied, r.Applied, r.Applied
+	p.lastSeq, p.durableSeq = r.Last, r.Last
 	p.tailBase = r.Last
-	p.epochs = append([]entry.EpochStart(nil), r.Epochs...)
+	p.epochStarts = append([]entry.EpochStart(nil), r.Epochs...)
 	if r.TrimEpoch != 0 {
-		p.epochs = append([]entry.EpochStart{{Epoch: r.TrimEpoch, First: r.Trim}}, p.epochs...)
+		p.epochStarts = append([]entry.EpochStart{{Epoch: r.TrimEpoch, First: r.Trim}}, p.epochStarts...)
 	}
-	p.grantUntil = c.now.add(c.cfg.grant())
-	if err := c.loadHybrid(p, r); err != nil {
+	p.leaseGrantedUntil = c.now.add(c.cfg.leaseGrantDuration())
+	if err := c.recoverHybridTime(p, r); err != nil {
 		return nil, err
 	}
 	if len(r.Configuration) > 0 {
@@ -128,10 +128,10 @@ func (c *Core) load(r *entry.Recovered) (*partition, error) {
 	return p, nil
 }
 
-// loadHybrid sets p.hybrid at least to the newest entry's hybrid time. Hybrid time never falls along a log, but the
+// recoverHybridTime sets p.hybrid at least to the newest entry's hybrid time. Hybrid time never falls along a log, but the
 // clock may have stepped back since.
-func (c *Core) loadHybrid(p *partition, r *entry.Recovered) error {
-	p.hybrid = r.HybridTime // covers entries that the log may no longer hold
+func (c *Core) recoverHybridTime(p *partition, r *entry.Recovered) error {
+	p.hybridTime = r.HybridTime // covers entries that the log may no longer hold
 	if r.Last == r.Trim {
 		return nil // the log is empty
 	}
@@ -139,7 +139,7 @@ func (c *Core) loadHybrid(p *partition, r *entry.Recovered) error {
 	if err != nil {
 		return err
 	}
-	p.hybrid = max(p.hybrid, last[0].HybridTime)
+	p.hybridTime = max(p.hybridTime, last[0].HybridTime)
 	return nil
 }
 
@@ -158,11 +158,11 @@ func (c *Core) Step(now Time, ev Event) {
 	case *Propose:
 		c.propose(ev)
 	case *Received:
-		c.received(ev)
+		c.receiveFrame(ev)
 	case *Synced:
-		c.syncedTo(ev.Position)
+		c.handleSynced(ev.Position)
 	case *Applied:
-		c.appliedBatch(ev.Batch)
+		c.handleApplied(ev.Batch)
 	case *Load:
 		ev.done()
 	case *Tick:
@@ -172,38 +172,38 @@ func (c *Core) Step(now Time, ev Event) {
 			c.cfg.MinInSync, c.cfg.Replicas = ev.MinInSync, ev.Replicas
 		}
 		for _, r := range ev.Retired {
-			c.peer(r).retired = true
+			c.ensurePeer(r).retired = true
 		}
 		for i := range ev.Partitions {
 			c.configure(&ev.Partitions[i])
 		}
 		if c.leaving {
-			c.leaveNext()
+			c.advanceLeave()
 		}
 	case *PeerUp:
 		c.peerUp(ev)
 	case *PeerDown:
 		c.peerDown(ev)
 	case *Transit:
-		c.peer(ev.Peer).transit = *ev
+		c.ensurePeer(ev.Peer).transit = *ev
 	case *Expire:
 		c.expireKeys(ev)
 	case *Release:
-		c.release(ev)
+		c.handleRelease(ev)
 	case *Leave:
-		c.leave()
+		c.startLeave()
 	case *Standings:
-		c.takeStandings(ev)
+		c.applyStandings(ev)
 	case *Sideline:
 		c.sideline(ev)
 	case *Installing:
-		c.installing(ev)
+		c.handleInstalling(ev)
 	case *Installed:
-		c.installed(ev)
+		c.handleInstalled(ev)
 	case *InstallFailed:
-		c.installFailed(ev)
+		c.handleInstallFailed(ev)
 	case *Drop:
-		c.drop(ev)
+		c.dropStrayCopy(ev)
 	case *Pause:
 		c.transactions.Pause(txn.Time(ev.Until))
 	default:
@@ -212,23 +212,23 @@ func (c *Core) Step(now Time, ev Event) {
 	c.router.deliverLocal()
 }
 
-func (c *Core) partition(id ring.PartitionID) *partition {
+func (c *Core) ensurePartition(id ring.PartitionID) *partition {
 	p := c.partitions[id]
 	if p == nil {
 		p = newPartition(id)
-		p.grantUntil = c.now // a store without any data of p has granted no lease
-		c.add(p)
+		p.leaseGrantedUntil = c.now // a store without any data of p has granted no lease
+		c.addPartition(p)
 	}
 	return p
 }
 
-func (c *Core) add(p *partition) {
+func (c *Core) addPartition(p *partition) {
 	c.partitions[p.id] = p
-	c.all = append(c.all, p)
+	c.partitionList = append(c.partitionList, p)
 }
 
-// tickAt requests a Tick at the given time or earlier.
-func (c *Core) tickAt(at Time) {
+// requestTickAt requests a Tick at the given time or earlier.
+func (c *Core) requestTickAt(at Time) {
 	if c.Out.TickAt == 0 || at < c.Out.TickAt {
 		c.Out.TickAt = at
 	}
@@ -237,42 +237,42 @@ func (c *Core) tickAt(at Time) {
 // tick checks only peers and active partitions, so an idle partition costs nothing.
 func (c *Core) tick() {
 	if c.now-c.lastTick > Time(c.cfg.BeaconEvery) {
-		c.awake = c.now // this node was paused, so the silence of its peers proves nothing
+		c.awakeSince = c.now // this node was paused, so the silence of its peers proves nothing
 	}
 	c.lastTick = c.now
 	c.dropIdlePeers()
-	for _, q := range c.order {
+	for _, q := range c.peerList {
 		c.beaconIfDue(q)
-		c.requestNearIfDue(q)
-		c.noticeSilence(q)
+		c.maybeRequestNearLeases(q)
+		c.detectSilence(q)
 	}
-	c.lookAtDisks()
+	c.detectStuckDisks()
 	if c.leaving {
-		c.leaveNext()
-	} else if c.own.Aside() {
-		c.stepAside()
+		c.advanceLeave()
+	} else if c.selfStanding.Aside() {
+		c.handOverWhileSidelined()
 	}
-	keep := c.active[:0]
-	for _, p := range c.active {
-		c.expire(p)
-		c.expireHeld(p)
-		c.dropNearHolders(p)
+	keep := c.activePartitions[:0]
+	for _, p := range c.activePartitions {
+		c.timeOutRequests(p)
+		c.expireDeferred(p)
+		c.dropEndedNearLeases(p)
 		if p.isPrimary() {
-			c.compareEnds(p)
+			c.compareLogEnds(p)
 			c.openIfReady(p)
-			c.resend(p)
+			c.resendUnacked(p)
 		}
-		c.reopen(p)
-		c.wish(p)
-		p.inActive = c.isActive(p)
-		if p.inActive {
+		c.maybeReopen(p)
+		c.maybeRequestChange(p)
+		p.inActiveList = c.isActive(p)
+		if p.inActiveList {
 			keep = append(keep, p)
 		} else {
-			p.tail.release()
+			p.tail.shrink()
 		}
 	}
-	clear(c.active[len(keep):])
-	c.active = keep
-	c.ids.sweep(c.now, c.all)
+	clear(c.activePartitions[len(keep):])
+	c.activePartitions = keep
+	c.requestIDs.sweep(c.now, c.partitionList)
 	c.transactions.Tick()
 }

@@ -122,7 +122,7 @@ func (r *rig) drain(i int) (moved bool) {
 	for _, to := range wake {
 		r.send(n, to)
 	}
-	if !n.unsynced && n.core.synced < n.records {
+	if !n.unsynced && n.core.syncedPosition < n.records {
 		r.transcript.say(n, "syncs")
 		n.core.Step(r.now, &Synced{Position: n.records})
 		moved = true
@@ -356,7 +356,7 @@ func TestBarrierAllowsReadsWithoutALease(t *testing.T) {
 	r := opened(t)
 	p := r.nodes[0].core.partitions[0]
 	for i := range p.members {
-		p.members[i].lease = 0
+		p.members[i].leaseUntil = 0
 	}
 	require.Equal(t, "waits", r.get(0, "g1", 1))
 	require.Equal(t, "waits", r.get(0, "g2", 1))
@@ -367,7 +367,7 @@ func TestBarrierAllowsReadsWithoutALease(t *testing.T) {
 	require.Equal(t, "1@1", r.log(0), "nothing is logged for it")
 }
 
-func TestFailedConditionWaitsForWhatItWasJudgedBy(t *testing.T) {
+func TestFailedConditionWaitsForTheEntryItDependsOn(t *testing.T) {
 	r := opened(t)
 	r.nodes[2].unsynced = true
 	r.put(0, "w", "a", 1, nil)
@@ -442,10 +442,10 @@ func TestAheadIsUsedOnlyIfNothingWasApplied(t *testing.T) {
 	mark, ok := core.AppliedMark(0)
 	require.True(t, ok)
 	ahead, p := &Ahead{Mark: mark}, core.partitions[0]
-	require.True(t, ahead.usable(p), "nothing was applied since")
+	require.True(t, ahead.isCurrent(p), "nothing was applied since")
 	r.put(0, "w", "b", 1, nil)
 	r.settle()
-	require.False(t, ahead.usable(p), "something was applied since: the disk is read")
+	require.False(t, ahead.isCurrent(p), "something was applied since: the disk is read")
 }
 
 func TestSilentMember(t *testing.T) {
@@ -472,7 +472,7 @@ func TestStaleEpochIsAnsweredWithTheNewConfiguration(t *testing.T) {
 	r.settle()
 	require.Equal(t, "w: not primary, epoch 2", r.told(0))
 	require.Equal(t, "v: not primary, epoch 2", r.told(1))
-	r.pass(heldFor + tickEvery)
+	r.pass(deferTimeout + tickEvery)
 	require.Equal(t, "u: not primary", r.told(1), "nothing has come of the epoch that its sender knows")
 }
 

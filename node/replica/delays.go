@@ -11,38 +11,38 @@ import (
 // nodes. Nothing in this file influences the protocol.
 
 const (
-	sampleApart  = 10 * time.Millisecond // from the start of one sample to the start of the next, at least
-	sampleLimit  = time.Second           // of the duration and the weight of one sample
-	sampleWeight = time.Millisecond      // unit of weights
+	minSampleInterval = 10 * time.Millisecond // from the start of one sample to the start of the next, at least
+	maxSampleDuration = time.Second           // of the duration and the weight of one sample
+	sampleWeightUnit  = time.Millisecond      // unit of weights
 )
 
 // gauge measures a delay, with one sample at a time. Each sample stands for the time since the previous one ended. So a pause
 // counts by its length, although it yields only one sample.
 type gauge struct {
-	running      bool
-	began, ended Time // of the newest sample
-	sum, weight  int64
+	running            bool
+	startedAt, endedAt Time // of the newest sample
+	sum, weight        int64
 }
 
-// start begins a sample if one is due, and reports whether it did.
-func (g *gauge) start(now Time) bool {
-	if g.running || now-g.began < Time(sampleApart) {
+// startSample begins a sample if one is due, and reports whether it did.
+func (g *gauge) startSample(now Time) bool {
+	if g.running || now-g.startedAt < Time(minSampleInterval) {
 		return false
 	}
-	g.running, g.began = true, now
+	g.running, g.startedAt = true, now
 	return true
 }
 
-// stop ends the running sample.
-func (g *gauge) stop(now Time) {
-	weight := int64(min(now-g.ended, Time(sampleLimit))/Time(sampleWeight)) + 1
-	g.sum += weight * max(int64(min(now-g.began, Time(sampleLimit))), 1)
+// stopSample ends the running sample.
+func (g *gauge) stopSample(now Time) {
+	weight := int64(min(now-g.endedAt, Time(maxSampleDuration))/Time(sampleWeightUnit)) + 1
+	g.sum += weight * max(int64(min(now-g.startedAt, Time(maxSampleDuration))), 1)
 	g.weight += weight
-	g.running, g.ended = false, now
+	g.running, g.endedAt = false, now
 }
 
-// take returns the mean of the samples that have ended since the last call; 0: there were none.
-func (g *gauge) take() time.Duration {
+// takeMean returns the mean of the samples that have ended since the last call; 0: there were none.
+func (g *gauge) takeMean() time.Duration {
 	mean := time.Duration(g.sum / max(g.weight, 1))
 	g.sum, g.weight = 0, 0
 	return mean
@@ -50,45 +50,45 @@ func (g *gauge) take() time.Duration {
 
 // peerDelays measures one peer.
 type peerDelays struct {
-	ack    gauge
-	p      *partition // of the entry that ack measures
-	seq    uint64
-	beacon gauge
+	ack              gauge
+	sampledPartition *partition // of the entry that ack measures
+	sampledSeq       uint64
+	beacon           gauge
 
-	shortest Time // round trip of a beacon since the last TakeDelays; 0: none
+	minRTT Time // round trip of a beacon since the last TakeDelays; 0: none
 }
 
-// shorter returns the shorter of two round trips. known is 0 if there was none.
-func shorter(known, took Time) Time { return min(took, cmp.Or(known, took)) }
+// shorterRTT returns the shorter of two round trips. known is 0 if there was none.
+func shorterRTT(known, took Time) Time { return min(took, cmp.Or(known, took)) }
 
-// logged notes that p's newest entry is due to m. The delay of an ordinary joiner says nothing, because its pace may hold it
+// recordLogged notes that p's newest entry is due to m. The delay of an ordinary joiner says nothing, because its pace may hold it
 // back. A sidelined joiner is measured, so that the coordinators see when it is well again.
-func (d *peerDelays) logged(now Time, p *partition, m *member) {
-	if (m.inSync || m.peer.sidelined && !m.needsSnapshot) && p.role == rolePrimary && d.ack.start(now) {
-		d.p, d.seq = p, p.last
+func (d *peerDelays) recordLogged(now Time, p *partition, m *member) {
+	if (m.inSync || m.peer.sidelined && !m.needsSnapshot) && p.role == rolePrimary && d.ack.startSample(now) {
+		d.sampledPartition, d.sampledSeq = p, p.lastSeq
 	}
 }
 
-// acked notes that the peer has p's log up to match.
-func (d *peerDelays) acked(now Time, p *partition, match uint64) {
-	if d.p == p && match >= d.seq {
-		d.p = nil
-		d.ack.stop(now)
+// recordAcked notes that the peer has p's log up to match.
+func (d *peerDelays) recordAcked(now Time, p *partition, match uint64) {
+	if d.sampledPartition == p && match >= d.sampledSeq {
+		d.sampledPartition = nil
+		d.ack.stopSample(now)
 	}
 }
 
 // dropStale drops the sample of an entry that q will not acknowledge to this node, or only after a snapshot.
 func (d *peerDelays) dropStale(q *peer) {
-	if d.p == nil {
+	if d.sampledPartition == nil {
 		return
 	}
-	if m := d.p.member(q); m == nil || m.needsSnapshot || d.p.role != rolePrimary {
-		d.p, d.ack.running = nil, false
+	if m := d.sampledPartition.member(q); m == nil || m.needsSnapshot || d.sampledPartition.role != rolePrimary {
+		d.sampledPartition, d.ack.running = nil, false
 	}
 }
 
-// ownDelay measures this node's disk.
-type ownDelay struct {
+// syncDelay measures this node's disk.
+type syncDelay struct {
 	gauge
 	position uint64 // of the record that is measured
 }
@@ -105,13 +105,13 @@ type Delay struct {
 // TakeDelays returns the delays since the last call: those of the peers that have answered, and the time until a record is on
 // this node's own disk.
 func (c *Core) TakeDelays() (peers []Delay, sync time.Duration) {
-	for _, q := range c.order {
+	for _, q := range c.peerList {
 		q.delays.dropStale(q)
-		d := Delay{q.replica.Node, q.delays.ack.take(), q.delays.beacon.take(), time.Duration(q.delays.shortest)}
-		q.delays.shortest = 0
+		d := Delay{q.replica.Node, q.delays.ack.takeMean(), q.delays.beacon.takeMean(), time.Duration(q.delays.minRTT)}
+		q.delays.minRTT = 0
 		if d.Ack != 0 || d.Beacon != 0 {
 			peers = append(peers, d)
 		}
 	}
-	return peers, c.ownDelay.take()
+	return peers, c.syncDelay.takeMean()
 }

@@ -51,7 +51,7 @@
 // # Transactions across partitions
 //
 // Package txn has their rules. Each open primary has a txn.Table, which decides whether a request waits for a lock
-// (txn_host.go). Its messages travel in the same frames as entries (messages.go).
+// (txn_host.go). Its messages travel in the same frames as entries (txn_router.go).
 //
 // # Near reads
 //

@@ -112,8 +112,8 @@ type Ahead struct {
 	Kept     *Kept   // nil: no answer is stored
 }
 
-// usable reports whether nothing was applied to p since a was read.
-func (a *Ahead) usable(p *partition) bool { return a != nil && a.Mark == p.queued }
+// isCurrent reports whether nothing was applied to p since a was read.
+func (a *Ahead) isCurrent(p *partition) bool { return a != nil && a.Mark == p.applying }
 
 // Kept is the stored answer to an idempotent request.
 type Kept struct {
@@ -214,7 +214,7 @@ type Installed struct {
 	Seq        uint64
 	SeqEpoch   ring.Epoch
 	HybridTime uint64
-	Requests   [][]byte // recent request IDs, from Core.Requests on the node that sent the snapshot
+	Requests   [][]byte // recent request IDs, from Core.RequestSlots on the node that sent the snapshot
 
 	Ignored bool
 }
@@ -426,7 +426,7 @@ type Append struct {
 	FetchSnapshot bool            // to a joiner: the log no longer holds entry PrevSeq+1
 	AskEnd        bool            // the ack must report where the log ends
 	Open          bool            // the primary has opened, so nothing above Committed is committed
-	JumpEpoch     ring.Epoch      // to a joiner: after Entries, the log has jumped to SeqFloor in this epoch (jump.go); 0: it has not
+	JumpEpoch     ring.Epoch      // to a joiner: after Entries, the log has jumped to SeqFloor in this epoch (seq_jump.go); 0: it has not
 	Visible       uint64          // as in NearLease; 0: the receiver has no such lease
 }
 

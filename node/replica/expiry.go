@@ -18,49 +18,49 @@ import (
 // every primary that it ever had, and never goes below the highest. So one wrong clock would decide for all nodes, for
 // as long as it was ahead.
 
-// millis returns the time by which keys expire, in Unix milliseconds.
-func (c *Core) millis() uint64 { return c.clock(c.now) }
+// nowMillis returns the time by which keys expire, in Unix milliseconds.
+func (c *Core) nowMillis() uint64 { return c.clock(c.now) }
 
-// current returns the same as newest. If the key has expired, it first logs the expiry.
-func (c *Core) current(p *partition, key []byte, read *State, withValue bool) (s State, pending uint64, err error) {
-	s, pending, err = p.newest(key, read, withValue)
-	if err != nil || !s.Exists || !s.Attributes.Expired(c.millis()) {
+// latestStateAfterExpiry returns the same as newest. If the key has expired, it first logs the expiry.
+func (c *Core) latestStateAfterExpiry(p *partition, key []byte, read *State, withValue bool) (s State, pending uint64, err error) {
+	s, pending, err = p.latestState(key, read, withValue)
+	if err != nil || !s.Exists || !s.Attributes.Expired(c.nowMillis()) {
 		return s, pending, err
 	}
-	c.append(p, &entry.Entry{
+	c.appendAsPrimary(p, &entry.Entry{
 		Op: entry.OpExpire, Key: bytes.Clone(key), Attributes: entry.Attributes{ExpiresMillis: s.Attributes.ExpiresMillis},
 	}, nil, 0)
-	return State{}, p.last, nil
+	return State{}, p.lastSeq, nil
 }
 
-// ttl returns the milliseconds until an expiry, at least 1; 0 if the key does not expire.
-func (c *Core) ttl(expiresMillis uint64) uint64 {
+// remainingTTL returns the milliseconds until an expiry, at least 1; 0 if the key does not expire.
+func (c *Core) remainingTTL(expiresMillis uint64) uint64 {
 	if expiresMillis == 0 {
 		return 0
 	}
-	return max(1, expiresMillis-min(expiresMillis, c.millis()))
+	return max(1, expiresMillis-min(expiresMillis, c.nowMillis()))
 }
 
-// noteExpiry updates expiresFrom, the lower bound of the expiries in the applied state.
-func (p *partition) noteExpiry(e *entry.Entry) {
+// recordAppliedExpiry updates earliestExpiry, the lower bound of the expiries in the applied state.
+func (p *partition) recordAppliedExpiry(e *entry.Entry) {
 	for i := range e.Parts {
-		p.noteExpiry(&e.Parts[i])
+		p.recordAppliedExpiry(&e.Parts[i])
 	}
 	if at := e.Attributes.ExpiresMillis; at != 0 && e.Op == entry.OpPut {
-		p.expiresFrom = min(p.expiresFrom, at)
+		p.earliestExpiry = min(p.earliestExpiry, at)
 	}
 }
 
-// noteTailExpiry is noteExpiry for an entry that has just been logged.
-func (p *partition) noteTailExpiry(e *entry.Entry) {
+// recordTailExpiry is recordAppliedExpiry for an entry that has just been logged.
+func (p *partition) recordTailExpiry(e *entry.Entry) {
 	for i := range e.Parts {
-		p.noteTailExpiry(&e.Parts[i])
+		p.recordTailExpiry(&e.Parts[i])
 	}
 	if at := e.Attributes.ExpiresMillis; at != 0 && e.Op == entry.OpPut {
-		if p.lastExpiring <= p.applied {
-			p.tailExpiresFrom = at
+		if p.lastSeqWithExpiry <= p.applied {
+			p.earliestTailExpiry = at
 		}
-		p.tailExpiresFrom, p.lastExpiring = min(p.tailExpiresFrom, at), p.last
+		p.earliestTailExpiry, p.lastSeqWithExpiry = min(p.earliestTailExpiry, at), p.lastSeq
 	}
 }
 
@@ -78,11 +78,11 @@ func (c *Core) LogsExpiries(id ring.PartitionID) bool {
 }
 
 func (c *Core) mayHoldExpired(p *partition) bool {
-	from := p.expiresFrom
-	if p.lastExpiring > p.applied {
-		from = min(from, p.tailExpiresFrom)
+	from := p.earliestExpiry
+	if p.lastSeqWithExpiry > p.applied {
+		from = min(from, p.earliestTailExpiry)
 	}
-	return p.overdue || from != math.MaxUint64 && from <= c.millis()
+	return p.expirySearchPending || from != math.MaxUint64 && from <= c.nowMillis()
 }
 
 // Replaces returns the keys that the proposal changes without a look at their state.
@@ -103,10 +103,10 @@ func (c *Core) expireReplaced(p *partition, ev *Propose) error {
 	}
 	for i, key := range ev.Replaces() {
 		var read *State
-		if ev.Ahead.usable(p) && ev.Ahead.Replaced != nil {
+		if ev.Ahead.isCurrent(p) && ev.Ahead.Replaced != nil {
 			read = &ev.Ahead.Replaced[i]
 		}
-		if _, _, err := c.current(p, key, read, false); err != nil {
+		if _, _, err := c.latestStateAfterExpiry(p, key, read, false); err != nil {
 			return err
 		}
 	}
@@ -114,8 +114,8 @@ func (c *Core) expireReplaced(p *partition, ev *Propose) error {
 }
 
 const (
-	expiryAgain     = time.Second      // until a retry, if the expiry could not be logged
-	expiryFollowers = 30 * time.Second // until a retry, if this node is not an open primary
+	expiryRetryDelay         = time.Second      // until a retry, if the expiry could not be logged
+	followerExpiryRetryDelay = 30 * time.Second // until a retry, if this node is not an open primary
 )
 
 // ExpiryDue returns at most limit partitions whose applied state may hold expired keys. The caller searches them and
@@ -125,14 +125,14 @@ const (
 // Each call continues after the last partition that it has returned. It skips a partition until the entries from its last Expire
 // are applied. So the backlog of a partition shrinks as fast as its log accepts entries, and does not fill the log.
 func (c *Core) ExpiryDue(limit int) (due []ring.PartitionID, before uint64) {
-	before = c.millis()
-	for range len(c.all) {
+	before = c.nowMillis()
+	for range len(c.partitionList) {
 		if len(due) == limit {
 			break
 		}
-		c.expirySwept = (c.expirySwept + 1) % len(c.all)
-		if p := c.all[c.expirySwept]; p.expiresFrom <= before && p.role != roleNone && p.applied >= min(p.expiring, p.last) {
-			p.expiresFrom, p.overdue = math.MaxUint64, true
+		c.expiryCursor = (c.expiryCursor + 1) % len(c.partitionList)
+		if p := c.partitionList[c.expiryCursor]; p.earliestExpiry <= before && p.role != roleNone && p.applied >= min(p.lastLoggedExpirySeq, p.lastSeq) {
+			p.earliestExpiry, p.expirySearchPending = math.MaxUint64, true
 			due = append(due, p.id)
 		}
 	}
@@ -147,46 +147,46 @@ func (c *Core) expireKeys(ev *Expire) {
 		return
 	}
 	if ev.Next != 0 {
-		p.expiresFrom = min(p.expiresFrom, ev.Next)
+		p.earliestExpiry = min(p.earliestExpiry, ev.Next)
 	}
-	if len(ev.Keys) > 0 && p.role == rolePrimary && ev.Mark != p.queued {
-		p.host.queueExpire(ev)
+	if len(ev.Keys) > 0 && p.role == rolePrimary && ev.Mark != p.applying {
+		p.txnLog.queueExpire(ev)
 		return
 	}
 	c.logExpiries(p, ev)
 }
 
-// searchAgain makes the partition due for a search of expired keys.
-func (p *partition) searchAgain(millis uint64, after time.Duration) {
-	p.expiresFrom = min(p.expiresFrom, millis+uint64(after.Milliseconds()))
+// scheduleExpirySearch makes the partition due for a search of expired keys.
+func (p *partition) scheduleExpirySearch(millis uint64, after time.Duration) {
+	p.earliestExpiry = min(p.earliestExpiry, millis+uint64(after.Milliseconds()))
 }
 
 // logExpiries uses at most half of a partition's queue, and leaves the rest to clients. If ev.Mark is outdated, the keys must be
 // pinned.
 func (c *Core) logExpiries(p *partition, ev *Expire) {
-	now := c.millis()
+	now := c.nowMillis()
 	for _, k := range ev.Keys {
-		if p.role != rolePrimary || p.closing != nil {
-			p.searchAgain(now, expiryFollowers)
+		if p.role != rolePrimary || p.handover != nil {
+			p.scheduleExpirySearch(now, followerExpiryRetryDelay)
 			return
 		}
-		if _, refused := c.cannotLog(p); refused || p.last-p.applied >= uint64(c.cfg.MaxTail/2) {
-			p.searchAgain(now, expiryAgain)
+		if _, refused := c.appendRefusal(p); refused || p.lastSeq-p.applied >= uint64(c.cfg.MaxTail/2) {
+			p.scheduleExpirySearch(now, expiryRetryDelay)
 			return
 		}
-		if p.table.Locked(k.Key) {
-			p.searchAgain(now, 0)
+		if p.txnTable.Locked(k.Key) {
+			p.scheduleExpirySearch(now, 0)
 			continue
 		}
 		var read *State
-		if ev.Mark == p.queued {
+		if ev.Mark == p.applying {
 			read = &State{Exists: true, Attributes: entry.Attributes{ExpiresMillis: k.Millis}}
 		}
-		if _, _, err := c.current(p, k.Key, read, false); err != nil {
-			p.searchAgain(now, expiryAgain)
+		if _, _, err := c.latestStateAfterExpiry(p, k.Key, read, false); err != nil {
+			p.scheduleExpirySearch(now, expiryRetryDelay)
 			return // a failed disk stops the node elsewhere
 		}
-		p.expiring = p.last
+		p.lastLoggedExpirySeq = p.lastSeq
 	}
-	p.overdue = false
+	p.expirySearchPending = false
 }

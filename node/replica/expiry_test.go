@@ -25,7 +25,7 @@ func expired(t *testing.T, keys int) (r *rig, ev *Expire) {
 		ev.Keys = append(ev.Keys, Expiring{Key: key, Millis: 1})
 	}
 	r.settle()
-	require.Equal(t, c.partitions[0].last, c.partitions[0].applied)
+	require.Equal(t, c.partitions[0].lastSeq, c.partitions[0].applied)
 	return r, ev
 }
 
@@ -35,23 +35,23 @@ func TestExpiryReadsInTheBackground(t *testing.T) {
 	for _, outdated := range []bool{false, true} {
 		r, ev := expired(t, 100)
 		c := r.nodes[0].core
-		c.loader.deferred = true
+		c.loader.async = true
 		p := c.partitions[0]
 		due, _ := c.ExpiryDue(16)
 		require.Equal(t, []ring.PartitionID{0}, due)
-		ev.Mark = p.queued
+		ev.Mark = p.applying
 		if outdated {
 			ev.Mark--
 		}
-		before := p.last
+		before := p.lastSeq
 		c.Step(r.now, ev)
 		require.Equal(t, outdated, len(c.Out.Loads) > 0)
-		require.Equal(t, outdated, p.last == before)
+		require.Equal(t, outdated, p.lastSeq == before)
 		for _, l := range c.Out.Loads {
 			l.Run(r.nodes[0].disk)
 			c.Step(r.now, l)
 		}
-		require.EqualValues(t, 100, p.last-before)
+		require.EqualValues(t, 100, p.lastSeq-before)
 		require.Empty(t, p.pins)
 		due, _ = c.ExpiryDue(16)
 		require.Empty(t, due, "not before what was logged is applied")
@@ -64,10 +64,10 @@ func TestExpiryLeavesRoomForClients(t *testing.T) {
 	c := r.nodes[0].core
 	p := c.partitions[0]
 	c.cfg.MaxTail = 60
-	ev.Mark = p.queued
-	before := p.last
+	ev.Mark = p.applying
+	before := p.lastSeq
 	c.Step(r.now, ev)
-	require.EqualValues(t, 30, p.last-before)
+	require.EqualValues(t, 30, p.lastSeq-before)
 }
 
 // keptDisk is a disk that returns the same stored answer for every idempotency key.
@@ -102,12 +102,12 @@ func TestHybridTimeDecidesNoExpiry(t *testing.T) {
 		return ev
 	}
 	ttl(0, "session", 1, 3_600_000)
-	r.nodes[0].core.partitions[0].hybrid = (now + hours) << 16
+	r.nodes[0].core.partitions[0].hybridTime = (now + hours) << 16
 	ttl(0, "poison", 1, 0)
 	r.configure(r.partition(2, 1))
 	r.pass(2 * time.Second)
 	r.roles("follower primary follower")
-	require.GreaterOrEqual(t, r.nodes[1].core.partitions[0].hybrid>>16, uint64(now+hours))
+	require.GreaterOrEqual(t, r.nodes[1].core.partitions[0].hybridTime>>16, uint64(now+hours))
 
 	require.Equal(t, ReadAllowed, read(1, "session", 2).Result)
 	ttl(1, "lock", 2, 2000)
@@ -116,7 +116,7 @@ func TestHybridTimeDecidesNoExpiry(t *testing.T) {
 	require.True(t, found, "of two seconds ago")
 
 	c := r.nodes[1].core
-	c.loader.disk = keptDisk{c.disk, Kept{Version: 2, Millis: c.millis() - entry.AnswersKeptMillis/2, Hash: []byte("hash one")}}
+	c.loader.disk = keptDisk{c.disk, Kept{Version: 2, Millis: c.nowMillis() - entry.AnswersKeptMillis/2, Hash: []byte("hash one")}}
 	r.told(1)
 	r.once(1, "again", "a", "hash one", 2)
 	r.settle()

@@ -41,14 +41,14 @@ func (f *fifo[T]) pop() {
 	}
 }
 
-// cut drops everything from index i on.
-func (f *fifo[T]) cut(i int) {
+// truncate drops everything from index i on.
+func (f *fifo[T]) truncate(i int) {
 	clear(f.items[f.head+i:])
 	f.items = f.items[:f.head+i]
 }
 
-// release frees the memory of a queue that was long, and is short again.
-func (f *fifo[T]) release() {
+// shrink frees the memory of a queue that was long, and is short again.
+func (f *fifo[T]) shrink() {
 	if f.len() <= 16 && cap(f.items) > 64 {
 		f.items, f.head = append([]T(nil), f.items[f.head:]...), 0
 	}

@@ -9,64 +9,64 @@ import (
 func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 	p := c.partitions[a.Partition]
 	if p == nil || a.Epoch > p.config.Epoch || p.restarted {
-		if p = c.takeEpoch(q, a, p); p == nil {
+		if p = c.adoptEpochFromAppend(q, a, p); p == nil {
 			return
 		}
 	}
 	if a.Epoch < p.config.Epoch {
-		c.refuse(q, p.id)
+		c.rejectAppend(q, p.id)
 		return
 	}
 	if p.role != roleFollower || p.primary != q {
 		return // this replica is not a follower of q in this epoch
 	}
-	if c.idlesAsJoiner(p) || len(a.Entries) > 0 && c.swamped(p) {
+	if c.isLeavingJoiner(p) || len(a.Entries) > 0 && c.isSidelinedAndBacklogged(p) {
 		return
 	}
 	p.ackSentAt = max(p.ackSentAt, sentAt)
 	p.ackBarrier = max(p.ackBarrier, a.Barrier)
-	p.grantUntil = max(p.grantUntil, c.now.add(c.cfg.grant()))
-	p.tellsEnd = a.AskEnd
-	if p.near != nil {
-		p.near.visible = max(p.near.visible, a.Visible)
+	p.leaseGrantedUntil = max(p.leaseGrantedUntil, c.now.add(c.cfg.leaseGrantDuration()))
+	p.mustReportLogEnd = a.AskEnd
+	if p.nearReads != nil {
+		p.nearReads.visibleSeq = max(p.nearReads.visibleSeq, a.Visible)
 	}
-	before := c.position
+	before := c.emittedPosition
 	switch {
-	case a.FetchSnapshot && a.PrevSeq < p.committed && !p.outdated():
+	case a.FetchSnapshot && a.PrevSeq < p.committed && !p.isBelowSeqFloor():
 		// The primary does not know of a snapshot that this replica has installed under an earlier epoch. Every later
 		// primary's log has everything committed, so the logs agree up to the commit point. Another snapshot would
 		// bring nothing.
-		p.matched = max(p.matched, p.committed)
-		c.voidSnapshot(p)
+		p.matchedSeq = max(p.matchedSeq, p.committed)
+		c.maybeMarkSnapshotObsolete(p)
 	case a.FetchSnapshot:
-		c.wantSnapshot(p, a)
-	case p.matches(a):
+		c.requestSnapshot(p, a)
+	case p.matchesPrevEntry(a):
 		c.appendEntries(p, a)
-		c.voidSnapshot(p)
-		c.learnCommitted(p, a.Committed)
-		p.learnComplete(a)
-		c.learnJump(p, a)
+		c.maybeMarkSnapshotObsolete(p)
+		c.advanceFollowerCommit(p, a.Committed)
+		p.maybeMarkLogComplete(a)
+		c.receiveSeqJump(p, a)
 	default:
 		p.mismatch = true
 		if p.config.IsInSync(c.cfg.Self) && p.contradictsCommitted(a) {
-			c.truncate(p, a.PrevSeq-1) // the end of the log then shows what it lacks; see noteSetBack
+			c.truncate(p, a.PrevSeq-1) // the end of the log then shows what it lacks; see detectSetBack
 		}
 	}
-	if c.position == before {
-		c.ackDue(p) // otherwise, syncedTo does this after the sync
+	if c.emittedPosition == before {
+		c.scheduleAck(p) // otherwise, syncedTo does this after the sync
 	}
 }
 
-// takeEpoch learns of a partition or an epoch from the primary's own message. The message carries the decided
-// configuration until this node has acked the epoch. If the message is of no use, takeEpoch returns nil.
-func (c *Core) takeEpoch(q *peer, a *Append, p *partition) *partition {
+// adoptEpochFromAppend learns of a partition or an epoch from the primary's own message. The message carries the decided
+// configuration until this node has acked the epoch. If the message is of no use, adoptEpochFromAppend returns nil.
+func (c *Core) adoptEpochFromAppend(q *peer, a *Append, p *partition) *partition {
 	if p != nil && p.restarted && a.Epoch == p.config.Epoch {
-		c.resume(p)
+		c.resumeAfterRestart(p)
 		return p
 	}
 	config := a.Configuration
 	if config == nil || config.Epoch != a.Epoch || config.Primary != q.replica {
-		c.refuse(q, a.Partition) // so that the primary sends the configuration
+		c.rejectAppend(q, a.Partition) // so that the primary sends the configuration
 		return nil
 	}
 	if p != nil && a.Epoch < p.config.Epoch {
@@ -75,43 +75,43 @@ func (c *Core) takeEpoch(q *peer, a *Append, p *partition) *partition {
 	if !config.IsInSync(c.cfg.Self) && !config.IsJoining(c.cfg.Self) {
 		return nil // the message was meant for another disk of this node
 	}
-	p = c.partition(a.Partition)
-	c.promise(p, config.Clone())
-	c.follow(p)
-	c.retryHeld(p)
+	p = c.ensurePartition(a.Partition)
+	c.promiseEpoch(p, config.Clone())
+	c.becomeFollower(p)
+	c.retryDeferred(p)
 	return p
 }
 
-// refuse tells q which epoch this node has promised for a partition; 0 if it does not know the partition. This grants
+// rejectAppend tells q which epoch this node has promised for a partition; 0 if it does not know the partition. This grants
 // no lease. If the promise is not durable yet, refuse sends nothing, and q sends its message again later.
-func (c *Core) refuse(q *peer, id ring.PartitionID) {
+func (c *Core) rejectAppend(q *peer, id ring.PartitionID) {
 	ack := Ack{Partition: id}
 	if p := c.partitions[id]; p != nil {
-		if !c.canAck(p) {
+		if !c.isPromiseDurable(p) {
 			return
 		}
 		ack.Epoch = p.config.Epoch
 	}
 	if q.connected {
-		q.refusals = append(q.refusals, ack)
+		q.pendingRejections = append(q.pendingRejections, ack)
 		c.wakePeer(q)
 	}
 }
 
-// matches reports whether this log agrees with the primary's up to a.PrevSeq. If not, hint is where the primary should
+// matchesPrevEntry reports whether this log agrees with the primary's up to a.PrevSeq. If not, hint is where the primary should
 // try next. It is always below PrevSeq, so the search ends. Up to the commit point, everything must match.
-func (p *partition) matches(a *Append) bool {
-	if a.PrevSeq <= max(p.committed, p.matched) {
+func (p *partition) matchesPrevEntry(a *Append) bool {
+	if a.PrevSeq <= max(p.committed, p.matchedSeq) {
 		return true
 	}
-	if a.PrevSeq > p.last {
-		p.hint = p.last
+	if a.PrevSeq > p.lastSeq {
+		p.mismatchHint = p.lastSeq
 		return false
 	}
 	if a.PrevEpoch != 0 && p.epochAt(a.PrevSeq) == a.PrevEpoch {
 		return true
 	}
-	p.hint = max(p.committed, p.runStart(a.PrevSeq)-1)
+	p.mismatchHint = max(p.committed, p.epochStartSeq(a.PrevSeq)-1)
 	return false
 }
 
@@ -122,20 +122,20 @@ func (c *Core) appendEntries(p *partition, a *Append) {
 		if e.Seq != a.PrevSeq+1+uint64(i) {
 			return // a gap, which is a bug of the sender; the entries before it stay
 		}
-		if e.Seq <= p.last {
+		if e.Seq <= p.lastSeq {
 			if e.Seq <= p.committed || p.epochAt(e.Seq) == e.Epoch {
-				p.matched = max(p.matched, e.Seq)
+				p.matchedSeq = max(p.matchedSeq, e.Seq)
 				continue
 			}
 			c.truncate(p, e.Seq-1)
 		}
-		if e.Epoch < p.epochAt(p.last) {
+		if e.Epoch < p.epochAt(p.lastSeq) {
 			return // epochs never fall along a log: also a bug of the sender
 		}
-		c.push(p, tailEntry{entry: e, bytes: a.Entries[i].Bytes})
-		p.matched = max(p.matched, e.Seq)
+		c.appendToLog(p, tailEntry{entry: e, bytes: a.Entries[i].Bytes})
+		p.matchedSeq = max(p.matchedSeq, e.Seq)
 	}
-	p.matched = max(p.matched, min(a.PrevSeq, p.last))
+	p.matchedSeq = max(p.matchedSeq, min(a.PrevSeq, p.lastSeq))
 }
 
 // ackOf returns the ack that p owes its primary.
@@ -143,14 +143,14 @@ func (c *Core) ackOf(p *partition) Ack {
 	a := Ack{
 		Partition: p.id,
 		Epoch:     p.config.Epoch,
-		Match:     min(p.matched, p.durable),
+		Match:     min(p.matchedSeq, p.durableSeq),
 		Mismatch:  p.mismatch,
-		Hint:      p.hint,
+		Hint:      p.mismatchHint,
 		SentAt:    p.ackSentAt,
 		Barrier:   p.ackBarrier,
 	}
-	if p.tellsEnd || p.mismatch {
-		end := p.end()
+	if p.mustReportLogEnd || p.mismatch {
+		end := p.logEnd()
 		a.TellsEnd, a.EndEpoch, a.EndSeq, a.EndCommitted = true, end.epoch, end.seq, p.committed
 	}
 	p.mismatch = false
@@ -161,19 +161,19 @@ func (c *Core) ackOf(p *partition) Ack {
 // commit points. No new epoch can come between the check and the extension, because both happen in one Step.
 func (c *Core) receiveBeacon(q *peer, b *Beacon) {
 	q.leaving = b.Leaving
-	if q.leaving && c.asksNear(q) {
-		c.grantNearAgain(q) // once it has stopped, it cannot confirm the end of its leases
+	if q.leaving && c.mayHoldNearLeases(q) {
+		c.reissueNearGrant(q) // once it has stopped, it cannot confirm the end of its leases
 	}
 	reply := &BeaconAck{Number: b.Number}
 	for _, e := range b.Entries {
 		p := c.partitions[e.Partition]
-		if p == nil || p.role != roleFollower || p.primary != q || p.config.Epoch != e.Epoch || !c.canAck(p) {
+		if p == nil || p.role != roleFollower || p.primary != q || p.config.Epoch != e.Epoch || !c.isPromiseDurable(p) {
 			reply.Exceptions = append(reply.Exceptions, e.Partition)
 			continue
 		}
-		p.grantUntil = max(p.grantUntil, c.now.add(c.cfg.grant()))
-		c.learnCommitted(p, e.Committed)
+		p.leaseGrantedUntil = max(p.leaseGrantedUntil, c.now.add(c.cfg.leaseGrantDuration()))
+		c.advanceFollowerCommit(p, e.Committed)
 	}
-	q.reply = reply
+	q.pendingBeaconAck = reply
 	c.wakePeer(q)
 }

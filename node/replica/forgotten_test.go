@@ -19,7 +19,7 @@ func TestForgottenRun(t *testing.T) {
 		r.settle()
 	}
 	n3 := r.nodes[2].core.partitions[0]
-	require.Less(t, n3.committed, n3.last, "it has not heard of the newest commit")
+	require.Less(t, n3.committed, n3.lastSeq, "it has not heard of the newest commit")
 	r.cut["n1→n3"], r.cut["n3→n1"] = true, true
 	for e := ring.Epoch(2); e < maxEpochRuns+4; e++ {
 		config := r.partition(e, 0)
@@ -31,7 +31,7 @@ func TestForgottenRun(t *testing.T) {
 	}
 	r.roles("primary follower follower")
 	p := r.nodes[0].core.partitions[0]
-	m := p.member(r.nodes[0].core.peer(r.nodes[2].replica))
+	m := p.member(r.nodes[0].core.ensurePeer(r.nodes[2].replica))
 	require.Zero(t, p.epochAt(m.match))
 	clear(r.cut)
 	for range 2 {
@@ -48,7 +48,7 @@ func TestForgottenRun(t *testing.T) {
 			moved = r.drain(i) || moved
 		}
 	}
-	require.Equal(t, p.last, n3.last)
+	require.Equal(t, p.lastSeq, n3.lastSeq)
 }
 
 // TestEntryOfAnEarlierEpochIsNotLogged checks that a defective primary cannot crash a follower. It sends an entry whose
@@ -60,12 +60,12 @@ func TestEntryOfAnEarlierEpochIsNotLogged(t *testing.T) {
 	r.settle()
 	r.pass(time.Second)
 	p := r.nodes[1].core.partitions[0]
-	require.EqualValues(t, 2, p.epochAt(p.last))
-	require.Equal(t, p.last, p.committed)
-	last := p.last
+	require.EqualValues(t, 2, p.epochAt(p.lastSeq))
+	require.Equal(t, p.lastSeq, p.committed)
+	last := p.lastSeq
 	e := &entry.Entry{Seq: last + 1, Epoch: 1, Op: entry.OpNoop}
 	r.nodes[1].core.Step(r.now, &Received{From: r.nodes[0].replica, Boot: r.nodes[0].boot, Frame: &Frame{SentAt: r.now, Appends: []Append{{
 		Epoch: 2, PrevSeq: last, Entries: []Encoded{{Entry: e, Bytes: entry.Encode(nil, e)}},
 	}}}})
-	require.Equal(t, last, p.last)
+	require.Equal(t, last, p.lastSeq)
 }

@@ -11,26 +11,26 @@ import (
 // answer. Refusals (a failed condition, not a number) are not stored. They have changed nothing, so the next request is
 // evaluated from scratch.
 
-// replay answers a request whose idempotency key was used before. done means that the request is answered, or will be.
-func (c *Core) replay(p *partition, ev *Propose) (done bool, err error) {
+// replayIdempotent answers a request whose idempotency key was used before. done means that the request is answered, or will be.
+func (c *Core) replayIdempotent(p *partition, ev *Propose) (done bool, err error) {
 	i := ev.Entry.Idempotency
 	if i == nil {
 		return false, nil
 	}
-	if p.table.InProgress(i.Key) {
-		c.answerFor(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})
+	if p.txnTable.InProgress(i.Key) {
+		c.answerWithCommitted(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})
 		return true, nil
 	}
-	if seq, ok := p.idempotent[string(i.Key)]; ok && seq > p.tailBase {
+	if seq, ok := p.seqByIdempotencyKey[string(i.Key)]; ok && seq > p.tailBase {
 		if bytes.Equal(p.tail.at(int(seq-p.tailBase-1)).entry.Idempotency.Hash, i.Hash) {
-			c.answerFor(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})
+			c.answerWithCommitted(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})
 		} else {
 			c.answerWithoutLogging(p, seq, ev.Deadline, Answer{Token: ev.Token, Verdict: IdempotencyMismatch})
 		}
 		return true, nil
 	}
-	kept, err := p.kept(ev)
-	if err != nil || kept == nil || kept.Millis+entry.AnswersKeptMillis <= c.millis() {
+	kept, err := p.storedAnswer(ev)
+	if err != nil || kept == nil || kept.Millis+entry.AnswersKeptMillis <= c.nowMillis() {
 		return false, err
 	}
 	a := Answer{Token: ev.Token, Verdict: IdempotencyMismatch}
@@ -43,32 +43,32 @@ func (c *Core) replay(p *partition, ev *Propose) (done bool, err error) {
 	return true, nil
 }
 
-// kept returns the stored answer for the idempotency key of ev; nil if there is none.
-func (p *partition) kept(ev *Propose) (*Kept, error) {
-	if ev.Ahead.usable(p) {
+// storedAnswer returns the stored answer for the idempotency key of ev; nil if there is none.
+func (p *partition) storedAnswer(ev *Propose) (*Kept, error) {
+	if ev.Ahead.isCurrent(p) {
 		return ev.Ahead.Kept, nil
 	}
-	k, err := p.pinned(pinKey{string(ev.Entry.Idempotency.Key), true}, whole)
+	k, err := p.loadedPin(pinKey{string(ev.Entry.Idempotency.Key), true}, detailFull)
 	if err != nil {
 		return nil, err
 	}
-	return k.kept, nil
+	return k.storedAnswer, nil
 }
 
-// noteIdempotent records that an idempotent request is in the tail.
-func (p *partition) noteIdempotent(e *entry.Entry) {
+// trackIdempotencyKey records that an idempotent request is in the tail.
+func (p *partition) trackIdempotencyKey(e *entry.Entry) {
 	if e.Idempotency == nil {
 		return
 	}
-	if p.idempotent == nil {
-		p.idempotent = make(map[string]uint64)
+	if p.seqByIdempotencyKey == nil {
+		p.seqByIdempotencyKey = make(map[string]uint64)
 	}
-	p.idempotent[string(e.Idempotency.Key)] = e.Seq
+	p.seqByIdempotencyKey[string(e.Idempotency.Key)] = e.Seq
 }
 
-// forgetIdempotent removes this record when the entry leaves the tail.
-func (p *partition) forgetIdempotent(e *entry.Entry) {
-	if e.Idempotency != nil && p.idempotent[string(e.Idempotency.Key)] == e.Seq {
-		delete(p.idempotent, string(e.Idempotency.Key))
+// untrackIdempotencyKey removes this record when the entry leaves the tail.
+func (p *partition) untrackIdempotencyKey(e *entry.Entry) {
+	if e.Idempotency != nil && p.seqByIdempotencyKey[string(e.Idempotency.Key)] == e.Seq {
+		delete(p.seqByIdempotencyKey, string(e.Idempotency.Key))
 	}
 }

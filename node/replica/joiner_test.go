@@ -22,7 +22,7 @@ func joining(t *testing.T) (r *rig, p *partition, n3 *member) {
 	}
 	r.settle()
 	p = r.nodes[0].core.partitions[0]
-	return r, p, p.member(r.nodes[0].core.peer(r.nodes[2].replica))
+	return r, p, p.member(r.nodes[0].core.ensurePeer(r.nodes[2].replica))
 }
 
 // TestSlowJoinerIsAskedIn checks that the primary requests the addition of a joiner under constant load. The joiner is
@@ -59,20 +59,20 @@ func TestHungJoinerIsNotFedForEver(t *testing.T) {
 	r, p, n3 := joining(t)
 	n3.inSync = false // n3 cannot sync, so it acks nothing and its addition was not requested
 	bytes := 0
-	for bytes < 3*joinerWindow {
+	for bytes < 3*joinerWindowBytes {
 		e := &entry.Entry{Op: entry.OpPut, Key: []byte("a"), Value: make([]byte, 8<<10)}
 		bytes += len(e.Value)
 		r.nodes[0].core.Step(r.now, &Propose{Token: "w", Partition: 0, Epoch: 2, Entry: e, Deadline: r.now.add(time.Hour)})
 		r.settle()
 	}
-	require.Equal(t, p.last, p.committed, "the primary does not wait for it")
-	require.LessOrEqual(t, n3.ahead, joinerWindow+DefaultConfig().MaxFrameBytes+16<<10)
-	require.Less(t, n3.next, p.last)
+	require.Equal(t, p.lastSeq, p.committed, "the primary does not wait for it")
+	require.LessOrEqual(t, n3.unackedBytes, joinerWindowBytes+DefaultConfig().MaxFrameBytes+16<<10)
+	require.Less(t, n3.next, p.lastSeq)
 
 	r.nodes[2].unsynced = false
 	r.nodes[2].core.Step(r.now, &Synced{Position: r.nodes[2].records})
 	r.settle()
-	require.Equal(t, p.last, r.nodes[2].core.partitions[0].last)
+	require.Equal(t, p.lastSeq, r.nodes[2].core.partitions[0].lastSeq)
 }
 
 // heldBack is a Pace that holds back all joiners until open is set.
@@ -88,7 +88,7 @@ func (h *heldBack) Sent(_ ring.PartitionID, bytes int) { h.sent += bytes }
 // only twice as many entries as clients write meanwhile. So it gains on them, and writes do not wait for it, even
 // if it lacks few entries.
 func TestPaceOfJoiners(t *testing.T) {
-	for _, missed := range []int{nearlyEntries / 10, 3 * nearlyEntries} {
+	for _, missed := range []int{nearlyCaughtUpEntries / 10, 3 * nearlyCaughtUpEntries} {
 		t.Run(fmt.Sprint(missed), func(t *testing.T) { testPaceOfJoiners(t, missed) })
 	}
 }
@@ -106,7 +106,7 @@ func testPaceOfJoiners(t *testing.T, missed int) {
 	}
 	r.cut["n1→n3"], r.cut["n3→n1"] = true, true
 	write(missed)
-	require.Equal(t, p.last, p.committed)
+	require.Equal(t, p.lastSeq, p.committed)
 	delete(r.cut, "n1→n3")
 	delete(r.cut, "n3→n1")
 	r.nodes[2].unsynced = false
@@ -119,30 +119,30 @@ func testPaceOfJoiners(t *testing.T, missed int) {
 	}
 	here()
 	r.pass(5 * time.Second)
-	behind := p.last - there.last
+	behind := p.lastSeq - there.lastSeq
 	require.GreaterOrEqual(t, behind, uint64(missed), "held back")
-	require.True(t, n3.knows, "it still learns of the epoch")
+	require.True(t, n3.epochAcked, "it still learns of the epoch")
 	require.Zero(t, pace.sent)
-	require.False(t, n3.peer.stuck, "what it has not been sent says nothing of its disk")
+	require.False(t, n3.peer.diskStuck, "what it has not been sent says nothing of its disk")
 
 	write(30)
-	require.Equal(t, p.last, p.committed, "the primary does not wait for it")
+	require.Equal(t, p.lastSeq, p.committed, "the primary does not wait for it")
 	r.pass(5 * time.Second)
 	behind -= 30
-	require.Equal(t, behind, p.last-there.last, "it gains as fast as clients write")
+	require.Equal(t, behind, p.lastSeq-there.lastSeq, "it gains as fast as clients write")
 	require.Zero(t, pace.sent)
 	here() // after a new connection, everything that n3 lacks is held back
 	r.pass(5 * time.Second)
-	require.Equal(t, behind, p.last-there.last)
+	require.Equal(t, behind, p.lastSeq-there.lastSeq)
 
 	pace.open = true
 	r.pass(5 * time.Second)
-	require.Equal(t, p.last, there.last)
+	require.Equal(t, p.lastSeq, there.lastSeq)
 	require.Greater(t, pace.sent, int(behind)*1000)
 	require.True(t, n3.inSync, "asked in")
 	pace.open, pace.sent = false, 0
 	write(10)
-	require.Equal(t, p.last, there.last, "who is counted is not held back")
+	require.Equal(t, p.lastSeq, there.lastSeq, "who is counted is not held back")
 	require.Zero(t, pace.sent)
 }
 
@@ -168,15 +168,15 @@ func TestLostDiskIsNoSilentNode(t *testing.T) {
 func TestRepeatsTakeOnePlace(t *testing.T) {
 	c := opened(t).nodes[0].core
 	for attempt := range uint32(1000) {
-		_, refused := c.ids.attempts.note(c.now, entry.RequestID{1}, attempt+2)
+		_, refused := c.requestIDs.attempts.recordAttempt(c.now, entry.RequestID{1}, attempt+2)
 		require.False(t, refused)
 	}
-	require.Equal(t, 1, c.ids.attempts.order.len())
-	c.now += attemptsKept
-	_, refused := c.ids.attempts.note(c.now, entry.RequestID{2}, 2)
+	require.Equal(t, 1, c.requestIDs.attempts.order.len())
+	c.now += attemptRetention
+	_, refused := c.requestIDs.attempts.recordAttempt(c.now, entry.RequestID{2}, 2)
 	require.False(t, refused)
-	require.Len(t, c.ids.attempts.highest, 1)
-	require.Equal(t, 1, c.ids.attempts.order.len())
+	require.Len(t, c.requestIDs.attempts.highest, 1)
+	require.Equal(t, 1, c.requestIDs.attempts.order.len())
 }
 
 // TestEmptyJoinerSkipsTheLog adds a joiner to a partition whose whole log is still there.
@@ -185,9 +185,9 @@ func TestEmptyJoinerSkipsTheLog(t *testing.T) {
 		preferred        bool
 		entries, fetches int
 	}{
-		"preferred":     {true, snapshotWorth, 1},
-		"not preferred": {false, snapshotWorth, 0},
-		"few entries":   {true, snapshotWorth / 2, 0},
+		"preferred":     {true, minEntriesForSnapshot, 1},
+		"not preferred": {false, minEntriesForSnapshot, 0},
+		"few entries":   {true, minEntriesForSnapshot / 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
@@ -207,7 +207,7 @@ func TestEmptyJoinerSkipsTheLog(t *testing.T) {
 			r.settle()
 			r.pass(2 * tickEvery)
 			require.Len(t, r.nodes[2].fetches, c.fetches)
-			require.Equal(t, c.fetches == 0, r.nodes[2].core.partitions[0].last >= uint64(c.entries), "it has got the log")
+			require.Equal(t, c.fetches == 0, r.nodes[2].core.partitions[0].lastSeq >= uint64(c.entries), "it has got the log")
 		})
 	}
 }

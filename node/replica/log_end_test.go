@@ -10,7 +10,7 @@ import (
 // setBackRig returns a rig in which three replicas had five entries each. Then n1's disk was replaced by a copy with
 // two entries, and all nodes restarted.
 func setBackRig(t *testing.T) *rig {
-	r := mended(t)
+	r := openedWithMinInSync(t)
 	r.put(0, "w1", "a", 1, nil)
 	r.pass(time.Second)
 	copied := r.nodes[0].disk.copyOf()
@@ -103,20 +103,20 @@ func TestEarlierVersionsAreNotWaitedFor(t *testing.T) {
 	r := newRig(t)
 	r.configure(r.partition(1, 0))
 	c := r.nodes[0].core
-	require.True(t, c.partitions[0].asksEnds)
+	require.True(t, c.partitions[0].awaitingLogEnds)
 	r.drain(0)
 	c.Step(r.now, &Synced{Position: r.nodes[0].records})
 	for i := 1; i <= 2; i++ {
-		require.Zero(t, c.partitions[0].last)
+		require.Zero(t, c.partitions[0].lastSeq)
 		c.Step(r.now, &Received{From: r.nodes[i].replica, Boot: 1, Frame: &Frame{Acks: []Ack{{Epoch: 1, SentAt: r.now}}}})
 	}
-	require.EqualValues(t, 1, c.partitions[0].last)
+	require.EqualValues(t, 1, c.partitions[0].lastSeq)
 }
 
 // TestSetBackFollowerGetsWhatItLacks checks that a follower whose disk was set back gets the missing entries. The primary
 // kept running, and knows that more entries are committed.
 func TestSetBackFollowerGetsWhatItLacks(t *testing.T) {
-	r := mended(t)
+	r := openedWithMinInSync(t)
 	r.put(0, "w1", "a", 1, nil)
 	r.pass(time.Second)
 	copied := r.nodes[2].disk.copyOf()
@@ -136,7 +136,7 @@ func TestSetBackFollowerGetsWhatItLacks(t *testing.T) {
 // TestSetBackFollowerWithLongerLog uses a copy with entries that a later primary has replaced. Its log ends after the
 // commit point, but lacks a committed entry. Before that, the same entries are no sign of a set-back.
 func TestSetBackFollowerWithLongerLog(t *testing.T) {
-	r := mended(t)
+	r := openedWithMinInSync(t)
 	r.pass(time.Second)
 	r.isolate("n1")
 	r.put(0, "w1", "a", 1, nil)

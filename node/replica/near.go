@@ -50,81 +50,83 @@ type NearLease struct {
 	Unlocked  uint64 // no entry up to here is a Prepare that still locks keys
 }
 
-// nearIdleAfter is how long a node asks for leases after its last near read.
-const nearIdleAfter = time.Minute
+// nearIdleTimeout is how long a node asks for leases after its last near read.
+const nearIdleTimeout = time.Minute
 
-// nearSource is what a follower knows about a peer as the source of its near leases.
-type nearSource struct {
-	wantedUntil Time // 0: this node wants no leases
-	nextRequest Time
-	requestDue  bool
-	confirmDue  bool
-	taken       uint64
+// nearLeaseSource is what a follower knows about a peer as the source of its near leases.
+type nearLeaseSource struct {
+	wantedUntil   Time // 0: this node wants no leases
+	nextRequestAt Time
+	requestDue    bool
+	confirmDue    bool
+	acceptedGrant uint64
 }
 
-// nearCopy is the state of a follower that has taken a near lease in its epoch.
-type nearCopy struct {
-	since   Time // earlier reads may lack changes that nothing here has noted
-	until   Time
-	visible uint64 // the primary has applied the entries up to here
+// nearReadState is the state of a follower that has taken a near lease in its epoch.
+type nearReadState struct {
+	trackingSince Time // earlier reads may lack changes that nothing here has noted
+	leaseUntil    Time
+	visibleSeq    uint64 // the primary has applied the entries up to here
 
 	// changedAt has the time at which a change of a key was last applied, by the key's hash. Keys that share a place cause
 	// needless refusals, but only during one read of the store.
 	changedAt [64]Time
 
-	tracksAfter uint64                   // prepares has the open Prepares above this entry
-	knowsLocks  bool                     // the primary has reported that no earlier one is open
-	prepares    map[uint32][]entry.Entry // their keys, by slot
-	locked      map[string]bool          // those of the keys that a commit would write
+	tracksLocksAfterSeq uint64                   // prepares has the open Prepares above this entry
+	knowsAllLocks       bool                     // the primary has reported that no earlier one is open
+	prepares            map[uint32][]entry.Entry // their keys, by slot
+	lockedKeys          map[string]bool          // those of the keys that a commit would write
 }
 
 // readNear decides about a read that the caller has already made from a follower's applied state. It never waits.
 func (c *Core) readNear(ev *Read) {
 	p := c.partitions[ev.Partition]
 	if p != nil && p.role == roleFollower && !c.leaving {
-		p.primary.nearSource.wantedUntil = c.now.add(nearIdleAfter)
-		c.requestNearIfDue(p.primary)
+		p.primary.nearSource.wantedUntil = c.now.add(nearIdleTimeout)
+		c.maybeRequestNearLeases(p.primary)
 	}
 	ev.NearRefusal = c.nearRefusal(p, ev)
 	if ev.NearRefusal != 0 {
 		ev.Result, ev.Answer = ReadRefused, Answer{Token: ev.Token, Verdict: NotPrimary}
 		return
 	}
-	ev.Result, ev.Committed, ev.TTLMillis = ReadAllowed, p.committed, c.ttl(ev.ExpiresMillis)
+	ev.Result, ev.Committed, ev.TTLMillis = ReadAllowed, p.committed, c.remainingTTL(ev.ExpiresMillis)
 }
 
 // nearRefusal returns why the value that ev has read may not be current; 0: it is current.
 func (c *Core) nearRefusal(p *partition, ev *Read) NearRefusal {
-	if p == nil || !c.holdsNearLease(p) || ev.ReadAt <= p.near.since {
+	if p == nil || !c.holdsNearLease(p) || ev.ReadAt <= p.nearReads.trackingSince {
 		return NearNoLease
 	}
-	switch n := p.near; {
-	case p.applied < p.tailBase, !n.knowsLocks, p.queued > n.visible:
+	switch n := p.nearReads; {
+	case p.applied < p.tailBase, !n.knowsAllLocks, p.applying > n.visibleSeq:
 		return NearNoLease // the lease is too new: one of these can be true for its first moments
-	case p.inTail(ev.Key) != nil, *n.changeOf(ev.Key) >= ev.ReadAt, n.locked[string(ev.Key)]:
+	case p.findInTail(ev.Key) != nil, *n.changeTimeSlot(ev.Key) >= ev.ReadAt, n.lockedKeys[string(ev.Key)]:
 		return NearWritten
-	case ev.ExpiresMillis != 0 && c.millis() >= ev.ExpiresMillis:
+	case ev.ExpiresMillis != 0 && c.nowMillis() >= ev.ExpiresMillis:
 		return NearExpired
 	}
 	return 0
 }
 
-func (c *Core) holdsNearLease(p *partition) bool { return p.near != nil && c.now < p.near.until }
+func (c *Core) holdsNearLease(p *partition) bool {
+	return p.nearReads != nil && c.now < p.nearReads.leaseUntil
+}
 
-// requestNearIfDue schedules a request to q while this node wants leases from it. Afterwards it drops them.
-func (c *Core) requestNearIfDue(q *peer) {
+// maybeRequestNearLeases schedules a request to q while this node wants leases from it. Afterwards it drops them.
+func (c *Core) maybeRequestNearLeases(q *peer) {
 	s := &q.nearSource
 	switch {
 	case s.wantedUntil == 0:
 	case c.now >= s.wantedUntil || c.leaving:
 		s.wantedUntil = 0
-		for _, p := range c.all {
+		for _, p := range c.partitionList {
 			if p.primary == q {
-				p.near = nil
+				p.nearReads = nil
 			}
 		}
-	case q.connected && c.now >= s.nextRequest:
-		s.nextRequest, s.requestDue = c.now.add(c.cfg.nearRequestEvery()), true
+	case q.connected && c.now >= s.nextRequestAt:
+		s.nextRequestAt, s.requestDue = c.now.add(c.cfg.nearRequestInterval()), true
 		c.wakePeer(q)
 	}
 }
@@ -135,7 +137,7 @@ func (q *peer) collectNearRequest() *NearRequest {
 	if !s.requestDue && !s.confirmDue {
 		return nil
 	}
-	r := &NearRequest{Wants: s.requestDue, Taken: s.taken}
+	r := &NearRequest{Wants: s.requestDue, Taken: s.acceptedGrant}
 	s.requestDue, s.confirmDue = false, false
 	return r
 }
@@ -144,17 +146,17 @@ func (q *peer) collectNearRequest() *NearRequest {
 // request from before this start, whose time is of another clock (rule 32).
 func (c *Core) receiveNearGrant(q *peer, g *NearGrant) {
 	s := &q.nearSource
-	if g.Number <= s.taken || g.Boot != c.cfg.Boot {
+	if g.Number <= s.acceptedGrant || g.Boot != c.cfg.Boot {
 		return
 	}
-	s.taken = g.Number
-	for _, p := range c.all {
-		if p.near != nil && p.primary == q {
-			p.near.until = 0
+	s.acceptedGrant = g.Number
+	for _, p := range c.partitionList {
+		if p.nearReads != nil && p.primary == q {
+			p.nearReads.leaseUntil = 0
 		}
 	}
 	for i := 0; i < len(g.Leases) && s.wantedUntil != 0; i++ {
-		c.takeNearLease(q, g.AskedAt, &g.Leases[i])
+		c.acceptNearLease(q, g.AskedAt, &g.Leases[i])
 	}
 	if g.Confirm {
 		s.confirmDue = true
@@ -162,62 +164,62 @@ func (c *Core) receiveNearGrant(q *peer, g *NearGrant) {
 	}
 }
 
-// takeNearLease takes a lease if this log has everything committed. It may lack entries if its data directory was replaced by an
+// acceptNearLease takes a lease if this log has everything committed. It may lack entries if its data directory was replaced by an
 // older copy (rule 33).
-func (c *Core) takeNearLease(q *peer, askedAt Time, l *NearLease) {
+func (c *Core) acceptNearLease(q *peer, askedAt Time, l *NearLease) {
 	p := c.partitions[l.Partition]
-	if p == nil || p.role != roleFollower || p.primary != q || p.config.Epoch != l.Epoch || p.matched < l.Committed {
+	if p == nil || p.role != roleFollower || p.primary != q || p.config.Epoch != l.Epoch || p.matchedSeq < l.Committed {
 		return
 	}
-	if p.near == nil {
-		p.near = &nearCopy{since: c.now, tracksAfter: p.tailBase}
+	if p.nearReads == nil {
+		p.nearReads = &nearReadState{trackingSince: c.now, tracksLocksAfterSeq: p.tailBase}
 		for i := range p.tail.len() {
-			p.near.noteLogged(p.tail.at(i).entry)
+			p.nearReads.trackLocks(p.tail.at(i).entry)
 		}
 	}
-	n := p.near
-	n.until, n.visible = askedAt.add(l.Lasts), max(n.visible, l.Visible)
-	n.knowsLocks = n.knowsLocks || l.Unlocked >= n.tracksAfter
-	c.learnCommitted(p, l.Committed)
+	n := p.nearReads
+	n.leaseUntil, n.visibleSeq = askedAt.add(l.Lasts), max(n.visibleSeq, l.Visible)
+	n.knowsAllLocks = n.knowsAllLocks || l.Unlocked >= n.tracksLocksAfterSeq
+	c.advanceFollowerCommit(p, l.Committed)
 }
 
-// noteLogged follows the locks of transactions (rule 35). A lock can end when its Resolve arrives, because that entry repeats the
+// trackLocks follows the locks of transactions (rule 35). A lock can end when its Resolve arrives, because that entry repeats the
 // writes. From then on, it is an entry that changes these keys.
-func (n *nearCopy) noteLogged(e *entry.Entry) {
+func (n *nearReadState) trackLocks(e *entry.Entry) {
 	switch e.Op {
 	case entry.OpPrepare:
 		if n.prepares == nil {
-			n.prepares, n.locked = make(map[uint32][]entry.Entry), make(map[string]bool)
+			n.prepares, n.lockedKeys = make(map[uint32][]entry.Entry), make(map[string]bool)
 		}
 		n.prepares[e.Run.Slot] = e.Run.Held
 		for i := range e.Run.Held {
 			if held := &e.Run.Held[i]; held.Op.ChangesKey() {
-				n.locked[string(held.Key)] = true
+				n.lockedKeys[string(held.Key)] = true
 			}
 		}
 	case entry.OpResolve:
 		held := n.prepares[e.Run.Slot]
 		for i := range held {
-			delete(n.locked, string(held[i].Key))
+			delete(n.lockedKeys, string(held[i].Key))
 		}
 		delete(n.prepares, e.Run.Slot)
 		if len(n.prepares) == 0 {
-			n.prepares, n.locked = nil, nil // a large transaction leaves no large map
+			n.prepares, n.lockedKeys = nil, nil // a large transaction leaves no large map
 		}
 	default:
 	}
 }
 
-// noteApplied notes the keys of an entry that leaves the tail. A read in progress may have found their earlier values (rule 34).
-func (n *nearCopy) noteApplied(e *entry.Entry, now Time) {
+// recordApplied notes the keys of an entry that leaves the tail. A read in progress may have found their earlier values (rule 34).
+func (n *nearReadState) recordApplied(e *entry.Entry, now Time) {
 	if e.Op.ChangesKey() {
-		*n.changeOf(e.Key) = now
+		*n.changeTimeSlot(e.Key) = now
 	}
 	for i := range e.Parts {
-		*n.changeOf(e.Parts[i].Key) = now
+		*n.changeTimeSlot(e.Parts[i].Key) = now
 	}
 }
 
-func (n *nearCopy) changeOf(key []byte) *Time {
+func (n *nearReadState) changeTimeSlot(key []byte) *Time {
 	return &n.changedAt[xxhash.Sum64(key)%uint64(len(n.changedAt))]
 }

@@ -18,7 +18,7 @@ func (r *rig) getNear(i int, key string) string {
 
 // leased returns a rig in which n3 has a near lease.
 func leased(t *testing.T) *rig {
-	r := mended(t)
+	r := openedWithMinInSync(t)
 	require.Equal(t, "no lease", r.getNear(2, "a"))
 	r.settle()
 	require.Equal(t, "allowed", r.getNear(2, "a"))
@@ -55,7 +55,7 @@ func TestFramesHaveNothingOfNearReadsWithoutReaders(t *testing.T) {
 			r.put(0, "w", "a", 1, nil)
 			for _, n := range r.nodes {
 				n.core.Step(r.now, &Tick{})
-				for _, to := range n.core.order {
+				for _, to := range n.core.peerList {
 					var f Frame
 					_, err := n.core.Collect(r.now, to.replica, &f)
 					require.NoError(t, err)
@@ -64,13 +64,13 @@ func TestFramesHaveNothingOfNearReadsWithoutReaders(t *testing.T) {
 						require.Zero(t, a.Visible)
 					}
 				}
-				require.Nil(t, n.core.partitions[0].near)
+				require.Nil(t, n.core.partitions[0].nearReads)
 			}
 		}
 	}
-	quiet(mended(t))
+	quiet(openedWithMinInSync(t))
 	r := leased(t)
-	r.pass(nearIdleAfter + time.Second)
+	r.pass(nearIdleTimeout + time.Second)
 	quiet(r)
 }
 
@@ -112,7 +112,7 @@ func TestFollowerThatStopsOrIsSidelinedLosesItsLeaseAtOnce(t *testing.T) {
 			begin(r)
 			r.settle()
 			require.Equal(t, "no lease", r.getNear(2, "a"))
-			require.Zero(t, r.nodes[0].core.nearUntil(r.nodes[0].core.partitions[0]), "no commit will wait for it")
+			require.Zero(t, r.nodes[0].core.nearLeasesExpireAt(r.nodes[0].core.partitions[0]), "no commit will wait for it")
 		})
 	}
 }

@@ -16,8 +16,8 @@ type Position struct {
 
 func (p *partition) position() Position {
 	return Position{
-		Partition: p.id, Epoch: p.config.Epoch, SeqFloor: p.config.SeqFloor, Applied: p.applied, Taken: p.queued,
-		Joiners: len(p.config.Joining) > 0, Unsettled: !p.table.SettledAt(p.queued),
+		Partition: p.id, Epoch: p.config.Epoch, SeqFloor: p.config.SeqFloor, Applied: p.applied, Taken: p.applying,
+		Joiners: len(p.config.Joining) > 0, Unsettled: !p.txnTable.SettledAt(p.applying),
 	}
 }
 
@@ -36,8 +36,8 @@ func (c *Core) PositionOf(id ring.PartitionID) (Position, bool) {
 func (c *Core) LeasedPositions(now Time) []Position {
 	c.now = max(c.now, now)
 	var out []Position
-	for _, p := range c.all {
-		if p.role == rolePrimary && c.leaseHolds(p) {
+	for _, p := range c.partitionList {
+		if p.role == rolePrimary && c.hasValidLease(p) {
 			out = append(out, p.position())
 		}
 	}

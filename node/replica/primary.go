@@ -12,25 +12,25 @@ func (c *Core) becomePrimary(p *partition) {
 	p.role = roleOpening
 	p.members = c.membersOf(p)
 	c.revokeNearLeases(p)
-	if c.jumping(p) {
+	if c.needsSeqJump(p) {
 		p.openSeq = p.config.SeqFloor + 1
-		p.grantUntil = max(p.grantUntil, c.now.add(c.cfg.grant()))
-		c.jumpIfReady(p)
+		p.leaseGrantedUntil = max(p.leaseGrantedUntil, c.now.add(c.cfg.leaseGrantDuration()))
+		c.maybeJumpAsPrimary(p)
 		return
 	}
-	if !c.askEnds(p) {
+	if !c.maybeRequestLogEnds(p) {
 		c.beginEpoch(p)
 	}
 }
 
 // beginEpoch logs the no-op that opens an epoch.
 func (c *Core) beginEpoch(p *partition) {
-	p.openSeq = p.last + 1
+	p.openSeq = p.lastSeq + 1
 	for i := range p.members {
 		m := &p.members[i]
-		m.next, m.probing, m.progress = p.openSeq, true, c.now
+		m.next, m.probing, m.lastProgressAt = p.openSeq, true, c.now
 	}
-	c.append(p, &entry.Entry{Op: entry.OpNoop}, nil, 0)
+	c.appendAsPrimary(p, &entry.Entry{Op: entry.OpNoop}, nil, 0)
 	c.activate(p)
 }
 
@@ -49,20 +49,20 @@ func (c *Core) beginEpoch(p *partition) {
 // the epoch without a trace, and then begin it like any other.
 func (c *Core) stayPrimary(p *partition, config ring.Partition) {
 	before := p.members
-	if p.closing != nil {
-		c.changed(p)
+	if p.handover != nil {
+		c.markStateChanged(p)
 	}
-	c.adopt(p, config)
+	c.adoptConfig(p, config)
 	p.members = c.membersOf(p)
 	for i := range p.members {
 		m := &p.members[i]
 		for j := range before {
 			if b := &before[j]; b.peer == m.peer {
-				m.match, m.lease, m.barrier, m.due, m.bridge = b.match, b.lease, b.barrier, b.due, b.bridge
+				m.match, m.leaseUntil, m.barrierAcked, m.sendScheduled, m.preJumpTail = b.match, b.leaseUntil, b.barrierAcked, b.sendScheduled, b.preJumpTail
 			}
 		}
-		c.rewind(p, m)
-		m.progress = c.now
+		c.rewindToLastAck(p, m)
+		m.lastProgressAt = c.now
 	}
 	c.revokeNearLeases(p)
 	c.activate(p)
@@ -73,21 +73,21 @@ func (c *Core) membersOf(p *partition) []member {
 	members := make([]member, 0, len(p.config.InSync)+len(p.config.Joining))
 	for _, r := range p.config.InSync {
 		if r != c.cfg.Self {
-			members = append(members, member{peer: c.peer(r), inSync: true})
+			members = append(members, member{peer: c.ensurePeer(r), inSync: true})
 		}
 	}
 	for _, r := range p.config.Joining {
 		if r != c.cfg.Self {
-			members = append(members, member{peer: c.peer(r), spent: p.earned()})
+			members = append(members, member{peer: c.ensurePeer(r), spentCredits: p.catchUpCredits()})
 		}
 	}
 	return members
 }
 
-// takesReleased reports whether config makes this node the successor of a primary that has stopped serving. Then no
+// succeedsReleasedPrimary reports whether config makes this node the successor of a primary that has stopped serving. Then no
 // lease is in use. The old primary was open, so all leases before its own had ended, or it had itself taken over after
 // a release.
-func (c *Core) takesReleased(p *partition, config *ring.Partition) bool {
+func (c *Core) succeedsReleasedPrimary(p *partition, config *ring.Partition) bool {
 	return config.Released && config.Epoch == p.config.Epoch.Next() && p.config.Primary != c.cfg.Self
 }
 
@@ -95,7 +95,7 @@ func (c *Core) takesReleased(p *partition, config *ring.Partition) bool {
 // applied.
 func (c *Core) AppliedMark(id ring.PartitionID) (mark uint64, ok bool) {
 	p := c.partitions[id]
-	if p == nil || p.applied != p.queued {
+	if p == nil || p.applied != p.applying {
 		return 0, false
 	}
 	return p.applied, true
@@ -105,28 +105,28 @@ func (c *Core) AppliedMark(id ring.PartitionID) (mark uint64, ok bool) {
 // is applied here. Before that, all leases that this replica may have granted to another primary must have ended (rules
 // 7, 12, 13).
 func (c *Core) openIfReady(p *partition) {
-	if p.role == roleOpening && p.applied >= p.openSeq && c.canAck(p) && c.now >= p.grantUntil && c.openTable(p) {
-		p.role, p.openedAt, p.complete = rolePrimary, c.now, true
-		p.expiresFrom = 0 // as a follower, this node left expired keys to the primary
-		c.changed(p)
-		c.retryHeld(p)
+	if p.role == roleOpening && p.applied >= p.openSeq && c.isPromiseDurable(p) && c.now >= p.leaseGrantedUntil && c.openTxnTable(p) {
+		p.role, p.openedAt, p.logComplete = rolePrimary, c.now, true
+		p.earliestExpiry = 0 // as a follower, this node left expired keys to the primary
+		c.markStateChanged(p)
+		c.retryDeferred(p)
 	}
 }
 
-// resend sends a member everything since its last ack again if an ack is missing and there was no progress for
+// resendUnacked sends a member everything since its last ack again if an ack is missing and there was no progress for
 // Config.ResendAfter. The time on the link does not count.
-func (c *Core) resend(p *partition) {
+func (c *Core) resendUnacked(p *partition) {
 	for i := range p.members {
 		m := &p.members[i]
-		owed := m.match < p.last || !m.knows || m.barrier < p.barrier
+		owed := m.match < p.lastSeq || !m.epochAcked || m.barrierAcked < p.barrier
 		if m.inTransit(&c.cfg) {
-			m.crossing = c.now
+			m.lastInTransitAt = c.now
 		}
-		if owed && m.peer.connected && c.now-max(m.progress, m.crossing) >= Time(c.cfg.ResendAfter) {
-			m.repeated = m.next > m.match+1
-			c.rewind(p, m)
-			m.progress = c.now
-			c.sendDue(p, m)
+		if owed && m.peer.connected && c.now-max(m.lastProgressAt, m.lastInTransitAt) >= Time(c.cfg.ResendAfter) {
+			m.resent = m.next > m.match+1
+			c.rewindToLastAck(p, m)
+			m.lastProgressAt = c.now
+			c.scheduleSend(p, m)
 		}
 	}
 }

@@ -33,11 +33,11 @@ type Sideline struct{ Nodes []ring.NodeID }
 func (*Sideline) event() {}
 
 const (
-	// asideAtOnce bounds the handovers that a sidelined primary begins in one tick. Clients wait for this node anyway, so small
+	// maxSidelineHandoversPerTick bounds the handovers that a sidelined primary begins in one tick. Clients wait for this node anyway, so small
 	// groups would only prolong that.
-	asideAtOnce = 512
-	// A sidelined joiner keeps at most Config.MaxTailBytes / sidelinedShare of entries in memory.
-	sidelinedShare = 8
+	maxSidelineHandoversPerTick = 512
+	// A sidelined joiner keeps at most Config.MaxTailBytes / sidelinedTailDivisor of entries in memory.
+	sidelinedTailDivisor = 8
 )
 
 func (c *Core) sideline(ev *Sideline) {
@@ -45,14 +45,14 @@ func (c *Core) sideline(ev *Sideline) {
 	for _, id := range slices.Sorted(slices.Values(ev.Nodes)) {
 		members = append(members, ring.Member{Node: id, Sidelined: true})
 	}
-	c.takeStandings(&Standings{Members: members})
+	c.applyStandings(&Standings{Members: members})
 }
 
-func (c *Core) takeStandings(ev *Standings) {
+func (c *Core) applyStandings(ev *Standings) {
 	c.standings = ring.Table{Members: ev.Members, Settings: ev.Settings}
-	c.own = c.standingOf(c.cfg.Self.Node)
-	for _, q := range c.order {
-		c.advise(q)
+	c.selfStanding = c.standingOf(c.cfg.Self.Node)
+	for _, q := range c.peerList {
+		c.updatePeerStanding(q)
 	}
 }
 
@@ -64,46 +64,46 @@ func (c *Core) standingOf(id ring.NodeID) ring.Member {
 	return ring.Member{Node: id}
 }
 
-// advise stores q's standing. If q is newly sidelined, the ticks check the partitions that have it in sync.
-func (c *Core) advise(q *peer) {
+// updatePeerStanding stores q's standing. If q is newly sidelined, the ticks check the partitions that have it in sync.
+func (c *Core) updatePeerStanding(q *peer) {
 	before := q.sidelined
 	q.standing = c.standingOf(q.replica.Node)
 	q.sidelined = q.standing.Aside()
 	if q.sidelined && !before {
-		c.activateShared(q)
+		c.activateSharedPartitions(q)
 	}
 }
 
-// canSpare reports whether config has enough in-sync replicas without the one on aside, and without the members that are
+// hasEnoughInSyncWithout reports whether config has enough in-sync replicas without the one on aside, and without the members that are
 // unable or stopping.
-func (c *Core) canSpare(p *partition, config *ring.Partition, aside *ring.Member, unable func(*member) bool) bool {
-	var others spare.Others
-	if aside != &c.own {
-		others.Add(&c.own, true, true)
+func (c *Core) hasEnoughInSyncWithout(p *partition, config *ring.Partition, aside *ring.Member, unable func(*member) bool) bool {
+	var others spare.OtherReplicas
+	if aside != &c.selfStanding {
+		others.Add(&c.selfStanding, true, true)
 	}
 	for i := range p.members {
 		if m := &p.members[i]; aside != &m.peer.standing {
 			others.Add(&m.peer.standing, config.IsInSync(m.peer.replica), !unable(m) && !m.peer.leaving)
 		}
 	}
-	return others.Spare(aside, c.cfg.Replicas, c.cfg.MinInSync)
+	return others.CanSpare(aside, c.cfg.Replicas, c.cfg.MinInSync)
 }
 
-// staysAside reports whether m is a sidelined joiner that p does not need. A short silence of another member is enough to keep
+// staysSidelined reports whether m is a sidelined joiner that p does not need. A short silence of another member is enough to keep
 // a sidelined replica in the set, but not to bring it back. Otherwise it would enter and leave all the time on a busy machine.
-func (c *Core) staysAside(p *partition, m *member) bool {
-	return m.peer.sidelined && c.canSpare(p, &p.config, &m.peer.standing, func(other *member) bool {
-		return c.holdsUp(other) || !other.peer.connected
+func (c *Core) staysSidelined(p *partition, m *member) bool {
+	return m.peer.sidelined && c.hasEnoughInSyncWithout(p, &p.config, &m.peer.standing, func(other *member) bool {
+		return c.blocksCommits(other) || !other.peer.connected
 	})
 }
 
-// wishAside moves a sidelined follower from desired's in-sync set to its joiners, if p can spare one. It returns the reason; empty: it
+// demoteSidelined moves a sidelined follower from desired's in-sync set to its joiners, if p can spare one. It returns the reason; empty: it
 // changed nothing.
-func (c *Core) wishAside(p *partition, desired *ring.Partition) (reason string) {
+func (c *Core) demoteSidelined(p *partition, desired *ring.Partition) (reason string) {
 	for i := range p.members {
 		r := p.members[i].peer.replica
-		if p.members[i].peer.sidelined && p.role == rolePrimary && p.config.IsInSync(r) && c.canSpare(p, desired, &p.members[i].peer.standing, c.inDoubt) {
-			*desired = demoted(*desired, r)
+		if p.members[i].peer.sidelined && p.role == rolePrimary && p.config.IsInSync(r) && c.hasEnoughInSyncWithout(p, desired, &p.members[i].peer.standing, c.isSuspect) {
+			*desired = withDemoted(*desired, r)
 			return fmt.Sprintf("%s is sidelined", r.Node)
 		}
 	}
@@ -115,27 +115,27 @@ func (p *partition) waitsForSidelined() bool {
 	return slices.ContainsFunc(p.members, func(m member) bool { return m.inSync && m.peer.sidelined })
 }
 
-// swamped reports whether this sidelined joiner must drop entries of p, as if they were lost. No commit waits for it, so nothing else
+// isSidelinedAndBacklogged reports whether this sidelined joiner must drop entries of p, as if they were lost. No commit waits for it, so nothing else
 // would bound its memory if its disk takes fewer bytes than the cluster writes. The primary sends the entries again.
-func (c *Core) swamped(p *partition) bool {
-	return c.tailBytes > c.cfg.MaxTailBytes/sidelinedShare && c.own.Aside() && p.config.IsJoining(c.cfg.Self) &&
-		(c.synced < c.position || len(c.applies) > 0)
+func (c *Core) isSidelinedAndBacklogged(p *partition) bool {
+	return c.tailBytes > c.cfg.MaxTailBytes/sidelinedTailDivisor && c.selfStanding.Aside() && p.config.IsJoining(c.cfg.Self) &&
+		(c.syncedPosition < c.emittedPosition || len(c.applyQueue) > 0)
 }
 
-// asideAgain is how long a sidelined node waits before it hands the same partition over again. While two nodes have different partition
+// sidelineHandoverCooldown is how long a sidelined node waits before it hands the same partition over again. While two nodes have different partition
 // maps, each can take the other for the better one.
-const asideAgain = time.Second
+const sidelineHandoverCooldown = time.Second
 
-// stepAside begins the handovers of a sidelined node. A partition stays here while no other replica has a better standing.
-func (c *Core) stepAside() {
+// handOverWhileSidelined begins the handovers of a sidelined node. A partition stays here while no other replica has a better standing.
+func (c *Core) handOverWhileSidelined() {
 	begun := 0
-	for _, p := range c.all {
-		if p.role != rolePrimary || p.closing != nil || c.now < p.nextAside || begun == asideAtOnce {
+	for _, p := range c.partitionList {
+		if p.role != rolePrimary || p.handover != nil || c.now < p.nextSidelineHandoverAt || begun == maxSidelineHandoversPerTick {
 			continue
 		}
-		if to := c.heirAmong(p, func(m *member) bool { return m.peer.standing.Standing() < c.own.Standing() && !c.inDoubt(m) }); !to.IsZero() {
-			c.close(p, to, false)
-			p.closing.aside, p.nextAside = true, c.now.add(asideAgain)
+		if to := c.pickSuccessorAmong(p, func(m *member) bool { return m.peer.standing.Standing() < c.selfStanding.Standing() && !c.isSuspect(m) }); !to.IsZero() {
+			c.beginHandover(p, to, false)
+			p.handover.sidelined, p.nextSidelineHandoverAt = true, c.now.add(sidelineHandoverCooldown)
 			begun++
 		}
 	}
@@ -145,10 +145,10 @@ func (c *Core) stepAside() {
 // The name is released. It means such sidelined copies, not a standby cluster.
 func (c *Core) Standbys() map[ring.NodeID][]ring.PartitionID {
 	following := map[ring.NodeID][]ring.PartitionID{}
-	for _, p := range c.active { // a primary with a joiner is active
+	for _, p := range c.activePartitions { // a primary with a joiner is active
 		for i := 0; p.role == rolePrimary && i < len(p.members); i++ {
 			m := &p.members[i]
-			if m.peer.standing.Sidelined && p.config.IsJoining(m.peer.replica) && c.follows(p, m) {
+			if m.peer.standing.Sidelined && p.config.IsJoining(m.peer.replica) && c.isNearlyCaughtUp(p, m) {
 				following[m.peer.replica.Node] = append(following[m.peer.replica.Node], p.id)
 			}
 		}
@@ -156,7 +156,7 @@ func (c *Core) Standbys() map[ring.NodeID][]ring.PartitionID {
 	return following
 }
 
-// follows reports whether m has a copy of p that lacks only recent entries.
-func (c *Core) follows(p *partition, m *member) bool {
-	return m.knows && !m.needsSnapshot && m.match > 0 && p.last-m.match <= nearlyEntries && c.usable(m.peer)
+// isNearlyCaughtUp reports whether m has a copy of p that lacks only recent entries.
+func (c *Core) isNearlyCaughtUp(p *partition, m *member) bool {
+	return m.epochAcked && !m.needsSnapshot && m.match > 0 && p.lastSeq-m.match <= nearlyCaughtUpEntries && c.isReachable(m.peer)
 }

@@ -93,7 +93,7 @@ func TestSidelinedCopyReplacesANodeBeforeItStops(t *testing.T) {
 func TestSidelinedFollowerBoundsItsMemory(t *testing.T) {
 	r := threeOpen(t)
 	n3 := r.nodes[2]
-	n3.core.cfg.MaxTailBytes = 200 * sidelinedShare
+	n3.core.cfg.MaxTailBytes = 200 * sidelinedTailDivisor
 	r.advise("n3")
 	r.accept(0)
 	n3.unsynced = true
@@ -163,9 +163,9 @@ func TestSidelinedNodeWaitsBeforeItHandsOverAgain(t *testing.T) {
 	back := r.partition(r.accept(0).Desired.Epoch.Next(), 0)
 	back.Released = true
 	r.configure(back)
-	r.pass(asideAgain / 2)
+	r.pass(sidelineHandoverCooldown / 2)
 	require.Empty(t, r.nodes[0].changes)
-	r.pass(asideAgain)
+	r.pass(sidelineHandoverCooldown)
 	require.NotEqual(t, r.nodes[0].replica, r.accept(0).Desired.Primary)
 }
 
@@ -227,17 +227,17 @@ func TestDelaysNameTheSlowDisk(t *testing.T) {
 // TestGaugeWeighsAPauseByItsLength: callers that wait during a pause send nothing, so the pause yields only one sample.
 func TestGaugeWeighsAPauseByItsLength(t *testing.T) {
 	now := Time(time.Hour)
-	g := gauge{ended: now}
+	g := gauge{endedAt: now}
 	sample := func(took time.Duration) {
-		require.True(t, g.start(now))
-		g.stop(now.add(took))
-		now = now.add(max(took, sampleApart))
+		require.True(t, g.startSample(now))
+		g.stopSample(now.add(took))
+		now = now.add(max(took, minSampleInterval))
 	}
 	for range 50 {
 		sample(time.Millisecond)
 	}
 	sample(500 * time.Millisecond)
-	require.InDelta(t, 250*time.Millisecond, g.take(), float64(20*time.Millisecond))
+	require.InDelta(t, 250*time.Millisecond, g.takeMean(), float64(20*time.Millisecond))
 }
 
 // stand tells all nodes the standings of n1 to n3.
@@ -283,7 +283,7 @@ func TestOnlyASidelinedCopyThatFollowsIsReported(t *testing.T) {
 	r.pass(time.Second)
 	require.Equal(t, map[ring.NodeID][]ring.PartitionID{"n3": {0}}, n1.Standbys())
 	r.nodes[2].unsynced = true
-	for range nearlyEntries + 1 {
+	for range nearlyCaughtUpEntries + 1 {
 		r.put(0, "w", "k", 2, nil)
 		r.settle()
 	}

@@ -128,7 +128,7 @@ func (e *era) has(seq uint64, epoch ring.Epoch) bool {
 
 // check checks the invariants of a node and records which entries it considers committed.
 func (g *ghost) check(n *simNode) {
-	for _, p := range n.core.all {
+	for _, p := range n.core.partitionList {
 		if err := p.invariants(); err != nil {
 			g.w.fail("%s: partition %d: %v", n.replica.Node, p.id, err)
 		}
@@ -144,11 +144,11 @@ func (g *ghost) check(n *simNode) {
 		if p.isPrimary() {
 			g.sees(g.eraOf(p), p)
 		}
-		if p.role == rolePrimary && n.core.canAck(p) {
+		if p.role == rolePrimary && n.core.isPromiseDurable(p) {
 			g.opensBy(n, p)
 		}
 		for i := range p.members {
-			if until := p.members[i].lease; until > n.core.now.add(n.core.cfg.Lease) {
+			if until := p.members[i].leaseUntil; until > n.core.now.add(n.core.cfg.Lease) {
 				g.w.fail("%s: partition %d: a lease of %v", n.replica.Node, p.id, time.Duration(until-n.core.now))
 			}
 		}
@@ -157,18 +157,18 @@ func (g *ghost) check(n *simNode) {
 
 func (p *partition) invariants() error {
 	switch {
-	case p.applied > p.queued, p.queued > p.committed, p.committed > p.last:
-		return fmt.Errorf("applied %d, queued %d, committed %d, last %d do not rise", p.applied, p.queued, p.committed, p.last)
-	case p.durable > p.last:
-		return fmt.Errorf("durable %d above last %d", p.durable, p.last)
-	case p.tailBase+uint64(p.tail.len()) != p.last:
-		return fmt.Errorf("%d entries in memory after %d, last is %d", p.tail.len(), p.tailBase, p.last)
-	case p.role == roleFollower && p.matched > p.last:
-		return fmt.Errorf("matched %d above last %d", p.matched, p.last)
+	case p.applied > p.applying, p.applying > p.committed, p.committed > p.lastSeq:
+		return fmt.Errorf("applied %d, queued %d, committed %d, last %d do not rise", p.applied, p.applying, p.committed, p.lastSeq)
+	case p.durableSeq > p.lastSeq:
+		return fmt.Errorf("durable %d above last %d", p.durableSeq, p.lastSeq)
+	case p.tailBase+uint64(p.tail.len()) != p.lastSeq:
+		return fmt.Errorf("%d entries in memory after %d, last is %d", p.tail.len(), p.tailBase, p.lastSeq)
+	case p.role == roleFollower && p.matchedSeq > p.lastSeq:
+		return fmt.Errorf("matched %d above last %d", p.matchedSeq, p.lastSeq)
 	}
 	for i := range p.members {
-		if m := &p.members[i]; m.match > p.last || m.next > p.last+1 {
-			return fmt.Errorf("member %v at match %d, next %d, last is %d", m.peer.replica, m.match, m.next, p.last)
+		if m := &p.members[i]; m.match > p.lastSeq || m.next > p.lastSeq+1 {
+			return fmt.Errorf("member %v at match %d, next %d, last is %d", m.peer.replica, m.match, m.next, p.lastSeq)
 		}
 	}
 	return nil

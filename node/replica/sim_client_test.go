@@ -81,7 +81,7 @@ func (c *client) begin(o *op, then func()) {
 	w := c.w
 	w.ops = append(w.ops, o)
 	o.number, o.w, o.known = uint64(len(w.ops)), w, c.committed[o.partition]
-	o.patience = w.now + int64(w.between(300*time.Millisecond, 3*time.Second))
+	o.retryDeadline = w.now + int64(w.between(300*time.Millisecond, 3*time.Second))
 	w.stamp++
 	o.call = w.stamp
 	c.try(o, then)
@@ -182,7 +182,7 @@ func (c *client) answered(at *attempt, a *Answer, then func()) {
 // again retries o, unless it is a read or its time is up.
 func (c *client) again(o *op, then func()) {
 	w := c.w
-	if o.reads() || w.now > o.patience || c.stopped {
+	if o.reads() || w.now > o.retryDeadline || c.stopped {
 		o.end(opDropped)
 		if o.uncertain {
 			o.state = opUnknown

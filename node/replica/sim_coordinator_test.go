@@ -15,11 +15,11 @@ type toyCoordinator struct {
 	history [][]ring.Partition // earlier partition maps, which a lagging coordinator may still send
 	heard   []int64            // by node: time of its last heartbeat
 
-	away      bool // the coordinators decide nothing
-	strangers bool // a disk has been lost
-	restores  uint16
-	set       int    // number of restores so far: messages from before a restore are dropped
-	answered  []bool // by node: it has reported to the restored coordinators; nil: they wait for no report
+	away     bool // the coordinators decide nothing
+	diskLost bool // a disk has been lost
+	restores uint16
+	set      int    // number of restores so far: messages from before a restore are dropped
+	answered []bool // by node: it has reported to the restored coordinators; nil: they wait for no report
 }
 
 func newToyCoordinator(w *world) *toyCoordinator {
@@ -222,7 +222,7 @@ func (t *toyCoordinator) failOver(current ring.Partition) {
 		}
 	}
 	if len(desired.InSync) > t.w.profile.minInSync && len(heirs) >= max(2, t.w.profile.minInSync) {
-		desired = demoted(desired, current.Primary)
+		desired = withDemoted(desired, current.Primary)
 	}
 	t.try(current, desired)
 }
@@ -265,7 +265,7 @@ func (t *toyCoordinator) change() {
 			if t.w.chance(0.5) {
 				desired.InSync = without(desired.InSync, victim)
 			} else {
-				desired = demoted(desired, victim)
+				desired = withDemoted(desired, victim)
 			}
 			t.try(current, desired)
 		}
@@ -352,7 +352,7 @@ func (t *toyCoordinator) leave(d time.Duration) {
 // restore sets the coordinators back to an older partition map. They change nothing until every node has reported what
 // it knows. Then they adopt the newest configurations, under new epochs with a higher restore count.
 func (t *toyCoordinator) restore() {
-	if t.strangers || t.answered != nil || len(t.history) == 0 {
+	if t.diskLost || t.answered != nil || len(t.history) == 0 {
 		return // if a disk is lost too, an operator must say what is lost
 	}
 	to := max(0, len(t.history)-1-t.w.rnd.IntN(6))

@@ -77,13 +77,13 @@ func (w *world) stop(n *simNode) {
 		return
 	}
 	n.leaving = true
-	life, patience := n.life, w.now+int64(w.between(100*time.Millisecond, 3*time.Second))
+	life, deadline := n.life, w.now+int64(w.between(100*time.Millisecond, 3*time.Second))
 	n.after(0, func() { n.step(&Leave{}) })
 	var wait func()
 	wait = func() {
 		switch {
 		case n.life != life:
-		case n.core.Left(), w.now > patience:
+		case n.core.Left(), w.now > deadline:
 			w.logf(n, "stops; has left: %v", n.core.Left())
 			if n.core.Left() {
 				w.saw(sawLeft)
@@ -126,10 +126,10 @@ func (n *simNode) poison() {
 		return
 	}
 	n.w.logf(n, "gives hybrid times that are 8 hours ahead")
-	for _, p := range n.core.all {
+	for _, p := range n.core.partitionList {
 		if p.isPrimary() {
 			n.w.saw(sawPoison)
-			p.hybrid = max(p.hybrid, (n.wall()+8*3600*1000)<<16)
+			p.hybridTime = max(p.hybridTime, (n.wall()+8*3600*1000)<<16)
 		}
 	}
 }

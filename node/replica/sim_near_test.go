@@ -102,7 +102,7 @@ func (n *simNode) checkNear(ev Event) {
 	}
 	_, applied := ev.(*Applied)
 	received, _ := ev.(*Received)
-	for _, p := range n.core.all {
+	for _, p := range n.core.partitionList {
 		switch state := &n.disk.state[p.id]; {
 		case p.role == rolePrimary && p.applied > w.visible[p.id].applied && state.applied == p.applied:
 			w.visible[p.id] = state.clone()
@@ -117,7 +117,7 @@ func (n *simNode) checkNear(ev Event) {
 
 // probe checks that each key for which n would answer a near read now has its visible value there. It changes nothing.
 func (n *simNode) probe(id ring.PartitionID) {
-	if !n.up || n.core.partitions[id] == nil || n.core.partitions[id].near == nil {
+	if !n.up || n.core.partitions[id] == nil || n.core.partitions[id].nearReads == nil {
 		return
 	}
 	w, core := n.w, n.core

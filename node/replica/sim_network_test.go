@@ -26,10 +26,10 @@ func (w *world) transmit(l *link, f *Frame) {
 		w.logf(l.from, "  → %s %s", l.to.replica.Node, describeFrame(f))
 	}
 	l.sent(f)
-	if !l.up || l.cut || w.chance(w.profile.loss+l.from.ill().loss+l.to.ill().loss) {
+	if !l.up || l.cut || w.chance(w.profile.loss+l.from.currentSlowdown().loss+l.to.currentSlowdown().loss) {
 		return
 	}
-	at := max(w.now+int64(w.delay()+l.from.ill().delay+l.to.ill().delay), l.last)
+	at := max(w.now+int64(w.delay()+l.from.currentSlowdown().delay+l.to.currentSlowdown().delay), l.last)
 	l.last = at
 	w.deliver(l, f, at)
 	w.echo(l, f)

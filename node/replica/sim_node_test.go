@@ -28,7 +28,7 @@ type simNode struct {
 	pausedUntil int64
 	hungUntil   int64 // until then, its disk hangs
 	deaf        bool  // cut off from the coordinators
-	illness     illness
+	slowdown    slowdown
 	ignoresNear bool // it runs a release without near reads
 
 	appended uint64 // number of records in this life
@@ -113,7 +113,7 @@ func (n *simNode) start() {
 		core.disk, core.loader.disk = unreadDisk{n.disk}, unreadDisk{n.disk}
 	}
 	n.core = core
-	n.assumed = n.clock().add(core.cfg.grant())
+	n.assumed = n.clock().add(core.cfg.leaseGrantDuration())
 	n.w.logf(n, "starts, boot %d, %d records", n.boot, len(n.disk.records))
 	n.w.without.started(n)
 	n.after(n.w.between(0, tickEvery), n.tick)
@@ -163,7 +163,7 @@ func (n *simNode) wipe() {
 	n.disk = newSimDisk(n.w)
 	n.disk.begin()
 	n.boot = 0
-	n.w.table.strangers = true
+	n.w.table.diskLost = true
 }
 
 // hangUp ends the requests and connections that others have open with n.
@@ -253,7 +253,7 @@ func (n *simNode) step(ev Event) {
 func (n *simNode) countContinued(ev *Configure) {
 	for i := range ev.Partitions {
 		p := n.core.partitions[ev.Partitions[i].ID]
-		if p != nil && p.role == rolePrimary && !n.core.canAck(p) && p.promisePosition > n.appended {
+		if p != nil && p.role == rolePrimary && !n.core.isPromiseDurable(p) && p.promisePosition > n.appended {
 			n.w.saw(sawContinued)
 		}
 	}
@@ -351,7 +351,7 @@ func (n *simNode) syncSoon() {
 			}
 		})
 	}
-	n.w.after(n.w.between(50*time.Microsecond, n.w.profile.sync)+n.ill().sync, done)
+	n.w.after(n.w.between(50*time.Microsecond, n.w.profile.sync)+n.currentSlowdown().sync, done)
 }
 
 func (n *simNode) applySoon() {

@@ -46,11 +46,11 @@ type op struct {
 	reservation uint64
 	known       uint64 // commit point before the first attempt
 
-	attempts  []*attempt
-	uncertain bool  // the outcome of some attempt is unknown
-	patience  int64 // until then it is retried
-	call      int64
-	ret       int64
+	attempts      []*attempt
+	uncertain     bool  // the outcome of some attempt is unknown
+	retryDeadline int64 // until then it is retried
+	call          int64
+	ret           int64
 
 	state opState
 	out   outcome

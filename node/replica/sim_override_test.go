@@ -56,11 +56,11 @@ func (g *ghost) mayBegin(n *simNode, p *partition, before uint64) {
 		return
 	}
 	last := before // for a copy that has jumped
-	if n.core.jumping(p) {
-		if !n.core.canAck(p) || p.durable != p.last || p.committed != p.last {
+	if n.core.needsSeqJump(p) {
+		if !n.core.isPromiseDurable(p) || p.durableSeq != p.lastSeq || p.committed != p.lastSeq {
 			return
 		}
-		last = p.last
+		last = p.lastSeq
 	}
 	g.begin(n, p, last)
 }
@@ -262,9 +262,9 @@ func repeatingOver(p *profile) {
 
 // forgetsNothing makes a replica believe that it remembers all requests from before a jump.
 func forgetsNothing(n *simNode, _ Event) {
-	for _, p := range n.core.all {
-		if p.config.SeqFloor != 0 && p.requests.from == p.config.SeqFloor {
-			p.requests.from = 0
+	for _, p := range n.core.partitionList {
+		if p.config.SeqFloor != 0 && p.requests.coversAfterSeq == p.config.SeqFloor {
+			p.requests.coversAfterSeq = 0
 		}
 	}
 }

@@ -46,8 +46,8 @@ func (g *ghost) jumped(n *simNode, key jumpKey) {
 
 // jumpsWithAnyLog makes a joiner repeat a jump that it has only seen in the configuration.
 func jumpsWithAnyLog(n *simNode, _ Event) {
-	for _, p := range n.core.all {
-		if p.role == roleFollower && p.last < p.config.SeqFloor {
+	for _, p := range n.core.partitionList {
+		if p.role == roleFollower && p.lastSeq < p.config.SeqFloor {
 			p.jumpEpoch = p.config.Epoch
 		}
 	}
@@ -73,7 +73,7 @@ func raising(p *profile) {
 
 // acceptsOneCopy makes every partition behave as if an operator had recovered it.
 func acceptsOneCopy(n *simNode, _ Event) {
-	for _, p := range n.core.all {
+	for _, p := range n.core.partitionList {
 		p.config.Recovered = true
 	}
 }

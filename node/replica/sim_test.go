@@ -46,7 +46,7 @@ func TestSimulator(t *testing.T) {
 	var seen [sightings]int
 	seed, err := firstFailure(nil, first, count, &seen)
 	if err != nil {
-		t.Fatalf("seed %d: %v\n%s", seed, err, seeded.Repeat(t, seed))
+		t.Fatalf("seed %d: %v\n%s", seed, err, seeded.ReproCommand(t, seed))
 	}
 	t.Log(describeSeen(&seen, count))
 }

@@ -47,7 +47,7 @@ func (n *simNode) tellTransit() {
 		}
 		n.step(ev)
 		q := n.core.peers[l.peer]
-		if n.clock()-max(q.answered, n.core.awake) > Time(n.core.cfg.SilentAfter) && !n.core.silent(q) {
+		if n.clock()-max(q.lastAnsweredAt, n.core.awakeSince) > Time(n.core.cfg.SilentAfter) && !n.core.isSilent(q) {
 			n.w.saw(sawExcused)
 		}
 	}

@@ -112,7 +112,7 @@ type profile struct {
 	calm                                     bool          // there are no faults
 	drops                                    bool          // nodes drop stray copies
 	hangs                                    bool          // disks hang
-	ills                                     bool          // nodes are slow, and nodes are sidelined
+	slowNodes                                bool          // nodes are slow, and nodes are sidelined
 	remembers                                time.Duration // how long nodes remember request ids
 	requests                                 int           // how many request ids nodes remember
 	overrides                                bool          // an operator overrides lost in-sync copies
@@ -206,7 +206,7 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	w.paced = seed%2 == 1
 	w.profile = w.pickProfile()
 	w.profile.drops, w.profile.hangs = seed%5 < 3, seed%4 == 0
-	w.profile.ills = without == nil && seed%7 < 2
+	w.profile.slowNodes = without == nil && seed%7 < 2
 	// Overrides use their own source of random numbers, so that runs without overrides stay the same.
 	w.profile.overrides = w.profile.nodes >= 2 && rand.New(rand.NewPCG(seed, 1)).Float64() < 0.3
 	w.profile.setsBack = w.profile.minInSync >= 2 && !w.profile.wipes && !w.profile.restores && !w.profile.mourns && !w.profile.overrides
@@ -251,8 +251,8 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	if w.profile.hangs {
 		w.after(0, w.hang)
 	}
-	if w.profile.ills {
-		w.after(0, w.fallIll)
+	if w.profile.slowNodes {
+		w.after(0, w.injectSlowdown)
 		w.after(0, w.sideline)
 	}
 	if w.profile.setsBack {
@@ -407,8 +407,8 @@ func (w *world) describe(id ring.PartitionID) string {
 		if n.up && n.core.partitions[id] != nil {
 			p := n.core.partitions[id]
 			fmt.Fprintf(&b, "; %s: %s epoch %v last %d durable %d committed %d applied %d restarted %v grant %v members %+v",
-				n.replica.Node, p.role, p.config.Epoch, p.last, p.durable, p.committed, p.applied, p.restarted,
-				time.Duration(p.grantUntil-n.clock()), p.members)
+				n.replica.Node, p.role, p.config.Epoch, p.lastSeq, p.durableSeq, p.committed, p.applied, p.restarted,
+				time.Duration(p.leaseGrantedUntil-n.clock()), p.members)
 		}
 	}
 	return b.String()

@@ -27,13 +27,13 @@ type Stall struct {
 	Node      ring.NodeID // the replica that the cause is about; empty: none
 }
 
-// opensWithin is how long an opening may take before it counts as a stall. It includes the wait for earlier leases.
-const opensWithin = 2 * time.Second
+// openStallThreshold is how long an opening may take before it counts as a stall. It includes the wait for earlier leases.
+const openStallThreshold = 2 * time.Second
 
 // Stalls returns the partitions that take no writes here. It omits the short pauses of handovers and failovers.
 func (c *Core) Stalls() []Stall {
 	var out []Stall
-	for _, p := range c.all {
+	for _, p := range c.partitionList {
 		if cause, node := c.stallOf(p); cause != CauseNone {
 			out = append(out, Stall{Partition: p.id, Cause: cause, Node: node})
 		}
@@ -45,12 +45,12 @@ func (c *Core) stallOf(p *partition) (Cause, ring.NodeID) {
 	switch {
 	case p.restarted && p.config.Primary == c.cfg.Self:
 		return CauseNoEpoch, ""
-	case p.role == roleOpening && c.now-p.since >= Time(opensWithin):
+	case p.role == roleOpening && c.now-p.stateChangedAt >= Time(openStallThreshold):
 		return c.stallOfOpening(p)
 	case p.role != rolePrimary:
 	case p.config.Short(c.cfg.MinInSync):
 		return CauseShort, ""
-	case p.blocked != "":
+	case p.blockedReason != "":
 		if m := c.silentMember(p); m != nil {
 			return CauseSilent, m.peer.replica.Node
 		}
@@ -59,15 +59,15 @@ func (c *Core) stallOf(p *partition) (Cause, ring.NodeID) {
 }
 
 func (c *Core) stallOfOpening(p *partition) (Cause, ring.NodeID) {
-	if p.asksEnds {
-		if m := c.waitsForEnd(p); m != nil {
+	if p.awaitingLogEnds {
+		if m := c.memberOwingLogEnd(p); m != nil {
 			return CauseLogEnd, m.peer.replica.Node
 		}
-		if p.furthest() == nil && p.provenOld() != nil {
+		if p.memberWithNewestLog() == nil && p.memberCommittedBeyondLog() != nil {
 			return CauseSetBack, c.cfg.Self.Node
 		}
 	}
-	if m := p.settingBackBlocks(); m != nil {
+	if m := p.blockingSetBackMember(); m != nil {
 		return CauseSetBack, m.peer.replica.Node
 	}
 	if m := c.silentMember(p); m != nil {

@@ -59,7 +59,7 @@ func TestRetiredDiskIsNotWaitedFor(t *testing.T) {
 
 // TestFollowersThatFailTogetherStay cuts off n2, and n3 a moment later. Either of them must be enough to serve again.
 func TestFollowersThatFailTogetherStay(t *testing.T) {
-	r := mended(t)
+	r := openedWithMinInSync(t)
 	r.isolate("n2")
 	r.pass(250 * time.Millisecond)
 	r.isolate("n3")

@@ -35,19 +35,19 @@ type JoinerStatus struct {
 // Status returns the state of every partition that this node knows.
 func (c *Core) Status() []Status {
 	out := make([]Status, 0, len(c.partitions))
-	for _, p := range c.all {
+	for _, p := range c.partitionList {
 		s := Status{
 			Partition: p.id, Epoch: p.config.Epoch, Role: p.role.String(),
-			Last: p.last, Durable: p.durable, Committed: p.committed, Applied: p.applied,
-			Since: p.since, Waiting: c.waiting(p),
+			Last: p.lastSeq, Durable: p.durableSeq, Committed: p.committed, Applied: p.applied,
+			Since: p.stateChangedAt, Waiting: c.waitReason(p),
 		}
 		for i := range p.members {
 			switch m := &p.members[i]; {
 			case p.config.IsJoining(m.peer.replica):
 				s.Joiners = append(s.Joiners, JoinerStatus{
-					Replica: m.peer.replica, Match: m.match, Snapshot: m.needsSnapshot, Silent: c.silent(m.peer),
+					Replica: m.peer.replica, Match: m.match, Snapshot: m.needsSnapshot, Silent: c.isSilent(m.peer),
 				})
-			case c.silent(m.peer):
+			case c.isSilent(m.peer):
 				s.Silent = append(s.Silent, m.peer.replica.Node)
 			}
 		}
@@ -56,8 +56,8 @@ func (c *Core) Status() []Status {
 	return out
 }
 
-// waiting returns what p waits for before it can fulfil its role; empty if nothing.
-func (c *Core) waiting(p *partition) string {
+// waitReason returns what p waits for before it can fulfil its role; empty if nothing.
+func (c *Core) waitReason(p *partition) string {
 	switch {
 	case p.role == roleNone && p.restarted && p.config.Primary == c.cfg.Self:
 		return "its primary has restarted: waits for a new epoch from the coordinators"
@@ -65,17 +65,17 @@ func (c *Core) waiting(p *partition) string {
 		if m := c.silentMember(p); m != nil {
 			return fmt.Sprintf("in-sync replica %s does not answer", m.peer.replica.Node)
 		}
-		if p.asksEnds {
-			return c.waitingForEnd(p)
+		if p.awaitingLogEnds {
+			return c.logEndWaitReason(p)
 		}
-		if m := p.settingBackBlocks(); m != nil {
+		if m := p.blockingSetBackMember(); m != nil {
 			return fmt.Sprintf("the data directory of in-sync replica %s was replaced by an older copy: start that node with an empty one", m.peer.replica.Node)
 		}
 		if p.applied < p.openSeq {
 			return "brings the in-sync replicas to its log"
 		}
 		return "waits until no lease of an earlier primary can be in use"
-	case p.role == rolePrimary && p.isClosed():
+	case p.role == rolePrimary && p.isClosedForHandover():
 		return "is being handed over"
 	case p.role == rolePrimary:
 		if m := c.silentMember(p); m != nil {
@@ -84,7 +84,7 @@ func (c *Core) waiting(p *partition) string {
 		if p.config.Short(c.cfg.MinInSync) {
 			return "too few replicas are in sync"
 		}
-	case p.incoming != nil:
+	case p.incomingSnapshot != nil:
 		return "fetches a snapshot"
 	}
 	return ""
@@ -93,7 +93,7 @@ func (c *Core) waiting(p *partition) string {
 // Counts returns the number of partitions of which this node is the open primary, and of those in which it has any
 // role.
 func (c *Core) Counts() (primaries, held int) {
-	for _, p := range c.all {
+	for _, p := range c.partitionList {
 		if p.role == rolePrimary {
 			primaries++
 		}
@@ -108,8 +108,8 @@ func (c *Core) Counts() (primaries, held int) {
 // by ID.
 func (c *Core) Silent() []ring.NodeID {
 	var out []ring.NodeID
-	for _, q := range c.order {
-		if c.silent(q) && c.shares(q) && !c.livesOn(q) && !slices.Contains(out, q.replica.Node) {
+	for _, q := range c.peerList {
+		if c.isSilent(q) && c.sharesPartitionWith(q) && !c.isReachableWithOtherStore(q) && !slices.Contains(out, q.replica.Node) {
 			out = append(out, q.replica.Node)
 		}
 	}
@@ -117,16 +117,16 @@ func (c *Core) Silent() []ring.NodeID {
 	return out
 }
 
-// livesOn reports whether q's node answers with another disk. Then only q's disk is gone, not the node.
-func (c *Core) livesOn(q *peer) bool {
-	return slices.ContainsFunc(c.order, func(other *peer) bool {
-		return other != q && other.replica.Node == q.replica.Node && c.usable(other)
+// isReachableWithOtherStore reports whether q's node answers with another disk. Then only q's disk is gone, not the node.
+func (c *Core) isReachableWithOtherStore(q *peer) bool {
+	return slices.ContainsFunc(c.peerList, func(other *peer) bool {
+		return other != q && other.replica.Node == q.replica.Node && c.isReachable(other)
 	})
 }
 
-// shares reports whether q is a member or the primary of a partition that this node holds.
-func (c *Core) shares(q *peer) bool {
-	for _, p := range c.all {
+// sharesPartitionWith reports whether q is a member or the primary of a partition that this node holds.
+func (c *Core) sharesPartitionWith(q *peer) bool {
+	for _, p := range c.partitionList {
 		if p.role == roleFollower && p.primary == q {
 			return true
 		}
@@ -140,7 +140,7 @@ func (c *Core) shares(q *peer) bool {
 // NeedsLog reports whether the log should be kept for longer than usual. This is so if a partition of this node has a
 // joiner or too few in-sync replicas, because another replica will need older entries.
 func (c *Core) NeedsLog() bool {
-	for _, p := range c.all {
+	for _, p := range c.partitionList {
 		if p.role != roleNone && (len(p.config.Joining) > 0 || len(p.config.InSync) < c.cfg.Replicas) {
 			return true
 		}
@@ -152,7 +152,7 @@ func (c *Core) NeedsLog() bool {
 // If only the epoch is known, the configuration has no primary. The result shares no memory with the core.
 func (c *Core) Configurations() []ring.Partition {
 	out := make([]ring.Partition, 0, len(c.partitions))
-	for _, p := range c.all {
+	for _, p := range c.partitionList {
 		if p.config.Epoch > 0 {
 			out = append(out, p.config.Clone())
 		}

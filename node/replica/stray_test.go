@@ -36,20 +36,20 @@ func TestStrayCopyIsDroppedAndComesBackFromNothing(t *testing.T) {
 	r, p := removed(t)
 	n3 := r.nodes[2]
 	require.Equal(t, []Stray{{Partition: 0, Epoch: 2}}, n3.core.Strays())
-	granted := p.grantUntil
+	granted := p.leaseGrantedUntil
 	require.Greater(t, granted, r.now)
 	require.False(t, r.drop(2, 2).Ignored)
 	r.settle()
 	require.Empty(t, n3.core.Strays())
-	require.Zero(t, p.last)
+	require.Zero(t, p.lastSeq)
 	require.Empty(t, n3.disk.state[0].values)
 	require.EqualValues(t, 2, p.config.Epoch, "the promise stays")
-	require.Equal(t, granted, p.grantUntil, "and the grants")
+	require.Equal(t, granted, p.leaseGrantedUntil, "and the grants")
 	require.Zero(t, n3.core.tailBytes)
 
 	r.start(2)
 	p = n3.core.partitions[0]
-	require.Zero(t, p.last, "nor does a restart bring it back")
+	require.Zero(t, p.lastSeq, "nor does a restart bring it back")
 	require.EqualValues(t, 2, p.config.Epoch)
 
 	config := r.partition(3, 0)
@@ -63,10 +63,10 @@ func TestStrayCopyIsDroppedAndComesBackFromNothing(t *testing.T) {
 func TestOnlyStrayCopiesAreDropped(t *testing.T) {
 	refused := func(r *rig, i int, epoch ring.Epoch) {
 		t.Helper()
-		last := r.nodes[i].core.partitions[0].last
+		last := r.nodes[i].core.partitions[0].lastSeq
 		require.Empty(t, r.nodes[i].core.Strays())
 		require.True(t, r.drop(i, epoch).Ignored)
-		require.Equal(t, last, r.nodes[i].core.partitions[0].last)
+		require.Equal(t, last, r.nodes[i].core.partitions[0].lastSeq)
 	}
 	r, _ := removed(t)
 	refused(r, 0, 2) // the primary
@@ -87,13 +87,13 @@ func TestOnlyStrayCopiesAreDropped(t *testing.T) {
 // TestBusyStrayIsLeftAlone checks that a stray copy is not dropped while it applies entries or fetches a snapshot.
 func TestBusyStrayIsLeftAlone(t *testing.T) {
 	r, p := removed(t)
-	p.queued, p.applied = 4, 3
+	p.applying, p.applied = 4, 3
 	require.Empty(t, r.nodes[2].core.Strays())
 	require.True(t, r.drop(2, 2).Ignored)
 	p.applied = 4
-	p.incoming = &incoming{}
+	p.incomingSnapshot = &incomingSnapshot{}
 	require.Empty(t, r.nodes[2].core.Strays())
 	require.True(t, r.drop(2, 2).Ignored)
-	p.incoming = nil
+	p.incomingSnapshot = nil
 	require.False(t, r.drop(2, 2).Ignored)
 }

@@ -9,34 +9,34 @@ import (
 // tailIndex finds a key's newest entry in a tail that is too long for a scan. It is built on first use and holds only
 // hashes of keys. If two keys share a hash, the tail is scanned after all.
 type tailIndex struct {
-	newest map[uint64]uint64 // seq by hash of the key
-	after  uint64            // entries above this one were added
-	to     uint64            // entries up to here were added
+	seqByKeyHash map[uint64]uint64 // seq by hash of the key
+	baseSeq      uint64            // entries above this one were added
+	indexedSeq   uint64            // entries up to here were added
 }
 
-const shortTail = 64 // up to this length, a tail is scanned
+const maxUnindexedTail = 64 // up to this length, a tail is scanned
 
 var tailSeed = maphash.MakeSeed()
 
-// inTail returns the newest change of key in memory; nil if there is none.
-func (p *partition) inTail(key []byte) *entry.Entry {
+// findInTail returns the newest change of key in memory; nil if there is none.
+func (p *partition) findInTail(key []byte) *entry.Entry {
 	n := p.tail.len()
-	if n <= shortTail {
+	if n <= maxUnindexedTail {
 		return p.scanTail(key)
 	}
 	x := &p.tailIndex
-	if x.newest == nil || p.last-x.after > 4*uint64(n) {
-		*x = tailIndex{newest: make(map[uint64]uint64, n), after: p.tailBase}
+	if x.seqByKeyHash == nil || p.lastSeq-x.baseSeq > 4*uint64(n) {
+		*x = tailIndex{seqByKeyHash: make(map[uint64]uint64, n), baseSeq: p.tailBase}
 	}
-	for seq := max(x.to, p.tailBase) + 1; seq <= p.last; seq++ {
+	for seq := max(x.indexedSeq, p.tailBase) + 1; seq <= p.lastSeq; seq++ {
 		e := p.tail.at(int(seq - p.tailBase - 1)).entry
-		x.newest[maphash.Bytes(tailSeed, e.Key)] = seq
+		x.seqByKeyHash[maphash.Bytes(tailSeed, e.Key)] = seq
 		for i := range e.Parts {
-			x.newest[maphash.Bytes(tailSeed, e.Parts[i].Key)] = seq
+			x.seqByKeyHash[maphash.Bytes(tailSeed, e.Parts[i].Key)] = seq
 		}
 	}
-	x.to = p.last
-	seq, ok := x.newest[maphash.Bytes(tailSeed, key)]
+	x.indexedSeq = p.lastSeq
+	seq, ok := x.seqByKeyHash[maphash.Bytes(tailSeed, key)]
 	if !ok || seq <= p.tailBase {
 		return nil
 	}
@@ -55,13 +55,13 @@ func (p *partition) scanTail(key []byte) *entry.Entry {
 	return nil
 }
 
-const fewParts = 16 // up to this number, the parts of an entry are scanned
+const maxUnindexedParts = 16 // up to this number, the parts of an entry are scanned
 
 // changeOf is Entry.ChangeOf. It indexes the parts of a large transaction on first use. Otherwise a transaction would compare
 // each of its keys with each key of the one before it.
 func (t *tailEntry) changeOf(key []byte) *entry.Entry {
 	parts := t.entry.Parts
-	if len(parts) <= fewParts {
+	if len(parts) <= maxUnindexedParts {
 		return t.entry.ChangeOf(key)
 	}
 	if t.parts == nil {

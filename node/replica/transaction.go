@@ -17,14 +17,14 @@ const MaxReadBytes = txn.MaxReadBytes
 var ErrReadTooLarge = fmt.Errorf("the values together are too large for one transaction: at most %d bytes, and %d bytes of attributes",
 	MaxReadBytes, txn.MaxReadAttributeBytes)
 
-// judgeTransaction evaluates the checks of a transaction. done is as for judge.
-func (c *Core) judgeTransaction(p *partition, ev *Propose) (done bool, err error) {
+// evaluateTransaction evaluates the checks of a transaction. done is as for judge.
+func (c *Core) evaluateTransaction(p *partition, ev *Propose) (done bool, err error) {
 	var read []State
-	if ev.Ahead.usable(p) {
+	if ev.Ahead.isCurrent(p) {
 		read = ev.Ahead.States
 	}
-	guards := ev.Guarded && ev.gets() && ev.Reservation == 0
-	j, err := c.judgeChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0 && !guards, ev.readLimit())
+	guards := ev.Guarded && ev.isGetTransaction() && ev.Reservation == 0
+	j, err := c.evaluateChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0 && !guards, ev.readLimit())
 	if err != nil {
 		return false, err
 	}
@@ -33,12 +33,12 @@ func (c *Core) judgeTransaction(p *partition, ev *Propose) (done bool, err error
 	}
 	a := Answer{Token: ev.Token, Verdict: OK, States: j.states}
 	switch {
-	case !j.holds:
+	case !j.conditionsHold:
 		a.Verdict = PreconditionFailed
 	case len(ev.Entry.Parts) > 0:
 		return false, nil
 	}
-	c.answerWithoutLogging(p, j.pending, ev.Deadline, a)
+	c.answerWithoutLogging(p, j.pendingSeq, ev.Deadline, a)
 	return true, nil
 }
 
@@ -50,7 +50,7 @@ func (p *partition) guardAbsent(checks []Check, states []State) {
 			absent = append(absent, checks[i].Key)
 		}
 	}
-	guard := p.table.Guard(absent)
+	guard := p.txnTable.Guard(absent)
 	for i := range states {
 		if !states[i].Exists {
 			states[i].Guard = guard
@@ -58,29 +58,29 @@ func (p *partition) guardAbsent(checks []Check, states []State) {
 	}
 }
 
-// judgement is the result of judgeChecks.
-type judgement struct {
-	states  []State
-	holds   bool   // all conditions hold
-	pending uint64 // the last entry on which the states depend; 0: all are applied
+// checkResult is the result of evaluateChecks.
+type checkResult struct {
+	states         []State
+	conditionsHold bool   // all conditions hold
+	pendingSeq     uint64 // the last entry on which the states depend; 0: all are applied
 }
 
-// judgeChecks checks keys against the newest state, including the log's tail. Nothing is logged in between, except for
+// evaluateChecks checks keys against the newest state, including the log's tail. Nothing is logged in between, except for
 // expiries. So all states are of the same moment. read has the applied states, or is nil if they are pinned.
 // maxBytes bounds the values. If absences is set, each absent key gets its State.Absence.
-func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences bool, maxBytes int) (judgement, error) {
-	j := judgement{states: make([]State, len(checks)), holds: true}
+func (c *Core) evaluateChecks(p *partition, checks []Check, read []State, absences bool, maxBytes int) (checkResult, error) {
+	j := checkResult{states: make([]State, len(checks)), conditionsHold: true}
 	var size txn.ReadSize
 	for i := range checks {
 		check := &checks[i]
-		s, pending, err := c.current(p, check.Key, stateAt(read, i), check.WithValue)
+		s, pending, err := c.latestStateAfterExpiry(p, check.Key, stateAt(read, i), check.WithValue)
 		if err != nil {
-			return judgement{}, err
+			return checkResult{}, err
 		}
 		if s.Exists {
-			s.TTLMillis = c.ttl(s.Attributes.ExpiresMillis)
+			s.TTLMillis = c.remainingTTL(s.Attributes.ExpiresMillis)
 		} else if absences {
-			s.Absence = max(p.deleteMark(check.Key), p.applied)
+			s.Absence = max(p.lastDeleteBound(check.Key), p.applied)
 			if s.Absence > p.applied {
 				pending = max(pending, s.Absence) // after a failover, another entry could have this seq
 			}
@@ -90,10 +90,10 @@ func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences 
 		}
 		maxBytes -= len(s.Value)
 		if !size.Add(&s) || maxBytes < 0 {
-			return judgement{}, ErrReadTooLarge
+			return checkResult{}, ErrReadTooLarge
 		}
-		s.Failed = !p.holds(check.Key, check.Condition, &s)
-		j.states[i], j.holds, j.pending = s, j.holds && !s.Failed, max(j.pending, pending)
+		s.Failed = !p.conditionHolds(check.Key, check.Condition, &s)
+		j.states[i], j.conditionsHold, j.pendingSeq = s, j.conditionsHold && !s.Failed, max(j.pendingSeq, pending)
 	}
 	return j, nil
 }

@@ -36,7 +36,7 @@ type transcript struct {
 }
 
 func newTranscript(t *testing.T, out *strings.Builder) *transcript {
-	r := mended(t)
+	r := openedWithMinInSync(t)
 	r.pass(time.Second) // beacons bring the commit point to the followers
 	r.transcript = &transcript{rig: r, text: out, began: r.now, config: r.partition(1, 0), shown: map[*rigNode]string{}}
 	for _, n := range r.nodes {
@@ -72,7 +72,7 @@ func (s *transcript) run(words []string) {
 	case "get-near":
 		s.say(n, "near get %s: %s", words[2], s.getNear(i, words[2]))
 	case "remove":
-		s.decide(demoted(s.config.Clone(), n.replica))
+		s.decide(withDemoted(s.config.Clone(), n.replica))
 	case "stall-disk", "resume-disk":
 		n.unsynced = words[0] == "stall-disk"
 	case "cut-off":
@@ -81,7 +81,7 @@ func (s *transcript) run(words []string) {
 		maps.DeleteFunc(s.cut, func(link string, _ bool) bool { return strings.Contains(link, words[1]) })
 	case "end-leases":
 		for m := range p.members {
-			p.members[m].lease = 0
+			p.members[m].leaseUntil = 0
 		}
 	case "restart":
 		n.disk.crash0()

@@ -16,7 +16,7 @@ import (
 // flags, 1; hash; CRC-32C of the whole key in Pebble and everything before, 4.
 //
 // An answer older than entry.AnswersKeptMillis no longer counts. The store deletes those in the background
-// (answer_sweep.go). The time of an answer comes from answeredAt, because the hybrid time of an entry
+// (gc_answers.go). The time of an answer comes from answerMillis, because the hybrid time of an entry
 // may be hours ahead. With the hybrid time alone, answers could expire too early or stay for hours.
 const (
 	formatAnswer      = 1
@@ -27,17 +27,17 @@ const (
 )
 
 func appendAnswerKey(dst []byte, p ring.PartitionID, generation uint32, idempotencyKey []byte) []byte {
-	return append(appendPrefix(dst, spaceAnswer, p, generation), idempotencyKey...)
+	return append(appendPrefix(dst, keySpaceAnswer, p, generation), idempotencyKey...)
 }
 
-func appendAnswerTime(dst []byte, p ring.PartitionID, generation uint32, millis uint64, idempotencyKey []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(appendPrefix(dst, spaceAnswerTime, p, generation), millis)
+func appendAnswerTimeKey(dst []byte, p ring.PartitionID, generation uint32, millis uint64, idempotencyKey []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(appendPrefix(dst, keySpaceAnswerTime, p, generation), millis)
 	return append(dst, idempotencyKey...)
 }
 
-// answeredAt returns the time of an entry's answer in Unix milliseconds. now is Applied.Millis. An entry may be applied
+// answerMillis returns the time of an entry's answer in Unix milliseconds. now is Applied.Millis. An entry may be applied
 // long after it was logged, so its hybrid time counts unless that is ahead of now.
-func answeredAt(e *entry.Entry, now uint64) uint64 {
+func answerMillis(e *entry.Entry, now uint64) uint64 {
 	if now == 0 {
 		return e.Millis()
 	}
@@ -90,38 +90,38 @@ func decodeAnswer(key, b []byte, a *Answer) error {
 
 // addAnswer adds the answer to e, an idempotent request, and its index record. now is Applied.Millis.
 func addAnswer(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.Entry, now uint64, scratch *[]byte) error {
-	millis := answeredAt(e, now)
+	millis := answerMillis(e, now)
 	*scratch = appendAnswerKey((*scratch)[:0], p, generation, e.Idempotency.Key)
 	if err := b.Set(*scratch, appendAnswer(nil, *scratch, e, millis), nil); err != nil {
 		return err
 	}
-	*scratch = appendAnswerTime((*scratch)[:0], p, generation, millis, e.Idempotency.Key)
+	*scratch = appendAnswerTimeKey((*scratch)[:0], p, generation, millis, e.Idempotency.Key)
 	return b.Set(*scratch, nil, nil)
 }
 
-func (d *disk) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, bool, error) {
-	if err := d.enter(); err != nil {
+func (d *diskStore) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, bool, error) {
+	if err := d.rlockIfOpen(); err != nil {
 		return Answer{}, false, err
 	}
-	defer d.open.RUnlock()
-	return d.answer(p, idempotencyKey)
+	defer d.closeMu.RUnlock()
+	return d.readAnswer(p, idempotencyKey)
 }
 
-// answer is Answer for callers that have called enter.
-func (d *disk) answer(p ring.PartitionID, idempotencyKey []byte) (a Answer, ok bool, err error) {
+// readAnswer is Answer for callers that have called enter.
+func (d *diskStore) readAnswer(p ring.PartitionID, idempotencyKey []byte) (a Answer, ok bool, err error) {
 	key := appendAnswerKey(nil, p, d.generation(p), idempotencyKey)
 	b, closer, err := d.excisions.Get(d.db, key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return Answer{}, false, nil
 	}
 	if err != nil {
-		return Answer{}, false, d.distrust(diskio.DataError(err))
+		return Answer{}, false, d.handleReadError(diskio.WrapPebbleError(err))
 	}
 	if err = decodeAnswer(key, b, &a); err == nil {
 		a.Hash = cloneBytes(a.Hash)
 	}
-	if err = firstError(err, diskio.DataError(closer.Close())); err != nil {
-		return Answer{}, false, d.distrust(fmt.Errorf("partition %d: %w; %s", p, err, diskio.Advice))
+	if err = firstError(err, diskio.WrapPebbleError(closer.Close())); err != nil {
+		return Answer{}, false, d.handleReadError(fmt.Errorf("partition %d: %w; %s", p, err, diskio.CorruptionAdvice))
 	}
 	return a, true, nil
 }

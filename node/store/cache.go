@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxCachedValue limits the size of a cached value. A larger one costs little more to read from Pebble's block
+	// maxCachedValueBytes limits the size of a cached value. A larger one costs little more to read from Pebble's block
 	// cache, and would push out many small ones.
-	maxCachedValue  = 16 << 10
-	valueEntryBytes = 192 // approximate cost of a cached value, without its bytes and its key
+	maxCachedValueBytes = 16 << 10
+	cacheEntryOverhead  = 192 // approximate cost of a cached value, without its bytes and its key
 )
 
 // valueCache caches values that were read from Pebble, so that a read need not search each level of Pebble again. A cached
@@ -34,63 +34,65 @@ const (
 //
 // All readers share the cached values and must not modify them.
 type valueCache struct {
-	cache *otter.Cache[valueKey, Value] // nil: none
+	cache *otter.Cache[cacheKey, Value] // nil: none
 
 	hits, misses atomic.Uint64
 
-	counting sync.RWMutex // held shared while a read caches a value, and exclusively while a counter rises
-	changed  [ring.MaxPartitions]atomic.Uint64
-	// kept is set once a value of a partition was cached. Followers are seldom read, so their flushes can skip the cache.
-	kept [ring.MaxPartitions]atomic.Bool
+	flushCountMu sync.RWMutex // held shared while a read caches a value, and exclusively while a counter rises
+	flushCounts  [ring.MaxPartitions]atomic.Uint64
+	// everCached is set once a value of a partition was cached. Followers are seldom read, so their flushes can skip the cache.
+	everCached [ring.MaxPartitions]atomic.Bool
 }
 
-type valueKey struct {
-	place uint64 // partition and generation
-	key   string
+type cacheKey struct {
+	generationID uint64 // partition and generation
+	key          string
 }
 
 func (c *valueCache) init(bytes int64) {
 	if bytes < 0 {
 		return
 	}
-	c.cache = otter.Must(&otter.Options[valueKey, Value]{
+	c.cache = otter.Must(&otter.Options[cacheKey, Value]{
 		MaximumWeight: uint64(bytes),
-		Weigher:       weigh,
+		Weigher:       cacheWeight,
 		Executor:      func(work func()) { work() }, // in the calling goroutine
 	})
 }
 
-// limit changes the size of the cache.
-func (c *valueCache) limit(bytes int64) {
+// setCapacity changes the size of the cache.
+func (c *valueCache) setCapacity(bytes int64) {
 	if c.cache != nil {
 		c.cache.SetMaximum(uint64(bytes))
 	}
 }
 
-func weigh(k valueKey, v Value) uint32 {
-	bytes := valueEntryBytes + len(k.key) + len(v.Value) + len(v.Attributes.ContentType) + len(v.Attributes.ContentEncoding)
+func cacheWeight(k cacheKey, v Value) uint32 {
+	bytes := cacheEntryOverhead + len(k.key) + len(v.Value) + len(v.Attributes.ContentType) + len(v.Attributes.ContentEncoding)
 	for _, pair := range v.Attributes.Metadata {
 		bytes += len(pair.Name) + len(pair.Value) + 32
 	}
 	return uint32(bytes)
 }
 
-func place(p ring.PartitionID, generation uint32) uint64 { return uint64(p)<<32 | uint64(generation) }
-
-// borrowed returns a cache key that shares the memory of key, for calls that do not keep it.
-func borrowed(p ring.PartitionID, generation uint32, key []byte) valueKey {
-	return valueKey{place: place(p, generation), key: unsafe.String(unsafe.SliceData(key), len(key))}
+func makeGenerationID(p ring.PartitionID, generation uint32) uint64 {
+	return uint64(p)<<32 | uint64(generation)
 }
 
-// changes returns the counter of p: how often its staged data was flushed to Pebble.
-func (c *valueCache) changes(p ring.PartitionID) uint64 {
+// unsafeCacheKey returns a cache key that shares the memory of key, for calls that do not keep it.
+func unsafeCacheKey(p ring.PartitionID, generation uint32, key []byte) cacheKey {
+	return cacheKey{generationID: makeGenerationID(p, generation), key: unsafe.String(unsafe.SliceData(key), len(key))}
+}
+
+// flushCount returns the counter of p: how often its staged data was flushed to Pebble.
+func (c *valueCache) flushCount(p ring.PartitionID) uint64 {
 	if p >= ring.MaxPartitions {
 		return 0
 	}
-	return c.changed[p].Load()
+	return c.flushCounts[p].Load()
 }
 
-func (c *valueCache) get(key valueKey) (Value, bool) {
+func (c *valueCache) get(key cacheKey) (Value, bool) {
 	if c.cache == nil {
 		return Value{}, false
 	}
@@ -99,34 +101,34 @@ func (c *valueCache) get(key valueKey) (Value, bool) {
 
 // fill caches a value that a read has found in Pebble, unless the counter of its partition is no longer equal to
 // changes.
-func (c *valueCache) fill(p ring.PartitionID, key valueKey, v *Value, changes uint64) {
-	if c.cache == nil || p >= ring.MaxPartitions || v.Value == nil || len(v.Value) > maxCachedValue {
+func (c *valueCache) fill(p ring.PartitionID, key cacheKey, v *Value, changes uint64) {
+	if c.cache == nil || p >= ring.MaxPartitions || v.Value == nil || len(v.Value) > maxCachedValueBytes {
 		return
 	}
-	c.counting.RLock()
-	defer c.counting.RUnlock()
-	if c.changed[p].Load() == changes {
-		if !c.kept[p].Load() { // write only once, because other goroutines read it all the time
-			c.kept[p].Store(true)
+	c.flushCountMu.RLock()
+	defer c.flushCountMu.RUnlock()
+	if c.flushCounts[p].Load() == changes {
+		if !c.everCached[p].Load() { // write only once, because other goroutines read it all the time
+			c.everCached[p].Store(true)
 		}
 		key.key = strings.Clone(key.key)
 		c.cache.Set(key, *v)
 	}
 }
 
-// flushed updates the cache after staged data of a partition was flushed to Pebble. records contains the encoded
+// updateAfterFlush updates the cache after staged data of a partition was flushed to Pebble. records contains the encoded
 // values by key; nil: deleted. If all is set, it also adds the keys that are not cached yet.
-func (c *valueCache) flushed(p ring.PartitionID, generation uint32, records map[string][]byte, all bool) error {
-	c.counting.Lock()
-	c.changed[p].Add(1)
-	c.counting.Unlock()
-	if c.cache == nil || !all && !c.kept[p].Load() {
+func (c *valueCache) updateAfterFlush(p ring.PartitionID, generation uint32, records map[string][]byte, all bool) error {
+	c.flushCountMu.Lock()
+	c.flushCounts[p].Add(1)
+	c.flushCountMu.Unlock()
+	if c.cache == nil || !all && !c.everCached[p].Load() {
 		return nil
 	}
-	c.kept[p].Store(true)
+	c.everCached[p].Store(true)
 	var dataKey []byte
 	for key, record := range records {
-		at := valueKey{place: place(p, generation), key: key}
+		at := cacheKey{generationID: makeGenerationID(p, generation), key: key}
 		old, ok := c.cache.GetEntryQuietly(at)
 		switch {
 		case ok:
@@ -136,12 +138,12 @@ func (c *valueCache) flushed(p ring.PartitionID, generation uint32, records map[
 		default:
 			continue
 		}
-		if len(record) == 0 || knob.Exceeds("store.cached-value", len(record), maxCachedValue) || isSeparated(record) {
+		if len(record) == 0 || knob.Exceeds("store.cached-value", len(record), maxCachedValueBytes) || isSeparated(record) {
 			c.cache.Invalidate(at)
 			continue
 		}
 		var v Value
-		dataKey = append(appendPrefix(dataKey[:0], spaceData, p, generation), key...)
+		dataKey = append(appendPrefix(dataKey[:0], keySpaceData, p, generation), key...)
 		if err := decodeValue(dataKey, record, &v); err != nil {
 			return err
 		}

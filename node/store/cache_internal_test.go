@@ -13,32 +13,32 @@ import (
 func TestOldReadsAreNotKept(t *testing.T) {
 	var c valueCache
 	c.init(1 << 20)
-	key := borrowed(3, 1, []byte("key"))
+	key := unsafeCacheKey(3, 1, []byte("key"))
 	old := Value{Version: 1, Value: []byte("old")}
-	before := c.changes(3)
-	require.NoError(t, c.flushed(3, 1, nil, false))
+	before := c.flushCount(3)
+	require.NoError(t, c.updateAfterFlush(3, 1, nil, false))
 	c.fill(3, key, &old, before)
 	_, ok := c.get(key)
 	require.False(t, ok)
 
-	c.fill(3, key, &old, c.changes(3))
+	c.fill(3, key, &old, c.flushCount(3))
 	v, ok := c.get(key)
 	require.True(t, ok)
 	require.Equal(t, old, v)
 
 	e := &entry.Entry{Op: entry.OpPut, Seq: 2, Key: []byte("key"), Value: []byte("new")}
-	require.NoError(t, c.flushed(3, 1, map[string][]byte{"key": appendValue(nil, appendDataKey(nil, 3, 1, e.Key), e), "other": nil}, false))
+	require.NoError(t, c.updateAfterFlush(3, 1, map[string][]byte{"key": appendValue(nil, appendDataKey(nil, 3, 1, e.Key), e), "other": nil}, false))
 	v, ok = c.get(key)
 	require.True(t, ok)
 	require.Equal(t, Value{Version: 2, Value: []byte("new")}, v)
-	require.NoError(t, c.flushed(3, 1, map[string][]byte{"key": nil}, false))
+	require.NoError(t, c.updateAfterFlush(3, 1, map[string][]byte{"key": nil}, false))
 	_, ok = c.get(key)
 	require.False(t, ok)
 
 	other := map[string][]byte{"other": appendValue(nil, appendDataKey(nil, 3, 1, []byte("other")), e)}
 	for _, all := range []bool{false, true} {
-		require.NoError(t, c.flushed(3, 1, other, all))
-		_, ok = c.get(borrowed(3, 1, []byte("other")))
+		require.NoError(t, c.updateAfterFlush(3, 1, other, all))
+		_, ok = c.get(unsafeCacheKey(3, 1, []byte("other")))
 		require.Equal(t, all, ok)
 	}
 }

@@ -30,15 +30,15 @@ type Checker interface {
 	KeepCheckRecord(record []byte) error
 }
 
-var _ Checker = (*disk)(nil)
+var _ Checker = (*diskStore)(nil)
 
-// The check file is text (text.go). It is in data/, so that a new store does not inherit it.
+// The check file is text (text_file.go). It is in data/, so that a new store does not inherit it.
 const (
 	checkFile   = "CHECK"
 	checkFormat = "kring-check 1"
 )
 
-func (d *disk) CheckRecord() ([]byte, error) {
+func (d *diskStore) CheckRecord() ([]byte, error) {
 	b, found, err := readText(d.options.FS, d.dataDir(), checkFile)
 	if err != nil || !found {
 		return nil, err
@@ -53,26 +53,26 @@ func (d *disk) CheckRecord() ([]byte, error) {
 	return b, nil
 }
 
-func (d *disk) KeepCheckRecord(record []byte) error {
-	if err := d.enter(); err != nil {
+func (d *diskStore) KeepCheckRecord(record []byte) error {
+	if err := d.rlockIfOpen(); err != nil {
 		return err
 	}
-	defer d.open.RUnlock()
+	defer d.closeMu.RUnlock()
 	return writeText(d.options.FS, d.dataDir(), checkFile, encodeText(checkFormat, textField{"record", base64.StdEncoding.EncodeToString(record)}))
 }
 
-// levels lists the tables in each level of Pebble.
-func (d *disk) levels() ([][]pebble.SSTableInfo, error) {
-	if err := d.enter(); err != nil {
+// tablesByLevel lists the tables in each level of Pebble.
+func (d *diskStore) tablesByLevel() ([][]pebble.SSTableInfo, error) {
+	if err := d.rlockIfOpen(); err != nil {
 		return nil, err
 	}
-	defer d.open.RUnlock()
+	defer d.closeMu.RUnlock()
 	levels, err := d.db.SSTables()
-	return levels, diskio.DataError(err)
+	return levels, diskio.WrapPebbleError(err)
 }
 
-func (d *disk) Tables() (numbers []uint64, err error) {
-	levels, err := d.levels()
+func (d *diskStore) Tables() (numbers []uint64, err error) {
+	levels, err := d.tablesByLevel()
 	for _, tables := range levels {
 		for i := range tables {
 			numbers = append(numbers, uint64(tables[i].BackingSSTNum))
@@ -82,19 +82,19 @@ func (d *disk) Tables() (numbers []uint64, err error) {
 	return slices.Compact(numbers), err
 }
 
-func (d *disk) CheckTable(number uint64, pace func(bytes int) error) error {
+func (d *diskStore) CheckTable(number uint64, pace func(bytes int) error) error {
 	table := d.tables().Table(number, pace)
 	failure := table.Verify()
-	if !diskio.Unreadable(failure) {
-		return diskio.DataError(failure)
+	if !diskio.IsUnreadable(failure) {
+		return diskio.WrapPebbleError(failure)
 	}
-	levels, err := d.levels()
+	levels, err := d.tablesByLevel()
 	if err != nil {
 		return err
 	}
-	if used, err := table.UsesDamage(levels); err != nil || !used {
+	if used, err := table.HasLiveDamage(levels); err != nil || !used {
 		return err
 	}
-	d.damage.noteTable(number)
-	return confined(fmt.Errorf("%s: %w", table.Path(), failure))
+	d.damage.recordTable(number)
+	return newLocalDamageError(fmt.Errorf("%s: %w", table.Path(), failure))
 }

@@ -126,7 +126,7 @@ func (w *wreck) check() (err error) {
 	if err != nil {
 		return err
 	}
-	s := &found{Store: opened}
+	s := &decodedRecord{Store: opened}
 	defer func() {
 		err = errors.Join(err, s.Close())
 		if err == nil && w.index%4 == 0 {

@@ -9,7 +9,7 @@ import (
 func FuzzDamageFile(f *testing.F) {
 	f.Add("1 2", "18446744073709551615")
 	f.Fuzz(func(t *testing.T, tables, values string) {
-		var read, again damage
+		var read, again damageTracker
 		read.init()
 		again.init()
 		if read.decode(encodeText(damageFormat, textField{"tables", tables}, textField{"values", values})) == nil {
@@ -22,9 +22,9 @@ func FuzzDamageFile(f *testing.F) {
 func FuzzManifestRecords(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x00\x01\x00\x01a\x00\x00\x00\x00\x01\x00\x01b"))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		valid := validRecords(content)
+		valid := validPrefixLength(content)
 		require.LessOrEqual(t, valid, len(content))
-		require.Equal(t, valid, validRecords(content[:valid]))
+		require.Equal(t, valid, validPrefixLength(content[:valid]))
 		require.False(t, hasRecordAfter(content, valid) && valid == len(content))
 	})
 }

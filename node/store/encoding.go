@@ -15,26 +15,26 @@ import (
 //
 //	D partition(4) generation(4) key                applied value
 //	X partition(4) generation(4) expiry(8) key      empty: index of keys by expiry in Unix milliseconds
-//	P partition(4) generation(4) slot(4)            lock or decision of a transaction (pending.go)
+//	P partition(4) generation(4) slot(4)            lock or decision of a transaction (txn_slots.go)
 //	R partition(4) generation(4) idempotency-key    answer to an idempotent request (answer.go)
 //	T partition(4) generation(4) time(8) idempotency-key    empty: index of R by Unix milliseconds
 //	M partition(4)                                  what flushes store about a partition (meta.go)
 //	L                                               what flushes store about the log (meta.go)
-//	V file(8)                                       empty: D records may point into this file (separate.go)
+//	V file(8)                                       empty: D records may point into this file (value_separation.go)
 //	S                                               bytes of separated values in each partition (value_sizes.go)
 //
 // An X record is a hint, because it stays when its key is overwritten. Its readers compare it with the D record and
 // delete it if it is stale (expiry.go). The same holds for T and R.
 const (
-	spaceData       = 'D'
-	spaceExpiry     = 'X'
-	spacePending    = 'P'
-	spaceAnswer     = 'R'
-	spaceAnswerTime = 'T'
-	spaceMeta       = 'M'
-	spaceLog        = 'L'
-	spaceFile       = 'V'
-	spaceSizes      = 'S'
+	keySpaceData       = 'D'
+	keySpaceExpiry     = 'X'
+	keySpacePending    = 'P'
+	keySpaceAnswer     = 'R'
+	keySpaceAnswerTime = 'T'
+	keySpaceMeta       = 'M'
+	keySpaceLog        = 'L'
+	keySpaceFile       = 'V'
+	keySpaceSizes      = 'S'
 
 	dataKeyPrefixBytes   = 1 + 4 + 4
 	expiryKeyPrefixBytes = dataKeyPrefixBytes + 8
@@ -48,11 +48,11 @@ func appendPrefix(dst []byte, space byte, p ring.PartitionID, generation uint32)
 }
 
 func appendDataKey(dst []byte, p ring.PartitionID, generation uint32, key []byte) []byte {
-	return append(appendPrefix(dst, spaceData, p, generation), key...)
+	return append(appendPrefix(dst, keySpaceData, p, generation), key...)
 }
 
 func appendExpiryKey(dst []byte, p ring.PartitionID, generation uint32, expiresMillis uint64, key []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(appendPrefix(dst, spaceExpiry, p, generation), expiresMillis)
+	dst = binary.BigEndian.AppendUint64(appendPrefix(dst, keySpaceExpiry, p, generation), expiresMillis)
 	return append(dst, key...)
 }
 
@@ -78,18 +78,18 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// headBytes returns the length of what appendHead appends.
-func headBytes(e *entry.Entry) int { return valueHeaderBytes + 2 + e.Attributes.EncodedBytes() }
+// recordHeaderBytes returns the length of what appendRecordHeader appends.
+func recordHeaderBytes(e *entry.Entry) int { return valueHeaderBytes + 2 + e.Attributes.EncodedBytes() }
 
 // appendValue appends the encoded value that e writes under dataKey.
 func appendValue(dst, dataKey []byte, e *entry.Entry) []byte {
 	start := len(dst)
-	dst = append(appendHead(dst, e), e.Value...)
+	dst = append(appendRecordHeader(dst, e), e.Value...)
 	return binary.LittleEndian.AppendUint32(dst, valueChecksum(dataKey, dst[start:]))
 }
 
-// appendHead appends what stands before the value in the record that e writes.
-func appendHead(dst []byte, e *entry.Entry) []byte {
+// appendRecordHeader appends what stands before the value in the record that e writes.
+func appendRecordHeader(dst []byte, e *entry.Entry) []byte {
 	le := binary.LittleEndian
 	dst = append(dst, formatValue)
 	dst = le.AppendUint64(dst, e.Seq)
@@ -140,8 +140,8 @@ func valueChecksum(dataKey, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(dataKey, castagnoli), castagnoli, body)
 }
 
-// spanOf returns the range of all keys that begin with prefix.
-func spanOf(prefix []byte) keyspan.Span { return keyspan.Span{From: prefix, To: prefixEnd(prefix)} }
+// prefixSpan returns the range of all keys that begin with prefix.
+func prefixSpan(prefix []byte) keyspan.Span { return keyspan.Span{From: prefix, To: prefixEnd(prefix)} }
 
 func partitionOf(dataKey []byte) ring.PartitionID {
 	return ring.PartitionID(binary.BigEndian.Uint32(dataKey[1:]))

@@ -11,7 +11,7 @@ import (
 
 // With the build tag faults, another process can inject faults into the default file system (package faultdir).
 func init() {
-	if dir := os.Getenv(faultdir.Environment); dir != "" {
+	if dir := os.Getenv(faultdir.EnvVar); dir != "" {
 		defaultFS = faultfs.Wrap(defaultFS, dir)
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // flusher starts the flushes of a store. A flush has these steps:
 //
-//  0. If a few waiting entries make the log too large, they are repeated at its end (relocate.go).
+//  0. If a few waiting entries make the log too large, they are repeated at its end (log_relocate.go).
 //  1. The log is needed from the first entry on that is not applied, of any partition. Until the user has loaded the
 //     recovered entries, it is needed from the first of them on. Older segments can be dropped if retention allows it.
 //  2. An M record is made of every partition that has changed. An L record names the first segment to keep.
@@ -25,141 +25,141 @@ import (
 //  4. The staged data is flushed to Pebble (staged.go). M and L records follow, with the deletion of old generations.
 //     Then Pebble flushes its memtables, in the order of the writes. So if an M record is durable, all data that it
 //     counts as applied is, too.
-//  5. The old segments become the past, and are dropped once the history no longer needs them (history.go).
+//  5. The old segments become the past, and are dropped once the history no longer needs them (log_history.go).
 //
 // One timer starts the flushes. It is set by the first change after a flush, by generations to delete, and while the
-// disk is full. So an idle store does nothing once its log is short (tidy.go). Every flush leaves files that are compacted with all data that they
+// disk is full. So an idle store does nothing once its log is short (gc_log.go). Every flush leaves files that are compacted with all data that they
 // overlap. If keys are written at random, that is all the data, so flushes are rare. Their times are random, so that
 // nodes with the same start time and load do not flush together.
 type flusher struct {
-	flushing sync.Mutex    // one flush at a time
-	worker                 // due: something changed since the last flush, or the disk is full
-	full     chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
-	kept     keptLog
+	flushMu    sync.Mutex    // one flush at a time
+	worker                   // due: something changed since the last flush, or the disk is full
+	flushNowCh chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
+	logPins    logPins
 }
 
-// flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
+// fullDiskFlushInterval is the longest wait for a flush while the disk is full. It also applies if space is short and there
 // are generations to delete. Only a flush frees space.
-const flushEveryFull = time.Second
+const fullDiskFlushInterval = time.Second
 
-func (d *disk) flushLoop(ctx context.Context) error {
+func (d *diskStore) flushLoop(ctx context.Context) error {
 	var due time.Time // zero: the timer is not armed
 	timer := time.NewTimer(time.Hour)
 	timer.Stop()
 	defer timer.Stop()
-	indexing := time.NewTimer(indexPastEvery)
+	indexing := time.NewTimer(historyIndexInterval)
 	defer indexing.Stop()
-	var tidying <-chan time.Time // nil: the timer is not armed
+	var trimDue <-chan time.Time // nil: the timer is not armed
 	for {
-		if tidying == nil {
-			if after := d.log.TidyAfter(d.options.RetainFor, d.options.HistoryFor); after > 0 {
-				tidying = time.After(after)
+		if trimDue == nil {
+			if after := d.log.NextTrimDelay(d.options.RetainFor, d.options.HistoryFor); after > 0 {
+				trimDue = time.After(after)
 			}
 		}
 		select {
-		case <-tidying:
-			tidying = nil
-			if err := d.tidy(); err != nil {
-				return d.stopOn(err)
+		case <-trimDue:
+			trimDue = nil
+			if err := d.dropOldSegments(); err != nil {
+				return d.stopOnError(err)
 			}
-			d.askSpace()
+			d.checkDiskSpace()
 			continue
 		case <-indexing.C:
-			if d.indexPast() {
-				indexing.Reset(indexPastEvery)
+			if d.indexHistorySegment() {
+				indexing.Reset(historyIndexInterval)
 			}
 			continue
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-d.log.Failed():
 			return d.log.Err()
-		case <-d.flusher.due:
-			if at := time.Now().Add(d.flushAfter()); due.IsZero() || at.Before(due) {
+		case <-d.flusher.wakeCh:
+			if at := time.Now().Add(d.flushDelay()); due.IsZero() || at.Before(due) {
 				due = at
 				timer.Reset(time.Until(due))
 			}
 			continue
-		case <-d.flusher.full:
+		case <-d.flusher.flushNowCh:
 		case <-timer.C:
 		}
 		timer.Stop()
-		due, tidying = time.Time{}, nil
+		due, trimDue = time.Time{}, nil
 		if err := d.flush(false); err != nil {
-			return d.stopOn(err)
+			return d.stopOnError(err)
 		}
-		d.askSpace()
+		d.checkDiskSpace()
 	}
 }
 
-// stopOn stops the store if err, the result of a flush, is an error. That holds even while the store closes: the next flush would
-// lack the M records of the failed one. stopOn returns err.
-func (d *disk) stopOn(err error) error {
+// stopOnError stops the store if err, the result of a flush, is an error. That holds even while the store closes: the next flush would
+// lack the M records of the failed one. stopOnError returns err.
+func (d *diskStore) stopOnError(err error) error {
 	if err != nil && !errors.Is(err, ErrClosed) {
 		d.log.Fail(err)
 	}
 	return err
 }
 
-// flushAfter returns how long a new change may wait for a flush.
-func (d *disk) flushAfter() time.Duration {
+// flushDelay returns how long a new change may wait for a flush.
+func (d *diskStore) flushDelay() time.Duration {
 	d.mu.Lock()
-	left := len(d.left) > 0
+	left := len(d.obsoleteGenerations) > 0
 	d.mu.Unlock()
-	if d.space.full.Load() || left && d.space.scarce() {
-		return min(d.options.FlushEvery, flushEveryFull) + d.space.cramped()
+	if d.space.full.Load() || left && d.space.isLowOrUnknown() {
+		return min(d.options.FlushEvery, fullDiskFlushInterval) + d.space.remainingBackoff()
 	}
-	if files, _ := d.files.usage(); files > 0 {
+	if files, _ := d.valueFiles.usage(); files > 0 {
 		// A few deletes can free much space, but the collector sees only what is flushed.
-		return halfToWhole(min(d.options.FlushEvery, max(d.options.ReclaimAfter/2, flushEveryFull)))
+		return jitter(min(d.options.FlushEvery, max(d.options.ReclaimAfter/2, fullDiskFlushInterval)))
 	}
-	return halfToWhole(d.options.FlushEvery)
+	return jitter(d.options.FlushEvery)
 }
 
-// halfToWhole returns a random value between half of most and most.
-func halfToWhole[T ~int64](most T) T { return most - T(rand.Int64N(int64(most)/2+1)) }
+// jitter returns a random value between half of most and most.
+func jitter[T ~int64](limit T) T { return limit - T(rand.Int64N(int64(limit)/2+1)) }
 
-// askSpace checks how much of the disk is free. If there is enough, it reserves some (ballast.go).
-func (d *disk) askSpace() {
-	d.space.ask()
+// checkDiskSpace checks how much of the disk is free. If there is enough, it reserves some (space_ballast.go).
+func (d *diskStore) checkDiskSpace() {
+	d.space.refresh()
 	if !d.space.full.Load() {
 		var forRewrite int64
-		if files, _ := d.files.usage(); files > 0 {
+		if files, _ := d.valueFiles.usage(); files > 0 {
 			forRewrite = d.options.SegmentBytes
 		}
-		d.ballast.keep(d.space.free.Load(), forRewrite)
+		d.ballast.maybeCreate(d.space.free.Load(), forRewrite)
 	}
-	if d.space.scarce() {
+	if d.space.isLowOrUnknown() {
 		d.reclaimer.wake() // compact deleted data without a wait
 	}
-	full, low := d.space.full.Load(), d.space.low()
-	if wasFull, wasLow := d.collector.sawFull.Swap(full), d.collector.sawLow.Swap(low); wasFull != full || wasLow != low {
+	full, low := d.space.full.Load(), d.space.isLow()
+	if wasFull, wasLow := d.collector.diskWasFull.Swap(full), d.collector.diskWasLow.Swap(low); wasFull != full || wasLow != low {
 		d.collector.wake() // with less space, less garbage is worth a rewrite
-		d.reclaimer.noteFlush()
+		d.reclaimer.onFlush()
 	}
 }
 
 // markDirty notes that p's M record must be written. mu must be held.
-func (d *disk) markDirty(p ring.PartitionID) {
-	if d.isDirty[p/64]&(1<<(p%64)) != 0 {
+func (d *diskStore) markDirty(p ring.PartitionID) {
+	if d.dirtyBitmap[p/64]&(1<<(p%64)) != 0 {
 		return
 	}
-	d.isDirty[p/64] |= 1 << (p % 64)
-	d.dirty = append(d.dirty, p)
-	if len(d.dirty) == 1 {
+	d.dirtyBitmap[p/64] |= 1 << (p % 64)
+	d.dirtyPartitions = append(d.dirtyPartitions, p)
+	if len(d.dirtyPartitions) == 1 {
 		d.flusher.wake()
 	}
 }
 
 // flush does all steps of a flush (see flusher) if something has changed or the log can be trimmed. If always is
 // set, it does them in any case.
-func (d *disk) flush(always bool) error {
-	d.flusher.flushing.Lock()
-	defer d.flusher.flushing.Unlock()
-	defer d.background.unhurried.Store(false)
+func (d *diskStore) flush(always bool) error {
+	d.flusher.flushMu.Lock()
+	defer d.flusher.flushMu.Unlock()
+	defer d.pacing.flushCanWait.Store(false)
 	if err := d.log.Err(); err != nil {
 		return err
 	}
-	if err := d.relocateWaiting(false); err != nil {
+	if err := d.relocateUnapplied(false); err != nil {
 		return err
 	}
 	batch := d.db.NewBatch()
@@ -168,118 +168,118 @@ func (d *disk) flush(always bool) error {
 		return firstError(err, batch.Close())
 	}
 	if keep.Number == 0 {
-		return firstError(batch.Close(), d.dropPast()) // the disk may have become full
+		return firstError(batch.Close(), d.trimHistory()) // the disk may have become full
 	}
 	if err := d.log.WaitDurable(tail); err != nil {
 		return firstError(err, batch.Close())
 	}
 	d.awaitApplies()
-	d.background.countRuns()
+	d.pacing.refreshSublevels()
 	if err := d.flushStaged(false); err != nil {
 		return firstError(err, batch.Close())
 	}
-	meta := logMeta{first: keep.Number, synced: d.log.Head()}
+	meta := logMeta{firstSegment: keep.Number, synced: d.log.DurablePoint()}
 	if err := batch.Set(logMetaKey, meta.encode(), nil); err != nil {
-		return firstError(diskio.DataError(err), batch.Close())
+		return firstError(diskio.WrapPebbleError(err), batch.Close())
 	}
-	if d.separating.Load() {
-		if err := d.sizes.save(batch); err != nil {
+	if d.valueSeparation.Load() {
+		if err := d.valueSizes.save(batch); err != nil {
 			return firstError(err, batch.Close())
 		}
 	}
 	if err := batch.Commit(pebble.NoSync); err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
 	if err := batch.Close(); err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
-	if err := d.flushData(); err != nil {
+	if err := d.flushMemtables(); err != nil {
 		return err
 	}
-	d.background.countRuns()
-	d.reclaimDeleted()
+	d.pacing.refreshSublevels()
+	d.scheduleReclaim()
 	d.collector.wake()
 	d.pruner.wake()
-	d.log.BeginRecent(keep)
-	return d.dropPast()
+	d.log.SetFirstRecent(keep)
+	return d.trimHistory()
 }
 
 // awaitApplies returns when the applies in progress have staged their data. One of them may have found its entry in a
-// segment before the entry was repeated (relocate.go). Its pointer must be in Pebble before that segment is dropped.
-func (d *disk) awaitApplies() {
-	d.applying.Lock()
-	d.applying.Unlock() //nolint:gocritic,staticcheck // the lock is a barrier
+// segment before the entry was repeated (log_relocate.go). Its pointer must be in Pebble before that segment is dropped.
+func (d *diskStore) awaitApplies() {
+	d.applyMu.Lock()
+	d.applyMu.Unlock() //nolint:gocritic,staticcheck // the lock is a barrier
 }
 
 // prepareFlush does steps 1 and 2. It returns the first segment to keep; zero: there is nothing to flush. It also
 // returns the address below which the log must be durable before batch is.
-func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (keep wal.Boundary, tail uint64, err error) {
+func (d *diskStore) prepareFlush(batch *pebble.Batch, always bool) (keep wal.Boundary, tail uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	keep = d.log.FirstKept(d.neededFrom(), d.retention())
-	if len(d.dirty) == 0 && len(d.left) == 0 && keep == d.log.FirstRecent() && !always {
+	keep = d.log.FirstRetained(d.minNeededAddress(), d.retention())
+	if len(d.dirtyPartitions) == 0 && len(d.obsoleteGenerations) == 0 && keep == d.log.FirstRecent() && !always {
 		return wal.Boundary{}, 0, nil
 	}
 	d.trimTo(keep.Address)
-	for _, id := range d.dirty {
+	for _, id := range d.dirtyPartitions {
 		key := appendMetaKey(nil, id)
 		if err := batch.Set(key, appendMeta(nil, key, d.partitions[id]), nil); err != nil {
-			return keep, 0, diskio.DataError(err)
+			return keep, 0, diskio.WrapPebbleError(err)
 		}
 	}
-	if err := d.dropLeft(batch); err != nil {
+	if err := d.dropObsoleteGenerations(batch); err != nil {
 		return keep, 0, err
 	}
-	d.dirty = d.dirty[:0]
-	clear(d.isDirty[:])
-	d.background.unhurried.Store(d.dirtyBytes >= d.flushBytes && !always && !d.space.low())
-	d.dirtyBytes, d.flushBytes = 0, halfToWhole(d.options.FlushBytes)
-	return keep, d.log.Tail(), nil
+	d.dirtyPartitions = d.dirtyPartitions[:0]
+	clear(d.dirtyBitmap[:])
+	d.pacing.flushCanWait.Store(d.dirtyBytes >= d.flushThreshold && !always && !d.space.isLow())
+	d.dirtyBytes, d.flushThreshold = 0, jitter(d.options.FlushBytes)
+	return keep, d.log.EndAddress(), nil
 }
 
-// neededFrom returns the address from which the log is still needed after this flush. mu must be held.
-func (d *disk) neededFrom() uint64 {
-	from := d.log.Tail()
-	loading := !d.loaded && !d.closing.Load()
+// minNeededAddress returns the address from which the log is still needed after this flush. mu must be held.
+func (d *diskStore) minNeededAddress() uint64 {
+	from := d.log.EndAddress()
+	loading := !d.recoveredLoaded && !d.closing.Load()
 	for _, p := range d.partitions {
 		if p == nil {
 			continue
 		}
-		first := p.applied + 1
+		first := p.appliedSeq + 1
 		if loading {
-			first = p.run.trim + 1
+			first = p.log.trimSeq + 1
 		}
-		if p.run.holds(first) {
-			from = min(from, p.run.at(first).Address())
+		if p.log.contains(first) {
+			from = min(from, p.log.location(first).Address())
 		}
 	}
 	// On a full disk, moves do not keep the log. Otherwise the store could run out of space and stop. They do not keep
 	// a damaged log either, because the next start would fail on it.
-	if !d.space.full.Load() && d.log.Damaged() == 0 {
-		from = min(from, d.keptFrom())
+	if !d.space.full.Load() && d.log.LastDamagedSegment() == 0 {
+		from = min(from, d.minPinnedAddress())
 	}
 	return from
 }
 
 // trimTo moves the entries below address to the past. All of them are applied. mu must be held.
-func (d *disk) trimTo(address uint64) {
+func (d *diskStore) trimTo(address uint64) {
 	for id, p := range d.partitions {
-		if p == nil || len(p.run.items) == 0 || p.run.items[0].Address() >= address {
+		if p == nil || len(p.log.locations) == 0 || p.log.locations[0].Address() >= address {
 			continue
 		}
-		n := sort.Search(len(p.run.items), func(i int) bool { return p.run.items[i].Address() >= address })
-		p.run.past = append(p.run.past, p.run.items[:n]...)
-		p.run.trimTo(p.run.trim + uint64(n))
+		n := sort.Search(len(p.log.locations), func(i int) bool { return p.log.locations[i].Address() >= address })
+		p.log.history = append(p.log.history, p.log.locations[:n]...)
+		p.log.trimTo(p.log.trimSeq + uint64(n))
 		d.markDirty(ring.PartitionID(id))
 	}
 }
 
-// flushData flushes Pebble's memtables. If the store fails meanwhile, it returns at once, because Pebble retries a
+// flushMemtables flushes Pebble's memtables. If the store fails meanwhile, it returns at once, because Pebble retries a
 // failed flush forever.
-func (d *disk) flushData() error {
+func (d *diskStore) flushMemtables() error {
 	flushed, err := d.db.AsyncFlush()
 	if err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
 	select {
 	case <-flushed:
@@ -290,9 +290,9 @@ func (d *disk) flushData() error {
 }
 
 // putLogMeta writes the L record. It is durable on return.
-func (d *disk) putLogMeta(m logMeta) error {
+func (d *diskStore) putLogMeta(m logMeta) error {
 	if err := d.db.Set(logMetaKey, m.encode(), pebble.NoSync); err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
-	return d.flushData()
+	return d.flushMemtables()
 }

@@ -24,64 +24,64 @@ import (
 //
 // So the log need not keep RecordOpen for long, and a new generation is always empty.
 
-// generationSpaces are the key spaces whose keys contain a generation.
-var generationSpaces = [...]byte{spaceData, spaceExpiry, spacePending, spaceAnswer, spaceAnswerTime}
+// generationKeySpaces are the key spaces whose keys contain a generation.
+var generationKeySpaces = [...]byte{keySpaceData, keySpaceExpiry, keySpacePending, keySpaceAnswer, keySpaceAnswerTime}
 
-// leftGeneration is a generation with obsolete data.
-type leftGeneration struct {
+// obsoleteGeneration is a generation with obsolete data.
+type obsoleteGeneration struct {
 	partition  ring.PartitionID
 	generation uint32
 }
 
-// leave has the next flush delete a generation; 0: none. mu must be held.
-func (d *disk) leave(id ring.PartitionID, generation uint32) {
+// markGenerationObsolete has the next flush delete a generation; 0: none. mu must be held.
+func (d *diskStore) markGenerationObsolete(id ring.PartitionID, generation uint32) {
 	if generation == 0 {
 		return
 	}
-	d.left = append(d.left, leftGeneration{partition: id, generation: generation})
+	d.obsoleteGenerations = append(d.obsoleteGenerations, obsoleteGeneration{partition: id, generation: generation})
 	d.flusher.wake()
 }
 
-// dropLeft adds the deletion of the generations in left to b. mu must be held.
-func (d *disk) dropLeft(b *pebble.Batch) error {
-	for _, l := range d.left {
+// dropObsoleteGenerations adds the deletion of the generations in left to b. mu must be held.
+func (d *diskStore) dropObsoleteGenerations(b *pebble.Batch) error {
+	for _, l := range d.obsoleteGenerations {
 		if p := d.partitions.get(l.partition); p != nil && p.generation == l.generation {
 			continue // never delete the current generation
 		}
 		if err := dropGeneration(b, l.partition, l.generation); err != nil {
 			return err
 		}
-		d.deleted = append(d.deleted, void{partition: l.partition, from: l.generation, to: l.generation + 1})
+		d.deletedGenerations = append(d.deletedGenerations, deletedRange{partition: l.partition, fromGeneration: l.generation, toGeneration: l.generation + 1})
 	}
-	d.left = d.left[:0]
+	d.obsoleteGenerations = d.obsoleteGenerations[:0]
 	return nil
 }
 
 // dropGeneration deletes a generation's data.
 func dropGeneration(w pebble.Writer, p ring.PartitionID, generation uint32) error {
-	for _, space := range generationSpaces {
+	for _, space := range generationKeySpaces {
 		prefix := appendPrefix(nil, space, p, generation)
 		if err := w.DeleteRange(prefix, prefixEnd(prefix), pebble.NoSync); err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
 	}
 	return nil
 }
 
-// sweepGenerations deletes all generations that New finds, except the current ones. It takes one seek for each
+// deleteStaleGenerations deletes all generations that New finds, except the current ones. It takes one seek for each
 // generation of each partition. Data that was deleted earlier may still take disk space, so it is scheduled for
-// compaction as well (garbage.go).
-func (d *disk) sweepGenerations() error {
+// compaction as well (gc_tables_plan.go).
+func (d *diskStore) deleteStaleGenerations() error {
 	for id, p := range d.partitions {
 		if p != nil && p.generation > firstGeneration {
-			d.deleted = append(d.deleted, void{partition: ring.PartitionID(id), from: 0, to: p.generation})
+			d.deletedGenerations = append(d.deletedGenerations, deletedRange{partition: ring.PartitionID(id), fromGeneration: 0, toGeneration: p.generation})
 		}
 	}
 	b := d.db.NewBatch()
-	for _, space := range generationSpaces {
-		err := d.confine(d.sweepSpace(b, space))
-		if isConfined(err) {
-			err = d.sweepUnread(b, space)
+	for _, space := range generationKeySpaces {
+		err := d.recordIfLocalDamage(d.deleteStaleInKeySpace(b, space))
+		if isLocalDamage(err) {
+			err = d.deleteStaleWithoutReading(b, space)
 		}
 		if err != nil {
 			return firstError(err, b.Close())
@@ -90,11 +90,11 @@ func (d *disk) sweepGenerations() error {
 	if b.Empty() {
 		return b.Close()
 	}
-	return firstError(diskio.DataError(b.Commit(pebble.NoSync)), b.Close())
+	return firstError(diskio.WrapPebbleError(b.Commit(pebble.NoSync)), b.Close())
 }
 
-// sweepSpace deletes the stale generations of a key space. On a cold disk, it searches several partitions at once.
-func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
+// deleteStaleInKeySpace deletes the stale generations of a key space. On a cold disk, it searches several partitions at once.
+func (d *diskStore) deleteStaleInKeySpace(b *pebble.Batch, space byte) error {
 	bounds := [][]byte{{space}}
 	for id := 1; id < len(d.partitions); id++ {
 		if d.partitions[id] != nil {
@@ -102,31 +102,31 @@ func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 		}
 	}
 	bounds = append(bounds, []byte{space + 1})
-	stale := make([][]void, len(bounds)-1)
-	unread := d.reads.Each(len(stale), func(i int) (err error) {
+	stale := make([][]deletedRange, len(bounds)-1)
+	unread := d.device.Each(len(stale), func(i int) (err error) {
 		stale[i], err = d.staleGenerations(bounds[i], bounds[i+1])
 		return err
 	})
 	for _, v := range slices.Concat(stale...) {
-		prefix := appendPrefix(nil, space, v.partition, v.from)
+		prefix := appendPrefix(nil, space, v.partition, v.fromGeneration)
 		if err := b.DeleteRange(prefix, prefixEnd(prefix), nil); err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
-		d.deleted = append(d.deleted, v)
+		d.deletedGenerations = append(d.deletedGenerations, v)
 	}
 	return unread
 }
 
 // staleGenerations returns the generations between two keys that are not current.
-func (d *disk) staleGenerations(from, to []byte) (stale []void, _ error) {
+func (d *diskStore) staleGenerations(from, to []byte) (stale []deletedRange, _ error) {
 	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return nil, diskio.DataError(err)
+		return nil, diskio.WrapPebbleError(err)
 	}
 	for valid := iter.First(); valid; {
 		prefix := bytes.Clone(iter.Key())
 		if len(prefix) < dataKeyPrefixBytes {
-			return nil, firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.Advice))
+			return nil, firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.CorruptionAdvice))
 		}
 		prefix = prefix[:dataKeyPrefixBytes]
 		id, generation := partitionOf(prefix), generationOf(prefix)
@@ -135,15 +135,15 @@ func (d *disk) staleGenerations(from, to []byte) (stale []void, _ error) {
 			current = p.generation
 		}
 		if generation != current {
-			stale = append(stale, void{partition: id, from: generation, to: generation + 1})
+			stale = append(stale, deletedRange{partition: id, fromGeneration: generation, toGeneration: generation + 1})
 		}
 		valid = iter.SeekGE(prefixEnd(prefix))
 	}
-	return stale, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
+	return stale, firstError(diskio.WrapPebbleError(iter.Error()), diskio.WrapPebbleError(iter.Close()))
 }
 
-// sweepUnread is sweepSpace for a key space with a damaged table. It deletes everything between the current generations.
-func (d *disk) sweepUnread(b *pebble.Batch, space byte) error {
+// deleteStaleWithoutReading is deleteStaleInKeySpace for a key space with a damaged table. It deletes everything between the current generations.
+func (d *diskStore) deleteStaleWithoutReading(b *pebble.Batch, space byte) error {
 	from := []byte{space}
 	for id, p := range d.partitions {
 		if p == nil {
@@ -151,25 +151,25 @@ func (d *disk) sweepUnread(b *pebble.Batch, space byte) error {
 		}
 		current := appendPrefix(nil, space, ring.PartitionID(id), p.generation)
 		if err := b.DeleteRange(from, current, nil); err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
 		from = prefixEnd(current)
 	}
-	return diskio.DataError(b.DeleteRange(from, []byte{space + 1}, nil))
+	return diskio.WrapPebbleError(b.DeleteRange(from, []byte{space + 1}, nil))
 }
 
-// mustFollow is record with additional rules for new records. An old log need not follow them.
-func mustFollow(p *partition, r *entry.Record, item wal.Location) error {
+// applyNewRecord is record with additional rules for new records. An old log need not follow them.
+func applyNewRecord(p *partition, r *entry.Record, item wal.Location) error {
 	switch r.Kind {
 	case entry.RecordFlip:
-		if err := p.mayFlip(r.Generation); err != nil {
+		if err := p.checkFlip(r.Generation); err != nil {
 			return err
 		}
 	case entry.RecordJump:
-		if err := p.mayJump(); err != nil {
+		if err := p.checkJump(); err != nil {
 			return err
 		}
 	default:
 	}
-	return p.record(r, item)
+	return p.applyRecord(r, item)
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// found is the record of a key. Value.Value is nil if the value is separated, or large and not wanted.
-type found struct {
+// decodedRecord is the record of a key. Value.Value is nil if the value is separated, or large and not wanted.
+type decodedRecord struct {
 	Value
-	length int
-	at     pointer
-	exists bool
+	valueLen int
+	ptr      valuePointer
+	exists   bool
 }
 
 // lookup is get for callers that have called enter.
-func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, length int, ok bool, err error) {
+func (d *diskStore) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, length int, ok bool, err error) {
 	if wantValue {
 		return d.lookupUpTo(p, key, math.MaxInt)
 	}
@@ -28,19 +28,19 @@ func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, 
 }
 
 // GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
-func (d *disk) GetUpTo(p ring.PartitionID, key []byte, most int) (v Value, length int, ok bool, err error) {
-	if err := d.enter(); err != nil {
+func (d *diskStore) GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v Value, length int, ok bool, err error) {
+	if err := d.rlockIfOpen(); err != nil {
 		return Value{}, 0, false, err
 	}
-	defer d.open.RUnlock()
-	return d.lookupUpTo(p, key, most)
+	defer d.closeMu.RUnlock()
+	return d.lookupUpTo(p, key, maxBytes)
 }
 
-func (d *disk) lookupUpTo(p ring.PartitionID, key []byte, most int) (v Value, length int, ok bool, err error) {
-	var f found
-	for gone := (pointer{}); ; gone = f.at {
+func (d *diskStore) lookupUpTo(p ring.PartitionID, key []byte, maxBytes int) (v Value, length int, ok bool, err error) {
+	var f decodedRecord
+	for gone := (valuePointer{}); ; gone = f.ptr {
 		// Each further attempt has a newer pointer, whose file was removed by another round of the collector.
-		if err = d.lookupOnce(p, key, most, &f); !errors.Is(err, errFileGone) || f.at == gone {
+		if err = d.lookupOnce(p, key, maxBytes, &f); !errors.Is(err, errFileGone) || f.ptr == gone {
 			break
 		}
 	}
@@ -48,64 +48,64 @@ func (d *disk) lookupUpTo(p ring.PartitionID, key []byte, most int) (v Value, le
 		if value := new(valueError); errors.As(err, &value) {
 			value.dataKey = appendDataKey(nil, p, d.generation(p), key)
 		}
-		return Value{}, 0, false, d.distrust(fmt.Errorf("partition %d: %w", p, err))
+		return Value{}, 0, false, d.handleReadError(fmt.Errorf("partition %d: %w", p, err))
 	}
-	if f.length > most {
+	if f.valueLen > maxBytes {
 		f.Value.Value = nil
 	}
-	return f.Value, f.length, f.exists, nil
+	return f.Value, f.valueLen, f.exists, nil
 }
 
-func (d *disk) lookupOnce(p ring.PartitionID, key []byte, most int, f *found) error {
-	generation, changes := d.generation(p), d.cache.changes(p)
+func (d *diskStore) lookupOnce(p ring.PartitionID, key []byte, maxBytes int, f *decodedRecord) error {
+	generation, changes := d.generation(p), d.cache.flushCount(p)
 	scratch := d.scratch.Get().(*[]byte)
 	defer d.scratch.Put(scratch)
 	*scratch = appendDataKey((*scratch)[:0], p, generation, key)
-	*f = found{}
-	known, err := d.recall(p, generation, key, *scratch, f)
+	*f = decodedRecord{}
+	known, err := d.lookupInMemory(p, generation, key, *scratch, f)
 	if known {
 		d.cache.hits.Add(1)
 	} else {
 		d.cache.misses.Add(1)
-		err = d.read(*scratch, most, f)
+		err = d.readFromPebble(*scratch, maxBytes, f)
 	}
-	if err == nil && f.length <= most && f.at.separated() {
-		f.Value.Value, err = d.files.appendValue(nil, f.at)
+	if err == nil && f.valueLen <= maxBytes && f.ptr.separated() {
+		f.Value.Value, err = d.valueFiles.appendValue(nil, f.ptr)
 	}
 	if err == nil && !known {
-		d.cache.fill(p, borrowed(p, generation, key), &f.Value, changes)
+		d.cache.fill(p, unsafeCacheKey(p, generation, key), &f.Value, changes)
 	}
 	return err
 }
 
 // InMemory is Get or Head without a read of a file. It leaves all errors to those.
-func (d *disk) InMemory(p ring.PartitionID, key []byte, withValue bool) (v Value, length int, exists, known bool) {
-	if d.enter() != nil {
+func (d *diskStore) InMemory(p ring.PartitionID, key []byte, withValue bool) (v Value, length int, exists, known bool) {
+	if d.rlockIfOpen() != nil {
 		return Value{}, 0, false, false
 	}
-	defer d.open.RUnlock()
+	defer d.closeMu.RUnlock()
 	generation, scratch := d.generation(p), d.scratch.Get().(*[]byte)
 	defer d.scratch.Put(scratch)
 	*scratch = appendDataKey((*scratch)[:0], p, generation, key)
-	var f found
-	if known, err := d.recall(p, generation, key, *scratch, &f); !known || err != nil || withValue && f.at.separated() {
+	var f decodedRecord
+	if known, err := d.lookupInMemory(p, generation, key, *scratch, &f); !known || err != nil || withValue && f.ptr.separated() {
 		return Value{}, 0, false, false
 	}
 	d.cache.hits.Add(1)
 	if !withValue {
 		f.Value.Value = nil
 	}
-	return f.Value, f.length, f.exists, true
+	return f.Value, f.valueLen, f.exists, true
 }
 
-// recall looks for a key in memory. It looks in the staged data first, which is newer and may move to the cache or to
+// lookupInMemory looks for a key in memory. It looks in the staged data first, which is newer and may move to the cache or to
 // Pebble a moment later. known means that the result is final.
-func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte, f *found) (known bool, err error) {
+func (d *diskStore) lookupInMemory(p ring.PartitionID, generation uint32, key, dataKey []byte, f *decodedRecord) (known bool, err error) {
 	record, staged := d.staged.get(p, generation, key)
 	switch {
 	case !staged:
-		f.Value, f.exists = d.cache.get(borrowed(p, generation, key))
-		f.length = len(f.Value.Value)
+		f.Value, f.exists = d.cache.get(unsafeCacheKey(p, generation, key))
+		f.valueLen = len(f.Value.Value)
 		return f.exists, nil
 	case record == nil:
 		return true, nil
@@ -113,28 +113,28 @@ func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte
 	return true, f.decode(dataKey, record)
 }
 
-// read reads a record from Pebble.
-func (d *disk) read(dataKey []byte, most int, f *found) error {
+// readFromPebble reads a record from Pebble.
+func (d *diskStore) readFromPebble(dataKey []byte, maxBytes int, f *decodedRecord) error {
 	record, closer, err := d.excisions.Get(d.db, dataKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
-	if err = f.decode(dataKey, record); err == nil && !f.at.separated() && f.length <= max(most, maxCachedValue) {
+	if err = f.decode(dataKey, record); err == nil && !f.ptr.separated() && f.valueLen <= max(maxBytes, maxCachedValueBytes) {
 		f.Value.Value = cloneBytes(f.Value.Value)
 	} else {
 		f.Value.Value = nil
 	}
-	return firstError(err, diskio.DataError(closer.Close()))
+	return firstError(err, diskio.WrapPebbleError(closer.Close()))
 }
 
 // decode decodes a record. The value aliases it.
-func (f *found) decode(dataKey, record []byte) (err error) {
-	if f.at, err = decodeRecord(dataKey, record, &f.Value); err != nil {
-		return fmt.Errorf("%w; %s", err, diskio.Advice)
+func (f *decodedRecord) decode(dataKey, record []byte) (err error) {
+	if f.ptr, err = decodeRecord(dataKey, record, &f.Value); err != nil {
+		return fmt.Errorf("%w; %s", err, diskio.CorruptionAdvice)
 	}
-	f.exists, f.length = true, len(f.Value.Value)+int(f.at.length)
+	f.exists, f.valueLen = true, len(f.Value.Value)+int(f.ptr.length)
 	return nil
 }

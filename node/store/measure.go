@@ -39,67 +39,67 @@ type Measured struct {
 }
 
 const (
-	recordWork = 64 // the work of reading one record, in bytes, in addition to its length
-	turnWork   = 64 << 10
+	recordCostBytes  = 64 // the work of reading one record, in bytes, in addition to its length
+	measureStepBytes = 64 << 10
 	// A stretch covers enough of Pebble's blocks to tell how much their records are compressed.
-	stretchWork, stretches = 1 << 20, 16
+	sampleRangeBytes, sampleRangeCount = 1 << 20, 16
 )
 
-func (d *disk) Churn(id ring.PartitionID) Churn {
+func (d *diskStore) Churn(id ring.PartitionID) Churn {
 	c := Churn{Generation: d.generation(id)}
-	c.Separated = d.sizes.of(place(id, c.Generation))
+	c.Separated = d.valueSizes.get(makeGenerationID(id, c.Generation))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p := d.partitions.get(id); p != nil {
-		c.Changes, c.Written = p.changes, p.written
+		c.Changes, c.Written = p.changeCount, p.writtenBytes
 	}
 	return c
 }
 
-func (d *disk) MeasureCopy(id ring.PartitionID, exactBytes uint64, pause func() bool) (Measured, error) {
-	m, generation := &measurement{disk: d, id: id, pause: pause}, d.generation(id)
-	err := m.turn(func() error {
-		d.staged.flushing.Lock()
-		defer d.staged.flushing.Unlock()
+func (d *diskStore) MeasureCopy(id ring.PartitionID, exactBytes uint64, pause func() bool) (Measured, error) {
+	m, generation := &measurement{store: d, id: id, pause: pause}, d.generation(id)
+	err := m.runStep(func() error {
+		d.staged.flushMu.Lock()
+		defer d.staged.flushMu.Unlock()
 		return d.flushPartition(id)
 	})
-	for _, space := range itemSpaces {
-		rest := spanOf(appendPrefix(nil, space, id, generation))
+	for _, space := range snapshotKeySpaces {
+		rest := prefixSpan(appendPrefix(nil, space, id, generation))
 		if err == nil && exactBytes > 0 {
-			rest, _, err = m.read(rest, exactBytes)
+			rest, _, err = m.measureFirstRecords(rest, exactBytes)
 		}
 		if err == nil {
-			err = m.sample(rest, stretches)
+			err = m.sampleRange(rest, sampleRangeCount)
 		}
 	}
-	if m.sampled { // pointers are small, so samples can miss most of them
-		expansion := float64(m.separated+1) / float64(m.stored+1)
-		m.separated = max(m.separated, uint64(expansion*float64(d.sizes.of(place(id, generation)))))
+	if m.extrapolated { // pointers are small, so samples can miss most of them
+		expansion := float64(m.separatedBytes+1) / float64(m.separatedStoredBytes+1)
+		m.separatedBytes = max(m.separatedBytes, uint64(expansion*float64(d.valueSizes.get(makeGenerationID(id, generation)))))
 	}
-	return Measured{Bytes: m.Bytes + m.separated, Records: m.Records}, err
+	return Measured{Bytes: m.Bytes + m.separatedBytes, Records: m.Records}, err
 }
 
 // measurement sums the sizes of records.
 type measurement struct {
-	disk  *disk
+	store *diskStore
 	id    ring.PartitionID
 	pause func() bool
 
-	Measured                 // without separated values
-	separated, stored uint64 // of the separated values that were read, before and after compression
-	sampled           bool   // some records were not read
+	Measured                                    // without separated values
+	separatedBytes, separatedStoredBytes uint64 // of the separated values that were read, before and after compression
+	extrapolated                         bool   // some records were not read
 }
 
-// turn runs f while the store is open, and then pauses.
-func (m *measurement) turn(f func() error) error {
-	if err := m.disk.enter(); err != nil {
+// runStep runs f while the store is open, and then pauses.
+func (m *measurement) runStep(f func() error) error {
+	if err := m.store.rlockIfOpen(); err != nil {
 		return err
 	}
 	err := f()
 	if err != nil {
-		err = m.disk.distrust(fmt.Errorf("partition %d: %w", m.id, err))
+		err = m.store.handleReadError(fmt.Errorf("partition %d: %w", m.id, err))
 	}
-	m.disk.open.RUnlock()
+	m.store.closeMu.RUnlock()
 	if err == nil && !m.pause() {
 		return context.Canceled
 	}
@@ -108,29 +108,29 @@ func (m *measurement) turn(f func() error) error {
 
 // iterate runs f on an iterator over s, in one turn.
 func (m *measurement) iterate(s keyspan.Span, f func(*pebble.Iterator) error) error {
-	return m.turn(func() error {
-		iter, err := m.disk.excisions.NewIter(m.disk.db, &pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
+	return m.runStep(func() error {
+		iter, err := m.store.excisions.NewIter(m.store.db, &pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
 		if err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
-		return firstError(f(iter), diskio.DataError(iter.Close()))
+		return firstError(f(iter), diskio.WrapPebbleError(iter.Close()))
 	})
 }
 
-// read adds the first records of s, for about so much work. It returns the rest of s, and what it has added.
-func (m *measurement) read(s keyspan.Span, work uint64) (rest keyspan.Span, added Measured, err error) {
+// measureFirstRecords adds the first records of s, for about so much work. It returns the rest of s, and what it has added.
+func (m *measurement) measureFirstRecords(s keyspan.Span, work uint64) (rest keyspan.Span, added Measured, err error) {
 	for done := uint64(0); err == nil && done < work && !s.Empty(); {
 		err = m.iterate(s, func(iter *pebble.Iterator) error {
-			for end, valid := done+turnWork, iter.First(); valid; valid = iter.Next() {
+			for end, valid := done+measureStepBytes, iter.First(); valid; valid = iter.Next() {
 				if done >= end {
 					s.From = bytes.Clone(iter.Key())
 					return nil
 				}
-				length, err := m.count(iter)
+				length, err := m.measureRecord(iter)
 				if err != nil {
 					return err
 				}
-				added.Bytes, added.Records, done = added.Bytes+length, added.Records+1, done+length+recordWork
+				added.Bytes, added.Records, done = added.Bytes+length, added.Records+1, done+length+recordCostBytes
 			}
 			s.From = s.To
 			return nil
@@ -140,34 +140,34 @@ func (m *measurement) read(s keyspan.Span, work uint64) (rest keyspan.Span, adde
 	return s, added, err
 }
 
-// count returns the length of the present record, and adds its separated value.
-func (m *measurement) count(iter *pebble.Iterator) (length uint64, err error) {
+// measureRecord returns the length of the present record, and adds its separated value.
+func (m *measurement) measureRecord(iter *pebble.Iterator) (length uint64, err error) {
 	record, err := iter.ValueAndErr()
 	if err != nil {
-		return 0, diskio.DataError(err)
+		return 0, diskio.WrapPebbleError(err)
 	}
-	if iter.Key()[0] == spaceData && isSeparated(record) {
+	if iter.Key()[0] == keySpaceData && isSeparated(record) {
 		at, err := decodeRecord(iter.Key(), record, new(Value))
 		if err != nil {
 			return 0, err
 		}
-		m.separated, m.stored = m.separated+uint64(at.length), m.stored+uint64(at.stored)
+		m.separatedBytes, m.separatedStoredBytes = m.separatedBytes+uint64(at.length), m.separatedStoredBytes+uint64(at.storedLength)
 	}
 	return uint64(len(iter.Key()) - dataKeyPrefixBytes + len(record)), nil
 }
 
-// sample adds s by reading about so many stretches. The keys of a hash tag lie together, and may differ much from all others. So after the
+// sampleRange adds s by reading about so many stretches. The keys of a hash tag lie together, and may differ much from all others. So after the
 // first stretch, sample halves the rest, and divides the stretches between the halves by their space on disk. The last stretch of a range
 // predicts the rest of that range.
-func (m *measurement) sample(s keyspan.Span, count int) error {
-	rest, added, err := m.read(s, stretchWork)
+func (m *measurement) sampleRange(s keyspan.Span, count int) error {
+	rest, added, err := m.measureFirstRecords(s, sampleRangeBytes)
 	if err != nil || rest.Empty() {
 		return err
 	}
 	var middle []byte
 	err = m.iterate(rest, func(iter *pebble.Iterator) error {
 		if iter.Last() {
-			middle = between(rest.From, iter.Key())
+			middle = midpointKey(rest.From, iter.Key())
 		}
 		return nil
 	})
@@ -175,34 +175,34 @@ func (m *measurement) sample(s keyspan.Span, count int) error {
 		return err
 	}
 	lower, upper := keyspan.Span{From: rest.From, To: middle}, keyspan.Span{From: middle, To: rest.To}
-	space, err := m.spaceOf(s, rest, upper)
+	space, err := m.diskUsageOf(s, rest, upper)
 	switch all, unread, inUpper := space[0], space[1], space[2]; {
 	case err != nil:
 		return err
 	case unread == 0 || all <= unread: // the memtables have that part, and their size limits this
-		return m.sample(rest, count)
+		return m.sampleRange(rest, count)
 	case count > 1:
 		forUpper := int(min(inUpper/unread, 1)*float64(count-1) + 0.5)
-		if err := m.sample(lower, count-1-forUpper); err != nil {
+		if err := m.sampleRange(lower, count-1-forUpper); err != nil {
 			return err
 		}
-		return m.sample(upper, forUpper)
+		return m.sampleRange(upper, forUpper)
 	default:
 		factor := unread / (all - unread)
 		m.Bytes, m.Records = m.Bytes+uint64(factor*float64(added.Bytes)), m.Records+uint64(factor*float64(added.Records))
-		m.sampled = true
+		m.extrapolated = true
 		return nil
 	}
 }
 
-// spaceOf returns the space of each range in Pebble's tables.
-func (m *measurement) spaceOf(ranges ...keyspan.Span) (space []float64, err error) {
+// diskUsageOf returns the space of each range in Pebble's tables.
+func (m *measurement) diskUsageOf(ranges ...keyspan.Span) (space []float64, err error) {
 	space = make([]float64, len(ranges))
-	return space, m.turn(func() error {
+	return space, m.runStep(func() error {
 		for i, s := range ranges {
-			bytes, err := m.disk.db.EstimateDiskUsage(s.From, s.To)
+			bytes, err := m.store.db.EstimateDiskUsage(s.From, s.To)
 			if err != nil {
-				return diskio.DataError(err)
+				return diskio.WrapPebbleError(err)
 			}
 			space[i] = float64(bytes)
 		}
@@ -210,8 +210,8 @@ func (m *measurement) spaceOf(ranges ...keyspan.Span) (space []float64, err erro
 	})
 }
 
-// between returns a key from first up to last, near the middle of both in byte order.
-func between(first, last []byte) []byte {
+// midpointKey returns a key from first up to last, near the middle of both in byte order.
+func midpointKey(first, last []byte) []byte {
 	at := 0
 	for at < len(first) && at < len(last) && first[at] == last[at] {
 		at++

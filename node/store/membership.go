@@ -13,32 +13,32 @@ type membership struct {
 	fs         vfs.FS
 	dir        string
 	onSettings func(ring.Settings) error // called at the start, and before new settings are stored
-	// foundLogEnd is how far the log was durable when the store was opened (lineage.go).
-	foundLogEnd uint64
+	// logEndAtOpen is how far the log was durable when the store was opened (membership_lineage.go).
+	logEndAtOpen uint64
 
-	mu       sync.Mutex
-	identity Identity
-	settings ring.Settings // as in SETTINGS; zero: unknown
-	above    uint64        // as in RESTORED; 0: there is no such file
-	starts   starts
+	mu                   sync.Mutex
+	identity             Identity
+	settings             ring.Settings // as in SETTINGS; zero: unknown
+	maxIgnoredMapVersion uint64        // as in RESTORED; 0: there is no such file
+	starts               startIDs
 }
 
-// begin reads the files and counts a start of the store with this identity.
-func (m *membership) begin(id Identity) (err error) {
+// loadAndRecordStart reads the files and counts a start of the store with this identity.
+func (m *membership) loadAndRecordStart(id Identity) (err error) {
 	if m.settings, err = readSettings(m.fs, m.dir); err != nil {
 		return err
 	}
-	if m.starts, err = newStart(m.fs, m.dir, m.settings.Level >= ring.ValueFilesLevel); err != nil {
+	if m.starts, err = recordStart(m.fs, m.dir, m.settings.Level >= ring.ValueFilesLevel); err != nil {
 		return err
 	}
 	if err := m.onSettings(m.settings); err != nil {
 		return err
 	}
-	if m.above, err = readRestored(m.fs, m.dir); err != nil {
+	if m.maxIgnoredMapVersion, err = readRestored(m.fs, m.dir); err != nil {
 		return err
 	}
 	if id.Boot == 0 { // 1 after Replace, for which the cluster has accepted a start
-		id.Boot = uint64(len(m.starts.before))
+		id.Boot = uint64(len(m.starts.earlier))
 	}
 	id.Boot++
 	m.identity = id
@@ -51,19 +51,19 @@ func (m *membership) Identity() Identity {
 	return m.identity
 }
 
-// mend writes each damaged file again from memory. It passes each result to note, and ends if that returns an error.
-func (m *membership) mend(note func(rewritten string, err error) error) error {
+// repairFiles writes each damaged file again from memory. It passes each result to note, and ends if that returns an error.
+func (m *membership) repairFiles(report func(rewritten string, err error) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	files := map[string][]byte{identityFile: encodeIdentity(m.identity), startsFile: m.starts.encode()}
 	if m.settings != (ring.Settings{}) {
 		files[settingsFile] = encodeSettings(m.settings)
 	}
-	if m.above != 0 {
-		files[restoredFile] = encodeRestored(m.above)
+	if m.maxIgnoredMapVersion != 0 {
+		files[restoredFile] = encodeRestored(m.maxIgnoredMapVersion)
 	}
 	for name, content := range files {
-		if err := note(mendText(m.fs, m.dir, name, content)); err != nil {
+		if err := report(repairTextFile(m.fs, m.dir, name, content)); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ const (
 )
 
 func appendMetaKey(dst []byte, p ring.PartitionID) []byte {
-	return binary.BigEndian.AppendUint32(append(dst, spaceMeta), uint32(p))
+	return binary.BigEndian.AppendUint32(append(dst, keySpaceMeta), uint32(p))
 }
 
 func appendMeta(dst, key []byte, p *partition) []byte {
@@ -36,11 +36,11 @@ func appendMeta(dst, key []byte, p *partition) []byte {
 	le := binary.LittleEndian
 	dst = append(dst, formatMeta)
 	dst = le.AppendUint32(dst, p.generation)
-	dst = le.AppendUint64(dst, uint64(p.promised))
-	dst = le.AppendUint64(dst, p.applied)
-	dst = le.AppendUint64(dst, p.run.trim)
-	dst = le.AppendUint64(dst, uint64(p.run.trimEpoch))
-	dst = le.AppendUint64(dst, p.hybrid)
+	dst = le.AppendUint64(dst, uint64(p.promisedEpoch))
+	dst = le.AppendUint64(dst, p.appliedSeq)
+	dst = le.AppendUint64(dst, p.log.trimSeq)
+	dst = le.AppendUint64(dst, uint64(p.log.trimEpoch))
+	dst = le.AppendUint64(dst, p.hybridTime)
 	dst = append(dst, p.configuration...)
 	return le.AppendUint32(dst, valueChecksum(key, dst[start:]))
 }
@@ -51,21 +51,21 @@ func decodeMeta(key, b []byte) (ring.PartitionID, *partition, error) {
 		header = metaHeaderWithoutTime
 	}
 	if len(key) != 5 || len(b) < header+crcBytes || (b[0] != formatMeta && b[0] != formatMetaWithoutTime) {
-		return 0, nil, fmt.Errorf("%w: record %x of a partition is malformed; %s", ErrCorrupt, key, diskio.Advice)
+		return 0, nil, fmt.Errorf("%w: record %x of a partition is malformed; %s", ErrCorrupt, key, diskio.CorruptionAdvice)
 	}
 	le := binary.LittleEndian
 	body := b[:len(b)-crcBytes]
 	id := ring.PartitionID(binary.BigEndian.Uint32(key[1:]))
 	if valueChecksum(key, body) != le.Uint32(b[len(body):]) || id >= ring.MaxPartitions {
-		return 0, nil, fmt.Errorf("%w: record %x of a partition fails its checksum; %s", ErrCorrupt, key, diskio.Advice)
+		return 0, nil, fmt.Errorf("%w: record %x of a partition fails its checksum; %s", ErrCorrupt, key, diskio.CorruptionAdvice)
 	}
 	p := newPartition()
 	p.generation = le.Uint32(b[1:])
-	p.promised = ring.Epoch(le.Uint64(b[5:]))
-	p.applied = le.Uint64(b[13:])
-	p.run.reset(le.Uint64(b[21:]), ring.Epoch(le.Uint64(b[29:])))
+	p.promisedEpoch = ring.Epoch(le.Uint64(b[5:]))
+	p.appliedSeq = le.Uint64(b[13:])
+	p.log.reset(le.Uint64(b[21:]), ring.Epoch(le.Uint64(b[29:])))
 	if b[0] == formatMeta {
-		p.hybrid = le.Uint64(b[37:])
+		p.hybridTime = le.Uint64(b[37:])
 	}
 	if rest := body[header:]; len(rest) > 0 {
 		p.configuration = append([]byte(nil), rest...)
@@ -73,18 +73,18 @@ func decodeMeta(key, b []byte) (ring.PartitionID, *partition, error) {
 	return id, p, nil
 }
 
-var logMetaKey = []byte{spaceLog}
+var logMetaKey = []byte{keySpaceLog}
 
 // logMeta is the content of the L record.
 type logMeta struct {
-	first  uint64 // number of the first segment that is needed
-	synced wal.SyncPoint
+	firstSegment uint64 // number of the first segment that is needed
+	synced       wal.SyncPoint
 }
 
 func (m logMeta) encode() []byte {
 	le := binary.LittleEndian
 	b := append(make([]byte, 0, logMetaBytes), formatLogMeta)
-	b = le.AppendUint64(b, m.first)
+	b = le.AppendUint64(b, m.firstSegment)
 	b = le.AppendUint64(b, m.synced.Segment)
 	b = le.AppendUint64(b, uint64(m.synced.Offset))
 	return le.AppendUint32(b, valueChecksum(logMetaKey, b))
@@ -94,33 +94,33 @@ func (m logMeta) encode() []byte {
 func readLogMeta(db *pebble.DB) (logMeta, error) {
 	b, closer, err := db.Get(logMetaKey)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return logMeta{}, fmt.Errorf("%w: the record of the log is missing from the data; %s", ErrCorrupt, diskio.Advice)
+		return logMeta{}, fmt.Errorf("%w: the record of the log is missing from the data; %s", ErrCorrupt, diskio.CorruptionAdvice)
 	}
 	if err != nil {
-		return logMeta{}, diskio.DataError(err)
+		return logMeta{}, diskio.WrapPebbleError(err)
 	}
 	le := binary.LittleEndian
 	var m logMeta
 	ok := len(b) == logMetaBytes && b[0] == formatLogMeta &&
 		valueChecksum(logMetaKey, b[:len(b)-crcBytes]) == le.Uint32(b[len(b)-crcBytes:])
 	if ok {
-		m.first = le.Uint64(b[1:])
+		m.firstSegment = le.Uint64(b[1:])
 		m.synced = wal.SyncPoint{Segment: le.Uint64(b[9:]), Offset: int64(le.Uint64(b[17:]))}
 	}
 	if err := closer.Close(); err != nil {
-		return logMeta{}, diskio.DataError(err)
+		return logMeta{}, diskio.WrapPebbleError(err)
 	}
 	if !ok {
-		return logMeta{}, fmt.Errorf("%w: the record of the log in the data fails its checksum; %s", ErrCorrupt, diskio.Advice)
+		return logMeta{}, fmt.Errorf("%w: the record of the log in the data fails its checksum; %s", ErrCorrupt, diskio.CorruptionAdvice)
 	}
 	return m, nil
 }
 
 // readMeta reads all M records.
 func readMeta(db *pebble.DB) (ps partitions, err error) {
-	iter, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceMeta}, UpperBound: []byte{spaceMeta + 1}})
+	iter, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{keySpaceMeta}, UpperBound: []byte{keySpaceMeta + 1}})
 	if err != nil {
-		return nil, diskio.DataError(err)
+		return nil, diskio.WrapPebbleError(err)
 	}
 	for valid := iter.First(); valid; valid = iter.Next() {
 		value, err := iter.ValueAndErr()
@@ -128,14 +128,14 @@ func readMeta(db *pebble.DB) (ps partitions, err error) {
 			var id ring.PartitionID
 			var p *partition
 			if id, p, err = decodeMeta(iter.Key(), value); err == nil {
-				ps.make(id)
+				ps.getOrCreate(id)
 				ps[id] = p
 				continue
 			}
 		}
-		return nil, firstError(diskio.DataError(err), iter.Close())
+		return nil, firstError(diskio.WrapPebbleError(err), iter.Close())
 	}
-	return ps, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
+	return ps, firstError(diskio.WrapPebbleError(iter.Error()), diskio.WrapPebbleError(iter.Close()))
 }
 
 func firstError(errs ...error) error {

@@ -133,14 +133,14 @@ func outline(recovered []entry.Recovered) string {
 	return b.String()
 }
 
-// found is a store that was opened after a crash.
-type found struct {
+// decodedRecord is a store that was opened after a crash.
+type decodedRecord struct {
 	store.Store
 	caughtUp bool // check has applied the remaining entries
 }
 
 // check compares s with m in every byte, and applies the entries that were not applied yet.
-func (m model) check(s *found) error {
+func (m model) check(s *decodedRecord) error {
 	var batch []store.Applied // applied last, because a flush could trim entries before they are compared
 	for _, r := range s.Recovered() {
 		p := m.partition(r.Partition)
@@ -321,7 +321,7 @@ func (p *modelPartition) checkData(s store.Store, id ring.PartitionID) error {
 
 // checkSlots compares the locks and decisions with the slots in want, and removes those from it.
 func checkSlots(s store.Store, id ring.PartitionID, want map[string]*entry.Entry) error {
-	if f, ok := s.(*found); ok {
+	if f, ok := s.(*decodedRecord); ok {
 		s = f.Store
 	}
 	pending, err := s.(store.PendingKeeper).Pending(id)

@@ -14,18 +14,18 @@ const firstGeneration = 1
 // partition is what the store keeps in memory about a partition, besides its data. An idle partition takes about 200
 // bytes and its configuration.
 //
-// Invariants: run.trim <= applied <= run.last(); promised never falls.
+// Invariants: logIndex.trimSeq <= applied <= logIndex.lastSeq(); promised never falls.
 type partition struct {
-	promised         ring.Epoch
-	configuration    []byte
-	generation       uint32
-	applied          uint64
-	hybrid           uint64 // highest hybrid time applied, in any generation; never falls
-	run              run
-	next             uint32 // generation that is open and neither flipped to nor dropped; 0: none
-	used             uint32 // highest generation ever used or found in the log
-	complete         uint32 // generation whose snapshot is complete and durable; 0: none
-	changes, written uint64 // see Churn
+	promisedEpoch             ring.Epoch
+	configuration             []byte
+	generation                uint32
+	appliedSeq                uint64
+	hybridTime                uint64 // highest hybrid time applied, in any generation; never falls
+	log                       logIndex
+	openGeneration            uint32 // generation that is open and neither flipped to nor dropped; 0: none
+	maxGeneration             uint32 // highest generation ever used or found in the log
+	installedGeneration       uint32 // generation whose snapshot is complete and durable; 0: none
+	changeCount, writtenBytes uint64 // see Churn
 }
 
 func newPartition() *partition { return &partition{generation: firstGeneration} }
@@ -38,45 +38,45 @@ func (p *partition) generationOf(r *entry.Record) uint32 {
 	return r.Generation
 }
 
-// record updates p for record r. It returns an error if r cannot follow the records before it. For a new record, that
+// applyRecord updates p for record r. It returns an error if r cannot follow the records before it. For a new record, that
 // is a bug in the caller. During replay, it is corruption.
-func (p *partition) record(r *entry.Record, item wal.Location) error {
+func (p *partition) applyRecord(r *entry.Record, item wal.Location) error {
 	switch r.Kind {
 	case entry.RecordEntry:
 		return p.appendEntry(r, item)
 	case entry.RecordPromise:
-		if r.Epoch < p.promised {
-			return fmt.Errorf("promise of epoch %v after %v", r.Epoch, p.promised)
+		if r.Epoch < p.promisedEpoch {
+			return fmt.Errorf("promise of epoch %v after %v", r.Epoch, p.promisedEpoch)
 		}
-		p.promised, p.configuration = r.Epoch, append([]byte(nil), r.Payload...)
+		p.promisedEpoch, p.configuration = r.Epoch, append([]byte(nil), r.Payload...)
 		return nil
 	case entry.RecordTruncate:
 		return p.truncate(r)
 	case entry.RecordOpen:
-		if r.Generation <= p.generation || r.Generation <= p.next {
-			return fmt.Errorf("generation %d opened at generation %d with %d open", r.Generation, p.generation, p.next)
+		if r.Generation <= p.generation || r.Generation <= p.openGeneration {
+			return fmt.Errorf("generation %d opened at generation %d with %d open", r.Generation, p.generation, p.openGeneration)
 		}
-		p.giveUp(p.next)
-		p.next, p.used = r.Generation, max(p.used, r.Generation)
+		p.abandonGeneration(p.openGeneration)
+		p.openGeneration, p.maxGeneration = r.Generation, max(p.maxGeneration, r.Generation)
 		return nil
 	case entry.RecordFlip:
-		return p.flip(r)
+		return p.switchGeneration(r)
 	case entry.RecordJump:
-		return p.jump(r)
+		return p.applyJump(r)
 	case entry.RecordDrop:
-		if p.next == 0 || p.next != r.Generation {
+		if p.openGeneration == 0 || p.openGeneration != r.Generation {
 			return fmt.Errorf("generation %d dropped, which is not open", r.Generation)
 		}
-		p.giveUp(p.next)
-		p.next = 0
+		p.abandonGeneration(p.openGeneration)
+		p.openGeneration = 0
 		return nil
 	}
 	return fmt.Errorf("unknown kind of record %d", r.Kind)
 }
 
-// mayFlip returns an error unless the snapshot in generation is complete.
-func (p *partition) mayFlip(generation uint32) error {
-	if p.complete != generation {
+// checkFlip returns an error unless the snapshot in generation is complete.
+func (p *partition) checkFlip(generation uint32) error {
+	if p.installedGeneration != generation {
 		return fmt.Errorf("flip to generation %d, which is not complete", generation)
 	}
 	return nil
@@ -86,82 +86,82 @@ func (p *partition) appendEntry(r *entry.Record, item wal.Location) error {
 	if g := p.generationOf(r); g != p.generation {
 		return fmt.Errorf("entry %d of generation %d at generation %d", r.Seq, g, p.generation)
 	}
-	return p.run.append(r.Seq, r.Epoch, item)
+	return p.log.append(r.Seq, r.Epoch, item)
 }
 
 func (p *partition) truncate(r *entry.Record) error {
 	if g := p.generationOf(r); g != p.generation {
 		return fmt.Errorf("truncation to %d of generation %d at generation %d", r.Seq, g, p.generation)
 	}
-	if r.Seq < p.applied {
-		return fmt.Errorf("truncation to %d below applied %d", r.Seq, p.applied)
+	if r.Seq < p.appliedSeq {
+		return fmt.Errorf("truncation to %d below applied %d", r.Seq, p.appliedSeq)
 	}
-	p.run.truncate(r.Seq)
+	p.log.truncate(r.Seq)
 	return nil
 }
 
-func (p *partition) flip(r *entry.Record) error {
-	if p.next == 0 || p.next != r.Generation {
+func (p *partition) switchGeneration(r *entry.Record) error {
+	if p.openGeneration == 0 || p.openGeneration != r.Generation {
 		return fmt.Errorf("flip to generation %d, which is not open", r.Generation)
 	}
 	hybrid, err := entry.DecodeFlip(r.Payload)
 	if err != nil {
 		return err
 	}
-	p.run.reset(r.Seq, r.Epoch)
-	p.generation, p.applied, p.hybrid, p.next = r.Generation, r.Seq, max(p.hybrid, hybrid), 0
+	p.log.reset(r.Seq, r.Epoch)
+	p.generation, p.appliedSeq, p.hybridTime, p.openGeneration = r.Generation, r.Seq, max(p.hybridTime, hybrid), 0
 	return nil
 }
 
-// giveUp forbids a flip to generation.
-func (p *partition) giveUp(generation uint32) {
-	if p.complete == generation {
-		p.complete = 0
+// abandonGeneration forbids a flip to generation.
+func (p *partition) abandonGeneration(generation uint32) {
+	if p.installedGeneration == generation {
+		p.installedGeneration = 0
 	}
 }
 
-// nextGeneration returns a generation that was never used before.
-func (p *partition) nextGeneration() uint32 {
-	p.used = max(p.used, p.generation) + 1
-	return p.used
+// allocateGeneration returns a generation that was never used before.
+func (p *partition) allocateGeneration() uint32 {
+	p.maxGeneration = max(p.maxGeneration, p.generation) + 1
+	return p.maxGeneration
 }
 
-// mayApply returns an error unless entry seq is the next one to apply and is in the log.
-func (p *partition) mayApply(seq uint64) error {
-	if seq != p.applied+1 || seq > p.run.last() {
-		return fmt.Errorf("entry %d applied after %d with a log to %d", seq, p.applied, p.run.last())
+// checkApply returns an error unless entry seq is the next one to apply and is in the log.
+func (p *partition) checkApply(seq uint64) error {
+	if seq != p.appliedSeq+1 || seq > p.log.lastSeq() {
+		return fmt.Errorf("entry %d applied after %d with a log to %d", seq, p.appliedSeq, p.log.lastSeq())
 	}
 	return nil
 }
 
-// noteApplied records that e was applied. mayApply must have allowed it.
-func (p *partition) noteApplied(e *entry.Entry) {
-	p.applied, p.hybrid = e.Seq, max(p.hybrid, e.HybridTime)
-	p.changes, p.written = p.changes+1+uint64(len(e.Parts)), p.written+uint64(len(e.Key)+len(e.Value))
+// recordApplied records that e was applied. checkApply must have allowed it.
+func (p *partition) recordApplied(e *entry.Entry) {
+	p.appliedSeq, p.hybridTime = e.Seq, max(p.hybridTime, e.HybridTime)
+	p.changeCount, p.writtenBytes = p.changeCount+1+uint64(len(e.Parts)), p.writtenBytes+uint64(len(e.Key)+len(e.Value))
 	for i := range e.Parts {
-		p.written += uint64(len(e.Parts[i].Key) + len(e.Parts[i].Value))
+		p.writtenBytes += uint64(len(e.Parts[i].Key) + len(e.Parts[i].Value))
 	}
 }
 
-// recovered returns the state of p for Recovered.
-func (p *partition) recovered(id ring.PartitionID) entry.Recovered {
+// recoveredState returns the state of p for Recovered.
+func (p *partition) recoveredState(id ring.PartitionID) entry.Recovered {
 	return entry.Recovered{
 		Partition:     id,
-		Promised:      p.promised,
+		Promised:      p.promisedEpoch,
 		Configuration: append([]byte(nil), p.configuration...),
-		Applied:       p.applied,
-		Trim:          p.run.trim,
-		TrimEpoch:     p.run.trimEpoch,
-		Last:          p.run.last(),
-		Epochs:        append([]entry.EpochStart(nil), p.run.epochs...),
-		HybridTime:    p.hybrid,
+		Applied:       p.appliedSeq,
+		Trim:          p.log.trimSeq,
+		TrimEpoch:     p.log.trimEpoch,
+		Last:          p.log.lastSeq(),
+		Epochs:        append([]entry.EpochStart(nil), p.log.epochs...),
+		HybridTime:    p.hybridTime,
 	}
 }
 
-// describe fills in the fields of c that follow from p.
-func (p *partition) describe(c *Copy) {
-	c.Applied, c.Last, c.HybridTime = p.applied, p.run.last(), p.hybrid
-	c.LastEpoch = p.run.epochOf(c.Last)
+// fillCopy fills in the fields of c that follow from p.
+func (p *partition) fillCopy(c *Copy) {
+	c.Applied, c.Last, c.HybridTime = p.appliedSeq, p.log.lastSeq(), p.hybridTime
+	c.LastEpoch = p.log.epochOf(c.Last)
 }
 
 // partitions is indexed by partition id, so a lookup needs no hashing.
@@ -175,8 +175,8 @@ func (ps partitions) get(id ring.PartitionID) *partition {
 	return ps[id]
 }
 
-// make returns the partition with this id. It creates the partition if there is none.
-func (ps *partitions) make(id ring.PartitionID) *partition {
+// getOrCreate returns the partition with this id. It creates the partition if there is none.
+func (ps *partitions) getOrCreate(id ring.PartitionID) *partition {
 	if id >= ring.MaxPartitions {
 		panic(fmt.Sprintf("store: partition %d, must be below %d", id, ring.MaxPartitions))
 	}

@@ -13,11 +13,11 @@ const probeBytes = 4 << 10
 
 // Probe makes one synced write that changes nothing, so that the caller can time an idle disk. Like the log, it overwrites space
 // that is already allocated: the zeros of the reserve. done is false if there is no reserve.
-func (d *disk) Probe() (done bool, err error) {
-	if err := d.enter(); err != nil {
+func (d *diskStore) Probe() (done bool, err error) {
+	if err := d.rlockIfOpen(); err != nil {
 		return false, err
 	}
-	defer d.open.RUnlock()
+	defer d.closeMu.RUnlock()
 	f, err := d.ballast.open()
 	if f == nil {
 		return false, err
@@ -35,8 +35,8 @@ func (d *disk) Probe() (done bool, err error) {
 func (b *ballast) open() (vfs.File, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, err := b.fs.Stat(b.name()); err != nil {
+	if _, err := b.fs.Stat(b.path()); err != nil {
 		return nil, nil // a store works without a reserve
 	}
-	return b.fs.OpenReadWrite(b.name(), wal.Category)
+	return b.fs.OpenReadWrite(b.path(), wal.Category)
 }

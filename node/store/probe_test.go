@@ -15,7 +15,7 @@ func TestProbeLeavesTheReserveAsItIs(t *testing.T) {
 	s, err := New(dir, Options{Node: "n1"})
 	require.NoError(t, err)
 	s.Start(func(Position, error) {})
-	d := s.(*disk)
+	d := s.(*diskStore)
 	await.Until(t, "there is a reserve", func() bool {
 		done, err := d.Probe()
 		require.NoError(t, err)

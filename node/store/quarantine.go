@@ -40,12 +40,12 @@ const (
 // ErrQuarantined means that Quarantine has marked the directory. Replace opens another store in its place.
 var ErrQuarantined = errors.New("store: data directory is quarantined")
 
-// quarantine is the content of the marker.
-type quarantine struct {
-	reason string
-	at     string
-	old    Identity // zero if it could not be read
-	into   string
+// quarantineMarker is the content of the marker.
+type quarantineMarker struct {
+	reason      string
+	markedAt    string
+	oldIdentity Identity // zero if it could not be read
+	targetDir   string
 }
 
 // Quarantine marks dir as damaged, so that it is never opened again as the same store. The store may still be open if
@@ -76,9 +76,9 @@ func Quarantine(fs vfs.FS, dir string, cause error) error {
 	if n := len(kept); n > 0 {
 		number = kept[n-1] + 1
 	}
-	mark := encodeQuarantine(quarantine{
-		reason: strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""),
-		at:     time.Now().UTC().Format(time.RFC3339), old: old, into: quarantinePrefix + strconv.Itoa(number),
+	mark := encodeQuarantine(quarantineMarker{
+		reason:   strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""),
+		markedAt: time.Now().UTC().Format(time.RFC3339), oldIdentity: old, targetDir: quarantinePrefix + strconv.Itoa(number),
 	})
 	durable := writeText(fs, dir, quarantineFile, mark)
 	if durable == nil {
@@ -90,48 +90,48 @@ func Quarantine(fs vfs.FS, dir string, cause error) error {
 	return nil
 }
 
-func encodeQuarantine(q quarantine) []byte {
+func encodeQuarantine(q quarantineMarker) []byte {
 	return encodeText(quarantineFormat,
 		textField{"reason", strconv.Quote(q.reason)},
-		textField{"at", strconv.Quote(q.at)},
-		textField{"cluster", strconv.Quote(q.old.ClusterID)},
-		textField{"node", strconv.Quote(string(q.old.Node))},
-		textField{"store", fmt.Sprintf("%016x", uint64(q.old.Store))},
-		textField{"boot", strconv.FormatUint(q.old.Boot, 10)},
-		textField{"into", strconv.Quote(q.into)})
+		textField{"at", strconv.Quote(q.markedAt)},
+		textField{"cluster", strconv.Quote(q.oldIdentity.ClusterID)},
+		textField{"node", strconv.Quote(string(q.oldIdentity.Node))},
+		textField{"store", fmt.Sprintf("%016x", uint64(q.oldIdentity.Store))},
+		textField{"boot", strconv.FormatUint(q.oldIdentity.Boot, 10)},
+		textField{"into", strconv.Quote(q.targetDir)})
 }
 
-func decodeQuarantine(b []byte) (q quarantine, err error) {
+func decodeQuarantine(b []byte) (q quarantineMarker, err error) {
 	values, err := decodeText(b, quarantineFormat, "reason", "at", "cluster", "node", "store", "boot", "into")
 	if err != nil {
-		return quarantine{}, err
+		return quarantineMarker{}, err
 	}
 	var errs [7]error
 	var node string
 	var store uint64
 	q.reason, errs[0] = strconv.Unquote(values[0])
-	q.at, errs[1] = strconv.Unquote(values[1])
-	q.old.ClusterID, errs[2] = strconv.Unquote(values[2])
+	q.markedAt, errs[1] = strconv.Unquote(values[1])
+	q.oldIdentity.ClusterID, errs[2] = strconv.Unquote(values[2])
 	node, errs[3] = strconv.Unquote(values[3])
 	store, errs[4] = strconv.ParseUint(values[4], 16, 64)
-	q.old.Boot, errs[5] = strconv.ParseUint(values[5], 10, 64)
-	q.into, errs[6] = strconv.Unquote(values[6])
-	q.old.Node, q.old.Store = ring.NodeID(node), ring.StoreID(store)
-	if _, ok := quarantineNumber(q.into); !ok {
-		errs[6] = errors.Join(errs[6], fmt.Errorf("its files cannot be moved into %q", q.into))
+	q.oldIdentity.Boot, errs[5] = strconv.ParseUint(values[5], 10, 64)
+	q.targetDir, errs[6] = strconv.Unquote(values[6])
+	q.oldIdentity.Node, q.oldIdentity.Store = ring.NodeID(node), ring.StoreID(store)
+	if _, ok := quarantineNumber(q.targetDir); !ok {
+		errs[6] = errors.Join(errs[6], fmt.Errorf("its files cannot be moved into %q", q.targetDir))
 	}
 	return q, errors.Join(errs[:]...)
 }
 
 // readQuarantine reads the marker of dir; found is false if there is none. If the marker is unreadable, an operator
 // must decide what to do.
-func readQuarantine(fs vfs.FS, dir string) (q quarantine, found bool, err error) {
+func readQuarantine(fs vfs.FS, dir string) (q quarantineMarker, found bool, err error) {
 	b, found, err := readText(fs, dir, quarantineFile)
 	if err != nil || !found {
-		return quarantine{}, false, err
+		return quarantineMarker{}, false, err
 	}
 	if q, err = decodeQuarantine(b); err != nil {
-		return quarantine{}, true, fmt.Errorf("store: %s: %w; move the directory aside and start the node with an empty one",
+		return quarantineMarker{}, true, fmt.Errorf("store: %s: %w; move the directory aside and start the node with an empty one",
 			fs.PathJoin(dir, quarantineFile), err)
 	}
 	return q, true, nil
@@ -153,13 +153,13 @@ func refuseQuarantined(o Options, dir string) error {
 		if err != nil {
 			return err
 		}
-		if found && id.Store == q.old.Store {
+		if found && id.Store == q.oldIdentity.Store {
 			o.Logger.Warn("the data directory was marked as damaged for an error that proves no damage: the mark is removed",
-				"directory", dir, "since", q.at, "reason", q.reason)
+				"directory", dir, "since", q.markedAt, "reason", q.reason)
 			return errors.Join(o.FS.Remove(o.FS.PathJoin(dir, quarantineFile)), diskio.SyncDir(o.FS, dir))
 		}
 	}
-	return fmt.Errorf("%w: %s, since %s: %s", ErrQuarantined, dir, q.at, q.reason)
+	return fmt.Errorf("%w: %s, since %s: %s", ErrQuarantined, dir, q.markedAt, q.reason)
 }
 
 // listQuarantined returns the numbers of the quarantine directories, ascending.

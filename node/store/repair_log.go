@@ -11,35 +11,35 @@ import (
 // flushes, and drops the log up to there. Joiners then fetch a snapshot, and watches start again. Values in the segment
 // have checksums of their own (repair_values.go).
 
-// distrustApplied is distrust for a read of applied entries. If they are damaged, it reports them as trimmed.
-func (d *disk) distrustApplied(err error) error {
+// handleAppliedReadError is distrust for a read of applied entries. If they are damaged, it reports them as trimmed.
+func (d *diskStore) handleAppliedReadError(err error) error {
 	var failed *wal.ReadError
 	if !errors.As(err, &failed) || d.salvaging || !Damaged(Confirm(d.options.FS, err)) {
-		return d.distrust(err)
+		return d.handleReadError(err)
 	}
-	d.log.NoteDamage(failed.Segment)
-	return fmt.Errorf("%w: %s", ErrTrimmed, confined(err).Error())
+	d.log.MarkDamaged(failed.Segment)
+	return fmt.Errorf("%w: %s", ErrTrimmed, newLocalDamageError(err).Error())
 }
 
 func (r *repairer) repairLog() error {
-	d := r.disk
-	if d.log.Damaged() == 0 {
+	d := r.store
+	if d.log.LastDamagedSegment() == 0 {
 		return nil
 	}
-	if err := d.log.LeaveDamaged(); err != nil {
+	if err := d.log.RotatePastDamage(); err != nil {
 		return err
 	}
 	// Entries can wait for minutes, such as those of a copy that has moved away. If one of them is damaged, the segment stays.
-	d.flusher.flushing.Lock()
-	unmoved := d.relocateWaiting(true)
-	d.flusher.flushing.Unlock()
-	if err := d.stopOn(d.flush(true)); err != nil {
+	d.flusher.flushMu.Lock()
+	unmoved := d.relocateUnapplied(true)
+	d.flusher.flushMu.Unlock()
+	if err := d.stopOnError(d.flush(true)); err != nil {
 		return err
 	}
-	if number := d.log.Damaged(); number != 0 {
+	if number := d.log.LastDamagedSegment(); number != 0 {
 		return errors.Join(
 			fmt.Errorf("log segment %s is damaged, and is kept for entries that are not applied yet", wal.SegmentName(number)), unmoved)
 	}
-	d.damage.repaired.Add(1)
+	d.damage.repairedCount.Add(1)
 	return nil
 }

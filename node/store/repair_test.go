@@ -102,7 +102,7 @@ func (w *twins) unreadable() (keys []string) {
 		want, _, err := w.intact.Get(5, []byte(twinKey(i)))
 		require.NoError(w.t, err)
 		if got, _, err := w.local.Get(5, []byte(twinKey(i))); err != nil {
-			require.ErrorIs(w.t, err, repair.ErrConfined)
+			require.ErrorIs(w.t, err, repair.ErrAwaitingRepair)
 			keys = append(keys, twinKey(i))
 		} else {
 			require.Equal(w.t, want, got)
@@ -191,7 +191,7 @@ func TestReadersDuringARepair(t *testing.T) {
 	reader.Wait()
 	require.NoError(t, err)
 	_, err = snapshot.Next(nil, 1<<20)
-	require.ErrorIs(t, err, repair.ErrConfined, "the snapshot would lack the range")
+	require.ErrorIs(t, err, repair.ErrAwaitingRepair, "the snapshot would lack the range")
 	require.NoError(t, snapshot.Close())
 }
 

@@ -36,7 +36,7 @@ func Salvage(from, to string, options Options) (found []Salvaged, damage error, 
 	if err != nil {
 		return nil, damage, err
 	}
-	defer func() { err = errors.Join(err, source.release()) }()
+	defer func() { err = errors.Join(err, source.closeFiles()) }()
 	s, err := New(to, options)
 	if err != nil {
 		return nil, damage, err
@@ -48,7 +48,7 @@ func Salvage(from, to string, options Options) (found []Salvaged, damage error, 
 		}
 	}
 	for _, r := range source.recovered {
-		c := salvage{from: source, to: s, recovered: r, result: Salvaged{Partition: r.Partition}}
+		c := partitionSalvager{from: source, to: s, recovered: r, result: Salvaged{Partition: r.Partition}}
 		if err := c.copy(); err != nil {
 			return found, damage, err
 		}
@@ -57,16 +57,16 @@ func Salvage(from, to string, options Options) (found []Salvaged, damage error, 
 	return found, damage, nil
 }
 
-// salvage copies one partition.
-type salvage struct {
-	from, to  Store
-	recovered entry.Recovered
-	result    Salvaged
-	newest    Value // the one with the highest version, without its bytes
+// partitionSalvager copies one partition.
+type partitionSalvager struct {
+	from, to    Store
+	recovered   entry.Recovered
+	result      Salvaged
+	newestValue Value // the one with the highest version, without its bytes
 }
 
 // copy returns an error only if the new store fails. Damage to the old store is part of the result.
-func (s *salvage) copy() (err error) {
+func (s *partitionSalvager) copy() (err error) {
 	p := s.recovered.Partition
 	snapshot, failed := s.from.Snapshot(p)
 	if failed != nil {
@@ -93,7 +93,7 @@ func (s *salvage) copy() (err error) {
 	if epoch == 0 {
 		// The log with the epoch of the last applied entry is lost. The epoch of the newest value is known. Applying
 		// the entries after it again changes nothing.
-		seq, epoch = s.newest.Version, s.newest.Epoch
+		seq, epoch = s.newestValue.Version, s.newestValue.Epoch
 	}
 	s.result.Last = seq
 	s.to.Append([]entry.Record{{
@@ -108,14 +108,14 @@ func (s *salvage) copy() (err error) {
 	return s.copyLog()
 }
 
-func (s *salvage) copyItems(from Snapshot, to Install) (damage, err error) {
+func (s *partitionSalvager) copyItems(from Snapshot, to Install) (damage, err error) {
 	for {
 		items, damage := from.Next(nil, installBatchBytes)
 		if damage != nil || len(items) == 0 {
 			return damage, nil
 		}
 		for i := range items {
-			if items[i].Key[0] != spaceData {
+			if items[i].Key[0] != keySpaceData {
 				continue
 			}
 			var v Value
@@ -123,8 +123,8 @@ func (s *salvage) copyItems(from Snapshot, to Install) (damage, err error) {
 				return nil, err // not damage: Next has just computed the checksum
 			}
 			s.result.Keys++
-			if v.Version > s.newest.Version {
-				s.newest = Value{Version: v.Version, Epoch: v.Epoch}
+			if v.Version > s.newestValue.Version {
+				s.newestValue = Value{Version: v.Version, Epoch: v.Epoch}
 			}
 		}
 		if err := to.Add(items); err != nil {
@@ -134,7 +134,7 @@ func (s *salvage) copyItems(from Snapshot, to Install) (damage, err error) {
 }
 
 // copyLog copies the entries after the applied ones. Some may have been acknowledged.
-func (s *salvage) copyLog() error {
+func (s *partitionSalvager) copyLog() error {
 	for s.result.Last < s.recovered.Last {
 		encoded := s.nextEntries()
 		if len(encoded) == 0 {
@@ -155,7 +155,7 @@ func (s *salvage) copyLog() error {
 }
 
 // nextEntries returns some entries after the last copied one, and none where the log is damaged.
-func (s *salvage) nextEntries() [][]byte {
+func (s *partitionSalvager) nextEntries() [][]byte {
 	encoded, damage := s.from.Entries(s.recovered.Partition, s.result.Last+1, s.recovered.Last, installBatchBytes)
 	if damage != nil {
 		return nil
@@ -165,31 +165,31 @@ func (s *salvage) nextEntries() [][]byte {
 
 // openDamaged opens the store in dir for reading only, as far as it can be read. damage is the first damage found in
 // the MANIFEST or the log.
-func openDamaged(dir string, options Options) (_ *disk, damage error, err error) {
+func openDamaged(dir string, options Options) (_ *diskStore, damage error, err error) {
 	d := newDisk(dir, options)
 	d.salvaging = true
-	if d.lock, err = lockDir(d.options.FS, dir); err != nil {
+	if d.dirLock, err = lockDir(d.options.FS, dir); err != nil {
 		return nil, nil, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, d.release())
+			err = errors.Join(err, d.closeFiles())
 		}
 	}()
 	if d.identity, err = identityOfDamaged(d.options, dir); err != nil {
 		return nil, nil, err
 	}
 	d.log = wal.New(wal.Config{
-		FS: d.options.FS, Dir: d.logDir(), Store: d.identity.Store, Pacer: d.Pacer(), Disk: d.reads,
+		FS: d.options.FS, Dir: d.logDir(), Store: d.identity.Store, Pacer: d.Pacer(), Disk: d.device,
 		OnFail: func(error) {},
 	})
 	manifestDamage := d.manifest.verify()
 	ignore := func(err error) {
 		if errors.As(err, new(fatalError)) {
-			d.failData(err)
+			d.onPebbleError(err)
 		}
 	}
-	if d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.background, nil, ignore); err != nil {
+	if d.db, d.pebbleOptions, err = openPebbleDB(&d.manifest, d.options, &d.pacing, nil, ignore); err != nil {
 		return nil, nil, err
 	}
 	damage, err = d.replayDamaged()
@@ -207,35 +207,35 @@ func identityOfDamaged(o Options, dir string) (Identity, error) {
 		return id, nil
 	}
 	q, _, err := readQuarantine(o.FS, dir)
-	return q.old, err
+	return q.oldIdentity, err
 }
 
 // replayDamaged is replay for as much of the log as can be read. It returns the first damage, and does not change the
 // log.
-func (d *disk) replayDamaged() (damage, err error) {
+func (d *diskStore) replayDamaged() (damage, err error) {
 	if d.partitions, err = readMeta(d.db); err != nil {
 		return nil, err
 	}
-	d.files.anyNumber = true
+	d.valueFiles.openUnregistered = true
 	r := d.newReplayer()
 	// Without the L record, all segments are read. The replay skips what the M records include.
 	meta, damage := readLogMeta(d.db)
-	damage = firstError(damage, d.log.Salvage(meta.first, r.replay))
-	if err := d.reapply(r.jumped); err != nil {
+	damage = firstError(damage, d.log.Salvage(meta.firstSegment, r.replay))
+	if err := d.reapplyBeforeJumps(r.beforeJumps); err != nil {
 		return damage, err
 	}
 	for i, p := range d.partitions {
 		if p == nil {
 			continue
 		}
-		if i < len(r.flushed) && r.flushed[i].generation == p.generation {
-			p.applied = max(p.applied, r.flushed[i].applied)
+		if i < len(r.flushedPartitions) && r.flushedPartitions[i].generation == p.generation {
+			p.appliedSeq = max(p.appliedSeq, r.flushedPartitions[i].appliedSeq)
 		}
-		if p.applied > p.run.last() {
-			p.run.reset(p.applied, 0) // the epoch is unknown
+		if p.appliedSeq > p.log.lastSeq() {
+			p.log.reset(p.appliedSeq, 0) // the epoch is unknown
 		}
 		d.publishGeneration(ring.PartitionID(i), p)
-		d.recovered = append(d.recovered, p.recovered(ring.PartitionID(i)))
+		d.recovered = append(d.recovered, p.recoveredState(ring.PartitionID(i)))
 	}
 	return damage, nil
 }

@@ -62,26 +62,26 @@ type ScannedKey struct {
 	Size int // length of the value
 }
 
-func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error) {
-	if err := d.enter(); err != nil {
+func (d *diskStore) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error) {
+	if err := d.rlockIfOpen(); err != nil {
 		return Scanned{}, err
 	}
-	defer d.open.RUnlock()
+	defer d.closeMu.RUnlock()
 	if r.To != nil && bytes.Compare(r.From, r.To) >= 0 {
 		return Scanned{}, nil
 	}
 	whole := rangeindex.Listing{Partitions: partitions, Range: rangeindex.Range{From: string(r.From), To: string(r.To)}, Reverse: r.Reverse}
-	effort := &effort{done: r.Done, pause: r.Pause}
+	effort := &scanPacer{done: r.Done, pause: r.Pause}
 	// The index also has deleted keys. If the part of the range that it proposes has too few others, the scan repeats with a larger one.
-	wanted := min(r.Keys, math.MaxInt32)*17/16 + spareKeys
+	wanted := min(r.Keys, math.MaxInt32)*17/16 + extraIndexKeys
 	if r.Count {
 		wanted = math.MaxInt
 	}
 	for seeks := 0; ; wanted *= 2 {
-		s := &scan{ScanRange: r, disk: d, effort: effort}
+		s := &scan{ScanRange: r, store: d, pacer: effort}
 		var out Scanned
 		var part rangeindex.Listing
-		err := s.run(func() rangeindex.Listing { part = d.index.Find(whole, wanted); return part }, func() (err error) {
+		err := s.run(func() rangeindex.Listing { part = d.rangeIndex.Find(whole, wanted); return part }, func() (err error) {
 			out, err = s.collect()
 			return err
 		})
@@ -90,17 +90,17 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		}
 		seeks += len(part.Partitions)
 		if out.More || part.Range == whole.Range {
-			d.blame(whole, &r, &out, seeks-s.folderScan.met) // no index saves the seeks that find a folder
+			d.reportWastedSeeks(whole, &r, &out, seeks-s.folderScan.foldersEntered) // no index saves the seeks that find a folder
 			return out, nil
 		}
 	}
 }
 
-// spareKeys covers the keys that share an entry's prefix at the end of a range, and the one that shows that there are more.
-const spareKeys = 5
+// extraIndexKeys covers the keys that share an entry's prefix at the end of a range, and the one that shows that there are more.
+const extraIndexKeys = 5
 
-// blame tells the index what a listing has returned for its seeks.
-func (d *disk) blame(l rangeindex.Listing, r *ScanRange, out *Scanned, seeks int) {
+// reportWastedSeeks tells the index what a listing has returned for its seeks.
+func (d *diskStore) reportWastedSeeks(l rangeindex.Listing, r *ScanRange, out *Scanned, seeks int) {
 	if out.More {
 		if len(out.Keys) < max(r.Keys, 1) {
 			return // its values have cost more than its seeks
@@ -112,50 +112,50 @@ func (d *disk) blame(l rangeindex.Listing, r *ScanRange, out *Scanned, seeks int
 		}
 	}
 	if r.LastHash == 0 {
-		d.index.NoteWastedSeeks(l, seeks, len(out.Keys)+int(out.Count))
+		d.rangeIndex.RecordWastedSeeks(l, seeks, len(out.Keys)+int(out.Count))
 	}
 }
 
 // The work of a scan, in units of about 200 ns.
 const (
-	keyWork, seekWork = 2, 20
-	bytesPerWork      = 256
-	pieceOfWork       = 3000 // between two calls of ScanRange.Pause
+	keyCost, seekCost = 2, 20
+	bytesPerCostUnit  = 256
+	costPerPause      = 3000 // between two calls of ScanRange.Pause
 )
 
-// effort ends and pauses a scan.
-type effort struct {
-	done    <-chan struct{}
-	pause   func() error
-	work    int   // since the last pause
-	stopped error // why the caller has ended the scan; it is no fault of the store
+// scanPacer ends and pauses a scan.
+type scanPacer struct {
+	done           <-chan struct{}
+	pause          func() error
+	costSincePause int   // since the last pause
+	stopErr        error // why the caller has ended the scan; it is no fault of the store
 }
 
-// spend counts work that follows.
-func (e *effort) spend(work int) error {
-	e.work += work
-	if !knob.Reached("scan.costly", e.work, pieceOfWork) {
+// charge counts work that follows.
+func (e *scanPacer) charge(work int) error {
+	e.costSincePause += work
+	if !knob.Reached("scan.costly", e.costSincePause, costPerPause) {
 		return nil
 	}
-	e.work = 0
-	if e.check() == nil && e.pause != nil {
-		e.stopped = e.pause()
+	e.costSincePause = 0
+	if e.checkCanceled() == nil && e.pause != nil {
+		e.stopErr = e.pause()
 	}
-	return e.stopped
+	return e.stopErr
 }
 
-func (e *effort) check() error {
+func (e *scanPacer) checkCanceled() error {
 	select {
 	case <-e.done:
-		e.stopped = firstError(e.stopped, context.Canceled)
+		e.stopErr = firstError(e.stopErr, context.Canceled)
 	default:
 	}
-	return e.stopped
+	return e.stopErr
 }
 
 // run opens the scan on the listing that find returns, and calls read.
 func (s *scan) run(find func() rangeindex.Listing, read func() error) error {
-	err := s.effort.check()
+	err := s.pacer.checkCanceled()
 	if err == nil {
 		err = s.open(find)
 	}
@@ -163,10 +163,10 @@ func (s *scan) run(find func() rangeindex.Listing, read func() error) error {
 		err = read()
 		err = firstError(s.close(), err)
 	}
-	if err == nil || errors.Is(err, s.effort.stopped) {
+	if err == nil || errors.Is(err, s.pacer.stopErr) {
 		return err
 	}
-	return s.disk.distrust(fmt.Errorf("listing keys: %w", err))
+	return s.store.handleReadError(fmt.Errorf("listing keys: %w", err))
 }
 
 // collect reads the result of Scan.
@@ -174,41 +174,41 @@ func (s *scan) collect() (out Scanned, err error) {
 	if s.Count {
 		return s.count()
 	}
-	read, err := s.begin()
+	read, err := s.initHeap()
 	out.Keys = make([]ScannedKey, 0, min(read, s.Keys))
 	type largeValue struct {
 		src *scanSource
 		at  int // in out.Keys
 	}
 	var large []largeValue
-	size, late := 0, s.halfTime()
-	for err == nil && len(s.heads) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
-		src := s.heads[0].src
-		k := &src.keys[src.at]
+	size, late := 0, s.halfDeadlineCheck()
+	for err == nil && len(s.heap) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
+		src := s.heap[0].src
+		k := &src.keys[src.pos]
 		size += len(k.Key) + len(k.Value.Value)
-		if s.Values && knob.Exceeds("scan.large-value", k.Size, scanLargest) {
+		if s.Values && knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
 			size += k.Size
 			if s.MaxValue == 0 || k.Size <= s.MaxValue {
 				large = append(large, largeValue{src, len(out.Keys)})
 			}
 		}
 		out.Keys = append(out.Keys, *k)
-		if name := s.folders().Of(k.Key); name != nil {
-			err = s.advancePast(name)
+		if name := s.folderRule().Of(k.Key); name != nil {
+			err = s.advancePastFolder(name)
 		} else {
 			err = s.advance()
 		}
-		if s.folderScan.met > 0 && late() {
+		if s.folderScan.foldersEntered > 0 && late() {
 			break
 		}
 	}
-	out.More = len(s.heads) > 0
-	if err == nil && s.disk.reads.Cold() { // a listing that may not be costly ends before it reads all values at once
-		err = s.effort.spend(size / bytesPerWork)
+	out.More = len(s.heap) > 0
+	if err == nil && s.store.device.Cold() { // a listing that may not be costly ends before it reads all values at once
+		err = s.pacer.charge(size / bytesPerCostUnit)
 	}
 	if keys := out.Keys; err == nil && len(large) > 0 {
-		err = s.inParts(len(large), true, func(part *scan, i int) error {
-			return part.complete(large[i].src, &keys[large[i].at])
+		err = s.forEachParallel(len(large), true, func(part *scan, i int) error {
+			return part.loadLargeValue(large[i].src, &keys[large[i].at])
 		})
 	}
 	return out, err
@@ -216,9 +216,9 @@ func (s *scan) collect() (out Scanned, err error) {
 
 func (s *scan) count() (Scanned, error) {
 	var all atomic.Uint64
-	err := s.inParts(len(s.sources), true, func(part *scan, i int) error {
+	err := s.forEachParallel(len(s.sources), true, func(part *scan, i int) error {
 		var keys uint64
-		err := part.each(&s.sources[i], func([]byte, []byte) (bool, error) { keys++; return true, nil })
+		err := part.forEachKey(&s.sources[i], func([]byte, []byte) (bool, error) { keys++; return true, nil })
 		all.Add(keys)
 		return err
 	})

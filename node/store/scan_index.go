@@ -17,22 +17,22 @@ import (
 // A key reaches a partition's data in three ways, and the index must know of each:
 //
 //	an entry: a write, a transaction, a restore, a replay     staged.putChange calls Index.Add
-//	an install                                                the partition has another generation (originOf)
-//	the repair of a table                                     the store has another count of excisions (originOf)
+//	an install                                                the partition has another generation (dataVersionOf)
+//	the repair of a table                                     the store has another count of excisions (dataVersionOf)
 type indexer struct {
-	disk *disk
+	store *diskStore
 	worker
 }
 
 // initIndex gives the index up to half of the value cache's memory.
-func (d *disk) initIndex() {
-	d.indexer = indexer{disk: d, worker: newWorker()}
-	d.index = rangeindex.New(rangeindex.Config{MaxBytes: int(d.options.ValueCacheBytes / 2), Origin: d.originOf, Wake: d.indexer.wake})
-	d.staged.index = d.index
+func (d *diskStore) initIndex() {
+	d.indexer = indexer{store: d, worker: newWorker()}
+	d.rangeIndex = rangeindex.New(rangeindex.Config{MaxBytes: int(d.options.ValueCacheBytes / 2), DataVersion: d.dataVersionOf, Wake: d.indexer.wake})
+	d.staged.rangeIndex = d.rangeIndex
 }
 
-func (d *disk) originOf(id ring.PartitionID) rangeindex.Origin {
-	return rangeindex.Origin(d.excisions.Count()<<32 | uint64(d.generation(id)))
+func (d *diskStore) dataVersionOf(id ring.PartitionID) rangeindex.DataVersion {
+	return rangeindex.DataVersion(d.excisions.Count()<<32 | uint64(d.generation(id)))
 }
 
 func (x *indexer) loop(ctx context.Context) error {
@@ -40,76 +40,76 @@ func (x *indexer) loop(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-x.due:
+		case <-x.wakeCh:
 		}
-		if err := x.learn(ctx); err != nil && !isConfined(err) { // the index does not learn a damaged range
+		if err := x.fillIndex(ctx); err != nil && !isLocalDamage(err) { // the index does not learn a damaged range
 			return err
 		}
 	}
 }
 
-// learn runs a round of the index if one is due.
-func (x *indexer) learn(ctx context.Context) error {
-	d := x.disk
-	if err := d.enter(); err != nil {
+// fillIndex runs a round of the index if one is due.
+func (x *indexer) fillIndex(ctx context.Context) error {
+	d := x.store
+	if err := d.rlockIfOpen(); err != nil {
 		return err
 	}
-	defer d.open.RUnlock()
-	work := d.Pacer().Begin(pacer.Indexing, d.Pacer().UrgentIfIdle)
-	effort := &effort{done: ctx.Done(), pause: func() error { work.Pause(ctx); return nil }}
-	err := d.index.Fill(func(l rangeindex.Listing, keys int, visit func(ring.PartitionID, string) bool) error {
-		s := &scan{ScanRange: ScanRange{Reverse: l.Reverse, Keys: keys}, disk: d, effort: effort}
+	defer d.closeMu.RUnlock()
+	work := d.Pacer().NewWorker(pacer.Indexing, d.Pacer().UrgentIfIdle)
+	effort := &scanPacer{done: ctx.Done(), pause: func() error { work.Pause(ctx); return nil }}
+	err := d.rangeIndex.Fill(func(l rangeindex.Listing, keys int, visit func(ring.PartitionID, string) bool) error {
+		s := &scan{ScanRange: ScanRange{Reverse: l.Reverse, Keys: keys}, store: d, pacer: effort}
 		return s.run(func() rangeindex.Listing { return l }, func() error {
-			_, err := s.begin()
-			for err == nil && len(s.heads) > 0 {
-				if head := s.heads[0]; !visit(head.src.partition, unsafe.String(unsafe.SliceData(head.key), len(head.key))) {
+			_, err := s.initHeap()
+			for err == nil && len(s.heap) > 0 {
+				if head := s.heap[0]; !visit(head.src.partition, unsafe.String(unsafe.SliceData(head.key), len(head.key))) {
 					break
 				}
 				err = s.advance()
 			}
 			return err
 		})
-	}, &sweeper{Disk: d.reads, store: d, effort: effort})
-	d.cache.limit(d.options.ValueCacheBytes - int64(d.index.Bytes()))
+	}, &indexSweeper{Disk: d.device, store: d, pacer: effort})
+	d.cache.setCapacity(d.options.ValueCacheBytes - int64(d.rangeIndex.Bytes()))
 	return err
 }
 
-// sweeper implements rangeindex.Sweeper for one round.
-type sweeper struct {
+// indexSweeper implements rangeindex.Sweeper for one round.
+type indexSweeper struct {
 	*cold.Disk
-	store *disk
+	store *diskStore
 
-	mu     sync.Mutex
-	effort *effort // of all partitions
+	mu    sync.Mutex
+	pacer *scanPacer // of all partitions
 }
 
 // SeekBytes assumes that a seek on a cold disk takes one operation.
-func (w *sweeper) SeekBytes() int {
+func (w *indexSweeper) SeekBytes() int {
 	if w.Cold() {
 		return cold.PieceBytes
 	}
 	return 0
 }
 
-func (w *sweeper) spend(work int) error {
+func (w *indexSweeper) charge(work int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.effort.spend(work)
+	return w.pacer.charge(work)
 }
 
-func (w *sweeper) Keys(l rangeindex.Listing, visit func(key string, bytes int) bool) error {
-	s := &scan{ScanRange: ScanRange{Reverse: l.Reverse}, disk: w.store}
-	s.effort = &effort{done: w.effort.done, pause: func() error { return w.spend(pieceOfWork) }}
+func (w *indexSweeper) Keys(l rangeindex.Listing, visit func(key string, bytes int) bool) error {
+	s := &scan{ScanRange: ScanRange{Reverse: l.Reverse}, store: w.store}
+	s.pacer = &scanPacer{done: w.pacer.done, pause: func() error { return w.charge(costPerPause) }}
 	err := s.run(func() rangeindex.Listing { return l }, func() error {
-		return s.each(&s.sources[0], func(dataKey, record []byte) (_ bool, err error) {
+		return s.forEachKey(&s.sources[0], func(dataKey, record []byte) (_ bool, err error) {
 			if record == nil {
 				if record, err = s.iter.ValueAndErr(); err != nil {
-					return false, diskio.DataError(err)
+					return false, diskio.WrapPebbleError(err)
 				}
 			}
 			key := dataKey[dataKeyPrefixBytes:]
 			return visit(unsafe.String(unsafe.SliceData(key), len(key)), len(key)+len(record)), nil
 		})
 	})
-	return firstError(err, w.spend(s.effort.work))
+	return firstError(err, w.charge(s.pacer.costSincePause))
 }

@@ -292,7 +292,7 @@ func (l *listed) repair() {
 	require.NoError(l.t, err)
 	for _, number := range numbers {
 		if err := checker.CheckTable(number, func(int) error { return nil }); err != nil {
-			require.ErrorIs(l.t, err, repair.ErrConfined)
+			require.ErrorIs(l.t, err, repair.ErrAwaitingRepair)
 		}
 	}
 	// A block that has left the cache meanwhile needs another attempt.

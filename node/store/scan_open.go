@@ -13,8 +13,8 @@ import (
 )
 
 // A scan reads staged data in place, so that it does not undo the batching of writes. Staged keys are in no order, and applies wait
-// while a scan searches them. So it first flushes the partitions that have more than crowdedKeys.
-const crowdedKeys = 8
+// while a scan searches them. So it first flushes the partitions that have more than maxStagedKeysForScan.
+const maxStagedKeysForScan = 8
 
 // stagedRecord is a staged key with its record; nil: deleted. Both are never modified.
 type stagedRecord struct {
@@ -24,12 +24,12 @@ type stagedRecord struct {
 
 // open takes the state that the scan reads. The caller must close the scan, unless open fails.
 func (s *scan) open(find func() rangeindex.Listing) error {
-	d := s.disk
+	d := s.store
 	d.staged.mu.RLock()
 	l := find()
-	if crowded := d.staged.crowded(l.Partitions); len(crowded) > 0 || len(l.Partitions)*seekWork >= pieceOfWork {
+	if crowded := d.staged.partitionsToFlush(l.Partitions); len(crowded) > 0 || len(l.Partitions)*seekCost >= costPerPause {
 		d.staged.mu.RUnlock()
-		if err := s.prepare(l.Partitions, crowded); err != nil {
+		if err := s.paceAndFlush(l.Partitions, crowded); err != nil {
 			return err
 		}
 		d.staged.mu.RLock()
@@ -40,22 +40,22 @@ func (s *scan) open(find func() rangeindex.Listing) error {
 	for i, id := range l.Partitions {
 		src := &s.sources[i]
 		src.partition, src.generation = id, d.generation(id)
-		src.staged = d.staged.within(id, src.generation, l.Range)
+		src.staged = d.staged.recordsInRange(id, src.generation, l.Range)
 	}
 	if len(s.sources) == 0 {
 		d.staged.mu.RUnlock()
 		return nil
 	}
-	s.files = d.files.beginView()
-	iter, err := d.gaps.NewIter(d.db, &d.excisions, s.prefixes) // each sets the bounds
+	s.valueFilesView = d.valueFiles.beginView()
+	iter, err := d.tombstoneGaps.NewIter(d.db, &d.excisions, s.prefixes) // each sets the bounds
 	d.staged.mu.RUnlock()
 	if err != nil {
-		d.files.endView(s.files)
-		return diskio.DataError(err)
+		d.valueFiles.endView(s.valueFilesView)
+		return diskio.WrapPebbleError(err)
 	}
 	s.iter = iter
 	for i := range s.sources {
-		s.bound(&s.sources[i], l.Range)
+		s.setSourceBounds(&s.sources[i], l.Range)
 	}
 	return nil
 }
@@ -69,21 +69,21 @@ func (s *scan) prefixes(yield func(gaps.Prefix) bool) {
 	}
 }
 
-// prepare does what must not happen under the lock of the staged data: a pause before many seeks, and flushes.
-func (s *scan) prepare(partitions, crowded []ring.PartitionID) error {
-	if work := len(partitions) * seekWork; work >= pieceOfWork {
-		if err := s.effort.spend(work); err != nil {
+// paceAndFlush does what must not happen under the lock of the staged data: a pause before many seeks, and flushes.
+func (s *scan) paceAndFlush(partitions, crowded []ring.PartitionID) error {
+	if work := len(partitions) * seekCost; work >= costPerPause {
+		if err := s.pacer.charge(work); err != nil {
 			return err
 		}
 	}
-	d := s.disk
+	d := s.store
 	for _, id := range crowded {
-		if err := s.effort.spend(2 * seekWork); err != nil {
+		if err := s.pacer.charge(2 * seekCost); err != nil {
 			return err
 		}
-		d.staged.flushing.Lock()
+		d.staged.flushMu.Lock()
 		err := d.flushPartition(id)
-		d.staged.flushing.Unlock()
+		d.staged.flushMu.Unlock()
 		if err != nil {
 			return err
 		}
@@ -91,14 +91,14 @@ func (s *scan) prepare(partitions, crowded []ring.PartitionID) error {
 	return nil
 }
 
-// bound sets the range of a source, and orders its staged records.
-func (s *scan) bound(src *scanSource, r rangeindex.Range) {
+// setSourceBounds sets the range of a source, and orders its staged records.
+func (s *scan) setSourceBounds(src *scanSource, r rangeindex.Range) {
 	key := func(key string) []byte {
-		return append(appendPrefix(s.alloc(dataKeyPrefixBytes+len(key)), spaceData, src.partition, src.generation), key...)
+		return append(appendPrefix(s.alloc(dataKeyPrefixBytes+len(key)), keySpaceData, src.partition, src.generation), key...)
 	}
-	src.rest = keyspan.Span{From: key(r.From), To: key(r.To)}
+	src.unread = keyspan.Span{From: key(r.From), To: key(r.To)}
 	if r.To == "" {
-		src.rest.To = prefixEnd(src.rest.To)
+		src.unread.To = prefixEnd(src.unread.To)
 	}
 	// Of two records for one key, the newer one is first.
 	slices.SortStableFunc(src.staged, func(a, b stagedRecord) int { return s.compare(unsafeBytes(a.key), unsafeBytes(b.key)) })
@@ -117,13 +117,13 @@ func (s *scan) close() error {
 	if s.iter == nil {
 		return nil
 	}
-	s.disk.reclaimer.noteWaste(s.wasted, s.wasteful)
-	defer s.disk.files.endView(s.files)
-	return diskio.DataError(s.iter.Close())
+	s.store.reclaimer.recordScanWaste(s.wastedSteps, s.tombstoneSpans)
+	defer s.store.valueFiles.endView(s.valueFilesView)
+	return diskio.WrapPebbleError(s.iter.Close())
 }
 
-// crowded returns those of the partitions that have more than crowdedKeys. mu must be held.
-func (s *staged) crowded(partitions []ring.PartitionID) (crowded []ring.PartitionID) {
+// partitionsToFlush returns those of the partitions that have more than maxStagedKeysForScan. mu must be held.
+func (s *stagingBuffer) partitionsToFlush(partitions []ring.PartitionID) (crowded []ring.PartitionID) {
 	for _, id := range partitions {
 		if int(id) >= len(s.partitions) {
 			continue
@@ -132,15 +132,15 @@ func (s *staged) crowded(partitions []ring.PartitionID) (crowded []ring.Partitio
 		for p := &s.partitions[id]; p != nil; p = p.older {
 			keys += len(p.values)
 		}
-		if knob.Exceeds("scan.staged-keys", keys, crowdedKeys) {
+		if knob.Exceeds("scan.staged-keys", keys, maxStagedKeysForScan) {
 			crowded = append(crowded, id)
 		}
 	}
 	return crowded
 }
 
-// within returns the staged records of a range, the newer ones first. mu must be held.
-func (s *staged) within(id ring.PartitionID, generation uint32, r rangeindex.Range) (records []stagedRecord) {
+// recordsInRange returns the staged records of a range, the newer ones first. mu must be held.
+func (s *stagingBuffer) recordsInRange(id ring.PartitionID, generation uint32, r rangeindex.Range) (records []stagedRecord) {
 	if int(id) >= len(s.partitions) {
 		return nil
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// staged holds applied data until it is flushed to Pebble: for each partition, the newest value of each key, encoded as
+// stagingBuffer holds applied data until it is flushed to Pebble: for each partition, the newest value of each key, encoded as
 // in Pebble. "Flushed to Pebble" means written to its memtables. Only when Pebble flushes these is the data durable.
 //
 // A memtable is a list in key order. A single insert searches it from the top, in memory that is in no CPU cache. An
@@ -28,31 +28,31 @@ import (
 //     it is removed here.
 //   - To flush a partition, its data is first set aside, where reads still find it. So applies continue meanwhile.
 //   - Snapshots and audits read Pebble in key order. They first flush the partition's staged data, the last of it while
-//     no apply is in progress (holdApplies). Listings read the staged data in place (scan_open.go).
+//     no apply is in progress (pauseAppliesAndFlush). Listings read the staged data in place (scan_open.go).
 //   - A flush of the store (flush.go) first notes how far each partition is applied. Then it flushes all staged data,
 //     and only then does it write the M records. The deletion of old generations comes last.
 //   - A value's record in the index of expiries goes to Pebble together with the value (expiry.go).
-//   - Locks and decisions are staged with the values (pending.go). Most end before a flush, and then cost Pebble nothing but
+//   - Locks and decisions are staged with the values (txn_slots.go). Most end before a flush, and then cost Pebble nothing but
 //     one deletion for their slot.
 //   - Answers are not staged. The same apply writes them to Pebble, after it has staged the data that they refer to.
-type staged struct {
-	flushing   sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
+type stagingBuffer struct {
+	flushMu    sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
 	mu         sync.RWMutex
 	partitions []stagedPartition
 	chunk      []byte            // free part of the newest chunk
-	key        []byte            // scratch
+	keyBuf     []byte            // scratch
 	bytes      int64             // approximate size of what was added since the last flush began
-	index      *rangeindex.Index // learns of every key that is put (scan_index.go)
+	rangeIndex *rangeindex.Index // learns of every key that is put (scan_index.go)
 }
 
 type stagedPartition struct {
-	values      map[string][]byte // by key; nil: deleted
-	slots       map[uint32][]byte // P records; nil: emptied
-	generation  uint32            // that the values belong to
-	expected    uint32            // number of values at the last flush
-	readHere    bool              // Applied.ReadHere was set for at least one value
-	separated   bool              // at least one value is a pointer
-	expiresFrom uint64            // no value expires earlier; 0: none expires
+	values          map[string][]byte // by key; nil: deleted
+	txnSlots        map[uint32][]byte // P records; nil: emptied
+	generation      uint32            // that the values belong to
+	sizeHint        uint32            // number of values at the last flush
+	servesReads     bool              // Applied.ReadHere was set for at least one value
+	hasPointers     bool              // at least one value is a pointer
+	minExpiryMillis uint64            // no value expires earlier; 0: none expires
 	// older is being flushed, or belongs to an earlier generation. That generation is obsolete only once the flip is
 	// durable in the log.
 	older *stagedPartition
@@ -61,10 +61,10 @@ type stagedPartition struct {
 const stagedChunkBytes = 64 << 10
 
 // put adds an applied entry.
-func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
+func (s *stagingBuffer) put(id ring.PartitionID, generation uint32, e *entry.Entry, o entryOrigin) {
 	o.offset += int64(e.ValueOffset())
 	if e.Run != nil {
-		s.putSlots(id, generation, e)
+		s.putTxnSlots(id, generation, e)
 	}
 	if e.Op.ChangesKey() {
 		s.putChange(id, generation, e, o)
@@ -77,19 +77,19 @@ func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o o
 	}
 }
 
-func (s *staged) putSlots(id ring.PartitionID, generation uint32, e *entry.Entry) {
+func (s *stagingBuffer) putTxnSlots(id ring.PartitionID, generation uint32, e *entry.Entry) {
 	p := s.partition(id, generation)
-	if p.slots == nil {
-		p.slots = make(map[uint32][]byte)
+	if p.txnSlots == nil {
+		p.txnSlots = make(map[uint32][]byte)
 	}
-	for slot, record := range slotChanges(id, generation, e) {
+	for slot, record := range txnSlotChanges(id, generation, e) {
 		s.bytes += int64(len(record) + entryOverhead)
-		p.slots[slot] = record
+		p.txnSlots[slot] = record
 	}
 }
 
 // partition returns the place for new data of a partition.
-func (s *staged) partition(id ring.PartitionID, generation uint32) *stagedPartition {
+func (s *stagingBuffer) partition(id ring.PartitionID, generation uint32) *stagedPartition {
 	for int(id) >= len(s.partitions) {
 		s.partitions = append(s.partitions, stagedPartition{})
 	}
@@ -99,38 +99,38 @@ func (s *staged) partition(id ring.PartitionID, generation uint32) *stagedPartit
 		*p = stagedPartition{older: &older}
 	}
 	if p.values == nil {
-		p.values, p.generation = make(map[string][]byte, p.expected), generation
+		p.values, p.generation = make(map[string][]byte, p.sizeHint), generation
 	}
 	return p
 }
 
 // putChange adds the change of one key. The offset of o is that of the value.
-func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
+func (s *stagingBuffer) putChange(id ring.PartitionID, generation uint32, e *entry.Entry, o entryOrigin) {
 	p := s.partition(id, generation)
 	if e.Op != entry.OpPut {
 		b := append(s.alloc(len(e.Key)), e.Key...)
 		p.values[unsafe.String(unsafe.SliceData(b), len(b))] = nil
 		return
 	}
-	if at := e.Attributes.ExpiresMillis; at != 0 && (p.expiresFrom == 0 || at < p.expiresFrom) {
-		p.expiresFrom = at
+	if at := e.Attributes.ExpiresMillis; at != 0 && (p.minExpiryMillis == 0 || at < p.minExpiryMillis) {
+		p.minExpiryMillis = at
 	}
-	s.key = appendDataKey(s.key[:0], id, generation, e.Key)
+	s.keyBuf = appendDataKey(s.keyBuf[:0], id, generation, e.Key)
 	var b []byte
-	if o.separates(e) {
-		b = appendHead(append(s.alloc(len(e.Key)+headBytes(e)+pointerBytes+crcBytes), e.Key...), e)
-		b = appendPointer(b, len(e.Key), s.key, pointTo(e.Value, o.file, o.offset))
-		p.separated = true
+	if o.shouldSeparate(e) {
+		b = appendRecordHeader(append(s.alloc(len(e.Key)+recordHeaderBytes(e)+pointerBytes+crcBytes), e.Key...), e)
+		b = appendPointer(b, len(e.Key), s.keyBuf, newValuePointer(e.Value, o.file, o.offset))
+		p.hasPointers = true
 	} else {
-		b = appendValue(append(s.alloc(len(e.Key)+headBytes(e)+len(e.Value)+crcBytes), e.Key...), s.key, e)
+		b = appendValue(append(s.alloc(len(e.Key)+recordHeaderBytes(e)+len(e.Value)+crcBytes), e.Key...), s.keyBuf, e)
 	}
 	key := unsafe.String(unsafe.SliceData(b), len(e.Key))
-	s.index.Add(id, key)
+	s.rangeIndex.Add(id, key)
 	p.values[key] = b[len(e.Key):]
 }
 
 // alloc returns room for n bytes in a chunk that many values share. A chunk is freed as a whole.
-func (s *staged) alloc(n int) []byte {
+func (s *stagingBuffer) alloc(n int) []byte {
 	s.bytes += int64(n + entryOverhead)
 	if n > stagedChunkBytes/4 {
 		return make([]byte, 0, n)
@@ -144,7 +144,7 @@ func (s *staged) alloc(n int) []byte {
 }
 
 // get looks for a key. The value is nil if the key was deleted. It must not be modified.
-func (s *staged) get(id ring.PartitionID, generation uint32, key []byte) (value []byte, ok bool) {
+func (s *stagingBuffer) get(id ring.PartitionID, generation uint32, key []byte) (value []byte, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if int(id) >= len(s.partitions) {
@@ -161,8 +161,8 @@ func (s *staged) get(id ring.PartitionID, generation uint32, key []byte) (value 
 	return nil, false
 }
 
-// slots returns copies of the staged P records of a partition, by their keys in Pebble; nil: the slot was emptied.
-func (s *staged) slots(id ring.PartitionID, generation uint32) map[string][]byte {
+// txnSlots returns copies of the staged P records of a partition, by their keys in Pebble; nil: the slot was emptied.
+func (s *stagingBuffer) txnSlots(id ring.PartitionID, generation uint32) map[string][]byte {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	records := make(map[string][]byte)
@@ -170,7 +170,7 @@ func (s *staged) slots(id ring.PartitionID, generation uint32) map[string][]byte
 		return records
 	}
 	for p := &s.partitions[id]; p != nil; p = p.older {
-		for slot, record := range p.slots {
+		for slot, record := range p.txnSlots {
 			key := string(appendPendingKey(nil, id, generation, slot))
 			if _, newer := records[key]; !newer && p.generation == generation {
 				records[key] = slices.Clone(record)
@@ -180,81 +180,81 @@ func (s *staged) slots(id ring.PartitionID, generation uint32) map[string][]byte
 	return records
 }
 
-// expiresFrom returns the earliest expiry of a partition's staged values, or an earlier time; 0: none expires. flushing must be held.
-func (s *staged) expiresFrom(id ring.PartitionID) uint64 {
+// minExpiry returns the earliest expiry of a partition's staged values, or an earlier time; 0: none expires. flushing must be held.
+func (s *stagingBuffer) minExpiry(id ring.PartitionID) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if int(id) >= len(s.partitions) {
 		return 0
 	}
-	return s.partitions[id].expiresFrom
+	return s.partitions[id].minExpiryMillis
 }
 
-// setAside sets the staged data of a partition aside, so that new entries are kept apart from it. It returns nil if
+// makeImmutable sets the staged data of a partition aside, so that new entries are kept apart from it. It returns nil if
 // there is none.
-func (s *staged) setAside(id ring.PartitionID) *stagedPartition {
+func (s *stagingBuffer) makeImmutable(id ring.PartitionID) *stagedPartition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if int(id) >= len(s.partitions) || s.partitions[id].values == nil {
 		return nil
 	}
-	aside := s.partitions[id]
-	s.partitions[id] = stagedPartition{older: &aside, expected: uint32(len(aside.values))}
-	return &aside
+	immutable := s.partitions[id]
+	s.partitions[id] = stagedPartition{older: &immutable, sizeHint: uint32(len(immutable.values))}
+	return &immutable
 }
 
-// forget removes data that was set aside.
-func (s *staged) forget(id ring.PartitionID, aside *stagedPartition) {
+// dropImmutable removes data that was set aside.
+func (s *stagingBuffer) dropImmutable(id ring.PartitionID, immutable *stagedPartition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := &s.partitions[id]
-	for p.older != aside {
+	for p.older != immutable {
 		p = p.older
 	}
 	p.older = nil
 }
 
 // stage makes a batch visible, all at once.
-func (d *disk) stage(batch []Applied, origins origins) {
+func (d *diskStore) stage(batch []Applied, origins entryOrigins) {
 	d.staged.mu.Lock()
 	defer d.staged.mu.Unlock()
 	for i := range batch {
 		a := &batch[i]
-		d.staged.put(a.Partition, d.generation(a.Partition), a.Entry, origins.of(i))
+		d.staged.put(a.Partition, d.generation(a.Partition), a.Entry, origins.at(i))
 		if a.ReadHere && (a.Entry.Op.ChangesKey() || len(a.Entry.Parts) > 0) {
-			d.staged.partitions[a.Partition].readHere = true
+			d.staged.partitions[a.Partition].servesReads = true
 		}
 	}
 }
 
-// limitStaged flushes all staged data to Pebble if the store's flushes do not keep up with the applies. It waits until
+// maybeFlushStaged flushes all staged data to Pebble if the store's flushes do not keep up with the applies. It waits until
 // Pebble has accepted the data.
-func (d *disk) limitStaged() error {
+func (d *diskStore) maybeFlushStaged() error {
 	d.staged.mu.RLock()
 	full := d.staged.bytes > 2*d.options.FlushBytes
 	d.staged.mu.RUnlock()
 	if !full {
 		return nil
 	}
-	defer d.reads.Prioritize(cold.Tables)() // a cleanup may read tables while it holds flushing
+	defer d.device.Prioritize(cold.WorkTables)() // a cleanup may read tables while it holds flushing
 	return d.flushStaged(true)
 }
 
-// flushStaged flushes the data that is staged when it is called. It pauses as Pebble's flushes do (background.go),
+// flushStaged flushes the data that is staged when it is called. It pauses as Pebble's flushes do (pebble_pacing.go),
 // unless that is urgent.
-func (d *disk) flushStaged(urgent bool) error {
+func (d *diskStore) flushStaged(urgent bool) error {
 	d.staged.mu.Lock()
 	count := len(d.staged.partitions)
 	d.staged.bytes = 0
 	d.staged.mu.Unlock()
-	work := d.background.begin(pacer.Flush, d.background.unhurried.Load)
+	work := d.pacing.beginJob(pacer.Flush, d.pacing.flushCanWait.Load)
 	for id := range count {
 		if err := d.log.Err(); err != nil {
 			return err // Pebble may block forever
 		}
-		d.staged.flushing.Lock()
+		d.staged.flushMu.Lock()
 		err := d.flushPartition(ring.PartitionID(id))
-		d.staged.flushing.Unlock()
+		d.staged.flushMu.Unlock()
 		if err != nil {
 			return err
 		}
@@ -265,48 +265,48 @@ func (d *disk) flushStaged(urgent bool) error {
 	return nil
 }
 
-// holdApplies blocks all applies and flushes the staged data of the partition. `applied` and Pebble then agree until
+// pauseAppliesAndFlush blocks all applies and flushes the staged data of the partition. `applied` and Pebble then agree until
 // resumeApplies. Most of the data is flushed before applies have to wait. The caller must call resumeApplies even after
 // an error.
-func (d *disk) holdApplies(id ring.PartitionID) error {
-	d.staged.flushing.Lock()
+func (d *diskStore) pauseAppliesAndFlush(id ring.PartitionID) error {
+	d.staged.flushMu.Lock()
 	err := d.flushPartition(id)
-	d.applying.Lock()
+	d.applyMu.Lock()
 	return firstError(err, d.flushPartition(id))
 }
 
-func (d *disk) resumeApplies() {
-	d.applying.Unlock()
-	d.staged.flushing.Unlock()
+func (d *diskStore) resumeApplies() {
+	d.applyMu.Unlock()
+	d.staged.flushMu.Unlock()
 }
 
 // flushPartition flushes the staged data of a partition to Pebble. flushing must be held.
-func (d *disk) flushPartition(id ring.PartitionID) error {
-	aside := d.staged.setAside(id)
-	if aside == nil {
+func (d *diskStore) flushPartition(id ring.PartitionID) error {
+	immutable := d.staged.makeImmutable(id)
+	if immutable == nil {
 		return nil
 	}
-	if err := d.flushAside(id, aside); err != nil {
+	if err := d.flushImmutable(id, immutable); err != nil {
 		d.log.Fail(err) // otherwise this data would be flushed again, after newer data
 		return err
 	}
 	return nil
 }
 
-func (d *disk) flushAside(id ring.PartitionID, aside *stagedPartition) error {
-	for p := aside; p != nil; p = p.older {
+func (d *diskStore) flushImmutable(id ring.PartitionID, immutable *stagedPartition) error {
+	for p := immutable; p != nil; p = p.older {
 		if err := d.writeStaged(id, p); err != nil {
 			return err
 		}
-		if err := d.cache.flushed(id, p.generation, p.values, p.readHere); err != nil {
-			return d.distrustRecord(id, err)
+		if err := d.cache.updateAfterFlush(id, p.generation, p.values, p.servesReads); err != nil {
+			return d.handleCorruptRecord(id, err)
 		}
 	}
-	d.staged.forget(id, aside)
+	d.staged.dropImmutable(id, immutable)
 	return nil
 }
 
-func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
+func (d *diskStore) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 	keys := make([]string, 0, len(p.values))
 	size := 0
 	for key, value := range p.values {
@@ -325,31 +325,33 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 			copy(op.Value, value)
 			puts = append(puts, key)
 		}
-		copy(op.Key, appendPrefix(op.Key[:0], spaceData, id, p.generation))
+		copy(op.Key, appendPrefix(op.Key[:0], keySpaceData, id, p.generation))
 		copy(op.Key[dataKeyPrefixBytes:], key)
 		if err := op.Finish(); err != nil {
-			return firstError(diskio.DataError(err), b.Close())
+			return firstError(diskio.WrapPebbleError(err), b.Close())
 		}
 	}
-	if err := firstError(addSlots(b, id, p), d.notePointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
+	if err := firstError(addTxnSlots(b, id, p), d.recordPointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
 		return firstError(err, b.Close())
 	}
-	return d.gaps.Put(gapPrefix(id, p.generation), puts, func() error { return d.commitStaged(b) })
+	return d.tombstoneGaps.Put(gapPrefix(id, p.generation), puts, func() error { return d.commitBatch(b) })
 }
 
 func gapPrefix(id ring.PartitionID, generation uint32) (prefix gaps.Prefix) {
-	return gaps.Prefix(appendPrefix(prefix[:0], spaceData, id, generation))
+	return gaps.Prefix(appendPrefix(prefix[:0], keySpaceData, id, generation))
 }
 
-// commitStaged returns when Pebble has accepted the batch or never will. Pebble blocks while its memtables are full. If
+// commitBatch returns when Pebble has accepted the batch or never will. Pebble blocks while its memtables are full. If
 // the flush that it waits for is blocked permanently (pebbleLogger.Fatalf), that never ends.
-func (d *disk) commitStaged(b *pebble.Batch) error {
+func (d *diskStore) commitBatch(b *pebble.Batch) error {
 	done := make(chan error, 1)
-	go func() { done <- firstError(diskio.DataError(b.Commit(pebble.NoSync)), diskio.DataError(b.Close())) }()
+	go func() {
+		done <- firstError(diskio.WrapPebbleError(b.Commit(pebble.NoSync)), diskio.WrapPebbleError(b.Close()))
+	}()
 	select {
 	case err := <-done:
 		return err
-	case <-d.fatal:
+	case <-d.fatalCh:
 		return d.log.Err()
 	}
 }

@@ -18,16 +18,16 @@ func TestStagedDataIsBounded(t *testing.T) {
 	const valueBytes, flushBytes = 8 << 10, 64 << 10
 	s, err := New("store", Options{FS: vfs.NewMem(), Node: "n1", FlushBytes: flushBytes, ReserveBytes: 1})
 	require.NoError(t, err)
-	d := s.(*disk)
+	d := s.(*diskStore)
 	defer func() { require.NoError(t, d.Close()) }()
-	d.flusher.flushing.Lock()
+	d.flusher.flushMu.Lock()
 	for seq := uint64(1); seq <= 100; seq++ {
 		e := &entry.Entry{Op: entry.OpPut, Seq: seq, Epoch: 1, Key: fmt.Append(nil, seq), Value: make([]byte, valueBytes)}
 		d.Append([]entry.Record{{Kind: entry.RecordEntry, Partition: 3, Seq: seq, Epoch: 1, Payload: entry.Encode(nil, e)}})
 		require.NoError(t, d.Apply([]Applied{{Partition: 3, Entry: e}}))
 		require.Less(t, d.staged.bytes, int64(2*flushBytes+2*valueBytes))
 	}
-	d.flusher.flushing.Unlock()
+	d.flusher.flushMu.Unlock()
 	c, err := d.Count(3)
 	require.NoError(t, err)
 	require.Equal(t, uint64(100), c.Keys)
@@ -39,28 +39,28 @@ func TestStagedDataIsBounded(t *testing.T) {
 func TestEarlierGenerationsStayStaged(t *testing.T) {
 	s, err := New("store", Options{FS: vfs.NewMem(), Node: "n1", ReserveBytes: 1})
 	require.NoError(t, err)
-	d := s.(*disk)
+	d := s.(*diskStore)
 	defer func() { require.NoError(t, d.Close()) }()
 	for generation := uint32(1); generation <= 3; generation++ {
 		e := &entry.Entry{Op: entry.OpPut, Seq: 1, Epoch: 1, Key: []byte("key"), Value: fmt.Append(nil, generation)}
-		d.staged.put(3, generation, e, origin{})
+		d.staged.put(3, generation, e, entryOrigin{})
 	}
 	visible := func() (values []string) {
 		for generation := uint32(1); generation <= 4; generation++ {
-			var f found
-			known, err := d.recall(3, generation, []byte("key"), appendDataKey(nil, 3, generation, []byte("key")), &f)
+			var f decodedRecord
+			known, err := d.lookupInMemory(3, generation, []byte("key"), appendDataKey(nil, 3, generation, []byte("key")), &f)
 			require.NoError(t, err)
 			if !known {
-				require.NoError(t, d.read(appendDataKey(nil, 3, generation, []byte("key")), maxCachedValue, &f))
+				require.NoError(t, d.readFromPebble(appendDataKey(nil, 3, generation, []byte("key")), maxCachedValueBytes, &f))
 			}
 			values = append(values, string(f.Value.Value))
 		}
 		return values
 	}
 	require.Equal(t, []string{"1", "2", "3", ""}, visible())
-	d.staged.flushing.Lock()
+	d.staged.flushMu.Lock()
 	require.NoError(t, d.flushPartition(3))
-	d.staged.flushing.Unlock()
+	d.staged.flushMu.Unlock()
 	_, ok := d.staged.get(3, 3, []byte("key"))
 	require.False(t, ok)
 	require.Equal(t, []string{"1", "2", "3", ""}, visible())
@@ -72,7 +72,7 @@ func TestEarlierGenerationsStayStaged(t *testing.T) {
 func TestAppliesContinueWhileAPartitionIsFlushed(t *testing.T) {
 	s, err := New("store", Options{FS: vfs.NewMem(), Node: "n1", ReserveBytes: 1})
 	require.NoError(t, err)
-	d := s.(*disk)
+	d := s.(*diskStore)
 	defer func() { require.NoError(t, d.Close()) }()
 	seq := uint64(0)
 	put := func(key, value string) {
@@ -92,14 +92,14 @@ func TestAppliesContinueWhileAPartitionIsFlushed(t *testing.T) {
 	}
 	put("written again", "1")
 	put("once", "2")
-	d.staged.flushing.Lock()
-	aside := d.staged.setAside(3)
+	d.staged.flushMu.Lock()
+	aside := d.staged.makeImmutable(3)
 	put("written again", "3")
 	put("new", "4")
 	want := map[string]string{"written again": "3", "once": "2", "new": "4"}
 	shows(want)
-	require.NoError(t, d.flushAside(3, aside))
-	d.staged.flushing.Unlock()
+	require.NoError(t, d.flushImmutable(3, aside))
+	d.staged.flushMu.Unlock()
 	shows(want)
 	c, err := d.Count(3)
 	require.NoError(t, err)
@@ -114,7 +114,7 @@ func TestAppliesContinueWhileAPartitionIsFlushed(t *testing.T) {
 func TestCountIsOfOneGeneration(t *testing.T) {
 	s, err := New("store", Options{FS: vfs.NewMem(), Node: "n1", ReserveBytes: 1})
 	require.NoError(t, err)
-	d := s.(*disk)
+	d := s.(*diskStore)
 	defer func() { require.NoError(t, d.Close()) }()
 	e := &entry.Entry{Op: entry.OpPut, Seq: 1, Epoch: 1, Key: []byte("key"), Value: []byte("value")}
 	d.Append([]entry.Record{{Kind: entry.RecordEntry, Partition: 3, Seq: 1, Epoch: 1, Payload: entry.Encode(nil, e)}})
@@ -123,7 +123,7 @@ func TestCountIsOfOneGeneration(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, install.Finish()) // an empty generation
 
-	d.applying.RLock()
+	d.applyMu.RLock()
 	counted := make(chan Copy, 1)
 	go func() {
 		c, err := d.Count(3)
@@ -131,8 +131,8 @@ func TestCountIsOfOneGeneration(t *testing.T) {
 		counted <- c
 	}()
 	await.Until(t, "the count waits", func() bool {
-		if d.applying.TryRLock() {
-			d.applying.RUnlock()
+		if d.applyMu.TryRLock() {
+			d.applyMu.RUnlock()
 			return false
 		}
 		return true
@@ -141,7 +141,7 @@ func TestCountIsOfOneGeneration(t *testing.T) {
 		{Kind: entry.RecordOpen, Partition: 3, Generation: install.Generation()},
 		{Kind: entry.RecordFlip, Partition: 3, Generation: install.Generation(), Seq: 7, Epoch: 1, Payload: entry.EncodeFlip(7)},
 	})
-	d.applying.RUnlock()
+	d.applyMu.RUnlock()
 	c := <-counted
 	require.Equal(t, uint64(7), c.Applied)
 	require.Zero(t, c.Keys)

@@ -18,61 +18,61 @@ const (
 	valueSuffix = ".val"
 
 	// A release without value files would recycle log segments that pointers refer to. Before it changes anything, it
-	// removes all names with tablePrefix. It cannot remove a directory that is not empty, so it stops with this name in
+	// removes all names with incomingTablePrefix. It cannot remove a directory that is not empty, so it stops with this name in
 	// its error.
-	barrierDir  = tablePrefix + "do-not-remove-this-data-needs-a-newer-release"
-	barrierFile = "README"
-	barrierText = "This directory keeps older releases of Kring from opening the data, because they would destroy it. Do not remove it.\n"
+	downgradeBarrierDir  = incomingTablePrefix + "do-not-remove-this-data-needs-a-newer-release"
+	downgradeBarrierFile = "README"
+	downgradeBarrierText = "This directory keeps older releases of Kring from opening the data, because they would destroy it. Do not remove it.\n"
 )
 
 func (f *valueFiles) dir() string { return f.fs.PathJoin(f.dataDir, valuesDir) }
 
-func (f *valueFiles) name(number uint64) string {
+func (f *valueFiles) path(number uint64) string {
 	return f.fs.PathJoin(f.dir(), strings.TrimSuffix(wal.SegmentName(number), wal.SegmentSuffix)+valueSuffix)
 }
 
-func (f *valueFiles) logName(number uint64) string {
+func (f *valueFiles) logPath(number uint64) string {
 	return f.fs.PathJoin(f.logDir, wal.SegmentName(number))
 }
 
-// presentName returns where a file is now, for errors.
-func (f *valueFiles) presentName(number uint64) string {
-	if _, err := f.fs.Stat(f.logName(number)); err == nil {
-		return f.logName(number)
+// currentPath returns where a file is now, for errors.
+func (f *valueFiles) currentPath(number uint64) string {
+	if _, err := f.fs.Stat(f.logPath(number)); err == nil {
+		return f.logPath(number)
 	}
-	return f.name(number)
+	return f.path(number)
 }
 
-func (f *valueFiles) missing(number uint64) error {
-	return fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, f.name(number), diskio.Advice)
+func (f *valueFiles) missingFileError(number uint64) error {
+	return fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, f.path(number), diskio.CorruptionAdvice)
 }
 
 // prepareDirectory creates data/values and the barrier against older releases. Both are durable on return.
 func (f *valueFiles) prepareDirectory() error {
-	barrier := f.fs.PathJoin(f.dataDir, barrierDir)
+	barrier := f.fs.PathJoin(f.dataDir, downgradeBarrierDir)
 	for _, dir := range []string{f.dir(), barrier} {
 		if err := f.fs.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
 	}
-	if _, err := f.fs.Stat(f.fs.PathJoin(barrier, barrierFile)); err != nil {
-		if err := writeText(f.fs, barrier, barrierFile, []byte(barrierText)); err != nil {
+	if _, err := f.fs.Stat(f.fs.PathJoin(barrier, downgradeBarrierFile)); err != nil {
+		if err := writeText(f.fs, barrier, downgradeBarrierFile, []byte(downgradeBarrierText)); err != nil {
 			return err
 		}
 	}
 	return errors.Join(diskio.SyncDir(f.fs, barrier), diskio.SyncDir(f.fs, f.dataDir))
 }
 
-// adopt makes a value file of a segment that the log has dropped. It makes the new name durable before it
+// adoptSegment makes a value file of a segment that the log has dropped. It makes the new name durable before it
 // removes the old one. So the file has a name at every moment, whatever the file system does.
-func (f *valueFiles) adopt(number uint64) error {
-	old, name := f.logName(number), f.name(number)
+func (f *valueFiles) adoptSegment(number uint64) error {
+	old, name := f.logPath(number), f.path(number)
 	if err := f.fs.Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) { // left by an interrupted attempt
 		return err
 	}
 	// The log may have a disk of its own, and some file systems have no links. Their errors for that differ.
 	if f.fs.Link(old, name) != nil {
-		if err := vfs.Copy(f.fs, old, name); diskio.IsGone(err) && f.isMissing(number) {
+		if err := vfs.Copy(f.fs, old, name); diskio.IsNotExist(err) && f.isMissing(number) {
 			f.onMissing(number)
 		} else if err != nil {
 			return err
@@ -81,20 +81,20 @@ func (f *valueFiles) adopt(number uint64) error {
 	if err := diskio.SyncDir(f.fs, f.dir()); err != nil {
 		return err
 	}
-	if err := f.fs.Remove(old); !diskio.IsGone(err) {
+	if err := f.fs.Remove(old); !diskio.IsNotExist(err) {
 		return err
 	}
 	return nil
 }
 
-// sealFound seals the loaded files that are not in the log, and removes the files without a V record. Those were
+// reconcileWithDisk seals the loaded files that are not in the log, and removes the files without a V record. Those were
 // being written or removed when the store stopped. It notes missing files for a repair.
-func (f *valueFiles) sealFound(inLog []uint64) error {
+func (f *valueFiles) reconcileWithDisk(inLog []uint64) error {
 	for _, file := range f.inState(fileGrowing) {
 		if slices.Contains(inLog, file.number) {
 			continue
 		}
-		info, err := f.fs.Stat(f.name(file.number))
+		info, err := f.fs.Stat(f.path(file.number))
 		if errors.Is(err, iofs.ErrNotExist) {
 			f.seal(file.number, 0)
 			f.onMissing(file.number)
@@ -122,36 +122,36 @@ func (f *valueFiles) sealFound(inLog []uint64) error {
 }
 
 // loadValueFiles reads the V and S records. It must be called before the log is replayed.
-func (d *disk) loadValueFiles() error {
-	marked, err := markedFiles(d.db)
+func (d *diskStore) loadValueFiles() error {
+	marked, err := readFileRecords(d.db)
 	if err != nil {
 		return err
 	}
 	for _, number := range marked {
-		d.files.add(number)
-		d.log.ReserveNumber(number)
+		d.valueFiles.add(number)
+		d.log.ReserveFileNumber(number)
 	}
-	return d.sizes.load(d.db)
+	return d.valueSizes.load(d.db)
 }
 
-// keepValues takes over a segment with values that the log has dropped.
-func (d *disk) keepValues(number uint64, size int64) error {
-	if err := errors.Join(d.files.adopt(number), d.files.reopen(number)); err != nil {
-		return fmt.Errorf("store: make a value file of %s: %w", d.files.logName(number), err)
+// adoptSegmentValues takes over a segment with values that the log has dropped.
+func (d *diskStore) adoptSegmentValues(number uint64, size int64) error {
+	if err := errors.Join(d.valueFiles.adoptSegment(number), d.valueFiles.invalidateHandle(number)); err != nil {
+		return fmt.Errorf("store: make a value file of %s: %w", d.valueFiles.logPath(number), err)
 	}
-	d.files.seal(number, size)
+	d.valueFiles.seal(number, size)
 	d.collector.wake()
 	return nil
 }
 
 // discardValueFile removes a forgotten file, or lets the log recycle it. Without that, a few large values among many
 // small ones would leave no segment to recycle.
-func (d *disk) discardValueFile(file *valueFile) error {
+func (d *diskStore) discardValueFile(file *valueFile) error {
 	switch {
-	case d.files.isMissing(file.number):
+	case d.valueFiles.isMissing(file.number):
 		return nil
-	case file.damaged.Load() || d.space.scarce():
-		return d.options.FS.Remove(d.files.name(file.number))
+	case file.damaged.Load() || d.space.isLowOrUnknown():
+		return d.options.FS.Remove(d.valueFiles.path(file.number))
 	}
-	return d.log.Recycle(d.files.name(file.number), file.size)
+	return d.log.Recycle(d.valueFiles.path(file.number), file.size)
 }

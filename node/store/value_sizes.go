@@ -18,62 +18,64 @@ import (
 // The S record keeps the estimates over a restart. Its value, little endian: place and bytes, 8 bytes each, for every
 // place; CRC-32C of the key and everything before, 4.
 type valueSizes struct {
-	mu    sync.Mutex // no other lock is taken while it is held
-	bytes map[uint64]int64
-	added map[uint64]int64 // since the last census began
+	mu                sync.Mutex // no other lock is taken while it is held
+	bytes             map[uint64]int64
+	addedSinceRecount map[uint64]int64 // since the last census began
 }
 
-var sizesKey = []byte{spaceSizes}
+var sizesKey = []byte{keySpaceSizes}
 
-const sizeBytes = 16
+const sizeEntryBytes = 16
 
-func (s *valueSizes) init() { s.bytes, s.added = make(map[uint64]int64), make(map[uint64]int64) }
-
-func (s *valueSizes) add(place uint64, bytes int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.bytes[place] += bytes
-	s.added[place] += bytes
+func (s *valueSizes) init() {
+	s.bytes, s.addedSinceRecount = make(map[uint64]int64), make(map[uint64]int64)
 }
 
-// correct changes an estimate after a value was compressed.
-func (s *valueSizes) correct(place uint64, bytes int64) {
+func (s *valueSizes) add(generationID uint64, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bytes[place] = max(s.bytes[place]+bytes, 0)
+	s.bytes[generationID] += bytes
+	s.addedSinceRecount[generationID] += bytes
 }
 
-func placeOf(dataKey []byte) uint64 { return binary.BigEndian.Uint64(dataKey[1:]) }
-
-func (s *valueSizes) of(place uint64) uint64 {
+// adjust changes an estimate after a value was compressed.
+func (s *valueSizes) adjust(generationID uint64, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return uint64(s.bytes[place])
+	s.bytes[generationID] = max(s.bytes[generationID]+bytes, 0)
+}
+
+func generationIDOf(dataKey []byte) uint64 { return binary.BigEndian.Uint64(dataKey[1:]) }
+
+func (s *valueSizes) get(generationID uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return uint64(s.bytes[generationID])
 }
 
 // growth returns the bytes that were added since the last census began.
 func (s *valueSizes) growth() (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, added := range s.added {
+	for _, added := range s.addedSinceRecount {
 		bytes += added
 	}
 	return bytes
 }
 
-func (s *valueSizes) beginCensus() {
+func (s *valueSizes) beginRecount() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.added)
+	clear(s.addedSinceRecount)
 }
 
-// endCensus replaces the estimates by the counted bytes and those that were added meanwhile.
-func (s *valueSizes) endCensus(counted map[uint64]int64) {
+// endRecount replaces the estimates by the counted bytes and those that were added meanwhile.
+func (s *valueSizes) endRecount(counted map[uint64]int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes = maps.Clone(counted)
-	for place, added := range s.added {
-		s.bytes[place] += added
+	for generationID, added := range s.addedSinceRecount {
+		s.bytes[generationID] += added
 	}
 }
 
@@ -82,11 +84,11 @@ func (s *valueSizes) save(b *pebble.Batch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	le := binary.LittleEndian
-	record := make([]byte, 0, len(s.bytes)*sizeBytes+crcBytes)
-	for place, bytes := range s.bytes {
-		record = le.AppendUint64(le.AppendUint64(record, place), uint64(bytes))
+	record := make([]byte, 0, len(s.bytes)*sizeEntryBytes+crcBytes)
+	for generationID, bytes := range s.bytes {
+		record = le.AppendUint64(le.AppendUint64(record, generationID), uint64(bytes))
 	}
-	return diskio.DataError(b.Set(sizesKey, le.AppendUint32(record, valueChecksum(sizesKey, record)), nil))
+	return diskio.WrapPebbleError(b.Set(sizesKey, le.AppendUint32(record, valueChecksum(sizesKey, record)), nil))
 }
 
 func (s *valueSizes) load(db *pebble.DB) error {
@@ -95,16 +97,16 @@ func (s *valueSizes) load(db *pebble.DB) error {
 		return nil
 	}
 	if err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
-	return firstError(s.decode(record), diskio.DataError(closer.Close()))
+	return firstError(s.decode(record), diskio.WrapPebbleError(closer.Close()))
 }
 
 func (s *valueSizes) decode(record []byte) error {
-	if checkRecord(sizesKey, record) != nil || len(record)%sizeBytes != crcBytes {
-		return fmt.Errorf("%w: the record of the partitions' sizes is malformed; %s", ErrCorrupt, diskio.Advice)
+	if checkRecord(sizesKey, record) != nil || len(record)%sizeEntryBytes != crcBytes {
+		return fmt.Errorf("%w: the record of the partitions' sizes is malformed; %s", ErrCorrupt, diskio.CorruptionAdvice)
 	}
-	for le := binary.LittleEndian; len(record) > crcBytes; record = record[sizeBytes:] {
+	for le := binary.LittleEndian; len(record) > crcBytes; record = record[sizeEntryBytes:] {
 		s.bytes[le.Uint64(record)] = int64(le.Uint64(record[8:]))
 	}
 	return nil

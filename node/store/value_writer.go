@@ -18,58 +18,58 @@ const valueBufferBytes = 256 << 10
 // compressed if that pays. The caller uses it in this order: add, sync, commit the pointers and the V records, seal.
 // After an error, it calls only seal, and the collector removes the files.
 type valueWriter struct {
-	files     *valueFiles
-	log       *wal.Log
-	space     *space
-	fileBytes int64 // size at which a file ends
+	files           *valueFiles
+	log             *wal.Log
+	space           *diskSpace
+	targetFileBytes int64 // size at which a file ends
 
-	numbers []uint64 // of the files that are not sealed yet; the last is open if file is set
-	sizes   []int64
-	file    vfs.File
-	buffer  []byte
-	scratch []byte
+	fileNumbers []uint64 // of the files that are not sealed yet; the last is open if file is set
+	fileSizes   []int64
+	file        vfs.File
+	buffer      []byte
+	scratch     []byte
 }
 
-func newValueWriter(files *valueFiles, log *wal.Log, space *space, options *Options) valueWriter {
-	return valueWriter{files: files, log: log, space: space, fileBytes: options.SegmentBytes}
+func newValueWriter(files *valueFiles, log *wal.Log, space *diskSpace, options *Options) valueWriter {
+	return valueWriter{files: files, log: log, space: space, targetFileBytes: options.SegmentBytes}
 }
 
 // add appends a value. It begins a new file when one has reached the size of a segment.
-func (w *valueWriter) add(value []byte) (pointer, error) {
+func (w *valueWriter) add(value []byte) (valuePointer, error) {
 	if w.file == nil {
-		if err := w.create(); err != nil {
-			return pointer{}, err
+		if err := w.createFile(); err != nil {
+			return valuePointer{}, err
 		}
 	}
-	last := len(w.numbers) - 1
+	last := len(w.fileNumbers) - 1
 	stored := compress(value, &w.scratch)
-	at := pointTo(value, w.numbers[last], w.sizes[last])
-	at.stored = uint32(len(stored))
+	at := newValuePointer(value, w.fileNumbers[last], w.fileSizes[last])
+	at.storedLength = uint32(len(stored))
 	w.buffer = append(w.buffer, stored...)
-	w.sizes[last] += int64(len(stored))
+	w.fileSizes[last] += int64(len(stored))
 	switch {
-	case w.sizes[last] >= w.fileBytes:
-		return at, w.end()
+	case w.fileSizes[last] >= w.targetFileBytes:
+		return at, w.finishFile()
 	case knob.Reached("store.value-buffer", len(w.buffer), valueBufferBytes):
-		return at, w.write()
+		return at, w.flushBuffer()
 	}
 	return at, nil
 }
 
-func (w *valueWriter) create() error {
-	number := w.log.NextNumber()
-	file, err := w.files.fs.Create(w.files.name(number), categoryData)
+func (w *valueWriter) createFile() error {
+	number := w.log.NextFileNumber()
+	file, err := w.files.fs.Create(w.files.path(number), categoryData)
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
 	w.files.add(number)
-	w.space.ask()
-	w.numbers, w.sizes = append(w.numbers, number), append(w.sizes, 0)
+	w.space.refresh()
+	w.fileNumbers, w.fileSizes = append(w.fileNumbers, number), append(w.fileSizes, 0)
 	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes, NoSyncOnClose: true})
 	return nil
 }
 
-func (w *valueWriter) write() error {
+func (w *valueWriter) flushBuffer() error {
 	_, err := w.file.Write(w.buffer)
 	w.buffer = w.buffer[:0]
 	if err != nil {
@@ -78,12 +78,12 @@ func (w *valueWriter) write() error {
 	return nil
 }
 
-// end completes and syncs the open file, if there is one.
-func (w *valueWriter) end() error {
+// finishFile completes and syncs the open file, if there is one.
+func (w *valueWriter) finishFile() error {
 	if w.file == nil {
 		return nil
 	}
-	if err := w.write(); err != nil {
+	if err := w.flushBuffer(); err != nil {
 		return err
 	}
 	err := errors.Join(w.file.Sync(), w.file.Close())
@@ -96,7 +96,7 @@ func (w *valueWriter) end() error {
 
 // sync makes all added values durable.
 func (w *valueWriter) sync() error {
-	if err := w.end(); err != nil || len(w.numbers) == 0 {
+	if err := w.finishFile(); err != nil || len(w.fileNumbers) == 0 {
 		return err
 	}
 	if err := diskio.SyncDir(w.files.fs, w.files.dir()); err != nil {
@@ -108,13 +108,13 @@ func (w *valueWriter) sync() error {
 // seal hands the files over to the collector. No pointer to them may be committed afterwards.
 func (w *valueWriter) seal() error {
 	err := closeIfOpen(w.file)
-	for i, number := range w.numbers {
-		size := w.sizes[i]
-		if w.file != nil && i == len(w.numbers)-1 {
+	for i, number := range w.fileNumbers {
+		size := w.fileSizes[i]
+		if w.file != nil && i == len(w.fileNumbers)-1 {
 			size = 0 // the file is incomplete, so the log must not take it for one of a segment's size
 		}
 		w.files.seal(number, size)
 	}
-	w.file, w.numbers, w.sizes, w.buffer = nil, nil, nil, w.buffer[:0]
+	w.file, w.fileNumbers, w.fileSizes, w.buffer = nil, nil, nil, w.buffer[:0]
 	return err
 }

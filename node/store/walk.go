@@ -17,17 +17,17 @@ type Walker interface {
 	Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error
 }
 
-func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error {
-	if err := d.enter(); err != nil {
+func (d *diskStore) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error {
+	if err := d.rlockIfOpen(); err != nil {
 		return err
 	}
-	defer d.open.RUnlock()
-	view, prefix, err := d.view(p)
+	defer d.closeMu.RUnlock()
+	view, prefix, err := d.partitionView(p)
 	if err != nil {
 		return err
 	}
-	if err := firstError(view.check(walkView(view, prefix, from, visit)), diskio.DataError(view.Close())); err != nil {
-		return d.distrust(fmt.Errorf("partition %d: %w", p, err))
+	if err := firstError(view.checkNotExcised(walkView(view, prefix, from, visit)), diskio.WrapPebbleError(view.Close())); err != nil {
+		return d.handleReadError(fmt.Errorf("partition %d: %w", p, err))
 	}
 	return nil
 }
@@ -35,16 +35,16 @@ func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *V
 func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) bool) (err error) {
 	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: slices.Concat(prefix, from), UpperBound: prefixEnd(prefix)})
 	if err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
-	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.WrapPebbleError(iter.Close())) }()
 	var v Value
 	var separated []byte
-	var ahead valuesAhead
+	var ahead valuePrefetcher
 	for valid := iter.First(); valid; valid = iter.Next() {
 		b, err := iter.ValueAndErr()
 		if err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
 		v = Value{}
 		at, err := decodeRecord(iter.Key(), b, &v)
@@ -62,5 +62,5 @@ func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) 
 			break
 		}
 	}
-	return diskio.DataError(iter.Error())
+	return diskio.WrapPebbleError(iter.Error())
 }

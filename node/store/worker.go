@@ -10,14 +10,14 @@ import (
 
 // worker is a background goroutine of the store that others can wake.
 type worker struct {
-	due  chan struct{} // capacity 1: there may be work
-	stop context.CancelFunc
-	done sync.WaitGroup
+	wakeCh chan struct{} // capacity 1: there may be work
+	stop   context.CancelFunc
+	done   sync.WaitGroup
 }
 
-func newWorker() worker { return worker{due: make(chan struct{}, 1)} }
+func newWorker() worker { return worker{wakeCh: make(chan struct{}, 1)} }
 
-func (w *worker) wake() { notify(w.due) }
+func (w *worker) wake() { notify(w.wakeCh) }
 
 // run runs loop until close ends its context. If loop returns an error before that, the store stops.
 func (w *worker) run(log *wal.Log, loop func(context.Context) error) {

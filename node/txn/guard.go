@@ -14,14 +14,14 @@ import (
 //
 // A guard is only in the primary's memory. If it gets lost, or if two keys have one hash, a condition fails needlessly.
 type guard struct {
-	id     uint64
-	hashes []uint64 // sorted
-	until  Time
+	id        uint64
+	keyHashes []uint64 // sorted
+	expiresAt Time
 }
 
 const (
-	// guardFor is how long a guard lasts. The gateway's longest attempt ends earlier.
-	guardFor = 60 * time.Second
+	// guardTTL is how long a guard lasts. The gateway's longest attempt ends earlier.
+	guardTTL = 60 * time.Second
 	// maxGuards bounds the guards of a partition, because each put searches all of them.
 	maxGuards = 256
 	// maxGuardedKeys bounds the guards of a node to 16 MiB.
@@ -31,7 +31,7 @@ const (
 var guardSeed = maphash.MakeSeed()
 
 func (g *guard) covers(key []byte) bool {
-	_, found := slices.BinarySearch(g.hashes, maphash.Bytes(guardSeed, key))
+	_, found := slices.BinarySearch(g.keyHashes, maphash.Bytes(guardSeed, key))
 	return found
 }
 
@@ -43,12 +43,12 @@ func (t *Table) Guard(keys [][]byte) uint64 {
 	}
 	// A later primary must not use an ID again. The odd factor spreads the epochs far apart.
 	const spread = 0x9e3779b97f4a7c15
-	t.lastGuard++
-	g := &guard{id: uint64(t.epoch)*spread + t.lastGuard, hashes: make([]uint64, len(keys)), until: t.host.Now().add(guardFor)}
+	t.lastGuardNumber++
+	g := &guard{id: uint64(t.epoch)*spread + t.lastGuardNumber, keyHashes: make([]uint64, len(keys)), expiresAt: t.host.Now().add(guardTTL)}
 	for i, key := range keys {
-		g.hashes[i] = maphash.Bytes(guardSeed, key)
+		g.keyHashes[i] = maphash.Bytes(guardSeed, key)
 	}
-	slices.Sort(g.hashes)
+	slices.Sort(g.keyHashes)
 	t.guards, t.machine.guardedKeys = append(t.guards, g), t.machine.guardedKeys+len(keys)
 	t.activate()
 	return g.id
@@ -92,7 +92,7 @@ func (t *Table) dropGuards(ends func(*guard) bool) {
 		if !ends(g) {
 			return false
 		}
-		t.machine.guardedKeys -= len(g.hashes)
+		t.machine.guardedKeys -= len(g.keyHashes)
 		return true
 	})
 }
@@ -100,7 +100,7 @@ func (t *Table) dropGuards(ends func(*guard) bool) {
 // guardsOf returns the existing guards that checks name.
 func (t *Table) guardsOf(checks []entry.Check) (named []*guard) {
 	for i := 0; i < len(checks) && len(t.guards) > 0; i++ {
-		if !namesGuards(checks[i]) {
+		if !referencesGuards(checks[i]) {
 			continue
 		}
 		for _, g := range t.guards {
@@ -112,7 +112,7 @@ func (t *Table) guardsOf(checks []entry.Check) (named []*guard) {
 	return named
 }
 
-func namesGuards(c entry.Check) bool { return c.Condition != nil && len(c.Condition.Guards) > 0 }
+func referencesGuards(c entry.Check) bool { return c.Condition != nil && len(c.Condition.Guards) > 0 }
 
 // hasGuards reports whether the Held of a Prepare belongs to a share that names guards. Such a Prepare repeats its last key.
 func hasGuards(held []entry.Entry) bool {
@@ -120,13 +120,13 @@ func hasGuards(held []entry.Entry) bool {
 	return n >= 2 && slices.Equal(held[n-1].Key, held[n-2].Key)
 }
 
-// lockOf returns a lock that w must wait for before it uses key, or nil. A lock keeps the keys of its guards absent, so reads need not
+// blockingLock returns a lock that w must wait for before it uses key, or nil. A lock keeps the keys of its guards absent, so reads need not
 // wait for those. After a failover, these keys are unknown, and all writes of the partition wait until the lock ends.
-func (t *Table) lockOf(w *waiter, key []byte) *lock {
-	if l := t.locked[string(key)]; l != nil || w.access == Read {
+func (t *Table) blockingLock(w *waiter, key []byte) *lock {
+	if l := t.lockByKey[string(key)]; l != nil || w.access == Read {
 		return l
 	}
-	for _, l := range t.guarding {
+	for _, l := range t.locksWithGuards {
 		if l.guards == nil || slices.ContainsFunc(l.guards, func(g *guard) bool { return g.covers(key) }) {
 			return l
 		}

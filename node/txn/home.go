@@ -28,57 +28,57 @@ type Request struct {
 type runState uint8
 
 const (
-	probing    runState = iota // waits for a sign from participants that were offline
-	voting                     // waits for votes
-	voted                      // waits for the home's keys, or for the end of a pause
-	restarting                 // has given up its locks after a conflict, and waits for its turn
-	reading                    // has all states of a transaction without writes, and waits until they are applied
-	decided                    // the OpDecide is logged
-	committing                 // the OpDecide is applied; waits for confirmations
-	complete                   // waits until an entry that forgets it is applied
-	ended
+	stateProbing    runState = iota // waits for a sign from participants that were offline
+	stateVoting                     // waits for votes
+	stateVoted                      // waits for the home's keys, or for the end of a pause
+	stateRestarting                 // has given up its locks after a conflict, and waits for its turn
+	stateReading                    // has all states of a transaction without writes, and waits until they are applied
+	stateDecided                    // the OpDecide is logged
+	stateCommitting                 // the OpDecide is applied; waits for confirmations
+	stateComplete                   // waits until an entry that forgets it is applied
+	stateEnded
 )
 
 // run is a request in progress, with its present try. A restart gives it a new id (rule 1).
 type run struct {
 	Request
-	id       entry.RunID
-	age      entry.Age
-	state    runState
-	writes   bool
-	giveUpAt Time // for Token
-	since    Time // when it entered its state
-	sentAt   Time // when it last sent Prepare, Remind or Commit
-	patience time.Duration
+	id             entry.RunID
+	age            entry.Age
+	state          runState
+	hasWrites      bool
+	giveUpAt       Time // for Token
+	stateEnteredAt Time // when it entered its state
+	sentAt         Time // when it last sent Prepare, Remind or Commit
+	voteTimeout    time.Duration
 
-	participants []participant // in the order of Shares[1:]
-	missing      int           // votes or confirmations
-	size         ReadSize      // of the states in the votes
-	waiter       *waiter       // in the home's queue; nil: none
-	window       window
-	place        place  // in the queue of a participant
-	gate         int    // the index of the only participant that has got its Prepare; -1: no such wait
-	result       Result // while reading
+	participants   []participant // in the order of Shares[1:]
+	missingReplies int           // votes or confirmations
+	readSize       ReadSize      // of the states in the votes
+	waiter         *waiter       // in the home's queue; nil: none
+	window         window
+	ticket         queueTicket // in the queue of a participant
+	hotParticipant int         // the index of the only participant that has got its Prepare; -1: no such wait
+	result         Result      // while reading
 
-	seq, forgetSeq uint64 // of the OpDecide, and of the entry that forgets it; 0: not logged
-	slot           uint32
+	decideSeq, forgetSeq uint64 // of the OpDecide, and of the entry that forgets it; 0: not logged
+	slot                 uint32
 }
 
 // participant is what the home knows of another partition in the present run.
 type participant struct {
-	partition ring.PartitionID
-	seq       uint64 // of its vote; 0: none yet
-	states    []entry.State
-	confirmed bool
-	heardAt   Time
-	loggedAt  Time // when logged was set
-	work      int  // see windowWork
-	asked     bool // it has got the Prepare, or after the decision the Commit
-	logged    bool // it has reported that its Prepare is logged
+	partition     ring.PartitionID
+	voteSeq       uint64 // of its vote; 0: none yet
+	states        []entry.State
+	confirmed     bool
+	lastHeardAt   Time
+	loggedAt      Time // when logged was set
+	cost          int  // see baseWindowCost
+	requestSent   bool // it has got the Prepare, or after the decision the Commit
+	prepareLogged bool // it has reported that its Prepare is logged
 }
 
-// participant returns the index of a partition in r.participants, or -1.
-func (r *run) participant(id ring.PartitionID) int {
+// participantIndex returns the index of a partition in r.participants, or -1.
+func (r *run) participantIndex(id ring.PartitionID) int {
 	i, found := slices.BinarySearchFunc(r.participants, id, func(p participant, id ring.PartitionID) int { return int(p.partition) - int(id) })
 	if !found {
 		return -1
@@ -88,7 +88,7 @@ func (r *run) participant(id ring.PartitionID) int {
 
 // TakeOver lets a retry wait for its request, and reports whether that is in progress (rule 1).
 func (t *Table) TakeOver(id entry.RequestID, attempt uint32, token any, deadline Time) bool {
-	r := t.requests[id]
+	r := t.runByRequestID[id]
 	if r == nil {
 		return false
 	}
@@ -99,7 +99,7 @@ func (t *Table) TakeOver(id entry.RequestID, attempt uint32, token any, deadline
 
 // InProgress reports whether a request with this idempotency key is running, or is not confirmed by all participants yet.
 func (t *Table) InProgress(idempotencyKey []byte) bool {
-	return t.idempotent[string(idempotencyKey)] != nil
+	return t.runByIdempotencyKey[string(idempotencyKey)] != nil
 }
 
 // Begin starts a request that is neither in progress nor in the log. The home's keys must be free. Exactly one call of
@@ -112,73 +112,73 @@ func (t *Table) Begin(request *Request) {
 	bytes, keys := 0, 0
 	for i := range r.Shares {
 		s := &r.Shares[i]
-		r.writes, bytes, keys = r.writes || len(s.Writes) > 0, bytes+s.Bytes(), keys+max(len(s.Writes), len(s.Checks))
+		r.hasWrites, bytes, keys = r.hasWrites || len(s.Writes) > 0, bytes+s.Bytes(), keys+max(len(s.Writes), len(s.Checks))
 	}
 	if r.Shares[0].Reads() {
 		bytes += MaxReadBytes
 	}
-	r.patience = votePatience + votePatience*time.Duration(bytes)/bytesPerPatience + votePatience*time.Duration(keys)/keysPerPatience +
-		t.machine.slack()
-	r.age = entry.Age{Millis: t.host.Millis(), Home: t.id, Number: t.lastRun + 1}
-	if r.writes {
-		t.extend(r.Reservation, t.after(ReserveFor))
+	r.voteTimeout = baseVoteTimeout + baseVoteTimeout*time.Duration(bytes)/bytesPerVoteTimeout + baseVoteTimeout*time.Duration(keys)/keysPerVoteTimeout +
+		t.machine.timeoutSlack()
+	r.age = entry.Age{Millis: t.host.Millis(), Home: t.id, Number: t.lastRunNumber + 1}
+	if r.hasWrites {
+		t.extendReservation(r.Reservation, t.deadlineAfter(ReserveFor))
 	}
-	t.track(r)
+	t.trackRun(r)
 	t.host.TickAt(r.giveUpAt)
 	switch {
-	case r.Reservation != 0 || t.Idle() || !t.obstacleOf(t.homeTurn(r)).blocked:
-		t.start(r)
-	case !t.hopeless(r):
-		t.lastRun++ // no other request gets the same age
-		t.enter(r, restarting)
+	case r.Reservation != 0 || t.Idle() || !t.blockerOf(t.newHomeWaiter(r)).blocked:
+		t.startRun(r)
+	case !t.refuseIfHomeCheckFails(r):
+		t.lastRunNumber++ // no other request gets the same age
+		t.setState(r, stateRestarting)
 		t.awaitHomeTurn(r)
 	}
-	t.wake()
+	t.wakeWaiters()
 }
 
-// track makes retries find r.
-func (t *Table) track(r *run) {
+// trackRun makes retries find r.
+func (t *Table) trackRun(r *run) {
 	t.runOrder = append(t.runOrder, r)
 	if !r.ID.IsZero() {
-		put(&t.requests, r.ID, r)
+		putInMap(&t.runByRequestID, r.ID, r)
 	}
 	if r.Idempotency != nil {
-		put(&t.idempotent, string(r.Idempotency.Key), r)
+		putInMap(&t.runByIdempotencyKey, string(r.Idempotency.Key), r)
 	}
 	t.activate()
 }
 
-func (t *Table) untrack(r *run) {
-	if t.requests[r.ID] == r {
-		delete(t.requests, r.ID)
+func (t *Table) untrackRun(r *run) {
+	if t.runByRequestID[r.ID] == r {
+		delete(t.runByRequestID, r.ID)
 	}
-	if r.Idempotency != nil && t.idempotent[string(r.Idempotency.Key)] == r {
-		delete(t.idempotent, string(r.Idempotency.Key))
+	if r.Idempotency != nil && t.runByIdempotencyKey[string(r.Idempotency.Key)] == r {
+		delete(t.runByIdempotencyKey, string(r.Idempotency.Key))
 	}
 }
 
-func (t *Table) enter(r *run, state runState) {
-	r.state, r.since, r.sentAt = state, t.host.Now(), t.host.Now()
+func (t *Table) setState(r *run, state runState) {
+	r.state, r.stateEnteredAt, r.sentAt = state, t.host.Now(), t.host.Now()
 }
 
-// start begins a new run of r, which holds no locks.
-func (t *Table) start(r *run) {
+// startRun begins a new run of r, which holds no locks.
+func (t *Table) startRun(r *run) {
 	delete(t.runs, r.id)
-	t.lastRun++
-	r.id = entry.RunID{Home: t.id, Epoch: t.epoch, Number: t.lastRun}
-	put(&t.runs, r.id, r)
-	r.participants, r.missing, r.size = make([]participant, len(r.Shares)-1), len(r.Shares)-1, ReadSize{}
+	t.lastRunNumber++
+	r.id = entry.RunID{Home: t.id, Epoch: t.epoch, Number: t.lastRunNumber}
+	putInMap(&t.runs, r.id, r)
+	r.participants, r.missingReplies, r.readSize = make([]participant, len(r.Shares)-1), len(r.Shares)-1, ReadSize{}
 	for i := range r.participants {
-		r.participants[i] = participant{partition: r.Shares[i+1].Partition, heardAt: t.host.Now(), work: workOf(&r.Shares[i+1])}
+		r.participants[i] = participant{partition: r.Shares[i+1].Partition, lastHeardAt: t.host.Now(), cost: shareCost(&r.Shares[i+1])}
 	}
-	r.gate = -1
-	t.enter(r, probing)
+	r.hotParticipant = -1
+	t.setState(r, stateProbing)
 	switch {
-	case t.hopeless(r):
-	case t.needsOffline(r):
-		t.remind(r)
+	case t.refuseIfHomeCheckFails(r):
+	case t.hasOfflineParticipant(r):
+		t.sendReminders(r)
 	default:
-		t.enter(r, voting)
+		t.setState(r, stateVoting)
 		t.sendFirstPrepares(r)
 	}
 }
@@ -186,26 +186,26 @@ func (t *Table) start(r *run) {
 // sendFirstPrepares asks the participants to lock their keys. If r has a hot key and no turn, it asks only the partition of
 // that key. The Remind makes that partition answer before its Prepare is committed.
 func (t *Table) sendFirstPrepares(r *run) {
-	r.window.open, r.window.next = 0, 0
-	if r.place.run.Number == 0 && len(r.participants) > 1 {
-		r.gate = t.machine.hot.first(r.Shares[1:], t.host.Now())
+	r.window.inFlightCost, r.window.nextParticipant = 0, 0
+	if r.ticket.run.Number == 0 && len(r.participants) > 1 {
+		r.hotParticipant = t.machine.hotKeys.firstHotShare(r.Shares[1:], t.host.Now())
 	}
-	if r.gate >= 0 {
-		t.include(r, r.gate)
-		t.remind(r)
+	if r.hotParticipant >= 0 {
+		t.sendToParticipant(r, r.hotParticipant)
+		t.sendReminders(r)
 		return
 	}
 	t.fillWindow(r)
-	if i := r.participant(r.place.partition); r.place.run.Number != 0 && !r.participants[i].asked {
-		t.include(r, i)
+	if i := r.participantIndex(r.ticket.partition); r.ticket.run.Number != 0 && !r.participants[i].requestSent {
+		t.sendToParticipant(r, i)
 	}
-	r.place = place{} // the Prepare takes it
+	r.ticket = queueTicket{} // the Prepare takes it
 }
 
-// hopeless ends r if one of the home's conditions fails already. That spares the participants their locks.
-func (t *Table) hopeless(r *run) bool {
+// refuseIfHomeCheckFails ends r if one of the home's conditions fails already. That spares the participants their locks.
+func (t *Table) refuseIfHomeCheckFails(r *run) bool {
 	own := &r.Shares[0]
-	if len(own.Checks) == 0 || own.Reads() || !t.log.Serving() || slices.ContainsFunc(own.Checks, t.checksLocked) {
+	if len(own.Checks) == 0 || own.Reads() || !t.log.Serving() || slices.ContainsFunc(own.Checks, t.isCheckedKeyLocked) {
 		return false
 	}
 	if !r.Stored.Ready() || r.Stored.Refusal().Outcome != OK {
@@ -213,37 +213,37 @@ func (t *Table) hopeless(r *run) bool {
 	}
 	result := t.log.Judge(own)
 	if result.Outcome != OK {
-		t.refuse(r, 0, result)
+		t.refuseRun(r, 0, result)
 	}
 	return result.Outcome != OK
 }
 
-func (t *Table) checksLocked(c entry.Check) bool { return t.Locked(c.Key) }
+func (t *Table) isCheckedKeyLocked(c entry.Check) bool { return t.Locked(c.Key) }
 
-func (t *Table) needsOffline(r *run) bool {
-	offline := t.machine.offline
+func (t *Table) hasOfflineParticipant(r *run) bool {
+	offline := t.machine.offlinePartitions
 	return len(offline) > 0 && slices.ContainsFunc(r.participants, func(p participant) bool { return offline[p.partition] })
 }
 
 func (t *Table) sendPrepare(r *run, i int) {
-	m := t.message(Prepare, r.participants[i].partition, r.id)
+	m := t.newMessage(Prepare, r.participants[i].partition, r.id)
 	m.Share, m.Age, m.Reservation = &r.Shares[i+1], r.age, r.Reservation
 	t.host.Send(m)
 }
 
-// awaits reports whether r, which is probing or voting, waits for a message from p.
-func (t *Table) awaits(r *run, p *participant) bool {
-	if r.state == probing {
-		return t.machine.offline[p.partition]
+// awaitsReplyFrom reports whether r, which is probing or voting, waits for a message from p.
+func (t *Table) awaitsReplyFrom(r *run, p *participant) bool {
+	if r.state == stateProbing {
+		return t.machine.offlinePartitions[p.partition]
 	}
-	return p.seq == 0 && p.asked
+	return p.voteSeq == 0 && p.requestSent
 }
 
-func (t *Table) remind(r *run) {
+func (t *Table) sendReminders(r *run) {
 	r.sentAt = t.host.Now()
 	for i := range r.participants {
-		if p := &r.participants[i]; t.awaits(r, p) {
-			t.host.Send(t.message(Remind, p.partition, r.id))
+		if p := &r.participants[i]; t.awaitsReplyFrom(r, p) {
+			t.host.Send(t.newMessage(Remind, p.partition, r.id))
 		}
 	}
 }
@@ -252,36 +252,36 @@ func (t *Table) remind(r *run) {
 func (t *Table) receiveAsHome(m *Message) {
 	r := t.runs[m.Run]
 	holdsLock := m.Kind == Ask || m.Kind == Vote && m.Outcome == OK
-	if r == nil || r.state == restarting || r.state == complete {
+	if r == nil || r.state == stateRestarting || r.state == stateComplete {
 		switch {
-		case !holdsLock && r != nil && r.state == restarting && r.place.run == m.Run && r.place.partition == m.From:
-			t.receiveInQueue(r, m)
+		case !holdsLock && r != nil && r.state == stateRestarting && r.ticket.run == m.Run && r.ticket.partition == m.From:
+			t.receiveWhileQueued(r, m)
 		case (holdsLock || m.Kind == Free) && t.log.Serving():
 			// This run can never commit, or a late Prepare has locked the keys again (rule 9).
-			t.log.SendLeased(t.message(Abort, m.From, m.Run), 0)
+			t.log.SendLeased(t.newMessage(Abort, m.From, m.Run), 0)
 		}
 		return
 	}
-	i := r.participant(m.From)
+	i := r.participantIndex(m.From)
 	if i < 0 {
 		return
 	}
 	p := &r.participants[i]
 	// A participant that has logged its Prepare must commit it in time, so its messages prove progress only for as long
 	// as the entry may need on the links to its followers.
-	if now := t.host.Now(); !p.logged || r.state != voting {
-		p.heardAt, p.loggedAt, p.logged = now, now, m.Kind == Pending && m.Seq != 0
-	} else if now < p.loggedAt.add(trickle.Longest(r.Shares[i+1].Bytes())) {
-		p.heardAt = now
+	if now := t.host.Now(); !p.prepareLogged || r.state != stateVoting {
+		p.lastHeardAt, p.loggedAt, p.prepareLogged = now, now, m.Kind == Pending && m.Seq != 0
+	} else if now < p.loggedAt.add(trickle.MaxTransferTime(r.Shares[i+1].Bytes())) {
+		p.lastHeardAt = now
 	}
 	switch {
-	case r.state == probing && !t.needsOffline(r):
-		t.start(r)
-	case r.state == voting && p.seq == 0 && p.asked:
+	case r.state == stateProbing && !t.hasOfflineParticipant(r):
+		t.startRun(r)
+	case r.state == stateVoting && p.voteSeq == 0 && p.requestSent:
 		t.receiveBeforeVote(r, i, m)
-	case r.state == committing && m.Kind == Confirm:
-		t.confirm(r, p)
-	case r.state == committing && m.Kind == Ask && p.asked && !p.confirmed:
+	case r.state == stateCommitting && m.Kind == Confirm:
+		t.receiveConfirm(r, p)
+	case r.state == stateCommitting && m.Kind == Ask && p.requestSent && !p.confirmed:
 		t.sendCommit(r, p)
 	}
 }
@@ -289,41 +289,41 @@ func (t *Table) receiveAsHome(m *Message) {
 // receiveBeforeVote processes a message of participant i, whose vote r lacks.
 func (t *Table) receiveBeforeVote(r *run, i int, m *Message) {
 	share := &r.Shares[i+1]
-	withStates := m.Outcome == ConditionFailed || m.Outcome == OK && !r.writes
-	if i == r.gate && (m.Kind == Pending || m.Kind == Vote && m.Outcome == OK) {
-		r.gate = -1
+	withStates := m.Outcome == ConditionFailed || m.Outcome == OK && !r.hasWrites
+	if i == r.hotParticipant && (m.Kind == Pending || m.Kind == Vote && m.Outcome == OK) {
+		r.hotParticipant = -1
 		t.fillWindow(r)
 	}
 	switch {
 	case m.Kind == Missing:
-		r.participants[i].heardAt, r.participants[i].logged = t.host.Now(), false
+		r.participants[i].lastHeardAt, r.participants[i].prepareLogged = t.host.Now(), false
 		t.sendPrepare(r, i)
 	case m.Kind != Vote:
 	case m.Outcome == Conflict:
 		t.awaitTurn(r, share)
 	case withStates && len(m.States) != len(share.Checks): // a new primary has taken over the lock
 		t.restart(r, t.id)
-		t.start(r)
+		t.startRun(r)
 	case m.Outcome != OK:
-		t.refuse(r, i+1, Result{Outcome: m.Outcome, Reason: m.Reason, States: m.States})
-	case !r.fits(m.States):
-		t.refuse(r, i+1, Result{Outcome: TooLarge})
+		t.refuseRun(r, i+1, Result{Outcome: m.Outcome, Reason: m.Reason, States: m.States})
+	case !r.addWithinReadLimit(m.States):
+		t.refuseRun(r, i+1, Result{Outcome: TooLarge})
 	default:
-		r.participants[i].seq, r.participants[i].states = m.Seq, m.States
-		r.missing--
-		r.window.open -= r.participants[i].work
+		r.participants[i].voteSeq, r.participants[i].states = m.Seq, m.States
+		r.missingReplies--
+		r.window.inFlightCost -= r.participants[i].cost
 		t.fillWindow(r)
-		if r.missing == 0 {
-			t.enter(r, voted)
+		if r.missingReplies == 0 {
+			t.setState(r, stateVoted)
 			t.decideWhenFree(r)
 		}
 	}
 }
 
-// fits counts states that r has read, and reports whether all of them fit into the answer.
-func (r *run) fits(states []entry.State) bool {
+// addWithinReadLimit counts states that r has read, and reports whether all of them fit into the answer.
+func (r *run) addWithinReadLimit(states []entry.State) bool {
 	for i := range states {
-		if !r.size.Add(&states[i]) {
+		if !r.readSize.Add(&states[i]) {
 			return false
 		}
 	}
@@ -334,28 +334,28 @@ func (r *run) fits(states []entry.State) bool {
 // is to send Free.
 func (t *Table) restart(r *run, conflict ring.PartitionID) {
 	t.machine.counters.Restarts++
-	t.abort(r, conflict, 0)
-	t.leave(r.waiter)
-	t.enter(r, restarting)
+	t.sendAborts(r, conflict, 0)
+	t.cancelWait(r.waiter)
+	t.setState(r, stateRestarting)
 }
 
-// abort tells all participants but one that the present run will never be decided. It must not be decided yet (rule 6).
+// sendAborts tells all participants but one that the present run will never be decided. It must not be decided yet (rule 6).
 // They also end the given reservation.
-func (t *Table) abort(r *run, except ring.PartitionID, reservation uint64) {
-	if reservation == 0 && (r.state == probing || r.state == restarting) {
+func (t *Table) sendAborts(r *run, except ring.PartitionID, reservation uint64) {
+	if reservation == 0 && (r.state == stateProbing || r.state == stateRestarting) {
 		return
 	}
 	for i := range r.participants {
-		if p := &r.participants[i]; p.partition != except && (p.asked || reservation != 0) {
-			m := t.message(Abort, p.partition, r.id)
+		if p := &r.participants[i]; p.partition != except && (p.requestSent || reservation != 0) {
+			m := t.newMessage(Abort, p.partition, r.id)
 			m.Reservation = reservation
 			t.host.Send(m)
 		}
 	}
 }
 
-// refuse ends an undecided request. If the result has states, they belong to the share with this index.
-func (t *Table) refuse(r *run, share int, result Result) {
+// refuseRun ends an undecided request. If the result has states, they belong to the share with this index.
+func (t *Table) refuseRun(r *run, share int, result Result) {
 	if result.Outcome == ConditionFailed {
 		t.machine.counters.ConditionFailed++
 		var all []entry.State
@@ -370,24 +370,24 @@ func (t *Table) refuse(r *run, share int, result Result) {
 	} else {
 		t.machine.counters.Refused++
 	}
-	t.drop(r, result)
+	t.endUndecidedRun(r, result)
 }
 
-// drop answers an undecided request, and releases everything that it holds.
-func (t *Table) drop(r *run, result Result) {
+// endUndecidedRun answers an undecided request, and releases everything that it holds.
+func (t *Table) endUndecidedRun(r *run, result Result) {
 	reservation := r.Reservation
 	if r.Shares[0].Reads() {
 		reservation = 0 // the write is still to come
 	}
-	t.abort(r, t.id, reservation)
+	t.sendAborts(r, t.id, reservation)
 	t.answer(r, result)
-	t.leave(r.waiter)
-	t.leavePlace(r)
+	t.cancelWait(r.waiter)
+	t.cancelTicket(r)
 	r.Stored.Release()
-	t.release(reservation)
-	t.untrack(r)
+	t.releaseReservation(reservation)
+	t.untrackRun(r)
 	delete(t.runs, r.id)
-	*r = run{state: ended}
+	*r = run{state: stateEnded}
 }
 
 func (t *Table) answer(r *run, result Result) {
@@ -400,11 +400,11 @@ func (t *Table) answer(r *run, result Result) {
 // closeRun answers r when this node loses the partition.
 func (t *Table) closeRun(r *run) {
 	switch {
-	case r.state == ended:
-	case r.state < decided:
-		t.refuse(r, 0, Result{Outcome: NotPrimary})
+	case r.state == stateEnded:
+	case r.state < stateDecided:
+		t.refuseRun(r, 0, Result{Outcome: NotPrimary})
 	default:
-		t.machine.decisions--
+		t.machine.openDecisions--
 		t.answer(r, Result{Outcome: Unknown, Reason: "the primary lost its role"})
 	}
 }
@@ -413,29 +413,29 @@ func (t *Table) closeRun(r *run) {
 func (t *Table) tickRun(r *run) {
 	now := t.host.Now()
 	switch {
-	case r.state == ended:
+	case r.state == stateEnded:
 		return
-	case r.state >= decided:
+	case r.state >= stateDecided:
 		t.tickDecision(r)
 		return
 	case now >= r.giveUpAt:
-		t.refuse(r, 0, Result{Outcome: Unavailable, Reason: t.waitsFor(r)})
+		t.refuseRun(r, 0, Result{Outcome: Unavailable, Reason: t.timeoutReason(r)})
 		return
 	}
 	t.host.TickAt(r.giveUpAt)
-	due := now >= r.sentAt.add(resendAfter)
+	due := now >= r.sentAt.add(resendInterval)
 	switch {
-	case r.state == voted:
+	case r.state == stateVoted:
 		t.decideWhenFree(r)
-	case r.state == restarting:
-		t.keepPlace(r)
-	case r.state == probing && !t.needsOffline(r):
-		t.start(r)
-	case r.state > voting:
-	case t.noticeOffline(r):
-		t.refuse(r, 0, Result{Outcome: Unavailable, Reason: t.waitsFor(r)})
+	case r.state == stateRestarting:
+		t.renewTicket(r)
+	case r.state == stateProbing && !t.hasOfflineParticipant(r):
+		t.startRun(r)
+	case r.state > stateVoting:
+	case t.detectOffline(r):
+		t.refuseRun(r, 0, Result{Outcome: Unavailable, Reason: t.timeoutReason(r)})
 	case due:
-		t.remind(r)
+		t.sendReminders(r)
 	}
 }
 
@@ -445,28 +445,28 @@ type linkedHost interface {
 	Crossing(ring.PartitionID) bool
 }
 
-// noticeOffline reports whether r has waited too long for a participant, and marks each such one as offline.
-func (t *Table) noticeOffline(r *run) (found bool) {
+// detectOffline reports whether r has waited too long for a participant, and marks each such one as offline.
+func (t *Table) detectOffline(r *run) (found bool) {
 	for i := range r.participants {
 		p := &r.participants[i]
-		if links, ok := t.host.(linkedHost); ok && t.awaits(r, p) && !p.logged && links.Crossing(p.partition) {
-			p.heardAt = t.host.Now()
+		if links, ok := t.host.(linkedHost); ok && t.awaitsReplyFrom(r, p) && !p.prepareLogged && links.Crossing(p.partition) {
+			p.lastHeardAt = t.host.Now()
 		}
-		if t.awaits(r, p) && t.host.Now() >= p.heardAt.add(r.patience) {
-			t.machine.offline[p.partition], found = true, true
+		if t.awaitsReplyFrom(r, p) && t.host.Now() >= p.lastHeardAt.add(r.voteTimeout) {
+			t.machine.offlinePartitions[p.partition], found = true, true
 		}
 	}
 	return found
 }
 
-// waitsFor says why an undecided run has not ended.
-func (t *Table) waitsFor(r *run) string {
-	if r.state > voting {
+// timeoutReason says why an undecided run has not ended.
+func (t *Table) timeoutReason(r *run) string {
+	if r.state > stateVoting {
 		return "the transaction did not get its keys in time"
 	}
 	var slowest *participant
 	for i := range r.participants {
-		if p := &r.participants[i]; t.awaits(r, p) && (slowest == nil || p.heardAt < slowest.heardAt) {
+		if p := &r.participants[i]; t.awaitsReplyFrom(r, p) && (slowest == nil || p.lastHeardAt < slowest.lastHeardAt) {
 			slowest = p
 		}
 	}

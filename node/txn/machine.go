@@ -11,30 +11,30 @@ import (
 // Limits of one node, for all its partitions. Commit, Abort and Ask count against none of them, so a full node still
 // releases its locks.
 const (
-	maxWaiting       = 2048     // requests and Prepares that wait for keys
-	maxWaitingBytes  = 16 << 20 // of those; a single one may exceed it
-	maxLoading       = 1 << 15  // requests and Prepares that wait only for the disk
-	maxLoadingBytes  = 64 << 20
-	maxLockedBytes   = 64 << 20 // of the keys and values that locks hold; each lock counts at least leastLockBytes
-	leastLockBytes   = 1 << 10
-	maxDecisions     = 1 << 16 // that are not forgotten
-	maxReservedKeys  = 1 << 16 // further reservations have no effect
-	bytesPerPatience = 8 << 20 // a participant gets one more votePatience for so many bytes of a transaction
-	keysPerPatience  = 8192    // and for so many keys
+	maxWaiting          = 2048     // requests and Prepares that wait for keys
+	maxWaitingBytes     = 16 << 20 // of those; a single one may exceed it
+	maxLoading          = 1 << 15  // requests and Prepares that wait only for the disk
+	maxLoadingBytes     = 64 << 20
+	maxLockedBytes      = 64 << 20 // of the keys and values that locks hold; each lock counts at least minLockBytes
+	minLockBytes        = 1 << 10
+	maxDecisions        = 1 << 16 // that are not forgotten
+	maxReservedKeys     = 1 << 16 // further reservations have no effect
+	bytesPerVoteTimeout = 8 << 20 // a participant gets one more baseVoteTimeout for so many bytes of a transaction
+	keysPerVoteTimeout  = 8192    // and for so many keys
 )
 
-// Timing. Machine.Tick is due at least every 100 ms. On slow disks, votePatience, waitFor and ReserveFor are longer by
-// Machine.slack.
+// Timing. Machine.Tick is due at least every 100 ms. On slow disks, baseVoteTimeout, lockWaitTimeout and ReserveFor are longer by
+// Machine.timeoutSlack.
 const (
-	resendAfter  = 200 * time.Millisecond // until Remind, Commit or Ask is repeated
-	turnFor      = 3 * resendAfter        // how long a participant and a home keep a place in the queue without a message from each other
-	votePatience = time.Second            // a participant that sends nothing for so long counts as offline
-	waitFor      = time.Second            // how long a run that holds locks waits; nothing waits for a lock that stands still for so long
-	forgetAfter  = 500 * time.Millisecond // how long a complete decision waits for an OpDecide that forgets it
-	answerMargin = 50 * time.Millisecond  // a request is refused so long before its deadline, so that the refusal arrives
+	resendInterval     = 200 * time.Millisecond // until Remind, Commit or Ask is repeated
+	queueTicketTimeout = 3 * resendInterval     // how long a participant and a home keep a place in the queue without a message from each other
+	baseVoteTimeout    = time.Second            // a participant that sends nothing for so long counts as offline
+	lockWaitTimeout    = time.Second            // how long a run that holds locks waits; nothing waits for a lock that stands still for so long
+	forgetDelay        = 500 * time.Millisecond // how long a complete decision waits for an OpDecide that forgets it
+	deadlineMargin     = 50 * time.Millisecond  // a request is refused so long before its deadline, so that the refusal arrives
 	// ReserveFor is how long a reservation lasts at most, unless its client asks for extra time.
 	ReserveFor = 50 * time.Millisecond
-	// maxReserveExtra is well below waitFor, so that a run that waits for a reservation outlasts it.
+	// maxReserveExtra is well below lockWaitTimeout, so that a run that waits for a reservation outlasts it.
 	maxReserveExtra = 500 * time.Millisecond
 	// maxGuardedExtra replaces it for a guarded transaction, which takes seconds. Other writers of its keys may time out meanwhile.
 	maxGuardedExtra = 10 * time.Second
@@ -42,23 +42,23 @@ const (
 
 // Machine holds the transactions of one node. It is not safe for concurrent use.
 type Machine struct {
-	host   Host
-	active []*Table // have locks, runs, waiting requests or reservations
+	host         Host
+	activeTables []*Table // have locks, runs, waiting requests or reservations
 
-	// offline has the partitions that have not answered a home of this node. No run locks keys elsewhere for such a partition.
-	offline     map[ring.PartitionID]bool
-	pausedUntil Time // see Pause
+	// offlinePartitions has the partitions that have not answered a home of this node. No run locks keys elsewhere for such a partition.
+	offlinePartitions map[ring.PartitionID]bool
+	pausedUntil       Time // see Pause
 
-	hot     hotKeys
-	commits commitTimes
+	hotKeys     hotKeys
+	commitTimes commitTimes
 
-	waiting, waitingBytes int
-	loading, loadingBytes int
-	lockedBytes           int
-	decisions             int
-	reservedKeys          int
-	guardedKeys           int
-	counters              Counters
+	waitingCount, waitingBytes int
+	loadingCount, loadingBytes int
+	lockedBytes                int
+	openDecisions              int
+	reservedKeys               int
+	guardedKeys                int
+	counters                   Counters
 }
 
 // Counters count from the start of the node.
@@ -89,17 +89,17 @@ type LockStat struct {
 
 // New returns a Machine without Tables.
 func New(host Host) *Machine {
-	return &Machine{host: host, offline: make(map[ring.PartitionID]bool)}
+	return &Machine{host: host, offlinePartitions: make(map[ring.PartitionID]bool)}
 }
 
 // Tick repeats messages, and ends what has waited for too long.
 func (m *Machine) Tick() {
-	for i := 0; i < len(m.active); i++ { // a Table may become active meanwhile
-		if t := m.active[i]; !t.closed {
+	for i := 0; i < len(m.activeTables); i++ { // a Table may become active meanwhile
+		if t := m.activeTables[i]; !t.closed {
 			t.tick()
 		}
 	}
-	m.active = slices.DeleteFunc(m.active, func(t *Table) bool {
+	m.activeTables = slices.DeleteFunc(m.activeTables, func(t *Table) bool {
 		t.active = !t.closed && len(t.lockOrder)+len(t.runOrder)+len(t.queue)+len(t.reservations)+len(t.guards) > 0
 		return !t.active
 	})
@@ -115,14 +115,14 @@ func (m *Machine) Pause(until Time) {
 func (m *Machine) paused() bool { return m.host.Now() < m.pausedUntil }
 
 // Decisions returns the number of decisions whose Forget is not applied.
-func (m *Machine) Decisions() int { return m.decisions }
+func (m *Machine) Decisions() int { return m.openDecisions }
 
 // Stats returns the counters and the present state.
 func (m *Machine) Stats() Stats {
-	s := Stats{Counters: m.counters, Waiting: m.waiting, Decisions: m.decisions}
+	s := Stats{Counters: m.counters, Waiting: m.waitingCount, Decisions: m.openDecisions}
 	now := m.host.Now()
-	for _, t := range m.active {
-		s.LockedKeys += len(t.locked)
+	for _, t := range m.activeTables {
+		s.LockedKeys += len(t.lockByKey)
 		for _, l := range t.lockOrder {
 			if l.released {
 				continue
@@ -131,8 +131,8 @@ func (m *Machine) Stats() Stats {
 			if !found {
 				s.Locks = slices.Insert(s.Locks, i, LockStat{Home: l.run.Home})
 			}
-			s.Locks[i].Keys += len(l.held)
-			s.Locks[i].Oldest = max(s.Locks[i].Oldest, time.Duration(now-l.since))
+			s.Locks[i].Keys += len(l.lockedEntries)
+			s.Locks[i].Oldest = max(s.Locks[i].Oldest, time.Duration(now-l.lockedAt))
 		}
 	}
 	return s
@@ -143,7 +143,7 @@ func (m *Machine) Stats() Stats {
 func (m *Machine) Open(id ring.PartitionID, epoch ring.Epoch, log Log, pending []*entry.Entry) *Table {
 	t := &Table{machine: m, host: m.host, log: log, id: id, epoch: epoch}
 	for _, e := range pending {
-		t.slots.take(e.Run.Slot)
+		t.slots.markUsed(e.Run.Slot)
 		if e.Op == entry.OpPrepare {
 			t.restoreLock(e)
 		} else {

@@ -52,12 +52,12 @@ type Message struct {
 	States  []entry.State
 }
 
-// messageBytes is about the memory of a message without keys and values.
-const messageBytes = 192
+// messageOverheadBytes is about the memory of a message without keys and values.
+const messageOverheadBytes = 192
 
 // Bytes returns about the size of m.
 func (m *Message) Bytes() int {
-	n := messageBytes + statesBytes(m.States)
+	n := messageOverheadBytes + statesBytes(m.States)
 	if m.Share != nil {
 		n += m.Share.Bytes()
 	}
@@ -91,28 +91,28 @@ type Share struct {
 	TTLs      []uint64      // of each write, in milliseconds; 0: its attributes have the expiry
 }
 
-// partBytes is at least what an entry adds to each key.
-const partBytes = 32
+// partOverheadBytes is at least what an entry adds to each key.
+const partOverheadBytes = 32
 
 // Bytes returns about the size of s.
 func (s *Share) Bytes() int {
 	n := 0
 	for i := range s.Checks {
-		n += partBytes + len(s.Checks[i].Key)
+		n += partOverheadBytes + len(s.Checks[i].Key)
 		if c := s.Checks[i].Condition; c != nil {
 			n += binary.MaxVarintLen64 * (len(c.IfVersions) + len(c.IfNotVersions) + len(c.Guards))
 		}
 	}
 	for i := range s.Writes {
 		w := &s.Writes[i]
-		n += partBytes + len(w.Key) + len(w.Value) + w.Attributes.EncodedBytes()
+		n += partOverheadBytes + len(w.Key) + len(w.Value) + w.Attributes.EncodedBytes()
 	}
 	return n
 }
 
 // Validate returns an error if s does not fit into an entry. A write with a TTL must already have an expiry of any value.
 func (s *Share) Validate() error {
-	e := entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{Held: s.held(s.Writes)}}
+	e := entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{Held: s.lockEntries(s.Writes)}}
 	return e.Validate()
 }
 
@@ -130,11 +130,11 @@ func (s *Share) Keys() [][]byte {
 	for i := range s.Writes {
 		keys[i] = s.Writes[i].Key
 	}
-	return append(keys, s.onlyChecked()...)
+	return append(keys, s.checkOnlyKeys()...)
 }
 
-// onlyChecked returns the keys that s checks and does not write.
-func (s *Share) onlyChecked() (keys [][]byte) {
+// checkOnlyKeys returns the keys that s checks and does not write.
+func (s *Share) checkOnlyKeys() (keys [][]byte) {
 	if len(s.Checks) == 0 {
 		return nil
 	}
@@ -150,13 +150,13 @@ func (s *Share) onlyChecked() (keys [][]byte) {
 	return keys
 }
 
-// held returns entry.Run.Held for s with these writes.
-func (s *Share) held(writes []entry.Entry) []entry.Entry {
+// lockEntries returns entry.Run.Held for s with these writes.
+func (s *Share) lockEntries(writes []entry.Entry) []entry.Entry {
 	held := slices.Clip(writes)
-	for _, key := range s.onlyChecked() {
+	for _, key := range s.checkOnlyKeys() {
 		held = append(held, entry.Entry{Op: entry.OpNoop, Key: key})
 	}
-	if slices.ContainsFunc(s.Checks, namesGuards) {
+	if slices.ContainsFunc(s.Checks, referencesGuards) {
 		held = append(held, entry.Entry{Op: entry.OpNoop, Key: held[len(held)-1].Key})
 	}
 	return held
@@ -165,7 +165,7 @@ func (s *Share) held(writes []entry.Entry) []entry.Entry {
 func statesBytes(states []entry.State) int {
 	n := 0
 	for i := range states {
-		n += partBytes + len(states[i].Value) + states[i].Attributes.EncodedBytes()
+		n += partOverheadBytes + len(states[i].Value) + states[i].Attributes.EncodedBytes()
 	}
 	return n
 }

@@ -11,17 +11,17 @@ import (
 // lock holds the keys of one run in a participant. It lasts from logging the OpPrepare until applying the OpResolve (rule 3),
 // and never times out (rule 9).
 type lock struct {
-	run     entry.RunID
-	age     entry.Age
-	seq     uint64 // of the OpPrepare
-	slot    uint32
-	held    []entry.Entry // as entry.Run.Held
-	states  []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
-	guards  []*guard      // whose keys it locks too; the next primary lacks them
-	bytes   int           // in Machine.lockedBytes
-	since   Time
-	askAt   Time
-	stuckAt Time // from then on, no request waits for it; each step of the lock moves this time
+	run           entry.RunID
+	age           entry.Age
+	prepareSeq    uint64 // of the OpPrepare
+	slot          uint32
+	lockedEntries []entry.Entry // as entry.Run.Held
+	states        []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
+	guards        []*guard      // whose keys it locks too; the next primary lacks them
+	bytes         int           // in Machine.lockedBytes
+	lockedAt      Time
+	nextQueryAt   Time
+	stallDeadline Time // from then on, no request waits for it; each step of the lock moves this time
 
 	resolving bool // the OpResolve is logged
 	committed bool // by a Commit
@@ -33,30 +33,30 @@ func (t *Table) receivePrepare(m *Message) {
 	if t.repeatVote(m) {
 		return
 	}
-	if t.log.Applied() < t.stalled {
-		t.host.Send(t.voteOf(m, Result{Outcome: Unavailable, Reason: fmt.Sprintf("partition %d has a key of the transaction, and commits nothing", t.id)}))
+	if t.log.Applied() < t.stalledPrepareSeq {
+		t.host.Send(t.rejectingVote(m, Result{Outcome: Unavailable, Reason: fmt.Sprintf("partition %d has a key of the transaction, and commits nothing", t.id)}))
 		return
 	}
-	keys, stored := m.Share.Keys(), t.load(m.Share)
-	t.takeTurn(keys[0], m.Age)
+	keys, stored := m.Share.Keys(), t.loadStates(m.Share)
+	t.consumeTurn(keys[0], m.Age)
 	t.acquire(&waiter{
-		access: preparing, keys: keys, age: m.Age, reservation: m.Reservation, bytes: m.Share.Bytes(), stored: stored,
-		until: t.after(waitFor), run: m.Run,
+		access: accessPrepare, keys: keys, age: m.Age, reservation: m.Reservation, bytes: m.Share.Bytes(), stored: stored,
+		deadline: t.deadlineAfter(lockWaitTimeout), run: m.Run,
 		serve: func() { t.prepare(m, stored) },
 		fail:  func(r Result) { t.refusePrepare(m, r) },
 	})
 }
 
-// load returns the stored states that a share needs.
-func (t *Table) load(s *Share) Stored {
+// loadStates returns the stored states that a share needs.
+func (t *Table) loadStates(s *Share) Stored {
 	if loader, ok := t.log.(Loader); ok {
 		return loader.Load(s)
 	}
 	return inMemory{}
 }
 
-// judge returns why the partition cannot take a share, or else the result of its checks. stored must be ready.
-func (t *Table) judge(s *Share, stored Stored) Result {
+// evaluateShare returns why the partition cannot take a share, or else the result of its checks. stored must be ready.
+func (t *Table) evaluateShare(s *Share, stored Stored) Result {
 	if r := t.log.Refusal(s); r.Outcome != OK {
 		return r
 	}
@@ -68,29 +68,29 @@ func (t *Table) judge(s *Share, stored Stored) Result {
 
 func (t *Table) receiveRemind(m *Message) {
 	if !t.repeatVote(m) && t.log.Serving() {
-		t.host.Send(t.message(Missing, m.From, m.Run))
+		t.host.Send(t.newMessage(Missing, m.From, m.Run))
 	}
 }
 
 // repeatVote answers a message about a run that this partition knows already, and reports whether it does.
 func (t *Table) repeatVote(m *Message) bool {
-	l, w := t.locks[m.Run], t.prepares[m.Run]
+	l, w := t.lockByRun[m.Run], t.waitingPrepares[m.Run]
 	switch {
 	case l == nil && w == nil:
 		return false
-	case l != nil && l.seq <= t.log.Applied():
-		t.vote(l)
+	case l != nil && l.prepareSeq <= t.log.Applied():
+		t.sendVote(l)
 	case l != nil:
-		pending := t.message(Pending, m.From, m.Run)
-		pending.Seq = l.seq
+		pending := t.newMessage(Pending, m.From, m.Run)
+		pending.Seq = l.prepareSeq
 		t.host.Send(pending)
-	case w.access == preparing:
-		t.host.Send(t.message(Pending, m.From, m.Run))
-	case w.granted:
-		t.host.Send(t.message(Free, m.From, m.Run))
+	case w.access == accessPrepare:
+		t.host.Send(t.newMessage(Pending, m.From, m.Run))
+	case w.turnGranted:
+		t.host.Send(t.newMessage(Free, m.From, m.Run))
 	default:
-		w.until = t.host.Now().add(turnFor)
-		t.host.Send(t.voteOf(m, Result{Outcome: Conflict}))
+		w.deadline = t.host.Now().add(queueTicketTimeout)
+		t.host.Send(t.rejectingVote(m, Result{Outcome: Conflict}))
 	}
 	return true
 }
@@ -102,66 +102,66 @@ func (t *Table) prepare(m *Message, stored Stored) {
 	}
 	s := m.Share
 	if !s.Reads() {
-		t.release(m.Reservation)
+		t.releaseReservation(m.Reservation)
 	}
-	r := t.judge(s, stored)
+	r := t.evaluateShare(s, stored)
 	if r.Outcome == ConditionFailed {
-		t.log.SendLeased(t.voteOf(m, r), r.Seq)
+		t.log.SendLeased(t.rejectingVote(m, r), r.Seq)
 		return
 	}
 	if len(s.Writes) > 0 {
 		r.States = nil
 	}
-	bytes := max(s.Bytes()+statesBytes(r.States), leastLockBytes)
+	bytes := max(s.Bytes()+statesBytes(r.States), minLockBytes)
 	if r.Outcome == OK && t.machine.lockedBytes+bytes > maxLockedBytes {
 		r = Result{Outcome: Busy, Reason: "too many transactions are in progress on one of the nodes"}
 	}
 	if r.Outcome != OK {
-		t.host.Send(t.voteOf(m, r))
+		t.host.Send(t.rejectingVote(m, r))
 		return
 	}
 	writes, err := t.log.Writes(s)
 	if err != nil {
-		t.host.Send(t.voteOf(m, Result{Outcome: Unavailable, Reason: err.Error()}))
+		t.host.Send(t.rejectingVote(m, Result{Outcome: Unavailable, Reason: err.Error()}))
 		return
 	}
-	e := &entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{ID: m.Run, Slot: t.slots.get(), Age: m.Age, Held: s.held(writes)}}
+	e := &entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{ID: m.Run, Slot: t.slots.allocate(), Age: m.Age, Held: s.lockEntries(writes)}}
 	guards := t.guardsOf(s.Checks) // first, because the Prepare drops a guard whose key it puts
 	knob.Mark("txn.prepare")
 	t.log.Append(e)
-	l := t.lock(e, bytes)
+	l := t.lockKeys(e, bytes)
 	l.states, l.guards = r.States, guards
 }
 
 // refusePrepare votes against a run that did not get its keys. After a conflict, it tells the home when they are free.
 func (t *Table) refusePrepare(m *Message, r Result) {
-	t.host.Send(t.voteOf(m, r))
+	t.host.Send(t.rejectingVote(m, r))
 	if r.Outcome == Conflict {
-		t.offerTurn(m)
+		t.enqueueForTurn(m)
 	}
 }
 
-// voteOf returns the vote against a Prepare.
-func (t *Table) voteOf(prepare *Message, r Result) *Message {
-	m := t.message(Vote, prepare.From, prepare.Run)
+// rejectingVote returns the vote against a Prepare.
+func (t *Table) rejectingVote(prepare *Message, r Result) *Message {
+	m := t.newMessage(Vote, prepare.From, prepare.Run)
 	m.Outcome, m.Reason, m.States = r.Outcome, r.Reason, r.States
 	return m
 }
 
-// lock locks the keys of an OpPrepare.
-func (t *Table) lock(e *entry.Entry, bytes int) *lock {
+// lockKeys locks the keys of an OpPrepare.
+func (t *Table) lockKeys(e *entry.Entry, bytes int) *lock {
 	now := t.host.Now()
 	l := &lock{
-		run: e.Run.ID, age: e.Run.Age, seq: e.Seq, slot: e.Run.Slot, held: e.Run.Held, bytes: bytes,
-		since: now, askAt: now.add(resendAfter), stuckAt: t.after(waitFor),
+		run: e.Run.ID, age: e.Run.Age, prepareSeq: e.Seq, slot: e.Run.Slot, lockedEntries: e.Run.Held, bytes: bytes,
+		lockedAt: now, nextQueryAt: now.add(resendInterval), stallDeadline: t.deadlineAfter(lockWaitTimeout),
 	}
-	for i := range l.held {
-		put(&t.locked, string(l.held[i].Key), l)
+	for i := range l.lockedEntries {
+		putInMap(&t.lockByKey, string(l.lockedEntries[i].Key), l)
 	}
-	if hasGuards(l.held) {
-		t.guarding = append(t.guarding, l)
+	if hasGuards(l.lockedEntries) {
+		t.locksWithGuards = append(t.locksWithGuards, l)
 	}
-	put(&t.locks, l.run, l)
+	putInMap(&t.lockByRun, l.run, l)
 	t.lockOrder = append(t.lockOrder, l)
 	t.machine.lockedBytes += bytes
 	t.activate()
@@ -170,72 +170,72 @@ func (t *Table) lock(e *entry.Entry, bytes int) *lock {
 
 // restoreLock takes over the lock of an earlier primary. The home may have missed its vote, or sent its decision in vain.
 func (t *Table) restoreLock(e *entry.Entry) {
-	l := t.lock(e, max(e.EncodedBytes(), leastLockBytes))
-	l.askAt = l.since
-	t.askIfDue(l)
+	l := t.lockKeys(e, max(e.EncodedBytes(), minLockBytes))
+	l.nextQueryAt = l.lockedAt
+	t.maybeQueryHome(l)
 }
 
-// vote tells the home that the keys are locked. The OpPrepare must be applied, so that no failover loses the lock (rule 2).
-func (t *Table) vote(l *lock) {
+// sendVote tells the home that the keys are locked. The OpPrepare must be applied, so that no failover loses the lock (rule 2).
+func (t *Table) sendVote(l *lock) {
 	if !l.resolving {
 		knob.Mark("txn.vote")
-		m := t.message(Vote, l.run.Home, l.run)
-		m.Seq, m.States = l.seq, l.states
+		m := t.newMessage(Vote, l.run.Home, l.run)
+		m.Seq, m.States = l.prepareSeq, l.states
 		t.host.Send(m)
 	}
 }
 
-// askIfDue asks the home about a lock that lasts. The home's Commit or Abort may be lost, or the home may have lost the run.
-func (t *Table) askIfDue(l *lock) {
-	if now := t.host.Now(); !l.resolving && now >= l.askAt {
-		l.askAt = now.add(resendAfter)
-		t.host.Send(t.message(Ask, l.run.Home, l.run))
+// maybeQueryHome asks the home about a lock that lasts. The home's Commit or Abort may be lost, or the home may have lost the run.
+func (t *Table) maybeQueryHome(l *lock) {
+	if now := t.host.Now(); !l.resolving && now >= l.nextQueryAt {
+		l.nextQueryAt = now.add(resendInterval)
+		t.host.Send(t.newMessage(Ask, l.run.Home, l.run))
 	}
 }
 
 // receiveCommit writes the keys of the lock that the decision names. A lock with another seq comes from a late Prepare,
 // after the first lock was resolved. Its writes must not be applied again (rule 7).
 func (t *Table) receiveCommit(m *Message) {
-	l := t.locks[m.Run]
+	l := t.lockByRun[m.Run]
 	switch {
 	case !t.log.Serving():
-	case l == nil || l.seq != m.Seq:
-		t.log.SendLeased(t.message(Confirm, m.From, m.Run), 0)
+	case l == nil || l.prepareSeq != m.Seq:
+		t.log.SendLeased(t.newMessage(Confirm, m.From, m.Run), 0)
 	case !l.resolving && !t.log.Short(): // the answer promises as many copies as that to any other write
 		knob.Mark("txn.resolve")
 		l.committed = true
-		t.resolve(l, slices.DeleteFunc(slices.Clone(l.held), func(e entry.Entry) bool { return e.Op == entry.OpNoop }))
+		t.logResolve(l, slices.DeleteFunc(slices.Clone(l.lockedEntries), func(e entry.Entry) bool { return e.Op == entry.OpNoop }))
 	}
 }
 
 func (t *Table) receiveAbort(m *Message) {
-	t.leave(t.prepares[m.Run])
-	t.release(m.Reservation)
-	if l := t.locks[m.Run]; l != nil && !l.resolving && t.log.Serving() {
-		t.resolve(l, nil)
+	t.cancelWait(t.waitingPrepares[m.Run])
+	t.releaseReservation(m.Reservation)
+	if l := t.lockByRun[m.Run]; l != nil && !l.resolving && t.log.Serving() {
+		t.logResolve(l, nil)
 	}
 }
 
-// resolve logs the end of a lock. The entry repeats the values, so that readers of the log need no earlier entry.
-func (t *Table) resolve(l *lock, writes []entry.Entry) {
-	l.resolving, l.stuckAt, t.changed = true, t.after(waitFor), true
+// logResolve logs the end of a lock. The entry repeats the values, so that readers of the log need no earlier entry.
+func (t *Table) logResolve(l *lock, writes []entry.Entry) {
+	l.resolving, l.stallDeadline, t.needsWake = true, t.deadlineAfter(lockWaitTimeout), true
 	t.log.Append(&entry.Entry{Op: entry.OpResolve, Run: &entry.Run{ID: l.run, Slot: l.slot}, Parts: writes})
 }
 
-// unlock releases the keys of a lock whose OpResolve is applied.
-func (t *Table) unlock(l *lock) {
-	for i := range l.held {
-		delete(t.locked, string(l.held[i].Key))
+// unlockKeys releases the keys of a lock whose OpResolve is applied.
+func (t *Table) unlockKeys(l *lock) {
+	for i := range l.lockedEntries {
+		delete(t.lockByKey, string(l.lockedEntries[i].Key))
 	}
-	t.guarding = slices.DeleteFunc(t.guarding, func(other *lock) bool { return other == l })
-	delete(t.locks, l.run)
-	t.slots.put(l.slot)
+	t.locksWithGuards = slices.DeleteFunc(t.locksWithGuards, func(other *lock) bool { return other == l })
+	delete(t.lockByRun, l.run)
+	t.slots.release(l.slot)
 	t.machine.lockedBytes -= l.bytes
-	l.released, l.held, l.states = true, nil, nil
-	t.releasedAt, t.changed = t.host.Now(), true
+	l.released, l.lockedEntries, l.states = true, nil, nil
+	t.lastUnlockAt, t.needsWake = t.host.Now(), true
 	if l.committed {
 		knob.Mark("txn.confirm")
 		t.endGuards(l.guards)
-		t.host.Send(t.message(Confirm, l.run.Home, l.run))
+		t.host.Send(t.newMessage(Confirm, l.run.Home, l.run))
 	}
 }

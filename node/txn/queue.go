@@ -23,13 +23,13 @@ type Access uint8
 
 // The kinds of Access.
 const (
-	Read      Access = iota // waits for locks
-	Write                   // also waits for reservations
-	Reserve                 // also waits for older requests that wait for one of its keys
-	notifying               // like Reserve, for a turn in a participant; it ignores locks that are about to end
-	homing                  // the same for a turn in the home; several runs may have that at once, because a decision locks nothing
-	deciding                // like Read, but restarts if an older run holds a key
-	preparing               // like Reserve, but restarts instead of waiting for an older request
+	Read                  Access = iota // waits for locks
+	Write                               // also waits for reservations
+	Reserve                             // also waits for older requests that wait for one of its keys
+	accessParticipantTurn               // like Reserve, for a turn in a participant; it ignores locks that are about to end
+	accessHomeTurn                      // the same for a turn in the home; several runs may have that at once, because a decision locks nothing
+	accessDecide                        // like Read, but restarts if an older run holds a key
+	accessPrepare                       // like Reserve, but restarts instead of waiting for an older request
 )
 
 // Waiter is a client's request that may have to wait for keys.
@@ -46,35 +46,35 @@ type Waiter struct {
 
 // waiter is a place in the queue.
 type waiter struct {
-	access      Access
-	keys        [][]byte
-	age         entry.Age
-	reservation uint64
-	bytes       int
-	since       Time
-	until       Time   // when the wait ends with a refusal
-	left        bool   // it is no longer in the queue
-	granted     bool   // it has its turn, and stays in the queue until its run uses the keys
-	loading     bool   // it has joined the queue only to wait for the disk, and counts against those limits
-	contends    bool   // it has waited for another request since then, and that wait is not counted yet
-	stored      Stored // nil: it needs none
-	keepsStored bool   // its run releases stored
+	access        Access
+	keys          [][]byte
+	age           entry.Age
+	reservation   uint64
+	bytes         int
+	waitingSince  Time
+	deadline      Time   // when the wait ends with a refusal
+	dequeued      bool   // it is no longer in the queue
+	turnGranted   bool   // it has its turn, and stays in the queue until its run uses the keys
+	loading       bool   // it has joined the queue only to wait for the disk, and counts against those limits
+	contended     bool   // it has waited for another request since then, and that wait is not counted yet
+	stored        Stored // nil: it needs none
+	runOwnsStored bool   // its run releases stored
 
 	token any          // of a client's request
-	run   entry.RunID  // with which it is in Table.prepares; zero: it is not
+	run   entry.RunID  // with which it is in Table.waitingPrepares; zero: it is not
 	serve func()       // called when the keys are free
 	fail  func(Result) // called with Conflict, Busy or Unavailable
 }
 
-// obstacle is what keeps a waiter from its keys.
-type obstacle struct {
-	blocked bool  // by another request
-	loading bool  // its stored states are not ready
-	older   bool  // the waiter would wait for an older request
-	lock    *lock // the lock on its keys that has stood still for the longest time; nil: none
+// blocker is what keeps a waiter from its keys.
+type blocker struct {
+	blocked        bool  // by another request
+	loading        bool  // its stored states are not ready
+	byOlderRequest bool  // the waiter would wait for an older request
+	lock           *lock // the lock on its keys that has stood still for the longest time; nil: none
 }
 
-func (o obstacle) exists() bool { return o.blocked || o.loading }
+func (o blocker) exists() bool { return o.blocked || o.loading }
 
 // Wait returns false if the keys of a request are free, so that the caller may process it now. Otherwise, the Table takes
 // the request. It later calls either Log.Serve or Log.Answer.
@@ -83,12 +83,12 @@ func (t *Table) Wait(r *Waiter) bool {
 		access: r.Access, keys: r.Keys, reservation: r.Reservation, bytes: r.Bytes, token: r.Token, stored: r.Stored,
 		age: entry.Age{Millis: t.host.Millis(), Number: math.MaxUint64},
 	}
-	o := t.obstacleOf(&probe)
+	o := t.blockerOf(&probe)
 	if !o.exists() {
 		return false
 	}
 	w, request := probe, r.Request
-	w.until = t.giveUpAt(r.Deadline)
+	w.deadline = t.giveUpAt(r.Deadline)
 	w.serve = func() { t.log.Serve(request) }
 	w.fail = func(result Result) { t.log.Answer(w.token, 0, result) }
 	t.enqueue(&w, o)
@@ -98,88 +98,90 @@ func (t *Table) Wait(r *Waiter) bool {
 // giveUpAt returns when a request with this deadline is refused. A write that times out has an unknown outcome for its
 // client, while a refusal is clear.
 func (t *Table) giveUpAt(deadline Time) Time {
-	return deadline - min(Time(answerMargin), max(deadline-t.host.Now(), 0)/4)
+	return deadline - min(Time(deadlineMargin), max(deadline-t.host.Now(), 0)/4)
 }
 
 // acquire serves w now if its keys are free. Otherwise w fails or waits.
 func (t *Table) acquire(w *waiter) {
-	if o := t.obstacleOf(w); o.exists() {
+	if o := t.blockerOf(w); o.exists() {
 		t.enqueue(w, o)
 		return
 	}
-	w.left = true
+	w.dequeued = true
 	w.serve()
 	w.releaseStored()
 }
 
 func (w *waiter) releaseStored() {
-	if w.stored != nil && !w.keepsStored {
+	if w.stored != nil && !w.runOwnsStored {
 		w.stored.Release()
 	}
 }
 
-// takesTurn reports whether w waits for a turn, and not for the keys themselves.
-func (w *waiter) takesTurn() bool { return w.access == notifying || w.access == homing }
+// waitsForTurn reports whether w waits for a turn, and not for the keys themselves.
+func (w *waiter) waitsForTurn() bool {
+	return w.access == accessParticipantTurn || w.access == accessHomeTurn
+}
 
 // yieldsTo reports whether w lets another waiter for the same key go first.
 func (w *waiter) yieldsTo(other *waiter) bool {
-	return other.age.Before(w.age) && (w.access != homing || other.access != homing && other.access != deciding)
+	return other.age.Before(w.age) && (w.access != accessHomeTurn || other.access != accessHomeTurn && other.access != accessDecide)
 }
 
-// obstacleOf looks at the locks, the reservations and the other waiters of w's keys.
-func (t *Table) obstacleOf(w *waiter) (o obstacle) {
+// blockerOf looks at the locks, the reservations and the other waiters of w's keys.
+func (t *Table) blockerOf(w *waiter) (o blocker) {
 	o.loading = w.stored != nil && !w.stored.Ready()
 	for _, key := range w.keys {
 		// A lock whose Resolve is logged waits for no other run, so any run may wait for it. The next turn begins at once: its
 		// run locks its other keys meanwhile.
-		if l := t.lockOf(w, key); l != nil && (!l.resolving || !w.takesTurn()) {
-			o.blocked, o.older = true, o.older || !l.resolving && !w.age.Before(l.age)
-			if o.lock == nil || l.stuckAt < o.lock.stuckAt {
+		if l := t.blockingLock(w, key); l != nil && (!l.resolving || !w.waitsForTurn()) {
+			o.blocked, o.byOlderRequest = true, o.byOlderRequest || !l.resolving && !w.age.Before(l.age)
+			if o.lock == nil || l.stallDeadline < o.lock.stallDeadline {
 				o.lock = l
 			}
 		}
 		// A write with a reservation has had its turn. If it waited for the next reservation after its own has run out, its
 		// other keys would hold up that one, and every reservation in the queue would run out.
 		// A decision has had its turn when its request began, and the owner of the reservation may wait for its locks.
-		if w.access == Read || w.access == deciding || w.reservation != 0 && (w.access == Write || w.access == preparing) {
+		if w.access == Read || w.access == accessDecide || w.reservation != 0 && (w.access == Write || w.access == accessPrepare) {
 			continue
 		}
-		if r := t.reserved[string(key)]; r != nil && t.host.Now() < r.until {
+		if r := t.reservationByKey[string(key)]; r != nil && t.host.Now() < r.expiresAt {
 			if r.id == w.reservation {
 				continue // the other waiters wait for this request
 			}
 			o.blocked = true
-			t.host.TickAt(r.until)
+			t.host.TickAt(r.expiresAt)
 		}
-		if w.access != Write && slices.ContainsFunc(t.awaited[string(key)], w.yieldsTo) {
-			o.blocked, o.older = true, true
+		if w.access != Write && slices.ContainsFunc(t.waitersByKey[string(key)], w.yieldsTo) {
+			o.blocked, o.byOlderRequest = true, true
 		}
 	}
 	return o
 }
 
-// refusal returns why w may not wait for o any longer. The Outcome is OK if it may.
-func (t *Table) refusal(w *waiter, o obstacle) Result {
+// waitRefusal returns why w may not wait for o any longer. The Outcome is OK if it may.
+func (t *Table) waitRefusal(w *waiter, o blocker) Result {
 	now := t.host.Now()
 	switch {
-	case o.lock != nil && (now >= o.lock.stuckAt || now >= w.until):
+	case o.lock != nil && (now >= o.lock.stallDeadline || now >= w.deadline):
 		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("a transaction has locked a key of partition %d for %v, and waits for partition %d",
-			t.id, time.Duration(now-o.lock.since).Round(time.Millisecond), o.lock.run.Home)}
-	case now >= w.until && !o.blocked && o.loading:
+			t.id, time.Duration(now-o.lock.lockedAt).Round(time.Millisecond), o.lock.run.Home)}
+	case now >= w.deadline && !o.blocked && o.loading:
 		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("the disk of partition %d did not read the keys in time", t.id)}
-	case now >= w.until:
+	case now >= w.deadline:
 		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("too many requests need the same key of partition %d", t.id)}
-	case o.older && w.access >= deciding:
+	case o.byOlderRequest && w.access >= accessDecide:
 		return Result{Outcome: Conflict}
 	}
 	return Result{}
 }
 
 // enqueue lets w wait for o, or fails it.
-func (t *Table) enqueue(w *waiter, o obstacle) {
+func (t *Table) enqueue(w *waiter, o blocker) {
 	w.loading = !o.blocked && o.loading
-	count, bytes := t.machine.usage(w)
-	refusal := t.refusal(w, o)
+	count, bytes := t.machine.queueCounters(w)
+	refusal := t.waitRefusal(w, o)
 	switch {
 	case refusal.Outcome != OK:
 	case w.loading && (*count >= maxLoading || *bytes > 0 && *bytes+w.bytes > maxLoadingBytes):
@@ -188,43 +190,43 @@ func (t *Table) enqueue(w *waiter, o obstacle) {
 		refusal = Result{Outcome: Busy, Reason: "too many requests wait for keys that transactions have locked"}
 	}
 	if refusal.Outcome != OK {
-		w.left = true
+		w.dequeued = true
 		w.releaseStored()
-		t.fail(w, refusal)
+		t.failWaiter(w, refusal)
 		return
 	}
-	w.since, w.contends = t.host.Now(), o.blocked
+	w.waitingSince, w.contended = t.host.Now(), o.blocked
 	*count, *bytes = *count+1, *bytes+w.bytes
 	t.queue = append(t.queue, w)
 	for _, key := range w.keys {
-		put(&t.awaited, string(key), append(t.awaited[string(key)], w))
+		putInMap(&t.waitersByKey, string(key), append(t.waitersByKey[string(key)], w))
 	}
 	if w.run != (entry.RunID{}) {
-		put(&t.prepares, w.run, w)
+		putInMap(&t.waitingPrepares, w.run, w)
 	}
-	t.host.TickAt(w.until)
+	t.host.TickAt(w.deadline)
 	t.activate()
 }
 
-// usage returns the counts that include w while it is in a queue.
-func (m *Machine) usage(w *waiter) (count, bytes *int) {
+// queueCounters returns the counts that include w while it is in a queue.
+func (m *Machine) queueCounters(w *waiter) (count, bytes *int) {
 	if w.loading {
-		return &m.loading, &m.loadingBytes
+		return &m.loadingCount, &m.loadingBytes
 	}
-	return &m.waiting, &m.waitingBytes
+	return &m.waitingCount, &m.waitingBytes
 }
 
-// fail refuses w, which is not in the queue. A conflict only restarts a run, and so does a missing Free.
-func (t *Table) fail(w *waiter, refusal Result) {
-	if refusal.Outcome != Conflict && w.access != notifying {
+// failWaiter refuses w, which is not in the queue. A conflict only restarts a run, and so does a missing Free.
+func (t *Table) failWaiter(w *waiter, refusal Result) {
+	if refusal.Outcome != Conflict && w.access != accessParticipantTurn {
 		t.machine.counters.WaitsRefused++
 	}
 	w.fail(refusal)
 }
 
-// leave ends the wait of w, unless it is nil or has ended.
-func (t *Table) leave(w *waiter) {
-	if w != nil && !w.left {
+// cancelWait ends the wait of w, unless it is nil or has ended.
+func (t *Table) cancelWait(w *waiter) {
+	if w != nil && !w.dequeued {
 		t.dequeue(w)
 		w.releaseStored()
 	}
@@ -232,66 +234,66 @@ func (t *Table) leave(w *waiter) {
 
 // dequeue takes w out of the queue, and keeps its stored states. The next wake removes it from Table.queue.
 func (t *Table) dequeue(w *waiter) {
-	w.left, t.changed = true, true
-	count, bytes := t.machine.usage(w)
+	w.dequeued, t.needsWake = true, true
+	count, bytes := t.machine.queueCounters(w)
 	*count, *bytes = *count-1, *bytes-w.bytes
 	t.countWait(w)
 	for _, key := range w.keys {
-		others := slices.DeleteFunc(t.awaited[string(key)], func(other *waiter) bool { return other == w })
+		others := slices.DeleteFunc(t.waitersByKey[string(key)], func(other *waiter) bool { return other == w })
 		if len(others) == 0 {
-			delete(t.awaited, string(key))
+			delete(t.waitersByKey, string(key))
 		} else {
-			t.awaited[string(key)] = others
+			t.waitersByKey[string(key)] = others
 		}
 	}
-	delete(t.prepares, w.run)
+	delete(t.waitingPrepares, w.run)
 }
 
 // countWait adds the time that w has waited for other requests to the counters.
 func (t *Table) countWait(w *waiter) {
-	if w.contends {
-		w.contends = false
+	if w.contended {
+		w.contended = false
 		t.machine.counters.Waits++
-		t.machine.counters.Waited += time.Duration(t.host.Now() - w.since)
+		t.machine.counters.Waited += time.Duration(t.host.Now() - w.waitingSince)
 	}
 }
 
 // Wake serves the requests whose stored states have become ready.
 func (t *Table) Wake() {
-	t.changed = true
-	t.wake()
+	t.needsWake = true
+	t.wakeWaiters()
 }
 
-// wake serves the waiters whose keys have become free, and fails those that may no longer wait.
-func (t *Table) wake() {
+// wakeWaiters serves the waiters whose keys have become free, and fails those that may no longer wait.
+func (t *Table) wakeWaiters() {
 	if t.waking {
 		return // a waiter's request has called the Table; the loop below sees t.changed
 	}
 	t.waking = true
-	for t.changed {
-		t.changed = false
+	for t.needsWake {
+		t.needsWake = false
 		for i := 0; i < len(t.queue); i++ { // the queue may grow meanwhile
-			if w := t.queue[i]; !w.left {
+			if w := t.queue[i]; !w.dequeued {
 				t.wakeOne(w)
 			}
 		}
-		t.queue = slices.DeleteFunc(t.queue, func(w *waiter) bool { return w.left })
+		t.queue = slices.DeleteFunc(t.queue, func(w *waiter) bool { return w.dequeued })
 	}
 	t.waking = false
 }
 
 func (t *Table) wakeOne(w *waiter) {
-	if w.granted {
-		if t.host.Now() >= w.until {
-			t.leave(w)
+	if w.turnGranted {
+		if t.host.Now() >= w.deadline {
+			t.cancelWait(w)
 		}
 		return
 	}
-	o := t.obstacleOf(w)
+	o := t.blockerOf(w)
 	switch {
 	case o.exists():
 		t.keepWaiting(w, o)
-	case w.takesTurn():
+	case w.waitsForTurn():
 		t.grantTurn(w)
 	default:
 		t.dequeue(w)
@@ -301,14 +303,14 @@ func (t *Table) wakeOne(w *waiter) {
 }
 
 // keepWaiting fails w if it may no longer wait for o.
-func (t *Table) keepWaiting(w *waiter, o obstacle) {
-	if refusal := t.refusal(w, o); refusal.Outcome != OK {
-		t.leave(w)
-		t.fail(w, refusal)
+func (t *Table) keepWaiting(w *waiter, o blocker) {
+	if refusal := t.waitRefusal(w, o); refusal.Outcome != OK {
+		t.cancelWait(w)
+		t.failWaiter(w, refusal)
 		return
 	}
-	if o.blocked && !w.contends {
-		w.since, w.contends = t.host.Now(), true
+	if o.blocked && !w.contended {
+		w.waitingSince, w.contended = t.host.Now(), true
 	}
-	t.host.TickAt(w.until)
+	t.host.TickAt(w.deadline)
 }

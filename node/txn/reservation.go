@@ -8,9 +8,9 @@ import (
 // reservation delays the writes of some keys, so that a client can write them on the condition that they have not changed
 // since its read. It is not logged, and decides nothing.
 type reservation struct {
-	id    uint64
-	keys  []string
-	until Time
+	id        uint64
+	keys      []string
+	expiresAt Time
 }
 
 // Reserve reserves keys for ReserveFor. It leaves out keys that are reserved already, so a client cannot extend its time.
@@ -31,11 +31,11 @@ func (t *Table) reserve(id uint64, keys [][]byte, extra time.Duration) {
 	if t.machine.reservedKeys+len(keys) > maxReservedKeys {
 		return
 	}
-	r := &reservation{id: id, until: t.after(ReserveFor + extra)}
+	r := &reservation{id: id, expiresAt: t.deadlineAfter(ReserveFor + extra)}
 	for _, key := range keys {
-		if t.reserved[string(key)] == nil {
+		if t.reservationByKey[string(key)] == nil {
 			r.keys = append(r.keys, string(key))
-			put(&t.reserved, r.keys[len(r.keys)-1], r)
+			putInMap(&t.reservationByKey, r.keys[len(r.keys)-1], r)
 		}
 	}
 	if len(r.keys) > 0 {
@@ -43,26 +43,26 @@ func (t *Table) reserve(id uint64, keys [][]byte, extra time.Duration) {
 		t.reservations = append(t.reservations, r)
 		t.activate()
 	}
-	t.wake()
+	t.wakeWaiters()
 }
 
-// extend gives a reservation the time for the decision of the write that has arrived for it. That write locks no key in its home.
-func (t *Table) extend(id uint64, until Time) {
+// extendReservation gives a reservation the time for the decision of the write that has arrived for it. That write locks no key in its home.
+func (t *Table) extendReservation(id uint64, until Time) {
 	for _, r := range t.reservations {
-		if r.id == id && t.host.Now() < r.until {
-			r.until = max(r.until, until)
+		if r.id == id && t.host.Now() < r.expiresAt {
+			r.expiresAt = max(r.expiresAt, until)
 		}
 	}
 }
 
 // Release ends the reservations with this ID, and serves the requests that have waited for them.
 func (t *Table) Release(id uint64) {
-	t.release(id)
-	t.wake()
+	t.releaseReservation(id)
+	t.wakeWaiters()
 }
 
-// release is Release for callers that call wake later.
-func (t *Table) release(id uint64) {
+// releaseReservation is Release for callers that call wake later.
+func (t *Table) releaseReservation(id uint64) {
 	if id != 0 {
 		t.endReservations(func(r *reservation) bool { return r.id == id })
 	}
@@ -70,7 +70,7 @@ func (t *Table) release(id uint64) {
 
 func (t *Table) expireReservations() {
 	now := t.host.Now()
-	t.endReservations(func(r *reservation) bool { return now >= r.until })
+	t.endReservations(func(r *reservation) bool { return now >= r.expiresAt })
 }
 
 func (t *Table) endReservations(ends func(*reservation) bool) {
@@ -79,10 +79,10 @@ func (t *Table) endReservations(ends func(*reservation) bool) {
 			return false
 		}
 		for _, key := range r.keys {
-			delete(t.reserved, key)
+			delete(t.reservationByKey, key)
 		}
 		t.machine.reservedKeys -= len(r.keys)
-		t.changed = true
+		t.needsWake = true
 		return true
 	})
 }

@@ -330,9 +330,9 @@ func (r *rig) requireEmpty() {
 	for _, p := range r.partitions {
 		m, t := p.machine, p.table
 		require.Empty(r.t, p.slots)
-		require.Empty(r.t, m.active)
-		require.Equal(r.t, [7]int{}, [7]int{m.loading, m.loadingBytes, m.waiting, m.waitingBytes, m.lockedBytes, m.decisions, m.reservedKeys})
-		require.Zero(r.t, len(t.locked)+len(t.locks)+len(t.runs)+len(t.requests)+len(t.idempotent)+len(t.awaited)+len(t.prepares)+len(t.reserved))
+		require.Empty(r.t, m.activeTables)
+		require.Equal(r.t, [7]int{}, [7]int{m.loadingCount, m.loadingBytes, m.waitingCount, m.waitingBytes, m.lockedBytes, m.openDecisions, m.reservedKeys})
+		require.Zero(r.t, len(t.lockByKey)+len(t.lockByRun)+len(t.runs)+len(t.runByRequestID)+len(t.runByIdempotencyKey)+len(t.waitersByKey)+len(t.waitingPrepares)+len(t.reservationByKey))
 		require.Len(r.t, t.slots.free, int(t.slots.next))
 	}
 }

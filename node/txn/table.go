@@ -18,42 +18,42 @@ type Table struct {
 	log     Log
 	id      ring.PartitionID
 	epoch   ring.Epoch // in which the partition opened
-	active  bool       // is in Machine.active
+	active  bool       // is in Machine.activeTables
 	closed  bool
-	slots   slots
+	slots   slotAllocator
 
 	// As a participant.
-	locked     map[string]*lock
-	locks      map[entry.RunID]*lock
-	lockOrder  []*lock // may contain released locks until the next tick
-	releasedAt Time
-	stalled    uint64 // a Prepare that was not applied in time; until it is, the partition refuses other Prepares
+	lockByKey         map[string]*lock
+	lockByRun         map[entry.RunID]*lock
+	lockOrder         []*lock // may contain released locks until the next tick
+	lastUnlockAt      Time
+	stalledPrepareSeq uint64 // a Prepare that was not applied in time; until it is, the partition refuses other Prepares
 
 	// As a home.
-	lastRun    uint64
-	runs       map[entry.RunID]*run
-	runOrder   []*run // may contain ended runs until the next tick
-	requests   map[entry.RequestID]*run
-	idempotent map[string]*run
-	complete   []*run // all participants have confirmed them, and no entry forgets them yet
-	forgetting []*run // in the order of the entries that forget them
-	reading    []*run // wait until an entry is applied
+	lastRunNumber       uint64
+	runs                map[entry.RunID]*run
+	runOrder            []*run // may contain ended runs until the next tick
+	runByRequestID      map[entry.RequestID]*run
+	runByIdempotencyKey map[string]*run
+	completedRuns       []*run // all participants have confirmed them, and no entry forgets them yet
+	forgettingRuns      []*run // in the order of the entries that forget them
+	readingRuns         []*run // wait until an entry is applied
 
-	queue        []*waiter
-	awaited      map[string][]*waiter
-	prepares     map[entry.RunID]*waiter // Prepares in the queue, and refused ones whose home waits for Free
-	changed      bool                    // a key may have become free since the last look at the queue
-	waking       bool
-	reserved     map[string]*reservation
-	reservations []*reservation
+	queue            []*waiter
+	waitersByKey     map[string][]*waiter
+	waitingPrepares  map[entry.RunID]*waiter // Prepares in the queue, and refused ones whose home waits for Free
+	needsWake        bool                    // a key may have become free since the last look at the queue
+	waking           bool
+	reservationByKey map[string]*reservation
+	reservations     []*reservation
 
-	guards    []*guard
-	lastGuard uint64
-	guarding  []*lock // the locks that have guarded keys
+	guards          []*guard
+	lastGuardNumber uint64
+	locksWithGuards []*lock // the locks that have guarded keys
 }
 
-// put sets a key of a map that may be nil.
-func put[K comparable, V any](m *map[K]V, key K, value V) {
+// putInMap sets a key of a map that may be nil.
+func putInMap[K comparable, V any](m *map[K]V, key K, value V) {
 	if *m == nil {
 		*m = make(map[K]V)
 	}
@@ -61,16 +61,20 @@ func put[K comparable, V any](m *map[K]V, key K, value V) {
 }
 
 // Idle reports whether no key is locked, reserved or awaited. No request has to wait for another one then.
-func (t *Table) Idle() bool { return len(t.locked) == 0 && len(t.reserved) == 0 && len(t.awaited) == 0 }
+func (t *Table) Idle() bool {
+	return len(t.lockByKey) == 0 && len(t.reservationByKey) == 0 && len(t.waitersByKey) == 0
+}
 
 // Locked reports whether a transaction has locked key. The key may then not be read, written or expired (rule 3).
-func (t *Table) Locked(key []byte) bool { return len(t.locked) > 0 && t.locked[string(key)] != nil }
+func (t *Table) Locked(key []byte) bool {
+	return len(t.lockByKey) > 0 && t.lockByKey[string(key)] != nil
+}
 
 // UnlockedUpTo returns the highest entry, at most seq, up to which no OpPrepare still locks keys.
 func (t *Table) UnlockedUpTo(seq uint64) uint64 {
 	for _, l := range t.lockOrder {
 		if !l.released {
-			seq = min(seq, l.seq-1)
+			seq = min(seq, l.prepareSeq-1)
 		}
 	}
 	return seq
@@ -78,11 +82,11 @@ func (t *Table) UnlockedUpTo(seq uint64) uint64 {
 
 // ReleasedSince reports whether a lock has ended at this time or later. A value that was read from the store before the
 // end of a lock may be older than one that a client has seen in another partition (rule 4).
-func (t *Table) ReleasedSince(at Time) bool { return t.releasedAt != 0 && at <= t.releasedAt }
+func (t *Table) ReleasedSince(at Time) bool { return t.lastUnlockAt != 0 && at <= t.lastUnlockAt }
 
 // Receive processes a message for this partition.
 func (t *Table) Receive(m *Message) {
-	delete(t.machine.offline, m.From)
+	delete(t.machine.offlinePartitions, m.From)
 	switch m.Kind {
 	case Prepare:
 		t.receivePrepare(m)
@@ -95,32 +99,32 @@ func (t *Table) Receive(m *Message) {
 	default:
 		t.receiveAsHome(m)
 	}
-	t.wake()
+	t.wakeWaiters()
 }
 
 // Applied notes that an entry with a Run is applied. After a batch of entries, the caller must call Continue.
 func (t *Table) Applied(e *entry.Entry) {
 	switch e.Op {
 	case entry.OpPrepare:
-		l := t.locks[e.Run.ID]
-		l.stuckAt = t.after(waitFor)
-		t.vote(l)
+		l := t.lockByRun[e.Run.ID]
+		l.stallDeadline = t.deadlineAfter(lockWaitTimeout)
+		t.sendVote(l)
 	case entry.OpResolve:
-		t.unlock(t.locks[e.Run.ID])
+		t.unlockKeys(t.lockByRun[e.Run.ID])
 	case entry.OpDecide:
-		t.commit(t.runs[e.Run.ID])
+		t.beginCommit(t.runs[e.Run.ID])
 	default:
 	}
-	t.forgotten(e.Seq)
+	t.removeForgotten(e.Seq)
 }
 
 // Continue does the work that has waited for applied entries.
 func (t *Table) Continue() {
-	if len(t.reading) > 0 {
+	if len(t.readingRuns) > 0 {
 		t.finishReads()
 	}
-	if t.changed {
-		t.wake()
+	if t.needsWake {
+		t.wakeWaiters()
 	}
 }
 
@@ -129,8 +133,8 @@ func (t *Table) Continue() {
 func (t *Table) Close() {
 	t.closed = true
 	for _, w := range t.queue {
-		if !w.left {
-			t.leave(w)
+		if !w.dequeued {
+			t.cancelWait(w)
 			t.log.Answer(w.token, 0, Result{Outcome: NotPrimary})
 		}
 	}
@@ -142,50 +146,50 @@ func (t *Table) Close() {
 			t.machine.lockedBytes -= l.bytes
 		}
 	}
-	t.machine.reservedKeys -= len(t.reserved)
+	t.machine.reservedKeys -= len(t.reservationByKey)
 	t.dropGuards(func(*guard) bool { return true })
-	t.locked, t.lockOrder, t.guarding = nil, nil, nil
+	t.lockByKey, t.lockOrder, t.locksWithGuards = nil, nil, nil
 }
 
 func (t *Table) activate() {
 	if !t.active {
 		t.active = true
-		t.machine.active = append(t.machine.active, t)
+		t.machine.activeTables = append(t.machine.activeTables, t)
 	}
 }
 
 func (t *Table) tick() {
 	t.expireReservations()
-	t.dropGuards(func(g *guard) bool { return t.host.Now() >= g.until })
-	t.changed = len(t.queue) > 0 // time ends waits too
-	t.wake()
+	t.dropGuards(func(g *guard) bool { return t.host.Now() >= g.expiresAt })
+	t.needsWake = len(t.queue) > 0 // time ends waits too
+	t.wakeWaiters()
 	t.lockOrder = slices.DeleteFunc(t.lockOrder, func(l *lock) bool { return l.released })
 	for _, l := range t.lockOrder {
-		t.askIfDue(l)
-		if l.seq > t.log.Applied() && t.host.Now() >= l.since.add(votePatience+t.machine.slack()) {
-			t.stalled = max(t.stalled, l.seq)
+		t.maybeQueryHome(l)
+		if l.prepareSeq > t.log.Applied() && t.host.Now() >= l.lockedAt.add(baseVoteTimeout+t.machine.timeoutSlack()) {
+			t.stalledPrepareSeq = max(t.stalledPrepareSeq, l.prepareSeq)
 		}
 	}
-	t.runOrder = slices.DeleteFunc(t.runOrder, func(r *run) bool { return r.state == ended })
+	t.runOrder = slices.DeleteFunc(t.runOrder, func(r *run) bool { return r.state == stateEnded })
 	for _, r := range t.runOrder {
 		t.tickRun(r)
 	}
 	t.forgetIfDue()
-	t.wake()
+	t.wakeWaiters()
 }
 
-// message returns a message of this partition about a run.
-func (t *Table) message(kind Kind, to ring.PartitionID, id entry.RunID) *Message {
+// newMessage returns a message of this partition about a run.
+func (t *Table) newMessage(kind Kind, to ring.PartitionID, id entry.RunID) *Message {
 	return &Message{Kind: kind, From: t.id, To: to, Run: id}
 }
 
-// slots hands out the numbers under which the store keeps locks and decisions.
-type slots struct {
+// slotAllocator hands out the numbers under which the store keeps locks and decisions.
+type slotAllocator struct {
 	next uint32   // the lowest slot that was never used
 	free []uint32 // below next
 }
 
-func (s *slots) get() uint32 {
+func (s *slotAllocator) allocate() uint32 {
 	if n := len(s.free); n > 0 {
 		slot := s.free[n-1]
 		s.free = s.free[:n-1]
@@ -195,12 +199,12 @@ func (s *slots) get() uint32 {
 	return s.next - 1
 }
 
-func (s *slots) put(slot uint32) { s.free = append(s.free, slot) }
+func (s *slotAllocator) release(slot uint32) { s.free = append(s.free, slot) }
 
-// take marks a slot as used. Slots must be taken in rising order, before the first get.
-func (s *slots) take(slot uint32) {
+// markUsed marks a slot as used. Slots must be taken in rising order, before the first get.
+func (s *slotAllocator) markUsed(slot uint32) {
 	for ; s.next < slot; s.next++ {
-		s.put(s.next)
+		s.release(s.next)
 	}
 	s.next = slot + 1
 }

@@ -15,110 +15,110 @@ import (
 //
 // Turns only save work. Locks and conditions decide, so a lost turn is harmless.
 
-// place names the place of a run in the queue of a participant.
-type place struct {
-	partition ring.PartitionID
-	run       entry.RunID // zero: there is no place
-	heardAt   Time
+// queueTicket names the place of a run in the queue of a participant.
+type queueTicket struct {
+	partition   ring.PartitionID
+	run         entry.RunID // zero: there is no place
+	lastHeardAt Time
 }
 
-// offerTurn gives a refused Prepare a place in the queue. Its home gets Free when its turn has come.
-func (t *Table) offerTurn(m *Message) {
-	free := t.message(Free, m.From, m.Run)
+// enqueueForTurn gives a refused Prepare a place in the queue. Its home gets Free when its turn has come.
+func (t *Table) enqueueForTurn(m *Message) {
+	free := t.newMessage(Free, m.From, m.Run)
 	keys := m.Share.Keys()
 	bytes := 0
 	for i, key := range keys {
 		keys[i], bytes = slices.Clone(key), bytes+len(key) // the copy does not keep the values in memory
 	}
 	w := &waiter{
-		access: notifying, keys: keys, age: m.Age, reservation: m.Reservation, bytes: bytes,
-		until: t.host.Now().add(turnFor), run: m.Run,
+		access: accessParticipantTurn, keys: keys, age: m.Age, reservation: m.Reservation, bytes: bytes,
+		deadline: t.host.Now().add(queueTicketTimeout), run: m.Run,
 		serve: func() { t.host.Send(free) },
 		fail:  func(Result) {}, // the home's next Remind gets Missing
 	}
-	t.enqueue(w, obstacle{blocked: true})
-	t.changed = true
+	t.enqueue(w, blocker{blocked: true})
+	t.needsWake = true
 }
 
 // grantTurn serves w, and keeps it in the queue until its run uses the keys.
 func (t *Table) grantTurn(w *waiter) {
 	t.countWait(w)
-	w.granted, w.until = true, t.host.Now().add(resendAfter)
-	if w.access == homing {
-		w.until = t.after(waitFor)
+	w.turnGranted, w.deadline = true, t.host.Now().add(resendInterval)
+	if w.access == accessHomeTurn {
+		w.deadline = t.deadlineAfter(lockWaitTimeout)
 	}
-	t.host.TickAt(w.until)
+	t.host.TickAt(w.deadline)
 	w.serve()
 }
 
-// takeTurn ends the places of the earlier runs of a request, because its next Prepare has arrived.
-func (t *Table) takeTurn(key []byte, age entry.Age) {
+// consumeTurn ends the places of the earlier runs of a request, because its next Prepare has arrived.
+func (t *Table) consumeTurn(key []byte, age entry.Age) {
 	for {
-		waiters := t.awaited[string(key)]
-		i := slices.IndexFunc(waiters, func(w *waiter) bool { return w.access == notifying && w.age == age })
+		waiters := t.waitersByKey[string(key)]
+		i := slices.IndexFunc(waiters, func(w *waiter) bool { return w.access == accessParticipantTurn && w.age == age })
 		if i < 0 {
 			return
 		}
-		t.leave(waiters[i])
+		t.cancelWait(waiters[i])
 	}
 }
 
 // awaitTurn lets r wait for Free from the participant that has refused its Prepare.
 func (t *Table) awaitTurn(r *run, share *Share) {
-	t.machine.hot.note(share, t.after(hotFor))
+	t.machine.hotKeys.recordConflict(share, t.deadlineAfter(hotKeyTTL))
 	t.restart(r, share.Partition)
-	r.place = place{partition: share.Partition, run: r.id, heardAt: t.host.Now()}
+	r.ticket = queueTicket{partition: share.Partition, run: r.id, lastHeardAt: t.host.Now()}
 }
 
-// receiveInQueue processes a message from the partition in whose queue r waits.
-func (t *Table) receiveInQueue(r *run, m *Message) {
+// receiveWhileQueued processes a message from the partition in whose queue r waits.
+func (t *Table) receiveWhileQueued(r *run, m *Message) {
 	switch m.Kind {
 	case Free, Missing:
-		t.start(r)
+		t.startRun(r)
 	default:
-		r.place.heardAt = t.host.Now()
+		r.ticket.lastHeardAt = t.host.Now()
 	}
 }
 
-// keepPlace tells the participant that r still waits. If the participant is silent, a new run finds out why.
-func (t *Table) keepPlace(r *run) {
+// renewTicket tells the participant that r still waits. If the participant is silent, a new run finds out why.
+func (t *Table) renewTicket(r *run) {
 	switch now := t.host.Now(); {
-	case r.place.run.Number == 0: // r waits in the home's own queue
-	case now >= r.place.heardAt.add(turnFor):
-		t.start(r)
-	case now >= r.sentAt.add(resendAfter):
+	case r.ticket.run.Number == 0: // r waits in the home's own queue
+	case now >= r.ticket.lastHeardAt.add(queueTicketTimeout):
+		t.startRun(r)
+	case now >= r.sentAt.add(resendInterval):
 		r.sentAt = now
-		t.host.Send(t.message(Remind, r.place.partition, r.place.run))
+		t.host.Send(t.newMessage(Remind, r.ticket.partition, r.ticket.run))
 	}
 }
 
-// leavePlace gives up a place or a turn that r will not use. The run of a place is never decided, so the Abort needs no lease.
-func (t *Table) leavePlace(r *run) {
-	if r.place.run.Number != 0 {
-		t.host.Send(t.message(Abort, r.place.partition, r.place.run))
-		r.place = place{}
+// cancelTicket gives up a place or a turn that r will not use. The run of a place is never decided, so the Abort needs no lease.
+func (t *Table) cancelTicket(r *run) {
+	if r.ticket.run.Number != 0 {
+		t.host.Send(t.newMessage(Abort, r.ticket.partition, r.ticket.run))
+		r.ticket = queueTicket{}
 	}
 }
 
-// homeTurn returns the place in which r waits for the home's own keys.
-func (t *Table) homeTurn(r *run) *waiter {
+// newHomeWaiter returns the place in which r waits for the home's own keys.
+func (t *Table) newHomeWaiter(r *run) *waiter {
 	return &waiter{
-		access: homing, keys: r.Shares[0].Keys(), age: r.age, until: r.giveUpAt,
-		serve: func() { t.start(r) },
-		fail:  func(result Result) { t.refuse(r, 0, result) },
+		access: accessHomeTurn, keys: r.Shares[0].Keys(), age: r.age, deadline: r.giveUpAt,
+		serve: func() { t.startRun(r) },
+		fail:  func(result Result) { t.refuseRun(r, 0, result) },
 	}
 }
 
 // awaitHomeTurn lets r, which holds no locks, wait in the home's queue.
 func (t *Table) awaitHomeTurn(r *run) {
-	r.waiter = t.homeTurn(r)
-	t.enqueue(r.waiter, t.obstacleOf(r.waiter))
-	t.changed = true
+	r.waiter = t.newHomeWaiter(r)
+	t.enqueue(r.waiter, t.blockerOf(r.waiter))
+	t.needsWake = true
 }
 
 const (
-	hotFor        = time.Second // after a conflict
-	hotKeysOfVote = 16          // a vote does not name its key, so the home notes the first keys of the share
+	hotKeyTTL         = time.Second // after a conflict
+	maxHotKeysPerVote = 16          // a vote does not name its key, so the home notes the first keys of the share
 )
 
 // hotKeys has the keys on which runs of this node have had conflicts. A new run asks the partition of such a key first. Otherwise
@@ -131,9 +131,9 @@ type hotKeys struct {
 	until Time // of the newest slot
 }
 
-func (h *hotKeys) note(s *Share, until Time) {
+func (h *hotKeys) recordConflict(s *Share, until Time) {
 	keys := s.Keys()
-	for _, key := range keys[:min(len(keys), hotKeysOfVote)] {
+	for _, key := range keys[:min(len(keys), maxHotKeysPerVote)] {
 		hash := crc32.ChecksumIEEE(key)
 		slot := &h.slots[hash%uint32(len(h.slots))]
 		slot.hash, slot.until = hash, until
@@ -141,8 +141,8 @@ func (h *hotKeys) note(s *Share, until Time) {
 	h.until = max(h.until, until)
 }
 
-// first returns the index of the first share with a hot key, or -1.
-func (h *hotKeys) first(shares []Share, now Time) int {
+// firstHotShare returns the index of the first share with a hot key, or -1.
+func (h *hotKeys) firstHotShare(shares []Share, now Time) int {
 	if now >= h.until {
 		return -1
 	}

@@ -246,7 +246,7 @@ func TestLimitsGrowOnSlowDisks(t *testing.T) {
 func TestLargeTransactionPassesThroughAWindow(t *testing.T) {
 	r := newRig(t)
 	locked := func() bool { return r.of("C").table.Locked([]byte("c")) }
-	r.do("stall B", "stall A", "T1: a=1 b="+strings.Repeat("x", windowWork)+" c=1")
+	r.do("stall B", "stall A", "T1: a=1 b="+strings.Repeat("x", baseWindowCost)+" c=1")
 	require.False(t, locked())
 	r.do("resume B")
 	require.True(t, locked())

@@ -12,31 +12,35 @@ import (
 
 // The work of a participant is counted in bytes.
 const (
-	windowWork = 512 << 10
-	shareWork  = 1 << 10 // of each share, besides its keys and values
-	keyWork    = 256     // of each key, besides its bytes
-	// windowSlack is the Machine.slack for which the window grows by windowWork. On slow disks, each further round costs much,
+	baseWindowCost = 512 << 10
+	costPerShare   = 1 << 10 // of each share, besides its keys and values
+	costPerKey     = 256     // of each key, besides its bytes
+	// slackPerWindowStep is the Machine.timeoutSlack for which the window grows by baseWindowCost. On slow disks, each further round costs much,
 	// and other writes wait for the disk anyway.
-	windowSlack = 30 * time.Millisecond
+	slackPerWindowStep = 30 * time.Millisecond
 )
 
 // window is the progress of a run through its participants, in one phase.
 type window struct {
-	size int
-	open int // the work of the participants that have not answered
-	next int // all participants before this index have got their message
+	maxCost         int
+	inFlightCost    int // the work of the participants that have not answered
+	nextParticipant int // all participants before this index have got their message
 }
 
-func (m *Machine) newWindow() window { return window{size: windowWork * int(1+m.slack()/windowSlack)} }
+func (m *Machine) newWindow() window {
+	return window{maxCost: baseWindowCost * int(1+m.timeoutSlack()/slackPerWindowStep)}
+}
 
-func workOf(s *Share) int { return shareWork + s.Bytes() + keyWork*max(len(s.Writes), len(s.Checks)) }
+func shareCost(s *Share) int {
+	return costPerShare + s.Bytes() + costPerKey*max(len(s.Writes), len(s.Checks))
+}
 
-// include sends participant i the message of the present phase, whatever room the window has.
-func (t *Table) include(r *run, i int) {
+// sendToParticipant sends participant i the message of the present phase, whatever room the window has.
+func (t *Table) sendToParticipant(r *run, i int) {
 	p := &r.participants[i]
-	p.asked, p.heardAt = true, t.host.Now()
-	r.window.open += p.work
-	if r.state == voting {
+	p.requestSent, p.lastHeardAt = true, t.host.Now()
+	r.window.inFlightCost += p.cost
+	if r.state == stateVoting {
 		t.sendPrepare(r, i)
 	} else {
 		t.sendCommit(r, p)
@@ -45,9 +49,9 @@ func (t *Table) include(r *run, i int) {
 
 // fillWindow includes further participants while the window has room.
 func (t *Table) fillWindow(r *run) {
-	for w := &r.window; w.next < len(r.participants) && !knob.Reached("txn.window", w.open, w.size); w.next++ {
-		if !r.participants[w.next].asked {
-			t.include(r, w.next)
+	for w := &r.window; w.nextParticipant < len(r.participants) && !knob.Reached("txn.window", w.inFlightCost, w.maxCost); w.nextParticipant++ {
+		if !r.participants[w.nextParticipant].requestSent {
+			t.sendToParticipant(r, w.nextParticipant)
 		}
 	}
 }

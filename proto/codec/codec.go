@@ -63,7 +63,7 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if m, ok := v.(decoder); ok {
 		// This is the only copy of the frame. It belongs to the garbage collector, not to a pool, because fields of m
 		// point into it.
-		return m.UnmarshalVTUnsafe(join(data))
+		return m.UnmarshalVTUnsafe(concatBuffers(data))
 	}
 	m := messageOf(v)
 	if m == nil {

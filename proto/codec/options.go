@@ -27,12 +27,12 @@ const (
 	socketBufferBytes = 64 << 10
 )
 
-// Keepalive closes a silent connection after keepaliveEvery + KeepaliveTimeout. Heartbeats and deadlines notice
+// Keepalive closes a silent connection after keepaliveInterval + KeepaliveTimeout. Heartbeats and deadlines notice
 // failures long before that. Keepalive ends connections that would otherwise hang forever. gRPC clients ping at most
 // every 10 s.
 const (
-	keepaliveEvery = 10 * time.Second
-	keepaliveLeast = 5 * time.Second // a server treats more than one ping in this time as abuse
+	keepaliveInterval    = 10 * time.Second
+	minKeepaliveInterval = 5 * time.Second // a server treats more than one ping in this time as abuse
 )
 
 // KeepaliveTimeout is how long a ping may stay unanswered. On Linux, it also limits how long sent data may stay unacknowledged.
@@ -58,8 +58,8 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.StaticConnWindowSize(connectionWindowBytes),
 		grpc.WriteBufferSize(socketBufferBytes),
 		grpc.ReadBufferSize(socketBufferBytes),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: KeepaliveTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minKeepaliveInterval, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveInterval, Timeout: KeepaliveTimeout}),
 	}
 }
 
@@ -79,7 +79,7 @@ func DialOptions() []grpc.DialOption {
 		grpc.WithReadBufferSize(socketBufferBytes),
 		grpc.WithChainStreamInterceptor(withoutReplay),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
-			Time: keepaliveEvery, Timeout: KeepaliveTimeout, PermitWithoutStream: true,
+			Time: keepaliveInterval, Timeout: KeepaliveTimeout, PermitWithoutStream: true,
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: reconnectBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectMax},

@@ -10,22 +10,22 @@ import (
 
 // Buffers have a power of two as their capacity, between these exponents. Larger ones are not pooled.
 const (
-	leastPooledBits = 8
-	mostPooledBits  = 21
+	minPooledBits = 8
+	maxPooledBits = 21
 )
 
 // pool holds the buffers of frames. gRPC's own pool has no size between 32 KiB and 1 MiB, and clears the whole buffer
 // for each frame. This one clears nothing, because encoders and readers overwrite every byte that they use.
 type pool struct {
-	sizes [mostPooledBits + 1]sync.Pool // by exponent
+	sizes [maxPooledBits + 1]sync.Pool // by exponent
 }
 
 var buffers = new(pool)
 
 // Get implements mem.BufferPool.
 func (p *pool) Get(length int) *[]byte {
-	exponent := max(bits.Len(uint(max(length, 1)-1)), leastPooledBits)
-	if exponent > mostPooledBits {
+	exponent := max(bits.Len(uint(max(length, 1)-1)), minPooledBits)
+	if exponent > maxPooledBits {
 		b := make([]byte, length)
 		return &b
 	}
@@ -39,13 +39,13 @@ func (p *pool) Get(length int) *[]byte {
 
 // Put implements mem.BufferPool.
 func (p *pool) Put(b *[]byte) {
-	if exponent := bits.Len(uint(cap(*b))) - 1; exponent >= leastPooledBits && cap(*b) <= 1<<mostPooledBits {
+	if exponent := bits.Len(uint(cap(*b))) - 1; exponent >= minPooledBits && cap(*b) <= 1<<maxPooledBits {
 		p.sizes[exponent].Put(b)
 	}
 }
 
-// join copies a frame into new memory. Unlike data.Materialize, it does not clear that memory first.
-func join(data mem.BufferSlice) []byte {
+// concatBuffers copies a frame into new memory. Unlike data.Materialize, it does not clear that memory first.
+func concatBuffers(data mem.BufferSlice) []byte {
 	var few [32][]byte
 	pieces := few[:0]
 	for _, b := range data {

@@ -47,22 +47,22 @@ type rule struct {
 	token Token
 }
 
-const everybody = Coordinator | Node | Gateway | Admin
+const allRoles = Coordinator | Node | Gateway | Admin
 
 // rules has every method. A member's certificate says nothing about what the users of a gateway may do. So a gateway
 // forwards their tokens with administrative calls.
 var rules = map[string]rule{
 	kringv1.CoordinatorService_Register_FullMethodName:          {Node, NoToken},
 	kringv1.CoordinatorService_Heartbeat_FullMethodName:         {Node | Gateway, NoToken},
-	kringv1.CoordinatorService_Locate_FullMethodName:            {everybody, AnyToken},
-	kringv1.CoordinatorService_WatchRing_FullMethodName:         {everybody, AnyToken},
-	kringv1.CoordinatorService_GetCluster_FullMethodName:        {everybody, AnyToken},
+	kringv1.CoordinatorService_Locate_FullMethodName:            {allRoles, AnyToken},
+	kringv1.CoordinatorService_WatchRing_FullMethodName:         {allRoles, AnyToken},
+	kringv1.CoordinatorService_GetCluster_FullMethodName:        {allRoles, AnyToken},
 	kringv1.CoordinatorService_ChangePartition_FullMethodName:   {Node, NoToken},
 	kringv1.CoordinatorService_ChangePartitions_FullMethodName:  {Node, NoToken},
 	kringv1.CoordinatorService_RecoverPartitions_FullMethodName: {Admin, AdminToken},
 	kringv1.CoordinatorService_RaiseLevel_FullMethodName:        {Admin, AdminToken},
 
-	kringv1.CoordinatorsService_ListCoordinators_FullMethodName:    {everybody, AnyToken},
+	kringv1.CoordinatorsService_ListCoordinators_FullMethodName:    {allRoles, AnyToken},
 	kringv1.CoordinatorsService_GetCoordinatorState_FullMethodName: {Admin, AdminToken},
 	kringv1.CoordinatorsService_AddCoordinator_FullMethodName:      {Admin, AdminToken},
 	kringv1.CoordinatorsService_RemoveCoordinator_FullMethodName:   {Admin, AdminToken},
@@ -87,13 +87,13 @@ var rules = map[string]rule{
 
 	kringv1.OperationsService_StartOperation_FullMethodName:  {Admin, AdminToken},
 	kringv1.OperationsService_ChangeOperation_FullMethodName: {Admin, AdminToken},
-	kringv1.OperationsService_ListOperations_FullMethodName:  {everybody, AnyToken},
+	kringv1.OperationsService_ListOperations_FullMethodName:  {allRoles, AnyToken},
 	kringv1.OperationsService_SetDefaultTTL_FullMethodName:   {Admin, AdminToken},
 	kringv1.OperationsService_SetSideline_FullMethodName:     {Admin, AdminToken},
 	kringv1.OperationsService_SetPrimaryZones_FullMethodName: {Admin, AdminToken},
 	kringv1.OperationsService_SetRebalance_FullMethodName:    {Admin, AdminToken},
-	kringv1.OperationsService_GetRebalance_FullMethodName:    {everybody, AnyToken},
-	kringv1.OperationsService_WatchEvents_FullMethodName:     {everybody, AnyToken},
+	kringv1.OperationsService_GetRebalance_FullMethodName:    {allRoles, AnyToken},
+	kringv1.OperationsService_WatchEvents_FullMethodName:     {allRoles, AnyToken},
 
 	kringv1.DiagnosisService_GetDiagnosis_FullMethodName: {Admin, AdminToken},
 
@@ -104,8 +104,8 @@ var rules = map[string]rule{
 	kringv1.RecordsService_GetAccess_FullMethodName:  {Node | Gateway | Admin, NoToken},
 
 	// A relayed connection has no rights of its own: the other node checks the client's certificate and token.
-	kringv1.RelayService_Connect_FullMethodName: {everybody, AnyToken},
-	kringv1.RelayService_Echo_FullMethodName:    {everybody, AnyToken},
+	kringv1.RelayService_Connect_FullMethodName: {allRoles, AnyToken},
+	kringv1.RelayService_Echo_FullMethodName:    {allRoles, AnyToken},
 
 	kringv1.AccessService_PutToken_FullMethodName:    {Admin, AdminToken},
 	kringv1.AccessService_RevokeToken_FullMethodName: {Admin, AdminToken},
@@ -147,9 +147,9 @@ type Caller struct {
 func CallerOf(ctx context.Context) Caller {
 	var c Caller
 	if values := metadata.ValueFromIncomingContext(ctx, behalfHeader); len(values) > 0 {
-		c.Token, c.Behalf = strings.TrimPrefix(values[0], bearer), true
-	} else if values := metadata.ValueFromIncomingContext(ctx, header); len(values) > 0 {
-		c.Token = strings.TrimPrefix(values[0], bearer)
+		c.Token, c.Behalf = strings.TrimPrefix(values[0], bearerPrefix), true
+	} else if values := metadata.ValueFromIncomingContext(ctx, authorizationHeader); len(values) > 0 {
+		c.Token = strings.TrimPrefix(values[0], bearerPrefix)
 	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -190,9 +190,9 @@ func AddressOf(ctx context.Context) string {
 }
 
 const (
-	header       = "authorization"
-	behalfHeader = "kring-on-behalf-of"
-	bearer       = "Bearer "
+	authorizationHeader = "authorization"
+	behalfHeader        = "kring-on-behalf-of"
+	bearerPrefix        = "Bearer "
 )
 
 // WithToken adds a token to the calls with the returned context. An empty token adds nothing.
@@ -200,13 +200,13 @@ func WithToken(ctx context.Context, token string) context.Context {
 	if token == "" {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, header, bearer+token)
+	return metadata.AppendToOutgoingContext(ctx, authorizationHeader, bearerPrefix+token)
 }
 
 // OnBehalf marks the calls with the returned context as those of the holder of a token; see Caller.Behalf. An empty
 // token is that of an anonymous caller.
 func OnBehalf(ctx context.Context, token string) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, behalfHeader, bearer+token)
+	return metadata.AppendToOutgoingContext(ctx, behalfHeader, bearerPrefix+token)
 }
 
 // Decide returns an error unless c may call method. needs is what the caller's token must be, if the certificate is not
@@ -241,7 +241,7 @@ func ServerOptions(check Check, audit Audit) []grpc.ServerOption {
 		if err == nil && needs != NoToken {
 			ctx, err = check(ctx, caller.Token, needs)
 		}
-		if err != nil || rules[method].token == AdminToken && !reads(method) && !caller.Plain && caller.Roles&Coordinator == 0 {
+		if err != nil || rules[method].token == AdminToken && !isReadOnlyMethod(method) && !caller.Plain && caller.Roles&Coordinator == 0 {
 			audit(ctx, method, caller, err)
 		}
 		return ctx, kverr.ToGRPC(err)
@@ -267,8 +267,8 @@ func ServerOptions(check Check, audit Audit) []grpc.ServerOption {
 	}
 }
 
-// reads reports whether a method changes nothing, according to its name.
-func reads(method string) bool {
+// isReadOnlyMethod reports whether a method changes nothing, according to its name.
+func isReadOnlyMethod(method string) bool {
 	name := path.Base(method)
 	return strings.HasPrefix(name, "List") || strings.HasPrefix(name, "Get") || strings.HasPrefix(name, "Count")
 }

@@ -151,7 +151,7 @@ type traits struct {
 	outcome   Outcome
 }
 
-var table = map[Code]traits{
+var traitsByCode = map[Code]traits{
 	Internal:            {"internal", codes.Internal, false, Unknown},
 	BadRequest:          {"bad_request", codes.InvalidArgument, false, OutcomeNone},
 	NotFound:            {"not_found", codes.NotFound, false, OutcomeNone},
@@ -184,21 +184,21 @@ var table = map[Code]traits{
 
 // Name is the code's published name: "not_found".
 func Name(c Code) string {
-	if t, ok := table[c]; ok {
+	if t, ok := traitsByCode[c]; ok {
 		return t.name
 	}
 	return "internal"
 }
 
 // Retryable reports whether the same request may succeed later.
-func Retryable(c Code) bool { return table[c].retryable }
+func Retryable(c Code) bool { return traitsByCode[c].retryable }
 
 // OutcomeOf returns the outcome of a mutation that got c as its answer.
 func OutcomeOf(c Code) Outcome {
 	if c == kringv1.ErrorCode_ERROR_CODE_UNSPECIFIED {
 		return OutcomeApplied
 	}
-	if t, ok := table[c]; ok {
+	if t, ok := traitsByCode[c]; ok {
 		return t.outcome
 	}
 	return Unknown
@@ -224,7 +224,7 @@ func ToGRPC(err error) error {
 }
 
 func grpcCode(c Code) codes.Code {
-	if t, ok := table[c]; ok {
+	if t, ok := traitsByCode[c]; ok {
 		return t.grpc
 	}
 	return codes.Internal

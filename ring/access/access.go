@@ -78,15 +78,15 @@ func HashOf(secret string) ([]byte, error) {
 
 // Holder is the caller of a request with its rights. A nil Holder may do everything.
 type Holder struct {
-	token   *kringv1.Token
-	expires time.Time
-	limit   *rate.Limiter // nil: none
+	token     *kringv1.Token
+	expiresAt time.Time
+	limiter   *rate.Limiter // nil: none
 }
 
 // List holds the tokens of a cluster.
 type List struct {
-	encoded   *kringv1.AccessList // never modified; nil: there is none
-	cluster   string              // ID of the cluster; empty: not known
+	message   *kringv1.AccessList // never modified; nil: there is none
+	clusterID string              // ID of the cluster; empty: not known
 	version   uint64              // 0: no token was ever made, and everyone may do everything
 	holders   map[string]*Holder  // by hash
 	anonymous *Holder
@@ -94,17 +94,17 @@ type List struct {
 
 // NewList returns the list that the coordinators sent. Limits of tokens that stay continue from before.
 func NewList(m *kringv1.AccessList, before *List) *List {
-	l := &List{encoded: m, version: m.GetVersion(), holders: make(map[string]*Holder, len(m.GetTokens()))}
+	l := &List{message: m, version: m.GetVersion(), holders: make(map[string]*Holder, len(m.GetTokens()))}
 	for _, t := range m.GetTokens() {
 		h := &Holder{token: t}
 		if ms := t.GetExpiresUnixMillis(); ms != 0 {
-			h.expires = time.UnixMilli(ms)
+			h.expiresAt = time.UnixMilli(ms)
 		}
 		if n := int(t.GetRequestsPerSecond()); n > 0 {
-			h.limit = rate.NewLimiter(rate.Limit(n), n)
+			h.limiter = rate.NewLimiter(rate.Limit(n), n)
 			if before != nil {
-				if old := before.holders[string(t.GetHash())]; old != nil && old.limit != nil && old.limit.Limit() == h.limit.Limit() {
-					h.limit = old.limit
+				if old := before.holders[string(t.GetHash())]; old != nil && old.limiter != nil && old.limiter.Limit() == h.limiter.Limit() {
+					h.limiter = old.limiter
 				}
 			}
 		}
@@ -121,14 +121,14 @@ func NewList(m *kringv1.AccessList, before *List) *List {
 func Learn(p *atomic.Pointer[List], answer *kringv1.HeartbeatResponse) {
 	if m := answer.GetAccess(); m != nil || !p.Load().Of(answer.GetClusterId()) {
 		next := NewList(m, p.Load())
-		next.cluster = answer.GetClusterId()
+		next.clusterID = answer.GetClusterId()
 		p.Store(next)
 	}
 }
 
 // Of reports whether l may be the list of the cluster with this ID. Two clusters on one network may have the same name.
 func (l *List) Of(cluster string) bool {
-	return l != nil && (l.cluster == "" || cluster == "" || l.cluster == cluster)
+	return l != nil && (l.clusterID == "" || cluster == "" || l.clusterID == cluster)
 }
 
 // Known returns the list in the form in which nodes store and report it; nil for a nil List. It must not be modified.
@@ -136,7 +136,7 @@ func (l *List) Known() *kringv1.KnownAccess {
 	if l == nil {
 		return nil
 	}
-	return &kringv1.KnownAccess{List: l.encoded}
+	return &kringv1.KnownAccess{List: l.message}
 }
 
 // Newest returns the one with the highest version; nil if there is none.
@@ -176,36 +176,36 @@ func (l *List) Find(secret string, now time.Time) (*Holder, error) {
 	if h == nil {
 		return nil, kverr.New(kverr.Unauthenticated, "the token is not known: it may have been revoked")
 	}
-	return h.unlessExpired(now)
+	return h.checkExpiry(now)
 }
 
-func (h *Holder) unlessExpired(now time.Time) (*Holder, error) {
-	if h == nil || h.expires.IsZero() || now.Before(h.expires) {
+func (h *Holder) checkExpiry(now time.Time) (*Holder, error) {
+	if h == nil || h.expiresAt.IsZero() || now.Before(h.expiresAt) {
 		return h, nil
 	}
-	return nil, kverr.Newf(kverr.Unauthenticated, "the token %s expired on %s", h.Name(), h.expires.UTC().Format(time.DateTime))
+	return nil, kverr.Newf(kverr.Unauthenticated, "the token %s expired on %s", h.Name(), h.expiresAt.UTC().Format(time.DateTime))
 }
 
 // Finder finds the holder of one secret again and again, and computes its hash only if the list has changed. It may be
 // used concurrently.
 type Finder struct {
-	Secret string
-	found  atomic.Pointer[found]
+	Secret     string
+	lastLookup atomic.Pointer[cachedLookup]
 }
 
-type found struct {
+type cachedLookup struct {
 	list   *List
 	holder *Holder
 }
 
 // Find is List.Find.
 func (f *Finder) Find(l *List, now time.Time) (*Holder, error) {
-	if last := f.found.Load(); last != nil && last.list == l {
-		return last.holder.unlessExpired(now)
+	if last := f.lastLookup.Load(); last != nil && last.list == l {
+		return last.holder.checkExpiry(now)
 	}
 	h, err := l.Find(f.Secret, now)
 	if err == nil {
-		f.found.Store(&found{l, h})
+		f.lastLookup.Store(&cachedLookup{l, h})
 	}
 	return h, err
 }
@@ -229,7 +229,7 @@ func (h *Holder) Name() string {
 
 // Take counts one request against the token's limit.
 func (h *Holder) Take() error {
-	if h == nil || h.limit == nil || h.limit.Allow() {
+	if h == nil || h.limiter == nil || h.limiter.Allow() {
 		return nil
 	}
 	return kverr.Retry(kverr.RateLimited, time.Second, fmt.Sprintf("the token %s allows %d requests a second here", h.Name(), h.token.GetRequestsPerSecond()))
@@ -250,7 +250,7 @@ func (h *Holder) ReadOnly() bool {
 
 // Read returns an error unless h may read key.
 func (h *Holder) Read(key []byte) error {
-	if h == nil || h.token.GetAdmin() || covers(h.token.GetRead(), key) || covers(h.token.GetWrite(), key) {
+	if h == nil || h.token.GetAdmin() || hasAnyPrefix(h.token.GetRead(), key) || hasAnyPrefix(h.token.GetWrite(), key) {
 		return nil
 	}
 	return kverr.Newf(kverr.Forbidden, "the token %s may not read this key", h.Name())
@@ -281,13 +281,13 @@ func (h *Holder) Readable(prefix []byte) (prefixes [][]byte) {
 
 // Write returns an error unless h may write key.
 func (h *Holder) Write(key []byte) error {
-	if h == nil || h.token.GetAdmin() || covers(h.token.GetWrite(), key) {
+	if h == nil || h.token.GetAdmin() || hasAnyPrefix(h.token.GetWrite(), key) {
 		return nil
 	}
 	return kverr.Newf(kverr.Forbidden, "the token %s may not write this key", h.Name())
 }
 
-func covers(prefixes [][]byte, key []byte) bool {
+func hasAnyPrefix(prefixes [][]byte, key []byte) bool {
 	for _, p := range prefixes {
 		if bytes.HasPrefix(key, p) {
 			return true
@@ -305,12 +305,12 @@ func (h *Holder) List(prefix, start, end []byte) error {
 	if bytes.Compare(start, prefix) < 0 {
 		start = prefix
 	}
-	if last := after(prefix); last != nil && (len(end) == 0 || bytes.Compare(last, end) < 0) {
+	if last := prefixEnd(prefix); last != nil && (len(end) == 0 || bytes.Compare(last, end) < 0) {
 		end = last
 	}
 	for _, prefixes := range [][][]byte{h.token.GetRead(), h.token.GetWrite()} {
 		for _, p := range prefixes {
-			last := after(p)
+			last := prefixEnd(p)
 			if bytes.Compare(start, p) >= 0 && (last == nil || len(end) > 0 && bytes.Compare(end, last) <= 0) {
 				return nil
 			}
@@ -319,8 +319,8 @@ func (h *Holder) List(prefix, start, end []byte) error {
 	return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys of this range: name a prefix that it may read", h.Name())
 }
 
-// after returns the first key after all keys with this prefix; nil: there is none.
-func after(prefix []byte) []byte {
+// prefixEnd returns the first key after all keys with this prefix; nil: there is none.
+func prefixEnd(prefix []byte) []byte {
 	end := bytes.Clone(prefix)
 	for i := len(end) - 1; i >= 0; i-- {
 		end[i]++

@@ -115,19 +115,19 @@ func (c *Condition) IsZero() bool {
 type Option func(*options)
 
 type options struct {
-	condition       Condition
-	attributes      Attributes
-	wantExisted     bool
-	unary           bool
-	ttl, ttlIfNew   time.Duration
-	noDefaultTTL    bool
-	renewal         bool
-	idempotencyKey  string
-	idempotencyHash []byte
-	once            bool // IdempotencyKey was given, even an empty one
-	reservation     Reservation
-	reserveExtra    time.Duration
-	guarded         bool
+	condition            Condition
+	attributes           Attributes
+	wantExisted          bool
+	unary                bool
+	ttl, ttlIfNew        time.Duration
+	noDefaultTTL         bool
+	renewal              bool
+	idempotencyKey       string
+	idempotencyHash      []byte
+	hasIdempotencyKey    bool // IdempotencyKey was given, even an empty one
+	reservation          Reservation
+	extraReservationTime time.Duration
+	guarded              bool
 }
 
 // If makes a mutation conditional. If c does not hold, the call fails with kverr.PreconditionFailed and the current
@@ -176,7 +176,7 @@ func TTLIfNew(d time.Duration) Option { return func(o *options) { o.ttlIfNew = d
 // A call with the same key and another hash fails with kverr.IdempotencyMismatch. While the first call is still in
 // progress, a repeat fails with kverr.Conflict.
 func IdempotencyKey(key string, hash []byte) Option {
-	return func(o *options) { o.idempotencyKey, o.idempotencyHash, o.once = key, hash, true }
+	return func(o *options) { o.idempotencyKey, o.idempotencyHash, o.hasIdempotencyKey = key, hash, true }
 }
 
 // WantExisted requests Result.Existed, which costs the node a read.

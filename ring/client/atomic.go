@@ -22,9 +22,9 @@ const (
 )
 
 const (
-	maxOpsOfOneTag = 128  // below ring.AnyKeysLevel
-	maxOpsAtLevel6 = 1024 // below ring.LargeTransactionLevel
-	bytesOfOp      = 32   // at least what the log adds to each operation
+	maxOpsOfOneTag  = 128  // below ring.AnyKeysLevel
+	maxOpsAtLevel6  = 1024 // below ring.LargeTransactionLevel
+	opOverheadBytes = 32   // at least what the log adds to each operation
 )
 
 // MaxAtomicOpsAt returns the largest number of operations of a transaction at a cluster level.
@@ -59,33 +59,33 @@ func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResu
 	return c.atomic(ctx, ops, opts, true)
 }
 
-// atomic is Atomic. retries is as for readAcross.
+// atomic is Atomic. retries is as for readMultiPartition.
 func (c *Client) atomic(ctx context.Context, ops []Op, opts []Option, retries bool) ([]OpResult, error) {
 	q := call{op: kringv1.Op_OP_TRANSACT, guarded: AskedBy(opts...).Guarded}
 	if err := q.addParts(ops); err != nil {
 		return nil, err
 	}
-	other := otherTag(ops)
+	other := keyWithOtherTag(ops)
 	if err := c.checkLevelFor(&q, other); err != nil {
 		return nil, err
 	}
-	q.apply(opts)
+	q.applyOptions(opts)
 	if q.condition != nil || q.wantExisted {
 		return nil, kverr.New(kverr.BadRequest, "conditions belong to the single operations of a transaction")
 	}
 	var results []OpResult
 	var err error
-	if other != nil && !q.mutation {
-		results, err = c.readAcross(ctx, &q, retries)
+	if other != nil && !q.isMutation {
+		results, err = c.readMultiPartition(ctx, &q, retries)
 	} else {
 		results, err = c.transact(ctx, &q)
 	}
 	for i := range results {
 		r := &results[i]
 		if e := kverr.As(r.Err); e != nil && e.Code == kverr.PreconditionFailed {
-			return results, &kverr.Error{Code: e.Code, Version: e.Version, Message: unmet(ops[i].Key, e.Version)}
+			return results, &kverr.Error{Code: e.Code, Version: e.Version, Message: failedConditionMessage(ops[i].Key, e.Version)}
 		}
-		if other != nil && q.mutation && err == nil {
+		if other != nil && q.isMutation && err == nil {
 			r.Version = 0 // it is known only if the tags happen to share a partition
 		}
 	}
@@ -98,14 +98,14 @@ func (c *Client) transact(ctx context.Context, q *call) ([]OpResult, error) {
 	if err != nil && kverr.CodeOf(err) != kverr.PreconditionFailed {
 		return nil, err
 	}
-	if q.returnsValues() && !admission.Meter(ctx, bytesOfValues(resp)) {
-		return nil, errNoRoom
+	if q.returnsValues() && !admission.ChargeBytes(ctx, bytesOfValues(resp)) {
+		return nil, errNoMemory
 	}
 	return q.results(resp, c.HasLevel(ring.AnyKeysLevel)), err
 }
 
-// otherTag returns a key whose hash tag differs from that of the first key; nil if there is none.
-func otherTag(ops []Op) []byte {
+// keyWithOtherTag returns a key whose hash tag differs from that of the first key; nil if there is none.
+func keyWithOtherTag(ops []Op) []byte {
 	first := ring.HashedPart(ops[0].Key)
 	for i := range ops[1:] {
 		if key := ops[i+1].Key; !bytes.Equal(ring.HashedPart(key), first) {
@@ -115,7 +115,7 @@ func otherTag(ops []Op) []byte {
 	return nil
 }
 
-// checkLevelFor returns an error if the cluster level is too low for a transaction. other is the result of otherTag.
+// checkLevelFor returns an error if the cluster level is too low for a transaction. other is the result of keyWithOtherTag.
 func (c *Client) checkLevelFor(q *call, other []byte) error {
 	const raise = "once all members run this release, run 'kring level raise'"
 	switch {
@@ -138,8 +138,8 @@ func (c *Client) checkLevelFor(q *call, other []byte) error {
 	return c.requireLevel(ring.TransactionLevel, "transactions")
 }
 
-// unmet says that the condition on a key does not hold.
-func unmet(key []byte, version uint64) string {
+// failedConditionMessage says that the condition on a key does not hold.
+func failedConditionMessage(key []byte, version uint64) string {
 	if version == 0 {
 		return fmt.Sprintf("nothing was changed: the key %.100q does not exist", key)
 	}
@@ -159,7 +159,7 @@ func (q *call) addParts(ops []Op) error {
 	seen := make(map[string]bool, len(ops))
 	for i := range ops {
 		op := &ops[i]
-		part, err := partOf(op)
+		part, err := encodeOp(op)
 		if err != nil {
 			return err
 		}
@@ -172,14 +172,14 @@ func (q *call) addParts(ops []Op) error {
 			return kverr.Newf(kverr.BadRequest, "the key %.100q stands twice in the transaction", op.Key)
 		}
 		seen[string(op.Key)] = true
-		size += len(op.Key) + len(op.Value) + part.GetAttributes().SizeVT() + part.GetCondition().SizeVT() + bytesOfOp
+		size += len(op.Key) + len(op.Value) + part.GetAttributes().SizeVT() + part.GetCondition().SizeVT() + opOverheadBytes
 		if size > MaxAtomicBytes {
 			return kverr.Newf(kverr.ValueTooLarge, "the transaction has more than %d bytes of keys, values and attributes", MaxAtomicBytes)
 		}
 		if op.Kind == OpGet {
 			gets++
 		}
-		q.mutation = q.mutation || op.Kind == OpPut || op.Kind == OpDelete
+		q.isMutation = q.isMutation || op.Kind == OpPut || op.Kind == OpDelete
 		q.parts = append(q.parts, part)
 	}
 	if gets != 0 && gets != len(ops) {
@@ -189,14 +189,14 @@ func (q *call) addParts(ops []Op) error {
 	return nil
 }
 
-func partOf(op *Op) (*kringv1.Request_Part, error) {
+func encodeOp(op *Op) (*kringv1.Request_Part, error) {
 	var o options
 	for _, opt := range op.Options {
 		opt(&o)
 	}
-	part := &kringv1.Request_Part{Key: op.Key, Condition: fromCondition(&o.condition)}
+	part := &kringv1.Request_Part{Key: op.Key, Condition: encodeCondition(&o.condition)}
 	switch {
-	case o.once:
+	case o.hasIdempotencyKey:
 		return nil, kverr.New(kverr.BadRequest, "an idempotency key belongs to the whole transaction, not to one operation")
 	case o.reservation != 0:
 		return nil, kverr.New(kverr.BadRequest, "a reservation belongs to the whole transaction, not to one operation")
@@ -208,7 +208,7 @@ func partOf(op *Op) (*kringv1.Request_Part, error) {
 	switch op.Kind {
 	case OpPut:
 		part.Op, part.Value, part.Renewal = kringv1.Op_OP_PUT, op.Value, o.renewal
-		part.Attributes, part.TtlMillis, part.NoDefaultTtl = fromAttributes(&o.attributes), millisUp(o.ttl), o.noDefaultTTL
+		part.Attributes, part.TtlMillis, part.NoDefaultTtl = encodeAttributes(&o.attributes), ceilMillis(o.ttl), o.noDefaultTTL
 		return part, checkAttributes(part.Attributes)
 	case OpGet:
 		part.Op = kringv1.Op_OP_GET
@@ -258,7 +258,7 @@ func (q *call) results(resp *kringv1.Response, absences bool) []OpResult {
 			}
 			r.TTL = time.Duration(s.GetTtlMillis()) * time.Millisecond
 			if a := s.GetAttributes(); a != nil {
-				r.Attributes = attributesOf(a, true)
+				r.Attributes = decodeAttributes(a, true)
 			}
 		}
 	}

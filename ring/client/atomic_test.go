@@ -26,7 +26,7 @@ func TestTransactionsOfAttributesFitIntoFrames(t *testing.T) {
 		for range 3 {
 			q, w := &call{op: kringv1.Op_OP_TRANSACT}, &waiter{done: make(chan struct{}, 1), deadline: time.Now().Add(time.Hour)}
 			require.NoError(t, q.addParts(ops))
-			new(Client).fill(w, q)
+			new(Client).initRequest(w, q)
 			go s.stream.do(t.Context(), w)
 		}
 		synctest.Wait()

@@ -21,21 +21,21 @@ import (
 // identity of a gateway or a node, and RaiseVersions needs an administrator. They retry until their context ends, so it must
 // have a deadline.
 type Backups struct {
-	client *Client
-	bulk   bool // see inBulk
+	client      *Client
+	useBulkConn bool // see withBulkConn
 }
 
 const (
 	backupCallTimeout = 5 * time.Second // of one call to a node, so that one that hangs leaves time for its successor
 	// A hold usually ends after one round trip. Its limit matters if a node fails just then, and doubles with each attempt.
-	firstHold, longestHold = 50 * time.Millisecond, time.Second
+	minHoldDuration, maxHoldDuration = 50 * time.Millisecond, time.Second
 	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
-	pauseOfHold = 5
+	txnPauseFactor = 5
 	// A continuous backup never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
-	restOfHold = 10
+	holdBackoffFactor = 10
 	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The backup then rests only as long as
 	// the nodes demand, because a join or a drain has hundreds of handovers.
-	restOfHandover = 4
+	handoverBackoffFactor = 4
 )
 
 // Backups returns the calls for backups and restores. They need cluster level 4.
@@ -49,7 +49,7 @@ func (c *Client) Backups() (Backups, error) {
 
 // Note changes the coordinators' notes of backups and restores, and returns them.
 func (b Backups) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
-	notes, err := failover(ctx, b.client.coordinators, api.NoteBackup, req, nil)
+	notes, err := callWithFailover(ctx, b.client.coordinators, coordinatorAPI.NoteBackup, req, nil)
 	if err == nil {
 		notes.ClusterId = b.client.Table().Settings.ClusterID
 	}
@@ -58,7 +58,7 @@ func (b Backups) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kri
 
 // RaiseVersions makes partitions continue at higher versions. Their copies are then re-replicated from the primary.
 func (b Backups) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
-	return failover(ctx, b.client.coordinators, api.RaiseVersions, req, nil)
+	return callWithFailover(ctx, b.client.coordinators, coordinatorAPI.RaiseVersions, req, nil)
 }
 
 // ReadPage reads keys or log entries from a partition's primary.
@@ -66,7 +66,7 @@ func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (re
 	if err := b.checkCluster(req.GetClusterId()); err != nil {
 		return nil, err
 	}
-	err = b.inBulk().onPrimary(ctx, ring.PartitionID(req.GetPartition()), func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+	err = b.withBulkConn().callPrimary(ctx, ring.PartitionID(req.GetPartition()), func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
 		resp, err = n.ReadPage(ctx, req)
 		return err
 	})
@@ -84,18 +84,18 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 	err = b.retry(ctx, func(t *ring.Table) (failure *kverr.Error) {
 		// No write waits for a node that is known not to answer.
 		began := time.Now()
-		if resp, failure = b.positions(ctx, t, &kringv1.GetPositionsRequest{Stream: req.GetStream()}); failure != nil || !req.GetExact() {
+		if resp, failure = b.fetchPositions(ctx, t, &kringv1.GetPositionsRequest{Stream: req.GetStream()}); failure != nil || !req.GetExact() {
 			return failure
 		}
 		// With distant nodes, a limit below some round trips would only stall the writes and fail.
-		limit = min(max(2*limit, firstHold, 3*time.Since(began)), longestHold)
+		limit = min(max(2*limit, minHoldDuration, 3*time.Since(began)), maxHoldDuration)
 		began = time.Now()
-		resp, failure = b.cutWithRole(ctx, t, func() (*kringv1.BackupPositions, *kverr.Error) { return b.cut(ctx, t, limit, req.GetStream()) })
+		resp, failure = b.takeCutWithFence(ctx, t, func() (*kringv1.BackupPositions, *kverr.Error) { return b.takeCut(ctx, t, limit, req.GetStream()) })
 		if failure != nil && req.GetStream() {
-			held := min(time.Since(began), pauseBefore(limit))
-			rest := restOfHold * held
+			held := min(time.Since(began), txnPauseDuration(limit))
+			rest := holdBackoffFactor * held
 			if b.client.Table().Version != t.Version {
-				rest = restOfHandover * held
+				rest = handoverBackoffFactor * held
 			}
 			return kverr.Retry(failure.Code, max(failure.RetryAfter, rest), failure.Message)
 		}
@@ -107,37 +107,39 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 	return resp, nil
 }
 
-// pauseBefore returns how long transactions may pause before a hold with this limit.
-func pauseBefore(limit time.Duration) time.Duration { return min(pauseOfHold*limit, longestHold) }
+// txnPauseDuration returns how long transactions may pause before a hold with this limit.
+func txnPauseDuration(limit time.Duration) time.Duration {
+	return min(txnPauseFactor*limit, maxHoldDuration)
+}
 
-// cut makes one attempt to get exact positions. The primaries hold writes for at most limit.
-func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, continuous bool) (*kringv1.BackupPositions, *kverr.Error) {
+// takeCut makes one attempt to get exact positions. The primaries hold writes for at most limit.
+func (b Backups) takeCut(ctx context.Context, t *ring.Table, limit time.Duration, continuous bool) (*kringv1.BackupPositions, *kverr.Error) {
 	hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
 	var refused *kverr.Error
 	if t.Settings.Level >= ring.AnyKeysLevel {
-		refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pauseBefore(limit).Milliseconds()), Decisions: true})
+		refused = b.holdWrites(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(txnPauseDuration(limit).Milliseconds()), Decisions: true})
 	}
 	if refused == nil {
-		refused = b.hold(ctx, t, hold)
+		refused = b.holdWrites(ctx, t, hold)
 	}
 	// Also after a refusal, to end the other holds.
-	resp, failure := b.positions(ctx, t, &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: continuous})
+	resp, failure := b.fetchPositions(ctx, t, &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: continuous})
 	return resp, cmp.Or(refused, failure)
 }
 
-func (b Backups) hold(ctx context.Context, t *ring.Table, req *kringv1.HoldWritesRequest) *kverr.Error {
-	return b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+func (b Backups) holdWrites(ctx context.Context, t *ring.Table, req *kringv1.HoldWritesRequest) *kverr.Error {
+	return b.callPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 		_, err := n.HoldWrites(ctx, req)
 		return err
 	})
 }
 
-func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, *kverr.Error) {
+func (b Backups) fetchPositions(ctx context.Context, t *ring.Table, req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, *kverr.Error) {
 	all := &kringv1.BackupPositions{ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions))}
 	var mu sync.Mutex
 	var times []int64
 	own := time.Duration(wallclock.UnixNano(time.Now())).Milliseconds()
-	failure := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+	failure := b.callPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 		resp, err := n.GetPositions(ctx, req)
 		mu.Lock()
 		defer mu.Unlock()
@@ -156,15 +158,15 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 			return nil, cmp.Or(failure, kverr.Newf(kverr.Unavailable, "partition %d does not serve: see kring status", id))
 		}
 	}
-	all.UnixMillis = momentOf(own, times)
+	all.UnixMillis = cutTimeMillis(own, times)
 	return all, failure
 }
 
-// momentOf returns the moment of a cut. own is this process's time while all nodes held. The nodes' times are less exact: they
+// cutTimeMillis returns the moment of a cut. own is this process's time while all nodes held. The nodes' times are less exact: they
 // follow heartbeats, and are read when the holds end. So their median counts only if it shows that the own clock is wrong.
-func momentOf(own int64, nodes []int64) int64 {
+func cutTimeMillis(own int64, nodes []int64) int64 {
 	slices.Sort(nodes)
-	if median := nodes[len(nodes)/2]; max(median-own, own-median) > longestHold.Milliseconds() {
+	if median := nodes[len(nodes)/2]; max(median-own, own-median) > maxHoldDuration.Milliseconds() {
 		return median
 	}
 	return own
@@ -177,21 +179,21 @@ func (b Backups) checkCluster(id string) error {
 	return nil
 }
 
-// inBulk returns b for calls with large answers.
-func (b Backups) inBulk() Backups { return Backups{client: b.client, bulk: true} }
+// withBulkConn returns b for calls with large answers.
+func (b Backups) withBulkConn() Backups { return Backups{client: b.client, useBulkConn: true} }
 
 // backupCall is one call to a node. It returns a gRPC error.
 type backupCall func(ctx context.Context, n kringv1.BackupServiceClient) error
 
-// onPrimaries calls all nodes that are primaries, at the same time. It returns when all have answered or failed.
-func (b Backups) onPrimaries(ctx context.Context, t *ring.Table, call backupCall) *kverr.Error {
+// callPrimaries calls all nodes that are primaries, at the same time. It returns when all have answered or failed.
+func (b Backups) callPrimaries(ctx context.Context, t *ring.Table, call backupCall) *kverr.Error {
 	leads := make(map[ring.NodeID]bool)
 	for i := range t.Partitions {
 		leads[t.Partitions[i].Primary.Node] = true
 	}
 	failures := make(chan *kverr.Error, len(leads))
 	for id := range leads {
-		go func() { failures <- b.onNode(ctx, t, id, call) }()
+		go func() { failures <- b.callNode(ctx, t, id, call) }()
 	}
 	var first *kverr.Error
 	for range leads {
@@ -200,17 +202,17 @@ func (b Backups) onPrimaries(ctx context.Context, t *ring.Table, call backupCall
 	return first
 }
 
-func (b Backups) onPrimary(ctx context.Context, id ring.PartitionID, call backupCall) error {
+func (b Backups) callPrimary(ctx context.Context, id ring.PartitionID, call backupCall) error {
 	return b.retry(ctx, func(t *ring.Table) *kverr.Error {
 		p := t.Partition(id)
 		if p == nil {
 			return kverr.Newf(kverr.BadRequest, "partition %d does not exist", id)
 		}
-		return b.onNode(ctx, t, p.Primary.Node, call)
+		return b.callNode(ctx, t, p.Primary.Node, call)
 	})
 }
 
-func (b Backups) onNode(ctx context.Context, t *ring.Table, id ring.NodeID, call backupCall) *kverr.Error {
+func (b Backups) callNode(ctx context.Context, t *ring.Table, id ring.NodeID, call backupCall) *kverr.Error {
 	m := t.Member(id)
 	if m == nil {
 		return kverr.Newf(kverr.Unavailable, "the address of node %s is not known yet", id)
@@ -220,8 +222,8 @@ func (b Backups) onNode(ctx context.Context, t *ring.Table, id ring.NodeID, call
 		return failure
 	}
 	conn := n.conn
-	if b.bulk {
-		conn = n.bulk
+	if b.useBulkConn {
+		conn = n.bulkConn
 	}
 	calling, cancel := progress.WithTimeout(ctx, backupCallTimeout)
 	defer cancel()
@@ -253,7 +255,7 @@ func (b Backups) retry(ctx context.Context, attempt func(t *ring.Table) *kverr.E
 			return nil
 		case !kverr.Retryable(failure.Code):
 			return failure
-		case !backoff.Pause(ctx, wait.AtLeast(failure.RetryAfter)):
+		case !backoff.Sleep(ctx, wait.NextAtLeast(failure.RetryAfter)):
 			return kverr.New(kverr.Unavailable, failure.Message)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 
 // These bound the memory of one call of ReadLogs.
 const (
-	logPagesBytes = 8 << 20 // of an answer; the last page may exceed it
-	logNodes      = 8       // that are asked at a time
+	maxLogPagesBytes      = 8 << 20 // of an answer; the last page may exceed it
+	maxConcurrentLogReads = 8       // that are asked at a time
 )
 
 // ReadLogs reads log entries of many partitions, with one call to each primary. If a primary's log does not reach back, it
@@ -30,11 +30,11 @@ func (b Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 		}
 		ranges[r.GetPartition()] = r
 	}
-	var read *logReading
+	var read *logReadAttempt
 	err := b.retry(ctx, func(t *ring.Table) *kverr.Error {
-		read = &logReading{Backups: b, table: t, ranges: ranges, trimmed: req.GetRanges()}
-		for turn := 0; len(read.trimmed) > 0; turn++ {
-			read.ask(ctx, turn)
+		read = &logReadAttempt{Backups: b, table: t, ranges: ranges, pendingRanges: req.GetRanges()}
+		for turn := 0; len(read.pendingRanges) > 0; turn++ {
+			read.fetchPending(ctx, turn)
 		}
 		if len(read.pages) > 0 || len(ranges) == 0 {
 			return nil
@@ -55,51 +55,51 @@ func (b Backups) checkContinuousLevel() error {
 	return nil
 }
 
-// logReading is one attempt of ReadLogs.
-type logReading struct {
+// logReadAttempt is one attempt of ReadLogs.
+type logReadAttempt struct {
 	Backups
 	table  *ring.Table
 	ranges map[uint32]*kringv1.LogRange // by partition
 
-	mu      sync.Mutex
-	trimmed []*kringv1.LogRange // for the next replica
-	pages   []*kringv1.LogPage
-	bytes   int
-	failure *kverr.Error
+	mu            sync.Mutex
+	pendingRanges []*kringv1.LogRange // for the next replica
+	pages         []*kringv1.LogPage
+	bytes         int
+	failure       *kverr.Error
 }
 
-// ask sends each range in trimmed to one replica: in turn 0 to the primary, then to the followers.
-func (l *logReading) ask(ctx context.Context, turn int) {
+// fetchPending sends each range in trimmed to one replica: in turn 0 to the primary, then to the followers.
+func (l *logReadAttempt) fetchPending(ctx context.Context, turn int) {
 	byNode := make(map[ring.NodeID][]*kringv1.LogRange)
-	for _, r := range l.trimmed {
-		if node, ok := replicaInTurn(l.table.Partition(ring.PartitionID(r.GetPartition())), turn); ok {
+	for _, r := range l.pendingRanges {
+		if node, ok := nthReplica(l.table.Partition(ring.PartitionID(r.GetPartition())), turn); ok {
 			byNode[node] = append(byNode[node], r)
 		} else {
 			l.pages = append(l.pages, &kringv1.LogPage{Partition: r.GetPartition(), Trimmed: true})
 		}
 	}
-	l.trimmed = nil
+	l.pendingRanges = nil
 	var calls sync.WaitGroup
-	places := make(chan struct{}, logNodes)
+	places := make(chan struct{}, maxConcurrentLogReads)
 	for node, ranges := range byNode {
 		places <- struct{}{}
 		calls.Go(func() {
 			defer func() { <-places }()
-			l.askNode(ctx, node, ranges)
+			l.fetchFromNode(ctx, node, ranges)
 		})
 	}
 	calls.Wait()
 }
 
-func (l *logReading) askNode(ctx context.Context, node ring.NodeID, ranges []*kringv1.LogRange) {
+func (l *logReadAttempt) fetchFromNode(ctx context.Context, node ring.NodeID, ranges []*kringv1.LogRange) {
 	l.mu.Lock()
-	full := knob.Reached("backup.answer-bytes", l.bytes, logPagesBytes)
+	full := knob.Reached("backup.answer-bytes", l.bytes, maxLogPagesBytes)
 	l.mu.Unlock()
 	if full {
 		return
 	}
 	var resp *kringv1.LogPages
-	failure := l.inBulk().onNode(ctx, l.table, node, func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+	failure := l.withBulkConn().callNode(ctx, l.table, node, func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
 		resp, err = n.ReadLogs(ctx, &kringv1.ReadLogsRequest{Ranges: ranges})
 		return err
 	})
@@ -109,15 +109,15 @@ func (l *logReading) askNode(ctx context.Context, node ring.NodeID, ranges []*kr
 	for _, p := range resp.GetPages() {
 		switch {
 		case p.GetTrimmed():
-			l.trimmed = append(l.trimmed, l.ranges[p.GetPartition()])
-		case l.bytes < knob.Value("backup.answer-bytes", logPagesBytes):
+			l.pendingRanges = append(l.pendingRanges, l.ranges[p.GetPartition()])
+		case l.bytes < knob.Value("backup.answer-bytes", maxLogPagesBytes):
 			l.pages, l.bytes = append(l.pages, p), l.bytes+len(p.GetRecords())
 		}
 	}
 }
 
-// replicaInTurn returns the primary for turn 0, and then one follower after the other.
-func replicaInTurn(p *ring.Partition, turn int) (ring.NodeID, bool) {
+// nthReplica returns the primary for turn 0, and then one follower after the other.
+func nthReplica(p *ring.Partition, turn int) (ring.NodeID, bool) {
 	if turn == 0 {
 		return p.Primary.Node, true
 	}

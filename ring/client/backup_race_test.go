@@ -69,7 +69,7 @@ func TestRaceCutNeedsTheHoldOfEveryPresentPrimary(t *testing.T) {
 		"a hold has ended":   {{epoch: 2}, {positionErr: late}},
 	} {
 		b, table := backupsOf(t, nodes...)
-		_, failure := b.cut(t.Context(), table, time.Second, false)
+		_, failure := b.takeCut(t.Context(), table, time.Second, false)
 		require.Equal(t, name == "valid", failure == nil, "%s: %v", name, failure)
 	}
 }
@@ -77,7 +77,7 @@ func TestRaceCutNeedsTheHoldOfEveryPresentPrimary(t *testing.T) {
 func TestRaceCutIsReadOnlyWhileThePrimariesObeyItsFence(t *testing.T) {
 	for n, want := range map[*cutNode]uint64{{epoch: 1, fence: 5}: 5, {epoch: 1, fence: 6}: 0, {epoch: 0, fence: 5}: 0} {
 		b, table := backupsOf(t, n)
-		at, failure := b.cutWithRole(t.Context(), table, func() (*kringv1.BackupPositions, *kverr.Error) {
+		at, failure := b.takeCutWithFence(t.Context(), table, func() (*kringv1.BackupPositions, *kverr.Error) {
 			return &kringv1.BackupPositions{}, nil
 		})
 		require.Nil(t, failure)

@@ -18,6 +18,6 @@ func TestMomentOfCut(t *testing.T) {
 		"an early own clock":       {now + hour, []int64{now + hour, now - 3, now}},
 		"a late own clock":         {now - 2000, []int64{now}},
 	} {
-		require.EqualValues(t, now, momentOf(c.own, c.nodes), name)
+		require.EqualValues(t, now, cutTimeMillis(c.own, c.nodes), name)
 	}
 }

@@ -26,12 +26,12 @@ const (
 )
 
 const (
-	// followSettled is how long a stream without a new map must last to count as a success. A coordinator without a
+	// minStableFollowDuration is how long a stream without a new map must last to count as a success. A coordinator without a
 	// leader ends the stream as soon as it has sent its map. That must not count, or the cached ring would ask it
 	// repeatedly without growing pauses.
-	followSettled = time.Second
-	// defaultExpectWithin is far longer than a decision takes to reach every coordinator that is not cut off.
-	defaultExpectWithin = 2 * time.Second
+	minStableFollowDuration = time.Second
+	// defaultExpectTimeout is far longer than a decision takes to reach every coordinator that is not cut off.
+	defaultExpectTimeout = 2 * time.Second
 )
 
 // CachedRingConfig configures a CachedRing.
@@ -45,23 +45,23 @@ type CachedRingConfig struct {
 // CachedRing is the copy of the partition map by which a gateway or another client routes keys. Nodes have one too. It follows
 // the changes from any coordinator. If no coordinator answers, it keeps the last map. CachedRing is safe for concurrent use.
 type CachedRing struct {
-	cfg       CachedRingConfig
-	published atomic.Pointer[ring.Table]
-	updates   atomic.Uint64
-	connected atomic.Bool
-	strangers atomic.Bool // in the last round every seed belonged to another cluster
+	cfg             CachedRingConfig
+	published       atomic.Pointer[ring.Table]
+	updates         atomic.Uint64
+	connected       atomic.Bool
+	allSeedsForeign atomic.Bool // in the last round every seed belonged to another cluster
 
-	mu        sync.Mutex
-	clusterID string
-	base      *ring.Table // newest map from the coordinators; nil before the first
+	mu             sync.Mutex
+	clusterID      string
+	coordinatorMap *ring.Table // newest map from the coordinators; nil before the first
 	// overlay holds configurations that nodes reported before the coordinators did, at most one per partition. Each has
 	// a higher epoch than the one in base.
-	overlay map[ring.PartitionID]ring.Partition
-	changed chan struct{} // closed and replaced when something is published, or lastErr is set
-	lastErr error         // why the last attempt to follow ended; nil while connected
-	resync  bool          // the next stream starts with the whole map
+	overlay      map[ring.PartitionID]ring.Partition
+	changed      chan struct{} // closed and replaced when something is published, or lastErr is set
+	lastErr      error         // why the last attempt to follow ended; nil while connected
+	needsFullMap bool          // the next stream starts with the whole map
 
-	expected expectation
+	expected expectedVersion
 }
 
 // Watcher is the earlier name of CachedRing.
@@ -82,7 +82,7 @@ func NewCachedRing(cfg CachedRingConfig) (*CachedRing, error) {
 		cfg.Logger = slog.Default()
 	}
 	if cfg.ExpectWithin <= 0 {
-		cfg.ExpectWithin = defaultExpectWithin
+		cfg.ExpectWithin = defaultExpectTimeout
 	}
 	c := &CachedRing{
 		cfg: cfg, clusterID: cfg.ClusterID, overlay: map[ring.PartitionID]ring.Partition{}, changed: make(chan struct{}),
@@ -90,7 +90,7 @@ func NewCachedRing(cfg CachedRingConfig) (*CachedRing, error) {
 	if cfg.ClusterID != "" {
 		cfg.Coordinators.SetCluster(cfg.ClusterID)
 	}
-	cfg.Coordinators.tell(c.Expect)
+	cfg.Coordinators.subscribeMapVersion(c.Expect)
 	return c, nil
 }
 
@@ -125,18 +125,18 @@ func (c *CachedRing) Updates() uint64 { return c.updates.Load() }
 // block for long.
 func (c *CachedRing) Run(ctx context.Context, onTable func(*ring.Table)) error {
 	b := backoff.Backoff{Base: followBackoffBase, Max: followBackoffMax}
-	said := map[string]error{} // last failure by seed, so that each is logged once
+	lastErrors := map[string]error{} // last failure by seed, so that each is logged once
 	for ctx.Err() == nil {
-		seeds := c.cfg.Coordinators.order(ctx)
+		seeds := c.cfg.Coordinators.orderedSeeds(ctx)
 		// The order is random, so that the cached rings do not all follow the first coordinator.
 		rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
-		maps.DeleteFunc(said, func(address string, _ error) bool { return !slices.Contains(seeds, address) })
+		maps.DeleteFunc(lastErrors, func(address string, _ error) bool { return !slices.Contains(seeds, address) })
 		if len(seeds) == 0 {
-			c.failed(c.cfg.Coordinators.seeds.problem())
+			c.recordFailure(c.cfg.Coordinators.seeds.noAddressError())
 		}
-		strangers := 0
+		foreignSeeds := 0
 		for _, address := range seeds {
-			heard, settled, err := c.follow(ctx, address, onTable)
+			heard, settled, err := c.followCoordinator(ctx, address, onTable)
 			if ctx.Err() != nil {
 				break
 			}
@@ -144,23 +144,23 @@ func (c *CachedRing) Run(ctx context.Context, onTable func(*ring.Table)) error {
 				b.Reset()
 			}
 			if kverr.CodeOf(err) == kverr.WrongCluster {
-				strangers++
-				c.strangers.Store(strangers == len(seeds))
+				foreignSeeds++
+				c.allSeedsForeign.Store(foreignSeeds == len(seeds))
 			}
-			if last := said[address]; heard && settled || last == nil || last.Error() != err.Error() {
-				c.log(ctx, address, err)
+			if last := lastErrors[address]; heard && settled || last == nil || last.Error() != err.Error() {
+				c.logStreamEnd(ctx, address, err)
 			}
-			said[address] = err
-			c.failed(failures(address, said))
+			lastErrors[address] = err
+			c.recordFailure(joinSeedErrors(address, lastErrors))
 		}
-		c.cfg.Coordinators.seeds.unanswered()
-		backoff.Pause(ctx, b.Next())
+		c.cfg.Coordinators.seeds.markStale()
+		backoff.Sleep(ctx, b.Next())
 	}
 	return nil
 }
 
-// failures combines the last failures of all seeds in one error. newest comes first and sets the error's code.
-func failures(newest string, failed map[string]error) error {
+// joinSeedErrors combines the last failures of all seeds in one error. newest comes first and sets the error's code.
+func joinSeedErrors(newest string, failed map[string]error) error {
 	err := fmt.Errorf("coordinator %s: %w", newest, failed[newest])
 	for _, address := range slices.Sorted(maps.Keys(failed)) {
 		if address != newest {
@@ -170,9 +170,9 @@ func failures(newest string, failed map[string]error) error {
 	return err
 }
 
-// log reports a stream that ended. It warns if the address belongs to another cluster, because a retry does not fix
+// logStreamEnd reports a stream that ended. It warns if the address belongs to another cluster, because a retry does not fix
 // that.
-func (c *CachedRing) log(ctx context.Context, address string, err error) {
+func (c *CachedRing) logStreamEnd(ctx context.Context, address string, err error) {
 	level := slog.LevelInfo
 	if kverr.CodeOf(err) == kverr.WrongCluster {
 		level = slog.LevelWarn
@@ -181,23 +181,23 @@ func (c *CachedRing) log(ctx context.Context, address string, err error) {
 		"error", err)
 }
 
-// follow takes what one coordinator sends until the stream ends. heard reports whether anything arrived. settled
+// followCoordinator takes what one coordinator sends until the stream ends. heard reports whether anything arrived. settled
 // reports whether a new map arrived, or whether the stream at least lasted.
-func (c *CachedRing) follow(ctx context.Context, address string, onTable func(*ring.Table)) (heard, settled bool, err error) {
-	conn, release, err := c.cfg.Coordinators.acquire(address)
+func (c *CachedRing) followCoordinator(ctx context.Context, address string, onTable func(*ring.Table)) (heard, settled bool, err error) {
+	conn, release, err := c.cfg.Coordinators.acquireConn(address)
 	if err != nil {
 		return false, false, err
 	}
 	defer release()
 	ctx, cancel := context.WithCancelCause(ctx) // ends the stream if a message cannot be used
 	defer cancel(nil)
-	c.begin(cancel, conn.meter)
-	defer c.end()
+	c.attachStream(cancel, conn.meter)
+	defer c.detachStream()
 	started := time.Now()
-	defer func() { settled = settled || heard && time.Since(started) > followSettled }()
+	defer func() { settled = settled || heard && time.Since(started) > minStableFollowDuration }()
 	// at is the map that this coordinator's stream has reached. It may be older than a map from another coordinator.
 	// The stream's changes apply to at.
-	at, clusterID := c.position()
+	at, clusterID := c.resumePoint()
 	req := &kringv1.WatchRingRequest{ClusterId: clusterID}
 	if at != nil {
 		req.FromVersion = at.Version
@@ -213,11 +213,11 @@ func (c *CachedRing) follow(ctx context.Context, address string, onTable func(*r
 			return heard, settled, streamError(ctx, err)
 		}
 		heard = true
-		if at, err = c.advance(at, resp); err != nil {
+		if at, err = c.applyUpdate(at, resp); err != nil {
 			return heard, settled, err
 		}
 		c.connected.Store(true)
-		t := c.take(at)
+		t := c.publishIfNewer(at)
 		settled = settled || t != nil
 		if t != nil && onTable != nil {
 			onTable(t)
@@ -233,8 +233,8 @@ func streamError(ctx context.Context, err error) error {
 	return kverr.FromGRPC(err)
 }
 
-// advance applies one message to at, the map that the stream has reached.
-func (c *CachedRing) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*ring.Table, error) {
+// applyUpdate applies one message to at, the map that the stream has reached.
+func (c *CachedRing) applyUpdate(at *ring.Table, resp *kringv1.WatchRingResponse) (*ring.Table, error) {
 	switch u := resp.GetUpdate().(type) {
 	case *kringv1.WatchRingResponse_Table:
 		return c.decodeMap(u.Table)
@@ -244,7 +244,7 @@ func (c *CachedRing) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*
 		}
 		t, err := ring.Apply(at, ringpb.ToChange(u.Change))
 		if err != nil {
-			c.forget()
+			c.requestFullMap()
 			return nil, err
 		}
 		return t, nil
@@ -268,22 +268,22 @@ func (c *CachedRing) decodeMap(m *kringv1.Table) (*ring.Table, error) {
 	return t, c.checkCluster(t.Settings.ClusterID)
 }
 
-// position returns the map and the cluster ID from which the next stream continues. If the map is nil, the stream
+// resumePoint returns the map and the cluster ID from which the next stream continues. If the map is nil, the stream
 // starts with a whole one.
-func (c *CachedRing) position() (*ring.Table, string) {
+func (c *CachedRing) resumePoint() (*ring.Table, string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.resync {
+	if c.needsFullMap {
 		return nil, c.clusterID
 	}
-	return c.base, c.clusterID
+	return c.coordinatorMap, c.clusterID
 }
 
-// forget makes the next stream start with the whole map.
-func (c *CachedRing) forget() {
+// requestFullMap makes the next stream start with the whole map.
+func (c *CachedRing) requestFullMap() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.resync = true
+	c.needsFullMap = true
 }
 
 // checkCluster refuses a map from another cluster. If no cluster is set yet, it accepts this one from now on.
@@ -300,17 +300,17 @@ func (c *CachedRing) checkCluster(id string) error {
 	return nil
 }
 
-// take publishes t unless the cached ring has a map that is at least as new. It returns the published map, or nil if there
+// publishIfNewer publishes t unless the cached ring has a map that is at least as new. It returns the published map, or nil if there
 // is none.
-func (c *CachedRing) take(t *ring.Table) *ring.Table {
+func (c *CachedRing) publishIfNewer(t *ring.Table) *ring.Table {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastErr = nil
-	if t == nil || c.base != nil && t.Version <= c.base.Version {
+	if t == nil || c.coordinatorMap != nil && t.Version <= c.coordinatorMap.Version {
 		return nil
 	}
-	c.base, c.resync = t, false
-	c.reached()
+	c.coordinatorMap, c.needsFullMap = t, false
+	c.clearExpectedIfReached()
 	c.updates.Add(1)
 	newer := make([]ring.Partition, 0, len(c.overlay))
 	for id, p := range c.overlay {
@@ -350,8 +350,8 @@ func (c *CachedRing) publish(t *ring.Table) {
 	c.changed = make(chan struct{})
 }
 
-// failed records why following a coordinator ended, for callers that wait for the first map.
-func (c *CachedRing) failed(err error) {
+// recordFailure records why following a coordinator ended, for callers that wait for the first map.
+func (c *CachedRing) recordFailure(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastErr = err

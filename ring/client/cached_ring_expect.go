@@ -7,19 +7,19 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// maxMissed is how many streams in a row may end without an expected version before the cached ring drops the version. A
+// maxMissedStreams is how many streams in a row may end without an expected version before the cached ring drops the version. A
 // cluster has no more coordinators than that. If the version exists, the next answer names it again.
-const maxMissed = 5
+const maxMissedStreams = 5
 
-// expectation is a version of the partition map that a coordinator's answer named and that the stream has not sent yet.
+// expectedVersion is a version of the partition map that a coordinator's answer named and that the stream has not sent yet.
 // It exposes a coordinator that is cut off from the others. Watchers can still reach such a coordinator, and would
 // otherwise follow it forever.
-type expectation struct {
-	version uint64         // 0: none
-	missed  int            // streams ended because of it
-	timer   *flow.Watchdog // runs while version is expected and a stream is open
-	cancel  context.CancelCauseFunc
-	meter   *flow.Meter // of the stream, because a large map takes long on a thin link
+type expectedVersion struct {
+	version       uint64         // 0: none
+	missedStreams int            // streams ended because of it
+	timer         *flow.Watchdog // runs while version is expected and a stream is open
+	cancelStream  context.CancelCauseFunc
+	meter         *flow.Meter // of the stream, because a large map takes long on a thin link
 }
 
 // Expect tells the cached ring that the partition map has reached version, according to a coordinator. If the current
@@ -30,61 +30,61 @@ func (c *CachedRing) Expect(version uint64) {
 	defer c.mu.Unlock()
 	// The cached ring expects one version at a time. If newer ones replaced it, a stream whose map changes constantly would
 	// look stuck.
-	if c.expected.version != 0 || c.holds(version) {
+	if c.expected.version != 0 || c.hasVersion(version) {
 		return
 	}
 	c.expected.version = version
-	if c.expected.cancel != nil {
-		c.expected.timer = c.expected.meter.Watch(c.cfg.ExpectWithin, c.overdue)
+	if c.expected.cancelStream != nil {
+		c.expected.timer = c.expected.meter.Watch(c.cfg.ExpectWithin, c.onExpectTimeout)
 	}
 }
 
-// holds reports whether the cached ring has reached version. Called with mu held.
-func (c *CachedRing) holds(version uint64) bool {
-	return version == 0 || c.base != nil && c.base.Version >= version
+// hasVersion reports whether the cached ring has reached version. Called with mu held.
+func (c *CachedRing) hasVersion(version uint64) bool {
+	return version == 0 || c.coordinatorMap != nil && c.coordinatorMap.Version >= version
 }
 
-// overdue ends the stream, because it did not send the expected version in time.
-func (c *CachedRing) overdue() {
+// onExpectTimeout ends the stream, because it did not send the expected version in time.
+func (c *CachedRing) onExpectTimeout() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.expected.version == 0 || c.expected.cancel == nil {
+	if c.expected.version == 0 || c.expected.cancelStream == nil {
 		return
 	}
 	held := uint64(0)
-	if c.base != nil {
-		held = c.base.Version
+	if c.coordinatorMap != nil {
+		held = c.coordinatorMap.Version
 	}
 	version := c.expected.version
-	c.expected.missed++
-	if c.expected.missed >= maxMissed {
-		c.expected.version, c.expected.missed = 0, 0
+	c.expected.missedStreams++
+	if c.expected.missedStreams >= maxMissedStreams {
+		c.expected.version, c.expected.missedStreams = 0, 0
 	}
-	c.expected.cancel(kverr.Newf(kverr.Unavailable, "its partition map is behind: version %d is known to be decided, and it stays at %d or below "+
+	c.expected.cancelStream(kverr.Newf(kverr.Unavailable, "its partition map is behind: version %d is known to be decided, and it stays at %d or below "+
 		"for %s", version, held, c.cfg.ExpectWithin))
 }
 
-// begin starts the timer of a new stream if a version is expected. end undoes what begin did.
-func (c *CachedRing) begin(cancel context.CancelCauseFunc, meter *flow.Meter) {
+// attachStream starts the timer of a new stream if a version is expected. end undoes what begin did.
+func (c *CachedRing) attachStream(cancel context.CancelCauseFunc, meter *flow.Meter) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expected.cancel, c.expected.meter = cancel, meter
+	c.expected.cancelStream, c.expected.meter = cancel, meter
 	if c.expected.version != 0 {
-		c.expected.timer = c.expected.meter.Watch(c.cfg.ExpectWithin, c.overdue)
+		c.expected.timer = c.expected.meter.Watch(c.cfg.ExpectWithin, c.onExpectTimeout)
 	}
 }
 
-func (c *CachedRing) end() {
+func (c *CachedRing) detachStream() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expected.cancel = nil
+	c.expected.cancelStream = nil
 	c.stopTimer()
 }
 
-// reached ends the expectation if base fulfils it. Called with mu held, after base has changed.
-func (c *CachedRing) reached() {
-	if c.expected.version != 0 && c.holds(c.expected.version) {
-		c.expected.version, c.expected.missed = 0, 0
+// clearExpectedIfReached ends the expectation if base fulfils it. Called with mu held, after base has changed.
+func (c *CachedRing) clearExpectedIfReached() {
+	if c.expected.version != 0 && c.hasVersion(c.expected.version) {
+		c.expected.version, c.expected.missedStreams = 0, 0
 		c.stopTimer()
 	}
 }

@@ -67,7 +67,7 @@ func TestExpectationsAreGivenUp(t *testing.T) {
 	<-tables
 	w.Expect(1000)
 	await.Until(t, "it is given up", func() bool { return w.expecting() == 0 })
-	require.LessOrEqual(t, co.watches.Load(), int64(maxMissed+1))
+	require.LessOrEqual(t, co.watches.Load(), int64(maxMissedStreams+1))
 	next := led(w.Table(), w.Table().Member("n2"))
 	co.set(next)
 	require.Equal(t, next, <-tables)
@@ -102,7 +102,7 @@ func TestClusterFromACoordinatorWithALeader(t *testing.T) {
 	resp, err := c.GetCluster(t.Context())
 	require.NoError(t, err)
 	require.EqualValues(t, 7, resp.GetTableVersion(), "the one with a leader, though it names an older table")
-	require.Equal(t, b.address, c.order(t.Context())[0])
+	require.Equal(t, b.address, c.orderedSeeds(t.Context())[0])
 
 	b.leaderless.Store(true)
 	resp, err = c.GetCluster(t.Context())

@@ -121,19 +121,19 @@ func TestCachedRingNeverGoesBack(t *testing.T) {
 	require.EqualValues(t, 2, w.Updates())
 }
 
-func TestCachedRingRefusesStrangers(t *testing.T) {
+func TestCachedRingRefusesForeignCoordinators(t *testing.T) {
 	mine := tableOf(5, fakeMembers...)
 	other := tableOf(9, fakeMembers...)
 	other.Settings.ClusterID = "other"
-	stranger := startCoordinator(t, other)
-	w, _ := followMap(t, "test", StaticSeeds(stranger.address))
+	foreignCoordinator := startCoordinator(t, other)
+	w, _ := followMap(t, "test", StaticSeeds(foreignCoordinator.address))
 	await.Until(t, "it says so", func() bool { return kverr.CodeOf(w.Err()) == kverr.WrongCluster })
 	require.Nil(t, w.Table())
 
 	// The cached ring skips a seed from another cluster. Once it has a map, it also refuses a cluster that has not formed
 	// yet.
 	home := startCoordinator(t, mine)
-	w, tables := followMap(t, "test", StaticSeeds(stranger.address, home.address))
+	w, tables := followMap(t, "test", StaticSeeds(foreignCoordinator.address, home.address))
 	require.Equal(t, mine, <-tables)
 	for _, table := range []*ring.Table{other, {Version: 99}, {Version: 99, Partitions: mine.Partitions}} {
 		_, err := w.decodeMap(ringpb.FromTable(table))
@@ -146,17 +146,17 @@ func TestCachedRingAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
 	w, tables := followMap(t, "", StaticSeeds())
 	at, err := w.decodeMap(ringpb.FromTable(tableOf(5, fakeMembers...)))
 	require.NoError(t, err)
-	w.take(at)
-	at, _ = w.position()
+	w.publishIfNewer(at)
+	at, _ = w.resumePoint()
 	require.EqualValues(t, 5, at.Version)
 	change := &kringv1.WatchRingResponse{Update: &kringv1.WatchRingResponse_Change{
 		Change: &kringv1.TableChange{FromVersion: 4, ToVersion: 6},
 	}}
-	_, err = w.advance(at, change)
+	_, err = w.applyUpdate(at, change)
 	require.ErrorIs(t, err, ring.ErrVersionGap)
-	at, _ = w.position()
+	at, _ = w.resumePoint()
 	require.Nil(t, at)
-	_, err = w.advance(at, change)
+	_, err = w.applyUpdate(at, change)
 	require.ErrorContains(t, err, "before the map")
 	require.Empty(t, tables)
 }
@@ -165,7 +165,7 @@ func TestOverlayLastsUntilTheCoordinatorsKnow(t *testing.T) {
 	w, _ := followMap(t, "", StaticSeeds())
 	base := tableOf(1, fakeMembers...)
 	require.False(t, w.Overlay(base.Partitions[0]), "without a table there is nothing to lay it over")
-	w.take(base)
+	w.publishIfNewer(base)
 
 	told := led(led(base, base.Member("n2")), base.Member("n2")).Partitions[3] // epoch 3
 	require.True(t, w.Overlay(told))
@@ -178,13 +178,13 @@ func TestOverlayLastsUntilTheCoordinatorsKnow(t *testing.T) {
 	require.EqualValues(t, 1, base.Partitions[3].Epoch, "a published table is never modified")
 
 	second := led(base, base.Member("n1")) // epoch 2
-	require.Equal(t, told, w.take(second).Partitions[3])
+	require.Equal(t, told, w.publishIfNewer(second).Partitions[3])
 	require.Equal(t, second.Partitions[4], w.Table().Partitions[4])
-	require.Nil(t, w.take(base), "older")
+	require.Nil(t, w.publishIfNewer(base), "older")
 	require.Equal(t, told, w.Table().Partitions[3])
 
 	third := led(second, base.Member("n1")) // epoch 3: as new as the overlay
-	require.Equal(t, third, w.take(third))
+	require.Equal(t, third, w.publishIfNewer(third))
 	require.Empty(t, w.overlay)
 }
 
@@ -192,7 +192,7 @@ func TestChangedIsClosedAtEveryPublication(t *testing.T) {
 	w, _ := followMap(t, "", StaticSeeds())
 	for v := uint64(1); v < 4; v++ {
 		changed := w.Changed()
-		w.take(tableOf(v, fakeMembers...))
+		w.publishIfNewer(tableOf(v, fakeMembers...))
 		<-changed
 		require.Equal(t, v, w.Table().Version)
 	}

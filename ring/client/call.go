@@ -19,53 +19,53 @@ import (
 
 // call is one Get, Head, Put, Delete, Incr, Touch or Atomic with all its attempts.
 type call struct {
-	op              kringv1.Op
-	key, value      []byte
-	mutation        bool
-	wantExisted     bool
-	unary           bool
-	bulk            bool // it is a part of a long job, and travels with the large values
-	attributes      *kringv1.Attributes
-	condition       *kringv1.Condition
-	increment       int64
-	ttl             time.Duration // 0: none
-	noDefaultTTL    bool
-	idempotencyKey  string // empty: none
-	idempotencyHash []byte
-	parts           []*kringv1.Request_Part // of a transaction
-	reservation     Reservation             // 0: none
-	reserveExtra    time.Duration           // see ReserveLonger
-	reserved        bool                    // it is a later round of a read with a reservation
-	guarded         bool                    // see Guarded
-	readLimit       int                     // of the values that a transaction reads; 0: MaxAtomicBytes
-	slot            *sharedSlot             // of the read that this call is a part of; nil: none
-	began           time.Time               // of that read
-	fence           uint64                  // of a write into a standby; 0: none
+	op                   kringv1.Op
+	key, value           []byte
+	isMutation           bool
+	wantExisted          bool
+	unary                bool
+	bulk                 bool // it is a part of a long job, and travels with the large values
+	attributes           *kringv1.Attributes
+	condition            *kringv1.Condition
+	increment            int64
+	ttl                  time.Duration // 0: none
+	noDefaultTTL         bool
+	idempotencyKey       string // empty: none
+	idempotencyHash      []byte
+	parts                []*kringv1.Request_Part // of a transaction
+	reservation          Reservation             // 0: none
+	extraReservationTime time.Duration           // see ReserveLonger
+	holdsReservation     bool                    // it is a later round of a read with a reservation
+	guarded              bool                    // see Guarded
+	readLimit            int                     // of the values that a transaction reads; 0: MaxAtomicBytes
+	sharedRetrySlot      *sharedRetrySlot        // of the read that this call is a part of; nil: none
+	readStartedAt        time.Time               // of that read
+	fence                uint64                  // of a write into a standby; 0: none
 
 	// State of the attempts.
-	partition ring.PartitionID
-	epoch     ring.Epoch  // of the configuration that routed the last attempt
-	node      ring.NodeID // of the last attempt
-	address   string      // of the last attempt
-	attempts  int
-	attempt   uint32 // mutations: number of the last attempt under the current request ID
-	doubt     bool   // mutations: an attempt may have been logged; see judgeRetry
-	renewed   int    // how often the request ID was replaced
-	shared    bool   // the answer aliases a frame with other answers
-	refused   bool   // counted in Stats.MasterRequests
-	fresh     int    // attempts in a row without a pause, because of a newer configuration
-	waits     bool   // holds a slot in Client.waiting, under waitsFor
-	waitsFor  ring.NodeID
+	partition         ring.PartitionID
+	epoch             ring.Epoch  // of the configuration that routed the last attempt
+	node              ring.NodeID // of the last attempt
+	address           string      // of the last attempt
+	attempts          int
+	attemptNumber     uint32 // mutations: number of the last attempt under the current request ID
+	inDoubt           bool   // mutations: an attempt may have been logged; see classifyRetry
+	requestIDRenewals int    // how often the request ID was replaced
+	sharesFrame       bool   // the answer aliases a frame with other answers
+	lookupCounted     bool   // counted in Stats.MasterRequests
+	immediateRetries  int    // attempts in a row without a pause, because of a newer configuration
+	holdsRetrySlot    bool   // holds a slot in Client.retrySlots, under retrySlotNode
+	retrySlotNode     ring.NodeID
 }
 
-// outcome is the result of an attempt.
-type outcome struct {
-	response      *kringv1.Response // nil if no answer arrived
-	err           *kverr.Error      // nil for success
-	sent          bool              // the node may have received the request, but no answer arrived
-	full          bool              // not sent: too much already waits for the node
-	forgotten     bool              // the node reports that no primary can know whether the mutation was applied
-	configuration *kringv1.Partition
+// attemptOutcome is the result of an attempt.
+type attemptOutcome struct {
+	response       *kringv1.Response // nil if no answer arrived
+	err            *kverr.Error      // nil for success
+	maybeDelivered bool              // the node may have received the request, but no answer arrived
+	queueFull      bool              // not sent: too much already waits for the node
+	requestTooOld  bool              // the node reports that no primary can know whether the mutation was applied
+	configuration  *kringv1.Partition
 }
 
 // do makes attempts until one gets a final answer or the deadline passes.
@@ -83,8 +83,8 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	}
 	c.inFlight.Add(1)
 	defer func() {
-		if q.waits {
-			c.waiting.leave(q.waitsFor)
+		if q.holdsRetrySlot {
+			c.retrySlots.release(q.retrySlotNode)
 		}
 		c.inFlight.Add(-1)
 		c.requests.Add(1)
@@ -95,29 +95,29 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	if !ok {
 		deadline = time.Now().Add(c.cfg.Timeout)
 	}
-	w.ofJob = !ok && !q.mutation && progress.IsJob(ctx)
-	w.deadline, w.ownTime = deadline, !ok && !w.ofJob
-	c.fill(w, q)
+	w.ofJob = !ok && !q.isMutation && progress.IsJob(ctx)
+	w.deadline, w.streamEnforcesDeadline = deadline, !ok && !w.ofJob
+	c.initRequest(w, q)
 	// A job reads from primaries, because a near read would abandon a long transfer.
-	if c.near != nil && c.near.Zone() != "" && !w.ofJob && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
+	if c.nearChooser != nil && c.nearChooser.Zone() != "" && !w.ofJob && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
 	}
-	if write := inorder.WriteOf(ctx); write != nil && q.mutation {
+	if write := inorder.WriteOf(ctx); write != nil && q.isMutation {
 		return c.writeInBatch(ctx, q, w, write)
 	}
-	return c.askPrimary(ctx, q, w)
+	return c.callPrimary(ctx, q, w)
 }
 
-// askPrimary makes the attempts at the partition's primary.
-func (c *Client) askPrimary(ctx context.Context, q *call, w *waiter) (*kringv1.Response, error) {
+// callPrimary makes the attempts at the partition's primary.
+func (c *Client) callPrimary(ctx context.Context, q *call, w *waiter) (*kringv1.Response, error) {
 	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		o := c.attempt(ctx, q, w)
 		if o.err == nil {
-			q.shared = w.shared
+			q.sharesFrame = w.sharesFrame
 			return o.response, nil
 		}
-		if err := c.retry(ctx, q, &o, w, &b); err != nil {
+		if err := c.prepareRetry(ctx, q, &o, w, &b); err != nil {
 			return o.response, err
 		}
 	}
@@ -145,32 +145,32 @@ func (q *call) validate() error {
 	return checkAttributes(q.attributes)
 }
 
-// fill sets the fields that stay the same in all attempts.
-func (c *Client) fill(w *waiter, q *call) {
+// initRequest sets the fields that stay the same in all attempts.
+func (c *Client) initRequest(w *waiter, q *call) {
 	r := &w.request
 	r.Op, r.Key, r.Value = q.op, q.key, q.value
 	r.Attributes, r.Condition, r.WantExisted = q.attributes, q.condition, q.wantExisted
-	r.Increment, r.TtlMillis, r.NoDefaultTtl = q.increment, millisUp(q.ttl), q.noDefaultTTL
+	r.Increment, r.TtlMillis, r.NoDefaultTtl = q.increment, ceilMillis(q.ttl), q.noDefaultTTL
 	r.IdempotencyKey, r.IdempotencyHash = nil, nil
 	if q.idempotencyKey != "" {
-		r.IdempotencyKey, r.IdempotencyHash = scoped(q.idempotencyKey, q.key), q.idempotencyHash
+		r.IdempotencyKey, r.IdempotencyHash = scopeIdempotencyKey(q.idempotencyKey, q.key), q.idempotencyHash
 	}
 	r.Attempt, r.KnownCommitted, r.Reservation = 0, 0, uint64(q.reservation)
-	if q.mutation {
+	if q.isMutation {
 		c.newRequestID(q, w)
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
-	r.ReadLimit, r.ReserveExtraMillis = uint32(q.readLimit), uint32(q.reserveExtra.Milliseconds())
+	r.ReadLimit, r.ReserveExtraMillis = uint32(q.readLimit), uint32(q.extraReservationTime.Milliseconds())
 	r.Fence = q.fence
-	r.Parts, r.Guarded, w.reserved = q.parts, q.guarded, q.reservation != 0 || q.reserved
+	r.Parts, r.Guarded, w.hasReservation = q.parts, q.guarded, q.reservation != 0 || q.holdsReservation
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()
 	}
 }
 
-// scoped combines an idempotency key with the key that it is used for. Nodes store idempotency keys per partition, so
+// scopeIdempotencyKey combines an idempotency key with the key that it is used for. Nodes store idempotency keys per partition, so
 // without this, equal ones for two keys of a partition would collide.
-func scoped(idempotencyKey string, key []byte) []byte {
+func scopeIdempotencyKey(idempotencyKey string, key []byte) []byte {
 	h := sha256.New()
 	var size [4]byte
 	binary.BigEndian.PutUint32(size[:], uint32(len(key)))
@@ -182,27 +182,27 @@ func scoped(idempotencyKey string, key []byte) []byte {
 
 // newRequestID gives the mutation a new request ID. The next attempt is the first under it.
 func (c *Client) newRequestID(q *call, w *waiter) {
-	copy(w.requestID[:8], c.random[:])
-	binary.BigEndian.PutUint64(w.requestID[8:], c.mutation.Add(1))
+	copy(w.requestID[:8], c.requestIDPrefix[:])
+	binary.BigEndian.PutUint64(w.requestID[8:], c.requestIDCounter.Add(1))
 	w.request.RequestId = w.requestID[:]
-	q.attempt = 0
+	q.attemptNumber = 0
 }
 
-// millisUp rounds up, so that a positive duration never becomes 0.
-func millisUp(d time.Duration) uint64 { return uint64((d + time.Millisecond - 1) / time.Millisecond) }
+// ceilMillis rounds up, so that a positive duration never becomes 0.
+func ceilMillis(d time.Duration) uint64 { return uint64((d + time.Millisecond - 1) / time.Millisecond) }
 
-// number sets the number of a mutation's next attempt, and the known commit point. Every log entry of the mutation lies
+// numberAttempt sets the number of a mutation's next attempt, and the known commit point. Every log entry of the mutation lies
 // above that point.
-func (c *Client) number(q *call, w *waiter) {
-	q.attempt++
-	w.request.Attempt = q.attempt
-	if !q.doubt { // nothing has been logged yet, so the newest commit point is valid too
-		w.request.KnownCommitted = c.committed.at(q.partition)
+func (c *Client) numberAttempt(q *call, w *waiter) {
+	q.attemptNumber++
+	w.request.Attempt = q.attemptNumber
+	if !q.inDoubt { // nothing has been logged yet, so the newest commit point is valid too
+		w.request.KnownCommitted = c.commitPoints.get(q.partition)
 	}
 }
 
 // attempt sends the request once, to the primary that the partition map names now.
-func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
+func (c *Client) attempt(ctx context.Context, q *call, w *waiter) attemptOutcome {
 	t := c.cachedRing.Table()
 	q.partition = ring.PartitionOf(q.key, uint32(len(t.Partitions)))
 	p := &t.Partitions[q.partition]
@@ -210,69 +210,69 @@ func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
 	m := t.Member(p.Primary.Node)
 	if m == nil {
 		// A node reported this primary before the coordinators' stream sent the member.
-		return outcome{err: kverr.Newf(kverr.NotPrimary, "the address of node %s is not known yet", q.node)}
+		return attemptOutcome{err: kverr.Newf(kverr.NotPrimary, "the address of node %s is not known yet", q.node)}
 	}
 	return c.send(ctx, q, w, m)
 }
 
 // send sends the request once to m, under q's partition and epoch.
-func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) outcome {
+func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) attemptOutcome {
 	q.node, q.address = m.Node, m.Address
 	n, err := c.pool.node(m)
 	if err != nil {
-		return outcome{err: err}
+		return attemptOutcome{err: err}
 	}
-	place, err := n.enterCrowd(ctx, w)
+	place, err := n.acquireFairShare(ctx, w)
 	if err != nil {
-		return outcome{err: err, full: true}
+		return attemptOutcome{err: err, queueFull: true}
 	}
-	defer place.Leave()
-	if err := n.admit(w.bytes); err != nil {
-		return outcome{err: err, full: true}
+	defer place.Release()
+	if err := n.reserveCapacity(w.bytes); err != nil {
+		return attemptOutcome{err: err, queueFull: true}
 	}
-	ticket, err := n.enter(ctx, q, w)
+	ticket, err := n.awaitAdmission(ctx, q, w)
 	if err != nil {
-		n.release(w.bytes)
-		return outcome{err: err, full: true}
+		n.releaseCapacity(w.bytes)
+		return attemptOutcome{err: err, queueFull: true}
 	}
 	q.attempts++
 	c.attempts.Add(1)
 	w.request.Partition, w.request.Epoch = uint32(q.partition), uint64(q.epoch)
-	if q.mutation {
-		if w.bytes >= n.limits.largeValue && q.attempts == 1 && n.links.up.MayBeSlow(w.bytes) {
-			c.committed.ask(ctx, n, q)
+	if q.isMutation {
+		if w.bytes >= n.limits.largeValueBytes && q.attempts == 1 && n.windows.send.MayBeSlow(w.bytes) {
+			c.commitPoints.fetch(ctx, n, q)
 		}
-		c.number(q, w)
+		c.numberAttempt(q, w)
 	}
-	err = n.exchange(ctx, q, w)
-	leave(&ticket, w)
-	n.release(w.bytes)
+	err = n.roundTrip(ctx, q, w)
+	releaseTicket(&ticket, w)
+	n.releaseCapacity(w.bytes)
 	if err != nil {
-		return outcome{err: err, full: true}
+		return attemptOutcome{err: err, queueFull: true}
 	}
 	if w.err == nil {
-		c.committed.learn(q.partition, w.response)
+		c.commitPoints.observe(q.partition, w.response)
 	}
-	return judge(w)
+	return classifyAttempt(w)
 }
 
-// judge returns the outcome of the attempt that w holds.
-func judge(w *waiter) outcome {
+// classifyAttempt returns the outcome of the attempt that w holds.
+func classifyAttempt(w *waiter) attemptOutcome {
 	if w.err != nil {
-		return outcome{err: w.err, sent: w.sent}
+		return attemptOutcome{err: w.err, maybeDelivered: w.maybeDelivered}
 	}
 	r := w.response
 	if r.GetCode() == kringv1.ErrorCode_ERROR_CODE_UNSPECIFIED {
-		return outcome{response: r}
+		return attemptOutcome{response: r}
 	}
-	return outcome{
+	return attemptOutcome{
 		response: r,
 		err: &kverr.Error{
 			Code: r.GetCode(), Message: r.GetMessage(), Version: r.GetVersion(),
 			RetryAfter: time.Duration(r.GetRetryAfterMillis()) * time.Millisecond,
 		},
 		configuration: r.GetConfiguration(),
-		forgotten:     r.GetForgotten(),
+		requestTooOld: r.GetForgotten(),
 	}
 }
 
@@ -284,8 +284,8 @@ func (q *call) result(resp *kringv1.Response) Result {
 	}
 }
 
-// overlay adopts the configuration that came with a refusal, if it is newer than the client's.
-func (c *Client) overlay(p *kringv1.Partition) {
+// applyConfiguration adopts the configuration that came with a refusal, if it is newer than the client's.
+func (c *Client) applyConfiguration(p *kringv1.Partition) {
 	if p != nil {
 		c.cachedRing.Overlay(ringpb.ToPartition(p))
 	}
@@ -296,68 +296,68 @@ const (
 	retryBase   = 2 * time.Millisecond
 	retryMax    = 250 * time.Millisecond
 	retryMargin = 5 * time.Millisecond
-	// freshAttempts is how many attempts in a row skip the pause because a newer configuration has arrived. If there
+	// maxImmediateRetries is how many attempts in a row skip the pause because a newer configuration has arrived. If there
 	// are more, nodes probably refer the request to each other in circles.
-	freshAttempts = 4
-	// leastRetryAfter is the smallest RetryAfter that a caller gets when the client stops retrying.
-	leastRetryAfter = 100 * time.Millisecond
+	maxImmediateRetries = 4
+	// minRetryAfter is the smallest RetryAfter that a caller gets when the client stops retrying.
+	minRetryAfter = 100 * time.Millisecond
 )
 
-// retry pauses if necessary and returns nil if another attempt should be made now. Otherwise, it returns the error for
-// the caller. judgeRetry has the rules.
-func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *backoff.Backoff) error {
-	v := q.judgeRetry(o)
+// prepareRetry pauses if necessary and returns nil if another attempt should be made now. Otherwise, it returns the error for
+// the caller. classifyRetry has the rules.
+func (c *Client) prepareRetry(ctx context.Context, q *call, o *attemptOutcome, w *waiter, b *backoff.Backoff) error {
+	v := q.classifyRetry(o)
 	switch v {
-	case giveUp:
-		if o.forgotten {
+	case actionFail:
+		if o.requestTooOld {
 			return kverr.New(kverr.RequestTooOld, o.err.Message)
 		}
 		return o.err
-	case unknown:
-		return q.unknownError(o.err)
-	case renew:
-		q.renewed++
+	case actionReportUnknown:
+		return q.outcomeUnknownError(o.err)
+	case actionRenewID:
+		q.requestIDRenewals++
 		c.newRequestID(q, w)
 	}
-	c.overlay(o.configuration)
-	known := c.newer(q)
-	if known && q.fresh < freshAttempts {
-		q.fresh++
+	c.applyConfiguration(o.configuration)
+	known := c.hasNewerRoute(q)
+	if known && q.immediateRetries < maxImmediateRetries {
+		q.immediateRetries++
 		return nil
 	}
-	q.fresh = 0
-	if v == reroute && !known {
-		c.askCoordinators(q)
+	q.immediateRetries = 0
+	if v == actionReroute && !known {
+		c.requestPrimaryLookup(q)
 	}
-	d := b.AtLeast(o.err.RetryAfter)
+	d := b.NextAtLeast(o.err.RetryAfter)
 	if time.Until(w.deadline) < d+retryMargin {
 		return q.giveUpError(o.err, d).Because(context.DeadlineExceeded)
 	}
-	if err := c.takePlace(q, o, d, admission.Admitted(ctx)); err != nil {
+	if err := c.acquireRetrySlot(q, o, d, admission.Admitted(ctx)); err != nil {
 		return err
 	}
-	if !c.pauseOrNews(ctx, q, d, known) {
+	if !c.sleepUnlessRerouted(ctx, q, d, known) {
 		e := contextError(ctx)
 		e.Message += "; the last attempt: " + o.err.Error()
-		if q.doubt {
-			return q.unknownError(e)
+		if q.inDoubt {
+			return q.outcomeUnknownError(e)
 		}
 		return e
 	}
 	return nil
 }
 
-// takePlace takes a slot for a waiting request, unless it has one already. A request in doubt needs none. There are
+// acquireRetrySlot takes a slot for a waiting request, unless it has one already. A request in doubt needs none. There are
 // never more of those than were on the wire, and dropping one would leave its caller with an unknown outcome.
-func (c *Client) takePlace(q *call, o *outcome, d time.Duration, admitted bool) error {
-	if q.waits || q.doubt {
+func (c *Client) acquireRetrySlot(q *call, o *attemptOutcome, d time.Duration, admitted bool) error {
+	if q.holdsRetrySlot || q.inDoubt {
 		return nil
 	}
-	if q.slot != nil && q.slot.enter(q.node, admitted) {
+	if q.sharedRetrySlot != nil && q.sharedRetrySlot.tryAcquire(q.node, admitted) {
 		return nil
 	}
-	if q.slot == nil && c.waiting.enter(q.node, admitted) {
-		q.waits, q.waitsFor = true, q.node
+	if q.sharedRetrySlot == nil && c.retrySlots.tryAcquire(q.node, admitted) {
+		q.holdsRetrySlot, q.retrySlotNode = true, q.node
 		return nil
 	}
 	e := q.giveUpError(o.err, d)
@@ -365,22 +365,22 @@ func (c *Client) takePlace(q *call, o *outcome, d time.Duration, admitted bool) 
 	return e
 }
 
-// askCoordinators requests the partition's primary from the coordinators.
-func (c *Client) askCoordinators(q *call) {
-	if !q.refused {
-		q.refused = true
-		c.lookups.Add(1)
+// requestPrimaryLookup requests the partition's primary from the coordinators.
+func (c *Client) requestPrimaryLookup(q *call) {
+	if !q.lookupCounted {
+		q.lookupCounted = true
+		c.primaryLookups.Add(1)
 	}
-	c.refresher.ask(q.partition)
+	c.refresher.enqueue(q.partition)
 }
 
 // giveUpError returns the error for a caller that has no time for another attempt, or no slot to wait for one.
 func (q *call) giveUpError(err *kverr.Error, next time.Duration) *kverr.Error {
-	if q.doubt {
-		return q.unknownError(err)
+	if q.inDoubt {
+		return q.outcomeUnknownError(err)
 	}
 	e := *err
-	e.RetryAfter = max(next, leastRetryAfter)
+	e.RetryAfter = max(next, minRetryAfter)
 	switch e.Code {
 	case kverr.NotPrimary, kverr.StaleEpoch, kverr.NotLeader, kverr.OutcomeUnknown, kverr.RequestTooOld:
 		// Callers need not know how the cluster routes requests. They need to know that they may retry.
@@ -389,8 +389,8 @@ func (q *call) giveUpError(err *kverr.Error, next time.Duration) *kverr.Error {
 	return &e
 }
 
-// newer reports whether the partition map now has a newer configuration or address for q than its last attempt used.
-func (c *Client) newer(q *call) bool {
+// hasNewerRoute reports whether the partition map now has a newer configuration or address for q than its last attempt used.
+func (c *Client) hasNewerRoute(q *call) bool {
 	t := c.cachedRing.Table()
 	p := t.Partition(q.partition)
 	if p == nil {
@@ -400,14 +400,14 @@ func (c *Client) newer(q *call) bool {
 	return m != nil && (p.Epoch > q.epoch || m.Address != q.address)
 }
 
-// pauseOrNews waits for d. It returns earlier if the client is closed, or once newer is true for q. If known is set,
-// newer was true before the pause and does not end it. pauseOrNews reports whether ctx is alive.
-func (c *Client) pauseOrNews(ctx context.Context, q *call, d time.Duration, known bool) bool {
+// sleepUnlessRerouted waits for d. It returns earlier if the client is closed, or once newer is true for q. If known is set,
+// newer was true before the pause and does not end it. sleepUnlessRerouted reports whether ctx is alive.
+func (c *Client) sleepUnlessRerouted(ctx context.Context, q *call, d time.Duration, known bool) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	for {
 		changed := c.cachedRing.Changed()
-		if !known && c.newer(q) {
+		if !known && c.hasNewerRoute(q) {
 			return true
 		}
 		select {
@@ -422,18 +422,18 @@ func (c *Client) pauseOrNews(ctx context.Context, q *call, d time.Duration, know
 	}
 }
 
-// verdict says what to do after a failed attempt.
-type verdict uint8
+// retryAction says what to do after a failed attempt.
+type retryAction uint8
 
 const (
-	giveUp  verdict = iota // return the error to the caller
-	unknown                // report an unknown outcome: no further attempt can tell whether the mutation was applied
-	again                  // retry after a pause
-	reroute                // retry as soon as the new primary is known
-	renew                  // retry under a new request ID
+	actionFail          retryAction = iota // return the error to the caller
+	actionReportUnknown                    // report an unknown outcome: no further attempt can tell whether the mutation was applied
+	actionRetry                            // retry after a pause
+	actionReroute                          // retry as soon as the new primary is known
+	actionRenewID                          // retry under a new request ID
 )
 
-// judgeRetry returns the verdict by the rules below, and records whether the request is in doubt.
+// classifyRetry returns the verdict by the rules below, and records whether the request is in doubt.
 //
 // A mutation is in doubt from the first attempt that may have been logged without a clear answer. Either the answer was
 // lost: the stream broke, or the client withdrew the attempt because the partition map named another primary. Or the
@@ -465,58 +465,58 @@ const (
 //
 // Retries end at the caller's deadline. Then a request in doubt fails with OUTCOME_UNKNOWN, and any other with its last
 // refusal.
-func (q *call) judgeRetry(o *outcome) verdict {
+func (q *call) classifyRetry(o *attemptOutcome) retryAction {
 	code := o.err.Code
-	if o.forgotten {
+	if o.requestTooOld {
 		code = kverr.RequestTooOld
 	}
-	if q.mutation && (o.sent || leavesDoubt(code)) {
-		q.doubt = true
+	if q.isMutation && (o.maybeDelivered || isAmbiguousCode(code)) {
+		q.inDoubt = true
 	}
 	switch {
 	case code == kverr.Deadline || code == kverr.Canceled:
-		return q.unlessInDoubt(giveUp)
-	case o.full:
+		return q.unlessInDoubt(actionFail)
+	case o.queueFull:
 		// The client has no room for another request to this node. Only a request in doubt waits for room.
-		if q.doubt {
-			return again
+		if q.inDoubt {
+			return actionRetry
 		}
-		return giveUp
+		return actionFail
 	case code == kverr.NotPrimary || code == kverr.StaleEpoch:
-		return reroute
-	case o.sent, code == kverr.Busy, code == kverr.Unavailable, code == kverr.NotLeader, code == kverr.OutcomeUnknown:
-		return again
+		return actionReroute
+	case o.maybeDelivered, code == kverr.Busy, code == kverr.Unavailable, code == kverr.NotLeader, code == kverr.OutcomeUnknown:
+		return actionRetry
 	case code == kverr.UpgradeFirst:
-		return again // the client has checked the level, so the node learns of it in a moment
-	case code == kverr.RequestTooOld && q.mutation:
-		if q.renewed < maxRenewals {
-			return q.unlessInDoubt(renew)
+		return actionRetry // the client has checked the level, so the node learns of it in a moment
+	case code == kverr.RequestTooOld && q.isMutation:
+		if q.requestIDRenewals < maxRequestIDRenewals {
+			return q.unlessInDoubt(actionRenewID)
 		}
-		return q.unlessInDoubt(giveUp)
-	case endsDoubt(code):
-		return giveUp
-	case q.doubt:
-		return again
+		return q.unlessInDoubt(actionFail)
+	case isDefinitiveCode(code):
+		return actionFail
+	case q.inDoubt:
+		return actionRetry
 	}
-	return giveUp
+	return actionFail
 }
 
-// maxRenewals bounds how often a mutation gets a new request ID.
-const maxRenewals = 3
+// maxRequestIDRenewals bounds how often a mutation gets a new request ID.
+const maxRequestIDRenewals = 3
 
 // unlessInDoubt returns v, or unknown if the request is in doubt.
-func (q *call) unlessInDoubt(v verdict) verdict {
-	if q.doubt {
-		return unknown
+func (q *call) unlessInDoubt(v retryAction) retryAction {
+	if q.inDoubt {
+		return actionReportUnknown
 	}
 	return v
 }
 
-// leavesDoubt reports whether a mutation answered with code may have been logged.
-func leavesDoubt(code kverr.Code) bool { return kverr.OutcomeOf(code) == kverr.Unknown }
+// isAmbiguousCode reports whether a mutation answered with code may have been logged.
+func isAmbiguousCode(code kverr.Code) bool { return kverr.OutcomeOf(code) == kverr.Unknown }
 
-// endsDoubt reports whether code is the answer to all attempts: nodes look for the request ID in their log before they return it.
-func endsDoubt(code kverr.Code) bool {
+// isDefinitiveCode reports whether code is the answer to all attempts: nodes look for the request ID in their log before they return it.
+func isDefinitiveCode(code kverr.Code) bool {
 	switch code {
 	case kverr.PreconditionFailed, kverr.NotANumber, kverr.NotFound, kverr.IdempotencyMismatch:
 		return true
@@ -524,22 +524,22 @@ func endsDoubt(code kverr.Code) bool {
 	return false
 }
 
-// unknownError returns the error for the caller of a mutation in doubt.
-func (q *call) unknownError(last *kverr.Error) *kverr.Error {
-	if leavesDoubt(last.Code) && last.Code != kverr.OutcomeUnknown {
+// outcomeUnknownError returns the error for the caller of a mutation in doubt.
+func (q *call) outcomeUnknownError(last *kverr.Error) *kverr.Error {
+	if isAmbiguousCode(last.Code) && last.Code != kverr.OutcomeUnknown {
 		return last // it is more specific
 	}
 	e := kverr.Newf(kverr.OutcomeUnknown, "the request was sent to node %s and not answered: %s", q.node, last.Error())
-	if q.attempt > 1 {
+	if q.attemptNumber > 1 {
 		e = kverr.Newf(kverr.OutcomeUnknown, "the request was sent %d times and its outcome is not known; the last time, to node %s: %s",
-			q.attempt, q.node, last.Error())
+			q.attemptNumber, q.node, last.Error())
 	}
-	return withContextEnd(e, last)
+	return wrapContextError(e, last)
 }
 
-// withContextEnd makes e wrap the end of a context, if that caused last. It does not wrap last itself: an error that says
+// wrapContextError makes e wrap the end of a context, if that caused last. It does not wrap last itself: an error that says
 // "nothing was written" would contradict an unknown outcome.
-func withContextEnd(e *kverr.Error, last error) *kverr.Error {
+func wrapContextError(e *kverr.Error, last error) *kverr.Error {
 	for _, ended := range []error{context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(last, ended) {
 			return e.Because(ended)

@@ -21,9 +21,9 @@ func TestRaceCallerLeavesBetweenAttempts(t *testing.T) {
 	cancel()
 	for _, timeLeft := range []time.Duration{0, 24 * time.Hour} {
 		for _, doubt := range []bool{false, true} {
-			q := &call{mutation: true, doubt: doubt, epoch: 1, node: n.id, address: n.address}
-			refusal, w := &outcome{err: kverr.Retry(kverr.Busy, time.Hour, "")}, &waiter{deadline: time.Now().Add(timeLeft)}
-			err := c.retry(ctx, q, refusal, w, &backoff.Backoff{Base: retryBase, Max: retryMax})
+			q := &call{isMutation: true, inDoubt: doubt, epoch: 1, node: n.id, address: n.address}
+			refusal, w := &attemptOutcome{err: kverr.Retry(kverr.Busy, time.Hour, "")}, &waiter{deadline: time.Now().Add(timeLeft)}
+			err := c.prepareRetry(ctx, q, refusal, w, &backoff.Backoff{Base: retryBase, Max: retryMax})
 			require.Error(t, err)
 			require.Equal(t, doubt, errors.Is(err, ErrOutcomeUnknown), "%v", err)
 		}
@@ -37,16 +37,16 @@ func TestRaceCallOutlastsTheEncodingOfItsFrame(t *testing.T) {
 		"canceled": func(_ *script, q *sending) { q.cancel() },
 		"timed out": func(s *script, q *sending) {
 			s.stream.mu.Lock()
-			q.w.deadline, q.w.ownTime = time.Now(), true
+			q.w.deadline, q.w.streamEnforcesDeadline = time.Now(), true
 			s.stream.mu.Unlock()
-			s.stream.expire()
+			s.stream.expireRequests()
 		},
-		"withdrawn": func(s *script, _ *sending) { s.stream.withdraw(moved, time.Now()) },
+		"withdrawn": func(s *script, _ *sending) { s.stream.withdrawMisrouted(moved, time.Now()) },
 	} {
 		s := newScript(t)
 		q := s.send(t, "k")
 		<-s.next().frames
-		s.stream.encoding.Lock()
+		s.stream.encodeMu.Lock()
 		go end(s, q)
 		returned := false
 		await.Until(t, "the call waits or returns", func() bool {
@@ -59,9 +59,9 @@ func TestRaceCallOutlastsTheEncodingOfItsFrame(t *testing.T) {
 				return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("awaitEncoded"))
 			}
 		})
-		s.stream.encoding.Unlock()
+		s.stream.encodeMu.Unlock()
 		<-q.ended
 		require.False(t, returned, name)
-		require.True(t, q.w.sent, name)
+		require.True(t, q.w.maybeDelivered, name)
 	}
 }

@@ -14,32 +14,32 @@ import (
 	"github.com/kringdb/kring/ring/client/internal/near"
 )
 
-// askWhatIsMissing bounds the request that asks why a cluster has not formed.
-const askWhatIsMissing = time.Second
+// formationQueryTimeout bounds the request that asks why a cluster has not formed.
+const formationQueryTimeout = time.Second
 
 // Client is a client of one cluster. It is safe for concurrent use, and one per process is enough.
 //
 // For each request, the client finds the key's partition and looks up its primary in the cached partition map. It sends
-// the request on that node's batch stream. Where the rules allow it (see judgeRetry), it retries until the deadline.
+// the request on that node's batch stream. Where the rules allow it (see classifyRetry), it retries until the deadline.
 type Client struct {
-	cfg          Config
-	coordinators *Coordinators
-	cachedRing   *CachedRing
-	refresher    *refresher
-	pool         *pool
-	preferred    preferredCache
-	scanRoutes   atomic.Pointer[scanRoutes]
-	committed    committed // by partition; made by Open
-	waiting      *waiting
-	contended    contendedKeys
-	feeds        *feeds
-	near         *near.Chooser // nil: the client has no zone
+	cfg            Config
+	coordinators   *Coordinators
+	cachedRing     *CachedRing
+	refresher      *refresher
+	pool           *pool
+	preferredNodes preferredCache
+	scanRoutes     atomic.Pointer[scanRoutes]
+	commitPoints   commitPoints // by partition; made by Open
+	retrySlots     *retrySlots
+	contendedKeys  contendedKeys
+	feeds          *feedManager
+	nearChooser    *near.Chooser // nil: the client has no zone
 
-	random   [8]byte // first half of every request ID of this client
-	mutation atomic.Uint64
+	requestIDPrefix  [8]byte // first half of every request ID of this client
+	requestIDCounter atomic.Uint64
 
-	requests, attempts, withdrawn, lookups, frames atomic.Uint64
-	inFlight                                       atomic.Int64
+	requests, attempts, withdrawnCount, primaryLookups, framesSent atomic.Uint64
+	inFlight                                                       atomic.Int64
 
 	closed    <-chan struct{} // closed by Close, once all streams have ended
 	cancel    context.CancelFunc
@@ -65,7 +65,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, errors.Join(err, c.Close())
 	}
 	// The number of partitions never changes once a cluster has formed.
-	c.committed = make(committed, len(c.cachedRing.Table().Partitions))
+	c.commitPoints = make(commitPoints, len(c.cachedRing.Table().Partitions))
 	return c, nil
 }
 
@@ -83,17 +83,17 @@ func newClient(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, coordinators: coordinators, cachedRing: cachedRing, refresher: newRefresher(coordinators, cachedRing),
-		waiting: newWaiting(cfg.MaxWaiting),
+		retrySlots: newRetrySlots(cfg.MaxWaiting),
 	}
-	if _, err := rand.Read(c.random[:]); err != nil {
+	if _, err := rand.Read(c.requestIDPrefix[:]); err != nil {
 		return nil, fmt.Errorf("client: no randomness for request ids: %w", err)
 	}
-	l := limits{requests: int64(cfg.MaxInFlight), bytes: int64(cfg.MaxInFlightBytes), largeValue: cfg.LargeValue, silent: silentAfter}
+	l := nodeLimits{maxRequests: int64(cfg.MaxInFlight), maxBytes: int64(cfg.MaxInFlightBytes), largeValueBytes: cfg.LargeValue, silenceTimeout: defaultSilenceTimeout}
 	if cfg.Zone != "" || cfg.Beside != "" {
-		c.near = near.NewChooser(cfg.Zone, cfg.Beside)
+		c.nearChooser = near.NewChooser(cfg.Zone, cfg.Beside)
 	}
-	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.frames)
-	c.feeds = newFeeds(c)
+	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.framesSent)
+	c.feeds = newFeedManager(c)
 
 	running, cancel := context.WithCancel(context.Background())
 	c.cancel, c.closed = cancel, running.Done()
@@ -104,15 +104,15 @@ func newClient(cfg Config) (*Client, error) {
 	})
 	c.running.Go(func() { c.refresher.run(running) })
 	c.running.Go(func() { c.feeds.run(running) })
-	c.running.Go(func() { c.withdrawMoved(running) })
+	c.running.Go(func() { c.withdrawLoop(running) })
 	return c, nil
 }
 
-// withdrawMoved watches the partition map. When it names another primary for a partition, withdrawMoved withdraws the
+// withdrawLoop watches the partition map. When it names another primary for a partition, withdrawLoop withdraws the
 // requests that wait at the old one, so that they are retried. The old primary may hang or be unreachable, and once
-// deposed it can no longer serve them. If several maps arrive at once, withdrawMoved uses only the newest. A node that
-// has released the partition gets time to answer; see batchStream.withdraw.
-func (c *Client) withdrawMoved(ctx context.Context) {
+// deposed it can no longer serve them. If several maps arrive at once, withdrawLoop uses only the newest. A node that
+// has released the partition gets time to answer; see batchStream.withdrawMisrouted.
+func (c *Client) withdrawLoop(ctx context.Context) {
 	var seen *ring.Table
 	again := time.NewTimer(0)
 	defer again.Stop()
@@ -121,28 +121,28 @@ func (c *Client) withdrawMoved(ctx context.Context) {
 		changed := c.cachedRing.Changed()
 		if t := c.cachedRing.Table(); t != nil && t != seen {
 			seen = t
-			c.withdraw(t, again)
-			if c.near != nil {
-				c.near.Keep(t)
+			c.withdrawMisrouted(t, again)
+			if c.nearChooser != nil {
+				c.nearChooser.ApplyMap(t)
 			}
 			continue
 		}
 		select {
 		case <-changed:
 		case <-again.C:
-			c.withdraw(seen, again)
+			c.withdrawMisrouted(seen, again)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// withdraw withdraws requests according to t. If some must be withdrawn later, it starts the timer for that.
-func (c *Client) withdraw(t *ring.Table, again *time.Timer) {
-	count, waits := c.pool.withdraw(t, time.Now())
-	c.withdrawn.Add(uint64(count))
+// withdrawMisrouted withdraws requests according to t. If some must be withdrawn later, it starts the timer for that.
+func (c *Client) withdrawMisrouted(t *ring.Table, again *time.Timer) {
+	count, waits := c.pool.withdrawMisrouted(t, time.Now())
+	c.withdrawnCount.Add(uint64(count))
 	if waits {
-		again.Reset(answersWithin / 4)
+		again.Reset(handoverGracePeriod / 4)
 	}
 }
 
@@ -154,19 +154,19 @@ func (c *Client) awaitFormed(ctx context.Context) error {
 			return nil
 		}
 		err := c.cachedRing.Err()
-		if c.cachedRing.strangers.Load() {
+		if c.cachedRing.allSeedsForeign.Load() {
 			return err
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return c.whatIsMissing(ctx, err)
+			return c.notFormedError(ctx, err)
 		}
 	}
 }
 
-// whatIsMissing explains why Open got no partition map of a formed cluster before ctx ended.
-func (c *Client) whatIsMissing(ctx context.Context, last error) error {
+// notFormedError explains why Open got no partition map of a formed cluster before ctx ended.
+func (c *Client) notFormedError(ctx context.Context, last error) error {
 	code := kverr.CodeOf(ctx.Err())
 	if c.cachedRing.Table() == nil {
 		if last == nil {
@@ -174,7 +174,7 @@ func (c *Client) whatIsMissing(ctx context.Context, last error) error {
 		}
 		return kverr.Newf(code, "no coordinator of the seeds %q sent the partition map: %v", c.cfg.Seeds(), last)
 	}
-	ask, cancel := context.WithTimeout(context.WithoutCancel(ctx), askWhatIsMissing)
+	ask, cancel := context.WithTimeout(context.WithoutCancel(ctx), formationQueryTimeout)
 	defer cancel()
 	cluster, err := c.coordinators.GetCluster(ask)
 	if err != nil {
@@ -192,36 +192,36 @@ func (c *Client) Table() *ring.Table { return c.cachedRing.Table() }
 func (c *Client) CoordinatorsTable() *ring.Table {
 	c.cachedRing.mu.Lock()
 	defer c.cachedRing.mu.Unlock()
-	return c.cachedRing.base
+	return c.cachedRing.coordinatorMap
 }
 
 // Coordinators returns the Coordinators that this client uses.
 func (c *Client) Coordinators() *Coordinators { return c.coordinators }
 
 // Detours returns the nodes that the coordinators reach and this client does not reach directly, sorted by their IDs.
-func (c *Client) Detours() []Detour { return c.pool.detours.list(detourShown) }
+func (c *Client) Detours() []Detour { return c.pool.detours.list(detourReportDelay) }
 
 // Stats returns the counters since Open, and current values.
 func (c *Client) Stats() Stats {
 	s := Stats{
 		Requests:       c.requests.Load(),
 		Attempts:       c.attempts.Load(),
-		Withdrawn:      c.withdrawn.Load(),
-		MasterRequests: c.lookups.Load(),
+		Withdrawn:      c.withdrawnCount.Load(),
+		MasterRequests: c.primaryLookups.Load(),
 		TableUpdates:   c.cachedRing.Updates(),
 		WatchConnected: c.cachedRing.Connected(),
 		InFlight:       int(c.inFlight.Load()),
-		Waiting:        c.waiting.now(),
-		WaitRefused:    c.waiting.refused.Load(),
-		Frames:         c.frames.Load(),
-		SendWindow:     c.pool.links.up.Limit(),
-		ReceiveWindow:  c.pool.links.down.Limit(),
+		Waiting:        c.retrySlots.inUse(),
+		WaitRefused:    c.retrySlots.refusedCount.Load(),
+		Frames:         c.framesSent.Load(),
+		SendWindow:     c.pool.windows.send.Limit(),
+		ReceiveWindow:  c.pool.windows.receive.Limit(),
 	}
 	if t := c.cachedRing.Table(); t != nil {
 		s.TableVersion = t.Version
 	}
-	if c.near != nil {
-		s.Zone, s.ZoneReads = c.near.Zone(), zoneReadsOf(c.near)
+	if c.nearChooser != nil {
+		s.Zone, s.ZoneReads = c.nearChooser.Zone(), zoneReadsOf(c.nearChooser)
 	}
 	return s
 }

@@ -19,13 +19,13 @@ import (
 
 // Pauses after every seed has failed once, and bounds on the time of one call to one coordinator.
 const (
-	seedsBackoffBase    = 20 * time.Millisecond
-	seedsBackoffMax     = time.Second
-	coordinatorTry      = 2 * time.Second
-	coordinatorTryLeast = 20 * time.Millisecond
-	// leaderAgain is how long heartbeats avoid a leader that did not answer. Other coordinators that reach it forward
+	seedsBackoffBase      = 20 * time.Millisecond
+	seedsBackoffMax       = time.Second
+	maxCoordinatorTimeout = 2 * time.Second
+	minCoordinatorTimeout = 20 * time.Millisecond
+	// leaderRetryDelay is how long heartbeats avoid a leader that did not answer. Other coordinators that reach it forward
 	// them. If each heartbeat tried the leader first, all of them would be late.
-	leaderAgain = 10 * time.Second
+	leaderRetryDelay = 10 * time.Second
 )
 
 // CoordinatorsConfig says how to reach the coordinators.
@@ -42,24 +42,24 @@ type CoordinatorsConfig struct {
 // exceeds its share of the remaining time, it tries the next seed. Coordinators is safe for concurrent use. Connections
 // open at the first call, and all calls share them.
 type Coordinators struct {
-	distance distance
+	minCallTimeout adaptiveTimeout
 
 	cfg   CoordinatorsConfig
 	seeds *seedList
 
-	mu          sync.Mutex
-	conns       map[string]*seedConn
-	preferred   string    // tried first: it answered last, is the leader, or follows one that failed
-	unreached   string    // the last one that gave no answer
-	again       time.Time // when preferLeader may choose unreached again
-	cluster     string    // the only one that is accepted; empty: any
-	closed      bool
-	named       uint64         // the newest map version that an answer named
-	cachedRings []func(uint64) // called with every version that an answer names
+	mu                 sync.Mutex
+	conns              map[string]*seedConn
+	preferredAddress   string    // tried first: it answered last, is the leader, or follows one that failed
+	lastUnreachable    string    // the last one that gave no answer
+	retryUnreachableAt time.Time // when preferLeader may choose unreached again
+	acceptedClusterID  string    // the only one that is accepted; empty: any
+	closed             bool
+	newestMapVersion   uint64         // the newest map version that an answer named
+	versionListeners   []func(uint64) // called with every version that an answer names
 }
 
-// api has the calls of both services of a coordinator.
-type api struct {
+// coordinatorAPI has the calls of both services of a coordinator.
+type coordinatorAPI struct {
 	kringv1.CoordinatorServiceClient
 	kringv1.OperationsServiceClient
 	kringv1.AccessServiceClient
@@ -67,16 +67,16 @@ type api struct {
 	kringv1.FenceControlServiceClient
 }
 
-func newAPI(conn connection) api {
-	return api{kringv1.NewCoordinatorServiceClient(conn), kringv1.NewOperationsServiceClient(conn), kringv1.NewAccessServiceClient(conn),
+func newCoordinatorAPI(conn connection) coordinatorAPI {
+	return coordinatorAPI{kringv1.NewCoordinatorServiceClient(conn), kringv1.NewOperationsServiceClient(conn), kringv1.NewAccessServiceClient(conn),
 		kringv1.NewBackupControlServiceClient(conn), kringv1.NewFenceControlServiceClient(conn)}
 }
 
 // seedConn is a connection and the number of calls that use it now. It is closed once it is idle and its address is no
 // longer a seed.
 type seedConn struct {
-	conn connection
-	uses int
+	conn     connection
+	refCount int
 }
 
 // NewCoordinators returns a Coordinators that has no open connections yet.
@@ -97,7 +97,7 @@ func NewCoordinators(cfg CoordinatorsConfig) (*Coordinators, error) {
 	}
 	seeds := newSeedList(cfg.Seeds, cfg.Logger)
 	seeds.security = cfg.Security
-	c := &Coordinators{seeds: seeds, conns: map[string]*seedConn{}, cluster: cfg.ClusterID}
+	c := &Coordinators{seeds: seeds, conns: map[string]*seedConn{}, acceptedClusterID: cfg.ClusterID}
 	// A Client uses these options for its connections to nodes, too.
 	cfg.DialOptions = slices.Concat(secure, cfg.DialOptions, guard.NameCluster(c.clusterID))
 	c.cfg = cfg
@@ -109,13 +109,13 @@ func NewCoordinators(cfg CoordinatorsConfig) (*Coordinators, error) {
 func (c *Coordinators) SetCluster(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cluster = id
+	c.acceptedClusterID = id
 }
 
 func (c *Coordinators) clusterID() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.cluster
+	return c.acceptedClusterID
 }
 
 // checkCluster returns WrongCluster if an answer is from another cluster. Coordinators of older releases do not check
@@ -130,17 +130,17 @@ func (c *Coordinators) checkCluster(id string) error {
 // Register announces the start of a node; see CoordinatorService. It retries until ctx ends, but returns final errors
 // at once, such as WrongStore, and WrongCluster if no seed belongs to the node's cluster.
 func (c *Coordinators) Register(ctx context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
-	resp, err := failover(ctx, c, api.Register, req, nil)
-	c.name(resp.GetTableVersion())
+	resp, err := callWithFailover(ctx, c, coordinatorAPI.Register, req, nil)
+	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }
 
 // Heartbeat reports to the leader. The first heartbeat goes through any coordinator. Later ones go to the leader's
 // address that the answer names, if that is a seed. ctx should end before the next heartbeat is due.
 func (c *Coordinators) Heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
-	resp, err := failover(ctx, c, api.Heartbeat, req, nil)
+	resp, err := callWithFailover(ctx, c, coordinatorAPI.Heartbeat, req, nil)
 	c.preferLeader(resp.GetLeaderAddress())
-	c.name(resp.GetTableVersion())
+	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }
 
@@ -150,8 +150,8 @@ func (c *Coordinators) Heartbeat(ctx context.Context, req *kringv1.HeartbeatRequ
 func (c *Coordinators) ChangePartition(
 	ctx context.Context, req *kringv1.ChangePartitionRequest,
 ) (*kringv1.ChangePartitionResponse, error) {
-	resp, err := failover(ctx, c, api.ChangePartition, req, nil)
-	c.name(resp.GetTableVersion())
+	resp, err := callWithFailover(ctx, c, coordinatorAPI.ChangePartition, req, nil)
+	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }
 
@@ -160,8 +160,8 @@ func (c *Coordinators) ChangePartition(
 func (c *Coordinators) ChangePartitions(
 	ctx context.Context, req *kringv1.ChangePartitionsRequest,
 ) (*kringv1.ChangePartitionsResponse, error) {
-	resp, err := failover(ctx, c, api.ChangePartitions, req, nil)
-	c.name(resp.GetTableVersion())
+	resp, err := callWithFailover(ctx, c, coordinatorAPI.ChangePartitions, req, nil)
+	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }
 
@@ -170,15 +170,15 @@ func (c *Coordinators) ChangePartitions(
 func (c *Coordinators) RecoverPartitions(
 	ctx context.Context, req *kringv1.RecoverPartitionsRequest,
 ) (*kringv1.RecoverPartitionsResponse, error) {
-	resp, err := failover(ctx, c, api.RecoverPartitions, req, nil)
-	c.name(resp.GetTableVersion())
+	resp, err := callWithFailover(ctx, c, coordinatorAPI.RecoverPartitions, req, nil)
+	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }
 
 // Locate returns where a key or a partition is stored.
 func (c *Coordinators) Locate(ctx context.Context, req *kringv1.LocateRequest) (*kringv1.LocateResponse, error) {
-	resp, err := failover(ctx, c, api.Locate, req, nil)
-	c.name(resp.GetTableVersion())
+	resp, err := callWithFailover(ctx, c, coordinatorAPI.Locate, req, nil)
+	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }
 
@@ -187,7 +187,7 @@ func (c *Coordinators) Locate(ctx context.Context, req *kringv1.LocateRequest) (
 func (c *Coordinators) GetCluster(ctx context.Context) (*kringv1.GetClusterResponse, error) {
 	var resort *kringv1.GetClusterResponse // the newest of the answers without a leader
 	ask := func(
-		cc api, ctx context.Context, req *kringv1.GetClusterRequest, opts ...grpc.CallOption,
+		cc coordinatorAPI, ctx context.Context, req *kringv1.GetClusterRequest, opts ...grpc.CallOption,
 	) (*kringv1.GetClusterResponse, error) {
 		resp, err := cc.GetCluster(ctx, req, opts...)
 		if err == nil {
@@ -202,24 +202,24 @@ func (c *Coordinators) GetCluster(ctx context.Context) (*kringv1.GetClusterRespo
 		return nil, kverr.Newf(kverr.NotLeader, "it reaches no leader: it waits for %s", resp.GetWaitingFor())
 	}
 	lastResort := func() (*kringv1.GetClusterResponse, bool) { return resort, resort != nil }
-	return failover(ctx, c, ask, &kringv1.GetClusterRequest{}, lastResort)
+	return callWithFailover(ctx, c, ask, &kringv1.GetClusterRequest{}, lastResort)
 }
 
-// tell registers f. It calls f at once with the newest map version that an answer has named, and then with every
+// subscribeMapVersion registers f. It calls f at once with the newest map version that an answer has named, and then with every
 // version that a later answer names.
-func (c *Coordinators) tell(f func(version uint64)) {
+func (c *Coordinators) subscribeMapVersion(f func(version uint64)) {
 	c.mu.Lock()
-	c.cachedRings = append(c.cachedRings, f)
-	named := c.named
+	c.versionListeners = append(c.versionListeners, f)
+	named := c.newestMapVersion
 	c.mu.Unlock()
 	f(named)
 }
 
-// name records a version of the partition map that an answer named; 0: none.
-func (c *Coordinators) name(version uint64) {
+// observeMapVersion records a version of the partition map that an answer named; 0: none.
+func (c *Coordinators) observeMapVersion(version uint64) {
 	c.mu.Lock()
-	c.named = max(c.named, version)
-	cachedRings := c.cachedRings
+	c.newestMapVersion = max(c.newestMapVersion, version)
+	cachedRings := c.versionListeners
 	c.mu.Unlock()
 	for _, f := range cachedRings {
 		f(version)
@@ -239,85 +239,85 @@ func (c *Coordinators) Close() error {
 	return errors.Join(errs...)
 }
 
-// failover calls one coordinator after another until one returns success or a final error, or ctx ends. WrongCluster is
+// callWithFailover calls one coordinator after another until one returns success or a final error, or ctx ends. WrongCluster is
 // final only if every seed returns it: another one may belong to the right cluster. If lastResort is not nil, failover calls it after each round in which no coordinator answered, and returns its result if it has
 // one.
-func failover[Request, Response any](
+func callWithFailover[Request, Response any](
 	ctx context.Context, c *Coordinators,
-	call func(api, context.Context, Request, ...grpc.CallOption) (Response, error),
+	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error),
 	req Request, lastResort func() (Response, bool),
 ) (Response, error) {
 	var none Response
 	b := backoff.Backoff{Base: seedsBackoffBase, Max: seedsBackoffMax}
 	for {
-		seeds := c.order(ctx)
+		seeds := c.orderedSeeds(ctx)
 		err := error(nil)
 		if len(seeds) == 0 {
-			err = c.seeds.problem()
+			err = c.seeds.noAddressError()
 		}
-		strangers := 0
+		foreignSeeds := 0
 		for i, address := range seeds {
 			var resp Response
-			limit, began := max(tryFor(ctx, len(seeds)-i), c.distance.patience()), time.Now()
-			resp, err = try(ctx, c, address, limit, call, req)
-			c.distance.note(time.Since(began), err, len(seeds))
+			limit, began := max(timeoutPerCoordinator(ctx, len(seeds)-i), c.minCallTimeout.get()), time.Now()
+			resp, err = callCoordinator(ctx, c, address, limit, call, req)
+			c.minCallTimeout.observe(time.Since(began), err, len(seeds))
 			if err == nil {
 				c.prefer(address)
 				return resp, nil
 			}
 			if kverr.CodeOf(err) == kverr.WrongCluster {
-				strangers++
+				foreignSeeds++
 			}
-			if !elsewhere(err) || errors.Is(err, errClosed) || strangers == len(seeds) {
+			if !shouldTryNextCoordinator(err) || errors.Is(err, errClosed) || foreignSeeds == len(seeds) {
 				return none, err
 			}
 			// The next call starts there too. Otherwise, a coordinator that hangs would use up every short deadline.
 			c.prefer(seeds[(i+1)%len(seeds)])
-			c.noteFailure(address, err)
+			c.recordFailure(address, err)
 			if ctx.Err() != nil {
 				break
 			}
 		}
-		c.seeds.unanswered()
+		c.seeds.markStale()
 		if lastResort != nil {
 			if resp, ok := lastResort(); ok {
 				return resp, nil
 			}
 		}
-		if !backoff.Pause(ctx, b.Next()) {
+		if !backoff.Sleep(ctx, b.Next()) {
 			return none, kverr.Newf(kverr.CodeOf(ctx.Err()), "no coordinator answered in time; the last failure: %v", err)
 		}
 	}
 }
 
-// tryFor returns how long one coordinator may take if this many are left to be tried before ctx ends.
-func tryFor(ctx context.Context, left int) time.Duration {
+// timeoutPerCoordinator returns how long one coordinator may take if this many are left to be tried before ctx ends.
+func timeoutPerCoordinator(ctx context.Context, left int) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		return coordinatorTry
+		return maxCoordinatorTimeout
 	}
 	share := time.Until(deadline) / time.Duration(left)
-	return min(max(share, coordinatorTryLeast), coordinatorTry)
+	return min(max(share, minCoordinatorTimeout), maxCoordinatorTimeout)
 }
 
-// try makes one call to one coordinator. limit ends a call that hangs early enough to try another coordinator.
-func try[Request, Response any](
+// callCoordinator makes one call to one coordinator. limit ends a call that hangs early enough to try another coordinator.
+func callCoordinator[Request, Response any](
 	ctx context.Context, c *Coordinators, address string, limit time.Duration,
-	call func(api, context.Context, Request, ...grpc.CallOption) (Response, error),
+	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error),
 	req Request,
 ) (Response, error) {
 	var none Response
-	conn, release, err := c.acquire(address)
+	conn, release, err := c.acquireConn(address)
 	if err != nil {
 		return none, err
 	}
 	defer release()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	resp, err := call(newAPI(conn), ctx, req)
+	resp, err := call(newCoordinatorAPI(conn), ctx, req)
 	if err != nil {
 		e := *kverr.As(kverr.FromGRPC(err))
-		if !aboutRequest(e.Code) {
+		if !isRequestError(e.Code) {
 			e.Message = fmt.Sprintf("coordinator %s: %s", address, e.Message)
 		}
 		return none, &e
@@ -325,8 +325,8 @@ func try[Request, Response any](
 	return resp, nil
 }
 
-// aboutRequest reports whether an error concerns the request itself, so that every coordinator would return it.
-func aboutRequest(code kverr.Code) bool {
+// isRequestError reports whether an error concerns the request itself, so that every coordinator would return it.
+func isRequestError(code kverr.Code) bool {
 	switch code {
 	case kverr.BadRequest, kverr.NotFound, kverr.Conflict, kverr.IdempotencyMismatch:
 		return true
@@ -334,8 +334,8 @@ func aboutRequest(code kverr.Code) bool {
 	return false
 }
 
-// elsewhere reports whether another coordinator, or the same one later, may answer.
-func elsewhere(err error) bool {
+// shouldTryNextCoordinator reports whether another coordinator, or the same one later, may answer.
+func shouldTryNextCoordinator(err error) bool {
 	switch kverr.CodeOf(err) {
 	case kverr.NotLeader, kverr.Unavailable, kverr.Busy, kverr.Deadline, kverr.Canceled, kverr.WrongCluster:
 		return true
@@ -343,27 +343,27 @@ func elsewhere(err error) bool {
 	return false
 }
 
-// order returns the current seeds, the preferred one first. It closes idle connections to former seeds.
-func (c *Coordinators) order(ctx context.Context) []string {
+// orderedSeeds returns the current seeds, the preferred one first. It closes idle connections to former seeds.
+func (c *Coordinators) orderedSeeds(ctx context.Context) []string {
 	seeds := c.seeds.addresses(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for address, s := range c.conns {
-		if s.uses == 0 && !slices.Contains(seeds, address) {
+		if s.refCount == 0 && !slices.Contains(seeds, address) {
 			delete(c.conns, address)
 			if err := s.conn.Close(); err != nil {
 				c.cfg.Logger.Warn("closing a former coordinator's connection", "address", address, "error", err)
 			}
 		}
 	}
-	if i := slices.Index(seeds, c.preferred); i > 0 {
+	if i := slices.Index(seeds, c.preferredAddress); i > 0 {
 		seeds[0], seeds[i] = seeds[i], seeds[0]
 	}
 	return seeds
 }
 
-// acquire returns the connection to address, and a function that releases it after the call.
-func (c *Coordinators) acquire(address string) (connection, func(), error) {
+// acquireConn returns the connection to address, and a function that releases it after the call.
+func (c *Coordinators) acquireConn(address string) (connection, func(), error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -378,38 +378,38 @@ func (c *Coordinators) acquire(address string) (connection, func(), error) {
 		s = &seedConn{conn: conn}
 		c.conns[address] = s
 	}
-	s.uses++
+	s.refCount++
 	return s.conn, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		s.uses--
+		s.refCount--
 	}, nil
 }
 
 func (c *Coordinators) prefer(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.preferred = address
+	c.preferredAddress = address
 }
 
 // preferLeader makes the next call try the leader first, unless it recently gave no answer. Empty: the leader is
 // unknown.
 func (c *Coordinators) preferLeader(address string) {
 	c.mu.Lock()
-	known := address == "" || address == c.preferred || address == c.unreached && time.Now().Before(c.again)
+	known := address == "" || address == c.preferredAddress || address == c.lastUnreachable && time.Now().Before(c.retryUnreachableAt)
 	c.mu.Unlock()
 	if !known && slices.Contains(c.cfg.Seeds(), address) {
 		c.prefer(address)
 	}
 }
 
-// noteFailure records a coordinator that gave no answer. NotLeader does not count, because that coordinator may become
+// recordFailure records a coordinator that gave no answer. NotLeader does not count, because that coordinator may become
 // leader at any moment.
-func (c *Coordinators) noteFailure(address string, err error) {
+func (c *Coordinators) recordFailure(address string, err error) {
 	if kverr.CodeOf(err) == kverr.NotLeader {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unreached, c.again = address, time.Now().Add(leaderAgain)
+	c.lastUnreachable, c.retryUnreachableAt = address, time.Now().Add(leaderRetryDelay)
 }

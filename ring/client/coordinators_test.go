@@ -37,7 +37,7 @@ func TestAnotherCoordinatorAnswers(t *testing.T) {
 			resp, err := c.GetCluster(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, 7, resp.GetTableVersion())
-			require.Equal(t, b.address, c.order(t.Context())[0], "the one that answered is asked first from now on")
+			require.Equal(t, b.address, c.orderedSeeds(t.Context())[0], "the one that answered is asked first from now on")
 		})
 	}
 }
@@ -51,7 +51,7 @@ func TestHeartbeatsGoToTheLeader(t *testing.T) {
 	next := func() string {
 		_, err := c.Heartbeat(t.Context(), &kringv1.HeartbeatRequest{})
 		require.NoError(t, err)
-		return c.order(t.Context())[0]
+		return c.orderedSeeds(t.Context())[0]
 	}
 	require.Equal(t, leads.address, next(), "named by the other")
 	require.Equal(t, leads.address, next())
@@ -63,12 +63,12 @@ func TestHeartbeatsGoToTheLeader(t *testing.T) {
 	leads.refuse(nil)
 	require.Equal(t, follows.address, next(), "not tried with every heartbeat")
 	c.mu.Lock()
-	c.again = time.Now()
+	c.retryUnreachableAt = time.Now()
 	c.mu.Unlock()
 	require.Equal(t, leads.address, next(), "after a while it is")
 
-	stranger := "192.0.2.1:7100"
-	leads.leads.Store(&stranger)
+	foreignCoordinator := "192.0.2.1:7100"
+	leads.leads.Store(&foreignCoordinator)
 	require.Equal(t, leads.address, next(), "no seed: perhaps an address that means nothing here")
 }
 
@@ -130,12 +130,12 @@ func TestHungCoordinatorDoesNotUseUpShortDeadlines(t *testing.T) {
 	defer cancel()
 	_, err = c.GetCluster(ctx)
 	require.NoError(t, err)
-	require.Equal(t, live.address, c.order(t.Context())[0])
+	require.Equal(t, live.address, c.orderedSeeds(t.Context())[0])
 
 	ended, end := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 	defer end()
-	require.Equal(t, coordinatorTryLeast, tryFor(ended, 1))
-	require.Equal(t, coordinatorTry, tryFor(t.Context(), 5))
+	require.Equal(t, minCoordinatorTimeout, timeoutPerCoordinator(ended, 1))
+	require.Equal(t, maxCoordinatorTimeout, timeoutPerCoordinator(t.Context(), 5))
 }
 
 func TestFormerSeedsAreLetGo(t *testing.T) {
@@ -161,16 +161,16 @@ func TestFormerSeedsAreLetGo(t *testing.T) {
 func TestCoordinatorsOfSeveralClusters(t *testing.T) {
 	foreign := tableOf(9, fakeMembers...)
 	foreign.Settings.ClusterID = "other"
-	stranger, own := startCoordinator(t, foreign), startCoordinator(t, tableOf(1, fakeMembers...))
-	c := coordinators(t, StaticSeeds(stranger.address, own.address))
+	foreignCoordinator, own := startCoordinator(t, foreign), startCoordinator(t, tableOf(1, fakeMembers...))
+	c := coordinators(t, StaticSeeds(foreignCoordinator.address, own.address))
 	c.SetCluster("test")
 	for range 2 { // an older coordinator does not check for which cluster a call is
 		resp, err := c.GetCluster(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, "test", resp.GetSettings().GetClusterId())
-		c.prefer(stranger.address)
+		c.prefer(foreignCoordinator.address)
 	}
-	stranger.refuse(kverr.New(kverr.WrongCluster, "this is cluster other"))
+	foreignCoordinator.refuse(kverr.New(kverr.WrongCluster, "this is cluster other"))
 	_, err := c.Locate(t.Context(), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 3}})
 	require.NoError(t, err)
 

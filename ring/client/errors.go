@@ -45,19 +45,19 @@ func contextError(ctx context.Context) *kverr.Error {
 	return kverr.New(kverr.Canceled, "the caller canceled the request")
 }
 
-// errMoved ends requests on a connection that was closed because its node left the partition map or moved to another
+// errNodeGone ends requests on a connection that was closed because its node left the partition map or moved to another
 // address.
-var errMoved = kverr.New(kverr.Unavailable, "the node has gone or has moved to another address")
+var errNodeGone = kverr.New(kverr.Unavailable, "the node has gone or has moved to another address")
 
-// errSilent ends requests to a node whose process answers nothing. The process is stopped or overloaded, or the network
+// errNodeUnresponsive ends requests to a node whose process answers nothing. The process is stopped or overloaded, or the network
 // is cut and the connection has not noticed.
-var errSilent = kverr.New(kverr.Unavailable, "the node gives no sign of life")
+var errNodeUnresponsive = kverr.New(kverr.Unavailable, "the node gives no sign of life")
 
-// errWithdrawn ends requests that waited at a node when the partition map named another primary.
-var errWithdrawn = kverr.New(kverr.Unavailable, "another node has become primary meanwhile")
+// errPrimaryChanged ends requests that waited at a node when the partition map named another primary.
+var errPrimaryChanged = kverr.New(kverr.Unavailable, "another node has become primary meanwhile")
 
-// lostError returns the error for requests whose stream has ended; err is the reason.
-func lostError(err error) *kverr.Error {
+// streamLostError returns the error for requests whose stream has ended; err is the reason.
+func streamLostError(err error) *kverr.Error {
 	if errors.Is(err, io.EOF) {
 		return kverr.New(kverr.Unavailable, "the node ended the stream in good order")
 	}

@@ -40,8 +40,8 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...Option) (Result
 // existing key keeps its expiry. TTLIfNew gives a new key one. Incr fails with
 // kverr.NotANumber if the value or the sum is not a 64-bit number. Its other errors are those of Put.
 func (c *Client) Incr(ctx context.Context, key []byte, delta int64, opts ...Option) (int64, Result, error) {
-	q := call{op: kringv1.Op_OP_INCREMENT, key: key, increment: delta, mutation: true}
-	q.apply(opts)
+	q := call{op: kringv1.Op_OP_INCREMENT, key: key, increment: delta, isMutation: true}
+	q.applyOptions(opts)
 	if q.ttl > 0 {
 		if err := c.requireLevel(ring.TouchLevel, "counters with a TTL"); err != nil {
 			return 0, Result{}, err
@@ -58,8 +58,8 @@ func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, opts 
 	if err := c.requireLevel(ring.TouchLevel, "changes of a TTL"); err != nil {
 		return Result{}, err
 	}
-	q := call{op: kringv1.Op_OP_TOUCH, key: key, ttl: ttl, mutation: true}
-	q.apply(opts)
+	q := call{op: kringv1.Op_OP_TOUCH, key: key, ttl: ttl, isMutation: true}
+	q.applyOptions(opts)
 	resp, err := c.do(ctx, &q)
 	return q.result(resp), err
 }
@@ -79,10 +79,10 @@ func (c *Client) requireLevel(needed uint32, calls string) error {
 
 func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Option) (Value, error) {
 	q := call{op: op, key: key}
-	q.apply(opts)
+	q.applyOptions(opts)
 	resp, err := c.do(ctx, &q)
-	if err == nil && !admission.Meter(ctx, len(resp.GetValue())) {
-		err = errNoRoom
+	if err == nil && !admission.ChargeBytes(ctx, len(resp.GetValue())) {
+		err = errNoMemory
 	}
 	if err != nil {
 		return Value{Result: q.result(nil)}, err
@@ -93,9 +93,9 @@ func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Opt
 	}
 	v.TTL = time.Duration(resp.GetTtlMillis()) * time.Millisecond
 	if a := resp.GetAttributes(); a != nil {
-		v.Attributes = attributesOf(a, q.shared)
+		v.Attributes = decodeAttributes(a, q.sharesFrame)
 	}
-	if q.shared {
+	if q.sharesFrame {
 		// Without the copy, the value would keep the whole frame in memory.
 		v.Value = bytes.Clone(v.Value)
 	}
@@ -103,14 +103,14 @@ func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Opt
 }
 
 func (c *Client) mutate(ctx context.Context, op kringv1.Op, key, value []byte, opts []Option) (Result, error) {
-	q := call{op: op, key: key, value: value, mutation: true}
-	q.apply(opts)
+	q := call{op: op, key: key, value: value, isMutation: true}
+	q.applyOptions(opts)
 	resp, err := c.do(ctx, &q)
 	return q.result(resp), err
 }
 
-// apply sets what the options request.
-func (q *call) apply(opts []Option) {
+// applyOptions sets what the options request.
+func (q *call) applyOptions(opts []Option) {
 	if len(opts) == 0 {
 		return
 	}
@@ -118,25 +118,25 @@ func (q *call) apply(opts []Option) {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	q.unary, q.wantExisted = o.unary, o.wantExisted && q.mutation
-	q.reservation, q.reserveExtra, q.guarded = o.reservation, o.reserveExtra, o.guarded
+	q.unary, q.wantExisted = o.unary, o.wantExisted && q.isMutation
+	q.reservation, q.extraReservationTime, q.guarded = o.reservation, o.extraReservationTime, o.guarded
 	if q.op == kringv1.Op_OP_PUT {
-		q.attributes, q.ttl = fromAttributes(&o.attributes), o.ttl
+		q.attributes, q.ttl = encodeAttributes(&o.attributes), o.ttl
 	}
 	if q.op == kringv1.Op_OP_INCREMENT {
 		q.ttl = o.ttlIfNew
 	}
-	if q.mutation {
-		q.condition, q.noDefaultTTL = fromCondition(&o.condition), o.noDefaultTTL
+	if q.isMutation {
+		q.condition, q.noDefaultTTL = encodeCondition(&o.condition), o.noDefaultTTL
 		q.idempotencyKey, q.idempotencyHash = o.idempotencyKey, o.idempotencyHash
-		if o.once && len(o.idempotencyHash) == 0 {
+		if o.hasIdempotencyKey && len(o.idempotencyHash) == 0 {
 			q.idempotencyHash = q.contentHash()
 		}
 	}
 }
 
-// fromAttributes encodes a; nil if a is empty.
-func fromAttributes(a *Attributes) *kringv1.Attributes {
+// encodeAttributes encodes a; nil if a is empty.
+func encodeAttributes(a *Attributes) *kringv1.Attributes {
 	if a.ContentType == "" && a.ContentEncoding == "" && len(a.Metadata) == 0 && a.Expires.IsZero() {
 		return nil
 	}
@@ -147,8 +147,8 @@ func fromAttributes(a *Attributes) *kringv1.Attributes {
 	return m
 }
 
-// attributesOf decodes m. If copied is set, the strings do not share memory with m.
-func attributesOf(m *kringv1.Attributes, copied bool) Attributes {
+// decodeAttributes decodes m. If copied is set, the strings do not share memory with m.
+func decodeAttributes(m *kringv1.Attributes, copied bool) Attributes {
 	keep := func(s string) string { return s }
 	if copied {
 		keep = strings.Clone
@@ -166,8 +166,8 @@ func attributesOf(m *kringv1.Attributes, copied bool) Attributes {
 	return a
 }
 
-// fromCondition encodes c; nil if c is empty.
-func fromCondition(c *Condition) *kringv1.Condition {
+// encodeCondition encodes c; nil if c is empty.
+func encodeCondition(c *Condition) *kringv1.Condition {
 	if c.IsZero() {
 		return nil
 	}

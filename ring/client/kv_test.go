@@ -193,7 +193,7 @@ func TestCloseEndsPausesBetweenAttempts(t *testing.T) {
 	}()
 	await.Until(t, "it pauses", func() bool {
 		one := (*c.pool.nodes.Load())[n.id]
-		return c.Stats().Attempts == 1 && one != nil && one.requests.Load() == 0
+		return c.Stats().Attempts == 1 && one != nil && one.inFlightRequests.Load() == 0
 	})
 	require.NoError(t, c.Close())
 	require.ErrorIs(t, <-ended, errClosed)
@@ -285,12 +285,12 @@ func TestLocateClusterAndCopies(t *testing.T) {
 }
 
 func TestAnswersDoNotKeepOrShareFrames(t *testing.T) {
-	a := attributesOf(&kringv1.Attributes{ContentType: "x", Metadata: map[string]string{"k": "v"}}, true)
+	a := decodeAttributes(&kringv1.Attributes{ContentType: "x", Metadata: map[string]string{"k": "v"}}, true)
 	require.Equal(t, Attributes{ContentType: "x", Metadata: map[string]string{"k": "v"}}, a)
-	require.Nil(t, fromAttributes(&Attributes{}))
-	require.Nil(t, fromCondition(&Condition{}))
-	require.EqualValues(t, 1, fromAttributes(&Attributes{Expires: time.UnixMilli(0)}).GetExpiresUnixMillis())
-	require.False(t, errors.Is(errClosed, errMoved))
+	require.Nil(t, encodeAttributes(&Attributes{}))
+	require.Nil(t, encodeCondition(&Condition{}))
+	require.EqualValues(t, 1, encodeAttributes(&Attributes{Expires: time.UnixMilli(0)}).GetExpiresUnixMillis())
+	require.False(t, errors.Is(errClosed, errNodeGone))
 
 	asked := AskedBy(IfVersion(0), WantExisted(), WithAttributes(Attributes{ContentType: "x"}))
 	require.Equal(t, Asked{Condition: Condition{IfAbsent: true}, Attributes: Attributes{ContentType: "x"}, WantExisted: true}, asked)

@@ -21,8 +21,8 @@ func (c *Client) checkSeparator(r *Range) error {
 	return c.requireLevel(role.FolderLevel, "listings with a separator")
 }
 
-// countLevel counts keys and folders. It must list them, because several nodes can have the same folder.
-func (c *Client) countLevel(ctx context.Context, r Range) (count uint64, _ error) {
+// countKeysAndFolders counts keys and folders. It must list them, because several nodes can have the same folder.
+func (c *Client) countKeysAndFolders(ctx context.Context, r Range) (count uint64, _ error) {
 	r.Limit, r.Values = 0, false
 	for _, err := range c.Scan(ctx, r) {
 		if err != nil {
@@ -33,8 +33,8 @@ func (c *Client) countLevel(ctx context.Context, r Range) (count uint64, _ error
 	return count, nil
 }
 
-// entryOf returns a key, or the folder for which it stands.
-func (s *scan) entryOf(m *kringv1.ScanResponse_Item) Item {
+// itemOrFolder returns a key, or the folder for which it stands.
+func (s *scan) itemOrFolder(m *kringv1.ScanResponse_Item) Item {
 	if name := s.folders.Of(m.GetKey()); name != nil {
 		return Item{Key: bytes.Clone(name), Folder: true}
 	}

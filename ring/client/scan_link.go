@@ -15,15 +15,17 @@ import (
 )
 
 // An answer with up to so many values, or keys without values, travels with the small requests.
-const fewValues, fewKeys = 16, 1024
+const maxSmallScanValues, maxSmallScanKeys = 16, 1024
 
-func mayBeBulk(values bool, limit uint32) bool { return limit > fewKeys || values && limit > fewValues }
+func mayBeBulk(values bool, limit uint32) bool {
+	return limit > maxSmallScanKeys || values && limit > maxSmallScanValues
+}
 
-// fitLink lowers the size of a listing's answer. A scan needs one answer of each node before its next key, so those
+// limitToWindow lowers the size of a listing's answer. A scan needs one answer of each node before its next key, so those
 // together must fit into the window.
-func (s *scan) fitLink(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
-	if s.frozen == 0 {
-		share := s.client.pool.links.down.Limit() / max(len(s.sources), 1)
+func (s *scan) limitToWindow(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
+	if s.frozenID == 0 {
+		share := s.client.pool.windows.receive.Limit() / max(len(s.sources), 1)
 		l.MaxBytes = uint32(min(max(share, DefaultLargeValue), cmp.Or(int(l.MaxBytes), MaxValueBytes)))
 	}
 	return l
@@ -34,7 +36,7 @@ func (n *node) scan(ctx context.Context, req *kringv1.ScanRequest) (resp *kringv
 	conn := n.conn
 	if !req.Count && !req.Positions && mayBeBulk(req.Values, req.Limit) ||
 		slices.ContainsFunc(req.Listings, func(l *kringv1.ScanRequest_Listing) bool { return mayBeBulk(l.Values, l.Limit) }) {
-		conn = n.bulk
+		conn = n.bulkConn
 		defer conn.keepOpen(ctx, func() {})()
 	}
 	err := conn.meter.Call(ctx, time.Duration(req.TimeoutMillis)*time.Millisecond, func(ctx context.Context) (err error) {
@@ -47,14 +49,14 @@ func (n *node) scan(ctx context.Context, req *kringv1.ScanRequest) (resp *kringv
 	return resp, nil
 }
 
-// scanInTurn is scan for a source whose last answer had so many bytes. After a large one, it waits for the window.
-func (n *node) scanInTurn(ctx context.Context, req *kringv1.ScanRequest, last int) (resp *kringv1.ScanResponse, err *kverr.Error) {
+// scanWithinWindow is scan for a source whose last answer had so many bytes. After a large one, it waits for the window.
+func (n *node) scanWithinWindow(ctx context.Context, req *kringv1.ScanRequest, last int) (resp *kringv1.ScanResponse, err *kverr.Error) {
 	if last < DefaultLargeValue {
 		return n.scan(ctx, req)
 	}
 	deadline, _ := ctx.Deadline()
-	r := admission.Request{Cost: last, Deadline: cmp.Or(deadline, time.Now().Add(trickle.LongestWait))}
-	refusal := n.carry(ctx, n.links.down, r, func() int {
+	r := admission.Request{Cost: last, Deadline: cmp.Or(deadline, time.Now().Add(trickle.MaxWait))}
+	refusal := n.transferBulk(ctx, n.windows.receive, r, func() int {
 		resp, err = n.scan(ctx, req)
 		return resp.SizeVT()
 	})
@@ -65,7 +67,7 @@ func (n *node) scanInTurn(ctx context.Context, req *kringv1.ScanRequest, last in
 func observeSources(ctx context.Context, sources []*scanSource) (stop func()) {
 	var received []*atomic.Uint64
 	for _, src := range sources {
-		received = append(received, &src.node.conn.meter.Received, &src.node.bulk.meter.Received)
+		received = append(received, &src.node.conn.meter.Received, &src.node.bulkConn.meter.Received)
 	}
 	return progress.Observe(ctx, received...)
 }

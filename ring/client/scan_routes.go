@@ -16,9 +16,9 @@ type scanRoute struct {
 
 // scanRoutes are the routes of all partitions in one partition map. All scans without a hash tag begin with them.
 type scanRoutes struct {
-	table  *ring.Table
-	routes []scanRoute
-	queue  scanQueue
+	table   *ring.Table
+	routes  []scanRoute
+	batcher scanBatcher
 }
 
 // partitionIDs returns all possible IDs in order. They must not be modified.
@@ -44,11 +44,11 @@ func routesOf(t *ring.Table, ids []ring.PartitionID) (routes []scanRoute) {
 	return routes
 }
 
-// routesOfAll returns the routes of all partitions in t.
-func (c *Client) routesOfAll(t *ring.Table) *scanRoutes {
+// allScanRoutes returns the routes of all partitions in t.
+func (c *Client) allScanRoutes(t *ring.Table) *scanRoutes {
 	all := c.scanRoutes.Load()
 	if all == nil || all.table != t {
-		all = &scanRoutes{table: t, routes: routesOf(t, partitionIDs()[:len(t.Partitions)]), queue: scanQueue{patience: c.scanPatience()}}
+		all = &scanRoutes{table: t, routes: routesOf(t, partitionIDs()[:len(t.Partitions)]), batcher: scanBatcher{timeout: c.nodeScanTimeout()}}
 		c.scanRoutes.Store(all)
 	}
 	return all

@@ -23,20 +23,20 @@ import (
 // Bounds of one stream. The window is what a node accepts unanswered on a stream by default, so the node has no reason
 // to refuse. Requests above the window wait here, where they can still be withdrawn.
 const (
-	frameRequests  = 1024
-	frameBytes     = 256 << 10 // of keys and values; a larger request has its own frame
-	windowRequests = 4096
-	windowBytes    = 16 << 20 // a larger request waits until nothing else is unanswered
+	maxFrameRequests  = 1024
+	maxFrameBytes     = 256 << 10 // of keys and values; a larger request has its own frame
+	maxWindowRequests = 4096
+	maxWindowBytes    = 16 << 20 // a larger request waits until nothing else is unanswered
 
-	reopenBase = 10 * time.Millisecond
-	reopenMax  = 500 * time.Millisecond
+	reopenBackoffBase = 10 * time.Millisecond
+	reopenBackoffMax  = 500 * time.Millisecond
 )
 
 // batchStream carries requests to one node, many in a frame:
 //
 //  1. do queues the caller's waiter, wakes the sender if it sleeps, and waits.
 //  2. The sender yields once, so that more requests join. It moves the due ones into a frame, encodes it and sends it.
-//     Meanwhile, and while many requests are unanswered, more gather for the next frame (see waiter.go).
+//     Meanwhile, and while many requests are unanswered, more gather for the next frame (see stream_queue.go).
 //  3. The receiver finds each answer's waiter and wakes its caller.
 //
 // The stream opens at the first request, and again after a failure if requests are queued. When it breaks, the requests
@@ -47,47 +47,47 @@ const (
 // then fail as unsent too. If a node hangs, watch breaks the stream. If a partition moves to another primary, withdraw
 // returns its requests to their callers.
 type batchStream struct {
-	node   ring.NodeID
-	open   func(context.Context) (grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error)
-	alive  func(context.Context) error // makes a health check
-	meter  *flow.Meter                 // of the connection
-	silent time.Duration               // time without any answer after which alive is called
-	failed func()                      // called after each stream on which the node has answered nothing; nil: none
-	frames *atomic.Uint64              // counts the frames sent
+	node           ring.NodeID
+	open           func(context.Context) (grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error)
+	healthCheck    func(context.Context) error // makes a health check
+	meter          *flow.Meter                 // of the connection
+	silenceTimeout time.Duration               // time without any answer after which alive is called
+	onFailure      func()                      // called after each stream on which the node has answered nothing; nil: none
+	framesSent     *atomic.Uint64              // counts the frames sent
 
 	wake chan struct{} // capacity 1: a token makes the sender look again
 
-	mu          sync.Mutex
-	table       *ring.Table          // of the last withdraw; nil before
-	lanes       [laneCount]lane      // the queued requests
-	turn        int                  // calls of gather: the lanes come first in turn, so none starves
-	onWire      map[uint64]wireEntry // by Request.id
-	wireBytes   int                  // sum of the bytes in onWire
-	lastID      uint64
-	answers     uint64       // frames with answers received; only compared with its own earlier values
-	sleeping    bool         // the sender waits for wake
-	broken      bool         // the receiver has ended
-	refusing    *kverr.Error // set while the stream is closed and will not reopen soon, and permanently once run ends
-	expiry      *time.Timer  // calls expire at expires; nil until it is needed
-	expires     time.Time    // zero: not set
-	lingerTimer *time.Timer  // calls endLingering; nil until it is needed
-	lingering   bool         // lingerTimer is running
+	mu               sync.Mutex
+	table            *ring.Table          // of the last withdraw; nil before
+	lanes            [laneCount]lane      // the queued requests
+	laneRotation     int                  // calls of gather: the lanes come first in turn, so none starves
+	onWire           map[uint64]wireEntry // by Request.id
+	wireBytes        int                  // sum of the bytes in onWire
+	lastID           uint64
+	framesReceived   uint64       // frames with answers received; only compared with its own earlier values
+	senderSleeping   bool         // the sender waits for wake
+	broken           bool         // the receiver has ended
+	refuseErr        *kverr.Error // set while the stream is closed and will not reopen soon, and permanently once run ends
+	expiryTimer      *time.Timer  // calls expire at expires; nil until it is needed
+	nextExpiryAt     time.Time    // zero: not set
+	lingerTimer      *time.Timer  // calls endLingering; nil until it is needed
+	lingerTimerArmed bool         // lingerTimer is running
 
-	// encoding is held from when the sender takes waiters until it has encoded their frame, because it reads them in
+	// encodeMu is held from when the sender takes waiters until it has encoded their frame, because it reads them in
 	// that time. It is locked with mu held. Callers that leave early lock and unlock it before they reuse their key and
 	// value.
-	encoding sync.Mutex
-	frame    kringv1.BatchRequest // used only by the sender, and reused
-	through  atomic.Uint64        // the highest Request.id whose frame is encoded
+	encodeMu      sync.Mutex
+	frame         kringv1.BatchRequest // used only by the sender, and reused
+	lastEncodedID atomic.Uint64        // the highest Request.id whose frame is encoded
 }
 
 // wireEntry is a request that was sent and not answered. waiter is nil if the caller has left. The node still works on
 // such a request, so it counts until it is answered.
 type wireEntry struct {
-	waiter   *waiter
-	bytes    int
-	lane     int       // in batchStream.lanes
-	released time.Time // when the partition map first said that the node released the partition; zero: never
+	waiter     *waiter
+	bytes      int
+	lane       int       // in batchStream.lanes
+	releasedAt time.Time // when the partition map first said that the node released the partition; zero: never
 }
 
 func newBatchStream(node ring.NodeID, conn connection, silent time.Duration, frames *atomic.Uint64) *batchStream {
@@ -96,21 +96,21 @@ func newBatchStream(node ring.NodeID, conn connection, silent time.Duration, fra
 		open: func(ctx context.Context) (grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error) {
 			return kringv1.NewDataServiceClient(conn).Batch(ctx)
 		},
-		alive:  func(ctx context.Context) error { return signOfLife(ctx, conn) },
-		meter:  conn.meter,
-		silent: silent,
-		frames: frames,
-		lanes:  [laneCount]lane{laneReserved: {urgent: true}},
-		wake:   make(chan struct{}, 1),
-		onWire: map[uint64]wireEntry{},
+		healthCheck:    func(ctx context.Context) error { return checkHealth(ctx, conn) },
+		meter:          conn.meter,
+		silenceTimeout: silent,
+		framesSent:     frames,
+		lanes:          [laneCount]lane{laneReserved: {noLinger: true}},
+		wake:           make(chan struct{}, 1),
+		onWire:         map[uint64]wireEntry{},
 	}
 }
 
 // run serves the stream until ctx ends. Then every waiter has failed, and later ones fail at once.
 func (s *batchStream) run(ctx context.Context) {
-	b := backoff.Backoff{Base: reopenBase, Max: reopenMax}
+	b := backoff.Backoff{Base: reopenBackoffBase, Max: reopenBackoffMax}
 	for s.awaitWork(ctx) {
-		answered, err := s.session(ctx)
+		answered, err := s.runSession(ctx)
 		if ctx.Err() != nil {
 			break
 		}
@@ -119,20 +119,20 @@ func (s *batchStream) run(ctx context.Context) {
 			continue
 		}
 		d := b.Next()
-		s.refuse(kverr.Retry(kverr.Unavailable, d, err.Error()))
-		if s.failed != nil {
-			s.failed()
+		s.refuseRequests(kverr.Retry(kverr.Unavailable, d, err.Error()))
+		if s.onFailure != nil {
+			s.onFailure()
 		}
-		if !backoff.Pause(ctx, d) {
+		if !backoff.Sleep(ctx, d) {
 			break
 		}
-		if errors.Is(err, errSilent) && !s.awaitLife(ctx) {
+		if errors.Is(err, errNodeUnresponsive) && !s.awaitHealthy(ctx) {
 			break
 		}
-		s.accept()
+		s.acceptRequests()
 	}
-	s.refuse(errMoved)
-	s.endTimers()
+	s.refuseRequests(errNodeGone)
+	s.stopTimers()
 }
 
 // awaitWork sleeps until something is queued, and reports whether ctx is alive.
@@ -143,7 +143,7 @@ func (s *batchStream) awaitWork(ctx context.Context) bool {
 			s.mu.Unlock()
 			return ctx.Err() == nil
 		}
-		s.sleeping = true
+		s.senderSleeping = true
 		s.mu.Unlock()
 		select {
 		case <-s.wake:
@@ -153,9 +153,9 @@ func (s *batchStream) awaitWork(ctx context.Context) bool {
 	}
 }
 
-// session opens one stream, serves it until it breaks, and fails the requests on the wire. answered reports whether the
+// runSession opens one stream, serves it until it breaks, and fails the requests on the wire. answered reports whether the
 // node answered anything; it is false if the node hangs.
-func (s *batchStream) session(ctx context.Context) (answered bool, err error) {
+func (s *batchStream) runSession(ctx context.Context) (answered bool, err error) {
 	closed := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -169,40 +169,40 @@ func (s *batchStream) session(ctx context.Context) (answered bool, err error) {
 	var watching sync.WaitGroup
 	hangs := false
 	watching.Go(func() {
-		if hangs = s.watch(ctx); hangs {
+		if hangs = s.detectHang(ctx); hangs {
 			cancel()
 		}
 	})
 	received := make(chan error, 1)
 	go func() {
 		var err error
-		answered, err = s.receive(stream)
-		s.breakOff()
+		answered, err = s.receiveLoop(stream)
+		s.markBroken()
 		cancel() // unblocks the sender if the node has stopped reading
 		received <- err
 	}()
-	s.send(ctx, stream)
+	s.sendLoop(ctx, stream)
 	cancel()
 	// The receiver's error says why the stream ended; the sender only learns that it did.
 	ended := <-received
 	// A node of another cluster refuses the stream before it reads any request.
-	lost, sent := lostError(ended), !errors.Is(ended, io.EOF) && !ofAnotherCluster(ended)
+	lost, sent := streamLostError(ended), !errors.Is(ended, io.EOF) && !isWrongCluster(ended)
 	watching.Wait()
 	switch {
 	case closed.Err() != nil:
-		lost = errMoved
+		lost = errNodeGone
 	case hangs:
-		answered, lost = false, errSilent
+		answered, lost = false, errNodeUnresponsive
 	}
 	s.failOnWire(lost, sent)
 	return answered, lost
 }
 
-// send sends frames until the stream is broken or ctx ends.
-func (s *batchStream) send(ctx context.Context, stream grpc.ClientStream) {
+// sendLoop sends frames until the stream is broken or ctx ends.
+func (s *batchStream) sendLoop(ctx context.Context, stream grpc.ClientStream) {
 	for {
 		runtime.Gosched()
-		frame, ok, err := s.take()
+		frame, ok, err := s.nextFrame()
 		if !ok || err != nil {
 			return
 		}
@@ -217,12 +217,12 @@ func (s *batchStream) send(ctx context.Context, stream grpc.ClientStream) {
 		if err := stream.SendMsg(frame); err != nil {
 			return
 		}
-		s.frames.Add(1)
+		s.framesSent.Add(1)
 	}
 }
 
-// receive dispatches answers until the stream ends, and reports whether there was any.
-func (s *batchStream) receive(stream grpc.ClientStream) (answered bool, err error) {
+// receiveLoop dispatches answers until the stream ends, and reports whether there was any.
+func (s *batchStream) receiveLoop(stream grpc.ClientStream) (answered bool, err error) {
 	var m kringv1.BatchResponse
 	var ready []*waiter
 	for {
@@ -244,12 +244,12 @@ func (s *batchStream) receive(stream grpc.ClientStream) (answered bool, err erro
 
 // dispatch gives answers to their waiters and returns the waiters to wake.
 func (s *batchStream) dispatch(m *kringv1.BatchResponse, ready []*waiter) []*waiter {
-	responses, through := m.Responses, s.through.Load()
+	responses, through := m.Responses, s.lastEncodedID.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answers++
+	s.framesReceived++
 	// A disk serves many reads at once, so a request that is held back would only leave it idle.
-	s.lanes[laneReads].urgent, s.lanes[laneWrites].urgent = m.WaitsForDisk, m.WaitsForDisk
+	s.lanes[laneReads].noLinger, s.lanes[laneWrites].noLinger = m.WaitsForDisk, m.WaitsForDisk
 	for _, r := range responses {
 		e, ok := s.onWire[r.GetId()]
 		if !ok || r.GetId() > through {
@@ -259,20 +259,20 @@ func (s *batchStream) dispatch(m *kringv1.BatchResponse, ready []*waiter) []*wai
 		s.wireBytes -= e.bytes
 		s.lanes[e.lane].onWire--
 		if w := e.waiter; w != nil {
-			w.response, w.shared, w.state = r, len(responses) > 1, waiterDone
+			w.response, w.sharesFrame, w.state = r, len(responses) > 1, waiterDone
 			ready = append(ready, w)
 		}
 	}
-	if s.due() {
-		s.rouse()
+	if s.readyToSend() {
+		s.wakeSender()
 	}
 	return ready
 }
 
-// rouse wakes the sender if it sleeps. Called with mu held.
-func (s *batchStream) rouse() {
-	if s.sleeping {
-		s.sleeping = false
+// wakeSender wakes the sender if it sleeps. Called with mu held.
+func (s *batchStream) wakeSender() {
+	if s.senderSleeping {
+		s.senderSleeping = false
 		select {
 		case s.wake <- struct{}{}:
 		default: // a token is there already
@@ -280,51 +280,51 @@ func (s *batchStream) rouse() {
 	}
 }
 
-// breakOff tells the sender that the stream has ended, so that it takes no more requests.
-func (s *batchStream) breakOff() {
+// markBroken tells the sender that the stream has ended, so that it takes no more requests.
+func (s *batchStream) markBroken() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.broken = true
-	s.rouse()
+	s.wakeSender()
 }
 
-// take makes the next frame from queued requests. A nil frame means that nothing can be sent now. If ok is false, the
+// nextFrame makes the next frame from queued requests. A nil frame means that nothing can be sent now. If ok is false, the
 // stream is broken.
-func (s *batchStream) take() (frame any, ok bool, err error) {
+func (s *batchStream) nextFrame() (frame any, ok bool, err error) {
 	s.mu.Lock()
 	if s.broken {
 		s.mu.Unlock()
 		return nil, false, nil
 	}
-	if n := s.gather(); n == 0 {
-		s.sleeping = true
+	if n := s.fillFrame(); n == 0 {
+		s.senderSleeping = true
 		s.mu.Unlock()
 		return nil, true, nil
 	}
-	s.encoding.Lock()
+	s.encodeMu.Lock()
 	last := s.lastID
 	s.mu.Unlock()
-	defer s.encoding.Unlock()
+	defer s.encodeMu.Unlock()
 	buffers, err := codec.Encode(&s.frame)
 	clear(s.frame.Requests)
 	s.frame.Requests = s.frame.Requests[:0]
 	if err != nil {
 		return nil, false, fmt.Errorf("encoding a frame: %w", err)
 	}
-	s.through.Store(last)
+	s.lastEncodedID.Store(last)
 	return buffers, true, nil
 }
 
-// gather moves due requests into frame, within the bounds of a frame and of the window. It returns the number of
+// fillFrame moves due requests into frame, within the bounds of a frame and of the window. It returns the number of
 // requests in the frame. Called with mu held.
-func (s *batchStream) gather() int {
+func (s *batchStream) fillFrame() int {
 	var now time.Time
 	bytes := 0
-	s.turn++
+	s.laneRotation++
 	for i := range s.lanes {
-		n := (i + s.turn) % laneCount
+		n := (i + s.laneRotation) % laneCount
 		l := &s.lanes[n]
-		due := l.due()
+		due := l.readyToSend()
 		for w := l.first; due && w != nil && s.fits(w, bytes); w = l.first {
 			if now.IsZero() {
 				now = time.Now()
@@ -335,12 +335,12 @@ func (s *batchStream) gather() int {
 			w.request.Id = s.lastID
 			w.request.TimeoutMillis = timeoutMillis(w.deadline.Sub(now))
 			s.onWire[w.id] = wireEntry{waiter: w, bytes: w.bytes, lane: n}
-			l.noteSent(now)
+			l.recordSent(now)
 			s.wireBytes += w.bytes
 			bytes += w.bytes
 			s.frame.Requests = append(s.frame.Requests, &w.request)
 		}
-		s.linger(l)
+		s.startLinger(l)
 	}
 	return len(s.frame.Requests)
 }
@@ -348,10 +348,10 @@ func (s *batchStream) gather() int {
 // fits reports whether the frame and the window have room for w. bytes is the size of the keys and values in the frame.
 // Called with mu held.
 func (s *batchStream) fits(w *waiter, bytes int) bool {
-	if n := len(s.frame.Requests); n >= frameRequests || n > 0 && bytes+w.bytes > frameBytes {
+	if n := len(s.frame.Requests); n >= maxFrameRequests || n > 0 && bytes+w.bytes > maxFrameBytes {
 		return false
 	}
-	return len(s.onWire) < windowRequests && (s.wireBytes == 0 || s.wireBytes+w.bytes <= windowBytes)
+	return len(s.onWire) < maxWindowRequests && (s.wireBytes == 0 || s.wireBytes+w.bytes <= maxWindowBytes)
 }
 
 // timeoutMillis returns how long the node should try. It is at least 1, because 0 would mean no bound.

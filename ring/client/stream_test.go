@@ -140,7 +140,7 @@ func (s *script) sendTo(t *testing.T, key string, p *ring.Partition) *sending {
 
 // sendFor is send for a caller without a deadline. The request ends after d.
 func (s *script) sendFor(t *testing.T, key string, d time.Duration) *sending {
-	return s.start(t, key, &waiter{deadline: time.Now().Add(d), ownTime: true})
+	return s.start(t, key, &waiter{deadline: time.Now().Add(d), streamEnforcesDeadline: true})
 }
 
 func (s *script) start(t *testing.T, key string, w *waiter) *sending {
@@ -178,7 +178,7 @@ func (q *sending) requireFailed(t *testing.T, code kverr.Code, sent bool) {
 	t.Helper()
 	<-q.ended
 	requireCode(t, code, q.w.err)
-	require.Equal(t, sent, q.w.sent)
+	require.Equal(t, sent, q.w.maybeDelivered)
 }
 
 func TestFrameGathersWhatWaits(t *testing.T) {
@@ -186,7 +186,7 @@ func TestFrameGathersWhatWaits(t *testing.T) {
 	a := s.send(t, "a")
 	one := s.next()
 	// The sender now holds a frame with only a, which the test has not taken yet. So b and c wait, and go out together.
-	await.Until(t, "one is through", func() bool { return s.stream.through.Load() == 1 })
+	await.Until(t, "one is through", func() bool { return s.stream.lastEncodedID.Load() == 1 })
 	b, c := s.send(t, "b"), s.send(t, "c")
 	first := <-one.frames
 	require.Len(t, first.GetRequests(), 1)
@@ -214,7 +214,7 @@ func TestBrokenStreamFailsWhatWasSentAndKeepsWhatWaits(t *testing.T) {
 	sent := s.send(t, "sent")
 	<-one.frames
 	taken := s.send(t, "taken") // in a frame that is being sent when the stream breaks
-	await.Until(t, "three are through", func() bool { return s.stream.through.Load() == 3 })
+	await.Until(t, "three are through", func() bool { return s.stream.lastEncodedID.Load() == 3 })
 	waiting := s.send(t, "waiting")
 	one.broken <- errors.New("cut")
 	sent.requireFailed(t, kverr.Unavailable, true)
@@ -253,8 +253,8 @@ func TestClosedStreamSendsCallersOn(t *testing.T) {
 	s.run(ctx)
 	late := &waiter{done: make(chan struct{}, 1), deadline: time.Now().Add(time.Minute)}
 	s.do(t.Context(), late)
-	require.Same(t, errMoved, late.err)
-	require.False(t, late.sent)
+	require.Same(t, errNodeGone, late.err)
+	require.False(t, late.maybeDelivered)
 }
 
 func TestStreamThatDoesNotOpenFailsWhatWaitsAsUnsent(t *testing.T) {
@@ -268,7 +268,7 @@ func TestStreamThatDoesNotOpenFailsWhatWaitsAsUnsent(t *testing.T) {
 	await.Until(t, "it may be opened again", func() bool {
 		s.stream.mu.Lock()
 		defer s.stream.mu.Unlock()
-		return s.stream.refusing == nil
+		return s.stream.refuseErr == nil
 	})
 	b := s.send(t, "b")
 	one := s.next()
@@ -321,7 +321,7 @@ func TestLeavingAfterTheAnswerTakesTheAnswer(t *testing.T) {
 	w := &waiter{done: make(chan struct{}, 1)}
 	w.state, w.response = waiterDone, &kringv1.Response{}
 	w.done <- struct{}{}
-	s.stream.leave(w, errTimeout)
+	s.stream.cancelWaiter(w, errTimeout)
 	require.Nil(t, w.err)
 	require.Empty(t, w.done)
 }
@@ -337,28 +337,28 @@ func TestFramesAndWindowAreBounded(t *testing.T) {
 		}
 	}
 	gather := func() int {
-		s.lanes[laneWrites].overdue = true
-		n := s.gather()
+		s.lanes[laneWrites].lingerExpired = true
+		n := s.fillFrame()
 		s.frame.Requests = s.frame.Requests[:0]
 		return n
 	}
-	push(windowRequests+1, 1)
-	for range windowRequests / frameRequests {
-		require.Equal(t, frameRequests, gather())
+	push(maxWindowRequests+1, 1)
+	for range maxWindowRequests / maxFrameRequests {
+		require.Equal(t, maxFrameRequests, gather())
 	}
 	require.Zero(t, gather(), "the window is full")
 	clear(s.onWire)
 	s.wireBytes = 0
 	require.Equal(t, 1, gather())
 
-	push(3, frameBytes/2)
+	push(3, maxFrameBytes/2)
 	require.Equal(t, 2, gather(), "a frame has its size")
-	push(2, frameBytes*2)
+	push(2, maxFrameBytes*2)
 	require.Equal(t, 1, gather(), "what is left before")
 	require.Equal(t, 1, gather(), "a large request has a frame to itself")
 	require.Equal(t, 1, gather())
 
-	push(1, windowBytes+1)
+	push(1, maxWindowBytes+1)
 	require.Zero(t, gather(), "a request above the window waits until it is alone")
 	clear(s.onWire)
 	s.wireBytes = 0

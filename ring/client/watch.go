@@ -121,10 +121,10 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 		}
 		run := &watchRun{client: c, watch: newWatch(r, len(c.Table().Partitions)), yield: yield}
 		run.skipsRenewals = o.SkipRenewals
-		if o.Absent != 0 && run.scope.count == 1 {
-			o.Since, run.absence = run.scopeNow().encode([]uint64{uint64(o.Absent)}), true
+		if o.Absent != 0 && run.scope.partitionCount == 1 {
+			o.Since, run.reportsAbsence = run.currentScope().encode([]uint64{uint64(o.Absent)}), true
 		}
-		if err := run.run(ctx, o); !errors.Is(err, errLeft) {
+		if err := run.run(ctx, o); !errors.Is(err, errConsumerStopped) {
 			yield(nil, err)
 		}
 	}
@@ -143,35 +143,35 @@ func (c *Client) checkWatch(r *Range, o WatchOptions) error {
 func newWatch(r Range, partitions int) *watch {
 	w := &watch{
 		filter: keyfilter.Filter{Key: string(r.Prefix), Prefix: !r.isOneKey(), Values: r.Values},
-		start:  bytes.Clone(r.Start), end: bytes.Clone(r.End), scope: scope{count: partitions}, ready: make(chan struct{}, 1),
+		start:  bytes.Clone(r.Start), end: bytes.Clone(r.End), scope: positionScope{partitionCount: partitions}, ready: make(chan struct{}, 1),
 	}
 	if id, ok := r.onePartition(partitions); ok {
-		w.scope = scope{first: id, count: 1}
+		w.scope = positionScope{firstPartition: id, partitionCount: 1}
 	}
 	return w
 }
 
 // Why a watch has left the hub, besides errors for its caller.
 var (
-	errLeft     = errors.New("the caller has left the loop")
-	errBehind   = errors.New("the watch must resume from its position")
-	errReset    = errors.New("the history does not reach back")
-	errCaughtUp = errors.New("the listing of the present state continues")
+	errConsumerStopped = errors.New("the caller has left the loop")
+	errWatchBehind     = errors.New("the watch must resume from its position")
+	errWatchReset      = errors.New("the history does not reach back")
+	errCaughtUp        = errors.New("the listing of the present state continues")
 )
 
 // watchRun is the part of a watch that runs in the caller's goroutine.
 type watchRun struct {
 	*watch
-	client  *Client
-	yield   func([]*Change, error) bool
-	absence bool // see Change.Absence
+	client         *Client
+	yield          func([]*Change, error) bool
+	reportsAbsence bool // see Change.Absence
 }
 
 // withAbsence returns the batch with Change.Absence.
 func (w *watchRun) withAbsence(batch []*Change) []*Change {
 	batch = slices.Clone(batch)
 	for i, c := range batch {
-		if at := w.scopeNow().decode(c.Position); c.Kind == ChangeSynced && at != nil {
+		if at := w.currentScope().decode(c.Position); c.Kind == ChangeSynced && at != nil {
 			batch[i] = &Change{Kind: ChangeSynced, Position: c.Position, Absence: Absence(at[0])}
 		}
 	}
@@ -180,16 +180,16 @@ func (w *watchRun) withAbsence(batch []*Change) []*Change {
 
 func (w *watchRun) send(batch ...*Change) error {
 	if !w.yield(batch, nil) {
-		return errLeft
+		return errConsumerStopped
 	}
 	return nil
 }
 
 // run sends events until the watch ends. It sends ChangeReset and the present state in four cases:
 //   - The position is damaged, or belongs to another cluster or to other partitions (scope.decode).
-//   - No in-sync replica has the entries after it: they are too old, or an operator has dropped them (hub.lacks).
-//   - The coordinators were restored, so sequence numbers may be used again (hub.route).
-//   - A partition returns that was offline when the watch began (hub.confirmed).
+//   - No in-sync replica has the entries after it: they are too old, or an operator has dropped them (watchHub.handleMissingEntries).
+//   - The coordinators were restored, so sequence numbers may be used again (watchHub.applyMap).
+//   - A partition returns that was offline when the watch began (watchHub.handleConfirmation).
 func (w *watchRun) run(ctx context.Context, o WatchOptions) (err error) {
 	switch {
 	case o.Since != "":
@@ -197,16 +197,16 @@ func (w *watchRun) run(ctx context.Context, o WatchOptions) (err error) {
 	case o.Initial:
 		err = w.sendState(ctx, ChangePosition)
 	default:
-		if w.at, err = w.begin(ctx); err == nil {
-			w.synced = len(w.skipped()) == 0
+		if w.resumeAt, err = w.startPosition(ctx); err == nil {
+			w.synced = len(w.skippedPartitions()) == 0
 			err = w.sendStart(ChangeSynced)
 		}
 	}
 	for {
 		switch {
-		case err == nil || errors.Is(err, errBehind):
-			err = w.follow(ctx)
-		case errors.Is(err, errReset):
+		case err == nil || errors.Is(err, errWatchBehind):
+			err = w.streamChanges(ctx)
+		case errors.Is(err, errWatchReset):
 			err = w.sendState(ctx, ChangeReset)
 		default:
 			return err
@@ -216,11 +216,11 @@ func (w *watchRun) run(ctx context.Context, o WatchOptions) (err error) {
 
 // resume begins at a position. It sends the rest of the present state, if the position lies within it.
 func (w *watchRun) resume(ctx context.Context, since Position) error {
-	w.at, w.page = since.split()
-	if w.scopeNow().decode(w.at) == nil {
-		return errReset
+	w.resumeAt, w.stateCursor = since.split()
+	if w.currentScope().decode(w.resumeAt) == nil {
+		return errWatchReset
 	}
-	if err := w.send(&Change{Kind: ChangePosition, Position: since}); err != nil || w.page == nil {
+	if err := w.send(&Change{Kind: ChangePosition, Position: since}); err != nil || w.stateCursor == nil {
 		return err
 	}
 	return w.continueState(ctx)
@@ -228,31 +228,31 @@ func (w *watchRun) resume(ctx context.Context, since Position) error {
 
 // sendStart sends the position at which the watch begins. If that lacks partitions, the event is ChangeStalled.
 func (w *watchRun) sendStart(kind ChangeKind) error {
-	if skipped := w.skipped(); len(skipped) > 0 {
-		kind, w.stall = ChangeStalled, newStall(w.client.cachedRing.Table(), skipped, w.scope.count, true)
+	if skipped := w.skippedPartitions(); len(skipped) > 0 {
+		kind, w.stall = ChangeStalled, newStall(w.client.cachedRing.Table(), skipped, w.scope.partitionCount, true)
 	}
 	return w.send(&Change{Kind: kind, Position: w.position(), Stall: w.stall})
 }
 
 // position returns the position of a watch that is not in the hub; empty: it has not begun.
 func (w *watch) position() Position {
-	if w.at == "" && w.page != nil {
+	if w.resumeAt == "" && w.stateCursor != nil {
 		return NoPosition
 	}
-	return w.at.within(w.page)
+	return w.resumeAt.withStateCursor(w.stateCursor)
 }
 
-func (w *watchRun) scopeNow() scope {
-	return scope{historyOf(w.client.cachedRing.Table()), w.scope.first, w.scope.count}
+func (w *watchRun) currentScope() positionScope {
+	return positionScope{historyIDOf(w.client.cachedRing.Table()), w.scope.firstPartition, w.scope.partitionCount}
 }
 
-// follow sends the changes after w.at, until the watch leaves the hub.
-func (w *watchRun) follow(ctx context.Context) error {
+// streamChanges sends the changes after w.at, until the watch leaves the hub.
+func (w *watchRun) streamChanges(ctx context.Context) error {
 	feeds := w.client.feeds
-	if !feeds.enter(w.watch) {
-		return errReset
+	if !feeds.addWatch(w.watch) {
+		return errWatchReset
 	}
-	defer feeds.close(w.watch)
+	defer feeds.closeWatch(w.watch)
 	for {
 		var end error
 		select {
@@ -262,16 +262,16 @@ func (w *watchRun) follow(ctx context.Context) error {
 		case <-w.client.closed:
 			end = errClosed
 		}
-		batch, end := feeds.take(w.watch, end)
-		if w.absence {
+		batch, end := feeds.takeChanges(w.watch, end)
+		if w.reportsAbsence {
 			batch = w.withAbsence(batch)
 		}
 		if len(batch) > 0 && !w.yield(batch, nil) {
-			return errLeft
+			return errConsumerStopped
 		}
 		if end != nil {
 			return end
 		}
-		feeds.done(w.watch)
+		feeds.releaseChanges(w.watch)
 	}
 }

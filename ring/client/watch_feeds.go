@@ -17,75 +17,75 @@ import (
 )
 
 const (
-	admitEvery    = 20 * time.Millisecond // at most, so that watches that begin together form a group
-	maxWatchScans = 4                     // of all partitions, at a time
-	feedSilence   = 3 * time.Second       // a node sends something every second
+	groupAdmitInterval      = 20 * time.Millisecond // at most, so that watches that begin together form a group
+	maxConcurrentWatchScans = 4                     // of all partitions, at a time
+	feedSilenceTimeout      = 3 * time.Second       // a node sends something every second
 	// After it has woken some watches, the client rests this long for each. Their next changes then share a batch. Without
 	// the rest, a gateway with many watchers of one key would spend all its time on writes of single changes.
-	wakeRest = 10 * time.Microsecond
+	pausePerWokenWatch = 10 * time.Microsecond
 )
 
-// feeds runs a hub: it has the lock, the streams and the clock.
-type feeds struct {
-	client    *Client
-	scans     *admission.Budget
-	asked     atomic.Uint64 // scans for the position of all partitions that have begun
-	present   atomic.Pointer[present]
-	scanStall atomic.Pointer[Stall] // of the last scan of all partitions; nil: it had none
-	work      chan struct{}         // capacity 1: watches are due, or the hub has new feeds
+// feedManager runs a hub: it has the lock, the streams and the clock.
+type feedManager struct {
+	client            *Client
+	scanSlots         *admission.Budget
+	positionScanCount atomic.Uint64 // scans for the position of all partitions that have begun
+	lastPosition      atomic.Pointer[scannedPosition]
+	scanStall         atomic.Pointer[Stall] // of the last scan of all partitions; nil: it had none
+	wakeCh            chan struct{}         // capacity 1: watches are due, or the hub has new feeds
 
-	mu      sync.Mutex
-	hub     *hub // nil until the first watch
-	admits  bool // run will admit waiting groups without a signal
-	running map[*feed]context.CancelFunc
+	mu             sync.Mutex
+	hub            *watchHub // nil until the first watch
+	admitScheduled bool      // run will admit waiting groups without a signal
+	cancelByFeed   map[*feed]context.CancelFunc
 }
 
-// present is the result of a scan for the position of all partitions.
-type present struct {
-	asked uint64
-	at    Position
+// scannedPosition is the result of a scan for the position of all partitions.
+type scannedPosition struct {
+	scanNumber uint64
+	position   Position
 }
 
-func newFeeds(c *Client) *feeds {
-	return &feeds{
-		client: c, scans: admission.NewTurns(maxWatchScans),
-		work: make(chan struct{}, 1), running: map[*feed]context.CancelFunc{},
+func newFeedManager(c *Client) *feedManager {
+	return &feedManager{
+		client: c, scanSlots: admission.NewUncappedBudget(maxConcurrentWatchScans),
+		wakeCh: make(chan struct{}, 1), cancelByFeed: map[*feed]context.CancelFunc{},
 	}
 }
 
-// do calls step with the lock held, and then starts what the hub needs.
-func (fs *feeds) do(step func(h *hub)) {
+// withHub calls step with the lock held, and then starts what the hub needs.
+func (fs *feedManager) withHub(step func(h *watchHub)) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	if fs.hub == nil {
-		fs.hub = newHub(fs.client.cachedRing.Table())
+		fs.hub = newWatchHub(fs.client.cachedRing.Table())
 	}
 	h := fs.hub
 	step(h)
-	if len(h.due) > 0 || len(h.waiting) > 0 && !fs.admits || len(h.feeds) != len(fs.running) {
-		signal(fs.work)
+	if len(h.watchesToWake) > 0 || len(h.pendingGroups) > 0 && !fs.admitScheduled || len(h.feeds) != len(fs.cancelByFeed) {
+		signal(fs.wakeCh)
 	}
 }
 
-// enter adds a watch to the hub; see hub.enter.
-func (fs *feeds) enter(w *watch) (ok bool) {
-	fs.do(func(h *hub) {
-		h.route(fs.client.cachedRing.Table())
-		ok = h.enter(w)
+// addWatch adds a watch to the hub; see watchHub.addWatch.
+func (fs *feedManager) addWatch(w *watch) (ok bool) {
+	fs.withHub(func(h *watchHub) {
+		h.applyMap(fs.client.cachedRing.Table())
+		ok = h.addWatch(w)
 	})
 	return ok
 }
 
-// take returns the queue of a watch, and why it has left the hub, if it has. If end is not nil, the watch leaves.
-func (fs *feeds) take(w *watch, end error) (batch []*Change, left error) {
-	fs.do(func(h *hub) {
+// takeChanges returns the queue of a watch, and why it has left the hub, if it has. If end is not nil, the watch leaves.
+func (fs *feedManager) takeChanges(w *watch, end error) (batch []*Change, left error) {
+	fs.withHub(func(h *watchHub) {
 		if end != nil {
-			h.leave(w, end)
-			w.left = end
+			h.removeWatch(w, end)
+			w.removeReason = end
 		}
-		batch, left = h.take(w), w.left
+		batch, left = h.takeChanges(w), w.removeReason
 	})
-	if left != nil && !errors.Is(left, errReset) {
+	if left != nil && !errors.Is(left, errWatchReset) {
 		last := &Change{Kind: ChangePosition, Position: w.position(), Stall: w.stall}
 		if last.Stall != nil {
 			last.Kind = ChangeStalled
@@ -95,22 +95,24 @@ func (fs *feeds) take(w *watch, end error) (batch []*Change, left error) {
 	return batch, left
 }
 
-// done releases the changes that take has returned.
-func (fs *feeds) done(w *watch) { fs.do(func(h *hub) { h.release(w) }) }
+// releaseChanges releases the changes that take has returned.
+func (fs *feedManager) releaseChanges(w *watch) {
+	fs.withHub(func(h *watchHub) { h.releaseChanges(w) })
+}
 
-// close releases all that a watch holds.
-func (fs *feeds) close(w *watch) {
-	fs.do(func(h *hub) {
-		h.leave(w, errLeft)
-		h.take(w)
-		h.release(w)
+// closeWatch releases all that a watch holds.
+func (fs *feedManager) closeWatch(w *watch) {
+	fs.withHub(func(h *watchHub) {
+		h.removeWatch(w, errConsumerStopped)
+		h.takeChanges(w)
+		h.releaseChanges(w)
 	})
 }
 
 // run drives the hub from the first watch on, until ctx ends.
-func (fs *feeds) run(ctx context.Context) {
+func (fs *feedManager) run(ctx context.Context) {
 	select {
-	case <-fs.work:
+	case <-fs.wakeCh:
 	case <-ctx.Done():
 		return
 	}
@@ -122,26 +124,26 @@ func (fs *feeds) run(ctx context.Context) {
 	defer admitted.Stop()
 	for {
 		changed, woken := fs.client.cachedRing.Changed(), 0
-		fs.do(func(h *hub) {
-			h.route(fs.client.cachedRing.Table())
-			if len(h.waiting) > 0 && !fs.admits {
-				h.admit()
-				fs.admits = true
-				admitted.Reset(admitEvery)
+		fs.withHub(func(h *watchHub) {
+			h.applyMap(fs.client.cachedRing.Table())
+			if len(h.pendingGroups) > 0 && !fs.admitScheduled {
+				h.admitPendingGroups()
+				fs.admitScheduled = true
+				admitted.Reset(groupAdmitInterval)
 			}
 			fs.reconcile(ctx, &streams)
-			woken = h.wake()
+			woken = h.wakeWatches()
 		})
-		if rest := time.Duration(woken) * wakeRest; rest >= time.Millisecond && !backoff.Pause(ctx, rest) {
+		if rest := time.Duration(woken) * pausePerWokenWatch; rest >= time.Millisecond && !backoff.Sleep(ctx, rest) {
 			return
 		}
 		select {
-		case <-fs.work:
+		case <-fs.wakeCh:
 		case <-changed:
 		case <-admitted.C:
-			fs.do(func(*hub) { fs.admits = false })
+			fs.withHub(func(*watchHub) { fs.admitScheduled = false })
 		case <-ticker.C:
-			fs.do(func(h *hub) {
+			fs.withHub(func(h *watchHub) {
 				h.mapIsCurrent = fs.client.cachedRing.Connected()
 				h.tick()
 			})
@@ -152,94 +154,94 @@ func (fs *feeds) run(ctx context.Context) {
 }
 
 // reconcile keeps the goroutines of each feed of the hub. mu must be held.
-func (fs *feeds) reconcile(ctx context.Context, streams *sync.WaitGroup) {
-	for f, stop := range fs.running {
+func (fs *feedManager) reconcile(ctx context.Context, streams *sync.WaitGroup) {
+	for f, stop := range fs.cancelByFeed {
 		if fs.hub.feeds[f.node] != f {
 			stop()
-			delete(fs.running, f)
+			delete(fs.cancelByFeed, f)
 		}
 	}
 	for _, f := range fs.hub.feeds {
-		if fs.running[f] == nil {
+		if fs.cancelByFeed[f] == nil {
 			ctx, stop := context.WithCancel(ctx)
-			fs.running[f] = stop
-			streams.Go(func() { fs.keepOpen(ctx, f) })
-			streams.Go(func() { fs.keepConfirming(ctx, f) })
+			fs.cancelByFeed[f] = stop
+			streams.Go(func() { fs.streamLoop(ctx, f) })
+			streams.Go(func() { fs.confirmLoop(ctx, f) })
 		}
 	}
 }
 
-// keepOpen opens a stream of f whenever the last one has ended. A refused token and a node without room for
+// streamLoop opens a stream of f whenever the last one has ended. A refused token and a node without room for
 // the feed end the watches.
-func (fs *feeds) keepOpen(ctx context.Context, f *feed) {
+func (fs *feedManager) streamLoop(ctx context.Context, f *feed) {
 	for wait := (backoff.Backoff{Base: retryBase, Max: time.Second}); ; {
-		err := fs.stream(ctx, f)
+		err := fs.connectAndStream(ctx, f)
 		fs.client.cfg.Logger.Debug("a feed of changes has ended", "node", f.node, "error", err)
-		fs.do(func(h *hub) {
-			if f.heard {
+		fs.withHub(func(h *watchHub) {
+			if f.responded {
 				wait.Reset()
 			}
-			f.closed()
+			f.markClosed()
 			switch err.Code {
 			case kverr.Unauthenticated, kverr.Forbidden:
-				h.endAll(err)
+				h.removeAllWatches(err)
 			case kverr.Busy:
-				h.endAt(f, err)
+				h.removeWatchesOfFeed(f, err)
 			default:
 			}
 		})
-		if !backoff.Pause(ctx, wait.AtLeast(err.RetryAfter)) {
+		if !backoff.Sleep(ctx, wait.NextAtLeast(err.RetryAfter)) {
 			return
 		}
 	}
 }
 
-// stream runs one stream of f, and returns why it has ended.
-func (fs *feeds) stream(ctx context.Context, f *feed) *kverr.Error {
+// connectAndStream runs one stream of f, and returns why it has ended.
+func (fs *feedManager) connectAndStream(ctx context.Context, f *feed) *kverr.Error {
 	m := fs.client.cachedRing.Table().Member(f.node)
 	if m == nil {
-		return errMoved
+		return errNodeGone
 	}
 	n, failure := fs.client.pool.node(m)
 	if failure != nil {
 		return failure
 	}
-	err := fs.exchange(ctx, n, f)
+	err := fs.runStream(ctx, n, f)
 	answered := len(status.Convert(err).Details()) > 0
 	if !answered && ctx.Err() == nil && m.State != ring.MemberDown && n.ctx.Err() == nil {
-		fs.client.pool.detours.look(n) // a client that only watches has no other stream that notices a broken path
+		fs.client.pool.detours.startSearch(n) // a client that only watches has no other stream that notices a broken path
 	}
 	return nodeError(err)
 }
 
-func (fs *feeds) exchange(ctx context.Context, n *node, f *feed) error {
+func (fs *feedManager) runStream(ctx context.Context, n *node, f *feed) error {
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := n.feeds.meter.Watch(feedSilence, cancel)
+	silence := n.feedConn.meter.Watch(feedSilenceTimeout, cancel)
 	defer silence.Stop()
-	defer n.feeds.keepOpen(ctx, silence.Reset)() // All bytes are those of this feed, so a change may take any time.
-	stream, err := kringv1.NewFeedServiceClient(n.feeds).Feed(ctx)
+	defer n.feedConn.keepOpen(ctx, silence.Reset)() // All bytes are those of this feed, so a change may take any time.
+	stream, err := kringv1.NewFeedServiceClient(n.feedConn).Feed(ctx)
 	if err != nil {
 		return err
 	}
-	fs.do(func(h *hub) { h.opened(f) })
+	fs.withHub(func(h *watchHub) { h.onStreamOpened(f) })
 	sender.Go(func() { fs.sendRequests(ctx, stream, f) })
 	for {
 		resp, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		fs.do(func(h *hub) { h.receive(f, resp) })
+		fs.withHub(func(h *watchHub) { h.receive(f, resp) })
 		silence.Reset()
 	}
 }
 
-func (fs *feeds) sendRequests(ctx context.Context, stream kringv1.FeedService_FeedClient, f *feed) {
+func (fs *feedManager) sendRequests(ctx context.Context, stream kringv1.FeedService_FeedClient, f *feed) {
 	for {
 		var req *kringv1.FeedRequest
-		fs.do(func(h *hub) { req = h.request(f) })
+		fs.withHub(func(h *watchHub) { req = h.nextRequest(f) })
 		if req != nil {
 			if stream.Send(req) != nil {
 				return // Recv returns the reason
@@ -247,7 +249,7 @@ func (fs *feeds) sendRequests(ctx context.Context, stream kringv1.FeedService_Fe
 			continue
 		}
 		select {
-		case <-f.due:
+		case <-f.wakeCh:
 		case <-ctx.Done():
 			return
 		}
@@ -264,10 +266,10 @@ type WatchStats struct {
 
 // WatchStats returns the counters since Open, and current values.
 func (c *Client) WatchStats() (s WatchStats) {
-	c.feeds.do(func(h *hub) {
-		s.QueuedBytes, s.Resets = h.bytes, h.resets
+	c.feeds.withHub(func(h *watchHub) {
+		s.QueuedBytes, s.Resets = h.queuedBytes, h.resets
 		for id := range h.partitions {
-			if p := &h.partitions[id]; p.feed != nil && p.doubtful() {
+			if p := &h.partitions[id]; p.feed != nil && p.isSuspect() {
 				s.Stalled = append(s.Stalled, ring.PartitionID(id))
 			}
 		}

@@ -12,33 +12,35 @@ import (
 
 // This is the hub's side of a feed: the requests that it makes, and what it does with the responses.
 
-// opened begins a new stream of f. The node knows nothing of earlier ones.
-func (h *hub) opened(f *feed) {
-	f.open, f.reading, f.generation, f.filters, f.partitions = true, false, 0, set[keyfilter.Filter]{}, set[ring.PartitionID]{}
+// onStreamOpened begins a new stream of f. The node knows nothing of earlier ones.
+func (h *watchHub) onStreamOpened(f *feed) {
+	f.open, f.readInFlight, f.generation, f.dirtyFilters, f.dirtyPartitions = true, false, 0, set[keyfilter.Filter]{}, set[ring.PartitionID]{}
 	for filter := range h.filters.All() {
-		f.filters[filter] = struct{}{}
+		f.dirtyFilters[filter] = struct{}{}
 	}
 	for id := range h.partitions {
 		if h.partitions[id].feed == f {
-			f.partitions[ring.PartitionID(id)] = struct{}{}
+			f.dirtyPartitions[ring.PartitionID(id)] = struct{}{}
 		}
 	}
-	signal(f.due)
+	signal(f.wakeCh)
 }
 
-func (f *feed) closed() { f.open, f.heard, f.filters, f.partitions = false, false, nil, nil }
+func (f *feed) markClosed() {
+	f.open, f.responded, f.dirtyFilters, f.dirtyPartitions = false, false, nil, nil
+}
 
-// filtersAtOnce keeps a request below the limit of a message, also with the longest keys.
-const filtersAtOnce = 1024
+// maxFiltersPerRequest keeps a request below the limit of a message, also with the longest keys.
+const maxFiltersPerRequest = 1024
 
-// request returns the next request of an open feed; nil: there is none.
-func (h *hub) request(f *feed) *kringv1.FeedRequest {
+// nextRequest returns the next request of an open feed; nil: there is none.
+func (h *watchHub) nextRequest(f *feed) *kringv1.FeedRequest {
 	req := &kringv1.FeedRequest{Number: f.generation}
-	for filter := range f.filters {
-		if len(req.Add)+len(req.Remove) == filtersAtOnce {
+	for filter := range f.dirtyFilters {
+		if len(req.Add)+len(req.Remove) == maxFiltersPerRequest {
 			return req // with the old generation: the node does not know all filters yet
 		}
-		delete(f.filters, filter)
+		delete(f.dirtyFilters, filter)
 		m := &kringv1.FeedFilter{Key: []byte(filter.Key), Prefix: filter.Prefix, Values: filter.Values}
 		if _, ok := h.filters.Get(filter); ok {
 			req.Add = append(req.Add, m)
@@ -46,17 +48,17 @@ func (h *hub) request(f *feed) *kringv1.FeedRequest {
 			req.Remove = append(req.Remove, m)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(f.partitions)) {
+	for _, id := range slices.Sorted(maps.Keys(f.dirtyPartitions)) {
 		if p := &h.partitions[id]; p.feed == f {
 			req.Follow = append(req.Follow, &kringv1.FeedPosition{Partition: uint32(id), Seq: p.seq})
 		} else {
 			req.Unfollow = append(req.Unfollow, uint32(id))
 		}
 	}
-	clear(f.partitions)
-	if !f.reading {
-		req.Read = h.reads(f)
-		f.reading = len(req.Read) > 0
+	clear(f.dirtyPartitions)
+	if !f.readInFlight {
+		req.Read = h.catchUpReads(f)
+		f.readInFlight = len(req.Read) > 0
 	}
 	if len(req.Add)+len(req.Remove)+len(req.Follow)+len(req.Unfollow)+len(req.Read) == 0 {
 		return nil
@@ -65,41 +67,41 @@ func (h *hub) request(f *feed) *kringv1.FeedRequest {
 	return req
 }
 
-// reads chooses a lag of each partition that f must read. Every second read takes the oldest, so that one pass through the
+// catchUpReads chooses a lag of each partition that f must read. Every second read takes the oldest, so that one pass through the
 // log collects many watches. The others take the newest, so that old watches do not hold up new ones.
-func (h *hub) reads(f *feed) (reads []*kringv1.FeedPosition) {
-	oldest := f.reads%2 == 1
-	for _, id := range slices.Sorted(maps.Keys(h.lagging)) {
-		if h.source(id) != f.node {
+func (h *watchHub) catchUpReads(f *feed) (reads []*kringv1.FeedPosition) {
+	oldest := f.readCount%2 == 1
+	for _, id := range slices.Sorted(maps.Keys(h.laggingPartitions)) {
+		if h.catchUpSource(id) != f.node {
 			continue
 		}
-		if seq := h.partitions[id].nextRead(oldest); seq != unknownSeq {
+		if seq := h.partitions[id].nextReadSeq(oldest); seq != unknownSeq {
 			reads = append(reads, &kringv1.FeedPosition{Partition: uint32(id), Seq: seq})
 		}
 	}
 	return reads
 }
 
-// nextRead returns the position after which the hub reads next; unknownSeq: no lag needs a read.
-func (p *watched) nextRead(oldest bool) uint64 {
-	if len(p.lacking) > 0 {
-		return p.missing
+// nextReadSeq returns the position after which the hub reads next; unknownSeq: no lag needs a read.
+func (p *watchedPartition) nextReadSeq(oldest bool) uint64 {
+	if len(p.nodesMissingEntries) > 0 {
+		return p.missingAfterSeq
 	}
 	seq := uint64(unknownSeq)
-	for _, l := range p.lags {
-		if !l.rests && l.seq != unknownSeq && (seq == unknownSeq || (l.seq < seq) == oldest) {
+	for _, l := range p.cursors {
+		if !l.pausedUntilTick && l.seq != unknownSeq && (seq == unknownSeq || (l.seq < seq) == oldest) {
 			seq = l.seq
 		}
 	}
 	return seq
 }
 
-// source returns the node from which to read the lags of a partition; empty: all in-sync replicas lack an entry.
+// catchUpSource returns the node from which to read the lags of a partition; empty: all in-sync replicas lack an entry.
 //
 // A replica that is down comes last. It returns or leaves the in-sync set. It may be the only one with the entry, for
 // example if the primary has started on an old copy of its directory.
-func (h *hub) source(id ring.PartitionID) (down ring.NodeID) {
-	config, lacking := &h.table.Partitions[id], h.partitions[id].lacking
+func (h *watchHub) catchUpSource(id ring.PartitionID) (down ring.NodeID) {
+	config, lacking := &h.table.Partitions[id], h.partitions[id].nodesMissingEntries
 	if len(lacking) == 0 {
 		return config.Primary.Node
 	}
@@ -116,13 +118,13 @@ func (h *hub) source(id ring.PartitionID) (down ring.NodeID) {
 }
 
 // receive passes a node's response on to the watches.
-func (h *hub) receive(f *feed, resp *kringv1.FeedResponse) {
-	f.heard = true
+func (h *watchHub) receive(f *feed, resp *kringv1.FeedResponse) {
+	f.responded = true
 	for _, r := range resp.GetRefused() {
 		m := r.GetFilter()
 		same, _ := h.filters.Get(keyfilter.Filter{Key: string(m.GetKey()), Prefix: m.GetPrefix(), Values: m.GetValues()})
 		for w := range same {
-			h.leave(w, kverr.New(r.GetError().GetCode(), r.GetError().GetMessage()))
+			h.removeWatch(w, kverr.New(r.GetError().GetCode(), r.GetError().GetMessage()))
 		}
 	}
 	for _, run := range resp.GetRuns() {
@@ -130,9 +132,9 @@ func (h *hub) receive(f *feed, resp *kringv1.FeedResponse) {
 			h.receiveRun(f, resp, id, run)
 		}
 	}
-	h.evict()
+	h.evictSlowWatches()
 	if resp.GetRead() {
-		f.reading, f.reads = false, f.reads+1
+		f.readInFlight, f.readCount = false, f.readCount+1
 		h.wakeFeeds()
 	}
 }
@@ -143,92 +145,94 @@ func (h *hub) receive(f *feed, resp *kringv1.FeedResponse) {
 //   - read: it answers a read, and serves only lags.
 //   - live: it comes from the feed that follows the partition. It serves the watches in step, and lags too.
 //   - late: it comes from a feed that followed the partition earlier. Its entries are still valid, so it serves lags.
-func (h *hub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.PartitionID, run *kringv1.FeedRun) {
+func (h *watchHub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.PartitionID, run *kringv1.FeedRun) {
 	if run.GetMissing() {
-		h.lacks(f.node, id, run.GetAfter())
+		h.handleMissingEntries(f.node, id, run.GetAfter())
 		return
 	}
 	p := &h.partitions[id]
-	r := arrival{FeedRun: run, generation: resp.GetNumber(), read: resp.GetRead()}
-	if r.read {
-		p.lacking = nil
+	r := receivedRun{FeedRun: run, generation: resp.GetNumber(), isCatchUp: resp.GetRead()}
+	if r.isCatchUp {
+		p.nodesMissingEntries = nil
 	}
-	if !r.read && p.followedBy(f, r) && p.seq != unknownSeq && run.GetAfter() != p.seq {
-		h.skipped(id)
+	if !r.isCatchUp && p.isFromCurrentFeed(f, r) && p.seq != unknownSeq && run.GetAfter() != p.seq {
+		h.handleGap(id)
 	}
-	live := !r.read && p.followedBy(f, r) // after skipped, which may have removed the partition's last watch
+	live := !r.isCatchUp && p.isFromCurrentFeed(f, r) // after skipped, which may have removed the partition's last watch
 	for _, m := range run.GetChanges() {
-		h.deliver(m, func(g *group) bool {
-			if l, lags := p.lags[g]; lags {
-				return r.continues(g, l) && l.seq < m.GetItem().GetVersion()
+		h.deliver(m, func(g *catchUpGroup) bool {
+			if l, lags := p.cursors[g]; lags {
+				return r.continuesCursor(g, l) && l.seq < m.GetItem().GetVersion()
 			}
-			return live && !g.waits()
+			return live && !g.isPending()
 		})
 	}
 	h.positionVersion++
 	if live {
 		p.seq = run.GetThrough()
 	}
-	for g, l := range p.lags {
-		if !r.continues(g, l) {
+	for g, l := range p.cursors {
+		if !r.continuesCursor(g, l) {
 			continue
 		}
 		l = r.advance(l)
-		p.lags[g] = l
+		p.cursors[g] = l
 		// Only the following feed orders this run with the live ones. In another feed, a live run without the group's changes
 		// could still be in flight.
-		if l.seq == p.seq && l.seq != unknownSeq && l.seq >= l.until && p.followedBy(f, r) {
-			h.endLag(g, id)
+		if l.seq == p.seq && l.seq != unknownSeq && l.seq >= l.stateCompleteSeq && p.isFromCurrentFeed(f, r) {
+			h.removeCursor(g, id)
 		}
 	}
 }
 
-// arrival is a run with the facts of its response.
-type arrival struct {
+// receivedRun is a run with the facts of its response.
+type receivedRun struct {
 	*kringv1.FeedRun
 	generation uint64
-	read       bool
+	isCatchUp  bool
 }
 
-// followedBy reports whether a run comes from the partition's feed, after its node has learned to follow the partition.
-func (p *watched) followedBy(f *feed, r arrival) bool { return p.feed == f && r.generation >= p.since }
+// isFromCurrentFeed reports whether a run comes from the partition's feed, after its node has learned to follow the partition.
+func (p *watchedPartition) isFromCurrentFeed(f *feed, r receivedRun) bool {
+	return p.feed == f && r.generation >= p.feedGeneration
+}
 
-// continues reports whether the run has all changes of a group from its lag on: the node knew the group's filters, and no
+// continuesCursor reports whether the run has all changes of a group from its lag on: the node knew the group's filters, and no
 // entry lies between the lag and the run.
-func (r arrival) continues(g *group, l lag) bool {
-	return g.entered <= r.generation && r.GetAfter() <= l.seq
+func (r receivedRun) continuesCursor(g *catchUpGroup, l catchUpCursor) bool {
+	return g.startGeneration <= r.generation && r.GetAfter() <= l.seq
 }
 
 // advance returns a lag after a run that continues it. If a read from exactly this lag has brought nothing, the lag rests.
-func (r arrival) advance(l lag) lag {
+func (r receivedRun) advance(l catchUpCursor) catchUpCursor {
 	if r.GetThrough() > l.seq {
-		return lag{seq: r.GetThrough(), until: l.until}
+		return catchUpCursor{seq: r.GetThrough(), stateCompleteSeq: l.stateCompleteSeq}
 	}
-	l.rests = l.rests || r.read && l.seq == r.GetAfter()
+	l.pausedUntilTick = l.pausedUntilTick || r.isCatchUp && l.seq == r.GetAfter()
 	return l
 }
 
-// skipped handles a primary that continues after a gap, because it lacks the entries. The watches in step would miss
+// handleGap handles a primary that continues after a gap, because it lacks the entries. The watches in step would miss
 // them. So they leave with their positions, and enter again with a lag. Another replica may then have the entries.
-func (h *hub) skipped(id ring.PartitionID) {
+func (h *watchHub) handleGap(id ring.PartitionID) {
 	for w := range h.watches {
-		if _, lags := h.partitions[id].lags[w.group]; !lags && !w.group.waits() && w.covers(id) {
-			h.leave(w, errBehind)
+		if _, lags := h.partitions[id].cursors[w.group]; !lags && !w.group.isPending() && w.coversPartition(id) {
+			h.removeWatch(w, errWatchBehind)
 		}
 	}
 }
 
 // deliver queues a change for the watches that select it and need it.
-func (h *hub) deliver(m *kringv1.FeedChange, needs func(*group) bool) {
+func (h *watchHub) deliver(m *kringv1.FeedChange, needs func(*catchUpGroup) bool) {
 	key := m.GetItem().GetKey()
-	var plain, whole *queued
+	var plain, whole *queuedChange
 	h.filters.Match(key, func(same set[*watch]) {
 		for w := range same {
-			if !w.selects(key) || !needs(w.group) || !m.GetDeleted() && w.page.listsLater(key) {
+			if !w.inKeyRange(key) || !needs(w.group) || !m.GetDeleted() && w.stateCursor.notYetListed(key) {
 				continue
 			}
 			// The listing of the present state omits keys that have changed meanwhile, so it needs their renewals.
-			if m.GetRenewal() && w.skipsRenewals && w.page == nil {
+			if m.GetRenewal() && w.skipsRenewals && w.stateCursor == nil {
 				continue
 			}
 			change := &plain
@@ -236,9 +240,9 @@ func (h *hub) deliver(m *kringv1.FeedChange, needs func(*group) bool) {
 				change = &whole
 			}
 			if *change == nil {
-				*change = newQueued(changeOf(m, w.filter.Values))
+				*change = newQueuedChange(changeOf(m, w.filter.Values))
 			}
-			w.changed = true
+			w.changedSincePosition = true
 			h.push(w, *change)
 		}
 	})
@@ -257,19 +261,19 @@ func changeOf(m *kringv1.FeedChange, values bool) Change {
 	return c
 }
 
-// lacks notes that a node does not have the entries after seq. If no replica has them, the watches there begin again.
-func (h *hub) lacks(node ring.NodeID, id ring.PartitionID, seq uint64) {
+// handleMissingEntries notes that a node does not have the entries after seq. If no replica has them, the watches there begin again.
+func (h *watchHub) handleMissingEntries(node ring.NodeID, id ring.PartitionID, seq uint64) {
 	p := &h.partitions[id]
-	if p.lags == nil || node != h.source(id) || len(p.lacking) > 0 && seq != p.missing {
+	if p.cursors == nil || node != h.catchUpSource(id) || len(p.nodesMissingEntries) > 0 && seq != p.missingAfterSeq {
 		return // an answer from before a change of the partition map
 	}
-	p.lacking, p.missing = append(p.lacking, node), seq
-	if next := h.source(id); next != "" {
-		h.feedTo(next)
+	p.nodesMissingEntries, p.missingAfterSeq = append(p.nodesMissingEntries, node), seq
+	if next := h.catchUpSource(id); next != "" {
+		h.getOrCreateFeed(next)
 		return
 	}
-	p.lacking = nil
-	for g, l := range p.lags {
+	p.nodesMissingEntries = nil
+	for g, l := range p.cursors {
 		if l.seq == seq {
 			h.resetGroup(g)
 		}

@@ -22,11 +22,11 @@ import (
 // trimmed, and watches come and go. The seed decides all of that, so a seed replays exactly.
 type hubWorld struct {
 	*rand.Rand
-	hub        *hub
+	hub        *watchHub
 	logs       [hubPartitions][]string // the key of each entry
 	nodes      []*hubNode
 	watches    []*hubWatch
-	tamper     func(*hub, *kringv1.FeedResponse) // removes a rule
+	tamper     func(*watchHub, *kringv1.FeedResponse) // removes a rule
 	failure    error
 	transcript *strings.Builder // nil: none
 }
@@ -134,15 +134,15 @@ func (w *hubWorld) exchange(n *hubNode, mayReceive bool) {
 	}
 	if !f.open {
 		n.hubStream = hubStream{feed: f, cursors: map[uint32]uint64{}}
-		w.hub.opened(f)
+		w.hub.onStreamOpened(f)
 	}
-	if req := w.hub.request(f); req != nil {
-		w.noteRequest(n, req)
+	if req := w.hub.nextRequest(f); req != nil {
+		w.recordRequest(n, req)
 		n.requests = append(n.requests, req)
 	}
 	if len(n.responses) > 0 && mayReceive {
 		w.tamper(w.hub, n.responses[0])
-		w.noteResponse(n, n.responses[0])
+		w.recordResponse(n, n.responses[0])
 		w.hub.receive(f, n.responses[0])
 		n.responses = n.responses[1:]
 	}
@@ -154,9 +154,9 @@ func (w *hubWorld) begin(r Range, back int) *hubWatch {
 	for p := range x.has {
 		x.has[p] = uint64(max(len(w.logs[p])-back, 0))
 	}
-	x.scope.history = w.hub.historyID
-	x.at = x.scope.encode(x.has[x.scope.first:][:x.scope.count])
-	w.check(w.hub.enter(x.watch), "a valid position is refused")
+	x.scope.historyID = w.hub.historyID
+	x.resumeAt = x.scope.encode(x.has[x.scope.firstPartition:][:x.scope.partitionCount])
+	w.check(w.hub.addWatch(x.watch), "a valid position is refused")
 	return x
 }
 
@@ -171,27 +171,27 @@ func (w *hubWorld) reach(x *hubWatch, p ring.PartitionID, seq uint64) {
 // consume does what the caller of a watch does.
 func (w *hubWorld) consume(i int) {
 	x := w.watches[i]
-	for _, c := range append(w.hub.take(x.watch), &Change{Position: x.at}) {
-		w.noteChange(i, c)
+	for _, c := range append(w.hub.takeChanges(x.watch), &Change{Position: x.resumeAt}) {
+		w.recordChange(i, c)
 		if c.Kind == ChangePut {
 			p := ring.PartitionOf(c.Key, hubPartitions)
 			w.reach(x, p, c.Version-1)
 			x.has[p] = c.Version
 		}
 		for i, seq := range x.scope.decode(c.Position) {
-			w.reach(x, x.scope.first+ring.PartitionID(i), seq)
+			w.reach(x, x.scope.firstPartition+ring.PartitionID(i), seq)
 		}
 	}
-	w.hub.release(x.watch)
-	if errors.Is(x.left, errReset) {
+	w.hub.releaseChanges(x.watch)
+	if errors.Is(x.removeReason, errWatchReset) {
 		trimmed := false
 		for p, seq := range x.has {
-			trimmed = trimmed || x.covers(ring.PartitionID(p)) && seq < min(w.nodes[0].trim[p], w.nodes[1].trim[p])
+			trimmed = trimmed || x.coversPartition(ring.PartitionID(p)) && seq < min(w.nodes[0].trim[p], w.nodes[1].trim[p])
 		}
 		w.check(trimmed, "a reset, although a replica has the entries")
 		w.watches[i] = w.begin(Range{Prefix: []byte(x.filter.Key), End: x.end}, 0)
-	} else if x.left != nil {
-		w.check(w.hub.enter(x.watch), "a watch cannot resume")
+	} else if x.removeReason != nil {
+		w.check(w.hub.addWatch(x.watch), "a watch cannot resume")
 	}
 }
 
@@ -210,7 +210,7 @@ func (w *hubWorld) step() {
 	case r < 85:
 		w.consume(i)
 	case r < 88:
-		w.hub.admit()
+		w.hub.admitPendingGroups()
 	case r < 90:
 		w.hub.tick()
 	case r < 92:
@@ -220,11 +220,11 @@ func (w *hubWorld) step() {
 		if r == 94 {
 			t.Member(n.id).State = ring.MemberDown
 		}
-		w.hub.route(t)
+		w.hub.applyMap(t)
 	case r < 96:
-		cmp.Or(n.feed, &feed{}).closed()
+		cmp.Or(n.feed, &feed{}).markClosed()
 	case r < 98:
-		w.hub.leave(w.watches[i].watch, errBehind)
+		w.hub.removeWatch(w.watches[i].watch, errWatchBehind)
 	default:
 		w.end(w.watches[i])
 		w.watches[i] = w.begin([]Range{{Prefix: []byte(key[:1])}, OneKey([]byte(key))}[w.IntN(2)], w.IntN(5))
@@ -232,19 +232,19 @@ func (w *hubWorld) step() {
 }
 
 func (w *hubWorld) end(x *hubWatch) {
-	w.hub.leave(x.watch, errLeft)
-	w.hub.take(x.watch)
-	w.hub.release(x.watch)
+	w.hub.removeWatch(x.watch, errConsumerStopped)
+	w.hub.takeChanges(x.watch)
+	w.hub.releaseChanges(x.watch)
 }
 
 func newHubWorld(seed uint64) *hubWorld {
 	return &hubWorld{
-		Rand: rand.New(rand.NewPCG(seed, 0)), hub: newHub(hubTable(func() int { return 0 })), nodes: []*hubNode{{id: "n0"}, {id: "n1"}},
-		tamper: func(*hub, *kringv1.FeedResponse) {},
+		Rand: rand.New(rand.NewPCG(seed, 0)), hub: newWatchHub(hubTable(func() int { return 0 })), nodes: []*hubNode{{id: "n0"}, {id: "n1"}},
+		tamper: func(*watchHub, *kringv1.FeedResponse) {},
 	}
 }
 
-func runHub(seed uint64, tamper func(*hub, *kringv1.FeedResponse)) error {
+func runHub(seed uint64, tamper func(*watchHub, *kringv1.FeedResponse)) error {
 	w := newHubWorld(seed)
 	w.tamper = tamper
 	return w.run(seed)
@@ -265,7 +265,7 @@ func (w *hubWorld) run(seed uint64) error {
 			w.exchange(n, true)
 			w.serve(n, true)
 		}
-		w.hub.admit()
+		w.hub.admitPendingGroups()
 		w.consume(round % len(w.watches))
 		if round%10 == 0 {
 			w.hub.tick()
@@ -278,7 +278,7 @@ func (w *hubWorld) run(seed uint64) error {
 		}
 		w.end(x)
 	}
-	w.check(w.hub.bytes == 0 && len(w.hub.lagging) == 0 && w.hub.wide+w.hub.lags+len(w.hub.waiting) == 0, "ended watches leave something behind")
+	w.check(w.hub.queuedBytes == 0 && len(w.hub.laggingPartitions) == 0 && w.hub.allPartitionWatches+w.hub.cursorCount+len(w.hub.pendingGroups) == 0, "ended watches leave something behind")
 	return w.failure
 }
 
@@ -287,21 +287,21 @@ const hubSeeds = 600
 func TestHubSimulation(t *testing.T) {
 	slowtest.Mark(t)
 	for seed := range uint64(hubSeeds) {
-		require.NoError(t, runHub(seed, func(*hub, *kringv1.FeedResponse) {}), "seed %d", seed)
+		require.NoError(t, runHub(seed, func(*watchHub, *kringv1.FeedResponse) {}), "seed %d", seed)
 	}
 }
 
 func TestHubAblations(t *testing.T) {
-	for name, tamper := range map[string]func(*hub, *kringv1.FeedResponse){
-		"runs from before a watch entered count": func(h *hub, resp *kringv1.FeedResponse) { resp.Number = h.generation },
-		"a primary skips entries unnoticed": func(h *hub, resp *kringv1.FeedResponse) {
+	for name, tamper := range map[string]func(*watchHub, *kringv1.FeedResponse){
+		"runs from before a watch entered count": func(h *watchHub, resp *kringv1.FeedResponse) { resp.Number = h.generation },
+		"a primary skips entries unnoticed": func(h *watchHub, resp *kringv1.FeedResponse) {
 			for _, run := range resp.Runs {
 				if !resp.Read {
 					run.After = h.partitions[run.Partition].seq
 				}
 			}
 		},
-		"followers are not asked": func(h *hub, _ *kringv1.FeedResponse) {
+		"followers are not asked": func(h *watchHub, _ *kringv1.FeedResponse) {
 			for i := range h.table.Partitions {
 				h.table.Partitions[i].InSync = nil
 			}
@@ -324,11 +324,11 @@ func TestPositionsEndWithTheirHistory(t *testing.T) {
 		"restored coordinators": func(t *ring.Table) { t.Partitions[0].Epoch = 1 << 48 },
 	} {
 		first := func() int { return 0 }
-		w, other := &hubWorld{hub: newHub(hubTable(first))}, hubTable(first)
+		w, other := &hubWorld{hub: newWatchHub(hubTable(first))}, hubTable(first)
 		x := w.begin(Range{}, 0)
 		change(other)
-		w.hub.route(other)
-		require.ErrorIs(t, x.left, errReset, name)
-		require.False(t, w.hub.enter(x.watch), name)
+		w.hub.applyMap(other)
+		require.ErrorIs(t, x.removeReason, errWatchReset, name)
+		require.False(t, w.hub.addWatch(x.watch), name)
 	}
 }

@@ -30,7 +30,7 @@ func describeSeq(seq uint64) string {
 	return fmt.Sprint(seq)
 }
 
-func (w *hubWorld) noteRequest(n *hubNode, req *kringv1.FeedRequest) {
+func (w *hubWorld) recordRequest(n *hubNode, req *kringv1.FeedRequest) {
 	if w.transcript == nil {
 		return
 	}
@@ -50,7 +50,7 @@ func (w *hubWorld) noteRequest(n *hubNode, req *kringv1.FeedRequest) {
 	w.note("hub -> %s  g%d  %s", n.id, req.Number, strings.Join(parts, ", "))
 }
 
-func (w *hubWorld) noteResponse(n *hubNode, resp *kringv1.FeedResponse) {
+func (w *hubWorld) recordResponse(n *hubNode, resp *kringv1.FeedResponse) {
 	if w.transcript == nil {
 		return
 	}
@@ -67,13 +67,13 @@ func (w *hubWorld) noteResponse(n *hubNode, resp *kringv1.FeedResponse) {
 	}
 }
 
-func (w *hubWorld) noteChange(i int, c *Change) {
-	switch left := w.watches[i].left; {
+func (w *hubWorld) recordChange(i int, c *Change) {
+	switch left := w.watches[i].removeReason; {
 	case c.Kind == ChangePut:
 		w.note("    watch %d gets %s@%d", i, c.Key, c.Version)
 	case c.Kind != 0:
 		w.note("    watch %d gets %s", i, c.Kind)
-	case errors.Is(left, errReset):
+	case errors.Is(left, errWatchReset):
 		w.note("    watch %d gets reset, and begins again with the present state", i)
 	case left != nil:
 		w.note("    watch %d has left, and enters again at its position", i)
@@ -137,7 +137,7 @@ func TestHubTranscripts(t *testing.T) {
 			s.say("n0 has sent entry 1, but that response is late. n1 becomes the primary, and entry 2 is written.")
 			s.write(1)
 			s.serve(s.nodes[0], true)
-			s.hub.route(hubTable(func() int { return 1 }))
+			s.hub.applyMap(hubTable(func() int { return 1 }))
 			s.write(1)
 			s.note("# The hub ignores the late run, and follows n1 from the position of the watch. Each entry arrives once.")
 			s.settle()

@@ -28,26 +28,26 @@ type Stall struct {
 }
 
 const (
-	confirmEvery   = 2 * time.Second
-	confirmLease   = time.Second     // that a node may wait for a lease
-	confirmTimeout = 5 * time.Second // of the whole call
+	confirmInterval     = 2 * time.Second
+	confirmLeaseTimeout = time.Second     // that a node may wait for a lease
+	confirmTimeout      = 5 * time.Second // of the whole call
 
 	// In ticks since the last confirmation.
-	doubtAfter = 5  // positions are withheld
-	stallAfter = 10 // longer than any failover
+	suspectAfterTicks = 5  // positions are withheld
+	stallAfterTicks   = 10 // longer than any failover
 )
 
 // confirmation is what the hub knows about the health of a watched partition.
 type confirmation struct {
-	unconfirmed int  // ticks since its primary confirmed it while its feed was open
-	refused     bool // its primary's last answer was a refusal
-	excused     int  // ticks for which it still counts as offline, so that its feed has time to open when it returns
-	unread      int  // ticks for which the follower that must supply old entries has not answered
+	unconfirmedTicks  int  // ticks since its primary confirmed it while its feed was open
+	primaryRefused    bool // its primary's last answer was a refusal
+	offlineGraceTicks int  // ticks for which it still counts as offline, so that its feed has time to open when it returns
+	sourceSilentTicks int  // ticks for which the follower that must supply old entries has not answered
 }
 
-// down reports whether the partition map shows an in-sync replica on a failed node. The coordinators remove such a replica
+// hasDownReplica reports whether the partition map shows an in-sync replica on a failed node. The coordinators remove such a replica
 // at once, unless the partition needs it.
-func down(t *ring.Table, id ring.PartitionID) bool {
+func hasDownReplica(t *ring.Table, id ring.PartitionID) bool {
 	return slices.ContainsFunc(t.Partitions[id].InSync, func(r ring.Replica) bool {
 		m := t.Member(r.Node)
 		return m != nil && m.State == ring.MemberDown
@@ -70,14 +70,14 @@ func newStall(t *ring.Table, partitions []ring.PartitionID, watched int, offline
 	return s
 }
 
-// questions has requests whose answers have arrived. New ones would be a quarter of a watching client's garbage.
-var questions = sync.Pool{New: func() any {
-	return &kringv1.ScanRequest{Positions: true, TimeoutMillis: uint32(confirmLease.Milliseconds())}
+// confirmRequestPool has requests whose answers have arrived. New ones would be a quarter of a watching client's garbage.
+var confirmRequestPool = sync.Pool{New: func() any {
+	return &kringv1.ScanRequest{Positions: true, TimeoutMillis: uint32(confirmLeaseTimeout.Milliseconds())}
 }}
 
-// question returns the request with which the node of f confirms its partitions; nil: it has none.
-func (h *hub) question(f *feed) *kringv1.ScanRequest {
-	req, count := questions.Get().(*kringv1.ScanRequest), 0
+// buildConfirmRequest returns the request with which the node of f confirms its partitions; nil: it has none.
+func (h *watchHub) buildConfirmRequest(f *feed) *kringv1.ScanRequest {
+	req, count := confirmRequestPool.Get().(*kringv1.ScanRequest), 0
 	for id := range h.partitions {
 		if h.partitions[id].feed != f {
 			continue
@@ -99,8 +99,8 @@ func (h *hub) question(f *feed) *kringv1.ScanRequest {
 	return req
 }
 
-// confirmed takes the answer to a question.
-func (h *hub) confirmed(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanResponse) {
+// handleConfirmation takes the answer to a question.
+func (h *watchHub) handleConfirmation(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanResponse) {
 	refused := set[uint32]{}
 	for _, r := range resp.GetRefused() {
 		refused[r.GetPartition()] = struct{}{}
@@ -110,12 +110,12 @@ func (h *hub) confirmed(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanRes
 		if p.feed != f {
 			continue
 		}
-		_, p.refused = refused[asked.GetId()]
-		if p.refused || !f.heard {
+		_, p.primaryRefused = refused[asked.GetId()]
+		if p.primaryRefused || !f.responded {
 			continue
 		}
-		p.unconfirmed = 0
-		for g, l := range p.lags {
+		p.unconfirmedTicks = 0
+		for g, l := range p.cursors {
 			if l.seq == unknownSeq { // these watches began while the partition was offline
 				h.resetGroup(g)
 			}
@@ -123,50 +123,52 @@ func (h *hub) confirmed(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanRes
 	}
 }
 
-// unanswered notes that a question to the node of f has failed. Its earlier refusals no longer explain a stall.
-func (h *hub) unanswered(f *feed) {
+// handleConfirmFailure notes that a question to the node of f has failed. Its earlier refusals no longer explain a stall.
+func (h *watchHub) handleConfirmFailure(f *feed) {
 	for id := range h.partitions {
 		if p := &h.partitions[id]; p.feed == f {
-			p.refused = false
+			p.primaryRefused = false
 		}
 	}
 }
 
-// age counts a tick for each watched partition, and returns those whose changes may be delayed.
-func (h *hub) age() (doubtful []ring.PartitionID) {
+// tickPartitions counts a tick for each watched partition, and returns those whose changes may be delayed.
+func (h *watchHub) tickPartitions() (doubtful []ring.PartitionID) {
 	for i := range h.partitions {
 		id, p := ring.PartitionID(i), &h.partitions[i]
 		if p.feed == nil {
 			continue
 		}
-		p.unconfirmed++
-		p.unread++
-		if len(p.lacking) == 0 || h.feedTo(h.source(id)).heard {
-			p.unread = 0
+		p.unconfirmedTicks++
+		p.sourceSilentTicks++
+		if len(p.nodesMissingEntries) == 0 || h.getOrCreateFeed(h.catchUpSource(id)).responded {
+			p.sourceSilentTicks = 0
 		}
-		p.excused = max(p.excused-1, 0)
-		if p.refused || p.doubtful() && down(h.table, id) {
-			p.excused = stallAfter
+		p.offlineGraceTicks = max(p.offlineGraceTicks-1, 0)
+		if p.primaryRefused || p.isSuspect() && hasDownReplica(h.table, id) {
+			p.offlineGraceTicks = stallAfterTicks
 		}
-		if p.doubtful() || len(p.lags) > 0 {
+		if p.isSuspect() || len(p.cursors) > 0 {
 			doubtful = append(doubtful, id)
 		}
 	}
 	return doubtful
 }
 
-func (p *watched) doubtful() bool { return p.refused || !p.feed.heard || p.unconfirmed > doubtAfter }
+func (p *watchedPartition) isSuspect() bool {
+	return p.primaryRefused || !p.feed.responded || p.unconfirmedTicks > suspectAfterTicks
+}
 
 // watchHealth says whether a watch may get a position.
 type watchHealth struct {
-	doubtful bool
-	stall    *Stall // nil: the doubt is recent
+	suspect bool
+	stall   *Stall // nil: the doubt is recent
 }
 
-// judge returns the health of a watch, given the result of age.
-func (h *hub) judge(w *watch, doubtful []ring.PartitionID) (v watchHealth) {
-	if w.scope.count == 1 {
-		i, found := slices.BinarySearch(doubtful, w.scope.first)
+// evaluateHealth returns the health of a watch, given the result of age.
+func (h *watchHub) evaluateHealth(w *watch, doubtful []ring.PartitionID) (v watchHealth) {
+	if w.scope.partitionCount == 1 {
+		i, found := slices.BinarySearch(doubtful, w.scope.firstPartition)
 		if !found {
 			return v
 		}
@@ -176,82 +178,82 @@ func (h *hub) judge(w *watch, doubtful []ring.PartitionID) (v watchHealth) {
 	offline := h.mapIsCurrent
 	for _, id := range doubtful {
 		p := &h.partitions[id]
-		l, lags := p.lags[w.group]
-		v.doubtful = v.doubtful || p.doubtful() || lags && p.unread > 0
-		if p.unconfirmed >= stallAfter || lags && p.unread >= stallAfter {
-			stalled, offline = append(stalled, id), offline && p.excused > 0
+		l, lags := p.cursors[w.group]
+		v.suspect = v.suspect || p.isSuspect() || lags && p.sourceSilentTicks > 0
+		if p.unconfirmedTicks >= stallAfterTicks || lags && p.sourceSilentTicks >= stallAfterTicks {
+			stalled, offline = append(stalled, id), offline && p.offlineGraceTicks > 0
 		} else if lags && l.seq == unknownSeq {
-			stalled, v.doubtful = append(stalled, id), true
+			stalled, v.suspect = append(stalled, id), true
 		}
 	}
 	if len(stalled) > 0 {
-		v.stall = newStall(h.table, stalled, w.scope.count, offline)
+		v.stall = newStall(h.table, stalled, w.scope.partitionCount, offline)
 	}
 	return v
 }
 
-// report queues the positions that are due. A stalled watch gets ChangeStalled in their place.
-func (h *hub) report() {
-	doubtful, ofGroups := h.age(), map[*group]watchHealth{}
+// reportPositions queues the positions that are due. A stalled watch gets ChangeStalled in their place.
+func (h *watchHub) reportPositions() {
+	doubtful, ofGroups := h.tickPartitions(), map[*catchUpGroup]watchHealth{}
 	for w := range h.watches {
 		v, known := ofGroups[w.group]
-		if w.scope.count == 1 {
-			v = h.judge(w, doubtful)
+		if w.scope.partitionCount == 1 {
+			v = h.evaluateHealth(w, doubtful)
 		} else if !known {
-			v = h.judge(w, doubtful)
+			v = h.evaluateHealth(w, doubtful)
 			ofGroups[w.group] = v
 		}
-		w.quiet++
-		due := w.changed || w.quiet >= positionEvery
+		w.ticksSincePosition++
+		due := w.changedSincePosition || w.ticksSincePosition >= positionIntervalTicks
 		switch {
-		case v.stall != nil && (due || !v.stall.like(w.stall)):
+		case v.stall != nil && (due || !v.stall.sameKind(w.stall)):
 			h.pushPosition(w, Change{Kind: ChangeStalled, Stall: v.stall})
-		case !v.doubtful && (due || w.stall != nil):
+		case !v.suspect && (due || w.stall != nil):
 			h.pushPosition(w, Change{Kind: ChangePosition})
 		}
 	}
 }
 
-// like reports whether two stalls call for the same reaction. other may be nil.
-func (s *Stall) like(other *Stall) bool {
+// sameKind reports whether two stalls call for the same reaction. other may be nil.
+func (s *Stall) sameKind(other *Stall) bool {
 	return other != nil && s.Offline == other.Offline && s.Partial == other.Partial
 }
 
-// endAt ends the watches that need a partition of f.
-func (h *hub) endAt(f *feed, why error) {
+// removeWatchesOfFeed ends the watches that need a partition of f.
+func (h *watchHub) removeWatchesOfFeed(f *feed, why error) {
 	for w := range h.watches {
-		if w.scope.count > 1 && f.followed > 0 || h.partitions[w.scope.first].feed == f {
-			h.leave(w, why)
+		if w.scope.partitionCount > 1 && f.partitionCount > 0 || h.partitions[w.scope.firstPartition].feed == f {
+			h.removeWatch(w, why)
 		}
 	}
 }
 
-// keepConfirming asks the node of f for confirmations until ctx ends.
+// confirmLoop asks the node of f for confirmations until ctx ends.
 //
 // A confirmation costs the node work for each partition. Clients often begin together, for example after a restart of the
 // node. Their questions would then always arrive together, and delay the changes of that moment.
-func (fs *feeds) keepConfirming(ctx context.Context, f *feed) {
-	for pause := backoff.Phase(confirmEvery); backoff.Pause(ctx, pause); pause = confirmEvery {
+func (fs *feedManager) confirmLoop(ctx context.Context, f *feed) {
+	for pause := backoff.RandomOffset(confirmInterval); backoff.Sleep(ctx, pause); pause = confirmInterval {
 		var req *kringv1.ScanRequest
-		fs.do(func(h *hub) { req = h.question(f) })
+		fs.withHub(func(h *watchHub) { req = h.buildConfirmRequest(f) })
 		if req == nil {
 			continue
 		}
-		resp, err := fs.ask(ctx, f.node, req)
+		resp, err := fs.requestConfirmation(ctx, f.node, req)
 		if err != nil {
 			fs.client.cfg.Logger.Debug("a node does not confirm its watched partitions", "node", f.node, "error", err)
-			fs.do(func(h *hub) { h.unanswered(f) })
+			fs.withHub(func(h *watchHub) { h.handleConfirmFailure(f) })
 			continue
 		}
 		for _, r := range resp.GetRefused() { // a client without coordinators learns the new primary here
-			fs.client.overlay(r.GetAnswer().GetConfiguration())
+			fs.client.applyConfiguration(r.GetAnswer().GetConfiguration())
 		}
-		fs.do(func(h *hub) { h.confirmed(f, req, resp) })
-		questions.Put(req)
+		fs.withHub(func(h *watchHub) { h.handleConfirmation(f, req, resp) })
+		confirmRequestPool.Put(req)
 	}
 }
 
-func (fs *feeds) ask(ctx context.Context, id ring.NodeID, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
+func (fs *feedManager) requestConfirmation(ctx context.Context, id ring.NodeID, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
 	m := fs.client.cachedRing.Table().Member(id)
 	if m == nil {
 		return nil, kverr.Newf(kverr.Unavailable, "the address of node %s is not known yet", id)

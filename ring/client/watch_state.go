@@ -23,34 +23,34 @@ import (
 
 // Bounds of a batch of the present state.
 const (
-	stateKeysFirst = 16
-	stateBytes     = 256 << 10
-	// A position follows after this many bytes of changes, or after positionShare times its own length.
-	statePositionBytes = 16 << 10
-	positionShare      = 32
+	initialStateBatchKeys = 16
+	maxStateBatchBytes    = 256 << 10
+	// A position follows after this many bytes of changes, or after positionSpacingFactor times its own length.
+	statePositionBytes    = 16 << 10
+	positionSpacingFactor = 32
 )
 
-// catchUpEvery is how long a listing continues from one position.
-const catchUpEvery = 5 * time.Second
+// catchUpInterval is how long a listing continues from one position.
+const catchUpInterval = 5 * time.Second
 
-// statePage says where the listing of the present state continues.
-type statePage struct {
-	after []byte // nil: at the first key
-	final bool   // all keys are listed
+// stateCursor says where the listing of the present state continues.
+type stateCursor struct {
+	lastKey  []byte // nil: at the first key
+	complete bool   // all keys are listed
 }
 
-// listsLater reports whether the listing has yet to reach a key. p may be nil.
-func (p *statePage) listsLater(key []byte) bool {
-	return p != nil && !p.final && bytes.Compare(key, p.after) > 0
+// notYetListed reports whether the listing has yet to reach a key. p may be nil.
+func (p *stateCursor) notYetListed(key []byte) bool {
+	return p != nil && !p.complete && bytes.Compare(key, p.lastKey) > 0
 }
 
 // sendState sends an event of this kind, and the present state.
 func (w *watchRun) sendState(ctx context.Context, kind ChangeKind) (err error) {
-	w.at, w.page, w.synced, w.stall = "", &statePage{}, false, nil
+	w.resumeAt, w.stateCursor, w.synced, w.stall = "", &stateCursor{}, false, nil
 	if err := w.send(&Change{Kind: kind, Position: NoPosition}); err != nil {
 		return err
 	}
-	if w.at, err = w.begin(ctx); err != nil {
+	if w.resumeAt, err = w.startPosition(ctx); err != nil {
 		return err
 	}
 	if err := w.sendStart(ChangePosition); err != nil {
@@ -61,10 +61,10 @@ func (w *watchRun) sendState(ctx context.Context, kind ChangeKind) (err error) {
 
 // continueState lists the keys after w.page. Then it sets the position at which the state is complete.
 func (w *watchRun) continueState(ctx context.Context) (err error) {
-	keys, caughtUp := stateKeysFirst, time.Now()
-	for !w.page.final {
+	keys, caughtUp := initialStateBatchKeys, time.Now()
+	for !w.stateCursor.complete {
 		var batch []*Change
-		err = w.scan(ctx, func(ctx context.Context, s *scan) (err error) {
+		err = w.scanWithRetry(ctx, func(ctx context.Context, s *scan) (err error) {
 			batch, err = w.readState(ctx, s, &keys)
 			return err
 		})
@@ -74,7 +74,7 @@ func (w *watchRun) continueState(ctx context.Context) (err error) {
 		if err := w.send(batch...); err != nil {
 			return err
 		}
-		if w.page.final || time.Since(caughtUp) < catchUpEvery || len(w.skipped()) > 0 {
+		if w.stateCursor.complete || time.Since(caughtUp) < catchUpInterval || len(w.skippedPartitions()) > 0 {
 			continue
 		}
 		if err := w.catchUp(ctx); err != nil {
@@ -82,17 +82,17 @@ func (w *watchRun) continueState(ctx context.Context) (err error) {
 		}
 		caughtUp = time.Now()
 	}
-	w.until, err = w.now(ctx, w.skipped)
+	w.stateCompleteAt, err = w.fetchCurrentPosition(ctx, w.skippedPartitions)
 	return err
 }
 
 // catchUp sends the changes up to now, in the middle of a listing.
 func (w *watchRun) catchUp(ctx context.Context) (err error) {
-	if w.until, err = w.now(ctx, w.skipped); err != nil {
+	if w.stateCompleteAt, err = w.fetchCurrentPosition(ctx, w.skippedPartitions); err != nil {
 		return err
 	}
-	for err = errBehind; errors.Is(err, errBehind); {
-		err = w.follow(ctx)
+	for err = errWatchBehind; errors.Is(err, errWatchBehind); {
+		err = w.streamChanges(ctx)
 	}
 	if errors.Is(err, errCaughtUp) {
 		return nil
@@ -103,57 +103,57 @@ func (w *watchRun) catchUp(ctx context.Context) (err error) {
 // readState asks the nodes once for so many keys, and advances w.page. A slow caller then holds one batch, and no answers
 // of nodes.
 func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*Change, err error) {
-	at := w.scopeNow().decode(w.at)
+	at := w.currentScope().decode(w.resumeAt)
 	if at == nil {
-		return nil, errReset
+		return nil, errWatchReset
 	}
-	defer s.charge(ctx)()
-	s.skip(w.skipped())
-	s.last, s.limit = w.page.after, uint32(*keys)
-	if err := s.fill(ctx); err != nil {
+	defer s.attachMemoryBudget(ctx)()
+	s.skipPartitions(w.skippedPartitions())
+	s.lastKey, s.pageLimit = w.stateCursor.lastKey, uint32(*keys)
+	if err := s.fillSources(ctx); err != nil {
 		return nil, err
 	}
-	page, size, marked := statePage{}, 0, 0
-	for !knob.Reached("watch.state-bytes", size, stateBytes) && len(s.hungry()) == 0 {
+	page, size, marked := stateCursor{}, 0, 0
+	for !knob.Reached("watch.state-bytes", size, maxStateBatchBytes) && len(s.drainedSources()) == 0 {
 		item, err := s.next(ctx)
 		if err != nil {
 			return nil, err
 		}
-		page.final = item == nil
-		if page.final {
+		page.complete = item == nil
+		if page.complete {
 			break
 		}
-		if knob.Reached("watch.state-position", size-marked, max(statePositionBytes, positionShare*len(w.at))) {
-			batch, marked = append(batch, &Change{Kind: ChangePosition, Position: w.at.within(&page)}), size
+		if knob.Reached("watch.state-position", size-marked, max(statePositionBytes, positionSpacingFactor*len(w.resumeAt))) {
+			batch, marked = append(batch, &Change{Kind: ChangePosition, Position: w.resumeAt.withStateCursor(&page)}), size
 		}
 		change := changeOf(&kringv1.FeedChange{Item: item}, w.filter.Values)
-		page.after, size = change.Key, size+change.size()
+		page.lastKey, size = change.Key, size+change.size()
 		if change.Version <= at[ring.PartitionOf(change.Key, uint32(len(at)))] {
 			batch = append(batch, &change)
 		}
 	}
-	if size < knob.Value("watch.state-bytes", stateBytes) {
-		*keys = min(2**keys, scanKeys)
+	if size < knob.Value("watch.state-bytes", maxStateBatchBytes) {
+		*keys = min(2**keys, maxScanPageKeys)
 	} else {
 		*keys = max(*keys*3/4, 1)
 	}
-	w.page = &page
+	w.stateCursor = &page
 	return append(batch, &Change{Kind: ChangePosition, Position: w.position()}), nil
 }
 
-// skipped returns the partitions that were offline when the watch began, in order.
-func (w *watchRun) skipped() (partitions []ring.PartitionID) {
-	for i, seq := range w.scopeNow().decode(w.at) {
+// skippedPartitions returns the partitions that were offline when the watch began, in order.
+func (w *watchRun) skippedPartitions() (partitions []ring.PartitionID) {
+	for i, seq := range w.currentScope().decode(w.resumeAt) {
 		if seq == unknownSeq {
-			partitions = append(partitions, w.scope.first+ring.PartitionID(i))
+			partitions = append(partitions, w.scope.firstPartition+ring.PartitionID(i))
 		}
 	}
 	return partitions
 }
 
-// skip leaves partitions out of a scan that has not begun. They must be in order.
-func (s *scan) skip(partitions []ring.PartitionID) {
-	s.loose = slices.DeleteFunc(slices.Clone(s.loose), func(id ring.PartitionID) bool {
+// skipPartitions leaves partitions out of a scan that has not begun. They must be in order.
+func (s *scan) skipPartitions(partitions []ring.PartitionID) {
+	s.unassigned = slices.DeleteFunc(slices.Clone(s.unassigned), func(id ring.PartitionID) bool {
 		_, found := slices.BinarySearch(partitions, id)
 		return found
 	})

@@ -88,18 +88,18 @@ const LossHeld Kind = "loss_held"
 const StandbyBehind Kind = "standby_behind"
 
 var (
-	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
+	degradingKinds = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
 		StandbyBehind}
-	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
+	warningKinds = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
 		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
 		LossHeld}
 )
 
 // Kinds returns all kinds of this release.
-func Kinds() []Kind { return slices.Concat(degrading, warnings) }
+func Kinds() []Kind { return slices.Concat(degradingKinds, warningKinds) }
 
 // Degrades reports whether a cluster with such a concern is not healthy.
-func (k Kind) Degrades() bool { return slices.Contains(degrading, k) }
+func (k Kind) Degrades() bool { return slices.Contains(degradingKinds, k) }
 
 // New returns a concern. Its reason continues a sentence that begins with the member: "has 90 MiB of disk space left".
 func New(kind Kind, remedy, reason string, args ...any) *kringv1.Concern {

@@ -139,13 +139,13 @@ func ToTable(t *kringv1.Table) (*ring.Table, error) {
 		}
 		out.Partitions = append(out.Partitions, ToPartition(p))
 	}
-	compact(out)
+	compactMemory(out)
 	return out, nil
 }
 
-// compact puts the in-sync sets into one array, and lets all replicas of a node share its name. Every client keeps a table, and
+// compactMemory puts the in-sync sets into one array, and lets all replicas of a node share its name. Every client keeps a table, and
 // each garbage collection follows all its pointers.
-func compact(t *ring.Table) {
+func compactMemory(t *ring.Table) {
 	names := make(map[ring.NodeID]ring.NodeID, len(t.Members))
 	shared := func(r ring.Replica) ring.Replica {
 		name, known := names[r.Node]

@@ -24,11 +24,11 @@ func Read() Ticks {
 
 func parse(stat string) (t Ticks) {
 	line, _, _ := strings.Cut(stat, "\n")
-	const niceField, idleField, waitField, guestField = 2, 4, 5, 9
+	const niceField, idleField, waitField, firstVMField = 2, 4, 5, 9
 	for i, f := range strings.Fields(line) {
 		n, err := strconv.ParseInt(f, 10, 64)
 		switch {
-		case err != nil || i >= guestField: // user time already includes guest time
+		case err != nil || i >= firstVMField: // user time already includes guest time
 		case i == idleField || i == waitField:
 			t.Idle += n
 		case i == niceField:
@@ -45,8 +45,8 @@ func (t Ticks) Since(before Ticks) Ticks {
 	return Ticks{Busy: t.Busy - before.Busy, Idle: t.Idle - before.Idle, Niced: t.Niced - before.Niced}
 }
 
-// Spare returns the share of the time that an ordinary process could have had in addition. Without counts, it is 1.
-func (t Ticks) Spare() float64 {
+// SpareShare returns the share of the time that an ordinary process could have had in addition. Without counts, it is 1.
+func (t Ticks) SpareShare() float64 {
 	if t.Busy+t.Idle <= 0 {
 		return 1
 	}

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// askTimeout bounds one question. If it takes longer, the cluster counts as not healthy.
-const askTimeout = 3 * time.Second
+// probeTimeout bounds one question. If it takes longer, the cluster counts as not healthy.
+const probeTimeout = 3 * time.Second
 
-// Ask reports whether the cluster is healthy, and otherwise what is missing.
-type Ask func(ctx context.Context) (healthy bool, missing string, err error)
+// Probe reports whether the cluster is healthy, and otherwise what is missing.
+type Probe func(ctx context.Context) (healthy bool, missing string, err error)
 
-// look is one answer.
-type look struct {
+// sample is one answer.
+type sample struct {
 	at      time.Duration
 	healthy bool
 }
@@ -24,21 +24,21 @@ type look struct {
 type Watch struct {
 	now func() time.Duration
 
-	mu      sync.Mutex
-	all     []look
-	missing string        // at the last look
-	changed chan struct{} // closed and replaced with every look
+	mu              sync.Mutex
+	samples         []sample
+	unhealthyReason string        // at the last look
+	changed         chan struct{} // closed and replaced with every look
 }
 
 // NewWatch returns a Watch whose times are readings of now.
 func NewWatch(now func() time.Duration) *Watch {
-	return &Watch{now: now, missing: "nobody looked yet", changed: make(chan struct{})}
+	return &Watch{now: now, unhealthyReason: "nobody looked yet", changed: make(chan struct{})}
 }
 
 // Run asks until ctx ends, with a pause after each answer.
-func (w *Watch) Run(ctx context.Context, pause time.Duration, ask Ask) {
+func (w *Watch) Run(ctx context.Context, pause time.Duration, ask Probe) {
 	for {
-		asking, cancel := context.WithTimeout(ctx, askTimeout)
+		asking, cancel := context.WithTimeout(ctx, probeTimeout)
 		healthy, missing, err := ask(asking)
 		cancel()
 		if ctx.Err() != nil {
@@ -47,7 +47,7 @@ func (w *Watch) Run(ctx context.Context, pause time.Duration, ask Ask) {
 		if err != nil {
 			healthy, missing = false, err.Error()
 		}
-		w.take(healthy, missing)
+		w.recordSample(healthy, missing)
 		select {
 		case <-ctx.Done():
 			return
@@ -56,24 +56,24 @@ func (w *Watch) Run(ctx context.Context, pause time.Duration, ask Ask) {
 	}
 }
 
-func (w *Watch) take(healthy bool, missing string) {
+func (w *Watch) recordSample(healthy bool, missing string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.all, w.missing = append(w.all, look{w.now(), healthy}), missing
+	w.samples, w.unhealthyReason = append(w.samples, sample{w.now(), healthy}), missing
 	close(w.changed)
 	w.changed = make(chan struct{})
 }
 
-// steadyLooks is the number of successive looks that must be healthy. Just after a change, the cluster may not have
+// minHealthySamples is the number of successive looks that must be healthy. Just after a change, the cluster may not have
 // noticed it yet.
-const steadyLooks = 4
+const minHealthySamples = 4
 
-// FirstSteady returns when the first series of healthy looks between from and until began. It returns false if there is none.
-func (w *Watch) FirstSteady(from, until time.Duration) (time.Duration, bool) {
+// FirstSteadilyHealthy returns when the first series of healthy looks between from and until began. It returns false if there is none.
+func (w *Watch) FirstSteadilyHealthy(from, until time.Duration) (time.Duration, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	run := 0
-	for i, l := range w.all {
+	for i, l := range w.samples {
 		switch {
 		case l.at < from || l.at >= until:
 			continue
@@ -82,34 +82,34 @@ func (w *Watch) FirstSteady(from, until time.Duration) (time.Duration, bool) {
 		default:
 			run++
 		}
-		if run == steadyLooks {
-			return w.all[i-steadyLooks+1].at, true
+		if run == minHealthySamples {
+			return w.samples[i-minHealthySamples+1].at, true
 		}
 	}
 	return 0, false
 }
 
-// Noticed returns the time of the first look between from and until at which the cluster had stopped being healthy. It returns false
+// FirstTurnedUnhealthy returns the time of the first look between from and until at which the cluster had stopped being healthy. It returns false
 // if there is none. A cluster that was already ill at from does not count, because that shows nothing about a later change.
-func (w *Watch) Noticed(from, until time.Duration) (time.Duration, bool) {
+func (w *Watch) FirstTurnedUnhealthy(from, until time.Duration) (time.Duration, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for i, l := range w.all {
-		if l.at >= from && l.at < until && !l.healthy && (i == 0 || w.all[i-1].healthy) {
+	for i, l := range w.samples {
+		if l.at >= from && l.at < until && !l.healthy && (i == 0 || w.samples[i-1].healthy) {
 			return l.at, true
 		}
 	}
 	return 0, false
 }
 
-// Await waits until the cluster stays healthy after from. If ctx ends first, it returns what is missing.
-func (w *Watch) Await(ctx context.Context, from time.Duration) (missing string) {
+// AwaitHealthy waits until the cluster stays healthy after from. If ctx ends first, it returns what is missing.
+func (w *Watch) AwaitHealthy(ctx context.Context, from time.Duration) (missing string) {
 	for {
 		w.mu.Lock()
 		changed := w.changed
-		missing = w.missing
+		missing = w.unhealthyReason
 		w.mu.Unlock()
-		if _, ok := w.FirstSteady(from, math.MaxInt64); ok {
+		if _, ok := w.FirstSteadilyHealthy(from, math.MaxInt64); ok {
 			return ""
 		}
 		select {

@@ -24,9 +24,9 @@ func main() {
 	case len(args) == 3 && args[0] == "sheets":
 		err = publishSheets(args[1], args[2], "bench/results")
 	case len(args) == 2 && args[0] == "strain":
-		err = publishStrain(args[1], ".")
+		err = publishFaultTable(args[1], ".")
 	case len(args) == 1 && args[0] == "missed":
-		err = printMissed(os.Stdout, "bench/results")
+		err = printMissedGoals(os.Stdout, "bench/results")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -48,7 +48,7 @@ func publishSheets(dir, taken, pages string) error {
 		if err != nil {
 			return err
 		}
-		if err := place(pages, experiment.Place(name), s.Markdown(taken)); err != nil {
+		if err := replaceSection(pages, experiment.Place(name), s.Markdown(taken)); err != nil {
 			return err
 		}
 	}
@@ -67,7 +67,7 @@ func readSheet(dir, name string) (sheet.Sheet, error) {
 	return s, nil
 }
 
-func printMissed(w io.Writer, pages string) error {
+func printMissedGoals(w io.Writer, pages string) error {
 	files, err := filepath.Glob(filepath.Join(pages, "*.md"))
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func printMissed(w io.Writer, pages string) error {
 		if err != nil {
 			return err
 		}
-		for _, row := range sheet.Missed(string(page)) {
+		for _, row := range sheet.MissedGoals(string(page)) {
 			missed = append(missed, "  "+filepath.Base(file)+": "+row+"\n")
 		}
 	}
@@ -86,8 +86,8 @@ func printMissed(w io.Writer, pages string) error {
 	return err
 }
 
-// place replaces a place in the page of a directory that has it.
-func place(pages string, at experiment.Place, text string) error {
+// replaceSection replaces a place in the page of a directory that has it.
+func replaceSection(pages string, at experiment.Place, text string) error {
 	files, err := filepath.Glob(filepath.Join(pages, "*.md"))
 	if err != nil {
 		return err

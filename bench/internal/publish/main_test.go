@@ -36,7 +36,7 @@ func TestAMissedGoalIsPrinted(t *testing.T) {
 	sheet.Goal(t, "join", "p99", "1.6", "≤ 1.5", false)
 	require.NoError(t, publishSheets(dir, "Today.", pages))
 	var out strings.Builder
-	require.NoError(t, printMissed(&out, pages))
+	require.NoError(t, printMissedGoals(&out, pages))
 	require.Equal(t, "Missed goals: 1\n  moves.md: figure: p99; result: 1.6; goal: ≤ 1.5\n", out.String())
 }
 
@@ -45,6 +45,6 @@ func TestStrainNeedsEveryFigure(t *testing.T) {
 	t.Setenv(sheet.DirVariable, dir)
 	sheet.New("ailments", "illness", "write").Row(t, "none", "2 / 8")
 	sheet.New("ailments-etcd", "killed", "after a kill").Row(t, "the leader", "1 s")
-	err := publishStrain(dir, t.TempDir())
+	err := publishFaultTable(dir, t.TempDir())
 	require.ErrorContains(t, err, `"a follower"`)
 }

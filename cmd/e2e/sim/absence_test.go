@@ -90,7 +90,7 @@ func (u *unreadKeys) note(change *api.Change) error {
 func (u *unreadKeys) write(n int) {
 	options := rest.PutOptions{TTL: pick(u.world, time.Second, 5*time.Second, 15*time.Second)}
 	for i := range pick(u.world, 1, 4) { // these expire together, in one partition
-		_, err := ask(u.world, func(ctx context.Context) (rest.Answer, error) {
+		_, err := ask(u.world, func(ctx context.Context) (rest.KeyResult, error) {
 			return u.rest.Put(ctx, fmt.Appendf(nil, "%s{%d}%d", unreadPrefix, n, i), []byte("x"), options)
 		})
 		if !u.answered("an unread key", err) {

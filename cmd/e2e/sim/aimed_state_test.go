@@ -95,14 +95,14 @@ func retryAcrossMove(c *cluster, begun func()) {
 		c.incrementOnce(c.rest, prefixes[i]+"once")
 	}
 	const oneWay = 20 * time.Millisecond
-	mends, running := []func(){c.network.Slow(p.machine.ip, oneWay)}, []func(){}
+	heals, running := []func(){c.network.Slow(p.machine.ip, oneWay)}, []func(){}
 	for _, prefix := range prefixes {
 		running = append(running, c.beside(func() { increment(prefix + "retried") }))
 	}
 	c.sleep(oneWay * 3 / 2) // the requests have arrived, and their answers have not
 	cutNodes := func() {
 		for _, s := range c.of(identity.Node) {
-			mends = append(mends, c.network.Cut(s.ip, p.machine.ip))
+			heals = append(heals, c.network.Cut(s.ip, p.machine.ip))
 		}
 	}
 	cutNodes()
@@ -110,7 +110,7 @@ func retryAcrossMove(c *cluster, begun func()) {
 	cutNodes() // the new node would be a detour
 	c.aimAtNewPrimary("retries at a new copy", led...)
 	c.network.Reset(p.machine.ip)
-	for _, end := range slices.Concat(mends, running) {
+	for _, end := range slices.Concat(heals, running) {
 		end()
 	}
 	for _, prefix := range prefixes {
@@ -209,7 +209,7 @@ func (l *ledger) cutPowerAfterTrim(c *cluster, begun func()) {
 		write()
 	}
 	segments, logDir, struck := 0, "", false
-	mend := raise(&s.disk.slowBy, int64(20*time.Millisecond)) // no flush ends between two looks
+	heal := raise(&s.disk.slowBy, int64(20*time.Millisecond)) // no flush ends between two looks
 	wait := c.beside(func() {
 		for !struck {
 			write()
@@ -229,7 +229,7 @@ func (l *ledger) cutPowerAfterTrim(c *cluster, begun func()) {
 	dir := need(s.files.OpenDir(logDir))
 	must(errors.Join(dir.Sync(), dir.Close())) // a file system may save a removal at any time
 	s.cutPower()()
-	mend()
+	heal()
 	s.disk.taken.Store(0)
 	s.restart()
 	wait()

@@ -35,16 +35,16 @@ func (l *ledger) cutPowerAfterWrite(c *cluster, begun func()) {
 	}
 	c.say("  of %s, with the disk of %s", key, fast)
 	others := slices.DeleteFunc(slices.Clone(nodes), func(s *server) bool { return s == fast })
-	var mends []func()
+	var heals []func()
 	for _, s := range others {
-		mends = append(mends, raise(&s.disk.slowBy, int64(200*time.Millisecond)))
+		heals = append(heals, raise(&s.disk.slowBy, int64(200*time.Millisecond)))
 	}
 	defer c.beside(func() { c.write(aimedPrefix+"{"+key+"}", "") })() // the same partition; the next write arrives during the sync of this one
 	c.sleep(50 * time.Millisecond)
 	l.values[key] = "new"
 	c.write(key, l.values[key])
-	for _, mend := range mends {
-		mend()
+	for _, heal := range heals {
+		heal()
 	}
 	c.fragile, fast.emptied = true, true
 	fast.kill()
@@ -67,8 +67,8 @@ func readBehindCut(c *cluster, begun func()) {
 	defer c.retire(gateway)
 	defer gateway.stop()
 	behind := need(rest.New([]string{"http://" + gateway.address(httpPort)}))
-	read := func(key string) (rest.Answer, error) {
-		return ask(c.world, func(ctx context.Context) (rest.Answer, error) {
+	read := func(key string) (rest.KeyResult, error) {
+		return ask(c.world, func(ctx context.Context) (rest.KeyResult, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			a, err := behind.Get(ctx, []byte(key))
@@ -106,9 +106,9 @@ func (c *cluster) forKeys(do func(key string)) {
 }
 
 // write returns at the moment of the acknowledgement.
-func (c *cluster) write(key, value string) (a rest.Answer) {
+func (c *cluster) write(key, value string) (a rest.KeyResult) {
 	c.await(key+" is written", func() (err error) {
-		a, err = ask(c.world, func(ctx context.Context) (rest.Answer, error) {
+		a, err = ask(c.world, func(ctx context.Context) (rest.KeyResult, error) {
 			return c.rest.Put(ctx, []byte(key), []byte(value), rest.PutOptions{})
 		})
 		return err

@@ -58,11 +58,11 @@ func (c *cluster) failOverAt(step string) {
 	}
 	struck, end := context.WithTimeout(context.Background(), askTimeout)
 	defer end()
-	var mends []func()
+	var heals []func()
 	at := trap{s.run.process, step}
 	c.knobs.setTrap(at, func() {
 		for _, f := range followers {
-			mends = append(mends, c.network.Cut(s.ip, f.ip))
+			heals = append(heals, c.network.Cut(s.ip, f.ip))
 		}
 		end()
 	})
@@ -70,17 +70,17 @@ func (c *cluster) failOverAt(step string) {
 	wait := c.beside(func() { outcome = c.transact(putLine(keys[0]), putLine(keys[1])) })
 	c.outside(func() { <-struck.Done() })
 	c.knobs.setTrap(at, nil)
-	if len(mends) > 0 {
+	if len(heals) > 0 {
 		c.answered("a failover at "+step, nil)
 	}
 	c.sleep(pick(c.world, 5*time.Millisecond, 400*time.Millisecond, 900*time.Millisecond))
-	mends = append(mends, s.cutPower())
+	heals = append(heals, s.cutPower())
 	c.network.Reset(s.ip) // the cut links must not deliver what they have held back
 	c.aim("a successor in a transaction", 250*time.Millisecond, func() bool {
 		return c.partitions()[victim.ID].Primary.Node != s.id
 	})
-	for _, mend := range mends {
-		mend()
+	for _, heal := range heals {
+		heal()
 	}
 	s.restart()
 	wait()

@@ -38,7 +38,7 @@ func predictedDrain(c *cluster, begun func()) {
 	var err error
 	c.await("the dry run finds room", func() error { // freed space counts only when it has lasted
 		plan, err = ask(c.world, func(ctx context.Context) (*api.Plan, error) {
-			plan, _, err := c.rest.Try(ctx, request)
+			plan, _, err := c.rest.PreviewOperation(ctx, request)
 			return plan, err
 		})
 		if err == nil && strings.Contains(plan.Verdict.Obstacle, "no room") {
@@ -50,7 +50,9 @@ func predictedDrain(c *cluster, begun func()) {
 		return
 	}
 	began, installs := time.Now(), c.history.installs.Load()
-	o, err := ask(c.world, func(ctx context.Context) (*api.Operation, error) { return c.rest.Start(ctx, request, "predicted") })
+	o, err := ask(c.world, func(ctx context.Context) (*api.Operation, error) {
+		return c.rest.StartOperation(ctx, request, "predicted")
+	})
 	if !c.check(progress, err == nil, "the drain of %s does not begin: %v", s, err) {
 		return
 	}
@@ -153,10 +155,10 @@ func besideCutCoordinator(c *cluster, begun func()) {
 	defer c.hold(all...)()
 	begun()
 	c.say("  of %s", s)
-	var mends []func()
+	var heals []func()
 	for _, other := range all {
 		if other != s {
-			mends = append(mends, c.network.Cut(s.ip, other.ip), c.network.Cut(other.ip, s.ip))
+			heals = append(heals, c.network.Cut(s.ip, other.ip), c.network.Cut(other.ip, s.ip))
 		}
 	}
 	c.sleep(noticeWithin)
@@ -165,8 +167,8 @@ func besideCutCoordinator(c *cluster, begun func()) {
 		nodeOperations().try(c, "join", "drain", "remove", "weight", "replicas")
 	}
 	c.writeWithin(noticeWithin, "beside the cut-off "+s.id)
-	for _, mend := range mends {
-		mend()
+	for _, heal := range heals {
+		heal()
 	}
 }
 

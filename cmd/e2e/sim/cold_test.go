@@ -60,7 +60,7 @@ func (c *cluster) checkLatencies(kept *ledger) {
 	until := measured.Add(time.Second)
 	timed := func(key string, writes bool) time.Duration {
 		began := time.Now()
-		_, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) {
+		_, err := ask(c.world, func(ctx context.Context) (rest.KeyResult, error) {
 			if writes {
 				return c.rest.Put(ctx, []byte(key), []byte(kept.values[key]), rest.PutOptions{})
 			}

@@ -106,7 +106,7 @@ func (c *cluster) flags() map[string]string {
 func (c *cluster) kring(args ...string) result {
 	line := c.prefix + "kring " + strings.ReplaceAll(strings.Join(args, " "), c.dir, "")
 	c.say("$ %s", line)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), recoveryTimeout)
 	defer cancel()
 	r := c.command(ctx, c.desk, c.flags(), args...)
 	c.say("  %s: %d: %.400s", line, r.code, lastLines(r.output, 2))

@@ -201,7 +201,7 @@ func (c *cluster) destroyPartition(begun func()) (r result, announced []uint32) 
 		s.kill()
 	}
 	c.sleep(c.between(5*time.Second, 8*time.Second))
-	offline, err := ask(c.world, c.rest.Offline)
+	offline, err := ask(c.world, c.rest.OfflinePartitions)
 	if !c.check(truth, err == nil && len(offline.Partitions) > 0, "no partition is offline, although %v are dead: %v", lost, err) {
 		return r, nil
 	}

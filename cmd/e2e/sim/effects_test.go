@@ -90,9 +90,9 @@ func obeySideline(c *cluster, begun func()) {
 	c.achieve(words("sideline %s", s.id), c.ofNode(s, func(n *api.Node) bool { return !n.Sidelined }))
 	c.sleep(noticeWithin)
 	const slow = time.Second
-	mend := raise(&s.disk.slowBy, int64(slow))
+	heal := raise(&s.disk.slowBy, int64(slow))
 	c.writeWithin(slow, "beside the sidelined "+s.id)
-	mend()
+	heal()
 	c.insist(words("sideline %s --end", s.id))
 }
 
@@ -108,7 +108,7 @@ func obeyDefaultTTL(c *cluster, begun func()) {
 		c.insist(args)
 		c.forKeys(func(key string) {
 			c.write(key, "")
-			a, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) { return c.rest.Get(ctx, []byte(key)) })
+			a, err := ask(c.world, func(ctx context.Context) (rest.KeyResult, error) { return c.rest.Get(ctx, []byte(key)) })
 			c.check(truth, err == nil && (a.TTL != "") == (args[1] == "set"), "after %v, %s has the TTL %q: %v", args, key, a.TTL, err)
 		})
 	}
@@ -127,7 +127,7 @@ func obeyMinInSync(c *cluster, begun func()) {
 		s.kill()
 	}
 	c.forKeys(func(key string) {
-		a, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) {
+		a, err := ask(c.world, func(ctx context.Context) (rest.KeyResult, error) {
 			return c.rest.Put(ctx, []byte(key), nil, rest.PutOptions{})
 		})
 		c.check(safety, err != nil, "%s alone has acknowledged a write", a.Node)

@@ -87,7 +87,7 @@ func (w *world) explore() {
 	if p == nil && w.chance(40) {
 		auditBackups = load.startBackups()
 	}
-	racing := c.startRivals()
+	racing := c.startRacingClients()
 	for range rounds {
 		c.storm(p)
 	}

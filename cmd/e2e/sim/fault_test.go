@@ -166,7 +166,7 @@ func cutZone(c *cluster, begun func()) {
 }
 
 // split cuts all links between the machines inside and the others, until mend is called.
-func (c *cluster) split(isInside func(*server) bool) (mend func()) {
+func (c *cluster) split(isInside func(*server) bool) (heal func()) {
 	inside := slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return !isInside(s) })
 	var ends []func()
 	for _, s := range c.servers {
@@ -205,7 +205,7 @@ func (c *cluster) damage(s *server, ending string, begun func()) {
 		begun()
 		c.say("  in %s of %s", name, s)
 		c.fragile, c.damaged, c.everDamaged, s.flipped = true, true, true, true
-		c.history.noteLoss(s.String(), allPartitions)
+		c.history.recordLoss(s.String(), allPartitions)
 		c.afterHealing = append(c.afterHealing, s.trouble())
 	}
 }
@@ -227,9 +227,9 @@ func startTwin(c *cluster, begun func()) {
 		}
 		if c.chance(50) {
 			c.causes++ // the cut is a fault of its own
-			mend := c.network.Isolate(s.ip)
+			heal := c.network.Isolate(s.ip)
 			c.sleep(c.between(2*time.Second, 5*time.Second))
-			mend()
+			heal()
 			c.sleep(c.between(0, 2*time.Second))
 		}
 		twin.start()

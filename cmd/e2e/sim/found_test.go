@@ -62,13 +62,13 @@ func TestSlowMoveSparesASmallDisk(t *testing.T) {
 func TestGatewayLeavesASilentCoordinator(t *testing.T) {
 	play(t, 3, func(c *cluster) {
 		for _, s := range c.of(identity.Coordinator) {
-			mend, end := c.network.Isolate(s.ip), s.trouble()
+			heal, end := c.network.Isolate(s.ip), s.trouble()
 			c.sleep(time.Second)
 			began := time.Now()
 			defaultTTL(c, func() {})
 			const beforeKeepalive = 11 * time.Second // gRPC ends a silent connection later than that
 			c.check(progress, time.Since(began) < beforeKeepalive, "the gateway has shown a setting only after %v", time.Since(began))
-			mend()
+			heal()
 			end()
 			c.heal()
 		}
@@ -94,9 +94,9 @@ func TestDeadSuccessorCanBeRemoved(t *testing.T) {
 // A cut link keeps a request whose command has failed. It must not take effect when the link returns.
 func TestFailedCommandTakesNoEffectLater(t *testing.T) {
 	play(t, 1, func(c *cluster) {
-		mend := c.network.Isolate(c.of(identity.Coordinator)[0].ip)
+		heal := c.network.Isolate(c.of(identity.Coordinator)[0].ip)
 		c.check(truth, c.kring("sideline", "n1").err() != nil, "a command succeeds without a coordinator")
-		mend()
+		heal()
 		c.heal()
 		c.verify("that n1 is up", c.ofNode(c.server("n1"), func(n *api.Node) bool { return n.Label != "up" }))
 	})
@@ -123,8 +123,8 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 		for _, s := range inside {
 			c.later = append(c.later, c.network.Slow(s.ip, 100*time.Millisecond)) // in each direction
 		}
-		for _, mend := range cuts {
-			mend()
+		for _, heal := range cuts {
+			heal()
 		}
 		c.await("gossip finds the distant node", c.ofNode(c.server("n1"), func(n *api.Node) bool {
 			return n.Report == nil || !n.Report.GossipAlive
@@ -135,11 +135,11 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 func TestMembersRememberAGatewayBesideItsTwin(t *testing.T) {
 	play(t, 1, func(c *cluster) {
 		s := c.of(identity.Gateway)[0]
-		twin, mend := s.newTwin(), c.network.Isolate(s.ip)
+		twin, heal := s.newTwin(), c.network.Isolate(s.ip)
 		c.sleep(2 * noticeWithin)
 		twin.start()
 		c.sleep(noticeWithin)
-		mend()
+		heal()
 		twin.kill()
 		recoveries().try(c, "new-addresses")
 	})
@@ -238,7 +238,7 @@ func TestNodeThatIsRemovedAtItsStartEnds(t *testing.T) {
 	play(t, 1, func(c *cluster) {
 		s := c.add(identity.Node)
 		s.leaves = true
-		mend := c.network.Slow(s.ip, 200*time.Millisecond)
+		heal := c.network.Slow(s.ip, 200*time.Millisecond)
 		s.start()
 		for need(c.node(s.id)) == nil {
 			c.sleep(10 * time.Millisecond)
@@ -247,7 +247,7 @@ func TestNodeThatIsRemovedAtItsStartEnds(t *testing.T) {
 		rejoin := c.network.Isolate(s.ip)
 		c.insist(words("remove %s --yes --wait", s.id))
 		c.sleep(time.Second)
-		mend()
+		heal()
 		rejoin()
 		c.sleep(3 * noticeWithin)
 		c.check(progress, s.run == nil, "%s is removed, and keeps running", s)

@@ -31,7 +31,7 @@ type history struct {
 	lost map[string]map[string]time.Time // by partition and node
 }
 
-func (h *history) noteLoss(node, partition string) {
+func (h *history) recordLoss(node, partition string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.lost == nil {

@@ -47,7 +47,7 @@ func (l *ledger) add(c *cluster, count int) {
 	}
 	c.await("the ledger is written", func() error {
 		_, err := ask(c.world, func(ctx context.Context) (any, error) {
-			failed, err := c.rest.BatchFailures(ctx, lines.Bytes())
+			failed, err := c.rest.SendBatch(ctx, lines.Bytes())
 			if len(failed) > 0 {
 				err = fmt.Errorf("%+v", failed[0])
 			}
@@ -96,14 +96,14 @@ const longTTL = 2 * longestRun
 // writeLongTTLs writes keys that must remain.
 func (c *cluster) writeLongTTLs() (audit func()) {
 	const keys = 24
-	each := func(call func(ctx context.Context, key []byte) (rest.Answer, error)) {
+	each := func(call func(ctx context.Context, key []byte) (rest.KeyResult, error)) {
 		for i := range keys {
 			key := fmt.Append(nil, "lasting/", i)
-			_, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) { return call(ctx, key) })
+			_, err := ask(c.world, func(ctx context.Context) (rest.KeyResult, error) { return call(ctx, key) })
 			c.check(safety, err == nil, "%s has a TTL of %v: %v", key, longTTL, err)
 		}
 	}
-	each(func(ctx context.Context, key []byte) (rest.Answer, error) {
+	each(func(ctx context.Context, key []byte) (rest.KeyResult, error) {
 		return c.rest.Put(ctx, key, key, rest.PutOptions{TTL: longTTL})
 	})
 	return func() { each(c.rest.Get) }

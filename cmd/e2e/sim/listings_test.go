@@ -155,11 +155,11 @@ func (c *cluster) presentState(prefix string) string {
 
 // watchUntilSynced returns the keys that a watch reports until it has caught up, and its position then.
 func (c *cluster) watchUntilSynced(query url.Values) (keys, position string) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), recoveryTimeout)
 	defer cancel()
 	var err error
 	c.as(c.desk, func() {
-		err = c.rest.WatchNoting(ctx, query, func(change *api.Change) error {
+		err = c.rest.WatchWithInterruptions(ctx, query, func(change *api.Change) error {
 			if change.Event == api.ChangeReset {
 				keys = ""
 			}
@@ -217,7 +217,7 @@ func (w *world) passSlowValues() {
 	}
 	file := filepath.Join(w.dir, "export")
 	for i, slow := range []*machine{node.machine, c.desk.machine} {
-		mend := w.network.Limit(slow.ip, rate)
+		heal := w.network.Limit(slow.ip, rate)
 		command("export a/ --file %s", file)
 		command("backup %s%d", file, i)
 		once("a new watch", func() { c.check(safety, c.presentState("a/") == "a/lista/plain", "a watch lacks keys") })
@@ -226,11 +226,11 @@ func (w *world) passSlowValues() {
 			keys, _ := c.watchUntilSynced(watch)
 			c.check(safety, keys == "a/plain", "a resumed watch has the keys %q", keys)
 		})
-		mend()
+		heal()
 	}
-	mend := w.network.Limit(c.desk.machine.ip, rate)
+	heal := w.network.Limit(c.desk.machine.ip, rate)
 	command("import %s", file)
-	mend()
+	heal()
 	w.network.Limit(node.ip, rate)
 	throttled := c.beside(func() {
 		c.sleep(5 * time.Second)

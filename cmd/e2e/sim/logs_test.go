@@ -73,7 +73,7 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 		line.WriteString("; " + a.String())
 		if r.Message == installed && a.Key == "partition" {
 			h.history.installs.Add(1)
-			h.history.noteLoss(h.member, a.Value.String())
+			h.history.recordLoss(h.member, a.Value.String())
 		}
 		if r.Message == "partitions changed" && a.Key == "version" {
 			h.unseen.decidedAt.Store(a.Value.Uint64(), time.Now())

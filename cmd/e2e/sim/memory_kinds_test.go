@@ -39,14 +39,14 @@ type memoryKind struct {
 }
 
 const (
-	patiently = "timeout=60s"
-	failing   = `If-Match: "999999"`
-	proxied   = "batch behind a proxy" // its answer must not begin before its body has ended
+	longTimeoutQuery = "timeout=60s"
+	failing          = `If-Match: "999999"`
+	proxied          = "batch behind a proxy" // its answer must not begin before its body has ended
 )
 
 func (d *dataset) restKinds() []memoryKind {
-	key, listing := " /v1/kv/"+d.prefix+"0?"+patiently, "GET /v1/kv?values=true&prefix="+d.prefix+"&"+patiently
-	const batch, atomic = "POST /v1/batch?" + patiently, "POST /v1/batch?atomic=true&" + patiently
+	key, listing := " /v1/kv/"+d.prefix+"0?"+longTimeoutQuery, "GET /v1/kv?values=true&prefix="+d.prefix+"&"+longTimeoutQuery
+	const batch, atomic = "POST /v1/batch?" + longTimeoutQuery, "POST /v1/batch?atomic=true&" + longTimeoutQuery
 	gets := func(count int) string { return numbered(`{"op":"get","key":"`+d.prefix+`%d"}`+"\n", count) }
 	puts := func(value string, count int) string {
 		encoded := base64.RawURLEncoding.EncodeToString([]byte(value))

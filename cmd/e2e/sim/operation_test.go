@@ -17,7 +17,7 @@ import (
 	"github.com/kringdb/kring/internal/movecost"
 )
 
-const mostNodes = 9
+const maxNodes = 9
 
 // nodeOperations follow docs/operations.md. One operator runs them, one after the other, but waits for only half of them.
 func nodeOperations() acts {
@@ -101,7 +101,7 @@ func (c *cluster) growTo(nodes int) {
 }
 
 func join(c *cluster, begun func()) {
-	if len(c.of(identity.Node)) < mostNodes-1 {
+	if len(c.of(identity.Node)) < maxNodes-1 {
 		begun()
 		for range pick(c.world, 1, 1, 2) {
 			c.admit(c.add(identity.Node))
@@ -217,7 +217,7 @@ func (c *cluster) cancelReplacementBy(s *server) {
 
 func replace(c *cluster, begun func()) {
 	s := pick(c.world, c.holders()...)
-	if len(c.holders()) < c.replicas || len(c.servers) > 2*mostNodes {
+	if len(c.holders()) < c.replicas || len(c.servers) > 2*maxNodes {
 		return
 	}
 	begun()
@@ -288,7 +288,7 @@ func limits(c *cluster, begun func()) {
 }
 
 func (c *cluster) limit(rate uint64, moves uint32) {
-	c.snapshotTakes = time.Second * movecost.Copy / time.Duration(rate)
+	c.snapshotTakes = time.Second * movecost.OverheadBytes / time.Duration(rate)
 	c.promise("the limits", words("rebalance limits --node-rate %dKiB --transfers-per-node %d", rate>>10, moves),
 		ofDocument(c, api.RebalancePath, func(d *api.Rebalance) (any, bool) {
 			return d.Settings, d.Settings.NodeBytesPerSecond != rate || d.Settings.TransfersPerNode != moves
@@ -339,7 +339,7 @@ func token(c *cluster, begun func()) {
 	c.sleep(c.between(0, 2*time.Second))
 	c.insist(words("token revoke %s", name), "no token")
 	c.claims["the last revoked token"] = func() (string, error) {
-		client := need(rest.NewWith(c.gateways()[:1], rest.Options{Token: secret}))
+		client := need(rest.NewWithOptions(c.gateways()[:1], rest.Options{Token: secret}))
 		defer client.Close()
 		_, err := ask(c.world, func(ctx context.Context) (any, error) { return client.Cluster(ctx) })
 		if p := new(rest.Problem); errors.As(err, &p) && p.Status == http.StatusUnauthorized {
@@ -363,7 +363,7 @@ func (c *cluster) close() {
 	c.readOnly = promise{}
 	c.insist(words("readonly on"))
 	c.readOnly = promise{since: time.Now(), holds: true}
-	_, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) {
+	_, err := ask(c.world, func(ctx context.Context) (rest.KeyResult, error) {
 		return c.rest.Put(ctx, []byte(fmt.Sprint("refused/", c.random.Uint32())), nil, rest.PutOptions{})
 	})
 	c.check(truth, err != nil, "the cluster takes a write after kring readonly on")

@@ -56,7 +56,7 @@ func (c *cluster) restartTogether(servers []*server) {
 // the remembered address of a gateway leads to the others.
 func newAddresses(c *cluster, begun func()) {
 	defer c.alone()()
-	if slices.ContainsFunc(c.of(identity.Coordinator), (*server).isStranger) {
+	if slices.ContainsFunc(c.of(identity.Coordinator), (*server).isIsolatedAfterRestore) {
 		return
 	}
 	defer c.hold(c.of(anyRole...)...)()
@@ -83,8 +83,8 @@ func newAddresses(c *cluster, begun func()) {
 	}
 }
 
-// isStranger reports whether a coordinator has only just been restored, and has met no node or gateway in gossip. Those call it every 5 s.
-func (s *server) isStranger() bool {
+// isIsolatedAfterRestore reports whether a coordinator has only just been restored, and has met no node or gateway in gossip. Those call it every 5 s.
+func (s *server) isIsolatedAfterRestore() bool {
 	c := s.cluster
 	remembered, err := os.ReadFile(filepath.Join(s.dir, "gossip-addresses"))
 	met := err == nil && slices.ContainsFunc(c.of(identity.Node, identity.Gateway), func(other *server) bool {

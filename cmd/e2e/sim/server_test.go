@@ -198,7 +198,7 @@ func (s *server) stop() {
 // opener returns what `kring ROLE` does with the server's present settings.
 func (s *server) opener(p *process) func() (*member.Member, error) {
 	c := s.cluster
-	common := member.Common{
+	common := member.CommonConfig{
 		ID: s.id, ClusterName: clusterName, Gossip: s.address(gossipPort), Join: c.join, MemoryBytes: 256 << 20,
 		Logger: slog.New(logHandler{logs: c.logs, member: s.String(), process: p, history: &c.history, unseen: &c.unseen}),
 	}
@@ -210,7 +210,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	case identity.Coordinator:
 		p.raftEntries = c.shape.RaftEntries
 		config := member.CoordinatorConfig{
-			Common: common, Data: s.dir, Listen: s.address(grpcPort), Raft: s.address(raftPort), DiskFault: p.logFault, MinDiskFree: 2 * diskReserve,
+			CommonConfig: common, Data: s.dir, Listen: s.address(grpcPort), Raft: s.address(raftPort), DiskFault: p.logFault, MinDiskFree: 2 * diskReserve,
 			BootstrapCoordinators: c.shape.Coordinators, BootstrapNodes: c.shape.Nodes, BootstrapToken: token, OutAfter: c.shape.OutAfter,
 			Partitions: c.shape.Partitions, Replicas: c.shape.Replicas, MinInSync: c.shape.MinInSync, GroupSize: c.shape.GroupSize,
 		}
@@ -220,7 +220,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 		return func() (*member.Member, error) { return member.NewCoordinator(config) }
 	case identity.Node:
 		config := member.NodeConfig{
-			Common: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: c.shape.storeSizes,
+			CommonConfig: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: c.shape.storeSizes,
 			Metrics: s.address(metricsPort),
 			History: c.shape.History,
 			Clock: func() replica.Time {
@@ -234,7 +234,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 		return func() (*member.Member, error) { return member.NewNode(config) }
 	default:
 		common.MemoryBytes = cmp.Or(c.shape.GatewayMemory, common.MemoryBytes)
-		config := member.GatewayConfig{Common: common, HTTP: member.HTTP{
+		config := member.GatewayConfig{CommonConfig: common, HTTP: member.HTTP{
 			Listen: s.address(httpPort), Redis: member.Redis{Listen: s.address(redisPort)}, Zone: s.zone,
 			MaxValueBytes: c.shape.MaxValueBytes,
 		}}

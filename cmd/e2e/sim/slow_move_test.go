@@ -25,7 +25,7 @@ func (c *cluster) writeHot(number int) {
 	for i := range value {
 		value[i] = byte(c.random.Uint32())
 	}
-	_, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) {
+	_, err := ask(c.world, func(ctx context.Context) (rest.KeyResult, error) {
 		return c.rest.Put(ctx, []byte(fmt.Sprint(hotTag, number%hotKeys)), value, rest.PutOptions{})
 	})
 	c.check(progress, err == nil, "a write beside a slow move fails: %v", err)
@@ -84,7 +84,7 @@ func (c *cluster) findTransfer(is func(*api.Transfer) bool) error {
 
 // writeUntilMoved writes so many bytes a second to the hot partition, until it has a new copy. Meanwhile it keeps calling look.
 func (c *cluster) writeUntilMoved(before *api.Partition, rate time.Duration, look func()) {
-	c.announcedWait = max(c.announcedWait, patience) // other copies and a backup share the rate
+	c.announcedWait = max(c.announcedWait, recoveryTimeout) // other copies and a backup share the rate
 	ended := false
 	writer := c.beside(func() {
 		for i := 0; !ended; i++ {

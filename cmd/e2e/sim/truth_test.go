@@ -40,7 +40,7 @@ func errorOf(wrong string) error {
 }
 
 // ofDocument returns a claim about a document of the REST API.
-func ofDocument[T any](c *cluster, path string, judge func(*T) (found any, wrong bool)) claim {
+func ofDocument[T any](c *cluster, path string, evaluate func(*T) (found any, wrong bool)) claim {
 	return func() (string, error) {
 		if _, err := c.node(""); err != nil { // without a leader, a gateway answers from its cached ring
 			return "", err
@@ -49,7 +49,7 @@ func ofDocument[T any](c *cluster, path string, judge func(*T) (found any, wrong
 		if err != nil {
 			return "", err
 		}
-		if found, wrong := judge(document); wrong {
+		if found, wrong := evaluate(document); wrong {
 			return fmt.Sprintf("%+v", found), nil
 		}
 		return "", nil

@@ -179,14 +179,14 @@ func ask[T any](w *world, question func(context.Context) (T, error)) (answer T, 
 	return answer, err
 }
 
-// patience is how long anything may take after the last fault. The soak allows the same.
-const patience = 3 * time.Minute
+// recoveryTimeout is how long anything may take after the last fault. The soak allows the same.
+const recoveryTimeout = 3 * time.Minute
 
 // awaitLonger repeats missing until it returns nil. If that takes longer than patience and more, it reports a violation, and never returns.
 func (w *world) awaitLonger(goal string, missing func() error, more func() time.Duration) {
 	began := time.Now()
 	err := missing()
-	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < patience+w.announcedWait+more(); pause = min(pause*3/2, 2*time.Second) {
+	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < recoveryTimeout+w.announcedWait+more(); pause = min(pause*3/2, 2*time.Second) {
 		w.logs.write(fmt.Sprintf("%8.3f   awaits %s: %.2000v\n", time.Since(w.began).Seconds(), goal, err))
 		w.sleep(pause)
 		err = missing()

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	headerTimeout = 5 * time.Second
-	answerTimeout = 30 * time.Second
-	stopTimeout   = time.Second
-	headerBytes   = 16 << 10
+	headerTimeout   = 5 * time.Second
+	responseTimeout = 30 * time.Second
+	stopTimeout     = time.Second
+	maxHeaderBytes  = 16 << 10
 )
 
 // NewRegistry returns a registry with the metrics of the process, the Go runtime, the build and dropped log lines.
@@ -41,11 +41,11 @@ func NewRegistry() *prometheus.Registry {
 
 // Server serves /metrics, /livez and /readyz, and Go's profiles and execution traces at /debug/pprof/.
 type Server struct {
-	Listener net.Listener
-	Registry *prometheus.Registry
-	Ready    func() bool // false: /readyz returns 503
-	Profiles bool        // other machines may read profiles too
-	Logger   *slog.Logger
+	Listener            net.Listener
+	Registry            *prometheus.Registry
+	Ready               func() bool // false: /readyz returns 503
+	AllowRemoteProfiles bool        // other machines may read profiles too
+	Logger              *slog.Logger
 }
 
 // Run serves until ctx ends.
@@ -53,10 +53,10 @@ func (s *Server) Run(ctx context.Context) error {
 	server := &http.Server{
 		Handler:           s.handler(),
 		ReadHeaderTimeout: headerTimeout,
-		ReadTimeout:       answerTimeout,
-		WriteTimeout:      answerTimeout,
+		ReadTimeout:       responseTimeout,
+		WriteTimeout:      responseTimeout,
 		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    headerBytes,
+		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn),
 	}
 	ended := make(chan error, 1)
@@ -80,22 +80,22 @@ func (s *Server) Run(ctx context.Context) error {
 
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	Profiles(mux, s.Profiles)
+	RegisterProfiles(mux, s.AllowRemoteProfiles)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.Registry, promhttp.HandlerOpts{
-		Registry: s.Registry, MaxRequestsInFlight: 4, Timeout: answerTimeout / 2,
+		Registry: s.Registry, MaxRequestsInFlight: 4, Timeout: responseTimeout / 2,
 	}))
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { say(w, http.StatusOK, "alive\n") })
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "alive\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if s.Ready() {
-			say(w, http.StatusOK, "ready\n")
+			writeText(w, http.StatusOK, "ready\n")
 			return
 		}
-		say(w, http.StatusServiceUnavailable, "not ready\n")
+		writeText(w, http.StatusServiceUnavailable, "not ready\n")
 	})
 	return mux
 }
 
-func say(w http.ResponseWriter, status int, text string) {
+func writeText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

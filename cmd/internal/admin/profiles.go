@@ -7,15 +7,15 @@ import (
 	"net/netip"
 )
 
-// Profiles adds the handlers of net/http/pprof. A profile costs CPU time, and shows paths and flags.
+// RegisterProfiles adds the handlers of net/http/pprof. A profile costs CPU time, and shows paths and flags.
 // Unless remote is set, only this machine may read them.
-func Profiles(mux *http.ServeMux, remote bool) {
+func RegisterProfiles(mux *http.ServeMux, remote bool) {
 	for path, handler := range map[string]http.HandlerFunc{
 		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 	} {
 		mux.HandleFunc("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-			if !remote && !local(r) {
-				say(w, http.StatusForbidden, "only this machine may read profiles: start the member with --pprof to allow others\n")
+			if !remote && !isLocalRequest(r) {
+				writeText(w, http.StatusForbidden, "only this machine may read profiles: start the member with --pprof to allow others\n")
 				return
 			}
 			handler(w, r)
@@ -23,9 +23,9 @@ func Profiles(mux *http.ServeMux, remote bool) {
 	}
 }
 
-// local reports whether a process on this machine sent r. A page in a browser may reach loopback under a name of its own,
+// isLocalRequest reports whether a process on this machine sent r. A page in a browser may reach loopback under a name of its own,
 // so the Host must be localhost or an IP address.
-func local(r *http.Request) bool {
+func isLocalRequest(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !from.Addr().Unmap().IsLoopback() {
 		return false

@@ -11,7 +11,7 @@ import (
 
 func TestProfiles(t *testing.T) {
 	ask := func(allowed bool, host, from string) int {
-		s := &Server{Registry: prometheus.NewRegistry(), Ready: func() bool { return true }, Profiles: allowed}
+		s := &Server{Registry: prometheus.NewRegistry(), Ready: func() bool { return true }, AllowRemoteProfiles: allowed}
 		r := httptest.NewRequest(http.MethodGet, "http://"+host+"/debug/pprof/heap", nil)
 		r.RemoteAddr = from
 		w := httptest.NewRecorder()

@@ -14,37 +14,39 @@ import (
 
 const maxIncrements = 23 // so a damaged file costs at most a day of hourly backups
 
-// obstacle is a reason why a backup cannot build on earlier files.
-type obstacle struct{ error }
+// continuityError is a reason why a backup cannot build on earlier files.
+type continuityError struct{ error }
 
-func obstaclef(format string, args ...any) error { return obstacle{fmt.Errorf(format, args...)} }
+func continuityErrorf(format string, args ...any) error {
+	return continuityError{fmt.Errorf(format, args...)}
+}
 
 // chooseBase returns the manifest with which the backup begins: the checkpoint, the files of the last backup, or none.
-func (r *taker) chooseBase(ctx context.Context, c *archive.Catalog) (*archive.Manifest, error) {
+func (r *backupRun) chooseBase(ctx context.Context, c *archive.Catalog) (*archive.Manifest, error) {
 	at, err := r.cluster.Positions(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	switch m, err := r.resume(ctx, c, at); {
-	case errors.As(err, new(obstacle)):
-		r.Say(fmt.Sprintf("not resuming the unfinished backup, because %v", err))
+	switch m, err := r.resumableCheckpoint(ctx, c, at); {
+	case errors.As(err, new(continuityError)):
+		r.Notify(fmt.Sprintf("not resuming the unfinished backup, because %v", err))
 	case err != nil:
 		return nil, err
 	case m != nil:
-		r.Say("resuming an unfinished backup")
-		m.Starts = r.starts
+		r.Notify("resuming an unfinished backup")
+		m.Starts = r.nodeStartIDs
 		return m, nil
 	}
 	m := &archive.Manifest{
-		Cluster: r.id, After: c.LastOrder(), Partitions: make([]archive.Position, len(at.GetPartitions())), Starts: r.starts, PublicKeys: r.PublicKeys.Names(),
+		Cluster: r.clusterID, After: c.LastOrder(), Partitions: make([]archive.Position, len(at.GetPartitions())), Starts: r.nodeStartIDs, PublicKeys: r.PublicKeys.Names(),
 	}
-	last := c.Last()
+	last := c.LastBackup()
 	if last == nil || r.Full || fullBackupDue(last.Manifest) {
 		return m, nil
 	}
 	switch err := r.checkBase(ctx, last, at); {
-	case errors.As(err, new(obstacle)):
-		r.Say(fmt.Sprintf("taking a full backup, because %v", err))
+	case errors.As(err, new(continuityError)):
+		r.Notify(fmt.Sprintf("taking a full backup, because %v", err))
 	case err != nil:
 		return nil, err
 	default:
@@ -53,12 +55,12 @@ func (r *taker) chooseBase(ctx context.Context, c *archive.Catalog) (*archive.Ma
 	return m, nil
 }
 
-// resume returns the checkpoint if the backup can continue it; nil: there is none. It reads the files that the
+// resumableCheckpoint returns the checkpoint if the backup can continue it; nil: there is none. It reads the files that the
 // interrupted runs have written.
-func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.BackupPositions) (*archive.Manifest, error) {
-	m, err := c.Checkpoint(ctx)
+func (r *backupRun) resumableCheckpoint(ctx context.Context, c *archive.Catalog, at *kringv1.BackupPositions) (*archive.Manifest, error) {
+	m, err := c.ReadCheckpoint(ctx)
 	if err != nil && ctx.Err() == nil {
-		err = obstacle{err}
+		err = continuityError{err}
 	}
 	if m != nil { // an interrupted run has found these, whether or not its files are of use
 		r.losses = append(r.losses, slices.DeleteFunc(m.Losses, func(l archive.Loss) bool { return !l.After.IsZero() })...)
@@ -67,61 +69,61 @@ func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.Back
 	if err != nil || !resumable {
 		return nil, err
 	}
-	if err := m.CheckListing(c.Sizes); err != nil {
-		return nil, obstacle{err}
+	if err := m.CheckListing(c.Listing); err != nil {
+		return nil, continuityError{err}
 	}
 	if err := r.proveContinuation(ctx, m, at); err != nil {
 		return nil, err
 	}
-	problems, err := c.ReadFiles(ctx, r.RunOptions, m.NewFiles())
+	problems, err := c.VerifyFiles(ctx, r.RunOptions, m.NewFiles())
 	if err != nil {
 		return nil, err
 	}
 	for _, problem := range problems {
-		return nil, obstacle{problem}
+		return nil, continuityError{problem}
 	}
 	return m, nil
 }
 
 // checkBase returns an obstacle unless an increment can build on a backup.
-func (r *taker) checkBase(ctx context.Context, base *archive.Summary, at *kringv1.BackupPositions) error {
+func (r *backupRun) checkBase(ctx context.Context, base *archive.Summary, at *kringv1.BackupPositions) error {
 	if base.State != archive.Complete {
-		return obstacle{base.Err}
+		return continuityError{base.Err}
 	}
 	if err := r.proveContinuation(ctx, base.Manifest, at); err != nil {
 		return err
 	}
 	// If machines return to a snapshot with their memory, the processes and epochs are the old ones.
-	if notes, err := r.notes(); err == nil && time.UnixMilli(notes.GetNewestUnixMillis()).Before(base.Moment.Add(-archive.ClockSlack)) {
-		return obstaclef("the coordinators do not remember the backup of %s", archive.Stamp(base.Moment))
+	if notes, err := r.fetchNotes(); err == nil && time.UnixMilli(notes.GetNewestUnixMillis()).Before(base.Moment.Add(-archive.MaxClockSkew)) {
+		return continuityErrorf("the coordinators do not remember the backup of %s", archive.FormatMoment(base.Moment))
 	}
 	return nil
 }
 
 // proveContinuation returns an obstacle unless the log of every partition provably continues m. It renews m's marks.
-func (r *taker) proveContinuation(ctx context.Context, m *archive.Manifest, at *kringv1.BackupPositions) error {
+func (r *backupRun) proveContinuation(ctx context.Context, m *archive.Manifest, at *kringv1.BackupPositions) error {
 	switch {
-	case m.Cluster != r.id || len(m.Partitions) != len(at.GetPartitions()):
-		return obstaclef("the earlier one is of another cluster")
+	case m.Cluster != r.clusterID || len(m.Partitions) != len(at.GetPartitions()):
+		return continuityErrorf("the earlier one is of another cluster")
 	case !slices.Equal(m.PublicKeys, r.PublicKeys.Names()):
-		return obstaclef("the encryption has changed")
+		return continuityErrorf("the encryption has changed")
 	}
-	survived := m.Starts.Survive(r.starts)
+	survived := m.Starts.AnyStillRunning(r.nodeStartIDs)
 	return archive.InParallel(ctx, r.Parallel, len(m.Partitions), func(ctx context.Context, i int) error {
 		p, now := &m.Partitions[i], at.Partitions[i]
-		switch same := p.LeadsTo(now) && p.SamePrimary(now); {
+		switch same := p.MayPrecede(now) && p.SamePrimary(now); {
 		case p.Seq == 0:
 			return nil
 		case p.Epoch == 0:
-			return obstaclef("an older release took the earlier one, and noted no proof of the logs")
+			return continuityErrorf("an older release took the earlier one, and noted no proof of the logs")
 		case same && p.Mark == nil && survived:
 			return nil
 		case same && p.Mark != nil && p.Seq == now.GetSeq(): // the process that made the mark has logged nothing since
 			return nil
 		}
-		proven, err := p.Probe(ctx, r.cluster, r.id, now)
+		proven, err := p.VerifyContinuity(ctx, r.cluster, r.clusterID, now)
 		if err == nil && !proven {
-			err = obstaclef("partition %d cannot prove that its log continues the earlier one: its primary or its disks have changed", i)
+			err = continuityErrorf("partition %d cannot prove that its log continues the earlier one: its primary or its disks have changed", i)
 		}
 		return err
 	})

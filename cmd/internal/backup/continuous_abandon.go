@@ -20,7 +20,7 @@ var (
 // AbandonContinuous tells the coordinators to no longer expect the continuous backup into a target. locations are the ways to write that
 // target. Without any, it means the only continuous backup, or that of an older release, which has no name.
 func AbandonContinuous(ctx context.Context, c archive.Cluster, locations ...string) error {
-	notes, err := c.Note(ctx, &kringv1.NoteBackupRequest{})
+	notes, err := c.UpdateNotes(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return err
 	}
@@ -42,6 +42,6 @@ func AbandonContinuous(ctx context.Context, c archive.Cluster, locations ...stri
 	case len(names) > 1 && names[0] != "":
 		return fmt.Errorf("%w: give one of the targets %s", ErrWhichTarget, strings.Join(names, ", "))
 	}
-	_, err = c.Note(ctx, req)
+	_, err = c.UpdateNotes(ctx, req)
 	return err
 }

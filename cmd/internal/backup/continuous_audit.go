@@ -19,34 +19,34 @@ import (
 )
 
 const (
-	auditEvery      = 2 * time.Minute
-	retryAuditAfter = 10 * time.Second
-	reportEvery     = 5 * time.Second // each report is a decision of the coordinators
+	auditInterval   = 2 * time.Minute
+	auditRetryDelay = 10 * time.Second
+	reportInterval  = 5 * time.Second // each report is a decision of the coordinators
 )
 
 // auditLoop has a backup begin a new period if the target has lost a file that the newest moments need.
-func (s *continuous) auditLoop(ctx context.Context) error {
-	for wait := auditEvery; backoff.Pause(ctx, wait); {
+func (s *continuousRun) auditLoop(ctx context.Context) error {
+	for wait := auditInterval; backoff.Sleep(ctx, wait); {
 		base, err := s.audit(ctx)
-		if ends(err) {
+		if isPermanent(err) {
 			return err
 		}
 		s.mu.Lock()
-		stillApplies := s.base == base && ctx.Err() == nil
-		news := stillApplies && s.doubt == nil && err != nil
+		stillApplies := s.baseBackup == base && ctx.Err() == nil
+		news := stillApplies && s.auditErr == nil && err != nil
 		if stillApplies {
-			s.doubt = err
+			s.auditErr = err
 		}
 		s.mu.Unlock()
-		wait = auditEvery
+		wait = auditInterval
 		switch {
 		case news && errors.Is(err, archive.ErrDamaged):
-			s.Say(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
+			s.Notify(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
 		case news:
-			s.Say(fmt.Sprintf("warning: the continuous backup cannot check its files, and tries again: %v", err))
+			s.Notify(fmt.Sprintf("warning: the continuous backup cannot check its files, and tries again: %v", err))
 		}
 		if err != nil && !errors.Is(err, archive.ErrDamaged) {
-			wait = retryAuditAfter
+			wait = auditRetryDelay
 		}
 	}
 	return context.Cause(ctx)
@@ -54,11 +54,11 @@ func (s *continuous) auditLoop(ctx context.Context) error {
 
 // audit returns ErrDamaged unless the target lists every file that a restore of the newest saved moment needs. It also
 // returns the backup with which that restore begins.
-func (s *continuous) audit(ctx context.Context) (*archive.Manifest, error) {
+func (s *continuousRun) audit(ctx context.Context) (*archive.Manifest, error) {
 	s.mu.Lock()
-	base := s.base
+	base := s.baseBackup
 	s.mu.Unlock()
-	_, end := s.out.saved()
+	_, end := s.outbox.savedPosition()
 	if err := checkContinuousClaim(ctx, s.claim); err != nil || base == nil || end.Folder == archive.NoFolder {
 		return base, err
 	}
@@ -67,8 +67,8 @@ func (s *continuous) audit(ctx context.Context) (*archive.Manifest, error) {
 		return base, err
 	}
 	for name := range sizes {
-		if strings.HasPrefix(name, archive.SuccessorPrefix) && strings.HasSuffix(name, end.Suffix()) {
-			s.mustWrite.Store(true) // a segment shows that this cluster is alive, and so keeps its target
+		if strings.HasPrefix(name, archive.SuccessorPrefix) && strings.HasSuffix(name, end.MarkerSuffix()) {
+			s.forceSegment.Store(true) // a segment shows that this cluster is alive, and so keeps its target
 		}
 	}
 	if !sizes.Has(archive.ManifestName(base.Moment)) {
@@ -77,13 +77,13 @@ func (s *continuous) audit(ctx context.Context) (*archive.Manifest, error) {
 	if err := base.CheckListing(sizes); err != nil {
 		return base, err
 	}
-	c := &archive.Catalog{Target: s.target, Sizes: sizes, Backups: []*archive.Summary{new(base.Summary())}}
+	c := &archive.Catalog{Target: s.target, Listing: sizes, Backups: []*archive.Summary{new(base.Summary())}}
 	ch := c.Chains()[0]
-	last := slices.IndexFunc(ch.Path, func(s archive.Stretch) bool { return s.Folder == end.Folder })
-	if last < 0 || !ch.Live {
+	last := slices.IndexFunc(ch.Ranges, func(s archive.SegmentRange) bool { return s.Folder == end.Folder })
+	if last < 0 || !ch.Unpruned {
 		return base, archive.Damagef(archive.FolderPath(end.Folder), "the marker of this folder or of an earlier one is missing")
 	}
-	ch.Path = append(ch.Path[:last], end)
+	ch.Ranges = append(ch.Ranges[:last], end)
 	for _, err := range c.Segments(ctx, ch) {
 		if err != nil {
 			return base, err
@@ -102,52 +102,52 @@ func checkContinuousClaim(ctx context.Context, c *claim) error {
 	switch sizes, failure := archive.List(ctx, c.target); {
 	case failure != nil:
 		return failure
-	case sizes.Has(c.slot.File()): // the disk has just returned
+	case sizes.Has(c.seriesFile.File()): // the disk has just returned
 		return c.check(ctx)
-	case len(sizes.Moments()) > 0:
-		return final{fmt.Errorf("the file %s has disappeared from %s", c.slot.File(), c.target)}
+	case len(sizes.BackupMoments()) > 0:
+		return permanentError{fmt.Errorf("the file %s has disappeared from %s", c.seriesFile.File(), c.target)}
 	}
 	return fmt.Errorf("%s: %w", c.target, target.ErrVanished)
 }
 
-// identify returns the name under which the coordinators watch a target. Its random ID tells two targets apart that have the
+// ensureTargetIdentity returns the name under which the coordinators watch a target. Its random ID tells two targets apart that have the
 // same path on different machines.
-func identify(ctx context.Context, t target.Target, sizes archive.Listing) (*kringv1.StreamTarget, error) {
+func ensureTargetIdentity(ctx context.Context, t target.Target, sizes archive.Listing) (*kringv1.StreamTarget, error) {
 	named := &kringv1.StreamTarget{Name: archive.TargetName(t.String())}
 	for _, name := range slices.Sorted(maps.Keys(sizes)) {
-		if id, ok := strings.CutPrefix(name, archive.IdentityPrefix); ok && len(id) == archive.IdentityLetters {
+		if id, ok := strings.CutPrefix(name, archive.IdentityPrefix); ok && len(id) == archive.IdentityLength {
 			named.Id = strings.ToValidUTF8(id, "?")
 			return named, nil
 		}
 	}
-	named.Id = rand.Text()[:archive.IdentityLetters]
+	named.Id = rand.Text()[:archive.IdentityLength]
 	return named, t.Put(ctx, archive.IdentityPrefix+named.Id, nil)
 }
 
 // reportLoop tells the coordinators how far the continuous backup is. The continuous backup continues without them.
-func (s *continuous) reportLoop(ctx context.Context) error {
+func (s *continuousRun) reportLoop(ctx context.Context) error {
 	var reported int64
 	var reportedFence uint64 // kring readonly waits for a new one
-	for failed := false; backoff.Pause(ctx, cutEvery); {
-		saved, _ := s.out.saved()
-		fence := s.out.savedFence()
-		if !s.proven() || archive.TimeOf(saved).Sub(archive.TimeOf(reported)).Abs() < reportEvery && fence == reportedFence {
+	for failed := false; backoff.Sleep(ctx, cutInterval); {
+		saved, _ := s.outbox.savedPosition()
+		fence := s.outbox.savedFence()
+		if !s.periodIntact() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(reported)).Abs() < reportInterval && fence == reportedFence {
 			continue
 		}
-		notes, err := s.report(ctx, saved, fence)
+		notes, err := s.reportProgress(ctx, saved, fence)
 		switch {
 		case err != nil && !failed && ctx.Err() == nil:
-			s.Say(fmt.Sprintf("the continuous backup still runs, but kring status and the metrics do not show that: %v", err))
+			s.Notify(fmt.Sprintf("the continuous backup still runs, but kring status and the metrics do not show that: %v", err))
 		case err == nil && len(notes.GetStreams()) == 0:
-			s.sayUnwatched()
+			s.warnUnmonitored()
 		}
 		reported, reportedFence, failed = saved, fence, err != nil
 	}
 	return context.Cause(ctx)
 }
 
-func (s *continuous) report(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
-	return archive.NoteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{
-		StreamUnixMillis: saved, StreamTarget: s.named, ReadOnlyFence: fence, NewestLevel: ring.NewestLevel,
+func (s *continuousRun) reportProgress(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
+	return archive.LazyUpdateNotes(ctx, s.cluster, &kringv1.NoteBackupRequest{
+		StreamUnixMillis: saved, StreamTarget: s.targetIdentity, ReadOnlyFence: fence, NewestLevel: ring.NewestLevel,
 	})()
 }

@@ -15,54 +15,54 @@ import (
 const (
 	// A backup of unchanged keys would cost more requests than a day of the continuous backup. One a day keeps the tokens and the settings
 	// fresh, and KringBackupOld silent.
-	idleBackupEvery  = 24 * time.Hour
-	retryBackupAfter = time.Minute
+	idleBackupInterval = 24 * time.Hour
+	backupRetryDelay   = time.Minute
 )
 
 // backupLoop returns the error of a backup that should begin a period. It repeats other backups.
-func (s *continuous) backupLoop(ctx context.Context) error {
-	for wait := time.Duration(0); backoff.Pause(ctx, wait); {
-		wait = cutEvery
+func (s *continuousRun) backupLoop(ctx context.Context) error {
+	for wait := time.Duration(0); backoff.Sleep(ctx, wait); {
+		wait = cutInterval
 		if !s.backupDue() {
 			continue
 		}
-		var reason obstacle
+		var reason continuityError
 		switch err := s.takeBackup(ctx); {
 		case err == nil:
 		case errors.As(err, &reason):
 			return reason
-		case ends(err) || !s.begun() || ctx.Err() != nil:
+		case isPermanent(err) || !s.inPeriod() || ctx.Err() != nil:
 			return err
 		default:
-			wait = min(s.Every, retryBackupAfter)
-			s.Say(fmt.Sprintf("the continuous backup still runs, but a backup beside it has failed: %v", err))
+			wait = min(s.BackupInterval, backupRetryDelay)
+			s.Notify(fmt.Sprintf("the continuous backup still runs, but a backup beside it has failed: %v", err))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func (s *continuous) backupDue() bool {
-	s.reading.Lock()
-	defer s.reading.Unlock()
+func (s *continuousRun) backupDue() bool {
+	s.cursorMu.Lock()
+	defer s.cursorMu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.tip == nil || errors.Is(s.doubt, archive.ErrDamaged) {
+	if s.cursor == nil || errors.Is(s.auditErr, archive.ErrDamaged) {
 		return true
 	}
-	age := archive.TimeOf(s.tip.moment).Sub(s.base.Moment)
-	idle := slices.EqualFunc(s.tip.positions, s.base.Partitions, func(a, b archive.Position) bool { return a.Seq == b.Seq })
-	return age >= s.Every && (!idle || age >= idleBackupEvery)
+	age := archive.TimeFromMillis(s.cursor.moment).Sub(s.baseBackup.Moment)
+	idle := slices.EqualFunc(s.cursor.positions, s.baseBackup.Partitions, func(a, b archive.Position) bool { return a.Seq == b.Seq })
+	return age >= s.BackupInterval && (!idle || age >= idleBackupInterval)
 }
 
-func (s *continuous) takeBackup(ctx context.Context) error {
+func (s *continuousRun) takeBackup(ctx context.Context) error {
 	o, began := s.TakeOptions, time.Now()
-	o.atCut = &cutBackup{ContinuousCluster: s.cluster, continuous: s}
-	if s.begun() { // no operator waits for this backup
+	o.cutBackup = &cutBackup{ContinuousCluster: s.cluster, continuous: s}
+	if s.inPeriod() { // no operator waits for this backup
 		o.Progress = func(string, int64, int64) {}
 	}
-	taken, err := Take(ctx, o.atCut, s.target, o)
+	taken, err := Take(ctx, o.cutBackup, s.target, o)
 	if taken != nil {
-		s.OnTaken(taken, time.Since(began))
+		s.OnBackupDone(taken, time.Since(began))
 	}
 	return err
 }
@@ -71,7 +71,7 @@ func (s *continuous) takeBackup(ctx context.Context) error {
 // state, and the holds of both cannot collide.
 type cutBackup struct {
 	ContinuousCluster
-	continuous *continuous
+	continuous *continuousRun
 	folder     string // that begins at the last exact positions
 }
 
@@ -81,17 +81,17 @@ func (b *cutBackup) Positions(ctx context.Context, exact bool) (at *kringv1.Back
 		return s.cluster.Positions(ctx, false)
 	}
 	b.folder = archive.NewFolderID()
-	if !s.begun() { // the cuts after this one wait until the backup is complete
-		s.cuts.setEarly(true)
-		return untilWhole(ctx, func() (*kringv1.BackupPositions, error) {
+	if !s.inPeriod() { // the cuts after this one wait until the backup is complete
+		s.cuts.setBaseIncomplete(true)
+		return retryUntilConsistent(ctx, func() (*kringv1.BackupPositions, error) {
 			err := s.cuts.restart(func() (err error) {
-				at, err = whole(s.cluster.Positions(ctx, true))
+				at, err = requireConsistentCut(s.cluster.Positions(ctx, true))
 				return err
 			})
 			return at, err
-		}, s.cuts.sayOverdue)
+		}, s.cuts.warnOverdue)
 	}
-	if at, err = s.stepInto(ctx, true, b.folder); err != nil {
+	if at, err = s.saveCutAndBeginFolder(ctx, true, b.folder); err != nil {
 		return nil, err
 	}
 	return at, checkContinuousClaim(ctx, s.claim) // a continuous backup that claims the target after this check sees the folder, and continues it
@@ -105,27 +105,27 @@ func (b *cutBackup) folderID() string {
 	return b.folder
 }
 
-// complete is called when the manifest is in the target. A new period does not wait for the pruning, which may take longer than
+// onManifestSaved is called when the manifest is in the target. A new period does not wait for the pruning, which may take longer than
 // the logs last.
-func (b *cutBackup) complete(ctx context.Context, m *archive.Manifest) {
+func (b *cutBackup) onManifestSaved(ctx context.Context, m *archive.Manifest) {
 	s := b.continuous
 	s.TakeOver = false
 	s.mu.Lock()
-	begins := s.base == nil || errors.Is(s.doubt, archive.ErrDamaged)
-	first := s.base == nil
+	begins := s.baseBackup == nil || errors.Is(s.auditErr, archive.ErrDamaged)
+	first := s.baseBackup == nil
 	if !first {
-		s.base, s.doubt = m, nil
+		s.baseBackup, s.auditErr = m, nil
 	}
 	s.mu.Unlock()
 	if first {
-		s.cuts.setEarly(false)
-		s.begin(m, newTip(m), archive.Stretch{Folder: archive.NoFolder}, b.folder)
-		if err := s.out.flush(ctx); err != nil && ctx.Err() == nil {
-			s.Say(fmt.Sprintf("the continuous backup cannot begin its folder yet: %v", err))
+		s.cuts.setBaseIncomplete(false)
+		s.beginPeriod(m, newLogCursor(m), archive.SegmentRange{Folder: archive.NoFolder}, b.folder)
+		if err := s.outbox.flush(ctx); err != nil && ctx.Err() == nil {
+			s.Notify(fmt.Sprintf("the continuous backup cannot begin its folder yet: %v", err))
 		}
-		s.OnBegin(s.id)
+		s.OnBegin(s.clusterID)
 	}
 	if begins {
-		s.Say(fmt.Sprintf("a period begins at %s: the continuous backup now saves the changes of every second", archive.Stamp(m.Moment)))
+		s.Notify(fmt.Sprintf("a period begins at %s: the continuous backup now saves the changes of every second", archive.FormatMoment(m.Moment)))
 	}
 }

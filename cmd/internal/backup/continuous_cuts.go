@@ -10,97 +10,97 @@ import (
 
 // While the target is slow, cuts wait, and the nodes keep their changes. That is of no use beyond the nodes' history.
 const (
-	maxWaitingCuts      = int(witnessLasts / cutEvery)
+	maxWaitingCuts      = int(nodeHistoryDuration / cutInterval)
 	maxWaitingPositions = 1 << 18 // of all waiting cuts
 )
 
-// cutter takes cuts, and keeps them until their logs are read.
-type cutter struct {
+// cutQueue takes cuts, and keeps them until their logs are read.
+type cutQueue struct {
 	cluster ContinuousCluster
-	say     func(string)
+	notify  func(string)
 
-	taking sync.Mutex // of a request for a cut, so that the cuts wait in order
+	requestMu sync.Mutex // of a request for a cut, so that the cuts wait in order
 
-	mu      sync.Mutex
-	active  bool // a period has begun, or its backup has chosen a moment
-	early   bool // that backup is not complete
-	waiting []*cut
-	held    time.Duration // average of the recent holds
+	mu              sync.Mutex
+	active          bool // a period has begun, or its backup has chosen a moment
+	baseIncomplete  bool // that backup is not complete
+	pending         []*pendingCut
+	avgHoldDuration time.Duration // average of the recent holds
 }
 
-// take takes a cut. Unless force is set, its segment is omitted if it has no changes. If folder is not empty, the segments
+// takeCut takes a cut. Unless force is set, its segment is omitted if it has no changes. If folder is not empty, the segments
 // after the cut go there.
-func (c *cutter) take(ctx context.Context, force bool, folder string) (*cut, error) {
-	return untilWhole(ctx, func() (*cut, error) { return c.try(ctx, force, folder) }, c.sayOverdue)
+func (c *cutQueue) takeCut(ctx context.Context, force bool, folder string) (*pendingCut, error) {
+	return retryUntilConsistent(ctx, func() (*pendingCut, error) { return c.tryCut(ctx, force, folder) }, c.warnOverdue)
 }
 
-func (c *cutter) try(ctx context.Context, force bool, folder string) (*cut, error) {
-	c.taking.Lock()
-	defer c.taking.Unlock()
+func (c *cutQueue) tryCut(ctx context.Context, force bool, folder string) (*pendingCut, error) {
+	c.requestMu.Lock()
+	defer c.requestMu.Unlock()
 	c.mu.Lock()
-	early := c.early
+	early := c.baseIncomplete
 	c.mu.Unlock()
-	at, err := whole(c.cluster.Cut(ctx))
+	at, err := requireConsistentCut(c.cluster.Cut(ctx))
 	if err != nil {
 		return nil, err
 	}
-	taken := newCut(at)
-	taken.force, taken.folder, taken.early = force, folder, early
+	taken := newPendingCut(at)
+	taken.forceSegment, taken.newFolder, taken.baseIncomplete = force, folder, early
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.held += (time.Duration(at.GetHeldMicros())*time.Microsecond - c.held) / 16 // so one slow hold delays no cut
-	c.waiting = append(c.waiting, taken)
+	c.avgHoldDuration += (time.Duration(at.GetHeldMicros())*time.Microsecond - c.avgHoldDuration) / 16 // so one slow hold delays no cut
+	c.pending = append(c.pending, taken)
 	return taken, nil
 }
 
-func (c *cutter) sayOverdue() error {
-	c.say(fmt.Sprintf("warning: the continuous backup saves no moment for now: %v", errNoWholeCut))
+func (c *cutQueue) warnOverdue() error {
+	c.notify(fmt.Sprintf("warning: the continuous backup saves no moment for now: %v", errNoConsistentCut))
 	return nil
 }
 
 // restart drops the waiting cuts. If first is not nil, it takes the first cut of a period, and then further cuts are due.
-func (c *cutter) restart(first func() error) (err error) {
-	c.taking.Lock()
-	defer c.taking.Unlock()
+func (c *cutQueue) restart(first func() error) (err error) {
+	c.requestMu.Lock()
+	defer c.requestMu.Unlock()
 	if first != nil {
 		err = first()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.waiting, c.active = nil, first != nil && err == nil
+	c.pending, c.active = nil, first != nil && err == nil
 	return err
 }
 
-// setEarly says whether the next cuts are early; see cut.early.
-func (c *cutter) setEarly(early bool) {
+// setBaseIncomplete says whether the next cuts are early; see pendingCut.baseIncomplete.
+func (c *cutQueue) setBaseIncomplete(early bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.early = early
+	c.baseIncomplete = early
 }
 
-// due reports whether another cut is of use, and returns the time between two.
-func (c *cutter) due() (bool, time.Duration) {
+// isCutDue reports whether another cut is of use, and returns the time between two.
+func (c *cutQueue) isCutDue() (bool, time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := len(c.waiting)
-	room := n == 0 || n < maxWaitingCuts && n*len(c.waiting[0].GetPartitions()) < maxWaitingPositions
-	return c.active && room, min(max(holdPart*c.held, cutEvery), longestInterval)
+	n := len(c.pending)
+	room := n == 0 || n < maxWaitingCuts && n*len(c.pending[0].GetPartitions()) < maxWaitingPositions
+	return c.active && room, min(max(cutIntervalPerHold*c.avgHoldDuration, cutInterval), maxCutInterval)
 }
 
-// first returns the cut that has waited longest; nil: none waits.
-func (c *cutter) first() *cut {
+// peek returns the cut that has waited longest; nil: none waits.
+func (c *cutQueue) peek() *pendingCut {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.waiting) == 0 {
+	if len(c.pending) == 0 {
 		return nil
 	}
-	return c.waiting[0]
+	return c.pending[0]
 }
 
-// finish removes the first cut.
-func (c *cutter) finish() {
+// pop removes the first cut.
+func (c *cutQueue) pop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.waiting[0].done.Store(true)
-	c.waiting = slices.Delete(c.waiting, 0, 1)
+	c.pending[0].done.Store(true)
+	c.pending = slices.Delete(c.pending, 0, 1)
 }

@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	idleMarkerEvery = 15 * time.Second
-	// The idle marker of a read-only cluster renews a lease: see role.ReadOnlyLasts.
-	readOnlyIdleMarkerEvery = 2 * time.Second
+	idleMarkerInterval = 15 * time.Second
+	// The idle marker of a read-only cluster renews a lease: see role.ReadOnlyLeaseDuration.
+	readOnlyIdleMarkerInterval = 2 * time.Second
 )
 
 // idleMarkerLoop writes the idle marker while no segments are written.
-func (s *continuous) idleMarkerLoop(ctx context.Context) error {
-	var last archive.Stretch
+func (s *continuousRun) idleMarkerLoop(ctx context.Context) error {
+	var last archive.SegmentRange
 	var shown int64
-	for refused, failed := false, false; backoff.Pause(ctx, cutEvery); {
-		saved, end := s.out.saved()
+	for refused, failed := false, false; backoff.Sleep(ctx, cutInterval); {
+		saved, end := s.outbox.savedPosition()
 		if end != last {
 			last, shown = end, saved
 		}
-		every := idleMarkerEvery
-		if s.out.savedFence() != 0 {
-			every = readOnlyIdleMarkerEvery
+		every := idleMarkerInterval
+		if s.outbox.savedFence() != 0 {
+			every = readOnlyIdleMarkerInterval
 		}
-		if !s.proven() || s.relays.Load() || archive.TimeOf(saved).Sub(archive.TimeOf(shown)) < every {
+		if !s.periodIntact() || s.isStandby.Load() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(shown)) < every {
 			continue
 		}
 		shown = saved
@@ -39,12 +39,12 @@ func (s *continuous) idleMarkerLoop(ctx context.Context) error {
 			refused = errors.Is(err, target.ErrRefused)
 			newFailure := err != nil && !refused && !failed
 			if newFailure && ctx.Err() == nil {
-				s.Say(fmt.Sprintf("warning: a standby cannot see that this idle cluster is alive: %v", err))
+				s.Notify(fmt.Sprintf("warning: a standby cannot see that this idle cluster is alive: %v", err))
 			}
 			failed = err != nil
 		}
 		if refused { // the target forbids overwrites, so an empty segment must do
-			s.mustWrite.Store(true)
+			s.forceSegment.Store(true)
 		}
 	}
 	return context.Cause(ctx)

@@ -29,7 +29,7 @@ type shaky struct {
 }
 
 func (s *shaky) Put(ctx context.Context, name string, data []byte) error {
-	if !backoff.Pause(ctx, time.Duration(s.delay.Load())) {
+	if !backoff.Sleep(ctx, time.Duration(s.delay.Load())) {
 		return context.Cause(ctx)
 	}
 	if !s.absent.Load() {
@@ -67,7 +67,7 @@ func runLive(t *testing.T, test func(t *testing.T, l *live)) {
 
 func (l *live) start() {
 	o := streaming()
-	o.segmentBytes, o.Say = 0, func(text string) {
+	o.segmentBytes, o.Notify = 0, func(text string) {
 		l.saying.Lock()
 		defer l.saying.Unlock()
 		l.said = append(l.said, text)
@@ -113,7 +113,7 @@ func (l *live) requireNoGap() {
 	require.Len(l.t, l.periods(true), 1)
 	cuts := slices.Sorted(maps.Keys(l.c.moments))
 	for i := 1; i < len(cuts); i += len(cuts) / 5 {
-		l.requireMoments([]time.Time{archive.TimeOf(cuts[i])})
+		l.requireMoments([]time.Time{archive.TimeFromMillis(cuts[i])})
 	}
 	l.requireNewest()
 }
@@ -127,7 +127,7 @@ func TestAbsentTargetCostsNoSecond(t *testing.T) {
 			began := time.Now()
 			l.busy(2 * time.Minute)
 			l.locked(func() {
-				require.False(t, archive.TimeOf(l.c.streamed).After(began.Add(time.Second)), "nothing counts as saved")
+				require.False(t, archive.TimeFromMillis(l.c.streamed).After(began.Add(time.Second)), "nothing counts as saved")
 				trimLogs(l.c) // the stream has read them
 			})
 			l.shaky.absent.Store(false)
@@ -141,7 +141,7 @@ func TestStreamKeepsUpWithASlowTarget(t *testing.T) {
 	runLive(t, func(t *testing.T, l *live) {
 		l.shaky.delay.Store(int64(4 * time.Second))
 		l.busy(3 * time.Minute)
-		l.locked(func() { require.WithinDuration(t, time.Now(), archive.TimeOf(l.c.streamed), 30*time.Second) })
+		l.locked(func() { require.WithinDuration(t, time.Now(), archive.TimeFromMillis(l.c.streamed), 30*time.Second) })
 		l.shaky.delay.Store(0)
 		l.busy(10 * time.Second)
 		l.requireNoGap()
@@ -151,19 +151,19 @@ func TestStreamKeepsUpWithASlowTarget(t *testing.T) {
 // TestWaitingCutsAreBounded fills the outbox. The cuts then wait, and the nodes keep their changes.
 func TestWaitingCutsAreBounded(t *testing.T) {
 	s := startStream(t)
-	s.out.bytes += outboxBytes
+	s.outbox.queuedBytes += maxOutboxBytes
 	var moments []time.Time
-	for due := true; due; due, _ = s.cuts.due() {
+	for due := true; due; due, _ = s.cuts.isCutDue() {
 		s.c.put("k", time.Duration(len(moments)).String())
-		c, err := s.cuts.take(t.Context(), false, "")
+		c, err := s.cuts.takeCut(t.Context(), false, "")
 		require.NoError(t, err)
 		more, err := s.readNext(t.Context())
 		require.NoError(t, err)
 		require.False(t, more)
-		moments = append(moments, archive.TimeOf(c.UnixMillis))
+		moments = append(moments, archive.TimeFromMillis(c.UnixMillis))
 		require.LessOrEqual(t, len(moments), maxWaitingCuts)
 	}
-	s.out.bytes -= outboxBytes
+	s.outbox.queuedBytes -= maxOutboxBytes
 	require.NoError(t, s.drain(t.Context()))
 	s.requireMoments([]time.Time{moments[0], moments[maxWaitingCuts-1]})
 	require.Len(t, s.periods(false), 1)
@@ -174,13 +174,13 @@ func TestCutOffBatch(t *testing.T) {
 	for calls, done := 0, false; !done; calls++ {
 		s := startStream(t, func(o *ContinuousOptions) { o.segmentBytes = 0 })
 		s.to.arm(0)
-		for range batchFrom + 1 {
+		for range minBatchSegments + 1 {
 			s.c.churn(3)
-			_, err := s.step(t.Context(), false)
+			_, err := s.saveCut(t.Context(), false)
 			require.ErrorIs(t, err, errCut)
 		}
 		s.to.arm(calls)
-		done = s.out.flush(t.Context()) == nil
+		done = s.outbox.flush(t.Context()) == nil
 		s.to.armed = false
 		require.Equal(t, archive.Complete, s.periods(true)[0].State)
 		s.restart()
@@ -196,7 +196,7 @@ func TestStopSavesEverythingOrFails(t *testing.T) {
 		"undisturbed": {func(*live) {}, ""},
 		"target returns": {func(l *live) {
 			l.shaky.absent.Store(true)
-			time.AfterFunc(stopWithin/2, func() { l.shaky.absent.Store(false) })
+			time.AfterFunc(stopTimeout/2, func() { l.shaky.absent.Store(false) })
 		}, ""},
 		"target absent":   {func(l *live) { l.shaky.absent.Store(true) }, "the time is over"},
 		"cluster gone":    {func(l *live) { l.c.arm(0) }, "cut off"},
@@ -212,7 +212,7 @@ func TestStopSavesEverythingOrFails(t *testing.T) {
 					c.event(l)
 				})
 				began, err := time.Now(), l.stop()
-				require.LessOrEqual(t, time.Since(began), stopWithin)
+				require.LessOrEqual(t, time.Since(began), stopTimeout)
 				if c.fails == "" {
 					require.NoError(t, err)
 					l.requireNewest()
@@ -260,7 +260,7 @@ func TestRunningStreamNoticesLostFiles(t *testing.T) {
 			runLive(t, func(t *testing.T, l *live) {
 				l.busy(5 * time.Second)
 				l.locked(func() { harm(l) })
-				<-time.After(auditEvery + 5*time.Second) // also an idle stream notices
+				<-time.After(auditInterval + 5*time.Second) // also an idle stream notices
 				l.busy(2 * time.Second)
 				require.NoError(t, l.stop())
 				l.requireNewest()
@@ -290,7 +290,7 @@ func TestIdleStreamKeepsItsTarget(t *testing.T) {
 		result, err := readback.Restore(t.Context(), second, l.to, restoringAll())
 		require.NoError(t, err)
 		require.True(t, result.Continues)
-		<-time.After(auditEvery)
+		<-time.After(auditInterval)
 		_, err = Take(t.Context(), second, l.to, taking())
 		require.ErrorContains(t, err, "give --take-over")
 
@@ -307,7 +307,7 @@ func TestGap(t *testing.T) {
 	last := s.seconds(2)[1]
 	at := last.Add(time.Minute)
 	s.c.millis = at.UnixMilli()
-	restore := func(into *model, at time.Time, strict bool) (*readback.Restored, error) {
+	restore := func(into *model, at time.Time, strict bool) (*readback.RestoreResult, error) {
 		o := restoringAll()
 		o.At, o.FailOnGap, o.DryRun, o.Merge = at, strict, true, true
 		return readback.Restore(t.Context(), into, s.to, o)
@@ -321,7 +321,7 @@ func TestGap(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, &readback.Gap{From: last, To: at}, result.Gap)
 	_, err = restore(s.c, at, true)
-	require.ErrorContains(t, err, "give --at "+archive.Stamp(last))
+	require.ErrorContains(t, err, "give --at "+archive.FormatMoment(last))
 	_, err = restore(s.c, last, true)
 	require.NoError(t, err, "the remedy")
 
@@ -338,7 +338,7 @@ func TestWrongClockHidesNoPeriod(t *testing.T) {
 	s := startStream(t)
 	moments := s.seconds(3)
 	s.c.millis -= 30 * 24 * 3600_000
-	_, err := s.step(t.Context(), false)
+	_, err := s.saveCut(t.Context(), false)
 	require.NoError(t, s.endPeriod(err))
 	require.NoError(t, s.takeBackup(t.Context()))
 	s.requireMoments(append(moments, s.seconds(2)...))
@@ -360,16 +360,16 @@ func TestStreamMakesRoom(t *testing.T) {
 
 	quota, s.Keep.Last = len(s.to.files), 1 // the room has sufficed only for the claim
 	s.c.churn(1)
-	_, err = s.step(t.Context(), false)
+	_, err = s.saveCut(t.Context(), false)
 	require.ErrorIs(t, err, target.ErrFull)
 	require.NoError(t, s.drain(t.Context()))
-	s.requireMoments([]time.Time{archive.TimeOf(s.c.millis)})
+	s.requireMoments([]time.Time{archive.TimeFromMillis(s.c.millis)})
 }
 
 // TestChangesAfterDamage follows the remedy of kring backup changes.
 func TestChangesAfterDamage(t *testing.T) {
 	s := startStream(t)
-	o := readback.ChangesOptions{RunOptions: quiet, Since: s.base.Moment}
+	o := readback.ChangesOptions{RunOptions: quiet, Since: s.baseBackup.Moment}
 	delete(s.to.files, s.segmentOf(s.seconds(3)[1]))
 	require.NoError(t, s.takeBackup(t.Context()))
 	o.Until = s.seconds(2)[1]
@@ -378,8 +378,8 @@ func TestChangesAfterDamage(t *testing.T) {
 		return nil
 	}
 	_, err := readback.Changes(t.Context(), s.to, o, restorable)
-	require.ErrorContains(t, err, "give --since "+archive.Stamp(s.base.Moment))
-	o.Since = s.base.Moment
+	require.ErrorContains(t, err, "give --since "+archive.FormatMoment(s.baseBackup.Moment))
+	o.Since = s.baseBackup.Moment
 	reached, err := readback.Changes(t.Context(), s.to, o, restorable)
 	require.NoError(t, err)
 	require.Equal(t, o.Until, reached)

@@ -13,95 +13,97 @@ import (
 )
 
 const (
-	outboxBytes   = 32 << 20 // above this, cuts wait until the target has taken some segments
-	positionBytes = 150      // that a position takes in memory
-	// From batchFrom waiting segments on, the outbox writes batchUploads at a time. So it catches up even with a target that
+	maxOutboxBytes = 32 << 20 // above this, cuts wait until the target has taken some segments
+	positionBytes  = 150      // that a position takes in memory
+	// From minBatchSegments waiting segments on, the outbox writes maxConcurrentUploads at a time. So it catches up even with a target that
 	// needs more than a second for each request.
-	batchFrom, batchMost, batchUploads = 8, 256, 16
+	minBatchSegments, maxBatchSegments, maxConcurrentUploads = 8, 256, 16
 )
 
-// unsaved is a segment that waits for the target, or the beginning of a folder.
-type unsaved struct {
-	name    archive.SegmentName // without a folder and a number
-	changed map[uint32]archive.Position
-	body    []byte  // as it is stored
-	begins  string  // the folder; empty: this is a segment
-	tokens  *[]byte // as in SegmentHeader
-	fence   uint64  // as in tip
-	facts   archive.CutFacts
-	disks   archive.Disks
+// outboxItem is a segment that waits for the target, or the beginning of a folder.
+type outboxItem struct {
+	name             archive.SegmentName // without a folder and a number
+	changedPositions map[uint32]archive.Position
+	body             []byte  // as it is stored
+	newFolder        string  // the folder; empty: this is a segment
+	tokens           *[]byte // as in SegmentHeader
+	fence            uint64  // as in tip
+	metadata         archive.CutMetadata
+	disks            archive.Disks
 }
 
-func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+len(u.disks)+1) }
+func (u *outboxItem) bytes() int {
+	return len(u.body) + positionBytes*(len(u.changedPositions)+len(u.disks)+1)
+}
 
 // outbox writes segments in order. An error leaves it as it was, so the caller may try again.
 type outbox struct {
 	target target.Target
 	claim  *claim
 
-	mu             sync.Mutex // of the next fields; never held during a request
-	waiting        []*unsaved
-	bytes          int
-	added, written int             // of all items so far
-	reached        int64           // the newest moment whose state is in the target or in waiting
-	end            archive.Stretch // in the target
-	fence          uint64          // of the last segment in the target
+	mu                       sync.Mutex // of the next fields; never held during a request
+	queue                    []*outboxItem
+	queuedBytes              int
+	addedItems, writtenItems int                  // of all items so far
+	latestMoment             int64                // the newest moment whose state is in the target or in waiting
+	savedEnd                 archive.SegmentRange // in the target
+	fence                    uint64               // of the last segment in the target
 
-	writing   sync.Mutex         // of the next fields, and of changes to end
-	marker    string             // of end's folder
-	positions []archive.Position // at end
-	checked   int64              // the moment at which the claim was last checked
-	batch     *batch             // whose attempt has failed; nil: none
+	writeMu        sync.Mutex         // of the next fields, and of changes to end
+	folderMarker   string             // of end's folder
+	positions      []archive.Position // at end
+	claimCheckedAt int64              // the moment at which the claim was last checked
+	pendingBatch   *uploadBatch       // whose attempt has failed; nil: none
 }
 
-// batch is the files of the first waiting items. Readers must never see a segment without the one before. So several segments
+// uploadBatch is the files of the first waiting items. Readers must never see a segment without the one before. So several segments
 // go into a new folder, whose marker is written last.
-type batch struct {
+type uploadBatch struct {
 	items  int
 	names  []string
 	files  [][]byte // nil: written
 	marker string   // empty: the batch continues the folder
-	end    archive.Stretch
+	end    archive.SegmentRange
 	moment int64
 }
 
 // reset drops what waits, and continues after t, which ends at end in the target.
-func (o *outbox) reset(t *tip, end archive.Stretch) {
-	o.writing.Lock()
-	defer o.writing.Unlock()
+func (o *outbox) reset(t *logCursor, end archive.SegmentRange) {
+	o.writeMu.Lock()
+	defer o.writeMu.Unlock()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.waiting, o.bytes, o.written, o.reached, o.end, o.fence = nil, 0, o.added, t.moment, end, 0
-	o.positions, o.checked, o.batch = slices.Clone(t.positions), t.moment, nil
+	o.queue, o.queuedBytes, o.writtenItems, o.latestMoment, o.savedEnd, o.fence = nil, 0, o.addedItems, t.moment, end, 0
+	o.positions, o.claimCheckedAt, o.pendingBatch = slices.Clone(t.positions), t.moment, nil
 }
 
-func (o *outbox) add(u *unsaved) {
+func (o *outbox) add(u *outboxItem) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.waiting, o.bytes, o.added = append(o.waiting, u), o.bytes+u.bytes(), o.added+1
+	o.queue, o.queuedBytes, o.addedItems = append(o.queue, u), o.queuedBytes+u.bytes(), o.addedItems+1
 }
 
-// reach notes that the added segments lead to the state of a moment.
-func (o *outbox) reach(moment int64) {
+// setLatestMoment notes that the added segments lead to the state of a moment.
+func (o *outbox) setLatestMoment(moment int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.reached = moment
+	o.latestMoment = moment
 }
 
-func (o *outbox) full() bool {
+func (o *outbox) isFull() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.bytes >= outboxBytes
+	return o.queuedBytes >= maxOutboxBytes
 }
 
-// saved returns the newest moment whose state is in the target, and where the continuous backup ends there.
-func (o *outbox) saved() (int64, archive.Stretch) {
+// savedPosition returns the newest moment whose state is in the target, and where the continuous backup ends there.
+func (o *outbox) savedPosition() (int64, archive.SegmentRange) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.waiting) > 0 {
-		return o.waiting[0].name.After, o.end
+	if len(o.queue) > 0 {
+		return o.queue[0].name.After, o.savedEnd
 	}
-	return o.reached, o.end
+	return o.latestMoment, o.savedEnd
 }
 
 // savedFence returns the number of the fence if the last cut in the target is of a read-only cluster; 0: it is not.
@@ -114,7 +116,7 @@ func (o *outbox) savedFence() uint64 {
 // flush writes what was added before the call.
 func (o *outbox) flush(ctx context.Context) error {
 	o.mu.Lock()
-	goal := o.added
+	goal := o.addedItems
 	o.mu.Unlock()
 	for {
 		if done, err := o.writeNext(ctx, goal); done || err != nil {
@@ -125,61 +127,61 @@ func (o *outbox) flush(ctx context.Context) error {
 
 // writeNext writes one batch. It returns true instead if goal items are written.
 func (o *outbox) writeNext(ctx context.Context, goal int) (done bool, err error) {
-	o.writing.Lock()
-	defer o.writing.Unlock()
+	o.writeMu.Lock()
+	defer o.writeMu.Unlock()
 	o.mu.Lock()
-	waiting, done := o.waiting, o.written >= goal
+	waiting, done := o.queue, o.writtenItems >= goal
 	o.mu.Unlock()
 	if done {
 		return true, nil
 	}
-	if o.batch == nil {
-		if o.batch, err = o.newBatch(waiting); err != nil {
+	if o.pendingBatch == nil {
+		if o.pendingBatch, err = o.newBatch(waiting); err != nil {
 			return false, err
 		}
 	}
-	b := o.batch
-	if err := o.write(ctx, b); err != nil {
+	b := o.pendingBatch
+	if err := o.writeBatch(ctx, b); err != nil {
 		return false, err
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, u := range waiting[:b.items] {
-		o.bytes, o.fence = o.bytes-u.bytes(), u.fence
+		o.queuedBytes, o.fence = o.queuedBytes-u.bytes(), u.fence
 	}
-	o.waiting, o.written, o.end, o.batch = slices.Delete(o.waiting, 0, b.items), o.written+b.items, b.end, nil
+	o.queue, o.writtenItems, o.savedEnd, o.pendingBatch = slices.Delete(o.queue, 0, b.items), o.writtenItems+b.items, b.end, nil
 	return false, nil
 }
 
 // newBatch encodes the first waiting items, and moves positions past them.
-func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
-	b, begins := &batch{items: 1, end: o.end}, waiting[0].begins
-	segments := waiting[:min(len(waiting), batchMost)]
-	if i := slices.IndexFunc(segments, func(u *unsaved) bool { return u.begins != "" }); i >= 0 {
+func (o *outbox) newBatch(waiting []*outboxItem) (*uploadBatch, error) {
+	b, begins := &uploadBatch{items: 1, end: o.savedEnd}, waiting[0].newFolder
+	segments := waiting[:min(len(waiting), maxBatchSegments)]
+	if i := slices.IndexFunc(segments, func(u *outboxItem) bool { return u.newFolder != "" }); i >= 0 {
 		segments = segments[:i]
 	}
 	switch {
-	case len(segments) >= batchFrom,
-		len(segments) > 0 && knob.Reached("backup.folder-segments", o.end.Count, archive.FolderSegments):
+	case len(segments) >= minBatchSegments,
+		len(segments) > 0 && knob.Reached("backup.folder-segments", o.savedEnd.Count, archive.MaxFolderSegments):
 		// The ID sorts before that of a continuous backup that takes over after the check of the claim; see catalog.chains.
 		b.items, begins = len(segments), archive.NewFolderID()
 	case len(segments) > 0:
 		segments = segments[:1]
 	}
 	if begins != "" {
-		b.marker, b.end = archive.Folder{ID: begins, Parent: o.end.Folder, After: o.end.Count}.Marker(), archive.Stretch{Folder: begins}
+		b.marker, b.end = archive.Folder{ID: begins, Parent: o.savedEnd.Folder, ParentSegments: o.savedEnd.Count}.MarkerName(), archive.SegmentRange{Folder: begins}
 	}
 	b.moment = waiting[b.items-1].name.Moment
 	for _, u := range segments {
 		b.end.Count++
 		n := u.name
 		n.Folder, n.Number = b.end.Folder, b.end.Count
-		for id, p := range u.changed {
+		for id, p := range u.changedPositions {
 			o.positions[id] = p
 		}
 		h := archive.SegmentHeader{
-			Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0, Disks: u.disks,
-			CutFacts: u.facts,
+			Name: n.String(), Positions: u.changedPositions, Tokens: u.tokens, ReadOnly: u.fence != 0, Disks: u.disks,
+			CutMetadata: u.metadata,
 		}
 		if n.HasAllPositions() {
 			h.Positions = make(map[uint32]archive.Position, len(o.positions))
@@ -189,24 +191,24 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 		}
 		file, err := archive.EncodeSegment(h, u.body)
 		if err != nil {
-			return nil, final{err}
+			return nil, permanentError{err}
 		}
 		b.names, b.files = append(b.names, h.Name), append(b.files, file)
 	}
 	return b, nil
 }
 
-func (o *outbox) write(ctx context.Context, b *batch) error {
-	if b.marker == "" && archive.TimeOf(b.moment).Sub(archive.TimeOf(o.checked)) >= checkClaimEvery {
-		if err := o.check(ctx, b); err != nil {
+func (o *outbox) writeBatch(ctx context.Context, b *uploadBatch) error {
+	if b.marker == "" && archive.TimeFromMillis(b.moment).Sub(archive.TimeFromMillis(o.claimCheckedAt)) >= claimCheckInterval {
+		if err := o.checkClaimAndFolder(ctx, b); err != nil {
 			return err
 		}
 	}
-	err := archive.InParallel(ctx, batchUploads, len(b.files), func(ctx context.Context, i int) error {
+	err := archive.InParallel(ctx, maxConcurrentUploads, len(b.files), func(ctx context.Context, i int) error {
 		if b.files[i] == nil {
 			return nil
 		}
-		err := archive.PutOnce(ctx, o.target, b.names[i], b.files[i])
+		err := archive.PutIdempotent(ctx, o.target, b.names[i], b.files[i])
 		if err == nil {
 			b.files[i] = nil
 		}
@@ -215,30 +217,30 @@ func (o *outbox) write(ctx context.Context, b *batch) error {
 	if err != nil || b.marker == "" {
 		return err
 	}
-	if err := o.check(ctx, b); err != nil {
+	if err := o.checkClaimAndFolder(ctx, b); err != nil {
 		return err
 	}
-	if err := archive.PutOnce(ctx, o.target, b.marker, nil); err != nil {
+	if err := archive.PutIdempotent(ctx, o.target, b.marker, nil); err != nil {
 		return err
 	}
-	o.marker = b.marker
+	o.folderMarker = b.marker
 	return nil
 }
 
-// check checks that this process still has the continuous backup, and that readers can find the segments of a batch.
-func (o *outbox) check(ctx context.Context, b *batch) error {
+// checkClaimAndFolder checks that this process still has the continuous backup, and that readers can find the segments of a batch.
+func (o *outbox) checkClaimAndFolder(ctx context.Context, b *uploadBatch) error {
 	if err := checkContinuousClaim(ctx, o.claim); err != nil {
 		return err
 	}
 	if len(b.files) > 0 {
-		_, err := o.target.Get(ctx, o.marker, 0, 1)
+		_, err := o.target.Get(ctx, o.folderMarker, 0, 1)
 		if errors.Is(err, fs.ErrNotExist) {
-			return obstaclef("its segments were deleted")
+			return continuityErrorf("its segments were deleted")
 		}
 		if err != nil {
 			return err
 		}
 	}
-	o.checked = b.moment
+	o.claimCheckedAt = b.moment
 	return nil
 }

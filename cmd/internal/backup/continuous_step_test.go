@@ -24,18 +24,18 @@ func TestCutBeforeAMark(t *testing.T) {
 			mark, err := (&kringv1.BackupMark{Seq: 30, Fingerprint: 1, Epoch: 2, Run: 7}).MarshalVT()
 			require.NoError(t, err)
 			positions := []archive.Position{{Seq: 10, Epoch: 2, Mark: mark}}
-			c := newCut(&kringv1.BackupPositions{Partitions: []*kringv1.BackupPosition{{Seq: 20, Epoch: 2, Run: tc.run}}})
-			c.early = tc.early
-			ranges, err := c.missing(positions)
-			require.Equal(t, tc.void, c.void)
+			c := newPendingCut(&kringv1.BackupPositions{Partitions: []*kringv1.BackupPosition{{Seq: 20, Epoch: 2, Run: tc.run}}})
+			c.baseIncomplete = tc.early
+			ranges, err := c.missingRanges(positions)
+			require.Equal(t, tc.void, c.invalid)
 			if tc.ends {
-				require.ErrorAs(t, err, new(obstacle))
+				require.ErrorAs(t, err, new(continuityError))
 				return
 			}
 			require.NoError(t, err)
 			if !tc.void {
 				require.Len(t, ranges, 1)
-				require.NoError(t, c.advance(positions, &kringv1.LogPage{Since: 10, Seq: 20, Run: 7, MarkFingerprint: 5}))
+				require.NoError(t, c.advancePosition(positions, &kringv1.LogPage{Since: 10, Seq: 20, Run: 7, MarkFingerprint: 5}))
 				require.EqualValues(t, 20, positions[0].Seq)
 			}
 		})

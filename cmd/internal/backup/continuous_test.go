@@ -26,12 +26,12 @@ import (
 )
 
 func streaming() ContinuousOptions {
-	return ContinuousOptions{TakeOptions: taking(), Every: time.Hour, OnBegin: func(string) {}, OnTaken: func(*Taken, time.Duration) {}, segmentBytes: 100}
+	return ContinuousOptions{TakeOptions: taking(), BackupInterval: time.Hour, OnBegin: func(string) {}, OnBackupDone: func(*TakeResult, time.Duration) {}, segmentBytes: 100}
 }
 
 // streamed is a stream whose steps the test takes.
 type streamed struct {
-	*continuous
+	*continuousRun
 	t    *testing.T
 	c    *model
 	to   *memory
@@ -51,12 +51,12 @@ func startStream(t *testing.T, change ...func(*ContinuousOptions)) *streamed {
 
 func (s *streamed) restart(change ...func(*ContinuousOptions)) {
 	o := streaming()
-	o.Say = func(text string) { s.said = append(s.said, text) }
+	o.Notify = func(text string) { s.said = append(s.said, text) }
 	for _, change := range change {
 		change(&o)
 	}
 	var err error
-	s.continuous, err = openContinuous(s.t.Context(), s.c, s.to, o)
+	s.continuousRun, err = openContinuous(s.t.Context(), s.c, s.to, o)
 	require.NoError(s.t, err)
 }
 
@@ -72,12 +72,12 @@ func (s *streamed) seconds(count int) (moments []time.Time) {
 
 func (s *streamed) cut() time.Time {
 	s.t.Helper()
-	at, err := s.step(s.t.Context(), false)
+	at, err := s.saveCut(s.t.Context(), false)
 	require.NoError(s.t, err)
-	return archive.TimeOf(at.UnixMillis)
+	return archive.TimeFromMillis(at.UnixMillis)
 }
 
-func (s *streamed) restore(at time.Time, change ...func(*readback.RestoreOptions)) (*readback.Restored, map[string]string, error) {
+func (s *streamed) restore(at time.Time, change ...func(*readback.RestoreOptions)) (*readback.RestoreResult, map[string]string, error) {
 	into, o := newModel("source", 1, 1), restoringAll()
 	o.At, o.BatchKeys = at, 0
 	for _, change := range change {
@@ -117,8 +117,8 @@ func (s *streamed) segmentOf(moment time.Time) string {
 
 func TestStreamRestoresEverySecond(t *testing.T) {
 	s := startStream(t)
-	first := s.base.Moment
-	moments := s.seconds(archive.AllPositionsEvery + 3)
+	first := s.baseBackup.Moment
+	moments := s.seconds(archive.SegmentsPerFullHeader + 3)
 	s.restart()
 	s.c.failOver()
 	moments = append(moments, s.seconds(3)...)
@@ -149,17 +149,17 @@ func TestCutOffStream(t *testing.T) {
 		before := s.seconds(1)
 		s.c.churn(40)
 		s.to.arm(calls)
-		_, err := s.step(t.Context(), false)
+		_, err := s.saveCut(t.Context(), false)
 		s.to.armed = false
 		if err == nil {
 			require.Greater(t, calls, 2, "the cut has several segments")
 			return
 		}
-		result, keys, err := s.restore(archive.TimeOf(s.c.millis))
+		result, keys, err := s.restore(archive.TimeFromMillis(s.c.millis))
 		require.NoError(t, err)
 		require.Equal(t, before[0], result.Moment)
 		require.Equal(t, s.c.moments[before[0].UnixMilli()], keys)
-		abandoned := archive.TimeOf(s.c.millis)
+		abandoned := archive.TimeFromMillis(s.c.millis)
 		s.restart()
 		s.requireMoments(append(before, s.cut()))
 		result, _, err = s.restore(abandoned)
@@ -202,10 +202,10 @@ func TestPeriodEnds(t *testing.T) {
 		}, "cannot prove"},
 		"its backup deleted": {func(s *streamed, _ disks) {
 			take(s.t, s.c, s.to)
-			_, err := Delete(s.t.Context(), s.c, s.to, quiet, s.base.Moment, false)
+			_, err := Delete(s.t.Context(), s.c, s.to, quiet, s.baseBackup.Moment, false)
 			require.NoError(s.t, err)
 			s.c.churn(1)
-			s.c.millis += checkClaimEvery.Milliseconds()
+			s.c.millis += claimCheckInterval.Milliseconds()
 		}, "deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -213,7 +213,7 @@ func TestPeriodEnds(t *testing.T) {
 			old := s.c.snapshot()
 			s.seconds(5)
 			c.event(s, old)
-			_, err := s.step(t.Context(), true)
+			_, err := s.saveCut(t.Context(), true)
 			require.NoError(t, s.endPeriod(err))
 			if c.says == "" {
 				require.Empty(t, s.said)
@@ -228,8 +228,8 @@ func TestPeriodEnds(t *testing.T) {
 			moments := s.seconds(2)
 			s.requireMoments(moments)
 			periods := s.periods(true)
-			loss := map[string]string{"override": archive.Recovery, "disks set back": archive.Rollback, "disks set back, and longer logs": archive.Rollback}[name]
-			require.Equal(t, readback.Period{From: s.base.Moment, To: moments[1], State: archive.Complete, Follows: loss}, periods[len(periods)-1])
+			loss := map[string]string{"override": archive.LossByRecovery, "disks set back": archive.LossByRollback, "disks set back, and longer logs": archive.LossByRollback}[name]
+			require.Equal(t, readback.Period{From: s.baseBackup.Moment, To: moments[1], State: archive.Complete, Follows: loss}, periods[len(periods)-1])
 		})
 	}
 }
@@ -268,7 +268,7 @@ func TestDamagedSegment(t *testing.T) {
 				harm(s.to.files, s.segmentOf(moments[harmed]), s.segmentOf(moments[0]))
 				_, keys, err := s.restore(moments[6])
 				require.ErrorIs(t, err, archive.ErrDamaged)
-				require.ErrorContains(t, err, "last good moment before it is "+archive.Stamp(moments[harmed-1]))
+				require.ErrorContains(t, err, "last good moment before it is "+archive.FormatMoment(moments[harmed-1]))
 				require.Empty(t, keys)
 				s.requireMoments(append(later, moments[harmed-1]))
 
@@ -287,10 +287,10 @@ func TestPause(t *testing.T) {
 	quiet := s.cut()
 	s.c.millis += 60_000
 	after := s.seconds(2)
-	require.Equal(t, []readback.Period{{From: s.base.Moment, To: quiet, State: archive.Complete}, {From: after[0], To: after[1], State: archive.Complete}}, s.periods(false))
+	require.Equal(t, []readback.Period{{From: s.baseBackup.Moment, To: quiet, State: archive.Complete}, {From: after[0], To: after[1], State: archive.Complete}}, s.periods(false))
 	for at, want := range map[time.Time]time.Time{quiet.Add(-time.Second): quiet.Add(-time.Second), quiet.Add(time.Minute): quiet} {
 		var said string
-		result, keys, err := s.restore(at, func(o *readback.RestoreOptions) { o.Say = func(text string) { said = text } })
+		result, keys, err := s.restore(at, func(o *readback.RestoreOptions) { o.Notify = func(text string) { said = text } })
 		require.NoError(t, err)
 		require.Equal(t, want, result.Moment)
 		require.Equal(t, s.c.moments[before[1].UnixMilli()], keys)
@@ -305,8 +305,8 @@ func TestSecondStreamTakesOver(t *testing.T) {
 	s.restart()
 	old.seconds(2)
 	moments = append(moments, s.seconds(2)...)
-	s.c.millis += checkClaimEvery.Milliseconds()
-	_, err := old.step(t.Context(), true)
+	s.c.millis += claimCheckInterval.Milliseconds()
+	_, err := old.saveCut(t.Context(), true)
 	require.ErrorIs(t, err, ErrSuperseded)
 	s.requireMoments(append(moments, s.seconds(1)...))
 }
@@ -316,7 +316,7 @@ func TestPruningOfSegments(t *testing.T) {
 	var days [][]time.Time
 	var backups []time.Time
 	for range 4 {
-		backups, days = append(backups, s.base.Moment), append(days, s.seconds(2))
+		backups, days = append(backups, s.baseBackup.Moment), append(days, s.seconds(2))
 		s.c.millis += 24 * 3600_000
 		require.NoError(t, s.takeBackup(t.Context()))
 	}
@@ -331,13 +331,13 @@ func TestPruningOfSegments(t *testing.T) {
 
 	prune(Retention{Last: 1, Daily: 9})
 	s.requireMoments(backups[1:2])
-	require.Equal(t, s.base.Moment, s.periods(true)[0].From, "a daily backup keeps no segments")
+	require.Equal(t, s.baseBackup.Moment, s.periods(true)[0].From, "a daily backup keeps no segments")
 
 	take(t, s.c, s.to)
 	prune(Retention{Last: 1})
 	s.requireMoments(s.seconds(2))
 	for name := range s.to.files {
-		require.True(t, !strings.HasPrefix(name, "stream") || name == "streamer" || strings.Contains(name, s.base.Folder), name)
+		require.True(t, !strings.HasPrefix(name, "stream") || name == "streamer" || strings.Contains(name, s.baseBackup.Folder), name)
 	}
 }
 
@@ -372,13 +372,13 @@ func TestEncryptedStream(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, crypt.IsEncrypted(stored.Body))
 
-	s.restart(func(o *ContinuousOptions) { o.Plain = true })
+	s.restart(func(o *ContinuousOptions) { o.AllowUnencrypted = true })
 	require.Contains(t, s.said[len(s.said)-1], "the encryption has changed")
 }
 
 func TestChanges(t *testing.T) {
 	s := startStream(t)
-	first := s.base.Moment
+	first := s.baseBackup.Moment
 	s.c.put("user/1", "")
 	s.c.put("user/10", "")
 	put := s.cut()
@@ -388,7 +388,7 @@ func TestChanges(t *testing.T) {
 	s.c.put(".redis/cursors/1", "")
 	deleted := s.cut()
 	changes := func(prefix string, exact bool, since, until time.Time) (all []string) {
-		o := readback.ChangesOptions{RunOptions: s.RunOptions, Prefix: []byte(prefix), Exact: exact, Since: since, Until: until}
+		o := readback.ChangesOptions{RunOptions: s.RunOptions, Prefix: []byte(prefix), ExactKey: exact, Since: since, Until: until}
 		_, err := readback.Changes(t.Context(), s.to, o, func(c readback.Change) error {
 			all = append(all, fmt.Sprint(string(c.Key), c.Deleted, c.Before, c.Moment))
 			return nil
@@ -412,8 +412,8 @@ func TestChanges(t *testing.T) {
 // TestPagesAreNoKeys: a large collection is one key in every count and list.
 func TestPagesAreNoKeys(t *testing.T) {
 	s := startStream(t)
-	since, want, name := s.base.Moment, int64(len(s.c.values())+1), tree.NewName("big")
-	for _, key := range []string{"big", name.AnchorKey(), name.PageKey(1), name.PageKey(2), name.MarkKey(1)} {
+	since, want, name := s.baseBackup.Moment, int64(len(s.c.values())+1), tree.NewName("big")
+	for _, key := range []string{"big", name.AnchorKey(), name.PageKey(1), name.PageKey(2), name.GarbageMarkKey(1)} {
 		s.c.put(key, "")
 	}
 	require.NoError(t, s.takeBackup(t.Context()))
@@ -426,7 +426,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 	require.Equal(t, want, result.Written)
 	for prefix, want := range map[string][]string{"": {"big"}, ".redis/p": nil} {
 		var keys []string
-		o := readback.ChangesOptions{RunOptions: quiet, Prefix: []byte(prefix), Since: since, Until: s.base.Moment}
+		o := readback.ChangesOptions{RunOptions: quiet, Prefix: []byte(prefix), Since: since, Until: s.baseBackup.Moment}
 		_, err = readback.Changes(t.Context(), s.to, o, func(c readback.Change) error {
 			keys = append(keys, string(c.Key))
 			return nil
@@ -467,10 +467,10 @@ func TestStreamOnItsOwn(t *testing.T) {
 	_, err = archive.Decompress("", nil)
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
-		c, to, o, taken := newModel("source", 2, 1), &counted{memory: newMemory()}, streaming(), make(chan *Taken, 1)
+		c, to, o, taken := newModel("source", 2, 1), &counted{memory: newMemory()}, streaming(), make(chan *TakeResult, 1)
 		c.churn(10)
 		c.millis, c.between = 0, func() { c.millis = time.Now().UnixMilli() - 1000 }
-		o.Every, o.OnTaken = 10*time.Minute, func(t *Taken, _ time.Duration) { taken <- t }
+		o.BackupInterval, o.OnBackupDone = 10*time.Minute, func(t *TakeResult, _ time.Duration) { taken <- t }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- Continuous(ctx, c, to, o) }()
@@ -488,9 +488,9 @@ func TestStreamOnItsOwn(t *testing.T) {
 		locked(time.Minute, func() { to.listings = 0; to.arm(calls) })
 		locked(time.Hour, func() {
 			t.Logf("an idle hour: %d requests", calls-to.left)
-			require.Less(t, calls-to.left, 200+int(time.Hour/idleMarkerEvery))
-			require.EqualValues(t, time.Hour/auditEvery, to.listings)
-			require.WithinDuration(t, time.Now(), archive.TimeOf(c.streamed), reportEvery+2*cutEvery)
+			require.Less(t, calls-to.left, 200+int(time.Hour/idleMarkerInterval))
+			require.EqualValues(t, time.Hour/auditInterval, to.listings)
+			require.WithinDuration(t, time.Now(), archive.TimeFromMillis(c.streamed), reportInterval+2*cutInterval)
 			c.churn(1)
 		})
 		require.Equal(t, "incremental", (<-taken).Kind)
@@ -565,17 +565,17 @@ func TestMemoryOfRestore(t *testing.T) {
 	require.NoError(t, s.takeBackup(ctx))
 	var peaks []uint64
 	for second := 1; second <= 24*3600; second++ {
-		p := &s.tip.positions[second%partitions]
+		p := &s.cursor.positions[second%partitions]
 		var records kringv1.BackupRecords
 		for i := range perSecond {
 			records.Records = append(records.Records, &record{Key: fmt.Appendf(nil, "%d/%d", i, second), Value: make([]byte, 100)})
 		}
 		b, err := records.MarshalVT()
 		require.NoError(t, err)
-		s.tip.add(&kringv1.LogPage{Partition: uint32(second % partitions), Since: p.Seq, Seq: p.Seq + 1, Records: b})
+		s.cursor.addPage(&kringv1.LogPage{Partition: uint32(second % partitions), Since: p.Seq, Seq: p.Seq + 1, Records: b})
 		p.Seq++
-		require.NoError(t, s.tip.emit(&s.out, s.PublicKeys, s.tip.moment+1000, false))
-		require.NoError(t, s.out.flush(ctx))
+		require.NoError(t, s.cursor.emitSegment(&s.outbox, s.PublicKeys, s.cursor.moment+1000, false))
+		require.NoError(t, s.outbox.flush(ctx))
 		if !slices.Contains([]int{3600, 6 * 3600, 24 * 3600}, second) {
 			continue
 		}
@@ -601,13 +601,13 @@ func TestMemoryOfRestore(t *testing.T) {
 // TestDailyBackupBeforePeriod: the marker of the period still names the folder of that backup, whose segments are pruned.
 func TestDailyBackupBeforePeriod(t *testing.T) {
 	s := startStream(t)
-	daily, pruned := s.base.Moment, s.seconds(2)
+	daily, pruned := s.baseBackup.Moment, s.seconds(2)
 	s.c.millis += 24 * 3600_000
 	require.NoError(t, s.takeBackup(t.Context()))
 	moments := s.seconds(2)
 	_, err := Prune(t.Context(), s.c, s.to, quiet, Retention{Daily: 2}, false)
 	require.NoError(t, err)
-	require.Equal(t, []readback.Period{{From: s.base.Moment, To: moments[1], State: archive.Complete}}, s.periods(true))
+	require.Equal(t, []readback.Period{{From: s.baseBackup.Moment, To: moments[1], State: archive.Complete}}, s.periods(true))
 	result, _, err := s.restore(pruned[1])
 	require.NoError(t, err)
 	require.Equal(t, daily, result.Moment)

@@ -20,15 +20,15 @@ import (
 
 // tokenWatch has the newest list of tokens.
 type tokenWatch struct {
-	asking sync.Mutex                  // so that an older answer never replaces a newer one
-	newest atomic.Pointer[savedTokens] // nil: not known
-	failed atomic.Bool                 // the last reading has
+	fetchMu         sync.Mutex                  // so that an older answer never replaces a newer one
+	newest          atomic.Pointer[savedTokens] // nil: not known
+	lastFetchFailed atomic.Bool                 // the last reading has
 }
 
-// state returns CutFacts.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
+// state returns CutMetadata.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
 func (w *tokenWatch) state(saved *savedTokens, staleCopies bool) string {
 	switch {
-	case w.failed.Load() || staleCopies:
+	case w.lastFetchFailed.Load() || staleCopies:
 		return archive.TokensStale
 	case saved != nil:
 		return archive.TokensCurrent
@@ -38,19 +38,19 @@ func (w *tokenWatch) state(saved *savedTokens, staleCopies bool) string {
 
 type savedTokens struct {
 	list   *kringv1.AccessList
-	stored []byte // like a page
+	packed []byte // like a page
 }
 
 // tokenLoop reads the tokens every second. The keys matter more, so it never fails.
-func (s *continuous) tokenLoop(ctx context.Context) error {
-	for wait, failed := time.Duration(0), false; backoff.Pause(ctx, wait); {
+func (s *continuousRun) tokenLoop(ctx context.Context) error {
+	for wait, failed := time.Duration(0), false; backoff.Sleep(ctx, wait); {
 		err := s.readTokens(ctx)
-		wait = cutEvery
+		wait = cutInterval
 		switch {
 		case errors.Is(err, archive.ErrNotAdmin):
-			wait = retryBackupAfter
+			wait = backupRetryDelay
 		case err != nil && !failed && ctx.Err() == nil:
-			s.Say(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
+			s.Notify(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
 		}
 		failed = err != nil
 	}
@@ -58,17 +58,17 @@ func (s *continuous) tokenLoop(ctx context.Context) error {
 }
 
 // readTokens makes the next segment save the present tokens, unless an earlier one has them.
-func (s *continuous) readTokens(ctx context.Context) error {
+func (s *continuousRun) readTokens(ctx context.Context) error {
 	if s.Control == nil {
 		return archive.ErrNotAdmin
 	}
-	s.tokens.asking.Lock()
-	defer s.tokens.asking.Unlock()
-	limited, cancel := context.WithTimeout(ctx, archive.NoteTimeout)
+	s.tokens.fetchMu.Lock()
+	defer s.tokens.fetchMu.Unlock()
+	limited, cancel := context.WithTimeout(ctx, archive.CoordinatorTimeout)
 	defer cancel()
 	list, err := s.Control.Tokens(limited)
 	if ctx.Err() == nil {
-		defer s.tokens.failed.Store(err != nil)
+		defer s.tokens.lastFetchFailed.Store(err != nil)
 	}
 	if err != nil {
 		return err
@@ -87,11 +87,11 @@ func (s *continuous) readTokens(ctx context.Context) error {
 	return err
 }
 
-// savedFence returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must also have the
+// fenceToSave returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must also have the
 // tokens of this moment. If they cannot be read, a later cut names the fence.
-func (s *continuous) savedFence(ctx context.Context, c *cut) uint64 {
+func (s *continuousRun) fenceToSave(ctx context.Context, c *pendingCut) uint64 {
 	fence := c.GetReadOnlyFence()
-	if fence == 0 || fence == s.tip.fence {
+	if fence == 0 || fence == s.cursor.fence {
 		return fence
 	}
 	if err := s.readTokens(ctx); err != nil && !errors.Is(err, archive.ErrNotAdmin) {

@@ -80,7 +80,7 @@ func TestChangeOfEncryption(t *testing.T) {
 	o = taking()
 	_, err = Take(t.Context(), c, to, o)
 	require.ErrorContains(t, err, "--no-encryption", "a forgotten flag must not store values in the clear")
-	o.Plain = true
+	o.AllowUnencrypted = true
 	taken, err = Take(t.Context(), c, to, o)
 	require.NoError(t, err)
 	require.Equal(t, "full", taken.Kind)

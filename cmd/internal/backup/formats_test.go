@@ -62,7 +62,7 @@ func TestStreamContinuesEveryFormat(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, s.takeBackup(ctx))
 		c.churn(20)
-		_, err = s.step(ctx, false)
+		_, err = s.saveCut(ctx, false)
 		require.NoError(t, err)
 		for at, want := range map[time.Time]map[string]string{{}: c.values(), infos[1].Moment: {"changed": "new", "added": "later", "typed": "\xfe"}} {
 			into, r := newModel(c.id, 1, 1), restoringAll()

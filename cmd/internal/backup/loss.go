@@ -17,56 +17,56 @@ import (
 // has lost a write that the target has, the manifest says so. If the logs no longer reach back, the histories of the disks
 // decide. Without evidence, there is no loss.
 
-// end is a newest moment of a target.
-type end struct {
-	archive.Point
+// targetHead is a newest moment of a target.
+type targetHead struct {
+	archive.RestorePoint
 	archive.Cut
 }
 
-// ends returns the moments that may have writes which no other moment has: the end of the continuous backup, and the last backup.
-func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err error) {
-	proven := r.atCut != nil && r.atCut.continuous.begun() // each cut of a period continues the one before
-	if !proven && len(c.Sizes.Folders()) > 0 {
+// targetHeads returns the moments that may have writes which no other moment has: the end of the continuous backup, and the last backup.
+func (r *backupRun) targetHeads(ctx context.Context, c *archive.Catalog) (all []targetHead, err error) {
+	proven := r.cutBackup != nil && r.cutBackup.continuous.inPeriod() // each cut of a period continues the one before
+	if !proven && len(c.Listing.Folders()) > 0 {
 		if c, err = archive.ReadCatalog(ctx, r.target, r.RunOptions, time.Time{}); err != nil {
 			return nil, err
 		}
 	}
-	intact := complete(c.Backups)
-	if len(intact) == 0 || intact[len(intact)-1].Cluster != r.id {
+	intact := completeBackups(c.Backups)
+	if len(intact) == 0 || intact[len(intact)-1].Cluster != r.clusterID {
 		return nil, nil
 	}
 	last := intact[len(intact)-1]
-	alone := end{
-		Point: archive.Point{Moment: last.Moment, Backup: last.Moment},
-		Cut:   archive.Cut{Positions: last.Manifest.Partitions, Source: last.Manifest.Source, Disks: last.Manifest.Disks},
+	alone := targetHead{
+		RestorePoint: archive.RestorePoint{Moment: last.Moment, BackupMoment: last.Moment},
+		Cut:          archive.Cut{Positions: last.Manifest.Partitions, SourceMillis: last.Manifest.Source, Disks: last.Manifest.Disks},
 	}
 	ch, ok := c.LastChain()
 	switch {
 	case proven && last.Manifest.Folder != "":
 		return nil, nil
 	case proven || !ok || ch.Base.State != archive.Complete:
-		return []end{alone}, nil
+		return []targetHead{alone}, nil
 	}
-	var chained end
-	if chained.Point, err = c.NewestPoint(ctx, ch); err != nil {
+	var chained targetHead
+	if chained.RestorePoint, err = c.NewestPoint(ctx, ch); err != nil {
 		return nil, err
 	}
 	if ch.Base != last && !chained.Moment.After(last.Moment) {
-		return []end{alone}, nil
+		return []targetHead{alone}, nil
 	}
-	chained.Cut, err = c.CutOf(ctx, chained.Point, ch.Base.Manifest)
+	chained.Cut, err = c.CutOf(ctx, chained.RestorePoint, ch.Base.Manifest)
 	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) { // the moments before the damage still count
-		chained.Cut, err = c.CutOf(ctx, archive.Point{}, ch.Base.Manifest)
+		chained.Cut, err = c.CutOf(ctx, archive.RestorePoint{}, ch.Base.Manifest)
 	}
 	if ch.Base == last {
-		return []end{chained}, err
+		return []targetHead{chained}, err
 	}
-	return []end{chained, alone}, err
+	return []targetHead{chained, alone}, err
 }
 
 // findLosses adds a loss to r.losses for each end that has lost writes, and reports whether any is new.
-func (r *taker) findLosses(ctx context.Context, c *archive.Catalog) (found bool, _ error) {
-	ends, err := r.ends(ctx, c)
+func (r *backupRun) findLosses(ctx context.Context, c *archive.Catalog) (found bool, _ error) {
+	ends, err := r.targetHeads(ctx, c)
 	if err != nil || len(ends) == 0 {
 		return false, err
 	}
@@ -74,10 +74,10 @@ func (r *taker) findLosses(ctx context.Context, c *archive.Catalog) (found bool,
 	if err != nil {
 		return false, err
 	}
-	r.compared = at
+	r.comparedPositions = at
 	for _, e := range ends {
 		known := slices.ContainsFunc(r.losses, func(l archive.Loss) bool { return l.Before.Equal(e.Moment) })
-		if known || at.GetClusterId() != r.id || len(at.GetPartitions()) != len(e.Positions) {
+		if known || at.GetClusterId() != r.clusterID || len(at.GetPartitions()) != len(e.Positions) {
 			continue
 		}
 		switch released, err := r.stillReleased(ctx, c, e.Moment); {
@@ -86,26 +86,26 @@ func (r *taker) findLosses(ctx context.Context, c *archive.Catalog) (found bool,
 		case released:
 			continue
 		}
-		kind, err := r.compare(ctx, e, at)
+		kind, err := r.classifyLoss(ctx, e, at)
 		if err != nil {
 			return false, err
 		}
 		if kind != "" {
-			r.losses = append(r.losses, archive.Loss{Kind: kind, Before: e.Moment, Backup: e.Backup, Source: e.Source})
+			r.losses = append(r.losses, archive.Loss{Kind: kind, Before: e.Moment, Backup: e.BackupMoment, Source: e.SourceMillis})
 			found = true
 		}
 	}
 	return found, nil
 }
 
-// compare returns the kind of the loss between an end and the positions at; empty: nothing shows one.
-func (r *taker) compare(ctx context.Context, e end, at *kringv1.BackupPositions) (kind string, _ error) {
+// classifyLoss returns the kind of the loss between an end and the positions at; empty: nothing shows one.
+func (r *backupRun) classifyLoss(ctx context.Context, e targetHead, at *kringv1.BackupPositions) (kind string, _ error) {
 	for i, now := range at.GetPartitions() {
 		switch p := &e.Positions[i]; {
-		case now.GetSeqFloor() > p.Floor && !role.Lossless(p.Floor, now.GetSeqFloor()):
-			return archive.Recovery, nil
+		case now.GetSeqFloor() > p.Floor && !role.IsLosslessFloorChange(p.Floor, now.GetSeqFloor()):
+			return archive.LossByRecovery, nil
 		case now.GetSeqFloor() < p.Floor || now.GetSeq() < p.Seq || now.GetEpoch() < p.Epoch:
-			kind = archive.Rollback
+			kind = archive.LossByRollback
 		}
 	}
 	if kind != "" {
@@ -117,20 +117,20 @@ func (r *taker) compare(ctx context.Context, e end, at *kringv1.BackupPositions)
 		if differs.Load() || p.Mark != nil && p.SamePrimary(now) {
 			return nil
 		}
-		proven, refuted, err := r.askLog(ctx, p.DecodedMark(), now)
+		proven, refuted, err := r.verifyMarkInLog(ctx, p.DecodedMark(), now)
 		differs.CompareAndSwap(false, refuted)
 		unproven.CompareAndSwap(false, !proven)
 		return err
 	})
 	rolledBack := differs.Load() || unproven.Load() && e.Disks.RolledBack(at)
 	if err == nil && rolledBack {
-		kind = archive.Rollback
+		kind = archive.LossByRollback
 	}
 	return kind, err
 }
 
-// askLog asks a primary for the entry of a mark, which may be nil. If its log no longer reaches back, the mark is neither proven nor refuted.
-func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv1.BackupPosition) (proven, refuted bool, _ error) {
+// verifyMarkInLog asks a primary for the entry of a mark, which may be nil. If its log no longer reaches back, the mark is neither proven nor refuted.
+func (r *backupRun) verifyMarkInLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv1.BackupPosition) (proven, refuted bool, _ error) {
 	if mark.GetFingerprint() == 0 || mark.GetSeq() <= at.GetSeqFloor() {
 		return false, false, nil
 	}
@@ -138,7 +138,7 @@ func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv
 		return false, true, nil
 	}
 	req := &kringv1.ReadPageRequest{
-		ClusterId: r.id, Partition: at.GetPartition(), Log: true, Urgent: true, Since: mark.GetSeq() - 1, Until: mark.GetSeq(), Mark: mark,
+		ClusterId: r.clusterID, Partition: at.GetPartition(), Log: true, Urgent: true, Since: mark.GetSeq() - 1, Until: mark.GetSeq(), Mark: mark,
 	}
 	// If a primary rejects the mark, a second request shows whether it has another entry of that number. Its successor may have a longer log.
 	for rejecter := new(kringv1.BackupPosition); ; {
@@ -158,10 +158,10 @@ func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv
 	}
 }
 
-// noteLossEarly saves a loss in the checkpoint, because the logs that show it may be gone when a later run completes the backup.
-func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog) error {
+// checkpointLosses saves a loss in the checkpoint, because the logs that show it may be gone when a later run completes the backup.
+func (r *backupRun) checkpointLosses(ctx context.Context, w *writer, c *archive.Catalog) error {
 	found, err := r.findLosses(ctx, c)
-	w.m.Losses = r.losses
+	w.manifest.Losses = r.losses
 	if !found {
 		return err
 	}
@@ -169,8 +169,8 @@ func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog
 }
 
 // addLosses gives a manifest the held losses. A standby has lost nothing once it has reached the same moment of its source again.
-func (r *taker) addLosses(ctx context.Context, m *archive.Manifest, c *archive.Catalog) error {
+func (r *backupRun) addLosses(ctx context.Context, m *archive.Manifest, c *archive.Catalog) error {
 	_, err := r.findLosses(ctx, c)
-	m.Losses = slices.DeleteFunc(c.Sizes.Held(r.losses), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
+	m.Losses = slices.DeleteFunc(c.Listing.HeldLosses(r.losses), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
 	return err
 }

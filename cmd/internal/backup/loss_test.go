@@ -47,7 +47,7 @@ func TestMergeAfterALossNamesTheMomentThatHasTheKeys(t *testing.T) {
 
 // TestLogsThatProveNothingShowALossOnlyIfTheDisksWereSetBack has logs that are longer than before, and trimmed.
 func TestLogsThatProveNothingShowALossOnlyIfTheDisksWereSetBack(t *testing.T) {
-	for _, kind := range []string{"", archive.Rollback} {
+	for _, kind := range []string{"", archive.LossByRollback} {
 		c, to := newModel("source", 3, 1), newMemory()
 		c.churn(50)
 		old := c.snapshot()
@@ -88,13 +88,13 @@ func TestInterruptedBackupHoldsEveryEnd(t *testing.T) {
 	c, to := s.c, s.to
 	old := c.snapshot()
 	c.churn(20)
-	_, err := s.step(t.Context(), true)
+	_, err := s.saveCut(t.Context(), true)
 	require.NoError(t, err)
 	c.millis -= time.Hour.Milliseconds()
 	c.churn(20)
 	last := take(t, c, to)
 	c.logs, c.run = old.logs, c.run+1
-	_, _, err = newTaker(t.Context(), c, to, taking()).begin(t.Context())
+	_, _, err = newBackupRun(t.Context(), c, to, taking()).begin(t.Context())
 	require.NoError(t, err)
 	c.churn(200)
 	trimLogs(c)
@@ -106,7 +106,7 @@ func TestInterruptedBackupHoldsEveryEnd(t *testing.T) {
 // TestLossStaysHeldAfterTheClockWasBehind has more backups than a new one usually reads.
 func TestLossStaysHeldAfterTheClockWasBehind(t *testing.T) {
 	c, to := backedUp(t)
-	for range archive.NearManifests {
+	for range archive.MaxNearbyManifests {
 		take(t, c, to)
 	}
 	require.NotContains(t, to.files, archive.MisdatedMarker)
@@ -116,7 +116,7 @@ func TestLossStaysHeldAfterTheClockWasBehind(t *testing.T) {
 	before := take(t, c, to).Moment
 	c.setBack(old)
 	after := take(t, c, to)
-	require.Equal(t, archive.Rollback, after.Follows)
+	require.Equal(t, archive.LossByRollback, after.Follows)
 	newest, err := readback.Restore(t.Context(), newModel("new", 1, 1), to, restoringAll())
 	require.NoError(t, err)
 	require.Equal(t, after.Moment, newest.Moment)
@@ -124,7 +124,7 @@ func TestLossStaysHeldAfterTheClockWasBehind(t *testing.T) {
 	c.millis += 2 * time.Hour.Milliseconds()
 	delete(to.files, archive.MisdatedMarker)
 	require.Empty(t, take(t, c, to).Manifest.Losses, "this backup has not seen the loss")
-	losses, err := readback.Held(t.Context(), to, quiet)
+	losses, err := readback.HeldLosses(t.Context(), to, quiet)
 	require.NoError(t, err)
 	require.Len(t, losses, 1)
 	for _, kept := range []int{3, 1} {
@@ -158,7 +158,7 @@ func TestFailoverFromACopyWithoutHistoryIsNoLoss(t *testing.T) {
 func TestReleaseBeforeTheNextBackup(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		c, to := backedUp(t)
-		at := archive.TimeOf(c.millis)
+		at := archive.TimeFromMillis(c.millis)
 		_, err := Release(t.Context(), c, to, quiet, at)
 		require.ErrorContains(t, err, "shows no loss")
 		c.recover(0)

@@ -184,7 +184,7 @@ func (m *model) setBack(d disks) {
 // recover is kring recover --accept-empty for a partition.
 func (m *model) recover(partition int) {
 	l := &m.logs[partition]
-	*l = modelLog{floor: role.LossyAbove(l.floor, l.last()) + ring.OverrideGap}
+	*l = modelLog{floor: role.NextLossySeq(l.floor, l.last()) + ring.OverrideGap}
 	l.trim = l.floor
 	m.failOver()
 }
@@ -238,7 +238,7 @@ func (m *model) position(partition uint32, seq uint64) *kringv1.BackupPosition {
 	return at
 }
 
-func (m *model) Starts(context.Context) ([]string, error) {
+func (m *model) NodeStartIDs(context.Context) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return []string{fmt.Sprint(m.run)}, nil
@@ -410,7 +410,7 @@ func (m *model) ReadLogs(_ context.Context, req *kringv1.ReadLogsRequest) (_ *kr
 	return resp, m.pass()
 }
 
-func (m *model) Note(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+func (m *model) UpdateNotes(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch err := m.pass(); {

@@ -33,7 +33,7 @@ type site struct {
 type shelf struct {
 	*memory
 	owner    *site
-	stream   *continuous
+	stream   *continuousRun
 	streams  *site          // whose stream it is
 	pending  []int64        // cuts that the stream must save with its next segment
 	promised map[int64]bool // moments that must restore exactly
@@ -68,7 +68,7 @@ func TestEveryPromisedMomentRestores(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			seeded.Note(t, seed)
+			seeded.LogOnFailure(t, seed)
 			w := &world{t: t, random: rand.New(rand.NewPCG(seed, 2)), now: 1_700_000_000_000, counts: counts}
 			for i := range w.sites {
 				w.sites[i] = &site{model: newModel(fmt.Sprint("site", i), 2, seed)}
@@ -152,7 +152,7 @@ func (w *world) retaining(s *shelf, r Retention, command func() error) error {
 	sizes := listing()
 	err := command()
 	maps.Copy(sizes, listing())
-	backups := sizes.Moments()
+	backups := sizes.BackupMoments()
 	if r.KeepsAll() || len(backups) == 0 {
 		return err
 	}
@@ -176,7 +176,7 @@ func (w *world) retaining(s *shelf, r Retention, command func() error) error {
 }
 
 // take runs a backup of the owner.
-func (w *world) take(s *shelf, keep Retention, take func() (*Taken, error)) error {
+func (w *world) take(s *shelf, keep Retention, take func() (*TakeResult, error)) error {
 	s.maybe = true
 	return w.retaining(s, keep, func() error {
 		taken, err := take()
@@ -193,12 +193,12 @@ func (w *world) backUp(s *shelf) {
 	if w.chance(2) {
 		o.Keep = w.retention()
 	} else if w.chance(6) {
-		count = archive.NearManifests + 1
+		count = archive.MaxNearbyManifests + 1
 	}
 	for range count {
 		w.write(s.owner)
 		w.survive(w.on(s.owner, s, func() error {
-			return w.take(s, o.Keep, func() (*Taken, error) { return Take(w.t.Context(), s.owner, s, o) })
+			return w.take(s, o.Keep, func() (*TakeResult, error) { return Take(w.t.Context(), s.owner, s, o) })
 		}))
 	}
 }
@@ -240,8 +240,8 @@ func (w *world) steps(s *shelf) (err error) {
 		if s.stream, err = openContinuous(ctx, &cutting{site: c, w: w, s: s}, s, o); err != nil {
 			return err
 		}
-		if c.recovered && s.stream.begun() { // the period may have ended
-			_, err := s.stream.step(ctx, false)
+		if c.recovered && s.stream.inPeriod() { // the period may have ended
+			_, err := s.stream.saveCut(ctx, false)
 			if err := s.stream.endPeriod(err); err != nil {
 				return err
 			}
@@ -251,18 +251,18 @@ func (w *world) steps(s *shelf) (err error) {
 		if !idle {
 			w.write(c)
 		}
-		if s.stream.tip == nil || w.chance(6) {
+		if s.stream.cursor == nil || w.chance(6) {
 			if err := w.cutBackup(s); err != nil {
 				return err
 			}
 			continue
 		}
-		at, err := s.stream.step(ctx, false)
+		at, err := s.stream.saveCut(ctx, false)
 		if err != nil {
 			return err
 		}
 		s.pending = append(s.pending, at.UnixMillis)
-		if s.stream.tip.written == at.UnixMillis {
+		if s.stream.cursor.lastSegmentMoment == at.UnixMillis {
 			for _, moment := range s.pending {
 				s.promised[moment] = true
 			}
@@ -283,11 +283,11 @@ type cutting struct {
 func (c *cutting) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
 	c.pages.Lock()
 	defer c.pages.Unlock()
-	if c.s.stream.begun() || c.w.chance(2) {
+	if c.s.stream.inPeriod() || c.w.chance(2) {
 		return c.site.ReadPage(ctx, req)
 	}
-	if due, _ := c.s.stream.cuts.due(); due {
-		taken, err := c.s.stream.cuts.take(ctx, false, "")
+	if due, _ := c.s.stream.cuts.isCutDue(); due {
+		taken, err := c.s.stream.cuts.takeCut(ctx, false, "")
 		if err != nil {
 			return nil, err
 		}
@@ -303,8 +303,8 @@ func (w *world) cutBackup(s *shelf) error {
 	if w.chance(2) {
 		s.stream.Keep = w.retention()
 	}
-	return w.take(s, s.stream.Keep, func() (taken *Taken, err error) {
-		s.stream.OnTaken = func(t *Taken, _ time.Duration) { taken = t }
+	return w.take(s, s.stream.Keep, func() (taken *TakeResult, err error) {
+		s.stream.OnBackupDone = func(t *TakeResult, _ time.Duration) { taken = t }
 		err = s.stream.takeBackup(w.t.Context())
 		return taken, err
 	})
@@ -320,7 +320,7 @@ func (w *world) lose(s *shelf) {
 		own.stream = nil
 		catalog, err := archive.ReadCatalog(w.t.Context(), own, quiet, time.Time{})
 		require.NoError(w.t, err)
-		if catalog.Last() == nil || own.lost {
+		if catalog.LastBackup() == nil || own.lost {
 			continue
 		}
 		newest, err := catalog.Locate(w.t.Context(), time.Time{}, quiet)
@@ -336,7 +336,7 @@ func (w *world) lose(s *shelf) {
 // release releases the losses that a backup has found. Pruning must then leave no more than the last backup and the last chain.
 func (w *world) release(s *shelf) {
 	w.checkHeld(s, true)
-	losses, err := readback.Held(w.t.Context(), s, quiet)
+	losses, err := readback.HeldLosses(w.t.Context(), s, quiet)
 	require.NoError(w.t, err)
 	if len(losses) == 0 {
 		return
@@ -361,7 +361,7 @@ func (w *world) checkHeld(s *shelf, lossy bool) {
 		require.Equal(w.t, at, moment, "the last moment before a loss")
 		w.counts["held"]++
 	}
-	losses, err := readback.Held(w.t.Context(), s, quiet)
+	losses, err := readback.HeldLosses(w.t.Context(), s, quiet)
 	require.NoError(w.t, err)
 	require.True(w.t, lossy || len(losses) == 0, "a healthy cluster has the losses %v", losses)
 }
@@ -407,9 +407,9 @@ func (w *world) intrude(s *shelf) {
 // restore restores a time, and checks the keys and the warning. It returns the moment, and whether it has warned.
 func (w *world) restore(s *shelf, at int64) (moment int64, warned bool, _ error) {
 	into, o := newModel("elsewhere", 1, 1), restoringAll()
-	o.At, o.Versions, o.Prefix, o.BatchKeys = archive.TimeOf(at), readback.VersionsKeep, nil, 0
+	o.At, o.Versions, o.Prefix, o.BatchKeys = archive.TimeFromMillis(at), readback.VersionsKeep, nil, 0
 	o.ToPrefix = []byte("r/") // so that the target does not pass on
-	o.Say = func(text string) { warned = warned || strings.Contains(text, "no moment between") }
+	o.Notify = func(text string) { warned = warned || strings.Contains(text, "no moment between") }
 	result, err := readback.Restore(w.t.Context(), into, s, o)
 	if err != nil {
 		return 0, false, err
@@ -451,7 +451,7 @@ func (w *world) check(s *shelf) {
 	}
 	promised := slices.Collect(maps.Keys(s.promised))
 	for _, moment := range promised {
-		_, isBackup := s.files[archive.ManifestName(archive.TimeOf(moment))]
+		_, isBackup := s.files[archive.ManifestName(archive.TimeFromMillis(moment))]
 		require.True(w.t, isBackup || slices.ContainsFunc(periods, func(p readback.Period) bool {
 			return p.From.UnixMilli() <= moment && moment <= p.To.UnixMilli()
 		}), "retention: the promised moment %d is not listed", moment)

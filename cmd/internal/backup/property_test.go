@@ -25,13 +25,13 @@ type history struct {
 	common archive.RunOptions
 
 	snapshots []disks
-	taken     []*Taken // that have ended without an error, in order
+	taken     []*TakeResult // that have ended without an error, in order
 	keys      map[time.Time]map[string]string
 	faults    int // that may still hit the present command
 	restores  int // that have ended without an error
 
-	stream *continuous // nil: none runs
-	saved  []time.Time // moments that a stream has reported as saved
+	stream *continuousRun // nil: none runs
+	saved  []time.Time    // moments that a stream has reported as saved
 
 	healthy bool                            // its cluster never loses a write
 	held    map[time.Time]map[string]string // the keys of the last moments before losses, until their release
@@ -49,7 +49,7 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 	for seed := range seeded.Each(t, first, count) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{t: t, c: newModel("source", 3, seed), to: newMemory(), take: taking(), common: quiet, keys: map[time.Time]map[string]string{}}
-			h.c.noMarks, h.to.immutable, h.take.round = seed%3 == 1, seed%7 == 2, []time.Duration{-1, time.Hour}[seed%2]
+			h.c.noMarks, h.to.immutable, h.take.roundDuration = seed%3 == 1, seed%7 == 2, []time.Duration{-1, time.Hour}[seed%2]
 			if seed%20 == 3 {
 				h.take.PublicKeys, h.common.SecretKeys = public, secret
 			}
@@ -161,7 +161,7 @@ func (h *history) backUp() {
 	if h.chance(3) {
 		o.Keep = h.retention()
 	}
-	var taken *Taken
+	var taken *TakeResult
 	if !h.disturbed(1, func() (err error) { taken, err = Take(h.t.Context(), h.c, h.to, o); return err }) {
 		return
 	}
@@ -193,15 +193,15 @@ func (h *history) streamOn() {
 		}
 		for range 4 {
 			s := h.stream
-			if s.tip == nil || h.chance(8) {
+			if s.cursor == nil || h.chance(8) {
 				if err := s.endPeriod(s.takeBackup(ctx)); err != nil {
 					return err
 				}
 				continue
 			}
-			at, err := s.step(ctx, h.chance(2))
-			if err == nil && s.tip.written == at.UnixMillis {
-				h.saved = append(h.saved, archive.TimeOf(at.UnixMillis))
+			at, err := s.saveCut(ctx, h.chance(2))
+			if err == nil && s.cursor.lastSegmentMoment == at.UnixMillis {
+				h.saved = append(h.saved, archive.TimeFromMillis(at.UnixMillis))
 			}
 			if err := s.endPeriod(err); err != nil {
 				return err
@@ -270,7 +270,7 @@ func (h *history) restore() {
 	if !o.At.IsZero() && len(h.saved) > 0 && h.chance(2) {
 		o.At = h.saved[len(h.saved)-1]
 	}
-	var result *readback.Restored
+	var result *readback.RestoreResult
 	if !h.disturbed(0, func() (err error) { result, err = readback.Restore(h.t.Context(), h.c, h.to, o); return err }) {
 		return
 	}
@@ -305,7 +305,7 @@ func (h *history) prune() {
 func (h *history) moments() []time.Time {
 	c, err := archive.ReadCatalog(h.t.Context(), h.to, quiet, time.Now())
 	require.NoError(h.t, err)
-	return c.Sizes.Moments()
+	return c.Listing.BackupMoments()
 }
 
 // lose takes a backup, lets the cluster lose a write of it, and takes the next one. In a healthy history, a restore raises the versions
@@ -316,23 +316,23 @@ func (h *history) lose() {
 	c.put("lost", fmt.Sprint(c.random.Uint32()))
 	before, err := Take(ctx, c, h.to, o)
 	require.NoError(h.t, err)
-	keys, kind := c.values(), archive.Rollback
+	keys, kind := c.values(), archive.LossByRollback
 	switch how := c.random.IntN(3); {
 	case h.healthy:
 		require.NoError(h.t, readback.RaiseVersions(ctx, c, quiet, c.logs[0].last(), time.Minute))
 		kind = ""
 	case how == 0:
 		c.recover(c.random.IntN(len(c.logs)))
-		kind = archive.Recovery
+		kind = archive.LossByRecovery
 	case how == 1 && !c.noMarks: // only the fingerprints show it
 		c.setBack(old)
 		h.overtake()
 	default:
 		c.logs, c.run = old.logs, c.run+1
 	}
-	if kind == archive.Rollback && !c.noMarks && h.chance(2) { // the first run is killed, and the logs are gone before the second
+	if kind == archive.LossByRollback && !c.noMarks && h.chance(2) { // the first run is killed, and the logs are gone before the second
 		c.between = func() {
-			if checkpoint := archive.Checkpoints.Newest(mustListing(h.t, h.to)); checkpoint.Exists && !h.to.immutable {
+			if checkpoint := archive.CheckpointFiles.Newest(mustListing(h.t, h.to)); checkpoint.Exists && !h.to.immutable {
 				c.arm(0)
 			}
 		}
@@ -365,7 +365,7 @@ func mustListing(t *testing.T, to *memory) map[string]int64 {
 // release releases all losses. Pruning then frees their backups.
 func (h *history) release() {
 	h.checkHeld()
-	losses, err := readback.Held(h.t.Context(), h.to, quiet)
+	losses, err := readback.HeldLosses(h.t.Context(), h.to, quiet)
 	require.NoError(h.t, err)
 	for _, l := range losses {
 		held, err := Release(h.t.Context(), nil, h.to, quiet, l.Before)
@@ -385,7 +385,7 @@ func (h *history) checkHeld() int {
 	for moment, keys := range h.held {
 		require.Equal(h.t, keys, h.read(moment), "the last moment before a loss")
 	}
-	losses, err := readback.Held(h.t.Context(), h.to, quiet)
+	losses, err := readback.HeldLosses(h.t.Context(), h.to, quiet)
 	require.NoError(h.t, err)
 	require.False(h.t, h.healthy && len(losses) > 0, "a healthy cluster has the losses %v", losses)
 	return len(h.held)

@@ -13,8 +13,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Pruned says what was deleted, or would be.
-type Pruned struct {
+// PruneResult says what was deleted, or would be.
+type PruneResult struct {
 	Target     string      `json:"target"`
 	DryRun     bool        `json:"dry_run"`
 	Deleted    []time.Time `json:"deleted"` // the moments of the backups
@@ -25,55 +25,55 @@ type Pruned struct {
 // pruner deletes backups. It writes nothing before it has deleted, so it works in a full target. A backup may run beside it.
 type pruner struct {
 	archive.RunOptions
-	target target.Target
-	notes  func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
-	own    *writer                              // of the backup that this process has just completed; nil: none
-	keep   Retention                            // zero: every backup keeps its segments
-	strict bool                                 // a backup that must stay is an error
-	grace  time.Duration                        // see standbyGrace; 0: none
+	target         target.Target
+	fetchNotes     func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
+	finishedWriter *writer                              // of the backup that this process has just completed; nil: none
+	retention      Retention                            // zero: every backup keeps its segments
+	strict         bool                                 // a backup that must stay is an error
+	gracePeriod    time.Duration                        // see standbyGracePeriod; 0: none
 
-	catalog   *archive.Catalog
-	continued map[*archive.Summary]bool // the backups whose segments keep keeps
-	stopped   bool                      // the checkpoint no longer counts
-	result    Pruned
+	catalog       *archive.Catalog
+	keepsSegments map[*archive.Summary]bool // the backups whose segments keep keeps
+	backupStopped bool                      // the checkpoint no longer counts
+	result        PruneResult
 }
 
 // Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares held moments, and the backups of
 // unfinished restores. c may be nil: only the target then says which those are. The result is valid also with an error.
-func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, keep Retention, dryRun bool) (*Pruned, error) {
+func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, keep Retention, dryRun bool) (*PruneResult, error) {
 	if keep.KeepsAll() {
-		return new(Pruned), errors.New("no rule says which backups stay")
+		return new(PruneResult), errors.New("no rule says which backups stay")
 	}
 	p := newPruner(ctx, c, t, o, dryRun)
-	p.keep = keep
-	return &p.result, p.run(ctx, p.expired)
+	p.retention = keep
+	return &p.result, p.run(ctx, p.expiredBackups)
 }
 
 // Delete is Prune for the backup of one moment. It refuses the last intact backup, and one that a restore needs.
-func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, moment time.Time, dryRun bool) (*Pruned, error) {
+func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, moment time.Time, dryRun bool) (*PruneResult, error) {
 	p := newPruner(ctx, c, t, o, dryRun)
 	p.strict = true
 	return &p.result, p.run(ctx, func(context.Context) ([]*archive.Summary, error) {
 		backups := p.catalog.Backups
 		i := slices.IndexFunc(backups, func(i *archive.Summary) bool { return i.Moment.Equal(moment) })
 		if i < 0 {
-			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, archive.ErrNoBackup, archive.Stamp(moment))
+			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, archive.ErrNoBackup, archive.FormatMoment(moment))
 		}
 		return []*archive.Summary{backups[i]}, nil
 	})
 }
 
 // DeleteUnfinished deletes the backup that was interrupted. If it is running, it stops.
-func DeleteUnfinished(ctx context.Context, t target.Target, o archive.RunOptions, dryRun bool) (_ *Pruned, err error) {
+func DeleteUnfinished(ctx context.Context, t target.Target, o archive.RunOptions, dryRun bool) (_ *PruneResult, err error) {
 	p := newPruner(ctx, nil, t, o, dryRun)
 	if p.catalog, err = archive.ReadCatalog(ctx, t, o, time.Time{}); err != nil {
 		return &p.result, err
 	}
-	m, err := p.catalog.Checkpoint(ctx)
+	m, err := p.catalog.ReadCheckpoint(ctx)
 	if m == nil {
 		return &p.result, cmp.Or(err, fmt.Errorf("%s has %w that is unfinished", t, archive.ErrNoBackup))
 	}
-	checkpoint := archive.Checkpoints.Newest(p.catalog.Sizes)
+	checkpoint := archive.CheckpointFiles.Newest(p.catalog.Listing)
 	if err := p.delete(ctx, checkpoint.File()); err != nil {
 		return &p.result, err
 	}
@@ -86,17 +86,17 @@ func DeleteUnfinished(ctx context.Context, t target.Target, o archive.RunOptions
 
 // stopBackup makes a running backup fail, because it may need files that are about to go.
 func (p *pruner) stopBackup(ctx context.Context) (err error) {
-	p.stopped = true
+	p.backupStopped = true
 	if !p.result.DryRun {
-		_, err = newClaim(ctx, p.target, archive.Claims, p.catalog.Sizes)
+		_, err = newClaim(ctx, p.target, archive.ClaimFiles, p.catalog.Listing)
 	}
 	return err
 }
 
 func newPruner(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, dryRun bool) *pruner {
-	p := &pruner{RunOptions: o, target: t, result: Pruned{Target: t.String(), DryRun: dryRun, Deleted: []time.Time{}}}
+	p := &pruner{RunOptions: o, target: t, result: PruneResult{Target: t.String(), DryRun: dryRun, Deleted: []time.Time{}}}
 	if c != nil {
-		p.notes = archive.NoteOnce(ctx, c, &kringv1.NoteBackupRequest{})
+		p.fetchNotes = archive.LazyUpdateNotes(ctx, c, &kringv1.NoteBackupRequest{})
 	}
 	return p
 }
@@ -106,13 +106,13 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archi
 	if p.catalog, err = archive.ReadCatalog(ctx, p.target, p.RunOptions, time.Time{}); err != nil {
 		return err
 	}
-	doomed, err := p.plan(ctx, choose)
+	obsolete, err := p.planDeletions(ctx, choose)
 	if err != nil {
 		return err
 	}
 	var refused error
 	var deleted []*archive.Summary
-	for _, info := range doomed {
+	for _, info := range obsolete {
 		switch err := p.delete(ctx, archive.ManifestName(info.Moment)); {
 		case errors.Is(err, target.ErrRefused): // a lock may have ended for other backups
 			refused = cmp.Or(refused, err)
@@ -123,7 +123,7 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archi
 		}
 	}
 	p.result.Kept = len(p.catalog.Backups) - len(deleted)
-	if slices.Contains(deleted, p.catalog.Last()) {
+	if slices.Contains(deleted, p.catalog.LastBackup()) {
 		if err := p.stopBackup(ctx); err != nil {
 			return fmt.Errorf("its data files stay until the next prune: %w", err)
 		}
@@ -131,62 +131,62 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archi
 	return cmp.Or(p.sweep(ctx, deleted), refused)
 }
 
-// expired returns the backups that keep needs neither for themselves nor for the moments after them.
-func (p *pruner) expired(ctx context.Context) (doomed []*archive.Summary, err error) {
-	if p.continued, err = withSegments(ctx, p.catalog, p.keep); err != nil {
+// expiredBackups returns the backups that keep needs neither for themselves nor for the moments after them.
+func (p *pruner) expiredBackups(ctx context.Context) (obsolete []*archive.Summary, err error) {
+	if p.keepsSegments, err = backupsKeepingSegments(ctx, p.catalog, p.retention); err != nil {
 		return nil, err
 	}
-	doomed, err = p.keep.doomed(p.catalog.Backups)
-	return slices.DeleteFunc(doomed, func(i *archive.Summary) bool { return p.continued[i] }), err
+	obsolete, err = p.retention.obsoleteBackups(p.catalog.Backups)
+	return slices.DeleteFunc(obsolete, func(i *archive.Summary) bool { return p.keepsSegments[i] }), err
 }
 
-// plan returns the backups that may go.
-func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*archive.Summary, error)) ([]*archive.Summary, error) {
+// planDeletions returns the backups that may go.
+func (p *pruner) planDeletions(ctx context.Context, choose func(context.Context) ([]*archive.Summary, error)) ([]*archive.Summary, error) {
 	for { // each round ends the plan, or finds a problem in a backup that counted as complete
-		doomed, err := choose(ctx)
+		obsolete, err := choose(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if doomed, err = p.spareUsed(ctx, p.spareLastCopies(doomed)); err != nil {
+		if obsolete, err = p.excludeInUse(ctx, p.excludeNewestSettings(obsolete)); err != nil {
 			return nil, err
 		}
-		files, err := p.filesToCheck(doomed)
+		files, err := p.filesToCheck(obsolete)
 		if err != nil {
 			return nil, err
 		}
-		problems, err := p.catalog.ReadFiles(ctx, p.RunOptions, files)
+		problems, err := p.catalog.VerifyFiles(ctx, p.RunOptions, files)
 		if err != nil || len(problems) == 0 {
-			return doomed, err
+			return obsolete, err
 		}
 		for _, problem := range problems {
-			p.Say(fmt.Sprintf("a backup that should stay is not intact: %v", problem))
+			p.Notify(fmt.Sprintf("a backup that should stay is not intact: %v", problem))
 			break
 		}
-		p.catalog.Judge(problems)
+		p.catalog.RecordFileProblems(problems)
 	}
 }
 
-// spareLastCopies removes the backups with the newest tokens and settings from doomed. An operator who names such a
+// excludeNewestSettings removes the backups with the newest tokens and settings from doomed. An operator who names such a
 // backup may delete it.
-func (p *pruner) spareLastCopies(doomed []*archive.Summary) []*archive.Summary {
-	last := lastCopies(p.catalog.Backups)
-	return slices.DeleteFunc(doomed, func(info *archive.Summary) bool {
+func (p *pruner) excludeNewestSettings(obsolete []*archive.Summary) []*archive.Summary {
+	last := newestSettingsBackups(p.catalog.Backups)
+	return slices.DeleteFunc(obsolete, func(info *archive.Summary) bool {
 		what, spared := last[info]
 		if spared && !p.strict {
-			p.Say(fmt.Sprintf("the backup of %s stays: no later one has the cluster's %s", archive.Stamp(info.Moment), what))
+			p.Notify(fmt.Sprintf("the backup of %s stays: no later one has the cluster's %s", archive.FormatMoment(info.Moment), what))
 		}
 		return spared && !p.strict
 	})
 }
 
-// spareUsed removes the backups of unfinished restores and of held moments from doomed. Newer backups may lack their keys.
-func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Summary) (free []*archive.Summary, err error) {
-	if len(doomed) == 0 {
+// excludeInUse removes the backups of unfinished restores and of held moments from doomed. Newer backups may lack their keys.
+func (p *pruner) excludeInUse(ctx context.Context, obsolete []*archive.Summary) (free []*archive.Summary, err error) {
+	if len(obsolete) == 0 {
 		return nil, nil
 	}
 	var notes *kringv1.BackupNotes
-	if p.notes != nil {
-		if notes, err = p.notes(); err != nil {
+	if p.fetchNotes != nil {
+		if notes, err = p.fetchNotes(); err != nil {
 			return nil, fmt.Errorf("cannot ask the coordinators whether a restore needs them: %w", err)
 		}
 	}
@@ -194,14 +194,14 @@ func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Summary) (free
 	if err != nil {
 		return nil, err
 	}
-	for _, info := range doomed {
+	for _, info := range obsolete {
 		switch reason := used[info.Moment.UnixMilli()]; {
 		case reason == "":
 			free = append(free, info)
 		case p.strict:
-			return nil, fmt.Errorf("the backup of %s stays: %s", archive.Stamp(info.Moment), reason)
+			return nil, fmt.Errorf("the backup of %s stays: %s", archive.FormatMoment(info.Moment), reason)
 		default:
-			p.Say(fmt.Sprintf("the backup of %s stays: %s", archive.Stamp(info.Moment), reason))
+			p.Notify(fmt.Sprintf("the backup of %s stays: %s", archive.FormatMoment(info.Moment), reason))
 		}
 	}
 	return free, nil
@@ -210,27 +210,27 @@ func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Summary) (free
 // usedBackups says which restore or loss needs the backup of each moment. For the cluster that has answered, its notes decide.
 func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupNotes) (map[int64]string, error) {
 	used := make(map[int64]string)
-	for _, pin := range c.Sizes.Pins() {
-		if !pin.Expired() && (notes == nil || pin.Cluster != archive.ShortHash(notes.GetClusterId())) {
+	for _, pin := range c.Listing.Pins() {
+		if !pin.Expired() && (notes == nil || pin.ClusterHash != archive.ShortHash(notes.GetClusterId())) {
 			used[pin.Moment] = fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
-				archive.Stamp(time.UnixMilli(pin.Since)), pin.Name())
+				archive.FormatMoment(time.UnixMilli(pin.StartMillis)), pin.Name())
 		}
 	}
 	for _, r := range notes.GetRestores() {
-		moment := archive.TimeOf(r.GetMomentUnixMillis())
-		if !c.Sizes.Has(archive.ManifestName(moment)) {
+		moment := archive.TimeFromMillis(r.GetMomentUnixMillis())
+		if !c.Listing.Has(archive.ManifestName(moment)) {
 			found, err := c.FindInChains(ctx, moment)
 			if err != nil {
 				return nil, err
 			}
 			if found.Moment.Equal(moment) {
-				moment = found.Backup
+				moment = found.BackupMoment
 			}
 		}
 		used[moment.UnixMilli()] = "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
 	}
-	for _, l := range c.Held() {
-		used[c.RecordOf(l).Moment.UnixMilli()] = "it is the newest one that records a held loss: take another backup first"
+	for _, l := range c.HeldLosses() {
+		used[c.NewestBackupWithLoss(l).Moment.UnixMilli()] = "it is the newest one that records a held loss: take another backup first"
 		used[l.Backup.UnixMilli()] = fmt.Sprintf("%s. %s", l, l.Advice(c.Target.String()))
 	}
 	return used, nil
@@ -238,10 +238,10 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 
 // filesToCheck returns the fewest files that prove that no last intact backup is among doomed. They are the files of one
 // remaining backup, without those that every complete doomed backup needs too, and without those just written.
-func (p *pruner) filesToCheck(doomed []*archive.Summary) ([]archive.File, error) {
-	users, complete, goes := make(map[archive.File]int), 0, make(map[*archive.Summary]bool)
-	for _, info := range doomed {
-		goes[info] = true
+func (p *pruner) filesToCheck(obsolete []*archive.Summary) ([]archive.File, error) {
+	users, complete, isObsolete := make(map[archive.File]int), 0, make(map[*archive.Summary]bool)
+	for _, info := range obsolete {
+		isObsolete[info] = true
 		if info.State == archive.Damaged {
 			continue
 		}
@@ -253,18 +253,18 @@ func (p *pruner) filesToCheck(doomed []*archive.Summary) ([]archive.File, error)
 	if complete == 0 {
 		return nil, nil
 	}
-	if p.own != nil {
-		for _, f := range p.own.m.NewFiles() {
+	if p.finishedWriter != nil {
+		for _, f := range p.finishedWriter.manifest.NewFiles() {
 			users[f] = complete
 		}
 	}
 	var best *archive.Manifest
 	reason := errors.New("take a new one first")
 	for _, info := range p.catalog.Backups {
-		if info.State == archive.Unreadable && !goes[info] {
+		if info.State == archive.Unreadable && !isObsolete[info] {
 			reason = info.Err
 		}
-		if info.State != archive.Complete || goes[info] {
+		if info.State != archive.Complete || isObsolete[info] {
 			continue
 		}
 		rest := &archive.Manifest{Files: slices.DeleteFunc(slices.Clone(info.Files()), func(f archive.File) bool { return users[f] == complete })}
@@ -273,7 +273,7 @@ func (p *pruner) filesToCheck(doomed []*archive.Summary) ([]archive.File, error)
 		}
 	}
 	if best == nil {
-		return nil, fmt.Errorf("the backup of %s stays, because no other one is intact: %w", archive.Stamp(doomed[len(doomed)-1].Moment), reason)
+		return nil, fmt.Errorf("the backup of %s stays, because no other one is intact: %w", archive.FormatMoment(obsolete[len(obsolete)-1].Moment), reason)
 	}
 	return best.Files, nil
 }
@@ -284,6 +284,6 @@ func (p *pruner) delete(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	p.result.FreedBytes += max(p.catalog.Sizes[name], 0)
+	p.result.FreedBytes += max(p.catalog.Listing[name], 0)
 	return nil
 }

@@ -33,7 +33,7 @@ func interruptRestore(t *testing.T, into *model, from *memory, o readback.Restor
 // withoutCoordinators is a cluster whose coordinators do not answer.
 type withoutCoordinators struct{ *model }
 
-func (withoutCoordinators) Note(context.Context, *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+func (withoutCoordinators) UpdateNotes(context.Context, *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	return nil, errCut
 }
 
@@ -62,7 +62,7 @@ func TestKeepSparesTheBackupOfAnUnfinishedRestore(t *testing.T) {
 }
 
 // fullBackups adds full backups, and returns them.
-func fullBackups(t *testing.T, c *model, to *memory, count int) (all []*Taken) {
+func fullBackups(t *testing.T, c *model, to *memory, count int) (all []*TakeResult) {
 	t.Helper()
 	o := taking()
 	o.Full = true
@@ -84,7 +84,7 @@ func TestPruneSparesABackupFromTheStartOfItsRestore(t *testing.T) {
 		}
 		o.At, o.Merge = oldest.Moment, true
 		to.reading = func(name string) error {
-			if !archive.DataName.MatchString(name) {
+			if !archive.DataNamePattern.MatchString(name) {
 				return nil
 			}
 			to.reading = nil
@@ -150,7 +150,7 @@ func TestPruneBesideABackup(t *testing.T) {
 	to.files[orphan] = nil
 	var prune func(string) error
 	prune = func(name string) error {
-		if !archive.Claims.Has(name) {
+		if !archive.ClaimFiles.Has(name) {
 			return nil
 		}
 		to.reading = nil
@@ -173,12 +173,12 @@ func TestRetention(t *testing.T) {
 		backups = append(backups, &archive.Summary{Moment: at, State: archive.Complete})
 	}
 	kept := func(r Retention) string {
-		doomed, err := r.doomed(backups)
+		obsolete, err := r.obsoleteBackups(backups)
 		require.NoError(t, err)
 		var text []string
 		for _, info := range backups {
-			if len(doomed) > 0 && doomed[0] == info {
-				doomed = doomed[1:]
+			if len(obsolete) > 0 && obsolete[0] == info {
+				obsolete = obsolete[1:]
 			} else {
 				text = append(text, info.Moment.Format("01-02T15"))
 			}

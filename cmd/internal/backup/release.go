@@ -32,35 +32,35 @@ func Release(ctx context.Context, c archive.Cluster, t target.Target, o archive.
 	if err != nil {
 		return false, err
 	}
-	r := newTaker(ctx, c, t, TakeOptions{RunOptions: o})
-	if last := catalog.Last(); last != nil {
-		r.id = last.Cluster
+	r := newBackupRun(ctx, c, t, TakeOptions{RunOptions: o})
+	if last := catalog.LastBackup(); last != nil {
+		r.clusterID = last.Cluster
 	}
-	held, err := r.release(ctx, catalog, moment)
-	gone := catalog.Last() == nil // the status must not keep the moments of a deleted target
+	held, err := r.releaseLoss(ctx, catalog, moment)
+	gone := catalog.LastBackup() == nil // the status must not keep the moments of a deleted target
 	if c != nil && (err == nil || gone) {
 		if err := r.reportRelease(ctx, catalog); err != nil {
-			o.Say(fmt.Sprintf("kring status may show the moment until the next backup, or until you repeat this command: %v", err))
+			o.Notify(fmt.Sprintf("kring status may show the moment until the next backup, or until you repeat this command: %v", err))
 		}
 	}
 	return held, err
 }
 
-func (r *taker) release(ctx context.Context, c *archive.Catalog, moment time.Time) (held bool, _ error) {
-	if losses := lossesAt(c.Held(), moment); len(losses) > 0 {
+func (r *backupRun) releaseLoss(ctx context.Context, c *archive.Catalog, moment time.Time) (held bool, _ error) {
+	if losses := lossesAt(c.HeldLosses(), moment); len(losses) > 0 {
 		return true, r.markReleased(ctx, losses, nil)
 	}
-	last := c.Last()
+	last := c.LastBackup()
 	switch {
 	case last == nil:
 	case !moment.Before(last.Moment):
 		return r.releaseEarly(ctx, c, moment)
 	case wasReleased(c, moment):
 		return false, nil
-	case len(c.Held()) == 0: // a standby may have found a loss that no backup records
-		return false, archive.PutOnce(ctx, r.target, archive.ReleaseMarker(moment), nil)
+	case len(c.HeldLosses()) == 0: // a standby may have found a loss that no backup records
+		return false, archive.PutIdempotent(ctx, r.target, archive.ReleaseMarker(moment), nil)
 	}
-	return false, r.notHeld(moment, "'kring backup list' shows the held moments")
+	return false, r.notHeldError(moment, "'kring backup list' shows the held moments")
 }
 
 // lossesAt returns the losses whose last moment a restore at this time selects.
@@ -80,13 +80,13 @@ func wasReleased(c *archive.Catalog, at time.Time) bool {
 			return b.Moment.UnixMilli() > released && !b.Moment.After(at)
 		})
 	}
-	return slices.ContainsFunc(c.Sizes.Released(), func(released int64) bool {
+	return slices.ContainsFunc(c.Listing.ReleasedMoments(), func(released int64) bool {
 		return released <= at.UnixMilli() && !between(released)
 	})
 }
 
 // releaseEarly looks for a loss as the next backup would, and releases it.
-func (r *taker) releaseEarly(ctx context.Context, c *archive.Catalog, moment time.Time) (held bool, _ error) {
+func (r *backupRun) releaseEarly(ctx context.Context, c *archive.Catalog, moment time.Time) (held bool, _ error) {
 	err := errors.New("no cluster is known")
 	if r.cluster != nil {
 		_, err = r.findLosses(ctx, c)
@@ -96,25 +96,25 @@ func (r *taker) releaseEarly(ctx context.Context, c *archive.Catalog, moment tim
 	case len(losses) == 0 && wasReleased(c, moment):
 		return false, nil
 	case err != nil:
-		return false, r.notHeld(moment, fmt.Sprintf("give the cluster's --addr, or take a backup first (%v)", err))
+		return false, r.notHeldError(moment, fmt.Sprintf("give the cluster's --addr, or take a backup first (%v)", err))
 	case len(losses) == 0:
-		return false, r.notHeld(moment, "the cluster at --addr shows no loss of it: "+
+		return false, r.notHeldError(moment, "the cluster at --addr shows no loss of it: "+
 			"see 'kring status' and 'kring backup list'")
 	}
-	content, err := json.Marshal(earlyRelease{Floors: floorsAt(r.compared), Disks: archive.DisksAt(r.compared)})
+	content, err := json.Marshal(earlyRelease{Floors: seqFloorSum(r.comparedPositions), Disks: archive.DisksAt(r.comparedPositions)})
 	if err != nil {
 		return false, err
 	}
 	return true, r.markReleased(ctx, losses, content)
 }
 
-func (r *taker) notHeld(moment time.Time, advice string) error {
-	return fmt.Errorf("%s has %w that holds the moment %s: %s", r.target, archive.ErrNoBackup, archive.Stamp(moment), advice)
+func (r *backupRun) notHeldError(moment time.Time, advice string) error {
+	return fmt.Errorf("%s has %w that holds the moment %s: %s", r.target, archive.ErrNoBackup, archive.FormatMoment(moment), advice)
 }
 
-func (r *taker) markReleased(ctx context.Context, losses []archive.Loss, content []byte) error {
+func (r *backupRun) markReleased(ctx context.Context, losses []archive.Loss, content []byte) error {
 	for _, l := range losses {
-		if err := archive.PutOnce(ctx, r.target, archive.ReleaseMarker(l.Before), content); err != nil {
+		if err := archive.PutIdempotent(ctx, r.target, archive.ReleaseMarker(l.Before), content); err != nil {
 			return err
 		}
 	}
@@ -122,9 +122,9 @@ func (r *taker) markReleased(ctx context.Context, losses []archive.Loss, content
 }
 
 // stillReleased reports whether a moment is released. It withdraws an early release that another loss has followed.
-func (r *taker) stillReleased(ctx context.Context, c *archive.Catalog, moment time.Time) (bool, error) {
+func (r *backupRun) stillReleased(ctx context.Context, c *archive.Catalog, moment time.Time) (bool, error) {
 	name := archive.ReleaseMarker(moment)
-	size, listed := c.Sizes[name]
+	size, listed := c.Listing[name]
 	if size <= 0 {
 		return listed, nil
 	}
@@ -134,18 +134,18 @@ func (r *taker) stillReleased(ctx context.Context, c *archive.Catalog, moment ti
 	}
 	var then earlyRelease
 	intact := json.Unmarshal(content, &then) == nil
-	if intact && role.Lossless(then.Floors, floorsAt(r.compared)) && !then.Disks.RolledBack(r.compared) {
+	if intact && role.IsLosslessFloorChange(then.Floors, seqFloorSum(r.comparedPositions)) && !then.Disks.RolledBack(r.comparedPositions) {
 		return true, nil
 	}
 	if err = r.target.Delete(ctx, name); errors.Is(err, target.ErrRefused) {
-		r.Say(fmt.Sprintf("warning: the cluster has lost writes again, but %s stays released: %v", archive.Stamp(moment), err))
+		r.Notify(fmt.Sprintf("warning: the cluster has lost writes again, but %s stays released: %v", archive.FormatMoment(moment), err))
 		return true, nil
 	}
-	delete(c.Sizes, name)
+	delete(c.Listing, name)
 	return false, err
 }
 
-func floorsAt(at *kringv1.BackupPositions) (sum uint64) {
+func seqFloorSum(at *kringv1.BackupPositions) (sum uint64) {
 	for _, p := range at.GetPartitions() {
 		sum += p.GetSeqFloor()
 	}
@@ -153,21 +153,21 @@ func floorsAt(at *kringv1.BackupPositions) (sum uint64) {
 }
 
 // reportRelease tells the coordinators which moments the target still holds.
-func (r *taker) reportRelease(ctx context.Context, c *archive.Catalog) error {
-	notes, err := r.notes()
+func (r *backupRun) reportRelease(ctx context.Context, c *archive.Catalog) error {
+	notes, err := r.fetchNotes()
 	if err != nil {
 		return err
 	}
-	if r.id != "" && notes.GetClusterId() != r.id {
+	if r.clusterID != "" && notes.GetClusterId() != r.clusterID {
 		return errors.New("--addr leads to another cluster")
 	}
-	floors := floorsAt(r.compared)
-	if last := c.Last(); last != nil && last.Manifest != nil { // an older release does not report its comparison
-		floors = max(floors, last.Manifest.Floors())
+	floors := seqFloorSum(r.comparedPositions)
+	if last := c.LastBackup(); last != nil && last.Manifest != nil { // an older release does not report its comparison
+		floors = max(floors, last.Manifest.SeqFloorSum())
 	}
-	report, err := lossReport(ctx, r.target, slices.Concat(c.Held(), r.losses), floors)
+	report, err := lossReport(ctx, r.target, slices.Concat(c.HeldLosses(), r.losses), floors)
 	if err == nil {
-		_, err = archive.NoteOnce(ctx, r.cluster, &kringv1.NoteBackupRequest{Losses: report})()
+		_, err = archive.LazyUpdateNotes(ctx, r.cluster, &kringv1.NoteBackupRequest{Losses: report})()
 	}
 	return err
 }
@@ -180,12 +180,12 @@ func lossReport(ctx context.Context, t target.Target, losses []archive.Loss, flo
 		return nil, err
 	}
 	var held []int64
-	for _, l := range archive.Listing(markers).Held(losses) {
+	for _, l := range archive.Listing(markers).HeldLosses(losses) {
 		held = append(held, l.Before.UnixMilli())
 	}
 	newest := func(moments []int64) []int64 { return moments[max(len(moments)-maxReportedMoments, 0):] }
 	return &kringv1.LossReport{
 		Target: archive.TargetName(t.String()), ComparedFloors: floors,
-		HeldUnixMillis: newest(held), ReleasedUnixMillis: newest(archive.Listing(markers).Released()),
+		HeldUnixMillis: newest(held), ReleasedUnixMillis: newest(archive.Listing(markers).ReleasedMoments()),
 	}, nil
 }

@@ -133,12 +133,12 @@ func TestResumeNamesItsBackup(t *testing.T) {
 	into, o, moment := newModel("source", 2, 1), restoringAll(), time.UnixMilli(c.millis)
 	o.At = moment.Add(time.Millisecond)
 	err := interruptRestore(t, into, from, o)
-	require.ErrorContains(t, err, "--at "+archive.Stamp(moment))
+	require.ErrorContains(t, err, "--at "+archive.FormatMoment(moment))
 	require.ErrorContains(t, err, fmt.Sprintf("this run has written at least %d keys", len(into.values())))
 
 	o.At = take(t, c, from).Moment
 	_, err = readback.Restore(t.Context(), into, from, o)
-	require.ErrorContains(t, err, "--at "+archive.Stamp(moment))
+	require.ErrorContains(t, err, "--at "+archive.FormatMoment(moment))
 
 	_, other := backedUp(t)
 	take(t, c, other)
@@ -234,7 +234,7 @@ func TestWrongClocks(t *testing.T) {
 	now := time.Now()
 	backUp("first", now.Add(-5*time.Hour))
 	ahead := backUp("ahead", now.AddDate(0, 1, 0))
-	for i := range 2 * archive.NearManifests {
+	for i := range 2 * archive.MaxNearbyManifests {
 		backUp("corrected", now.Add(-3*time.Hour+time.Duration(i)*time.Minute))
 	}
 	require.Equal(t, "corrected", restored(time.Time{}))

@@ -22,12 +22,12 @@ type Retention struct {
 // KeepsAll reports whether there is no rule.
 func (r Retention) KeepsAll() bool { return r == Retention{} }
 
-// doomed returns the backups that no rule keeps. The rules apply once to the complete backups, so that no other one takes
+// obsoleteBackups returns the backups that no rule keeps. The rules apply once to the complete backups, so that no other one takes
 // their place. They also apply to all backups, because an operator may still repair a damaged one.
-func (r Retention) doomed(backups []*archive.Summary) ([]*archive.Summary, error) {
+func (r Retention) obsoleteBackups(backups []*archive.Summary) ([]*archive.Summary, error) {
 	kept := make(map[*archive.Summary]bool)
-	r.keep(backups, kept)
-	r.keep(complete(backups), kept)
+	r.markRetained(backups, kept)
+	r.markRetained(completeBackups(backups), kept)
 	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Summary) bool { return kept[i] }), nil
 }
 
@@ -37,26 +37,26 @@ func (r Retention) horizon(backups []*archive.Summary) time.Time {
 	if r.Within > 0 {
 		horizon = r.windowStart(backups)
 	}
-	if oldest := backups[r.first(backups)].Moment; oldest.Before(horizon) {
+	if oldest := backups[r.firstRetained(backups)].Moment; oldest.Before(horizon) {
 		return oldest
 	}
 	return horizon
 }
 
-// withSegments returns the backups whose segments r keeps. Beside those that Last and Within keep, these are the earlier ones
+// backupsKeepingSegments returns the backups whose segments r keeps. Beside those that Last and Within keep, these are the earlier ones
 // whose chains reach beyond the horizon, and the one that a continuous backup continues.
-func withSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*archive.Summary]bool, error) {
+func backupsKeepingSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*archive.Summary]bool, error) {
 	kept, chains := make(map[*archive.Summary]bool), c.Chains()
-	for _, backups := range [][]*archive.Summary{c.Backups, complete(c.Backups)} {
+	for _, backups := range [][]*archive.Summary{c.Backups, completeBackups(c.Backups)} {
 		if len(backups) == 0 {
 			continue
 		}
-		for _, info := range backups[r.first(backups):] {
+		for _, info := range backups[r.firstRetained(backups):] {
 			kept[info] = true
 		}
 		for _, ch := range chains {
 			if horizon := r.horizon(backups); !kept[ch.Base] && !ch.Base.Moment.After(horizon) {
-				reaches, err := c.Reaches(ctx, ch, horizon)
+				reaches, err := c.ChainReaches(ctx, ch, horizon)
 				if err != nil {
 					return nil, err
 				}
@@ -70,14 +70,14 @@ func withSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*ar
 	return kept, nil
 }
 
-func complete(backups []*archive.Summary) []*archive.Summary {
+func completeBackups(backups []*archive.Summary) []*archive.Summary {
 	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Summary) bool { return i.State != archive.Complete })
 }
 
-// lastCopies returns the backups that have the newest tokens and settings, with the name of what they have.
+// newestSettingsBackups returns the backups that have the newest tokens and settings, with the name of what they have.
 // A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
 // manifest alone, so damaged data files do not matter.
-func lastCopies(backups []*archive.Summary) map[*archive.Summary]string {
+func newestSettingsBackups(backups []*archive.Summary) map[*archive.Summary]string {
 	var tokens, settings *archive.Summary
 	for _, info := range backups {
 		if info.Manifest == nil || info.Manifest.Settings == nil {
@@ -94,12 +94,12 @@ func lastCopies(backups []*archive.Summary) map[*archive.Summary]string {
 	return last
 }
 
-// keep adds to kept. backups are in the order in which they were taken, and the last one always stays.
-func (r Retention) keep(backups []*archive.Summary, kept map[*archive.Summary]bool) {
+// markRetained adds to kept. backups are in the order in which they were taken, and the last one always stays.
+func (r Retention) markRetained(backups []*archive.Summary, kept map[*archive.Summary]bool) {
 	if len(backups) == 0 {
 		return
 	}
-	for _, info := range backups[r.first(backups):] {
+	for _, info := range backups[r.firstRetained(backups):] {
 		kept[info] = true
 	}
 	keepPeriods(backups, kept, r.Daily, func(t time.Time) string { return t.Format(time.DateOnly) })
@@ -107,8 +107,8 @@ func (r Retention) keep(backups []*archive.Summary, kept map[*archive.Summary]bo
 	keepPeriods(backups, kept, r.Monthly, func(t time.Time) string { return t.Format("2006-01") })
 }
 
-// first returns the first backup that Last or Within keeps.
-func (r Retention) first(backups []*archive.Summary) int {
+// firstRetained returns the first backup that Last or Within keeps.
+func (r Retention) firstRetained(backups []*archive.Summary) int {
 	return min(max(len(backups)-max(r.Last, 1), 0), r.firstWithin(backups))
 }
 
@@ -126,7 +126,7 @@ func (r Retention) windowStart(backups []*archive.Summary) time.Time {
 func (r Retention) firstWithin(backups []*archive.Summary) int {
 	start := r.windowStart(backups)
 	first := slices.IndexFunc(backups, func(i *archive.Summary) bool {
-		return !i.Moment.Before(start) && time.Until(i.Moment) <= archive.ClockSlack
+		return !i.Moment.Before(start) && time.Until(i.Moment) <= archive.MaxClockSkew
 	})
 	switch {
 	case r.Within == 0:

@@ -95,7 +95,7 @@ func TestPruningSparesTheLastTokensAndSettings(t *testing.T) {
 	c, to := backedUp(t)
 	old, o := newControl("shop"), taking()
 	o.Keep.Last = 1
-	take := func(control archive.Control) *Taken {
+	take := func(control archive.SettingsClient) *TakeResult {
 		o.Control = control
 		c.churn(5)
 		taken, err := Take(t.Context(), c, to, o)

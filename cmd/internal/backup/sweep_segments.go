@@ -10,18 +10,18 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 )
 
-// standbyGrace is how long a continuous backup keeps a folder after the next one has begun, whatever the retention says. A standby
+// standbyGracePeriod is how long a continuous backup keeps a folder after the next one has begun, whatever the retention says. A standby
 // may not have read its last segments yet, and a replica of the target may receive them 15 minutes late.
-const standbyGrace = 20 * time.Minute
+const standbyGracePeriod = 20 * time.Minute
 
 // sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
 // because a continuous backup writes them in the opposite order.
 func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Summary) error {
-	candidates := p.catalog.Sizes.Folders()
+	candidates := p.catalog.Listing.Folders()
 	if len(candidates) == 0 {
 		return nil
 	}
-	alone, err := p.keptAlone(ctx)
+	alone, err := p.backupsWithoutSegments(ctx)
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Summary) 
 		return err
 	}
 	var reached []string
-	for _, info := range p.remaining(ctx, now, deleted) {
+	for _, info := range p.remainingBackups(ctx, now, deleted) {
 		if info.Manifest == nil { // unusedData has said so
 			return nil
 		}
@@ -41,7 +41,7 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Summary) 
 	needed, next := make(map[string]bool), make(map[string][]string)
 	for _, f := range now.Folders() {
 		next[f.Parent] = append(next[f.Parent], f.ID)
-		if f.Parent != archive.NoFolder && time.Since(f.Began()).Abs() < p.grace {
+		if f.Parent != archive.NoFolder && time.Since(f.StartTime()).Abs() < p.gracePeriod {
 			reached = append(reached, f.Parent)
 		}
 	}
@@ -52,7 +52,7 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Summary) 
 	}
 	for _, f := range candidates {
 		// An interrupted run may have left segments without a marker.
-		if f.After > 0 && !needed[f.Parent] && !slices.ContainsFunc(candidates, func(other archive.Folder) bool { return other.ID == f.Parent }) {
+		if f.ParentSegments > 0 && !needed[f.Parent] && !slices.ContainsFunc(candidates, func(other archive.Folder) bool { return other.ID == f.Parent }) {
 			if err := p.deleteSegments(ctx, f.Parent); err != nil {
 				return err
 			}
@@ -67,28 +67,28 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Summary) 
 	return nil
 }
 
-// keptAlone returns the backups that keep no segments. Otherwise the oldest monthly backup would keep every segment since.
-func (p *pruner) keptAlone(ctx context.Context) ([]*archive.Summary, error) {
-	if p.keep.KeepsAll() {
+// backupsWithoutSegments returns the backups that keep no segments. Otherwise the oldest monthly backup would keep every segment since.
+func (p *pruner) backupsWithoutSegments(ctx context.Context) ([]*archive.Summary, error) {
+	if p.retention.KeepsAll() {
 		return nil, nil
 	}
 	silent := *p
-	silent.Say = func(string) {}
-	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.Backups), func(i *archive.Summary) bool { return p.continued[i] }))
+	silent.Notify = func(string) {}
+	return silent.excludeInUse(ctx, slices.DeleteFunc(slices.Clone(p.catalog.Backups), func(i *archive.Summary) bool { return p.keepsSegments[i] }))
 }
 
 // deleteFolder deletes a folder so that no reader takes a part of it for damage, and the next run finds the rest after an
 // interruption. If another folder continues it, that one's marker names it and counts its segments, so its own marker goes first.
 func (p *pruner) deleteFolder(ctx context.Context, f archive.Folder, continued bool) error {
 	if continued {
-		if err := p.delete(ctx, f.Marker()); err != nil {
+		if err := p.delete(ctx, f.MarkerName()); err != nil {
 			return err
 		}
 	}
 	if err := p.deleteSegments(ctx, f.ID); err != nil || continued {
 		return err
 	}
-	return p.delete(ctx, f.Marker())
+	return p.delete(ctx, f.MarkerName())
 }
 
 func (p *pruner) deleteSegments(ctx context.Context, folder string) error {

@@ -22,7 +22,7 @@ import (
 // tailing is a reader that keeps its keys in memory.
 type tailing struct {
 	*readback.Tail
-	readback.Reading
+	readback.ReaderState
 	s       *streamed
 	keys    map[string]string
 	tokens  []string
@@ -38,7 +38,7 @@ func newTailing(s *streamed, secret crypt.SecretKeys) *tailing {
 	return r
 }
 
-func (r *tailing) noteTokens(list *kringv1.AccessList) {
+func (r *tailing) recordTokens(list *kringv1.AccessList) {
 	if list != nil {
 		r.tokens = nil
 		for _, t := range list.GetTokens() {
@@ -53,11 +53,11 @@ func (r *tailing) loadBase() {
 	require.NoError(t, err)
 	walk, err := base.Open(t.Context())
 	require.NoError(t, err)
-	r.keys, r.Reading = map[string]string{}, readback.Reading{Cluster: base.Cluster, Applied: base.Place, Moment: base.Moment}
+	r.keys, r.ReaderState = map[string]string{}, readback.ReaderState{Cluster: base.Cluster, Applied: base.Position, Moment: base.Moment}
 	for id := range base.Partitions {
 		require.NoError(t, walk(t.Context(), id, func(rec *record) error { r.keys[string(rec.Key)] = string(rec.Value); return nil }))
 	}
-	r.noteTokens(base.Tokens)
+	r.recordTokens(base.Tokens)
 }
 
 func (r *tailing) files() []string {
@@ -67,24 +67,24 @@ func (r *tailing) files() []string {
 }
 
 // follow checks each whole step against the model, and that the target stays as it is.
-func (r *tailing) follow() (readback.End, error) {
+func (r *tailing) follow() (readback.FollowResult, error) {
 	before := r.files()
 	defer func() { require.Equal(r.s.t, before, r.files()) }()
 	r.steps = nil
-	return r.Follow(r.s.t.Context(), r.Reading, func(s *readback.Step) error {
-		r.Applying, r.steps = s.Toward, append(r.steps, s)
+	return r.Follow(r.s.t.Context(), r.ReaderState, func(s *readback.Step) error {
+		r.Applying, r.steps = s.TargetCut, append(r.steps, s)
 		for _, rec := range s.Records {
 			r.keys[string(rec.Key)] = string(rec.Value)
 			if rec.Kind == kringv1.BackupRecord_KIND_DELETED {
 				delete(r.keys, string(rec.Key))
 			}
 		}
-		r.noteTokens(s.Tokens)
+		r.recordTokens(s.Tokens)
 		if r.failing != nil && r.failing(s) {
 			return errCut
 		}
-		if s.Whole {
-			r.Applied, r.Applying, r.Moment = s.Toward, nil, s.Moment
+		if s.CompletesCut {
+			r.Applied, r.Applying, r.Moment = s.TargetCut, nil, s.Moment
 			r.s.c.mu.Lock()
 			defer r.s.c.mu.Unlock()
 			require.Equal(r.s.t, r.s.c.moments[s.Moment.UnixMilli()], r.keys)
@@ -149,7 +149,7 @@ func TestTailAppliesNoPartOfAnIncompleteCut(t *testing.T) {
 	moment := s.seconds(1)[0]
 	s.c.churn(40)
 	s.to.arm(2)
-	_, err := s.step(t.Context(), false)
+	_, err := s.saveCut(t.Context(), false)
 	require.Error(t, err)
 	s.to.armed, r.StepBytes = false, 1
 	r.requireAt(moment)
@@ -161,7 +161,7 @@ func TestTailAppliesNoPartOfAnIncompleteCut(t *testing.T) {
 func TestTailReportsGaps(t *testing.T) {
 	for name, cause := range map[string]func(s *streamed, r *tailing){
 		"a new period": func(s *streamed, _ *tailing) {
-			require.NoError(t, s.endPeriod(obstaclef("test")))
+			require.NoError(t, s.endPeriod(continuityErrorf("test")))
 			require.NoError(t, s.takeBackup(t.Context()))
 		},
 		"pruning": func(s *streamed, _ *tailing) {
@@ -176,16 +176,16 @@ func TestTailReportsGaps(t *testing.T) {
 			require.NoError(t, s.takeBackup(t.Context()))
 		},
 		"a second process that continues from an earlier moment": func(s *streamed, r *tailing) {
-			old := s.continuous
+			old := s.continuousRun
 			s.restart()
-			newer := s.continuous
-			_, end := s.out.saved()
+			newer := s.continuousRun
+			_, end := s.outbox.savedPosition()
 			marker := slices.IndexFunc(mustList(s).Folders(), func(f archive.Folder) bool { return f.ID == end.Folder })
-			name := mustList(s).Folders()[marker].Marker()
+			name := mustList(s).Folders()[marker].MarkerName()
 			delete(s.to.files, name) // it is still in transfer
-			s.continuous = old
+			s.continuousRun = old
 			r.requireAt(s.seconds(1)[0])
-			s.continuous, s.to.files[name] = newer, nil
+			s.continuousRun, s.to.files[name] = newer, nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -259,7 +259,7 @@ func TestBaseIsNeverOlderThanItsReader(t *testing.T) {
 	s := startStream(t)
 	r, last := newTailing(s, crypt.SecretKeys{}), s.seconds(3)[2]
 	_, err := r.Base(t.Context(), time.Time{}, last.Add(time.Millisecond))
-	require.ErrorIs(t, err, readback.ErrOlder)
+	require.ErrorIs(t, err, readback.ErrTargetTooOld)
 	base, err := r.Base(t.Context(), time.Time{}, last)
 	require.NoError(t, err)
 	walk, err := base.Open(t.Context())
@@ -274,11 +274,11 @@ func TestBaseIsNeverOlderThanItsReader(t *testing.T) {
 
 func TestLargeValuesInSegmentsAndLogPages(t *testing.T) {
 	s := startStream(t)
-	r, noise := newTailing(s, crypt.SecretKeys{}), make([]byte, readback.LargeValue+1)
+	r, noise := newTailing(s, crypt.SecretKeys{}), make([]byte, readback.LargeValueBytes+1)
 	_, err := rand.NewChaCha8([32]byte{}).Read(noise)
 	require.NoError(t, err)
 	s.c.put("large", string(noise))
-	r.Parallel = readback.FetchAheadBytes / readback.LargeValue // so the segment takes two reads
+	r.Parallel = readback.FetchAheadBytes / readback.LargeValueBytes // so the segment takes two reads
 	r.requireAt(s.cut())
 	require.NoError(t, s.takeBackup(t.Context()))
 	r.loadBase()
@@ -317,7 +317,7 @@ func TestSegmentsCarryTokensAndTheFence(t *testing.T) {
 	r.requireAt(s.cut())
 	require.Equal(t, []string{"last"}, r.tokens, "the last cut has the last tokens")
 	require.True(t, r.steps[0].ReadOnly)
-	require.EqualValues(t, 7, s.out.savedFence())
+	require.EqualValues(t, 7, s.outbox.savedFence())
 
 	source.fence = 0
 	r.requireAt(s.cut())
@@ -342,9 +342,9 @@ func TestIdleSourceGivesSignsOfLife(t *testing.T) {
 				require.NoError(t, err)
 				end, err := r.follow()
 				require.NoError(t, err)
-				return time.Since(archive.Latest(r.Moment, end.Until))
+				return time.Since(archive.Latest(r.Moment, end.IdleUntil))
 			}
-			require.LessOrEqual(t, lag(), idleMarkerEvery+3*cutEvery)
+			require.LessOrEqual(t, lag(), idleMarkerInterval+3*cutInterval)
 			require.NoError(t, l.stop())
 			require.GreaterOrEqual(t, lag(), 2*time.Minute, "a stopped one gives none")
 		})

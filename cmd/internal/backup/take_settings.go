@@ -12,21 +12,21 @@ import (
 )
 
 // addSettings adds the settings and the tokens to a manifest, as far as it gets them. The keys matter more.
-func (r *taker) addSettings(ctx context.Context, m *archive.Manifest) (err error) {
+func (r *backupRun) addSettings(ctx context.Context, m *archive.Manifest) (err error) {
 	if r.Control == nil {
 		return nil
 	}
-	limited, cancel := context.WithTimeout(ctx, archive.NoteTimeout)
+	limited, cancel := context.WithTimeout(ctx, archive.CoordinatorTimeout)
 	defer cancel()
 	var s archive.SavedSettings
 	if s.Cluster, s.Limits, err = r.Control.Settings(limited); err != nil {
-		r.Say(fmt.Sprintf("this backup lacks the cluster's settings and tokens: %v", err))
+		r.Notify(fmt.Sprintf("this backup lacks the cluster's settings and tokens: %v", err))
 		return context.Cause(ctx)
 	}
 	switch list, err := r.Control.Tokens(limited); {
 	case errors.Is(err, archive.ErrNotAdmin):
 	case err != nil:
-		r.Say(fmt.Sprintf("this backup lacks the cluster's tokens: %v", err))
+		r.Notify(fmt.Sprintf("this backup lacks the cluster's tokens: %v", err))
 	default:
 		s.Open, m.HasTokens = list == nil, list != nil
 		if s.Access, err = proto.Marshal(list); err != nil {

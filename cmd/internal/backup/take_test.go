@@ -17,11 +17,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-var quiet = archive.RunOptions{Parallel: 1, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+var quiet = archive.RunOptions{Parallel: 1, Notify: func(string) {}, Progress: func(string, int64, int64) {}}
 
 func taking() TakeOptions { return TakeOptions{RunOptions: quiet, fileBytes: 500} }
 
-func take(t *testing.T, c *model, to *memory) *Taken {
+func take(t *testing.T, c *model, to *memory) *TakeResult {
 	t.Helper()
 	taken, err := Take(t.Context(), c, to, taking())
 	require.NoError(t, err)
@@ -89,7 +89,7 @@ func TestEveryBackupIsOneMoment(t *testing.T) {
 				c.churn(10)
 				faults = 4
 				o := taking()
-				o.Keep.Last, o.round = 3, []time.Duration{-1, time.Hour}[seed%2] // -1: one page in each round
+				o.Keep.Last, o.roundDuration = 3, []time.Duration{-1, time.Hour}[seed%2] // -1: one page in each round
 				if run%3 == 1 {
 					to.arm(c.random.IntN(25))
 				}
@@ -98,7 +98,7 @@ func TestEveryBackupIsOneMoment(t *testing.T) {
 				}
 				to.armed = false
 			}
-			held, err := readback.Held(t.Context(), to, quiet)
+			held, err := readback.HeldLosses(t.Context(), to, quiet)
 			require.NoError(t, err)
 			require.InDelta(t, 3, requireMoments(t, c, to), float64(len(held)))
 		})
@@ -121,7 +121,7 @@ func TestBackupCutOffAtEveryCall(t *testing.T) {
 			cut, f.armed, c.pages = f.left < 0, false, 0
 			require.Positive(t, requireMoments(t, c, to), "after %d calls", calls)
 
-			to.files["notes.txt"], to.files[target.Partial+"1"] = nil, nil
+			to.files["notes.txt"], to.files[target.PartialPrefix+"1"] = nil, nil
 			taken, err := Take(t.Context(), c, to, o)
 			require.NoError(t, err)
 			require.Equal(t, 1, requireMoments(t, c, to))
@@ -177,7 +177,7 @@ func TestTargetHasOneClusterAndOneWriter(t *testing.T) {
 
 func TestDamageIsFoundBeforeAnyWrite(t *testing.T) {
 	_, from := backedUp(t)
-	delete(from.files, archive.Claims.Name(0))
+	delete(from.files, archive.ClaimFiles.Name(0))
 	for name, good := range maps.Clone(from.files) {
 		broken := [][]byte{nil, good[:len(good)-1]}
 		for at := 0; at < len(good); at += 7 {
@@ -208,7 +208,7 @@ func FuzzDecoders(f *testing.F) {
 	f.Add([]byte(`{"cluster":{"replicas":3},"access":"EgMKAWE="}`), uint8(0))
 	f.Add([]byte("restoring-1-2-01234567-89abcdef"), uint8(0))
 	f.Fuzz(func(t *testing.T, b []byte, count uint8) {
-		if m, err := archive.DecodeManifest(archive.Checkpoints.Name(0), fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, archive.Checksum(b), b)); err == nil {
+		if m, err := archive.DecodeManifest(archive.CheckpointFiles.Name(0), fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, archive.Checksum(b), b)); err == nil {
 			for _, f := range m.Files {
 				require.NotContains(t, f.Name, "/")
 			}
@@ -305,7 +305,7 @@ func TestResumedBackupChecksItsFiles(t *testing.T) {
 	_, err := Take(t.Context(), c, to, taking())
 	require.ErrorIs(t, err, target.ErrFull)
 	to.full = nil
-	checkpoint, err := archive.ReadManifest(t.Context(), to, archive.Checkpoints.Name(0))
+	checkpoint, err := archive.ReadManifest(t.Context(), to, archive.CheckpointFiles.Name(0))
 	require.NoError(t, err)
 	corrupt(to, checkpoint.Files[0].Name)
 	take(t, c, to)
@@ -350,9 +350,9 @@ func TestLateCheckpointOfAnotherRunStopsNoBackup(t *testing.T) {
 		c, to := newModel("source", 4, 1), newMemory()
 		to.immutable = true
 		c.churn(200)
-		name, planted := archive.Checkpoints.Name(taken), false
+		name, planted := archive.CheckpointFiles.Name(taken), false
 		to.full = func() bool {
-			if _, due := to.files[archive.Checkpoints.Name(max(taken-1, 0))]; !planted && (due || taken == 0 && len(to.files) > 0) {
+			if _, due := to.files[archive.CheckpointFiles.Name(max(taken-1, 0))]; !planted && (due || taken == 0 && len(to.files) > 0) {
 				to.files[name], planted = []byte("late"), true
 			}
 			return false
@@ -366,7 +366,7 @@ func TestLateCheckpointOfAnotherRunStopsNoBackup(t *testing.T) {
 func TestOneUnreadableFileHidesNoBackup(t *testing.T) {
 	c, to := newModel("source", 2, 1), newMemory()
 	c.churn(50)
-	var backups []*Taken
+	var backups []*TakeResult
 	o := taking()
 	o.Full = true
 	for range 4 {
@@ -379,7 +379,7 @@ func TestOneUnreadableFileHidesNoBackup(t *testing.T) {
 		case backups[0].Manifest.Files[0].Name: // a prune comes between
 			delete(to.files, archive.ManifestName(backups[0].Moment))
 			delete(to.files, name)
-		case archive.ManifestName(backups[1].Moment), backups[3].Manifest.Files[0].Name, archive.Checkpoints.Name(0):
+		case archive.ManifestName(backups[1].Moment), backups[3].Manifest.Files[0].Name, archive.CheckpointFiles.Name(0):
 			return target.ErrArchived
 		}
 		return nil
@@ -398,7 +398,7 @@ func TestOneUnreadableFileHidesNoBackup(t *testing.T) {
 func TestRestartedScheduleWaits(t *testing.T) {
 	c, to := newModel("source", 2, 1), newMemory()
 	due := func() time.Duration {
-		wait, _, err := Due(t.Context(), c, to, taking(), time.Hour)
+		wait, _, err := TimeUntilDue(t.Context(), c, to, taking(), time.Hour)
 		require.NoError(t, err)
 		return wait.Round(time.Minute)
 	}

@@ -24,11 +24,11 @@ import (
 type Cluster struct {
 	cluster *local.Cluster
 	rest    *rest.Client
-	backups *rest.Backups
+	backups *rest.BackupClient
 	http    *http.Client
 
-	mu    sync.Mutex
-	ready map[string]local.Handle // the last run in which each member was ready, by member id
+	mu              sync.Mutex
+	lastReadyHandle map[string]local.Handle // the last run in which each member was ready, by member id
 }
 
 var (
@@ -37,13 +37,13 @@ var (
 	_ faults.Logs      = (*Cluster)(nil)
 )
 
-// AskTimeout limits one request to the cluster. A broken cluster may never answer.
-const AskTimeout = 3 * time.Second
+// RequestTimeout limits one request to the cluster. A broken cluster may never answer.
+const RequestTimeout = 3 * time.Second
 
 // NewCluster returns a Cluster that injects faults into c, whose members must run as processes. Call Close at the end.
 func NewCluster(c *local.Cluster) (*Cluster, error) {
 	var bases []string
-	for _, m := range c.Topology().Of(local.Gateway) {
+	for _, m := range c.Topology().MembersWithRole(local.Gateway) {
 		bases = append(bases, m.Endpoint())
 	}
 	client, err := rest.New(bases)
@@ -51,8 +51,8 @@ func NewCluster(c *local.Cluster) (*Cluster, error) {
 		return nil, err
 	}
 	return &Cluster{
-		cluster: c, rest: client, backups: client.Backups(raiseTimeout, 1), http: &http.Client{Transport: &http.Transport{}, Timeout: AskTimeout},
-		ready: make(map[string]local.Handle),
+		cluster: c, rest: client, backups: client.BackupClient(raiseVersionsTimeout, 1), http: &http.Client{Transport: &http.Transport{}, Timeout: RequestTimeout},
+		lastReadyHandle: make(map[string]local.Handle),
 	}, nil
 }
 
@@ -68,22 +68,22 @@ func (c *Cluster) Local() *local.Cluster { return c.cluster }
 // REST returns a client of all gateways.
 func (c *Cluster) REST() *rest.Client { return c.rest }
 
-func (c *Cluster) ids(role local.Role) []string {
+func (c *Cluster) idsWithRole(role local.Role) []string {
 	var ids []string
-	for _, m := range c.cluster.Topology().Of(role) {
+	for _, m := range c.cluster.Topology().MembersWithRole(role) {
 		ids = append(ids, m.ID)
 	}
 	return ids
 }
 
 // Nodes implements faults.Cluster.
-func (c *Cluster) Nodes() []string { return c.ids(local.Node) }
+func (c *Cluster) Nodes() []string { return c.idsWithRole(local.Node) }
 
 // Coordinators implements faults.Cluster.
-func (c *Cluster) Coordinators() []string { return c.ids(local.Coordinator) }
+func (c *Cluster) Coordinators() []string { return c.idsWithRole(local.Coordinator) }
 
 // Gateways implements faults.Cluster.
-func (c *Cluster) Gateways() []string { return c.ids(local.Gateway) }
+func (c *Cluster) Gateways() []string { return c.idsWithRole(local.Gateway) }
 
 // Kill implements faults.Cluster.
 func (c *Cluster) Kill(id string) error { return c.cluster.Kill(id) }
@@ -137,7 +137,7 @@ func (c *Cluster) State(id string) (faults.State, error) {
 
 // Whole implements faults.Cluster.
 func (c *Cluster) Whole(ctx context.Context) (whole bool, missing string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	for _, m := range c.cluster.Topology().Members {
 		state, err := c.State(m.ID)
@@ -153,33 +153,33 @@ func (c *Cluster) Whole(ctx context.Context) (whole bool, missing string, err er
 	}
 	// The coordinators may still report a member's state from before its last start. So each member is asked directly.
 	for _, m := range c.cluster.Topology().Members {
-		if err := c.isReady(ctx, m); err != nil {
+		if err := c.checkReadyCached(ctx, m); err != nil {
 			return false, err.Error(), nil
 		}
 	}
 	return true, "", nil
 }
 
-// isReady returns nil if the member is ready. After a success, it does not ask again until the member's next start.
-func (c *Cluster) isReady(ctx context.Context, m local.Member) error {
+// checkReadyCached returns nil if the member is ready. After a success, it does not ask again until the member's next start.
+func (c *Cluster) checkReadyCached(ctx context.Context, m local.Member) error {
 	run := c.cluster.Handle(m.ID)
 	c.mu.Lock()
-	seen := c.ready[m.ID] == run
+	seen := c.lastReadyHandle[m.ID] == run
 	c.mu.Unlock()
 	if seen {
 		return nil
 	}
-	if err := c.AskReady(ctx, m); err != nil {
+	if err := c.CheckReady(ctx, m); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ready[m.ID] = run
+	c.lastReadyHandle[m.ID] = run
 	return nil
 }
 
-// AskReady returns an error unless the process at the address of m says that it is ready.
-func (c *Cluster) AskReady(ctx context.Context, m local.Member) error {
+// CheckReady returns an error unless the process at the address of m says that it is ready.
+func (c *Cluster) CheckReady(ctx context.Context, m local.Member) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, m.Endpoint()+"/readyz", nil)
 	if err != nil {
 		return err
@@ -201,7 +201,7 @@ func (c *Cluster) Ready(ctx context.Context, id string) (bool, error) {
 	if !ok {
 		return false, fmt.Errorf("no member is called %s", id)
 	}
-	if err := c.AskReady(ctx, m); err != nil {
+	if err := c.CheckReady(ctx, m); err != nil {
 		return false, err
 	}
 	return true, nil
@@ -212,7 +212,7 @@ func (c *Cluster) StartElsewhere(ids ...string) error { return c.cluster.StartEl
 
 // Primary implements faults.Cluster.
 func (c *Cluster) Primary(ctx context.Context, key string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	l := &api.Location{}
 	if err := c.rest.JSON(ctx, api.LocatePath, rest.KeyQuery([]byte(key)), l); err != nil {
@@ -226,7 +226,7 @@ func (c *Cluster) Primary(ctx context.Context, key string) (string, error) {
 
 // Leader implements faults.Cluster.
 func (c *Cluster) Leader(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	members, err := c.rest.Members(ctx)
 	if err != nil {
@@ -242,7 +242,7 @@ func (c *Cluster) Leader(ctx context.Context) (string, error) {
 
 // Node implements faults.Cluster.
 func (c *Cluster) Node(ctx context.Context, id string) (faults.NodeState, error) {
-	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	members, err := c.rest.Members(ctx)
 	if err != nil {
@@ -259,12 +259,12 @@ func (c *Cluster) Node(ctx context.Context, id string) (faults.NodeState, error)
 	return faults.NodeState{}, fmt.Errorf("no member is called %s", id)
 }
 
-// CopiesTimeout limits a comparison of all copies, for which the nodes read every byte of them.
-const CopiesTimeout = time.Minute
+// CompareCopiesTimeout limits a comparison of all copies, for which the nodes read every byte of them.
+const CompareCopiesTimeout = time.Minute
 
 // Unequal implements faults.Cluster.
 func (c *Cluster) Unequal(ctx context.Context) (unequal []string, equal int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, CopiesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, CompareCopiesTimeout)
 	defer cancel()
 	copies := &api.Copies{}
 	if err := c.rest.JSON(ctx, api.CopiesPath, nil, copies); err != nil {

@@ -2,15 +2,15 @@ package chaos
 
 import "fmt"
 
-// piped is a process whose output pipe can be left unread; see procs.Process.
-type piped interface {
-	StickOutput() error
-	OutputStuck() (bool, error)
-	FreeOutput() error
+// pipedProcess is a process whose output pipe can be left unread; see procs.Process.
+type pipedProcess interface {
+	BlockOutput() error
+	OutputBlocked() (bool, error)
+	UnblockOutput() error
 }
 
-func (c *Cluster) piped(id string) (piped, error) {
-	p, ok := c.cluster.Handle(id).(piped)
+func (c *Cluster) pipedProcessOf(id string) (pipedProcess, error) {
+	p, ok := c.cluster.Handle(id).(pipedProcess)
 	if !ok {
 		return nil, fmt.Errorf("%s is no process of its own", id)
 	}
@@ -19,27 +19,27 @@ func (c *Cluster) piped(id string) (piped, error) {
 
 // StickLog implements faults.Logs.
 func (c *Cluster) StickLog(id string) error {
-	p, err := c.piped(id)
+	p, err := c.pipedProcessOf(id)
 	if err != nil {
 		return err
 	}
-	return p.StickOutput()
+	return p.BlockOutput()
 }
 
 // Stuck implements faults.Logs.
 func (c *Cluster) Stuck(id string) (bool, error) {
-	p, err := c.piped(id)
+	p, err := c.pipedProcessOf(id)
 	if err != nil {
 		return false, err
 	}
-	return p.OutputStuck()
+	return p.OutputBlocked()
 }
 
 // FreeLog implements faults.Logs.
 func (c *Cluster) FreeLog(id string) error {
-	p, err := c.piped(id)
+	p, err := c.pipedProcessOf(id)
 	if err != nil {
 		return err
 	}
-	return p.FreeOutput()
+	return p.UnblockOutput()
 }

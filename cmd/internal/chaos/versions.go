@@ -11,9 +11,9 @@ import (
 
 var _ faults.Versions = (*Cluster)(nil)
 
-// raiseTimeout limits each call of a raise. A raised partition serves again when it has its copies, which takes long on a
+// raiseVersionsTimeout limits each call of a raise. A raised partition serves again when it has its copies, which takes long on a
 // busy machine.
-const raiseTimeout = 2 * time.Minute
+const raiseVersionsTimeout = 2 * time.Minute
 
 // RaiseVersions implements faults.Versions.
 func (c *Cluster) RaiseVersions(ctx context.Context, chosen func(partition uint32) bool) (raised int, err error) {
@@ -34,7 +34,7 @@ func (c *Cluster) RaiseVersions(ctx context.Context, chosen func(partition uint3
 		return 0, err
 	}
 	// The coordinators skip partitions that have changed since. Primaries learn of the others in a moment.
-	for end := time.Now().Add(AskTimeout); raised == 0 && time.Now().Before(end); {
+	for end := time.Now().Add(RequestTimeout); raised == 0 && time.Now().Before(end); {
 		after, err := c.backups.Positions(ctx, false)
 		if err != nil {
 			return 0, err

@@ -13,13 +13,13 @@ var _ faults.Weights = (*Cluster)(nil)
 
 // SetWeight implements faults.Weights.
 func (c *Cluster) SetWeight(ctx context.Context, id string, weight uint32) error {
-	_, err := c.rest.Start(ctx, api.OperationRequest{Kind: "set_weight", Node: id, Weight: weight}, rand.Text())
+	_, err := c.rest.StartOperation(ctx, api.OperationRequest{Kind: "set_weight", Node: id, Weight: weight}, rand.Text())
 	return err
 }
 
 // Moving implements faults.Weights.
 func (c *Cluster) Moving(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	all, err := c.rest.Operations(ctx)
 	if err != nil {

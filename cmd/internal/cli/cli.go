@@ -24,13 +24,13 @@ const (
 	CoordinatorRaft   = "127.0.0.1:7101"
 )
 
-// Arguments returns a check that rejects a wrong number of arguments with a usage error.
-func Arguments(least, most int, what string) cobra.PositionalArgs {
+// RangeArgs returns a check that rejects a wrong number of arguments with a usage error.
+func RangeArgs(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) >= least && len(args) <= most {
+		if len(args) >= minArgs && len(args) <= maxArgs {
 			return nil
 		}
-		if most == 0 && (cmd.HasAvailableSubCommands() || hintFor(cmd, args[0]) != "") {
+		if maxArgs == 0 && (cmd.HasAvailableSubCommands() || hintFor(cmd, args[0]) != "") {
 			return UnknownCommand(cmd, args[0])
 		}
 		got := strconv.Itoa(len(args))
@@ -41,15 +41,15 @@ func Arguments(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
-// otherNames maps the names of commands in other stores to those of kring.
-var otherNames = map[string]string{
+// commandSynonyms maps the names of commands in other stores to those of kring.
+var commandSynonyms = map[string]string{
 	"set": "put", "store": "put", "write": "put", "rm": "del", "unset": "del", "erase": "del", "read": "get", "cat": "get", "fetch": "get",
 	"expire": "touch", "persist": "touch",
 	"inc": "incr", "scan": "ls", "dir": "ls", "find": "ls", "increment": "incr", "nodes": "members", "health": "status", "info": "status", "up": "dev", "server": "dev",
 }
 
-// hints say what to write in place of subcommands that other tools have.
-var hints = map[string]string{
+// subcommandHints say what to write in place of subcommands that other tools have.
+var subcommandHints = map[string]string{
 	"node add":       "a node joins when it starts: kring node --id ID --data DIR --join ADDRESS; in kring dev, use kring dev add",
 	"node list":      "use kring members",
 	"node status":    "use kring members",
@@ -63,7 +63,7 @@ var hints = map[string]string{
 // hintFor returns the hint for a subcommand that cmd lacks, or "".
 func hintFor(cmd *cobra.Command, name string) string {
 	name = strings.ToLower(name)
-	return hints[cmd.Name()+" "+cmp.Or(map[string]string{"ls": "list", "rm": "remove", "join": "add"}[name], name)]
+	return subcommandHints[cmd.Name()+" "+cmp.Or(map[string]string{"ls": "list", "rm": "remove", "join": "add"}[name], name)]
 }
 
 // UnknownCommand returns the error for a name that no subcommand of cmd has. The error says what to write instead.
@@ -75,7 +75,7 @@ func UnknownCommand(cmd *cobra.Command, name string) error {
 		return exit.Usagef("unknown command %q for %s%s", name, cmd.CommandPath(), Suggestions(cmd, name))
 	}
 	lower := strings.ToLower(name)
-	if other, ok := otherNames[lower]; ok {
+	if other, ok := commandSynonyms[lower]; ok {
 		return exit.Usagef("unknown command %q: use kring %s", name, other)
 	}
 	return exit.Usagef("unknown command %q%s", name, Suggestions(cmd, name))
@@ -89,7 +89,7 @@ func Suggestions(cmd *cobra.Command, name string) string {
 			names = append(names, c.Name())
 		}
 	}
-	return config.DidYouMean(config.Similar(name, names))
+	return config.DidYouMean(config.SimilarNames(name, names))
 }
 
 // SecretFlags registers the flags for gateways with HTTPS and tokens. Most users set the variables instead, so the help
@@ -111,7 +111,7 @@ func OutputFlag(cmd *cobra.Command, format *string) {
 func CheckedOutputFlag(cmd *cobra.Command, format *string) {
 	OutputFlag(cmd, format)
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		return exit.With(exit.Usage, output.Check(*format, output.Table, output.JSON))
+		return exit.With(exit.Usage, output.CheckFormat(*format, output.Table, output.JSON))
 	}
 }
 

@@ -28,10 +28,10 @@ type ClientFlags struct {
 }
 
 // Register adds the flags, with the timeout of one request.
-func (f *ClientFlags) Register(cmd *cobra.Command) { f.RegisterWith(cmd, CallTimeout) }
+func (f *ClientFlags) Register(cmd *cobra.Command) { f.RegisterWithTimeout(cmd, CallTimeout) }
 
-// RegisterWith adds the flags, with this default of --timeout.
-func (f *ClientFlags) RegisterWith(cmd *cobra.Command, timeout time.Duration) {
+// RegisterWithTimeout adds the flags, with this default of --timeout.
+func (f *ClientFlags) RegisterWithTimeout(cmd *cobra.Command, timeout time.Duration) {
 	cmd.Flags().StringSliceVar(&f.Addresses, "addr", []string{DefaultAddr},
 		"gateways, separated by commas; tried in turn")
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", timeout, "how long to wait")
@@ -40,15 +40,15 @@ func (f *ClientFlags) RegisterWith(cmd *cobra.Command, timeout time.Duration) {
 
 // Call calls do with a client, for at most --timeout. It sets the exit codes of the errors.
 func (f *ClientFlags) Call(cmd *cobra.Command, do func(ctx context.Context, c *rest.Client) error) error {
-	return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 		defer cancel()
 		return do(ctx, c)
 	})
 }
 
-// Session is call without the time limit. The caller applies --timeout to each of its requests.
-func (f *ClientFlags) Session(cmd *cobra.Command, do func(ctx context.Context, c *rest.Client) error) error {
+// WithClient is call without the time limit. The caller applies --timeout to each of its requests.
+func (f *ClientFlags) WithClient(cmd *cobra.Command, do func(ctx context.Context, c *rest.Client) error) error {
 	c, err := f.Open()
 	if err != nil {
 		return err
@@ -65,14 +65,14 @@ func (f *ClientFlags) Open() (*rest.Client, error) {
 	if err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
-	c, err := rest.NewWith(f.Addresses, options)
+	c, err := rest.NewWithOptions(f.Addresses, options)
 	return c, exit.With(exit.Usage, err)
 }
 
 // UseClient calls do until a signal comes, and then closes the client's connections. It sets the exit codes of the errors.
 func UseClient(cmd *cobra.Command, c *rest.Client, do func(ctx context.Context, c *rest.Client) error) error {
 	defer c.Close()
-	ctx, stop := service.UntilSignal(cmd.Context())
+	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
 	if err := do(ctx, c); err != nil {
 		if code := exit.Code(err); code != exit.Failed {
@@ -124,8 +124,8 @@ func DecodeBase64(s string) ([]byte, error) {
 	return nil, first
 }
 
-// Within calls do with a timeout.
-func Within[T any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, error)) (T, error) {
+// CallWithTimeout calls do with a timeout.
+func CallWithTimeout[T any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return do(ctx)

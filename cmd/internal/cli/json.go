@@ -9,9 +9,9 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-// withJSON lets every command that prints JSON take both --json and -o json. Most commands have -o, and those that measure have
+// normalizeJSONFlags lets every command that prints JSON take both --json and -o json. Most commands have -o, and those that measure have
 // --json FILE. A second flag would not do: KRING_JSON names such a file, and would then reach every command.
-func withJSON(root *cobra.Command, args []string) []string {
+func normalizeJSONFlags(root *cobra.Command, args []string) []string {
 	cmd, _, err := root.Find(args)
 	if err != nil {
 		return args
@@ -37,7 +37,7 @@ func withJSON(root *cobra.Command, args []string) []string {
 			out = append(out, own)
 		case (a == "-o" || a == "--output") && next == output.JSON:
 			out, i = append(out, own), i+1
-		case strings.HasPrefix(a, "-") && takesNext(cmd, a) && i+1 < len(args):
+		case strings.HasPrefix(a, "-") && flagTakesValue(cmd, a) && i+1 < len(args):
 			out, i = append(out, a, next), i+1
 		default:
 			out = append(out, a)

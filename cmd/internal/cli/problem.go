@@ -57,7 +57,7 @@ func messageOf(err error) string {
 	if errors.As(err, &p) {
 		text = strings.ReplaceAll(text, p.Error(), output.Escape(p.Error()))
 	}
-	return output.Lines(text)
+	return output.EscapeLines(text)
 }
 
 // wantsJSON reports whether the command prints JSON. It also searches args, because an earlier error stops the flag
@@ -80,5 +80,5 @@ func wantsJSON(cmd *cobra.Command, args []string) bool {
 			return true
 		}
 	}
-	return (f != nil || !cmd.HasParent()) && strings.TrimSpace(os.Getenv(config.Environment("output"))) == output.JSON
+	return (f != nil || !cmd.HasParent()) && strings.TrimSpace(os.Getenv(config.EnvVarName("output"))) == output.JSON
 }

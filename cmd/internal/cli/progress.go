@@ -11,38 +11,38 @@ import (
 
 // Times between two reports of progress.
 const (
-	RedrawEvery = 500 * time.Millisecond // on a terminal
-	LineEvery   = 5 * time.Second        // elsewhere
+	RedrawInterval = 500 * time.Millisecond // on a terminal
+	LineInterval   = 5 * time.Second        // elsewhere
 )
 
 // Progress shows how far work has come: as one line that changes on a terminal, otherwise as lines from time to time.
 type Progress struct {
-	w        io.Writer
-	terminal bool
-	told     time.Time
+	w          io.Writer
+	isTerminal bool
+	lastReport time.Time
 }
 
 // NewProgress returns a progress that writes to w.
 func NewProgress(w io.Writer) Progress {
-	return Progress{w: w, terminal: IsTerminal(w), told: time.Now()}
+	return Progress{w: w, isTerminal: IsTerminal(w), lastReport: time.Now()}
 }
 
 // Report calls text and shows its result, if a report is due.
 func (p *Progress) Report(now time.Time, text func() string) {
-	switch waited := now.Sub(p.told); {
-	case p.terminal && waited >= RedrawEvery:
+	switch waited := now.Sub(p.lastReport); {
+	case p.isTerminal && waited >= RedrawInterval:
 		fmt.Fprint(p.w, "\r\x1b[K"+text())
-	case waited >= LineEvery:
+	case waited >= LineInterval:
 		fmt.Fprintln(p.w, text())
 	default:
 		return
 	}
-	p.told = now
+	p.lastReport = now
 }
 
 // Erase removes the line from a terminal.
 func (p *Progress) Erase() {
-	if p.terminal {
+	if p.isTerminal {
 		fmt.Fprint(p.w, "\r\x1b[K")
 	}
 }
@@ -53,24 +53,24 @@ func (p *Progress) Println(text string) {
 	fmt.Fprintln(p.w, text)
 }
 
-// Lookup checks once whether the awaited state is reached. If not, missing says what is missing.
-type Lookup = func(ctx context.Context) (ok bool, missing string, err error)
+// WaitCondition checks once whether the awaited state is reached. If not, missing says what is missing.
+type WaitCondition = func(ctx context.Context) (ok bool, missing string, err error)
 
-// tellEvery is the shortest time between two lines, so that numbers that change at every check do not fill the screen.
-const tellEvery = time.Second
+// waitMessageInterval is the shortest time between two lines, so that numbers that change at every check do not fill the screen.
+const waitMessageInterval = time.Second
 
-// Telling returns a lookup that calls look and prints what is missing when that changes.
-func Telling(w io.Writer, look Lookup) Lookup {
-	var told string
+// WithWaitMessages returns a lookup that calls look and prints what is missing when that changes.
+func WithWaitMessages(w io.Writer, condition WaitCondition) WaitCondition {
+	var lastText string
 	var at time.Time
 	return func(ctx context.Context) (bool, string, error) {
-		ok, missing, err := look(ctx)
+		ok, missing, err := condition(ctx)
 		text := missing
 		if err != nil {
 			text = err.Error()
 		}
-		if !ok && text != told && ctx.Err() == nil && (told == "" || time.Since(at) >= tellEvery) {
-			told, at = text, time.Now()
+		if !ok && text != lastText && ctx.Err() == nil && (lastText == "" || time.Since(at) >= waitMessageInterval) {
+			lastText, at = text, time.Now()
 			fmt.Fprintf(w, "waiting: %s\n", output.Printable(text))
 		}
 		return ok, missing, err

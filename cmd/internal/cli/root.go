@@ -24,23 +24,23 @@ func NewRoot(commands ...*cobra.Command) *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			err := config.Apply(cmd, os.LookupEnv)
-			warnOfUnknown(cmd, os.Environ())
+			warnOfUnknownVariables(cmd, os.Environ())
 			return exit.With(exit.Usage, err)
 		},
-		Args: Arguments(0, 0, "a command"),
+		Args: RangeArgs(0, 0, "a command"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.PersistentFlags().String(config.FileFlag, "", "YAML file with settings")
 	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(commands...)
-	config.Spellings(root)
+	config.AcceptNotations(root)
 	return root
 }
 
 // Execute runs the command of root that args name, and returns the exit code.
 func Execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	args = withJSON(root, args)
-	root.SetArgs(withNegatives(root, args))
+	args = normalizeJSONFlags(root, args)
+	root.SetArgs(escapeNegativeNumbers(root, args))
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -63,13 +63,13 @@ func Execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr
 	return code
 }
 
-// lastWords limits how long an ending member waits until its last lines are read.
-const lastWords = time.Second
+// logFlushTimeout limits how long an ending member waits until its last lines are read.
+const logFlushTimeout = time.Second
 
 // CloseOutput waits for the last lines of a member, if w is its log.
 func CloseOutput(w io.Writer) {
 	if out, ok := w.(*logging.Writer); ok {
-		out.Close(lastWords)
+		out.Close(logFlushTimeout)
 	}
 }
 
@@ -87,7 +87,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	}
 	var names []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	similar := config.Similar(unknown.GetSpecifiedName(), names)
+	similar := config.SimilarNames(unknown.GetSpecifiedName(), names)
 	for i, name := range similar {
 		similar[i] = "--" + name
 	}
@@ -104,7 +104,7 @@ func AddGroup(parent *cobra.Command, id, title string, commands ...*cobra.Comman
 	parent.AddGroup(&cobra.Group{ID: id, Title: title})
 	for _, c := range commands {
 		c.GroupID = id
-		config.Spellings(c)
+		config.AcceptNotations(c)
 		parent.AddCommand(c)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/kringdb/kring/internal/durable"
 )
 
-// openFile matches the paths of files that the process has open. The shell may have opened them to append.
-var openFile = regexp.MustCompile(`^/(dev|proc/[^/]+)/fd/|^/dev/std(out|err)$`)
+// openFilePattern matches the paths of files that the process has open. The shell may have opened them to append.
+var openFilePattern = regexp.MustCompile(`^/(dev|proc/[^/]+)/fd/|^/dev/std(out|err)$`)
 
 // WriteFile writes to stdout if path is "" or "-", replaces a regular file once the new one is complete, and writes into
 // anything else, such as a pipe or a device.
@@ -26,11 +26,11 @@ func WriteFile(ctx context.Context, path string, stdout io.Writer, write func(io
 		if err != nil {
 			return err
 		}
-		if info.Mode().IsRegular() && !openFile.MatchString(path) {
+		if info.Mode().IsRegular() && !openFilePattern.MatchString(path) {
 			return durable.ReplaceFile(path, info.Mode().Perm(), write)
 		}
 	}
-	return Printing(ctx, func() error {
+	return PrintInterruptibly(ctx, func() error {
 		if path == "" || path == "-" || path == "/dev/stdout" {
 			return write(stdout)
 		}
@@ -42,16 +42,16 @@ func WriteFile(ctx context.Context, path string, stdout io.Writer, write func(io
 	})
 }
 
-// Printing runs do, which writes to standard output. If its reader, such as less, has paused, writing blocks, and an
+// PrintInterruptibly runs do, which writes to standard output. If its reader, such as less, has paused, writing blocks, and an
 // interruption ends the command all the same.
-func Printing(ctx context.Context, do func() error) error {
-	_, err := UntilDone(ctx, func() (none struct{}, err error) { return none, do() })
+func PrintInterruptibly(ctx context.Context, do func() error) error {
+	_, err := RunInterruptibly(ctx, func() (none struct{}, err error) { return none, do() })
 	return err
 }
 
-// UntilDone returns the result of do, or exit.ErrInterrupted if ctx ends first. Opening a named pipe, and writing to a program
+// RunInterruptibly returns the result of do, or exit.ErrInterrupted if ctx ends first. Opening a named pipe, and writing to a program
 // that does not read, may take forever. The end of the process then ends do.
-func UntilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
+func RunInterruptibly[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error

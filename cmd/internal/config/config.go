@@ -30,8 +30,8 @@ const FileFlag = "config"
 // EnvironmentPrefix begins the name of every environment variable that sets a flag.
 const EnvironmentPrefix = "KRING_"
 
-// Environment returns the name of the environment variable for a flag.
-func Environment(flag string) string {
+// EnvVarName returns the name of the environment variable for a flag.
+func EnvVarName(flag string) string {
 	return EnvironmentPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
@@ -58,8 +58,8 @@ func Apply(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	}
 	var problems []error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if value, ok := lookup(Environment(f.Name)); ok && !parse.Null(value) && f.Name != "help" {
-			problems = append(problems, set(f, strings.TrimSpace(value), Environment(f.Name)))
+		if value, ok := lookup(EnvVarName(f.Name)); ok && !parse.IsNull(value) && f.Name != "help" {
+			problems = append(problems, set(f, strings.TrimSpace(value), EnvVarName(f.Name)))
 		}
 	})
 	if err := errors.Join(problems...); err != nil {
@@ -69,7 +69,7 @@ func Apply(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	if file == nil || file.Value.String() == "" {
 		return nil
 	}
-	values, err := load(file.Value.String(), cmd)
+	values, err := loadFile(file.Value.String(), cmd)
 	if err != nil {
 		return err
 	}

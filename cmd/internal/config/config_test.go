@@ -50,12 +50,12 @@ func run(t *testing.T, file string, environment map[string]string, args ...strin
 	node.Flags().Uint32Var(&s.partitions, "partitions", 1, "")
 	node.Flags().Int64Var(&s.bytes, "bytes", 1, "")
 	node.Flags().Float64Var(&s.rate, "rate", 1, "")
-	Sizes(node.Flags(), "bytes")
+	MarkSizeFlags(node.Flags(), "bytes")
 	MayBeEmpty(node.Flags(), "metrics", "join")
 	gateway := &cobra.Command{Use: "gateway", RunE: func(*cobra.Command, []string) error { return nil }}
 	gateway.Flags().String("http", "", "")
 	root.AddCommand(node, gateway)
-	Spellings(root)
+	AcceptNotations(root)
 	root.SetArgs(append([]string{"node"}, args...))
 	err := root.Execute()
 	return s, err

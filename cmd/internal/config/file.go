@@ -17,26 +17,26 @@ import (
 // maxFileBytes limits the size of the file. A larger file is not a configuration.
 const maxFileBytes = 1 << 20
 
-// value is one setting from the file.
-type value struct {
+// fileSetting is one setting from the file.
+type fileSetting struct {
 	name, value string
 	line        int
 }
 
-// load returns the file's settings for cmd. The command's own section takes precedence over the top level.
-func load(path string, cmd *cobra.Command) ([]value, error) {
+// loadFile returns the file's settings for cmd. The command's own section takes precedence over the top level.
+func loadFile(path string, cmd *cobra.Command) ([]fileSetting, error) {
 	text, err := parse.File(path, maxFileBytes)
 	if err != nil {
 		return nil, err
 	}
-	values, err := read(text, cmd)
+	values, err := parseFile(text, cmd)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return values, nil
 }
 
-func read(file []byte, cmd *cobra.Command) ([]value, error) {
+func parseFile(file []byte, cmd *cobra.Command) ([]fileSetting, error) {
 	text, err := parse.YAML(file)
 	if err != nil {
 		return nil, err
@@ -49,18 +49,18 @@ func read(file []byte, cmd *cobra.Command) ([]value, error) {
 	if err != nil {
 		return nil, err
 	}
-	section, rest, err := split(top, cmd)
+	section, rest, err := splitSections(top, cmd)
 	if err != nil {
 		return nil, err
 	}
 	for name := range section { // a null in the section overrides the top level too
 		delete(rest, name)
 	}
-	var values []value
+	var values []fileSetting
 	for i, part := range []map[string]yaml.Node{section, rest} {
 		for _, name := range slices.Sorted(maps.Keys(part)) {
 			node := part[name]
-			text, given, err := scalar(resolved(&node), cmd.Flags().Lookup(name))
+			text, given, err := flagValueText(resolveAlias(&node), cmd.Flags().Lookup(name))
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %s: %w", node.Line, name, err)
 			}
@@ -68,18 +68,18 @@ func read(file []byte, cmd *cobra.Command) ([]value, error) {
 				continue
 			}
 			if i > 0 { // it applies to several commands
-				if text, err = ownFolder(cmd.Flags().Lookup(name), text); err != nil {
+				if text, err = roleDirectory(cmd.Flags().Lookup(name), text); err != nil {
 					return nil, fmt.Errorf("line %d: %s: %w", node.Line, name, err)
 				}
 			}
-			values = append(values, value{name, text, node.Line})
+			values = append(values, fileSetting{name, text, node.Line})
 		}
 	}
 	return values, nil
 }
 
-// resolved follows an alias (*name) to its anchor (&name).
-func resolved(node *yaml.Node) *yaml.Node {
+// resolveAlias follows an alias (*name) to its anchor (&name).
+func resolveAlias(node *yaml.Node) *yaml.Node {
 	if node.Kind == yaml.AliasNode {
 		return node.Alias
 	}
@@ -91,7 +91,7 @@ func isNull(node *yaml.Node) bool { return node.Kind == yaml.ScalarNode && node.
 
 // keysOf returns the settings of a mapping by the names of their flags: log_format becomes log-format.
 func keysOf(node *yaml.Node) (map[string]yaml.Node, error) {
-	node = resolved(node)
+	node = resolveAlias(node)
 	if isNull(node) { // no keys: nothing, or only comments
 		return nil, nil
 	}
@@ -106,7 +106,7 @@ func keysOf(node *yaml.Node) (map[string]yaml.Node, error) {
 			merged = append(merged, value)
 			continue
 		}
-		if name = resolved(name); name.Kind != yaml.ScalarNode {
+		if name = resolveAlias(name); name.Kind != yaml.ScalarNode {
 			return nil, fmt.Errorf("line %d: the name of a setting must be text", name.Line)
 		}
 		key := flagName(name.Value)
@@ -115,7 +115,7 @@ func keysOf(node *yaml.Node) (map[string]yaml.Node, error) {
 		}
 		out[key] = *value
 	}
-	return out, merge(out, merged, map[*yaml.Node]bool{node: true})
+	return out, applyMergeKeys(out, merged, map[*yaml.Node]bool{node: true})
 }
 
 // flagName returns the name of the flag that a key of the file sets.
@@ -123,18 +123,18 @@ func flagName(key string) string {
 	return strings.ReplaceAll(strings.ToLower(strings.TrimSpace(key)), "_", "-")
 }
 
-// merge adds the settings of the mappings that <<: names, unless out has them. seen has the mappings that are in out, so
+// applyMergeKeys adds the settings of the mappings that <<: names, unless out has them. seen has the mappings that are in out, so
 // that one that contains itself does no harm.
-func merge(out map[string]yaml.Node, from []*yaml.Node, seen map[*yaml.Node]bool) error {
+func applyMergeKeys(out map[string]yaml.Node, from []*yaml.Node, seen map[*yaml.Node]bool) error {
 	for _, node := range from {
-		node = resolved(node)
+		node = resolveAlias(node)
 		if seen[node] {
 			continue
 		}
 		seen[node] = true
 		switch node.Kind {
 		case yaml.SequenceNode:
-			if err := merge(out, node.Content, seen); err != nil {
+			if err := applyMergeKeys(out, node.Content, seen); err != nil {
 				return err
 			}
 		case yaml.MappingNode:
@@ -146,7 +146,7 @@ func merge(out map[string]yaml.Node, from []*yaml.Node, seen map[*yaml.Node]bool
 					out[flagName(name.Value)] = *node.Content[i+1]
 				}
 			}
-			if err := merge(out, nested, seen); err != nil {
+			if err := applyMergeKeys(out, nested, seen); err != nil {
 				return err
 			}
 		default:
@@ -156,14 +156,14 @@ func merge(out map[string]yaml.Node, from []*yaml.Node, seen map[*yaml.Node]bool
 	return nil
 }
 
-// split returns cmd's own section of the file, and the top-level keys for which cmd has a flag. It rejects keys that no
+// splitSections returns cmd's own section of the file, and the top-level keys for which cmd has a flag. It rejects keys that no
 // command knows, so that a misspelt key does not leave its flag at the default unnoticed.
-func split(top map[string]yaml.Node, cmd *cobra.Command) (section, rest map[string]yaml.Node, err error) {
-	commands, flags := known(cmd.Root())
+func splitSections(top map[string]yaml.Node, cmd *cobra.Command) (section, rest map[string]yaml.Node, err error) {
+	commands, flags := knownNames(cmd.Root())
 	rest = make(map[string]yaml.Node)
 	for _, name := range slices.Sorted(maps.Keys(top)) {
 		node := top[name]
-		target := resolved(&node)
+		target := resolveAlias(&node)
 		switch {
 		case commands[name] && (target.Kind == yaml.MappingNode || isNull(target)):
 			if name != commandName(cmd) {
@@ -174,12 +174,12 @@ func split(top map[string]yaml.Node, cmd *cobra.Command) (section, rest map[stri
 			}
 			for _, key := range slices.Sorted(maps.Keys(section)) {
 				if !settable(cmd, key) {
-					return nil, nil, fmt.Errorf("line %d: %s has no flag --%s%s", section[key].Line, name, key, DidYouMean(Similar(key, flagNames(cmd))))
+					return nil, nil, fmt.Errorf("line %d: %s has no flag --%s%s", section[key].Line, name, key, DidYouMean(SimilarNames(key, flagNames(cmd))))
 				}
 			}
 		case !flags[name]:
 			all := append(slices.Sorted(maps.Keys(flags)), slices.Sorted(maps.Keys(commands))...)
-			return nil, nil, fmt.Errorf("line %d: %q is neither a flag nor a command%s", node.Line, name, DidYouMean(Similar(name, all)))
+			return nil, nil, fmt.Errorf("line %d: %q is neither a flag nor a command%s", node.Line, name, DidYouMean(SimilarNames(name, all)))
 		case settable(cmd, name):
 			rest[name] = node
 		}
@@ -206,8 +206,8 @@ func commandName(cmd *cobra.Command) string {
 	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()))
 }
 
-// known returns the names of all commands, and of all flags that a file may set.
-func known(root *cobra.Command) (commands, flags map[string]bool) {
+// knownNames returns the names of all commands, and of all flags that a file may set.
+func knownNames(root *cobra.Command) (commands, flags map[string]bool) {
 	commands, flags = make(map[string]bool), make(map[string]bool)
 	add := func(f *pflag.Flag) {
 		if f.Name != FileFlag && f.Name != "help" {
@@ -229,12 +229,12 @@ func known(root *cobra.Command) (commands, flags map[string]bool) {
 	return commands, flags
 }
 
-// scalar returns a node's value as text for a flag. given is false if the file leaves the flag at its default.
-func scalar(node *yaml.Node, flag *pflag.Flag) (text string, given bool, err error) {
+// flagValueText returns a node's value as text for a flag. given is false if the file leaves the flag at its default.
+func flagValueText(node *yaml.Node, flag *pflag.Flag) (text string, given bool, err error) {
 	switch node.Kind {
 	case yaml.ScalarNode:
 		if isNull(node) {
-			return "", marked(flag, emptyMeans), nil
+			return "", hasAnnotation(flag, emptyAnnotation), nil
 		}
 		if node.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0 {
 			return strings.TrimSpace(node.Value), true, nil // a block scalar ends with a line break
@@ -243,7 +243,7 @@ func scalar(node *yaml.Node, flag *pflag.Flag) (text string, given bool, err err
 	case yaml.SequenceNode:
 		parts := make([]string, 0, len(node.Content))
 		for _, item := range node.Content {
-			item = resolved(item)
+			item = resolveAlias(item)
 			if item.Kind != yaml.ScalarNode {
 				return "", false, fmt.Errorf("line %d: a list may hold plain values only; an address has no blank behind its colon", item.Line)
 			}

@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// mostSuggestions is the highest number of suggestions. If more names match, typed is close to none of them.
-const mostSuggestions = 3
+// maxSuggestions is the highest number of suggestions. If more names match, typed is close to none of them.
+const maxSuggestions = 3
 
-// Similar returns the names that are closest to typed. A name matches if it begins with typed or differs in one letter.
+// SimilarNames returns the names that are closest to typed. A name matches if it begins with typed or differs in one letter.
 // If typed has more than 4 letters, the name may differ in two.
-func Similar(typed string, names []string) []string {
+func SimilarNames(typed string, names []string) []string {
 	typed = strings.ToLower(typed)
 	if len(typed) < 2 {
 		return nil
@@ -21,7 +21,7 @@ func Similar(typed string, names []string) []string {
 	}
 	var found []string
 	for _, name := range names {
-		d := distance(typed, name)
+		d := editDistance(typed, name)
 		if strings.HasPrefix(name, typed) {
 			d = min(d, 1)
 		}
@@ -32,14 +32,14 @@ func Similar(typed string, names []string) []string {
 			found = append(found, name)
 		}
 	}
-	if len(found) > mostSuggestions {
+	if len(found) > maxSuggestions {
 		return nil
 	}
 	return found
 }
 
-// distance returns the edit distance between a and b: how many letters to insert, delete, replace, or swap.
-func distance(a, b string) int {
+// editDistance returns the edit distance between a and b: how many letters to insert, delete, replace, or swap.
+func editDistance(a, b string) int {
 	above, row, next := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

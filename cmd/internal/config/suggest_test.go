@@ -13,7 +13,7 @@ func TestSimilar(t *testing.T) {
 		"mininsync": {"min-insync"}, "tiemuot": {"timeout"}, "coord": {"coordinator", "coordinators"}, "replica": {"replicas"},
 		"re": nil, "g": nil, "": nil, "whatever": nil, "xyz": nil,
 	} {
-		require.Equal(t, want, Similar(typed, names), typed)
+		require.Equal(t, want, SimilarNames(typed, names), typed)
 	}
 }
 
@@ -22,6 +22,6 @@ func TestDistance(t *testing.T) {
 		a, b string
 		want int
 	}{{"", "", 0}, {"", "abc", 3}, {"abc", "", 3}, {"abc", "abc", 0}, {"abc", "acb", 1}, {"kitten", "sitting", 3}, {"ab", "ba", 1}} {
-		require.Equal(t, test.want, distance(test.a, test.b), "%s %s", test.a, test.b)
+		require.Equal(t, test.want, editDistance(test.a, test.b), "%s %s", test.a, test.b)
 	}
 }

@@ -21,15 +21,15 @@ import (
 )
 
 const (
-	tryTimeout    = 20 * time.Second // for one call to one coordinator; a backup takes the longest
-	othersTimeout = 3 * time.Second  // see List; the leader waits 1 s for a coordinator that is cut off
-	pause         = 100 * time.Millisecond
+	attemptTimeout      = 20 * time.Second // for one call to one coordinator; a backup takes the longest
+	leaderSearchTimeout = 3 * time.Second  // see List; the leader waits 1 s for a coordinator that is cut off
+	retryDelay          = 100 * time.Millisecond
 )
 
 // Client calls the coordinators in turn until one of them answers.
 type Client struct {
-	// Waiting receives the reason why no coordinator has answered yet, at most once in a call. It may be nil.
-	Waiting func(error)
+	// OnWait receives the reason why no coordinator has answered yet, at most once in a call. It may be nil.
+	OnWait func(error)
 
 	addresses []string
 	conns     []*grpc.ClientConn
@@ -96,7 +96,7 @@ func List(ctx context.Context, c *Client) ([]*kringv1.CoordinatorStatus, error) 
 	if err != nil || HasLeader(first.GetCoordinators()) || len(c.conns) == 1 {
 		return first.GetCoordinators(), err
 	}
-	ctx, cancel := context.WithTimeout(ctx, othersTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaderSearchTimeout)
 	defer cancel()
 	lists := make(chan []*kringv1.CoordinatorStatus, len(c.conns))
 	for _, conn := range c.conns {
@@ -135,7 +135,7 @@ func callAny[Response any](
 	var last error
 	for waited := false; ; waited = true {
 		for i, conn := range c.conns {
-			try, cancel := context.WithTimeout(ctx, tryTimeout)
+			try, cancel := context.WithTimeout(ctx, attemptTimeout)
 			resp, err := method(try, conn)
 			cancel()
 			if err == nil {
@@ -149,10 +149,10 @@ func callAny[Response any](
 				return none, last
 			}
 		}
-		if !waited && c.Waiting != nil && ctx.Err() == nil {
-			c.Waiting(last)
+		if !waited && c.OnWait != nil && ctx.Err() == nil {
+			c.OnWait(last)
 		}
-		if !backoff.Pause(ctx, pause) {
+		if !backoff.Sleep(ctx, retryDelay) {
 			return none, last
 		}
 	}

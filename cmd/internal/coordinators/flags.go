@@ -58,7 +58,7 @@ func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client)
 	if f.Timeout <= 0 {
 		return exit.Usagef("--timeout %s: must be above 0", f.Timeout)
 	}
-	interruptible, stop := service.UntilSignal(cmd.Context())
+	interruptible, stop := service.SignalContext(cmd.Context())
 	defer stop()
 	ctx, cancel := context.WithTimeout(interruptible, f.Timeout)
 	defer cancel()
@@ -69,7 +69,7 @@ func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client)
 	waiting := func(err error) { fmt.Fprintf(cmd.ErrOrStderr(), "waiting: %s\n", output.Printable(err.Error())) }
 	addresses := f.addresses
 	if !cmd.Flags().Changed("coordinator") {
-		switch found, err := f.find(ctx); {
+		switch found, err := f.discoverAddresses(ctx); {
 		case err == nil:
 			addresses = found
 		case cmd.Flags().Changed("timeout"): // a script may wait for a coordinator that starts on this machine
@@ -82,13 +82,13 @@ func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client)
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	c.Waiting = func(err error) { waiting(f.explain(err)) }
-	return cmp.Or(f.explain(do(ctx, c)), c.Close())
+	c.OnWait = func(err error) { waiting(f.explainError(err)) }
+	return cmp.Or(f.explainError(do(ctx, c)), c.Close())
 }
 
-// explain adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.
+// explainError adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.
 // Coordinators with an identity do that. gRPC reports the case only as text.
-func (f *Flags) explain(err error) error {
+func (f *Flags) explainError(err error) error {
 	if err == nil || f.Identity != "" || f.CA != "" || !strings.Contains(err.Error(), "error reading server preface") {
 		return err
 	}
@@ -96,14 +96,14 @@ func (f *Flags) explain(err error) error {
 }
 
 const (
-	askGateway = 2 * time.Second        // limits the search for coordinators
-	findEvery  = 100 * time.Millisecond // between two attempts at the default address
+	discoveryTimeout  = 2 * time.Second        // limits the search for coordinators
+	discoveryInterval = 100 * time.Millisecond // between two attempts at the default address
 )
 
-// find returns the default address if a coordinator listens there, or else the addresses that a gateway reports. If the
-// gateway reports none, find tries the default address for the rest of askGateway: a coordinator may be starting there.
-func (f *Flags) find(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askGateway)
+// discoverAddresses returns the default address if a coordinator listens there, or else the addresses that a gateway reports. If the
+// gateway reports none, find tries the default address for the rest of discoveryTimeout: a coordinator may be starting there.
+func (f *Flags) discoverAddresses(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()
 	var failed error
 	for {
@@ -113,24 +113,24 @@ func (f *Flags) find(ctx context.Context) ([]string, error) {
 		}
 		if failed == nil {
 			var addresses []string
-			if addresses, failed = f.FromGateway(ctx); failed == nil {
+			if addresses, failed = f.AddressesFromGateway(ctx); failed == nil {
 				return addresses, nil
 			}
 		}
-		if !backoff.Pause(ctx, findEvery) {
+		if !backoff.Sleep(ctx, discoveryInterval) {
 			return nil, fmt.Errorf("name a coordinator with --coordinator IP:7100: none listens at %s, and no gateway names one: %w",
 				f.addresses[0], failed)
 		}
 	}
 }
 
-// FromGateway returns the coordinators' addresses that a gateway reports, those of live coordinators first.
-func (f *Flags) FromGateway(ctx context.Context) ([]string, error) {
+// AddressesFromGateway returns the coordinators' addresses that a gateway reports, those of live coordinators first.
+func (f *Flags) AddressesFromGateway(ctx context.Context) ([]string, error) {
 	options, err := rest.ReadOptions(f.CA, f.TokenFile)
 	if err != nil {
 		return nil, err
 	}
-	c, err := rest.NewWith(f.Gateways, options)
+	c, err := rest.NewWithOptions(f.Gateways, options)
 	if err != nil {
 		return nil, err
 	}
@@ -155,8 +155,8 @@ func (f *Flags) FromGateway(ctx context.Context) ([]string, error) {
 	return append(up, down...), nil
 }
 
-// Calling makes cmd call do with a client of the coordinators, and returns cmd.
-func Calling(cmd *cobra.Command, do func(ctx context.Context, cmd *cobra.Command, c *Client, args []string) error) *cobra.Command {
+// ClientCommand makes cmd call do with a client of the coordinators, and returns cmd.
+func ClientCommand(cmd *cobra.Command, do func(ctx context.Context, cmd *cobra.Command, c *Client, args []string) error) *cobra.Command {
 	var flags Flags
 	flags.Register(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -31,11 +31,11 @@ func TestCoordinatorsAreFound(t *testing.T) {
 	local := []string{l.Addr().String()}
 
 	flags := Flags{addresses: local, Gateways: []string{gateway.URL}}
-	found, err := flags.find(t.Context())
+	found, err := flags.discoverAddresses(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, local, found)
 	require.NoError(t, l.Close())
-	found, err = flags.find(t.Context())
+	found, err = flags.discoverAddresses(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"10.0.0.2:7100", "10.0.0.1:7100"}, found, "the live one first")
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// atOnce limits the requests in progress, and so the reports in the memory of the gateway.
-const atOnce = 16
+// maxConcurrentRequests limits the requests in progress, and so the reports in the memory of the gateway.
+const maxConcurrentRequests = 16
 
 // clusterFiles names the answers of the REST API that an archive has. None of them has keys, values or tokens.
 var clusterFiles = map[string]string{
@@ -33,11 +33,11 @@ var clusterFiles = map[string]string{
 
 // Config says how Collect asks.
 type Config struct {
-	Gateway  *rest.Client
-	Options  rest.Options  // for the other gateways
-	Profile  time.Duration // of the CPU; 0: none
-	Timeout  time.Duration // of one request, in addition to Profile
-	Progress func(line string)
+	Gateway         *rest.Client
+	Options         rest.Options  // for the other gateways
+	ProfileDuration time.Duration // of the CPU; 0: none
+	Timeout         time.Duration // of one request, in addition to Profile
+	Progress        func(line string)
 }
 
 // Summary says what an archive has.
@@ -58,16 +58,16 @@ type collector struct {
 // Collect writes a zip archive to w. A member that does not answer is no error: the summary and missing.txt name it.
 func Collect(ctx context.Context, w io.Writer, config Config) (Summary, error) {
 	c := &collector{Config: config, gateways: map[string]string{}, archive: zip.NewWriter(w)}
-	members, err := c.members(ctx)
+	members, err := c.listMembers(ctx)
 	if err != nil {
 		return Summary{}, err
 	}
 	c.summary.Members = len(members)
 	c.Progress(fmt.Sprintf("Asking %d members.", len(members)))
 	group, asking := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
+	group.SetLimit(maxConcurrentRequests)
 	for name, path := range clusterFiles {
-		group.Go(func() error { return c.addAnswer(asking, name, path) })
+		group.Go(func() error { return c.addAPIResponse(asking, name, path) })
 	}
 	for _, m := range members {
 		group.Go(func() error { return c.addMember(asking, m) })
@@ -77,13 +77,13 @@ func Collect(ctx context.Context, w io.Writer, config Config) (Summary, error) {
 	}
 	slices.Sort(c.summary.Missing)
 	if len(c.summary.Missing) > 0 {
-		err = c.write([]byte(strings.Join(c.summary.Missing, "\n")+"\n"), "missing.txt")
+		err = c.addFile([]byte(strings.Join(c.summary.Missing, "\n")+"\n"), "missing.txt")
 	}
 	return c.summary, errors.Join(err, c.archive.Close())
 }
 
-// members returns the processes that gossip or the coordinators know. Gossip forgets members that are down.
-func (c *collector) members(ctx context.Context) ([]Member, error) {
+// listMembers returns the processes that gossip or the coordinators know. Gossip forgets members that are down.
+func (c *collector) listMembers(ctx context.Context) ([]Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	var members []Member
@@ -95,7 +95,7 @@ func (c *collector) members(ctx context.Context) ([]Member, error) {
 	}
 	registered, err := c.Gateway.Members(ctx)
 	if err != nil {
-		c.miss("the coordinators' list of members", err.Error())
+		c.recordMissing("the coordinators' list of members", err.Error())
 	}
 	for _, m := range registered.Coordinators {
 		members = append(members, Member{Role: "coordinator", ID: m.ID})
@@ -113,7 +113,7 @@ func (c *collector) members(ctx context.Context) ([]Member, error) {
 	return slices.CompactFunc(members, func(a, b Member) bool { return a.String() == b.String() }), nil
 }
 
-func (c *collector) addAnswer(ctx context.Context, name, path string) error {
+func (c *collector) addAPIResponse(ctx context.Context, name, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	var answer json.RawMessage
@@ -121,45 +121,45 @@ func (c *collector) addAnswer(ctx context.Context, name, path string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		return c.write(append(answer, '\n'), name)
+		return c.addFile(append(answer, '\n'), name)
 	}
-	c.miss(name, err.Error())
+	c.recordMissing(name, err.Error())
 	return nil
 }
 
 func (c *collector) addMember(ctx context.Context, m Member) error {
-	report, err := c.report(ctx, m)
+	report, err := c.fetchReport(ctx, m)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
-		c.miss(m.String(), err.Error())
+		c.recordMissing(m.String(), err.Error())
 		return ctx.Err()
 	}
 	c.summary.Answered++
 	c.Progress("  " + m.String())
 	for _, problem := range report.GetProblems() {
-		c.miss(m.String(), problem)
+		c.recordMissing(m.String(), problem)
 	}
 	for _, name := range slices.Sorted(maps.Keys(report.GetFiles())) {
-		if err := c.write(report.GetFiles()[name], m.Role, m.ID, name); err != nil {
+		if err := c.addFile(report.GetFiles()[name], m.Role, m.ID, name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// report asks the gateway for the report of m. Gateways do not call each other, so it asks another gateway directly.
-func (c *collector) report(ctx context.Context, m Member) (*Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.Profile+c.Timeout)
+// fetchReport asks the gateway for the report of m. Gateways do not call each other, so it asks another gateway directly.
+func (c *collector) fetchReport(ctx context.Context, m Member) (*Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.ProfileDuration+c.Timeout)
 	defer cancel()
-	report, query := &Report{}, url.Values{"member": {m.String()}, "profile": {c.Profile.String()}}
+	report, query := &Report{}, url.Values{"member": {m.String()}, "profile": {c.ProfileDuration.String()}}
 	err := c.Gateway.JSON(ctx, reportPath, query, report)
 	address := c.gateways[m.ID]
 	if err == nil || m.Role != "gateway" || address == "" {
 		return report, err
 	}
 	// The address has no scheme. Over a network, the client sends the token only with HTTPS.
-	direct, err := rest.NewWith([]string{"https://" + address, "http://" + address}, c.Options)
+	direct, err := rest.NewWithOptions([]string{"https://" + address, "http://" + address}, c.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (c *collector) report(ctx context.Context, m Member) (*Report, error) {
 	return report, direct.JSON(ctx, reportPath, query, report)
 }
 
-func (c *collector) miss(what, why string) {
+func (c *collector) recordMissing(what, why string) {
 	line := what + ": " + strings.ReplaceAll(why, "\n", "; ")
 	c.summary.Missing = append(c.summary.Missing, line)
 	c.Progress("  missing: " + line)
@@ -176,8 +176,8 @@ func (c *collector) miss(what, why string) {
 // unsafeInName matches what could lead out of a folder when the archive is unpacked.
 var unsafeInName = regexp.MustCompile(`^\.|[^\pL\pN._-]`)
 
-// write adds a file. Members choose the parts of its path.
-func (c *collector) write(content []byte, path ...string) error {
+// addFile adds a file. Members choose the parts of its path.
+func (c *collector) addFile(content []byte, path ...string) error {
 	name := "kring-debug"
 	for _, part := range path {
 		name += "/" + unsafeInName.ReplaceAllString(part, "_")

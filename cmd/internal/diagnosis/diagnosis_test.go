@@ -24,7 +24,7 @@ func TestCollectKeepsWhatItGets(t *testing.T) {
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	client, err := rest.NewWith([]string{server.URL}, rest.Options{})
+	client, err := rest.NewWithOptions([]string{server.URL}, rest.Options{})
 	require.NoError(t, err)
 	defer client.Close()
 	config := Config{Gateway: client, Timeout: time.Minute, Progress: func(string) {}}
@@ -48,7 +48,7 @@ func TestCollectKeepsWhatItGets(t *testing.T) {
 		},
 		Table:       func() *ring.Table { return nil },
 		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
-	}).Routes(mux)
+	}).RegisterRoutes(mux)
 	summary, err := Collect(t.Context(), &b, config)
 	require.NoError(t, err)
 	require.Equal(t, []int{2, 1}, []int{summary.Members, summary.Answered})

@@ -48,30 +48,30 @@ type Relay struct {
 	DialOptions []grpc.DialOption
 }
 
-// Routes adds the paths of the relay to mux.
-func (r *Relay) Routes(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+membersPath, func(w http.ResponseWriter, _ *http.Request) { send(w, http.StatusOK, r.Members()) })
+// RegisterRoutes adds the paths of the relay to mux.
+func (r *Relay) RegisterRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+membersPath, func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, r.Members()) })
 	mux.HandleFunc("GET "+reportPath, r.serveReport)
 }
 
 func (r *Relay) serveReport(w http.ResponseWriter, req *http.Request) {
 	profile, err := time.ParseDuration(req.URL.Query().Get("profile"))
-	if err != nil || profile < 0 || profile > MaxProfile {
-		send(w, http.StatusBadRequest, api.Problem{Code: "bad_request", Detail: fmt.Sprintf("profile: write a duration from 0s to %s", MaxProfile)})
+	if err != nil || profile < 0 || profile > MaxProfileDuration {
+		writeJSON(w, http.StatusBadRequest, api.Problem{Code: "bad_request", Detail: fmt.Sprintf("profile: write a duration from 0s to %s", MaxProfileDuration)})
 		return
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), profile+relayTimeout)
 	defer cancel()
-	report, err := r.report(ctx, req.URL.Query().Get("member"), &kringv1.GetDiagnosisRequest{ProfileMillis: uint32(profile.Milliseconds())})
+	report, err := r.fetchReport(ctx, req.URL.Query().Get("member"), &kringv1.GetDiagnosisRequest{ProfileMillis: uint32(profile.Milliseconds())})
 	if err != nil {
-		send(w, http.StatusServiceUnavailable, api.Problem{Code: "unavailable", Detail: err.Error()})
+		writeJSON(w, http.StatusServiceUnavailable, api.Problem{Code: "unavailable", Detail: err.Error()})
 		return
 	}
-	send(w, http.StatusOK, report)
+	writeJSON(w, http.StatusOK, report)
 }
 
-// report asks the member with this name. The caller cannot choose an address.
-func (r *Relay) report(ctx context.Context, name string, req *kringv1.GetDiagnosisRequest) (*Report, error) {
+// fetchReport asks the member with this name. The caller cannot choose an address.
+func (r *Relay) fetchReport(ctx context.Context, name string, req *kringv1.GetDiagnosisRequest) (*Report, error) {
 	if name == r.Self.String() {
 		return r.Source.GetDiagnosis(ctx, req)
 	}
@@ -99,7 +99,7 @@ func (r *Relay) report(ctx context.Context, name string, req *kringv1.GetDiagnos
 	return report, errors.Join(err, conn.Close())
 }
 
-func send(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	if p, ok := v.(api.Problem); ok {
 		w.Header().Set("Content-Type", "application/problem+json")

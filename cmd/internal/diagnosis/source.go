@@ -26,8 +26,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// MaxProfile limits the duration of a CPU profile.
-const MaxProfile = 20 * time.Second
+// MaxProfileDuration limits the duration of a CPU profile.
+const MaxProfileDuration = 20 * time.Second
 
 // Report is the description of one member.
 type Report = kringv1.GetDiagnosisResponse
@@ -67,7 +67,7 @@ func (s *Source) GetDiagnosis(ctx context.Context, req *kringv1.GetDiagnosisRequ
 	add("heap.pprof", func(w io.Writer) error { return pprof.Lookup("heap").WriteTo(w, 0) })
 	// This format groups equal stacks, and has no arguments of functions, which could be parts of values.
 	add("goroutines.txt", func(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) })
-	if d := min(time.Duration(req.GetProfileMillis())*time.Millisecond, MaxProfile); d > 0 {
+	if d := min(time.Duration(req.GetProfileMillis())*time.Millisecond, MaxProfileDuration); d > 0 {
 		add("cpu.pprof", func(w io.Writer) error { return writeCPUProfile(ctx, w, d) })
 	}
 	return r, nil
@@ -86,9 +86,9 @@ func (s *Source) writeSettings(w io.Writer) error {
 // metricsTimeout limits the wait for metrics. Some need a lock, which a member that hangs may hold.
 const metricsTimeout = 5 * time.Second
 
-// shared lets concurrent calls use one result. A process can take only one CPU profile at a time, but may run several
+// sharedCalls lets concurrent calls use one result. A process can take only one CPU profile at a time, but may run several
 // members.
-var shared singleflight.Group
+var sharedCalls singleflight.Group
 
 func (s *Source) writeMetrics(ctx context.Context, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
@@ -113,14 +113,14 @@ func writeCPUProfile(ctx context.Context, w io.Writer, d time.Duration) error {
 			return err
 		}
 		defer pprof.StopCPUProfile()
-		backoff.Pause(ctx, d)
+		backoff.Sleep(ctx, d)
 		return nil
 	})
 }
 
 // writeShared copies the output of write to w. If a call with this key is in progress, it uses the output of that one.
 func writeShared(ctx context.Context, w io.Writer, key string, write func(io.Writer) error) error {
-	done := shared.DoChan(key, func() (any, error) {
+	done := sharedCalls.DoChan(key, func() (any, error) {
 		var b bytes.Buffer
 		err := write(&b)
 		return b.Bytes(), err

@@ -14,8 +14,8 @@ const webWarnBefore = 14 * 24 * time.Hour
 
 // Concerns reports an identity that expires, and a file with which the member could not start again.
 func (f *File) Concerns(now time.Time) []*kringv1.Concern {
-	out := expiry("an identity", "run 'kring certs rotate'", f.Current().Expires(), WarnBefore, now)
-	if err := f.unusable.Load(); err != nil {
+	out := expiryConcerns("an identity", "run 'kring certs rotate'", f.Current().Expires(), WarnBefore, now)
+	if err := f.reloadErr.Load(); err != nil {
 		out = append(out, concern.New(concern.CertificateInvalid, "repair the file before the member restarts", "cannot use its identity file: %v", *err))
 	}
 	return out
@@ -30,8 +30,8 @@ func (w *WebCertificates) Concerns(now time.Time) (out []*kringv1.Concern) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.reread()
-	if w.unusable != nil {
-		out = append(out, concern.New(concern.CertificateInvalid, "repair the file before the gateway restarts", "cannot use %s: %v", w.path, w.unusable))
+	if w.reloadErr != nil {
+		out = append(out, concern.New(concern.CertificateInvalid, "repair the file before the gateway restarts", "cannot use %s: %v", w.path, w.reloadErr))
 	}
 	leaf := w.current.Leaf
 	if now.Before(leaf.NotBefore) {
@@ -39,7 +39,7 @@ func (w *WebCertificates) Concerns(now time.Time) (out []*kringv1.Concern) {
 			"has a certificate for HTTPS that is not valid before %s", leaf.NotBefore.UTC().Format(time.DateTime)))
 	}
 	warn := min(webWarnBefore, leaf.NotAfter.Sub(leaf.NotBefore)/6)
-	return append(out, expiry("a certificate for HTTPS", "replace "+w.path, w.expires, warn, now)...)
+	return append(out, expiryConcerns("a certificate for HTTPS", "replace "+w.path, w.expires, warn, now)...)
 }
 
 // Expires returns when the certificate in use expires, or an earlier one in its chain.
@@ -66,7 +66,7 @@ func chainExpires(chain [][]byte) (earliest time.Time, err error) {
 	return earliest, nil
 }
 
-func expiry(what, remedy string, expires time.Time, warnBefore time.Duration, now time.Time) []*kringv1.Concern {
+func expiryConcerns(what, remedy string, expires time.Time, warnBefore time.Duration, now time.Time) []*kringv1.Concern {
 	day := expires.UTC().Format(time.DateOnly)
 	switch left := expires.Sub(now); {
 	case left <= 0:

@@ -28,7 +28,7 @@ func TestCertificatesOfAnyOrigin(t *testing.T) {
 	path, quiet := filepath.Join(dir, "node.pem"), slog.New(slog.DiscardHandler)
 	file, err := Open(path, Node, "", quiet)
 	require.NoError(t, err)
-	web, err := Web(nil, WebFiles{Certificate: path}, nil, quiet)
+	web, err := NewWebCertificates(nil, WebFiles{Certificate: path}, nil, quiet)
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)

@@ -33,7 +33,7 @@ func (s Security) DialOptions(expected ...Role) []grpc.DialOption {
 		return []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	}
 	return []grpc.DialOption{grpc.WithTransportCredentials(&clientCredentials{
-		TransportCredentials: tlsio.Credentials(credentials.NewTLS(s.File.client(expected...))), file: s.File,
+		TransportCredentials: tlsio.Credentials(credentials.NewTLS(s.File.clientTLSConfig(expected...))), file: s.File,
 	})}
 }
 
@@ -52,7 +52,7 @@ func (s Security) ServerOptions() []grpc.ServerOption {
 		return nil
 	}
 	return []grpc.ServerOption{grpc.Creds(&serverCredentials{
-		TransportCredentials: tlsio.Credentials(credentials.NewTLS(s.File.server())), plain: s.AcceptPlain, file: s.File,
+		TransportCredentials: tlsio.Credentials(credentials.NewTLS(s.File.serverTLSConfig())), acceptPlain: s.AcceptPlain, file: s.File,
 	})}
 }
 
@@ -72,7 +72,7 @@ func (c *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 	t := c.file.track(raw)
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, t)
 	if err == nil {
-		err = t.securedBy(info)
+		err = t.recordGRPCHandshake(info)
 	}
 	if err != nil {
 		_ = t.Close() // a failed handshake has closed it already, and err says why
@@ -84,17 +84,17 @@ func (c *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 // serverCredentials accepts TLS and perhaps plain connections.
 type serverCredentials struct {
 	credentials.TransportCredentials
-	plain bool
-	file  *File
+	acceptPlain bool
+	file        *File
 }
 
 // Clone implements credentials.TransportCredentials.
 func (c *serverCredentials) Clone() credentials.TransportCredentials {
-	return &serverCredentials{TransportCredentials: c.TransportCredentials.Clone(), plain: c.plain, file: c.file}
+	return &serverCredentials{TransportCredentials: c.TransportCredentials.Clone(), acceptPlain: c.acceptPlain, file: c.file}
 }
 
-// tlsRecord is the first byte of a TLS connection. HTTP/2 begins with a letter.
-const tlsRecord = 0x16
+// tlsHandshakeByte is the first byte of a TLS connection. HTTP/2 begins with a letter.
+const tlsHandshakeByte = 0x16
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (c *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -102,8 +102,8 @@ func (c *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 	if err != nil {
 		return nil, nil, err
 	}
-	if first != tlsRecord {
-		if c.plain {
+	if first != tlsHandshakeByte {
+		if c.acceptPlain {
 			return insecure.NewCredentials().ServerHandshake(conn)
 		}
 		err = errPlain
@@ -112,7 +112,7 @@ func (c *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 		var info credentials.AuthInfo
 		var secured net.Conn
 		if secured, info, err = c.TransportCredentials.ServerHandshake(t); err == nil {
-			err = t.securedBy(info)
+			err = t.recordGRPCHandshake(info)
 		}
 		if err == nil {
 			return secured, info, nil
@@ -129,21 +129,21 @@ var errPlain = errors.New("it is not encrypted, and this member requires TLS: st
 
 // peek returns the first byte of a connection, and a connection that still has it.
 func peek(raw net.Conn) (byte, net.Conn, error) {
-	c := &peeked{Conn: raw}
+	c := &peekedConn{Conn: raw}
 	_, err := io.ReadFull(raw, c.first[:])
-	c.left = err == nil
+	c.firstUnread = err == nil
 	return c.first[0], c, err
 }
 
-type peeked struct {
+type peekedConn struct {
 	net.Conn
-	first [1]byte
-	left  bool // first was not read yet; only the reader uses it
+	first       [1]byte
+	firstUnread bool // first was not read yet; only the reader uses it
 }
 
-func (c *peeked) Read(b []byte) (int, error) {
-	if c.left && len(b) > 0 {
-		b[0], c.left = c.first[0], false
+func (c *peekedConn) Read(b []byte) (int, error) {
+	if c.firstUnread && len(b) > 0 {
+		b[0], c.firstUnread = c.first[0], false
 		return 1, nil
 	}
 	return c.Conn.Read(b)
@@ -158,12 +158,12 @@ func (s Security) Dialed(raw net.Conn) (net.Conn, error) {
 		return raw, nil
 	}
 	t := s.File.track(raw)
-	conn := tls.Client(t, s.File.client(Coordinator))
+	conn := tls.Client(t, s.File.clientTLSConfig(Coordinator))
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	err := conn.HandshakeContext(ctx)
 	if err == nil {
-		err = t.secured(conn.ConnectionState())
+		err = t.recordHandshake(conn.ConnectionState())
 	}
 	if err != nil {
 		return nil, errors.Join(err, t.Close())
@@ -177,42 +177,42 @@ func (s Security) Accepted(raw net.Conn) net.Conn {
 		return raw
 	}
 	t := s.File.track(raw)
-	return &accepted{Conn: t, tracked: t, security: s}
+	return &acceptedConn{Conn: t, tracked: t, security: s}
 }
 
-// accepted is a connection whose first Read decides whether it is encrypted. Its user reads before it writes. Everything
+// acceptedConn is a connection whose first Read decides whether it is encrypted. Its user reads before it writes. Everything
 // but Read and Write goes to the connection below TLS, so that any goroutine can close it.
-type accepted struct {
+type acceptedConn struct {
 	net.Conn
-	tracked  *tracked // the same connection
+	tracked  *trackedConn // the same connection
 	security Security
 	inner    net.Conn // nil before the first Read
 }
 
-func (c *accepted) Read(b []byte) (int, error) {
+func (c *acceptedConn) Read(b []byte) (int, error) {
 	if c.inner == nil {
-		if err := c.open(); err != nil {
+		if err := c.detectTLS(); err != nil {
 			return 0, err
 		}
 	}
 	return c.inner.Read(b)
 }
 
-func (c *accepted) Write(b []byte) (int, error) { return c.inner.Write(b) }
+func (c *acceptedConn) Write(b []byte) (int, error) { return c.inner.Write(b) }
 
-func (c *accepted) open() error {
+func (c *acceptedConn) detectTLS() error {
 	first, conn, err := peek(c.Conn)
 	switch {
 	case err != nil:
 		return err
-	case first != tlsRecord && c.security.AcceptPlain:
-		c.tracked.plain()
+	case first != tlsHandshakeByte && c.security.AcceptPlain:
+		c.tracked.markPlaintext()
 		c.inner = conn
 		return nil
-	case first != tlsRecord:
+	case first != tlsHandshakeByte:
 		return errPlain
 	}
-	config := c.security.File.server()
+	config := c.security.File.serverTLSConfig()
 	config.ClientAuth = tls.RequireAnyClientCert
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		role, err := c.security.File.Current().verify(&state)
@@ -220,7 +220,7 @@ func (c *accepted) open() error {
 			err = errors.New("a " + string(role) + " takes no part in the coordinators' decisions")
 		}
 		if err == nil {
-			err = c.tracked.secured(state)
+			err = c.tracked.recordHandshake(state)
 		}
 		return err
 	}

@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	readEvery  = time.Second
-	WarnBefore = 60 * 24 * time.Hour
-	warnEvery  = 24 * time.Hour
+	reloadInterval = time.Second
+	WarnBefore     = 60 * 24 * time.Hour
+	warnInterval   = 24 * time.Hour
 )
 
 // File is an identity file that a member uses. It follows changes of the file.
 type File struct {
-	path     string
-	logger   *slog.Logger
-	current  atomic.Pointer[Identity]
-	open     open
-	unusable atomic.Pointer[error] // why the file was not used when it was last read; nil: it was
+	path      string
+	logger    *slog.Logger
+	current   atomic.Pointer[Identity]
+	openConns connSet
+	reloadErr atomic.Pointer[error] // why the file was not used when it was last read; nil: it was
 
-	mu      sync.Mutex
-	changes []func(*Identity)
+	mu              sync.Mutex
+	changeCallbacks []func(*Identity)
 }
 
 // Open reads the identity of a member with this role. A cluster name that is not empty must match.
@@ -88,20 +88,20 @@ func readText(path string) ([]byte, error) {
 // Current returns the identity that is in use.
 func (f *File) Current() *Identity { return f.current.Load() }
 
-// Beside returns the path of another role's file in the same directory.
-func (f *File) Beside(role Role) string {
+// SiblingPath returns the path of another role's file in the same directory.
+func (f *File) SiblingPath(role Role) string {
 	return filepath.Join(filepath.Dir(f.path), string(role)+".pem")
 }
 
 // Run reads the file again every few seconds until ctx ends. It calls use with each new content, and keeps the old one if
 // that fails or if the file is not valid. It also warns before the certificate expires.
 func (f *File) Run(ctx context.Context, use func(*Identity) error) error {
-	ticker := time.NewTicker(readEvery)
+	ticker := time.NewTicker(reloadInterval)
 	defer ticker.Stop()
-	var told string
+	var lastError string
 	var warned time.Time
 	for {
-		if left := time.Until(f.Current().Expires()); left < WarnBefore && time.Since(warned) >= warnEvery {
+		if left := time.Until(f.Current().Expires()); left < WarnBefore && time.Since(warned) >= warnInterval {
 			f.logger.Warn("the identity of this member expires soon: run 'kring certs rotate'", "file", f.path,
 				"expires", f.Current().Expires().Format(time.DateOnly))
 			warned = time.Now()
@@ -113,15 +113,15 @@ func (f *File) Run(ctx context.Context, use func(*Identity) error) error {
 		}
 		err := f.Refresh(use)
 		if err == nil {
-			f.unusable.Store(nil)
+			f.reloadErr.Store(nil)
 		} else {
-			f.unusable.Store(&err)
+			f.reloadErr.Store(&err)
 		}
 		text := fmt.Sprint(err)
-		if err != nil && text != told {
+		if err != nil && text != lastError {
 			f.logger.Error("the new identity file is not used; the old identity stays in use", "error", err)
 		}
-		told = text
+		lastError = text
 	}
 }
 
@@ -129,7 +129,7 @@ func (f *File) Run(ctx context.Context, use func(*Identity) error) error {
 func (f *File) onChange(call func(*Identity)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.changes = append(f.changes, call)
+	f.changeCallbacks = append(f.changeCallbacks, call)
 }
 
 // Refresh reads the file once. It calls use if the content is new.
@@ -152,12 +152,12 @@ func (f *File) Refresh(use func(*Identity) error) error {
 	f.current.Store(id)
 	f.logger.Info("using the new identity file", "file", f.path, "expires", id.Expires().Format(time.DateOnly))
 	f.mu.Lock()
-	changes := f.changes
+	changes := f.changeCallbacks
 	f.mu.Unlock()
 	for _, call := range changes {
 		call(id)
 	}
-	if ended := f.open.endInvalid(id); ended > 0 {
+	if ended := f.openConns.closeInvalid(id); ended > 0 {
 		f.logger.Info("ended the connections whose certificates are no longer valid", "connections", ended)
 	}
 	return nil

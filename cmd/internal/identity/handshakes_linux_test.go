@@ -16,14 +16,14 @@ import (
 
 // TestHandshakesTakeTurns has a host that has used up its turns.
 func TestHandshakesTakeTurns(t *testing.T) {
-	w, err := Web(nil, filesIn(writePair(t, "public", time.Now())), nil, slog.New(slog.DiscardHandler))
+	w, err := NewWebCertificates(nil, filesIn(writePair(t, "public", time.Now())), nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer plain.Close()
 	turns := admission.NewBudget(8)
-	l := newListener(plain, w, handshakes{turns}, nil)
-	held, err := turns.Enter(t.Context(), admission.Request{Caller: admission.Caller{Client: "127.0.0.1", Patient: true}, Cost: 7})
+	l := newListener(plain, w, handshakeLimiter{turns}, nil)
+	held, err := turns.Acquire(t.Context(), admission.Request{Caller: admission.Caller{Client: "127.0.0.1", Backpressured: true}, Cost: 7})
 	require.NoError(t, err)
 
 	connect := func(from string) (client *tls.Conn, server net.Conn, ended <-chan error) {
@@ -52,10 +52,10 @@ func TestHandshakesTakeTurns(t *testing.T) {
 	require.NoError(t, leaves.NetConn().Close())
 	waiting(1)
 
-	await.Until(t, "the hello to get old", func() bool { return socket.Age(socket.Of(server)) > 20*time.Millisecond })
-	require.Zero(t, socket.Quiet(server), "the client waits for the gateway")
-	held.Skip()
+	await.Until(t, "the hello to get old", func() bool { return socket.SinceLastReceive(socket.TCPConnOf(server)) > 20*time.Millisecond })
+	require.Zero(t, socket.IdleTime(server), "the client waits for the gateway")
+	held.ReleaseUnmeasured()
 	require.NoError(t, <-stays)
-	await.Until(t, "the gateway to wait for the client", func() bool { return socket.Quiet(server) > 0 })
-	require.Less(t, socket.Quiet(server), time.Hour)
+	await.Until(t, "the gateway to wait for the client", func() bool { return socket.IdleTime(server) > 0 })
+	require.Less(t, socket.IdleTime(server), time.Hour)
 }

@@ -52,8 +52,8 @@ const (
 	blockWebKey      = "KRING HTTPS CA KEY"
 	blockChecksum    = "KRING CHECKSUM"
 
-	scheme      = "kring" // of the URI in a certificate: kring://ROLE/CLUSTER
-	gossipBytes = 32
+	scheme         = "kring" // of the URI in a certificate: kring://ROLE/CLUSTER
+	gossipKeyBytes = 32
 )
 
 // Identity is the content of an identity file.
@@ -69,7 +69,7 @@ type Identity struct {
 	pool *x509.CertPool
 }
 
-var errCut = errors.New("the file is incomplete: copy it again")
+var errTruncated = errors.New("the file is incomplete: copy it again")
 
 // Parse reads an identity file.
 func Parse(text []byte) (*Identity, error) {
@@ -97,8 +97,8 @@ func Parse(text []byte) (*Identity, error) {
 			}
 		case blockGossip:
 			id.GossipKeys = append(id.GossipKeys, block.Bytes)
-			if len(block.Bytes) != gossipBytes {
-				err = fmt.Errorf("a gossip key has %d bytes instead of %d", len(block.Bytes), gossipBytes)
+			if len(block.Bytes) != gossipKeyBytes {
+				err = fmt.Errorf("a gossip key has %d bytes instead of %d", len(block.Bytes), gossipKeyBytes)
 			}
 		case blockWebCA:
 			id.WebCA, err = x509.ParseCertificate(block.Bytes)
@@ -122,14 +122,14 @@ func Parse(text []byte) (*Identity, error) {
 	case key == nil && len(id.CAs) == 0 && !complete:
 		return nil, errors.New("this is no identity file: 'kring certs new' writes one for each role")
 	case !complete || key == nil || id.Leaf.Leaf == nil || len(id.CAs) == 0 || len(id.GossipKeys) == 0:
-		return nil, errCut
+		return nil, errTruncated
 	}
 	id.Leaf.PrivateKey = key
 	if public, ok := key.Public().(*ecdsa.PublicKey); !ok || !public.Equal(id.Leaf.Leaf.PublicKey) {
 		return nil, errors.New("the private key does not belong to the certificate")
 	}
 	var err error
-	id.Role, id.Cluster, err = nameOf(id.Leaf.Leaf)
+	id.Role, id.Cluster, err = roleAndClusterOf(id.Leaf.Leaf)
 	return id, err
 }
 
@@ -145,8 +145,8 @@ func parseKey(der []byte) (crypto.Signer, error) {
 	return signer, nil
 }
 
-// nameOf returns the role and the cluster in a certificate.
-func nameOf(c *x509.Certificate) (Role, string, error) {
+// roleAndClusterOf returns the role and the cluster in a certificate.
+func roleAndClusterOf(c *x509.Certificate) (Role, string, error) {
 	for _, u := range c.URIs {
 		if u.Scheme == scheme && len(u.Path) > 1 {
 			return Role(u.Host), u.Path[1:], nil
@@ -223,20 +223,20 @@ func (id *Identity) verify(state *tls.ConnectionState) (Role, error) {
 	_, err := leaf.Verify(x509.VerifyOptions{
 		Roots: id.pool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
-	role, cluster, nerr := nameOf(leaf)
+	role, cluster, nerr := roleAndClusterOf(leaf)
 	switch {
 	case nerr != nil:
 		return "", nerr
 	case cluster != id.Cluster:
 		return "", fmt.Errorf("the other side belongs to the cluster %s, this is the cluster %s", cluster, id.Cluster)
 	case err != nil:
-		return "", explain(err, leaf)
+		return "", explainCertError(err, leaf)
 	}
 	return role, nil
 }
 
-// explain says what to do about a certificate that is not valid.
-func explain(err error, c *x509.Certificate) error {
+// explainCertError says what to do about a certificate that is not valid.
+func explainCertError(err error, c *x509.Certificate) error {
 	var invalid x509.CertificateInvalidError
 	if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
 		return fmt.Errorf("the certificate is valid from %s to %s, and it is %s here: check the clock, or rotate the identities",

@@ -41,7 +41,7 @@ func written(t *testing.T, cluster string, valid time.Duration) string {
 	a, err := NewAuthority(cluster, valid)
 	require.NoError(t, err)
 	dir := filepath.Join(t.TempDir(), cluster)
-	require.NoError(t, Write(dir, a.Identities(), a.Clients()))
+	require.NoError(t, Write(dir, a.Identities(), a.ClientCAs()))
 	return dir
 }
 
@@ -184,7 +184,7 @@ func TestEveryMethodAndRole(t *testing.T) {
 	require.Equal(t, codes.PermissionDenied, call(t, address, kringv1.PeerService_Exchange_FullMethodName, clients).Code())
 }
 
-func TestStrangersAreRefused(t *testing.T) {
+func TestForeignMembersAreRefused(t *testing.T) {
 	dir := written(t, "prod", year)
 	address := server(t, Security{File: opened(t, dir, Node)})
 	const method = kringv1.PeerService_Exchange_FullMethodName
@@ -216,7 +216,7 @@ func TestRotation(t *testing.T) {
 	dir := written(t, "prod", year)
 	previous, first := opened(t, dir, Node), opened(t, dir, Node)
 	const method = kringv1.PeerService_Exchange_FullMethodName
-	for _, want := range []Step{Accept, Send, Require} {
+	for _, want := range []RotationStep{StepAcceptNew, StepPresentNew, StepRequireNew} {
 		step, err := Rotate(dir, year)
 		require.NoError(t, err)
 		require.Equal(t, want, step)
@@ -265,12 +265,12 @@ func TestOwnCertificate(t *testing.T) {
 	}
 	began := time.Now()
 	write(pair("first"), began)
-	w, err := Web(nil, WebFiles{Certificate: path}, nil, slog.New(slog.DiscardHandler))
+	w, err := NewWebCertificates(nil, WebFiles{Certificate: path}, nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	shows := func(name string) {
 		t.Helper()
-		w.read = time.Time{} // as if the last look at the file was long ago
-		c, err := w.get(nil)
+		w.lastRefresh = time.Time{} // as if the last look at the file was long ago
+		c, err := w.getCertificate(nil)
 		require.NoError(t, err)
 		require.Equal(t, name, c.Leaf.Subject.CommonName)
 	}

@@ -35,9 +35,9 @@ func TestIdentitiesSurviveAPowerCut(t *testing.T) {
 	dir := filepath.Join(disk, "kring", "certs")
 	a, err := NewAuthority("prod", year)
 	require.NoError(t, err)
-	require.NoError(t, Write(dir, a.Identities(), a.Clients()))
+	require.NoError(t, Write(dir, a.Identities(), a.ClientCAs()))
 	requireDurable()
-	for _, want := range []Step{Accept, Send, Require} {
+	for _, want := range []RotationStep{StepAcceptNew, StepPresentNew, StepRequireNew} {
 		step, err := Rotate(dir, year)
 		require.NoError(t, err)
 		require.Equal(t, want, step)

@@ -17,8 +17,8 @@ import (
 
 // The files of a cluster's identities, besides one for each role.
 const (
-	clientsFile = "ca.pem"
-	nextFolder  = "next" // the new identities while a rotation is in progress
+	clientCAFile = "ca.pem"
+	nextFolder   = "next" // the new identities while a rotation is in progress
 )
 
 // modeOf returns the mode of an identity file. On its way to a member, the file keeps it. There, it belongs to root, and
@@ -39,7 +39,7 @@ func Write(dir string, identities map[Role]*Identity, clients []*x509.Certificat
 	if err := writeRoles(dir, identities); err != nil {
 		return err
 	}
-	return writeClients(dir, clients)
+	return writeClientCAs(dir, clients)
 }
 
 // writeOrder ends with the nodes' file, from which Rotate learns that a step is complete.
@@ -58,8 +58,8 @@ func writeRoles(dir string, identities map[Role]*Identity) error {
 	return nil
 }
 
-func writeClients(dir string, clients []*x509.Certificate) error {
-	return durable.WriteFile(filepath.Join(dir, clientsFile), encodeClients(clients), 0o644)
+func writeClientCAs(dir string, clients []*x509.Certificate) error {
+	return durable.WriteFile(filepath.Join(dir, clientCAFile), encodeClientCAs(clients), 0o644)
 }
 
 // Files returns the contents of the files that Write writes, by name.
@@ -72,11 +72,11 @@ func Files(identities map[Role]*Identity, clients []*x509.Certificate) (map[stri
 		}
 		files[string(role)+".pem"] = text
 	}
-	files[clientsFile] = encodeClients(clients)
+	files[clientCAFile] = encodeClientCAs(clients)
 	return files, nil
 }
 
-func encodeClients(clients []*x509.Certificate) (text []byte) {
+func encodeClientCAs(clients []*x509.Certificate) (text []byte) {
 	for _, c := range clients {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: blockCertificate, Bytes: c.Raw})...)
 	}
@@ -99,18 +99,18 @@ func Read(dir string) (map[Role]*Identity, error) {
 	return out, nil
 }
 
-// Step is a step of a rotation.
-type Step int
+// RotationStep is a step of a rotation.
+type RotationStep int
 
 // The steps. Between them, the files are copied to all members.
 const (
-	Accept  Step = iota + 1 // members accept the new identities, and still show the old ones
-	Send                    // members show the new identities, and still accept the old ones
-	Require                 // the old identities are no longer valid
+	StepAcceptNew  RotationStep = iota + 1 // members accept the new identities, and still show the old ones
+	StepPresentNew                         // members show the new identities, and still accept the old ones
+	StepRequireNew                         // the old identities are no longer valid
 )
 
 // Rotate writes the files for the next step of a rotation. It repeats a step that was interrupted.
-func Rotate(dir string, valid time.Duration) (Step, error) {
+func Rotate(dir string, valid time.Duration) (RotationStep, error) {
 	old, err := Read(dir)
 	if err != nil {
 		return 0, err
@@ -124,18 +124,18 @@ func Rotate(dir string, valid time.Duration) (Step, error) {
 		return 0, err
 	}
 	if !slices.ContainsFunc(old[Node].CAs, next[Node].CAs[0].Equal) {
-		if err := writeClients(dir, trusted(old[Gateway], next[Gateway])); err != nil {
+		if err := writeClientCAs(dir, clientCAsFor(old[Gateway], next[Gateway])); err != nil {
 			return 0, err
 		}
-		return Accept, writeRoles(dir, merged(old, old, next))
+		return StepAcceptNew, writeRoles(dir, mergeTrust(old, old, next))
 	}
 	if !old[Node].Leaf.Leaf.Equal(next[Node].Leaf.Leaf) { // clients trust both authorities already
-		return Send, writeRoles(dir, merged(next, next, old))
+		return StepPresentNew, writeRoles(dir, mergeTrust(next, next, old))
 	}
-	if err := Write(dir, next, trusted(next[Gateway])); err != nil {
+	if err := Write(dir, next, clientCAsFor(next[Gateway])); err != nil {
 		return 0, err
 	}
-	return Require, durable.RemoveAll(nextDir)
+	return StepRequireNew, durable.RemoveAll(nextDir)
 }
 
 // prepareNext writes the identities of a new authority to dir, in place of any that an interruption has left there.
@@ -148,11 +148,11 @@ func prepareNext(dir, cluster string, valid time.Duration) (map[Role]*Identity, 
 		return nil, err
 	}
 	next := a.Identities()
-	return next, Write(dir, next, a.Clients())
+	return next, Write(dir, next, a.ClientCAs())
 }
 
-// merged returns the identities of shown, which trust first and second. Members encrypt gossip with the key of first.
-func merged(shown, first, second map[Role]*Identity) map[Role]*Identity {
+// mergeTrust returns the identities of shown, which trust first and second. Members encrypt gossip with the key of first.
+func mergeTrust(shown, first, second map[Role]*Identity) map[Role]*Identity {
 	out := make(map[Role]*Identity)
 	for role, id := range shown {
 		m := *id
@@ -172,8 +172,8 @@ func merged(shown, first, second map[Role]*Identity) map[Role]*Identity {
 	return out
 }
 
-// trusted returns what clients must trust while gateways show these identities.
-func trusted(gateways ...*Identity) (out []*x509.Certificate) {
+// clientCAsFor returns what clients must trust while gateways show these identities.
+func clientCAsFor(gateways ...*Identity) (out []*x509.Certificate) {
 	for _, g := range gateways {
 		for _, c := range append(slices.Clone(g.CAs), g.WebCA) {
 			if !slices.ContainsFunc(out, c.Equal) {

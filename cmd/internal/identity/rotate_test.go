@@ -22,17 +22,17 @@ func TestRotationRepeatsAnInterruptedStep(t *testing.T) {
 		return string(text)
 	}
 	copyFolder := func(to, from string) { require.NoError(t, os.CopyFS(to, os.DirFS(from))) }
-	takeStep := func(dir string, want Step) {
+	takeStep := func(dir string, want RotationStep) {
 		step, err := Rotate(dir, year)
 		require.NoError(t, err)
 		require.Equal(t, want, step)
 	}
 	complete := written(t, "prod", year)
-	for _, step := range []Step{Accept, Send, Require} {
+	for _, step := range []RotationStep{StepAcceptNew, StepPresentNew, StepRequireNew} {
 		before := t.TempDir()
 		copyFolder(before, complete)
 		takeStep(complete, step)
-		if step == Accept {
+		if step == StepAcceptNew {
 			copyFolder(filepath.Join(before, nextFolder), filepath.Join(complete, nextFolder))
 		}
 		for done := range files {
@@ -45,7 +45,7 @@ func TestRotationRepeatsAnInterruptedStep(t *testing.T) {
 			for _, name := range files {
 				require.Equal(t, read(complete, name), read(interrupted, name), "step %d, %d files done", step, done)
 			}
-			want, got := read(complete, clientsFile), read(interrupted, clientsFile)
+			want, got := read(complete, clientCAFile), read(interrupted, clientCAFile)
 			require.ElementsMatch(t, strings.Fields(want), strings.Fields(got), "the same authorities, in any order")
 		}
 	}

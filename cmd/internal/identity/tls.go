@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// server returns the TLS settings of a server. Clients without a certificate are accepted: what they may do depends on
+// serverTLSConfig returns the TLS settings of a server. Clients without a certificate are accepted: what they may do depends on
 // their tokens.
-func (f *File) server() *tls.Config {
+func (f *File) serverTLSConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, ClientAuth: tls.RequestClientCert,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &f.Current().Leaf, nil },
@@ -22,9 +22,9 @@ func (f *File) server() *tls.Config {
 	}
 }
 
-// client returns the TLS settings of a client that expects a member with one of these roles. Certificates name no
+// clientTLSConfig returns the TLS settings of a client that expects a member with one of these roles. Certificates name no
 // address, so the address of the server has no influence.
-func (f *File) client(expected ...Role) *tls.Config {
+func (f *File) clientTLSConfig(expected ...Role) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ServerName: "kring",
 		InsecureSkipVerify:   true, //nolint:gosec // VerifyConnection checks more than the standard does

@@ -20,30 +20,30 @@ import (
 )
 
 const (
-	webValid   = 30 * 24 * time.Hour
-	webRenew   = webValid / 2
-	webReread  = time.Minute // the addresses of the machine
-	fileReread = time.Second
+	webValidity            = 30 * 24 * time.Hour
+	webRenewBefore         = webValidity / 2
+	addressRefreshInterval = time.Minute // the addresses of the machine
+	certReloadInterval     = time.Second
 )
 
 // WebCertificates are the certificates that a gateway shows to its clients.
 type WebCertificates struct {
-	path   string           // empty: the gateway issues them
-	key    string           // file with the key of path; it may be path
-	own    *WebCertificates // issued for some names although there is path; nil: none
-	issuer *File
-	names  []string // host names besides localhost
-	logger *slog.Logger
+	path       string           // empty: the gateway issues them
+	keyPath    string           // file with the key of path; it may be path
+	selfIssued *WebCertificates // issued for some names although there is path; nil: none
+	issuer     *File
+	names      []string // host names besides localhost
+	logger     *slog.Logger
 
-	mu       sync.Mutex
-	current  *tls.Certificate
-	read     time.Time    // when path was last read
-	changed  [2]time.Time // modification times of path and key
-	expires  time.Time    // of the chain in path
-	unusable error        // why path was not used when it was last read
-	covered  []net.IP
-	signer   *x509.Certificate // the authority that has issued current; nil: current comes from path
-	conns    map[*webConn]struct{}
+	mu          sync.Mutex
+	current     *tls.Certificate
+	lastRefresh time.Time    // when path was last read
+	modTimes    [2]time.Time // modification times of path and key
+	expires     time.Time    // of the chain in path
+	reloadErr   error        // why path was not used when it was last read
+	coveredIPs  []net.IP
+	signer      *x509.Certificate // the authority that has issued current; nil: current comes from path
+	conns       map[*webConn]struct{}
 }
 
 // WebFiles names the PEM files of a certificate for HTTPS.
@@ -52,14 +52,14 @@ type WebFiles struct {
 	Key         string // empty: Certificate has the key too
 }
 
-// Web returns the certificates for HTTPS: those of the files, which are read again when they change, or without files
+// NewWebCertificates returns the certificates for HTTPS: those of the files, which are read again when they change, or without files
 // certificates that the gateway issues for its addresses and the host names.
-func Web(issuer *File, files WebFiles, names []string, logger *slog.Logger) (*WebCertificates, error) {
+func NewWebCertificates(issuer *File, files WebFiles, names []string, logger *slog.Logger) (*WebCertificates, error) {
 	path := files.Certificate
 	if path == "" && files.Key != "" {
 		return nil, errors.New("--https-key needs --https-cert, the file with the certificate")
 	}
-	w := &WebCertificates{path: path, key: cmp.Or(files.Key, path), issuer: issuer, logger: logger, conns: make(map[*webConn]struct{})}
+	w := &WebCertificates{path: path, keyPath: cmp.Or(files.Key, path), issuer: issuer, logger: logger, conns: make(map[*webConn]struct{})}
 	for _, name := range names {
 		if host, ok := hostOf(name); ok && !slices.Contains(w.names, host) {
 			w.names = append(w.names, host)
@@ -69,7 +69,7 @@ func Web(issuer *File, files WebFiles, names []string, logger *slog.Logger) (*We
 		return nil, errors.New("give --https-cert a PEM file with a certificate and its key, or --identity that of a gateway, which can " +
 			"issue certificates")
 	}
-	if _, err := w.get(nil); err != nil {
+	if _, err := w.getCertificate(nil); err != nil {
 		return nil, err
 	}
 	if path == "" {
@@ -87,7 +87,7 @@ func (w *WebCertificates) IssueFor(names []string) (err error) {
 	if w.issuer == nil {
 		return errors.New("--https-issue-for needs --identity: the gateway issues certificates with it")
 	}
-	w.own, err = Web(w.issuer, WebFiles{}, names, w.logger)
+	w.selfIssued, err = NewWebCertificates(w.issuer, WebFiles{}, names, w.logger)
 	return err
 }
 
@@ -101,10 +101,10 @@ func hostOf(entry string) (host string, ok bool) {
 	return strings.ToLower(host), host != "" && host != "*"
 }
 
-// get returns the certificate for a new connection.
-func (w *WebCertificates) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if w.own != nil && hello != nil && slices.Contains(w.own.names, strings.ToLower(hello.ServerName)) {
-		return w.own.get(hello)
+// getCertificate returns the certificate for a new connection.
+func (w *WebCertificates) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if w.selfIssued != nil && hello != nil && slices.Contains(w.selfIssued.names, strings.ToLower(hello.ServerName)) {
+		return w.selfIssued.getCertificate(hello)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,37 +113,37 @@ func (w *WebCertificates) get(hello *tls.ClientHelloInfo) (*tls.Certificate, err
 	}
 	w.reread()
 	if w.current == nil {
-		return nil, fmt.Errorf("certificate %s: %w", w.path, w.unusable)
+		return nil, fmt.Errorf("certificate %s: %w", w.path, w.reloadErr)
 	}
 	return w.current, nil
 }
 
 // reread loads the files if they have changed. If they are not valid, the old certificate stays in use. mu must be held.
 func (w *WebCertificates) reread() {
-	if time.Since(w.read) < fileReread {
+	if time.Since(w.lastRefresh) < certReloadInterval {
 		return
 	}
-	w.read = time.Now()
+	w.lastRefresh = time.Now()
 	err := w.load()
-	if err != nil && w.current != nil && fmt.Sprint(err) != fmt.Sprint(w.unusable) {
+	if err != nil && w.current != nil && fmt.Sprint(err) != fmt.Sprint(w.reloadErr) {
 		w.logger.Error("the new certificate for HTTPS is not used; the old one stays in use", "file", w.path, "error", err)
 	}
-	w.unusable = err
+	w.reloadErr = err
 }
 
 func (w *WebCertificates) load() error {
 	var changed [2]time.Time
-	for i, path := range []string{w.path, w.key} {
+	for i, path := range []string{w.path, w.keyPath} {
 		info, err := os.Stat(path)
 		if err != nil {
 			return err
 		}
 		changed[i] = info.ModTime()
 	}
-	if w.unusable == nil && slices.EqualFunc(changed[:], w.changed[:], time.Time.Equal) {
+	if w.reloadErr == nil && slices.EqualFunc(changed[:], w.modTimes[:], time.Time.Equal) {
 		return nil
 	}
-	pair, err := tls.LoadX509KeyPair(w.path, w.key)
+	pair, err := tls.LoadX509KeyPair(w.path, w.keyPath)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (w *WebCertificates) load() error {
 	if err != nil {
 		return err
 	}
-	w.current, w.changed, w.expires = &pair, changed, expires
+	w.current, w.modTimes, w.expires = &pair, changed, expires
 	return nil
 }
 
@@ -160,10 +160,10 @@ func (w *WebCertificates) load() error {
 func (w *WebCertificates) issue() (*tls.Certificate, error) {
 	id := w.issuer.Current()
 	sameSigner := w.signer != nil && w.signer.Equal(id.WebCA)
-	if sameSigner && time.Since(w.read) < webReread {
+	if sameSigner && time.Since(w.lastRefresh) < addressRefreshInterval {
 		return w.current, nil
 	}
-	w.read = time.Now()
+	w.lastRefresh = time.Now()
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 			ips = append(ips, n.IP)
 		}
 	}
-	if sameSigner && time.Until(w.current.Leaf.NotAfter) > webRenew && slices.EqualFunc(ips, w.covered, net.IP.Equal) {
+	if sameSigner && time.Until(w.current.Leaf.NotAfter) > webRenewBefore && slices.EqualFunc(ips, w.coveredIPs, net.IP.Equal) {
 		return w.current, nil
 	}
 	template := x509.Certificate{
@@ -188,42 +188,42 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 			template.DNSNames = append(template.DNSNames, name)
 		}
 	}
-	leaf, key, err := sign(&template, webValid, id.WebCA, id.WebKey)
+	leaf, key, err := sign(&template, webValidity, id.WebCA, id.WebKey)
 	if err != nil {
 		return nil, err
 	}
-	w.current, w.covered, w.signer = &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}, ips, id.WebCA
+	w.current, w.coveredIPs, w.signer = &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}, ips, id.WebCA
 	return w.current, nil
 }
 
 // NewListener returns a listener for TLS with these certificates. It offers protocols with ALPN, such as "http/1.1". Clients
 // cannot resume sessions: that would skip the check of the certificate, also after it was replaced.
 func NewListener(l net.Listener, w *WebCertificates, protocols ...string) net.Listener {
-	return newListener(l, w, handshakes{admission.NewBudget(runnableHandshakes)}, protocols)
+	return newListener(l, w, handshakeLimiter{admission.NewBudget(maxConcurrentHandshakes)}, protocols)
 }
 
-func newListener(l net.Listener, w *WebCertificates, turns handshakes, protocols []string) net.Listener {
-	return webListener{hidden{tls.NewListener(counting{l}, &tls.Config{
-		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: protocols,
-		GetConfigForClient: turns.begin,
+func newListener(l net.Listener, w *WebCertificates, turns handshakeLimiter, protocols []string) net.Listener {
+	return webListener{opaqueTLSListener{tls.NewListener(countingListener{l}, &tls.Config{
+		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.getCertificate, NextProtos: protocols,
+		GetConfigForClient: turns.awaitSlot,
 	})}, w}
 }
 
 // Listener returns a listener for HTTPS with the member's own certificate.
 func (f *File) Listener(l net.Listener) net.Listener {
-	config := f.server()
+	config := f.serverTLSConfig()
 	config.ClientAuth, config.NextProtos = tls.NoClientCert, []string{"http/1.1"}
-	return hidden{tls.NewListener(tracking{l, f}, config)}
+	return opaqueTLSListener{tls.NewListener(trackingListener{l, f}, config)}
 }
 
-// tracking is a listener whose connections end once the member's certificate is no longer valid.
-type tracking struct {
+// trackingListener is a listener whose connections end once the member's certificate is no longer valid.
+type trackingListener struct {
 	net.Listener
 	file *File
 }
 
 // Accept implements net.Listener.
-func (l tracking) Accept() (net.Conn, error) {
+func (l trackingListener) Accept() (net.Conn, error) {
 	raw, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -231,33 +231,33 @@ func (l tracking) Accept() (net.Conn, error) {
 	return l.file.track(raw), nil
 }
 
-// hidden hides the type of TLS connections from net/http, which would treat them as its own. So the gateway's handling
+// opaqueTLSListener hides the type of TLS connections from net/http, which would treat them as its own. So the gateway's handling
 // of slow clients and of malformed requests is the same as without TLS.
-type hidden struct{ net.Listener }
+type opaqueTLSListener struct{ net.Listener }
 
-type hiddenConn struct {
+type opaqueTLSConn struct {
 	net.Conn
-	secured *tls.Conn // the same connection
+	tlsConn *tls.Conn // the same connection
 }
 
 // Accept implements net.Listener. The handshake takes place at the first Read.
-func (h hidden) Accept() (net.Conn, error) {
+func (h opaqueTLSListener) Accept() (net.Conn, error) {
 	conn, err := h.Listener.Accept()
 	if secured, ok := conn.(*tls.Conn); ok {
-		return hiddenConn{Conn: conn, secured: secured}, nil
+		return opaqueTLSConn{Conn: conn, tlsConn: secured}, nil
 	}
 	return conn, err
 }
 
-// plainAnswer is for clients that send HTTP to a port for HTTPS.
-const plainAnswer = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
+// plainHTTPResponse is for clients that send HTTP to a port for HTTPS.
+const plainHTTPResponse = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
 	"This port serves HTTPS: write https:// in the address.\n"
 
 // Read implements net.Conn.
-func (c hiddenConn) Read(b []byte) (int, error) {
+func (c opaqueTLSConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) && plain.Conn != nil && isLetter(plain.RecordHeader[0]) {
-		if _, failed := io.WriteString(plain.Conn, plainAnswer); failed != nil {
+		if _, failed := io.WriteString(plain.Conn, plainHTTPResponse); failed != nil {
 			return n, errors.Join(err, failed)
 		}
 		return n, io.EOF
@@ -266,10 +266,10 @@ func (c hiddenConn) Read(b []byte) (int, error) {
 }
 
 // NetConn returns the connection below TLS. The gateway asks its socket whether the client has left.
-func (c hiddenConn) NetConn() net.Conn { return c.secured.NetConn() }
+func (c opaqueTLSConn) NetConn() net.Conn { return c.tlsConn.NetConn() }
 
 // CloseWrite closes only the sending direction, as net/http does so that a client that is still sending can read the
 // answer.
-func (c hiddenConn) CloseWrite() error { return c.secured.CloseWrite() }
+func (c opaqueTLSConn) CloseWrite() error { return c.tlsConn.CloseWrite() }
 
 func isLetter(b byte) bool { return 'A' <= b && b <= 'Z' }

@@ -47,7 +47,7 @@ func (w *WebCertificates) renew(id *Identity) {
 	}
 	var ending []*webConn
 	for c := range w.conns {
-		if !c.signer.Equal(id.WebCA) && c.end() {
+		if !c.signer.Equal(id.WebCA) && c.markOutdated() {
 			ending = append(ending, c)
 		}
 	}
@@ -57,8 +57,8 @@ func (w *WebCertificates) renew(id *Identity) {
 	}
 }
 
-// end marks the connection as outdated. It returns true if the connection must be closed now.
-func (c *webConn) end() (now bool) {
+// markOutdated marks the connection as outdated. It returns true if the connection must be closed now.
+func (c *webConn) markOutdated() (now bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now = c.idle || c.outdated
@@ -83,7 +83,7 @@ func (c *webConn) SetIdle(idle bool) {
 	c.idle = idle
 }
 
-// CloseWrite closes only the sending direction; see hiddenConn.
+// CloseWrite closes only the sending direction; see opaqueTLSConn.
 func (c *webConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

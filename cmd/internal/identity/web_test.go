@@ -36,8 +36,8 @@ func filesIn(dir string) WebFiles {
 // shown returns the name in the certificate that a client gets for a host.
 func shown(t *testing.T, w *WebCertificates, host string) string {
 	t.Helper()
-	w.read = time.Time{} // as if the last look at the files was long ago
-	c, err := w.get(&tls.ClientHelloInfo{ServerName: host})
+	w.lastRefresh = time.Time{} // as if the last look at the files was long ago
+	c, err := w.getCertificate(&tls.ClientHelloInfo{ServerName: host})
 	require.NoError(t, err)
 	return c.Leaf.Subject.CommonName
 }
@@ -46,7 +46,7 @@ func shown(t *testing.T, w *WebCertificates, host string) string {
 func TestRenewalOfSeparateFiles(t *testing.T) {
 	began, link := time.Now(), filepath.Join(t.TempDir(), "data")
 	require.NoError(t, os.Symlink(writePair(t, "first", began), link))
-	w, err := Web(nil, filesIn(link), nil, slog.New(slog.DiscardHandler))
+	w, err := NewWebCertificates(nil, filesIn(link), nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.Equal(t, "first", shown(t, w, ""))
 
@@ -62,20 +62,20 @@ func TestRenewalOfSeparateFiles(t *testing.T) {
 	require.Equal(t, "third", shown(t, w, ""))
 	require.Empty(t, w.Concerns(began))
 
-	_, err = Web(nil, WebFiles{Key: third.Key}, nil, slog.New(slog.DiscardHandler))
+	_, err = NewWebCertificates(nil, WebFiles{Key: third.Key}, nil, slog.New(slog.DiscardHandler))
 	require.ErrorContains(t, err, "--https-key needs --https-cert")
 }
 
 func TestOwnCertificateBesideAFile(t *testing.T) {
 	files, quiet := filesIn(writePair(t, "public", time.Now())), slog.New(slog.DiscardHandler)
-	w, err := Web(opened(t, written(t, "prod", year), Gateway), files, nil, quiet)
+	w, err := NewWebCertificates(opened(t, written(t, "prod", year), Gateway), files, nil, quiet)
 	require.NoError(t, err)
 	require.NoError(t, w.IssueFor([]string{"kring-gateway"}))
 	require.Equal(t, "Kring gateway of prod", shown(t, w, "Kring-Gateway"))
 	require.Equal(t, "public", shown(t, w, "kv.example.org"))
 	require.Equal(t, "public", shown(t, w, ""))
 
-	w, err = Web(nil, files, nil, quiet)
+	w, err = NewWebCertificates(nil, files, nil, quiet)
 	require.NoError(t, err)
 	require.ErrorContains(t, w.IssueFor([]string{"kring-gateway"}), "needs --identity")
 }

@@ -23,14 +23,14 @@ const (
 	// AccountDir is where Kubernetes mounts the files of a pod's service account.
 	AccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-	requestTimeout = 10 * time.Second
-	maxAnswerBytes = 16 << 20
+	requestTimeout   = 10 * time.Second
+	maxResponseBytes = 16 << 20
 )
 
 // API is a client of the Kubernetes API for one namespace.
 type API struct {
-	base, token, namespace string
-	client                 *http.Client
+	baseURL, token, namespace string
+	client                    *http.Client
 }
 
 // Open returns a client with the service account in dir. getenv reads the environment, in which Kubernetes names its API.
@@ -52,7 +52,7 @@ func Open(dir string, getenv func(string) string) (*API, error) {
 		return nil, fmt.Errorf("service account: %s has no certificate", filepath.Join(dir, "ca.crt"))
 	}
 	return &API{
-		base: "https://" + net.JoinHostPort(host, port), token: files["token"], namespace: files["namespace"],
+		baseURL: "https://" + net.JoinHostPort(host, port), token: files["token"], namespace: files["namespace"],
 		client: &http.Client{Timeout: requestTimeout, Transport: &http.Transport{
 			DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
 		}},
@@ -71,7 +71,7 @@ func (e *statusError) Error() string {
 
 // call sends a request with a JSON body, which may be nil, and returns the body of the answer.
 func (a *API) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, a.baseURL+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (a *API) call(ctx context.Context, method, path string, body []byte) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, err
 	}

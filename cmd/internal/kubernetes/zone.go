@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 )
 
-// zonePoll is the pause between two requests. Kubernetes lists a pod about a second after its start.
-const zonePoll = 300 * time.Millisecond
+// zonePollInterval is the pause between two requests. Kubernetes lists a pod about a second after its start.
+const zonePollInterval = 300 * time.Millisecond
 
 // Zone returns the label topology.kubernetes.io/zone of a machine; empty if it has none. A pod of the service must run on
 // that machine. Zone repeats the request until it succeeds or ctx ends.
@@ -35,7 +35,7 @@ func (a *API) Zone(ctx context.Context, service, machine string) (string, error)
 		if failed == nil || ctx.Err() == nil { // the end of ctx explains less than an earlier answer
 			failed = fmt.Errorf("endpoints of the service %s: %w", service, err)
 		}
-		if !backoff.Pause(ctx, zonePoll) {
+		if !backoff.Sleep(ctx, zonePollInterval) {
 			return "", failed
 		}
 	}

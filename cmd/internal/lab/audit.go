@@ -27,10 +27,10 @@ func newAuditWrite() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "write", Short: "Write keys, and record acknowledged writes", Long: auditHelp,
 		Example: "  kring bench audit write --keys 100000 --acks acks.txt",
-		Args:    cli.Arguments(0, 0, "flags only"),
+		Args:    cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			target.callers = workers
-			return target.with(cmd, func(ctx context.Context, t bench.Target) (err error) {
+			target.maxInFlight = workers
+			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) (err error) {
 				acks, err := bench.CreateAcks(file, settings)
 				if err != nil {
 					return err
@@ -38,7 +38,7 @@ func newAuditWrite() *cobra.Command {
 				audit := bench.Audit{Target: t, Acks: acks, Workers: workers, Attempts: attempts}
 				audit.OnSecond = benchProgress(cmd, settings.Count)
 				report, err := audit.Write(ctx)
-				return errors.Join(err, acks.Close(), output.Write(cmd.OutOrStdout(), report))
+				return errors.Join(err, acks.Close(), output.WriteJSON(cmd.OutOrStdout(), report))
 			})
 		},
 	}
@@ -46,7 +46,7 @@ func newAuditWrite() *cobra.Command {
 	cmd.Flags().Uint64Var(&settings.Count, "keys", 100_000, "number of keys")
 	cmd.Flags().StringVar(&settings.Prefix, "key-prefix", "audit", "prefix of every key")
 	cmd.Flags().IntVar(&settings.ValueSize, "value-size", 128, "value size in bytes, at least 16")
-	config.Sizes(cmd.Flags(), "value-size")
+	config.MarkSizeFlags(cmd.Flags(), "value-size")
 	cmd.Flags().Uint64Var(&settings.Seed, "seed", 1, "random seed for the values")
 	auditFlags(cmd, &file, &workers)
 	cmd.Flags().IntVar(&attempts, "attempts", 1, "maximum attempts per key, for retryable errors")
@@ -66,18 +66,18 @@ func newAuditVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Verify the recorded writes", Long: auditVerifyHelp,
 		Example: "  kring bench audit verify --acks acks.txt --addr http://127.0.0.1:8081",
-		Args:    cli.Arguments(0, 0, "flags only"),
+		Args:    cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			acks, err := bench.ReadAcks(file)
 			if err != nil {
 				return err
 			}
-			target.callers = workers
-			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
+			target.maxInFlight = workers
+			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) error {
 				audit := bench.Audit{Target: t, Acks: acks, Workers: workers, Attempts: attempts}
 				audit.OnSecond = benchProgress(cmd, acks.Settings.Count)
 				report, err := audit.Verify(ctx)
-				if err = errors.Join(err, output.Write(cmd.OutOrStdout(), report), report.Err()); err == nil {
+				if err = errors.Join(err, output.WriteJSON(cmd.OutOrStdout(), report), report.Err()); err == nil {
 					fmt.Fprintln(cmd.ErrOrStderr(), report.Verdict())
 				}
 				return err

@@ -28,7 +28,7 @@ func newClean() *cobra.Command {
 		Use: "clean", Short: "Remove test data", Long: cleanHelp,
 		Example: `  kring bench clean
   kring bench clean --key-prefix ci/ --keys 20000`,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if keys.First >= bench.MaxKeys || keys.Count > bench.MaxKeys-keys.First {
 				return exit.Usagef("--first and --keys: the number of a key has at most twelve digits")
@@ -39,7 +39,7 @@ func newClean() *cobra.Command {
 			if keys.Counters {
 				keys.Prefix += bench.CounterPrefix
 			}
-			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
+			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) error {
 				return benchClean(ctx, t, cmd.OutOrStdout(), quiet, keys)
 			})
 		},
@@ -59,7 +59,7 @@ func newClean() *cobra.Command {
 func benchClean(ctx context.Context, t bench.Target, text io.Writer, quiet bool, ranges ...bench.KeyRange) error {
 	var cleaned bench.Cleaned
 	for _, keys := range ranges {
-		one, err := bench.Clean(ctx, t, keys, progressLines(text, quiet, "clean: %d keys removed\n"))
+		one, err := bench.Clean(ctx, t, keys, newProgressPrinter(text, quiet, "clean: %d keys removed\n"))
 		cleaned.Removed, cleaned.Foreign = cleaned.Removed+one.Removed, cleaned.Foreign+one.Foreign
 		if err != nil {
 			return fmt.Errorf("the clean-up stopped after %s: %w", wording.Plural(int(cleaned.Removed), "key"), err)

@@ -20,30 +20,30 @@ import (
 
 // Timeouts for clusters that are started for a measurement.
 const (
-	measuredTimeout = 10 * time.Second // of one request, for all systems
-	measuredReady   = 2 * time.Minute  // of a start; longer than for kring dev, where an operator waits
+	requestTimeout = 10 * time.Second // of one request, for all systems
+	readyTimeout   = 2 * time.Minute  // of a start; longer than for kring dev, where an operator waits
 )
 
-// startMeasured starts a cluster of processes, with one coordinator and one gateway, and returns once it is healthy.
-func startMeasured(ctx context.Context, dir string, nodes, copies int) (*local.Cluster, error) {
+// startBenchCluster starts a cluster of processes, with one coordinator and one gateway, and returns once it is healthy.
+func startBenchCluster(ctx context.Context, dir string, nodes, copies int) (*local.Cluster, error) {
 	binary, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return startBuild(ctx, binary, dir, nodes, copies)
+	return startClusterWithBinary(ctx, binary, dir, nodes, copies)
 }
 
-// startBuild is startMeasured with any build of kring.
-func startBuild(ctx context.Context, binary, dir string, nodes, copies int) (c *local.Cluster, err error) {
-	t, err := local.NewTopology(local.Request{Dir: dir, Coordinators: 1, Nodes: nodes, Gateways: 1, Replicas: uint32(copies)})
+// startClusterWithBinary is startBenchCluster with any build of kring.
+func startClusterWithBinary(ctx context.Context, binary, dir string, nodes, copies int) (c *local.Cluster, err error) {
+	t, err := local.NewTopology(local.TopologySpec{Dir: dir, Coordinators: 1, Nodes: nodes, Gateways: 1, Replicas: uint32(copies)})
 	if err != nil {
 		return nil, err
 	}
-	c = local.New(t, local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members))})
+	c = local.New(t, local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(t.Members))})
 	if err := c.StartAll(); err != nil {
 		return nil, err
 	}
-	waiting, cancel := context.WithTimeout(ctx, measuredReady)
+	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if err := c.WaitHealthy(waiting); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -51,16 +51,16 @@ func startBuild(ctx context.Context, binary, dir string, nodes, copies int) (c *
 	return c, nil
 }
 
-// openMeasuredClient opens the Go client for a cluster.
-func openMeasuredClient(ctx context.Context, t *local.Topology) (bench.Target, error) {
-	opening, cancel := context.WithTimeout(ctx, measuredTimeout)
+// openClientTarget opens the Go client for a cluster.
+func openClientTarget(ctx context.Context, t *local.Topology) (bench.Target, error) {
+	opening, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	seeds := client.StaticSeeds(t.First(local.Coordinator).Listen)
-	return bench.OpenClient(opening, client.Config{Seeds: seeds, Timeout: measuredTimeout})
+	seeds := client.StaticSeeds(t.FirstWithRole(local.Coordinator).Listen)
+	return bench.OpenClient(opening, client.Config{Seeds: seeds, Timeout: requestTimeout})
 }
 
-func openMeasuredREST(t *local.Topology, connections int) (bench.Target, error) {
-	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.First(local.Gateway).Endpoint()}, Connections: connections, Timeout: measuredTimeout})
+func openRESTTarget(t *local.Topology, connections int) (bench.Target, error) {
+	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.FirstWithRole(local.Gateway).Endpoint()}, Connections: connections, Timeout: requestTimeout})
 }
 
 // startBareHandler starts kring bench handler in a process of its own. A key's URL is url followed by the key.
@@ -82,20 +82,20 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.
 		return nil, "", err
 	}
 	url = "http://" + address + "/v1/kv/"
-	waiting, cancel := context.WithTimeout(ctx, measuredReady)
+	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if err := p.WaitReady(waiting, url+"x"); err != nil {
-		return nil, "", errors.Join(err, p.Stop(measuredTimeout))
+		return nil, "", errors.Join(err, p.Stop(requestTimeout))
 	}
 	return p, url, nil
 }
 
-// measuredCopies is the number of copies of each key in clusters of experiments.
-const measuredCopies = 3
+// experimentCopies is the number of copies of each key in clusters of experiments.
+const experimentCopies = 3
 
-// measuredClusters returns a function that starts clusters of experiments. Each cluster has a directory of its own below dir,
+// newClusterStarter returns a function that starts clusters of experiments. Each cluster has a directory of its own below dir,
 // which is removed when the cluster has stopped.
-func measuredClusters(dir string) experiment.Start {
+func newClusterStarter(dir string) experiment.Start {
 	return func(ctx context.Context, s experiment.Spec) (c *experiment.Cluster, err error) {
 		below, err := os.MkdirTemp(dir, strconv.Itoa(s.Nodes)+"-nodes-")
 		if err != nil {
@@ -114,7 +114,7 @@ func measuredClusters(dir string) experiment.Start {
 				err = errors.Join(err, closeAll())
 			}
 		}()
-		processes, err := startMeasured(ctx, below, s.Nodes, measuredCopies)
+		processes, err := startBenchCluster(ctx, below, s.Nodes, experimentCopies)
 		if err != nil {
 			return nil, err
 		}
@@ -123,11 +123,11 @@ func measuredClusters(dir string) experiment.Start {
 		for _, m := range processes.Topology().Members {
 			c.Roles[m.ID] = string(m.Role)
 		}
-		if c.Client, err = openMeasuredClient(ctx, processes.Topology()); err != nil {
+		if c.Client, err = openClientTarget(ctx, processes.Topology()); err != nil {
 			return nil, err
 		}
 		closers = append(closers, c.Client.Close)
-		if c.REST, err = openMeasuredREST(processes.Topology(), 0); err != nil {
+		if c.REST, err = openRESTTarget(processes.Topology(), 0); err != nil {
 			return nil, err
 		}
 		closers = append(closers, c.REST.Close)
@@ -136,7 +136,7 @@ func measuredClusters(dir string) experiment.Start {
 			if err != nil {
 				return nil, err
 			}
-			closers = append(closers, func() error { return handler.Stop(measuredTimeout) })
+			closers = append(closers, func() error { return handler.Stop(requestTimeout) })
 			if c.Bare, err = bench.NewURL(url+"{key}", 64); err != nil {
 				return nil, err
 			}

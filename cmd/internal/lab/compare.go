@@ -70,19 +70,19 @@ const peerBinary = "kring-bench-peer"
 
 type compareFlags struct {
 	experimentFlags
-	peers, steps []string
-	binaries     string
-	baseline     string
-	summary      markdownPage
-	config       experiment.CompareConfig
+	peers, steps   []string
+	binariesDir    string
+	baselineBinary string
+	summary        markdownPage
+	config         experiment.CompareConfig
 }
 
 func newCompare() *cobra.Command {
-	f := compareFlags{experimentFlags: experimentFlags{place: experiment.ComparePlace, command: compareGiven}}
-	f.summary.place = experiment.SummaryPlace
+	f := compareFlags{experimentFlags: experimentFlags{pageSection: experiment.ComparePlace, commandLine: compareCommandLine}}
+	f.summary.section = experiment.SummaryPlace
 	cmd := &cobra.Command{
 		Use: "compare", Short: "Compare Kring with etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
@@ -91,18 +91,18 @@ func newCompare() *cobra.Command {
 	flags.StringSliceVar(&f.steps, "steps", nil, "what to measure: any of "+strings.Join(experiment.StepNames(), ", ")+" (all)")
 	flags.IntVar(&f.config.Rounds, "rounds", 3, "number of measurements of each system")
 	config.MayBeEmpty(flags, "peers")
-	flags.StringVar(&f.binaries, "binaries", "", "directory of "+peerBinary+", etcd and nats-server (peers or bin/peers, beside kring or here)")
-	flags.StringVar(&f.baseline, "baseline", "", "another build of kring to compare with, such as the last release")
+	flags.StringVar(&f.binariesDir, "binaries", "", "directory of "+peerBinary+", etcd and nats-server (peers or bin/peers, beside kring or here)")
+	flags.StringVar(&f.baselineBinary, "baseline", "", "another build of kring to compare with, such as the last release")
 	flags.StringVar(&f.summary.path, "summary", "", "also write the main figures into this page, between its lines "+
-		f.summary.place.Begin()+" and "+f.summary.place.End())
+		f.summary.section.Begin()+" and "+f.summary.section.End())
 	return cmd
 }
 
 func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 	selectSystems := experiment.Select
-	if f.baseline != "" {
+	if f.baselineBinary != "" {
 		selectSystems = experiment.SelectWithBaseline
-		if _, err := exec.LookPath(f.baseline); err != nil {
+		if _, err := exec.LookPath(f.baselineBinary); err != nil {
 			return exit.Usagef("--baseline: %v", err)
 		}
 	}
@@ -112,15 +112,15 @@ func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.findPeers(cmd.Context()); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	f.config.Start, f.config.Binaries, f.config.Baseline = f.start, f.binaries, f.baseline
+	f.config.Start, f.config.Binaries, f.config.Baseline = f.startTurn, f.binariesDir, f.baselineBinary
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	if err := f.summary.check("summary"); err != nil {
 		return err
 	}
-	return f.inScratch(cmd, "kring-compare-", func(ctx context.Context, dir string) (experimentReport, error) {
-		f.config.Dir, f.config.Progress = dir, f.progress(cmd.OutOrStdout())
+	return f.runInScratchDir(cmd, "kring-compare-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Dir, f.config.Progress = dir, f.progressPrinter(cmd.OutOrStdout())
 		r, err := experiment.RunCompare(ctx, f.config)
 		if err != nil {
 			return nil, err
@@ -129,8 +129,8 @@ func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 	})
 }
 
-// compareGiven returns the command with the flags that affect the figures, as they were given.
-func compareGiven(cmd *cobra.Command) string {
+// compareCommandLine returns the command with the flags that affect the figures, as they were given.
+func compareCommandLine(cmd *cobra.Command) string {
 	var b strings.Builder
 	for _, name := range []string{"peers", "baseline", "steps", "rounds", "duration", "warm-up", "keys", "value-size", "seed"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed || name == "peers" {
@@ -140,19 +140,19 @@ func compareGiven(cmd *cobra.Command) string {
 	return cmd.CommandPath() + b.String()
 }
 
-// start starts the process that measures one system.
-func (f *compareFlags) start(s experiment.System) (experiment.Turn, error) {
+// startTurn starts the process that measures one system.
+func (f *compareFlags) startTurn(s experiment.System) (experiment.Turn, error) {
 	if s.Peer != "" {
-		return experiment.StartTurn(filepath.Join(f.binaries, peerBinary), "turn")
+		return experiment.StartTurn(filepath.Join(f.binariesDir, peerBinary), "turn")
 	}
 	if s.Name == experiment.Baseline {
-		return experiment.StartTurn(f.baseline, "bench", compareTurn)
+		return experiment.StartTurn(f.baselineBinary, "bench", compareTurnCommandName)
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return experiment.StartTurn(self, "bench", compareTurn)
+	return experiment.StartTurn(self, "bench", compareTurnCommandName)
 }
 
 // findPeers finds the program that measures the peers, and lets it check that their servers are installed.
@@ -161,8 +161,8 @@ func (f *compareFlags) findPeers(ctx context.Context) error {
 		return nil
 	}
 	var candidates []string
-	if f.binaries != "" {
-		candidates = []string{f.binaries}
+	if f.binariesDir != "" {
+		candidates = []string{f.binariesDir}
 	} else {
 		if self, err := os.Executable(); err == nil {
 			candidates = append(candidates, filepath.Join(filepath.Dir(self), "peers"), filepath.Dir(self))
@@ -177,8 +177,8 @@ func (f *compareFlags) findPeers(ctx context.Context) error {
 		if _, err := os.Stat(binary); err != nil {
 			continue
 		}
-		f.binaries = filepath.Dir(binary)
-		check := exec.CommandContext(ctx, binary, append([]string{"check", "--binaries", f.binaries}, f.peers...)...)
+		f.binariesDir = filepath.Dir(binary)
+		check := exec.CommandContext(ctx, binary, append([]string{"check", "--binaries", f.binariesDir}, f.peers...)...)
 		if output, err := check.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s", bytes.TrimSpace(output))
 		}

@@ -16,25 +16,25 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// compareTurn is the hidden command whose process measures one of Kring's own systems for bench compare.
-const compareTurn = "compare-turn"
+// compareTurnCommandName is the hidden command whose process measures one of Kring's own systems for bench compare.
+const compareTurnCommandName = "compare-turn"
 
 func newCompareTurn() *cobra.Command {
 	return &cobra.Command{
-		Use: compareTurn, Hidden: true, Short: "Measure one system for bench compare",
-		Args: cli.Arguments(0, 0, "nothing"),
+		Use: compareTurnCommandName, Hidden: true, Short: "Measure one system for bench compare",
+		Args: cli.RangeArgs(0, 0, "nothing"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, stop := service.UntilSignal(cmd.Context())
+			ctx, stop := service.SignalContext(cmd.Context())
 			defer stop()
 			return experiment.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), func(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
-				return openCompared(ctx, s, cmd.Root().Version)
+				return openComparedSystem(ctx, s, cmd.Root().Version)
 			})
 		},
 	}
 }
 
-// openCompared starts one of Kring's own systems.
-func openCompared(ctx context.Context, s experiment.Setup, version string) (*experiment.Running, error) {
+// openComparedSystem starts one of Kring's own systems.
+func openComparedSystem(ctx context.Context, s experiment.Setup, version string) (*experiment.Running, error) {
 	switch s.System {
 	case experiment.Kring, experiment.KringTwo, experiment.KringREST, experiment.BaselineServers:
 		return openComparedCluster(ctx, s, version)
@@ -58,7 +58,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	if s.System == experiment.BaselineServers {
 		binary, version = s.Baseline, "of the baseline"
 	}
-	c, err := startBuild(ctx, binary, s.Dir, comparedNodes, copies)
+	c, err := startClusterWithBinary(ctx, binary, s.Dir, comparedNodes, copies)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 		}
 	}()
 	if s.System == experiment.BaselineServers {
-		if err := raiseLevel(ctx, c.Topology()); err != nil {
+		if err := raiseClusterLevel(ctx, c.Topology()); err != nil {
 			return nil, fmt.Errorf("raise the cluster level of the baseline: %w", err)
 		}
 	}
@@ -80,37 +80,37 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	}}
 	if s.System == experiment.KringREST {
 		running.Info.Client = "HTTP/1.1, 64 connections (fasthttp)"
-		running.Target, err = openMeasuredREST(c.Topology(), s.Connections)
+		running.Target, err = openRESTTarget(c.Topology(), s.Connections)
 	} else {
 		running.Info.Servers, running.Info.Client = "3 nodes and 1 coordinator", "the Go client, one for all callers"
 		running.Connect = func(ctx context.Context) (experiment.WatchClient, error) { return openWatchClient(ctx, c.Topology()) }
-		running.Target, err = withoutGateway(ctx, c)
+		running.Target, err = stopGatewayAndOpenClient(ctx, c)
 	}
 	running.Processes = runningMembers(c)
-	running.Kill = func() error { return c.Kill(c.Topology().First(local.Node).ID) }
+	running.Kill = func() error { return c.Kill(c.Topology().FirstWithRole(local.Node).ID) }
 	return running, err
 }
 
-// raiseLevel enables all features of a cluster. Clusters of 0.3.0 and before start at level 0, which has no transactions.
-func raiseLevel(ctx context.Context, t *local.Topology) error {
-	gateway, err := rest.New([]string{t.First(local.Gateway).Endpoint()})
+// raiseClusterLevel enables all features of a cluster. Clusters of 0.3.0 and before start at level 0, which has no transactions.
+func raiseClusterLevel(ctx context.Context, t *local.Topology) error {
+	gateway, err := rest.New([]string{t.FirstWithRole(local.Gateway).Endpoint()})
 	if err != nil {
 		return err
 	}
 	defer gateway.Close()
-	ctx, cancel := context.WithTimeout(ctx, measuredTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err = gateway.RaiseLevel(ctx, 0)
 	return err
 }
 
-// withoutGateway opens the Go client. Before that, it stops the gateway, which only had to report the cluster healthy.
-func withoutGateway(ctx context.Context, c *local.Cluster) (bench.Target, error) {
+// stopGatewayAndOpenClient opens the Go client. Before that, it stops the gateway, which only had to report the cluster healthy.
+func stopGatewayAndOpenClient(ctx context.Context, c *local.Cluster) (bench.Target, error) {
 	t := c.Topology()
-	if err := c.Stop(t.First(local.Gateway).ID); err != nil {
+	if err := c.Stop(t.FirstWithRole(local.Gateway).ID); err != nil {
 		return nil, err
 	}
-	return openMeasuredClient(ctx, t)
+	return openClientTarget(ctx, t)
 }
 
 // openComparedHandler starts the bare handler in a process of its own.
@@ -119,7 +119,7 @@ func openComparedHandler(ctx context.Context, s experiment.Setup) (*experiment.R
 	if err != nil {
 		return nil, err
 	}
-	end := func() error { return p.Stop(measuredTimeout) }
+	end := func() error { return p.Stop(requestTimeout) }
 	target, err := bench.NewURL(url+"{key}", 64)
 	if err != nil {
 		return nil, errors.Join(err, end())

@@ -43,7 +43,7 @@ func TestBenchCompareSaysWhatIsMissing(t *testing.T) {
 func TestUpdatePageKeepsTheRest(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
 	require.NoError(t, os.WriteFile(page, []byte("before\n"+experiment.ComparePlace.Begin()+"\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o640))
-	require.NoError(t, markdownPage{path: page, place: experiment.ComparePlace}.update("tables"))
+	require.NoError(t, markdownPage{path: page, section: experiment.ComparePlace}.update("tables"))
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	assert.Equal(t, "before\n"+experiment.ComparePlace.Begin()+"\n\ntables\n\n"+experiment.ComparePlace.End()+"\nafter\n", string(text))
@@ -59,7 +59,7 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 	cmd.SetOut(io.Discard)
 	require.NoError(t, cmd.ParseFlags([]string{"--rounds", "7", "--peers", ""}))
 	f := experimentFlags{
-		place: experiment.ComparePlace, command: compareGiven, markdown: filepath.Join(dir, "page.md"), json: filepath.Join(dir, "c.json"),
+		pageSection: experiment.ComparePlace, commandLine: compareCommandLine, markdown: filepath.Join(dir, "page.md"), json: filepath.Join(dir, "c.json"),
 	}
 	require.NoError(t, os.WriteFile(f.markdown, []byte("before\n"+experiment.ComparePlace.Begin()+"\nold\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o600))
 	for range 2 {
@@ -81,6 +81,6 @@ func TestResultsHaveTheMarkers(t *testing.T) {
 		"bench/results/compare.md": experiment.ComparePlace, "bench/results/cost.md": experiment.CostPlace,
 		"bench/results/values.md": experiment.VolumePlace, "README.md": experiment.SummaryPlace,
 	} {
-		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", name), place: place}.check("markdown"))
+		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", name), section: place}.check("markdown"))
 	}
 }

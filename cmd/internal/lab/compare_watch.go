@@ -12,9 +12,9 @@ import (
 type watchClient struct{ *client.Client }
 
 func openWatchClient(ctx context.Context, t *local.Topology) (experiment.WatchClient, error) {
-	ctx, cancel := context.WithTimeout(ctx, measuredTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	c, err := client.Open(ctx, client.Config{Seeds: client.StaticSeeds(t.First(local.Coordinator).Listen), Timeout: measuredTimeout})
+	c, err := client.Open(ctx, client.Config{Seeds: client.StaticSeeds(t.FirstWithRole(local.Coordinator).Listen), Timeout: requestTimeout})
 	if err != nil {
 		return nil, err
 	}

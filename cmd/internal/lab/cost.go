@@ -26,14 +26,14 @@ run, use --axes, --nodes, --value-sizes, --key-counts or --duration. If the run 
 
 type costFlags struct {
 	experimentFlags
-	config experiment.CostConfig
-	axes   []string
-	values experiment.CostAxes
-	many   bool
+	config     experiment.CostConfig
+	axes       []string
+	axisValues experiment.CostAxes
+	manyKeys   bool
 }
 
 func newCost() *cobra.Command {
-	f := costFlags{experimentFlags: experimentFlags{place: experiment.CostPlace, command: commandGiven}}
+	f := costFlags{experimentFlags: experimentFlags{pageSection: experiment.CostPlace, commandLine: reproducibleCommandLine}}
 	values := experiment.DefaultCostAxes()
 	cmd := &cobra.Command{
 		Use: "cost", Short: "Measure request cost by node count, value size and key count", Long: costHelp,
@@ -41,7 +41,7 @@ func newCost() *cobra.Command {
   kring bench cost --axes nodes --nodes 3,6 --rate 1000
   kring bench cost --axes keys --many-keys --duration 10s
   kring bench report c.json --html c.html`,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
@@ -49,17 +49,17 @@ func newCost() *cobra.Command {
 	flags := cmd.Flags()
 	flags.Float64Var(&f.config.Rate, "rate", 2000, "operations per second in the open loops")
 	flags.StringSliceVar(&f.axes, "axes", experiment.Axes(), "what to measure: any of "+strings.Join(experiment.Axes(), ", "))
-	flags.IntSliceVar(&f.values.Nodes, "nodes", values.Nodes, "node counts to measure")
-	flags.IntSliceVar(&f.values.ValueSizes, "value-sizes", values.ValueSizes, "sizes of values in bytes; 10,000 keys, fewer where they would be more than 128 MiB")
-	config.Sizes(flags, "value-sizes")
-	flags.UintSliceVar(&f.values.Keys, "key-counts", values.Keys, "key counts to measure")
-	flags.BoolVar(&f.many, "many-keys", false, "also measure 10,000,000 keys")
+	flags.IntSliceVar(&f.axisValues.Nodes, "nodes", values.Nodes, "node counts to measure")
+	flags.IntSliceVar(&f.axisValues.ValueSizes, "value-sizes", values.ValueSizes, "sizes of values in bytes; 10,000 keys, fewer where they would be more than 128 MiB")
+	config.MarkSizeFlags(flags, "value-sizes")
+	flags.UintSliceVar(&f.axisValues.Keys, "key-counts", values.Keys, "key counts to measure")
+	flags.BoolVar(&f.manyKeys, "many-keys", false, "also measure 10,000,000 keys")
 	flags.StringVar(&f.html, "html", "", "also write a page with plots to this file; it needs no network")
 	return cmd
 }
 
 func (f *costFlags) run(cmd *cobra.Command) error {
-	if err := f.shorten(cmd); err != nil {
+	if err := f.applyQuickDefaults(cmd); err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	for _, axis := range f.axes {
@@ -67,16 +67,16 @@ func (f *costFlags) run(cmd *cobra.Command) error {
 			return exit.Usagef("--axes %s: write some of %s", axis, strings.Join(experiment.Axes(), ","))
 		}
 	}
-	if f.many && !slices.Contains(f.values.Keys, experiment.ManyKeys) {
-		f.values.Keys = append(f.values.Keys, experiment.ManyKeys)
+	if f.manyKeys && !slices.Contains(f.axisValues.Keys, experiment.ManyKeys) {
+		f.axisValues.Keys = append(f.axisValues.Keys, experiment.ManyKeys)
 	}
-	points := experiment.CostPoints(f.config.Data, f.values)
+	points := experiment.CostPoints(f.config.Data, f.axisValues)
 	f.config.Points = slices.DeleteFunc(points, func(p experiment.Point) bool { return !slices.Contains(f.axes, p.Axis) })
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-cost-", func(ctx context.Context, dir string) (experimentReport, error) {
-		f.config.Start, f.config.Progress = measuredClusters(dir), f.progress(cmd.OutOrStdout())
+	return f.runInScratchDir(cmd, "kring-cost-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Start, f.config.Progress = newClusterStarter(dir), f.progressPrinter(cmd.OutOrStdout())
 		r, err := experiment.RunCost(ctx, f.config)
 		if r == nil {
 			return nil, err

@@ -76,8 +76,8 @@ func TestBenchReportDrawsCost(t *testing.T) {
 func TestWhatIsIncompleteIsKept(t *testing.T) {
 	dir := t.TempDir()
 	f := experimentFlags{
-		command: commandGiven,
-		place:   experiment.CostPlace, json: filepath.Join(dir, "c.json"), html: filepath.Join(dir, "c.html"), markdown: filepath.Join(dir, "c.md"),
+		commandLine: reproducibleCommandLine,
+		pageSection: experiment.CostPlace, json: filepath.Join(dir, "c.json"), html: filepath.Join(dir, "c.html"), markdown: filepath.Join(dir, "c.md"),
 	}
 	before := experiment.CostPlace.Begin() + "\nold\n" + experiment.CostPlace.End()
 	require.NoError(t, os.WriteFile(f.markdown, []byte(before), 0o600))
@@ -101,7 +101,7 @@ func TestWhatIsIncompleteIsKept(t *testing.T) {
 
 func saveExperiment(t *testing.T, f *experimentFlags, cmd *cobra.Command, r experimentReport, complete bool) {
 	t.Helper()
-	out, err := f.open(cmd)
+	out, err := f.openOutputs(cmd)
 	require.NoError(t, err)
 	require.NoError(t, f.save(out, r, complete))
 	require.NoError(t, out.close())

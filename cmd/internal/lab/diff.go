@@ -46,7 +46,7 @@ func newDiff() *cobra.Command {
   kring bench run --workload a --repeat 5 --json after.json
   kring bench diff before.json after.json --bound 0.05
   kring bench diff a1.json,a2.json,a3.json b1.json,b2.json,b3.json`,
-		Args: cli.Arguments(2, 2, "two files that --json wrote, or lists of them"),
+		Args: cli.RangeArgs(2, 2, "two files that --json wrote, or lists of them"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			before, err := readResults(args[0])
 			if err != nil {
@@ -61,15 +61,15 @@ func newDiff() *cobra.Command {
 				return exit.With(exit.Usage, err)
 			}
 			if format == output.JSON {
-				err = output.Write(cmd.OutOrStdout(), map[string]any{"figures": all, "notes": notes})
+				err = output.WriteJSON(cmd.OutOrStdout(), map[string]any{"figures": all, "notes": notes})
 			} else {
 				err = printDiff(cmd.OutOrStdout(), all, notes)
 			}
-			return errors.Join(err, regressions(all, bound))
+			return errors.Join(err, regressionError(all, bound))
 		},
 	}
 	cmd.Flags().Float64Var(&bound, "bound", 0.05, "fraction by which a figure may get worse")
-	config.Shares(cmd.Flags(), "bound")
+	config.MarkPercentFlags(cmd.Flags(), "bound")
 	cli.OutputFlag(cmd, &format)
 	return cmd
 }
@@ -90,7 +90,7 @@ func printDiff(w io.Writer, all []bench.Difference, notes []string) error {
 			fmt.Sprintf("%d, %d", d.RunsA, d.RunsB), d.Verdict,
 		})
 	}
-	if err := output.Rows(w, header, rows); err != nil {
+	if err := output.WriteTable(w, header, rows); err != nil {
 		return err
 	}
 	for _, n := range notes {
@@ -101,7 +101,7 @@ func printDiff(w io.Writer, all []bench.Difference, notes []string) error {
 	return nil
 }
 
-func regressions(all []bench.Difference, bound float64) error {
+func regressionError(all []bench.Difference, bound float64) error {
 	var ratios, others []string
 	for _, d := range all {
 		switch {

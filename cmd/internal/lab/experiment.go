@@ -20,8 +20,8 @@ import (
 type experimentFlags struct {
 	dir, json, html, markdown string // html: only for experiments whose reports have a page
 	quick, quiet              bool
-	place                     experiment.Place
-	command                   func(*cobra.Command) string // returns the command that a page shows
+	pageSection               experiment.Place
+	commandLine               func(*cobra.Command) string // returns the command that a page shows
 }
 
 func (f *experimentFlags) register(cmd *cobra.Command, data *experiment.Data) {
@@ -29,7 +29,7 @@ func (f *experimentFlags) register(cmd *cobra.Command, data *experiment.Data) {
 	flags := cmd.Flags()
 	flags.Uint64Var(&data.Keys, "keys", 100_000, "number of keys")
 	flags.IntVar(&data.ValueSize, "value-size", 128, "value size in bytes")
-	config.Sizes(flags, "value-size")
+	config.MarkSizeFlags(flags, "value-size")
 }
 
 func (f *experimentFlags) registerWithoutKeys(cmd *cobra.Command, data *experiment.Data) {
@@ -47,8 +47,8 @@ func (f *experimentFlags) registerQuick(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.quick, "quick", false, "run each step briefly as a smoke test; the figures are meaningless")
 }
 
-// shorten applies --quick. It does not change flags that were given.
-func (f *experimentFlags) shorten(cmd *cobra.Command) error {
+// applyQuickDefaults applies --quick. It does not change flags that were given.
+func (f *experimentFlags) applyQuickDefaults(cmd *cobra.Command) error {
 	if !f.quick {
 		return nil
 	}
@@ -64,11 +64,11 @@ func (f *experimentFlags) shorten(cmd *cobra.Command) error {
 }
 
 func (f *experimentFlags) page() markdownPage {
-	return markdownPage{path: f.markdown, place: f.place}
+	return markdownPage{path: f.markdown, section: f.pageSection}
 }
 
-// progress returns the function that prints lines while the experiment runs.
-func (f *experimentFlags) progress(w io.Writer) func(line string) {
+// progressPrinter returns the function that prints lines while the experiment runs.
+func (f *experimentFlags) progressPrinter(w io.Writer) func(line string) {
 	if f.quiet {
 		return nil
 	}
@@ -82,18 +82,18 @@ type experimentReport interface {
 	WriteJSON(w io.Writer) error
 }
 
-// inScratch calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the files
+// runInScratchDir calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the files
 // that the flags request. A report that measure returns with an error is incomplete: the files receive it, but the page
 // does not.
-func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) (err error) {
-	out, err := f.open(cmd)
+func (f *experimentFlags) runInScratchDir(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) (err error) {
+	out, err := f.openOutputs(cmd)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.close()) }()
-	ctx, stop := service.UntilSignal(cmd.Context())
+	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
-	return inScratch(ctx, f.dir, name, func(dir string) error {
+	return withScratchDir(ctx, f.dir, name, func(dir string) error {
 		r, err := measure(ctx, dir)
 		if r == nil {
 			return err
@@ -108,7 +108,7 @@ type experimentOutput struct {
 	json, html io.Writer
 }
 
-func (f *experimentFlags) open(cmd *cobra.Command) (*experimentOutput, error) {
+func (f *experimentFlags) openOutputs(cmd *cobra.Command) (*experimentOutput, error) {
 	out := &experimentOutput{outputFiles: outputFiles{cmd: cmd}}
 	var jsonErr, htmlErr error
 	out.json, jsonErr = out.open("json", f.json)
@@ -120,7 +120,7 @@ func (f *experimentFlags) open(cmd *cobra.Command) (*experimentOutput, error) {
 }
 
 func (f *experimentFlags) save(out *experimentOutput, r experimentReport, complete bool) error {
-	failures := []error{r.WriteText(out.text())}
+	failures := []error{r.WriteText(out.textWriter())}
 	if out.json != nil {
 		failures = append(failures, r.WriteJSON(out.json))
 	}
@@ -131,6 +131,6 @@ func (f *experimentFlags) save(out *experimentOutput, r experimentReport, comple
 		return errors.Join(failures...)
 	}
 	var page bytes.Buffer
-	failures = append(failures, r.WriteMarkdown(&page, f.command(out.cmd)), f.page().update(page.String()))
+	failures = append(failures, r.WriteMarkdown(&page, f.commandLine(out.cmd)), f.page().update(page.String()))
 	return errors.Join(failures...)
 }

@@ -18,15 +18,15 @@ import (
 
 // runKeys prepares the keys of a run, and afterwards names or removes them.
 type runKeys struct {
-	flags  *runFlags
-	cmd    *cobra.Command
-	target bench.Target
-	mix    *bench.Mix
-	text   io.Writer
+	flags   *runFlags
+	cmd     *cobra.Command
+	target  bench.Target
+	mix     *bench.Mix
+	textOut io.Writer
 
-	notes    []string // about the state of the keys, for the result
-	touched  bool     // the run may have written keys
-	complete bool     // every key of the workload exists
+	notes          []string // about the state of the keys, for the result
+	mayHaveWritten bool     // the run may have written keys
+	allKeysExist   bool     // every key of the workload exists
 }
 
 // prepare makes sure that the keys which the workload reads exist, and that it overwrites no key of an application.
@@ -34,24 +34,24 @@ func (k *runKeys) prepare(ctx context.Context) error {
 	f := k.flags
 	switch {
 	case f.noLoad:
-		k.touched = k.mix.Writes()
+		k.mayHaveWritten = k.mix.Writes()
 		if k.mix.Reads() {
 			k.notes = append(k.notes, "with --no-load, keys that were never loaded count as not_found: leave it out, or use kring bench load")
 		}
 		return nil
 	case f.load:
-		loaded, err := benchLoad(ctx, bench.LoadConfig{Target: k.target, Keys: k.mix.Keys, Sizes: k.mix.Sizes, Seed: k.mix.Seed}, k.text, f.quiet)
-		k.touched, k.complete = loaded.Keys > 0, err == nil
-		if k.complete {
-			printLoaded(k.text, loaded)
+		loaded, err := benchLoad(ctx, bench.LoadConfig{Target: k.target, Keys: k.mix.Keys, Sizes: k.mix.Sizes, Seed: k.mix.Seed}, k.textOut, f.quiet)
+		k.mayHaveWritten, k.allKeysExist = loaded.Keys > 0, err == nil
+		if k.allKeysExist {
+			printLoaded(k.textOut, loaded)
 		}
 		return err
 	}
-	survey, err := bench.TakeSurvey(ctx, k.target, k.mix, progressLines(k.text, f.quiet, "check: %d keys found\n"))
+	survey, err := bench.TakeSurvey(ctx, k.target, k.mix, newProgressPrinter(k.textOut, f.quiet, "check: %d keys found\n"))
 	if err != nil {
 		return fmt.Errorf("check the keys before the run: %w", err)
 	}
-	checksValues := k.mix.Reads() && k.mix.Verifies() && !f.unverified
+	checksValues := k.mix.Reads() && k.mix.Verifies() && !f.skipVerify
 	if survey.Foreign > 0 && (checksValues || survey.Listed && k.mix.Writes()) {
 		return exit.Usagef("%s of this run, such as %q, with a value that kring bench did not write: choose another --key-prefix. "+
 			"To overwrite such keys, use kring bench load", wording.Plural(int(survey.Foreign), "key"), survey.FirstForeign)
@@ -60,34 +60,34 @@ func (k *runKeys) prepare(ctx context.Context) error {
 		k.notes = append(k.notes, fmt.Sprintf("earlier runs left %s with another size than --value-size %s: --load writes all keys again",
 			wording.Plural(int(survey.OtherSize), "key"), k.mix.Sizes))
 	}
-	k.touched = true
+	k.mayHaveWritten = true
 	if survey.Missing > 0 {
-		fmt.Fprintf(k.text, "loading %s that the workload reads\n", wording.Plural(int(survey.Missing), "key"))
-		loaded, err := survey.Load(ctx, k.target, progressLines(k.text, f.quiet, fmt.Sprintf("load: %%d of %d keys\n", survey.Missing)))
+		fmt.Fprintf(k.textOut, "loading %s that the workload reads\n", wording.Plural(int(survey.Missing), "key"))
+		loaded, err := survey.Load(ctx, k.target, newProgressPrinter(k.textOut, f.quiet, fmt.Sprintf("load: %%d of %d keys\n", survey.Missing)))
 		if err != nil {
 			return err
 		}
-		printLoaded(k.text, loaded)
+		printLoaded(k.textOut, loaded)
 	}
-	k.complete = k.mix.Reads() && survey.Foreign == 0
+	k.allKeysExist = k.mix.Reads() && survey.Foreign == 0
 	return nil
 }
 
 // finish removes the keys if --clean is given, and otherwise names them. Further keys of earlier runs and loads are not this run's.
 func (k *runKeys) finish() error {
 	ranges := k.mix.OwnRanges()
-	if !k.touched {
+	if !k.mayHaveWritten {
 		return nil
 	}
 	if !k.flags.clean {
 		for _, keys := range ranges {
-			k.flags.target.printLeft(k.text, keys, k.complete && keys.First+keys.Count == k.mix.Keys.Count)
+			k.flags.target.printLeftoverKeys(k.textOut, keys, k.allKeysExist && keys.First+keys.Count == k.mix.Keys.Count)
 		}
 		return nil
 	}
-	ctx, stop := service.UntilSignal(k.cmd.Context()) // the first signal may have ended the run
+	ctx, stop := service.SignalContext(k.cmd.Context()) // the first signal may have ended the run
 	defer stop()
-	err := benchClean(ctx, k.target, k.text, k.flags.quiet, ranges...)
+	err := benchClean(ctx, k.target, k.textOut, k.flags.quiet, ranges...)
 	if err == nil {
 		return nil
 	}
@@ -97,8 +97,8 @@ func (k *runKeys) finish() error {
 	return err
 }
 
-// printLeft names the keys that stay in the cluster. all says that every key of the range exists.
-func (f *targetFlags) printLeft(w io.Writer, keys bench.KeyRange, all bool) {
+// printLeftoverKeys names the keys that stay in the cluster. all says that every key of the range exists.
+func (f *targetFlags) printLeftoverKeys(w io.Writer, keys bench.KeyRange, all bool) {
 	count := wording.Plural(int(keys.Count), "key")
 	if !all {
 		count = "up to " + count
@@ -123,7 +123,7 @@ func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
 	for _, flag := range []struct{ name, value, unset string }{
 		{"--key-prefix", prefix, bench.DefaultKeyPrefix}, {"--target", f.kind, targetREST},
 		{"--addr", strings.Join(f.addresses, ","), cli.DefaultAddr}, {"--coordinators", strings.Join(f.coordinators, ","), ""},
-		{"--ca", f.ca, ""}, {"--token-file", f.token, ""},
+		{"--ca", f.caFile, ""}, {"--token-file", f.tokenFile, ""},
 	} {
 		if flag.value != flag.unset {
 			words = append(words, flag.name, wording.ShellWord(flag.value))
@@ -132,8 +132,8 @@ func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
 	return strings.Join(words, " ")
 }
 
-// progressLines returns a function that prints a number in the format, or nil if quiet is set.
-func progressLines(w io.Writer, quiet bool, format string) func(uint64) {
+// newProgressPrinter returns a function that prints a number in the format, or nil if quiet is set.
+func newProgressPrinter(w io.Writer, quiet bool, format string) func(uint64) {
 	if quiet {
 		return nil
 	}

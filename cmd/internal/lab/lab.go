@@ -25,13 +25,13 @@ func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Benchmark a cluster, and verify its guarantees",
-		Args:  cli.Arguments(0, 0, "a subcommand"),
+		Args:  cli.RangeArgs(0, 0, "a subcommand"),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit := &cobra.Command{
 		Use:   "audit",
 		Short: "Check that no acknowledged write is lost",
-		Args:  cli.Arguments(0, 0, "write or verify"),
+		Args:  cli.RangeArgs(0, 0, "write or verify"),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
@@ -64,14 +64,14 @@ func Scenarios() []string { return scenarios.Names() }
 
 // targetFlags holds the flags that select what is measured.
 type targetFlags struct {
-	kind         string
-	addresses    []string
-	coordinators []string
-	zone         string
-	connections  int
-	callers      int // operations that the command has under way at most
-	timeout      time.Duration
-	ca, token    string // files
+	kind              string
+	addresses         []string
+	coordinators      []string
+	zone              string
+	connections       int
+	maxInFlight       int // operations that the command has under way at most
+	timeout           time.Duration
+	caFile, tokenFile string // files
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
@@ -81,15 +81,15 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.zone, "zone", "", "client: read from copies in this zone, as a gateway with --zone does")
 	cmd.Flags().IntVar(&f.connections, "connections", 0, "rest, redis: maximum connections per gateway (default: one per operation in flight)")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "timeout of each request")
-	cli.SecretFlags(cmd, &f.ca, &f.token)
+	cli.SecretFlags(cmd, &f.caFile, &f.tokenFile)
 }
 
 func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 	if f.timeout <= 0 || f.connections < 0 {
 		return nil, exit.Usagef("--timeout and --connections must be above 0")
 	}
-	_ = spawn.Batch() // a refusal only makes servers on this machine slower
-	options, err := rest.ReadOptions(f.ca, f.token)
+	_ = spawn.UseBatchScheduling() // a refusal only makes servers on this machine slower
+	options, err := rest.ReadOptions(f.caFile, f.tokenFile)
 	if err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
@@ -99,7 +99,7 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 		if err != nil {
 			return nil, exit.With(exit.Usage, err)
 		}
-		connections := cmp.Or(f.connections, min(max(f.callers, defaultCallers), maxCallers))
+		connections := cmp.Or(f.connections, min(max(f.maxInFlight, defaultCallers), maxCallers))
 		config := bench.RESTConfig{Connections: connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
 		if f.kind == targetRedis {
 			config.Addresses = f.redisURLs()
@@ -137,9 +137,9 @@ func (f *targetFlags) redisURLs() (urls []string) {
 	return urls
 }
 
-// with opens the target, calls do with it, and closes it. A signal ends the context of do.
-func (f *targetFlags) with(cmd *cobra.Command, do func(ctx context.Context, t bench.Target) error) (err error) {
-	ctx, stop := service.UntilSignal(cmd.Context())
+// withTarget opens the target, calls do with it, and closes it. A signal ends the context of do.
+func (f *targetFlags) withTarget(cmd *cobra.Command, do func(ctx context.Context, t bench.Target) error) (err error) {
+	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
 	target, err := f.open(ctx)
 	if err != nil {

@@ -23,7 +23,7 @@ func kring(args ...string) (code int, stdout, stderr string) {
 	var out, errs strings.Builder
 	root := &cobra.Command{Use: "kring", SilenceUsage: true}
 	root.AddCommand(NewCommand())
-	config.Spellings(root)
+	config.AcceptNotations(root)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit.With(exit.Usage, err) })
 	root.SetArgs(args)
 	root.SetOut(&out)
@@ -82,14 +82,14 @@ func TestBenchScenarioShowsItsFiles(t *testing.T) {
 }
 
 func TestTransferredSumsWhatNodesTookIn(t *testing.T) {
-	n, err := transferred(strings.NewReader(`# HELP x
+	n, err := parseReceivedBytes(strings.NewReader(`# HELP x
 kring_node_transfer_bytes_total{cause="move",direction="in",via="snapshot"} 1.5e+06
 kring_node_transfer_bytes_total{cause="repair",direction="in",via="log"} 7
 kring_node_transfer_bytes_total{cause="repair",direction="out",via="log"} 9000
 `))
 	require.NoError(t, err)
 	assert.EqualValues(t, 1_500_007, n)
-	_, err = transferred(strings.NewReader("x 1\n"))
+	_, err = parseReceivedBytes(strings.NewReader("x 1\n"))
 	assert.Error(t, err, "a node that does not tell is not one that took in nothing")
 }
 
@@ -101,22 +101,22 @@ func TestOutOfPlace(t *testing.T) {
 		return c, &api.Rebalance{}
 	}
 	c, moves := healthy()
-	assert.Empty(t, outOfPlace(c, moves))
+	assert.Empty(t, unhealthyReason(c, moves))
 	c.NodeProblems = []api.NodeProblem{{Node: "n4", Kind: "down"}}
-	assert.Empty(t, outOfPlace(c, moves), "it has no copy: they were re-replicated elsewhere")
+	assert.Empty(t, unhealthyReason(c, moves), "it has no copy: they were re-replicated elsewhere")
 	c.NodeProblems[0].Copies = 3
-	assert.Contains(t, outOfPlace(c, moves), "n4 is down")
+	assert.Contains(t, unhealthyReason(c, moves), "n4 is down")
 	c, moves = healthy()
 	c.Partitions.JoiningCopies = &one
-	assert.Contains(t, outOfPlace(c, moves), "brought up to date")
+	assert.Contains(t, unhealthyReason(c, moves), "brought up to date")
 	c, moves = healthy()
 	c.Partitions.Leaderless = &one
-	assert.Contains(t, outOfPlace(c, moves), "without a leader")
+	assert.Contains(t, unhealthyReason(c, moves), "without a leader")
 	c.Partitions.Leaderless = nil
-	assert.Contains(t, outOfPlace(c, moves), "is unknown")
+	assert.Contains(t, unhealthyReason(c, moves), "is unknown")
 	c, moves = healthy()
 	moves.MovesLeft = 5
-	assert.Contains(t, outOfPlace(c, moves), "5 copies are still to move")
+	assert.Contains(t, unhealthyReason(c, moves), "5 copies are still to move")
 }
 
 // TestBenchDiff checks that runs are no regression of themselves, but are one of runs that are twice as fast.

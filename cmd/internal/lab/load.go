@@ -13,14 +13,14 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// benchKeys holds the flags that define the keys and values.
-type benchKeys struct {
+// keyFlags holds the flags that define the keys and values.
+type keyFlags struct {
 	bench.Keys
 	sizes string
 	seed  uint64
 }
 
-func (f *benchKeys) register(cmd *cobra.Command) {
+func (f *keyFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Uint64Var(&f.Count, "keys", 100_000, "number of keys")
 	flags.StringVar(&f.Prefix, "key-prefix", bench.DefaultKeyPrefix, "prefix of every key")
@@ -39,7 +39,7 @@ Existing keys with the same names are overwritten. 'kring bench clean' removes t
 func newLoad() *cobra.Command {
 	var (
 		target targetFlags
-		keys   benchKeys
+		keys   keyFlags
 		config bench.LoadConfig
 		quiet  bool
 	)
@@ -47,7 +47,7 @@ func newLoad() *cobra.Command {
 		Use: "load", Short: "Load test data", Long: loadHelp,
 		Example: `  kring bench load --keys 1000000 --value-size 1024
   kring bench load --first 1000000 --keys 500000 --rate 2000`,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if config.Sizes, err = bench.ParseSizes(keys.sizes); err != nil {
@@ -56,14 +56,14 @@ func newLoad() *cobra.Command {
 			if keys.Count == 0 || config.Rate < 0 || config.Workers < 1 || config.Attempts < 1 {
 				return exit.Usagef("--keys, --workers and --attempts must be 1 or more, --rate 0 or more")
 			}
-			config.Keys, config.Seed, target.callers = keys.Keys, keys.seed, config.Workers
-			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
+			config.Keys, config.Seed, target.maxInFlight = keys.Keys, keys.seed, config.Workers
+			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) error {
 				config.Target = t
 				text := cmd.OutOrStdout()
 				loaded, err := benchLoad(ctx, config, text, quiet)
 				if !quiet && loaded.Keys > 0 {
 					left := bench.KeyRange{Prefix: keys.Prefix, First: config.First, Count: keys.Count, Empty: config.Sizes.Least() == 0}
-					target.printLeft(text, left, err == nil)
+					target.printLeftoverKeys(text, left, err == nil)
 				}
 				if err == nil {
 					printLoaded(text, loaded)
@@ -85,7 +85,7 @@ func newLoad() *cobra.Command {
 
 // benchLoad writes the keys. It prints a line a second unless quiet is set.
 func benchLoad(ctx context.Context, c bench.LoadConfig, text io.Writer, quiet bool) (bench.Loaded, error) {
-	c.OnSecond = progressLines(text, quiet, fmt.Sprintf("load: %%d of %d keys\n", c.Keys.Count))
+	c.OnSecond = newProgressPrinter(text, quiet, fmt.Sprintf("load: %%d of %d keys\n", c.Keys.Count))
 	return bench.Load(ctx, c)
 }
 

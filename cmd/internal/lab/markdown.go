@@ -10,13 +10,13 @@ import (
 
 // markdownPage is the place for a command's tables in the page that a flag names. If path is empty, there is no page.
 type markdownPage struct {
-	path  string
-	place experiment.Place
+	path    string
+	section experiment.Place
 }
 
 // usage returns the description of --markdown.
 func (p markdownPage) usage() string {
-	return "also write the tables into this page, between its lines " + p.place.Begin() + " and " + p.place.End()
+	return "also write the tables into this page, between its lines " + p.section.Begin() + " and " + p.section.End()
 }
 
 // check returns an error if update could not write the page. It runs before the measurement.
@@ -26,7 +26,7 @@ func (p markdownPage) check(flag string) error {
 	}
 	page, err := os.ReadFile(p.path)
 	if err == nil {
-		_, err = p.place.Update(string(page), "")
+		_, err = p.section.Update(string(page), "")
 	}
 	if err != nil {
 		return exit.Usagef("--%s %s: %w", flag, p.path, err)
@@ -43,7 +43,7 @@ func (p markdownPage) update(text string) error {
 	if err != nil {
 		return err
 	}
-	updated, err := p.place.Update(string(page), text)
+	updated, err := p.section.Update(string(page), text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", p.path, err)
 	}

@@ -13,27 +13,27 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 )
 
-// benchOutputs holds the flags that select where the figures of a run go.
-type benchOutputs struct {
+// runOutputFlags holds the flags that select where the figures of a run go.
+type runOutputFlags struct {
 	json, html, csv, histograms string
-	lines                       bool
+	linePerSecond               bool
 }
 
-func (f *benchOutputs) register(cmd *cobra.Command) {
+func (f *runOutputFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.json, "json", "", "also write the result to this file (- for standard output)")
 	flags.StringVar(&f.html, "html", "", "also write a page with plots to this file; it needs no network")
 	flags.StringVar(&f.csv, "csv", "", "also write each second's results to this CSV file")
 	flags.StringVar(&f.histograms, "hlog", "", "also write each second's latencies to this file, in HdrHistogram's log format")
-	flags.BoolVar(&f.lines, "lines", false, "print one line per second, even on a terminal")
+	flags.BoolVar(&f.linePerSecond, "lines", false, "print one line per second, even on a terminal")
 }
 
 // benchOutput writes the figures of a run to the terminal and to files.
 type benchOutput struct {
-	text    io.Writer
-	printer *bench.Printer
-	live    *bench.Live // nil: print lines
-	quiet   bool
+	textOut     io.Writer
+	printer     *bench.Printer
+	liveDisplay *bench.Live // nil: print lines
+	quiet       bool
 
 	csv        *bench.CSV
 	histograms *bench.HistogramLog
@@ -42,20 +42,20 @@ type benchOutput struct {
 }
 
 // open opens the files. If quiet is set, the figures of each second are not printed.
-func (f *benchOutputs) open(cmd *cobra.Command, quiet bool) (*benchOutput, error) {
+func (f *runOutputFlags) open(cmd *cobra.Command, quiet bool) (*benchOutput, error) {
 	o := &benchOutput{files: outputFiles{cmd: cmd}, quiet: quiet}
-	if err := o.create(f); err != nil {
+	if err := o.openFiles(f); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
-	o.text = o.files.text()
-	o.printer = bench.NewPrinter(o.text)
-	if width := terminalWidth(o.text); width > 0 && !f.lines && !quiet {
-		o.live = bench.NewLive(o.text, "kring bench", width)
+	o.textOut = o.files.textWriter()
+	o.printer = bench.NewPrinter(o.textOut)
+	if width := terminalWidth(o.textOut); width > 0 && !f.linePerSecond && !quiet {
+		o.liveDisplay = bench.NewLive(o.textOut, "kring bench", width)
 	}
 	return o, nil
 }
 
-func (o *benchOutput) create(f *benchOutputs) error {
+func (o *benchOutput) openFiles(f *runOutputFlags) error {
 	var csv, histograms io.Writer
 	for _, file := range []struct {
 		flag, path string
@@ -84,8 +84,8 @@ func (o *benchOutput) attach(c *bench.Config) {
 		}
 		switch {
 		case o.quiet:
-		case o.live != nil:
-			o.live.Second(s)
+		case o.liveDisplay != nil:
+			o.liveDisplay.Second(s)
 		default:
 			o.printer.Second(s)
 		}
@@ -110,8 +110,8 @@ func (o *benchOutput) close() error {
 	if o.printer != nil {
 		failures = append(failures, o.printer.Err())
 	}
-	if o.live != nil {
-		failures = append(failures, o.live.Err())
+	if o.liveDisplay != nil {
+		failures = append(failures, o.liveDisplay.Err())
 	}
 	if o.csv != nil {
 		failures = append(failures, o.csv.Err())

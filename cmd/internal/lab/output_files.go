@@ -13,19 +13,19 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const resultMode = 0o644 // results are for others to read
+const resultFileMode = 0o644 // results are for others to read
 
-// inheritedFile matches the names of the files that the shell has opened for this process.
-var inheritedFile = regexp.MustCompile(`^/(dev|proc/(self|\d+))/fd/\d+$`)
+// inheritedFilePattern matches the names of the files that the shell has opened for this process.
+var inheritedFilePattern = regexp.MustCompile(`^/(dev|proc/(self|\d+))/fd/\d+$`)
 
 // outputFiles holds the files to which a command writes its results. The command opens them before it measures, so that a
 // wrong path costs no run.
 type outputFiles struct {
-	cmd     *cobra.Command
-	onOut   bool // a result goes to standard output
-	opened  []*os.File
-	regular map[string]os.FileInfo // by flag
-	pipes   chan os.Signal
+	cmd               *cobra.Command
+	resultOnStdout    bool // a result goes to standard output
+	openFiles         []*os.File
+	regularFileByFlag map[string]os.FileInfo // by flag
+	sigpipe           chan os.Signal
 }
 
 // open returns the writer for the path of a flag, or nil if the path is empty. "-" is standard output. It replaces only a regular
@@ -34,39 +34,39 @@ func (o *outputFiles) open(flag, path string) (io.Writer, error) {
 	if path == "" {
 		return nil, nil
 	}
-	if o.pipes == nil { // otherwise a reader of the text that leaves would end the process, and the result with it
-		o.pipes = make(chan os.Signal, 1)
-		signal.Notify(o.pipes, syscall.SIGPIPE)
+	if o.sigpipe == nil { // otherwise a reader of the text that leaves would end the process, and the result with it
+		o.sigpipe = make(chan os.Signal, 1)
+		signal.Notify(o.sigpipe, syscall.SIGPIPE)
 	}
 	switch {
 	case path == "-" || isFileOf(o.cmd.OutOrStdout(), path):
-		o.onOut = true
+		o.resultOnStdout = true
 		return o.cmd.OutOrStdout(), nil
 	case isFileOf(o.cmd.ErrOrStderr(), path):
 		return o.cmd.ErrOrStderr(), nil
 	}
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, resultMode) //nolint:gosec // see resultMode
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, resultFileMode) //nolint:gosec // see resultFileMode
 	if err != nil {
 		return nil, exit.Usagef("the file for --%s: %w", flag, err)
 	}
-	o.opened = append(o.opened, file)
+	o.openFiles = append(o.openFiles, file)
 	info, err := file.Stat()
 	if err != nil {
 		return nil, exit.Usagef("the file for --%s: %w", flag, err)
 	}
-	if !info.Mode().IsRegular() || inheritedFile.MatchString(path) {
+	if !info.Mode().IsRegular() || inheritedFilePattern.MatchString(path) {
 		return file, nil
 	}
-	for other, taken := range o.regular {
+	for other, taken := range o.regularFileByFlag {
 		if os.SameFile(taken, info) {
 			return nil, exit.Usagef("--%s and --%s name the same file: give each its own", other, flag)
 		}
 	}
-	if o.regular == nil {
-		o.regular = make(map[string]os.FileInfo)
+	if o.regularFileByFlag == nil {
+		o.regularFileByFlag = make(map[string]os.FileInfo)
 	}
-	o.regular[flag] = info
-	return &replaced{file: file}, nil
+	o.regularFileByFlag[flag] = info
+	return &lazyTruncateWriter{file: file}, nil
 }
 
 // isFileOf reports whether path names the file, pipe or socket behind w. A terminal and /dev/null can be opened twice.
@@ -83,9 +83,9 @@ func isFileOf(w io.Writer, path string) bool {
 	return err == nil && os.SameFile(own, named)
 }
 
-// text returns the writer for what users read. It stays apart from a result on standard output.
-func (o *outputFiles) text() io.Writer {
-	if o.onOut {
+// textWriter returns the writer for what users read. It stays apart from a result on standard output.
+func (o *outputFiles) textWriter() io.Writer {
+	if o.resultOnStdout {
 		return o.cmd.ErrOrStderr()
 	}
 	return o.cmd.OutOrStdout()
@@ -93,27 +93,27 @@ func (o *outputFiles) text() io.Writer {
 
 func (o *outputFiles) close() error {
 	var failures []error
-	for _, file := range o.opened {
+	for _, file := range o.openFiles {
 		failures = append(failures, file.Close())
 	}
-	if o.pipes != nil {
-		signal.Stop(o.pipes)
+	if o.sigpipe != nil {
+		signal.Stop(o.sigpipe)
 	}
 	return errors.Join(failures...)
 }
 
-// replaced truncates its file at the first write. So a run that fails before it has a result keeps the older one.
-type replaced struct {
-	file  *os.File
-	begun bool
+// lazyTruncateWriter truncates its file at the first write. So a run that fails before it has a result keeps the older one.
+type lazyTruncateWriter struct {
+	file      *os.File
+	truncated bool
 }
 
-func (r *replaced) Write(p []byte) (int, error) {
-	if !r.begun {
+func (r *lazyTruncateWriter) Write(p []byte) (int, error) {
+	if !r.truncated {
 		if err := r.file.Truncate(0); err != nil {
 			return 0, err
 		}
-		r.begun = true
+		r.truncated = true
 	}
 	return r.file.Write(p)
 }

@@ -46,8 +46,8 @@ func overloadStepOf(times float64, r *bench.Result) overloadStep {
 	}
 }
 
-// sentence states the worst figures of the overloads.
-func (s *overloadSystem) sentence() string {
+// summaryText states the worst figures of the overloads.
+func (s *overloadSystem) summaryText() string {
 	least, p99, unknown := s.Steps[0].Succeeded, 0.0, 0.0
 	for _, step := range s.Steps {
 		if step.Times > 1 {
@@ -58,12 +58,12 @@ func (s *overloadSystem) sentence() string {
 		"At most %.1f%% of the writes have an unknown outcome.", s.Title, 100*least/s.Capacity, p99, 100*unknown)
 }
 
-// met returns the cell that says whether Kring meets its goal in an overload.
-func (s *overloadSystem) met(step overloadStep) string {
+// goalMetText returns the cell that says whether Kring meets its goal in an overload.
+func (s *overloadSystem) goalMetText(step overloadStep) string {
 	if step.Times <= 1 || !strings.HasPrefix(s.Title, "Kring") {
 		return "-"
 	}
-	return sheet.Met(step.Succeeded >= 0.7*s.Capacity && step.Unknown < 0.01 && step.P99 < 500)
+	return sheet.MetCell(step.Succeeded >= 0.7*s.Capacity && step.Unknown < 0.01 && step.P99 < 500)
 }
 
 func (r *overloadReport) WriteText(w io.Writer) error { return r.WriteMarkdown(w, "") }
@@ -73,12 +73,12 @@ func (r *overloadReport) WriteMarkdown(w io.Writer, _ string) error {
 	t := table.Table{Header: []string{"system", "offered", "sent a second", "succeed a second", "of 64 callers", "p99 ms", "refused", "outcome unknown", "goal met"}}
 	whole := func(v float64) string { return fmt.Sprintf("%.0f", v) }
 	for _, s := range r.Systems {
-		fmt.Fprintf(&sentences, "- %s\n", s.sentence())
+		fmt.Fprintf(&sentences, "- %s\n", s.summaryText())
 		t.Rows = append(t.Rows, []string{s.Title + " (" + s.Version + ")", fmt.Sprint(overloadCallers, " callers"), "", whole(s.Capacity), "100%", "", "", "", ""})
 		for _, step := range s.Steps {
 			t.Rows = append(t.Rows, []string{
 				"", fmt.Sprintf("%g ×", step.Times), whole(step.Sent), whole(step.Succeeded), whole(100*step.Succeeded/s.Capacity) + "%", whole(step.P99),
-				fmt.Sprintf("%.1f%%", 100*step.Refused), fmt.Sprintf("%.1f%%", 100*step.Unknown), s.met(step),
+				fmt.Sprintf("%.1f%%", 100*step.Refused), fmt.Sprintf("%.1f%%", 100*step.Unknown), s.goalMetText(step),
 			})
 		}
 	}

@@ -13,29 +13,29 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 )
 
-// benchProcesses holds the flag that selects the processes whose CPU, memory and disk a run measures.
-type benchProcesses struct{ named []string }
+// processFlags holds the flag that selects the processes whose CPU, memory and disk a run measures.
+type processFlags struct{ specs []string }
 
 const (
 	processesOfDev = "dev"
 	processesNone  = "none"
 )
 
-func (f *benchProcesses) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.named, "process", nil, "measure a process too: NAME=PID, NAME=http://HOST:PORT/metrics, "+
+func (f *processFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&f.specs, "process", nil, "measure a process too: NAME=PID, NAME=http://HOST:PORT/metrics, "+
 		"dev for those of the kring dev that runs, or none; repeatable (dev is meant where --addr is its gateway)")
 }
 
-// find returns the function for bench.Config.Processes, or nil if no process is measured.
-func (f *benchProcesses) find(t *targetFlags) (func() map[string]bench.ProcessRef, error) {
+// newProcessLister returns the function for bench.Config.Processes, or nil if no process is measured.
+func (f *processFlags) newProcessLister(t *targetFlags) (func() map[string]bench.ProcessRef, error) {
 	fixed := map[string]bench.ProcessRef{}
-	dev := len(f.named) == 0 && t.kind == targetREST
+	dev := len(f.specs) == 0 && t.kind == targetREST
 	address := t.addresses
-	for _, word := range f.named {
+	for _, word := range f.specs {
 		name, where, ok := strings.Cut(word, "=")
 		pid, err := strconv.Atoi(where)
 		switch {
-		case word == processesNone && len(f.named) == 1:
+		case word == processesNone && len(f.specs) == 1:
 			return nil, nil
 		case word == processesOfDev:
 			dev, address = true, nil

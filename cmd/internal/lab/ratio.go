@@ -38,7 +38,7 @@ func newRatio() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "ratio", Short: "Compare the read throughput of two URLs", Long: ratioHelp,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			targetA, err := bench.NewURL(a, connections)
 			if err != nil {
@@ -53,7 +53,7 @@ func newRatio() *cobra.Command {
 				return exit.With(exit.Usage, err)
 			}
 			defer func() { err = errors.Join(err, targetA.Close(), targetB.Close()) }()
-			ctx, stop := service.UntilSignal(cmd.Context())
+			ctx, stop := service.SignalContext(cmd.Context())
 			defer stop()
 			config.A, config.B, config.Workers = targetA, targetB, connections
 			text := cmd.OutOrStdout()
@@ -68,7 +68,7 @@ func newRatio() *cobra.Command {
 				return err
 			}
 			if format == output.JSON {
-				return output.Write(text, ratios)
+				return output.WriteJSON(text, ratios)
 			}
 			_, err = fmt.Fprintf(text, "median ratio a/b: %.3f\n", ratios.Median)
 			return err
@@ -95,7 +95,7 @@ func newHandler() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "handler", Short: "Serve one value from memory, as a baseline for a gateway",
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			listener, err := service.Listen(address, insecure)
 			if err != nil {
@@ -105,14 +105,14 @@ func newHandler() *cobra.Command {
 				return exit.Usagef("--value-size %d: must be 0 or more", size)
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "serving %d bytes on http://%s/v1/kv/\n", size, listener.Addr())
-			ctx, stop := service.UntilSignal(cmd.Context())
+			ctx, stop := service.SignalContext(cmd.Context())
 			defer stop()
 			return serveUntil(ctx, listener, bench.NewBareHandler(size))
 		},
 	}
 	cmd.Flags().StringVar(&address, "http", "127.0.0.1:9090", "IP:PORT to listen on")
 	cmd.Flags().IntVar(&size, "value-size", 128, "value size in bytes")
-	config.Sizes(cmd.Flags(), "value-size")
+	config.MarkSizeFlags(cmd.Flags(), "value-size")
 	cmd.Flags().BoolVar(&insecure, "insecure", false, "allow other machines to connect")
 	return cmd
 }

@@ -35,7 +35,7 @@ func newReport() *cobra.Command {
 		Use: "report RESULT", Short: "Turn a saved result into an HTML page", Long: reportHelp,
 		Example: `  kring bench run --workload a --rate 2000 --json a.json
   kring bench report a.json --html a.html`,
-		Args: cli.Arguments(1, 1, "the file that --json wrote"),
+		Args: cli.RangeArgs(1, 1, "the file that --json wrote"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pages, err := readPages(args[0])
 			if err != nil {
@@ -57,11 +57,11 @@ func newReport() *cobra.Command {
 	return cmd
 }
 
-func runPage(r *bench.Result) report.Document {
+func pageOfRun(r *bench.Result) report.Document {
 	return report.Document{Title: fmt.Sprintf("Workload %s on %s", r.Settings.Workload, r.Target.Name), Result: r}
 }
 
-func sweepPage(r *bench.SweepResult) report.Document {
+func pageOfSweep(r *bench.SweepResult) report.Document {
 	return report.Document{Title: fmt.Sprintf("How much of workload %s does %s hold?", r.Settings.Workload, r.Target.Name), Sweep: r}
 }
 
@@ -117,11 +117,11 @@ func pageOf(path string, document []byte) (report.Document, error) {
 	case kind.Steps != nil:
 		var r bench.SweepResult
 		err := decode(&r)
-		return sweepPage(&r), err
+		return pageOfSweep(&r), err
 	case kind.Seconds != nil:
 		var r bench.Result
 		err := decode(&r)
-		return runPage(&r), err
+		return pageOfRun(&r), err
 	}
 	return report.Document{}, exit.Usagef("%s is no result of kring bench run, scenario or cost", path)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// resultBytes limits the size of a file with results.
-const resultBytes = 1 << 30
+// maxResultFileBytes limits the size of a file with results.
+const maxResultFileBytes = 1 << 30
 
 // readDocuments returns all results in a file that --json wrote. It has several after --repeat, or if runs appended to it. The file is
 // read once, so it may be a pipe. what names the expected content, for errors.
@@ -20,12 +20,12 @@ func readDocuments(path, what string) (all []json.RawMessage, err error) {
 		return nil, exit.With(exit.Usage, err)
 	}
 	defer file.Close() //nolint:errcheck // only read
-	limited := &io.LimitedReader{R: file, N: resultBytes + 1}
+	limited := &io.LimitedReader{R: file, N: maxResultFileBytes + 1}
 	for documents := json.NewDecoder(limited); ; {
 		var document json.RawMessage
 		switch err := documents.Decode(&document); {
 		case limited.N == 0:
-			return nil, exit.Usagef("%s has over %d MiB: split it", path, resultBytes>>20)
+			return nil, exit.Usagef("%s has over %d MiB: split it", path, maxResultFileBytes>>20)
 		case errors.Is(err, io.EOF) && len(all) == 0:
 			return nil, exit.Usagef("%s is empty", path)
 		case errors.Is(err, io.EOF):

@@ -79,34 +79,34 @@ const runExamples = `  kring bench run
       --workload put --closed 64             (kring dev prints its coordinators)`
 
 type runFlags struct {
-	target       targetFlags
-	keys         benchKeys
-	workload     string
-	reads        string
-	distribution string
-	hot          bench.Hot
-	sweep        sweepFlags
-	pace         bench.Pace
-	closed       int
-	outstanding  int
-	warmUp       time.Duration
-	duration     time.Duration
-	load         bool
-	noLoad       bool
-	clean        bool
-	unverified   bool
-	repeat       int
-	quiet        bool
-	thresholds   thresholdFlags
-	outputs      benchOutputs
-	processes    benchProcesses
+	target            targetFlags
+	keys              keyFlags
+	workload          string
+	readShare         string
+	distribution      string
+	hotspot           bench.Hot
+	sweep             sweepFlags
+	pace              bench.Pace
+	closedLoopWorkers int
+	maxInFlight       int
+	warmUp            time.Duration
+	duration          time.Duration
+	load              bool
+	noLoad            bool
+	clean             bool
+	skipVerify        bool
+	repeat            int
+	quiet             bool
+	thresholds        thresholdFlags
+	outputs           runOutputFlags
+	processes         processFlags
 }
 
 func newRun() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
 		Use: "run", Short: "Run a load test", Long: runHelp, Example: runExamples,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.target.register(cmd)
@@ -115,22 +115,22 @@ func newRun() *cobra.Command {
 	seed := flags.Lookup("seed")
 	seed.DefValue, seed.Usage = "0", seed.Usage+" (a new one unless given)"
 	flags.StringVar(&f.workload, "workload", "a", strings.Join(bench.WorkloadNames(), ", "))
-	flags.StringVar(&f.reads, "reads", "", "instead of --workload: this share of reads, such as 80%; the rest are updates")
+	flags.StringVar(&f.readShare, "reads", "", "instead of --workload: this share of reads, such as 80%; the rest are updates")
 	flags.StringVar(&f.distribution, "distribution", "", "key distribution: uniform, zipfian, latest or hotspot (default: the workload's)")
-	flags.Float64Var(&f.hot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys that are hot")
-	flags.Float64Var(&f.hot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations on hot keys")
-	config.Shares(flags, "hot-keys", "hot-operations")
+	flags.Float64Var(&f.hotspot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys that are hot")
+	flags.Float64Var(&f.hotspot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations on hot keys")
+	config.MarkPercentFlags(flags, "hot-keys", "hot-operations")
 	flags.Float64Var(&f.pace.Rate, "rate", 0, "open loop: operations a second")
 	f.sweep.register(cmd)
-	flags.IntVar(&f.closed, "closed", 0, "closed loop: workers (64 if neither this nor --rate is given)")
-	flags.IntVar(&f.outstanding, "outstanding", defaultOutstanding, "open loop: maximum operations in flight")
+	flags.IntVar(&f.closedLoopWorkers, "closed", 0, "closed loop: workers (64 if neither this nor --rate is given)")
+	flags.IntVar(&f.maxInFlight, "outstanding", defaultOutstanding, "open loop: maximum operations in flight")
 	flags.DurationVar(&f.pace.MaxLag, "max-lag", 10*time.Second, "open loop: operations that are later than this are skipped")
 	flags.DurationVar(&f.warmUp, "warm-up", 0, "warm-up time before the measurement")
 	flags.DurationVar(&f.duration, "duration", 10*time.Second, "duration of the measurement; 0: until interrupted")
 	flags.BoolVar(&f.load, "load", false, "first write every key, whatever it holds (otherwise only missing keys are written)")
 	flags.BoolVar(&f.noLoad, "no-load", false, "neither check nor load the keys: reads of missing keys fail with not_found")
 	flags.BoolVar(&f.clean, "clean", false, "afterwards remove the keys of --keys, and those that this run has inserted")
-	flags.BoolVar(&f.unverified, "no-verify", false, "do not check the values read")
+	flags.BoolVar(&f.skipVerify, "no-verify", false, "do not check the values read")
 	flags.IntVar(&f.repeat, "repeat", 1, "number of runs; --json saves them all for kring bench diff")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
 	f.thresholds.register(cmd)
@@ -146,26 +146,26 @@ func (f *runFlags) newWorkload() (*bench.Mix, error) {
 		return nil, err
 	}
 	name := f.workload
-	if f.reads != "" {
-		name = "reads:" + f.reads
+	if f.readShare != "" {
+		name = "reads:" + f.readShare
 	}
 	return bench.NewMix(bench.MixConfig{
-		Workload: name, Keys: f.keys.Keys, Distribution: bench.Distribution(f.distribution), Hot: f.hot, Sizes: sizes, Seed: f.keys.seed,
+		Workload: name, Keys: f.keys.Keys, Distribution: bench.Distribution(f.distribution), Hot: f.hotspot, Sizes: sizes, Seed: f.keys.seed,
 	})
 }
 
 // check returns an error for flags that contradict each other.
 func (f *runFlags) check(cmd *cobra.Command) error {
 	switch {
-	case f.reads != "" && cmd.Flags().Changed("workload"):
+	case f.readShare != "" && cmd.Flags().Changed("workload"):
 		return exit.Usagef("--reads and --workload: give one of them")
 	case f.target.kind == targetRedis && slices.Contains([]string{"e", "page", "list", "prefix", "transfer", "pair", "wide"}, strings.ToLower(f.workload)):
 		return exit.Usagef("--workload %s lists keys or runs transactions: use --target rest or client", f.workload)
-	case f.pace.Rate > 0 && f.closed > 0:
+	case f.pace.Rate > 0 && f.closedLoopWorkers > 0:
 		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")
-	case f.repeat < 1 || f.repeat > 1 && (f.sweep.on || f.outputs.html+f.outputs.csv+f.outputs.histograms != ""):
+	case f.repeat < 1 || f.repeat > 1 && (f.sweep.enabled || f.outputs.html+f.outputs.csv+f.outputs.histograms != ""):
 		return exit.Usagef("--repeat %d: write 1 or more, and of repeats only --json", f.repeat)
-	case f.sweep.on && f.closed > 0:
+	case f.sweep.enabled && f.closedLoopWorkers > 0:
 		return exit.Usagef("--sweep and --closed: a sweep is of open loops")
 	case f.load && f.noLoad:
 		return exit.Usagef("--load and --no-load: give one of them")
@@ -177,7 +177,7 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.check(cmd); err != nil {
 		return err
 	}
-	thresholds, err := f.thresholds.parse(f.pace.Rate, f.sweep.on)
+	thresholds, err := f.thresholds.parse(f.pace.Rate, f.sweep.enabled)
 	if err != nil {
 		return err
 	}
@@ -191,23 +191,23 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 	if f.load && !workload.ReadsLoaded() {
 		return exit.Usagef("--load writes values that are no numbers: leave it out, counters begin at 0")
 	}
-	f.pace.Workers = f.closed
-	if f.pace.Open() || f.sweep.on {
-		f.pace.Workers = f.outstanding
+	f.pace.Workers = f.closedLoopWorkers
+	if f.pace.Open() || f.sweep.enabled {
+		f.pace.Workers = f.maxInFlight
 	}
-	processes, err := f.processes.find(&f.target)
+	processes, err := f.processes.newProcessLister(&f.target)
 	if err != nil {
 		return err
 	}
-	f.target.callers = f.pace.Workers
-	out, err := f.outputs.open(cmd, f.quiet || f.sweep.on)
+	f.target.maxInFlight = f.pace.Workers
+	out, err := f.outputs.open(cmd, f.quiet || f.sweep.enabled)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.close()) }()
-	return f.target.with(cmd, func(ctx context.Context, target bench.Target) error {
+	return f.target.withTarget(cmd, func(ctx context.Context, target bench.Target) error {
 		config := bench.Config{
-			Target: target, Workload: workload, Pace: f.pace, WarmUp: f.warmUp, Duration: f.duration, Unverified: f.unverified,
+			Target: target, Workload: workload, Pace: f.pace, WarmUp: f.warmUp, Duration: f.duration, Unverified: f.skipVerify,
 			Processes: processes, Thresholds: thresholds,
 		}
 		if err := config.Validate(); err != nil {
@@ -216,7 +216,7 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 		if err := f.sweep.check(config); err != nil {
 			return err
 		}
-		keys := runKeys{flags: f, cmd: cmd, target: target, mix: workload, text: out.text}
+		keys := runKeys{flags: f, cmd: cmd, target: target, mix: workload, textOut: out.textOut}
 		if err := keys.prepare(ctx); err != nil {
 			if ctx.Err() != nil {
 				err = errors.New("interrupted before the run began")
@@ -227,7 +227,7 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 		verdict, err := f.measure(ctx, config, out)
 		err = errors.Join(err, keys.finish())
 		if verdict != "" { // scripts read it from the last line
-			fmt.Fprintf(out.text, "\n%s\n", verdict)
+			fmt.Fprintf(out.textOut, "\n%s\n", verdict)
 		}
 		return err
 	})
@@ -246,16 +246,16 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 		defer func() { err = errors.Join(err, events.Close()) }()
 		c.Events = events
 	}
-	if f.sweep.on {
+	if f.sweep.enabled {
 		return f.sweep.run(ctx, c, out, f.quiet)
 	}
 	var missed []error // a missed threshold does not end the repeats
 	for n := range f.repeat {
 		if n > 0 {
-			fmt.Fprintf(out.text, "\n%s\n", verdict)
+			fmt.Fprintf(out.textOut, "\n%s\n", verdict)
 		}
 		if f.repeat > 1 {
-			fmt.Fprintf(out.text, "\nrun %d of %d\n", n+1, f.repeat)
+			fmt.Fprintf(out.textOut, "\nrun %d of %d\n", n+1, f.repeat)
 		}
 		result, err := runOnce(ctx, c, out)
 		if result == nil {
@@ -280,7 +280,7 @@ func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (*bench.Resu
 	if err != nil {
 		return nil, err
 	}
-	result.Notes = append(result.Notes, nearNotes(ctx, c.Target)...)
+	result.Notes = append(result.Notes, nearReadNotes(ctx, c.Target)...)
 	out.printer.Figures(result)
-	return result, errors.Join(out.save(result, runPage(result)), result.Err())
+	return result, errors.Join(out.save(result, pageOfRun(result)), result.Err())
 }

@@ -48,7 +48,7 @@ type scenarioFlags struct {
 	list, print, quiet bool
 	rate               float64
 	seed               uint64
-	outputs            benchOutputs
+	outputs            runOutputFlags
 }
 
 func newScenario() *cobra.Command {
@@ -114,14 +114,14 @@ func (f *scenarioFlags) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.close()) }()
-	ctx, stop := service.UntilSignal(cmd.Context())
+	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
 	dir, err := os.MkdirTemp("", "kring-scenario-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	fmt.Fprintf(out.text, "%s: %s\n", s.Name, s.About)
+	fmt.Fprintf(out.textOut, "%s: %s\n", s.Name, s.About)
 	cluster, err := startScenarioCluster(ctx, s, filepath.Join(dir, "data"))
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ const scenarioTimeout = 10 * time.Second
 
 func runScenario(ctx context.Context, s *scenarios.Scenario, cluster *scenarioCluster, out *benchOutput) (err error) {
 	open := func() (*bench.REST, error) {
-		return bench.NewREST(bench.RESTConfig{Addresses: cluster.addresses(), Connections: defaultOutstanding, Timeout: scenarioTimeout})
+		return bench.NewREST(bench.RESTConfig{Addresses: cluster.gatewayURLs(), Connections: defaultOutstanding, Timeout: scenarioTimeout})
 	}
 	target, err := open()
 	if err != nil {
@@ -153,8 +153,8 @@ func runScenario(ctx context.Context, s *scenarios.Scenario, cluster *scenarioCl
 	report, err := scenarios.Run(ctx, scenarios.Config{
 		Scenario: s, Cluster: cluster, Target: target, Store: faults.NewREST(sampled), OnSecond: attached.OnSecond, Histograms: attached.Histograms,
 		OnText: func(text string) {
-			if !out.quiet && out.live == nil {
-				fmt.Fprintf(out.text, "         .. %s\n", text)
+			if !out.quiet && out.liveDisplay == nil {
+				fmt.Fprintf(out.textOut, "         .. %s\n", text)
 			}
 		},
 	})
@@ -162,5 +162,5 @@ func runScenario(ctx context.Context, s *scenarios.Scenario, cluster *scenarioCl
 		return err
 	}
 	out.printer.Summary(report.Result)
-	return errors.Join(report.Text(out.text), out.save(report, report.Page()), report.Err())
+	return errors.Join(report.Text(out.textOut), out.save(report, report.Page()), report.Err())
 }

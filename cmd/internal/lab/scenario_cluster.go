@@ -31,8 +31,8 @@ type scenarioCluster struct {
 	rest    *rest.Client
 	http    *http.Client
 
-	mu      sync.Mutex
-	started []string // ids of the started nodes, in start order
+	mu           sync.Mutex
+	startedNodes []string // ids of the started nodes, in start order
 }
 
 var _ scenarios.Cluster = (*scenarioCluster)(nil)
@@ -42,7 +42,7 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
-	t, err := local.NewTopology(local.Request{
+	t, err := local.NewTopology(local.TopologySpec{
 		Dir: dir, Coordinators: s.Cluster.Coordinators, Nodes: s.Cluster.Nodes + s.Added(), Gateways: s.Cluster.Gateways,
 		Replicas: uint32(min(3, s.Cluster.Nodes)), OutAfter: scenarioOutAfter,
 	})
@@ -54,8 +54,8 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 		return nil, err
 	}
 	runner := local.Processes{
-		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members)),
-		Adapt: func(_ local.Member, command *local.Command) {
+		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(t.Members)),
+		AdaptCommand: func(_ local.Member, command *local.Command) {
 			if at := slices.Index(command.Args, "--bootstrap-nodes"); at >= 0 {
 				command.Args[at+1] = strconv.Itoa(s.Cluster.Nodes) // the other nodes join later
 			}
@@ -70,21 +70,21 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 	if c.Cluster, err = chaos.NewCluster(c.cluster); err != nil {
 		return nil, err
 	}
-	if c.rest, err = rest.New(c.addresses()); err != nil {
+	if c.rest, err = rest.New(c.gatewayURLs()); err != nil {
 		return nil, err
 	}
 	for _, m := range t.Members {
 		if m.Role == local.Node {
-			if len(c.started) == s.Cluster.Nodes {
+			if len(c.startedNodes) == s.Cluster.Nodes {
 				continue
 			}
-			c.started = append(c.started, m.ID)
+			c.startedNodes = append(c.startedNodes, m.ID)
 		}
 		if err := c.cluster.Start(m.ID); err != nil {
 			return nil, err
 		}
 	}
-	waiting, cancel := context.WithTimeout(ctx, measuredReady)
+	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	return c, c.cluster.WaitHealthy(waiting)
 }
@@ -103,8 +103,8 @@ func (c *scenarioCluster) close() error {
 	return c.cluster.Close()
 }
 
-func (c *scenarioCluster) addresses() (all []string) {
-	for _, m := range c.cluster.Topology().Of(local.Gateway) {
+func (c *scenarioCluster) gatewayURLs() (all []string) {
+	for _, m := range c.cluster.Topology().MembersWithRole(local.Gateway) {
 		all = append(all, m.Endpoint())
 	}
 	return all
@@ -114,31 +114,31 @@ func (c *scenarioCluster) addresses() (all []string) {
 func (c *scenarioCluster) Nodes() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Clone(c.started)
+	return slices.Clone(c.startedNodes)
 }
 
 // AddNode implements scenarios.Cluster.
 func (c *scenarioCluster) AddNode() (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	nodes := c.cluster.Topology().Of(local.Node)
-	if len(c.started) == len(nodes) {
+	nodes := c.cluster.Topology().MembersWithRole(local.Node)
+	if len(c.startedNodes) == len(nodes) {
 		return "", errors.New("there is no node left to start")
 	}
-	id := nodes[len(c.started)].ID
-	c.started = append(c.started, id)
+	id := nodes[len(c.startedNodes)].ID
+	c.startedNodes = append(c.startedNodes, id)
 	return id, c.cluster.Start(id)
 }
 
 // Operate implements scenarios.Cluster.
 func (c *scenarioCluster) Operate(ctx context.Context, kind, node string) error {
-	_, err := c.rest.Start(ctx, api.OperationRequest{Kind: kind, Node: node}, "scenario-"+kind+"-"+node)
+	_, err := c.rest.StartOperation(ctx, api.OperationRequest{Kind: kind, Node: node}, "scenario-"+kind+"-"+node)
 	return err
 }
 
 // Look implements scenarios.Cluster.
 func (c *scenarioCluster) Look(ctx context.Context) (scenarios.Look, error) {
-	l := scenarios.Look{Received: c.received(ctx)}
+	l := scenarios.Look{Received: c.receivedBytesByNode(ctx)}
 	moves, err := c.rest.Rebalance(ctx)
 	if err != nil {
 		return l, err
@@ -151,14 +151,14 @@ func (c *scenarioCluster) Look(ctx context.Context) (scenarios.Look, error) {
 		l.Missing = "no coordinator can be asked"
 		return l, nil
 	default:
-		l.Missing = outOfPlace(info, moves)
+		l.Missing = unhealthyReason(info, moves)
 		l.Healthy = l.Missing == ""
 	}
 	return l, nil
 }
 
-// outOfPlace describes a problem of the cluster; empty: there is none. A failed node without copies is no problem.
-func outOfPlace(info *api.Cluster, moves *api.Rebalance) string {
+// unhealthyReason describes a problem of the cluster; empty: there is none. A failed node without copies is no problem.
+func unhealthyReason(info *api.Cluster, moves *api.Rebalance) string {
 	for name, n := range map[string]*int{
 		"under-replicated": info.Partitions.UnderReplicated, "without a leader": info.Partitions.Leaderless,
 		"offline": info.Partitions.Offline,
@@ -184,15 +184,15 @@ func outOfPlace(info *api.Cluster, moves *api.Rebalance) string {
 	return ""
 }
 
-// received returns how many bytes each node has received, from the nodes' metrics. It omits nodes that do not answer.
-func (c *scenarioCluster) received(ctx context.Context) map[string]uint64 {
+// receivedBytesByNode returns how many bytes each node has received, from the nodes' metrics. It omits nodes that do not answer.
+func (c *scenarioCluster) receivedBytesByNode(ctx context.Context) map[string]uint64 {
 	found := make(map[string]uint64)
 	for _, id := range c.Nodes() {
 		m, _ := c.cluster.Topology().Member(id)
 		if !c.cluster.Running(id) {
 			continue
 		}
-		if n, err := c.receivedBy(ctx, m.Endpoint()+"/metrics"); err == nil {
+		if n, err := c.fetchReceivedBytes(ctx, m.Endpoint()+"/metrics"); err == nil {
 			found[id] = n
 		}
 	}
@@ -201,7 +201,7 @@ func (c *scenarioCluster) received(ctx context.Context) map[string]uint64 {
 
 const metricsTimeout = 500 * time.Millisecond
 
-func (c *scenarioCluster) receivedBy(ctx context.Context, url string) (uint64, error) {
+func (c *scenarioCluster) fetchReceivedBytes(ctx context.Context, url string) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
@@ -213,11 +213,11 @@ func (c *scenarioCluster) receivedBy(ctx context.Context, url string) (uint64, e
 		return 0, err
 	}
 	defer response.Body.Close()
-	return transferred(response.Body)
+	return parseReceivedBytes(response.Body)
 }
 
-// transferred returns how many bytes a node has received in transfers, according to its metrics.
-func transferred(r io.Reader) (uint64, error) {
+// parseReceivedBytes returns how many bytes a node has received in transfers, according to its metrics.
+func parseReceivedBytes(r io.Reader) (uint64, error) {
 	sum, there := 0., false
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)

@@ -14,24 +14,24 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// inScratch creates a directory for servers' data in parent, which must be on a disk. It calls do with the directory
+// withScratchDir creates a directory for servers' data in parent, which must be on a disk. It calls do with the directory
 // and then removes it. If do fails and leaves files there, such as logs, the directory stays and the error names it.
-func inScratch(ctx context.Context, parent, name string, do func(dir string) error) error {
+func withScratchDir(ctx context.Context, parent, name string, do func(dir string) error) error {
 	dir, err := os.MkdirTemp(parent, name)
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	if err := onDisk(dir); err != nil {
+	if err := checkOnDisk(dir); err != nil {
 		return errors.Join(exit.With(exit.Usage, err), os.Remove(dir))
 	}
 	if err := do(dir); err != nil {
-		return errors.Join(err, leaveScratch(ctx, dir))
+		return errors.Join(err, cleanScratchAfterFailure(ctx, dir))
 	}
 	return os.RemoveAll(dir)
 }
 
-// leaveScratch handles the directory after do has failed. If the reason was an interruption, it removes the directory.
-func leaveScratch(ctx context.Context, dir string) error {
+// cleanScratchAfterFailure handles the directory after do has failed. If the reason was an interruption, it removes the directory.
+func cleanScratchAfterFailure(ctx context.Context, dir string) error {
 	if ctx.Err() != nil {
 		return os.RemoveAll(dir)
 	}
@@ -45,17 +45,17 @@ func leaveScratch(ctx context.Context, dir string) error {
 	return fmt.Errorf("the servers' logs are in %s", dir)
 }
 
-// outputFlags are the flags that select where figures go. They do not affect the figures, and their paths are valid on
+// outputFlagNames are the flags that select where figures go. They do not affect the figures, and their paths are valid on
 // one machine only.
-var outputFlags = []string{"dir", "html", "json", "markdown", "quiet"}
+var outputFlagNames = []string{"dir", "html", "json", "markdown", "quiet"}
 
-// commandGiven returns the command with the given flags that affect the figures. A page shows it, so that readers can
+// reproducibleCommandLine returns the command with the given flags that affect the figures. A page shows it, so that readers can
 // repeat the measurement.
-func commandGiven(cmd *cobra.Command) string {
+func reproducibleCommandLine(cmd *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString(cmd.CommandPath())
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
-		if slices.Contains(outputFlags, flag.Name) {
+		if slices.Contains(outputFlagNames, flag.Name) {
 			return
 		}
 		fmt.Fprintf(&b, " --%s", flag.Name)

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// onDisk rejects directories in memory, where a sync costs nothing.
-func onDisk(dir string) error {
+// checkOnDisk rejects directories in memory, where a sync costs nothing.
+func checkOnDisk(dir string) error {
 	var info unix.Statfs_t
 	if err := unix.Statfs(dir, &info); err != nil {
 		return fmt.Errorf("file system of %s: %w", dir, err)

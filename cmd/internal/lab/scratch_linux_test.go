@@ -17,5 +17,5 @@ func TestMemoryIsNoDisk(t *testing.T) {
 	dir, err := os.MkdirTemp(shared, "kring")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, os.Remove(dir)) }()
-	require.ErrorContains(t, onDisk(dir), "--dir")
+	require.ErrorContains(t, checkOnDisk(dir), "--dir")
 }

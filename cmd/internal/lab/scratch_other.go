@@ -2,5 +2,5 @@
 
 package lab
 
-// onDisk accepts every directory. It checks the file system on Linux only.
-func onDisk(string) error { return nil }
+// checkOnDisk accepts every directory. It checks the file system on Linux only.
+func checkOnDisk(string) error { return nil }

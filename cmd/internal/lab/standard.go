@@ -31,10 +31,10 @@ type standardFlags struct {
 }
 
 func newStandard() *cobra.Command {
-	f := standardFlags{experimentFlags: experimentFlags{place: experiment.StandardPlace, command: commandGiven}}
+	f := standardFlags{experimentFlags: experimentFlags{pageSection: experiment.StandardPlace, commandLine: reproducibleCommandLine}}
 	cmd := &cobra.Command{
 		Use: "standard", Short: "Run the standard benchmarks on a temporary cluster", Long: standardHelp, Example: standardExamples,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
@@ -44,11 +44,11 @@ func newStandard() *cobra.Command {
 }
 
 func (f *standardFlags) run(cmd *cobra.Command) error {
-	if err := errors.Join(f.shorten(cmd), f.config.Validate()); err != nil {
+	if err := errors.Join(f.applyQuickDefaults(cmd), f.config.Validate()); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-standard-", func(ctx context.Context, dir string) (experimentReport, error) {
-		f.config.Start, f.config.Progress = measuredClusters(dir), f.progress(cmd.OutOrStdout())
+	return f.runInScratchDir(cmd, "kring-standard-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Start, f.config.Progress = newClusterStarter(dir), f.progressPrinter(cmd.OutOrStdout())
 		r, err := experiment.RunStandard(ctx, f.config)
 		if err != nil {
 			return nil, err

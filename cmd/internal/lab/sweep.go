@@ -14,38 +14,38 @@ import (
 
 // sweepFlags holds the flags of a sweep, which consists of runs at rising rates.
 type sweepFlags struct {
-	on     bool
-	growth float64
-	beyond float64
-	refine int
-	limit  time.Duration
+	enabled           bool
+	growthFactor      float64
+	maxOverloadFactor float64
+	bisections        int
+	maxP99            time.Duration
 }
 
 func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.on, "sweep", false, "find the knee, the highest sustained rate: open loops of --duration each at rising rates, "+
+	flags.BoolVar(&f.enabled, "sweep", false, "find the knee, the highest sustained rate: open loops of --duration each at rising rates, "+
 		"starting at --rate (default: a tenth of a closed loop's throughput)")
-	flags.Float64Var(&f.growth, "sweep-growth", 1.5, "sweep: factor by which the rate grows at each step")
-	flags.Float64Var(&f.beyond, "sweep-beyond", 0, "sweep: continue into overload, up to this multiple of the knee")
-	flags.IntVar(&f.refine, "sweep-refine", 3, "sweep: number of bisection steps around the knee")
-	flags.DurationVar(&f.limit, "p99-limit", 0, "sweep: highest acceptable p99 (default: ten times the p99 at the first rate)")
+	flags.Float64Var(&f.growthFactor, "sweep-growth", 1.5, "sweep: factor by which the rate grows at each step")
+	flags.Float64Var(&f.maxOverloadFactor, "sweep-beyond", 0, "sweep: continue into overload, up to this multiple of the knee")
+	flags.IntVar(&f.bisections, "sweep-refine", 3, "sweep: number of bisection steps around the knee")
+	flags.DurationVar(&f.maxP99, "p99-limit", 0, "sweep: highest acceptable p99 (default: ten times the p99 at the first rate)")
 }
 
 // check returns an error for a sweep that cannot run, before any key is loaded.
 func (f *sweepFlags) check(c bench.Config) error {
-	if !f.on && f.beyond != 0 {
+	if !f.enabled && f.maxOverloadFactor != 0 {
 		return exit.Usagef("--sweep-beyond continues a sweep: add --sweep")
 	}
-	if !f.on {
+	if !f.enabled {
 		return nil
 	}
-	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growth, Limit: f.limit, Beyond: f.beyond}.Check())
+	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growthFactor, Limit: f.maxP99, Beyond: f.maxOverloadFactor}.Check())
 }
 
 // run carries out the sweep. It prints the result except for the verdict, which it returns.
 func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) (verdict string, err error) {
 	out.attach(&c)
-	s := bench.Sweep{Config: c, Growth: f.growth, Refine: f.refine, Limit: f.limit, Beyond: f.beyond}
+	s := bench.Sweep{Config: c, Growth: f.growthFactor, Refine: f.bisections, Limit: f.maxP99, Beyond: f.maxOverloadFactor}
 	if s.Refine == 0 {
 		s.Refine = -1
 	}
@@ -65,5 +65,5 @@ func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, 
 	if err != nil {
 		err = fmt.Errorf("%w; what was measured so far is above", err)
 	}
-	return result.Verdict, errors.Join(err, out.save(result, sweepPage(result)), result.Missed())
+	return result.Verdict, errors.Join(err, out.save(result, pageOfSweep(result)), result.Missed())
 }

@@ -40,16 +40,16 @@ type volumeFlags struct {
 }
 
 func newVolume() *cobra.Command {
-	f := volumeFlags{experimentFlags: experimentFlags{place: experiment.VolumePlace, command: commandGiven}}
+	f := volumeFlags{experimentFlags: experimentFlags{pageSection: experiment.VolumePlace, commandLine: reproducibleCommandLine}}
 	cmd := &cobra.Command{
 		Use: "volume", Short: "Measure one node with gigabytes of large values", Long: volumeHelp, Example: volumeExamples,
-		Args: cli.Arguments(0, 0, "flags only"),
+		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.registerWithoutKeys(cmd, &f.config.Data)
 	flags := cmd.Flags()
 	flags.IntVar(&f.config.ValueSize, "value-size", 4096, "value size in bytes")
-	config.Sizes(flags, "value-size")
+	config.MarkSizeFlags(flags, "value-size")
 	flags.Float64SliceVar(&f.gigabytes, "gigabytes", []float64{1, 10}, "data volumes to measure, in gigabytes")
 	flags.DurationVar(&f.config.Patience, "patience", 10*time.Minute, "longest wait for the node to start or to free space")
 	return cmd
@@ -62,8 +62,8 @@ func (f *volumeFlags) run(cmd *cobra.Command) error {
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-volume-", func(ctx context.Context, dir string) (experimentReport, error) {
-		f.config.Progress = f.progress(cmd.OutOrStdout())
+	return f.runInScratchDir(cmd, "kring-volume-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Progress = f.progressPrinter(cmd.OutOrStdout())
 		f.config.Start = func(ctx context.Context) (*experiment.SingleNode, error) {
 			return startSingleNode(ctx, filepath.Join(dir, "cluster"))
 		}
@@ -76,15 +76,15 @@ func (f *volumeFlags) run(cmd *cobra.Command) error {
 }
 
 func startSingleNode(ctx context.Context, dir string) (*experiment.SingleNode, error) {
-	c, err := startMeasured(ctx, dir, 1, 1)
+	c, err := startBenchCluster(ctx, dir, 1, 1)
 	if err != nil {
 		return nil, err
 	}
-	target, err := withoutGateway(ctx, c)
+	target, err := stopGatewayAndOpenClient(ctx, c)
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	node := c.Topology().First(local.Node)
+	node := c.Topology().FirstWithRole(local.Node)
 	return &experiment.SingleNode{
 		Client: target,
 		Node: func() map[string]bench.ProcessRef {

@@ -86,12 +86,12 @@ func (c *Cluster) StartElsewhere(ids ...string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range ids {
-		if running(c.handles[id]) {
+		if isRunning(c.handles[id]) {
 			return fmt.Errorf("%s runs already", id)
 		}
 	}
 	before := c.Topology()
-	moved, err := before.Moved(ids...)
+	moved, err := before.WithNewPorts(ids...)
 	if err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func (c *Cluster) start(known, now *Topology, id string) error {
 	case c.closed:
 		return errStopping
 	case !ok:
-		return c.unknown(id)
-	case running(c.handles[id]):
+		return c.unknownMemberError(id)
+	case isRunning(c.handles[id]):
 		return fmt.Errorf("%s runs already", id)
 	}
 	h, err := c.runner.Start(known, m)
@@ -131,9 +131,9 @@ func (c *Cluster) Handle(id string) Handle {
 }
 
 // Running reports whether the member runs.
-func (c *Cluster) Running(id string) bool { return running(c.Handle(id)) }
+func (c *Cluster) Running(id string) bool { return isRunning(c.Handle(id)) }
 
-func running(h Handle) bool {
+func isRunning(h Handle) bool {
 	if h == nil {
 		return false
 	}
@@ -147,7 +147,7 @@ func running(h Handle) bool {
 
 // Kill ends a member at once, as a crash would.
 func (c *Cluster) Kill(id string) error {
-	h, err := c.live(id)
+	h, err := c.runningHandle(id)
 	if err != nil {
 		return err
 	}
@@ -156,25 +156,25 @@ func (c *Cluster) Kill(id string) error {
 
 // Stop ends a member cleanly.
 func (c *Cluster) Stop(id string) error {
-	h, err := c.live(id)
+	h, err := c.runningHandle(id)
 	if err != nil {
 		return err
 	}
 	return h.Stop(stopGrace)
 }
 
-func (c *Cluster) live(id string) (Handle, error) {
+func (c *Cluster) runningHandle(id string) (Handle, error) {
 	h := c.Handle(id)
 	if _, ok := c.Topology().Member(id); !ok {
-		return nil, c.unknown(id)
+		return nil, c.unknownMemberError(id)
 	}
-	if !running(h) {
+	if !isRunning(h) {
 		return nil, fmt.Errorf("%s does not run", id)
 	}
 	return h, nil
 }
 
-func (c *Cluster) unknown(id string) error {
+func (c *Cluster) unknownMemberError(id string) error {
 	ids := make([]string, len(c.Topology().Members))
 	for i, m := range c.Topology().Members {
 		ids[i] = m.ID
@@ -185,12 +185,12 @@ func (c *Cluster) unknown(id string) error {
 // WaitHealthy waits until every running member is ready, and the first gateway reports every partition open with all
 // its copies. If a member ends unexpectedly, WaitHealthy returns an error at once.
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
-	client, err := rest.New([]string{c.Topology().Of(Gateway)[0].Endpoint()})
+	client, err := rest.New([]string{c.Topology().MembersWithRole(Gateway)[0].Endpoint()})
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := c.untilFailure(ctx)
+	ctx, cancel := c.cancelOnMemberFailure(ctx)
 	defer cancel()
 	// After a member was killed and started, the coordinators report its old state until the member's first report. So
 	// each member is asked first.
@@ -199,21 +199,21 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 			continue
 		}
 		if err := AwaitReady(ctx, m.Endpoint()+"/readyz"); err != nil {
-			return errors.Join(c.Failed(), fmt.Errorf("%s is not ready: %w", m.ID, err))
+			return errors.Join(c.CrashError(), fmt.Errorf("%s is not ready: %w", m.ID, err))
 		}
 	}
 	if err := client.Wait(ctx, client.Health); err != nil {
-		return errors.Join(c.Failed(), err)
+		return errors.Join(c.CrashError(), err)
 	}
 	return nil
 }
 
-// untilFailure returns a context that also ends when a member that runs now ends unexpectedly.
-func (c *Cluster) untilFailure(parent context.Context) (context.Context, context.CancelFunc) {
+// cancelOnMemberFailure returns a context that also ends when a member that runs now ends unexpectedly.
+func (c *Cluster) cancelOnMemberFailure(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	for _, m := range c.Topology().Members {
 		h := c.Handle(m.ID)
-		if !running(h) {
+		if !isRunning(h) {
 			continue
 		}
 		go func() {
@@ -229,13 +229,13 @@ func (c *Cluster) untilFailure(parent context.Context) (context.Context, context
 	return ctx, cancel
 }
 
-// Failed returns an error if a member has ended unexpectedly.
-func (c *Cluster) Failed() error {
+// CrashError returns an error if a member has ended unexpectedly.
+func (c *Cluster) CrashError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var failures []error
 	for _, m := range c.Topology().Members {
-		if h := c.handles[m.ID]; h != nil && !running(h) {
+		if h := c.handles[m.ID]; h != nil && !isRunning(h) {
 			if err := h.Err(); err != nil {
 				failures = append(failures, fmt.Errorf("%s ended: %w", m.ID, err))
 			}
@@ -258,11 +258,11 @@ func (c *Cluster) Close() error {
 }
 
 func (c *Cluster) stopAll(role Role) error {
-	members := c.Topology().Of(role)
+	members := c.Topology().MembersWithRole(role)
 	failures := make([]error, len(members))
 	var stopping sync.WaitGroup
 	for i, m := range members {
-		if h := c.Handle(m.ID); running(h) {
+		if h := c.Handle(m.ID); isRunning(h) {
 			stopping.Go(func() { failures[i] = h.Stop(stopGrace) })
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// Controlled is the cluster on which a DevServer carries out orders.
-type Controlled interface {
+// DevController is the cluster on which a DevServer carries out orders.
+type DevController interface {
 	Kill(id string) error
 	Start(id string) error
 	// Slow makes a node slow, or ends that.
@@ -36,15 +36,15 @@ type Controlled interface {
 
 // Orders that a DevServer accepts for a member.
 const (
-	OrderKill  = "kill"
-	OrderStart = "start"
-	OrderSlow  = "slow"
-	OrderHeal  = "heal"
+	ActionKill  = "kill"
+	ActionStart = "start"
+	ActionSlow  = "slow"
+	ActionHeal  = "heal"
 )
 
 const (
-	orderTimeout = time.Minute // an added node waits for a cluster that is still starting
-	answerBytes  = 64 << 10
+	controlTimeout   = time.Minute // an added node waits for a cluster that is still starting
+	maxResponseBytes = 64 << 10
 )
 
 // DevServer accepts orders for one cluster. The cluster's state file exists from NewDevServer to the end of Run.
@@ -52,12 +52,12 @@ const (
 // The gateways of the cluster pass their requests below /v1/dev on to it. So no route may take a command or a path.
 type DevServer struct {
 	dir      string
-	cluster  Controlled
+	cluster  DevController
 	listener net.Listener
 
-	mu    sync.Mutex
-	state DevState
-	ended bool
+	mu      sync.Mutex
+	state   DevState
+	stopped bool
 }
 
 // DevSocket returns the path of the socket of the kring dev with this pid.
@@ -66,19 +66,19 @@ func DevSocket(pid int) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return filepath.Join(dir, filePrefix+strconv.Itoa(pid)+".sock"), nil
+	return filepath.Join(dir, stateFilePrefix+strconv.Itoa(pid)+".sock"), nil
 }
 
 // NewDevServer opens the cluster's socket and writes its state file. The caller sets all fields of state except Members, Socket
 // and Folder.
-func NewDevServer(state DevState, c Controlled) (_ *DevServer, err error) {
+func NewDevServer(state DevState, c DevController) (_ *DevServer, err error) {
 	if state.Socket, err = DevSocket(state.Pid); err != nil {
 		return nil, err
 	}
 	if state.Folder, err = os.Getwd(); err != nil {
 		return nil, err
 	}
-	if err := removeIfThere(state.Socket); err != nil { // left by a dead process that had the same pid
+	if err := removeIfExists(state.Socket); err != nil { // left by a dead process that had the same pid
 		return nil, err
 	}
 	// Only the owner can enter the directory, so no other user reaches the socket.
@@ -87,17 +87,17 @@ func NewDevServer(state DevState, c Controlled) (_ *DevServer, err error) {
 		return nil, fmt.Errorf("socket for kring dev: %w", err)
 	}
 	s := &DevServer{dir: filepath.Dir(state.Socket), state: state, cluster: c, listener: l}
-	if err := s.Publish(); err != nil {
+	if err := s.SaveState(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return s, nil
 }
 
-// Publish writes the present members to the state file.
-func (s *DevServer) Publish() error {
+// SaveState writes the present members to the state file.
+func (s *DevServer) SaveState() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended {
+	if s.stopped {
 		return nil
 	}
 	s.state.Members = s.cluster.Pids()
@@ -106,7 +106,7 @@ func (s *DevServer) Publish() error {
 
 // Run carries out orders until ctx ends. Then it removes the socket and the state file.
 func (s *DevServer) Run(ctx context.Context) error {
-	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: orderTimeout}
+	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: controlTimeout}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(s.listener) }()
 	var err error
@@ -120,8 +120,8 @@ func (s *DevServer) Run(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = true
-	return errors.Join(err, removeIfThere(s.state.Socket), removeIfThere(stateFile(s.dir, s.state.Pid)))
+	s.stopped = true
+	return errors.Join(err, removeIfExists(s.state.Socket), removeIfExists(stateFile(s.dir, s.state.Pid)))
 }
 
 func (s *DevServer) routes() http.Handler {
@@ -129,11 +129,11 @@ func (s *DevServer) routes() http.Handler {
 	order := func(pattern string, execute func(*http.Request) (node string, err error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			node, err := execute(r)
-			if err = errors.Join(err, s.Publish()); err != nil {
-				send(w, http.StatusConflict, answer{Error: err.Error(), Detail: err.Error()})
+			if err = errors.Join(err, s.SaveState()); err != nil {
+				writeJSON(w, http.StatusConflict, controlResponse{Error: err.Error(), Detail: err.Error()})
 				return
 			}
-			send(w, http.StatusOK, answer{Node: node})
+			writeJSON(w, http.StatusOK, controlResponse{Node: node})
 		})
 	}
 	member := func(r *http.Request) (string, error) { return "", s.execute(r.PathValue("order"), r.PathValue("id")) }
@@ -144,29 +144,29 @@ func (s *DevServer) routes() http.Handler {
 	order("DELETE /v1/dev/traffic", func(*http.Request) (string, error) { return "", s.cluster.Traffic(false) })
 	order("PUT /v1/dev/traffic/hot", func(r *http.Request) (string, error) { return "", s.cluster.Heat(r.Context(), true) })
 	order("DELETE /v1/dev/traffic/hot", func(r *http.Request) (string, error) { return "", s.cluster.Heat(r.Context(), false) })
-	mux.HandleFunc("GET /v1/dev", func(w http.ResponseWriter, _ *http.Request) { send(w, http.StatusOK, s.cluster.Describe()) })
+	mux.HandleFunc("GET /v1/dev", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, s.cluster.Describe()) })
 	return mux
 }
 
 func (s *DevServer) execute(order, id string) error {
 	switch order {
-	case OrderKill:
+	case ActionKill:
 		return s.cluster.Kill(id)
-	case OrderStart:
+	case ActionStart:
 		return s.cluster.Start(id)
-	case OrderSlow, OrderHeal:
-		return s.cluster.Slow(id, order == OrderSlow)
+	case ActionSlow, ActionHeal:
+		return s.cluster.Slow(id, order == ActionSlow)
 	}
 	return fmt.Errorf("there is no order %q", order)
 }
 
-type answer struct {
+type controlResponse struct {
 	Node   string `json:"node,omitempty"` // that was added
 	Error  string `json:"error,omitempty"`
 	Detail string `json:"detail,omitempty"` // the error again, where REST clients expect it
 }
 
-func send(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
@@ -174,24 +174,24 @@ func send(w http.ResponseWriter, status int, body any) {
 	_ = json.NewEncoder(w).Encode(body)
 }
 
-// Order sends an order for a member to a running cluster and waits for the result.
-func Order(ctx context.Context, state DevState, order, id string) error {
-	_, err := post(ctx, &state, "/members/"+url.PathEscape(id)+"/"+order)
+// RequestMemberAction sends an order for a member to a running cluster and waits for the result.
+func RequestMemberAction(ctx context.Context, state DevState, order, id string) error {
+	_, err := postControl(ctx, &state, "/members/"+url.PathEscape(id)+"/"+order)
 	return err
 }
 
-// OrderNode makes a running cluster start one more node, and returns its name.
-func OrderNode(ctx context.Context, state DevState) (string, error) {
-	a, err := post(ctx, &state, "/v1/dev/nodes")
+// RequestAddNode makes a running cluster start one more node, and returns its name.
+func RequestAddNode(ctx context.Context, state DevState) (string, error) {
+	a, err := postControl(ctx, &state, "/v1/dev/nodes")
 	return a.Node, err
 }
 
-func post(ctx context.Context, state *DevState, path string) (a answer, err error) {
+func postControl(ctx context.Context, state *DevState, path string) (a controlResponse, err error) {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", state.Socket)
 	}}
 	defer transport.CloseIdleConnections()
-	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://kring"+path, http.NoBody)
 	if err != nil {
@@ -205,7 +205,7 @@ func post(ctx context.Context, state *DevState, path string) (a answer, err erro
 	if response.StatusCode == http.StatusNotFound {
 		return a, fmt.Errorf("the cluster in %s runs an older release: start it again with this one", state.Data)
 	}
-	if err := json.NewDecoder(io.LimitReader(response.Body, answerBytes)).Decode(&a); err != nil {
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(&a); err != nil {
 		return a, fmt.Errorf("the cluster in %s answered %s: %w", state.Data, response.Status, err)
 	}
 	if a.Error != "" {

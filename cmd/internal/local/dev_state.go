@@ -26,9 +26,9 @@ type DevState struct {
 }
 
 const (
-	filePrefix = "dev-"
-	fileSuffix = ".json"
-	ownerOnly  = 0o700
+	stateFilePrefix = "dev-"
+	stateFileSuffix = ".json"
+	ownerOnlyMode   = 0o700
 )
 
 // stateDir returns the directory with the state files of this user's clusters, and creates it if it is missing. It refuses a
@@ -40,7 +40,7 @@ func stateDir() (string, error) {
 		base, name = os.TempDir(), "kring-"+strconv.Itoa(os.Getuid())
 	}
 	dir := filepath.Join(base, name)
-	if err := os.Mkdir(dir, ownerOnly); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(dir, ownerOnlyMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", fmt.Errorf("directory for the state of kring dev: %w", err)
 	}
 	info, err := os.Lstat(dir)
@@ -48,14 +48,14 @@ func stateDir() (string, error) {
 		return "", err
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
-	if !info.IsDir() || info.Mode().Perm() != ownerOnly || !ok || int(owner.Uid) != os.Getuid() {
+	if !info.IsDir() || info.Mode().Perm() != ownerOnlyMode || !ok || int(owner.Uid) != os.Getuid() {
 		return "", fmt.Errorf("%s is not a directory of this user alone: remove it", dir)
 	}
 	return dir, nil
 }
 
 func stateFile(dir string, pid int) string {
-	return filepath.Join(dir, filePrefix+strconv.Itoa(pid)+fileSuffix)
+	return filepath.Join(dir, stateFilePrefix+strconv.Itoa(pid)+stateFileSuffix)
 }
 
 // save writes the state file atomically.
@@ -79,7 +79,7 @@ func RunningDevs() ([]DevState, error) {
 	}
 	var states []DevState
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), filePrefix) || !strings.HasSuffix(e.Name(), fileSuffix) {
+		if !strings.HasPrefix(e.Name(), stateFilePrefix) || !strings.HasSuffix(e.Name(), stateFileSuffix) {
 			continue
 		}
 		text, err := os.ReadFile(filepath.Join(dir, e.Name()))
@@ -91,7 +91,7 @@ func RunningDevs() ([]DevState, error) {
 			return nil, fmt.Errorf("%s: %w", filepath.Join(dir, e.Name()), err)
 		}
 		if s.Pid <= 0 || errors.Is(syscall.Kill(s.Pid, 0), syscall.ESRCH) {
-			if err := errors.Join(removeIfThere(filepath.Join(dir, e.Name())), removeIfThere(s.Socket)); err != nil {
+			if err := errors.Join(removeIfExists(filepath.Join(dir, e.Name())), removeIfExists(s.Socket)); err != nil {
 				return nil, err
 			}
 			continue
@@ -115,7 +115,7 @@ func FindDev(data string) (DevState, error) {
 	var found []DevState
 	var all []string
 	for _, s := range states {
-		if same(s.Data, here) || data == "" && s.Folder != "" && same(s.Folder, here) {
+		if isSameDir(s.Data, here) || data == "" && s.Folder != "" && isSameDir(s.Folder, here) {
 			found = append(found, s)
 		}
 		all = append(all, s.Data)
@@ -133,8 +133,8 @@ func FindDev(data string) (DevState, error) {
 	return DevState{}, fmt.Errorf("no cluster runs in %s; running: %s", here, strings.Join(all, ", "))
 }
 
-// same reports whether two paths lead to the same directory.
-func same(a, b string) bool {
+// isSameDir reports whether two paths lead to the same directory.
+func isSameDir(a, b string) bool {
 	if a == b {
 		return true
 	}
@@ -146,7 +146,7 @@ func same(a, b string) bool {
 	return err == nil && os.SameFile(one, other)
 }
 
-func removeIfThere(path string) error {
+func removeIfExists(path string) error {
 	if path == "" {
 		return nil
 	}

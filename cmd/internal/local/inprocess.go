@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/member"
 )
 
-// Name is the cluster name in gossip of clusters on one machine.
-const Name = "kring-dev"
+// ClusterName is the cluster name in gossip of clusters on one machine.
+const ClusterName = "kring-dev"
 
 // InProcess runs members in this process. Each has sockets, gossip and a disk of its own, as in a real cluster.
 type InProcess struct {
@@ -35,7 +35,7 @@ func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &inProcess{member: m, disk: disk, cancel: cancel, done: make(chan struct{})}
+	h := &inProcessHandle{member: m, disk: disk, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(h.done)
 		err := m.Run(ctx)
@@ -47,13 +47,13 @@ func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
 }
 
 func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, error) {
-	common := member.Common{
-		ID: spec.ID, ClusterName: Name, Gossip: spec.Gossip, Join: t.Join(), Logger: r.Logger.With("member", spec.ID),
+	common := member.CommonConfig{
+		ID: spec.ID, ClusterName: ClusterName, Gossip: spec.Gossip, Join: t.JoinAddresses(), Logger: r.Logger.With("member", spec.ID),
 		MemoryBytes: r.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: r.Version, Settings: r.Settings},
 		AuditWrites: r.AuditWrites,
 	}
-	if path := t.Identity(spec.Role); path != "" {
-		file, err := identity.Open(path, identity.Role(spec.Role), Name, common.Logger)
+	if path := t.IdentityFile(spec.Role); path != "" {
+		file, err := identity.Open(path, identity.Role(spec.Role), ClusterName, common.Logger)
 		if err != nil {
 			return nil, err
 		}
@@ -62,56 +62,56 @@ func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, 
 	switch spec.Role {
 	case Coordinator:
 		return member.NewCoordinator(member.CoordinatorConfig{
-			Common: common, Data: spec.Data, Listen: spec.Listen, Raft: spec.Raft, Metrics: spec.Metrics,
-			BootstrapCoordinators: len(t.Of(Coordinator)), BootstrapNodes: len(t.Of(Node)),
+			CommonConfig: common, Data: spec.Data, Listen: spec.Listen, Raft: spec.Raft, Metrics: spec.Metrics,
+			BootstrapCoordinators: len(t.MembersWithRole(Coordinator)), BootstrapNodes: len(t.MembersWithRole(Node)),
 			Partitions: t.Partitions, Replicas: t.Replicas, MinInSync: t.MinInSync, OutAfter: t.OutAfter,
 			Release: r.Version,
 		})
 	case Node:
 		return member.NewNode(member.NodeConfig{
-			Common: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics, FS: disk,
+			CommonConfig: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics, FS: disk,
 		})
 	case Gateway:
 		h := r.Gateways
 		// kring dev has checked the address that the user chose. All others are on loopback.
-		h.Listen, h.Secure, h.InsecureHTTP, h.Version = spec.HTTP, spec.HTTPS, true, r.Version
-		h.Redis = member.Redis{Listen: spec.Redis, Secure: spec.RedisTLS, AllowFlush: t.RedisFlush, KeyOrder: t.RedisKeyOrder}
-		return member.NewGateway(member.GatewayConfig{Common: common, HTTP: h})
+		h.Listen, h.ListenTLS, h.InsecureHTTP, h.Version = spec.HTTP, spec.HTTPS, true, r.Version
+		h.Redis = member.Redis{Listen: spec.Redis, ListenTLS: spec.RedisTLS, AllowFlush: t.RedisFlush, KeyOrder: t.RedisKeyOrder}
+		return member.NewGateway(member.GatewayConfig{CommonConfig: common, HTTP: h})
 	}
 	return nil, fmt.Errorf("%s has the role %q, which is none", spec.ID, spec.Role)
 }
 
-// inProcess is a member that runs in this process.
-type inProcess struct {
+// inProcessHandle is a member that runs in this process.
+type inProcessHandle struct {
 	member *member.Member
 	disk   *slowDisk // of a node
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	mu     sync.Mutex
-	wanted bool
-	err    error // result of Run, set before done is closed
+	mu            sync.Mutex
+	stopRequested bool
+	err           error // result of Run, set before done is closed
 }
 
-func (h *inProcess) Done() <-chan struct{} { return h.done }
-func (h *inProcess) Pid() int              { return 0 }
+func (h *inProcessHandle) Done() <-chan struct{} { return h.done }
+func (h *inProcessHandle) Pid() int              { return 0 }
 
-func (h *inProcess) Err() error {
+func (h *inProcessHandle) Err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.wanted {
+	if h.stopRequested {
 		return nil
 	}
 	return h.err
 }
 
-func (h *inProcess) Stop(grace time.Duration) error {
-	h.end()
+func (h *inProcessHandle) Stop(grace time.Duration) error {
+	h.requestStop()
 	timer := time.NewTimer(grace)
 	defer timer.Stop()
 	select {
 	case <-h.done:
-		return h.result()
+		return h.runError()
 	case <-timer.C:
 		return fmt.Errorf("%s did not stop within %s", h.member.ID(), grace)
 	}
@@ -119,21 +119,21 @@ func (h *inProcess) Stop(grace time.Duration) error {
 
 // Kill silences the member before it stops it. It cannot lose writes that the member has not synced: for that, members
 // must run as processes. Kill ignores the errors that the member reports after its crash.
-func (h *inProcess) Kill() error {
+func (h *inProcessHandle) Kill() error {
 	crashed := h.member.Crash()
-	h.end()
+	h.requestStop()
 	<-h.done
 	return crashed
 }
 
-func (h *inProcess) end() {
+func (h *inProcessHandle) requestStop() {
 	h.mu.Lock()
-	h.wanted = true
+	h.stopRequested = true
 	h.mu.Unlock()
 	h.cancel()
 }
 
-func (h *inProcess) result() error {
+func (h *inProcessHandle) runError() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.err

@@ -10,8 +10,8 @@ import (
 	"strconv"
 )
 
-// mostAdded bounds the nodes that a running cluster gets besides its first ones. They all share this machine.
-const mostAdded = 16
+// maxAddedNodes bounds the nodes that a running cluster gets besides its first ones. They all share this machine.
+const maxAddedNodes = 16
 
 // AddNode starts one more node, and returns its name. The topology in dir has the node before it starts. The name is none
 // of taken, and none that the cluster has had.
@@ -22,23 +22,23 @@ func (c *Cluster) AddNode(dir string, taken []string) (string, error) {
 		return "", errStopping
 	}
 	t := c.Topology().clone()
-	if nodes := len(t.Of(Node)); nodes >= t.Founders+mostAdded {
+	if nodes := len(t.MembersWithRole(Node)); nodes >= t.Founders+maxAddedNodes {
 		return "", fmt.Errorf("the cluster has %d nodes on this machine: remove one first", nodes)
 	}
-	id, err := t.nextName(dir, taken)
+	id, err := t.nextNodeID(dir, taken)
 	if err != nil {
 		return "", err
 	}
-	p := &ports{}
+	p := &portAllocator{}
 	for i := range t.Members { // a member that is dead keeps its ports
 		m := &t.Members[i]
-		p.taken = append(p.taken, m.Listen, m.Raft, m.Gossip, m.Metrics, m.HTTP, m.HTTPS, m.Redis, m.RedisTLS)
+		p.takenAddresses = append(p.takenAddresses, m.Listen, m.Raft, m.Gossip, m.Metrics, m.HTTP, m.HTTPS, m.Redis, m.RedisTLS)
 	}
-	node := p.node(dir, id)
+	node := p.newNodeMember(dir, id)
 	if p.err != nil {
 		return "", p.err
 	}
-	t.Members = slices.Insert(t.Members, len(t.Members)-len(t.Of(Gateway)), node)
+	t.Members = slices.Insert(t.Members, len(t.Members)-len(t.MembersWithRole(Gateway)), node)
 	if err := t.Save(dir); err != nil {
 		return "", err
 	}
@@ -46,8 +46,8 @@ func (c *Cluster) AddNode(dir string, taken []string) (string, error) {
 	return id, c.start(t, t, id)
 }
 
-// nextName counts LastNode up to a name that is free, and whose directory does not exist.
-func (t *Topology) nextName(dir string, taken []string) (string, error) {
+// nextNodeID counts LastNode up to a name that is free, and whose directory does not exist.
+func (t *Topology) nextNodeID(dir string, taken []string) (string, error) {
 	for {
 		t.LastNode++
 		id := "n" + strconv.Itoa(t.LastNode)
@@ -71,10 +71,10 @@ func (c *Cluster) ForgetNode(dir, id string) error {
 	m, ok := t.Member(id)
 	switch {
 	case !ok || m.Role != Node:
-		return c.unknown(id)
-	case running(c.handles[id]):
+		return c.unknownMemberError(id)
+	case isRunning(c.handles[id]):
 		return fmt.Errorf("%s still runs", id)
-	case len(t.Of(Node)) == 1:
+	case len(t.MembersWithRole(Node)) == 1:
 		return fmt.Errorf("%s is the last node of %s", id, filepath.Join(dir, topologyFile))
 	}
 	t.Members = slices.DeleteFunc(t.Members, func(other Member) bool { return other.ID == id })
@@ -91,7 +91,7 @@ func (t *Topology) clone() *Topology {
 	next := *t
 	next.Members = slices.Clone(t.Members)
 	if next.Founders == 0 {
-		next.Founders = len(t.Of(Node))
+		next.Founders = len(t.MembersWithRole(Node))
 		next.LastNode = next.Founders
 	}
 	return &next

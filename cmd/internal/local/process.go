@@ -24,20 +24,20 @@ type Command struct {
 	Args   []string
 	Env    []string // added to this process's environment without its KRING_ variables
 	Log    string   // the output is appended to this file
-	Piped  bool     // the output passes through this process, which can stop reading it (StickOutput)
+	Piped  bool     // the output passes through this process, which can stop reading it (BlockOutput)
 }
 
 // Process is one run of a Command.
 type Process struct {
 	command Command
 	cmd     *exec.Cmd
-	output  *output // nil unless piped
+	output  *outputPipe // nil unless piped
 	done    chan struct{}
-	err     error // of Wait; valid once done is closed
+	waitErr error // of Wait; valid once done is closed
 	stutter stutter
 
-	mu     sync.Mutex
-	wanted bool // this process has requested the end
+	mu            sync.Mutex
+	stopRequested bool // this process has requested the end
 }
 
 // StartProcess runs the command. If the operating system supports it, the process ends when this one does.
@@ -48,12 +48,12 @@ func StartProcess(c Command) (*Process, error) {
 	}
 	p := &Process{command: c, done: make(chan struct{})}
 	if c.Piped {
-		if p.output, log, err = newOutput(log); err != nil {
+		if p.output, log, err = newOutputPipe(log); err != nil {
 			return nil, err
 		}
 	}
 	p.cmd = exec.Command(c.Binary, c.Args...)
-	p.cmd.Env = append(withoutSettings(os.Environ()), c.Env...)
+	p.cmd.Env = append(withoutKringEnv(os.Environ()), c.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	err = spawn.Start(p.cmd)
 	_ = log.Close() // the process has its own handle; nothing was written through this one
@@ -65,9 +65,9 @@ func StartProcess(c Command) (*Process, error) {
 		return nil, err
 	}
 	go func() {
-		p.err = p.cmd.Wait()
+		p.waitErr = p.cmd.Wait()
 		if p.output != nil {
-			p.err = errors.Join(p.err, p.output.finish())
+			p.waitErr = errors.Join(p.waitErr, p.output.finish())
 		}
 		close(p.done)
 	}()
@@ -76,34 +76,34 @@ func StartProcess(c Command) (*Process, error) {
 
 var errNotPiped = errors.New("the output is not piped")
 
-// StickOutput turns the process's output into a full pipe that nothing reads. FreeOutput resumes the reading. Both need
+// BlockOutput turns the process's output into a full pipe that nothing reads. UnblockOutput resumes the reading. Both need
 // Command.Piped.
-func (p *Process) StickOutput() error {
+func (p *Process) BlockOutput() error {
 	if p.output == nil {
 		return errNotPiped
 	}
-	return p.output.stick()
+	return p.output.block()
 }
 
-// OutputStuck reports whether nothing was read since StickOutput.
-func (p *Process) OutputStuck() (bool, error) {
+// OutputBlocked reports whether nothing was read since BlockOutput.
+func (p *Process) OutputBlocked() (bool, error) {
 	if p.output == nil {
 		return false, errNotPiped
 	}
-	return p.output.stuck()
+	return p.output.isBlocked()
 }
 
-// FreeOutput ends StickOutput.
-func (p *Process) FreeOutput() error {
+// UnblockOutput ends BlockOutput.
+func (p *Process) UnblockOutput() error {
 	if p.output == nil {
 		return errNotPiped
 	}
-	return p.output.free()
+	return p.output.unblock()
 }
 
-// withoutSettings removes Kring's settings from environment. A variable set for this process, such as KRING_HTTP or
+// withoutKringEnv removes Kring's settings from environment. A variable set for this process, such as KRING_HTTP or
 // KRING_CONFIG, would otherwise apply to the member too.
-func withoutSettings(environment []string) []string {
+func withoutKringEnv(environment []string) []string {
 	return slices.DeleteFunc(environment, func(variable string) bool {
 		return strings.HasPrefix(variable, config.EnvironmentPrefix)
 	})
@@ -130,17 +130,17 @@ func (p *Process) Running() bool {
 func (p *Process) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.Running() || p.wanted {
+	if p.Running() || p.stopRequested {
 		return nil
 	}
-	return p.ended()
+	return p.exitError()
 }
 
 // Signal sends s. It returns no error if the process has ended.
 func (p *Process) Signal(s os.Signal) error {
 	if s == syscall.SIGKILL || s == syscall.SIGTERM || s == syscall.SIGINT {
 		p.mu.Lock()
-		p.wanted = true
+		p.stopRequested = true
 		p.mu.Unlock()
 	}
 	if err := p.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -174,27 +174,27 @@ func (p *Process) Stop(grace time.Duration) error {
 	case <-timer.C:
 		return errors.Join(fmt.Errorf("%s did not stop within %s", p.command.Name, grace), p.Kill())
 	}
-	if p.err != nil && !p.diedOf(syscall.SIGTERM) {
-		return fmt.Errorf("%s: %w%s", p.command.Name, p.err, p.tail())
+	if p.waitErr != nil && !p.killedBy(syscall.SIGTERM) {
+		return fmt.Errorf("%s: %w%s", p.command.Name, p.waitErr, p.logTail())
 	}
 	return nil
 }
 
-// diedOf reports whether signal s killed the process because it did not handle signals yet.
-func (p *Process) diedOf(s syscall.Signal) bool {
+// killedBy reports whether signal s killed the process because it did not handle signals yet.
+func (p *Process) killedBy(s syscall.Signal) bool {
 	status, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
 	return ok && status.Signaled() && status.Signal() == s
 }
 
-// ended returns an error that says how the process ended, with the last lines of its output.
-func (p *Process) ended() error {
-	return fmt.Errorf("%s ended: %v%s", p.command.Name, p.cmd.ProcessState, p.tail())
+// exitError returns an error that says how the process ended, with the last lines of its output.
+func (p *Process) exitError() error {
+	return fmt.Errorf("%s ended: %v%s", p.command.Name, p.cmd.ProcessState, p.logTail())
 }
 
 const tailBytes = 2 << 10
 
-// tail returns the end of the output, for messages.
-func (p *Process) tail() string {
+// logTail returns the end of the output, for messages.
+func (p *Process) logTail() string {
 	f, err := os.Open(p.command.Log)
 	if err != nil {
 		return ""
@@ -225,10 +225,10 @@ func (p *Process) WaitReady(ctx context.Context, url string) error {
 	}()
 	err := AwaitReady(ctx, url)
 	if err != nil && !p.Running() {
-		return p.ended()
+		return p.exitError()
 	}
 	if err != nil {
-		return fmt.Errorf("%s is not ready: %w%s", p.command.Name, err, p.tail())
+		return fmt.Errorf("%s is not ready: %w%s", p.command.Name, err, p.logTail())
 	}
 	return nil
 }

@@ -16,9 +16,9 @@ type Processes struct {
 	Binary   string
 	LogDir   string   // directory for the log of every member, ID.log
 	LogLevel string   // empty: info
-	Env      []string // added to this process's own, without its KRING_ variables; see resources.Shares
-	// Adapt may change a member's command before the member starts. nil changes nothing.
-	Adapt func(m Member, c *Command)
+	Env      []string // added to this process's own, without its KRING_ variables; see resources.SharedMachineEnv
+	// AdaptCommand may change a member's command before the member starts. nil changes nothing.
+	AdaptCommand func(m Member, c *Command)
 }
 
 // Start runs the member's process.
@@ -32,10 +32,10 @@ func (r Processes) Start(t *Topology, m Member) (Handle, error) {
 	}
 	c := Command{
 		Name: m.ID, Binary: r.Binary, Args: args, Log: filepath.Join(r.LogDir, m.ID+".log"),
-		Env: append(slices.Clone(r.Env), config.Environment("shutdown-delay")+"=0s"), // there is no load balancer
+		Env: append(slices.Clone(r.Env), config.EnvVarName("shutdown-delay")+"=0s"), // there is no load balancer
 	}
-	if r.Adapt != nil {
-		r.Adapt(m, &c)
+	if r.AdaptCommand != nil {
+		r.AdaptCommand(m, &c)
 	}
 	return StartProcess(c)
 }
@@ -43,8 +43,8 @@ func (r Processes) Start(t *Topology, m Member) (Handle, error) {
 // Args returns the command line that runs a member, without the binary.
 func Args(t *Topology, m Member) []string {
 	args := []string{
-		string(m.Role), "--id", m.ID, "--cluster-name", Name,
-		"--gossip", m.Gossip, "--join", strings.Join(t.Join(), ","),
+		string(m.Role), "--id", m.ID, "--cluster-name", ClusterName,
+		"--gossip", m.Gossip, "--join", strings.Join(t.JoinAddresses(), ","),
 	}
 	add := func(flag, value string) {
 		if value != "" {
@@ -65,13 +65,13 @@ func Args(t *Topology, m Member) []string {
 			add("--redis-order", "key")
 		}
 	}
-	if exposed(m.HTTP) || exposed(m.Redis) {
+	if isNonLoopback(m.HTTP) || isNonLoopback(m.Redis) {
 		args = append(args, "--insecure-http") // kring dev has checked the address that the user chose
 	}
-	add("--identity", t.Identity(m.Role))
+	add("--identity", t.IdentityFile(m.Role))
 	if m.Role == Coordinator {
-		add("--bootstrap-coordinators", strconv.Itoa(len(t.Of(Coordinator))))
-		add("--bootstrap-nodes", strconv.Itoa(len(t.Of(Node))))
+		add("--bootstrap-coordinators", strconv.Itoa(len(t.MembersWithRole(Coordinator))))
+		add("--bootstrap-nodes", strconv.Itoa(len(t.MembersWithRole(Node))))
 		add("--partitions", strconv.FormatUint(uint64(t.Partitions), 10))
 		add("--replicas", strconv.FormatUint(uint64(t.Replicas), 10))
 		add("--min-insync", strconv.FormatUint(uint64(t.MinInSync), 10))
@@ -82,7 +82,7 @@ func Args(t *Topology, m Member) []string {
 	return args
 }
 
-// exposed reports whether address is set and is not on loopback.
-func exposed(address string) bool {
+// isNonLoopback reports whether address is set and is not on loopback.
+func isNonLoopback(address string) bool {
 	return address != "" && service.CheckAddress(address, false) != nil
 }

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// askEvery is the pause between two looks at an endpoint that is not ready.
-const askEvery = 20 * time.Millisecond
+// readyPollInterval is the pause between two looks at an endpoint that is not ready.
+const readyPollInterval = 20 * time.Millisecond
 
 // AwaitReady returns once url answers 200, or ctx's error with what was seen last.
 func AwaitReady(ctx context.Context, url string) error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 2 * time.Second}
-	ticker := time.NewTicker(askEvery)
+	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
-		seen, ok := ask(ctx, client, url)
+		seen, ok := probeReady(ctx, client, url)
 		if ok {
 			return nil
 		}
@@ -29,7 +29,7 @@ func AwaitReady(ctx context.Context, url string) error {
 	}
 }
 
-func ask(ctx context.Context, client *http.Client, url string) (seen string, ok bool) {
+func probeReady(ctx context.Context, client *http.Client, url string) (seen string, ok bool) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err.Error(), false

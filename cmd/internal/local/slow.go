@@ -14,9 +14,9 @@ import (
 // A slow node in a process of its own runs only a part of the time, as under a CPU limit. A node that shares this process cannot
 // be stopped alone, so it gets a slow disk.
 const (
-	throttleStopped = 80 * time.Millisecond
-	throttlePeriod  = 100 * time.Millisecond
-	slowSync        = 100 * time.Millisecond
+	throttlePauseDuration = 80 * time.Millisecond
+	throttlePeriod        = 100 * time.Millisecond
+	slowSyncDelay         = 100 * time.Millisecond
 )
 
 // slowable is a Handle whose member can be made slow.
@@ -27,7 +27,7 @@ type slowable interface {
 
 // Slow makes a running node slow, or ends that. A restart ends it too.
 func (c *Cluster) Slow(id string, on bool) error {
-	h, err := c.live(id)
+	h, err := c.runningHandle(id)
 	if err != nil {
 		return err
 	}
@@ -42,13 +42,13 @@ func (c *Cluster) Slow(id string, on bool) error {
 func (c *Cluster) IsSlow(id string) bool {
 	h := c.Handle(id)
 	s, ok := h.(slowable)
-	return ok && running(h) && s.isSlow()
+	return ok && isRunning(h) && s.isSlow()
 }
 
 // stutter stops and continues a process in turn.
 type stutter struct {
 	mu   sync.Mutex
-	end  chan struct{} // nil: the process does not stutter
+	stop chan struct{} // nil: the process does not stutter
 	done chan error
 }
 
@@ -57,11 +57,11 @@ func (p *Process) Stutter(stopped, period time.Duration) {
 	s := &p.stutter
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.end != nil {
+	if s.stop != nil {
 		return
 	}
 	end, done := make(chan struct{}), make(chan error, 1)
-	s.end, s.done = end, done
+	s.stop, s.done = end, done
 	pass := func(d time.Duration) bool {
 		select {
 		case <-time.After(d):
@@ -88,11 +88,11 @@ func (p *Process) EndStutter() error {
 	s := &p.stutter
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.end == nil {
+	if s.stop == nil {
 		return nil
 	}
-	close(s.end)
-	s.end = nil
+	close(s.stop)
+	s.stop = nil
 	return <-s.done
 }
 
@@ -100,22 +100,22 @@ func (p *Process) setSlow(on bool) error {
 	if !on {
 		return p.EndStutter()
 	}
-	p.Stutter(throttleStopped, throttlePeriod)
+	p.Stutter(throttlePauseDuration, throttlePeriod)
 	return nil
 }
 
 func (p *Process) isSlow() bool {
 	p.stutter.mu.Lock()
 	defer p.stutter.mu.Unlock()
-	return p.stutter.end != nil
+	return p.stutter.stop != nil
 }
 
-func (h *inProcess) setSlow(on bool) error {
+func (h *inProcessHandle) setSlow(on bool) error {
 	h.disk.slow.Store(on)
 	return nil
 }
 
-func (h *inProcess) isSlow() bool { return h.disk.slow.Load() }
+func (h *inProcessHandle) isSlow() bool { return h.disk.slow.Load() }
 
 // slowDisk delays the syncs of a node's log on request. Only the log opens files for reading and writing.
 type slowDisk struct {
@@ -143,7 +143,7 @@ type slowFile struct {
 // SyncData implements vfs.File.
 func (f slowFile) SyncData() error {
 	if f.disk.slow.Load() {
-		time.Sleep(slowSync)
+		time.Sleep(slowSyncDelay)
 	}
 	return f.File.SyncData()
 }

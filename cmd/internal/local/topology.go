@@ -73,16 +73,16 @@ type Topology struct {
 	RedisKeyOrder bool `json:"redis_key_order,omitempty"`
 }
 
-// Identity returns the identity file of members with a role; empty: there is none.
-func (t *Topology) Identity(role Role) string {
+// IdentityFile returns the identity file of members with a role; empty: there is none.
+func (t *Topology) IdentityFile(role Role) string {
 	if t.Identities == "" {
 		return ""
 	}
 	return filepath.Join(t.Identities, string(role)+".pem")
 }
 
-// Request describes the cluster to lay out.
-type Request struct {
+// TopologySpec describes the cluster to lay out.
+type TopologySpec struct {
 	Dir          string        // for the members' directories
 	Coordinators int           // 1, 3 or 5
 	Nodes        int           // at least 1
@@ -107,7 +107,7 @@ const (
 )
 
 // Validate returns an error that names the wrong value and the right ones.
-func (r *Request) Validate() error {
+func (r *TopologySpec) Validate() error {
 	switch {
 	case r.Coordinators != 1 && r.Coordinators != 3 && r.Coordinators != 5:
 		return fmt.Errorf("%d coordinators: use 1, 3 or 5", r.Coordinators)
@@ -122,7 +122,7 @@ func (r *Request) Validate() error {
 }
 
 // NewTopology lays a cluster out on free loopback ports. It writes nothing.
-func NewTopology(r Request) (*Topology, error) {
+func NewTopology(r TopologySpec) (*Topology, error) {
 	if err := r.Validate(); err != nil {
 		return nil, err
 	}
@@ -141,55 +141,55 @@ func NewTopology(r Request) (*Topology, error) {
 		// One copy must be able to fail without stopping writes. With two copies, min_insync is therefore 1.
 		t.MinInSync = max(1, min(defaultMinInSync, t.Replicas-1))
 	}
-	p := &ports{taken: []string{r.HTTP}}
+	p := &portAllocator{takenAddresses: []string{r.HTTP}}
 	for i := range r.Coordinators {
 		id := "c" + strconv.Itoa(i+1)
 		t.Members = append(t.Members, Member{
 			ID: id, Role: Coordinator, Data: filepath.Join(r.Dir, id),
-			Listen: p.next(), Raft: p.next(), Gossip: p.next(), Metrics: p.next(),
+			Listen: p.nextAddress(), Raft: p.nextAddress(), Gossip: p.nextAddress(), Metrics: p.nextAddress(),
 		})
 	}
 	for i := range r.Nodes {
-		t.Members = append(t.Members, p.node(r.Dir, "n"+strconv.Itoa(i+1)))
+		t.Members = append(t.Members, p.newNodeMember(r.Dir, "n"+strconv.Itoa(i+1)))
 	}
 	for i := range r.Gateways {
-		m := Member{ID: "g" + strconv.Itoa(i+1), Role: Gateway, Gossip: p.next(), HTTP: r.HTTP}
+		m := Member{ID: "g" + strconv.Itoa(i+1), Role: Gateway, Gossip: p.nextAddress(), HTTP: r.HTTP}
 		if i > 0 || m.HTTP == "" {
-			m.HTTP = p.next()
+			m.HTTP = p.nextAddress()
 		}
 		if r.Redis {
-			m.Redis = p.next()
+			m.Redis = p.nextAddress()
 		}
 		t.Members = append(t.Members, m)
 	}
 	return t, p.err
 }
 
-// ports hands out addresses. It never returns an address twice, nor one that is taken. err is the last failure.
-type ports struct {
-	taken []string
-	err   error
+// portAllocator hands out addresses. It never returns an address twice, nor one that is taken. err is the last failure.
+type portAllocator struct {
+	takenAddresses []string
+	err            error
 }
 
-func (p *ports) node(dir, id string) Member {
-	return Member{ID: id, Role: Node, Data: filepath.Join(dir, id), Listen: p.next(), Gossip: p.next(), Metrics: p.next()}
+func (p *portAllocator) newNodeMember(dir, id string) Member {
+	return Member{ID: id, Role: Node, Data: filepath.Join(dir, id), Listen: p.nextAddress(), Gossip: p.nextAddress(), Metrics: p.nextAddress()}
 }
 
-func (p *ports) next() string {
+func (p *portAllocator) nextAddress() string {
 	found, err := freeport.Find(1)
 	if err != nil {
 		p.err = err
 		return ""
 	}
 	address := "127.0.0.1:" + strconv.Itoa(found[0])
-	if slices.Contains(p.taken, address) {
-		return p.next() // terminates: freeport.Find returns each port only once
+	if slices.Contains(p.takenAddresses, address) {
+		return p.nextAddress() // terminates: freeport.Find returns each port only once
 	}
 	return address
 }
 
-// Of lists the members of one role.
-func (t *Topology) Of(role Role) []Member {
+// MembersWithRole lists the members of one role.
+func (t *Topology) MembersWithRole(role Role) []Member {
 	var members []Member
 	for _, m := range t.Members {
 		if m.Role == role {
@@ -199,8 +199,8 @@ func (t *Topology) Of(role Role) []Member {
 	return members
 }
 
-// First returns the first member of a role, or nil if there is none. The caller may change it.
-func (t *Topology) First(role Role) *Member {
+// FirstWithRole returns the first member of a role, or nil if there is none. The caller may change it.
+func (t *Topology) FirstWithRole(role Role) *Member {
 	i := slices.IndexFunc(t.Members, func(m Member) bool { return m.Role == role })
 	if i < 0 {
 		return nil
@@ -218,9 +218,9 @@ func (t *Topology) Member(id string) (Member, bool) {
 	return Member{}, false
 }
 
-// Moved returns t with other free ports for the members ids. t is not modified.
-func (t *Topology) Moved(ids ...string) (*Topology, error) {
-	moved, p := *t, &ports{}
+// WithNewPorts returns t with other free ports for the members ids. t is not modified.
+func (t *Topology) WithNewPorts(ids ...string) (*Topology, error) {
+	moved, p := *t, &portAllocator{}
 	moved.Members = slices.Clone(t.Members)
 	for i := range moved.Members {
 		m := &moved.Members[i]
@@ -235,7 +235,7 @@ func (t *Topology) Moved(ids ...string) (*Topology, error) {
 			if err != nil {
 				return nil, fmt.Errorf("address of %s: %w", m.ID, err)
 			}
-			_, port, err := net.SplitHostPort(p.next())
+			_, port, err := net.SplitHostPort(p.nextAddress())
 			if p.err != nil {
 				return nil, p.err
 			}
@@ -248,8 +248,8 @@ func (t *Topology) Moved(ids ...string) (*Topology, error) {
 	return &moved, nil
 }
 
-// Place moves the addresses of m to another host. The ports stay.
-func (m *Member) Place(host string) error {
+// SetHost moves the addresses of m to another host. The ports stay.
+func (m *Member) SetHost(host string) error {
 	for _, address := range []*string{&m.Listen, &m.Raft, &m.Gossip, &m.Metrics, &m.HTTP, &m.HTTPS, &m.Redis, &m.RedisTLS} {
 		if *address == "" {
 			continue
@@ -263,10 +263,10 @@ func (m *Member) Place(host string) error {
 	return nil
 }
 
-// Join returns the gossip addresses that every member contacts to join: those of the coordinators.
-func (t *Topology) Join() []string {
+// JoinAddresses returns the gossip addresses that every member contacts to join: those of the coordinators.
+func (t *Topology) JoinAddresses() []string {
 	var addresses []string
-	for _, m := range t.Of(Coordinator) {
+	for _, m := range t.MembersWithRole(Coordinator) {
 		addresses = append(addresses, m.Gossip)
 	}
 	return addresses
@@ -290,7 +290,7 @@ func (t *Topology) Save(dir string) error {
 			return fmt.Errorf("directory of %s: %w", m.ID, err)
 		}
 		m.Data = below
-		if err := m.checkData(); err != nil {
+		if err := m.checkDataDir(); err != nil {
 			return err
 		}
 	}
@@ -301,8 +301,8 @@ func (t *Topology) Save(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, topologyFile), append(text, '\n'), 0o600)
 }
 
-// checkData checks Data in the form that the file contains.
-func (m *Member) checkData() error {
+// checkDataDir checks Data in the form that the file contains.
+func (m *Member) checkDataDir() error {
 	if !filepath.IsLocal(m.Data) || filepath.Clean(m.Data) == "." {
 		return fmt.Errorf("directory %q of %s: write a path below the cluster's directory, relative to it, such as %q", m.Data, m.ID, m.ID)
 	}
@@ -324,7 +324,7 @@ func LoadTopology(dir string) (*Topology, error) {
 	if err := json.Unmarshal(text, t); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if len(t.Of(Coordinator)) == 0 || len(t.Of(Node)) == 0 || len(t.Of(Gateway)) == 0 {
+	if len(t.MembersWithRole(Coordinator)) == 0 || len(t.MembersWithRole(Node)) == 0 || len(t.MembersWithRole(Gateway)) == 0 {
 		return nil, fmt.Errorf("%s: names no whole cluster", path)
 	}
 	for i := range t.Members {
@@ -332,7 +332,7 @@ func LoadTopology(dir string) (*Topology, error) {
 		if m.Role == Gateway {
 			continue
 		}
-		if err := m.checkData(); err != nil {
+		if err := m.checkDataDir(); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		m.Data = filepath.Join(dir, m.Data)

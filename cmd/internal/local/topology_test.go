@@ -14,14 +14,14 @@ func TestNewTopology(t *testing.T) {
 		nodes               int
 		replicas, minInSync uint32
 	}{{1, 1, 1}, {2, 2, 1}, {3, 3, 2}, {5, 3, 2}} {
-		layout, err := NewTopology(Request{Dir: "d", Coordinators: 3, Nodes: test.nodes, Gateways: 2, HTTP: "127.0.0.1:8080"})
+		layout, err := NewTopology(TopologySpec{Dir: "d", Coordinators: 3, Nodes: test.nodes, Gateways: 2, HTTP: "127.0.0.1:8080"})
 		require.NoError(t, err)
 		require.Equal(t, test.replicas, layout.Replicas)
 		require.Equal(t, test.minInSync, layout.MinInSync)
-		require.Len(t, layout.Of(Node), test.nodes)
-		require.Equal(t, "127.0.0.1:8080", layout.Of(Gateway)[0].HTTP)
-		require.NotEqual(t, "127.0.0.1:8080", layout.Of(Gateway)[1].HTTP)
-		require.Len(t, layout.Join(), 3)
+		require.Len(t, layout.MembersWithRole(Node), test.nodes)
+		require.Equal(t, "127.0.0.1:8080", layout.MembersWithRole(Gateway)[0].HTTP)
+		require.NotEqual(t, "127.0.0.1:8080", layout.MembersWithRole(Gateway)[1].HTTP)
+		require.Len(t, layout.JoinAddresses(), 3)
 		seen := make(map[string]bool)
 		for _, m := range layout.Members {
 			for _, address := range []string{m.Listen, m.Raft, m.Gossip, m.Metrics, m.HTTP} {
@@ -33,13 +33,13 @@ func TestNewTopology(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	good := Request{Coordinators: 1, Nodes: 3, Gateways: 1}
-	for name, change := range map[string]func(*Request){
-		"two coordinators":        func(r *Request) { r.Coordinators = 2 },
-		"no node":                 func(r *Request) { r.Nodes = 0 },
-		"no gateway":              func(r *Request) { r.Gateways = 0 },
-		"more copies than nodes":  func(r *Request) { r.Replicas = 4 },
-		"too many nodes for here": func(r *Request) { r.Nodes = 101 },
+	good := TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1}
+	for name, change := range map[string]func(*TopologySpec){
+		"two coordinators":        func(r *TopologySpec) { r.Coordinators = 2 },
+		"no node":                 func(r *TopologySpec) { r.Nodes = 0 },
+		"no gateway":              func(r *TopologySpec) { r.Gateways = 0 },
+		"more copies than nodes":  func(r *TopologySpec) { r.Replicas = 4 },
+		"too many nodes for here": func(r *TopologySpec) { r.Nodes = 101 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := good
@@ -55,7 +55,7 @@ func TestSaveAndLoad(t *testing.T) {
 	none, err := LoadTopology(dir)
 	require.NoError(t, err)
 	require.Nil(t, none)
-	layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
+	layout, err := NewTopology(TopologySpec{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 	require.NoError(t, err)
 	require.NoError(t, layout.Save(dir))
 	again, err := LoadTopology(dir)
@@ -68,7 +68,7 @@ func TestSaveAndLoad(t *testing.T) {
 
 func TestMovedDirectory(t *testing.T) {
 	dir := t.TempDir()
-	layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
+	layout, err := NewTopology(TopologySpec{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 	require.NoError(t, err)
 	layout.Identities = filepath.Join(dir, "identities")
 	require.NoError(t, layout.Save(dir))
@@ -90,7 +90,7 @@ func TestMovedDirectory(t *testing.T) {
 func TestDirectoriesStayWithTheCluster(t *testing.T) {
 	dir := t.TempDir()
 	for _, outside := range []string{"..", "../n1", "n1/../../n1", "/var/lib/n1", ".", ""} {
-		layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
+		layout, err := NewTopology(TopologySpec{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 		require.NoError(t, err)
 		n1 := &layout.Members[1]
 		require.NoError(t, layout.Save(dir))

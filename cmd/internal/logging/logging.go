@@ -24,14 +24,14 @@ const (
 // New returns a logger that writes to w in the given format ("text" or "json"). It drops lines below the given level
 // ("debug", "info", "warn" or "error").
 func New(w io.Writer, format, level string) (*slog.Logger, error) {
-	h, err := handler(w, format, level)
+	h, err := newHandler(w, format, level)
 	if err != nil {
 		return nil, err
 	}
 	return slog.New(h), nil
 }
 
-func handler(w io.Writer, format, level string) (slog.Handler, error) {
+func newHandler(w io.Writer, format, level string) (slog.Handler, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(strings.ToUpper(level))); err != nil {
 		return nil, fmt.Errorf("log level %q: use debug, info, warn or error", level)
@@ -50,27 +50,27 @@ func handler(w io.Writer, format, level string) (slog.Handler, error) {
 // logger slog's default, which libraries use. Everything else that the process writes to w must go through the returned
 // Writer. The caller closes the Writer last.
 func ForMember(w io.Writer, format, level string) (*slog.Logger, *Writer, error) {
-	if _, err := handler(w, format, level); err != nil {
+	if _, err := newHandler(w, format, level); err != nil {
 		return nil, nil, err
 	}
 	out := NewWriter(w, func(to io.Writer, lines uint64) {
-		if h, err := handler(to, format, level); err == nil {
+		if h, err := newHandler(to, format, level); err == nil {
 			slog.New(h).Error("log lines were dropped, because nothing read them", "lines", lines)
 		}
 	})
-	h, err := handler(io.MultiWriter(&recent, out), format, level)
+	h, err := newHandler(io.MultiWriter(&recentLines, out), format, level)
 	if err != nil {
 		return nil, nil, err
 	}
 	logger := slog.New(withoutRepeats(h, time.Now))
 	slog.SetDefault(logger)
-	surviveReaders()
+	catchSIGPIPE()
 	return logger, out, nil
 }
 
-// surviveReaders catches SIGPIPE. This signal would end the process when it writes to a standard output or error that
+// catchSIGPIPE catches SIGPIPE. This signal would end the process when it writes to a standard output or error that
 // is no longer read. With the signal caught, only the write fails.
-func surviveReaders() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
+func catchSIGPIPE() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
 
 // init sends the errors of gRPC to the default logger, unless the environment configures gRPC's log. Otherwise gRPC
 // writes them to standard error. gRPC accepts a logger only before its first use.

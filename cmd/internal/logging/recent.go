@@ -10,20 +10,20 @@ import (
 // recentBytes is how much of its log a process keeps in memory.
 const recentBytes = 256 << 10
 
-// recent receives the lines of the logger that ForMember returns.
-var recent tail
+// recentLines receives the lines of the logger that ForMember returns.
+var recentLines tailBuffer
 
 // Recent returns the newest log lines of this process, including those that its Writer has dropped.
-func Recent() []byte { return recent.bytes() }
+func Recent() []byte { return recentLines.bytes() }
 
-// tail keeps the newest lines, at most recentBytes.
-type tail struct {
+// tailBuffer keeps the newest lines, at most recentBytes.
+type tailBuffer struct {
 	mu    sync.Mutex
 	lines [][]byte
 	size  int
 }
 
-func (t *tail) Write(line []byte) (int, error) {
+func (t *tailBuffer) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte(traffic.AuditMessage)) { // such lines name keys, and would replace all others
 		return len(line), nil
 	}
@@ -37,7 +37,7 @@ func (t *tail) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func (t *tail) bytes() []byte {
+func (t *tailBuffer) bytes() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return bytes.Join(t.lines, nil)

@@ -10,7 +10,7 @@ import (
 )
 
 func TestTailKeepsTheNewestWholeLines(t *testing.T) {
-	var kept tail
+	var kept tailBuffer
 	var all strings.Builder
 	for i := range recentBytes / 50 {
 		fmt.Fprintf(io.MultiWriter(&kept, &all), "%99d\n", i)

@@ -10,42 +10,42 @@ import (
 )
 
 const (
-	repeatsAtOnce = 3           // similar lines that pass before any is dropped
-	repeatsFirst  = time.Minute // pause until the next similar line passes; it doubles each time, up to repeatsLast
-	repeatsLast   = 16 * time.Minute
-	maxTopics     = 4096
+	repeatBurst       = 3           // similar lines that pass before any is dropped
+	minRepeatInterval = time.Minute // pause until the next similar line passes; it doubles each time, up to maxRepeatInterval
+	maxRepeatInterval = 16 * time.Minute
+	maxTopics         = 4096
 )
 
-// repeats is a handler that drops similar lines, such as repeated reports that a member is unreachable. Lines are
+// repeatFilter is a handler that drops similar lines, such as repeated reports that a member is unreachable. Lines are
 // similar if they differ only in errors, numbers and times. After dropped lines, the next similar line that passes has
 // their number as the attribute "repeated". Debug lines always pass, and so do those with the attribute "audit".
-type repeats struct {
+type repeatFilter struct {
 	slog.Handler
 	prefix string // attributes of the logger
-	topics *topics
+	topics *topicLimiter
 }
 
-type topics struct {
+type topicLimiter struct {
 	now func() time.Time
 
-	mu sync.Mutex
-	of map[string]*topic
+	mu    sync.Mutex
+	byKey map[string]*topic
 }
 
 // topic is the state of one set of similar lines.
 type topic struct {
-	lines   int       // number of lines since the last minute without one
-	last    time.Time // time of the newest line, passed or dropped
-	next    time.Time // after the first repeatsAtOnce lines, none passes before this time
-	pause   time.Duration
-	leftOut int
+	lines       int       // number of lines since the last minute without one
+	lastSeen    time.Time // time of the newest line, passed or dropped
+	nextAllowed time.Time // after the first repeatBurst lines, none passes before this time
+	interval    time.Duration
+	suppressed  int
 }
 
 func withoutRepeats(h slog.Handler, now func() time.Time) slog.Handler {
-	return &repeats{Handler: h, topics: &topics{now: now, of: map[string]*topic{}}}
+	return &repeatFilter{Handler: h, topics: &topicLimiter{now: now, byKey: map[string]*topic{}}}
 }
 
-func (r *repeats) Handle(ctx context.Context, record slog.Record) error {
+func (r *repeatFilter) Handle(ctx context.Context, record slog.Record) error {
 	if record.Level < slog.LevelInfo {
 		return r.Handler.Handle(ctx, record)
 	}
@@ -53,14 +53,14 @@ func (r *repeats) Handle(ctx context.Context, record slog.Record) error {
 	audit := false
 	key.WriteString(r.prefix + record.Level.String() + strings.Map(withoutDigits, record.Message))
 	record.Attrs(func(a slog.Attr) bool {
-		key.WriteString(subject(a))
+		key.WriteString(attrTopicKey(a))
 		audit = audit || a.Key == "audit"
 		return true
 	})
 	if audit {
 		return r.Handler.Handle(ctx, record)
 	}
-	pass, leftOut := r.topics.pass(key.String())
+	pass, leftOut := r.topics.allow(key.String())
 	if !pass {
 		return nil
 	}
@@ -79,8 +79,8 @@ func withoutDigits(r rune) rune {
 	return r
 }
 
-// subject returns the part of an attribute that distinguishes lines. It is empty for errors, numbers and times.
-func subject(a slog.Attr) string {
+// attrTopicKey returns the part of an attribute that distinguishes lines. It is empty for errors, numbers and times.
+func attrTopicKey(a slog.Attr) string {
 	switch v := a.Value.Resolve(); v.Kind() {
 	case slog.KindString:
 		return " " + a.Key + "=" + v.String()
@@ -92,47 +92,47 @@ func subject(a slog.Attr) string {
 	return ""
 }
 
-func (t *topics) pass(key string) (pass bool, leftOut int) {
+func (t *topicLimiter) allow(key string) (pass bool, leftOut int) {
 	now := t.now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	about, known := t.of[key]
+	about, known := t.byKey[key]
 	if !known {
-		if len(t.of) >= maxTopics {
-			clear(t.of)
+		if len(t.byKey) >= maxTopics {
+			clear(t.byKey)
 		}
 		about = &topic{}
-		t.of[key] = about
+		t.byKey[key] = about
 	}
-	if now.Sub(about.last) >= repeatsFirst {
-		about.lines, about.pause = 0, repeatsFirst
+	if now.Sub(about.lastSeen) >= minRepeatInterval {
+		about.lines, about.interval = 0, minRepeatInterval
 	}
-	about.last = now
+	about.lastSeen = now
 	about.lines++
 	switch {
-	case about.lines <= repeatsAtOnce:
-		about.next = now.Add(about.pause)
-	case now.Before(about.next):
-		about.leftOut++
+	case about.lines <= repeatBurst:
+		about.nextAllowed = now.Add(about.interval)
+	case now.Before(about.nextAllowed):
+		about.suppressed++
 		return false, 0
 	default:
-		about.pause = min(2*about.pause, repeatsLast)
-		about.next = now.Add(about.pause)
+		about.interval = min(2*about.interval, maxRepeatInterval)
+		about.nextAllowed = now.Add(about.interval)
 	}
-	leftOut, about.leftOut = about.leftOut, 0
+	leftOut, about.suppressed = about.suppressed, 0
 	return true, leftOut
 }
 
 // WithAttrs implements slog.Handler.
-func (r *repeats) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (r *repeatFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
 	prefix := r.prefix
 	for _, a := range attrs {
-		prefix += subject(a)
+		prefix += attrTopicKey(a)
 	}
-	return &repeats{Handler: r.Handler.WithAttrs(attrs), prefix: prefix, topics: r.topics}
+	return &repeatFilter{Handler: r.Handler.WithAttrs(attrs), prefix: prefix, topics: r.topics}
 }
 
 // WithGroup implements slog.Handler.
-func (r *repeats) WithGroup(name string) slog.Handler {
-	return &repeats{Handler: r.Handler.WithGroup(name), prefix: r.prefix + " " + name, topics: r.topics}
+func (r *repeatFilter) WithGroup(name string) slog.Handler {
+	return &repeatFilter{Handler: r.Handler.WithGroup(name), prefix: r.prefix + " " + name, topics: r.topics}
 }

@@ -30,12 +30,12 @@ func TestRepeats(t *testing.T) {
 			unreachable()
 		}
 		if n := lines(); minute == 0 {
-			require.Equal(t, repeatsAtOnce, n)
+			require.Equal(t, repeatBurst, n)
 		} else {
 			require.LessOrEqual(t, n, 1, "in minute %d", minute)
 		}
 	}
-	now = now.Add(2 * repeatsFirst)
+	now = now.Add(2 * minRepeatInterval)
 	unreachable()
 	require.Contains(t, out.String(), "repeated=", "after a pause it is news, with what was left out before")
 	lines()
@@ -49,5 +49,5 @@ func TestRepeats(t *testing.T) {
 	for i := range 100 {
 		logger.Warn(fmt.Sprintf("10.0.0.%d:7102 does not answer", i), "error", errors.New("timeout"))
 	}
-	require.Equal(t, repeatsAtOnce, lines())
+	require.Equal(t, repeatBurst, lines())
 }

@@ -9,40 +9,40 @@ import (
 )
 
 const (
-	maxWaiting = 1 << 20               // limit for queued lines, in bytes
-	patience   = 20 * time.Millisecond // how long Write waits for a slow reader
+	maxQueuedBytes      = 1 << 20               // limit for queued lines, in bytes
+	defaultWriteTimeout = 20 * time.Millisecond // how long Write waits for a slow reader
 )
 
-var dropped atomic.Uint64
+var droppedLines atomic.Uint64
 
 // Dropped returns the number of log lines that this process has dropped: the queue was full, the write failed, or the
 // Writer was closed.
-func Dropped() uint64 { return dropped.Load() }
+func Dropped() uint64 { return droppedLines.Load() }
 
 // Writer writes lines to a file that may block or fail. Examples are a pipe with a hung reader, a paused terminal, and
 // a disk that does not respond. Write always returns within some milliseconds. If the reader keeps up, the line is
-// written when Write returns, so the last lines before a panic are not lost. If more than maxWaiting bytes would be
+// written when Write returns, so the last lines before a panic are not lost. If more than maxQueuedBytes bytes would be
 // queued, Write drops the line and counts it.
 type Writer struct {
-	to       io.Writer
-	tell     func(to io.Writer, lines uint64) // reports the number of dropped lines; nil: no reports
-	patience time.Duration
-	wake     chan struct{} // signals that a line was queued or the Writer was closed
-	done     chan struct{} // closed when the goroutine has ended
+	out           io.Writer
+	reportDropped func(to io.Writer, lines uint64) // reports the number of dropped lines; nil: no reports
+	writeTimeout  time.Duration
+	wake          chan struct{} // signals that a line was queued or the Writer was closed
+	done          chan struct{} // closed when the goroutine has ended
 
-	mu      sync.Mutex
-	waiting [][]byte
-	size    int           // bytes in waiting and in the line that is being written
-	empty   chan struct{} // closed when all lines are written; the next line creates a new one
-	behind  bool          // the reader is too slow, so Write does not wait for it
-	missed  uint64        // lines dropped since the last call of tell
-	closed  bool
+	mu              sync.Mutex
+	queue           [][]byte
+	queuedBytes     int           // bytes in waiting and in the line that is being written
+	drained         chan struct{} // closed when all lines are written; the next line creates a new one
+	readerSlow      bool          // the reader is too slow, so Write does not wait for it
+	unreportedDrops uint64        // lines dropped since the last call of tell
+	closed          bool
 }
 
 // NewWriter starts a Writer, which the caller must close. The Writer calls tell to report dropped lines. tell may be
 // nil.
-func NewWriter(to io.Writer, tell func(to io.Writer, lines uint64)) *Writer {
-	w := &Writer{to: to, tell: tell, patience: patience, wake: make(chan struct{}, 1), done: make(chan struct{})}
+func NewWriter(to io.Writer, reportDropped func(to io.Writer, lines uint64)) *Writer {
+	w := &Writer{out: to, reportDropped: reportDropped, writeTimeout: defaultWriteTimeout, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go w.run()
 	return w
 }
@@ -50,42 +50,42 @@ func NewWriter(to io.Writer, tell func(to io.Writer, lines uint64)) *Writer {
 // Write takes one or more complete lines. It never returns an error.
 func (w *Writer) Write(line []byte) (int, error) {
 	w.mu.Lock()
-	if w.closed || w.size+len(line) > maxWaiting {
-		w.drop()
+	if w.closed || w.queuedBytes+len(line) > maxQueuedBytes {
+		w.countDrop()
 		w.mu.Unlock()
 		return len(line), nil
 	}
-	if w.size == 0 {
-		w.empty = make(chan struct{})
+	if w.queuedBytes == 0 {
+		w.drained = make(chan struct{})
 	}
-	w.waiting = append(w.waiting, bytes.Clone(line))
-	w.size += len(line)
-	empty, behind := w.empty, w.behind
+	w.queue = append(w.queue, bytes.Clone(line))
+	w.queuedBytes += len(line)
+	empty, behind := w.drained, w.readerSlow
 	w.mu.Unlock()
-	w.rouse()
-	if !behind && !within(empty, w.patience) {
+	w.signalWake()
+	if !behind && !closedWithin(empty, w.writeTimeout) {
 		w.mu.Lock()
-		w.behind = w.size > 0
+		w.readerSlow = w.queuedBytes > 0
 		w.mu.Unlock()
 	}
 	return len(line), nil
 }
 
-// drop counts a dropped line. The caller must hold the lock.
-func (w *Writer) drop() {
-	w.missed++
-	dropped.Add(1)
+// countDrop counts a dropped line. The caller must hold the lock.
+func (w *Writer) countDrop() {
+	w.unreportedDrops++
+	droppedLines.Add(1)
 }
 
-func (w *Writer) rouse() {
+func (w *Writer) signalWake() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
 	}
 }
 
-// within waits until c is closed or the timeout has passed. It reports whether c was closed.
-func within(c <-chan struct{}, timeout time.Duration) bool {
+// closedWithin waits until c is closed or the timeout has passed. It reports whether c was closed.
+func closedWithin(c <-chan struct{}, timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -113,35 +113,35 @@ func (w *Writer) run() {
 // writeNext writes the first queued line. It returns false if no line is queued.
 func (w *Writer) writeNext() bool {
 	w.mu.Lock()
-	if len(w.waiting) == 0 {
+	if len(w.queue) == 0 {
 		w.mu.Unlock()
 		return false
 	}
-	line := w.waiting[0]
-	w.waiting = w.waiting[1:]
+	line := w.queue[0]
+	w.queue = w.queue[1:]
 	w.mu.Unlock()
-	_, err := w.to.Write(line)
+	_, err := w.out.Write(line)
 	w.mu.Lock()
 	if err != nil {
-		w.drop()
+		w.countDrop()
 	}
 	// Lines are dropped while the queue is full, so they come after the queued ones. Report them when the queue is
 	// empty.
-	missed := w.missed
-	if err != nil || len(w.waiting) > 0 {
+	missed := w.unreportedDrops
+	if err != nil || len(w.queue) > 0 {
 		missed = 0
 	}
-	w.missed -= missed
+	w.unreportedDrops -= missed
 	w.mu.Unlock()
-	if missed > 0 && w.tell != nil {
-		w.tell(w.to, missed)
+	if missed > 0 && w.reportDropped != nil {
+		w.reportDropped(w.out, missed)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.size -= len(line)
-	if w.size == 0 {
-		w.waiting, w.behind = nil, false
-		close(w.empty)
+	w.queuedBytes -= len(line)
+	if w.queuedBytes == 0 {
+		w.queue, w.readerSlow = nil, false
+		close(w.drained)
 	}
 	return true
 }
@@ -151,6 +151,6 @@ func (w *Writer) Close(timeout time.Duration) {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	w.rouse()
-	within(w.done, timeout)
+	w.signalWake()
+	closedWithin(w.done, timeout)
 }

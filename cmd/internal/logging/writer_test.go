@@ -40,7 +40,7 @@ func (r *reader) read() string {
 func TestWriteReturnsAfterTheLineIsOut(t *testing.T) {
 	r := &reader{}
 	w := NewWriter(r, nil)
-	w.patience = time.Hour
+	w.writeTimeout = time.Hour
 	for range 100 {
 		_, err := w.Write([]byte("line\n"))
 		require.NoError(t, err)
@@ -55,7 +55,7 @@ func TestNobodyReadsTheLog(t *testing.T) {
 	require.NoError(t, err)
 	r.awake.Lock()
 	before := Dropped()
-	value := strings.Repeat("x", maxWaiting/16)
+	value := strings.Repeat("x", maxQueuedBytes/16)
 	const lines = 40
 	for i := range lines {
 		logger.Info("long", "value", value, "line", string(rune('A'+i))) // returns although nothing reads the log

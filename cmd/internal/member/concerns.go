@@ -11,11 +11,11 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// coordinatorReserve is the free space below which a coordinator warns. Its log grows in files of several MiB.
-const coordinatorReserve = 64 << 20
+// coordinatorLowDiskBytes is the free space below which a coordinator warns. Its log grows in files of several MiB.
+const coordinatorLowDiskBytes = 64 << 20
 
 // identityConcerns returns the concerns of the member's identity, if it has one.
-func (c *Common) identityConcerns() []*kringv1.Concern {
+func (c *CommonConfig) identityConcerns() []*kringv1.Concern {
 	if c.Security.File == nil {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (c *Common) identityConcerns() []*kringv1.Concern {
 
 // concerns returns the concerns of a node's identity, zone, stop and replaced data directories.
 func (n *nodeRunner) concerns() []*kringv1.Concern {
-	out := append(n.config.identityConcerns(), n.member.stop.concerns()...)
+	out := append(n.config.identityConcerns(), n.member.stopWait.concerns()...)
 	if err := n.config.ZoneError; err != nil {
 		out = append(out, concern.New(concern.ZoneUnknown, "let it list EndpointSlices at the Kubernetes API, and restart it",
 			"does not know its zone: %v", err))
@@ -36,13 +36,13 @@ func (n *nodeRunner) concerns() []*kringv1.Concern {
 }
 
 // gatewayConcerns returns the concerns of a gateway's certificates and zone.
-func (m *Member) gatewayConcerns(c *Common, b *backend) concern.Source {
+func (m *Member) gatewayConcerns(c *CommonConfig, b *backend) concern.Source {
 	return func() (out []*kringv1.Concern) {
-		if m.grpc == "" { // otherwise the node in this process reports the identity
+		if m.grpcAddr == "" { // otherwise the node in this process reports the identity
 			out = c.identityConcerns()
 		}
-		if m.web != nil {
-			out = append(out, m.web.Concerns(time.Now())...)
+		if m.webCerts != nil {
+			out = append(out, m.webCerts.Concerns(time.Now())...)
 		}
 		if opened := b.client.Load(); opened != nil {
 			out = append(out, zoneConcerns(opened.Stats().Zone, opened.Table())...)
@@ -64,7 +64,7 @@ func zoneConcerns(own string, t *ring.Table) []*kringv1.Concern {
 // concerns returns the concerns of a coordinator's identity and disk. Raft reports a disk that does not answer.
 func (c *CoordinatorConfig) concerns() []*kringv1.Concern {
 	out := c.identityConcerns()
-	if usage, err := vfs.Default.GetDiskUsage(c.Data); err == nil && usage.AvailBytes < coordinatorReserve {
+	if usage, err := vfs.Default.GetDiskUsage(c.Data); err == nil && usage.AvailBytes < coordinatorLowDiskBytes {
 		out = append(out, concern.New(concern.DiskLow, "free space on its disk", "has %d MiB of disk space left", usage.AvailBytes>>20))
 	}
 	return out

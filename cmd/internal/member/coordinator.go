@@ -18,7 +18,7 @@ var diskFault coordinator.DiskFault
 
 // CoordinatorConfig configures a coordinator. Addresses are "IP:PORT".
 type CoordinatorConfig struct {
-	Common
+	CommonConfig
 	Data            string // data directory
 	Listen          string // gRPC
 	AdvertiseListen string // empty: Listen
@@ -44,19 +44,19 @@ type CoordinatorConfig struct {
 
 // NewCoordinator opens a coordinator.
 func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
-	m := newMember(&c.Common)
-	defer m.unlessOpened(&err)
+	m := newMember(&c.CommonConfig)
+	defer m.closeOnError(&err)
 	// Gossip writes to the directory, and announces this member. The coordinator reports other errors when it opens the
 	// directory, because the disk may fail only for now.
 	if err := datadir.CheckDir(datadir.Coordinator, c.Data); errors.Is(err, datadir.ErrForeign) {
 		return nil, err
 	}
 	// The listeners open before gossip, which announces their addresses.
-	grpcListener, grpcAddress, err := m.listenTCP("listen", c.Listen, c.AdvertiseListen, c.open())
+	grpcListener, grpcAddress, err := m.listenTCP("listen", c.Listen, c.AdvertiseListen, c.mayExposePorts())
 	if err != nil {
 		return nil, err
 	}
-	raftListener, raftAddress, err := m.listenTCP("raft", c.Raft, c.AdvertiseRaft, c.open())
+	raftListener, raftAddress, err := m.listenTCP("raft", c.Raft, c.AdvertiseRaft, c.mayExposePorts())
 	if err != nil {
 		return nil, err
 	}
@@ -64,14 +64,14 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	if err != nil { // the disk may fail for now, so the coordinator reads it again
 		c.Logger.Warn("the data directory does not say to which cluster it belongs", "error", err)
 	}
-	err = m.joinGossip(&c.Common, gossip.RoleCoordinator, gossip.Config{
-		GRPCAddress: grpcAddress, RaftAddress: raftAddress, Remember: filepath.Join(c.Data, rememberFile), ClusterID: cluster,
+	err = m.joinGossip(&c.CommonConfig, gossip.RoleCoordinator, gossip.Config{
+		GRPCAddress: grpcAddress, RaftAddress: raftAddress, Remember: filepath.Join(c.Data, gossipAddressesFile), ClusterID: cluster,
 	})
 	if err != nil {
 		return nil, err
 	}
-	m.grpc = grpcListener.Addr().String()
-	registry := newRegistry(&c.Common)
+	m.grpcAddr = grpcListener.Addr().String()
+	registry := newRegistry(&c.CommonConfig)
 	m.registry = registry
 	config := coordinator.DefaultConfig()
 	config.ID, config.DataDir, config.Gossip = c.ID, c.Data, m.gossip
@@ -91,8 +91,8 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	config.OutAfter = cmp.Or(max(c.OutAfter, 0), config.OutAfter)
 	config.DialOptions, config.Logger, config.Registry = c.Security.DialOptions(identity.Coordinator, identity.Node), c.Logger, registry
 	config.GRPCOptions, config.Secure = c.Security.ServerOptions(), c.Security.File != nil && !c.Security.AcceptPlain
-	config.Services = c.source(registry).Register
-	config.Concerns = func() []*kringv1.Concern { return append(c.concerns(), m.stop.concerns()...) }
+	config.Services = c.diagnosisSource(registry).Register
+	config.Concerns = func() []*kringv1.Concern { return append(c.concerns(), m.stopWait.concerns()...) }
 	if c.Security.File != nil {
 		config.RaftSecurity = c.Security
 	}
@@ -103,11 +103,11 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	if err != nil {
 		return nil, err
 	}
-	m.ready, m.stop.redundancy = opened.Ready, func() redundancy { return votersOf(opened, c.Logger) }
-	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
+	m.ready, m.stopWait.redundancy = opened.Ready, func() redundancy { return votersOf(opened, c.Logger) }
+	if err := m.serveAdmin(c.Metrics, &c.CommonConfig, registry); err != nil {
 		return nil, err
 	}
 	m.serveGossip()
-	m.serve("coordinator", opened.Run)
+	m.addService("coordinator", opened.Run)
 	return m, nil
 }

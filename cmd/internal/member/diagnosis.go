@@ -12,15 +12,15 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// source returns the description of this member for `kring debug`.
-func (c *Common) source(registry *prometheus.Registry) *diagnosis.Source {
+// diagnosisSource returns the description of this member for `kring debug`.
+func (c *CommonConfig) diagnosisSource(registry *prometheus.Registry) *diagnosis.Source {
 	return &diagnosis.Source{Process: c.Process, Metrics: registry}
 }
 
 // debugHandler returns what a gateway serves below /debug/: its own profiles, and the reports of all members.
-func (m *Member) debugHandler(c *Common, registry *prometheus.Registry, table func() *ring.Table) http.Handler {
+func (m *Member) debugHandler(c *CommonConfig, registry *prometheus.Registry, table func() *ring.Table) http.Handler {
 	relay := &diagnosis.Relay{
-		Self: diagnosis.Member{Role: m.role.String(), ID: c.ID}, Source: c.source(registry), Table: table,
+		Self: diagnosis.Member{Role: m.role.String(), ID: c.ID}, Source: c.diagnosisSource(registry), Table: table,
 		DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node),
 		Members: func() (members []diagnosis.Member) {
 			for _, other := range m.gossip.Members() {
@@ -32,7 +32,7 @@ func (m *Member) debugHandler(c *Common, registry *prometheus.Registry, table fu
 		},
 	}
 	mux := http.NewServeMux()
-	relay.Routes(mux)
-	admin.Profiles(mux, c.Profiles)
+	relay.RegisterRoutes(mux)
+	admin.RegisterProfiles(mux, c.AllowRemoteProfiles)
 	return mux
 }

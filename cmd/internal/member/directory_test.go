@@ -17,7 +17,7 @@ func TestNodeLeavesOtherDirectoriesAlone(t *testing.T) {
 	slowtest.Mark(t)
 	open := func(dir string) error {
 		m, err := NewNode(NodeConfig{
-			Common: Common{ID: "n1", ClusterName: "test", Gossip: loopback, Logger: slog.New(slog.DiscardHandler)}, Data: dir, Listen: loopback,
+			CommonConfig: CommonConfig{ID: "n1", ClusterName: "test", Gossip: loopback, Logger: slog.New(slog.DiscardHandler)}, Data: dir, Listen: loopback,
 		})
 		if err == nil {
 			require.NoError(t, m.Abandon())
@@ -27,7 +27,7 @@ func TestNodeLeavesOtherDirectoriesAlone(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "coordinator.json"), nil, 0o600))
 	require.ErrorIs(t, open(dir), datadir.ErrForeign)
-	names, err := datadir.Names(dir)
+	names, err := datadir.ListNames(dir)
 	require.NoError(t, err)
 	require.Equal(t, []string{"coordinator.json"}, names)
 
@@ -45,8 +45,8 @@ func TestCoordinatorLeavesOtherDirectoriesAlone(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "IDENTITY"), nil, 0o600))
 	m, err := NewCoordinator(CoordinatorConfig{
-		Common: Common{ID: "c1", ClusterName: "test", Gossip: loopback, Logger: slog.New(slog.DiscardHandler)},
-		Data:   dir, Listen: loopback, Raft: loopback, BootstrapCoordinators: 1, BootstrapNodes: 1, Partitions: 16, Replicas: 1, MinInSync: 1,
+		CommonConfig: CommonConfig{ID: "c1", ClusterName: "test", Gossip: loopback, Logger: slog.New(slog.DiscardHandler)},
+		Data:         dir, Listen: loopback, Raft: loopback, BootstrapCoordinators: 1, BootstrapNodes: 1, Partitions: 16, Replicas: 1, MinInSync: 1,
 	})
 	if err == nil {
 		require.NoError(t, m.Abandon())

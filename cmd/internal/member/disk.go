@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	// replaceLeast is how long a replaced data directory must last before the node replaces it again. If a disk damages
+	// minReplaceInterval is how long a replaced data directory must last before the node replaces it again. If a disk damages
 	// one directory after the other, an operator must check it.
-	replaceLeast = time.Minute
-	// diskPatience limits closing a disk and marking it as damaged. After that, the node abandons the disk. All
+	minReplaceInterval = time.Minute
+	// defaultDiskTimeout limits closing a disk and marking it as damaged. After that, the node abandons the disk. All
 	// acknowledged writes are on it or on other nodes, and the process must end before another one can take its place.
-	diskPatience = 5 * time.Second
-	dataMode     = 0o750
+	defaultDiskTimeout = 5 * time.Second
+	dataMode           = 0o750
 )
 
 // storeOptions returns the options of the next store. When that store stops, n.stopped receives the reason.
 func (n *nodeRunner) storeOptions() store.Options {
 	o := store.Options{FS: n.config.FS, Node: ring.NodeID(n.config.ID), Logger: n.config.Logger}
-	o.ValueCacheBytes, o.CacheBytes = caches(n.config.CacheBytes, n.config.MemoryBytes)
+	o.ValueCacheBytes, o.CacheBytes = cacheSizes(n.config.CacheBytes, n.config.MemoryBytes)
 	stopped := make(chan error, 1)
-	n.stopped = stopped
+	n.diskStopped = stopped
 	o.OnStop = func(err error) {
 		select {
 		case stopped <- err:
@@ -62,7 +62,7 @@ func (n *nodeRunner) lockDirectory() error {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	n.member.onClose(func() error {
-		if n.stuck.Load() { // closing this lock would release the store's too
+		if n.diskHung.Load() { // closing this lock would release the store's too
 			return nil
 		}
 		return lock.Close()
@@ -76,12 +76,12 @@ func (n *nodeRunner) openDisk() error {
 	disk, err := store.New(n.config.Data, n.storeOptions())
 	if err = store.Confirm(n.config.FS, err); err != nil {
 		if store.Damaged(err) {
-			return n.mark(err)
+			return n.markDamaged(err)
 		}
 		if errors.Is(err, store.ErrQuarantined) {
 			return err
 		}
-		return n.explain(err)
+		return n.explainDiskError(err)
 	}
 	n.setDisk(disk)
 	return nil
@@ -96,8 +96,8 @@ func (n *nodeRunner) setDisk(disk store.Store) {
 // isDamaged reports whether err says that the data directory is marked as damaged and must be replaced.
 func isDamaged(err error) bool { return errors.Is(err, store.ErrQuarantined) }
 
-// explain adds to a disk error what an operator can do about it. It returns other errors unchanged.
-func (n *nodeRunner) explain(err error) error {
+// explainDiskError adds to a disk error what an operator can do about it. It returns other errors unchanged.
+func (n *nodeRunner) explainDiskError(err error) error {
 	var errno syscall.Errno
 	errors.As(err, &errno)
 	// EAGAIN: another process has the directory open.
@@ -110,11 +110,11 @@ func (n *nodeRunner) explain(err error) error {
 // maxValueCache limits the cache of values. The garbage collector scans them, but not the cached blocks.
 const maxValueCache = 1 << 30
 
-// caches divides a node's cache memory between values and blocks. Reading a cached value takes a tenth of the time of a
+// cacheSizes divides a node's cache memory between values and blocks. Reading a cached value takes a tenth of the time of a
 // cached block, but a block also contains the neighbours of the key.
-func caches(bytes, memory int64) (values, blocks int64) {
-	values = max(min(bytes/2, maxValueCache), share(memory, 32, 4<<20, store.DefaultValueCacheBytes))
-	return values, max(bytes-values, share(memory, 32, 4<<20, store.DefaultCacheBytes))
+func cacheSizes(bytes, memory int64) (values, blocks int64) {
+	values = max(min(bytes/2, maxValueCache), memoryFraction(memory, 32, 4<<20, store.DefaultValueCacheBytes))
+	return values, max(bytes-values, memoryFraction(memory, 32, 4<<20, store.DefaultCacheBytes))
 }
 
 // closeDisk closes the disk. If that finds damage, it marks the directory.
@@ -126,24 +126,24 @@ func (n *nodeRunner) closeDisk() error {
 	if disk == nil {
 		return nil
 	}
-	err := within(n.patience, disk.Close)
+	err := runWithTimeout(n.diskTimeout, disk.Close)
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, errHangs) {
-		n.stuck.Store(true)
+	if errors.Is(err, errDiskHung) {
+		n.diskHung.Store(true)
 	}
 	if store.Damaged(err) {
-		return n.mark(err)
+		return n.markDamaged(err)
 	}
-	return fmt.Errorf("close the data directory %s: %w", n.config.Data, n.explain(err))
+	return fmt.Errorf("close the data directory %s: %w", n.config.Data, n.explainDiskError(err))
 }
 
-// errHangs means that a disk operation did not end in time. It may still end later.
-var errHangs = errors.New("the disk hangs")
+// errDiskHung means that a disk operation did not end in time. It may still end later.
+var errDiskHung = errors.New("the disk hangs")
 
-// within runs f and waits for it up to limit. Then it returns errHangs, and f continues.
-func within(limit time.Duration, f func() error) error {
+// runWithTimeout runs f and waits for it up to limit. Then it returns errDiskHung, and f continues.
+func runWithTimeout(limit time.Duration, f func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	timer := time.NewTimer(limit)
@@ -152,7 +152,7 @@ func within(limit time.Duration, f func() error) error {
 	case err := <-done:
 		return err
 	case <-timer.C:
-		return fmt.Errorf("%w: not done after %v", errHangs, limit)
+		return fmt.Errorf("%w: not done after %v", errDiskHung, limit)
 	}
 }
 
@@ -162,24 +162,24 @@ func within(limit time.Duration, f func() error) error {
 func (n *nodeRunner) run(ctx context.Context) error {
 	var replaced time.Time
 	for {
-		if node := n.current(); node != nil {
-			err := unlessLeft(func() error { return node.Run(ctx) }, n.stopped, n.patience)
+		if node := n.currentNode(); node != nil {
+			err := runOrAbandon(func() error { return node.Run(ctx) }, n.diskStopped, n.diskTimeout)
 			if err == nil {
 				return nil
 			}
-			if err = n.confirm(err); !store.Damaged(err) {
-				return n.explain(err)
+			if err = n.confirmDamage(err); !store.Damaged(err) {
+				return n.explainDiskError(err)
 			}
-			if err = n.mark(err); !isDamaged(err) || ctx.Err() != nil {
+			if err = n.markDamaged(err); !isDamaged(err) || ctx.Err() != nil {
 				return err
 			}
-			if lasted := time.Since(replaced); lasted < replaceLeast {
+			if lasted := time.Since(replaced); lasted < minReplaceInterval {
 				return fmt.Errorf("the data directory was damaged again, after %s: check the disk, then start the node: %w",
 					lasted.Round(time.Second), err)
 			}
 		}
 		replaced = time.Now()
-		if err := n.replace(ctx); err != nil {
+		if err := n.replaceDataDir(ctx); err != nil {
 			// The node is stopping. Its next start asks again.
 			if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 				return nil
@@ -189,9 +189,9 @@ func (n *nodeRunner) run(ctx context.Context) error {
 	}
 }
 
-// unlessLeft runs a node. When the node's disk stops, stopped gives the reason. Parts of the node may then wait for the
-// disk forever. So if the node does not end within patience, unlessLeft abandons it and returns that reason.
-func unlessLeft(run func() error, stopped <-chan error, patience time.Duration) error {
+// runOrAbandon runs a node. When the node's disk stops, stopped gives the reason. Parts of the node may then wait for the
+// disk forever. So if the node does not end within patience, runOrAbandon abandons it and returns that reason.
+func runOrAbandon(run func() error, stopped <-chan error, timeout time.Duration) error {
 	done := make(chan error, 1)
 	go func() { done <- run() }()
 	var cause error
@@ -200,7 +200,7 @@ func unlessLeft(run func() error, stopped <-chan error, patience time.Duration) 
 		return err
 	case cause = <-stopped:
 	}
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case err := <-done:
@@ -210,19 +210,19 @@ func unlessLeft(run func() error, stopped <-chan error, patience time.Duration) 
 	}
 }
 
-// confirm is store.Confirm with a time limit. If the disk hangs, it returns err unchanged.
-func (n *nodeRunner) confirm(err error) error {
+// confirmDamage is store.Confirm with a time limit. If the disk hangs, it returns err unchanged.
+func (n *nodeRunner) confirmDamage(err error) error {
 	confirmed := err
-	if late := within(n.patience, func() error { confirmed = store.Confirm(n.config.FS, err); return nil }); late != nil {
+	if late := runWithTimeout(n.diskTimeout, func() error { confirmed = store.Confirm(n.config.FS, err); return nil }); late != nil {
 		return err
 	}
 	return confirmed
 }
 
-// mark marks the data directory as damaged, so that it is never opened again as the same store. It always returns an
+// markDamaged marks the data directory as damaged, so that it is never opened again as the same store. It always returns an
 // error: cause, wrapped in store.ErrQuarantined, or why the directory cannot be marked.
-func (n *nodeRunner) mark(cause error) error {
-	err := within(n.patience, func() error { return store.Quarantine(n.config.FS, n.config.Data, cause) })
+func (n *nodeRunner) markDamaged(cause error) error {
+	err := runWithTimeout(n.diskTimeout, func() error { return store.Quarantine(n.config.FS, n.config.Data, cause) })
 	if err != nil {
 		return fmt.Errorf("%w; and the data directory %s cannot be marked as damaged (%w): %s, and start the node again",
 			cause, n.config.Data, err, store.Remedy(err))
@@ -237,25 +237,25 @@ func (n *nodeRunner) openFirstNode(listener net.Listener) error {
 	if !store.Damaged(err) {
 		return err
 	}
-	return n.mark(err)
+	return n.markDamaged(err)
 }
 
-// replace opens an empty directory in place of the damaged one. To the cluster it is a new store, which receives its
+// replaceDataDir opens an empty directory in place of the damaged one. To the cluster it is a new store, which receives its
 // data from the other copies.
-func (n *nodeRunner) replace(ctx context.Context) error {
-	if err := n.closeDisk(); errors.Is(err, errHangs) {
+func (n *nodeRunner) replaceDataDir(ctx context.Context) error {
+	if err := n.closeDisk(); errors.Is(err, errDiskHung) {
 		return err
 	} else if err != nil {
 		n.config.Logger.Warn("closing a damaged data directory", "directory", n.config.Data, "error", err)
 	}
 	disk, _, err := store.Replace(n.config.Data, n.storeOptions(), func(id store.Identity, start uint64) error {
-		return n.askToReplace(ctx, id, start)
+		return n.requestReplacement(ctx, id, start)
 	})
 	if err != nil {
-		return n.explain(err)
+		return n.explainDiskError(err)
 	}
 	n.setDisk(disk)
-	listener, err := service.Listen(n.member.grpc, n.config.open())
+	listener, err := service.Listen(n.member.grpcAddr, n.config.mayExposePorts())
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}

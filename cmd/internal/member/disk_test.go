@@ -51,8 +51,8 @@ type running struct {
 	ended  chan error
 }
 
-func (c *testCluster) common(id string) Common {
-	return Common{ID: id, ClusterName: "test", Gossip: loopback, Join: []string{c.join}, Logger: slog.New(slog.DiscardHandler)}
+func (c *testCluster) common(id string) CommonConfig {
+	return CommonConfig{ID: id, ClusterName: "test", Gossip: loopback, Join: []string{c.join}, Logger: slog.New(slog.DiscardHandler)}
 }
 
 func (c *testCluster) run(m *Member) *running {
@@ -68,7 +68,7 @@ func (c *testCluster) start(id string) {
 	ports, err := freeport.Find(1)
 	require.NoError(c.t, err)
 	listen := fmt.Sprintf("127.0.0.1:%d", ports[0])
-	m, err := NewNode(NodeConfig{Common: c.common(id), Data: filepath.Join(c.dir, id), Listen: listen, FS: c.fs[id]})
+	m, err := NewNode(NodeConfig{CommonConfig: c.common(id), Data: filepath.Join(c.dir, id), Listen: listen, FS: c.fs[id]})
 	require.NoError(c.t, err)
 	c.nodes[id] = c.run(m)
 }
@@ -96,7 +96,7 @@ func newTestCluster(t *testing.T, fs map[string]vfs.FS) *testCluster {
 	common := c.common("c1")
 	common.Join = nil
 	coordinator, err := NewCoordinator(CoordinatorConfig{
-		Common: common, Data: filepath.Join(c.dir, "c1"), Listen: loopback, Raft: loopback,
+		CommonConfig: common, Data: filepath.Join(c.dir, "c1"), Listen: loopback, Raft: loopback,
 		BootstrapCoordinators: 1, BootstrapNodes: 3, Partitions: 16, Replicas: 3, MinInSync: 2,
 	})
 	require.NoError(t, err)
@@ -299,11 +299,11 @@ func TestHungDiskIsLeftBehind(t *testing.T) {
 	var closing sync.WaitGroup
 	closing.Add(1)
 	n := &nodeRunner{
-		config: NodeConfig{Data: "/data"}, patience: time.Millisecond,
+		config: NodeConfig{Data: "/data"}, diskTimeout: time.Millisecond,
 		disk: stubborn{close: func() error { defer closing.Done(); <-release; return nil }},
 	}
 	err := n.closeDisk()
-	require.ErrorIs(t, err, errHangs)
+	require.ErrorIs(t, err, errDiskHung)
 	require.ErrorContains(t, err, "/data")
 	require.NoError(t, n.closeDisk(), "once")
 	close(release)
@@ -320,7 +320,7 @@ func TestSyncFailsWhenClosed(t *testing.T) {
 		return nil
 	}))
 	n := &nodeRunner{
-		config: NodeConfig{Data: "/data", FS: fs, Common: Common{ID: "n1", Logger: slog.New(slog.DiscardHandler)}}, patience: time.Minute,
+		config: NodeConfig{Data: "/data", FS: fs, CommonConfig: CommonConfig{ID: "n1", Logger: slog.New(slog.DiscardHandler)}}, diskTimeout: time.Minute,
 	}
 	require.NoError(t, n.openDisk())
 	fail.Store(true)
@@ -342,10 +342,10 @@ func (rotten) Entries(ring.PartitionID, uint64, uint64, int) ([][]byte, error) {
 // TestDamagedWhenTheNodeIsMade checks damage that the opening of the store did not find. The replication protocol finds
 // it when it reads the recovered log.
 func TestDamagedWhenTheNodeIsMade(t *testing.T) {
-	m := newMember(&Common{ID: "n1", Logger: slog.New(slog.DiscardHandler)})
+	m := newMember(&CommonConfig{ID: "n1", Logger: slog.New(slog.DiscardHandler)})
 	n := &nodeRunner{
-		config: NodeConfig{Data: "/data", FS: vfs.NewMem(), Common: Common{ID: "n1", Logger: slog.New(slog.DiscardHandler)}},
-		member: m, registry: admin.NewRegistry(), patience: time.Minute,
+		config: NodeConfig{Data: "/data", FS: vfs.NewMem(), CommonConfig: CommonConfig{ID: "n1", Logger: slog.New(slog.DiscardHandler)}},
+		member: m, registry: admin.NewRegistry(), diskTimeout: time.Minute,
 	}
 	require.NoError(t, n.openDisk())
 	n.disk = rotten{n.disk}
@@ -355,7 +355,7 @@ func TestDamagedWhenTheNodeIsMade(t *testing.T) {
 	err = n.openFirstNode(listener)
 	require.ErrorIs(t, err, store.ErrCorrupt)
 	require.True(t, isDamaged(err))
-	require.Nil(t, n.current())
+	require.Nil(t, n.currentNode())
 	require.False(t, n.ready())
 	require.NoError(t, errors.Join(listener.Close(), n.closeDisk()))
 	require.True(t, isDamaged(n.openDisk()), "it is marked")
@@ -367,7 +367,7 @@ func TestNodeIsLeftBehind(t *testing.T) {
 	stopped := make(chan error, 1)
 	trouble := errors.New("no space")
 	stopped <- trouble
-	err := unlessLeft(func() error { defer close(returned); <-release; return nil }, stopped, time.Millisecond)
+	err := runOrAbandon(func() error { defer close(returned); <-release; return nil }, stopped, time.Millisecond)
 	require.ErrorIs(t, err, trouble)
 	require.ErrorIs(t, err, store.ErrClosed)
 	close(release)
@@ -375,14 +375,14 @@ func TestNodeIsLeftBehind(t *testing.T) {
 
 	stopped <- trouble
 	ended := errors.New("ended unexpectedly")
-	require.Equal(t, ended, unlessLeft(func() error { return ended }, stopped, time.Minute), "the node says more")
+	require.Equal(t, ended, runOrAbandon(func() error { return ended }, stopped, time.Minute), "the node says more")
 }
 
 func TestCaches(t *testing.T) {
 	for bytes, want := range map[int64][2]int64{
 		0: {32 << 20, 32 << 20}, 100 << 20: {50 << 20, 50 << 20}, 70 << 20: {35 << 20, 35 << 20}, 16 << 30: {1 << 30, 15 << 30},
 	} {
-		values, blocks := caches(bytes, 0)
+		values, blocks := cacheSizes(bytes, 0)
 		require.Equal(t, want, [2]int64{values, blocks}, "%d", bytes)
 	}
 }

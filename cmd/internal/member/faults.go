@@ -10,7 +10,7 @@ import (
 
 // init lets the files of package faultdir break the coordinator's log. Only builds with the tag "faults" contain it.
 func init() {
-	dir := faultdir.Dir(os.Getenv(faultdir.Environment))
+	dir := faultdir.Dir(os.Getenv(faultdir.EnvVar))
 	if dir == "" {
 		return
 	}

@@ -34,9 +34,9 @@ type HTTP struct {
 	MaxValueBytes  int64       // 0: the default
 	Version        string      // version of this program
 	Zone           string      // see client.Config
-	beside         ring.NodeID // likewise; the node of this process
+	localNode      ring.NodeID // likewise; the node of this process
 
-	Secure       string   // "IP:PORT" for HTTPS; empty: none
+	ListenTLS    string   // "IP:PORT" for HTTPS; empty: none
 	Certificate  string   // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
 	Key          string   // PEM file with the key of Certificate; empty: Certificate has it
 	IssueFor     []string // host names for which the gateway issues its own certificate although Certificate is set
@@ -50,7 +50,7 @@ type HTTP struct {
 
 // GatewayConfig configures a gateway that is a member of its own.
 type GatewayConfig struct {
-	Common
+	CommonConfig
 	HTTP    HTTP
 	Metrics string // a further address for metrics, as other members have it; empty: none
 }
@@ -58,18 +58,18 @@ type GatewayConfig struct {
 // NewGateway opens a gateway. Its HTTP server answers from the start of Run. Until the cluster has formed, it rejects
 // requests for keys with the reason.
 func NewGateway(c GatewayConfig) (_ *Member, err error) {
-	m := newMember(&c.Common)
-	defer m.unlessOpened(&err)
-	if err := m.joinGossip(&c.Common, gossip.RoleGateway, gossip.Config{}); err != nil {
+	m := newMember(&c.CommonConfig)
+	defer m.closeOnError(&err)
+	if err := m.joinGossip(&c.CommonConfig, gossip.RoleGateway, gossip.Config{}); err != nil {
 		return nil, err
 	}
 	m.serveGossip()
-	registry := newRegistry(&c.Common)
-	if m.ready, err = m.serveHTTP(&c.Common, c.HTTP, registry, m.gossip.Seeds); err != nil {
+	registry := newRegistry(&c.CommonConfig)
+	if m.ready, err = m.serveHTTP(&c.CommonConfig, c.HTTP, registry, m.gossip.Seeds); err != nil {
 		return nil, err
 	}
 	// This endpoint stops first, so it does not report a gateway as ready during the shutdown delay.
-	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
+	if err := m.serveAdmin(c.Metrics, &c.CommonConfig, registry); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -77,16 +77,16 @@ func NewGateway(c GatewayConfig) (_ *Member, err error) {
 
 // serveHTTP adds the services of a gateway: first the client, so that it stops last, then the server.
 func (m *Member) serveHTTP(
-	c *Common, h HTTP, registry *prometheus.Registry, seeds func() []string,
+	c *CommonConfig, h HTTP, registry *prometheus.Registry, seeds func() []string,
 ) (ready func() bool, err error) {
 	l, advertised, err := m.listenHTTP(c, &h)
 	if err != nil {
 		return nil, err
 	}
 	if h.Listen != "" {
-		m.http = l.Addr().String()
+		m.httpAddr = l.Addr().String()
 	}
-	m.delay = h.ShutdownDelay
+	m.shutdownDelay = h.ShutdownDelay
 	coordinators, err := client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger,
 	})
@@ -103,40 +103,40 @@ func (m *Member) serveHTTP(
 		return nil, err
 	}
 	config.Registry, config.Client, config.Heartbeat, config.Control = registry, b, b.heartbeat, coordinators
-	config.AskAccess, config.NoteBusy, config.AuditWrites = askAccess(c.Security.DialOptions(identity.Node)), b.noteBusy, c.AuditWrites
+	config.AskAccess, config.NoteBusy, config.AuditWrites = newAccessFetcher(c.Security.DialOptions(identity.Node)), b.reportBusy, c.AuditWrites
 	config.Secure = c.Security.File != nil && !c.Security.SendPlain
 	if file := c.Security.File; file != nil {
 		config.Identity = func() *api.Identity {
-			return &api.Identity{Expires: file.Current().Expires(), Node: file.Beside(identity.Node)}
+			return &api.Identity{Expires: file.Current().Expires(), Node: file.SiblingPath(identity.Node)}
 		}
 	}
 	config.Concerns = m.gatewayConcerns(c, b)
-	if m.web != nil {
+	if m.webCerts != nil {
 		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kring_https_certificate_expiry_timestamp_seconds", Help: "Unix time at which the certificate for HTTPS expires.",
-		}, func() float64 { return float64(m.web.Expires().Unix()) }))
+		}, func() float64 { return float64(m.webCerts.Expires().Unix()) }))
 	}
-	config.JoinAddresses = func() []string { return m.coordinatorGossip(c.Join) }
+	config.JoinAddresses = func() []string { return m.coordinatorGossipAddrs(c.Join) }
 	config.Debug = m.debugHandler(c, registry, b.Table)
 	g, err := gateway.New(config)
 	if err != nil {
 		return nil, err
 	}
-	m.serve("client", func(ctx context.Context) error {
+	m.addService("client", func(ctx context.Context) error {
 		opened := client.Config{
-			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger, Zone: h.Zone, Beside: h.beside,
+			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger, Zone: h.Zone, Beside: h.localNode,
 		}
 		opened.DialOptions = append(opened.DialOptions, guard.AsGateway())
 		sizeClient(&opened, &config)
 		return b.run(ctx, opened)
 	})
-	m.serve("gateway", g.Run)
+	m.addService("gateway", g.Run)
 	return func() bool { return b.NotReady() == "" }, nil
 }
 
-// askAccess returns a function that asks one node for the list of tokens. Each call opens a connection of its own,
+// newAccessFetcher returns a function that asks one node for the list of tokens. Each call opens a connection of its own,
 // because gateways ask only when they start while no coordinator leads.
-func askAccess(security []grpc.DialOption) gateway.AskAccess {
+func newAccessFetcher(security []grpc.DialOption) gateway.AskAccess {
 	return func(ctx context.Context, address string, req *kringv1.GetAccessRequest) (_ *kringv1.GetAccessResponse, err error) {
 		conn, err := grpc.NewClient("passthrough:///"+address, append(codec.DialOptions(), security...)...)
 		if err != nil {
@@ -147,9 +147,9 @@ func askAccess(security []grpc.DialOption) gateway.AskAccess {
 	}
 }
 
-// coordinatorGossip returns the gossip addresses of the live coordinators, which a new member needs to join. If none is
+// coordinatorGossipAddrs returns the gossip addresses of the live coordinators, which a new member needs to join. If none is
 // alive, it returns joined, the addresses at which this member joined.
-func (m *Member) coordinatorGossip(joined []string) []string {
+func (m *Member) coordinatorGossipAddrs(joined []string) []string {
 	var addresses []string
 	for _, other := range m.gossip.Members() {
 		if other.Role == gossip.RoleCoordinator && other.Alive && !other.Leaving {
@@ -162,7 +162,7 @@ func (m *Member) coordinatorGossip(joined []string) []string {
 	return addresses
 }
 
-func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway.Config {
+func gatewayConfig(c *CommonConfig, h HTTP, l net.Listener, advertised string) gateway.Config {
 	config := gateway.DefaultConfig()
 	config.ID, config.Listener, config.AdvertiseAddress, config.Logger = c.ID, l, advertised, c.Logger
 	config.AllowedHosts, config.Version, config.ClusterName = h.AllowedHosts, h.Version, c.ClusterName
@@ -179,7 +179,7 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 	}
 	sizeGateway(&config, c.MemoryBytes)
 	warnOfLittleMemory(&config, c.MemoryBytes)
-	limitSockets(&config, resources.OpenFiles())
+	limitSockets(&config, resources.MaxOpenFiles())
 	return config
 }
 
@@ -187,26 +187,26 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 // that operators can watch the cluster form.
 type backend struct {
 	gateway.Opening
-	coordinators *client.Coordinators
-	gossip       *gossip.Gossip
-	client       atomic.Pointer[client.Client] // nil until it is open
-	named        atomic.Uint64                 // the version of the partition map in the last answer to a heartbeat
+	coordinators     *client.Coordinators
+	gossip           *gossip.Gossip
+	client           atomic.Pointer[client.Client] // nil until it is open
+	announcedVersion atomic.Uint64                 // the version of the partition map in the last answer to a heartbeat
 }
 
 // heartbeat sends one. If the cached ring lacks the version of the last answer, its own connections carry the heartbeat. It then learns
 // that version, and leaves a coordinator that has fallen silent.
 func (b *backend) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 	through := b.coordinators
-	if c := b.client.Load(); c != nil && req.GetTableVersion() < b.named.Load() {
+	if c := b.client.Load(); c != nil && req.GetTableVersion() < b.announcedVersion.Load() {
 		through = c.Coordinators()
 	}
 	resp, err := through.Heartbeat(ctx, req)
-	b.named.Store(resp.GetTableVersion())
+	b.announcedVersion.Store(resp.GetTableVersion())
 	return resp, err
 }
 
-// noteBusy is called only once there is a partition map, so the client is open.
-func (b *backend) noteBusy(ctx context.Context, req *kringv1.NoteBusyRequest) error {
+// reportBusy is called only once there is a partition map, so the client is open.
+func (b *backend) reportBusy(ctx context.Context, req *kringv1.NoteBusyRequest) error {
 	return b.client.Load().NoteBusy(ctx, req)
 }
 
@@ -215,8 +215,8 @@ func (b *backend) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, err
 	return b.coordinators.GetCluster(ctx)
 }
 
-// keepTo makes the gateway accept only members of this cluster.
-func (b *backend) keepTo(clusterID string) error {
+// pinCluster makes the gateway accept only members of this cluster.
+func (b *backend) pinCluster(clusterID string) error {
 	b.coordinators.SetCluster(clusterID)
 	return b.gossip.SetCluster(clusterID)
 }
@@ -230,7 +230,7 @@ func (b *backend) run(ctx context.Context, config client.Config) error {
 		if err != nil {
 			return nil, err
 		}
-		if err := b.keepTo(c.Table().Settings.ClusterID); err != nil {
+		if err := b.pinCluster(c.Table().Settings.ClusterID); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 		opened = c

@@ -11,33 +11,33 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// exposedPort says how to serve other machines from a gateway with an identity. It counts as service.ErrExposed, but has
+// exposedPortError says how to serve other machines from a gateway with an identity. It counts as service.ErrExposed, but has
 // none of its advice, which is for members without an identity.
-type exposedPort struct{ address, secureFlag string }
+type exposedPortError struct{ address, secureFlag string }
 
-func (e exposedPort) Error() string {
+func (e exposedPortError) Error() string {
 	return fmt.Sprintf("address %s is reachable from other machines, and nothing is encrypted there: serve them with %s, or give "+
 		"--insecure-http if the network is trusted or a proxy encrypts", e.address, e.secureFlag)
 }
 
-func (exposedPort) Is(target error) bool { return target == service.ErrExposed }
+func (exposedPortError) Is(target error) bool { return target == service.ErrExposed }
 
 // allowPlain reports whether the gateway may serve other machines without TLS. If a gateway with an identity may not, and
 // address is not on loopback, allowPlain returns an error that recommends secureFlag.
-func allowPlain(c *Common, h *HTTP, address, secureFlag string) (bool, error) {
+func allowPlain(c *CommonConfig, h *HTTP, address, secureFlag string) (bool, error) {
 	// A member that accepts others without an identity also accepts applications without TLS.
 	plain := c.Insecure || h.InsecureHTTP || c.Security.AcceptPlain
 	if c.Security.File != nil && errors.Is(service.CheckAddress(address, plain), service.ErrExposed) {
-		return false, exposedPort{address, secureFlag}
+		return false, exposedPortError{address, secureFlag}
 	}
 	return plain, nil
 }
 
 // listenHTTP opens the listeners of a gateway, for HTTP, HTTPS or both. It returns them as one, with the address that the
 // gateway announces: that of HTTPS if there is one.
-func (m *Member) listenHTTP(c *Common, h *HTTP) (net.Listener, string, error) {
+func (m *Member) listenHTTP(c *CommonConfig, h *HTTP) (net.Listener, string, error) {
 	if h.Listen == "" {
-		if h.Secure == "" {
+		if h.ListenTLS == "" {
 			return nil, "", errors.New("http: the gateway has no address: write one for --http or --https")
 		}
 		return m.listenHTTPS(c, h)
@@ -47,75 +47,75 @@ func (m *Member) listenHTTP(c *Common, h *HTTP) (net.Listener, string, error) {
 		return nil, "", fmt.Errorf("http: %w", err)
 	}
 	l, advertised, err := m.listenTCP("http", h.Listen, h.Advertise, plain)
-	if err != nil || h.Secure == "" {
+	if err != nil || h.ListenTLS == "" {
 		return l, advertised, err
 	}
 	secured, advertised, err := m.listenHTTPS(c, h)
 	if err != nil {
 		return nil, "", err
 	}
-	b := newBoth(l, secured)
+	b := newDualListener(l, secured)
 	m.onClose(b.Close)
 	return b, advertised, nil
 }
 
-func (m *Member) listenHTTPS(c *Common, h *HTTP) (net.Listener, string, error) {
+func (m *Member) listenHTTPS(c *CommonConfig, h *HTTP) (net.Listener, string, error) {
 	certificates, err := m.webCertificates(c, h)
 	if err != nil {
 		return nil, "", fmt.Errorf("https: %w", err)
 	}
-	secured, advertised, err := m.listenTCP("https", h.Secure, h.Advertise, true)
+	secured, advertised, err := m.listenTCP("https", h.ListenTLS, h.Advertise, true)
 	if err != nil {
 		return nil, "", err
 	}
-	m.https = secured.Addr().String()
+	m.httpsAddr = secured.Addr().String()
 	return identity.NewListener(secured, certificates, "http/1.1"), advertised, nil
 }
 
 // webCertificates returns the certificates that all TLS listeners of the gateway share.
-func (m *Member) webCertificates(c *Common, h *HTTP) (*identity.WebCertificates, error) {
-	if m.web != nil {
-		return m.web, nil
+func (m *Member) webCertificates(c *CommonConfig, h *HTTP) (*identity.WebCertificates, error) {
+	if m.webCerts != nil {
+		return m.webCerts, nil
 	}
 	hosts := h.AllowedHosts
 	if host, _, err := net.SplitHostPort(h.Advertise); err == nil && !slices.Contains(hosts, host) {
 		hosts = append(slices.Clone(hosts), host)
 	}
-	certificates, err := identity.Web(c.Security.File, identity.WebFiles{Certificate: h.Certificate, Key: h.Key}, hosts, c.Logger)
+	certificates, err := identity.NewWebCertificates(c.Security.File, identity.WebFiles{Certificate: h.Certificate, Key: h.Key}, hosts, c.Logger)
 	if err != nil {
 		return nil, err
 	}
-	m.web = certificates
+	m.webCerts = certificates
 	return certificates, certificates.IssueFor(h.IssueFor)
 }
 
-// both accepts the connections of two listeners. Its address is that of the first.
-type both struct {
+// dualListener accepts the connections of two listeners. Its address is that of the first.
+type dualListener struct {
 	net.Listener
 	second   net.Listener
-	accepted chan connection
+	accepted chan acceptResult
 	closed   chan struct{}
 	once     sync.Once
 }
 
-type connection struct {
+type acceptResult struct {
 	net.Conn
 	err error
 }
 
-func newBoth(first, second net.Listener) *both {
-	b := &both{Listener: first, second: second, accepted: make(chan connection), closed: make(chan struct{})}
+func newDualListener(first, second net.Listener) *dualListener {
+	b := &dualListener{Listener: first, second: second, accepted: make(chan acceptResult), closed: make(chan struct{})}
 	for _, l := range []net.Listener{first, second} {
 		go b.accept(l)
 	}
 	return b
 }
 
-func (b *both) accept(l net.Listener) {
+func (b *dualListener) accept(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		select {
-		case b.accepted <- connection{conn, err}:
+		case b.accepted <- acceptResult{conn, err}:
 		case <-b.closed:
 			if err == nil {
 				_ = conn.Close() // the listener has closed
@@ -129,7 +129,7 @@ func (b *both) accept(l net.Listener) {
 }
 
 // Accept implements net.Listener.
-func (b *both) Accept() (net.Conn, error) {
+func (b *dualListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-b.accepted:
 		return c.Conn, c.err
@@ -139,7 +139,7 @@ func (b *both) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (b *both) Close() error {
+func (b *dualListener) Close() error {
 	b.once.Do(func() { close(b.closed) })
 	return errors.Join(ignoreClosed(b.Listener)(), ignoreClosed(b.second)())
 }

@@ -20,7 +20,7 @@ import (
 func TestHTTPWithIdentity(t *testing.T) {
 	file := gatewayIdentity(t)
 	listen := func(security identity.Security, insecureHTTP bool) error {
-		c := &Common{Security: security, Logger: slog.New(slog.DiscardHandler)}
+		c := &CommonConfig{Security: security, Logger: slog.New(slog.DiscardHandler)}
 		_, _, err := newMember(c).listenHTTP(c, &HTTP{Listen: "192.0.2.1:0", InsecureHTTP: insecureHTTP})
 		require.Error(t, err)
 		return err
@@ -38,7 +38,7 @@ func gatewayIdentity(t *testing.T) *identity.File {
 	authority, err := identity.NewAuthority("prod", time.Hour)
 	require.NoError(t, err)
 	dir := t.TempDir()
-	require.NoError(t, identity.Write(dir, authority.Identities(), authority.Clients()))
+	require.NoError(t, identity.Write(dir, authority.Identities(), authority.ClientCAs()))
 	file, err := identity.Open(filepath.Join(dir, "gateway.pem"), identity.Gateway, "", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	return file
@@ -46,9 +46,9 @@ func gatewayIdentity(t *testing.T) *identity.File {
 
 // TestOnlyHTTPS: without an address for plain HTTP, the gateway has one listener. Its certificate has the advertised name.
 func TestOnlyHTTPS(t *testing.T) {
-	c := &Common{Security: identity.Security{File: gatewayIdentity(t)}, Logger: slog.New(slog.DiscardHandler)}
+	c := &CommonConfig{Security: identity.Security{File: gatewayIdentity(t)}, Logger: slog.New(slog.DiscardHandler)}
 	m := newMember(c)
-	l, advertised, err := m.listenHTTP(c, &HTTP{Secure: "127.0.0.1:0", Advertise: "kv.example.org:443"})
+	l, advertised, err := m.listenHTTP(c, &HTTP{ListenTLS: "127.0.0.1:0", Advertise: "kv.example.org:443"})
 	require.NoError(t, err)
 	require.Equal(t, "kv.example.org:443", advertised)
 	require.Equal(t, l.Addr().String(), m.HTTPS())

@@ -30,32 +30,32 @@ import (
 // leaveTimeout limits the announcement of a clean stop to the other members.
 const leaveTimeout = 400 * time.Millisecond
 
-// rememberFile is the file in every data directory that keeps the gossip addresses of others; see gossip.Config.
-const rememberFile = "gossip-addresses"
+// gossipAddressesFile is the file in every data directory that keeps the gossip addresses of others; see gossip.Config.
+const gossipAddressesFile = "gossip-addresses"
 
-// Common configures any member. Addresses are "IP:PORT"; port 0 selects a free port. Addresses to advertise and to join
+// CommonConfig configures any member. Addresses are "IP:PORT"; port 0 selects a free port. Addresses to advertise and to join
 // may contain a host name instead of the IP.
-type Common struct {
-	ID              string
-	ClusterName     string        // members with other cluster names are ignored
-	Gossip          string        // UDP and TCP
-	AdvertiseGossip string        // empty: Gossip. If that is every interface: service.LocalAddress, as for all listeners
-	Join            []string      // gossip addresses of other members
-	MemoryBytes     int64         // memory that the member may use; 0: unknown
-	Profiles        bool          // other machines may read Go's profiles
-	Insecure        bool          // listeners may be reachable from other machines without encryption
-	StopWait        time.Duration // nodes and coordinators: how long AwaitSpare waits at most; 0: it returns at once
-	AuditWrites     []string      // gateways and nodes: see gateway.Config
-	Security        identity.Security
-	Process         diagnosis.Process
-	Logger          *slog.Logger
+type CommonConfig struct {
+	ID                  string
+	ClusterName         string        // members with other cluster names are ignored
+	Gossip              string        // UDP and TCP
+	AdvertiseGossip     string        // empty: Gossip. If that is every interface: service.LocalAddress, as for all listeners
+	Join                []string      // gossip addresses of other members
+	MemoryBytes         int64         // memory that the member may use; 0: unknown
+	AllowRemoteProfiles bool          // other machines may read Go's profiles
+	Insecure            bool          // listeners may be reachable from other machines without encryption
+	StopWait            time.Duration // nodes and coordinators: how long AwaitSafeToStop waits at most; 0: it returns at once
+	AuditWrites         []string      // gateways and nodes: see gateway.Config
+	Security            identity.Security
+	Process             diagnosis.Process
+	Logger              *slog.Logger
 }
 
-// open reports whether listeners for other members may be reachable from other machines.
-func (c *Common) open() bool { return c.Insecure || c.Security.File != nil }
+// mayExposePorts reports whether listeners for other members may be reachable from other machines.
+func (c *CommonConfig) mayExposePorts() bool { return c.Insecure || c.Security.File != nil }
 
 // newRegistry returns a registry for the metrics of a member.
-func newRegistry(c *Common) *prometheus.Registry {
+func newRegistry(c *CommonConfig) *prometheus.Registry {
 	r := admin.NewRegistry()
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "kring_member_info", Help: "1, with the ID of this member.", ConstLabels: prometheus.Labels{"id": strings.ToValidUTF8(c.ID, "?")},
@@ -75,34 +75,34 @@ type Member struct {
 	logger   *slog.Logger
 	gossip   *gossip.Gossip
 	registry *prometheus.Registry
-	web      *identity.WebCertificates // nil: the member serves no clients over TLS
+	webCerts *identity.WebCertificates // nil: the member serves no clients over TLS
 	// services in start order
-	services []service.Service
-	closers  []func() error // in the order of opening
-	abrupt   chan struct{}  // closed: stop without notice to other members
-	ready    func() bool
-	local    func() (netip.Addr, error) // for members bound to every interface; see service.LocalAddress
-	halt     func()                     // ends the node as a crash would; nil without a node
-	stop     stopWait
-	delay    time.Duration // the gateway takes this much longer to stop
+	services      []service.Service
+	closers       []func() error // in the order of opening
+	crashed       chan struct{}  // closed: stop without notice to other members
+	ready         func() bool
+	localIP       func() (netip.Addr, error) // for members bound to every interface; see service.LocalAddress
+	halt          func()                     // ends the node as a crash would; nil without a node
+	stopWait      stopWait
+	shutdownDelay time.Duration // the gateway takes this much longer to stop
 	// bound addresses, "IP:PORT"; empty if the member has no such listener
-	grpc, http, https, redis, redisTLS, metrics string
+	grpcAddr, httpAddr, httpsAddr, redisAddr, redisTLSAddr, metricsAddr string
 }
 
 // ID returns the member's id.
 func (m *Member) ID() string { return m.id }
 
 // GRPC returns the address of the gRPC listener; empty for a gateway.
-func (m *Member) GRPC() string { return m.grpc }
+func (m *Member) GRPC() string { return m.grpcAddr }
 
 // HTTP returns the address at which the gateway serves plain HTTP; empty without that.
-func (m *Member) HTTP() string { return m.http }
+func (m *Member) HTTP() string { return m.httpAddr }
 
 // HTTPS returns the address at which the gateway serves HTTPS; empty without that.
-func (m *Member) HTTPS() string { return m.https }
+func (m *Member) HTTPS() string { return m.httpsAddr }
 
 // Metrics returns the address of the endpoint for operators; empty without one. A gateway also serves it at HTTP.
-func (m *Member) Metrics() string { return m.metrics }
+func (m *Member) Metrics() string { return m.metricsAddr }
 
 // Gossip returns the address at which other members can join.
 func (m *Member) Gossip() string { return m.gossip.Addr() }
@@ -113,7 +113,7 @@ func (m *Member) Ready() bool { return m.ready() }
 // Run runs the member until ctx ends, then stops its services in order and returns nil. If a service fails, Run returns
 // the first error.
 func (m *Member) Run(ctx context.Context) error {
-	group := service.Group{Logger: m.logger, Services: m.services, Grace: service.DefaultGrace + m.delay}
+	group := service.Group{Logger: m.logger, Services: m.services, Grace: service.DefaultGrace + m.shutdownDelay}
 	return errors.Join(group.Run(ctx), m.close())
 }
 
@@ -121,11 +121,11 @@ func (m *Member) Run(ctx context.Context) error {
 // once, and the other members get no notice. The caller ends Run's context afterwards.
 func (m *Member) Crash() error {
 	select {
-	case <-m.abrupt:
+	case <-m.crashed:
 		return nil
 	default:
 	}
-	close(m.abrupt)
+	close(m.crashed)
 	if m.halt != nil {
 		m.halt()
 	}
@@ -147,26 +147,26 @@ func (m *Member) close() error {
 // onClose registers a function that close calls.
 func (m *Member) onClose(f func() error) { m.closers = append(m.closers, f) }
 
-func (m *Member) serve(name string, run func(ctx context.Context) error) {
+func (m *Member) addService(name string, run func(ctx context.Context) error) {
 	m.services = append(m.services, service.Service{Name: name, Run: run})
 }
 
-func newMember(c *Common) *Member {
-	return &Member{id: c.ID, logger: c.Logger, stop: stopWait{limit: c.StopWait}, abrupt: make(chan struct{}), local: sync.OnceValues(func() (netip.Addr, error) {
+func newMember(c *CommonConfig) *Member {
+	return &Member{id: c.ID, logger: c.Logger, stopWait: stopWait{timeout: c.StopWait}, crashed: make(chan struct{}), localIP: sync.OnceValues(func() (netip.Addr, error) {
 		return service.LocalAddress(context.Background(), c.Join)
 	})}
 }
 
 // joinGossip starts gossip, which announces the member and the addresses in g to the other members.
-func (m *Member) joinGossip(c *Common, role gossip.Role, g gossip.Config) error {
-	if err := service.CheckPlainAddress(c.Gossip, c.open()); err != nil {
+func (m *Member) joinGossip(c *CommonConfig, role gossip.Role, g gossip.Config) error {
+	if err := service.CheckPlainAddress(c.Gossip, c.mayExposePorts()); err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
 	m.role = role
 	g.ClusterName, g.ID, g.Role = c.ClusterName, c.ID, role
 	g.BindAddr, g.AdvertiseAddr, g.Join, g.Logger = c.Gossip, c.AdvertiseGossip, c.Join, c.Logger
 	if bound := netip.MustParseAddrPort(c.Gossip); g.AdvertiseAddr == "" && bound.Addr().Unmap().IsUnspecified() {
-		ip, err := m.local()
+		ip, err := m.localIP()
 		if err != nil {
 			return fmt.Errorf("gossip: %w; name it with --advertise-gossip", err)
 		}
@@ -183,15 +183,15 @@ func (m *Member) joinGossip(c *Common, role gossip.Role, g gossip.Config) error 
 	}
 	m.onClose(m.gossip.Close)
 	if file != nil {
-		m.serve("identity", func(ctx context.Context) error {
+		m.addService("identity", func(ctx context.Context) error {
 			return file.Run(ctx, func(id *identity.Identity) error { return m.gossip.SetKeys(id.GossipKeys, id.Digest()) })
 		})
 	}
 	return nil
 }
 
-// unlessOpened closes everything that was opened if *err is set.
-func (m *Member) unlessOpened(err *error) {
+// closeOnError closes everything that was opened if *err is set.
+func (m *Member) closeOnError(err *error) {
 	if *err != nil {
 		*err = errors.Join(*err, m.close())
 	}
@@ -199,12 +199,12 @@ func (m *Member) unlessOpened(err *error) {
 
 // serveGossip adds the gossip service. At a clean stop, it announces the member's leave to the others.
 func (m *Member) serveGossip() {
-	m.serve("gossip", func(ctx context.Context) error {
+	m.addService("gossip", func(ctx context.Context) error {
 		if err := m.gossip.Run(ctx); err != nil {
 			return err
 		}
 		select {
-		case <-m.abrupt:
+		case <-m.crashed:
 			return nil
 		default:
 		}
@@ -218,11 +218,11 @@ func (m *Member) serveGossip() {
 
 // serveAdmin opens the endpoint for operators, unless address is empty. With an identity, it serves HTTPS to other
 // machines.
-func (m *Member) serveAdmin(address string, c *Common, registry *prometheus.Registry) error {
+func (m *Member) serveAdmin(address string, c *CommonConfig, registry *prometheus.Registry) error {
 	if address == "" {
 		return nil
 	}
-	l, err := service.Listen(address, c.open())
+	l, err := service.Listen(address, c.mayExposePorts())
 	if err != nil {
 		return fmt.Errorf("metrics: %w", err)
 	}
@@ -230,9 +230,9 @@ func (m *Member) serveAdmin(address string, c *Common, registry *prometheus.Regi
 		l = c.Security.File.Listener(l)
 	}
 	m.onClose(ignoreClosed(l))
-	m.metrics = l.Addr().String()
-	server := &admin.Server{Listener: l, Registry: registry, Ready: m.Ready, Profiles: c.Profiles, Logger: m.logger}
-	m.serve("metrics endpoint", server.Run)
+	m.metricsAddr = l.Addr().String()
+	server := &admin.Server{Listener: l, Registry: registry, Ready: m.Ready, AllowRemoteProfiles: c.AllowRemoteProfiles, Logger: m.logger}
+	m.addService("metrics endpoint", server.Run)
 	return nil
 }
 
@@ -243,7 +243,7 @@ func (m *Member) listenTCP(what, address, advertise string, allowed bool) (net.L
 		return nil, "", fmt.Errorf("%s: %w", what, err)
 	}
 	m.onClose(ignoreClosed(l))
-	advertised, err := service.Advertised(advertise, l.Addr(), m.local)
+	advertised, err := service.AdvertisedAddress(advertise, l.Addr(), m.localIP)
 	if err != nil {
 		return nil, "", fmt.Errorf("%s: %w; name it with --advertise-%s", what, err, strings.TrimSuffix(what, "s"))
 	}

@@ -27,17 +27,17 @@ var (
 // exported returns the names of all metrics that members register.
 func exported(t *testing.T) map[string]bool {
 	t.Helper()
-	common := Common{
+	common := CommonConfig{
 		ID: "m1", ClusterName: "monitoring", Gossip: "127.0.0.1:0", Join: []string{"127.0.0.1:1"}, Logger: slog.New(slog.DiscardHandler),
 	}
 	node, err := NewNode(NodeConfig{
-		Common: common, Data: t.TempDir(), Listen: "127.0.0.1:0",
+		CommonConfig: common, Data: t.TempDir(), Listen: "127.0.0.1:0",
 		HTTP: &HTTP{Listen: "127.0.0.1:0", MaxValueBytes: gateway.DefaultConfig().MaxValueBytes},
 	})
 	require.NoError(t, err)
 	defaults := coordinator.DefaultConfig()
 	coordinator, err := NewCoordinator(CoordinatorConfig{
-		Common: common, Data: t.TempDir(), Listen: "127.0.0.1:0", Raft: "127.0.0.1:0", BootstrapCoordinators: 1, BootstrapNodes: 1,
+		CommonConfig: common, Data: t.TempDir(), Listen: "127.0.0.1:0", Raft: "127.0.0.1:0", BootstrapCoordinators: 1, BootstrapNodes: 1,
 		Partitions: defaults.Partitions, Replicas: 1, MinInSync: 1,
 	})
 	require.NoError(t, err)

@@ -23,7 +23,7 @@ import (
 
 // NodeConfig configures a node. Addresses are "IP:PORT".
 type NodeConfig struct {
-	Common
+	CommonConfig
 	Data            string        // data directory
 	Listen          string        // gRPC
 	AdvertiseListen string        // empty: Listen
@@ -33,7 +33,7 @@ type NodeConfig struct {
 	Weight          uint32        // 0: the default weight
 	CacheBytes      int64         // memory for the read caches, at least the store's defaults
 	History         time.Duration // how long changes stay readable for watches; 0: the default
-	CheckEvery      time.Duration // between checks of all data; 0: the default; negative: only on request
+	CheckInterval   time.Duration // between checks of all data; 0: the default; negative: only on request
 	HTTP            *HTTP         // a gateway in the same process; nil: none
 	FS              vfs.FS        // nil: the system's
 
@@ -45,11 +45,11 @@ type NodeConfig struct {
 // NewNode opens a node and its disk. If the data directory is damaged, there is no node yet: Run first replaces the
 // directory, once the coordinators agree.
 func NewNode(c NodeConfig) (_ *Member, err error) {
-	m := newMember(&c.Common)
-	defer m.unlessOpened(&err)
-	registry := newRegistry(&c.Common)
+	m := newMember(&c.CommonConfig)
+	defer m.closeOnError(&err)
+	registry := newRegistry(&c.CommonConfig)
 	m.registry = registry
-	n := &nodeRunner{config: c, member: m, registry: registry, patience: diskPatience}
+	n := &nodeRunner{config: c, member: m, registry: registry, diskTimeout: defaultDiskTimeout}
 	if err := n.lockDirectory(); err != nil {
 		return nil, err
 	}
@@ -59,18 +59,18 @@ func NewNode(c NodeConfig) (_ *Member, err error) {
 		return nil, damage
 	}
 	m.onClose(n.closeDisk)
-	listener, address, err := m.listenTCP("listen", c.Listen, c.AdvertiseListen, c.open())
+	listener, address, err := m.listenTCP("listen", c.Listen, c.AdvertiseListen, c.mayExposePorts())
 	if err != nil {
 		return nil, err
 	}
 	n.address = address
-	err = m.joinGossip(&c.Common, gossip.RoleNode, gossip.Config{
-		GRPCAddress: address, Boot: n.boot(), Remember: filepath.Join(c.Data, rememberFile), ClusterID: n.clusterID(),
+	err = m.joinGossip(&c.CommonConfig, gossip.RoleNode, gossip.Config{
+		GRPCAddress: address, Boot: n.bootCount(), Remember: filepath.Join(c.Data, gossipAddressesFile), ClusterID: n.clusterID(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	m.grpc = listener.Addr().String()
+	m.grpcAddr = listener.Addr().String()
 	if damage == nil {
 		damage = n.openFirstNode(listener)
 	}
@@ -81,16 +81,16 @@ func NewNode(c NodeConfig) (_ *Member, err error) {
 		}
 		c.Logger.Error("the data directory is damaged: the coordinators are asked to let an empty one take its place", "error", damage)
 	}
-	m.ready, m.halt, m.stop.redundancy = n.ready, n.halt, n.redundancy
-	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
+	m.ready, m.halt, m.stopWait.redundancy = n.ready, n.halt, n.redundancy
+	if err := m.serveAdmin(c.Metrics, &c.CommonConfig, registry); err != nil {
 		return nil, err
 	}
 	m.serveGossip()
-	m.serve("node", n.run)
+	m.addService("node", n.run)
 	if c.HTTP != nil {
 		h := *c.HTTP
-		h.beside = ring.NodeID(c.ID)
-		if _, err = m.serveHTTP(&c.Common, h, registry, m.gossip.Seeds); err != nil {
+		h.localNode = ring.NodeID(c.ID)
+		if _, err = m.serveHTTP(&c.CommonConfig, h, registry, m.gossip.Seeds); err != nil {
 			return nil, err
 		}
 	}
@@ -99,13 +99,13 @@ func NewNode(c NodeConfig) (_ *Member, err error) {
 
 // nodeRunner runs a node. If its data directory is damaged, it replaces the directory and runs another node.
 type nodeRunner struct {
-	config   NodeConfig
-	member   *Member
-	registry *prometheus.Registry
-	address  string        // advertised
-	patience time.Duration // time limit for closing or marking the disk, and for the node after its disk has stopped
-	stopped  chan error    // receives why the current disk has stopped
-	stuck    atomic.Bool   // the disk could not be closed: it stays locked until the process ends
+	config      NodeConfig
+	member      *Member
+	registry    *prometheus.Registry
+	address     string        // advertised
+	diskTimeout time.Duration // time limit for closing or marking the disk, and for the node after its disk has stopped
+	diskStopped chan error    // receives why the current disk has stopped
+	diskHung    atomic.Bool   // the disk could not be closed: it stays locked until the process ends
 
 	mu     sync.Mutex
 	disk   store.Store // nil while there is none
@@ -117,13 +117,13 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	config := node.DefaultConfig()
 	config.ID, config.Zone, config.Store, config.Seeds = ring.NodeID(n.config.ID), n.config.Zone, n.disk, n.member.gossip.Seeds
 	config.Weight = cmp.Or(n.config.Weight, config.Weight)
-	config.CheckEvery = cmp.Or(n.config.CheckEvery, config.CheckEvery)
-	config.Joined, config.Concerns, config.Cores = n.joined, n.concerns, resources.Cores
+	config.CheckEvery = cmp.Or(n.config.CheckInterval, config.CheckEvery)
+	config.Joined, config.Concerns, config.Cores = n.onJoined, n.concerns, resources.Cores
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()
 	config.Logger, config.Registry, config.AuditWrites = n.config.Logger, n.registry, n.config.AuditWrites
-	config.Services = n.config.source(n.registry).Register
+	config.Services = n.config.diagnosisSource(n.registry).Register
 	config.Clock = n.config.Clock
 	sizeNode(&config, n.config.MemoryBytes)
 	made, err := node.New(config)
@@ -143,19 +143,19 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	return nil
 }
 
-func (n *nodeRunner) current() *node.Node {
+func (n *nodeRunner) currentNode() *node.Node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.node
 }
 
 func (n *nodeRunner) ready() bool {
-	node := n.current()
+	node := n.currentNode()
 	return node != nil && node.Ready()
 }
 
-// boot returns the boot count of the data directory; 0 without an open one.
-func (n *nodeRunner) boot() uint64 {
+// bootCount returns the boot count of the data directory; 0 without an open one.
+func (n *nodeRunner) bootCount() uint64 {
 	if n.disk == nil {
 		return 0
 	}
@@ -170,8 +170,8 @@ func (n *nodeRunner) clusterID() string {
 	return n.disk.Identity().ClusterID
 }
 
-// joined makes gossip ignore the members of other clusters.
-func (n *nodeRunner) joined(clusterID string) {
+// onJoined makes gossip ignore the members of other clusters.
+func (n *nodeRunner) onJoined(clusterID string) {
 	if err := n.member.gossip.SetCluster(clusterID); err != nil {
 		n.config.Logger.Error("gossip keeps to another cluster", "error", err)
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// refillReserve is the free space below which the files of a replaced store are in the way. It is twice the space below
+// refillReserveBytes is the free space below which the files of a replaced store are in the way. It is twice the space below
 // which a node gets no more copies.
-const refillReserve = 512 << 20
+const refillReserveBytes = 512 << 20
 
 // quarantineConcerns names the directories of replaced stores if the disk is too full for a refill. The node never deletes
 // them for that: they may have the last intact copy of a key.
 func quarantineConcerns(dir string, free uint64) []*kringv1.Concern {
-	if free >= refillReserve {
+	if free >= refillReserveBytes {
 		return nil
 	}
 	names, err := vfs.Default.List(dir)

@@ -17,7 +17,7 @@ import (
 
 func TestRedisStaysOnLoopback(t *testing.T) {
 	listen := func(security identity.Security) error {
-		c := &Common{Security: security, Logger: slog.New(slog.DiscardHandler)}
+		c := &CommonConfig{Security: security, Logger: slog.New(slog.DiscardHandler)}
 		_, err := newMember(c).listenRedis(c, &HTTP{Redis: Redis{Listen: "0.0.0.0:0"}})
 		require.ErrorIs(t, err, service.ErrExposed)
 		return err
@@ -27,15 +27,15 @@ func TestRedisStaysOnLoopback(t *testing.T) {
 }
 
 func TestRedisTLSNeedsACertificate(t *testing.T) {
-	c := &Common{Logger: slog.New(slog.DiscardHandler)}
-	_, err := newMember(c).listenRedisTLS(c, &HTTP{Redis: Redis{Secure: "127.0.0.1:0"}})
+	c := &CommonConfig{Logger: slog.New(slog.DiscardHandler)}
+	_, err := newMember(c).listenRedisTLS(c, &HTTP{Redis: Redis{ListenTLS: "127.0.0.1:0"}})
 	require.ErrorContains(t, err, "--https-cert")
 }
 
 // TestRedisOverTLS: the port has the certificate of HTTPS, and does not offer HTTP.
 func TestRedisOverTLS(t *testing.T) {
-	c := &Common{ID: "g1", Security: identity.Security{File: gatewayIdentity(t)}, Logger: slog.New(slog.DiscardHandler)}
-	m, h := newMember(c), HTTP{Secure: "127.0.0.1:0", Redis: Redis{Secure: "127.0.0.1:0"}}
+	c := &CommonConfig{ID: "g1", Security: identity.Security{File: gatewayIdentity(t)}, Logger: slog.New(slog.DiscardHandler)}
+	m, h := newMember(c), HTTP{ListenTLS: "127.0.0.1:0", Redis: Redis{ListenTLS: "127.0.0.1:0"}}
 	l, advertised, err := m.listenHTTP(c, &h)
 	require.NoError(t, err)
 	config := gatewayConfig(c, h, l, advertised)

@@ -11,21 +11,21 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// copies is the redundancy of nodes. The cluster can spare a node if each of its partitions then lacks only that copy.
-type copies struct {
+// nodeRedundancy is the redundancy of nodes. The cluster can spare a node if each of its partitions then lacks only that copy.
+type nodeRedundancy struct {
 	*node.View
 	self string
 }
 
 func (n *nodeRunner) redundancy() redundancy {
 	view := &node.View{}
-	if current := n.current(); current != nil {
+	if current := n.currentNode(); current != nil {
 		view = current.View()
 	}
-	return copies{View: view, self: n.config.ID}
+	return nodeRedundancy{View: view, self: n.config.ID}
 }
 
-func (c copies) members() (ids []string) {
+func (c nodeRedundancy) members() (ids []string) {
 	if c.Table == nil {
 		return nil
 	}
@@ -35,10 +35,10 @@ func (c copies) members() (ids []string) {
 	return ids
 }
 
-func (c copies) needs(id string, up map[string]bool) string {
+func (c nodeRedundancy) whyNeeded(id string, up map[string]bool) string {
 	stays := func(other ring.NodeID) bool { return up[string(other)] && !slices.Contains(c.Silent, string(other)) }
 	behind := func(other ring.NodeID) bool { return slices.Contains(c.Behind, string(other)) }
-	if why := spare.Node(c.Table, ring.NodeID(id), stays, behind); why != "" {
+	if why := spare.StopBlocker(c.Table, ring.NodeID(id), stays, behind); why != "" {
 		return why
 	}
 	member := c.Table.Member(ring.NodeID(id))
@@ -51,10 +51,10 @@ func (c copies) needs(id string, up map[string]bool) string {
 	return ""
 }
 
-// voters is the redundancy of coordinators. The cluster can spare one if a majority remains.
-type voters []string
+// voterRedundancy is the redundancy of coordinators. The cluster can spare one if a majority remains.
+type voterRedundancy []string
 
-func votersOf(c *coordinator.Coordinator, logger *slog.Logger) voters {
+func votersOf(c *coordinator.Coordinator, logger *slog.Logger) voterRedundancy {
 	ids, err := c.Voters()
 	if err != nil { // raft has stopped, so this coordinator is of no use to a majority
 		logger.Warn("the voters are unknown", "error", err)
@@ -62,9 +62,9 @@ func votersOf(c *coordinator.Coordinator, logger *slog.Logger) voters {
 	return ids
 }
 
-func (v voters) members() []string { return v }
+func (v voterRedundancy) members() []string { return v }
 
-func (v voters) needs(id string, up map[string]bool) string {
+func (v voterRedundancy) whyNeeded(id string, up map[string]bool) string {
 	majority := len(v)/2 + 1
 	if !slices.Contains(v, id) || len(v)-1 < majority { // one or two coordinators can never spare one
 		return ""

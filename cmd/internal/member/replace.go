@@ -15,12 +15,12 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// replaceTells is how often the node logs that no coordinator has decided on its replacement yet.
-const replaceTells = 10 * time.Second
+// replaceLogInterval is how often the node logs that no coordinator has decided on its replacement yet.
+const replaceLogInterval = 10 * time.Second
 
-// askToReplace registers the store that replaces the damaged one. The coordinators refuse it if a partition would have
-// no complete copy left, or if the node was removed. askToReplace repeats the request until they decide or ctx ends.
-func (n *nodeRunner) askToReplace(ctx context.Context, id store.Identity, start uint64) (err error) {
+// requestReplacement registers the store that replaces the damaged one. The coordinators refuse it if a partition would have
+// no complete copy left, or if the node was removed. requestReplacement repeats the request until they decide or ctx ends.
+func (n *nodeRunner) requestReplacement(ctx context.Context, id store.Identity, start uint64) (err error) {
 	coordinators, err := client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: n.member.gossip.Seeds, DialOptions: n.config.Security.DialOptions(identity.Coordinator), Logger: n.config.Logger,
 	})
@@ -33,7 +33,7 @@ func (n *nodeRunner) askToReplace(ctx context.Context, id store.Identity, start 
 		Zone: n.config.Zone, Weight: cmp.Or(n.config.Weight, ring.DefaultWeight),
 	}}
 	for {
-		attempt, cancel := context.WithTimeout(ctx, replaceTells)
+		attempt, cancel := context.WithTimeout(ctx, replaceLogInterval)
 		_, err := coordinators.Register(attempt, req)
 		late := attempt.Err() != nil && ctx.Err() == nil
 		cancel()

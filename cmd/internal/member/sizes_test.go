@@ -40,15 +40,15 @@ func TestSizesInASmallContainer(t *testing.T) {
 	require.Less(t, 2*g.MaxBodyBytes+g.MaxAnswerBytes*5/2, int64(memory/2))
 	require.Less(t, g.MaxConnections, 4096)
 
-	n := NodeConfig{Common: Common{MemoryBytes: memory}, CacheBytes: memory / 8}
-	values, blocks := caches(n.CacheBytes, memory)
+	n := NodeConfig{CommonConfig: CommonConfig{MemoryBytes: memory}, CacheBytes: memory / 8}
+	values, blocks := cacheSizes(n.CacheBytes, memory)
 	config := node.DefaultConfig()
 	sizeNode(&config, memory)
 	var o store.Options
 	sizeStore(&o, memory)
 	require.Less(t, values+int64(config.MaxInFlightBytes)+o.FlushBytes, int64(memory/4), "on Go's heap")
-	require.Less(t, n.OutsideHeap(), int64(memory/2))
-	require.Greater(t, n.OutsideHeap(), blocks+4*o.MemTableBytes)
+	require.Less(t, n.OffHeapBytes(), int64(memory/2))
+	require.Greater(t, n.OffHeapBytes(), blocks+4*o.MemTableBytes)
 
 	// A value of the largest allowed size must still fit.
 	g.MaxValueBytes = 16 << 20

@@ -16,18 +16,18 @@ import (
 // packets there, drops some, and sends the others later from the member's real link.
 
 const (
-	device = "impair0"
-	// queued bounds the delayed packets of one link. A full queue drops, as a router does.
-	queued = 8192
+	tunDeviceName = "impair0"
+	// maxQueuedPackets bounds the delayed packets of one link. A full queue drops, as a router does.
+	maxQueuedPackets = 8192
 	// An IPv4 header has the destination at this offset, and ends after it.
-	destinationAt, headerBytes = 16, 20
+	ipv4DestinationOffset, ipv4HeaderBytes = 16, 20
 )
 
 // impairer delays and drops the packets that one member sends.
 type impairer struct {
-	tun     *os.File
-	raw     int // socket that sends whole IP packets
-	running sync.WaitGroup
+	tun       *os.File
+	rawSocket int // socket that sends whole IP packets
+	running   sync.WaitGroup
 
 	mu    sync.Mutex
 	links map[netip.Addr]*impairedLink // by destination
@@ -40,8 +40,8 @@ type impairedLink struct {
 }
 
 type delayedPacket struct {
-	due  time.Time
-	data []byte
+	sendAt time.Time
+	data   []byte
 }
 
 // Impair delays the packets from one member to another, and drops the fraction loss of them. With zero for both, it restores the
@@ -54,30 +54,30 @@ func (n *Network) Impair(from, to string, delay time.Duration, loss float64) err
 			return fmt.Errorf("impair the links of %s: %w", from, err)
 		}
 	}
-	h.impairer.set(destination, delay, loss)
-	via := device
+	h.impairer.setImpairment(destination, delay, loss)
+	via := tunDeviceName
 	if delay == 0 && loss == 0 {
-		via = inside
+		via = memberLinkName
 	}
-	return ip("-n", h.namespace, "route", "replace", destination.String(), "dev", via, "src", h.address.String())
+	return runIP("-n", h.namespace, "route", "replace", destination.String(), "dev", via, "src", h.address.String())
 }
 
 func newImpairer(namespace string) (*impairer, error) {
-	m := &impairer{raw: -1, links: map[netip.Addr]*impairedLink{}}
-	err := within(namespace, m.open)
+	m := &impairer{rawSocket: -1, links: map[netip.Addr]*impairedLink{}}
+	err := runInNamespace(namespace, m.open)
 	if err == nil {
-		err = ip("-n", namespace, "link", "set", device, "txqueuelen", fmt.Sprint(queued), "up")
+		err = runIP("-n", namespace, "link", "set", tunDeviceName, "txqueuelen", fmt.Sprint(maxQueuedPackets), "up")
 	}
 	if err != nil {
 		return nil, errors.Join(err, m.close())
 	}
-	m.running.Go(m.read)
+	m.running.Go(m.readPackets)
 	return m, nil
 }
 
 // open opens the device and the socket in the namespace of the calling thread.
 func (m *impairer) open() error {
-	request, err := unix.NewIfreq(device)
+	request, err := unix.NewIfreq(tunDeviceName)
 	if err != nil {
 		return err
 	}
@@ -89,33 +89,33 @@ func (m *impairer) open() error {
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
 		return errors.Join(err, unix.Close(fd))
 	}
-	m.tun = os.NewFile(uintptr(fd), device)
-	if m.raw, err = unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW); err != nil {
+	m.tun = os.NewFile(uintptr(fd), tunDeviceName)
+	if m.rawSocket, err = unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW); err != nil {
 		return err
 	}
 	// Answers arrive on another link than the route names, which a reverse path filter would refuse.
-	for _, link := range []string{"all", inside} {
+	for _, link := range []string{"all", memberLinkName} {
 		if err := os.WriteFile("/proc/sys/net/ipv4/conf/"+link+"/rp_filter", []byte("0"), 0o600); err != nil {
 			return err
 		}
 	}
-	return unix.BindToDevice(m.raw, inside)
+	return unix.BindToDevice(m.rawSocket, memberLinkName)
 }
 
-func (m *impairer) set(destination netip.Addr, delay time.Duration, loss float64) {
+func (m *impairer) setImpairment(destination netip.Addr, delay time.Duration, loss float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.links[destination]
 	if l == nil {
-		l = &impairedLink{queue: make(chan delayedPacket, queued)}
+		l = &impairedLink{queue: make(chan delayedPacket, maxQueuedPackets)}
 		m.links[destination] = l
-		m.running.Go(func() { m.send(destination, l.queue) })
+		m.running.Go(func() { m.sendPackets(destination, l.queue) })
 	}
 	l.delay, l.loss = delay, loss
 }
 
-// read queues the member's packets until the device is closed.
-func (m *impairer) read() {
+// readPackets queues the member's packets until the device is closed.
+func (m *impairer) readPackets() {
 	buffer := make([]byte, 1<<16)
 	for {
 		length, err := m.tun.Read(buffer)
@@ -127,19 +127,19 @@ func (m *impairer) read() {
 			m.mu.Unlock()
 			return
 		}
-		l := m.links[netip.AddrFrom4([4]byte(buffer[destinationAt:headerBytes]))]
-		if length >= headerBytes && buffer[0]>>4 == 4 && l != nil && rand.Float64() >= l.loss && len(l.queue) < queued {
+		l := m.links[netip.AddrFrom4([4]byte(buffer[ipv4DestinationOffset:ipv4HeaderBytes]))]
+		if length >= ipv4HeaderBytes && buffer[0]>>4 == 4 && l != nil && rand.Float64() >= l.loss && len(l.queue) < maxQueuedPackets {
 			l.queue <- delayedPacket{time.Now().Add(l.delay), append([]byte(nil), buffer[:length]...)}
 		}
 		m.mu.Unlock()
 	}
 }
 
-func (m *impairer) send(destination netip.Addr, queue <-chan delayedPacket) {
+func (m *impairer) sendPackets(destination netip.Addr, queue <-chan delayedPacket) {
 	to := &unix.SockaddrInet4{Addr: destination.As4()}
 	for p := range queue {
-		time.Sleep(time.Until(p.due))
-		_ = unix.Sendto(m.raw, p.data, 0, to) // a packet that cannot be sent is lost, which the member must survive anyway
+		time.Sleep(time.Until(p.sendAt))
+		_ = unix.Sendto(m.rawSocket, p.data, 0, to) // a packet that cannot be sent is lost, which the member must survive anyway
 	}
 }
 
@@ -148,8 +148,8 @@ func (m *impairer) close() (err error) {
 		err = m.tun.Close()
 	}
 	m.running.Wait()
-	if m.raw >= 0 {
-		err = errors.Join(err, unix.Close(m.raw))
+	if m.rawSocket >= 0 {
+		err = errors.Join(err, unix.Close(m.rawSocket))
 	}
 	return err
 }

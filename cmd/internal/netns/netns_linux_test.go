@@ -9,7 +9,7 @@ import (
 )
 
 func TestCuts(t *testing.T) {
-	if err := Possible(); err != nil {
+	if err := CheckSupported(); err != nil {
 		t.Skip(err)
 	}
 	// If the machine's interfaces change, Chromium aborts its requests in the tests of other packages. So the bridge gets a
@@ -42,12 +42,12 @@ func TestCuts(t *testing.T) {
 }
 
 func TestLeftoversAreRemoved(t *testing.T) {
-	if err := Possible(); err != nil {
+	if err := CheckSupported(); err != nil {
 		t.Skip(err)
 	}
 	// The pid is above every real one.
-	const namespace = prefix + "99999999-0"
-	require.NoError(t, ip("netns", "add", namespace))
+	const namespace = namespacePrefix + "99999999-0"
+	require.NoError(t, runIP("netns", "add", namespace))
 	require.NoError(t, removeLeftovers())
-	require.Error(t, ip("netns", "del", namespace))
+	require.Error(t, runIP("netns", "del", namespace))
 }

@@ -7,40 +7,40 @@ import (
 	"time"
 )
 
-var errNotHere = errors.New("network namespaces need Linux")
+var errUnsupportedOS = errors.New("network namespaces need Linux")
 
 // Network is not available on this system.
 type Network struct{}
 
-// Possible returns the reason why this system has no network namespaces.
-func Possible() error { return errNotHere }
+// CheckSupported returns the reason why this system has no network namespaces.
+func CheckSupported() error { return errUnsupportedOS }
 
 // New fails.
-func New([]string) (*Network, error) { return nil, errNotHere }
+func New([]string) (*Network, error) { return nil, errUnsupportedOS }
 
 // Address is never called.
 func (*Network) Address(string) string { return "" }
 
-// Command is never called.
-func (*Network) Command(string) []string { return nil }
+// CommandPrefix is never called.
+func (*Network) CommandPrefix(string) []string { return nil }
 
-// Received fails.
-func (*Network) Received(string) (uint64, error) { return 0, errNotHere }
+// ReceivedBytes fails.
+func (*Network) ReceivedBytes(string) (uint64, error) { return 0, errUnsupportedOS }
 
 // Cut fails.
-func (*Network) Cut(string, string) error { return errNotHere }
+func (*Network) Cut(string, string) error { return errUnsupportedOS }
 
 // Impair fails.
-func (*Network) Impair(string, string, time.Duration, float64) error { return errNotHere }
+func (*Network) Impair(string, string, time.Duration, float64) error { return errUnsupportedOS }
 
-// Narrow fails.
-func (*Network) Narrow(string, int) error { return errNotHere }
+// LimitBandwidth fails.
+func (*Network) LimitBandwidth(string, int) error { return errUnsupportedOS }
 
 // Mend fails.
-func (*Network) Mend(string, string) error { return errNotHere }
+func (*Network) Mend(string, string) error { return errUnsupportedOS }
 
 // Passes fails.
-func (*Network) Passes(string, string) (bool, error) { return false, errNotHere }
+func (*Network) Passes(string, string) (bool, error) { return false, errUnsupportedOS }
 
 // Close does nothing.
 func (*Network) Close() error { return nil }

@@ -19,16 +19,16 @@ const (
 	Raw   = "raw" // the default of kring get: the bytes of the value and nothing else
 )
 
-// Check returns an error if format is not one of the allowed formats.
-func Check(format string, allowed ...string) error {
+// CheckFormat returns an error if format is not one of the allowed formats.
+func CheckFormat(format string, allowed ...string) error {
 	if slices.Contains(allowed, format) {
 		return nil
 	}
 	return fmt.Errorf("output format %q: use %s", format, strings.Join(allowed, " or "))
 }
 
-// Write prints v as indented JSON, with a newline at the end.
-func Write(w io.Writer, v any) error {
+// WriteJSON prints v as indented JSON, with a newline at the end.
+func WriteJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
@@ -38,13 +38,13 @@ func Write(w io.Writer, v any) error {
 // Print prints v as JSON if format asks for that, and otherwise with table.
 func Print[T any](w io.Writer, format string, v T, table func(io.Writer, T) error) error {
 	if format == JSON {
-		return Write(w, v)
+		return WriteJSON(w, v)
 	}
 	return table(w, v)
 }
 
-// Rows prints aligned columns. It escapes control characters in cells, so that no key can forge a line.
-func Rows(w io.Writer, header []string, rows [][]string) error {
+// WriteTable prints aligned columns. It escapes control characters in cells, so that no key can forge a line.
+func WriteTable(w io.Writer, header []string, rows [][]string) error {
 	var all [][]string
 	for _, row := range append([][]string{header}, rows...) {
 		cells := make([]string, len(row))
@@ -57,8 +57,8 @@ func Rows(w io.Writer, header []string, rows [][]string) error {
 	return err
 }
 
-// Bytes adds b to a JSON object: as text under name if it is UTF-8, otherwise in base64 under name_base64.
-func Bytes(object map[string]any, name string, b []byte) {
+// SetBytesField adds b to a JSON object: as text under name if it is UTF-8, otherwise in base64 under name_base64.
+func SetBytesField(object map[string]any, name string, b []byte) {
 	if utf8.Valid(b) {
 		object[name] = string(b)
 		return

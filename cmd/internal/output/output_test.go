@@ -10,7 +10,7 @@ import (
 
 func TestRowsAlign(t *testing.T) {
 	var b bytes.Buffer
-	require.NoError(t, Rows(&b, []string{"ID", "ZONE", "DISK"}, [][]string{
+	require.NoError(t, WriteTable(&b, []string{"ID", "ZONE", "DISK"}, [][]string{
 		{"c1"}, {"node-1", "", "12 MiB"}, {"n2", "rack", "1"}, {"evil\nn3", "x", ""},
 	}))
 	require.Equal(t, `ID          ZONE  DISK
@@ -23,16 +23,16 @@ n2          rack  1
 
 func TestBytes(t *testing.T) {
 	object := map[string]any{}
-	Bytes(object, "key", []byte("a/ü"))
-	Bytes(object, "value", []byte{0xff, 0})
+	SetBytesField(object, "key", []byte("a/ü"))
+	SetBytesField(object, "value", []byte{0xff, 0})
 	text, err := json.Marshal(object)
 	require.NoError(t, err)
 	require.JSONEq(t, `{"key": "a/ü", "value_base64": "/wA="}`, string(text))
 }
 
 func TestCheck(t *testing.T) {
-	require.NoError(t, Check(JSON, Table, JSON))
-	require.ErrorContains(t, Check("xml", Table, JSON), "use table or json")
+	require.NoError(t, CheckFormat(JSON, Table, JSON))
+	require.ErrorContains(t, CheckFormat("xml", Table, JSON), "use table or json")
 }
 
 // TestNothingControlsTheTerminal: C0, C1 and bidirectional marks are escaped, and other text stays as it is.
@@ -48,5 +48,5 @@ func TestNothingControlsTheTerminal(t *testing.T) {
 	} {
 		require.Equal(t, want, [2]string{Printable(text), Escape(text)})
 	}
-	require.Equal(t, "a\n  kring: b\\r", Lines("a\nkring: b\r"))
+	require.Equal(t, "a\n  kring: b\\r", EscapeLines("a\nkring: b\r"))
 }

@@ -10,8 +10,8 @@ import (
 // Width is the width of the help and of folded rows in columns: that of the narrowest terminals in use.
 const Width = 80
 
-// Fold breaks paragraphs into lines of at most width characters. Lines that begin with a space stay as they are.
-func Fold(text string, width int) string {
+// Wrap breaks paragraphs into lines of at most width characters. Lines that begin with a space stay as they are.
+func Wrap(text string, width int) string {
 	var out, words []string
 	flush := func() {
 		line := ""
@@ -45,9 +45,9 @@ func Fold(text string, width int) string {
 // summaryWidth is the width of the health summary in a line of 80 columns, beside the longest name.
 const summaryWidth = Width - len("under-replicated") - 2
 
-// FoldedRows returns a text in rows that fit the screen. The first one has the name.
-func FoldedRows(name, text string) (rows [][]string) {
-	for line := range strings.SplitSeq(Fold(text, summaryWidth), "\n") {
+// WrappedRows returns a text in rows that fit the screen. The first one has the name.
+func WrappedRows(name, text string) (rows [][]string) {
+	for line := range strings.SplitSeq(Wrap(text, summaryWidth), "\n") {
 		rows = append(rows, []string{name, line})
 		name = ""
 	}
@@ -63,8 +63,8 @@ func Since(t, now time.Time) string {
 	return d.Round(time.Second).String()
 }
 
-// LocalStamp returns a time for tables. Unless the local zone is UTC, it has the offset, so that --at reads it correctly.
-func LocalStamp(t time.Time) string {
+// LocalTime returns a time for tables. Unless the local zone is UTC, it has the offset, so that --at reads it correctly.
+func LocalTime(t time.Time) string {
 	return strings.TrimSuffix(t.Local().Format("2006-01-02 15:04:05Z07:00"), "Z")
 }
 

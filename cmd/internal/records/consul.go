@@ -12,9 +12,9 @@ import (
 
 // consulExport reads a list of keys: the output of consul kv export, or the answer to GET /v1/kv/?recurse.
 type consulExport struct {
-	*export
-	inList bool
-	space  *[2]string // the partition and namespace of the first key
+	*exportReader
+	inList    bool
+	namespace *[2]string // the partition and namespace of the first key
 }
 
 // consulKey is a member of the list. The HTTP API capitalizes the names, and has further fields.
@@ -44,41 +44,41 @@ func (e *consulExport) step() (Record, bool, error) {
 	switch {
 	case !e.inList:
 		e.inList = true
-		return Record{}, false, e.begin('[')
+		return Record{}, false, e.beginDocument('[')
 	case e.decoder.More():
-		return e.key()
+		return e.readKey()
 	}
 	e.inList = false
 	return Record{}, false, e.expect(']')
 }
 
-func (e *consulExport) key() (Record, bool, error) {
+func (e *consulExport) readKey() (Record, bool, error) {
 	var k consulKey
 	if err := e.decode(&k); err != nil {
 		return Record{}, false, err
 	}
 	if k.Key == nil || k.Value == nil {
-		return Record{}, false, e.invalid(errors.New("a key lacks its name or its value"))
+		return Record{}, false, e.invalidError(errors.New("a key lacks its name or its value"))
 	}
 	var name string
 	var value []byte
 	if err := errors.Join(json.Unmarshal(k.Key, &name), json.Unmarshal(k.Value, &value)); err != nil {
-		return Record{}, false, e.invalid(err)
+		return Record{}, false, e.invalidError(err)
 	}
 	if !utf8.Valid(k.Key) {
 		return Record{}, false, fmt.Errorf("%s is not in the expected encoding: save the file as UTF-8, or name its encoding with --encoding", KeyName(name))
 	}
 	space := [2]string{k.Partition, k.Namespace}
-	if e.space == nil {
-		e.space = &space
+	if e.namespace == nil {
+		e.namespace = &space
 	}
-	if space != *e.space { // equal keys of two namespaces would replace each other
+	if space != *e.namespace { // equal keys of two namespaces would replace each other
 		return Record{}, false, fmt.Errorf("%s is in another namespace than the keys before it: export each namespace alone, "+
 			"and import it with a --prefix of its own", KeyName(name))
 	}
 	// Consul writes the escape of U+FFFD for a byte that is not UTF-8, and writes a real U+FFFD as it is.
 	if strings.Count(name, "\ufffd") > bytes.Count(k.Key, []byte("\ufffd")) {
-		return Record{}, false, e.Omit(Omission{What: KeyName(name), Why: "the export has replaced bytes of its name that are not UTF-8"})
+		return Record{}, false, e.OnOmission(Omission{What: KeyName(name), Why: "the export has replaced bytes of its name that are not UTF-8"})
 	}
 	p, temporary := Put{Key: []byte(name), Value: value}, ""
 	if k.Session != "" {

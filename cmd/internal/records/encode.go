@@ -36,4 +36,4 @@ func appendBase64(to, bytes []byte) []byte {
 	return append(to, '"')
 }
 
-func hash(key []byte) uint64 { return xxhash.Sum64(key) }
+func hashKey(key []byte) uint64 { return xxhash.Sum64(key) }

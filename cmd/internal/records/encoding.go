@@ -14,9 +14,9 @@ import (
 	"github.com/kringdb/kring/internal/parse"
 )
 
-// decode returns the text of a file as UTF-8, and the name of its encoding. Bytes that the encoding does not have become
-// parse.Invalid, so that the line with them is refused. A byte-order mark overrides name.
-func decode(from *bufio.Reader, name string) (io.Reader, string, error) {
+// decodeToUTF8 returns the text of a file as UTF-8, and the name of its encoding. Bytes that the encoding does not have become
+// parse.InvalidByte, so that the line with them is refused. A byte-order mark overrides name.
+func decodeToUTF8(from *bufio.Reader, name string) (io.Reader, string, error) {
 	start, err := from.Peek(3)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, "", err
@@ -33,20 +33,20 @@ func decode(from *bufio.Reader, name string) (io.Reader, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	switch marked := parse.Marked(start); {
+	switch marked := parse.HasBOM(start); {
 	case marked || canonical == "utf-8":
 		return parse.Reader(from), found, nil
 	case canonical == "utf-16le" || canonical == "utf-16be":
 		return transform.NewReader(from, parse.UTF16(canonical == "utf-16be")), canonical, nil
 	}
-	if start, err = from.Peek(buffered); err != nil && !errors.Is(err, io.EOF) {
+	if start, err = from.Peek(bufferBytes); err != nil && !errors.Is(err, io.EOF) {
 		return nil, "", err
 	}
 	if isUTF8(start) {
 		return nil, "", fmt.Errorf("the file is UTF-8, but --encoding is %s: leave out --encoding. "+
 			"If the file is %[1]s after all, convert it with: iconv -f %[1]s -t utf-8", canonical)
 	}
-	return transform.NewReader(from, transform.Chain(encoding.NewDecoder(), strict{})), canonical, nil
+	return transform.NewReader(from, transform.Chain(encoding.NewDecoder(), invalidByteMarker{})), canonical, nil
 }
 
 // isUTF8 reports whether text has characters beyond ASCII, all of which are UTF-8. Text in another encoding practically
@@ -61,12 +61,12 @@ func isUTF8(text []byte) bool {
 	return utf8.Valid(text) && bytes.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
-// strict replaces what decoders write for bytes that their encoding does not have: replacement characters, and control
+// invalidByteMarker replaces what decoders write for bytes that their encoding does not have: replacement characters, and control
 // characters from U+0080 to U+009F.
-type strict struct{ transform.NopResetter }
+type invalidByteMarker struct{ transform.NopResetter }
 
 // Transform implements transform.Transformer.
-func (strict) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
+func (invalidByteMarker) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
 	for read < len(src) {
 		if !atEOF && !utf8.FullRune(src[read:]) {
 			return written, read, transform.ErrShortSrc
@@ -76,7 +76,7 @@ func (strict) Transform(dst, src []byte, atEOF bool) (written, read int, err err
 			return written, read, transform.ErrShortDst
 		}
 		if r == utf8.RuneError || r >= 0x80 && r < 0xa0 {
-			dst[written] = parse.Invalid
+			dst[written] = parse.InvalidByte
 			written++
 		} else {
 			written += copy(dst[written:], src[read:read+size])

@@ -11,10 +11,10 @@ import (
 
 // etcdExport reads the output of etcdctl get -w json: objects whose member kvs lists the keys. Each object is a range, or one page of it.
 type etcdExport struct {
-	*export
-	inObject, inList bool
-	page, before     etcdPage
-	keys, values     int // values counts those that are not empty
+	*exportReader
+	inObject, inList     bool
+	page, prevPage       etcdPage
+	keys, nonEmptyValues int // values counts those that are not empty
 }
 
 // etcdPage describes one object.
@@ -38,19 +38,19 @@ type etcdKey struct {
 func (e *etcdExport) step() (Record, bool, error) {
 	switch {
 	case !e.inObject:
-		err := e.begin('{')
+		err := e.beginDocument('{')
 		if errors.Is(err, io.EOF) {
-			return Record{}, false, e.end()
+			return Record{}, false, e.checkComplete()
 		}
-		e.inObject, e.before, e.page = true, e.page, etcdPage{}
+		e.inObject, e.prevPage, e.page = true, e.page, etcdPage{}
 		return Record{}, false, err
 	case e.inList && e.decoder.More():
-		return e.key()
+		return e.readKey()
 	case e.inList:
 		e.inList = false
 		return Record{}, false, e.expect(']')
 	case e.decoder.More():
-		return Record{}, false, e.member()
+		return Record{}, false, e.readMember()
 	}
 	e.inObject = false
 	if err := e.expect('}'); err != nil {
@@ -61,7 +61,7 @@ func (e *etcdExport) step() (Record, bool, error) {
 
 // checkPage fails if the counts show that keys are missing in the page, or before it.
 func (e *etcdExport) checkPage() error {
-	page, before := &e.page, &e.before
+	page, before := &e.page, &e.prevPage
 	switch {
 	case page.count > 0 && page.keys == 0:
 		return errors.New("the export of etcd has only the number of keys: export again without --count-only")
@@ -82,10 +82,10 @@ func (e *etcdExport) checkPage() error {
 	return nil
 }
 
-func (e *etcdExport) member() error {
+func (e *etcdExport) readMember() error {
 	name, err := e.decoder.Token()
 	if err != nil {
-		return e.invalid(err)
+		return e.invalidError(err)
 	}
 	switch name {
 	case "kvs":
@@ -102,20 +102,20 @@ func (e *etcdExport) member() error {
 		if err == nil && e.page.count < 0 {
 			err = errors.New("the count is negative")
 		}
-		return e.invalid(err)
+		return e.invalidError(err)
 	case "header":
 		return e.decode(new(json.RawMessage))
 	}
-	return e.invalid(fmt.Errorf("the field %q is unknown", name))
+	return e.invalidError(fmt.Errorf("the field %q is unknown", name))
 }
 
-func (e *etcdExport) key() (Record, bool, error) {
+func (e *etcdExport) readKey() (Record, bool, error) {
 	var k etcdKey
 	if err := e.decode(&k); err != nil {
 		return Record{}, false, err
 	}
 	if len(k.Key) == 0 {
-		return Record{}, false, e.invalid(errors.New("a key lacks its name"))
+		return Record{}, false, e.invalidError(errors.New("a key lacks its name"))
 	}
 	if e.page.keys == 0 {
 		e.page.first = k.Key
@@ -123,7 +123,7 @@ func (e *etcdExport) key() (Record, bool, error) {
 	e.page.last = k.Key
 	e.page.keys++
 	e.keys++
-	e.values += min(len(k.Value), 1)
+	e.nonEmptyValues += min(len(k.Value), 1)
 	temporary := ""
 	if k.Lease != "" && k.Lease != "0" { // the export lacks the time of the lease, and a lock would never end
 		temporary = "it has a lease"
@@ -131,12 +131,12 @@ func (e *etcdExport) key() (Record, bool, error) {
 	return e.record(&Put{Key: k.Key, Value: k.Value}, temporary)
 }
 
-// end returns io.EOF, unless an option of etcdctl has left keys out.
-func (e *etcdExport) end() error {
+// checkComplete returns io.EOF, unless an option of etcdctl has left keys out.
+func (e *etcdExport) checkComplete() error {
 	switch {
 	case e.page.more:
 		return errors.New("the export of etcd says that there are more keys: export again without --limit")
-	case e.keys > 0 && e.values == 0:
+	case e.keys > 0 && e.nonEmptyValues == 0:
 		return errors.New("all values of the export are empty: if etcdctl had --keys-only, export again without it. " +
 			`If they are empty in etcd, run: jq -c '.kvs[]? | select(.lease | not) | {key_base64: .key, value: ""}' FILE | kring import -`)
 	}

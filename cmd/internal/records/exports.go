@@ -22,7 +22,7 @@ var (
 // exportFormat returns the format of an export that begins with first, or "". A pipe may have delivered only a few bytes, so it
 // waits for the end of the first object. No record of JSON can be stored before that anyway.
 func exportFormat(from *bufio.Reader, first []byte) (string, error) {
-	for (first[0] == '{' || isList(first)) && !bytes.Contains(first, []byte("}")) && from.Buffered() < buffered {
+	for (first[0] == '{' || isList(first)) && !bytes.Contains(first, []byte("}")) && from.Buffered() < bufferBytes {
 		_, err := from.Peek(from.Buffered() + 1)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", err
@@ -48,91 +48,91 @@ var exportFields = map[string]string{
 	"flags": "Consul", "Flags": "Consul", "LockIndex": "Consul", "CreateIndex": "Consul",
 }
 
-// export reads the JSON of an export.
-type export struct {
+// exportReader reads the JSON of an export.
+type exportReader struct {
 	*Options
-	of       string // the program that has written it
-	maxValue int
-	decoder  *json.Decoder
-	window   io.LimitedReader // what the decoder may read for one key
+	sourceName    string // the program that has written it
+	maxValueBytes int
+	decoder       *json.Decoder
+	limitedInput  io.LimitedReader // what the decoder may read for one key
 }
 
 // maxExportedBytes bounds the text of one key. etcd and Consul allow far less than the largest value of Kring.
 const maxExportedBytes = 2 * maxLineBytes
 
 func (f *File) openExport(from io.Reader, o *Options, format string) (err error) {
-	e := &export{Options: o, of: "etcd", window: io.LimitedReader{R: from, N: maxExportedBytes}}
-	e.decoder = json.NewDecoder(&e.window)
+	e := &exportReader{Options: o, sourceName: "etcd", limitedInput: io.LimitedReader{R: from, N: maxExportedBytes}}
+	e.decoder = json.NewDecoder(&e.limitedInput)
 	e.decoder.DisallowUnknownFields() // they could have data
-	f.Export, f.next = true, untilFound((&etcdExport{export: e}).step)
+	f.IsExport, f.next = true, nextRecordFunc((&etcdExport{exportReader: e}).step)
 	if format == Consul {
-		e.of, f.next = "Consul", untilFound((&consulExport{export: e}).step)
+		e.sourceName, f.next = "Consul", nextRecordFunc((&consulExport{exportReader: e}).step)
 	}
-	f.About = append(f.About, "format: export of "+e.of)
-	e.maxValue, err = o.MaxValue()
+	f.Description = append(f.Description, "format: export of "+e.sourceName)
+	e.maxValueBytes, err = o.MaxValue()
 	return err
 }
 
-// invalid explains an error of the decoder.
-func (e *export) invalid(err error) error {
+// invalidError explains an error of the decoder.
+func (e *exportReader) invalidError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case e.window.N <= 0:
+	case e.limitedInput.N <= 0:
 		err = fmt.Errorf("a key with its value has over %d bytes", maxExportedBytes)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		err = errors.New("it ends early")
 	}
 	return fmt.Errorf("the file is no complete export of %s (at byte %d, %w): export the keys again, and do not change the file",
-		e.of, e.decoder.InputOffset(), err)
+		e.sourceName, e.decoder.InputOffset(), err)
 }
 
-func (e *export) decode(into any) error {
-	e.window.N = maxExportedBytes
-	return e.invalid(e.decoder.Decode(into))
+func (e *exportReader) decode(into any) error {
+	e.limitedInput.N = maxExportedBytes
+	return e.invalidError(e.decoder.Decode(into))
 }
 
 // expect reads a bracket or a brace.
-func (e *export) expect(delimiter json.Delim) error {
+func (e *exportReader) expect(delimiter json.Delim) error {
 	token, err := e.decoder.Token()
 	if err == nil && token != delimiter {
 		err = fmt.Errorf("%v is missing", delimiter)
 	}
-	return e.invalid(err)
+	return e.invalidError(err)
 }
 
-// begin reads the beginning of the next JSON text, and returns io.EOF if there is none. A file may hold several exports.
-func (e *export) begin(delimiter json.Delim) error {
+// beginDocument reads the beginning of the next JSON text, and returns io.EOF if there is none. A file may hold several exports.
+func (e *exportReader) beginDocument(delimiter json.Delim) error {
 	token, err := e.decoder.Token()
 	switch {
-	case errors.Is(err, io.EOF) && e.window.N > 0:
+	case errors.Is(err, io.EOF) && e.limitedInput.N > 0:
 		return io.EOF
 	case err == nil && token != delimiter:
 		err = fmt.Errorf("%v is missing", delimiter)
 	}
-	return e.invalid(err)
+	return e.invalidError(err)
 }
 
 // record returns the record of a key, or reports that it is left out. temporary says why the key needs no copy, if so.
-func (e *export) record(p *Put, temporary string) (r Record, found bool, err error) {
+func (e *exportReader) record(p *Put, temporary string) (r Record, found bool, err error) {
 	name := string(p.Key)
 	p.Key = append([]byte(e.Prefix), p.Key...)
 	why := cmp.Or(temporary, CheckKey("", string(p.Key)))
-	if why == "" && len(p.Value) > e.maxValue {
-		why = TooLarge("the value", len(p.Value), e.maxValue)
+	if why == "" && len(p.Value) > e.maxValueBytes {
+		why = TooLargeReason("the value", len(p.Value), e.maxValueBytes)
 	}
 	if why != "" {
 		omission := Omission{What: KeyName(name), Why: why}
 		if temporary != "" {
 			omission.Cause = Temporary
 		}
-		return Record{}, false, e.Omit(omission)
+		return Record{}, false, e.OnOmission(omission)
 	}
 	return p.Record(), true, nil
 }
 
-// untilFound returns the function that takes steps until one has found a record.
-func untilFound(step func() (Record, bool, error)) func() (Record, error) {
+// nextRecordFunc returns the function that takes steps until one has found a record.
+func nextRecordFunc(step func() (Record, bool, error)) func() (Record, error) {
 	return func() (Record, error) {
 		for {
 			if r, found, err := step(); found || err != nil {

@@ -32,8 +32,8 @@ func readExport(from io.Reader, change func(*Options)) (out []string, _ error) {
 	o, _ := options(change)
 	o.Notice = func(text string) { out = append(out, text) }
 	o.MaxValue = func() (int, error) { return 3, nil }
-	o.Omit = func(one Omission) error {
-		out = append(out, map[Cause]string{Temporary: "temporary ", Unfit: "unfit "}[one.Cause]+one.String())
+	o.OnOmission = func(one Omission) error {
+		out = append(out, map[OmissionCause]string{Temporary: "temporary ", Unfit: "unfit "}[one.Cause]+one.String())
 		return nil
 	}
 	f, err := Open(from, o)
@@ -162,7 +162,7 @@ func TestCutExportsAreRefused(t *testing.T) {
 func TestExportsAreReadKeyByKey(t *testing.T) {
 	for _, begin := range []string{`{"kvs":[{"key":"YQ=="},`, `[{"key":"a","flags":0,"value":""},`} {
 		o, _ := options(nil)
-		f, err := Open(io.MultiReader(strings.NewReader(begin+strings.Repeat(" ", 4*buffered)), iotest.ErrReader(errors.New("too far"))), o)
+		f, err := Open(io.MultiReader(strings.NewReader(begin+strings.Repeat(" ", 4*bufferBytes)), iotest.ErrReader(errors.New("too far"))), o)
 		require.NoError(t, err)
 		_, err = f.Next()
 		require.NoError(t, err)

@@ -20,7 +20,7 @@ func separatorName(c byte) string {
 	if name, ok := separatorNames[c]; ok {
 		return name
 	}
-	return quoted(string(rune(c)))
+	return displayText(string(rune(c)))
 }
 
 // Meanings of quotation marks.
@@ -32,15 +32,15 @@ const (
 
 // layout says how a table is written.
 type layout struct {
-	separator byte
-	quotes    cells.Quotes
-	careful   bool // quotes is a guess
-	rows      []row
-	header    int   // position in rows; -1: none
-	columns   int   // of the header that are filled
-	split     int   // rows with several cells that are filled
-	failed    error // of the first row that cannot be read, if the header may be below it
-	err       error
+	separator     byte
+	quotes        cells.Quotes
+	quotesGuessed bool // quotes is a guess
+	rows          []row
+	headerIndex   int   // position in rows; -1: none
+	columns       int   // of the header that are filled
+	multiCellRows int   // rows with several cells that are filled
+	rowErr        error // of the first row that cannot be read, if the header may be below it
+	err           error
 }
 
 // sepLine begins a first line that tells spreadsheets the separator, such as "sep=;".
@@ -48,11 +48,11 @@ const sepLine = "sep="
 
 // ColumnNames splits the names in --columns, which are written as a row of CSV. Empty: none.
 func ColumnNames(text string) ([]string, error) {
-	r := cells.NewReader(strings.NewReader(text), ',', cells.Enclose)
+	r := cells.NewReader(strings.NewReader(text), ',', cells.QuotesEnclose)
 	if err := r.Read(); errors.Is(err, io.EOF) {
 		return nil, nil
 	} else if err != nil {
-		return nil, fmt.Errorf("--columns %s: %w", quoted(text), err)
+		return nil, fmt.Errorf("--columns %s: %w", displayText(text), err)
 	}
 	names := make([]string, r.Len())
 	for i := range names {
@@ -75,7 +75,7 @@ func (o *Options) givenSeparator(start []byte) (byte, error) {
 		if c := o.Separator[0]; len(o.Separator) == 1 && c < 0x80 && c != '"' && c != '\n' && c != '\r' {
 			return c, nil
 		}
-		return 0, fmt.Errorf("--separator %s: give one character, or one of comma, semicolon, tab, pipe and space", quoted(o.Separator))
+		return 0, fmt.Errorf("--separator %s: give one character, or one of comma, semicolon, tab, pipe and space", displayText(o.Separator))
 	}
 	rest, found := bytes.CutPrefix(bytes.TrimPrefix(start, []byte{'"'}), []byte(sepLine))
 	if found && len(rest) > 1 && (rest[1] == '\r' || rest[1] == '\n' || rest[1] == '"') {
@@ -85,8 +85,8 @@ func (o *Options) givenSeparator(start []byte) (byte, error) {
 }
 
 // findLayout finds the separator and the header: those with which a row names the wanted columns and fits the table.
-func (o *Options) findLayout(s *sample, returns bool) (*layout, error) {
-	if _, err := (&pass{sample: s}).Read(make([]byte, 1)); err != nil {
+func (o *Options) findLayout(s *sample, crEndsRow bool) (*layout, error) {
+	if _, err := (&sampleReader{sample: s}).Read(make([]byte, 1)); err != nil {
 		return nil, err
 	}
 	given, err := o.givenSeparator(s.text)
@@ -99,14 +99,14 @@ func (o *Options) findLayout(s *sample, returns bool) (*layout, error) {
 	}
 	var best *layout
 	for _, separator := range try {
-		l := o.layout(s, separator, returns)
-		if len(l.rows) == 0 && errors.Is(l.failed, cells.ErrOpenQuote) { // with any separator
+		l := o.tryLayout(s, separator, crEndsRow)
+		if len(l.rows) == 0 && errors.Is(l.rowErr, cells.ErrOpenQuote) { // with any separator
 			return nil, l.err
 		}
 		switch order := l.compare(best); {
 		case order > 0:
 			best = l
-		case order == 0 && l.header >= 0 && l.columns > 1 && best.err == nil:
+		case order == 0 && l.headerIndex >= 0 && l.columns > 1 && best.err == nil:
 			best.err = fmt.Errorf("the cells may be separated by %s or by %s: choose with --separator",
 				separatorName(best.separator), separatorName(separator))
 		}
@@ -120,62 +120,62 @@ func (l *layout) compare(other *layout) int {
 	switch {
 	case other == nil:
 		return 1
-	case (l.header >= 0) != (other.header >= 0):
-		return l.header - other.header
-	case l.split != other.split:
-		return l.split - other.split
-	case l.header >= 0 && l.rows[l.header].line != other.rows[other.header].line:
-		return other.rows[other.header].line - l.rows[l.header].line
+	case (l.headerIndex >= 0) != (other.headerIndex >= 0):
+		return l.headerIndex - other.headerIndex
+	case l.multiCellRows != other.multiCellRows:
+		return l.multiCellRows - other.multiCellRows
+	case l.headerIndex >= 0 && l.rows[l.headerIndex].line != other.rows[other.headerIndex].line:
+		return other.rows[other.headerIndex].line - l.rows[l.headerIndex].line
 	}
 	return l.columns - other.columns
 }
 
-// layout reads the sample with one separator.
-func (o *Options) layout(s *sample, separator byte, returns bool) *layout {
-	l := &layout{separator: separator, header: -1}
+// tryLayout reads the sample with one separator.
+func (o *Options) tryLayout(s *sample, separator byte, crEndsRow bool) *layout {
+	l := &layout{separator: separator, headerIndex: -1}
 	switch {
 	case o.Quotes == QuotesText:
-		l.quotes = cells.Text
+		l.quotes = cells.QuotesLiteral
 	case o.Quotes == QuotesAuto && separator == '\t':
-		l.quotes = cells.Guess
+		l.quotes = cells.QuotesGuess
 	}
-	guess := l.quotes == cells.Guess
-	l.rows, l.quotes, l.failed = s.rows(separator, l.quotes, returns)
-	l.careful = guess && l.quotes == cells.Text
+	guess := l.quotes == cells.QuotesGuess
+	l.rows, l.quotes, l.rowErr = s.parseRows(separator, l.quotes, crEndsRow)
+	l.quotesGuessed = guess && l.quotes == cells.QuotesLiteral
 	for i := range l.rows {
-		if l.rows[i].filled > 1 {
-			l.split++
+		if l.rows[i].nonBlankCells > 1 {
+			l.multiCellRows++
 		}
 	}
 	switch {
-	case len(l.rows) == 0 && l.failed != nil:
-		l.err = explain(l.failed)
+	case len(l.rows) == 0 && l.rowErr != nil:
+		l.err = explainCellError(l.rowErr)
 	case len(l.rows) == 0:
 		l.err = errNoSample
-	case o.Header > 0:
-		l.chooseLine(o)
+	case o.HeaderLine > 0:
+		l.useHeaderLine(o)
 	case len(o.Columns) > 0:
 		l.countRows(o)
 	default:
-		l.header, l.err = o.findHeader(l.rows)
-		if l.header >= 0 {
-			l.columns = l.rows[l.header].filled
+		l.headerIndex, l.err = o.findHeader(l.rows)
+		if l.headerIndex >= 0 {
+			l.columns = l.rows[l.headerIndex].nonBlankCells
 		} else {
-			l.columns = l.rows[likelyHeader(l.rows)].filled
+			l.columns = l.rows[likelyHeader(l.rows)].nonBlankCells
 		}
 	}
 	return l
 }
 
-// chooseLine takes the header from the line that the user has named.
-func (l *layout) chooseLine(o *Options) {
+// useHeaderLine takes the header from the line that the user has named.
+func (l *layout) useHeaderLine(o *Options) {
 	for i := range l.rows {
-		if l.rows[i].line == int(o.Header) {
-			l.header, l.columns = i, l.rows[i].filled
+		if l.rows[i].line == int(o.HeaderLine) {
+			l.headerIndex, l.columns = i, l.rows[i].nonBlankCells
 			return
 		}
 	}
-	l.err = fmt.Errorf("--header %d: no row begins in this line, or over %d bytes are above it", o.Header, sampled)
+	l.err = fmt.Errorf("--header %d: no row begins in this line, or over %d bytes are above it", o.HeaderLine, sampleBytes)
 }
 
 // countRows counts the rows that have as many cells as there are columns. The table has no header.
@@ -190,25 +190,27 @@ func (l *layout) countRows(o *Options) {
 		return
 	}
 	for i, name := range first.names {
-		if !same(name, o.Columns[i]) {
+		if !equalColumnName(name, o.Columns[i]) {
 			return
 		}
 	}
-	l.header, l.err = 0, errors.New("line 1 has the names of --columns, so the table has a header: leave out --columns")
+	l.headerIndex, l.err = 0, errors.New("line 1 has the names of --columns, so the table has a header: leave out --columns")
 }
 
-func (o *Options) wants(r *row) bool { return r.has(o.Key) && (o.WholeRow || r.has(o.Value)) }
+func (o *Options) hasWantedColumns(r *row) bool {
+	return r.hasColumn(o.Key) && (o.WholeRow || r.hasColumn(o.Value))
+}
 
-// fullAbove is how many rows above the header may have as many cells as it has. They are notes such as "Date,2026-01-31".
-const fullAbove = 3
+// maxFullRowsAboveHeader is how many rows above the header may have as many cells as it has. They are notes such as "Date,2026-01-31".
+const maxFullRowsAboveHeader = 3
 
 // findHeader returns the position of the row that names the wanted columns, or -1. A title above the table, or a record
 // in it, may have the same word as a column.
 func (o *Options) findHeader(rows []row) (int, error) {
 	widest, best := widestRow(rows), -1
 	for i := range rows {
-		fits := 2*rows[i].filled > widest // a title has fewer cells than the table
-		if o.wants(&rows[i]) && (best < 0 || fits) {
+		fits := 2*rows[i].nonBlankCells > widest // a title has fewer cells than the table
+		if o.hasWantedColumns(&rows[i]) && (best < 0 || fits) {
 			best = i
 			if fits {
 				break
@@ -218,27 +220,27 @@ func (o *Options) findHeader(rows []row) (int, error) {
 	if best < 0 {
 		return -1, nil
 	}
-	if i := best + 1; i < len(rows) && o.wants(&rows[i]) && rows[i].filled > rows[best].filled {
+	if i := best + 1; i < len(rows) && o.hasWantedColumns(&rows[i]) && rows[i].nonBlankCells > rows[best].nonBlankCells {
 		return best, fmt.Errorf("line %d and line %d may both be the header: choose with --header %[1]d or --header %[2]d", rows[best].line, rows[i].line)
 	}
 	full, names := 0, false
 	var top *row
-	for i := best - 1; i >= 0 && rows[i].filled > 0; i-- { // an empty row ends the notes, and # begins one
-		if rows[i].filled >= rows[best].filled && !strings.HasPrefix(rows[i].names[0], "#") {
+	for i := best - 1; i >= 0 && rows[i].nonBlankCells > 0; i-- { // an empty row ends the notes, and # begins one
+		if rows[i].nonBlankCells >= rows[best].nonBlankCells && !strings.HasPrefix(rows[i].names[0], "#") {
 			full++
 			top = &rows[i]
-			names = names || top.has(o.Key) || top.has(o.Value)
+			names = names || top.hasColumn(o.Key) || top.hasColumn(o.Value)
 		}
 	}
-	if full > fullAbove || full > 0 && (names || o.WholeRow && top.hasNames()) {
+	if full > maxFullRowsAboveHeader || full > 0 && (names || o.WholeRow && top.looksLikeHeader()) {
 		return best, fmt.Errorf("the header may be line %d, with the columns %s, or line %d: choose with --header, or name a column of line %[1]d with --key",
-			top.line, list(top.names), rows[best].line)
+			top.line, formatNames(top.names), rows[best].line)
 	}
 	return best, nil
 }
 
-// hasNames reports whether the cells could be names of columns. Notes have numbers, dates and colons.
-func (r *row) hasNames() bool {
+// looksLikeHeader reports whether the cells could be names of columns. Notes have numbers, dates and colons.
+func (r *row) looksLikeHeader() bool {
 	return !slices.ContainsFunc(r.names, func(name string) bool {
 		name = strings.TrimSpace(name)
 		return strings.Contains(name, ":") || name != "" && strings.IndexByte("0123456789+-.", name[0]) >= 0
@@ -248,7 +250,7 @@ func (r *row) hasNames() bool {
 func widestRow(rows []row) int {
 	widest := 0
 	for i := range rows {
-		widest = max(widest, rows[i].filled)
+		widest = max(widest, rows[i].nonBlankCells)
 	}
 	return widest
 }
@@ -257,7 +259,7 @@ func widestRow(rows []row) int {
 func likelyHeader(rows []row) int {
 	widest := widestRow(rows)
 	for i := range rows {
-		if 2*rows[i].filled > widest {
+		if 2*rows[i].nonBlankCells > widest {
 			return i
 		}
 	}
@@ -267,14 +269,14 @@ func likelyHeader(rows []row) int {
 // errNoColumn explains that no row has the wanted column.
 func (l *layout) errNoColumn(o *Options) error {
 	r := &l.rows[likelyHeader(l.rows)]
-	if l.header >= 0 {
-		r = &l.rows[l.header]
+	if l.headerIndex >= 0 {
+		r = &l.rows[l.headerIndex]
 	}
 	name, flag := o.Key, "--key"
-	if r.has(o.Key) {
+	if r.hasColumn(o.Key) {
 		name, flag = o.Value, "--value"
 	}
-	text := fmt.Sprintf("no column is named %s: line %d has the columns %s; choose one with %s", quoted(name), r.line, list(r.names), flag)
+	text := fmt.Sprintf("no column is named %s: line %d has the columns %s; choose one with %s", displayText(name), r.line, formatNames(r.names), flag)
 	if flag == "--value" {
 		text += ", or store each row as JSON with --whole-row"
 	}
@@ -295,11 +297,13 @@ func columnOf(header []string, name string) int {
 		if strings.TrimSpace(have) == name {
 			return i
 		}
-		if found < 0 && same(have, name) {
+		if found < 0 && equalColumnName(have, name) {
 			found = i
 		}
 	}
 	return found
 }
 
-func same(name, wanted string) bool { return strings.EqualFold(strings.TrimSpace(name), wanted) }
+func equalColumnName(name, wanted string) bool {
+	return strings.EqualFold(strings.TrimSpace(name), wanted)
+}

@@ -12,15 +12,15 @@ import (
 type Omission struct {
 	What  string // such as: key "a"
 	Why   string
-	Cause Cause
+	Cause OmissionCause
 }
 
-// Cause is the kind of an omission.
-type Cause int
+// OmissionCause is the kind of an omission.
+type OmissionCause int
 
 // The values of Cause.
 const (
-	Unfit Cause = iota // the data does not fit into the cluster
+	Unfit OmissionCause = iota // the data does not fit into the cluster
 	// Temporary says that the key belongs to a lease or a lock of its database. Its owner creates it again, so leaving it out loses
 	// nothing.
 	Temporary
@@ -30,19 +30,19 @@ const (
 // String returns one line.
 func (o Omission) String() string { return o.What + ": " + o.Why }
 
-// longestKeyName is the number of bytes of a key that a message shows.
-const longestKeyName = 200
+// maxKeyNameBytes is the number of bytes of a key that a message shows.
+const maxKeyNameBytes = 200
 
 // KeyName names a key in a message.
 func KeyName(key string) string {
-	if len(key) > longestKeyName {
-		return "key " + strconv.Quote(key[:longestKeyName]) + "…"
+	if len(key) > maxKeyNameBytes {
+		return "key " + strconv.Quote(key[:maxKeyNameBytes]) + "…"
 	}
 	return "key " + strconv.Quote(key)
 }
 
-// Reserved begins the stored keys of Redis's port, besides those of database 0.
-const Reserved = ".redis/"
+// ReservedPrefix begins the stored keys of Redis's port, besides those of database 0.
+const ReservedPrefix = ".redis/"
 
 // CheckKey returns why a key does not fit below a prefix that the cluster adds, or "".
 func CheckKey(prefix, key string) string {
@@ -51,13 +51,13 @@ func CheckKey(prefix, key string) string {
 		return "the key is empty"
 	case len(prefix)+len(key) > ring.MaxKeyBytes:
 		return fmt.Sprintf("the key has %d bytes, and Kring allows %d", len(key), ring.MaxKeyBytes-len(prefix))
-	case prefix == "" && strings.HasPrefix(key, Reserved):
-		return "keys that begin with " + Reserved + " are reserved"
+	case prefix == "" && strings.HasPrefix(key, ReservedPrefix):
+		return "keys that begin with " + ReservedPrefix + " are reserved"
 	}
 	return ""
 }
 
-// TooLarge returns why a value or an element does not fit.
-func TooLarge(what string, size, most int) string {
+// TooLargeReason returns why a value or an element does not fit.
+func TooLargeReason(what string, size, most int) string {
 	return fmt.Sprintf("%s has %d bytes, and the gateway allows %d (--max-value-bytes)", what, size, most)
 }

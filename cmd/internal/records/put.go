@@ -33,17 +33,17 @@ func (p *Put) Record() Record {
 	} else {
 		text = p.Expires.UTC().AppendFormat(append(text, `,"expires":"`...), time.RFC3339Nano)
 	}
-	return Record{Text: append(text, "\"}\n"...), Key: hash(p.Key)}
+	return Record{Text: append(text, "\"}\n"...), KeyHash: hashKey(p.Key)}
 }
 
-// Place names a record in a message: by its line, or else by its key.
-func (r *Record) Place() string {
+// Location names a record in a message: by its line, or else by its key.
+func (r *Record) Location() string {
 	var line api.BatchLine
 	if r.Line > 0 || json.Unmarshal(r.Text, &line) != nil {
 		return fmt.Sprintf("line %d", r.Line)
 	}
 	if line.KeyBase64 != "" {
-		return "the key with the base64 form " + quoted(line.KeyBase64)
+		return "the key with the base64 form " + displayText(line.KeyBase64)
 	}
 	return KeyName(line.Key)
 }

@@ -33,31 +33,31 @@ type Options struct {
 	WholeRow   bool // the value is the row or line as a JSON object
 
 	// Of tables.
-	Columns   []string // names of the columns; without Header, the table has no header
-	Header    uint     // line of the header
-	Separator string
-	Quotes    string // one of the Quotes constants; required
+	Columns    []string // names of the columns; without Header, the table has no header
+	HeaderLine uint     // line of the header
+	Separator  string
+	Quotes     string // one of the Quotes constants; required
 
 	// Of exports of other databases; required for them.
-	MaxValue func() (int, error)  // returns the size of the largest value
-	Omit     func(Omission) error // gets each key that is left out; an error ends the reading
+	MaxValue   func() (int, error)  // returns the size of the largest value
+	OnOmission func(Omission) error // gets each key that is left out; an error ends the reading
 
 	Notice func(text string) // gets what the user should know about the file
 }
 
 // Record is one key with its value.
 type Record struct {
-	Text []byte // for POST /v1/batch, with the line end
-	Line int    // where it begins in the file; 0: the source has no lines
-	Key  uint64 // hash of the key
+	Text    []byte // for POST /v1/batch, with the line end
+	Line    int    // where it begins in the file; 0: the source has no lines
+	KeyHash uint64 // hash of the key
 }
 
 // File returns the records of a file.
 type File struct {
-	// About says how the file is read: its format, encoding, separator and header.
-	About []string
-	// Export says that the file is an export of another database.
-	Export bool
+	// Description says how the file is read: its format, encoding, separator and header.
+	Description []string
+	// IsExport says that the file is an export of another database.
+	IsExport bool
 	// Empty says that the file has no text.
 	Empty bool
 
@@ -67,25 +67,25 @@ type File struct {
 // Next returns the next record, or io.EOF after the last. Errors name the line.
 func (f *File) Next() (Record, error) { return f.next() }
 
-// buffered is the size of the buffer in which the beginning of a file is looked at.
-const buffered = 64 << 10
+// bufferBytes is the size of the buffer in which the beginning of a file is looked at.
+const bufferBytes = 64 << 10
 
 // Open finds out what r holds.
 func Open(r io.Reader, o Options) (*File, error) {
-	source := bufio.NewReaderSize(r, buffered)
-	if err := checkKind(source); err != nil {
+	source := bufio.NewReaderSize(r, bufferBytes)
+	if err := rejectBinary(source); err != nil {
 		return nil, err
 	}
-	text, encoding, err := decode(source, o.Encoding)
+	text, encoding, err := decodeToUTF8(source, o.Encoding)
 	if err != nil {
 		return nil, err
 	}
-	from := bufio.NewReaderSize(text, buffered)
-	first, returns, err := begin(from)
+	from := bufio.NewReaderSize(text, bufferBytes)
+	first, crEndsRow, err := peekStart(from)
 	if err != nil {
 		return nil, err
 	}
-	f := &File{About: []string{"encoding: " + encoding}}
+	f := &File{Description: []string{"encoding: " + encoding}}
 	if len(first) == 0 {
 		if o.Format == Etcd || o.Format == Consul {
 			return nil, errors.New("the file is empty, so its export has failed: export the keys again")
@@ -101,15 +101,15 @@ func Open(r io.Reader, o Options) (*File, error) {
 	case err != nil:
 		return nil, err
 	case format == CSV:
-		return f, f.openTable(from, &o, returns)
+		return f, f.openTable(from, &o, crEndsRow)
 	case format == Etcd, format == Consul:
 		return f, f.openExport(from, &o, format)
 	case isList(first):
 		return nil, errors.New("the file is one JSON list: write one object on each line, for example with: jq -c '.[]' FILE. " +
 			"If it is a table, use --format csv")
 	}
-	f.About = append(f.About, "format: JSON, one object on each line")
-	f.next = newLines(from, &o, returns).next
+	f.Description = append(f.Description, "format: JSON, one object on each line")
+	f.next = newNDJSONReader(from, &o, crEndsRow).next
 	return f, nil
 }
 
@@ -135,10 +135,10 @@ func formatOf(from *bufio.Reader, first []byte, o *Options) (string, error) {
 	return CSV, nil
 }
 
-// begin returns what has arrived of the text from its first visible character on, and whether carriage returns alone end
+// peekStart returns what has arrived of the text from its first visible character on, and whether carriage returns alone end
 // its lines, as on old Macs. It waits for that character only, because the rest of a pipe may arrive much later.
-func begin(from *bufio.Reader) (first []byte, returns bool, err error) {
-	for least, ended := 1, false; least <= buffered; least++ {
+func peekStart(from *bufio.Reader) (first []byte, crEndsRow bool, err error) {
+	for least, ended := 1, false; least <= bufferBytes; least++ {
 		if _, err = from.Peek(least); errors.Is(err, io.EOF) {
 			ended = true
 		} else if err != nil {
@@ -146,15 +146,15 @@ func begin(from *bufio.Reader) (first []byte, returns bool, err error) {
 		}
 		start, _ := from.Peek(from.Buffered()) // never fails
 		if first = bytes.TrimSpace(start); len(first) > 0 || ended {
-			return first, endsWithReturns(start), nil
+			return first, hasCRLineEnds(start), nil
 		}
 		least = len(start)
 	}
-	return nil, false, fmt.Errorf("the file begins with %d bytes of white space: remove them", buffered)
+	return nil, false, fmt.Errorf("the file begins with %d bytes of white space: remove them", bufferBytes)
 }
 
-// endsWithReturns reports whether carriage returns alone end the lines of a text. Its cells may have other line ends.
-func endsWithReturns(text []byte) bool {
+// hasCRLineEnds reports whether carriage returns alone end the lines of a text. Its cells may have other line ends.
+func hasCRLineEnds(text []byte) bool {
 	inside, found := false, false
 	for i, c := range text {
 		switch {
@@ -177,27 +177,27 @@ func isList(text []byte) bool {
 	return found && (len(rest) == 0 || rest[0] == '{')
 }
 
-// mostNames limits the names in a message.
-const mostNames = 12
+// maxListedNames limits the names in a message.
+const maxListedNames = 12
 
-// list joins names for a message.
-func list(names []string) string {
+// formatNames joins names for a message.
+func formatNames(names []string) string {
 	var parts []string
 	for i, name := range names {
-		if i == mostNames {
+		if i == maxListedNames {
 			parts = append(parts, fmt.Sprintf("and %d more", len(names)-i))
 			break
 		}
-		parts = append(parts, quoted(name))
+		parts = append(parts, displayText(name))
 	}
 	return strings.Join(parts, ", ")
 }
 
-const longestName = 60 // in a message
+const maxNameBytes = 60 // in a message
 
-func quoted(name string) string {
-	if len(name) > longestName {
-		name = strings.ToValidUTF8(name[:longestName], "") + "…"
+func displayText(name string) string {
+	if len(name) > maxNameBytes {
+		name = strings.ToValidUTF8(name[:maxNameBytes], "") + "…"
 	}
 	return output.Printable(name)
 }

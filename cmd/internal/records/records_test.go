@@ -18,7 +18,7 @@ import (
 func options(change func(*Options)) (Options, *[]string) {
 	notices := &[]string{}
 	o := Options{Format: Auto, Key: "key", Value: "value", Quotes: QuotesAuto, Notice: func(text string) { *notices = append(*notices, text) }}
-	o.MaxValue, o.Omit = func() (int, error) { return 1 << 20, nil }, func(Omission) error { return nil }
+	o.MaxValue, o.OnOmission = func() (int, error) { return 1 << 20, nil }, func(Omission) error { return nil }
 	if change != nil {
 		change(&o)
 	}
@@ -220,7 +220,7 @@ func TestTwoReadingsNeedAChoice(t *testing.T) {
 		require.Equal(t, want, read1(t, file, nil), "%q", file)
 	}
 	header := func(line uint) func(*Options) {
-		return func(o *Options) { o.Key, o.WholeRow, o.Header = "key", true, line }
+		return func(o *Options) { o.Key, o.WholeRow, o.HeaderLine = "key", true, line }
 	}
 	require.Equal(t, `tree={"key":"tree","noun":"x"}`, read1(t, "word,kind\ncat,noun\nkey,noun\ntree,x\n", header(3)))
 	separator := func(o *Options) { o.Separator = "^" }
@@ -237,7 +237,9 @@ func TestTablesWithoutHeader(t *testing.T) {
 	columns := func(names ...string) func(*Options) { return func(o *Options) { o.Columns = names } }
 	require.Equal(t, "a=1 b=2", read1(t, "a;x;1\nb;y;2\n", columns("key", "other", "value")))
 	require.Equal(t, "a=1", read1(t, "sep=;\na;1\n", columns("key", "value")))
-	again := func(o *Options) { o.Columns, o.Header, o.Key, o.WholeRow = []string{"id", "n1", "n2"}, 1, "id", true }
+	again := func(o *Options) {
+		o.Columns, o.HeaderLine, o.Key, o.WholeRow = []string{"id", "n1", "n2"}, 1, "id", true
+	}
 	require.Equal(t, `1={"id":"1","n1":"a","n2":"b"}`, read1(t, "id,note,note\n1,a,b\n", again))
 	o, _ := options(columns("key", "value"))
 	_, err = read("key,value\na,1\n", o)
@@ -422,7 +424,7 @@ func FuzzMembers(f *testing.F) {
 			return
 		}
 		got := map[string]json.RawMessage{}
-		require.NoError(t, members([]byte(text), func(name, value []byte) error {
+		require.NoError(t, forEachMember([]byte(text), func(name, value []byte) error {
 			got[strings.ToValidUTF8(string(name), "\ufffd")] = value
 			return nil
 		}))

@@ -9,79 +9,79 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records/cells"
 )
 
-// sampled is how much of a table is searched for its header and separator. If its first row is longer, all of that row.
-const sampled = 256 << 10
+// sampleBytes is how much of a table is searched for its header and separator. If its first row is longer, all of that row.
+const sampleBytes = 256 << 10
 
 // sample keeps the beginning of a table, so that it can be read once with each separator.
 type sample struct {
-	from   io.Reader
-	text   []byte
-	failed error // of from
+	source  io.Reader
+	text    []byte
+	readErr error // of from
 }
 
-// all returns a reader of the whole table.
-func (s *sample) all() io.Reader { return io.MultiReader(bytes.NewReader(s.text), s.from) }
+// fullReader returns a reader of the whole table.
+func (s *sample) fullReader() io.Reader { return io.MultiReader(bytes.NewReader(s.text), s.source) }
 
-// pass reads the sample once. It ends after a row, so that the last one is complete.
-type pass struct {
+// sampleReader reads the sample once. It ends after a row, so that the last one is complete.
+type sampleReader struct {
 	*sample
-	at   int
-	rows int // that were read
-	cut  bool
+	offset    int
+	rowsRead  int // that were read
+	truncated bool
 }
 
 // Read implements io.Reader.
-func (p *pass) Read(into []byte) (int, error) {
-	if p.at >= sampled && p.rows > 0 {
-		p.cut = true
+func (p *sampleReader) Read(into []byte) (int, error) {
+	if p.offset >= sampleBytes && p.rowsRead > 0 {
+		p.truncated = true
 		return 0, io.EOF
 	}
-	if p.at == len(p.text) {
-		if p.failed != nil {
-			return 0, p.failed
+	if p.offset == len(p.text) {
+		if p.readErr != nil {
+			return 0, p.readErr
 		}
-		part := make([]byte, buffered)
-		n, err := p.from.Read(part)
-		p.text, p.failed = append(p.text, part[:n]...), err
+		part := make([]byte, bufferBytes)
+		n, err := p.source.Read(part)
+		p.text, p.readErr = append(p.text, part[:n]...), err
 	}
-	n := copy(into, p.text[p.at:])
-	p.at += n
+	n := copy(into, p.text[p.offset:])
+	p.offset += n
 	return n, nil
 }
 
 // row is one row of a sample.
 type row struct {
-	line     int
-	names    []string
-	filled   int  // cells that are not blank
-	enclosed bool // all of them are in quotation marks
+	line          int
+	names         []string
+	nonBlankCells int  // cells that are not blank
+	allQuoted     bool // all of them are in quotation marks
 }
 
-func (r *row) has(name string) bool { return columnOf(r.names, name) >= 0 }
+func (r *row) hasColumn(name string) bool { return columnOf(r.names, name) >= 0 }
 
-// rows reads the sample with a separator. It returns the error of a row that cannot be read, unless the end of the sample
+// parseRows reads the sample with a separator. It returns the error of a row that cannot be read, unless the end of the sample
 // may be the cause.
-func (s *sample) rows(separator byte, quotes cells.Quotes, returns bool) (all []row, found cells.Quotes, failed error) {
-	p := &pass{sample: s}
+func (s *sample) parseRows(separator byte, quotes cells.Quotes, crEndsRow bool) (all []row, found cells.Quotes, failed error) {
+	p := &sampleReader{sample: s}
 	r := cells.NewReader(p, separator, quotes)
-	r.Returns, r.Sample, r.Lazy = returns, true, true
+	r.CREndsRow, r.CountAmbiguous, r.LazyQuotes = crEndsRow, true, true
 	enclosedCommas, plainCommas := 0, 0
 	for {
 		if failed = r.Read(); failed != nil {
 			break
 		}
-		p.rows++
-		now := row{line: r.Line(), names: make([]string, r.Len()), enclosed: true}
+		p.rowsRead++
+		now := row{line: r.Line(), names: make([]string, r.Len()), allQuoted: true}
 		for i := range now.names {
 			name := string(r.Cell(i))
 			now.names[i] = name
 			if strings.TrimSpace(name) == "" {
 				continue
 			}
-			now.filled++
-			now.enclosed = now.enclosed && r.Enclosed(i)
+			now.nonBlankCells++
+			now.allQuoted = now.allQuoted && r.IsQuoted(i)
 			if strings.Contains(name, ",") {
-				if r.Enclosed(i) {
+				if r.IsQuoted(i) {
 					enclosedCommas++
 				} else {
 					plainCommas++
@@ -90,19 +90,19 @@ func (s *sample) rows(separator byte, quotes cells.Quotes, returns bool) (all []
 		}
 		all = append(all, now)
 	}
-	if p.cut && len(all) > 1 {
+	if p.truncated && len(all) > 1 {
 		all = all[:len(all)-1]
 	}
-	if p.cut || errors.Is(failed, io.EOF) {
+	if p.truncated || errors.Is(failed, io.EOF) {
 		failed = nil
 	}
 	found = r.Quotes
-	if found == cells.Guess && r.Undecided > 0 {
+	if found == cells.QuotesGuess && r.AmbiguousCells > 0 {
 		// Some programs enclose every cell, also those of the header. Others enclose those with a comma.
 		for i := range all {
-			if all[i].filled > 1 {
-				if all[i].enclosed || enclosedCommas > 0 && plainCommas == 0 {
-					found = cells.Enclose
+			if all[i].nonBlankCells > 1 {
+				if all[i].allQuoted || enclosedCommas > 0 && plainCommas == 0 {
+					found = cells.QuotesEnclose
 				}
 				break
 			}

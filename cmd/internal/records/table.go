@@ -13,106 +13,106 @@ import (
 	"github.com/kringdb/kring/internal/jsontext"
 )
 
-// table reads the rows below a header.
-type table struct {
+// tableReader reads the rows below a header.
+type tableReader struct {
 	*Options
-	rows       *cells.Reader
-	header     []string
-	names      [][]byte // of the columns, as JSON
-	key, value int      // columns; value is -1 for whole rows
-	repeated   bool     // the header, and that was said
+	rows                   *cells.Reader
+	header                 []string
+	jsonNames              [][]byte // of the columns, as JSON
+	keyColumn, valueColumn int      // columns; value is -1 for whole rows
+	warnedRepeatedHeader   bool     // the header, and that was said
 }
 
 // openTable finds out how the table is written, and reads up to its header.
-func (f *File) openTable(from io.Reader, o *Options, returns bool) error {
-	s := &sample{from: from}
-	l, err := o.findLayout(s, returns)
+func (f *File) openTable(from io.Reader, o *Options, crEndsRow bool) error {
+	s := &sample{source: from}
+	l, err := o.findLayout(s, crEndsRow)
 	if err != nil {
 		return err
 	}
-	t := &table{Options: o, rows: cells.NewReader(s.all(), l.separator, l.quotes), value: -1}
-	t.rows.Returns, t.rows.Careful = returns, l.careful
+	t := &tableReader{Options: o, rows: cells.NewReader(s.fullReader(), l.separator, l.quotes), valueColumn: -1}
+	t.rows.CREndsRow, t.rows.RejectOpenQuotes = crEndsRow, l.quotesGuessed
 	if err := t.readHeader(l); err != nil {
 		return err
 	}
-	if o.Separator == "" && l.spaced() {
-		t.rows.Spaced = true
+	if o.Separator == "" && l.hasSpacedHeader() {
+		t.rows.TrimLeadingSpace = true
 		o.Notice(fmt.Sprintf("the header has a space after each %[1]s, so spaces there are not stored; to store them, use --separator %[1]s",
 			separatorName(l.separator)))
 	}
-	if t.key, err = t.column(o.Key, "--key"); err != nil {
+	if t.keyColumn, err = t.column(o.Key, "--key"); err != nil {
 		return err
 	}
 	if !o.WholeRow {
-		if t.value, err = t.column(o.Value, "--value"); err != nil {
+		if t.valueColumn, err = t.column(o.Value, "--value"); err != nil {
 			return err
 		}
 	} else if err := t.nameColumns(); err != nil {
 		return err
 	}
 	f.describe(l, t)
-	t.noticeUnstored(l)
+	t.warnOfUnstored(l)
 	f.next = t.next
 	return nil
 }
 
-// spaced reports whether the header was typed with a space after each separator.
-func (l *layout) spaced() bool {
-	if l.header < 0 || len(l.rows[l.header].names) < 2 {
+// hasSpacedHeader reports whether the header was typed with a space after each separator.
+func (l *layout) hasSpacedHeader() bool {
+	if l.headerIndex < 0 || len(l.rows[l.headerIndex].names) < 2 {
 		return false
 	}
-	return !slices.ContainsFunc(l.rows[l.header].names[1:], func(name string) bool { return !strings.HasPrefix(name, " ") })
+	return !slices.ContainsFunc(l.rows[l.headerIndex].names[1:], func(name string) bool { return !strings.HasPrefix(name, " ") })
 }
 
 // readHeader sets the names of the columns, and reads up to the end of the header.
-func (t *table) readHeader(l *layout) error {
+func (t *tableReader) readHeader(l *layout) error {
 	switch {
 	case len(t.Columns) > 0:
 		t.header = t.Columns
-	case l.header < 0 || t.Header == 0 && !t.wants(&l.rows[l.header]):
+	case l.headerIndex < 0 || t.HeaderLine == 0 && !t.hasWantedColumns(&l.rows[l.headerIndex]):
 		if !utf8.ValidString(strings.Join(l.rows[likelyHeader(l.rows)].names, "")) {
 			return t.errEncoding(l.rows[likelyHeader(l.rows)].line)
 		}
-		if l.failed != nil {
-			return explain(l.failed)
+		if l.rowErr != nil {
+			return explainCellError(l.rowErr)
 		}
 		return l.errNoColumn(t.Options)
 	default:
-		t.header = l.rows[l.header].names
+		t.header = l.rows[l.headerIndex].names
 	}
 	last := 0 // line above the first record
 	switch {
-	case l.header >= 0:
-		last = l.rows[l.header].line
+	case l.headerIndex >= 0:
+		last = l.rows[l.headerIndex].line
 	case t.Separator == "" && strings.HasPrefix(l.rows[0].names[0], sepLine):
 		last = 1
 	}
-	for t.rows.Lazy = true; t.rows.Line() < last; {
+	for t.rows.LazyQuotes = true; t.rows.Line() < last; {
 		if err := t.rows.Read(); err != nil {
-			return explain(err)
+			return explainCellError(err)
 		}
 	}
-	t.rows.Lazy = false
+	t.rows.LazyQuotes = false
 	return nil
 }
 
 // column returns the position of the one column with this name.
-func (t *table) column(name, flag string) (int, error) {
+func (t *tableReader) column(name, flag string) (int, error) {
 	at := columnOf(t.header, name)
 	if at < 0 {
-		return 0, fmt.Errorf("no column is named %s: the columns are %s; choose one with %s", quoted(name), list(t.header), flag)
+		return 0, fmt.Errorf("no column is named %s: the columns are %s; choose one with %s", displayText(name), formatNames(t.header), flag)
 	}
 	exact := strings.TrimSpace(t.header[at])
 	for _, other := range t.header[at+1:] {
-		if strings.TrimSpace(other) == exact || exact != name && same(other, name) {
-			return 0, fmt.Errorf("two columns are named %s: %s", quoted(name), t.rename())
+		if strings.TrimSpace(other) == exact || exact != name && equalColumnName(other, name) {
+			return 0, fmt.Errorf("two columns are named %s: %s", displayText(name), t.renameAdvice())
 		}
 	}
 	return at, nil
 }
 
-// rename says how to change the names of columns.
-func (t *table) rename() string {
+// renameAdvice says how to change the names of columns.
+func (t *tableReader) renameAdvice() string {
 	text := "rename one in the file, or name all columns with --columns"
 	if line := t.rows.Line(); line > 0 {
 		text += fmt.Sprintf(" and --header %d", line)
@@ -121,7 +121,7 @@ func (t *table) rename() string {
 }
 
 // nameColumns prepares the names for whole rows. A column without a name is called after its position.
-func (t *table) nameColumns() error {
+func (t *tableReader) nameColumns() error {
 	if !utf8.ValidString(strings.Join(t.header, "")) {
 		return t.errEncoding(t.rows.Line())
 	}
@@ -131,32 +131,32 @@ func (t *table) nameColumns() error {
 			name = fmt.Sprintf("column %d", i+1)
 		}
 		if seen[name] {
-			return fmt.Errorf("two columns are named %s: %s", quoted(name), t.rename())
+			return fmt.Errorf("two columns are named %s: %s", displayText(name), t.renameAdvice())
 		}
 		seen[name] = true
-		t.names = append(t.names, append(jsontext.AppendString(nil, []byte(name)), ':'))
+		t.jsonNames = append(t.jsonNames, append(jsontext.AppendString(nil, []byte(name)), ':'))
 	}
 	return nil
 }
 
 // describe says how the table is read.
-func (f *File) describe(l *layout, t *table) {
+func (f *File) describe(l *layout, t *tableReader) {
 	quotes := map[cells.Quotes]string{
-		cells.Enclose: "enclose cells", cells.Text: "are text", cells.Guess: "enclose cells or are text, as the first cell with one shows",
+		cells.QuotesEnclose: "enclose cells", cells.QuotesLiteral: "are text", cells.QuotesGuess: "enclose cells or are text, as the first cell with one shows",
 	}
 	header := "header: none"
 	if line := t.rows.Line(); line > 0 {
 		header = fmt.Sprintf("header: line %d", line)
 	}
-	f.About = append(f.About, "format: CSV", "separator: "+separatorName(l.separator), "quotation marks: "+quotes[l.quotes],
-		header, "columns: "+list(t.header))
+	f.Description = append(f.Description, "format: CSV", "separator: "+separatorName(l.separator), "quotation marks: "+quotes[l.quotes],
+		header, "columns: "+formatNames(t.header))
 }
 
-// noticeUnstored names the rows and columns that are not stored.
-func (t *table) noticeUnstored(l *layout) {
+// warnOfUnstored names the rows and columns that are not stored.
+func (t *tableReader) warnOfUnstored(l *layout) {
 	titles := 0
-	for i := range max(l.header, 0) {
-		if r := &l.rows[i]; r.filled > 0 && !strings.HasPrefix(r.names[0], sepLine) {
+	for i := range max(l.headerIndex, 0) {
+		if r := &l.rows[i]; r.nonBlankCells > 0 && !strings.HasPrefix(r.names[0], sepLine) {
 			titles++
 		}
 	}
@@ -165,19 +165,19 @@ func (t *table) noticeUnstored(l *layout) {
 	}
 	var left []string
 	for i, name := range t.header {
-		if !t.WholeRow && i != t.key && i != t.value && strings.TrimSpace(name) != "" {
+		if !t.WholeRow && i != t.keyColumn && i != t.valueColumn && strings.TrimSpace(name) != "" {
 			left = append(left, name)
 		}
 	}
 	if len(left) > 0 {
-		t.Notice("not stored: the columns " + list(left) + " (--whole-row stores all)")
+		t.Notice("not stored: the columns " + formatNames(left) + " (--whole-row stores all)")
 	}
 }
 
-func (t *table) next() (Record, error) {
+func (t *tableReader) next() (Record, error) {
 	for {
 		if err := t.rows.Read(); err != nil {
-			return Record{}, explain(err)
+			return Record{}, explainCellError(err)
 		}
 		blank := true
 		for i := range t.rows.Len() {
@@ -192,15 +192,15 @@ func (t *table) next() (Record, error) {
 			blank = blank && isBlank(cell)
 		}
 		if !blank {
-			t.noticeHeader()
+			t.warnIfRepeatedHeader()
 			return t.record()
 		}
 	}
 }
 
-// noticeHeader says that a record is the same as the header. Usually, several tables were joined.
-func (t *table) noticeHeader() {
-	if t.repeated || string(t.rows.Cell(t.key)) != t.header[t.key] || t.rows.Len() < 2 {
+// warnIfRepeatedHeader says that a record is the same as the header. Usually, several tables were joined.
+func (t *tableReader) warnIfRepeatedHeader() {
+	if t.warnedRepeatedHeader || string(t.rows.Cell(t.keyColumn)) != t.header[t.keyColumn] || t.rows.Len() < 2 {
 		return
 	}
 	for i, name := range t.header {
@@ -208,17 +208,17 @@ func (t *table) noticeHeader() {
 			return
 		}
 	}
-	t.repeated = true
+	t.warnedRepeatedHeader = true
 	t.Notice(fmt.Sprintf("line %d repeats the header, and is stored like any other row", t.rows.Line()))
 }
 
 func isBlank(cell []byte) bool { return len(bytes.TrimSpace(cell)) == 0 }
 
 // record returns the current row. Cells that are missing at its end are empty.
-func (t *table) record() (Record, error) {
-	cell := t.rows.Cell(t.key)
+func (t *tableReader) record() (Record, error) {
+	cell := t.rows.Cell(t.keyColumn)
 	if len(cell) == 0 {
-		return Record{}, fmt.Errorf("line %d has no key: column %s is empty", t.rows.Line(), quoted(t.header[t.key]))
+		return Record{}, fmt.Errorf("line %d has no key: column %s is empty", t.rows.Line(), displayText(t.header[t.keyColumn]))
 	}
 	if t.rows.Len() == 1 && bytes.HasPrefix(cell, []byte("```")) {
 		return Record{}, fmt.Errorf("line %d is the end of a block of text in a web page or document: remove it", t.rows.Line())
@@ -227,16 +227,16 @@ func (t *table) record() (Record, error) {
 	if t.Prefix != "" {
 		key = append([]byte(t.Prefix), cell...)
 	}
-	r := Record{Line: t.rows.Line(), Key: hash(key)}
-	if t.value >= 0 {
-		value := t.rows.Cell(t.value)
+	r := Record{Line: t.rows.Line(), KeyHash: hashKey(key)}
+	if t.valueColumn >= 0 {
+		value := t.rows.Cell(t.valueColumn)
 		r.Text = append(appendKey(append(make([]byte, 0, len(key)+len(value)+32), '{'), key), ',')
 		r.Text = append(appendValue(r.Text, value), "}\n"...)
 		return r, nil
 	}
 	r.Text = append(appendKey(append(make([]byte, 0, 512), '{'), key), `,"value":{`...)
 	begin := len(r.Text)
-	for i, name := range t.names {
+	for i, name := range t.jsonNames {
 		cell := t.rows.Cell(i)
 		if len(cell) == 0 && strings.TrimSpace(t.header[i]) == "" {
 			continue
@@ -250,15 +250,15 @@ func (t *table) record() (Record, error) {
 	return r, nil
 }
 
-// explain adds what to do to an error of the reader of cells.
-func explain(err error) error {
+// explainCellError adds what to do to an error of the reader of cells.
+func explainCellError(err error) error {
 	var wrong *cells.Error
 	if !errors.As(err, &wrong) {
 		return err
 	}
 	advice := "split the row"
 	switch {
-	case errors.Is(err, cells.ErrTwoReadings):
+	case errors.Is(err, cells.ErrAmbiguousQuotes):
 		advice = "choose with --quotes enclose or --quotes text"
 	case slices.ContainsFunc([]error{cells.ErrBareQuote, cells.ErrAfterQuote, cells.ErrOpenQuote}, func(e error) bool { return errors.Is(err, e) }):
 		advice = "put a cell with quotation marks in quotation marks, and double those inside; if they are text like any other, use --quotes text"

@@ -20,7 +20,7 @@ func cgroupDirs(root fs.FS, controller string) (dirs []string) {
 		// A container sees only its own part of the tree, which begins at m.root. The path of the group starts at the
 		// root of the whole tree, or at that of the container.
 		for at := path.Join("/", strings.TrimPrefix(group, m.root)); ; at = path.Dir(at) {
-			dirs = append(dirs, strings.TrimPrefix(path.Join(m.at, at), "/"))
+			dirs = append(dirs, strings.TrimPrefix(path.Join(m.mountPoint, at), "/"))
 			if at == "/" {
 				break
 			}
@@ -48,8 +48,8 @@ func groupsOf(lines []string, controller string) map[int]string {
 
 // cgroupMount is a directory where control groups are mounted.
 type cgroupMount struct {
-	version  int
-	root, at string // directory at shows the tree from root on
+	version          int
+	root, mountPoint string // directory at shows the tree from root on
 }
 
 // cgroupMounts reads lines such as "34 25 0:30 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw".
@@ -62,9 +62,9 @@ func cgroupMounts(lines []string, controller string) (mounts []cgroupMount) {
 		}
 		switch {
 		case kinds[0] == "cgroup2":
-			mounts = append(mounts, cgroupMount{version: 2, root: places[3], at: places[4]})
+			mounts = append(mounts, cgroupMount{version: 2, root: places[3], mountPoint: places[4]})
 		case kinds[0] == "cgroup" && slices.Contains(strings.Split(kinds[2], ","), controller):
-			mounts = append(mounts, cgroupMount{version: 1, root: places[3], at: places[4]})
+			mounts = append(mounts, cgroupMount{version: 1, root: places[3], mountPoint: places[4]})
 		}
 	}
 	return mounts

@@ -62,16 +62,16 @@ func SplitCores() error {
 	for pid, parent := range parents {
 		switch os.Getpid() {
 		case parent:
-			err = errors.Join(err, bind(pid, &first))
+			err = errors.Join(err, setAffinity(pid, &first))
 		case parents[parent]:
-			err = errors.Join(err, bind(pid, &second))
+			err = errors.Join(err, setAffinity(pid, &second))
 		}
 	}
 	return err
 }
 
-// bind binds all threads of a process to cores. A process or thread that has ended is no error.
-func bind(pid int, cores *unix.CPUSet) error {
+// setAffinity binds all threads of a process to cores. A process or thread that has ended is no error.
+func setAffinity(pid int, cores *unix.CPUSet) error {
 	threads, err := procfs.AllThreads(pid)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

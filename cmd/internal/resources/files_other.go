@@ -2,5 +2,5 @@
 
 package resources
 
-// OpenFiles returns 0, because this system has no limit of open files to ask for.
-func OpenFiles() int { return 0 }
+// MaxOpenFiles returns 0, because this system has no limit of open files to ask for.
+func MaxOpenFiles() int { return 0 }

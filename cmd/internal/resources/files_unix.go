@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// OpenFiles returns how many files and sockets the process may have open; 0: unknown. Go raises the soft limit to the
+// MaxOpenFiles returns how many files and sockets the process may have open; 0: unknown. Go raises the soft limit to the
 // hard one when a program starts.
-func OpenFiles() int {
+func MaxOpenFiles() int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return 0

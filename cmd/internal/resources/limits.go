@@ -11,42 +11,42 @@ import (
 
 // Shares of the machine for processes that run together on it.
 const (
-	memoryShare  = 2         // all processes together get 1/memoryShare of the memory as a soft limit
-	leastMemory  = 256 << 20 // bytes, of one process
-	bytesPerMiB  = 1 << 20
-	leastThreads = 1
+	memoryDivisor  = 2         // all processes together get 1/memoryDivisor of the memory as a soft limit
+	minMemoryBytes = 256 << 20 // bytes, of one process
+	bytesPerMiB    = 1 << 20
+	minThreads     = 1
 )
 
-// processors is how many threads Go runs at a time by default. That follows GOMAXPROCS, and roughly the CPU limit of a
+// defaultMaxProcs is how many threads Go runs at a time by default. That follows GOMAXPROCS, and roughly the CPU limit of a
 // container. runtime.NumCPU knows neither.
-var processors = runtime.GOMAXPROCS(0)
+var defaultMaxProcs = runtime.GOMAXPROCS(0)
 
 // Cores returns how many cores this process can keep busy, such as 0.25. GOMAXPROCS is only an upper bound: Go rounds a
 // container's limit up, and to at least 2. Each call reads the limits again, because they can change while a container runs.
 func Cores() float64 { return min(allowedCores(), float64(runtime.GOMAXPROCS(0))) }
 
-// Shares returns environment variables that keep n Go processes on one machine from disturbing each other. Without
+// SharedMachineEnv returns environment variables that keep n Go processes on one machine from disturbing each other. Without
 // them, each process would use all cores, which costs all of them a third of their speed.
-func Shares(n int) []string {
+func SharedMachineEnv(n int) []string {
 	n = max(n, 1)
-	environment := []string{fmt.Sprintf("GOMAXPROCS=%d", max(leastThreads, processors/n))}
+	environment := []string{fmt.Sprintf("GOMAXPROCS=%d", max(minThreads, defaultMaxProcs/n))}
 	if memory := memoryBytes(); memory > 0 {
-		limit := max(leastMemory, memory/memoryShare/uint64(n))
+		limit := max(minMemoryBytes, memory/memoryDivisor/uint64(n))
 		environment = append(environment, fmt.Sprintf("GOMEMLIMIT=%dMiB", limit/bytesPerMiB))
 	}
 	return environment
 }
 
-// GatewayGC is the argument of TuneGC for a gateway. A gateway has about 10 MB in use. By default, Go would collect
+// GatewayGCPercent is the argument of TuneGC for a gateway. A gateway has about 10 MB in use. By default, Go would collect
 // after every further 10 MB, which takes a tenth of the gateway's processor time.
-const GatewayGC = 400
+const GatewayGCPercent = 400
 
 // TuneGC configures Go's runtime for a process that has the machine or the container to itself. Unless GOMEMLIMIT is
 // off, the memory limit becomes Memory. The limit is soft: near it, the garbage collector works more. Unless the
 // environment sets GOGC, garbage becomes its value: how much garbage may gather before a collection, in percent of the
 // memory in use. 0 leaves Go's default, 100.
 func TuneGC(garbage int) {
-	if memory := Memory(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
+	if memory := MemoryLimit(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
 		debug.SetMemoryLimit(memory)
 	}
 	switch {
@@ -54,7 +54,7 @@ func TuneGC(garbage int) {
 	case garbage > 0:
 		debug.SetGCPercent(garbage)
 	default:
-		ballast = make([]byte, min(Memory()/ballastShare, maxBallast))
+		ballast = make([]byte, min(MemoryLimit()/ballastDivisor, maxBallast))
 	}
 }
 
@@ -62,19 +62,19 @@ func TuneGC(garbage int) {
 // node has a small heap, and would otherwise collect many times a second while it receives its copies.
 var ballast []byte //nolint:unused // only the garbage collector looks at it
 
-const ballastShare, maxBallast = 64, 32 << 20
+const ballastDivisor, maxBallast = 64, 32 << 20
 
-// Outside lowers the memory limit of Go's runtime by what the process uses outside Go's heap, but not below a quarter
+// ReserveOffHeap lowers the memory limit of Go's runtime by what the process uses outside Go's heap, but not below a quarter
 // of Memory.
-func Outside(bytes int64) {
-	if memory := Memory(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
+func ReserveOffHeap(bytes int64) {
+	if memory := MemoryLimit(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
 		debug.SetMemoryLimit(max(memory-bytes, memory/4))
 	}
 }
 
-// Memory returns how much memory this process should use. That is nine tenths of what the machine or its control groups
+// MemoryLimit returns how much memory this process should use. That is nine tenths of what the machine or its control groups
 // allow, or GOMEMLIMIT if it is lower. 0 means unknown.
-func Memory() int64 {
+func MemoryLimit() int64 {
 	limit := debug.SetMemoryLimit(-1) // -1 only reads the limit
 	if allowed := memoryBytes(); allowed > 0 {
 		limit = min(limit, int64(allowed/10*9)) //nolint:gosec // no machine has 8 EiB
@@ -85,10 +85,10 @@ func Memory() int64 {
 	return limit
 }
 
-// Cache returns how much of Memory a node uses as a cache for reads: an eighth. 0 means unknown.
-func Cache() int64 { return Memory() / 8 }
+// DefaultCacheBytes returns how much of Memory a node uses as a cache for reads: an eighth. 0 means unknown.
+func DefaultCacheBytes() int64 { return MemoryLimit() / 8 }
 
-// Threads returns the right GOMAXPROCS for a process with this number of nodes. The log of each node spends most of its
+// MaxProcsFor returns the right GOMAXPROCS for a process with this number of nodes. The log of each node spends most of its
 // time in a sync. A blocking system call keeps its share of GOMAXPROCS until the runtime notices. With as many nodes as
 // cores, everything else would stop for that long.
-func Threads(nodes int) int { return processors + max(nodes-1, 0) }
+func MaxProcsFor(nodes int) int { return defaultMaxProcs + max(nodes-1, 0) }

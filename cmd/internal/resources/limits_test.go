@@ -20,10 +20,10 @@ func TestTuneGCLeavesTheEnvironmentItsSay(t *testing.T) {
 	t.Setenv("GOGC", "100")
 	t.Setenv("GOMEMLIMIT", "200MiB") // the runtime reads it only when the process starts
 	debug.SetMemoryLimit(200 << 20)
-	TuneGC(GatewayGC)
+	TuneGC(GatewayGCPercent)
 	require.Equal(t, 100, debug.SetGCPercent(100))
 	require.EqualValues(t, 200<<20, debug.SetMemoryLimit(-1))
-	require.EqualValues(t, 25<<20, Cache())
+	require.EqualValues(t, 25<<20, DefaultCacheBytes())
 
 	t.Setenv("GOMEMLIMIT", "off")
 	debug.SetMemoryLimit(math.MaxInt64)
@@ -34,13 +34,13 @@ func TestTuneGCLeavesTheEnvironmentItsSay(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	TuneGC(0)
 	require.Equal(t, 100, debug.SetGCPercent(100))
-	TuneGC(GatewayGC)
-	require.Equal(t, GatewayGC, debug.SetGCPercent(100))
+	TuneGC(GatewayGCPercent)
+	require.Equal(t, GatewayGCPercent, debug.SetGCPercent(100))
 	if machine := memoryBytes(); machine > 0 {
 		limit := uint64(debug.SetMemoryLimit(-1))
 		require.Less(t, limit, machine)
 		require.Greater(t, limit, machine/2)
-		require.EqualValues(t, limit/8, Cache())
+		require.EqualValues(t, limit/8, DefaultCacheBytes())
 	}
 }
 
@@ -49,9 +49,9 @@ func TestTuneGCLeavesTheEnvironmentItsSay(t *testing.T) {
 func TestProcessors(t *testing.T) {
 	const child = "KRING_PROCS_TEST_CHILD"
 	if os.Getenv(child) != "" {
-		require.Equal(t, 1000, Threads(1))
-		require.Equal(t, 1002, Threads(3))
-		require.Equal(t, "GOMAXPROCS=250", Shares(4)[0])
+		require.Equal(t, 1000, MaxProcsFor(1))
+		require.Equal(t, 1002, MaxProcsFor(3))
+		require.Equal(t, "GOMAXPROCS=250", SharedMachineEnv(4)[0])
 		return
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=1m")
@@ -61,6 +61,6 @@ func TestProcessors(t *testing.T) {
 }
 
 func TestShares(t *testing.T) {
-	require.Contains(t, Shares(1000), "GOMAXPROCS=1")
-	require.NotEmpty(t, Shares(0))
+	require.Contains(t, SharedMachineEnv(1000), "GOMAXPROCS=1")
+	require.NotEmpty(t, SharedMachineEnv(0))
 }

@@ -25,83 +25,83 @@ import (
 // ErrOlderGateway means that the gateway does not know a call of backups.
 var ErrOlderGateway = errors.New("the gateway runs an older release, which lacks this part of backups: upgrade the cluster")
 
-// Backups has the calls of backups and restores. Each may be repeated, so it retries, with one gateway after the other.
-type Backups struct {
-	client    *Client
-	timeout   time.Duration
-	tokenFile string
-	token     atomic.Pointer[string]
-	turn      atomic.Uint64 // selects the gateway
-	answered  atomic.Bool   // until then, an unreachable gateway is probably a wrong address
+// BackupClient has the calls of backups and restores. Each may be repeated, so it retries, with one gateway after the other.
+type BackupClient struct {
+	client       *Client
+	timeout      time.Duration
+	tokenFile    string
+	token        atomic.Pointer[string]
+	gatewayIndex atomic.Uint64 // selects the gateway
+	everReached  atomic.Bool   // until then, an unreachable gateway is probably a wrong address
 }
 
-// Backups returns calls that fail after timeout, and keeps connections for parallel of them. Call it before any request.
-func (c *Client) Backups(timeout time.Duration, parallel int) *Backups {
-	return c.BackupsWith(timeout, parallel, "")
+// BackupClient returns calls that fail after timeout, and keeps connections for parallel of them. Call it before any request.
+func (c *Client) BackupClient(timeout time.Duration, parallel int) *BackupClient {
+	return c.BackupClientWithTokenFile(timeout, parallel, "")
 }
 
-// BackupsWith is Backups for a token from a file. It reads the file again if a gateway refuses the token.
-func (c *Client) BackupsWith(timeout time.Duration, parallel int, tokenFile string) *Backups {
+// BackupClientWithTokenFile is Backups for a token from a file. It reads the file again if a gateway refuses the token.
+func (c *Client) BackupClientWithTokenFile(timeout time.Duration, parallel int, tokenFile string) *BackupClient {
 	if t, ok := c.http.Transport.(*http.Transport); ok {
 		t.MaxIdleConnsPerHost = parallel + 1
 	}
-	b := &Backups{client: c, timeout: timeout, tokenFile: tokenFile}
+	b := &BackupClient{client: c, timeout: timeout, tokenFile: tokenFile}
 	b.token.Store(&c.token)
 	return b
 }
 
 // Positions returns the positions of all partitions.
-func (b *Backups) Positions(ctx context.Context, exact bool) (*kringv1.BackupPositions, error) {
+func (b *BackupClient) Positions(ctx context.Context, exact bool) (*kringv1.BackupPositions, error) {
 	resp := new(kringv1.BackupPositions)
 	return resp, b.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: exact}, resp)
 }
 
 // ReadPage reads keys or log entries of a partition.
-func (b *Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
+func (b *BackupClient) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
 	resp := new(kringv1.ReadPageResponse)
 	return resp, b.post(ctx, api.BackupPagePath, req, resp)
 }
 
 // Cut returns exact positions for a continuous backup.
-func (b *Backups) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
+func (b *BackupClient) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
 	resp := new(kringv1.BackupPositions)
 	return resp, b.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: true, Stream: true}, resp)
 }
 
 // ReadLogs reads log entries of many partitions.
-func (b *Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
+func (b *BackupClient) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
 	resp := new(kringv1.LogPages)
 	return resp, b.post(ctx, api.BackupLogsPath, req, resp)
 }
 
-// Note changes the coordinators' notes and returns them.
-func (b *Backups) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+// UpdateNotes changes the coordinators' notes and returns them.
+func (b *BackupClient) UpdateNotes(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	resp := new(kringv1.BackupNotes)
 	return resp, b.post(ctx, api.BackupNotesPath, req, resp)
 }
 
 // RestoreKeys writes keys.
-func (b *Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+func (b *BackupClient) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	resp := new(kringv1.RestoreKeysResponse)
 	return resp, b.post(ctx, api.RestoreKeysPath, req, resp)
 }
 
 // RaiseVersions makes partitions continue at higher versions.
-func (b *Backups) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) error {
+func (b *BackupClient) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) error {
 	return b.post(ctx, api.RestoreVersionsPath, req, new(kringv1.RaiseVersionsResponse))
 }
 
 // HasKeys reports whether a key of a user begins with prefix. The gateways' own keys do not count.
-func (b *Backups) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
+func (b *BackupClient) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
 	first, err := b.firstKey(ctx, prefix, "")
-	if err == nil && first >= ownkeys.First && first < ownkeys.End {
-		first, err = b.firstKey(ctx, prefix, ownkeys.End)
+	if err == nil && first >= ownkeys.RangeStart && first < ownkeys.RangeEnd {
+		first, err = b.firstKey(ctx, prefix, ownkeys.RangeEnd)
 	}
 	return first != "", err
 }
 
 // firstKey returns the first key with prefix from start on, or "".
-func (b *Backups) firstKey(ctx context.Context, prefix []byte, start string) (string, error) {
+func (b *BackupClient) firstKey(ctx context.Context, prefix []byte, start string) (string, error) {
 	query := url.Values{"limit": {"1"}}
 	if len(prefix) > 0 {
 		query.Set("prefix_base64", Base64(prefix))
@@ -114,12 +114,12 @@ func (b *Backups) firstKey(ctx context.Context, prefix []byte, start string) (st
 	if err != nil || len(keys.Keys) == 0 {
 		return "", err
 	}
-	key, _, err := BytesOf(&keys.Keys[0])
+	key, _, err := DecodeKeyValue(&keys.Keys[0])
 	return string(key), err
 }
 
-// Starts identifies the processes of the nodes that are up. It returns nothing if no coordinator answers.
-func (b *Backups) Starts(ctx context.Context) (starts []string, _ error) {
+// NodeStartIDs identifies the processes of the nodes that are up. It returns nothing if no coordinator answers.
+func (b *BackupClient) NodeStartIDs(ctx context.Context) (starts []string, _ error) {
 	var members api.Members
 	err := b.get(ctx, api.MembersPath, &members)
 	for _, n := range members.Nodes {
@@ -131,7 +131,7 @@ func (b *Backups) Starts(ctx context.Context) (starts []string, _ error) {
 }
 
 // Settings returns the settings of the cluster, and the limits for transfers.
-func (b *Backups) Settings(ctx context.Context) (api.Settings, api.Limits, error) {
+func (b *BackupClient) Settings(ctx context.Context) (api.Settings, api.Limits, error) {
 	var cluster api.Cluster
 	var rebalance api.Rebalance
 	err := b.get(ctx, api.RebalancePath, &rebalance)
@@ -142,7 +142,7 @@ func (b *Backups) Settings(ctx context.Context) (api.Settings, api.Limits, error
 }
 
 // SetLimits replaces the limits for transfers.
-func (b *Backups) SetLimits(ctx context.Context, limits api.Limits) error {
+func (b *BackupClient) SetLimits(ctx context.Context, limits api.Limits) error {
 	return b.retry(ctx, func(ctx context.Context, c *Client) error {
 		_, err := c.SetLimits(ctx, limits)
 		return err
@@ -150,7 +150,7 @@ func (b *Backups) SetLimits(ctx context.Context, limits api.Limits) error {
 }
 
 // Tokens returns the tokens with their hashes; nil: none was ever made. Only then does it succeed with an older gateway.
-func (b *Backups) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
+func (b *BackupClient) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
 	resp := new(kringv1.ListTokensResponse)
 	err := b.post(ctx, api.BackupTokensPath, new(kringv1.ListTokensRequest), resp)
 	if tokens := new(api.Tokens); errors.Is(err, ErrOlderGateway) && b.get(ctx, api.TokensPath, tokens) == nil && tokens.Open {
@@ -160,29 +160,29 @@ func (b *Backups) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
 }
 
 // PutToken stores a token with its hash.
-func (b *Backups) PutToken(ctx context.Context, token *kringv1.Token) error {
+func (b *BackupClient) PutToken(ctx context.Context, token *kringv1.Token) error {
 	return b.post(ctx, api.RestoreTokenPath, &kringv1.PutTokenRequest{Token: token}, new(kringv1.PutTokenResponse))
 }
 
 // AwaitTokens returns when all members use the newest list of tokens, or with an error after some seconds.
-func (b *Backups) AwaitTokens(ctx context.Context) error {
+func (b *BackupClient) AwaitTokens(ctx context.Context) error {
 	const limit, every = 10 * time.Second, 100 * time.Millisecond
 	for end := time.Now().Add(limit); ; {
 		var tokens api.Tokens
 		switch err := b.get(ctx, api.TokensPath, &tokens); {
 		case err != nil || len(tokens.Behind) == 0:
 			return err
-		case time.Now().After(end) || !backoff.Pause(ctx, every):
+		case time.Now().After(end) || !backoff.Sleep(ctx, every):
 			return fmt.Errorf("these members do not know them yet: %s", strings.Join(tokens.Behind, ", "))
 		}
 	}
 }
 
-func (b *Backups) get(ctx context.Context, path string, out any) error {
+func (b *BackupClient) get(ctx context.Context, path string, out any) error {
 	return b.retry(ctx, func(ctx context.Context, c *Client) error { return c.JSON(ctx, path, nil, out) })
 }
 
-func (b *Backups) post(ctx context.Context, path string, req, resp proto.Message) error {
+func (b *BackupClient) post(ctx context.Context, path string, req, resp proto.Message) error {
 	return postWith(ctx, b.retry, path, req, resp)
 }
 
@@ -205,8 +205,8 @@ func postWith(ctx context.Context, run func(context.Context, attempt) error, pat
 			return &Problem{Status: r.StatusCode}
 		}
 		answer.Reset()
-		answer.Grow(int(min(max(r.ContentLength, 0), maxAnswerBytes)) + bytes.MinRead)
-		_, err = answer.ReadFrom(io.LimitReader(r.Body, maxAnswerBytes))
+		answer.Grow(int(min(max(r.ContentLength, 0), maxResponseBytes)) + bytes.MinRead)
+		_, err = answer.ReadFrom(io.LimitReader(r.Body, maxResponseBytes))
 		return err
 	})
 	if err != nil {
@@ -217,28 +217,28 @@ func postWith(ctx context.Context, run func(context.Context, attempt) error, pat
 
 // retry gives each attempt half of the time, so that a gateway that fails leaves time for the next one. It leaves a gateway that
 // hangs much sooner, because a continuous backup saves no moment meanwhile.
-func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Client) error) error {
-	end, patience := time.Now().Add(b.timeout), firstPatience
+func (b *BackupClient) retry(ctx context.Context, attempt func(context.Context, *Client) error) error {
+	end, livenessTimeout := time.Now().Add(b.timeout), initialProbeTimeout
 	wait := backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}
 	for attempts, left := 1, 0; ; attempts++ {
-		turn, bases, token := b.turn.Load(), b.client.bases, *b.token.Load()
-		gateway := &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token}
+		turn, bases, token := b.gatewayIndex.Load(), b.client.baseURLs, *b.token.Load()
+		gateway := &Client{baseURLs: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token}
 		began := time.Now()
 		limited, cancel := progress.WithTimeout(ctx, b.timeout/2)
-		hangs, err := gateway.unlessHung(limited, patience, attempt)
+		hangs, err := gateway.callWithLivenessProbe(limited, livenessTimeout, attempt)
 		cancel()
 		end = end.Add(max(time.Since(began)-b.timeout/2, 0)) // An attempt takes longer only while its data moves.
 		if hangs {                                           // the network or this machine may be slow instead
 			left++
 			if left%len(bases) == 0 {
-				patience *= 2
+				livenessTimeout *= 2
 			}
 		}
 		var p *Problem
 		if err == nil || errors.As(err, &p) {
-			b.answered.Store(true)
+			b.everReached.Store(true)
 		}
-		if lost := (*unanswered)(nil); errors.As(err, &lost) {
+		if lost := (*noResponseError)(nil); errors.As(err, &lost) {
 			lost.kind = ErrUnreachable // the caller says what is done and what is not
 		}
 		switch {
@@ -252,18 +252,18 @@ func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Clie
 			continue
 		case p != nil && !p.Retryable && (p.Code != "" || p.Status < http.StatusInternalServerError):
 			return err
-		case !b.answered.Load() && attempts-left >= len(bases):
+		case !b.everReached.Load() && attempts-left >= len(bases):
 			return err
 		case time.Until(end) < b.timeout/10:
 			return fmt.Errorf("the cluster has not served for %s (--timeout allows more): %w", b.timeout, err)
 		}
-		b.turn.CompareAndSwap(turn, turn+1)
-		backoff.Pause(ctx, wait.Next())
+		b.gatewayIndex.CompareAndSwap(turn, turn+1)
+		backoff.Sleep(ctx, wait.Next())
 	}
 }
 
 // renewToken reads the token's file, and reports whether it now has another token than the refused one.
-func (b *Backups) renewToken(refused string) bool {
+func (b *BackupClient) renewToken(refused string) bool {
 	token, err := readToken(b.tokenFile)
 	if err != nil || b.tokenFile == "" || token == refused {
 		return false // the refusal says more than this error

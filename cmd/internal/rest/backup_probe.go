@@ -15,20 +15,20 @@ import (
 
 // With the second between two cuts of a continuous backup, these stay below the 3 s that count as a gap.
 const (
-	probeEvery    = 500 * time.Millisecond
-	firstPatience = time.Second // for the answer to a probe
+	probeInterval       = 500 * time.Millisecond
+	initialProbeTimeout = time.Second // for the answer to a probe
 )
 
-// unlessHung runs a call, and ends it if the only gateway of c leaves a probe unanswered for patience. A mere time limit would
+// callWithLivenessProbe runs a call, and ends it if the only gateway of c leaves a probe unanswered for patience. A mere time limit would
 // also end the calls that wait for a slow cluster, and so keep them from ever succeeding.
-func (c *Client) unlessHung(ctx context.Context, patience time.Duration, call func(context.Context, *Client) error) (hangs bool, err error) {
+func (c *Client) callWithLivenessProbe(ctx context.Context, timeout time.Duration, call func(context.Context, *Client) error) (hangs bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var advanced atomic.Bool // A probe may be late because the call's own data fills the link.
 	var probing sync.WaitGroup
 	probing.Go(func() {
-		for !hangs && backoff.Pause(ctx, probeEvery) {
+		for !hangs && backoff.Sleep(ctx, probeInterval) {
 			advanced.Store(false)
-			hangs = c.silentFor(ctx, patience) && !advanced.Load()
+			hangs = c.probeTimesOut(ctx, timeout) && !advanced.Load()
 		}
 		cancel()
 	})
@@ -38,12 +38,12 @@ func (c *Client) unlessHung(ctx context.Context, patience time.Duration, call fu
 	if err == nil || !hangs {
 		return false, err
 	}
-	return true, fmt.Errorf("%w: %s has not answered for %s", ErrUnreachable, c.bases[0].Host, patience)
+	return true, fmt.Errorf("%w: %s has not answered for %s", ErrUnreachable, c.baseURLs[0].Host, timeout)
 }
 
-// silentFor reports whether the gateway has neither answered nor refused a probe within patience. Any status is an answer.
-func (c *Client) silentFor(ctx context.Context, patience time.Duration) bool {
-	limited, cancel := context.WithTimeout(ctx, patience)
+// probeTimesOut reports whether the gateway has neither answered nor refused a probe within patience. Any status is an answer.
+func (c *Client) probeTimesOut(ctx context.Context, timeout time.Duration) bool {
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	r, err := c.Do(limited, Request{Method: http.MethodGet, Path: "/livez"})
 	if err == nil {

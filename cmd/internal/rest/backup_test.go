@@ -24,11 +24,11 @@ func TestBackupsFollowARotatedToken(t *testing.T) {
 		w.Header().Set("Content-Type", api.ProtobufType)
 	}))
 	defer server.Close()
-	c, err := NewWith([]string{server.URL}, Options{Token: "old"})
+	c, err := NewWithOptions([]string{server.URL}, Options{Token: "old"})
 	require.NoError(t, err)
 	defer c.Close()
 	file := filepath.Join(t.TempDir(), "token")
-	b := c.BackupsWith(time.Minute, 1, file)
+	b := c.BackupClientWithTokenFile(time.Minute, 1, file)
 	for _, token := range []string{"old", "wrong", "new"} {
 		require.NoError(t, os.WriteFile(file, []byte(token), 0o600))
 		_, err = b.Positions(t.Context(), false)
@@ -45,12 +45,12 @@ func TestCutLeavesAGatewayThatHangs(t *testing.T) {
 	defer close(released)
 	well := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Type", api.ProtobufType) }))
 	defer well.Close()
-	c, err := NewWith([]string{frozen.URL, well.URL}, Options{})
+	c, err := NewWithOptions([]string{frozen.URL, well.URL}, Options{})
 	require.NoError(t, err)
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	_, err = c.Backups(time.Hour, 1).Cut(ctx)
+	_, err = c.BackupClient(time.Hour, 1).Cut(ctx)
 	require.NoError(t, err)
 }
 
@@ -75,12 +75,12 @@ func TestSlowCutIsNotRepeated(t *testing.T) {
 		w.Header().Set("Content-Type", api.ProtobufType)
 	}))
 	t.Cleanup(server.Close)
-	c, err := NewWith([]string{server.URL}, Options{})
+	c, err := NewWithOptions([]string{server.URL}, Options{})
 	require.NoError(t, err)
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	hangs, err := c.unlessHung(ctx, time.Minute, func(ctx context.Context, c *Client) error {
+	hangs, err := c.callWithLivenessProbe(ctx, time.Minute, func(ctx context.Context, c *Client) error {
 		_, err := c.Do(ctx, Request{Method: http.MethodPost, Path: api.BackupPositionsPath})
 		return err
 	})

@@ -17,10 +17,10 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 )
 
-// BatchFailures sends lines as one batch, and returns the answers to those that failed. On an error, some lines may have
+// SendBatch sends lines as one batch, and returns the answers to those that failed. On an error, some lines may have
 // been applied.
-func (c *Client) BatchFailures(ctx context.Context, lines []byte) ([]api.BatchAnswer, error) {
-	ctx, done := withAbruptEnd(ctx)
+func (c *Client) SendBatch(ctx context.Context, lines []byte) ([]api.BatchAnswer, error) {
+	ctx, done := withResetOnAbort(ctx)
 	defer done()
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodPost, Path: api.BatchPath, Query: url.Values{"quiet": {"true"}}, Body: lines,
@@ -51,7 +51,7 @@ func (c *Client) BatchFailures(ctx context.Context, lines []byte) ([]api.BatchAn
 func (c *Client) Atomic(ctx context.Context, lines []byte, idempotency string) ([]api.BatchAnswer, error) {
 	header := http.Header{"Content-Type": {"application/x-ndjson"}}
 	if idempotency != "" {
-		header.Set(idempotencyKey, idempotency)
+		header.Set(idempotencyKeyHeader, idempotency)
 	}
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodPost, Path: api.BatchPath, Query: url.Values{"atomic": {"true"}}, Body: lines, Header: header,
@@ -76,14 +76,14 @@ func (c *Client) Atomic(ctx context.Context, lines []byte, idempotency string) (
 // Export calls take with each line of a listing with values: all keys that begin with prefix, in order. When the stream
 // breaks, it continues after the last key, at another gateway if the first is unreachable. It fails if an attempt ends with
 // an error that is not temporary, or if again does not allow another one.
-func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byte) error, again func() bool) error {
+func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []byte) error, shouldRetry func() bool) error {
 	query := url.Values{"values": {"true"}, "summary": {"true"}, "prefix_base64": {Base64(prefix)}}
 	if len(prefix) == 0 {
 		query.Del("prefix_base64")
 	}
 	var reason error // It says why the export has not advanced since its last line.
 	for {
-		last, sure, err := c.exportOnce(ctx, query, take)
+		last, sure, err := c.exportOnce(ctx, query, onLine)
 		if err == nil && (sure || last == nil) {
 			return nil
 		}
@@ -94,7 +94,7 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 			return interruptedAfter(ctx, reason)
 		}
 		reason = err
-		var refused *takeError
+		var refused *callbackError
 		if errors.As(err, &refused) {
 			return refused.error
 		}
@@ -116,7 +116,7 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 			query.Del("summary") // Release 0.2.0 does not know it.
 			continue
 		}
-		if answered && !p.Retryable || !again() {
+		if answered && !p.Retryable || !shouldRetry() {
 			return interruptedAfter(ctx, err)
 		}
 	}
@@ -131,12 +131,12 @@ func interruptedAfter(ctx context.Context, last error) error {
 	return fmt.Errorf("%w; the last attempt: %w", cause, last)
 }
 
-// takeError is an error of the caller's function.
-type takeError struct{ error }
+// callbackError is an error of the caller's function.
+type callbackError struct{ error }
 
 // exportOnce returns the last line that it has taken. It is sure that the stream is complete only if the gateway says
 // so, because a proxy may end a cut answer like a complete one. Otherwise, Export asks for the rest.
-func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]byte) error) (last []byte, sure bool, err error) {
+func (c *Client) exportOnce(ctx context.Context, query url.Values, onLine func([]byte) error) (last []byte, sure bool, err error) {
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodGet, Path: api.KeysPath, Query: query, Header: http.Header{"Accept": {"application/x-ndjson"}},
 	})
@@ -170,8 +170,8 @@ func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]b
 		if end.Complete {
 			return last, true, nil
 		}
-		if err := take(line); err != nil {
-			return last, false, &takeError{err}
+		if err := onLine(line); err != nil {
+			return last, false, &callbackError{err}
 		}
 		last = append(last[:0], line...)
 	}
@@ -196,7 +196,7 @@ func keyAfter(line []byte) (key []byte, err error) {
 	return key, err
 }
 
-// IsEarlyPart reports whether a line of an export is a part of a collection, and not its last one.
-func IsEarlyPart(line []byte) bool {
+// IsNonFinalPart reports whether a line of an export is a part of a collection, and not its last one.
+func IsNonFinalPart(line []byte) bool {
 	return bytes.Contains(line, []byte(`"content_type":"`+tree.PartType+`"`))
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// Check returns the state of the nodes' background check.
-func (c *Client) Check(ctx context.Context) (*api.Check, error) {
+// CheckStatus returns the state of the nodes' background check.
+func (c *Client) CheckStatus(ctx context.Context) (*api.Check, error) {
 	return Get[api.Check](ctx, c, api.CheckPath, nil)
 }
 
 // StartCheck starts a check on every node, and returns the state at its start.
 func (c *Client) StartCheck(ctx context.Context) (*api.Check, error) {
-	return control[api.Check](ctx, c, http.MethodPost, api.CheckPath, nil, http.Header{idempotencyKey: {"check"}}, nil)
+	return sendJSON[api.Check](ctx, c, http.MethodPost, api.CheckPath, nil, http.Header{idempotencyKeyHeader: {"check"}}, nil)
 }

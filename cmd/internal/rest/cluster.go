@@ -21,8 +21,8 @@ func KeyQuery(key []byte) url.Values {
 func (c *Client) Cluster(ctx context.Context) (*api.Cluster, error) {
 	v := &api.Cluster{}
 	err := c.JSON(ctx, api.ClusterPath, nil, v)
-	for n := 1; err == nil && !v.CoordinatorsReachable && c.choice != nil && n < len(c.bases) && hasTime(ctx); n++ {
-		c.leave(c.turns(ctx)[0])
+	for n := 1; err == nil && !v.CoordinatorsReachable && c.preference != nil && n < len(c.baseURLs) && hasTimeForRetry(ctx); n++ {
+		c.skipGateway(c.gatewayOrder(ctx)[0])
 		other := &api.Cluster{}
 		if c.JSON(ctx, api.ClusterPath, nil, other) == nil && other.CoordinatorsReachable {
 			v = other

@@ -19,5 +19,5 @@ func (c *Client) RemoveDefaultTTL(ctx context.Context, prefix []byte) (*api.Defa
 }
 
 func (c *Client) changeDefaultTTL(ctx context.Context, method string, query url.Values) (*api.DefaultTTLs, error) {
-	return control[api.DefaultTTLs](ctx, c, method, api.DefaultTTLsPath, query, http.Header{idempotencyKey: {"default-ttl"}}, nil)
+	return sendJSON[api.DefaultTTLs](ctx, c, method, api.DefaultTTLsPath, query, http.Header{idempotencyKeyHeader: {"default-ttl"}}, nil)
 }

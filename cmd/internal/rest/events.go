@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	eventsPause   = 500 * time.Millisecond // between the end of a stream and the next request
-	maxEventBytes = 64 << 10
+	reconnectDelay = 500 * time.Millisecond // between the end of a stream and the next request
+	maxEventBytes  = 64 << 10
 )
 
 // Events returns the stored events with ids above after. 0 returns all of them.
@@ -30,69 +30,69 @@ func (c *Client) Events(ctx context.Context, after uint64) (*api.Events, error) 
 // gateway returns an error that is not retryable. When a stream ends, FollowEvents continues with the next event, at
 // the next gateway. No event is lost or repeated. But if gateways no longer store some
 // events, lost is true for the first event after them.
-func (c *Client) FollowEvents(ctx context.Context, after uint64, take func(e api.Event, lost bool) error) error {
-	s := eventStream{after: after, take: take}
+func (c *Client) FollowEvents(ctx context.Context, after uint64, onEvent func(e api.Event, lost bool) error) error {
+	s := eventStream{lastID: after, onEvent: onEvent}
 	for {
 		err := c.followOnce(ctx, &s)
 		var p *Problem
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case s.failed != nil:
-			return s.failed
+		case s.callbackErr != nil:
+			return s.callbackErr
 		case errors.As(err, &p) && !p.Retryable:
 			return err
 		}
-		backoff.Pause(ctx, eventsPause)
+		backoff.Sleep(ctx, reconnectDelay)
 	}
 }
 
 // eventStream is the state of a reader of server-sent events.
 type eventStream struct {
-	after  uint64
-	take   func(e api.Event, lost bool) error
-	failed error // error that take returned
+	lastID      uint64
+	onEvent     func(e api.Event, lost bool) error
+	callbackErr error // error that take returned
 
-	id   uint64 // id of the event that is being read
-	kind string
-	data []byte
-	lost bool
+	id         uint64 // id of the event that is being read
+	kind       string
+	data       []byte
+	eventsLost bool
 }
 
 func (c *Client) followOnce(ctx context.Context, s *eventStream) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(streamSilence, cancel)
+	silence := time.AfterFunc(streamIdleTimeout, cancel)
 	defer silence.Stop()
 	response, err := c.Do(ctx, Request{
-		Method: http.MethodGet, Path: api.EventsPath, Query: url.Values{"after": {strconv.FormatUint(s.after, 10)}},
+		Method: http.MethodGet, Path: api.EventsPath, Query: url.Values{"after": {strconv.FormatUint(s.lastID, 10)}},
 		Header: http.Header{"Accept": {"text/event-stream"}},
 	})
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
-	defer c.leave(response.Request.URL)
+	defer c.skipGateway(response.Request.URL)
 	s.kind, s.data = "", nil
 	lines := bufio.NewScanner(response.Body)
 	lines.Buffer(nil, maxEventBytes)
 	for lines.Scan() {
 		silence.Stop()
-		if err := s.line(lines.Text()); err != nil {
+		if err := s.handleLine(lines.Text()); err != nil {
 			return err
 		}
-		silence.Reset(streamSilence)
+		silence.Reset(streamIdleTimeout)
 	}
 	return lines.Err()
 }
 
-// line processes one line of a stream.
-func (s *eventStream) line(text string) error {
+// handleLine processes one line of a stream.
+func (s *eventStream) handleLine(text string) error {
 	name, value, _ := strings.Cut(text, ":")
 	value = strings.TrimPrefix(value, " ")
 	switch {
 	case text == "":
-		return s.block()
+		return s.dispatchEvent()
 	case name == "id":
 		id, err := strconv.ParseUint(value, 10, 64)
 		if err != nil {
@@ -107,24 +107,24 @@ func (s *eventStream) line(text string) error {
 	return nil
 }
 
-// block processes the end of an event. An event without data only sets the id after which the next stream starts.
-func (s *eventStream) block() error {
+// dispatchEvent processes the end of an event. An event without data only sets the id after which the next stream starts.
+func (s *eventStream) dispatchEvent() error {
 	kind, data := s.kind, s.data
 	s.kind, s.data = "", nil
 	switch {
 	case kind == "lost":
-		s.lost = true
+		s.eventsLost = true
 		return nil
 	case len(data) == 0:
-		s.after = max(s.after, s.id)
+		s.lastID = max(s.lastID, s.id)
 		return nil
 	}
 	var e api.Event
 	if err := json.Unmarshal(data, &e); err != nil {
 		return fmt.Errorf("event %d: %w", s.id, err)
 	}
-	lost := s.lost
-	s.lost, s.after = false, s.id
-	s.failed = s.take(e, lost)
-	return s.failed
+	lost := s.eventsLost
+	s.eventsLost, s.lastID = false, s.id
+	s.callbackErr = s.onEvent(e, lost)
+	return s.callbackErr
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // ChangeFence changes who may write, if the fence still has the request's number.
-func (b *Backups) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
+func (b *BackupClient) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
 	resp := new(kringv1.FenceState)
 	return resp, b.post(ctx, api.RestoreFencePath, req, resp)
 }
 
-// NoteStandby stores the progress of a standby, and returns the fence.
-func (b *Backups) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+// ReportStandby stores the progress of a standby, and returns the fence.
+func (b *BackupClient) ReportStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
 	resp := new(kringv1.FenceState)
 	err := b.post(ctx, api.RestoreProgressPath, req, resp)
 	if errors.Is(err, ErrOlderGateway) {
@@ -29,14 +29,14 @@ func (b *Backups) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyReque
 }
 
 // AwaitFence returns when the nodes obey a fence, and all earlier writes have ended. It names the nodes that are down.
-func (b *Backups) AwaitFence(ctx context.Context, number uint64) (down []string, _ error) {
+func (b *BackupClient) AwaitFence(ctx context.Context, number uint64) (down []string, _ error) {
 	resp := new(kringv1.AwaitFenceResponse)
 	err := b.post(ctx, api.RestoreBarrierPath, &kringv1.AwaitFenceRequest{Number: number}, resp)
 	return resp.GetDown(), err
 }
 
-// ReadRecord is AwaitFence, and then returns the keys that hold the record of a standby.
-func (b *Backups) ReadRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error) {
+// ReadStandbyRecord is AwaitFence, and then returns the keys that hold the record of a standby.
+func (b *BackupClient) ReadStandbyRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error) {
 	resp := new(kringv1.AwaitFenceResponse)
 	err := b.post(ctx, api.RestoreBarrierPath, &kringv1.AwaitFenceRequest{Number: number, WithRecord: true}, resp)
 	return resp.GetRecord(), err
@@ -44,19 +44,19 @@ func (b *Backups) ReadRecord(ctx context.Context, number uint64) ([]*kringv1.Bac
 
 // ApplyChanges writes and deletes stored keys in a standby. It makes only one attempt: a gateway that hangs could apply the changes
 // after later ones. So after an error, the caller must change the fence before it writes again.
-func (b *Backups) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error {
-	return postWith(ctx, b.once, api.RestoreChangesPath, req, new(kringv1.ApplyChangesResponse))
+func (b *BackupClient) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error {
+	return postWith(ctx, b.tryOnce, api.RestoreChangesPath, req, new(kringv1.ApplyChangesResponse))
 }
 
-// once is retry without a second attempt. After a failure, the next call tries another gateway.
-func (b *Backups) once(ctx context.Context, do attempt) error {
-	turn, bases := b.turn.Load(), b.client.bases
-	gateway := &Client{bases: bases[turn%uint64(len(bases)):][:1], http: b.client.http, token: *b.token.Load()}
+// tryOnce is retry without a second attempt. After a failure, the next call tries another gateway.
+func (b *BackupClient) tryOnce(ctx context.Context, do attempt) error {
+	turn, bases := b.gatewayIndex.Load(), b.client.baseURLs
+	gateway := &Client{baseURLs: bases[turn%uint64(len(bases)):][:1], http: b.client.http, token: *b.token.Load()}
 	ctx, cancel := progress.WithTimeout(ctx, b.timeout/2)
 	defer cancel()
-	_, err := gateway.unlessHung(ctx, firstPatience, do)
+	_, err := gateway.callWithLivenessProbe(ctx, initialProbeTimeout, do)
 	if err != nil {
-		b.turn.CompareAndSwap(turn, turn+1)
+		b.gatewayIndex.CompareAndSwap(turn, turn+1)
 	}
 	return err
 }

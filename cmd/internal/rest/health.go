@@ -10,9 +10,9 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// staleHeartbeat is the age above which a heartbeat shows that a node may have failed. It is far above the interval of
+// maxHeartbeatAge is the age above which a heartbeat shows that a node may have failed. It is far above the interval of
 // a healthy node's heartbeats. The partition map lists a node as up for a while after its failure.
-const staleHeartbeat = time.Second
+const maxHeartbeatAge = time.Second
 
 // Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync or sidelined on
 // live nodes, and the coordinators have a leader. Otherwise missing says what is wrong.
@@ -31,7 +31,7 @@ func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error
 	if err != nil {
 		return false, "", err
 	}
-	missing = lacks(members, cluster.Partitions.Total)
+	missing = unhealthyReason(members, cluster.Partitions.Total)
 	return missing == "", missing, nil
 }
 
@@ -42,9 +42,9 @@ func onlySidelined(c *api.Cluster) bool {
 		!slices.ContainsFunc(c.NodeProblems, func(n api.NodeProblem) bool { return n.Kind != "sidelined" && n.Copies+n.JoiningCopies > 0 })
 }
 
-// Steady returns a check for Wait. It is ok once every call of Health for the duration stretch was ok. A node that has
+// StableHealthCheck returns a check for Wait. It is ok once every call of Health for the duration stretch was ok. A node that has
 // just stopped counts as healthy for a moment. A stretch of at least a second detects it.
-func (c *Client) Steady(stretch time.Duration) func(ctx context.Context) (ok bool, missing string, err error) {
+func (c *Client) StableHealthCheck(duration time.Duration) func(ctx context.Context) (ok bool, missing string, err error) {
 	var since time.Time
 	return func(ctx context.Context) (bool, string, error) {
 		ok, missing, err := c.Health(ctx)
@@ -56,15 +56,15 @@ func (c *Client) Steady(stretch time.Duration) func(ctx context.Context) (ok boo
 		if since.IsZero() {
 			since = now
 		}
-		if left := stretch - now.Sub(since); left > 0 {
-			return false, fmt.Sprintf("healthy for %s without a break", stretch), nil
+		if left := duration - now.Sub(since); left > 0 {
+			return false, fmt.Sprintf("healthy for %s without a break", duration), nil
 		}
 		return true, "", nil
 	}
 }
 
-// lacks returns what is wrong according to the reports of the members. It is empty if the cluster is healthy.
-func lacks(m *api.Members, partitions int) string {
+// unhealthyReason returns what is wrong according to the reports of the members. It is empty if the cluster is healthy.
+func unhealthyReason(m *api.Members, partitions int) string {
 	if !slices.ContainsFunc(m.Coordinators, func(c api.Coordinator) bool { return c.Leader }) {
 		return "the coordinators have no leader"
 	}
@@ -73,7 +73,7 @@ func lacks(m *api.Members, partitions int) string {
 		if n.Report == nil || n.Copies+n.Report.StandbyCopies == 0 {
 			continue
 		}
-		if ago := time.Duration(n.Report.HeartbeatMillisAgo) * time.Millisecond; ago > staleHeartbeat || n.IsDown() {
+		if ago := time.Duration(n.Report.HeartbeatMillisAgo) * time.Millisecond; ago > maxHeartbeatAge || n.IsDown() {
 			return fmt.Sprintf("node %s was last seen %s ago", n.Node, ago.Round(100*time.Millisecond))
 		}
 	}

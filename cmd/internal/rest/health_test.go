@@ -102,18 +102,18 @@ func TestSteadyStartsAnewAfterAnyLookThatWasNot(t *testing.T) {
 	s := httptest.NewServer(d)
 	defer s.Close()
 	c := clientOf(t, s.URL)
-	look := c.Steady(time.Hour)
+	look := c.StableHealthCheck(time.Hour)
 	for range 3 {
 		ok, missing, err := look(t.Context())
 		require.NoError(t, err)
 		require.False(t, ok)
 		require.Contains(t, missing, "without a break")
 	}
-	ok, _, err := c.Steady(0)(t.Context())
+	ok, _, err := c.StableHealthCheck(0)(t.Context())
 	require.NoError(t, err)
 	require.True(t, ok)
 
-	look = c.Steady(time.Nanosecond)
+	look = c.StableHealthCheck(time.Nanosecond)
 	_, _, err = look(t.Context())
 	require.NoError(t, err)
 	d.mu.Lock()

@@ -10,46 +10,46 @@ import (
 	"github.com/kringdb/kring/internal/progress"
 )
 
-// hedgeAfter is how long a read waits for a gateway before it asks the next one too. The first one continues, because
+// hedgeDelay is how long a read waits for a gateway before it asks the next one too. The first one continues, because
 // the read may just be long.
-const hedgeAfter = 2 * time.Second
+const hedgeDelay = 2 * time.Second
 
-// reply is the result of one attempt at one gateway.
-type reply struct {
+// attemptResult is the result of one attempt at one gateway.
+type attemptResult struct {
 	base      *url.URL
 	response  *http.Response
 	connected bool
 	err       error
 }
 
-// attempts sends one request to the gateways, one after the other.
-type attempts struct {
+// hedgedRequest sends one request to the gateways, one after the other.
+type hedgedRequest struct {
 	client  *Client
 	request Request
-	left    []*url.URL
-	replies chan reply
+	untried []*url.URL
+	replies chan attemptResult
 	running map[*url.URL]context.CancelFunc
 }
 
-func (c *Client) newAttempts(ctx context.Context, r Request) *attempts {
-	order := c.turns(ctx)
-	return &attempts{client: c, request: r, left: order, replies: make(chan reply, len(order)), running: map[*url.URL]context.CancelFunc{}}
+func (c *Client) newHedgedRequest(ctx context.Context, r Request) *hedgedRequest {
+	order := c.gatewayOrder(ctx)
+	return &hedgedRequest{client: c, request: r, untried: order, replies: make(chan attemptResult, len(order)), running: map[*url.URL]context.CancelFunc{}}
 }
 
 // next returns the next reply; false: there is none. It begins another attempt unless one is running. If a read gets no
 // reply in time, it begins further ones.
-func (a *attempts) next(ctx context.Context) (reply, bool) {
-	if len(a.running) == 0 && !a.begin(ctx) {
-		return reply{}, false
+func (a *hedgedRequest) next(ctx context.Context) (attemptResult, bool) {
+	if len(a.running) == 0 && !a.startAttempt(ctx) {
+		return attemptResult{}, false
 	}
 	for {
 		var late <-chan time.Time
-		if a.client.choice != nil && !a.request.changes() && len(a.left) > 0 {
-			late = time.After(min(hedgeAfter, timeLeft(ctx)/3+time.Millisecond))
+		if a.client.preference != nil && !a.request.isMutation() && len(a.untried) > 0 {
+			late = time.After(min(hedgeDelay, timeLeft(ctx)/3+time.Millisecond))
 		}
 		select {
 		case <-late:
-			a.begin(ctx)
+			a.startAttempt(ctx)
 		case r := <-a.replies:
 			cancel := a.running[r.base]
 			delete(a.running, r.base)
@@ -63,24 +63,24 @@ func (a *attempts) next(ctx context.Context) (reply, bool) {
 	}
 }
 
-func (a *attempts) begin(ctx context.Context) bool {
-	if len(a.left) == 0 {
+func (a *hedgedRequest) startAttempt(ctx context.Context) bool {
+	if len(a.untried) == 0 {
 		return false
 	}
-	base, r := a.left[0], a.request
-	a.left = a.left[1:]
+	base, r := a.untried[0], a.request
+	a.untried = a.untried[1:]
 	ctx, cancel := context.WithCancel(ctx)
 	a.running[base] = cancel
-	r.shared = a.client.choice != nil && len(a.left) > 0 && r.changes() && r.forOneKey()
+	r.halveTimeout = a.client.preference != nil && len(a.untried) > 0 && r.isMutation() && r.forOneKey()
 	go func() {
 		response, connected, err := a.client.send(ctx, base, r) //nolint:bodyclose // by the receiver
-		a.replies <- reply{base, response, connected, err}
+		a.replies <- attemptResult{base, response, connected, err}
 	}()
 	return true
 }
 
 // stop ends the attempts that are still running.
-func (a *attempts) stop() {
+func (a *hedgedRequest) stop() {
 	for _, cancel := range a.running {
 		cancel()
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// Answer is the result of a call for one key.
-type Answer struct {
+// KeyResult is the result of a call for one key.
+type KeyResult struct {
 	Version     string // version of the key, or of the deletion if Delete logged one
 	Created     bool   // Put: the key was absent before
 	ContentType string
@@ -45,12 +45,12 @@ func (m *Mutation) header() http.Header {
 		h.Set("If-Match", fmt.Sprintf(`"%d"`, *m.IfVersion))
 	}
 	if m.IdempotencyKey != "" {
-		h.Set(idempotencyKey, m.IdempotencyKey)
+		h.Set(idempotencyKeyHeader, m.IdempotencyKey)
 	}
 	return h
 }
 
-const idempotencyKey = "Idempotency-Key"
+const idempotencyKeyHeader = "Idempotency-Key"
 
 // PutOptions are the options of Put. The zero value sets none.
 type PutOptions struct {
@@ -60,7 +60,7 @@ type PutOptions struct {
 }
 
 // Put stores value under key.
-func (c *Client) Put(ctx context.Context, key, value []byte, o PutOptions) (Answer, error) {
+func (c *Client) Put(ctx context.Context, key, value []byte, o PutOptions) (KeyResult, error) {
 	r := Request{Method: http.MethodPut, Path: KeyPath(key), Header: o.header(), Body: value}
 	if value == nil {
 		r.Body = []byte{}
@@ -71,28 +71,28 @@ func (c *Client) Put(ctx context.Context, key, value []byte, o PutOptions) (Answ
 	if o.TTL != 0 {
 		r.Query = url.Values{"ttl": {o.TTL.String()}}
 	}
-	answer, _, err := c.finish(ctx, r)
+	answer, _, err := c.doAndReadBody(ctx, r)
 	return answer, err
 }
 
 // Delete removes key. m may be nil. An absent key is no error.
-func (c *Client) Delete(ctx context.Context, key []byte, m *Mutation) (Answer, error) {
+func (c *Client) Delete(ctx context.Context, key []byte, m *Mutation) (KeyResult, error) {
 	if m == nil {
 		m = &Mutation{}
 	}
-	answer, _, err := c.finish(ctx, Request{Method: http.MethodDelete, Path: KeyPath(key), Header: m.header()})
+	answer, _, err := c.doAndReadBody(ctx, Request{Method: http.MethodDelete, Path: KeyPath(key), Header: m.header()})
 	return answer, err
 }
 
 // Incr adds delta to the number that key holds, and returns the sum. A new key expires after ttl, unless that is 0.
-func (c *Client) Incr(ctx context.Context, key []byte, delta int64, ttl time.Duration, m Mutation) (int64, Answer, error) {
+func (c *Client) Incr(ctx context.Context, key []byte, delta int64, ttl time.Duration, m Mutation) (int64, KeyResult, error) {
 	query := url.Values{"incr": {strconv.FormatInt(delta, 10)}}
 	if ttl != 0 {
 		query.Set("ttl", ttl.String())
 	}
-	answer, body, err := c.finish(ctx, Request{Method: http.MethodPost, Path: KeyPath(key), Query: query, Header: m.header()})
+	answer, body, err := c.doAndReadBody(ctx, Request{Method: http.MethodPost, Path: KeyPath(key), Query: query, Header: m.header()})
 	if err != nil {
-		return 0, Answer{}, err
+		return 0, KeyResult{}, err
 	}
 	number, err := strconv.ParseInt(string(body), 10, 64)
 	if err != nil {
@@ -102,12 +102,12 @@ func (c *Client) Incr(ctx context.Context, key []byte, delta int64, ttl time.Dur
 }
 
 // Touch makes key expire after ttl; 0: never.
-func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, m Mutation) (Answer, error) {
+func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, m Mutation) (KeyResult, error) {
 	query := url.Values{"ttl": {api.NoTTL}}
 	if ttl != 0 {
 		query.Set("ttl", ttl.String())
 	}
-	answer, _, err := c.finish(ctx, Request{Method: http.MethodPatch, Path: KeyPath(key), Query: query, Header: m.header()})
+	answer, _, err := c.doAndReadBody(ctx, Request{Method: http.MethodPatch, Path: KeyPath(key), Query: query, Header: m.header()})
 	return answer, explainMethod(err)
 }
 
@@ -126,20 +126,20 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(
 	for lines := json.NewDecoder(response.Body); ; progress(line.Deleted) {
 		switch err := lines.Decode(&line); {
 		case err != nil:
-			return line.Deleted, incomplete(fmt.Sprintf("the answer ended after %d keys, and a repeat deletes the rest: %v", line.Deleted, err))
+			return line.Deleted, incompleteError(fmt.Sprintf("the answer ended after %d keys, and a repeat deletes the rest: %v", line.Deleted, err))
 		case line.Error != "":
-			return line.Deleted, incomplete(line.Error)
+			return line.Deleted, incompleteError(line.Error)
 		case line.Complete:
 			return line.Deleted, nil
 		}
 	}
 }
 
-// incomplete is the error of a change that has happened in part.
-type incomplete string
+// incompleteError is the error of a change that has happened in part.
+type incompleteError string
 
-func (e incomplete) Error() string { return string(e) }
-func (e incomplete) Unwrap() error { return ErrOutcomeUnknown }
+func (e incompleteError) Error() string { return string(e) }
+func (e incompleteError) Unwrap() error { return ErrOutcomeUnknown }
 
 // explainMethod explains the refusal of a gateway whose release lacks a method.
 func explainMethod(err error) error {
@@ -150,32 +150,32 @@ func explainMethod(err error) error {
 }
 
 // Get returns the value of key as Answer.Body, which the caller must close.
-func (c *Client) Get(ctx context.Context, key []byte) (Answer, error) {
+func (c *Client) Get(ctx context.Context, key []byte) (KeyResult, error) {
 	response, err := c.Do(ctx, Request{Method: http.MethodGet, Path: KeyPath(key)}) //nolint:bodyclose // by the caller
 	if err != nil {
-		return Answer{}, err
+		return KeyResult{}, err
 	}
-	a := answerOf(response)
+	a := keyResultOf(response)
 	a.Body = response.Body
 	return a, nil
 }
 
-// finish sends a request and reads the whole answer, up to maxProblemBytes.
-func (c *Client) finish(ctx context.Context, r Request) (Answer, []byte, error) {
+// doAndReadBody sends a request and reads the whole answer, up to maxProblemBytes.
+func (c *Client) doAndReadBody(ctx context.Context, r Request) (KeyResult, []byte, error) {
 	response, err := c.Do(ctx, r)
 	if err != nil {
-		return Answer{}, nil, err
+		return KeyResult{}, nil, err
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxProblemBytes))
 	if err != nil {
-		return Answer{}, nil, fmt.Errorf("answer of %s: %w", response.Request.URL, err)
+		return KeyResult{}, nil, fmt.Errorf("answer of %s: %w", response.Request.URL, err)
 	}
-	return answerOf(response), body, nil
+	return keyResultOf(response), body, nil
 }
 
-func answerOf(response *http.Response) Answer {
-	return Answer{
+func keyResultOf(response *http.Response) KeyResult {
+	return KeyResult{
 		Version:     Version(response.Header.Get("ETag")),
 		Created:     response.StatusCode == http.StatusCreated,
 		ContentType: response.Header.Get("Content-Type"),

@@ -12,12 +12,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Start starts an operation. Several calls with the same key start it only once.
-func (c *Client) Start(ctx context.Context, r api.OperationRequest, key string) (*api.Operation, error) {
+// StartOperation starts an operation. Several calls with the same key start it only once.
+func (c *Client) StartOperation(ctx context.Context, r api.OperationRequest, key string) (*api.Operation, error) {
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
-	return control[api.Operation](ctx, c, http.MethodPost, api.OperationsPath, nil, http.Header{idempotencyKey: {key}}, bodyOf(r))
+	return sendJSON[api.Operation](ctx, c, http.MethodPost, api.OperationsPath, nil, http.Header{idempotencyKeyHeader: {key}}, bodyOf(r))
 }
 
 // bodyOf returns the JSON of r. It names a weight of 0, because gateways refuse set_weight without one.
@@ -31,15 +31,15 @@ func bodyOf(r api.OperationRequest) any {
 	}{r, r.Weight}
 }
 
-// Try returns the plan of an operation, decoded and as JSON, without starting the operation. If the operation cannot
+// PreviewOperation returns the plan of an operation, decoded and as JSON, without starting the operation. If the operation cannot
 // finish, the plan's verdict says so, and there is no error.
-func (c *Client) Try(ctx context.Context, r api.OperationRequest) (*api.Plan, json.RawMessage, error) {
+func (c *Client) PreviewOperation(ctx context.Context, r api.OperationRequest) (*api.Plan, json.RawMessage, error) {
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return nil, nil, exit.With(exit.Usage, err)
 	}
 	// A dry run changes nothing, so it may be sent twice. Do repeats a POST only if it has an idempotency key; any key
 	// works.
-	raw, err := control[json.RawMessage](ctx, c, http.MethodPost, api.OperationsPath, url.Values{"dry_run": {"true"}}, http.Header{idempotencyKey: {"dry run"}}, bodyOf(r))
+	raw, err := sendJSON[json.RawMessage](ctx, c, http.MethodPost, api.OperationsPath, url.Values{"dry_run": {"true"}}, http.Header{idempotencyKeyHeader: {"dry run"}}, bodyOf(r))
 	if p := (*Problem)(nil); errors.As(err, &p) && len(p.Plan) > 0 {
 		raw = &p.Plan
 	} else if err != nil {
@@ -49,9 +49,9 @@ func (c *Client) Try(ctx context.Context, r api.OperationRequest) (*api.Plan, js
 	return v, *raw, json.Unmarshal(*raw, v)
 }
 
-// Change pauses, resumes or cancels an operation, depending on verb. It is safe to repeat.
-func (c *Client) Change(ctx context.Context, id uint64, verb string) (*api.Operation, error) {
-	return control[api.Operation](ctx, c, http.MethodPost, api.OperationPath(id)+"/"+verb, nil, http.Header{idempotencyKey: {verb}}, nil)
+// ChangeOperation pauses, resumes or cancels an operation, depending on verb. It is safe to repeat.
+func (c *Client) ChangeOperation(ctx context.Context, id uint64, verb string) (*api.Operation, error) {
+	return sendJSON[api.Operation](ctx, c, http.MethodPost, api.OperationPath(id)+"/"+verb, nil, http.Header{idempotencyKeyHeader: {verb}}, nil)
 }
 
 // Operation returns the state of an operation.
@@ -71,7 +71,7 @@ func (c *Client) Rebalance(ctx context.Context) (*api.Rebalance, error) {
 
 // SetLimits replaces the limits for moves. It is safe to repeat.
 func (c *Client) SetLimits(ctx context.Context, l api.Limits) (*api.Limits, error) {
-	return control[api.Limits](ctx, c, http.MethodPut, api.RebalancePath, nil, http.Header{idempotencyKey: {"limits"}}, l)
+	return sendJSON[api.Limits](ctx, c, http.MethodPut, api.RebalancePath, nil, http.Header{idempotencyKeyHeader: {"limits"}}, l)
 }
 
 // RaiseLevel raises the cluster level to level, or to the newest one if level is 0. It is safe to repeat.
@@ -79,11 +79,11 @@ func (c *Client) RaiseLevel(ctx context.Context, level uint32) (*api.Level, erro
 	in := struct {
 		Level uint32 `json:"level"`
 	}{level}
-	return control[api.Level](ctx, c, http.MethodPut, api.LevelPath, nil, http.Header{idempotencyKey: {"level"}}, in)
+	return sendJSON[api.Level](ctx, c, http.MethodPut, api.LevelPath, nil, http.Header{idempotencyKeyHeader: {"level"}}, in)
 }
 
-// control sends one request and decodes the JSON answer into out. The body is in as JSON, or empty if in is nil.
-func control[T any](ctx context.Context, c *Client, method, path string, query url.Values, header http.Header, in any) (*T, error) {
+// sendJSON sends one request and decodes the JSON answer into out. The body is in as JSON, or empty if in is nil.
+func sendJSON[T any](ctx context.Context, c *Client, method, path string, query url.Values, header http.Header, in any) (*T, error) {
 	out := new(T)
 	body := []byte{}
 	if in != nil {

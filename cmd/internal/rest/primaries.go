@@ -9,5 +9,5 @@ import (
 
 // SetPrimaries prefers these zones for primaries, the best first. Without zones, primaries may be anywhere. It is safe to repeat.
 func (c *Client) SetPrimaries(ctx context.Context, zones []string) (*api.Primaries, error) {
-	return control[api.Primaries](ctx, c, http.MethodPut, api.PrimariesPath, nil, http.Header{idempotencyKey: {"primaries"}}, &api.PrimariesRequest{Zones: zones})
+	return sendJSON[api.Primaries](ctx, c, http.MethodPut, api.PrimariesPath, nil, http.Header{idempotencyKeyHeader: {"primaries"}}, &api.PrimariesRequest{Zones: zones})
 }

@@ -23,17 +23,17 @@ var (
 	ErrOutcomeUnknown = errors.New("the change may or may not have happened")
 )
 
-// unanswered is the error of a request that got no answer although a gateway may be reachable. The connection broke,
+// noResponseError is the error of a request that got no answer although a gateway may be reachable. The connection broke,
 // the time was up, or the user interrupted the request. errors.Is matches its kind.
-type unanswered struct {
+type noResponseError struct {
 	kind      error // ErrUnreachable or ErrOutcomeUnknown
 	connected bool  // there was a connection to at least one gateway
-	after     time.Duration
+	elapsed   time.Duration
 	failures  []error // one for each gateway that was tried
 }
 
 // add records a failed attempt of a request that may change something, or not.
-func (e *unanswered) add(r *reply, changes bool) {
+func (e *noResponseError) add(r *attemptResult, changes bool) {
 	e.connected = e.connected || r.connected
 	e.failures = append(e.failures, r.err)
 	if r.connected && changes {
@@ -41,15 +41,15 @@ func (e *unanswered) add(r *reply, changes bool) {
 	}
 }
 
-func (e *unanswered) Error() string {
+func (e *noResponseError) Error() string {
 	text := "the connection to the gateway broke before it answered"
 	switch {
 	case errors.Is(errors.Join(e.failures...), context.Canceled):
 		text = "interrupted before the gateway answered"
 	case timedOut(e.failures) && e.connected:
-		text = fmt.Sprintf("timeout: no answer within %s (--timeout allows more)", e.after.Round(time.Millisecond))
+		text = fmt.Sprintf("timeout: no answer within %s (--timeout allows more)", e.elapsed.Round(time.Millisecond))
 	case timedOut(e.failures):
-		text = fmt.Sprintf("timeout: no connection to a gateway within %s", e.after.Round(time.Millisecond))
+		text = fmt.Sprintf("timeout: no connection to a gateway within %s", e.elapsed.Round(time.Millisecond))
 	}
 	if errors.Is(e.kind, ErrOutcomeUnknown) {
 		text += "; " + e.kind.Error()
@@ -57,7 +57,7 @@ func (e *unanswered) Error() string {
 	return text + ": " + strings.ReplaceAll(errors.Join(e.failures...).Error(), "\n", "; ")
 }
 
-func (e *unanswered) Unwrap() []error { return append([]error{e.kind}, e.failures...) }
+func (e *noResponseError) Unwrap() []error { return append([]error{e.kind}, e.failures...) }
 
 // timedOut reports whether the last failure, which ended the request, was a timeout.
 func timedOut(failures []error) bool {

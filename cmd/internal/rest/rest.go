@@ -31,17 +31,17 @@ import (
 )
 
 const (
-	dialTimeout     = 2 * time.Second
-	maxProblemBytes = 2 << 20  // a problem may contain the plan for 1,000 nodes
-	maxAnswerBytes  = 64 << 20 // limit for a JSON answer; a partition map of 16,384 partitions takes a few MiB
+	dialTimeout      = 2 * time.Second
+	maxProblemBytes  = 2 << 20  // a problem may contain the plan for 1,000 nodes
+	maxResponseBytes = 64 << 20 // limit for a JSON answer; a partition map of 16,384 partitions takes a few MiB
 )
 
 // Client sends requests to the first gateway of several that can serve them.
 type Client struct {
-	bases  []*url.URL
-	choice *choice // nil: there is one address
-	http   *http.Client
-	token  string // sent over HTTPS, and over plain connections to this machine
+	baseURLs   []*url.URL
+	preference *gatewayPreference // nil: there is one address
+	http       *http.Client
+	token      string // sent over HTTPS, and over plain connections to this machine
 }
 
 // Options say how a client recognizes gateways, and what it may do.
@@ -56,8 +56,8 @@ type Options struct {
 // can see flags.
 const TokenVariable = "KRING_TOKEN"
 
-// FromEnvironment returns the options that KRING_CA, KRING_TOKEN and KRING_TOKEN_FILE set.
-func FromEnvironment() (Options, error) {
+// OptionsFromEnv returns the options that KRING_CA, KRING_TOKEN and KRING_TOKEN_FILE set.
+func OptionsFromEnv() (Options, error) {
 	return ReadOptions(os.Getenv("KRING_CA"), os.Getenv("KRING_TOKEN_FILE"))
 }
 
@@ -70,15 +70,15 @@ func ReadOptions(ca, tokenFile string) (Options, error) {
 // New returns a client for the gateways at these addresses, each "http://HOST:PORT". It tries them in this order.
 // parseAddress describes which parts of an address are optional.
 func New(addresses []string) (*Client, error) {
-	o, err := FromEnvironment()
+	o, err := OptionsFromEnv()
 	if err != nil {
 		return nil, err
 	}
-	return NewWith(addresses, o)
+	return NewWithOptions(addresses, o)
 }
 
-// NewWith is New with options of the caller instead of those of the environment.
-func NewWith(addresses []string, o Options) (*Client, error) {
+// NewWithOptions is New with options of the caller instead of those of the environment.
+func NewWithOptions(addresses []string, o Options) (*Client, error) {
 	trusted, err := o.TLS()
 	if err != nil {
 		return nil, err
@@ -100,15 +100,15 @@ func NewWith(addresses []string, o Options) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(c.bases) > 0 && len(bases) > 0 {
-			c.choice = &choice{}
+		if len(c.baseURLs) > 0 && len(bases) > 0 {
+			c.preference = &gatewayPreference{}
 		}
-		c.bases = append(c.bases, bases...)
+		c.baseURLs = append(c.baseURLs, bases...)
 	}
-	if len(c.bases) == 0 {
+	if len(c.baseURLs) == 0 {
 		return nil, errors.New("no address of a gateway given")
 	}
-	for _, base := range c.bases {
+	for _, base := range c.baseURLs {
 		if base.User != nil && c.sendsToken(base) {
 			return nil, errTwoSecrets
 		}
@@ -167,19 +167,19 @@ type Request struct {
 	Header http.Header
 	Body   []byte // nil: none
 
-	shared bool // the gateway gets half of the time, so that its refusal leaves time for the next one
+	halveTimeout bool // the gateway gets half of the time, so that its refusal leaves time for the next one
 }
 
 func (r *Request) forOneKey() bool { return strings.HasPrefix(r.Path, KeyPath(nil)) }
 
-// once reports whether the request must not be sent twice. That is so if it may change something and has no idempotency
+// unsafeToRepeat reports whether the request must not be sent twice. That is so if it may change something and has no idempotency
 // key, by which gateways recognize a repeat.
-func (r *Request) once() bool {
-	return r.changes() && r.Header.Get(idempotencyKey) == ""
+func (r *Request) unsafeToRepeat() bool {
+	return r.isMutation() && r.Header.Get(idempotencyKeyHeader) == ""
 }
 
-// changes reports whether the request may change something.
-func (r *Request) changes() bool {
+// isMutation reports whether the request may change something.
+func (r *Request) isMutation() bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Path != api.WatchKeysPath
 }
 
@@ -189,45 +189,45 @@ func (r *Request) changes() bool {
 // lost.
 func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 	began := time.Now()
-	failure := &unanswered{kind: ErrUnreachable}
+	failure := &noResponseError{kind: ErrUnreachable}
 	var refusal *Problem // the first one, or the first with an unknown outcome
-	attempts := c.newAttempts(ctx, r)
+	attempts := c.newHedgedRequest(ctx, r)
 	defer attempts.stop()
 	for reply, ok := attempts.next(ctx); ok; reply, ok = attempts.next(ctx) {
 		if reply.err != nil {
-			c.leave(reply.base)
-			failure.add(&reply, r.changes())
-			if ctx.Err() != nil || errors.Is(failure.kind, ErrOutcomeUnknown) && r.once() {
+			c.skipGateway(reply.base)
+			failure.add(&reply, r.isMutation())
+			if ctx.Err() != nil || errors.Is(failure.kind, ErrOutcomeUnknown) && r.unsafeToRepeat() {
 				break
 			}
 			continue
 		}
-		response, err := c.check(reply.response, r.changes())
+		response, err := c.checkResponse(reply.response, r.isMutation())
 		p, refused := errors.AsType[*Problem](err)
-		if c.choice == nil || !refused || !p.elsewhere(&r) {
-			c.stayAt(reply.base)
+		if c.preference == nil || !refused || !p.retryableElsewhere(&r) {
+			c.preferGateway(reply.base)
 			return response, err
 		}
-		c.leave(reply.base)
+		c.skipGateway(reply.base)
 		if refusal == nil || refusal.Outcome != "unknown" && p.Outcome == "unknown" {
 			refusal = p
 		}
-		if !hasTime(ctx) {
+		if !hasTimeForRetry(ctx) {
 			break
 		}
 	}
 	if refusal != nil && !errors.Is(failure.kind, ErrOutcomeUnknown) {
 		return nil, refusal
 	}
-	failure.after = time.Since(began)
+	failure.elapsed = time.Since(began)
 	if !failure.connected && !timedOut(failure.failures) && ctx.Err() == nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(failure.failures...))
 	}
 	return nil, failure
 }
 
-// hasTime reports whether another gateway could still answer before ctx ends.
-func hasTime(ctx context.Context) bool {
+// hasTimeForRetry reports whether another gateway could still answer before ctx ends.
+func hasTimeForRetry(ctx context.Context) bool {
 	return ctx.Err() == nil && timeLeft(ctx) > 2*timeoutMargin
 }
 
@@ -256,7 +256,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 	if deadline, ok := progress.Deadline(ctx); ok {
 		// The gateway gets less time than the caller has, so that its own answer arrives before the caller gives up.
 		left := time.Until(deadline)
-		if r.shared {
+		if r.halveTimeout {
 			left /= 2
 		}
 		wait := max(left-min(timeoutMargin, left/4), time.Millisecond)
@@ -279,7 +279,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 // timeoutMargin is how much less time a gateway gets than the caller has. It is at most a quarter of the caller's time.
 const timeoutMargin = 100 * time.Millisecond
 
-func (c *Client) check(response *http.Response, changes bool) (*http.Response, error) {
+func (c *Client) checkResponse(response *http.Response, changes bool) (*http.Response, error) {
 	if s := response.StatusCode; s >= 200 && s < 300 || s == http.StatusNotModified {
 		return response, nil
 	}
@@ -314,7 +314,7 @@ func Get[T any](ctx context.Context, c *Client, path string, query url.Values) (
 }
 
 func decode(response *http.Response, out any) error {
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(out); err != nil {
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(out); err != nil {
 		return fmt.Errorf("answer of %s: %w", response.Request.URL, err)
 	}
 	return nil

@@ -157,7 +157,7 @@ func TestAddresses(t *testing.T) {
 		"https://x/a/": {"https://x/a"},
 	} {
 		var got []string
-		for _, base := range clientOf(t, given).bases {
+		for _, base := range clientOf(t, given).baseURLs {
 			got = append(got, base.String())
 		}
 		require.Equal(t, want, got, given)

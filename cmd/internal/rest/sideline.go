@@ -24,5 +24,5 @@ func (c *Client) SidelineAutomatically(ctx context.Context, on bool) (*api.Sidel
 }
 
 func (c *Client) changeSidelined(ctx context.Context, method, path string, query url.Values) (*api.Sidelined, error) {
-	return control[api.Sidelined](ctx, c, method, path, query, http.Header{idempotencyKey: {"sideline"}}, nil)
+	return sendJSON[api.Sidelined](ctx, c, method, path, query, http.Header{idempotencyKeyHeader: {"sideline"}}, nil)
 }

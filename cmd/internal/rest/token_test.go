@@ -38,7 +38,7 @@ func TestTokenFilesAsPeopleSaveThem(t *testing.T) {
 
 // TestSecretsThatAreNotSent: the error says so, instead of asking for a token that the user has given.
 func TestSecretsThatAreNotSent(t *testing.T) {
-	c, err := NewWith([]string{"http://kring.example"}, Options{Token: "kring_a"})
+	c, err := NewWithOptions([]string{"http://kring.example"}, Options{Token: "kring_a"})
 	require.NoError(t, err)
 	request := httptest.NewRequest(http.MethodGet, "http://kring.example/", http.NoBody)
 	c.authorize(request, nil)
@@ -48,7 +48,7 @@ func TestSecretsThatAreNotSent(t *testing.T) {
 	answer.Code = http.StatusUnauthorized
 	response := answer.Result()
 	response.Request = request
-	_, err = c.check(response, false)
+	_, err = c.checkResponse(response, false)
 	require.ErrorContains(t, err, "a token is needed; the token was not sent, because the connection is not encrypted: write https://")
 }
 
@@ -62,7 +62,7 @@ func TestPasswordInAnAddress(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, answer.Body.Close())
 	require.Equal(t, []string{"ann", "secret"}, []string{user, password})
-	_, err = NewWith([]string{address}, Options{Token: "kring_a"})
+	_, err = NewWithOptions([]string{address}, Options{Token: "kring_a"})
 	require.ErrorIs(t, err, errTwoSecrets)
 }
 

@@ -28,9 +28,9 @@ func TestWatchResumesAtAGatewayThatLags(t *testing.T) {
 		{synced, position, position, put(1), position, position, put(2), put(3)},
 		{reset, put(3), synced},
 	} {
-		w.begin()
+		w.beginStream()
 		for _, line := range stream {
-			require.NoError(t, w.line([]byte(line)))
+			require.NoError(t, w.handleLine([]byte(line)))
 		}
 	}
 	require.Equal(t, []uint64{1, 2, 3, 3}, taken, "only the state after the reset repeats a version")

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	hotKeys  = 15 // at most, so that the leader lists all their partitions
-	hotReads = 2  // of its hot key, that a writer sends before each other request
+	maxHotKeys         = 15 // at most, so that the leader lists all their partitions
+	hotReadsPerRequest = 2  // of its hot key, that a writer sends before each other request
 )
 
 // ErrNotRunning is the error of Heat in any phase but Running.
@@ -20,49 +20,49 @@ var ErrNotRunning = errors.New("the sample traffic does not run: start it, and w
 
 // hotSpot is a set of hot keys. It never changes.
 type hotSpot struct {
-	keys  []int  // at most one of each writer, each in a partition of its own
-	node  string // their primary at the start
-	since time.Time
+	keys      []int  // at most one of each writer, each in a partition of its own
+	primary   string // their primary at the start
+	startedAt time.Time
 }
 
-// Heat makes a few keys hot, until Cool or Stop. With Default, they get half of the requests. By the partition map, they all have the same
+// StartHotSpot makes a few keys hot, until Cool or Stop. With Default, they get half of the requests. By the partition map, they all have the same
 // primary. The rate stays the same. If keys are hot already, they stay. Heat fails unless the phase is Running.
-func (t *Traffic) Heat(partitions []api.Partition) error {
+func (t *Traffic) StartHotSpot(partitions []api.Partition) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.phase != Running || len(partitions) == 0 {
 		return ErrNotRunning
 	}
-	if t.hot.Load() != nil {
+	if t.hotSpot.Load() != nil {
 		return nil
 	}
 	partitionOf := func(i int) ring.PartitionID { return ring.PartitionOf(key(i), uint32(len(partitions))) }
-	spot := &hotSpot{node: partitions[partitionOf(0)].Primary.Node, since: time.Now()}
+	spot := &hotSpot{primary: partitions[partitionOf(0)].Primary.Node, startedAt: time.Now()}
 	taken := map[ring.PartitionID]bool{}
-	for w := range min(t.config.Writers, hotKeys) {
+	for w := range min(t.config.Writers, maxHotKeys) {
 		from, to := t.config.keysOf(w)
 		for i := from; i < to; i++ {
-			if p := partitionOf(i); partitions[p].Primary.Node == spot.node && !taken[p] {
+			if p := partitionOf(i); partitions[p].Primary.Node == spot.primary && !taken[p] {
 				spot.keys, taken[p] = append(spot.keys, i), true
 				break
 			}
 		}
 	}
-	t.hot.Store(spot)
+	t.hotSpot.Store(spot)
 	return nil
 }
 
-// Cool spreads the requests evenly over all keys again.
-func (t *Traffic) Cool() { t.hot.Store(nil) }
+// StopHotSpot spreads the requests evenly over all keys again.
+func (t *Traffic) StopHotSpot() { t.hotSpot.Store(nil) }
 
-// turn waits until the writer may send its next ordinary request, and reports whether it may continue. If the writer has a
+// awaitNextRequest waits until the writer may send its next ordinary request, and reports whether it may continue. If the writer has a
 // hot key, it reads that meanwhile.
-func (w *writer) turn(ctx context.Context, pace <-chan time.Time) bool {
-	if spot := w.hot.Load(); spot != nil {
-		own := slices.IndexFunc(spot.keys, func(i int) bool { return w.from <= i && i < w.to })
-		for n := 0; own >= 0 && n < hotReads && w.await(pace); n++ {
-			w.check(ctx, spot.keys[own])
+func (w *writer) awaitNextRequest(ctx context.Context, pace <-chan time.Time) bool {
+	if spot := w.hotSpot.Load(); spot != nil {
+		own := slices.IndexFunc(spot.keys, func(i int) bool { return w.firstKey <= i && i < w.endKey })
+		for n := 0; own >= 0 && n < hotReadsPerRequest && w.awaitTick(pace); n++ {
+			w.checkKey(ctx, spot.keys[own])
 		}
 	}
-	return w.await(pace)
+	return w.awaitTick(pace)
 }

@@ -34,8 +34,8 @@ func (c Config) keysOf(writer int) (from, to int) {
 
 // Store has the calls that the traffic needs. *rest.Client implements it.
 type Store interface {
-	Get(ctx context.Context, key []byte) (rest.Answer, error)
-	Put(ctx context.Context, key, value []byte, o rest.PutOptions) (rest.Answer, error)
+	Get(ctx context.Context, key []byte) (rest.KeyResult, error)
+	Put(ctx context.Context, key, value []byte, o rest.PutOptions) (rest.KeyResult, error)
 }
 
 // Phase is what the traffic does now.
@@ -73,26 +73,26 @@ type Report struct {
 
 // Traffic is the traffic of one cluster. Its methods may be called concurrently.
 type Traffic struct {
-	config  Config
-	store   Store
-	seed    uint64 // tells the values of this Traffic from those of an earlier one
-	records []record
+	config    Config
+	store     Store
+	seed      uint64 // tells the values of this Traffic from those of an earlier one
+	keyStates []keyState
 
-	loaded, requests, failed, acknowledged, checked, lost atomic.Int64
+	loadedKeys, requests, failedRequests, ackedWrites, checkedWrites, lostWrites atomic.Int64
 
-	hot atomic.Pointer[hotSpot] // nil: no key is hot
+	hotSpot atomic.Pointer[hotSpot] // nil: no key is hot
 
 	mu                    sync.Mutex
 	phase                 Phase
 	lastFailure, lastLoss string
 	stop                  chan struct{} // closed by Stop
 	abort                 context.CancelFunc
-	ended                 chan struct{} // nil: it has never run
+	done                  chan struct{} // nil: it has never run
 }
 
 // New returns traffic that does not run yet.
 func New(store Store, config Config) *Traffic {
-	return &Traffic{config: config, store: store, seed: uint64(time.Now().UnixNano()), records: make([]record, config.Keys), phase: Off}
+	return &Traffic{config: config, store: store, seed: uint64(time.Now().UnixNano()), keyStates: make([]keyState, config.Keys), phase: Off}
 }
 
 // Start starts the traffic and returns at once. It does nothing unless the phase is Off or Stopped.
@@ -104,15 +104,15 @@ func (t *Traffic) Start() {
 	}
 	ctx, abort := context.WithCancel(context.Background())
 	stop, ended := make(chan struct{}), make(chan struct{})
-	t.phase, t.stop, t.abort, t.ended = Loading, stop, abort, ended
+	t.phase, t.stop, t.abort, t.done = Loading, stop, abort, ended
 	go func() {
 		defer close(ended)
 		defer abort()
-		t.each(ctx, stop, (*writer).load)
-		t.enter(Loading, Running)
-		t.each(ctx, stop, (*writer).run)
-		t.each(ctx, nil, (*writer).checkAll)
-		t.enter(Checking, Stopped)
+		t.runWriters(ctx, stop, (*writer).load)
+		t.advancePhase(Loading, Running)
+		t.runWriters(ctx, stop, (*writer).run)
+		t.runWriters(ctx, nil, (*writer).checkAll)
+		t.advancePhase(Checking, Stopped)
 	}()
 }
 
@@ -123,7 +123,7 @@ func (t *Traffic) Stop() {
 	if t.phase == Loading || t.phase == Running {
 		t.phase = Checking
 		close(t.stop)
-		t.Cool()
+		t.StopHotSpot()
 	}
 }
 
@@ -131,7 +131,7 @@ func (t *Traffic) Stop() {
 func (t *Traffic) Close() {
 	t.Stop()
 	t.mu.Lock()
-	abort, ended := t.abort, t.ended
+	abort, ended := t.abort, t.done
 	t.mu.Unlock()
 	if ended != nil {
 		abort()
@@ -145,17 +145,17 @@ func (t *Traffic) Report() Report {
 	defer t.mu.Unlock()
 	// Each count is read before the one that bounds it.
 	r := Report{
-		Phase: t.phase, Keys: t.config.Keys, ValueBytes: t.config.ValueBytes, Rate: t.config.Rate, Loaded: t.loaded.Load(),
-		Lost: t.lost.Load(), Checked: t.checked.Load(), Acknowledged: t.acknowledged.Load(), Failed: t.failed.Load(), Requests: t.requests.Load(),
+		Phase: t.phase, Keys: t.config.Keys, ValueBytes: t.config.ValueBytes, Rate: t.config.Rate, Loaded: t.loadedKeys.Load(),
+		Lost: t.lostWrites.Load(), Checked: t.checkedWrites.Load(), Acknowledged: t.ackedWrites.Load(), Failed: t.failedRequests.Load(), Requests: t.requests.Load(),
 		LastFailure: t.lastFailure, LastLoss: t.lastLoss,
 	}
-	if spot := t.hot.Load(); spot != nil {
-		r.HotKeys, r.HotNode, r.HotSeconds = len(spot.keys), spot.node, int(time.Since(spot.since).Seconds())
+	if spot := t.hotSpot.Load(); spot != nil {
+		r.HotKeys, r.HotNode, r.HotSeconds = len(spot.keys), spot.primary, int(time.Since(spot.startedAt).Seconds())
 	}
 	return r
 }
 
-func (t *Traffic) enter(from, to Phase) {
+func (t *Traffic) advancePhase(from, to Phase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.phase == from {
@@ -163,12 +163,12 @@ func (t *Traffic) enter(from, to Phase) {
 	}
 }
 
-// each runs work in all writers, and waits for them.
-func (t *Traffic) each(ctx context.Context, stop <-chan struct{}, work func(*writer, context.Context)) {
+// runWriters runs work in all writers, and waits for them.
+func (t *Traffic) runWriters(ctx context.Context, stop <-chan struct{}, work func(*writer, context.Context)) {
 	var writers sync.WaitGroup
 	for i := range t.config.Writers {
-		w := &writer{Traffic: t, until: stop}
-		w.from, w.to = t.config.keysOf(i)
+		w := &writer{Traffic: t, stopSignal: stop}
+		w.firstKey, w.endKey = t.config.keysOf(i)
 		writers.Go(func() { work(w, ctx) })
 	}
 	writers.Wait()

@@ -29,29 +29,29 @@ type memory struct {
 
 var errDown = errors.New("the node is down")
 
-func (m *memory) Get(_ context.Context, key []byte) (rest.Answer, error) {
+func (m *memory) Get(_ context.Context, key []byte) (rest.KeyResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	value, found := m.values[string(key)]
 	switch {
 	case m.failing && !m.applies:
-		return rest.Answer{}, errDown
+		return rest.KeyResult{}, errDown
 	case !found:
-		return rest.Answer{}, &rest.Problem{Status: http.StatusNotFound}
+		return rest.KeyResult{}, &rest.Problem{Status: http.StatusNotFound}
 	}
-	return rest.Answer{Body: io.NopCloser(bytes.NewReader(value))}, nil
+	return rest.KeyResult{Body: io.NopCloser(bytes.NewReader(value))}, nil
 }
 
-func (m *memory) Put(_ context.Context, key, value []byte, _ rest.PutOptions) (rest.Answer, error) {
+func (m *memory) Put(_ context.Context, key, value []byte, _ rest.PutOptions) (rest.KeyResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.failing || m.applies {
 		m.previous[string(key)], m.values[string(key)] = m.values[string(key)], value
 	}
 	if m.failing {
-		return rest.Answer{}, errDown
+		return rest.KeyResult{}, errDown
 	}
-	return rest.Answer{}, nil
+	return rest.KeyResult{}, nil
 }
 
 func (m *memory) change(change func(*memory)) {
@@ -139,7 +139,7 @@ type counting struct {
 	reads map[string]int
 }
 
-func (c counting) Get(ctx context.Context, key []byte) (rest.Answer, error) {
+func (c counting) Get(ctx context.Context, key []byte) (rest.KeyResult, error) {
 	c.change(func(*memory) { c.reads[string(key)]++ })
 	return c.memory.Get(ctx, key)
 }
@@ -165,21 +165,21 @@ func TestHotKeysBeginOnOneNode(t *testing.T) {
 		}
 		traffic := New(store, Config{Keys: 400, ValueBytes: 100, Rate: 100, Writers: 4})
 		defer traffic.Close()
-		require.ErrorIs(t, traffic.Heat(partitions), ErrNotRunning)
+		require.ErrorIs(t, traffic.StartHotSpot(partitions), ErrNotRunning)
 		traffic.Start()
 		require.Empty(t, hotKeys())
 
 		before := traffic.Report()
-		require.NoError(t, traffic.Heat(partitions))
+		require.NoError(t, traffic.StartHotSpot(partitions))
 		nodes, r := hotKeys(), traffic.Report()
 		require.Equal(t, []string{r.HotNode, r.HotNode, r.HotNode, r.HotNode}, nodes)
 		require.Equal(t, [2]int{4, 60}, [2]int{r.HotKeys, r.HotSeconds})
 		require.InDelta(t, 6000, r.Requests-before.Requests, 30, "the rate stays")
 		require.Zero(t, r.Lost)
 
-		traffic.Cool()
+		traffic.StopHotSpot()
 		require.Empty(t, hotKeys())
-		require.NoError(t, traffic.Heat(partitions))
+		require.NoError(t, traffic.StartHotSpot(partitions))
 		traffic.Stop()
 		require.Zero(t, traffic.Report().HotKeys)
 	})

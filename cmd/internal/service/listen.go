@@ -63,9 +63,9 @@ func Listen(address string, insecure bool) (net.Listener, error) {
 	return l, nil
 }
 
-// Advertised returns the address that other members dial: the given "IP:PORT" or "HOST:PORT", or else the bound address.
+// AdvertisedAddress returns the address that other members dial: the given "IP:PORT" or "HOST:PORT", or else the bound address.
 // Others resolve a name whenever they dial. For a listener on every interface, local returns the IP address.
-func Advertised(given string, bound net.Addr, local func() (netip.Addr, error)) (string, error) {
+func AdvertisedAddress(given string, bound net.Addr, local func() (netip.Addr, error)) (string, error) {
 	address := given
 	if address == "" {
 		address = bound.String()

@@ -48,22 +48,22 @@ func TestAdvertised(t *testing.T) {
 	bound := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 7}
 	everywhere := &net.TCPAddr{IP: net.IPv4zero, Port: 7}
 	local := func() (netip.Addr, error) { return netip.MustParseAddr("10.0.0.9"), nil }
-	got, err := Advertised("", everywhere, local)
+	got, err := AdvertisedAddress("", everywhere, local)
 	require.NoError(t, err)
 	require.Equal(t, "10.0.0.9:7", got)
-	_, err = Advertised("", everywhere, func() (netip.Addr, error) { return netip.Addr{}, ErrAddress })
+	_, err = AdvertisedAddress("", everywhere, func() (netip.Addr, error) { return netip.Addr{}, ErrAddress })
 	require.ErrorIs(t, err, ErrAddress)
-	got, err = Advertised("", bound, nil)
+	got, err = AdvertisedAddress("", bound, nil)
 	require.NoError(t, err)
 	require.Equal(t, "10.0.0.1:7", got)
-	got, err = Advertised("192.0.2.1:9", everywhere, nil)
+	got, err = AdvertisedAddress("192.0.2.1:9", everywhere, nil)
 	require.NoError(t, err)
 	require.Equal(t, "192.0.2.1:9", got)
-	got, err = Advertised("c1.example.org:9", everywhere, nil)
+	got, err = AdvertisedAddress("c1.example.org:9", everywhere, nil)
 	require.NoError(t, err)
 	require.Equal(t, "c1.example.org:9", got)
 	for _, given := range []string{"host", ":1", "host:0", "host:http", "192.0.2.1:0", "0.0.0.0:9", "[::]:9", "[::ffff:0.0.0.0]:9"} {
-		_, err = Advertised(given, everywhere, nil)
+		_, err = AdvertisedAddress(given, everywhere, nil)
 		require.Error(t, err, given)
 	}
 }

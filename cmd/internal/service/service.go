@@ -30,7 +30,7 @@ type Group struct {
 	Services []Service
 }
 
-type running struct {
+type runningService struct {
 	Service
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -40,12 +40,12 @@ type running struct {
 // Run starts every service and returns once all have stopped. It returns nil if ctx ended and every service stopped
 // cleanly, otherwise the first error.
 func (g *Group) Run(ctx context.Context) error {
-	ended := make(chan *running, len(g.Services))
-	started := make([]*running, 0, len(g.Services))
+	ended := make(chan *runningService, len(g.Services))
+	started := make([]*runningService, 0, len(g.Services))
 	for _, s := range g.Services {
 		// sctx does not end with ctx: each service is cancelled when its turn comes.
 		sctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		r := &running{Service: s, cancel: cancel, done: make(chan struct{})}
+		r := &runningService{Service: s, cancel: cancel, done: make(chan struct{})}
 		started = append(started, r)
 		go func() {
 			r.err = r.Run(sctx)
@@ -68,7 +68,7 @@ func (g *Group) Run(ctx context.Context) error {
 	return cause
 }
 
-func (g *Group) stop(r *running) error {
+func (g *Group) stop(r *runningService) error {
 	r.cancel()
 	grace := g.Grace
 	if grace <= 0 {
@@ -101,23 +101,23 @@ func orUnexpected(err error) error {
 	return err
 }
 
-// repeatAfter is the time after the first signal before which further signals are ignored. Some senders signal a
+// signalDebounce is the time after the first signal before which further signals are ignored. Some senders signal a
 // process and also its whole group.
-const repeatAfter = 500 * time.Millisecond
+const signalDebounce = 500 * time.Millisecond
 
-// UntilSignal returns a context that ends at SIGINT or SIGTERM, or when the terminal closes. A second signal ends the
+// SignalContext returns a context that ends at SIGINT or SIGTERM, or when the terminal closes. A second signal ends the
 // process at once.
-func UntilSignal(parent context.Context) (context.Context, context.CancelFunc) {
-	return StopWithin(parent, 0)
+func SignalContext(parent context.Context) (context.Context, context.CancelFunc) {
+	return SignalContextWithGrace(parent, 0)
 }
 
-// StopWithin is UntilSignal with a time limit. If the process still runs limit after the first signal, it ends at once,
+// SignalContextWithGrace is SignalContext with a time limit. If the process still runs limit after the first signal, it ends at once,
 // even if some part hangs. 0 means no limit.
-func StopWithin(parent context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	return stopWithin(parent, limit, hasTerminal())
+func SignalContextWithGrace(parent context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	return signalContext(parent, limit, hasTerminal())
 }
 
-func stopWithin(parent context.Context, limit time.Duration, terminal bool) (context.Context, context.CancelFunc) {
+func signalContext(parent context.Context, limit time.Duration, terminal bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
@@ -137,10 +137,10 @@ func stopWithin(parent context.Context, limit time.Duration, terminal bool) (con
 		for began := time.Now(); ; {
 			select {
 			case <-overdue:
-				endOverdue(limit)
+				exitOverdue(limit)
 			case s := <-signals:
-				if time.Since(began) >= repeatAfter {
-					endSaying("told again while stopping, ending at once", exitCode(s))
+				if time.Since(began) >= signalDebounce {
+					exitWithMessage("told again while stopping, ending at once", exitCode(s))
 				}
 			case <-parent.Done():
 				return

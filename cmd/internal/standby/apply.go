@@ -20,110 +20,110 @@ import (
 )
 
 const (
-	batchKeys       = 8192
-	batchBytes      = 1 << 20 // the last record may exceed it
+	maxBatchKeys    = 8192
+	maxBatchBytes   = 1 << 20 // the last record may exceed it
 	maxProblemBytes = 512
-	// transferLasts is how long a copy of a target may lack segments that lead to a backup which it has.
+	// targetReplicationTimeout is how long a copy of a target may lack segments that lead to a backup which it has.
 	// The replication of an S3 bucket may take 15 minutes.
-	transferLasts = 20 * time.Minute
+	targetReplicationTimeout = 20 * time.Minute
 )
 
 type record = kringv1.BackupRecord
 
-// errVersions means that an ETag of the source could match a key of the standby.
-var errVersions = errors.New("the versions of the source approach those of this cluster")
+// errVersionsTooClose means that an ETag of the source could match a key of the standby.
+var errVersionsTooClose = errors.New("the versions of the source approach those of this cluster")
 
 // applier brings a standby to the newest cut of its source. After an error, it continues where it was. state.go has its states.
 type applier struct {
 	Options
 	*writeLease
-	source     Source
-	id         string   // of the standby
-	partitions uint32   // of the standby; 0: not known yet
-	prefixes   []string // of the stamps
+	source        Source
+	clusterID     string   // of the standby
+	partitions    uint32   // of the standby; 0: not known yet
+	stampPrefixes []string // of the stamps
 
-	proof   *proof
-	opened  *openedLoad // nil: this process has begun no load
-	ahead   lookAhead   // the deletes that the state full has applied
-	highest uint64      // of the source's versions that this process has seen
-	changed time.Time   // when a step last had keys
+	verified             *verifiedState
+	activeLoad           *backupLoad  // nil: this process has begun no load
+	earlyDeletes         earlyDeletes // the deletes that the state full has applied
+	highestSourceVersion uint64       // of the source's versions that this process has seen
+	lastChangeTime       time.Time    // when a step last had keys
 }
 
 func newApplier(lease *writeLease, source Source, o Options) *applier {
-	return &applier{Options: o, writeLease: lease, source: source, id: lease.state.GetClusterId(), proof: new(proof), changed: time.Now()}
+	return &applier{Options: o, writeLease: lease, source: source, clusterID: lease.state.GetClusterId(), verified: new(verifiedState), lastChangeTime: time.Now()}
 }
 
-func readingOf(p *progress) readback.Reading {
-	return readback.Reading{Cluster: p.GetSource(), Applied: p.GetApplied(), Applying: p.GetApplying(), Moment: time.UnixMilli(p.GetMomentUnixMillis())}
+func readerStateOf(p *progress) readback.ReaderState {
+	return readback.ReaderState{Cluster: p.GetSource(), Applied: p.GetApplied(), Applying: p.GetApplying(), Moment: time.UnixMilli(p.GetMomentUnixMillis())}
 }
 
 func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
-	from := readingOf(a.look())
-	from.Loaded = a.proof.loaded
+	from := readerStateOf(a.cloneProgress())
+	from.LoadedBackup = a.verified.loadedBackup
 	if a.mode == ring.FenceStandby { // a promotion takes the target as it is
-		from.GapTimeout = transferLasts
+		from.GapTimeout = targetReplicationTimeout
 	}
-	end, err := a.source.Follow(ctx, from, func(s *readback.Step) error { return a.step(ctx, s) })
+	end, err := a.source.Follow(ctx, from, func(s *readback.Step) error { return a.applyStep(ctx, s) })
 	if err != nil {
 		return nil, err
 	}
-	if a.proof.keeps && slices.Contains(a.proof.counted, 0) { // the standby has begun below role.RecordLevel
+	if a.verified.recordSupported && slices.Contains(a.verified.committedRounds, 0) { // the standby has begun below role.StandbyRecordLevel
 		if err := a.saveProgress(ctx, func(*progress) {}); err != nil {
 			return nil, err
 		}
-		if err := a.stampAll(ctx, a.look().GetMomentUnixMillis(), func(*progress) {}); err != nil {
+		if err := a.stampAll(ctx, a.cloneProgress().GetMomentUnixMillis(), func(*progress) {}); err != nil {
 			return nil, err
 		}
 	}
-	if p := a.look(); end.Until.UnixMilli() > p.GetMomentUnixMillis() || end.Beyond && p.GetSourceReadOnly() {
+	if p := a.cloneProgress(); end.IdleUntil.UnixMilli() > p.GetMomentUnixMillis() || end.HasLaterData && p.GetSourceReadOnly() {
 		err = a.saveProgress(ctx, func(p *progress) {
-			p.MomentUnixMillis, p.SourceReadOnly = max(p.MomentUnixMillis, end.Until.UnixMilli()), p.SourceReadOnly && !end.Beyond
+			p.MomentUnixMillis, p.SourceReadOnly = max(p.MomentUnixMillis, end.IdleUntil.UnixMilli()), p.SourceReadOnly && !end.HasLaterData
 		})
 	}
 	return end.Problem, err
 }
 
-// step applies a step.
-func (a *applier) step(ctx context.Context, s *readback.Step) error {
-	a.highest = max(a.highest, s.Highest)
-	if a.highest+ring.OverrideGap >= a.look().GetLowestVersion() { // the gap covers the writes that no segment has
-		return errVersions
+// applyStep applies a step.
+func (a *applier) applyStep(ctx context.Context, s *readback.Step) error {
+	a.highestSourceVersion = max(a.highestSourceVersion, s.HighestVersion)
+	if a.highestSourceVersion+ring.OverrideGap >= a.cloneProgress().GetLowestVersion() { // the gap covers the writes that no segment has
+		return errVersionsTooClose
 	}
-	if err := a.apply(ctx, s, a.ahead.omit(a.look(), s.Records)); err != nil || !s.Whole {
+	if err := a.applyRecords(ctx, s, a.earlyDeletes.dropSupersededWrites(a.cloneProgress(), s.Records)); err != nil || !s.CompletesCut {
 		return err
 	}
-	a.ahead = lookAhead{}
+	a.earlyDeletes = earlyDeletes{}
 	return a.commitWrites(ctx, func(p *progress) {
-		p.Applied, p.Applying, p.MomentUnixMillis, p.SourceReadOnly, p.TokensStale = s.Toward, nil, s.Moment.UnixMilli(), s.ReadOnly, s.TokensStale
+		p.Applied, p.Applying, p.MomentUnixMillis, p.SourceReadOnly, p.TokensStale = s.TargetCut, nil, s.Moment.UnixMilli(), s.ReadOnly, s.TokensStale
 	})
 }
 
-// apply writes the tokens and some records of a step. It first notes how far the step reaches, so that a later process knows which
+// applyRecords writes the tokens and some records of a step. It first notes how far the step reaches, so that a later process knows which
 // keys may have changed.
-func (a *applier) apply(ctx context.Context, s *readback.Step, records []*record) error {
-	if records = slices.DeleteFunc(records, staysBehind); len(records) == 0 && s.Tokens == nil {
+func (a *applier) applyRecords(ctx context.Context, s *readback.Step, records []*record) error {
+	if records = slices.DeleteFunc(records, isExcludedKey); len(records) == 0 && s.Tokens == nil {
 		return nil
 	}
 	if len(records) > 0 {
-		a.changed = time.Now()
+		a.lastChangeTime = time.Now()
 	}
-	if err := a.saveProgress(ctx, func(p *progress) { p.Applying = s.Toward }); err != nil {
+	if err := a.saveProgress(ctx, func(p *progress) { p.Applying = s.TargetCut }); err != nil {
 		return err
 	}
 	if err := a.copyTokens(ctx, s.Tokens); err != nil {
 		return err
 	}
-	moment := a.look().GetMomentUnixMillis()
-	if s.Whole {
+	moment := a.cloneProgress().GetMomentUnixMillis()
+	if s.CompletesCut {
 		moment = s.Moment.UnixMilli()
 	}
-	return a.write(ctx, records, moment, false)
+	return a.writeAndStamp(ctx, records, moment, false)
 }
 
-// staysBehind reports whether a key of the source is not copied. Redis's messages end with their delivery, and a write would deliver
+// isExcludedKey reports whether a key of the source is not copied. Redis's messages end with their delivery, and a write would deliver
 // them again. The source may have the record of a standby too.
-func staysBehind(r *record) bool {
-	return bytes.HasPrefix(r.GetKey(), []byte(ownkeys.Messages)) || bytes.HasPrefix(r.GetKey(), []byte(ownkeys.Standby))
+func isExcludedKey(r *record) bool {
+	return bytes.HasPrefix(r.GetKey(), []byte(ownkeys.MessagesPrefix)) || bytes.HasPrefix(r.GetKey(), []byte(ownkeys.StandbyPrefix))
 }
 
 // copyTokens replaces the tokens that came from the source. list may be nil.
@@ -132,28 +132,28 @@ func (a *applier) copyTokens(ctx context.Context, list *kringv1.AccessList) erro
 		return nil
 	}
 	err := a.sendTokens(ctx, list)
-	a.proof.tokens = max(a.proof.tokens, a.known().GetTokensUnixMillis())
+	a.verified.tokensMillis = max(a.verified.tokensMillis, a.lastFenceState().GetTokensUnixMillis())
 	return err
 }
 
 // stampAll stamps every partition, and commits a change of the progress.
 func (a *applier) stampAll(ctx context.Context, moment int64, change func(*progress)) error {
-	if err := a.write(ctx, nil, moment, true); err != nil {
+	if err := a.writeAndStamp(ctx, nil, moment, true); err != nil {
 		return err
 	}
 	return a.commitWrites(ctx, change)
 }
 
-// write applies records of different keys, of a moment. It sends those of a partition together and in order, so that readers rarely
+// writeAndStamp applies records of different keys, of a moment. It sends those of a partition together and in order, so that readers rarely
 // see half of a collection, and the stamp comes last. It stamps only the partitions with records, or all.
-func (a *applier) write(ctx context.Context, records []*record, moment int64, all bool) error {
-	fence, err := a.fence(ctx)
+func (a *applier) writeAndStamp(ctx context.Context, records []*record, moment int64, all bool) error {
+	fence, err := a.ensureFence(ctx)
 	if err != nil {
 		return err
 	}
-	p := a.look()
+	p := a.cloneProgress()
 	p.MomentUnixMillis, p.Target, p.Problem = moment, "", ""
-	stamp, err := proto.Marshal(&kringv1.StandbyRecord{Progress: p, ClusterId: a.id})
+	stamp, err := proto.Marshal(&kringv1.StandbyRecord{Progress: p, ClusterId: a.clusterID})
 	if err != nil {
 		return err
 	}
@@ -164,8 +164,8 @@ func (a *applier) write(ctx context.Context, records []*record, moment int64, al
 	}
 	lanes := make([][]*record, a.Parallel)
 	for id, own := range byPartition {
-		if a.proof.keeps && (all || len(own) > 0) {
-			own = append(own, a.stamp(id, p.GetRound(), stamp)...)
+		if a.verified.recordSupported && (all || len(own) > 0) {
+			own = append(own, a.stampWrites(id, p.GetRound(), stamp)...)
 		}
 		lanes[id%len(lanes)] = append(lanes[id%len(lanes)], own...)
 	}
@@ -181,15 +181,15 @@ func (a *applier) write(ctx context.Context, records []*record, moment int64, al
 			return b.flush()
 		})
 	}
-	a.proof.least = max(a.proof.least, moment)
+	a.verified.minLoadMoment = max(a.verified.minLoadMoment, moment)
 	return group.Wait()
 }
 
 func (a *applier) send(ctx context.Context, fence uint64, batch []*record) error {
-	err := a.cluster.ApplyChanges(ctx, &kringv1.ApplyChangesRequest{ClusterId: a.id, Fence: fence, Records: batch})
+	err := a.cluster.ApplyChanges(ctx, &kringv1.ApplyChangesRequest{ClusterId: a.clusterID, Fence: fence, Records: batch})
 	if err != nil {
-		a.spoil()
-		a.proof.broken.Store(true)
+		a.invalidateFence()
+		a.verified.writeFailed.Store(true)
 	}
 	return err
 }
@@ -200,25 +200,25 @@ func (a *applier) positions(ctx context.Context) (seqs []uint64, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	if at.GetClusterId() != a.id {
-		return nil, fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", a.id, at.GetClusterId())
+	if at.GetClusterId() != a.clusterID {
+		return nil, fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", a.clusterID, at.GetClusterId())
 	}
 	for _, p := range at.GetPartitions() {
 		seqs = append(seqs, p.GetSeq())
 	}
 	if a.partitions == 0 {
-		a.partitions, a.prefixes = uint32(len(seqs)), stampPrefixes(uint32(len(seqs)))
+		a.partitions, a.stampPrefixes = uint32(len(seqs)), stampPrefixes(uint32(len(seqs)))
 	}
 	return seqs, nil
 }
 
-// noteProblem makes the next report show why the standby cannot advance. err may be nil.
-func (a *applier) noteProblem(err error) {
+// recordProblem makes the next report show why the standby cannot advance. err may be nil.
+func (a *applier) recordProblem(err error) {
 	var text string
 	if err != nil {
 		text, _, _ = strings.Cut(err.Error(), "\n")
 	}
-	a.update(func(p *progress) {
+	a.updateProgress(func(p *progress) {
 		p.Problem = strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
 	})
 }
@@ -232,7 +232,7 @@ type batcher struct {
 
 func (b *batcher) add(r *record) error {
 	b.records, b.bytes = append(b.records, r), b.bytes+r.SizeVT()
-	if !knob.Reached("standby.batch-keys", len(b.records), batchKeys) && b.bytes < batchBytes {
+	if !knob.Reached("standby.batch-keys", len(b.records), maxBatchKeys) && b.bytes < maxBatchBytes {
 		return nil
 	}
 	return b.flush()

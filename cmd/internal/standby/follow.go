@@ -18,12 +18,12 @@ import (
 
 const (
 	// Each poll lists the target twice, and S3 bills that. So polls are rarer while the source has changed no key for idleAfter.
-	pollEvery, idlePollEvery, idleAfter = 500 * time.Millisecond, 2250 * time.Millisecond, 30 * time.Second
-	// deadAfter is how long a promotion may report nothing before the applier continues.
-	deadAfter = 15 * time.Second
+	pollInterval, idlePollInterval, idleAfter = 500 * time.Millisecond, 2250 * time.Millisecond, 30 * time.Second
+	// promotionReportTimeout is how long a promotion may report nothing before the applier continues.
+	promotionReportTimeout = 15 * time.Second
 
-	maxPause = 5 * time.Second // after a failure
-	sayEvery = time.Minute     // that a failure lasts
+	maxRetryDelay = 5 * time.Second // after a failure
+	warnInterval  = time.Minute     // that a failure lasts
 )
 
 // ErrPromoted means that Follow was called for a cluster that is no standby any more.
@@ -41,8 +41,8 @@ func Follow(ctx context.Context, c Cluster, source Source, o Options) error {
 		if lease, err = takeWriteLease(ctx, c, s, ring.FenceStandby); err == nil {
 			err = newApplier(lease, source, o).follow(ctx)
 		}
-		if errors.Is(err, errReplaced) {
-			s, err = awaitTurn(ctx, c, o)
+		if errors.Is(err, errFenceTakenOver) {
+			s, err = awaitPromotionEnd(ctx, c, o)
 		}
 	}
 	if ctx.Err() != nil {
@@ -53,7 +53,7 @@ func Follow(ctx context.Context, c Cluster, source Source, o Options) error {
 
 // prepare checks the cluster and the source, and returns the state that the applier replaces; nil: it has nothing to do.
 func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1.FenceState, error) {
-	s, err := readState(ctx, c)
+	s, err := readFenceState(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -62,20 +62,20 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 	}
 	base, err := source.Base(ctx, time.Time{}, time.Time{})
 	if err != nil && !fenceOf(s).Standby() { // no balancer may find a future standby, however long its target takes
-		closed, failure := closeEmpty(ctx, c, s)
+		closed, failure := fenceEmptyCluster(ctx, c, s)
 		if failure != nil {
 			return nil, errors.Join(err, failure)
 		}
 		s = closed
 	}
-	for f := (failures{say: o.Say}); err != nil && mayPass(err, s) && f.pause(ctx, err); {
+	for f := (pollPacer{notify: o.Notify}); err != nil && isTransient(err, s) && f.pause(ctx, err); {
 		base, err = source.Base(ctx, time.Time{}, time.Time{})
 	}
 	if err != nil && !fenceOf(s).Standby() {
 		return nil, fmt.Errorf("%w\nThis empty cluster stays read-only, so that no client writes to it. If it is no future standby, run:\nkring readonly off", err)
 	}
 	if err == nil {
-		s, err = readState(ctx, c) // hours may have passed
+		s, err = readFenceState(ctx, c) // hours may have passed
 	}
 	if err == nil {
 		err = checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target)
@@ -86,20 +86,20 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 	case fenceOf(s).Promoted:
 		return nil, ErrPromoted
 	case fenceOf(s).Mode == ring.FencePromoting:
-		return awaitTurn(ctx, c, o)
+		return awaitPromotionEnd(ctx, c, o)
 	case fenceOf(s).Standby():
 		return s, nil
 	}
-	return closeEmpty(ctx, c, s)
+	return fenceEmptyCluster(ctx, c, s)
 }
 
-// mayPass reports whether an applier that starts should wait for the end of its target's error. Otherwise an argument is probably wrong.
-func mayPass(err error, s *kringv1.FenceState) bool {
+// isTransient reports whether an applier that starts should wait for the end of its target's error. Otherwise an argument is probably wrong.
+func isTransient(err error, s *kringv1.FenceState) bool {
 	return errors.Is(err, readback.ErrNotContinuous) || fenceOf(s).Standby() && !errors.Is(err, crypt.ErrWrongKey)
 }
 
-// closeEmpty makes an empty cluster read-only. Only then is it certain that the cluster has no keys.
-func closeEmpty(ctx context.Context, c Cluster, s *kringv1.FenceState) (*kringv1.FenceState, error) {
+// fenceEmptyCluster makes an empty cluster read-only. Only then is it certain that the cluster has no keys.
+func fenceEmptyCluster(ctx context.Context, c Cluster, s *kringv1.FenceState) (*kringv1.FenceState, error) {
 	if err := checkEmpty(ctx, c); err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func closeEmpty(ctx context.Context, c Cluster, s *kringv1.FenceState) (*kringv1
 		return nil, err
 	}
 	if err = checkEmpty(ctx, c); errors.Is(err, errHasKeys) && !fenceOf(s).Closed() {
-		_, failure := Open(ctx, c)
+		_, failure := EnableWrites(ctx, c)
 		return nil, errors.Join(err, failure)
 	}
 	return closed, err
@@ -122,29 +122,29 @@ func checkEmpty(ctx context.Context, c Cluster) error {
 	return err
 }
 
-// awaitTurn waits for the end of a promotion. If that has failed, it returns the state that the applier replaces.
-func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, error) {
+// awaitPromotionEnd waits for the end of a promotion. If that has failed, it returns the state that the applier replaces.
+func awaitPromotionEnd(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, error) {
 	said, report, heard := false, uint64(0), time.Now()
-	for f := (failures{say: o.Say}); ; {
-		s, err := readState(ctx, c)
+	for f := (pollPacer{notify: o.Notify}); ; {
+		s, err := readFenceState(ctx, c)
 		if last := s.GetStandby().GetProgress().GetReport(); err != nil || last != report {
 			report, heard = last, time.Now()
 		}
 		switch fence := fenceOf(s); {
 		case err != nil:
 		case fence.Promoted:
-			o.Say("the cluster was promoted, so the applier ends")
+			o.Notify("the cluster was promoted, so the applier ends")
 			return nil, nil
 		case fence.Mode == ring.FenceStandby && fence.Holder == 0:
-			o.Say("the promotion has failed, so the applier continues")
+			o.Notify("the promotion has failed, so the applier continues")
 			return s, nil
 		case fence.Mode != ring.FencePromoting:
 			return nil, errors.New("a newer 'kring restore --follow' has taken over this standby")
-		case time.Since(heard) > deadAfter:
-			o.Say("the promotion no longer runs, so the applier continues")
+		case time.Since(heard) > promotionReportTimeout:
+			o.Notify("the promotion no longer runs, so the applier continues")
 			return s, nil
 		case !said:
-			o.Say("a promotion has begun: the applier waits for its end")
+			o.Notify("a promotion has begun: the applier waits for its end")
 			said = true
 		}
 		if !f.pause(ctx, err) {
@@ -155,38 +155,38 @@ func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, 
 
 // follow applies the cuts as they come, until ctx ends or the write lease is lost.
 func (a *applier) follow(ctx context.Context) error {
-	a.update(func(p *progress) { p.Target = archive.TargetName(a.Target) })
-	a.Say("this cluster is a standby, and follows " + a.Target)
+	a.updateProgress(func(p *progress) { p.Target = archive.TargetName(a.Target) })
+	a.Notify("this cluster is a standby, and follows " + a.Target)
 	ctx, stop := a.keepReporting(ctx)
 	defer stop()
 	defer a.endLoad()
-	for f := (failures{say: a.Say}); ; {
+	for f := (pollPacer{notify: a.Notify}); ; {
 		problem, err := a.catchUp(ctx)
 		switch {
-		case errors.Is(err, errReplaced):
+		case errors.Is(err, errFenceTakenOver):
 			return err
-		case errors.Is(err, errWritten):
-			a.noteProblem(err)
-			return errors.Join(err, a.report(ctx, false))
-		case errors.Is(err, readback.ErrOlder):
+		case errors.Is(err, errPromotionRecorded):
+			a.recordProblem(err)
+			return errors.Join(err, a.reportProgress(ctx, false))
+		case errors.Is(err, readback.ErrTargetTooOld):
 			err = fmt.Errorf("%w\nThe standby keeps its keys. Check TARGET, or start the continuous backup at the source", err)
 		}
-		f.idle = time.Since(a.changed) > idleAfter
-		switch stop := (*readback.Stop)(nil); {
+		f.idle = time.Since(a.lastChangeTime) > idleAfter
+		switch stop := (*readback.LossError)(nil); {
 		case errors.As(cmp.Or(err, problem), &stop):
-			err = a.describeStop(stop, problem != nil)
+			err = a.explainLoss(stop, problem != nil)
 		case problem != nil:
 			err = fmt.Errorf("%w; after 'kring backup verify', the continuous backup begins again with a backup", problem)
 		}
-		a.noteProblem(err)
+		a.recordProblem(err)
 		if !f.pause(ctx, err) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// describeStop says what an operator can choose. atCut says that the keys are those of one moment.
-func (a *applier) describeStop(stop *readback.Stop, atCut bool) error {
+// explainLoss says what an operator can choose. atCut says that the keys are those of one moment.
+func (a *applier) explainLoss(stop *readback.LossError, atCut bool) error {
 	promote := "kring restore " + wording.ShellWord(a.Target) + " --promote"
 	if !atCut {
 		promote += " --abandon"
@@ -200,32 +200,32 @@ func (a *applier) describeStop(stop *readback.Stop, atCut bool) error {
 		"writes after the loss. For that, stop the source, and run here:\n%s", stop, advice, promote)
 }
 
-// failures paces a loop, and tells the operator of its failures once a minute.
-type failures struct {
-	say     func(string)
-	wait    time.Duration // after the last failure; 0: the last round has succeeded
-	said    time.Time
-	stopped bool // the last warning was that of a loss, which no earlier warning may delay
-	idle    bool // the next round can wait longer
+// pollPacer paces a loop, and tells the operator of its failures once a minute.
+type pollPacer struct {
+	notify       func(string)
+	retryDelay   time.Duration // after the last failure; 0: the last round has succeeded
+	lastWarning  time.Time
+	warnedOfLoss bool // the last warning was that of a loss, which no earlier warning may delay
+	idle         bool // the next round can wait longer
 }
 
 // pause waits for the next round after one that has ended with err, which may be nil. It returns false if ctx has ended.
-func (f *failures) pause(ctx context.Context, err error) bool {
+func (f *pollPacer) pause(ctx context.Context, err error) bool {
 	switch {
 	case ctx.Err() != nil:
 		return false
-	case err == nil && f.wait > 0:
-		f.say("the standby advances again")
-		f.wait, f.said = 0, time.Time{}
+	case err == nil && f.retryDelay > 0:
+		f.notify("the standby advances again")
+		f.retryDelay, f.lastWarning = 0, time.Time{}
 	case err != nil:
-		f.wait = min(max(2*f.wait, pollEvery), maxPause)
-		if stop := errors.As(err, new(*readback.Stop)); time.Since(f.said) >= sayEvery || stop && !f.stopped {
-			f.said, f.stopped = time.Now(), stop
-			f.say(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
+		f.retryDelay = min(max(2*f.retryDelay, pollInterval), maxRetryDelay)
+		if stop := errors.As(err, new(*readback.LossError)); time.Since(f.lastWarning) >= warnInterval || stop && !f.warnedOfLoss {
+			f.lastWarning, f.warnedOfLoss = time.Now(), stop
+			f.notify(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
 		}
 	}
 	if f.idle && err == nil {
-		return backoff.Pause(ctx, idlePollEvery)
+		return backoff.Sleep(ctx, idlePollInterval)
 	}
-	return backoff.Pause(ctx, max(f.wait, pollEvery))
+	return backoff.Sleep(ctx, max(f.retryDelay, pollInterval))
 }

@@ -110,7 +110,7 @@ func (h *history) restartBackup(s *operated, reader bool) {
 func (h *history) restartApplier(s *operated) {
 	p := &process{site: s.site, flaky: true}
 	s.applying.kill()
-	s.applying = s.start(p, supervised(p.common("applier").Say, func(ctx context.Context) error {
+	s.applying = s.start(p, supervised(p.common("applier").Notify, func(ctx context.Context) error {
 		if err := s.follow(ctx, p, s.source.target); !errors.Is(err, ErrPromoted) {
 			return err
 		}
@@ -243,9 +243,9 @@ func (h *history) switchWrites(s *operated) {
 	h.locked(func() { closed = s.fence().Closed() })
 	err := h.finish(s.start(p, func(ctx context.Context) (err error) {
 		if closed {
-			_, err = Open(ctx, p)
+			_, err = EnableWrites(ctx, p)
 		} else {
-			_, err = Close(ctx, p, 5*time.Second)
+			_, err = DisableWrites(ctx, p, 5*time.Second)
 		}
 		return err
 	}))
@@ -258,7 +258,7 @@ func (h *history) promote(s *operated) {
 	if kind == 4 {
 		from = s.source.copied
 	}
-	var r *Promoted
+	var r *PromoteResult
 	losses := s.losses
 	err := h.finish(s.startPromotion(from, o, &r))
 	h.say(s, fmt.Sprintf("from %s, lossless %t, abandon %t: %+v, %v", from.name, o.Lossless, o.Abandon, r, err))
@@ -278,7 +278,7 @@ func (h *history) promote(s *operated) {
 	})
 }
 
-func (h *history) checkPromoted(s *operated, r *Promoted, o PromoteOptions) {
+func (h *history) checkPromoted(s *operated, r *PromoteResult, o PromoteOptions) {
 	if o.Lossless && !r.SourceReadOnly || r.SourceReadOnly && s.source.losses == 0 && !maps.Equal(s.values(), s.source.values()) {
 		h.failf("%s has lost writes", s.id)
 	}
@@ -293,7 +293,7 @@ func (h *history) checkPromoted(s *operated, r *Promoted, o PromoteOptions) {
 // checkMoment checks the claim that a site has exactly the keys of a moment.
 func (h *history) checkMoment(s *operated, moment int64) {
 	if want, known := h.moments[moment]; !known || !maps.Equal(want, s.values()) {
-		h.failf("%s claims the keys of %s, which are %v, and has %v", s.id, archive.Stamp(time.UnixMilli(moment)), want, s.values())
+		h.failf("%s claims the keys of %s, which are %v, and has %v", s.id, archive.FormatMoment(time.UnixMilli(moment)), want, s.values())
 	}
 	if moment < s.moment {
 		h.failf("%s has gone back from %d to %d", s.id, s.moment, moment)
@@ -316,7 +316,7 @@ func (h *history) checkStatus() {
 		if strings.Contains(p.GetProblem(), "has dropped writes") && s.source.losses == 0 {
 			h.failf("%s has stopped, although its source has lost nothing", s.id)
 		}
-		if !s.fence().Standby() || !role.AtCut(s.state.Standby) || s.seen != s.losses {
+		if !s.fence().Standby() || !role.IsAtConsistentCut(s.state.Standby) || s.seen != s.losses {
 			continue
 		}
 		h.checkMoment(s, p.GetMomentUnixMillis())
@@ -338,7 +338,7 @@ func (h *history) checkStatus() {
 // heal ends the faults, and follows the remedies. Every standby must then catch up.
 func (h *history) heal() {
 	h.locked(func() { h.failing = 0 })
-	_, err := Open(h.t.Context(), &process{site: h.sites[0].site})
+	_, err := EnableWrites(h.t.Context(), &process{site: h.sites[0].site})
 	require.NoError(h.t, err)
 	for _, s := range h.sites {
 		h.say(s, "heals")
@@ -353,9 +353,9 @@ func (h *history) heal() {
 			var stuck bool
 			h.locked(func() {
 				h.checkStatus()
-				behind = s.fence().Standby() && (!role.AtCut(s.state.Standby) || !maps.Equal(s.values(), s.source.values()))
+				behind = s.fence().Standby() && (!role.IsAtConsistentCut(s.state.Standby) || !maps.Equal(s.values(), s.source.values()))
 				problem := s.state.Standby.GetProgress().GetProblem()
-				stuck = behind && (problem == errWritten.Error() || problem == errNoRecord.Error() && len(s.recordKeys()) == 0)
+				stuck = behind && (problem == errPromotionRecorded.Error() || problem == errNoRecord.Error() && len(s.recordKeys()) == 0)
 			})
 			if behind {
 				h.release(s.source)

@@ -17,46 +17,46 @@ import (
 )
 
 const (
-	// versionRoom is how far the versions of a standby begin above those of its source, at least. With 10,000 writes a second to one
+	// versionMargin is how far the versions of a standby begin above those of its source, at least. With 10,000 writes a second to one
 	// partition, the source needs more than a year for half of that.
-	versionRoom = 1 << 40
-	loadParts   = 16 // after each, a load notes its progress
-	// futureSlack is how far a moment may lie in the future before the source's clock counts as wrong.
-	futureSlack = time.Minute
+	versionMargin   = 1 << 40
+	loadCheckpoints = 16 // after each, a load notes its progress
+	// maxFutureSkew is how far a moment may lie in the future before the source's clock counts as wrong.
+	maxFutureSkew = time.Minute
 )
 
 var errNoRecord = errors.New("this standby has keys, but a recovery has lost the record of their source and moment, so the applier deletes " +
 	"none: start a new standby, or promote this one with --abandon")
 
-// openedLoad is a load that this process can continue.
-type openedLoad struct {
+// backupLoad is a load that this process can continue.
+type backupLoad struct {
 	*readback.Base
-	walk   readback.Walk
-	before []uint64 // the positions of the standby when the load began; nil: it had no keys
+	walk      readback.Walk
+	startSeqs []uint64 // the positions of the standby when the load began; nil: it had no keys
 }
 
-// load gives the keys the state of a backup. It writes all keys of the backup, and then deletes those that it has not written.
+// loadBackup gives the keys the state of a backup. It writes all keys of the backup, and then deletes those that it has not written.
 // cause is why the segments cannot bring the keys to the newest cut; nil: the keys are not those of a cut.
-func (a *applier) load(ctx context.Context, cause error) error {
-	if a.opened == nil || a.look().GetLoad() == nil {
+func (a *applier) loadBackup(ctx context.Context, cause error) error {
+	if a.activeLoad == nil || a.cloneProgress().GetLoad() == nil {
 		a.endLoad()
 		if err := a.openLoad(ctx, cause); err != nil {
 			a.endLoad()
 			return err
 		}
 	}
-	l := a.opened
-	a.Say(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", archive.Stamp(l.Backup), a.look().GetLoad().GetDone(), l.Partitions))
+	l := a.activeLoad
+	a.Notify(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", archive.FormatMoment(l.BackupMoment), a.cloneProgress().GetLoad().GetDone(), l.Partitions))
 	err := a.copyTokens(ctx, l.Tokens)
 	if err == nil {
 		err = a.writeBackup(ctx)
 	}
-	if err == nil && l.before != nil {
+	if err == nil && l.startSeqs != nil {
 		err = a.deleteSurplus(ctx)
 	}
 	if err == nil {
-		err = a.noteLoad(ctx, func(p *progress) {
-			p.Load, p.Applied, p.MomentUnixMillis, p.TokensStale = nil, l.Place, l.Moment.UnixMilli(), l.TokensStale
+		err = a.commitLoadProgress(ctx, func(p *progress) {
+			p.Load, p.Applied, p.MomentUnixMillis, p.TokensStale = nil, l.Position, l.Moment.UnixMilli(), l.TokensStale
 		})
 	}
 	if err == nil || errors.Is(err, archive.ErrDamaged) || errors.Is(err, fs.ErrNotExist) { // a newer backup may have replaced it
@@ -66,60 +66,60 @@ func (a *applier) load(ctx context.Context, cause error) error {
 		return err
 	}
 	if l.Tokens == nil {
-		a.Say("warning: the backup has no tokens. To copy them, give the continuous backup the token of an administrator")
+		a.Notify("warning: the backup has no tokens. To copy them, give the continuous backup the token of an administrator")
 	}
-	a.Say("the standby has loaded the backup, and now applies the changes of every second")
+	a.Notify("the standby has loaded the backup, and now applies the changes of every second")
 	return nil
 }
 
 func (a *applier) endLoad() {
-	if a.opened == nil {
+	if a.activeLoad == nil {
 		return
 	}
-	if err := a.opened.Close(); err != nil {
-		a.Say(fmt.Sprintf("cannot close a temporary file: %v", err))
+	if err := a.activeLoad.Close(); err != nil {
+		a.Notify(fmt.Sprintf("cannot close a temporary file: %v", err))
 	}
-	a.opened = nil
+	a.activeLoad = nil
 }
 
-// noteLoad commits a change of the progress during a load, which may have written to every partition.
-func (a *applier) noteLoad(ctx context.Context, change func(*progress)) error {
-	moment := min(a.look().GetMomentUnixMillis(), a.opened.Moment.UnixMilli())
-	a.proof.least = moment
+// commitLoadProgress commits a change of the progress during a load, which may have written to every partition.
+func (a *applier) commitLoadProgress(ctx context.Context, change func(*progress)) error {
+	moment := min(a.cloneProgress().GetMomentUnixMillis(), a.activeLoad.Moment.UnixMilli())
+	a.verified.minLoadMoment = moment
 	return a.stampAll(ctx, moment, change)
 }
 
 // openLoad chooses a state of the source that is not older than any key. It resumes a first load of that, or begins a load.
 func (a *applier) openLoad(ctx context.Context, cause error) error {
-	p := a.look()
+	p := a.cloneProgress()
 	var wanted time.Time
 	if p.GetLoad().GetFirst() {
 		wanted = time.UnixMilli(p.GetLoad().GetBackupUnixMillis())
 	}
 	base, err := a.source.Base(ctx, wanted, time.Time{})
 	if err == nil {
-		err = checkSource(base, a.id, p, a.Target)
+		err = checkSource(base, a.clusterID, p, a.Target)
 	}
 	if err != nil {
 		return err
 	}
-	least := time.UnixMilli(max(a.proof.least, p.GetMomentUnixMillis()))
-	wrongClock := time.Until(least) > futureSlack && base.Place.GetFolder() > p.GetApplied().GetFolder() // folders sort by their beginning
-	if base.Moment.Before(least) && !wrongClock {
-		if base, err = a.source.Base(ctx, time.Time{}, least); err != nil {
+	minMoment := time.UnixMilli(max(a.verified.minLoadMoment, p.GetMomentUnixMillis()))
+	wrongClock := time.Until(minMoment) > maxFutureSkew && base.Position.GetFolder() > p.GetApplied().GetFolder() // folders sort by their beginning
+	if base.Moment.Before(minMoment) && !wrongClock {
+		if base, err = a.source.Base(ctx, time.Time{}, minMoment); err != nil {
 			return err
 		}
 	}
-	a.opened = &openedLoad{Base: base}
-	if err := checkSource(base, a.id, p, a.Target); err != nil {
+	a.activeLoad = &backupLoad{Base: base}
+	if err := checkSource(base, a.clusterID, p, a.Target); err != nil {
 		return err
 	}
-	if least.UnixMilli() > 0 { // otherwise the standby has never had the keys of a moment
-		if err := a.source.CheckLosses(ctx, readback.Reading{Cluster: p.GetSource(), Moment: least, Loaded: a.proof.loaded}); err != nil {
+	if minMoment.UnixMilli() > 0 { // otherwise the standby has never had the keys of a moment
+		if err := a.source.CheckLosses(ctx, readback.ReaderState{Cluster: p.GetSource(), Moment: minMoment, LoadedBackup: a.verified.loadedBackup}); err != nil {
 			return err
 		}
 	}
-	if a.opened.walk, err = base.Open(ctx); err != nil || base.Backup.Equal(wanted) {
+	if a.activeLoad.walk, err = base.Open(ctx); err != nil || base.BackupMoment.Equal(wanted) {
 		return err
 	}
 	return a.beginLoad(ctx, cause)
@@ -139,7 +139,7 @@ func checkSource(base *readback.Base, id string, p *progress, target string) err
 
 // beginLoad does everything before the first write of a load.
 func (a *applier) beginLoad(ctx context.Context, cause error) error {
-	l, first := a.opened, a.look().GetSource() == ""
+	l, first := a.activeLoad, a.cloneProgress().GetSource() == ""
 	var err error
 	if first {
 		if err = checkEmpty(ctx, a.cluster); errors.Is(err, errHasKeys) {
@@ -158,40 +158,40 @@ func (a *applier) beginLoad(ctx context.Context, cause error) error {
 		return err
 	}
 	if !first {
-		l.before = before
+		l.startSeqs = before
 	}
 	if cause != nil {
-		a.Say(fmt.Sprintf("warning: %v. The standby loads the newest backup again", cause))
+		a.Notify(fmt.Sprintf("warning: %v. The standby loads the newest backup again", cause))
 	}
-	clear(a.proof.counted)
-	a.proof.loaded = readback.Loaded{Backup: l.Backup, Floors: l.Floors}
+	clear(a.verified.committedRounds)
+	a.verified.loadedBackup = readback.LoadedBackup{Moment: l.BackupMoment, SeqFloorSum: l.SeqFloorSum}
 	err = a.saveProgress(ctx, func(p *progress) {
 		p.Source, p.Applied, p.Applying, p.LowestVersion, p.SourceReadOnly = l.Cluster, nil, nil, slices.Min(before), false
-		p.Load = &kringv1.StandbyProgress_Load{BackupUnixMillis: l.Backup.UnixMilli(), Partitions: uint32(l.Partitions), First: first}
+		p.Load = &kringv1.StandbyProgress_Load{BackupUnixMillis: l.BackupMoment.UnixMilli(), Partitions: uint32(l.Partitions), First: first}
 	})
 	if err != nil {
 		return err
 	}
-	return a.noteLoad(ctx, func(*progress) {})
+	return a.commitLoadProgress(ctx, func(*progress) {})
 }
 
 // raiseVersions keeps the versions of the standby far above those of the source. It returns the positions after that.
 func (a *applier) raiseVersions(ctx context.Context) ([]uint64, error) {
-	if _, err := a.fence(ctx); err != nil {
+	if _, err := a.ensureFence(ctx); err != nil {
 		return nil, err
 	}
-	a.highest = max(a.highest, a.opened.Highest)
+	a.highestSourceVersion = max(a.highestSourceVersion, a.activeLoad.HighestVersion)
 	before, err := a.positions(ctx)
-	if err != nil || slices.Min(before) >= a.highest+versionRoom/2 {
+	if err != nil || slices.Min(before) >= a.highestSourceVersion+versionMargin/2 {
 		return before, err
 	}
-	if err := readback.RaiseVersions(ctx, a.cluster, a.RunOptions, a.highest+versionRoom, a.Timeout); err != nil {
+	if err := readback.RaiseVersions(ctx, a.cluster, a.RunOptions, a.highestSourceVersion+versionMargin, a.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot raise the versions, which needs all nodes: %w", err)
 	}
-	if err := a.report(ctx, false); err != nil { // the coordinators count that as a recovery
+	if err := a.reportProgress(ctx, false); err != nil { // the coordinators count that as a recovery
 		return nil, err
 	}
-	if err := a.checkKeys(ctx); err != nil {
+	if err := a.verifyStoredState(ctx); err != nil {
 		return nil, err
 	}
 	return a.positions(ctx)
@@ -199,17 +199,17 @@ func (a *applier) raiseVersions(ctx context.Context) ([]uint64, error) {
 
 // writeBackup writes the keys of the backup's partitions that are not done.
 func (a *applier) writeBackup(ctx context.Context) error {
-	l := a.opened
-	for from := int(a.look().GetLoad().GetDone()); from < l.Partitions; {
-		fence, err := a.fence(ctx)
+	l := a.activeLoad
+	for from := int(a.cloneProgress().GetLoad().GetDone()); from < l.Partitions; {
+		fence, err := a.ensureFence(ctx)
 		if err != nil {
 			return err
 		}
-		to := min(from+max(l.Partitions/loadParts, 2*a.Parallel), l.Partitions)
+		to := min(from+max(l.Partitions/loadCheckpoints, 2*a.Parallel), l.Partitions)
 		err = a.eachPartition(ctx, "loading the backup", from, to, l.Partitions, func(ctx context.Context, id int) error {
 			b := batcher{send: func(batch []*record) error { return a.send(ctx, fence, batch) }}
 			err := l.walk(ctx, id, func(r *record) error {
-				if staysBehind(r) {
+				if isExcludedKey(r) {
 					return nil
 				}
 				return b.add(r)
@@ -220,7 +220,7 @@ func (a *applier) writeBackup(ctx context.Context) error {
 			return b.flush()
 		})
 		if err == nil {
-			err = a.noteLoad(ctx, func(p *progress) { p.Load.Done = uint32(to) })
+			err = a.commitLoadProgress(ctx, func(p *progress) { p.Load.Done = uint32(to) })
 		}
 		if err != nil {
 			return err
@@ -233,7 +233,7 @@ func (a *applier) writeBackup(ctx context.Context) error {
 // deleteSurplus deletes the keys whose versions are from before the load. So it needs no list of the backup's keys, and the standby may
 // have other partitions.
 func (a *applier) deleteSurplus(ctx context.Context) error {
-	fence, err := a.fence(ctx)
+	fence, err := a.ensureFence(ctx)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (a *applier) deleteSurplus(ctx context.Context) error {
 	}
 	return a.eachPartition(ctx, "deleting surplus keys", 0, len(now), len(now), func(ctx context.Context, id int) error {
 		b := batcher{send: func(batch []*record) error { return a.send(ctx, fence, batch) }}
-		req := &kringv1.ReadPageRequest{ClusterId: a.id, Partition: uint32(id), Since: a.opened.before[id], Until: now[id]}
+		req := &kringv1.ReadPageRequest{ClusterId: a.clusterID, Partition: uint32(id), Since: a.activeLoad.startSeqs[id], Until: now[id]}
 		for more := true; more; {
 			page, err := a.cluster.ReadPage(ctx, req)
 			if err == nil {
@@ -266,7 +266,7 @@ func addSurplus(b *batcher, page *kringv1.ReadPageResponse) error {
 		return err
 	}
 	for _, r := range keys.GetRecords() {
-		if r.GetKind() != kringv1.BackupRecord_KIND_UNCHANGED || staysBehind(r) {
+		if r.GetKind() != kringv1.BackupRecord_KIND_UNCHANGED || isExcludedKey(r) {
 			continue
 		}
 		if err := b.add(&record{Key: r.GetKey(), Kind: kringv1.BackupRecord_KIND_DELETED}); err != nil {

@@ -67,7 +67,7 @@ func TestStandbyFollowsAReleasedLoss(t *testing.T) {
 					p.target.change(func() { clear(p.target.files) })
 				}
 				p.source.startBackup(backup.Retention{Last: 1}, time.Hour, false)
-				pass(transferLasts + time.Minute)
+				pass(targetReplicationTimeout + time.Minute)
 				require.Equal(t, keys, p.standby.has())
 
 				late := p.newSite("late", 2, ring.NewestLevel)
@@ -97,7 +97,7 @@ func TestManifestThatArrivesBeforeItsSegmentsCausesNoLoad(t *testing.T) {
 				p.standby.startApplier(replica)
 				p.saving.kill()
 				p.source.startBackup(backup.Retention{}, 4*time.Second, false)
-				for _, delay := range []time.Duration{0, 0, 0, 15 * time.Minute, transferLasts + 2*time.Minute} {
+				for _, delay := range []time.Duration{0, 0, 0, 15 * time.Minute, targetReplicationTimeout + 2*time.Minute} {
 					p.requireLoads(1)
 					for range 20 {
 						p.source.write()
@@ -137,7 +137,7 @@ func TestFutureStandbyIsClosedBeforeTheFirstBackup(t *testing.T) {
 func TestRecordOfAnotherClusterCountsForNothing(t *testing.T) {
 	for name, id := range map[string]string{"named": "source", "of an older release": ""} {
 		t.Run(name, func(t *testing.T) {
-			followingAt(t, role.RecordLevel-1, func(t *testing.T, p *pair) {
+			followingAt(t, role.StandbyRecordLevel-1, func(t *testing.T, p *pair) {
 				value, err := proto.Marshal(&kringv1.StandbyRecord{
 					Progress: &progress{Source: "earlier", Round: 70}, Stamps: make([]uint64, 5), Promoted: true, ClusterId: id,
 				})

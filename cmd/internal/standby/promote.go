@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	promotionTries = 3               // each outlasts a failover
-	handBackWithin = 5 * time.Second // after a promotion has failed
-	// proofWithin is how long a promotion waits for a sign that its source is still read-only. Older releases give one every 15 s.
-	proofWithin = 20 * time.Second
+	maxPromotionAttempts = 3               // each outlasts a failover
+	leaseReleaseTimeout  = 5 * time.Second // after a promotion has failed
+	// readOnlyProofTimeout is how long a promotion waits for a sign that its source is still read-only. Older releases give one every 15 s.
+	readOnlyProofTimeout = 20 * time.Second
 )
 
 // PromoteOptions are the options of Promote.
@@ -30,8 +30,8 @@ type PromoteOptions struct {
 	Abandon  bool // read nothing from the source, which may then be nil, and keep the keys as they are
 }
 
-// Promoted describes a promotion.
-type Promoted struct {
+// PromoteResult describes a promotion.
+type PromoteResult struct {
 	Source string    `json:"source,omitempty"` // ID of that cluster
 	Moment time.Time `json:"moment,omitzero"`
 	// Exact says that the keys had exactly the source's state of Moment. Only Abandon can prevent that.
@@ -48,8 +48,8 @@ type Promoted struct {
 
 // Promote makes a standby a normal cluster, with the state of the newest cut in the target. It may be repeated. If it fails, the
 // applier continues.
-func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*Promoted, error) {
-	s, err := readState(ctx, c)
+func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*PromoteResult, error) {
+	s, err := readFenceState(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*
 			return nil, fmt.Errorf("%w\nThe promotion is not complete. After that is mended, run the command again", err)
 		}
 	}
-	return describe(s, earlier), awaitOpen(ctx, c, s)
+	return newPromoteResult(s, earlier), awaitOpen(ctx, c, s)
 }
 
 func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Source, o PromoteOptions) (*kringv1.FenceState, error) {
@@ -81,101 +81,101 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 		}
 	}
 	lease, err := takeWriteLease(ctx, c, s, ring.FencePromoting)
-	for try := 1; errors.Is(err, errReplaced) && try < promotionTries; try++ { // the applier has changed the fence just then
-		if s, err = readState(ctx, c); err == nil {
+	for try := 1; errors.Is(err, errFenceTakenOver) && try < maxPromotionAttempts; try++ { // the applier has changed the fence just then
+		if s, err = readFenceState(ctx, c); err == nil {
 			lease, err = takeWriteLease(ctx, c, s, ring.FencePromoting)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = newApplier(lease, source, o.Options).finish(ctx, o)
+	err = newApplier(lease, source, o.Options).finishPromotion(ctx, o)
 	if err == nil {
-		_, err = lease.fence(ctx)
+		_, err = lease.ensureFence(ctx)
 	}
 	if err == nil {
-		if s, err = lease.leave(ctx, ring.FenceOpen, o.Abandon); err == nil {
+		if s, err = lease.release(ctx, ring.FenceOpen, o.Abandon); err == nil {
 			return s, nil
 		}
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), handBackWithin)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseReleaseTimeout)
 	defer cancel()
-	if _, failure := lease.leave(last, ring.FenceStandby, false); failure != nil && !errors.Is(failure, errReplaced) {
-		o.Say(fmt.Sprintf("the applier continues only in %s, because %v", deadAfter, failure))
+	if _, failure := lease.release(last, ring.FenceStandby, false); failure != nil && !errors.Is(failure, errFenceTakenOver) {
+		o.Notify(fmt.Sprintf("the applier continues only in %s, because %v", promotionReportTimeout, failure))
 	}
 	return nil, err
 }
 
-// finish applies the remaining cuts, and notes the promotion in the keys. No applier changes them after that.
-func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
+// finishPromotion applies the remaining cuts, and notes the promotion in the keys. No applier changes them after that.
+func (a *applier) finishPromotion(parent context.Context, o PromoteOptions) (err error) {
 	ctx, stop := a.keepReporting(parent)
 	defer stop()
 	defer a.endLoad()
 	if o.Abandon {
-		err = a.checkKeys(ctx)
+		err = a.verifyStoredState(ctx)
 	} else {
-		err = a.catchUpLast(ctx, o.Lossless)
+		err = a.finalCatchUp(ctx, o.Lossless)
 	}
-	decided := errors.Is(err, errWritten) // the record notes the promotion, so only the fence is missing
+	decided := errors.Is(err, errPromotionRecorded) // the record notes the promotion, so only the fence is missing
 	if err != nil && !decided {
 		return err
 	}
-	p := a.look()
-	if !o.Abandon && !role.AtCut(&kringv1.StandbyNote{Progress: p}) {
+	p := a.cloneProgress()
+	if !o.Abandon && !role.IsAtConsistentCut(&kringv1.StandbyNote{Progress: p}) {
 		return errors.New("an earlier run has begun the promotion, and the keys are not those of one moment: --abandon promotes the cluster " +
 			"with the keys that it has")
 	}
 	p.SourceReadOnly = !o.Abandon && p.GetProblem() == "" && role.StillReadOnly(p, time.Now())
 	if o.Lossless && !p.SourceReadOnly {
-		return notLossless(a.look())
+		return possibleLossError(a.cloneProgress())
 	}
 	if !decided {
-		if err := a.notePromotion(ctx, p, o.Abandon); err != nil {
+		if err := a.recordPromotion(ctx, p, o.Abandon); err != nil {
 			return err
 		}
 	}
 	a.setProgress(p)
-	return a.report(ctx, decided)
+	return a.reportProgress(ctx, decided)
 }
 
-func (a *applier) notePromotion(ctx context.Context, p *progress, abandon bool) error {
-	if err := a.confirmProof(ctx); err != nil {
+func (a *applier) recordPromotion(ctx context.Context, p *progress, abandon bool) error {
+	if err := a.confirmStillVerified(ctx); err != nil {
 		return err
 	}
 	err := a.writeRecord(ctx, p, true)
 	if err != nil && abandon { // the partition may take no writes
-		a.Say(fmt.Sprintf("the keys do not note the promotion, but the coordinators and the nodes will: %v", err))
+		a.Notify(fmt.Sprintf("the keys do not note the promotion, but the coordinators and the nodes will: %v", err))
 		return nil
 	}
 	return err
 }
 
-// catchUpLast is catchUp with some more tries. With lossless, it also waits for a new sign of life from a read-only source.
-func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
+// finalCatchUp is catchUp with some more tries. With lossless, it also waits for a new sign of life from a read-only source.
+func (a *applier) finalCatchUp(ctx context.Context, lossless bool) error {
 	for failures, began := 0, time.Now(); ; {
 		problem, err := a.catchUp(ctx)
-		a.noteProblem(problem)
-		p := a.look()
-		permanent := errors.Is(err, readback.ErrOlder) || errors.As(err, new(*readback.Stop))
+		a.recordProblem(problem)
+		p := a.cloneProgress()
+		permanent := errors.Is(err, readback.ErrTargetTooOld) || errors.As(err, new(*readback.LossError))
 		awaitsProof := lossless && p.GetSourceReadOnly() && !role.StillReadOnly(p, time.Now())
 		switch {
-		case ctx.Err() != nil || errors.Is(err, errReplaced) || errors.Is(err, errWritten):
+		case ctx.Err() != nil || errors.Is(err, errFenceTakenOver) || errors.Is(err, errPromotionRecorded):
 			return cmp.Or(context.Cause(ctx), err)
-		case err != nil && failures+1 < promotionTries && !permanent:
+		case err != nil && failures+1 < maxPromotionAttempts && !permanent:
 			failures++
-			a.Say(fmt.Sprintf("trying again: %v", err))
+			a.Notify(fmt.Sprintf("trying again: %v", err))
 		case err != nil:
 			return fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
-		case !awaitsProof || problem != nil || time.Since(began) > proofWithin:
+		case !awaitsProof || problem != nil || time.Since(began) > readOnlyProofTimeout:
 			return nil //nolint:nilerr // the keys are those of a cut, and the progress has the problem
 		default:
-			backoff.Pause(ctx, pollEvery)
+			backoff.Sleep(ctx, pollInterval)
 		}
 	}
 }
 
-func notLossless(p *progress) error {
-	moment := archive.Stamp(time.UnixMilli(p.GetMomentUnixMillis()))
+func possibleLossError(p *progress) error {
+	moment := archive.FormatMoment(time.UnixMilli(p.GetMomentUnixMillis()))
 	switch {
 	case p.GetProblem() != "":
 		return fmt.Errorf("the source may have writes after %s, the last moment that can be read: %s. To do without them, omit --fail-on-gap",
@@ -188,13 +188,13 @@ func notLossless(p *progress) error {
 		"--fail-on-gap", moment)
 }
 
-func describe(s *kringv1.FenceState, earlier bool) *Promoted {
+func newPromoteResult(s *kringv1.FenceState, earlier bool) *PromoteResult {
 	n := s.GetStandby()
 	p := n.GetProgress()
-	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil || !keepsRecord(s)
-	result := &Promoted{
+	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil || !levelSupportsRecord(s)
+	result := &PromoteResult{
 		Source: p.GetSource(), Problem: p.GetProblem(), Earlier: earlier, HasTokens: n.GetHasTokens(), Tokens: n.GetTokens(), Clashing: n.GetClashingTokens(),
-		Exact: role.AtCut(n), TokensStale: n.GetHasTokens() && mayLackTokens,
+		Exact: role.IsAtConsistentCut(n), TokensStale: n.GetHasTokens() && mayLackTokens,
 	}
 	if p.GetApplied() != nil {
 		result.Moment, result.SourceReadOnly = time.UnixMilli(p.GetMomentUnixMillis()).UTC(), result.Exact && p.GetSourceReadOnly()

@@ -14,12 +14,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const savedPoll = 100 * time.Millisecond
+const backupPollInterval = 100 * time.Millisecond
 
 var errIsStandby = errors.New("this cluster is a standby, and stays read-only until 'kring restore TARGET --promote'")
 
-// Closed describes a read-only cluster.
-type Closed struct {
+// ReadOnlyResult describes a read-only cluster.
+type ReadOnlyResult struct {
 	ReadOnly bool     `json:"read_only"`
 	Down     []string `json:"nodes_down,omitempty"` // they take no write before they know the fence
 	Saved    []string `json:"saved_in,omitempty"`   // targets of the continuous backups, which have the last write
@@ -27,10 +27,10 @@ type Closed struct {
 	Behind []string `json:"not_saved_in,omitempty"`
 }
 
-// Close stops the writes of clients. It returns nil only when every node refuses them, all earlier ones have ended, and each continuous
+// DisableWrites stops the writes of clients. It returns nil only when every node refuses them, all earlier ones have ended, and each continuous
 // backup has saved them. It waits for those backups for at most timeout.
-func Close(ctx context.Context, c Cluster, timeout time.Duration) (*Closed, error) {
-	s, err := readState(ctx, c)
+func DisableWrites(ctx context.Context, c Cluster, timeout time.Duration) (*ReadOnlyResult, error) {
+	s, err := readFenceState(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func Close(ctx context.Context, c Cluster, timeout time.Duration) (*Closed, erro
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe cluster is read-only, but a standby may lack its last writes. Run the command again", err)
 	}
-	return &Closed{ReadOnly: true, Down: down, Saved: saved}, nil
+	return &ReadOnlyResult{ReadOnly: true, Down: down, Saved: saved}, nil
 }
 
 // closeFence makes the fence read-only. That mode says that the nodes have given their proof, so cuts can rely on it.
@@ -55,13 +55,13 @@ func closeFence(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kring
 		return nil, nil, errIsStandby
 	}
 	if !fenceOf(s).Closed() {
-		s, err = change(ctx, c, changeTo(s, ring.FenceClosing, 0))
+		s, err = changeFence(ctx, c, newFenceRequest(s, ring.FenceClosing, 0))
 	}
 	if err == nil {
 		down, err = c.AwaitFence(ctx, fenceOf(s).Number)
 	}
 	if err == nil && fenceOf(s).Mode == ring.FenceClosing {
-		s, err = change(ctx, c, changeTo(s, ring.FenceReadOnly, 0))
+		s, err = changeFence(ctx, c, newFenceRequest(s, ring.FenceReadOnly, 0))
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w\nSome nodes may refuse writes while others take them. Run the command again, or 'kring readonly off'", err)
@@ -73,7 +73,7 @@ func closeFence(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kring
 // those that are, and of the others.
 func awaitBackups(ctx context.Context, c Cluster, timeout time.Duration, done func(*kringv1.StreamNote) bool) (saved, behind []string, _ error) {
 	for end := time.Now().Add(timeout); ; saved, behind = nil, nil {
-		notes, err := c.Note(ctx, new(kringv1.NoteBackupRequest))
+		notes, err := c.UpdateNotes(ctx, new(kringv1.NoteBackupRequest))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -91,25 +91,25 @@ func awaitBackups(ctx context.Context, c Cluster, timeout time.Duration, done fu
 		if len(behind) == 0 || time.Now().After(end) {
 			return saved, behind, nil
 		}
-		if !backoff.Pause(ctx, savedPoll) {
+		if !backoff.Sleep(ctx, backupPollInterval) {
 			return nil, nil, context.Cause(ctx)
 		}
 	}
 }
 
-// Open allows the writes of clients again. It returns when all nodes that are up know that. Before that, it waits until no standby
-// takes the cluster for read-only any more: see role.ReadOnlyLasts.
-func Open(ctx context.Context, c Cluster) (*Closed, error) {
-	s, err := readState(ctx, c)
-	result := new(Closed)
+// EnableWrites allows the writes of clients again. It returns when all nodes that are up know that. Before that, it waits until no standby
+// takes the cluster for read-only any more: see role.ReadOnlyLeaseDuration.
+func EnableWrites(ctx context.Context, c Cluster) (*ReadOnlyResult, error) {
+	s, err := readFenceState(ctx, c)
+	result := new(ReadOnlyResult)
 	switch {
 	case err != nil:
 		return nil, err
 	case fenceOf(s).Standby():
 		return nil, errIsStandby
 	case fenceOf(s).Closed():
-		if s, result.Behind, err = withdraw(ctx, c, s); err == nil {
-			s, err = change(ctx, c, changeTo(s, ring.FenceOpen, 0))
+		if s, result.Behind, err = expireReadOnlyLease(ctx, c, s); err == nil {
+			s, err = changeFence(ctx, c, newFenceRequest(s, ring.FenceOpen, 0))
 		}
 		if err != nil {
 			return nil, err
@@ -118,22 +118,22 @@ func Open(ctx context.Context, c Cluster) (*Closed, error) {
 	return result, awaitOpen(ctx, c, s)
 }
 
-// withdraw ends the cuts that call the cluster read-only, and waits until their lease is over. A later cut in the target would not
+// expireReadOnlyLease ends the cuts that call the cluster read-only, and waits until their lease is over. A later cut in the target would not
 // do, because a standby may read a replica of the target. It returns the targets whose continuous backups have saved nothing meanwhile.
-// Below role.RecordLevel, it only returns those that have saved such a cut.
-func withdraw(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, _ error) {
+// Below role.StandbyRecordLevel, it only returns those that have saved such a cut.
+func expireReadOnlyLease(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, _ error) {
 	before := map[string]int64{}
 	without, with, err := awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool {
 		before[n.GetTarget().GetId()] = n.GetSavedUnixMillis()
 		return n.GetReadOnlyFence() != fenceOf(s).Number
 	})
-	if err != nil || !keepsRecord(s) || len(without)+len(with) == 0 {
+	if err != nil || !levelSupportsRecord(s) || len(without)+len(with) == 0 {
 		return s, with, err
 	}
-	if s, err = change(ctx, c, changeTo(s, ring.FenceClosing, 0)); err != nil {
+	if s, err = changeFence(ctx, c, newFenceRequest(s, ring.FenceClosing, 0)); err != nil {
 		return nil, nil, err
 	}
-	if !backoff.Pause(ctx, role.ReadOnlyOutlasts) {
+	if !backoff.Sleep(ctx, role.ReadOnlyReleaseDelay) {
 		return nil, nil, context.Cause(ctx)
 	}
 	_, behind, err = awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool { return n.GetSavedUnixMillis() > before[n.GetTarget().GetId()] })

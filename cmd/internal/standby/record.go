@@ -21,17 +21,17 @@ import (
 // A stamp has its round in its key, and its write deletes the stamps that the applier knows. If a partition goes back, an older stamp
 // returns. No later write hides that, even if the applier has not noticed yet. For a partition that goes back before its first stamp,
 // the stamp of round 0 does the same: a load writes it once, and it stays.
-const recordKey = ownkeys.Standby + "record"
+const recordKey = ownkeys.StandbyPrefix + "record"
 
 type progress = kringv1.StandbyProgress
 
-func keepsRecord(s *kringv1.FenceState) bool { return s.GetLevel() >= role.RecordLevel }
+func levelSupportsRecord(s *kringv1.FenceState) bool { return s.GetLevel() >= role.StandbyRecordLevel }
 
 // stampPrefixes returns the beginning of the stamps' keys for each partition.
 func stampPrefixes(partitions uint32) []string {
 	prefixes := make([]string, partitions)
 	for tag, missing := 0, partitions; missing > 0; tag++ {
-		prefix := fmt.Sprintf("%s{%d}", ownkeys.Standby, tag)
+		prefix := fmt.Sprintf("%s{%d}", ownkeys.StandbyPrefix, tag)
 		if id := ring.PartitionOf([]byte(prefix), partitions); prefixes[id] == "" {
 			prefixes[id], missing = prefix, missing-1
 		}
@@ -43,22 +43,22 @@ func stampKey(prefix string, round uint64) []byte {
 	return strconv.AppendUint([]byte(prefix), round, 10)
 }
 
-// evidence is what the keys of a standby say about themselves.
-type evidence struct {
-	record *kringv1.StandbyRecord // nil: there is none
-	rounds [][]uint64             // of the stamps in each partition
-	rooted []bool                 // it has the stamp of round 0, which is not in rounds
-	stamps []*progress
+// storedState is what the keys of a standby say about themselves.
+type storedState struct {
+	record          *kringv1.StandbyRecord // nil: there is none
+	stampRounds     [][]uint64             // of the stamps in each partition
+	hasInitialStamp []bool                 // it has the stamp of round 0, which is not in rounds
+	stamps          []*progress
 }
 
-// origin tells the records of a standby from those that an older applier has copied from its source.
-type origin struct {
+// standbyIdentity tells the records of a standby from those that an older applier has copied from its source.
+type standbyIdentity struct {
 	cluster string
 	source  string // empty: not known
 }
 
 // owns reports whether this standby has written a record or a stamp. Older releases name no cluster, but a standby never changes its source.
-func (o origin) owns(r *kringv1.StandbyRecord) bool {
+func (o standbyIdentity) owns(r *kringv1.StandbyRecord) bool {
 	if r.GetClusterId() != "" {
 		return r.GetClusterId() == o.cluster
 	}
@@ -66,8 +66,8 @@ func (o origin) owns(r *kringv1.StandbyRecord) bool {
 	return o.source == "" || source == "" || source == o.source
 }
 
-func readEvidence(keys []*record, partitions uint32, own origin) (*evidence, error) {
-	e := &evidence{rounds: make([][]uint64, partitions), rooted: make([]bool, partitions)}
+func parseStoredState(keys []*record, partitions uint32, own standbyIdentity) (*storedState, error) {
+	e := &storedState{stampRounds: make([][]uint64, partitions), hasInitialStamp: make([]bool, partitions)}
 	for _, key := range keys {
 		r := new(kringv1.StandbyRecord)
 		if err := proto.Unmarshal(key.GetValue(), r); err != nil {
@@ -83,9 +83,9 @@ func readEvidence(keys []*record, partitions uint32, own origin) (*evidence, err
 		switch id, round := ring.PartitionOf(key.GetKey(), partitions), r.GetProgress().GetRound(); {
 		case !bytes.HasSuffix(key.GetKey(), stampKey("}", round)):
 		case round == 0:
-			e.rooted[id] = true
+			e.hasInitialStamp[id] = true
 		default:
-			e.rounds[id], e.stamps = append(e.rounds[id], round), append(e.stamps, r.GetProgress())
+			e.stampRounds[id], e.stamps = append(e.stampRounds[id], round), append(e.stamps, r.GetProgress())
 		}
 	}
 	if e.record != nil && (e.record.Progress == nil || len(e.record.Stamps) != int(partitions)) {
@@ -94,41 +94,41 @@ func readEvidence(keys []*record, partitions uint32, own origin) (*evidence, err
 	return e, nil
 }
 
-// verdict is the state of the keys.
-type verdict struct {
+// reconciledProgress is the state of the keys.
+type reconciledProgress struct {
 	*progress
-	least int64  // some keys are of this moment, so no load may begin before it
-	doubt string // why all keys must be written again; empty: the progress holds
+	minLoadMoment int64  // some keys are of this moment, so no load may begin before it
+	reloadReason  string // why all keys must be written again; empty: the progress holds
 }
 
-// judge compares the evidence with the progress that the coordinators or this process have noted. The keys have the last word.
-func (e *evidence) judge(noted *progress, s *kringv1.FenceState) verdict {
-	v := verdict{progress: proto.CloneOf(cmp.Or(e.record.GetProgress(), noted))}
+// reconcile compares the evidence with the progress that the coordinators or this process have noted. The keys have the last word.
+func (e *storedState) reconcile(noted *progress, s *kringv1.FenceState) reconciledProgress {
+	v := reconciledProgress{progress: proto.CloneOf(cmp.Or(e.record.GetProgress(), noted))}
 	newest := noted // an applier of an older release advances without a new round
-	v.least = v.MomentUnixMillis
+	v.minLoadMoment = v.MomentUnixMillis
 	if noted.GetRound() == v.Round {
-		v.least = max(v.least, noted.GetMomentUnixMillis())
+		v.minLoadMoment = max(v.minLoadMoment, noted.GetMomentUnixMillis())
 	}
 	for _, stamp := range e.stamps {
-		v.least, v.Source = max(v.least, stamp.GetMomentUnixMillis()), cmp.Or(v.Source, stamp.GetSource())
+		v.minLoadMoment, v.Source = max(v.minLoadMoment, stamp.GetMomentUnixMillis()), cmp.Or(v.Source, stamp.GetSource())
 		if stamp.GetRound() > max(newest.GetRound(), v.Round) {
 			newest = stamp
 		}
 	}
-	v.doubt = e.loss(noted, s)
+	v.reloadReason = e.lossReason(noted, s)
 	recordIsCurrent := e.record != nil && newest.GetRound() >= v.Round
-	if v.doubt == "" && recordIsCurrent && !v.reachFor(newest) {
-		v.doubt = "its keys have gone back to another load"
+	if v.reloadReason == "" && recordIsCurrent && !v.extendTo(newest) {
+		v.reloadReason = "its keys have gone back to another load"
 	}
-	if v.doubt != "" {
-		v.Applied, v.Applying, v.Load, v.SourceReadOnly, v.MomentUnixMillis = nil, nil, nil, false, v.least
+	if v.reloadReason != "" {
+		v.Applied, v.Applying, v.Load, v.SourceReadOnly, v.MomentUnixMillis = nil, nil, nil, false, v.minLoadMoment
 	}
 	v.Round = max(v.Round, newest.GetRound())
 	return v
 }
 
-// loss returns why the keys may lack a write that their record counts.
-func (e *evidence) loss(noted *progress, s *kringv1.FenceState) string {
+// lossReason returns why the keys may lack a write that their record counts.
+func (e *storedState) lossReason(noted *progress, s *kringv1.FenceState) string {
 	switch {
 	case e.record == nil && (noted.GetRound() > 0 || len(e.stamps) > 0):
 		return "its keys have lost their record"
@@ -138,7 +138,7 @@ func (e *evidence) loss(noted *progress, s *kringv1.FenceState) string {
 		return "its tokens have gone back in time"
 	}
 	for id, round := range e.record.GetStamps() {
-		reachedRound := e.rooted[id] && len(e.rounds[id]) > 0 && slices.Min(e.rounds[id]) >= round
+		reachedRound := e.hasInitialStamp[id] && len(e.stampRounds[id]) > 0 && slices.Min(e.stampRounds[id]) >= round
 		if round > 0 && !reachedRound {
 			return fmt.Sprintf("partition %d has gone back in time", id)
 		}
@@ -146,9 +146,9 @@ func (e *evidence) loss(noted *progress, s *kringv1.FenceState) string {
 	return ""
 }
 
-// reachFor takes account of a progress that is not older than the record, which may have gone back. The keys may have changes up to
+// extendTo takes account of a progress that is not older than the record, which may have gone back. The keys may have changes up to
 // there. It returns false if the segments cannot make up for that.
-func (v *verdict) reachFor(later *progress) bool {
+func (v *reconciledProgress) extendTo(later *progress) bool {
 	if later.GetApplied() == nil || v.Applied == nil {
 		// Only a first load is known by its backup. Later ones may include segments, and delete keys by the positions at their beginning.
 		sameFirst := later.GetLoad().GetFirst() && v.Load.GetFirst()

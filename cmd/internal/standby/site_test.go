@@ -92,7 +92,7 @@ func (s *site) append(id int, r *record) {
 		seq = max(seq, l.last()+1)
 	}
 	l.entries = append(l.entries, logEntry{seq, s.random.Uint64() | 1, s.epoch, r})
-	if r == nil || isDelete(r) || staysBehind(r) {
+	if r == nil || isDelete(r) || isExcludedKey(r) {
 		return
 	}
 	version := fmt.Sprint(string(r.Key), " ", seq)
@@ -108,7 +108,7 @@ func (s *site) values() map[string]string {
 	all := map[string]string{}
 	for _, l := range s.logs {
 		for _, e := range l.keys() {
-			if !strings.HasPrefix(string(e.Key), ownkeys.Standby) {
+			if !strings.HasPrefix(string(e.Key), ownkeys.StandbyPrefix) {
 				all[string(e.Key)] = string(e.Value)
 			}
 		}
@@ -119,7 +119,7 @@ func (s *site) values() map[string]string {
 func (s *site) recordKeys() (found []*record) {
 	for _, l := range s.logs {
 		for _, e := range l.keys() {
-			if strings.HasPrefix(string(e.Key), ownkeys.Standby) {
+			if strings.HasPrefix(string(e.Key), ownkeys.StandbyPrefix) {
 				found = append(found, e.record)
 			}
 		}
@@ -148,7 +148,7 @@ func (s *site) decide(cmd *kringv1.CoordinatorCommand) error {
 }
 
 func (s *site) fenceState() *kringv1.FenceState {
-	f := role.StateOf(s.state.Table, s.state.Standby, s.state.Access)
+	f := role.FenceStateOf(s.state.Table, s.state.Standby, s.state.Access)
 	f.ClusterId = s.id
 	return f
 }
@@ -169,7 +169,7 @@ func (s *site) setBack(disks []partitionLog, ids []int, override bool) {
 	for _, id := range ids {
 		old := partitionLog{slices.Clone(disks[id].entries), s.logs[id].floor}
 		if override {
-			old.floor = role.LossyAbove(s.logs[id].floor, s.logs[id].last()) + ring.OverrideGap
+			old.floor = role.NextLossySeq(s.logs[id].floor, s.logs[id].last()) + ring.OverrideGap
 		}
 		s.logs[id] = old
 	}
@@ -195,7 +195,7 @@ func (s *site) replaceCoordinators(saved []byte) {
 		s.state.Access = tokens
 	}
 	settings := table.Settings
-	settings.Fence = role.Newer(s.obeyed, s.fence())
+	settings.Fence = role.NewerFence(s.obeyed, s.fence())
 	adopt := &kringv1.AdoptCommand{Settings: ringpb.FromSettings(settings)}
 	for i := range table.Members {
 		adopt.Members = append(adopt.Members, ringpb.FromMember(&table.Members[i]))
@@ -214,10 +214,10 @@ func (s *site) applyChanges(req *kringv1.ApplyChangesRequest) error {
 		return errors.New("read-only")
 	}
 	for _, r := range req.GetRecords() {
-		if s.room > 0 && !isDelete(r) && !staysBehind(r) && len(s.values()) >= s.room {
+		if s.room > 0 && !isDelete(r) && !isExcludedKey(r) && len(s.values()) >= s.room {
 			return &rest.Problem{Status: http.StatusInsufficientStorage}
 		}
-		if !staysBehind(r) && role.AtCut(s.state.Standby) {
+		if !isExcludedKey(r) && role.IsAtConsistentCut(s.state.Standby) {
 			s.failf("%s gets the key %s, while its coordinators note a whole cut", s.id, r.Key)
 		}
 		s.store(r)
@@ -273,12 +273,12 @@ func (p *process) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceReque
 	})
 }
 
-func (p *process) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+func (p *process) ReportStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
 	return answer(ctx, p, func() (*kringv1.FenceState, error) {
 		if req.GetBeginsLoad() && req.GetNumber() == p.fence().Number {
 			p.seen = p.read
 		}
-		if !keepsRecord(p.fenceState()) && (req.GetProgress().GetRound() != 0 || req.GetProgress().GetTokensStale()) {
+		if !levelSupportsRecord(p.fenceState()) && (req.GetProgress().GetRound() != 0 || req.GetProgress().GetTokensStale()) {
 			p.failf("a report has fields that the cluster level forbids")
 		}
 		err := p.decide(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
@@ -286,7 +286,7 @@ func (p *process) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyReque
 	})
 }
 
-func (p *process) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+func (p *process) UpdateNotes(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	return answer(ctx, p, func() (*kringv1.BackupNotes, error) {
 		err := p.decide(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
 		return p.state.Backups, err
@@ -300,7 +300,7 @@ func (p *process) AwaitFence(ctx context.Context, _ uint64) ([]string, error) {
 	})
 }
 
-func (p *process) ReadRecord(ctx context.Context, _ uint64) ([]*record, error) {
+func (p *process) ReadStandbyRecord(ctx context.Context, _ uint64) ([]*record, error) {
 	return answer(ctx, p, func() ([]*record, error) {
 		p.read = p.losses
 		return p.recordKeys(), nil
@@ -310,7 +310,7 @@ func (p *process) ReadRecord(ctx context.Context, _ uint64) ([]*record, error) {
 func (p *process) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error {
 	var takes time.Duration
 	p.locked(func() { takes = time.Duration(p.random.IntN(100)) * time.Millisecond })
-	backoff.Pause(ctx, takes)
+	backoff.Sleep(ctx, takes)
 	err := p.call(ctx, func() error { return p.applyChanges(req) })
 	if errors.Is(err, errCut) {
 		p.locked(func() { p.late = append(p.late, req) })
@@ -361,7 +361,7 @@ func (p *process) HasKeys(ctx context.Context, _ []byte) (bool, error) {
 	return answer(ctx, p, func() (bool, error) { return len(p.values()) > 0, nil })
 }
 
-func (p *process) Starts(ctx context.Context) ([]string, error) {
+func (p *process) NodeStartIDs(ctx context.Context) ([]string, error) {
 	return answer(ctx, p, func() ([]string, error) { return []string{fmt.Sprint(p.run)}, nil })
 }
 
@@ -424,10 +424,10 @@ func (p *process) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*
 	})
 }
 
-// control is the archive.Control of a process.
+// control is the archive.SettingsClient of a process.
 type control struct {
-	archive.Control // the calls of a restore
-	p               *process
+	archive.SettingsClient // the calls of a restore
+	p                      *process
 }
 
 func (c control) Settings(context.Context) (api.Settings, api.Limits, error) {

@@ -17,21 +17,21 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// Cluster is what this package needs of a cluster. rest.Backups implements it. Each call but ApplyChanges retries for a limited time.
+// Cluster is what this package needs of a cluster. rest.BackupClient implements it. Each call but ApplyChanges retries for a limited time.
 type Cluster interface {
 	archive.Cluster
 	ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error)
-	NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error)
+	ReportStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error)
 	AwaitFence(ctx context.Context, number uint64) (down []string, err error)
-	ReadRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error)
+	ReadStandbyRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error)
 	ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error
 }
 
 // Source is a continuous backup. *readback.Tail implements it.
 type Source interface {
-	Base(ctx context.Context, wanted, least time.Time) (*readback.Base, error)
-	Follow(ctx context.Context, from readback.Reading, visit func(*readback.Step) error) (readback.End, error)
-	CheckLosses(ctx context.Context, r readback.Reading) error
+	Base(ctx context.Context, wanted, minMoment time.Time) (*readback.Base, error)
+	Follow(ctx context.Context, from readback.ReaderState, visit func(*readback.Step) error) (readback.FollowResult, error)
+	CheckLosses(ctx context.Context, r readback.ReaderState) error
 }
 
 // Options are the options of Follow and Promote.
@@ -41,28 +41,28 @@ type Options struct {
 	Timeout time.Duration // for copies to catch up after versions were raised
 }
 
-// errReplaced means that another process has changed the fence.
-var errReplaced = errors.New("another command has taken over this cluster: see kring status")
+// errFenceTakenOver means that another process has changed the fence.
+var errFenceTakenOver = errors.New("another command has taken over this cluster: see kring status")
 
-func readState(ctx context.Context, c Cluster) (*kringv1.FenceState, error) {
-	return c.NoteStandby(ctx, new(kringv1.NoteStandbyRequest))
+func readFenceState(ctx context.Context, c Cluster) (*kringv1.FenceState, error) {
+	return c.ReportStandby(ctx, new(kringv1.NoteStandbyRequest))
 }
 
 func fenceOf(s *kringv1.FenceState) ring.Fence { return ringpb.ToFence(s.GetFence()) }
 
-// changeTo returns the request that replaces the fence of s.
-func changeTo(s *kringv1.FenceState, mode ring.FenceMode, holder uint64) *kringv1.ChangeFenceRequest {
+// newFenceRequest returns the request that replaces the fence of s.
+func newFenceRequest(s *kringv1.FenceState, mode ring.FenceMode, holder uint64) *kringv1.ChangeFenceRequest {
 	return &kringv1.ChangeFenceRequest{Number: fenceOf(s).Number, Next: &kringv1.Fence{Mode: kringv1.Fence_Mode(mode), Holder: holder}}
 }
 
-// change sends a request of changeTo. It returns errReplaced unless the fence is then the requested one.
-func change(ctx context.Context, c Cluster, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
+// changeFence sends a request of newFenceRequest. It returns errFenceTakenOver unless the fence is then the requested one.
+func changeFence(ctx context.Context, c Cluster, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
 	s, err := c.ChangeFence(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if f := s.GetFence(); f.GetMode() != req.GetNext().GetMode() || f.GetHolder() != req.GetNext().GetHolder() {
-		return nil, errReplaced
+		return nil, errFenceTakenOver
 	}
 	return s, nil
 }

@@ -46,7 +46,7 @@ func followingAt(t *testing.T, level uint32, test func(*testing.T, *pair)) {
 	})
 }
 
-func settle() { pass(2 * maxPause) }
+func settle() { pass(2 * maxRetryDelay) }
 
 func (p *pair) requireFollows() {
 	p.t.Helper()
@@ -55,7 +55,7 @@ func (p *pair) requireFollows() {
 	require.Equal(p.t, p.source.has(), p.standby.has())
 }
 
-func (p *pair) mustPromote(o PromoteOptions) *Promoted {
+func (p *pair) mustPromote(o PromoteOptions) *PromoteResult {
 	p.t.Helper()
 	result, err := p.standby.promote(p.target, o)
 	require.NoError(p.t, err)
@@ -83,7 +83,7 @@ func (p *pair) gap() {
 }
 
 func (p *pair) close() {
-	_, err := Close(p.t.Context(), &process{site: p.source}, time.Minute)
+	_, err := DisableWrites(p.t.Context(), &process{site: p.source}, time.Minute)
 	require.NoError(p.t, err)
 }
 
@@ -113,7 +113,7 @@ func TestWrongClusterOrTargetChangesNothing(t *testing.T) {
 		require.ErrorContains(t, p.standby.startApplier(other.target).wait(), "follows cluster source")
 		_, err = p.standby.promote(other.target, PromoteOptions{})
 		require.ErrorContains(t, err, "follows cluster source")
-		_, err = Open(t.Context(), &process{site: p.standby})
+		_, err = EnableWrites(t.Context(), &process{site: p.standby})
 		require.ErrorIs(t, err, errIsStandby)
 		p.requireFollows()
 
@@ -152,7 +152,7 @@ func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
 
 		p.close()
 		p.saving.kill()
-		opened, err := Open(t.Context(), &process{site: p.source})
+		opened, err := EnableWrites(t.Context(), &process{site: p.source})
 		require.NoError(t, err)
 		require.Equal(t, []string{p.target.name}, opened.Behind)
 		p.source.write()
@@ -162,7 +162,7 @@ func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
 		p.source.startBackup(backup.Retention{}, time.Hour, false)
 		p.close()
 		replica := p.target.copy()
-		opened, err = Open(t.Context(), &process{site: p.source})
+		opened, err = EnableWrites(t.Context(), &process{site: p.source})
 		require.NoError(t, err)
 		require.Empty(t, opened.Behind)
 		_, err = p.standby.promote(replica, lossless)
@@ -183,9 +183,9 @@ func TestReadOnlyWaitsForEveryContinuousBackup(t *testing.T) {
 		c := &process{site: p.source}
 		p.close()
 		p.saving.kill()
-		_, err := Open(t.Context(), c)
+		_, err := EnableWrites(t.Context(), c)
 		require.NoError(t, err)
-		_, err = Close(t.Context(), c, time.Minute)
+		_, err = DisableWrites(t.Context(), c, time.Minute)
 		require.ErrorContains(t, err, "into source-target has not saved", "the cuts of an earlier fence prove nothing")
 	})
 }
@@ -232,7 +232,7 @@ func TestOlderCopyOfTheTargetCostsNoKey(t *testing.T) {
 		keys := p.standby.has()
 		p.locked(func() { p.standby.replaceCoordinators(nil) })
 		_, err := p.standby.promote(older, PromoteOptions{})
-		require.ErrorIs(t, err, readback.ErrOlder)
+		require.ErrorIs(t, err, readback.ErrTargetTooOld)
 		require.True(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
 		require.Equal(t, keys, p.standby.has())
 	})
@@ -276,7 +276,7 @@ func TestKeysOutvoteCoordinatorsThatHaveForgottenThePromotion(t *testing.T) {
 		p.locked(func() { p.standby.state, err = state.Decode(saved) })
 		require.NoError(t, err)
 		p.gap()
-		require.ErrorIs(t, p.standby.startApplier(p.target).wait(), errWritten)
+		require.ErrorIs(t, p.standby.startApplier(p.target).wait(), errPromotionRecorded)
 		p.mustPromote(PromoteOptions{})
 		require.Equal(t, keys, p.standby.has())
 		p.standby.write()
@@ -287,16 +287,16 @@ func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
 	followingPair(t, func(t *testing.T, p *pair) {
 		p.applying.kill()
 		c := &process{site: p.standby}
-		s, err := readState(t.Context(), c)
+		s, err := readFenceState(t.Context(), c)
 		require.NoError(t, err)
 		h, err := takeWriteLease(t.Context(), c, s, ring.FencePromoting)
 		require.NoError(t, err)
-		old := h.look()
-		h.update(func(p *progress) { p.Applying = &readback.Place{Segments: 9} })
-		require.NoError(t, h.report(t.Context(), false))
-		_, err = c.NoteStandby(t.Context(), &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: old}) // it arrives late
+		old := h.cloneProgress()
+		h.updateProgress(func(p *progress) { p.Applying = &readback.SegmentPosition{Segments: 9} })
+		require.NoError(t, h.reportProgress(t.Context(), false))
+		_, err = c.ReportStandby(t.Context(), &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: old}) // it arrives late
 		require.NoError(t, err)
-		_, err = h.leave(t.Context(), ring.FenceOpen, false)
+		_, err = h.release(t.Context(), ring.FenceOpen, false)
 		require.ErrorContains(t, err, "not those of one moment")
 		_, err = backup.Take(t.Context(), c, reached{p.standby.target, c}, backup.TakeOptions{RunOptions: c.common("backup")})
 		require.ErrorContains(t, err, "not those of one moment")
@@ -307,11 +307,11 @@ func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
 func TestApplierOutlastsAKilledPromotion(t *testing.T) {
 	followingPair(t, func(t *testing.T, p *pair) {
 		c := &process{site: p.standby}
-		s, err := readState(t.Context(), c)
+		s, err := readFenceState(t.Context(), c)
 		require.NoError(t, err)
 		_, err = takeWriteLease(t.Context(), c, s, ring.FencePromoting)
 		require.NoError(t, err)
-		pass(deadAfter)
+		pass(promotionReportTimeout)
 		p.requireFollows()
 	})
 }
@@ -330,7 +330,7 @@ func TestFullStandbyGetsTheDeletesThatFreeIt(t *testing.T) {
 		each(kringv1.BackupRecord_KIND_UNSPECIFIED)
 		p.source.setToken("shop", nil)
 		settle()
-		require.Equal(t, errFull.Error(), p.problem())
+		require.Equal(t, errDiskFull.Error(), p.problem())
 		p.locked(func() { require.NotContains(t, p.standby.tokens(), "shop") })
 		each(kringv1.BackupRecord_KIND_DELETED)
 		p.requireFollows()
@@ -368,22 +368,22 @@ func TestVersionsOfTheSourceThatComeNearCauseALoad(t *testing.T) {
 		})
 		p.requireFollows()
 		p.locked(func() {
-			require.Greater(t, p.standby.state.Standby.GetProgress().GetLowestVersion(), lowest+versionRoom/2)
+			require.Greater(t, p.standby.state.Standby.GetProgress().GetLowestVersion(), lowest+versionMargin/2)
 		})
 	})
 }
 
 func TestMessagesStayBehind(t *testing.T) {
 	followingPair(t, func(t *testing.T, p *pair) {
-		p.locked(func() { p.source.store(&record{Key: []byte(ownkeys.Messages + "m")}) })
+		p.locked(func() { p.source.store(&record{Key: []byte(ownkeys.MessagesPrefix + "m")}) })
 		settle()
-		require.NotContains(t, p.standby.has(), ownkeys.Messages+"m")
+		require.NotContains(t, p.standby.has(), ownkeys.MessagesPrefix+"m")
 	})
 }
 
 func TestStandbyContinuesWhenItsLevelRises(t *testing.T) {
 	followingAt(t, ring.FenceLevel, func(t *testing.T, p *pair) {
-		p.locked(func() { require.NoError(t, p.standby.decide(state.RaiseLevelTo(role.RecordLevel))) })
+		p.locked(func() { require.NoError(t, p.standby.decide(state.RaiseLevelTo(role.StandbyRecordLevel))) })
 		settle()
 		p.applying.kill()
 		p.locked(func() { p.standby.replaceCoordinators(nil) })
@@ -460,11 +460,11 @@ func TestIdleStandbyListsRarely(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte{0x0a, 2, 0x58, 1, 0x12, 1, 1}, []byte{0x0a, 2, 0x58, 1})
 	f.Fuzz(func(t *testing.T, whole, stamp []byte) {
-		e, err := readEvidence([]*record{{Key: []byte(recordKey), Value: whole}, {Key: stampKey(stampPrefixes(1)[0], 1), Value: stamp}}, 1, origin{})
+		e, err := parseStoredState([]*record{{Key: []byte(recordKey), Value: whole}, {Key: stampKey(stampPrefixes(1)[0], 1), Value: stamp}}, 1, standbyIdentity{})
 		if err != nil {
 			return
 		}
-		if v := e.judge(new(progress), new(kringv1.FenceState)); v.doubt != "" {
+		if v := e.reconcile(new(progress), new(kringv1.FenceState)); v.reloadReason != "" {
 			require.Nil(t, v.Applied)
 		}
 	})

@@ -14,21 +14,21 @@ import (
 type applierState int
 
 const (
-	// An unchecked applier has no proof of what the keys hold, or must renew it. It reads the record and the stamps, and writes
+	// An stateUnchecked applier has no proof of what the keys hold, or must renew it. It reads the record and the stamps, and writes
 	// nothing. It leaves for following if the keys are those of a cut or lie between two cuts, and otherwise for loading or promoted.
-	unchecked applierState = iota
-	// A loading applier writes all keys of a backup, and then deletes the others. It leaves for following.
-	loading
-	// A following applier writes the changes of each segment. At the newest cut, the catch-up ends. It leaves for loading if the
+	stateUnchecked applierState = iota
+	// A stateLoading applier writes all keys of a backup, and then deletes the others. It leaves for following.
+	stateLoading
+	// A stateFollowing applier writes the changes of each segment. At the newest cut, the catch-up ends. It leaves for loading if the
 	// segments have a gap, or if the source's versions approach those of the standby.
-	following
-	// A stopped applier has met a held loss of its source. It writes nothing after the last cut before the loss. Each catch-up
+	stateFollowing
+	// A stateStoppedAtLoss applier has met a held loss of its source. It writes nothing after the last cut before the loss. Each catch-up
 	// reaches this state again, until an operator releases the loss.
-	stopped
-	// A full applier has met a full disk. It writes only the source's deletes and tokens, and the catch-up fails.
-	full
-	// A promoted applier has read in the record that clients may have written. It never writes again.
-	promoted
+	stateStoppedAtLoss
+	// A stateDiskFull applier has met a full disk. It writes only the source's deletes and tokens, and the catch-up fails.
+	stateDiskFull
+	// A statePromoted applier has read in the record that clients may have written. It never writes again.
+	statePromoted
 )
 
 // catchUp applies all cuts that the target has. Unless it returns an error, the keys then have exactly the state of one cut.
@@ -38,43 +38,43 @@ const (
 // once each, so it ends.
 func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 	var gap error // why the applier loads again
-	for now, rechecked := unchecked, false; ; {
-		next := following
+	for now, rechecked := stateUnchecked, false; ; {
+		next := stateFollowing
 		switch now {
-		case unchecked:
-			err = a.checkKeys(ctx)
-			if a.look().GetApplied() == nil {
-				next = loading
+		case stateUnchecked:
+			err = a.verifyStoredState(ctx)
+			if a.cloneProgress().GetApplied() == nil {
+				next = stateLoading
 			}
-		case loading:
-			err = a.load(ctx, gap)
-		case following:
+		case stateLoading:
+			err = a.loadBackup(ctx, gap)
+		case stateFollowing:
 			if problem, err = a.applySegments(ctx); err == nil {
 				return problem, nil
 			}
-		case stopped:
-			if role.AtCut(&kringv1.StandbyNote{Progress: a.look()}) {
+		case stateStoppedAtLoss:
+			if role.IsAtConsistentCut(&kringv1.StandbyNote{Progress: a.cloneProgress()}) {
 				return err, nil
 			}
 			return nil, err
-		case full:
-			return nil, cmp.Or(a.makeRoom(ctx), errFull)
-		case promoted:
-			return nil, errWritten
+		case stateDiskFull:
+			return nil, cmp.Or(a.applyDeletesEarly(ctx), errDiskFull)
+		case statePromoted:
+			return nil, errPromotionRecorded
 		}
 		switch {
 		case err == nil:
 			now = next
-		case errors.Is(err, errWritten):
-			now = promoted
-		case errors.As(err, new(*readback.Stop)):
-			now = stopped
-		case isFull(err):
-			now = full
-		case errors.Is(err, errRecovered) && !rechecked:
-			now, rechecked, gap = unchecked, true, nil
-		case now == following && gap == nil && needsLoad(err):
-			now, gap = loading, err
+		case errors.Is(err, errPromotionRecorded):
+			now = statePromoted
+		case errors.As(err, new(*readback.LossError)):
+			now = stateStoppedAtLoss
+		case isDiskFull(err):
+			now = stateDiskFull
+		case errors.Is(err, errRecheckNeeded) && !rechecked:
+			now, rechecked, gap = stateUnchecked, true, nil
+		case now == stateFollowing && gap == nil && needsLoad(err):
+			now, gap = stateLoading, err
 		default:
 			return nil, err
 		}
@@ -82,4 +82,6 @@ func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 }
 
 // needsLoad reports whether err means that the standby can continue only from a backup.
-func needsLoad(err error) bool { return errors.Is(err, readback.ErrGap) || errors.Is(err, errVersions) }
+func needsLoad(err error) bool {
+	return errors.Is(err, readback.ErrGap) || errors.Is(err, errVersionsTooClose)
+}

@@ -61,7 +61,7 @@ func inWorld(t *testing.T, seed uint64, test func(*world)) {
 	compressed.Do(func() { compressOnce(t) })
 	synctest.Test(t, func(t *testing.T) {
 		// The IDs of folders rise within a process, and pruning reads their times.
-		pass(time.Until(archive.Folder{ID: archive.NewFolderID()}.Began()))
+		pass(time.Until(archive.Folder{ID: archive.NewFolderID()}.StartTime()))
 		w := newWorld(t, seed)
 		t.Cleanup(func() {
 			w.running.Wait()
@@ -168,7 +168,7 @@ func (j *job) kill() {
 }
 
 func (p *process) common(name string) archive.RunOptions {
-	return archive.RunOptions{Parallel: 2, Progress: func(string, int64, int64) {}, Say: func(text string) {
+	return archive.RunOptions{Parallel: 2, Progress: func(string, int64, int64) {}, Notify: func(text string) {
 		if !p.dead.Load() {
 			p.locked(func() { p.notef("%s of %s: %s", name, p.id, text) })
 		}
@@ -180,7 +180,7 @@ func supervised(say func(string), command func(context.Context) error) func(cont
 	return func(ctx context.Context) error {
 		for {
 			err := command(ctx)
-			if err == nil || !backoff.Pause(ctx, 5*time.Second) {
+			if err == nil || !backoff.Sleep(ctx, 5*time.Second) {
 				return err
 			}
 			say("starts again after: " + err.Error())
@@ -191,10 +191,10 @@ func supervised(say func(string), command func(context.Context) error) func(cont
 func (s *site) startBackup(keep backup.Retention, every time.Duration, reader bool) *job {
 	p := &process{site: s, reader: reader}
 	o := backup.ContinuousOptions{
-		TakeOptions: backup.TakeOptions{RunOptions: p.common("backup"), Keep: keep, Control: control{p: p}},
-		Every:       every, OnBegin: func(string) {}, OnTaken: func(*backup.Taken, time.Duration) {},
+		TakeOptions:    backup.TakeOptions{RunOptions: p.common("backup"), Keep: keep, Control: control{p: p}},
+		BackupInterval: every, OnBegin: func(string) {}, OnBackupDone: func(*backup.TakeResult, time.Duration) {},
 	}
-	return s.start(p, supervised(o.Say, func(ctx context.Context) error { return backup.Continuous(ctx, p, reached{s.target, p}, o) }))
+	return s.start(p, supervised(o.Notify, func(ctx context.Context) error { return backup.Continuous(ctx, p, reached{s.target, p}, o) }))
 }
 
 func (p *process) options(name string, from *bucket) (Source, Options) {
@@ -212,7 +212,7 @@ func (s *site) startApplier(from *bucket) *job {
 	return s.start(p, func(ctx context.Context) error { return s.follow(ctx, p, from) })
 }
 
-func (s *site) startPromotion(from *bucket, o PromoteOptions, result **Promoted) *job {
+func (s *site) startPromotion(from *bucket, o PromoteOptions, result **PromoteResult) *job {
 	p := &process{site: s, flaky: true}
 	return s.start(p, func(ctx context.Context) (err error) {
 		var source Source
@@ -222,7 +222,7 @@ func (s *site) startPromotion(from *bucket, o PromoteOptions, result **Promoted)
 	})
 }
 
-func (s *site) promote(from *bucket, o PromoteOptions) (result *Promoted, err error) {
+func (s *site) promote(from *bucket, o PromoteOptions) (result *PromoteResult, err error) {
 	err = s.startPromotion(from, o, &result).wait()
 	return result, err
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// reportEvery is how often a holder shows the coordinators that it runs.
-const reportEvery = 2 * time.Second
+// reportInterval is how often a holder shows the coordinators that it runs.
+const reportInterval = 2 * time.Second
 
-// errChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one
+// errFenceChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one
 // that no node knew.
-var errChanged = errors.New("the fence has changed meanwhile")
+var errFenceChanged = errors.New("the fence has changed meanwhile")
 
 // writeLease is the right of this process to write into a standby, and the progress that it has made. It is safe for
 // concurrent use.
@@ -29,132 +29,132 @@ type writeLease struct {
 	mode    ring.FenceMode
 	holder  uint64
 
-	mu       sync.Mutex // also held during calls to the coordinators
-	state    *kringv1.FenceState
-	progress *kringv1.StandbyProgress
-	spoiled  bool // a write under the fence may still be in flight
-	proven   bool // the writes of all earlier fences have ended
+	mu                 sync.Mutex // also held during calls to the coordinators
+	state              *kringv1.FenceState
+	progress           *kringv1.StandbyProgress
+	needsNewFence      bool // a write under the fence may still be in flight
+	earlierWritesEnded bool // the writes of all earlier fences have ended
 }
 
 // takeWriteLease replaces the fence of s by one of this process.
 func takeWriteLease(ctx context.Context, c Cluster, s *kringv1.FenceState, mode ring.FenceMode) (_ *writeLease, err error) {
 	lease := &writeLease{cluster: c, mode: mode, holder: rand.Uint64() | 1}
-	if lease.state, err = change(ctx, c, changeTo(s, mode, lease.holder)); err != nil {
+	if lease.state, err = changeFence(ctx, c, newFenceRequest(s, mode, lease.holder)); err != nil {
 		return nil, err
 	}
 	lease.progress = cmp.Or(proto.CloneOf(lease.state.GetStandby().GetProgress()), new(kringv1.StandbyProgress))
 	return lease, nil
 }
 
-// fence returns the number under which this process may write. No earlier write can be applied after that.
-func (lease *writeLease) fence(ctx context.Context) (uint64, error) {
+// ensureFence returns the number under which this process may write. No earlier write can be applied after that.
+func (lease *writeLease) ensureFence(ctx context.Context) (uint64, error) {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
-	if lease.spoiled {
-		s, err := change(ctx, lease.cluster, changeTo(lease.state, lease.mode, lease.holder))
+	if lease.needsNewFence {
+		s, err := changeFence(ctx, lease.cluster, newFenceRequest(lease.state, lease.mode, lease.holder))
 		if err != nil {
 			return 0, err
 		}
-		lease.state, lease.spoiled, lease.proven = s, fenceOf(s).Number <= fenceOf(lease.state).Number, false
-		if lease.spoiled {
-			return 0, errChanged
+		lease.state, lease.needsNewFence, lease.earlierWritesEnded = s, fenceOf(s).Number <= fenceOf(lease.state).Number, false
+		if lease.needsNewFence {
+			return 0, errFenceChanged
 		}
 	}
 	number := fenceOf(lease.state).Number
-	if !lease.proven {
+	if !lease.earlierWritesEnded {
 		if _, err := lease.cluster.AwaitFence(ctx, number); err != nil {
 			return 0, err
 		}
-		lease.proven = true
+		lease.earlierWritesEnded = true
 	}
 	return number, nil
 }
 
-// spoil notes that a write has failed. It could still arrive after later writes of its key, so those need a new fence.
-func (lease *writeLease) spoil() {
+// invalidateFence notes that a write has failed. It could still arrive after later writes of its key, so those need a new fence.
+func (lease *writeLease) invalidateFence() {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
-	lease.spoiled = true
+	lease.needsNewFence = true
 }
 
-// adopt takes the coordinators' answer to a request under the present fence. It returns an error unless that still
+// adoptFenceState takes the coordinators' answer to a request under the present fence. It returns an error unless that still
 // holds.
-func (lease *writeLease) adopt(s *kringv1.FenceState) error {
+func (lease *writeLease) adoptFenceState(s *kringv1.FenceState) error {
 	f := fenceOf(s)
 	if f.Holder != lease.holder || f.Mode != lease.mode {
-		return errReplaced
+		return errFenceTakenOver
 	}
 	same := f.Number == fenceOf(lease.state).Number
-	lease.spoiled = lease.spoiled || f.Number < fenceOf(lease.state).Number // under that number, writes may be in flight
-	lease.state, lease.proven = s, lease.proven && same
+	lease.needsNewFence = lease.needsNewFence || f.Number < fenceOf(lease.state).Number // under that number, writes may be in flight
+	lease.state, lease.earlierWritesEnded = s, lease.earlierWritesEnded && same
 	if !same {
-		return errChanged
+		return errFenceChanged
 	}
 	return nil
 }
 
-// look returns a copy of the progress.
-func (lease *writeLease) look() *kringv1.StandbyProgress {
+// cloneProgress returns a copy of the progress.
+func (lease *writeLease) cloneProgress() *kringv1.StandbyProgress {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
 	return proto.CloneOf(lease.progress)
 }
 
-// known returns the coordinators' last answer, which must not be modified.
-func (lease *writeLease) known() *kringv1.FenceState {
+// lastFenceState returns the coordinators' last answer, which must not be modified.
+func (lease *writeLease) lastFenceState() *kringv1.FenceState {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
 	return lease.state
 }
 
-// update changes the progress. A later report carries the change.
-func (lease *writeLease) update(change func(*kringv1.StandbyProgress)) {
+// updateProgress changes the progress. A later report carries the change.
+func (lease *writeLease) updateProgress(change func(*kringv1.StandbyProgress)) {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
 	change(lease.progress)
 }
 
-// report returns when the coordinators have the progress. checked says that it takes account of all recoveries.
-func (lease *writeLease) report(ctx context.Context, checked bool) error {
+// reportProgress returns when the coordinators have the progress. checked says that it takes account of all recoveries.
+func (lease *writeLease) reportProgress(ctx context.Context, checked bool) error {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
 	lease.progress.Report++
 	p := proto.CloneOf(lease.progress)
-	if !keepsRecord(lease.state) {
+	if !levelSupportsRecord(lease.state) {
 		p.TokensStale = false
 	}
-	s, err := lease.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{
+	s, err := lease.cluster.ReportStandby(ctx, &kringv1.NoteStandbyRequest{
 		Number: fenceOf(lease.state).Number, Progress: p, BeginsLoad: checked,
 		NewestLevel: ring.NewestLevel,
 	})
 	if err != nil {
 		return err
 	}
-	return lease.adopt(s)
+	return lease.adoptFenceState(s)
 }
 
 // sendTokens replaces the tokens that came from the source.
 func (lease *writeLease) sendTokens(ctx context.Context, list *kringv1.AccessList) error {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
-	if !keepsRecord(lease.state) {
+	if !levelSupportsRecord(lease.state) {
 		list = &kringv1.AccessList{Tokens: list.GetTokens()}
 	}
 	s, err := lease.cluster.ChangeFence(ctx, &kringv1.ChangeFenceRequest{Number: fenceOf(lease.state).Number, Tokens: list})
 	if err != nil {
 		return err
 	}
-	return lease.adopt(s)
+	return lease.adoptFenceState(s)
 }
 
-// keepReporting reports regularly until stop is called. The returned context ends with errReplaced if the write lease
+// keepReporting reports regularly until stop is called. The returned context ends with errFenceTakenOver if the write lease
 // is lost.
 func (lease *writeLease) keepReporting(parent context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for backoff.Pause(ctx, reportEvery) {
-			if err := lease.report(ctx, false); errors.Is(err, errReplaced) { // the work meets other errors itself
+		for backoff.Sleep(ctx, reportInterval) {
+			if err := lease.reportProgress(ctx, false); errors.Is(err, errFenceTakenOver) { // the work meets other errors itself
 				cancel(err)
 			}
 		}
@@ -165,11 +165,11 @@ func (lease *writeLease) keepReporting(parent context.Context) (_ context.Contex
 	}
 }
 
-// leave replaces the fence by one that no process holds.
-func (lease *writeLease) leave(ctx context.Context, mode ring.FenceMode, abandon bool) (*kringv1.FenceState, error) {
+// release replaces the fence by one that no process holds.
+func (lease *writeLease) release(ctx context.Context, mode ring.FenceMode, abandon bool) (*kringv1.FenceState, error) {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
-	req := changeTo(lease.state, mode, 0)
+	req := newFenceRequest(lease.state, mode, 0)
 	req.Abandon = abandon
-	return change(ctx, lease.cluster, req)
+	return changeFence(ctx, lease.cluster, req)
 }

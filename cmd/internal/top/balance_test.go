@@ -37,18 +37,18 @@ func sidelined(t testing.TB) *Snapshot {
 
 func TestFiguresAreThoseOfThePlanner(t *testing.T) {
 	s := skewed(t)
-	require.Equal(t, []figure{{"bytes", 1.02, "n4"}, {"load", 1.08, "n1"}}, figures(s))
+	require.Equal(t, []imbalance{{"bytes", 1.02, "n4"}, {"load", 1.08, "n1"}}, imbalances(s))
 	s.Cluster.Value.Balance.Busiest = nil
-	require.Equal(t, []figure{{"bytes", 1.02, "n4"}}, figures(s), "at night, the primaries stay unequal on purpose")
+	require.Equal(t, []imbalance{{"bytes", 1.02, "n4"}}, imbalances(s), "at night, the primaries stay unequal on purpose")
 	s.Cluster.Value.Balance.HotPartitions = 0
-	require.Equal(t, "leads", figures(s)[1].name)
+	require.Equal(t, "leads", imbalances(s)[1].name)
 }
 
 func TestSidelinedCopiesCount(t *testing.T) {
 	s := sidelined(t)
 	n := &s.Members.Value.Nodes[1]
 	require.Equal(t, "610", copiesText(n))
-	copies, primaries := balance(s)
+	copies, primaries := countImbalance(s)
 	require.InDelta(t, 1, copies, 0.02)
 	require.InDelta(t, 1, primaries, 0.02)
 	n.Standing = "full"

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	busyPause   = 5 * time.Second // at least, between two requests: for each, the gateway asks all nodes
-	busyShown   = 5               // keys, and partitions
-	busySenders = 3               // clients, and prefixes
+	minBusyPollInterval = 5 * time.Second // at least, between two requests: for each, the gateway asks all nodes
+	maxBusyKeyRows      = 5               // keys, and partitions
+	maxBusyClientRows   = 3               // clients, and prefixes
 )
 
-// askBusy repeats the request for busy keys. If the token may not see them, it stops, because gateways log refusals.
-func (w *Watcher) askBusy(ctx context.Context, first *sync.WaitGroup) {
+// pollBusy repeats the request for busy keys. If the token may not see them, it stops, because gateways log refusals.
+func (w *Watcher) pollBusy(ctx context.Context, first *sync.WaitGroup) {
 	once := sync.OnceFunc(first.Done)
 	defer once()
 	for {
 		_, client, switched := w.gateways.current()
-		err := keep(ctx, w, &w.parts.Busy, client, (*rest.Client).Busy)
+		err := fetchPart(ctx, w, &w.latest.Busy, client, (*rest.Client).Busy)
 		once()
 		if p, ok := errors.AsType[*rest.Problem](err); ok && (p.Status == http.StatusForbidden || p.Status == http.StatusUnauthorized) {
 			return
 		}
-		if !pause(ctx, max(w.config.Interval, busyPause), switched) {
+		if !sleep(ctx, max(w.config.Interval, minBusyPollInterval), switched) {
 			return
 		}
 	}
@@ -39,28 +39,28 @@ func (w *Watcher) askBusy(ctx context.Context, first *sync.WaitGroup) {
 // busyRow is a client, a prefix, a key or a partition.
 type busyRow struct {
 	kind, name string
-	place      *api.BusyPartition // nil for a client or a prefix
+	partition  *api.BusyPartition // nil for a client or a prefix
 	api.Rates
 }
 
-// busiest returns the busiest clients, prefixes and keys, and then the busiest partitions that have none of these keys.
+// busiestRows returns the busiest clients, prefixes and keys, and then the busiest partitions that have none of these keys.
 // After a failed request it returns nothing, because old rates would mislead.
-func busiest(s *Snapshot) (all []busyRow) {
+func busiestRows(s *Snapshot) (all []busyRow) {
 	v := s.Busy.Value
 	if v == nil || s.Busy.Error != "" {
 		return nil
 	}
-	for _, c := range v.Clients[:min(len(v.Clients), busySenders)] {
-		all = append(all, busyRow{"client", clean(c.Client), nil, c.Rates})
+	for _, c := range v.Clients[:min(len(v.Clients), maxBusyClientRows)] {
+		all = append(all, busyRow{"client", sanitize(c.Client), nil, c.Rates})
 	}
-	for _, p := range v.Prefixes[:min(len(v.Prefixes), busySenders)] {
+	for _, p := range v.Prefixes[:min(len(v.Prefixes), maxBusyClientRows)] {
 		all = append(all, busyRow{"prefix", busyName(p.Prefix, p.PrefixBase64), nil, p.Rates})
 	}
 	listed := map[uint32]bool{}
-	for _, k := range v.Keys[:min(len(v.Keys), busyShown)] {
+	for _, k := range v.Keys[:min(len(v.Keys), maxBusyKeyRows)] {
 		all, listed[k.Partition] = append(all, busyRow{"key", busyName(k.Key, k.KeyBase64), &k.BusyPartition, k.Rates()}), true
 	}
-	for _, p := range v.Partitions[:min(len(v.Partitions), busyShown)] {
+	for _, p := range v.Partitions[:min(len(v.Partitions), maxBusyKeyRows)] {
 		if !listed[p.Partition] {
 			all = append(all, busyRow{"key", "(all keys)", &p, p.Rates()})
 		}
@@ -70,21 +70,21 @@ func busiest(s *Snapshot) (all []busyRow) {
 
 func busyName(text, encoded string) string {
 	if encoded != "" {
-		return "base64 " + clean(encoded)
+		return "base64 " + sanitize(encoded)
 	}
-	return clean(text)
+	return sanitize(text)
 }
 
 // busySection is shown only while there are requests.
 func busySection(s *Snapshot, o *Options) (section, bool) {
-	kind, name, partition := &column{title: "BUSY"}, &column{title: "NAME", most: o.Width / 3}, &column{title: "PARTITION", right: true}
-	node, bytes := &column{title: "NODE"}, &column{title: "BYTES/S", right: true}
-	reads, writes := &column{title: "READS/S", right: true}, &column{title: "WRITES/S", right: true}
-	names := nodeNames(s, o)
-	for _, b := range busiest(s) {
+	kind, name, partition := &column{title: "BUSY"}, &column{title: "NAME", maxWidth: o.Width / 3}, &column{title: "PARTITION", alignRight: true}
+	node, bytes := &column{title: "NODE"}, &column{title: "BYTES/S", alignRight: true}
+	reads, writes := &column{title: "READS/S", alignRight: true}, &column{title: "WRITES/S", alignRight: true}
+	names := shortNodeNames(s, o)
+	for _, b := range busiestRows(s) {
 		number, at := "", ""
-		if b.place != nil {
-			number, at = strconv.FormatUint(uint64(b.place.Partition), 10), b.place.Node
+		if b.partition != nil {
+			number, at = strconv.FormatUint(uint64(b.partition.Partition), 10), b.partition.Node
 		}
 		kind.add(normal, b.kind)
 		name.add(strong, b.name)
@@ -94,7 +94,7 @@ func busySection(s *Snapshot, o *Options) (section, bool) {
 		writes.add(normal, output.Rate(b.WritesPerSecond))
 		bytes.add(normal, output.Size(uint64(b.BytesPerSecond)))
 	}
-	head, rows := table(o.Width, []*column{kind, name, partition, node, reads, writes, bytes}, []*column{kind, name, reads, writes, bytes},
+	head, rows := layoutTable(o.Width, []*column{kind, name, partition, node, reads, writes, bytes}, []*column{kind, name, reads, writes, bytes},
 		[]*column{kind, name, reads, writes})
-	return section{head: head, rows: rows, least: 1, turns: 1}, len(rows) > 0
+	return section{head: head, rows: rows, minRows: 1, rowsPerRound: 1}, len(rows) > 0
 }

@@ -39,7 +39,7 @@ func TestBusyKeysNeedAnAdministrator(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	with := func(token string) *Watcher {
-		w, err := NewWatcher(Config{Addresses: []string{server.URL}, Options: rest.Options{Token: token}, Interval: time.Hour, Timeout: patience})
+		w, err := NewWatcher(Config{Addresses: []string{server.URL}, Options: rest.Options{Token: token}, Interval: time.Hour, Timeout: waitTimeout})
 		require.NoError(t, err)
 		return w
 	}
@@ -48,10 +48,10 @@ func TestBusyKeysNeedAnAdministrator(t *testing.T) {
 	admin := with("root")
 	running.Go(func() { admin.Run(t.Context()) })
 	<-admin.Ready()
-	require.Len(t, busiest(admin.Snapshot()), 6)
+	require.Len(t, busiestRows(admin.Snapshot()), 6)
 
 	reader := with("reader")
 	first.Add(1)
-	reader.askBusy(t.Context(), &first) // returns after the first refusal
-	require.Empty(t, busiest(reader.Snapshot()))
+	reader.pollBusy(t.Context(), &first) // returns after the first refusal
+	require.Empty(t, busiestRows(reader.Snapshot()))
 }

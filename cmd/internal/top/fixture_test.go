@@ -21,7 +21,7 @@ func parse[T any](t testing.TB, text string) Part[T] {
 	t.Helper()
 	v := new(T)
 	require.NoError(t, json.Unmarshal([]byte(text), v), text)
-	return Part[T]{Value: v, At: now.Add(-500 * time.Millisecond)}
+	return Part[T]{Value: v, FetchedAt: now.Add(-500 * time.Millisecond)}
 }
 
 func node(id, state, zone string, copies, joining, primaries int, more string) string {
@@ -52,7 +52,7 @@ func join(texts []string) string {
 
 func happened(events []Event, more ...api.Event) []Event {
 	for _, e := range more {
-		events = withEvent(events, e)
+		events = appendEvent(events, e)
 	}
 	return events
 }
@@ -143,9 +143,9 @@ func draining(t testing.TB) *Snapshot {
 func failing(t testing.TB) *Snapshot {
 	s := healthy(t)
 	s.Gateways = []Gateway{
-		{Address: "10.0.0.1:8080", Error: "connection refused", Since: now.Add(-12 * time.Second)}, {Address: "10.0.0.2:8080"},
+		{Address: "10.0.0.1:8080", Error: "connection refused", FailingSince: now.Add(-12 * time.Second)}, {Address: "10.0.0.2:8080"},
 	}
-	s.Asked = 1
+	s.CurrentGateway = 1
 	under, leaderless := 614, 3
 	c := s.Cluster.Value
 	c.Health, c.Nodes.Up = "partial", 4
@@ -155,7 +155,7 @@ func failing(t testing.TB) *Snapshot {
 	nodes[0].State, nodes[0].Primaries = "down", 0
 	nodes[1].Report.Suspect = true
 	s.Rebalance.Error = "no coordinator leads"
-	s.Rebalance.At = now.Add(-9 * time.Second)
+	s.Rebalance.FetchedAt = now.Add(-9 * time.Second)
 	s.Operations.Error = s.Rebalance.Error
 	s.EventsError = "no coordinator tells what happens"
 	s.Events = happened(s.Events, api.Event{ID: 4096, Time: now.Add(-9 * time.Second), Type: "node_down", Text: "n1 is down"},
@@ -170,17 +170,17 @@ func starting(testing.TB) *Snapshot {
 
 // without is the state when no gateway has ever answered.
 func without(testing.TB) *Snapshot {
-	return &Snapshot{Now: now, Asked: 1, Gateways: []Gateway{
-		{Address: "127.0.0.1:8080", Error: "connection refused", Since: now.Add(-75 * time.Second)},
-		{Address: "127.0.0.1:8081", Error: "no answer within 2s", Since: now.Add(-2 * time.Second)},
+	return &Snapshot{Now: now, CurrentGateway: 1, Gateways: []Gateway{
+		{Address: "127.0.0.1:8080", Error: "connection refused", FailingSince: now.Add(-75 * time.Second)},
+		{Address: "127.0.0.1:8081", Error: "no answer within 2s", FailingSince: now.Add(-2 * time.Second)},
 	}}
 }
 
 // lost is a cluster whose only gateway has stopped answering.
 func lost(t testing.TB) *Snapshot {
 	s := healthy(t)
-	s.Gateways[0] = Gateway{Address: "127.0.0.1:8080", Error: "connection refused", Since: now.Add(-7 * time.Second)}
-	for _, at := range []*time.Time{&s.Cluster.At, &s.Members.At, &s.Rebalance.At, &s.Operations.At} {
+	s.Gateways[0] = Gateway{Address: "127.0.0.1:8080", Error: "connection refused", FailingSince: now.Add(-7 * time.Second)}
+	for _, at := range []*time.Time{&s.Cluster.FetchedAt, &s.Members.FetchedAt, &s.Rebalance.FetchedAt, &s.Operations.FetchedAt} {
 		*at = now.Add(-8 * time.Second)
 	}
 	s.Cluster.Error, s.Members.Error, s.Rebalance.Error, s.Operations.Error = "refused", "refused", "refused", "refused"

@@ -9,20 +9,20 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
-// gateways sends requests to one gateway until it fails, and then to the next one, in a circle.
-type gateways struct {
+// gatewayPool sends requests to one gateway until it fails, and then to the next one, in a circle.
+type gatewayPool struct {
 	clients []*rest.Client
 
-	mu       sync.Mutex
-	states   []Gateway
-	asked    int
-	switched chan struct{} // closed when another gateway becomes the current one
+	mu           sync.Mutex
+	states       []Gateway
+	currentIndex int
+	switched     chan struct{} // closed when another gateway becomes the current one
 }
 
-func newGateways(addresses []string, o rest.Options) (*gateways, error) {
-	g := &gateways{switched: make(chan struct{})}
+func newGatewayPool(addresses []string, o rest.Options) (*gatewayPool, error) {
+	g := &gatewayPool{switched: make(chan struct{})}
 	for _, a := range addresses {
-		c, err := rest.NewWith([]string{a}, o)
+		c, err := rest.NewWithOptions([]string{a}, o)
 		if err != nil {
 			return nil, err
 		}
@@ -35,38 +35,38 @@ func newGateways(addresses []string, o rest.Options) (*gateways, error) {
 	return g, nil
 }
 
-func (g *gateways) close() {
+func (g *gatewayPool) close() {
 	for _, c := range g.clients {
 		c.Close()
 	}
 }
 
 // current returns the gateway to which requests go now. switched is closed when another one takes its place.
-func (g *gateways) current() (index int, c *rest.Client, switched <-chan struct{}) {
+func (g *gatewayPool) current() (index int, c *rest.Client, switched <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.asked, g.clients[g.asked], g.switched
+	return g.currentIndex, g.clients[g.currentIndex], g.switched
 }
 
-// note records the result of a request to a gateway. If the current gateway has failed, the next one becomes the
+// recordResult records the result of a request to a gateway. If the current gateway has failed, the next one becomes the
 // current one.
-func (g *gateways) note(index int, failure string, now time.Time) {
+func (g *gatewayPool) recordResult(index int, failure string, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := &g.states[index]
 	if failure != "" && s.Error == "" {
-		s.Since = now
+		s.FailingSince = now
 	}
 	s.Error = failure
-	if failure != "" && index == g.asked && len(g.clients) > 1 {
-		g.asked = (g.asked + 1) % len(g.clients)
+	if failure != "" && index == g.currentIndex && len(g.clients) > 1 {
+		g.currentIndex = (g.currentIndex + 1) % len(g.clients)
 		close(g.switched)
 		g.switched = make(chan struct{})
 	}
 }
 
-// look tries the unreachable gateways, except the current one, so that the screen shows when they are back.
-func (g *gateways) look(ctx context.Context, timeout time.Duration) {
+// probeUnreachable tries the unreachable gateways, except the current one, so that the screen shows when they are back.
+func (g *gatewayPool) probeUnreachable(ctx context.Context, timeout time.Duration) {
 	states, asked := g.list()
 	for i := range states {
 		if i == asked || states[i].Error == "" {
@@ -76,13 +76,13 @@ func (g *gateways) look(ctx context.Context, timeout time.Duration) {
 		_, err := g.clients[i].Cluster(one)
 		cancel()
 		if ctx.Err() == nil {
-			g.note(i, failureText(err, timeout), time.Now())
+			g.recordResult(i, failureText(err, timeout), time.Now())
 		}
 	}
 }
 
-func (g *gateways) list() (states []Gateway, asked int) {
+func (g *gatewayPool) list() (states []Gateway, asked int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return append([]Gateway(nil), g.states...), g.asked
+	return append([]Gateway(nil), g.states...), g.currentIndex
 }

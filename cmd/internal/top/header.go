@@ -8,13 +8,13 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// header returns the lines that are always on the screen.
-func header(s *Snapshot, o *Options) []line {
-	lines := title(s, o)
+// headerLines returns the lines that are always on the screen.
+func headerLines(s *Snapshot, o *Options) []line {
+	lines := titleLines(s, o)
 	for i := range s.Gateways {
 		if g := &s.Gateways[i]; g.Error != "" {
-			away := clean(g.Address) + " away for " + output.Span(s.Now.Sub(g.Since))
-			lines = append(lines, append(field("gateway"), span{away, bad}, span{": " + clean(g.Error), normal}).cutTo(o.Width))
+			away := sanitize(g.Address) + " away for " + output.Duration(s.Now.Sub(g.FailingSince))
+			lines = append(lines, append(headerLabel("gateway"), span{away, bad}, span{": " + sanitize(g.Error), normal}).truncate(o.Width))
 		}
 	}
 	if s.Cluster.Value == nil {
@@ -22,27 +22,29 @@ func header(s *Snapshot, o *Options) []line {
 	}
 	lines = append(append(lines, noticeLines(s, o)...), membersLine(s, o), clientsLine(s, o), movesLine(s, o))
 	if r := s.Rebalance.Value; r != nil && r.LimitedBy != "" {
-		lines = append(lines, append(field(""), span{"Limited by " + clean(r.LimitedBy), accent}).cutTo(o.Width))
+		lines = append(lines, append(headerLabel(""), span{"Limited by " + sanitize(r.LimitedBy), accent}).truncate(o.Width))
 	}
 	return append(lines, balanceLine(s, o))
 }
 
-// field returns the label of a header line.
-func field(name string) line { return say(faint, pad(name, 8, false)) }
+// headerLabel returns the label of a header line.
+func headerLabel(name string) line { return styledLine(faint, pad(name, 8, false)) }
 
-// title returns the cluster's name, its health and the time of day. It takes two lines if one is too short.
-func title(s *Snapshot, o *Options) []line {
+// titleLines returns the cluster's name, its health and the time of day. It takes two lines if one is too short.
+func titleLines(s *Snapshot, o *Options) []line {
 	name := span{"kring ", strong}
-	clock := say(faint, s.Now.In(o.Location).Format("15:04:05"))
-	one := func(look style, text string) []line { return []line{ends(o.Width, line{name, {text, look}}, clock)} }
+	clock := styledLine(faint, s.Now.In(o.Location).Format("15:04:05"))
+	one := func(look style, text string) []line {
+		return []line{alignLeftRight(o.Width, line{name, {text, look}}, clock)}
+	}
 	c := s.Cluster.Value
 	switch {
-	case c == nil && s.away():
+	case c == nil && s.allGatewaysDown():
 		return one(bad, "no gateway answers")
 	case c == nil:
-		return one(faint, "asking "+clean(s.Gateways[s.Asked].Address))
-	case s.away():
-		return one(bad, "no gateway answers; this is of "+output.Span(s.Now.Sub(s.Cluster.At))+" ago")
+		return one(faint, "asking "+sanitize(s.Gateways[s.CurrentGateway].Address))
+	case s.allGatewaysDown():
+		return one(bad, "no gateway answers; this is of "+output.Duration(s.Now.Sub(s.Cluster.FetchedAt))+" ago")
 	}
 	look := warn
 	switch c.Health {
@@ -51,15 +53,15 @@ func title(s *Snapshot, o *Options) []line {
 	case "partial":
 		look = bad
 	}
-	summary, id := clean(c.Summary()), clean(c.ClusterID)
-	for _, cluster := range []string{id, cut(id, 8), ""} {
+	summary, id := sanitize(c.Summary()), sanitize(c.ClusterID)
+	for _, cluster := range []string{id, truncate(id, 8), ""} {
 		begin := line{name}
 		if cluster != "" {
 			begin = append(begin, span{cluster + "  ", faint})
 		}
 		begin = append(begin, span{summary, look})
 		if begin.width()+1+clock.width() <= o.Width {
-			return []line{ends(o.Width, begin, clock)}
+			return []line{alignLeftRight(o.Width, begin, clock)}
 		}
 	}
 	room := o.Width - width(name.text) - 1 - clock.width()
@@ -72,32 +74,32 @@ func title(s *Snapshot, o *Options) []line {
 	if split == 0 {
 		return one(look, summary)
 	}
-	return append(one(look, summary[:split-1]), append(field(""), span{summary[split:], look}).cutTo(o.Width))
+	return append(one(look, summary[:split-1]), append(headerLabel(""), span{summary[split:], look}).truncate(o.Width))
 }
 
 func membersLine(s *Snapshot, o *Options) line {
 	c := s.Cluster.Value
-	all := []line{append(field("nodes"), span{text: countText(c.Nodes)}), say(normal, coordinatorsText(s))}
+	all := []line{append(headerLabel("nodes"), span{text: countText(c.Nodes)}), styledLine(normal, coordinatorsText(s))}
 	if c.Gateways != nil {
-		all = append(all, say(normal, fmt.Sprintf("gateways %d", *c.Gateways)))
+		all = append(all, styledLine(normal, fmt.Sprintf("gateways %d", *c.Gateways)))
 	}
-	all = append(all, silentMembers(s))
+	all = append(all, unresponsiveMembersLine(s))
 	if c.Formed {
-		all = append(all, say(normal, fmt.Sprintf("partitions %d×%d", c.Partitions.Total, c.Settings.Replicas)))
+		all = append(all, styledLine(normal, fmt.Sprintf("partitions %d×%d", c.Partitions.Total, c.Settings.Replicas)))
 	}
-	all = append(all, stale(&s.Cluster, s.Now))
+	all = append(all, stalenessLine(&s.Cluster, s.Now))
 	if len(s.Gateways) > 1 {
-		all = append(all, say(faint, "by "+clean(s.Gateways[s.Asked].Address)))
+		all = append(all, styledLine(faint, "by "+sanitize(s.Gateways[s.CurrentGateway].Address)))
 	}
-	return parts(o.Width, "   ", all...)
+	return joinFitting(o.Width, "   ", all...)
 }
 
 func countText(c api.Count) string {
 	return fmt.Sprintf("%d of %d", c.Up, max(c.Total, int(c.Expected)))
 }
 
-// silentMembers names the coordinators and gateways that do not respond.
-func silentMembers(s *Snapshot) line {
+// unresponsiveMembersLine names the coordinators and gateways that do not respond.
+func unresponsiveMembersLine(s *Snapshot) line {
 	m := s.Members.Value
 	if m == nil {
 		return nil
@@ -105,18 +107,18 @@ func silentMembers(s *Snapshot) line {
 	var silent []string
 	for i := range m.Coordinators {
 		if !m.Coordinators[i].Alive {
-			silent = append(silent, clean(m.Coordinators[i].ID))
+			silent = append(silent, sanitize(m.Coordinators[i].ID))
 		}
 	}
 	for i := range m.Gateways {
 		if g := &m.Gateways[i]; g.Silent {
-			silent = append(silent, clean(g.ID))
+			silent = append(silent, sanitize(g.ID))
 		}
 	}
 	if len(silent) == 0 {
 		return nil
 	}
-	return say(bad, "not responding: "+strings.Join(silent, ", "))
+	return styledLine(bad, "not responding: "+strings.Join(silent, ", "))
 }
 
 // coordinatorsText returns the number of coordinators and the name of their leader.
@@ -129,7 +131,7 @@ func coordinatorsText(s *Snapshot) string {
 	if m := s.Members.Value; m != nil {
 		for i := range m.Coordinators {
 			if m.Coordinators[i].Leader {
-				return text + ", " + clean(m.Coordinators[i].ID) + " leads"
+				return text + ", " + sanitize(m.Coordinators[i].ID) + " leads"
 			}
 		}
 	}
@@ -139,9 +141,9 @@ func coordinatorsText(s *Snapshot) string {
 // clientsLine shows client latency, and how much the guard slows moves down because of it.
 func clientsLine(s *Snapshot, o *Options) line {
 	r := s.Rebalance.Value
-	name := field("clients")
+	name := headerLabel("clients")
 	if r == nil {
-		return append(name, unknown(s.Rebalance.Error)...)
+		return append(name, noDataLine(s.Rebalance.Error)...)
 	}
 	c := &r.Clients
 	all := []line{append(name, span{text: output.Rate(c.RequestsPerSecond) + " req/s"})}
@@ -150,18 +152,18 @@ func clientsLine(s *Snapshot, o *Options) line {
 		if r.GuardMicros > 0 && c.P99Micros > r.GuardMicros {
 			look = warn
 		}
-		all = append(all, say(normal, "p50 "+output.Latency(c.P50Micros)), say(look, "p99 "+output.Latency(c.P99Micros)))
+		all = append(all, styledLine(normal, "p50 "+output.Latency(c.P50Micros)), styledLine(look, "p99 "+output.Latency(c.P99Micros)))
 	}
 	if c.ErrorsPerSecond > 0 {
-		all = append(all, say(bad, errorsText(c.ErrorsPerSecond)+" errors/s"))
+		all = append(all, styledLine(bad, errorsText(c.ErrorsPerSecond)+" errors/s"))
 	}
 	switch {
 	case r.LimitedBy != "":
-		return parts(o.Width, "   ", append(all, stale(&s.Rebalance, s.Now))...)
+		return joinFitting(o.Width, "   ", append(all, stalenessLine(&s.Rebalance, s.Now))...)
 	case r.Settings.Guard.Off:
-		return parts(o.Width, "   ", append(all, say(faint, "guard off"), stale(&s.Rebalance, s.Now))...)
+		return joinFitting(o.Width, "   ", append(all, styledLine(faint, "guard off"), stalenessLine(&s.Rebalance, s.Now))...)
 	case len(r.Transfers) == 0 && r.MovesLeft == 0: // without moves, the guard's share has no meaning
-		return parts(o.Width, "   ", append(all, say(faint, "guard on"), stale(&s.Rebalance, s.Now))...)
+		return joinFitting(o.Width, "   ", append(all, styledLine(faint, "guard on"), stalenessLine(&s.Rebalance, s.Now))...)
 	}
 	look := normal
 	if r.GuardShare < 1 {
@@ -171,35 +173,35 @@ func clientsLine(s *Snapshot, o *Options) line {
 	if o.Width >= 100 {
 		guard = line{{"guard ", normal}, {output.Bar(r.GuardShare, 10) + " " + output.FinePercent(r.GuardShare), look}}
 	}
-	all = append(all, guard, stale(&s.Rebalance, s.Now))
+	all = append(all, guard, stalenessLine(&s.Rebalance, s.Now))
 	if r.GuardMicros > 0 {
-		all = append(all, say(faint, "from p99 "+output.Latency(r.GuardMicros)))
+		all = append(all, styledLine(faint, "from p99 "+output.Latency(r.GuardMicros)))
 	}
-	return parts(o.Width, "   ", all...)
+	return joinFitting(o.Width, "   ", all...)
 }
 
 // movesLine shows how much there is to move, and how fast it moves.
 func movesLine(s *Snapshot, o *Options) line {
 	r := s.Rebalance.Value
-	name := field("moves")
+	name := headerLabel("moves")
 	if r == nil {
-		return append(name, unknown(s.Rebalance.Error)...)
+		return append(name, noDataLine(s.Rebalance.Error)...)
 	}
 	var paused line
 	if r.Settings.Paused {
-		paused = say(warn, "PAUSED except for repair")
+		paused = styledLine(warn, "PAUSED except for repair")
 	}
 	if len(r.Transfers) == 0 && r.MovesLeft == 0 {
-		return parts(o.Width, "   ", append(name, span{"none", faint}), paused)
+		return joinFitting(o.Width, "   ", append(name, span{"none", faint}), paused)
 	}
 	text := fmt.Sprintf("%d left, %d of them now", max(r.MovesLeft, len(r.Transfers)), len(r.Transfers))
-	all := []line{append(name, span{text: text}), paused, say(normal, output.Size(r.BytesPerSecond)+"/s"),
-		say(normal, output.Size(r.BytesLeft)+" left")}
+	all := []line{append(name, span{text: text}), paused, styledLine(normal, output.Size(r.BytesPerSecond)+"/s"),
+		styledLine(normal, output.Size(r.BytesLeft)+" left")}
 	if r.EtaMillis > 0 {
-		all = append(all, say(normal, "done in "+eta(r.EtaMillis)))
+		all = append(all, styledLine(normal, "done in "+formatETA(r.EtaMillis)))
 	}
 	if r.LimitedBy == "" {
-		all = append(all, say(faint, "limit "+output.Size(r.Settings.NodeBytesPerSecond)+"/s a node"))
+		all = append(all, styledLine(faint, "limit "+output.Size(r.Settings.NodeBytesPerSecond)+"/s a node"))
 	}
-	return parts(o.Width, "   ", all...)
+	return joinFitting(o.Width, "   ", all...)
 }

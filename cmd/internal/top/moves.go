@@ -13,11 +13,11 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// shownAfterEnd is how long operations that have ended are shown, if there is room.
-const shownAfterEnd = 10 * time.Minute
+// endedOperationRetention is how long operations that have ended are shown, if there is room.
+const endedOperationRetention = 10 * time.Minute
 
-// endedShown is the most rows that operations which have ended may fill up.
-const endedShown = 3
+// maxEndedOperationRows is the most rows that operations which have ended may fill up.
+const maxEndedOperationRows = 3
 
 // operationSection lists the running operations and those that have ended recently.
 func operationSection(s *Snapshot, o *Options) (section, bool) {
@@ -26,58 +26,58 @@ func operationSection(s *Snapshot, o *Options) (section, bool) {
 		if s.Cluster.Value == nil || s.Operations.Error == "" {
 			return section{}, false
 		}
-		return section{head: parts(o.Width, " ", say(faint, "OPERATIONS"), unknown(s.Operations.Error))}, true
+		return section{head: joinFitting(o.Width, " ", styledLine(faint, "OPERATIONS"), noDataLine(s.Operations.Error))}, true
 	}
 	var operations []api.Operation
 	going := 0
-	for _, op := range s.changes() {
+	for _, op := range s.groupedOperations() {
 		if op.Ended == nil {
 			operations = slices.Insert(operations, going, op)
 			going++
-		} else if s.Now.Sub(*op.Ended) < shownAfterEnd {
+		} else if s.Now.Sub(*op.Ended) < endedOperationRetention {
 			operations = append(operations, op)
 		}
 	}
-	operations = operations[:min(len(operations), max(going, endedShown))]
+	operations = operations[:min(len(operations), max(going, maxEndedOperationRows))]
 	if len(operations) == 0 {
 		return section{}, false
 	}
-	head, rows := table(o.Width, operationColumns(s, operations, nodeNames(s, o))...)
+	head, rows := layoutTable(o.Width, operationColumns(s, operations, shortNodeNames(s, o))...)
 	ended := len(operations) - going
 	for i := len(rows) - 1; i >= 0; i-- {
-		message := say(warn, clean(operations[i].Message))
+		message := styledLine(warn, sanitize(operations[i].Message))
 		switch room := o.Width - rows[i].width() - columnGap; {
 		case operations[i].Message == "":
 		case message.width() <= room:
-			rows[i] = parts(o.Width, "  ", rows[i], message)
+			rows[i] = joinFitting(o.Width, "  ", rows[i], message)
 		case i < going: // a line of its own
-			rows = slices.Insert(rows, i+1, append(line{{text: "          "}}, message...).cutTo(o.Width))
+			rows = slices.Insert(rows, i+1, append(line{{text: "          "}}, message...).truncate(o.Width))
 		}
 	}
-	return section{head: head, rows: rows, least: min(max(len(rows)-ended, 1), 4), turns: 1, more: func(n int) line {
-		return say(faint, fmt.Sprintf("… %s more", wording.Plural(n, "line")))
+	return section{head: head, rows: rows, minRows: min(max(len(rows)-ended, 1), 4), rowsPerRound: 1, overflowLine: func(n int) line {
+		return styledLine(faint, fmt.Sprintf("… %s more", wording.Plural(n, "line")))
 	}}, true
 }
 
-var operationLooks = map[string]style{"running": accent, "paused": warn, "waits": warn, "done": good, "failed": bad, "canceled": warn}
+var operationStyles = map[string]style{"running": accent, "paused": warn, "waits": warn, "done": good, "failed": bad, "canceled": warn}
 
 func operationColumns(s *Snapshot, operations []api.Operation, names shortNames) [][]*column {
-	id, what := &column{title: "OPERATION", right: true}, &column{title: ""}
+	id, what := &column{title: "OPERATION", alignRight: true}, &column{title: ""}
 	state, bar := &column{title: "STATE"}, &column{bars: []gauge{}}
-	done, left := &column{title: "", right: true}, &column{title: "COPIES LEFT", right: true}
-	size, speed, time := &column{title: "LEFT", right: true}, &column{title: "RATE", right: true}, &column{title: "ETA", right: true}
+	done, left := &column{title: "", alignRight: true}, &column{title: "COPIES LEFT", alignRight: true}
+	size, speed, time := &column{title: "LEFT", alignRight: true}, &column{title: "RATE", alignRight: true}, &column{title: "ETA", alignRight: true}
 	for i := range operations {
 		op := &operations[i]
-		look := operationLooks[op.Label()]
+		look := operationStyles[op.Label()]
 		id.add(strong, strconv.FormatUint(op.ID, 10))
-		what.add(strong, clean(describe(op, names)))
-		what.whole = append(what.whole, span{clean(describe(op, nil)), strong})
-		bar.bars = append(bar.bars, gauge{share: op.Fraction(), style: look})
+		what.add(strong, sanitize(describeOperation(op, names)))
+		what.fullNameCells = append(what.fullNameCells, span{sanitize(describeOperation(op, nil)), strong})
+		bar.bars = append(bar.bars, gauge{fraction: op.Fraction(), style: look})
 		done.add(normal, fmt.Sprintf("%d%%", op.Percent()))
 		if op.Ended != nil || op.Progress == nil {
-			text := clean(op.State)
+			text := sanitize(op.State)
 			if op.Ended != nil {
-				text += " " + output.Span(s.Now.Sub(*op.Ended)) + " ago"
+				text += " " + output.Duration(s.Now.Sub(*op.Ended)) + " ago"
 			}
 			state.add(look, text)
 			for _, c := range []*column{left, size, speed, time} {
@@ -86,13 +86,13 @@ func operationColumns(s *Snapshot, operations []api.Operation, names shortNames)
 			continue
 		}
 		p := op.Progress
-		state.add(look, clean(op.Label()))
+		state.add(look, sanitize(op.Label()))
 		left.add(normal, fmt.Sprintf("%d of %d", p.CopiesLeft, op.CopiesTotal))
 		size.add(normal, output.Size(p.BytesLeft))
 		speed.add(normal, output.Size(p.BytesPerSecond)+"/s")
 		text := ""
 		if p.EtaMillis > 0 {
-			text = eta(p.EtaMillis)
+			text = formatETA(p.EtaMillis)
 		}
 		time.add(normal, text)
 	}
@@ -107,15 +107,15 @@ func operationColumns(s *Snapshot, operations []api.Operation, names shortNames)
 	}
 }
 
-// namesWidth is the room for the names of an operation's nodes. Otherwise the list of nodes has them at its top.
-const namesWidth = 16
+// maxOperationNamesWidth is the room for the names of an operation's nodes. Otherwise the list of nodes has them at its top.
+const maxOperationNamesWidth = 16
 
-// describe names an operation in as few words as possible.
-func describe(op *api.Operation, names shortNames) string {
-	node := names.of(op.Node)
+// describeOperation names an operation in as few words as possible.
+func describeOperation(op *api.Operation, names shortNames) string {
+	node := names.displayName(op.Node)
 	switch op.Kind {
 	case "replace":
-		return "replace " + node + " → " + names.of(op.By)
+		return "replace " + node + " → " + names.displayName(op.By)
 	case "set_weight":
 		return fmt.Sprintf("weight %s %d", node, op.Weight)
 	case "set_zone":
@@ -133,9 +133,9 @@ func describe(op *api.Operation, names shortNames) string {
 	}
 	var nodes []string
 	for _, name := range op.Subjects() {
-		nodes = append(nodes, names.of(name))
+		nodes = append(nodes, names.displayName(name))
 	}
-	if len(nodes) < 2 || width(strings.Join(op.Subjects(), " ")) <= namesWidth {
+	if len(nodes) < 2 || width(strings.Join(op.Subjects(), " ")) <= maxOperationNamesWidth {
 		return op.Kind + " " + strings.Join(nodes, " ")
 	}
 	return op.Kind + " " + wording.Plural(len(nodes), "node")
@@ -151,36 +151,36 @@ func moveSection(s *Snapshot, o *Options) (section, bool) {
 	slices.SortStableFunc(transfers, func(a, b api.Transfer) int {
 		return cmp.Or(cmp.Compare(oneIf(a.Phase == "waits"), oneIf(b.Phase == "waits")), cmp.Compare(a.Partition, b.Partition))
 	})
-	head, rows := table(o.Width, transferColumns(transfers, nodeNames(s, o))...)
-	return section{head: head, rows: rows, least: 2, turns: 1, more: func(n int) line {
-		return say(faint, fmt.Sprintf("… %d more", n))
+	head, rows := layoutTable(o.Width, moveColumns(transfers, shortNodeNames(s, o))...)
+	return section{head: head, rows: rows, minRows: 2, rowsPerRound: 1, overflowLine: func(n int) line {
+		return styledLine(faint, fmt.Sprintf("… %d more", n))
 	}}, true
 }
 
-func transferColumns(transfers []api.Transfer, names shortNames) [][]*column {
-	partition, way := &column{title: "MOVE", right: true}, &column{title: "FROM → TO"}
+func moveColumns(transfers []api.Transfer, names shortNames) [][]*column {
+	partition, way := &column{title: "MOVE", alignRight: true}, &column{title: "FROM → TO"}
 	reason, phase := &column{title: "FOR"}, &column{title: "PHASE"}
-	bar, done := &column{bars: []gauge{}}, &column{title: "", right: true}
-	size, speed, time := &column{title: "SIZE", right: true}, &column{title: "RATE", right: true}, &column{title: "ETA", right: true}
+	bar, done := &column{bars: []gauge{}}, &column{title: "", alignRight: true}
+	size, speed, time := &column{title: "SIZE", alignRight: true}, &column{title: "RATE", alignRight: true}, &column{title: "ETA", alignRight: true}
 	for i := range transfers {
 		t := &transfers[i]
 		partition.add(strong, strconv.FormatUint(uint64(t.Partition), 10))
 		way.addNames(normal, names, " → ", t.From, t.To)
-		reason.add(normal, clean(t.Reason))
+		reason.add(normal, sanitize(t.Reason))
 		look := accent
 		if t.Phase == "waits" {
 			look = faint
 		}
-		phase.add(look, clean(t.Phase))
+		phase.add(look, sanitize(t.Phase))
 		share, percent, total, left := 0.0, "", "", ""
 		if t.BytesTotal > 0 {
 			share = min(1, float64(t.BytesDone)/float64(t.BytesTotal))
 			percent, total = output.Percent(share), output.Size(t.BytesTotal)
 			if rest := t.BytesTotal - min(t.BytesTotal, t.BytesDone); rest > 0 && t.BytesPerSecond > 0 {
-				left = eta(rest * 1000 / t.BytesPerSecond)
+				left = formatETA(rest * 1000 / t.BytesPerSecond)
 			}
 		}
-		bar.bars = append(bar.bars, gauge{share: share, style: look})
+		bar.bars = append(bar.bars, gauge{fraction: share, style: look})
 		done.add(normal, percent)
 		size.add(normal, total)
 		speed.add(normal, output.Size(t.BytesPerSecond)+"/s")
@@ -197,7 +197,7 @@ func transferColumns(transfers []api.Transfer, names shortNames) [][]*column {
 	}
 }
 
-var eventLooks = map[string]style{
+var eventStyles = map[string]style{
 	"node_down": bad, "failover": warn, "recovered": warn, "node_removed": warn, "node_replaced": warn, "lost": warn,
 	"node_up": good, "node_joined": good, "formed": good, "operation": accent, "rebalance": accent, "settings": accent,
 	"sidelined": warn, "returned": good,
@@ -205,9 +205,9 @@ var eventLooks = map[string]style{
 
 // eventSection lists the events, newest first, without the single moves.
 func eventSection(s *Snapshot, o *Options) (section, bool) {
-	head := parts(o.Width, "   ", say(faint, "EVENTS"))
+	head := joinFitting(o.Width, "   ", styledLine(faint, "EVENTS"))
 	if s.EventsError != "" {
-		head = parts(o.Width, "   ", say(faint, "EVENTS"), unknown(s.EventsError))
+		head = joinFitting(o.Width, "   ", styledLine(faint, "EVENTS"), noDataLine(s.EventsError))
 	}
 	rows := make([]line, 0, len(s.Events))
 	at := func(t time.Time) string {
@@ -218,8 +218,8 @@ func eventSection(s *Snapshot, o *Options) (section, bool) {
 	}
 	for i := len(s.Events) - 1; i >= 0; i-- {
 		if e := &s.Events[i]; !e.IsStep() {
-			rows = append(rows, line{{at(e.Time) + "  ", faint}, {e.text(at), eventLooks[e.Type]}}.cutTo(o.Width))
+			rows = append(rows, line{{at(e.Time) + "  ", faint}, {e.text(at), eventStyles[e.Type]}}.truncate(o.Width))
 		}
 	}
-	return section{head: head, rows: rows, least: 2, turns: 1}, len(rows) > 0 || s.EventsError != ""
+	return section{head: head, rows: rows, minRows: 2, rowsPerRound: 1}, len(rows) > 0 || s.EventsError != ""
 }

@@ -6,26 +6,26 @@ import (
 	"strings"
 )
 
-// nameWords finds the places at which a name may be cut. A number of up to eight digits stays whole.
-var nameWords = regexp.MustCompile(`\d{1,8}[-_. /]*|[^-_. /\d]{1,12}[-_. /]*|[-_. /]+`)
+// nameWordPattern finds the places at which a name may be cut. A number of up to eight digits stays whole.
+var nameWordPattern = regexp.MustCompile(`\d{1,8}[-_. /]*|[^-_. /\d]{1,12}[-_. /]*|[-_. /]+`)
 
 // shortNames has the shorter forms of the names that are too long.
 type shortNames map[string]string
 
-func (s shortNames) of(name string) string {
+func (s shortNames) displayName(name string) string {
 	if short, ok := s[name]; ok {
-		return clean(short)
+		return sanitize(short)
 	}
-	return clean(name)
+	return sanitize(name)
 }
 
-// shorten returns forms of about so many cells. The names of members usually differ in their last words, before a common domain. So a
+// shortenNames returns forms of about so many cells. The names of members usually differ in their last words, before a common domain. So a
 // form drops the words with which all long names end, and then its first words. It exceeds the cells rather than equal another form.
-func shorten(names []string, cells int) shortNames {
+func shortenNames(names []string, cells int) shortNames {
 	words := map[string][]string{}
 	for _, name := range names {
 		if width(name) > cells {
-			words[name] = nameWords.FindAllString(name, -1)
+			words[name] = nameWordPattern.FindAllString(name, -1)
 		}
 	}
 	end := ""
@@ -73,26 +73,26 @@ func dropCommonEnd(words map[string][]string) bool {
 	return true
 }
 
-// nameCells is the room that a name gets before other columns make way for it.
-func nameCells(o *Options) int { return max(12, o.Width/6) }
+// nameColumnWidth is the room that a name gets before other columns make way for it.
+func nameColumnWidth(o *Options) int { return max(12, o.Width/6) }
 
-// nodeNames returns the short forms of all nodes, so that a node has the same one in each table.
-func nodeNames(s *Snapshot, o *Options) shortNames {
+// shortNodeNames returns the short forms of all nodes, so that a node has the same one in each table.
+func shortNodeNames(s *Snapshot, o *Options) shortNames {
 	var names []string
 	if m := s.Members.Value; m != nil {
 		for i := range m.Nodes {
 			names = append(names, m.Nodes[i].Node)
 		}
 	}
-	return shorten(names, nameCells(o))
+	return shortenNames(names, nameColumnWidth(o))
 }
 
 // addNames adds a cell with names. If the table has room, it shows them whole.
 func (c *column) addNames(look style, short shortNames, separator string, names ...string) {
 	forms := make([]string, len(names))
 	for i, name := range names {
-		forms[i] = short.of(name)
+		forms[i] = short.displayName(name)
 	}
 	c.add(look, strings.Join(forms, separator))
-	c.whole = append(c.whole, span{clean(strings.Join(names, separator)), look})
+	c.fullNameCells = append(c.fullNameCells, span{sanitize(strings.Join(names, separator)), look})
 }

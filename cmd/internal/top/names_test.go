@@ -21,9 +21,9 @@ func TestShortNamesStayDistinct(t *testing.T) {
 		"prod-kring-node-1 prod-kring-node-1- prod-kring-node-2": "prod-kring-node-1 prod-kring-node-1- prod-kring-node-2",
 	} {
 		all := strings.Fields(names)
-		short := shorten(all, 12)
+		short := shortenNames(all, 12)
 		for i := range all {
-			all[i] = short.of(all[i])
+			all[i] = short.displayName(all[i])
 		}
 		assert.Equal(t, want, strings.Join(all, " "))
 	}

@@ -13,37 +13,37 @@ import (
 
 // Ranks of nodes in the list.
 const (
-	rankCalm = iota
-	rankChanges
+	rankHealthy = iota
+	rankChanging
 	rankErrors // and above it the nodes that are ill, by their severity
 )
 
-// leastNodeRows is the most rows that nodes which need attention take from the later sections.
-const leastNodeRows = 10
+// maxReservedNodeRows is the most rows that nodes which need attention take from the later sections.
+const maxReservedNodeRows = 10
 
 // nodeSection has a row for each node. Those that are ill or take part in a change come first.
 func nodeSection(s *Snapshot, o *Options) (section, bool) {
 	m := s.Members.Value
 	if m == nil {
-		return section{head: parts(o.Width, " ", say(faint, "NODES  "), unknown(s.Members.Error))}, s.Cluster.Value != nil
+		return section{head: joinFitting(o.Width, " ", styledLine(faint, "NODES  "), noDataLine(s.Members.Error))}, s.Cluster.Value != nil
 	}
-	ranks, notable := ranksOf(s), 0
+	ranks, notable := nodeRanks(s), 0
 	nodes := slices.Clone(m.Nodes)
 	slices.SortFunc(nodes, func(a, b api.Node) int {
-		return cmp.Or(cmp.Compare(ranks[b.Node], ranks[a.Node]), natural(a.Node, b.Node))
+		return cmp.Or(cmp.Compare(ranks[b.Node], ranks[a.Node]), compareNatural(a.Node, b.Node))
 	})
 	for i := range nodes {
-		notable += oneIf(ranks[nodes[i].Node] > rankCalm)
+		notable += oneIf(ranks[nodes[i].Node] > rankHealthy)
 	}
-	head, rows := table(o.Width, nodeColumns(s, nodes, o)...)
-	return section{head: head, rows: rows, least: max(3, min(notable+1, leastNodeRows, o.Height/3)), turns: 4, more: func(n int) line {
-		return say(faint, "… "+moreNodes(nodes[len(nodes)-n:]))
+	head, rows := layoutTable(o.Width, nodeColumns(s, nodes, o)...)
+	return section{head: head, rows: rows, minRows: max(3, min(notable+1, maxReservedNodeRows, o.Height/3)), rowsPerRound: 4, overflowLine: func(n int) line {
+		return styledLine(faint, "… "+hiddenNodesText(nodes[len(nodes)-n:]))
 	}}, true
 }
 
-func ranksOf(s *Snapshot) map[string]int {
+func nodeRanks(s *Snapshot) map[string]int {
 	changes := map[string]bool{}
-	for _, op := range s.changes() {
+	for _, op := range s.groupedOperations() {
 		for _, node := range append(slices.Clip(op.Subjects()), op.By) {
 			changes[node] = changes[node] || op.Ended == nil
 		}
@@ -56,15 +56,15 @@ func ranksOf(s *Snapshot) map[string]int {
 		case n.Report != nil && n.Report.Load != nil && n.Report.Load.ErrorsPerSecond > 0:
 			ranks[n.Node] = rankErrors
 		case n.Label != "up" || changes[n.Node]:
-			ranks[n.Node] = rankChanges
+			ranks[n.Node] = rankChanging
 		default:
-			ranks[n.Node] = rankCalm
+			ranks[n.Node] = rankHealthy
 		}
 	}
 	return ranks
 }
 
-func moreNodes(nodes []api.Node) string {
+func hiddenNodesText(nodes []api.Node) string {
 	up := 0
 	for i := range nodes {
 		if nodes[i].Label == "up" {
@@ -77,8 +77,8 @@ func moreNodes(nodes []api.Node) string {
 	return fmt.Sprintf("%d more, %d of them up", len(nodes), up)
 }
 
-// natural orders n2 before n10.
-func natural(a, b string) int {
+// compareNatural orders n2 before n10.
+func compareNatural(a, b string) int {
 	headA, numberA := splitNumber(a)
 	headB, numberB := splitNumber(b)
 	return cmp.Or(cmp.Compare(headA, headB), cmp.Compare(len(numberA), len(numberB)), cmp.Compare(numberA, numberB))
@@ -89,7 +89,7 @@ func splitNumber(s string) (head, number string) {
 	return head, s[len(head):]
 }
 
-var stateLooks = map[string]style{
+var stateStyles = map[string]style{
 	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent, "sidelined": warn, "full": bad,
 }
 
@@ -101,7 +101,7 @@ type nodeTable struct {
 }
 
 func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
-	number := func(title string) *column { return &column{title: title, right: true} }
+	number := func(title string) *column { return &column{title: title, alignRight: true} }
 	t := &nodeTable{
 		node: &column{title: "NODE"}, state: &column{title: "STATE"}, zone: &column{title: "ZONE"},
 		group: number("GROUP"), weight: number("WEIGHT"), moves: number("MOVES"),
@@ -110,22 +110,22 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		disk: number("DISK"), free: number("FREE"), reads: number("READS/S"), writes: number("WRITES/S"), requests: number("REQ/S"),
 		latency: number("P99"), failed: number("ERRORS/S"),
 	}
-	to, from := transfersOf(s.Rebalance.Value)
+	to, from := moveCountsByNode(s.Rebalance.Value)
 	var zones []string
 	for i := range nodes {
 		zones = append(zones, nodes[i].Zone)
 	}
-	bars, names, zoneNames := newNodeBars(s, nodes), nodeNames(s, o), shorten(zones, nameCells(o))
+	bars, names, zoneNames := newNodeBars(s, nodes), shortNodeNames(s, o), shortenNames(zones, nameColumnWidth(o))
 	for i := range nodes {
 		n := &nodes[i]
 		t.node.addNames(strong, names, "", n.Node)
-		t.state.add(stateLooks[n.Label], clean(n.Label))
+		t.state.add(stateStyles[n.Label], sanitize(n.Label))
 		t.zone.addNames(normal, zoneNames, "", n.Zone)
 		t.group.add(normal, output.Group(n.Group))
 		t.weight.add(normal, strconv.FormatUint(uint64(n.Weight), 10))
 		t.copies.add(normal, copiesText(n))
 		t.primaries.add(normal, strconv.Itoa(n.Primaries))
-		t.note.add(accent, clean(n.Note))
+		t.note.add(accent, sanitize(n.Note))
 		t.copyBar.bars, t.primaryBar.bars = append(t.copyBar.bars, bars.copies(n)), append(t.primaryBar.bars, bars.primaries(s, n))
 		t.moves.add(accent, movesText(to[n.Node], from[n.Node]))
 		if n.Report == nil || n.Report.Load == nil || n.Label == "down" {
@@ -149,9 +149,9 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 // nodeColumns returns sets of columns, the one for the widest screen first. No set has an empty column.
 func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
 	t := newNodeTable(s, nodes, o)
-	sets := t.countedSets()
+	sets := t.countColumnSets()
 	if slices.ContainsFunc(nodes, func(n api.Node) bool { return n.Amounts != nil }) {
-		sets = t.measuredSets(bytesColumns(s, nodes), loadColumns(s, nodes))
+		sets = t.loadColumnSets(bytesColumns(s, nodes), loadColumns(s, nodes))
 	}
 	sets = append(sets, []*column{t.node, t.state, t.copies, t.primaries, t.failed}, []*column{t.node, t.state, t.copies}, []*column{t.node, t.state})
 	for i := range sets {
@@ -162,8 +162,8 @@ func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
 	return sets
 }
 
-// narrowing returns all columns, and then one more set for each step, which lacks the columns of that step too.
-func narrowing(all []*column, steps ...[]*column) [][]*column {
+// narrowerColumnSets returns all columns, and then one more set for each step, which lacks the columns of that step too.
+func narrowerColumnSets(all []*column, steps ...[]*column) [][]*column {
 	sets := [][]*column{all}
 	for _, step := range steps {
 		all = slices.DeleteFunc(slices.Clone(all), func(c *column) bool { return slices.Contains(step, c) })
@@ -172,19 +172,19 @@ func narrowing(all []*column, steps ...[]*column) [][]*column {
 	return sets
 }
 
-// countedSets compare the copies and primaries with their shares.
-func (t *nodeTable) countedSets() [][]*column {
+// countColumnSets compare the copies and primaries with their shares.
+func (t *nodeTable) countColumnSets() [][]*column {
 	first := []*column{t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyBar, t.primaries}
 	return slices.Concat(
-		narrowing(slices.Concat(first, []*column{t.primaryBar, t.note, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
+		narrowerColumnSets(slices.Concat(first, []*column{t.primaryBar, t.note, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
 			[]*column{t.primaryBar}),
-		narrowing(slices.Concat(first, []*column{t.note, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
+		narrowerColumnSets(slices.Concat(first, []*column{t.note, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
 			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.copyBar}, []*column{t.group}, []*column{t.latency, t.note}, []*column{t.moves}, []*column{t.zone}))
 }
 
-// measuredSets compare the bytes and the load with their shares.
-func (t *nodeTable) measuredSets(bytes, load amountColumns) [][]*column {
-	return narrowing([]*column{
+// loadColumnSets compare the bytes and the load with their shares.
+func (t *nodeTable) loadColumnSets(bytes, load amountColumns) [][]*column {
+	return narrowerColumnSets([]*column{
 		t.node, t.state, t.zone, t.group, t.weight, t.copies, t.primaries, t.note, t.moves,
 		bytes.value, bytes.bar, bytes.ratio, load.value, load.bar, load.ratio, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
 	}, []*column{t.reads, t.writes}, []*column{t.weight, t.disk}, []*column{bytes.bar}, []*column{load.bar}, []*column{t.free}, []*column{t.latency},
@@ -232,41 +232,41 @@ func movesText(to, from int) string {
 // nodeBars draws the copies and primaries of all nodes to one scale. It ends at the highest number that a node has or
 // should have.
 type nodeBars struct {
-	share                   map[string]float64 // of copies
-	perWeight               float64            // primaries
+	desiredCopies           map[string]float64 // of copies
+	primariesPerWeight      float64            // primaries
 	copyScale, primaryScale float64
 }
 
 func newNodeBars(s *Snapshot, nodes []api.Node) *nodeBars {
-	b := &nodeBars{share: s.shares()}
+	b := &nodeBars{desiredCopies: s.desiredCopiesByNode()}
 	primaries, weight := 0.0, 0.0
 	for i := range nodes {
 		primaries += float64(nodes[i].Primaries)
 		weight += primaryWeight(s, &nodes[i])
 	}
 	if weight > 0 {
-		b.perWeight = primaries / weight
+		b.primariesPerWeight = primaries / weight
 	}
 	for i := range nodes {
 		n := &nodes[i]
-		b.copyScale = max(b.copyScale, float64(n.Copies+n.SidelinedCopies()), b.share[n.Node])
-		b.primaryScale = max(b.primaryScale, float64(n.Primaries), b.perWeight*primaryWeight(s, n))
+		b.copyScale = max(b.copyScale, float64(n.Copies+n.SidelinedCopies()), b.desiredCopies[n.Node])
+		b.primaryScale = max(b.primaryScale, float64(n.Primaries), b.primariesPerWeight*primaryWeight(s, n))
 	}
 	return b
 }
 
 func (b *nodeBars) copies(n *api.Node) gauge {
-	return scaled(float64(n.Copies+n.SidelinedCopies()), b.share[n.Node], b.copyScale)
+	return scaledGauge(float64(n.Copies+n.SidelinedCopies()), b.desiredCopies[n.Node], b.copyScale)
 }
 func (b *nodeBars) primaries(s *Snapshot, n *api.Node) gauge {
-	return scaled(float64(n.Primaries), b.perWeight*primaryWeight(s, n), b.primaryScale)
+	return scaledGauge(float64(n.Primaries), b.primariesPerWeight*primaryWeight(s, n), b.primaryScale)
 }
 
-// scaled extends the scale by a tenth, so that the mark of a full node is visible too.
-func scaled(amount, share, scale float64) gauge {
+// scaledGauge extends the scale by a tenth, so that the mark of a full node is visible too.
+func scaledGauge(amount, share, scale float64) gauge {
 	if scale == 0 {
 		return gauge{style: accent}
 	}
 	scale *= 1.1
-	return gauge{share: amount / scale, mark: share / scale, style: accent}
+	return gauge{fraction: amount / scale, markPosition: share / scale, style: accent}
 }

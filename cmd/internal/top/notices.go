@@ -12,27 +12,27 @@ import (
 // notice is a state of the cluster that its health does not show, or does not explain.
 type notice struct {
 	name, kind, text string
-	look             style
+	style            style
 }
 
 // notices returns the worst first: what partitions wait for, the problems, whether the cluster refuses writes, and the warnings.
 func notices(s *Snapshot) (all []notice) {
 	c := s.Cluster.Value
 	for _, w := range c.Waits {
-		all = append(all, notice{"waiting", "not_serving", clean(w.Reason), bad})
+		all = append(all, notice{"waiting", "not_serving", sanitize(w.Reason), bad})
 	}
 	var warnings []notice
 	for i := range c.Concerns {
 		switch one := &c.Concerns[i]; {
 		case one.Degrades:
-			all = append(all, notice{"problem", clean(one.Kind), clean(one.Reason), bad})
+			all = append(all, notice{"problem", sanitize(one.Kind), sanitize(one.Reason), bad})
 		case one.Kind != string(concern.ReadOnly) || !c.ReadOnly:
-			warnings = append(warnings, notice{"warning", clean(one.Kind), clean(one.Reason), warn})
+			warnings = append(warnings, notice{"warning", sanitize(one.Kind), sanitize(one.Reason), warn})
 		}
 	}
 	switch standby := c.Standby; {
 	case standby != nil && !standby.Moment.IsZero():
-		all = append(all, notice{"standby", "standby", output.Span(max(s.Now.Sub(standby.Moment), 0)) + " behind, read-only", accent})
+		all = append(all, notice{"standby", "standby", output.Duration(max(s.Now.Sub(standby.Moment), 0)) + " behind, read-only", accent})
 	case standby != nil:
 		all = append(all, notice{"standby", "standby", "loading, read-only", accent})
 	case c.ReadOnly:
@@ -53,9 +53,9 @@ func noticeLines(s *Snapshot, o *Options) (lines []line) {
 				}
 			}
 			text := fmt.Sprintf("%d more in kring status: %s", len(all)-i, strings.Join(kinds, ", "))
-			return append(lines, append(field(""), span{text, n.look}).cutTo(o.Width))
+			return append(lines, append(headerLabel(""), span{text, n.style}).truncate(o.Width))
 		}
-		lines = append(lines, append(field(n.name), span{n.text, n.look}).cutTo(o.Width))
+		lines = append(lines, append(headerLabel(n.name), span{n.text, n.style}).truncate(o.Width))
 	}
 	return lines
 }

@@ -15,7 +15,7 @@ import (
 // Plain returns s as lines for a log or a pipe. The first word of every line names its subject, and there are no
 // drawings. Plain includes the events with an ID above after.
 func Plain(s *Snapshot, after uint64) string {
-	s = s.described()
+	s = s.withNodeLabels()
 	var b strings.Builder
 	add := func(format string, args ...any) {
 		fmt.Fprintln(&b, strings.TrimRight(fmt.Sprintf(format, args...), " "))
@@ -23,7 +23,7 @@ func Plain(s *Snapshot, after uint64) string {
 	at := s.Now.UTC().Format(time.RFC3339)
 	for i := range s.Gateways {
 		if g := &s.Gateways[i]; g.Error != "" {
-			add("gateway %s away for %s: %s", clean(g.Address), output.Span(s.Now.Sub(g.Since)), clean(g.Error))
+			add("gateway %s away for %s: %s", sanitize(g.Address), output.Duration(s.Now.Sub(g.FailingSince)), sanitize(g.Error))
 		}
 	}
 	c := s.Cluster.Value
@@ -31,11 +31,11 @@ func Plain(s *Snapshot, after uint64) string {
 	case c == nil:
 		add("cluster %s not known: no gateway answers", at)
 		return b.String()
-	case s.away():
-		add("cluster %s no gateway answers, as of %s ago: %s", at, output.Span(s.Now.Sub(s.Cluster.At)), clean(c.Summary()))
+	case s.allGatewaysDown():
+		add("cluster %s no gateway answers, as of %s ago: %s", at, output.Duration(s.Now.Sub(s.Cluster.FetchedAt)), sanitize(c.Summary()))
 		return b.String()
 	}
-	add("cluster %s %s", at, clean(c.Summary()))
+	add("cluster %s %s", at, sanitize(c.Summary()))
 	for _, n := range notices(s) {
 		add("%s %s", n.name, n.text)
 	}
@@ -47,35 +47,35 @@ func Plain(s *Snapshot, after uint64) string {
 		b.WriteString(plainNear(m))
 	}
 	if r := s.Rebalance.Value; r == nil || s.Rebalance.Error != "" {
-		add("moves not known: %s", clean(s.Rebalance.Error))
+		add("moves not known: %s", sanitize(s.Rebalance.Error))
 	} else {
 		add("clients req/s %s p50 %s p99 %s%s", output.Rate(r.Clients.RequestsPerSecond), output.Latency(r.Clients.P50Micros),
 			output.Latency(r.Clients.P99Micros), plainErrors(r.Clients.ErrorsPerSecond))
 		left := max(r.MovesLeft, len(r.Transfers))
 		add("moves %d left %d now %s left %s/s%s%s", left, len(r.Transfers), output.Size(r.BytesLeft),
-			output.Size(r.BytesPerSecond), plainGuard(s), plainETA(r.EtaMillis))
+			output.Size(r.BytesPerSecond), plainThrottle(s), plainETA(r.EtaMillis))
 		if r.LimitedBy != "" {
-			add("limited by %s", clean(r.LimitedBy))
+			add("limited by %s", sanitize(r.LimitedBy))
 		}
 	}
 	if s.Operations.Error == "" {
-		for _, op := range s.changes() {
+		for _, op := range s.groupedOperations() {
 			if p := op.Progress; op.Ended == nil && p != nil {
-				text := fmt.Sprintf("operation %d %s %s %d%% %d of %d copies left%s", op.ID, strings.ReplaceAll(clean(describe(&op, nil)), "→", "by"),
-					clean(op.State), op.Percent(), p.CopiesLeft, op.CopiesTotal, plainETA(p.EtaMillis))
+				text := fmt.Sprintf("operation %d %s %s %d%% %d of %d copies left%s", op.ID, strings.ReplaceAll(sanitize(describeOperation(&op, nil)), "→", "by"),
+					sanitize(op.State), op.Percent(), p.CopiesLeft, op.CopiesTotal, plainETA(p.EtaMillis))
 				if op.Message != "" {
-					text += " " + clean(op.Message)
+					text += " " + sanitize(op.Message)
 				}
 				add("%s", text)
 			}
 		}
 	}
-	for _, b := range busiest(s) {
+	for _, b := range busiestRows(s) {
 		reads, writes := output.Rate(b.ReadsPerSecond), output.Rate(b.WritesPerSecond)
-		if b.place == nil {
+		if b.partition == nil {
 			add("busy %s reads/s %s writes/s %s bytes/s %.0f %s", b.kind, reads, writes, b.BytesPerSecond, b.name)
 		} else {
-			add("busy partition %d node %s reads/s %s writes/s %s %s", b.place.Partition, clean(b.place.Node), reads, writes, b.name)
+			add("busy partition %d node %s reads/s %s writes/s %s %s", b.partition.Partition, sanitize(b.partition.Node), reads, writes, b.name)
 		}
 	}
 	for i := range s.Events {
@@ -87,9 +87,9 @@ func Plain(s *Snapshot, after uint64) string {
 }
 
 func plainNode(n *api.Node) string {
-	text := fmt.Sprintf("node %s %s weight %d copies %s leads %d", clean(n.Node), n.Label, n.Weight, plainCopies(n), n.Primaries)
+	text := fmt.Sprintf("node %s %s weight %d copies %s leads %d", sanitize(n.Node), n.Label, n.Weight, plainCopies(n), n.Primaries)
 	if n.Zone != "" {
-		text += " zone " + clean(n.Zone)
+		text += " zone " + sanitize(n.Zone)
 	}
 	if n.Report != nil && n.Report.Load != nil {
 		l := n.Report.Load
@@ -124,25 +124,25 @@ func plainCopies(n *api.Node) string {
 
 // plainBalance returns the line of the balance, and one for each heavy partition. Scripts read the counts, so these always come first.
 func plainBalance(s *Snapshot) string {
-	copies, primaries := balance(s)
+	copies, primaries := countImbalance(s)
 	if copies == 0 {
 		return ""
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "balance copies %.2f leads %.2f", copies, primaries)
-	for _, f := range figures(s) {
+	for _, f := range imbalances(s) {
 		if f.node != "" {
 			fmt.Fprintf(&b, " %s %.2f", f.name, f.ratio)
 		}
 	}
 	b.WriteByte('\n')
-	for _, h := range s.spread().Heavy {
-		fmt.Fprintf(&b, "heavy partition %d %s node %s load %s bytes %s\n", h.Partition, heavyKind(&h), clean(h.Primary), output.Rate(h.Load), output.Size(h.Bytes))
+	for _, h := range s.measuredBalance().Heavy {
+		fmt.Fprintf(&b, "heavy partition %d %s node %s load %s bytes %s\n", h.Partition, heavyKind(&h), sanitize(h.Primary), output.Rate(h.Load), output.Size(h.Bytes))
 	}
 	return b.String()
 }
 
-func plainGuard(s *Snapshot) string {
+func plainThrottle(s *Snapshot) string {
 	r := s.Rebalance.Value
 	text := ""
 	if r.Settings.Paused {
@@ -165,7 +165,7 @@ func plainETA(millis uint64) string {
 	if millis == 0 {
 		return ""
 	}
-	return " eta " + eta(millis)
+	return " eta " + formatETA(millis)
 }
 
 // Print writes a block of lines every interval, with an empty line between blocks. It stops after count blocks (0: no
@@ -187,12 +187,12 @@ func Print(ctx context.Context, w *Watcher, out io.Writer, interval time.Duratio
 		} else {
 			text = "\n" + text
 		}
-		told = s.newestEvent()
+		told = s.newestEventID()
 		if _, err := io.WriteString(out, text); err != nil {
 			return err
 		}
 		if count > 0 && i+1 >= count {
-			return s.unanswered()
+			return s.noGatewayError()
 		}
 		select {
 		case <-ctx.Done():
@@ -202,7 +202,7 @@ func Print(ctx context.Context, w *Watcher, out io.Writer, interval time.Duratio
 	}
 }
 
-func (s *Snapshot) newestEvent() uint64 {
+func (s *Snapshot) newestEventID() uint64 {
 	newest := uint64(0)
 	for i := range s.Events {
 		newest = max(newest, s.Events[i].ID)
@@ -210,10 +210,10 @@ func (s *Snapshot) newestEvent() uint64 {
 	return newest
 }
 
-// unanswered returns an error if no gateway answers.
-func (s *Snapshot) unanswered() error {
-	if !s.away() {
+// noGatewayError returns an error if no gateway answers.
+func (s *Snapshot) noGatewayError() error {
+	if !s.allGatewaysDown() {
 		return nil
 	}
-	return fmt.Errorf("no gateway answers: %s: %s", s.Gateways[s.Asked].Address, s.Gateways[s.Asked].Error)
+	return fmt.Errorf("no gateway answers: %s: %s", s.Gateways[s.CurrentGateway].Address, s.Gateways[s.CurrentGateway].Error)
 }

@@ -40,7 +40,7 @@ func TestPrintCounts(t *testing.T) {
 	c := newCluster()
 	c.tell(256)
 	g := startTwin(t, c, "a")
-	w := watch(t, patience, g.server.URL)
+	w := watch(t, waitTimeout, g.server.URL)
 	var b blocks
 	require.NoError(t, Print(t.Context(), w, &b, time.Millisecond, 3))
 	require.Len(t, b.text, 3)
@@ -48,7 +48,7 @@ func TestPrintCounts(t *testing.T) {
 	require.True(t, strings.HasPrefix(b.text[0], "cluster 20"))
 	require.True(t, strings.HasPrefix(b.text[1], "\ncluster 20"), "an empty line between")
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	b = blocks{more: func(n int) {
 		if n == 1 {
@@ -63,6 +63,6 @@ func TestPrintCounts(t *testing.T) {
 	require.ErrorIs(t, ctx.Err(), context.Canceled, "the event came in time")
 
 	g.stop()
-	until(t, w, "it is away", (*Snapshot).away)
+	until(t, w, "it is away", (*Snapshot).allGatewaysDown)
 	require.ErrorContains(t, Print(t.Context(), w, &b, time.Millisecond, 1), "no gateway answers")
 }

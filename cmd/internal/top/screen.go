@@ -37,8 +37,8 @@ func showsUTF8(getenv func(string) string) bool {
 }
 
 const (
-	redrawEvery = 250 * time.Millisecond
-	noticeFor   = 5 * time.Second // how long the result of a key stays visible
+	redrawInterval = 250 * time.Millisecond
+	noticeDuration = 5 * time.Second // how long the result of a key stays visible
 )
 
 // pauser is the part of a Watcher that the model needs.
@@ -49,14 +49,14 @@ type pauser interface {
 
 // model is the state of the screen, in the form that package tea requires.
 type model struct {
-	watcher  pauser
-	ctx      context.Context // here because package tea passes none to its callbacks
-	snapshot *Snapshot
-	options  Options
-	asking   bool // a question to the user is open
-	pausing  bool // the question is whether to pause; false: whether to resume
-	notice   string
-	noticed  time.Time
+	watcher              pauser
+	ctx                  context.Context // here because package tea passes none to its callbacks
+	snapshot             *Snapshot
+	options              Options
+	awaitingConfirmation bool // a question to the user is open
+	wantsPause           bool // the question is whether to pause; false: whether to resume
+	notice               string
+	noticeShownAt        time.Time
 }
 
 type (
@@ -69,7 +69,7 @@ type (
 )
 
 func redraw() tea.Cmd {
-	return tea.Tick(redrawEvery, func(time.Time) tea.Msg { return redrawMsg{} })
+	return tea.Tick(redrawInterval, func(time.Time) tea.Msg { return redrawMsg{} })
 }
 
 // Init starts the redrawing.
@@ -86,33 +86,33 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case pausedMsg:
 		switch {
 		case msg.err != nil:
-			m.say("Not done: " + msg.err.Error())
+			m.showNotice("Not done: " + msg.err.Error())
 		case msg.paused:
-			m.say("Transfers are paused; running ones and repair continue.")
+			m.showNotice("Transfers are paused; running ones and repair continue.")
 		default:
-			m.say("Transfers are resumed.")
+			m.showNotice("Transfers are resumed.")
 		}
 	case tea.KeyPressMsg:
-		return m, m.key(msg.String())
+		return m, m.handleKey(msg.String())
 	}
 	return m, nil
 }
 
-func (m *model) say(text string) { m.notice, m.noticed = text, m.snapshot.Now }
+func (m *model) showNotice(text string) { m.notice, m.noticeShownAt = text, m.snapshot.Now }
 
-// key handles a key and returns the command to run.
-func (m *model) key(key string) tea.Cmd {
+// handleKey handles a key and returns the command to run.
+func (m *model) handleKey(key string) tea.Cmd {
 	if key == "ctrl+c" {
 		return tea.Quit
 	}
-	if m.asking {
-		m.asking = false
+	if m.awaitingConfirmation {
+		m.awaitingConfirmation = false
 		if key == "y" || key == "Y" {
-			m.say("Asking the coordinators …")
-			paused := m.pausing
+			m.showNotice("Asking the coordinators …")
+			paused := m.wantsPause
 			return func() tea.Msg { return pausedMsg{paused, m.watcher.SetPaused(m.ctx, paused)} }
 		}
-		m.say("Nothing is changed.")
+		m.showNotice("Nothing is changed.")
 		return nil
 	}
 	switch key {
@@ -127,10 +127,10 @@ func (m *model) key(key string) tea.Cmd {
 	case "p":
 		r := m.snapshot.Rebalance.Value
 		if r == nil {
-			m.say("Not known whether rebalancing is paused: no coordinator has told.")
+			m.showNotice("Not known whether rebalancing is paused: no coordinator has told.")
 			return nil
 		}
-		m.asking, m.pausing = true, !r.Settings.Paused
+		m.awaitingConfirmation, m.wantsPause = true, !r.Settings.Paused
 	}
 	return nil
 }
@@ -139,11 +139,11 @@ func (m *model) key(key string) tea.Cmd {
 func (m *model) View() tea.View {
 	o := m.options
 	switch {
-	case m.asking && m.pausing:
+	case m.awaitingConfirmation && m.wantsPause:
 		o.Prompt = "Pause transfers? Repair continues. y or n"
-	case m.asking:
+	case m.awaitingConfirmation:
 		o.Prompt = "Resume rebalancing? y or n"
-	case m.notice != "" && m.snapshot.Now.Sub(m.noticed) < noticeFor:
+	case m.notice != "" && m.snapshot.Now.Sub(m.noticeShownAt) < noticeDuration:
 		o.Prompt = m.notice
 	}
 	v := tea.NewView(View(m.snapshot, o))

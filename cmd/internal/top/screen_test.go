@@ -71,7 +71,7 @@ func TestPauseAsks(t *testing.T) {
 	press(m, 'y')
 	require.Equal(t, []bool{true}, f.asked)
 	require.Contains(t, foot(m), "Transfers are paused")
-	f.snapshot.Now = f.snapshot.Now.Add(noticeFor)
+	f.snapshot.Now = f.snapshot.Now.Add(noticeDuration)
 	m.Update(redrawMsg{})
 	require.Contains(t, foot(m), "q quit", "what came of it is shown for a while")
 
@@ -86,7 +86,7 @@ func TestPauseAsks(t *testing.T) {
 	f.snapshot.Rebalance.Value = nil
 	press(m, 'p')
 	require.Contains(t, foot(m), "Not known")
-	require.False(t, m.asking)
+	require.False(t, m.awaitingConfirmation)
 }
 
 func TestHelpComesAndGoes(t *testing.T) {
@@ -109,7 +109,7 @@ func TestItFollowsTheTerminal(t *testing.T) {
 
 // TestScreenRuns runs the whole screen without a terminal, until a key arrives or its context ends.
 func TestScreenRuns(t *testing.T) {
-	w := watch(t, patience, startTwin(t, newCluster(), "a").server.URL)
+	w := watch(t, waitTimeout, startTwin(t, newCluster(), "a").server.URL)
 	waitReady(t, w)
 	var out bytes.Buffer
 	require.NoError(t, Screen(t.Context(), w, strings.NewReader("q"), &out))

@@ -8,45 +8,45 @@ import (
 
 // Widths of bars.
 const (
-	barLeast = 8
-	barMost  = 24
+	minBarWidth = 8
+	maxBarWidth = 24
 )
 
 // column is one column of a table: cells of text, or bars.
 type column struct {
-	title string
-	cells []span
-	whole []span // replace cells with shortened names, if the table has room
-	right bool   // aligned right, for numbers
-	most  int    // widest, in cells; 0: no limit
-	bars  []gauge
+	title         string
+	cells         []span
+	fullNameCells []span // replace cells with shortened names, if the table has room
+	alignRight    bool   // aligned right, for numbers
+	maxWidth      int    // widest, in cells; 0: no limit
+	bars          []gauge
 }
 
 // gauge is a bar of 0 to 1. It can have a mark; 0 means none.
 type gauge struct {
-	share, mark float64
-	style       style
+	fraction, markPosition float64
+	style                  style
 }
 
 func (g gauge) text(cells int) string {
-	text := []rune(output.Bar(g.share, cells))
-	if g.mark > 0 && len(text) > 0 {
-		text[min(int(g.mark*float64(cells)), cells-1)] = '│'
+	text := []rune(output.Bar(g.fraction, cells))
+	if g.markPosition > 0 && len(text) > 0 {
+		text[min(int(g.markPosition*float64(cells)), cells-1)] = '│'
 	}
 	return string(text)
 }
 
-// least returns how many cells the column needs.
-func (c *column) least() int {
+// requiredWidth returns how many cells the column needs.
+func (c *column) requiredWidth() int {
 	if c.bars != nil {
-		return max(barLeast, width(c.title))
+		return max(minBarWidth, width(c.title))
 	}
 	w := width(c.title)
 	for _, cell := range c.cells {
 		w = max(w, width(cell.text))
 	}
-	if c.most > 0 {
-		w = min(w, max(c.most, width(c.title)))
+	if c.maxWidth > 0 {
+		w = min(w, max(c.maxWidth, width(c.title)))
 	}
 	return w
 }
@@ -70,14 +70,14 @@ func gapBefore(i int, c *column) int {
 func tableWidth(columns []*column) int {
 	total := 0
 	for i, c := range columns {
-		total += gapBefore(i, c) + c.least()
+		total += gapBefore(i, c) + c.requiredWidth()
 	}
 	return total
 }
 
-// table lays out the first set of columns that fits into cells, or the last set if none fits. Names take the remaining
+// layoutTable lays out the first set of columns that fits into cells, or the last set if none fits. Names take the remaining
 // room, and then the bars.
-func table(cells int, sets ...[]*column) (head line, rows []line) {
+func layoutTable(cells int, sets ...[]*column) (head line, rows []line) {
 	columns := sets[len(sets)-1]
 	for _, set := range sets {
 		if tableWidth(set) <= cells {
@@ -87,8 +87,8 @@ func table(cells int, sets ...[]*column) (head line, rows []line) {
 	}
 	bars, count := 0, 0
 	for _, c := range columns {
-		if short := c.cells; c.whole != nil {
-			c.cells = c.whole
+		if short := c.cells; c.fullNameCells != nil {
+			c.cells = c.fullNameCells
 			if tableWidth(columns) > cells {
 				c.cells = short
 			}
@@ -101,20 +101,20 @@ func table(cells int, sets ...[]*column) (head line, rows []line) {
 	rows = make([]line, count)
 	room := cells - tableWidth(columns)
 	for i, c := range columns {
-		w := c.least()
+		w := c.requiredWidth()
 		if c.bars != nil {
-			more := max(0, min(room/bars, barMost-w))
+			more := max(0, min(room/bars, maxBarWidth-w))
 			w, room, bars = w+more, room-more, bars-1
 		}
 		gap := strings.Repeat(" ", gapBefore(i, c))
-		head = append(head, span{gap + pad(c.title, w, c.right), faint})
+		head = append(head, span{gap + pad(c.title, w, c.alignRight), faint})
 		for j := range rows {
 			s := span{text: strings.Repeat(" ", w)}
 			switch {
 			case j < len(c.bars):
 				s = span{c.bars[j].text(w), c.bars[j].style}
 			case j < len(c.cells):
-				s = span{pad(c.cells[j].text, w, c.right), c.cells[j].style}
+				s = span{pad(c.cells[j].text, w, c.alignRight), c.cells[j].style}
 			}
 			s.text = gap + s.text
 			rows[j] = append(rows[j], s)

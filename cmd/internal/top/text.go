@@ -21,8 +21,8 @@ const (
 	accent
 )
 
-// looks uses the colours of the terminal's own palette, which suit its background.
-var looks = map[style]lipgloss.Style{
+// terminalStyles uses the colours of the terminal's own palette, which suit its background.
+var terminalStyles = map[style]lipgloss.Style{
 	strong: lipgloss.NewStyle().Bold(true),
 	faint:  lipgloss.NewStyle().Faint(true),
 	good:   lipgloss.NewStyle().Foreground(lipgloss.Green),
@@ -38,12 +38,12 @@ type span struct {
 
 type line []span
 
-// say returns a line in one style.
-func say(s style, text string) line { return line{{text, s}} }
+// styledLine returns a line in one style.
+func styledLine(s style, text string) line { return line{{text, s}} }
 
-// clean removes or replaces everything in text that moves the cursor, changes colours or has no certain width. Names
+// sanitize removes or replaces everything in text that moves the cursor, changes colours or has no certain width. Names
 // come from outside this program, so they may contain such characters.
-func clean(text string) string {
+func sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case unicode.Is(unicode.Variation_Selector, r):
@@ -57,8 +57,8 @@ func clean(text string) string {
 
 func width(text string) int { return ansi.StringWidthWc(text) }
 
-// cut returns text in at most cells cells. If it removes something, an ellipsis shows that.
-func cut(text string, cells int) string {
+// truncate returns text in at most cells cells. If it removes something, an ellipsis shows that.
+func truncate(text string, cells int) string {
 	for most := cells; most > 0; most-- {
 		// TruncateWc does not count some combining characters, which terminals show in a cell of their own.
 		if short := ansi.TruncateWc(text, most, "…"); width(short) <= cells {
@@ -70,7 +70,7 @@ func cut(text string, cells int) string {
 
 // pad returns text in exactly cells cells.
 func pad(text string, cells int, right bool) string {
-	text = cut(text, cells)
+	text = truncate(text, cells)
 	space := strings.Repeat(" ", max(0, cells-width(text)))
 	if right {
 		return space + text
@@ -78,13 +78,13 @@ func pad(text string, cells int, right bool) string {
 	return text + space
 }
 
-// cutTo returns l in at most cells cells.
-func (l line) cutTo(cells int) line {
+// truncate returns l in at most cells cells.
+func (l line) truncate(cells int) line {
 	out := make(line, 0, len(l))
 	for _, s := range l {
 		w := width(s.text)
 		if w > cells {
-			return append(out, span{cut(s.text, cells), s.style})
+			return append(out, span{truncate(s.text, cells), s.style})
 		}
 		out, cells = append(out, s), cells-w
 	}
@@ -100,15 +100,15 @@ func (l line) width() int {
 	return n
 }
 
-// parts joins lines in at most cells cells, with gap between them. The first one is always included, cut if necessary.
+// joinFitting joins lines in at most cells cells, with gap between them. The first one is always included, cut if necessary.
 // A later one is skipped if it does not fit.
-func parts(cells int, gap string, all ...line) line {
+func joinFitting(cells int, gap string, all ...line) line {
 	var out line
 	for _, l := range all {
 		switch {
 		case len(l) == 0:
 		case len(out) == 0:
-			out = append(out, l.cutTo(cells)...)
+			out = append(out, l.truncate(cells)...)
 		case out.width()+width(gap)+l.width() <= cells:
 			out = append(append(out, span{text: gap}), l...)
 		}
@@ -116,18 +116,18 @@ func parts(cells int, gap string, all ...line) line {
 	return out
 }
 
-// ends puts b at the right end of a line and cuts a to make room. If the line is too short, it has only a.
-func ends(cells int, a, b line) line {
+// alignLeftRight puts b at the right end of a line and cuts a to make room. If the line is too short, it has only a.
+func alignLeftRight(cells int, a, b line) line {
 	if cells < 2*b.width() {
-		return a.cutTo(cells)
+		return a.truncate(cells)
 	}
-	a = a.cutTo(cells - b.width() - 1)
+	a = a.truncate(cells - b.width() - 1)
 	space := cells - a.width() - b.width()
 	return append(append(append(line{}, a...), span{text: strings.Repeat(" ", space)}), b...)
 }
 
-// plainLetters replaces characters that a terminal without UTF-8 cannot show. Each replacement has the same width.
-var plainLetters = strings.NewReplacer(
+// asciiReplacer replaces characters that a terminal without UTF-8 cannot show. Each replacement has the same width.
+var asciiReplacer = strings.NewReplacer(
 	"█", "#", "▉", "#", "▊", "#", "▋", "#", "▌", "#", "▍", "-", "▎", "-", "▏", "-", "·", ".", "│", "|", "…", "~", "→", ">", "−", "-",
 	"×", "x",
 )
@@ -140,12 +140,12 @@ func render(lines []line, o *Options) string {
 			b.WriteByte('\n')
 		}
 		var text strings.Builder
-		for _, s := range l.cutTo(o.Width) {
+		for _, s := range l.truncate(o.Width) {
 			t := s.text
 			if o.ASCII {
-				t = plainLetters.Replace(t)
+				t = asciiReplacer.Replace(t)
 			}
-			if look, ok := looks[s.style]; ok && o.Colour && t != "" {
+			if look, ok := terminalStyles[s.style]; ok && o.Colour && t != "" {
 				t = look.Render(t)
 			}
 			text.WriteString(t)

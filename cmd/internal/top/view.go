@@ -21,32 +21,32 @@ type Options struct {
 
 // The smallest size for which View draws.
 const (
-	leastWidth  = 20
-	leastHeight = 3
+	minWidth  = 20
+	minHeight = 3
 )
 
 // View returns s as a screen: at most Height lines of at most Width cells, without a newline at the end.
 func View(s *Snapshot, o Options) string {
-	s = s.described()
+	s = s.withNodeLabels()
 	if o.Location == nil {
 		o.Location = time.Local
 	}
 	cells, height := max(o.Width, 1), max(o.Height, 1)
-	o.Width, o.Height = max(o.Width, leastWidth), max(o.Height, leastHeight)
-	lines := header(s, &o)
+	o.Width, o.Height = max(o.Width, minWidth), max(o.Height, minHeight)
+	lines := headerLines(s, &o)
 	room := max(0, o.Height-1-len(lines))
 	if o.Help {
-		lines = append(lines, fill(help(&o), room)...)
+		lines = append(lines, fitLineCount(help(&o), room)...)
 	} else {
-		lines = append(lines, fill(arrange(body(s, &o), room, o.Height >= 30), room)...)
+		lines = append(lines, fitLineCount(layoutSections(bodySections(s, &o), room, o.Height >= 30), room)...)
 	}
 	lines = append(lines[:o.Height-1], footer(s, &o))
 	o.Width = cells
 	return render(lines[:min(len(lines), height)], &o)
 }
 
-// fill cuts or extends lines to count lines.
-func fill(lines []line, count int) []line {
+// fitLineCount cuts or extends lines to count lines.
+func fitLineCount(lines []line, count int) []line {
 	count = max(count, 0)
 	if len(lines) > count {
 		return lines[:count]
@@ -56,28 +56,28 @@ func fill(lines []line, count int) []line {
 
 func footer(s *Snapshot, o *Options) line {
 	if o.Prompt != "" {
-		return say(strong, clean(o.Prompt))
+		return styledLine(strong, sanitize(o.Prompt))
 	}
 	pause := "p pause rebalancing"
 	if r := s.Rebalance.Value; r != nil && r.Settings.Paused {
 		pause = "p resume rebalancing"
 	}
-	return parts(o.Width, "   ", say(faint, "q quit"), say(faint, pause), say(faint, "h help"))
+	return joinFitting(o.Width, "   ", styledLine(faint, "q quit"), styledLine(faint, pause), styledLine(faint, "h help"))
 }
 
 // section is a heading and rows. There may not be enough room for all rows.
 type section struct {
-	head  line
-	rows  []line
-	least int // rows without which it is not shown, if it has that many
-	turns int // rows it gets in each round, see arrange
-	// more returns a line in place of n rows for which there is no room. nil: there is no such line.
-	more func(n int) line
+	head         line
+	rows         []line
+	minRows      int // rows without which it is not shown, if it has that many
+	rowsPerRound int // rows it gets in each round, see arrange
+	// overflowLine returns a line in place of n rows for which there is no room. nil: there is no such line.
+	overflowLine func(n int) line
 }
 
-// arrange chooses what to show in room lines. Sections are in order of importance, which is also their order on the
+// layoutSections chooses what to show in room lines. Sections are in order of importance, which is also their order on the
 // screen. If there is not enough room, the last sections are dropped first, then rows of all sections.
-func arrange(sections []section, room int, airy bool) []line {
+func layoutSections(sections []section, room int, airy bool) []line {
 	gap := 0
 	if airy {
 		gap = 1
@@ -86,8 +86,8 @@ func arrange(sections []section, room int, airy bool) []line {
 	left := room
 	for i := range sections {
 		s := &sections[i]
-		if need := gap + 1 + min(s.least, len(s.rows)); need <= left {
-			shown[i], left = min(s.least, len(s.rows)), left-need
+		if need := gap + 1 + min(s.minRows, len(s.rows)); need <= left {
+			shown[i], left = min(s.minRows, len(s.rows)), left-need
 			continue
 		}
 		sections, shown = sections[:i], shown[:i]
@@ -96,7 +96,7 @@ func arrange(sections []section, room int, airy bool) []line {
 	for grown := true; grown && left > 0; {
 		grown = false
 		for i := range sections {
-			for range sections[i].turns {
+			for range sections[i].rowsPerRound {
 				if left > 0 && shown[i] < len(sections[i].rows) {
 					shown[i], left, grown = shown[i]+1, left-1, true
 				}
@@ -108,22 +108,22 @@ func arrange(sections []section, room int, airy bool) []line {
 		if airy {
 			out = append(out, nil)
 		}
-		out = append(out, sections[i].take(shown[i])...)
+		out = append(out, sections[i].visibleLines(shown[i])...)
 	}
 	return out
 }
 
-func (s *section) take(n int) []line {
+func (s *section) visibleLines(n int) []line {
 	out := []line{s.head}
-	if n >= len(s.rows) || s.more == nil || n < 2 {
+	if n >= len(s.rows) || s.overflowLine == nil || n < 2 {
 		return append(out, s.rows[:min(n, len(s.rows))]...)
 	}
-	return append(append(out, s.rows[:n-1]...), s.more(len(s.rows)-n+1))
+	return append(append(out, s.rows[:n-1]...), s.overflowLine(len(s.rows)-n+1))
 }
 
-func body(s *Snapshot, o *Options) []section {
-	if s.Cluster.Value == nil && s.away() {
-		return []section{{head: say(normal, "Asking again. --addr http://HOST:PORT,… names others.").cutTo(o.Width)}}
+func bodySections(s *Snapshot, o *Options) []section {
+	if s.Cluster.Value == nil && s.allGatewaysDown() {
+		return []section{{head: styledLine(normal, "Asking again. --addr http://HOST:PORT,… names others.").truncate(o.Width)}}
 	}
 	var out []section
 	for _, make := range []func(*Snapshot, *Options) (section, bool){operationSection, nodeSection, moveSection, nearSection, heavySection, busySection, eventSection} {
@@ -157,29 +157,29 @@ var helpText = []string{
 func help(o *Options) []line {
 	out := []line{nil}
 	for _, text := range helpText {
-		out = append(out, say(normal, text).cutTo(o.Width))
+		out = append(out, styledLine(normal, text).truncate(o.Width))
 	}
 	return out
 }
 
-// stale says how old a part is if its last request failed.
-func stale[T any](p *Part[T], now time.Time) line {
+// stalenessLine says how old a part is if its last request failed.
+func stalenessLine[T any](p *Part[T], now time.Time) line {
 	if p.Error == "" || p.Value == nil {
 		return nil
 	}
-	return say(warn, "as of "+output.Span(now.Sub(p.At))+" ago")
+	return styledLine(warn, "as of "+output.Duration(now.Sub(p.FetchedAt))+" ago")
 }
 
-// unknown says why there is nothing to show.
-func unknown(problem string) line {
+// noDataLine says why there is nothing to show.
+func noDataLine(problem string) line {
 	if problem == "" {
-		return say(faint, "asked for")
+		return styledLine(faint, "asked for")
 	}
-	return say(warn, "not known: "+clean(problem))
+	return styledLine(warn, "not known: "+sanitize(problem))
 }
 
-// transfersOf counts the copies in transfer to and from every node.
-func transfersOf(r *api.Rebalance) (to, from map[string]int) {
+// moveCountsByNode counts the copies in transfer to and from every node.
+func moveCountsByNode(r *api.Rebalance) (to, from map[string]int) {
 	to, from = map[string]int{}, map[string]int{}
 	if r != nil {
 		for i := range r.Transfers {
@@ -190,7 +190,7 @@ func transfersOf(r *api.Rebalance) (to, from map[string]int) {
 	return to, from
 }
 
-// eta formats the remaining time. It is at least a second, because the estimate is not more precise.
-func eta(millis uint64) string {
-	return output.Span(max(time.Duration(min(millis, math.MaxInt64/uint64(time.Millisecond)))*time.Millisecond, time.Second))
+// formatETA formats the remaining time. It is at least a second, because the estimate is not more precise.
+func formatETA(millis uint64) string {
+	return output.Duration(max(time.Duration(min(millis, math.MaxInt64/uint64(time.Millisecond)))*time.Millisecond, time.Second))
 }

@@ -114,39 +114,39 @@ func TestAnySizeFits(t *testing.T) {
 
 func TestBalanceIsRelativeToShares(t *testing.T) {
 	s := healthy(t)
-	copies, _ := balance(s)
+	copies, _ := countImbalance(s)
 	require.InDelta(t, 620/614.4, copies, 0.001)
 	nodes, shares := s.Members.Value.Nodes, s.Rebalance.Value.Nodes
 	for i := range nodes {
 		nodes[i].Copies, nodes[i].Primaries = 600, 200
 	}
 	nodes[0].Weight, nodes[0].Copies, nodes[0].Primaries, shares[0].Share = 200, 1200, 400, 1228.8
-	copies, leads := balance(s)
+	copies, leads := countImbalance(s)
 	require.InDelta(t, 1200/1228.8*(4*614.4+1228.8)/3600, copies, 0.001, "twice the weight, twice the copies")
 	require.InDelta(t, 1, leads, 0.001)
 	nodes[0].State, nodes[0].Primaries, shares[0].Share = "draining", 0, 0
-	copies, leads = balance(s)
+	copies, leads = countImbalance(s)
 	require.InDelta(t, 1, copies, 0.001, "a node that is to have none does not count")
 	require.InDelta(t, 1, leads, 0.001)
 	nodes[1].Copies = 0
-	copies, _ = balance(s)
+	copies, _ = countImbalance(s)
 	require.InDelta(t, 4.0/3, copies, 0.001, "one that is to have some does")
 }
 
 func TestCleanAndCut(t *testing.T) {
-	require.Equal(t, "a?[31mb?c", clean("a\x1b[31mb\xffc"))
-	require.Equal(t, "?evil", clean("\u202eevil"), "nothing turns the direction of writing")
-	require.Equal(t, "在东…", cut("在东京的机器", 5))
-	require.Equal(t, "在东…", cut("在东京的机器", 6), "half a letter is none")
+	require.Equal(t, "a?[31mb?c", sanitize("a\x1b[31mb\xffc"))
+	require.Equal(t, "?evil", sanitize("\u202eevil"), "nothing turns the direction of writing")
+	require.Equal(t, "在东…", truncate("在东京的机器", 5))
+	require.Equal(t, "在东…", truncate("在东京的机器", 6), "half a letter is none")
 	require.Equal(t, "在东… ", pad("在东京的机器", 6, false))
 	require.Equal(t, "  京", pad("京", 4, true))
-	require.Empty(t, cut("x", 0))
+	require.Empty(t, truncate("x", 0))
 }
 
 func TestNaturalOrder(t *testing.T) {
-	require.Negative(t, natural("n2", "n10"))
-	require.Positive(t, natural("node-b1", "node-a9"))
-	require.Zero(t, natural("n1", "n1"))
+	require.Negative(t, compareNatural("n2", "n10"))
+	require.Positive(t, compareNatural("node-b1", "node-a9"))
+	require.Zero(t, compareNatural("n1", "n1"))
 }
 
 // TestWhatChangesComesFirst lets the last three nodes join while the one before them is down.

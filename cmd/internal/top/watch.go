@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	eventsKept  = 200             // the newest
-	lookPause   = 5 * time.Second // between two checks of unreachable gateways
-	eventsPause = time.Second     // between two attempts to follow events
+	maxEvents            = 200             // the newest
+	gatewayProbeInterval = 5 * time.Second // between two checks of unreachable gateways
+	eventsRetryDelay     = time.Second     // between two attempts to follow events
 )
 
 // Config says which gateways a Watcher asks, and how often.
@@ -30,23 +30,23 @@ type Config struct {
 // Watcher asks gateways about the cluster until its context ends. Each kind of request has a goroutine of its own, so a
 // slow answer delays no other request.
 type Watcher struct {
-	config   Config
-	gateways *gateways
-	ready    chan struct{}
-	look     time.Duration // lookPause, or less in tests
+	config        Config
+	gateways      *gatewayPool
+	ready         chan struct{}
+	probeInterval time.Duration // gatewayProbeInterval, or less in tests
 
-	mu      sync.Mutex
-	parts   Snapshot // without Now, Gateways and Asked
-	eventID uint64   // ID of the newest event received
+	mu          sync.Mutex
+	latest      Snapshot // without Now, Gateways and Asked
+	lastEventID uint64   // ID of the newest event received
 }
 
 // NewWatcher checks the addresses. Run starts the requests.
 func NewWatcher(c Config) (*Watcher, error) {
-	g, err := newGateways(c.Addresses, c.Options)
+	g, err := newGatewayPool(c.Addresses, c.Options)
 	if err != nil {
 		return nil, err
 	}
-	return &Watcher{config: c, gateways: g, ready: make(chan struct{}), look: lookPause}, nil
+	return &Watcher{config: c, gateways: g, ready: make(chan struct{}), probeInterval: gatewayProbeInterval}, nil
 }
 
 // Ready is closed when the first round of every kind of request has ended, see ask.
@@ -55,10 +55,10 @@ func (w *Watcher) Ready() <-chan struct{} { return w.ready }
 // Snapshot returns what is known now. Later answers do not change what it points to.
 func (w *Watcher) Snapshot() *Snapshot {
 	w.mu.Lock()
-	s := w.parts
+	s := w.latest
 	s.Events = slices.Clone(s.Events)
 	w.mu.Unlock()
-	s.Gateways, s.Asked = w.gateways.list()
+	s.Gateways, s.CurrentGateway = w.gateways.list()
 	s.Now = time.Now()
 	return &s
 }
@@ -68,20 +68,20 @@ func (w *Watcher) Run(ctx context.Context) {
 	defer w.gateways.close()
 	var first, all sync.WaitGroup
 	first.Add(6)
-	all.Go(func() { w.askCluster(ctx, &first) })
-	all.Go(func() { ask(ctx, w, &first, &w.parts.Members, (*rest.Client).Members) })
-	all.Go(func() { ask(ctx, w, &first, &w.parts.Rebalance, (*rest.Client).Rebalance) })
-	all.Go(func() { ask(ctx, w, &first, &w.parts.Operations, (*rest.Client).Operations) })
-	all.Go(func() { w.askBusy(ctx, &first) })
-	all.Go(func() { w.follow(ctx, &first) })
-	all.Go(func() { w.lookAtAway(ctx) })
+	all.Go(func() { w.pollCluster(ctx, &first) })
+	all.Go(func() { pollPart(ctx, w, &first, &w.latest.Members, (*rest.Client).Members) })
+	all.Go(func() { pollPart(ctx, w, &first, &w.latest.Rebalance, (*rest.Client).Rebalance) })
+	all.Go(func() { pollPart(ctx, w, &first, &w.latest.Operations, (*rest.Client).Operations) })
+	all.Go(func() { w.pollBusy(ctx, &first) })
+	all.Go(func() { w.followEvents(ctx, &first) })
+	all.Go(func() { w.runGatewayProbes(ctx) })
 	first.Wait()
 	close(w.ready)
 	all.Wait()
 }
 
-// pause waits until d has passed, ctx ends or wake is closed. It returns false if ctx has ended.
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+// sleep waits until d has passed, ctx ends or wake is closed. It returns false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -92,52 +92,52 @@ func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
-// askCluster requests the state of the cluster. The result also decides whether the gateway counts as serving. If it
-// does not, askCluster tries the next one at once, until it has tried all.
-func (w *Watcher) askCluster(ctx context.Context, first *sync.WaitGroup) {
+// pollCluster requests the state of the cluster. The result also decides whether the gateway counts as serving. If it
+// does not, pollCluster tries the next one at once, until it has tried all.
+func (w *Watcher) pollCluster(ctx context.Context, first *sync.WaitGroup) {
 	once := sync.OnceFunc(first.Done)
 	defer once()
 	for {
 		began := time.Now()
 		for range w.gateways.clients {
 			index, client, _ := w.gateways.current()
-			err := keep(ctx, w, &w.parts.Cluster, client, (*rest.Client).Cluster)
+			err := fetchPart(ctx, w, &w.latest.Cluster, client, (*rest.Client).Cluster)
 			if ctx.Err() != nil {
 				return
 			}
-			w.gateways.note(index, failureText(err, w.config.Timeout), time.Now())
+			w.gateways.recordResult(index, failureText(err, w.config.Timeout), time.Now())
 			if err == nil {
 				break
 			}
 		}
 		once()
-		if !pause(ctx, w.config.Interval-time.Since(began), nil) {
+		if !sleep(ctx, w.config.Interval-time.Since(began), nil) {
 			return
 		}
 	}
 }
 
-// ask repeats one kind of request, and sends it at once when another gateway becomes the current one. The first round
+// pollPart repeats one kind of request, and sends it at once when another gateway becomes the current one. The first round
 // ends when a request succeeds, fails at a gateway that does not serve, or has failed as often as there are gateways.
-func ask[T any](ctx context.Context, w *Watcher, first *sync.WaitGroup, part *Part[T], question func(*rest.Client, context.Context) (*T, error)) {
+func pollPart[T any](ctx context.Context, w *Watcher, first *sync.WaitGroup, part *Part[T], question func(*rest.Client, context.Context) (*T, error)) {
 	once := sync.OnceFunc(first.Done)
 	defer once()
 	for tries := 1; ; tries++ {
 		began := time.Now()
 		index, client, switched := w.gateways.current()
-		err := keep(ctx, w, part, client, question)
+		err := fetchPart(ctx, w, part, client, question)
 		states, _ := w.gateways.list()
 		if err == nil || states[index].Error != "" || tries >= len(states) {
 			once()
 		}
-		if !pause(ctx, w.config.Interval-time.Since(began), switched) {
+		if !sleep(ctx, w.config.Interval-time.Since(began), switched) {
 			return
 		}
 	}
 }
 
-// keep sends one request and keeps the answer or the error.
-func keep[T any](ctx context.Context, w *Watcher, part *Part[T], client *rest.Client, question func(*rest.Client, context.Context) (*T, error)) error {
+// fetchPart sends one request and keeps the answer or the error.
+func fetchPart[T any](ctx context.Context, w *Watcher, part *Part[T], client *rest.Client, question func(*rest.Client, context.Context) (*T, error)) error {
 	one, cancel := context.WithTimeout(ctx, w.config.Timeout)
 	defer cancel()
 	value, err := question(client, one)
@@ -147,31 +147,31 @@ func keep[T any](ctx context.Context, w *Watcher, part *Part[T], client *rest.Cl
 		part.Error = failureText(err, w.config.Timeout)
 		return err
 	}
-	*part = Part[T]{Value: value, At: time.Now()}
+	*part = Part[T]{Value: value, FetchedAt: time.Now()}
 	return nil
 }
 
-// follow keeps the newest events: first those that the coordinators remember, then new ones as they happen.
-func (w *Watcher) follow(ctx context.Context, first *sync.WaitGroup) {
+// followEvents keeps the newest events: first those that the coordinators remember, then new ones as they happen.
+func (w *Watcher) followEvents(ctx context.Context, first *sync.WaitGroup) {
 	once := sync.OnceFunc(first.Done)
 	defer once()
 	for tries := 1; ; tries++ {
 		index, client, switched := w.gateways.current()
-		err := w.followOne(ctx, client, switched, once)
+		err := w.followGatewayEvents(ctx, client, switched, once)
 		if err != nil && ctx.Err() == nil {
 			w.setEventsError(failureText(err, w.config.Timeout))
 		}
 		if states, _ := w.gateways.list(); states[index].Error != "" || tries >= len(states) {
 			once()
 		}
-		if !pause(ctx, eventsPause, switched) {
+		if !sleep(ctx, eventsRetryDelay, switched) {
 			return
 		}
 	}
 }
 
-// followOne follows events at one gateway until another one becomes the current one, or this one ends the stream.
-func (w *Watcher) followOne(ctx context.Context, client *rest.Client, switched <-chan struct{}, known func()) error {
+// followGatewayEvents follows events at one gateway until another one becomes the current one, or this one ends the stream.
+func (w *Watcher) followGatewayEvents(ctx context.Context, client *rest.Client, switched <-chan struct{}, known func()) error {
 	here, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stopped := make(chan struct{})
@@ -186,65 +186,65 @@ func (w *Watcher) followOne(ctx context.Context, client *rest.Client, switched <
 	defer func() { cancel(); <-stopped }()
 	one, end := context.WithTimeout(here, w.config.Timeout)
 	defer end()
-	v, err := client.Events(one, w.newest())
+	v, err := client.Events(one, w.newestEventID())
 	if err != nil {
-		return unlessEnded(here, err)
+		return ignoreIfCanceled(here, err)
 	}
-	w.takeAll(v)
+	w.recordEvents(v)
 	known()
-	return unlessEnded(here, client.FollowEvents(here, v.NewestID, w.take))
+	return ignoreIfCanceled(here, client.FollowEvents(here, v.NewestID, w.recordEvent))
 }
 
-// unlessEnded returns err, or nil if ctx has ended, because err comes from that.
-func unlessEnded(ctx context.Context, err error) error {
+// ignoreIfCanceled returns err, or nil if ctx has ended, because err comes from that.
+func ignoreIfCanceled(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
 	return nil
 }
 
-func (w *Watcher) newest() uint64 {
+func (w *Watcher) newestEventID() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.eventID
+	return w.lastEventID
 }
 
 func (w *Watcher) setEventsError(text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.parts.EventsError = text
+	w.latest.EventsError = text
 }
 
-// takeAll keeps the events that the coordinators remember.
-func (w *Watcher) takeAll(v *api.Events) {
+// recordEvents keeps the events that the coordinators remember.
+func (w *Watcher) recordEvents(v *api.Events) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range v.Events {
-		w.keepEvent(v.Events[i], v.Lost && i == 0)
+		w.appendEventLocked(v.Events[i], v.Lost && i == 0)
 	}
-	w.eventID, w.parts.EventsError = max(w.eventID, v.NewestID), ""
+	w.lastEventID, w.latest.EventsError = max(w.lastEventID, v.NewestID), ""
 }
 
-func (w *Watcher) take(e api.Event, lost bool) error {
+func (w *Watcher) recordEvent(e api.Event, lost bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.keepEvent(e, lost)
-	w.eventID, w.parts.EventsError = e.ID, ""
+	w.appendEventLocked(e, lost)
+	w.lastEventID, w.latest.EventsError = e.ID, ""
 	return nil
 }
 
-func (w *Watcher) keepEvent(e api.Event, lost bool) {
-	events := w.parts.Events
+func (w *Watcher) appendEventLocked(e api.Event, lost bool) {
+	events := w.latest.Events
 	if lost && len(events) > 0 {
-		events = withEvent(events, api.Event{ID: e.ID, Time: e.Time, Type: "lost", Text: "(events before this are no longer remembered)"})
+		events = appendEvent(events, api.Event{ID: e.ID, Time: e.Time, Type: "lost", Text: "(events before this are no longer remembered)"})
 	}
-	events = withEvent(events, e)
-	w.parts.Events = events[max(0, len(events)-eventsKept):]
+	events = appendEvent(events, e)
+	w.latest.Events = events[max(0, len(events)-maxEvents):]
 }
 
-func (w *Watcher) lookAtAway(ctx context.Context) {
-	for pause(ctx, w.look, nil) {
-		w.gateways.look(ctx, w.config.Timeout)
+func (w *Watcher) runGatewayProbes(ctx context.Context) {
+	for sleep(ctx, w.probeInterval, nil) {
+		w.gateways.probeUnreachable(ctx, w.config.Timeout)
 	}
 }
 
@@ -274,7 +274,7 @@ func failureText(err error, timeout time.Duration) string {
 	case errors.As(err, &p):
 		return p.Error()
 	case errors.Is(err, context.DeadlineExceeded):
-		return "no answer within " + output.Span(timeout)
+		return "no answer within " + output.Duration(timeout)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused"
 	}

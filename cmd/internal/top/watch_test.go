@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // cluster is the state that the simulated gateways report.
 type cluster struct {
@@ -184,7 +184,7 @@ func watch(t *testing.T, timeout time.Duration, gateways ...string) *Watcher {
 	t.Helper()
 	w, err := NewWatcher(Config{Addresses: gateways, Interval: 10 * time.Millisecond, Timeout: timeout})
 	require.NoError(t, err)
-	w.look = 10 * time.Millisecond
+	w.probeInterval = 10 * time.Millisecond
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); w.Run(ctx) }()
@@ -196,7 +196,7 @@ func waitReady(t *testing.T, w *Watcher) *Snapshot {
 	t.Helper()
 	select {
 	case <-w.Ready():
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.Fail(t, "not ready")
 	}
 	return w.Snapshot()
@@ -222,7 +222,7 @@ func TestEverythingIsAsked(t *testing.T) {
 	c.tell(256)
 	c.limits.Transfers = 64
 	g := startTwin(t, c, "a")
-	w := watch(t, patience, g.server.URL)
+	w := watch(t, waitTimeout, g.server.URL)
 	s := waitReady(t, w)
 	require.Equal(t, "a", s.Cluster.Value.ClusterID)
 	require.Equal(t, "n1", s.Members.Value.Nodes[0].Node)
@@ -231,8 +231,8 @@ func TestEverythingIsAsked(t *testing.T) {
 	require.Equal(t, []uint64{256}, eventIDs(s))
 	c.tell(512)
 	until(t, w, "an event that happens", func(s *Snapshot) bool { return len(s.Events) == 2 })
-	before := s.Cluster.At
-	until(t, w, "asked again", func(s *Snapshot) bool { return s.Cluster.At.After(before) })
+	before := s.Cluster.FetchedAt
+	until(t, w, "asked again", func(s *Snapshot) bool { return s.Cluster.FetchedAt.After(before) })
 }
 
 func TestTheNextGatewayIsAsked(t *testing.T) {
@@ -240,13 +240,13 @@ func TestTheNextGatewayIsAsked(t *testing.T) {
 	c.tell(256)
 	a, b := startTwin(t, c, "a"), startTwin(t, c, "b")
 	address := a.server.Listener.Addr().String()
-	w := watch(t, patience, a.server.URL, b.server.URL)
+	w := watch(t, waitTimeout, a.server.URL, b.server.URL)
 	s := waitReady(t, w)
-	require.Equal(t, 0, s.Asked)
+	require.Equal(t, 0, s.CurrentGateway)
 	require.Equal(t, "a", s.Cluster.Value.ClusterID)
 	a.stop()
 	s = until(t, w, "the second answers", func(s *Snapshot) bool { return s.Cluster.Value.ClusterID == "b" })
-	require.Equal(t, 1, s.Asked)
+	require.Equal(t, 1, s.CurrentGateway)
 	require.Equal(t, "connection refused", s.Gateways[0].Error)
 	require.Empty(t, s.Gateways[1].Error)
 	c.tell(512)
@@ -255,11 +255,11 @@ func TestTheNextGatewayIsAsked(t *testing.T) {
 
 	back := startTwin(t, c, "a again", address)
 	until(t, w, "the first is back", func(s *Snapshot) bool { return s.Gateways[0].Error == "" })
-	require.Equal(t, 1, w.Snapshot().Asked, "who answers is asked on")
+	require.Equal(t, 1, w.Snapshot().CurrentGateway, "who answers is asked on")
 	b.stop()
 	until(t, w, "and the other way round", func(s *Snapshot) bool { return s.Cluster.Value.ClusterID == "a again" })
 	back.stop()
-	s = until(t, w, "none is left", (*Snapshot).away)
+	s = until(t, w, "none is left", (*Snapshot).allGatewaysDown)
 	require.Equal(t, "a again", s.Cluster.Value.ClusterID, "what was known stays")
 	require.NotEmpty(t, s.Cluster.Error)
 }
@@ -268,7 +268,7 @@ func TestAGatewayWithoutATableIsPassedOver(t *testing.T) {
 	c := newCluster()
 	a, b := startTwin(t, c, "a"), startTwin(t, c, "b")
 	a.refuse.Store(true)
-	s := waitReady(t, watch(t, patience, a.server.URL, b.server.URL))
+	s := waitReady(t, watch(t, waitTimeout, a.server.URL, b.server.URL))
 	require.Equal(t, "b", s.Cluster.Value.ClusterID)
 	require.Contains(t, s.Gateways[0].Error, "no table")
 }
@@ -278,9 +278,9 @@ func TestNobodyIsReadyToo(t *testing.T) {
 	a, b := startTwin(t, c, "a"), startTwin(t, c, "b")
 	a.stop()
 	b.stop()
-	s := waitReady(t, watch(t, patience, a.server.URL, b.server.URL))
-	require.True(t, s.away())
-	require.ErrorContains(t, s.unanswered(), "no gateway answers")
+	s := waitReady(t, watch(t, waitTimeout, a.server.URL, b.server.URL))
+	require.True(t, s.allGatewaysDown())
+	require.ErrorContains(t, s.noGatewayError(), "no gateway answers")
 }
 
 // TestASlowAnswerHoldsNothingUp: the gateway does not answer one kind of request, and all others continue.
@@ -311,7 +311,7 @@ func TestPausingLeavesTheOtherSettings(t *testing.T) {
 	c := newCluster()
 	c.limits.Transfers, c.limits.NodeBytesPerSecond, c.limits.Guard.P99Micros = 5, 1<<20, 7000
 	g := startTwin(t, c, "a")
-	w := watch(t, patience, g.server.URL)
+	w := watch(t, waitTimeout, g.server.URL)
 	for _, paused := range []bool{true, false} {
 		require.NoError(t, w.SetPaused(t.Context(), paused))
 		c.mu.Lock()
@@ -326,18 +326,18 @@ func TestPausingLeavesTheOtherSettings(t *testing.T) {
 
 func TestOnlyTheNewestEventsAreKept(t *testing.T) {
 	c := newCluster()
-	for i := range eventsKept + 50 {
+	for i := range maxEvents + 50 {
 		c.tell(uint64(i + 1))
 	}
-	s := waitReady(t, watch(t, patience, startTwin(t, c, "a").server.URL))
-	require.Len(t, s.Events, eventsKept)
-	require.EqualValues(t, eventsKept+50, s.newestEvent())
+	s := waitReady(t, watch(t, waitTimeout, startTwin(t, c, "a").server.URL))
+	require.Len(t, s.Events, maxEvents)
+	require.EqualValues(t, maxEvents+50, s.newestEventID())
 }
 
 func TestSmallEventsAreFolded(t *testing.T) {
 	var events []Event
 	for i, kind := range []string{"node_up", "moves", "handover", "moves", "node_down", "moves", "node_up", "node_up"} {
-		events = withEvent(events, api.Event{ID: uint64(i + 1), Type: kind, Time: now.Add(time.Duration(i) * time.Second), Text: kind})
+		events = appendEvent(events, api.Event{ID: uint64(i + 1), Type: kind, Time: now.Add(time.Duration(i) * time.Second), Text: kind})
 	}
 	at := func(t time.Time) string { return t.Format("05") }
 	var texts []string

@@ -13,7 +13,7 @@ import (
 func (e *Evidence) newestAccess() *kringv1.KnownAccess {
 	var known []*kringv1.KnownAccess
 	for _, r := range e.records {
-		if e.own(r) {
+		if e.isSameCluster(r) {
 			known = append(known, r.access)
 		}
 	}
@@ -22,7 +22,7 @@ func (e *Evidence) newestAccess() *kringv1.KnownAccess {
 
 // AccessCommands returns the commands that turn the list from into the list to. Those that take rights away come first.
 func AccessCommands(from, to *kringv1.AccessList) (commands []*kringv1.CoordinatorCommand) {
-	if role.OfStandby(to) {
+	if role.HasStandbyTokenFields(to) {
 		return []*kringv1.CoordinatorCommand{{Command: &kringv1.CoordinatorCommand_SetToken{SetToken: &kringv1.SetTokenCommand{List: to}}}}
 	}
 	had, has := map[string]*kringv1.Token{}, map[string]*kringv1.Token{}

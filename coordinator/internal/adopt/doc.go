@@ -7,8 +7,8 @@
 // Each node saves the configurations that it has acted on. So the nodes together know every decision that matters
 // (rule 23 in node/replica/README.md):
 //
-//  1. [Evidence.Gather] requests the records of the nodes, and of all further nodes that their partition maps name.
-//  2. [Evidence.Find] takes the newest configuration of each partition. It lists contradictions and missing nodes.
+//  1. [Evidence.FetchRecords] requests the records of the nodes, and of all further nodes that their partition maps name.
+//  2. [Evidence.Reconcile] takes the newest configuration of each partition. It lists contradictions and missing nodes.
 //  3. If there are none, [Finding.Command] gives every partition an epoch that was never used. [AccessCommands] brings
 //     the list of tokens up to date.
 //

@@ -95,7 +95,7 @@ func TestWhateverWasAcknowledgedIsFound(t *testing.T) {
 	for i := range 8 {
 		nodes = append(nodes, ring.NodeID(fmt.Sprintf("n%d", i+1)))
 	}
-	strangers := 0
+	runsOnUnknownNodes := 0
 	for seed := range uint64(20000) {
 		first := configured(0, 1, "n1", "n2", "n3")
 		d := &decisions{
@@ -110,21 +110,21 @@ func TestWhateverWasAcknowledgedIsFound(t *testing.T) {
 		}
 		base := old()
 		base.Settings.Partitions, base.Partitions = 1, []ring.Partition{first}
-		e := &Evidence{ClusterID: "k", Base: base, records: map[ring.NodeID]*Records{}}
-		f := e.Find()
-		for ; len(f.Awaited) > 0; f = e.Find() {
-			for _, id := range f.Awaited {
+		e := &Evidence{ClusterID: "k", BaseTable: base, records: map[ring.NodeID]*Records{}}
+		f := e.Reconcile()
+		for ; len(f.AwaitedNodes) > 0; f = e.Reconcile() {
+			for _, id := range f.AwaitedNodes {
 				e.records[id] = &Records{clusterID: "k", member: memberOf(id)}
 				if known, met := d.knows[id]; met {
 					e.records[id].configurations = []ring.Partition{known.Clone()}
 				}
 			}
 		}
-		require.True(t, f.Ready(), "seed %d: %v", seed, f.trouble)
+		require.True(t, f.Ready(), "seed %d: %v", seed, f.conflicts)
 		require.GreaterOrEqual(t, f.Table.Partitions[0].Epoch, d.opened, "seed %d: now %+v", seed, d.now)
 		if !slices.ContainsFunc(d.now.InSync, func(r ring.Replica) bool { return base.Member(r.Node) != nil }) {
-			strangers++
+			runsOnUnknownNodes++
 		}
 	}
-	require.Greater(t, strangers, 100, "in few runs did all copies come to nodes that the backup does not know")
+	require.Greater(t, runsOnUnknownNodes, 100, "in few runs did all copies come to nodes that the backup does not know")
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// settings returns the newest settings. A node that has restarted has no partition map, but its disk may have newer settings than
+// mergeSettings returns the newest settings. A node that has restarted has no partition map, but its disk may have newer settings than
 // every map. The fence and the level only move forward, and the revision dates the rest.
-func (e *Evidence) settings(newest *ring.Table, f *Finding) ring.Settings {
+func (e *Evidence) mergeSettings(newest *ring.Table, f *Result) ring.Settings {
 	found := newest.Settings
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(e.records)), func(id ring.NodeID) bool {
-		return !e.own(e.records[id]) || e.records[id].settings.Partitions == 0
+		return !e.isSameCluster(e.records[id]) || e.records[id].settings.Partitions == 0
 	})
 	for _, assumed := range []bool{false, true} { // what an operator assumes counts only if no member reports it
 		for _, id := range ids {
-			if r := e.records[id]; found.Partitions == 0 && r.assumed == assumed {
+			if r := e.records[id]; found.Partitions == 0 && r.settingsAssumed == assumed {
 				found = r.settings
 			}
 		}
@@ -27,27 +27,27 @@ func (e *Evidence) settings(newest *ring.Table, f *Finding) ring.Settings {
 	for _, id := range ids {
 		r := e.records[id]
 		if newest.Settings.Partitions == 0 && found.Partitions != r.settings.Partitions {
-			f.trouble = append(f.trouble, fmt.Sprintf("node %s knows of %d partitions, another of %d", id, r.settings.Partitions, found.Partitions))
+			f.conflicts = append(f.conflicts, fmt.Sprintf("node %s knows of %d partitions, another of %d", id, r.settings.Partitions, found.Partitions))
 		}
-		found = role.Later(found, r.settings)
+		found = role.MergeNewerSettings(found, r.settings)
 		found.Level = max(found.Level, r.settings.Level)
 	}
 	// Without a revision, the version of a partition map still dates its settings.
 	versions := []ring.Settings{found}
 	for _, id := range ids {
-		if r := e.records[id]; !r.assumed && r.version == 0 && r.settings.Revision == found.Revision && role.WithRevised(found, r.settings) != found {
+		if r := e.records[id]; !r.settingsAssumed && r.tableVersion == 0 && r.settings.Revision == found.Revision && role.WithRevisedSettings(found, r.settings) != found {
 			versions = append(versions, r.settings)
 		}
 	}
 	if len(versions) > 1 {
-		found, f.Doubt = harmless(versions)
+		found, f.SettingsWarning = safestSettings(versions)
 	}
 	return found
 }
 
-// harmless combines settings of unknown age, so that no key expires earlier and no partition has fewer copies than under any of them.
+// safestSettings combines settings of unknown age, so that no key expires earlier and no partition has fewer copies than under any of them.
 // It also returns what an operator must check.
-func harmless(versions []ring.Settings) (s ring.Settings, doubt string) {
+func safestSettings(versions []ring.Settings) (s ring.Settings, doubt string) {
 	s = versions[0]
 	var prefixes, differing []string
 	for _, v := range versions {
@@ -80,9 +80,9 @@ func harmless(versions []ring.Settings) (s ring.Settings, doubt string) {
 			break
 		}
 	}
-	doubt = fmt.Sprintf("%s: they keep %d copies, %d needed to write", role.UnsureSettings, s.Replicas, s.MinInSync)
+	doubt = fmt.Sprintf("%s: they keep %d copies, %d needed to write", role.UncertainSettingsText, s.Replicas, s.MinInSync)
 	if len(differing) > 0 {
-		doubt += ", and the longest default TTL or none for " + some(differing)
+		doubt += ", and the longest default TTL or none for " + abbreviateList(differing)
 	}
 	return s, doubt
 }

@@ -28,9 +28,9 @@ func TestNewerSettingsWinAndUndatedOnesDestroyNothing(t *testing.T) {
 		"undated, reversed":    {settings(0, 3), settings(0, 2, short), settings(0, 3), true},
 		"undated exemption":    {settings(0, 2, short, exempt), settings(0, 2, long), settings(0, 2, long, exempt), true},
 	} {
-		e := &Evidence{ClusterID: "c", Base: &ring.Table{Settings: c.backup}, records: map[ring.NodeID]*Records{"n1": {clusterID: "c", settings: c.disk}}}
-		f := new(Finding)
-		require.Equal(t, c.want, e.settings(e.Base, f), name)
-		require.Equal(t, c.asks, f.Doubt != "", name)
+		e := &Evidence{ClusterID: "c", BaseTable: &ring.Table{Settings: c.backup}, records: map[ring.NodeID]*Records{"n1": {clusterID: "c", settings: c.disk}}}
+		f := new(Result)
+		require.Equal(t, c.want, e.mergeSettings(e.BaseTable, f), name)
+		require.Equal(t, c.asks, f.SettingsWarning != "", name)
 	}
 }

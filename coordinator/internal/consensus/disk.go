@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	identityFile     = "coordinator.json"
-	newFile          = "NEW" // exists while isNew is set
-	identityFormat   = 1
-	keptSnapshots    = 2
-	directoryMode    = 0o750
-	fileMode         = 0o640
-	firstTerm        = 1
-	currentTermEntry = "CurrentTerm" // the key that hashicorp/raft uses in the stable store
+	identityFile      = "coordinator.json"
+	catchingUpFile    = "NEW" // exists while catchingUp is set
+	identityFormat    = 1
+	retainedSnapshots = 2
+	directoryMode     = 0o750
+	fileMode          = 0o640
+	firstTerm         = 1
+	currentTermKey    = "CurrentTerm" // the key that hashicorp/raft uses in the stable store
 )
 
 // Disk is a coordinator's data directory, locked against a second process.
 type Disk struct {
-	lock      io.Closer
-	log       *diskLog
-	snapshots raft.SnapshotStore
-	dir       string
-	fresh     bool // it holds no log entry and no snapshot
-	isNew     bool // it was fresh and has not caught up since; see votes
-	identity  Identity
+	lock       io.Closer
+	log        *diskLog
+	snapshots  raft.SnapshotStore
+	dir        string
+	fresh      bool // it holds no log entry and no snapshot
+	catchingUp bool // it was fresh and has not caught up since; see votes
+	identity   Identity
 }
 
 // Identity names the owner of a data directory. Older releases write only Format and ID, and ignore the rest.
@@ -81,14 +81,14 @@ func OpenDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *Disk, er
 	if d.snapshots, err = openSnapshots(dir, logger, fault); err != nil {
 		return d, fmt.Errorf("coordinator: snapshots in %s: %w", dir, err)
 	}
-	if err := d.findFresh(); err != nil {
+	if err := d.detectFresh(); err != nil {
 		return d, err
 	}
 	// Raft reads the log too, but panics at the first entry that it cannot read.
 	if err := d.ReadLog(func(*raft.Log) {}); err != nil {
 		return d, err
 	}
-	return d, d.findNew()
+	return d, d.initCatchingUp()
 }
 
 // Dir returns the path of the directory.
@@ -99,7 +99,7 @@ func (d *Disk) Fresh() bool { return d.fresh }
 
 // CatchingUp reports whether the directory may have lacked decisions when it was opened: it was fresh at this start or an
 // earlier one, and MarkCaughtUp was not called since.
-func (d *Disk) CatchingUp() bool { return d.isNew }
+func (d *Disk) CatchingUp() bool { return d.catchingUp }
 
 // Cluster returns the ID of the cluster that the directory belongs to, or an empty string.
 func (d *Disk) Cluster() string { return d.identity.Cluster }
@@ -216,8 +216,8 @@ func writeSynced(path string, b []byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// findFresh checks whether the disk is fresh. It also repairs a disk whose bootstrap was interrupted.
-func (d *Disk) findFresh() error {
+// detectFresh checks whether the disk is fresh. It also repairs a disk whose bootstrap was interrupted.
+func (d *Disk) detectFresh() error {
 	last, err := d.log.LastIndex()
 	if err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
@@ -230,7 +230,7 @@ func (d *Disk) findFresh() error {
 	if !d.fresh {
 		return nil
 	}
-	term, err := d.log.GetUint64([]byte(currentTermEntry))
+	term, err := d.log.GetUint64([]byte(currentTermKey))
 	if err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
 	}
@@ -238,33 +238,33 @@ func (d *Disk) findFresh() error {
 	// term 2 or above. So term 1 without an entry means that a bootstrap was interrupted, and no other coordinator
 	// knows of it.
 	if term == firstTerm {
-		if err := d.log.SetUint64([]byte(currentTermEntry), 0); err != nil {
+		if err := d.log.SetUint64([]byte(currentTermKey), 0); err != nil {
 			return fmt.Errorf("coordinator: log: %w", err)
 		}
 	}
 	return nil
 }
 
-// findNew sets isNew. It marks an empty disk before raft can write to it, so that the mark survives restarts.
-func (d *Disk) findNew() error {
+// initCatchingUp sets catchingUp. It marks an empty disk before raft can write to it, so that the mark survives restarts.
+func (d *Disk) initCatchingUp() error {
 	if d.fresh {
-		d.isNew = true
-		return d.setNew(true)
+		d.catchingUp = true
+		return d.setCatchingUpMarker(true)
 	}
-	_, err := os.Stat(filepath.Join(d.dir, newFile))
+	_, err := os.Stat(filepath.Join(d.dir, catchingUpFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("coordinator: data directory: %w", err)
 	}
-	d.isNew = err == nil
+	d.catchingUp = err == nil
 	return nil
 }
 
 // MarkCaughtUp saves that the directory holds all decisions. After a restart, the coordinator then has its vote at once.
-func (d *Disk) MarkCaughtUp() error { return d.setNew(false) }
+func (d *Disk) MarkCaughtUp() error { return d.setCatchingUpMarker(false) }
 
-// setNew creates or removes the mark.
-func (d *Disk) setNew(is bool) error {
-	path := filepath.Join(d.dir, newFile)
+// setCatchingUpMarker creates or removes the mark.
+func (d *Disk) setCatchingUpMarker(is bool) error {
+	path := filepath.Join(d.dir, catchingUpFile)
 	var err error
 	if is {
 		err = writeSynced(path, nil)
@@ -279,7 +279,7 @@ func (d *Disk) setNew(is bool) error {
 
 // WriteFirstSnapshot prepares a fresh directory so that raft starts from a snapshot, with self as the only voter.
 func (d *Disk) WriteFirstSnapshot(s raft.FSMSnapshot, index, term uint64, self raft.Server) error {
-	if err := d.log.SetUint64([]byte(currentTermEntry), term); err != nil {
+	if err := d.log.SetUint64([]byte(currentTermKey), term); err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
 	}
 	_, transport := raft.NewInmemTransport(self.Address) // only to encode addresses

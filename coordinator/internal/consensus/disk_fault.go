@@ -14,7 +14,7 @@ import (
 type DiskFault func(operation string) error
 
 func openSnapshots(dir string, logger *slog.Logger, fault DiskFault) (raft.SnapshotStore, error) {
-	store, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, newRaftLogger(logger))
+	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, newRaftLogger(logger))
 	if err != nil || fault == nil {
 		return store, err
 	}

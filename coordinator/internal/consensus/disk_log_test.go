@@ -109,21 +109,21 @@ func TestDiskLogOutlastsErrors(t *testing.T) {
 	}
 	d, err := OpenDisk(t.TempDir(), "c1", testLogger("c1"), fault)
 	require.NoError(t, err)
-	d.log.watch.timeout = 50 * time.Millisecond
-	d.log.persist()
+	d.log.watchdog.timeout = 50 * time.Millisecond
+	d.log.enableRetries()
 	index := uint64(0)
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO} {
 		failure.Store(uintptr(errno))
 		stored := make(chan error, 2)
 		index++
 		go func() { stored <- d.log.StoreLogs([]*raft.Log{{Index: index, Term: 1}}) }()
-		go func() { stored <- d.log.SetUint64([]byte(currentTermEntry), index) }()
-		await.Until(t, "the watchdog notices", func() bool { stuck, _ := d.log.watch.stuck(); return stuck })
+		go func() { stored <- d.log.SetUint64([]byte(currentTermKey), index) }()
+		await.Until(t, "the watchdog notices", func() bool { stuck, _ := d.log.watchdog.stuck(); return stuck })
 		require.Empty(t, stored, "raft gets no error")
 		failure.Store(0)
 		require.NoError(t, <-stored)
 		require.NoError(t, <-stored)
-		stuck, _ := d.log.watch.stuck()
+		stuck, _ := d.log.watchdog.stuck()
 		require.False(t, stuck)
 	}
 	last, err := d.log.LastIndex()
@@ -137,14 +137,14 @@ func TestDiskLogRepeatsAnAppendThatSucceededInPart(t *testing.T) {
 	var once atomic.Bool
 	d, err := OpenDisk(t.TempDir(), "c1", testLogger("c1"), nil)
 	require.NoError(t, err)
-	d.log.persist()
+	d.log.enableRetries()
 	require.NoError(t, d.log.StoreLog(&raft.Log{Index: 1, Term: 1}))
-	err = d.log.run("append", func(log *wal.WAL, retried bool) error {
+	err = d.log.runWithRetry("append", func(log *wal.WAL, retried bool) error {
 		if once.CompareAndSwap(false, true) {
 			return errors.Join(log.StoreLogs([]*raft.Log{{Index: 2, Term: 1}, {Index: 3, Term: 1}}), syscall.EIO)
 		}
 		require.True(t, retried)
-		return errors.Join(cutFrom(log, 2), log.StoreLogs([]*raft.Log{{Index: 2, Term: 2}}))
+		return errors.Join(truncateFrom(log, 2), log.StoreLogs([]*raft.Log{{Index: 2, Term: 2}}))
 	})
 	require.NoError(t, err)
 	last, err := d.log.LastIndex()
@@ -162,8 +162,8 @@ func TestDiskLogContinuesInItsNextFile(t *testing.T) {
 	dir := t.TempDir()
 	d, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
 	require.NoError(t, err)
-	d.log.persist()
-	d.log.watch.timeout = 50 * time.Millisecond
+	d.log.enableRetries()
+	d.log.watchdog.timeout = 50 * time.Millisecond
 	const perFile, size = 4, walSegmentBytes / 4
 	inTheWay := filepath.Join(dir, "log", segment.FileName(types.SegmentInfo{ID: 1, BaseIndex: perFile + 1}))
 	require.NoError(t, os.Mkdir(inTheWay, 0o700))
@@ -172,7 +172,7 @@ func TestDiskLogContinuesInItsNextFile(t *testing.T) {
 	}
 	stored := make(chan error, 1)
 	go func() { stored <- d.log.StoreLog(&raft.Log{Index: perFile + 1, Term: 1}) }()
-	await.Until(t, "the watchdog notices", func() bool { stuck, _ := d.log.watch.stuck(); return stuck })
+	await.Until(t, "the watchdog notices", func() bool { stuck, _ := d.log.watchdog.stuck(); return stuck })
 	require.NoError(t, os.Remove(inTheWay))
 	require.NoError(t, <-stored)
 	require.NoError(t, d.Close())

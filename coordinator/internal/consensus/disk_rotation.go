@@ -35,7 +35,7 @@ func completeRotation(dir string, meta *metadb.BoltMetaDB) (err error) {
 	if !tail.SealTime.IsZero() {
 		return nil
 	}
-	filer := segmentsIn(dir)
+	filer := newSegmentFiler(dir)
 	old, err := filer.RecoverTail(tail)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // the library creates it
@@ -98,8 +98,8 @@ type simulatedMachine interface {
 	LogFiles(disk types.VFS) types.VFS
 }
 
-// segmentsIn returns the files of the log in dir.
-func segmentsIn(dir string) *segment.Filer {
+// newSegmentFiler returns the files of the log in dir.
+func newSegmentFiler(dir string) *segment.Filer {
 	if m := system.Simulated(); m != nil {
 		return segment.NewFiler(dir, m.(simulatedMachine).LogFiles(walfs.New()))
 	}

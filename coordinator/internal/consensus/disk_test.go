@@ -30,13 +30,13 @@ func TestDiskGuardsItsDirectory(t *testing.T) {
 	require.NoError(t, d.Close())
 }
 
-// TestDiskMendsACutBootstrap: a bootstrap writes the term and then the first entry. After a crash between the two, the
+// TestDiskRepairsAnInterruptedBootstrap: a bootstrap writes the term and then the first entry. After a crash between the two, the
 // disk is still fresh.
-func TestDiskMendsACutBootstrap(t *testing.T) {
+func TestDiskRepairsAnInterruptedBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	d, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
 	require.NoError(t, err)
-	require.NoError(t, d.log.SetUint64([]byte(currentTermEntry), firstTerm))
+	require.NoError(t, d.log.SetUint64([]byte(currentTermKey), firstTerm))
 	require.NoError(t, d.Close())
 
 	d, err = OpenDisk(dir, "c1", testLogger("c1"), nil)
@@ -114,17 +114,17 @@ func TestTheMarkOfAnEmptyDiskStays(t *testing.T) {
 		return d
 	}
 	d := open()
-	require.True(t, d.isNew)
+	require.True(t, d.catchingUp)
 	require.NoError(t, d.log.StoreLog(&raft.Log{Index: 1, Term: 1}))
 	require.NoError(t, d.Close())
 	d = open()
 	require.False(t, d.fresh)
-	require.True(t, d.isNew, "holding something is not holding everything")
+	require.True(t, d.catchingUp, "holding something is not holding everything")
 	require.NoError(t, d.MarkCaughtUp())
 	require.NoError(t, d.MarkCaughtUp(), "twice is once")
 	require.NoError(t, d.Close())
 	d = open()
-	require.False(t, d.isNew)
+	require.False(t, d.catchingUp)
 	require.NoError(t, d.Close())
 }
 
@@ -135,7 +135,7 @@ func TestForeignDirectoryIsLeftAlone(t *testing.T) {
 	}
 	_, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
 	require.ErrorIs(t, err, datadir.ErrForeign)
-	names, err := datadir.Names(dir)
+	names, err := datadir.ListNames(dir)
 	require.NoError(t, err)
 	require.Equal(t, []string{"IDENTITY", "STARTS"}, names)
 }

@@ -12,8 +12,8 @@ import (
 const diskStuckAfter = 1500 * time.Millisecond
 
 const (
-	slowDisk    = 5 * time.Second // a late operation that ends within this time means a slow disk, not a hanging one
-	slowDiskFor = time.Minute     // how long a disk counts as slow
+	maxSlowDiskLatency = 5 * time.Second // a late operation that ends within this time means a slow disk, not a hanging one
+	slowDiskDuration   = time.Minute     // how long a disk counts as slow
 )
 
 // watchdog detects operations that take too long.
@@ -23,11 +23,11 @@ type watchdog struct {
 	// the disk, or nil if the disk hangs.
 	notify func(stuck bool, operation string, reason error)
 
-	mu      sync.Mutex
-	slower  time.Duration // the timeout with a slow disk; see learn
-	until   time.Time     // when slower ends
-	late    int           // operations in progress that take too long
-	changed chan struct{} // closed and replaced when late changes from or to 0
+	mu              sync.Mutex
+	extendedTimeout time.Duration // the timeout with a slow disk; see learn
+	extendedUntil   time.Time     // when slower ends
+	overdueCount    int           // operations in progress that take too long
+	changed         chan struct{} // closed and replaced when late changes from or to 0
 }
 
 func newWatchdog(timeout time.Duration) *watchdog {
@@ -38,90 +38,90 @@ func newWatchdog(timeout time.Duration) *watchdog {
 func (w *watchdog) stuck() (bool, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.late > 0, w.changed
+	return w.overdueCount > 0, w.changed
 }
 
-// flight is one operation in progress.
-type flight struct {
+// watchedOperation is one operation in progress.
+type watchedOperation struct {
 	watchdog  *watchdog
 	operation string
-	began     time.Time
+	startedAt time.Time
 	timer     *time.Timer
-	over      bool  // guarded by the watchdog's mu, like the fields below
-	late      bool  // counted in the watchdog's late
-	reason    error // error of the last attempt
+	finished  bool  // guarded by the watchdog's mu, like the fields below
+	overdue   bool  // counted in the watchdog's late
+	lastErr   error // error of the last attempt
 }
 
-func (w *watchdog) begin(operation string) *flight {
-	f := &flight{watchdog: w, operation: operation, began: time.Now()}
+func (w *watchdog) begin(operation string) *watchedOperation {
+	f := &watchedOperation{watchdog: w, operation: operation, startedAt: time.Now()}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	f.timer = time.AfterFunc(w.timeoutAt(f.began), f.expire)
+	f.timer = time.AfterFunc(w.timeoutAt(f.startedAt), f.markOverdue)
 	return f
 }
 
 func (w *watchdog) timeoutAt(now time.Time) time.Duration {
-	if now.Before(w.until) {
-		return max(w.timeout, w.slower)
+	if now.Before(w.extendedUntil) {
+		return max(w.timeout, w.extendedTimeout)
 	}
 	return w.timeout
 }
 
-// learn increases the timeout after an operation that was late but did not hang. Otherwise, if the disks of all
+// extendTimeout increases the timeout after an operation that was late but did not hang. Otherwise, if the disks of all
 // coordinators are slow, no coordinator would lead long enough to decide anything.
-func (w *watchdog) learn(took time.Duration, now time.Time) {
-	if took < slowDisk {
-		w.slower, w.until = 2*took, now.Add(slowDiskFor)
+func (w *watchdog) extendTimeout(took time.Duration, now time.Time) {
+	if took < maxSlowDiskLatency {
+		w.extendedTimeout, w.extendedUntil = 2*took, now.Add(slowDiskDuration)
 	}
 }
 
-func (f *flight) expire() {
+func (f *watchedOperation) markOverdue() {
 	w := f.watchdog
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if f.over {
+	if f.finished {
 		return
 	}
-	f.late = true
-	w.late++
-	if w.late == 1 {
-		w.change(f)
+	f.overdue = true
+	w.overdueCount++
+	if w.overdueCount == 1 {
+		w.notifyChange(f)
 	}
 }
 
-// failed records why the operation takes longer.
-func (f *flight) failed(err error) {
+// recordError records why the operation takes longer.
+func (f *watchedOperation) recordError(err error) {
 	f.watchdog.mu.Lock()
 	defer f.watchdog.mu.Unlock()
-	f.reason = err
+	f.lastErr = err
 }
 
-func (f *flight) end() {
+func (f *watchedOperation) end() {
 	f.timer.Stop()
 	w := f.watchdog
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	f.over = true
-	if !f.late {
+	f.finished = true
+	if !f.overdue {
 		return
 	}
-	if f.reason == nil {
+	if f.lastErr == nil {
 		now := time.Now()
-		w.learn(now.Sub(f.began), now)
+		w.extendTimeout(now.Sub(f.startedAt), now)
 	}
-	w.late--
-	if w.late == 0 {
-		w.change(f)
+	w.overdueCount--
+	if w.overdueCount == 0 {
+		w.notifyChange(f)
 	}
 }
 
-func (w *watchdog) change(f *flight) {
+func (w *watchdog) notifyChange(f *watchedOperation) {
 	close(w.changed)
 	w.changed = make(chan struct{})
-	w.notify(w.late > 0, f.operation, f.reason)
+	w.notify(w.overdueCount > 0, f.operation, f.lastErr)
 }
 
-func sayStuck(logger *slog.Logger, stuck bool, operation string, reason error) {
+func logDiskState(logger *slog.Logger, stuck bool, operation string, reason error) {
 	switch {
 	case !stuck:
 		logger.Info("the disk works again: this coordinator takes part in decisions")

@@ -11,9 +11,9 @@
 //   - disk_log.go repeats a failed operation until the disk accepts it. To raft, a failing disk is only slow.
 //   - disk_watchdog.go notices a slow disk. stream.go then closes raft's connections, and the other coordinators elect
 //     a leader among themselves.
-//   - votes.go withholds the vote of a coordinator whose disk was empty, until the disk holds all decisions.
-//   - peers.go looks up the address for every message, and drops answers of the wrong coordinator.
-//   - stream.go and cluster_mark.go refuse the messages of other clusters.
+//   - vote_filter.go withholds the vote of a coordinator whose disk was empty, until the disk holds all decisions.
+//   - peer_transport.go looks up the address for every message, and drops answers of the wrong coordinator.
+//   - stream.go and cluster_tag.go refuse the messages of other clusters.
 //
 // Open a [Disk], [Start] a [Group] on it, and close both in the reverse order. group.go proposes commands, and members.go
 // changes which coordinators there are. Commands are bytes: the package knows neither the state of the cluster nor gossip.

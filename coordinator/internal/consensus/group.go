@@ -17,11 +17,11 @@ import (
 
 // Settings of raft, except its election timeouts.
 const (
-	raftCommitEvery       = 50 * time.Millisecond // how soon an idle leader sends its commit index to followers
+	raftCommitInterval    = 50 * time.Millisecond // how soon an idle leader sends its commit index to followers
 	raftTransportTimeout  = 5 * time.Second       // of one message
 	raftPooledConnections = 3                     // to each other coordinator
 	raftRequestsInFlight  = 1                     // to each other coordinator: no pipeline, see newTransport
-	snapshotEvery         = 30 * time.Second      // how often raft checks whether a snapshot is due
+	snapshotInterval      = 30 * time.Second      // how often raft checks whether a snapshot is due
 	snapshotThreshold     = 4096                  // log entries since the last snapshot
 	trailingEntries       = 4096                  // log entries kept before a snapshot, for followers slightly behind
 	proposeTimeout        = 2 * time.Second       // for a place in raft's queue
@@ -43,21 +43,21 @@ type Options struct {
 
 	// Address returns the newest known address of a coordinator. If it is empty, raft's configuration applies.
 	Address func(id string) string
-	// Invited reports whether a coordinator with an empty disk may follow the cluster with this ID.
-	Invited func(clusterID string) bool
-	// MostAreNew reports whether most coordinators have never had a vote. Then a coordinator with an empty disk votes.
-	MostAreNew func() bool
+	// MayJoin reports whether a coordinator with an empty disk may follow the cluster with this ID.
+	MayJoin func(clusterID string) bool
+	// MajorityIsNew reports whether most coordinators have never had a vote. Then a coordinator with an empty disk votes.
+	MajorityIsNew func() bool
 }
 
 // Group is this coordinator's part of the raft group: raft with its network and its log. It is safe for concurrent use.
 type Group struct {
-	id      raft.ServerID
-	raft    *raft.Raft
-	votes   *votes   // raft's network
-	network *stream  // below votes
-	log     *diskLog // raft's log
-	logger  *slog.Logger
-	meet    func() // see peers
+	id            raft.ServerID
+	raft          *raft.Raft
+	transport     *voteFilter  // raft's network
+	network       *streamLayer // below votes
+	log           *diskLog     // raft's log
+	logger        *slog.Logger
+	awaitRaftLoop func() // see peers
 }
 
 // ErrDiskStuck means that raft makes no progress, because it waits for the disk.
@@ -67,25 +67,25 @@ var ErrDiskStuck = errors.New("the disk of this coordinator does not answer")
 // The caller closes d after the Group.
 func Start(cfg *Options, d *Disk, m raft.FSM) (*Group, error) {
 	logger := newRaftLogger(cfg.Logger)
-	network := newStream(cfg.Listener, cfg.Advertise, cfg.ClusterName)
+	network := newStreamLayer(cfg.Listener, cfg.Advertise, cfg.ClusterName)
 	network.security = cfg.Security
-	d.log.watch.notify = func(stuck bool, operation string, reason error) {
-		network.isolate(stuck)
-		sayStuck(cfg.Logger, stuck, operation, reason)
+	d.log.watchdog.notify = func(stuck bool, operation string, reason error) {
+		network.setIsolated(stuck)
+		logDiskState(cfg.Logger, stuck, operation, reason)
 	}
-	d.log.persist()
-	known := &peers{NetworkTransport: newTransport(network, logger), address: cfg.Address}
+	d.log.enableRetries()
+	known := &peerTransport{NetworkTransport: newTransport(network, logger), lookupAddress: cfg.Address}
 	if d.fresh {
-		known.cluster.invited = cfg.Invited
+		known.clusterTag.mayJoin = cfg.MayJoin
 	}
-	known.cluster.set(d.identity.Cluster)
-	v := newVotes(known, !d.isNew, cfg.MostAreNew)
+	known.clusterTag.set(d.identity.Cluster)
+	v := newVoteFilter(known, !d.catchingUp, cfg.MajorityIsNew)
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(cfg.ID)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = cfg.Timeout, cfg.Timeout
 	rc.LeaderLeaseTimeout = cfg.Timeout / 2
-	rc.CommitTimeout = raftCommitEvery
-	rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = snapshotEvery, snapshotThreshold, trailingEntries
+	rc.CommitTimeout = raftCommitInterval
+	rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = snapshotInterval, snapshotThreshold, trailingEntries
 	rc.Logger = logger
 	rc.NoLegacyTelemetry = true
 	if machine, ok := system.Simulated().(interface{ ConfigureRaft(*raft.Config) }); ok {
@@ -95,8 +95,8 @@ func Start(cfg *Options, d *Disk, m raft.FSM) (*Group, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: raft: %w", err), v.Close())
 	}
-	g := &Group{id: rc.LocalID, raft: r, votes: v, network: network, log: d.log, logger: cfg.Logger}
-	g.meet = func() {
+	g := &Group{id: rc.LocalID, raft: r, transport: v, network: network, log: d.log, logger: cfg.Logger}
+	g.awaitRaftLoop = func() {
 		// Raft's main goroutine refuses an empty configuration in every state. Its answer shows that it has finished
 		// its earlier work.
 		if err := r.BootstrapCluster(raft.Configuration{}).Error(); err == nil {
@@ -109,7 +109,7 @@ func Start(cfg *Options, d *Disk, m raft.FSM) (*Group, error) {
 // newTransport returns a network without raft's pipelines. A pipeline can block forever if the follower refuses an
 // entry at the wrong moment (hashicorp/raft issue 612). The follower then gets heartbeats but no entries until the
 // leader changes, and the leader cannot stop. Without pipelines, entries that arrive together are still sent together.
-func newTransport(network *stream, logger hclog.Logger) *raft.NetworkTransport {
+func newTransport(network *streamLayer, logger hclog.Logger) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: network, MaxPool: raftPooledConnections, MaxRPCsInFlight: raftRequestsInFlight, Timeout: raftTransportTimeout, Logger: logger,
 	})
@@ -118,7 +118,7 @@ func newTransport(network *stream, logger hclog.Logger) *raft.NetworkTransport {
 // Leader returns the id of the leader as far as this coordinator knows, or an empty string. While the disk is stuck it
 // returns an empty string, because raft reports only what was true before.
 func (g *Group) Leader() string {
-	if g.Stuck() {
+	if g.DiskStuck() {
 		return ""
 	}
 	_, id := g.raft.LeaderWithID()
@@ -126,17 +126,17 @@ func (g *Group) Leader() string {
 }
 
 // Leading reports whether this coordinator is the leader and its disk works.
-func (g *Group) Leading() bool { return g.raft.State() == raft.Leader && !g.Stuck() }
+func (g *Group) Leading() bool { return g.raft.State() == raft.Leader && !g.DiskStuck() }
 
-// Stuck reports whether raft waits for a disk that fails or hangs.
-func (g *Group) Stuck() bool {
-	stuck, _ := g.log.watch.stuck()
+// DiskStuck reports whether raft waits for a disk that fails or hangs.
+func (g *Group) DiskStuck() bool {
+	stuck, _ := g.log.watchdog.stuck()
 	return stuck
 }
 
-// StuckChanged returns a channel that is closed when the result of Stuck next changes.
-func (g *Group) StuckChanged() <-chan struct{} {
-	_, changed := g.log.watch.stuck()
+// DiskStuckChanged returns a channel that is closed when the result of Stuck next changes.
+func (g *Group) DiskStuckChanged() <-chan struct{} {
+	_, changed := g.log.watchdog.stuck()
 	return changed
 }
 
@@ -175,9 +175,9 @@ func (g *Group) LastIndex() uint64 { return g.raft.LastIndex() }
 // AppliedIndex returns the index of the newest entry that raft has passed to the state machine.
 func (g *Group) AppliedIndex() uint64 { return g.raft.AppliedIndex() }
 
-// Reaches reports whether a raft connection to the address can be opened. It sends no raft message.
-func (g *Group) Reaches(ctx context.Context, address string) bool {
-	return g.network.accepts(ctx, address)
+// CanReach reports whether a raft connection to the address can be opened. It sends no raft message.
+func (g *Group) CanReach(ctx context.Context, address string) bool {
+	return g.network.canConnect(ctx, address)
 }
 
 // await waits for a future of raft. It returns ErrDiskStuck as soon as raft itself waits for a disk that does not
@@ -186,7 +186,7 @@ func (g *Group) await(f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	for {
-		stuck, changed := g.log.watch.stuck()
+		stuck, changed := g.log.watchdog.stuck()
 		if stuck {
 			return ErrDiskStuck
 		}
@@ -245,8 +245,8 @@ func (g *Group) Close() error {
 	stopped := make(chan error, 1)
 	future := g.raft.Shutdown()
 	// Close the network first, so that this coordinator sends nothing that its disk no longer saves.
-	err := g.votes.Close()
-	g.log.stop()
+	err := g.transport.Close()
+	g.log.stopRetries()
 	go func() { stopped <- future.Error() }()
 	select {
 	case serr := <-stopped:

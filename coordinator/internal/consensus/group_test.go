@@ -37,7 +37,7 @@ func startAlone(t *testing.T, entries ...*raft.Log) *Group {
 	require.NoError(t, err)
 	g, err := Start(&Options{
 		ID: "c1", ClusterName: "test", Listener: l, Advertise: l.Addr().String(), Timeout: time.Second, Logger: testLogger("c1"),
-		Address: func(string) string { return "" }, Invited: func(string) bool { return true }, MostAreNew: func() bool { return true },
+		Address: func(string) string { return "" }, MayJoin: func(string) bool { return true }, MajorityIsNew: func() bool { return true },
 	}, d, &raft.MockFSM{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, g.Close()) })
@@ -55,7 +55,7 @@ func TestStartsBeforeItsLogNamesIt(t *testing.T) {
 
 func TestRaftHasNoPipelines(t *testing.T) {
 	g := startAlone(t)
-	_, err := g.votes.AppendEntriesPipeline("c1", g.votes.LocalAddr())
+	_, err := g.transport.AppendEntriesPipeline("c1", g.transport.LocalAddr())
 	require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
 }
 

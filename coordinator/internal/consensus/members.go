@@ -9,8 +9,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// changeAgainAfter is the pause that a caller should make before it repeats a change with an unknown outcome.
-const changeAgainAfter = 100 * time.Millisecond
+// configChangeRetryDelay is the pause that a caller should make before it repeats a change with an unknown outcome.
+const configChangeRetryDelay = 100 * time.Millisecond
 
 // Servers returns the coordinators in raft's configuration. There are none before the bootstrap.
 func (g *Group) Servers() ([]raft.Server, error) {
@@ -27,32 +27,32 @@ func (g *Group) Bootstrap(voters []raft.Server) error {
 	return g.await(g.raft.BootstrapCluster(raft.Configuration{Servers: voters}))
 }
 
-// Add adds a coordinator that receives the log but has no vote.
-func (g *Group) Add(id raft.ServerID, address raft.ServerAddress) error {
-	return g.changed(g.raft.AddNonvoter(id, address, 0, proposeTimeout))
+// AddNonvoter adds a coordinator that receives the log but has no vote.
+func (g *Group) AddNonvoter(id raft.ServerID, address raft.ServerAddress) error {
+	return g.awaitConfigChange(g.raft.AddNonvoter(id, address, 0, proposeTimeout))
 }
 
 // Promote makes a coordinator a voter.
 func (g *Group) Promote(s raft.Server) error {
-	return g.changed(g.raft.AddVoter(s.ID, s.Address, 0, proposeTimeout))
+	return g.awaitConfigChange(g.raft.AddVoter(s.ID, s.Address, 0, proposeTimeout))
 }
 
 // Remove removes a coordinator from raft's configuration.
 func (g *Group) Remove(id raft.ServerID) error {
-	return g.changed(g.raft.RemoveServer(id, 0, proposeTimeout))
+	return g.awaitConfigChange(g.raft.RemoveServer(id, 0, proposeTimeout))
 }
 
-// Readdress changes the address of a coordinator in raft's configuration to s.Address.
-func (g *Group) Readdress(s raft.Server) error {
-	g.votes.meet.Store(&g.meet)
+// UpdateAddress changes the address of a coordinator in raft's configuration to s.Address.
+func (g *Group) UpdateAddress(s raft.Server) error {
+	g.transport.awaitRaftLoop.Store(&g.awaitRaftLoop)
 	if s.Suffrage == raft.Voter {
 		return g.Promote(s)
 	}
-	return g.Add(s.ID, s.Address)
+	return g.AddNonvoter(s.ID, s.Address)
 }
 
-// changed waits for a change of raft's configuration. It returns within a few raft timeouts, as Propose does.
-func (g *Group) changed(f raft.IndexFuture) error {
+// awaitConfigChange waits for a change of raft's configuration. It returns within a few raft timeouts, as Propose does.
+func (g *Group) awaitConfigChange(f raft.IndexFuture) error {
 	err := g.await(f)
 	if err == nil {
 		return nil
@@ -60,5 +60,5 @@ func (g *Group) changed(f raft.IndexFuture) error {
 	if pe := proposeError(err); kverr.CodeOf(pe) != kverr.OutcomeUnknown {
 		return pe
 	}
-	return kverr.Retry(kverr.Unavailable, changeAgainAfter, "the outcome is not known: "+err.Error()+"; to ask again does no harm")
+	return kverr.Retry(kverr.Unavailable, configChangeRetryDelay, "the outcome is not known: "+err.Error()+"; to ask again does no harm")
 }

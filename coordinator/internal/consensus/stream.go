@@ -23,21 +23,21 @@ const (
 	greetingTimeout = 5 * time.Second
 )
 
-// stream is raft's network. It uses a listener that is already bound, and each connection begins with a greeting. At
+// streamLayer is raft's network. It uses a listener that is already bound, and each connection begins with a greeting. At
 // the end it closes all connections, which raft's own transport does not do.
 //
 // The greeting names the cluster. Raft has no such check: a coordinator that is started with an address of another
 // cluster would take part in the elections there.
-type stream struct {
+type streamLayer struct {
 	net.Listener
 	advertise net.Addr
 	greeting  []byte
 	security  RaftSecurity    // nil: none
-	life      context.Context // ends with Close
-	end       context.CancelFunc
+	ctx       context.Context // ends with Close
+	cancel    context.CancelFunc
 
 	mu       sync.Mutex
-	open     map[*streamConn]struct{}
+	conns    map[*streamConn]struct{}
 	isolated bool // see isolate
 }
 
@@ -49,49 +49,49 @@ type RaftSecurity interface {
 	Accepted(conn net.Conn) net.Conn
 }
 
-var _ raft.StreamLayer = (*stream)(nil)
+var _ raft.StreamLayer = (*streamLayer)(nil)
 
-// newStream returns the network on l. The cluster name may have up to 255 bytes.
-func newStream(l net.Listener, advertise, cluster string) *stream {
+// newStreamLayer returns the network on l. The cluster name may have up to 255 bytes.
+func newStreamLayer(l net.Listener, advertise, cluster string) *streamLayer {
 	greeting := append([]byte(greetingMagic), byte(len(cluster)))
 	life, end := context.WithCancel(context.Background())
-	return &stream{
-		life: life, end: end,
-		Listener: l, advertise: advertised(advertise), greeting: append(greeting, cluster...), open: map[*streamConn]struct{}{},
+	return &streamLayer{
+		ctx: life, cancel: end,
+		Listener: l, advertise: advertisedAddr(advertise), greeting: append(greeting, cluster...), conns: map[*streamConn]struct{}{},
 	}
 }
 
-// advertised is a net.Addr for an address that may not belong to this machine.
-type advertised string
+// advertisedAddr is a net.Addr for an address that may not belong to this machine.
+type advertisedAddr string
 
-func (advertised) Network() string  { return "tcp" }
-func (a advertised) String() string { return string(a) }
+func (advertisedAddr) Network() string  { return "tcp" }
+func (a advertisedAddr) String() string { return string(a) }
 
-func (s *stream) Addr() net.Addr { return s.advertise }
+func (s *streamLayer) Addr() net.Addr { return s.advertise }
 
-func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	s.mu.Lock()
 	isolated := s.isolated
 	s.mu.Unlock()
 	if isolated {
 		return nil, errIsolated
 	}
-	conn, err := s.greet(s.life, string(address), timeout)
+	conn, err := s.dialAndGreet(s.ctx, string(address), timeout)
 	if err != nil {
 		return nil, err
 	}
 	return s.track(conn, nil)
 }
 
-// accepts reports whether a connection to the address can be opened. It sends no raft message.
-func (s *stream) accepts(ctx context.Context, address string) bool {
-	conn, err := s.greet(ctx, address, greetingTimeout)
+// canConnect reports whether a connection to the address can be opened. It sends no raft message.
+func (s *streamLayer) canConnect(ctx context.Context, address string) bool {
+	conn, err := s.dialAndGreet(ctx, address, greetingTimeout)
 	// With a greeting and an orderly end, the other side logs no error.
 	return err == nil && conn.Close() == nil
 }
 
-// greet opens and secures a connection, and sends the greeting. The end of ctx interrupts each of these steps.
-func (s *stream) greet(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
+// dialAndGreet opens and secures a connection, and sends the greeting. The end of ctx interrupts each of these steps.
+func (s *streamLayer) dialAndGreet(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	raw, err := system.Dial(ctx, address)
@@ -113,7 +113,7 @@ func (s *stream) greet(ctx context.Context, address string, timeout time.Duratio
 
 // Accept does not wait for the greeting. The first Read of the connection does, so that a silent caller does not block
 // others.
-func (s *stream) Accept() (net.Conn, error) {
+func (s *streamLayer) Accept() (net.Conn, error) {
 	for {
 		conn, err := s.Listener.Accept()
 		if err != nil {
@@ -131,14 +131,14 @@ func (s *stream) Accept() (net.Conn, error) {
 
 var errIsolated = errors.New("this coordinator's disk does not answer: it exchanges no raft messages")
 
-// isolate closes all connections and refuses new ones until it is called with false. Meanwhile the other coordinators
+// setIsolated closes all connections and refuses new ones until it is called with false. Meanwhile the other coordinators
 // continue without this one.
-func (s *stream) isolate(is bool) {
+func (s *streamLayer) setIsolated(is bool) {
 	s.mu.Lock()
 	s.isolated = is
 	var open []*streamConn
 	if is {
-		open = slices.Collect(maps.Keys(s.open))
+		open = slices.Collect(maps.Keys(s.conns))
 	}
 	s.mu.Unlock()
 	for _, c := range open {
@@ -147,26 +147,26 @@ func (s *stream) isolate(is bool) {
 	}
 }
 
-func (s *stream) track(conn net.Conn, expect []byte) (net.Conn, error) {
+func (s *streamLayer) track(conn net.Conn, expect []byte) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.life.Err() != nil {
+	if s.ctx.Err() != nil {
 		return nil, errors.Join(net.ErrClosed, conn.Close())
 	}
 	if s.isolated {
 		return nil, errors.Join(errIsolated, conn.Close())
 	}
-	c := &streamConn{Conn: conn, stream: s, expect: expect}
-	s.open[c] = struct{}{}
+	c := &streamConn{Conn: conn, stream: s, expectedGreeting: expect}
+	s.conns[c] = struct{}{}
 	return c, nil
 }
 
 // Close closes the listener and every connection. It also ends each dial, because raft waits for those when it stops.
-func (s *stream) Close() error {
+func (s *streamLayer) Close() error {
 	s.mu.Lock()
-	s.end()
-	open := s.open
-	s.open = map[*streamConn]struct{}{}
+	s.cancel()
+	open := s.conns
+	s.conns = map[*streamConn]struct{}{}
 	s.mu.Unlock()
 	err := s.Listener.Close()
 	for c := range open {
@@ -179,8 +179,8 @@ func (s *stream) Close() error {
 
 type streamConn struct {
 	net.Conn
-	stream *stream
-	expect []byte // expected greeting; nil: none, or already checked. Only the reader uses it.
+	stream           *streamLayer
+	expectedGreeting []byte // expected greeting; nil: none, or already checked. Only the reader uses it.
 
 	deadline time.Time // of raft's call; zero: none. Only the writer uses it
 }
@@ -196,7 +196,7 @@ func (c *streamConn) SetDeadline(t time.Time) error {
 func (c *streamConn) Write(b []byte) (int, error) {
 	if !c.deadline.IsZero() {
 		left := time.Until(c.deadline)
-		if err := c.SetDeadline(time.Now().Add(max(left, min(left+trickle.Longest(len(b)), trickle.LongestWait)))); err != nil {
+		if err := c.SetDeadline(time.Now().Add(max(left, min(left+trickle.MaxTransferTime(len(b)), trickle.MaxWait)))); err != nil {
 			return 0, err
 		}
 	}
@@ -204,11 +204,11 @@ func (c *streamConn) Write(b []byte) (int, error) {
 }
 
 func (c *streamConn) Read(b []byte) (int, error) {
-	if c.expect != nil {
+	if c.expectedGreeting != nil {
 		if err := c.checkGreeting(); err != nil {
 			return 0, err
 		}
-		c.expect = nil
+		c.expectedGreeting = nil
 	}
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, net.ErrClosed) {
@@ -218,22 +218,22 @@ func (c *streamConn) Read(b []byte) (int, error) {
 }
 
 func (c *streamConn) checkGreeting() error {
-	got := make([]byte, len(c.expect))
+	got := make([]byte, len(c.expectedGreeting))
 	if err := c.SetReadDeadline(time.Now().Add(greetingTimeout)); err != nil {
 		return err
 	}
 	if _, err := io.ReadFull(c.Conn, got); err != nil {
 		return fmt.Errorf("greeting of %s: %w", c.RemoteAddr(), err)
 	}
-	if !bytes.Equal(got, c.expect) {
-		return fmt.Errorf("%s is no coordinator of this cluster: its greeting is %q, not %q", c.RemoteAddr(), got, c.expect)
+	if !bytes.Equal(got, c.expectedGreeting) {
+		return fmt.Errorf("%s is no coordinator of this cluster: its greeting is %q, not %q", c.RemoteAddr(), got, c.expectedGreeting)
 	}
 	return c.SetReadDeadline(time.Time{})
 }
 
 func (c *streamConn) Close() error {
 	c.stream.mu.Lock()
-	delete(c.stream.open, c)
+	delete(c.stream.conns, c)
 	c.stream.mu.Unlock()
 	return c.Conn.Close()
 }

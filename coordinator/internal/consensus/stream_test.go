@@ -9,15 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestStreamRefusesStrangers(t *testing.T) {
+func TestStreamRefusesForeignClusters(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	server := newStream(l, l.Addr().String(), "mine")
+	server := newStreamLayer(l, l.Addr().String(), "mine")
 	defer func() { require.NoError(t, server.Close()) }()
 	for cluster, welcome := range map[string]bool{"mine": true, "other": false, "mine too": false} {
 		other, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
-		dialer := newStream(other, other.Addr().String(), cluster)
+		dialer := newStreamLayer(other, other.Addr().String(), cluster)
 		conn, err := dialer.Dial(raft.ServerAddress(l.Addr().String()), time.Second)
 		require.NoError(t, err)
 		_, err = conn.Write([]byte("hello to you all"))

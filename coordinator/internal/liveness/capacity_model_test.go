@@ -200,7 +200,7 @@ func (c *capacity) send(running []*transfer) (linkQueues map[ring.NodeID]float64
 		from, to := senderOf(x), x.replica.Node
 		bytes, senderTime := c.budget(from, x.partition)
 		_, joinerTime := c.budget(to, x.partition)
-		byRate := bytes * c.copyBytes / (c.copyBytes + movecost.Copy) / sends[from]
+		byRate := bytes * c.copyBytes / (c.copyBytes + movecost.OverheadBytes) / sends[from]
 		bySender, byJoiner := senderTime/perByte/(sends[from]+receives[from]), joinerTime/perByte/(sends[to]+receives[to])
 		speeds[i] = min(byRate, bySender, byJoiner)
 		waits[i] = map[float64]*uint64{

@@ -127,13 +127,13 @@ func (w *world) checkPrimary(p *ring.Partition) {
 		w.bad("%s has a dead primary", describe(p))
 		return
 	}
-	ill := primary.skewed || primary.damaged || t.Member(primary.id).Sidelined || w.free(primary) < lowBytes
+	degraded := primary.skewed || primary.damaged || t.Member(primary.id).Sidelined || w.free(primary) < lowBytes
 	for _, r := range p.InSync {
 		n := w.live(r)
 		if n == nil || !n.well() || t.Member(n.id).State != ring.MemberUp || t.Member(primary.id).State != ring.MemberUp {
 			continue
 		}
-		if ill || w.preferredZone() != "" && n.zone == w.preferredZone() && primary.zone != n.zone {
+		if degraded || w.preferredZone() != "" && n.zone == w.preferredZone() && primary.zone != n.zone {
 			w.bad("%s should have %s as its primary", describe(p), n.id)
 		}
 	}

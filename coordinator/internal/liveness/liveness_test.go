@@ -30,17 +30,17 @@ type befall struct {
 }
 
 // cell runs one job beside lasting conditions. The job begins at once, or after the cluster has come to rest.
-func cell(t *testing.T, s shape, j job, atOnce bool, ills ...befall) {
+func cell(t *testing.T, s shape, j job, atOnce bool, injectedFaults ...befall) {
 	name := fmt.Sprintf("%s,%s,at once %v", s, j.name, atOnce)
-	for _, ill := range ills {
-		name += fmt.Sprintf(",n%d %s", ill.node+1, ill.name)
+	for _, injected := range injectedFaults {
+		name += fmt.Sprintf(",n%d %s", injected.node+1, injected.name)
 	}
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
 		w := newWorld(s, 1)
 		w.step()
-		for _, ill := range ills {
-			ill.begin(w, w.nodes[ill.node])
+		for _, injected := range injectedFaults {
+			injected.begin(w, w.nodes[injected.node])
 		}
 		w.step()
 		if !atOnce {
@@ -103,7 +103,7 @@ func TestRandomWorlds(t *testing.T) {
 	for seed := range seeded.Each(t, 0, 100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			seeded.Note(t, seed)
+			seeded.LogOnFailure(t, seed)
 			random := rand.New(rand.NewPCG(seed, 1))
 			s := shape{replicas: []int{1, 2, 3, 3, 3, 4, 5}[random.IntN(7)]}
 			s.nodes, s.minInSync = max(s.replicas, 2)+random.IntN(7-s.replicas), max(s.replicas-random.IntN(3), 1)

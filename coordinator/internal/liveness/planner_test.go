@@ -22,7 +22,7 @@ func eachFineWorld(t *testing.T, run func(*world)) {
 	for seed := range seeded.Each(t, 0, 12) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			seeded.Note(t, seed)
+			seeded.LogOnFailure(t, seed)
 			w := anyFineWorld(seed)
 			run(w)
 			w.verify(t)
@@ -57,7 +57,7 @@ func TestPlannerCalmWorlds(t *testing.T) {
 func anyFineWorld(seed uint64) *world {
 	s, random := shape{replicas: 1 + int(seed%7)/2}, rand.New(rand.NewPCG(seed, 4))
 	s.nodes, s.minInSync = max(s.replicas+1, 4)+int(seed%6), max(1, s.replicas-1)
-	for zones := []int{0, 3, 2}[seed%5%3]; zones > 0 && len(s.zones) < mostNodes; {
+	for zones := []int{0, 3, 2}[seed%5%3]; zones > 0 && len(s.zones) < maxNodes; {
 		s.zones = append(s.zones, zoneName(random.IntN(zones)))
 	}
 	return newFineWorld(s, 64+int(seed%3)*64, seed)
@@ -104,7 +104,7 @@ func (w *world) change(n *node, edit func(*ring.Member)) {
 
 func drains(m *ring.Member) { m.State = ring.MemberDraining }
 
-const mostNodes = 14
+const maxNodes = 14
 
 // disturb lets one random event happen.
 func (w *world) disturb() {
@@ -120,7 +120,7 @@ func (w *world) disturb() {
 	case 5:
 		w.newDisk(n)
 	case 6:
-		if len(w.nodes) < mostNodes {
+		if len(w.nodes) < maxNodes {
 			w.happened("%s joins", w.addNode().id)
 		}
 	case 7:
@@ -289,7 +289,9 @@ func TestBrokenPlansAreNoticed(t *testing.T) {
 			w.clock = func() time.Time { return time.Unix(1e9, 0) }
 		},
 		"no primary hands over": func(w *world) {
-			w.ruin = func(_ []*kringv1.ChangePartitionCommand, wishes *[]plan.PrimaryWish) { *wishes = nil }
+			w.ruin = func(_ []*kringv1.ChangePartitionCommand, desiredPrimaries *[]plan.PrimaryWish) {
+				*desiredPrimaries = nil
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

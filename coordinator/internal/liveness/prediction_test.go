@@ -25,9 +25,9 @@ func (w *world) previewed() *preview.Cluster {
 	c := &preview.Cluster{
 		State: w.state.Clone(), UnixMillis: w.now.UnixMilli(), Input: plan.Input{View: w.view, Out: w.out(), Rebalance: state.WithDefaults(nil)},
 		Load: func(*ring.Member) *kringv1.Load { return nil },
-		Duration: func(in plan.Input, moves []plan.Move) time.Duration {
+		EstimateDuration: func(in plan.Input, moves []plan.Move) time.Duration {
 			in.Rebalance = w.state.Control().Rebalance
-			return w.capacity.moves.LeastDuration(&in, moves, movecost.Copy)
+			return w.capacity.moves.LeastDuration(&in, moves, movecost.OverheadBytes)
 		},
 	}
 	w.capacity.addTo(&c.Input)
@@ -59,7 +59,7 @@ func TestPredictionsHold(t *testing.T) {
 		}[random.IntN(5)]
 		name := fmt.Sprintf("seed %d: %d nodes, groups of %d, load %v, copies of %.0f, {%v}, %s", seed, nodes, groups, load, w.capacity.copyBytes, limits, state.Describe(op))
 
-		tried, err := w.previewed().Try(op)
+		tried, err := w.previewed().DryRun(op)
 		require.NoError(t, err, name)
 		cmd, _, err := w.previewed().Prepare(op, "")
 		require.NoError(t, err, name)

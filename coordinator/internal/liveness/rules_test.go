@@ -40,7 +40,7 @@ func (w *world) listen() plan.View {
 
 func (w *world) out() map[ring.NodeID]bool {
 	out := plan.OutOf(w.table(), w.view, w.state.MemberSince, outAfter, w.now)
-	for _, id := range slow.Overdue(w.table(), w.state.Sidelining, outAfter, w.now) {
+	for _, id := range slow.SidelinedTooLong(w.table(), w.state.Sidelining, outAfter, w.now) {
 		out[id] = true
 	}
 	return out
@@ -49,11 +49,11 @@ func (w *world) out() map[ring.NodeID]bool {
 func rankOf(t *ring.Table, m *ring.Member) int { return t.Settings.PrimaryRank(m.Standing(), m.Zone) }
 
 func (w *world) canSpare(p *ring.Partition, r ring.Replica) bool {
-	var others spare.Others
+	var others spare.OtherReplicas
 	for _, other := range plan.Without(slices.Concat(p.InSync, p.Joining), r) {
 		others.Add(w.table().Member(other.Node), p.IsInSync(other), w.live(other) != nil)
 	}
-	return others.Spare(w.table().Member(r.Node), w.replicas, w.minInSync)
+	return others.CanSpare(w.table().Member(r.Node), w.replicas, w.minInSync)
 }
 
 func (w *world) behind(id ring.NodeID) bool {
@@ -61,10 +61,10 @@ func (w *world) behind(id ring.NodeID) bool {
 	return behind[id] > 0
 }
 
-func (w *world) useless(p *ring.Partition) bool { return spare.Stray(w.table(), p, w.behind) }
+func (w *world) useless(p *ring.Partition) bool { return spare.CanDeleteStray(w.table(), p, w.behind) }
 
 func (w *world) mustStay(n *node) string {
-	return spare.Node(w.table(), n.id, func(id ring.NodeID) bool { return w.node(id).runs }, w.behind)
+	return spare.StopBlocker(w.table(), n.id, func(id ring.NodeID) bool { return w.node(id).runs }, w.behind)
 }
 
 func (w *world) ready(n *node) bool {

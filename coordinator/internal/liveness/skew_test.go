@@ -27,19 +27,19 @@ const (
 
 // weigh gives the leader a sample if one is due. The requests of a sample vary as those of independent clients do.
 func (w *world) weigh() {
-	if w.load == nil || w.now.Sub(w.sampled) < weigh.SampleEvery {
+	if w.load == nil || w.now.Sub(w.sampled) < weigh.SampleInterval {
 		return
 	}
 	w.sampled = w.now
 	sample := weigh.NewSample(partitions)
 	noisy := func(rate float64) float64 {
-		return max(rate+w.random.NormFloat64()*math.Sqrt(rate/weigh.SampleEvery.Seconds()), 0)
+		return max(rate+w.random.NormFloat64()*math.Sqrt(rate/weigh.SampleInterval.Seconds()), 0)
 	}
 	for i := range partitions {
 		sample.Load[i], sample.Bytes[i] = noisy(w.load(i)), float64(w.sizes[i])
 	}
-	w.eachNear(func(id ring.NodeID, rate float64) { sample.Near[id] += noisy(rate) })
-	if next := w.weigher.Look(w.table(), w.state.Weights, &sample, w.now); next != nil && !w.state.Control().Rebalance.GetBalancePaused() {
+	w.eachNear(func(id ring.NodeID, rate float64) { sample.NearReads[id] += noisy(rate) })
+	if next := w.weigher.Observe(w.table(), w.state.Weights, &sample, w.now); next != nil && !w.state.Control().Rebalance.GetBalancePaused() {
 		w.note("new weights: %v", next)
 		w.must(state.SetWeights(next))
 	}
@@ -61,7 +61,7 @@ func (w *world) run(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end) && len(w.wrong) == 0; {
 		before := w.index
 		if w.now.Sub(w.active) > quietAfter {
-			w.now = w.now.Add(weigh.SampleEvery/2 - stepTakes)
+			w.now = w.now.Add(weigh.SampleInterval/2 - stepTakes)
 		}
 		w.step()
 		if w.index != before {
@@ -321,10 +321,10 @@ func TestEveryConditionWithSkew(t *testing.T) {
 	slowtest.Mark(t)
 	for a, s := range shapes {
 		for b, j := range jobs {
-			for c, ill := range conditions {
+			for c, injected := range conditions {
 				if (a+b+c)%3 == 0 {
 					skew := condition{"skewed keys", func(w *world, _ *node) { w.skew(rand.New(rand.NewPCG(uint64(a+b), uint64(c)))) }}
-					cell(t, s, j, (b+c)%2 == 0, befall{skew, 0}, befall{ill, 0})
+					cell(t, s, j, (b+c)%2 == 0, befall{skew, 0}, befall{injected, 0})
 				}
 			}
 		}

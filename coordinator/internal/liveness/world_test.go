@@ -203,7 +203,7 @@ func (w *world) sidelineSlow() {
 		switch {
 		case m == nil || !n.runs:
 			continue
-		case n.slow && !m.Sidelined && slow.HasRoom(w.table(), m):
+		case n.slow && !m.Sidelined && slow.CanSideline(w.table(), m):
 			cmd.Change = &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{NodeId: string(n.id), Cause: "cpu"}}
 		case !n.slow && m.Sidelined:
 			cmd.Change = &kringv1.SidelineCommand_End{End: string(n.id)}
@@ -217,7 +217,7 @@ func (w *world) sidelineSlow() {
 func (w *world) planMoves() {
 	t := w.table()
 	in := &plan.Input{
-		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: weigh.Limits(w.state.Control().Rebalance, w.state.Control().Open),
+		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: weigh.EffectiveLimits(w.state.Control().Rebalance, w.state.Control().Open),
 		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now), Held: w.held,
 	}
 	if !maps.Equal(in.Out, w.wasOut) {
@@ -234,20 +234,20 @@ func (w *world) planMoves() {
 		w.bad("no plan: %v", err)
 		return
 	}
-	changes, wishes, counts := w.planner.Steps()
+	changes, desiredPrimaries, counts := w.planner.Steps()
 	if w.ruin != nil {
-		w.ruin(changes, &wishes)
+		w.ruin(changes, &desiredPrimaries)
 	}
 	w.handovers.RemoveFinished(t, w.now)
-	w.handovers.Ask(t, wishes, counts.Ill == 0, w.now)
+	w.handovers.Ask(t, desiredPrimaries, counts.Ill == 0, w.now)
 	w.checkChanges(changes)
 	w.decide(changes...)
 }
 
 // idle reports whether the plan has no move and no handover left.
 func (w *world) idle() bool {
-	changes, wishes, counts := w.planner.Steps()
-	return len(changes)+len(wishes)+counts.UnderWay+counts.Waiting == 0
+	changes, desiredPrimaries, counts := w.planner.Steps()
+	return len(changes)+len(desiredPrimaries)+counts.UnderWay+counts.Waiting == 0
 }
 
 func (w *world) remaining() *plan.Remaining {

@@ -16,15 +16,15 @@ import (
 // nodes that leave matters: a whole group, or nodes that their group can spare, move only their own copies.
 
 const (
-	// muchMore is the factor from which another choice is worth a note.
-	muchMore = 1.15
+	// minAlternativeGain is the factor from which another choice is worth a note.
+	minAlternativeGain = 1.15
 	// maxAlternatives bounds the plans that one dry run adds.
 	maxAlternatives = 3
 )
 
-// alternative returns a note if as many other nodes of the same zones could leave with far fewer moves, or "". before is the state
+// suggestAlternative returns a note if as many other nodes of the same zones could leave with far fewer moves, or "". before is the state
 // without the operation, and moved the number of copies that the operation moves.
-func (c *Cluster) alternative(before *state.State, op *kringv1.Operation, moved int) string {
+func (c *Cluster) suggestAlternative(before *state.State, op *kringv1.Operation, moved int) string {
 	t, leaving := before.Table, state.Subjects(op)
 	if t.Settings.GroupSize == 0 || op.GetKind() != state.OpDrain && op.GetKind() != state.OpRemove {
 		return ""
@@ -36,21 +36,21 @@ func (c *Cluster) alternative(before *state.State, op *kringv1.Operation, moved 
 		}
 		least += before.CopiesOf(ring.NodeID(id))
 	}
-	if float64(moved) < muchMore*float64(least) {
+	if float64(moved) < minAlternativeGain*float64(least) {
 		return ""
 	}
-	for _, others := range choices(t, leaving) {
+	for _, others := range alternativeNodeSets(t, leaving) {
 		other := *c
 		other.State = before.Clone()
-		tried, err := other.start(&kringv1.Operation{Kind: op.GetKind(), NodeIds: others}, "")
+		tried, err := other.startOperation(&kringv1.Operation{Kind: op.GetKind(), NodeIds: others}, "")
 		if err != nil {
 			continue // the cluster would refuse that choice
 		}
-		whole, verdict, err := tried.judge(other.input())
+		whole, verdict, err := tried.evaluate(other.planInput())
 		if err != nil || verdict.GetObstacle() != "" {
 			continue
 		}
-		if copies, _ := arrivals(whole.Moves); float64(moved) >= muchMore*float64(copies) {
+		if copies, _ := countNewCopies(whole.Moves); float64(moved) >= minAlternativeGain*float64(copies) {
 			return fmt.Sprintf("this choice dissolves groups, so %d copies of other nodes move too; with %s instead, only %d copies would move in all",
 				moved-least, strings.Join(others, " "), copies)
 		}
@@ -58,9 +58,9 @@ func (c *Cluster) alternative(before *state.State, op *kringv1.Operation, moved 
 	return fmt.Sprintf("this change dissolves groups, so %d copies of other nodes move too; if a whole group leaves, only its own copies move", moved-least)
 }
 
-// choices returns other sets of nodes, with one of the same zone for each node that leaves. Each set lies in as few groups as possible.
+// alternativeNodeSets returns other sets of nodes, with one of the same zone for each node that leaves. Each set lies in as few groups as possible.
 // It begins with a group that it empties, or else with one of the largest.
-func choices(t *ring.Table, leaving []string) (sets [][]string) {
+func alternativeNodeSets(t *ring.Table, leaving []string) (sets [][]string) {
 	byGroup := map[uint32][]*ring.Member{}
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Group != 0 && m.State == ring.MemberUp {
@@ -97,8 +97,8 @@ func zoneOf(m *ring.Member) string {
 	return zone
 }
 
-// arrivals counts the moves that give a node a copy, and their bytes.
-func arrivals(moves []plan.Move) (copies int, bytes uint64) {
+// countNewCopies counts the moves that give a node a copy, and their bytes.
+func countNewCopies(moves []plan.Move) (copies int, bytes uint64) {
 	for i := range moves {
 		if !moves[i].To.IsZero() {
 			copies, bytes = copies+1, bytes+moves[i].Bytes

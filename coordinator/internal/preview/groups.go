@@ -7,13 +7,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// grouping says how far the copies of a partition map keep to groups. Few distinct sets of copies are what groups are for.
-type grouping struct {
-	groups, sets int
-	across       int // partitions with copies in several groups
+// groupStats says how far the copies of a partition map keep to groups. Few distinct sets of copies are what groups are for.
+type groupStats struct {
+	groups, copySets     int
+	crossGroupPartitions int // partitions with copies in several groups
 }
 
-func groupingOf(t *ring.Table) (g grouping) {
+func groupStatsOf(t *ring.Table) (g groupStats) {
 	t = t.Grouped()
 	groups, sets := map[uint32]bool{}, map[string]bool{}
 	for i := range t.Partitions {
@@ -25,10 +25,10 @@ func groupingOf(t *ring.Table) (g grouping) {
 		}
 		sets[fmt.Sprint(state.NodesOf(copies))] = true
 		if len(in) > 1 {
-			g.across++
+			g.crossGroupPartitions++
 		}
 	}
-	g.groups, g.sets = len(groups), len(sets)
+	g.groups, g.copySets = len(groups), len(sets)
 	return g
 }
 
@@ -37,17 +37,17 @@ func compareGroups(before, after *ring.Table) (note, warning string) {
 	if after.Settings.GroupSize == 0 {
 		return "", ""
 	}
-	was, is := groupingOf(before), groupingOf(after)
-	if is.sets != was.sets {
-		note = fmt.Sprintf("the partitions have %d distinct sets of copies instead of %d", is.sets, was.sets)
+	was, is := groupStatsOf(before), groupStatsOf(after)
+	if is.copySets != was.copySets {
+		note = fmt.Sprintf("the partitions have %d distinct sets of copies instead of %d", is.copySets, was.copySets)
 	}
 	switch {
-	case is.across > was.across+len(after.Partitions)/20:
+	case is.crossGroupPartitions > was.crossGroupPartitions+len(after.Partitions)/20:
 		warning = fmt.Sprintf("the groups lose their gain: %d of %d partitions have copies in several groups, and there are %d distinct sets of copies; "+
-			"give the nodes of a group equal weights, and all zones equally many nodes", is.across, len(after.Partitions), is.sets)
-	case before.Settings.GroupSize > 0 && is.groups < was.groups && is.sets > 2*was.sets:
+			"give the nodes of a group equal weights, and all zones equally many nodes", is.crossGroupPartitions, len(after.Partitions), is.copySets)
+	case before.Settings.GroupSize > 0 && is.groups < was.groups && is.copySets > 2*was.copySets:
 		warning = fmt.Sprintf("the groups lose their gain: their number falls from %d to %d, and there are %d distinct sets of copies instead of %d; "+
-			"choose a number of nodes that is a multiple of the copies", was.groups, is.groups, is.sets, was.sets)
+			"choose a number of nodes that is a multiple of the copies", was.groups, is.groups, is.copySets, was.copySets)
 	}
 	return note, warning
 }

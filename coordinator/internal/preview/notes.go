@@ -14,7 +14,7 @@ import (
 const maxAddedNotes, maxGroupNotes = 8, 16
 
 // notes tells operators what the figures do not show.
-func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
+func (c *Cluster) notes(t *dryRun, outcome *plan.Outcome) []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 	op := t.op
@@ -28,7 +28,7 @@ func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
 		case state.OpRemove:
 			add("%s is removed once it has no copies; the cluster then refuses its data directory", id)
 		case state.OpReplace:
-			notes = append(notes, c.successionNotes(t)...)
+			notes = append(notes, c.replacementNotes(t)...)
 		case state.OpWeight:
 			add("the weight of %s changes from %d to %d", id, op.GetWeightBefore(), m.Weight)
 		case state.OpZone:
@@ -46,17 +46,17 @@ func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
 		add("each partition has %d copies instead of %d, and serves with %d in sync", op.GetReplicas(), op.GetReplicasBefore(), op.GetMinInSync())
 	}
 	if op.GetKind() == state.OpGroups {
-		notes = append(notes, groupNotes(whole.End.Table)...)
+		notes = append(notes, groupNotes(outcome.End.Table)...)
 	}
-	for _, m := range t.added[:min(len(t.added), maxAddedNotes)] {
+	for _, m := range t.addedNodes[:min(len(t.addedNodes), maxAddedNotes)] {
 		add("%s does not exist yet: the preview assumes the weight %d, the zone %s, and enough disk space", m.Node,
 			c.State.Table.Member(m.Node).Weight, plan.ZoneText(m.Zone))
 	}
 	if c.State.Control().Rebalance.GetPaused() {
 		add("transfers are paused: none starts before kring rebalance resume")
 	}
-	if len(whole.Moves) > maxMoves {
-		add("of %d moves the first %d are listed", len(whole.Moves), maxMoves)
+	if len(outcome.Moves) > maxListedMoves {
+		add("of %d moves the first %d are listed", len(outcome.Moves), maxListedMoves)
 	}
 	return notes
 }
@@ -81,8 +81,8 @@ func groupNotes(t *ring.Table) (notes []string) {
 	return notes
 }
 
-// successionNotes describes a replacement.
-func (c *Cluster) successionNotes(t *trial) []string {
+// replacementNotes describes a replacement.
+func (c *Cluster) replacementNotes(t *dryRun) []string {
 	old, successor := c.State.Table.Member(ring.NodeID(t.op.GetNodeId())), c.State.Table.Member(ring.NodeID(t.op.GetOtherNodeId()))
 	notes := []string{fmt.Sprintf("%s receives the copies of %s; then %s is removed, and the cluster refuses its data directory", successor.Node,
 		old.Node, old.Node)}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	maxMoves = 1000 // listed in a dry run
-	askAgain = 100 * time.Millisecond
+	maxListedMoves = 1000 // listed in a dry run
+	retryDelay     = 100 * time.Millisecond
 )
 
 // Cluster is what the leader knows at one moment. It serves one call of Try or Prepare.
@@ -26,52 +26,52 @@ type Cluster struct {
 	UnixMillis int64
 	Input      plan.Input                       // without Table and Preferred
 	Load       func(*ring.Member) *kringv1.Load // the newest report of a node; nil: there is none
-	// Duration estimates how long moves take.
-	Duration func(plan.Input, []plan.Move) time.Duration
+	// EstimateDuration estimates how long moves take.
+	EstimateDuration func(plan.Input, []plan.Move) time.Duration
 }
 
-// trial is an operation that was applied to Cluster.State.
-type trial struct {
-	op     *kringv1.Operation
-	before *ring.Table
-	aims   []*kringv1.Operation // the operations that must be done at the end
-	added  []ring.Member        // nodes that do not exist yet
+// dryRun is an operation that was applied to Cluster.State.
+type dryRun struct {
+	op          *kringv1.Operation
+	tableBefore *ring.Table
+	requiredOps []*kringv1.Operation // the operations that must be done at the end
+	addedNodes  []ring.Member        // nodes that do not exist yet
 }
 
-// Try returns the answer to a dry run.
-func (c *Cluster) Try(request *kringv1.Operation) (*kringv1.StartOperationResponse, error) {
+// DryRun returns the answer to a dry run.
+func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationResponse, error) {
 	before := c.State.Clone()
 	t, err := c.apply(request)
 	if err != nil {
 		return nil, err
 	}
 	for id, condition := range c.Input.View {
-		if m := t.before.Member(id); condition.Unheard && m != nil && m.State != ring.MemberDown {
-			return nil, kverr.Retry(kverr.Unavailable, askAgain, "node "+string(id)+" has not reported its disk to the leader yet: ask again")
+		if m := t.tableBefore.Member(id); condition.Unheard && m != nil && m.State != ring.MemberDown {
+			return nil, kverr.Retry(kverr.Unavailable, retryDelay, "node "+string(id)+" has not reported its disk to the leader yet: ask again")
 		}
 	}
-	in := c.input()
-	whole, verdict, err := t.judge(in)
+	in := c.planInput()
+	outcome, verdict, err := t.evaluate(in)
 	if err != nil {
 		return nil, err
 	}
-	out := &kringv1.OperationPlan{Verdict: verdict, Nodes: c.nodes(whole), Notes: c.notes(t, whole)}
-	note, warning := compareGroups(t.before, whole.End.Table)
+	out := &kringv1.OperationPlan{Verdict: verdict, Nodes: c.nodeBalances(outcome), Notes: c.notes(t, outcome)}
+	note, warning := compareGroups(t.tableBefore, outcome.End.Table)
 	if note != "" {
 		out.Notes = append(out.Notes, note)
 	}
 	if warning != "" {
 		verdict.Warnings = append(verdict.Warnings, warning)
 	}
-	for i := range whole.Moves[:min(len(whole.Moves), maxMoves)] {
-		out.Moves = append(out.Moves, whole.Moves[i].Planned())
+	for i := range outcome.Moves[:min(len(outcome.Moves), maxListedMoves)] {
+		out.Moves = append(out.Moves, outcome.Moves[i].Planned())
 	}
-	copies, bytes := arrivals(whole.Moves)
+	copies, bytes := countNewCopies(outcome.Moves)
 	out.Copies, out.Bytes = uint32(copies), bytes
-	if note := c.alternative(before, t.op, copies); note != "" {
+	if note := c.suggestAlternative(before, t.op, copies); note != "" {
 		out.Notes = append(out.Notes, note)
 	}
-	out.DurationMillis = uint64(c.Duration(*in, whole.Moves).Milliseconds())
+	out.DurationMillis = uint64(c.EstimateDuration(*in, outcome.Moves).Milliseconds())
 	op := proto.CloneOf(t.op)
 	op.Id, op.State, op.StartedUnixMillis, op.Moved = 0, 0, 0, nil
 	op.CopiesTotal, op.BytesTotal = out.GetCopies(), out.GetBytes()
@@ -81,11 +81,11 @@ func (c *Cluster) Try(request *kringv1.Operation) (*kringv1.StartOperationRespon
 // Prepare returns the command that starts an operation, with the figures of its plan. If disks lack the room for the
 // operation, Prepare also returns that obstacle.
 func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv1.StartOperationCommand, obstacle string, err error) {
-	t, err := c.start(request, token)
+	t, err := c.startOperation(request, token)
 	if err != nil {
 		return nil, "", err
 	}
-	in := c.input()
+	in := c.planInput()
 	first, err := plan.Make(in)
 	if err != nil {
 		return nil, "", kverr.Newf(kverr.Internal, "plan: %v", err)
@@ -96,28 +96,28 @@ func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv
 	if len(left.Cramped()) == 0 {
 		return cmd, "", nil // in a large cluster, the further rounds would delay the start by seconds
 	}
-	_, verdict, err := t.judge(in)
+	_, verdict, err := t.evaluate(in)
 	return cmd, verdict.GetObstacle(), err
 }
 
 // apply applies the request of a dry run to the state.
-func (c *Cluster) apply(request *kringv1.Operation) (*trial, error) {
+func (c *Cluster) apply(request *kringv1.Operation) (*dryRun, error) {
 	if request.GetKind() == state.OpRebalance {
-		return c.rebalance(request)
+		return c.applyRebalance(request)
 	}
-	return c.start(request, "")
+	return c.startOperation(request, "")
 }
 
-// start starts an operation in the state. If a successor is no member yet, start adds it.
-func (c *Cluster) start(request *kringv1.Operation, token string) (*trial, error) {
-	t := &trial{before: c.State.Table}
+// startOperation starts an operation in the state. If a successor is no member yet, start adds it.
+func (c *Cluster) startOperation(request *kringv1.Operation, token string) (*dryRun, error) {
+	t := &dryRun{tableBefore: c.State.Table}
 	op, err := c.State.StartOperation(c.nextIndex(), c.UnixMillis, &kringv1.StartOperationCommand{Operation: request, Token: token})
 	if err != nil {
 		return nil, err
 	}
-	if id := ring.NodeID(op.GetOtherNodeId()); id != "" && !state.Ended(op) && t.before.Member(id) == nil {
-		zone, _ := ring.SplitZone(t.before.Member(ring.NodeID(op.GetNodeId())).Zone)
-		if err := c.add(t, ring.Member{Node: id, Zone: zone, Weight: ring.DefaultWeight}); err != nil {
+	if id := ring.NodeID(op.GetOtherNodeId()); id != "" && !state.Ended(op) && t.tableBefore.Member(id) == nil {
+		zone, _ := ring.SplitZone(t.tableBefore.Member(ring.NodeID(op.GetNodeId())).Zone)
+		if err := c.addHypotheticalNode(t, ring.Member{Node: id, Zone: zone, Weight: ring.DefaultWeight}); err != nil {
 			return nil, err
 		}
 		for _, open := range c.State.Control().Open {
@@ -126,7 +126,7 @@ func (c *Cluster) start(request *kringv1.Operation, token string) (*trial, error
 			}
 		}
 	}
-	t.op, t.aims = op, []*kringv1.Operation{op}
+	t.op, t.requiredOps = op, []*kringv1.Operation{op}
 	return t, nil
 }
 
@@ -135,9 +135,9 @@ func (c *Cluster) nextIndex() uint64 {
 	return max(c.State.Table.Version, c.State.Operations.Version) + 1
 }
 
-// input returns the planner's input for the state. A suspect node answers again or fails within seconds. The input assumes
+// planInput returns the planner's input for the state. A suspect node answers again or fails within seconds. The input assumes
 // the former, so that one late heartbeat changes no verdict.
-func (c *Cluster) input() *plan.Input {
+func (c *Cluster) planInput() *plan.Input {
 	in := c.Input
 	in.Table, in.View = c.State.Table.Grouped(), maps.Clone(in.View)
 	for id, condition := range in.View {
@@ -152,11 +152,11 @@ func (c *Cluster) input() *plan.Input {
 	return &in
 }
 
-// nodes returns each node before and after. A disk changes by the size of the copies that come and go.
-func (c *Cluster) nodes(whole *plan.Outcome) []*kringv1.NodeBalance {
-	out := make([]*kringv1.NodeBalance, len(whole.After))
-	for i, after := range whole.After {
-		before := whole.Before[i]
+// nodeBalances returns each node before and after. A disk changes by the size of the copies that come and go.
+func (c *Cluster) nodeBalances(outcome *plan.Outcome) []*kringv1.NodeBalance {
+	out := make([]*kringv1.NodeBalance, len(outcome.After))
+	for i, after := range outcome.After {
+		before := outcome.Before[i]
 		out[i] = &kringv1.NodeBalance{
 			NodeId: string(after.Node), CopiesBefore: uint32(before.Copies), CopiesAfter: uint32(after.Copies),
 			PrimariesBefore: uint32(before.Primaries), PrimariesAfter: uint32(after.Primaries), Share: after.Share,
@@ -167,14 +167,14 @@ func (c *Cluster) nodes(whole *plan.Outcome) []*kringv1.NodeBalance {
 			continue
 		}
 		used, free := load.GetBytesOnDisk(), load.GetDiskFreeBytes()
-		then := minus(used+after.Bytes, before.Bytes)
+		then := saturatingSub(used+after.Bytes, before.Bytes)
 		out[i].DiskUsed = &kringv1.NodeBytes{Before: used, After: then}
 		if free > 0 || load.GetDiskFull() { // otherwise the node cannot tell
-			out[i].DiskFree = &kringv1.NodeBytes{Before: free, After: minus(free+used, then)}
+			out[i].DiskFree = &kringv1.NodeBytes{Before: free, After: saturatingSub(free+used, then)}
 		}
 	}
 	return out
 }
 
-// minus returns a - b, or 0 if b is larger.
-func minus(a, b uint64) uint64 { return a - min(a, b) }
+// saturatingSub returns a - b, or 0 if b is larger.
+func saturatingSub(a, b uint64) uint64 { return a - min(a, b) }

@@ -71,14 +71,14 @@ func (w *world) cluster() *Cluster {
 			}
 			return &kringv1.Load{BytesOnDisk: 500 * mib, DiskFreeBytes: 1000 * mib}
 		},
-		Duration: func(plan.Input, []plan.Move) time.Duration { return time.Second },
+		EstimateDuration: func(plan.Input, []plan.Move) time.Duration { return time.Second },
 	}
 }
 
 func (w *world) try(op *kringv1.Operation) *kringv1.OperationPlan {
 	w.t.Helper()
 	before := w.Encoded()
-	resp, err := w.cluster().Try(op)
+	resp, err := w.cluster().DryRun(op)
 	require.NoError(w.t, err)
 	require.Equal(w.t, before, w.Encoded(), "a dry run changes nothing")
 	return resp.GetPlan()
@@ -146,7 +146,7 @@ func TestANodeThatIsDown(t *testing.T) {
 	w.view["n1"] = plan.Condition{Health: plan.Suspect}
 	require.Empty(t, w.try(drain("n4")).GetVerdict().GetObstacle(), "one late heartbeat")
 	w.view["n1"] = plan.Condition{Health: plan.Suspect, Unheard: true}
-	_, err := w.cluster().Try(drain("n4"))
+	_, err := w.cluster().DryRun(drain("n4"))
 	statetest.Refused(t, kverr.Unavailable, err, "a new leader knows no disks yet")
 }
 
@@ -186,7 +186,7 @@ func TestNodesThatDoNotExistYet(t *testing.T) {
 	}
 	for _, op := range []*kringv1.Operation{{Add: ring.MaxMembers}, {Zone: "a"}, {Add: 1, Weight: state.MaxWeight + 1}} {
 		op.Kind = state.OpRebalance
-		_, err := w.cluster().Try(op)
+		_, err := w.cluster().DryRun(op)
 		statetest.Refused(t, kverr.BadRequest, err, op)
 	}
 	_, _, err := w.cluster().Prepare(&kringv1.Operation{Kind: state.OpRebalance, Add: 1}, "")
@@ -221,7 +221,7 @@ func TestChangesThatLoseTheGainOfGroups(t *testing.T) {
 	w := newWorld(t, plain(9))
 	require.Contains(t, w.try(&kringv1.Operation{Kind: state.OpGroups, GroupSize: 3}).GetNotes()[3], "have 3 distinct sets of copies")
 	w.Start(&kringv1.Operation{Kind: state.OpGroups, GroupSize: 3})
-	grouped, err := plan.ToEnd(w.cluster().input())
+	grouped, err := plan.ToEnd(w.cluster().planInput())
 	require.NoError(t, err)
 	w.State.Table = grouped.End.Table
 	for name, c := range map[string]struct {
@@ -248,7 +248,7 @@ func TestAChoiceThatDissolvesGroupsHasANote(t *testing.T) {
 	for i := range w.State.Table.Members {
 		w.State.Table.Members[i].Group = uint32(i/3 + 1)
 	}
-	whole, err := plan.ToEnd(w.cluster().input())
+	whole, err := plan.ToEnd(w.cluster().planInput())
 	require.NoError(t, err)
 	w.State.Table = whole.End.Table
 	require.Contains(t, notes("n1", "n5", "n9"), "with n1 n2 n3 instead, only")

@@ -11,53 +11,55 @@ import (
 // device's queue short, so even a weak volume may sync in time while reads wait. These rules compare the disks' work.
 
 const (
-	// A disk is at its limit while operations wait for it during limitPercent of the time. Below a fifth of that, it
+	// A disk is at its limit while operations wait for it during saturatedQueuedPercent of the time. Below a fifth of that, it
 	// has room.
-	limitPercent, roomPercent = 50, 10
-	// A disk is weak if its peers have served weakFactor times its limit, and need half its time for an operation.
-	weakFactor = 3
+	saturatedQueuedPercent, idleQueuedPercent = 50, 10
+	// A disk is weak if its peers have served weakDiskFactor times its limit, and need half its time for an operation.
+	weakDiskFactor = 3
 )
 
-// diskWork is the work of a second.
-type diskWork struct{ operations, kibibytes float64 }
+// diskThroughput is the work of a second.
+type diskThroughput struct{ operations, kibibytes float64 }
 
-// disk is what a node has reported about its device.
-type disk struct {
-	operations, kibibytes, busy, queued series
-	proven                              diskWork // the most that it has served since it was last at its limit
+// diskStats is what a node has reported about its device.
+type diskStats struct {
+	operations, kibibytes, busyPercent, queuedPercent series
+	peakThroughput                                    diskThroughput // the most that it has served since it was last at its limit
 }
 
-func (d *disk) add(report *kringv1.Delays_Disk) {
+func (d *diskStats) add(report *kringv1.Delays_Disk) {
 	if report == nil {
 		return
 	}
 	d.operations.push(max(report.GetOperations(), 1))
 	d.kibibytes.push(max(report.GetKibibytes(), 1))
-	d.busy.push(max(report.GetBusyPercent(), 1))
-	d.queued.push(max(report.GetQueuedPercent(), 1))
-	if d.queued[0] >= limitPercent { // its burst credits may have ended
-		d.proven = diskWork{}
+	d.busyPercent.push(max(report.GetBusyPercent(), 1))
+	d.queuedPercent.push(max(report.GetQueuedPercent(), 1))
+	if d.queuedPercent[0] >= saturatedQueuedPercent { // its burst credits may have ended
+		d.peakThroughput = diskThroughput{}
 	}
-	now := d.work(1)
-	d.proven = diskWork{max(d.proven.operations, now.operations), max(d.proven.kibibytes, now.kibibytes)}
+	now := d.throughput(1)
+	d.peakThroughput = diskThroughput{max(d.peakThroughput.operations, now.operations), max(d.peakThroughput.kibibytes, now.kibibytes)}
 }
 
-func (d *disk) work(reports int) diskWork {
-	return diskWork{d.operations.mean(reports, false), d.kibibytes.mean(reports, false)}
+func (d *diskStats) throughput(reports int) diskThroughput {
+	return diskThroughput{d.operations.mean(reports, false), d.kibibytes.mean(reports, false)}
 }
 
 // operationTime returns the device's time for one operation, in hundredths of a second.
-func (d *disk) operationTime() float64 { return d.busy.mean(recent, false) / d.work(recent).operations }
+func (d *diskStats) operationTime() float64 {
+	return d.busyPercent.mean(recentReports, false) / d.throughput(recentReports).operations
+}
 
 // atLeast reports whether w is factor times the other work, by both measures.
-func (w diskWork) atLeast(factor float64, other diskWork) bool {
+func (w diskThroughput) atLeast(factor float64, other diskThroughput) bool {
 	return w.operations >= factor*other.operations && w.kibibytes >= factor*other.kibibytes
 }
 
-// mostPeers reports whether test holds for most of the disks that a node's peers have reported.
-func (c *comparison) mostPeers(id ring.NodeID, test func(peer *disk) bool) bool {
+// holdsForPeerMajority reports whether test holds for most of the disks that a node's peers have reported.
+func (c *comparison) holdsForPeerMajority(id ring.NodeID, test func(peer *diskStats) bool) bool {
 	majority := 0
-	for _, w := range c.witnesses[id] {
+	for _, w := range c.observers[id] {
 		switch {
 		case w.disk.operations[0] == 0:
 		case test(&w.disk):
@@ -69,28 +71,28 @@ func (c *comparison) mostPeers(id ring.NodeID, test func(peer *disk) bool) bool 
 	return majority > 0
 }
 
-// fillsOwnDisk reports whether a node's own load explains its slow syncs: its disk has a queue, and serves more than
+// loadSaturatesDisk reports whether a node's own load explains its slow syncs: its disk has a queue, and serves more than
 // those of its peers, which are not known to be far better. If it were sidelined, that load would fill the next disk.
-func (c *comparison) fillsOwnDisk(id ring.NodeID, win window) bool {
-	own := &c.evidence[id].disk
-	work := own.work(latest)
-	return own.queued.above(win.reports, roomPercent) >= win.over-1 && c.mostPeers(id, func(peer *disk) bool {
-		return !peer.work(latest).atLeast(1/moreWork, work) && !peer.proven.atLeast(weakFactor, own.proven)
+func (c *comparison) loadSaturatesDisk(id ring.NodeID, win window) bool {
+	own := &c.reports[id].disk
+	work := own.throughput(latestReports)
+	return own.queuedPercent.countAtLeast(win.reports, idleQueuedPercent) >= win.minExceeding-1 && c.holdsForPeerMajority(id, func(peer *diskStats) bool {
+		return !peer.throughput(latestReports).atLeast(1/overloadFactor, work) && !peer.peakThroughput.atLeast(weakDiskFactor, own.peakThroughput)
 	})
 }
 
-// weakDisk finds a disk that stays at its limit with work that leaves its peers room, and that they have far exceeded.
-func (c *comparison) weakDisk(id ring.NodeID) *finding {
-	own := &c.evidence[id].disk
-	work := own.work(recent)
-	weak := own.queued.above(recent, limitPercent) == recent && c.mostPeers(id, func(peer *disk) bool {
-		copes := peer.queued.mean(recent, true) < roomPercent && peer.work(recent).atLeast(1/moreWork, work)
-		return copes && peer.proven.atLeast(weakFactor, work) && 2*peer.operationTime() <= own.operationTime()
+// detectWeakDisk finds a disk that stays at its limit with work that leaves its peers room, and that they have far exceeded.
+func (c *comparison) detectWeakDisk(id ring.NodeID) *diagnosis {
+	own := &c.reports[id].disk
+	work := own.throughput(recentReports)
+	weak := own.queuedPercent.countAtLeast(recentReports, saturatedQueuedPercent) == recentReports && c.holdsForPeerMajority(id, func(peer *diskStats) bool {
+		copes := peer.queuedPercent.mean(recentReports, true) < idleQueuedPercent && peer.throughput(recentReports).atLeast(1/overloadFactor, work)
+		return copes && peer.peakThroughput.atLeast(weakDiskFactor, work) && 2*peer.operationTime() <= own.operationTime()
 	})
 	if !weak {
 		return nil
 	}
-	return &finding{cause: causeDisk, reason: fmt.Sprintf(
+	return &diagnosis{cause: causeDisk, reason: fmt.Sprintf(
 		"its disk is at its limit with %.0f operations and %.1f MiB a second; its peers have served over %d times as much",
-		work.operations, work.kibibytes/1024, weakFactor)}
+		work.operations, work.kibibytes/1024, weakDiskFactor)}
 }

@@ -32,25 +32,25 @@ func TestOnlyAWeakerDiskIsSidelined(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cl := newCluster(t, 3)
-			ill := string(cl.table().Members[0].Node)
+			slowNode := string(cl.table().Members[0].Node)
 			cl.change = func(_ string, d *kringv1.Delays, _ *kringv1.Load) { d.Disk = c.earlier }
 			cl.pass(10)
 			cl.change = func(by string, d *kringv1.Delays, _ *kringv1.Load) {
-				delay(d, false, only(ill, c.syncMillis))
+				delay(d, false, only(slowNode, c.syncMillis))
 				d.Disk = c.peers
-				if by == ill {
+				if by == slowNode {
 					d.Disk, d.Chores, d.SyncMicros = c.own, true, uint32(1000*c.syncMillis)
 				}
 			}
 			cl.pass(12)
 			if c.sidelined {
-				require.Equal(t, []string{ill}, cl.sidelined())
+				require.Equal(t, []string{slowNode}, cl.sidelined())
 				require.Equal(t, causeDisk, cl.begun[0].GetCause())
 				return
 			}
-			cl.pass(kept)
+			cl.pass(maxReports)
 			cl.change = func(_ string, d *kringv1.Delays, _ *kringv1.Load) { d.Disk = light }
-			cl.pass(recent)
+			cl.pass(recentReports)
 			require.Empty(t, cl.begun)
 		})
 	}

@@ -59,7 +59,7 @@ func TestFarIsNotSlow(t *testing.T) {
 			c := inZones(t, zones...)
 			c.change = c.apart(70)
 			c.pass(70)
-			c.judge.Forget() // a new leader
+			c.detector.Reset() // a new leader
 			c.change = c.apart(200, slowLink("n3", 30))
 			c.pass(70)
 			c.change = c.apart(70, func(by string, d *kringv1.Delays, _ *kringv1.Load) {
@@ -67,7 +67,7 @@ func TestFarIsNotSlow(t *testing.T) {
 					p.ShortestMicros *= uint32(only("n3", 1)(by)) // the other nodes run an older release
 				}
 			})
-			c.judge.Forget()
+			c.detector.Reset()
 			c.pass(70)
 			require.Empty(t, c.begun)
 		})

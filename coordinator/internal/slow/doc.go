@@ -1,11 +1,11 @@
 // Package slow finds the nodes that hold up the others, and decides when to sideline them and when they return. It is pure: the
 // leading coordinator passes the time and the nodes' reports, and proposes the results.
 //
-//   - evidence.go: what each node has measured about its peers in the last minute.
+//   - reports.go: what each node has measured about its peers in the last minute.
 //   - distance.go: the distance between two zones is no delay.
 //   - compare.go: a node is slow if most of its peers wait for it, and not for each other.
 //   - failures.go: a node that fails and returns repeatedly is ill too.
-//   - judge.go: who is sidelined, and for how long.
+//   - detector.go: who is sidelined, and for how long.
 //
 // Package node/replica acts on the decision. A wrong decision costs a copy of redundancy for a while, and never a write.
 package slow

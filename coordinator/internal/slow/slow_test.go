@@ -16,11 +16,11 @@ import (
 
 // cluster simulates the reports of nodes, second by second, and decides what the judge proposes.
 type cluster struct {
-	t      *testing.T
-	scribe *statetest.Scribe
-	judge  Judge
-	second int
-	status map[ring.NodeID]Status // absent: Present
+	t        *testing.T
+	scribe   *statetest.Scribe
+	detector Detector
+	second   int
+	status   map[ring.NodeID]Status // absent: Present
 	// change alters the report of a healthy node, in which every peer answers within 2 ms. nil: nothing.
 	change func(by string, d *kringv1.Delays, load *kringv1.Load)
 	begun  []*kringv1.Sideline
@@ -48,20 +48,20 @@ func (c *cluster) statusOf(id ring.NodeID) Status {
 	if s, ok := c.status[id]; ok {
 		return s
 	}
-	return Present
+	return Reachable
 }
 
 func (c *cluster) report(m *ring.Member) {
 	d, load := &kringv1.Delays{SyncMicros: 1000, StallMicros: 500, CpuPercent: 5}, &kringv1.Load{WritesPerSecond: 100}
 	for _, peer := range c.table().Members {
-		if peer.Node != m.Node && c.statusOf(peer.Node) == Present {
+		if peer.Node != m.Node && c.statusOf(peer.Node) == Reachable {
 			d.Peers = append(d.Peers, &kringv1.Delays_Peer{NodeId: string(peer.Node), AckMicros: 2000, BeaconMicros: 1000, LossPerMillion: 1})
 		}
 	}
 	if c.change != nil {
 		c.change(string(m.Node), d, load)
 	}
-	c.judge.Heard(&kringv1.HeartbeatRequest{
+	c.detector.RecordHeartbeat(&kringv1.HeartbeatRequest{
 		Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, BootCount: m.Boot, Delays: d, Load: load,
 		Transfers: c.moves[m.Node],
 	}, c.now())
@@ -70,14 +70,14 @@ func (c *cluster) report(m *ring.Member) {
 func (c *cluster) pass(seconds int) {
 	for range seconds {
 		c.second++
-		in := &Input{Now: c.now(), Wall: c.now(), Table: c.table(), Sidelining: c.scribe.State.Sidelining, Status: map[ring.NodeID]Status{}}
+		in := &Input{Now: c.now(), ClusterTime: c.now(), Table: c.table(), Sidelining: c.scribe.State.Sidelining, Status: map[ring.NodeID]Status{}}
 		for _, m := range c.table().Members {
 			in.Status[m.Node] = c.statusOf(m.Node)
-			if in.Status[m.Node] == Present {
+			if in.Status[m.Node] == Reachable {
 				c.report(&m)
 			}
 		}
-		if cmd := c.judge.Look(in); cmd != nil {
+		if cmd := c.detector.Evaluate(in); cmd != nil {
 			c.decide(cmd)
 		}
 	}
@@ -91,7 +91,7 @@ func (c *cluster) decide(cmd *kringv1.SidelineCommand) {
 }
 
 func (c *cluster) sidelined() (ids []string) {
-	for _, s := range Current(c.table(), c.scribe.State.Sidelining).GetNodes() {
+	for _, s := range ActiveSidelines(c.table(), c.scribe.State.Sidelining).GetNodes() {
 		ids = append(ids, s.GetNodeId())
 	}
 	return ids
@@ -242,7 +242,7 @@ func TestNoFalseAlarm(t *testing.T) {
 			}
 		},
 		"load begins after a node has failed": func(c *cluster, _ string, d *kringv1.Delays, _ *kringv1.Load) {
-			c.status["n2"] = Away
+			c.status["n2"] = Failed
 			if c.second > 14 {
 				delay(d, true, all(100))
 			}
@@ -284,11 +284,11 @@ func TestHoldDoublesAtEachRelapse(t *testing.T) {
 		c.change = nil
 		return time.Duration(c.until()) * time.Second
 	}
-	for hold := firstHold; hold <= 2*longestHold; hold *= 2 {
-		require.InDelta(t, min(hold, longestHold), relapse(), float64(latest*time.Second))
+	for hold := minHoldDuration; hold <= 2*maxHoldDuration; hold *= 2 {
+		require.InDelta(t, min(hold, maxHoldDuration), relapse(), float64(latestReports*time.Second))
 	}
-	c.pass(int(relapseWithin.Seconds()))
-	require.InDelta(t, firstHold, relapse(), float64(latest*time.Second), "a long time without trouble is a new start")
+	c.pass(int(relapseWindow.Seconds()))
+	require.InDelta(t, minHoldDuration, relapse(), float64(latestReports*time.Second), "a long time without trouble is a new start")
 }
 
 func TestSlowDiskWithoutWritesStaysSidelined(t *testing.T) {
@@ -326,12 +326,12 @@ func TestFailuresCount(t *testing.T) {
 		apart    int
 		want     bool
 	}{
-		"two pauses":           {[]ring.NodeID{"n3", "n3"}, Away, false, 5, true},
-		"two pauses far apart": {[]ring.NodeID{"n3", "n3"}, Away, false, 30, false},
-		"two crashes":          {[]ring.NodeID{"n3", "n3"}, Away, true, 5, false},
-		"three crashes":        {[]ring.NodeID{"n3", "n3", "n3"}, Away, true, 30, true},
-		"clean stops":          {[]ring.NodeID{"n3", "n3", "n3", "n3"}, Excused, true, 2, false},
-		"other nodes fail too": {[]ring.NodeID{"n1", "n3", "n3", "n2", "n1", "n3"}, Away, false, 1, false},
+		"two pauses":           {[]ring.NodeID{"n3", "n3"}, Failed, false, 5, true},
+		"two pauses far apart": {[]ring.NodeID{"n3", "n3"}, Failed, false, 30, false},
+		"two crashes":          {[]ring.NodeID{"n3", "n3"}, Failed, true, 5, false},
+		"three crashes":        {[]ring.NodeID{"n3", "n3", "n3"}, Failed, true, 30, true},
+		"clean stops":          {[]ring.NodeID{"n3", "n3", "n3", "n3"}, Stopping, true, 2, false},
+		"other nodes fail too": {[]ring.NodeID{"n1", "n3", "n3", "n2", "n1", "n3"}, Failed, false, 1, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 3)
@@ -355,7 +355,7 @@ func TestWellNodeMakesRoomForASlowOne(t *testing.T) {
 	c.until("n3")
 	c.pass(20)
 	c.change = nil
-	c.pass(recent)
+	c.pass(recentReports)
 	c.change = slowDisk("n1", 100)
 	require.LessOrEqual(t, c.until("n1"), 6)
 }
@@ -367,14 +367,14 @@ func TestOperatorsDecide(t *testing.T) {
 	c.decide(&kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_Off{Off: true}})
 	c.pass(30)
 	require.Empty(t, c.sidelined())
-	require.Contains(t, c.judge.Slow()["n3"], "its disk takes 101 ms", "the status still says why")
+	require.Contains(t, c.detector.SlowNodes()["n3"], "its disk takes 101 ms", "the status still says why")
 
 	c.change = nil
 	c.decide(&kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{NodeId: "n2", Cause: CauseOperator}}})
 	c.pass(100)
 	c.scribe.ThroughSnapshot()
 	require.Equal(t, []string{"n2"}, c.sidelined())
-	require.Empty(t, c.judge.Slow())
+	require.Empty(t, c.detector.SlowNodes())
 	c.decide(&kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_End{End: "n2"}, ByOperator: true})
 	require.Equal(t, []string{"n2 is no longer sidelined: an operator took it back"}, c.scribe.Said(1))
 }
@@ -385,7 +385,7 @@ func TestOlderLevelOnlyReports(t *testing.T) {
 	c.change = slowDisk("n3", 100)
 	c.pass(10)
 	require.Empty(t, c.begun)
-	require.Contains(t, c.judge.Slow(), ring.NodeID("n3"))
+	require.Contains(t, c.detector.SlowNodes(), ring.NodeID("n3"))
 }
 
 func TestOverdue(t *testing.T) {
@@ -393,9 +393,9 @@ func TestOverdue(t *testing.T) {
 	c.change = slowDisk("n3", 100)
 	c.until("n3")
 	c.pass(59)
-	require.Empty(t, Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
+	require.Empty(t, SidelinedTooLong(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
 	c.pass(1)
-	require.Equal(t, []ring.NodeID{"n3"}, Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
+	require.Equal(t, []ring.NodeID{"n3"}, SidelinedTooLong(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
 }
 
 func TestRoom(t *testing.T) {
@@ -403,8 +403,8 @@ func TestRoom(t *testing.T) {
 	for i, zone := range []string{"a", "a", "b", "b", "c"} {
 		table.Members = append(table.Members, ring.Member{Node: ring.NodeID(fmt.Sprint("n", i)), Zone: zone, Sidelined: i == 0})
 	}
-	require.True(t, HasRoom(table, &table.Members[1]))
-	require.False(t, HasRoom(table, &table.Members[2]))
+	require.True(t, CanSideline(table, &table.Members[1]))
+	require.False(t, CanSideline(table, &table.Members[2]))
 }
 
 func TestReturnWithoutAWitness(t *testing.T) {
@@ -415,11 +415,11 @@ func TestReturnWithoutAWitness(t *testing.T) {
 	}{{causeFailures, 3, true}, {causeNetwork, 2, true}, {causeNetwork, 3, false}} {
 		c := newCluster(t, 3)
 		c.change = func(_ string, d *kringv1.Delays, _ *kringv1.Load) { d.Peers = nil }
-		c.pass(kept)
+		c.pass(maxReports)
 		c.decide(&kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{NodeId: "n1", Cause: test.cause, HoldMillis: 1000}}})
 		table, later := *c.table(), c.now().Add(time.Second)
 		table.Members = table.Members[:test.nodes]
-		cmd := c.judge.Look(&Input{Now: later, Wall: later, Table: &table, Sidelining: c.scribe.State.Sidelining, Status: map[ring.NodeID]Status{"n1": Present}})
+		cmd := c.detector.Evaluate(&Input{Now: later, ClusterTime: later, Table: &table, Sidelining: c.scribe.State.Sidelining, Status: map[ring.NodeID]Status{"n1": Reachable}})
 		require.Equal(t, test.returns, cmd.GetEnd() == "n1", "%+v", test)
 	}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	shownHeavy     = 16 // of each kind
-	leastShownLoad = 5  // requests a second; below, chance decides which partitions a sample finds hot
+	maxListedHeavy = 16 // of each kind
+	minListedLoad  = 5  // requests a second; below, chance decides which partitions a sample finds hot
 )
 
 // Balance adds a sample up by node, and lists the heaviest partitions. targets have the shares of the nodes.
@@ -37,11 +37,11 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 	shared := b.Load // among the nodes that should be primaries
 	for _, target := range targets {
 		if target.LoadShare > 0 {
-			shared += s.Near[target.Node]
+			shared += s.NearReads[target.Node]
 		}
 	}
 	for _, n := range b.Nodes {
-		near := s.Near[ring.NodeID(n.NodeId)]
+		near := s.NearReads[ring.NodeID(n.NodeId)]
 		n.Load, b.Load = n.Load+near, b.Load+near
 	}
 	for _, target := range targets {
@@ -49,7 +49,7 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 			n.LoadShare, n.BytesShare = target.LoadShare*shared, uint64(target.BytesShare*float64(b.Bytes))
 		}
 	}
-	for _, id := range slices.Concat(hot[:min(len(hot), shownHeavy)], large[:min(len(large), shownHeavy)]) {
+	for _, id := range slices.Concat(hot[:min(len(hot), maxListedHeavy)], large[:min(len(large), maxListedHeavy)]) {
 		listed := slices.ContainsFunc(b.Heavy, func(h *kringv1.HeavyPartition) bool { return h.GetPartition() == id })
 		if p := t.Partition(ring.PartitionID(id)); p != nil && !listed {
 			b.Heavy = append(b.Heavy, &kringv1.HeavyPartition{
@@ -58,7 +58,7 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 			})
 		}
 	}
-	for _, id := range overloading(t, s, b.GetLoad(), nodes) {
+	for _, id := range hottestOnOverloadedNodes(t, s, b.GetLoad(), nodes) {
 		if at := slices.IndexFunc(b.Heavy, func(h *kringv1.HeavyPartition) bool { return h.GetPartition() == uint32(id) }); at >= 0 {
 			b.Heavy[at].Hot = true
 			continue
@@ -70,16 +70,16 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 	return b
 }
 
-// overloading returns the hottest partitions of the nodes that have more load than their share. Operators see them at once, while
+// hottestOnOverloadedNodes returns the hottest partitions of the nodes that have more load than their share. Operators see them at once, while
 // the weights follow only if the load lasts.
-func overloading(t *ring.Table, s *Sample, load float64, nodes map[ring.NodeID]*kringv1.Balance_Node) (ids []int) {
-	least := max(heavyFactor*load/float64(len(t.Partitions)), leastShownLoad)
+func hottestOnOverloadedNodes(t *ring.Table, s *Sample, load float64, nodes map[ring.NodeID]*kringv1.Balance_Node) (ids []int) {
+	least := max(heavyFactor*load/float64(len(t.Partitions)), minListedLoad)
 	for i := range t.Partitions {
 		n := nodes[t.Partitions[i].Primary.Node]
-		if share := n.GetLoadShare(); s.Load[i] >= least && share > 0 && n.GetLoad()-share >= max(leastLoad, leastShare*share) {
+		if share := n.GetLoadShare(); s.Load[i] >= least && share > 0 && n.GetLoad()-share >= max(minLoadDifference, minShareDifference*share) {
 			ids = append(ids, i)
 		}
 	}
 	slices.SortStableFunc(ids, func(a, b int) int { return cmp.Compare(s.Load[b], s.Load[a]) })
-	return ids[:min(len(ids), shownHeavy)]
+	return ids[:min(len(ids), maxListedHeavy)]
 }

@@ -7,39 +7,39 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Counts turns the requests that one node reports into rates. Each answer to a survey has the requests since the last one, and operations
+// RequestCounts turns the requests that one node reports into rates. Each answer to a survey has the requests since the last one, and operations
 // and previews start surveys at any time. So only the first answer during a sample ends a period. The others wait for the next one.
 // The zero value is ready.
-type Counts struct {
-	since time.Time // zero: no period has ended yet
-	load  map[uint32]uint64
-	near  uint64
+type RequestCounts struct {
+	periodStart time.Time // zero: no period has ended yet
+	load        map[uint32]uint64
+	nearReads   uint64
 }
 
 // Add takes an answer of the node id, during the sample s that has begun at began.
-func (c *Counts) Add(id ring.NodeID, told *kringv1.CopySizes, s *Sample, began, now time.Time) {
+func (c *RequestCounts) Add(id ring.NodeID, reported *kringv1.CopySizes, s *Sample, began, now time.Time) {
 	if c.load == nil {
 		c.load = map[uint32]uint64{}
 	}
-	for i, partition := range told.GetLoadedPartitions() {
-		if i < len(told.GetLoads()) && int(partition) < len(s.Load) {
-			c.load[partition] += told.GetLoads()[i]
+	for i, partition := range reported.GetLoadedPartitions() {
+		if i < len(reported.GetLoads()) && int(partition) < len(s.Load) {
+			c.load[partition] += reported.GetLoads()[i]
 		}
 	}
-	for _, load := range told.GetNearLoads() {
-		c.near += load
+	for _, load := range reported.GetNearLoads() {
+		c.nearReads += load
 	}
-	s.noteKeys(told)
-	if !c.since.Before(began) {
+	s.recordKeys(reported)
+	if !c.periodStart.Before(began) {
 		return
 	}
-	period := now.Sub(c.since)
-	if c.since.IsZero() {
-		period = SampleEvery
+	period := now.Sub(c.periodStart)
+	if c.periodStart.IsZero() {
+		period = SampleInterval
 	}
 	for partition, load := range c.load {
 		s.Load[partition] += float64(load) / period.Seconds()
 	}
-	s.Near[id] = float64(c.near) / period.Seconds()
-	*c = Counts{since: now}
+	s.NearReads[id] = float64(c.nearReads) / period.Seconds()
+	*c = RequestCounts{periodStart: now}
 }

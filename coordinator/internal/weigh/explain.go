@@ -8,7 +8,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const namedHeavy = 3
+const maxHeavyPerEvent = 3
 
 // Explain returns events with the measurements that have led to the new weights next. b is the Balance of the last sample.
 func Explain(next *kringv1.Weights, b *kringv1.Balance, s *Sample) (events []*kringv1.Event) {
@@ -28,12 +28,12 @@ func Explain(next *kringv1.Weights, b *kringv1.Balance, s *Sample) (events []*kr
 			text += fmt.Sprintf(", and %.0f%% of them are near reads", 100*nearPart)
 		}
 		if ids := skew.GetPartitions(); len(ids) > 0 {
-			text += fmt.Sprintf("; %s partitions: %s", heaviest, strings.Trim(fmt.Sprint(ids[:min(len(ids), namedHeavy)]), "[]"))
+			text += fmt.Sprintf("; %s partitions: %s", heaviest, strings.Trim(fmt.Sprint(ids[:min(len(ids), maxHeavyPerEvent)]), "[]"))
 		}
 		events = append(events, &kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, NodeId: worst.GetNodeId(), Text: text})
 	}
 	add(next.GetLoad(), "requests", "hottest", func(n *kringv1.Balance_Node) (amount, share, near float64) {
-		return n.GetLoad(), n.GetLoadShare(), s.Near[ring.NodeID(n.GetNodeId())]
+		return n.GetLoad(), n.GetLoadShare(), s.NearReads[ring.NodeID(n.GetNodeId())]
 	})
 	add(next.GetBytes(), "bytes", "largest", func(n *kringv1.Balance_Node) (amount, share, near float64) {
 		return float64(n.GetBytes()), float64(n.GetBytesShare()), 0

@@ -8,9 +8,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Limits returns the operator's limits as they apply to the plan now. A join or a new weight of a node moves copies for balance. So a
+// EffectiveLimits returns the operator's limits as they apply to the plan now. A join or a new weight of a node moves copies for balance. So a
 // pause of the balance holds such moves only while no operation runs.
-func Limits(set *kringv1.Rebalance, open []*kringv1.Operation) *kringv1.Rebalance {
+func EffectiveLimits(set *kringv1.Rebalance, open []*kringv1.Operation) *kringv1.Rebalance {
 	runs := func(op *kringv1.Operation) bool {
 		return op.GetState() == kringv1.OperationState_OPERATION_STATE_RUNNING
 	}

@@ -19,33 +19,33 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// SampleEvery is the time between two samples.
-const SampleEvery = 7 * time.Second
+// SampleInterval is the time between two samples.
+const SampleInterval = 7 * time.Second
 
 const (
-	windows = 5
+	numWindows = 5
 	// A window has one sample at first, and at most maxWindowSamples. All windows together then take 47 minutes.
 	windowGrowth, maxWindowSamples = 3, 81
 	// A decision follows closely on the last one if that is younger than memory times all its windows.
-	memory = 10
+	recentChangeFactor = 10
 
-	leastLoad  = 20 // requests a second
-	leastBytes = 32 << 20
-	leastShare = 0.1 // of a node
+	minLoadDifference  = 20 // requests a second
+	minBytesDifference = 32 << 20
+	minShareDifference = 0.1 // of a node
 
-	clearChange = 0.15 // of a weight
-	heavyFactor = 2    // times an ordinary partition
-	maxHeavy    = 1024
+	minRelativeChange  = 0.15 // of a weight
+	heavyFactor        = 2    // times an ordinary partition
+	maxHeavyPartitions = 1024
 
 	// A copy may move for its load if the load has lasted for one second for each movableRate bytes. That is ten times as long as a
 	// move at 8 MiB/s takes. The limit rises in steps, because each step needs a new plan.
-	movableRate, leastMovable, movableStep = (8 << 20) / 10, 16 << 20, 4
+	movableRate, minMovableBytes, movableStep = (8 << 20) / 10, 16 << 20, 4
 )
 
 // Sample is one measurement of all partitions.
 type Sample struct {
 	Load, Bytes []float64               // by partition, as in kringv1.Balance; Load is what a handover moves
-	Near        map[ring.NodeID]float64 // the near reads of all copies of a node
+	NearReads   map[ring.NodeID]float64 // the near reads of all copies of a node
 	// The busiest and the largest key of some heavy partitions.
 	BusiestKeys, LargestKeys map[ring.PartitionID]string
 }
@@ -53,13 +53,13 @@ type Sample struct {
 // NewSample returns a sample of idle and empty partitions.
 func NewSample(partitions int) Sample {
 	return Sample{
-		Load: make([]float64, partitions), Bytes: make([]float64, partitions), Near: map[ring.NodeID]float64{},
+		Load: make([]float64, partitions), Bytes: make([]float64, partitions), NearReads: map[ring.NodeID]float64{},
 		BusiestKeys: map[ring.PartitionID]string{}, LargestKeys: map[ring.PartitionID]string{},
 	}
 }
 
-// noteKeys adds the keys of a node's report.
-func (s *Sample) noteKeys(told *kringv1.CopySizes) {
+// recordKeys adds the keys of a node's report.
+func (s *Sample) recordKeys(reported *kringv1.CopySizes) {
 	note := func(to map[ring.PartitionID]string, keys []*kringv1.HeavyKey) {
 		for _, k := range keys {
 			if int(k.GetPartition()) < len(s.Load) {
@@ -67,23 +67,23 @@ func (s *Sample) noteKeys(told *kringv1.CopySizes) {
 			}
 		}
 	}
-	note(s.BusiestKeys, told.GetBusiestKeys())
-	note(s.LargestKeys, told.GetLargestKeys())
+	note(s.BusiestKeys, reported.GetBusiestKeys())
+	note(s.LargestKeys, reported.GetLargestKeys())
 }
 
 // Weigher has the recent samples of one leader. The zero value is ready.
 type Weigher struct{ load, bytes history }
 
-// Look adds a sample, and returns the parts of the weights that should change; nil: none.
-func (w *Weigher) Look(t *ring.Table, stored *kringv1.Weights, s *Sample, now time.Time) *kringv1.Weights {
-	load := quantity{least: leastLoad, perPartition: 1, nodesOf: func(p *ring.Partition) []ring.Replica { return []ring.Replica{p.Primary} }}
-	bytes := quantity{least: leastBytes, perPartition: int(t.Settings.Replicas), nodesOf: t.Copies, copiesData: true}
-	near := s.Near
+// Observe adds a sample, and returns the parts of the weights that should change; nil: none.
+func (w *Weigher) Observe(t *ring.Table, stored *kringv1.Weights, s *Sample, now time.Time) *kringv1.Weights {
+	load := dimension{minDifference: minLoadDifference, nodesPerPartition: 1, nodesOf: func(p *ring.Partition) []ring.Replica { return []ring.Replica{p.Primary} }}
+	bytes := dimension{minDifference: minBytesDifference, nodesPerPartition: int(t.Settings.Replicas), nodesOf: t.Copies, movesData: true}
+	near := s.NearReads
 	if t.Settings.Level < ring.BalanceLevel {
 		near = nil
 	}
 	next := &kringv1.Weights{
-		Load: w.load.look(t, load, stored.GetLoad(), s.Load, near, now), Bytes: w.bytes.look(t, bytes, stored.GetBytes(), s.Bytes, nil, now),
+		Load: w.load.observe(t, load, stored.GetLoad(), s.Load, near, now), Bytes: w.bytes.observe(t, bytes, stored.GetBytes(), s.Bytes, nil, now),
 	}
 	if next.GetLoad() == nil && next.GetBytes() == nil {
 		return nil
@@ -93,11 +93,11 @@ func (w *Weigher) Look(t *ring.Table, stored *kringv1.Weights, s *Sample, now ti
 
 // ForPlan returns the stored weights for the planner.
 func ForPlan(stored *kringv1.Weights, now time.Time) ring.Weights {
-	w := ring.Weights{Load: toSkew(stored.GetLoad()), Bytes: toSkew(stored.GetBytes()), Near: nearOf(stored.GetLoad())}
+	w := ring.Weights{Load: toSkew(stored.GetLoad()), Bytes: toSkew(stored.GetBytes()), Near: nearReadWeights(stored.GetLoad())}
 	w.Load.Least = 0 // it has the traffic of the last decision, and handovers are cheap at any traffic
 	if len(w.Load.Heavy) > 0 {
-		lasted := now.Sub(time.UnixMilli(stored.GetLoad().GetSetUnixMillis())) + windows*SampleEvery
-		w.MovableBytes = leastMovable
+		lasted := now.Sub(time.UnixMilli(stored.GetLoad().GetSetUnixMillis())) + numWindows*SampleInterval
+		w.MovableBytes = minMovableBytes
 		for float64(w.MovableBytes*movableStep) <= lasted.Seconds()*movableRate {
 			w.MovableBytes *= movableStep
 		}
@@ -113,103 +113,103 @@ func toSkew(s *kringv1.Skew) ring.Skew {
 	return out
 }
 
-// quantity is load or bytes.
-type quantity struct {
-	least        float64 // difference between nodes that matters
-	perPartition int     // how many nodes a partition counts on
-	nodesOf      func(*ring.Partition) []ring.Replica
-	copiesData   bool // so the plan must know what is too little to move
+// dimension is load or bytes.
+type dimension struct {
+	minDifference     float64 // difference between nodes that matters
+	nodesPerPartition int     // how many nodes a partition counts on
+	nodesOf           func(*ring.Partition) []ring.Replica
+	movesData         bool // so the plan must know what is too little to move
 }
 
-// outgrown reports whether the ordinary partitions were too light to make up for the heavy ones, and no longer are. The whole may have
+// becameBalanceable reports whether the ordinary partitions were too light to make up for the heavy ones, and no longer are. The whole may have
 // grown in the same proportions, which changes no weight.
-func (q quantity) outgrown(t *ring.Table, stored *kringv1.Skew, least float64) bool {
-	ofNode := restOf(stored) * float64(q.perPartition) / float64(len(t.Members))
-	return q.copiesData && len(stored.GetPartitions()) > 0 && float64(stored.GetLeast())/ring.WholeWeight >= ofNode && least*(1+clearChange) < ofNode
+func (q dimension) becameBalanceable(t *ring.Table, stored *kringv1.Skew, least float64) bool {
+	ofNode := ordinaryFraction(stored) * float64(q.nodesPerPartition) / float64(len(t.Members))
+	return q.movesData && len(stored.GetPartitions()) > 0 && float64(stored.GetLeast())/ring.WholeWeight >= ofNode && least*(1+minRelativeChange) < ofNode
 }
 
 // history has the last windows of one quantity.
 type history struct {
-	complete []window // the oldest first
-	sums     []float64
-	near     map[ring.NodeID]float64 // sums too
-	samples  uint32                  // in sums
-	due      *kringv1.Skew           // to which the last window would have changed the weights; nil: no change was due
+	windows        []window // the oldest first
+	sums           []float64
+	nearReadSums   map[ring.NodeID]float64 // sums too
+	sampleCount    uint32                  // in sums
+	pendingWeights *kringv1.Skew           // to which the last window would have changed the weights; nil: no change was due
 }
 
 type window struct {
-	parts []float32               // of the total, by partition
-	near  map[ring.NodeID]float64 // relative to the total, and no part of it
-	total float64
+	fractions []float32               // of the total, by partition
+	nearReads map[ring.NodeID]float64 // relative to the total, and no part of it
+	total     float64
 }
 
-// look adds a sample, and returns new weights; nil: the stored ones stay. It waits for a second window that agrees, so that it does not
+// observe adds a sample, and returns new weights; nil: the stored ones stay. It waits for a second window that agrees, so that it does not
 // weigh the first half of a change.
-func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts []float64, near map[ring.NodeID]float64, now time.Time) *kringv1.Skew {
+func (h *history) observe(t *ring.Table, q dimension, stored *kringv1.Skew, amounts []float64, near map[ring.NodeID]float64, now time.Time) *kringv1.Skew {
 	age := now.Sub(time.UnixMilli(stored.GetSetUnixMillis()))
-	recent := age < memory*windows*SampleEvery*time.Duration(stored.GetWindowSamples())
+	recent := age < recentChangeFactor*numWindows*SampleInterval*time.Duration(stored.GetWindowSamples())
 	samples, nextSamples := uint32(1), uint32(1)
 	if recent {
 		samples = stored.GetWindowSamples()
 		nextSamples = min(samples*windowGrowth, maxWindowSamples)
 	}
-	if !h.add(amounts, near, samples) {
+	if !h.addSample(amounts, near, samples) {
 		return nil
 	}
-	next := h.lasting(stored, partsOf(stored, len(amounts)))
-	whole := 1 + h.lastingNear(t, stored, next)
-	var totals [windows]float64
-	for i := range h.complete {
-		totals[i] = h.complete[i].total
+	next := h.sustainedWeights(stored, partitionFractions(stored, len(amounts)))
+	whole := 1 + h.applySustainedNearReads(t, stored, next)
+	var totals [numWindows]float64
+	for i := range h.windows {
+		totals[i] = h.windows[i].total
 	}
 	slices.Sort(totals[:])
-	least := q.least / max(totals[windows/2], q.least)
-	matters := max(least, leastShare*whole*float64(q.perPartition)/float64(len(t.Members)))
-	wasDue := h.due
-	h.due = nil
-	if least == 1 || misjudged(t, q, stored, next) <= matters && !q.outgrown(t, stored, least) {
+	least := q.minDifference / max(totals[numWindows/2], q.minDifference)
+	matters := max(least, minShareDifference*whole*float64(q.nodesPerPartition)/float64(len(t.Members)))
+	wasDue := h.pendingWeights
+	h.pendingWeights = nil
+	if least == 1 || maxWeightError(t, q, stored, next) <= matters && !q.becameBalanceable(t, stored, least) {
 		return nil
 	}
-	if wasDue == nil || misjudged(t, q, wasDue, next) > matters {
-		h.due = next
+	if wasDue == nil || maxWeightError(t, q, wasDue, next) > matters {
+		h.pendingWeights = next
 		return nil
 	}
 	next.Least, next.SetUnixMillis, next.WindowSamples = uint32(least*ring.WholeWeight), now.UnixMilli(), nextSamples
 	return next
 }
 
-// add adds a sample to the present window. It reports whether that has ended the window, and all windows are filled.
-func (h *history) add(amounts []float64, near map[ring.NodeID]float64, samples uint32) bool {
+// addSample adds a sample to the present window. It reports whether that has ended the window, and all windows are filled.
+func (h *history) addSample(amounts []float64, near map[ring.NodeID]float64, samples uint32) bool {
 	if len(h.sums) != len(amounts) {
-		*h = history{sums: make([]float64, len(amounts)), near: map[ring.NodeID]float64{}}
+		*h = history{sums: make([]float64, len(amounts)), nearReadSums: map[ring.NodeID]float64{}}
 	}
 	for id, load := range near {
-		h.near[id] += load
+		h.nearReadSums[id] += load
 	}
 	total := 0.0
 	for i, a := range amounts {
 		h.sums[i] += a
 		total += h.sums[i]
 	}
-	h.samples++
-	if h.samples < samples {
+	h.sampleCount++
+	if h.sampleCount < samples {
 		return false
 	}
-	w := window{parts: make([]float32, len(amounts)), near: h.near, total: total / float64(h.samples)}
-	for id, load := range w.near {
-		w.near[id] = min(load/max(total, 1), mostNear)
+	w := window{fractions: make([]float32, len(amounts)), nearReads: h.nearReadSums, total: total / float64(h.sampleCount)}
+	for id, load := range w.nearReads {
+		w.nearReads[id] = min(load/max(total, 1), maxNearReadRatio)
 	}
-	h.near = map[ring.NodeID]float64{}
+	h.nearReadSums = map[ring.NodeID]float64{}
 	for i := 0; total > 0 && i < len(amounts); i++ {
-		w.parts[i] = float32(h.sums[i] / total)
+		w.fractions[i] = float32(h.sums[i] / total)
 	}
 	clear(h.sums)
-	h.samples, h.complete = 0, append(h.complete[max(len(h.complete)-windows+1, 0):], w)
-	return len(h.complete) == windows
+	h.sampleCount, h.windows = 0, append(h.windows[max(len(h.windows)-numWindows+1, 0):], w)
+	return len(h.windows) == numWindows
 }
 
-// restOf returns the part of the whole that all ordinary partitions have together.
-func restOf(s *kringv1.Skew) float64 {
+// ordinaryFraction returns the part of the whole that all ordinary partitions have together.
+func ordinaryFraction(s *kringv1.Skew) float64 {
 	rest := 1.0
 	for _, weight := range s.GetWeights() {
 		rest -= float64(weight) / ring.WholeWeight
@@ -217,9 +217,9 @@ func restOf(s *kringv1.Skew) float64 {
 	return max(rest, 0)
 }
 
-// partsOf returns the part of the whole that weights give each partition.
-func partsOf(s *kringv1.Skew, partitions int) []float64 {
-	parts := slices.Repeat([]float64{restOf(s) / float64(max(partitions-len(s.GetWeights()), 1))}, partitions)
+// partitionFractions returns the part of the whole that weights give each partition.
+func partitionFractions(s *kringv1.Skew, partitions int) []float64 {
+	parts := slices.Repeat([]float64{ordinaryFraction(s) / float64(max(partitions-len(s.GetWeights()), 1))}, partitions)
 	for i, id := range s.GetPartitions() {
 		if int(id) < partitions {
 			parts[id] = float64(s.GetWeights()[i]) / ring.WholeWeight
@@ -228,52 +228,52 @@ func partsOf(s *kringv1.Skew, partitions int) []float64 {
 	return parts
 }
 
-type heavy struct {
+type heavyPartition struct {
 	partition uint32
-	part      float64
+	fraction  float64
 }
 
 // median returns the median of a value in all windows. It has lasted if it clearly differs from old, and each window is nearer to it.
 func (h *history) median(old float64, of func(*window) float64) (median float64, lasted bool) {
-	var seen [windows]float64
-	for i := range h.complete {
-		seen[i] = of(&h.complete[i])
+	var seen [numWindows]float64
+	for i := range h.windows {
+		seen[i] = of(&h.windows[i])
 	}
 	slices.Sort(seen[:])
-	median = seen[windows/2]
+	median = seen[numWindows/2]
 	middle := (old + median) / 2
-	return median, math.Abs(median-old) > clearChange*max(median, old) && (seen[0] > middle || seen[windows-1] < middle)
+	return median, math.Abs(median-old) > minRelativeChange*max(median, old) && (seen[0] > middle || seen[numWindows-1] < middle)
 }
 
-// lasting returns the stored weights with the changes that have lasted.
-func (h *history) lasting(stored *kringv1.Skew, old []float64) *kringv1.Skew {
+// sustainedWeights returns the stored weights with the changes that have lasted.
+func (h *history) sustainedWeights(stored *kringv1.Skew, old []float64) *kringv1.Skew {
 	wasHeavy := make(map[uint32]bool, len(stored.GetPartitions()))
 	for _, id := range stored.GetPartitions() {
 		wasHeavy[id] = true
 	}
-	var found []heavy
+	var found []heavyPartition
 	for id, part := range old {
-		if median, lasted := h.median(part, func(w *window) float64 { return float64(w.parts[id]) }); lasted {
-			found = append(found, heavy{uint32(id), median})
+		if median, lasted := h.median(part, func(w *window) float64 { return float64(w.fractions[id]) }); lasted {
+			found = append(found, heavyPartition{uint32(id), median})
 		} else if wasHeavy[uint32(id)] {
-			found = append(found, heavy{uint32(id), part})
+			found = append(found, heavyPartition{uint32(id), part})
 		}
 	}
-	return heaviest(found, len(old))
+	return heaviestWeights(found, len(old))
 }
 
-// heaviest returns the weights of those partitions that are above the mean, and far above the ordinary ones.
-func heaviest(found []heavy, partitions int) *kringv1.Skew {
-	slices.SortFunc(found, func(a, b heavy) int {
-		return cmp.Or(cmp.Compare(b.part, a.part), cmp.Compare(a.partition, b.partition))
+// heaviestWeights returns the weights of those partitions that are above the mean, and far above the ordinary ones.
+func heaviestWeights(found []heavyPartition, partitions int) *kringv1.Skew {
+	slices.SortFunc(found, func(a, b heavyPartition) int {
+		return cmp.Or(cmp.Compare(b.fraction, a.fraction), cmp.Compare(a.partition, b.partition))
 	})
 	sum := 0.0
 	for _, f := range found {
-		sum += f.part
+		sum += f.fraction
 	}
 	s, rest := &kringv1.Skew{}, 1.0
-	for i, f := range found[:min(len(found), maxHeavy, partitions-1)] {
-		part := f.part / max(sum, 1) // medians and old parts need not add up
+	for i, f := range found[:min(len(found), maxHeavyPartitions, partitions-1)] {
+		part := f.fraction / max(sum, 1) // medians and old parts need not add up
 		rest -= part
 		if part*float64(partitions) <= 1 || part <= heavyFactor*rest/float64(partitions-i-1) {
 			break
@@ -283,10 +283,10 @@ func heaviest(found []heavy, partitions int) *kringv1.Skew {
 	return s
 }
 
-// misjudged returns the largest difference between old and new parts: at one node now, or at one partition. The second covers the nodes
+// maxWeightError returns the largest difference between old and new parts: at one node now, or at one partition. The second covers the nodes
 // that a later plan may give this partition to.
-func misjudged(t *ring.Table, q quantity, was, is *kringv1.Skew) (largest float64) {
-	old, next := partsOf(was, len(t.Partitions)), partsOf(is, len(t.Partitions))
+func maxWeightError(t *ring.Table, q dimension, was, is *kringv1.Skew) (largest float64) {
+	old, next := partitionFractions(was, len(t.Partitions)), partitionFractions(is, len(t.Partitions))
 	ofNode := make(map[ring.NodeID]float64, len(t.Members))
 	for i := range t.Partitions {
 		difference := next[i] - old[i]
@@ -298,5 +298,5 @@ func misjudged(t *ring.Table, q quantity, was, is *kringv1.Skew) (largest float6
 	for _, difference := range ofNode {
 		largest = max(largest, math.Abs(difference))
 	}
-	return max(largest, nearMisjudged(t, nearOf(was), nearOf(is)))
+	return max(largest, nearReadWeightError(t, nearReadWeights(was), nearReadWeights(is)))
 }

@@ -43,12 +43,12 @@ func rates(total, exponent float64) []float64 {
 func decisions(table *ring.Table, load []float64, seed uint64) (at []time.Duration, stored *kringv1.Weights) {
 	var w Weigher
 	random := rand.New(rand.NewPCG(seed, 1))
-	for elapsed := SampleEvery; elapsed < 30*time.Minute; elapsed += SampleEvery {
+	for elapsed := SampleInterval; elapsed < 30*time.Minute; elapsed += SampleInterval {
 		sample := NewSample(len(load))
 		for i, rate := range load {
-			sample.Load[i] = max(rate+random.NormFloat64()*math.Sqrt(rate/SampleEvery.Seconds()), 0)
+			sample.Load[i] = max(rate+random.NormFloat64()*math.Sqrt(rate/SampleInterval.Seconds()), 0)
 		}
-		if next := w.Look(table, stored, &sample, time.Unix(1e9, 0).Add(elapsed)); next != nil {
+		if next := w.Observe(table, stored, &sample, time.Unix(1e9, 0).Add(elapsed)); next != nil {
 			at, stored = append(at, elapsed), next
 		}
 	}
@@ -71,7 +71,7 @@ func TestSteadySkewIsWeighedOnce(t *testing.T) {
 	for seed, total := range []float64{700, 1500, 1500, 5000, 100_000} {
 		load := rates(total, 0.99)
 		at, stored := decisions(table, load, uint64(seed))
-		require.Equal(t, []time.Duration{6 * SampleEvery}, at, "%.0f requests a second", total)
+		require.Equal(t, []time.Duration{6 * SampleInterval}, at, "%.0f requests a second", total)
 		hottest := stored.GetLoad().GetPartitions()[0]
 		require.InEpsilon(t, load[hottest]/total*ring.WholeWeight, stored.GetLoad().GetWeights()[0], 0.15)
 		require.Less(t, len(stored.GetLoad().GetPartitions()), 200)
@@ -101,7 +101,7 @@ func TestBalanceAddsUpByNode(t *testing.T) {
 
 func TestNearReadsAreLoadOfTheirNode(t *testing.T) {
 	table, sample := cluster(t, 3), NewSample(1024)
-	sample.Load, sample.Near["n0"], sample.Near["n2"] = rates(300, 0), 300, 50
+	sample.Load, sample.NearReads["n0"], sample.NearReads["n2"] = rates(300, 0), 300, 50
 	b := Balance(table, nil, &sample, []ring.NodeTarget{{Node: "n0", LoadShare: 0.5}, {Node: "n1", LoadShare: 0.5}, {Node: "n2"}})
 	require.InDelta(t, 400, b.GetNodes()[0].GetLoad(), 10)
 	require.InDelta(t, 300, b.GetNodes()[0].GetLoadShare(), 0.01, "n2 should be no primary, so its reads are not shared")
@@ -111,8 +111,8 @@ func TestNearReadsAreLoadOfTheirNode(t *testing.T) {
 		var w Weigher
 		var next *kringv1.Weights
 		table.Settings.Level = level
-		for range windows + 1 {
-			next = w.Look(table, nil, &sample, time.Unix(1e9, 0))
+		for range numWindows + 1 {
+			next = w.Observe(table, nil, &sample, time.Unix(1e9, 0))
 		}
 		require.Equal(t, nodes, next.GetLoad().GetNearNodes())
 	}
@@ -130,8 +130,8 @@ func TestBytesThatGrowInProportionAreWeighedAgain(t *testing.T) {
 		sample.Bytes = rates(total/2, 0)
 		sample.Bytes[5] = total / 2
 		for range 50 {
-			now = now.Add(SampleEvery)
-			if next := w.Look(table, stored, &sample, now); next != nil {
+			now = now.Add(SampleInterval)
+			if next := w.Observe(table, stored, &sample, now); next != nil {
 				stored, leasts = next, append(leasts, next.GetBytes().GetLeast())
 			}
 		}

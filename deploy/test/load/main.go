@@ -21,19 +21,19 @@ import (
 )
 
 const (
-	clients    = 8
-	valueBytes = 4 << 10
-	pause      = 5 * time.Millisecond // between the requests of a client
-	shown      = 10                   // failures that are printed
+	clientCount        = 8
+	valueBytes         = 4 << 10
+	requestInterval    = 5 * time.Millisecond // between the requests of a client
+	maxPrintedFailures = 10                   // failures that are printed
 )
 
 type load struct {
-	url      string
-	tls      *tls.Config
-	requests atomic.Int64
-	failures atomic.Int64
-	mu       sync.Mutex
-	slowest  time.Duration
+	url        string
+	tls        *tls.Config
+	requests   atomic.Int64
+	failures   atomic.Int64
+	mu         sync.Mutex
+	maxLatency time.Duration
 }
 
 func main() {
@@ -58,27 +58,27 @@ func run() bool {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	var all sync.WaitGroup
-	for i := range clients {
-		all.Go(func() { l.client(ctx, i) })
+	for i := range clientCount {
+		all.Go(func() { l.runClient(ctx, i) })
 	}
 	all.Wait()
-	fmt.Printf("%d requests, %d failed, the slowest took %s\n", l.requests.Load(), l.failures.Load(), l.slowest.Round(time.Millisecond))
+	fmt.Printf("%d requests, %d failed, the slowest took %s\n", l.requests.Load(), l.failures.Load(), l.maxLatency.Round(time.Millisecond))
 	return l.failures.Load() == 0 && l.requests.Load() > 0
 }
 
-// client writes a value and reads it back until ctx ends.
-func (l *load) client(ctx context.Context, number int) {
+// runClient writes a value and reads it back until ctx ends.
+func (l *load) runClient(ctx context.Context, number int) {
 	c := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: number%2 == 0, TLSClientConfig: l.tls}}
 	for n := 0; ctx.Err() == nil; n++ {
 		url := fmt.Sprintf("%s/v1/kv/load/%d/%d", l.url, number, n%1000)
 		value := bytes.Repeat([]byte{byte(n)}, valueBytes)
 		l.request(c, http.MethodPut, url, value)
 		if got := l.request(c, http.MethodGet, url, nil); got != nil && !bytes.Equal(got, value) {
-			l.fail(fmt.Errorf("GET %s: not the value that was written", url))
+			l.recordFailure(fmt.Errorf("GET %s: not the value that was written", url))
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause):
+		case <-time.After(requestInterval):
 		}
 	}
 }
@@ -86,19 +86,19 @@ func (l *load) client(ctx context.Context, number int) {
 // request returns the body of the answer, or nil after a failure.
 func (l *load) request(c *http.Client, method, url string, body []byte) []byte {
 	began := time.Now()
-	answer, err := do(c, method, url, body)
+	answer, err := doRequest(c, method, url, body)
 	took := time.Since(began)
 	l.requests.Add(1)
 	l.mu.Lock()
-	l.slowest = max(l.slowest, took)
+	l.maxLatency = max(l.maxLatency, took)
 	l.mu.Unlock()
 	if err != nil {
-		l.fail(err)
+		l.recordFailure(err)
 	}
 	return answer
 }
 
-func do(c *http.Client, method, url string, body []byte) ([]byte, error) {
+func doRequest(c *http.Client, method, url string, body []byte) ([]byte, error) {
 	request, err := http.NewRequestWithContext(context.Background(), method, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -121,8 +121,8 @@ func do(c *http.Client, method, url string, body []byte) ([]byte, error) {
 	return answer, nil
 }
 
-func (l *load) fail(err error) {
-	if l.failures.Add(1) <= shown {
+func (l *load) recordFailure(err error) {
+	if l.failures.Add(1) <= maxPrintedFailures {
 		fmt.Println(time.Now().Format(time.TimeOnly), err)
 	}
 }

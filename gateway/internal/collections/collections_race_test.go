@@ -74,7 +74,7 @@ func TestRaceStagingChangesBeforeTheLastPart(t *testing.T) {
 	for name, meanwhile := range map[string]func(*memory){
 		"another import begins": func(m *memory) { require.NoError(t, put(m.Store, 0)) },
 		"a sweeper takes the tree": func(m *memory) {
-			m.setString((*calls)(m).keys(client.Range{Prefix: []byte(ownkeys.Anchors)})[0], "")
+			m.setString((*calls)(m).keys(client.Range{Prefix: []byte(ownkeys.AnchorsPrefix)})[0], "")
 		},
 	} {
 		m, config := newMemory(t, 1<<20), core.DefaultConfig()
@@ -85,7 +85,7 @@ func TestRaceStagingChangesBeforeTheLastPart(t *testing.T) {
 		config.Client = lateCommits{(*calls)(m), sync.OnceFunc(func() { meanwhile(m) })}
 		c, err := core.New(config)
 		require.NoError(t, err)
-		require.ErrorIs(t, put(New(c), len(parts)-1), errSequence, name)
+		require.ErrorIs(t, put(New(c), len(parts)-1), errPartOutOfOrder, name)
 		require.NotContains(t, m.values, "queue", name)
 	}
 }

@@ -57,7 +57,7 @@ func (m *calls) Atomic(_ context.Context, ops []client.Op, options ...client.Opt
 	if len(options) > 0 {
 		m.reserved = ops[0].Kind == client.OpGet
 	}
-	if !m.reserved && ops[0].Kind == client.OpGet && strings.HasPrefix(string(ops[0].Key), ownkeys.Pages) {
+	if !m.reserved && ops[0].Kind == client.OpGet && strings.HasPrefix(string(ops[0].Key), ownkeys.PagesPrefix) {
 		m.beforePages()
 	}
 	results := make([]client.OpResult, len(ops))
@@ -142,8 +142,8 @@ func (m *calls) WatchBatches(context.Context, client.Range, client.WatchOptions)
 	return func(yield func([]*client.Change, error) bool) { yield(slices.Concat(m.changes...), nil) }
 }
 
-func (*calls) Charge(int, int) error { return nil }
-func (*calls) Take(int) error        { return nil }
+func (*calls) Charge(int, int) error   { return nil }
+func (*calls) ReserveMemory(int) error { return nil }
 
 func (m *calls) Read(pages []tree.Page) (values []string, _ error) {
 	for _, page := range pages {
@@ -211,7 +211,7 @@ func TestTreeAppearsInItsFlatForm(t *testing.T) {
 	_, err = m.Store.Get(t.Context(), []byte("copy"))
 	require.ErrorContains(t, err, "belong to another key")
 	_, err = m.Store.Put(t.Context(), []byte("copy"), nil, client.WithAttributes(m.values["z"].Attributes))
-	require.ErrorIs(t, err, errOurs)
+	require.ErrorIs(t, err, errReservedContentType)
 
 	m.advance(new(0), 200, 0)
 	_, err = m.Store.Atomic(t.Context(), []client.Op{{Kind: client.OpGet, Key: []byte("queue")}})
@@ -237,9 +237,9 @@ func TestExportOfAChangingTreeHasOneOfItsStates(t *testing.T) {
 		_, err := to.Store.Put(t.Context(), []byte("new"), part.Value, client.WithAttributes(part.Attributes))
 		return err
 	}
-	require.ErrorIs(t, put(parts[1]), errSequence)
+	require.ErrorIs(t, put(parts[1]), errPartOutOfOrder)
 	require.NoError(t, put(parts[0]))
-	require.ErrorIs(t, put(parts[2]), errSequence)
+	require.ErrorIs(t, put(parts[2]), errPartOutOfOrder)
 	for _, part := range parts[1:] {
 		require.NotContains(t, to.values, "new")
 		require.NoError(t, put(part))
@@ -248,7 +248,7 @@ func TestExportOfAChangingTreeHasOneOfItsStates(t *testing.T) {
 	v, err := to.Store.Get(t.Context(), []byte("new"))
 	require.NoError(t, err)
 	require.Equal(t, flatList(pushed-999, pushed), string(v.Value))
-	pages := client.Range{Prefix: []byte(ownkeys.Pages)}
+	pages := client.Range{Prefix: []byte(ownkeys.PagesPrefix)}
 	require.Len(t, (*calls)(to).keys(pages), len((*calls)(from).keys(pages))+1, "the same pages, and the staging")
 }
 
@@ -273,9 +273,9 @@ func TestPagesAreHiddenAndSpared(t *testing.T) {
 	}
 	require.Equal(t, visible, list(client.Range{}))
 	require.Equal(t, visible, list(client.Range{Limit: 2}))
-	require.Equal(t, []string{".redis/scripts/s", ".redis/p"}, list(client.Range{Start: []byte(".redis/2"), End: []byte(ownkeys.Anchors + "~"), Reverse: true}))
-	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.Pages)}))
-	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.Anchors + "{")}))
+	require.Equal(t, []string{".redis/scripts/s", ".redis/p"}, list(client.Range{Start: []byte(".redis/2"), End: []byte(ownkeys.AnchorsPrefix + "~"), Reverse: true}))
+	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.PagesPrefix)}))
+	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.AnchorsPrefix + "{")}))
 
 	deleted, err := m.Store.DeletePrefix(t.Context(), []byte("."), nil)
 	require.NoError(t, err)
@@ -299,7 +299,7 @@ func TestWatchReportsOnlyTrueStatesOfATree(t *testing.T) {
 
 // FuzzParts stores any part, and then reads the key.
 func FuzzParts(f *testing.F) {
-	seed := tree.New(held{}, 64)
+	seed := tree.New(memoryPages{}, 64)
 	seed.Insert(0, slices.Repeat([]tree.Item{{Value: "element"}}, 8)...)
 	head, writes := seed.Flush("k")
 	part := tree.Part{Head: string(head), Type: "list"}
@@ -313,7 +313,7 @@ func FuzzParts(f *testing.F) {
 		if err != nil {
 			require.Empty(t, m.values)
 		} else if _, err = m.Store.Get(t.Context(), []byte("k")); err != nil {
-			require.True(t, opaque(err), err)
+			require.True(t, lacksFlatForm(err), err)
 		}
 	})
 }

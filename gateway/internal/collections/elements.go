@@ -20,27 +20,27 @@ import (
 
 // The bounds of one page of elements. A page has at least one element, if there is one.
 const (
-	MaxElements  = 100
-	maxTextBytes = 1 << 10
-	maxTexts     = 1 + 2*32 // of one element: an ID and 32 fields
-	maxPageBytes = 256 << 10
-	maxReadBytes = 4 << 20 // of the items that a page is cut from
+	MaxElements        = 100
+	maxTextBytes       = 1 << 10
+	maxTextsPerElement = 1 + 2*32 // of one element: an ID and 32 fields
+	maxPageBytes       = 256 << 10
+	maxReadBytes       = 4 << 20 // of the items that a page is cut from
 )
 
-// flatWidths has the number of texts in one element of a flat collection.
-var flatWidths = map[string]int{"hash": 2, "set": 1, "zset": 2, "list": 1}
+// textsPerFlatElement has the number of texts in one element of a flat collection.
+var textsPerFlatElement = map[string]int{"hash": 2, "set": 1, "zset": 2, "list": 1}
 
 // Elements returns at most limit elements of the collection at key, beginning at position from. All belong to one version.
 func (s Store) Elements(ctx context.Context, key []byte, from, limit int) (api.Elements, error) {
 	var failed error
 	var before uint64
-	for range tries {
+	for range maxAttempts {
 		v, err := s.core.Client.Get(ctx, key)
 		if err != nil {
 			return api.Elements{}, err
 		}
 		if v.Version == before {
-			if err := s.damaged(key, failed); !awaitRest(ctx, err) {
+			if err := s.explainMismatch(key, failed); !pauseIfStandbyApplying(ctx, err) {
 				return api.Elements{}, err
 			}
 		}
@@ -53,23 +53,23 @@ func (s Store) Elements(ctx context.Context, key []byte, from, limit int) (api.E
 			return p.Elements, err
 		}
 		p.Type, before = typeOf(&v), v.Version
-		failed = tree.Try(func() { p.readTree(tree.Open(string(key), string(v.Value), reader{ctx, s}, tree.PageBytes)) })
-		if !tree.Mismatched(failed) {
+		failed = tree.Try(func() { p.readTree(tree.Open(string(key), string(v.Value), pageReader{ctx, s}, tree.PageBytes)) })
+		if !tree.IsMismatch(failed) {
 			return p.Elements, failed
 		}
 	}
-	return api.Elements{}, errChanging
+	return api.Elements{}, errKeepsChanging
 }
 
-// reader is a tree.Host for one request that only reads.
-type reader struct {
+// pageReader is a tree.Host for one request that only reads.
+type pageReader struct {
 	ctx   context.Context
 	store Store
 }
 
-func (reader) Charge(int, int) error                      { return nil }
-func (reader) Take(int) error                             { return nil }
-func (r reader) Read(pages []tree.Page) ([]string, error) { return r.store.ReadPages(r.ctx, pages) }
+func (pageReader) Charge(int, int) error                      { return nil }
+func (pageReader) ReserveMemory(int) error                    { return nil }
+func (r pageReader) Read(pages []tree.Page) ([]string, error) { return r.store.ReadPages(r.ctx, pages) }
 
 // elementPage collects the answer of Elements.
 type elementPage struct {
@@ -78,15 +78,15 @@ type elementPage struct {
 	bytes       int
 }
 
-// span returns the positions that were asked for, within the collection.
-func (p *elementPage) span() (from, to int) {
+// requestedRange returns the positions that were asked for, within the collection.
+func (p *elementPage) requestedRange() (from, to int) {
 	from = min(p.from, p.Total)
 	return from, from + min(p.limit, p.Total-from)
 }
 
 func (p *elementPage) readFlat(key []byte, v *client.Value) error {
 	kind, ours := strings.CutPrefix(v.Attributes.ContentType, flatTypePrefix)
-	width := flatWidths[kind]
+	width := textsPerFlatElement[kind]
 	if !ours || width == 0 {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (p *elementPage) readFlat(key []byte, v *client.Value) error {
 		return kverr.Newf(kverr.BadRequest, "the value of %.100q is no Redis %s, although it has that content type: store it again, or delete it", key, kind)
 	}
 	p.Type, p.Total = kind, len(texts)/width
-	from, to := p.span()
+	from, to := p.requestedRange()
 	for element := range slices.Chunk(texts[from*width:to*width], width) {
 		if kind == "zset" {
 			if score, err := strconv.ParseFloat(element[1], 64); err == nil {
@@ -115,10 +115,10 @@ func (p *elementPage) readTree(t *tree.Tree) {
 	case "zset":
 		first = t.Len() / 2
 	case "stream":
-		first = t.Rank(streamEntries)
+		first = t.Rank(streamEntryPrefix)
 	}
 	p.Total = t.Len() - first
-	from, to := p.span()
+	from, to := p.requestedRange()
 	for to-from > 1 && t.Weight(first+from, first+to) > maxReadBytes {
 		to = from + (to-from)/2
 	}
@@ -129,8 +129,8 @@ func (p *elementPage) readTree(t *tree.Tree) {
 	}
 }
 
-// streamEntries begins the keys of a stream's entries. Package command of Redis's port describes the items of a stream.
-const streamEntries = "x"
+// streamEntryPrefix begins the keys of a stream's entries. Package command of Redis's port describes the items of a stream.
+const streamEntryPrefix = "x"
 
 // textsOf returns the texts of an element. It must run within tree.Try.
 func textsOf(item tree.Item, kind string) []string {
@@ -144,7 +144,7 @@ func textsOf(item tree.Item, kind string) []string {
 		}
 		return []string{name, scoreText(score)}
 	case "stream":
-		id := []byte(strings.TrimPrefix(item.Key, streamEntries))
+		id := []byte(strings.TrimPrefix(item.Key, streamEntryPrefix))
 		fields, ok := resp.ParseStrings(item.Value)
 		if !ok || len(id) != 16 {
 			tree.Fail(tree.ErrInvalid)
@@ -167,9 +167,9 @@ func scoreText(score float64) string {
 
 // add appends an element, and reports whether the page has room for another.
 func (p *elementPage) add(texts []string) bool {
-	e := api.Element{Omitted: max(len(texts)-maxTexts, 0)}
+	e := api.Element{Omitted: max(len(texts)-maxTextsPerElement, 0)}
 	for _, text := range texts[:len(texts)-e.Omitted] {
-		shown := cut(text)
+		shown := truncateText(text)
 		e.Texts = append(e.Texts, shown)
 		p.bytes += len(text) - shown.Omitted
 	}
@@ -177,8 +177,8 @@ func (p *elementPage) add(texts []string) bool {
 	return p.bytes < maxPageBytes
 }
 
-// cut returns at most maxTextBytes of a text. UTF-8 ends with a whole character.
-func cut(text string) api.Text {
+// truncateText returns at most maxTextBytes of a text. UTF-8 ends with a whole character.
+func truncateText(text string) api.Text {
 	end := min(len(text), maxTextBytes)
 	if !utf8.ValidString(text) {
 		return api.Text{Base64: base64.RawURLEncoding.EncodeToString([]byte(text[:end])), Omitted: len(text) - end}

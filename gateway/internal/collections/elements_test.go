@@ -54,7 +54,7 @@ func TestElementsOfFlatCollections(t *testing.T) {
 }
 
 func entryKey(millis uint64) string {
-	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(streamEntries), millis), 1))
+	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(streamEntryPrefix), millis), 1))
 }
 
 func TestElementsOfTrees(t *testing.T) {
@@ -126,7 +126,7 @@ func FuzzElement(f *testing.F) {
 			if err := tree.Try(func() { p.add(textsOf(tree.Item{Key: key, Value: value}, kind)) }); err != nil {
 				require.ErrorIs(t, err, tree.ErrInvalid)
 			}
-			require.LessOrEqual(t, p.bytes, maxTexts*maxTextBytes)
+			require.LessOrEqual(t, p.bytes, maxTextsPerElement*maxTextBytes)
 		}
 	})
 }

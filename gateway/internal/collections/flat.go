@@ -16,7 +16,7 @@ const flatTypePrefix = "application/vnd.kring."
 // flatten returns the flat form of the tree whose head is v, or a newer value of the key. If there is no flat form, it returns
 // the head with the tree's weight as its size, and an opaque error.
 func (s Store) flatten(ctx context.Context, key []byte, v client.Value) (client.Value, error) {
-	for range tries {
+	for range maxAttempts {
 		if !tree.IsHead(v.Attributes.ContentType) {
 			return v, nil
 		}
@@ -24,7 +24,7 @@ func (s Store) flatten(ctx context.Context, key []byte, v client.Value) (client.
 			return v, err
 		}
 	}
-	return v, errChanging
+	return v, errKeepsChanging
 }
 
 func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) error {
@@ -42,8 +42,8 @@ func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) err
 			return tooLarge
 		}
 	}
-	pages, bytes := held{}, 0
-	head, err := s.copy(ctx, key, v, &tree.Copier{Emit: func(number uint64, page string) error {
+	pages, bytes := memoryPages{}, 0
+	head, err := s.copyTree(ctx, key, v, &tree.Copier{Emit: func(number uint64, page string) error {
 		bytes += len(page) - len(pages[number])
 		pages[number] = page
 		if bytes > 2*overweight*most {
@@ -59,7 +59,7 @@ func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) err
 	err = tree.Try(func() { flat = flatForm(tree.Open(string(key), string(v.Value), pages, tree.PageBytes), kind, most) })
 	switch {
 	case err != nil:
-		return s.damaged(key, err)
+		return s.explainMismatch(key, err)
 	case len(flat) > most:
 		return tooLarge
 	}
@@ -67,13 +67,13 @@ func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) err
 	return nil
 }
 
-// held is a tree.Host for pages in memory, by number.
-type held map[uint64]string
+// memoryPages is a tree.Host for pages in memory, by number.
+type memoryPages map[uint64]string
 
-func (held) Charge(int, int) error { return nil }
-func (held) Take(int) error        { return nil }
+func (memoryPages) Charge(int, int) error   { return nil }
+func (memoryPages) ReserveMemory(int) error { return nil }
 
-func (h held) Read(pages []tree.Page) (values []string, _ error) {
+func (h memoryPages) Read(pages []tree.Page) (values []string, _ error) {
 	for _, page := range pages {
 		_, number, _ := tree.ParseKey(page.Key)
 		values = append(values, h[number])

@@ -18,14 +18,14 @@ const (
 	passesBeforeFreeze = 2
 	// maxFreezes bounds the frozen states of one copy. One fails only after a failover, a pause of the reader, or a late freeze.
 	maxFreezes = 20
-	// freezeWithin is how long writers wait at most.
-	freezeWithin = 500 * time.Millisecond
+	// freezeTimeout is how long writers wait at most.
+	freezeTimeout = 500 * time.Millisecond
 )
 
-// freeze returns the newest value of key, and a tree.Host.Read for the pages of that moment. name is that of the key's tree.
-func (s Store) freeze(ctx context.Context, key []byte, name tree.Name) (client.Value, func([]tree.Page) ([]string, error), error) {
+// freezePages returns the newest value of key, and a tree.Host.Read for the pages of that moment. name is that of the key's tree.
+func (s Store) freezePages(ctx context.Context, key []byte, name tree.Name) (client.Value, func([]tree.Page) ([]string, error), error) {
 	reservation := client.NewReservation()
-	results, err := s.core.Client.Atomic(ctx, []client.Op{{Kind: client.OpGet, Key: key}}, client.ReserveLonger(reservation, freezeWithin))
+	results, err := s.core.Client.Atomic(ctx, []client.Op{{Kind: client.OpGet, Key: key}}, client.ReserveLonger(reservation, freezeTimeout))
 	if err != nil {
 		return client.Value{}, nil, err
 	}
@@ -53,7 +53,7 @@ func (s Store) awaitPages(ctx context.Context, v *client.Value) error {
 		return nil
 	}
 	var pages []tree.Page
-	for _, number := range head.Top() {
+	for _, number := range head.TopPages() {
 		pages = append(pages, tree.Page{Key: head.Name.PageKey(number)})
 	}
 	_, err := s.ReadPages(ctx, pages)

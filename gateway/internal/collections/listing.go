@@ -15,29 +15,29 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// hides reports whether a prefix reaches the keys of pages or anchors, without naming them.
-func hides(prefix []byte) bool {
-	return slices.ContainsFunc(tree.Hidden[:], func(hidden string) bool {
+// coversHiddenKeys reports whether a prefix reaches the keys of pages or anchors, without naming them.
+func coversHiddenKeys(prefix []byte) bool {
+	return slices.ContainsFunc(tree.HiddenPrefixes[:], func(hidden string) bool {
 		return len(prefix) < len(hidden) && strings.HasPrefix(hidden, string(prefix))
 	})
 }
 
-// isPage reports whether a stored key, or every key with this prefix, is a page, an anchor or a mark.
-func isPage(key []byte) bool { return len(key) > 0 && tree.UserKey(key, nil) == nil }
+// isHiddenKey reports whether a stored key, or every key with this prefix, is a page, an anchor or a mark.
+func isHiddenKey(key []byte) bool { return len(key) > 0 && tree.UserKey(key, nil) == nil }
 
-// after returns the first key after all that begin with a hidden prefix.
-func after(hidden string) []byte { return []byte(strings.TrimSuffix(hidden, "/") + "0") }
+// hiddenPrefixEnd returns the first key after all that begin with a hidden prefix.
+func hiddenPrefixEnd(hidden string) []byte { return []byte(strings.TrimSuffix(hidden, "/") + "0") }
 
-// visible is client.Scan without pages and anchors, and without the folders that have nothing else. Like
-// withoutPages, it ends only with its range.
-func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
-	if len(r.Separator) == 0 || !hides(r.Prefix) {
-		return s.withoutPages(ctx, r)
+// scanVisible is client.Scan without pages and anchors, and without the folders that have nothing else. Like
+// scanWithoutPages, it ends only with its range.
+func (s Store) scanVisible(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	if len(r.Separator) == 0 || !coversHiddenKeys(r.Prefix) {
+		return s.scanWithoutPages(ctx, r)
 	}
 	return func(yield func(client.Item, error) bool) {
-		for item, err := range s.withoutPages(ctx, r) {
+		for item, err := range s.scanWithoutPages(ctx, r) {
 			shown := true
-			if item.Folder && hides(item.Key) {
+			if item.Folder && coversHiddenKeys(item.Key) {
 				shown, err = s.hasKeys(ctx, client.Range{Prefix: item.Key, Start: r.Start, End: r.End, Limit: 1})
 			}
 			if !shown && err == nil {
@@ -51,24 +51,24 @@ func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Ite
 }
 
 func (s Store) hasKeys(ctx context.Context, r client.Range) (bool, error) {
-	for _, err := range s.withoutPages(ctx, r) {
+	for _, err := range s.scanWithoutPages(ctx, r) {
 		return err == nil, err
 	}
 	return false, nil
 }
 
-// withoutPages is client.Scan without pages and anchors. It skips them only once it meets one.
+// scanWithoutPages is client.Scan without pages and anchors. It skips them only once it meets one.
 //
 // It ends only with its range or with an error, so the layers above may drop keys. Limit is the size of one read.
-func (s Store) withoutPages(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+func (s Store) scanWithoutPages(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
 	folders := folder.Rule{Separator: r.Separator, PrefixBytes: len(r.Prefix)}
 	return func(yield func(client.Item, error) bool) {
-		for rest, more := r, !isPage(r.Prefix); more; {
+		for rest, more := r, !isHiddenKey(r.Prefix); more; {
 			var before, behind []byte // The next read continues at one of these bounds.
 			count := 0
 			for item, err := range s.core.Client.Scan(ctx, rest) {
 				if hidden := tree.HiddenPrefixOf(item.Key); hidden != "" {
-					before, behind = []byte(hidden), after(hidden)
+					before, behind = []byte(hidden), hiddenPrefixEnd(hidden)
 					break
 				}
 				if !yield(item, err) || err != nil {
@@ -97,10 +97,10 @@ func itemOf(key []byte, v *client.Value) client.Item {
 	return client.Item{Key: key, Version: v.Version, Value: v.Value, Size: v.Size, Attributes: v.Attributes}
 }
 
-// shown returns an item for a listing or a watch with values. A tree without a flat form has an empty value.
-func (s Store) shown(ctx context.Context, item *client.Item) (client.Item, error) {
+// flattenItem returns an item for a listing or a watch with values. A tree without a flat form has an empty value.
+func (s Store) flattenItem(ctx context.Context, item *client.Item) (client.Item, error) {
 	v, err := s.flatten(ctx, item.Key, valueOf(item))
-	if opaque(err) {
+	if lacksFlatForm(err) {
 		v.Value, err = []byte{}, nil
 	}
 	return itemOf(item.Key, &v), err
@@ -110,12 +110,12 @@ func (s Store) shown(ctx context.Context, item *client.Item) (client.Item, error
 // expects to leave the loop. Without values, a collection has its size with its pages.
 func (s Store) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
 	if !r.Values {
-		return s.sized(ctx, s.visible(ctx, r), r.Limit)
+		return s.withCollectionSizes(ctx, s.scanVisible(ctx, r), r.Limit)
 	}
 	return func(yield func(client.Item, error) bool) {
-		for item, err := range s.visible(ctx, r) {
+		for item, err := range s.scanVisible(ctx, r) {
 			if err == nil && tree.IsHead(item.Attributes.ContentType) {
-				item, err = s.shown(ctx, &item)
+				item, err = s.flattenItem(ctx, &item)
 				if kverr.CodeOf(err) == kverr.NotFound {
 					continue
 				}
@@ -127,8 +127,8 @@ func (s Store) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, 
 	}
 }
 
-// errStop says that the loop of Export has ended.
-var errStop = errors.New("the caller has left the loop")
+// errIterationStopped says that the loop of Export has ended.
+var errIterationStopped = errors.New("the caller has left the loop")
 
 // Export is Scan, but has several items for a tree without a flat form: its parts.
 func (s Store) Export(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
@@ -136,7 +136,7 @@ func (s Store) Export(ctx context.Context, r client.Range) iter.Seq2[client.Item
 		return s.Scan(ctx, r)
 	}
 	return func(yield func(client.Item, error) bool) {
-		for item, err := range s.visible(ctx, r) {
+		for item, err := range s.scanVisible(ctx, r) {
 			if err != nil || !tree.IsHead(item.Attributes.ContentType) {
 				if !yield(item, err) {
 					return
@@ -144,8 +144,8 @@ func (s Store) Export(ctx context.Context, r client.Range) iter.Seq2[client.Item
 				continue
 			}
 			err = s.exportTree(ctx, item.Key, valueOf(&item), func(item client.Item) bool { return yield(item, nil) })
-			if ignoring(kverr.NotFound, err) != nil {
-				if !errors.Is(err, errStop) {
+			if ignoreCode(kverr.NotFound, err) != nil {
+				if !errors.Is(err, errIterationStopped) {
 					yield(client.Item{}, err)
 				}
 				return
@@ -158,11 +158,11 @@ func (s Store) exportTree(ctx context.Context, key []byte, v client.Value, yield
 	const partBytes = 256 << 10
 	send := func(v *client.Value) error {
 		if !yield(itemOf(key, v)) {
-			return errStop
+			return errIterationStopped
 		}
 		return nil
 	}
-	for range tries {
+	for range maxAttempts {
 		if v, err = s.flatten(ctx, key, v); err == nil {
 			return send(&v)
 		} else if kverr.CodeOf(err) != kverr.ValueTooLarge {
@@ -176,29 +176,29 @@ func (s Store) exportTree(ctx context.Context, key []byte, v client.Value, yield
 			out.Attributes.ContentType = contentType
 			return send(&out)
 		}}
-		switch err := s.pack(ctx, key, &v, &packer); {
-		case errors.Is(err, errChanging):
-			return tooBusy(key)
+		switch err := s.packTree(ctx, key, &v, &packer); {
+		case errors.Is(err, errKeepsChanging):
+			return exportConflictError(key)
 		case !errors.Is(err, errReplaced):
 			return err
 		}
 	}
-	return tooBusy(key)
+	return exportConflictError(key)
 }
 
-// tooBusy ends an export. It is not retryable, because each retry would write the collection again.
-func tooBusy(key []byte) error {
+// exportConflictError ends an export. It is not retryable, because each retry would write the collection again.
+func exportConflictError(key []byte) error {
 	return kverr.Newf(kverr.BadRequest, "the Redis collection %.100q has changed during every try to export it: pause its writers, or "+
 		"take a backup; below cluster level %d, also try 'kring level raise'", key, ring.FrozenLevel)
 }
 
-func (s Store) pack(ctx context.Context, key []byte, v *client.Value, packer *tree.Packer) error {
+func (s Store) packTree(ctx context.Context, key []byte, v *client.Value, packer *tree.Packer) error {
 	copier := tree.Copier{Emit: func(number uint64, page string) error { return packer.Add(tree.Entry{Number: number, Page: page}) }}
-	head, err := s.copy(ctx, key, v, &copier)
+	head, err := s.copyTree(ctx, key, v, &copier)
 	if err != nil {
 		return err
 	}
-	for _, number := range copier.Unused(head) {
+	for _, number := range copier.UnusedPages(head) {
 		if err := packer.Add(tree.Entry{Kind: tree.DeletePage, Number: number}); err != nil {
 			return err
 		}
@@ -208,12 +208,12 @@ func (s Store) pack(ctx context.Context, key []byte, v *client.Value, packer *tr
 
 // CountKeys is client.CountKeys.
 func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err error) {
-	if isPage(r.Prefix) {
+	if isHiddenKey(r.Prefix) {
 		return 0, nil
 	}
-	if len(r.Separator) > 0 && hides(r.Prefix) { // a folder can have keys on both sides of the pages
+	if len(r.Separator) > 0 && coversHiddenKeys(r.Prefix) { // a folder can have keys on both sides of the pages
 		r.Limit, r.Values = 0, false
-		for _, err := range s.visible(ctx, r) {
+		for _, err := range s.scanVisible(ctx, r) {
 			if err != nil {
 				return 0, err
 			}
@@ -221,8 +221,8 @@ func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err
 		}
 		return total, nil
 	}
-	for _, hidden := range tree.Hidden {
-		if !hides(r.Prefix) || string(r.Start) >= string(after(hidden)) || len(r.End) > 0 && string(r.End) <= hidden {
+	for _, hidden := range tree.HiddenPrefixes {
+		if !coversHiddenKeys(r.Prefix) || string(r.Start) >= string(hiddenPrefixEnd(hidden)) || len(r.End) > 0 && string(r.End) <= hidden {
 			continue
 		}
 		if before := r; string(r.Start) < hidden {
@@ -233,7 +233,7 @@ func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err
 			}
 			total += n
 		}
-		r.Start = after(hidden)
+		r.Start = hiddenPrefixEnd(hidden)
 		if len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 {
 			return total, nil
 		}
@@ -245,7 +245,7 @@ func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err
 // DeletePrefix is client.DeletePrefix. It spares pages and anchors, whose heads may have another prefix. Sweepers delete the
 // pages of the heads that it deletes.
 func (s Store) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64) error) (deleted uint64, err error) {
-	if len(prefix) == 0 || !hides(prefix) {
+	if len(prefix) == 0 || !coversHiddenKeys(prefix) {
 		return s.core.Client.DeletePrefix(ctx, prefix, progress)
 	}
 	report := func(more uint64) error {
@@ -256,7 +256,7 @@ func (s Store) DeletePrefix(ctx context.Context, prefix []byte, progress func(de
 	}
 	for r := (client.Range{Prefix: prefix, Limit: 1}); ; {
 		var key []byte
-		for item, err := range s.visible(ctx, r) {
+		for item, err := range s.scanVisible(ctx, r) {
 			if err != nil {
 				return deleted, err
 			}
@@ -264,7 +264,7 @@ func (s Store) DeletePrefix(ctx context.Context, prefix []byte, progress func(de
 			break
 		}
 		length := len(prefix)
-		for length <= len(key) && hides(key[:length]) {
+		for length <= len(key) && coversHiddenKeys(key[:length]) {
 			length++
 		}
 		var n uint64

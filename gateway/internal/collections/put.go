@@ -17,8 +17,8 @@ import (
 // stagingLease is how long the pages of an incomplete tree wait for the next part.
 const stagingLease = time.Hour
 
-// staging is the progress of the parts for one key.
-type staging struct {
+// stagingState is the progress of the parts for one key.
+type stagingState struct {
 	Transfer uint64 `json:"transfer"`
 	Next     uint64 `json:"next"` // index
 	Name     []byte `json:"name"`
@@ -26,9 +26,9 @@ type staging struct {
 }
 
 var (
-	errPart = kverr.New(kverr.BadRequest, "the value is no part of a Redis collection: copy the lines of kring export unchanged")
-	// errSequence is temporary, because a batch continues after a line that has failed.
-	errSequence = kverr.New(kverr.Unavailable, "this part of a Redis collection lacks the parts before it, or they are more than an hour old: "+
+	errInvalidPart = kverr.New(kverr.BadRequest, "the value is no part of a Redis collection: copy the lines of kring export unchanged")
+	// errPartOutOfOrder is temporary, because a batch continues after a line that has failed.
+	errPartOutOfOrder = kverr.New(kverr.Unavailable, "this part of a Redis collection lacks the parts before it, or they are more than an hour old: "+
 		"send all of them again in their order; for kring import, delete FILE.progress")
 )
 
@@ -41,7 +41,7 @@ func (s Store) Put(ctx context.Context, key, value []byte, options ...client.Opt
 	asked := client.AskedBy(options...)
 	switch contentType := asked.Attributes.ContentType; {
 	case tree.IsHead(contentType):
-		return client.Result{}, errOurs
+		return client.Result{}, errReservedContentType
 	case !tree.IsPart(contentType):
 		return s.core.Client.Put(ctx, key, value, options...)
 	}
@@ -53,19 +53,19 @@ func (s Store) Put(ctx context.Context, key, value []byte, options ...client.Opt
 	head, isLast := tree.ParseHead(part.Head)
 	if !ok || isLast != (asked.Attributes.ContentType == tree.LastPartType) ||
 		isLast && !slices.Contains([]string{"hash", "set", "zset", "list", "stream"}, part.Type) {
-		return client.Result{}, errPart
+		return client.Result{}, errInvalidPart
 	}
 	final := client.Op{Kind: client.OpPut, Key: key, Options: headOptions(&asked, part.Type)}
 	if isLast && !head.HasPages() {
 		head.Name = ""
 		return s.core.Client.Put(ctx, key, head.Encode(), final.Options...)
 	}
-	for range tries {
-		if result, err := s.stage(ctx, &part, head, final); !errors.Is(err, errRace) {
+	for range maxAttempts {
+		if result, err := s.stagePart(ctx, &part, head, final); !errors.Is(err, errStagingChanged) {
 			return result, err
 		}
 	}
-	return client.Result{}, errChanging
+	return client.Result{}, errKeepsChanging
 }
 
 func headOptions(asked *client.Asked, kind string) []client.Option {
@@ -81,34 +81,34 @@ func headOptions(asked *client.Asked, kind string) []client.Option {
 	return options
 }
 
-// errRace says that another request or a sweeper has changed the staging.
-var errRace = errors.New("the staging has changed")
+// errStagingChanged says that another request or a sweeper has changed the staging.
+var errStagingChanged = errors.New("the staging has changed")
 
-// stage stores one part in one transaction. final is the write of the key, without its value.
-func (s Store) stage(ctx context.Context, part *tree.Part, head tree.Head, final client.Op) (client.Result, error) {
+// stagePart stores one part in one transaction. final is the write of the key, without its value.
+func (s Store) stagePart(ctx context.Context, part *tree.Part, head tree.Head, final client.Op) (client.Result, error) {
 	key := string(final.Key)
 	stagingKey := []byte(tree.StagingKey(key))
 	stored, err := s.core.Client.Get(ctx, stagingKey)
-	if ignoring(kverr.NotFound, err) != nil {
+	if ignoreCode(kverr.NotFound, err) != nil {
 		return client.Result{}, err
 	}
-	var state staging
-	known := json.Unmarshal(stored.Value, &state) == nil && state.Transfer == part.Transfer
+	var state stagingState
+	known := json.Unmarshal(stored.Value, &state) == nil && state.Transfer == part.TransferID
 	var anchorVersion uint64
 	switch {
 	case part.Index == 0:
-		state = staging{Transfer: part.Transfer, Name: []byte(tree.NewName(key))}
+		state = stagingState{Transfer: part.TransferID, Name: []byte(tree.NewName(key))}
 	case !known || part.Index > state.Next:
-		return client.Result{}, errSequence
+		return client.Result{}, errPartOutOfOrder
 	case part.Index < state.Next:
 		return client.Result{}, nil
 	default:
 		anchor, err := s.core.Client.Get(ctx, []byte(tree.Name(state.Name).AnchorKey()))
-		if ignoring(kverr.NotFound, err) != nil {
+		if ignoreCode(kverr.NotFound, err) != nil {
 			return client.Result{}, err
 		}
 		if len(anchor.Value) == 0 || state.Complete {
-			return client.Result{}, errSequence
+			return client.Result{}, errPartOutOfOrder
 		}
 		anchorVersion = anchor.Version
 	}
@@ -120,7 +120,7 @@ func (s Store) stage(ctx context.Context, part *tree.Part, head tree.Head, final
 		final.Value = head.Encode()
 		ops = append(ops, final)
 	} else {
-		anchor.Until = time.Now().Add(stagingLease).UnixMilli()
+		anchor.ProtectedUntil = time.Now().Add(stagingLease).UnixMilli()
 	}
 	progress, err := json.Marshal(state)
 	if err != nil {
@@ -133,7 +133,7 @@ func (s Store) stage(ctx context.Context, part *tree.Part, head tree.Head, final
 	results, err := s.core.Client.Atomic(ctx, append(ops, pageOps(name, part.Entries)...))
 	switch {
 	case errors.Is(err, client.ErrPreconditionFailed) && (!state.Complete || results[0].Err == nil):
-		return client.Result{}, errRace
+		return client.Result{}, errStagingChanged
 	case err != nil:
 		return client.Result{}, err
 	}
@@ -148,7 +148,7 @@ func pageOps(name tree.Name, entries []tree.Entry) (ops []client.Op) {
 		case tree.DeletePage:
 			op = client.Op{Kind: client.OpDelete, Key: op.Key}
 		case tree.MarkPage:
-			op.Key, op.Value = []byte(name.MarkKey(e.Number)), nil
+			op.Key, op.Value = []byte(name.GarbageMarkKey(e.Number)), nil
 		}
 		ops = append(ops, op)
 	}

@@ -20,7 +20,7 @@ func (s Store) RestoreKeys(ctx context.Context, b client.Backups, req *kringv1.R
 		case req.GetDryRun():
 		case tree.IsPart(contentType) && len(req.GetRecords()) == 1:
 			return s.restorePart(ctx, b, req)
-		case tree.IsPart(contentType), isPage(r.GetKey()):
+		case tree.IsPart(contentType), isHiddenKey(r.GetKey()):
 			return nil, errRawTree
 		case tree.IsHead(contentType):
 			if head, _ := tree.ParseHead(string(r.GetValue())); head.Name != "" {
@@ -51,8 +51,8 @@ func (s Store) restorePart(ctx context.Context, b client.Backups, req *kringv1.R
 	return new(kringv1.RestoreKeysResponse), err
 }
 
-// MaxValueOf returns the limit for a value with a content type. A part of a collection can hold the largest element.
-func MaxValueOf(contentType string, maxValue int64) int64 {
+// MaxValueBytesFor returns the limit for a value with a content type. A part of a collection can hold the largest element.
+func MaxValueBytesFor(contentType string, maxValue int64) int64 {
 	if tree.IsPart(contentType) {
 		return tree.PartFactor * maxValue
 	}

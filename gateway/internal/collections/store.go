@@ -42,7 +42,7 @@ func (s Store) Head(ctx context.Context, key []byte, options ...client.Option) (
 	}
 	v, err = s.Get(ctx, key, options...)
 	v.Value = nil
-	if opaque(err) {
+	if lacksFlatForm(err) {
 		return v, nil
 	}
 	return v, err
@@ -51,11 +51,11 @@ func (s Store) Head(ctx context.Context, key []byte, options ...client.Option) (
 // Atomic is client.Atomic.
 func (s Store) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
 	for i := range ops {
-		if ops[i].Kind == client.OpPut && isOurs(client.AskedBy(ops[i].Options...).Attributes.ContentType) {
-			return nil, errOurs
+		if ops[i].Kind == client.OpPut && isReservedContentType(client.AskedBy(ops[i].Options...).Attributes.ContentType) {
+			return nil, errReservedContentType
 		}
 	}
-	for range tries {
+	for range maxAttempts {
 		results, err := s.core.Client.Atomic(ctx, ops, options...)
 		if err != nil || ops[0].Kind != client.OpGet {
 			return results, err
@@ -64,7 +64,7 @@ func (s Store) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 			return results, err
 		}
 	}
-	return nil, errChanging
+	return nil, errKeepsChanging
 }
 
 // flattenAll reports whether the trees among the results were still the same.
@@ -75,7 +75,7 @@ func (s Store) flattenAll(ctx context.Context, ops []client.Op, results []client
 		if r.Err == nil && tree.IsHead(r.Attributes.ContentType) {
 			flat, err := s.flatten(ctx, ops[i].Key, r.Value)
 			if err != nil && kverr.CodeOf(err) != kverr.NotFound || flat.Version != r.Version {
-				return false, ignoring(kverr.NotFound, err)
+				return false, ignoreCode(kverr.NotFound, err)
 			}
 			r.Value = flat
 		}
@@ -87,26 +87,28 @@ func (s Store) flattenAll(ctx context.Context, ops []client.Op, results []client
 	return true, nil
 }
 
-func ignoring(code kverr.Code, err error) error {
+func ignoreCode(code kverr.Code, err error) error {
 	if kverr.CodeOf(err) == code {
 		return nil
 	}
 	return err
 }
 
-// tries bounds the passes over a tree that keeps changing.
-const tries = 200
+// maxAttempts bounds the passes over a tree that keeps changing.
+const maxAttempts = 200
 
 var (
-	errChanging = kverr.New(kverr.Unavailable, "a Redis collection has changed during every try to read it: try again")
-	errOurs     = kverr.New(kverr.BadRequest, "this content type belongs to a large Redis collection: change the key through Redis's port, "+
+	errKeepsChanging       = kverr.New(kverr.Unavailable, "a Redis collection has changed during every try to read it: try again")
+	errReservedContentType = kverr.New(kverr.BadRequest, "this content type belongs to a large Redis collection: change the key through Redis's port, "+
 		"or copy it with kring export and kring import")
 )
 
-func isOurs(contentType string) bool { return tree.IsHead(contentType) || tree.IsPart(contentType) }
+func isReservedContentType(contentType string) bool {
+	return tree.IsHead(contentType) || tree.IsPart(contentType)
+}
 
-// opaque reports whether err says that a tree exists, and has no flat form.
-func opaque(err error) bool {
+// lacksFlatForm reports whether err says that a tree exists, and has no flat form.
+func lacksFlatForm(err error) bool {
 	return kverr.CodeOf(err) == kverr.ValueTooLarge || kverr.CodeOf(err) == kverr.BadRequest
 }
 
@@ -117,11 +119,11 @@ func typeOf(v *client.Value) string {
 // errReplaced says that a key no longer has the tree that was being read.
 var errReplaced = errors.New("the key has another value")
 
-// copy passes all pages of the tree at key to c. v is the key's value, and becomes the one whose pages c has got.
-func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Copier) (tree.Head, error) {
+// copyTree passes all pages of the tree at key to c. v is the key's value, and becomes the one whose pages c has got.
+func (s Store) copyTree(ctx context.Context, key []byte, v *client.Value, c *tree.Copier) (tree.Head, error) {
 	c.Read = func(pages []tree.Page) ([]string, error) { return s.ReadPages(ctx, pages) }
 	var name tree.Name
-	for try, frozen := 0, 0; try < tries && frozen <= maxFreezes; try++ {
+	for try, frozen := 0, 0; try < maxAttempts && frozen <= maxFreezes; try++ {
 		head, ok := tree.ParseHead(string(v.Value))
 		if try > 0 && (head.Name != name || !tree.IsHead(v.Attributes.ContentType)) {
 			return head, errReplaced
@@ -129,14 +131,14 @@ func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Co
 		name = head.Name
 		complete, err := false, tree.ErrInvalid
 		if ok {
-			complete, err = c.Pass(string(key), head)
+			complete, err = c.CopyPass(string(key), head)
 		}
-		if err = s.damaged(key, err); complete || err != nil && !awaitRest(ctx, err) {
+		if err = s.explainMismatch(key, err); complete || err != nil && !pauseIfStandbyApplying(ctx, err) {
 			return head, err
 		}
 		before := v.Version
 		if level, _ := s.core.Client.Level(); level >= ring.FrozenLevel && !s.core.Client.Fence().Standby() && try+1 >= passesBeforeFreeze {
-			*v, c.Read, err = s.freeze(ctx, key, name)
+			*v, c.Read, err = s.freezePages(ctx, key, name)
 			frozen++
 		} else {
 			*v, err = s.core.Client.Get(ctx, key)
@@ -145,27 +147,27 @@ func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Co
 			return head, err
 		}
 		if unchanged := v.Version == before; unchanged && (frozen == 0 || frozen >= maxFreezes) {
-			if err := s.damaged(key, tree.ErrChanged); !awaitRest(ctx, err) {
+			if err := s.explainMismatch(key, tree.ErrChanged); !pauseIfStandbyApplying(ctx, err) {
 				return head, err
 			}
 		}
 	}
-	return tree.Head{}, errChanging
+	return tree.Head{}, errKeepsChanging
 }
 
-// errApplying says that a standby has applied only a part of a change.
-var errApplying = kverr.Retry(kverr.Unavailable, time.Second, "this standby is applying a change of the Redis collection: try again")
+// errStandbyApplying says that a standby has applied only a part of a change.
+var errStandbyApplying = kverr.Retry(kverr.Unavailable, time.Second, "this standby is applying a change of the Redis collection: try again")
 
-// awaitRest reports whether err is errApplying, and then waits a moment for the next try.
-func awaitRest(ctx context.Context, err error) bool {
-	return errors.Is(err, errApplying) && backoff.Pause(ctx, 10*time.Millisecond)
+// pauseIfStandbyApplying reports whether err is errStandbyApplying, and then waits a moment for the next try.
+func pauseIfStandbyApplying(ctx context.Context, err error) bool {
+	return errors.Is(err, errStandbyApplying) && backoff.Sleep(ctx, 10*time.Millisecond)
 }
 
-func (s Store) damaged(key []byte, err error) error {
+func (s Store) explainMismatch(key []byte, err error) error {
 	switch {
-	case tree.Mismatched(err) && s.core.Client.Fence().Standby():
-		return errApplying
-	case tree.Mismatched(err):
+	case tree.IsMismatch(err) && s.core.Client.Fence().Standby():
+		return errStandbyApplying
+	case tree.IsMismatch(err):
 		return kverr.New(kverr.BadRequest, fmt.Sprintf("the Redis collection %.100q cannot be read (%v): restore it from a backup, or delete it", key, err))
 	}
 	return err
@@ -180,7 +182,7 @@ func (s Store) ReadPages(ctx context.Context, pages []tree.Page) ([]string, erro
 	results, err := s.core.Client.ReadPages(ctx, ops)
 	values := make([]string, len(results))
 	for i := range results {
-		values[i], err = string(results[i].Value.Value), errors.Join(err, ignoring(kverr.NotFound, results[i].Err))
+		values[i], err = string(results[i].Value.Value), errors.Join(err, ignoreCode(kverr.NotFound, results[i].Err))
 	}
 	return values, err
 }

@@ -17,21 +17,21 @@ import (
 // WatchBatches is client.WatchBatches. Only the present pages of a tree can be read. So if a tree has changed again, a watch with
 // values reports its newest state at once, and skips the changes up to that.
 func (s Store) WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error] {
-	hiding := hides(r.Prefix) || isPage(r.Prefix)
+	hiding := coversHiddenKeys(r.Prefix) || isHiddenKey(r.Prefix)
 	if !hiding && !r.Values {
 		return s.core.Client.WatchBatches(ctx, r, o)
 	}
 	return func(yield func([]*client.Change, error) bool) {
 		var ahead map[string]uint64 // the versions that were reported early
 		differs := func(c *client.Change) bool {
-			return hiding && isPage(c.Key) || r.Values && tree.IsHead(c.Attributes.ContentType)
+			return hiding && isHiddenKey(c.Key) || r.Values && tree.IsHead(c.Attributes.ContentType)
 		}
 		for batch, err := range s.core.Client.WatchBatches(ctx, r, o) {
 			if err == nil && (len(ahead) > 0 || slices.ContainsFunc(batch, differs)) {
 				if ahead == nil {
 					ahead = map[string]uint64{}
 				}
-				batch, err = s.shownChanges(ctx, batch, differs, ahead)
+				batch, err = s.flattenChanges(ctx, batch, differs, ahead)
 			}
 			if !yield(batch, err) || err != nil {
 				return
@@ -40,7 +40,7 @@ func (s Store) WatchBatches(ctx context.Context, r client.Range, o client.WatchO
 	}
 }
 
-func (s Store) shownChanges(
+func (s Store) flattenChanges(
 	ctx context.Context, batch []*client.Change, differs func(*client.Change) bool, ahead map[string]uint64,
 ) (out []*client.Change, err error) {
 	for _, c := range batch {
@@ -59,7 +59,7 @@ func (s Store) shownChanges(
 		case !differs(c):
 			out = append(out, c)
 		case tree.IsHead(c.Attributes.ContentType):
-			item, err := s.shownInTurn(ctx, &c.Item)
+			item, err := s.flattenItemMetered(ctx, &c.Item)
 			if kverr.CodeOf(err) == kverr.NotFound { // the deletion follows
 				continue
 			} else if err != nil {
@@ -74,16 +74,16 @@ func (s Store) shownChanges(
 	return out, nil
 }
 
-// shownInTurn bounds the memory of many watches that get one change. A watch waits for a partition that does not answer.
-func (s Store) shownInTurn(ctx context.Context, item *client.Item) (client.Item, error) {
-	memory := &core.Charge{Memory: s.core.Answers, Caller: admission.CallerOf(ctx)}
-	wait := func(bytes int) error { return memory.Wait(ctx, admission.Request{Cost: bytes}) }
+// flattenItemMetered bounds the memory of many watches that get one change. A watch waits for a partition that does not answer.
+func (s Store) flattenItemMetered(ctx context.Context, item *client.Item) (client.Item, error) {
+	memory := &core.MemoryCharge{Memory: s.core.AnswerMemory, Caller: admission.CallerOf(ctx)}
+	wait := func(bytes int) error { return memory.WaitAdd(ctx, admission.Request{Cost: bytes}) }
 	for pause := (backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}); ; {
-		shown, err := core.Read(ctx, memory, wait, func(ctx context.Context) (client.Item, int, error) {
-			shown, err := s.shown(ctx, item)
+		shown, err := core.ReadMetered(ctx, memory, wait, func(ctx context.Context) (client.Item, int, error) {
+			shown, err := s.flattenItem(ctx, item)
 			return shown, 0, err // the watcher counts what it sends
 		})
-		if !kverr.Retryable(kverr.CodeOf(err)) || err == nil || !backoff.Pause(ctx, pause.Next()) {
+		if !kverr.Retryable(kverr.CodeOf(err)) || err == nil || !backoff.Sleep(ctx, pause.Next()) {
 			return shown, err
 		}
 	}

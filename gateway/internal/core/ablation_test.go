@@ -19,18 +19,18 @@ func TestAblations(t *testing.T) {
 		{Factor: "SlotTurn", Off: ablation.Set(&SlotTurn, 0), Load: endedConnections("flood", 100*time.Millisecond)},
 		{Factor: "wantedShare", Off: ablation.Set(&wantedShare, 0), Load: endedConnections("modest", 2*time.Second)},
 		{Factor: "unnamedShare", Off: ablation.Set(&unnamedShare, 1), Load: waitBehindAFloodsProxy},
-		{Factor: "leastQuiet", Off: ablation.Set(&leastQuiet, 0), Load: evictedProbes},
-		{Factor: "lagEvery", Off: ablation.Set(&lagEvery, 1), Load: questionsToTheKernel},
+		{Factor: "minIdleBeforeEviction", Off: ablation.Set(&minIdleBeforeEviction, 0), Load: evictedProbes},
+		{Factor: "requestsPerLagSample", Off: ablation.Set(&requestsPerLagSample, 1), Load: questionsToTheKernel},
 	})
 }
 
 // connect opens a connection through a proxy, as a door does. It returns nil if the connection gets no slot.
 func connect(t *testing.T, slots *Slots, client string) *Slot {
-	if slot := slots.Try("proxy"); slot != nil {
-		slot.Rename(client)
+	if slot := slots.TryAcquire("proxy"); slot != nil {
+		slot.SetClient(client)
 		return slot
 	}
-	slot, err := joinQuietFrom(t, slots, "proxy", 0).Await(client, nil)
+	slot, err := joinQuietFrom(t, slots, "proxy", 0).AwaitSlot(client, nil)
 	if err != nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func endedConnections(client string, after time.Duration) func(*testing.T) float
 		slot := connect(t, slots, client)
 		flooded(t, slots)
 		<-time.After(after)
-		if slot.Wanted() {
+		if slot.ShouldYield() {
 			return 1
 		}
 		return 0
@@ -68,7 +68,7 @@ func waitBehindAFloodsProxy(t *testing.T) float64 {
 func evictedProbes(t *testing.T) float64 {
 	slots := NewSlots(1, 1)
 	probe := joinQuietFrom(t, slots, "proxy", 0)
-	time.AfterFunc(100*time.Millisecond, probe.Leave)
+	time.AfterFunc(100*time.Millisecond, probe.Dequeue)
 	joinQuietFrom(t, slots, "proxy", 0)
 	return float64(slots.Stats().Refused)
 }
@@ -85,9 +85,9 @@ func (c *askedConn) NetConn() net.Conn {
 }
 
 func questionsToTheKernel(t *testing.T) float64 {
-	a, c := &Admission{reads: admission.NewGate(), writes: admission.NewGate(), listings: admission.NewGate()}, &askedConn{}
+	a, c := &Admission{readGate: admission.NewGate(), writeGate: admission.NewGate(), listingGate: admission.NewGate()}, &askedConn{}
 	for range 10_000 {
-		a.NoteRead(c)
+		a.SampleSocketLag(c)
 	}
 	require.Positive(t, c.asked)
 	return c.asked

@@ -8,78 +8,80 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-const unknownAccess = "this gateway does not know the tokens yet: no coordinator leads, and too few nodes know them"
+const tokensUnknownMessage = "this gateway does not know the tokens yet: no coordinator leads, and too few nodes know them"
 
-// Use says what a caller wants. It matters only while the gateway does not know the tokens of its cluster.
-type Use uint8
+// AccessPurpose says what a caller wants. It matters only while the gateway does not know the tokens of its cluster.
+type AccessPurpose uint8
 
 // The uses can be combined.
 const (
 	// ForKeys needs the tokens of the gateway's own cluster.
-	ForKeys Use = 0
+	ForKeys AccessPurpose = 0
 	// ForState only reads the state of the cluster. Without identities, everyone may read what the cluster waits for.
-	ForState Use = 1
+	ForState AccessPurpose = 1
 	// ForCoordinators is forwarded to the coordinators. In a secure cluster, they check the token themselves. Without a
 	// partition map, the tokens of any cluster are therefore enough. So operators can watch a secure cluster form.
-	ForCoordinators Use = 2
+	ForCoordinators AccessPurpose = 2
 )
 
 // Rights returns the present rights of a secret, for one request. It returns nil and no error if the cluster has no
 // tokens. To check one secret repeatedly, use Caller.
-func (c *Core) Rights(secret string, use Use) (*access.Holder, error) {
-	list, err := c.listFor(use)
+func (c *Core) Rights(secret string, use AccessPurpose) (*access.Holder, error) {
+	list, err := c.accessListFor(use)
 	if err != nil || list.Version() == 0 {
 		return nil, err
 	}
 	return list.Find(secret, time.Now())
 }
 
-// listFor returns the list of tokens that judges a use; nil: everyone is allowed. Without heartbeats, there is no list.
-func (c *Core) listFor(use Use) (*access.List, error) {
+// accessListFor returns the list of tokens that judges a use; nil: everyone is allowed. Without heartbeats, there is no list.
+func (c *Core) accessListFor(use AccessPurpose) (*access.List, error) {
 	if list := c.accessList(); list != nil || c.config.Heartbeat == nil {
 		return list, nil
 	}
 	if table := c.Client.Table(); use&ForState != 0 && !c.config.Secure && (table == nil || !table.Formed()) {
 		return nil, nil
 	}
-	list := c.awaitAccess()
+	list := c.awaitAccessList()
 	if list == nil && use&ForCoordinators != 0 && c.config.Secure && c.Client.Table() == nil {
-		list = c.access.Load()
+		list = c.latestAccessList.Load()
 	}
 	if list != nil {
 		return list, nil
 	}
-	if reason := c.Client.notReady(); reason != "" {
-		return nil, notFound(reason)
+	if reason := c.Client.notReadyReason(); reason != "" {
+		return nil, clusterNotFoundError(reason)
 	}
-	return nil, kverr.Retry(kverr.Unavailable, time.Second, unknownAccess)
+	return nil, kverr.Retry(kverr.Unavailable, time.Second, tokensUnknownMessage)
 }
 
 // accessList returns the list of tokens of the cluster that this gateway belongs to; nil: not known. The first partition map
 // names that cluster. Before, a coordinator of another cluster may have sent the list.
 func (c *Core) accessList() *access.List {
-	list, table := c.access.Load(), c.Client.Table()
+	list, table := c.latestAccessList.Load(), c.Client.Table()
 	if list == nil || table == nil || !list.Of(table.Settings.ClusterID) {
 		return nil
 	}
 	return list
 }
 
-// accessGrace is how long after the start of a gateway requests wait for the list of tokens. Usually, the first heartbeat
+// accessListWait is how long after the start of a gateway requests wait for the list of tokens. Usually, the first heartbeat
 // brings it within milliseconds.
-const accessGrace = 2 * time.Second
+const accessListWait = 2 * time.Second
 
-// awaitAccess waits for the list of tokens while the gateway has only just started.
-func (c *Core) awaitAccess() *access.List {
-	timer := time.NewTimer(time.Until(c.Started.Add(accessGrace)))
+// awaitAccessList waits for the list of tokens while the gateway has only just started.
+func (c *Core) awaitAccessList() *access.List {
+	timer := time.NewTimer(time.Until(c.Started.Add(accessListWait)))
 	defer timer.Stop()
 	select {
-	case <-c.learned:
+	case <-c.accessKnown:
 	case <-timer.C:
-	case <-c.ending:
+	case <-c.shuttingDown:
 	}
 	return c.accessList()
 }
 
-// LearnAccess takes the list of tokens from the answer to a heartbeat.
-func (c *Core) LearnAccess(answer *kringv1.HeartbeatResponse) { access.Learn(&c.access, answer) }
+// UpdateAccessList takes the list of tokens from the answer to a heartbeat.
+func (c *Core) UpdateAccessList(answer *kringv1.HeartbeatResponse) {
+	access.Learn(&c.latestAccessList, answer)
+}

@@ -17,38 +17,38 @@ import (
 type AskAccess func(ctx context.Context, address string, request *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error)
 
 const (
-	askAccessTimeout = 3 * time.Second // for a new connection to one node, and its answer
-	askAccessAtOnce  = 32              // nodes asked at a time
+	fetchAccessTimeout         = 3 * time.Second // for a new connection to one node, and its answer
+	maxConcurrentAccessFetches = 32              // nodes asked at a time
 )
 
-// learnFromNodes asks the nodes for the list of tokens. Only the leading coordinator sends it with heartbeats. Without a
+// fetchAccessFromNodes asks the nodes for the list of tokens. Only the leading coordinator sends it with heartbeats. Without a
 // leader, the nodes still have it.
-func (c *Core) learnFromNodes(ctx context.Context) {
+func (c *Core) fetchAccessFromNodes(ctx context.Context) {
 	table := c.Client.CoordinatorsTable()
-	if c.config.AskAccess == nil || table == nil || !table.Formed() {
+	if c.config.FetchAccess == nil || table == nil || !table.Formed() {
 		return
 	}
 	var asking sync.WaitGroup
-	places := make(chan struct{}, askAccessAtOnce)
+	places := make(chan struct{}, maxConcurrentAccessFetches)
 	answers := make([]*kringv1.KnownAccess, len(table.Members))
 	for i := range table.Members {
 		places <- struct{}{}
 		asking.Go(func() {
 			defer func() { <-places }()
-			answers[i] = c.askNode(ctx, table, table.Members[i].Address)
+			answers[i] = c.fetchAccessFromNode(ctx, table, table.Members[i].Address)
 		})
 	}
 	asking.Wait()
-	if known := agreed(answers); known != nil && c.access.CompareAndSwap(nil, access.NewList(known.GetList(), nil)) {
+	if known := newestIfMajority(answers); known != nil && c.latestAccessList.CompareAndSwap(nil, access.NewList(known.GetList(), nil)) {
 		c.Log.Info("no coordinator leads: using the list of tokens that the nodes know", "version", known.GetList().GetVersion())
 	}
 }
 
-// askNode returns the list of tokens that a node knows; nil: it knows none, or does not answer.
-func (c *Core) askNode(ctx context.Context, table *ring.Table, address string) *kringv1.KnownAccess {
-	ctx, cancel := context.WithTimeout(ctx, askAccessTimeout)
+// fetchAccessFromNode returns the list of tokens that a node knows; nil: it knows none, or does not answer.
+func (c *Core) fetchAccessFromNode(ctx context.Context, table *ring.Table, address string) *kringv1.KnownAccess {
+	ctx, cancel := context.WithTimeout(ctx, fetchAccessTimeout)
 	defer cancel()
-	resp, err := c.config.AskAccess(ctx, address, &kringv1.GetAccessRequest{ClusterId: table.Settings.ClusterID})
+	resp, err := c.config.FetchAccess(ctx, address, &kringv1.GetAccessRequest{ClusterId: table.Settings.ClusterID})
 	if status.Code(err) == codes.Unimplemented && table.Settings.Level < ring.TokenLevel {
 		return &kringv1.KnownAccess{} // a node of an older release, in a cluster that cannot have tokens yet
 	}
@@ -58,9 +58,9 @@ func (c *Core) askNode(ctx context.Context, table *ring.Table, address string) *
 	return resp.GetAccess()
 }
 
-// agreed returns the newest list of tokens that nodes know. It returns nil unless more than half of all nodes know a
+// newestIfMajority returns the newest list of tokens that nodes know. It returns nil unless more than half of all nodes know a
 // list: a single node may have been cut off when the tokens changed.
-func agreed(answers []*kringv1.KnownAccess) *kringv1.KnownAccess {
+func newestIfMajority(answers []*kringv1.KnownAccess) *kringv1.KnownAccess {
 	known := 0
 	for _, a := range answers {
 		if a != nil {

@@ -20,25 +20,25 @@ import (
 // ErrOverload is the refusal of a request whose client sends more than the cluster can serve.
 var ErrOverload = kverr.Retry(kverr.Busy, time.Second, "the cluster is overloaded: nothing was done; send fewer requests, and try again later")
 
-var errNoTurn = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
+var errQueueTimeout = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
 
 // Admission decides when the requests of all doors reach the cluster. Reads and writes have a gate each, because a slow
 // disk or a failover can hold up all writes and no read. Listings have a third one, because nodes pause them for the sake of the
 // others. Admission also reports the queues of the budgets.
 type Admission struct {
-	reads, writes *admission.Gate
-	listings      *admission.Gate
-	requests      *Budget
-	stats         map[string]func() admission.Stats // of all queues, by their kind in the metrics
-	report        admission.Report
+	readGate, writeGate *admission.Gate
+	listingGate         *admission.Gate
+	requestSlots        *Budget
+	queueStats          map[string]func() admission.Stats // of all queues, by their kind in the metrics
+	overloadReport      admission.OverloadReport
 }
 
 func newAdmission(c *Core) *Admission {
-	a := &Admission{reads: admission.NewGate(), writes: admission.NewGate(), listings: admission.NewGate(), requests: c.Requests}
-	a.stats = map[string]func() admission.Stats{
-		"read": a.reads.Stats, "write": a.writes.Stats, "listing": a.listings.Stats,
-		"request": c.Requests.Stats, "body": c.Bodies.Stats, "answer": c.Answers.Stats, "connection": c.Connections.Stats,
-		"overdraft": c.Bodies.overdraft.Stats, "page": c.Pages.Stats, "processor": c.Processors.Stats,
+	a := &Admission{readGate: admission.NewGate(), writeGate: admission.NewGate(), listingGate: admission.NewGate(), requestSlots: c.RequestSlots}
+	a.queueStats = map[string]func() admission.Stats{
+		"read": a.readGate.Stats, "write": a.writeGate.Stats, "listing": a.listingGate.Stats,
+		"request": c.RequestSlots.Stats, "body": c.BodyMemory.Stats, "answer": c.AnswerMemory.Stats, "connection": c.ConnSlots.Stats,
+		"overdraft": c.BodyMemory.overdraftSlot.Stats, "page": c.CostlyPageSlots.Stats, "processor": c.CPUSlots.Stats,
 	}
 	return a
 }
@@ -53,15 +53,15 @@ func ClientName(secret, address string) string {
 
 func (a *Admission) gate(writes bool) *admission.Gate {
 	if writes {
-		return a.writes
+		return a.writeGate
 	}
-	return a.reads
+	return a.readGate
 }
 
 // Enter waits for the turn of a request that has arrived completely. After success, the caller must end the ticket.
 func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request) (admission.Ticket, error) {
-	ticket, err := a.gate(writes).Enter(ctx, r)
-	return ticket, explainRefusal(err, errNoTurn)
+	ticket, err := a.gate(writes).Acquire(ctx, r)
+	return ticket, explainRefusal(err, errQueueTimeout)
 }
 
 // ListingCost is the cost of a listing or a count, which asks every node.
@@ -69,8 +69,8 @@ const ListingCost = 16
 
 // EnterListing is Enter for a listing or a count.
 func (a *Admission) EnterListing(ctx context.Context, r admission.Request) (admission.Ticket, error) {
-	ticket, err := a.listings.Enter(ctx, r)
-	return ticket, explainRefusal(err, errNoTurn)
+	ticket, err := a.listingGate.Acquire(ctx, r)
+	return ticket, explainRefusal(err, errQueueTimeout)
 }
 
 // explainRefusal returns the error for a client. late is that of a request whose time is over.
@@ -80,48 +80,48 @@ func explainRefusal(err, late error) error {
 		return nil
 	case errors.Is(err, admission.ErrOverload):
 		return ErrOverload
-	case errors.Is(err, admission.ErrGone), errors.Is(err, context.Canceled):
+	case errors.Is(err, admission.ErrCallerGone), errors.Is(err, context.Canceled):
 		return kverr.New(kverr.Canceled, "the client has left")
 	}
 	return late
 }
 
-// NoteRead follows the first read of a request. For a sample of the requests, it measures how long they have waited in
+// SampleSocketLag follows the first read of a request. For a sample of the requests, it measures how long they have waited in
 // their sockets.
-func (a *Admission) NoteRead(from net.Conn) {
-	if rand.IntN(lagEvery) == 0 {
-		age := socket.Age(socket.Of(from))
-		a.reads.NoteLag(age)
-		a.writes.NoteLag(age)
-		a.listings.NoteLag(age)
+func (a *Admission) SampleSocketLag(from net.Conn) {
+	if rand.IntN(requestsPerLagSample) == 0 {
+		age := socket.SinceLastReceive(socket.TCPConnOf(from))
+		a.readGate.ObserveLag(age)
+		a.writeGate.ObserveLag(age)
+		a.listingGate.ObserveLag(age)
 	}
 }
 
-// Crowded reports whether any request waits for its turn.
-func (a *Admission) Crowded() bool {
-	return a.reads.Stats().Waiting+a.writes.Stats().Waiting+a.listings.Stats().Waiting+a.requests.Stats().Waiting > 0
+// HasWaiters reports whether any request waits for its turn.
+func (a *Admission) HasWaiters() bool {
+	return a.readGate.Stats().Waiting+a.writeGate.Stats().Waiting+a.listingGate.Stats().Waiting+a.requestSlots.Stats().Waiting > 0
 }
 
-// Floods reports whether Refuses may be true for any caller. It costs almost nothing.
-func (a *Admission) Floods() bool {
-	return a.reads.Floods() || a.writes.Floods() || a.requests.Floods()
+// AnyClientFloods reports whether Refuses may be true for any caller. It costs almost nothing.
+func (a *Admission) AnyClientFloods() bool {
+	return a.readGate.AnyFlooding() || a.writeGate.AnyFlooding() || a.requestSlots.AnyFlooding()
 }
 
-// Refuses reports whether a door should answer with ErrOverload after a pause, without looking at the rest of the request.
+// ShouldRefuse reports whether a door should answer with ErrOverload after a pause, without looking at the rest of the request.
 // wouldWait says that the request would have to wait for a slot for its connection.
-func (a *Admission) Refuses(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
-	if pause, refused = a.gate(writes).Refuses(c, wouldWait); refused {
+func (a *Admission) ShouldRefuse(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
+	if pause, refused = a.gate(writes).ShouldRefuse(c, wouldWait); refused {
 		return pause, true
 	}
-	return a.requests.Refuses(c, wouldWait)
+	return a.requestSlots.ShouldRefuse(c, wouldWait)
 }
 
 func (a *Admission) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
 	var refused uint64
-	for _, stats := range a.stats {
+	for _, stats := range a.queueStats {
 		refused += stats().Refused
 	}
-	if perSecond := a.report.Read(now, refused); perSecond > 0 {
+	if perSecond := a.overloadReport.Read(now, refused); perSecond > 0 {
 		return concern.OfOverloadBy(perSecond, meter.BusiestClient(now))
 	}
 	return nil
@@ -143,12 +143,12 @@ func (*Admission) Describe(out chan<- *prometheus.Desc) {
 
 // Collect reads the figures of all queues.
 func (a *Admission) Collect(out chan<- prometheus.Metric) {
-	for kind, stats := range a.stats {
+	for kind, stats := range a.queueStats {
 		s := stats()
 		out <- prometheus.MustNewConstMetric(refusedDesc, prometheus.CounterValue, float64(s.Refused), kind)
 		out <- prometheus.MustNewConstMetric(queuedDesc, prometheus.GaugeValue, float64(s.Waiting), kind)
 	}
-	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.reads.Limit()), "read")
-	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.writes.Limit()), "write")
-	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.listings.Limit()), "listing")
+	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.readGate.Limit()), "read")
+	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.writeGate.Limit()), "write")
+	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.listingGate.Limit()), "listing")
 }

@@ -12,8 +12,8 @@ import (
 // or holds a ticket that Resize changes. Force is for what belongs to no single client.
 type Budget struct {
 	*admission.Budget
-	// Full is the refusal of what cannot wait. Its code is kverr.Busy.
-	Full error
+	// ErrFull is the refusal of what cannot wait. Its code is kverr.Busy.
+	ErrFull error
 }
 
 // NewBudget returns a Budget whose refusals name what it counts.
@@ -25,32 +25,32 @@ func newBudget(limit int64, what string) *Budget { return NewBudget(admission.Ne
 
 // Enter waits until the request's cost fits its client's share. After success, the caller must end the ticket.
 func (b *Budget) Enter(ctx context.Context, r admission.Request) (admission.Ticket, error) {
-	ticket, err := b.Budget.Enter(ctx, r)
-	return ticket, explainRefusal(err, b.Full)
+	ticket, err := b.Budget.Acquire(ctx, r)
+	return ticket, explainRefusal(err, b.ErrFull)
 }
 
-// Take counts n more for a client that cannot wait, or returns Full. After success, the caller must call release once.
-func (b *Budget) Take(caller admission.Caller, n int) (release func(), err error) {
+// TryReserve counts n more for a client that cannot wait, or returns Full. After success, the caller must call release once.
+func (b *Budget) TryReserve(caller admission.Caller, n int) (release func(), err error) {
 	if n > 0 && !b.TryCharge(caller, n) {
-		return nil, b.Full
+		return nil, b.ErrFull
 	}
 	return func() { b.Charge(caller, -n) }, nil
 }
 
-// Force counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
-func (b *Budget) Force(n int64) { b.Add(n) }
+// ForceAdd counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
+func (b *Budget) ForceAdd(n int64) { b.Add(n) }
 
 // Release gives back n of what Force has counted.
 func (b *Budget) Release(n int64) { b.Add(-n) }
 
-// SmallValue is the size up to which a body, or a value that is being sent, is not counted. With the default MaxInFlight,
+// SmallValueBytes is the size up to which a body, or a value that is being sent, is not counted. With the default MaxInFlight,
 // such values take at most 32 MiB together. Most of them fit into the buffers of a connection, so a slow client does not
 // hold them.
-const SmallValue = 4 << 10
+const SmallValueBytes = 4 << 10
 
-// Counted returns the bytes that an answer of this size counts for.
-func Counted(size int) int {
-	if size <= SmallValue {
+// ChargedBytes returns the bytes that an answer of this size counts for.
+func ChargedBytes(size int) int {
+	if size <= SmallValueBytes {
 		return 0
 	}
 	return size

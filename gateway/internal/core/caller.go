@@ -23,21 +23,21 @@ func (c *Core) Caller(secret string) *Caller {
 // Rights returns the caller's rights at this moment. It returns nil and no error if the cluster has no tokens. A nil
 // Holder may do everything.
 func (c *Caller) Rights() (*access.Holder, error) {
-	list, err := c.core.listFor(ForKeys)
+	list, err := c.core.accessListFor(ForKeys)
 	if err != nil || list.Version() == 0 {
 		return nil, err
 	}
 	return c.token.Find(list, time.Now())
 }
 
-// Check returns an error unless the caller's token is valid.
-func (c *Caller) Check() error {
+// CheckToken returns an error unless the caller's token is valid.
+func (c *Caller) CheckToken() error {
 	_, err := c.Rights()
 	return err
 }
 
-// Take counts one request against the token's rate. All callers with one token share that rate.
-func (c *Caller) Take() error {
+// CheckRate counts one request against the token's rate. All callers with one token share that rate.
+func (c *Caller) CheckRate() error {
 	h, err := c.Rights()
 	if err != nil {
 		return err
@@ -45,8 +45,8 @@ func (c *Caller) Take() error {
 	return h.Take()
 }
 
-// Read returns an error unless the caller may read key.
-func (c *Caller) Read(key []byte) error {
+// CheckRead returns an error unless the caller may read key.
+func (c *Caller) CheckRead(key []byte) error {
 	h, err := c.Rights()
 	if err != nil {
 		return err
@@ -54,8 +54,8 @@ func (c *Caller) Read(key []byte) error {
 	return h.Read(key)
 }
 
-// Write returns an error unless the caller may write key.
-func (c *Caller) Write(key []byte) error {
+// CheckWrite returns an error unless the caller may write key.
+func (c *Caller) CheckWrite(key []byte) error {
 	h, err := c.Rights()
 	if err != nil {
 		return err
@@ -63,9 +63,9 @@ func (c *Caller) Write(key []byte) error {
 	return h.Write(key)
 }
 
-// List returns an error unless the caller may read every key with this prefix from start up to end. An empty end means no
+// CheckList returns an error unless the caller may read every key with this prefix from start up to end. An empty end means no
 // end.
-func (c *Caller) List(prefix, start, end []byte) error {
+func (c *Caller) CheckList(prefix, start, end []byte) error {
 	h, err := c.Rights()
 	if err != nil {
 		return err
@@ -73,8 +73,8 @@ func (c *Caller) List(prefix, start, end []byte) error {
 	return h.List(prefix, start, end)
 }
 
-// Admin returns an error unless the caller is an administrator.
-func (c *Caller) Admin() error {
+// CheckAdmin returns an error unless the caller is an administrator.
+func (c *Caller) CheckAdmin() error {
 	h, err := c.Rights()
 	if err != nil {
 		return err
@@ -88,13 +88,13 @@ func (c *Caller) Anonymous() bool { return c.token.Secret == "" }
 // Secret returns the caller's secret; empty: it is anonymous.
 func (c *Caller) Secret() string { return c.token.Secret }
 
-// Name returns the name of the caller's token, for logs.
-func (c *Caller) Name() string { return c.core.access.Load().NameOf(c.token.Secret) }
+// TokenName returns the name of the caller's token, for logs.
+func (c *Caller) TokenName() string { return c.core.latestAccessList.Load().NameOf(c.token.Secret) }
 
 // LogRefusal writes a refused request to the audit log, with further attributes for slog. A gateway logs at most one
 // refusal a second.
 func (c *Caller) LogRefusal(reason error, attrs ...any) {
-	c.core.refusals.Do(func() {
-		c.core.Log.Warn("refused a request", slices.Concat([]any{"audit", true, "by", c.Name()}, attrs, []any{"reason", reason})...)
+	c.core.refusalLogLimiter.Do(func() {
+		c.core.Log.Warn("refused a request", slices.Concat([]any{"audit", true, "by", c.TokenName()}, attrs, []any{"reason", reason})...)
 	})
 }

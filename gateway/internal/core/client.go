@@ -25,7 +25,7 @@ type Client struct {
 	KeyWatcher
 	BackupCalls
 
-	obeyed atomic.Pointer[kringv1.Fence] // by the nodes, while the coordinators are set back; otherwise nil
+	nodesFence atomic.Pointer[kringv1.Fence] // by the nodes, while the coordinators are set back; otherwise nil
 }
 
 func newClient(b Backend) *Client {
@@ -33,44 +33,44 @@ func newClient(b Backend) *Client {
 	refusing.backend.Store(&b)
 	return &Client{
 		Backend:       b,
-		Lister:        optional[Lister](b, refusing),
-		Transactor:    optional[Transactor](b, refusing),
-		Toucher:       optional[Toucher](b, refusing),
-		PrefixDeleter: optional[PrefixDeleter](b, refusing),
-		KeyWatcher:    optional[KeyWatcher](b, refusing),
-		BackupCalls:   optional[BackupCalls](b, refusing),
+		Lister:        backendAsOr[Lister](b, refusing),
+		Transactor:    backendAsOr[Transactor](b, refusing),
+		Toucher:       backendAsOr[Toucher](b, refusing),
+		PrefixDeleter: backendAsOr[PrefixDeleter](b, refusing),
+		KeyWatcher:    backendAsOr[KeyWatcher](b, refusing),
+		BackupCalls:   backendAsOr[BackupCalls](b, refusing),
 	}
 }
 
-// opener is implemented by an Opening, and by a Backend that embeds one.
-type opener interface {
-	get(ctx context.Context) (Backend, error)
-	found() <-chan struct{}
+// lazyBackend is implemented by an Opening, and by a Backend that embeds one.
+type lazyBackend interface {
+	awaitBackend(ctx context.Context) (Backend, error)
+	backendReady() <-chan struct{}
 }
 
-// As returns the Backend as the interface T, which the caller declares with the calls that it needs. As waits for the real
+// BackendAs returns the Backend as the interface T, which the caller declares with the calls that it needs. As waits for the real
 // Backend of an Opening. If that lacks the calls, the error has this code, and says what the gateway cannot do.
-func As[T any](ctx context.Context, b Backend, code kverr.Code, what string) (calls T, err error) {
+func BackendAs[T any](ctx context.Context, b Backend, code kverr.Code, what string) (calls T, err error) {
 	if own, ok := b.(T); ok {
 		return own, nil
 	}
-	if o, ok := b.(opener); ok {
-		return behind[T](ctx, o, code, what)
+	if o, ok := b.(lazyBackend); ok {
+		return awaitBackendAs[T](ctx, o, code, what)
 	}
 	return calls, kverr.New(code, "this gateway cannot "+what)
 }
 
-// behind is As for the real Backend of an Opening.
-func behind[T any](ctx context.Context, o opener, code kverr.Code, what string) (calls T, err error) {
-	b, err := o.get(ctx)
+// awaitBackendAs is As for the real Backend of an Opening.
+func awaitBackendAs[T any](ctx context.Context, o lazyBackend, code kverr.Code, what string) (calls T, err error) {
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return calls, err
 	}
-	return As[T](ctx, b, code, what)
+	return BackendAs[T](ctx, b, code, what)
 }
 
-// optional returns b if it implements the interface T, and otherwise the substitute.
-func optional[T any](b Backend, substitute T) T {
+// backendAsOr returns b if it implements the interface T, and otherwise the substitute.
+func backendAsOr[T any](b Backend, substitute T) T {
 	if t, ok := b.(T); ok {
 		return t
 	}
@@ -97,34 +97,34 @@ func (c *Client) Level() (level uint32, known bool) {
 // Fence returns the latest fence that the gateway knows. It is only a hint: the nodes decide about each write.
 func (c *Client) Fence() ring.Fence {
 	if table := c.Table(); table != nil {
-		return role.Newer(ringpb.ToFence(c.obeyed.Load()), table.Settings.Fence)
+		return role.NewerFence(ringpb.ToFence(c.nodesFence.Load()), table.Settings.Fence)
 	}
 	return ring.Fence{}
 }
 
-const noAnswer = "no coordinator has answered yet"
+const noCoordinatorMessage = "no coordinator has answered yet"
 
-// NoTable returns the error of a gateway that has no partition map. It says why the map is missing.
-func (c *Client) NoTable() error {
-	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway holds no partition map: "+cmp.Or(c.notReady(), noAnswer))
+// NoTableError returns the error of a gateway that has no partition map. It says why the map is missing.
+func (c *Client) NoTableError() error {
+	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway holds no partition map: "+cmp.Or(c.notReadyReason(), noCoordinatorMessage))
 }
 
-// notReady returns the reason why the Backend has not found its cluster; empty: it has.
-func (c *Client) notReady() string {
+// notReadyReason returns the reason why the Backend has not found its cluster; empty: it has.
+func (c *Client) notReadyReason() string {
 	if b, ok := c.Backend.(interface{ NotReady() string }); ok {
 		return b.NotReady()
 	}
 	return ""
 }
 
-func notFound(reason string) error {
+func clusterNotFoundError(reason string) error {
 	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway has not found its cluster yet: "+reason)
 }
 
-// opened returns a channel that is closed once the gateway belongs to a cluster; nil: it does from its start.
-func (c *Client) opened() <-chan struct{} {
-	if o, ok := c.Backend.(opener); ok {
-		return o.found()
+// clusterFound returns a channel that is closed once the gateway belongs to a cluster; nil: it does from its start.
+func (c *Client) clusterFound() <-chan struct{} {
+	if o, ok := c.Backend.(lazyBackend); ok {
+		return o.backendReady()
 	}
 	return nil
 }

@@ -25,32 +25,32 @@ import (
 
 // Config says what a Core uses. gateway.Config explains the fields.
 type Config struct {
-	ID               string
-	AdvertiseAddress string
-	Version          string
-	Client           Backend
-	Heartbeat        Heartbeat
-	HeartbeatEvery   time.Duration
-	Concerns         concern.Source
-	AskAccess        AskAccess
-	NoteBusy         NoteBusy
-	AuditWrites      []string
-	Secure           bool
-	Logger           *slog.Logger
-	Registry         *prometheus.Registry
+	ID                string
+	AdvertiseAddress  string
+	Version           string
+	Client            Backend
+	Heartbeat         Heartbeat
+	HeartbeatInterval time.Duration
+	Concerns          concern.Source
+	FetchAccess       AskAccess
+	ReportRates       NoteBusy
+	AuditWrites       []string
+	Secure            bool
+	Logger            *slog.Logger
+	Registry          *prometheus.Registry
 	Limits
 }
 
 const defaultWaitingConnections = 8192
 
-// costlyPages is as many as a node reads at a time. Further ones would only make each other late.
-const costlyPages = 10
+// maxConcurrentCostlyPages is as many as a node reads at a time. Further ones would only make each other late.
+const maxConcurrentCostlyPages = 10
 
 // DefaultConfig returns a Config with every limit set.
 func DefaultConfig() Config {
 	return Config{
-		Version:        "development",
-		HeartbeatEvery: 200 * time.Millisecond,
+		Version:           "development",
+		HeartbeatInterval: 200 * time.Millisecond,
 		Limits: Limits{
 			MaxValueBytes:         1 << 20,
 			MaxBodyBytes:          256 << 20,
@@ -76,30 +76,30 @@ type Core struct {
 	Log      *slog.Logger
 	Registry *prometheus.Registry
 
-	Traffic     *traffic.Observer
-	Admission   *Admission
-	Requests    *Budget // in flight, at most Limits.MaxInFlight
-	Bodies      *Memory // requests that are arriving or running
-	Answers     *Memory // values that are being read or sent, and scripts
-	ReadAhead   *Memory // values that were read before their turn; no request waits for it
-	Pages       *Budget // slots for the costly pages of listings
-	Processors  *Budget // for long computations
-	Connections *Slots  // at most Limits.MaxConnections
+	Traffic         *traffic.Observer
+	Admission       *Admission
+	RequestSlots    *Budget       // in flight, at most Limits.MaxInFlight
+	BodyMemory      *MemoryBudget // requests that are arriving or running
+	AnswerMemory    *MemoryBudget // values that are being read or sent, and scripts
+	ReadAheadMemory *MemoryBudget // values that were read before their turn; no request waits for it
+	CostlyPageSlots *Budget       // slots for the costly pages of listings
+	CPUSlots        *Budget       // for long computations
+	ConnSlots       *Slots        // at most Limits.MaxConnections
 
-	Panics    prometheus.Counter // that a door has caught
-	Anonymous prometheus.Counter // requests without a token, except those that never need one
+	Panics            prometheus.Counter // that a door has caught
+	AnonymousRequests prometheus.Counter // requests without a token, except those that never need one
 
-	config     Config
-	heartbeats *prometheus.CounterVec
-	latencies  *latencies
-	zoneReads  zoneReads // used only by heartbeats
+	config           Config
+	heartbeatCounter *prometheus.CounterVec
+	latencies        *latencies
+	zoneReads        zoneReads // used only by heartbeats
 
-	stopping atomic.Bool   // Run's context has ended
-	ending   chan struct{} // closed after Limits.ShutdownDelay
+	stopping     atomic.Bool   // Run's context has ended
+	shuttingDown chan struct{} // closed after Limits.ShutdownDelay
 
-	access   atomic.Pointer[access.List] // nil: not known yet
-	learned  chan struct{}               // closed when access is known
-	refusals rate.Sometimes              // limits how many refused requests are logged
+	latestAccessList  atomic.Pointer[access.List] // nil: not known yet
+	accessKnown       chan struct{}               // closed when access is known
+	refusalLogLimiter rate.Sometimes              // limits how many refused requests are logged
 }
 
 // New builds a Core from a valid config. It starts nothing.
@@ -110,20 +110,20 @@ func New(config Config) (*Core, error) {
 		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
 		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
 
-		Requests:    newBudget(int64(config.MaxInFlight), "requests in flight"),
-		Bodies:      newMemory(config.MaxBodyBytes, "bytes for values that it receives"),
-		Answers:     newMemory(2*config.MaxAnswerBytes, "bytes for values that it sends"),
-		ReadAhead:   &Memory{Budget: newBudget(config.MaxAnswerBytes/2, "bytes that it reads ahead")},
-		Pages:       newBudget(costlyPages, "large pages of listings"),
-		Processors:  NewBudget(admission.NewTurns(int64(processors)), "processors for scripts and large replies"),
-		Connections: NewSlots(config.MaxConnections, cmp.Or(config.MaxWaitingConnections, defaultWaitingConnections)),
+		RequestSlots:    newBudget(int64(config.MaxInFlight), "requests in flight"),
+		BodyMemory:      newMemory(config.MaxBodyBytes, "bytes for values that it receives"),
+		AnswerMemory:    newMemory(2*config.MaxAnswerBytes, "bytes for values that it sends"),
+		ReadAheadMemory: &MemoryBudget{Budget: newBudget(config.MaxAnswerBytes/2, "bytes that it reads ahead")},
+		CostlyPageSlots: newBudget(maxConcurrentCostlyPages, "large pages of listings"),
+		CPUSlots:        NewBudget(admission.NewUncappedBudget(int64(processors)), "processors for scripts and large replies"),
+		ConnSlots:       NewSlots(config.MaxConnections, cmp.Or(config.MaxWaitingConnections, defaultWaitingConnections)),
 
-		config: config, latencies: newLatencies(now), ending: make(chan struct{}), learned: make(chan struct{}),
-		refusals: rate.Sometimes{Interval: time.Second},
+		config: config, latencies: newLatencies(now), shuttingDown: make(chan struct{}), accessKnown: make(chan struct{}),
+		refusalLogLimiter: rate.Sometimes{Interval: time.Second},
 	}
 	c.Traffic = traffic.NewObserver(c.Log, config.AuditWrites)
 	c.Admission = newAdmission(c)
-	if err := c.register(); err != nil {
+	if err := c.registerMetrics(); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}
 	return c, nil

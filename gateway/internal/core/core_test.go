@@ -49,17 +49,17 @@ func newCore(t *testing.T, change ...func(*Config)) *Core {
 func TestBudget(t *testing.T) {
 	b := newBudget(10, "bytes")
 	take := func(n int) error {
-		_, err := b.Take(admission.Caller{}, n)
+		_, err := b.TryReserve(admission.Caller{}, n)
 		return err
 	}
-	release, err := b.Take(admission.Caller{}, 11)
+	release, err := b.TryReserve(admission.Caller{}, 11)
 	require.NoError(t, err, "nothing else is counted")
 	require.Equal(t, kverr.Busy, kverr.CodeOf(take(1)))
 	release()
 	require.NoError(t, take(10))
 	require.ErrorContains(t, take(1), "has reached its limit of bytes")
 	require.EqualValues(t, 10, b.Used(), "a refusal counts nothing")
-	b.Force(5)
+	b.ForceAdd(5)
 	require.EqualValues(t, 15, b.Used())
 }
 
@@ -68,24 +68,24 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 	secret, hash, err := access.NewSecret()
 	require.NoError(t, err)
 	shop, anonymous := c.Caller(secret), c.Caller("")
-	require.NoError(t, anonymous.Admin(), "the cluster has no tokens")
+	require.NoError(t, anonymous.CheckAdmin(), "the cluster has no tokens")
 
-	c.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
+	c.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
 		{Name: "shop", Hash: hash, Write: [][]byte{[]byte("shop/")}, Read: [][]byte{[]byte("prices/")}},
 	}}})
-	require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(anonymous.Check()))
-	require.Equal(t, "shop", shop.Name())
-	require.NoError(t, errors.Join(shop.Take(), shop.Write([]byte("shop/a")), shop.Read([]byte("prices/a")), shop.List([]byte("shop/"), nil, nil)))
-	for _, err := range []error{shop.Write([]byte("prices/a")), shop.Read([]byte("other")), shop.List(nil, nil, nil), shop.Admin()} {
+	require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(anonymous.CheckToken()))
+	require.Equal(t, "shop", shop.TokenName())
+	require.NoError(t, errors.Join(shop.CheckRate(), shop.CheckWrite([]byte("shop/a")), shop.CheckRead([]byte("prices/a")), shop.CheckList([]byte("shop/"), nil, nil)))
+	for _, err := range []error{shop.CheckWrite([]byte("prices/a")), shop.CheckRead([]byte("other")), shop.CheckList(nil, nil, nil), shop.CheckAdmin()} {
 		require.Equal(t, kverr.Forbidden, kverr.CodeOf(err))
 	}
 
-	c.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 2, Tokens: []*kringv1.Token{
+	c.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 2, Tokens: []*kringv1.Token{
 		{Name: access.Anonymous, Read: [][]byte{[]byte("prices/")}},
 	}}})
-	require.NoError(t, anonymous.Read([]byte("prices/a")))
+	require.NoError(t, anonymous.CheckRead([]byte("prices/a")))
 	key := []byte("shop/a")
-	for _, err := range []error{shop.Check(), shop.Take(), shop.Read(key), shop.Write(key), shop.List(key, nil, nil), shop.Admin()} {
+	for _, err := range []error{shop.CheckToken(), shop.CheckRate(), shop.CheckRead(key), shop.CheckWrite(key), shop.CheckList(key, nil, nil), shop.CheckAdmin()} {
 		require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(err), "the token is revoked")
 	}
 }
@@ -93,11 +93,11 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 func TestCallersShareTheRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCore(t)
-		c.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
+		c.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
 			{Name: access.Anonymous, Admin: true, RequestsPerSecond: 1},
 		}}})
-		require.NoError(t, c.Caller("").Take())
-		require.Equal(t, kverr.RateLimited, kverr.CodeOf(c.Caller("").Take()))
+		require.NoError(t, c.Caller("").CheckRate())
+		require.Equal(t, kverr.RateLimited, kverr.CodeOf(c.Caller("").CheckRate()))
 	})
 }
 
@@ -108,8 +108,8 @@ func TestCallerIsRefusedWhileTheTokensAreUnknown(t *testing.T) {
 				return nil, errors.New("no leader")
 			}
 		})
-		require.ErrorContains(t, c.Caller("").Read([]byte("k")), unknownAccess)
-		require.Equal(t, accessGrace, time.Since(c.Started))
+		require.ErrorContains(t, c.Caller("").CheckRead([]byte("k")), tokensUnknownMessage)
+		require.Equal(t, accessListWait, time.Since(c.Started))
 	})
 }
 
@@ -117,14 +117,14 @@ func TestCallerIsRefusedWhileTheTokensAreUnknown(t *testing.T) {
 // are none.
 func TestGatewayBesideReleasedNodes(t *testing.T) {
 	c := newCore(t, func(c *Config) {
-		c.AskAccess = func(context.Context, string, *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error) {
+		c.FetchAccess = func(context.Context, string, *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error) {
 			return nil, status.Error(codes.Unimplemented, "unknown method GetAccess")
 		}
 	})
 	var table ring.Table
-	require.NotNil(t, c.askNode(t.Context(), &table, "n1"))
+	require.NotNil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
 	table.Settings.Level = ring.TokenLevel
-	require.Nil(t, c.askNode(t.Context(), &table, "n1"))
+	require.Nil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
 }
 
 // TestOpeningWaits: a call to a gateway that has just started waits until the gateway has found its cluster.
@@ -156,7 +156,7 @@ func (greeter) Greet() string { return "hello" }
 func TestANewCallIsWrittenOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		greet := func(b Backend) string {
-			calls, err := As[interface{ Greet() string }](t.Context(), b, kverr.Unavailable, "greet")
+			calls, err := BackendAs[interface{ Greet() string }](t.Context(), b, kverr.Unavailable, "greet")
 			if err != nil {
 				return kverr.As(err).Message
 			}
@@ -185,10 +185,10 @@ func TestClientNamesWhatTheBackendLacks(t *testing.T) {
 
 func TestObserve(t *testing.T) {
 	c := newCore(t)
-	c.Observe(time.Millisecond, false)
-	c.Observe(0, true)
-	c.Observe(NoLatency, true)
-	counts := c.latencies.take(c.Started)
+	c.ObserveLatency(time.Millisecond, false)
+	c.ObserveLatency(0, true)
+	c.ObserveLatency(NoLatency, true)
+	counts := c.latencies.collectPending(c.Started)
 	require.EqualValues(t, 2, total(counts))
 	require.EqualValues(t, 2, counts.GetFailed())
 }

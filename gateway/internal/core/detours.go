@@ -30,9 +30,9 @@ func detourConcerns(detours []client.Detour) (out []*kringv1.Concern) {
 	return out
 }
 
-// isolated returns an error if this gateway reaches none of the nodes that are up. Then other gateways probably serve
+// checkNodesReachable returns an error if this gateway reaches none of the nodes that are up. Then other gateways probably serve
 // better. If only some nodes cannot be reached, the gateway stays ready: no other gateway may be better.
-func isolated(t *ring.Table, detours []client.Detour) error {
+func checkNodesReachable(t *ring.Table, detours []client.Detour) error {
 	up, unreachable := 0, 0
 	for i := range t.Members {
 		if t.Members[i].State != ring.MemberDown {

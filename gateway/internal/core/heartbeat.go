@@ -16,27 +16,27 @@ type Heartbeat func(ctx context.Context, request *kringv1.HeartbeatRequest) (*kr
 // heartbeatTimeout bounds one heartbeat. The gateway sends only one at a time.
 const heartbeatTimeout = time.Second
 
-// beat sends heartbeats to the coordinators until ctx ends. A heartbeat shows operators that this gateway exists. It
+// runHeartbeats sends heartbeats to the coordinators until ctx ends. A heartbeat shows operators that this gateway exists. It
 // also reports client latency to the guard, which slows transfers down. The answer brings the list of tokens. Once the
 // gateway has a list, it needs no answer: if all coordinators are unreachable, it continues, and only the metrics show
 // it.
-func (c *Core) beat(ctx context.Context) {
-	ticker := time.NewTicker(c.config.HeartbeatEvery)
+func (c *Core) runHeartbeats(ctx context.Context) {
+	ticker := time.NewTicker(c.config.HeartbeatInterval)
 	defer ticker.Stop()
-	sent, failed := c.heartbeats.WithLabelValues("ok"), c.heartbeats.WithLabelValues("failed")
-	found := c.Client.opened()
+	sent, failed := c.heartbeatCounter.WithLabelValues("ok"), c.heartbeatCounter.WithLabelValues("failed")
+	found := c.Client.clusterFound()
 	for learned := false; ; {
-		if c.beatOnce(ctx) {
+		if c.sendHeartbeat(ctx) {
 			sent.Inc()
 		} else if ctx.Err() == nil {
 			failed.Inc()
 			if c.accessList() == nil {
-				c.learnFromNodes(ctx)
+				c.fetchAccessFromNodes(ctx)
 			}
 		}
 		if !learned && c.accessList() != nil {
 			learned = true
-			close(c.learned)
+			close(c.accessKnown)
 		}
 		select {
 		case <-ctx.Done():
@@ -48,29 +48,29 @@ func (c *Core) beat(ctx context.Context) {
 	}
 }
 
-func (c *Core) beatOnce(ctx context.Context) bool {
+func (c *Core) sendHeartbeat(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	now := time.Now()
 	request := &kringv1.HeartbeatRequest{
 		Id: c.config.ID, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Address: c.config.AdvertiseAddress,
-		UnixNanos: wallclock.UnixNano(now), Load: &kringv1.Load{InFlight: uint32(max(c.Requests.Used(), 0))},
-		Latency: c.latencies.take(now), NewestLevel: ring.NewestLevel, NearReads: c.zoneReads.recent(c.Client.Stats(), now),
+		UnixNanos: wallclock.UnixNano(now), Load: &kringv1.Load{InFlight: uint32(max(c.RequestSlots.Used(), 0))},
+		Latency: c.latencies.collectPending(now), NewestLevel: ring.NewestLevel, NearReads: c.zoneReads.recent(c.Client.Stats(), now),
 		Concerns: slices.Concat(c.config.Concerns.Get(), detourConcerns(c.Client.Detours()), c.Admission.concerns(now, &c.Traffic.Meter)),
 	}
 	if table := c.Client.Table(); table != nil {
 		request.ClusterId, request.TableVersion = table.Settings.ClusterID, table.Version
 	}
-	if list := c.access.Load(); list != nil && request.ClusterId != "" && !list.Of(request.ClusterId) {
-		c.access.CompareAndSwap(list, nil) // its version means nothing to this cluster
+	if list := c.latestAccessList.Load(); list != nil && request.ClusterId != "" && !list.Of(request.ClusterId) {
+		c.latestAccessList.CompareAndSwap(list, nil) // its version means nothing to this cluster
 	}
-	request.AccessVersion = c.access.Load().Version()
+	request.AccessVersion = c.latestAccessList.Load().Version()
 	resp, err := c.config.Heartbeat(ctx, request)
 	if err != nil {
 		return false
 	}
-	c.LearnAccess(resp)
-	c.Client.obeyed.Store(resp.GetFence())
-	c.latencies.answered()
+	c.UpdateAccessList(resp)
+	c.Client.nodesFence.Store(resp.GetFence())
+	c.latencies.clearPending()
 	return true
 }

@@ -13,42 +13,42 @@ import (
 
 // Latencies are stored in microseconds with two significant digits. A latency above a minute counts as a minute.
 const (
-	latencyHighest = int64(time.Minute / time.Microsecond)
-	latencyDigits  = 2
-	latencyShards  = 8
-	// latencyForget is how long latencies from unanswered heartbeats are kept. The coordinators need recent latencies
+	maxLatencyMicros = int64(time.Minute / time.Microsecond)
+	latencyDigits    = 2
+	latencyShards    = 8
+	// latencyRetention is how long latencies from unanswered heartbeats are kept. The coordinators need recent latencies
 	// only.
-	latencyForget = 10 * time.Second
+	latencyRetention = 10 * time.Second
 )
 
 // NoLatency is the latency of a request for which the gateway did not ask the cluster.
 const NoLatency time.Duration = -1
 
-// Observe records one answered request, for the dashboard and for the guard that slows transfers down. took runs from the
+// ObserveLatency records one answered request, for the dashboard and for the guard that slows transfers down. took runs from the
 // end of the request to the start of the answer. failed means that the fault is not the client's.
-func (c *Core) Observe(took time.Duration, failed bool) {
+func (c *Core) ObserveLatency(took time.Duration, failed bool) {
 	if took != NoLatency {
 		c.latencies.record(rand.Uint64(), took)
 	}
 	if failed {
-		c.latencies.failed.Add(1)
+		c.latencies.failures.Add(1)
 	}
 }
 
-func newLatencyHistogram() *hdr.Histogram { return hdr.New(1, latencyHighest, latencyDigits) }
+func newLatencyHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, latencyDigits) }
 
 // latencies counts client latencies for the heartbeats: the time until the first byte of an answer about a value.
 // Requests use random shards, so that they seldom wait for one another.
 type latencies struct {
-	shards [latencyShards]latencyShard
-	failed atomic.Uint64 // requests that failed through no fault of the client
+	shards   [latencyShards]latencyShard
+	failures atomic.Uint64 // requests that failed through no fault of the client
 
 	// Used only by the heartbeats.
-	spare   *hdr.Histogram // empty; replaces the histogram of a shard
-	pending *hdr.Histogram // taken from the shards since the last heartbeat that was answered
-	errors  uint64         // taken from failed, likewise
-	since   time.Time      // when that heartbeat was sent
-	taken   time.Time      // when pending was last extended
+	spareHistogram  *hdr.Histogram // empty; replaces the histogram of a shard
+	pending         *hdr.Histogram // taken from the shards since the last heartbeat that was answered
+	pendingFailures uint64         // taken from failed, likewise
+	pendingSince    time.Time      // when that heartbeat was sent
+	lastCollected   time.Time      // when pending was last extended
 }
 
 type latencyShard struct {
@@ -58,7 +58,7 @@ type latencyShard struct {
 }
 
 func newLatencies(now time.Time) *latencies {
-	l := &latencies{spare: newLatencyHistogram(), pending: newLatencyHistogram(), since: now}
+	l := &latencies{spareHistogram: newLatencyHistogram(), pending: newLatencyHistogram(), pendingSince: now}
 	for i := range l.shards {
 		l.shards[i].histogram = newLatencyHistogram()
 	}
@@ -67,34 +67,34 @@ func newLatencies(now time.Time) *latencies {
 
 // record counts one request. number selects the shard.
 func (l *latencies) record(number uint64, took time.Duration) {
-	micros := min(max(took.Microseconds(), 0), latencyHighest)
+	micros := min(max(took.Microseconds(), 0), maxLatencyMicros)
 	s := &l.shards[number%latencyShards]
 	s.mu.Lock()
 	_ = s.histogram.RecordValue(micros) // always in range
 	s.mu.Unlock()
 }
 
-// take returns all latencies since the last answered heartbeat. If that was more than latencyForget ago, take drops
+// collectPending returns all latencies since the last answered heartbeat. If that was more than latencyRetention ago, take drops
 // them and returns nil.
-func (l *latencies) take(now time.Time) *kringv1.LatencyCounts {
+func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 	for i := range l.shards {
 		s := &l.shards[i]
 		s.mu.Lock()
 		taken := s.histogram
-		s.histogram = l.spare
+		s.histogram = l.spareHistogram
 		s.mu.Unlock()
 		_ = l.pending.Merge(taken) // all histograms have the same range, so nothing is dropped
 		taken.Reset()
-		l.spare = taken
+		l.spareHistogram = taken
 	}
-	l.errors += l.failed.Swap(0)
-	l.taken = now
-	over := now.Sub(l.since)
-	if over > latencyForget {
-		l.answered()
+	l.pendingFailures += l.failures.Swap(0)
+	l.lastCollected = now
+	over := now.Sub(l.pendingSince)
+	if over > latencyRetention {
+		l.clearPending()
 		return nil
 	}
-	counts := &kringv1.LatencyCounts{OverMillis: uint64(max(over.Milliseconds(), 0)), Failed: l.errors}
+	counts := &kringv1.LatencyCounts{OverMillis: uint64(max(over.Milliseconds(), 0)), Failed: l.pendingFailures}
 	for _, bar := range l.pending.Distribution() {
 		if bar.Count > 0 {
 			counts.UpperMicros = append(counts.UpperMicros, uint64(bar.To))
@@ -104,9 +104,9 @@ func (l *latencies) take(now time.Time) *kringv1.LatencyCounts {
 	return counts
 }
 
-// answered drops the latencies that take returned, because a coordinator has received them.
-func (l *latencies) answered() {
+// clearPending drops the latencies that take returned, because a coordinator has received them.
+func (l *latencies) clearPending() {
 	l.pending.Reset()
-	l.errors = 0
-	l.since = l.taken
+	l.pendingFailures = 0
+	l.pendingSince = l.lastCollected
 }

@@ -26,7 +26,7 @@ func TestLatenciesSinceTheLastAnswer(t *testing.T) {
 	}
 	l.record(100, time.Hour)
 	l.record(101, -time.Second)
-	first := l.take(begun.Add(time.Second))
+	first := l.collectPending(begun.Add(time.Second))
 	require.EqualValues(t, 1000, first.GetOverMillis())
 	require.EqualValues(t, 102, total(first))
 	require.Len(t, first.GetUpperMicros(), len(first.GetCounts()))
@@ -35,21 +35,21 @@ func TestLatenciesSinceTheLastAnswer(t *testing.T) {
 		require.True(t, i == 0 || upper > first.GetUpperMicros()[i-1], "bounds rise")
 	}
 	last := first.GetUpperMicros()[len(first.GetUpperMicros())-1]
-	require.InEpsilon(t, float64(latencyHighest), float64(last), 0.01, "what is longer counts as a minute")
+	require.InEpsilon(t, float64(maxLatencyMicros), float64(last), 0.01, "what is longer counts as a minute")
 
 	l.record(0, time.Millisecond)
-	second := l.take(begun.Add(2 * time.Second)) // the first heartbeat was lost
+	second := l.collectPending(begun.Add(2 * time.Second)) // the first heartbeat was lost
 	require.EqualValues(t, 2000, second.GetOverMillis())
 	require.EqualValues(t, 103, total(second))
-	l.answered()
-	third := l.take(begun.Add(3 * time.Second))
+	l.clearPending()
+	third := l.collectPending(begun.Add(3 * time.Second))
 	require.EqualValues(t, 1000, third.GetOverMillis())
 	require.Zero(t, total(third))
 
 	l.record(0, time.Millisecond)
-	require.Nil(t, l.take(begun.Add(time.Minute)), "the latency of a minute ago is outdated")
+	require.Nil(t, l.collectPending(begun.Add(time.Minute)), "the latency of a minute ago is outdated")
 	l.record(0, time.Millisecond)
-	again := l.take(begun.Add(time.Minute + time.Second))
+	again := l.collectPending(begun.Add(time.Minute + time.Second))
 	require.EqualValues(t, 1000, again.GetOverMillis())
 	require.EqualValues(t, 1, total(again))
 }
@@ -71,8 +71,8 @@ func TestLatenciesLoseNothing(t *testing.T) {
 		if done {
 			writers.Wait()
 		}
-		seen += total(l.take(time.Now()))
-		l.answered()
+		seen += total(l.collectPending(time.Now()))
+		l.clearPending()
 	}
 	require.EqualValues(t, 40_000, seen)
 }

@@ -46,7 +46,7 @@ func CheckKey(key []byte) ([]byte, error) {
 	return key, nil
 }
 
-// TooLarge returns the error for a value of more than maxValue bytes.
-func TooLarge(maxValue int64) error {
+// ValueTooLargeError returns the error for a value of more than maxValue bytes.
+func ValueTooLargeError(maxValue int64) error {
 	return kverr.Newf(kverr.ValueTooLarge, "a value has at most %d bytes here", maxValue)
 }

@@ -16,24 +16,24 @@ import (
 
 const mib = 1 << 20
 
-func withMemory(t *testing.T, test func(t *testing.T, m *Memory, charge func(client int) *Charge)) {
+func withMemory(t *testing.T, test func(t *testing.T, m *MemoryBudget, charge func(client int) *MemoryCharge)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory(16*mib, "bytes")
-		test(t, m, func(client int) *Charge {
-			return &Charge{Memory: m, Caller: admission.Caller{Client: strconv.Itoa(client)}}
+		test(t, m, func(client int) *MemoryCharge {
+			return &MemoryCharge{Memory: m, Caller: admission.Caller{Client: strconv.Itoa(client)}}
 		})
 		<-time.After(time.Minute) // the queues stop their timers
-		require.Zero(t, m.Used()+m.overdraft.Used())
+		require.Zero(t, m.Used()+m.overdraftSlot.Used())
 	})
 }
 
 func TestReadsStayWithinTheBudget(t *testing.T) {
 	const reads, parts = 50, 4
 	for part, together := range map[int]bool{10 << 10: true, 2 * mib: false} {
-		withMemory(t, func(t *testing.T, m *Memory, charge func(int) *Charge) {
+		withMemory(t, func(t *testing.T, m *MemoryBudget, charge func(int) *MemoryCharge) {
 			began := time.Now()
 			read := func(ctx context.Context) (arrived, size int, err error) {
-				for ; arrived < parts && admission.Meter(ctx, part); arrived++ {
+				for ; arrived < parts && admission.ChargeBytes(ctx, part); arrived++ {
 					assert.LessOrEqual(t, m.Used(), m.Limit())
 					<-time.After(time.Millisecond)
 				}
@@ -44,8 +44,8 @@ func TestReadsStayWithinTheBudget(t *testing.T) {
 				all.Go(func() {
 					c := charge(i % 3)
 					defer c.Close()
-					wait := func(n int) error { return c.Wait(t.Context(), admission.Request{Cost: n}) }
-					arrived, err := Read(t.Context(), c, wait, read)
+					wait := func(n int) error { return c.WaitAdd(t.Context(), admission.Request{Cost: n}) }
+					arrived, err := ReadMetered(t.Context(), c, wait, read)
 					assert.NoError(t, err)
 					assert.Equal(t, []int{parts, parts * part}, []int{arrived, c.Used()})
 				})
@@ -57,14 +57,14 @@ func TestReadsStayWithinTheBudget(t *testing.T) {
 }
 
 func TestGrowingRequestsDoNotDeadlock(t *testing.T) {
-	withMemory(t, func(t *testing.T, m *Memory, charge func(int) *Charge) {
+	withMemory(t, func(t *testing.T, m *MemoryBudget, charge func(int) *MemoryCharge) {
 		var all sync.WaitGroup
 		for i := range 20 {
 			all.Go(func() {
 				c := charge(i % 3)
 				defer c.Close()
 				for range 16 {
-					assert.NoError(t, c.Wait(t.Context(), admission.Request{Cost: mib}))
+					assert.NoError(t, c.WaitAdd(t.Context(), admission.Request{Cost: mib}))
 					assert.LessOrEqual(t, m.Used(), 2*m.Limit())
 					<-time.After(time.Millisecond)
 				}
@@ -75,20 +75,20 @@ func TestGrowingRequestsDoNotDeadlock(t *testing.T) {
 }
 
 func TestOnlyWhatDoesNotFitWaits(t *testing.T) {
-	withMemory(t, func(t *testing.T, m *Memory, charge func(int) *Charge) {
+	withMemory(t, func(t *testing.T, m *MemoryBudget, charge func(int) *MemoryCharge) {
 		for _, size := range []int{16 * mib, 10 * mib} { // in the overdraft, and in the budget
 			c := charge(0)
-			require.NoError(t, c.Wait(t.Context(), admission.Request{Cost: size}))
+			require.NoError(t, c.WaitAdd(t.Context(), admission.Request{Cost: size}))
 			time.AfterFunc(50*time.Second, c.Close)
 		}
-		go func() { assert.Equal(t, m.Full, charge(0).Wait(t.Context(), admission.Request{Cost: 10 * mib})) }()
+		go func() { assert.Equal(t, m.ErrFull, charge(0).WaitAdd(t.Context(), admission.Request{Cost: 10 * mib})) }()
 		synctest.Wait()
 		own, other := charge(0), charge(1)
 		defer own.Close()
 		defer other.Close()
-		require.True(t, own.Try(4*mib), "it passes a larger request of its client")
-		require.False(t, own.Try(1), "the rest is for other clients")
-		require.True(t, other.Try(2*mib))
-		require.True(t, charge(0).Try(SmallValue))
+		require.True(t, own.TryAdd(4*mib), "it passes a larger request of its client")
+		require.False(t, own.TryAdd(1), "the rest is for other clients")
+		require.True(t, other.TryAdd(2*mib))
+		require.True(t, charge(0).TryAdd(SmallValueBytes))
 	})
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// register creates the metrics that all doors share.
-func (c *Core) register() error {
+// registerMetrics creates the metrics that all doors share.
+func (c *Core) registerMetrics() error {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "kring_gateway_" + name, Help: help})
 	}
@@ -15,21 +15,21 @@ func (c *Core) register() error {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kring_gateway_" + name, Help: help}, func() float64 { return float64(b.Used()) })
 	}
 	c.Panics = counter("panics_total", "Defects caught while answering.")
-	c.Anonymous = counter("anonymous_requests_total", "Requests without a token, except those that never need one.")
-	c.heartbeats = prometheus.NewCounterVec(prometheus.CounterOpts{
+	c.AnonymousRequests = counter("anonymous_requests_total", "Requests without a token, except those that never need one.")
+	c.heartbeatCounter = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "kring_gateway_heartbeats_total", Help: "Heartbeats to the coordinators, by result.",
 	}, []string{"result"})
 	var errs []error
 	for _, collector := range []prometheus.Collector{
-		c.Panics, c.Anonymous, c.heartbeats, c.Admission, newStatsCollector(c.Client),
+		c.Panics, c.AnonymousRequests, c.heartbeatCounter, c.Admission, newStatsCollector(c.Client),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "kring_gateway_audit_dropped_total", Help: "Lines of --audit-writes that were dropped, because the log was too slow.",
 		}, c.Traffic.Audit.Dropped),
 		// These names are released. Despite "http", they count all doors.
-		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.Requests),
-		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.Bodies),
-		gauge("http_answer_bytes", "Bytes of values over 4 KiB being read or sent.", c.Answers),
-		gauge("read_ahead_bytes", "Bytes that listings and batches have read ahead.", c.ReadAhead),
+		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.RequestSlots),
+		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.BodyMemory),
+		gauge("http_answer_bytes", "Bytes of values over 4 KiB being read or sent.", c.AnswerMemory),
+		gauge("read_ahead_bytes", "Bytes that listings and batches have read ahead.", c.ReadAheadMemory),
 	} {
 		errs = append(errs, c.Registry.Register(collector))
 	}
@@ -39,10 +39,10 @@ func (c *Core) register() error {
 // statsCollector exports the counters of the Go client as metrics. requests and lookups together show that requests for
 // keys do not go through the coordinators.
 type statsCollector struct {
-	client                                                                  *Client
-	requests, lookups, attempts, withdrawn, frames, updates, waitRefused    *prometheus.Desc
-	tableVersion, watchConnected, inFlight, waiting, partitions, membersNow *prometheus.Desc
-	relayed, unreachable                                                    *prometheus.Desc
+	client                                                                                       *Client
+	requests, coordinatorLookups, attempts, withdrawnAttempts, frames, tableUpdates, waitRefused *prometheus.Desc
+	tableVersion, watchConnected, inFlight, waiting, partitions, members                         *prometheus.Desc
+	relayedNodes, unreachableNodes                                                               *prometheus.Desc
 
 	zoneReads, linkWindow *prometheus.Desc
 }
@@ -52,22 +52,22 @@ func newStatsCollector(client *Client) *statsCollector {
 		return prometheus.NewDesc("kring_gateway_"+name, help, nil, nil)
 	}
 	return &statsCollector{
-		client:         client,
-		requests:       desc("requests_total", "Requests for keys that the client finished."),
-		lookups:        desc("master_requests_total", "Requests for keys that had to wait for a coordinator before they could be answered."),
-		attempts:       desc("attempts_total", "Requests sent to nodes, repeats included."),
-		withdrawn:      desc("attempts_withdrawn_total", "Attempts that were withdrawn because another node became primary."),
-		frames:         desc("frames_total", "Batch frames sent to nodes."),
-		updates:        desc("table_updates_total", "Changes of the partition map received."),
-		tableVersion:   desc("table_version", "Version of the partition map held; 0: none."),
-		watchConnected: desc("watch_connected", "1 while the partition map is being followed at a coordinator."),
-		inFlight:       desc("client_in_flight", "Requests waiting for nodes."),
-		waiting:        desc("client_waiting", "Requests being tried again because a node refused them or is away; bounded."),
-		waitRefused:    desc("client_wait_refused_total", "Requests answered 503 at once because so many were being tried again."),
-		partitions:     desc("partitions", "Partitions in the partition map held; 0: not formed."),
-		membersNow:     desc("members", "Nodes in the partition map held."),
-		relayed:        desc("relayed_nodes", "Nodes that this gateway reaches only through another node."),
-		unreachable:    desc("unreachable_nodes", "Nodes that are up and that this gateway cannot reach."),
+		client:             client,
+		requests:           desc("requests_total", "Requests for keys that the client finished."),
+		coordinatorLookups: desc("master_requests_total", "Requests for keys that had to wait for a coordinator before they could be answered."),
+		attempts:           desc("attempts_total", "Requests sent to nodes, repeats included."),
+		withdrawnAttempts:  desc("attempts_withdrawn_total", "Attempts that were withdrawn because another node became primary."),
+		frames:             desc("frames_total", "Batch frames sent to nodes."),
+		tableUpdates:       desc("table_updates_total", "Changes of the partition map received."),
+		tableVersion:       desc("table_version", "Version of the partition map held; 0: none."),
+		watchConnected:     desc("watch_connected", "1 while the partition map is being followed at a coordinator."),
+		inFlight:           desc("client_in_flight", "Requests waiting for nodes."),
+		waiting:            desc("client_waiting", "Requests being tried again because a node refused them or is away; bounded."),
+		waitRefused:        desc("client_wait_refused_total", "Requests answered 503 at once because so many were being tried again."),
+		partitions:         desc("partitions", "Partitions in the partition map held; 0: not formed."),
+		members:            desc("members", "Nodes in the partition map held."),
+		relayedNodes:       desc("relayed_nodes", "Nodes that this gateway reaches only through another node."),
+		unreachableNodes:   desc("unreachable_nodes", "Nodes that are up and that this gateway cannot reach."),
 
 		zoneReads: prometheus.NewDesc("kring_gateway_zone_reads_total",
 			"With --zone: reads of single keys. The outcomes follower and primary stayed in the zone. The others say why a read left it.",
@@ -80,9 +80,9 @@ func newStatsCollector(client *Client) *statsCollector {
 // Describe lists the metrics.
 func (s *statsCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		s.requests, s.lookups, s.attempts, s.withdrawn, s.frames, s.updates, s.waitRefused,
-		s.tableVersion, s.watchConnected, s.inFlight, s.waiting, s.partitions, s.membersNow,
-		s.relayed, s.unreachable, s.zoneReads, s.linkWindow,
+		s.requests, s.coordinatorLookups, s.attempts, s.withdrawnAttempts, s.frames, s.tableUpdates, s.waitRefused,
+		s.tableVersion, s.watchConnected, s.inFlight, s.waiting, s.partitions, s.members,
+		s.relayedNodes, s.unreachableNodes, s.zoneReads, s.linkWindow,
 	} {
 		out <- d
 	}
@@ -98,11 +98,11 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v)
 	}
 	counter(s.requests, stats.Requests)
-	counter(s.lookups, stats.MasterRequests)
+	counter(s.coordinatorLookups, stats.MasterRequests)
 	counter(s.attempts, stats.Attempts)
-	counter(s.withdrawn, stats.Withdrawn)
+	counter(s.withdrawnAttempts, stats.Withdrawn)
 	counter(s.frames, stats.Frames)
-	counter(s.updates, stats.TableUpdates)
+	counter(s.tableUpdates, stats.TableUpdates)
 	counter(s.waitRefused, stats.WaitRefused)
 	if stats.Zone != "" {
 		for outcome, count := range stats.ZoneReads.ByOutcome() {
@@ -119,8 +119,8 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 			relayed++
 		}
 	}
-	gauge(s.relayed, float64(relayed))
-	gauge(s.unreachable, float64(unreachable))
+	gauge(s.relayedNodes, float64(relayed))
+	gauge(s.unreachableNodes, float64(unreachable))
 	gauge(s.tableVersion, float64(stats.TableVersion))
 	connected := 0.0
 	if stats.WatchConnected {
@@ -134,5 +134,5 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 		partitions, members = len(table.Partitions), len(table.Members)
 	}
 	gauge(s.partitions, float64(partitions))
-	gauge(s.membersNow, float64(members))
+	gauge(s.members, float64(members))
 }

@@ -18,32 +18,32 @@ import (
 // first openGrace wait, because a restarted gateway usually finds its cluster within milliseconds. The zero value is
 // ready to use.
 type Opening struct {
-	backend atomic.Pointer[Backend]
-	reason  atomic.Pointer[string]
+	backend        atomic.Pointer[Backend]
+	notReadyReason atomic.Pointer[string]
 
-	begin  sync.Once
-	opened chan struct{} // closed when there is a Backend
-	refuse time.Time     // from then on, calls do not wait
+	initOnce      sync.Once
+	opened        chan struct{} // closed when there is a Backend
+	graceDeadline time.Time     // from then on, calls do not wait
 }
 
-func (o *Opening) begun() {
-	o.begin.Do(func() { o.opened, o.refuse = make(chan struct{}), time.Now().Add(openGrace) })
+func (o *Opening) ensureInit() {
+	o.initOnce.Do(func() { o.opened, o.graceDeadline = make(chan struct{}), time.Now().Add(openGrace) })
 }
 
-// Opening.Run gives each attempt at most openAttempt, and waits for openPause after a failure. The error of the last
+// Opening.Run gives each attempt at most openAttemptTimeout, and waits for openRetryDelay after a failure. The error of the last
 // attempt is the reason that operators see.
 const (
-	openAttempt = 2 * time.Second
-	openPause   = 200 * time.Millisecond
-	openGrace   = 2 * time.Second
+	openAttemptTimeout = 2 * time.Second
+	openRetryDelay     = 200 * time.Millisecond
+	openGrace          = 2 * time.Second
 )
 
 // Run calls open until it returns a Backend, and then uses that one. If ctx ends first, Run returns its error. The
 // caller of Run closes what open has opened.
 func (o *Opening) Run(ctx context.Context, open func(ctx context.Context) (Backend, error)) error {
-	o.begun()
+	o.ensureInit()
 	for {
-		attempt, cancel := context.WithTimeout(ctx, openAttempt)
+		attempt, cancel := context.WithTimeout(ctx, openAttemptTimeout)
 		backend, err := open(attempt)
 		cancel()
 		if err == nil {
@@ -53,8 +53,8 @@ func (o *Opening) Run(ctx context.Context, open func(ctx context.Context) (Backe
 			return nil
 		}
 		reason := err.Error()
-		o.reason.Store(&reason)
-		if !backoff.Pause(ctx, openPause) {
+		o.notReadyReason.Store(&reason)
+		if !backoff.Sleep(ctx, openRetryDelay) {
 			return fmt.Errorf("gateway: ended before the cluster was found: %w", ctx.Err())
 		}
 	}
@@ -65,26 +65,26 @@ func (o *Opening) NotReady() string {
 	if o.backend.Load() != nil {
 		return ""
 	}
-	if reason := o.reason.Load(); reason != nil {
+	if reason := o.notReadyReason.Load(); reason != nil {
 		return *reason
 	}
-	return noAnswer
+	return noCoordinatorMessage
 }
 
-// now returns the real Backend as the interface T, without waiting. ok is false if there is none yet, or if it lacks T.
-func now[T any](o *Opening) (calls T, ok bool) {
+// currentBackendAs returns the real Backend as the interface T, without waiting. ok is false if there is none yet, or if it lacks T.
+func currentBackendAs[T any](o *Opening) (calls T, ok bool) {
 	if b := o.backend.Load(); b != nil {
 		calls, ok = (*b).(T)
 	}
 	return calls, ok
 }
 
-func (o *Opening) get(ctx context.Context) (Backend, error) {
-	if b, ok := now[Backend](o); ok {
+func (o *Opening) awaitBackend(ctx context.Context) (Backend, error) {
+	if b, ok := currentBackendAs[Backend](o); ok {
 		return b, nil
 	}
-	o.begun()
-	timer := time.NewTimer(time.Until(o.refuse))
+	o.ensureInit()
+	timer := time.NewTimer(time.Until(o.graceDeadline))
 	defer timer.Stop()
 	select {
 	case <-o.opened:
@@ -92,12 +92,12 @@ func (o *Opening) get(ctx context.Context) (Backend, error) {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	return nil, notFound(o.NotReady())
+	return nil, clusterNotFoundError(o.NotReady())
 }
 
 // Get implements KV.
 func (o *Opening) Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return client.Value{}, err
 	}
@@ -106,7 +106,7 @@ func (o *Opening) Get(ctx context.Context, key []byte, options ...client.Option)
 
 // Head implements KV.
 func (o *Opening) Head(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return client.Value{}, err
 	}
@@ -115,7 +115,7 @@ func (o *Opening) Head(ctx context.Context, key []byte, options ...client.Option
 
 // Put implements KV.
 func (o *Opening) Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return client.Result{}, err
 	}
@@ -124,7 +124,7 @@ func (o *Opening) Put(ctx context.Context, key, value []byte, options ...client.
 
 // Delete implements KV.
 func (o *Opening) Delete(ctx context.Context, key []byte, options ...client.Option) (client.Result, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return client.Result{}, err
 	}
@@ -133,7 +133,7 @@ func (o *Opening) Delete(ctx context.Context, key []byte, options ...client.Opti
 
 // Incr implements KV.
 func (o *Opening) Incr(ctx context.Context, key []byte, delta int64, options ...client.Option) (int64, client.Result, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return 0, client.Result{}, err
 	}
@@ -142,7 +142,7 @@ func (o *Opening) Incr(ctx context.Context, key []byte, delta int64, options ...
 
 // Table returns nil until there is a Backend.
 func (o *Opening) Table() *ring.Table {
-	if b, ok := now[Cluster](o); ok {
+	if b, ok := currentBackendAs[Cluster](o); ok {
 		return b.Table()
 	}
 	return nil
@@ -150,7 +150,7 @@ func (o *Opening) Table() *ring.Table {
 
 // CoordinatorsTable returns nil until there is a Backend.
 func (o *Opening) CoordinatorsTable() *ring.Table {
-	if b, ok := now[Cluster](o); ok {
+	if b, ok := currentBackendAs[Cluster](o); ok {
 		return b.CoordinatorsTable()
 	}
 	return nil
@@ -158,7 +158,7 @@ func (o *Opening) CoordinatorsTable() *ring.Table {
 
 // Locate returns the zero Location until there is a Backend. Table shows whether there is one.
 func (o *Opening) Locate(key []byte) client.Location {
-	if b, ok := now[Cluster](o); ok {
+	if b, ok := currentBackendAs[Cluster](o); ok {
 		return b.Locate(key)
 	}
 	return client.Location{}
@@ -166,7 +166,7 @@ func (o *Opening) Locate(key []byte) client.Location {
 
 // Cluster asks a coordinator for the state of the cluster.
 func (o *Opening) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func (o *Opening) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, err
 
 // CountCopies returns nil until there is a Backend.
 func (o *Opening) CountCopies(ctx context.Context, partitions ...ring.PartitionID) []client.NodeCopies {
-	if b, ok := now[Cluster](o); ok {
+	if b, ok := currentBackendAs[Cluster](o); ok {
 		return b.CountCopies(ctx, partitions...)
 	}
 	return nil
@@ -185,7 +185,7 @@ func (o *Opening) CountCopies(ctx context.Context, partitions ...ring.PartitionI
 func (o *Opening) RecoverPartitions(
 	ctx context.Context, req *kringv1.RecoverPartitionsRequest,
 ) (*kringv1.RecoverPartitionsResponse, error) {
-	b, err := o.get(ctx)
+	b, err := o.awaitBackend(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -194,14 +194,14 @@ func (o *Opening) RecoverPartitions(
 
 // Stats returns zeros until there is a Backend.
 func (o *Opening) Stats() client.Stats {
-	if b, ok := now[Cluster](o); ok {
+	if b, ok := currentBackendAs[Cluster](o); ok {
 		return b.Stats()
 	}
 	return client.Stats{}
 }
 
-// found returns a channel that is closed when there is a Backend.
-func (o *Opening) found() <-chan struct{} {
-	o.begun()
+// backendReady returns a channel that is closed when there is a Backend.
+func (o *Opening) backendReady() <-chan struct{} {
+	o.ensureInit()
 	return o.opened
 }

@@ -12,8 +12,8 @@ import (
 
 // These methods are released. A new call needs none, because As reaches the real Backend.
 
-// failing returns a sequence that has only an error.
-func failing[T any](err error) iter.Seq2[T, error] {
+// errorSeq returns a sequence that has only an error.
+func errorSeq[T any](err error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		yield(none, err)
@@ -22,16 +22,16 @@ func failing[T any](err error) iter.Seq2[T, error] {
 
 // Scan implements Lister.
 func (o *Opening) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
-	b, err := behind[Lister](ctx, o, kverr.BadRequest, "list keys")
+	b, err := awaitBackendAs[Lister](ctx, o, kverr.BadRequest, "list keys")
 	if err != nil {
-		return failing[client.Item](err)
+		return errorSeq[client.Item](err)
 	}
 	return b.Scan(ctx, r)
 }
 
 // CountKeys implements Lister.
 func (o *Opening) CountKeys(ctx context.Context, r client.Range) (uint64, error) {
-	b, err := behind[Lister](ctx, o, kverr.BadRequest, "list keys")
+	b, err := awaitBackendAs[Lister](ctx, o, kverr.BadRequest, "list keys")
 	if err != nil {
 		return 0, err
 	}
@@ -40,7 +40,7 @@ func (o *Opening) CountKeys(ctx context.Context, r client.Range) (uint64, error)
 
 // Usage implements Measurer.
 func (o *Opening) Usage(ctx context.Context, prefix []byte, within [][]byte, add func(*kringv1.GetUsageResponse)) ([]client.UsageGap, error) {
-	b, err := behind[Measurer](ctx, o, kverr.BadRequest, "measure keys")
+	b, err := awaitBackendAs[Measurer](ctx, o, kverr.BadRequest, "measure keys")
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (o *Opening) Usage(ctx context.Context, prefix []byte, within [][]byte, add
 
 // Atomic implements Transactor.
 func (o *Opening) Atomic(ctx context.Context, ops []client.Op, opts ...client.Option) ([]client.OpResult, error) {
-	b, err := behind[Transactor](ctx, o, kverr.BadRequest, "run transactions")
+	b, err := awaitBackendAs[Transactor](ctx, o, kverr.BadRequest, "run transactions")
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (o *Opening) Atomic(ctx context.Context, ops []client.Op, opts ...client.Op
 
 // Touch implements Toucher.
 func (o *Opening) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...client.Option) (client.Result, error) {
-	b, err := behind[Toucher](ctx, o, kverr.BadRequest, "change the TTL of a key")
+	b, err := awaitBackendAs[Toucher](ctx, o, kverr.BadRequest, "change the TTL of a key")
 	if err != nil {
 		return client.Result{}, err
 	}
@@ -67,7 +67,7 @@ func (o *Opening) Touch(ctx context.Context, key []byte, ttl time.Duration, opts
 
 // DeletePrefix implements PrefixDeleter.
 func (o *Opening) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64) error) (uint64, error) {
-	b, err := behind[PrefixDeleter](ctx, o, kverr.BadRequest, "delete a prefix")
+	b, err := awaitBackendAs[PrefixDeleter](ctx, o, kverr.BadRequest, "delete a prefix")
 	if err != nil {
 		return 0, err
 	}
@@ -76,16 +76,16 @@ func (o *Opening) DeletePrefix(ctx context.Context, prefix []byte, progress func
 
 // WatchBatches implements KeyWatcher.
 func (o *Opening) WatchBatches(ctx context.Context, r client.Range, options client.WatchOptions) iter.Seq2[[]*client.Change, error] {
-	b, err := behind[KeyWatcher](ctx, o, kverr.BadRequest, "watch keys")
+	b, err := awaitBackendAs[KeyWatcher](ctx, o, kverr.BadRequest, "watch keys")
 	if err != nil {
-		return failing[[]*client.Change](err)
+		return errorSeq[[]*client.Change](err)
 	}
 	return b.WatchBatches(ctx, r, options)
 }
 
 // WatchStats returns zeros until there is a Backend.
 func (o *Opening) WatchStats() client.WatchStats {
-	if b, ok := now[KeyWatcher](o); ok {
+	if b, ok := currentBackendAs[KeyWatcher](o); ok {
 		return b.WatchStats()
 	}
 	return client.WatchStats{}
@@ -93,7 +93,7 @@ func (o *Opening) WatchStats() client.WatchStats {
 
 // Backups returns an error until there is a Backend, and if it does not implement BackupCalls.
 func (o *Opening) Backups() (client.Backups, error) {
-	if b, ok := now[BackupCalls](o); ok {
+	if b, ok := currentBackendAs[BackupCalls](o); ok {
 		return b.Backups()
 	}
 	return client.Backups{}, ErrNoBackups
@@ -101,7 +101,7 @@ func (o *Opening) Backups() (client.Backups, error) {
 
 // Busy returns nil until there is a Backend, and if it does not implement BusyNodes.
 func (o *Opening) Busy(ctx context.Context, limit int) []client.NodeBusy {
-	if b, ok := now[BusyNodes](o); ok {
+	if b, ok := currentBackendAs[BusyNodes](o); ok {
 		return b.Busy(ctx, limit)
 	}
 	return nil
@@ -109,7 +109,7 @@ func (o *Opening) Busy(ctx context.Context, limit int) []client.NodeBusy {
 
 // Check returns nil until there is a Backend, and if it does not implement CheckedNodes.
 func (o *Opening) Check(ctx context.Context, start bool) []client.NodeCheck {
-	if b, ok := now[CheckedNodes](o); ok {
+	if b, ok := currentBackendAs[CheckedNodes](o); ok {
 		return b.Check(ctx, start)
 	}
 	return nil
@@ -117,7 +117,7 @@ func (o *Opening) Check(ctx context.Context, start bool) []client.NodeCheck {
 
 // Detours returns nil until there is a Backend.
 func (o *Opening) Detours() []client.Detour {
-	if b, ok := now[Detours](o); ok {
+	if b, ok := currentBackendAs[Detours](o); ok {
 		return b.Detours()
 	}
 	return nil

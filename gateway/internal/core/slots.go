@@ -12,11 +12,11 @@ import (
 // The tuned factors of connections. Only TestAblations changes them.
 var (
 	// SlotTurn is how long a connection keeps its slot while others wait, because each new connection costs a handshake.
-	SlotTurn     = time.Second
-	unnamedShare = 0.75                   // of the slots need no header, and the rest stays for other clients behind a flood's proxy
-	wantedShare  = 0.5                    // of an equal share is safe from turns, so that a modest client keeps its connections
-	leastQuiet   = 250 * time.Millisecond // is how long a full lobby waits for a header, which may be that of a probe
-	lagEvery     = 16                     // one in so many requests is a sample of the lag, because each sample costs a system call
+	SlotTurn              = time.Second
+	unnamedShare          = 0.75                   // of the slots need no header, and the rest stays for other clients behind a flood's proxy
+	wantedShare           = 0.5                    // of an equal share is safe from turns, so that a modest client keeps its connections
+	minIdleBeforeEviction = 250 * time.Millisecond // is how long a full lobby waits for a header, which may be that of a probe
+	requestsPerLagSample  = 16                     // one in so many requests is a sample of the lag, because each sample costs a system call
 )
 
 // Slots shares the open connections of all doors between clients.
@@ -24,31 +24,31 @@ var (
 // The doors accept every connection, because only then can they tell a probe from a flood. A connection without a slot
 // waits in the lobby, where it takes little memory.
 type Slots struct {
-	budget *Budget
-	lobby  lobby
+	budget      *Budget
+	acceptQueue acceptQueue
 }
 
 // NewSlots returns slots for so many open connections, and a lobby for so many more.
 func NewSlots(open, waiting int) *Slots {
 	return &Slots{
-		budget: newBudget(int64(open), "connections"),
-		lobby:  lobby{most: waiting, left: make(chan struct{}, 1), groups: map[group]*list.List{}},
+		budget:      newBudget(int64(open), "connections"),
+		acceptQueue: acceptQueue{capacity: waiting, spaceFreed: make(chan struct{}, 1), groups: map[pendingGroup]*list.List{}},
 	}
 }
 
 // Slot is the place of one connection. It is safe for concurrent use.
 type Slot struct {
-	slots *Slots
-	taken time.Time
+	slots      *Slots
+	acquiredAt time.Time
 
 	mu     sync.Mutex
 	caller admission.Caller
 	ticket admission.Ticket
 }
 
-// Try returns a slot while slots are plentiful, and otherwise nil.
-func (s *Slots) Try(client string) *Slot {
-	slot := &Slot{slots: s, taken: time.Now(), caller: admission.Caller{Client: client}}
+// TryAcquire returns a slot while slots are plentiful, and otherwise nil.
+func (s *Slots) TryAcquire(client string) *Slot {
+	slot := &Slot{slots: s, acquiredAt: time.Now(), caller: admission.Caller{Client: client}}
 	if float64(s.budget.Used()) >= unnamedShare*float64(s.budget.Limit()) || !s.budget.Resize(&slot.ticket, slot.caller, 1, false) {
 		return nil
 	}
@@ -58,12 +58,12 @@ func (s *Slots) Try(client string) *Slot {
 // Stats counts the connections that wait for a slot, and those that were refused.
 func (s *Slots) Stats() admission.Stats {
 	stats := s.budget.Stats()
-	stats.Refused += s.lobby.evicted.Load()
+	stats.Refused += s.acceptQueue.evictions.Load()
 	return stats
 }
 
-// Rename counts the slot for another client.
-func (s *Slot) Rename(client string) {
+// SetClient counts the slot for another client.
+func (s *Slot) SetClient(client string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if client == s.caller.Client || s.ticket.Cost() == 0 {
@@ -72,12 +72,12 @@ func (s *Slot) Rename(client string) {
 	old := s.ticket
 	s.caller.Client, s.ticket = client, admission.Ticket{}
 	s.slots.budget.Resize(&s.ticket, s.caller, 1, true)
-	old.Skip()
+	old.ReleaseUnmeasured()
 }
 
-// Wanted reports whether the connection should end, because others wait and its client holds many slots.
-func (s *Slot) Wanted() bool {
-	if s.slots.budget.Stats().Waiting == 0 || time.Since(s.taken) < SlotTurn {
+// ShouldYield reports whether the connection should end, because others wait and its client holds many slots.
+func (s *Slot) ShouldYield() bool {
+	if s.slots.budget.Stats().Waiting == 0 || time.Since(s.acquiredAt) < SlotTurn {
 		return false
 	}
 	s.mu.Lock()
@@ -90,7 +90,7 @@ func (s *Slot) Wanted() bool {
 func (s *Slot) Release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ticket.Skip() // the end of a connection says nothing about its wait
+	s.ticket.ReleaseUnmeasured() // the end of a connection says nothing about its wait
 }
 
 // Renewable is implemented by connections that can become outdated, because their certificate has been replaced. The

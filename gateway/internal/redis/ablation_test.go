@@ -36,7 +36,7 @@ func TestAblations(t *testing.T) {
 		{"reservations", func(c *contest, with bool) { c.grants = with; writerOfABusyKey(c) }},
 		{"hot keys", func(c *contest, with bool) {
 			if !with {
-				c.door.hot.lifetime = -time.Hour
+				c.frontend.hotKeys.lifetime = -time.Hour
 			}
 			writerOfABusyKey(c)
 		}},
@@ -50,7 +50,7 @@ func TestAblations(t *testing.T) {
 			for i, with := range []bool{true, false} {
 				c := newContest(t)
 				a.load(c, with)
-				requests[i], conflicts[i] = int(c.requests.Load()), int(testutil.ToFloat64(c.door.metrics.repeats))
+				requests[i], conflicts[i] = int(c.requests.Load()), int(testutil.ToFloat64(c.frontend.metrics.conflicts))
 			}
 			t.Logf("with and without: %v requests, %v conflicts", requests, conflicts)
 			require.LessOrEqual(t, 4*requests[0], 3*requests[1], "requests")
@@ -64,7 +64,7 @@ func clientsOfOneKey(c *contest, with bool) {
 	const clients = 20
 	var begun atomic.Int64
 	writing, released := make(chan struct{}, clients), make(chan struct{})
-	c.rival = func(commit bool) {
+	c.competingWriter = func(commit bool) {
 		if commit && begun.Add(1) <= clients {
 			writing <- struct{}{}
 			<-released
@@ -76,10 +76,10 @@ func clientsOfOneKey(c *contest, with bool) {
 		j := &job{tasks: []*task{c.task("append", "k", "x")}, deadline: time.Now().Add(time.Hour)}
 		jobs[i] = j
 		if with {
-			group.Go(func() { j.err = c.door.perform(j.tasks) })
-			c.door.awaitJobs("k", i+1)
+			group.Go(func() { j.err = c.frontend.executeTasks(j.tasks) })
+			c.frontend.awaitJobs("k", i+1)
 		} else {
-			group.Go(func() { c.door.runRound([]*job{j}) })
+			group.Go(func() { c.frontend.runRound([]*job{j}) })
 			<-writing
 		}
 	}
@@ -93,7 +93,7 @@ func clientsOfOneKey(c *contest, with bool) {
 
 // writerOfABusyKey appends to a key 40 times. Another gateway tries to write the key before three of four commits.
 func writerOfABusyKey(c *contest) {
-	c.rival = func(commit bool) {
+	c.competingWriter = func(commit bool) {
 		if commit && c.random.IntN(4) > 0 {
 			c.overwrite("k")
 		}
@@ -107,16 +107,16 @@ func writerOfABusyKey(c *contest) {
 // four requests.
 func readerOfABusyTree(c *contest, with bool) {
 	require.Equal(c.t, ":500", c.other.do(numbered("hset h", 500, "f#", "000")...))
-	c.rival = func(bool) {
+	c.competingWriter = func(bool) {
 		if c.random.IntN(4) == 0 {
 			c.other.expect(fmt.Sprintf("hset h f1 %03d f499 %03[1]d => :0", c.random.IntN(1000)))
 		}
 	}
 	for range 10 {
 		t := c.task("hmget", "h", "f1", "f499")
-		t.uses[0].access |= unwritable
+		t.keyAccesses[0].access |= noWriteRight
 		if !with {
-			beforeSteps(t, func(at *attempt) { at.lessons.pageBytes = math.MaxInt / 2 }) // leaves no room for a page
+			beforeSteps(t, func(at *attempt) { at.hints.pageBytes = math.MaxInt / 2 }) // leaves no room for a page
 		}
 		both := c.run(t).Items
 		require.Equal(c.t, both[0], both[1])
@@ -126,11 +126,11 @@ func readerOfABusyTree(c *contest, with bool) {
 // gatewaysOfOneQueue lets two gateways take turns in moving the elements of a list from its front to its end.
 func gatewaysOfOneQueue(c *contest, with bool) {
 	require.Equal(c.t, ":500", c.other.do(numbered("rpush q", 500, "job #")...))
-	c.door.hot.add("q")
+	c.frontend.hotKeys.add("q")
 	for i := range 40 {
 		c.other.expect("lmove q q left right => $job…")
 		if !with {
-			c.door.pages.written = nil
+			c.frontend.pageCache.writtenByTag = nil
 		}
 		require.Equal(c.t, "job "+strconv.Itoa(2*i+1), c.run(c.task("lmove", "q", "q", "left", "right")).Text)
 	}
@@ -142,7 +142,7 @@ func scriptWithUndeclaredKeys(c *contest, with bool) {
 	c.overwrite("{q}50")
 	t := c.task("eval", "local n = 0 for i = 1, 100 do n = n + redis.call('exists', '{q}' .. i) end return n", "0")
 	if !with {
-		beforeSteps(t, func(at *attempt) { at.guesses = 0 })
+		beforeSteps(t, func(at *attempt) { at.speculativePassesLeft = 0 })
 	}
 	require.EqualValues(c.t, 1, c.run(t).Int)
 }
@@ -151,7 +151,7 @@ func scriptWithUndeclaredKeys(c *contest, with bool) {
 // halving, the whole pipeline runs again until it commits.
 func pipelineOfBusyKeys(c *contest, with bool) {
 	keys := numbered("", 128, "k#")
-	c.rival = func(commit bool) {
+	c.competingWriter = func(commit bool) {
 		for i := 0; commit && i < 4; i++ {
 			c.overwrite(keys[c.random.IntN(len(keys))])
 		}
@@ -161,42 +161,42 @@ func pipelineOfBusyKeys(c *contest, with bool) {
 		tasks = append(tasks, c.task("append", key, "x"))
 	}
 	if !with {
-		require.NoError(c.t, c.door.settle(tasks, c.door.newTimeLimit(tasks, time.Now().Add(time.Hour)), true))
+		require.NoError(c.t, c.frontend.runUntilCommitted(tasks, c.frontend.newTimeLimit(tasks, time.Now().Add(time.Hour)), true))
 		return
 	}
 	// The test calls runInOrder itself, because a socket could split the pipeline.
-	conn := &conn{Server: c.door.Server, caller: c.door.Caller(""), protocol: 2, backlog: backlog{began: time.Now()}}
+	conn := &conn{Server: c.frontend.Server, caller: c.frontend.Caller(""), protocol: 2, backlog: backlog{began: time.Now()}}
 	conn.runInOrder(tasks)
-	require.Regexp(c.t, fmt.Sprintf(`^(:\d\r\n){%d}$`, len(keys)), string(conn.answers))
+	require.Regexp(c.t, fmt.Sprintf(`^(:\d\r\n){%d}$`, len(keys)), string(conn.answerBuffer))
 }
 
 // beforeSteps makes each pass of a task call hook first.
 func beforeSteps(t *task, hook func(*attempt)) {
-	v := &verb{inAttempt: func(at *attempt, _ *task, _ []string) (resp.Value, error) {
+	v := &commandDef{attemptHandler: func(at *attempt, _ *task, _ []string) (resp.Value, error) {
 		hook(at)
 		return resp.OK, nil
 	}}
-	t.steps = slices.Insert(t.steps, 0, step{call: call{verb: v}})
+	t.steps = slices.Insert(t.steps, 0, step{call: call{commandDef: v}})
 }
 
 // contest is the cluster of a gateway that competes with others. It counts the gateway's requests. Like a real cluster, it has many
 // partitions, keeps other writers from reserved keys, and reports the failed conditions of only one partition.
 type contest struct {
 	*memory
-	t        *testing.T
-	table    *ring.Table
-	door     *door
-	other    *peer // a client of another gateway
-	random   *rand.Rand
-	grants   bool              // reservations
-	rival    func(commit bool) // runs before each request of door
-	requests atomic.Int64
-	reserved sync.Map // the keys that door has reserved since its last commit
+	t               *testing.T
+	table           *ring.Table
+	frontend        *testFrontend
+	other           *peer // a client of another gateway
+	random          *rand.Rand
+	grants          bool              // reservations
+	competingWriter func(commit bool) // runs before each request of door
+	requests        atomic.Int64
+	reserved        sync.Map // the keys that door has reserved since its last commit
 }
 
 func newContest(t *testing.T) *contest {
 	const partitions = 1024
-	c := &contest{memory: newMemory(), t: t, random: rand.New(rand.NewPCG(1, 2)), grants: true, rival: func(bool) {}}
+	c := &contest{memory: newMemory(), t: t, random: rand.New(rand.NewPCG(1, 2)), grants: true, competingWriter: func(bool) {}}
 	c.table = c.memory.Table()
 	c.table.Partitions = slices.Repeat(c.table.Partitions, partitions)
 	// The door does not listen, so no sweeper adds requests. The long times keep the counts independent of the machine's speed.
@@ -205,21 +205,21 @@ func newContest(t *testing.T) *contest {
 	smallPages(&config, &own)
 	shared, err := core.New(config)
 	require.NoError(t, err)
-	c.door = &door{Server: New(shared, own), t: t}
-	t.Cleanup(func() { require.NoError(t, c.door.Shutdown(context.Background())) })
-	c.door.hot.lifetime = time.Hour
+	c.frontend = &testFrontend{Server: New(shared, own), t: t}
+	t.Cleanup(func() { require.NoError(t, c.frontend.Shutdown(context.Background())) })
+	c.frontend.hotKeys.lifetime = time.Hour
 	c.other = open(t, c.memory, smallPages).dial()
 	return c
 }
 
 func (c *contest) task(args ...string) *task {
-	return (&conn{Server: c.door.Server}).newTask(call{verb: verbOf(args[0]), args: args})
+	return (&conn{Server: c.frontend.Server}).newTask(call{commandDef: lookupCommand(args[0]), args: args})
 }
 
 // run returns the answer of a task, which must succeed.
 func (c *contest) run(t *task) resp.Value {
-	require.NoError(c.t, c.door.perform([]*task{t}))
-	require.False(c.t, t.answer.Failed(), t.answer.Text)
+	require.NoError(c.t, c.frontend.executeTasks([]*task{t}))
+	require.False(c.t, t.answer.IsError(), t.answer.Text)
 	return t.answer
 }
 
@@ -234,7 +234,7 @@ func (c *contest) Table() *ring.Table { return c.table }
 
 func (c *contest) Get(ctx context.Context, key []byte, _ ...client.Option) (client.Value, error) {
 	c.requests.Add(1)
-	c.rival(false)
+	c.competingWriter(false)
 	return c.memory.Get(ctx, key)
 }
 
@@ -250,7 +250,7 @@ func (c *contest) Put(ctx context.Context, key, value []byte, options ...client.
 func (c *contest) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
 	commit := ops[0].Kind != client.OpGet
 	c.requests.Add(1)
-	c.rival(commit)
+	c.competingWriter(commit)
 	if commit {
 		c.reserved.Clear()
 	} else if c.grants && len(options) > 0 {

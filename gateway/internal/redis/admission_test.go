@@ -101,19 +101,19 @@ func TestOverload(t *testing.T) {
 			return nil
 		})
 		openAt(t, p, store, func(_ *core.Config, c *Config) { c.clientTimeout = time.Second })
-		var patient sync.WaitGroup
-		patient.Go(func() {
+		var pipelining sync.WaitGroup
+		pipelining.Go(func() {
 			for i := range 2 * seconds {
 				<-time.After(time.Second / 3)
 				var keys []string
-				for k := range longPipeline {
+				for k := range longPipelineTasks {
 					keys = append(keys, fmt.Sprint("pipeline", i, "/", k))
 				}
-				assert.Equal(t, strings.Repeat("+OK", longPipeline), strings.Join(p.set(keys...), ""))
+				assert.Equal(t, strings.Repeat("+OK", longPipelineTasks), strings.Join(p.set(keys...), ""))
 			}
 		})
 		flood := p.offer("flood", 3*capacity, seconds)
-		patient.Wait()
+		pipelining.Wait()
 
 		assert.Len(t, flood, 2, "a command succeeds, or is refused")
 		assert.Greater(t, len(flood["+OK"]), capacity*seconds*7/10)

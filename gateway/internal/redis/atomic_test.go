@@ -122,12 +122,12 @@ func TestWatchOfAnAbsentKeySurvivesAFailover(t *testing.T) {
 }
 
 // awaitJobs waits until so many jobs have the turn of a key, or wait for it.
-func (d *door) awaitJobs(key string, n int) {
+func (d *testFrontend) awaitJobs(key string, n int) {
 	await.Until(d.t, "the command to wait", func() bool {
-		d.turns.mu.Lock()
-		defer d.turns.mu.Unlock()
+		d.scheduler.mu.Lock()
+		defer d.scheduler.mu.Unlock()
 		jobs := 0
-		for _, r := range d.turns.queues[key] {
+		for _, r := range d.scheduler.roundsByKey[key] {
 			jobs += len(r.jobs)
 		}
 		return jobs == n
@@ -220,11 +220,11 @@ func TestWaitingCommandsShareOneWrite(t *testing.T) {
 // TestTransfersThroughTwoGateways has overlapping keys in every order, so a deadlock or a lost update would show.
 func TestTransfersThroughTwoGateways(t *testing.T) {
 	store := newMemory()
-	doors := []*door{open(t, store), open(t, store, func(_ *core.Config, c *Config) { c.KeyOrder = true })}
+	frontends := []*testFrontend{open(t, store), open(t, store, func(_ *core.Config, c *Config) { c.KeyOrder = true })}
 	var group sync.WaitGroup
 	var counted atomic.Int64
 	for i := range 8 {
-		p := doors[i%2].dial()
+		p := frontends[i%2].dial()
 		group.Go(func() {
 			for n := range 100 {
 				from, to := strconv.Itoa((i+n)%4), strconv.Itoa((i+2*n+1)%4)
@@ -240,7 +240,7 @@ func TestTransfersThroughTwoGateways(t *testing.T) {
 		})
 	}
 	group.Wait()
-	p := doors[0].dial()
+	p := frontends[0].dial()
 	require.Equal(t, ":0", p.do("eval", "local s = 0 for i = 0, 3 do s = s + redis.call('get', i) end return s", "0"))
 	require.Positive(t, counted.Load())
 	p.expect("get n => $" + strconv.FormatInt(counted.Load(), 10))

@@ -22,100 +22,100 @@ import (
 // attempt is one try to run tasks.
 type attempt struct {
 	*Server
-	reading
-	pass
-	computing
-	tasks     []*task
-	limit     *timeLimit
-	ctx       context.Context // of limit
-	lessons   *lessons
-	env       command.Env
-	keyLimit  int
-	shared    bool           // it runs several tasks
-	mayBeBulk bool           // it runs one task, which is no bulk task yet
-	writes    bool           // a task may write
-	first     pubsub.Receipt // of the first message, after the commit
-	memory    *core.Charge
-	base      int // of memory, before the attempt
-	began     time.Time
-	waited    time.Duration // for the reads of keys, for a processor, and for other scripts
-	pagesRead int
-	staged    bool // a tree has stored pages before the commit
+	readState
+	passState
+	cpuUsage
+	tasks           []*task
+	timeLimit       *timeLimit
+	ctx             context.Context // of limit
+	hints           *retryHints
+	env             command.Env
+	keyLimit        int
+	hasManyTasks    bool           // it runs several tasks
+	mayBeBulk       bool           // it runs one task, which is no bulk task yet
+	mayWrite        bool           // a task may write
+	firstReceipt    pubsub.Receipt // of the first message, after the commit
+	memory          *core.MemoryCharge
+	baseMemoryBytes int // of memory, before the attempt
+	began           time.Time
+	waitTime        time.Duration // for the reads of keys, for a processor, and for other scripts
+	pagesRead       int
+	hasStagedPages  bool // a tree has stored pages before the commit
 }
 
-// pass is one run of an attempt's tasks. It holds the keys that they have used, with their changes.
-type pass struct {
-	slots        map[string]*slot
-	messages     []pubsub.Message
-	bytes        int                          // of the transaction that would commit the attempt
-	pageOps      int                          // of that transaction
-	covered      int                          // the most of those bytes that the gateway has counted; see room
-	answered     int                          // bytes of all answers
-	hits, misses int64                        // see countLookups
-	takes        bool                         // a blocking command has removed an element
-	guards       map[ring.PartitionID]*guards // of a bulk task
-	cached       *command.Entry               // see storeCached
+// passState is one run of an attempt's tasks. It holds the keys that they have used, with their changes.
+type passState struct {
+	keyStates       map[string]*keyState
+	messages        []pubsub.Message
+	txnBytes        int                                 // of the transaction that would commit the attempt
+	pageOps         int                                 // of that transaction
+	chargedTxnBytes int                                 // the most of those bytes that the gateway has counted; see room
+	answerBytes     int                                 // bytes of all answers
+	hits, misses    int64                               // see countLookups
+	poppedElement   bool                                // a blocking command has removed an element
+	absenceGuards   map[ring.PartitionID]*absenceGuards // of a bulk task
+	cachedResult    *command.Entry                      // see storeCachedResult
 
-	ready    []string // keys whose waiters are still to be served
-	served   []service
-	unserved []string // keys whose waiters need another attempt
-	delayed  bool     // a waiter needs a partition that is offline
+	readyKeys              []string // keys whose waiters are still to be served
+	servedWaiters          []servedWaiter
+	unservedKeys           []string // keys whose waiters need another attempt
+	waiterPartitionOffline bool     // a waiter needs a partition that is offline
 }
 
-// slot is one key of an attempt.
-type slot struct {
-	entry    *command.Entry // nil: absent
-	access   command.Access // of its first use
-	fetched  bool
-	version  uint64 // as fetched; 0: absent
-	used     bool   // a command has depended on the fetched state, so the commit needs its version as a condition
-	changed  bool
-	anchored bool // attempt.pageOps counts its anchor
-	bytes    int  // of attempt.bytes
-	decoded  int  // of attempt.memory: what the entry needs besides the stored value
+// keyState is one key of an attempt.
+type keyState struct {
+	entry         *command.Entry // nil: absent
+	access        command.Access // of its first use
+	fetched       bool
+	version       uint64 // as fetched; 0: absent
+	inReadSet     bool   // a command has depended on the fetched state, so the commit needs its version as a condition
+	changed       bool
+	anchorCounted bool // attempt.pageOps counts its anchor
+	txnBytes      int  // of attempt.bytes
+	decodedBytes  int  // of attempt.memory: what the entry needs besides the stored value
 }
 
 var (
 	errTooManyBytes = &limitError{
-		message: fmt.Sprintf("a command, MULTI or script may write at most %d MiB: split it", client.MaxAtomicBytes>>20), ofAttempt: true,
+		message: fmt.Sprintf("a command, MULTI or script may write at most %d MiB: split it", client.MaxAtomicBytes>>20), wholeAttempt: true,
 	}
 	// errWatchFailed says that a key has changed since WATCH.
 	errWatchFailed = errors.New("a watched key has changed")
 )
 
 // runAttempt runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
-func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) error {
+func (s *Server) runAttempt(limit *timeLimit, tasks []*task, hints *retryHints) error {
 	at := &attempt{
-		Server: s, tasks: tasks, limit: limit, ctx: limit.ctx,
-		lessons: lessons, shared: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
-		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: tasks[0].memory,
+		Server: s, tasks: tasks, timeLimit: limit, ctx: limit.ctx,
+		hints: hints, hasManyTasks: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
+		env: command.Env{MaxValueBytes: int(s.Limits.MaxValueBytes), MaxAnswerBytes: s.answerByteLimit()}, memory: tasks[0].memory,
 	}
-	if at.memory == nil || at.shared {
-		at.memory = &core.Charge{Memory: s.Answers, Caller: tasks[0].caller}
+	if at.memory == nil || at.hasManyTasks {
+		at.memory = &core.MemoryCharge{Memory: s.AnswerMemory, Caller: tasks[0].caller}
 	}
-	at.base = at.memory.Used()
-	if err := at.awaitMemory(lessons.memory - at.base); err != nil {
+	at.baseMemoryBytes = at.memory.Used()
+	if err := at.awaitMemory(hints.neededMemory - at.baseMemoryBytes); err != nil {
 		return err
 	}
-	at.known, at.env.Host = map[string]*client.OpResult{}, pageHost{at}
-	at.env.Room = at.room
-	at.mayBeBulk = len(tasks) == 1 && len(tasks[0].steps) > 0 && lessons.bulk == nil
-	if b := lessons.bulk; b != nil {
-		at.known, at.reads = b.known, 2 // Earlier tries have read at several moments, so the commit must confirm the keys.
-		if b.guarded {
+	at.readCache, at.env.Host = map[string]*client.OpResult{}, pageHost{at}
+	at.env.ReserveMemory = at.chargeWriteBytes
+	at.mayBeBulk = len(tasks) == 1 && len(tasks[0].steps) > 0 && hints.bulk == nil
+	if b := hints.bulk; b != nil {
+		at.readCache, at.readCount = b.readCache, 2 // Earlier tries have read at several moments, so the commit must confirm the keys.
+		if b.guardsEnabled {
 			at.keyLimit = client.MaxGuardedOps
 		}
 	}
-	if s.level() >= ring.TreeLevel {
+	if s.clusterLevel() >= ring.TreeLevel {
 		at.env.PageBytes = s.config.pageBytes
 	}
 	defer func() {
-		at.releaseServed() // after a panic
-		at.rest()
-		lessons.memory = max(lessons.memory, at.memory.Lacking())
-		at.memory.Set(at.base)
+		at.releaseServedWaiters() // after a panic
+		at.releaseCPU()
+		hints.neededMemory = max(hints.neededMemory, at.memory.TakeNeededBytes())
+		at.memory.Set(at.baseMemoryBytes)
 	}()
-	err := at.endService(tasks, at.run(tasks))
+	err := at.finishServedWaiters(tasks, at.run(tasks))
 	at.endReservation()
 	if errors.Is(err, errWatchFailed) {
 		tasks[0].answer = resp.NullArray
@@ -126,131 +126,131 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) e
 	}
 	at.stats.lookups.hits.Add(at.hits)
 	at.stats.lookups.misses.Add(at.misses)
-	at.storeCached(tasks[0])
+	at.storeCachedResult(tasks[0])
 	for _, t := range tasks {
-		if t.published > 0 {
-			t.receipt = at.first.Plus(t.published - 1)
+		if t.lastMessageNumber > 0 {
+			t.receipt = at.firstReceipt.Offset(t.lastMessageNumber - 1)
 		}
 	}
-	at.passMemory()
+	at.transferMemoryToTasks()
 	return nil
 }
 
-// errOutOfTurn ends a task that has run ahead of earlier ones, and has found no spare memory.
-var errOutOfTurn = kverr.New(kverr.Busy, "the command must wait for earlier ones")
+// errNoReadAheadMemory ends a task that has run ahead of earlier ones, and has found no spare memory.
+var errNoReadAheadMemory = kverr.New(kverr.Busy, "the command must wait for earlier ones")
 
 // awaitMemory waits for the bytes that an earlier try has lacked. The wait does not count against the time limit.
 func (at *attempt) awaitMemory(bytes int) error {
 	if bytes <= 0 {
 		return nil
 	}
-	if at.memory.Memory == at.ReadAhead {
-		return errOutOfTurn
+	if at.memory.Memory == at.ReadAheadMemory {
+		return errNoReadAheadMemory
 	}
-	at.turns.prolong(keysToWrite(at.tasks))
-	err := at.memory.Wait(at.limit.base, admission.Request{Cost: bytes, Deadline: at.latest(), Gone: at.abandoned})
-	if err == nil && at.excuse(time.Since(at.began)) != nil {
+	at.scheduler.markLongRunning(keysToWrite(at.tasks))
+	err := at.memory.WaitAdd(at.timeLimit.parent, admission.Request{Cost: bytes, Deadline: at.hardDeadline(), CallerGone: at.clientGaveUp})
+	if err == nil && at.extendDeadline(time.Since(at.began)) != nil {
 		at.memory.Add(-bytes)
-		return at.Answers.Full
+		return at.AnswerMemory.ErrFull
 	}
-	at.memory.Try(-at.used())
+	at.memory.TryAdd(-at.memoryUsed())
 	return err
 }
 
-// used returns the memory that the attempt uses.
-func (at *attempt) used() int { return at.memory.Used() - at.base }
+// memoryUsed returns the memory that the attempt uses.
+func (at *attempt) memoryUsed() int { return at.memory.Used() - at.baseMemoryBytes }
 
-// passMemory leaves the attempt's memory to its tasks, because their answers point into the values that were read.
-func (at *attempt) passMemory() {
-	if core.Counted(at.answered) == 0 {
+// transferMemoryToTasks leaves the attempt's memory to its tasks, because their answers point into the values that were read.
+func (at *attempt) transferMemoryToTasks() {
+	if core.ChargedBytes(at.answerBytes) == 0 {
 		return
 	}
-	left := at.used()
+	left := at.memoryUsed()
 	if at.memory == at.tasks[0].memory {
-		at.base += left
+		at.baseMemoryBytes += left
 		return
 	}
 	var last *task
 	for _, t := range at.tasks {
 		if len(t.steps) > 0 && left > 0 {
 			own := min(t.answer.Size(), left)
-			at.Answers.Charge(t.caller, own)
-			t.held, left, last = t.held+own, left-own, t
+			at.AnswerMemory.Charge(t.caller, own)
+			t.chargedBytes, left, last = t.chargedBytes+own, left-own, t
 		}
 	}
 	if last != nil {
-		at.Answers.Charge(last.caller, left)
-		last.held += left
+		at.AnswerMemory.Charge(last.caller, left)
+		last.chargedBytes += left
 	}
 }
 
-// releaseAnswer returns the memory of a task's answer.
-func (s *Server) releaseAnswer(t *task) {
-	s.Answers.Charge(t.caller, -t.held)
-	t.held = 0
+// releaseAnswerMemory returns the memory of a task's answer.
+func (s *Server) releaseAnswerMemory(t *task) {
+	s.AnswerMemory.Charge(t.caller, -t.chargedBytes)
+	t.chargedBytes = 0
 	if t.memory != nil {
 		t.memory.Close()
 	}
 }
 
 func (at *attempt) run(tasks []*task) error {
-	uses, err := at.prefetch(tasks, at.lessons)
+	uses, err := at.prefetch(tasks, at.hints)
 	if err != nil {
 		return err
 	}
 	for {
 		err := at.runPass(tasks, uses)
 		switch {
-		case errors.Is(err, errBulk):
+		case errors.Is(err, errRetryAsBulk):
 			return err
-		case len(at.guessed) > 0 && at.lessons.bulk != nil:
-			at.releaseServed()
-			return at.readGuesses()
-		case len(at.guessed) > 0:
-			right, failure := at.checkGuesses()
+		case len(at.assumedAbsent) > 0 && at.hints.bulk != nil:
+			at.releaseServedWaiters()
+			return at.readAssumedAbsent()
+		case len(at.assumedAbsent) > 0:
+			right, failure := at.verifyAssumedAbsent()
 			if failure != nil {
 				return failure
 			}
 			if !right {
-				at.releaseServed()
-				at.memory.Try(-at.used())
+				at.releaseServedWaiters()
+				at.memory.TryAdd(-at.memoryUsed())
 				continue
 			}
 		}
-		at.lessons.work = max(at.lessons.work, time.Since(at.workBegan))
+		at.hints.maxWorkDuration = max(at.hints.maxWorkDuration, time.Since(at.workBegan))
 		if err != nil {
 			return err
 		}
-		return at.commit(tasks[0].watched)
+		return at.commit(tasks[0].watchedKeys)
 	}
 }
 
-func (at *attempt) runPass(tasks []*task, uses []use) error {
-	defer at.rest()
-	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, wallclock.Now().UnixMilli()
+func (at *attempt) runPass(tasks []*task, uses []keyAccess) error {
+	defer at.releaseCPU()
+	at.passState, at.env.NowMillis = passState{keyStates: make(map[string]*keyState, len(uses))}, wallclock.Now().UnixMilli()
 	for _, t := range tasks {
 		for i := range t.steps {
-			at.covered += sizeOf(t.steps[i].args) // the connection counts what it has received
+			at.chargedTxnBytes += argsBytes(t.steps[i].args) // the connection counts what it has received
 		}
 	}
-	if b := at.lessons.bulk; b != nil {
-		if err := at.take(b.bytes); err != nil {
+	if b := at.hints.bulk; b != nil {
+		if err := at.chargeMemory(b.readCacheBytes); err != nil {
 			return err
 		}
 	}
-	if err := at.fetch(uses); err != nil {
+	if err := at.fetchKeys(uses); err != nil {
 		return err
 	}
 	for _, u := range uses {
 		// A waiter before an EXEC could change a watched key, and the condition of WATCH would still hold.
-		if at.writes && !at.headOnly && tasks[0].watched == nil && at.slots[u.key].fetched && at.waiters.Any(u.key) {
-			at.ready = append(at.ready, u.key)
+		if at.mayWrite && !at.skipValues && tasks[0].watchedKeys == nil && at.keyStates[u.key].fetched && at.waiters.HasWaiters(u.key) {
+			at.readyKeys = append(at.readyKeys, u.key)
 		}
 	}
-	if err := at.serveAll(); err != nil {
+	if err := at.serveReadyKeys(); err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(tasks, expectEvery) {
+	for batch := range slices.Chunk(tasks, stepsPerPagePrefetch) {
 		if len(batch) > 1 {
 			var steps []*step
 			for _, t := range batch {
@@ -258,15 +258,15 @@ func (at *attempt) runPass(tasks []*task, uses []use) error {
 					steps = append(steps, &t.steps[i])
 				}
 			}
-			if err := at.expect(steps); err != nil {
+			if err := at.prefetchPages(steps); err != nil {
 				return err
 			}
 		}
 		for _, t := range batch {
-			if err := at.runOwnTime(t); err != nil {
+			if err := at.runTaskExtendingDeadline(t); err != nil {
 				return err
 			}
-			if err := at.serveAll(); err != nil {
+			if err := at.serveReadyKeys(); err != nil {
 				return err
 			}
 		}
@@ -275,100 +275,100 @@ func (at *attempt) runPass(tasks []*task, uses []use) error {
 }
 
 func (at *attempt) runTask(t *task) (err error) {
-	t.published = 0
+	t.lastMessageNumber = 0
 	bytes := 0
-	if t.multi {
+	if t.isMulti {
 		t.answer = resp.Array(make([]resp.Value, len(t.steps))...)
 	}
 	for i := range t.steps {
-		if i%expectEvery == 0 && len(t.steps) > 4 {
+		if i%stepsPerPagePrefetch == 0 && len(t.steps) > 4 {
 			var steps []*step
-			for j := i; j < min(i+expectEvery, len(t.steps)); j++ {
+			for j := i; j < min(i+stepsPerPagePrefetch, len(t.steps)); j++ {
 				steps = append(steps, &t.steps[j])
 			}
-			if err := at.expect(steps); err != nil {
+			if err := at.prefetchPages(steps); err != nil {
 				return err
 			}
 		}
-		used := at.used()
+		used := at.memoryUsed()
 		answer, err := at.runStep(t, &t.steps[i])
-		if limit, ok := errors.AsType[*limitError](err); ok && !t.multi && t.steps[0].script == nil && !limit.ofAttempt {
-			answer, err = answerOf(err), nil // the command has changed nothing, so it fails alone
+		if limit, ok := errors.AsType[*limitError](err); ok && !t.isMulti && t.steps[0].script == nil && !limit.wholeAttempt {
+			answer, err = errorAnswer(err), nil // the command has changed nothing, so it fails alone
 		}
 		if err != nil {
 			return err
 		}
-		if t.multi {
+		if t.isMulti {
 			t.answer.Items[i] = answer
 		} else {
 			t.answer = answer
 		}
 		size := answer.Size()
-		bytes, at.answered = bytes+size, at.answered+size-resp.ItemBytes
-		if bytes > at.maxAnswer() {
+		bytes, at.answerBytes = bytes+size, at.answerBytes+size-resp.ItemOverheadBytes
+		if bytes > at.answerByteLimit() {
 			return at.answerTooLarge()
 		}
 		// The text of an answer usually is that of a value, which is counted. But answers can repeat a value, or keep
 		// one that a later command has replaced.
-		if err := at.take(max(len(answer.Items)*resp.ItemBytes-(at.used()-used), at.answered-at.used(), 0)); err != nil {
+		if err := at.chargeMemory(max(len(answer.Items)*resp.ItemOverheadBytes-(at.memoryUsed()-used), at.answerBytes-at.memoryUsed(), 0)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// take counts memory until the attempt's answers are encoded.
-func (at *attempt) take(bytes int) error {
+// chargeMemory counts memory until the attempt's answers are encoded.
+func (at *attempt) chargeMemory(bytes int) error {
 	if limit := int(at.Limits.MaxAnswerBytes); at.memory.Used()+bytes > limit {
-		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it, or give the gateway more memory", limit>>20), ofAttempt: true}
+		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it, or give the gateway more memory", limit>>20), wholeAttempt: true}
 	}
-	if !at.memory.Try(bytes) {
-		return core.ErrNoRoom
+	if !at.memory.TryAdd(bytes) {
+		return core.ErrNoMemory
 	}
 	return nil
 }
 
-// room counts the attempt's writes, and so many further bytes. It counts their peak, because a new value mostly replaces one.
-func (at *attempt) room(bytes int) error {
-	more := at.bytes + bytes - at.covered
+// chargeWriteBytes counts the attempt's writes, and so many further bytes. It counts their peak, because a new value mostly replaces one.
+func (at *attempt) chargeWriteBytes(bytes int) error {
+	more := at.txnBytes + bytes - at.chargedTxnBytes
 	if more <= 0 {
 		return nil
 	}
-	if err := at.take(more); err != nil {
+	if err := at.chargeMemory(more); err != nil {
 		return err
 	}
-	at.covered += more
+	at.chargedTxnBytes += more
 	return nil
 }
 
-func sizeOf(args []string) (bytes int) {
+func argsBytes(args []string) (bytes int) {
 	for _, arg := range args {
-		bytes += len(arg) + resp.ArgumentBytes
+		bytes += len(arg) + resp.ArgumentOverheadBytes
 	}
 	return bytes
 }
 
 func (at *attempt) runStep(t *task, s *step) (resp.Value, error) {
 	switch {
-	case s.verb == nil || s.local != nil:
-		return s.fixed, nil
+	case s.commandDef == nil || s.connHandler != nil:
+		return s.fixedAnswer, nil
 	case s.script != nil:
-		return at.evaluate(t, s)
-	case s.inAttempt != nil:
-		return s.inAttempt(at, t, s.args)
+		return at.runScript(t, s)
+	case s.attemptHandler != nil:
+		return s.attemptHandler(at, t, s.args)
 	}
-	result, err := at.apply(operation{s.spec, s.args, s.db, s.rights, s.uses}, nil)
-	if s.spec.Blocks && !t.multi {
-		t.wait, t.undo = result.Wait, result.Undo
-		at.takes = at.takes || result.Wait == nil && s.spec.Writes()
+	result, err := at.applyCommand(operation{s.spec, s.args, s.db, s.rights, s.keyAccesses}, nil)
+	if s.spec.Blocks && !t.isMulti {
+		t.wait, t.undoCommand = result.Wait, result.Undo
+		at.poppedElement = at.poppedElement || result.Wait == nil && s.spec.Writes()
 	}
 	return result.Answer, err
 }
 
-// outOfTime returns the error of an attempt whose deadline has passed. That is limit only if the attempt's own work has used most of
+// deadlineError returns the error of an attempt whose deadline has passed. That is limit only if the attempt's own work has used most of
 // the time. Otherwise, the time went into reads, earlier tries, or the wait for a turn.
-func (at *attempt) outOfTime(limit error) error {
-	if time.Since(at.began)-at.waited > at.config.commandTimeout/2 {
+func (at *attempt) deadlineError(limit error) error {
+	if time.Since(at.began)-at.waitTime > at.config.commandTimeout/2 {
 		return limit
 	}
 	return errWaitedTooLong

@@ -17,12 +17,12 @@ type backlog struct {
 }
 
 var (
-	errBehindTimeout = kverr.New(kverr.Unavailable, "an earlier command of the pipeline has timed out: this one was not run, so try again")
-	errClientLeft    = kverr.New(kverr.Unavailable, "the client has left")
+	errEarlierCommandTimedOut = kverr.New(kverr.Unavailable, "an earlier command of the pipeline has timed out: this one was not run, so try again")
+	errClientLeft             = kverr.New(kverr.Unavailable, "the client has left")
 )
 
-// late reports whether the client may have stopped waiting. Before that, a client may send commands and close at once.
-func (c *conn) late() bool { return time.Since(c.backlog.began) > c.config.commandTimeout/5 }
+// backlogOverdue reports whether the client may have stopped waiting. Before that, a client may send commands and close at once.
+func (c *conn) backlogOverdue() bool { return time.Since(c.backlog.began) > c.config.commandTimeout/5 }
 
 // beginBacklog precedes the commands of one read.
 func (c *conn) beginBacklog() {
@@ -33,34 +33,34 @@ func (c *conn) beginBacklog() {
 
 // endBacklog follows the commands of one read. It must precede their last answers, after which a client sends new commands.
 func (c *conn) endBacklog() {
-	if !c.late() || !c.hasInput() {
+	if !c.backlogOverdue() || !c.hasInput() {
 		c.backlog = backlog{}
 	}
 }
 
 // hasInput reports whether more has arrived. A read without patience finds what TLS has taken from the socket.
 func (c *conn) hasInput() bool {
-	c.patience = time.Nanosecond
+	c.readTimeout = time.Nanosecond
 	return socket.Readable(c.tcp) || c.reader.Wait() == nil
 }
 
 // isTimeout reports whether a command that took so long has waited for the cluster in vain.
 func (s *Server) isTimeout(answer resp.Value, took time.Duration) bool {
 	// The client of the cluster ends a call early if no time is left for another try.
-	return answer.Failed() && took > s.config.commandTimeout*3/4 && (codeOf(answer) == codeUnavailable || codeOf(answer) == codeUncertain)
+	return answer.IsError() && took > s.config.commandTimeout*3/4 && (errorCodeOf(answer) == codeUnavailable || errorCodeOf(answer) == codeUncertain)
 }
 
-// noteAnswer learns from a command that took so long.
-func (c *conn) noteAnswer(answer resp.Value, took time.Duration) {
+// recordIfTimedOut learns from a command that took so long.
+func (c *conn) recordIfTimedOut(answer resp.Value, took time.Duration) {
 	c.backlog.timedOut = c.backlog.timedOut || c.isTimeout(answer, took)
 }
 
-// mayBegin returns an error if the next command must not reach the cluster.
-func (c *conn) mayBegin() error {
+// checkBacklog returns an error if the next command must not reach the cluster.
+func (c *conn) checkBacklog() error {
 	if c.backlog.timedOut {
-		return errBehindTimeout
+		return errEarlierCommandTimedOut
 	}
-	if !c.late() {
+	if !c.backlogOverdue() {
 		return nil
 	}
 	c.flush() // a client that has left answers with a reset

@@ -61,15 +61,15 @@ func TestPipelineEndsWithItsClient(t *testing.T) {
 			})
 			p := d.dial()
 			p.send(commandsOn(1500, "incr")...)
-			await.Until(t, "the first commands to begin", func() bool { return d.Requests.Used() > 0 })
+			await.Until(t, "the first commands to begin", func() bool { return d.RequestSlots.Used() > 0 })
 			if c.leaves {
 				require.NoError(t, p.Close())
 			} else {
 				require.NoError(t, p.Conn.(*net.TCPConn).CloseWrite())
 			}
 			time.AfterFunc(commandTimeout/4, func() { close(failover) })
-			await.Until(t, "the connection to end", func() bool { return d.connections() == 0 })
-			require.Equal(t, c.leaves, len(d.store.items(client.Range{})) < maxReadAhead)
+			await.Until(t, "the connection to end", func() bool { return d.connCount() == 0 })
+			require.Equal(t, c.leaves, len(d.store.items(client.Range{})) < maxReadAheadCommands)
 		})
 	}
 }
@@ -92,7 +92,7 @@ func TestFlushEndsWithItsClient(t *testing.T) {
 		require.NoError(t, p.Close())
 		next.expect("select "+db+" => +OK", "set b new => +OK")
 		time.AfterFunc(commandTimeout/4, func() { close(failover) })
-		await.Until(t, "the connection to end", func() bool { return d.connections() == 1 })
+		await.Until(t, "the connection to end", func() bool { return d.connCount() == 1 })
 		next.expect("get b => $new")
 	}
 }

@@ -33,8 +33,8 @@ func (l *lateReads) Get(ctx context.Context, key []byte, options ...client.Optio
 }
 
 // awaitChanges waits until the watches of the waiters have reported so many events. The start of a watch is one.
-func (d *door) awaitChanges(n uint64) {
-	await.Until(d.t, "the watch", func() bool { return d.waiters.Changes() >= n })
+func (d *testFrontend) awaitChanges(n uint64) {
+	await.Until(d.t, "the watch", func() bool { return d.waiters.ChangeSeq() >= n })
 }
 
 func TestRacePushFollowsTheEmptyRead(t *testing.T) {
@@ -63,16 +63,16 @@ func TestRaceWaiterContinuesAfterALateConflict(t *testing.T) {
 }
 
 func TestRaceWaiterTimesOutDuringItsCommit(t *testing.T) {
-	d, w := open(t, newMemory()), waiters.NewWaiter(blocked{}, []string{"l"}, false)
-	require.NoError(t, d.waiters.Join(w, 0))
+	d, w := open(t, newMemory()), waiters.NewWaiter(blockedCommand{}, []string{"l"}, false)
+	require.NoError(t, d.waiters.Enqueue(w, 0))
 	require.Same(t, w, d.waiters.Claim(t, "l", nil, false))
 	served := make(chan bool)
 	go func() {
 		o, _ := (&conn{Server: d.Server}).awaitOutcome(w, false, time.After(0), nil)
 		served <- o.Served
 	}()
-	await.Until(t, "the timeout", func() bool { return d.waiters.Leaving("l") == 1 })
-	d.waiters.End(w, waiters.Outcome{Served: true})
+	await.Until(t, "the timeout", func() bool { return d.waiters.LeavingCount("l") == 1 })
+	d.waiters.Complete(w, waiters.Outcome{Served: true})
 	require.True(t, <-served)
 }
 
@@ -94,12 +94,12 @@ func TestRaceAttemptPassesOnTheWaitersThatItHasNotServed(t *testing.T) {
 	pusher.expect("rpush l b => -UNAVAILABLE…")
 	p.requireNext("*[$l $a]")
 
-	peers := make([]*peer, maxServed+1)
+	peers := make([]*peer, maxWaitersPerAttempt+1)
 	for i := range peers {
 		peers[i] = d.dial()
 		peers[i].send([]string{"blpop", "many", "30"})
 	}
-	d.awaitWaiters(maxServed + 1)
+	d.awaitWaiters(maxWaitersPerAttempt + 1)
 	require.Equal(t, fmt.Sprint(":", len(peers)), pusher.do(numbered("rpush many", len(peers), "job")...))
 	for _, p := range peers {
 		p.requireNext("*[$many $job]")

@@ -19,7 +19,7 @@ import (
 )
 
 // block returns a new client that waits in a command.
-func (d *door) block(command string) *peer {
+func (d *testFrontend) block(command string) *peer {
 	d.t.Helper()
 	p, before := d.dial(), d.waiters.Len()
 	p.send(strings.Fields(command))
@@ -27,7 +27,7 @@ func (d *door) block(command string) *peer {
 	return p
 }
 
-func (d *door) awaitWaiters(n int64) {
+func (d *testFrontend) awaitWaiters(n int64) {
 	d.t.Helper()
 	await.Until(d.t, fmt.Sprint(n, " waiters"), func() bool { return d.waiters.Len() == n })
 }
@@ -124,7 +124,7 @@ func TestElementOfAClientThatHasLeftReturns(t *testing.T) {
 	pusher.send(strings.Fields("rpush l a b c"))
 	<-writing
 	require.NoError(t, late.Close())
-	await.Until(t, "the gateway to see the end", func() bool { return d.waiters.Leaving("l") == 1 })
+	await.Until(t, "the gateway to see the end", func() bool { return d.waiters.LeavingCount("l") == 1 })
 	release()
 	pusher.requireNext(":3")
 	await.Until(t, "the elements to return", func() bool { return pusher.do("lrange", "l", "0", "-1") == "*[$a $b $c]" })
@@ -161,12 +161,12 @@ func TestShutdownDisconnectsWaiters(t *testing.T) {
 func TestEachElementReachesOneConsumer(t *testing.T) {
 	const producers, each = 4, 150
 	store := newMemory()
-	doors := []*door{open(t, store, smallPages), open(t, store, smallPages)}
+	frontends := []*testFrontend{open(t, store, smallPages), open(t, store, smallPages)}
 	var got sync.Map
 	var taken, doubled atomic.Int64
 	var group sync.WaitGroup
 	for i := range producers {
-		producer, consumer := doors[i%2].dial(), doors[i/2].dial()
+		producer, consumer := frontends[i%2].dial(), frontends[i/2].dial()
 		group.Go(func() {
 			for n := range each {
 				producer.do("lpush", "q"+strconv.Itoa(n%2), fmt.Sprint("a job with the number ", i*each+n))
@@ -185,5 +185,5 @@ func TestEachElementReachesOneConsumer(t *testing.T) {
 	}
 	group.Wait()
 	require.Equal(t, []int64{producers * each, 0}, []int64{taken.Load(), doubled.Load()})
-	doors[0].awaitPages(0)
+	frontends[0].awaitPages(0)
 }

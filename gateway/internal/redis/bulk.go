@@ -26,53 +26,53 @@ import (
 //   - The primaries guard the absent ones (client.Guarded). These keys get no slot, and no place in the transaction.
 //   - From the second try on, it reserves its declared keys. So other writers of those wait only for the last pass and the commit.
 
-// bulk is what the tries of a bulk task share.
-type bulk struct {
-	known   map[string]*client.OpResult // the absent keys of one guard share their result
-	bytes   int                         // of known, without the values
-	guarded bool                        // the cluster level allows guards
-	tries   int
+// bulkState is what the tries of a bulk task share.
+type bulkState struct {
+	readCache      map[string]*client.OpResult // the absent keys of one guard share their result
+	readCacheBytes int                         // of known, without the values
+	guardsEnabled  bool                        // the cluster level allows guards
+	tries          int
 }
 
 const (
-	// bulkFrom is the number of keys and pages from which a task is a bulk task. Fewer need a small part of commandTimeout.
-	bulkFrom = 2048
-	// bulkTimeouts is the time of a bulk task, as a multiple of commandTimeout. Guards last longer than that.
-	bulkTimeouts = 20
-	// triesWithGuesses is passesWithGuesses for a bulk task. Without guesses, it would read each key alone.
-	triesWithGuesses = 16
-	// keysBeforeGuesses is more than the undeclared keys of an ordinary script of BullMQ.
-	keysBeforeGuesses = 32
+	// bulkThreshold is the number of keys and pages from which a task is a bulk task. Fewer need a small part of commandTimeout.
+	bulkThreshold = 2048
+	// bulkTimeoutFactor is the time of a bulk task, as a multiple of commandTimeout. Guards last longer than that.
+	bulkTimeoutFactor = 20
+	// maxSpeculativeBulkTries is maxSpeculativePasses for a bulk task. Without guesses, it would read each key alone.
+	maxSpeculativeBulkTries = 16
+	// keysBeforeSpeculation is more than the undeclared keys of an ordinary script of BullMQ.
+	keysBeforeSpeculation = 32
 	// A node serves the requests of a gateway in order. So few and small reads keep other clients from waiting.
-	bulkReadKeys = 1024
-	bulkReads    = 4
-	// absentBytes and presentBytes are the memory of a known key, without its name and value.
-	absentBytes  = 64
-	presentBytes = 512
+	keysPerBulkRead        = 1024
+	maxConcurrentBulkReads = 4
+	// absentKeyBytes and presentKeyBytes are the memory of a known key, without its name and value.
+	absentKeyBytes  = 64
+	presentKeyBytes = 512
 )
 
 var (
-	errBulk        = errors.New("the task must run again as a bulk task")
-	errNextTry     = errors.New("the bulk task has read further keys, and must run again")
-	errBulkTimeout = kverr.New(kverr.Unavailable, "the command needs thousands of keys or pages, and has not ended in time: nothing was "+
+	errRetryAsBulk       = errors.New("the task must run again as a bulk task")
+	errRetryWithMoreKeys = errors.New("the bulk task has read further keys, and must run again")
+	errBulkTimeout       = kverr.New(kverr.Unavailable, "the command needs thousands of keys or pages, and has not ended in time: nothing was "+
 		"written, so try again, or split it")
-	guessAbsent = &client.OpResult{Err: client.ErrNotFound}
+	assumedAbsentResult = &client.OpResult{Err: client.ErrNotFound}
 )
 
-// settleBulk is settle for a bulk task.
-func (s *Server) settleBulk(t *task, began time.Time) error {
-	limit := s.newTimeLimit([]*task{t}, began.Add(bulkTimeouts*s.config.commandTimeout))
-	defer limit.end()
-	tasks, b := []*task{t}, &bulk{known: map[string]*client.OpResult{}, guarded: s.level() >= ring.GuardLevel}
-	s.turns.prolong(keysToWrite(tasks))
-	for l := (lessons{mostServed: maxServed, bulk: b}); ; b.tries++ {
+// runBulkUntilCommitted is settle for a bulk task.
+func (s *Server) runBulkUntilCommitted(t *task, began time.Time) error {
+	limit := s.newTimeLimit([]*task{t}, began.Add(bulkTimeoutFactor*s.config.commandTimeout))
+	defer limit.release()
+	tasks, b := []*task{t}, &bulkState{readCache: map[string]*client.OpResult{}, guardsEnabled: s.clusterLevel() >= ring.GuardLevel}
+	s.scheduler.markLongRunning(keysToWrite(tasks))
+	for l := (retryHints{maxWaiters: maxWaitersPerAttempt, bulk: b}); ; b.tries++ {
 		err := s.runAttempt(limit, tasks, &l)
 		switch {
-		case err != nil && limit.ctx.Err() != nil && !uncertain(err) && !isLimit(err):
+		case err != nil && limit.ctx.Err() != nil && !isOutcomeUnknown(err) && !isLimitError(err):
 			return errBulkTimeout
 		case errors.Is(err, errConflict):
-			s.metrics.repeats.Inc()
-		case !errors.Is(err, errNextTry) && !errors.Is(err, errServeFewer) && !errors.Is(err, core.ErrNoRoom):
+			s.metrics.conflicts.Inc()
+		case !errors.Is(err, errRetryWithMoreKeys) && !errors.Is(err, errRetryWithFewerWaiters) && !errors.Is(err, core.ErrNoMemory):
 			return err
 		}
 		if time.Since(began) > s.config.commandTimeout && t.clientLeft() {
@@ -81,46 +81,46 @@ func (s *Server) settleBulk(t *task, began time.Time) error {
 	}
 }
 
-// outgrown reports whether an attempt that has so many keys or pages must start again as a bulk task.
-func (at *attempt) outgrown(count int) bool {
-	return at.mayBeBulk && knob.Exceeds("redis.bulk-keys", count, bulkFrom)
+// needsBulk reports whether an attempt that has so many keys or pages must start again as a bulk task.
+func (at *attempt) needsBulk(count int) bool {
+	return at.mayBeBulk && knob.Exceeds("redis.bulk-keys", count, bulkThreshold)
 }
 
-// readGuesses ends a try of a bulk task that has guessed.
-func (at *attempt) readGuesses() error {
+// readAssumedAbsent ends a try of a bulk task that has guessed.
+func (at *attempt) readAssumedAbsent() error {
 	defer func() { // after an error, no later try may take a guess for a read
-		for _, key := range at.guessed {
-			if at.known[key] == guessAbsent {
-				delete(at.known, key)
-				at.lessons.bulk.bytes -= len(key) + absentBytes
+		for _, key := range at.assumedAbsent {
+			if at.readCache[key] == assumedAbsentResult {
+				delete(at.readCache, key)
+				at.hints.bulk.readCacheBytes -= len(key) + absentKeyBytes
 			}
 		}
 	}()
 	at.endReservation()
-	at.holds = false
-	at.memory.Try(-at.used())
-	if err := at.take(at.lessons.bulk.bytes); err != nil {
+	at.holdsReservation = false
+	at.memory.TryAdd(-at.memoryUsed())
+	if err := at.chargeMemory(at.hints.bulk.readCacheBytes); err != nil {
 		return err
 	}
 	var mu sync.Mutex
 	group, ctx := errgroup.WithContext(at.ctx)
-	group.SetLimit(bulkReads)
-	for _, keys := range byPartition(at.Client.Table(), at.guessed) {
-		for some := range slices.Chunk(keys, bulkReadKeys) {
+	group.SetLimit(maxConcurrentBulkReads)
+	for _, keys := range groupByPartition(at.Client.Table(), at.assumedAbsent) {
+		for some := range slices.Chunk(keys, keysPerBulkRead) {
 			group.Go(func() error { return at.readBulk(ctx, some, &mu) })
 		}
 	}
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	at.lessons.work = max(at.lessons.work, time.Since(at.workBegan))
-	return errNextTry
+	at.hints.maxWorkDuration = max(at.hints.maxWorkDuration, time.Since(at.workBegan))
+	return errRetryWithMoreKeys
 }
 
 // readBulk reads keys of one partition. mu guards the attempt.
 func (at *attempt) readBulk(ctx context.Context, keys []string, mu *sync.Mutex) error {
-	b := at.lessons.bulk
-	results, err := at.readAtomic(ctx, keys, b.options()...)
+	b := at.hints.bulk
+	results, err := at.readAtomic(ctx, keys, b.txnOptions()...)
 	if half := len(keys) / 2; kverr.CodeOf(err) == kverr.ValueTooLarge && half > 0 {
 		if err := at.readBulk(ctx, keys[:half], mu); err != nil {
 			return err
@@ -128,7 +128,7 @@ func (at *attempt) readBulk(ctx context.Context, keys []string, mu *sync.Mutex) 
 		return at.readBulk(ctx, keys[half:], mu)
 	}
 	if err != nil {
-		return ofRead(err)
+		return asReadError(err)
 	}
 	mu.Lock()
 	defer mu.Unlock()
@@ -137,28 +137,28 @@ func (at *attempt) readBulk(ctx context.Context, keys []string, mu *sync.Mutex) 
 	for i, r := range results {
 		switch {
 		case r.Err == nil:
-			b.known[keys[i]], b.bytes, bytes = new(r), b.bytes+presentBytes, bytes+presentBytes+len(r.Value.Value)
+			b.readCache[keys[i]], b.readCacheBytes, bytes = new(r), b.readCacheBytes+presentKeyBytes, bytes+presentKeyBytes+len(r.Value.Value)
 			continue
 		case kverr.CodeOf(r.Err) != kverr.NotFound:
-			return ofRead(r.Err)
+			return asReadError(r.Err)
 		case absent == nil:
 			absent = &client.OpResult{Err: r.Err, Guard: r.Guard}
 		}
-		b.known[keys[i]] = absent
+		b.readCache[keys[i]] = absent
 	}
-	return at.take(bytes)
+	return at.chargeMemory(bytes)
 }
 
-// options returns the options of the task's transactions. b may be nil.
-func (b *bulk) options() []client.Option {
-	if b == nil || !b.guarded {
+// txnOptions returns the options of the task's transactions. b may be nil.
+func (b *bulkState) txnOptions() []client.Option {
+	if b == nil || !b.guardsEnabled {
 		return nil
 	}
 	return []client.Option{client.Guarded()}
 }
 
-// byPartition returns the keys of each partition, in the order of the partitions.
-func byPartition(table *ring.Table, keys []string) (shares [][]string) {
+// groupByPartition returns the keys of each partition, in the order of the partitions.
+func groupByPartition(table *ring.Table, keys []string) (shares [][]string) {
 	of := map[ring.PartitionID][]string{}
 	for _, key := range keys {
 		id := partitionOf(table, key)
@@ -170,61 +170,61 @@ func byPartition(table *ring.Table, keys []string) (shares [][]string) {
 	return shares
 }
 
-// findInBulk reads the first few keys of a try that are not known. They may depend on keys that change all the time, so they must not
+// readOrAssumeAbsent reads the first few keys of a try that are not known. They may depend on keys that change all the time, so they must not
 // end the try. It guesses that further keys are absent.
-func (at *attempt) findInBulk(keys []string) error {
+func (at *attempt) readOrAssumeAbsent(keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	at.found += len(keys)
-	if at.found <= keysBeforeGuesses || at.guesses <= 0 {
-		return at.learn(keys)
+	at.uncachedKeyCount += len(keys)
+	if at.uncachedKeyCount <= keysBeforeSpeculation || at.speculativePassesLeft <= 0 {
+		return at.readKeys(keys)
 	}
 	bytes := 0
 	for _, key := range keys {
-		at.known[key], bytes = guessAbsent, bytes+len(key)+absentBytes
+		at.readCache[key], bytes = assumedAbsentResult, bytes+len(key)+absentKeyBytes
 	}
-	at.guessed, at.lessons.bulk.bytes = append(at.guessed, keys...), at.lessons.bulk.bytes+bytes
-	return at.take(bytes)
+	at.assumedAbsent, at.hints.bulk.readCacheBytes = append(at.assumedAbsent, keys...), at.hints.bulk.readCacheBytes+bytes
+	return at.chargeMemory(bytes)
 }
 
-// guards are those of one partition on which a pass depends.
-type guards struct {
+// absenceGuards are those of one partition on which a pass depends.
+type absenceGuards struct {
 	key string // one of their keys, which carries the condition
 	ids []client.Guard
 }
 
-// dropSlots follows a command of a bulk task. It removes the slots of the keys that are guarded, or guessed, and unchanged. It also
+// dropGuardedKeys follows a command of a bulk task. It removes the slots of the keys that are guarded, or guessed, and unchanged. It also
 // returns the memory of the collections that the command has deleted.
-func (at *attempt) dropSlots(uses []use) {
+func (at *attempt) dropGuardedKeys(uses []keyAccess) {
 	for _, u := range uses {
-		s, r := at.slots[u.key], at.known[u.key]
-		_, watched := at.tasks[0].watched[u.key]
+		s, r := at.keyStates[u.key], at.readCache[u.key]
+		_, watched := at.tasks[0].watchedKeys[u.key]
 		switch {
 		case s == nil || r == nil:
 		case s.changed && s.entry == nil && len(uses) != 2: // RENAME moves the entry to its other key
-			at.memory.Try(-s.decoded)
-			s.decoded = 0
+			at.memory.TryAdd(-s.decodedBytes)
+			s.decodedBytes = 0
 		case watched: // The slot carries the condition of WATCH, which reaches further back than a guard.
-		case !s.changed && (r.Guard != 0 || r == guessAbsent):
-			delete(at.slots, u.key)
-			at.bytes -= len(u.key) + opBytes
-			at.dependOn(r.Guard, u.key)
+		case !s.changed && (r.Guard != 0 || r == assumedAbsentResult):
+			delete(at.keyStates, u.key)
+			at.txnBytes -= len(u.key) + opOverheadBytes
+			at.addGuard(r.Guard, u.key)
 		}
 	}
 }
 
-func (at *attempt) dependOn(guard client.Guard, key string) {
+func (at *attempt) addGuard(guard client.Guard, key string) {
 	if guard == 0 {
 		return
 	}
 	id := partitionOf(at.Client.Table(), key)
-	switch g := at.guards[id]; {
+	switch g := at.absenceGuards[id]; {
 	case g == nil:
-		if at.guards == nil {
-			at.guards = map[ring.PartitionID]*guards{}
+		if at.absenceGuards == nil {
+			at.absenceGuards = map[ring.PartitionID]*absenceGuards{}
 		}
-		at.guards[id], at.bytes = &guards{key, []client.Guard{guard}}, at.bytes+len(key)+opBytes
+		at.absenceGuards[id], at.txnBytes = &absenceGuards{key, []client.Guard{guard}}, at.txnBytes+len(key)+opOverheadBytes
 	case g.ids[len(g.ids)-1] != guard && !slices.Contains(g.ids, guard):
 		g.ids = append(g.ids, guard)
 	}
@@ -232,45 +232,45 @@ func (at *attempt) dependOn(guard client.Guard, key string) {
 
 // guardConditions gives a slot to the key that carries the guards of each partition, and returns the conditions of these keys.
 func (at *attempt) guardConditions() map[string]client.Condition {
-	conditions := make(map[string]client.Condition, len(at.guards))
-	for _, g := range at.guards {
+	conditions := make(map[string]client.Condition, len(at.absenceGuards))
+	for _, g := range at.absenceGuards {
 		conditions[g.key] = client.Condition{IfAbsent: true, Guards: g.ids}
-		if at.slots[g.key] == nil {
-			at.slots[g.key] = &slot{}
+		if at.keyStates[g.key] == nil {
+			at.keyStates[g.key] = &keyState{}
 		}
 	}
 	return conditions
 }
 
-// forget makes the next try read keys again. A key that carries guards stands for all their keys.
-func (at *attempt) forget(keys []string) {
-	l, failed := at.lessons, map[client.Guard]bool{}
+// invalidateReads makes the next try read keys again. A key that carries guards stands for all their keys.
+func (at *attempt) invalidateReads(keys []string) {
+	l, failed := at.hints, map[client.Guard]bool{}
 	for _, key := range keys {
-		if g := at.guards[partitionOf(at.Client.Table(), key)]; g != nil && g.key == key {
+		if g := at.absenceGuards[partitionOf(at.Client.Table(), key)]; g != nil && g.key == key {
 			for _, id := range g.ids {
 				failed[id] = true
 			}
-		} else if s := at.slots[key]; s != nil && len(l.used) < bulkFrom && !slices.ContainsFunc(l.used, func(u use) bool { return u.key == key }) {
-			l.used = append(l.used, use{key, command.Looks | s.access&unwritable}) // each later try reads and reserves it
+		} else if s := at.keyStates[key]; s != nil && len(l.undeclaredKeys) < bulkThreshold && !slices.ContainsFunc(l.undeclaredKeys, func(u keyAccess) bool { return u.key == key }) {
+			l.undeclaredKeys = append(l.undeclaredKeys, keyAccess{key, command.ReadsMeta | s.access&noWriteRight}) // each later try reads and reserves it
 		}
-		delete(at.known, key)
+		delete(at.readCache, key)
 	}
 	if len(failed) > 0 {
-		maps.DeleteFunc(at.known, func(_ string, r *client.OpResult) bool { return failed[r.Guard] })
+		maps.DeleteFunc(at.readCache, func(_ string, r *client.OpResult) bool { return failed[r.Guard] })
 	}
-	l.work = max(l.work, time.Since(at.workBegan))
+	l.maxWorkDuration = max(l.maxWorkDuration, time.Since(at.workBegan))
 }
 
 // reserveInOrder reads and reserves keys, one partition after the other. So two bulk tasks do not wait for each other.
 func (at *attempt) reserveInOrder() error {
-	// The commit takes longer than the reads that lessons.work has measured.
-	options := append(at.lessons.bulk.options(), client.ReserveLonger(at.reservation, 4*at.lessons.work+time.Second))
-	for _, keys := range byPartition(at.Client.Table(), at.reserved) {
+	// The commit takes longer than the reads that retryHints.maxWorkDuration has measured.
+	options := append(at.hints.bulk.txnOptions(), client.ReserveLonger(at.reservation, 4*at.hints.maxWorkDuration+time.Second))
+	for _, keys := range groupByPartition(at.Client.Table(), at.reservedKeys) {
 		read := func() ([]client.OpResult, error) { return at.readAtomic(at.ctx, keys, options...) }
-		if err := at.record(keys, read); err != nil {
+		if err := at.readAndCache(keys, read); err != nil {
 			return err
 		}
-		at.holds = true
+		at.holdsReservation = true
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func TestBulkScriptPaysOnlyForKeysThatExist(t *testing.T) {
 	before := store.counts()
 	require.Equal(t, fmt.Sprint(":", jobs+2), p.do("eval", removeJobs, "1", "old"))
 	require.Less(t, store.counts()[0]-before[0], 200, "reads")
-	require.Less(t, store.mostOps, jobs+100)
+	require.Less(t, store.maxWriteOps, jobs+100)
 	p.expect("dbsize => :0")
 }
 
@@ -116,8 +116,8 @@ func TestBulkTaskOutlastsTheTimeout(t *testing.T) {
 }
 
 // scatteredSet returns a door with a sorted set z whose names and scores have unrelated orders.
-func scatteredSet(t *testing.T, members int) (*door, *peer) {
-	d := open(t, newMemory(), smallPages, unhurried, func(_ *core.Config, c *Config) { c.sweepEvery = time.Hour })
+func scatteredSet(t *testing.T, members int) (*testFrontend, *peer) {
+	d := open(t, newMemory(), smallPages, unhurried, func(_ *core.Config, c *Config) { c.sweepInterval = time.Hour })
 	p := d.dial()
 	for first := 0; first < members; first += 500 {
 		zadd := []string{"zadd", "z"}
@@ -138,7 +138,7 @@ func TestRemovalOfScatteredElementsStagesPages(t *testing.T) {
 		require.NoError(t, err)
 	}
 	leased := func() (marks []client.Item) {
-		return slices.DeleteFunc(d.store.items(client.Range{Prefix: []byte(ownkeys.Anchors)}), func(item client.Item) bool {
+		return slices.DeleteFunc(d.store.items(client.Range{Prefix: []byte(ownkeys.AnchorsPrefix)}), func(item client.Item) bool {
 			_, number, _ := tree.ParseKey(string(item.Key))
 			return number == 0 || len(item.Value) == 0
 		})
@@ -152,7 +152,7 @@ func TestRemovalOfScatteredElementsStagesPages(t *testing.T) {
 		for _, mark := range leased() {
 			d.store.mu.Lock()
 			v := d.store.values[string(mark.Key)]
-			v.Value = tree.Anchor{Until: 1, Key: string(mark.Key)}.Encode()
+			v.Value = tree.Anchor{ProtectedUntil: 1, Key: string(mark.Key)}.Encode()
 			d.store.values[string(mark.Key)] = v
 			d.store.mu.Unlock()
 		}

@@ -19,45 +19,45 @@ import (
 // An attempt without changes also confirms its keys, unless one request has read them all. Its answers could otherwise come
 // from different moments. That includes errors, because a script can fail on a state that never existed.
 func (at *attempt) commit(watched map[string]client.Condition) error {
-	var pages flushed
-	ops, writes, err := at.changes(watched, &pages)
+	var pages pageWrites
+	ops, writes, err := at.buildCommitOps(watched, &pages)
 	if err != nil {
 		return err
 	}
-	ops = pages.operations(ops)
+	ops = pages.appendOps(ops)
 	switch {
 	case len(at.messages) > 0 && len(ops) == 0:
-		at.first, err = at.broker.Publish(at.ctx, at.messages, at.bytes)
+		at.firstReceipt, err = at.broker.Publish(at.ctx, at.messages, at.txnBytes)
 	case len(at.messages) > 0:
 		// The first key's partition decides the transaction, and locks none of its keys. So publishers do not wait for each other.
-		at.first, err = at.broker.Send(at.messages, func(op client.Op) error { return at.writeIf(slices.Insert(ops, 0, op), watched) })
-	case len(ops) == 0 || !writes && at.reads <= 1 && len(watched) == 0:
+		at.firstReceipt, err = at.broker.Send(at.messages, func(op client.Op) error { return at.writeConditionally(slices.Insert(ops, 0, op), watched) })
+	case len(ops) == 0 || !writes && at.readCount <= 1 && len(watched) == 0:
 	default:
-		err = at.writeIf(ops, watched)
+		err = at.writeConditionally(ops, watched)
 	}
 	if err == nil && writes {
 		at.afterCommit(&pages)
 	}
 	if !writes && !errors.Is(err, errWatchFailed) {
-		return ofRead(err)
+		return asReadError(err)
 	}
 	return err
 }
 
-// changes returns the operations on the attempt's keys, and adds their pages to f. A reserved key comes first, because the first
+// buildCommitOps returns the operations on the attempt's keys, and adds their pages to f. A reserved key comes first, because the first
 // key's partition holds no lock while it waits for the others.
-func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops []client.Op, writes bool, err error) {
-	ops, writes = make([]client.Op, 0, at.operations()), len(at.messages) > 0
-	reserved := make(map[string]bool, len(at.reserved))
-	for _, key := range at.reserved {
+func (at *attempt) buildCommitOps(watched map[string]client.Condition, f *pageWrites) (ops []client.Op, writes bool, err error) {
+	ops, writes = make([]client.Op, 0, at.opCount()), len(at.messages) > 0
+	reserved := make(map[string]bool, len(at.reservedKeys))
+	for _, key := range at.reservedKeys {
 		reserved[key] = true
 	}
 	guarded := at.guardConditions()
-	for key, s := range at.slots {
+	for key, s := range at.keyStates {
 		if key == layout.EmptyKey {
 			continue
 		}
-		op := s.operation(key, f)
+		op := s.commitOp(key, f)
 		condition, isWatched := watched[key]
 		switch {
 		case isWatched && s.fetched && s.version != versionOf(&condition):
@@ -66,7 +66,7 @@ func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops
 			op.Options = append(op.Options, client.If(condition))
 		case guarded[key].IfAbsent:
 			op.Options = append(op.Options, client.If(guarded[key]))
-		case s.used:
+		case s.inReadSet:
 			op.Options = append(op.Options, client.IfVersion(s.version))
 		case op.Kind == client.OpCheck && (!s.fetched || !reserved[key]):
 			continue
@@ -81,11 +81,11 @@ func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops
 	return ops, writes, nil
 }
 
-// writeIf is write, and tells a changed key of WATCH from other conflicts.
-func (at *attempt) writeIf(ops []client.Op, watched map[string]client.Condition) error {
-	results, err := at.write(ops)
-	if at.holds && (err == nil || slices.ContainsFunc(ops, func(op client.Op) bool { return op.Kind != client.OpCheck })) {
-		at.holds = false // a write ends the reservation even if it fails, but checks stop at the first partition that has changed
+// writeConditionally is write, and tells a changed key of WATCH from other conflicts.
+func (at *attempt) writeConditionally(ops []client.Op, watched map[string]client.Condition) error {
+	results, err := at.writeOps(ops)
+	if at.holdsReservation && (err == nil || slices.ContainsFunc(ops, func(op client.Op) bool { return op.Kind != client.OpCheck })) {
+		at.holdsReservation = false // a write ends the reservation even if it fails, but checks stop at the first partition that has changed
 	}
 	if kverr.CodeOf(err) != kverr.PreconditionFailed {
 		return err
@@ -100,25 +100,25 @@ func (at *attempt) writeIf(ops []client.Op, watched map[string]client.Condition)
 		case kverr.As(results[i].Err).Version != 0:
 			return errWatchFailed
 		default:
-			if err := at.renewAbsence(watched, key); err != nil {
+			if err := at.recheckWatchedAbsence(watched, key); err != nil {
 				return err
 			}
 		}
 	}
-	return at.conflict(changed...)
+	return at.recordConflict(changed...)
 }
 
-// renewAbsence handles a watched key that is absent, and whose condition has failed. A primary remembers only the newest deletes,
+// recheckWatchedAbsence handles a watched key that is absent, and whose condition has failed. A primary remembers only the newest deletes,
 // and none from before a failover. Some clients take a failed EXEC as proof that the key exists, and drop their job. So the
 // partition's history decides.
-func (at *attempt) renewAbsence(watched map[string]client.Condition, key string) error {
+func (at *attempt) recheckWatchedAbsence(watched map[string]client.Condition, key string) error {
 	since := watched[key].AbsentSince
 	if since == 0 {
 		return errWatchFailed
 	}
 	for changes, err := range at.Client.WatchBatches(at.ctx, client.OneKey(resp.Bytes(key)), client.WatchOptions{Absent: since}) {
 		if err != nil {
-			return ofRead(err)
+			return asReadError(err)
 		}
 		for _, change := range changes {
 			switch change.Kind {
@@ -141,21 +141,21 @@ func versionOf(c *client.Condition) uint64 {
 	return c.IfVersions[0]
 }
 
-// lateCommit is the error of a commit that continues after its attempt's time. Only blocking commands wait for its outcome.
-type lateCommit struct {
+// pendingCommit is the error of a commit that continues after its attempt's time. Only blocking commands wait for its outcome.
+type pendingCommit struct {
 	done    chan struct{}
 	results []client.OpResult
 	err     error
 }
 
-var errLate = kverr.New(kverr.OutcomeUnknown, "the cluster has not confirmed the write in time")
+var errCommitUnconfirmed = kverr.New(kverr.OutcomeUnknown, "the cluster has not confirmed the write in time")
 
-func (*lateCommit) Error() string { return errLate.Error() }
-func (*lateCommit) Unwrap() error { return errLate }
+func (*pendingCommit) Error() string { return errCommitUnconfirmed.Error() }
+func (*pendingCommit) Unwrap() error { return errCommitUnconfirmed }
 
 // awaitCommit returns the final outcome of an attempt that has ended with err.
 func awaitCommit(err error) error {
-	late, ok := errors.AsType[*lateCommit](err)
+	late, ok := errors.AsType[*pendingCommit](err)
 	if !ok {
 		return err
 	}
@@ -166,16 +166,16 @@ func awaitCommit(err error) error {
 	return late.err
 }
 
-func (at *attempt) write(ops []client.Op) ([]client.OpResult, error) {
-	if !at.takes {
-		return at.send(at.ctx, ops)
+func (at *attempt) writeOps(ops []client.Op) ([]client.OpResult, error) {
+	if !at.poppedElement {
+		return at.sendOps(at.ctx, ops)
 	}
-	late := &lateCommit{done: make(chan struct{})}
-	at.background.Go(func() {
+	late := &pendingCommit{done: make(chan struct{})}
+	at.backgroundGroup.Go(func() {
 		defer close(late.done)
-		ctx, cancel := context.WithTimeout(at.Server.ctx, max(blockingPatience, at.timeout()))
+		ctx, cancel := context.WithTimeout(at.Server.ctx, max(blockingRetryTimeout, at.timeout()))
 		defer cancel()
-		late.results, late.err = at.send(ctx, ops)
+		late.results, late.err = at.sendOps(ctx, ops)
 	})
 	select {
 	case <-late.done:
@@ -185,15 +185,15 @@ func (at *attempt) write(ops []client.Op) ([]client.OpResult, error) {
 	}
 }
 
-func (at *attempt) send(ctx context.Context, ops []client.Op) ([]client.OpResult, error) {
+func (at *attempt) sendOps(ctx context.Context, ops []client.Op) ([]client.OpResult, error) {
 	op := &ops[0]
 	// A plain delete of an absent key logs nothing, so WATCH would miss that the key has existed within this attempt.
-	s := at.slots[resp.Text(op.Key)]
+	s := at.keyStates[resp.Text(op.Key)]
 	deletesAbsent := op.Kind == client.OpDelete && (s == nil || s.version == 0)
 	// Only a transaction can mark a renewal, but the largest values fit into none.
-	renews := s != nil && s.entry.KeepsValue() && at.bytes <= client.MaxAtomicBytes
+	renews := s != nil && s.entry.ValueUnchanged() && at.txnBytes <= client.MaxAtomicBytes
 	if len(ops) > 1 || renews || op.Kind == client.OpCheck || deletesAbsent {
-		return at.Client.Atomic(ctx, ops, append(at.lessons.bulk.options(), client.Reserve(at.reservation))...)
+		return at.Client.Atomic(ctx, ops, append(at.hints.bulk.txnOptions(), client.Reserve(at.reservation))...)
 	}
 	if at.reservation != 0 {
 		op.Options = append(op.Options, client.Reserve(at.reservation))
@@ -210,8 +210,8 @@ func (at *attempt) send(ctx context.Context, ops []client.Op) ([]client.OpResult
 	return nil, nil
 }
 
-// operation returns what the commit does with a key, without its condition. It adds the pages of a tree to f.
-func (s *slot) operation(key string, f *flushed) client.Op {
+// commitOp returns what the commit does with a key, without its condition. It adds the pages of a tree to f.
+func (s *keyState) commitOp(key string, f *pageWrites) client.Op {
 	op, e := client.Op{Kind: client.OpCheck, Key: resp.Bytes(key)}, s.entry
 	if !s.changed {
 		return op
@@ -221,15 +221,15 @@ func (s *slot) operation(key string, f *flushed) client.Op {
 		return op
 	}
 	if t := e.Tree(); t != nil && t.LeavesGarbage() {
-		f.garbage = append(f.garbage, t.Name)
+		f.treesWithGarbage = append(f.treesWithGarbage, t.Name)
 	}
 	value, pages := e.Flush(key)
 	op.Kind, op.Value, f.writes = client.OpPut, value, append(f.writes, pages...)
-	if e.KeepsValue() {
+	if e.ValueUnchanged() {
 		op.Options = append(op.Options, client.Renewal())
 	}
 	var attributes client.Attributes
-	if origin, ok := e.Origin.(*client.Attributes); ok {
+	if origin, ok := e.StoredAttributes.(*client.Attributes); ok {
 		// The key keeps what a REST client has stored with it. A default TTL applies only to a new value.
 		attributes, op.Options = *origin, append(op.Options, client.NoDefaultTTL())
 		attributes.Expires = time.Time{}
@@ -239,11 +239,11 @@ func (s *slot) operation(key string, f *flushed) client.Op {
 	}
 	switch {
 	case e.Expiry.Relative:
-		op.Options = append(op.Options, client.TTL(time.Duration(e.Expiry.Left)*time.Millisecond))
-	case e.Expiry.At != 0:
-		attributes.Expires = time.UnixMilli(e.Expiry.At)
+		op.Options = append(op.Options, client.TTL(time.Duration(e.Expiry.RemainingMillis)*time.Millisecond))
+	case e.Expiry.AtMillis != 0:
+		attributes.Expires = time.UnixMilli(e.Expiry.AtMillis)
 	}
-	if e.Origin != nil || e.Type != command.String || !attributes.Expires.IsZero() {
+	if e.StoredAttributes != nil || e.Type != command.String || !attributes.Expires.IsZero() {
 		op.Options = append(op.Options, client.WithAttributes(attributes))
 	}
 	return op
@@ -252,7 +252,7 @@ func (s *slot) operation(key string, f *flushed) client.Op {
 // attributeBytes returns the size of the attributes that an entry keeps.
 func attributeBytes(e *command.Entry) (bytes int) {
 	const perField = 8
-	if origin, ok := e.Origin.(*client.Attributes); ok {
+	if origin, ok := e.StoredAttributes.(*client.Attributes); ok {
 		bytes = len(origin.ContentType) + len(origin.ContentEncoding)
 		for name, value := range origin.Metadata {
 			bytes += len(name) + len(value) + perField

@@ -252,17 +252,17 @@ func (m *memory) failWrite(code kverr.Code) {
 }
 
 func TestRaceJobTimesOutAsItsRoundBegins(t *testing.T) {
-	turns := &turns{queues: map[string][]*round{}}
+	turns := &keyScheduler{roundsByKey: map[string][]*round{}}
 	join := func() (*round, *job) {
 		j := &job{tasks: []*task{{}}, keys: []string{"k"}}
-		r, _ := turns.join(j)
+		r, _ := turns.joinRound(j)
 		return r, j
 	}
 	running, _ := join()
 	next, late := join()
-	require.True(t, turns.leave(join()))
-	turns.end(running)
-	require.False(t, turns.leave(next, late))
+	require.True(t, turns.leaveRound(join()))
+	turns.finishRound(running)
+	require.False(t, turns.leaveRound(next, late))
 	require.Len(t, next.jobs, 1)
 }
 
@@ -271,7 +271,7 @@ func TestRaceImportRenewsATreeThatIsBeingSwept(t *testing.T) {
 		d, name := open(t, newMemory()), tree.NewName("k")
 		lease := func(left time.Duration) {
 			d.store.set(t, name.AnchorKey(),
-				string(tree.Anchor{Stamp: 1, Until: time.Now().Add(left).UnixMilli(), Key: "k"}.Encode()))
+				string(tree.Anchor{Stamp: 1, ProtectedUntil: time.Now().Add(left).UnixMilli(), Key: "k"}.Encode()))
 		}
 		for number := range pages {
 			d.store.set(t, name.PageKey(number+1), "page")
@@ -301,11 +301,11 @@ func TestRaceSweeperTakesStagedPagesBeforeTheCommit(t *testing.T) {
 	store := newMemory()
 	for _, want := range []error{nil, client.ErrPreconditionFailed} {
 		store.set(t, "mark", "lease")
-		commit := flushed{writes: []tree.Write{{Key: "mark", Delete: true, IfVersion: store.stored(t, "mark").Version}}}
+		commit := pageWrites{writes: []tree.Write{{Key: "mark", Delete: true, IfVersion: store.stored(t, "mark").Version}}}
 		if want != nil {
 			store.set(t, "mark", "")
 		}
-		_, err := store.Atomic(t.Context(), commit.operations(nil))
+		_, err := store.Atomic(t.Context(), commit.appendOps(nil))
 		require.ErrorIs(t, err, want)
 	}
 }
@@ -318,7 +318,7 @@ func TestRaceBulkReadLacksMemory(t *testing.T) {
 			return nil
 		}
 		d.store.intercept(nil)
-		return core.ErrNoRoom
+		return core.ErrNoMemory
 	})
 	require.Equal(t, ":1", d.dial().do("eval_ro", countManyKeys, "0"))
 }

@@ -21,35 +21,35 @@ const (
 	maxCursor = 1e14 - 1
 )
 
-// cursors stores the keys at which SCANs continue, and the members at which HSCAN and its relatives do.
+// cursorStore stores the keys at which SCANs continue, and the members at which HSCAN and its relatives do.
 // Clients parse a cursor as a number, so the cursor cannot hold the key itself.
 //
 // The number is a hash of the token's name and the key, so a repeated SCAN stores nothing new. For a token that may not
 // write, the gateway also deletes the cursors that have left its ledger.
-type cursors struct {
+type cursorStore struct {
 	server *Server
 	seed   maphash.Seed // so that a gateway deletes only its own cursors
-	recent *ledger
+	quotas *tokenQuotas
 }
 
-func newCursors(s *Server) *cursors {
-	return &cursors{server: s, seed: maphash.MakeSeed(), recent: newLedger(maxCursorBytes, cursorTTL)}
+func newCursorStore(s *Server) *cursorStore {
+	return &cursorStore{server: s, seed: maphash.MakeSeed(), quotas: newTokenQuotas(maxCursorBytes, cursorTTL)}
 }
 
 func cursorKey(cursor uint64) string { return layout.CursorsPrefix + strconv.FormatUint(cursor, 10) }
 
-func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder) (uint64, error) {
+func (c *cursorStore) store(ctx context.Context, next []byte, rights *access.Holder) (uint64, error) {
 	cursor := 1 + maphash.Comparable(c.seed, [2]string{rights.Name(), string(next)})%maxCursor
 	key := cursorKey(cursor)
-	for _, old := range c.recent.push(rights.Name(), key, string(next)) {
+	for _, old := range c.quotas.addEvicting(rights.Name(), key, string(next)) {
 		if rights.ReadOnly() {
-			if _, err := c.server.Client.Delete(ctx, []byte(old)); err != nil && !storesNothing(err) {
+			if _, err := c.server.Client.Delete(ctx, []byte(old)); err != nil && !isFullOrReadOnly(err) {
 				return 0, err
 			}
 		}
 	}
 	_, err := c.server.Client.Put(ctx, []byte(key), next, client.TTL(cursorTTL))
-	if storesNothing(err) {
+	if isFullOrReadOnly(err) {
 		return cursor, nil // this gateway can still continue it
 	}
 	return cursor, err
@@ -58,11 +58,11 @@ func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder)
 // load returns the key at which a scan continues. For an unknown cursor, it returns nil, and the scan restarts: a scan may
 // return a key twice, and a client that has stored its cursor would repeat an error forever. A cursor whose key the
 // caller may not read counts as unknown.
-func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder) ([]byte, error) {
+func (c *cursorStore) load(ctx context.Context, cursor uint64, rights *access.Holder) ([]byte, error) {
 	if cursor == 0 {
 		return nil, nil
 	}
-	if next, ok := c.recent.note(rights.Name(), cursorKey(cursor)); ok {
+	if next, ok := c.quotas.lookup(rights.Name(), cursorKey(cursor)); ok {
 		return []byte(next), nil
 	}
 	value, err := c.server.Client.Get(ctx, []byte(cursorKey(cursor)))
@@ -76,11 +76,11 @@ func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder
 func memberCursor(key, name string) []byte { return []byte(key + "\x00" + name) }
 
 // loadMember returns the member at which the scan of a key continues. For the cursor of another key, the scan restarts.
-func (c *cursors) loadMember(ctx context.Context, cursor uint64, key string, rights *access.Holder) (string, error) {
+func (c *cursorStore) loadMember(ctx context.Context, cursor uint64, key string, rights *access.Holder) (string, error) {
 	next, err := c.load(ctx, cursor, rights)
 	name, ok := bytes.CutPrefix(next, memberCursor(key, ""))
 	if !ok {
-		return "", ofRead(err)
+		return "", asReadError(err)
 	}
 	return string(name), nil
 }

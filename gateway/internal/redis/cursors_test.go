@@ -17,7 +17,7 @@ import (
 var scans = []string{"scan", "hscan h", "sscan s", "zscan z"}
 
 // withScans returns a connection to keys and collections that each need several calls of a scan.
-func withScans(d *door) *peer {
+func withScans(d *testFrontend) *peer {
 	p := d.dial()
 	require.Equal(d.t, "+OK", p.do(numbered("mset", 2500, "k#", "v")...))
 	for _, fill := range [][]string{numbered("hset h", 300, "m#", "v"), numbered("sadd s", 300, "m#"), numbered("zadd z", 300, "1", "m#")} {

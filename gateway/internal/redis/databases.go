@@ -14,22 +14,22 @@ func parseDatabase(arg string) (layout.Database, resp.Value) {
 	switch {
 	case !ok:
 		return "", errNotInt
-	case n < 0 || n >= layout.Databases:
+	case n < 0 || n >= layout.DatabaseCount:
 		return "", resp.Error("ERR DB index is out of range")
 	}
 	return layout.DatabaseOf(int(n)), resp.OK
 }
 
-var errEmptyKey = limitf("the key is empty: give at least one byte")
+var errEmptyKey = limitErrorf("the key is empty: give at least one byte")
 
 // storedKey is db.NameOf, and checks the key.
 func storedKey(db layout.Database, key string) (string, error) {
-	stored := db.NameOf(key)
+	stored := db.StoredKey(key)
 	switch {
 	case len(stored) > ring.MaxKeyBytes:
-		return "", limitf("the key has %d bytes: give at most %d", len(key), ring.MaxKeyBytes-len(db))
+		return "", limitErrorf("the key has %d bytes: give at most %d", len(key), ring.MaxKeyBytes-len(db))
 	case db == "" && strings.HasPrefix(key, layout.ReservedPrefix):
-		return "", limitf("keys that begin with %s are reserved in database 0: choose another name", layout.ReservedPrefix)
+		return "", limitErrorf("keys that begin with %s are reserved in database 0: choose another name", layout.ReservedPrefix)
 	}
 	return stored, nil
 }

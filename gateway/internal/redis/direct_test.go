@@ -15,9 +15,9 @@ import (
 
 func TestRequestsOfConditionalSets(t *testing.T) {
 	c := newContest(t)
-	c.door.failedSets.lifetime = time.Hour
+	c.frontend.failedSets.lifetime = time.Hour
 	var requests []string
-	c.rival = func(write bool) { requests = append(requests, map[bool]string{false: "read", true: "write"}[write]) }
+	c.competingWriter = func(write bool) { requests = append(requests, map[bool]string{false: "read", true: "write"}[write]) }
 	for _, step := range []struct {
 		command, requests string
 		answer            resp.Value
@@ -57,7 +57,7 @@ func TestConditionalSetWhileWritesFail(t *testing.T) {
 			}
 			return nil
 		})
-		return c.door.perform([]*task{c.task("set", key, "v", "nx")})
+		return c.frontend.executeTasks([]*task{c.task("set", key, "v", "nx")})
 	}
 	require.NoError(t, setDuring(kverr.DiskFull, "held"))
 	require.Equal(t, kverr.DiskFull, kverr.CodeOf(setDuring(kverr.DiskFull, "free")))

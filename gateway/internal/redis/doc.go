@@ -9,13 +9,13 @@
 //   - dispatch.go checks a command and its rights. A command on keys, a script or a MULTI becomes a task (task.go).
 //   - pipeline.go joins the consecutive tasks of a connection into a job. backlog.go drops them after a timeout, or if the
 //     client has left.
-//   - turns.go lets one round at a time write a key. The jobs that wait for any common key form a round, which rounds.go runs.
+//   - scheduler.go lets one round at a time write a key. The jobs that wait for any common key form a round, which rounds.go runs.
 //   - attempt.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
 //     request, on the condition that no key that was read has changed. After a conflict, the tasks run again.
 //   - fetch.go reads the keys of an attempt, and pages.go the pages of large collections. Package sweep deletes unused pages.
 //   - bulk.go gives a task with thousands of keys or pages more time, and keeps its absent keys out of the transaction.
-//   - direct.go skips the attempt where one call of the client does the same.
-//   - blocking.go makes a command that has found nothing a waiter (package waiters). A later attempt runs it again (serve.go).
+//   - fast_path.go skips the attempt where one call of the client does the same.
+//   - blocking.go makes a command that has found nothing a waiter (package waiters). A later attempt runs it again (blocking_serve.go).
 //
 // messages.go has the commands for messages and keyspace notifications. Package pubsub stores and delivers them.
 //

@@ -26,37 +26,37 @@ var errWaitedTooLong = kverr.New(kverr.Unavailable, "the commands have spent the
 // limitError says that a task is too large. Nothing of the task is written.
 type limitError struct {
 	message string
-	// ofAttempt says that the limit is that of a whole transaction. The task may fit in an attempt of its own.
-	ofAttempt bool
+	// wholeAttempt says that the limit is that of a whole transaction. The task may fit in an attempt of its own.
+	wholeAttempt bool
 }
 
 func (e *limitError) Error() string { return e.message }
 
-func limitf(format string, args ...any) *limitError {
+func limitErrorf(format string, args ...any) *limitError {
 	return &limitError{message: fmt.Sprintf(format, args...)}
 }
 
-// isLimit reports whether err comes from the size of what an attempt has tried, and not from the state of the cluster.
-func isLimit(err error) bool {
+// isLimitError reports whether err comes from the size of what an attempt has tried, and not from the state of the cluster.
+func isLimitError(err error) bool {
 	_, own := errors.AsType[*limitError](err)
 	_, ofScript := errors.AsType[script.LimitError](err)
 	_, ofTree := errors.AsType[command.TooLargeError](err)
 	return own || ofScript || ofTree || kverr.CodeOf(err) == kverr.ValueTooLarge
 }
 
-// uncertain reports whether a write that failed with err may have been applied.
-func uncertain(err error) bool {
-	return !isLimit(err) && kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.Unknown
+// isOutcomeUnknown reports whether a write that failed with err may have been applied.
+func isOutcomeUnknown(err error) bool {
+	return !isLimitError(err) && kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.Unknown
 }
 
-// passing reports whether nothing was written, and the same command may succeed soon.
-func passing(err error) bool {
+// isTransient reports whether nothing was written, and the same command may succeed soon.
+func isTransient(err error) bool {
 	code := kverr.CodeOf(err)
-	return err != nil && !isLimit(err) && !uncertain(err) && kverr.Retryable(code) && code != kverr.DiskFull
+	return err != nil && !isLimitError(err) && !isOutcomeUnknown(err) && kverr.Retryable(code) && code != kverr.DiskFull
 }
 
-// storesNothing reports whether the cluster refuses to store more for a long time. The gateway then keeps its own keys in memory.
-func storesNothing(err error) bool {
+// isFullOrReadOnly reports whether the cluster refuses to store more for a long time. The gateway then keeps its own keys in memory.
+func isFullOrReadOnly(err error) bool {
 	return kverr.CodeOf(err) == kverr.DiskFull || kverr.CodeOf(err) == kverr.ReadOnly
 }
 
@@ -69,11 +69,11 @@ const (
 	codeLimit = "LIMIT"
 )
 
-// answerOf returns the answer for an error.
-func answerOf(err error) resp.Value {
+// errorAnswer returns the answer for an error.
+func errorAnswer(err error) resp.Value {
 	e, code := kverr.As(err), "ERR"
 	switch {
-	case isLimit(err) || e.Code == kverr.KeyTooLong:
+	case isLimitError(err) || e.Code == kverr.KeyTooLong:
 		code = codeLimit
 	case e.Code == kverr.Unauthenticated:
 		code = "NOAUTH"
@@ -83,7 +83,7 @@ func answerOf(err error) resp.Value {
 		code = "OOM"
 	case e.Code == kverr.ReadOnly:
 		code = "READONLY"
-	case uncertain(err):
+	case isOutcomeUnknown(err):
 		code = codeUncertain
 	case kverr.Retryable(e.Code):
 		code = codeUnavailable
@@ -94,16 +94,16 @@ func answerOf(err error) resp.Value {
 	return resp.Error(code + " " + e.Message)
 }
 
-// ofRead returns the error of a call that changes none of the client's keys. Its outcome is never in doubt.
-func ofRead(err error) error {
-	if err != nil && uncertain(err) {
+// asReadError returns the error of a call that changes none of the client's keys. Its outcome is never in doubt.
+func asReadError(err error) error {
+	if err != nil && isOutcomeUnknown(err) {
 		return kverr.New(kverr.Unavailable, kverr.As(err).Message).Because(err)
 	}
 	return err
 }
 
-// codeOf returns the first word of an error answer. Scripts can invent codes, so those count as "other".
-func codeOf(answer resp.Value) string {
+// errorCodeOf returns the first word of an error answer. Scripts can invent codes, so those count as "other".
+func errorCodeOf(answer resp.Value) string {
 	switch code, _, _ := strings.Cut(answer.Text, " "); code {
 	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", "NOGROUP", "BUSYGROUP", "UNBLOCKED",
 		"INVALIDOBJ", "READONLY", codeUnavailable, codeUncertain, codeLimit:

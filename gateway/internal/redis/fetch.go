@@ -18,54 +18,54 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// reading is what an attempt has read. It lasts through the attempt's passes.
+// readState is what an attempt has read. It lasts through the attempt's passes.
 //
 // A script finds the keys that it has not declared one after the other, and each would cost a request. So a pass guesses that
 // they are absent. The attempt then reads them together, and makes another pass if one exists.
-type reading struct {
-	known       map[string]*client.OpResult
-	reads       int  // moments at which the keys were read
-	headOnly    bool // no command needs a value
-	reservation client.Reservation
-	reserved    []string
-	holds       bool      // the reservation was made, and no commit has ended it
-	workBegan   time.Time // after the wait for a reservation
+type readState struct {
+	readCache        map[string]*client.OpResult
+	readCount        int  // moments at which the keys were read
+	skipValues       bool // no command needs a value
+	reservation      client.Reservation
+	reservedKeys     []string
+	holdsReservation bool      // the reservation was made, and no commit has ended it
+	workBegan        time.Time // after the wait for a reservation
 
-	undeclared []use
-	guesses    int      // passes that may still guess
-	guessed    []string // in this pass
-	found      int      // keys that a try of a bulk task did not know
+	undeclaredKeys        []keyAccess
+	speculativePassesLeft int      // passes that may still guess
+	assumedAbsent         []string // in this pass
+	uncachedKeyCount      int      // keys that a try of a bulk task did not know
 }
 
 const (
-	readsBeforeGuesses = 2 // another pass costs about as much as these
-	passesWithGuesses  = 4
+	readsBeforeSpeculation = 2 // another pass costs about as much as these
+	maxSpeculativePasses   = 4
 )
 
 // prefetch reads the keys that the tasks declare. It omits a key that is replaced before it is read. It returns the uses with
 // which each pass begins.
-func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
-	var uses []use
+func (at *attempt) prefetch(tasks []*task, hints *retryHints) ([]keyAccess, error) {
+	var uses []keyAccess
 	seen, opens, scripts := map[string]bool{}, false, false
 	for _, t := range tasks {
-		for key := range t.watched {
-			uses = append(uses, use{key: key})
+		for key := range t.watchedKeys {
+			uses = append(uses, keyAccess{key: key})
 		}
-		at.writes = at.writes || t.writes
+		at.mayWrite = at.mayWrite || t.mayWrite
 		scripts = scripts || slices.ContainsFunc(t.steps, func(s step) bool { return s.script != nil })
-		for _, u := range t.uses {
-			opens = opens || u.access&command.Opens != 0
+		for _, u := range t.keyAccesses {
+			opens = opens || u.access&command.ReadsValue != 0
 			if !seen[u.key] {
 				seen[u.key], uses = true, append(uses, u)
 			}
 		}
 	}
-	at.headOnly = !opens && !scripts && len(lessons.used) == 0
+	at.skipValues = !opens && !scripts && len(hints.undeclaredKeys) == 0
 	if scripts {
-		at.guesses = passesWithGuesses
+		at.speculativePassesLeft = maxSpeculativePasses
 	}
-	if b := lessons.bulk; b != nil && scripts {
-		at.guesses = triesWithGuesses - b.tries
+	if b := hints.bulk; b != nil && scripts {
+		at.speculativePassesLeft = maxSpeculativeBulkTries - b.tries
 	}
 	if len(seen) > at.maxKeys() {
 		if len(tasks) == 1 && tasks[0].steps[0].script != nil {
@@ -73,165 +73,165 @@ func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 		}
 		return nil, tooManyKeys(at.maxKeys())
 	}
-	var wanted []use
+	var wanted []keyAccess
 	for _, u := range uses {
-		if u.access&command.Looks != 0 && u.key != layout.EmptyKey {
+		if u.access&command.ReadsMeta != 0 && u.key != layout.EmptyKey {
 			wanted = append(wanted, u)
 		}
 	}
-	for _, u := range lessons.used {
+	for _, u := range hints.undeclaredKeys {
 		if !seen[u.key] && len(wanted) < at.maxKeys() {
 			wanted = append(wanted, u)
 		}
 	}
-	keys, err := at.reserve(wanted)
-	for _, key := range at.reserved {
+	keys, err := at.reserveHotKeys(wanted)
+	for _, key := range at.reservedKeys {
 		if !seen[key] { // the commit ends the reservation of each key that has a slot
-			uses = append(uses, use{key, command.Looks})
+			uses = append(uses, keyAccess{key, command.ReadsMeta})
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
 	at.workBegan = time.Now()
-	pages, err := at.pagesWith(keys)
+	pages, err := at.pagesToPrefetch(keys)
 	if err != nil {
 		return nil, err
 	}
-	return uses, at.learn(append(keys, pages...))
+	return uses, at.readKeys(append(keys, pages...))
 }
 
-// fetch gives each key a slot, and fills those that a command needs.
-func (at *attempt) fetch(uses []use) error {
+// fetchKeys gives each key a slot, and fills those that a command needs.
+func (at *attempt) fetchKeys(uses []keyAccess) error {
 	var added, missing []string
 	for _, u := range uses {
-		s := at.slots[u.key]
+		s := at.keyStates[u.key]
 		if s == nil {
-			s = &slot{access: u.access}
-			at.slots[u.key], at.bytes, added = s, at.bytes+len(u.key)+opBytes, append(added, u.key)
+			s = &keyState{access: u.access}
+			at.keyStates[u.key], at.txnBytes, added = s, at.txnBytes+len(u.key)+opOverheadBytes, append(added, u.key)
 		}
-		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != layout.EmptyKey {
+		if u.access&command.ReadsMeta != 0 && !s.fetched && !s.changed && u.key != layout.EmptyKey {
 			s.fetched, missing = true, append(missing, u.key)
-			if at.known[u.key] == nil && at.lessons.bulk == nil {
-				at.undeclared = append(at.undeclared, u)
+			if at.readCache[u.key] == nil && at.hints.bulk == nil {
+				at.undeclaredKeys = append(at.undeclaredKeys, u)
 			}
 		}
 	}
 	var err error
 	switch {
-	case at.outgrown(len(at.undeclared) + len(at.lessons.used)), at.mayBeBulk && at.operations() > at.keyLimit:
-		err = errBulk
-	case at.operations() > at.keyLimit:
+	case at.needsBulk(len(at.undeclaredKeys) + len(at.hints.undeclaredKeys)), at.mayBeBulk && at.opCount() > at.keyLimit:
+		err = errRetryAsBulk
+	case at.opCount() > at.keyLimit:
 		err = at.tooManyKeys()
 	case len(missing) > 0:
-		err = at.fill(missing)
+		err = at.loadEntries(missing)
 	}
 	if err != nil { // a script can catch a limit, and continue
 		for _, key := range missing {
-			*at.slots[key] = slot{}
+			*at.keyStates[key] = keyState{}
 		}
 		for _, key := range added {
-			delete(at.slots, key)
-			at.bytes -= len(key) + opBytes
+			delete(at.keyStates, key)
+			at.txnBytes -= len(key) + opOverheadBytes
 		}
 	}
 	return err
 }
 
-func (at *attempt) fill(keys []string) error {
+func (at *attempt) loadEntries(keys []string) error {
 	var unknown []string
 	for _, key := range keys {
-		if at.known[key] == nil {
+		if at.readCache[key] == nil {
 			unknown = append(unknown, key)
 		}
 	}
 	var err error
 	switch {
-	case at.lessons.bulk != nil:
-		err = at.findInBulk(unknown)
-	case at.guesses > 0 && len(at.undeclared) > readsBeforeGuesses:
-		at.guessed = append(at.guessed, unknown...)
+	case at.hints.bulk != nil:
+		err = at.readOrAssumeAbsent(unknown)
+	case at.speculativePassesLeft > 0 && len(at.undeclaredKeys) > readsBeforeSpeculation:
+		at.assumedAbsent = append(at.assumedAbsent, unknown...)
 	default:
-		err = at.learn(unknown)
+		err = at.readKeys(unknown)
 	}
 	if err != nil {
 		return err
 	}
 	for _, key := range keys {
-		r := at.known[key]
+		r := at.readCache[key]
 		if r == nil || r.Err != nil {
 			continue
 		}
-		value, s := resp.Text(r.Value.Value), at.slots[key]
-		memory := command.MemoryOf(r.Attributes.ContentType, value)
-		if err := at.take(memory); err != nil {
+		value, s := resp.Text(r.Value.Value), at.keyStates[key]
+		memory := command.EstimateMemory(r.Attributes.ContentType, value)
+		if err := at.chargeMemory(memory); err != nil {
 			return err
 		}
-		s.decoded = memory - len(value)
-		at.steps += s.decoded / bytesPerStep
+		s.decodedBytes = memory - len(value)
+		at.stepsInSlice += s.decodedBytes / bytesPerStep
 		var expiry command.Expiry
 		if !r.Attributes.Expires.IsZero() {
-			expiry = command.Expiry{At: r.Attributes.Expires.UnixMilli(), Left: max(r.TTL.Milliseconds(), 1)}
+			expiry = command.Expiry{AtMillis: r.Attributes.Expires.UnixMilli(), RemainingMillis: max(r.TTL.Milliseconds(), 1)}
 		}
-		s.entry, s.version = command.Stored(key, r.Attributes.ContentType, value, expiry, &r.Attributes), r.Version
+		s.entry, s.version = command.NewStoredEntry(key, r.Attributes.ContentType, value, expiry, &r.Attributes), r.Version
 	}
 	return nil
 }
 
-// checkGuesses reads the keys that the pass has guessed, and reports whether all are absent.
-func (at *attempt) checkGuesses() (right bool, err error) {
-	slices.Sort(at.guessed)
-	keys := slices.Compact(at.guessed)
-	at.guessed, at.guesses = nil, at.guesses-1
-	if err := at.learn(keys); err != nil {
+// verifyAssumedAbsent reads the keys that the pass has guessed, and reports whether all are absent.
+func (at *attempt) verifyAssumedAbsent() (right bool, err error) {
+	slices.Sort(at.assumedAbsent)
+	keys := slices.Compact(at.assumedAbsent)
+	at.assumedAbsent, at.speculativePassesLeft = nil, at.speculativePassesLeft-1
+	if err := at.readKeys(keys); err != nil {
 		return false, err
 	}
-	return !slices.ContainsFunc(keys, func(key string) bool { return at.known[key].Err == nil }), nil
+	return !slices.ContainsFunc(keys, func(key string) bool { return at.readCache[key].Err == nil }), nil
 }
 
-// learn reads keys.
-func (at *attempt) learn(keys []string) error {
+// readKeys reads keys.
+func (at *attempt) readKeys(keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	return at.record(keys, func() ([]client.OpResult, error) {
-		if at.writes && !at.lessons.onlyReads && len(keys) > 1 {
-			return at.readApart(keys)
+	return at.readAndCache(keys, func() ([]client.OpResult, error) {
+		if at.mayWrite && !at.hints.readOnly && len(keys) > 1 {
+			return at.readPerPartition(keys)
 		}
-		return at.readTogether(at.ctx, keys)
+		return at.readConsistent(at.ctx, keys)
 	})
 }
 
-// record runs a read, and keeps its results.
-func (at *attempt) record(keys []string, read func() ([]client.OpResult, error)) error {
-	at.rest()
-	at.reads++
+// readAndCache runs a read, and keeps its results.
+func (at *attempt) readAndCache(keys []string, read func() ([]client.OpResult, error)) error {
+	at.releaseCPU()
+	at.readCount++
 	began := time.Now()
 	results, err := read()
-	at.waited += time.Since(began)
+	at.waitTime += time.Since(began)
 	if kverr.CodeOf(err) == kverr.ValueTooLarge {
-		return &limitError{message: kverr.As(err).Message, ofAttempt: true}
+		return &limitError{message: kverr.As(err).Message, wholeAttempt: true}
 	}
 	if err != nil {
-		return ofRead(err)
+		return asReadError(err)
 	}
 	for i := range results {
 		if r := &results[i]; r.Err != nil && kverr.CodeOf(r.Err) != kverr.NotFound {
-			return ofRead(r.Err)
+			return asReadError(r.Err)
 		}
-		at.known[keys[i]] = &results[i]
+		at.readCache[keys[i]] = &results[i]
 	}
 	return nil
 }
 
-// readTogether returns the keys as they were at one moment.
-func (at *attempt) readTogether(ctx context.Context, keys []string) ([]client.OpResult, error) {
+// readConsistent returns the keys as they were at one moment.
+func (at *attempt) readConsistent(ctx context.Context, keys []string) ([]client.OpResult, error) {
 	if len(keys) > 1 {
 		return at.readAtomic(ctx, keys)
 	}
-	return at.readCounted(ctx, func(ctx context.Context) ([]client.OpResult, error) {
+	return at.readMetered(ctx, func(ctx context.Context) ([]client.OpResult, error) {
 		results := make([]client.OpResult, 1)
-		if r := &results[0]; at.headOnly {
+		if r := &results[0]; at.skipValues {
 			r.Value, r.Err = at.Client.Head(ctx, resp.Bytes(keys[0]))
 		} else {
 			r.Value, r.Err = at.Client.Get(ctx, resp.Bytes(keys[0]))
@@ -240,8 +240,8 @@ func (at *attempt) readTogether(ctx context.Context, keys []string) ([]client.Op
 	})
 }
 
-// readApart reads each partition once, at a moment of its own. The commit confirms the keys anyway.
-func (at *attempt) readApart(keys []string) ([]client.OpResult, error) {
+// readPerPartition reads each partition once, at a moment of its own. The commit confirms the keys anyway.
+func (at *attempt) readPerPartition(keys []string) ([]client.OpResult, error) {
 	table, shares := at.Client.Table(), map[ring.PartitionID][]int{}
 	for i, key := range keys {
 		id := partitionOf(table, key)
@@ -250,14 +250,14 @@ func (at *attempt) readApart(keys []string) ([]client.OpResult, error) {
 	if len(shares) == 1 {
 		return at.readAtomic(at.ctx, keys)
 	}
-	at.reads += len(shares) - 1
-	return at.readCounted(at.ctx, func(ctx context.Context) ([]client.OpResult, error) {
-		return at.readShares(ctx, keys, shares)
+	at.readCount += len(shares) - 1
+	return at.readMetered(at.ctx, func(ctx context.Context) ([]client.OpResult, error) {
+		return at.readPartitionGroups(ctx, keys, shares)
 	})
 }
 
-// readShares reads keys. shares has their places, by partition.
-func (at *attempt) readShares(ctx context.Context, keys []string, shares map[ring.PartitionID][]int) ([]client.OpResult, error) {
+// readPartitionGroups reads keys. shares has their places, by partition.
+func (at *attempt) readPartitionGroups(ctx context.Context, keys []string, shares map[ring.PartitionID][]int) ([]client.OpResult, error) {
 	const concurrent = 64
 	results := make([]client.OpResult, len(keys))
 	var bytes atomic.Int64
@@ -272,7 +272,7 @@ func (at *attempt) readShares(ctx context.Context, keys []string, shares map[rin
 			began := time.Now()
 			share, err := at.Client.Atomic(ctx, ops)
 			if err != nil && time.Since(began) > at.config.commandTimeout/2 {
-				at.silent.add(id)
+				at.unresponsivePartitions.add(id)
 			}
 			for i := range share {
 				results[places[i]] = share[i]
@@ -286,7 +286,7 @@ func (at *attempt) readShares(ctx context.Context, keys []string, shares map[rin
 	return results, group.Wait()
 }
 
-func getsOf(keys []string) []client.Op {
+func getOpsFor(keys []string) []client.Op {
 	ops := make([]client.Op, len(keys))
 	for i, key := range keys {
 		ops[i] = client.Op{Kind: client.OpGet, Key: resp.Bytes(key)}
@@ -295,16 +295,16 @@ func getsOf(keys []string) []client.Op {
 }
 
 func (at *attempt) readAtomic(ctx context.Context, keys []string, options ...client.Option) ([]client.OpResult, error) {
-	return at.readCounted(ctx, func(ctx context.Context) ([]client.OpResult, error) {
-		return at.Client.Atomic(ctx, getsOf(keys), options...)
+	return at.readMetered(ctx, func(ctx context.Context) ([]client.OpResult, error) {
+		return at.Client.Atomic(ctx, getOpsFor(keys), options...)
 	})
 }
 
-// readCounted charges the values of a read while they arrive. The attempt keeps that memory for their use.
-func (at *attempt) readCounted(
+// readMetered charges the values of a read while they arrive. The attempt keeps that memory for their use.
+func (at *attempt) readMetered(
 	ctx context.Context, read func(context.Context) ([]client.OpResult, error),
 ) ([]client.OpResult, error) {
-	return core.TryRead(ctx, at.memory, func(ctx context.Context) ([]client.OpResult, int, error) {
+	return core.TryReadMetered(ctx, at.memory, func(ctx context.Context) ([]client.OpResult, int, error) {
 		results, err := read(ctx)
 		return results, 0, err
 	})

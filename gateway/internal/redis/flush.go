@@ -23,31 +23,31 @@ func (c *conn) flushKeys(call *call) resp.Value {
 	}
 	targets, err := []layout.Database{c.db}, call.rights.Write([]byte(c.db))
 	if call.name == "flushall" {
-		targets, err = make([]layout.Database, layout.Databases), call.rights.Admin()
+		targets, err = make([]layout.Database, layout.DatabaseCount), call.rights.Admin()
 		for n := range targets {
 			targets[n] = layout.DatabaseOf(n)
 		}
 	}
 	switch {
 	case err != nil:
-		return answerOf(c.explain(err))
+		return errorAnswer(c.auditAuthError(err))
 	case targets[0] == "" && !c.config.AllowFlush:
 		return resp.Errorf("LIMIT %s would also delete the keys of REST applications, which are in database 0: use another database, or "+
 			"start the gateway with --redis-flush", strings.ToUpper(call.name))
 	}
 	deleted, err := c.flushDatabases(targets)
-	c.sweeper.SuspectAll()
-	c.Log.Info("a Redis client has flushed keys", "command", call.name, "prefix", string(targets[0]), "keys", deleted, "token", c.caller.Name())
+	c.sweeper.ScheduleFullSweep()
+	c.Log.Info("a Redis client has flushed keys", "command", call.name, "prefix", string(targets[0]), "keys", deleted, "token", c.caller.TokenName())
 	switch {
 	case err == nil:
 		return resp.OK
 	case deleted > 0:
 		return resp.Errorf("%s only %d keys were deleted, so send the command again: %s", codeUncertain, deleted, kverr.As(err).Message)
 	}
-	return answerOf(err)
+	return errorAnswer(err)
 }
 
-// flushDatabases deletes the keys of one database or of all, and then those that were written meanwhile (flush_moves.go).
+// flushDatabases deletes the keys of one database or of all, and then those that were written meanwhile (flush_writes.go).
 func (c *conn) flushDatabases(targets []layout.Database) (deleted uint64, err error) {
 	const tries = 3
 	flushes := func(key []byte) bool {
@@ -56,7 +56,7 @@ func (c *conn) flushDatabases(targets []layout.Database) (deleted uint64, err er
 		})
 	}
 	for try := range tries {
-		w, before := written{conn: c, prefix: targets[0], flushes: flushes, keys: map[string]bool{}}, deleted
+		w, before := flushWriteTracker{conn: c, prefix: targets[0], inScope: flushes, keys: map[string]bool{}}, deleted
 		if err := w.catchUp(); err != nil {
 			return deleted, err
 		}
@@ -65,7 +65,7 @@ func (c *conn) flushDatabases(targets []layout.Database) (deleted uint64, err er
 				return deleted, err
 			}
 		}
-		if try == 0 && deleted-before > flushAtOnce {
+		if try == 0 && deleted-before > flushBatchKeys {
 			continue // the history would repeat all these deletes, and a second deletion has less to do
 		}
 		if err = w.deleteAll(); !errors.Is(err, errHistoryLost) {
@@ -75,10 +75,10 @@ func (c *conn) flushDatabases(targets []layout.Database) (deleted uint64, err er
 	return deleted, err
 }
 
-// mayFlushMore returns an error if the client has stopped waiting. The deletion of one prefix spares the values that are written
+// checkFlushClientWaiting returns an error if the client has stopped waiting. The deletion of one prefix spares the values that are written
 // after its start, so it may finish. The deletion of a further prefix would take what the client has written since it left.
-func (c *conn) mayFlushMore() error {
-	if c.late() && socket.Finished(c.tcp) {
+func (c *conn) checkFlushClientWaiting() error {
+	if c.backlogOverdue() && socket.PeerClosed(c.tcp) {
 		return errClientLeft
 	}
 	return nil
@@ -86,10 +86,10 @@ func (c *conn) mayFlushMore() error {
 
 func (c *conn) flushDatabase(db layout.Database, deleted *uint64) error {
 	if db != "" {
-		if err := c.mayFlushMore(); err != nil {
+		if err := c.checkFlushClientWaiting(); err != nil {
 			return err
 		}
-		n, err := c.Client.DeletePrefix(c.inShare(), []byte(db), nil)
+		n, err := c.Client.DeletePrefix(c.callerContext(), []byte(db), nil)
 		*deleted += n
 		return err
 	}
@@ -100,7 +100,7 @@ func (c *conn) flushDatabase(db layout.Database, deleted *uint64) error {
 	}
 	for start := []byte(nil); ; {
 		var key []byte
-		for item, err := range c.list(c.ctx, ranges, start, 1) {
+		for item, err := range c.scanRanges(c.ctx, ranges, start, 1) {
 			if err != nil {
 				return err
 			}
@@ -110,7 +110,7 @@ func (c *conn) flushDatabase(db layout.Database, deleted *uint64) error {
 		if key == nil {
 			return nil
 		}
-		if err := c.mayFlushMore(); err != nil {
+		if err := c.checkFlushClientWaiting(); err != nil {
 			return err
 		}
 		if start, err = c.flushFrom(key, deleted); err != nil || start == nil {

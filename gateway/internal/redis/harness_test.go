@@ -22,8 +22,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// door is a Server on a loopback port.
-type door struct {
+// testFrontend is a Server on a loopback port.
+type testFrontend struct {
 	*Server
 	t       *testing.T
 	store   *memory
@@ -32,14 +32,14 @@ type door struct {
 }
 
 // open starts a door. At the end of the test, it checks that the door has returned all its memory and turns.
-func open(t *testing.T, store *memory, change ...func(*core.Config, *Config)) *door {
+func open(t *testing.T, store *memory, change ...func(*core.Config, *Config)) *testFrontend {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	return openAt(t, l, store, change...)
 }
 
-func openAt(t *testing.T, l net.Listener, store *memory, change ...func(*core.Config, *Config)) *door {
+func openAt(t *testing.T, l net.Listener, store *memory, change ...func(*core.Config, *Config)) *testFrontend {
 	t.Helper()
 	config, own := core.DefaultConfig(), Config{AllowFlush: true}
 	config.ID, config.Client, config.Logger = "g1", store, slog.New(slog.DiscardHandler)
@@ -48,7 +48,7 @@ func openAt(t *testing.T, l net.Listener, store *memory, change ...func(*core.Co
 	}
 	c, err := core.New(config)
 	require.NoError(t, err)
-	d := &door{Server: New(c, own), t: t, store: store, address: l.Addr().String()}
+	d := &testFrontend{Server: New(c, own), t: t, store: store, address: l.Addr().String()}
 	served, stopped := make(chan error), false
 	go func() { served <- d.Serve(l) }()
 	d.stop = func() {
@@ -59,8 +59,8 @@ func openAt(t *testing.T, l net.Listener, store *memory, change ...func(*core.Co
 		require.NoError(t, d.Shutdown(context.Background()))
 		require.NoError(t, <-served)
 		require.Zero(t, testutil.ToFloat64(d.Panics))
-		require.Equal(t, []int64{0, 0, 0}, []int64{d.Requests.Used(), d.Bodies.Used(), d.Answers.Used()}, "requests, bodies, answers")
-		require.Empty(t, d.turns.queues)
+		require.Equal(t, []int64{0, 0, 0}, []int64{d.RequestSlots.Used(), d.BodyMemory.Used(), d.AnswerMemory.Used()}, "requests, bodies, answers")
+		require.Empty(t, d.scheduler.roundsByKey)
 		require.Zero(t, d.broker.Stats().Watches)
 		require.Zero(t, d.waiters.Len())
 	}
@@ -75,7 +75,7 @@ type peer struct {
 	in *bufio.Reader
 }
 
-func (d *door) dial() *peer { return dial(d.t, "tcp", d.address) }
+func (d *testFrontend) dial() *peer { return dial(d.t, "tcp", d.address) }
 
 func dial(t *testing.T, network, address string) *peer {
 	t.Helper()

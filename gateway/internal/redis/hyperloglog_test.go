@@ -76,7 +76,7 @@ func TestCountIsAReadThatCachesItsResult(t *testing.T) {
 	p.expect(stale)
 
 	d.store.intercept(func(ctx context.Context, ops []client.Op) error {
-		if deadline, _ := ctx.Deadline(); anyWrite(ops) && time.Until(deadline) <= cachePatience {
+		if deadline, _ := ctx.Deadline(); anyWrite(ops) && time.Until(deadline) <= cachedResultWriteTimeout {
 			return kverr.New(kverr.DiskFull, "full")
 		}
 		return nil

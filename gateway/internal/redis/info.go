@@ -21,14 +21,14 @@ import (
 
 // This file has the commands that describe the server. Clients ask them to learn whether they can use it.
 
-// section is a part of INFO.
-type section struct {
-	name  string
-	lines func(*conn, *call) []string
-	extra bool // only INFO ALL and its own name show it
+// infoSection is a part of INFO.
+type infoSection struct {
+	name            string
+	lines           func(*conn, *call) []string
+	hiddenByDefault bool // only INFO ALL and its own name show it
 }
 
-var sections = []section{
+var infoSections = []infoSection{
 	{name: "Server", lines: (*conn).serverInfo},
 	{name: "Clients", lines: (*conn).clientsInfo},
 	{name: "Memory", lines: (*conn).memoryInfo},
@@ -36,16 +36,16 @@ var sections = []section{
 	{name: "Stats", lines: (*conn).statsInfo},
 	{name: "Replication", lines: (*conn).replicationInfo},
 	{name: "CPU", lines: (*conn).cpuInfo},
-	{name: "Commandstats", lines: func(c *conn, _ *call) []string { return c.stats.commandLines() }, extra: true},
+	{name: "Commandstats", lines: func(c *conn, _ *call) []string { return c.stats.commandLines() }, hiddenByDefault: true},
 	{name: "Cluster", lines: fixedLines("cluster_enabled:0")},
-	{name: "Keyspace", lines: func(c *conn, call *call) []string { return c.census.lines(call.rights) }},
+	{name: "Keyspace", lines: func(c *conn, call *call) []string { return c.keyspaceStats.keyspaceLines(call.rights) }},
 }
 
 func fixedLines(lines ...string) func(*conn, *call) []string {
 	return func(*conn, *call) []string { return lines }
 }
 
-func field(name string, value any) string { return fmt.Sprint(name, ":", value) }
+func infoField(name string, value any) string { return fmt.Sprint(name, ":", value) }
 
 func (c *conn) info(call *call) resp.Value {
 	names := call.args[1:]
@@ -53,10 +53,10 @@ func (c *conn) info(call *call) resp.Value {
 		names = []string{"default"}
 	}
 	var text []string
-	for _, s := range sections {
+	for _, s := range infoSections {
 		if slices.ContainsFunc(names, func(name string) bool {
 			name = strings.ToLower(name)
-			return name == "all" || name == "everything" || name == "default" && !s.extra || strings.EqualFold(name, s.name)
+			return name == "all" || name == "everything" || name == "default" && !s.hiddenByDefault || strings.EqualFold(name, s.name)
 		}) {
 			text = append(text, strings.Join(slices.Concat([]string{"# " + s.name}, s.lines(c, call)), "\r\n")+"\r\n")
 		}
@@ -67,25 +67,27 @@ func (c *conn) info(call *call) resp.Value {
 func (c *conn) serverInfo(*call) []string {
 	uptime := int(time.Since(c.Started).Seconds())
 	return []string{
-		field("redis_version", script.RedisVersion), "redis_mode:standalone", "arch_bits:64", "server_name:kring",
-		field("kring_version", c.Version), field("kring_gateway", c.ID), field("uptime_in_seconds", uptime), field("uptime_in_days", uptime/(24*3600)),
+		infoField("redis_version", script.RedisVersion), "redis_mode:standalone", "arch_bits:64", "server_name:kring",
+		infoField("kring_version", c.Version), infoField("kring_gateway", c.ID), infoField("uptime_in_seconds", uptime), infoField("uptime_in_days", uptime/(24*3600)),
 	}
 }
 
 // replicationInfo has the role by which balancers find the server that takes writes. A server that answers READONLY is a replica in Redis.
 func (c *conn) replicationInfo(*call) []string {
-	if !c.takesWrites() {
+	if !c.acceptsWrites() {
 		return []string{"role:slave", "slave_read_only:1", "connected_slaves:0"}
 	}
 	return []string{"role:master", "connected_slaves:0"}
 }
 
-// takesWrites is false also while the gateway has no partition map, because that may show a standby.
-func (c *conn) takesWrites() bool { return role.Writable(c.Client.Table(), c.Client.Fence()) == nil }
+// acceptsWrites is false also while the gateway has no partition map, because that may show a standby.
+func (c *conn) acceptsWrites() bool {
+	return role.CheckWritable(c.Client.Table(), c.Client.Fence()) == nil
+}
 
 func (c *conn) clientsInfo(*call) []string {
 	return []string{
-		field("connected_clients", c.connections()), field("maxclients", c.maxConnections()), field("blocked_clients", c.waiters.Len()),
+		infoField("connected_clients", c.connCount()), infoField("maxclients", c.maxConnections()), infoField("blocked_clients", c.waiters.Len()),
 	}
 }
 
@@ -101,11 +103,11 @@ func (c *conn) statsInfo(*call) []string {
 	s := c.stats
 	topics := c.broker.Stats()
 	return []string{
-		field("total_connections_received", c.lastID.Load()), field("total_commands_processed", s.calls()),
-		field("total_net_input_bytes", s.received.Load()), field("total_net_output_bytes", s.sent.Load()),
-		field("rejected_connections", s.refused.Load()), field("expired_keys", c.census.expiredKeys()), "evicted_keys:0",
-		field("keyspace_hits", s.lookups.hits.Load()), field("keyspace_misses", s.lookups.misses.Load()),
-		field("pubsub_channels", topics.Channels), field("pubsub_patterns", topics.Patterns), field("total_error_replies", s.errors.Load()),
+		infoField("total_connections_received", c.lastConnID.Load()), infoField("total_commands_processed", s.totalCalls()),
+		infoField("total_net_input_bytes", s.bytesReceived.Load()), infoField("total_net_output_bytes", s.bytesSent.Load()),
+		infoField("rejected_connections", s.refusedConns.Load()), infoField("expired_keys", c.keyspaceStats.expiredKeys()), "evicted_keys:0",
+		infoField("keyspace_hits", s.lookups.hits.Load()), infoField("keyspace_misses", s.lookups.misses.Load()),
+		infoField("pubsub_channels", topics.Channels), infoField("pubsub_patterns", topics.Patterns), infoField("total_error_replies", s.errors.Load()),
 	}
 }
 
@@ -132,31 +134,31 @@ func heapBytes() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// settings is CONFIG. It has the settings of Redis that describe Kring's behaviour. Only that of notifications can change.
-func (c *conn) settings(call *call) resp.Value {
-	switch word, n := call.word(1), len(call.args); {
-	case word == "set" && n == 4 && call.word(2) == pubsub.SettingName:
-		return c.selectEvents(call, call.args[3])
+// configCommand is CONFIG. It has the settings of Redis that describe Kring's behaviour. Only that of notifications can change.
+func (c *conn) configCommand(call *call) resp.Value {
+	switch word, n := call.lowerArg(1), len(call.args); {
+	case word == "set" && n == 4 && call.lowerArg(2) == pubsub.NotifySettingName:
+		return c.setKeyspaceEvents(call, call.args[3])
 	case word != "get" || n < 3:
 		return unknownSubcommand(call.args)
 	}
 	wanted := func(name string) bool {
 		return slices.ContainsFunc(call.args[2:], func(pattern string) bool { return glob.Match(strings.ToLower(pattern), name) })
 	}
-	var selected pubsub.Selection
-	if wanted(pubsub.SettingName) {
-		ctx, cancel := c.command()
+	var selected pubsub.NotifyFlags
+	if wanted(pubsub.NotifySettingName) {
+		ctx, cancel := c.commandContext()
 		defer cancel()
 		var err error
 		if selected, err = c.broker.ReadSetting(ctx); err != nil {
-			return answerOf(ofRead(err))
+			return errorAnswer(asReadError(err))
 		}
 	}
 	out := resp.Map()
 	for _, setting := range [][2]string{
-		{"appendfsync", "always"}, {"appendonly", "yes"}, {"cluster-enabled", "no"}, {"databases", strconv.Itoa(layout.Databases)},
+		{"appendfsync", "always"}, {"appendonly", "yes"}, {"cluster-enabled", "no"}, {"databases", strconv.Itoa(layout.DatabaseCount)},
 		{"maxclients", strconv.Itoa(c.maxConnections())}, {"maxmemory", "0"}, {"maxmemory-policy", "noeviction"},
-		{pubsub.SettingName, string(selected)}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
+		{pubsub.NotifySettingName, string(selected)}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
 	} {
 		if wanted(setting[0]) {
 			out.Items = append(out.Items, resp.Bulk(setting[0]), resp.Bulk(setting[1]))
@@ -165,9 +167,9 @@ func (c *conn) settings(call *call) resp.Value {
 	return out
 }
 
-// wait returns the smallest number of in-sync followers of any partition. They have every acknowledged write, so WAIT
+// waitCommand returns the smallest number of in-sync followers of any partition. They have every acknowledged write, so WAIT
 // does not wait.
-func (c *conn) wait(call *call) resp.Value {
+func (c *conn) waitCommand(call *call) resp.Value {
 	for _, arg := range call.args[1:] {
 		if _, ok := resp.ParseInt(arg); !ok {
 			return errNotInt
@@ -175,7 +177,7 @@ func (c *conn) wait(call *call) resp.Value {
 	}
 	table := c.Client.Table()
 	if table == nil || len(table.Partitions) == 0 {
-		return answerOf(c.Client.NoTable())
+		return errorAnswer(c.Client.NoTableError())
 	}
 	copies := math.MaxInt
 	for i := range table.Partitions {
@@ -186,32 +188,32 @@ func (c *conn) wait(call *call) resp.Value {
 
 // describeCommands is COMMAND.
 func (c *conn) describeCommands(call *call) resp.Value {
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(verbs)), func(name string) bool { return verbs[name].name != name })
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(commandTable)), func(name string) bool { return commandTable[name].name != name })
 	switch n := len(call.args); {
-	case n == 1 || n == 2 && call.word(1) == "info":
-	case n == 2 && call.word(1) == "count":
+	case n == 1 || n == 2 && call.lowerArg(1) == "info":
+	case n == 2 && call.lowerArg(1) == "count":
 		return resp.Int(len(names))
-	case n == 2 && call.word(1) == "list":
+	case n == 2 && call.lowerArg(1) == "list":
 		return resp.Bulks(names)
-	case call.word(1) == "info" && n <= len(verbs):
+	case call.lowerArg(1) == "info" && n <= len(commandTable):
 		names = call.args[2:]
 	default:
 		return unknownSubcommand(call.args)
 	}
 	out := make([]resp.Value, len(names))
 	for i, name := range names {
-		if v := verbOf(name); v != nil {
+		if v := lookupCommand(name); v != nil {
 			out[i] = v.describe()
 		}
 	}
 	return resp.Array(out...)
 }
 
-func (v *verb) describe() resp.Value {
+func (v *commandDef) describe() resp.Value {
 	flags, none := resp.Value{Kind: resp.KindSet}, resp.Value{Kind: resp.KindSet}
 	var first, last, step int
 	switch {
-	case v.evaluate != nil:
+	case v.evalForm != nil:
 		flags.Items = []resp.Value{resp.Status("noscript"), resp.Status("movablekeys")}
 	case v.spec == nil:
 	case v.spec.Writes():
@@ -219,10 +221,10 @@ func (v *verb) describe() resp.Value {
 	default:
 		flags.Items = []resp.Value{resp.Status("readonly")}
 	}
-	if v.spec != nil && v.spec.Movable {
+	if v.spec != nil && v.spec.MovableKeys {
 		flags.Items = append(flags.Items, resp.Status("movablekeys"))
 	} else if v.spec != nil {
-		first, last, step = v.spec.First, v.spec.Last, v.spec.Step
+		first, last, step = v.spec.FirstKey, v.spec.LastKey, v.spec.KeyStep
 	}
 	// The last four are ACL categories, tips, key specifications and subcommands.
 	return resp.Array(resp.Bulk(v.name), resp.Int(v.arity), flags, resp.Int(first), resp.Int(last), resp.Int(step), none, none, none, none)

@@ -73,7 +73,7 @@ func TestInfoCountsSentBytes(t *testing.T) {
 	message := resp.Push(resp.Bulk("message"), resp.Bulk("c"), resp.Bulk(text)).Append(nil, 2)
 	subscriber.read()
 	want := len("*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n") + len(":1\r\n") + len(message)
-	await.Until(t, "the count of all bytes", func() bool { return d.stats.sent.Load() == int64(want) })
+	await.Until(t, "the count of all bytes", func() bool { return d.stats.bytesSent.Load() == int64(want) })
 	stats := p.info("stats")
 	require.Equal(t, []string{strconv.Itoa(want), "1"}, []string{stats["total_net_output_bytes"], stats["pubsub_channels"]})
 }
@@ -96,8 +96,8 @@ func TestExpiredKeysNeverFall(t *testing.T) {
 			}
 			d.store.nodes = append(d.store.nodes, node)
 		}
-		require.NoError(t, d.census.countExpired(t.Context()))
-		require.Equal(t, step.want, d.census.expired, step.ofNodes)
+		require.NoError(t, d.keyspaceStats.countExpired(t.Context()))
+		require.Equal(t, step.want, d.keyspaceStats.expiredTotal, step.ofNodes)
 	}
 	require.Equal(t, "18", d.dial().info("stats")["expired_keys"])
 }

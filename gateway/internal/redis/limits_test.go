@@ -74,7 +74,7 @@ func TestLimitsOfATransaction(t *testing.T) {
 	p.requireAnswer("-LIMIT the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large#")...))
 	p.requireAnswer("-LIMIT the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large0")...))
 	require.Equal(t, ":3000", p.do(numbered("del", 4000, "k#")...))
-	require.EqualValues(t, 3, testutil.ToFloat64(d.metrics.pieces))
+	require.EqualValues(t, 3, testutil.ToFloat64(d.metrics.splitCommands))
 }
 
 func TestLimitsOfAConnection(t *testing.T) {
@@ -88,7 +88,7 @@ func TestLimitsOfAConnection(t *testing.T) {
 	other := d.dial()
 	var sending sync.WaitGroup
 	sending.Go(func() { other.send([]string{"mset", "i", large, "j", large}) })
-	await.Until(t, "the command to wait for memory", func() bool { return d.Bodies.Stats().Waiting == 1 })
+	await.Until(t, "the command to wait for memory", func() bool { return d.BodyMemory.Stats().Waiting == 1 })
 	p.requireAnswer("-LIMIT the MULTI has more than 4 MiB…", p.do("set", "k", large))
 	sending.Wait()
 	require.Equal(t, "+OK", other.read().String(), "the refused MULTI has returned its memory")
@@ -207,9 +207,9 @@ func TestScriptsShareMemory(t *testing.T) {
 	for i := range scripts {
 		flood = append(flood, d.dial())
 		flood[i].send([]string{"eval", script, "0", "held"})
-		await.Until(t, "the script to run or to wait", func() bool { return int(running.Load())+d.Answers.Stats().Waiting == i+1 })
+		await.Until(t, "the script to run or to wait", func() bool { return int(running.Load())+d.AnswerMemory.Stats().Waiting == i+1 })
 	}
-	require.Positive(t, d.Answers.Stats().Waiting)
+	require.Positive(t, d.AnswerMemory.Stats().Waiting)
 	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", d.address)
 	if err == nil { // macOS has only one loopback address
 		defer conn.Close()
@@ -239,7 +239,7 @@ func TestAnswersBeyondTheBudget(t *testing.T) {
 		require.Len(t, p.read().text, len(value))
 	}
 
-	turn := d.turns.take(&job{keys: []string{"0"}})
+	turn := d.scheduler.awaitRound(&job{keys: []string{"0"}})
 	var scripts sync.WaitGroup
 	for range count {
 		p := d.dial()
@@ -248,10 +248,10 @@ func TestAnswersBeyondTheBudget(t *testing.T) {
 		})
 	}
 	await.Until(t, "all scripts to be in one round", func() bool {
-		d.turns.mu.Lock()
-		defer d.turns.mu.Unlock()
-		return len(d.turns.queues["0"]) == 2 && len(d.turns.queues["0"][1].jobs) == count
+		d.scheduler.mu.Lock()
+		defer d.scheduler.mu.Unlock()
+		return len(d.scheduler.roundsByKey["0"]) == 2 && len(d.scheduler.roundsByKey["0"][1].jobs) == count
 	})
-	d.turns.end(turn)
+	d.scheduler.finishRound(turn)
 	scripts.Wait()
 }

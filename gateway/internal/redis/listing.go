@@ -39,13 +39,13 @@ func rangesOf(db layout.Database, prefix string, rights *access.Holder) ([]clien
 	case db == "" && strings.HasPrefix(prefix, layout.ReservedPrefix):
 		return nil, nil
 	case db == "" && layout.CoversReserved(prefix):
-		return []client.Range{{Prefix: stored, End: []byte(layout.ReservedPrefix)}, {Prefix: stored, Start: []byte(layout.AfterReserved)}}, nil
+		return []client.Range{{Prefix: stored, End: []byte(layout.ReservedPrefix)}, {Prefix: stored, Start: []byte(layout.ReservedPrefixEnd)}}, nil
 	}
 	return []client.Range{{Prefix: stored}}, nil
 }
 
-// list returns the keys of ranges, from start on. It returns at most limit keys of each range; 0: all.
-func (s *Server) list(ctx context.Context, ranges []client.Range, start []byte, limit int) iter.Seq2[client.Item, error] {
+// scanRanges returns the keys of ranges, from start on. It returns at most limit keys of each range; 0: all.
+func (s *Server) scanRanges(ctx context.Context, ranges []client.Range, start []byte, limit int) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		for _, r := range ranges {
 			if bytes.Compare(start, r.Start) > 0 {
@@ -56,7 +56,7 @@ func (s *Server) list(ctx context.Context, ranges []client.Range, start []byte, 
 			}
 			r.Limit = limit
 			for item, err := range s.Client.Scan(ctx, r) {
-				if !yield(item, ofRead(err)) {
+				if !yield(item, asReadError(err)) {
 					return
 				}
 			}
@@ -64,65 +64,65 @@ func (s *Server) list(ctx context.Context, ranges []client.Range, start []byte, 
 	}
 }
 
-// matches collects the answer of SCAN or KEYS.
-type matches struct {
-	db      layout.Database
-	pattern string
-	keys    []string
-	bytes   int // of keys
-	most    int // of bytes
-	fits    func(bytes int) bool
+// keyMatches collects the answer of SCAN or KEYS.
+type keyMatches struct {
+	db        layout.Database
+	pattern   string
+	keys      []string
+	bytes     int // of keys
+	maxBytes  int // of bytes
+	tryCharge func(bytes int) bool
 }
 
-func (m *matches) add(item *client.Item) error {
+func (m *keyMatches) add(item *client.Item) error {
 	key := resp.Text(item.Key)[len(m.db):]
 	if expires := item.Attributes.Expires; !expires.IsZero() && expires.Before(time.Now()) || !glob.Match(m.pattern, key) {
 		return nil
 	}
-	if m.bytes > m.most {
-		return limitf("the keys have more than %d MiB: use SCAN", m.bytes>>20)
+	if m.bytes > m.maxBytes {
+		return limitErrorf("the keys have more than %d MiB: use SCAN", m.bytes>>20)
 	}
-	bytes := len(item.Key) + 2*resp.ItemBytes
+	bytes := len(item.Key) + 2*resp.ItemOverheadBytes
 	m.keys, m.bytes = append(m.keys, key), m.bytes+bytes
-	if !m.fits(bytes) {
-		return core.ErrNoRoom
+	if !m.tryCharge(bytes) {
+		return core.ErrNoMemory
 	}
 	return nil
 }
 
-func (s *Server) newMatches(db layout.Database, pattern string, fits func(bytes int) bool) *matches {
-	return &matches{db: db, pattern: pattern, most: min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)/2), fits: fits}
+func (s *Server) newMatches(db layout.Database, pattern string, fits func(bytes int) bool) *keyMatches {
+	return &keyMatches{db: db, pattern: pattern, maxBytes: min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)/2), tryCharge: fits}
 }
 
-// collect runs a listing, whose keys count in c.listed.
-func (c *conn) collect(pattern string, list func(*matches) error) ([]string, error) {
-	c.listed.Close()
-	c.listed.Caller = c.share()
-	return core.Read(c.ctx, &c.listed, c.waitFor(&c.listed), func(ctx context.Context) ([]string, int, error) {
-		m := c.newMatches(c.db, pattern, func(bytes int) bool { return admission.Meter(ctx, bytes) })
+// collectKeys runs a listing, whose keys count in c.listed.
+func (c *conn) collectKeys(pattern string, list func(*keyMatches) error) ([]string, error) {
+	c.listingMemory.Close()
+	c.listingMemory.Caller = c.admissionCaller()
+	return core.ReadMetered(c.ctx, &c.listingMemory, c.memoryWaitFunc(&c.listingMemory), func(ctx context.Context) ([]string, int, error) {
+		m := c.newMatches(c.db, pattern, func(bytes int) bool { return admission.ChargeBytes(ctx, bytes) })
 		err := list(m)
 		return m.keys, m.bytes, err
 	})
 }
 
-func (c *conn) keys(call *call) resp.Value {
-	if refusal := command.CheckPattern(call.args[1]); refusal.Failed() {
+func (c *conn) keysCommand(call *call) resp.Value {
+	if refusal := command.CheckPattern(call.args[1]); refusal.IsError() {
 		return refusal
 	}
-	keys, err := c.collect(call.args[1], func(m *matches) error { return c.listAll(c.inShare(), call.rights, m) })
+	keys, err := c.collectKeys(call.args[1], func(m *keyMatches) error { return c.listAll(c.callerContext(), call.rights, m) })
 	if err != nil {
-		return answerOf(c.explain(err))
+		return errorAnswer(c.auditAuthError(err))
 	}
 	return resp.Bulks(keys)
 }
 
 // listAll collects all keys that match.
-func (s *Server) listAll(ctx context.Context, rights *access.Holder, m *matches) error {
+func (s *Server) listAll(ctx context.Context, rights *access.Holder, m *keyMatches) error {
 	ranges, err := rangesOf(m.db, glob.LiteralPrefix(m.pattern), rights)
 	if err != nil {
 		return err
 	}
-	for item, err := range s.list(ctx, ranges, nil, 0) {
+	for item, err := range s.scanRanges(ctx, ranges, nil, 0) {
 		if err == nil {
 			err = m.add(&item)
 		}
@@ -133,34 +133,34 @@ func (s *Server) listAll(ctx context.Context, rights *access.Holder, m *matches)
 	return nil
 }
 
-func (c *conn) scan(call *call) resp.Value {
+func (c *conn) scanCommand(call *call) resp.Value {
 	o, refusal := command.ParseScan(call.args[1:], true)
-	if refusal.Failed() {
+	if refusal.IsError() {
 		return refusal
 	}
 	var next uint64
-	keys, err := c.collect(o.Pattern, func(m *matches) (err error) {
-		ctx, cancel := context.WithTimeout(c.inShare(), c.config.commandTimeout)
+	keys, err := c.collectKeys(o.Pattern, func(m *keyMatches) (err error) {
+		ctx, cancel := context.WithTimeout(c.callerContext(), c.config.commandTimeout)
 		defer cancel()
 		next, err = c.scanPage(ctx, o, call.rights, m)
 		return err
 	})
 	if err != nil {
-		return answerOf(c.explain(ofRead(err)))
+		return errorAnswer(c.auditAuthError(asReadError(err)))
 	}
 	return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), resp.Bulks(keys))
 }
 
 // scanPage collects the keys after a cursor, and returns the next cursor.
-func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
+func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *keyMatches) (next uint64, err error) {
 	next, err = s.scanKeys(ctx, o, rights, m)
 	if err == nil && o.Type != "" {
-		err = s.keepType(ctx, o.Type, m)
+		err = s.filterByType(ctx, o.Type, m)
 	}
 	return next, err
 }
 
-func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
+func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *keyMatches) (next uint64, err error) {
 	ranges, err := rangesOf(m.db, glob.LiteralPrefix(o.Pattern), rights)
 	if err != nil {
 		return 0, err
@@ -170,7 +170,7 @@ func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *ac
 		return 0, err
 	}
 	left := int(min(max(o.Count, int64(knob.Value("redis.scan-keys", minScanKeys))), maxScanKeys))
-	for item, err := range s.list(ctx, ranges, start, left+1) {
+	for item, err := range s.scanRanges(ctx, ranges, start, left+1) {
 		switch {
 		case err != nil:
 			return 0, err
@@ -186,8 +186,8 @@ func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *ac
 	return 0, nil
 }
 
-// keepType drops the matches of other types. A listing without values has no content types, so it asks for each key.
-func (s *Server) keepType(ctx context.Context, name string, m *matches) error {
+// filterByType drops the matches of other types. A listing without values has no content types, so it asks for each key.
+func (s *Server) filterByType(ctx context.Context, name string, m *keyMatches) error {
 	const concurrent = 128
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrent)
@@ -213,11 +213,11 @@ func (s *Server) keepType(ctx context.Context, name string, m *matches) error {
 	return err
 }
 
-// size is DBSIZE.
-func (c *conn) size(call *call) resp.Value {
-	n, err := c.countKeys(c.inShare(), c.db, call.rights)
+// dbSize is DBSIZE.
+func (c *conn) dbSize(call *call) resp.Value {
+	n, err := c.countKeys(c.callerContext(), c.db, call.rights)
 	if err != nil {
-		return answerOf(c.explain(err))
+		return errorAnswer(c.auditAuthError(err))
 	}
 	return resp.Int(n)
 }
@@ -230,7 +230,7 @@ func (s *Server) countKeys(ctx context.Context, db layout.Database, rights *acce
 	for _, r := range ranges {
 		n, err := s.Client.CountKeys(ctx, r)
 		if err != nil {
-			return 0, ofRead(err)
+			return 0, asReadError(err)
 		}
 		total += int64(n)
 	}

@@ -36,7 +36,7 @@ type memory struct {
 	reservations atomic.Int64 // reads with one
 	guards       [][]string   // the absent keys of each guarded read; nil: one of them was written
 	guardOf      map[string][]int
-	mostOps      int // of a write
+	maxWriteOps  int // of a write
 	reads        int
 	changed      chan struct{}
 	watches      atomic.Int64 // that run
@@ -132,10 +132,10 @@ func (m *memory) put(key, value []byte, asked *client.Asked) {
 		m.guards[i] = nil
 	}
 	change := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: bytes.Clone(key), Version: m.version}}
-	if string(key) == layout.MessagesKey || string(key) == layout.SettingKey {
+	if string(key) == layout.MessagesKey || string(key) == layout.NotifySettingKey {
 		change.Value = v.Value
 	}
-	if !strings.HasPrefix(string(key), ownkeys.Pages) {
+	if !strings.HasPrefix(string(key), ownkeys.PagesPrefix) {
 		m.announce(change)
 	}
 }
@@ -188,7 +188,7 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.
 		}
 		return results, nil
 	}
-	m.mostOps = max(m.mostOps, len(ops))
+	m.maxWriteOps = max(m.maxWriteOps, len(ops))
 	m.version++
 	m.writes++
 	for i, op := range ops {
@@ -366,7 +366,7 @@ func (m *memory) counts() [2]int {
 
 // ofTrees returns the number of pages, anchors and marks.
 func (m *memory) ofTrees() int {
-	return len(m.items(client.Range{Prefix: []byte(ownkeys.Pages)})) + len(m.items(client.Range{Prefix: []byte(ownkeys.Anchors)}))
+	return len(m.items(client.Range{Prefix: []byte(ownkeys.PagesPrefix)})) + len(m.items(client.Range{Prefix: []byte(ownkeys.AnchorsPrefix)}))
 }
 
 // atLevel6 returns a cluster without trees, whose transactions have at most 1,024 keys.

@@ -52,7 +52,7 @@ func TestSubscriberThatWouldMissMessagesIsDisconnected(t *testing.T) {
 	d := open(t, newMemory())
 	slow, publisher := d.dial(), d.dial()
 	slow.expect("subscribe c => *[$subscribe $c :1]")
-	for sent := 0; testutil.ToFloat64(d.metrics.dropped) == 0; sent++ {
+	for sent := 0; testutil.ToFloat64(d.metrics.droppedSubscribers) == 0; sent++ {
 		require.Less(t, sent, 200, "the gateway holds 100 MB for one subscriber")
 		publisher.do("publish", "c", strings.Repeat("x", 500_000))
 	}

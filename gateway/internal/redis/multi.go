@@ -13,90 +13,90 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// multi holds the commands between MULTI and EXEC.
-type multi struct {
-	steps  []step
-	db     layout.Database // of the next command: a queued SELECT changes it
-	bytes  int             // of the connection's memory
-	doomed bool            // a command was refused
+// multiState holds the commands between MULTI and EXEC.
+type multiState struct {
+	steps   []step
+	db      layout.Database // of the next command: a queued SELECT changes it
+	bytes   int             // of the connection's memory
+	aborted bool            // a command was refused
 }
 
-// stepBytes is the memory of a queued command without its arguments.
-const stepBytes = 256
+// stepOverheadBytes is the memory of a queued command without its arguments.
+const stepOverheadBytes = 256
 
-// watch holds the keys of WATCH.
-type watch struct {
+// watchState holds the keys of WATCH.
+type watchState struct {
 	keys  map[string]client.Condition
 	bytes int
-	// lost says that a WATCH has failed. The client may have sent MULTI and EXEC behind it, and they must not run unguarded.
-	lost bool
+	// failed says that a WATCH has failed. The client may have sent MULTI and EXEC behind it, and they must not run unguarded.
+	failed bool
 }
 
-func (c *conn) begin(*call) resp.Value {
+func (c *conn) beginMulti(*call) resp.Value {
 	if c.multi != nil {
 		return resp.Error("ERR MULTI calls can not be nested")
 	}
-	c.multi = &multi{db: c.db}
+	c.multi = &multiState{db: c.db}
 	return resp.OK
 }
 
-// refused notes that a command did not pass its checks. v is nil for an unknown command.
-func (c *conn) refused(v *verb) {
+// markRefused notes that a command did not pass its checks. v is nil for an unknown command.
+func (c *conn) markRefused(v *commandDef) {
 	switch {
 	case c.multi != nil && v != nil && v.name == "exec":
 		c.endMulti()
 	case c.multi != nil:
-		c.doom()
+		c.abortMulti()
 	case v != nil && v.name == "watch":
-		c.watch.lost = true
+		c.watch.failed = true
 	}
 }
 
-// doom makes EXEC fail. The queued commands are no longer needed.
-func (c *conn) doom() {
-	c.memory.Add(-c.multi.bytes)
-	c.multi = &multi{db: c.multi.db, doomed: true}
+// abortMulti makes EXEC fail. The queued commands are no longer needed.
+func (c *conn) abortMulti() {
+	c.commandMemory.Add(-c.multi.bytes)
+	c.multi = &multiState{db: c.multi.db, aborted: true}
 }
 
 func (s *Server) multiTooLarge() error {
-	return limitf("the MULTI has more than %d MiB: split it", s.maxCommand()>>20)
+	return limitErrorf("the MULTI has more than %d MiB: split it", s.commandByteLimit()>>20)
 }
 
-// queue adds a command to the MULTI.
-func (c *conn) queue(call call, r *request) resp.Value {
+// queueInMulti adds a command to the MULTI.
+func (c *conn) queueInMulti(call call, r *request) resp.Value {
 	m := c.multi
 	s, refusal := c.newStep(call, m.db)
 	switch {
-	case refusal.Failed():
-	case call.local != nil && call.traits&afterExec == 0:
+	case refusal.IsError():
+	case call.connHandler != nil && call.flags&flagRunsAfterExec == 0:
 		refusal = resp.Errorf("LIMIT Command not allowed inside a transaction: Kring cannot run %s atomically with other commands",
 			strings.ToUpper(call.name))
-	case m.bytes+r.bytes+stepBytes > c.maxCommand():
-		refusal = answerOf(c.multiTooLarge())
-	case m.doomed:
+	case m.bytes+r.bytes+stepOverheadBytes > c.commandByteLimit():
+		refusal = errorAnswer(c.multiTooLarge())
+	case m.aborted:
 		return resp.Status("QUEUED")
 	default:
-		if err := c.takeMemory(stepBytes); err != nil {
-			refusal = answerOf(err)
+		if err := c.reserveMemory(stepOverheadBytes); err != nil {
+			refusal = errorAnswer(err)
 		}
 	}
-	if refusal.Failed() {
-		c.doom()
+	if refusal.IsError() {
+		c.abortMulti()
 		return refusal
 	}
 	if call.name == "select" {
-		if db, answer := parseDatabase(call.args[1]); !answer.Failed() {
+		if db, answer := parseDatabase(call.args[1]); !answer.IsError() {
 			m.db = db
 		}
 	}
-	m.steps, m.bytes = append(m.steps, s), m.bytes+r.bytes+stepBytes
+	m.steps, m.bytes = append(m.steps, s), m.bytes+r.bytes+stepOverheadBytes
 	r.bytes = 0 // the MULTI now has the request's memory
 	return resp.Status("QUEUED")
 }
 
 func (c *conn) endMulti() {
 	if c.multi != nil {
-		c.memory.Add(-c.multi.bytes)
+		c.commandMemory.Add(-c.multi.bytes)
 	}
 	c.multi = nil
 	c.unwatch(nil)
@@ -117,47 +117,47 @@ func (c *conn) exec(*call) resp.Value {
 	}
 	defer c.endMulti()
 	switch {
-	case m.doomed:
+	case m.aborted:
 		return resp.Error("EXECABORT Transaction discarded because of previous errors.")
-	case c.watch.lost:
+	case c.watch.failed:
 		return resp.NullArray
 	}
 	t, refusal := c.taskOfMulti(m)
-	if refusal.Failed() {
+	if refusal.IsError() {
 		return refusal
 	}
 	// Conditions of WATCH must not fail other tasks. Commands that run after the transaction must precede the next one.
 	// A large MULTI must run while its memory is counted.
-	alone := t.watched != nil || m.bytes > maxReadAheadBytes/maxReadAhead ||
-		slices.ContainsFunc(t.steps, func(s step) bool { return s.verb != nil && s.local != nil })
+	alone := t.watchedKeys != nil || m.bytes > maxReadAheadBytes/maxReadAheadCommands ||
+		slices.ContainsFunc(t.steps, func(s step) bool { return s.commandDef != nil && s.connHandler != nil })
 	if alone {
 		c.runPipeline()
 	}
-	c.enqueue(t, m.bytes)
+	c.enqueueTask(t, m.bytes)
 	if alone {
 		c.runPipeline()
 	}
-	return answered
+	return alreadyAnswered
 }
 
-func (c *conn) taskOfMulti(m *multi) (*task, resp.Value) {
+func (c *conn) taskOfMulti(m *multiState) (*task, resp.Value) {
 	// The rights were checked when each command was queued. A token that has ended since then does not reach EXEC.
-	t := &task{verb: verbs["exec"], steps: m.steps, multi: true, watched: c.watch.keys, socket: c.tcp}
+	t := &task{commandDef: commandTable["exec"], steps: m.steps, isMulti: true, watchedKeys: c.watch.keys, socket: c.tcp}
 	for i := range t.steps {
 		s := &t.steps[i]
-		if s.name == "script" && len(s.args) == 3 && s.word(1) == "load" {
+		if s.name == "script" && len(s.args) == 3 && s.lowerArg(1) == "load" {
 			if _, err := c.scripts.compile(s.args[2]); err != nil { // now, because a later step may call it
-				*s = step{fixed: refusalOfText(err)}
+				*s = step{fixedAnswer: compileErrorAnswer(err)}
 			}
 			continue
 		}
 		switch refusal := c.findScript(s); {
-		case refusal.Failed() && codeOf(refusal) == codeUnavailable:
+		case refusal.IsError() && errorCodeOf(refusal) == codeUnavailable:
 			return nil, refusal
-		case refusal.Failed():
-			*s = step{fixed: refusal}
+		case refusal.IsError():
+			*s = step{fixedAnswer: refusal}
 		}
-		t.uses, t.writes = append(t.uses, s.uses...), t.writes || s.writes()
+		t.keyAccesses, t.mayWrite = append(t.keyAccesses, s.keyAccesses...), t.mayWrite || s.mayWrite()
 	}
 	if len(t.steps) == 0 {
 		t.answer = resp.Array()
@@ -167,19 +167,19 @@ func (c *conn) taskOfMulti(m *multi) (*task, resp.Value) {
 
 // runAfterExec runs the commands of a committed MULTI that concern the connection or the server.
 func (c *conn) runAfterExec(t *task) {
-	if !t.multi || t.answer.Kind != resp.KindArray {
+	if !t.isMulti || t.answer.Kind != resp.KindArray {
 		return
 	}
 	for i := range t.steps {
-		if s := &t.steps[i]; s.verb != nil && s.local != nil {
-			t.answer.Items[i] = s.local(c, &s.call)
+		if s := &t.steps[i]; s.commandDef != nil && s.connHandler != nil {
+			t.answer.Items[i] = s.connHandler(c, &s.call)
 		}
 	}
 }
 
 func (c *conn) unwatch(*call) resp.Value {
-	c.memory.Add(-c.watch.bytes)
-	c.watch = watch{}
+	c.commandMemory.Add(-c.watch.bytes)
+	c.watch = watchState{}
 	return resp.OK
 }
 
@@ -188,8 +188,8 @@ func (c *conn) watchKeys(call *call) resp.Value {
 		return resp.Error("ERR WATCH inside MULTI is not allowed")
 	}
 	if err := c.addWatches(call); err != nil {
-		c.watch.lost = true
-		return answerOf(c.explain(ofRead(err)))
+		c.watch.failed = true
+		return errorAnswer(c.auditAuthError(asReadError(err)))
 	}
 	return resp.OK
 }
@@ -198,7 +198,7 @@ func (c *conn) watchKeys(call *call) resp.Value {
 func (c *conn) addWatches(call *call) error {
 	var keys []string
 	for _, key := range call.args[1:] {
-		u, err := useOf(key, command.Looks, c.db, call.rights)
+		u, err := authorizeKey(key, command.ReadsMeta, c.db, call.rights)
 		if err != nil {
 			return err
 		}
@@ -211,13 +211,13 @@ func (c *conn) addWatches(call *call) error {
 	if len(keys)+len(c.watch.keys) > c.maxKeys() {
 		return c.tooManyKeys()
 	}
-	memory := &core.Charge{Memory: c.Answers, Caller: c.share()}
+	memory := &core.MemoryCharge{Memory: c.AnswerMemory, Caller: c.admissionCaller()}
 	for size := len(keys); len(keys) > 0; {
 		piece := keys[:min(size, len(keys))]
-		results, err := core.Read(c.inShare(), memory, c.waitFor(memory), func(ctx context.Context) ([]client.OpResult, int, error) {
+		results, err := core.ReadMetered(c.callerContext(), memory, c.memoryWaitFunc(memory), func(ctx context.Context) ([]client.OpResult, int, error) {
 			ctx, cancel := context.WithTimeout(ctx, c.config.commandTimeout)
 			defer cancel()
-			results, err := c.Client.Atomic(ctx, getsOf(piece))
+			results, err := c.Client.Atomic(ctx, getOpsFor(piece))
 			return results, 0, err // only the versions stay
 		})
 		if kverr.CodeOf(err) == kverr.ValueTooLarge && size > 1 { // the keys need not be of one moment
@@ -245,12 +245,12 @@ func (c *conn) addWatch(key string, r *client.OpResult) error {
 	case r.Err != nil:
 		return r.Err
 	}
-	if err := c.takeMemory(len(key) + opBytes); err != nil {
+	if err := c.reserveMemory(len(key) + opOverheadBytes); err != nil {
 		return err
 	}
 	if c.watch.keys == nil {
 		c.watch.keys = map[string]client.Condition{}
 	}
-	c.watch.keys[key], c.watch.bytes = condition, c.watch.bytes+len(key)+opBytes
+	c.watch.keys[key], c.watch.bytes = condition, c.watch.bytes+len(key)+opOverheadBytes
 	return nil
 }

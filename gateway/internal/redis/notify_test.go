@@ -23,11 +23,11 @@ import (
 
 func (p *peer) selectEvents(letters string) {
 	p.t.Helper()
-	require.Equal(p.t, "+OK", p.do("config", "set", pubsub.SettingName, letters))
+	require.Equal(p.t, "+OK", p.do("config", "set", pubsub.NotifySettingName, letters))
 }
 
 // listen returns a subscriber of channels, or of patterns if the names have a star.
-func (d *door) listen(names ...string) *peer { return d.dial().listen(names...) }
+func (d *testFrontend) listen(names ...string) *peer { return d.dial().listen(names...) }
 
 func (p *peer) listen(names ...string) *peer {
 	p.t.Helper()
@@ -86,7 +86,7 @@ func TestNotificationsAsInRedis(t *testing.T) {
 	require.Equal(t, seen[0], seen[1])
 }
 
-func TestNotificationsCrossGatewaysAndDoors(t *testing.T) {
+func TestNotificationsCrossGatewaysAndFrontends(t *testing.T) {
 	store := newMemory()
 	first, second := open(t, store, smallPages), open(t, store, func(c *core.Config, _ *Config) { c.ID = "g2" })
 	p := first.dial()
@@ -144,7 +144,7 @@ func TestRefusalsOfTheSetting(t *testing.T) {
 	p = d.dial()
 	p.expect("config set notify-keyspace-events KEAn => -LIMIT Kring sends no events for…", "config set maxmemory 1 => -ERR unknown…")
 	p.requireAnswer("-LIMIT this gateway has reached its limit of 4096 keys…", p.do(numbered("subscribe", pubsub.MaxScopes+1, "__keyspace@0__:#")...))
-	d.store.set(t, layout.SettingKey, "KEA?")
+	d.store.set(t, layout.NotifySettingKey, "KEA?")
 	p.expect("config get notify-keyspace-events => *[$notify-keyspace-events $]")
 }
 

@@ -27,7 +27,7 @@ func (m *memory) bytesUnder(prefix string) (bytes int) {
 }
 
 // reader returns a connection with a token that may only read.
-func (d *door) reader() *peer {
+func (d *testFrontend) reader() *peer {
 	p := d.dial()
 	p.expect("auth " + d.grant(1, &kringv1.Token{Name: "reader", Read: [][]byte{[]byte("k")}})[0] + " => +OK")
 	return p
@@ -41,7 +41,7 @@ func TestScriptsOfAReaderAreBounded(t *testing.T) {
 		shas = append(shas, p.do("script", "load", fmt.Sprintf("return %d --%s", i, strings.Repeat("x", 200_000)))[1:])
 		p.expect(fmt.Sprintf("evalsha %s 0 => :%d", shas[i], i))
 	}
-	require.LessOrEqual(t, d.store.bytesUnder(layout.ScriptsPrefix), maxReaderScriptBytes)
+	require.LessOrEqual(t, d.store.bytesUnder(layout.ScriptsPrefix), maxReadOnlyTokenScriptBytes)
 	other.expect("evalsha "+shas[0]+" 0 => :0", "evalsha "+shas[29]+" 0 => -NOSCRIPT…")
 
 	writes := d.store.writeCount()
@@ -76,7 +76,7 @@ func TestCountsOfSubscribersAreBounded(t *testing.T) {
 	p.send(command)
 	all := append([]string{"pubsub", "numsub"}, command[1:]...)
 	await.Until(t, "NUMSUB to count all channels", func() bool { return strings.Count(other.do(all...), " :1") == 1000 })
-	require.Less(t, d.store.bytesUnder(layout.CountsPrefix), 2*pubsub.MaxLongNameBytes)
+	require.Less(t, d.store.bytesUnder(layout.SubscriberCountsPrefix), 2*pubsub.MaxLongNameBytes)
 	p.Close()
 }
 

@@ -16,21 +16,23 @@ import (
 type pageCache struct {
 	maxBytes int
 
-	mu      sync.Mutex
-	order   list.List // of *cachedPage, the least recently used first
-	byKey   map[string]*list.Element
-	bytes   int
-	ticks   int                 // calls of tick
-	written map[string][]string // the pages of the last small commit, for some hash tags
+	mu           sync.Mutex
+	lru          list.List // of *cachedPage, the least recently used first
+	byKey        map[string]*list.Element
+	bytes        int
+	ticks        int                 // calls of tick
+	writtenByTag map[string][]string // the pages of the last small commit, for some hash tags
 }
 
 // cachedPage also has the value before the newest. A read that overlaps a commit of this gateway then need not run again.
 type cachedPage struct {
-	key, newest, before string
-	used                int // pageCache.ticks at its last use
+	key, newest, previous string
+	lastUsedTick          int // pageCache.ticks at its last use
 }
 
-func (p *cachedPage) bytes() int { return len(p.key) + len(p.newest) + len(p.before) + recordBytes }
+func (p *cachedPage) bytes() int {
+	return len(p.key) + len(p.newest) + len(p.previous) + recordOverheadBytes
+}
 
 func (c *pageCache) get(page tree.Page) (string, bool) {
 	c.mu.Lock()
@@ -39,10 +41,10 @@ func (c *pageCache) get(page tree.Page) (string, bool) {
 	if e == nil {
 		return "", false
 	}
-	c.order.MoveToBack(e)
+	c.lru.MoveToBack(e)
 	p := e.Value.(*cachedPage)
-	p.used = c.ticks
-	for _, value := range [...]string{p.newest, p.before} {
+	p.lastUsedTick = c.ticks
+	for _, value := range [...]string{p.newest, p.previous} {
 		if value != "" && tree.StampOf(value) == page.Stamp {
 			return value, true
 		}
@@ -54,27 +56,27 @@ func (c *pageCache) get(page tree.Page) (string, bool) {
 func (c *pageCache) put(key, value string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := &cachedPage{key: strings.Clone(key), newest: value, used: c.ticks}
+	p := &cachedPage{key: strings.Clone(key), newest: value, lastUsedTick: c.ticks}
 	if e := c.byKey[key]; e != nil {
 		old := c.remove(e)
-		p.before = old.newest
+		p.previous = old.newest
 		if tree.StampOf(old.newest) == tree.StampOf(value) {
-			p.before = old.before
+			p.previous = old.previous
 		}
 	}
 	if value == "" || p.bytes() > c.maxBytes/16 {
 		return
 	}
-	c.byKey[p.key], c.bytes = c.order.PushBack(p), c.bytes+p.bytes()
+	c.byKey[p.key], c.bytes = c.lru.PushBack(p), c.bytes+p.bytes()
 	for c.bytes > c.maxBytes {
-		c.remove(c.order.Front())
+		c.remove(c.lru.Front())
 	}
 }
 
 // An unused page stays for about two minutes. To read it again costs one request.
 const (
-	tickEvery = 30 * time.Second
-	idleTicks = 4
+	pageCacheTickInterval = 30 * time.Second
+	maxIdleTicks          = 4
 )
 
 // tick drops the pages that were not used for a while. Nothing else tells the cache that a collection is gone, so it would fill up
@@ -83,22 +85,22 @@ func (c *pageCache) tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ticks++
-	for e := c.order.Front(); e != nil && c.ticks-e.Value.(*cachedPage).used > idleTicks; e = c.order.Front() {
+	for e := c.lru.Front(); e != nil && c.ticks-e.Value.(*cachedPage).lastUsedTick > maxIdleTicks; e = c.lru.Front() {
 		c.remove(e)
 	}
 }
 
 func (c *pageCache) remove(e *list.Element) *cachedPage {
-	p := c.order.Remove(e).(*cachedPage)
+	p := c.lru.Remove(e).(*cachedPage)
 	delete(c.byKey, p.key)
 	c.bytes -= p.bytes()
 	return p
 }
 
-// noteWritten remembers the pages of a commit, if they are few. The next commits of a queue need the same ones.
-func (c *pageCache) noteWritten(writes []tree.Write) {
-	const mostPages, mostTags = 24, 1024
-	if len(writes) == 0 || len(writes) > mostPages {
+// recordWritten remembers the pages of a commit, if they are few. The next commits of a queue need the same ones.
+func (c *pageCache) recordWritten(writes []tree.Write) {
+	const maxPages, maxTags = 24, 1024
+	if len(writes) == 0 || len(writes) > maxPages {
 		return
 	}
 	var keys []string
@@ -109,26 +111,26 @@ func (c *pageCache) noteWritten(writes []tree.Write) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.written == nil || len(c.written) > mostTags {
-		c.written = map[string][]string{}
+	if c.writtenByTag == nil || len(c.writtenByTag) > maxTags {
+		c.writtenByTag = map[string][]string{}
 	}
 	byTag := map[string][]string{} // so that one request reads them
 	for _, key := range keys {
 		tag := string(ring.HashedPart([]byte(key)))
 		byTag[tag] = append(byTag[tag], key)
 	}
-	maps.Copy(c.written, byTag)
+	maps.Copy(c.writtenByTag, byTag)
 }
 
 // lastWritten returns the pages that were last written with the hash tag of a page.
 func (c *pageCache) lastWritten(page string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.written[string(ring.HashedPart([]byte(page)))]
+	return c.writtenByTag[string(ring.HashedPart([]byte(page)))]
 }
 
-// age calls tick regularly, until ctx ends.
-func (c *pageCache) age(ctx context.Context, every time.Duration) {
+// runExpiry calls tick regularly, until ctx ends.
+func (c *pageCache) runExpiry(ctx context.Context, every time.Duration) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {

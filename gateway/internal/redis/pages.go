@@ -18,49 +18,49 @@ import (
 // the head, and the anchor, have been checked before.
 type pageHost struct{ *attempt }
 
-// pageOpBytes is what a page adds to a transaction besides its entries, with a key of the usual length.
-const pageOpBytes = 2 * opBytes
+// pageOpOverheadBytes is what a page adds to a transaction besides its entries, with a key of the usual length.
+const pageOpOverheadBytes = 2 * opOverheadBytes
 
-func (h pageHost) Take(bytes int) error { return h.take(bytes) }
+func (h pageHost) ReserveMemory(bytes int) error { return h.chargeMemory(bytes) }
 
 func (h pageHost) Charge(keys, bytes int) error {
-	h.pageOps, h.bytes = h.pageOps+keys, h.bytes+bytes+keys*pageOpBytes
+	h.pageOps, h.txnBytes = h.pageOps+keys, h.txnBytes+bytes+keys*pageOpOverheadBytes
 	switch {
-	case h.outgrown(h.pageOps):
-		return errBulk
-	case h.operations() > h.keyLimit:
+	case h.needsBulk(h.pageOps):
+		return errRetryAsBulk
+	case h.opCount() > h.keyLimit:
 		return command.TooLargeError(fmt.Sprintf("a command, MULTI or script may change at most %d keys and pages of collections: split it", h.keyLimit))
-	case h.bytes > client.MaxAtomicBytes:
+	case h.txnBytes > client.MaxAtomicBytes:
 		return errTooManyBytes
 	}
-	return h.room(0)
+	return h.chargeWriteBytes(0)
 }
 
-// StageFrom lets a bulk task stage pages. Sweepers of earlier releases would ignore the lease of their mark. A full disk refuses staged
+// StageThreshold lets a bulk task stage pages. Sweepers of earlier releases would ignore the lease of their mark. A full disk refuses staged
 // pages, so the first staging waits until they would soon exceed a transaction. Later ones leave room for the deletes of the old pages.
-func (h pageHost) StageFrom() int {
+func (h pageHost) StageThreshold() int {
 	const pagesAtFirst, pagesLater = 2560, 512
-	switch b := h.lessons.bulk; {
-	case b == nil || !b.guarded || len(h.guessed) > 0:
+	switch b := h.hints.bulk; {
+	case b == nil || !b.guardsEnabled || len(h.assumedAbsent) > 0:
 		return 0
-	case h.staged:
+	case h.hasStagedPages:
 		return pagesLater * h.env.PageBytes
 	}
 	return pagesAtFirst * h.env.PageBytes
 }
 
 func (h pageHost) Stage(pages []tree.Write, mark string) (uint64, error) {
-	lease := tree.Anchor{Until: wallclock.Now().Add(2 * h.timeout()).UnixMilli(), Key: mark}
+	lease := tree.Anchor{ProtectedUntil: wallclock.Now().Add(2 * h.timeout()).UnixMilli(), Key: mark}
 	options := []client.Option{client.NoDefaultTTL(), client.IfVersion(0)}
 	ops := []client.Op{{Kind: client.OpPut, Key: []byte(mark), Value: lease.Encode(), Options: options}}
 	for _, page := range pages {
 		ops = append(ops, client.Op{Kind: client.OpPut, Key: []byte(page.Key), Value: page.Value, Options: options})
 	}
-	h.staged = true
-	h.rest()
+	h.hasStagedPages = true
+	h.releaseCPU()
 	results, err := h.Client.Atomic(h.ctx, ops)
 	if err != nil {
-		return 0, ofRead(err)
+		return 0, asReadError(err)
 	}
 	return results[0].Version, nil
 }
@@ -70,30 +70,30 @@ func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if h.lessons.onlyReads {
-		h.notePages(pages, values)
+	if h.hints.readOnly {
+		h.recordPagesForRetry(pages, values)
 	}
-	return values, h.compute(sizeOf(values) / bytesPerStep)
+	return values, h.chargeCPU(argsBytes(values) / bytesPerStep)
 }
 
-// inMemory returns a page that came with its head, or that is in the cache.
-func (h pageHost) inMemory(page tree.Page) (string, bool) {
-	if r := h.known[page.Key]; r != nil && r.Err == nil && tree.StampOf(resp.Text(r.Value.Value)) == page.Stamp {
+// cachedValue returns a page that came with its head, or that is in the cache.
+func (h pageHost) cachedValue(page tree.Page) (string, bool) {
+	if r := h.readCache[page.Key]; r != nil && r.Err == nil && tree.StampOf(resp.Text(r.Value.Value)) == page.Stamp {
 		return resp.Text(r.Value.Value), true
 	}
-	return h.pages.get(page)
+	return h.pageCache.get(page)
 }
 
 func (h pageHost) read(pages []tree.Page) ([]string, error) {
 	if h.ctx.Err() != nil {
-		return nil, h.outOfTime(h.tookTooLong())
+		return nil, h.deadlineError(h.timeLimitError())
 	}
 	values := make([]string, len(pages))
 	var missing []string
 	var places []int
 	for i, page := range pages {
 		var cached bool
-		if values[i], cached = h.inMemory(page); !cached {
+		if values[i], cached = h.cachedValue(page); !cached {
 			missing, places = append(missing, page.Key), append(places, i)
 		}
 	}
@@ -101,7 +101,7 @@ func (h pageHost) read(pages []tree.Page) ([]string, error) {
 		return values, nil
 	}
 	if h.reservation != 0 && h.pagesRead == 0 { // other gateways wait for this attempt, and have probably changed the same pages
-		for _, key := range h.pages.lastWritten(missing[0]) {
+		for _, key := range h.pageCache.lastWritten(missing[0]) {
 			if !slices.Contains(missing, key) {
 				missing = append(missing, key)
 			}
@@ -109,21 +109,21 @@ func (h pageHost) read(pages []tree.Page) ([]string, error) {
 	}
 	h.pagesRead += len(missing)
 	h.metrics.pageReads.Add(float64(len(missing)))
-	h.rest()
-	results, err := h.Client.ReadPages(h.ctx, getsOf(missing))
+	h.releaseCPU()
+	results, err := h.Client.ReadPages(h.ctx, getOpsFor(missing))
 	if err != nil {
 		const longScan = 4096
 		if deadline, _ := h.ctx.Deadline(); h.pagesRead > longScan && deadline.Sub(h.began) > h.config.commandTimeout/2 && h.nearDeadline() {
-			return nil, h.tookTooLong()
+			return nil, h.timeLimitError()
 		}
-		return nil, ofRead(err)
+		return nil, asReadError(err)
 	}
 	for i := range results {
 		if err := results[i].Err; err != nil && kverr.CodeOf(err) != kverr.NotFound {
-			return nil, ofRead(err)
+			return nil, asReadError(err)
 		}
 		value := resp.Text(results[i].Value.Value)
-		h.pages.put(missing[i], value) // a newer page than the wanted one serves the next try
+		h.pageCache.put(missing[i], value) // a newer page than the wanted one serves the next try
 		if i < len(places) {
 			values[places[i]] = value
 		}
@@ -131,13 +131,13 @@ func (h pageHost) read(pages []tree.Page) ([]string, error) {
 	return values, nil
 }
 
-// ofTrees converts an error with which a command on these keys has ended halfway. No script may catch the result.
-func (at *attempt) ofTrees(err error, uses []use) error {
+// translateTreeError converts an error with which a command on these keys has ended halfway. No script may catch the result.
+func (at *attempt) translateTreeError(err error, uses []keyAccess) error {
 	if limit, ok := errors.AsType[*limitError](err); ok {
 		return command.TooLargeError(limit.message)
 	}
-	if tree.Mismatched(err) && at.Client.Fence().Standby() { // the rest of a change is still to be applied
-		return at.conflict()
+	if tree.IsMismatch(err) && at.Client.Fence().Standby() { // the rest of a change is still to be applied
+		return at.recordConflict()
 	}
 	if errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign) {
 		return kverr.Newf(kverr.BadRequest, "%v: delete the key", err)
@@ -145,14 +145,14 @@ func (at *attempt) ofTrees(err error, uses []use) error {
 	if !errors.Is(err, tree.ErrChanged) {
 		return err
 	}
-	at.rest()
-	for key := range at.treesOf(uses) {
+	at.releaseCPU()
+	for key := range at.treeHeadKeys(uses) {
 		now, err := at.Client.Head(at.ctx, resp.Bytes(key))
 		if err != nil && kverr.CodeOf(err) != kverr.NotFound {
-			return ofRead(err)
+			return asReadError(err)
 		}
-		if now.Version != at.known[key].Version {
-			return at.conflict(key)
+		if now.Version != at.readCache[key].Version {
+			return at.recordConflict(key)
 		}
 	}
 	at.Log.Error("a Redis collection has lost a page", "key", uses[0].key)
@@ -160,18 +160,18 @@ func (at *attempt) ofTrees(err error, uses []use) error {
 		"restore the key from a backup, or delete it")
 }
 
-// treesOf returns the stored heads that a command may have used: its own, or after a RENAME any of the attempt.
-func (at *attempt) treesOf(uses []use) iter.Seq[string] {
+// treeHeadKeys returns the stored heads that a command may have used: its own, or after a RENAME any of the attempt.
+func (at *attempt) treeHeadKeys(uses []keyAccess) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		isHead := func(key string) bool {
-			return at.known[key] != nil && tree.IsHead(at.known[key].Attributes.ContentType)
+			return at.readCache[key] != nil && tree.IsHead(at.readCache[key].Attributes.ContentType)
 		}
 		for _, u := range uses {
 			if isHead(u.key) && !yield(u.key) {
 				return
 			}
 		}
-		for key, s := range at.slots {
+		for key, s := range at.keyStates {
 			if s.changed && isHead(key) && !yield(key) {
 				return
 			}
@@ -179,18 +179,18 @@ func (at *attempt) treesOf(uses []use) iter.Seq[string] {
 	}
 }
 
-// expectEvery is the number of steps whose pages an attempt reads together.
-const expectEvery = 64
+// stepsPerPagePrefetch is the number of steps whose pages an attempt reads together.
+const stepsPerPagePrefetch = 64
 
-// expect lets each tree read the pages of the members that the next steps look up.
-func (at *attempt) expect(steps []*step) error {
+// prefetchPages lets each tree read the pages of the members that the next steps look up.
+func (at *attempt) prefetchPages(steps []*step) error {
 	var names map[string][]string
 	for _, s := range steps {
-		if s.verb == nil || s.spec == nil || len(s.uses) != 1 {
+		if s.commandDef == nil || s.spec == nil || len(s.keyAccesses) != 1 {
 			continue
 		}
-		key := s.uses[0].key
-		if name, ok := s.spec.Member(s.args); ok && at.slots[key] != nil && at.slots[key].entry.Paged() {
+		key := s.keyAccesses[0].key
+		if name, ok := s.spec.FirstMember(s.args); ok && at.keyStates[key] != nil && at.keyStates[key].entry.Paged() {
 			if names == nil {
 				names = map[string][]string{}
 			}
@@ -198,20 +198,20 @@ func (at *attempt) expect(steps []*step) error {
 		}
 	}
 	for key := range names {
-		if err := at.slots[key].entry.Expect(at.env, names[key]); err != nil {
-			return at.ofTrees(err, []use{{key: key}})
+		if err := at.keyStates[key].entry.PrefetchMembers(at.env, names[key]); err != nil {
+			return at.translateTreeError(err, []keyAccess{{key: key}})
 		}
 	}
 	return nil
 }
 
-// flushed is the pages of a commit.
-type flushed struct {
-	writes  []tree.Write
-	garbage []tree.Name // of the trees that leave pages behind
+// pageWrites is the pages of a commit.
+type pageWrites struct {
+	writes           []tree.Write
+	treesWithGarbage []tree.Name // of the trees that leave pages behind
 }
 
-func (f *flushed) operations(ops []client.Op) []client.Op {
+func (f *pageWrites) appendOps(ops []client.Op) []client.Op {
 	options := []client.Option{client.NoDefaultTTL()}
 	for _, w := range f.writes {
 		switch {
@@ -227,21 +227,21 @@ func (f *flushed) operations(ops []client.Op) []client.Op {
 }
 
 // afterCommit keeps the pages that the attempt has written, and tells the sweeper what has become garbage.
-func (at *attempt) afterCommit(f *flushed) {
+func (at *attempt) afterCommit(f *pageWrites) {
 	for _, w := range f.writes {
-		at.pages.put(w.Key, resp.Text(w.Value))
+		at.pageCache.put(w.Key, resp.Text(w.Value))
 	}
 	if at.reservation != 0 {
-		at.pages.noteWritten(f.writes)
+		at.pageCache.recordWritten(f.writes)
 	}
-	for _, name := range f.garbage {
-		at.sweeper.Suspect(name)
+	for _, name := range f.treesWithGarbage {
+		at.sweeper.ScheduleSweep(name)
 	}
-	for key, s := range at.slots {
+	for key, s := range at.keyStates {
 		if t := s.entry.Tree(); s.changed && t != nil {
-			at.sweeper.Replaced(key, t.Name)
+			at.sweeper.RecordReplacement(key, t.Name)
 		} else if s.changed && !s.entry.Paged() {
-			at.sweeper.Replaced(key, "")
+			at.sweeper.RecordReplacement(key, "")
 		}
 	}
 }

@@ -24,12 +24,12 @@ type pipeline struct {
 // maxPipelineKeys leaves room in a round for other pipelines.
 const maxPipelineKeys = maxRoundKeys / 2
 
-func (c *conn) enqueue(t *task, bytes int) {
+func (c *conn) enqueueTask(t *task, bytes int) {
 	p := &c.pipeline
-	if p.keys+len(t.uses) > maxPipelineKeys || p.bytes+bytes > maxReadAheadBytes {
+	if p.keys+len(t.keyAccesses) > maxPipelineKeys || p.bytes+bytes > maxReadAheadBytes {
 		c.runPipeline()
 	}
-	p.tasks, p.keys, p.bytes = append(p.tasks, t), p.keys+len(t.uses), p.bytes+bytes
+	p.tasks, p.keys, p.bytes = append(p.tasks, t), p.keys+len(t.keyAccesses), p.bytes+bytes
 }
 
 // runPipeline runs the waiting tasks, and answers them.
@@ -38,10 +38,10 @@ func (c *conn) runPipeline() {
 	if len(tasks) == 0 {
 		return
 	}
-	defer c.leave()
-	switch err := c.enter(tasks, c.pipeline.keys, c.pipeline.bytes); {
+	defer c.releaseAdmission()
+	switch err := c.awaitAdmission(tasks, c.pipeline.keys, c.pipeline.bytes); {
 	case err != nil:
-		c.refuse(tasks, err, core.NoLatency)
+		c.refuseTasks(tasks, err, core.NoLatency)
 	case c.config.KeyOrder && len(tasks) > 1:
 		c.runByKey(tasks)
 	default:
@@ -55,37 +55,37 @@ func (c *conn) runPipeline() {
 // command that fails, fails alone, and a hot key does not abort a long pipeline repeatedly.
 func (c *conn) runInOrder(tasks []*task) {
 	if slices.ContainsFunc(tasks, (*task).needsCluster) {
-		if err := c.mayBegin(); err != nil {
-			c.refuse(tasks, err, core.NoLatency)
+		if err := c.checkBacklog(); err != nil {
+			c.refuseTasks(tasks, err, core.NoLatency)
 			return
 		}
 	}
 	began := time.Now()
 	if len(tasks) == 1 {
-		c.performAlone(tasks[0])
-		c.finish(tasks[0], time.Since(began))
+		c.executeSingle(tasks[0])
+		c.finishTask(tasks[0], time.Since(began))
 		return
 	}
-	err := c.perform(tasks)
+	err := c.executeTasks(tasks)
 	took := time.Since(began)
 	if err == nil {
 		for _, t := range tasks {
-			c.finish(t, took)
+			c.finishTask(t, took)
 		}
 		return
 	}
-	c.noteAnswer(answerOf(err), took)
-	if uncertain(err) || c.backlog.timedOut {
-		c.refuse(tasks, err, took)
+	c.recordIfTimedOut(errorAnswer(err), took)
+	if isOutcomeUnknown(err) || c.backlog.timedOut {
+		c.refuseTasks(tasks, err, took)
 		return
 	}
 	size := 1
-	if isLimit(err) || errors.Is(err, errConflict) {
+	if isLimitError(err) || errors.Is(err, errConflict) {
 		size = (len(tasks) + 1) / 2
 	}
 	for group := range slices.Chunk(tasks, size) {
 		if c.stopping.Load() { // the client would send unanswered commands again, so each gets an answer
-			c.refuse(group, errStopping, core.NoLatency)
+			c.refuseTasks(group, errStopping, core.NoLatency)
 			continue
 		}
 		c.runInOrder(group)
@@ -95,15 +95,15 @@ func (c *conn) runInOrder(tasks []*task) {
 	}
 }
 
-// refuse answers tasks with an error. It still runs those that do not need the cluster.
-func (c *conn) refuse(tasks []*task, err error, took time.Duration) {
+// refuseTasks answers tasks with an error. It still runs those that do not need the cluster.
+func (c *conn) refuseTasks(tasks []*task, err error, took time.Duration) {
 	for _, t := range tasks {
 		if t.needsCluster() {
 			t.fail(err)
 		} else if len(t.steps) > 0 {
-			c.performAlone(t)
+			c.executeSingle(t)
 		}
-		c.finish(t, took)
+		c.finishTask(t, took)
 	}
 }
 
@@ -114,8 +114,8 @@ func (c *conn) runByKey(tasks []*task) {
 		took time.Duration
 		sent chan struct{} // closed once the task has its answer
 	}
-	if err := c.mayBegin(); err != nil {
-		c.refuse(tasks, err, core.NoLatency)
+	if err := c.checkBacklog(); err != nil {
+		c.refuseTasks(tasks, err, core.NoLatency)
 		return
 	}
 	var refusal atomic.Pointer[error] // of the tasks that have not begun
@@ -125,21 +125,21 @@ func (c *conn) runByKey(tasks []*task) {
 		for _, t := range tasks {
 			first, sent := previous, make(chan struct{})
 			previous = sent
-			work := inorder.Task[result]{Alone: len(t.steps) > 0, Run: func(context.Context) result {
+			work := inorder.Task[result]{Exclusive: len(t.steps) > 0, Run: func(context.Context) result {
 				if err := refusal.Load(); err != nil && t.needsCluster() {
 					t.fail(*err)
 					return result{t, core.NoLatency, sent}
 				}
 				began := time.Now()
-				c.performAhead(t, first)
+				c.executeWithReadAhead(t, first)
 				if c.isTimeout(t.answer, time.Since(began)) { // now, because the next task of the key begins before this answer
-					refusal.Store(new(error(errBehindTimeout)))
+					refusal.Store(new(error(errEarlierCommandTimedOut)))
 				}
 				return result{t, time.Since(began), sent}
 			}}
-			if t.single() != nil && len(t.uses) == 1 {
-				work.Key, work.Alone = t.uses[0].key, false
-				t.memory = &core.Charge{Memory: c.ReadAhead, Caller: t.caller}
+			if t.singleKeyCommand() != nil && len(t.keyAccesses) == 1 {
+				work.Key, work.Exclusive = t.keyAccesses[0].key, false
+				t.memory = &core.MemoryCharge{Memory: c.ReadAheadMemory, Caller: t.caller}
 			}
 			if !yield(work) {
 				return
@@ -148,9 +148,9 @@ func (c *conn) runByKey(tasks []*task) {
 	}
 	// The tasks end with the server's context. Run itself must not end early, because each task needs its answer.
 	err := inorder.Run(context.WithoutCancel(c.ctx), inorder.Limit{Tasks: 128, Bytes: maxReadAheadBytes}, all, func(r result) error {
-		c.finish(r.task, r.took)
+		c.finishTask(r.task, r.took)
 		close(r.sent)
-		if err := c.mayBegin(); err != nil {
+		if err := c.checkBacklog(); err != nil {
 			refusal.Store(&err)
 		}
 		return nil
@@ -158,46 +158,46 @@ func (c *conn) runByKey(tasks []*task) {
 	c.closing = c.closing || err != nil
 }
 
-// performAhead is performAlone for a task that may read ahead. Without spare memory, it runs once first is closed.
-func (s *Server) performAhead(t *task, first <-chan struct{}) {
+// executeWithReadAhead is executeSingle for a task that may read ahead. Without spare memory, it runs once first is closed.
+func (s *Server) executeWithReadAhead(t *task, first <-chan struct{}) {
 	if t.memory != nil {
-		if err := s.perform([]*task{t}); !errors.Is(err, errOutOfTurn) {
+		if err := s.executeTasks([]*task{t}); !errors.Is(err, errNoReadAheadMemory) {
 			t.fail(err)
 			return
 		}
 		t.memory = nil
 		<-first
 	}
-	s.performAlone(t)
+	s.executeSingle(t)
 }
 
-// performAlone runs one task, and sets its answer.
-func (s *Server) performAlone(t *task) {
-	if divisible(t) {
-		s.performInPieces(t)
+// executeSingle runs one task, and sets its answer.
+func (s *Server) executeSingle(t *task) {
+	if isSplittable(t) {
+		s.executeInChunks(t)
 		return
 	}
-	t.fail(s.perform([]*task{t}))
+	t.fail(s.executeTasks([]*task{t}))
 }
 
 // fail replaces the task's results with an error, unless err is nil.
 func (t *task) fail(err error) {
-	if err != nil && len(t.steps)+len(t.watched) > 0 {
-		t.answer = answerOf(err)
+	if err != nil && len(t.steps)+len(t.watchedKeys) > 0 {
+		t.answer = errorAnswer(err)
 	}
 }
 
-// finish answers a task that has run.
-func (c *conn) finish(t *task, took time.Duration) {
-	c.noteAnswer(t.answer, took)
-	c.stats.end(t.verb, t.answer, took)
-	if len(t.uses) == 0 && !t.needsCluster() {
+// finishTask answers a task that has run.
+func (c *conn) finishTask(t *task, took time.Duration) {
+	c.recordIfTimedOut(t.answer, took)
+	c.stats.recordAnswer(t.commandDef, t.answer, took)
+	if len(t.keyAccesses) == 0 && !t.needsCluster() {
 		took = core.NoLatency
 	}
 	t.countReceivers()
 	c.runAfterExec(t)
 	c.observeTask(t)
-	c.encode(t.answer, took)
-	t.answer = answered // the values must not stay in memory while the other tasks run
-	c.passOn(func() { c.releaseAnswer(t) })
+	c.recordAndEncodeAnswer(t.answer, took)
+	t.answer = alreadyAnswered // the values must not stay in memory while the other tasks run
+	c.flushIfLarge(func() { c.releaseAnswerMemory(t) })
 }

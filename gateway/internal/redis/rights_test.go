@@ -15,13 +15,13 @@ import (
 )
 
 // grant replaces the cluster's tokens, and returns their secrets.
-func (d *door) grant(version uint64, tokens ...*kringv1.Token) (secrets []string) {
+func (d *testFrontend) grant(version uint64, tokens ...*kringv1.Token) (secrets []string) {
 	for _, token := range tokens {
 		secret, hash, err := access.NewSecret()
 		require.NoError(d.t, err)
 		token.Hash, secrets = hash, append(secrets, secret)
 	}
-	d.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: version, Tokens: tokens}})
+	d.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: version, Tokens: tokens}})
 	return secrets
 }
 
@@ -71,7 +71,7 @@ func TestTokenReachesOnlyItsPrefix(t *testing.T) {
 			"memory": "usage shop/0", "blmpop": "0 2 shop/0 shop/1 left", "bzmpop": "0 2 shop/0 shop/1 min",
 		}[spec.Name]; ok {
 			args = strings.Fields(spec.Name + " " + form)
-		} else if spec.Movable {
+		} else if spec.MovableKeys {
 			args[1+strings.Count(spec.Name, "store")] = "2"
 		}
 		require.NotEmpty(t, maps.Collect(spec.Keys(args)), spec.Name)

@@ -13,32 +13,32 @@ import (
 
 // job is the tasks of one connection that run in one attempt.
 type job struct {
-	tasks    []*task
-	keys     []string // sorted; empty if the job needs no turn
-	deadline time.Time
-	renewed  bool // the wait for a bulk task has moved the deadline
-	err      error
+	tasks            []*task
+	keys             []string // sorted; empty if the job needs no turn
+	deadline         time.Time
+	deadlineExtended bool // the wait for a bulk task has moved the deadline
+	err              error
 }
 
-// errNextRound makes a job take another turn. In its round, it could wait for the memory of answers that leave only
+// errRetryInNextRound makes a job take another turn. In its round, it could wait for the memory of answers that leave only
 // when that round ends.
-var errNextRound = errors.New("the job must run in a later round")
+var errRetryInNextRound = errors.New("the job must run in a later round")
 
-// perform runs tasks in one attempt, and sets their answers. After an error, the answers are not valid.
-func (s *Server) perform(tasks []*task) error {
+// executeTasks runs tasks in one attempt, and sets their answers. After an error, the answers are not valid.
+func (s *Server) executeTasks(tasks []*task) error {
 	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(s.config.commandTimeout)}
 	if len(j.keys) > s.maxKeys() {
 		return s.tooManyKeys()
 	}
 	// A job that will wait for a partition takes no turn. It would hold up the jobs that need only its other keys.
-	if len(j.keys) == 0 || len(j.keys) > 1 && s.anyOffline(j.keys) {
+	if len(j.keys) == 0 || len(j.keys) > 1 && s.anyPartitionOffline(j.keys) {
 		s.runRound([]*job{j})
 		return j.err
 	}
-	for j.err = errNextRound; errors.Is(j.err, errNextRound); {
-		if r := s.turns.take(j); r != nil {
+	for j.err = errRetryInNextRound; errors.Is(j.err, errRetryInNextRound); {
+		if r := s.scheduler.awaitRound(j); r != nil {
 			s.runRound(r.jobs)
-			s.turns.end(r)
+			s.scheduler.finishRound(r)
 		}
 	}
 	return j.err
@@ -47,9 +47,9 @@ func (s *Server) perform(tasks []*task) error {
 // keysToWrite returns all declared keys of the tasks that write. Reads need no turn, because they disturb no other attempt.
 func keysToWrite(tasks []*task) (keys []string) {
 	for _, t := range tasks {
-		if t.writes {
-			for _, u := range t.uses {
-				if u.access&unwritable == 0 {
+		if t.mayWrite {
+			for _, u := range t.keyAccesses {
+				if u.access&noWriteRight == 0 {
 					keys = append(keys, u.key)
 				}
 			}
@@ -60,14 +60,14 @@ func keysToWrite(tasks []*task) (keys []string) {
 }
 
 // clientLeft reports whether the connection of the task has ended.
-func (t *task) clientLeft() bool { return t.socket != nil && socket.Finished(t.socket) }
+func (t *task) clientLeft() bool { return t.socket != nil && socket.PeerClosed(t.socket) }
 
-// watches reports whether j is an EXEC after WATCH. Its conditions must not fail other jobs.
-func (j *job) watches() bool { return j.tasks[0].watched != nil }
+// hasWatchedKeys reports whether j is an EXEC after WATCH. Its conditions must not fail other jobs.
+func (j *job) hasWatchedKeys() bool { return j.tasks[0].watchedKeys != nil }
 
 // runRound runs jobs in one attempt, and sets their errors. If that fails and nothing was written, it runs them in halves. So a job
 // that fails, fails alone. It returns the time that did not count against their deadlines.
-func (s *Server) runRound(jobs []*job) (excused time.Duration) {
+func (s *Server) runRound(jobs []*job) (extension time.Duration) {
 	tasks, deadline, oneKey := slices.Clip(jobs[0].tasks), jobs[0].deadline, len(jobs[0].keys) == 1
 	for _, j := range jobs[1:] {
 		tasks, oneKey = append(tasks, j.tasks...), oneKey && len(j.keys) == 1
@@ -76,70 +76,70 @@ func (s *Server) runRound(jobs []*job) (excused time.Duration) {
 		}
 	}
 	limit := s.newTimeLimit(tasks, deadline)
-	err := s.settle(tasks, limit, oneKey || len(tasks) == 1)
-	excused = limit.deadline.Sub(deadline)
+	err := s.runUntilCommitted(tasks, limit, oneKey || len(tasks) == 1)
+	extension = limit.deadline.Sub(deadline)
 	for _, j := range jobs {
-		j.err, j.deadline = err, j.deadline.Add(excused)
+		j.err, j.deadline = err, j.deadline.Add(extension)
 	}
-	if err == nil || len(jobs) == 1 || uncertain(err) || kverr.CodeOf(err) == kverr.Busy {
-		return excused
+	if err == nil || len(jobs) == 1 || isOutcomeUnknown(err) || kverr.CodeOf(err) == kverr.Busy {
+		return extension
 	}
 	now := time.Now()
 	later := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return !now.Before(j.deadline) })
 	if len(later) < len(jobs) {
-		later = s.runOfflineApart(later)
+		later = s.dropOfflineJobs(later)
 	}
 	if len(later) == 0 {
-		return excused
+		return extension
 	}
 	half := (len(later) + 1) / 2
 	more := s.runRound(later[:half])
 	for _, j := range later[half:] {
-		j.err, j.deadline = errNextRound, j.deadline.Add(more)
+		j.err, j.deadline = errRetryInNextRound, j.deadline.Add(more)
 	}
 	if half < len(later) && !slices.ContainsFunc(tasks, (*task).holdsMemory) {
 		more += s.runRound(later[half:])
 	}
-	return excused + more
+	return extension + more
 }
 
-func (t *task) holdsMemory() bool { return t.held > 0 }
+func (t *task) holdsMemory() bool { return t.chargedBytes > 0 }
 
-// runOfflineApart fails the jobs that need an offline partition, after a round has waited for it in vain. It returns the others.
-func (s *Server) runOfflineApart(jobs []*job) []*job {
-	return slices.DeleteFunc(jobs, func(j *job) bool { return len(j.keys) > 1 && s.anyOffline(j.keys) })
+// dropOfflineJobs fails the jobs that need an offline partition, after a round has waited for it in vain. It returns the others.
+func (s *Server) dropOfflineJobs(jobs []*job) []*job {
+	return slices.DeleteFunc(jobs, func(j *job) bool { return len(j.keys) > 1 && s.anyPartitionOffline(j.keys) })
 }
 
-// triesOfManyKeys is how often an attempt of several tasks and keys may conflict. Smaller attempts then conflict less.
-const triesOfManyKeys = 4
+// maxMultiKeyConflicts is how often an attempt of several tasks and keys may conflict. Smaller attempts then conflict less.
+const maxMultiKeyConflicts = 4
 
-// settle runs tasks until their attempt commits. Without persist, it gives up after a few conflicts. It ends limit.
-func (s *Server) settle(tasks []*task, limit *timeLimit, persist bool) (err error) {
+// runUntilCommitted runs tasks until their attempt commits. Without persist, it gives up after a few conflicts. It ends limit.
+func (s *Server) runUntilCommitted(tasks []*task, limit *timeLimit, persist bool) (err error) {
 	defer func() { // other connections wait for this round, so it must end
 		if r := recover(); r != nil {
 			s.reportPanic(r)
 			err = errPanic
 		}
 	}()
-	defer limit.end()
-	if done, err := s.direct(limit.ctx, tasks); done {
+	defer limit.release()
+	if done, err := s.tryFastPath(limit.ctx, tasks); done {
 		return err
 	}
-	lessons := lessons{mostServed: maxServed}
+	hints := retryHints{maxWaiters: maxWaitersPerAttempt}
 	for conflicts := 0; ; {
-		err := s.runAttempt(limit, tasks, &lessons)
-		if errors.Is(err, errServeFewer) || errors.Is(err, core.ErrNoRoom) {
+		err := s.runAttempt(limit, tasks, &hints)
+		if errors.Is(err, errRetryWithFewerWaiters) || errors.Is(err, core.ErrNoMemory) {
 			continue
 		}
-		if errors.Is(err, errBulk) {
-			return s.settleBulk(tasks[0], limit.deadline.Add(-s.config.commandTimeout))
+		if errors.Is(err, errRetryAsBulk) {
+			return s.runBulkUntilCommitted(tasks[0], limit.deadline.Add(-s.config.commandTimeout))
 		}
 		if !errors.Is(err, errConflict) {
 			return err
 		}
-		s.metrics.repeats.Inc()
+		s.metrics.conflicts.Inc()
 		conflicts++
-		if !persist && conflicts == triesOfManyKeys || limit.ctx.Err() != nil {
+		if !persist && conflicts == maxMultiKeyConflicts || limit.ctx.Err() != nil {
 			return err
 		}
 		if conflicts == 1 { // the next try waits for a reservation

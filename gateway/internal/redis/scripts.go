@@ -17,8 +17,8 @@ import (
 // scriptTTL is how long the cluster keeps the text of SCRIPT LOAD. Clients load a script again after NOSCRIPT.
 const scriptTTL = 30 * 24 * time.Hour
 
-// maxReaderScriptBytes bounds the texts that a gateway stores for a token that may not write. Further ones stay in its cache.
-const maxReaderScriptBytes = 4 << 20
+// maxReadOnlyTokenScriptBytes bounds the texts that a gateway stores for a token that may not write. Further ones stay in its cache.
+const maxReadOnlyTokenScriptBytes = 4 << 20
 
 // scriptCache holds compiled scripts by their SHA. When it is full, it drops random ones.
 type scriptCache struct {
@@ -75,10 +75,10 @@ func (c *scriptCache) clear() {
 	c.scripts, c.bytes = map[string]*script.Script{}, 0
 }
 
-// refusalOfText returns the answer to a script that cannot be compiled.
-func refusalOfText(err error) resp.Value {
-	if isLimit(err) {
-		return answerOf(err)
+// compileErrorAnswer returns the answer to a script that cannot be compiled.
+func compileErrorAnswer(err error) resp.Value {
+	if isLimitError(err) {
+		return errorAnswer(err)
 	}
 	return resp.Error("ERR " + err.Error())
 }
@@ -87,16 +87,16 @@ func refusalOfText(err error) resp.Value {
 func (c *conn) findScript(step *step) resp.Value {
 	var err error
 	switch {
-	case step.evaluate == nil:
-	case !step.evaluate.bySHA:
+	case step.evalForm == nil:
+	case !step.evalForm.bySHA:
 		if step.script, err = c.scripts.compile(step.args[1]); err != nil {
-			return refusalOfText(err)
+			return compileErrorAnswer(err)
 		}
 	case c.backlog.timedOut:
-		return answerOf(errBehindTimeout)
+		return errorAnswer(errEarlierCommandTimedOut)
 	default:
-		if step.script, err = c.scriptOf(step.args[1]); err != nil {
-			return answerOf(err)
+		if step.script, err = c.scriptBySHA(step.args[1]); err != nil {
+			return errorAnswer(err)
 		}
 		if step.script == nil {
 			return resp.Error("NOSCRIPT No matching script. Please use EVAL.")
@@ -105,8 +105,8 @@ func (c *conn) findScript(step *step) resp.Value {
 	return resp.Null
 }
 
-// scriptOf returns the script with this SHA, or nil. If another gateway has loaded the script, the cluster has its text.
-func (s *Server) scriptOf(sha string) (*script.Script, error) {
+// scriptBySHA returns the script with this SHA, or nil. If another gateway has loaded the script, the cluster has its text.
+func (s *Server) scriptBySHA(sha string) (*script.Script, error) {
 	sha = strings.ToLower(sha)
 	if found := s.scripts.get(sha); found != nil {
 		return found, nil
@@ -114,7 +114,7 @@ func (s *Server) scriptOf(sha string) (*script.Script, error) {
 	if len(sha) != hex.EncodedLen(20) {
 		return nil, nil
 	}
-	ctx, cancel := s.command()
+	ctx, cancel := s.commandContext()
 	defer cancel()
 	value, err := s.Client.Get(ctx, []byte(layout.ScriptsPrefix+sha))
 	text := resp.Text(value.Value)
@@ -122,7 +122,7 @@ func (s *Server) scriptOf(sha string) (*script.Script, error) {
 	case kverr.CodeOf(err) == kverr.NotFound || err == nil && script.SHA(text) != sha: // a REST client can write this key too
 		return nil, nil
 	case err != nil:
-		return nil, ofRead(err)
+		return nil, asReadError(err)
 	}
 	found, err := s.scripts.compile(text)
 	if err != nil {
@@ -131,30 +131,30 @@ func (s *Server) scriptOf(sha string) (*script.Script, error) {
 	return found, nil
 }
 
-func (c *conn) script(call *call) resp.Value {
+func (c *conn) scriptCommand(call *call) resp.Value {
 	args := call.args[2:]
-	switch word := call.word(1); {
+	switch word := call.lowerArg(1); {
 	case word == "load" && len(args) == 1:
 		return c.loadScript(args[0], call.rights)
-	case word == "exists" && len(args) > 0 && len(args) <= maxReadAhead:
+	case word == "exists" && len(args) > 0 && len(args) <= maxReadAheadCommands:
 		flags := make([]resp.Value, len(args))
 		for i, sha := range args {
-			found, err := c.scriptOf(sha)
+			found, err := c.scriptBySHA(sha)
 			if err != nil {
-				return answerOf(err)
+				return errorAnswer(err)
 			}
-			flags[i] = resp.Flag(found != nil)
+			flags[i] = resp.BoolInt(found != nil)
 		}
 		return resp.Array(flags...)
 	case word == "flush" && validFlushMode(args):
 		if err := call.rights.Admin(); err != nil {
-			return answerOf(c.explain(err))
+			return errorAnswer(c.auditAuthError(err))
 		}
 		if _, err := c.Client.DeletePrefix(c.ctx, []byte(layout.ScriptsPrefix), nil); err != nil {
-			return answerOf(err)
+			return errorAnswer(err)
 		}
 		c.scripts.clear()
-		c.readersScripts.clear()
+		c.scriptQuotas.clear()
 		return resp.OK
 	}
 	return unknownSubcommand(call.args)
@@ -163,10 +163,10 @@ func (c *conn) script(call *call) resp.Value {
 func (s *Server) loadScript(text string, rights *access.Holder) resp.Value {
 	compiled, err := s.scripts.compile(text)
 	if err != nil {
-		return refusalOfText(err)
+		return compileErrorAnswer(err)
 	}
-	if err := s.storeScript(compiled, rights); err != nil && !storesNothing(err) {
-		return answerOf(ofRead(err))
+	if err := s.storeScript(compiled, rights); err != nil && !isFullOrReadOnly(err) {
+		return errorAnswer(asReadError(err))
 	}
 	return resp.Bulk(compiled.SHA)
 }
@@ -174,7 +174,7 @@ func (s *Server) loadScript(text string, rights *access.Holder) resp.Value {
 // storeScript gives a script to the other gateways. If it does not, they answer NOSCRIPT, and the client loads the script there.
 func (s *Server) storeScript(compiled *script.Script, rights *access.Holder) error {
 	const renewAfter = 24 * time.Hour // clients load their scripts on each connection
-	ctx, cancel := s.command()
+	ctx, cancel := s.commandContext()
 	defer cancel()
 	key := layout.ScriptsPrefix + compiled.SHA
 	switch old, err := s.Client.Get(ctx, []byte(key)); {
@@ -182,7 +182,7 @@ func (s *Server) storeScript(compiled *script.Script, rights *access.Holder) err
 		return err
 	case err == nil && resp.Text(old.Value) == compiled.Text && old.TTL > scriptTTL-renewAfter:
 		return nil
-	case rights.ReadOnly() && !s.readersScripts.admit(rights.Name(), key, len(compiled.Text)):
+	case rights.ReadOnly() && !s.scriptQuotas.tryAdd(rights.Name(), key, len(compiled.Text)):
 		return nil
 	}
 	_, err := s.Client.Put(ctx, []byte(key), resp.Bytes(compiled.Text), client.TTL(scriptTTL))

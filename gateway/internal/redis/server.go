@@ -40,40 +40,40 @@ type Config struct {
 	KeyOrder   bool // a pipeline keeps only the order of each key
 
 	// Tests change these; 0: the constants.
-	commandTimeout, clientTimeout, sweepEvery time.Duration
-	pageBytes                                 int
-	tickEvery                                 time.Duration
+	commandTimeout, clientTimeout, sweepInterval time.Duration
+	pageBytes                                    int
+	cacheTickInterval                            time.Duration
 }
 
-// Server serves Redis's protocol. It is a core.Door.
+// Server serves Redis's protocol. It is a core.Frontend.
 type Server struct {
 	*core.Core
-	config         Config
-	metrics        *metrics
-	stats          *stats
-	turns          turns
-	scripts        *scriptCache
-	readersScripts *ledger
-	census         census
-	cursors        *cursors
-	broker         *pubsub.Broker
-	waiters        *waiters.Set[blocked]
-	pages          pageCache
-	sweeper        *sweep.Sweeper
-	hot            recent[string]           // keys whose attempts have conflicted
-	failedSets     recent[uint32]           // buckets of the keys whose conditional SETs have failed
-	silent         recent[ring.PartitionID] // partitions whose reads have timed out
+	config                 Config
+	metrics                *metrics
+	stats                  *stats
+	scheduler              keyScheduler
+	scripts                *scriptCache
+	scriptQuotas           *tokenQuotas
+	keyspaceStats          keyspaceStats
+	cursors                *cursorStore
+	broker                 *pubsub.Broker
+	waiters                *waiters.Set[blockedCommand]
+	pageCache              pageCache
+	sweeper                *sweep.Sweeper
+	hotKeys                expiringSet[string]           // keys whose attempts have conflicted
+	failedSets             expiringSet[uint32]           // buckets of the keys whose conditional SETs have failed
+	unresponsivePartitions expiringSet[ring.PartitionID] // partitions whose reads have timed out
 
-	ctx        context.Context // ends when Shutdown stops waiting
-	cancel     context.CancelFunc
-	stopping   atomic.Bool
-	stopped    chan struct{} // closed with stopping
-	sweeping   sync.Once
-	background sync.WaitGroup // goroutines that end with ctx
-	peakMemory atomic.Uint64  // that INFO has seen
-	lastID     atomic.Int64
-	seated     atomic.Int64   // connections that have a slot
-	running    sync.WaitGroup // connections
+	ctx                 context.Context // ends when Shutdown stops waiting
+	cancel              context.CancelFunc
+	stopping            atomic.Bool
+	stopped             chan struct{} // closed with stopping
+	startBackgroundOnce sync.Once
+	backgroundGroup     sync.WaitGroup // goroutines that end with ctx
+	peakMemory          atomic.Uint64  // that INFO has seen
+	lastConnID          atomic.Int64
+	admittedConns       atomic.Int64   // connections that have a slot
+	connGroup           sync.WaitGroup // connections
 
 	mu        sync.Mutex
 	listeners []net.Listener
@@ -83,24 +83,24 @@ type Server struct {
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
-	config.sweepEvery = cmp.Or(config.sweepEvery, sweep.Every)
+	config.sweepInterval = cmp.Or(config.sweepInterval, sweep.DefaultInterval)
 	config.pageBytes = cmp.Or(config.pageBytes, knob.Value("redis.page-bytes", tree.PageBytes))
 	s := &Server{
-		Core: c, config: config, turns: turns{queues: map[string][]*round{}, timeout: config.commandTimeout}, stopped: make(chan struct{}),
-		pages: pageCache{maxBytes: min(int(c.Limits.MaxAnswerBytes)/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
-		hot:   recent[string]{lifetime: time.Second}, silent: recent[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
-		failedSets: recent[uint32]{lifetime: failedConditionLifetime},
-		scripts:    newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
+		Core: c, config: config, scheduler: keyScheduler{roundsByKey: map[string][]*round{}, jobTimeout: config.commandTimeout}, stopped: make(chan struct{}),
+		pageCache: pageCache{maxBytes: min(int(c.Limits.MaxAnswerBytes)/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
+		hotKeys:   expiringSet[string]{lifetime: time.Second}, unresponsivePartitions: expiringSet[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
+		failedSets: expiringSet[uint32]{lifetime: failedConditionLifetime},
+		scripts:    newScriptCache(), scriptQuotas: newTokenQuotas(maxReadOnlyTokenScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
-	base := admission.WithReadAhead(context.Background(), c.ReadAhead.Budget.Budget)
+	base := admission.WithReadAhead(context.Background(), c.ReadAheadMemory.Budget.Budget)
 	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(base))
-	s.cursors, s.census.server, s.metrics, s.stats = newCursors(s), s, newMetrics(s), newStats()
+	s.cursors, s.keyspaceStats.server, s.metrics, s.stats = newCursorStore(s), s, newMetrics(s), newStats()
 	s.broker = pubsub.New(s.ctx, pubsub.Config{
-		Cluster: c.Client, Gateway: c.ID, Log: c.Log, Timeout: config.commandTimeout, MaxValueBytes: int(c.Limits.MaxValueBytes),
-		Dropped: s.metrics.dropped.Inc,
+		Cluster: c.Client, GatewayID: c.ID, Log: c.Log, Timeout: config.commandTimeout, MaxValueBytes: int(c.Limits.MaxValueBytes),
+		OnDisconnect: s.metrics.droppedSubscribers.Inc,
 	})
-	s.waiters = waiters.New[blocked](s.ctx, c.Client, s.serveWaiters, c.Log)
-	s.sweeper = sweep.New(c.Client, s.metrics.swept.Add)
+	s.waiters = waiters.New[blockedCommand](s.ctx, c.Client, s.serveWaiters, c.Log)
+	s.sweeper = sweep.New(c.Client, s.metrics.sweptPages.Add)
 	return s
 }
 
@@ -110,9 +110,9 @@ func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
 	if !s.stopping.Load() {
-		s.sweeping.Do(func() {
-			s.background.Go(func() { s.sweeper.Run(s.ctx, s.config.sweepEvery, s.Log) })
-			s.background.Go(func() { s.pages.age(s.ctx, cmp.Or(s.config.tickEvery, tickEvery)) })
+		s.startBackgroundOnce.Do(func() {
+			s.backgroundGroup.Go(func() { s.sweeper.Run(s.ctx, s.config.sweepInterval, s.Log) })
+			s.backgroundGroup.Go(func() { s.pageCache.runExpiry(s.ctx, cmp.Or(s.config.cacheTickInterval, pageCacheTickInterval)) })
 		})
 	}
 	s.mu.Unlock()
@@ -120,7 +120,7 @@ func (s *Server) Serve(l net.Listener) error {
 		socket, err := l.Accept()
 		switch {
 		case err == nil:
-			s.start(socket)
+			s.startConn(socket)
 		case s.stopping.Load():
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept Redis connections: %w", err)
@@ -128,14 +128,14 @@ func (s *Server) Serve(l net.Listener) error {
 			s.Log.Warn("cannot accept a Redis connection", "error", err)
 			select {
 			case <-time.After(time.Second):
-			case <-s.Ending():
+			case <-s.ShuttingDown():
 			}
 		}
 	}
 	return nil
 }
 
-func (s *Server) start(socket net.Conn) {
+func (s *Server) startConn(socket net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping.Load() {
@@ -144,12 +144,12 @@ func (s *Server) start(socket net.Conn) {
 	}
 	c := newConn(s, socket)
 	s.conns[c] = struct{}{}
-	s.running.Go(func() {
+	s.connGroup.Go(func() {
 		c.serve()
 		s.mu.Lock()
 		delete(s.conns, c)
 		s.mu.Unlock()
-		s.releaseSlot(c.slot)
+		s.releaseConnSlot(c.connSlot)
 	})
 }
 
@@ -163,7 +163,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		l.Close()
 	}
 	for c := range s.conns {
-		c.interrupt()
+		c.interruptRead()
 	}
 	s.mu.Unlock()
 	stop := context.AfterFunc(ctx, func() {
@@ -174,50 +174,52 @@ func (s *Server) Shutdown(ctx context.Context) error {
 			c.out.Abort()
 		}
 	})
-	s.running.Wait()
+	s.connGroup.Wait()
 	s.broker.Close()
 	s.cancel()
 	s.waiters.Close() // first, because its attempts can start goroutines of background
-	s.background.Wait()
+	s.backgroundGroup.Wait()
 	if !stop() {
 		return ctx.Err()
 	}
 	return nil
 }
 
-// maxCommand and maxAnswer are lower at a gateway with little memory.
-func (s *Server) maxCommand() int { return min(maxCommandBytes, int(s.Bodies.Limit())) }
-func (s *Server) maxAnswer() int  { return min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)) }
+// commandByteLimit and answerByteLimit are lower at a gateway with little memory.
+func (s *Server) commandByteLimit() int { return min(maxCommandBytes, int(s.BodyMemory.Limit())) }
+func (s *Server) answerByteLimit() int  { return min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)) }
 
-// level returns the cluster level, or 0 while it is unknown.
-func (s *Server) level() uint32 {
+// clusterLevel returns the cluster level, or 0 while it is unknown.
+func (s *Server) clusterLevel() uint32 {
 	level, _ := s.Client.Level()
 	return level
 }
 
 // maxKeys returns the most keys of a transaction. The door serves no command below ring.AnyKeysLevel.
-func (s *Server) maxKeys() int { return client.MaxAtomicOpsAt(max(s.level(), ring.AnyKeysLevel)) }
+func (s *Server) maxKeys() int {
+	return client.MaxAtomicOpsAt(max(s.clusterLevel(), ring.AnyKeysLevel))
+}
 
 func (s *Server) tooManyKeys() error { return tooManyKeys(s.maxKeys()) }
 
 func tooManyKeys(limit int) error {
-	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", limit), ofAttempt: true}
+	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", limit), wholeAttempt: true}
 }
 
 func (s *Server) answerTooLarge() error {
-	return limitf("the answer would have more than %d MiB: ask for less", s.maxAnswer()>>20)
+	return limitErrorf("the answer would have more than %d MiB: ask for less", s.answerByteLimit()>>20)
 }
 
 // maxConnections leaves slots for REST and for probes, because Redis's clients keep idle connections. One host gets fewer.
 func (s *Server) maxConnections() int { return s.Limits.MaxConnections - s.Limits.MaxConnections/16 }
 
-func (s *Server) connections() int {
+func (s *Server) connCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.conns)
 }
 
-// command returns the context of one command.
-func (s *Server) command() (context.Context, context.CancelFunc) {
+// commandContext returns the context of one command.
+func (s *Server) commandContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(s.ctx, s.config.commandTimeout)
 }

@@ -20,7 +20,7 @@ func (c *conn) auth(call *call) resp.Value {
 // logIn makes a token the connection's caller. After a wrong token, the caller stays.
 func (c *conn) logIn(secret string) resp.Value {
 	caller := c.Caller(secret)
-	switch err := caller.Check(); {
+	switch err := caller.CheckToken(); {
 	case kverr.CodeOf(err) == kverr.Unauthenticated:
 		caller.LogRefusal(err, "protocol", "redis", "from", c.socket.RemoteAddr().String())
 		if caller.Anonymous() {
@@ -28,9 +28,9 @@ func (c *conn) logIn(secret string) resp.Value {
 		}
 		return resp.Error("WRONGPASS " + kverr.As(err).Message)
 	case err != nil:
-		return answerOf(err)
+		return errorAnswer(err)
 	}
-	c.caller, c.trusted = caller, true
+	c.caller, c.authenticated = caller, true
 	c.subscriber.Update(c.caller, c.protocol)
 	return resp.OK
 }
@@ -48,7 +48,7 @@ func (c *conn) hello(call *call) resp.Value {
 		}
 	}
 	for i := 2; i < len(call.args); i++ {
-		switch word := call.word(i); {
+		switch word := call.lowerArg(i); {
 		case word == "auth" && i+2 < len(call.args):
 			i += 2
 			secret = &call.args[i]
@@ -60,20 +60,20 @@ func (c *conn) hello(call *call) resp.Value {
 		}
 	}
 	if secret != nil {
-		if answer := c.logIn(*secret); answer.Failed() {
+		if answer := c.logIn(*secret); answer.IsError() {
 			return answer
 		}
 	}
-	if err := c.caller.Check(); err != nil {
-		return answerOf(c.explain(err))
+	if err := c.caller.CheckToken(); err != nil {
+		return errorAnswer(c.auditAuthError(err))
 	}
-	if answer := c.setName(name); answer.Failed() {
+	if answer := c.setName(name); answer.IsError() {
 		return answer
 	}
 	c.protocol = int(protocol)
 	c.subscriber.Update(c.caller, c.protocol)
 	role := "replica"
-	if c.takesWrites() {
+	if c.acceptsWrites() {
 		role = "master"
 	}
 	return resp.Map(
@@ -95,8 +95,8 @@ func (c *conn) setName(name string) resp.Value {
 	return resp.OK
 }
 
-func (c *conn) client(call *call) resp.Value {
-	switch word, n := call.word(1), len(call.args); {
+func (c *conn) clientCommand(call *call) resp.Value {
+	switch word, n := call.lowerArg(1), len(call.args); {
 	case word == "setname" && n == 3:
 		return c.setName(call.args[2])
 	case word == "getname" && n == 2 && c.name == "":
@@ -110,8 +110,8 @@ func (c *conn) client(call *call) resp.Value {
 	case word == "list":
 		return c.listClients(call)
 	case word == "info" && n == 2:
-		c.showProfile(false)
-		return resp.Value{Kind: resp.KindVerbatim, Text: c.describe(new(c.profile()))}
+		c.publishInfo(false)
+		return resp.Value{Kind: resp.KindVerbatim, Text: c.formatClientLine(new(c.loadInfo()))}
 	case word == "tracking":
 		return resp.Error("ERR unknown subcommand 'tracking': Kring sends no invalidations, so turn off the client's cache")
 	}
@@ -120,7 +120,7 @@ func (c *conn) client(call *call) resp.Value {
 
 func (c *conn) selectDatabase(call *call) resp.Value {
 	db, answer := parseDatabase(call.args[1])
-	if !answer.Failed() {
+	if !answer.IsError() {
 		c.db = db
 	}
 	return answer
@@ -135,6 +135,6 @@ func (c *conn) reset(*call) resp.Value {
 	c.endMulti()
 	c.leaveBroker()
 	c.caller, c.protocol, c.db, c.name = c.Caller(""), 2, "", ""
-	c.trusted = c.caller.Check() == nil
+	c.authenticated = c.caller.CheckToken() == nil
 	return resp.Status("RESET")
 }

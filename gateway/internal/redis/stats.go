@@ -11,10 +11,10 @@ import (
 
 // stats has the counters of INFO. They count what this gateway has served since its start.
 type stats struct {
-	commands        map[*verb]*commandStats // has all verbs, and never changes
-	lookups         struct{ hits, misses atomic.Int64 }
-	received, sent  atomic.Int64 // bytes, without those of TLS
-	errors, refused atomic.Int64 // error answers, and connections above the limit
+	commands                 map[*commandDef]*commandStats // has all verbs, and never changes
+	lookups                  struct{ hits, misses atomic.Int64 }
+	bytesReceived, bytesSent atomic.Int64 // bytes, without those of TLS
+	errors, refusedConns     atomic.Int64 // error answers, and connections above the limit
 }
 
 // commandStats counts the commands that clients send, and not those of scripts.
@@ -25,35 +25,35 @@ type commandStats struct {
 }
 
 func newStats() *stats {
-	s := &stats{commands: map[*verb]*commandStats{}}
-	for _, v := range verbs {
+	s := &stats{commands: map[*commandDef]*commandStats{}}
+	for _, v := range commandTable {
 		s.commands[v] = &commandStats{}
 	}
 	return s
 }
 
-// begin counts a command after the general checks. v is nil for an unknown command.
-func (s *stats) begin(v *verb, refusal resp.Value) {
+// recordCall counts a command after the general checks. v is nil for an unknown command.
+func (s *stats) recordCall(v *commandDef, refusal resp.Value) {
 	switch {
 	case v == nil:
-	case refusal.Failed():
+	case refusal.IsError():
 		s.commands[v].rejected.Add(1)
 	default:
 		s.commands[v].calls.Add(1)
 	}
 }
 
-// end counts the answer of a call, which has waited so long for the cluster. v is nil if the answer belongs to no call.
-func (s *stats) end(v *verb, answer resp.Value, took time.Duration) {
+// recordAnswer counts the answer of a call, which has waited so long for the cluster. v is nil if the answer belongs to no call.
+func (s *stats) recordAnswer(v *commandDef, answer resp.Value, took time.Duration) {
 	if c := s.commands[v]; c != nil {
 		c.micros.Add(max(took, 0).Microseconds())
-		if answer.Failed() {
+		if answer.IsError() {
 			c.failed.Add(1)
 		}
 	}
 }
 
-func (s *stats) calls() (total int64) {
+func (s *stats) totalCalls() (total int64) {
 	for _, c := range s.commands {
 		total += c.calls.Load()
 	}
@@ -75,10 +75,10 @@ func (s *stats) commandLines() (lines []string) {
 // countLookups counts the keys that a command is about to read. The attempt adds them to the stats after its commit, so a
 // conflict counts nothing twice.
 func (at *attempt) countLookups(o *operation) {
-	for _, u := range o.uses {
+	for _, u := range o.keyAccesses {
 		switch {
 		case !o.spec.IsLookup(u.access):
-		case at.slots[u.key].entry == nil:
+		case at.keyStates[u.key].entry == nil:
 			at.misses++
 		default:
 			at.hits++

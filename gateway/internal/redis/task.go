@@ -18,56 +18,56 @@ import (
 // task is what must be atomic: one command, one script, or the commands of a MULTI. A task without steps has its answer
 // from the beginning. If it has uses, it makes an attempt serve the waiters of those keys.
 type task struct {
-	verb    *verb // for which INFO counts the answer; nil: none
-	steps   []step
-	multi   bool
-	watched map[string]client.Condition // of WATCH, by stored key
-	uses    []use                       // the keys that the steps declare
-	writes  bool                        // a step may write
-	caller  admission.Caller            // whose share of the memory it uses
-	memory  *core.Charge                // of its attempts without other tasks; nil: each has its own
-	socket  *net.TCPConn                // of its client; nil: unknown
+	commandDef  *commandDef // for which INFO counts the answer; nil: none
+	steps       []step
+	isMulti     bool
+	watchedKeys map[string]client.Condition // of WATCH, by stored key
+	keyAccesses []keyAccess                 // the keys that the steps declare
+	mayWrite    bool                        // a step may write
+	caller      admission.Caller            // whose share of the memory it uses
+	memory      *core.MemoryCharge          // of its attempts without other tasks; nil: each has its own
+	socket      *net.TCPConn                // of its client; nil: unknown
 
 	// The results of the last run.
-	answer    resp.Value
-	wait      *command.Wait  // of a blocking command that has found nothing
-	undo      []string       // see command.Result
-	published int            // the number of its last message in the attempt, from 1; 0: it has none
-	receipt   pubsub.Receipt // of that message, once the attempt is committed
-	held      int            // of the gateway's budget for answers, until the answer is encoded
+	answer            resp.Value
+	wait              *command.Wait  // of a blocking command that has found nothing
+	undoCommand       []string       // see command.Result
+	lastMessageNumber int            // the number of its last message in the attempt, from 1; 0: it has none
+	receipt           pubsub.Receipt // of that message, once the attempt is committed
+	chargedBytes      int            // of the gateway's budget for answers, until the answer is encoded
 }
 
 // step is one command of a task.
 type step struct {
 	call
-	db     layout.Database
-	uses   []use
-	script *script.Script
-	wrote  map[scriptWrite]bool // by the last run of the script
-	// fixed is the answer of a step without a verb: a command of a MULTI that failed its checks, or runs after it.
-	fixed resp.Value
+	db           layout.Database
+	keyAccesses  []keyAccess
+	script       *script.Script
+	scriptWrites map[scriptWrite]bool // by the last run of the script
+	// fixedAnswer is the answer of a step without a verb: a command of a MULTI that failed its checks, or runs after it.
+	fixedAnswer resp.Value
 }
 
-// use says what a step does with a stored key.
-type use struct {
+// keyAccess says what a step does with a stored key.
+type keyAccess struct {
 	key    string
 	access command.Access
 }
 
-// unwritable marks the use of a key that the caller may only read. Such a use takes no turn and no reservation, because both
+// noWriteRight marks the use of a key that the caller may only read. Such a use takes no turn and no reservation, because both
 // delay writers.
-const unwritable command.Access = 1 << 7
+const noWriteRight command.Access = 1 << 7
 
 // newTask returns the task of a single command.
 func (c *conn) newTask(call call) *task {
 	s, refusal := c.newStep(call, c.db)
-	if !refusal.Failed() {
+	if !refusal.IsError() {
 		refusal = c.findScript(&s)
 	}
-	if refusal.Failed() {
-		return &task{verb: call.verb, answer: refusal}
+	if refusal.IsError() {
+		return &task{commandDef: call.commandDef, answer: refusal}
 	}
-	return &task{verb: call.verb, steps: []step{s}, uses: s.uses, writes: s.writes(), socket: c.tcp}
+	return &task{commandDef: call.commandDef, steps: []step{s}, keyAccesses: s.keyAccesses, mayWrite: s.mayWrite(), socket: c.tcp}
 }
 
 // newStep checks the keys of a command, and the caller's rights to them.
@@ -76,21 +76,21 @@ func (c *conn) newStep(call call, db layout.Database) (s step, refusal resp.Valu
 	var err error
 	switch {
 	case call.spec != nil:
-		s.uses, err = usesOf(call.spec, call.args, db, call.rights)
-	case call.evaluate != nil:
+		s.keyAccesses, err = authorizeKeys(call.spec, call.args, db, call.rights)
+	case call.evalForm != nil:
 		return s, s.declareKeys()
 	case call.name == "publish":
 		err = call.rights.Write(resp.Bytes(call.args[1]))
 	}
 	if err != nil {
-		return s, answerOf(c.explain(err))
+		return s, errorAnswer(c.auditAuthError(err))
 	}
 	return s, resp.Null
 }
 
-func usesOf(spec *command.Spec, args []string, db layout.Database, rights *access.Holder) (uses []use, err error) {
+func authorizeKeys(spec *command.Spec, args []string, db layout.Database, rights *access.Holder) (uses []keyAccess, err error) {
 	for key, how := range spec.Keys(args) {
-		u, err := useOf(key, how, db, rights)
+		u, err := authorizeKey(key, how, db, rights)
 		if err != nil {
 			return nil, err
 		}
@@ -99,37 +99,37 @@ func usesOf(spec *command.Spec, args []string, db layout.Database, rights *acces
 	return uses, nil
 }
 
-func useOf(key string, how command.Access, db layout.Database, rights *access.Holder) (use, error) {
+func authorizeKey(key string, how command.Access, db layout.Database, rights *access.Holder) (keyAccess, error) {
 	stored, err := storedKey(db, key)
 	switch {
 	case err != nil:
-		return use{}, err
+		return keyAccess{}, err
 	case stored == layout.EmptyKey: // is always absent, so it needs no right
-		return use{stored, how}, nil
+		return keyAccess{stored, how}, nil
 	case how&command.Writes != 0: // the right to write includes the right to read
-		return use{stored, how}, rights.Write(resp.Bytes(stored))
+		return keyAccess{stored, how}, rights.Write(resp.Bytes(stored))
 	}
 	if rights != nil && rights.Write(resp.Bytes(stored)) != nil {
-		how |= unwritable
+		how |= noWriteRight
 	}
-	return use{stored, how}, rights.Read(resp.Bytes(stored))
+	return keyAccess{stored, how}, rights.Read(resp.Bytes(stored))
 }
 
-func (s *step) writes() bool {
+func (s *step) mayWrite() bool {
 	if s.script != nil {
-		return !s.evaluate.readOnly && !s.script.ReadOnly
+		return !s.evalForm.readOnly && !s.script.ReadOnly
 	}
-	return s.verb != nil && s.spec != nil && s.spec.Writes()
+	return s.commandDef != nil && s.spec != nil && s.spec.Writes()
 }
 
 // needsCluster reports whether the task can wait for the cluster.
 func (t *task) needsCluster() bool {
-	return len(t.watched) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.verb != nil && s.traits&stored != 0 })
+	return len(t.watchedKeys) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.commandDef != nil && s.flags&flagNeedsCluster != 0 })
 }
 
-// single returns the only step of a task if that is a command on keys, and otherwise nil.
-func (t *task) single() *step {
-	if t.multi || len(t.steps) != 1 || t.steps[0].spec == nil {
+// singleKeyCommand returns the only step of a task if that is a command on keys, and otherwise nil.
+func (t *task) singleKeyCommand() *step {
+	if t.isMulti || len(t.steps) != 1 || t.steps[0].spec == nil {
 		return nil
 	}
 	return &t.steps[0]

@@ -19,9 +19,9 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-func smallPages(_ *core.Config, c *Config) { c.pageBytes, c.sweepEvery = 64, 10*time.Millisecond }
+func smallPages(_ *core.Config, c *Config) { c.pageBytes, c.sweepInterval = 64, 10*time.Millisecond }
 
-func (d *door) awaitPages(n int) {
+func (d *testFrontend) awaitPages(n int) {
 	d.t.Helper()
 	await.Until(d.t, "the sweeper", func() bool { return d.store.ofTrees() <= n })
 }
@@ -78,7 +78,7 @@ func TestSweeperSparesATreeThatIsRenamedOrRestored(t *testing.T) {
 	p.do(numbered("rpush l", 100, "element #")...)
 	d.store.once(func(ops []client.Op) bool { return string(ops[0].Key) == "l" }, func() { p.expect("rename l moved => +OK") })
 	name := tree.NewName("later")
-	d.store.set(t, name.AnchorKey(), string(tree.Anchor{Stamp: 1, Until: time.Now().Add(time.Hour).UnixMilli(), Key: "later"}.Encode()))
+	d.store.set(t, name.AnchorKey(), string(tree.Anchor{Stamp: 1, ProtectedUntil: time.Now().Add(time.Hour).UnixMilli(), Key: "later"}.Encode()))
 	before := d.store.ofTrees()
 	_, err := d.sweeper.Sweep(t.Context(), "")
 	require.NoError(t, err)
@@ -119,7 +119,7 @@ func TestCopiedHeadAndLostPageAreErrors(t *testing.T) {
 	p, head := open(t, store).dial(), store.stored(t, "l")
 	store.set(t, "copy", string(head.Value), client.WithAttributes(head.Attributes))
 	p.expect("lpop copy => -ERR the pages of the collection belong to another key…", "del copy => :1")
-	_, err := store.DeletePrefix(t.Context(), []byte(ownkeys.Pages), nil)
+	_, err := store.DeletePrefix(t.Context(), []byte(ownkeys.PagesPrefix), nil)
 	require.NoError(t, err)
 	p.expect("lpop l => -ERR the collection has lost a page…", "del l => :1")
 }
@@ -128,7 +128,7 @@ func TestReadThatOverlapsAWriteOfAnotherGatewayRunsAgain(t *testing.T) {
 	store := newMemory()
 	writer, reader := open(t, store, smallPages).dial(), open(t, store, smallPages).dial()
 	writer.do(numbered("rpush l", 100, "element #")...)
-	store.once(func(ops []client.Op) bool { return strings.HasPrefix(string(ops[0].Key), ownkeys.Pages) }, func() { writer.expect("lpop l => …") })
+	store.once(func(ops []client.Op) bool { return strings.HasPrefix(string(ops[0].Key), ownkeys.PagesPrefix) }, func() { writer.expect("lpop l => …") })
 	reader.expect("lindex l 0 => $element 1")
 }
 
@@ -177,14 +177,14 @@ func TestApproximateTrimming(t *testing.T) {
 }
 
 func TestPagesOfDeletedCollectionsLeaveTheCache(t *testing.T) {
-	d := open(t, newMemory(), smallPages, func(_ *core.Config, c *Config) { c.tickEvery = time.Millisecond })
+	d := open(t, newMemory(), smallPages, func(_ *core.Config, c *Config) { c.cacheTickInterval = time.Millisecond })
 	p := d.dial()
 	require.Equal(t, ":500", p.do(numbered("sadd s", 500, "member#")...))
 	require.Positive(t, d.store.ofTrees())
 	p.expect("del s => :1")
 	await.Until(t, "the cache is empty", func() bool {
-		d.pages.mu.Lock()
-		defer d.pages.mu.Unlock()
-		return d.pages.bytes == 0
+		d.pageCache.mu.Lock()
+		defer d.pageCache.mu.Unlock()
+		return d.pageCache.bytes == 0
 	})
 }

@@ -31,20 +31,20 @@ var (
 // twinClient is one connection to Redis, and one to a door.
 type twinClient struct {
 	theirs, ours *peer
-	door         *door
+	frontend     *testFrontend
 	id           string   // at Redis
 	waits        []string // its blocking command; nil: none
 }
 
 // twinClients runs the same steps against Redis and two doors.
 type twinClients struct {
-	t       *testing.T
-	random  *rand.Rand
-	doors   []*door
-	clients []*twinClient
-	admin   *peer
-	values  int
-	steps   []string
+	t         *testing.T
+	random    *rand.Rand
+	frontends []*testFrontend
+	clients   []*twinClient
+	admin     *peer
+	values    int
+	steps     []string
 }
 
 // TestRandomClients compares Kring with redis-server while several connections at two gateways wait, watch and commit. Each step
@@ -56,11 +56,11 @@ func TestRandomClients(t *testing.T) {
 	for seed := range seeded.Each(t, 0, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			store := newMemory()
-			w := &twinClients{t: t, random: rand.New(rand.NewPCG(seed, 2)), doors: []*door{open(t, store), open(t, store)}, admin: admin}
+			w := &twinClients{t: t, random: rand.New(rand.NewPCG(seed, 2)), frontends: []*testFrontend{open(t, store), open(t, store)}, admin: admin}
 			admin.do("client", "kill", "type", "normal")
 			admin.expect("flushall => +OK")
 			for i := range 6 {
-				c := &twinClient{theirs: dial(t, "unix", socket), door: w.doors[i%2], ours: w.doors[i%2].dial()}
+				c := &twinClient{theirs: dial(t, "unix", socket), frontend: w.frontends[i%2], ours: w.frontends[i%2].dial()}
 				c.id = c.theirs.do("client", "id")[1:]
 				w.clients = append(w.clients, c)
 			}
@@ -98,7 +98,7 @@ func (w *twinClients) step() {
 	var commands [][]string
 	switch n := w.random.IntN(10); {
 	// There is no order between the waiters of different gateways.
-	case n < 2 && len(waiters) < 3 && (len(waiters) == 0 || waiters[0].door == c.door):
+	case n < 2 && len(waiters) < 3 && (len(waiters) == 0 || waiters[0].frontend == c.frontend):
 		c.waits = w.fill(waitForms)
 		commands = append(commands, c.waits)
 	case n < 4:
@@ -141,7 +141,7 @@ func (w *twinClients) settle() {
 		}
 	}
 	await.Until(w.t, "the same clients wait", func() bool {
-		return int(w.doors[0].waiters.Len()+w.doors[1].waiters.Len()) == len(w.waiting())
+		return int(w.frontends[0].waiters.Len()+w.frontends[1].waiters.Len()) == len(w.waiting())
 	})
 }
 

@@ -51,8 +51,8 @@ end
 func TestRandomPrograms(t *testing.T) {
 	slowtest.Mark(t)
 	const batch = 20
-	patient := func(_ *core.Config, c *Config) { c.commandTimeout = time.Minute } // for a busy machine
-	theirs, ours, failures := startRedis(t), open(t, newMemory(), patient).dial(), 0
+	longTimeout := func(_ *core.Config, c *Config) { c.commandTimeout = time.Minute } // for a busy machine
+	theirs, ours, failures := startRedis(t), open(t, newMemory(), longTimeout).dial(), 0
 	from, count := seeded.Range(0, 4000)
 	for first, end := from, from+count; first < end; first += batch {
 		var programs []string
@@ -69,7 +69,7 @@ func TestRandomPrograms(t *testing.T) {
 		for i := range programs {
 			if want.items[i].text != got.items[i].text {
 				failures++
-				t.Errorf("%s%s\n%s", programs[i], firstDifference(want.items[i].text, got.items[i].text), seeded.Repeat(t, first+uint64(i)))
+				t.Errorf("%s%s\n%s", programs[i], firstDifference(want.items[i].text, got.items[i].text), seeded.ReproCommand(t, first+uint64(i)))
 			}
 		}
 		require.Less(t, failures, 10)

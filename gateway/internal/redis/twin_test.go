@@ -184,9 +184,9 @@ func sortedItems(items []reply, width int) []reply {
 func TestRandomCommands(t *testing.T) {
 	slowtest.Mark(t)
 	theirs, seen, differences := startRedis(t), map[string]bool{}, 0
-	doors := []*door{open(t, newMemory()), open(t, newMemory(), smallPages)}
+	frontends := []*testFrontend{open(t, newMemory()), open(t, newMemory(), smallPages)}
 	for seed := range seeded.Each(t, 0, 3) {
-		d := doors[min(seed%3, 1)]
+		d := frontends[min(seed%3, 1)]
 		ours, wide := d.dial(), int(seed%3)
 		theirs.extend()
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -232,7 +232,7 @@ func TestRandomCommands(t *testing.T) {
 		ours.expect("flushall => +OK")
 		await.Until(t, "all pages to be deleted", func() bool { return d.store.ofTrees() == 0 })
 	}
-	require.Positive(t, testutil.ToFloat64(doors[1].metrics.swept))
+	require.Positive(t, testutil.ToFloat64(frontends[1].metrics.sweptPages))
 	for _, spec := range command.All() {
 		require.True(t, seen[spec.Name], "no form has %s", spec.Name)
 	}

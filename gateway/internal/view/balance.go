@@ -8,18 +8,18 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// noise says when the ratio of an amount to its share means nothing: no node has enough, and none exceeds its share by least.
-type noise struct{ enough, least float64 }
+// noiseThreshold says when the ratio of an amount to its share means nothing: no node has enough, and none exceeds its share by least.
+type noiseThreshold struct{ minAmount, minExcess float64 }
 
 // The planner ignores differences below least. At 30 requests a second, chance changes a node's sample by about 7%. That is
 // less than a third of the excess from which the views call a node uneven.
 var (
-	loadNoise  = noise{enough: 30, least: 20}
-	bytesNoise = noise{enough: 32 << 20, least: 32 << 20}
+	loadNoise  = noiseThreshold{minAmount: 30, minExcess: 20}
+	bytesNoise = noiseThreshold{minAmount: 32 << 20, minExcess: 32 << 20}
 )
 
 // peak returns the node with the highest amount against its share, or nil if that is noise. Nodes without a share do not count.
-func (n noise) peak(nodes []*kringv1.Balance_Node, of func(*kringv1.Balance_Node) (amount, share float64)) *api.Peak {
+func (n noiseThreshold) peak(nodes []*kringv1.Balance_Node, of func(*kringv1.Balance_Node) (amount, share float64)) *api.Peak {
 	var peak api.Peak
 	matters := false
 	for _, node := range nodes {
@@ -27,7 +27,7 @@ func (n noise) peak(nodes []*kringv1.Balance_Node, of func(*kringv1.Balance_Node
 		if share <= 0 {
 			continue
 		}
-		matters = matters || amount >= n.enough || amount-share >= n.least
+		matters = matters || amount >= n.minAmount || amount-share >= n.minExcess
 		if amount/share > peak.Ratio {
 			peak = api.Peak{Node: node.GetNodeId(), Ratio: amount / share}
 		}
@@ -47,7 +47,7 @@ func viewSpread(b *kringv1.Balance) *api.Spread {
 	}
 	load := loadNoise
 	if b.GetHotPartitions() > 0 {
-		load.enough = load.least // the planner goes by the load, so no count can stand in for it
+		load.minAmount = load.minExcess // the planner goes by the load, so no count can stand in for it
 	}
 	v := &api.Spread{
 		Load: rounded(b.GetLoad()), Bytes: b.GetBytes(), HotPartitions: int(b.GetHotPartitions()), LargePartitions: int(b.GetLargePartitions()),
@@ -65,8 +65,8 @@ func viewSpread(b *kringv1.Balance) *api.Spread {
 	return v
 }
 
-// LocateHeavy adds the nodes that have a copy to each heavy partition of s. Both arguments may be nil.
-func LocateHeavy(s *api.Spread, t *ring.Table) {
+// LocateHeavyPartitions adds the nodes that have a copy to each heavy partition of s. Both arguments may be nil.
+func LocateHeavyPartitions(s *api.Spread, t *ring.Table) {
 	if s == nil || t == nil {
 		return
 	}

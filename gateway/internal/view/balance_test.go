@@ -58,7 +58,7 @@ func TestViewsCarryBalanceAndGroups(t *testing.T) {
 	}
 	require.Equal(t, &api.Amounts{Load: 1, LoadShare: 2, Bytes: 3, BytesShare: 4}, Members(c).Nodes[0].Amounts)
 	spread := Cluster(c).Balance
-	LocateHeavy(spread, &ring.Table{Partitions: []ring.Partition{{InSync: []ring.Replica{{Node: "n1"}, {Node: "n2"}}}}})
+	LocateHeavyPartitions(spread, &ring.Table{Partitions: []ring.Partition{{InSync: []ring.Replica{{Node: "n1"}, {Node: "n2"}}}}})
 	require.Equal(t, []api.HeavyPartition{
 		{Partition: 0, Primary: "n1", Large: true, Bytes: 3, Nodes: []string{"n1", "n2"}}, {Partition: 7, Hot: true},
 	}, spread.Heavy)

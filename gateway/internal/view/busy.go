@@ -37,18 +37,18 @@ func Busy(table *ring.Table, answers []client.NodeBusy, listed int) api.Busy {
 	for _, g := range gateways {
 		members = append(members, g.GetBusy())
 	}
-	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetClients, listed) {
+	for _, r := range sumRowsByKey(members, (*kringv1.GetBusyResponse).GetClients, listed) {
 		v.Clients = append(v.Clients, api.BusyClient{Client: string(r.GetKey()), Rates: ratesOf(r)})
 	}
-	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetPrefixes, listed) {
+	for _, r := range sumRowsByKey(members, (*kringv1.GetBusyResponse).GetPrefixes, listed) {
 		p := api.BusyPrefix{Rates: ratesOf(r)}
 		p.Prefix, p.PrefixBase64 = textOrBase64(r.GetKey())
 		v.Prefixes = append(v.Prefixes, p)
 	}
 	partitions, nodeOf := busyCopies(table, answers)
-	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetKeys, listed) {
+	for _, r := range sumRowsByKey(members, (*kringv1.GetBusyResponse).GetKeys, listed) {
 		r.Partition = uint32(ring.PartitionOf(r.GetKey(), uint32(len(table.Partitions))))
-		node := onlyAnswerer(table, r)
+		node := soleServingNode(table, r)
 		if at := slices.IndexFunc(partitions, func(p *traffic.Row) bool { return p.GetPartition() == r.GetPartition() }); at >= 0 && node == "" {
 			node = nodeOf[partitions[at]]
 		}
@@ -75,7 +75,7 @@ func busyCopies(table *ring.Table, answers []client.NodeBusy) ([]*traffic.Row, m
 		counted := func(r ring.Replica) bool { return r.Node == a.Node }
 		for _, r := range a.Busy.GetPartitions() {
 			at, p := place{r.GetPartition(), a.Node}, table.Partition(ring.PartitionID(r.GetPartition()))
-			if p != nil && (onlyAnswerer(table, r) != "" || !slices.ContainsFunc(p.InSync, counted)) {
+			if p != nil && (soleServingNode(table, r) != "" || !slices.ContainsFunc(p.InSync, counted)) {
 				at.node = p.Primary.Node
 			}
 			if sums[at] == nil {
@@ -94,8 +94,8 @@ func addRates(sum, r *traffic.Row) {
 	sum.BytesPerSecond += r.GetBytesPerSecond()
 }
 
-// onlyAnswerer returns the primary of a row if near reads cannot be most of its load. Otherwise only the nodes know who answers.
-func onlyAnswerer(table *ring.Table, r *traffic.Row) ring.NodeID {
+// soleServingNode returns the primary of a row if near reads cannot be most of its load. Otherwise only the nodes know who answers.
+func soleServingNode(table *ring.Table, r *traffic.Row) ring.NodeID {
 	zoned := slices.ContainsFunc(table.Members, func(m ring.Member) bool { zone, _ := ring.SplitZone(m.Zone); return zone != "" })
 	if zoned && r.GetReadsPerSecond() > r.GetWritesPerSecond() {
 		return ""
@@ -103,8 +103,8 @@ func onlyAnswerer(table *ring.Table, r *traffic.Row) ring.NodeID {
 	return table.Partitions[r.GetPartition()].Primary.Node
 }
 
-// sumOf adds up the rows with the same name, and returns the busiest. It leaves out the pages of collections.
-func sumOf(members []*kringv1.GetBusyResponse, rows func(*kringv1.GetBusyResponse) []*traffic.Row, listed int) []*traffic.Row {
+// sumRowsByKey adds up the rows with the same name, and returns the busiest. It leaves out the pages of collections.
+func sumRowsByKey(members []*kringv1.GetBusyResponse, rows func(*kringv1.GetBusyResponse) []*traffic.Row, listed int) []*traffic.Row {
 	sums := map[string]*traffic.Row{}
 	for _, m := range members {
 		for _, r := range rows(m) {

@@ -65,7 +65,7 @@ func TableJSON(t *ring.Table) ([]byte, error) {
 
 // countNodes counts the nodes and lists those with problems. holdersAway is the number of nodes with copies that are
 // down, leaving, suspect, full or sidelined. Such a node without copies does no harm.
-func countNodes(v *api.Cluster, nodes []api.Node) (holdersAway int) {
+func countNodes(v *api.Cluster, nodes []api.Node) (unhealthyHolders int) {
 	joining := 0
 	for i := range nodes {
 		n, r := &nodes[i], nodes[i].Report
@@ -76,13 +76,13 @@ func countNodes(v *api.Cluster, nodes []api.Node) (holdersAway int) {
 			v.Nodes.Up++
 		}
 		kind := n.Label
-		switch ill := api.Severity(kind) > 0; {
-		case !ill && r.JoiningCopies == 0:
+		switch unhealthy := api.Severity(kind) > 0; {
+		case !unhealthy && r.JoiningCopies == 0:
 			continue
-		case !ill:
+		case !unhealthy:
 			kind = "joining"
 		case n.Copies+r.JoiningCopies > 0:
-			holdersAway++
+			unhealthyHolders++
 		}
 		v.NodeProblems = append(v.NodeProblems, api.NodeProblem{
 			Node: n.Node, Kind: kind, StateSince: r.StateSince, HeartbeatMillisAgo: r.HeartbeatMillisAgo, Copies: n.Copies,
@@ -90,7 +90,7 @@ func countNodes(v *api.Cluster, nodes []api.Node) (holdersAway int) {
 		})
 	}
 	v.Partitions.JoiningCopies = &joining
-	return holdersAway
+	return unhealthyHolders
 }
 
 // lostZones returns the zones whose nodes are all down, sorted. If no node is up, the failure is not that of a zone.
@@ -135,8 +135,8 @@ func countProblems(v *api.Cluster, problems []*kringv1.PartitionProblem) (notSer
 	return blocked + leaderless + offline
 }
 
-// explain adds the leader's explanations.
-func explain(v *api.Cluster, c *kringv1.GetClusterResponse) {
+// addWaitsAndConcerns adds the leader's explanations.
+func addWaitsAndConcerns(v *api.Cluster, c *kringv1.GetClusterResponse) {
 	for _, w := range c.GetWaits() {
 		v.Waits = append(v.Waits, api.Wait{Reason: w.GetReason(), Remedy: w.GetRemedy(), Partitions: w.GetPartitions()})
 	}
@@ -191,11 +191,11 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 			v.Coordinators.Up++
 		}
 	}
-	explain(&v, c)
-	nodes := Described(c, nil).Nodes
-	holdersAway := countNodes(&v, nodes)
+	addWaitsAndConcerns(&v, c)
+	nodes := LabeledMembers(c, nil).Nodes
+	unhealthyHolders := countNodes(&v, nodes)
 	v.LostZones = lostZones(nodes)
-	v.Health = healthOf(&v, countProblems(&v, c.GetProblems()), holdersAway)
+	v.Health = healthOf(&v, countProblems(&v, c.GetProblems()), unhealthyHolders)
 	// Without a leader, one coordinator answers from memory, and a restart may have erased that. If it still knows how
 	// many coordinators it expects, the cluster is forming. Otherwise the health is unknown.
 	if !led && (v.Formed || c.GetExpectedCoordinators() == 0) {
@@ -204,13 +204,13 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 	return v
 }
 
-func healthOf(v *api.Cluster, notServing, holdersAway int) string {
+func healthOf(v *api.Cluster, notServing, unhealthyHolders int) string {
 	switch {
 	case !v.Formed:
 		return api.HealthForming
 	case notServing > 0:
 		return api.HealthPartial
-	case len(v.Problems) > 0 || v.Coordinators.Up < v.Coordinators.Total || holdersAway > 0,
+	case len(v.Problems) > 0 || v.Coordinators.Up < v.Coordinators.Total || unhealthyHolders > 0,
 		slices.ContainsFunc(v.Concerns, func(c api.Concern) bool { return c.Degrades }):
 		return api.HealthDegraded
 	}

@@ -21,7 +21,7 @@ func Copies(table *ring.Table, answers []client.NodeCopies, page ...ring.Partiti
 	for _, answer := range answers {
 		if answer.Err != nil {
 			v.Silent = append(v.Silent, api.Silent{Node: string(answer.Node), Error: answer.Err.Error()})
-			if !idle(table, answer.Node) {
+			if !isInactiveAndEmpty(table, answer.Node) {
 				missed++
 			}
 			continue
@@ -71,9 +71,9 @@ func addNode(v *api.Copies, table *ring.Table, answer client.NodeCopies) {
 	v.Nodes = append(v.Nodes, node)
 }
 
-// idle reports whether node is down or draining, and holds no copy by the partition map. An audit is complete without such a node,
+// isInactiveAndEmpty reports whether node is down or draining, and holds no copy by the partition map. An audit is complete without such a node,
 // because data that is left on its disk no longer counts. The map does not say whether a draining node still runs.
-func idle(table *ring.Table, node ring.NodeID) bool {
+func isInactiveAndEmpty(table *ring.Table, node ring.NodeID) bool {
 	if m := table.Member(node); m == nil || m.State == ring.MemberUp {
 		return false
 	}

@@ -20,8 +20,8 @@ import (
 const CoordinatorTimeout = 2 * time.Second
 
 const (
-	CollectFor   = 250 * time.Millisecond // how long changes of the partition map are collected
-	RefreshEvery = time.Second            // between two requests for the state of the members
+	TablePollInterval = 250 * time.Millisecond // how long changes of the partition map are collected
+	RefreshInterval   = time.Second            // between two requests for the state of the members
 )
 
 // PartNames are the names of the parts of the state in JSON. Each part has the content of the call with that name.
@@ -29,10 +29,10 @@ var PartNames = [...]string{"cluster", "members", "rebalance", "operations"}
 
 // ClusterState is the state that all streams send. Each stream works with a copy.
 type ClusterState struct {
-	Table *ring.Table // nil until the cluster has formed
-	Round uint64      // counts the requests for parts
-	At    time.Time   // when the newest round ended
-	Parts [len(PartNames)]Part
+	Table     *ring.Table // nil until the cluster has formed
+	Round     uint64      // counts the requests for parts
+	UpdatedAt time.Time   // when the newest round ended
+	Parts     [len(PartNames)]Part
 }
 
 // Part is one part of a ClusterState.
@@ -50,57 +50,57 @@ type Coordinators interface {
 // ClusterFeed keeps the state for all streams of a gateway. One goroutine refreshes it while at least one stream is
 // open. Set the exported fields before use.
 type ClusterFeed struct {
-	Client       core.Cluster
-	Coordinators Coordinators
-	Log          *slog.Logger
-	Describe     func(api.Cluster) api.Cluster // adds what only this gateway knows
+	Client         core.Cluster
+	Coordinators   Coordinators
+	Log            *slog.Logger
+	AddGatewayInfo func(api.Cluster) api.Cluster // adds what only this gateway knows
 
-	readers sync.Mutex // guards streams, cancel and ended
-	streams int
-	cancel  context.CancelFunc
-	ended   chan struct{}
+	streamsMu   sync.Mutex // guards streams, cancel and ended
+	streams     int
+	cancel      context.CancelFunc
+	refreshDone chan struct{}
 
-	mu      sync.Mutex
-	state   ClusterState
-	changed chan struct{} // closed and replaced with each new state
-	news    tableEvent    // the last one that was built, because most streams need the same
+	mu             sync.Mutex
+	state          ClusterState
+	changed        chan struct{} // closed and replaced with each new state
+	lastTableEvent tableEvent    // the last one that was built, because most streams need the same
 }
 
-// Enter counts a new stream. The first stream starts refresh.
-func (s *ClusterFeed) Enter() {
-	s.readers.Lock()
-	defer s.readers.Unlock()
+// Subscribe counts a new stream. The first stream starts refresh.
+func (s *ClusterFeed) Subscribe() {
+	s.streamsMu.Lock()
+	defer s.streamsMu.Unlock()
 	s.streams++
 	if s.streams > 1 {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background()) // refresh may outlast the request that starts it
-	s.cancel, s.ended = cancel, make(chan struct{})
+	s.cancel, s.refreshDone = cancel, make(chan struct{})
 	s.mu.Lock()
 	s.changed = make(chan struct{})
 	s.state = ClusterState{Table: s.formedTable()}
 	s.mu.Unlock()
 	go func() {
-		defer close(s.ended)
-		s.refresh(ctx)
+		defer close(s.refreshDone)
+		s.refreshLoop(ctx)
 	}()
 }
 
-// Leave removes a stream. The last stream stops refresh and waits until it has returned.
-func (s *ClusterFeed) Leave() {
-	s.readers.Lock()
-	defer s.readers.Unlock()
+// Unsubscribe removes a stream. The last stream stops refresh and waits until it has returned.
+func (s *ClusterFeed) Unsubscribe() {
+	s.streamsMu.Lock()
+	defer s.streamsMu.Unlock()
 	s.streams--
 	if s.streams == 0 {
 		s.cancel()
-		<-s.ended
+		<-s.refreshDone
 	}
 }
 
 // Streams returns the number of open streams.
 func (s *ClusterFeed) Streams() int {
-	s.readers.Lock()
-	defer s.readers.Unlock()
+	s.streamsMu.Lock()
+	defer s.streamsMu.Unlock()
 	return s.streams
 }
 
@@ -126,24 +126,24 @@ func (s *ClusterFeed) formedTable() *ring.Table {
 	return nil
 }
 
-// refresh reads the partition map every CollectFor, and requests the parts every RefreshEvery. If the members in the
+// refreshLoop reads the partition map every TablePollInterval, and requests the parts every RefreshInterval. If the members in the
 // map change, it requests the parts at once, so that clients see a failure together with its effects.
-func (s *ClusterFeed) refresh(ctx context.Context) {
+func (s *ClusterFeed) refreshLoop(ctx context.Context) {
 	answers := make(chan [len(PartNames)][]byte, 1)
 	asking, due := false, time.Now()
 	before, _ := s.Newest()
 	have := before.Table
-	ticker := time.NewTicker(CollectFor)
+	ticker := time.NewTicker(TablePollInterval)
 	defer ticker.Stop()
 	for {
 		if !asking && !time.Now().Before(due) {
-			asking, due = true, time.Now().Add(RefreshEvery)
-			go func() { answers <- s.ask(ctx) }()
+			asking, due = true, time.Now().Add(RefreshInterval)
+			go func() { answers <- s.fetchParts(ctx) }()
 		}
 		select {
 		case parts := <-answers:
 			asking = false
-			s.update(func(state *ClusterState) { state.take(parts) })
+			s.update(func(state *ClusterState) { state.applyParts(parts) })
 		case <-ticker.C:
 		case <-ctx.Done():
 			if asking {
@@ -161,10 +161,10 @@ func (s *ClusterFeed) refresh(ctx context.Context) {
 	}
 }
 
-// take stores the answers of a new round. Parts that have not changed keep their version, and are not sent again.
-func (w *ClusterState) take(parts [len(PartNames)][]byte) {
+// applyParts stores the answers of a new round. Parts that have not changed keep their version, and are not sent again.
+func (w *ClusterState) applyParts(parts [len(PartNames)][]byte) {
 	w.Round++
-	w.At = time.Now()
+	w.UpdatedAt = time.Now()
 	for i, data := range parts {
 		if w.Parts[i].Version == 0 || !bytes.Equal(data, w.Parts[i].Data) {
 			w.Parts[i] = Part{data, w.Round}
@@ -172,9 +172,9 @@ func (w *ClusterState) take(parts [len(PartNames)][]byte) {
 	}
 }
 
-// ask requests all parts from the coordinators at the same time. If no coordinator answers, cluster and members come
+// fetchParts requests all parts from the coordinators at the same time. If no coordinator answers, cluster and members come
 // from the partition map, and the other parts are null.
-func (s *ClusterFeed) ask(ctx context.Context) [len(PartNames)][]byte {
+func (s *ClusterFeed) fetchParts(ctx context.Context) [len(PartNames)][]byte {
 	ctx, cancel := context.WithTimeout(ctx, CoordinatorTimeout)
 	defer cancel()
 	var parts [len(PartNames)]any
@@ -182,10 +182,10 @@ func (s *ClusterFeed) ask(ctx context.Context) [len(PartNames)][]byte {
 	asking.Go(func() {
 		response, unreachable := s.Client.Cluster(ctx)
 		if unreachable == nil {
-			cluster := s.Describe(Cluster(response))
-			parts[0], parts[1] = cluster, Described(response, &cluster)
+			cluster := s.AddGatewayInfo(Cluster(response))
+			parts[0], parts[1] = cluster, LabeledMembers(response, &cluster)
 		} else if table := s.Client.Table(); table != nil {
-			parts[0], parts[1] = s.Describe(ClusterOfTable(table, unreachable)), MembersOfTable(table, unreachable)
+			parts[0], parts[1] = s.AddGatewayInfo(ClusterOfTable(table, unreachable)), MembersOfTable(table, unreachable)
 		}
 	})
 	asking.Go(func() {

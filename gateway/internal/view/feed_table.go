@@ -20,10 +20,10 @@ type tableEvent struct {
 func (s *ClusterFeed) TableEvent(from, to *ring.Table) (name string, data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.news.from != from || s.news.to != to || s.news.data == nil {
-		s.news = newTableEvent(from, to)
+	if s.lastTableEvent.from != from || s.lastTableEvent.to != to || s.lastTableEvent.data == nil {
+		s.lastTableEvent = newTableEvent(from, to)
 	}
-	return s.news.name, s.news.data
+	return s.lastTableEvent.name, s.lastTableEvent.data
 }
 
 // newTableEvent builds the event. If the list of nodes has changed, the event contains the whole map, because partitions

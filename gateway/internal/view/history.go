@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	HistoryEvery = 10 * time.Second
-	HistoryKept  = int(time.Hour / HistoryEvery)
+	HistoryInterval  = 10 * time.Second
+	MaxHistoryPoints = int(time.Hour / HistoryInterval)
 )
 
 // History keeps figures of the last hour, so that a live view does not start empty. It takes less than 100 KB.
@@ -33,7 +33,7 @@ func (h *History) Add(r *kringv1.GetRebalanceResponse, now time.Time) {
 	for len(h.points) > 0 && h.points[len(h.points)-1][0] >= now.Unix() {
 		h.points = h.points[:len(h.points)-1] // the clock was set back
 	}
-	if len(h.points) == HistoryKept {
+	if len(h.points) == MaxHistoryPoints {
 		h.points = append(h.points[:0], h.points[1:]...)
 	}
 	h.points = append(h.points, historyPoint{
@@ -55,7 +55,7 @@ func (h *History) JSON() ([]byte, error) {
 
 // Record asks the coordinators for the present figures at regular intervals until ctx ends.
 func (h *History) Record(ctx context.Context, coordinators Coordinators, log *slog.Logger) {
-	ticker := time.NewTicker(HistoryEvery)
+	ticker := time.NewTicker(HistoryInterval)
 	defer ticker.Stop()
 	for {
 		asking, cancel := context.WithTimeout(ctx, CoordinatorTimeout)

@@ -9,8 +9,8 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// Described returns the members with the labels of the nodes. cluster comes from the same answer.
-func Described(c *kringv1.GetClusterResponse, cluster *api.Cluster) api.Members {
+// LabeledMembers returns the members with the labels of the nodes. cluster comes from the same answer.
+func LabeledMembers(c *kringv1.GetClusterResponse, cluster *api.Cluster) api.Members {
 	v := Members(c)
 	v.Describe(cluster)
 	return v

@@ -29,7 +29,7 @@ var operationStates = map[kringv1.OperationState]string{
 	kringv1.OperationState_OPERATION_STATE_FAILED:   "failed",
 }
 
-func moment(millis int64) *time.Time {
+func optionalTime(millis int64) *time.Time {
 	if millis == 0 {
 		return nil
 	}
@@ -43,21 +43,21 @@ func Operation(op *kringv1.Operation) api.Operation {
 			Kind: OperationKinds[op.GetKind()], Node: op.GetNodeId(), By: op.GetOtherNodeId(), Weight: op.GetWeight(), Zone: op.GetZone(),
 			None: op.GetNoZone(), Replicas: op.GetReplicas(), MinInSync: op.GetMinInSync(), Add: op.GetAdd(), GroupSize: op.GetGroupSize(),
 		},
-		State: operationStates[op.GetState()], Message: op.GetMessage(), Ended: moment(op.GetEndedUnixMillis()),
+		State: operationStates[op.GetState()], Message: op.GetMessage(), Ended: optionalTime(op.GetEndedUnixMillis()),
 		CopiesTotal: int(op.GetCopiesTotal()), BytesTotal: op.GetBytesTotal(),
 	}
-	if started := moment(op.GetStartedUnixMillis()); started != nil {
+	if started := optionalTime(op.GetStartedUnixMillis()); started != nil {
 		v.Started = *started
 	}
 	if nodes := op.GetNodeIds(); len(nodes) > 0 {
 		v.Nodes = &nodes
 	}
-	v.Moved = amount(op.GetMoved())
+	v.Moved = viewWork(op.GetMoved())
 	if v.Moved != nil && v.Ended != nil {
 		v.Moved.DurationMillis = uint64(max(op.GetEndedUnixMillis()-op.GetStartedUnixMillis(), 0))
 	}
 	if op.GetState() == kringv1.OperationState_OPERATION_STATE_DONE {
-		v.Minimum = amount(op.GetMinimum())
+		v.Minimum = viewWork(op.GetMinimum())
 		if v.Moved != nil && v.Moved.Copies > 0 { // the stored total is only the announcement
 			v.CopiesTotal, v.BytesTotal = v.Moved.Copies, v.Moved.Bytes
 		}
@@ -65,14 +65,14 @@ func Operation(op *kringv1.Operation) api.Operation {
 	return v
 }
 
-func amount(a *kringv1.Amount) *api.Work {
+func viewWork(a *kringv1.Amount) *api.Work {
 	if a == nil {
 		return nil
 	}
 	return &api.Work{Copies: int(a.GetCopies()), Bytes: a.GetBytes(), DurationMillis: a.GetMillis()}
 }
 
-func sizes(b *kringv1.NodeBytes) *api.Sizes {
+func viewSizes(b *kringv1.NodeBytes) *api.Sizes {
 	if b == nil {
 		return nil
 	}
@@ -103,7 +103,7 @@ func Operations(r *kringv1.ListOperationsResponse) api.Operations {
 	for i, p := range r.GetOperations() {
 		v.Operations[i] = Progress(p)
 	}
-	sumUpJoins(v.Operations)
+	groupConcurrentJoins(v.Operations)
 	return v
 }
 
@@ -112,7 +112,7 @@ func viewBalance(nodes []*kringv1.NodeBalance) []api.Balance {
 	for i, n := range nodes {
 		out[i] = api.Balance{
 			Node: n.GetNodeId(), CopiesBefore: int(n.GetCopiesBefore()), CopiesAfter: int(n.GetCopiesAfter()), PrimariesBefore: int(n.GetPrimariesBefore()), PrimariesAfter: int(n.GetPrimariesAfter()), Share: n.GetShare(),
-			Bytes: sizes(n.GetBytes()), DiskUsed: sizes(n.GetDiskUsed()), DiskFree: sizes(n.GetDiskFree()),
+			Bytes: viewSizes(n.GetBytes()), DiskUsed: viewSizes(n.GetDiskUsed()), DiskFree: viewSizes(n.GetDiskFree()),
 		}
 	}
 	return out
@@ -162,7 +162,7 @@ func Rebalance(r *kringv1.GetRebalanceResponse) api.Rebalance {
 		v.Transfers[i] = api.Transfer{
 			Partition: t.GetPartition(), From: t.GetFrom(), To: t.GetTo(), Reason: t.GetReason(), Phase: t.GetPhase(),
 			BytesDone: t.GetBytesDone(), BytesTotal: t.GetBytesTotal(), BytesPerSecond: t.GetBytesPerSecond(),
-			Started: moment(t.GetStartedUnixMillis()), Account: account(t.GetAccount()),
+			Started: optionalTime(t.GetStartedUnixMillis()), Account: viewMoveAccount(t.GetAccount()),
 		}
 	}
 	if r.GetChosen() != nil {

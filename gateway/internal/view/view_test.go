@@ -50,7 +50,7 @@ func TestAllAnswersAgreeOnWhoIsDown(t *testing.T) {
 		for _, n := range nodes {
 			n.Member, n.Copies = draining, 1
 			response := &kringv1.GetClusterResponse{Nodes: []*kringv1.NodeInfo{n}}
-			c, node, kind := Cluster(response), Described(response, nil).Nodes[0], "draining"
+			c, node, kind := Cluster(response), LabeledMembers(response, nil).Nodes[0], "draining"
 			for _, p := range c.NodeProblems {
 				kind = p.Kind
 			}

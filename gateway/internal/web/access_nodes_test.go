@@ -42,7 +42,7 @@ func leaderless(t *testing.T, secure bool, answers map[string]*kringv1.KnownAcce
 	nodes := &nodesKnow{}
 	nodes.set(answers)
 	h := start(t, func(c *settings) {
-		c.HeartbeatEvery, c.shared.Secure, c.AskAccess = time.Millisecond, secure, nodes.ask
+		c.HeartbeatInterval, c.shared.Secure, c.FetchAccess = time.Millisecond, secure, nodes.ask
 		c.Heartbeat = func(context.Context, *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 			return nil, errors.New("no leader")
 		}
@@ -110,12 +110,12 @@ func TestTokensOfAnotherCluster(t *testing.T) {
 	h, _ := leaderless(t, false, nil)
 	table := h.twin.Table()
 	h.twin.setTable(nil)
-	h.server.core.LearnAccess(&kringv1.HeartbeatResponse{ClusterId: "another"})
+	h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{ClusterId: "another"})
 	require.Equal(t, 503, h.do(http.MethodPut, "/v1/kv/k", []byte("x")).StatusCode, "the request would reach this cluster")
 	require.Equal(t, 503, h.do(http.MethodGet, "/v1/tokens", nil).StatusCode)
 	h.twin.setTable(table)
 	require.Equal(t, 503, h.do(http.MethodGet, "/v1/kv/k", nil).StatusCode)
-	h.server.core.LearnAccess(&kringv1.HeartbeatResponse{ClusterId: "k-test"})
+	h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{ClusterId: "k-test"})
 	require.Equal(t, 404, h.do(http.MethodGet, "/v1/kv/k", nil).StatusCode)
 }
 
@@ -127,7 +127,7 @@ func TestFirstHeartbeatReachesAnotherCluster(t *testing.T) {
 		opening, beaten := &core.Opening{}, make(chan struct{}, 1)
 		h := start(t, func(c *settings) {
 			twin := c.Client
-			c.Client, c.shared.Secure, c.HeartbeatEvery = opening, secure, time.Hour
+			c.Client, c.shared.Secure, c.HeartbeatInterval = opening, secure, time.Hour
 			c.Heartbeat = func(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 				if req.GetClusterId() == "" { // the other cluster has no tokens
 					beaten <- struct{}{}

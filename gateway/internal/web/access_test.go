@@ -62,7 +62,9 @@ func newHolders(t *testing.T) *holders {
 	return h
 }
 
-func (h *holders) use(srv *Server) { srv.core.LearnAccess(&kringv1.HeartbeatResponse{Access: h.list}) }
+func (h *holders) use(srv *Server) {
+	srv.core.UpdateAccessList(&kringv1.HeartbeatResponse{Access: h.list})
+}
 
 // status returns the status of an answer, whose body may never end.
 func (h *harness) status(method, target, secret string) int {
@@ -90,9 +92,9 @@ func TestAccessByRoute(t *testing.T) {
 		route = strings.NewReplacer("{id}", "812", "{name}", "shop", "{file}", "app.js").Replace(route)
 		keys := []string{""}
 		switch {
-		case strings.HasPrefix(route, keyBase64Prefix):
+		case strings.HasPrefix(route, keyBase64PathPrefix):
 			keys = []string{"c2hvcC8x", "b3RoZXI"} // shop/1, other
-		case strings.HasPrefix(route, keyPrefix):
+		case strings.HasPrefix(route, keyPathPrefix):
 			keys = []string{"shop/1", "other"}
 		case route == "/v1/watch":
 			keys = []string{"?prefix=shop/", "?key=shop/1", "?key=shop", ""}
@@ -179,7 +181,7 @@ func TestRevokedTokenEndsStreams(t *testing.T) {
 	h, tokens := start(t), newHolders(t)
 	tokens.use(h.server)
 	stream := h.watchCluster("Authorization: Bearer " + tokens.secrets["admin"])
-	h.server.core.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 8}})
+	h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 8}})
 	_, err := io.Copy(io.Discard, stream)
 	require.NoError(t, err, "the stream ends")
 }

@@ -151,7 +151,7 @@ func TestOverload(t *testing.T) {
 			}
 		}
 		want := api.Problem{
-			Type: problem.Types + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
+			Type: problem.TypeURLPrefix + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
 			Detail: flood[503][0].problem(t).Detail,
 		}
 		assert.Equal(t, map[string]bool{fmt.Sprint(want, false, "1"): true}, forms)

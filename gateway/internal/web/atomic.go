@@ -25,15 +25,15 @@ const maxAtomicBody = 2 * client.MaxAtomicBytes
 
 // Refusals of transactions that are too large.
 var (
-	errManyLines = kverr.Newf(kverr.BadRequest, "a transaction has at most %d operations: split it; nothing was changed", client.MaxAtomicOps)
-	errManyBytes = kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d MiB of keys and values: split it; nothing was changed",
+	errTooManyOps   = kverr.Newf(kverr.BadRequest, "a transaction has at most %d operations: split it; nothing was changed", client.MaxAtomicOps)
+	errTooManyBytes = kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d MiB of keys and values: split it; nothing was changed",
 		client.MaxAtomicBytes>>20)
 	errLargeBody = kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d MiB of keys and values, and %d MiB as JSON: split it, "+
 		"or send binary values in value_base64; nothing was changed", client.MaxAtomicBytes>>20, maxAtomicBody>>20)
 )
 
 // postAtomic serves POST of /v1/batch?atomic=true: all lines are one transaction.
-func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.Query, form answerForm) error {
+func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.Query, form answerOptions) error {
 	timeout, err := x.Timeout(q)
 	if err != nil {
 		return err
@@ -51,22 +51,22 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 	if err != nil {
 		return err
 	}
-	x.Writes, x.Uses = ops[0].Kind != client.OpGet, func() []traffic.Use {
-		uses := make([]traffic.Use, len(ops))
+	x.WriteAuthorized, x.TrafficUses = ops[0].Kind != client.OpGet, func() []traffic.KeyAccess {
+		uses := make([]traffic.KeyAccess, len(ops))
 		for i := range ops {
-			uses[i] = useOf(ops[i].Kind, ops[i].Key)
+			uses[i] = trafficUseOf(ops[i].Kind, ops[i].Key)
 		}
 		return uses
 	}
 	var options []client.Option
 	if id := r.Header.Get("Idempotency-Key"); id != "" {
-		options = append(options, client.IdempotencyKey(id, hashOfListed(ops, listed)))
+		options = append(options, client.IdempotencyKey(id, listedDeleteHash(ops, listed)))
 	}
-	x.Waits = time.Now()
+	x.LatencyStart = time.Now()
 	cost := admission.Cost(len(ops), len(body))
 	run := func(timeout time.Duration) error {
-		results, err := exchange.Fetch(x, timeout, cost, func(ctx context.Context) (_ []client.OpResult, size int, _ error) {
-			results, err := srv.transactListed(ctx, ops, listed, options)
+		results, err := exchange.AdmitAndRead(x, timeout, cost, func(ctx context.Context) (_ []client.OpResult, size int, _ error) {
+			results, err := srv.transactWithListedDeletes(ctx, ops, listed, options)
 			for i := range results {
 				if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
 					size += len(ops[i].Key) + len(results[i].Value.Value)
@@ -74,15 +74,15 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 			}
 			return results, size, err
 		})
-		x.Node = time.Since(x.Waits)
+		x.ClusterLatency = time.Since(x.LatencyStart)
 		if err != nil {
 			return explainAtomic(err, lines, ops, results)
 		}
 		sendAtomic(x, form, lines, ops, results)
 		return nil
 	}
-	if form.current {
-		return srv.withCurrent(x, timeout, conditionsOf(lines, ops, listed), run)
+	if form.withCurrentValues {
+		return srv.writeReportingCurrent(x, timeout, conditionsOf(lines, ops, listed), run)
 	}
 	return run(timeout)
 }
@@ -100,7 +100,7 @@ func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
 // keys. The sender must be allowed to run all of them.
 func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint64, ops []client.Op, listed []int, err error) {
 	caller := srv.core.Caller(exchange.TokenOf(r))
-	if parse.Marked(body) || parse.Encoding(body) != "UTF-8" {
+	if parse.HasBOM(body) || parse.Encoding(body) != "UTF-8" {
 		if body, err = io.ReadAll(parse.Reader(bytes.NewReader(body))); err != nil {
 			return nil, nil, nil, err
 		}
@@ -116,20 +116,20 @@ func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint6
 			continue
 		}
 		if err == nil {
-			err = mayRun(caller, op)
+			err = authorizeOp(caller, op)
 		}
 		if err != nil {
 			e := kverr.As(err)
 			return nil, nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", number, e.Message)
 		}
 		if len(ops) == client.MaxAtomicOps {
-			return nil, nil, nil, errManyLines
+			return nil, nil, nil, errTooManyOps
 		}
 		size += len(op.key) + len(op.value)
 		if size > client.MaxAtomicBytes { // the client also counts the attributes
-			return nil, nil, nil, errManyBytes
+			return nil, nil, nil, errTooManyBytes
 		}
-		if op.mayBeGone {
+		if op.allowAbsent {
 			listed = append(listed, len(ops))
 		}
 		lines = append(lines, number)
@@ -152,7 +152,7 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 	if i := slices.IndexFunc(results, func(r client.OpResult) bool { return r.Err != nil }); i >= 0 {
 		failedTag = ring.HashedPart(ops[i].Key)
 	}
-	unmet := &problem.Unmet{Cause: e}
+	unmet := &problem.UnmetConditions{Cause: e}
 	for i := range results {
 		r := &results[i]
 		known := r.Err != nil || r.Version != 0 || bytes.Equal(ring.HashedPart(ops[i].Key), failedTag)
@@ -168,11 +168,11 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 }
 
 // sendAtomic sends one line for each operation of a transaction that has succeeded.
-func sendAtomic(x *exchange.Exchange, form answerForm, lines []uint64, ops []client.Op, results []client.OpResult) {
+func sendAtomic(x *exchange.Exchange, form answerOptions, lines []uint64, ops []client.Op, results []client.OpResult) {
 	header := x.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
-	text := jsonout.Text{Inline: streamWrites}
+	text := jsonout.Text{MaxInlineBytes: streamWriteBytes}
 	total := api.BatchTotal{Lines: uint64(len(results))}
 	for i := range results {
 		r := &results[i]
@@ -185,18 +185,18 @@ func sendAtomic(x *exchange.Exchange, form answerForm, lines []uint64, ops []cli
 		case form.quiet:
 			continue
 		case ops[i].Kind == client.OpGet:
-			key := outlineKey(client.Item{
+			key := viewKeyWithPlaceholder(client.Item{
 				Key: ops[i].Key, Version: r.Version, Size: r.Size, Value: r.Value.Value, Attributes: r.Attributes,
 			}, true)
 			answer.Key = &key
 		case ops[i].Kind == client.OpCheck:
 			answer.Version = 0
 		}
-		text.Object(encodeLine(&answer), r.Value.Value, appendLineString)
+		text.AppendObject(encodeLine(&answer), r.Value.Value, appendLineString)
 	}
 	if form.summary {
 		text.JSON = append(text.JSON, encodeLine(total)...)
 	}
-	x.Memory.Set(text.Held())
+	x.Memory.Set(text.RetainedBytes())
 	x.SendText(&text)
 }

@@ -78,14 +78,14 @@ func TestAtomicKeepsTheBudgets(t *testing.T) {
 		require.Len(t, *a.Value, 700<<10)
 	}
 	c := h.server.core
-	await.Until(t, "the budgets are released", func() bool { return c.Bodies.Used()+c.Answers.Used() == 0 })
+	await.Until(t, "the budgets are released", func() bool { return c.BodyMemory.Used()+c.AnswerMemory.Used() == 0 })
 
-	c.Bodies.Force(1 << 20)
+	c.BodyMemory.ForceAdd(1 << 20)
 	require.Len(t, h.batch("?atomic=true", puts), 5, "a large body gets the overdraft")
-	other := core.Charge{Memory: c.Bodies}
-	require.NoError(t, other.Wait(t.Context(), admission.Request{Cost: 4 << 20}))
+	other := core.MemoryCharge{Memory: c.BodyMemory}
+	require.NoError(t, other.WaitAdd(t.Context(), admission.Request{Cost: 4 << 20}))
 	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=10ms", []byte(puts)).problem(t).Code)
-	c.Answers.Force(5 << 20)
+	c.AnswerMemory.ForceAdd(5 << 20)
 	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=500ms", []byte(gets)).problem(t).Code)
 }
 

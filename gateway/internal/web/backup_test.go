@@ -53,6 +53,6 @@ func TestRestoreOfTheLargestValue(t *testing.T) {
 		body, err := (&kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{{Key: []byte("k"), Value: make([]byte, bytes)}}}).MarshalVT()
 		require.NoError(t, err)
 		require.Contains(t, h.do(http.MethodPost, api.RestoreKeysPath, body).problem(t).Detail, want)
-		await.Until(t, "the gateway has released the body", func() bool { return h.server.core.Bodies.Used() == 0 })
+		await.Until(t, "the gateway has released the body", func() bool { return h.server.core.BodyMemory.Used() == 0 })
 	}
 }

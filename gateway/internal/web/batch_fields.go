@@ -51,21 +51,21 @@ var lineFields = []struct {
 }
 
 func hasValue(l *api.BatchLine) bool {
-	return given(l.Value) && string(l.Value) != `""` || l.ValueBase64 != nil && *l.ValueBase64 != ""
+	return isPresent(l.Value) && string(l.Value) != `""` || l.ValueBase64 != nil && *l.ValueBase64 != ""
 }
 
 func hasTTL(l *api.BatchLine) bool {
 	text := ttlText(l)
-	return given(l.TTL) && text != "" && text != "0" && !strings.EqualFold(text, api.NoTTL)
+	return isPresent(l.TTL) && text != "" && text != "0" && !strings.EqualFold(text, api.NoTTL)
 }
 
-// isListed reports whether a line comes from a listing, with an op added.
-func isListed(l *api.BatchLine) bool { return l.Version != 0 || l.Bytes != 0 }
+// isFromListing reports whether a line comes from a listing, with an op added.
+func isFromListing(l *api.BatchLine) bool { return l.Version != 0 || l.Bytes != 0 }
 
 // checkFields refuses a line if its operation would ignore a field, and so do something else than the line asks for.
 func checkFields(kind client.OpKind, line *api.BatchLine) error {
 	for i := range lineFields {
-		if f := &lineFields[i]; f.ops&(1<<kind) == 0 && f.given(line) && (!f.describes || !isListed(line)) {
+		if f := &lineFields[i]; f.ops&(1<<kind) == 0 && f.given(line) && (!f.describes || !isFromListing(line)) {
 			return kverr.New(kverr.BadRequest, f.refusal)
 		}
 	}
@@ -73,15 +73,15 @@ func checkFields(kind client.OpKind, line *api.BatchLine) error {
 }
 
 // A client may send both ttl and the expires that it has computed from it. They agree within a hundredth of the TTL, or within
-// leastExpiryGap, which covers the way of the request.
-const leastExpiryGap = 2 * time.Second
+// minExpiryTolerance, which covers the way of the request.
+const minExpiryTolerance = 2 * time.Second
 
 // checkExpires refuses a write whose key would get another expiry than expires. setTTL must have run.
 func (op *lineOp) checkExpires(line *api.BatchLine) error {
 	switch {
-	case line.Expires == nil || line.Expires.IsZero() || isListed(line) || (onPut|onIncr|onTouch)&(1<<op.kind) == 0:
+	case line.Expires == nil || line.Expires.IsZero() || isFromListing(line) || (onPut|onIncr|onTouch)&(1<<op.kind) == 0:
 		return nil
-	case op.ttl > 0 && (time.Until(*line.Expires)-op.ttl).Abs() <= max(op.ttl/100, leastExpiryGap):
+	case op.ttl > 0 && (time.Until(*line.Expires)-op.ttl).Abs() <= max(op.ttl/100, minExpiryTolerance):
 		return nil
 	case op.kind != client.OpPut:
 		return kverr.New(kverr.BadRequest, "expires is for put only; incr and touch take ttl")
@@ -95,5 +95,5 @@ func (op *lineOp) checkExpires(line *api.BatchLine) error {
 // without a key, or a key without an op and a value.
 func endsListing(l *api.BatchLine) bool {
 	targetless := l.Key == "" && l.KeyBase64 == "" && l.Prefix == "" && l.PrefixBase64 == ""
-	return l.Complete && (targetless || l.Op == "" && !given(l.Value) && l.ValueBase64 == nil)
+	return l.Complete && (targetless || l.Op == "" && !isPresent(l.Value) && l.ValueBase64 == nil)
 }

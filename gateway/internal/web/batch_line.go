@@ -24,21 +24,21 @@ import (
 
 const exampleLine = `{"key":"a","value":"1"}`
 
-// longestLine returns the limit for a line. JSON needs six bytes for a control character.
-func longestLine(l *core.Limits) int {
+// maxLineBytes returns the limit for a line. JSON needs six bytes for a control character.
+func maxLineBytes(l *core.Limits) int {
 	return int(6*l.MaxValueBytes) + 64<<10
 }
 
 // lineReader splits a body into lines, and skips empty ones.
 type lineReader struct {
-	from    *bufio.Reader
-	longest int
-	number  uint64               // of the last line, counted from 1
-	grow    func(size int) error // precedes each growth of a line
+	reader        *bufio.Reader
+	maxBytes      int
+	number        uint64               // of the last line, counted from 1
+	reserveMemory func(size int) error // precedes each growth of a line
 }
 
 func newLineReader(r io.Reader, longest int) *lineReader {
-	return &lineReader{from: bufio.NewReaderSize(parse.Reader(r), 64<<10), longest: longest}
+	return &lineReader{reader: bufio.NewReaderSize(parse.Reader(r), 64<<10), maxBytes: longest}
 }
 
 // next returns the next line in memory of its own. It returns nil for a line that is too long, and nothing for a line that
@@ -50,7 +50,7 @@ func (l *lineReader) next() ([]byte, error) {
 			return nil, err
 		}
 		l.number++
-		if size > l.longest {
+		if size > l.maxBytes {
 			return nil, nil
 		}
 		if line = bytes.TrimSpace(line); len(line) > 0 {
@@ -63,14 +63,14 @@ func (l *lineReader) next() ([]byte, error) {
 func (l *lineReader) read() (line []byte, size int, err error) {
 	var parts [][]byte // append would copy a long line many times
 	for {
-		part, err := l.from.ReadSlice('\n')
+		part, err := l.reader.ReadSlice('\n')
 		size += len(part)
-		if len(part) > 0 && size <= l.longest {
-			if err := l.grow(size); err != nil {
+		if len(part) > 0 && size <= l.maxBytes {
+			if err := l.reserveMemory(size); err != nil {
 				return nil, size, err
 			}
 		}
-		if size > l.longest {
+		if size > l.maxBytes {
 			parts, part = nil, nil
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
@@ -82,16 +82,16 @@ func (l *lineReader) read() (line []byte, size int, err error) {
 
 // lineOp is the operation of one line.
 type lineOp struct {
-	kind    client.OpKind
-	key     []byte // or the prefix
-	value   []byte
-	delta   int64
-	ttl     time.Duration // 0: none
-	options []client.Option
-	allowed bool // the sender's rights have been checked
+	kind       client.OpKind
+	key        []byte // or the prefix
+	value      []byte
+	delta      int64
+	ttl        time.Duration // 0: none
+	options    []client.Option
+	authorized bool // the sender's rights have been checked
 
-	condition client.Condition // also in options
-	mayBeGone bool             // the delete of a listed key also succeeds if the key is absent
+	condition   client.Condition // also in options
+	allowAbsent bool             // the delete of a listed key also succeeds if the key is absent
 }
 
 var opKinds = map[string]client.OpKind{
@@ -99,20 +99,20 @@ var opKinds = map[string]client.OpKind{
 	"check": client.OpCheck, "touch": client.OpTouch, "delete_prefix": client.OpDeletePrefix,
 }
 
-// lineTerms turns an explanation of a body into one of a line.
-var lineTerms = strings.NewReplacer("the body", "the line", "in line 1, column", "at column")
+// bodyToLineWording turns an explanation of a body into one of a line.
+var bodyToLineWording = strings.NewReplacer("the body", "the line", "in line 1, column", "at column")
 
 // parseLine parses one line of r. It refuses a line that would not do what its fields or the headers ask for.
 // The operation is nil if the line only ends a listing.
 func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, error) {
 	maxValue := limits.MaxValueBytes
 	if text == nil {
-		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", longestLine(limits), maxValue)
+		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", maxLineBytes(limits), maxValue)
 	}
 	if !utf8.Valid(text) { // the JSON decoder would replace such bytes
 		return nil, kverr.New(kverr.BadRequest, "the line is not UTF-8: send other bytes in key_base64 and value_base64")
 	}
-	if jsontext.HasHalfPair(text) { // here too
+	if jsontext.HasLoneSurrogate(text) { // here too
 		return nil, kverr.New(kverr.BadRequest, `the line has half of a surrogate pair, such as \ud83d alone, which is no character: send other bytes in key_base64 and value_base64`)
 	}
 	var line api.BatchLine
@@ -120,7 +120,7 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&line); err != nil {
-		return nil, kverr.Newf(kverr.BadRequest, "%s", lineTerms.Replace(exchange.ExplainJSON(err, text, &line, exampleLine)))
+		return nil, kverr.Newf(kverr.BadRequest, "%s", bodyToLineWording.Replace(exchange.ExplainJSON(err, text, &line, exampleLine)))
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
@@ -144,8 +144,8 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	if err := cmp.Or(op.setValue(&line), op.setTTL(&line), op.checkExpires(&line), op.setAttributes(&line, r.Header)); err != nil {
 		return nil, err
 	}
-	if int64(len(op.value)) > collections.MaxValueOf(line.ContentType, maxValue) {
-		return nil, core.TooLarge(maxValue)
+	if int64(len(op.value)) > collections.MaxValueBytesFor(line.ContentType, maxValue) {
+		return nil, core.ValueTooLargeError(maxValue)
 	}
 	if line.By != nil {
 		op.delta = *line.By
@@ -154,8 +154,8 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	return op, op.checkHeaders(r)
 }
 
-// given reports whether a field is there. null stands for a field that is not, as many libraries write it.
-func given(field json.RawMessage) bool { return len(field) > 0 && string(field) != "null" }
+// isPresent reports whether a field is there. null stands for a field that is not, as many libraries write it.
+func isPresent(field json.RawMessage) bool { return len(field) > 0 && string(field) != "null" }
 
 // lineTarget returns the key of a line, or its prefix.
 func lineTarget(kind client.OpKind, line *api.BatchLine) ([]byte, error) {
@@ -187,9 +187,9 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 	switch {
 	case op.kind != client.OpPut:
 		return nil
-	case !given(line.Value) && line.ValueBase64 == nil:
+	case !isPresent(line.Value) && line.ValueBase64 == nil:
 		return kverr.New(kverr.BadRequest, `the line has no value; an empty one is "value":""`)
-	case !given(line.Value):
+	case !isPresent(line.Value):
 	case line.Value[0] == '"':
 		if err := json.Unmarshal(line.Value, (*unquoted)(&op.value)); err != nil {
 			return kverr.New(kverr.BadRequest, "value is not a JSON string")
@@ -204,7 +204,7 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 	if err != nil {
 		return kverr.New(kverr.BadRequest, "value_base64 is not base64url (RFC 4648)")
 	}
-	if given(line.Value) && !bytes.Equal(value, op.value) {
+	if isPresent(line.Value) && !bytes.Equal(value, op.value) {
 		return kverr.New(kverr.BadRequest, "value and value_base64 differ: give one, not both")
 	}
 	op.value = value
@@ -273,7 +273,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	case op.kind == client.OpTouch:
 		op.ttl, err = exchange.ParseNewTTL(text)
 		return err
-	case !given(line.TTL), op.kind != client.OpPut && op.kind != client.OpIncr:
+	case !isPresent(line.TTL), op.kind != client.OpPut && op.kind != client.OpIncr:
 		return nil
 	case strings.EqualFold(text, api.NoTTL):
 		op.options = append(op.options, client.NoDefaultTTL())
@@ -292,7 +292,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 // delete of a listed key must spare a newer version. If the key is gone, the line has reached its aim.
 func (op *lineOp) setCondition(line *api.BatchLine) {
 	if line.Version != 0 && line.IfVersion == nil && op.kind != client.OpPut && op.kind != client.OpGet {
-		line.IfVersion, op.mayBeGone = &line.Version, op.kind == client.OpDelete && !line.IfExists
+		line.IfVersion, op.allowAbsent = &line.Version, op.kind == client.OpDelete && !line.IfExists
 	}
 	op.condition = client.Condition{IfExists: line.IfExists, IfAbsent: line.IfAbsent}
 	switch {

@@ -24,7 +24,7 @@ func TestAnOpenBatchHoldsNoMemory(t *testing.T) {
 	require.NoError(t, err)
 	_, err = newReader(c).ReadString('}')
 	require.NoError(t, err)
-	require.Zero(t, h.server.core.Bodies.Used())
+	require.Zero(t, h.server.core.BodyMemory.Used())
 }
 
 // TestBatchesDoNotDeadlock has batches whose lines and values need many times the gateway's memory.
@@ -47,7 +47,7 @@ func TestBatchesDoNotDeadlock(t *testing.T) {
 	}
 	all.Wait()
 	await.Until(t, "nothing is held", func() bool {
-		return h.server.core.Bodies.Used()+h.server.core.Answers.Used()+h.server.core.ReadAhead.Used() == 0
+		return h.server.core.BodyMemory.Used()+h.server.core.AnswerMemory.Used()+h.server.core.ReadAheadMemory.Used() == 0
 	})
 }
 
@@ -60,14 +60,14 @@ func TestALongLineIsParsedLikeAShortOne(t *testing.T) {
 	} {
 		line := `{"key":"k",` + fields + "}"
 		want, wantErr := parseLine([]byte(line), r, &limits)
-		got, err := parseLine([]byte(line+strings.Repeat(" ", longLine)), r, &limits)
+		got, err := parseLine([]byte(line+strings.Repeat(" ", longLineBytes)), r, &limits)
 		require.Equal(t, wantErr, err, line)
 		require.Equal(t, want, got, line)
 	}
-	long := []byte(`{"key":"k","value":"` + strings.Repeat("v", longLine) + `"}`)
+	long := []byte(`{"key":"k","value":"` + strings.Repeat("v", longLineBytes) + `"}`)
 	op, err := parseLine(long, r, &limits)
 	require.NoError(t, err)
-	require.Same(t, &long[len(long)-3], &op.value[longLine-1], "the value is not copied")
+	require.Same(t, &long[len(long)-3], &op.value[longLineBytes-1], "the value is not copied")
 }
 
 func TestASpanIsFoundByItsAddress(t *testing.T) {

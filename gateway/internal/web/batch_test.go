@@ -180,7 +180,7 @@ func TestAStoppingGatewayAnswersTheLinesItHas(t *testing.T) {
 	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: %s\r\nTransfer-Encoding: chunked\r\n\r\n", api.BatchPath, h.address)
 	line := `{"key":"k","value":"1"}` + "\n"
 	fmt.Fprintf(c, "%x\r\n%s\r\n", len(line), line)
-	require.Eventually(t, func() bool { return h.server.core.Requests.Used() == 1 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return h.server.core.RequestSlots.Used() == 1 }, testTimeout, time.Millisecond)
 	h.stop()
 	close(stop)
 	response, err := http.ReadResponse(bufio.NewReader(c), &http.Request{Method: http.MethodPost})

@@ -12,7 +12,7 @@ import (
 // A json.Decoder would copy the value of a line four times. json.Unmarshal copies nothing, but cannot refuse unknown
 // fields. For a long line, Unmarshal therefore finds the value, and the Decoder gets the rest.
 
-const longLine = 256 << 10
+const longLineBytes = 256 << 10
 
 // jsonSpan is a JSON value within the input of json.Unmarshal.
 type jsonSpan []byte
@@ -36,7 +36,7 @@ func (u *unquoted) UnmarshalText(text []byte) error { *u = text; return nil }
 
 // cutValue returns a line without its long value, and a function that puts the value into the decoded line.
 func cutValue(text []byte) (rest []byte, restore func(*api.BatchLine)) {
-	if len(text) < longLine {
+	if len(text) < longLineBytes {
 		return text, func(*api.BatchLine) {}
 	}
 	var found struct {

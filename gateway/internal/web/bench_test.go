@@ -26,7 +26,7 @@ func BenchmarkGatewayGET(b *testing.B) {
 	b.Run("bare", func(b *testing.B) {
 		mux := chi.NewRouter()
 		body := []byte(value)
-		mux.Get(keyPrefix+"*", func(w http.ResponseWriter, _ *http.Request) {
+		mux.Get(keyPathPrefix+"*", func(w http.ResponseWriter, _ *http.Request) {
 			if _, err := w.Write(body); err != nil {
 				b.Error(err)
 			}

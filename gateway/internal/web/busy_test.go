@@ -35,7 +35,7 @@ func TestBusyMergesNodes(t *testing.T) {
 func TestPageShowsBusyKeys(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address + "/#/activity")
+	p.Navigate("http://" + h.address + "/#/activity")
 	p.UntilText("#panel", "4,100 reads/s")
 	require.Contains(t, p.Text("#panel"), "base64 AP8")
 	require.Regexp(t, `(?s)token shop\s+500 writes/s, .*carts:`, p.Text("#panel"))

@@ -38,7 +38,7 @@ func TestPageShowsSharesGroupsAndSidelinedCopies(t *testing.T) {
 		aside := big.cluster.Nodes[1]
 		aside.Member.Sidelined, aside.Copies, aside.Joining = true, 0, uint32(len(table.Partitions))
 	}), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#panel tbody tr", "16,384")
 	require.Regexp(t, `(?s)n002.*sidelined.*eu-central-1a\s*, 1\s+0\s+16,384\s+3.0 GiB\s+749`, p.Text("#panel tbody tr"))
 	require.Contains(t, p.Text("#panel tbody"), "1 hot, 1 large")
@@ -60,7 +60,7 @@ func TestPageShowsTheLagOfAStandby(t *testing.T) {
 			CurrentUnixMillis: time.Now().Add(-100 * time.Hour).UnixMilli(),
 		}
 	}), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#status", "standby, 4 days behind")
 	require.Empty(t, p.Faults())
 }

@@ -147,7 +147,7 @@ func TestFirstScreenShowsWhatChanges(t *testing.T) {
 		for k, what := range []string{"join", "drain", "failure"} {
 			layout := (i + k) % 3 // each size has zones, groups, and both
 			s := &scene{size: size, what: what, zones: layout != 2, groups: layout != 0}
-			p.Go("http://" + s.start(t).address)
+			p.Navigate("http://" + s.start(t).address)
 			p.UntilText("#change", "about 1 min 35 s left")
 			s.checkFirstScreen(t, p)
 			s.keepPictures(t, p)
@@ -223,12 +223,12 @@ func (s *scene) keepPictures(t *testing.T, p *browser.Page) {
 	}
 	p.Resize(390, 1400)
 	requireLabelsApart(t, p, s)
-	p.Picture(filepath.Join(dir, s.String()+"-phone.png"))
+	p.Screenshot(filepath.Join(dir, s.String()+"-phone.png"))
 	p.Resize(1440, 900)
 	for _, theme := range []string{"dark", "light"} {
 		p.Dark(theme == "dark")
 		p.Resize(1440, 900)
-		p.Picture(filepath.Join(dir, s.String()+"-"+theme+".png"))
+		p.Screenshot(filepath.Join(dir, s.String()+"-"+theme+".png"))
 	}
 }
 
@@ -236,7 +236,7 @@ func (s *scene) keepPictures(t *testing.T, p *browser.Page) {
 func TestPageShowsTheLimitAndTheHeat(t *testing.T) {
 	slowtest.Mark(t)
 	s, p := &scene{size: 7, what: "join"}, browser.Open(t)
-	p.Go("http://" + s.start(t).address)
+	p.Navigate("http://" + s.start(t).address)
 	p.UntilText("#change", "of their rate")
 	p.Eval(`import('/dashboard/feed.js').then(({ state }) => {
 		const fix = (part, more) => Object.defineProperty(state, part, { get: (fixed => () => fixed)({ ...state[part], ...more }), set() {} })

@@ -65,10 +65,10 @@ func startLarge(t *testing.T) *harness {
 func TestPageShowsALargeCluster(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := startLarge(t), browser.Open(t)
-	for i := range view.HistoryKept {
+	for i := range view.MaxHistoryPoints {
 		h.server.admin.History.Add(&kringv1.GetRebalanceResponse{BytesPerSecond: uint64(i/300) << 26, Clients: &kringv1.ClientLatency{
 			RequestsPerSecond: float64(98765 - i%60*500), ErrorsPerSecond: float64(i / 340 * 12), P99Micros: 4100,
-		}}, time.Now().Add(time.Duration(i-view.HistoryKept)*view.HistoryEvery))
+		}}, time.Now().Add(time.Duration(i-view.MaxHistoryPoints)*view.HistoryInterval))
 	}
 	shows := func(selector string, texts ...string) {
 		t.Helper()
@@ -77,7 +77,7 @@ func TestPageShowsALargeCluster(t *testing.T) {
 			require.Contains(t, p.Text(selector), text)
 		}
 	}
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	shows("#panel", "Show all 100", "n077", "12 errors/s", "4.2 ms", "7.0 GiB", "n090")
 	shows(".members", "leading coordinator, up 3 h", "g17", "not responding", "and 9 others")
 	shows(".legend", "Threads")
@@ -103,7 +103,7 @@ func requireFits(t *testing.T, p *browser.Page, name string) {
 			for _, theme := range []string{"dark", "light"} {
 				p.Dark(theme == "dark")
 				require.Empty(t, p.Audit())
-				p.Picture(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", name, size[0], theme)))
+				p.Screenshot(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", name, size[0], theme)))
 			}
 		}
 		var wide []string

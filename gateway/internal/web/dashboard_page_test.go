@@ -43,7 +43,7 @@ func TestPageLocatesKeys(t *testing.T) {
 	sent, err := json.Marshal(keys)
 	require.NoError(t, err)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	var got []string
 	p.Eval(fmt.Sprintf(`import('/dashboard/place.js').then(({ locate }) => %s.map(key => [1, 7, 1024, 4096, 16384].map(size =>
 		locate(Uint8Array.from(atob(key), c => c.charCodeAt(0)), size).partition + '/' + size).join(' ')))`, sent), &got)
@@ -69,7 +69,7 @@ func TestPageShowsHostileNamesAsText(t *testing.T) {
 		State: kringv1.OperationState_OPERATION_STATE_RUNNING, StartedUnixMillis: twinStarted,
 	}}
 	p := browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	for _, name := range names {
 		p.UntilText("#panel", name)
 	}
@@ -91,7 +91,7 @@ func TestPageShowsHostileNamesAsText(t *testing.T) {
 func TestPageTellsWhatHappens(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	const at = 1_700_000_100_000
 	for _, test := range []struct{ name, change, title, text string }{
 		{"rest", ``, "4 partitions on 3 nodes", "Add a node"},
@@ -150,7 +150,7 @@ func TestPageAsksForTheTokenFirst(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Resize(390, 844)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#panel", "n3")
 	var bottom float64
 	p.Eval(`import('/dashboard/feed.js').then(({ state }) => { state.locked = 'a token is needed' })`, nil)
@@ -168,7 +168,7 @@ func TestOnlyKringDevTakesOrders(t *testing.T) {
 	h, p := start(t), browser.Open(t)
 	require.Equal(t, 404, h.do("POST", "/v1/dev/nodes", nil).StatusCode)
 	require.Equal(t, 404, h.do("GET", "/v1/dev", nil).StatusCode)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#plot", "Latency, p99")
 	p.UntilText("#panel", "n3")
 	require.NotContains(t, p.Text("main"), "Kill")

@@ -75,10 +75,10 @@ func TestPageStaysFlat(t *testing.T) {
 	h, p := start(t), browser.Open(t)
 	bigTwin(h.twin, chance)
 	p.CountFrames()
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#panel", "Show all 100")
 	var loads []browser.Load
-	every := time.NewTicker(view.CollectFor)
+	every := time.NewTicker(view.TablePollInterval)
 	defer every.Stop()
 	for range windows {
 		p.Load() // starts a new measurement
@@ -102,7 +102,7 @@ func TestRingStaysWhileResized(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	bigTwin(h.twin, rand.New(rand.NewPCG(1, 2)))
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#panel", "Show all 100")
 	const pixels = `(canvas => canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data)(document.querySelector('#ring'))`
 	p.Until(pixels + ".some(value => value)")

@@ -25,7 +25,7 @@ func drainOfN3() *kringv1.Operation {
 func TestPageNoticesADeadGateway(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#live", "live")
 	h.stop()
 	p.UntilText("#live", "as of ")
@@ -39,7 +39,7 @@ func TestPageShowsProgressBesideForms(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	h.control.operations = []*kringv1.Operation{drainOfN3()}
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#change", "n3 drains")
 	p.Click("Add a node")
 	p.UntilText("#panel", "Waiting for n4")
@@ -52,7 +52,7 @@ func TestPageShowsProgressBesideForms(t *testing.T) {
 func TestPageShowsTheMoveAfterAChange(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#panel", "n3")
 	p.Click("n3")
 	p.Click("Drain…")
@@ -92,7 +92,7 @@ func TestPageShowsMembers(t *testing.T) {
 		{Id: "c1", Alive: true, Leader: true, StartedUnixMillis: started}, {Id: "c2", StartedUnixMillis: started},
 	}
 	h.twin.cluster.Gateways = []*kringv1.GatewayInfo{{Id: "g7", HttpAddress: "127.0.0.1:1", StartedUnixMillis: started}}
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#panel", "12 errors/s")
 	for _, text := range []string{"4.2 ms", "7.0 GiB", "leading coordinator, up 3 h", "not responding", "g7 gateway, up 3 h"} {
 		require.Contains(t, p.Text("#panel"), text)
@@ -106,11 +106,11 @@ func TestPageShowsMembers(t *testing.T) {
 func TestPageSaysThatItHasFailed(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#live", "live")
 	p.Eval(`import('/dashboard/feed.js').then(({ state }) => { state.events = [null] })`, nil)
 	p.UntilText("#failure", "may show old data")
 	require.NotContains(t, p.Text(".top"), "live")
-	p.Go("about:blank")
+	p.Navigate("about:blank")
 	require.NotEmpty(t, p.ScriptErrors())
 }

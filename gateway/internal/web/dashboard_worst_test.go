@@ -36,7 +36,7 @@ func TestPageShowsTheWorstFirst(t *testing.T) {
 		h.twin.cluster.Problems = append(h.twin.cluster.Problems, &kringv1.PartitionProblem{Partition: partition, Kind: kringv1.PartitionProblem_KIND_OFFLINE})
 	}
 	h.twin.mu.Unlock()
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	p.UntilText("#story", "Zone eu-central-1c is down. 5 of 1,024 partitions cannot serve")
 	require.Contains(t, requireLabelsApart(t, p, s), "cannot serve")
 	for partition, want := range map[string]bool{"200": true, "100": false} {
@@ -63,7 +63,7 @@ func TestPageShowsTheWorstFirst(t *testing.T) {
 func TestPageShortensNames(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
-	p.Go("http://" + h.address)
+	p.Navigate("http://" + h.address)
 	for names, want := range map[string]string{
 		"n1 prod-kring-node-1 prod-kring-node-19":             "n1 …1 …19",
 		"prod-kring-eu-01 prod-kring-us-01 prod-kring-us-02":  "…eu-01 …us-01 …us-02",

@@ -12,7 +12,7 @@
 //     Then the handler calls the Go client.
 //  6. The Exchange sends the answer, or the handler's error in the form of package problem.
 //
-// Such a request calls the Go client once and starts no goroutine, unless it is a read with wait= (wait.go).
+// Such a request calls the Go client once and starts no goroutine, unless it is a read with wait= (long_poll.go).
 //
 // Package admin has the routes for operators, and package dashboard the files of the page. The imports run one way:
 //

@@ -142,7 +142,7 @@ var requestIDs = regexp.MustCompile(`"request_id":"[^"]*"`)
 // Limits for the output of an example: the bytes at both ends of a long line, and the lines of a long answer.
 const (
 	lineStart, lineEnd = 480, 360
-	mostLines          = 120
+	maxExampleLines    = 120
 )
 
 // readable removes what differs between runs, shortens long output, and ends with a line break.
@@ -153,8 +153,8 @@ func readable(body, address string) string {
 	body = requestIDs.ReplaceAllString(body, `"request_id":"…"`)
 	body = strings.ReplaceAll(body, address, docsAddress)
 	lines := strings.Split(strings.TrimSuffix(body, "\n"), "\n")
-	if len(lines) > mostLines {
-		lines = append(lines[:mostLines], "…")
+	if len(lines) > maxExampleLines {
+		lines = append(lines[:maxExampleLines], "…")
 	}
 	for i, line := range lines {
 		if len(line) > lineStart+lineEnd {
@@ -199,7 +199,7 @@ func TestKeyTable(t *testing.T) {
 		"users/42": "users/42", "users%2f42": "users/42", "a//b": "a//b", "a/": "a/", "..": "..", "%252e": "%2e", "a+b": "a+b",
 		"%00%ff": "\x00\xff",
 	} {
-		u, err := url.ParseRequestURI(keyPrefix + path)
+		u, err := url.ParseRequestURI(keyPathPrefix + path)
 		require.NoError(t, err)
 		got, err := keyFromPath(u)
 		require.NoError(t, err)

@@ -27,7 +27,7 @@ func (srv *Server) getElements(x *exchange.Exchange, r *http.Request) error {
 	if key, err = core.CheckKey(key); err != nil {
 		return err
 	}
-	if err := srv.core.Caller(exchange.TokenOf(r)).Read(key); err != nil {
+	if err := srv.core.Caller(exchange.TokenOf(r)).CheckRead(key); err != nil {
 		return err
 	}
 	from, err := q.Number("from", 0, math.MaxInt32, 0)
@@ -42,8 +42,8 @@ func (srv *Server) getElements(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	page, err := exchange.Fetch(x, timeout, 1, func(ctx context.Context) (any, int, error) {
-		page, err := srv.keys.Elements(ctx, key, from, limit)
+	page, err := exchange.AdmitAndRead(x, timeout, 1, func(ctx context.Context) (any, int, error) {
+		page, err := srv.store.Elements(ctx, key, from, limit)
 		return page, 0, err // a page is too short to be counted
 	})
 	if err != nil {

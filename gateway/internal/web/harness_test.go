@@ -25,8 +25,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds each wait. Only a failing test waits that long.
-const patience = 2 * time.Minute
+// testTimeout bounds each wait. Only a failing test waits that long.
+const testTimeout = 2 * time.Minute
 
 type shared = core.Config
 
@@ -53,7 +53,7 @@ func (s *settings) build() (*Server, error) {
 }
 
 func (s *settings) run(ctx context.Context, srv *Server) error {
-	return srv.core.Run(ctx, core.Port{Door: srv, Listener: s.Listener})
+	return srv.core.Run(ctx, core.Port{Frontend: srv, Listener: s.Listener})
 }
 
 type harness struct {
@@ -104,7 +104,7 @@ func (a *answer) problem(t testing.TB) api.Problem {
 	var p api.Problem
 	require.NoError(t, json.Unmarshal(a.body, &p))
 	require.Equal(t, a.StatusCode, p.Status)
-	require.Equal(t, problem.Types+p.Code, p.Type)
+	require.Equal(t, problem.TypeURLPrefix+p.Code, p.Type)
 	require.NotEmpty(t, p.Title)
 	require.NotEmpty(t, p.Outcome)
 	return p
@@ -125,7 +125,7 @@ func (h *harness) dial() net.Conn {
 	h.t.Helper()
 	c, err := net.Dial("tcp", h.address)
 	require.NoError(h.t, err)
-	require.NoError(h.t, c.SetDeadline(time.Now().Add(patience)))
+	require.NoError(h.t, c.SetDeadline(time.Now().Add(testTimeout)))
 	return c
 }
 

@@ -17,9 +17,9 @@ import (
 // Clients send headers that their operation does not use: the defaults of a session, or those of an earlier answer. Such a header is
 // refused only if the operation would give another result than the header asks for. This file has that rule for each header.
 
-// refuseOtherTTL refuses a write whose Kring-TTL asks for another expiry than ttl. 0 is no expiry. An answer rounds the header up to
+// checkTTLHeader refuses a write whose Kring-TTL asks for another expiry than ttl. 0 is no expiry. An answer rounds the header up to
 // whole seconds.
-func refuseOtherTTL(h http.Header, ttl time.Duration) error {
+func checkTTLHeader(h http.Header, ttl time.Duration) error {
 	for _, text := range h["Kring-Ttl"] {
 		asked, ok := exchange.ParseTTL(text)
 		switch {
@@ -33,8 +33,8 @@ func refuseOtherTTL(h http.Header, ttl time.Duration) error {
 	return nil
 }
 
-// refusePart refuses a write or a delete whose Content-Range names only a part of the value. size is that of the body; -1: not known.
-func refusePart(h http.Header, size int64) error {
+// checkContentRange refuses a write or a delete whose Content-Range names only a part of the value. size is that of the body; -1: not known.
+func checkContentRange(h http.Header, size int64) error {
 	for _, text := range h["Content-Range"] {
 		var last, total int64
 		_, err := fmt.Sscanf(text, "bytes 0-%d/%d", &last, &total)
@@ -45,8 +45,8 @@ func refusePart(h http.Header, size int64) error {
 	return nil
 }
 
-// refuseOtherCondition refuses a write whose If-Match or If-None-Match could fail where its own condition holds.
-func refuseOtherCondition(h http.Header, own *client.Condition) error {
+// checkConditionHeaders refuses a write whose If-Match or If-None-Match could fail where its own condition holds.
+func checkConditionHeaders(h http.Header, own *client.Condition) error {
 	conditions, err := exchange.ParseConditions(h)
 	if err != nil {
 		return err
@@ -67,19 +67,19 @@ func refuseOtherCondition(h http.Header, own *client.Condition) error {
 func (op *lineOp) checkHeaders(r *http.Request) error {
 	kind := opSet(1) << op.kind
 	if kind&(onPut|onIncr|onTouch) != 0 {
-		if err := refuseOtherTTL(r.Header, op.ttl); err != nil {
+		if err := checkTTLHeader(r.Header, op.ttl); err != nil {
 			return err
 		}
 	}
 	if kind&(onPut|onDelete) != 0 {
-		if err := refusePart(r.Header, r.ContentLength); err != nil {
+		if err := checkContentRange(r.Header, r.ContentLength); err != nil {
 			return err
 		}
 	}
 	if kind&(onGet|onCheck) != 0 {
 		return nil
 	}
-	return refuseOtherCondition(r.Header, &op.condition)
+	return checkConditionHeaders(r.Header, &op.condition)
 }
 
 // withHeaderMeta returns the metadata of a put in a batch. As in a PUT, the value gets each Kring-Meta-* of the request. A name in

@@ -31,7 +31,7 @@ func (srv *Server) getReady(x *exchange.Exchange, _ *http.Request) error {
 
 // getWritable is getReady for a balancer in front of a source and its standby. It refuses unless the cluster takes writes.
 func (srv *Server) getWritable(x *exchange.Exchange, r *http.Request) error {
-	if err := role.Writable(srv.core.Client.Table(), srv.core.Client.Fence()); err != nil {
+	if err := role.CheckWritable(srv.core.Client.Table(), srv.core.Client.Fence()); err != nil {
 		return err
 	}
 	return srv.getReady(x, r)

@@ -32,9 +32,9 @@ func TestPageShowsTheLastHour(t *testing.T) {
 	h, p := start(t), browser.Open(t)
 	for i := range 300 {
 		h.server.admin.History.Add(&kringv1.GetRebalanceResponse{Clients: &kringv1.ClientLatency{RequestsPerSecond: 98765, P99Micros: 4100}},
-			time.Now().Add(time.Duration(i-300)*view.HistoryEvery))
+			time.Now().Add(time.Duration(i-300)*view.HistoryInterval))
 	}
-	p.Go("http://" + h.address + "/#/activity")
+	p.Navigate("http://" + h.address + "/#/activity")
 	p.UntilText("#panel", "98.8k/s")
 	require.Empty(t, p.Audit())
 }

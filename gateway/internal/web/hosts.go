@@ -15,10 +15,10 @@ import (
 // localhost, which no page on the Internet can have as its name: a port of a container or a tunnel may lead from there to
 // any listener.
 type hostCheck struct {
-	any      bool
-	loopback bool            // the listener is on loopback
-	names    map[string]bool // lower case, with or without port
-	last     atomic.Pointer[string]
+	allowAll    bool
+	loopback    bool            // the listener is on loopback
+	names       map[string]bool // lower case, with or without port
+	lastAllowed atomic.Pointer[string]
 }
 
 // newHostCheck allows these names, and the one in the advertised address.
@@ -29,7 +29,7 @@ func newHostCheck(allowed []string, advertised string, listener net.Addr) *hostC
 	}
 	for _, name := range allowed {
 		if name == "*" {
-			c.any = true
+			c.allowAll = true
 		}
 		c.names[strings.TrimSuffix(strings.ToLower(name), ".")] = true
 	}
@@ -39,29 +39,29 @@ func newHostCheck(allowed []string, advertised string, listener net.Addr) *hostC
 	return c
 }
 
-// ok reports whether the gateway answers to this Host header. It remembers the last allowed header, because clients
+// allows reports whether the gateway answers to this Host header. It remembers the last allowed header, because clients
 // repeat theirs. An empty header is allowed: HTTP/1.0 clients may send none, and browsers always send one.
-func (c *hostCheck) ok(host string) bool {
-	if c.any || host == "" {
+func (c *hostCheck) allows(host string) bool {
+	if c.allowAll || host == "" {
 		return true
 	}
-	if last := c.last.Load(); last != nil && *last == host {
+	if last := c.lastAllowed.Load(); last != nil && *last == host {
 		return true
 	}
-	return c.remember(host)
+	return c.checkAndCache(host)
 }
 
-// remember checks host and keeps its address if it is allowed. That moves host to the heap. In ok, every request would
+// checkAndCache checks host and keeps its address if it is allowed. That moves host to the heap. In ok, every request would
 // pay for this copy.
-func (c *hostCheck) remember(host string) bool {
-	if !c.judge(host) {
+func (c *hostCheck) checkAndCache(host string) bool {
+	if !c.matches(host) {
 		return false
 	}
-	c.last.Store(&host)
+	c.lastAllowed.Store(&host)
 	return true
 }
 
-func (c *hostCheck) judge(host string) bool {
+func (c *hostCheck) matches(host string) bool {
 	name := strings.ToLower(host)
 	if c.names[name] {
 		return true

@@ -25,12 +25,12 @@ func TestKeysAreBytes(t *testing.T) {
 	h := start(t)
 	for i, key := range awkwardKeys {
 		value := []byte{byte(i), 0, '\n', 0xff}
-		escaped, encoded := keyPrefix+escape(key), keyBase64Prefix+exchange.EncodeBase64([]byte(key))
+		escaped, encoded := keyPathPrefix+escape(key), keyBase64PathPrefix+exchange.EncodeBase64([]byte(key))
 		a := h.do(http.MethodPut, escaped, value)
 		require.Equal(t, 201, a.StatusCode, "%q: %s", key, a.body)
 		_, stored := h.twin.values[key]
 		require.True(t, stored, "%q", key)
-		for _, target := range []string{escaped, encoded, keyPrefix + url.PathEscape(key), "http://" + h.address + escaped} {
+		for _, target := range []string{escaped, encoded, keyPathPrefix + url.PathEscape(key), "http://" + h.address + escaped} {
 			a = h.do(http.MethodGet, target, nil)
 			require.Equal(t, 200, a.StatusCode, "%q as %q", key, target)
 			require.Equal(t, value, a.body, "%q as %q", key, target)
@@ -51,7 +51,7 @@ func TestPathsAreTakenAsTheyAre(t *testing.T) {
 		"\xff\xfe": "\xff\xfe", "é": "é", "%00": "\x00", `a"b<c>`: `a"b<c>`, "{t}x": "{t}x", "a;b=c": "a;b=c", "a%3fb": "a?b",
 		"%": "", "%zz": "", "%4": "",
 	} {
-		a := h.do(http.MethodPut, keyPrefix+sent, []byte("v"))
+		a := h.do(http.MethodPut, keyPathPrefix+sent, []byte("v"))
 		if key == "" {
 			require.Equal(t, 400, a.StatusCode, "%q", sent)
 			require.Equal(t, "bad_request", a.problem(t).Code)
@@ -72,17 +72,17 @@ func TestKeyErrors(t *testing.T) {
 		status int
 		code   string
 	}{
-		{keyPrefix, 400, "bad_request"},
-		{keyBase64Prefix, 400, "bad_request"},
-		{keyPrefix + long, 414, "key_too_long"},
-		{keyPrefix + escape(long), 414, "key_too_long"},
-		{keyBase64Prefix + exchange.EncodeBase64([]byte(long)), 414, "key_too_long"},
-		{keyBase64Prefix + "a", 400, "bad_request"},
-		{keyBase64Prefix + "YQ=", 400, "bad_request"},
-		{keyBase64Prefix + "YR", 400, "bad_request"},
-		{keyBase64Prefix + "Y+8_", 400, "bad_request"},
-		{keyBase64Prefix + "YWI%0AYw", 400, "bad_request"},
-		{keyBase64Prefix + "YQ/YQ", 400, "bad_request"},
+		{keyPathPrefix, 400, "bad_request"},
+		{keyBase64PathPrefix, 400, "bad_request"},
+		{keyPathPrefix + long, 414, "key_too_long"},
+		{keyPathPrefix + escape(long), 414, "key_too_long"},
+		{keyBase64PathPrefix + exchange.EncodeBase64([]byte(long)), 414, "key_too_long"},
+		{keyBase64PathPrefix + "a", 400, "bad_request"},
+		{keyBase64PathPrefix + "YQ=", 400, "bad_request"},
+		{keyBase64PathPrefix + "YR", 400, "bad_request"},
+		{keyBase64PathPrefix + "Y+8_", 400, "bad_request"},
+		{keyBase64PathPrefix + "YWI%0AYw", 400, "bad_request"},
+		{keyBase64PathPrefix + "YQ/YQ", 400, "bad_request"},
 		{"/v1%2fkv/x", 404, "no_route"},
 		{"/v1/k%76/x", 404, "no_route"},
 		{"//v1/kv/x", 404, "no_route"},
@@ -100,7 +100,7 @@ func TestKeyErrors(t *testing.T) {
 		require.Equal(t, c.status, h.do(http.MethodHead, c.target, nil).StatusCode)
 	}
 	for _, padded := range []string{"YQ==", "YQ", "YQ%3D%3D"} {
-		require.Equal(t, 404, h.do(http.MethodGet, keyBase64Prefix+padded, nil).StatusCode)
+		require.Equal(t, 404, h.do(http.MethodGet, keyBase64PathPrefix+padded, nil).StatusCode)
 	}
 }
 
@@ -145,15 +145,15 @@ func TestValueLikeARefusal(t *testing.T) {
 
 func FuzzKeyFromPath(f *testing.F) {
 	for _, key := range awkwardKeys {
-		f.Add(keyPrefix+url.PathEscape(key), []byte(key))
-		f.Add(keyBase64Prefix+exchange.EncodeBase64([]byte(key)), []byte(key))
+		f.Add(keyPathPrefix+url.PathEscape(key), []byte(key))
+		f.Add(keyBase64PathPrefix+exchange.EncodeBase64([]byte(key)), []byte(key))
 	}
 	f.Add("//v1/kv/x", []byte("x"))
 	f.Fuzz(func(t *testing.T, target string, key []byte) {
 		// Each path is refused, or its key is the sent path unescaped once.
-		if u, err := url.ParseRequestURI(target); err == nil && strings.HasPrefix(target, keyPrefix) {
+		if u, err := url.ParseRequestURI(target); err == nil && strings.HasPrefix(target, keyPathPrefix) {
 			path, _, _ := strings.Cut(target, "?")
-			want, err := url.PathUnescape(path[len(keyPrefix):])
+			want, err := url.PathUnescape(path[len(keyPathPrefix):])
 			require.NoError(t, err)
 			got, err := keyFromPath(u)
 			if len(want) >= 1 && len(want) <= core.MaxKeyBytes {
@@ -169,7 +169,7 @@ func FuzzKeyFromPath(f *testing.F) {
 		if len(key) == 0 || len(key) > core.MaxKeyBytes {
 			return
 		}
-		for _, path := range []string{keyPrefix + escape(string(key)), keyBase64Prefix + exchange.EncodeBase64(key)} {
+		for _, path := range []string{keyPathPrefix + escape(string(key)), keyBase64PathPrefix + exchange.EncodeBase64(key)} {
 			u, err := url.ParseRequestURI(path)
 			require.NoError(t, err)
 			got, err := keyFromPath(u)

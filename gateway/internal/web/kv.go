@@ -11,13 +11,13 @@ import (
 )
 
 var (
-	valuesSandbox = []string{"sandbox"}
-	valuesBytes   = []string{"bytes"}
+	headerValueSandbox = []string{"sandbox"}
+	headerValueBytes   = []string{"bytes"}
 )
 
 // getKey serves GET of a key.
 func (srv *Server) getKey(x *exchange.Exchange, r *http.Request) error {
-	v, done, err := srv.read(x, r, srv.keys.Get)
+	v, done, err := srv.readKey(x, r, srv.store.Get)
 	if done || err != nil {
 		return err
 	}
@@ -30,19 +30,19 @@ func (srv *Server) getKey(x *exchange.Exchange, r *http.Request) error {
 
 // headKey serves HEAD of a key. The answer is that of GET, without the value. Ranges are for GET only.
 func (srv *Server) headKey(x *exchange.Exchange, r *http.Request) error {
-	v, done, err := srv.read(x, r, srv.keys.Head)
+	v, done, err := srv.readKey(x, r, srv.store.Head)
 	if done || err != nil {
 		return err
 	}
-	x.SetNumber("Content-Length", int64(v.Size))
+	x.SetIntHeader("Content-Length", int64(v.Size))
 	x.WriteHeader(http.StatusOK)
 	return nil
 }
 
 type readCall func(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
 
-// read does everything for GET and HEAD except the body. done means that the answer, a 304, has been sent.
-func (srv *Server) read(x *exchange.Exchange, r *http.Request, call readCall) (v client.Value, done bool, err error) {
+// readKey does everything for GET and HEAD except the body. done means that the answer, a 304, has been sent.
+func (srv *Server) readKey(x *exchange.Exchange, r *http.Request, call readCall) (v client.Value, done bool, err error) {
 	key, err := keyFromPath(r.URL)
 	if err != nil {
 		return v, false, err
@@ -68,12 +68,12 @@ func (srv *Server) read(x *exchange.Exchange, r *http.Request, call readCall) (v
 			return v, false, err
 		}
 	}
-	v, err = exchange.Fetch(x, timeout, 1, func(ctx context.Context) (client.Value, int, error) {
+	v, err = exchange.AdmitAndRead(x, timeout, 1, func(ctx context.Context) (client.Value, int, error) {
 		v, err := call(ctx, key)
-		x.Node = time.Since(x.Started)
+		x.ClusterLatency = time.Since(x.Started)
 		return v, len(v.Value), err
 	})
-	x.SetOrigin(&v.Result)
+	x.SetServedBy(&v.Result)
 	if waits && kverr.CodeOf(err) == kverr.NotFound {
 		x.SetETag(absentVersion)
 	}
@@ -92,11 +92,11 @@ func (srv *Server) read(x *exchange.Exchange, r *http.Request, call readCall) (v
 	x.SetETag(v.Version)
 	header := x.Header()
 	x.NoCache()
-	header["Content-Security-Policy"] = valuesSandbox
-	header["Accept-Ranges"] = valuesBytes
+	header["Content-Security-Policy"] = headerValueSandbox
+	header["Accept-Ranges"] = headerValueBytes
 	setAttributes(header, &v.Attributes)
 	if v.TTL > 0 {
-		x.SetSeconds("Kring-Ttl", v.TTL)
+		x.SetSecondsHeader("Kring-Ttl", v.TTL)
 	}
 	return v, false, nil
 }

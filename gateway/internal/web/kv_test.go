@@ -22,14 +22,14 @@ func TestPutGetHeadDelete(t *testing.T) {
 	h := start(t)
 	big := bytes.Repeat([]byte{0, 1, 2, 255}, 1<<18) // 1 MiB: the largest by default
 	for name, value := range map[string][]byte{"empty": {}, "binary": {0, 0xff, '\r', '\n'}, "big": big} {
-		a := h.do(http.MethodPut, keyPrefix+name, value)
+		a := h.do(http.MethodPut, keyPathPrefix+name, value)
 		require.Equal(t, 201, a.StatusCode, "%s: %s", name, a.body)
 		require.Empty(t, a.body)
 		etag := a.Header.Get("ETag")
 		require.Regexp(t, `^"[1-9][0-9]*"$`, etag)
 		require.Regexp(t, `^node;dur=[0-9]+\.[0-9]{3}, total;dur=[0-9]+\.[0-9]{3}$`, a.Header.Get("Server-Timing"))
 
-		a = h.do(http.MethodGet, keyPrefix+name, nil)
+		a = h.do(http.MethodGet, keyPathPrefix+name, nil)
 		require.Equal(t, 200, a.StatusCode)
 		require.Equal(t, value, append([]byte{}, a.body...), name)
 		for header, want := range map[string]string{
@@ -43,23 +43,23 @@ func TestPutGetHeadDelete(t *testing.T) {
 		require.NotEmpty(t, a.Header.Get("Kring-Node"))
 		require.NotEmpty(t, a.Header.Get("Request-Id"))
 
-		head := h.do(http.MethodHead, keyPrefix+name, nil)
+		head := h.do(http.MethodHead, keyPathPrefix+name, nil)
 		require.Equal(t, 200, head.StatusCode)
 		require.Equal(t, fmt.Sprint(len(value)), head.Header.Get("Content-Length"))
 		require.Equal(t, etag, head.Header.Get("ETag"))
 		require.Empty(t, head.body)
 
-		a = h.do(http.MethodPut, keyPrefix+name, value)
+		a = h.do(http.MethodPut, keyPathPrefix+name, value)
 		require.Equal(t, 204, a.StatusCode)
 		require.NotEqual(t, etag, a.Header.Get("ETag"))
 		for range 2 {
-			require.Equal(t, 204, h.do(http.MethodDelete, keyPrefix+name, nil).StatusCode)
+			require.Equal(t, 204, h.do(http.MethodDelete, keyPathPrefix+name, nil).StatusCode)
 		}
-		a = h.do(http.MethodGet, keyPrefix+name, nil)
+		a = h.do(http.MethodGet, keyPathPrefix+name, nil)
 		require.Equal(t, 404, a.StatusCode)
 		require.Equal(t, "not_found", a.problem(t).Code)
 		require.NotEmpty(t, a.Header.Get("Kring-Node"))
-		require.Equal(t, 404, h.do(http.MethodHead, keyPrefix+name, nil).StatusCode)
+		require.Equal(t, 404, h.do(http.MethodHead, keyPathPrefix+name, nil).StatusCode)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestChunkedPut(t *testing.T) {
 	bad := "PUT /v1/kv/b HTTP/1.1\r\nHost: " + h.address + "\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"
 	require.Equal(t, 400, h.raw(http.MethodPut, bad).StatusCode)
 	require.NotContains(t, h.twin.values, "b")
-	require.Zero(t, h.server.core.Bodies.Used())
+	require.Zero(t, h.server.core.BodyMemory.Used())
 }
 
 func TestConditions(t *testing.T) {
@@ -146,7 +146,7 @@ func TestConditions(t *testing.T) {
 		if c.method == "PUT" {
 			body = []byte("new")
 		}
-		a := h.do(c.method, keyPrefix+c.key, body, c.headers)
+		a := h.do(c.method, keyPathPrefix+c.key, body, c.headers)
 		require.Equal(t, c.status, a.StatusCode, "%d: %+v: %s", i, c, a.body)
 		require.Equal(t, c.etag, a.Header.Get("ETag"), "%d: %+v", i, c)
 		switch {
@@ -164,7 +164,7 @@ func TestConditions(t *testing.T) {
 
 func TestAttributesComeBack(t *testing.T) {
 	h := start(t)
-	a := h.do(http.MethodPut, keyPrefix+"doc", []byte("<b>"), "Content-Type: text/html; charset=utf-8",
+	a := h.do(http.MethodPut, keyPathPrefix+"doc", []byte("<b>"), "Content-Type: text/html; charset=utf-8",
 		"Content-Encoding: gzip", "kring-meta-owner: ann", "KRING-META-Two: a", "Kring-Meta-two: b", "Other: no")
 	require.Equal(t, 201, a.StatusCode)
 	kept := h.twin.values["doc"].Attributes
@@ -173,7 +173,7 @@ func TestAttributesComeBack(t *testing.T) {
 		Metadata: map[string]string{"owner": "ann", "two": "a, b"},
 	}, kept)
 	for _, method := range []string{http.MethodGet, http.MethodHead} {
-		a = h.do(method, keyPrefix+"doc", nil)
+		a = h.do(method, keyPathPrefix+"doc", nil)
 		require.Equal(t, "text/html; charset=utf-8", a.Header.Get("Content-Type"))
 		require.Equal(t, "gzip", a.Header.Get("Content-Encoding"))
 		require.Equal(t, "ann", a.Header.Get("Kring-Meta-Owner"))
@@ -182,7 +182,7 @@ func TestAttributesComeBack(t *testing.T) {
 		require.Equal(t, "sandbox", a.Header.Get("Content-Security-Policy"))
 	}
 	for _, bad := range []string{"Kring-Meta-Big: " + strings.Repeat("x", MaxAttributeBytes), "Kring-Meta-: x"} {
-		a = h.do(http.MethodPut, keyPrefix+"doc2", []byte{}, bad)
+		a = h.do(http.MethodPut, keyPathPrefix+"doc2", []byte{}, bad)
 		require.Equal(t, 400, a.StatusCode)
 		require.Equal(t, "bad_request", a.problem(t).Code)
 	}
@@ -192,7 +192,7 @@ func TestAttributesComeBack(t *testing.T) {
 	h.twin.put("odd", "v", client.Attributes{
 		ContentType: "a/b\r\nEvil: 1", Metadata: map[string]string{"x y": "1", "ok": "1\r\nEvil: 2", "": "3"},
 	})
-	a = h.do(http.MethodGet, keyPrefix+"odd", nil)
+	a = h.do(http.MethodGet, keyPathPrefix+"odd", nil)
 	require.Equal(t, 200, a.StatusCode)
 	require.Empty(t, a.Header.Get("Evil"))
 	require.Equal(t, "v", string(a.body))
@@ -228,7 +228,7 @@ func TestRanges(t *testing.T) {
 		{"Range: bytes=1-2\r\nIf-None-Match: " + tag, "", "", 304},
 		{"Range: bytes=0-8,1-9", "0123456789", "", 200},
 	} {
-		a := h.do(http.MethodGet, keyPrefix+"r", nil, c.headers)
+		a := h.do(http.MethodGet, keyPathPrefix+"r", nil, c.headers)
 		require.Equal(t, c.status, a.StatusCode, "%q: %s", c.headers, a.body)
 		require.Equal(t, c.contentRange, a.Header.Get("Content-Range"), "%q", c.headers)
 		if c.status == 416 {
@@ -238,13 +238,13 @@ func TestRanges(t *testing.T) {
 		require.Equal(t, c.body, string(a.body), "%q", c.headers)
 		require.Equal(t, tag, a.Header.Get("ETag"))
 	}
-	a := h.do(http.MethodGet, keyPrefix+"empty", nil, "Range: bytes=0-10")
+	a := h.do(http.MethodGet, keyPathPrefix+"empty", nil, "Range: bytes=0-10")
 	require.Equal(t, 200, a.StatusCode)
-	a = h.do(http.MethodHead, keyPrefix+"r", nil, "Range: bytes=0-1")
+	a = h.do(http.MethodHead, keyPathPrefix+"r", nil, "Range: bytes=0-1")
 	require.Equal(t, 200, a.StatusCode)
 	require.Equal(t, "10", a.Header.Get("Content-Length"))
 
-	a = h.do(http.MethodGet, keyPrefix+"r", nil, "Range: bytes=0-1,-2")
+	a = h.do(http.MethodGet, keyPathPrefix+"r", nil, "Range: bytes=0-1,-2")
 	require.Equal(t, 206, a.StatusCode)
 	_, parameters, err := mime.ParseMediaType(a.Header.Get("Content-Type"))
 	require.NoError(t, err)
@@ -257,11 +257,11 @@ func TestRanges(t *testing.T) {
 		require.Equal(t, want, string(got))
 		require.Equal(t, "text/plain", part.Header.Get("Content-Type"))
 	}
-	h.do(http.MethodPut, keyPrefix+"encoded", []byte("0123456789"), "Content-Encoding: gzip")
-	a = h.do(http.MethodGet, keyPrefix+"encoded", nil, "Range: bytes=0-1,-2")
+	h.do(http.MethodPut, keyPathPrefix+"encoded", []byte("0123456789"), "Content-Encoding: gzip")
+	a = h.do(http.MethodGet, keyPathPrefix+"encoded", nil, "Range: bytes=0-1,-2")
 	require.Equal(t, 200, a.StatusCode, "several parts of encoded data cannot be decoded")
 	require.Equal(t, "0123456789", string(a.body))
-	a = h.do(http.MethodPut, keyPrefix+"r", []byte("x"), "Content-Range: bytes 0-0/10")
+	a = h.do(http.MethodPut, keyPathPrefix+"r", []byte("x"), "Content-Range: bytes 0-0/10")
 	require.Equal(t, 400, a.StatusCode)
 }
 
@@ -291,7 +291,7 @@ func TestErrorsOfTheCluster(t *testing.T) {
 	} {
 		h.twin.before = func(context.Context, string, []byte) error { return c.err }
 		for _, method := range []string{http.MethodPut, http.MethodDelete} {
-			a := h.do(method, keyPrefix+"k", nil, "X-Request-Id: abc-1")
+			a := h.do(method, keyPathPrefix+"k", nil, "X-Request-Id: abc-1")
 			require.Equal(t, c.status, a.StatusCode, "%v", c.err)
 			p := a.problem(t)
 			require.Equal(t, []any{c.code, c.retryable, c.onWrite}, []any{p.Code, p.Retryable, p.Outcome})
@@ -299,7 +299,7 @@ func TestErrorsOfTheCluster(t *testing.T) {
 			require.Equal(t, "abc-1", p.RequestID)
 			require.Equal(t, "abc-1", a.Header.Get("Request-Id"))
 		}
-		p := h.do(http.MethodGet, keyPrefix+"k", nil).problem(t)
+		p := h.do(http.MethodGet, keyPathPrefix+"k", nil).problem(t)
 		require.Equal(t, kverr.OutcomeNone, p.Outcome, "a read changes nothing")
 		require.NotEqual(t, http.StatusGatewayTimeout, p.Status)
 	}

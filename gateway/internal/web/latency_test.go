@@ -25,7 +25,7 @@ func TestHeartbeatsTellLatencies(t *testing.T) {
 	told, began := make(chan *kringv1.LatencyCounts), make(chan struct{})
 	var first sync.Once
 	h := start(t, func(c *settings) {
-		c.HeartbeatEvery = time.Millisecond
+		c.HeartbeatInterval = time.Millisecond
 		c.Heartbeat = func(ctx context.Context, r *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 			first.Do(func() { close(began) })
 			select {
@@ -39,16 +39,16 @@ func TestHeartbeatsTellLatencies(t *testing.T) {
 		}
 	})
 	<-began
-	h.server.core.LearnAccess(&kringv1.HeartbeatResponse{}) // an earlier answer said that there are no tokens
+	h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{}) // an earlier answer said that there are no tokens
 	h.twin.put("k", "v", client.Attributes{})
-	h.do(http.MethodGet, keyPrefix+"k", nil)
-	h.do(http.MethodHead, keyPrefix+"k", nil)
-	h.do(http.MethodPut, keyPrefix+"k", []byte("w"))
-	h.do(http.MethodGet, keyPrefix+"none", nil) // 404 is an answer about a value
-	h.do(http.MethodDelete, keyPrefix+"k", nil)
+	h.do(http.MethodGet, keyPathPrefix+"k", nil)
+	h.do(http.MethodHead, keyPathPrefix+"k", nil)
+	h.do(http.MethodPut, keyPathPrefix+"k", []byte("w"))
+	h.do(http.MethodGet, keyPathPrefix+"none", nil) // 404 is an answer about a value
+	h.do(http.MethodDelete, keyPathPrefix+"k", nil)
 	h.do(http.MethodGet, "/v1/kv?prefix=k", nil)
 	h.do(http.MethodPost, "/v1/batch", []byte(`{"key":"a","value":"1"}`+"\n"+`{"op":"get","key":"a"}`+"\nno line\n"))
-	for _, other := range []string{"/v1/cluster", "/livez", "/none", keyPrefix, keyPrefix + "k?unknown=1"} {
+	for _, other := range []string{"/v1/cluster", "/livez", "/none", keyPathPrefix, keyPathPrefix + "k?unknown=1"} {
 		h.do(http.MethodGet, other, nil)
 	}
 	require.Zero(t, total(<-told), "the first was made before any request")
@@ -96,7 +96,7 @@ func TestLatencyIsOurs(t *testing.T) {
 			fmt.Fprint(sender, "value")
 			sender.Close()
 		}()
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://127.0.0.1"+keyPrefix+"k", body)
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://127.0.0.1"+keyPathPrefix+"k", body)
 		require.NoError(t, err)
 		request.ContentLength = -1
 		answer := newSlowWriter(time.Second)

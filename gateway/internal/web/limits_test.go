@@ -28,10 +28,10 @@ func TestSlowBody(t *testing.T) {
 		require.Equal(t, "slow_body", p.Code)
 		require.Equal(t, kverr.OutcomeNone, p.Outcome)
 		require.True(t, a.Close)
-		require.Less(t, time.Since(began), patience/2, name)
+		require.Less(t, time.Since(began), testTimeout/2, name)
 	}
 	require.Empty(t, h.twin.values)
-	require.Zero(t, h.server.core.Bodies.Used())
+	require.Zero(t, h.server.core.BodyMemory.Used())
 }
 
 // TestBodyDeadlineEndsWithBody delays a PUT in the cluster for longer than the deadline of its body. The PUT must still
@@ -48,7 +48,7 @@ func TestBodyDeadlineEndsWithBody(t *testing.T) {
 			return nil
 		}
 	}
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", []byte("v")).StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"k", []byte("v")).StatusCode)
 }
 
 func TestBodyCutShort(t *testing.T) {
@@ -79,12 +79,12 @@ func TestOversizedBody(t *testing.T) {
 		require.Equal(t, 413, a.StatusCode, name)
 		require.Equal(t, "value_too_large", a.problem(t).Code)
 	}
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"fits", []byte(over[1:])).StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"fits", []byte(over[1:])).StatusCode)
 	require.Equal(t, 201, h.raw(http.MethodPut, fmt.Sprintf(
 		"PUT /v1/kv/fits2 HTTP/1.1\r\nHost: %s\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n",
 		h.address, 1000, over[1:])).StatusCode)
 	require.Len(t, h.twin.values, 2)
-	require.Zero(t, h.server.core.Bodies.Used())
+	require.Zero(t, h.server.core.BodyMemory.Used())
 }
 
 func TestBusy(t *testing.T) {
@@ -96,9 +96,9 @@ func TestBusy(t *testing.T) {
 		return nil
 	}
 	done := make(chan *answer)
-	go func() { done <- h.do(http.MethodGet, keyPrefix+"k", nil) }()
+	go func() { done <- h.do(http.MethodGet, keyPathPrefix+"k", nil) }()
 	<-entered
-	a := h.do(http.MethodPut, keyPrefix+"k?timeout=10ms", []byte("v"))
+	a := h.do(http.MethodPut, keyPathPrefix+"k?timeout=10ms", []byte("v"))
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "1", a.Header.Get("Retry-After"))
 	p := a.problem(t)
@@ -107,7 +107,7 @@ func TestBusy(t *testing.T) {
 	require.Equal(t, 200, h.do(http.MethodGet, "/livez", nil).StatusCode, "probes are not refused")
 	close(leave)
 	require.Equal(t, 404, (<-done).StatusCode)
-	require.Zero(t, h.server.core.Requests.Used())
+	require.Zero(t, h.server.core.RequestSlots.Used())
 }
 
 func TestBodiesAreBoundedTogether(t *testing.T) {
@@ -116,15 +116,15 @@ func TestBodiesAreBoundedTogether(t *testing.T) {
 	defer c.Close()
 	_, err := fmt.Fprintf(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: %s\r\nContent-Length: 1000000\r\n\r\n", h.address)
 	require.NoError(t, err)
-	await.Until(t, "a megabyte is held", func() bool { return h.server.core.Bodies.Used() == 1000000 })
-	a := h.do(http.MethodPut, keyPrefix+"b?timeout=10ms", make([]byte, 300_000))
+	await.Until(t, "a megabyte is held", func() bool { return h.server.core.BodyMemory.Used() == 1000000 })
+	a := h.do(http.MethodPut, keyPathPrefix+"b?timeout=10ms", make([]byte, 300_000))
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"b", []byte("small")).StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"b", []byte("small")).StatusCode)
 	_, err = c.Write(make([]byte, 1000000))
 	require.NoError(t, err)
 	require.Equal(t, 201, h.readAnswer(newReader(c), http.MethodPut).StatusCode)
-	require.Zero(t, h.server.core.Bodies.Used())
+	require.Zero(t, h.server.core.BodyMemory.Used())
 }
 
 func TestMaxConnections(t *testing.T) {
@@ -140,7 +140,7 @@ func TestMaxConnections(t *testing.T) {
 	require.NoError(t, second.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
 	_, err = second.Read(make([]byte, 1))
 	require.Error(t, err, "no place yet")
-	require.NoError(t, second.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, second.SetReadDeadline(time.Now().Add(testTimeout)))
 	require.NoError(t, first.Close())
 	require.Equal(t, 200, h.readAnswer(newReader(second), http.MethodGet).StatusCode)
 }
@@ -204,7 +204,7 @@ func TestTimeouts(t *testing.T) {
 			headers = []string{c.header}
 		}
 		for _, method := range []string{http.MethodGet, http.MethodDelete} {
-			a := h.do(method, keyPrefix+"k"+c.query, nil, headers...)
+			a := h.do(method, keyPathPrefix+"k"+c.query, nil, headers...)
 			if c.want < 0 {
 				require.Equal(t, 400, a.StatusCode, "%+v", c)
 				continue
@@ -215,7 +215,7 @@ func TestTimeouts(t *testing.T) {
 	}
 	require.Equal(t, 503, func() int {
 		h.twin.before = func(ctx context.Context, _ string, _ []byte) error { <-ctx.Done(); return ctx.Err() }
-		return h.do(http.MethodGet, keyPrefix+"k?timeout=20ms", nil).StatusCode
+		return h.do(http.MethodGet, keyPathPrefix+"k?timeout=20ms", nil).StatusCode
 	}())
 }
 
@@ -231,11 +231,11 @@ func TestNotYet(t *testing.T) {
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		a := h.do(c.method, keyPrefix+c.target, nil, headers...)
+		a := h.do(c.method, keyPathPrefix+c.target, nil, headers...)
 		require.Equal(t, 400, a.StatusCode, "%+v", c)
 		require.Equal(t, "bad_request", a.problem(t).Code)
 	}
-	a := h.do(http.MethodTrace, keyPrefix+"k", nil)
+	a := h.do(http.MethodTrace, keyPathPrefix+"k", nil)
 	require.Equal(t, 405, a.StatusCode)
 	require.Equal(t, "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS", a.Header.Get("Allow"))
 	require.Equal(t, "method_not_allowed", a.problem(t).Code)
@@ -243,6 +243,6 @@ func TestNotYet(t *testing.T) {
 		require.Equal(t, 404, h.do(http.MethodGet, target, nil).StatusCode, target)
 		require.Equal(t, 404, h.do(http.MethodPost, target, nil).StatusCode, target)
 	}
-	require.Equal(t, 400, h.do(http.MethodGet, keyPrefix+"k?consistency=linearizable&x=1", nil).StatusCode)
-	require.Equal(t, 404, h.do(http.MethodGet, keyPrefix+"k?consistency=linearizable", nil).StatusCode)
+	require.Equal(t, 400, h.do(http.MethodGet, keyPathPrefix+"k?consistency=linearizable&x=1", nil).StatusCode)
+	require.Equal(t, 404, h.do(http.MethodGet, keyPathPrefix+"k?consistency=linearizable", nil).StatusCode)
 }

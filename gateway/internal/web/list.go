@@ -28,32 +28,32 @@ import (
 
 // Bounds of a page. A stream has none: it holds one write at a time.
 const (
-	pageKeys      = 1000
-	maxPageKeys   = 10_000
-	maxPageBytes  = 8 << 20 // of keys and values
-	listTimeout   = 10 * time.Second
-	streamWrites  = jsonout.WriteBytes
-	streamPatient = 10 * time.Second // for the client to receive one write
-	listPatience  = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
-	ndjson        = "application/x-ndjson"
+	defaultPageKeys    = 1000
+	maxPageKeys        = 10_000
+	maxPageBytes       = 8 << 20 // of keys and values
+	listTimeout        = 10 * time.Second
+	streamWriteBytes   = jsonout.WriteBytes
+	streamWriteTimeout = 10 * time.Second // for the client to receive one write
+	listWriteTimeout   = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
+	ndjson             = "application/x-ndjson"
 )
 
 // keepAliveInterval is the least time between two empty lines of a stream that waits for data in transfer.
 const keepAliveInterval = 500 * time.Millisecond
 
-// listing is one request for keys.
-type listing struct {
+// listRequest is one request for keys.
+type listRequest struct {
 	client.Range
-	page    int    // keys on a page
-	scope   uint64 // hash of the range, so that a cursor of another listing is refused
-	resumed string // the cursor of the request; empty: it begins with its range
-	stream  bool
-	summary bool // the last line of a stream says that it is complete
+	pageSize  int    // keys on a page
+	rangeHash uint64 // hash of the range, so that a cursor of another listing is refused
+	resumed   string // the cursor of the request; empty: it begins with its range
+	stream    bool
+	summary   bool // the last line of a stream says that it is complete
 }
 
 // listKeys serves GET of /v1/kv.
 func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
-	q, timeout, err := x.TimedQuery("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
+	q, timeout, err := x.QueryAndTimeout("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
 		"reverse", "limit", "cursor", "values", "count", "summary", "timeout", "separator", "separator_base64")
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
 	if !counts {
 		return srv.sendPage(x, timeout, l)
 	}
-	ctx, cancel, err := x.Enter(timeout, exchange.Listing)
+	ctx, cancel, err := x.AwaitAdmission(timeout, exchange.UseListingGate)
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
 	return srv.sendCount(ctx, x, l)
 }
 
-func parseListing(q exchange.Query, stream bool) (*listing, error) {
-	l := &listing{page: pageKeys, stream: stream}
+func parseListing(q exchange.Query, stream bool) (*listRequest, error) {
+	l := &listRequest{pageSize: defaultPageKeys, stream: stream}
 	hash := xxhash.New()
 	for _, bound := range []struct {
 		name string
@@ -112,7 +112,7 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 		return nil, err
 	}
 	_, _ = hash.Write(l.Separator)
-	l.scope = hash.Sum64()
+	l.rangeHash = hash.Sum64()
 	if l.Reverse, err = q.Bool("reverse"); err != nil {
 		return nil, err
 	}
@@ -128,13 +128,13 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 			return nil, kverr.Newf(kverr.BadRequest,
 				"limit must be a number from 1 to %d; more keys come on the next page, or all in a stream (Accept: %s)", maxPageKeys, ndjson)
 		}
-		l.page = int(n)
+		l.pageSize = int(n)
 		if stream {
 			l.Limit = int(n)
 		}
 	}
 	if text, ok := q.Lookup("cursor"); ok && text != "" {
-		return l, l.resume(text)
+		return l, l.applyCursor(text)
 	}
 	return l, nil
 }
@@ -143,7 +143,7 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 // whatever happens to the cluster.
 const cursorFormat = 1
 
-func (l *listing) cursor(last []byte) string {
+func (l *listRequest) encodeCursor(last []byte) string {
 	if last == nil {
 		return l.resumed
 	}
@@ -151,18 +151,18 @@ func (l *listing) cursor(last []byte) string {
 	if l.Reverse {
 		direction = 1
 	}
-	b := binary.LittleEndian.AppendUint64([]byte{cursorFormat, direction}, l.scope)
+	b := binary.LittleEndian.AppendUint64([]byte{cursorFormat, direction}, l.rangeHash)
 	return exchange.EncodeBase64(append(b, last...))
 }
 
-// resume continues after the last key of the page before.
-func (l *listing) resume(text string) error {
+// applyCursor continues after the last key of the page before.
+func (l *listRequest) applyCursor(text string) error {
 	b, err := exchange.DecodeBase64(text)
 	if err != nil || len(b) < 11 || len(b) > 10+core.MaxKeyBytes || b[0] != cursorFormat || b[1] > 1 {
 		return kverr.New(kverr.BadRequest, "cursor= is none: copy it from next in the page before")
 	}
 	last := b[10:]
-	if l.cursor(last) != exchange.EncodeBase64(b) {
+	if l.encodeCursor(last) != exchange.EncodeBase64(b) {
 		same := "prefix=, start=, end= and reverse="
 		if len(l.Separator) > 0 {
 			same = "separator=, " + same
@@ -180,7 +180,7 @@ func (l *listing) resume(text string) error {
 
 // fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none. A page
 // that runs out of time ends with the keys that it has.
-func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cursor string, err error) {
+func (srv *Server) fillPage(ctx context.Context, l *listRequest, page *pageEncoder) (cursor string, err error) {
 	longest := max(int(srv.core.Limits.MaxAnswerBytes)/2, maxPageBytes*3/2) // keys can be six times as long in JSON
 	var last []byte
 	size, counted := 0, 0
@@ -190,67 +190,67 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 	scanning := admission.WithMeter(ctx, func(bytes int) bool {
 		arrived.Add(int64(bytes))
 		refused.Store(full)
-		return !full && admission.Meter(ctx, bytes)
+		return !full && admission.ChargeBytes(ctx, bytes)
 	})
-	for item, err := range srv.keys.Scan(scanning, l.Range) {
+	for item, err := range srv.store.Scan(scanning, l.Range) {
 		if err != nil && last != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return l.cursor(last), nil
+			return l.encodeCursor(last), nil
 		}
 		if err != nil && !refused.Load() {
 			return "", err
 		}
 		if full {
-			return l.cursor(last), nil
+			return l.encodeCursor(last), nil
 		}
 		if err := page.add(&item, l.Values); err != nil {
 			return "", err
 		}
 		counted += int(arrived.Swap(0))
-		if more := page.size() - counted; more >= streamWrites || more < 0 {
-			if !admission.Meter(ctx, more) {
-				return "", core.ErrNoRoom
+		if more := page.size() - counted; more >= streamWriteBytes || more < 0 {
+			if !admission.ChargeBytes(ctx, more) {
+				return "", core.ErrNoMemory
 			}
 			counted += more
 		}
 		size, last = size+len(item.Key)+len(item.Value), item.Key
-		full = page.keys+page.folders == l.page || page.size() >= longest ||
+		full = page.keyCount+page.folderCount == l.pageSize || page.size() >= longest ||
 			knob.Reached("rest.page-bytes", size, maxPageBytes)
 	}
 	return "", nil
 }
 
-func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *listing) error {
-	l.Limit = l.page + 1 // A full page has a cursor if a key follows it.
-	page, err := exchange.Fetch(x, timeout, exchange.Listing, func(ctx context.Context) (*pageText, int, error) {
+func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *listRequest) error {
+	l.Limit = l.pageSize + 1 // A full page has a cursor if a key follows it.
+	page, err := exchange.AdmitAndRead(x, timeout, exchange.UseListingGate, func(ctx context.Context) (*pageEncoder, int, error) {
 		var slot admission.Ticket
-		defer slot.Leave()
+		defer slot.Release()
 		var noSlot, err error
 		awaitSlot := func() bool {
-			if !srv.core.Pages.Resize(&slot, x.Caller, 1, false) {
-				x.LeaveGate()
-				slot, noSlot = srv.core.Pages.Enter(ctx, admission.Request{Caller: x.Caller, Cost: 1, Steady: true})
+			if !srv.core.CostlyPageSlots.Resize(&slot, x.Caller, 1, false) {
+				x.ReleaseAdmission()
+				slot, noSlot = srv.core.CostlyPageSlots.Enter(ctx, admission.Request{Caller: x.Caller, Cost: 1, PredictableRate: true})
 			}
 			return noSlot == nil
 		}
-		page := newPageText()
-		page.next, err = srv.fillPage(admission.WithCostly(ctx, awaitSlot), l, page)
+		page := newPageEncoder()
+		page.nextCursor, err = srv.fillPage(admission.WithCostlyScanWait(ctx, awaitSlot), l, page)
 		return page, page.size(), cmp.Or(noSlot, err)
 	})
 	if err != nil {
 		return err
 	}
 	defer page.release()
-	if page.next != "" {
+	if page.nextCursor != "" {
 		next := x.Request.URL.Query()
-		next.Set("cursor", page.next)
+		next.Set("cursor", page.nextCursor)
 		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
 	}
-	x.AnswerText(http.StatusOK, "application/json", page.end())
+	x.AnswerText(http.StatusOK, "application/json", page.finish())
 	return nil
 }
 
-func (srv *Server) sendCount(ctx context.Context, x *exchange.Exchange, l *listing) error {
-	n, err := srv.keys.CountKeys(ctx, l.Range)
+func (srv *Server) sendCount(ctx context.Context, x *exchange.Exchange, l *listRequest) error {
+	n, err := srv.store.CountKeys(ctx, l.Range)
 	if err != nil {
 		return err
 	}
@@ -264,30 +264,30 @@ func (srv *Server) sendCount(ctx context.Context, x *exchange.Exchange, l *listi
 
 // listStream sends all keys of a listing, one on each line.
 type listStream struct {
-	exchange *exchange.Exchange
-	listing  *listing
-	text     jsonout.Text // lines that are not yet sent
-	keys     uint64
-	last     []byte
+	exchange     *exchange.Exchange
+	listing      *listRequest
+	pendingLines jsonout.Text // lines that are not yet sent
+	keyCount     uint64
+	lastKey      []byte
 
-	// Its lock also guards noMemory, because the pages of a collection arrive concurrently.
+	// Its lock also guards memoryErr, because the pages of a collection arrive concurrently.
 	keepAlive exchange.KeepAlive
-	noMemory  error
+	memoryErr error
 }
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
-func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
+func (srv *Server) streamKeys(x *exchange.Exchange, l *listRequest) error {
 	x.Memory.Caller = x.Caller
-	s := &listStream{exchange: x, listing: l, text: jsonout.Text{Inline: streamWrites}}
+	s := &listStream{exchange: x, listing: l, pendingLines: jsonout.Text{MaxInlineBytes: streamWriteBytes}}
 	ctx, cancel := srv.untilStop(x.Context())
 	defer cancel()
 	if err := s.addAll(ctx, srv); errors.Is(err, errClientLeft) {
 		return s.abort()
 	} else if err != nil {
-		return s.fail(kverr.As(cmp.Or(context.Cause(ctx), s.noMemory, err)))
+		return s.fail(kverr.As(cmp.Or(context.Cause(ctx), s.memoryErr, err)))
 	}
 	if l.summary {
-		s.text.JSON = append(s.text.JSON, encodeLine(api.KeyTotal{Complete: true, Keys: s.keys})...)
+		s.pendingLines.JSON = append(s.pendingLines.JSON, encodeLine(api.KeyTotal{Complete: true, Keys: s.keyCount})...)
 	}
 	if err := s.flush(); err != nil {
 		return s.abort()
@@ -300,11 +300,11 @@ func (s *listStream) addAll(ctx context.Context, srv *Server) error {
 	job := s.keepAlive.OnProgress(ctx, keepAliveInterval, s.sendKeepAlive)
 	defer s.keepAlive.Stop()
 	job = admission.WithMeter(job, func(bytes int) bool { return s.awaitMemory(ctx, bytes) })
-	for item, err := range srv.keys.Export(job, s.listing.Range) {
+	for item, err := range srv.store.Export(job, s.listing.Range) {
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = s.add(&item, int(2*srv.core.Limits.MaxValueBytes))
 		}
-		if limit := s.listing.Limit; err != nil || limit > 0 && s.keys == uint64(limit) {
+		if limit := s.listing.Limit; err != nil || limit > 0 && s.keyCount == uint64(limit) {
 			return err
 		}
 	}
@@ -315,13 +315,13 @@ func (s *listStream) addAll(ctx context.Context, srv *Server) error {
 func (s *listStream) add(item *client.Item, longest int) error {
 	s.keepAlive.Lock()
 	defer s.keepAlive.Unlock()
-	appendKey(&s.text, item, s.listing.Values, longest)
-	s.exchange.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
+	appendKey(&s.pendingLines, item, s.listing.Values, longest)
+	s.exchange.Memory.Set(max(s.pendingLines.RetainedBytes()-streamWriteBytes, 0)) // a connection has memory for one write
 	if item.Attributes.ContentType != tree.PartType {
-		s.last = item.Key
-		s.keys++
+		s.lastKey = item.Key
+		s.keyCount++
 	}
-	if s.text.Held() < streamWrites {
+	if s.pendingLines.RetainedBytes() < streamWriteBytes {
 		return nil
 	}
 	if _, err := s.exchange.Rights(); err != nil {
@@ -342,7 +342,7 @@ func (s *listStream) sendKeepAlive() {
 	if x.Status == 0 {
 		x.BeginStream(ndjson)
 	}
-	_ = x.FlushWithin(listPatience, []byte("\n")) // The next write returns the same error.
+	_ = x.FlushWithin(listWriteTimeout, []byte("\n")) // The next write returns the same error.
 }
 
 // awaitMemory is the meter of a stream, which cannot start again and therefore waits where it is.
@@ -350,13 +350,13 @@ func (s *listStream) awaitMemory(ctx context.Context, bytes int) bool {
 	s.keepAlive.Lock()
 	defer s.keepAlive.Unlock()
 	switch x := s.exchange; {
-	case s.noMemory != nil:
+	case s.memoryErr != nil:
 	case x.Status == 0:
-		s.noMemory = x.AwaitMemory(&x.Memory, bytes)
+		s.memoryErr = x.AwaitMemory(&x.Memory, bytes)
 	default:
-		s.noMemory = x.Memory.Wait(ctx, admission.Request{Cost: bytes, Deadline: time.Now().Add(listPatience)})
+		s.memoryErr = x.Memory.WaitAdd(ctx, admission.Request{Cost: bytes, Deadline: time.Now().Add(listWriteTimeout)})
 	}
-	return s.noMemory == nil
+	return s.memoryErr == nil
 }
 
 // flush sends the collected lines. The first call sends the header, also if there are no lines.
@@ -366,16 +366,16 @@ func (s *listStream) flush() error {
 		x.BeginStream(ndjson)
 	}
 	defer x.Memory.Close()
-	return x.DrainWithin(listPatience, &s.text)
+	return x.DrainWithin(listWriteTimeout, &s.pendingLines)
 }
 
 // fail ends a stream that cannot be completed. If nothing was sent, the answer is the error.
 func (s *listStream) fail(e *kverr.Error) error {
-	if s.exchange.Status == 0 && s.text.Held() == 0 {
+	if s.exchange.Status == 0 && s.pendingLines.RetainedBytes() == 0 {
 		return e
 	}
-	s.text.JSON = append(s.text.JSON, encodeLine(map[string]any{
-		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.cursor(s.last),
+	s.pendingLines.JSON = append(s.pendingLines.JSON, encodeLine(map[string]any{
+		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.encodeCursor(s.lastKey),
 	})...)
 	if s.flush() == nil {
 		flushBeforeAbort(s.exchange)
@@ -386,6 +386,6 @@ func (s *listStream) fail(e *kverr.Error) error {
 // abort breaks the connection, so that the client does not take the keys for all.
 func (s *listStream) abort() error {
 	s.exchange.CountUnsent()
-	httpconn.BreakOff(s.exchange.Request)
+	httpconn.ResetOnClose(s.exchange.Request)
 	panic(http.ErrAbortHandler)
 }

@@ -26,7 +26,7 @@ func viewKey(item *client.Item, values bool) api.Key {
 	if !values {
 		return k
 	}
-	k.ContentType, k.ContentEncoding = textOf(a.ContentType), textOf(a.ContentEncoding)
+	k.ContentType, k.ContentEncoding = headerToUTF8(a.ContentType), headerToUTF8(a.ContentEncoding)
 	k.Meta, k.MetaBase64 = splitMeta(a.Metadata)
 	if utf8.Valid(item.Value) {
 		text := string(item.Value)
@@ -37,8 +37,8 @@ func viewKey(item *client.Item, values bool) api.Key {
 	return k
 }
 
-// outlineKey is viewKey with a placeholder for the value, which jsonout.Text.Object replaces.
-func outlineKey(item client.Item, values bool) api.Key {
+// viewKeyWithPlaceholder is viewKey with a placeholder for the value, which jsonout.Text.Object replaces.
+func viewKeyWithPlaceholder(item client.Item, values bool) api.Key {
 	if utf8.Valid(item.Value) {
 		item.Value = nil
 	} else {
@@ -52,8 +52,8 @@ func appendLineString(to, s []byte) []byte {
 	return jsontext.EscapeLineEnds(appendPageString(to, s), len(to))
 }
 
-// appendShortString appends a string with only the escapes that a line needs.
-func appendShortString(to, s []byte) []byte {
+// appendMinimallyEscaped appends a string with only the escapes that a line needs.
+func appendMinimallyEscaped(to, s []byte) []byte {
 	return jsontext.EscapeLineEnds(jsontext.AppendString(to, s), len(to))
 }
 
@@ -68,7 +68,7 @@ func appendKey(to *jsonout.Text, item *client.Item, values bool, longest int) {
 	}
 	text := to.JSON
 	if utf8.Valid(item.Key) {
-		text = appendShortString(append(text, `{"key":`...), item.Key)
+		text = appendMinimallyEscaped(append(text, `{"key":`...), item.Key)
 	} else {
 		text = jsonout.Base64(append(text, `{"key_base64":`...), item.Key)
 	}
@@ -78,8 +78,8 @@ func appendKey(to *jsonout.Text, item *client.Item, values bool, longest int) {
 	if values {
 		to.JSON = text
 		appendValue(to, item.Value, longest)
-		text = appendField(to.JSON, `,"content_type":`, textOf(a.ContentType))
-		text = appendField(text, `,"content_encoding":`, textOf(a.ContentEncoding))
+		text = appendField(to.JSON, `,"content_type":`, headerToUTF8(a.ContentType))
+		text = appendField(text, `,"content_encoding":`, headerToUTF8(a.ContentEncoding))
 		plain, encoded := splitMeta(a.Metadata)
 		text = appendMeta(text, `,"meta":{`, plain)
 		text = jsontext.EscapeLineEnds(appendMeta(text, `,"meta_base64":{`, encoded), len(to.JSON))
@@ -95,15 +95,15 @@ func appendValue(to *jsonout.Text, value []byte, longest int) {
 	asText := utf8.Valid(value)
 	if asText && len(`,"value":""`)+len(value)*len(`\u0000`) > longest {
 		trial := jsonout.Text{JSON: []byte(`,"value":`)}
-		trial.String(value, jsontext.AppendString)
+		trial.AppendString(value, jsontext.AppendString)
 		asText = trial.Len() <= longest
 	}
 	if asText {
 		to.JSON = append(to.JSON, `,"value":`...)
-		to.String(value, appendShortString)
+		to.AppendString(value, appendMinimallyEscaped)
 	} else {
 		to.JSON = append(to.JSON, `,"value_base64":`...)
-		to.String(value, nil)
+		to.AppendString(value, nil)
 	}
 }
 
@@ -136,8 +136,8 @@ func splitMeta(meta map[string]string) (plain, encoded map[string]string) {
 	return plain, encoded
 }
 
-// textOf returns a content type or encoding as text. One that is not UTF-8 is taken for ISO 8859-1, as HTTP did.
-func textOf(field string) string {
+// headerToUTF8 returns a content type or encoding as text. One that is not UTF-8 is taken for ISO 8859-1, as HTTP did.
+func headerToUTF8(field string) string {
 	if utf8.ValidString(field) {
 		return field
 	}

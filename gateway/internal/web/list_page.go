@@ -11,14 +11,14 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// pageText is the JSON of a page of keys, byte for byte as Exchange.SendJSON writes an api.Keys. encoding/json would take more time
-// than all other steps of a listing together, so pageText writes the usual keys itself.
-type pageText struct {
+// pageEncoder is the JSON of a page of keys, byte for byte as Exchange.SendJSON writes an api.Keys. encoding/json would take more time
+// than all other steps of a listing together, so pageEncoder writes the usual keys itself.
+type pageEncoder struct {
 	jsonout.Text
-	keys int
-	next string // the cursor of the next page; empty: this is the last
+	keyCount   int
+	nextCursor string // the cursor of the next page; empty: this is the last
 
-	folders                  int
+	folderCount              int
 	prefixes, prefixesBase64 []byte // the elements of these arrays, each after a comma
 }
 
@@ -27,24 +27,24 @@ const inlinePageBytes = 256 << 10
 
 const pageStart = "{\n  \"keys\": ["
 
-var pageTexts = sync.Pool{New: func() any { return new(pageText) }}
+var pageEncoderPool = sync.Pool{New: func() any { return new(pageEncoder) }}
 
-// newPageText returns an empty page. The caller must release it.
-func newPageText() *pageText {
-	p := pageTexts.Get().(*pageText)
-	*p = pageText{Text: jsonout.Text{JSON: append(p.JSON, pageStart...), Inline: inlinePageBytes}}
+// newPageEncoder returns an empty page. The caller must release it.
+func newPageEncoder() *pageEncoder {
+	p := pageEncoderPool.Get().(*pageEncoder)
+	*p = pageEncoder{Text: jsonout.Text{JSON: append(p.JSON, pageStart...), MaxInlineBytes: inlinePageBytes}}
 	return p
 }
 
-func (p *pageText) size() int { return p.Held() + len(p.prefixes) + len(p.prefixesBase64) }
+func (p *pageEncoder) size() int { return p.RetainedBytes() + len(p.prefixes) + len(p.prefixesBase64) }
 
-func (p *pageText) release() {
+func (p *pageEncoder) release() {
 	p.Reset()
-	pageTexts.Put(p)
+	pageEncoderPool.Put(p)
 }
 
 // add adds a key or a folder. values adds its value and attributes.
-func (p *pageText) add(item *client.Item, values bool) error {
+func (p *pageEncoder) add(item *client.Item, values bool) error {
 	if item.Folder {
 		p.addFolder(item.Key)
 		return nil
@@ -53,20 +53,20 @@ func (p *pageText) add(item *client.Item, values bool) error {
 	if need := len(item.Key) + 256; cap(text)-len(text) < need {
 		text = append(make([]byte, 0, 2*len(text)+need), text...) // append would grow it by only a quarter
 	}
-	p.keys++
-	if p.keys > 1 {
+	p.keyCount++
+	if p.keyCount > 1 {
 		text = append(text, ',')
 	}
 	text = append(text, "\n    "...)
 	usual := len(item.Key) > 0 && utf8.Valid(item.Key) && a.Expires.IsZero() &&
 		(!values || utf8.Valid(item.Value) && a.ContentEncoding == "" && len(a.Metadata) == 0)
 	if !usual {
-		encoded, err := json.MarshalIndent(outlineKey(*item, values), "    ", "  ")
+		encoded, err := json.MarshalIndent(viewKeyWithPlaceholder(*item, values), "    ", "  ")
 		if err != nil {
 			return fmt.Errorf("encoding the answer: %w", err)
 		}
 		p.JSON = text
-		p.Object(encoded, item.Value, appendPageString)
+		p.AppendObject(encoded, item.Value, appendPageString)
 		return nil
 	}
 	text = appendPageString(append(text, "{\n      \"key\": "...), item.Key)
@@ -74,18 +74,18 @@ func (p *pageText) add(item *client.Item, values bool) error {
 	text = strconv.AppendUint(append(text, ",\n      \"bytes\": "...), item.Size, 10)
 	if values {
 		p.JSON = append(text, ",\n      \"value\": "...)
-		p.String(item.Value, appendPageString)
+		p.AppendString(item.Value, appendPageString)
 		text = p.JSON
 	}
 	if values && a.ContentType != "" {
-		text = appendPageString(append(text, ",\n      \"content_type\": "...), textOf(a.ContentType))
+		text = appendPageString(append(text, ",\n      \"content_type\": "...), headerToUTF8(a.ContentType))
 	}
 	p.JSON = append(text, "\n    }"...)
 	return nil
 }
 
-func (p *pageText) addFolder(name []byte) {
-	p.folders++
+func (p *pageEncoder) addFolder(name []byte) {
+	p.folderCount++
 	if utf8.Valid(name) {
 		p.prefixes = appendPageString(append(p.prefixes, ",\n    "...), name)
 	} else {
@@ -93,22 +93,22 @@ func (p *pageText) addFolder(name []byte) {
 	}
 }
 
-func (p *pageText) addArray(name string, elements []byte) {
+func (p *pageEncoder) addArray(name string, elements []byte) {
 	if len(elements) > 0 {
 		p.JSON = fmt.Appendf(p.JSON, ",\n  %q: [%s\n  ]", name, elements[1:])
 	}
 }
 
-// end returns the whole text.
-func (p *pageText) end() *jsonout.Text {
-	if p.keys > 0 {
+// finish returns the whole text.
+func (p *pageEncoder) finish() *jsonout.Text {
+	if p.keyCount > 0 {
 		p.JSON = append(p.JSON, "\n  "...)
 	}
 	p.JSON = append(p.JSON, ']')
 	p.addArray("prefixes", p.prefixes)
 	p.addArray("prefixes_base64", p.prefixesBase64)
-	if p.next != "" {
-		p.JSON = appendPageString(append(p.JSON, ",\n  \"next\": "...), p.next)
+	if p.nextCursor != "" {
+		p.JSON = appendPageString(append(p.JSON, ",\n  \"next\": "...), p.nextCursor)
 	}
 	p.JSON = append(p.JSON, "\n}\n"...)
 	return &p.Text
@@ -120,20 +120,20 @@ func appendPageString[T string | []byte](text []byte, s T) []byte {
 	from := 0
 	for i := 0; i < len(s); i++ {
 		for ; i+8 < len(s); i += 8 { // A large page passes here twice, and few of its bytes need an escape.
-			b, plain := s[i:i+8], &plainInPage
+			b, plain := s[i:i+8], &needsNoEscape
 			if plain[b[0]]&plain[b[1]]&plain[b[2]]&plain[b[3]]&plain[b[4]]&plain[b[5]]&plain[b[6]]&plain[b[7]] == 0 {
 				break
 			}
 		}
-		for i+1 < len(s) && plainInPage[s[i]] == 1 {
+		for i+1 < len(s) && needsNoEscape[s[i]] == 1 {
 			i++
 		}
 		c := s[i]
-		if plainInPage[c] == 1 {
+		if needsNoEscape[c] == 1 {
 			continue
 		}
 		escape, length := pageEscapes[c], 1
-		if c == lineEndsLead {
+		if c == lineSeparatorLeadByte {
 			if s[i+1] != 0x80 || s[i+2]&^1 != 0xa8 {
 				continue
 			}
@@ -144,14 +144,14 @@ func appendPageString[T string | []byte](text []byte, s T) []byte {
 	return append(append(text, s[from:]...), '"')
 }
 
-// lineEndsLead is the first of the three bytes of U+2028 and U+2029.
-const lineEndsLead = 0xe2
+// lineSeparatorLeadByte is the first of the three bytes of U+2028 and U+2029.
+const lineSeparatorLeadByte = 0xe2
 
-// pageEscapes has what encoding/json writes for the ASCII characters that it escapes. plainInPage is 1 for the
+// pageEscapes has what encoding/json writes for the ASCII characters that it escapes. needsNoEscape is 1 for the
 // bytes that never begin an escape.
-var plainInPage, pageEscapes = func() (plain [256]byte, escapes [256]string) {
+var needsNoEscape, pageEscapes = func() (plain [256]byte, escapes [256]string) {
 	for c := range plain {
-		if c != lineEndsLead {
+		if c != lineSeparatorLeadByte {
 			plain[c] = 1
 		}
 		if quoted, err := json.Marshal(string(rune(c))); c < utf8.RuneSelf && err == nil && len(quoted) > len(`"c"`) {

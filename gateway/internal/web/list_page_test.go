@@ -31,16 +31,16 @@ func FuzzPageText(f *testing.F) {
 		} {
 			for keys := range 4 {
 				item := client.Item{Key: []byte(key), Version: 7, Size: uint64(len(value)), Value: []byte(value), Attributes: a}
-				page, want := newPageText(), api.Keys{Keys: []api.Key{}, Next: textOf(other)}
-				page.Inline = keys % 2 * inlinePageBytes
+				page, want := newPageEncoder(), api.Keys{Keys: []api.Key{}, Next: headerToUTF8(other)}
+				page.MaxInlineBytes = keys % 2 * inlinePageBytes
 				for i := range keys {
 					require.NoError(t, page.add(&item, i != 1))
 					want.Keys = append(want.Keys, viewKey(&item, i != 1))
 				}
 				text, err := json.MarshalIndent(want, "", "  ")
 				require.NoError(t, err)
-				page.next = want.Next
-				require.Equal(t, string(text)+"\n", string(encoded(page.end())))
+				page.nextCursor = want.Next
+				require.Equal(t, string(text)+"\n", string(encoded(page.finish())))
 				page.release()
 			}
 		}

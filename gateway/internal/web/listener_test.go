@@ -69,13 +69,13 @@ func TestAClientThatHasFinishedSendingGetsItsAnswer(t *testing.T) {
 
 // TestConnectionsAreShared has a flood, a modest client and a probe behind one proxy.
 func TestConnectionsAreShared(t *testing.T) {
-	const slots, lobby, callers = 32, 8, 50
+	const slots, queueSize, callers = 32, 8, 50
 	h := start(t, func(c *settings) {
-		c.MaxConnections, c.MaxWaitingConnections, c.TrustedProxies = slots, lobby, []string{"127.0.0.1"}
+		c.MaxConnections, c.MaxWaitingConnections, c.TrustedProxies = slots, queueSize, []string{"127.0.0.1"}
 	})
 	h.twin.put("held", "v", client.Attributes{})
 	began, release := h.hold()
-	stats := h.server.core.Connections.Stats
+	stats := h.server.core.ConnSlots.Stats
 	var flood []net.Conn
 	for i := range callers {
 		flood = append(flood, h.send("GET /v1/kv/held", "X-Forwarded-For: 10.0.0.1"))
@@ -85,7 +85,7 @@ func TestConnectionsAreShared(t *testing.T) {
 	}
 	require.Equal(t, 200, h.do(http.MethodGet, "/livez", nil).StatusCode)
 	require.Equal(t, 200, h.do(http.MethodGet, "/v1/cluster", nil, "X-Forwarded-For: 10.0.0.1").StatusCode)
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", []byte("v"), "X-Forwarded-For: 10.0.0.2").StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"k", []byte("v"), "X-Forwarded-For: 10.0.0.2").StatusCode)
 	require.Less(t, len(began), slots)
 
 	for _, c := range flood[callers-2:] { // they are refused, and go on sending
@@ -102,17 +102,17 @@ func TestConnectionsAreShared(t *testing.T) {
 		}
 	}
 	require.EqualValues(t, stats().Refused, refused)
-	require.InDelta(t, callers-slots*7/8-lobby, refused, 4)
+	require.InDelta(t, callers-slots*7/8-queueSize, refused, 4)
 }
 
-// TestTheLobbyKeepsOnlyClientsThatWait: otherwise, each slot would go to a caller that has given up, and no flood would show.
-func TestTheLobbyKeepsOnlyClientsThatWait(t *testing.T) {
+// TestTheAcceptQueueKeepsOnlyClientsThatWait: otherwise, each slot would go to a caller that has given up, and no flood would show.
+func TestTheAcceptQueueKeepsOnlyClientsThatWait(t *testing.T) {
 	h := start(t, func(c *settings) { c.MaxConnections = 1 })
 	began, release := h.hold()
 	h.send("DELETE /v1/kv/held", "Connection: close")
 	<-began
 	waiting := func(n int) {
-		await.Until(t, fmt.Sprint(n, " connections to wait"), func() bool { return h.server.core.Connections.Stats().Waiting == n })
+		await.Until(t, fmt.Sprint(n, " connections to wait"), func() bool { return h.server.core.ConnSlots.Stats().Waiting == n })
 	}
 	leaves := h.send("DELETE /v1/kv/held")
 	waiting(1)
@@ -132,13 +132,13 @@ func TestTheLobbyKeepsOnlyClientsThatWait(t *testing.T) {
 func TestBodiesAreShared(t *testing.T) {
 	const size, uploads = 100_000, 20
 	h := start(t, func(c *settings) { c.MaxValueBytes, c.MaxBodyBytes, c.BodyGrace = size, 16*size, time.Hour })
-	bodies := h.server.core.Bodies
+	bodies := h.server.core.BodyMemory
 	var slow []net.Conn
 	for range uploads {
 		slow = append(slow, h.send("PUT /v1/kv/k", "Authorization: Bearer uploader", fmt.Sprint("Content-Length: ", size)))
 	}
 	await.Until(t, "all uploads to begin", func() bool { return int(bodies.Used())/size+bodies.Stats().Waiting == uploads })
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", make([]byte, size)).StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"k", make([]byte, size)).StatusCode)
 	var all sync.WaitGroup
 	for _, c := range slow {
 		all.Go(func() {
@@ -154,8 +154,8 @@ func TestBodiesAreShared(t *testing.T) {
 
 func TestAnUploadEndsWithItsClientWhileItWaits(t *testing.T) {
 	h := start(t)
-	bodies := h.server.core.Bodies
-	bodies.Force(bodies.Limit())
+	bodies := h.server.core.BodyMemory
+	bodies.ForceAdd(bodies.Limit())
 	c := h.send("PUT /v1/kv/k?timeout=1m", "Content-Length: 100000")
 	await.Until(t, "the upload to wait", func() bool { return bodies.Stats().Waiting == 1 })
 	began := time.Now()
@@ -180,8 +180,8 @@ func TestForwardedAddresses(t *testing.T) {
 		{"[::ffff:10.0.0.1]:5", "10.2.2.2", "10.2.2.2"},
 	} {
 		lines := strings.Split(c.header, "\n")
-		assert.Equal(t, c.want, core.ClientName("", trusted.sender(c.from, lines)), "%+v", c)
-		assert.Equal(t, c.from, proxies(nil).sender(c.from, lines), "no proxy is trusted")
+		assert.Equal(t, c.want, core.ClientName("", trusted.clientAddress(c.from, lines)), "%+v", c)
+		assert.Equal(t, c.from, trustedProxies(nil).clientAddress(c.from, lines), "no proxy is trusted")
 	}
 	_, err = parseProxies([]string{"proxy.example.org"})
 	require.ErrorContains(t, err, "proxy.example.org")
@@ -193,7 +193,7 @@ func FuzzForwardedFor(f *testing.F) {
 	trusted, err := parseProxies([]string{"10.0.0.0/8"})
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, invented string) {
-		require.Equal(t, "192.0.2.7", trusted.sender("10.0.0.1:5", []string{invented + ", 192.0.2.7"}))
-		require.NotEmpty(t, trusted.sender("10.0.0.1:5", []string{invented}))
+		require.Equal(t, "192.0.2.7", trusted.clientAddress("10.0.0.1:5", []string{invented + ", 192.0.2.7"}))
+		require.NotEmpty(t, trusted.clientAddress("10.0.0.1:5", []string{invented}))
 	})
 }

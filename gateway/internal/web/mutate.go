@@ -28,7 +28,7 @@ func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
 		return err
 	}
 	attributes, some, err := parseAttributes(r.Header)
-	if err := cmp.Or(err, refusePart(r.Header, r.ContentLength)); err != nil {
+	if err := cmp.Or(err, checkContentRange(r.Header, r.ContentLength)); err != nil {
 		return err
 	}
 	if some {
@@ -39,25 +39,25 @@ func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
 	}
 	body, release, err := x.ReadBody()
 	defer release()
-	if err := cmp.Or(err, refusePart(r.Header, int64(len(body)))); err != nil { // a body in chunks has no size before
+	if err := cmp.Or(err, checkContentRange(r.Header, int64(len(body)))); err != nil { // a body in chunks has no size before
 		return err
 	}
-	m.identify(r, func(h *fingerprint) {
-		h.number(int64(ttl))
-		h.attributes(&attributes)
-		h.bytes(body)
+	m.addIdempotencyKey(r, func(h *fingerprint) {
+		h.writeInt(int64(ttl))
+		h.writeAttributes(&attributes)
+		h.writeBytes(body)
 	})
-	x.Waits = time.Now()
+	x.LatencyStart = time.Now()
 	return srv.mutate(x, &m, admission.Cost(1, len(body)), func(ctx context.Context) error {
-		return srv.unlessLocked(ctx, x, &m, func() error { return srv.storeValue(ctx, x, &m, body) })
+		return srv.writeUnlessLocked(ctx, x, &m, func() error { return srv.storeValue(ctx, x, &m, body) })
 	})
 }
 
 // storeValue writes the value of a PUT, and answers.
 func (srv *Server) storeValue(ctx context.Context, x *exchange.Exchange, m *mutation, body []byte) error {
-	result, err := srv.keys.Put(ctx, m.key, body, append(m.options, client.WantExisted())...)
-	x.Node = time.Since(x.Waits)
-	x.SetOrigin(&result)
+	result, err := srv.store.Put(ctx, m.key, body, append(m.options, client.WantExisted())...)
+	x.ClusterLatency = time.Since(x.LatencyStart)
+	x.SetServedBy(&result)
 	if err != nil {
 		return err
 	}
@@ -74,16 +74,16 @@ func (srv *Server) storeValue(ctx context.Context, x *exchange.Exchange, m *muta
 func (srv *Server) deleteKey(x *exchange.Exchange, r *http.Request) error {
 	m, err := parseMutation(x, r)
 	if err == nil {
-		err = cmp.Or(refusePart(r.Header, -1), x.NoBody())
+		err = cmp.Or(checkContentRange(r.Header, -1), x.RequireNoBody())
 	}
 	if err != nil {
 		return err
 	}
-	m.identify(r, func(*fingerprint) {})
+	m.addIdempotencyKey(r, func(*fingerprint) {})
 	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
 		result, err := srv.core.Client.Delete(ctx, m.key, m.options...)
-		x.Node = time.Since(x.Started)
-		x.SetOrigin(&result)
+		x.ClusterLatency = time.Since(x.Started)
+		x.SetServedBy(&result)
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 	}
 	m, err := parseMutation(x, r, "incr", "ttl")
 	if err == nil {
-		err = x.NoBody()
+		err = x.RequireNoBody()
 	}
 	if err != nil {
 		return err
@@ -116,51 +116,51 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 	if ttl > 0 {
 		m.options = append(m.options, client.TTLIfNew(ttl))
 	}
-	m.identify(r, func(h *fingerprint) {
-		h.number(delta)
+	m.addIdempotencyKey(r, func(h *fingerprint) {
+		h.writeInt(delta)
 		if ttl > 0 { // without a TTL, the hash must equal that of older gateways
-			h.number(int64(ttl))
+			h.writeInt(int64(ttl))
 		}
 	})
 	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
 		number, result, err := srv.core.Client.Incr(ctx, m.key, delta, m.options...)
-		x.Node = time.Since(x.Started)
-		x.SetOrigin(&result)
+		x.ClusterLatency = time.Since(x.Started)
+		x.SetServedBy(&result)
 		if err != nil {
 			return err
 		}
 		x.SetETag(result.Version)
-		x.AnswerAs(http.StatusOK, "text/plain; charset=utf-8", strconv.AppendInt(nil, number, 10))
+		x.AnswerWithType(http.StatusOK, "text/plain; charset=utf-8", strconv.AppendInt(nil, number, 10))
 		return nil
 	})
 }
 
 // mutation is the common part of PUT, POST, PATCH and DELETE.
 type mutation struct {
-	key        []byte
-	query      exchange.Query
-	conditions client.Condition
-	options    []client.Option
-	timeout    time.Duration // 0: not set
-	current    bool          // a 412 has the value
+	key              []byte
+	query            exchange.Query
+	conditions       client.Condition
+	options          []client.Option
+	timeout          time.Duration // 0: not set
+	withCurrentValue bool          // a 412 has the value
 }
 
 // mutate calls write in the request's turn.
 func (srv *Server) mutate(x *exchange.Exchange, m *mutation, cost int, write func(context.Context) error) error {
 	run := func(timeout time.Duration) error {
-		ctx, cancel, err := x.Enter(timeout, cost)
+		ctx, cancel, err := x.AwaitAdmission(timeout, cost)
 		if err != nil {
 			return err
 		}
 		defer cancel()
 		return write(ctx)
 	}
-	if !m.current {
+	if !m.withCurrentValue {
 		return run(m.timeout)
 	}
 	// A PATCH of an absent key returns 404, whatever its condition is.
-	c := keyCondition{Condition: m.conditions, key: m.key, mayBeGone: x.Request.Method == http.MethodPatch}
-	return srv.withCurrent(x, m.timeout, []keyCondition{c}, run)
+	c := keyCondition{Condition: m.conditions, key: m.key, allowAbsent: x.Request.Method == http.MethodPatch}
+	return srv.writeReportingCurrent(x, m.timeout, []keyCondition{c}, run)
 }
 
 // parseMutation parses the request except for its body and the values of parameters. These are the query parameters
@@ -169,10 +169,10 @@ func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) 
 	if m.key, err = keyFromPath(r.URL); err != nil {
 		return m, err
 	}
-	if m.query, m.timeout, err = x.TimedQuery(append(parameters, "timeout", "current")...); err != nil {
+	if m.query, m.timeout, err = x.QueryAndTimeout(append(parameters, "timeout", "current")...); err != nil {
 		return m, err
 	}
-	if m.current, err = m.query.Bool("current"); err != nil {
+	if m.withCurrentValue, err = m.query.Bool("current"); err != nil {
 		return m, err
 	}
 	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
@@ -196,18 +196,18 @@ func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) 
 func (m *mutation) ttl(h http.Header) (time.Duration, error) {
 	s, ok := m.query.Lookup("ttl")
 	if !ok {
-		return 0, refuseOtherTTL(h, 0)
+		return 0, checkTTLHeader(h, 0)
 	}
 	if strings.EqualFold(s, api.NoTTL) {
 		m.options = append(m.options, client.NoDefaultTTL())
-		return 0, refuseOtherTTL(h, 0)
+		return 0, checkTTLHeader(h, 0)
 	}
 	d, ok := exchange.ParseTTL(s)
 	if !ok {
 		return 0, kverr.Newf(kverr.BadRequest,
 			`ttl= must be a duration such as "30s", "1h30m", "7d", or seconds such as "30", from 1ms to 100 years (36500d)`)
 	}
-	return d, refuseOtherTTL(h, d)
+	return d, checkTTLHeader(h, d)
 }
 
 // delta returns the number in incr=.

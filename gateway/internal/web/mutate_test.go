@@ -22,47 +22,47 @@ func TestTTL(t *testing.T) {
 		"0.5": 500 * time.Millisecond, "1ms": time.Millisecond, "876000h": core.MaxTTL, "1d": 24 * time.Hour, "5%20min": 5 * time.Minute, "5+min": 5 * time.Minute,
 		"36500d": core.MaxTTL,
 	} {
-		require.Equal(t, 2, h.do(http.MethodPut, keyPrefix+"k?ttl="+text, []byte("v")).StatusCode/100, text)
+		require.Equal(t, 2, h.do(http.MethodPut, keyPathPrefix+"k?ttl="+text, []byte("v")).StatusCode/100, text)
 		require.Equal(t, want, h.twin.values["k"].TTL, text)
 	}
-	h.do(http.MethodPut, keyPrefix+"k?ttl=1500ms", []byte("v"))
+	h.do(http.MethodPut, keyPathPrefix+"k?ttl=1500ms", []byte("v"))
 	for _, method := range []string{http.MethodGet, http.MethodHead} {
-		require.Equal(t, "2", h.do(method, keyPrefix+"k", nil).Header.Get("Kring-TTL"), "rounded up")
+		require.Equal(t, "2", h.do(method, keyPathPrefix+"k", nil).Header.Get("Kring-TTL"), "rounded up")
 	}
 	for _, bad := range []string{"", "0", "0s", "-1s", "soon", "1x", "5M", "0.0001", "876001h", "1e9", "99999999999999999999", "1s&ttl=2s"} {
-		a := h.do(http.MethodPut, keyPrefix+"k?ttl="+bad, []byte("other"))
+		a := h.do(http.MethodPut, keyPathPrefix+"k?ttl="+bad, []byte("other"))
 		require.Equal(t, 400, a.StatusCode, bad)
 		require.Contains(t, a.problem(t).Detail, "ttl=", bad)
 	}
 	require.Equal(t, "v", string(h.twin.values["k"].Value))
-	h.do(http.MethodPut, keyPrefix+"k", []byte("v"))
-	require.Empty(t, h.do(http.MethodGet, keyPrefix+"k", nil).Header.Get("Kring-TTL"), "a PUT without it stores permanently")
+	h.do(http.MethodPut, keyPathPrefix+"k", []byte("v"))
+	require.Empty(t, h.do(http.MethodGet, keyPathPrefix+"k", nil).Header.Get("Kring-TTL"), "a PUT without it stores permanently")
 }
 
 func TestIncr(t *testing.T) {
 	h := start(t)
-	const base64 = keyBase64Prefix + "Y291bnRlcg" // counter
+	const base64 = keyBase64PathPrefix + "Y291bnRlcg" // counter
 	for _, step := range []struct{ path, number string }{
-		{keyPrefix + "counter?incr=5", "5"}, {base64 + "?incr=-7", "-2"}, {keyPrefix + "counter?incr=0", "-2"},
-		{keyPrefix + "counter?incr=9223372036854775807&timeout=1s", "9223372036854775805"},
+		{keyPathPrefix + "counter?incr=5", "5"}, {base64 + "?incr=-7", "-2"}, {keyPathPrefix + "counter?incr=0", "-2"},
+		{keyPathPrefix + "counter?incr=9223372036854775807&timeout=1s", "9223372036854775805"},
 	} {
 		a := h.do(http.MethodPost, step.path, nil)
 		require.Equal(t, 200, a.StatusCode, "%s", a.body)
 		require.Equal(t, step.number, string(a.body))
 		require.Equal(t, "text/plain; charset=utf-8", a.Header.Get("Content-Type"))
 		require.NotEmpty(t, a.Header.Get("Kring-Node"))
-		got := h.do(http.MethodGet, keyPrefix+"counter", nil)
+		got := h.do(http.MethodGet, keyPathPrefix+"counter", nil)
 		require.Equal(t, step.number, string(got.body))
 		require.Equal(t, got.Header.Get("ETag"), a.Header.Get("ETag"))
 	}
 
-	etag := h.do(http.MethodGet, keyPrefix+"counter", nil).Header.Get("ETag")
-	require.Equal(t, 412, h.do(http.MethodPost, keyPrefix+"counter?incr=1", nil, `If-Match: "1"`).StatusCode)
-	require.Equal(t, 200, h.do(http.MethodPost, keyPrefix+"counter?incr=1", nil, "If-Match: "+etag).StatusCode)
-	require.Equal(t, 412, h.do(http.MethodPost, keyPrefix+"counter?incr=1", nil, "If-None-Match: *").StatusCode)
+	etag := h.do(http.MethodGet, keyPathPrefix+"counter", nil).Header.Get("ETag")
+	require.Equal(t, 412, h.do(http.MethodPost, keyPathPrefix+"counter?incr=1", nil, `If-Match: "1"`).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodPost, keyPathPrefix+"counter?incr=1", nil, "If-Match: "+etag).StatusCode)
+	require.Equal(t, 412, h.do(http.MethodPost, keyPathPrefix+"counter?incr=1", nil, "If-None-Match: *").StatusCode)
 
-	h.do(http.MethodPut, keyPrefix+"text", []byte("five"))
-	a := h.do(http.MethodPost, keyPrefix+"text?incr=1", nil)
+	h.do(http.MethodPut, keyPathPrefix+"text", []byte("five"))
+	a := h.do(http.MethodPost, keyPathPrefix+"text?incr=1", nil)
 	require.Equal(t, 409, a.StatusCode)
 	p := a.problem(t)
 	require.Equal(t, "not_a_number", p.Code)
@@ -70,32 +70,32 @@ func TestIncr(t *testing.T) {
 	require.Empty(t, a.Header.Get("Retry-After"))
 
 	for _, bad := range []string{"", "?incr=", "?incr=1.5", "?incr=9223372036854775808", "?incr=one", "?incr=1&ttl=never", "?incr=1&incr=2"} {
-		require.Equal(t, 400, h.do(http.MethodPost, keyPrefix+"counter"+bad, nil).StatusCode, bad)
+		require.Equal(t, 400, h.do(http.MethodPost, keyPathPrefix+"counter"+bad, nil).StatusCode, bad)
 	}
-	require.Equal(t, 400, h.do(http.MethodPost, keyPrefix+"counter?incr=1", []byte("1")).StatusCode, "a body")
-	require.Equal(t, 200, h.do(http.MethodPost, keyPrefix+"counter?incr=1", []byte{}).StatusCode, "an empty one")
-	require.Equal(t, 400, h.do(http.MethodPost, keyPrefix+"?incr=1", nil).StatusCode)
-	require.Equal(t, 403, h.do(http.MethodPost, keyPrefix+"counter?incr=1", nil, "Sec-Fetch-Site: cross-site").StatusCode)
+	require.Equal(t, 400, h.do(http.MethodPost, keyPathPrefix+"counter?incr=1", []byte("1")).StatusCode, "a body")
+	require.Equal(t, 200, h.do(http.MethodPost, keyPathPrefix+"counter?incr=1", []byte{}).StatusCode, "an empty one")
+	require.Equal(t, 400, h.do(http.MethodPost, keyPathPrefix+"?incr=1", nil).StatusCode)
+	require.Equal(t, 403, h.do(http.MethodPost, keyPathPrefix+"counter?incr=1", nil, "Sec-Fetch-Site: cross-site").StatusCode)
 }
 
 // TestPostStores checks that a POST stores its body, as benchmarks and curl -d expect.
 func TestPostStores(t *testing.T) {
 	h := start(t)
 	const form = "Content-Type: application/x-www-form-urlencoded"
-	a := h.do(http.MethodPost, keyPrefix+"k?ttl=30", []byte("field0=abc"), form)
+	a := h.do(http.MethodPost, keyPathPrefix+"k?ttl=30", []byte("field0=abc"), form)
 	require.Equal(t, 201, a.StatusCode, "%s", a.body)
 	require.NotEmpty(t, a.Header.Get("ETag"))
 	require.Equal(t, 30*time.Second, h.twin.values["k"].TTL)
-	a = h.raw(http.MethodPost, "POST "+keyPrefix+"k HTTP/1.1\r\nHost: "+h.address+"\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n")
+	a = h.raw(http.MethodPost, "POST "+keyPathPrefix+"k HTTP/1.1\r\nHost: "+h.address+"\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n")
 	require.Equal(t, 204, a.StatusCode, "%s", a.body)
-	require.Equal(t, "hello", string(h.do(http.MethodGet, keyPrefix+"k", nil).body))
+	require.Equal(t, "hello", string(h.do(http.MethodGet, keyPathPrefix+"k", nil).body))
 
-	require.Equal(t, 412, h.do(http.MethodPost, keyPrefix+"k", []byte("v"), "If-None-Match: *").StatusCode)
-	require.Equal(t, 403, h.do(http.MethodPost, keyPrefix+"k", []byte("v"), "Sec-Fetch-Site: cross-site").StatusCode)
-	a = h.do(http.MethodPost, keyPrefix+"k", nil)
+	require.Equal(t, 412, h.do(http.MethodPost, keyPathPrefix+"k", []byte("v"), "If-None-Match: *").StatusCode)
+	require.Equal(t, 403, h.do(http.MethodPost, keyPathPrefix+"k", []byte("v"), "Sec-Fetch-Site: cross-site").StatusCode)
+	a = h.do(http.MethodPost, keyPathPrefix+"k", nil)
 	require.Equal(t, 400, a.StatusCode)
 	require.Contains(t, a.problem(t).Detail, "POST needs a value in its body to store, or incr=")
-	require.Equal(t, "hello", string(h.do(http.MethodGet, keyPrefix+"k", nil).body), "nothing was changed")
+	require.Equal(t, "hello", string(h.do(http.MethodGet, keyPathPrefix+"k", nil).body), "nothing was changed")
 }
 
 // TestETagIsSpeltAsInRFC9110 checks the spelling on the wire. A program that mounts the handler must find the header
@@ -104,7 +104,7 @@ func TestETagIsSpeltAsInRFC9110(t *testing.T) {
 	h := start(t)
 	c := h.dial()
 	defer c.Close()
-	_, err := io.WriteString(c, "PUT "+keyPrefix+"k HTTP/1.1\r\nHost: "+h.address+"\r\nContent-Length: 1\r\nConnection: close\r\n\r\nv")
+	_, err := io.WriteString(c, "PUT "+keyPathPrefix+"k HTTP/1.1\r\nHost: "+h.address+"\r\nContent-Length: 1\r\nConnection: close\r\n\r\nv")
 	require.NoError(t, err)
 	answer, err := io.ReadAll(c)
 	require.NoError(t, err)
@@ -112,7 +112,7 @@ func TestETagIsSpeltAsInRFC9110(t *testing.T) {
 	require.NotContains(t, string(answer), "Etag:")
 
 	recorder := httptest.NewRecorder()
-	request := httptest.NewRequest(http.MethodGet, "http://"+h.address+keyPrefix+"k", http.NoBody)
+	request := httptest.NewRequest(http.MethodGet, "http://"+h.address+keyPathPrefix+"k", http.NoBody)
 	h.server.ServeHTTP(recorder, request)
 	require.Equal(t, 200, recorder.Code)
 	require.Regexp(t, `^"\d+"$`, recorder.Header().Get("ETag"))
@@ -122,7 +122,7 @@ func TestETagIsSpeltAsInRFC9110(t *testing.T) {
 // tags.
 func TestIfMatchThatNeverMatches(t *testing.T) {
 	h := start(t)
-	tag := h.do(http.MethodPut, keyPrefix+"k", []byte("v")).Header.Get("ETag")
+	tag := h.do(http.MethodPut, keyPathPrefix+"k", []byte("v")).Header.Get("ETag")
 	gzip := strings.TrimSuffix(tag, `"`) + `-gzip"`
 	for sent, says := range map[string]string{
 		"W/" + tag:        `If-Match never matches a weak tag such as W/` + tag + `: send it without W/, as ` + tag,
@@ -136,7 +136,7 @@ func TestIfMatchThatNeverMatches(t *testing.T) {
 			if method == http.MethodPut {
 				body = []byte("w")
 			}
-			a := h.do(method, keyPrefix+"k", body, "If-Match: "+sent)
+			a := h.do(method, keyPathPrefix+"k", body, "If-Match: "+sent)
 			require.Equal(t, 412, a.StatusCode, sent)
 			detail := a.problem(t).Detail
 			require.Contains(t, detail, "the current version is "+strings.Trim(tag, `"`))
@@ -149,7 +149,7 @@ func TestIfMatchThatNeverMatches(t *testing.T) {
 func TestIdempotencyKeyGivesTheFirstAnswerAgain(t *testing.T) {
 	h := start(t)
 	const key = "Idempotency-Key: 5f2c"
-	require.Equal(t, 204, h.do(http.MethodDelete, keyPrefix+"k", nil).StatusCode)
+	require.Equal(t, 204, h.do(http.MethodDelete, keyPathPrefix+"k", nil).StatusCode)
 	for i, c := range []struct {
 		method, target string
 		body           []byte
@@ -161,7 +161,7 @@ func TestIdempotencyKeyGivesTheFirstAnswerAgain(t *testing.T) {
 		{http.MethodPost, "count?incr=3", nil, []string{key}, 200},
 		{http.MethodDelete, "created2", nil, []string{key, `If-None-Match: "99"`}, 204},
 	} {
-		first := h.do(c.method, keyPrefix+c.target, c.body, c.headers...)
+		first := h.do(c.method, keyPathPrefix+c.target, c.body, c.headers...)
 		require.Equal(t, c.status, first.StatusCode, "%d: %s", i, first.body)
 		require.Empty(t, first.Header.Get("Idempotency-Replayed"))
 		before := h.twin.version
@@ -170,7 +170,7 @@ func TestIdempotencyKeyGivesTheFirstAnswerAgain(t *testing.T) {
 			if timeout != "" {
 				headers = append([]string{timeout}, headers...)
 			}
-			again := h.do(c.method, keyPrefix+c.target, c.body, headers...)
+			again := h.do(c.method, keyPathPrefix+c.target, c.body, headers...)
 			require.Equal(t, c.status, again.StatusCode)
 			require.Equal(t, "true", again.Header.Get("Idempotency-Replayed"))
 			require.Equal(t, first.Header.Get("ETag"), again.Header.Get("ETag"))
@@ -185,7 +185,7 @@ func TestIdempotencyKeyGivesTheFirstAnswerAgain(t *testing.T) {
 func TestIdempotencyKeyKnowsItsRequest(t *testing.T) {
 	h := start(t)
 	put := func(target, body string, headers ...string) *answer {
-		return h.do(http.MethodPut, keyPrefix+target, []byte(body), append(headers, "Idempotency-Key: k")...)
+		return h.do(http.MethodPut, keyPathPrefix+target, []byte(body), append(headers, "Idempotency-Key: k")...)
 	}
 	require.Equal(t, 201, put("a?ttl=30s", "value", "Content-Type: x/y", "Kring-Meta-A: bc").StatusCode)
 	require.Equal(t, 201, put("a?ttl=0.5m&timeout=2s", "value", "Content-Type: x/y", "Kring-Meta-A: bc").StatusCode, "the same, spelt differently")
@@ -198,16 +198,16 @@ func TestIdempotencyKeyKnowsItsRequest(t *testing.T) {
 		"meta":       put("a?ttl=30s", "value", "Content-Type: x/y", "Kring-Meta-Ab: c"),
 		"if-match":   put("a?ttl=30s", "value", "Content-Type: x/y", "Kring-Meta-A: bc", "If-Match: *"),
 		"if-none":    put("a?ttl=30s", "value", "Content-Type: x/y", "Kring-Meta-A: bc", `If-None-Match: "4"`),
-		"the method": h.do(http.MethodDelete, keyPrefix+"a", nil, "Idempotency-Key: k"),
-		"incr":       h.do(http.MethodPost, keyPrefix+"a?incr=1", nil, "Idempotency-Key: k"),
+		"the method": h.do(http.MethodDelete, keyPathPrefix+"a", nil, "Idempotency-Key: k"),
+		"incr":       h.do(http.MethodPost, keyPathPrefix+"a?incr=1", nil, "Idempotency-Key: k"),
 	} {
 		require.Equal(t, 422, a.StatusCode, what)
 		require.Equal(t, "idempotency_mismatch", a.problem(t).Code)
 	}
 	require.Equal(t, 201, put("b", "other").StatusCode, "another key of the store is another matter")
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"c", []byte("x"), "Idempotency-Key: "+strings.Repeat("x", 255)).StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"c", []byte("x"), "Idempotency-Key: "+strings.Repeat("x", 255)).StatusCode)
 	for _, bad := range []string{"Idempotency-Key:", "Idempotency-Key: " + strings.Repeat("x", 256), "Idempotency-Key: a\r\nIdempotency-Key: b"} {
-		require.Equal(t, 400, h.do(http.MethodPut, keyPrefix+"d", []byte("x"), bad).StatusCode)
+		require.Equal(t, 400, h.do(http.MethodPut, keyPathPrefix+"d", []byte("x"), bad).StatusCode)
 	}
 	require.NotContains(t, h.twin.values, "d")
 }
@@ -217,7 +217,7 @@ func TestIdempotencyKeyInFlight(t *testing.T) {
 	h.twin.before = func(context.Context, string, []byte) error {
 		return kverr.Retry(kverr.Conflict, time.Second, "the first request with this key has not ended")
 	}
-	a := h.do(http.MethodPut, keyPrefix+"k", []byte("x"), "Idempotency-Key: a")
+	a := h.do(http.MethodPut, keyPathPrefix+"k", []byte("x"), "Idempotency-Key: a")
 	require.Equal(t, 409, a.StatusCode)
 	require.Equal(t, "1", a.Header.Get("Retry-After"))
 	p := a.problem(t)

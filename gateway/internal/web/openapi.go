@@ -15,6 +15,6 @@ const openAPIPath = "/openapi.json"
 var openAPI []byte
 
 func getOpenAPI(x *exchange.Exchange, _ *http.Request) error {
-	x.AnswerAs(http.StatusOK, "application/json", openAPI)
+	x.AnswerWithType(http.StatusOK, "application/json", openAPI)
 	return nil
 }

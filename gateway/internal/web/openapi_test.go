@@ -102,7 +102,7 @@ func TestOpenAPICalls(t *testing.T) {
 				if strings.HasPrefix(path, api.OperationsPath) && c.body == nil {
 					h.control.operations = []*kringv1.Operation{drainOfN3()}
 				}
-				require.Equal(t, needOf(method, c.path) == needsNothing, c.Security != nil, "needs no token")
+				require.Equal(t, requiredAccess(method, c.path) == needsNothing, c.Security != nil, "needs no token")
 				if strings.HasPrefix(path, "/v1/") && method != http.MethodHead {
 					refused := h.do(method, c.path+"?unknown=1", c.body).problem(t)
 					_, known, found := strings.Cut(refused.Detail, "here are known ")

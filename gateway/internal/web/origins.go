@@ -18,18 +18,18 @@ const (
 	anyOrigin      = "*"
 	allowedMethods = "GET, HEAD, PUT, POST, PATCH, DELETE"
 	// The star covers Kring-Meta-*. The names are for browsers that do not know it.
-	exposedHeaders = "ETag, Kring-TTL, Kring-Node, Kring-Epoch, Idempotency-Replayed, Request-Id, Retry-After, Link, Content-Range, *"
-	preflightLasts = "600" // seconds
+	exposedHeaders  = "ETag, Kring-TTL, Kring-Node, Kring-Epoch, Idempotency-Replayed, Request-Id, Retry-After, Link, Content-Range, *"
+	preflightMaxAge = "600" // seconds
 )
 
 // originCheck decides which pages may use the gateway from a browser.
 type originCheck struct {
-	own     *http.CrossOriginProtection
-	allowed map[string]bool // in the form that browsers send
+	sameOrigin *http.CrossOriginProtection
+	allowed    map[string]bool // in the form that browsers send
 }
 
 func newOriginCheck(origins []string) (*originCheck, error) {
-	c := &originCheck{own: http.NewCrossOriginProtection(), allowed: map[string]bool{}}
+	c := &originCheck{sameOrigin: http.NewCrossOriginProtection(), allowed: map[string]bool{}}
 	for _, text := range origins {
 		origin, err := ParseOrigin(text)
 		if err != nil {
@@ -57,20 +57,20 @@ func ParseOrigin(text string) (string, error) {
 // allows reports whether the page that has sent a request is on the list. The star stands for pages of strangers, so it
 // opens only the routes of keys.
 func (c *originCheck) allows(origin string, r *http.Request) bool {
-	forKeys := needOf(r.Method, r.URL.Path) == needsKeys && !admin.JudgedByBody(r.URL.Path)
+	forKeys := requiredAccess(r.Method, r.URL.Path) == needsKeyRights && !admin.HandlerAuthorizes(r.URL.Path)
 	return origin != "" && origin != anyOrigin && (c.allowed[origin] || c.allowed[anyOrigin] && forKeys)
 }
 
-// admit returns an error if a page of another origin may not send the request. It answers a preflight itself, before
+// handleCORS returns an error if a page of another origin may not send the request. It answers a preflight itself, before
 // any check of tokens, because browsers send none with it.
-func (c *originCheck) admit(x *exchange.Exchange, r *http.Request) (answered bool, err error) {
+func (c *originCheck) handleCORS(x *exchange.Exchange, r *http.Request) (answered bool, err error) {
 	origin, header := r.Header.Get("Origin"), x.Header()
 	preflight := r.Method == http.MethodOptions && origin != "" && r.Header["Access-Control-Request-Method"] != nil
 	if len(c.allowed) > 0 {
 		header.Add("Vary", "Origin")
 	}
 	if !c.allows(origin, r) {
-		if preflight || c.own.Check(r) != nil {
+		if preflight || c.sameOrigin.Check(r) != nil {
 			return false, errCrossOrigin(origin, r)
 		}
 		return false, nil
@@ -83,7 +83,7 @@ func (c *originCheck) admit(x *exchange.Exchange, r *http.Request) (answered boo
 	header.Add("Vary", "Access-Control-Request-Headers")
 	header.Set("Access-Control-Allow-Methods", allowedMethods)
 	header["Access-Control-Allow-Headers"] = r.Header["Access-Control-Request-Headers"]
-	header.Set("Access-Control-Max-Age", preflightLasts)
+	header.Set("Access-Control-Max-Age", preflightMaxAge)
 	x.WriteHeader(http.StatusNoContent)
 	return true, nil
 }

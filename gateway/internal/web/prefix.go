@@ -20,18 +20,18 @@ var (
 	errPrefixOptions = kverr.New(kverr.BadRequest, "the deletion of a prefix takes no condition and no Idempotency-Key: leave them out")
 )
 
-// deletedEvery is the least time between two lines of progress.
-const deletedEvery = 250 * time.Millisecond
+// deleteProgressInterval is the least time between two lines of progress.
+const deleteProgressInterval = 250 * time.Millisecond
 
 // deleteKeys serves DELETE of /v1/kv.
 func (srv *Server) deleteKeys(x *exchange.Exchange, r *http.Request) error {
-	q, timeout, err := x.TimedQuery("prefix", "prefix_base64", "timeout")
+	q, timeout, err := x.QueryAndTimeout("prefix", "prefix_base64", "timeout")
 	if err != nil {
 		return err
 	}
 	l, err := parseListing(q, exchange.Accepts(r.Header, ndjson))
 	if err == nil {
-		err = srv.mayDelete(r, l.Prefix)
+		err = srv.authorizePrefixDelete(r, l.Prefix)
 	}
 	switch {
 	case err != nil:
@@ -41,11 +41,11 @@ func (srv *Server) deleteKeys(x *exchange.Exchange, r *http.Request) error {
 	case r.Header["If-Match"] != nil, r.Header["If-None-Match"] != nil, r.Header["Idempotency-Key"] != nil:
 		return errPrefixOptions
 	}
-	if err := x.NoBody(); err != nil {
+	if err := x.RequireNoBody(); err != nil {
 		return err
 	}
-	x.Writes = true
-	x.Streams = true // its duration depends on the number of keys, and is no latency
+	x.WriteAuthorized = true
+	x.IsStreaming = true // its duration depends on the number of keys, and is no latency
 	ctx := x.Context()
 	if timeout > 0 || !l.stream {
 		var cancel context.CancelFunc
@@ -55,29 +55,29 @@ func (srv *Server) deleteKeys(x *exchange.Exchange, r *http.Request) error {
 	if l.stream {
 		return srv.streamDeletion(ctx, x, l.Prefix)
 	}
-	deleted, err := srv.deleteFor(ctx, r, l.Prefix, nil)
+	deleted, err := srv.deletePrefix(ctx, r, l.Prefix, nil)
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(api.Deleted{Deleted: deleted, Complete: true})
 }
 
-// mayDelete returns an error unless the sender of r may write every key of a prefix. Rights are prefixes too, so the right
+// authorizePrefixDelete returns an error unless the sender of r may write every key of a prefix. Rights are prefixes too, so the right
 // to the prefix as a key is enough.
-func (srv *Server) mayDelete(r *http.Request, prefix []byte) error {
-	return srv.core.Caller(exchange.TokenOf(r)).Write(prefix)
+func (srv *Server) authorizePrefixDelete(r *http.Request, prefix []byte) error {
+	return srv.core.Caller(exchange.TokenOf(r)).CheckWrite(prefix)
 }
 
-// deleteFor deletes a prefix for the sender of r, whose right the caller has checked. It stops when the sender loses the
+// deletePrefix deletes a prefix for the sender of r, whose right the caller has checked. It stops when the sender loses the
 // right, or when the gateway stops. progress may be nil.
-func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte, progress func(uint64) error) (uint64, error) {
-	return srv.keys.DeletePrefix(ctx, prefix, func(deleted uint64) error {
+func (srv *Server) deletePrefix(ctx context.Context, r *http.Request, prefix []byte, progress func(uint64) error) (uint64, error) {
+	return srv.store.DeletePrefix(ctx, prefix, func(deleted uint64) error {
 		select {
-		case <-srv.core.Ending():
+		case <-srv.core.ShuttingDown():
 			return errStopping
 		default:
 		}
-		if err := srv.mayDelete(r, prefix); err != nil || progress == nil {
+		if err := srv.authorizePrefixDelete(r, prefix); err != nil || progress == nil {
 			return err
 		}
 		return progress(deleted)
@@ -94,10 +94,10 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, pre
 		if x.Status == 0 {
 			x.BeginStream(ndjson)
 		}
-		return x.FlushWithin(listPatience, encodeLine(line))
+		return x.FlushWithin(listWriteTimeout, encodeLine(line))
 	}
-	deleted, err := srv.deleteFor(ctx, x.Request, prefix, func(deleted uint64) error {
-		if time.Since(sent) < deletedEvery {
+	deleted, err := srv.deletePrefix(ctx, x.Request, prefix, func(deleted uint64) error {
+		if time.Since(sent) < deleteProgressInterval {
 			return nil
 		}
 		return send(api.Deleted{Deleted: deleted})
@@ -112,7 +112,7 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, pre
 		return err
 	}
 	e := kverr.As(err)
-	defer httpconn.BreakOff(x.Request)
+	defer httpconn.ResetOnClose(x.Request)
 	defer flushBeforeAbort(x)
 	return errors.Join(err, send(api.Deleted{Deleted: deleted, Error: e.Message, Code: kverr.Name(e.Code)}))
 }

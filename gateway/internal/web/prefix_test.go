@@ -36,7 +36,7 @@ func TestRevokedTokenEndsDeletion(t *testing.T) {
 	require.Equal(t, "forbidden", h.batch("", `{"op":"delete_prefix","prefix":"sho"}`, "Authorization: Bearer "+tokens.secrets["narrow"])[0].Code)
 	h.twin.before = func(_ context.Context, _ string, key []byte) error {
 		if string(key) == keys[2] {
-			h.server.core.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 8}})
+			h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 8}})
 		}
 		return nil
 	}

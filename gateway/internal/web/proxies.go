@@ -11,10 +11,10 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 )
 
-// proxies are the addresses whose X-Forwarded-For the gateway believes.
-type proxies []netip.Prefix
+// trustedProxies are the addresses whose X-Forwarded-For the gateway believes.
+type trustedProxies []netip.Prefix
 
-func parseProxies(texts []string) (all proxies, err error) {
+func parseProxies(texts []string) (all trustedProxies, err error) {
 	for _, text := range texts {
 		prefix, err := netip.ParsePrefix(text)
 		if address, failed := netip.ParseAddr(text); failed == nil {
@@ -28,12 +28,12 @@ func parseProxies(texts []string) (all proxies, err error) {
 	return all, nil
 }
 
-// sender returns the address of the client whose request has arrived from peer. forwarded has the lines of X-Forwarded-For.
+// clientAddress returns the address of the client whose request has arrived from peer. forwarded has the lines of X-Forwarded-For.
 // Every log line, count and queue takes the client's address from here. A forwarded address has no port.
 //
 // Each proxy appends the address of its own peer. So the last address that is no trusted proxy is the sender. The sender may
 // have invented all addresses before it.
-func (p proxies) sender(peer string, forwarded []string) string {
+func (p trustedProxies) clientAddress(peer string, forwarded []string) string {
 	if len(p) == 0 || len(forwarded) == 0 {
 		return peer
 	}
@@ -48,9 +48,9 @@ func (p proxies) sender(peer string, forwarded []string) string {
 	return address
 }
 
-// senderOf is sender for a request that net/http has parsed.
-func (p proxies) senderOf(r *http.Request) string {
-	return p.sender(r.RemoteAddr, r.Header[httpconn.ForwardedFor])
+// clientAddressOf is sender for a request that net/http has parsed.
+func (p trustedProxies) clientAddressOf(r *http.Request) string {
+	return p.clientAddress(r.RemoteAddr, r.Header[httpconn.ForwardedFor])
 }
 
 // parseHost parses an IP address with or without brackets and a port. For any other text, the result is not valid.

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	keyPrefix       = "/v1/kv/"
-	keyBase64Prefix = "/v1/kv-base64/"
+	keyPathPrefix       = "/v1/kv/"
+	keyBase64PathPrefix = "/v1/kv-base64/"
 )
 
 // MaxAttributeBytes is explained at gateway.MaxAttributeBytes.
 const MaxAttributeBytes = 8 << 10
 
-var errPrefix = kverr.New(kverr.BadRequest, "the part of the path before the key must not be percent-encoded")
+var errEncodedPathPrefix = kverr.New(kverr.BadRequest, "the part of the path before the key must not be percent-encoded")
 
-// namesKey reports whether a path is that of one key.
-func namesKey(path string) bool {
-	return strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, keyBase64Prefix)
+// isKeyPath reports whether a path is that of one key.
+func isKeyPath(path string) bool {
+	return strings.HasPrefix(path, keyPathPrefix) || strings.HasPrefix(path, keyBase64PathPrefix)
 }
 
 // keyFromPath returns the key in a request's URL: the rest of the path after the prefix, unescaped once.
@@ -36,16 +36,16 @@ func namesKey(path string) bool {
 // bytes, and the rest of Path is the key. The key is a copy, so it may outlive the request.
 func keyFromPath(u *url.URL) ([]byte, error) {
 	switch sent := cmp.Or(u.RawPath, u.Path); {
-	case strings.HasPrefix(sent, keyPrefix):
-		return core.CheckKey([]byte(u.Path[len(keyPrefix):]))
-	case strings.HasPrefix(sent, keyBase64Prefix):
-		key, err := exchange.DecodeBase64(u.Path[len(keyBase64Prefix):])
+	case strings.HasPrefix(sent, keyPathPrefix):
+		return core.CheckKey([]byte(u.Path[len(keyPathPrefix):]))
+	case strings.HasPrefix(sent, keyBase64PathPrefix):
+		key, err := exchange.DecodeBase64(u.Path[len(keyBase64PathPrefix):])
 		if err != nil {
 			return nil, err
 		}
 		return core.CheckKey(key)
 	}
-	return nil, errPrefix
+	return nil, errEncodedPathPrefix
 }
 
 const metaPrefix = "Kring-Meta-" // in the canonical form of http.Header

@@ -24,8 +24,8 @@ func (srv *Server) addRoutes(routes exchange.Routes) {
 		http.MethodGet: srv.getKey, http.MethodHead: srv.headKey, http.MethodPut: srv.putKey,
 		http.MethodPost: srv.postKey, http.MethodPatch: srv.touchKey, http.MethodDelete: srv.deleteKey,
 	} {
-		routes.Add(keyPrefix+"*", h, method)
-		routes.Add(keyBase64Prefix+"*", h, method)
+		routes.Add(keyPathPrefix+"*", h, method)
+		routes.Add(keyBase64PathPrefix+"*", h, method)
 	}
 	routes.Get(api.KeysPath, srv.listKeys)
 	routes.Add(api.KeysPath, srv.deleteKeys, http.MethodDelete)
@@ -45,15 +45,15 @@ func (srv *Server) addRoutes(routes exchange.Routes) {
 	routes.Get("/", srv.getIndex)
 	routes.Get(dashboard.Path+"{file}", dashboard.SendFile)
 	mux.NotFound(exchange.Handler(noRoute).ServeHTTP)
-	mux.MethodNotAllowed(exchange.Handler(srv.wrongMethod).ServeHTTP)
+	mux.MethodNotAllowed(exchange.Handler(srv.methodNotAllowed).ServeHTTP)
 }
 
 func noRoute(*exchange.Exchange, *http.Request) error { return problem.NoRoute }
 
-// wrongMethod answers with 405 and the methods that the path supports. It also answers OPTIONS, and passes on the
+// methodNotAllowed answers with 405 and the methods that the path supports. It also answers OPTIONS, and passes on the
 // methods that the router does not know.
-func (srv *Server) wrongMethod(x *exchange.Exchange, r *http.Request) error {
-	if namesKey(r.URL.Path) && (r.Method == methodLock || r.Method == methodUnlock) {
+func (srv *Server) methodNotAllowed(x *exchange.Exchange, r *http.Request) error {
+	if isKeyPath(r.URL.Path) && (r.Method == methodLock || r.Method == methodUnlock) {
 		return srv.changeLock(x, r)
 	}
 	path := cmp.Or(r.URL.RawPath, r.URL.Path)
@@ -88,29 +88,29 @@ func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serve checks what all routes share, and then lets chi route the request.
 func (srv *Server) serve(x *exchange.Exchange, r *http.Request) error {
-	if !srv.hosts.ok(r.Host) {
+	if !srv.hosts.allows(r.Host) {
 		return errUnknownHost(r.Host)
 	}
-	if answered, err := srv.origins.admit(x, r); answered || err != nil {
+	if answered, err := srv.origins.handleCORS(x, r); answered || err != nil {
 		return err
 	}
 	if err := srv.authorize(x, r); err != nil {
 		return err
 	}
-	x.Caller.Client = srv.clientOf(r)
+	x.Caller.Client = srv.clientName(r)
 	if x.Conn != nil {
-		x.Conn.Rename(x.Caller.Client)
+		x.Conn.SetClient(x.Caller.Client)
 	}
-	if err := srv.refuseEarly(x, r); err != nil {
+	if err := srv.refuseIfFlooding(x, r); err != nil {
 		return err
 	}
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
-		ticket, err := x.Await(srv.core.Requests, x.Caller, 1)
+		ticket, err := x.AwaitBudget(srv.core.RequestSlots, x.Caller, 1)
 		if err != nil {
-			x.DropBody(err)
+			x.DiscardBody(err)
 			return err
 		}
-		defer ticket.Leave()
+		defer ticket.Release()
 	}
 	srv.mux.ServeHTTP(x, r)
 	return nil

@@ -47,29 +47,29 @@ func DefaultConfig() Config {
 	}
 }
 
-// Server is the door for HTTP. It implements core.Door and http.Handler.
+// Server is the door for HTTP. It implements core.Frontend and http.Handler.
 type Server struct {
-	core        *core.Core
-	keys        collections.Store // the client, as users see its keys
-	config      Config
-	exchanges   *exchange.Pool
-	mux         *chi.Mux
-	connections *httpconn.Server
-	hosts       *hostCheck
-	origins     *originCheck
-	proxies     proxies
-	admin       *admin.Admin
-	watchers    watchers
+	core       *core.Core
+	store      collections.Store // the client, as users see its keys
+	config     Config
+	exchanges  *exchange.Pool
+	mux        *chi.Mux
+	httpServer *httpconn.Server
+	hosts      *hostCheck
+	origins    *originCheck
+	proxies    trustedProxies
+	admin      *admin.Admin
+	watchers   watcherSet
 }
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
-	srv := &Server{core: c, keys: collections.New(c), config: config, mux: chi.NewRouter()}
-	srv.watchers.open = core.NewBudget(admission.NewSlots(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),
+	srv := &Server{core: c, store: collections.New(c), config: config, mux: chi.NewRouter()}
+	srv.watchers.watcherSlots = core.NewBudget(admission.NewSlotBudget(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),
 		"watchers: use another gateway, or give it more memory and open files")
-	srv.watchers.polls = core.NewBudget(admission.NewSlots(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),
+	srv.watchers.longPollSlots = core.NewBudget(admission.NewSlotBudget(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),
 		"requests with wait=: use /v1/watch")
-	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
+	srv.watchers.sendSlots = newSendSlots(config.MaxWatchBytes)
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
 	var err error
 	if srv.origins, err = newOriginCheck(config.AllowedOrigins); err != nil {
@@ -78,7 +78,7 @@ func New(c *core.Core, config Config) (*Server, error) {
 	if srv.proxies, err = parseProxies(config.TrustedProxies); err != nil {
 		return nil, err
 	}
-	if srv.exchanges, err = exchange.NewPool(c, srv.observe); err != nil {
+	if srv.exchanges, err = exchange.NewPool(c, srv.observeTraffic); err != nil {
 		return nil, err
 	}
 	if err := c.Registry.Register(watchCollector{srv}); err != nil {
@@ -90,11 +90,11 @@ func New(c *core.Core, config Config) (*Server, error) {
 	routes := exchange.Routes{Mux: srv.mux}
 	srv.addRoutes(routes)
 	srv.admin = admin.New(c, config.Config, routes)
-	srv.connections = httpconn.New(c, srv, srv.forConnections())
+	srv.httpServer = httpconn.New(c, srv, srv.connConfig())
 	return srv, nil
 }
 
-func (srv *Server) forConnections() httpconn.Config {
+func (srv *Server) connConfig() httpconn.Config {
 	c, limits := &srv.config, &srv.core.Limits
 	return httpconn.Config{
 		MaxHeaderBytes: c.MaxHeaderBytes, HeaderTimeout: c.HeaderTimeout, IdleTimeout: c.IdleTimeout,
@@ -102,12 +102,12 @@ func (srv *Server) forConnections() httpconn.Config {
 		// cluster, and a client that reads the largest value at the minimum rate.
 		WriteTimeout: limits.MaxTimeout + 2*(limits.BodyGrace+exchange.BodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
 
-		KeyPrefix: keyPrefix, Sender: srv.proxies.sender, Client: srv.clientInLobby, Observe: srv.observeRefusal,
-		AppendID: srv.exchanges.AppendNewID, Count: srv.exchanges.CountRefusal,
+		KeyPathPrefix: keyPathPrefix, ClientAddress: srv.proxies.clientAddress, ClientName: srv.pendingClientName, ObserveRefusal: srv.observeRefusal,
+		AppendRequestID: srv.exchanges.AppendNewID, CountRefusal: srv.exchanges.CountRefusal,
 	}
 }
 
-// Serve implements core.Door. It also records the dashboard's history, so a Server takes only one listener.
+// Serve implements core.Frontend. It also records the dashboard's history, so a Server takes only one listener.
 func (srv *Server) Serve(l net.Listener) error {
 	var recording sync.WaitGroup
 	defer recording.Wait()
@@ -116,12 +116,12 @@ func (srv *Server) Serve(l net.Listener) error {
 	if srv.config.Control != nil {
 		recording.Go(func() { srv.admin.History.Record(ctx, srv.config.Control, srv.core.Log) })
 	}
-	return srv.connections.Serve(l)
+	return srv.httpServer.Serve(l)
 }
 
-// Shutdown implements core.Door. Watchers send their position before they end.
+// Shutdown implements core.Frontend. Watchers send their position before they end.
 func (srv *Server) Shutdown(ctx context.Context) error {
 	srv.watchers.stop()
 	defer srv.watchers.close(ctx)
-	return srv.connections.Shutdown(ctx)
+	return srv.httpServer.Shutdown(ctx)
 }

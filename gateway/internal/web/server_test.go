@@ -37,9 +37,9 @@ var _ core.Heartbeat = (*client.Coordinators)(nil).Heartbeat
 func TestWrongMethods(t *testing.T) {
 	h := start(t)
 	for _, c := range []struct{ method, target, allow string }{
-		{"TRACE", keyPrefix + "a//b/..", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
-		{"BREW", keyPrefix + "k%2f", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
-		{"TRACE", keyBase64Prefix + "YQ", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
+		{"TRACE", keyPathPrefix + "a//b/..", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
+		{"BREW", keyPathPrefix + "k%2f", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
+		{"TRACE", keyBase64PathPrefix + "YQ", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
 		{"PUT", "/v1/cluster", "GET, HEAD, OPTIONS"},
 		{"DELETE", "/livez", "GET, HEAD, OPTIONS"},
 		{"POST", "/", "GET, HEAD, OPTIONS"},
@@ -50,15 +50,15 @@ func TestWrongMethods(t *testing.T) {
 		require.Equal(t, c.allow, a.Header.Get("Allow"))
 		require.Equal(t, "method_not_allowed", a.problem(t).Code)
 	}
-	a := h.do(http.MethodOptions, keyPrefix+"k", nil)
+	a := h.do(http.MethodOptions, keyPathPrefix+"k", nil)
 	require.Equal(t, 204, a.StatusCode)
 	require.Equal(t, "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS", a.Header.Get("Allow"))
 	require.Equal(t, 404, h.do("BREW", "/x", nil).StatusCode)
 	require.Equal(t, 404, h.do(http.MethodOptions, "*", nil).StatusCode)
 }
 
-// TestTheDoorGuardsAdminRoutes: package admin relies on these refusals.
-func TestTheDoorGuardsAdminRoutes(t *testing.T) {
+// TestTheFrontendGuardsAdminRoutes: package admin relies on these refusals.
+func TestTheFrontendGuardsAdminRoutes(t *testing.T) {
 	h := start(t)
 	for _, path := range []string{api.OperationsPath, "/v1/cluster/recover"} {
 		require.Equal(t, "cross_origin", h.post(path, "{}", "Origin: http://elsewhere.example", "Sec-Fetch-Site: cross-site").problem(t).Code)
@@ -85,7 +85,7 @@ func TestOriginsAndHosts(t *testing.T) {
 		{"DELETE", "Sec-Fetch-Site: same-origin", 204},
 		{"DELETE", "Origin: http://" + h.address, 204},
 	} {
-		a := h.do(c.method, keyPrefix+"k", nil, c.headers)
+		a := h.do(c.method, keyPathPrefix+"k", nil, c.headers)
 		require.Equal(t, c.status, a.StatusCode, "%+v", c)
 		if c.status == 403 {
 			require.Equal(t, "cross_origin", a.problem(t).Code)
@@ -108,10 +108,10 @@ func TestOriginsAndHosts(t *testing.T) {
 	}
 	require.Equal(t, 200, h.raw(http.MethodGet, "GET /livez HTTP/1.0\r\n\r\n").StatusCode)
 	advertised := newHostCheck(nil, "KV.example.net:8080", &net.TCPAddr{IP: net.IPv4zero})
-	require.True(t, advertised.ok("kv.example.net"), "the advertised name")
-	require.True(t, advertised.ok("localhost:34080"), "a published port of a container")
-	require.False(t, advertised.ok("other.example.net"))
-	require.True(t, newHostCheck([]string{"*"}, "10.0.0.1:8080", &net.TCPAddr{}).ok("whatever.example"))
+	require.True(t, advertised.allows("kv.example.net"), "the advertised name")
+	require.True(t, advertised.allows("localhost:34080"), "a published port of a container")
+	require.False(t, advertised.allows("other.example.net"))
+	require.True(t, newHostCheck([]string{"*"}, "10.0.0.1:8080", &net.TCPAddr{}).allows("whatever.example"))
 }
 
 func TestRequestIDs(t *testing.T) {
@@ -136,15 +136,15 @@ func TestPanics(t *testing.T) {
 	h := start(t)
 	h.twin.before = func(context.Context, string, []byte) error { panic("secret") }
 	for range 2 {
-		a := h.do(http.MethodPut, keyPrefix+"k", []byte("v"))
+		a := h.do(http.MethodPut, keyPathPrefix+"k", []byte("v"))
 		require.Equal(t, 500, a.StatusCode)
 		p := a.problem(t)
 		require.Equal(t, "internal", p.Code)
 		require.Equal(t, kverr.Unknown, p.Outcome)
 		require.NotContains(t, p.Detail, "secret")
 	}
-	require.Zero(t, h.server.core.Requests.Used())
-	require.Zero(t, h.server.core.Bodies.Used())
+	require.Zero(t, h.server.core.RequestSlots.Used())
+	require.Zero(t, h.server.core.BodyMemory.Used())
 	require.Contains(t, string(h.do(http.MethodGet, "/metrics", nil).body), "kring_gateway_panics_total 2")
 
 	// If part of the answer was sent, the gateway closes the connection.
@@ -162,9 +162,9 @@ func TestMetrics(t *testing.T) {
 	h := start(t, func(c *settings) { c.Registry = prometheus.NewRegistry() })
 	h.twin.stats = client.Stats{Requests: 1000, MasterRequests: 3, Attempts: 1010, WatchConnected: true}
 	for range 3 {
-		h.do(http.MethodGet, keyPrefix+"k", nil)
+		h.do(http.MethodGet, keyPathPrefix+"k", nil)
 	}
-	h.do("BREW", keyPrefix+"k", nil)
+	h.do("BREW", keyPathPrefix+"k", nil)
 	text := string(h.do(http.MethodGet, "/metrics", nil).body)
 	for _, want := range []string{
 		`kring_gateway_http_requests_total{code="404",method="GET"} 3`,
@@ -198,13 +198,13 @@ func TestOpening(t *testing.T) {
 	opening := new(core.Opening)
 	h := start(t, func(c *settings) { c.Client = opening })
 	for _, target := range []string{
-		"/readyz", keyPrefix + "k", "/v1/cluster", "/v1/cluster/members", "/v1/cluster/ring", "/v1/cluster/locate?key=a",
+		"/readyz", keyPathPrefix + "k", "/v1/cluster", "/v1/cluster/members", "/v1/cluster/ring", "/v1/cluster/locate?key=a",
 		"/v1/cluster/copies",
 	} {
 		require.Equal(t, "unavailable", h.do(http.MethodGet, target, nil).problem(t).Code, target)
 	}
 	for _, method := range []string{http.MethodPut, http.MethodDelete, http.MethodHead} {
-		require.Equal(t, 503, h.do(method, keyPrefix+"k", nil).StatusCode)
+		require.Equal(t, 503, h.do(method, keyPathPrefix+"k", nil).StatusCode)
 	}
 	require.Equal(t, 200, h.do(http.MethodGet, "/metrics", nil).StatusCode)
 
@@ -218,13 +218,13 @@ func TestOpening(t *testing.T) {
 		return h.twin, nil
 	}))
 	require.Equal(t, 200, h.do(http.MethodGet, "/readyz", nil).StatusCode)
-	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", []byte("v")).StatusCode)
-	require.Equal(t, 200, h.do(http.MethodGet, keyPrefix+"k", nil).StatusCode)
-	require.Equal(t, 200, h.do(http.MethodHead, keyPrefix+"k", nil).StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPathPrefix+"k", []byte("v")).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodGet, keyPathPrefix+"k", nil).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodHead, keyPathPrefix+"k", nil).StatusCode)
 	for _, path := range []string{"", "/members", "/ring", "/locate?key=k", "/copies"} {
 		require.Equal(t, 200, h.do(http.MethodGet, "/v1/cluster"+path, nil).StatusCode, path)
 	}
-	require.Equal(t, 204, h.do(http.MethodDelete, keyPrefix+"k", nil).StatusCode)
+	require.Equal(t, 204, h.do(http.MethodDelete, keyPathPrefix+"k", nil).StatusCode)
 
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -236,7 +236,7 @@ func TestHeartbeats(t *testing.T) {
 	got := make(chan *kringv1.HeartbeatRequest)
 	var fail atomic.Bool
 	h := start(t, func(c *settings) {
-		c.HeartbeatEvery = time.Millisecond
+		c.HeartbeatInterval = time.Millisecond
 		c.Heartbeat = func(ctx context.Context, r *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 			select {
 			case got <- r:
@@ -268,7 +268,7 @@ func TestStopping(t *testing.T) {
 	require.NoError(t, err)
 	config := defaultSettings()
 	twin := newTwin()
-	config.ID, config.Listener, config.Client, config.StopTimeout = "g1", listener, twin, patience
+	config.ID, config.Listener, config.Client, config.StopTimeout = "g1", listener, twin, testTimeout
 	g, err := config.build()
 	require.NoError(t, err)
 	entered, leave := make(chan struct{}), make(chan struct{})

@@ -16,15 +16,15 @@ import (
 // The http backend of Terraform and OpenTofu locks its state with the methods LOCK and UNLOCK. Their body is a JSON object
 // that describes the holder, with its ID. The lock of a key is an ordinary key beside it, which has that object as its value.
 const (
-	methodLock    = "LOCK"
-	methodUnlock  = "UNLOCK"
-	lockSuffix    = ".tflock"
-	lockParameter = "ID" // of a write by the holder
-	maxLockBytes  = 64 << 10
-	lockAttempts  = 5 // while the lock changes between a read and a write
+	methodLock      = "LOCK"
+	methodUnlock    = "UNLOCK"
+	lockSuffix      = ".tflock"
+	lockParameter   = "ID" // of a write by the holder
+	maxLockBytes    = 64 << 10
+	maxLockAttempts = 5 // while the lock changes between a read and a write
 )
 
-var errLockChanges = kverr.Retry(kverr.Busy, time.Second, "the lock changes its holder too often")
+var errLockContended = kverr.Retry(kverr.Busy, time.Second, "the lock changes its holder too often")
 
 // stateLock is the stored lock of a key.
 type stateLock struct {
@@ -52,18 +52,18 @@ func (srv *Server) readLock(ctx context.Context, key []byte) (stateLock, error) 
 	return stateLock{v, id}, err
 }
 
-// sendHolder answers 423. The body is the description of the holder, which Terraform shows to its user.
-func sendHolder(x *exchange.Exchange, l *stateLock) {
+// sendLockHolder answers 423. The body is the description of the holder, which Terraform shows to its user.
+func sendLockHolder(x *exchange.Exchange, l *stateLock) {
 	x.Outcome = "locked"
-	x.AnswerAs(http.StatusLocked, "application/json", l.Value.Value)
+	x.AnswerWithType(http.StatusLocked, "application/json", l.Value.Value)
 }
 
 // checkLockHeaders refuses a TTL, because a lock never expires. It also refuses each condition but the method's own.
 func checkLockHeaders(r *http.Request) error {
 	if r.Method == methodUnlock {
-		return refuseOtherCondition(r.Header, &client.Condition{IfExists: true})
+		return checkConditionHeaders(r.Header, &client.Condition{IfExists: true})
 	}
-	return cmp.Or(refuseOtherTTL(r.Header, 0), refuseOtherCondition(r.Header, &client.Condition{IfAbsent: true}))
+	return cmp.Or(checkTTLHeader(r.Header, 0), checkConditionHeaders(r.Header, &client.Condition{IfAbsent: true}))
 }
 
 // changeLock serves LOCK and UNLOCK. Both may be repeated. An UNLOCK without an ID removes any lock: Terraform's
@@ -83,18 +83,18 @@ func (srv *Server) changeLock(x *exchange.Exchange, r *http.Request) error {
 	if locks && id == "" || len(body) > 0 && err != nil {
 		return kverr.Newf(kverr.BadRequest, `%s takes a JSON object with the ID of the holder, such as {"ID":"7f9c24e5","Who":"ann"}`, r.Method)
 	}
-	ctx, cancel, err := x.Enter(m.timeout, 1)
+	ctx, cancel, err := x.AwaitAdmission(m.timeout, 1)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	for range lockAttempts {
+	for range maxLockAttempts {
 		l, err := srv.readLock(ctx, m.key)
 		switch held := l.Version != 0; {
 		case err != nil:
 			return err
 		case held && id != "" && l.id != id:
-			sendHolder(x, &l)
+			sendLockHolder(x, &l)
 			return nil
 		case locks && !held:
 			_, err = srv.core.Client.Put(ctx, lockKeyOf(m.key), body, client.If(client.Condition{IfAbsent: true}),
@@ -110,12 +110,12 @@ func (srv *Server) changeLock(x *exchange.Exchange, r *http.Request) error {
 		}
 		return err
 	}
-	return errLockChanges
+	return errLockContended
 }
 
-// unlessLocked calls write, but answers 423 if a write with ID= meets the lock of another holder. Without a lock, the write
+// writeUnlessLocked calls write, but answers 423 if a write with ID= meets the lock of another holder. Without a lock, the write
 // is allowed: Terraform may keep its lock at another address. The body must have arrived, or a slow one would outlast the check.
-func (srv *Server) unlessLocked(ctx context.Context, x *exchange.Exchange, m *mutation, write func() error) error {
+func (srv *Server) writeUnlessLocked(ctx context.Context, x *exchange.Exchange, m *mutation, write func() error) error {
 	id, given := m.query.Lookup(lockParameter)
 	if !given {
 		return write()
@@ -127,6 +127,6 @@ func (srv *Server) unlessLocked(ctx context.Context, x *exchange.Exchange, m *mu
 	case l.Version == 0 || l.id == id:
 		return write()
 	}
-	sendHolder(x, &l)
+	sendLockHolder(x, &l)
 	return nil
 }

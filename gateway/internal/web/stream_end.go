@@ -18,8 +18,8 @@ func (srv *Server) untilStop(ctx context.Context) (context.Context, context.Canc
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		select {
-		case <-srv.core.Ending():
-			backoff.Pause(ctx, srv.core.Limits.StopTimeout/4)
+		case <-srv.core.ShuttingDown():
+			backoff.Sleep(ctx, srv.core.Limits.StopTimeout/4)
 			cancel(errStopping)
 		case <-ctx.Done():
 		}
@@ -30,7 +30,7 @@ func (srv *Server) untilStop(ctx context.Context) (context.Context, context.Canc
 // flushBeforeAbort sends all that a failed stream has written. An aborted handler drops the buffer of net/http, and the
 // reset that ends an answer in HTTP/1.0 drops that of the socket.
 func flushBeforeAbort(x *exchange.Exchange) {
-	if x.FlushWithin(listPatience, nil) != nil || x.Request.ProtoAtLeast(1, 1) {
+	if x.FlushWithin(listWriteTimeout, nil) != nil || x.Request.ProtoAtLeast(1, 1) {
 		return
 	}
 	if socket := httpconn.Socket(x.Request); socket != nil && limitUnsent(socket, 1) == nil {

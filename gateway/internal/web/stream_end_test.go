@@ -58,7 +58,7 @@ func TestAFailedStreamEndsWithItsErrorLine(t *testing.T) {
 	if runtime.GOOS == "linux" {
 		protocols = append(protocols, "HTTP/1.0")
 	}
-	for _, size := range []int{0, 3000, streamWrites, 100_000, 4 << 20} {
+	for _, size := range []int{0, 3000, streamWriteBytes, 100_000, 4 << 20} {
 		item := client.Item{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), size)}
 		h := start(t, func(s *settings) { s.Client = failingTwin{newTwin(), item, noPrimary} })
 		for _, protocol := range protocols {

@@ -13,20 +13,20 @@ import (
 func (srv *Server) touchKey(x *exchange.Exchange, r *http.Request) error {
 	m, err := parseMutation(x, r, "ttl")
 	if err == nil {
-		err = x.NoBody()
+		err = x.RequireNoBody()
 	}
 	if err != nil {
 		return err
 	}
 	ttl, err := exchange.ParseNewTTL(m.query.Get("ttl"))
-	if err := cmp.Or(err, refuseOtherTTL(r.Header, ttl)); err != nil {
+	if err := cmp.Or(err, checkTTLHeader(r.Header, ttl)); err != nil {
 		return err
 	}
-	m.identify(r, func(h *fingerprint) { h.number(int64(ttl)) })
+	m.addIdempotencyKey(r, func(h *fingerprint) { h.writeInt(int64(ttl)) })
 	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
 		result, err := srv.core.Client.Touch(ctx, m.key, ttl, m.options...)
-		x.Node = time.Since(x.Started)
-		x.SetOrigin(&result)
+		x.ClusterLatency = time.Since(x.Started)
+		x.SetServedBy(&result)
 		if err != nil {
 			return err
 		}

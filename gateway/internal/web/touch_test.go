@@ -10,7 +10,7 @@ import (
 )
 
 func (h *harness) ttlOf(key string) string {
-	return h.do(http.MethodGet, keyPrefix+key, nil).Header.Get("Kring-TTL")
+	return h.do(http.MethodGet, keyPathPrefix+key, nil).Header.Get("Kring-TTL")
 }
 
 func TestTouch(t *testing.T) {

@@ -116,8 +116,8 @@ func (t *twin) Head(ctx context.Context, key []byte, options ...client.Option) (
 	return v, err
 }
 
-// judge checks a condition as a node does: all parts that are set must hold.
-func judge(c client.Condition, version uint64) error {
+// evaluateCondition checks a condition as a node does: all parts that are set must hold.
+func evaluateCondition(c client.Condition, version uint64) error {
 	exists := version != 0
 	ok := (!c.IfExists || exists) && (!c.IfAbsent || !exists) &&
 		(len(c.IfVersions) == 0 || exists && slices.Contains(c.IfVersions, version)) &&
@@ -156,7 +156,7 @@ func (t *twin) mutate(
 		return a.number, a.result, nil
 	}
 	old := t.values[string(key)]
-	if err := judge(asked.Condition, old.Version); err != nil {
+	if err := evaluateCondition(asked.Condition, old.Version); err != nil {
 		return 0, r, err
 	}
 	number, err := apply(&asked, old, &r)
@@ -347,7 +347,7 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 		old := t.values[string(op.Key)]
 		out[i].Value = old
 		if asked := client.AskedBy(op.Options...); !asked.Condition.IsZero() {
-			out[i].Err = judge(asked.Condition, old.Version)
+			out[i].Err = evaluateCondition(asked.Condition, old.Version)
 		}
 		if out[i].Err != nil && failed == nil {
 			failed = kverr.Newf(kverr.PreconditionFailed, "nothing was changed: %s", op.Key)

@@ -56,7 +56,7 @@ func TestStalledBodiesAreCut(t *testing.T) {
 		require.True(t, a.Close, name)
 		_, err := c.Read(make([]byte, 1))
 		require.Error(t, err, name) // the connection has ended, with or without a reset
-		require.Less(t, time.Since(began), patience/2, name)
+		require.Less(t, time.Since(began), testTimeout/2, name)
 	}
 	for _, c := range []struct {
 		line, headers string
@@ -88,8 +88,8 @@ func TestStalledBodiesAreCut(t *testing.T) {
 		check("PUT /v1/kv/k", "If-Match: 17\r\n", body, 400)
 	}
 	require.Len(t, h.twin.values, 2)
-	require.Equal(t, 200, h.do(http.MethodGet, keyPrefix+"small", nil).StatusCode)
-	require.Zero(t, h.server.core.Requests.Used())
+	require.Equal(t, 200, h.do(http.MethodGet, keyPathPrefix+"small", nil).StatusCode)
+	require.Zero(t, h.server.core.RequestSlots.Used())
 }
 
 // TestAnswersDoNotWaitForBodies checks that the gateway answers long before the deadline of a stalled body. After that,
@@ -101,23 +101,23 @@ func TestAnswersDoNotWaitForBodies(t *testing.T) {
 		a, c := h.stall(line, headers, body)
 		defer c.Close()
 		require.Equal(t, status, a.StatusCode, "%s: %s", line, a.body)
-		await.Until(t, line, func() bool { return h.server.core.Requests.Used() == 0 })
+		await.Until(t, line, func() bool { return h.server.core.RequestSlots.Used() == 0 })
 	}
 	for _, body := range stalledBodies {
 		check("GET /v1/kv/large", "", body, 200)
 		check("PUT /v1/kv/k", "If-Match: 17\r\n", body, 400)
 	}
-	h.server.core.Bodies.Force(h.server.core.Limits.MaxBodyBytes)
+	h.server.core.BodyMemory.ForceAdd(h.server.core.Limits.MaxBodyBytes)
 	check("PUT /v1/kv/k?timeout=10ms", "", "Content-Length: 10000\r\n\r\nhalf", 503)
-	check("PUT /v1/kv/k?timeout=10ms", "", "Transfer-Encoding: chunked\r\n\r\n2000\r\n"+string(make([]byte, core.SmallValue)), 503)
-	h.server.core.Bodies.Release(h.server.core.Limits.MaxBodyBytes)
+	check("PUT /v1/kv/k?timeout=10ms", "", "Transfer-Encoding: chunked\r\n\r\n2000\r\n"+string(make([]byte, core.SmallValueBytes)), 503)
+	h.server.core.BodyMemory.Release(h.server.core.Limits.MaxBodyBytes)
 
-	h.server.core.Requests.Force(1)
+	h.server.core.RequestSlots.ForceAdd(1)
 	a, c := h.stall("PUT /v1/kv/k?timeout=10ms", "", stalledBody)
 	defer c.Close()
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
-	h.server.core.Requests.Release(1)
+	h.server.core.RequestSlots.Release(1)
 }
 
 // TestBodiesThatAreReadKeepTheConnection checks that the connection stays open if no part of a body is left unread.
@@ -147,31 +147,31 @@ func TestValuesBeingSentAreBounded(t *testing.T) {
 	const size = 16 << 20 // more than the kernel buffers for a client that stalls
 	h := start(t, func(c *settings) { c.MaxAnswerBytes = size/14*8 + 64 })
 	h.twin.put("large", string(make([]byte, size)), client.Attributes{})
-	h.twin.put("other", string(make([]byte, core.SmallValue+1)), client.Attributes{ContentType: "text/x", ContentEncoding: "gzip"})
-	h.twin.put("small", string(make([]byte, core.SmallValue)), client.Attributes{})
+	h.twin.put("other", string(make([]byte, core.SmallValueBytes+1)), client.Attributes{ContentType: "text/x", ContentEncoding: "gzip"})
+	h.twin.put("small", string(make([]byte, core.SmallValueBytes)), client.Attributes{})
 	c := h.dial()
 	defer c.Close()
 	_, err := fmt.Fprintf(c, "GET /v1/kv/large HTTP/1.1\r\nHost: %s\r\n\r\n", h.address)
 	require.NoError(t, err)
-	await.Until(t, "the value takes its client's share", func() bool { return h.server.core.Answers.Used() == size })
+	await.Until(t, "the value takes its client's share", func() bool { return h.server.core.AnswerMemory.Used() == size })
 
-	a := h.do(http.MethodGet, keyPrefix+"other?timeout=200ms", nil)
+	a := h.do(http.MethodGet, keyPathPrefix+"other?timeout=200ms", nil)
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
 	require.Equal(t, "1", a.Header.Get("Retry-After"))
 	require.Empty(t, a.Header.Get("Content-Encoding"))
-	require.Equal(t, 200, h.do(http.MethodHead, keyPrefix+"other", nil).StatusCode)
-	require.Equal(t, 200, h.do(http.MethodGet, keyPrefix+"small", nil).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodHead, keyPathPrefix+"other", nil).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodGet, keyPathPrefix+"small", nil).StatusCode)
 
-	patient := make(chan *answer)
-	go func() { patient <- h.do(http.MethodGet, keyPrefix+"other", nil) }()
-	await.Until(t, "a read to wait", func() bool { return h.server.core.Answers.Stats().Waiting == 1 })
+	queuedAnswer := make(chan *answer)
+	go func() { queuedAnswer <- h.do(http.MethodGet, keyPathPrefix+"other", nil) }()
+	await.Until(t, "a read to wait", func() bool { return h.server.core.AnswerMemory.Stats().Waiting == 1 })
 	got := h.readAnswer(newReader(c), http.MethodGet)
 	require.Len(t, got.body, size)
-	require.Len(t, (<-patient).body, core.SmallValue+1)
-	free := func() bool { return h.server.core.Answers.Used() == 0 }
+	require.Len(t, (<-queuedAnswer).body, core.SmallValueBytes+1)
+	free := func() bool { return h.server.core.AnswerMemory.Used() == 0 }
 	await.Until(t, "nothing is held", free)
-	require.Equal(t, 200, h.do(http.MethodGet, keyPrefix+"other", nil).StatusCode)
-	require.Equal(t, 206, h.do(http.MethodGet, keyPrefix+"other", nil, "Range: bytes=0-1").StatusCode)
+	require.Equal(t, 200, h.do(http.MethodGet, keyPathPrefix+"other", nil).StatusCode)
+	require.Equal(t, 206, h.do(http.MethodGet, keyPathPrefix+"other", nil, "Range: bytes=0-1").StatusCode)
 	await.Until(t, "nothing is held", free)
 }

@@ -54,7 +54,7 @@ func TestPageShowsSpace(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Resize(360, 740)
-	p.Go("http://" + h.address + "/#/space")
+	p.Navigate("http://" + h.address + "/#/space")
 	p.UntilText("#panel", "~176 KiB")
 	for _, text := range []string{`"<b>\u{202e}/"`, "no further part", "have read 50% of the keys", "lack 2 partitions: node n3 is down"} {
 		require.Contains(t, p.Text("#panel"), text)

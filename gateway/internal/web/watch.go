@@ -25,32 +25,32 @@ const (
 	watchKeepAliveInterval = 15 * time.Second
 )
 
-// watchers has all watchers of a gateway.
-type watchers struct {
-	encoder changeEncoder
-	large   largeChanges
-	places  *sendPlaces
-	open    *core.Budget // watchers
-	polls   *core.Budget // requests with wait=
+// watcherSet has all watchers of a gateway.
+type watcherSet struct {
+	encoder       changeEncoder
+	largeChanges  largeChanges
+	sendSlots     *sendSlots
+	watcherSlots  *core.Budget // watchers
+	longPollSlots *core.Budget // requests with wait=
 
 	mu      sync.Mutex
 	all     map[*watcher]struct{}
-	ended   bool
+	stopped bool
 	running sync.WaitGroup
 }
 
 // watcher is one request of /v1/watch. A connection of net/http takes about 35 KB for its buffers and goroutines. So after
 // the header, the watcher takes the connection over. It then counts as neither a request nor a connection.
 type watcher struct {
-	server  *Server
-	keys    client.Range
-	lines   bool // NDJSON; otherwise server-sent events
-	partial bool // it is sending the present state
-	caller  *core.Caller
-	share   admission.Caller
-	memory  core.Charge // of the value that it reads
-	stop    context.CancelFunc
-	out     *watchOutput // nil until the header is sent; set with watchers.mu held
+	server          *Server
+	keyRange        client.Range
+	isNDJSON        bool // NDJSON; otherwise server-sent events
+	inInitialState  bool // it is sending the present state
+	caller          *core.Caller
+	admissionCaller admission.Caller
+	memory          core.MemoryCharge // of the value that it reads
+	stop            context.CancelFunc
+	out             *watchOutput // nil until the header is sent; set with watchers.mu held
 
 	keepAlive exchange.KeepAlive
 	streaming bool // The first batch is sent. The lock of keepAlive guards it.
@@ -62,8 +62,8 @@ func (srv *Server) watchKeys(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	w := &watcher{server: srv, keys: keys, lines: exchange.Accepts(r.Header, ndjson), caller: srv.core.Caller(exchange.TokenOf(r))}
-	if err := w.allowed(); err != nil {
+	w := &watcher{server: srv, keyRange: keys, isNDJSON: exchange.Accepts(r.Header, ndjson), caller: srv.core.Caller(exchange.TokenOf(r))}
+	if err := w.authorize(); err != nil {
 		return err
 	}
 	if r.Method == http.MethodHead {
@@ -72,21 +72,21 @@ func (srv *Server) watchKeys(x *exchange.Exchange, r *http.Request) error {
 	}
 	var ctx context.Context
 	// The watcher outlives the request, and must not keep it in memory.
-	w.share = admission.Caller{Client: strings.Clone(x.Caller.Client), Patient: true}
-	ctx, w.stop = context.WithCancel(w.metered(context.Background()))
+	w.admissionCaller = admission.Caller{Client: strings.Clone(x.Caller.Client), Backpressured: true}
+	ctx, w.stop = context.WithCancel(w.meteredContext(context.Background()))
 	if err := srv.watchers.add(w); err != nil {
 		w.stop()
-		x.CloseAfter() // refused watchers must not use up the connections of other clients
+		x.CloseAfterAnswer() // refused watchers must not use up the connections of other clients
 		return err
 	}
 	defer context.AfterFunc(r.Context(), w.stop)()
 	began, opened := make(chan error), make(chan struct{})
 	ctx = w.keepAlive.OnProgress(ctx, watchKeepAliveInterval, w.sendKeepAlive)
-	go w.run(srv.keys.WatchBatches(ctx, keys, options), began, opened)
+	go w.run(srv.store.WatchBatches(ctx, keys, options), began, opened)
 	if err := <-began; err != nil {
 		return err
 	}
-	out, ended := w.open(x)
+	out, ended := w.openOutput(x)
 	srv.watchers.mu.Lock()
 	w.out = out
 	srv.watchers.mu.Unlock()
@@ -137,13 +137,13 @@ func parseWatch(x *exchange.Exchange, r *http.Request) (keys client.Range, o cli
 	return keys, o, err
 }
 
-// allowed returns an error unless the watcher's token may read its keys now.
-func (w *watcher) allowed() error {
-	return w.caller.List(w.keys.Prefix, w.keys.Start, w.keys.End)
+// authorize returns an error unless the watcher's token may read its keys now.
+func (w *watcher) authorize() error {
+	return w.caller.CheckList(w.keyRange.Prefix, w.keyRange.Start, w.keyRange.End)
 }
 
 func (w *watcher) sendHeader(x *exchange.Exchange) {
-	if w.lines {
+	if w.isNDJSON {
 		x.BeginStream(ndjson)
 	} else {
 		x.BeginStream("text/event-stream; charset=utf-8") // without it, Python's requests assumes ISO 8859-1
@@ -158,7 +158,7 @@ func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- e
 	first := true
 	for batch, err := range batches {
 		if err == nil {
-			batch, err = untilStall(batch)
+			batch, err = cutAtFatalStall(batch)
 		}
 		if first && len(batch) == 0 && err != nil {
 			began <- err
@@ -171,11 +171,11 @@ func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- e
 		if kverr.CodeOf(err) == kverr.Canceled { // the client has left, or resumes at another gateway
 			break
 		}
-		if refusal := w.allowed(); refusal != nil {
+		if refusal := w.authorize(); refusal != nil {
 			batch, err = nil, refusal
 		}
 		if w.send(first, batch, err) != nil {
-			w.server.exchanges.Unsent.Inc()
+			w.server.exchanges.UnsentAnswers.Inc()
 			break
 		}
 		first = false
@@ -193,9 +193,9 @@ func (w *watcher) sendKeepAlive() {
 	}
 }
 
-// untilStall returns an error if the batch has a stall that ends the watch, and the changes before it. A watch continues
+// cutAtFatalStall returns an error if the batch has a stall that ends the watch, and the changes before it. A watch continues
 // only if it still gets some changes, and no other gateway would get more.
-func untilStall(batch []*client.Change) ([]*client.Change, error) {
+func cutAtFatalStall(batch []*client.Change) ([]*client.Change, error) {
 	for i, c := range batch {
 		if c.Stall != nil && (!c.Stall.Offline || !c.Stall.Partial) {
 			return batch[:i], kverr.Retry(kverr.Unavailable, time.Second, c.Stall.Reason)
@@ -216,61 +216,61 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 	text := (*buffer)[:0]
 	defer func() {
 		*buffer = text
-		if cap(text) <= 4*watchPiece {
+		if cap(text) <= 4*watchWriteBytes {
 			watchBuffers.Put(buffer)
 		}
 	}()
-	if first && !w.lines {
+	if first && !w.isNDJSON {
 		text = exchange.AppendRetry(text)
 	}
 	if len(batch) == 0 && failure == nil {
 		text = append(text, '\n') // keeps proxies from closing the connection
 	}
 	w.memory.Close()
-	counted := w.partial
+	counted := w.inInitialState
 	if counted {
-		release, err := w.holdState(batch)
+		release, err := w.chargeInitialState(batch)
 		if err != nil {
-			return w.refuse(err)
+			return w.sendError(err)
 		}
 		defer release()
 	}
 	for _, change := range batch {
 		if change.Position != "" {
-			w.partial = change.Position.Partial()
+			w.inInitialState = change.Position.Partial()
 		}
-		large := len(change.Value) > watchPiece/2
-		if large || len(text) >= watchPiece/2 {
+		large := len(change.Value) > watchWriteBytes/2
+		if large || len(text) >= watchWriteBytes/2 {
 			if err := w.write(text); err != nil {
 				return err
 			}
 			text = text[:0]
 		}
 		if !large {
-			text = w.server.watchers.encoder.append(text, change, w.lines)
+			text = w.server.watchers.encoder.append(text, change, w.isNDJSON)
 		} else if err := w.sendLarge(change, counted); err != nil {
 			return err
 		}
 	}
 	if failure != nil {
-		text = appendWatchError(text, kverr.As(failure), w.lines)
+		text = appendWatchError(text, kverr.As(failure), w.isNDJSON)
 	}
 	return w.write(text)
 }
 
-// refuse tells the client why the watch ends within a batch. It always returns an error.
-func (w *watcher) refuse(why error) error {
-	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.lines)))
+// sendError tells the client why the watch ends within a batch. It always returns an error.
+func (w *watcher) sendError(why error) error {
+	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.isNDJSON)))
 }
 
-func (ws *watchers) add(w *watcher) error {
+func (ws *watcherSet) add(w *watcher) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	switch {
-	case ws.ended:
+	case ws.stopped:
 		return errStopping
-	case !ws.open.TryCharge(w.share, 1):
-		return ws.open.Full
+	case !ws.watcherSlots.TryCharge(w.admissionCaller, 1):
+		return ws.watcherSlots.ErrFull
 	case ws.all == nil:
 		ws.all = make(map[*watcher]struct{})
 	}
@@ -279,33 +279,33 @@ func (ws *watchers) add(w *watcher) error {
 	return nil
 }
 
-func (ws *watchers) remove(w *watcher) {
+func (ws *watcherSet) remove(w *watcher) {
 	w.stop()
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	delete(ws.all, w)
-	ws.open.Charge(w.share, -1)
+	ws.watcherSlots.Charge(w.admissionCaller, -1)
 	ws.running.Done()
 }
 
-func (ws *watchers) count() int {
+func (ws *watcherSet) count() int {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	return len(ws.all)
 }
 
 // stop refuses new watchers. The others send their exact position and end.
-func (ws *watchers) stop() {
+func (ws *watcherSet) stop() {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.ended = true
+	ws.stopped = true
 	for w := range ws.all {
 		w.stop()
 	}
 }
 
 // close stops all watchers and waits for them. When ctx ends, it closes the connections of those that do not read.
-func (ws *watchers) close(ctx context.Context) {
+func (ws *watcherSet) close(ctx context.Context) {
 	ws.stop()
 	keep := context.AfterFunc(ctx, func() {
 		ws.mu.Lock()

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// maxEventID is the longest position that a browser can send back: proxies allow 8 KB for a header.
-	maxEventID = 7 << 10
+	// maxEventIDBytes is the longest position that a browser can send back: proxies allow 8 KB for a header.
+	maxEventIDBytes = 7 << 10
 	// The encoder remembers small changes, in about 4 MB at most.
-	encodedChanges  = 1024
+	changeCacheSize = 1024
 	maxEncodedBytes = 1 << 10
 )
 
 // changeEncoder encodes a change once for all watchers that send it at about the same time.
 type changeEncoder struct {
-	events, lines [encodedChanges]atomic.Pointer[encodedChange]
+	sseCache, ndjsonCache [changeCacheSize]atomic.Pointer[encodedChange]
 }
 
 type encodedChange struct {
@@ -36,16 +36,16 @@ func (e *changeEncoder) append(text []byte, c *client.Change, lines bool) []byte
 	if c.Key == nil {
 		return appendPosition(text, c, lines)
 	}
-	slots := &e.events
+	slots := &e.sseCache
 	if lines {
-		slots = &e.lines
+		slots = &e.ndjsonCache
 	}
-	slot := &slots[(xxhash.Sum64(c.Key)+c.Version+uint64(len(c.Value)))%encodedChanges]
+	slot := &slots[(xxhash.Sum64(c.Key)+c.Version+uint64(len(c.Value)))%changeCacheSize]
 	if known := slot.Load(); known != nil && known.change == c {
 		return append(text, known.text...)
 	}
 	begin := len(text)
-	inline := jsonout.Text{JSON: text, Inline: math.MaxInt}
+	inline := jsonout.Text{JSON: text, MaxInlineBytes: math.MaxInt}
 	appendChange(&inline, c, lines)
 	if text = inline.JSON; len(text)-begin <= maxEncodedBytes {
 		slot.Store(&encodedChange{c, string(text[begin:])})
@@ -86,7 +86,7 @@ func appendPosition(text []byte, c *client.Change, lines bool) []byte {
 	if lines {
 		return append(append(append(text, `,"position":"`...), at...), "\"}\n"...)
 	}
-	if len(at) > maxEventID {
+	if len(at) > maxEventIDBytes {
 		at = client.NoPosition
 	}
 	return append(append(append(text, "}\nid: "...), at...), "\n\n"...)

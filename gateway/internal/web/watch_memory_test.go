@@ -37,7 +37,7 @@ func startSlowWatchers(t *testing.T) slowWatchers {
 	s := slowWatchers{start(t, func(c *settings) {
 		c.Client, c.MaxAnswerBytes = scripted{c.Client.(*twin), batches}, 150_000/2
 	}), batches}
-	s.server.watchers.places.patience = time.Hour // the test decides when they read
+	s.server.watchers.sendSlots.lowMemoryTimeout = time.Hour // the test decides when they read
 	return s
 }
 
@@ -77,7 +77,7 @@ func (s slowWatchers) requireBusy(lines *bufio.Reader) {
 }
 
 func (s slowWatchers) awaitRelease() {
-	await.Until(s.t, "no value is counted", func() bool { return s.server.core.Answers.Used() == 0 })
+	await.Until(s.t, "no value is counted", func() bool { return s.server.core.AnswerMemory.Used() == 0 })
 }
 
 func putOf(bytesOfValue int) []*client.Change {
@@ -90,7 +90,7 @@ func TestWatchersShareALargeValue(t *testing.T) {
 	require.Equal(t, putLine, s.line(same[0]))
 	_, err := same[0].Peek(1)
 	require.NoError(t, err)
-	require.EqualValues(t, 100_000, s.server.core.Answers.Used())
+	require.EqualValues(t, 100_000, s.server.core.AnswerMemory.Used())
 	s.requireBusy(s.stall(putOf(100_000)))
 	for _, lines := range same {
 		require.Equal(t, string(new(changeEncoder).append(nil, put[0], true)), s.line(lines))

@@ -23,38 +23,38 @@ import (
 const (
 	defaultMaxWatchBytes = 128 << 20 // half for the places, half for the queues of changes
 
-	watchPiece       = 16 << 10 // bytes of one write
+	watchWriteBytes  = 16 << 10 // bytes of one write
 	watchUnsentBytes = 4 << 10  // that a socket may hold without a place
-	placeBytes       = 3 * watchPiece
+	sendSlotBytes    = 3 * watchWriteBytes
 	watchSocketBytes = 128 << 10 // that are sent and not acknowledged
 
-	// watchPatience is the time for one piece. TCP reports a reader's progress in steps of 64 KiB and more, so a client
+	// watchWriteTimeout is the time for one piece. TCP reports a reader's progress in steps of 64 KiB and more, so a client
 	// that reads 2 KB a second looks stalled for most of a minute.
-	watchPatience = time.Minute
-	tightPatience = time.Second
+	watchWriteTimeout     = time.Minute
+	lowMemoryWriteTimeout = time.Second
 )
 
 var errSlowWatcher = errors.New("the watcher does not read")
 
-// sendPlaces bounds the watchers that wait for their clients.
-type sendPlaces struct {
+// sendSlots bounds the watchers that wait for their clients.
+type sendSlots struct {
 	*admission.Budget
-	queueBytes int64
-	patience   time.Duration // with a holder while memory is short
+	maxQueuedBytes   int64
+	lowMemoryTimeout time.Duration // with a holder while memory is short
 }
 
-func newSendPlaces(bytes int64) *sendPlaces {
+func newSendSlots(bytes int64) *sendSlots {
 	half := cmp.Or(bytes, defaultMaxWatchBytes) / 2
-	return &sendPlaces{Budget: admission.NewSlots(max(half/placeBytes, 1)), queueBytes: half, patience: tightPatience}
+	return &sendSlots{Budget: admission.NewSlotBudget(max(half/sendSlotBytes, 1)), maxQueuedBytes: half, lowMemoryTimeout: lowMemoryWriteTimeout}
 }
 
-// watchMemoryShort reports whether watchers that wait for their clients hold memory that others need.
-func (srv *Server) watchMemoryShort() bool {
-	places := srv.watchers.places
-	if places.Stats().Waiting > 0 || srv.core.Answers.Used() > srv.core.Answers.Limit()/2 {
+// watchMemoryLow reports whether watchers that wait for their clients hold memory that others need.
+func (srv *Server) watchMemoryLow() bool {
+	places := srv.watchers.sendSlots
+	if places.Stats().Waiting > 0 || srv.core.AnswerMemory.Used() > srv.core.AnswerMemory.Limit()/2 {
 		return true
 	}
-	return int64(srv.core.Client.WatchStats().QueuedBytes) > places.queueBytes
+	return int64(srv.core.Client.WatchStats().QueuedBytes) > places.maxQueuedBytes
 }
 
 // deadlineWriter is a connection, or an answer where the server cannot give its connection away.
@@ -65,27 +65,27 @@ type deadlineWriter interface {
 
 // watchOutput is the body of a watcher's answer.
 type watchOutput struct {
-	to      deadlineWriter
-	socket  *net.TCPConn // below to; nil: unknown
-	chunked bool         // to is a connection that needs the chunks of HTTP/1.1
-	unsent  int          // at most so many bytes wait in the socket
+	writer      deadlineWriter
+	socket      *net.TCPConn // below to; nil: unknown
+	chunked     bool         // to is a connection that needs the chunks of HTTP/1.1
+	unsentBytes int          // at most so many bytes wait in the socket
 
 	mu    sync.Mutex
 	ended bool // it is aborted or closed
 }
 
-// open sends the header. If ended is not nil, the handler must wait for it.
-func (w *watcher) open(x *exchange.Exchange) (out *watchOutput, ended <-chan struct{}) {
+// openOutput sends the header. If ended is not nil, the handler must wait for it.
+func (w *watcher) openOutput(x *exchange.Exchange) (out *watchOutput, ended <-chan struct{}) {
 	own := x.Conn != nil && x.Request.ProtoMajor == 1 && x.BodyDone()
 	if own {
-		x.CloseAfter()
+		x.CloseAfterAnswer()
 	}
-	x.Conn.BeginEndless()
+	x.Conn.BeginEndlessStream()
 	w.sendHeader(x)
 	if own {
-		if c, chunked := httpconn.TakeOver(x.ResponseWriter, x.Request); c != nil {
+		if c, chunked := httpconn.Hijack(x.ResponseWriter, x.Request); c != nil {
 			// Libraries pass on each chunk at once. Without chunks, some wait until their buffer is full.
-			out = &watchOutput{to: c, socket: socket.Of(c), chunked: chunked}
+			out = &watchOutput{writer: c, socket: socket.TCPConnOf(c), chunked: chunked}
 			if out.socket != nil && errors.Join(out.socket.SetWriteBuffer(watchSocketBytes), limitUnsent(out.socket, watchUnsentBytes)) != nil {
 				out.socket = nil // the kernel's own limits apply
 			}
@@ -93,19 +93,19 @@ func (w *watcher) open(x *exchange.Exchange) (out *watchOutput, ended <-chan str
 			return out, nil
 		}
 	}
-	answer := &flushedAnswer{ResponseController: http.NewResponseController(x.ResponseWriter), to: x.ResponseWriter, closed: make(chan struct{})}
-	return &watchOutput{to: answer}, answer.closed
+	answer := &flushingWriter{ResponseController: http.NewResponseController(x.ResponseWriter), writer: x.ResponseWriter, closed: make(chan struct{})}
+	return &watchOutput{writer: answer}, answer.closed
 }
 
 // write sends text in pieces. If it fails, the connection is aborted.
 func (w *watcher) write(text []byte) error {
 	for len(text) > 0 {
-		piece := text[:min(len(text), watchPiece)]
+		piece := text[:min(len(text), watchWriteBytes)]
 		if err := w.writePiece(piece); err != nil {
 			w.out.abort()
 			return err
 		}
-		w.server.exchanges.Sent.Add(float64(len(piece)))
+		w.server.exchanges.BytesSent.Add(float64(len(piece)))
 		text = text[len(piece):]
 	}
 	return nil
@@ -113,35 +113,35 @@ func (w *watcher) write(text []byte) error {
 
 func (w *watcher) writePiece(piece []byte) error {
 	out := w.out
-	out.unsent += len(piece)
-	if out.unsent < watchUnsentBytes {
+	out.unsentBytes += len(piece)
+	if out.unsentBytes < watchUnsentBytes {
 		return out.write(piece)
 	}
-	// Every holder leaves within tightPatience while a place is wanted.
-	request := admission.Request{Caller: w.share, Cost: 1, Deadline: time.Now().Add(watchPatience)}
-	place, err := w.server.watchers.places.Enter(context.Background(), request)
+	// Every holder leaves within lowMemoryWriteTimeout while a place is wanted.
+	request := admission.Request{Caller: w.admissionCaller, Cost: 1, Deadline: time.Now().Add(watchWriteTimeout)}
+	place, err := w.server.watchers.sendSlots.Acquire(context.Background(), request)
 	if err != nil {
 		return err
 	}
-	defer place.Leave()
-	defer w.abortWhenShort()()
+	defer place.Release()
+	defer w.abortOnLowMemory()()
 	if err := out.write(piece); err != nil {
 		return err
 	}
-	out.unsent = 0
+	out.unsentBytes = 0
 	return awaitSent(out.socket)
 }
 
-// abortWhenShort looks every second whether memory is short, and then aborts the connection. The caller must call stop.
-func (w *watcher) abortWhenShort() (stop func()) {
-	patience := w.server.watchers.places.patience
+// abortOnLowMemory looks every second whether memory is short, and then aborts the connection. The caller must call stop.
+func (w *watcher) abortOnLowMemory() (stop func()) {
+	timeout := w.server.watchers.sendSlots.lowMemoryTimeout
 	var mu sync.Mutex
 	var timer *time.Timer
 	stopped := false
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(patience, func() {
-		short := w.server.watchMemoryShort()
+	timer = time.AfterFunc(timeout, func() {
+		short := w.server.watchMemoryLow()
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
@@ -149,7 +149,7 @@ func (w *watcher) abortWhenShort() (stop func()) {
 		case short:
 			w.out.abort()
 		default:
-			timer.Reset(patience)
+			timer.Reset(timeout)
 		}
 	})
 	return func() {
@@ -161,7 +161,7 @@ func (w *watcher) abortWhenShort() (stop func()) {
 }
 
 func (o *watchOutput) write(piece []byte) error {
-	if err := o.allow(watchPatience); err != nil {
+	if err := o.setWriteTimeout(watchWriteTimeout); err != nil {
 		return err
 	}
 	if o.chunked {
@@ -171,18 +171,18 @@ func (o *watchOutput) write(piece []byte) error {
 		*buffer = append(append(chunk, piece...), "\r\n"...)
 		piece = *buffer
 	}
-	_, err := o.to.Write(piece)
+	_, err := o.writer.Write(piece)
 	return err
 }
 
-// allow sets the deadline for the next write, unless the output has ended.
-func (o *watchOutput) allow(patience time.Duration) error {
+// setWriteTimeout sets the deadline for the next write, unless the output has ended.
+func (o *watchOutput) setWriteTimeout(timeout time.Duration) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ended {
 		return errSlowWatcher
 	}
-	if err := o.to.SetWriteDeadline(time.Now().Add(patience)); !errors.Is(err, http.ErrNotSupported) {
+	if err := o.writer.SetWriteDeadline(time.Now().Add(timeout)); !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
 	return nil
@@ -198,7 +198,7 @@ func (o *watchOutput) abort() {
 	}
 	o.ended = true
 	// These calls fail only if the connection has ended already.
-	_ = o.to.SetWriteDeadline(time.Now())
+	_ = o.writer.SetWriteDeadline(time.Now())
 	if o.socket != nil {
 		_ = o.socket.SetLinger(0)
 		_ = o.socket.Close()
@@ -213,22 +213,22 @@ func (o *watchOutput) close() {
 	o.mu.Lock()
 	o.ended = true
 	o.mu.Unlock()
-	_ = o.to.Close() // everything is sent, or cannot be
+	_ = o.writer.Close() // everything is sent, or cannot be
 }
 
-// flushedAnswer is an answer that sends each write at once.
-type flushedAnswer struct {
+// flushingWriter is an answer that sends each write at once.
+type flushingWriter struct {
 	*http.ResponseController
-	to     io.Writer
+	writer io.Writer
 	closed chan struct{}
 }
 
-func (a *flushedAnswer) Write(p []byte) (int, error) {
-	n, err := a.to.Write(p)
+func (a *flushingWriter) Write(p []byte) (int, error) {
+	n, err := a.writer.Write(p)
 	return n, errors.Join(err, a.Flush())
 }
 
-func (a *flushedAnswer) Close() error {
+func (a *flushingWriter) Close() error {
 	close(a.closed)
 	return nil
 }

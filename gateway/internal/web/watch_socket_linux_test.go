@@ -41,7 +41,7 @@ func TestAStalledWatcherGivesWay(t *testing.T) {
 	require.NoError(t, err)
 	batches <- slices.Repeat(putOf(4000), 5000)
 	await.Until(t, "the socket is full", func() bool { return unsentBytes(t, h.server) >= watchUnsentBytes })
-	require.LessOrEqual(t, unsentBytes(t, h.server), 2*watchPiece)
+	require.LessOrEqual(t, unsentBytes(t, h.server), 2*watchWriteBytes)
 
 	body := openWatch(t, "http://"+h.address+"/v1/watch", "", http.Header{"Accept": {ndjson}})
 	defer body.Close()

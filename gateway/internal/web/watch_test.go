@@ -49,7 +49,7 @@ func (t *twin) WatchStats() client.WatchStats { return client.WatchStats{} }
 func startScripted(t *testing.T) (*harness, chan<- []*client.Change) {
 	batches := make(chan []*client.Change)
 	return start(t, func(c *settings) {
-		c.Client, c.MaxWatchers, c.StopTimeout = scripted{c.Client.(*twin), batches}, 1, patience
+		c.Client, c.MaxWatchers, c.StopTimeout = scripted{c.Client.(*twin), batches}, 1, testTimeout
 	}), batches
 }
 
@@ -173,7 +173,7 @@ func TestWaitForADeletedKey(t *testing.T) {
 	began := time.Now()
 	gone := h.do("GET", "/v1/kv/k?wait=1m", nil, `If-None-Match: "17"`)
 	require.Equal(t, http.StatusNotFound, gone.StatusCode)
-	require.GreaterOrEqual(t, time.Since(began), goneWait, "a loop that keeps its tag must not spin")
+	require.GreaterOrEqual(t, time.Since(began), deletedKeyWait, "a loop that keeps its tag must not spin")
 
 	answered := make(chan *answer, 1)
 	go func() { answered <- h.do("GET", "/v1/kv/k?wait=1m", nil, "If-None-Match: "+gone.Header.Get("ETag")) }()

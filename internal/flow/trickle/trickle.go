@@ -5,13 +5,17 @@ package trickle
 import "time"
 
 const (
-	rate = 16 << 10 // bytes a second, up to which a connection makes no progress
-	// LongestWait is the most that progress adds to a timeout. The bytes may be those of other calls.
-	LongestWait = 2 * time.Minute
+	minBytesPerSecond = 16 << 10 // bytes a second, up to which a connection makes no progress
+	// MaxWait is the most that progress adds to a timeout. The bytes may be those of other calls.
+	MaxWait = 2 * time.Minute
 )
 
-// Exceeded reports whether so many bytes in so much time are progress.
-func Exceeded(bytes uint64, in time.Duration) bool { return float64(bytes) > rate*in.Seconds() }
+// IsProgress reports whether so many bytes in so much time are progress.
+func IsProgress(bytes uint64, in time.Duration) bool {
+	return float64(bytes) > minBytesPerSecond*in.Seconds()
+}
 
-// Longest returns how long bytes may take to cross a link. It is for a side that cannot observe them.
-func Longest(bytes int) time.Duration { return min(time.Duration(bytes)*time.Second/rate, LongestWait) }
+// MaxTransferTime returns how long bytes may take to cross a link. It is for a side that cannot observe them.
+func MaxTransferTime(bytes int) time.Duration {
+	return min(time.Duration(bytes)*time.Second/minBytesPerSecond, MaxWait)
+}

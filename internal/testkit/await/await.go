@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// patience is longer than any condition takes on the busiest machine. Only a failing test waits that long.
-	patience = 2 * time.Minute
-	every    = 2 * time.Millisecond
+	// timeout is longer than any condition takes on the busiest machine. Only a failing test waits that long.
+	timeout      = 2 * time.Minute
+	pollInterval = 2 * time.Millisecond
 )
 
 // Until waits until condition returns true, and fails the test after two minutes. It calls condition on the test's own
@@ -22,9 +22,9 @@ func Until(t testing.TB, what string, condition func() bool) {
 		if condition() {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > timeout {
 			t.Fatalf("not in time: %s", what)
 		}
-		<-time.After(max(every, time.Since(asked)))
+		<-time.After(max(pollInterval, time.Since(asked)))
 	}
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// patience bounds each wait. Only a failing test waits that long.
-const patience = 2 * time.Minute
+// waitTimeout bounds each wait. Only a failing test waits that long.
+const waitTimeout = 2 * time.Minute
 
-// names lists the names of the Chromium command in different distributions.
-var names = []string{"chromium", "chromium-browser", "google-chrome", "google-chrome-stable"}
+// chromiumCommands lists the names of the Chromium command in different distributions.
+var chromiumCommands = []string{"chromium", "chromium-browser", "google-chrome", "google-chrome-stable"}
 
 // Page is a tab of a Chromium process that ends with the test.
 type Page struct {
@@ -37,7 +37,7 @@ type Page struct {
 // skipped. It fails instead if KRING_TEST_BROWSER is "required". If a script of the page throws an error, the test fails at its end.
 func Open(t testing.TB) *Page {
 	t.Helper()
-	i := slices.IndexFunc(names, func(name string) bool { _, err := exec.LookPath(name); return err == nil })
+	i := slices.IndexFunc(chromiumCommands, func(name string) bool { _, err := exec.LookPath(name); return err == nil })
 	if i < 0 {
 		const missing = "no Chromium in PATH: install it to run the tests of the dashboard (Debian: apt-get install chromium)"
 		if os.Getenv("KRING_TEST_BROWSER") == "required" {
@@ -45,7 +45,7 @@ func Open(t testing.TB) *Page {
 		}
 		t.Skip(missing)
 	}
-	flags := []chromedp.ExecAllocatorOption{chromedp.ExecPath(names[i]), chromedp.StartTimeout(patience)}
+	flags := []chromedp.ExecAllocatorOption{chromedp.ExecPath(chromiumCommands[i]), chromedp.StartTimeout(waitTimeout)}
 	for _, flag := range []string{
 		"headless", "disable-gpu", "disable-quic", "no-first-run", "disable-background-networking", "disable-component-update", "disable-sync",
 	} {
@@ -56,7 +56,7 @@ func Open(t testing.TB) *Page {
 	ctx, end := chromedp.NewExecAllocator(context.Background(), flags...) // new profile; no sandbox as root
 	t.Cleanup(end)
 	p := &Page{t: t, faults: &faults{}}
-	ctx, closePage := chromedp.NewContext(ctx, chromedp.WithListener(p.faults.note))
+	ctx, closePage := chromedp.NewContext(ctx, chromedp.WithListener(p.faults.recordEvent))
 	t.Cleanup(closePage)
 	t.Cleanup(func() {
 		for _, thrown := range p.ScriptErrors() {
@@ -74,7 +74,7 @@ func Open(t testing.TB) *Page {
 // run executes an action. The test fails if Chromium returns an error or takes longer than patience.
 func run[T any](p *Page, what string, action chromedp.Action[T]) T {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
 	result, err := chromedp.Run(ctx, action)
 	if err != nil {
@@ -89,8 +89,8 @@ func call[P, R any](p *Page, command cdp.Command[P, R], params P) R {
 	return run(p, command.Method, func(ctx context.Context, t *chromedp.Target) (R, error) { return cdp.Call(ctx, t, command, params) })
 }
 
-// Go opens an address. From then on, requests to other hosts are faults.
-func (p *Page) Go(address string) {
+// Navigate opens an address. From then on, requests to other hosts are faults.
+func (p *Page) Navigate(address string) {
 	p.t.Helper()
 	p.faults.allow(address)
 	run(p, "open "+address, chromedp.Navigate(address))
@@ -117,7 +117,7 @@ func (p *Page) Until(expression string) time.Duration {
 	p.Eval(fmt.Sprintf(`new Promise(done => {
 		const end = performance.now() + %d, look = () => ((%s) ? done(true) : performance.now() > end ? done(false) : setTimeout(look, 20))
 		look()
-	})`, (patience/2).Milliseconds(), expression), &so)
+	})`, (waitTimeout/2).Milliseconds(), expression), &so)
 	if !so {
 		p.t.Fatalf("not in time: %s\nFaults: %q\nThe page:\n%s", expression, p.Faults(), p.Text("body"))
 	}
@@ -148,7 +148,7 @@ func (p *Page) Click(name string) {
 	for clicked := false; !clicked; {
 		p.Until(element)
 		var at *struct{ X, Y float64 } // nil: the element has gone, or moves
-		p.Eval(fmt.Sprintf(aim, element), &at)
+		p.Eval(fmt.Sprintf(clickTargetScript, element), &at)
 		if at == nil {
 			continue
 		}
@@ -157,9 +157,9 @@ func (p *Page) Click(name string) {
 	}
 }
 
-// aim returns the middle of an element, or null if the element moves between two frames. Until aimed.hit is called, only that
+// clickTargetScript returns the middle of an element, or null if the element moves between two frames. Until aimed.hit is called, only that
 // element receives events of the mouse's buttons.
-const aim = `(async () => {
+const clickTargetScript = `(async () => {
 	const find = () => %s, drawn = () => new Promise(requestAnimationFrame)
 	const middle = e => { const b = e.getBoundingClientRect(); return { X: b.x + b.width / 2, Y: b.y + b.height / 2 } }
 	const element = find()
@@ -235,8 +235,8 @@ func (p *Page) Resize(width, height int64) {
 	p.Eval("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(() => requestAnimationFrame(() => drawn(true)))))", nil)
 }
 
-// Picture writes a PNG of the window.
-func (p *Page) Picture(path string) {
+// Screenshot writes a PNG of the window.
+func (p *Page) Screenshot(path string) {
 	p.t.Helper()
 	if err := os.WriteFile(path, run(p, "picture", chromedp.CaptureScreenshot()), 0o600); err != nil {
 		p.t.Fatal(err)
@@ -244,10 +244,10 @@ func (p *Page) Picture(path string) {
 }
 
 // Faults returns the faults of the page since the last call.
-func (p *Page) Faults() []string { return p.faults.take() }
+func (p *Page) Faults() []string { return p.faults.drain() }
 
 // ScriptErrors returns the errors that scripts have thrown since the last call. Those no longer fail the test.
-func (p *Page) ScriptErrors() []string { return p.faults.takeThrown() }
+func (p *Page) ScriptErrors() []string { return p.faults.drainScriptErrors() }
 
 func quote(text string) string {
 	data, err := json.Marshal(text)

@@ -49,7 +49,7 @@ func TestFaultsAreFound(t *testing.T) {
 	}))
 	defer s.Close()
 	p := browser.Open(t)
-	p.Go(s.URL)
+	p.Navigate(s.URL)
 	p.Eval("fetch('"+other.URL+"').catch(() => {})", nil)
 	all := strings.Join(p.Faults(), "\n")
 	for _, fault := range []string{`"said" 1`, "thrown", "Content Security Policy", other.URL} {

@@ -17,8 +17,8 @@ type faults struct {
 	mu   sync.Mutex
 	host string // the only host that the page may contact
 	list []string
-	// thrown has the script errors. take leaves them, so that no test can drop them unseen.
-	thrown []string
+	// scriptErrors has the script errors. take leaves them, so that no test can drop them unseen.
+	scriptErrors []string
 }
 
 func (f *faults) allow(address string) {
@@ -29,7 +29,7 @@ func (f *faults) allow(address string) {
 	}
 }
 
-func (f *faults) take() []string {
+func (f *faults) drain() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	list := f.list
@@ -37,22 +37,22 @@ func (f *faults) take() []string {
 	return list
 }
 
-func (f *faults) takeThrown() []string {
+func (f *faults) drainScriptErrors() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	thrown := f.thrown
-	f.thrown = nil
+	thrown := f.scriptErrors
+	f.scriptErrors = nil
 	return thrown
 }
 
-// note records an event of the page if it is a fault.
-func (f *faults) note(event any) {
+// recordEvent records an event of the page if it is a fault.
+func (f *faults) recordEvent(event any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
 		text := (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error()
-		f.list, f.thrown = append(f.list, text), append(f.thrown, text)
+		f.list, f.scriptErrors = append(f.list, text), append(f.scriptErrors, text)
 	case *runtime.EventConsoleAPICalled:
 		if e.Type == runtime.ConsoleAPICalledTypeError || e.Type == runtime.ConsoleAPICalledTypeWarning || e.Type == runtime.ConsoleAPICalledTypeAssert {
 			var words []string

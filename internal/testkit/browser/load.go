@@ -17,8 +17,8 @@ type Load struct {
 	Elements        int64   // DOM nodes in memory, including those outside the document
 }
 
-// frames wraps requestAnimationFrame and measures each callback.
-const frames = `{
+// frameTimingScript wraps requestAnimationFrame and measures each callback.
+const frameTimingScript = `{
 	const ask = requestAnimationFrame.bind(window)
 	let costs = [], began = performance.now()
 	window.requestAnimationFrame = draw => ask(now => { const from = performance.now(); draw(now); costs.push(performance.now() - from) })
@@ -34,7 +34,7 @@ const frames = `{
 // CountFrames enables Load. The test must call it before Go.
 func (p *Page) CountFrames() {
 	p.t.Helper()
-	call(p, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: frames})
+	call(p, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: frameTimingScript})
 }
 
 // Load returns the cost of the page since the last call.

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// window is how many bytes one direction of a connection holds before writes wait.
-const window = 1 << 20
+// windowBytes is how many bytes one direction of a connection holds before writes wait.
+const windowBytes = 1 << 20
 
 // conn is one end of a connection.
 type conn struct {
@@ -22,15 +22,15 @@ type conn struct {
 	peer    *conn
 	changed *sync.Cond
 
-	incoming        bytes.Buffer
-	arrivals        []arrival // of the bytes in incoming, in their order
-	unsent          int       // the last bytes of incoming, which wait for a limited link
-	crossing        bool      // a burst is on that link
-	closed, reset   bool
-	readBy, writeBy time.Time
+	incoming                    bytes.Buffer
+	arrivals                    []arrival // of the bytes in incoming, in their order
+	unsent                      int       // the last bytes of incoming, which wait for a limited link
+	transmitting                bool      // a burst is on that link
+	closed, reset               bool
+	readDeadline, writeDeadline time.Time
 
-	timer *time.Timer // wakes the reader and the writer
-	due   time.Time   // of timer; zero: it does not run
+	timer         *time.Timer // wakes the reader and the writer
+	timerDeadline time.Time   // of timer; zero: it does not run
 }
 
 type arrival struct {
@@ -46,26 +46,26 @@ func (h *Host) newConn(address netip.AddrPort) *conn {
 
 // wakeAt wakes the reader and the writer at t or earlier.
 func (c *conn) wakeAt(t time.Time) {
-	if t.IsZero() || !c.due.IsZero() && !t.Before(c.due) {
+	if t.IsZero() || !c.timerDeadline.IsZero() && !t.Before(c.timerDeadline) {
 		return
 	}
-	c.due = t
+	c.timerDeadline = t
 	if c.timer != nil {
 		c.timer.Reset(time.Until(t))
 		return
 	}
-	c.timer = time.AfterFunc(time.Until(t), func() { c.change(func() { c.due = time.Time{} }) })
+	c.timer = time.AfterFunc(time.Until(t), func() { c.updateAndWake(func() { c.timerDeadline = time.Time{} }) })
 }
 
-func (c *conn) change(do func()) {
+func (c *conn) updateAndWake(do func()) {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
 	do()
 	c.changed.Broadcast()
 }
 
-// broken returns why an operation with this deadline fails, or nil.
-func (c *conn) broken(deadline, now time.Time) error {
+// checkUsable returns why an operation with this deadline fails, or nil.
+func (c *conn) checkUsable(deadline, now time.Time) error {
 	switch {
 	case c.closed:
 		return net.ErrClosed
@@ -83,28 +83,28 @@ func (c *conn) Read(b []byte) (int, error) {
 	defer n.mu.Unlock()
 	for ; ; c.changed.Wait() {
 		now := time.Now()
-		switch err := c.broken(c.readBy, now); {
+		switch err := c.checkUsable(c.readDeadline, now); {
 		case c.host.paused && !c.closed:
 			continue
 		case err != nil:
-			return 0, failure("read", err)
+			return 0, opError("read", err)
 		case len(b) == 0:
 			return 0, nil
 		case n.isCut(c.peer.host.ip, c.host.ip):
 		case len(c.arrivals) > 0 && c.arrivals[0].at.After(now):
 			c.wakeAt(c.arrivals[0].at)
 		case len(c.arrivals) > 0:
-			return c.take(b, now)
+			return c.readArrived(b, now)
 		case c.peer.closed && c.unsent == 0:
 			return 0, io.EOF
 		}
-		c.wakeAt(c.readBy)
+		c.wakeAt(c.readDeadline)
 	}
 }
 
-// take reads the bytes that have arrived.
-func (c *conn) take(b []byte, now time.Time) (int, error) {
-	if c.incoming.Len() >= window {
+// readArrived reads the bytes that have arrived.
+func (c *conn) readArrived(b []byte, now time.Time) (int, error) {
+	if c.incoming.Len() >= windowBytes {
 		c.peer.changed.Broadcast()
 	}
 	count := 0
@@ -125,31 +125,31 @@ func (c *conn) Write(b []byte) (int, error) {
 	defer n.mu.Unlock()
 	for ; ; c.changed.Wait() {
 		now := time.Now()
-		switch err := c.broken(c.writeBy, now); {
+		switch err := c.checkUsable(c.writeDeadline, now); {
 		case c.host.paused && !c.closed:
 			continue
 		case err != nil:
-			return 0, failure("write", err)
+			return 0, opError("write", err)
 		case c.peer.closed && !n.isCut(from, to) && !n.isCut(to, from):
 			// A reset does not overtake data. After a failed write, gRPC spins until its reader has failed too.
 			if c.unsent > 0 || slices.ContainsFunc(c.arrivals, func(a arrival) bool { return a.at.After(now) }) {
 				return len(b), nil
 			}
-			return 0, failure("write", syscall.EPIPE)
+			return 0, opError("write", syscall.EPIPE)
 		case len(b) == 0:
 			return 0, nil
-		case c.peer.incoming.Len() < window:
+		case c.peer.incoming.Len() < windowBytes:
 			n.traffic.Writes++
 			n.traffic.Bytes += int64(len(b))
 			c.peer.unsent += len(b)
 			c.peer.transmit(now)
 			return c.peer.incoming.Write(b)
 		}
-		c.wakeAt(c.writeBy)
+		c.wakeAt(c.writeDeadline)
 	}
 }
 
-func (c *conn) expect(bytes int, now time.Time, delay time.Duration) {
+func (c *conn) scheduleArrival(bytes int, now time.Time, delay time.Duration) {
 	c.arrivals = append(c.arrivals, arrival{now.Add(delay), bytes})
 	if delay == 0 {
 		c.changed.Broadcast()
@@ -169,7 +169,7 @@ func (c *conn) close() {
 }
 
 func (c *conn) Close() error {
-	c.change(c.close)
+	c.updateAndWake(c.close)
 	return nil
 }
 
@@ -177,16 +177,16 @@ func (c *conn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.address)
 func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.peer.address) }
 
 func (c *conn) SetDeadline(t time.Time) error {
-	c.change(func() { c.readBy, c.writeBy = t, t })
+	c.updateAndWake(func() { c.readDeadline, c.writeDeadline = t, t })
 	return nil
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.change(func() { c.readBy = t })
+	c.updateAndWake(func() { c.readDeadline = t })
 	return nil
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.change(func() { c.writeBy = t })
+	c.updateAndWake(func() { c.writeDeadline = t })
 	return nil
 }

@@ -21,16 +21,16 @@ const (
 type Network struct {
 	latency time.Duration
 
-	mu        sync.Mutex
-	listeners map[netip.AddrPort]*Listener
-	sockets   map[netip.AddrPort]*Socket
-	conns     map[*conn]struct{}
-	cuts      map[link]int // how many faults cut each link
-	slow      map[netip.Addr]time.Duration
-	wires     map[link]*wire
-	ports     uint16
-	traffic   Traffic
-	changed   chan struct{} // closed and replaced at each change
+	mu         sync.Mutex
+	listeners  map[netip.AddrPort]*Listener
+	sockets    map[netip.AddrPort]*Socket
+	conns      map[*conn]struct{}
+	cuts       map[link]int // how many faults cut each link
+	extraDelay map[netip.Addr]time.Duration
+	wires      map[link]*wire
+	ports      uint16
+	traffic    Traffic
+	changed    chan struct{} // closed and replaced at each change
 }
 
 // link is one direction between two addresses. The zero address stands for every other address.
@@ -44,7 +44,7 @@ func New(latency time.Duration) *Network {
 	return &Network{
 		latency: latency, listeners: map[netip.AddrPort]*Listener{}, sockets: map[netip.AddrPort]*Socket{}, conns: map[*conn]struct{}{},
 		wires: map[link]*wire{},
-		cuts:  map[link]int{}, slow: map[netip.Addr]time.Duration{}, changed: make(chan struct{}),
+		cuts:  map[link]int{}, extraDelay: map[netip.Addr]time.Duration{}, changed: make(chan struct{}),
 	}
 }
 
@@ -55,8 +55,8 @@ func (n *Network) Traffic() Traffic {
 	return n.traffic
 }
 
-// change changes the network, and wakes all connections.
-func (n *Network) change(do func()) {
+// updateAndWake changes the network, and wakes all connections.
+func (n *Network) updateAndWake(do func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	do()
@@ -68,11 +68,11 @@ func (n *Network) change(do func()) {
 }
 
 // Cut stops the traffic from one address to another, until mend is called. Cuts may overlap.
-func (n *Network) Cut(from, to netip.Addr) (mend func()) {
+func (n *Network) Cut(from, to netip.Addr) (heal func()) {
 	l := link{from, to}
-	n.change(func() { n.cuts[l]++ })
+	n.updateAndWake(func() { n.cuts[l]++ })
 	return func() {
-		n.change(func() {
+		n.updateAndWake(func() {
 			n.cuts[l]--
 			if n.cuts[l] == 0 {
 				delete(n.cuts, l)
@@ -82,23 +82,23 @@ func (n *Network) Cut(from, to netip.Addr) (mend func()) {
 }
 
 // Isolate stops all traffic to and from an address, until mend is called.
-func (n *Network) Isolate(ip netip.Addr) (mend func()) {
+func (n *Network) Isolate(ip netip.Addr) (heal func()) {
 	in, out := n.Cut(netip.Addr{}, ip), n.Cut(ip, netip.Addr{})
 	return func() { in(); out() }
 }
 
 // SetLatency changes the time that each message takes.
-func (n *Network) SetLatency(latency time.Duration) { n.change(func() { n.latency = latency }) }
+func (n *Network) SetLatency(latency time.Duration) { n.updateAndWake(func() { n.latency = latency }) }
 
 // Slow delays each message between an address and the others, until mend is called.
-func (n *Network) Slow(ip netip.Addr, by time.Duration) (mend func()) {
-	n.change(func() { n.slow[ip] += by })
-	return func() { n.change(func() { n.slow[ip] -= by }) }
+func (n *Network) Slow(ip netip.Addr, by time.Duration) (heal func()) {
+	n.updateAndWake(func() { n.extraDelay[ip] += by })
+	return func() { n.updateAndWake(func() { n.extraDelay[ip] -= by }) }
 }
 
 // Reset breaks all connections of an address. Data in transit is lost.
 func (n *Network) Reset(ip netip.Addr) {
-	n.change(func() {
+	n.updateAndWake(func() {
 		for c := range n.conns {
 			c.reset = c.reset || c.host.ip == ip || c.peer.host.ip == ip
 		}
@@ -113,7 +113,7 @@ func (n *Network) delay(from, to netip.Addr) time.Duration {
 	if from == to {
 		return n.latency
 	}
-	return n.latency + n.slow[from] + n.slow[to]
+	return n.latency + n.extraDelay[from] + n.extraDelay[to]
 }
 
 // Host has the sockets of one process.
@@ -130,7 +130,7 @@ func (n *Network) Host(ip netip.Addr) *Host { return &Host{network: n, ip: ip} }
 // End closes all sockets, as the kernel does for a process that has ended. The host can open no further ones.
 func (h *Host) End() {
 	n := h.network
-	n.change(func() {
+	n.updateAndWake(func() {
 		h.ended, h.paused = true, false
 		for _, l := range n.listeners {
 			if l.host == h {
@@ -151,9 +151,9 @@ func (h *Host) End() {
 }
 
 // Pause makes reads and writes wait, and drops datagrams. As for a stopped process, other hosts can still connect and send.
-func (h *Host) Pause(paused bool) { h.network.change(func() { h.paused = paused }) }
+func (h *Host) Pause(paused bool) { h.network.updateAndWake(func() { h.paused = paused }) }
 
-func failure(op string, err error) error { return &net.OpError{Op: op, Net: "tcp", Err: err} }
+func opError(op string, err error) error { return &net.OpError{Op: op, Net: "tcp", Err: err} }
 
 // bind returns the address of a new socket. Port 0 selects a free port.
 func (h *Host) bind(address string) (netip.AddrPort, error) {
@@ -194,7 +194,7 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 		err = syscall.EADDRINUSE
 	}
 	if err != nil {
-		return nil, failure("listen", err)
+		return nil, opError("listen", err)
 	}
 	n.listeners[a] = &Listener{host: h, address: a, dialed: make(chan *conn, backlog), closed: make(chan struct{})}
 	return n.listeners[a], nil
@@ -207,7 +207,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	case c := <-l.dialed:
 		return c, nil
 	case <-l.closed:
-		return nil, failure("accept", net.ErrClosed)
+		return nil, opError("accept", net.ErrClosed)
 	}
 }
 
@@ -238,7 +238,7 @@ func (l *Listener) close() {
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
-		return nil, failure("dial", err)
+		return nil, opError("dial", err)
 	}
 	h.network.mu.Lock()
 	wait := 2 * h.network.delay(h.ip, to.Addr())
@@ -257,7 +257,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		case <-ctx.Done():
 		}
 	}
-	return nil, failure("dial", ctx.Err())
+	return nil, opError("dial", ctx.Err())
 }
 
 // connect makes one attempt. If that is lost, it returns a channel that is closed when the next one may succeed.
@@ -267,11 +267,11 @@ func (h *Host) connect(to netip.AddrPort) (_ net.Conn, changed <-chan struct{}, 
 	defer n.mu.Unlock()
 	switch l := n.listeners[to]; {
 	case h.ended:
-		return nil, nil, failure("dial", net.ErrClosed)
+		return nil, nil, opError("dial", net.ErrClosed)
 	case h.paused || n.isCut(h.ip, to.Addr()) || n.isCut(to.Addr(), h.ip):
 		return nil, n.changed, nil
 	case l == nil || len(l.dialed) == backlog:
-		return nil, nil, failure("dial", syscall.ECONNREFUSED)
+		return nil, nil, opError("dial", syscall.ECONNREFUSED)
 	default:
 		here, there := h.newConn(h.freePort()), l.host.newConn(to)
 		here.peer, there.peer = there, here
@@ -297,7 +297,7 @@ func (h *Host) Bind(address string, receive func(from netip.AddrPort, data []byt
 		err = syscall.EADDRINUSE
 	}
 	if err != nil {
-		return nil, failure("listen", err)
+		return nil, opError("listen", err)
 	}
 	n.sockets[a] = &Socket{host: h, address: a, receive: receive}
 	return n.sockets[a], nil

@@ -36,7 +36,7 @@ func arrives(t *testing.T, from, to net.Conn) error {
 	return err
 }
 
-func TestCutsHoldOneDirectionUntilAllAreMended(t *testing.T) {
+func TestCutsHoldOneDirectionUntilAllAreHealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(time.Millisecond)
 		_, here, there := connected(t, n)

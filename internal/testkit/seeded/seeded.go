@@ -18,12 +18,12 @@ var chosenFirst, chosenCount *uint64 // nil: the test's own
 
 // The flags exist only in test binaries, as those of package testing do.
 func init() {
-	flag.Func("seed", "the first seed of each random test; default: its own", choose(&chosenFirst, "rapid.seed"))
-	flag.Func("seeds", "how many seeds each random test runs; default: its own number", choose(&chosenCount, "rapid.checks"))
+	flag.Func("seed", "the first seed of each random test; default: its own", flagParser(&chosenFirst, "rapid.seed"))
+	flag.Func("seeds", "how many seeds each random test runs; default: its own number", flagParser(&chosenCount, "rapid.checks"))
 }
 
-// choose parses a flag, and passes it on to package rapid if the tests use that.
-func choose(value **uint64, ofRapid string) func(string) error {
+// flagParser parses a flag, and passes it on to package rapid if the tests use that.
+func flagParser(value **uint64, ofRapid string) func(string) error {
 	return func(text string) error {
 		number, err := strconv.ParseUint(text, 10, 64)
 		*value = &number
@@ -56,7 +56,7 @@ func Each(t testing.TB, first, count uint64) iter.Seq[uint64] {
 		seed := first
 		t.Cleanup(func() {
 			if t.Failed() && seed < first+count {
-				t.Log(Repeat(t, seed))
+				t.Log(ReproCommand(t, seed))
 			}
 		})
 		for seed < first+count && yield(seed) && !t.Failed() {
@@ -68,21 +68,21 @@ func Each(t testing.TB, first, count uint64) iter.Seq[uint64] {
 // One returns the seed of a test that runs a single one.
 func One(t testing.TB, own uint64) uint64 {
 	seed, _ := Range(own, 1)
-	Note(t, seed)
+	LogOnFailure(t, seed)
 	return seed
 }
 
-// Note prints the command that repeats a seed, if the test fails. Parallel subtests call it for their own seeds.
-func Note(t testing.TB, seed uint64) {
+// LogOnFailure prints the command that repeats a seed, if the test fails. Parallel subtests call it for their own seeds.
+func LogOnFailure(t testing.TB, seed uint64) {
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(Repeat(t, seed))
+			t.Log(ReproCommand(t, seed))
 		}
 	})
 }
 
-// Repeat returns a line with the command that runs one seed of the test.
-func Repeat(t testing.TB, seed uint64) string {
+// ReproCommand returns a line with the command that runs one seed of the test.
+func ReproCommand(t testing.TB, seed uint64) string {
 	test, _, _ := strings.Cut(t.Name(), "/")
 	return fmt.Sprintf("repeat: go test ./%s -run '^%s$' -v -seed %d -seeds 1", packageDir(t), test, seed)
 }

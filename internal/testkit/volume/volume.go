@@ -9,8 +9,8 @@ import (
 // OperationBytes is the most that counts as one operation.
 const OperationBytes = 256 << 10
 
-// savedUp is how much of its limits an idle volume can use at once.
-const savedUp = 50 * time.Millisecond
+// burstDuration is how much of its limits an idle volume can use at once.
+const burstDuration = 50 * time.Millisecond
 
 // Limits are shared by reads and writes. A zero means no limit.
 type Limits struct {
@@ -23,10 +23,10 @@ type Totals struct{ Reads, ReadBytes, Writes, WrittenBytes int }
 
 // Volume serves operations in the order of their arrival. Its zero value has no limits. It is safe for concurrent use.
 type Volume struct {
-	mu     sync.Mutex
-	limits Limits
-	paid   [2]time.Time // when the work so far is within the limit of operations, and of bytes
-	totals Totals
+	mu        sync.Mutex
+	limits    Limits
+	busyUntil [2]time.Time // when the work so far is within the limit of operations, and of bytes
+	totals    Totals
 }
 
 // Limit applies to later operations.
@@ -44,22 +44,24 @@ func (v *Volume) Totals() Totals {
 }
 
 // Read returns when the volume has served a read.
-func (v *Volume) Read(bytes int) { <-time.After(v.book(bytes, &v.totals.Reads, &v.totals.ReadBytes)) }
+func (v *Volume) Read(bytes int) {
+	<-time.After(v.reserve(bytes, &v.totals.Reads, &v.totals.ReadBytes))
+}
 
 // Write returns when the volume has served a write.
 func (v *Volume) Write(bytes int) {
-	<-time.After(v.book(bytes, &v.totals.Writes, &v.totals.WrittenBytes))
+	<-time.After(v.reserve(bytes, &v.totals.Writes, &v.totals.WrittenBytes))
 }
 
-func (v *Volume) book(bytes int, allOperations, allBytes *int) (wait time.Duration) {
+func (v *Volume) reserve(bytes int, allOperations, allBytes *int) (wait time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now, operations := time.Now(), (bytes+OperationBytes-1)/OperationBytes
 	*allOperations, *allBytes = *allOperations+operations, *allBytes+bytes
 	for i, limit := range []struct{ amount, rate int }{{operations, v.limits.Operations}, {bytes, v.limits.Bytes}} {
 		if limit.rate > 0 {
-			owed := max(v.paid[i].Sub(now), -savedUp) + time.Duration(limit.amount)*time.Second/time.Duration(limit.rate)
-			v.paid[i], wait = now.Add(owed), max(wait, owed)
+			owed := max(v.busyUntil[i].Sub(now), -burstDuration) + time.Duration(limit.amount)*time.Second/time.Duration(limit.rate)
+			v.busyUntil[i], wait = now.Add(owed), max(wait, owed)
 		}
 	}
 	return wait + v.limits.Latency

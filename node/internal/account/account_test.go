@@ -59,8 +59,8 @@ func newSender(disk uint64) *sender {
 		Partitions: []ring.Partition{{Primary: self, Joining: []ring.Replica{other}}},
 	}}
 	s.Tracker = New(Config{
-		Store: s, Log: slog.New(slog.DiscardHandler), Size: func(ring.PartitionID) uint64 { return 100 * mib },
-		Hurry: func(rates map[ring.PartitionID]float64) { s.hurried = rates },
+		Store: s, Log: slog.New(slog.DiscardHandler), CopyBytes: func(ring.PartitionID) uint64 { return 100 * mib },
+		SetMinRates: func(rates map[ring.PartitionID]float64) { s.hurried = rates },
 		Status: func() []replica.Status {
 			if len(s.table.Partitions[0].Joining) == 0 {
 				return nil
@@ -87,9 +87,9 @@ func TestAccountFollowsAMove(t *testing.T) {
 	require.Equal(t, []uint64{100 * mib, 0, 0}, []uint64{a.CopyBytes, a.LogBytes, a.KeptBytes}, "it waits for a place")
 	require.False(t, a.Begun)
 
-	sending := s.Begin(0, other, snapshotAt(s.last))
+	sending := s.BeginSnapshot(0, other, snapshotAt(s.last))
 	for range 10 {
-		sending.Sent(5 * mib)
+		sending.RecordSent(5 * mib)
 		a = s.second(2)
 	}
 	require.Equal(t, []uint64{50 * mib, 20 * mib, 20 * mib}, []uint64{a.CopyBytes, a.LogBytes, a.KeptBytes})
@@ -116,7 +116,7 @@ func TestAccountFollowsAMove(t *testing.T) {
 func TestMoveIsAbandonedBeforeTheDiskIsLow(t *testing.T) {
 	for disk, wantKept := range map[uint64]uint64{1256 * mib: 1000, 300 * mib: 86, 130 * mib: 64} {
 		s := newSender(disk)
-		sending, hurriedFrom := s.Begin(0, other, snapshotAt(s.last)), uint64(0)
+		sending, hurriedFrom := s.BeginSnapshot(0, other, snapshotAt(s.last)), uint64(0)
 		kept := uint64(0)
 		for ; s.second(1).Begun; kept++ {
 			if hurriedFrom == 0 && s.hurried[0] > 0 {
@@ -131,7 +131,7 @@ func TestMoveIsAbandonedBeforeTheDiskIsLow(t *testing.T) {
 		require.EqualValues(t, 1, s.second(1).Abandoned)
 		require.Equal(t, 1, s.flushes)
 
-		s.Begin(0, other, snapshotAt(s.last))
+		s.BeginSnapshot(0, other, snapshotAt(s.last))
 		s.second(1)
 		require.True(t, math.IsInf(s.hurried[0], 1), "the next attempt hurries from the start")
 	}
@@ -140,9 +140,9 @@ func TestMoveIsAbandonedBeforeTheDiskIsLow(t *testing.T) {
 func TestLargeDiskKeepsMoreOnlyForAMoveThatGains(t *testing.T) {
 	for sent, continues := range map[int]bool{0: false, 200 * mib: true} {
 		s := newSender(1 << 40)
-		sending := s.Begin(0, other, snapshotAt(s.last))
+		sending := s.BeginSnapshot(0, other, snapshotAt(s.last))
 		for range 100 {
-			sending.Sent(sent)
+			sending.RecordSent(sent)
 			s.second(100)
 		}
 		require.Equal(t, continues, s.second(0).Begun)
@@ -156,8 +156,8 @@ func TestWhichJoinersKeepTheLog(t *testing.T) {
 		keeps               bool
 	}{
 		"one that catches up":    {advances: true, keeps: true},
-		"after a short silence":  {advances: true, silent: silentFor / 2, keeps: true},
-		"after a long one":       {advances: true, silent: silentFor},
+		"after a short silence":  {advances: true, silent: silentJoinerTimeout / 2, keeps: true},
+		"after a long one":       {advances: true, silent: silentJoinerTimeout},
 		"one that has not begun": {},
 		"a sidelined one":        {advances: true, sidelined: true},
 	} {

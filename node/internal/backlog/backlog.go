@@ -9,10 +9,10 @@ import (
 
 // Backlog is the garbage that a store knows of.
 type Backlog struct {
-	TableBytes  int64         // of deleted keys in Pebble, by the last estimate
-	ValueBytes  int64         // of dead values in value files, by the last census
-	Generations int           // old copies of partitions that wait for a compaction
-	Answers     time.Duration // since the oldest answer to an idempotency key has expired
+	TableBytes          int64         // of deleted keys in Pebble, by the last estimate
+	ValueBytes          int64         // of dead values in value files, by the last census
+	ObsoleteGenerations int           // old copies of partitions that wait for a compaction
+	ExpiredAnswerAge    time.Duration // since the oldest answer to an idempotency key has expired
 }
 
 // Store is a store that cleans up.
@@ -32,8 +32,8 @@ func Gauges(s Store) []prometheus.Collector {
 		gauge("kring_node_garbage_value_bytes", "Bytes of deleted and overwritten values in value files.",
 			func() float64 { return float64(s.Backlog().ValueBytes) }),
 		gauge("kring_node_garbage_copies", "Deleted or replaced copies of partitions that wait for a compaction.",
-			func() float64 { return float64(s.Backlog().Generations) }),
+			func() float64 { return float64(s.Backlog().ObsoleteGenerations) }),
 		gauge("kring_node_garbage_answers_seconds", "Time since the oldest answer to an idempotency key has expired.",
-			func() float64 { return s.Backlog().Answers.Seconds() }),
+			func() float64 { return s.Backlog().ExpiredAnswerAge.Seconds() }),
 	}
 }

@@ -18,34 +18,34 @@ import (
 )
 
 const (
-	patience  = time.Second // how long a call waits for the rate limit of moves
-	busyAfter = 50 * time.Millisecond
+	reserveTimeout = time.Second // how long a call waits for the rate limit of moves
+	busyRetryAfter = 50 * time.Millisecond
 )
 
 // Server serves backups and restores.
 type Server struct {
 	kringv1.UnimplementedBackupServiceServer
 	Config
-	run    uint64       // random ID of this process; never 0
-	pages  atomic.Int64 // being read
-	active atomic.Bool  // since the last call of WasActive
+	processID     uint64       // random ID of this process; never 0
+	pagesInFlight atomic.Int64 // being read
+	usedRateLimit atomic.Bool  // since the last call of WasActive
 }
 
 // Config is what a Server needs of its node.
 type Config struct {
 	host.Host
-	Position func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
-	Reserve  func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
-	Charge   func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
-	Pace     func() uint64                                   // that limit while the throttle lowers it, or 0
-	// Disks returns the history of this data directory. brief omits the earlier starts.
-	Disks func(t *ring.Table, brief bool) []*kringv1.DiskHistory
+	Position      func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
+	WaitForBudget func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
+	ChargeBudget  func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
+	ThrottledRate func() uint64                                   // that limit while the throttle lowers it, or 0
+	// DiskHistories returns the history of this data directory. brief omits the earlier starts.
+	DiskHistories func(t *ring.Table, brief bool) []*kringv1.DiskHistory
 }
 
-func New(cfg Config) *Server { return &Server{Config: cfg, run: rand.Uint64() | 1} }
+func New(cfg Config) *Server { return &Server{Config: cfg, processID: rand.Uint64() | 1} }
 
 // WasActive reports whether a backup or restore has used the rate limit since the last call. The throttle then watches client latency.
-func (s *Server) WasActive() bool { return s.active.Swap(false) }
+func (s *Server) WasActive() bool { return s.usedRateLimit.Swap(false) }
 
 // Admit returns a gRPC error unless this node may take part in the caller's backup.
 func (s *Server) Admit(ctx context.Context) error {
@@ -60,21 +60,21 @@ func (s *Server) ReserveBytes(ctx context.Context, req *kringv1.ReserveBytesRequ
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	reserved := s.reserve(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))
-	return &kringv1.ReserveBytesResponse{Postponed: !reserved, PaceBytesPerSecond: s.Pace()}, nil
+	reserved := s.tryReserveBytes(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))
+	return &kringv1.ReserveBytesResponse{Postponed: !reserved, PaceBytesPerSecond: s.ThrottledRate()}, nil
 }
 
-// reserve takes bytes from the rate limit of moves. It returns false if that is not possible within patience.
-func (s *Server) reserve(ctx context.Context, bytes int) bool {
-	s.active.Store(true)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// tryReserveBytes takes bytes from the rate limit of moves. It returns false if that is not possible within patience.
+func (s *Server) tryReserveBytes(ctx context.Context, bytes int) bool {
+	s.usedRateLimit.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
 	defer cancel()
-	return s.Reserve(ctx, bytes) == nil
+	return s.WaitForBudget(ctx, bytes) == nil
 }
 
 // PositionAt returns the position of entry seq in the log of a primary at p.
 func (s *Server) PositionAt(p replica.Position, seq uint64) *kringv1.BackupPosition {
 	return &kringv1.BackupPosition{
-		Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners, Run: s.run,
+		Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners, Run: s.processID,
 	}
 }

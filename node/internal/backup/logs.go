@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const logsBytes = 1 << 20 // that one call of ReadLogs reads; the last entry may exceed it
+const maxReadLogsBytes = 1 << 20 // that one call of ReadLogs reads; the last entry may exceed it
 
 // ReadLogs reads log entries for a continuous backup. Applied entries are the same on all replicas, so it needs no role.
 // It leaves out a range that this replica has not reached. It does not wait for the rate limit of moves: a backup that is
@@ -20,15 +20,15 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	history := s.Abilities.Historian
+	history := s.Capabilities.Historian
 	if history == nil {
 		return nil, kverr.ToGRPC(pageError(errNoHistory))
 	}
-	defer s.pages.Add(-1)
-	if s.pages.Add(1) > maxPages {
+	defer s.pagesInFlight.Add(-1)
+	if s.pagesInFlight.Add(1) > maxConcurrentPages {
 		return nil, kverr.ToGRPC(errTooManyPages)
 	}
-	resp, left := new(kringv1.LogPages), knob.Value("backup.log-bytes", logsBytes)
+	resp, left := new(kringv1.LogPages), knob.Value("backup.log-bytes", maxReadLogsBytes)
 	for _, r := range req.GetRanges() {
 		if left <= 0 {
 			knob.Mark("backup.log-bytes")
@@ -41,7 +41,7 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 		case err != nil:
 			return nil, kverr.ToGRPC(pageError(err))
 		default:
-			p.Run = s.run
+			p.Run = s.processID
 			resp.Pages = append(resp.Pages, p)
 		}
 	}
@@ -73,7 +73,7 @@ func readRange(history store.Historian, r *kringv1.LogRange, left *int) (*kringv
 		if len(encoded) == 0 {
 			return nil, errHistoryPending
 		}
-		last, read, err := noteEntries(changes, encoded)
+		last, read, err := collectChanges(changes, encoded)
 		if err != nil {
 			return nil, err
 		}

@@ -22,13 +22,13 @@ import (
 
 const (
 	pageBytes = 256 << 10 // that are read for a page; the last key may exceed it
-	// pageCost counts against the rate limit of moves before a page is read. So waiting calls begin one after the other.
-	pageCost = 8 << 10
-	maxPages = 16 // being read at a time
+	// pageUpfrontBytes counts against the rate limit of moves before a page is read. So waiting calls begin one after the other.
+	pageUpfrontBytes   = 8 << 10
+	maxConcurrentPages = 16 // being read at a time
 )
 
 var errNoHistory = errors.New("this node's store has no history")
-var errTooManyPages = kverr.Retry(kverr.Busy, busyAfter, "this node has reached its limit of concurrent reads for backups")
+var errTooManyPages = kverr.Retry(kverr.Busy, busyRetryAfter, "this node has reached its limit of concurrent reads for backups")
 
 // ReadPage reads keys or log entries for a backup. It needs no lease: a page may be old, as long as it has everything up
 // to the position that it names.
@@ -40,11 +40,11 @@ func (s *Server) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*k
 		return nil, kverr.ToGRPC(kverr.New(kverr.BadRequest, "a page of the log has at least one entry"))
 	}
 	paced := !req.GetLog() || !req.GetUrgent()
-	defer s.pages.Add(-1)
-	if s.pages.Add(1) > maxPages {
+	defer s.pagesInFlight.Add(-1)
+	if s.pagesInFlight.Add(1) > maxConcurrentPages {
 		return nil, kverr.ToGRPC(errTooManyPages)
 	}
-	if paced && !s.reserve(ctx, pageCost) {
+	if paced && !s.tryReserveBytes(ctx, pageUpfrontBytes) {
 		return &kringv1.ReadPageResponse{Postponed: true}, nil
 	}
 	p, err := s.readPage(req)
@@ -52,7 +52,7 @@ func (s *Server) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*k
 		return nil, kverr.ToGRPC(err)
 	}
 	if paced {
-		s.Charge(p.read)
+		s.ChargeBudget(p.bytesRead)
 	}
 	return &p.ReadPageResponse, nil
 }
@@ -65,7 +65,7 @@ func (s *Server) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 	}
 	p := new(page)
 	p.Position = s.PositionAt(before, before.Applied)
-	if err := p.fill(s.Abilities, req); err != nil {
+	if err := p.fill(s.Capabilities, req); err != nil {
 		return nil, pageError(err)
 	}
 	// In another epoch, this copy may have been dropped or replaced while it was read.
@@ -78,7 +78,7 @@ func (s *Server) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 // pageError converts an error of the store into one for the caller.
 func pageError(err error) error {
 	if errors.Is(err, errHistoryPending) {
-		return kverr.Retry(kverr.Unavailable, busyAfter, err.Error())
+		return kverr.Retry(kverr.Unavailable, busyRetryAfter, err.Error())
 	}
 	return wire.StoreError(err)
 }
@@ -86,11 +86,11 @@ func pageError(err error) error {
 // page is an answer while it is built.
 type page struct {
 	kringv1.ReadPageResponse
-	read int // bytes from the store
+	bytesRead int // bytes from the store
 }
 
 // fill checks the caller's mark, reads the records, and makes a new mark. p.Position must be set.
-func (p *page) fill(disk host.Abilities, req *kringv1.ReadPageRequest) error {
+func (p *page) fill(disk host.Capabilities, req *kringv1.ReadPageRequest) error {
 	history := disk.Historian
 	if history == nil {
 		return errNoHistory
@@ -135,7 +135,7 @@ func (p *page) readKeys(walker store.Walker, req *kringv1.ReadPageRequest) error
 	}
 	var failure error
 	err := walker.Walk(ring.PartitionID(req.GetPartition()), req.GetFrom(), func(key []byte, v *store.Value) bool {
-		p.More = knob.Reached("backup.page-bytes", p.read, pageBytes)
+		p.More = knob.Reached("backup.page-bytes", p.bytesRead, pageBytes)
 		if p.More {
 			return false
 		}
@@ -143,7 +143,7 @@ func (p *page) readKeys(walker store.Walker, req *kringv1.ReadPageRequest) error
 		if v.Version > req.GetSince() {
 			r = kringv1.BackupRecord{Key: key, Value: v.Value, Attributes: wire.FromAttributes(&v.Attributes)}
 		}
-		p.read += len(key) + len(v.Value) + v.Attributes.EncodedBytes()
+		p.bytesRead += len(key) + len(v.Value) + v.Attributes.EncodedBytes()
 		failure = p.add(&r)
 		return failure == nil
 	})
@@ -163,20 +163,20 @@ func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) 
 		return err
 	}
 	changes := make(map[string]*kringv1.BackupRecord)
-	last, read, err := noteEntries(changes, encoded)
+	last, read, err := collectChanges(changes, encoded)
 	if err != nil {
 		return err
 	}
-	p.Position.Seq, p.read = last.Seq, p.read+read
+	p.Position.Seq, p.bytesRead = last.Seq, p.bytesRead+read
 	return p.addSorted(changes)
 }
 
-// noteEntries adds the changes of encoded entries. It returns the last entry, and the size of all.
-func noteEntries(changes map[string]*kringv1.BackupRecord, encoded [][]byte) (last entry.Entry, size int, err error) {
+// collectChanges adds the changes of encoded entries. It returns the last entry, and the size of all.
+func collectChanges(changes map[string]*kringv1.BackupRecord, encoded [][]byte) (last entry.Entry, size int, err error) {
 	for i := 0; i < len(encoded) && err == nil; i++ {
 		size += len(encoded[i])
 		if err = entry.Decode(encoded[i], &last); err == nil {
-			err = noteRecords(changes, &last)
+			err = collectEntryChanges(changes, &last)
 		}
 	}
 	return last, size, err
@@ -191,9 +191,9 @@ func (p *page) addSorted(changes map[string]*kringv1.BackupRecord) error {
 	return nil
 }
 
-// noteRecords adds the changes of an entry. A record is the whole state of its key, so a restore may apply it to a state
+// collectEntryChanges adds the changes of an entry. A record is the whole state of its key, so a restore may apply it to a state
 // that has the change already.
-func noteRecords(changes map[string]*kringv1.BackupRecord, e *entry.Entry) error {
+func collectEntryChanges(changes map[string]*kringv1.BackupRecord, e *entry.Entry) error {
 	switch e.Op {
 	case entry.OpNoop, entry.OpPrepare, entry.OpForget:
 	case entry.OpPut:
@@ -202,7 +202,7 @@ func noteRecords(changes map[string]*kringv1.BackupRecord, e *entry.Entry) error
 		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Kind: kringv1.BackupRecord_KIND_DELETED}
 	case entry.OpTransaction, entry.OpDecide, entry.OpResolve:
 		for i := range e.Parts {
-			if err := noteRecords(changes, &e.Parts[i]); err != nil {
+			if err := collectEntryChanges(changes, &e.Parts[i]); err != nil {
 				return err
 			}
 		}

@@ -26,108 +26,110 @@ const (
 	// busyChunkBytes replaces it while clients send requests. It is less than a millisecond of work, for which a request may wait.
 	busyChunkBytes = 128 << 10
 
-	defaultPlaces = 2   // see Places
-	olderPermille = 250 // of the time, if a leader of an older release says only that there are clients
+	defaultConcurrentSnapshots = 2   // see Places
+	legacyTimePermille         = 250 // of the time, if a leader of an older release says only that there are clients
 
-	// savedFor is how long unused bytes are saved up. A busy node wakes a move late, and the move would otherwise lose them.
-	savedFor    = 100 * time.Millisecond
-	longestWait = time.Second // between two looks at a bucket
+	// burstDuration is how long unused bytes are saved up. A busy node wakes a move late, and the move would otherwise lose them.
+	burstDuration   = 100 * time.Millisecond
+	maxPollInterval = time.Second // between two looks at a bucket
 )
 
 // Budget is safe for concurrent use. Re-replications have buckets of their own, so that they never wait for other moves.
 type Budget struct {
 	pacer *pacer.Pacer
 
-	mu      sync.Mutex
-	told    *kringv1.TransferLimits // nil: there are no limits yet
-	changed chan struct{}           // closed and replaced when the limits change
-	clients bool                    // moves pause for requests
-	moves   bucket
-	repairs bucket
-	hurried map[ring.PartitionID]*bucket // see Hurry
+	mu                  sync.Mutex
+	currentLimits       *kringv1.TransferLimits // nil: there are no limits yet
+	limitsChanged       chan struct{}           // closed and replaced when the limits change
+	hasClients          bool                    // moves pause for requests
+	moveBucket          tokenBucket
+	rereplicationBucket tokenBucket
+	minRateBuckets      map[ring.PartitionID]*tokenBucket // see Hurry
 
-	waited, paused, worked, received atomic.Int64 // see Times
+	rateWaitNanos, yieldNanos, workNanos, receiveNanos atomic.Int64 // see Times
 }
 
-// bucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
-type bucket struct {
-	rate float64 // a second; 0: no limit
-	owed float64 // negative: saved
-	at   time.Time
+// tokenBucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
+type tokenBucket struct {
+	rate       float64 // a second; 0: no limit
+	debtBytes  float64 // negative: saved
+	refilledAt time.Time
 }
 
-// debt returns how long b stays overdrawn.
-func (b *bucket) debt(now time.Time) time.Duration {
-	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*savedFor.Seconds()), now
+// refill returns how long b stays overdrawn.
+func (b *tokenBucket) refill(now time.Time) time.Duration {
+	b.debtBytes, b.refilledAt = max(b.debtBytes-b.rate*now.Sub(b.refilledAt).Seconds(), -b.rate*burstDuration.Seconds()), now
 	if b.rate == 0 {
-		b.owed = 0
+		b.debtBytes = 0
 		return 0
 	}
-	return max(time.Duration(b.owed/b.rate*float64(time.Second)), 0)
+	return max(time.Duration(b.debtBytes/b.rate*float64(time.Second)), 0)
 }
 
-func (b *bucket) setRate(rate float64, now time.Time) {
-	b.debt(now)
+func (b *tokenBucket) setRate(rate float64, now time.Time) {
+	b.refill(now)
 	b.rate = rate
 }
 
 // New returns a Budget without limits.
-func New(p *pacer.Pacer) *Budget { return &Budget{pacer: p, changed: make(chan struct{})} }
+func New(p *pacer.Pacer) *Budget { return &Budget{pacer: p, limitsChanged: make(chan struct{})} }
 
-// Tell sets the limits, unless they are nil. Moves that wait for bytes use them at once. It reports whether they have changed.
-func (b *Budget) Tell(limits *kringv1.TransferLimits) bool {
+// SetLimits sets the limits, unless they are nil. Moves that wait for bytes use them at once. It reports whether they have changed.
+func (b *Budget) SetLimits(limits *kringv1.TransferLimits) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if limits == nil || proto.Equal(limits, b.told) {
+	if limits == nil || proto.Equal(limits, b.currentLimits) {
 		return false
 	}
 	now, permille := time.Now(), limits.GetTimePermille()
 	if limits.GetFetchesApartMicros() > 0 {
-		permille = cmp.Or(permille, olderPermille)
+		permille = cmp.Or(permille, legacyTimePermille)
 	}
-	b.moves.setRate(float64(limits.GetBytesPerSecond()), now)
-	b.repairs.setRate(float64(limits.GetRepairBytesPerSecond()), now)
+	b.moveBucket.setRate(float64(limits.GetBytesPerSecond()), now)
+	b.rereplicationBucket.setRate(float64(limits.GetRepairBytesPerSecond()), now)
 	b.pacer.SetShare(pacer.Snapshot, float64(permille)/1000)
 	b.pacer.SetShare(pacer.Rereplication, float64(limits.GetRepairTimePermille())/1000)
-	close(b.changed)
-	b.told, b.clients, b.changed = limits, permille > 0, make(chan struct{})
+	close(b.limitsChanged)
+	b.currentLimits, b.hasClients, b.limitsChanged = limits, permille > 0, make(chan struct{})
 	return true
 }
 
-// Hurry lets some partitions send so many bytes a second even if their bucket is overdrawn. A rate may be infinite. Hurry replaces the
+// SetMinRates lets some partitions send so many bytes a second even if their bucket is overdrawn. A rate may be infinite. Hurry replaces the
 // previous call.
-func (b *Budget) Hurry(rates map[ring.PartitionID]float64) {
+func (b *Budget) SetMinRates(rates map[ring.PartitionID]float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	before := b.hurried
-	b.hurried = make(map[ring.PartitionID]*bucket, len(rates))
+	before := b.minRateBuckets
+	b.minRateBuckets = make(map[ring.PartitionID]*tokenBucket, len(rates))
 	for id, rate := range rates {
 		if math.IsInf(rate, 1) {
 			rate = 0
 		}
-		b.hurried[id] = cmp.Or(before[id], new(bucket))
-		b.hurried[id].setRate(rate, time.Now())
+		b.minRateBuckets[id] = cmp.Or(before[id], new(tokenBucket))
+		b.minRateBuckets[id].setRate(rate, time.Now())
 	}
 	if len(rates) > 0 {
-		close(b.changed)
-		b.changed = make(chan struct{})
+		close(b.limitsChanged)
+		b.limitsChanged = make(chan struct{})
 	}
 }
 
 func (b *Budget) limits() *kringv1.TransferLimits {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.told
+	return b.currentLimits
 }
 
-// Places returns how many snapshots the node may receive at once.
-func (b *Budget) Places() int { return cmp.Or(int(b.limits().GetTransfers()), defaultPlaces) }
+// MaxConcurrentSnapshots returns how many snapshots the node may receive at once.
+func (b *Budget) MaxConcurrentSnapshots() int {
+	return cmp.Or(int(b.limits().GetTransfers()), defaultConcurrentSnapshots)
+}
 
 // HasClients reports whether the coordinators pace moves for the sake of clients.
 func (b *Budget) HasClients() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.clients
+	return b.hasClients
 }
 
 // ThrottledRate returns the bytes a second of moves while the throttle lowers them, or 0.
@@ -140,58 +142,58 @@ func (b *Budget) ThrottledRate() uint64 {
 
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
-	if b.HasClients() && !b.Rereplicates(id) {
+	if b.HasClients() && !b.IsRereplication(id) {
 		return knob.Value("move.chunk-bytes", busyChunkBytes)
 	}
 	return knob.Value("move.chunk-bytes", ChunkBytes)
 }
 
-// Rereplicates reports whether the coordinators count the moves of a partition as re-replications.
-func (b *Budget) Rereplicates(id ring.PartitionID) bool { return rereplicates(b.limits(), id) }
+// IsRereplication reports whether the coordinators count the moves of a partition as re-replications.
+func (b *Budget) IsRereplication(id ring.PartitionID) bool { return isRereplication(b.limits(), id) }
 
-func rereplicates(limits *kringv1.TransferLimits, id ring.PartitionID) bool {
+func isRereplication(limits *kringv1.TransferLimits, id ring.PartitionID) bool {
 	_, found := slices.BinarySearch(limits.GetRepairs(), uint32(id))
 	return found
 }
 
-// debt returns how long a partition must wait for bytes. mu must be held.
-func (b *Budget) debt(id ring.PartitionID) time.Duration {
-	wait := b.of(id).debt(time.Now())
-	if own := b.hurried[id]; own != nil {
-		return min(wait, own.debt(time.Now()))
+// waitTime returns how long a partition must wait for bytes. mu must be held.
+func (b *Budget) waitTime(id ring.PartitionID) time.Duration {
+	wait := b.sharedBucket(id).refill(time.Now())
+	if own := b.minRateBuckets[id]; own != nil {
+		return min(wait, own.refill(time.Now()))
 	}
 	return wait
 }
 
-// of returns the bucket that a partition shares with others. mu must be held.
-func (b *Budget) of(id ring.PartitionID) *bucket {
-	if rereplicates(b.told, id) {
-		return &b.repairs
+// sharedBucket returns the bucket that a partition shares with others. mu must be held.
+func (b *Budget) sharedBucket(id ring.PartitionID) *tokenBucket {
+	if isRereplication(b.currentLimits, id) {
+		return &b.rereplicationBucket
 	}
-	return &b.moves
+	return &b.moveBucket
 }
 
 // charge takes bytes for a partition. One that hurries leaves no debt to the others beyond one message. mu must be held.
 func (b *Budget) charge(id ring.PartitionID, bytes int) {
-	shared, own := b.of(id), b.hurried[id]
-	if shared.debt(time.Now()) == 0 || own == nil {
-		shared.owed += float64(bytes)
+	shared, own := b.sharedBucket(id), b.minRateBuckets[id]
+	if shared.refill(time.Now()) == 0 || own == nil {
+		shared.debtBytes += float64(bytes)
 	}
 	if own != nil {
-		own.debt(time.Now())
-		own.owed += float64(bytes)
+		own.refill(time.Now())
+		own.debtBytes += float64(bytes)
 	}
 }
 
-// Try takes bytes for a partition if its bucket is not overdrawn. Otherwise it returns how long the bucket stays overdrawn, and a
+// TryAcquire takes bytes for a partition if its bucket is not overdrawn. Otherwise it returns how long the bucket stays overdrawn, and a
 // channel that is closed if that may have changed.
-func (b *Budget) Try(id ring.PartitionID, bytes int) (wait time.Duration, changed <-chan struct{}) {
+func (b *Budget) TryAcquire(id ring.PartitionID, bytes int) (wait time.Duration, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if wait = b.debt(id); wait == 0 {
+	if wait = b.waitTime(id); wait == 0 {
 		b.charge(id, bytes)
 	}
-	return wait, b.changed
+	return wait, b.limitsChanged
 }
 
 // Charge takes bytes for a partition, even if its bucket is overdrawn.
@@ -201,10 +203,10 @@ func (b *Budget) Charge(id ring.PartitionID, bytes int) {
 	b.charge(id, bytes)
 }
 
-// Take waits until Try succeeds. Whenever it has waited for every, it calls waiting, which can tell the joiner that the sender is alive.
-func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every time.Duration, waiting func() error) error {
+// Acquire waits until Try succeeds. Whenever it has waited for every, it calls waiting, which can tell the joiner that the sender is alive.
+func (b *Budget) Acquire(ctx context.Context, id ring.PartitionID, bytes int, every time.Duration, waiting func() error) error {
 	for called := time.Now(); ; {
-		after, changed := b.Try(id, bytes)
+		after, changed := b.TryAcquire(id, bytes)
 		if after == 0 {
 			return nil
 		}
@@ -219,9 +221,9 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 		case <-ctx.Done():
 			return kverr.New(kverr.Canceled, "the joiner went away")
 		case <-changed:
-		case <-time.After(min(after, every-began.Sub(called), longestWait)):
+		case <-time.After(min(after, every-began.Sub(called), maxPollInterval)):
 		}
-		b.waited.Add(int64(time.Since(began)))
+		b.rateWaitNanos.Add(int64(time.Since(began)))
 	}
 }
 
@@ -229,21 +231,21 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 // disk and for a processor, so the pause grows with the node's load.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, worked time.Duration) {
 	job, began := pacer.Snapshot, time.Now()
-	if b.Rereplicates(id) {
+	if b.IsRereplication(id) {
 		job = pacer.Rereplication
 	}
-	b.worked.Add(int64(worked))
-	b.pacer.Rest(ctx, job, worked, pacer.Due)
-	b.paused.Add(int64(time.Since(began)))
+	b.workNanos.Add(int64(worked))
+	b.pacer.PauseAfter(ctx, job, worked, pacer.Normal)
+	b.yieldNanos.Add(int64(time.Since(began)))
 }
 
-// NoteReceiving counts the time for which a joiner has waited for a chunk.
-func (b *Budget) NoteReceiving(took time.Duration) { b.received.Add(int64(took)) }
+// RecordReceiveTime counts the time for which a joiner has waited for a chunk.
+func (b *Budget) RecordReceiveTime(took time.Duration) { b.receiveNanos.Add(int64(took)) }
 
 // Times returns how the moves have spent their time.
 func (b *Budget) Times() *kringv1.MoveTimes {
 	micros := func(sum *atomic.Int64) uint64 { return uint64(time.Duration(sum.Load()).Microseconds()) }
 	return &kringv1.MoveTimes{
-		RateMicros: micros(&b.waited), YieldMicros: micros(&b.paused), WorkMicros: micros(&b.worked), ReceiveMicros: micros(&b.received),
+		RateMicros: micros(&b.rateWaitNanos), YieldMicros: micros(&b.yieldNanos), WorkMicros: micros(&b.workNanos), ReceiveMicros: micros(&b.receiveNanos),
 	}
 }

@@ -27,7 +27,7 @@ func takes(t *testing.T, p *Budget, id ring.PartitionID, bytes int) time.Duratio
 	t.Helper()
 	begun := time.Now()
 	for ; bytes > 0; bytes -= ChunkBytes {
-		require.NoError(t, p.Take(t.Context(), id, min(bytes, ChunkBytes), time.Minute, nil))
+		require.NoError(t, p.Acquire(t.Context(), id, min(bytes, ChunkBytes), time.Minute, nil))
 	}
 	return time.Since(begun)
 }
@@ -36,17 +36,17 @@ func TestPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(pacer.New())
 		require.Zero(t, takes(t, p, 1, 1<<30), "no limit before anybody named one")
-		require.True(t, p.Tell(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
-		require.False(t, p.Tell(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
-		require.False(t, p.Tell(nil), "as before")
+		require.True(t, p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
+		require.False(t, p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
+		require.False(t, p.SetLimits(nil), "as before")
 		require.InDelta(t, 10, takes(t, p, 1, 100*mib).Seconds(), 0.2)
 		require.InDelta(t, 10, takes(t, p, 7, 400*mib).Seconds(), 0.2, "a bucket of its own")
 		<-time.After(time.Hour)
 		require.InDelta(t, 10, takes(t, p, 1, 100*mib).Seconds(), 0.2, "a pause saves up no more than a tenth of a second")
 
-		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
+		p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
 		begun := time.Now()
-		require.NoError(t, p.Take(t.Context(), 1, 16*mib, time.Minute, nil))
+		require.NoError(t, p.Acquire(t.Context(), 1, 16*mib, time.Minute, nil))
 		require.Less(t, time.Since(begun), time.Second, "nothing is too large to be sent")
 		require.InDelta(t, 16, takes(t, p, 1, 1).Seconds(), 1, "but paid for afterwards")
 	})
@@ -61,8 +61,8 @@ func TestPaceChangesAtOnce(t *testing.T) {
 			"as a repair": {BytesPerSecond: 1, RepairBytesPerSecond: 1, Repairs: []uint32{3}},
 		} {
 			p := New(pacer.New())
-			p.Tell(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
-			require.NoError(t, p.Take(t.Context(), 3, 2*ChunkBytes, time.Minute, nil)) // which overdraws its bucket
+			p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+			require.NoError(t, p.Acquire(t.Context(), 3, 2*ChunkBytes, time.Minute, nil)) // which overdraws its bucket
 			var done atomic.Bool
 			go func() {
 				takes(t, p, 3, 1)
@@ -71,7 +71,7 @@ func TestPaceChangesAtOnce(t *testing.T) {
 			<-time.After(time.Second)
 			synctest.Wait()
 			require.False(t, done.Load(), name)
-			p.Tell(better)
+			p.SetLimits(better)
 			<-time.After(6 * time.Millisecond) // at 100 MiB/s, the bucket is overdrawn for another 5 ms
 			synctest.Wait()
 			require.True(t, done.Load(), name)
@@ -83,31 +83,31 @@ func TestPaceChangesAtOnce(t *testing.T) {
 func TestPaceOfTheSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(pacer.New())
-		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
-		require.NoError(t, p.Take(t.Context(), 1, 16*mib, time.Minute, nil))
+		p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
+		require.NoError(t, p.Acquire(t.Context(), 1, 16*mib, time.Minute, nil))
 		alive := 0
-		require.NoError(t, p.Take(t.Context(), 1, 16*mib, alivePause, func() error { alive++; return nil }))
-		require.NoError(t, p.Take(t.Context(), 1, 1, alivePause, func() error { alive++; return nil }))
+		require.NoError(t, p.Acquire(t.Context(), 1, 16*mib, alivePause, func() error { alive++; return nil }))
+		require.NoError(t, p.Acquire(t.Context(), 1, 1, alivePause, func() error { alive++; return nil }))
 		require.InDelta(t, 2*3, alive, 1)
 
-		require.NoError(t, p.Take(t.Context(), 1, 64*mib, time.Minute, nil))
+		require.NoError(t, p.Acquire(t.Context(), 1, 64*mib, time.Minute, nil))
 		gone := kverr.New(kverr.Canceled, "gone")
-		require.ErrorIs(t, p.Take(t.Context(), 1, 1, alivePause, func() error { return gone }), gone)
+		require.ErrorIs(t, p.Acquire(t.Context(), 1, 1, alivePause, func() error { return gone }), gone)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		require.Equal(t, kverr.Canceled, kverr.CodeOf(p.Take(ctx, 1, 1, time.Minute, nil)))
+		require.Equal(t, kverr.Canceled, kverr.CodeOf(p.Acquire(ctx, 1, 1, time.Minute, nil)))
 	})
 }
 
 func TestHurriedMoveHasARateOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
-		b.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
-		b.Hurry(map[ring.PartitionID]float64{1: 10 * mib, 2: math.Inf(1)})
+		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
+		b.SetMinRates(map[ring.PartitionID]float64{1: 10 * mib, 2: math.Inf(1)})
 		require.InDelta(t, 10, takes(t, b, 1, 100*mib).Seconds(), 1)
 		require.Zero(t, takes(t, b, 2, 100*mib))
 		require.InDelta(t, 10, takes(t, b, 3, 10*mib).Seconds(), 0.5, "other moves keep to the limit, and pay no debts")
-		b.Hurry(nil)
+		b.SetMinRates(nil)
 		require.InDelta(t, 10, takes(t, b, 2, 10*mib).Seconds(), 0.5)
 	})
 }
@@ -116,29 +116,29 @@ func TestHurriedMoveHasARateOfItsOwn(t *testing.T) {
 func TestPaceOfLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(pacer.New())
-		l := &Link{Budget: p}
+		l := &LinkLimiter{Budget: p}
 		require.True(t, l.MaySend(1))
 		l.Sent(1, 100*mib)
-		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib, RepairBytesPerSecond: mib, Repairs: []uint32{2}})
+		p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib, RepairBytesPerSecond: mib, Repairs: []uint32{2}})
 		require.True(t, l.MaySend(1))
 		l.Sent(1, 10*mib)
 		require.False(t, l.MaySend(1))
 		require.True(t, l.MaySend(2))
-		require.InDelta(t, 10, l.Hold.Seconds(), 0.5)
+		require.InDelta(t, 10, l.Delay.Seconds(), 0.5)
 		l.Sent(2, 2*mib)
 		require.False(t, l.MaySend(2))
-		require.InDelta(t, 2, l.Hold.Seconds(), 0.5, "the first of them")
-		<-time.After(l.Hold)
+		require.InDelta(t, 2, l.Delay.Seconds(), 0.5, "the first of them")
+		<-time.After(l.Delay)
 		require.True(t, l.MaySend(2))
 		select {
-		case <-l.Changed:
+		case <-l.LimitsChanged:
 			t.Fatal("nothing has changed")
 		default:
 		}
-		changed := l.Changed
+		changed := l.LimitsChanged
 		l.Reset()
-		require.Zero(t, l.Hold)
-		p.Tell(&kringv1.TransferLimits{BytesPerSecond: 50 * mib})
+		require.Zero(t, l.Delay)
+		p.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 50 * mib})
 		<-changed
 	})
 }
@@ -162,7 +162,7 @@ func TestSnapshotsKeepToTheirTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b, began := New(pacer.New()), time.Now()
-				b.Tell(&kringv1.TransferLimits{TimePermille: 250, RepairTimePermille: 500, Repairs: []uint32{rereplicated}})
+				b.SetLimits(&kringv1.TransferLimits{TimePermille: 250, RepairTimePermille: 500, Repairs: []uint32{rereplicated}})
 				var moves sync.WaitGroup
 				for _, id := range tc.partitions {
 					moves.Go(func() {
@@ -182,7 +182,7 @@ func TestSnapshotsKeepToTheirTime(t *testing.T) {
 func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
-		b.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
+		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
 		b.Yield(t.Context(), 1, time.Second)
 		require.False(t, b.HasClients())
 		require.Zero(t, b.Times().GetYieldMicros())
@@ -195,7 +195,7 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 func TestLimitsOfAnOlderLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
-		b.Tell(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
+		b.SetLimits(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
 		require.Equal(t, busyChunkBytes, b.NextChunkBytes(1))
 		require.True(t, b.HasClients())
 		for range 100 {
@@ -208,6 +208,6 @@ func TestLimitsOfAnOlderLeader(t *testing.T) {
 
 func TestRereplicationsHaveLargerChunks(t *testing.T) {
 	b := New(pacer.New())
-	b.Tell(&kringv1.TransferLimits{TimePermille: 600, RepairTimePermille: 1200, Repairs: []uint32{4}})
+	b.SetLimits(&kringv1.TransferLimits{TimePermille: 600, RepairTimePermille: 1200, Repairs: []uint32{4}})
 	require.Greater(t, b.NextChunkBytes(4), b.NextChunkBytes(0))
 }

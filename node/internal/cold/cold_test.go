@@ -23,14 +23,14 @@ func TestOnlyFrequentSlowReadsMakeADiskCold(t *testing.T) {
 				if i%slowEvery == 0 {
 					took = 4 * time.Millisecond
 				}
-				d.noteTimed(4096, took)
+				d.observeReadLatency(4096, took)
 			}
 		}
 		read(200)
 		require.False(t, d.Cold(), "a busy thread sometimes loses its processor")
 		read(20)
 		require.True(t, d.Cold())
-		<-time.After(coldFor)
+		<-time.After(coldDuration)
 		require.False(t, d.Cold())
 	})
 }
@@ -79,14 +79,14 @@ func TestPoolUsesItsLimitAndNoMore(t *testing.T) {
 func TestClaimsShareTheirMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(pacer.New())
-		oldest, large, small := d.Claim(2*claimBytes), d.Claim(claimBytes), d.Claim(claimBytes)
-		require.True(t, oldest.Add(claimBytes/2))
-		require.True(t, large.Add(claimBytes/2))
+		oldest, large, small := d.NewMemoryClaim(2*maxClaimedBytes), d.NewMemoryClaim(maxClaimedBytes), d.NewMemoryClaim(maxClaimedBytes)
+		require.True(t, oldest.Add(maxClaimedBytes/2))
+		require.True(t, large.Add(maxClaimedBytes/2))
 		var grown atomic.Bool
 		go func() { grown.Store(large.Add(1)) }()
-		require.True(t, small.Add(FreeBytes), "a small claim does not wait")
-		require.True(t, oldest.Add(claimBytes), "the oldest claim does not wait")
-		require.False(t, oldest.Add(claimBytes), "this exceeds its limit")
+		require.True(t, small.Add(UnmeteredBytes), "a small claim does not wait")
+		require.True(t, oldest.Add(maxClaimedBytes), "the oldest claim does not wait")
+		require.False(t, oldest.Add(maxClaimedBytes), "this exceeds its limit")
 		synctest.Wait()
 		require.False(t, grown.Load())
 		oldest.Release()
@@ -94,8 +94,8 @@ func TestClaimsShareTheirMemory(t *testing.T) {
 		require.True(t, grown.Load())
 		large.Release()
 		small.Release()
-		require.Zero(t, d.claims.bytes)
-		require.Empty(t, d.claims.open)
+		require.Zero(t, d.memoryClaims.claimedBytes)
+		require.Empty(t, d.memoryClaims.active)
 	})
 }
 
@@ -106,7 +106,7 @@ func TestTurnsAdmitWhatEndsInTime(t *testing.T) {
 			began, results := time.Now(), make(chan error)
 			for range 8 {
 				go func() {
-					results <- d.Turns.Take(nil, began.Add(3*time.Second), func() error { <-time.After(takes); return nil })
+					results <- d.Listings.Do(nil, began.Add(3*time.Second), func() error { <-time.After(takes); return nil })
 				}()
 			}
 			for range 8 {
@@ -137,7 +137,7 @@ func TestJobsLeaveMostOfTheDepthToRequests(t *testing.T) {
 			d.queue.depth.set(float64(c.depth))
 			d.pacer.UrgentIfIdle() // begins the count of requests
 			for range c.requests {
-				d.pacer.NoteRequest()
+				d.pacer.RecordRequest()
 			}
 			began := time.Now()
 			require.NoError(t, d.Each(96, func(int) error { <-time.After(time.Millisecond); return nil }))

@@ -20,15 +20,15 @@ import (
 func realTable(t *testing.T, direct bool) (f *file, content []byte, evict func()) {
 	name, content := filepath.Join(t.TempDir(), "1.sst"), randomBytes(t, 16*PieceBytes+77)
 	require.NoError(t, os.WriteFile(name, content, 0o600))
-	opened, err := New(pacer.New()).Observe(vfs.Default).Open(name)
+	opened, err := New(pacer.New()).WrapFS(vfs.Default).Open(name)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, opened.Close()) })
 	f = opened.(*file)
-	f.fs.readsDirectly.Store(direct)
+	f.fs.supportsDirectIO.Store(direct)
 	return f, content, func() {
 		require.NoError(t, f.Sync())
 		require.NoError(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
-		if f.cached(0, len(content)) {
+		if f.inPageCache(0, len(content)) {
 			t.Skip("this file system has no device")
 		}
 		f.fs.disk.markCold()
@@ -45,13 +45,13 @@ func TestAnyReadOfARealFile(t *testing.T) {
 func TestCachedFilesNeverMakeADiskCold(t *testing.T) {
 	for _, withoutWait := range []bool{true, false} {
 		f, content, _ := realTable(t, true)
-		f.fs.readsWithoutWait.Store(withoutWait) // that call fails at the end of the file, as it does at a lock
-		requireAnyRead(t, f, content, func() { f.fs.disk.evidence.Store(mostEvidence) })
+		f.fs.supportsNoWaitReads.Store(withoutWait) // that call fails at the end of the file, as it does at a lock
+		requireAnyRead(t, f, content, func() { f.fs.disk.coldScore.Store(maxColdScore) })
 		_, err := f.ReadAt(make([]byte, 2), int64(len(content)-1))
 		require.Error(t, err)
-		require.EqualValues(t, mostEvidence, f.fs.disk.evidence.Load(), "no read is judged by its time")
+		require.EqualValues(t, maxColdScore, f.fs.disk.coldScore.Load(), "no read is judged by its time")
 		require.False(t, f.fs.disk.Cold())
-		require.Zero(t, f.fs.disk.Use())
+		require.Zero(t, f.fs.disk.Usage())
 	}
 }
 
@@ -66,23 +66,23 @@ func TestSequentialReadsLeaveThePageCacheAsItIs(t *testing.T) {
 			_, err = f.ReadAt(b, int64(offset))
 		}
 		require.NoError(t, err)
-		require.InDelta(t, len(content)/PieceBytes+3, f.fs.disk.Use().Operations, 3)
-		require.True(t, f.cached(hot, blockBytes))
-		cached := slices.DeleteFunc(f.pages.states(nil, f.Fd(), 0, len(content)), absent)
+		require.InDelta(t, len(content)/PieceBytes+3, f.fs.disk.Usage().Operations, 3)
+		require.True(t, f.inPageCache(hot, blockBytes))
+		cached := slices.DeleteFunc(f.pageCache.residency(nil, f.Fd(), 0, len(content)), isPageAbsent)
 		require.Less(t, len(cached)*int(pageBytes), len(content)/4)
 	}
 }
 
 func TestWriteBackErrorIsNotTakenForAMissingCall(t *testing.T) {
-	fs := New(pacer.New()).Observe(vfs.Default)
+	fs := New(pacer.New()).WrapFS(vfs.Default)
 	for offset, want := range map[int64]error{0: nil, -PieceBytes: unix.EINVAL} {
 		created, err := fs.Create(filepath.Join(t.TempDir(), "1.sst"), vfs.WriteCategoryUnspecified)
 		require.NoError(t, err)
-		f, ok := created.(*newFile)
+		f, ok := created.(*writeBackFile)
 		if !ok {
 			t.Skip("this system has no sync_file_range")
 		}
-		f.written, f.sent = offset, offset // at a negative offset, the call fails as it does after some device errors
+		f.writtenBytes, f.submittedBytes = offset, offset // at a negative offset, the call fails as it does after some device errors
 		_, err = f.Write(make([]byte, PieceBytes))
 		require.NoError(t, err)
 		require.ErrorIs(t, f.SyncData(), want)
@@ -101,11 +101,11 @@ func (f pipeFile) Fd() uintptr { return f.pipe.Fd() }
 func TestFilesAreWrittenWithoutTheWriteBackCall(t *testing.T) {
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
-	fs := New(pacer.New()).Observe(vfs.Default).(*observedFS)
+	fs := New(pacer.New()).WrapFS(vfs.Default).(*observedFS)
 	require.False(t, fs.supportsWriteBack(pipeFile{pipe: w}))
 	f, err := fs.Create(filepath.Join(t.TempDir(), "1.sst"), vfs.WriteCategoryUnspecified)
 	require.NoError(t, err)
 	_, err = f.Write(make([]byte, PieceBytes))
 	require.NoError(t, errors.Join(err, f.Sync(), f.Close(), r.Close(), w.Close()))
-	require.Zero(t, fs.disk.Use().Operations)
+	require.Zero(t, fs.disk.Usage().Operations)
 }

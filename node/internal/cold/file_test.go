@@ -35,7 +35,7 @@ func (e *endless) ReadAt(b []byte, offset int64) (int, error) {
 func openEndless(bad int64) (f *file, reads map[int]int) {
 	d, reads := New(pacer.New()), map[int]int{}
 	d.markCold()
-	return d.Observe(vfs.NewMem()).(*observedFS).wrap(&endless{reads: reads, bad: bad}, "1.sst"), reads
+	return d.WrapFS(vfs.NewMem()).(*observedFS).wrap(&endless{reads: reads, bad: bad}, "1.sst"), reads
 }
 
 func TestOnlyLongRunsGetPieces(t *testing.T) {
@@ -52,9 +52,9 @@ func TestOnlyLongRunsGetPieces(t *testing.T) {
 				require.NoError(t, err)
 			}
 			require.Equal(t, c.pieces, reads[PieceBytes], name)
-			require.LessOrEqual(t, len(f.fs.disk.pieces.all), mostPieces)
+			require.LessOrEqual(t, len(f.fs.disk.pieceCache.lru), maxCachedPieces)
 			if c.pieces > 0 {
-				require.Less(t, reads[blockBytes]+reads[windowBytes], streams+16)
+				require.Less(t, reads[blockBytes]+reads[readaheadWindowBytes], streams+16)
 			}
 		})
 	}
@@ -107,6 +107,6 @@ func requireAnyRead(t *testing.T, f vfs.File, content []byte, before func()) {
 
 func TestAnyReadOfAFileInMemory(t *testing.T) {
 	d, content := New(pacer.New()), randomBytes(t, 1<<20+77)
-	f := d.Observe(vfs.NewMem()).(*observedFS).wrap(vfs.NewMemFile(content), "1.sst")
+	f := d.WrapFS(vfs.NewMem()).(*observedFS).wrap(vfs.NewMemFile(content), "1.sst")
 	requireAnyRead(t, f, content, d.markCold)
 }

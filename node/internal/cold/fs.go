@@ -9,30 +9,30 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Observe returns a file system whose files reach the device through the queue of d.
-func (d *Disk) Observe(fs vfs.FS) vfs.FS {
+// WrapFS returns a file system whose files reach the device through the queue of d.
+func (d *Disk) WrapFS(fs vfs.FS) vfs.FS {
 	// System calls on a descriptor would bypass any other file system, such as one that injects faults.
-	o := &observedFS{FS: fs, disk: d, native: hasSystemCalls && fs == vfs.Default}
-	o.readsWithoutWait.Store(o.native)
-	o.readsDirectly.Store(o.native)
+	o := &observedFS{FS: fs, disk: d, usesSyscalls: hasSystemCalls && fs == vfs.Default}
+	o.supportsNoWaitReads.Store(o.usesSyscalls)
+	o.supportsDirectIO.Store(o.usesSyscalls)
 	return o
 }
 
 type observedFS struct {
 	vfs.FS
-	disk                            *Disk
-	native                          bool
-	readsWithoutWait, readsDirectly atomic.Bool // until the file system refuses
+	disk                                  *Disk
+	usesSyscalls                          bool
+	supportsNoWaitReads, supportsDirectIO atomic.Bool // until the file system refuses
 
-	probe        sync.Once
+	probeOnce    sync.Once
 	hasWriteBack bool // set by probe
 }
 
 // supportsWriteBack probes the call once, with an empty file. That needs no I/O, so an error can only come from a
 // kernel or a seccomp filter without the call. The code of the error cannot tell: failed writes have the same codes.
 func (o *observedFS) supportsWriteBack(empty vfs.File) bool {
-	o.probe.Do(func() {
-		if o.native {
+	o.probeOnce.Do(func() {
+		if o.usesSyscalls {
 			_, err := writeBack(empty.Fd(), 0, PieceBytes)
 			o.hasWriteBack = err == nil
 		}
@@ -69,11 +69,11 @@ func (o *observedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	if f.Fd() != vfs.InvalidFd && !o.supportsWriteBack(f) { // writing a piece back could take a full sync
 		return f, nil
 	}
-	return &newFile{File: f, fs: o, work: workOf(o.PathBase(name), c)}, nil
+	return &writeBackFile{File: f, fs: o, workKind: workKindOf(o.PathBase(name), c)}, nil
 }
 
 func (o *observedFS) wrap(f vfs.File, name string) *file {
 	wrapped := &file{File: f, fs: o, id: xxhash.Sum64String(name)}
-	wrapped.keepsPieces.Store(strings.HasSuffix(name, ".sst"))
+	wrapped.cachesPieces.Store(strings.HasSuffix(name, ".sst"))
 	return wrapped
 }

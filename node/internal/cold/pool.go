@@ -10,19 +10,19 @@ type Pool struct {
 	limit   func() int
 	workers sync.WaitGroup
 
-	mu      sync.Mutex
-	waiting []task
-	newest  bool            // the next worker takes the newest task
-	running int             // tasks, and helpers of Each
-	idle    []chan struct{} // each wakes a worker
-	waking  bool            // a worker is about to look for a task
-	used    time.Time       // by Go
-	closed  bool
+	mu            sync.Mutex
+	waiting       []task
+	popNewestNext bool            // the next worker takes the newest task
+	running       int             // tasks, and helpers of Each
+	idleWorkers   []chan struct{} // each wakes a worker
+	wakePending   bool            // a worker is about to look for a task
+	lastUsedAt    time.Time       // by Go
+	closed        bool
 }
 
 type task struct {
-	run   func()
-	since time.Time
+	run      func()
+	queuedAt time.Time
 }
 
 // NewPool returns a pool whose concurrency limit may change. A caller of Go must close it.
@@ -33,9 +33,9 @@ func (p *Pool) Go(read func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.closed {
-		p.used = time.Now()
-		p.waiting = append(p.waiting, task{read, p.used})
-		p.wake()
+		p.lastUsedAt = time.Now()
+		p.waiting = append(p.waiting, task{read, p.lastUsedAt})
+		p.wakeWorker()
 	}
 }
 
@@ -44,7 +44,7 @@ func (p *Pool) Load() (reads int, waited time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.waiting) > 0 {
-		waited = time.Since(p.waiting[0].since)
+		waited = time.Since(p.waiting[0].queuedAt)
 	}
 	return p.running + len(p.waiting), waited
 }
@@ -53,46 +53,46 @@ func (p *Pool) Load() (reads int, waited time.Duration) {
 func (p *Pool) UsedWithin(d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.running > 0 || time.Since(p.used) < d
+	return p.running > 0 || time.Since(p.lastUsedAt) < d
 }
 
 // Close drops the reads in the queue, and waits for those that Go has started.
 func (p *Pool) Close() {
 	p.mu.Lock()
-	for _, worker := range p.idle {
+	for _, worker := range p.idleWorkers {
 		close(worker)
 	}
 	p.closed = true
-	p.waiting, p.idle = nil, nil
+	p.waiting, p.idleWorkers = nil, nil
 	p.mu.Unlock()
 	p.workers.Wait()
 }
 
 func (p *Pool) hasWork() bool { return len(p.waiting) > 0 && p.running < p.limit() }
 
-// wake wakes one worker at a time, which wakes the next. So few workers serve reads that do not block. mu must be held.
-func (p *Pool) wake() {
-	if p.waking || !p.hasWork() {
+// wakeWorker wakes one worker at a time, which wakes the next. So few workers serve reads that do not block. mu must be held.
+func (p *Pool) wakeWorker() {
+	if p.wakePending || !p.hasWork() {
 		return
 	}
-	p.waking = true
-	if last := len(p.idle) - 1; last >= 0 {
-		p.idle[last] <- struct{}{}
-		p.idle = p.idle[:last]
+	p.wakePending = true
+	if last := len(p.idleWorkers) - 1; last >= 0 {
+		p.idleWorkers[last] <- struct{}{}
+		p.idleWorkers = p.idleWorkers[:last]
 		return
 	}
-	p.workers.Go(p.work)
+	p.workers.Go(p.runWorker)
 }
 
-func (p *Pool) work() {
+func (p *Pool) runWorker() {
 	woken := make(chan struct{}, 1)
 	for {
 		p.mu.Lock()
-		p.waking = false
+		p.wakePending = false
 		for p.hasWork() {
-			read := p.take()
+			read := p.popTask()
 			p.running++
-			p.wake()
+			p.wakeWorker()
 			p.mu.Unlock()
 			read()
 			p.mu.Lock()
@@ -102,24 +102,24 @@ func (p *Pool) work() {
 			p.mu.Unlock()
 			return
 		}
-		p.idle = append(p.idle, woken)
+		p.idleWorkers = append(p.idleWorkers, woken)
 		p.mu.Unlock()
 		<-woken
 	}
 }
 
-// take takes the oldest and the newest task in turns. So a small request does not wait behind the thousands of keys of
+// popTask takes the oldest and the newest task in turns. So a small request does not wait behind the thousands of keys of
 // one transaction, and that transaction does not starve.
-func (p *Pool) take() func() {
+func (p *Pool) popTask() func() {
 	var t task
-	if last := len(p.waiting) - 1; p.newest {
+	if last := len(p.waiting) - 1; p.popNewestNext {
 		t, p.waiting[last] = p.waiting[last], task{}
 		p.waiting = p.waiting[:last]
 	} else {
 		t, p.waiting[0] = p.waiting[0], task{}
 		p.waiting = p.waiting[1:]
 	}
-	p.newest = !p.newest
+	p.popNewestNext = !p.popNewestNext
 	return t.run
 }
 
@@ -150,7 +150,7 @@ func (g *group) work(isHelper bool) {
 		}
 		i := g.next
 		g.next++
-		g.recruit()
+		g.maybeStartHelper()
 		p.mu.Unlock()
 		err := g.read(i)
 		p.mu.Lock()
@@ -160,12 +160,12 @@ func (g *group) work(isHelper bool) {
 	}
 	if isHelper {
 		p.running--
-		p.wake()
+		p.wakeWorker()
 	}
 	p.mu.Unlock()
 }
 
-func (g *group) recruit() {
+func (g *group) maybeStartHelper() {
 	p := g.pool
 	if g.next < g.count && p.running+len(p.waiting) < p.limit() {
 		p.running++

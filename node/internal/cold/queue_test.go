@@ -37,31 +37,31 @@ func (r *rig) load(l volume.Limits, callers, bytes, writers int) (s served) {
 	measured := time.Now().Add(time.Second)
 	var all sync.WaitGroup
 	var mu sync.Mutex
-	var slots [classes]float64
+	var slots [numClasses]float64
 	var syncs []time.Duration
 	repeat := func(like operation, pause time.Duration) {
 		for ; time.Since(measured) < seconds*time.Second; <-time.After(pause) {
 			o, asked := like, time.Now()
-			r.queue.enter(&o)
+			r.queue.acquire(&o)
 			began := time.Now()
 			r.volume.Read(o.bytes)
-			r.queue.leave(&o, time.Since(began))
+			r.queue.release(&o, time.Since(began))
 			mu.Lock()
 			if began.After(measured) && time.Since(measured) < seconds*time.Second {
 				slots[o.class] += float64(o.slots())
-				if o.class == ofLog {
+				if o.class == classLog {
 					syncs = append(syncs, time.Since(asked))
 				}
 			}
 			mu.Unlock()
 		}
 	}
-	all.Go(func() { repeat(operation{class: ofLog, bytes: 4096}, 10*time.Millisecond) })
+	all.Go(func() { repeat(operation{class: classLog, bytes: 4096}, 10*time.Millisecond) })
 	for range callers {
-		all.Go(func() { repeat(operation{class: ofRequests, bytes: bytes}, 0) })
+		all.Go(func() { repeat(operation{class: classRequest, bytes: bytes}, 0) })
 	}
 	for range writers {
-		all.Go(func() { repeat(operation{class: ofBackground, write: true, bytes: PieceBytes}, 0) })
+		all.Go(func() { repeat(operation{class: classBackground, write: true, bytes: PieceBytes}, 0) })
 	}
 	<-time.After(time.Second)
 	before := r.volume.Totals()
@@ -71,7 +71,7 @@ func (r *rig) load(l volume.Limits, callers, bytes, writers int) (s served) {
 	slices.Sort(syncs)
 	s.used = float64(after.Reads-before.Reads) / float64(seconds*l.Operations)
 	s.used = max(s.used, float64(after.ReadBytes-before.ReadBytes)/float64(seconds*l.Bytes))
-	s.background = 1 - slots[ofRequests]/(slots[ofUrgent]+slots[ofBackground]+slots[ofRequests])
+	s.background = 1 - slots[classRequest]/(slots[classUrgent]+slots[classBackground]+slots[classRequest])
 	s.sync = syncs[len(syncs)*95/100]
 	return s
 }
@@ -92,7 +92,7 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
 			} {
 				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
-				if c.latency > allowed(previous) { // the queue accepts such a latency in steps, one for each drain
+				if c.latency > allowedLatency(previous) { // the queue accepts such a latency in steps, one for each drain
 					r.load(limits, load.callers, load.bytes, load.writers)
 				}
 				previous = c.latency
@@ -112,8 +112,8 @@ func TestWorkHasPriorityOnlyWhileRequestsWaitForIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := &rig{Disk: New(pacer.New())}
 			limits := volume.Limits{Operations: operations, Bytes: 125e6, Latency: time.Millisecond}
-			defer r.Prioritize(Tables)()
-			release := r.Prioritize(Copies)
+			defer r.Prioritize(WorkTables)()
+			release := r.Prioritize(WorkCopies)
 			urgent := r.load(limits, 64, 4096, 16)
 			release()
 			usual := r.load(limits, 64, 4096, 16)
@@ -127,25 +127,25 @@ func TestWorkHasPriorityOnlyWhileRequestsWaitForIt(t *testing.T) {
 
 func TestQueuedOperationsInheritPriority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, served := New(pacer.New()), make(chan Work, works)
-		q, first, second := &d.queue, &operation{class: ofUrgent}, &operation{class: ofBackground}
+		d, served := New(pacer.New()), make(chan WorkKind, numWorkKinds)
+		q, first, second := &d.queue, &operation{class: classUrgent}, &operation{class: classBackground}
 		q.depth.set(1)
-		q.enter(first)
-		q.enter(second)
-		for w := range works {
+		q.acquire(first)
+		q.acquire(second)
+		for w := range numWorkKinds {
 			go func() {
-				o := &operation{class: ofBackground, work: w}
-				q.enter(o)
+				o := &operation{class: classBackground, workKind: w}
+				q.acquire(o)
 				served <- w
-				q.leave(o, 0)
+				q.release(o, 0)
 			}()
 			synctest.Wait()
 		}
-		defer d.Prioritize(Tables, LogFiles)()
-		q.leave(first, 0)
-		require.Equal(t, []Work{LogFiles, manifest, Tables}, []Work{<-served, <-served, <-served})
-		q.leave(second, 0)
-		require.Equal(t, Copies, <-served)
+		defer d.Prioritize(WorkTables, WorkLogFiles)()
+		q.release(first, 0)
+		require.Equal(t, []WorkKind{WorkLogFiles, workManifest, WorkTables}, []WorkKind{<-served, <-served, <-served})
+		q.release(second, 0)
+		require.Equal(t, WorkCopies, <-served)
 	})
 }
 
@@ -159,53 +159,53 @@ func TestBurstsDeepenOnlyTheQueueOfADiskWithoutLimits(t *testing.T) {
 				var burst sync.WaitGroup
 				for range 20 {
 					burst.Go(func() {
-						o := &operation{class: ofRequests, bytes: 4096}
-						r.queue.enter(o)
+						o := &operation{class: classRequest, bytes: 4096}
+						r.queue.acquire(o)
 						r.volume.Read(o.bytes)
-						r.queue.leave(o, time.Since(o.started))
+						r.queue.release(o, time.Since(o.startedAt))
 					})
 				}
 				burst.Wait()
 			}
-			depth = r.Depth()
+			depth = r.QueueDepth()
 		})
 		return depth
 	}
 	assert.Less(t, depthAfterBursts(500), 10)
-	assert.Equal(t, mostDepth, depthAfterBursts(0))
+	assert.Equal(t, maxDepth, depthAfterBursts(0))
 }
 
 func TestAnOvertakenReadDoesNotCountAsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &New(pacer.New()).queue
 		read := func(count int) { // the device serves the last read first
-			reads := slices.Repeat([]operation{{class: ofRequests}}, count)
+			reads := slices.Repeat([]operation{{class: classRequest}}, count)
 			for i := range reads {
-				q.enter(&reads[i])
+				q.acquire(&reads[i])
 			}
 			for i := range slices.Backward(reads) {
 				<-time.After(time.Millisecond)
-				q.leave(&reads[i], time.Since(reads[i].started))
+				q.release(&reads[i], time.Since(reads[i].startedAt))
 			}
 		}
 		read(1)
 		read(5)
-		require.Equal(t, time.Millisecond, q.depth.alone[0])
+		require.Equal(t, time.Millisecond, q.depth.baseLatency[0])
 	})
 }
 
 func TestAStuckOperationBlocksNoOtherClass(t *testing.T) {
-	for stuck := range classes {
+	for stuck := range numClasses {
 		synctest.Test(t, func(t *testing.T) {
 			q := &New(pacer.New()).queue
 			q.depth.set(1)
-			q.enter(&operation{class: stuck})
-			for c := range classes {
+			q.acquire(&operation{class: stuck})
+			for c := range numClasses {
 				if c != stuck {
-					q.enter(&operation{class: c})
+					q.acquire(&operation{class: c})
 				}
 			}
-			require.Equal(t, [classes]int{1, 1, 1, 1}, q.running)
+			require.Equal(t, [numClasses]int{1, 1, 1, 1}, q.running)
 		})
 	}
 }
@@ -219,7 +219,7 @@ func TestANewFileReachesTheDeviceInPieces(t *testing.T) {
 		}
 		return nil
 	}))
-	f, err := New(pacer.New()).Observe(faulty).Create("table", vfs.WriteCategoryUnspecified)
+	f, err := New(pacer.New()).WrapFS(faulty).Create("table", vfs.WriteCategoryUnspecified)
 	require.NoError(t, err)
 	write := func() {
 		for range 3 * PieceBytes / 4096 {
@@ -243,7 +243,7 @@ func TestANewFileKeepsTheErrorOfAnySync(t *testing.T) {
 	for _, first := range syncs {
 		var failure error
 		faulty := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(errorfs.Op) error { return failure }))
-		f, err := New(pacer.New()).Observe(faulty).Create("table", vfs.WriteCategoryUnspecified)
+		f, err := New(pacer.New()).WrapFS(faulty).Create("table", vfs.WriteCategoryUnspecified)
 		require.NoError(t, err)
 		failure = syscall.EIO
 		require.ErrorIs(t, first(f), syscall.EIO)

@@ -33,14 +33,14 @@ import (
 )
 
 const (
-	MaxFeeds        = 1024      // of applications
-	maxGatewayFeeds = 1024      // besides those, so that applications cannot lock gateways out
-	feedBytes       = 256 << 10 // of entries that are read for one response
-	feedFilterBytes = 16 << 20  // of all filters of a feed
-	filterOverhead  = 64        // bytes that a filter takes besides its key
-	feedEvery       = time.Second
-	// feedRest is the time between two reads of new entries. Under load, many changes then share a response.
-	feedRest = 2 * time.Millisecond
+	MaxFeeds         = 1024      // of applications
+	maxGatewayFeeds  = 1024      // besides those, so that applications cannot lock gateways out
+	maxResponseBytes = 256 << 10 // of entries that are read for one response
+	maxFilterBytes   = 16 << 20  // of all filters of a feed
+	filterOverhead   = 64        // bytes that a filter takes besides its key
+	progressInterval = time.Second
+	// batchDelay is the time between two reads of new entries. Under load, many changes then share a response.
+	batchDelay = 2 * time.Millisecond
 )
 
 // ErrNoHistory refuses a call that needs the log of changes.
@@ -49,52 +49,52 @@ var ErrNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell wh
 // Server has the open feeds of a node.
 type Server struct {
 	host.Host
-	Go      func(func())           // starts a goroutine for which the node waits when it stops
-	Closing <-chan struct{}        // closed: the node is stopping
-	Count   func(*kringv1.FeedRun) // adds a run to the load of its partition
+	Go         func(func())           // starts a goroutine for which the node waits when it stops
+	Closing    <-chan struct{}        // closed: the node is stopping
+	RecordLoad func(*kringv1.FeedRun) // adds a run to the load of its partition
 
-	count atomic.Int64 // len(all): without feeds, the applier takes no lock
+	feedCount atomic.Int64 // len(all): without feeds, the applier takes no lock
 
-	mu         sync.Mutex
-	all        []*feed
-	ofGateways int
+	mu           sync.Mutex
+	feeds        []*feed
+	gatewayFeeds int
 }
 
 func (s *Server) add(f *feed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.gateway && s.ofGateways == maxGatewayFeeds || !f.gateway && len(s.all)-s.ofGateways == MaxFeeds {
+	if f.fromGateway && s.gatewayFeeds == maxGatewayFeeds || !f.fromGateway && len(s.feeds)-s.gatewayFeeds == MaxFeeds {
 		return false
 	}
-	if f.gateway {
-		s.ofGateways++
+	if f.fromGateway {
+		s.gatewayFeeds++
 	}
-	s.all = append(s.all, f)
-	s.count.Add(1)
+	s.feeds = append(s.feeds, f)
+	s.feedCount.Add(1)
 	return true
 }
 
 func (s *Server) remove(f *feed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.all = slices.DeleteFunc(s.all, func(other *feed) bool { return other == f })
-	s.count.Add(-1)
-	if f.gateway {
-		s.ofGateways--
+	s.feeds = slices.DeleteFunc(s.feeds, func(other *feed) bool { return other == f })
+	s.feedCount.Add(-1)
+	if f.fromGateway {
+		s.gatewayFeeds--
 	}
 }
 
-// Mark wakes the feeds that follow a partition of the batch.
-func (s *Server) Mark(batch []store.Applied) {
-	if s.count.Load() == 0 {
+// NotifyApplied wakes the feeds that follow a partition of the batch.
+func (s *Server) NotifyApplied(batch []store.Applied) {
+	if s.feedCount.Load() == 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, f := range s.all {
+	for _, f := range s.feeds {
 		f.mu.Lock()
 		for i := range batch {
-			f.mark(f.followed[batch[i].Partition])
+			f.markDirtyLocked(f.cursors[batch[i].Partition])
 		}
 		f.mu.Unlock()
 	}
@@ -103,32 +103,32 @@ func (s *Server) Mark(batch []store.Applied) {
 type feedStream = grpc.BidiStreamingServer[kringv1.FeedRequest, kringv1.FeedResponse]
 
 type feed struct {
-	server  *Server
-	history store.Historian
-	stream  feedStream
-	caller  Caller
-	gateway bool
-	rights  *access.Holder // by which the filters were judged last
+	server      *Server
+	history     store.Historian
+	stream      feedStream
+	caller      Caller
+	fromGateway bool
+	rights      *access.Holder // by which the filters were judged last
 
-	number      uint64
-	filters     keyfilter.Index[bool] // true: with values
-	filterBytes int
-	refused     []*kringv1.FeedResponse_Refusal // for the next response
+	requestNumber   uint64
+	filters         keyfilter.Index[bool] // true: with values
+	filterBytes     int
+	pendingRefusals []*kringv1.FeedResponse_Refusal // for the next response
 
-	entries, skipped int           // that the feed has read, and those of them that no filter has selected
-	paced            chan struct{} // closed at the end of the pause after a read of old changes; nil: there is no pause
+	entriesRead, entriesSkipped int           // that the feed has read, and those of them that no filter has selected
+	pauseDone                   chan struct{} // closed at the end of the pause after a read of old changes; nil: there is no pause
 
-	changed  chan struct{} // capacity 1: marked is not empty
-	mu       sync.Mutex
-	followed map[ring.PartitionID]*cursor // only the feed's goroutine changes it
-	marked   []*cursor
+	changed      chan struct{} // capacity 1: marked is not empty
+	mu           sync.Mutex
+	cursors      map[ring.PartitionID]*cursor // only the feed's goroutine changes it
+	dirtyCursors []*cursor
 }
 
 // cursor is where a feed is in a followed partition. No filter selects an entry between sent and read.
 type cursor struct {
-	partition  ring.PartitionID
-	sent, read uint64
-	marked     bool // guarded by feed.mu
+	partition        ring.PartitionID
+	sentSeq, readSeq uint64
+	dirty            bool // guarded by feed.mu
 }
 
 // Caller returns the present rights of a client. It is nil for a member of the cluster, which may read everything.
@@ -139,15 +139,15 @@ func (s *Server) Serve(stream feedStream, caller Caller) error {
 	if err := s.CheckCluster(stream.Context()); err != nil {
 		return err
 	}
-	if s.Abilities.Historian == nil {
+	if s.Capabilities.Historian == nil {
 		return kverr.ToGRPC(ErrNoHistory)
 	}
-	if !s.Formed() {
+	if !s.IsClusterFormed() {
 		return kverr.ToGRPC(wire.ErrNoMap)
 	}
 	f := &feed{
-		server: s, history: s.Abilities.Historian, stream: stream, caller: caller, gateway: guard.FromGateway(stream.Context()),
-		changed: make(chan struct{}, 1), followed: make(map[ring.PartitionID]*cursor),
+		server: s, history: s.Capabilities.Historian, stream: stream, caller: caller, fromGateway: guard.FromGateway(stream.Context()),
+		changed: make(chan struct{}, 1), cursors: make(map[ring.PartitionID]*cursor),
 	}
 	if !s.add(f) {
 		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "a node has reached its limit of watching clients: watch through fewer clients, such as gateways"))
@@ -163,29 +163,29 @@ func (f *feed) serve() (err error) {
 	requests, ended := make(chan *kringv1.FeedRequest), make(chan error, 1)
 	f.server.Go(func() { ended <- f.receive(requests) })
 	// A tick looks at every followed partition. If the ticks of many feeds came together, they would delay new changes.
-	ticker, rested := time.NewTicker(backoff.Phase(feedEvery)), time.NewTimer(0)
+	ticker, rested := time.NewTicker(backoff.RandomOffset(progressInterval)), time.NewTimer(0)
 	defer ticker.Stop()
 	defer rested.Stop()
 	changed := f.changed
 	for err == nil {
 		accepted := requests
-		if f.paced != nil {
+		if f.pauseDone != nil {
 			accepted = nil
 		}
 		select {
 		case req := <-accepted:
 			err = f.handle(req)
-		case <-f.paced:
-			f.paced = nil
+		case <-f.pauseDone:
+			f.pauseDone = nil
 		case <-changed:
 			changed = nil
-			rested.Reset(feedRest)
-			err = f.sendNew()
+			rested.Reset(batchDelay)
+			err = f.sendNewChanges()
 		case <-rested.C:
 			changed = f.changed
 		case <-ticker.C:
-			ticker.Reset(feedEvery)
-			err = f.sendProgress(f.unsettled())
+			ticker.Reset(progressInterval)
+			err = f.sendProgress(f.laggingCursors())
 		case err = <-ended:
 		case <-f.server.Closing:
 			err = kverr.New(kverr.Unavailable, "this node is stopping")
@@ -218,11 +218,11 @@ func (f *feed) handle(req *kringv1.FeedRequest) error {
 		return err
 	}
 	if len(req.GetAdd()) > 0 { // the entries that were read so far were not judged by the new filters
-		if err := f.send(&kringv1.FeedResponse{Runs: progress(slices.Collect(maps.Values(f.followed)))}); err != nil {
+		if err := f.send(&kringv1.FeedResponse{Runs: takeProgressRuns(slices.Collect(maps.Values(f.cursors)))}); err != nil {
 			return err
 		}
 	}
-	f.number = req.GetNumber()
+	f.requestNumber = req.GetNumber()
 	for _, m := range req.GetAdd() {
 		f.addFilter(filterOf(m))
 	}
@@ -231,24 +231,24 @@ func (f *feed) handle(req *kringv1.FeedRequest) error {
 	}
 	f.mu.Lock()
 	for _, id := range req.GetUnfollow() {
-		delete(f.followed, ring.PartitionID(id))
+		delete(f.cursors, ring.PartitionID(id))
 	}
 	for _, at := range req.GetFollow() {
-		c := &cursor{partition: ring.PartitionID(at.GetPartition()), sent: at.GetSeq(), read: at.GetSeq()}
-		f.followed[c.partition] = c
-		f.mark(c)
+		c := &cursor{partition: ring.PartitionID(at.GetPartition()), sentSeq: at.GetSeq(), readSeq: at.GetSeq()}
+		f.cursors[c.partition] = c
+		f.markDirtyLocked(c)
 	}
 	f.mu.Unlock()
 	if len(req.GetRead()) == 0 {
 		return nil
 	}
-	return f.sendOld(req.GetRead())
+	return f.sendHistory(req.GetRead())
 }
 
-// mark makes sendNew read a partition. c may be nil. mu must be held.
-func (f *feed) mark(c *cursor) {
-	if c != nil && !c.marked {
-		c.marked, f.marked = true, append(f.marked, c)
+// markDirtyLocked makes sendNewChanges read a partition. c may be nil. mu must be held.
+func (f *feed) markDirtyLocked(c *cursor) {
+	if c != nil && !c.dirty {
+		c.dirty, f.dirtyCursors = true, append(f.dirtyCursors, c)
 		select {
 		case f.changed <- struct{}{}:
 		default:
@@ -256,47 +256,47 @@ func (f *feed) mark(c *cursor) {
 	}
 }
 
-func (f *feed) markAgain(cursors ...*cursor) {
+func (f *feed) markDirty(cursors ...*cursor) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range cursors {
-		f.mark(c)
+		f.markDirtyLocked(c)
 	}
 }
 
-func (f *feed) takeMarked() (marked []*cursor) {
+func (f *feed) takeDirty() (marked []*cursor) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	marked, f.marked = f.marked, nil
+	marked, f.dirtyCursors = f.dirtyCursors, nil
 	for _, c := range marked {
-		c.marked = false
+		c.dirty = false
 	}
-	return slices.DeleteFunc(marked, func(c *cursor) bool { return f.followed[c.partition] != c })
+	return slices.DeleteFunc(marked, func(c *cursor) bool { return f.cursors[c.partition] != c })
 }
 
-// sendNew reads each marked partition once, and sends the selected changes.
-func (f *feed) sendNew() error {
-	for marked := f.takeMarked(); len(marked) > 0; {
+// sendNewChanges reads each marked partition once, and sends the selected changes.
+func (f *feed) sendNewChanges() error {
+	for marked := f.takeDirty(); len(marked) > 0; {
 		if err := f.checkRights(); err != nil {
 			return err
 		}
 		resp := &kringv1.FeedResponse{}
-		for room := knob.Value("watch.new-bytes", feedBytes); room > 0 && len(marked) > 0; marked = marked[1:] {
+		for room := knob.Value("watch.new-bytes", maxResponseBytes); room > 0 && len(marked) > 0; marked = marked[1:] {
 			c := marked[0]
-			run, err := f.read(c.partition, c.read, math.MaxUint64, &room)
+			run, err := f.readChanges(c.partition, c.readSeq, math.MaxUint64, &room)
 			if err != nil {
 				return err
 			}
 			applied := f.history.LastApplied(c.partition)
 			if run.Missing {
-				c.sent, run.Through = applied, applied
-			} else if run.Through > c.read && run.Through < applied {
+				c.sentSeq, run.Through = applied, applied
+			} else if run.Through > c.readSeq && run.Through < applied {
 				knob.Mark("watch.new-bytes")
-				f.markAgain(c)
+				f.markDirty(c)
 			}
-			c.read = run.Through
+			c.readSeq = run.Through
 			if run.Missing || len(run.Changes) > 0 {
-				run.After, run.Missing, c.sent = c.sent, false, c.read
+				run.After, run.Missing, c.sentSeq = c.sentSeq, false, c.readSeq
 				resp.Runs = append(resp.Runs, run)
 			}
 		}
@@ -309,10 +309,10 @@ func (f *feed) sendNew() error {
 	return nil
 }
 
-// unsettled returns the cursors that have something to read or to report.
-func (f *feed) unsettled() (cursors []*cursor) {
-	for id, c := range f.followed {
-		if c.sent != c.read || c.read != f.history.LastApplied(id) {
+// laggingCursors returns the cursors that have something to read or to report.
+func (f *feed) laggingCursors() (cursors []*cursor) {
+	for id, c := range f.cursors {
+		if c.sentSeq != c.readSeq || c.readSeq != f.history.LastApplied(id) {
 			cursors = append(cursors, c)
 		}
 	}
@@ -325,74 +325,74 @@ func (f *feed) sendProgress(cursors []*cursor) error {
 	if err := f.checkRights(); err != nil {
 		return err
 	}
-	f.markAgain(cursors...)
-	return f.send(&kringv1.FeedResponse{Runs: progress(cursors)})
+	f.markDirty(cursors...)
+	return f.send(&kringv1.FeedResponse{Runs: takeProgressRuns(cursors)})
 }
 
-// progress returns empty runs for the entries that were read and not sent.
-func progress(cursors []*cursor) (runs []*kringv1.FeedRun) {
+// takeProgressRuns returns empty runs for the entries that were read and not sent.
+func takeProgressRuns(cursors []*cursor) (runs []*kringv1.FeedRun) {
 	for _, c := range cursors {
-		if c.sent != c.read {
-			runs = append(runs, &kringv1.FeedRun{Partition: uint32(c.partition), After: c.sent, Through: c.read})
-			c.sent = c.read
+		if c.sentSeq != c.readSeq {
+			runs = append(runs, &kringv1.FeedRun{Partition: uint32(c.partition), After: c.sentSeq, Through: c.readSeq})
+			c.sentSeq = c.readSeq
 		}
 	}
 	return runs
 }
 
-// sendOld answers a read. The client must know where the feed is, so that it sees which watches have caught up.
-func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
-	if err := f.sendNew(); err != nil {
+// sendHistory answers a read. The client must know where the feed is, so that it sees which watches have caught up.
+func (f *feed) sendHistory(positions []*kringv1.FeedPosition) error {
+	if err := f.sendNewChanges(); err != nil {
 		return err
 	}
 	resp := &kringv1.FeedResponse{Read: true}
 	var cursors []*cursor
 	began := time.Now()
-	f.entries, f.skipped = 0, 0
-	room := knob.Value("watch.old-bytes", feedBytes)
+	f.entriesRead, f.entriesSkipped = 0, 0
+	room := knob.Value("watch.old-bytes", maxResponseBytes)
 	for ; len(positions) > 0 && room > 0; positions = positions[1:] {
 		id, limit := ring.PartitionID(positions[0].GetPartition()), uint64(math.MaxUint64)
-		if c := f.followed[id]; c != nil {
-			limit, cursors = c.read, append(cursors, c)
+		if c := f.cursors[id]; c != nil {
+			limit, cursors = c.readSeq, append(cursors, c)
 		}
-		run, err := f.read(id, positions[0].GetSeq(), limit, &room)
+		run, err := f.readChanges(id, positions[0].GetSeq(), limit, &room)
 		if err != nil {
 			return err
 		}
 		resp.Runs = append(resp.Runs, run)
 	}
 	knob.MarkIf("watch.old-bytes", len(positions) > 0)
-	f.pace(time.Since(began))
+	f.pauseAfterHistoryRead(time.Since(began))
 	if err := f.sendProgress(cursors); err != nil {
 		return err
 	}
 	return f.send(resp)
 }
 
-// pace delays the client's next request after a read of old changes. The log has no index of keys, so a watch of a few
+// pauseAfterHistoryRead delays the client's next request after a read of old changes. The log has no index of keys, so a watch of a few
 // keys may read the whole history. Only the entries that no filter has selected count, and new changes do not wait.
-func (f *feed) pace(worked time.Duration) {
-	if f.skipped == 0 {
+func (f *feed) pauseAfterHistoryRead(worked time.Duration) {
+	if f.entriesSkipped == 0 {
 		return
 	}
-	wasted, paced := worked*time.Duration(f.skipped)/time.Duration(f.entries), make(chan struct{})
-	f.paced = paced
+	wasted, paced := worked*time.Duration(f.entriesSkipped)/time.Duration(f.entriesRead), make(chan struct{})
+	f.pauseDone = paced
 	f.server.Go(func() {
 		defer close(paced)
-		f.server.Pacer.Rest(f.stream.Context(), pacer.History, wasted, f.server.Pacer.UrgentIfIdle())
+		f.server.Pacer.PauseAfter(f.stream.Context(), pacer.WatchHistory, wasted, f.server.Pacer.UrgentIfIdle())
 	})
 }
 
 func (f *feed) send(resp *kringv1.FeedResponse) error {
-	resp.Number, resp.Refused, f.refused = f.number, f.refused, nil
+	resp.Number, resp.Refused, f.pendingRefusals = f.requestNumber, f.pendingRefusals, nil
 	for _, run := range resp.Runs {
-		f.server.Count(run)
+		f.server.RecordLoad(run)
 	}
 	return f.stream.Send(resp)
 }
 
-// read returns the selected changes of some entries from after+1 up to limit. It subtracts their size from room.
-func (f *feed) read(id ring.PartitionID, after, limit uint64, room *int) (*kringv1.FeedRun, error) {
+// readChanges returns the selected changes of some entries from after+1 up to limit. It subtracts their size from room.
+func (f *feed) readChanges(id ring.PartitionID, after, limit uint64, room *int) (*kringv1.FeedRun, error) {
 	run := &kringv1.FeedRun{Partition: uint32(id), After: after, Through: after}
 	encoded, err := f.history.History(id, after, limit, *room)
 	run.Missing = errors.Is(err, store.ErrTrimmed)
@@ -410,9 +410,9 @@ func (f *feed) read(id ring.PartitionID, after, limit uint64, room *int) (*kring
 		for i := range e.Parts {
 			f.appendChange(run, &e.Parts[i])
 		}
-		f.entries++
+		f.entriesRead++
 		if len(run.Changes) == selected {
-			f.skipped++
+			f.entriesSkipped++
 		}
 	}
 	return run, nil
@@ -450,10 +450,10 @@ func (f *feed) addFilter(filter keyfilter.Filter) {
 	}
 	f.filters.Set(filter, filter.Values)
 	f.filterBytes += len(filter.Key) + filterOverhead
-	if f.filterBytes > feedFilterBytes {
-		f.refuse(filter, kverr.New(kverr.Busy, "this client has reached its limit of watched keys at a node: watch prefixes instead"))
+	if f.filterBytes > maxFilterBytes {
+		f.refuseFilter(filter, kverr.New(kverr.Busy, "this client has reached its limit of watched keys at a node: watch prefixes instead"))
 	} else {
-		f.judge(filter)
+		f.authorizeFilter(filter)
 	}
 }
 
@@ -475,25 +475,25 @@ func (f *feed) checkRights() error {
 	}
 	f.rights = rights
 	for filter := range f.filters.All() {
-		f.judge(filter)
+		f.authorizeFilter(filter)
 	}
 	return nil
 }
 
-// judge refuses a filter unless the caller may read all keys that it selects.
-func (f *feed) judge(filter keyfilter.Filter) {
+// authorizeFilter refuses a filter unless the caller may read all keys that it selects.
+func (f *feed) authorizeFilter(filter keyfilter.Filter) {
 	err := f.rights.Read([]byte(filter.Key))
 	if filter.Prefix {
 		err = f.rights.List([]byte(filter.Key), nil, nil)
 	}
 	if err != nil {
-		f.refuse(filter, kverr.As(err))
+		f.refuseFilter(filter, kverr.As(err))
 	}
 }
 
-func (f *feed) refuse(filter keyfilter.Filter, why *kverr.Error) {
+func (f *feed) refuseFilter(filter keyfilter.Filter, why *kverr.Error) {
 	f.removeFilter(filter)
-	f.refused = append(f.refused, &kringv1.FeedResponse_Refusal{
+	f.pendingRefusals = append(f.pendingRefusals, &kringv1.FeedResponse_Refusal{
 		Filter: &kringv1.FeedFilter{Key: []byte(filter.Key), Prefix: filter.Prefix, Values: filter.Values},
 		Error:  &kringv1.ErrorDetail{Code: why.Code, Message: why.Message},
 	})

@@ -28,8 +28,8 @@ type steppedFeed struct {
 // newSteppedFeed follows the key "a" from the start of an empty log, with the request number 1.
 func newSteppedFeed(t *testing.T) *steppedFeed {
 	s := &steppedFeed{t: t, afterRead: func() {}}
-	server := &Server{Host: host.Host{PartitionCount: func() uint32 { return 1 }}, Count: func(*kringv1.FeedRun) {}}
-	s.feed = &feed{server: server, history: s, stream: s, followed: map[ring.PartitionID]*cursor{}}
+	server := &Server{Host: host.Host{PartitionCount: func() uint32 { return 1 }}, RecordLoad: func(*kringv1.FeedRun) {}}
+	s.feed = &feed{server: server, history: s, stream: s, cursors: map[ring.PartitionID]*cursor{}}
 	require.True(t, server.add(s.feed))
 	s.request(&kringv1.FeedRequest{Add: []*kringv1.FeedFilter{{Key: []byte("a")}}, Follow: []*kringv1.FeedPosition{{}}})
 	s.expect()
@@ -66,18 +66,18 @@ func (s *steppedFeed) Send(resp *kringv1.FeedResponse) error {
 
 func (s *steppedFeed) apply(keys ...string) {
 	s.keys = append(s.keys, keys...)
-	s.feed.server.Mark([]store.Applied{{}})
+	s.feed.server.NotifyApplied([]store.Applied{{}})
 }
 
 func (s *steppedFeed) request(req *kringv1.FeedRequest) {
-	req.Number = s.feed.number + 1
+	req.Number = s.feed.requestNumber + 1
 	require.NoError(s.t, s.feed.handle(req))
 }
 
 // expect lets the feed read new entries, and checks the runs since the last call.
 func (s *steppedFeed) expect(runs ...string) {
 	s.t.Helper()
-	require.NoError(s.t, s.feed.sendNew())
+	require.NoError(s.t, s.feed.sendNewChanges())
 	require.Equal(s.t, runs, s.sent)
 	s.sent = nil
 }
@@ -102,7 +102,7 @@ func TestRaceEntryIsAppliedDuringARead(t *testing.T) {
 func TestRaceSnapshotReplacesTheLogOfAFeed(t *testing.T) {
 	s := newSteppedFeed(t)
 	s.keys, s.trimmed = []string{"a", "a"}, 2
-	require.NoError(t, s.feed.sendProgress(s.feed.unsettled()))
+	require.NoError(t, s.feed.sendProgress(s.feed.laggingCursors()))
 	s.expect("#1 (2,2]")
 	s.apply("a")
 	s.expect("#1 (2,3] a")

@@ -23,7 +23,7 @@ func TestGatewaysHavePlacesOfTheirOwn(t *testing.T) {
 		require.True(t, s.add(&feed{}))
 	}
 	require.False(t, s.add(&feed{}))
-	require.True(t, s.add(&feed{gateway: true}))
+	require.True(t, s.add(&feed{fromGateway: true}))
 }
 
 const oldReads, oldReadTime = 100, 4 * time.Millisecond
@@ -68,9 +68,9 @@ func TestOnlySkippedHistoryPausesForRequests(t *testing.T) {
 			h := host.Host{Pacer: pacer.New(), PartitionCount: func() uint32 { return 1 }}
 			r := &resumed{watched: c.watched, onRead: func() {}}
 			if c.busy {
-				r.onRead = h.Pacer.NoteRequest
+				r.onRead = h.Pacer.RecordRequest
 			}
-			f := &feed{server: &Server{Host: h, Go: running.Go, Count: func(*kringv1.FeedRun) {}}, history: r, stream: r}
+			f := &feed{server: &Server{Host: h, Go: running.Go, RecordLoad: func(*kringv1.FeedRun) {}}, history: r, stream: r}
 			began := time.Now()
 			require.ErrorIs(t, f.serve(), io.EOF)
 			require.InEpsilon(t, c.slower, float64(time.Since(began))/float64(oldReads*oldReadTime), 0.15, "%+v", c)

@@ -18,69 +18,69 @@ import (
 
 // Gate admits the writes of one node. The zero value knows no fence, and admits nothing. It is safe for concurrent use.
 type Gate struct {
-	current atomic.Pointer[Pass]
-	heard   atomic.Uint64 // the highest number of a closed fence that a peer has named
+	current          atomic.Pointer[Permit]
+	highestPeerFence atomic.Uint64 // the highest number of a closed fence that a peer has named
 
-	mu      sync.Mutex
-	earlier []*Pass // that may still have writes
-	ahead   bool    // the node obeys a later fence than its partition map has
+	mu              sync.Mutex
+	drainingPermits []*Permit // that may still have writes
+	aheadOfMap      bool      // the node obeys a later fence than its partition map has
 }
 
-// Pass counts the unanswered writes that one fence has admitted.
-type Pass struct {
-	fence  ring.Fence
-	writes atomic.Int64
+// Permit counts the unanswered writes that one fence has admitted.
+type Permit struct {
+	fence          ring.Fence
+	writesInFlight atomic.Int64
 }
 
-// Leave ends one admitted write. p may be nil.
-func (p *Pass) Leave() {
+// Release ends one admitted write. p may be nil.
+func (p *Permit) Release() {
 	if p != nil {
-		p.writes.Add(-1)
+		p.writesInFlight.Add(-1)
 	}
 }
 
-var errUnknown = kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know yet whether the cluster is read-only")
+var errFenceUnknown = kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know yet whether the cluster is read-only")
 
-var errAhead = kverr.New(kverr.Conflict, "this node knows a later role of the cluster than the coordinators, whose directories were probably "+
+var errAheadOfCoordinators = kverr.New(kverr.Conflict, "this node knows a later role of the cluster than the coordinators, whose directories were probably "+
 	"set back: stop them all, and run 'kring coordinator rebuild' or 'kring coordinator restore'")
 
 // Set adopts the fence of a new partition map, unless the one on the node's disk is later.
 func (g *Gate) Set(mapped, kept ring.Fence) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	f := role.Newer(kept, mapped)
-	g.ahead = f != mapped
+	f := role.NewerFence(kept, mapped)
+	g.aheadOfMap = f != mapped
 	old := g.current.Load()
 	if old != nil && old.fence == f {
 		return
 	}
-	g.current.Store(&Pass{fence: f})
+	g.current.Store(&Permit{fence: f})
 	if old != nil {
-		g.earlier = slices.DeleteFunc(append(g.earlier, old), ended)
+		g.drainingPermits = slices.DeleteFunc(append(g.drainingPermits, old), isDrained)
 	}
 }
 
-// Obeyed returns the present fence. Before the first Set, it returns the zero value.
-func (g *Gate) Obeyed() ring.Fence {
+// CurrentFence returns the present fence. Before the first Set, it returns the zero value.
+func (g *Gate) CurrentFence() ring.Fence {
 	if p := g.current.Load(); p != nil {
 		return p.fence
 	}
 	return ring.Fence{}
 }
 
-func ended(p *Pass) bool { return p.writes.Load() == 0 }
+func isDrained(p *Permit) bool { return p.writesInFlight.Load() == 0 }
 
-// Hear takes the result of a peer's Tell. A handover can make a node primary before its partition map arrives. If the node was cut
+// ObservePeerFence takes the result of a peer's Tell. A handover can make a node primary before its partition map arrives. If the node was cut
 // off while the fence was closed, only its peers can tell it of that in time.
-func (g *Gate) Hear(number uint64) {
-	for old := g.heard.Load(); number > old && !g.heard.CompareAndSwap(old, number); {
-		old = g.heard.Load()
+func (g *Gate) ObservePeerFence(number uint64) {
+	for old := g.highestPeerFence.Load(); number > old && !g.highestPeerFence.CompareAndSwap(old, number); {
+		old = g.highestPeerFence.Load()
 	}
 }
 
-// Tell returns the number of the newest fence that this node has heard of, or 0 if that fence is open.
-func (g *Gate) Tell() uint64 {
-	switch p, heard := g.current.Load(), g.heard.Load(); {
+// ClosedFenceNumber returns the number of the newest fence that this node has heard of, or 0 if that fence is open.
+func (g *Gate) ClosedFenceNumber() uint64 {
+	switch p, heard := g.current.Load(), g.highestPeerFence.Load(); {
 	case p == nil || heard > p.fence.Number:
 		return heard
 	case p.fence.Closed():
@@ -92,38 +92,38 @@ func (g *Gate) Tell() uint64 {
 // Exempt reports whether a request passes every fence. A gateway stores where a SCAN continues, so that other gateways can continue it.
 // Such keys hold no data.
 func Exempt(req *kringv1.Request) bool {
-	return req.Fence == 0 && (req.Op == kringv1.Op_OP_PUT || req.Op == kringv1.Op_OP_DELETE) && bytes.HasPrefix(req.Key, []byte(ownkeys.Cursors))
+	return req.Fence == 0 && (req.Op == kringv1.Op_OP_PUT || req.Op == kringv1.Op_OP_DELETE) && bytes.HasPrefix(req.Key, []byte(ownkeys.CursorsPrefix))
 }
 
-// MayRepeat reports whether an earlier request may have applied this write. A closed fence then must not deny it unseen.
-func MayRepeat(req *kringv1.Request) bool {
+// MayBeRetry reports whether an earlier request may have applied this write. A closed fence then must not deny it unseen.
+func MayBeRetry(req *kringv1.Request) bool {
 	return req.Fence == 0 && (req.Attempt > 1 || len(req.IdempotencyKey) > 0)
 }
 
-// Enter admits a write, or returns why the node refuses it. number is Request.fence. The caller calls Leave after the answer.
-func (g *Gate) Enter(number uint64) (*Pass, *kverr.Error) {
+// AdmitWrite admits a write, or returns why the node refuses it. number is Request.fence. The caller calls Leave after the answer.
+func (g *Gate) AdmitWrite(number uint64) (*Permit, *kverr.Error) {
 	for {
 		p := g.current.Load()
 		switch {
 		case p == nil:
 			return nil, wire.ErrNoMap
-		case max(number, g.heard.Load()) > p.fence.Number:
-			return nil, errUnknown
+		case max(number, g.highestPeerFence.Load()) > p.fence.Number:
+			return nil, errFenceUnknown
 		case number == 0 && p.fence.Closed():
 			return nil, kverr.New(kverr.ReadOnly, p.fence.Reason())
 		case number != 0 && (number != p.fence.Number || !p.fence.Standby()):
 			return nil, kverr.New(kverr.ReadOnly, "the right of this process to write into the standby has ended")
 		}
-		p.writes.Add(1)
+		p.writesInFlight.Add(1)
 		if g.current.Load() == p { // so a later Set sees this write
 			return p, nil
 		}
-		p.Leave()
+		p.Release()
 	}
 }
 
-// await returns the fence once it has at least this number. If it is closed, all writes of earlier fences are then answered.
-func (g *Gate) await(ctx context.Context, number uint64) (f ring.Fence, err error) {
+// awaitDrained returns the fence once it has at least this number. If it is closed, all writes of earlier fences are then answered.
+func (g *Gate) awaitDrained(ctx context.Context, number uint64) (f ring.Fence, err error) {
 	var ahead bool
 	err = poll(ctx, "it does not know the fence yet, or earlier writes are still in flight", func() bool {
 		g.mu.Lock()
@@ -132,11 +132,11 @@ func (g *Gate) await(ctx context.Context, number uint64) (f ring.Fence, err erro
 		if p == nil {
 			return false
 		}
-		f, ahead, g.earlier = p.fence, g.ahead, slices.DeleteFunc(g.earlier, ended)
-		return !ahead && f.Number >= number && (!f.Closed() || len(g.earlier) == 0)
+		f, ahead, g.drainingPermits = p.fence, g.aheadOfMap, slices.DeleteFunc(g.drainingPermits, isDrained)
+		return !ahead && f.Number >= number && (!f.Closed() || len(g.drainingPermits) == 0)
 	})
 	if ahead {
-		return f, errAhead
+		return f, errAheadOfCoordinators
 	}
 	return f, err
 }

@@ -14,11 +14,11 @@ import (
 )
 
 func refusal(g *Gate, number uint64) kverr.Code {
-	pass, err := g.Enter(number)
+	pass, err := g.AdmitWrite(number)
 	if err != nil {
 		return err.Code
 	}
-	pass.Leave()
+	pass.Release()
 	return 0
 }
 
@@ -43,35 +43,35 @@ func TestPeersTellOfAFenceThatTheMapLacks(t *testing.T) {
 	knows.Set(ring.Fence{Number: 5, Mode: ring.FenceReadOnly}, ring.Fence{})
 	cutOff.Set(ring.Fence{}, ring.Fence{})
 	third.Set(ring.Fence{}, ring.Fence{})
-	cutOff.Hear(knows.Tell())
-	third.Hear(cutOff.Tell())
-	third.Hear(0)
+	cutOff.ObservePeerFence(knows.ClosedFenceNumber())
+	third.ObservePeerFence(cutOff.ClosedFenceNumber())
+	third.ObservePeerFence(0)
 	require.Equal(t, kverr.Unavailable, refusal(&third, 0))
 	third.Set(ring.Fence{Number: 6}, ring.Fence{})
 	require.Zero(t, refusal(&third, 0))
-	require.Zero(t, third.Tell(), "an open fence delays no write of a peer")
+	require.Zero(t, third.ClosedFenceNumber(), "an open fence delays no write of a peer")
 }
 
 func TestAwaitFenceWaitsForEveryEarlierWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		at := replica.Position{Partition: 3, Epoch: 2, Applied: 9}
 		s := &Server{
-			CheckCluster: func(context.Context) error { return nil },
-			Logs:         func() []replica.Status { return []replica.Status{{Partition: 3, Epoch: 2, Last: 9}} },
-			Leased:       func() []replica.Position { return []replica.Position{at} },
+			CheckCluster:    func(context.Context) error { return nil },
+			LogStatuses:     func() []replica.Status { return []replica.Status{{Partition: 3, Epoch: 2, Last: 9}} },
+			LeasedPositions: func() []replica.Position { return []replica.Position{at} },
 		}
 		proven := func() bool {
 			resp, err := s.AwaitFence(t.Context(), &kringv1.AwaitFenceRequest{Number: 5})
 			return err == nil && len(resp.GetPartitions()) == 1
 		}
 		s.Set(ring.Fence{}, ring.Fence{})
-		write, refused := s.Enter(0)
+		write, refused := s.AdmitWrite(0)
 		require.Nil(t, refused)
 		require.False(t, proven(), "the node does not know the fence")
 		s.Set(ring.Fence{Number: 4, Mode: ring.FenceClosing}, ring.Fence{})
 		s.Set(ring.Fence{Number: 5, Mode: ring.FenceClosing}, ring.Fence{})
 		require.False(t, proven(), "a write is in flight")
-		write.Leave()
+		write.Release()
 		require.True(t, proven())
 		at.Applied = 8
 		require.False(t, proven(), "a write with an unknown outcome is in the log")
@@ -90,7 +90,7 @@ func TestFenceOnTheDiskOutvotesAnOlderMap(t *testing.T) {
 		g.Set(ring.Fence{Number: 9, Mode: ring.FenceStandby}, ring.Fence{Number: 5, Promoted: true})
 		require.Zero(t, refusal(g, 0))
 		require.NotZero(t, refusal(g, 9), "no applier writes after a promotion")
-		_, err := g.await(t.Context(), 3)
-		require.ErrorIs(t, err, errAhead)
+		_, err := g.awaitDrained(t.Context(), 3)
+		require.ErrorIs(t, err, errAheadOfCoordinators)
 	})
 }

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	patience  = time.Second // of each step of a call; the gateway then asks again
-	pollEvery = 5 * time.Millisecond
+	pollTimeout  = time.Second // of each step of a call; the gateway then asks again
+	pollInterval = 5 * time.Millisecond
 )
 
 // Server serves AwaitFence.
@@ -21,9 +21,9 @@ type Server struct {
 	kringv1.UnimplementedFenceServiceServer
 	Gate
 
-	CheckCluster func(context.Context) error
-	Logs         func() []replica.Status
-	Leased       func() []replica.Position // of the partitions for which the node has the lease
+	CheckCluster    func(context.Context) error
+	LogStatuses     func() []replica.Status
+	LeasedPositions func() []replica.Position // of the partitions for which the node has the lease
 }
 
 // AwaitFence implements the call of that name. An answered write may still be in a log, if its outcome was unknown. So the call
@@ -32,18 +32,18 @@ func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 	if err := s.CheckCluster(ctx); err != nil {
 		return nil, err
 	}
-	f, err := s.await(ctx, req.GetNumber())
+	f, err := s.awaitDrained(ctx, req.GetNumber())
 	if err != nil {
 		return nil, kverr.ToGRPC(err)
 	}
 	ends := make(map[ring.PartitionID]replica.Status)
-	for _, log := range s.Logs() {
+	for _, log := range s.LogStatuses() {
 		ends[log.Partition] = log
 	}
 	resp := &kringv1.AwaitFenceResponse{Number: f.Number}
 	err = poll(ctx, "earlier writes are still in its logs", func() bool {
 		resp.Partitions = nil
-		for _, p := range s.Leased() {
+		for _, p := range s.LeasedPositions() {
 			switch end := ends[p.Partition]; {
 			case end.Epoch != p.Epoch: // the gateway asks again
 			case f.Closed() && (p.Applied < end.Last || p.Unsettled):
@@ -59,10 +59,10 @@ func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 
 // poll waits until done returns true. After patience, it returns the reason as an error.
 func poll(ctx context.Context, reason string, done func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	for !done() {
-		if !backoff.Pause(ctx, pollEvery) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return kverr.New(kverr.Unavailable, reason)
 		}
 	}

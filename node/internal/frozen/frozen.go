@@ -27,9 +27,9 @@ type States struct {
 
 type frozenState struct {
 	store.Frozen
-	id          uint64
-	partition   ring.PartitionID
-	began, used time.Time
+	id                    uint64
+	partition             ring.PartitionID
+	createdAt, lastUsedAt time.Time
 }
 
 const (
@@ -38,7 +38,7 @@ const (
 	maxAge    = time.Hour
 )
 
-var errThawed = kverr.New(kverr.PreconditionFailed, "the node no longer has the frozen state: freeze another one")
+var errStateReleased = kverr.New(kverr.PreconditionFailed, "the node no longer has the frozen state: freeze another one")
 
 // Scan serves a listing with ScanRequest.frozen.
 func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (store.Scanned, error) {
@@ -46,7 +46,7 @@ func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (
 	if freezer == nil || len(partitions) != 1 || len(req.GetKeys()) > f.MaxKeys {
 		return store.Scanned{}, kverr.Newf(kverr.BadRequest, "a frozen state has one partition, and a request at most %d keys", f.MaxKeys)
 	}
-	state := f.use(req.GetFrozen(), partitions[0])
+	state := f.getAndTouch(req.GetFrozen(), partitions[0])
 	switch {
 	case state == nil && len(req.GetKeys()) == 0:
 		frozen, err := freezer.Freeze(partitions[0])
@@ -55,7 +55,7 @@ func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (
 		}
 		return store.Scanned{}, f.add(&frozenState{frozen, req.GetFrozen(), partitions[0], time.Now(), time.Now()})
 	case state == nil:
-		return store.Scanned{}, errThawed
+		return store.Scanned{}, errStateReleased
 	}
 	keys := slices.DeleteFunc(req.GetKeys(), func(key []byte) bool { // the caller's rights cover only the range
 		return bytes.Compare(key, req.GetFrom()) < 0 || len(req.GetTo()) > 0 && bytes.Compare(key, req.GetTo()) >= 0
@@ -63,12 +63,12 @@ func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (
 	slices.SortFunc(keys, bytes.Compare)
 	found, err := state.Read(keys, f.MaxBytes)
 	if errors.Is(err, store.ErrThawed) {
-		err = errThawed
+		err = errStateReleased
 	}
 	return found, err
 }
 
-func (f *States) use(id uint64, p ring.PartitionID) *frozenState {
+func (f *States) getAndTouch(id uint64, p ring.PartitionID) *frozenState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	i := slices.IndexFunc(f.states, func(s *frozenState) bool { return s.id == id && s.partition == p })
@@ -76,7 +76,7 @@ func (f *States) use(id uint64, p ring.PartitionID) *frozenState {
 		return nil
 	}
 	state := f.states[i]
-	f.states, state.used = append(slices.Delete(f.states, i, i+1), state), time.Now()
+	f.states, state.lastUsedAt = append(slices.Delete(f.states, i, i+1), state), time.Now()
 	return state
 }
 
@@ -85,11 +85,11 @@ func (f *States) add(state *frozenState) error {
 	f.states = append(f.states, state)
 	surplus := len(f.states) - maxStates
 	f.mu.Unlock()
-	return f.end(func(*frozenState) bool { surplus--; return surplus >= 0 })
+	return f.closeMatching(func(*frozenState) bool { surplus--; return surplus >= 0 })
 }
 
-// end closes the states for which ends returns true.
-func (f *States) end(ends func(*frozenState) bool) (err error) {
+// closeMatching closes the states for which ends returns true.
+func (f *States) closeMatching(ends func(*frozenState) bool) (err error) {
 	var ended []*frozenState
 	f.mu.Lock()
 	f.states = slices.DeleteFunc(f.states, func(s *frozenState) bool {
@@ -114,9 +114,9 @@ func (f *States) Run(ctx context.Context) error {
 		case <-ticks:
 		case <-ctx.Done():
 		}
-		err := f.end(func(s *frozenState) bool {
-			age := time.Since(s.began)
-			return ctx.Err() != nil || time.Since(s.used) > MaxIdle || age > maxAge || age > MaxIdle && f.Store.Full()
+		err := f.closeMatching(func(s *frozenState) bool {
+			age := time.Since(s.createdAt)
+			return ctx.Err() != nil || time.Since(s.lastUsedAt) > MaxIdle || age > maxAge || age > MaxIdle && f.Store.Full()
 		})
 		if err != nil {
 			return err

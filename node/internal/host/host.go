@@ -12,8 +12,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Abilities are the optional interfaces of the store that side jobs use. Each is nil if the store lacks it.
-type Abilities struct {
+// Capabilities are the optional interfaces of the store that side jobs use. Each is nil if the store lacks it.
+type Capabilities struct {
 	Historian store.Historian
 	Walker    store.Walker
 	Sizer     store.Sizer
@@ -23,15 +23,15 @@ type Abilities struct {
 
 // Host is what all side jobs need. Each job declares its other needs beside it.
 type Host struct {
-	Store          store.Store
-	Abilities      Abilities
-	Pacer          *pacer.Pacer
-	Disk           *cold.Disk
-	Log            *slog.Logger
-	Self           func() ring.Replica
-	ClusterID      func() string               // empty: no cluster has accepted the node yet
-	CheckCluster   func(context.Context) error // returns a gRPC error if a call is meant for another cluster
-	Table          func() *ring.Table          // nil: the node has no partition map yet
-	Formed         func() bool                 // the partition map is that of a formed cluster
-	PartitionCount func() uint32               // 0: not known yet
+	Store           store.Store
+	Capabilities    Capabilities
+	Pacer           *pacer.Pacer
+	Disk            *cold.Disk
+	Log             *slog.Logger
+	Self            func() ring.Replica
+	ClusterID       func() string               // empty: no cluster has accepted the node yet
+	CheckCluster    func(context.Context) error // returns a gRPC error if a call is meant for another cluster
+	Table           func() *ring.Table          // nil: the node has no partition map yet
+	IsClusterFormed func() bool                 // the partition map is that of a formed cluster
+	PartitionCount  func() uint32               // 0: not known yet
 }

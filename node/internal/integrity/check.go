@@ -21,25 +21,25 @@ import (
 )
 
 const (
-	// A scheduled check reads so fast that it takes 1/checkShare of the interval, but at least checkLeastRate bytes a
+	// A scheduled check reads so fast that it takes 1/checkDurationDivisor of the interval, but at least minCheckBytesPerSecond bytes a
 	// second. The rate limit of moves applies to every check, and with it the throttle.
-	checkShare     = 7
-	checkLeastRate = 4 << 20
-	checkPaceBytes = 256 << 10 // a check waits for the limits each time it has read this much
+	checkDurationDivisor   = 7
+	minCheckBytesPerSecond = 4 << 20
+	checkPaceBytes         = 256 << 10 // a check waits for the limits each time it has read this much
 
-	checkSaveEvery  = 10 * time.Second
-	checkRetryAfter = 30 * time.Second
-	maxDifferences  = 128 // listed by one node
+	checkSaveInterval = 10 * time.Second
+	checkRetryAfter   = 30 * time.Second
+	maxDifferences    = 128 // listed by one node
 )
 
 // Config is what the Checker and the Repairer need of their node.
 type Config struct {
 	host.Host
-	CheckEvery  time.Duration // 0 or less: no scheduled checks
-	DialOptions []grpc.DialOption
-	Pace        func(ctx context.Context, bytes int) error // waits for the rate limit of moves
-	HasTokens   func() bool                                // the cluster has tokens, so the status must not show keys
-	Fail        func(error)                                // stops the node
+	CheckInterval time.Duration // 0 or less: no scheduled checks
+	DialOptions   []grpc.DialOption
+	WaitForBudget func(ctx context.Context, bytes int) error // waits for the rate limit of moves
+	HasTokens     func() bool                                // the cluster has tokens, so the status must not show keys
+	Fail          func(error)                                // stops the node
 }
 
 // Checker reads all data of the node in the background, so that damage is found while other copies can still repair it.
@@ -53,20 +53,20 @@ type Config struct {
 // for that.
 type Checker struct {
 	kringv1.UnimplementedCheckServiceServer
-	node     *Config
-	repairer *Repairer
-	disk     store.Checker // nil: the store cannot be checked
-	due      chan struct{} // capacity 1: a check was requested
-	serving  chan struct{} // one token for each digest that is computed for another node
+	node           *Config
+	repairer       *Repairer
+	disk           store.Checker // nil: the store cannot be checked
+	checkRequested chan struct{} // capacity 1: a check was requested
+	servingSlots   chan struct{} // one token for each digest that is computed for another node
 
 	// Only Run uses these.
-	limit  *rate.Limiter
-	unpaid int // bytes that were read since the last wait
-	saved  time.Time
+	limiter      *rate.Limiter
+	unpacedBytes int // bytes that were read since the last wait
+	lastSavedAt  time.Time
 
-	mu      sync.Mutex
-	record  *kringv1.CheckRecord
-	restart bool // a check was requested, and Run has not begun it yet
+	mu               sync.Mutex
+	record           *kringv1.CheckRecord
+	restartRequested bool // a check was requested, and Run has not begun it yet
 }
 
 // errRestart ends a scheduled check in favour of a requested one.
@@ -74,8 +74,8 @@ var errRestart = errors.New("another check was requested")
 
 // New loads the progress of the last check. It starts nothing.
 func New(n *Config) (*Checker, *Repairer) {
-	c := &Checker{node: n, due: make(chan struct{}, 1), serving: make(chan struct{}, digestsAtOnce), record: new(kringv1.CheckRecord)}
-	c.disk = n.Abilities.Checker
+	c := &Checker{node: n, checkRequested: make(chan struct{}, 1), servingSlots: make(chan struct{}, maxConcurrentDigests), record: new(kringv1.CheckRecord)}
+	c.disk = n.Capabilities.Checker
 	if c.disk != nil {
 		b, err := c.disk.CheckRecord()
 		if err = errors.Join(err, proto.Unmarshal(b, c.record)); err != nil {
@@ -87,33 +87,35 @@ func New(n *Config) (*Checker, *Repairer) {
 		c.record = &kringv1.CheckRecord{State: new(kringv1.CheckState), SinceUnixMillis: time.Now().UnixMilli()}
 	}
 	c.repairer = &Repairer{node: n, checker: c}
-	if s := n.Abilities.Repairs; s != nil {
+	if s := n.Capabilities.Repairs; s != nil {
 		c.repairer.disk = s.Repairs()
 	}
 	return c, c.repairer
 }
 
-// update changes the record, and returns a copy of it.
-func (c *Checker) update(change func(r *kringv1.CheckRecord)) *kringv1.CheckRecord {
+// updateRecord changes the record, and returns a copy of it.
+func (c *Checker) updateRecord(change func(r *kringv1.CheckRecord)) *kringv1.CheckRecord {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change(c.record)
 	return proto.CloneOf(c.record)
 }
 
-func (c *Checker) progress() *kringv1.CheckRecord { return c.update(func(*kringv1.CheckRecord) {}) }
+func (c *Checker) progress() *kringv1.CheckRecord {
+	return c.updateRecord(func(*kringv1.CheckRecord) {})
+}
 
 // Run checks until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
-	for c.disk != nil && c.awaitTurn(ctx) {
+	for c.disk != nil && c.awaitNextCheck(ctx) {
 		err := c.check(ctx)
 		switch {
 		case err == nil || ctx.Err() != nil || errors.Is(err, errRestart):
-			c.save()
-		case errors.Is(err, repair.ErrConfined) && c.repairer.settle(ctx) == nil && c.repairer.stuck() == nil:
+			c.saveProgress()
+		case errors.Is(err, repair.ErrAwaitingRepair) && c.repairer.awaitRepairs(ctx) == nil && c.repairer.stuckError() == nil:
 			c.pause(ctx, repairRetryMin)
 		default:
-			c.noteFailure(err)
+			c.reportFailure(err)
 			c.pause(ctx, checkRetryAfter)
 		}
 	}
@@ -122,74 +124,74 @@ func (c *Checker) Run(ctx context.Context) {
 func (c *Checker) pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
-	case <-c.due:
+	case <-c.checkRequested:
 	case <-time.After(d):
 	}
 }
 
-// awaitTurn waits until a check is to begin or to resume. It returns false when ctx ends.
-func (c *Checker) awaitTurn(ctx context.Context) bool {
+// awaitNextCheck waits until a check is to begin or to resume. It returns false when ctx ends.
+func (c *Checker) awaitNextCheck(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		wait := time.Second
-		if c.node.Formed() {
-			wait = c.begin(time.Now())
+		if c.node.IsClusterFormed() {
+			wait = c.beginIfDue(time.Now())
 		}
 		if wait <= 0 {
 			return true
 		}
 		// A node that restarts more often than it checks must remember when it first started.
-		if c.saved.IsZero() && wait > time.Second {
-			c.save()
+		if c.lastSavedAt.IsZero() && wait > time.Second {
+			c.saveProgress()
 		}
 		c.pause(ctx, min(wait, time.Hour))
 	}
 	return false
 }
 
-// begin begins a check if one is due. Otherwise it returns the time until then.
-func (c *Checker) begin(now time.Time) (wait time.Duration) {
+// beginIfDue begins a check if one is due. Otherwise it returns the time until then.
+func (c *Checker) beginIfDue(now time.Time) (wait time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.record.GetState()
-	every := c.node.CheckEvery
+	interval := c.node.CheckInterval
 	switch {
-	case c.restart:
-	case old.GetRunning() && (every > 0 || old.GetRequested()):
+	case c.restartRequested:
+	case old.GetRunning() && (interval > 0 || old.GetRequested()):
 		return 0
-	case every <= 0:
+	case interval <= 0:
 		old.Running = false
 		return time.Hour
 	default:
-		if wait := nextCheck(c.record, every, c.node.Self().Store).Sub(now); wait > 0 {
+		if wait := nextCheck(c.record, interval, c.node.Self().Store).Sub(now); wait > 0 {
 			return wait
 		}
 	}
 	c.record = &kringv1.CheckRecord{SinceUnixMillis: c.record.GetSinceUnixMillis(), State: &kringv1.CheckState{
 		Completed: old.GetCompleted(), CompletedUnixMillis: old.GetCompletedUnixMillis(), Differences: old.GetDifferences(),
-		StartedUnixMillis: now.UnixMilli(), Running: true, Requested: c.restart,
+		StartedUnixMillis: now.UnixMilli(), Running: true, Requested: c.restartRequested,
 	}}
-	c.restart = false
+	c.restartRequested = false
 	return 0
 }
 
 // nextCheck returns when the next scheduled check begins. The first one is between a quarter and three quarters of the
 // interval after the first start, so that nodes that start together do not check together.
-func nextCheck(r *kringv1.CheckRecord, every time.Duration, id ring.StoreID) time.Time {
+func nextCheck(r *kringv1.CheckRecord, interval time.Duration, id ring.StoreID) time.Time {
 	if started := r.GetState().GetStartedUnixMillis(); started != 0 {
-		return time.UnixMilli(started).Add(every)
+		return time.UnixMilli(started).Add(interval)
 	}
-	return time.UnixMilli(r.GetSinceUnixMillis()).Add(every/4 + time.Duration(uint64(id)%uint64(every/2+1)))
+	return time.UnixMilli(r.GetSinceUnixMillis()).Add(interval/4 + time.Duration(uint64(id)%uint64(interval/2+1)))
 }
 
 // check continues the running check to its end.
 func (c *Checker) check(ctx context.Context) error {
 	r := c.progress()
-	c.limit = rate.NewLimiter(rate.Inf, checkPaceBytes)
+	c.limiter = rate.NewLimiter(rate.Inf, checkPaceBytes)
 	if !r.GetState().GetRequested() {
 		stats := c.node.Store.Stats()
-		c.limit.SetLimit(rate.Limit(max(checkLeastRate, checkShare*float64(stats.DataBytes+stats.LogBytes)/c.node.CheckEvery.Seconds())))
+		c.limiter.SetLimit(rate.Limit(max(minCheckBytesPerSecond, checkDurationDivisor*float64(stats.DataBytes+stats.LogBytes)/c.node.CheckInterval.Seconds())))
 	}
-	c.save()
+	c.saveProgress()
 	if !r.GetTablesDone() {
 		if err := c.checkTables(ctx, r.GetTable()); err != nil {
 			return err
@@ -198,10 +200,10 @@ func (c *Checker) check(ctx context.Context) error {
 	if err := c.checkPartitions(ctx); err != nil {
 		return err
 	}
-	if err := c.repairer.settle(ctx); err != nil {
+	if err := c.repairer.awaitRepairs(ctx); err != nil {
 		return err
 	}
-	state := c.update(func(r *kringv1.CheckRecord) {
+	state := c.updateRecord(func(r *kringv1.CheckRecord) {
 		s := r.GetState()
 		s.Running, s.Completed, s.CompletedUnixMillis = false, s.GetCompleted()+1, time.Now().UnixMilli()
 	}).GetState()
@@ -219,48 +221,48 @@ func (c *Checker) checkTables(ctx context.Context, after uint64) error {
 		return err
 	}
 	for _, number := range slices.DeleteFunc(numbers, func(n uint64) bool { return n <= after }) {
-		if err := c.disk.CheckTable(number, pace); errors.Is(err, repair.ErrConfined) {
+		if err := c.disk.CheckTable(number, pace); errors.Is(err, repair.ErrAwaitingRepair) {
 			c.node.Log.Error("the background check has found damage", "error", err)
 		} else if err != nil {
 			return err
 		}
-		c.update(func(r *kringv1.CheckRecord) { r.Table = number })
+		c.updateRecord(func(r *kringv1.CheckRecord) { r.Table = number })
 	}
 	if disk := c.repairer.disk; disk != nil {
 		if err := disk.CheckFiles(pace); err != nil {
 			return err
 		}
 	}
-	c.update(func(r *kringv1.CheckRecord) { r.TablesDone = true })
-	return c.repairer.settle(ctx)
+	c.updateRecord(func(r *kringv1.CheckRecord) { r.TablesDone = true })
+	return c.repairer.awaitRepairs(ctx)
 }
 
 // pace counts bytes that were read, waits until the limits allow more, and saves the progress from time to time.
 func (c *Checker) pace(ctx context.Context, bytes int) error {
 	c.mu.Lock()
 	c.record.State.Bytes += uint64(bytes)
-	restart := c.restart
+	restart := c.restartRequested
 	c.mu.Unlock()
 	if restart {
 		return errRestart
 	}
-	for c.unpaid += bytes; c.unpaid >= checkPaceBytes; c.unpaid -= checkPaceBytes {
-		if err := c.limit.WaitN(ctx, checkPaceBytes); err != nil {
+	for c.unpacedBytes += bytes; c.unpacedBytes >= checkPaceBytes; c.unpacedBytes -= checkPaceBytes {
+		if err := c.limiter.WaitN(ctx, checkPaceBytes); err != nil {
 			return err
 		}
-		if err := c.node.Pace(ctx, checkPaceBytes); err != nil {
+		if err := c.node.WaitForBudget(ctx, checkPaceBytes); err != nil {
 			return err
 		}
 	}
-	if time.Since(c.saved) >= checkSaveEvery {
-		c.save()
+	if time.Since(c.lastSavedAt) >= checkSaveInterval {
+		c.saveProgress()
 	}
 	return ctx.Err()
 }
 
-// save stores the progress. If that fails, a restart only repeats some work.
-func (c *Checker) save() {
-	c.saved = time.Now()
+// saveProgress stores the progress. If that fails, a restart only repeats some work.
+func (c *Checker) saveProgress() {
+	c.lastSavedAt = time.Now()
 	b, err := proto.Marshal(c.progress())
 	if err == nil {
 		err = c.disk.KeepCheckRecord(b)
@@ -270,20 +272,20 @@ func (c *Checker) save() {
 	}
 }
 
-// noteFailure reports why the check cannot continue now.
-func (c *Checker) noteFailure(err error) {
+// reportFailure reports why the check cannot continue now.
+func (c *Checker) reportFailure(err error) {
 	if !store.Damaged(err) {
 		c.node.Log.Warn("the background check pauses", "error", err)
 		return
 	}
 	c.node.Log.Error("the background check has found damage that only an empty store repairs; this node asks the coordinators", "error", err)
-	c.repairer.noteFound(err)
-	c.save()
+	c.repairer.setUnrepairable(err)
+	c.saveProgress()
 }
 
 // damageText returns a bounded text of err that a protocol message can hold.
 func damageText(err error) string {
-	const most = 1 << 10
+	const maxRunes = 1 << 10
 	text := []rune(err.Error())
-	return string(text[:min(len(text), most)])
+	return string(text[:min(len(text), maxRunes)])
 }

@@ -32,8 +32,8 @@ import (
 // Each replica compares with the next one in the order of node IDs. So all copies are equal if no node finds a difference.
 // A sidelined copy compares with an in-sync replica in the same way. If a node finds a difference, it compares with all replicas, which shows the copy that is wrong.
 const (
-	rangeKeys  = 8192
-	rangeBytes = 4 << 20
+	maxRangeKeys  = 8192
+	maxRangeBytes = 4 << 20
 
 	compareTimeout  = 5 * time.Second // for steps 2 and 3
 	compareAttempts = 3
@@ -46,27 +46,27 @@ func (c *Checker) checkPartitions(ctx context.Context) error {
 	defer peers.close()
 	for {
 		r := c.progress()
-		left := copiesFrom(c.node.Table(), c.node.Self(), ring.PartitionID(r.GetPartition()))
+		left := localCopiesFrom(c.node.Table(), c.node.Self(), ring.PartitionID(r.GetPartition()))
 		if len(left) == 0 {
 			return nil
 		}
 		if id := uint32(left[0]); id != r.GetPartition() {
-			r = c.update(func(r *kringv1.CheckRecord) { moveTo(r, id) })
+			r = c.updateRecord(func(r *kringv1.CheckRecord) { startPartition(r, id) })
 		}
 		result, err := c.checkRange(ctx, &peers, left[0], r.GetKey())
 		if err != nil {
 			return err
 		}
-		c.repairer.noteFound(nil) // a check resumes at the range in which it has found damage
-		c.update(func(r *kringv1.CheckRecord) { c.noteRange(r, &result) })
+		c.repairer.setUnrepairable(nil) // a check resumes at the range in which it has found damage
+		c.updateRecord(func(r *kringv1.CheckRecord) { c.recordRangeResult(r, &result) })
 		if err := c.pace(ctx, result.bytes); err != nil {
 			return err
 		}
 	}
 }
 
-// copiesFrom returns the partitions from first on in which self is in sync or sidelined.
-func copiesFrom(t *ring.Table, self ring.Replica, first ring.PartitionID) (ids []ring.PartitionID) {
+// localCopiesFrom returns the partitions from first on in which self is in sync or sidelined.
+func localCopiesFrom(t *ring.Table, self ring.Replica, first ring.PartitionID) (ids []ring.PartitionID) {
 	for i := int(first); t != nil && i < len(t.Partitions); i++ {
 		if t.HasCopy(&t.Partitions[i], self) {
 			ids = append(ids, ring.PartitionID(i))
@@ -92,28 +92,28 @@ func othersInSync(t *ring.Table, p *ring.Partition, self ring.Replica) []*ring.M
 
 // rangeResult is what the check of one range has found.
 type rangeResult struct {
-	next      []byte // the first key of the next range; empty: the partition is done
-	bytes     int
-	missed    bool // no other replica has answered
-	differing []ring.Replica
+	nextKey           []byte // the first key of the next range; empty: the partition is done
+	bytes             int
+	notCompared       bool // no other replica has answered
+	differingReplicas []ring.Replica
 }
 
-func moveTo(r *kringv1.CheckRecord, partition uint32) {
+func startPartition(r *kringv1.CheckRecord, partition uint32) {
 	r.Partition, r.Key, r.Differing, r.Missed = partition, nil, nil, false
 }
 
-// noteRange adds the result for the range at which the record is. An earlier difference counts until all of the
+// recordRangeResult adds the result for the range at which the record is. An earlier difference counts until all of the
 // partition was compared again.
-func (c *Checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
+func (c *Checker) recordRangeResult(r *kringv1.CheckRecord, result *rangeResult) {
 	s := r.GetState()
-	r.Key, r.Missed = result.next, r.GetMissed() || result.missed
-	for _, other := range result.differing {
+	r.Key, r.Missed = result.nextKey, r.GetMissed() || result.notCompared
+	for _, other := range result.differingReplicas {
 		if !slices.ContainsFunc(r.GetDiffering(), func(known *kringv1.Replica) bool { return ringpb.ToReplica(known) == other }) {
 			r.Differing = append(r.Differing, ringpb.FromReplica(other))
 			c.node.Log.Error("the copies of a partition differ at the same position", "partition", r.GetPartition(), "other", other.Node)
 		}
 	}
-	done := len(result.next) == 0
+	done := len(result.nextKey) == 0
 	if len(r.GetDiffering()) > 0 || done && !r.GetMissed() {
 		s.Differences = slices.DeleteFunc(s.GetDifferences(), func(d *kringv1.CheckState_Difference) bool { return d.GetPartition() == r.GetPartition() })
 	}
@@ -127,7 +127,7 @@ func (c *Checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 	if r.GetMissed() {
 		s.NotCompared++
 	}
-	moveTo(r, r.GetPartition()+1)
+	startPartition(r, r.GetPartition()+1)
 }
 
 // checkRange reads the range that begins at from, and compares it. The error is one of this node's disk.
@@ -135,31 +135,31 @@ func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id rin
 	retry := backoff.Backoff{Base: 250 * time.Millisecond, Max: time.Second}
 	for attempt, began := 1, time.Now(); ; attempt++ {
 		sums, err := c.disk.Sums(id, store.SumRange{
-			From: from, Keys: knob.Value("check.range-keys", rangeKeys), Bytes: rangeBytes, Values: true,
+			From: from, Keys: knob.Value("check.range-keys", maxRangeKeys), Bytes: maxRangeBytes, Values: true,
 		})
 		if err != nil {
 			return result, err
 		}
 		knob.MarkIf("check.range-keys", len(sums.To) > 0)
-		result = rangeResult{next: sums.To, bytes: result.bytes + sums.Bytes}
+		result = rangeResult{nextKey: sums.To, bytes: result.bytes + sums.Bytes}
 		failure := c.compareWithOthers(ctx, peers, id, sums, &result)
 		if t := c.node.Table(); !t.HasCopy(t.Partition(id), c.node.Self()) { // it has moved away, and gets no more entries
 			return rangeResult{bytes: result.bytes}, ctx.Err()
 		}
-		result.missed = failure != nil
-		if !result.missed || ctx.Err() != nil {
+		result.notCompared = failure != nil
+		if !result.notCompared || ctx.Err() != nil {
 			return result, ctx.Err()
 		}
-		mends := kverr.As(kverr.FromGRPC(failure)).RetryAfter > 0 && time.Since(began) < strayPatience // the other replica repairs its copy
-		if attempt >= compareAttempts && !mends || status.Code(failure) == codes.Unimplemented {
+		peerRepairing := kverr.As(kverr.FromGRPC(failure)).RetryAfter > 0 && time.Since(began) < strayRepairStuckTimeout // the other replica repairs its copy
+		if attempt >= compareAttempts && !peerRepairing || status.Code(failure) == codes.Unimplemented {
 			c.node.Log.Debug("a range of keys was not compared", "partition", id, "error", failure)
 			return result, nil
 		}
-		backoff.Pause(ctx, retry.Next())
+		backoff.Sleep(ctx, retry.Next())
 	}
 }
 
-var errUnsettled = errors.New("the log has not been applied again since the start")
+var errLogNotReapplied = errors.New("the log has not been applied again since the start")
 
 // compareWithOthers compares with the first replica that answers. If that one differs, it compares with the others too.
 // It returns an error if there are replicas and none has answered.
@@ -167,19 +167,19 @@ func (c *Checker) compareWithOthers(ctx context.Context, peers *peerConnections,
 	t := c.node.Table()
 	for _, m := range othersInSync(t, t.Partition(id), c.node.Self()) {
 		if sums.Unsettled {
-			return errUnsettled
+			return errLogNotReapplied
 		}
 		equal, err := c.compare(ctx, peers, m, id, sums)
 		switch {
 		case err != nil:
 			failure = err
 		case !equal:
-			result.differing = append(result.differing, ring.Replica{Node: m.Node, Store: m.Store})
-		case len(result.differing) == 0:
+			result.differingReplicas = append(result.differingReplicas, ring.Replica{Node: m.Node, Store: m.Store})
+		case len(result.differingReplicas) == 0:
 			return nil
 		}
 	}
-	if len(result.differing) > 0 {
+	if len(result.differingReplicas) > 0 {
 		return nil
 	}
 	return failure
@@ -189,7 +189,7 @@ func (c *Checker) compareWithOthers(ctx context.Context, peers *peerConnections,
 func (c *Checker) compare(ctx context.Context, peers *peerConnections, m *ring.Member, id ring.PartitionID, sums *store.Sums) (equal bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	conn, err := peers.to(m.Address)
+	conn, err := peers.getOrDial(m.Address)
 	if err != nil {
 		return false, err
 	}
@@ -200,14 +200,14 @@ func (c *Checker) compare(ctx context.Context, peers *peerConnections, m *ring.M
 	if err != nil {
 		return false, err
 	}
-	if err := c.advance(ctx, id, sums, theirs.GetApplied()); err != nil {
+	if err := c.advanceSums(ctx, id, sums, theirs.GetApplied()); err != nil {
 		return false, err
 	}
 	return sums.Digest() == theirs.GetDigest(), nil
 }
 
-// advance applies the entries up to position to sums.
-func (c *Checker) advance(ctx context.Context, id ring.PartitionID, sums *store.Sums, position uint64) error {
+// advanceSums applies the entries up to position to sums.
+func (c *Checker) advanceSums(ctx context.Context, id ring.PartitionID, sums *store.Sums, position uint64) error {
 	if err := c.awaitApplied(ctx, id, position); err != nil {
 		return err
 	}
@@ -235,7 +235,7 @@ func (c *Checker) advance(ctx context.Context, id ring.PartitionID, sums *store.
 func (c *Checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uint64) error {
 	poll := backoff.Backoff{Base: time.Millisecond, Max: 20 * time.Millisecond}
 	for c.disk.LastApplied(id) < seq {
-		if !backoff.Pause(ctx, poll.Exact()) {
+		if !backoff.Sleep(ctx, poll.NextWithoutJitter()) {
 			return ctx.Err()
 		}
 	}
@@ -244,37 +244,37 @@ func (c *Checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uin
 
 // peerConnections keeps the connections of one check.
 type peerConnections struct {
-	meter *flow.Meter // of all
-	node  *Config
-	open  map[string]*grpc.ClientConn // by address
+	meter     *flow.Meter // of all
+	node      *Config
+	byAddress map[string]*grpc.ClientConn // by address
 }
 
 const maxPeerConnections = 16
 
 func newPeerConnections(n *Config) peerConnections {
-	return peerConnections{node: n, meter: new(flow.Meter), open: make(map[string]*grpc.ClientConn)}
+	return peerConnections{node: n, meter: new(flow.Meter), byAddress: make(map[string]*grpc.ClientConn)}
 }
 
-func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
-	if conn := p.open[address]; conn != nil {
+func (p *peerConnections) getOrDial(address string) (*grpc.ClientConn, error) {
+	if conn := p.byAddress[address]; conn != nil {
 		return conn, nil
 	}
-	if len(p.open) >= maxPeerConnections {
+	if len(p.byAddress) >= maxPeerConnections {
 		p.close()
 	}
-	counted := []grpc.DialOption{grpc.WithContextDialer(p.meter.Count(flow.TCP()))}
+	counted := []grpc.DialOption{grpc.WithContextDialer(p.meter.WrapDialer(flow.TCP()))}
 	conn, err := grpc.NewClient(address, append(counted, p.node.DialOptions...)...)
 	if err == nil {
-		p.open[address] = conn
+		p.byAddress[address] = conn
 	}
 	return conn, err
 }
 
 func (p *peerConnections) close() {
-	for address, conn := range p.open {
+	for address, conn := range p.byAddress {
 		if err := conn.Close(); err != nil {
 			p.node.Log.Debug("closing a connection of the background check", "address", address, "error", err)
 		}
 	}
-	clear(p.open)
+	clear(p.byAddress)
 }

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	digestsAtOnce = 2
-	// digestSlack is how many times larger a range may be here than on the calling node, which has read it a moment earlier.
-	digestSlack = 16
+	maxConcurrentDigests = 2
+	// digestRangeFactor is how many times larger a range may be here than on the calling node, which has read it a moment earlier.
+	digestRangeFactor = 16
 )
 
-func (c *Checker) admit(ctx context.Context) error {
+func (c *Checker) validateCall(ctx context.Context) error {
 	if c.disk == nil {
 		return kverr.ToGRPC(kverr.New(kverr.BadRequest, "this node's store cannot be checked"))
 	}
@@ -33,17 +33,17 @@ func (c *Checker) admit(ctx context.Context) error {
 
 // StartCheck starts a check now.
 func (c *Checker) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) (*kringv1.CheckState, error) {
-	if err := c.admit(ctx); err != nil {
+	if err := c.validateCall(ctx); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
 	if state := c.record.GetState(); !state.GetRunning() || !state.GetRequested() {
-		c.restart = true
+		c.restartRequested = true
 	}
 	c.mu.Unlock()
 	state := c.State() // before the check can end, so that the caller sees Completed rise
 	select {
-	case c.due <- struct{}{}:
+	case c.checkRequested <- struct{}{}:
 	default:
 	}
 	return state, nil
@@ -51,7 +51,7 @@ func (c *Checker) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) 
 
 // GetCheck returns the state of the check.
 func (c *Checker) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kringv1.CheckState, error) {
-	if err := c.admit(ctx); err != nil {
+	if err := c.validateCall(ctx); err != nil {
 		return nil, err
 	}
 	return c.State(), nil
@@ -59,7 +59,7 @@ func (c *Checker) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kr
 
 // GetDigest returns the digest of a range for another replica.
 func (c *Checker) GetDigest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
-	if err := c.admit(ctx); err != nil {
+	if err := c.validateCall(ctx); err != nil {
 		return nil, err
 	}
 	resp, err := c.digest(ctx, req)
@@ -76,13 +76,13 @@ func (c *Checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*k
 	case !c.inSync(id):
 		return nil, kverr.Newf(kverr.StaleEpoch, "this node has no in-sync copy of partition %d", id)
 	}
-	if err := c.beginServing(ctx, id, req.GetLeastApplied()); err != nil {
+	if err := c.acquireServingSlot(ctx, id, req.GetLeastApplied()); err != nil {
 		return nil, err
 	}
-	defer func() { <-c.serving }()
-	sums, err := c.disk.Sums(id, store.SumRange{From: req.GetFrom(), To: req.GetTo(), Keys: digestSlack * rangeKeys, Bytes: digestSlack * rangeBytes})
+	defer func() { <-c.servingSlots }()
+	sums, err := c.disk.Sums(id, store.SumRange{From: req.GetFrom(), To: req.GetTo(), Keys: digestRangeFactor * maxRangeKeys, Bytes: digestRangeFactor * maxRangeBytes})
 	switch {
-	case err != nil && c.repairer.repairs():
+	case err != nil && c.repairer.isRepairing():
 		return nil, kverr.Retry(kverr.Unavailable, time.Second, "this node is repairing damage: "+err.Error())
 	case err != nil:
 		return nil, err
@@ -94,13 +94,13 @@ func (c *Checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*k
 	return &kringv1.GetDigestResponse{Applied: sums.Applied, Digest: sums.Digest()}, nil
 }
 
-// beginServing waits until entry seq is applied, and then for a token in c.serving. The caller must take the token out again.
-func (c *Checker) beginServing(ctx context.Context, id ring.PartitionID, seq uint64) error {
+// acquireServingSlot waits until entry seq is applied, and then for a token in c.serving. The caller must take the token out again.
+func (c *Checker) acquireServingSlot(ctx context.Context, id ring.PartitionID, seq uint64) error {
 	if err := c.awaitApplied(ctx, id, seq); err != nil {
 		return err
 	}
 	select {
-	case c.serving <- struct{}{}:
+	case c.servingSlots <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -115,15 +115,15 @@ func (c *Checker) inSync(id ring.PartitionID) bool {
 // State returns the state of the check. It omits differences from copies that are no longer in sync.
 func (c *Checker) State() *kringv1.CheckState {
 	var restart bool
-	r := c.update(func(*kringv1.CheckRecord) { restart = c.restart })
+	r := c.updateRecord(func(*kringv1.CheckRecord) { restart = c.restartRequested })
 	s, t, self := r.GetState(), c.node.Table(), c.node.Self()
 	if restart {
 		s.Running, s.Requested, s.Bytes, s.Partitions, s.NotCompared, r.Partition = true, true, 0, 0, 0, 0
 	}
 	s.Replica = ringpb.FromReplica(self)
-	c.repairer.describe(s)
+	c.repairer.addToCheckState(s)
 	if s.GetRunning() {
-		s.PartitionsLeft = uint32(len(copiesFrom(t, self, ring.PartitionID(r.GetPartition()))))
+		s.PartitionsLeft = uint32(len(localCopiesFrom(t, self, ring.PartitionID(r.GetPartition()))))
 	}
 	s.Differences = slices.DeleteFunc(s.GetDifferences(), func(d *kringv1.CheckState_Difference) bool {
 		id := ring.PartitionID(d.GetPartition())
@@ -138,7 +138,7 @@ func (c *Checker) State() *kringv1.CheckState {
 
 // Report adds the state of the check to a heartbeat. While a check reads, the throttle watches client latency.
 func (c *Checker) Report(req *kringv1.HeartbeatRequest) {
-	paused := c.repairer.stuck() != nil
+	paused := c.repairer.stuckError() != nil
 	c.mu.Lock()
 	s := c.record.GetState()
 	req.Load.CheckedUnixMillis, req.Load.Checking = s.GetCompletedUnixMillis(), s.GetRunning()
@@ -175,7 +175,7 @@ func (c *Checker) Gauges() []prometheus.Collector {
 			return time.Since(time.UnixMilli(cmp.Or(r.GetState().GetCompletedUnixMillis(), r.GetSinceUnixMillis()))).Seconds()
 		}),
 		gauge("kring_node_check_interval_seconds", "Time between scheduled checks; 0: there are none.", func() float64 {
-			return max(c.node.CheckEvery, 0).Seconds()
+			return max(c.node.CheckInterval, 0).Seconds()
 		}),
 		gauge("kring_node_check_differing_partitions", "Partitions whose copy on this node differs from another in-sync copy.", func() float64 {
 			return float64(len(c.State().GetDifferences()))

@@ -14,8 +14,8 @@ import (
 
 var errOtherVersion = kverr.New(kverr.NotFound, "it has another version of the key")
 
-// admitPeer returns a gRPC error unless a call is meant for this store, and names a partition of the cluster.
-func (c *Checker) admitPeer(ctx context.Context, cluster string, called *kringv1.Replica, partition uint32) error {
+// validatePeerCall returns a gRPC error unless a call is meant for this store, and names a partition of the cluster.
+func (c *Checker) validatePeerCall(ctx context.Context, cluster string, called *kringv1.Replica, partition uint32) error {
 	n := c.node
 	switch {
 	case cluster != n.ClusterID() || ringpb.ToReplica(called) != n.Self():
@@ -23,13 +23,13 @@ func (c *Checker) admitPeer(ctx context.Context, cluster string, called *kringv1
 	case partition >= n.PartitionCount():
 		return kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "partition %d of %d", partition, n.PartitionCount()))
 	}
-	return c.admit(ctx)
+	return c.validateCall(ctx)
 }
 
 // GetValue returns one version of a value for another node's repair. A version has the same bytes on every copy that has
 // applied it, so this copy need not be in sync.
 func (c *Checker) GetValue(ctx context.Context, req *kringv1.GetValueRequest) (*kringv1.GetValueResponse, error) {
-	if err := c.admitPeer(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
+	if err := c.validatePeerCall(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
 		return nil, err
 	}
 	disk, id := c.node.Store, ring.PartitionID(req.GetPartition())
@@ -38,7 +38,7 @@ func (c *Checker) GetValue(ctx context.Context, req *kringv1.GetValueRequest) (*
 		v, found, err = disk.Get(id, req.GetKey())
 	}
 	switch {
-	case errors.Is(err, repair.ErrValue):
+	case errors.Is(err, repair.ErrValueDamaged):
 		return nil, kverr.ToGRPC(kverr.New(kverr.Corrupt, "its copy of the value is damaged, too"))
 	case err != nil:
 		return nil, kverr.ToGRPC(kverr.New(kverr.Unavailable, err.Error()))
@@ -50,7 +50,7 @@ func (c *Checker) GetValue(ctx context.Context, req *kringv1.GetValueRequest) (*
 
 // ReadRange returns records of an in-sync copy for another node's repair.
 func (c *Checker) ReadRange(ctx context.Context, req *kringv1.ReadRangeRequest) (*kringv1.ReadRangeResponse, error) {
-	if err := c.admitPeer(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
+	if err := c.validatePeerCall(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
 		return nil, err
 	}
 	resp, err := c.readRange(ctx, req)
@@ -63,10 +63,10 @@ func (c *Checker) readRange(ctx context.Context, req *kringv1.ReadRangeRequest) 
 	if disk == nil || !c.inSync(id) {
 		return nil, stale
 	}
-	if err := c.beginServing(ctx, id, req.GetLeastApplied()); err != nil {
+	if err := c.acquireServingSlot(ctx, id, req.GetLeastApplied()); err != nil {
 		return nil, err
 	}
-	defer func() { <-c.serving }()
+	defer func() { <-c.servingSlots }()
 	page, err := disk.ReadRange(repair.Range{Partition: id, From: req.GetFrom(), To: req.GetTo()})
 	switch {
 	case errors.Is(err, store.ErrMalformed):

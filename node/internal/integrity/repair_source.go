@@ -29,26 +29,26 @@ func isStray(p *ring.Partition, self ring.Replica) bool {
 
 // repairSource fetches data from other nodes during one attempt of a repair. It makes one call at a time.
 type repairSource struct {
-	node    *Config
-	checker *Checker
-	peers   peerConnections
-	silent  map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
+	node          *Config
+	checker       *Checker
+	peers         peerConnections
+	timedOutNodes map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
 }
 
 var _ repair.Source = (*repairSource)(nil)
 
 // call runs f with a connection to m and a time limit.
 func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.Context, *grpc.ClientConn) error) error {
-	if err := s.silent[m.Node]; err != nil {
+	if err := s.timedOutNodes[m.Node]; err != nil {
 		return err
 	}
-	conn, err := s.peers.to(m.Address)
+	conn, err := s.peers.getOrDial(m.Address)
 	if err != nil {
 		return err
 	}
 	err = s.peers.meter.Call(ctx, repairCallTimeout, func(ctx context.Context) error { return f(ctx, conn) })
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.silent[m.Node] = err
+		s.timedOutNodes[m.Node] = err
 	}
 	return err
 }

@@ -21,19 +21,19 @@ func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
 		after time.Duration
 		asks  bool
 	}{
-		{"a table, for a moment", repair.Report{Pending: 1, Tables: 1}, down, time.Second, false},
-		{"a table, for long", repair.Report{Pending: 1, Tables: 1}, down, replaceAfter, true},
-		{"a table beside older releases", repair.Report{Pending: 1, Tables: 1}, repair.ErrOldRelease, 0, true},
+		{"a table, for a moment", repair.Report{Pending: 1, DamagedTables: 1}, down, time.Second, false},
+		{"a table, for long", repair.Report{Pending: 1, DamagedTables: 1}, down, replaceStoreAfter, true},
+		{"a table beside older releases", repair.Report{Pending: 1, DamagedTables: 1}, repair.ErrOldRelease, 0, true},
 		{"a value, for long", repair.Report{Pending: 1}, down, time.Hour, false},
-		{"a lost value", repair.Report{Lost: 1}, repair.ErrLost, time.Hour, false},
+		{"a lost value", repair.Report{LostValues: 1}, repair.ErrLost, time.Hour, false},
 	} {
-		r := &Repairer{failure: c.err}
-		r.noteAttempt(&c.left, c.err, began.Add(-c.after))
-		r.noteTables(&c.left, began.Add(-c.after))
+		r := &Repairer{lastErr: c.err}
+		r.recordAttempt(&c.left, c.err, began.Add(-c.after))
+		r.recordTableDamage(&c.left, began.Add(-c.after))
 		require.Equal(t, c.asks, r.needsEmptyStore() != nil, c.name)
 	}
 
-	r, beat := &Repairer{found: store.ErrCorrupt}, new(kringv1.HeartbeatRequest)
+	r, beat := &Repairer{unrepairableErr: store.ErrCorrupt}, new(kringv1.HeartbeatRequest)
 	r.Report(beat, store.Stats{DataBytes: 1 << 30, FreeBytes: 1 << 30})
 	require.False(t, beat.GetWantsEmptyStore(), "the refill would not fit")
 	require.Contains(t, beat.GetConcerns()[0].GetRemedy(), "free 513 MiB")

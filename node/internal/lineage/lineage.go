@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxStarts = 64
-	keepEvery = time.Second // at most, because moves cause many decisions
+	maxStarts       = 64
+	persistInterval = time.Second // at most, because moves cause many decisions
 )
 
 // Disk is what a Record needs of a store. With any other store, it keeps only the decision, in memory.
@@ -33,13 +33,13 @@ type Disk interface {
 
 // Record is the evidence of one node. It is safe for concurrent use.
 type Record struct {
-	disk     Disk // may be nil
-	log      *slog.Logger
-	self     ring.Replica
-	starts   []*kringv1.DiskStart
-	decision atomic.Pointer[kringv1.Decision]
-	setBack  atomic.Bool
-	changed  chan struct{} // capacity 1
+	disk                Disk // may be nil
+	log                 *slog.Logger
+	self                ring.Replica
+	starts              []*kringv1.DiskStart
+	latestDecision      atomic.Pointer[kringv1.Decision]
+	coordinatorsSetBack atomic.Bool
+	changed             chan struct{} // capacity 1
 }
 
 // New reads the record of a store, and adds the present start. disk is s as a Disk, or nil.
@@ -58,7 +58,7 @@ func New(s store.Store, disk Disk, log *slog.Logger) *Record {
 		log.Warn("the history on the disk is unreadable, and begins again", "error", err)
 	} else if kept.GetStoreId() == uint64(id.Store) {
 		r.starts = kept.Starts[max(len(kept.Starts)+1-maxStarts, 0):]
-		r.decision.Store(kept.GetDecision())
+		r.latestDecision.Store(kept.GetDecision())
 	}
 	start, _ := s.Starts()
 	found, _ := disk.LogEnds()
@@ -73,14 +73,14 @@ func (r *Record) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-r.changed:
-			r.keep()
-			backoff.Pause(ctx, keepEvery)
+			r.persist()
+			backoff.Sleep(ctx, persistInterval)
 		}
 	}
 }
 
-func (r *Record) keep() {
-	b, err := proto.Marshal(&kringv1.NodeHistory{StoreId: uint64(r.self.Store), Starts: r.starts, Decision: r.Decision()})
+func (r *Record) persist() {
+	b, err := proto.Marshal(&kringv1.NodeHistory{StoreId: uint64(r.self.Store), Starts: r.starts, Decision: r.LatestDecision()})
 	if err == nil {
 		err = r.disk.KeepLineage(b)
 	}
@@ -89,30 +89,30 @@ func (r *Record) keep() {
 	}
 }
 
-// Decision returns the coordinators' newest decision that this node has heard of; nil: none.
-func (r *Record) Decision() *kringv1.Decision { return r.decision.Load() }
+// LatestDecision returns the coordinators' newest decision that this node has heard of; nil: none.
+func (r *Record) LatestDecision() *kringv1.Decision { return r.latestDecision.Load() }
 
-// SetBack reports whether the coordinators have said that they lack decisions.
-func (r *Record) SetBack() bool { return r.setBack.Load() }
+// CoordinatorsSetBack reports whether the coordinators have said that they lack decisions.
+func (r *Record) CoordinatorsSetBack() bool { return r.coordinatorsSetBack.Load() }
 
-// Learn takes the answer to a heartbeat.
-func (r *Record) Learn(answer *kringv1.HeartbeatResponse) {
-	if was := r.setBack.Swap(answer.GetSetBack()); answer.GetSetBack() && !was {
+// ObserveHeartbeat takes the answer to a heartbeat.
+func (r *Record) ObserveHeartbeat(answer *kringv1.HeartbeatResponse) {
+	if was := r.coordinatorsSetBack.Swap(answer.GetSetBack()); answer.GetSetBack() && !was {
 		r.log.Error("the coordinators were set back, so this node keeps its own role and settings: stop them all, " +
 			"and run 'kring coordinator rebuild'")
 	}
-	if answer.GetDecision().GetIndex() <= r.Decision().GetIndex() {
+	if answer.GetDecision().GetIndex() <= r.LatestDecision().GetIndex() {
 		return
 	}
-	r.decision.Store(answer.GetDecision())
+	r.latestDecision.Store(answer.GetDecision())
 	select {
 	case r.changed <- struct{}{}:
 	default:
 	}
 }
 
-// Disks returns this node's part of BackupPositions.disks. brief omits the earlier starts.
-func (r *Record) Disks(t *ring.Table, brief bool) []*kringv1.DiskHistory {
+// DiskHistories returns this node's part of BackupPositions.disks. brief omits the earlier starts.
+func (r *Record) DiskHistories(t *ring.Table, brief bool) []*kringv1.DiskHistory {
 	if r.disk == nil {
 		return nil
 	}

@@ -18,43 +18,43 @@ import (
 )
 
 const (
-	places     = 8   // of each kind, for one client; a costly listing holds up to 4 MiB and the store's own buffers
-	allPlaces  = 10  // a Budget of this size gives one client those
-	maxWaiting = 256 // requests of each kind, with those that have a place; each further client may add one
-	busyAfter  = 50 * time.Millisecond
+	slotsPerClient = 8   // of each kind, for one client; a costly listing holds up to 4 MiB and the store's own buffers
+	totalSlots     = 10  // a Budget of this size gives one client those
+	maxWaiting     = 256 // requests of each kind, with those that have a place; each further client may add one
+	busyRetryAfter = 50 * time.Millisecond
 	// Behind a long queue, answers are short. Otherwise exports would time out while they wait for their next part.
-	longQueue, shortKeys, shortBytes = 3 * places, 1024, 512 << 10
+	longQueueLength, maxKeysUnderLoad, maxBytesUnderLoad = 3 * slotsPerClient, 1024, 512 << 10
 	// However many cheap requests they serve, the nodes of a host together give these parts of its processors to
 	// listings. The gateway needs about half as much again for the keys.
-	cheapShare, costlyShare = 1. / 4, 1. / 6
+	minCheapCPUShare, minCostlyCPUShare = 1. / 4, 1. / 6
 )
 
 // Reader is safe for concurrent use.
 type Reader struct {
-	store         store.Scanner
-	node          host.Host
-	followed      atomic.Pointer[ring.Table]
-	neighbours    atomic.Int64 // other nodes on this host, in followed
-	cheap, costly queue
-	hurrying      atomic.Bool // a costly listing does not pause
-	buffers       buffers
+	store                   store.Scanner
+	node                    host.Host
+	lastTable               atomic.Pointer[ring.Table]
+	colocatedNodes          atomic.Int64 // other nodes on this host, in followed
+	cheapQueue, costlyQueue queue
+	hasUrgentListing        atomic.Bool // a costly listing does not pause
+	buffers                 buffers
 }
 
 // New returns a Reader.
 func New(h host.Host, scanner store.Scanner) *Reader {
-	return &Reader{node: h, store: scanner, cheap: newQueue(), costly: newQueue()}
+	return &Reader{node: h, store: scanner, cheapQueue: newQueue(), costlyQueue: newQueue()}
 }
 
-// nodesOfHost returns how many nodes divide the processors of this host. A listing runs on all of them at once.
-func (r *Reader) nodesOfHost() int {
-	if t := r.node.Table(); t != r.followed.Load() {
-		r.neighbours.Store(neighboursOf(t, r.node.Self().Node))
-		r.followed.Store(t)
+// nodesOnHost returns how many nodes divide the processors of this host. A listing runs on all of them at once.
+func (r *Reader) nodesOnHost() int {
+	if t := r.node.Table(); t != r.lastTable.Load() {
+		r.colocatedNodes.Store(countColocatedNodes(t, r.node.Self().Node))
+		r.lastTable.Store(t)
 	}
-	return 1 + int(r.neighbours.Load())
+	return 1 + int(r.colocatedNodes.Load())
 }
 
-func neighboursOf(t *ring.Table, self ring.NodeID) (nodes int64) {
+func countColocatedNodes(t *ring.Table, self ring.NodeID) (nodes int64) {
 	own := t.Member(self)
 	for i := 0; own != nil && i < len(t.Members); i++ {
 		m := &t.Members[i]
@@ -67,14 +67,14 @@ func neighboursOf(t *ring.Table, self ring.NodeID) (nodes int64) {
 
 var errCostly = errors.New("the listing is costly")
 
-// Cheap reads the cheap ones among some listings of the same partitions, up to about maxBytes of keys and values. The others are nil in
+// ReadCheap reads the cheap ones among some listings of the same partitions, up to about maxBytes of keys and values. The others are nil in
 // the result, and so are those that have failed.
-func (r *Reader) Cheap(ctx context.Context, partitions []ring.PartitionID, ranges []store.ScanRange, maxBytes int) ([]*store.Scanned, error) {
-	place, err := r.cheap.enter(ctx)
+func (r *Reader) ReadCheap(ctx context.Context, partitions []ring.PartitionID, ranges []store.ScanRange, maxBytes int) ([]*store.Scanned, error) {
+	place, err := r.cheapQueue.acquireSlot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer place.Leave()
+	defer place.Release()
 	results, began := make([]*store.Scanned, len(ranges)), time.Now()
 	var size atomic.Int64
 	err = r.node.Disk.Each(len(ranges), func(i int) error {
@@ -95,8 +95,8 @@ func (r *Reader) Cheap(ctx context.Context, partitions []ring.PartitionID, range
 		}
 		maxBytes -= bytesOf(found)
 	}
-	r.node.Pacer.ShareSpare(pacer.SmallListing, cheapShare, r.nodesOfHost())
-	r.node.Pacer.Rest(ctx, pacer.SmallListing, time.Since(began), r.node.Pacer.UrgentIfIdle())
+	r.node.Pacer.GrantSpareCPU(pacer.SmallListing, minCheapCPUShare, r.nodesOnHost())
+	r.node.Pacer.PauseAfter(ctx, pacer.SmallListing, time.Since(began), r.node.Pacer.UrgentIfIdle())
 	return results, err
 }
 
@@ -109,41 +109,41 @@ func bytesOf(found *store.Scanned) (bytes int) {
 
 // Read reads a listing of any cost.
 func (r *Reader) Read(ctx context.Context, partitions []ring.PartitionID, in store.ScanRange) (store.Scanned, error) {
-	switch found, err := r.Cheap(ctx, partitions, []store.ScanRange{in}, 1); {
+	switch found, err := r.ReadCheap(ctx, partitions, []store.ScanRange{in}, 1); {
 	case err != nil:
 		return store.Scanned{}, err
 	case found[0] != nil:
 		return *found[0], nil
 	}
-	return r.Costly(ctx, func(pause func() error) (store.Scanned, error) {
+	return r.ReadCostly(ctx, func(pause func() error) (store.Scanned, error) {
 		in.Pause = pause
-		if r.costly.length() > longQueue {
-			in.Keys, in.Bytes = min(in.Keys, shortKeys), min(in.Bytes, shortBytes)
+		if r.costlyQueue.length() > longQueueLength {
+			in.Keys, in.Bytes = min(in.Keys, maxKeysUnderLoad), min(in.Bytes, maxBytesUnderLoad)
 		}
 		return r.store.Scan(partitions, in)
 	})
 }
 
-// Costly calls read when it has a place. read calls pause between its pieces of work.
-func (r *Reader) Costly(ctx context.Context, read func(pause func() error) (store.Scanned, error)) (store.Scanned, error) {
-	place, err := r.costly.enter(ctx)
+// ReadCostly calls read when it has a place. read calls pause between its pieces of work.
+func (r *Reader) ReadCostly(ctx context.Context, read func(pause func() error) (store.Scanned, error)) (store.Scanned, error) {
+	place, err := r.costlyQueue.acquireSlot(ctx)
 	if err != nil {
 		return store.Scanned{}, err
 	}
-	defer place.Leave()
+	defer place.Release()
 	began, hurries := time.Now(), false
 	deadline, limited := ctx.Deadline()
 	// The count of a large node would time out because of its pauses. So one listing at a time may stop pausing, unless others queue.
-	work := r.node.Pacer.Begin(pacer.Listing, func() pacer.Urgency {
-		if !hurries && limited && time.Since(began) > time.Until(deadline) && r.costly.length() <= places {
-			hurries = r.hurrying.CompareAndSwap(false, true)
+	work := r.node.Pacer.NewWorker(pacer.Listing, func() pacer.Urgency {
+		if !hurries && limited && time.Since(began) > time.Until(deadline) && r.costlyQueue.length() <= slotsPerClient {
+			hurries = r.hasUrgentListing.CompareAndSwap(false, true)
 		}
-		r.node.Pacer.ShareSpare(pacer.Listing, costlyShare, r.nodesOfHost())
+		r.node.Pacer.GrantSpareCPU(pacer.Listing, minCostlyCPUShare, r.nodesOnHost())
 		return max(pacer.UrgentIf(hurries), r.node.Pacer.UrgentIfIdle())
 	})
 	defer func() {
 		if hurries {
-			r.hurrying.Store(false)
+			r.hasUrgentListing.Store(false)
 		}
 	}()
 	defer work.Pause(ctx)

@@ -52,7 +52,7 @@ func readerBeside(t *testing.T, cores float64, every time.Duration) *Reader {
 	if every > 0 {
 		go func() {
 			for t.Context().Err() == nil {
-				p.NoteRequest()
+				p.RecordRequest()
 				<-time.After(every)
 			}
 		}()
@@ -88,7 +88,7 @@ func TestListingsPauseOnlyBesideRequests(t *testing.T) {
 	for _, c := range []struct{ listings, keys, slowdown int }{{1, 100, 6}, {100, 1, 4}} {
 		work := 16 * 100 * piece
 		synctest.Test(t, func(t *testing.T) {
-			require.InEpsilon(t, work/places, timeOf(t.Context(), t, newReader(t, false), 16, c.listings, c.keys), 0.05)
+			require.InEpsilon(t, work/slotsPerClient, timeOf(t.Context(), t, newReader(t, false), 16, c.listings, c.keys), 0.05)
 		})
 		synctest.Test(t, func(t *testing.T) {
 			require.InEpsilon(t, time.Duration(c.slowdown)*work, timeOf(t.Context(), t, newReader(t, true), 16, c.listings, c.keys), 0.05)
@@ -103,8 +103,8 @@ func TestListingsGetTheProcessorsThatRequestsLeave(t *testing.T) {
 		processors float64 // that the listings of one of the two nodes get
 	}{{2, 60, 0.94}, {2, 500, 0.5}, {2, 5000, 1. / 6}, {8, 1000, 3}, {1, 1000, 1. / 12}, {0.5, 1000, 1. / 24}} {
 		synctest.Test(t, func(t *testing.T) {
-			took := timeOf(t.Context(), t, readerBeside(t, c.cores, time.Second/c.perSecond), places, 1, 200)
-			require.InEpsilon(t, c.processors, float64(places*200*piece)/float64(took), 0.05, "%+v", c)
+			took := timeOf(t.Context(), t, readerBeside(t, c.cores, time.Second/c.perSecond), slotsPerClient, 1, 200)
+			require.InEpsilon(t, c.processors, float64(slotsPerClient*200*piece)/float64(took), 0.05, "%+v", c)
 		})
 	}
 }
@@ -114,7 +114,7 @@ func TestACheapListingPassesCostlyOnes(t *testing.T) {
 		r := newReader(t, true)
 		var costly sync.WaitGroup
 		defer costly.Wait()
-		costly.Go(func() { timeOf(t.Context(), t, r, 2*places, 1, 100) })
+		costly.Go(func() { timeOf(t.Context(), t, r, 2*slotsPerClient, 1, 100) })
 		<-time.After(time.Second)
 		require.Equal(t, piece, timeOf(t.Context(), t, r, 1, 1, 1))
 	})
@@ -132,10 +132,10 @@ func TestLongCountsEndInTime(t *testing.T) {
 
 func TestAnswersAreShortBehindALongQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const keys = 2 * shortKeys
+		const keys = 2 * maxKeysUnderLoad
 		r := newReader(t, false)
-		require.InEpsilon(t, 2*keys*piece, timeOf(t.Context(), t, r, 2*places, 1, keys), 0.01)
-		require.Less(t, timeOf(t.Context(), t, r, 8*places, 1, keys), 7*keys*piece)
+		require.InEpsilon(t, 2*keys*piece, timeOf(t.Context(), t, r, 2*slotsPerClient, 1, keys), 0.01)
+		require.Less(t, timeOf(t.Context(), t, r, 8*slotsPerClient, 1, keys), 7*keys*piece)
 	})
 }
 
@@ -147,12 +147,12 @@ func TestTheQueueIsBounded(t *testing.T) {
 		var waiting sync.WaitGroup
 		for range maxWaiting {
 			waiting.Go(func() {
-				_, err := r.Costly(ctx, hold)
+				_, err := r.ReadCostly(ctx, hold)
 				assert.ErrorIs(t, err, context.Canceled)
 			})
 		}
 		synctest.Wait()
-		_, err := r.Costly(ctx, hold)
+		_, err := r.ReadCostly(ctx, hold)
 		require.Equal(t, kverr.Busy, kverr.CodeOf(err))
 		other := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 9)}})
 		require.Equal(t, 3*piece, timeOf(other, t, r, 1, 1, 2), "another client does not wait")
@@ -164,7 +164,7 @@ func TestTheQueueIsBounded(t *testing.T) {
 
 func TestCheapLeavesTheRestToRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		found, err := newReader(t, false).Cheap(t.Context(), nil, []store.ScanRange{{Keys: 2}, {Keys: 1}, {Keys: 1}, {Keys: 1}}, 2*len("key"))
+		found, err := newReader(t, false).ReadCheap(t.Context(), nil, []store.ScanRange{{Keys: 2}, {Keys: 1}, {Keys: 1}, {Keys: 1}}, 2*len("key"))
 		require.NoError(t, err)
 		require.Equal(t, []bool{false, true, true, false}, []bool{found[0] != nil, found[1] != nil, found[2] != nil, found[3] != nil})
 	})

@@ -12,27 +12,27 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-var errFull = kverr.Retry(kverr.Busy, busyAfter, "this node has reached its limit of concurrent listings")
+var errQueueFull = kverr.Retry(kverr.Busy, busyRetryAfter, "this node has reached its limit of concurrent listings")
 
 // queue shares the places of one kind of listing between clients.
-type queue struct{ places *admission.Budget }
+type queue struct{ slots *admission.Budget }
 
-func newQueue() queue { return queue{admission.NewBudget(allPlaces)} }
+func newQueue() queue { return queue{admission.NewBudget(totalSlots)} }
 
 // length returns the requests that have a place or wait for one.
-func (q queue) length() int { return int(q.places.Used()) + q.places.Stats().Waiting }
+func (q queue) length() int { return int(q.slots.Used()) + q.slots.Stats().Waiting }
 
-// enter waits for a place. Unless it fails, the caller must end the ticket.
-func (q queue) enter(ctx context.Context) (admission.Ticket, error) {
-	caller := admission.Caller{Client: clientOf(ctx), Patient: true}
+// acquireSlot waits for a place. Unless it fails, the caller must end the ticket.
+func (q queue) acquireSlot(ctx context.Context) (admission.Ticket, error) {
+	caller := admission.Caller{Client: clientOf(ctx), Backpressured: true}
 	if q.length() >= maxWaiting {
-		if _, queued := q.places.Share(caller); queued > 0 {
-			return admission.Ticket{}, errFull
+		if _, queued := q.slots.Share(caller); queued > 0 {
+			return admission.Ticket{}, errQueueFull
 		}
 	}
-	ticket, err := q.places.Enter(ctx, admission.Request{Caller: caller, Cost: 1})
+	ticket, err := q.slots.Acquire(ctx, admission.Request{Caller: caller, Cost: 1})
 	if err != nil {
-		return ticket, cmp.Or(ctx.Err(), error(errFull))
+		return ticket, cmp.Or(ctx.Err(), error(errQueueFull))
 	}
 	return ticket, nil
 }

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	longestPause = 250 * time.Millisecond // so a job notices soon that it has become urgent
-	movingFor    = 3 * time.Second        // after a move's last pause; it bridges the decisions between two moves
+	maxPause           = 250 * time.Millisecond // so a job notices soon that it has become urgent
+	moveActiveDuration = 3 * time.Second        // after a move's last pause; it bridges the decisions between two moves
 )
 
 // Urgency says which pauses a job can afford at the moment.
@@ -22,7 +22,7 @@ type Urgency uint8
 
 const (
 	CanWait Urgency = iota // the job also makes way for moves
-	Due                    // it takes only its usual pauses
+	Normal                 // it takes only its usual pauses
 	Urgent                 // it does not pause
 )
 
@@ -39,27 +39,27 @@ type Owner interface{ Pacer() *Pacer }
 
 // Pacer is safe for concurrent use.
 type Pacer struct {
-	mu       sync.Mutex
-	cores    float64
-	moved    time.Time
-	movesCPU time.Duration // see TakeMovesCPU
-	lanes    [len(jobs)]lane
+	mu         sync.Mutex
+	cores      float64
+	lastMoveAt time.Time
+	movesCPU   time.Duration // see TakeMovesCPU
+	jobStates  [len(jobRules)]jobState
 
-	requests requests
+	requests requestCounter
 }
 
-type lane struct {
-	usual part
-	cpu   cpuEstimate
-	paid  time.Time     // when the job's work so far is within its share
-	turn  chan struct{} // full while a worker pauses; workers pause one after the other, so that requests run between any two turns
+type jobState struct {
+	share      cpuShare
+	cpu        cpuEstimate
+	pauseUntil time.Time     // when the job's work so far is within its share
+	pauseSlot  chan struct{} // full while a worker pauses; workers pause one after the other, so that requests run between any two turns
 }
 
 // New returns a Pacer for a node with a whole processor or more.
 func New() *Pacer {
 	p := &Pacer{cores: 1}
-	for job := range jobs {
-		p.lanes[job] = lane{usual: jobs[job].usual, turn: make(chan struct{}, 1)}
+	for job := range jobRules {
+		p.jobStates[job] = jobState{share: jobRules[job].defaultShare, pauseSlot: make(chan struct{}, 1)}
 	}
 	return p
 }
@@ -75,81 +75,81 @@ func (p *Pacer) SetCores(cores float64) {
 func (p *Pacer) SetShare(job Job, share float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lanes[job].usual.share = share
+	p.jobStates[job].share.fraction = share
 }
 
-// Rest pauses after one turn of work, until the job is within its share or ctx ends. Most workers use Begin, which times the turns.
-func (p *Pacer) Rest(ctx context.Context, job Job, worked time.Duration, urgency Urgency) {
-	paid, pauses := p.charge(job, worked, urgency)
+// PauseAfter pauses after one turn of work, until the job is within its share or ctx ends. Most workers use Begin, which times the turns.
+func (p *Pacer) PauseAfter(ctx context.Context, job Job, worked time.Duration, urgency Urgency) {
+	paid, pauses := p.chargeWork(job, worked, urgency)
 	if !pauses {
 		return
 	}
 	select {
 	case <-ctx.Done():
-	case p.lanes[job].turn <- struct{}{}:
-		backoff.Pause(ctx, max(time.Until(paid), jobs[job].shortest))
-		<-p.lanes[job].turn
+	case p.jobStates[job].pauseSlot <- struct{}{}:
+		backoff.Sleep(ctx, max(time.Until(paid), jobRules[job].minPause))
+		<-p.jobStates[job].pauseSlot
 	}
 }
 
-// charge adds a turn to a job's work. It returns when that is paid for, and whether the worker pauses.
-func (p *Pacer) charge(job Job, worked time.Duration, urgency Urgency) (paid time.Time, pauses bool) {
+// chargeWork adds a turn to a job's work. It returns when that is paid for, and whether the worker pauses.
+func (p *Pacer) chargeWork(job Job, worked time.Duration, urgency Urgency) (paid time.Time, pauses bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	rule, lane, now := &jobs[job], &p.lanes[job], time.Now()
-	part, cpu := lane.usual, lane.cpu.of(worked)
-	if rule.moves {
-		cpu *= chunkOverhead
+	rule, lane, now := &jobRules[job], &p.jobStates[job], time.Now()
+	part, cpu := lane.share, lane.cpu.estimate(worked)
+	if rule.isMove {
+		cpu *= chunkOverheadFactor
 		p.movesCPU += cpu
 	}
-	yieldsToMoves := rule.besideMoves.share > 0 && now.Sub(p.moved) < movingFor
+	yieldsToMoves := rule.shareDuringMoves.fraction > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration
 	if urgency == CanWait && yieldsToMoves {
-		part = rule.besideMoves
+		part = rule.shareDuringMoves
 	}
-	if urgency == Urgent || part.share == 0 {
+	if urgency == Urgent || part.fraction == 0 {
 		return now, false
 	}
-	if rule.moves {
-		p.moved = now
+	if rule.isMove {
+		p.lastMoveAt = now
 	}
-	worked = min(worked, part.counted)
-	lasts := float64(worked) / part.share
+	worked = min(worked, part.maxChargedTime)
+	lasts := float64(worked) / part.fraction
 	if p.cores < 1 {
-		lasts = max(lasts, float64(cpu)/min(part.share, mostOfQuota)/p.cores)
+		lasts = max(lasts, float64(cpu)/min(part.fraction, maxQuotaShare)/p.cores)
 	}
-	owed := max(lane.paid.Sub(now), -worked-rule.madeUp) + time.Duration(lasts)
-	lane.paid = now.Add(min(owed, longestPause))
-	return lane.paid, owed > 0 || rule.shortest > 0
+	owed := max(lane.pauseUntil.Sub(now), -worked-rule.maxCredit) + time.Duration(lasts)
+	lane.pauseUntil = now.Add(min(owed, maxPause))
+	return lane.pauseUntil, owed > 0 || rule.minPause > 0
 }
 
-// Work is one worker of a job. Only one goroutine may use it.
-type Work struct {
-	Worked time.Duration // in all finished turns
+// Worker is one worker of a job. Only one goroutine may use it.
+type Worker struct {
+	WorkTime time.Duration // in all finished turns
 
-	pacer   *Pacer
-	job     Job
-	urgency func() Urgency
-	resumed time.Time
+	pacer     *Pacer
+	job       Job
+	urgency   func() Urgency
+	resumedAt time.Time
 }
 
-// Begin starts a worker's first turn. The worker calls urgency at the end of each turn; nil: CanWait.
-func (p *Pacer) Begin(job Job, urgency func() Urgency) *Work {
+// NewWorker starts a worker's first turn. The worker calls urgency at the end of each turn; nil: CanWait.
+func (p *Pacer) NewWorker(job Job, urgency func() Urgency) *Worker {
 	if urgency == nil {
 		urgency = func() Urgency { return CanWait }
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if lane := &p.lanes[job]; lane.paid.Before(now) {
-		lane.paid = now // an idle job saves no time
+	if lane := &p.jobStates[job]; lane.pauseUntil.Before(now) {
+		lane.pauseUntil = now // an idle job saves no time
 	}
-	return &Work{pacer: p, job: job, urgency: urgency, resumed: now}
+	return &Worker{pacer: p, job: job, urgency: urgency, resumedAt: now}
 }
 
 // Pause pauses if the worker's turn is over, and otherwise only reads the clock. It returns early if ctx ends.
-func (w *Work) Pause(ctx context.Context) {
-	if worked := time.Since(w.resumed); worked >= jobs[w.job].turn {
-		w.pacer.Rest(ctx, w.job, worked, w.urgency())
-		w.Worked, w.resumed = w.Worked+worked, time.Now()
+func (w *Worker) Pause(ctx context.Context) {
+	if worked := time.Since(w.resumedAt); worked >= jobRules[w.job].timeSlice {
+		w.pacer.PauseAfter(ctx, w.job, worked, w.urgency())
+		w.WorkTime, w.resumedAt = w.WorkTime+worked, time.Now()
 	}
 }

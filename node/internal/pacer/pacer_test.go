@@ -12,10 +12,10 @@ import (
 
 // shareOf lets workers do turns of one length for two seconds. It returns the part of the time that they have worked together.
 func shareOf(t *testing.T, p *Pacer, job Job, urgency Urgency, workers int, turn time.Duration) float64 {
-	began, works := time.Now(), make([]*Work, workers)
+	began, works := time.Now(), make([]*Worker, workers)
 	var group sync.WaitGroup
 	for i := range works {
-		works[i] = p.Begin(job, func() Urgency { return urgency })
+		works[i] = p.NewWorker(job, func() Urgency { return urgency })
 		group.Go(func() {
 			for time.Since(began) < 2*time.Second {
 				<-time.After(turn)
@@ -26,7 +26,7 @@ func shareOf(t *testing.T, p *Pacer, job Job, urgency Urgency, workers int, turn
 	group.Wait()
 	var worked time.Duration
 	for _, w := range works {
-		worked += w.Worked
+		worked += w.WorkTime
 	}
 	return float64(worked) / float64(time.Since(began))
 }
@@ -43,12 +43,12 @@ func TestJobsKeepToTheirShares(t *testing.T) {
 	}{
 		"a compaction":                {Compaction, CanWait, 1, ms, 8, false, 1. / 2},
 		"one beside moves":            {Compaction, CanWait, 1, ms, 8, true, 1. / 251},
-		"one that is due":             {Compaction, Due, 1, ms, 8, true, 1. / 2},
+		"one that is due":             {Compaction, Normal, 1, ms, 8, true, 1. / 2},
 		"an urgent one":               {Compaction, Urgent, 1, ms, 8, true, 1},
 		"one within a quota":          {Compaction, CanWait, 1, ms, 0.2, false, 1. / 10},
 		"one that waits for disk":     {Compaction, CanWait, 1, 18 * ms, 8, false, 9. / 10},
 		"a flush beside moves":        {Flush, CanWait, 1, ms, 8, true, 1. / 7},
-		"a collection":                {Collection, CanWait, 1, ms, 8, true, 1. / 2},
+		"a collection":                {ValueGC, CanWait, 1, ms, 8, true, 1. / 2},
 		"four calls of du":            {Usage, CanWait, 4, 200 * us, 8, false, 1. / 7},
 		"one move":                    {Snapshot, CanWait, 1, ms, 8, false, 0.25},
 		"four moves":                  {Snapshot, CanWait, 4, ms, 8, false, 0.25},
@@ -62,7 +62,7 @@ func TestJobsKeepToTheirShares(t *testing.T) {
 			p.SetCores(c.cores)
 			p.SetShare(Snapshot, 0.25)
 			if c.moving {
-				p.Rest(t.Context(), Snapshot, ms, CanWait)
+				p.PauseAfter(t.Context(), Snapshot, ms, CanWait)
 			}
 			require.InEpsilon(t, c.want, shareOf(t, p, c.job, c.urgency, c.workers, c.turn), 0.03, name)
 		})
@@ -73,12 +73,12 @@ func TestJobsKeepToTheirShares(t *testing.T) {
 func TestJobsMakeWayOnlyWhileMovesPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New()
-		p.Rest(t.Context(), Snapshot, ms, CanWait)
+		p.PauseAfter(t.Context(), Snapshot, ms, CanWait)
 		require.InEpsilon(t, 0.1, shareOf(t, p, Survey, CanWait, 1, ms), 0.03)
 		p.SetShare(Snapshot, 0.6)
-		p.Rest(t.Context(), Snapshot, ms, CanWait)
+		p.PauseAfter(t.Context(), Snapshot, ms, CanWait)
 		require.Less(t, shareOf(t, p, Survey, CanWait, 1, ms), 0.01)
-		<-time.After(movingFor)
+		<-time.After(moveActiveDuration)
 		require.InEpsilon(t, 0.1, shareOf(t, p, Survey, CanWait, 1, ms), 0.03)
 	})
 }
@@ -92,7 +92,7 @@ func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
 		for range snapshots {
 			go func() {
 				for range chunks {
-					p.Rest(t.Context(), Snapshot, us, CanWait)
+					p.PauseAfter(t.Context(), Snapshot, us, CanWait)
 					starts <- time.Now()
 				}
 			}()
@@ -112,15 +112,15 @@ func TestLateWakeUpsAreMadeUpButIdleTimeIsNot(t *testing.T) {
 		pause := func() time.Duration {
 			<-time.After(ms)
 			began := time.Now()
-			p.Rest(t.Context(), Collection, ms, CanWait)
+			p.PauseAfter(t.Context(), ValueGC, ms, CanWait)
 			return time.Since(began)
 		}
-		p.Begin(Collection, nil)
+		p.NewWorker(ValueGC, nil)
 		require.Equal(t, ms, pause())
 		<-time.After(2 * ms)
 		require.Equal(t, []time.Duration{0, 0, ms}, []time.Duration{pause(), pause(), pause()})
 		<-time.After(time.Hour)
-		p.Begin(Collection, nil)
+		p.NewWorker(ValueGC, nil)
 		require.Equal(t, ms, pause())
 	})
 }
@@ -132,7 +132,7 @@ func TestPauseEndsWithItsContext(t *testing.T) {
 		defer cancel()
 		var workers sync.WaitGroup
 		for range 2 { // one pauses, and one waits for its turn
-			workers.Go(func() { p.Rest(ctx, Survey, time.Second, CanWait) })
+			workers.Go(func() { p.PauseAfter(ctx, Survey, time.Second, CanWait) })
 		}
 		workers.Wait()
 		require.Equal(t, ms, time.Since(began))
@@ -144,9 +144,9 @@ func TestStoppedTurnsCountAsUsualOnes(t *testing.T) {
 	for want, turns := range map[time.Duration][]time.Duration{600 * us: {600 * us, 600 * us, 600 * us, 17 * ms}, 3 * ms: {3 * ms}} {
 		p := New()
 		for i := range 400 {
-			p.Rest(t.Context(), Snapshot, turns[i%len(turns)], CanWait)
+			p.PauseAfter(t.Context(), Snapshot, turns[i%len(turns)], CanWait)
 		}
-		require.InEpsilon(t, 400*chunkOverhead*want, p.TakeMovesCPU(), 0.1)
+		require.InEpsilon(t, 400*chunkOverheadFactor*want, p.TakeMovesCPU(), 0.1)
 		require.Zero(t, p.TakeMovesCPU())
 	}
 }

@@ -8,9 +8,9 @@ import (
 // A CPU quota stops the process in the middle of some turns, and those then last long without any pause. So only the estimated CPU time of
 // a turn counts against the quota.
 const (
-	longestComputed = 2 * time.Millisecond // a longer turn has probably waited
-	chunkOverhead   = 2                    // gRPC, ingestion and garbage collection take about as long as the timed work on a chunk
-	mostOfQuota     = 0.8                  // replaces a higher share
+	maxCPUBoundSlice    = 2 * time.Millisecond // a longer turn has probably waited
+	chunkOverheadFactor = 2                    // gRPC, ingestion and garbage collection take about as long as the timed work on a chunk
+	maxQuotaShare       = 0.8                  // replaces a higher share
 )
 
 // cpuEstimate estimates the CPU time of a job's turns.
@@ -18,16 +18,16 @@ type cpuEstimate struct {
 	median time.Duration // of the turns, roughly; 0: there was none
 }
 
-// of returns the CPU time of a turn. A long one counts as the median, up to twice longestComputed.
-func (e *cpuEstimate) of(worked time.Duration) time.Duration {
+// estimate returns the CPU time of a turn. A long one counts as the median, up to twice maxCPUBoundSlice.
+func (e *cpuEstimate) estimate(worked time.Duration) time.Duration {
 	const step = 16
-	median := cmp.Or(e.median, longestComputed/2)
+	median := cmp.Or(e.median, maxCPUBoundSlice/2)
 	if worked > median {
-		e.median = min(median+median/step, 2*longestComputed)
+		e.median = min(median+median/step, 2*maxCPUBoundSlice)
 	} else {
-		e.median = max(median-median/step, longestComputed/step)
+		e.median = max(median-median/step, maxCPUBoundSlice/step)
 	}
-	if worked <= longestComputed {
+	if worked <= maxCPUBoundSlice {
 		return worked
 	}
 	return min(worked, median)

@@ -6,51 +6,51 @@ import (
 	"time"
 )
 
-// A node is idle while it serves fewer than busyRequests in requestsWindow. Gateways and monitors send a few all the time.
-const busyRequests, requestsWindow = 3, 200 * time.Millisecond
+// A node is idle while it serves fewer than minBusyRequests in requestsWindow. Gateways and monitors send a few all the time.
+const minBusyRequests, requestsWindow = 3, 200 * time.Millisecond
 
 // staleAfter is longer than a pause, so a job that pauses asks again in time.
-const staleAfter = requestsWindow + 2*longestPause
+const staleAfter = requestsWindow + 2*maxPause
 
-// requestClaim is the processor time that listings leave to each cheap request. It is many times what a request uses.
+// cpuReservedPerRequest is the processor time that listings leave to each cheap request. It is many times what a request uses.
 // So callers that wait for each answer gain speed, and with it more time, until the listings have their least share.
-const requestClaim = time.Millisecond
+const cpuReservedPerRequest = time.Millisecond
 
-// requests knows how many cheap requests a node has served lately.
-type requests struct {
+// requestCounter knows how many cheap requests a node has served lately.
+type requestCounter struct {
 	count atomic.Int64 // in this window
 
-	mu     sync.Mutex
-	began  time.Time // of this window
-	before int64     // the count of the window before
+	mu            sync.Mutex
+	windowStart   time.Time // of this window
+	previousCount int64     // the count of the window before
 }
 
-// recent returns the requests of about one window.
-func (r *requests) recent() int64 {
+// recentCount returns the requests of about one window.
+func (r *requestCounter) recentCount() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now := time.Now(); now.Sub(r.began) >= requestsWindow {
-		r.before = r.count.Swap(0)
-		if now.Sub(r.began) >= staleAfter { // no job has asked for long, so the requests may be as old
-			r.before = 0
+	if now := time.Now(); now.Sub(r.windowStart) >= requestsWindow {
+		r.previousCount = r.count.Swap(0)
+		if now.Sub(r.windowStart) >= staleAfter { // no job has asked for long, so the requests may be as old
+			r.previousCount = 0
 		}
-		r.began = now
+		r.windowStart = now
 	}
-	return max(r.before, r.count.Load())
+	return max(r.previousCount, r.count.Load())
 }
 
-// NoteRequest counts a cheap request that the node has served, or a batch of writes that it has applied.
-func (p *Pacer) NoteRequest() { p.requests.count.Add(1) }
+// RecordRequest counts a cheap request that the node has served, or a batch of writes that it has applied.
+func (p *Pacer) RecordRequest() { p.requests.count.Add(1) }
 
 // UrgentIfIdle is the urgency of reads for which a client waits. They pause only if that helps other requests.
-func (p *Pacer) UrgentIfIdle() Urgency { return UrgentIf(p.requests.recent() < busyRequests) }
+func (p *Pacer) UrgentIfIdle() Urgency { return UrgentIf(p.requests.recentCount() < minBusyRequests) }
 
-// ShareSpare gives a job the processors that the recent requests do not need, and at least the part least of them.
+// GrantSpareCPU gives a job the processors that the recent requests do not need, and at least the part least of them.
 // nodes is the number of nodes that divide the processors.
-func (p *Pacer) ShareSpare(job Job, least float64, nodes int) {
-	claimed := float64(p.requests.recent()) * float64(requestClaim) / float64(requestsWindow)
+func (p *Pacer) GrantSpareCPU(job Job, minShare float64, nodes int) {
+	claimed := float64(p.requests.recentCount()) * float64(cpuReservedPerRequest) / float64(requestsWindow)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	spare := 1 - claimed*float64(nodes)/p.cores
-	p.lanes[job].usual.share = max(spare, least) * max(p.cores, 1) / float64(nodes) // see SetCores
+	p.jobStates[job].share.fraction = max(spare, minShare) * max(p.cores, 1) / float64(nodes) // see SetCores
 }

@@ -19,11 +19,11 @@ import (
 
 const (
 	// maxRelays bounds the connections that a node relays at a time. Each holds about 100 KiB.
-	maxRelays     = 64
-	relayBuffer   = 32 << 10
-	relayTimeout  = time.Second // for the connection to the other node
-	maxEchoBytes  = 64 << 10
-	relayBusyWait = time.Second
+	maxRelays        = 64
+	relayBufferBytes = 32 << 10
+	dialTimeout      = time.Second // for the connection to the other node
+	maxEchoBytes     = 64 << 10
+	busyRetryAfter   = time.Second
 )
 
 // Server relays connections.
@@ -31,9 +31,9 @@ type Server struct {
 	host.Host
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Go      func(func())    // starts a goroutine for which the node waits when it stops
-	Parting <-chan struct{} // closed: the node ends all connections
+	Closing <-chan struct{} // closed: the node ends all connections
 
-	relays atomic.Int64
+	activeRelays atomic.Int64
 }
 
 type relayStream = grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse]
@@ -43,9 +43,9 @@ func (s *Server) Connect(stream relayStream) error {
 	if err := s.CheckCluster(stream.Context()); err != nil {
 		return err
 	}
-	defer s.relays.Add(-1)
-	if s.relays.Add(1) > maxRelays {
-		return kverr.ToGRPC(kverr.Retry(kverr.Busy, relayBusyWait, "this node has reached its limit of relayed connections"))
+	defer s.activeRelays.Add(-1)
+	if s.activeRelays.Add(1) > maxRelays {
+		return kverr.ToGRPC(kverr.Retry(kverr.Busy, busyRetryAfter, "this node has reached its limit of relayed connections"))
 	}
 	first, err := stream.Recv()
 	if err != nil {
@@ -59,13 +59,13 @@ func (s *Server) Connect(stream relayStream) error {
 		return errors.Join(err, conn.Close())
 	}
 	back, out := make(chan error, 1), make(chan error, 1)
-	s.Go(func() { back <- relayBack(stream, conn) })
-	s.Go(func() { out <- relayOut(stream, conn) }) // ends when this method returns
+	s.Go(func() { back <- copyToClient(stream, conn) })
+	s.Go(func() { out <- copyToNode(stream, conn) }) // ends when this method returns
 	select {
 	case err = <-back:
 		return kverr.ToGRPC(errors.Join(err, conn.Close()))
 	case err = <-out:
-	case <-s.Parting:
+	case <-s.Closing:
 		err = kverr.New(kverr.Unavailable, "this node is stopping")
 	}
 	err = errors.Join(err, conn.Close())
@@ -82,7 +82,7 @@ func (s *Server) dialMember(ctx context.Context, id ring.NodeID) (net.Conn, erro
 	if m == nil || id == s.Self().Node {
 		return nil, kverr.Newf(kverr.BadRequest, "%q is no other node of this cluster", id)
 	}
-	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	conn, err := s.Dial(ctx, m.Address)
 	if err != nil {
@@ -91,8 +91,8 @@ func (s *Server) dialMember(ctx context.Context, id ring.NodeID) (net.Conn, erro
 	return conn, nil
 }
 
-// relayOut sends what the client sends to the other node. It returns nil when the client has closed the connection.
-func relayOut(stream relayStream, conn net.Conn) error {
+// copyToNode sends what the client sends to the other node. It returns nil when the client has closed the connection.
+func copyToNode(stream relayStream, conn net.Conn) error {
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -107,9 +107,9 @@ func relayOut(stream relayStream, conn net.Conn) error {
 	}
 }
 
-// relayBack sends what the other node sends to the client. It returns nil when the node has closed the connection.
-func relayBack(stream relayStream, conn net.Conn) error {
-	buffer := make([]byte, relayBuffer)
+// copyToClient sends what the other node sends to the client. It returns nil when the node has closed the connection.
+func copyToClient(stream relayStream, conn net.Conn) error {
+	buffer := make([]byte, relayBufferBytes)
 	for {
 		count, err := conn.Read(buffer)
 		if count > 0 { // the message is encoded before Send returns, so the buffer can be used again

@@ -13,10 +13,10 @@ import (
 )
 
 var (
-	// ErrConfined marks a read that has failed because of damage which the store has noted. The store continues.
-	ErrConfined = errors.New("the damaged piece waits for its repair")
-	// ErrValue marks an ErrConfined that concerns only the bytes of one value.
-	ErrValue = errors.New("a value is damaged")
+	// ErrAwaitingRepair marks a read that has failed because of damage which the store has noted. The store continues.
+	ErrAwaitingRepair = errors.New("the damaged piece waits for its repair")
+	// ErrValueDamaged marks an ErrAwaitingRepair that concerns only the bytes of one value.
+	ErrValueDamaged = errors.New("a value is damaged")
 	// ErrLost means that every in-sync copy of a value is damaged.
 	ErrLost = errors.New("no replica has an intact copy")
 	// ErrTooLarge means that a damaged piece is too large to be repaired while the store is in use.
@@ -75,10 +75,10 @@ type Item struct{ Key, Value []byte }
 
 // Report describes a store's damage.
 type Report struct {
-	Pending  int      // files and values that wait for a repair, without the lost values
-	Tables   int      // the part of Pending that is Pebble's tables
-	Lost     int      // values without an intact copy
-	LostKeys [][]byte // of at most MaxLostKeys of them, sorted
+	Pending       int      // files and values that wait for a repair, without the lost values
+	DamagedTables int      // the part of Pending that is Pebble's tables
+	LostValues    int      // values without an intact copy
+	LostKeys      [][]byte // of at most MaxLostKeys of them, sorted
 
 	Repaired     uint64 // values and files, since the store was opened
 	FetchedBytes uint64 // from other replicas, for these repairs

@@ -36,37 +36,37 @@ type Store interface {
 }
 
 // Notes take about 24 MiB at most.
-const notesInBlock, maxBlocks = 4096, 128
+const entriesPerBlock, maxBlocks = 4096, 128
 
-// Notes holds the requests of the newest entries, by their addresses in the log. Unlike a sequence number, an address
+// RequestIndex holds the requests of the newest entries, by their addresses in the log. Unlike a sequence number, an address
 // never passes to another entry, so truncations need no care.
-type Notes struct {
-	blocks [][]note // all but the last are full
+type RequestIndex struct {
+	blocks [][]indexEntry // all but the last are full
 	count  int
 }
 
-type note struct {
+type indexEntry struct {
 	address uint64
 	request Request
 }
 
 // Add notes a request. Addresses must rise from call to call.
-func (n *Notes) Add(address uint64, r Request) {
-	if n.count == notesInBlock*maxBlocks {
+func (n *RequestIndex) Add(address uint64, r Request) {
+	if n.count == entriesPerBlock*maxBlocks {
 		n.blocks = slices.Delete(n.blocks, 0, 1)
-		n.count -= notesInBlock
+		n.count -= entriesPerBlock
 	}
-	if n.count%notesInBlock == 0 {
+	if n.count%entriesPerBlock == 0 {
 		n.blocks = append(n.blocks, nil)
 	}
 	last := &n.blocks[len(n.blocks)-1]
-	*last = append(*last, note{address, r})
+	*last = append(*last, indexEntry{address, r})
 	n.count++
 }
 
 // Find returns the request at an address.
-func (n *Notes) Find(address uint64) (Request, bool) {
-	at := func(i int) *note { return &n.blocks[i/notesInBlock][i%notesInBlock] }
+func (n *RequestIndex) Find(address uint64) (Request, bool) {
+	at := func(i int) *indexEntry { return &n.blocks[i/entriesPerBlock][i%entriesPerBlock] }
 	i := sort.Search(n.count, func(i int) bool { return at(i).address >= address })
 	if i == n.count || at(i).address != address {
 		return Request{}, false

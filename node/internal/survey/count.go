@@ -12,9 +12,9 @@ import (
 // keysPerRequest is how many keys a node counts for a listing with the work of one request.
 const keysPerRequest = 256
 
-// workOf returns the work of one request. bytes is its size with that of the answer.
-func workOf(op kringv1.Op, bytes int) Count {
-	work := Count{Bytes: uint64(bytes), Primary: uint64(traffic.Requests(bytes))}
+// loadOf returns the work of one request. bytes is its size with that of the answer.
+func loadOf(op kringv1.Op, bytes int) Count {
+	work := Count{Bytes: uint64(bytes), PrimaryLoad: uint64(traffic.RequestUnits(bytes))}
 	if op == kringv1.Op_OP_GET || op == kringv1.Op_OP_HEAD || op == kringv1.Op_OP_UNSPECIFIED { // the last is a transaction's condition
 		work.Reads = 1
 	} else {
@@ -26,24 +26,24 @@ func workOf(op kringv1.Op, bytes int) Count {
 // CountRequest adds an answered request. bytes is its size with that of the answer. Each key of a transaction counts as a request to
 // its own partition, whose primary does that work.
 func (m *Meter) CountRequest(req *kringv1.Request, bytes int) {
-	work := workOf(req.Op, bytes)
+	work := loadOf(req.Op, bytes)
 	switch {
 	case req.Near || req.InZone:
-		work.Primary, work.Near = 0, work.Primary
+		work.PrimaryLoad, work.NearLoad = 0, work.PrimaryLoad
 	case len(req.Parts) > 0:
-		work = Count{Bytes: work.Bytes, Primary: work.Primary - 1}
+		work = Count{Bytes: work.Bytes, PrimaryLoad: work.PrimaryLoad - 1}
 		for _, part := range req.Parts {
-			m.add(m.partitionOf(part.GetKey()), workOf(part.GetOp(), 0))
+			m.add(m.partitionOf(part.GetKey()), loadOf(part.GetOp(), 0))
 		}
 	}
 	m.add(req.Partition, work)
-	if weight := m.keys.Sample(bytes); weight > 0 {
-		m.keys.CountKey(req.Key, bytes, weight, time.Now())
+	if weight := m.keyMeter.Sample(bytes); weight > 0 {
+		m.keyMeter.CountKey(req.Key, bytes, weight, time.Now())
 	}
 }
 
-// RequestsOf returns for how many requests the keys of a listing count.
-func RequestsOf(resp *kringv1.ScanResponse) uint64 {
+// EquivalentRequests returns for how many requests the keys of a listing count.
+func EquivalentRequests(resp *kringv1.ScanResponse) uint64 {
 	return 1 + max(resp.GetCount(), uint64(len(resp.GetItems())))/keysPerRequest
 }
 
@@ -53,10 +53,10 @@ func (m *Meter) CountScan(read []ring.PartitionID, resp *kringv1.ScanResponse) {
 	for _, item := range items {
 		bytes += len(item.GetKey()) + len(item.GetValue())
 	}
-	reads := RequestsOf(resp)
-	samples := reads + uint64(traffic.Requests(bytes)) - 1
+	reads := EquivalentRequests(resp)
+	samples := reads + uint64(traffic.RequestUnits(bytes)) - 1
 	for i := range samples {
-		id, work := uint32(read[rand.IntN(len(read))]), Count{Bytes: uint64(bytes) / samples, Primary: 1}
+		id, work := uint32(read[rand.IntN(len(read))]), Count{Bytes: uint64(bytes) / samples, PrimaryLoad: 1}
 		if len(items) > 0 {
 			id = m.partitionOf(items[rand.IntN(len(items))].GetKey())
 		}
@@ -74,6 +74,6 @@ func (m *Meter) CountChanges(run *kringv1.FeedRun) {
 		bytes += len(c.GetItem().GetKey()) + len(c.GetItem().GetValue())
 	}
 	if len(run.GetChanges()) > 0 {
-		m.add(run.GetPartition(), workOf(kringv1.Op_OP_GET, bytes))
+		m.add(run.GetPartition(), loadOf(kringv1.Op_OP_GET, bytes))
 	}
 }

@@ -11,11 +11,11 @@ type LogReader interface {
 	Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error)
 }
 
-// shortLog is snapshotWorth of package replica: beside clients, only shorter logs are sent instead of a snapshot.
-const shortLog = 16
+// shortLogEntries is minEntriesForSnapshot of package replica: beside clients, only shorter logs are sent instead of a snapshot.
+const shortLogEntries = 16
 
-// withLogs adds to an answer the partitions whose new copies can get the log instead of a snapshot.
-func (s *Surveyor) withLogs(answer *kringv1.CopySizes) *kringv1.CopySizes {
+// addCompleteLogs adds to an answer the partitions whose new copies can get the log instead of a snapshot.
+func (s *Surveyor) addCompleteLogs(answer *kringv1.CopySizes) *kringv1.CopySizes {
 	logs := s.cfg.Logs
 	if logs == nil {
 		return answer
@@ -25,7 +25,7 @@ func (s *Surveyor) withLogs(answer *kringv1.CopySizes) *kringv1.CopySizes {
 			continue
 		}
 		answer.WholeLogs = append(answer.WholeLogs, uint32(id))
-		if logs.LastApplied(id) < shortLog {
+		if logs.LastApplied(id) < shortLogEntries {
 			answer.ShortLogs = append(answer.ShortLogs, uint32(id))
 		}
 	}

@@ -21,9 +21,9 @@ func TestKeysOfATransactionCountForTheirPartitions(t *testing.T) {
 	m.CountRequest(&kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Partition: m.partitionOf(a), Parts: []*kringv1.Request_Part{
 		{Op: put, Key: a}, {Key: b}, {Op: put, Key: c}, {Op: put, Key: []byte("{c}2")},
 	}}, 100)
-	want[m.partitionOf(a)] = Count{Writes: 1, Bytes: 100, Primary: 1}
-	want[m.partitionOf(b)] = Count{Reads: 1, Primary: 1}
-	want[m.partitionOf(c)] = Count{Writes: 2, Primary: 2}
+	want[m.partitionOf(a)] = Count{Writes: 1, Bytes: 100, PrimaryLoad: 1}
+	want[m.partitionOf(b)] = Count{Reads: 1, PrimaryLoad: 1}
+	want[m.partitionOf(c)] = Count{Writes: 2, PrimaryLoad: 2}
 	require.Equal(t, want, m.Read())
 }
 
@@ -31,8 +31,8 @@ func TestListingCountsByKeysAndBytes(t *testing.T) {
 	m, key := newMeter(), []byte("k")
 	m.CountScan([]ring.PartitionID{3}, &kringv1.ScanResponse{Count: 2 * keysPerRequest})
 	m.CountScan([]ring.PartitionID{3}, &kringv1.ScanResponse{Items: []*kringv1.ScanResponse_Item{{Key: key, Value: make([]byte, 48<<10-1)}}})
-	require.Equal(t, Count{Reads: 3, Primary: 3}, m.Read()[3])
-	require.Equal(t, Count{Reads: 1, Bytes: 48 << 10, Primary: 4}, m.Read()[m.partitionOf(key)])
+	require.Equal(t, Count{Reads: 3, PrimaryLoad: 3}, m.Read()[3])
+	require.Equal(t, Count{Reads: 1, Bytes: 48 << 10, PrimaryLoad: 4}, m.Read()[m.partitionOf(key)])
 }
 
 func TestRatesFollowTheLoad(t *testing.T) {

@@ -2,7 +2,7 @@
 //
 // A size comes from reading the partition, because sizes on disk are compressed, include overwritten data, and lack recent data. The
 // surveyor reads a partition again only when the writes since could have changed its size by an eighth. So the work is in proportion to the
-// writes, and an idle node does none. Of partitions that are alike, it reads only a few (alike.go).
+// writes, and an idle node does none. Of partitions that are alike, it reads only a few (estimate.go).
 package survey
 
 import (
@@ -21,20 +21,20 @@ import (
 )
 
 const (
-	driftShare = 8 // a size may be wrong by one part in so many
-	// If the last writes have not changed a size, a routine survey leaves less than smallDrift alone for smallDriftFor. Otherwise a node
+	toleranceDivisor = 8 // a size may be wrong by one part in so many
+	// If the last writes have not changed a size, a routine survey leaves less than smallDriftBytes alone for smallDriftGracePeriod. Otherwise a node
 	// would read all its small partitions in each survey while clients overwrite them.
-	smallDrift, smallDriftFor = 1 << 20, time.Minute
-	// The store reads exactFactor times the written bytes in order, and only samples the rest. Samples cannot see what is not flushed.
-	exactFactor, mostExact = 4, 256 << 20
+	smallDriftBytes, smallDriftGracePeriod = 1 << 20, time.Minute
+	// The store reads exactReadFactor times the written bytes in order, and only samples the rest. Samples cannot see what is not flushed.
+	exactReadFactor, maxExactReadBytes = 4, 256 << 20
 
-	// answerAfter is when the surveyor answers with the sizes that it has. The start of an operation waits a little longer.
-	answerAfter = 1500 * time.Millisecond
+	// answerTimeout is when the surveyor answers with the sizes that it has. The start of an operation waits a little longer.
+	answerTimeout = 1500 * time.Millisecond
 
 	// The node names the largest key of its largest partition from this size on, if that has twice the mean size.
-	leastLarge   = 32 << 20
-	busiestKeys  = 4 // partitions for which it names the busiest key
-	heavyKeyText = 256
+	minLargePartitionBytes = 32 << 20
+	maxBusiestKeys         = 4 // partitions for which it names the busiest key
+	maxReportedKeyBytes    = 256
 )
 
 // Config is what a Surveyor needs of its node.
@@ -46,53 +46,53 @@ type Config struct {
 	Load       *Meter
 	LargestKey func(context.Context, ring.PartitionID) ([]byte, error)
 	Pacer      *pacer.Pacer
-	Answered   func() // called when Report has a new answer
+	OnAnswer   func() // called when Report has a new answer
 }
 
 // Surveyor measures the partitions of which its node is the primary.
 type Surveyor struct {
-	cfg    Config
-	due    chan struct{} // capacity 1
-	wanted atomic.Pointer[request]
-	result atomic.Pointer[kringv1.CopySizes]
+	cfg            Config
+	wakeup         chan struct{} // capacity 1
+	currentRequest atomic.Pointer[request]
+	result         atomic.Pointer[kringv1.CopySizes]
 
 	// Only Run uses these.
-	sizes    map[ring.PartitionID]*size
-	work     *pacer.Work
-	reported Counts // at the last answer
+	sizes            map[ring.PartitionID]*measurement
+	worker           *pacer.Worker
+	lastReportedLoad Counts // at the last answer
 }
 
 type request struct {
-	survey  uint64 // 0: none
-	routine bool
-	at      time.Time
+	surveyID   uint64 // 0: none
+	routine    bool
+	receivedAt time.Time
 }
 
-// size is the last measurement of a partition.
-type size struct {
+// measurement is the last measurement of a partition.
+type measurement struct {
 	store.Measured
-	churn   store.Churn // before it
-	at      time.Time
-	steady  bool   // the one before had about the same result
-	largest []byte // key; nil: not looked for
+	churn      store.Churn // before it
+	measuredAt time.Time
+	stable     bool   // the one before had about the same result
+	largestKey []byte // key; nil: not looked for
 }
 
 // New returns a Surveyor. It starts nothing.
 func New(cfg Config) *Surveyor {
-	s := &Surveyor{cfg: cfg, due: make(chan struct{}, 1), sizes: map[ring.PartitionID]*size{}}
-	s.wanted.Store(&request{})
+	s := &Surveyor{cfg: cfg, wakeup: make(chan struct{}, 1), sizes: map[ring.PartitionID]*measurement{}}
+	s.currentRequest.Store(&request{})
 	return s
 }
 
 // Request takes the survey that an answer to a heartbeat names. Only one goroutine may call it.
 func (s *Surveyor) Request(survey uint64, routine bool) {
-	if s.wanted.Load().survey == survey {
+	if s.currentRequest.Load().surveyID == survey {
 		return
 	}
-	s.wanted.Store(&request{survey, routine, time.Now()})
+	s.currentRequest.Store(&request{survey, routine, time.Now()})
 	if survey != 0 && s.cfg.Store != nil {
 		select {
-		case s.due <- struct{}{}:
+		case s.wakeup <- struct{}{}:
 		default:
 		}
 	}
@@ -103,7 +103,7 @@ func (s *Surveyor) Report() *kringv1.CopySizes {
 	if s.cfg.Store == nil {
 		return nil
 	}
-	if result := s.result.Load(); result != nil && result.GetSurvey() == s.wanted.Load().survey {
+	if result := s.result.Load(); result != nil && result.GetSurvey() == s.currentRequest.Load().surveyID {
 		return result
 	}
 	return &kringv1.CopySizes{}
@@ -124,87 +124,90 @@ func (s *Surveyor) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.due:
+		case <-s.wakeup:
 		}
-		wanted := s.wanted.Load()
-		if wanted.survey == 0 {
+		wanted := s.currentRequest.Load()
+		if wanted.surveyID == 0 {
 			continue
 		}
-		s.work = s.cfg.Pacer.Begin(pacer.Survey, nil)
-		if err := s.measure(ctx, wanted); err != nil && ctx.Err() == nil {
+		s.worker = s.cfg.Pacer.NewWorker(pacer.Survey, nil)
+		if err := s.refreshSizes(ctx, wanted); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("could not measure a copy, so the coordinators keep its earlier size", "error", err)
 		}
-		s.answer(wanted)
+		s.publishResult(wanted)
 		if err := s.findLargestKey(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("could not find the largest key of a large partition", "error", err)
 		}
 	}
 }
 
-// measure renews the sizes that may be wrong, the most doubtful first. It stops early for another survey, which may be more
+// refreshSizes renews the sizes that may be wrong, the most doubtful first. It stops early for another survey, which may be more
 // urgent. It returns the last error.
-func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error) {
+func (s *Surveyor) refreshSizes(ctx context.Context, wanted *request) (failure error) {
 	ids, drifts := s.cfg.Primaries(), map[ring.PartitionID]uint64{}
-	maps.DeleteFunc(s.sizes, func(id ring.PartitionID, _ *size) bool { _, found := slices.BinarySearch(ids, id); return !found })
+	maps.DeleteFunc(s.sizes, func(id ring.PartitionID, _ *measurement) bool {
+		_, found := slices.BinarySearch(ids, id)
+		return !found
+	})
 	for _, id := range ids {
 		old, churn := s.sizes[id], s.cfg.Store.Churn(id)
 		if old == nil || old.churn.Generation != churn.Generation {
 			delete(s.sizes, id)
 			drifts[id] = s.cfg.Store.Size(id) + churn.Written
 			s.pause(ctx)
-		} else if drift := old.drift(churn); drift > old.Bytes/driftShare && (!wanted.routine || !old.mayWait(drift)) {
+		} else if drift := old.drift(churn); drift > old.Bytes/toleranceDivisor && (!wanted.routine || !old.canDeferRefresh(drift)) {
 			drifts[id] = drift
 		}
 	}
-	var read examples
+	var read sizeSamples
 	byDrift := func(a, b ring.PartitionID) int { return cmp.Or(cmp.Compare(drifts[b], drifts[a]), cmp.Compare(a, b)) }
 	for _, id := range slices.SortedFunc(maps.Keys(drifts), byDrift) {
-		if !s.pause(ctx) || len(s.due) > 0 {
+		if !s.pause(ctx) || len(s.wakeup) > 0 {
 			break
 		}
-		if err := s.renew(ctx, id, &read); err != nil {
+		if err := s.refreshSize(ctx, id, &read); err != nil {
 			failure = err
 		}
 	}
 	return failure
 }
 
-// renew derives the size of a partition from the examples of this survey, or else reads the partition.
-func (s *Surveyor) renew(ctx context.Context, id ring.PartitionID, read *examples) (err error) {
+// refreshSize derives the size of a partition from the examples of this survey, or else reads the partition.
+func (s *Surveyor) refreshSize(ctx context.Context, id ring.PartitionID, read *sizeSamples) (err error) {
 	old, now, disk := s.sizes[id], s.cfg.Store.Churn(id), s.cfg.Store.Size(id)
-	t := traits{drift: disk + now.Written, written: now.Written, changes: now.Changes, disk: disk, separated: now.Separated}
+	t := traits{driftBytes: disk + now.Written, writtenBytes: now.Written, changes: now.Changes, diskBytes: disk, valueFileBytes: now.Separated}
 	if old != nil {
-		t.before, t.drift = old.Bytes, old.drift(now)
-		t.written, t.changes = now.Written-old.churn.Written, now.Changes-old.churn.Changes
+		t.previousBytes, t.driftBytes = old.Bytes, old.drift(now)
+		t.writtenBytes, t.changes = now.Written-old.churn.Written, now.Changes-old.churn.Changes
 	}
-	m, derived := read.derive(t)
+	m, derived := read.estimateSize(t)
 	if !derived {
-		if m, err = s.cfg.Store.MeasureCopy(id, min(exactFactor*t.written, mostExact), func() bool { return s.pause(ctx) }); err != nil {
+		if m, err = s.cfg.Store.MeasureCopy(id, min(exactReadFactor*t.writtenBytes, maxExactReadBytes), func() bool { return s.pause(ctx) }); err != nil {
 			return err
 		}
 		read.add(t, m)
 	}
-	s.sizes[id] = &size{Measured: m, churn: now, at: time.Now(), steady: old != nil && distance(m.Bytes, old.Bytes) <= old.Bytes/driftShare}
+	s.sizes[id] = &measurement{Measured: m, churn: now, measuredAt: time.Now(), stable: old != nil && absDiff(m.Bytes, old.Bytes) <= old.Bytes/toleranceDivisor}
 	return nil
 }
 
 // drift returns by how many bytes a size may be wrong now. Each change may have replaced or deleted an average record.
-func (s *size) drift(now store.Churn) uint64 {
-	return max(now.Written-s.churn.Written, (now.Changes-s.churn.Changes)*(s.Bytes/max(s.Records, 1)), distance(now.Separated, s.churn.Separated))
+func (s *measurement) drift(now store.Churn) uint64 {
+	return max(now.Written-s.churn.Written, (now.Changes-s.churn.Changes)*(s.Bytes/max(s.Records, 1)), absDiff(now.Separated, s.churn.Separated))
 }
 
-func (s *size) mayWait(drift uint64) bool {
-	return s.steady && drift < smallDrift && time.Since(s.at) < smallDriftFor
+func (s *measurement) canDeferRefresh(drift uint64) bool {
+	return s.stable && drift < smallDriftBytes && time.Since(s.measuredAt) < smallDriftGracePeriod
 }
 
-func distance(a, b uint64) uint64 { return max(a, b) - min(a, b) }
+func absDiff(a, b uint64) uint64 { return max(a, b) - min(a, b) }
 
 // pause lets requests pass, and answers a survey that has waited for long. It returns false if ctx has ended.
 func (s *Surveyor) pause(ctx context.Context) bool {
-	if wanted := s.wanted.Load(); time.Since(wanted.at) >= answerAfter {
-		s.answer(wanted)
+	if wanted := s.currentRequest.Load(); time.Since(wanted.receivedAt) >= answerTimeout {
+		s.publishResult(wanted)
 	}
-	s.work.Pause(ctx)
+	s.worker.Pause(ctx)
 	return ctx.Err() == nil
 }
 
@@ -219,19 +222,19 @@ func (s *Surveyor) findLargestKey(ctx context.Context) (err error) {
 		}
 	}
 	others := uint64(max(len(s.sizes)-1, 1))
-	if size := s.sizes[largest]; most >= leastLarge && most > 2*(sum-most)/others && size.largest == nil {
-		size.largest, err = s.cfg.LargestKey(ctx, largest)
-		size.largest = append([]byte{}, size.largest...)
+	if size := s.sizes[largest]; most >= minLargePartitionBytes && most > 2*(sum-most)/others && size.largestKey == nil {
+		size.largestKey, err = s.cfg.LargestKey(ctx, largest)
+		size.largestKey = append([]byte{}, size.largestKey...)
 	}
 	return err
 }
 
-// answer answers a survey, unless it has an answer or is no longer wanted.
-func (s *Surveyor) answer(wanted *request) {
-	if wanted.survey == 0 || wanted != s.wanted.Load() || s.result.Load().GetSurvey() == wanted.survey {
+// publishResult answers a survey, unless it has an answer or is no longer wanted.
+func (s *Surveyor) publishResult(wanted *request) {
+	if wanted.surveyID == 0 || wanted != s.currentRequest.Load() || s.result.Load().GetSurvey() == wanted.surveyID {
 		return
 	}
-	out := s.withLogs(&kringv1.CopySizes{Survey: wanted.survey})
+	out := s.addCompleteLogs(&kringv1.CopySizes{Survey: wanted.surveyID})
 	for _, id := range s.cfg.Primaries() {
 		size := s.sizes[id]
 		if size == nil {
@@ -239,31 +242,31 @@ func (s *Surveyor) answer(wanted *request) {
 			continue
 		}
 		out.Partitions, out.Bytes = append(out.Partitions, uint32(id)), append(out.Bytes, size.Bytes)
-		if len(size.largest) > 0 {
-			out.LargestKeys = append(out.LargestKeys, heavyKey(uint32(id), size.largest))
+		if len(size.largestKey) > 0 {
+			out.LargestKeys = append(out.LargestKeys, heavyKey(uint32(id), size.largestKey))
 		}
 	}
 	s.addLoads(out)
 	s.result.Store(out)
-	s.cfg.Answered()
+	s.cfg.OnAnswer()
 }
 
 // addLoads adds the load since the last answer, and the busiest keys of the busiest partitions.
 func (s *Surveyor) addLoads(out *kringv1.CopySizes) {
 	counts, loads := s.cfg.Load.Read(), map[uint32]uint64{}
-	for i, c := range counts.Since(s.reported) {
+	for i, c := range counts.Since(s.lastReportedLoad) {
 		id := uint32(i)
-		if c.Primary > 0 {
-			out.LoadedPartitions, out.Loads, loads[id] = append(out.LoadedPartitions, id), append(out.Loads, c.Primary), c.Primary
+		if c.PrimaryLoad > 0 {
+			out.LoadedPartitions, out.Loads, loads[id] = append(out.LoadedPartitions, id), append(out.Loads, c.PrimaryLoad), c.PrimaryLoad
 		}
-		if c.Near > 0 {
-			out.NearPartitions, out.NearLoads, loads[id] = append(out.NearPartitions, id), append(out.NearLoads, c.Near), c.Primary+c.Near
+		if c.NearLoad > 0 {
+			out.NearPartitions, out.NearLoads, loads[id] = append(out.NearPartitions, id), append(out.NearLoads, c.NearLoad), c.PrimaryLoad+c.NearLoad
 		}
 	}
-	s.reported = counts
+	s.lastReportedLoad = counts
 	busiest := slices.SortedFunc(maps.Keys(loads), func(a, b uint32) int { return cmp.Compare(loads[b], loads[a]) })
-	keys := s.cfg.Load.Keys()
-	for _, id := range busiest[:min(len(busiest), busiestKeys)] {
+	keys := s.cfg.Load.BusiestKeys()
+	for _, id := range busiest[:min(len(busiest), maxBusiestKeys)] {
 		if at := slices.IndexFunc(keys, func(k *kringv1.HeavyKey) bool { return k.GetPartition() == id }); at >= 0 {
 			out.BusiestKeys = append(out.BusiestKeys, heavyKey(id, keys[at].GetKey()))
 		}
@@ -271,5 +274,5 @@ func (s *Surveyor) addLoads(out *kringv1.CopySizes) {
 }
 
 func heavyKey(partition uint32, key []byte) *kringv1.HeavyKey {
-	return &kringv1.HeavyKey{Partition: partition, Key: key[:min(len(key), heavyKeyText)]}
+	return &kringv1.HeavyKey{Partition: partition, Key: key[:min(len(key), maxReportedKeyBytes)]}
 }

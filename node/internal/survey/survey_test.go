@@ -59,7 +59,7 @@ func start(t *testing.T) *node {
 		n.bytes[id], ids = 1<<20, append(ids, id)
 	}
 	n.Surveyor = New(Config{
-		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, Answered: func() { n.answered <- struct{}{} },
+		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, OnAnswer: func() { n.answered <- struct{}{} },
 		Pacer:      pacer.New(),
 		Load:       NewMeter(func() uint32 { return uint32(len(ids)) }),
 		LargestKey: func(context.Context, ring.PartitionID) ([]byte, error) { return []byte("queue"), nil },
@@ -92,9 +92,9 @@ func TestSurveyMakesWayForMoves(t *testing.T) {
 		n, began := start(t), time.Now()
 		n.bytes[49] = 60 << 20
 		n.cfg.Pacer.SetShare(pacer.Snapshot, 1)
-		n.cfg.Pacer.Rest(t.Context(), pacer.Snapshot, 0, pacer.Due)
+		n.cfg.Pacer.PauseAfter(t.Context(), pacer.Snapshot, 0, pacer.Normal)
 		require.NotEmpty(t, n.survey(false).GetUnreadPartitions())
-		require.LessOrEqual(t, time.Since(began), answerAfter+time.Second/4, "the answer does not wait")
+		require.LessOrEqual(t, time.Since(began), answerTimeout+time.Second/4, "the answer does not wait")
 		require.Less(t, 100*n.worked, time.Since(began))
 	})
 }
@@ -126,7 +126,7 @@ func TestFewOfAlikePartitionsAreRead(t *testing.T) {
 		for round := range 100 {
 			sizes := n.survey(false).GetBytes()
 			require.LessOrEqual(t, len(n.read), len(n.bytes)/4, "round %d", round)
-			require.InEpsilonSlice(t, n.bytes[:], sizes, 1.0/driftShare, "round %d", round)
+			require.InEpsilonSlice(t, n.bytes[:], sizes, 1.0/toleranceDivisor, "round %d", round)
 			for range n.bytes[0] >> 10 * uint64(len(n.bytes)) / 4 {
 				id := ring.PartitionID(random.IntN(len(n.bytes)))
 				n.write(id, 1<<10)
@@ -139,22 +139,22 @@ func TestFewOfAlikePartitionsAreRead(t *testing.T) {
 }
 
 func TestPartitionWithAnotherTraitIsRead(t *testing.T) {
-	usual := traits{before: 8000, drift: 8000, written: 8000, changes: 800, disk: 800, separated: 8000}
-	var read examples
-	for range leastAlike {
-		_, derived := read.derive(usual)
+	usual := traits{previousBytes: 8000, driftBytes: 8000, writtenBytes: 8000, changes: 800, diskBytes: 800, valueFileBytes: 8000}
+	var read sizeSamples
+	for range minSimilarSamples {
+		_, derived := read.estimateSize(usual)
 		require.False(t, derived, "too few readings")
 		read.add(usual, store.Measured{Bytes: 16000, Records: 1600})
 	}
 	var other traits
 	for name, trait := range map[string]*uint64{
-		"before": &other.before, "written": &other.written, "changes": &other.changes, "disk": &other.disk, "separated": &other.separated,
+		"before": &other.previousBytes, "written": &other.writtenBytes, "changes": &other.changes, "disk": &other.diskBytes, "separated": &other.valueFileBytes,
 	} {
 		other = usual
-		_, derived := read.derive(other)
+		_, derived := read.estimateSize(other)
 		require.True(t, derived)
 		*trait /= 2
-		_, derived = read.derive(other)
+		_, derived = read.estimateSize(other)
 		require.False(t, derived, name)
 	}
 }

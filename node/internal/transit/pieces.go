@@ -44,41 +44,41 @@ func entryBytes(a *replica.Append) (size int) {
 
 // Receiver is the other end of a stream.
 type Receiver struct {
-	frames    uint64
-	confirmed replica.Time // when it last sent a receipt
-	joined    []byte       // the pieces so far; its capacity is the size of their frame
+	framesReceived uint64
+	lastReceiptAt  replica.Time // when it last sent a receipt
+	partialFrame   []byte       // the pieces so far; its capacity is the size of their frame
 }
 
-// confirmEvery is how often the receiver of large frames shows progress without being asked.
-const confirmEvery = 100 * time.Millisecond
+// receiptInterval is how often the receiver of large frames shows progress without being asked.
+const receiptInterval = 100 * time.Millisecond
 
 // Receipt counts a frame, and returns the receipt to send, or nil.
 func (r *Receiver) Receipt(now replica.Time, in *kringv1.PeerFrame) *kringv1.PeerFrame {
-	r.frames++
-	if !in.WantsReceipt && (now-r.confirmed < replica.Time(confirmEvery) || in.SizeVT() < step) {
+	r.framesReceived++
+	if !in.WantsReceipt && (now-r.lastReceiptAt < replica.Time(receiptInterval) || in.SizeVT() < minPieceBytes) {
 		return nil
 	}
-	r.confirmed = now
-	return &kringv1.PeerFrame{Receipt: r.frames}
+	r.lastReceiptAt = now
+	return &kringv1.PeerFrame{Receipt: r.framesReceived}
 }
 
-// Join takes the piece of a frame, if it has one. After the last piece, it returns the frame that they make up.
-func (r *Receiver) Join(in *kringv1.PeerFrame) (*kringv1.PeerFrame, error) {
+// Reassemble takes the piece of a frame, if it has one. After the last piece, it returns the frame that they make up.
+func (r *Receiver) Reassemble(in *kringv1.PeerFrame) (*kringv1.PeerFrame, error) {
 	if len(in.Piece) == 0 {
 		return nil, nil
 	}
 	rest := int64(len(in.Piece)) + int64(in.BytesAfterPiece)
-	if r.joined == nil && rest <= codec.MaxMessageBytes {
-		r.joined = make([]byte, 0, rest)
+	if r.partialFrame == nil && rest <= codec.MaxMessageBytes {
+		r.partialFrame = make([]byte, 0, rest)
 	}
-	if want := cap(r.joined) - len(r.joined); rest != int64(want) {
+	if want := cap(r.partialFrame) - len(r.partialFrame); rest != int64(want) {
 		return nil, fmt.Errorf("node: the pieces of a frame have %d more bytes, and %d are expected", rest, want)
 	}
-	r.joined = append(r.joined, in.Piece...)
+	r.partialFrame = append(r.partialFrame, in.Piece...)
 	if in.BytesAfterPiece > 0 {
 		return nil, nil
 	}
-	whole, encoded := new(kringv1.PeerFrame), r.joined
-	r.joined = nil
+	whole, encoded := new(kringv1.PeerFrame), r.partialFrame
+	r.partialFrame = nil
 	return whole, whole.UnmarshalVTUnsafe(encoded)
 }

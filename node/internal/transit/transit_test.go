@@ -19,17 +19,17 @@ func saturate(s *Sender, rate float64, roundTrip time.Duration) (used float64, q
 	}
 	var receipts []receipt
 	for now, free := time.Duration(1), time.Duration(0); now < time.Minute; {
-		_, bytes, _ := s.Room(replica.Time(now))
-		ask := s.Send(replica.Time(now), Frame{Bulk: bytes, Collected: replica.Time(now), Empty: bytes == 0, Full: true})
+		_, bytes, _ := s.AvailableBytes(replica.Time(now))
+		ask := s.RecordSend(replica.Time(now), Frame{BulkBytes: bytes, CollectedAt: replica.Time(now), Empty: bytes == 0, WindowFull: true})
 		free = max(free, now) + time.Duration(float64(bytes)/rate*1e9)
 		if now > time.Minute/2 {
 			used, queue = used+float64(bytes)/rate/30, max(queue, free-now)
 		}
 		if ask {
-			receipts = append(receipts, receipt{free + roundTrip, s.frames})
+			receipts = append(receipts, receipt{free + roundTrip, s.framesSent})
 		} else if bytes == 0 {
 			now = receipts[0].at
-			s.Confirm(replica.Time(now), receipts[0].frames)
+			s.HandleReceipt(replica.Time(now), receipts[0].frames)
 			receipts = receipts[1:]
 		}
 	}
@@ -44,11 +44,11 @@ func TestLateReceiptsShrinkOnlyTheWindowOfAThinLink(t *testing.T) {
 	limit := func(rate float64) int {
 		s, now := NewSender(0, time.Millisecond, carries(rate)), replica.Time(1)
 		for range 5 { // after that, the sender would measure the round trip
-			for _, bytes, _ := s.Room(now); bytes > 0; _, bytes, _ = s.Room(now) {
-				s.Send(now, Frame{Bulk: bytes, Collected: now})
+			for _, bytes, _ := s.AvailableBytes(now); bytes > 0; _, bytes, _ = s.AvailableBytes(now) {
+				s.RecordSend(now, Frame{BulkBytes: bytes, CollectedAt: now})
 			}
-			now += replica.Time(2 * horizon)
-			s.Confirm(now, s.frames)
+			now += replica.Time(2 * targetQueueDelay)
+			s.HandleReceipt(now, s.framesSent)
 		}
 		_, bytes := s.Limits(now)
 		return bytes
@@ -69,7 +69,7 @@ func TestWrongEstimateDoesNotFloodAThinLink(t *testing.T) {
 		return 0
 	}), rate, time.Millisecond)
 	assert.Greater(t, used, 0.85)
-	assert.Less(t, queue, 3*horizon)
+	assert.Less(t, queue, 3*targetQueueDelay)
 }
 
 func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
@@ -78,7 +78,7 @@ func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
 			for _, atFirst := range []time.Duration{roundTrip, 0, time.Second} { // the path may have changed
 				used, queue := saturate(NewSender(0, atFirst, carries(rate)), rate, roundTrip)
 				assert.Greater(t, used, 0.85, "%v %v %v", rate, roundTrip, atFirst)
-				assert.Less(t, queue, 2*horizon+3*roundTrip+time.Duration(5*step/rate*1e9), "%v %v %v", rate, roundTrip, atFirst)
+				assert.Less(t, queue, 2*targetQueueDelay+3*roundTrip+time.Duration(5*minPieceBytes/rate*1e9), "%v %v %v", rate, roundTrip, atFirst)
 			}
 		}
 	}
@@ -86,10 +86,10 @@ func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
 
 func TestProgressEndsWithTheReceipt(t *testing.T) {
 	s := NewSender(0, time.Millisecond, carries(0))
-	require.False(t, s.Send(5, Frame{Small: 100, Collected: 5}), "small frames share a receipt")
-	require.True(t, s.Send(6, Frame{Bulk: step, Collected: 6}))
+	require.False(t, s.RecordSend(5, Frame{SmallBytes: 100, CollectedAt: 5}), "small frames share a receipt")
+	require.True(t, s.RecordSend(6, Frame{BulkBytes: minPieceBytes, CollectedAt: 6}))
 	for frames, want := range []replica.Time{5, 5, 0} {
-		s.Confirm(7, uint64(frames))
+		s.HandleReceipt(7, uint64(frames))
 		oldest, _ := s.Progress()
 		require.Equal(t, want, oldest)
 	}
@@ -100,12 +100,12 @@ func TestOneDirectionCountsOnlyBesideBulkData(t *testing.T) {
 		bytes int
 		piece bool
 		want  replica.Time
-	}{{100, false, 0}, {100, true, 9}, {step, false, 9}} {
-		var b Bulk
-		b.Note(5, &replica.Frame{Appends: []replica.Append{{Entries: []replica.Encoded{{Bytes: make([]byte, c.bytes)}}}}}, c.piece)
-		assert.Equal(t, c.want, b.OneWay(9, 1))
-		assert.Equal(t, c.want, b.OneWay(1, 9))
-		assert.Zero(t, b.OneWay(1, replica.Time(2*bulkFor)))
+	}{{100, false, 0}, {100, true, 9}, {minPieceBytes, false, 9}} {
+		var b BulkActivity
+		b.ObserveFrame(5, &replica.Frame{Appends: []replica.Append{{Entries: []replica.Encoded{{Bytes: make([]byte, c.bytes)}}}}}, c.piece)
+		assert.Equal(t, c.want, b.LastOneWayProgress(9, 1))
+		assert.Equal(t, c.want, b.LastOneWayProgress(1, 9))
+		assert.Zero(t, b.LastOneWayProgress(1, replica.Time(2*bulkActiveDuration)))
 	}
 }
 
@@ -119,10 +119,10 @@ func FuzzJoin(f *testing.F) {
 		require.NoError(t, err)
 		cut = 1 + cut%uint(len(encoded)-1)
 		var r Receiver
-		whole, err := r.Join(&kringv1.PeerFrame{Piece: encoded[:cut], BytesAfterPiece: uint32(len(encoded[cut:])) + wrong})
+		whole, err := r.Reassemble(&kringv1.PeerFrame{Piece: encoded[:cut], BytesAfterPiece: uint32(len(encoded[cut:])) + wrong})
 		if err == nil {
 			require.Nil(t, whole)
-			whole, err = r.Join(&kringv1.PeerFrame{Piece: encoded[cut:]})
+			whole, err = r.Reassemble(&kringv1.PeerFrame{Piece: encoded[cut:]})
 		}
 		require.Equal(t, wrong != 0, err != nil, err)
 		if err == nil {
@@ -147,13 +147,13 @@ func newPath(roundTrip time.Duration) *path {
 func (p *path) deliver(bytes int) (roundTrips int) {
 	for p.maxFrame = 0; bytes > 0; roundTrips++ {
 		for room := 1; room > 0 && bytes > 0; bytes -= room {
-			_, room, _ = p.Room(p.now)
+			_, room, _ = p.AvailableBytes(p.now)
 			room = min(room, bytes)
 			p.maxFrame = max(p.maxFrame, room)
-			p.Send(p.now, Frame{Bulk: room, Collected: p.now, Empty: room == 0, Full: room < bytes})
+			p.RecordSend(p.now, Frame{BulkBytes: room, CollectedAt: p.now, Empty: room == 0, WindowFull: room < bytes})
 		}
 		p.now += replica.Time(p.roundTrip)
-		p.Confirm(p.now, p.frames)
+		p.HandleReceipt(p.now, p.framesSent)
 	}
 	return roundTrips
 }
@@ -161,8 +161,8 @@ func (p *path) deliver(bytes int) (roundTrips int) {
 // idle sends only beacons for a minute.
 func (p *path) idle() {
 	for range 60 {
-		p.Send(p.now, Frame{})
-		p.Confirm(p.now+replica.Time(p.roundTrip), p.frames)
+		p.RecordSend(p.now, Frame{})
+		p.HandleReceipt(p.now+replica.Time(p.roundTrip), p.framesSent)
 		p.now += replica.Time(time.Second)
 	}
 }
@@ -175,7 +175,7 @@ func TestIdleLinkRetainsItsWindow(t *testing.T) {
 			p.deliver(size)
 			for range 8 {
 				p.idle()
-				p.deliver(2 * step) // a smaller value says nothing about the bandwidth
+				p.deliver(2 * minPieceBytes) // a smaller value says nothing about the bandwidth
 				p.idle()
 				require.Equal(t, 1, p.deliver(size), "%v, %d bytes", roundTrip, size)
 				require.LessOrEqual(t, p.maxFrame, 40<<10, "a link that has become slower must show progress")
@@ -185,7 +185,7 @@ func TestIdleLinkRetainsItsWindow(t *testing.T) {
 }
 
 func TestRetainedWindowIsBounded(t *testing.T) {
-	for roundTrip, want := range map[time.Duration]int{200 * time.Microsecond: 50_000, 70 * time.Millisecond: maxRetained} {
+	for roundTrip, want := range map[time.Duration]int{200 * time.Microsecond: 50_000, 70 * time.Millisecond: maxRetainedWindow} {
 		p := newPath(roundTrip)
 		p.deliver(64 << 20)
 		p.idle()
@@ -195,7 +195,7 @@ func TestRetainedWindowIsBounded(t *testing.T) {
 		p.roundTrip = 10 * time.Second // the link has become slow
 		p.deliver(40 << 10)
 		_, limit = p.Limits(p.now)
-		require.Less(t, limit, 3*step)
+		require.Less(t, limit, 3*minPieceBytes)
 	}
 }
 

@@ -20,11 +20,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// maxCalls run at a time. Each holds up to 20 MB, and all share the time of one.
-const maxCalls = 4
+// maxConcurrentCalls run at a time. Each holds up to 20 MB, and all share the time of one.
+const maxConcurrentCalls = 4
 
-// refuseAfter delays the refusal of further calls. Callers that repeat at once would otherwise take the time of reads and writes.
-const refuseAfter = 100 * time.Millisecond
+// refusalDelay delays the refusal of further calls. Callers that repeat at once would otherwise take the time of reads and writes.
+const refusalDelay = 100 * time.Millisecond
 
 // Server tells gateways which keys take the space.
 type Server struct {
@@ -32,7 +32,7 @@ type Server struct {
 	host.Host
 	Draining func() bool // the node is stopping
 
-	calls atomic.Int64
+	activeCalls atomic.Int64
 }
 
 // GetUsage reads the applied data without asking the protocol, because its figures need no lease.
@@ -45,7 +45,7 @@ func (s *Server) GetUsage(ctx context.Context, req *kringv1.GetUsageRequest) (*k
 }
 
 func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kringv1.GetUsageResponse, error) {
-	sizer := s.Abilities.Sizer
+	sizer := s.Capabilities.Sizer
 	if sizer == nil {
 		return nil, kverr.New(kverr.BadRequest, "this node's store cannot measure keys")
 	}
@@ -53,25 +53,25 @@ func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kr
 	if err := checkRequest(req, count); err != nil {
 		return nil, err
 	}
-	if s.calls.Add(1) > maxCalls {
-		s.calls.Add(-1)
-		backoff.Pause(ctx, refuseAfter)
+	if s.activeCalls.Add(1) > maxConcurrentCalls {
+		s.activeCalls.Add(-1)
+		backoff.Sleep(ctx, refusalDelay)
 		return nil, kverr.Retry(kverr.Busy, time.Second, "this node already measures its keys for other callers: try again")
 	}
-	defer s.calls.Add(-1)
+	defer s.activeCalls.Add(-1)
 	allowed := time.Duration(req.GetMillis()) * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, allowed)
 	defer cancel()
 	var lacking []uint32
-	req.Partitions, lacking = s.inSyncAmong(req.GetPartitions())
+	req.Partitions, lacking = s.splitByInSync(req.GetPartitions())
 
-	from := &source{Sizer: sizer, ColdSource: s.Disk, ctx: ctx, server: s, allowed: allowed}
-	from.work = s.Pacer.Begin(pacer.Usage, s.Pacer.UrgentIfIdle)
+	from := &source{Sizer: sizer, ColdSource: s.Disk, ctx: ctx, server: s, timeBudget: allowed}
+	from.worker = s.Pacer.NewWorker(pacer.Usage, s.Pacer.UrgentIfIdle)
 	resp, err := keyusage.Measure(from, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
 		return nil, wire.StoreError(err)
 	}
-	if _, lost := s.inSyncAmong(req.GetPartitions()); len(lost) > 0 { // the node may have deleted them meanwhile
+	if _, lost := s.splitByInSync(req.GetPartitions()); len(lost) > 0 { // the node may have deleted them meanwhile
 		resp.Estimate, resp.Rough = true, true
 	}
 	resp.Skipped = append(lacking, resp.Skipped...)
@@ -92,8 +92,8 @@ func checkRequest(req *kringv1.GetUsageRequest, partitions uint32) error {
 	return nil
 }
 
-// inSyncAmong separates the partitions of which this node has an in-sync copy from the others.
-func (s *Server) inSyncAmong(ids []uint32) (inSync, others []uint32) {
+// splitByInSync separates the partitions of which this node has an in-sync copy from the others.
+func (s *Server) splitByInSync(ids []uint32) (inSync, others []uint32) {
 	t, self := s.Table(), s.Self()
 	for _, id := range ids {
 		if t != nil && t.Partitions[id].IsInSync(self) {
@@ -109,10 +109,10 @@ func (s *Server) inSyncAmong(ids []uint32) (inSync, others []uint32) {
 type source struct {
 	store.Sizer
 	keyusage.ColdSource
-	ctx     context.Context
-	server  *Server
-	allowed time.Duration // for the call
-	work    *pacer.Work
+	ctx        context.Context
+	server     *Server
+	timeBudget time.Duration // for the call
+	worker     *pacer.Worker
 }
 
 func (s *source) Value(p ring.PartitionID, key []byte) (value, contentType string, err error) {
@@ -121,12 +121,12 @@ func (s *source) Value(p ring.PartitionID, key []byte) (value, contentType strin
 }
 
 func (s *source) Pause() (used float64) {
-	s.work.Pause(s.ctx)
+	s.worker.Pause(s.ctx)
 	if s.ctx.Err() != nil || s.server.Draining() {
 		return 1
 	}
 	end, _ := s.ctx.Deadline()
-	return 1 - float64(time.Until(end))/float64(s.allowed)
+	return 1 - float64(time.Until(end))/float64(s.timeBudget)
 }
 
 // LargestKey returns the largest key that it finds in a partition within half a second; nil: none.

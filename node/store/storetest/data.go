@@ -160,7 +160,7 @@ func testReopen(t *testing.T, f Factory) {
 		}, s.Recovered())
 		got, err := s.Entries(5, 1, 100, 1<<20)
 		require.NoError(t, err)
-		require.Equal(t, encoded(append(Puts(1, 10, 1), Puts(11, 15, 7)...)), got)
+		require.Equal(t, encodeEntries(append(Puts(1, 10, 1), Puts(11, 15, 7)...)), got)
 		for _, e := range Puts(1, 10, 1) {
 			requireValue(t, s, 5, e)
 		}

@@ -12,13 +12,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-func expiring(seq uint64, key string, millis uint64) *entry.Entry {
+func expiringPut(seq uint64, key string, millis uint64) *entry.Entry {
 	e := Put(seq, 1, key, "value")
 	e.Attributes.ExpiresMillis = millis
 	return e
 }
 
-func expire(seq uint64, key string, millis uint64) *entry.Entry {
+func expireEntry(seq uint64, key string, millis uint64) *entry.Entry {
 	return &entry.Entry{
 		Seq: seq, Epoch: 1, HybridTime: seq << 16, Op: entry.OpExpire, Key: []byte(key), Attributes: entry.Attributes{ExpiresMillis: millis},
 	}
@@ -36,9 +36,9 @@ func testExpired(t *testing.T, f Factory) {
 	s := open(t, f, Small())
 	requireExpired(t, s, 5, 1000, 10, 0)
 	s.Write(5,
-		expiring(1, "c", 300), expiring(2, "a", 100), expiring(3, "b", 200), Put(4, 1, "d", "for ever"), expiring(5, "zero\x00", 200),
+		expiringPut(1, "c", 300), expiringPut(2, "a", 100), expiringPut(3, "b", 200), Put(4, 1, "d", "for ever"), expiringPut(5, "zero\x00", 200),
 	)
-	s.Write(6, expiring(1, "other", 50))
+	s.Write(6, expiringPut(1, "other", 50))
 	x := func(key string, millis uint64) store.Expiry { return store.Expiry{Key: []byte(key), Millis: millis} }
 	requireExpired(t, s, 5, 99, 10, 100)
 	requireExpired(t, s, 5, 100, 10, 200, x("a", 100))
@@ -47,7 +47,7 @@ func testExpired(t *testing.T, f Factory) {
 	requireExpired(t, s, 5, 1000, 2, 200, x("a", 100), x("b", 200))
 
 	// OpExpire deletes the key. A key that was overwritten or deleted no longer expires at its old time.
-	s.Write(5, expire(6, "a", 100), expiring(7, "b", 400), Put(8, 1, "zero\x00", "for ever"), &entry.Entry{
+	s.Write(5, expireEntry(6, "a", 100), expiringPut(7, "b", 400), Put(8, 1, "zero\x00", "for ever"), &entry.Entry{
 		Seq: 9, Epoch: 1, Op: entry.OpDelete, Key: []byte("c"),
 	})
 	requireAbsent(t, s, 5, "a")
@@ -55,14 +55,14 @@ func testExpired(t *testing.T, f Factory) {
 		requireExpired(t, s, 5, 1000, 10, 0, x("b", 400))
 	}
 	requireExpired(t, s, 5, 300, 10, 400)
-	s.Write(5, expiring(10, "c", 300)) // the key expires at its old time again
+	s.Write(5, expiringPut(10, "c", 300)) // the key expires at its old time again
 	requireExpired(t, s, 5, 300, 10, 400, x("c", 300))
 	require.NoError(t, s.Flush())
 	requireExpired(t, s, 5, 300, 10, 400, x("c", 300))
 
 	// Many outdated records in the index must not hide later expiries forever.
 	for seq := uint64(11); seq < 211; seq++ {
-		s.Write(5, expiring(seq, "often", seq))
+		s.Write(5, expiringPut(seq, "often", seq))
 	}
 	for range 200 {
 		due, next, err := s.Expired(5, 299, 2)
@@ -77,7 +77,7 @@ func testExpired(t *testing.T, f Factory) {
 	t.Fatal("what is due is never found")
 }
 
-func idempotent(seq, millis uint64, key string) *entry.Entry {
+func idempotentPut(seq, millis uint64, key string) *entry.Entry {
 	e := Put(seq, 1, "key-"+key, "value")
 	e.HybridTime = millis << 16
 	e.Idempotency = &entry.Idempotency{Key: []byte(key), Hash: []byte("hash of " + key)}
@@ -107,7 +107,7 @@ func testAnswers(t *testing.T, f Factory) {
 	const kept = uint64(entry.AnswersKeptMillis)
 	s := open(t, f, Small())
 	requireNoAnswer(t, s, 5, "a")
-	a, b := idempotent(1, 1000, "a"), idempotent(2, 1500, "b")
+	a, b := idempotentPut(1, 1000, "a"), idempotentPut(2, 1500, "b")
 	b.Existed, b.IsNumber, b.Value = true, true, []byte("-7")
 	c := &entry.Entry{Seq: 3, Epoch: 1, HybridTime: 1600 << 16, Op: entry.OpDelete, Key: []byte("key-a"), Existed: true}
 	c.Idempotency = &entry.Idempotency{Key: []byte("c"), Hash: []byte("12345678")}
@@ -123,12 +123,12 @@ func testAnswers(t *testing.T, f Factory) {
 	s.Append([]entry.Record{Flip(6, Copy(t, s, 6, from), from)})
 
 	for p := ring.PartitionID(5); p <= 6; p++ {
-		s.Write(p, idempotent(4, 1000+kept, "d"))
+		s.Write(p, idempotentPut(4, 1000+kept, "d"))
 		requireAnswer(t, s, p, a)
-		e := idempotent(5, 1500+kept, "b") // replaces an answer that is about to be deleted
-		s.Write(p, e, idempotent(6, 1600+kept+1, "f"))
+		e := idempotentPut(5, 1500+kept, "b") // replaces an answer that is about to be deleted
+		s.Write(p, e, idempotentPut(6, 1600+kept+1, "f"))
 		requireNoAnswer(t, s, p, "a")
-		s.Write(p, idempotent(7, 1600+kept+2, "g"))
+		s.Write(p, idempotentPut(7, 1600+kept+2, "g"))
 		requireNoAnswer(t, s, p, "c")
 		requireAnswer(t, s, p, e)
 	}
@@ -137,7 +137,7 @@ func testAnswers(t *testing.T, f Factory) {
 	require.EqualValues(t, 4, count.Keys)
 
 	for i := range uint64(40) {
-		s.Write(5, idempotent(8+i, 5*kept+i, fmt.Sprint("more-", i)))
+		s.Write(5, idempotentPut(8+i, 5*kept+i, fmt.Sprint("more-", i)))
 	}
 	for _, key := range []string{"b", "d", "f", "g"} {
 		requireNoAnswer(t, s, 5, key)
@@ -153,24 +153,24 @@ func testAnswersAge(t *testing.T, f Factory) {
 		require.NoError(t, s.Await(s.Log(5, e)))
 		require.NoError(t, s.Apply([]store.Applied{{Partition: 5, Entry: e, Millis: now}}))
 	}
-	a := idempotent(1, kept, "a")
+	a := idempotentPut(1, kept, "a")
 	write(kept, a)
-	write(kept+1, idempotent(2, kept+hours, "b"))
-	write(kept+2, idempotent(3, kept+hours, "c"))
+	write(kept+1, idempotentPut(2, kept+hours, "b"))
+	write(kept+2, idempotentPut(3, kept+hours, "c"))
 	requireAnswer(t, s, 5, a)
 	b, ok, err := s.Answer(5, []byte("b"))
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.Equal(t, kept+1, b.Millis)
-	write(2*kept+10, idempotent(4, kept+hours, "d"))
+	write(2*kept+10, idempotentPut(4, kept+hours, "d"))
 	requireNoAnswer(t, s, 5, "a")
 	requireNoAnswer(t, s, 5, "b")
 }
 
 func testReopenAnswers(t *testing.T, f Factory) {
 	first := NewHandle(t, f.Open(t, "store", Small()))
-	a := idempotent(1, 1000, "a")
-	first.Write(5, a, expiring(2, "k", 100))
+	a := idempotentPut(1, 1000, "a")
+	first.Write(5, a, expiringPut(2, "k", 100))
 	require.NoError(t, first.Close())
 	s := open(t, f, Small())
 	requireAnswer(t, s, 5, a)

@@ -45,7 +45,7 @@ func testJump(t *testing.T, f Factory) {
 	s.Write(5, Puts(floor+1, floor+2, 2)...)
 	got, err := s.Entries(5, floor+1, floor+2, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded(Puts(floor+1, floor+2, 2)), got)
+	require.Equal(t, encodeEntries(Puts(floor+1, floor+2, 2)), got)
 
 	s.Append([]entry.Record{Jump(6, 0, floor, 3)}) // of an empty partition
 	s.Write(6, Puts(floor+1, floor+1, 3)...)

@@ -44,7 +44,7 @@ func testAppend(t *testing.T, f Factory) {
 	require.NoError(t, s.Await(last+2))
 	got, err := s.Entries(5, 1, 200, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded(Puts(1, 200, 1)), got)
+	require.Equal(t, encodeEntries(Puts(1, 200, 1)), got)
 	stats := s.Stats()
 	require.EqualValues(t, 202, stats.Records)
 	require.Equal(t, stats.Appended, stats.Synced)
@@ -56,7 +56,7 @@ func testEntries(t *testing.T, f Factory) {
 	s := open(t, f, Small())
 	entries := Puts(1, 50, 1)
 	position := s.Log(5, entries...)
-	want := encoded(entries)
+	want := encodeEntries(entries)
 	check := func() {
 		t.Helper()
 		for _, test := range []struct {
@@ -102,14 +102,14 @@ func testTruncate(t *testing.T, f Factory) {
 	require.NoError(t, s.Await(s.Log(5, renewed...)))
 	got, err := s.Entries(5, 1, 100, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded(append(old[:6:6], renewed...)), got)
+	require.Equal(t, encodeEntries(append(old[:6:6], renewed...)), got)
 	// No entry is above seq 100, so this truncates nothing.
 	s.Append([]entry.Record{{Kind: entry.RecordTruncate, Partition: 5, Seq: 100, Epoch: 2}})
 	s.Append([]entry.Record{{Kind: entry.RecordTruncate, Partition: 5, Seq: 4, Epoch: 2}})
 	require.NoError(t, s.Await(s.Log(5, Puts(5, 5, 3)...)))
 	got, err = s.Entries(5, 4, 100, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded(append(old[3:4:4], Puts(5, 5, 3)...)), got)
+	require.Equal(t, encodeEntries(append(old[3:4:4], Puts(5, 5, 3)...)), got)
 }
 
 func testDefects(t *testing.T, f Factory) {
@@ -140,7 +140,7 @@ func testDefects(t *testing.T, f Factory) {
 	s.Commit(5, Puts(3, 4, 2)...)
 	got, err := s.Entries(5, 1, 100, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded(Puts(1, 4, 2)), got)
+	require.Equal(t, encodeEntries(Puts(1, 4, 2)), got)
 }
 
 func testLargeEntries(t *testing.T, f Factory) {
@@ -153,7 +153,7 @@ func testLargeEntries(t *testing.T, f Factory) {
 	s.Commit(5, entries...)
 	got, err := s.Entries(5, 1, 100, 16<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded(entries), got)
+	require.Equal(t, encodeEntries(entries), got)
 	requireValue(t, s, 5, entries[len(entries)-1])
 }
 
@@ -215,7 +215,7 @@ func testTrim(t *testing.T, f Factory) {
 	require.Less(t, s.Stats().LogBytes, uint64(64<<10))
 	got, err := s.Entries(5, 101, 101, 1<<20)
 	require.NoError(t, err, "not applied, so it stays")
-	require.Equal(t, encoded([]*entry.Entry{Put(101, 2, "key", value)}), got)
+	require.Equal(t, encodeEntries([]*entry.Entry{Put(101, 2, "key", value)}), got)
 	s.Commit(5, Put(101, 2, "key", value))
 	s.Write(5, Put(102, 2, "key", value))
 }

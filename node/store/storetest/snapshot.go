@@ -58,8 +58,8 @@ func Flip(p ring.PartitionID, install store.Install, from store.Snapshot) entry.
 	}
 }
 
-// mixed returns entries that write all kinds of keys and values.
-func mixed() []*entry.Entry {
+// mixedEntries returns entries that write all kinds of keys and values.
+func mixedEntries() []*entry.Entry {
 	full := Put(3, 1, "full", "value")
 	full.Attributes = entry.Attributes{
 		ContentType: "text/plain", ContentEncoding: "gzip", ExpiresMillis: 1 << 41,
@@ -81,7 +81,7 @@ func snapshot(t *testing.T, s store.Store, p ring.PartitionID) store.Snapshot {
 	return snap
 }
 
-func requireSame(t *testing.T, a store.Store, p ring.PartitionID, b store.Store, q ring.PartitionID) {
+func requireSameData(t *testing.T, a store.Store, p ring.PartitionID, b store.Store, q ring.PartitionID) {
 	t.Helper()
 	want, err := a.Count(p)
 	require.NoError(t, err)
@@ -102,7 +102,7 @@ func testSnapshot(t *testing.T, f Factory) {
 	require.Zero(t, empty.Bytes())
 	require.Empty(t, Items(t, empty, 100))
 
-	s.Write(5, mixed()...)
+	s.Write(5, mixedEntries()...)
 	s.Write(6, Puts(1, 3, 1)...)
 	require.NoError(t, s.Flush())
 	before := snapshot(t, s, 5)
@@ -128,7 +128,7 @@ func testSnapshot(t *testing.T, f Factory) {
 // applies more entries.
 func testSnapshotPieces(t *testing.T, f Factory) {
 	s := open(t, f, Small())
-	s.Write(5, mixed()...)
+	s.Write(5, mixedEntries()...)
 	s.Write(5, Puts(9, 200, 3)...)
 	snaps := []store.Snapshot{snapshot(t, s, 5), snapshot(t, s, 5), snapshot(t, s, 5)}
 	want := Items(t, snapshot(t, s, 5), 1<<20)
@@ -208,7 +208,7 @@ func testSnapshotClosed(t *testing.T, f Factory) {
 
 func testInstall(t *testing.T, f Factory) {
 	s := open(t, f, Small())
-	s.Write(5, mixed()...)
+	s.Write(5, mixedEntries()...)
 	s.Write(6, Puts(1, 30, 1)...) // the snapshot replaces these
 	s.Log(6, Puts(31, 35, 1)...)
 	s.Append([]entry.Record{{Kind: entry.RecordPromise, Partition: 6, Epoch: 4, Payload: []byte("configuration")}})
@@ -217,14 +217,14 @@ func testInstall(t *testing.T, f Factory) {
 	require.EqualValues(t, 2, install.Generation())
 	got, err := s.Entries(6, 1, 100, 1<<20)
 	require.NoError(t, err, "until the flip the old generation answers")
-	require.Equal(t, encoded(Puts(1, 35, 1)), got)
+	require.Equal(t, encodeEntries(Puts(1, 35, 1)), got)
 	requireValue(t, s, 6, Puts(1, 1, 1)[0])
 	requireAbsent(t, s, 6, "full")
 
 	require.NoError(t, s.Await(s.Append([]entry.Record{Flip(6, install, from)})))
-	requireSame(t, s, 5, s, 6)
+	requireSameData(t, s, 5, s, 6)
 	requireAbsent(t, s, 6, "key-1")
-	for _, e := range mixed()[1:5] {
+	for _, e := range mixedEntries()[1:5] {
 		requireValue(t, s, 6, e)
 	}
 	_, err = s.Entries(6, 8, 8, 100)
@@ -233,9 +233,9 @@ func testInstall(t *testing.T, f Factory) {
 	requireValue(t, s, 6, Put(9, 4, "full", "changed"))
 	got, err = s.Entries(6, 9, 100, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, encoded([]*entry.Entry{Put(9, 4, "full", "changed")}), got)
+	require.Equal(t, encodeEntries([]*entry.Entry{Put(9, 4, "full", "changed")}), got)
 	require.NoError(t, s.Flush())
-	requireValue(t, s, 6, mixed()[1])
+	requireValue(t, s, 6, mixedEntries()[1])
 	after := snapshot(t, s, 6)
 	require.EqualValues(t, 30<<16, after.HybridTime(), "what was applied is never taken back")
 	items := Items(t, after, 100)
@@ -307,7 +307,7 @@ func testInstallDefects(t *testing.T, f Factory) {
 // testInstallGivenUp abandons installations in every state. The partition must keep the data that it had.
 func testInstallGivenUp(t *testing.T, f Factory) {
 	s := open(t, f, Small())
-	s.Write(5, mixed()...)
+	s.Write(5, mixedEntries()...)
 	s.Write(6, Puts(1, 5, 1)...)
 	given := map[uint32]bool{}
 	for range 2 {
@@ -333,7 +333,7 @@ func testInstallGivenUp(t *testing.T, f Factory) {
 				require.Error(t, install.Add(nil))
 			}
 			require.NoError(t, s.Flush())
-			requireSame(t, s, 6, s, 6)
+			requireSameData(t, s, 6, s, 6)
 			requireValue(t, s, 6, Puts(5, 5, 1)[0])
 			requireAbsent(t, s, 6, "full")
 		}
@@ -356,18 +356,18 @@ func testInstallAgain(t *testing.T, f Factory) {
 		install := Copy(t, s, 6, from)
 		require.EqualValues(t, round+2, install.Generation())
 		require.NoError(t, s.Await(s.Append([]entry.Record{Flip(6, install, from)})))
-		requireSame(t, s, 5, s, 6)
+		requireSameData(t, s, 5, s, 6)
 		requireAbsent(t, s, 6, "void")
 		if round%2 == 0 {
 			require.NoError(t, s.Flush())
-			requireSame(t, s, 5, s, 6)
+			requireSameData(t, s, 5, s, 6)
 		}
 	}
 }
 
 func testReopenInstalled(t *testing.T, f Factory) {
 	s := NewHandle(t, f.Open(t, "store", Small()))
-	s.Write(5, mixed()...)
+	s.Write(5, mixedEntries()...)
 	from, err := s.Snapshot(5)
 	require.NoError(t, err)
 	for p := ring.PartitionID(6); p < 10; p++ {
@@ -471,7 +471,7 @@ func Noise(seed uint64, bytes int) string {
 func testInstallNothing(t *testing.T, f Factory) {
 	s := open(t, f, Small())
 	s.Append([]entry.Record{{Kind: entry.RecordPromise, Partition: 5, Epoch: 4, Payload: []byte("configuration")}})
-	s.Write(5, mixed()...)
+	s.Write(5, mixedEntries()...)
 	s.Write(6, Puts(1, 3, 1)...)
 	s.Log(5, Put(9, 3, "not applied", ""))
 	nothing, err := s.Install(5)

@@ -68,12 +68,12 @@ func Small() store.Options {
 // Handle is a store with helpers for tests.
 type Handle struct {
 	store.Store
-	t      testing.TB
-	mu     sync.Mutex
-	cond   *sync.Cond
-	synced store.Position
-	err    error
-	failed int
+	t            testing.TB
+	mu           sync.Mutex
+	cond         *sync.Cond
+	synced       store.Position
+	err          error
+	failureCount int
 }
 
 // NewHandle starts s and returns its handle.
@@ -86,7 +86,7 @@ func NewHandle(t testing.TB, s store.Store) *Handle {
 		switch {
 		case err != nil:
 			h.err = err
-			h.failed++
+			h.failureCount++
 		case p > h.synced:
 			h.synced = p
 		default:
@@ -111,7 +111,7 @@ func (h *Handle) Await(p store.Position) error {
 func (h *Handle) Failures() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.failed
+	return h.failureCount
 }
 
 // Write appends entries of one partition, waits for the sync and applies them.
@@ -169,7 +169,7 @@ func open(t *testing.T, f Factory, options store.Options) *Handle {
 	return h
 }
 
-func encoded(entries []*entry.Entry) [][]byte {
+func encodeEntries(entries []*entry.Entry) [][]byte {
 	var out [][]byte
 	for _, e := range entries {
 		out = append(out, entry.Encode(nil, e))

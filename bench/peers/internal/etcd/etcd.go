@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	members    = 3
-	quotaBytes = "8589934592" // 8 GiB, the largest quota that etcd recommends: a long run must not reach it
+	memberCount = 3
+	quotaBytes  = "8589934592" // 8 GiB, the largest quota that etcd recommends: a long run must not reach it
 )
 
 // Open starts three members, and returns once they have a leader.
 func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
-	addresses, err := process.Addresses(2 * members)
+	addresses, err := process.FreeAddresses(2 * memberCount)
 	if err != nil {
 		return nil, err
 	}
@@ -36,12 +36,12 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 		}
 	}()
 	var initial, endpoints []string
-	for i := range members {
-		initial = append(initial, fmt.Sprintf("e%d=http://%s", i+1, addresses[members+i]))
+	for i := range memberCount {
+		initial = append(initial, fmt.Sprintf("e%d=http://%s", i+1, addresses[memberCount+i]))
 		endpoints = append(endpoints, "http://"+addresses[i])
 	}
-	for i := range members {
-		name, peer := fmt.Sprintf("e%d", i+1), "http://"+addresses[members+i]
+	for i := range memberCount {
+		name, peer := fmt.Sprintf("e%d", i+1), "http://"+addresses[memberCount+i]
 		err := g.Start(name, filepath.Join(s.Binaries, "etcd"), nil,
 			"--name", name, "--data-dir", filepath.Join(s.Dir, name), "--log-level", "warn", "--quota-backend-bytes", quotaBytes,
 			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
@@ -56,7 +56,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 		return nil, err
 	}
 	version := ""
-	err = g.Until(ctx, "etcd has no leader", func(ctx context.Context) error {
+	err = g.AwaitReady(ctx, "etcd has no leader", func(ctx context.Context) error {
 		for _, e := range endpoints {
 			status, err := client.Status(ctx, e)
 			if err != nil {
@@ -85,14 +85,14 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 			Title: "etcd", Version: version, Servers: "3 members",
 			Client: "clientv3, one for all callers, with all members as endpoints",
 			Guarantee: experiment.Guarantee{
-				Copies: members, Acknowledged: 2, Synced: 2, Sync: "a majority's logs before the answer", Reads: experiment.Linearizable,
+				Copies: memberCount, Acknowledged: 2, Synced: 2, Sync: "a majority's logs before the answer", Reads: experiment.Linearizable,
 			},
 		},
 	}, nil
 }
 
 type store struct {
-	target.ReadWrite
+	target.GetPutOnly
 	client    *clientv3.Client
 	endpoints []string
 }
@@ -131,7 +131,7 @@ func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
 func (t *store) PutAll(ctx context.Context, keys, values [][]byte) error {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	_, err := t.client.Txn(ctx).Then(puts(keys, values)...).Commit()
+	_, err := t.client.Txn(ctx).Then(putOps(keys, values)...).Commit()
 	return target.WriteError(err)
 }
 
@@ -159,14 +159,14 @@ func (t *store) Transfer(ctx context.Context, keys, values [][]byte, check func(
 			}
 			unchanged[i] = clientv3.Compare(clientv3.ModRevision(string(key)), "=", found[0].ModRevision)
 		}
-		r, err = t.client.Txn(ctx).If(unchanged...).Then(puts(keys, values)...).Else(gets...).Commit()
+		r, err = t.client.Txn(ctx).If(unchanged...).Then(putOps(keys, values)...).Else(gets...).Commit()
 		if err != nil || r.Succeeded {
 			return target.WriteError(err)
 		}
 	}
 }
 
-func puts(keys, values [][]byte) []clientv3.Op {
+func putOps(keys, values [][]byte) []clientv3.Op {
 	ops := make([]clientv3.Op, len(keys))
 	for i, key := range keys {
 		ops[i] = clientv3.OpPut(string(key), string(values[i]))

@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	servers = 3
-	bucket  = "bench"
+	serverCount = 3
+	bucket      = "bench"
 )
 
-const configuration = `server_name: %q
+const configTemplate = `server_name: %q
 host: %q
 port: %s
 jetstream {
@@ -49,7 +49,7 @@ const (
 // Open starts three servers and creates the bucket. For experiment.NATS, the servers sync every message before they
 // acknowledge it. For experiment.NATSDefaults, they acknowledge messages before the sync.
 func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
-	addresses, err := process.Addresses(2 * servers)
+	addresses, err := process.FreeAddresses(2 * serverCount)
 	if err != nil {
 		return nil, err
 	}
@@ -59,14 +59,14 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 			err = errors.Join(err, g.Close())
 		}
 	}()
-	clients, cluster := addresses[:servers], addresses[servers:]
-	for i := range servers {
-		if err := start(g, s, i, clients[i], cluster); err != nil {
+	clients, cluster := addresses[:serverCount], addresses[serverCount:]
+	for i := range serverCount {
+		if err := startServer(g, s, i, clients[i], cluster); err != nil {
 			return nil, err
 		}
 	}
 	var connection *nats.Conn
-	err = g.Until(ctx, "no server of NATS answers", func(context.Context) error {
+	err = g.AwaitReady(ctx, "no server of NATS answers", func(context.Context) error {
 		c, err := nats.Connect("nats://" + strings.Join(clients, ",nats://"))
 		connection = c
 		return err
@@ -75,7 +75,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 		return nil, err
 	}
 	store := &store{connection: connection, servers: clients, name: s.System}
-	if err = store.create(ctx, g); err != nil {
+	if err = store.createBucket(ctx, g); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
 	running = &experiment.Running{
@@ -84,7 +84,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 			Title: "NATS JetStream KV", Version: connection.ConnectedServerVersion(), Servers: "3 servers, a bucket with 3 replicas in files, history 1",
 			Client: "nats.go's jetstream, one connection for all callers; a put waits for its acknowledgement",
 			Guarantee: experiment.Guarantee{
-				Copies: servers, Acknowledged: 2, Synced: 2, Sync: "sync_interval: always, a majority before the answer", Reads: experiment.AnyCopy,
+				Copies: serverCount, Acknowledged: 2, Synced: 2, Sync: "sync_interval: always, a majority before the answer", Reads: experiment.AnyCopy,
 			},
 		},
 	}
@@ -95,7 +95,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 	return running, nil
 }
 
-func start(g *process.Group, s experiment.Setup, i int, listen string, cluster []string) error {
+func startServer(g *process.Group, s experiment.Setup, i int, listen string, cluster []string) error {
 	name := fmt.Sprintf("s%d", i+1)
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
@@ -111,7 +111,7 @@ func start(g *process.Group, s experiment.Setup, i int, listen string, cluster [
 	if s.System == experiment.NATSDefaults {
 		interval = syncDefault
 	}
-	text := fmt.Sprintf(configuration, name, host, port, filepath.Join(s.Dir, name), interval, cluster[i], strings.Join(routes, ", "))
+	text := fmt.Sprintf(configTemplate, name, host, port, filepath.Join(s.Dir, name), interval, cluster[i], strings.Join(routes, ", "))
 	file := filepath.Join(s.Dir, name+".conf")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return err
@@ -120,29 +120,29 @@ func start(g *process.Group, s experiment.Setup, i int, listen string, cluster [
 }
 
 type store struct {
-	target.ReadWrite
+	target.GetPutOnly
 	connection *nats.Conn
 	servers    []string
 	name       string
 	kv         jetstream.KeyValue
 }
 
-// create creates the bucket once the servers have a leader. It returns when all replicas are up to date.
-func (t *store) create(ctx context.Context, g *process.Group) error {
+// createBucket creates the bucket once the servers have a leader. It returns when all replicas are up to date.
+func (t *store) createBucket(ctx context.Context, g *process.Group) error {
 	js, err := jetstream.New(t.connection)
 	if err != nil {
 		return err
 	}
-	err = g.Until(ctx, "no bucket can be made", func(ctx context.Context) error {
+	err = g.AwaitReady(ctx, "no bucket can be made", func(ctx context.Context) error {
 		t.kv, err = js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{
-			Bucket: bucket, Replicas: servers, Storage: jetstream.FileStorage, History: 1,
+			Bucket: bucket, Replicas: serverCount, Storage: jetstream.FileStorage, History: 1,
 		})
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return g.Until(ctx, "the bucket has not all its replicas", func(ctx context.Context) error {
+	return g.AwaitReady(ctx, "the bucket has not all its replicas", func(ctx context.Context) error {
 		stream, err := js.Stream(ctx, "KV_"+bucket)
 		if err != nil {
 			return err
@@ -151,7 +151,7 @@ func (t *store) create(ctx context.Context, g *process.Group) error {
 		if err != nil {
 			return err
 		}
-		if info.Cluster == nil || info.Cluster.Leader == "" || len(info.Cluster.Replicas) != servers-1 {
+		if info.Cluster == nil || info.Cluster.Leader == "" || len(info.Cluster.Replicas) != serverCount-1 {
 			return errors.New("there is no leader, or a replica is missing")
 		}
 		for _, r := range info.Cluster.Replicas {

@@ -25,11 +25,11 @@ type Group struct {
 }
 
 type server struct {
-	name string
-	log  string
-	cmd  *exec.Cmd
-	done chan struct{}
-	err  error // of Wait; valid once done is closed
+	name    string
+	logPath string
+	cmd     *exec.Cmd
+	done    chan struct{}
+	waitErr error // of Wait; valid once done is closed
 }
 
 // Start starts a server. If the system supports it, the server ends when this process ends.
@@ -44,9 +44,9 @@ func (g *Group) Start(name, binary string, env []string, args ...string) error {
 	if err := errors.Join(spawn.Start(cmd), log.Close()); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	s := &server{name: name, log: path, cmd: cmd, done: make(chan struct{})}
+	s := &server{name: name, logPath: path, cmd: cmd, done: make(chan struct{})}
 	go func() {
-		s.err = cmd.Wait()
+		s.waitErr = cmd.Wait()
 		close(s.done)
 	}()
 	g.servers = append(g.servers, s)
@@ -62,12 +62,12 @@ func (g *Group) Processes() map[string]bench.ProcessRef {
 	return refs
 }
 
-// failed returns an error if a server has ended.
-func (g *Group) failed() error {
+// checkRunning returns an error if a server has ended.
+func (g *Group) checkRunning() error {
 	for _, s := range g.servers {
 		select {
 		case <-s.done:
-			return fmt.Errorf("%s ended: %v%s", s.name, s.cmd.ProcessState, tail(s.log))
+			return fmt.Errorf("%s ended: %v%s", s.name, s.cmd.ProcessState, logTail(s.logPath))
 		default:
 		}
 	}
@@ -76,8 +76,8 @@ func (g *Group) failed() error {
 
 const tailBytes = 2 << 10
 
-// tail returns the end of a server's output, for error messages.
-func tail(path string) string {
+// logTail returns the end of a server's output, for error messages.
+func logTail(path string) string {
 	text, err := os.ReadFile(path)
 	if err != nil || len(text) == 0 {
 		return ""
@@ -86,26 +86,26 @@ func tail(path string) string {
 }
 
 const (
-	readyWithin = 2 * time.Minute
-	readyPause  = 50 * time.Millisecond
-	readyCall   = 5 * time.Second // bounds one call of ready
-	stopGrace   = 20 * time.Second
+	readyTimeout      = 2 * time.Minute
+	readyPollInterval = 50 * time.Millisecond
+	readyCallTimeout  = 5 * time.Second // bounds one call of ready
+	stopGrace         = 20 * time.Second
 )
 
-// Until calls ready until it returns no error. Until fails if a server ends, ctx ends, or two minutes have passed.
-func (g *Group) Until(ctx context.Context, what string, ready func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+// AwaitReady calls ready until it returns no error. Until fails if a server ends, ctx ends, or two minutes have passed.
+func (g *Group) AwaitReady(ctx context.Context, what string, ready func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	ticker := time.NewTicker(readyPause)
+	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
-		one, end := context.WithTimeout(ctx, readyCall)
+		one, end := context.WithTimeout(ctx, readyCallTimeout)
 		err := ready(one)
 		end()
 		if err == nil {
 			return nil
 		}
-		if failed := g.failed(); failed != nil {
+		if failed := g.checkRunning(); failed != nil {
 			return failed
 		}
 		select {
@@ -118,7 +118,7 @@ func (g *Group) Until(ctx context.Context, what string, ready func(ctx context.C
 
 // Close sends SIGTERM to all servers, and kills those that have not ended within stopGrace.
 func (g *Group) Close() error {
-	failures := []error{g.failed()}
+	failures := []error{g.checkRunning()}
 	for _, s := range g.servers {
 		if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 			failures = append(failures, fmt.Errorf("stop %s: %w", s.name, err))
@@ -139,15 +139,15 @@ func (g *Group) Close() error {
 		select {
 		case <-s.done:
 		default:
-			failures = append(failures, fmt.Errorf("%s did not stop within %s%s", s.name, stopGrace, tail(s.log)), s.cmd.Process.Kill())
+			failures = append(failures, fmt.Errorf("%s did not stop within %s%s", s.name, stopGrace, logTail(s.logPath)), s.cmd.Process.Kill())
 			<-s.done
 		}
 	}
 	return errors.Join(failures...)
 }
 
-// Addresses returns n free addresses on the loopback interface.
-func Addresses(n int) ([]string, error) {
+// FreeAddresses returns n free addresses on the loopback interface.
+func FreeAddresses(n int) ([]string, error) {
 	ports, err := freeport.Find(n)
 	if err != nil {
 		return nil, err

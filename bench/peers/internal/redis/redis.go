@@ -13,36 +13,36 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// pool is the number of connections to each server for requests that cannot share one. It must be at least the number
+// blockingPoolSize is the number of connections to each server for requests that cannot share one. It must be at least the number
 // of callers.
-const pool = 512
+const blockingPoolSize = 512
 
 type store struct {
-	target.ReadWrite
-	client  rueidis.Client
-	servers []string
-	safe    bool // writes wait for a replica
+	target.GetPutOnly
+	client         rueidis.Client
+	servers        []string
+	waitForReplica bool // writes wait for a replica
 
-	once    sync.Once        // determines the rest
-	scanned []rueidis.Client // of the primaries
-	unknown error            // why they are not known
+	primariesOnce  sync.Once        // determines the rest
+	primaryClients []rueidis.Client // of the primaries
+	primariesErr   error            // why they are not known
 }
 
 func newStore(servers []string, safe bool) (*store, error) {
 	client, err := rueidis.NewClient(rueidis.ClientOption{
-		InitAddress: servers, ShuffleInit: true, DisableCache: true, BlockingPoolSize: pool, ConnWriteTimeout: target.Timeout,
+		InitAddress: servers, ShuffleInit: true, DisableCache: true, BlockingPoolSize: blockingPoolSize, ConnWriteTimeout: target.Timeout,
 		PipelineMultiplex: 1, // two connections to each server, as servers.go says
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open the client: %w", err)
 	}
-	return &store{client: client, servers: servers, safe: safe}, nil
+	return &store{client: client, servers: servers, waitForReplica: safe}, nil
 }
 
 // Describe implements bench.Target.
 func (t *store) Describe() bench.Description {
 	name := experiment.RedisDefaults
-	if t.safe {
+	if t.waitForReplica {
 		name = experiment.Redis
 	}
 	return bench.Description{Name: name, Endpoints: t.servers}
@@ -62,7 +62,7 @@ func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
 
 // Put implements bench.Target.
 func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
-	if !t.safe {
+	if !t.waitForReplica {
 		return 0, target.WriteError(t.client.Do(ctx, t.client.B().Set().Key(string(key)).Value(rueidis.BinaryString(value)).Build()).Error())
 	}
 	// WAIT covers only the writes of its own connection, and blocks that connection. So no other caller may share it.
@@ -115,19 +115,19 @@ func (t *store) Scan(ctx context.Context, _ []byte, limit int) (keys int, err er
 
 // primaries returns a client for each primary. Replicas hold the same keys.
 func (t *store) primaries(ctx context.Context) ([]rueidis.Client, error) {
-	t.once.Do(func() {
+	t.primariesOnce.Do(func() {
 		for _, node := range t.client.Nodes() {
 			role, err := node.Do(ctx, node.B().Role().Build()).ToArray()
 			if err != nil {
-				t.unknown = err
+				t.primariesErr = err
 				return
 			}
 			if name, err := role[0].ToString(); err == nil && name == "master" {
-				t.scanned = append(t.scanned, node)
+				t.primaryClients = append(t.primaryClients, node)
 			}
 		}
 	})
-	return t.scanned, t.unknown
+	return t.primaryClients, t.primariesErr
 }
 
 // Close implements bench.Target.

@@ -18,22 +18,22 @@ import (
 )
 
 const (
-	primaries = 3
-	servers   = 2 * primaries
-	slots     = 16384
+	primaryCount  = 3
+	serverCount   = 2 * primaryCount
+	hashSlotCount = 16384
 )
 
 // Programs that must be in PATH.
 const (
-	Server      = "redis-server"
-	Interpreter = "redis-cli"
+	ServerBinary = "redis-server"
+	CLIBinary    = "redis-cli"
 )
 
 // Open starts the cluster. For experiment.Redis it uses `appendfsync always` and a WAIT 1 after each write. For
 // experiment.RedisDefaults it uses `appendfsync everysec` and no WAIT.
 func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
 	safe := s.System == experiment.Redis
-	addresses, err := process.Addresses(2 * servers)
+	addresses, err := process.FreeAddresses(2 * serverCount)
 	if err != nil {
 		return nil, err
 	}
@@ -43,13 +43,13 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 			err = errors.Join(err, g.Close())
 		}
 	}()
-	clients := addresses[:servers]
+	clients := addresses[:serverCount]
 	for i := range clients {
-		if err := start(g, s.Dir, i, clients[i], addresses[servers+i], safe); err != nil {
+		if err := startServer(g, s.Dir, i, clients[i], addresses[serverCount+i], safe); err != nil {
 			return nil, err
 		}
 	}
-	version, err := form(ctx, g, clients)
+	version, err := formCluster(ctx, g, clients)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 	return running, nil
 }
 
-func start(g *process.Group, dir string, i int, address, bus string, safe bool) error {
+func startServer(g *process.Group, dir string, i int, address, bus string, safe bool) error {
 	name := fmt.Sprintf("r%d", i+1)
 	data := filepath.Join(dir, name)
 	if err := os.MkdirAll(data, 0o750); err != nil {
@@ -93,7 +93,7 @@ func start(g *process.Group, dir string, i int, address, bus string, safe bool) 
 	if safe {
 		sync = "always"
 	}
-	binary, err := exec.LookPath(Server)
+	binary, err := exec.LookPath(ServerBinary)
 	if err != nil {
 		return err
 	}
@@ -102,9 +102,9 @@ func start(g *process.Group, dir string, i int, address, bus string, safe bool) 
 		"--appendonly", "yes", "--appendfsync", sync, "--save", "", "--repl-diskless-sync-delay", "0")
 }
 
-// form joins the servers to a cluster. It returns their version once every slot is served and every replica follows its
+// formCluster joins the servers to a cluster. It returns their version once every slot is served and every replica follows its
 // primary.
-func form(ctx context.Context, g *process.Group, clients []string) (version string, err error) {
+func formCluster(ctx context.Context, g *process.Group, clients []string) (version string, err error) {
 	direct := make([]rueidis.Client, 0, len(clients))
 	defer func() {
 		for _, c := range direct {
@@ -112,7 +112,7 @@ func form(ctx context.Context, g *process.Group, clients []string) (version stri
 		}
 	}()
 	for _, address := range clients {
-		err := g.Until(ctx, address+" does not answer", func(context.Context) error {
+		err := g.AwaitReady(ctx, address+" does not answer", func(context.Context) error {
 			c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{address}, ForceSingleClient: true, DisableCache: true})
 			if err == nil {
 				direct = append(direct, c)
@@ -125,11 +125,11 @@ func form(ctx context.Context, g *process.Group, clients []string) (version stri
 	}
 	arguments := append([]string{"--cluster", "create"}, clients...)
 	arguments = append(arguments, "--cluster-replicas", "1", "--cluster-yes")
-	if output, err := exec.CommandContext(ctx, Interpreter, arguments...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%s --cluster create: %w: %s", Interpreter, err, output)
+	if output, err := exec.CommandContext(ctx, CLIBinary, arguments...).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%s --cluster create: %w: %s", CLIBinary, err, output)
 	}
 	for i, c := range direct {
-		err := g.Until(ctx, "the cluster of Redis is not complete", func(ctx context.Context) error {
+		err := g.AwaitReady(ctx, "the cluster of Redis is not complete", func(ctx context.Context) error {
 			version, err = checkComplete(ctx, c)
 			if err != nil {
 				return fmt.Errorf("%s: %w", clients[i], err)
@@ -153,9 +153,9 @@ func checkComplete(ctx context.Context, c rueidis.Client) (version string, err e
 	if err != nil {
 		return "", err
 	}
-	cluster, server := fields(state), fields(info)
+	cluster, server := parseInfoFields(state), parseInfoFields(info)
 	switch {
-	case cluster["cluster_state"] != "ok", cluster["cluster_slots_ok"] != fmt.Sprint(slots), cluster["cluster_known_nodes"] != fmt.Sprint(servers):
+	case cluster["cluster_state"] != "ok", cluster["cluster_slots_ok"] != fmt.Sprint(hashSlotCount), cluster["cluster_known_nodes"] != fmt.Sprint(serverCount):
 		return "", fmt.Errorf("it does not know the whole cluster: state %q, %s slots, %s servers",
 			cluster["cluster_state"], cluster["cluster_slots_ok"], cluster["cluster_known_nodes"])
 	case server["role"] == "master" && server["connected_slaves"] != "1":
@@ -166,8 +166,8 @@ func checkComplete(ctx context.Context, c rueidis.Client) (version string, err e
 	return server["redis_version"], nil
 }
 
-// fields parses lines of the form "name:value". In RESP3 the text begins with its type, "txt:".
-func fields(text string) map[string]string {
+// parseInfoFields parses lines of the form "name:value". In RESP3 the text begins with its type, "txt:".
+func parseInfoFields(text string) map[string]string {
 	all := make(map[string]string)
 	for line := range strings.Lines(strings.TrimPrefix(text, "txt:")) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {

@@ -12,17 +12,17 @@ import (
 // Timeout bounds one request. Kring has the same timeout in the comparison.
 const Timeout = 10 * time.Second
 
-// ReadWrite implements the methods of bench.Target that no comparison uses. They always fail.
-type ReadWrite struct{}
+// GetPutOnly implements the methods of bench.Target that no comparison uses. They always fail.
+type GetPutOnly struct{}
 
-var errRefused = kverr.New(kverr.BadRequest, "peers are measured by gets and puts alone")
+var errUnsupported = kverr.New(kverr.BadRequest, "peers are measured by gets and puts alone")
 
 // Delete always fails.
-func (ReadWrite) Delete(context.Context, []byte) (uint64, error) { return 0, errRefused }
+func (GetPutOnly) Delete(context.Context, []byte) (uint64, error) { return 0, errUnsupported }
 
 // CompareAndSwap always fails.
-func (ReadWrite) CompareAndSwap(context.Context, []byte, []byte, uint64) (uint64, error) {
-	return 0, errRefused
+func (GetPutOnly) CompareAndSwap(context.Context, []byte, []byte, uint64) (uint64, error) {
+	return 0, errUnsupported
 }
 
 // ReadError maps the error of a read to a *kverr.Error.

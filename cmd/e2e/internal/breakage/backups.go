@@ -33,18 +33,18 @@ func NewBackups(c *rest.Client, dir string) (*Backups, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Backups{cluster: c.Backups(backupTimeout, backupParallel), target: t}, nil
+	return &Backups{cluster: c.BackupClient(backupTimeout, backupParallel), target: t}, nil
 }
 
 // BackUpAndRestore implements faults.Backups. It restores into memory, so that no fault can interrupt the restore.
 func (b *Backups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
-	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{RunOptions: quiet(backupParallel), Keep: backup.Retention{Last: 1}}); err != nil {
+	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{RunOptions: quietRunOptions(backupParallel), Keep: backup.Retention{Last: 1}}); err != nil {
 		return nil, err
 	}
-	return b.values(ctx, prefix)
+	return b.restoreValues(ctx, prefix)
 }
 
-func (b *Backups) values(ctx context.Context, prefix string) (map[string]string, error) {
+func (b *Backups) restoreValues(ctx context.Context, prefix string) (map[string]string, error) {
 	records, err := b.Restore(ctx, prefix)
 	values := make(map[string]string, len(records))
 	for key := range records {
@@ -57,13 +57,13 @@ func (b *Backups) values(ctx context.Context, prefix string) (map[string]string,
 func (b *Backups) Restore(ctx context.Context, prefix string) (map[string][]*kringv1.BackupRecord, error) {
 	into := &memoryCluster{records: make(map[string][]*kringv1.BackupRecord)}
 	_, err := readback.Restore(ctx, into, b.target, readback.RestoreOptions{
-		RunOptions: quiet(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: readback.VersionsKeep, // a memoryCluster takes one batch at a time
+		RunOptions: quietRunOptions(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: readback.VersionsKeep, // a memoryCluster takes one batch at a time
 	})
 	return into.records, err
 }
 
-func quiet(parallel int) archive.RunOptions {
-	return archive.RunOptions{Parallel: parallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+func quietRunOptions(parallel int) archive.RunOptions {
+	return archive.RunOptions{Parallel: parallel, Notify: func(string) {}, Progress: func(string, int64, int64) {}}
 }
 
 // memoryCluster is an empty cluster that receives a restore.
@@ -72,10 +72,10 @@ type memoryCluster struct {
 	records         map[string][]*kringv1.BackupRecord
 }
 
-func (*memoryCluster) HasKeys(context.Context, []byte) (bool, error) { return false, nil }
-func (*memoryCluster) Starts(context.Context) ([]string, error)      { return nil, nil }
+func (*memoryCluster) HasKeys(context.Context, []byte) (bool, error)  { return false, nil }
+func (*memoryCluster) NodeStartIDs(context.Context) ([]string, error) { return nil, nil }
 
-func (*memoryCluster) Note(context.Context, *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+func (*memoryCluster) UpdateNotes(context.Context, *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	return &kringv1.BackupNotes{ClusterId: "memory"}, nil
 }
 

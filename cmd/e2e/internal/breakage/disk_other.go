@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-var errNotHere = errors.New("small disks need Linux")
+var errUnsupportedOS = errors.New("small disks need Linux")
 
-func takeAll(*os.File) error { return errNotHere }
+func fillDisk(*os.File) error { return errUnsupportedOS }
 
-func spaceLeft(string) (uint64, error) { return 0, errNotHere }
+func spaceLeft(string) (uint64, error) { return 0, errUnsupportedOS }
 
-// MountSmall fails.
-func MountSmall(int64) (string, func() error, error) { return "", nil, errNotHere }
+// MountSmallDisk fails.
+func MountSmallDisk(int64) (string, func() error, error) { return "", nil, errUnsupportedOS }

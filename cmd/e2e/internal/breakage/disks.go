@@ -19,11 +19,11 @@ import (
 // Disks implements faults.Disks for the nodes' data directories. Swap and Restore move no directory: they change which
 // directory a node uses.
 type Disks struct {
-	small []string // ids of the nodes with a small disk of their own
+	smallDiskNodes []string // ids of the nodes with a small disk of their own
 
-	mu   sync.Mutex
-	dirs map[string]string // the directory that each node uses now, by node id
-	home map[string]string // the directory that each node used at first
+	mu           sync.Mutex
+	currentDirs  map[string]string // the directory that each node uses now, by node id
+	originalDirs map[string]string // the directory that each node used at first
 }
 
 var _ faults.Disks = (*Disks)(nil)
@@ -31,9 +31,9 @@ var _ faults.Disks = (*Disks)(nil)
 // NewDisks returns a Disks for the nodes' directories, by node id. small lists the nodes whose directory is on a small
 // disk of its own.
 func NewDisks(dirs map[string]string, small []string) *Disks {
-	d := &Disks{small: small, dirs: make(map[string]string), home: dirs}
+	d := &Disks{smallDiskNodes: small, currentDirs: make(map[string]string), originalDirs: dirs}
 	for id, dir := range dirs {
-		d.dirs[id] = dir
+		d.currentDirs[id] = dir
 	}
 	return d
 }
@@ -42,56 +42,58 @@ func NewDisks(dirs map[string]string, small []string) *Disks {
 func (d *Disks) Dir(id string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.dirs[id]
+	return d.currentDirs[id]
 }
 
 // Small implements faults.Disks.
-func (d *Disks) Small() []string { return d.small }
+func (d *Disks) Small() []string { return d.smallDiskNodes }
 
 // fillerFile is the file that fills a small disk. It lies beside the node's directory, the only one on that disk.
 const fillerFile = "filler"
 
-func (d *Disks) filler(id string) string { return filepath.Join(filepath.Dir(d.home[id]), fillerFile) }
+func (d *Disks) fillerPath(id string) string {
+	return filepath.Join(filepath.Dir(d.originalDirs[id]), fillerFile)
+}
 
 // Fill implements faults.Disks.
 func (d *Disks) Fill(id string) error {
-	if !slices.Contains(d.small, id) {
+	if !slices.Contains(d.smallDiskNodes, id) {
 		return fmt.Errorf("the disk of %s is too large to be filled", id)
 	}
-	f, err := os.OpenFile(d.filler(id), os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(d.fillerPath(id), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(takeAll(f), f.Close()); err != nil {
+	if err := errors.Join(fillDisk(f), f.Close()); err != nil {
 		return fmt.Errorf("fill the disk of %s: %w", id, err)
 	}
 	return nil
 }
 
-// Leave takes all but so many bytes of a small disk, permanently. Fill and Free work beside it.
-func (d *Disks) Leave(id string, bytes uint64) error {
+// LimitFreeSpace takes all but so many bytes of a small disk, permanently. Fill and Free work beside it.
+func (d *Disks) LimitFreeSpace(id string, bytes uint64) error {
 	left, err := d.Left(id)
 	if err != nil || left <= bytes {
 		return err
 	}
-	f, err := os.Create(d.filler(id) + "-lasting")
+	f, err := os.Create(d.fillerPath(id) + "-lasting")
 	if err != nil {
 		return err
 	}
-	_, err = io.CopyN(f, zeros{}, int64(left-bytes))
+	_, err = io.CopyN(f, zeroReader{}, int64(left-bytes))
 	return errors.Join(err, f.Close())
 }
 
-type zeros struct{}
+type zeroReader struct{}
 
-func (zeros) Read(b []byte) (int, error) {
+func (zeroReader) Read(b []byte) (int, error) {
 	clear(b)
 	return len(b), nil
 }
 
 // Free implements faults.Disks.
 func (d *Disks) Free(id string) error {
-	if err := os.Remove(d.filler(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(d.fillerPath(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -125,15 +127,15 @@ func (d *Disks) Empty(id string) error {
 func (d *Disks) Swap(a, b string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.dirs[a], d.dirs[b] = d.dirs[b], d.dirs[a]
+	d.currentDirs[a], d.currentDirs[b] = d.currentDirs[b], d.currentDirs[a]
 	return nil
 }
 
-func (d *Disks) copyDir(id string) string { return d.home[id] + ".copy" }
+func (d *Disks) copyPath(id string) string { return d.originalDirs[id] + ".copy" }
 
 // Copy implements faults.Disks.
 func (d *Disks) Copy(id string) error {
-	to := d.copyDir(id)
+	to := d.copyPath(id)
 	if err := os.RemoveAll(to); err != nil {
 		return err
 	}
@@ -144,24 +146,24 @@ func (d *Disks) Copy(id string) error {
 func (d *Disks) Restore(id string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.dirs[id] = d.copyDir(id)
+	d.currentDirs[id] = d.copyPath(id)
 	return nil
 }
 
 // Return implements faults.Disks.
 func (d *Disks) Return(id string) error {
 	d.mu.Lock()
-	d.dirs[id] = d.home[id]
+	d.currentDirs[id] = d.originalDirs[id]
 	d.mu.Unlock()
-	return os.RemoveAll(d.copyDir(id))
+	return os.RemoveAll(d.copyPath(id))
 }
 
 // PutBack implements faults.Disks.
 func (d *Disks) PutBack(id string) error {
-	if err := os.RemoveAll(d.home[id]); err != nil {
+	if err := os.RemoveAll(d.originalDirs[id]); err != nil {
 		return err
 	}
-	return os.Rename(d.copyDir(id), d.home[id])
+	return os.Rename(d.copyPath(id), d.originalDirs[id])
 }
 
 // FlipLog implements faults.Disks. It flips a bit in a record that was synced, which the records behind it prove.
@@ -178,7 +180,7 @@ func (d *Disks) FlipLog(id string, random func(n int) int) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if found := batches(name, file); len(found) > 0 {
+		if found := batchFrames(name, file); len(found) > 0 {
 			last, frames = name, found
 		}
 	}
@@ -187,14 +189,14 @@ func (d *Disks) FlipLog(id string, random func(n int) int) (string, error) {
 		return "", fmt.Errorf("the log of %s: %w", id, faults.ErrNothingThere)
 	}
 	f := frames[random(len(frames)-behind)]
-	return flip(last, int64(f.start+random(f.length)), random)
+	return flipBit(last, int64(f.start+random(f.length)), random)
 }
 
 // frame is the position of a frame's body in a log file. node/store/internal/wal/frame.go describes the format.
 type frame struct{ start, length int }
 
-// batches returns the bodies of the batch frames in a log file.
-func batches(name string, file []byte) []frame {
+// batchFrames returns the bodies of the batch frames in a log file.
+func batchFrames(name string, file []byte) []frame {
 	const header, batch = 32, 2
 	number, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(name), ".log"), 10, 64)
 	if err != nil {
@@ -235,10 +237,10 @@ func (d *Disks) FlipTable(id string, random func(n int) int) (string, error) {
 	if size < 2 {
 		return "", fmt.Errorf("the tables of %s: %w", id, faults.ErrNothingThere)
 	}
-	return flip(largest, int64(random(int(size/2))), random)
+	return flipBit(largest, int64(random(int(size/2))), random)
 }
 
-func flip(name string, offset int64, random func(n int) int) (string, error) {
+func flipBit(name string, offset int64, random func(n int) int) (string, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return "", err

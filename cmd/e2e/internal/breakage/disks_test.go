@@ -56,7 +56,7 @@ func TestFlip(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "x")
 	before := bytes.Repeat([]byte{7}, 100)
 	require.NoError(t, os.WriteFile(name, before, 0o600))
-	where, err := flip(name, 42, func(int) int { return 3 })
+	where, err := flipBit(name, 42, func(int) int { return 3 })
 	require.NoError(t, err)
 	require.Contains(t, where, "byte 42, bit 3")
 	after, err := os.ReadFile(name)
@@ -110,7 +110,7 @@ func TestSmallDisks(t *testing.T) {
 		t.Skip("mounting needs root")
 	}
 	const size = 4 << 20
-	disk, unmount, err := MountSmall(size)
+	disk, unmount, err := MountSmallDisk(size)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, unmount())

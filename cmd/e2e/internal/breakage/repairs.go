@@ -38,7 +38,7 @@ func (r Repairs) FlipValue(id string, value []byte, random func(n int) int) (str
 			return "", err
 		}
 		if at := bytes.LastIndex(content, value); at >= 0 {
-			return flip(name, int64(at+random(len(value))), random)
+			return flipBit(name, int64(at+random(len(value))), random)
 		}
 	}
 	return "", fmt.Errorf("the log of %s: %w", id, faults.ErrNothingThere)
@@ -46,11 +46,11 @@ func (r Repairs) FlipValue(id string, value []byte, random func(n int) int) (str
 
 // Check implements faults.Repairs.
 func (r Repairs) Check(ctx context.Context) error {
-	const askEvery, patience = 250 * time.Millisecond, 2 * time.Minute
+	const pollInterval, stallTimeout = 250 * time.Millisecond, 2 * time.Minute
 	// The time of a check grows with the data, so only its progress has a limit.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stalled := time.AfterFunc(patience, cancel)
+	stalled := time.AfterFunc(stallTimeout, cancel)
 	defer stalled.Stop()
 	v, err := r.Cluster.REST().StartCheck(ctx)
 	for read := uint64(0); err == nil && slices.ContainsFunc(v.Nodes, func(n api.NodeCheck) bool { return n.Running }); {
@@ -60,10 +60,10 @@ func (r Repairs) Check(ctx context.Context) error {
 		}
 		if sum != read {
 			read = sum
-			stalled.Reset(patience)
+			stalled.Reset(stallTimeout)
 		}
-		backoff.Pause(ctx, askEvery)
-		v, err = r.Cluster.REST().Check(ctx)
+		backoff.Sleep(ctx, pollInterval)
+		v, err = r.Cluster.REST().CheckStatus(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("check: %w", err)
@@ -78,9 +78,9 @@ func (r Repairs) Check(ctx context.Context) error {
 
 // Repaired implements faults.Repairs.
 func (r Repairs) Repaired(ctx context.Context, id string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, chaos.CopiesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, chaos.CompareCopiesTimeout)
 	defer cancel()
-	v, err := r.Cluster.REST().Check(ctx)
+	v, err := r.Cluster.REST().CheckStatus(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -22,9 +22,9 @@ const (
 )
 
 const (
-	NearManifests = 16          // that are read around a time, if not all are needed
-	ClockSlack    = time.Minute // by which clocks may differ before a date counts as wrong
-	maxTimeouts   = 8           // of files, after which the target as a whole counts as failed
+	MaxNearbyManifests = 16          // that are read around a time, if not all are needed
+	MaxClockSkew       = time.Minute // by which clocks may differ before a date counts as wrong
+	maxTimeouts        = 8           // of files, after which the target as a whole counts as failed
 )
 
 // Summary describes a backup.
@@ -53,7 +53,7 @@ func (m *Manifest) Summary() Summary {
 		Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.Bytes(),
 		Encrypted: m.Encrypted(), Tokens: m.HasTokens, Manifest: m,
 	}
-	i.Source, i.Follows = StateOf(time.Time{}, m.Source), m.follows()
+	i.Source, i.Follows = DataMoment(time.Time{}, m.Source), m.precedingLossKind()
 	if m.Increments > 0 {
 		i.Kind = "incremental"
 	}
@@ -63,8 +63,8 @@ func (m *Manifest) Summary() Summary {
 	return i
 }
 
-// Judge notes the first problem of a backup. Damage replaces a problem that may pass.
-func (i *Summary) Judge(err error) {
+// RecordProblem notes the first problem of a backup. Damage replaces a problem that may pass.
+func (i *Summary) RecordProblem(err error) {
 	switch {
 	case err == nil, i.State == Damaged:
 	case errors.Is(err, ErrDamaged):
@@ -74,18 +74,18 @@ func (i *Summary) Judge(err error) {
 	}
 }
 
-func (i *Summary) order() time.Time {
+func (i *Summary) orderTime() time.Time {
 	if i.Manifest == nil {
 		return i.Moment
 	}
-	return i.Manifest.Rank()
+	return i.Manifest.OrderTime()
 }
 
 // TimeoutBudget decides when errors of single files mean that the work must stop. It is safe for concurrent use.
 type TimeoutBudget struct{ timeouts atomic.Int64 }
 
-// Fatal counts err if it is a timeout. It returns an error if ctx has ended or the budget is spent.
-func (p *TimeoutBudget) Fatal(ctx context.Context, err error) error {
+// FatalError counts err if it is a timeout. It returns an error if ctx has ended or the budget is spent.
+func (p *TimeoutBudget) FatalError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -98,7 +98,7 @@ func (p *TimeoutBudget) Fatal(ctx context.Context, err error) error {
 // Catalog is what a target has at one time.
 type Catalog struct {
 	Target   target.Target
-	Sizes    Listing
+	Listing  Listing
 	Backups  []*Summary // whose manifests were requested, in the order in which they were taken
 	Barriers []string   // see barrier.go; they are not in sizes
 }
@@ -119,30 +119,32 @@ func ReadCatalog(ctx context.Context, t target.Target, o RunOptions, near time.T
 // ReadManifests reads the manifests of a listing. If near is not zero, it reads only the newest ones, and the newest up to
 // that time. Such a catalog may lack chains. If a clock was wrong, it reads all, because any of them may be the last one.
 func ReadManifests(ctx context.Context, t target.Target, o RunOptions, sizes Listing, near time.Time) (*Catalog, error) {
-	c := &Catalog{Target: t, Sizes: sizes}
-	c.setAsideBarriers(ctx)
-	wanted := sizes.Moments()
+	c := &Catalog{Target: t, Listing: sizes}
+	c.extractBarriers(ctx)
+	wanted := sizes.BackupMoments()
 	if !near.IsZero() && !sizes.Has(MisdatedMarker) {
 		end := sort.Search(len(wanted), func(i int) bool { return wanted[i].After(near) })
-		wanted = slices.Concat(wanted[max(end-NearManifests, 0):end], wanted[max(len(wanted)-NearManifests, end):])
+		wanted = slices.Concat(wanted[max(end-MaxNearbyManifests, 0):end], wanted[max(len(wanted)-MaxNearbyManifests, end):])
 	}
 	c.Backups = make([]*Summary, len(wanted))
 	var p TimeoutBudget
 	err := InParallel(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
-		info := c.Read(ctx, wanted[i])
+		info := c.ReadSummary(ctx, wanted[i])
 		if !errors.Is(info.Err, fs.ErrNotExist) { // deleted meanwhile
 			c.Backups[i] = info
 		}
-		return p.Fatal(ctx, info.Err)
+		return p.FatalError(ctx, info.Err)
 	})
 	if err != nil {
 		return nil, err
 	}
 	c.Backups = slices.DeleteFunc(c.Backups, func(i *Summary) bool { return i == nil })
-	slices.SortFunc(c.Backups, func(a, b *Summary) int { return cmp.Or(a.order().Compare(b.order()), a.Moment.Compare(b.Moment)) })
+	slices.SortFunc(c.Backups, func(a, b *Summary) int {
+		return cmp.Or(a.orderTime().Compare(b.orderTime()), a.Moment.Compare(b.Moment))
+	})
 	limit := time.Now()
 	for _, info := range slices.Backward(c.Backups) {
-		info.Misdated = info.Moment.After(limit.Add(ClockSlack))
+		info.Misdated = info.Moment.After(limit.Add(MaxClockSkew))
 		if !info.Misdated {
 			limit = info.Moment
 		}
@@ -150,24 +152,24 @@ func ReadManifests(ctx context.Context, t target.Target, o RunOptions, sizes Lis
 	return c, nil
 }
 
-// Read reads the manifest of a moment, and checks it against the listing. The result has any problem.
-func (c *Catalog) Read(ctx context.Context, moment time.Time) *Summary {
+// ReadSummary reads the manifest of a moment, and checks it against the listing. The result has any problem.
+func (c *Catalog) ReadSummary(ctx context.Context, moment time.Time) *Summary {
 	info := Summary{Moment: moment}
 	m, err := ReadManifest(ctx, c.Target, ManifestName(moment))
 	if err == nil {
-		info, err = m.Summary(), m.CheckListing(c.Sizes)
+		info, err = m.Summary(), m.CheckListing(c.Listing)
 	}
-	info.Judge(err)
+	info.RecordProblem(err)
 	return &info
 }
 
-// Uses reports whether a file or a barrier has the name.
-func (c *Catalog) Uses(name string) bool {
-	return c.Sizes.Has(name) || slices.Contains(c.Barriers, name)
+// IsNameTaken reports whether a file or a barrier has the name.
+func (c *Catalog) IsNameTaken(name string) bool {
+	return c.Listing.Has(name) || slices.Contains(c.Barriers, name)
 }
 
-// Last returns the backup that was taken last, in any state; nil: there is none.
-func (c *Catalog) Last() *Summary {
+// LastBackup returns the backup that was taken last, in any state; nil: there is none.
+func (c *Catalog) LastBackup() *Summary {
 	if len(c.Backups) == 0 {
 		return nil
 	}
@@ -176,15 +178,15 @@ func (c *Catalog) Last() *Summary {
 
 // LastOrder returns the highest order; zero: there is no backup.
 func (c *Catalog) LastOrder() time.Time {
-	if last := c.Last(); last != nil {
-		return last.order()
+	if last := c.LastBackup(); last != nil {
+		return last.orderTime()
 	}
 	return time.Time{}
 }
 
-// Checkpoint returns the backup that is running or was interrupted; nil: there is none.
-func (c *Catalog) Checkpoint(ctx context.Context) (*Manifest, error) {
-	s := Checkpoints.Newest(c.Sizes)
+// ReadCheckpoint returns the backup that is running or was interrupted; nil: there is none.
+func (c *Catalog) ReadCheckpoint(ctx context.Context) (*Manifest, error) {
+	s := CheckpointFiles.Newest(c.Listing)
 	m, err := ReadManifest(ctx, c.Target, s.File())
 	switch {
 	case errors.Is(err, fs.ErrNotExist), !s.Exists && errors.Is(err, target.ErrRefused):

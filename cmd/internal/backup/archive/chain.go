@@ -11,29 +11,29 @@ import (
 
 // This file decides which moments a target has. Every command that lists, reads, keeps or claims moments asks chains and spans.
 
-// MaxPause is the longest time between two moments that is no gap. A continuous backup takes a cut every second, and may repeat one.
-const MaxPause = 3 * time.Second
+// MaxMomentSpacing is the longest time between two moments that is no gap. A continuous backup takes a cut every second, and may repeat one.
+const MaxMomentSpacing = 3 * time.Second
 
 // Chain is a backup of a continuous backup, with the segments that continue it.
 type Chain struct {
-	Base *Summary
-	Path []Stretch
-	next *Summary // the backup at which the path ends; nil: the continuous backup ends here, or continues
-	Live bool     // pruning has not deleted its segments
+	Base       *Summary
+	Ranges     []SegmentRange
+	nextBackup *Summary // the backup at which the path ends; nil: the continuous backup ends here, or continues
+	Unpruned   bool     // pruning has not deleted its segments
 }
 
-// Stretch is a folder, and how many of its segments count; -1: all.
-type Stretch struct {
+// SegmentRange is a folder, and how many of its segments count; -1: all.
+type SegmentRange struct {
 	Folder string
 	Count  int
 }
 
-// Successors returns the folder that continues each folder. If two folders continue the same one, a process has taken over from
+// SuccessorFolders returns the folder that continues each folder. If two folders continue the same one, a process has taken over from
 // another. Both have exact moments. The one that has branched off first is of the newer process.
-func (c *Catalog) Successors() map[string]Folder {
+func (c *Catalog) SuccessorFolders() map[string]Folder {
 	follows := make(map[string]Folder)
-	for _, f := range c.Sizes.Folders() {
-		if other, ok := follows[f.Parent]; !ok || f.After <= other.After {
+	for _, f := range c.Listing.Folders() {
+		if other, ok := follows[f.Parent]; !ok || f.ParentSegments <= other.ParentSegments {
 			follows[f.Parent] = f
 		}
 	}
@@ -42,21 +42,21 @@ func (c *Catalog) Successors() map[string]Folder {
 
 // Chains returns the chains in the order in which their backups were taken.
 func (c *Catalog) Chains() (all []Chain) {
-	follows, begins, live := c.Successors(), make(map[string]*Summary), c.Sizes.LiveFolders()
+	follows, begins, live := c.SuccessorFolders(), make(map[string]*Summary), c.Listing.UnprunedFolders()
 	for _, info := range c.Backups {
 		if info.Manifest != nil && info.Manifest.Folder != "" {
-			begins[info.Manifest.Folder], all = info, append(all, Chain{Base: info, Live: live[info.Manifest.Folder]})
+			begins[info.Manifest.Folder], all = info, append(all, Chain{Base: info, Unpruned: live[info.Manifest.Folder]})
 		}
 	}
 	for i := range all {
 		ch := &all[i]
-		for id := ch.Base.Manifest.Folder; ch.next == nil && len(ch.Path) <= len(follows); { // wrong markers may form a circle
+		for id := ch.Base.Manifest.Folder; ch.nextBackup == nil && len(ch.Ranges) <= len(follows); { // wrong markers may form a circle
 			f, ok := follows[id]
 			if !ok {
-				ch.Path = append(ch.Path, Stretch{id, -1})
+				ch.Ranges = append(ch.Ranges, SegmentRange{id, -1})
 				break
 			}
-			ch.Path, ch.next, id = append(ch.Path, Stretch{id, f.After}), begins[f.ID], f.ID
+			ch.Ranges, ch.nextBackup, id = append(ch.Ranges, SegmentRange{id, f.ParentSegments}), begins[f.ID], f.ID
 		}
 	}
 	return all
@@ -76,16 +76,18 @@ func (c *Catalog) LastChain() (Chain, bool) {
 }
 
 // endsBy reports whether the markers alone show that the chain has no moment after t.
-func (ch Chain) endsBy(t time.Time) bool { return ch.next != nil && !ch.next.Moment.After(t) }
+func (ch Chain) endsBy(t time.Time) bool {
+	return ch.nextBackup != nil && !ch.nextBackup.Moment.After(t)
+}
 
 // Segments returns the names of a chain's segments, in order. In the place of one that is missing or known to be damaged, it
 // returns ErrDamaged and continues. It ends after any other error.
 func (c *Catalog) Segments(ctx context.Context, ch Chain) iter.Seq2[SegmentName, error] {
 	return func(yield func(SegmentName, error) bool) {
-		if !ch.Live {
+		if !ch.Unpruned {
 			return
 		}
-		for _, s := range ch.Path {
+		for _, s := range ch.Ranges {
 			if !c.YieldSegments(ctx, s, 0, yield) {
 				return
 			}
@@ -94,7 +96,7 @@ func (c *Catalog) Segments(ctx context.Context, ch Chain) iter.Seq2[SegmentName,
 }
 
 // YieldSegments is Segments for one stretch, of which it skips the first ones. It returns false if the caller must end.
-func (c *Catalog) YieldSegments(ctx context.Context, s Stretch, skip int, yield func(SegmentName, error) bool) bool {
+func (c *Catalog) YieldSegments(ctx context.Context, s SegmentRange, skip int, yield func(SegmentName, error) bool) bool {
 	names, err := c.listFolderAfter(ctx, s, skip)
 	if err != nil {
 		yield(SegmentName{}, err)
@@ -106,7 +108,7 @@ func (c *Catalog) YieldSegments(ctx context.Context, s Stretch, skip int, yield 
 		if n.Number != next && !yield(SegmentName{}, missing()) {
 			return false
 		}
-		if c.Sizes.Has(n.DamageMarker()) && !yield(SegmentName{}, Damagef(n.String(), "an earlier check has marked it")) {
+		if c.Listing.Has(n.DamageMarker()) && !yield(SegmentName{}, Damagef(n.String(), "an earlier check has marked it")) {
 			return false
 		}
 		if !yield(n, nil) {
@@ -117,29 +119,29 @@ func (c *Catalog) YieldSegments(ctx context.Context, s Stretch, skip int, yield 
 	return next > s.Count || yield(SegmentName{}, missing())
 }
 
-// span is a time in which the keys had the state of one cut, as far as the continuous backup has seen.
-type span struct {
-	From, To time.Time
-	last     SegmentName // completes the cut; zero: it is that of the backup
-	Problem  error       // an interruption: the span cannot be restored
+// stateInterval is a time in which the keys had the state of one cut, as far as the continuous backup has seen.
+type stateInterval struct {
+	From, To    time.Time
+	lastSegment SegmentName // completes the cut; zero: it is that of the backup
+	Problem     error       // an interruption: the span cannot be restored
 }
 
-// Spans returns the spans of a chain, in order. The first one begins at the backup. It ends after an error.
-func (c *Catalog) Spans(ctx context.Context, ch Chain) iter.Seq2[span, error] {
-	return func(yield func(span, error) bool) {
-		s := span{From: ch.Base.Moment, To: ch.Base.Moment}
+// StateIntervals returns the spans of a chain, in order. The first one begins at the backup. It ends after an error.
+func (c *Catalog) StateIntervals(ctx context.Context, ch Chain) iter.Seq2[stateInterval, error] {
+	return func(yield func(stateInterval, error) bool) {
+		s := stateInterval{From: ch.Base.Moment, To: ch.Base.Moment}
 		for n, err := range c.Segments(ctx, ch) {
-			next := span{From: TimeOf(n.Moment), last: n, Problem: s.Problem}
+			next := stateInterval{From: TimeFromMillis(n.Moment), lastSegment: n, Problem: s.Problem}
 			switch {
 			case err != nil && !errors.Is(err, ErrDamaged):
-				yield(span{}, err)
+				yield(stateInterval{}, err)
 				return
 			case err != nil && s.Problem != nil:
 				continue
 			case err != nil:
-				next = span{From: s.To.Add(time.Millisecond), Problem: Interrupted(err, s.To)}
+				next = stateInterval{From: s.To.Add(time.Millisecond), Problem: WithLastGoodMoment(err, s.To)}
 			default:
-				s.To = Latest(s.To, TimeOf(n.After))
+				s.To = Latest(s.To, TimeFromMillis(n.After))
 			}
 			if n.Partial {
 				continue
@@ -153,27 +155,27 @@ func (c *Catalog) Spans(ctx context.Context, ch Chain) iter.Seq2[span, error] {
 	}
 }
 
-// Reaches reports whether a chain has a moment at or after t, and no later backup stands for it. A date in the future does not count.
-func (c *Catalog) Reaches(ctx context.Context, ch Chain, t time.Time) (bool, error) {
+// ChainReaches reports whether a chain has a moment at or after t, and no later backup stands for it. A date in the future does not count.
+func (c *Catalog) ChainReaches(ctx context.Context, ch Chain, t time.Time) (bool, error) {
 	if ch.endsBy(t) {
 		return false, nil
 	}
-	for s, err := range c.Spans(ctx, ch) {
+	for s, err := range c.StateIntervals(ctx, ch) {
 		if err != nil || !s.To.Before(t) {
-			return err == nil && time.Until(s.From) <= ClockSlack, err
+			return err == nil && time.Until(s.From) <= MaxClockSkew, err
 		}
 	}
 	return false, nil
 }
 
-// End returns where the continuous backup of the target's cluster ends. Every segment and every start of a continuous backup changes
+// ContinuousEnd returns where the continuous backup of the target's cluster ends. Every segment and every start of a continuous backup changes
 // that. It returns the zero value if there is no such continuous backup.
-func (c *Catalog) End(ctx context.Context) (Stretch, error) {
+func (c *Catalog) ContinuousEnd(ctx context.Context) (SegmentRange, error) {
 	ch, ok := c.LastChain()
 	if !ok {
-		return Stretch{}, nil
+		return SegmentRange{}, nil
 	}
-	last := ch.Path[len(ch.Path)-1]
+	last := ch.Ranges[len(ch.Ranges)-1]
 	names, err := c.listFolder(ctx, last)
 	last.Count = 0
 	if len(names) > 0 {
@@ -182,32 +184,32 @@ func (c *Catalog) End(ctx context.Context) (Stretch, error) {
 	return last, err
 }
 
-// Interruption is the reason why a continuous backup cannot be read beyond a moment.
-type Interruption struct {
+// BrokenChainError is the reason why a continuous backup cannot be read beyond a moment.
+type BrokenChainError struct {
 	Cause    error
 	LastGood time.Time
 }
 
-func (e *Interruption) Unwrap() error { return e.Cause }
+func (e *BrokenChainError) Unwrap() error { return e.Cause }
 
-func (e *Interruption) Error() string {
-	return fmt.Sprintf("%v\nThe last good moment before it is %s: --at selects it", e.Cause, Stamp(e.LastGood))
+func (e *BrokenChainError) Error() string {
+	return fmt.Sprintf("%v\nThe last good moment before it is %s: --at selects it", e.Cause, FormatMoment(e.LastGood))
 }
 
-// Interrupted adds the last good moment to damage. It returns other errors as they are.
-func Interrupted(err error, lastGood time.Time) error {
+// WithLastGoodMoment adds the last good moment to damage. It returns other errors as they are.
+func WithLastGoodMoment(err error, lastGood time.Time) error {
 	if errors.Is(err, ErrDamaged) {
-		return &Interruption{err, lastGood}
+		return &BrokenChainError{err, lastGood}
 	}
 	return err
 }
 
 // Cut is what a target knows of the logs after a backup or a segment.
 type Cut struct {
-	Disks     Disks
-	Positions []Position
-	Last      SegmentName // zero: the cut is that of the backup
-	Source    int64       // as in CutFacts
+	Disks        Disks
+	Positions    []Position
+	LastSegment  SegmentName // zero: the cut is that of the backup
+	SourceMillis int64       // as in CutMetadata
 }
 
 // CutAfter returns the cut after a segment of a chain. If the chain does not have that one, it returns the cut after all.
@@ -226,7 +228,7 @@ func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (C
 		}
 	}
 	base := ch.Base.Manifest
-	cut := Cut{Positions: slices.Clone(base.Partitions), Source: base.Source, Disks: base.Disks}
+	cut := Cut{Positions: slices.Clone(base.Partitions), SourceMillis: base.Source, Disks: base.Disks}
 	for _, n := range recent {
 		s, err := ReadSegment(ctx, c.Target, n, len(cut.Positions))
 		if err != nil {
@@ -235,7 +237,7 @@ func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (C
 		for id, p := range s.Positions {
 			cut.Positions[id] = p
 		}
-		cut.Last, cut.Source = n, s.Source
+		cut.LastSegment, cut.SourceMillis = n, s.Source
 		if len(s.Disks) > 0 {
 			cut.Disks = s.Disks
 		}
@@ -244,9 +246,9 @@ func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (C
 }
 
 // CutOf returns the cut of a point. m is the manifest of its backup.
-func (c *Catalog) CutOf(ctx context.Context, p Point, m *Manifest) (Cut, error) {
-	if p.Last == (SegmentName{}) {
-		return Cut{Positions: m.Partitions, Source: m.Source, Disks: m.Disks}, nil
+func (c *Catalog) CutOf(ctx context.Context, p RestorePoint, m *Manifest) (Cut, error) {
+	if p.LastSegment == (SegmentName{}) {
+		return Cut{Positions: m.Partitions, SourceMillis: m.Source, Disks: m.Disks}, nil
 	}
-	return c.CutAfter(ctx, p.Chain, p.Last)
+	return c.CutAfter(ctx, p.Chain, p.LastSegment)
 }

@@ -14,56 +14,58 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Cluster is what backups and restores need of a cluster. Each call retries for a limited time. rest.Backups implements it.
+// Cluster is what backups and restores need of a cluster. Each call retries for a limited time. rest.BackupClient implements it.
 type Cluster interface {
 	Positions(ctx context.Context, exact bool) (*kringv1.BackupPositions, error)
 	ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error)
-	Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error)
+	UpdateNotes(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error)
 	RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error)
 	RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) error
 	HasKeys(ctx context.Context, prefix []byte) (bool, error)
-	// Starts identifies the processes of the running nodes. It returns nothing if they are not known.
-	Starts(ctx context.Context) ([]string, error)
+	// NodeStartIDs identifies the processes of the running nodes. It returns nothing if they are not known.
+	NodeStartIDs(ctx context.Context) ([]string, error)
 }
 
-// NoteTimeout limits the calls to the coordinators without which the work can continue.
-const NoteTimeout = 10 * time.Second
+// CoordinatorTimeout limits the calls to the coordinators without which the work can continue.
+const CoordinatorTimeout = 10 * time.Second
 
-// NoteOnce returns a function that sends req at its first call. A backup needs no coordinators, so the wait is short.
-func NoteOnce(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) func() (*kringv1.BackupNotes, error) {
+// LazyUpdateNotes returns a function that sends req at its first call. A backup needs no coordinators, so the wait is short.
+func LazyUpdateNotes(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) func() (*kringv1.BackupNotes, error) {
 	return sync.OnceValues(func() (*kringv1.BackupNotes, error) {
-		ctx, cancel := context.WithTimeout(ctx, NoteTimeout)
+		ctx, cancel := context.WithTimeout(ctx, CoordinatorTimeout)
 		defer cancel()
-		return c.Note(ctx, req)
+		return c.UpdateNotes(ctx, req)
 	})
 }
 
-// Starts are the processes of the nodes at one time; empty: not known.
-type Starts []string
+// NodeStartIDs are the processes of the nodes at one time; empty: not known.
+type NodeStartIDs []string
 
-// AskStarts returns the processes of the nodes. It only prints an error, because a backup needs no coordinators.
-func AskStarts(ctx context.Context, c Cluster, o RunOptions) Starts {
-	limited, cancel := context.WithTimeout(ctx, NoteTimeout)
+// FetchNodeStartIDs returns the processes of the nodes. It only prints an error, because a backup needs no coordinators.
+func FetchNodeStartIDs(ctx context.Context, c Cluster, o RunOptions) NodeStartIDs {
+	limited, cancel := context.WithTimeout(ctx, CoordinatorTimeout)
 	defer cancel()
-	s, err := c.Starts(limited)
+	s, err := c.NodeStartIDs(limited)
 	if err != nil && ctx.Err() == nil {
-		o.Say(fmt.Sprintf("cannot ask whether the nodes have restarted: %v", err))
+		o.Notify(fmt.Sprintf("cannot ask whether the nodes have restarted: %v", err))
 	}
 	return s
 }
 
-// Survive reports whether a process has run from then until later. If so, the disks were not all set back in between.
-func (s Starts) Survive(later Starts) bool {
+// AnyStillRunning reports whether a process has run from then until later. If so, the disks were not all set back in between.
+func (s NodeStartIDs) AnyStillRunning(later NodeStartIDs) bool {
 	return slices.ContainsFunc(s, func(start string) bool { return slices.Contains(later, start) })
 }
 
 // AllEnded reports whether it is known that no process has run from then until later.
-func (s Starts) AllEnded(later Starts) bool { return len(s) > 0 && len(later) > 0 && !s.Survive(later) }
+func (s NodeStartIDs) AllEnded(later NodeStartIDs) bool {
+	return len(s) > 0 && len(later) > 0 && !s.AnyStillRunning(later)
+}
 
 // RunOptions has the options of all operations. The functions must be set, and are called concurrently.
 type RunOptions struct {
 	Parallel int                                   // partitions or files at a time
-	Say      func(text string)                     // tells the operator something
+	Notify   func(text string)                     // tells the operator something
 	Progress func(phase string, done, total int64) // in a unit that depends on the phase
 
 	SecretKeys crypt.SecretKeys // to read the keys of an encrypted backup

@@ -41,15 +41,15 @@ func (all Disks) RolledBack(now *kringv1.BackupPositions) bool {
 		if ok {
 			compared++
 		}
-		if ok && d.lostBy(h) {
+		if ok && d.isRolledBackIn(h) {
 			setBack, copies = setBack+1, min(copies, d.Copies)
 		}
 	}
 	return setBack > 0 && setBack >= min(copies, compared)
 }
 
-// lostBy reports whether the history of a directory proves that it does not continue from d.
-func (d Disk) lostBy(h *kringv1.DiskHistory) bool {
+// isRolledBackIn reports whether the history of a directory proves that it does not continue from d.
+func (d Disk) isRolledBackIn(h *kringv1.DiskHistory) bool {
 	var running uint64
 	for _, s := range h.GetStarts() {
 		running = s.GetBootCount()

@@ -15,21 +15,21 @@ import (
 // A continuous backup writes its segments into folders. It begins a new one at each backup, and after each restart. So two processes
 // never write into one folder, and a reader lists only the folders that it needs.
 const (
-	FolderSegments = 4096 // at most, so that the listing of a folder stays small
-	NoFolder       = "0"
-	MarkerPrefix   = "stream-"
+	MaxFolderSegments  = 4096 // at most, so that the listing of a folder stays small
+	NoFolder           = "0"
+	FolderMarkerPrefix = "stream-"
 )
 
 var (
-	folderID     = regexp.MustCompile(`^\d{13}[A-Z2-7]{8}$`)
-	folderMarker = regexp.MustCompile(`^stream-(\d{13}[A-Z2-7]{8})-(0|\d{13}[A-Z2-7]{8})-(0|[1-9]\d{0,5})$`)
+	folderIDPattern     = regexp.MustCompile(`^\d{13}[A-Z2-7]{8}$`)
+	folderMarkerPattern = regexp.MustCompile(`^stream-(\d{13}[A-Z2-7]{8})-(0|\d{13}[A-Z2-7]{8})-(0|[1-9]\d{0,5})$`)
 )
 
 // Folder is what the marker of a folder says.
 type Folder struct {
-	ID     string // sorts by time
-	Parent string // the folder that it continues; NoFolder: only a backup leads to it
-	After  int    // how many segments of Parent count; its writer may have added more before it noticed its successor
+	ID             string // sorts by time
+	Parent         string // the folder that it continues; NoFolder: only a backup leads to it
+	ParentSegments int    // how many segments of Parent count; its writer may have added more before it noticed its successor
 }
 
 // lastFolderMillis makes the IDs of one process rise, also within a millisecond.
@@ -45,25 +45,27 @@ func NewFolderID() string {
 	}
 }
 
-// Began returns when the folder was begun, by the clock of its writer.
-func (f Folder) Began() time.Time {
+// StartTime returns when the folder was begun, by the clock of its writer.
+func (f Folder) StartTime() time.Time {
 	millis, err := strconv.ParseInt(f.ID[:13], 10, 64)
 	if err != nil {
 		return time.Time{}
 	}
-	return TimeOf(millis)
+	return TimeFromMillis(millis)
 }
 
 // FolderPath returns where the segments of a folder are.
 func FolderPath(id string) string { return "stream/" + id }
 
-// Marker returns the name of the file that announces the folder.
-func (f Folder) Marker() string { return fmt.Sprintf("stream-%s-%s-%d", f.ID, f.Parent, f.After) }
+// MarkerName returns the name of the file that announces the folder.
+func (f Folder) MarkerName() string {
+	return fmt.Sprintf("stream-%s-%s-%d", f.ID, f.Parent, f.ParentSegments)
+}
 
 // Folders returns the folders that have a marker in a listing, oldest first.
 func (sizes Listing) Folders() (all []Folder) {
 	for name := range sizes {
-		if m := folderMarker.FindStringSubmatch(name); m != nil {
+		if m := folderMarkerPattern.FindStringSubmatch(name); m != nil {
 			if after, err := strconv.Atoi(m[3]); err == nil {
 				all = append(all, Folder{m[1], m[2], after})
 			}
@@ -74,12 +76,12 @@ func (sizes Listing) Folders() (all []Folder) {
 }
 
 // listFolder returns the segments of a stretch that the target has, in order.
-func (c *Catalog) listFolder(ctx context.Context, s Stretch) ([]SegmentName, error) {
+func (c *Catalog) listFolder(ctx context.Context, s SegmentRange) ([]SegmentName, error) {
 	return c.listFolderAfter(ctx, s, 0)
 }
 
 // listFolderAfter is listFolder without the first segments.
-func (c *Catalog) listFolderAfter(ctx context.Context, s Stretch, skip int) (names []SegmentName, _ error) {
+func (c *Catalog) listFolderAfter(ctx context.Context, s SegmentRange, skip int) (names []SegmentName, _ error) {
 	for range 2 { // a listing can miss a file that is being added
 		sizes, err := c.Target.ListAfter(ctx, FolderPath(s.Folder), "", fmt.Sprintf("%06d.", skip)) // a dot sorts after the dash of a name
 		if err != nil {
@@ -99,12 +101,12 @@ func (c *Catalog) listFolderAfter(ctx context.Context, s Stretch, skip int) (nam
 	return names, nil
 }
 
-// LiveFolders returns the folders of a listing that pruning has not deleted. If a continuous backup was killed just after the backup that
+// UnprunedFolders returns the folders of a listing that pruning has not deleted. If a continuous backup was killed just after the backup that
 // begins a period, the folder of that backup has no marker and no segments. Only its successor names it then.
-func (sizes Listing) LiveFolders() map[string]bool {
+func (sizes Listing) UnprunedFolders() map[string]bool {
 	live := make(map[string]bool)
 	for _, f := range sizes.Folders() {
-		live[f.ID], live[f.Parent] = true, live[f.Parent] || f.After == 0
+		live[f.ID], live[f.Parent] = true, live[f.Parent] || f.ParentSegments == 0
 	}
 	return live
 }

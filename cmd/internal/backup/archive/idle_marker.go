@@ -20,7 +20,7 @@ const (
 )
 
 // ReadIdleMarker returns until when the state at end has lasted; zero: the idle marker says nothing about that.
-func ReadIdleMarker(ctx context.Context, t target.Target, end Stretch) (time.Time, error) {
+func ReadIdleMarker(ctx context.Context, t target.Target, end SegmentRange) (time.Time, error) {
 	b, err := t.Get(ctx, IdleMarkerName, 0, maxIdleMarkerBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, target.ErrRefused) { // a bucket may deny access to what does not exist
 		return time.Time{}, nil
@@ -32,8 +32,8 @@ func ReadIdleMarker(ctx context.Context, t target.Target, end Stretch) (time.Tim
 }
 
 // ParseIdleMarker returns the last stretch that an idle marker names, and until when its state has lasted.
-func ParseIdleMarker(text string) (at Stretch, until time.Time, ok bool) {
+func ParseIdleMarker(text string) (at SegmentRange, until time.Time, ok bool) {
 	var millis int64
 	_, err := fmt.Sscanf(text, IdleMarkerLayout, &at.Folder, &at.Count, &millis)
-	return at, TimeOf(millis), err == nil && text == fmt.Sprintf(IdleMarkerLayout, at.Folder, at.Count, millis)
+	return at, TimeFromMillis(millis), err == nil && text == fmt.Sprintf(IdleMarkerLayout, at.Folder, at.Count, millis)
 }

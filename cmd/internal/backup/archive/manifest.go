@@ -25,50 +25,52 @@ const (
 	MaxFileBytes     = 64 << 20
 )
 
-var DataName = regexp.MustCompile(`^data-[A-Z2-7]{26,}\.(zst|age)$`)
+var DataNamePattern = regexp.MustCompile(`^data-[A-Z2-7]{26,}\.(zst|age)$`)
 
 // ErrDamaged means that a file of a backup is missing or has wrong contents.
 var ErrDamaged = errors.New("damaged")
 
-// damage is ErrDamaged for one file.
-type damage struct{ file, how string }
+// damageError is ErrDamaged for one file.
+type damageError struct{ file, reason string }
 
-func (d *damage) Error() string { return d.file + " is damaged: " + d.how }
-func (d *damage) Unwrap() error { return ErrDamaged }
+func (d *damageError) Error() string { return d.file + " is damaged: " + d.reason }
+func (d *damageError) Unwrap() error { return ErrDamaged }
 
 // Damagef returns an error about the named file that wraps ErrDamaged.
-func Damagef(name, how string, args ...any) error { return &damage{name, fmt.Sprintf(how, args...)} }
+func Damagef(name, how string, args ...any) error {
+	return &damageError{name, fmt.Sprintf(how, args...)}
+}
 
-// Stamp returns a moment as users read and write it.
-func Stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+// FormatMoment returns a moment as users read and write it.
+func FormatMoment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // Manifest describes one backup.
 type Manifest struct {
 	Cluster string    `json:"cluster"`
 	Moment  time.Time `json:"moment,omitzero"` // by the cluster's clock, which may have been wrong
 	// Order sorts the backups of a target as they were taken. It is set only if Moment is not later than After.
-	Order      time.Time  `json:"order,omitzero"`
-	After      time.Time  `json:"after,omitzero"` // the highest order in the target when this one began
-	Increments int        `json:"increments"`     // since the last full backup; 0: this is one
-	FullBytes  int64      `json:"full_bytes"`     // of that backup
-	NewBytes   int64      `json:"new_bytes"`      // of the files that this backup has added
-	Files      []File     `json:"files"`
-	Partitions []Position `json:"partitions"`
-	Starts     Starts     `json:"starts,omitempty"`
-	Disks      Disks      `json:"disks,omitempty"`
-	PublicKeys []string   `json:"public_keys,omitempty"`   // to which it is encrypted, sorted
-	Settings   []byte     `json:"settings,omitempty"`      // SavedSettings, stored like a page
-	HasTokens  bool       `json:"has_tokens,omitempty"`    // in Settings
-	Folder     string     `json:"stream,omitempty"`        // the folder of the segments that continue it
-	Source     int64      `json:"source_moment,omitempty"` // as in CutFacts
+	Order      time.Time    `json:"order,omitzero"`
+	After      time.Time    `json:"after,omitzero"` // the highest order in the target when this one began
+	Increments int          `json:"increments"`     // since the last full backup; 0: this is one
+	FullBytes  int64        `json:"full_bytes"`     // of that backup
+	NewBytes   int64        `json:"new_bytes"`      // of the files that this backup has added
+	Files      []File       `json:"files"`
+	Partitions []Position   `json:"partitions"`
+	Starts     NodeStartIDs `json:"starts,omitempty"`
+	Disks      Disks        `json:"disks,omitempty"`
+	PublicKeys []string     `json:"public_keys,omitempty"`   // to which it is encrypted, sorted
+	Settings   []byte       `json:"settings,omitempty"`      // SavedSettings, stored like a page
+	HasTokens  bool         `json:"has_tokens,omitempty"`    // in Settings
+	Folder     string       `json:"stream,omitempty"`        // the folder of the segments that continue it
+	Source     int64        `json:"source_moment,omitempty"` // as in CutMetadata
 	// Losses has those before this backup that were not released then, oldest first. It is nil only if an older release wrote the manifest.
 	Losses []Loss `json:"losses,omitzero"`
 }
 
-// StateOf returns the moment whose keys a cut has. For a standby, that is a moment of its source.
-func StateOf(cut time.Time, source int64) time.Time {
+// DataMoment returns the moment whose keys a cut has. For a standby, that is a moment of its source.
+func DataMoment(cut time.Time, source int64) time.Time {
 	if source != 0 {
-		return TimeOf(source)
+		return TimeFromMillis(source)
 	}
 	return cut
 }
@@ -76,8 +78,8 @@ func StateOf(cut time.Time, source int64) time.Time {
 // Encrypted reports whether reading the keys needs a secret key.
 func (m *Manifest) Encrypted() bool { return len(m.PublicKeys) > 0 }
 
-// Rank returns the time by which backups sort in the order in which they were taken, even if a clock was wrong.
-func (m *Manifest) Rank() time.Time { return Latest(m.Moment, m.Order) }
+// OrderTime returns the time by which backups sort in the order in which they were taken, even if a clock was wrong.
+func (m *Manifest) OrderTime() time.Time { return Latest(m.Moment, m.Order) }
 
 // Latest returns the later of two times.
 func Latest(a, b time.Time) time.Time {
@@ -113,8 +115,8 @@ func (m *Manifest) Bytes() (n int64) {
 	return n
 }
 
-// Floors returns the sum of the floors of all partitions. role.Lossless holds for two such sums if it holds for each partition.
-func (m *Manifest) Floors() (sum uint64) {
+// SeqFloorSum returns the sum of the floors of all partitions. role.IsLosslessFloorChange holds for two such sums if it holds for each partition.
+func (m *Manifest) SeqFloorSum() (sum uint64) {
 	for _, p := range m.Partitions {
 		sum += p.Floor
 	}
@@ -147,8 +149,8 @@ func (m *Manifest) CheckListing(sizes Listing) error {
 	return sizes.knownDamage(ManifestName(m.Moment))
 }
 
-// envelope is the file of a manifest.
-type envelope struct {
+// manifestEnvelope is the file of a manifest.
+type manifestEnvelope struct {
 	Format int             `json:"format"`
 	SHA256 string          `json:"sha256"` // of Backup
 	Backup json.RawMessage `json:"backup"`
@@ -170,7 +172,7 @@ func (m *Manifest) Encode() ([]byte, error) {
 	if m.Encrypted() {
 		format = encryptedFormat
 	}
-	return json.Marshal(envelope{Format: format, SHA256: Checksum(body), Backup: body})
+	return json.Marshal(manifestEnvelope{Format: format, SHA256: Checksum(body), Backup: body})
 }
 
 // ReadManifest reads and decodes the named manifest.
@@ -184,7 +186,7 @@ func ReadManifest(ctx context.Context, t target.Target, name string) (*Manifest,
 
 // DecodeManifest reverses Encode. Its error wraps ErrDamaged, unless the format is too new.
 func DecodeManifest(name string, b []byte) (*Manifest, error) {
-	var e envelope
+	var e manifestEnvelope
 	switch err := json.Unmarshal(b, &e); {
 	case err != nil:
 		return nil, Damagef(name, "%v", err)
@@ -199,18 +201,18 @@ func DecodeManifest(name string, b []byte) (*Manifest, error) {
 	}
 	malformed := func(f File) bool {
 		indexFits := f.IndexBytes > 0 && f.IndexBytes <= f.Bytes
-		return !DataName.MatchString(f.Name) || !indexFits || f.Bytes > MaxFileBytes
+		return !DataNamePattern.MatchString(f.Name) || !indexFits || f.Bytes > MaxFileBytes
 	}
 	if len(m.Partitions) == 0 || len(m.Partitions) > ring.MaxPartitions || slices.ContainsFunc(m.Files, malformed) {
 		return nil, Damagef(name, "its partitions or files are out of range")
 	}
-	if m.Folder != "" && !folderID.MatchString(m.Folder) {
+	if m.Folder != "" && !folderIDPattern.MatchString(m.Folder) {
 		return nil, Damagef(name, "the folder of its continuous backup is not valid")
 	}
 	if m.Encrypted() != (e.Format == encryptedFormat) {
 		return nil, Damagef(name, "its format is wrong")
 	}
-	if !Checkpoints.Has(name) && name != ManifestName(m.Moment) {
+	if !CheckpointFiles.Has(name) && name != ManifestName(m.Moment) {
 		return nil, Damagef(name, "it describes another moment than its name")
 	}
 	return m, nil
@@ -219,8 +221,8 @@ func DecodeManifest(name string, b []byte) (*Manifest, error) {
 // ManifestName returns the file name of the backup of a moment.
 func ManifestName(moment time.Time) string { return moment.UTC().Format(manifestLayout) }
 
-// Moments returns the moments of the manifests in a listing, oldest first.
-func (sizes Listing) Moments() (all []time.Time) {
+// BackupMoments returns the moments of the manifests in a listing, oldest first.
+func (sizes Listing) BackupMoments() (all []time.Time) {
 	for name := range sizes {
 		if t, err := time.Parse(manifestLayout, name); err == nil && ManifestName(t) == name {
 			all = append(all, t)
@@ -230,5 +232,5 @@ func (sizes Listing) Moments() (all []time.Time) {
 	return all
 }
 
-// TimeOf converts Unix milliseconds to UTC.
-func TimeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
+// TimeFromMillis converts Unix milliseconds to UTC.
+func TimeFromMillis(millis int64) time.Time { return time.UnixMilli(millis).UTC() }

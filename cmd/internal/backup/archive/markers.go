@@ -29,13 +29,13 @@ const (
 	DamagedPrefix        = "damaged-"
 	DamagedSegmentPrefix = DamagedPrefix + "segment-"
 	IdentityPrefix       = "identity-"
-	IdentityLetters      = 16
+	IdentityLength       = 16
 	MisdatedMarker       = "misdated"
 	ReleasedPrefix       = "released-"
 	pinLayout            = "restoring-%d-%d-%8s-%8s"
 	SuccessorPrefix      = "successor-"
-	// pinLasts is how long a pin counts after the last start of its restore. Nothing else ends the pin of a lost cluster.
-	pinLasts = 7 * 24 * time.Hour
+	// pinTTL is how long a pin counts after the last start of its restore. Nothing else ends the pin of a lost cluster.
+	pinTTL = 7 * 24 * time.Hour
 )
 
 // ShortHash returns eight hexadecimal digits that stand for text in a file name.
@@ -48,9 +48,9 @@ func (sizes Listing) knownDamage(name string) error {
 	return nil
 }
 
-// SecondLook repeats a check that has found damage. A file counts as damaged only if two reads agree on that, because the
+// RetryOnDamage repeats a check that has found damage. A file counts as damaged only if two reads agree on that, because the
 // first may have been changed on its way.
-func SecondLook(check func() error) error {
+func RetryOnDamage(check func() error) error {
 	if err := check(); !errors.Is(err, ErrDamaged) {
 		return err
 	}
@@ -60,40 +60,42 @@ func SecondLook(check func() error) error {
 // MarkDamage keeps later backups from building on the file that err names. It does nothing if err is no damage, or
 // is about a segment or a temporary file.
 func MarkDamage(ctx context.Context, t target.Target, o RunOptions, err error) {
-	var d *damage
+	var d *damageError
 	if !errors.As(err, &d) || strings.Contains(d.file, "/") {
 		return
 	}
 	if err := t.Put(ctx, DamagedPrefix+d.file, nil); err != nil {
-		o.Say(fmt.Sprintf("the next backup needs --full, because it cannot learn that %s is damaged: %v", d.file, err))
+		o.Notify(fmt.Sprintf("the next backup needs --full, because it cannot learn that %s is damaged: %v", d.file, err))
 	}
 }
 
 // Pin keeps a backup from being pruned while a restore needs it. Unlike a note, it also works for another cluster.
 type Pin struct {
-	Moment, Since int64
-	Cluster, Keys string
+	Moment, StartMillis     int64
+	ClusterHash, PrefixHash string
 }
 
 // Name returns the name of the pin's file.
-func (p Pin) Name() string { return fmt.Sprintf(pinLayout, p.Moment, p.Since, p.Cluster, p.Keys) }
+func (p Pin) Name() string {
+	return fmt.Sprintf(pinLayout, p.Moment, p.StartMillis, p.ClusterHash, p.PrefixHash)
+}
 
 // Expired reports whether the pin no longer protects its backup. A date far in the future also counts as expired.
-func (p Pin) Expired() bool { return time.Since(time.UnixMilli(p.Since)).Abs() > pinLasts }
+func (p Pin) Expired() bool { return time.Since(time.UnixMilli(p.StartMillis)).Abs() > pinTTL }
 
 // Pins returns all pins, including expired ones, in no order.
 func (sizes Listing) Pins() (all []Pin) {
 	for name := range sizes {
 		var p Pin
-		if _, err := fmt.Sscanf(name, pinLayout, &p.Moment, &p.Since, &p.Cluster, &p.Keys); err == nil && p.Name() == name {
+		if _, err := fmt.Sscanf(name, pinLayout, &p.Moment, &p.StartMillis, &p.ClusterHash, &p.PrefixHash); err == nil && p.Name() == name {
 			all = append(all, p)
 		}
 	}
 	return all
 }
 
-// PutOnce is Put for a file that an earlier attempt may have written. A target may refuse to overwrite it.
-func PutOnce(ctx context.Context, t target.Target, name string, data []byte) error {
+// PutIdempotent is Put for a file that an earlier attempt may have written. A target may refuse to overwrite it.
+func PutIdempotent(ctx context.Context, t target.Target, name string, data []byte) error {
 	err := t.Put(ctx, name, data)
 	if !errors.Is(err, target.ErrRefused) {
 		return err

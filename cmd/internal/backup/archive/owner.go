@@ -9,8 +9,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
-// Owner returns the last backup that says whose target this is; nil: there is none.
-func (c *Catalog) Owner() (*Summary, error) {
+// OwnerBackup returns the last backup that says whose target this is; nil: there is none.
+func (c *Catalog) OwnerBackup() (*Summary, error) {
 	for _, info := range slices.Backward(c.Backups) {
 		switch {
 		case info.Manifest != nil:
@@ -26,16 +26,16 @@ func (c *Catalog) Owner() (*Summary, error) {
 // the continuous backup, so it no longer counts once the old cluster has saved anything. So a rehearsal in a second cluster does not
 // give away the target of a live one.
 func (c *Catalog) SuccessorMarker(ctx context.Context, cluster string) (string, error) {
-	if c.Last() == nil {
+	if c.LastBackup() == nil {
 		return "", fmt.Errorf("%s has %w", c.Target, ErrNoBackup)
 	}
-	end, err := c.End(ctx)
-	return fmt.Sprintf("%s%d-%s%s", SuccessorPrefix, c.Last().Moment.UnixMilli(), ShortHash(cluster), end.Suffix()), err
+	end, err := c.ContinuousEnd(ctx)
+	return fmt.Sprintf("%s%d-%s%s", SuccessorPrefix, c.LastBackup().Moment.UnixMilli(), ShortHash(cluster), end.MarkerSuffix()), err
 }
 
-// Suffix returns how the marker of a successor ends if the continuous backup ends at s.
-func (s Stretch) Suffix() string {
-	if s == (Stretch{}) {
+// MarkerSuffix returns how the marker of a successor ends if the continuous backup ends at s.
+func (s SegmentRange) MarkerSuffix() string {
+	if s == (SegmentRange{}) {
 		return ""
 	}
 	return fmt.Sprintf("-%s-%d", s.Folder, s.Count)

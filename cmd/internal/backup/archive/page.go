@@ -43,24 +43,24 @@ type Page struct {
 	Offset int64  `json:"-"`
 }
 
-// MayHave reports whether the page may have keys with a prefix.
-func (p *Page) MayHave(prefix []byte) bool {
+// MayHavePrefix reports whether the page may have keys with a prefix.
+func (p *Page) MayHavePrefix(prefix []byte) bool {
 	endsBefore := bytes.Compare(p.Last, prefix) < 0
 	beginsAfter := bytes.Compare(p.First, prefix) >= 0 && !bytes.HasPrefix(p.First, prefix)
 	return p.Records > 0 && !endsBefore && !beginsAfter
 }
 
 var (
-	Castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	encoder    = sync.OnceValues(func() (*zstd.Encoder, error) {
+	Castagnoli  = crc32.MakeTable(crc32.Castagnoli)
+	zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
 		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20), zstd.WithEncoderConcurrency(4))
 	})
-	decoder = sync.OnceValues(func() (*zstd.Decoder, error) { return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(MaxFileBytes)) })
+	zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) { return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(MaxFileBytes)) })
 )
 
 // Compress returns b as one Zstandard frame.
 func Compress(b []byte) ([]byte, error) {
-	e, err := encoder()
+	e, err := zstdEncoder()
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func Compress(b []byte) ([]byte, error) {
 
 // Decompress reverses Compress for some bytes of the named file.
 func Decompress(name string, b []byte) ([]byte, error) {
-	d, err := decoder()
+	d, err := zstdDecoder()
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (m *Manifest) Unpacker(keys crypt.SecretKeys) Unpacker {
 		b, err := keys.Decrypt(b)
 		switch {
 		case errors.Is(err, crypt.ErrWrongKey):
-			return nil, &wrongKey{m}
+			return nil, &wrongKeyError{m}
 		case err != nil:
 			return nil, Damagef(name, "%v", err)
 		}
@@ -108,14 +108,14 @@ func (m *Manifest) Unpacker(keys crypt.SecretKeys) Unpacker {
 	}
 }
 
-// wrongKey is crypt.ErrWrongKey for one backup.
-type wrongKey struct{ m *Manifest }
+// wrongKeyError is crypt.ErrWrongKey for one backup.
+type wrongKeyError struct{ manifest *Manifest }
 
-func (e *wrongKey) Unwrap() error { return crypt.ErrWrongKey }
+func (e *wrongKeyError) Unwrap() error { return crypt.ErrWrongKey }
 
-func (e *wrongKey) Error() string {
-	return fmt.Sprintf("the backup of %s is encrypted: give --decrypt-with FILE, with the secret key of %.200s", Stamp(e.m.Moment),
-		strings.Join(e.m.PublicKeys, " or "))
+func (e *wrongKeyError) Error() string {
+	return fmt.Sprintf("the backup of %s is encrypted: give --decrypt-with FILE, with the secret key of %.200s", FormatMoment(e.manifest.Moment),
+		strings.Join(e.manifest.PublicKeys, " or "))
 }
 
 // DecodeIndex checks and decodes the last IndexBytes of a data file.

@@ -22,8 +22,8 @@ type Position struct {
 	ScanSince uint64 `json:"scan_since,omitempty"` // Seq before that scan
 }
 
-// Emptied returns the position of the same partition without any page.
-func (p *Position) Emptied() Position { return Position{Floor: p.Floor, Restores: p.Restores} }
+// WithoutPages returns the position of the same partition without any page.
+func (p *Position) WithoutPages() Position { return Position{Floor: p.Floor, Restores: p.Restores} }
 
 // DecodedMark decodes Mark. A malformed one becomes a mark that no primary accepts.
 func (p *Position) DecodedMark() *kringv1.BackupMark {
@@ -44,8 +44,8 @@ func (p *Position) AdoptMark(resp *kringv1.ReadPageResponse) (err error) {
 	return err
 }
 
-// LeadsTo reports whether the numbers allow that a partition has reached at from p. That is no proof.
-func (p *Position) LeadsTo(at *kringv1.BackupPosition) bool {
+// MayPrecede reports whether the numbers allow that a partition has reached at from p. That is no proof.
+func (p *Position) MayPrecede(at *kringv1.BackupPosition) bool {
 	return p.Floor == at.GetSeqFloor() && p.Restores == ring.Epoch(at.GetEpoch()).Restores() && p.Seq <= at.GetSeq()
 }
 
@@ -55,15 +55,15 @@ func (p *Position) SamePrimary(at *kringv1.BackupPosition) bool {
 	return p.Epoch == at.GetEpoch() && mark.GetRun() == at.GetRun() && mark.GetSeq() <= at.GetSeq()
 }
 
-// StillAt reports whether the process that made the mark has provably logged nothing from p up to at.
-func (p *Position) StillAt(at *kringv1.BackupPosition) bool {
+// UnchangedAt reports whether the process that made the mark has provably logged nothing from p up to at.
+func (p *Position) UnchangedAt(at *kringv1.BackupPosition) bool {
 	return p.Mark != nil && p.Seq == at.GetSeq() && p.SamePrimary(at)
 }
 
 // ContinuedBy reports whether a page continues p. The request must have had p's mark.
 func (p *Position) ContinuedBy(resp *kringv1.ReadPageResponse) bool {
 	switch {
-	case resp.GetUnproven() || !p.LeadsTo(resp.GetPosition()):
+	case resp.GetUnproven() || !p.MayPrecede(resp.GetPosition()):
 		return false
 	case p.Seq == 0:
 		return true
@@ -73,9 +73,9 @@ func (p *Position) ContinuedBy(resp *kringv1.ReadPageResponse) bool {
 	return resp.GetMark() != nil
 }
 
-// Probe asks the primary whether its log continues p. If so, p gets a newer mark.
-func (p *Position) Probe(ctx context.Context, c Cluster, cluster string, at *kringv1.BackupPosition) (bool, error) {
-	if p.Mark == nil || !p.LeadsTo(at) {
+// VerifyContinuity asks the primary whether its log continues p. If so, p gets a newer mark.
+func (p *Position) VerifyContinuity(ctx context.Context, c Cluster, cluster string, at *kringv1.BackupPosition) (bool, error) {
+	if p.Mark == nil || !p.MayPrecede(at) {
 		return false, nil
 	}
 	for {

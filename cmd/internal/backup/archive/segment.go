@@ -26,7 +26,7 @@ const (
 	partialSuffix = ".part"
 	// Every so many segments, beginning with the first of a folder, the header has the positions of all partitions. A continuous backup
 	// that resumes reads at most this many.
-	AllPositionsEvery = 64
+	SegmentsPerFullHeader = 64
 )
 
 // SegmentName is what the name of a segment says. Times are Unix milliseconds.
@@ -54,7 +54,7 @@ func (n SegmentName) DamageMarker() string {
 }
 
 // HasAllPositions reports whether the header also has the positions of partitions that the segment does not change.
-func (n SegmentName) HasAllPositions() bool { return n.Number%AllPositionsEvery == 1 }
+func (n SegmentName) HasAllPositions() bool { return n.Number%SegmentsPerFullHeader == 1 }
 
 // ParseSegmentName parses the name of a file in a folder. It returns false unless that is a segment.
 func ParseSegmentName(folder, file string) (SegmentName, bool) {
@@ -70,11 +70,11 @@ type SegmentHeader struct {
 	Tokens    *[]byte             `json:"tokens,omitempty"`    // an AccessList, stored like a page; nil: no change
 	ReadOnly  bool                `json:"read_only,omitempty"` // at its cut, the cluster was read-only, and all writes had ended
 	Disks     Disks               `json:"disks,omitempty"`     // at its cut; empty: as in the segment before
-	CutFacts
+	CutMetadata
 }
 
-// CutFacts is what a standby must know of a cut, besides its keys.
-type CutFacts struct {
+// CutMetadata is what a standby must know of a cut, besides its keys.
+type CutMetadata struct {
 	// Source is set if the cluster is a standby itself. It is the moment of the first source's keys that it had, in Unix milliseconds.
 	Source int64 `json:"source_moment,omitempty"`
 	// TokenState says whether the last list of tokens is still that of the cluster. Empty: not known, as with older releases.
@@ -118,7 +118,7 @@ func SealSegment(rest []byte) []byte {
 
 // ReadSegment reads a segment, and checks its checksum and its header.
 func ReadSegment(ctx context.Context, t target.Target, n SegmentName, partitions int) (s *Segment, err error) {
-	err = SecondLook(func() error {
+	err = RetryOnDamage(func() error {
 		b, err := GetSegment(ctx, t, n, 0, MaxFileBytes)
 		if err == nil {
 			s, err = DecodeSegment(n.String(), b, partitions)

@@ -15,8 +15,8 @@ import (
 // ErrNotAdmin is the error of Control.Tokens for a caller who is no administrator.
 var ErrNotAdmin = errors.New("only an administrator may read and restore the tokens")
 
-// Control reads and changes what the coordinators know.
-type Control interface {
+// SettingsClient reads and changes what the coordinators know.
+type SettingsClient interface {
 	Settings(ctx context.Context) (api.Settings, api.Limits, error)
 	SetLimits(ctx context.Context, limits api.Limits) error
 	// Tokens returns the tokens with their hashes; nil: none was ever made, and everyone may do everything.

@@ -19,7 +19,7 @@ const (
 	maxPublicKeys   = 16 // each one adds to the size of every page
 	publicPrefix    = "age1"
 	secretPrefix    = "AGE-SECRET-KEY-"
-	header          = "age-encryption.org/v1\n"
+	ageHeader       = "age-encryption.org/v1\n"
 )
 
 // ErrWrongKey means that none of the secret keys fits.
@@ -138,7 +138,7 @@ func (k SecretKeys) Decrypt(message []byte) ([]byte, error) {
 }
 
 // IsEncrypted reports whether data begins like an age message.
-func IsEncrypted(data []byte) bool { return bytes.HasPrefix(data, []byte(header)) }
+func IsEncrypted(data []byte) bool { return bytes.HasPrefix(data, []byte(ageHeader)) }
 
 // NewKeys returns a new pair of keys that exists only in memory.
 func NewKeys() (PublicKeys, SecretKeys, error) {

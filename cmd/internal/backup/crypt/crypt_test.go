@@ -21,7 +21,7 @@ func keyFile(t *testing.T) (path, public string) {
 func TestEachOwnerDecrypts(t *testing.T) {
 	first, firstPublic := keyFile(t)
 	second, secondPublic := keyFile(t)
-	stranger, _ := keyFile(t)
+	otherKey, _ := keyFile(t)
 	list := filepath.Join(t.TempDir(), "public")
 	require.NoError(t, os.WriteFile(list, []byte("# operators\r\n"+secondPublic+"\r\n"+firstPublic+"\r\n"), 0o600))
 	public, err := ReadPublicKeys([]string{firstPublic, list})
@@ -31,7 +31,7 @@ func TestEachOwnerDecrypts(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, IsEncrypted(message))
 	require.NotContains(t, string(message), "a value")
-	for path, want := range map[string]error{first: nil, second: nil, stranger: ErrWrongKey} {
+	for path, want := range map[string]error{first: nil, second: nil, otherKey: ErrWrongKey} {
 		secret, err := ReadSecretKeys([]string{path})
 		require.NoError(t, err)
 		got, err := secret.Decrypt(message)

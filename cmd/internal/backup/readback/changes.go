@@ -19,8 +19,8 @@ import (
 type ChangesOptions struct {
 	archive.RunOptions
 	Prefix       []byte
-	Exact        bool // Prefix is a whole key
-	Deletes      bool // omit the writes
+	ExactKey     bool // Prefix is a whole key
+	OnlyDeletes  bool // omit the writes
 	Since, Until time.Time
 }
 
@@ -39,33 +39,33 @@ func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(
 	if err != nil {
 		return time.Time{}, err
 	}
-	chains := slices.DeleteFunc(c.Chains(), func(ch archive.Chain) bool { return !ch.Live || ch.Base.Moment.After(o.Until) })
+	chains := slices.DeleteFunc(c.Chains(), func(ch archive.Chain) bool { return !ch.Unpruned || ch.Base.Moment.After(o.Until) })
 	if len(chains) == 0 {
-		return time.Time{}, fmt.Errorf("%s has %w of 'kring backup --continuous' up to %s", t, archive.ErrNoBackup, archive.Stamp(o.Until))
+		return time.Time{}, fmt.Errorf("%s has %w of 'kring backup --continuous' up to %s", t, archive.ErrNoBackup, archive.FormatMoment(o.Until))
 	}
 	reached := o.Since
 	for i, ch := range chains {
-		switch reaches, err := c.Reaches(ctx, ch, o.Since); {
+		switch reaches, err := c.ChainReaches(ctx, ch, o.Since); {
 		case err != nil:
 			return reached, err
 		case !reaches && i+1 < len(chains):
 			continue
 		case ch.Base.Err != nil:
-			return reached, fmt.Errorf("the moments after the backup of %s cannot be restored: %w\n%s", archive.Stamp(ch.Base.Moment), ch.Base.Err, skipAdvice(chains[i+1:]))
+			return reached, fmt.Errorf("the moments after the backup of %s cannot be restored: %w\n%s", archive.FormatMoment(ch.Base.Moment), ch.Base.Err, skipAdvice(chains[i+1:]))
 		case ch.Base.Moment.After(reached) && !sameCut(ch.Base.Moment, reached):
-			o.Say(fmt.Sprintf("warning: the changes between %s and %s are not in the continuous backup", archive.Stamp(reached), archive.Stamp(ch.Base.Moment)))
+			o.Notify(fmt.Sprintf("warning: the changes between %s and %s are not in the continuous backup", archive.FormatMoment(reached), archive.FormatMoment(ch.Base.Moment)))
 		}
-		r := replay{RunOptions: o.RunOptions, catalog: c, chain: ch, from: o.Since.UnixMilli() + 1}
-		r.ends = func(n archive.SegmentName) bool { return !n.Partial && n.Moment >= o.Until.UnixMilli() }
+		r := replay{RunOptions: o.RunOptions, catalog: c, chain: ch, fromMillis: o.Since.UnixMilli() + 1}
+		r.isLastSegment = func(n archive.SegmentName) bool { return !n.Partial && n.Moment >= o.Until.UnixMilli() }
 		r.visit = func(n archive.SegmentName, pages []archive.LogPage) error { return o.visitPages(n, pages, visit) }
 		err := r.run(ctx)
-		if broken := new(archive.Interruption); errors.As(err, &broken) {
-			err = fmt.Errorf("%w\nThe moments after %s cannot be restored. %s", broken.Cause, archive.Stamp(broken.LastGood), skipAdvice(chains[i+1:]))
+		if broken := new(archive.BrokenChainError); errors.As(err, &broken) {
+			err = fmt.Errorf("%w\nThe moments after %s cannot be restored. %s", broken.Cause, archive.FormatMoment(broken.LastGood), skipAdvice(chains[i+1:]))
 		}
 		if err != nil {
-			return r.lastGood, err
+			return r.lastGoodMoment, err
 		}
-		reached = r.lastGood
+		reached = r.lastGoodMoment
 	}
 	return reached, nil
 }
@@ -75,21 +75,21 @@ func skipAdvice(later []archive.Chain) string {
 	if len(later) == 0 {
 		return "'kring backup list' shows the periods that remain"
 	}
-	return fmt.Sprintf("For the changes after the damage, give --since %s", archive.Stamp(later[0].Base.Moment))
+	return fmt.Sprintf("For the changes after the damage, give --since %s", archive.FormatMoment(later[0].Base.Moment))
 }
 
 func (o *ChangesOptions) visitPages(n archive.SegmentName, pages []archive.LogPage, visit func(Change) error) error {
-	if !archive.TimeOf(n.After).Before(o.Until) {
+	if !archive.TimeFromMillis(n.After).Before(o.Until) {
 		return nil
 	}
-	if !n.Partial && archive.TimeOf(n.Moment).Sub(archive.TimeOf(n.After)) > archive.MaxPause {
-		o.Say(fmt.Sprintf("warning: the continuous backup has no moment between %s and %s, so it has only the last change of each key in that time",
-			archive.Stamp(archive.TimeOf(n.After)), archive.Stamp(archive.TimeOf(n.Moment))))
+	if !n.Partial && archive.TimeFromMillis(n.Moment).Sub(archive.TimeFromMillis(n.After)) > archive.MaxMomentSpacing {
+		o.Notify(fmt.Sprintf("warning: the continuous backup has no moment between %s and %s, so it has only the last change of each key in that time",
+			archive.FormatMoment(archive.TimeFromMillis(n.After)), archive.FormatMoment(archive.TimeFromMillis(n.Moment))))
 	}
 	for _, p := range pages {
 		for _, rec := range p.Records {
-			c := Change{Before: archive.TimeOf(n.After), Moment: archive.TimeOf(n.Moment), Key: rec.Key, Deleted: rec.Kind == kringv1.BackupRecord_KIND_DELETED}
-			if !o.selects(rec.Key) || o.Deletes && !c.Deleted {
+			c := Change{Before: archive.TimeFromMillis(n.After), Moment: archive.TimeFromMillis(n.Moment), Key: rec.Key, Deleted: rec.Kind == kringv1.BackupRecord_KIND_DELETED}
+			if !o.matchesKey(rec.Key) || o.OnlyDeletes && !c.Deleted {
 				continue
 			}
 			if err := visit(c); err != nil {
@@ -100,10 +100,10 @@ func (o *ChangesOptions) visitPages(n archive.SegmentName, pages []archive.LogPa
 	return nil
 }
 
-// selects leaves out the gateways' own keys, unless the prefix asks for them. It never selects a page of a large collection:
+// matchesKey leaves out the gateways' own keys, unless the prefix asks for them. It never selects a page of a large collection:
 // each change of a page also changes the collection's key.
-func (o *ChangesOptions) selects(key []byte) bool {
-	own := func(key []byte) bool { return string(key) >= ownkeys.First && string(key) < ownkeys.End }
-	matches := bytes.HasPrefix(key, o.Prefix) && (!o.Exact || len(key) == len(o.Prefix))
+func (o *ChangesOptions) matchesKey(key []byte) bool {
+	own := func(key []byte) bool { return string(key) >= ownkeys.RangeStart && string(key) < ownkeys.RangeEnd }
+	matches := bytes.HasPrefix(key, o.Prefix) && (!o.ExactKey || len(key) == len(o.Prefix))
 	return matches && own(key) == own(o.Prefix) && tree.HiddenPrefixOf(key) == ""
 }

@@ -19,18 +19,18 @@ func List(ctx context.Context, t target.Target, o archive.RunOptions) ([]archive
 	if err != nil {
 		return nil, err
 	}
-	return describe(ctx, c, o), nil
+	return summarizeBackups(ctx, c, o), nil
 }
 
-func describe(ctx context.Context, c *archive.Catalog, o archive.RunOptions) []archive.Summary {
+func summarizeBackups(ctx context.Context, c *archive.Catalog, o archive.RunOptions) []archive.Summary {
 	infos := make([]archive.Summary, 0, len(c.Backups)+1)
 	for _, info := range c.Backups {
 		infos = append(infos, *info)
 	}
-	switch m, err := c.Checkpoint(ctx); {
+	switch m, err := c.ReadCheckpoint(ctx); {
 	case errors.Is(err, archive.ErrDamaged): // the next backup replaces it
 	case err != nil:
-		o.Say(fmt.Sprintf("there may also be an unfinished backup: %v", err))
+		o.Notify(fmt.Sprintf("there may also be an unfinished backup: %v", err))
 	case m != nil:
 		infos = append(infos, m.Summary())
 	}
@@ -62,54 +62,54 @@ func Verify(ctx context.Context, t target.Target, o archive.RunOptions) ([]archi
 		return nil, err
 	}
 	c.Backups = slices.DeleteFunc(c.Backups, func(i *archive.Summary) bool { return !now.Has(archive.ManifestName(i.Moment)) })
-	return describe(ctx, c, o), nil
+	return summarizeBackups(ctx, c, o), nil
 }
 
 // verifyFiles judges each backup by its files, whatever earlier checks have found in those.
 func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.RunOptions) error {
-	unmarked := maps.Clone(c.Sizes)
+	unmarked := maps.Clone(c.Listing)
 	var files []archive.File
 	seen := make(map[archive.File]bool)
 	for _, info := range c.Backups {
 		for _, f := range info.Files() {
-			if !seen[f] && c.Sizes[f.Name] == f.Bytes {
+			if !seen[f] && c.Listing[f.Name] == f.Bytes {
 				files, seen[f] = append(files, f), true
 			}
 			delete(unmarked, archive.DamagedPrefix+f.Name)
 		}
 	}
-	problems, err := c.ReadFiles(ctx, o, files)
+	problems, err := c.VerifyFiles(ctx, o, files)
 	if err != nil {
 		return err
 	}
 	for _, f := range files {
-		if marker := archive.DamagedPrefix + f.Name; problems[f] == nil && c.Sizes.Has(marker) {
+		if marker := archive.DamagedPrefix + f.Name; problems[f] == nil && c.Listing.Has(marker) {
 			if err := c.Target.Delete(ctx, marker); err != nil {
-				o.Say(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", f.Name, err))
+				o.Notify(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", f.Name, err))
 			}
 		}
 	}
 	for _, info := range c.Backups {
 		if info.Manifest != nil {
 			info.State, info.Problem, info.Err = archive.Complete, "", nil
-			info.Judge(info.Manifest.CheckListing(unmarked))
+			info.RecordProblem(info.Manifest.CheckListing(unmarked))
 		}
 	}
-	c.Judge(problems)
+	c.RecordFileProblems(problems)
 	return nil
 }
 
 // countKeys sets Keys or a problem. It returns an error only if ctx has ended.
 func countKeys(ctx context.Context, i *archive.Summary, t target.Target, o archive.RunOptions) error {
 	if i.Encrypted && o.SecretKeys.Empty() {
-		o.Say("all checksums are checked. To also decrypt the newest backup and count its keys, give --decrypt-with")
+		o.Notify("all checksums are checked. To also decrypt the newest backup and count its keys, give --decrypt-with")
 		return nil
 	}
 	var counts []int64
-	err := archive.SecondLook(func() error {
+	err := archive.RetryOnDamage(func() error {
 		r, err := newReader(ctx, t, i.Manifest, nil, o)
 		if err == nil {
-			counts, err = r.count(ctx, o, func(*record) error { return nil })
+			counts, err = r.countKeys(ctx, o, func(*record) error { return nil })
 		}
 		return err
 	})
@@ -124,15 +124,15 @@ func countKeys(ctx context.Context, i *archive.Summary, t target.Target, o archi
 	default:
 		archive.MarkDamage(ctx, t, o, err)
 	}
-	i.Judge(err)
+	i.RecordProblem(err)
 	return nil
 }
 
-// Held returns the losses in a target that no operator has released, oldest first.
-func Held(ctx context.Context, t target.Target, o archive.RunOptions) ([]archive.Loss, error) {
+// HeldLosses returns the losses in a target that no operator has released, oldest first.
+func HeldLosses(ctx context.Context, t target.Target, o archive.RunOptions) ([]archive.Loss, error) {
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	return c.Held(), nil
+	return c.HeldLosses(), nil
 }

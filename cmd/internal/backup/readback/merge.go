@@ -15,19 +15,19 @@ type record = kringv1.BackupRecord
 // cursor returns records in the order of their keys, and then nil.
 type cursor func() (*record, error)
 
-// LargeValue is the size from which a walk reads a value of the log again, instead of keeping it in memory.
-const LargeValue = 1 << 20
+// LargeValueBytes is the size from which a walk reads a value of the log again, instead of keeping it in memory.
+const LargeValueBytes = 1 << 20
 
 // walk calls visit for each key that a partition had at the moment, in order. It holds one page of each scan in memory,
 // and the last change of each key in the log.
 func (r *reader) walk(ctx context.Context, partition int, visit func(*record) error) error {
 	next, large := cursorOf(nil), make(map[*record]*archive.Page)
 	for _, l := range r.layers[partition] {
-		changes, err := r.changes(ctx, l.log, large)
+		changes, err := r.latestChanges(ctx, l.log, large)
 		if err != nil {
 			return err
 		}
-		next = withChanges(r.withValues(r.pages(ctx, l.scan), next), cursorOf(changes))
+		next = withChanges(r.withValues(r.pageCursor(ctx, l.scan), next), cursorOf(changes))
 	}
 	if r.spool != nil {
 		next = withChanges(next, r.spool.changes(partition, r.prefix))
@@ -37,7 +37,7 @@ func (r *reader) walk(ctx context.Context, partition int, visit func(*record) er
 		if p == nil {
 			return visit(rec)
 		}
-		return r.pages(ctx, []*archive.Page{p}).each(func(whole *record) error {
+		return r.pageCursor(ctx, []*archive.Page{p}).each(func(whole *record) error {
 			if !bytes.Equal(whole.Key, rec.Key) {
 				return nil
 			}
@@ -67,8 +67,8 @@ func (next cursor) each(visit func(*record) error) error {
 	}
 }
 
-func (r *reader) pages(ctx context.Context, pages []*archive.Page) cursor {
-	return recordsOf(pages, r.prefix, func(p *archive.Page) ([]record, error) { return r.read(ctx, p) })
+func (r *reader) pageCursor(ctx context.Context, pages []*archive.Page) cursor {
+	return recordsOf(pages, r.prefix, func(p *archive.Page) ([]record, error) { return r.readPage(ctx, p) })
 }
 
 // recordsOf returns the records of some pages that have a prefix.
@@ -93,14 +93,14 @@ func recordsOf(pages []*archive.Page, prefix []byte, read func(*archive.Page) ([
 	}
 }
 
-// changes returns the last record of each key in pages of the log, sorted. The record of a large value has only its key, and large
+// latestChanges returns the last record of each key in pages of the log, sorted. The record of a large value has only its key, and large
 // gets its page.
-func (r *reader) changes(ctx context.Context, pages []*archive.Page, large map[*record]*archive.Page) ([]*record, error) {
+func (r *reader) latestChanges(ctx context.Context, pages []*archive.Page, large map[*record]*archive.Page) ([]*record, error) {
 	last := make(map[string]*record)
 	for _, p := range pages {
-		err := r.pages(ctx, []*archive.Page{p}).each(func(rec *record) (err error) {
+		err := r.pageCursor(ctx, []*archive.Page{p}).each(func(rec *record) (err error) {
 			kept := &record{Key: slices.Clone(rec.Key)}
-			if len(rec.Value) >= LargeValue {
+			if len(rec.Value) >= LargeValueBytes {
 				large[kept] = p
 			} else {
 				kept, err = archive.CloneRecord(rec) // without the copy, one record would keep its whole page in memory
@@ -127,7 +127,7 @@ func (r *reader) withValues(scan, before cursor) cursor {
 			case err != nil:
 				return nil, err
 			case old == nil:
-				return nil, archive.Damagef(archive.ManifestName(r.m.Moment), "it lacks the value of the key %.100q", rec.Key)
+				return nil, archive.Damagef(archive.ManifestName(r.manifest.Moment), "it lacks the value of the key %.100q", rec.Key)
 			case bytes.Equal(old.Key, rec.Key):
 				return old, nil
 			}
@@ -137,7 +137,7 @@ func (r *reader) withValues(scan, before cursor) cursor {
 
 // withChanges applies changes to a state.
 func withChanges(state, changes cursor) cursor {
-	next := overlaid(state, changes)
+	next := mergeCursors(state, changes)
 	return func() (*record, error) {
 		for {
 			if rec, err := next(); err != nil || rec.GetKind() != kringv1.BackupRecord_KIND_DELETED {
@@ -147,8 +147,8 @@ func withChanges(state, changes cursor) cursor {
 	}
 }
 
-// overlaid merges two cursors. If both have a key, it returns the record of newer.
-func overlaid(older, newer cursor) cursor {
+// mergeCursors merges two cursors. If both have a key, it returns the record of newer.
+func mergeCursors(older, newer cursor) cursor {
 	var old, change *record // not returned yet
 	return func() (rec *record, err error) {
 		if old == nil {

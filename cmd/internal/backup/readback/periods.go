@@ -15,7 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
-// Period is a time without a gap: its moments are at most MaxPause apart, unless no key has changed between them.
+// Period is a time without a gap: its moments are at most MaxMomentSpacing apart, unless no key has changed between them.
 type Period struct {
 	From    time.Time `json:"from"`
 	To      time.Time `json:"to"`
@@ -35,7 +35,7 @@ func Periods(ctx context.Context, t target.Target, o archive.RunOptions, verify 
 	if err != nil {
 		return nil, err
 	}
-	chains, parallel := slices.DeleteFunc(c.Chains(), func(ch archive.Chain) bool { return !ch.Live }), o.Parallel
+	chains, parallel := slices.DeleteFunc(c.Chains(), func(ch archive.Chain) bool { return !ch.Unpruned }), o.Parallel
 	if verify { // it reads the segments of one backup in parallel
 		parallel = 1
 	}
@@ -67,30 +67,30 @@ func periodsOf(ctx context.Context, c *archive.Catalog, o archive.RunOptions, ch
 	if problem == nil && verify {
 		c, lastGood, problem = verifySegments(ctx, c, o, ch)
 	}
-	for s, err := range c.Spans(ctx, ch) {
+	for s, err := range c.StateIntervals(ctx, ch) {
 		afterDamage := problem != nil && s.From.After(lastGood)
 		if err = cmp.Or(err, s.Problem); err != nil || afterDamage || ch.Base.Err != nil {
 			problem = cmp.Or(problem, err)
 			break
 		}
-		if s.From.Sub(all[len(all)-1].To) > archive.MaxPause {
+		if s.From.Sub(all[len(all)-1].To) > archive.MaxMomentSpacing {
 			all = append(all, Period{From: s.From, State: archive.Complete})
 		}
 		all[len(all)-1].To = s.To
 	}
-	if err := p.Fatal(ctx, problem); err != nil || problem == nil {
+	if err := p.FatalError(ctx, problem); err != nil || problem == nil {
 		return all, err
 	}
 	sizes, err := archive.List(ctx, c.Target)
-	if err != nil || !sizes.LiveFolders()[ch.Base.Manifest.Folder] || !sizes.Has(archive.ManifestName(ch.Base.Moment)) { // pruned meanwhile
+	if err != nil || !sizes.UnprunedFolders()[ch.Base.Manifest.Folder] || !sizes.Has(archive.ManifestName(ch.Base.Moment)) { // pruned meanwhile
 		return nil, err
 	}
-	if i := new(archive.Interruption); errors.As(problem, &i) {
+	if i := new(archive.BrokenChainError); errors.As(problem, &i) {
 		problem = i.Cause
 	}
-	var judged archive.Summary
-	judged.Judge(problem)
-	all[len(all)-1].State, all[len(all)-1].Problem = judged.State, judged.Problem
+	var summary archive.Summary
+	summary.RecordProblem(problem)
+	all[len(all)-1].State, all[len(all)-1].Problem = summary.State, summary.Problem
 	return all, nil
 }
 
@@ -98,21 +98,21 @@ func periodsOf(ctx context.Context, c *archive.Catalog, o archive.RunOptions, ch
 // returns the catalog with only the mark that it has set, the last good moment, and the problem after that.
 func verifySegments(ctx context.Context, c *archive.Catalog, o archive.RunOptions, ch archive.Chain) (*archive.Catalog, time.Time, error) {
 	checked := *c
-	checked.Sizes = maps.Clone(c.Sizes)
-	maps.DeleteFunc(checked.Sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, archive.DamagedSegmentPrefix) })
-	r := replay{RunOptions: o, catalog: &checked, chain: ch, sealed: ch.Base.Encrypted && o.SecretKeys.Empty()}
+	checked.Listing = maps.Clone(c.Listing)
+	maps.DeleteFunc(checked.Listing, func(name string, _ int64) bool { return strings.HasPrefix(name, archive.DamagedSegmentPrefix) })
+	r := replay{RunOptions: o, catalog: &checked, chain: ch, skipDecryption: ch.Base.Encrypted && o.SecretKeys.Empty()}
 	r.visit = func(n archive.SegmentName, _ []archive.LogPage) error {
-		if !c.Sizes.Has(n.DamageMarker()) {
+		if !c.Listing.Has(n.DamageMarker()) {
 			return nil
 		}
 		if err := c.Target.Delete(ctx, n.DamageMarker()); err != nil {
-			o.Say(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", n, err))
+			o.Notify(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", n, err))
 		}
 		return nil
 	}
 	err := r.run(ctx)
-	if r.damaged != (archive.SegmentName{}) {
-		checked.Sizes[r.damaged.DamageMarker()] = 0
+	if r.damagedSegment != (archive.SegmentName{}) {
+		checked.Listing[r.damagedSegment.DamageMarker()] = 0
 	}
-	return &checked, r.lastGood, err
+	return &checked, r.lastGoodMoment, err
 }

@@ -14,24 +14,24 @@ import (
 
 // Small pages of neighbouring partitions lie side by side. They are read in blocks, which saves most requests to S3.
 const (
-	smallPage    = 16 << 10
-	blockBytes   = 128 << 10
-	cachedBlocks = 256
+	smallPageBytes  = 16 << 10
+	blockBytes      = 128 << 10
+	maxCachedBlocks = 256
 )
 
-// largePage is the size from which a page must have a large value. Its decoding takes several times its size.
-const largePage = 4 << 20
+// largePageBytes is the size from which a page must have a large value. Its decoding takes several times its size.
+const largePageBytes = 4 << 20
 
 // reader reads the keys with one prefix from one backup. It is safe for concurrent use.
 type reader struct {
-	target target.Target
-	m      *archive.Manifest
-	prefix []byte
-	unpack archive.Unpacker
-	layers [][]layer // of each partition, oldest first
-	spool  *spool    // the changes after the backup; nil: none
-	blocks *otter.Cache[block, []byte]
-	large  *semaphore.Weighted // of the pages above largePage that are being decoded; nil: any number
+	target         target.Target
+	manifest       *archive.Manifest
+	prefix         []byte
+	unpack         archive.Unpacker
+	layers         [][]layer // of each partition, oldest first
+	spool          *spool    // the changes after the backup; nil: none
+	blockCache     *otter.Cache[block, []byte]
+	largePageSlots *semaphore.Weighted // of the pages above largePageBytes that are being decoded; nil: any number
 }
 
 // layer is one scan, and the log from its beginning up to the next scan.
@@ -57,10 +57,10 @@ func newReader(ctx context.Context, t target.Target, m *archive.Manifest, prefix
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{target: t, m: m, prefix: prefix, unpack: unpack, layers: make([][]layer, len(m.Partitions))}
+	r := &reader{target: t, manifest: m, prefix: prefix, unpack: unpack, layers: make([][]layer, len(m.Partitions))}
 	for _, index := range indexes {
 		for i := range index {
-			if err := r.add(&index[i]); err != nil {
+			if err := r.addPage(&index[i]); err != nil {
 				return nil, err
 			}
 		}
@@ -70,11 +70,11 @@ func newReader(ctx context.Context, t target.Target, m *archive.Manifest, prefix
 			return nil, archive.Damagef(archive.ManifestName(m.Moment), "it lacks partition %d", id)
 		}
 	}
-	r.blocks, err = otter.New(&otter.Options[block, []byte]{MaximumSize: cachedBlocks})
+	r.blockCache, err = otter.New(&otter.Options[block, []byte]{MaximumSize: maxCachedBlocks})
 	return r, err
 }
 
-func (r *reader) add(p *archive.Page) error {
+func (r *reader) addPage(p *archive.Page) error {
 	layers := r.layers[p.Partition]
 	switch {
 	case p.Kind == archive.KindFull:
@@ -85,7 +85,7 @@ func (r *reader) add(p *archive.Page) error {
 		layers = append(layers, layer{})
 	}
 	switch last := &layers[len(layers)-1]; {
-	case !p.MayHave(r.prefix):
+	case !p.MayHavePrefix(r.prefix):
 	case p.Kind == archive.KindLog:
 		last.log = append(last.log, p)
 	default:
@@ -95,14 +95,14 @@ func (r *reader) add(p *archive.Page) error {
 	return nil
 }
 
-func (r *reader) read(ctx context.Context, p *archive.Page) ([]record, error) {
-	if r.large != nil && p.Bytes > largePage {
-		if err := r.large.Acquire(ctx, 1); err != nil {
+func (r *reader) readPage(ctx context.Context, p *archive.Page) ([]record, error) {
+	if r.largePageSlots != nil && p.Bytes > largePageBytes {
+		if err := r.largePageSlots.Acquire(ctx, 1); err != nil {
 			return nil, err
 		}
-		defer r.large.Release(1)
+		defer r.largePageSlots.Release(1)
 	}
-	if p.Bytes > smallPage {
+	if p.Bytes > smallPageBytes {
 		b, err := r.target.Get(ctx, p.File, p.Offset, p.Bytes)
 		if err != nil {
 			return nil, err
@@ -110,9 +110,9 @@ func (r *reader) read(ctx context.Context, p *archive.Page) ([]record, error) {
 		return p.Decode(b, r.unpack)
 	}
 	within := p.Offset % blockBytes
-	b, err := r.blocks.Get(ctx, block{p.File, p.Offset - within}, otter.LoaderFunc[block, []byte](
+	b, err := r.blockCache.Get(ctx, block{p.File, p.Offset - within}, otter.LoaderFunc[block, []byte](
 		func(ctx context.Context, b block) ([]byte, error) {
-			return r.target.Get(ctx, b.file, b.offset, blockBytes+smallPage)
+			return r.target.Get(ctx, b.file, b.offset, blockBytes+smallPageBytes)
 		}))
 	if err != nil {
 		return nil, err
@@ -123,9 +123,9 @@ func (r *reader) read(ctx context.Context, p *archive.Page) ([]record, error) {
 	return p.Decode(b[within:within+p.Bytes], r.unpack)
 }
 
-// count reads and checks all keys. It returns their number in each partition. A large collection is one key: its pages and
+// countKeys reads and checks all keys. It returns their number in each partition. A large collection is one key: its pages and
 // its anchor do not count.
-func (r *reader) count(ctx context.Context, o archive.RunOptions, check func(*record) error) ([]int64, error) {
+func (r *reader) countKeys(ctx context.Context, o archive.RunOptions, check func(*record) error) ([]int64, error) {
 	counts := make([]int64, len(r.layers))
 	var done atomic.Int64
 	return counts, archive.InParallel(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {

@@ -32,16 +32,16 @@ type RestoreOptions struct {
 	Versions  string        // VersionsAuto, VersionsRaise or VersionsKeep
 	Timeout   time.Duration // for copies to catch up after versions were raised
 
-	Settings bool            // also restore the limits for transfers
-	Tokens   bool            // also restore the tokens
-	NoKeys   bool            // restore only those
-	Control  archive.Control // needed for Settings and Tokens
+	Settings bool                   // also restore the limits for transfers
+	Tokens   bool                   // also restore the tokens
+	NoKeys   bool                   // restore only those
+	Control  archive.SettingsClient // needed for Settings and Tokens
 
 	BatchKeys, SpoolBytes int // 0: the constants
 }
 
-// Restored says what one run has done, or would do.
-type Restored struct {
+// RestoreResult says what one run has done, or would do.
+type RestoreResult struct {
 	Moment time.Time `json:"moment"` // of the data
 	// Saved is set for the backup of a standby. It is the moment that selects the backup, and Moment is one of the source.
 	Saved    time.Time `json:"saved,omitzero"`
@@ -62,71 +62,73 @@ type Restored struct {
 	Held         []archive.Loss `json:"held,omitempty"`         // the losses just after Moment that no operator has released
 }
 
-func (r *Restored) omit(format string, args ...any) {
+func (r *RestoreResult) addNotRestored(format string, args ...any) {
 	r.NotRestored = append(r.NotRestored, fmt.Sprintf(format, args...))
 }
 
-// restoring is one run of Restore.
-type restoring struct {
+// restoreRun is one run of Restore.
+type restoreRun struct {
 	RestoreOptions
-	cluster   archive.Cluster
-	id        string // of the cluster
-	target    target.Target
-	catalog   *archive.Catalog
-	point     archive.Point
-	gap       *Gap                   // nil: none
-	successor string                 // the marker that passes the target on, as of the beginning; empty: the restore does not
-	source    int64                  // of the point, as in archive.CutFacts
-	m         *archive.Manifest      // of the point's backup
-	spool     *spool                 // nil: the point has no segments
-	settings  *archive.SavedSettings // nil: the backup has none
-	reader    *reader
-	resumes   bool
-	first     int // partitions of the backup that earlier runs have restored
-	held      bool
-	pins      []archive.Pin // to delete at the end
+	cluster         archive.Cluster
+	clusterID       string // of the cluster
+	target          target.Target
+	catalog         *archive.Catalog
+	point           archive.RestorePoint
+	gap             *Gap                   // nil: none
+	successorMarker string                 // the marker that passes the target on, as of the beginning; empty: the restore does not
+	sourceMillis    int64                  // of the point, as in archive.CutMetadata
+	manifest        *archive.Manifest      // of the point's backup
+	spool           *spool                 // nil: the point has no segments
+	settings        *archive.SavedSettings // nil: the backup has none
+	reader          *reader
+	isResumed       bool
+	firstPartition  int // partitions of the backup that earlier runs have restored
+	pinned          bool
+	pins            []archive.Pin // to delete at the end
 }
 
 // Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The coordinators
 // have a note of its progress until it is complete. The tokens come last, so that no application sees half of its keys.
-func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreOptions) (*Restored, error) {
-	r := &restoring{RestoreOptions: o, cluster: c, target: t}
+func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreOptions) (*RestoreResult, error) {
+	r := &restoreRun{RestoreOptions: o, cluster: c, target: t}
 	counts, err := r.prepare(ctx)
 	defer r.closeSpool()
 	if err != nil {
-		r.giveUp(ctx)
-		if errors.Is(err, archive.ErrDamaged) && !errors.As(err, new(*archive.Interruption)) {
+		r.unpinAfterFailure(ctx)
+		if errors.Is(err, archive.ErrDamaged) && !errors.As(err, new(*archive.BrokenChainError)) {
 			err = fmt.Errorf("%w\n'kring backup verify' shows which backups are intact; --at selects one", err)
 		}
 		return nil, fmt.Errorf("%w\nThis run has written no keys", err)
 	}
 	result := r.newResult()
 	if !r.NoKeys {
-		if err := r.load(ctx, counts, result); err != nil {
+		if err := r.loadKeys(ctx, counts, result); err != nil {
 			return nil, err
 		}
 	}
-	if r.successor != "" {
-		result.Continues = r.succeed(ctx)
+	if r.successorMarker != "" {
+		result.Continues = r.markAsSuccessor(ctx)
 	}
-	if err := r.restoreSettings(ctx, r.settings, r.whole() && r.m.Cluster != r.id, result); err != nil {
-		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, archive.Stamp(r.point.Moment))
+	if err := r.restoreSettings(ctx, r.settings, r.coversAllKeys() && r.manifest.Cluster != r.clusterID, result); err != nil {
+		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, archive.FormatMoment(r.point.Moment))
 	}
 	return result, nil
 }
 
 // dataMoment returns the moment at which a cluster had the keys of the point.
-func (r *restoring) dataMoment() time.Time { return archive.StateOf(r.point.Moment, r.source) }
+func (r *restoreRun) dataMoment() time.Time {
+	return archive.DataMoment(r.point.Moment, r.sourceMillis)
+}
 
-func (r *restoring) newResult() *Restored {
-	result := &Restored{Moment: r.dataMoment(), Gap: r.gap, DryRun: r.DryRun, Target: r.target.String()}
-	if r.source != 0 {
+func (r *restoreRun) newResult() *RestoreResult {
+	result := &RestoreResult{Moment: r.dataMoment(), Gap: r.gap, DryRun: r.DryRun, Target: r.target.String()}
+	if r.sourceMillis != 0 {
 		result.Saved = r.point.Moment
 	}
 	if r.NoKeys && !r.Tokens {
-		result.Moment, result.Saved = r.m.Moment, time.Time{}
+		result.Moment, result.Saved = r.manifest.Moment, time.Time{}
 	}
-	for _, l := range r.catalog.Held() {
+	for _, l := range r.catalog.HeldLosses() {
 		if !r.NoKeys && !r.DryRun && l.Before.Equal(r.point.Moment) {
 			result.Held = append(result.Held, l)
 		}
@@ -136,59 +138,59 @@ func (r *restoring) newResult() *Restored {
 
 // checkLosses warns of a moment after a held loss. A merge of the newest moment into the cluster of the loss is probably meant to undo
 // that, and would restore none of the lost keys. So it fails.
-func (r *restoring) checkLosses() error {
-	if r.resumes || r.NoKeys {
+func (r *restoreRun) checkLosses() error {
+	if r.isResumed || r.NoKeys {
 		return nil
 	}
-	for _, l := range slices.Backward(r.catalog.Held()) {
+	for _, l := range slices.Backward(r.catalog.HeldLosses()) {
 		text := fmt.Sprintf("%s, so this later moment may lack keys. %s", l, l.Advice(r.target.String()))
 		switch {
-		case l.Follows(r.dataMoment()):
-		case r.At.IsZero() && r.Merge && r.m.Cluster == r.id:
-			return fmt.Errorf("%s\nTo restore the newest moment all the same, add --at %s", text, archive.Stamp(r.point.Moment))
+		case l.HappenedAfter(r.dataMoment()):
+		case r.At.IsZero() && r.Merge && r.manifest.Cluster == r.clusterID:
+			return fmt.Errorf("%s\nTo restore the newest moment all the same, add --at %s", text, archive.FormatMoment(r.point.Moment))
 		default:
-			r.Say("warning: " + text)
+			r.Notify("warning: " + text)
 		}
 	}
 	return nil
 }
 
-func (r *restoring) whole() bool { return len(r.Prefix) == 0 && len(r.ToPrefix) == 0 }
+func (r *restoreRun) coversAllKeys() bool { return len(r.Prefix) == 0 && len(r.ToPrefix) == 0 }
 
 // prepare does everything before the first write. It returns the number of keys to restore from each partition.
-func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
+func (r *restoreRun) prepare(ctx context.Context) ([]int64, error) {
 	switch err := r.open(ctx); {
 	case err != nil || r.NoKeys && !r.Tokens:
 		return nil, err
 	case r.NoKeys:
 		return nil, r.readSegments(ctx)
 	}
-	raise, err := r.mustRaise(ctx, r.m)
+	raise, err := r.mustRaiseVersions(ctx, r.manifest)
 	if err == nil {
 		err = r.checkGap(ctx)
 	}
-	writesAllKeys := r.whole() && !r.DryRun
-	if err == nil && writesAllKeys && r.catalog.Last().Cluster != r.id {
-		r.successor, err = r.catalog.SuccessorMarker(ctx, r.id)
+	writesAllKeys := r.coversAllKeys() && !r.DryRun
+	if err == nil && writesAllKeys && r.catalog.LastBackup().Cluster != r.clusterID {
+		r.successorMarker, err = r.catalog.SuccessorMarker(ctx, r.clusterID)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if !r.DryRun {
-		if err := r.hold(ctx); err != nil {
+		if err := r.pinBackup(ctx); err != nil {
 			return nil, err
 		}
 	}
-	counts, err := r.count(ctx)
+	counts, err := r.verifyAndCountKeys(ctx)
 	switch {
 	case err != nil:
 		return nil, err
 	case sum(counts) == 0:
-		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", archive.Stamp(r.dataMoment()), withPrefix(r.Prefix))
+		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", archive.FormatMoment(r.dataMoment()), describePrefix(r.Prefix))
 	case raise && r.DryRun:
-		r.Say("the restore would first raise the versions of this cluster")
+		r.Notify("the restore would first raise the versions of this cluster")
 	case raise:
-		if err := RaiseVersions(ctx, r.cluster, r.RunOptions, r.m.HighestVersion(), r.Timeout); err != nil {
+		if err := RaiseVersions(ctx, r.cluster, r.RunOptions, r.manifest.HighestVersion(), r.Timeout); err != nil {
 			return nil, fmt.Errorf("%w\nThe versions are not raised yet. Raising needs an administrator and all nodes: run the command "+
 				"again with those, or give --versions keep (old ETags may match)", err)
 		}
@@ -197,7 +199,7 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 }
 
 // open chooses the moment, and reads the manifest of its backup.
-func (r *restoring) open(ctx context.Context) (err error) {
+func (r *restoreRun) open(ctx context.Context) (err error) {
 	near := r.At
 	if near.IsZero() {
 		near = time.Now()
@@ -208,54 +210,54 @@ func (r *restoring) open(ctx context.Context) (err error) {
 	if r.point, err = r.catalog.Locate(ctx, r.At, r.RunOptions); err != nil {
 		return err
 	}
-	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
+	notes, err := r.cluster.UpdateNotes(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return err
 	}
-	r.id = notes.GetClusterId()
+	r.clusterID = notes.GetClusterId()
 	if !r.NoKeys {
 		if err := r.resume(ctx, notes); err != nil {
 			return err
 		}
 	}
-	if r.m, err = archive.ReadManifest(ctx, r.target, archive.ManifestName(r.point.Backup)); err != nil {
+	if r.manifest, err = archive.ReadManifest(ctx, r.target, archive.ManifestName(r.point.BackupMoment)); err != nil {
 		return err
 	}
-	r.first = min(r.first, len(r.m.Partitions))
-	if !r.m.Encrypted() && !r.SecretKeys.Empty() {
-		r.Say(fmt.Sprintf("the backup of %s is not encrypted", archive.Stamp(r.point.Moment)))
+	r.firstPartition = min(r.firstPartition, len(r.manifest.Partitions))
+	if !r.manifest.Encrypted() && !r.SecretKeys.Empty() {
+		r.Notify(fmt.Sprintf("the backup of %s is not encrypted", archive.FormatMoment(r.point.Moment)))
 	}
-	if r.m.Source != 0 { // a cluster that is no standby at its backup is none later
-		cut, err := r.catalog.CutOf(ctx, r.point, r.m)
+	if r.manifest.Source != 0 { // a cluster that is no standby at its backup is none later
+		cut, err := r.catalog.CutOf(ctx, r.point, r.manifest)
 		if ignoreDamage(err) != nil { // the restore reports damage with the last good moment
 			return err
 		}
-		r.source = cut.Source
+		r.sourceMillis = cut.SourceMillis
 	}
-	if r.settings, err = r.checkSettings(ctx, r.m); err != nil {
+	if r.settings, err = r.checkSettings(ctx, r.manifest); err != nil {
 		return err
 	}
 	return r.checkLosses()
 }
 
-// count reads and checks the keys of the range. It ignores what earlier checks have found, because the range may not need
+// verifyAndCountKeys reads and checks the keys of the range. It ignores what earlier checks have found, because the range may not need
 // the damaged part of a file.
-func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
-	sizes := maps.Clone(r.catalog.Sizes)
+func (r *restoreRun) verifyAndCountKeys(ctx context.Context) (counts []int64, err error) {
+	sizes := maps.Clone(r.catalog.Listing)
 	maps.DeleteFunc(sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, archive.DamagedPrefix) })
-	if err := r.m.CheckListing(sizes); err != nil {
+	if err := r.manifest.CheckListing(sizes); err != nil {
 		return nil, err
 	}
 	if err := r.readSegments(ctx); err != nil {
 		return nil, err
 	}
-	err = archive.SecondLook(func() (err error) {
+	err = archive.RetryOnDamage(func() (err error) {
 		if r.reader, err = r.newReader(ctx, r.Prefix); err == nil {
-			counts, err = r.reader.count(ctx, r.RunOptions, r.checkKey)
+			counts, err = r.reader.countKeys(ctx, r.RunOptions, r.checkKey)
 		}
 		return err
 	})
-	if r.m.CheckListing(r.catalog.Sizes) == nil {
+	if r.manifest.CheckListing(r.catalog.Listing) == nil {
 		archive.MarkDamage(ctx, r.target, r.RunOptions, err)
 	}
 	return counts, err
@@ -263,7 +265,7 @@ func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
 
 // resume continues an unfinished restore with the same options, at its moment. Otherwise it checks that the range may be
 // written.
-func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes) error {
+func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) error {
 	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
 	if err != nil || !occupied { // whatever an earlier run has written is gone
 		return err
@@ -283,33 +285,33 @@ func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes) erro
 		case !bytes.Equal(n.GetOptions(), r.Hash()):
 			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
 		case r.At.IsZero() && n.GetInherited():
-			advice = "restored coordinators cannot know whether it has ended since. To resume it, give --at " + archive.Stamp(moment)
+			advice = "restored coordinators cannot know whether it has ended since. To resume it, give --at " + archive.FormatMoment(moment)
 		case !r.At.IsZero() && !moment.Equal(r.point.Moment):
-			advice = "resume it with --at " + archive.Stamp(moment)
+			advice = "resume it with --at " + archive.FormatMoment(moment)
 		}
 		if advice != "" {
 			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s. Or forget it:\n"+
-				"kring restore --abandon --to-prefix %s", archive.Stamp(moment), advice, wording.ShellWord(string(r.ToPrefix)))
+				"kring restore --abandon --to-prefix %s", archive.FormatMoment(moment), advice, wording.ShellWord(string(r.ToPrefix)))
 		}
-		r.point, r.resumes, r.first = earlier, true, int(n.GetDone())
-		r.Say(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", archive.Stamp(moment), n.GetDone(), n.GetPartitions()))
+		r.point, r.isResumed, r.firstPartition = earlier, true, int(n.GetDone())
+		r.Notify(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", archive.FormatMoment(moment), n.GetDone(), n.GetPartitions()))
 		return nil
 	}
 	if r.Merge {
 		return nil
 	}
 	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, and "+
-		"--to-prefix restores beside them", withPrefix(r.ToPrefix))
+		"--to-prefix restores beside them", describePrefix(r.ToPrefix))
 }
 
-func withPrefix(prefix []byte) string {
+func describePrefix(prefix []byte) string {
 	if len(prefix) == 0 {
 		return ""
 	}
 	return fmt.Sprintf(" with the prefix %q", prefix)
 }
 
-func (r *restoring) checkKey(rec *record) error {
+func (r *restoreRun) checkKey(rec *record) error {
 	if n := len(rec.Key) - len(r.Prefix) + len(r.ToPrefix); n < 1 || n > ring.MaxKeyBytes {
 		return fmt.Errorf("with --to-prefix, the key %.100q would have %d bytes: 1 to %d are possible", rec.Key, n, ring.MaxKeyBytes)
 	}
@@ -324,7 +326,7 @@ func (o *RestoreOptions) Hash() []byte {
 
 // Abandon removes the notes of the unfinished restores within a prefix, and returns them. Their keys stay.
 func Abandon(ctx context.Context, c archive.Cluster, prefix []byte) (abandoned []*kringv1.RestoreNote, err error) {
-	notes, err := c.Note(ctx, &kringv1.NoteBackupRequest{})
+	notes, err := c.UpdateNotes(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -332,7 +334,7 @@ func Abandon(ctx context.Context, c archive.Cluster, prefix []byte) (abandoned [
 		if !bytes.HasPrefix(n.GetToPrefix(), prefix) {
 			continue
 		}
-		if _, err := c.Note(ctx, &kringv1.NoteBackupRequest{Restore: n, Forget: true}); err != nil {
+		if _, err := c.UpdateNotes(ctx, &kringv1.NoteBackupRequest{Restore: n, Forget: true}); err != nil {
 			return abandoned, err
 		}
 		abandoned = append(abandoned, n)

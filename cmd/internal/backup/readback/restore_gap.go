@@ -18,55 +18,55 @@ type Gap struct {
 }
 
 func (g *Gap) String() string {
-	return fmt.Sprintf("the target has no moment between %s and %s (%s), so the writes of that time are missing", archive.Stamp(g.From),
-		archive.Stamp(g.To), g.To.Sub(g.From).Round(time.Second))
+	return fmt.Sprintf("the target has no moment between %s and %s (%s), so the writes of that time are missing", archive.FormatMoment(g.From),
+		archive.FormatMoment(g.To), g.To.Sub(g.From).Round(time.Second))
 }
 
 // checkGap warns if the point lies long before At, unless the keys provably had the same state at both times.
-func (r *restoring) checkGap(ctx context.Context) error {
-	if r.NoKeys || r.At.Sub(r.dataMoment()) <= archive.MaxPause {
+func (r *restoreRun) checkGap(ctx context.Context) error {
+	if r.NoKeys || r.At.Sub(r.dataMoment()) <= archive.MaxMomentSpacing {
 		return nil
 	}
 	accept := "omit --fail-on-gap" // the logs of a standby say nothing about the writes of its source
-	if r.source == 0 {
+	if r.sourceMillis == 0 {
 		if idle, err := r.provablyIdle(ctx); err != nil || idle {
 			return err
 		}
-		accept = "give --at " + archive.Stamp(r.point.Moment)
+		accept = "give --at " + archive.FormatMoment(r.point.Moment)
 	}
 	r.gap = &Gap{From: r.dataMoment(), To: r.At.UTC()}
 	if r.FailOnGap {
 		return fmt.Errorf("%s. To accept that, %s", r.gap, accept)
 	}
-	r.Say("warning: " + r.gap.String())
+	r.Notify("warning: " + r.gap.String())
 	return nil
 }
 
 // provablyIdle reports whether the logs have stayed at the point's positions until after At. The next backup can prove that.
 // So can the cluster itself, which matters because an idle continuous backup writes a segment only every few minutes.
-func (r *restoring) provablyIdle(ctx context.Context) (bool, error) {
-	cut, err := r.catalog.CutOf(ctx, r.point, r.m)
+func (r *restoreRun) provablyIdle(ctx context.Context) (bool, error) {
+	cut, err := r.catalog.CutOf(ctx, r.point, r.manifest)
 	if err != nil {
 		return false, ignoreDamage(err) // the restore reports it with the last good moment
 	}
 	positions := cut.Positions
 	if i := slices.IndexFunc(r.catalog.Backups, func(i *archive.Summary) bool { return i.Manifest != nil && i.Moment.After(r.At) }); i >= 0 {
 		next := r.catalog.Backups[i].Manifest
-		return next.Cluster == r.m.Cluster && next.Rank().After(r.m.Rank()) && slices.EqualFunc(positions, next.Partitions, func(p, q archive.Position) bool {
-			return p.StillAt(&kringv1.BackupPosition{Seq: q.Seq, Epoch: q.Epoch, Run: q.DecodedMark().GetRun()})
+		return next.Cluster == r.manifest.Cluster && next.OrderTime().After(r.manifest.OrderTime()) && slices.EqualFunc(positions, next.Partitions, func(p, q archive.Position) bool {
+			return p.UnchangedAt(&kringv1.BackupPosition{Seq: q.Seq, Epoch: q.Epoch, Run: q.DecodedMark().GetRun()})
 		}), nil
 	}
-	if r.id != r.m.Cluster {
+	if r.clusterID != r.manifest.Cluster {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, archive.NoteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, archive.CoordinatorTimeout)
 	defer cancel()
 	now, err := r.cluster.Positions(ctx, false)
 	if err != nil {
-		r.Say(fmt.Sprintf("cannot ask the cluster whether keys have changed after %s: %v", archive.Stamp(r.point.Moment), err))
+		r.Notify(fmt.Sprintf("cannot ask the cluster whether keys have changed after %s: %v", archive.FormatMoment(r.point.Moment), err))
 		return false, nil
 	}
-	return slices.EqualFunc(positions, now.GetPartitions(), func(p archive.Position, at *kringv1.BackupPosition) bool { return p.StillAt(at) }), nil
+	return slices.EqualFunc(positions, now.GetPartitions(), func(p archive.Position, at *kringv1.BackupPosition) bool { return p.UnchangedAt(at) }), nil
 }
 
 func ignoreDamage(err error) error {

@@ -19,96 +19,96 @@ import (
 )
 
 const (
-	batchKeys  = 8192
-	batchBytes = 1 << 20
-	noteEvery  = 2 * time.Second
+	defaultBatchKeys       = 8192
+	maxBatchBytes          = 1 << 20
+	progressReportInterval = 2 * time.Second
 )
 
 // loader is one pass over the keys of a restore.
 type loader struct {
-	*restoring
-	total int64  // keys
-	age   uint64 // milliseconds to add to every expiry
+	*restoreRun
+	totalKeys          int64  // keys
+	ttlExtensionMillis uint64 // milliseconds to add to every expiry
 
-	mu       sync.Mutex
-	result   Restored
-	restored []bool // by partition
-	forest   forest
+	mu            sync.Mutex
+	result        RestoreResult
+	partitionDone []bool // by partition
+	pendingTrees  pendingTreeSet
 }
 
-// load writes the keys. If all nodes restart meanwhile, their disks may have been set back. So it then checks all keys again.
-func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) error {
-	r.BatchKeys = cmp.Or(r.BatchKeys, batchKeys)
+// loadKeys writes the keys. If all nodes restart meanwhile, their disks may have been set back. So it then checks all keys again.
+func (r *restoreRun) loadKeys(ctx context.Context, counts []int64, result *RestoreResult) error {
+	r.BatchKeys = cmp.Or(r.BatchKeys, defaultBatchKeys)
 	if r.DryRun {
 		l := r.newLoader(counts, result)
-		err := l.write(ctx, counts)
+		err := l.restoreAll(ctx, counts)
 		*result = l.result
 		return err
 	}
-	for before := archive.AskStarts(ctx, r.cluster, r.RunOptions); ; {
+	for before := archive.FetchNodeStartIDs(ctx, r.cluster, r.RunOptions); ; {
 		l := r.newLoader(counts, result)
-		stop := l.report(ctx)
-		err := l.write(ctx, counts)
+		stop := l.startProgressReports(ctx)
+		err := l.restoreAll(ctx, counts)
 		stop()
 		if err != nil {
-			return l.interrupted(ctx, err)
+			return l.reportInterruption(ctx, err)
 		}
-		after := archive.AskStarts(ctx, r.cluster, r.RunOptions)
+		after := archive.FetchNodeStartIDs(ctx, r.cluster, r.RunOptions)
 		if !before.AllEnded(after) {
 			*result = l.result
 			break
 		}
-		r.Say("all nodes have restarted during the restore: checking the keys again")
-		before, r.first = after, len(counts)
+		r.Notify("all nodes have restarted during the restore: checking the keys again")
+		before, r.firstPartition = after, len(counts)
 	}
-	if err := r.release(ctx); err != nil {
+	if err := r.unpinBackup(ctx); err != nil {
 		return fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. Run the same command again", err)
 	}
 	return nil
 }
 
-func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
-	l := &loader{restoring: r, total: sum(counts), restored: make([]bool, len(counts)), result: *result}
+func (r *restoreRun) newLoader(counts []int64, result *RestoreResult) *loader {
+	l := &loader{restoreRun: r, totalKeys: sum(counts), partitionDone: make([]bool, len(counts)), result: *result}
 	if r.ExtendTTL {
-		l.age = uint64(max(time.Since(r.dataMoment()).Milliseconds(), 0))
+		l.ttlExtensionMillis = uint64(max(time.Since(r.dataMoment()).Milliseconds(), 0))
 	}
 	return l
 }
 
-// write restores all partitions. Small ones share a batch, because their keys may spread over all partitions of the cluster.
-func (l *loader) write(ctx context.Context, counts []int64) error {
+// restoreAll restores all partitions. Small ones share a batch, because their keys may spread over all partitions of the cluster.
+func (l *loader) restoreAll(ctx context.Context, counts []int64) error {
 	bounds, keys := []int{0}, int64(0)
-	most := min(int64(l.BatchKeys), l.total/int64(max(l.Parallel, 1))+1) // a few large values need all workers to fill a link
+	maxKeys := min(int64(l.BatchKeys), l.totalKeys/int64(max(l.Parallel, 1))+1) // a few large values need all workers to fill a link
 	for id := range counts {
 		keys += counts[id]
-		if id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > most {
+		if id+1 == len(counts) || id+1 == l.firstPartition || keys+counts[id+1] > maxKeys {
 			bounds, keys = append(bounds, id+1), 0
 		}
 	}
-	err := archive.InParallel(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
+	err := archive.InParallel(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.restorePartitions(ctx, bounds[i], bounds[i+1]) })
 	if err != nil {
 		return err
 	}
-	return l.plant(ctx)
+	return l.restoreTrees(ctx)
 }
 
-// interrupted notes the last progress, and adds to err how to continue.
-func (l *loader) interrupted(ctx context.Context, err error) error {
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
+// reportInterruption notes the last progress, and adds to err how to continue.
+func (l *loader) reportInterruption(ctx context.Context, err error) error {
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), progressReportInterval)
 	defer cancel()
-	if l.note(last, l.done(), false) != nil {
-		l.Say("the coordinators did not note the last progress: the next run repeats some keys")
+	if l.reportProgress(last, l.firstUnrestored(), false) != nil {
+		l.Notify("the coordinators did not note the last progress: the next run repeats some keys")
 	}
 	var at string
 	if moment := l.point.Moment; !l.At.IsZero() && !l.At.Equal(moment) { // an age selects another backup later
-		at = ", with --at " + archive.Stamp(moment)
+		at = ", with --at " + archive.FormatMoment(moment)
 	}
 	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+
-		"Run the same command again to resume it%s", err, l.done(), len(l.restored), l.result.Written, at)
+		"Run the same command again to resume it%s", err, l.firstUnrestored(), len(l.partitionDone), l.result.Written, at)
 }
 
-// report sends the progress to the coordinators until stop is called. The restore continues without them.
-func (l *loader) report(ctx context.Context) (stop func()) {
+// startProgressReports sends the progress to the coordinators until stop is called. The restore continues without them.
+func (l *loader) startProgressReports(ctx context.Context) (stop func()) {
 	end := make(chan struct{}) // a canceled note could be decided after the last one
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -116,10 +116,10 @@ func (l *loader) report(ctx context.Context) (stop func()) {
 			select {
 			case <-end:
 				return
-			case <-time.After(noteEvery):
+			case <-time.After(progressReportInterval):
 			}
-			if err := l.note(ctx, l.done(), false); err != nil && ctx.Err() == nil {
-				l.Say(fmt.Sprintf("the coordinators did not note the progress: %v", err))
+			if err := l.reportProgress(ctx, l.firstUnrestored(), false); err != nil && ctx.Err() == nil {
+				l.Notify(fmt.Sprintf("the coordinators did not note the progress: %v", err))
 			}
 		}
 	})
@@ -129,20 +129,20 @@ func (l *loader) report(ctx context.Context) (stop func()) {
 	}
 }
 
-// done returns the first partition that is not restored.
-func (l *loader) done() int {
+// firstUnrestored returns the first partition that is not restored.
+func (l *loader) firstUnrestored() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := slices.Index(l.restored[l.first:], false); i >= 0 {
-		return l.first + i
+	if i := slices.Index(l.partitionDone[l.firstPartition:], false); i >= 0 {
+		return l.firstPartition + i
 	}
-	return len(l.restored)
+	return len(l.partitionDone)
 }
 
-// partitions restores the partitions from from up to to.
-func (l *loader) partitions(ctx context.Context, from, to int) error {
+// restorePartitions restores the partitions from from up to to.
+func (l *loader) restorePartitions(ctx context.Context, from, to int) error {
 	send := l.send
-	if to <= l.first && !l.Overwrite && !l.DryRun { // only a write makes sure that a key has the backup's value
+	if to <= l.firstPartition && !l.Overwrite && !l.DryRun { // only a write makes sure that a key has the backup's value
 		send = l.sendMissing
 	}
 	var batch []*record
@@ -153,16 +153,16 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 			if tree.HiddenPrefixOf(from) != "" {
 				return nil
 			}
-			if !l.adapt(rec) {
+			if !l.rewriteKeyAndExpiry(rec) {
 				expired++
 				return nil
 			}
 			rec, err := archive.CloneRecord(rec) // with a prefix, each key of a batch may be of another page
-			if err != nil || !l.DryRun && l.forest.keep(rec, from) {
+			if err != nil || !l.DryRun && l.pendingTrees.addIfHead(rec, from) {
 				return err
 			}
 			batch, size = append(batch, rec), size+rec.SizeVT()
-			if len(batch) < l.BatchKeys && !knob.Reached("restore.batch-bytes", size, batchBytes) {
+			if len(batch) < l.BatchKeys && !knob.Reached("restore.batch-bytes", size, maxBatchBytes) {
 				return nil
 			}
 			full := batch
@@ -180,34 +180,34 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 	defer l.mu.Unlock()
 	l.result.Expired += expired
 	for id := from; id < to; id++ {
-		l.restored[id] = true
+		l.partitionDone[id] = true
 	}
 	return nil
 }
 
-// adapt gives a record its new key and expiry. It returns false if the key has expired. Redis's messages end
+// rewriteKeyAndExpiry gives a record its new key and expiry. It returns false if the key has expired. Redis's messages end
 // with their delivery, so they count as expired.
-func (l *loader) adapt(rec *record) bool {
+func (l *loader) rewriteKeyAndExpiry(rec *record) bool {
 	if !slices.Equal(l.Prefix, l.ToPrefix) {
 		rec.Key = slices.Concat(l.ToPrefix, rec.Key[len(l.Prefix):])
 	}
-	if bytes.HasPrefix(rec.Key, []byte(ownkeys.Messages)) {
+	if bytes.HasPrefix(rec.Key, []byte(ownkeys.MessagesPrefix)) {
 		return false
 	}
 	a := rec.Attributes
 	if a.GetExpiresUnixMillis() == 0 {
 		return true
 	}
-	a.ExpiresUnixMillis += min(l.age, math.MaxUint64-a.ExpiresUnixMillis)
+	a.ExpiresUnixMillis += min(l.ttlExtensionMillis, math.MaxUint64-a.ExpiresUnixMillis)
 	return a.ExpiresUnixMillis > uint64(time.Now().UnixMilli())
 }
 
 func (l *loader) send(ctx context.Context, batch []*record) error {
-	return l.deliver(ctx, batch, l.DryRun, func(keys, existed int64) {
+	return l.sendUntilAccepted(ctx, batch, l.DryRun, func(keys, existed int64) {
 		if l.Overwrite {
-			l.count(Restored{Written: keys, Replaced: existed})
+			l.addToResult(RestoreResult{Written: keys, Replaced: existed})
 		} else {
-			l.count(Restored{Written: keys - existed, Kept: existed})
+			l.addToResult(RestoreResult{Written: keys - existed, Kept: existed})
 		}
 	})
 }
@@ -219,20 +219,20 @@ func (l *loader) sendMissing(ctx context.Context, batch []*record) error {
 	for i, rec := range batch {
 		names[i] = &record{Key: rec.Key}
 	}
-	if err := l.deliver(ctx, names, true, func(_, existed int64) { found += existed }); err != nil {
+	if err := l.sendUntilAccepted(ctx, names, true, func(_, existed int64) { found += existed }); err != nil {
 		return err
 	}
 	if found == int64(len(batch)) {
-		l.count(Restored{Earlier: found})
+		l.addToResult(RestoreResult{Earlier: found})
 		return nil
 	}
-	return l.deliver(ctx, batch, false, func(keys, existed int64) { l.count(Restored{Written: keys - existed, Earlier: existed}) })
+	return l.sendUntilAccepted(ctx, batch, false, func(keys, existed int64) { l.addToResult(RestoreResult{Written: keys - existed, Earlier: existed}) })
 }
 
-// deliver sends records until none is postponed. It calls accepted after each answer.
-func (l *loader) deliver(ctx context.Context, batch []*record, dryRun bool, accepted func(keys, existed int64)) error {
+// sendUntilAccepted sends records until none is postponed. It calls accepted after each answer.
+func (l *loader) sendUntilAccepted(ctx context.Context, batch []*record, dryRun bool, accepted func(keys, existed int64)) error {
 	for len(batch) > 0 {
-		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: l.id, Records: batch, Overwrite: l.Overwrite, DryRun: dryRun})
+		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: l.clusterID, Records: batch, Overwrite: l.Overwrite, DryRun: dryRun})
 		if err != nil {
 			return err
 		}
@@ -249,7 +249,7 @@ func (l *loader) deliver(ctx context.Context, batch []*record, dryRun bool, acce
 	return nil
 }
 
-func (l *loader) count(more Restored) {
+func (l *loader) addToResult(more RestoreResult) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &l.result
@@ -258,5 +258,5 @@ func (l *loader) count(more Restored) {
 	if l.DryRun {
 		phase = "comparing"
 	}
-	l.Progress(phase, r.Written+r.Kept+r.Earlier+r.Expired, l.total)
+	l.Progress(phase, r.Written+r.Kept+r.Earlier+r.Expired, l.totalKeys)
 }

@@ -13,17 +13,17 @@ import (
 )
 
 // checkSettings returns the backup's settings. It returns an error if the requested ones cannot be restored.
-func (r *restoring) checkSettings(ctx context.Context, m *archive.Manifest) (*archive.SavedSettings, error) {
+func (r *restoreRun) checkSettings(ctx context.Context, m *archive.Manifest) (*archive.SavedSettings, error) {
 	s, err := m.ReadSettings(r.SecretKeys)
 	switch {
 	case err != nil || !r.Settings && !r.Tokens:
 		return s, err
 	case s == nil:
 		return nil, fmt.Errorf("the backup of %s has no settings and tokens: omit --settings and --tokens, or select another one with --at",
-			archive.Stamp(m.Moment))
+			archive.FormatMoment(m.Moment))
 	case r.Tokens && !m.HasTokens && !s.Open:
 		return nil, fmt.Errorf("the backup of %s has no tokens, because no administrator took it: omit --tokens. 'kring backup list' shows "+
-			"which backups have them, and --no-keys --tokens --at MOMENT restores them", archive.Stamp(m.Moment))
+			"which backups have them, and --no-keys --tokens --at MOMENT restores them", archive.FormatMoment(m.Moment))
 	}
 	if _, err := r.Control.Tokens(ctx); err != nil {
 		return nil, fmt.Errorf("--settings and --tokens need an administrator: %w", err)
@@ -33,33 +33,33 @@ func (r *restoring) checkSettings(ctx context.Context, m *archive.Manifest) (*ar
 
 // restoreSettings restores what was requested of s, which may be nil. If the backup replaces a cluster, it also says what
 // is still missing.
-func (r *restoring) restoreSettings(ctx context.Context, s *archive.SavedSettings, replaces bool, result *Restored) error {
+func (r *restoreRun) restoreSettings(ctx context.Context, s *archive.SavedSettings, replaces bool, result *RestoreResult) error {
 	switch {
 	case r.Settings:
 		if err := r.restoreLimits(ctx, s, result); err != nil {
 			return err
 		}
 	case replaces && s == nil:
-		result.omit("settings and tokens: the backup has none")
+		result.addNotRestored("settings and tokens: the backup has none")
 		return nil
 	case replaces && !r.NoKeys:
-		result.omit("settings: --settings --no-keys restores them")
+		result.addNotRestored("settings: --settings --no-keys restores them")
 	}
 	switch {
 	case r.Tokens && !s.Open:
 		return r.restoreTokens(ctx, s.Tokens, result)
 	case r.Tokens:
-		result.omit("tokens: the backup's cluster had none")
+		result.addNotRestored("tokens: the backup's cluster had none")
 	case !replaces || r.NoKeys || s.Open:
 	case s.Access == nil:
-		result.omit("tokens: the backup has none, because no administrator took it")
+		result.addNotRestored("tokens: the backup has none, because no administrator took it")
 	default:
-		result.omit("tokens: --tokens --no-keys restores them")
+		result.addNotRestored("tokens: --tokens --no-keys restores them")
 	}
 	return nil
 }
 
-func (r *restoring) restoreLimits(ctx context.Context, s *archive.SavedSettings, result *Restored) error {
+func (r *restoreRun) restoreLimits(ctx context.Context, s *archive.SavedSettings, result *RestoreResult) error {
 	now, limits, err := r.Control.Settings(ctx)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (r *restoring) restoreLimits(ctx context.Context, s *archive.SavedSettings,
 			return err
 		}
 	}
-	result.Limits, result.LimitsMoment = true, r.m.Moment
+	result.Limits, result.LimitsMoment = true, r.manifest.Moment
 	for _, setting := range []struct {
 		flag      string
 		then, now any
@@ -80,16 +80,16 @@ func (r *restoring) restoreLimits(ctx context.Context, s *archive.SavedSettings,
 		{"out-after", time.Duration(s.Cluster.OutAfterMillis) * time.Millisecond, time.Duration(now.OutAfterMillis) * time.Millisecond},
 	} {
 		if setting.then != setting.now {
-			result.omit("the coordinators' --%s: it was %v, and is %v here", setting.flag, setting.then, setting.now)
+			result.addNotRestored("the coordinators' --%s: it was %v, and is %v here", setting.flag, setting.then, setting.now)
 		}
 	}
-	result.omit("members, their weights and zones, and identities: they belong to this cluster")
+	result.addNotRestored("members, their weights and zones, and identities: they belong to this cluster")
 	return nil
 }
 
 // restoreTokens adds the tokens whose names are free. So it never locks out the administrator who runs it. It never gives
 // everybody the rights of an administrator either.
-func (r *restoring) restoreTokens(ctx context.Context, tokens []*kringv1.Token, result *Restored) error {
+func (r *restoreRun) restoreTokens(ctx context.Context, tokens []*kringv1.Token, result *RestoreResult) error {
 	list, err := r.Control.Tokens(ctx)
 	if err != nil {
 		return err
@@ -102,14 +102,14 @@ func (r *restoring) restoreTokens(ctx context.Context, tokens []*kringv1.Token, 
 		i := slices.IndexFunc(present, func(p *kringv1.Token) bool { return p.GetName() == t.GetName() })
 		switch {
 		case i >= 0 && !sameToken(present[i], t):
-			result.omit("the token %s: this cluster has another one of that name", t.GetName())
+			result.addNotRestored("the token %s: this cluster has another one of that name", t.GetName())
 			continue
 		case i >= 0:
 		case isOpen(t):
-			result.omit("the token %s: it would allow everybody to do everything", t.GetName())
+			result.addNotRestored("the token %s: it would allow everybody to do everything", t.GetName())
 			continue
 		case t.GetExpiresUnixMillis() != 0 && t.GetExpiresUnixMillis() < time.Now().UnixMilli():
-			result.omit("the token %s: it has expired", t.GetName())
+			result.addNotRestored("the token %s: it has expired", t.GetName())
 			continue
 		case !r.DryRun:
 			if err := r.Control.PutToken(ctx, t); err != nil {
@@ -119,7 +119,7 @@ func (r *restoring) restoreTokens(ctx context.Context, tokens []*kringv1.Token, 
 		result.Tokens = append(result.Tokens, t.GetName())
 	}
 	if slices.ContainsFunc(present, isOpen) && !slices.ContainsFunc(tokens, isOpen) {
-		result.omit("the need for a token: this cluster allows everybody to do everything until 'kring token revoke anonymous'")
+		result.addNotRestored("the need for a token: this cluster allows everybody to do everything until 'kring token revoke anonymous'")
 	}
 	return nil
 }

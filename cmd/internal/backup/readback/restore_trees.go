@@ -15,21 +15,21 @@ import (
 // sends each tree as parts, for which the gateway chooses a new name. So a key has the backup's collection or its own, and never
 // a mixture.
 
-// forest has the trees of a restore that have pages.
-type forest struct {
+// pendingTreeSet has the trees of a restore that have pages.
+type pendingTreeSet struct {
 	mu    sync.Mutex
-	heads map[tree.Name][]sapling // a tree has one head, but a client can store copies of it
+	heads map[tree.Name][]pendingTree // a tree has one head, but a client can store copies of it
 }
 
-// sapling is a tree whose pages are still to be sent.
-type sapling struct {
-	head  *record // with its new key
-	from  string  // its key in the backup
-	marks []uint64
+// pendingTree is a tree whose pages are still to be sent.
+type pendingTree struct {
+	head      *record // with its new key
+	sourceKey string  // its key in the backup
+	marks     []uint64
 }
 
-// keep reports whether a record is the head of pages, and then keeps it. from is its key in the backup.
-func (f *forest) keep(rec *record, from []byte) bool {
+// addIfHead reports whether a record is the head of pages, and then keeps it. from is its key in the backup.
+func (f *pendingTreeSet) addIfHead(rec *record, from []byte) bool {
 	if !tree.IsHead(rec.GetAttributes().GetContentType()) {
 		return false
 	}
@@ -45,34 +45,34 @@ func (f *forest) keep(rec *record, from []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.heads == nil {
-		f.heads = map[tree.Name][]sapling{}
+		f.heads = map[tree.Name][]pendingTree{}
 	}
-	f.heads[head.Name] = append(f.heads[head.Name], sapling{head: rec, from: string(from)})
+	f.heads[head.Name] = append(f.heads[head.Name], pendingTree{head: rec, sourceKey: string(from)})
 	return true
 }
 
-// plant restores the trees whose heads the loader has kept.
-func (l *loader) plant(ctx context.Context) error {
-	if len(l.forest.heads) == 0 {
+// restoreTrees restores the trees whose heads the loader has kept.
+func (l *loader) restoreTrees(ctx context.Context) error {
+	if len(l.pendingTrees.heads) == 0 {
 		return nil
 	}
 	trees, err := l.readAnchors(ctx)
 	if err != nil {
 		return err
 	}
-	pages, err := l.newReader(ctx, []byte(ownkeys.Pages))
+	pages, err := l.newReader(ctx, []byte(ownkeys.PagesPrefix))
 	if err != nil {
 		return err
 	}
 	err = archive.InParallel(ctx, l.Parallel, len(pages.layers), func(ctx context.Context, id int) error {
-		var current *planting
+		var current *treeUpload
 		err := pages.walk(ctx, id, func(rec *record) error {
 			name, number, _ := tree.ParseKey(string(rec.Key))
 			if current == nil || current.name != name {
 				if err := current.finish(); err != nil {
 					return err
 				}
-				current = l.begin(ctx, name, trees[name])
+				current = l.newTreeUpload(ctx, name, trees[name])
 			}
 			return current.add(tree.Entry{Number: number, Page: string(rec.Value)})
 		})
@@ -81,10 +81,10 @@ func (l *loader) plant(ctx context.Context) error {
 		}
 		return current.finish()
 	})
-	for _, heads := range l.forest.heads {
+	for _, heads := range l.pendingTrees.heads {
 		for i := 0; err == nil && i < len(heads); i++ {
 			if heads[i].head != nil {
-				l.result.omit("the Redis collection %.100q: it was damaged when the backup was taken", heads[i].from)
+				l.result.addNotRestored("the Redis collection %.100q: it was damaged when the backup was taken", heads[i].sourceKey)
 			}
 		}
 	}
@@ -92,23 +92,23 @@ func (l *loader) plant(ctx context.Context) error {
 }
 
 // readAnchors returns the trees that their anchors confirm, with their marks.
-func (l *loader) readAnchors(ctx context.Context) (map[tree.Name]*sapling, error) {
-	anchors, err := l.newReader(ctx, []byte(ownkeys.Anchors))
+func (l *loader) readAnchors(ctx context.Context) (map[tree.Name]*pendingTree, error) {
+	anchors, err := l.newReader(ctx, []byte(ownkeys.AnchorsPrefix))
 	if err != nil {
 		return nil, err
 	}
-	trees := map[tree.Name]*sapling{}
+	trees := map[tree.Name]*pendingTree{}
 	return trees, archive.InParallel(ctx, l.Parallel, len(anchors.layers), func(ctx context.Context, id int) error {
 		return anchors.walk(ctx, id, func(rec *record) error {
 			name, number, _ := tree.ParseKey(string(rec.Key))
 			anchor, _ := tree.ParseAnchor(string(rec.Value))
-			l.forest.mu.Lock()
-			defer l.forest.mu.Unlock()
+			l.pendingTrees.mu.Lock()
+			defer l.pendingTrees.mu.Unlock()
 			if number != 0 && trees[name] != nil { // an anchor precedes its marks
 				trees[name].marks = append(trees[name].marks, number)
 			}
-			for i := range l.forest.heads[name] {
-				if s := &l.forest.heads[name][i]; number == 0 && s.from == anchor.Key {
+			for i := range l.pendingTrees.heads[name] {
+				if s := &l.pendingTrees.heads[name][i]; number == 0 && s.sourceKey == anchor.Key {
 					trees[name] = s
 				}
 			}
@@ -117,25 +117,25 @@ func (l *loader) readAnchors(ctx context.Context) (map[tree.Name]*sapling, error
 	})
 }
 
-// planting sends the parts of one tree.
-type planting struct {
-	*sapling // nil: the restore does not include the tree
-	name     tree.Name
-	loader   *loader
-	packer   tree.Packer
-	existed  bool
+// treeUpload sends the parts of one tree.
+type treeUpload struct {
+	*pendingTree // nil: the restore does not include the tree
+	name         tree.Name
+	loader       *loader
+	packer       tree.Packer
+	existed      bool
 }
 
-func (l *loader) begin(ctx context.Context, name tree.Name, s *sapling) *planting {
+func (l *loader) newTreeUpload(ctx context.Context, name tree.Name, s *pendingTree) *treeUpload {
 	const partBytes = 256 << 10
-	p := &planting{sapling: s, name: name, loader: l}
+	p := &treeUpload{pendingTree: s, name: name, loader: l}
 	p.packer = tree.Packer{MaxBytes: partBytes, Send: func(contentType string, part []byte) error {
 		attributes := new(kringv1.Attributes)
 		if contentType == tree.LastPartType {
 			attributes = s.head.Attributes
 		}
 		attributes.ContentType = contentType
-		err := l.deliver(ctx, []*record{{Key: s.head.Key, Value: part, Attributes: attributes}}, false, func(_, existed int64) {
+		err := l.sendUntilAccepted(ctx, []*record{{Key: s.head.Key, Value: part, Attributes: attributes}}, false, func(_, existed int64) {
 			p.existed = p.existed || existed > 0
 		})
 		if err != nil {
@@ -146,16 +146,16 @@ func (l *loader) begin(ctx context.Context, name tree.Name, s *sapling) *plantin
 	return p
 }
 
-func (p *planting) add(e tree.Entry) error {
-	if p.sapling == nil || p.existed {
+func (p *treeUpload) add(e tree.Entry) error {
+	if p.pendingTree == nil || p.existed {
 		return nil
 	}
 	return p.packer.Add(e)
 }
 
 // finish sends the head. p may be nil.
-func (p *planting) finish() error {
-	if p == nil || p.sapling == nil {
+func (p *treeUpload) finish() error {
+	if p == nil || p.pendingTree == nil {
 		return nil
 	}
 	for _, number := range p.marks {
@@ -170,9 +170,9 @@ func (p *planting) finish() error {
 	}
 	p.head = nil
 	if p.existed {
-		p.loader.count(Restored{Kept: 1})
+		p.loader.addToResult(RestoreResult{Kept: 1})
 	} else {
-		p.loader.count(Restored{Written: 1})
+		p.loader.addToResult(RestoreResult{Written: 1})
 	}
 	return nil
 }

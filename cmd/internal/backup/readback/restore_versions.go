@@ -25,8 +25,8 @@ const (
 )
 
 const (
-	raisePoll = 100 * time.Millisecond
-	raisePart = 16 // in a cluster with keys, one in so many partitions is raised at a time
+	raisePollInterval = 100 * time.Millisecond
+	raiseBatches      = 16 // in a cluster with keys, one in so many partitions is raised at a time
 )
 
 // versionOffset returns how much further than necessary a cluster raises its versions. Otherwise two clusters that begin with one backup
@@ -37,8 +37,8 @@ func versionOffset(cluster string) uint64 {
 	return binary.BigEndian.Uint64(sum[:]) >> (64 - 44)
 }
 
-// tooLow returns the partitions whose next version the backup's cluster may have used, before or after the backup.
-func tooLow(at *kringv1.BackupPositions, highest uint64) (low []*kringv1.BackupPosition) {
+// partitionsToRaise returns the partitions whose next version the backup's cluster may have used, before or after the backup.
+func partitionsToRaise(at *kringv1.BackupPositions, highest uint64) (low []*kringv1.BackupPosition) {
 	for _, p := range at.GetPartitions() {
 		if p.GetSeq() < highest+ring.OverrideGap/2 { // half, so that one raise is enough for later backups too
 			low = append(low, p)
@@ -47,16 +47,16 @@ func tooLow(at *kringv1.BackupPositions, highest uint64) (low []*kringv1.BackupP
 	return low
 }
 
-// mustRaise reports whether the versions must be raised first. In the backup's own cluster, they only rise.
-func (r *restoring) mustRaise(ctx context.Context, m *archive.Manifest) (bool, error) {
-	if m.Cluster == r.id || r.Versions == VersionsKeep {
+// mustRaiseVersions reports whether the versions must be raised first. In the backup's own cluster, they only rise.
+func (r *restoreRun) mustRaiseVersions(ctx context.Context, m *archive.Manifest) (bool, error) {
+	if m.Cluster == r.clusterID || r.Versions == VersionsKeep {
 		return false, nil
 	}
 	at, err := r.cluster.Positions(ctx, false)
 	if err != nil {
 		return false, fmt.Errorf("cannot compare the versions with those of the backup (--versions keep restores without that): %w", err)
 	}
-	if low := len(tooLow(at, m.HighestVersion())) > 0; !low || r.Versions == VersionsRaise {
+	if low := len(partitionsToRaise(at, m.HighestVersion())) > 0; !low || r.Versions == VersionsRaise {
 		return low, nil
 	}
 	occupied, err := r.cluster.HasKeys(ctx, nil)
@@ -79,7 +79,7 @@ func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.RunOptions,
 		if err != nil {
 			return err
 		}
-		low, total, joining := tooLow(at, highest), len(at.GetPartitions()), 0
+		low, total, joining := partitionsToRaise(at, highest), len(at.GetPartitions()), 0
 		for _, p := range at.GetPartitions() {
 			if p.GetJoiners() {
 				joining++
@@ -97,27 +97,27 @@ func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.RunOptions,
 		}
 		if joining == 0 {
 			if occupied {
-				low = low[:min(len(low), (total+raisePart-1)/raisePart)]
+				low = low[:min(len(low), (total+raiseBatches-1)/raiseBatches)]
 			}
-			if err := raise(ctx, c, at.GetClusterId(), low, highest+versionOffset(at.GetClusterId())); err != nil {
+			if err := raisePartitions(ctx, c, at.GetClusterId(), low, highest+versionOffset(at.GetClusterId())); err != nil {
 				return err
 			}
 		}
-		if !backoff.Pause(ctx, raisePoll) {
+		if !backoff.Sleep(ctx, raisePollInterval) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// raise asks the coordinators to raise partitions above a version, by steps that no backup takes for a loss. Partitions that no recovery
+// raisePartitions asks the coordinators to raise partitions above a version, by steps that no backup takes for a loss. Partitions that no recovery
 // has touched share one request.
-func raise(ctx context.Context, c archive.Cluster, cluster string, partitions []*kringv1.BackupPosition, above uint64) error {
+func raisePartitions(ctx context.Context, c archive.Cluster, cluster string, partitions []*kringv1.BackupPosition, above uint64) error {
 	for _, p := range partitions {
 		above = max(above, p.GetSeq(), p.GetSeqFloor())
 	}
 	requests := make(map[uint64][]*kringv1.BackupPosition)
 	for _, p := range partitions {
-		own := role.LosslessAbove(p.GetSeqFloor(), above)
+		own := role.NextLosslessSeq(p.GetSeqFloor(), above)
 		requests[own] = append(requests[own], p)
 	}
 	for _, own := range slices.Sorted(maps.Keys(requests)) {

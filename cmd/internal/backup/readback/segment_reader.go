@@ -19,21 +19,21 @@ const FetchAheadBytes = 32 << 20
 // It fetches Parallel segments at a time, and decodes one.
 type segmentReader struct {
 	archive.RunOptions
-	target target.Target
-	base   *archive.Manifest // has the partitions and the encryption
-	sealed bool              // check only what needs no secret key, and decode no pages
-	seqs   map[uint32]uint64 // at which the next page of a partition must begin, if that is known
+	target         target.Target
+	base           *archive.Manifest // has the partitions and the encryption
+	skipDecryption bool              // check only what needs no secret key, and decode no pages
+	expectedSeqs   map[uint32]uint64 // at which the next page of a partition must begin, if that is known
 }
 
-// loaded is a segment that was read.
-type loaded struct {
+// decodedSegment is a segment that was read.
+type decodedSegment struct {
 	archive.SegmentHeader
 	pages  []archive.LogPage
 	tokens *kringv1.AccessList
 }
 
 // read passes each segment to visit, with its place in names. If a segment cannot be read, it returns that one with the error.
-func (r *segmentReader) read(ctx context.Context, names []archive.SegmentName, visit func(int, *loaded) error) (failed archive.SegmentName, _ error) {
+func (r *segmentReader) read(ctx context.Context, names []archive.SegmentName, visit func(int, *decodedSegment) error) (failed archive.SegmentName, _ error) {
 	share := int64(FetchAheadBytes / r.Parallel)
 	for first := 0; first < len(names); first += r.Parallel {
 		fetched := make([][]byte, min(r.Parallel, len(names)-first))
@@ -48,9 +48,9 @@ func (r *segmentReader) read(ctx context.Context, names []archive.SegmentName, v
 		for i := range fetched {
 			n, b := names[first+i], fetched[i]
 			fetched[i] = nil
-			l, err := r.complete(ctx, n, b, share, problems[i])
+			l, err := r.fetchRestAndDecode(ctx, n, b, share, problems[i])
 			if err == nil {
-				err = r.check(n, l.pages)
+				err = r.checkContinuity(n, l.pages)
 			}
 			if err != nil {
 				return n, err
@@ -63,8 +63,8 @@ func (r *segmentReader) read(ctx context.Context, names []archive.SegmentName, v
 	return archive.SegmentName{}, nil
 }
 
-// complete decodes a segment of which at most share bytes were fetched. It counts as damaged only if a second read agrees.
-func (r *segmentReader) complete(ctx context.Context, n archive.SegmentName, b []byte, share int64, err error) (*loaded, error) {
+// fetchRestAndDecode decodes a segment of which at most share bytes were fetched. It counts as damaged only if a second read agrees.
+func (r *segmentReader) fetchRestAndDecode(ctx context.Context, n archive.SegmentName, b []byte, share int64, err error) (*decodedSegment, error) {
 	if err == nil && int64(len(b)) == share { // the two reads overlap, because S3 refuses a range that begins at the end
 		var rest []byte
 		rest, err = archive.GetSegment(ctx, r.target, n, share-1, archive.MaxFileBytes-share+1)
@@ -80,8 +80,8 @@ func (r *segmentReader) complete(ctx context.Context, n archive.SegmentName, b [
 	if err != nil {
 		return nil, err
 	}
-	l := &loaded{SegmentHeader: s.SegmentHeader}
-	if r.sealed {
+	l := &decodedSegment{SegmentHeader: s.SegmentHeader}
+	if r.skipDecryption {
 		return l, nil
 	}
 	unpack := r.base.Unpacker(r.SecretKeys)
@@ -91,15 +91,15 @@ func (r *segmentReader) complete(ctx context.Context, n archive.SegmentName, b [
 	return l, err
 }
 
-// check proves that the pages of a segment continue the earlier ones.
-func (r *segmentReader) check(n archive.SegmentName, pages []archive.LogPage) error {
+// checkContinuity proves that the pages of a segment continue the earlier ones.
+func (r *segmentReader) checkContinuity(n archive.SegmentName, pages []archive.LogPage) error {
 	seqs := make(map[uint32]uint64, len(pages))
 	for _, p := range pages {
-		if seq := cmp.Or(seqs[p.Partition], r.seqs[p.Partition], p.Since); seq != p.Since {
+		if seq := cmp.Or(seqs[p.Partition], r.expectedSeqs[p.Partition], p.Since); seq != p.Since {
 			return archive.Damagef(n.String(), "it continues partition %d after entry %d instead of %d", p.Partition, p.Since, seq)
 		}
 		seqs[p.Partition] = p.Seq
 	}
-	maps.Copy(r.seqs, seqs)
+	maps.Copy(r.expectedSeqs, seqs)
 	return nil
 }

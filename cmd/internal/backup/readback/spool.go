@@ -18,7 +18,7 @@ import (
 
 const (
 	spoolBytes     = 16 << 20 // of changes in memory
-	spoolItem      = 100      // about the bytes of a change in memory, without its record
+	spoolItemBytes = 100      // about the bytes of a change in memory, without its record
 	spoolPageBytes = 256 << 10
 	spoolFanIn     = 8 // files of one level that are merged into one of the next level
 )
@@ -26,9 +26,9 @@ const (
 // spool sorts the changes of any number of segments by partition and key, and keeps the last one of each key. Beyond a limit,
 // it uses temporary files, so its memory does not depend on that number. After the last add, it is safe for concurrent reads.
 type spool struct {
-	limit  int // SpoolBytes
-	keys   crypt.PublicKeys
-	unpack archive.Unpacker
+	maxMemoryBytes int // SpoolBytes
+	publicKeys     crypt.PublicKeys
+	unpack         archive.Unpacker
 
 	pending []map[string][]byte // encoded records, by partition and key
 	bytes   int
@@ -46,10 +46,10 @@ type spoolFile struct {
 // newSpool returns a spool for the changes after a backup. If that is encrypted, so are the files, to a key that only this
 // process has.
 func newSpool(base *archive.Manifest, limit int) (s *spool, err error) {
-	s = &spool{limit: limit, unpack: archive.Decompress, pending: make([]map[string][]byte, len(base.Partitions))}
+	s = &spool{maxMemoryBytes: limit, unpack: archive.Decompress, pending: make([]map[string][]byte, len(base.Partitions))}
 	if base.Encrypted() {
 		var secret crypt.SecretKeys
-		s.keys, secret, err = crypt.NewKeys()
+		s.publicKeys, secret, err = crypt.NewKeys()
 		s.unpack = base.Unpacker(secret)
 	}
 	return s, err
@@ -74,9 +74,9 @@ func (s *spool) add(partition uint32, rec *record) error {
 	old, replaces := s.pending[partition][string(rec.Key)]
 	s.pending[partition][string(rec.Key)], s.bytes = b, s.bytes+len(b)-len(old)
 	if !replaces {
-		s.bytes += len(rec.Key) + spoolItem
+		s.bytes += len(rec.Key) + spoolItemBytes
 	}
-	if !knob.Reached("restore.spool-bytes", s.bytes, s.limit) {
+	if !knob.Reached("restore.spool-bytes", s.bytes, s.maxMemoryBytes) {
 		return nil
 	}
 	return s.flush()
@@ -145,12 +145,12 @@ func (s *spool) addFile(level int, fill func(partition int, add func(key, encode
 			data = protowire.AppendBytes(protowire.AppendTag(data, 1, protowire.BytesType), encoded)
 			p.Last, p.Records = key, p.Records+1
 			if knob.Reached("restore.spool-page", len(data), spoolPageBytes) {
-				p, err = archive.Page{}, f.addPage(partition, p, data, s.keys)
+				p, err = archive.Page{}, f.addPage(partition, p, data, s.publicKeys)
 			}
 			return err
 		})
 		if err == nil && p.Records > 0 {
-			err = f.addPage(partition, p, data, s.keys)
+			err = f.addPage(partition, p, data, s.publicKeys)
 		}
 		if err != nil {
 			return err
@@ -173,7 +173,7 @@ func (f *spoolFile) addPage(partition int, p archive.Page, data []byte, keys cry
 // changes returns the last change of each key with a prefix in a partition.
 func (s *spool) changes(partition int, prefix []byte) cursor {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.pending[partition])), func(key string) bool { return !strings.HasPrefix(key, string(prefix)) })
-	return overlaid(s.changesIn(s.files, partition, prefix), func() (*record, error) {
+	return mergeCursors(s.changesIn(s.files, partition, prefix), func() (*record, error) {
 		if len(keys) == 0 {
 			return nil, nil
 		}
@@ -186,8 +186,8 @@ func (s *spool) changes(partition int, prefix []byte) cursor {
 func (s *spool) changesIn(files []*spoolFile, partition int, prefix []byte) cursor {
 	all := cursorOf(nil)
 	for _, f := range files {
-		pages := slices.DeleteFunc(slices.Clone(f.pages[partition]), func(p *archive.Page) bool { return !p.MayHave(prefix) })
-		all = overlaid(all, recordsOf(pages, prefix, func(p *archive.Page) ([]record, error) {
+		pages := slices.DeleteFunc(slices.Clone(f.pages[partition]), func(p *archive.Page) bool { return !p.MayHavePrefix(prefix) })
+		all = mergeCursors(all, recordsOf(pages, prefix, func(p *archive.Page) ([]record, error) {
 			b := make([]byte, p.Bytes)
 			if _, err := f.ReadAt(b, p.Offset); err != nil {
 				return nil, err

@@ -20,27 +20,27 @@ var ErrGap = errors.New("the continuous backup has a gap")
 // ErrNotContinuous means that a target has no moment of a continuous backup.
 var ErrNotContinuous = errors.New("has no continuous backup")
 
-// Place is the place after a segment.
-type Place = kringv1.SegmentPlace
+// SegmentPosition is the place after a segment.
+type SegmentPosition = kringv1.SegmentPlace
 
-// relistEvery is how often a Tail lists all markers and manifests. In between, it sees only markers that sort after the known ones.
-const relistEvery = time.Minute
+// relistInterval is how often a Tail lists all markers and manifests. In between, it sees only markers that sort after the known ones.
+const relistInterval = time.Minute
 
 // Tail reads a continuous backup while it grows. It never writes to the target, and lists data files only for Base.Open. It is not safe
 // for concurrent use.
 type Tail struct {
 	segmentReader
 
-	catalog   *archive.Catalog // has only markers of folders, and the newest manifests without their files
-	manifests []time.Time
-	listed    time.Time     // zero: the catalog is in doubt
-	newest    string        // marker before that listing
-	last      archive.Chain // of the catalog
+	catalog         *archive.Catalog // has only markers of folders, and the newest manifests without their files
+	manifestMoments []time.Time
+	lastListTime    time.Time     // zero: the catalog is in doubt
+	newestMarker    string        // marker before that listing
+	lastChain       archive.Chain // of the catalog
 
-	checked archive.Stretch     // where seqs is valid
-	broken  archive.SegmentName // was damaged at the last reading; zero: none
-	probed  probe
-	waiting time.Time // since when a gap may be one of files that are still in transfer; zero: there is none
+	verifiedThrough archive.SegmentRange // where seqs is valid
+	damagedSegment  archive.SegmentName  // was damaged at the last reading; zero: none
+	lastProbe       reachProbe
+	gapSince        time.Time // since when a gap may be one of files that are still in transfer; zero: there is none
 
 	StepBytes int // from which a step takes no further segment; 0: the default
 }
@@ -52,8 +52,8 @@ func NewTail(t target.Target, o archive.RunOptions) *Tail {
 
 // refresh updates the catalog. That usually takes one listing, which is empty.
 func (t *Tail) refresh(ctx context.Context) error {
-	if time.Since(t.listed) < relistEvery {
-		if added, err := t.target.ListAfter(ctx, "", archive.MarkerPrefix, t.newest); err != nil || len(added) == 0 {
+	if time.Since(t.lastListTime) < relistInterval {
+		if added, err := t.target.ListAfter(ctx, "", archive.FolderMarkerPrefix, t.newestMarker); err != nil || len(added) == 0 {
 			return err
 		}
 	}
@@ -63,31 +63,31 @@ func (t *Tail) refresh(ctx context.Context) error {
 // relist lists the markers before and after the manifests. A backup that begins a period writes its manifest first, and any other
 // backup its marker. So the catalog has the marker of each manifest that it needs, and the next refresh finds what came in between.
 func (t *Tail) relist(ctx context.Context) error {
-	t.listed, t.newest = time.Time{}, ""
-	before, err := t.target.ListAfter(ctx, "", archive.MarkerPrefix, "")
+	t.lastListTime, t.newestMarker = time.Time{}, ""
+	before, err := t.target.ListAfter(ctx, "", archive.FolderMarkerPrefix, "")
 	if err != nil {
 		return err
 	}
 	for _, f := range archive.Listing(before).Folders() {
-		t.newest = max(t.newest, f.Marker())
+		t.newestMarker = max(t.newestMarker, f.MarkerName())
 	}
 	sizes, err := t.target.ListAfter(ctx, "", archive.ManifestPrefix, "")
 	if err != nil {
 		return err
 	}
-	names := archive.Listing(sizes).Moments()
-	if t.catalog == nil || !slices.EqualFunc(names, t.manifests, time.Time.Equal) {
+	names := archive.Listing(sizes).BackupMoments()
+	if t.catalog == nil || !slices.EqualFunc(names, t.manifestMoments, time.Time.Equal) {
 		if t.catalog, err = t.readNewest(ctx, sizes); err != nil {
 			return err
 		}
-		t.manifests = names
+		t.manifestMoments = names
 	}
-	if t.catalog.Sizes, err = t.target.ListAfter(ctx, "", archive.MarkerPrefix, ""); err != nil {
+	if t.catalog.Listing, err = t.target.ListAfter(ctx, "", archive.FolderMarkerPrefix, ""); err != nil {
 		return err
 	}
 	chains := t.catalog.Chains()
-	t.last, t.listed = chains[len(chains)-1], time.Now()
-	t.base = t.last.Base.Manifest
+	t.lastChain, t.lastListTime = chains[len(chains)-1], time.Now()
+	t.base = t.lastChain.Base.Manifest
 	return nil
 }
 
@@ -108,7 +108,7 @@ func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.
 			}
 		}
 	}
-	switch claims, err := t.target.ListAfter(ctx, "", archive.ContinuousClaims.Name(0), ""); {
+	switch claims, err := t.target.ListAfter(ctx, "", archive.ContinuousClaimFiles.Name(0), ""); {
 	case err != nil:
 		return nil, err
 	case len(claims) > 0:
@@ -117,110 +117,110 @@ func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.
 	return nil, fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
 }
 
-// path returns the folders from one on, up to the end of its period.
-func (t *Tail) path(id string) (path []archive.Stretch) {
-	follows := t.catalog.Successors()
+// rangesFrom returns the folders from one on, up to the end of its period.
+func (t *Tail) rangesFrom(id string) (path []archive.SegmentRange) {
+	follows := t.catalog.SuccessorFolders()
 	for f, ok := follows[id]; ok && len(path) < len(follows); f, ok = follows[id] { // wrong markers may form a circle
-		path, id = append(path, archive.Stretch{Folder: id, Count: f.After}), f.ID
+		path, id = append(path, archive.SegmentRange{Folder: id, Count: f.ParentSegments}), f.ID
 	}
-	return append(path, archive.Stretch{Folder: id, Count: -1})
+	return append(path, archive.SegmentRange{Folder: id, Count: -1})
 }
 
-func (t *Tail) leadsToEnd(path []archive.Stretch) bool {
-	return slices.ContainsFunc(path, func(s archive.Stretch) bool { return s.Folder == t.last.Base.Manifest.Folder }) ||
-		slices.ContainsFunc(t.path(t.last.Base.Manifest.Folder), func(s archive.Stretch) bool { return s.Folder == path[0].Folder })
+func (t *Tail) leadsToEnd(path []archive.SegmentRange) bool {
+	return slices.ContainsFunc(path, func(s archive.SegmentRange) bool { return s.Folder == t.lastChain.Base.Manifest.Folder }) ||
+		slices.ContainsFunc(t.rangesFrom(t.lastChain.Base.Manifest.Folder), func(s archive.SegmentRange) bool { return s.Folder == path[0].Folder })
 }
 
 // onPath reports whether a path counts all segments up to a place.
-func onPath(path []archive.Stretch, p *Place) bool {
-	return slices.ContainsFunc(path, func(s archive.Stretch) bool {
+func onPath(path []archive.SegmentRange, p *SegmentPosition) bool {
+	return slices.ContainsFunc(path, func(s archive.SegmentRange) bool {
 		return s.Folder == p.GetFolder() && (s.Count < 0 || int(p.GetSegments()) <= s.Count)
 	})
 }
 
-// Reading is the state of a reader's keys.
-type Reading struct {
-	Cluster  string
-	Applied  *Place    // they have all changes up to this cut
-	Applying *Place    // they may have changes up to this cut; nil: none after Applied
-	Moment   time.Time // of Applied
-	Loaded   Loaded
+// ReaderState is the state of a reader's keys.
+type ReaderState struct {
+	Cluster      string
+	Applied      *SegmentPosition // they have all changes up to this cut
+	Applying     *SegmentPosition // they may have changes up to this cut; nil: none after Applied
+	Moment       time.Time        // of Applied
+	LoadedBackup LoadedBackup
 	// GapTimeout is how long the reader waits for missing files before they count as a gap. A copy of a target may
 	// receive a manifest before the segments that lead to it.
 	GapTimeout time.Duration
 }
 
-// End says how far a reader has come, when no further cut can be read.
-type End struct {
-	Until   time.Time // the state of the last cut has lasted until then; zero: not known
-	Problem error     // a damaged or missing segment hides later moments; nil: there are none
-	// Beyond says that the continuous backup has continued after the last cut, so Step.ReadOnly of that cut may no longer hold.
-	Beyond bool
+// FollowResult says how far a reader has come, when no further cut can be read.
+type FollowResult struct {
+	IdleUntil time.Time // the state of the last cut has lasted until then; zero: not known
+	Problem   error     // a damaged or missing segment hides later moments; nil: there are none
+	// HasLaterData says that the continuous backup has continued after the last cut, so Step.ReadOnly of that cut may no longer hold.
+	HasLaterData bool
 }
 
 // Follow passes all changes after a state to visit, in order. It passes only those of cuts that are complete in the target. Its memory
 // does not depend on their number. Unless it returns an error, the reader then has the state of one cut. Before a held loss, it returns a Stop.
-func (t *Tail) Follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
+func (t *Tail) Follow(ctx context.Context, from ReaderState, visit func(*Step) error) (FollowResult, error) {
 	if err := t.refresh(ctx); err != nil {
-		return End{}, err
+		return FollowResult{}, err
 	}
 	reached := from
-	end, err := t.follow(ctx, from, reached.track(visit))
+	end, err := t.follow(ctx, from, reached.trackSteps(visit))
 	if end.Problem != nil || errors.Is(err, ErrGap) { // pruning or a new backup may explain it
-		t.listed = time.Time{}
+		t.lastListTime = time.Time{}
 	}
 	if !errors.Is(err, ErrGap) || reached.Applied != from.Applied {
-		t.waiting = time.Time{}
+		t.gapSince = time.Time{}
 	}
 	if !errors.Is(err, ErrGap) {
 		return end, err
 	}
-	return t.atGap(ctx, reached, err, visit)
+	return t.handleGap(ctx, reached, err, visit)
 }
 
-// track returns visit, and moves the reading with each step that visit accepts.
-func (r *Reading) track(visit func(*Step) error) func(*Step) error {
+// trackSteps returns visit, and moves the reading with each step that visit accepts.
+func (r *ReaderState) trackSteps(visit func(*Step) error) func(*Step) error {
 	return func(s *Step) error {
 		if err := visit(s); err != nil {
 			return err
 		}
-		r.Applying = s.Toward
-		if s.Whole {
-			r.Applied, r.Applying, r.Moment = s.Toward, nil, s.Moment
+		r.Applying = s.TargetCut
+		if s.CompletesCut {
+			r.Applied, r.Applying, r.Moment = s.TargetCut, nil, s.Moment
 		}
 		return nil
 	}
 }
 
-func (r *Reading) liesOn(path []archive.Stretch) bool {
+func (r *ReaderState) isOnPath(path []archive.SegmentRange) bool {
 	return onPath(path, r.Applied) && onPath(path, cmp.Or(r.Applying, r.Applied))
 }
 
-func (t *Tail) newStepper(from Reading, visit func(*Step) error) *stepper {
-	return &stepper{Tail: t, visit: visit, through: from.Applying, atCut: from.Applying == nil, place: from.Applied}
+func (t *Tail) newStepBuilder(from ReaderState, visit func(*Step) error) *stepBuilder {
+	return &stepBuilder{Tail: t, visit: visit, maybeAppliedThrough: from.Applying, atCut: from.Applying == nil, lastCut: from.Applied}
 }
 
-func (t *Tail) follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
-	path := t.path(from.Applied.GetFolder())
+func (t *Tail) follow(ctx context.Context, from ReaderState, visit func(*Step) error) (FollowResult, error) {
+	path := t.rangesFrom(from.Applied.GetFolder())
 	switch {
-	case t.last.Base.Cluster != from.Cluster:
-		return End{}, fmt.Errorf("%w: cluster %s has taken over the target", ErrGap, t.last.Base.Cluster)
+	case t.lastChain.Base.Cluster != from.Cluster:
+		return FollowResult{}, fmt.Errorf("%w: cluster %s has taken over the target", ErrGap, t.lastChain.Base.Cluster)
 	case !t.leadsToEnd(path):
-		return End{}, fmt.Errorf("%w: it has begun again with a backup, or pruning has deleted the next segments", ErrGap)
-	case !from.liesOn(path):
-		return End{}, fmt.Errorf("%w: a second process has continued it from an earlier moment", ErrGap)
+		return FollowResult{}, fmt.Errorf("%w: it has begun again with a backup, or pruning has deleted the next segments", ErrGap)
+	case !from.isOnPath(path):
+		return FollowResult{}, fmt.Errorf("%w: a second process has continued it from an earlier moment", ErrGap)
 	}
-	s := t.newStepper(from, visit)
+	s := t.newStepBuilder(from, visit)
 	end, err := s.run(ctx, path, int(from.Applied.GetSegments()))
-	beyond := end != archive.Stretch{Folder: s.place.GetFolder(), Count: int(s.place.GetSegments())}
+	beyond := end != archive.SegmentRange{Folder: s.lastCut.GetFolder(), Count: int(s.lastCut.GetSegments())}
 	switch {
 	case err != nil && !errors.Is(err, archive.ErrDamaged):
-		return End{}, err
-	case !s.atCut, err != nil && archive.StateOf(t.base.Moment, t.base.Source).After(archive.Latest(from.Moment, s.moment)):
-		return End{}, fmt.Errorf("%w: %w", ErrGap, cmp.Or(err, errors.New("segments have disappeared")))
+		return FollowResult{}, err
+	case !s.atCut, err != nil && archive.DataMoment(t.base.Moment, t.base.Source).After(archive.Latest(from.Moment, s.moment)):
+		return FollowResult{}, fmt.Errorf("%w: %w", ErrGap, cmp.Or(err, errors.New("segments have disappeared")))
 	case err != nil || s.steps > 0:
-		return End{Problem: err, Beyond: beyond}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
+		return FollowResult{Problem: err, HasLaterData: beyond}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
 	}
 	until, err := archive.ReadIdleMarker(ctx, t.target, end)
-	return End{Until: until, Beyond: beyond}, err
+	return FollowResult{IdleUntil: until, HasLaterData: beyond}, err
 }

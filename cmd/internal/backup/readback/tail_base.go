@@ -14,20 +14,20 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// ErrOlder means that a target has no moment that is as new as the keys of its reader.
-var ErrOlder = errors.New("is older than this standby")
+// ErrTargetTooOld means that a target has no moment that is as new as the keys of its reader.
+var ErrTargetTooOld = errors.New("is older than this standby")
 
 // Base is a state of the source's keys that segments continue.
 type Base struct {
-	Cluster     string
-	Backup      time.Time // with which it begins
-	Moment      time.Time // of the keys
-	Place       *Place    // at which its segments begin
-	Partitions  int
-	Highest     uint64              // of its versions
-	Floors      uint64              // as in Loaded
-	Tokens      *kringv1.AccessList // nil: it has none, because no administrator took it
-	TokensStale bool
+	Cluster        string
+	BackupMoment   time.Time        // with which it begins
+	Moment         time.Time        // of the keys
+	Position       *SegmentPosition // at which its segments begin
+	Partitions     int
+	HighestVersion uint64              // of its versions
+	SeqFloorSum    uint64              // as in Loaded
+	Tokens         *kringv1.AccessList // nil: it has none, because no administrator took it
+	TokensStale    bool
 	// Open checks the backup's files. walk passes each key of a partition to visit, which may keep it. It is safe for concurrent use.
 	Open func(ctx context.Context) (walk Walk, err error)
 
@@ -47,24 +47,24 @@ func (b *Base) Close() error {
 
 // Base returns the backup of the moment wanted if segments lead from it to the newest moment. Otherwise it returns the newest such
 // backup. If that is older than least, the result also has the segments after it, so that no key of the reader goes back in time. If
-// those end before least too, it returns ErrOlder.
-func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error) {
+// those end before least too, it returns ErrTargetTooOld.
+func (t *Tail) Base(ctx context.Context, wanted, minMoment time.Time) (*Base, error) {
 	if err := t.relist(ctx); err != nil {
 		return nil, err
 	}
 	m := t.base
 	if wanted.UnixMilli() > 0 && !wanted.Equal(m.Moment) {
 		// If that backup cannot be used, the newest one serves.
-		if old, err := t.intact(ctx, wanted); err == nil && t.catalog.Sizes.LiveFolders()[old.Folder] && t.leadsToEnd(t.path(old.Folder)) {
+		if old, err := t.intactManifest(ctx, wanted); err == nil && t.catalog.Listing.UnprunedFolders()[old.Folder] && t.leadsToEnd(t.rangesFrom(old.Folder)) {
 			m = old
 		}
 	}
 	b := &Base{
-		Cluster: m.Cluster, Backup: m.Moment, Moment: archive.StateOf(m.Moment, m.Source), Place: &Place{Folder: m.Folder}, Partitions: len(m.Partitions),
-		Highest: m.HighestVersion(), Floors: m.Floors(),
+		Cluster: m.Cluster, BackupMoment: m.Moment, Moment: archive.DataMoment(m.Moment, m.Source), Position: &SegmentPosition{Folder: m.Folder}, Partitions: len(m.Partitions),
+		HighestVersion: m.HighestVersion(), SeqFloorSum: m.SeqFloorSum(),
 	}
 	b.Open = func(ctx context.Context) (Walk, error) {
-		whole, err := t.intact(ctx, b.Backup)
+		whole, err := t.intactManifest(ctx, b.BackupMoment)
 		if err != nil {
 			return nil, err
 		}
@@ -72,56 +72,56 @@ func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error)
 		if err != nil {
 			return nil, err
 		}
-		r.spool, r.large = b.spool, semaphore.NewWeighted(1)
-		return r.walkDetached, nil
+		r.spool, r.largePageSlots = b.spool, semaphore.NewWeighted(1)
+		return r.walkCloned, nil
 	}
 	var err error
 	if b.Tokens, err = m.SavedTokens(t.SecretKeys); err != nil {
 		return nil, err
 	}
 	b.TokensStale = b.Tokens == nil
-	if b.Moment.Before(least) {
-		if err := t.advance(ctx, b, m, least); err != nil {
+	if b.Moment.Before(minMoment) {
+		if err := t.extendBase(ctx, b, m, minMoment); err != nil {
 			return nil, errors.Join(err, b.Close())
 		}
 	}
 	return b, nil
 }
 
-// intact returns the manifest of a backup if the target lists all its files.
-func (t *Tail) intact(ctx context.Context, moment time.Time) (*archive.Manifest, error) {
+// intactManifest returns the manifest of a backup if the target lists all its files.
+func (t *Tail) intactManifest(ctx context.Context, moment time.Time) (*archive.Manifest, error) {
 	sizes, err := archive.List(ctx, t.target)
 	if err != nil {
 		return nil, err
 	}
-	info := (&archive.Catalog{Target: t.target, Sizes: sizes}).Read(ctx, moment)
+	info := (&archive.Catalog{Target: t.target, Listing: sizes}).ReadSummary(ctx, moment)
 	return info.Manifest, info.Err
 }
 
-// probe is how far the segments after a backup are known to reach. A reader that waits for a moment reads each of them once.
-type probe struct {
+// reachProbe is how far the segments after a backup are known to reach. A reader that waits for a moment reads each of them once.
+type reachProbe struct {
 	backup time.Time
-	Reading
+	ReaderState
 }
 
-// advance adds all segments after its backup to b.
-func (t *Tail) advance(ctx context.Context, b *Base, m *archive.Manifest, least time.Time) (err error) {
-	from := Reading{Cluster: b.Cluster, Applied: b.Place, Moment: b.Moment}
-	if !t.probed.backup.Equal(b.Backup) {
-		t.probed = probe{b.Backup, from}
+// extendBase adds all segments after its backup to b.
+func (t *Tail) extendBase(ctx context.Context, b *Base, m *archive.Manifest, minMoment time.Time) (err error) {
+	from := ReaderState{Cluster: b.Cluster, Applied: b.Position, Moment: b.Moment}
+	if !t.lastProbe.backup.Equal(b.BackupMoment) {
+		t.lastProbe = reachProbe{b.BackupMoment, from}
 	}
-	if err := t.reach(ctx, &t.probed.Reading, least, func(*Step) error { return nil }); err != nil {
-		if !errors.Is(err, ErrOlder) {
-			t.probed = probe{}
+	if err := t.followUntil(ctx, &t.lastProbe.ReaderState, minMoment, func(*Step) error { return nil }); err != nil {
+		if !errors.Is(err, ErrTargetTooOld) {
+			t.lastProbe = reachProbe{}
 		}
 		return err
 	}
-	t.probed = probe{}
+	t.lastProbe = reachProbe{}
 	if b.spool, err = newSpool(m, spoolBytes); err != nil {
 		return err
 	}
-	err = t.reach(ctx, &from, least, func(s *Step) error {
-		b.Tokens, b.TokensStale, b.Highest = cmp.Or(s.Tokens, b.Tokens), s.TokensStale, max(b.Highest, s.Highest)
+	err = t.followUntil(ctx, &from, minMoment, func(s *Step) error {
+		b.Tokens, b.TokensStale, b.HighestVersion = cmp.Or(s.Tokens, b.Tokens), s.TokensStale, max(b.HighestVersion, s.HighestVersion)
 		for _, rec := range s.Records {
 			if err := b.spool.add(uint32(ring.PartitionOf(rec.Key, uint32(b.Partitions))), rec); err != nil {
 				return err
@@ -129,33 +129,33 @@ func (t *Tail) advance(ctx context.Context, b *Base, m *archive.Manifest, least 
 		}
 		return nil
 	})
-	b.Place, b.Moment = from.Applied, from.Moment
+	b.Position, b.Moment = from.Applied, from.Moment
 	return err
 }
 
-// reach moves a reading to the newest cut. It returns ErrOlder if that is before least.
-func (t *Tail) reach(ctx context.Context, r *Reading, least time.Time, visit func(*Step) error) error {
+// followUntil moves a reading to the newest cut. It returns ErrTargetTooOld if that is before least.
+func (t *Tail) followUntil(ctx context.Context, r *ReaderState, minMoment time.Time, visit func(*Step) error) error {
 	for {
 		moved := false
 		end, err := t.follow(ctx, *r, func(s *Step) error {
-			if s.Whole {
-				r.Applied, r.Moment, moved = s.Toward, s.Moment, true
+			if s.CompletesCut {
+				r.Applied, r.Moment, moved = s.TargetCut, s.Moment, true
 			}
 			return visit(s)
 		})
-		switch r.Moment = archive.Latest(r.Moment, end.Until); {
-		case err != nil || !r.Moment.Before(least):
+		switch r.Moment = archive.Latest(r.Moment, end.IdleUntil); {
+		case err != nil || !r.Moment.Before(minMoment):
 			return err
 		case !moved:
-			return errors.Join(fmt.Errorf("%s %w: it ends at %s, and the standby has keys of %s", t.target, ErrOlder, archive.Stamp(r.Moment), archive.Stamp(least)),
+			return errors.Join(fmt.Errorf("%s %w: it ends at %s, and the standby has keys of %s", t.target, ErrTargetTooOld, archive.FormatMoment(r.Moment), archive.FormatMoment(minMoment)),
 				end.Problem)
 		}
 	}
 }
 
-func (r *reader) walkDetached(ctx context.Context, partition int, visit func(*record) error) error {
+func (r *reader) walkCloned(ctx context.Context, partition int, visit func(*record) error) error {
 	return r.walk(ctx, partition, func(rec *record) (err error) {
-		if len(rec.Value) < LargeValue { // a large one is most of its page
+		if len(rec.Value) < LargeValueBytes { // a large one is most of its page
 			if rec, err = archive.CloneRecord(rec); err != nil {
 				return err
 			}

@@ -10,82 +10,82 @@ import (
 	"github.com/kringdb/kring/internal/role"
 )
 
-// Stop is the error of a reader that must not pass a loss of its source.
-type Stop struct {
+// LossError is the error of a reader that must not pass a loss of its source.
+type LossError struct {
 	archive.Loss
 	Held bool // the target holds the moment before the loss; otherwise the reader may have its last copy
 }
 
-func (s *Stop) Error() string { return "at its source, " + s.Loss.String() }
+func (s *LossError) Error() string { return "at its source, " + s.Loss.String() }
 
-// Loaded describes the backup with which a reader has begun. It shows a recovery that no manifest records: an older release may have
+// LoadedBackup describes the backup with which a reader has begun. It shows a recovery that no manifest records: an older release may have
 // taken the backups, or the target may have lost the earlier ones. The zero value says nothing.
-type Loaded struct {
-	Backup time.Time
-	Floors uint64 // see archive.Manifest.Floors
+type LoadedBackup struct {
+	Moment      time.Time
+	SeqFloorSum uint64 // see archive.Manifest.Floors
 }
 
-// atGap returns gap if the reader should begin again with the newest backup. If a held loss lies in the gap, or if files may still
+// handleGap returns gap if the reader should begin again with the newest backup. If a held loss lies in the gap, or if files may still
 // arrive, it passes on the cuts before the gap instead.
-func (t *Tail) atGap(ctx context.Context, from Reading, gap error, visit func(*Step) error) (End, error) {
+func (t *Tail) handleGap(ctx context.Context, from ReaderState, gap error, visit func(*Step) error) (FollowResult, error) {
 	stop := t.CheckLosses(ctx, from)
-	if stop != nil && !errors.As(stop, new(*Stop)) {
-		return End{}, stop
+	if stop != nil && !errors.As(stop, new(*LossError)) {
+		return FollowResult{}, stop
 	}
-	if t.waiting.IsZero() {
-		t.waiting = time.Now()
+	if t.gapSince.IsZero() {
+		t.gapSince = time.Now()
 	}
-	path := t.path(from.Applied.GetFolder())
-	sameHistory := t.last.Base.Cluster == from.Cluster && from.liesOn(path)
-	usable := sameHistory && t.catalog.Sizes.LiveFolders()[path[0].Folder]
+	path := t.rangesFrom(from.Applied.GetFolder())
+	sameHistory := t.lastChain.Base.Cluster == from.Cluster && from.isOnPath(path)
+	usable := sameHistory && t.catalog.Listing.UnprunedFolders()[path[0].Folder]
 	worthWaiting := usable && t.gapMayClose(path[0].Folder, from.GapTimeout)
 	if stop == nil && !worthWaiting {
-		return End{}, gap
+		return FollowResult{}, gap
 	}
 	atCut := from.Applying == nil
 	if usable {
-		s := t.newStepper(from, visit)
+		s := t.newStepBuilder(from, visit)
 		if _, err := s.run(ctx, path, int(from.Applied.GetSegments())); err != nil && !errors.Is(err, archive.ErrDamaged) {
-			return End{}, err
+			return FollowResult{}, err
 		}
 		atCut = s.atCut
 	}
 	if stop == nil && !atCut {
-		return End{}, errors.New("segments are missing, and may still be in transfer")
+		return FollowResult{}, errors.New("segments are missing, and may still be in transfer")
 	}
-	return End{Beyond: true}, stop
+	return FollowResult{HasLaterData: true}, stop
 }
 
 // gapMayClose reports whether the files that are missing after a folder may still arrive.
 func (t *Tail) gapMayClose(folder string, timeout time.Duration) bool {
-	timedOut := time.Since(t.waiting) >= timeout
-	damaged := t.broken != archive.SegmentName{}
-	return !timedOut && !damaged && !t.beganAfter(folder)
+	timedOut := time.Since(t.gapSince) >= timeout
+	damaged := t.damagedSegment != archive.SegmentName{}
+	return !timedOut && !damaged && !t.hasPeriodAfter(folder)
 }
 
-// beganAfter reports whether the continuous backup has begun a period after a folder.
-func (t *Tail) beganAfter(id string) bool {
-	return slices.ContainsFunc(t.catalog.Sizes.Folders(), func(f archive.Folder) bool { return f.Parent == archive.NoFolder && f.ID > id })
+// hasPeriodAfter reports whether the continuous backup has begun a period after a folder.
+func (t *Tail) hasPeriodAfter(id string) bool {
+	return slices.ContainsFunc(t.catalog.Listing.Folders(), func(f archive.Folder) bool { return f.Parent == archive.NoFolder && f.ID > id })
 }
 
 // CheckLosses returns a Stop if a loss that no operator has released lies between the keys of a reader and the newest backup that Base or
 // Follow has seen. A source that is still a standby catches up automatically, and Base waits for that.
-func (t *Tail) CheckLosses(ctx context.Context, r Reading) error {
+func (t *Tail) CheckLosses(ctx context.Context, r ReaderState) error {
 	relays := t.base.Source != 0
-	losses := slices.DeleteFunc(slices.Clone(t.base.Losses), func(l archive.Loss) bool { return !l.Follows(r.Moment) || l.Source != 0 && relays })
-	laterBackup := !r.Loaded.Backup.IsZero() && t.base.Cluster == r.Cluster && t.base.Moment.After(r.Loaded.Backup)
-	recovered := laterBackup && !relays && !role.Lossless(r.Loaded.Floors, t.base.Floors())
+	losses := slices.DeleteFunc(slices.Clone(t.base.Losses), func(l archive.Loss) bool { return !l.HappenedAfter(r.Moment) || l.Source != 0 && relays })
+	laterBackup := !r.LoadedBackup.Moment.IsZero() && t.base.Cluster == r.Cluster && t.base.Moment.After(r.LoadedBackup.Moment)
+	recovered := laterBackup && !relays && !role.IsLosslessFloorChange(r.LoadedBackup.SeqFloorSum, t.base.SeqFloorSum())
 	if len(losses) == 0 && !recovered {
 		return nil
 	}
 	released, err := t.target.ListAfter(ctx, "", archive.ReleasedPrefix, "")
-	switch held := archive.Listing(released).Held(losses); {
+	switch held := archive.Listing(released).HeldLosses(losses); {
 	case err != nil:
 		return err
 	case len(held) > 0:
-		return &Stop{Loss: held[0], Held: true}
-	case recovered && !archive.Listing(released).ReleasedSince(r.Loaded.Backup):
-		return &Stop{Loss: archive.Loss{Kind: archive.Recovery, Before: archive.Latest(r.Moment, r.Loaded.Backup)}}
+		return &LossError{Loss: held[0], Held: true}
+	case recovered && !archive.Listing(released).ReleasedSince(r.LoadedBackup.Moment):
+		return &LossError{Loss: archive.Loss{Kind: archive.LossByRecovery, Before: archive.Latest(r.Moment, r.LoadedBackup.Moment)}}
 	}
 	return nil
 }

@@ -16,11 +16,11 @@ import (
 // Step has the changes of some segments. A reader that is behind gets many cuts in one step, and a large cut takes several. A step
 // ends at Reading.Applying.
 type Step struct {
-	Records []*kringv1.BackupRecord // the last one of each key
-	Tokens  *kringv1.AccessList     // nil: they have not changed
-	Highest uint64                  // of the versions in the step
-	Toward  *Place                  // the reader has no change after this cut
-	Whole   bool                    // after the step, the reader has exactly the state of that cut. Only then are the next fields set
+	Records        []*kringv1.BackupRecord // the last one of each key
+	Tokens         *kringv1.AccessList     // nil: they have not changed
+	HighestVersion uint64                  // of the versions in the step
+	TargetCut      *SegmentPosition        // the reader has no change after this cut
+	CompletesCut   bool                    // after the step, the reader has exactly the state of that cut. Only then are the next fields set
 
 	Moment      time.Time // of the keys; if the cluster is a standby itself, that is a moment of its source
 	ReadOnly    bool      // the cluster was read-only at Moment
@@ -29,44 +29,44 @@ type Step struct {
 
 const defaultStepBytes = 16 << 20
 
-// recordBytes is about what a record takes in memory, besides its key and its value.
-const recordBytes = 200
+// recordOverheadBytes is about what a record takes in memory, besides its key and its value.
+const recordOverheadBytes = 200
 
-// stepper is one call of Tail.Follow.
-type stepper struct {
+// stepBuilder is one call of Tail.Follow.
+type stepBuilder struct {
 	*Tail
-	visit   func(*Step) error
-	through *Place // an earlier reader may have applied changes up to here; nil: passed
-	atCut   bool   // the reader has exactly the state of one cut
-	place   *Place // of the last such cut
-	moment  time.Time
-	steps   int
+	visit               func(*Step) error
+	maybeAppliedThrough *SegmentPosition // an earlier reader may have applied changes up to here; nil: passed
+	atCut               bool             // the reader has exactly the state of one cut
+	lastCut             *SegmentPosition // of the last such cut
+	moment              time.Time
+	steps               int
 
-	next    Step
-	changes map[string]*record // of next
-	bytes   int
-	filled  bool // next has a segment
+	nextStep   Step
+	changes    map[string]*record // of next
+	bytes      int
+	hasSegment bool // next has a segment
 }
 
-func placeOf(n archive.SegmentName) *Place {
-	return &Place{Folder: n.Folder, Segments: uint32(n.Number)}
+func positionOf(n archive.SegmentName) *SegmentPosition {
+	return &SegmentPosition{Folder: n.Folder, Segments: uint32(n.Number)}
 }
 
 // run passes on the cuts of a path, without the first segments of its first folder. It returns where the path ends. If it
 // returns ErrDamaged, it has passed on all whole cuts before the damage.
-func (s *stepper) run(ctx context.Context, path []archive.Stretch, skip int) (end archive.Stretch, _ error) {
-	if at := (archive.Stretch{Folder: path[0].Folder, Count: skip}); at != s.checked {
-		s.checked, s.seqs = at, make(map[uint32]uint64)
+func (s *stepBuilder) run(ctx context.Context, path []archive.SegmentRange, skip int) (end archive.SegmentRange, _ error) {
+	if at := (archive.SegmentRange{Folder: path[0].Folder, Count: skip}); at != s.verifiedThrough {
+		s.verifiedThrough, s.expectedSeqs = at, make(map[uint32]uint64)
 	}
-	if s.broken != (archive.SegmentName{}) {
-		if _, err := s.complete(ctx, s.broken, nil, 0, archive.ErrDamaged); err == nil { // that reads it again
-			s.broken = archive.SegmentName{}
+	if s.damagedSegment != (archive.SegmentName{}) {
+		if _, err := s.fetchRestAndDecode(ctx, s.damagedSegment, nil, 0, archive.ErrDamaged); err == nil { // that reads it again
+			s.damagedSegment = archive.SegmentName{}
 		}
 	}
 	var waiting []archive.SegmentName // of a cut that is not complete yet
 	for _, folder := range path {
 		names, problem := s.namesAfter(ctx, folder, skip)
-		end, skip = archive.Stretch{Folder: folder.Folder, Count: skip + len(names)}, 0
+		end, skip = archive.SegmentRange{Folder: folder.Folder, Count: skip + len(names)}, 0
 		names = append(waiting, names...)
 		whole := len(names)
 		for whole > 0 && names[whole-1].Partial {
@@ -78,28 +78,28 @@ func (s *stepper) run(ctx context.Context, path []archive.Stretch, skip int) (en
 			continue
 		}
 		err = cmp.Or(err, problem)
-		if errors.Is(err, archive.ErrDamaged) && s.next.Whole {
+		if errors.Is(err, archive.ErrDamaged) && s.nextStep.CompletesCut {
 			err = cmp.Or(s.flush(), err)
 		}
-		if s.filled { // seqs is ahead of the reader
-			s.checked = archive.Stretch{}
+		if s.hasSegment { // seqs is ahead of the reader
+			s.verifiedThrough = archive.SegmentRange{}
 		}
 		return end, err
 	}
 	if len(waiting) > 0 {
-		end = archive.Stretch{} // keys have changed after the last cut
+		end = archive.SegmentRange{} // keys have changed after the last cut
 	}
 	return end, s.flush()
 }
 
 // namesAfter returns the segments of a stretch without the first ones, up to the first one that is missing or known to be damaged.
-func (s *stepper) namesAfter(ctx context.Context, folder archive.Stretch, skip int) (names []archive.SegmentName, problem error) {
+func (s *stepBuilder) namesAfter(ctx context.Context, folder archive.SegmentRange, skip int) (names []archive.SegmentName, problem error) {
 	if folder.Count == skip {
 		return nil, nil
 	}
 	s.catalog.YieldSegments(ctx, folder, skip, func(n archive.SegmentName, err error) bool {
 		problem = err
-		if err == nil && n == s.broken {
+		if err == nil && n == s.damagedSegment {
 			problem = archive.Damagef(n.String(), "it cannot be read")
 		}
 		if problem == nil {
@@ -111,20 +111,20 @@ func (s *stepper) namesAfter(ctx context.Context, folder archive.Stretch, skip i
 }
 
 // addCuts adds segments whose last one completes a cut.
-func (s *stepper) addCuts(ctx context.Context, names []archive.SegmentName) error {
-	failed, err := s.read(ctx, names, func(i int, l *loaded) error {
+func (s *stepBuilder) addCuts(ctx context.Context, names []archive.SegmentName) error {
+	failed, err := s.read(ctx, names, func(i int, l *decodedSegment) error {
 		rest := names[i:]
-		return s.add(rest[0], rest[slices.IndexFunc(rest, func(n archive.SegmentName) bool { return !n.Partial })], l)
+		return s.addSegment(rest[0], rest[slices.IndexFunc(rest, func(n archive.SegmentName) bool { return !n.Partial })], l)
 	})
 	if failed != (archive.SegmentName{}) && errors.Is(err, archive.ErrDamaged) {
-		s.broken = failed
+		s.damagedSegment = failed
 	}
 	return err
 }
 
 // TokensStale judges the tokens at a cut. If its segment does not say, the newest backup shows whether an administrator runs the
 // continuous backup.
-func (s *stepper) tokensStale(l *loaded) bool {
+func (s *stepBuilder) tokensStale(l *decodedSegment) bool {
 	if l.TokenState != "" || l.tokens != nil {
 		return l.TokenState == archive.TokensStale
 	}
@@ -132,9 +132,9 @@ func (s *stepper) tokensStale(l *loaded) bool {
 	return err != nil || list == nil
 }
 
-// add adds a segment to the next step. cut is the segment that completes its cut.
-func (s *stepper) add(n, cut archive.SegmentName, l *loaded) error {
-	if n.Partial && s.next.Whole { // so that damage in the rest of the cut costs no earlier one
+// addSegment adds a segment to the next step. cut is the segment that completes its cut.
+func (s *stepBuilder) addSegment(n, cut archive.SegmentName, l *decodedSegment) error {
+	if n.Partial && s.nextStep.CompletesCut { // so that damage in the rest of the cut costs no earlier one
 		if err := s.flush(); err != nil {
 			return err
 		}
@@ -146,37 +146,37 @@ func (s *stepper) add(n, cut archive.SegmentName, l *loaded) error {
 		for _, rec := range p.Records {
 			knob.MarkIf("standby.rewritten-key", s.changes[string(rec.Key)] != nil)
 			// A record keeps its whole segment in memory, so replaced ones count too.
-			s.changes[string(rec.Key)], s.bytes = rec, s.bytes+len(rec.Key)+len(rec.Value)+recordBytes
+			s.changes[string(rec.Key)], s.bytes = rec, s.bytes+len(rec.Key)+len(rec.Value)+recordOverheadBytes
 		}
-		s.next.Highest = max(s.next.Highest, p.Seq)
+		s.nextStep.HighestVersion = max(s.nextStep.HighestVersion, p.Seq)
 	}
-	passes := s.through.GetFolder() == cut.Folder && int(s.through.GetSegments()) <= cut.Number && !n.Partial
+	passes := s.maybeAppliedThrough.GetFolder() == cut.Folder && int(s.maybeAppliedThrough.GetSegments()) <= cut.Number && !n.Partial
 	if passes {
-		s.through = nil
+		s.maybeAppliedThrough = nil
 	}
 	if l.tokens != nil {
 		l.tokens.SourceUnixMillis = n.Moment
 	}
-	s.next.Tokens, s.next.Toward = cmp.Or(l.tokens, s.next.Tokens), cmp.Or(s.through, placeOf(cut))
-	s.next.Whole, s.next.Moment, s.next.ReadOnly = !n.Partial && s.through == nil, archive.StateOf(archive.TimeOf(n.Moment), l.Source), l.ReadOnly
-	s.next.TokensStale = s.tokensStale(l)
-	s.checked, s.filled = archive.Stretch{Folder: n.Folder, Count: n.Number}, true
+	s.nextStep.Tokens, s.nextStep.TargetCut = cmp.Or(l.tokens, s.nextStep.Tokens), cmp.Or(s.maybeAppliedThrough, positionOf(cut))
+	s.nextStep.CompletesCut, s.nextStep.Moment, s.nextStep.ReadOnly = !n.Partial && s.maybeAppliedThrough == nil, archive.DataMoment(archive.TimeFromMillis(n.Moment), l.Source), l.ReadOnly
+	s.nextStep.TokensStale = s.tokensStale(l)
+	s.verifiedThrough, s.hasSegment = archive.SegmentRange{Folder: n.Folder, Count: n.Number}, true
 	if passes || knob.Reached("standby.step-bytes", s.bytes, cmp.Or(s.StepBytes, defaultStepBytes)) {
 		return s.flush()
 	}
 	return nil
 }
 
-func (s *stepper) flush() error {
-	if !s.filled {
+func (s *stepBuilder) flush() error {
+	if !s.hasSegment {
 		return nil
 	}
-	step := s.next
+	step := s.nextStep
 	step.Records = slices.Collect(maps.Values(s.changes))
-	s.next, s.changes, s.bytes, s.filled = Step{}, nil, 0, false
-	s.atCut, s.steps = step.Whole, s.steps+1
-	if step.Whole {
-		s.moment, s.place = step.Moment, step.Toward
+	s.nextStep, s.changes, s.bytes, s.hasSegment = Step{}, nil, 0, false
+	s.atCut, s.steps = step.CompletesCut, s.steps+1
+	if step.CompletesCut {
+		s.moment, s.lastCut = step.Moment, step.TargetCut
 	}
 	return s.visit(&step)
 }

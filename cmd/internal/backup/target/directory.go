@@ -16,8 +16,8 @@ import (
 	"github.com/kringdb/kring/internal/durable"
 )
 
-// Partial begins the name of a file that is being written. A killed process leaves it behind.
-const Partial = ".kring-partial-"
+// PartialPrefix begins the name of a file that is being written. A killed process leaves it behind.
+const PartialPrefix = ".kring-partial-"
 
 // directory is a Target in a file system. Only their owner may read the files.
 type directory string
@@ -27,15 +27,15 @@ func (d directory) String() string { return string(d) }
 func (d directory) folder(name string) directory { return directory(filepath.Join(string(d), name)) }
 
 func (d directory) Put(_ context.Context, name string, data []byte) error {
-	if path.Dir(name) != "." && d.vanished() {
+	if path.Dir(name) != "." && d.isMissingOrEmpty() {
 		return ErrVanished
 	}
 	return explainPut(d.folder(path.Dir(name)).put(path.Base(name), data))
 }
 
-// vanished reports whether the directory is missing or empty. Files in folders are never the first of a target, so its disk is
+// isMissingOrEmpty reports whether the directory is missing or empty. Files in folders are never the first of a target, so its disk is
 // then probably not mounted. A file that is written there would be hidden when the disk returns.
-func (d directory) vanished() bool {
+func (d directory) isMissingOrEmpty() bool {
 	f, err := os.Open(string(d))
 	if err == nil {
 		_, err = f.Readdirnames(1)
@@ -46,18 +46,18 @@ func (d directory) vanished() bool {
 
 func explainPut(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return full(err)
+		return targetFullError(err)
 	}
 	if errors.Is(err, fs.ErrNotExist) { // --keep deletes partial files
 		return fmt.Errorf("the file has vanished: check whether another kring backup uses this target (%w)", err)
 	}
-	return refusal(err)
+	return markIfRefused(err)
 }
 
-// refusal marks the errors of a file system that forbids a change.
-func refusal(err error) error {
+// markIfRefused marks the errors of a file system that forbids a change.
+func markIfRefused(err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.EROFS) {
-		return ofKind{err, ErrRefused}
+		return kindError{err, ErrRefused}
 	}
 	return err
 }
@@ -66,7 +66,7 @@ func (d directory) put(name string, data []byte) error {
 	if err := durable.MkdirAll(string(d)); err != nil {
 		return err
 	}
-	return durable.WriteFileVia(filepath.Join(string(d), name), Partial, data)
+	return durable.WriteFileWithTempPrefix(filepath.Join(string(d), name), PartialPrefix, data)
 }
 
 func (d directory) Get(_ context.Context, name string, offset, length int64) (_ []byte, err error) {
@@ -117,14 +117,14 @@ func (d directory) ListFolder(ctx context.Context, folder string) (map[string]in
 // Delete also removes the file's folder if that is empty then, as S3 does.
 func (d directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(filepath.Join(string(d), name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return refusal(err)
+		return markIfRefused(err)
 	}
 	if path.Dir(name) == "." {
 		return nil
 	}
 	// "Not empty" is ErrExist.
 	if err := os.Remove(string(d.folder(path.Dir(name)))); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
-		return refusal(err)
+		return markIfRefused(err)
 	}
 	return nil
 }

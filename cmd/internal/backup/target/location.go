@@ -11,23 +11,23 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Place is a parsed location.
-type Place struct {
+// Location is a parsed location.
+type Location struct {
 	Bucket string // empty: Path is in the file system
 	Path   string // absolute, or the prefix in the bucket without slashes at its ends
 }
 
 // String returns the location as Target.String does.
-func (p Place) String() string {
+func (p Location) String() string {
 	if p.Bucket == "" {
 		return p.Path
 	}
 	return strings.TrimSuffix("s3://"+p.Bucket+"/"+p.Path, "/")
 }
 
-// mistakes are locations that are valid names of directories, but are meant as something else. A backup would create a
+// mistakenLocations are locations that are valid names of directories, but are meant as something else. A backup would create a
 // local directory of that name, and report success.
-var mistakes = []struct {
+var mistakenLocations = []struct {
 	pattern *regexp.Regexp
 	advice  string
 }{
@@ -43,32 +43,32 @@ var mistakes = []struct {
 var timeOfDay = regexp.MustCompile(`([-T_ +]|^)\d\d:\d\d(:\d\d)?`)
 
 // Parse checks a location. If existing is set, it accepts any name that exists in the file system.
-func Parse(location string, existing bool) (Place, error) {
+func Parse(location string, existing bool) (Location, error) {
 	scheme, rest, isURL := strings.Cut(location, "://")
 	switch {
 	case isURL && strings.EqualFold(scheme, "s3"):
 		bucket, prefix, _ := strings.Cut(rest, "/")
 		if err := s3utils.CheckValidBucketName(bucket); err != nil {
-			return Place{}, fmt.Errorf("write s3://BUCKET/PREFIX: %w", err)
+			return Location{}, fmt.Errorf("write s3://BUCKET/PREFIX: %w", err)
 		}
-		return Place{Bucket: bucket, Path: strings.Trim(prefix, "/")}, nil
+		return Location{Bucket: bucket, Path: strings.Trim(prefix, "/")}, nil
 	case isURL && strings.EqualFold(scheme, "file") && strings.HasPrefix(rest, "/"):
 		path, err := url.PathUnescape(rest)
-		return Place{Path: filepath.Clean(path)}, err
+		return Location{Path: filepath.Clean(path)}, err
 	case isURL || location == "":
-		return Place{}, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server in --s3-endpoint", location)
+		return Location{}, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server in --s3-endpoint", location)
 	case location == "~" || strings.HasPrefix(location, "~/"):
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return Place{}, fmt.Errorf("%q: %w: write the whole path", location, err)
+			return Location{}, fmt.Errorf("%q: %w: write the whole path", location, err)
 		}
-		return Place{Path: filepath.Join(home, location[1:])}, nil
+		return Location{Path: filepath.Join(home, location[1:])}, nil
 	}
 	if err := checkLocal(location); err != nil && (!existing || !exists(location)) {
-		return Place{}, err
+		return Location{}, err
 	}
 	path, err := filepath.Abs(location)
-	return Place{Path: path}, err
+	return Location{Path: path}, err
 }
 
 // checkLocal refuses a location that is probably not meant as a path on this machine. A leading ./ says that it is.
@@ -81,7 +81,7 @@ func checkLocal(location string) error {
 			return fmt.Errorf("%q is no target: mount the share, and give its directory", location)
 		}
 	}
-	for _, m := range mistakes {
+	for _, m := range mistakenLocations {
 		switch {
 		case !m.pattern.MatchString(timeOfDay.ReplaceAllString(location, "0")):
 		case !filepath.IsAbs(location):

@@ -12,57 +12,57 @@ import (
 	"github.com/kringdb/kring/internal/progress"
 )
 
-// transient marks an error after which a retry may succeed.
-type transient struct{ error }
+// transientError marks an error after which a retry may succeed.
+type transientError struct{ error }
 
-func (e transient) Unwrap() error { return e.error }
+func (e transientError) Unwrap() error { return e.error }
 
-// patient adds retries and a time limit to each operation.
-type patient struct {
+// retryingTarget adds retries and a time limit to each operation.
+type retryingTarget struct {
 	Target
 	timeout time.Duration
 }
 
-func (p patient) Put(ctx context.Context, name string, data []byte) error {
-	_, err := within(ctx, p, "write "+name+" to", func(ctx context.Context) (any, error) { return nil, p.Target.Put(ctx, name, data) })
+func (p retryingTarget) Put(ctx context.Context, name string, data []byte) error {
+	_, err := retryWithTimeout(ctx, p, "write "+name+" to", func(ctx context.Context) (any, error) { return nil, p.Target.Put(ctx, name, data) })
 	return err
 }
 
-func (p patient) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	b, err := within(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
+func (p retryingTarget) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	b, err := retryWithTimeout(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("%w: only the user who took a backup may read it. Run the command as that user, or chown the files", err)
 	}
 	return b, err
 }
 
-func (p patient) List(ctx context.Context) (map[string]int64, error) {
-	return within(ctx, p, "list", p.Target.List)
+func (p retryingTarget) List(ctx context.Context) (map[string]int64, error) {
+	return retryWithTimeout(ctx, p, "list", p.Target.List)
 }
 
-func (p patient) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
-	return within(ctx, p, "list "+folder+" in", func(ctx context.Context) (map[string]int64, error) { return p.Target.ListFolder(ctx, folder) })
+func (p retryingTarget) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
+	return retryWithTimeout(ctx, p, "list "+folder+" in", func(ctx context.Context) (map[string]int64, error) { return p.Target.ListFolder(ctx, folder) })
 }
 
-func (p patient) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
-	return within(ctx, p, "list "+path.Join(folder, prefix+"*")+" in", func(ctx context.Context) (map[string]int64, error) {
+func (p retryingTarget) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
+	return retryWithTimeout(ctx, p, "list "+path.Join(folder, prefix+"*")+" in", func(ctx context.Context) (map[string]int64, error) {
 		return p.Target.ListAfter(ctx, folder, prefix, after)
 	})
 }
 
-func (p patient) Delete(ctx context.Context, name string) error {
-	_, err := within(ctx, p, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, p.Target.Delete(ctx, name) })
+func (p retryingTarget) Delete(ctx context.Context, name string) error {
+	_, err := retryWithTimeout(ctx, p, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, p.Target.Delete(ctx, name) })
 	return err
 }
 
 const (
-	firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second
-	maxConflicts             = 5 // retries after which a conflict counts as a refusal
+	minRetryDelay, maxRetryDelay = 100 * time.Millisecond, 2 * time.Second
+	maxConflicts                 = 5 // retries after which a conflict counts as a refusal
 )
 
-// within runs each attempt in a goroutine, because nothing interrupts a call to a file system that hangs. The timeout
+// retryWithTimeout runs each attempt in a goroutine, because nothing interrupts a call to a file system that hangs. The timeout
 // ends the retries, but no attempt whose data is moving.
-func within[T any](parent context.Context, p patient, what string, attempt func(context.Context) (T, error)) (none T, _ error) {
+func retryWithTimeout[T any](parent context.Context, p retryingTarget, what string, attempt func(context.Context) (T, error)) (none T, _ error) {
 	ctx, cancel := context.WithTimeout(parent, p.timeout)
 	defer cancel()
 	moving, stop := progress.WithTimeout(parent, p.timeout)
@@ -73,8 +73,8 @@ func within[T any](parent context.Context, p patient, what string, attempt func(
 	}
 	conflicts := 0
 	last := errors.New("the target is too slow, or does not answer")
-	wait := backoff.Backoff{Base: firstPause, Max: longestPause}
-	for ; ctx.Err() == nil && moving.Err() == nil; backoff.Pause(ctx, wait.Next()) {
+	wait := backoff.Backoff{Base: minRetryDelay, Max: maxRetryDelay}
+	for ; ctx.Err() == nil && moving.Err() == nil; backoff.Sleep(ctx, wait.Next()) {
 		done := make(chan result, 1)
 		go func() {
 			value, err := attempt(moving)
@@ -90,7 +90,7 @@ func within[T any](parent context.Context, p patient, what string, attempt func(
 			case r.err == nil:
 				return r.value, nil
 			case moving.Err() != nil:
-			case !errors.As(r.err, new(transient)), conflicts > maxConflicts:
+			case !errors.As(r.err, new(transientError)), conflicts > maxConflicts:
 				return none, fmt.Errorf("cannot %s %s: %w", what, p, r.err)
 			default:
 				last = r.err
@@ -100,5 +100,5 @@ func within[T any](parent context.Context, p patient, what string, attempt func(
 	if parent.Err() != nil {
 		return none, context.Cause(parent)
 	}
-	return none, ofKind{fmt.Errorf("cannot %s %s within %s (--timeout allows more): %w", what, p, p.timeout, last), ErrTimeout}
+	return none, kindError{fmt.Errorf("cannot %s %s within %s (--timeout allows more): %w", what, p, p.timeout, last), ErrTimeout}
 }

@@ -26,12 +26,12 @@ type bucket struct {
 	sse     encrypt.ServerSide // nil: none
 
 	// Prefixes are empty, or have a slash at their end. Earlier releases stored a prefix such as a//b as it was written.
-	clean, written string
-	prefix         atomic.Pointer[string] // one of them; nil: not chosen yet
+	cleanPrefix, rawPrefix string
+	prefix                 atomic.Pointer[string] // one of them; nil: not chosen yet
 
-	client     atomic.Pointer[regionalClient]
-	onlyCreate atomic.Bool                      // the bucket's policy demands If-None-Match
-	listed     atomic.Pointer[map[string]int64] // the sizes in the last listing; nil: there was none
+	client      atomic.Pointer[regionalClient]
+	onlyCreate  atomic.Bool                      // the bucket's policy demands If-None-Match
+	lastListing atomic.Pointer[map[string]int64] // the sizes in the last listing; nil: there was none
 }
 
 type regionalClient struct {
@@ -39,12 +39,12 @@ type regionalClient struct {
 	region string // empty: the client asks the server
 }
 
-func openBucket(place Place, o Options) (_ *bucket, err error) {
-	b := &bucket{name: place.Bucket, clean: withSlash(path.Clean("/" + place.Path)[1:]), written: withSlash(place.Path)}
-	if b.clean == b.written {
-		b.prefix.Store(&b.clean)
+func openBucket(place Location, o Options) (_ *bucket, err error) {
+	b := &bucket{name: place.Bucket, cleanPrefix: withSlash(path.Clean("/" + place.Path)[1:]), rawPrefix: withSlash(place.Path)}
+	if b.cleanPrefix == b.rawPrefix {
+		b.prefix.Store(&b.cleanPrefix)
 	}
-	if b.sse, err = serverSide(o); err != nil {
+	if b.sse, err = serverSideEncryption(o); err != nil {
 		return nil, err
 	}
 	if b.host, b.options, err = clientOptions(o); err != nil {
@@ -71,7 +71,7 @@ func (b *bucket) useRegion(region string) error {
 }
 
 func (b *bucket) String() string {
-	prefix := &b.clean
+	prefix := &b.cleanPrefix
 	if chosen := b.prefix.Load(); chosen != nil {
 		prefix = chosen
 	}
@@ -85,38 +85,38 @@ func (b *bucket) call(request func(*minio.Core) error) error {
 		client := b.client.Load()
 		err := request(client.Core)
 		refusal := minio.ToErrorResponse(err)
-		switch region := namedRegion(refusal); {
+		switch region := redirectRegion(refusal); {
 		case !moved && region != "" && region != client.region:
 			moved = true
 			if err := b.useRegion(region); err != nil {
 				return err
 			}
-		case !renewed && aboutCredentials(refusal):
+		case !renewed && isCredentialsError(refusal):
 			renewed = true
 			b.options.Creds.Expire()
 		default:
-			return explain(err)
+			return explainS3Error(err)
 		}
 	}
 }
 
-// key returns the key of a file. It uses the clean prefix, unless the prefix as it was written has files.
-func (b *bucket) key(ctx context.Context, name string) (string, error) {
+// objectKey returns the key of a file. It uses the clean prefix, unless the prefix as it was written has files.
+func (b *bucket) objectKey(ctx context.Context, name string) (string, error) {
 	if b.prefix.Load() == nil {
-		switch sizes, err := b.list(ctx, b.written, "", ""); {
-		case errors.As(err, new(transient)):
+		switch sizes, err := b.list(ctx, b.rawPrefix, "", ""); {
+		case errors.As(err, new(transientError)):
 			return "", err
 		case err == nil && len(sizes) > 0:
-			b.prefix.CompareAndSwap(nil, &b.written)
+			b.prefix.CompareAndSwap(nil, &b.rawPrefix)
 		default: // some servers refuse such a prefix
-			b.prefix.CompareAndSwap(nil, &b.clean)
+			b.prefix.CompareAndSwap(nil, &b.cleanPrefix)
 		}
 	}
 	return *b.prefix.Load() + name, nil
 }
 
 func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
-	key, err := b.key(ctx, name)
+	key, err := b.objectKey(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
 		return err
 	}
 	// Amazon forbids overwrites with a policy that demands If-None-Match. Some other servers refuse that header.
-	if !onlyCreate && !errors.As(err, new(transient)) && b.put(ctx, key, data, true) == nil {
+	if !onlyCreate && !errors.As(err, new(transientError)) && b.put(ctx, key, data, true) == nil {
 		b.onlyCreate.Store(true)
 		return nil
 	}
@@ -152,13 +152,13 @@ func (b *bucket) put(ctx context.Context, key string, data []byte, onlyCreate bo
 }
 
 func (b *bucket) List(ctx context.Context) (map[string]int64, error) {
-	prefix, err := b.key(ctx, "")
+	prefix, err := b.objectKey(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	sizes, err := b.list(ctx, prefix, "", "")
 	if err == nil {
-		b.listed.Store(new(maps.Clone(sizes)))
+		b.lastListing.Store(new(maps.Clone(sizes)))
 	}
 	return sizes, err
 }
@@ -168,7 +168,7 @@ func (b *bucket) ListFolder(ctx context.Context, folder string) (map[string]int6
 }
 
 func (b *bucket) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
-	dir, err := b.key(ctx, withSlash(folder))
+	dir, err := b.objectKey(ctx, withSlash(folder))
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +196,7 @@ func (b *bucket) list(ctx context.Context, dir, prefix, after string) (sizes map
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	key, err := b.key(ctx, name)
+	key, err := b.objectKey(ctx, name)
 	if err != nil {
 		return err
 	}

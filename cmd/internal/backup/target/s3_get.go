@@ -15,21 +15,21 @@ import (
 // Callers take wrong bytes for damage. But a server or a proxy may ignore a range, shorten it, or answer with a page of its
 // own. So Get takes each answer for what its headers say, and compares it with the bucket's listing.
 
-// absent is the size of an object that does not exist.
-const absent = -2
+// absentSize is the size of an object that does not exist.
+const absentSize = -2
 
-// answer is what a server has sent for a range.
-type answer struct {
-	data  []byte // from the offset that was asked for
-	total int64  // size of the object, as the answer says; UnknownSize; or absent
+// rangeResponse is what a server has sent for a range.
+type rangeResponse struct {
+	data       []byte // from the offset that was asked for
+	objectSize int64  // size of the object, as the answer says; UnknownSize; or absent
 }
 
-func oddAnswer(format string, args ...any) error {
-	return transient{fmt.Errorf("%s: check the server, and any proxy before it", fmt.Sprintf(format, args...))}
+func badResponsef(format string, args ...any) error {
+	return transientError{fmt.Errorf("%s: check the server, and any proxy before it", fmt.Sprintf(format, args...))}
 }
 
 func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (data []byte, _ error) {
-	key, err := b.key(ctx, name)
+	key, err := b.objectKey(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (da
 		switch {
 		case err != nil:
 			return nil, err
-		case size == absent:
+		case size == absentSize:
 			return nil, fs.ErrNotExist
 		case data == nil:
 			data = a.data
@@ -54,27 +54,27 @@ func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (da
 			return data, nil
 		}
 		if len(a.data) == 0 {
-			return nil, oddAnswer("the server sends nothing from byte %d of %d", at, size)
+			return nil, badResponsef("the server sends nothing from byte %d of %d", at, size)
 		}
 	}
 }
 
 // checkSize returns the size of the object. If the answer contradicts the last listing, the file may have changed, so a
 // new listing decides.
-func (b *bucket) checkSize(ctx context.Context, name, key string, offset int64, a answer) (int64, error) {
-	listing := b.listed.Load()
+func (b *bucket) checkSize(ctx context.Context, name, key string, offset int64, a rangeResponse) (int64, error) {
+	listing := b.lastListing.Load()
 	if listing == nil {
-		return a.total, nil
+		return a.objectSize, nil
 	}
 	size, listed := (*listing)[name]
 	if !listed {
-		return a.total, nil
+		return a.objectSize, nil
 	}
 	agrees := func() bool {
 		switch {
-		case a.total == size:
+		case a.objectSize == size:
 			return true
-		case a.total != UnknownSize:
+		case a.objectSize != UnknownSize:
 			return false
 		case len(a.data) == 0:
 			return offset >= size
@@ -89,26 +89,26 @@ func (b *bucket) checkSize(ctx context.Context, name, key string, offset int64, 
 		return 0, err
 	}
 	if size, listed = now[""]; !listed {
-		size = absent
+		size = absentSize
 	}
 	switch {
 	case agrees():
 		return size, nil
-	case a.total == absent:
-		return 0, oddAnswer("the server lists the file, and answers that it does not exist")
+	case a.objectSize == absentSize:
+		return 0, badResponsef("the server lists the file, and answers that it does not exist")
 	}
-	return 0, oddAnswer("the server's answer does not fit the size in its listing")
+	return 0, badResponsef("the server's answer does not fit the size in its listing")
 }
 
 // getRange makes one request.
-func (b *bucket) getRange(ctx context.Context, key string, offset, length int64) (a answer, _ error) {
+func (b *bucket) getRange(ctx context.Context, key string, offset, length int64) (a rangeResponse, _ error) {
 	var o minio.GetObjectOptions
 	if err := o.SetRange(offset, offset+length-1); err != nil {
 		return a, err
 	}
 	var odd error
 	err := b.call(func(c *minio.Core) error {
-		a = answer{total: UnknownSize}
+		a = rangeResponse{objectSize: UnknownSize}
 		body, info, header, err := c.GetObject(ctx, b.name, key, o)
 		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
 			return nil
@@ -118,7 +118,7 @@ func (b *bucket) getRange(ctx context.Context, key string, offset, length int64)
 		}
 		defer body.Close()
 		var first int64
-		if first, a.total, odd = rangeOf(header, info.Size, offset); odd != nil {
+		if first, a.objectSize, odd = rangeOf(header, info.Size, offset); odd != nil {
 			return nil
 		}
 		if _, err := io.CopyN(io.Discard, body, offset-first); err != nil && !errors.Is(err, io.EOF) {
@@ -130,7 +130,7 @@ func (b *bucket) getRange(ctx context.Context, key string, offset, length int64)
 		return err
 	})
 	if errors.Is(err, fs.ErrNotExist) {
-		return answer{total: absent}, nil
+		return rangeResponse{objectSize: absentSize}, nil
 	}
 	return a, errors.Join(err, odd)
 }
@@ -146,7 +146,7 @@ func rangeOf(header http.Header, contentLength, offset int64) (first, total int6
 	n, _ := fmt.Sscanf(text, "bytes %d-%d/%d", &first, &last, &total)
 	startsInRange := first >= 0 && first <= offset
 	if n < 2 || !startsInRange || total < UnknownSize {
-		return 0, 0, oddAnswer("the server answers a request from byte %d with the range %.60q", offset, text)
+		return 0, 0, badResponsef("the server answers a request from byte %d with the range %.60q", offset, text)
 	}
 	return first, total, nil
 }

@@ -42,7 +42,7 @@ func TestS3OddAnswers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := serve(t)
-			b := s.open(t, "", Options{}).(patient).Target
+			b := s.open(t, "", Options{}).(retryingTarget).Target
 			s.Store("f", []byte(content))
 			_, err := b.List(t.Context())
 			require.NoError(t, err)
@@ -58,7 +58,7 @@ func TestS3OddAnswers(t *testing.T) {
 				return
 			}
 			require.ErrorContains(t, err, "any proxy")
-			require.ErrorAs(t, err, new(transient))
+			require.ErrorAs(t, err, new(transientError))
 			require.NotErrorIs(t, err, fs.ErrNotExist)
 		})
 	}

@@ -18,14 +18,14 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-const amazon = "https://s3.amazonaws.com"
+const defaultEndpoint = "https://s3.amazonaws.com"
 
-// profile has the settings of the selected profile in ~/.aws/config and ~/.aws/credentials. A setting that is nested
+// awsProfile has the settings of the selected profile in ~/.aws/config and ~/.aws/credentials. A setting that is nested
 // below s3 has a name such as s3.addressing_style.
-type profile map[string]string
+type awsProfile map[string]string
 
-func readProfile() (profile, error) {
-	name, p := cmp.Or(os.Getenv("AWS_PROFILE"), "default"), profile{}
+func readProfile() (awsProfile, error) {
+	name, p := cmp.Or(os.Getenv("AWS_PROFILE"), "default"), awsProfile{}
 	config, err := readAWSFile("AWS_CONFIG_FILE", "config")
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func readAWSFile(variable, name string) (*ini.File, error) {
 	return f, nil
 }
 
-func (p profile) add(section *ini.Section) {
+func (p awsProfile) add(section *ini.Section) {
 	for _, key := range section.Keys() {
 		p[key.Name()] = key.String()
 		for _, line := range key.NestedValues() {
@@ -78,7 +78,7 @@ func clientOptions(o Options) (host string, _ minio.Options, _ error) {
 	if err != nil {
 		return "", minio.Options{}, err
 	}
-	u, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p["s3.endpoint_url"], p["endpoint_url"], amazon))
+	u, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p["s3.endpoint_url"], p["endpoint_url"], defaultEndpoint))
 	if err != nil || !isEndpoint(u) {
 		return "", minio.Options{}, errors.New("write the S3 endpoint as https://HOST or http://HOST:PORT, without a path or a password")
 	}
@@ -89,7 +89,7 @@ func clientOptions(o Options) (host string, _ minio.Options, _ error) {
 	if !ok {
 		return "", minio.Options{}, fmt.Errorf("the S3 addressing is %q: give auto, path or virtual", addressing)
 	}
-	keys, err := findCredentials(o.Role)
+	keys, err := findCredentials(o.UseCloudRole)
 	if err != nil {
 		return "", minio.Options{}, err
 	}
@@ -101,7 +101,7 @@ func clientOptions(o Options) (host string, _ minio.Options, _ error) {
 		transport.DialContext, transport.Proxy = o.dial, nil
 	}
 	return u.Host, minio.Options{
-		Creds: keys, Secure: u.Scheme == "https", BucketLookup: lookup, Transport: stallGuard{transport, o.Timeout / stallShare},
+		Creds: keys, Secure: u.Scheme == "https", BucketLookup: lookup, Transport: stallDetector{transport, o.Timeout / stallTimeoutDivisor},
 		Region:     cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"]),
 		MaxRetries: 1, // patient retries, and keeps the reason
 	}, nil
@@ -149,8 +149,8 @@ func findCredentials(role bool) (*credentials.Credentials, error) {
 		"role of this machine or pod", reason)
 }
 
-// serverSide returns the encryption that uploads request from the server; nil: none.
-func serverSide(o Options) (encrypt.ServerSide, error) {
+// serverSideEncryption returns the encryption that uploads request from the server; nil: none.
+func serverSideEncryption(o Options) (encrypt.ServerSide, error) {
 	switch {
 	case o.SSE == "" && o.KMSKey == "":
 		return nil, nil

@@ -11,21 +11,21 @@ import (
 	"github.com/kringdb/kring/internal/progress"
 )
 
-// stallShare is the part of the timeout after which a request without progress is repeated.
-const stallShare = 3
+// stallTimeoutDivisor is the part of the timeout after which a request without progress is repeated.
+const stallTimeoutDivisor = 3
 
 var errStalled = errors.New("the server does not answer")
 
-// stallGuard ends a request that moves no bytes for some time, as after a firewall has dropped its connection. A slow
+// stallDetector ends a request that moves no bytes for some time, as after a firewall has dropped its connection. A slow
 // transfer may take longer.
-type stallGuard struct {
+type stallDetector struct {
 	transport *http.Transport
-	limit     time.Duration
+	timeout   time.Duration
 }
 
-func (g stallGuard) RoundTrip(request *http.Request) (*http.Response, error) {
+func (g stallDetector) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
-	timer := time.AfterFunc(g.limit, func() {
+	timer := time.AfterFunc(g.timeout, func() {
 		g.transport.CloseIdleConnections() // they have probably been dropped too
 		cancel(errStalled)
 	})
@@ -33,7 +33,7 @@ func (g stallGuard) RoundTrip(request *http.Request) (*http.Response, error) {
 	stop := progress.Observe(ctx, &bytes)
 	moved := func(n int) {
 		bytes.Add(uint64(n))
-		timer.Reset(g.limit)
+		timer.Reset(g.timeout)
 	}
 	end := func() {
 		stop()
@@ -56,20 +56,20 @@ func (g stallGuard) RoundTrip(request *http.Request) (*http.Response, error) {
 
 // watchedBody reports each read, and its end.
 type watchedBody struct {
-	body   io.ReadCloser
-	moved  func(bytes int)
-	closed func()
+	body       io.ReadCloser
+	onProgress func(bytes int)
+	onClose    func()
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	if n > 0 {
-		b.moved(n)
+		b.onProgress(n)
 	}
 	return n, err
 }
 
 func (b watchedBody) Close() error {
-	defer b.closed()
+	defer b.onClose()
 	return b.body.Close()
 }

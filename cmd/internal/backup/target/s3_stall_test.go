@@ -21,7 +21,7 @@ func serveSlowly(ctx context.Context, conn net.Conn, rate int) {
 	if err == nil {
 		_, err = io.WriteString(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 10000000\r\n\r\n")
 	}
-	for err == nil && backoff.Pause(ctx, time.Second/10) {
+	for err == nil && backoff.Sleep(ctx, time.Second/10) {
 		_, err = conn.Write(make([]byte, rate/10))
 	}
 }
@@ -32,7 +32,7 @@ func TestOnlyAMovingTransferOutlastsTheTimeout(t *testing.T) {
 			near, far := net.Pipe()
 			go serveSlowly(t.Context(), far, rate)
 			dial := func(context.Context, string, string) (net.Conn, error) { return near, nil }
-			guard := stallGuard{&http.Transport{DialContext: dial}, time.Second}
+			guard := stallDetector{&http.Transport{DialContext: dial}, time.Second}
 			download := func(ctx context.Context) (int64, error) {
 				request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://localhost", http.NoBody)
 				if err != nil {
@@ -45,7 +45,7 @@ func TestOnlyAMovingTransferOutlastsTheTimeout(t *testing.T) {
 				defer answer.Body.Close()
 				return io.Copy(io.Discard, answer.Body)
 			}
-			_, err := within(t.Context(), patient{new(bucket), 3 * time.Second}, "read", download)
+			_, err := retryWithTimeout(t.Context(), retryingTarget{new(bucket), 3 * time.Second}, "read", download)
 			require.ErrorIs(t, err, want)
 		})
 	}

@@ -108,7 +108,7 @@ func TestS3ThatHangs(t *testing.T) {
 func TestS3RepeatsAStalledRequest(t *testing.T) {
 	s := serve(t)
 	s.Store("f", []byte("whole"))
-	b := s.open(t, "", Options{Timeout: 600 * time.Millisecond}).(patient)
+	b := s.open(t, "", Options{Timeout: 600 * time.Millisecond}).(retryingTarget)
 	b.timeout = time.Minute // only the limit for a stall stays short
 	var requests atomic.Int64
 	s.SetHook(func(w http.ResponseWriter, r *http.Request, _ string) bool {

@@ -50,43 +50,43 @@ const (
 // Options say how a target is reached. An empty S3 option comes from the environment or the AWS profile.
 type Options struct {
 	Timeout time.Duration // of one operation with its retries
-	// Existing says that the caller only uses files that exist. A directory that is there may then have any name.
-	Existing bool
+	// OnlyExisting says that the caller only uses files that exist. A directory that is there may then have any name.
+	OnlyExisting bool
 
-	Endpoint   string // URL of an S3 server; by default Amazon's
-	Region     string
-	Addressing string
-	Role       bool   // ask the cloud for S3 credentials
-	SSE        string // encryption by the server: AES256 or aws:kms; empty: as the bucket says
-	KMSKey     string // for aws:kms
+	Endpoint     string // URL of an S3 server; by default Amazon's
+	Region       string
+	Addressing   string
+	UseCloudRole bool   // ask the cloud for S3 credentials
+	SSE          string // encryption by the server: AES256 or aws:kms; empty: as the bucket says
+	KMSKey       string // for aws:kms
 
 	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil: the default
 }
 
 // Open returns the target at a directory or at s3://BUCKET/PREFIX. It does not access the target yet.
 func Open(location string, o Options) (Target, error) {
-	place, err := Parse(location, o.Existing)
+	place, err := Parse(location, o.OnlyExisting)
 	if err != nil {
 		return nil, err
 	}
 	if place.Bucket == "" {
-		return patient{directory(place.Path), o.Timeout}, nil
+		return retryingTarget{directory(place.Path), o.Timeout}, nil
 	}
 	b, err := openBucket(place, o)
 	if err != nil {
 		return nil, err
 	}
-	return patient{b, o.Timeout}, nil
+	return retryingTarget{b, o.Timeout}, nil
 }
 
-// ofKind is an error that also matches one of the errors above, without a change of its text.
-type ofKind struct {
+// kindError is an error that also matches one of the errors above, without a change of its text.
+type kindError struct {
 	error
 	kind error
 }
 
-func (e ofKind) Unwrap() []error { return []error{e.error, e.kind} }
+func (e kindError) Unwrap() []error { return []error{e.error, e.kind} }
 
-func full(err error) error {
+func targetFullError(err error) error {
 	return fmt.Errorf("%w: free some space, lower --keep, or run 'kring backup prune' with a --keep flag (%w)", ErrFull, err)
 }

@@ -43,7 +43,7 @@ func (denied) Get(context.Context, string, int64, int64) ([]byte, error) {
 }
 
 func TestFileOfAnotherUser(t *testing.T) {
-	_, err := patient{denied{"dir"}, time.Minute}.Get(t.Context(), "f", 0, 1)
+	_, err := retryingTarget{denied{"dir"}, time.Minute}.Get(t.Context(), "f", 0, 1)
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.ErrorContains(t, err, "chown")
 }
@@ -149,12 +149,12 @@ func TestListAfterCostsOnlyItsNames(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, map[string]int64{"2": 1}, sizes)
 		if strings.HasPrefix(location, "s3:") {
-			require.Equal(t, s3test.Listed{Pages: 2, Names: 2}, server.Listed())
+			require.Equal(t, s3test.ListStats{Pages: 2, Names: 2}, server.ListStats())
 			server.SetPageDelay(time.Millisecond)
 			sizes, err = d.List(t.Context())
 			require.NoError(t, err)
 			require.Len(t, sizes, 2*s3test.PageSize+4)
-			require.Equal(t, 2+3, server.Listed().Pages)
+			require.Equal(t, 2+3, server.ListStats().Pages)
 		}
 	}
 }

@@ -24,8 +24,8 @@ func (p Program) Run(args []string, stdin io.Reader, stdout, stderr io.Writer) i
 	return cli.Execute(p(), args, stdin, stdout, stderr)
 }
 
-// Answering runs a command line with input on standard input, as if an operator typed it.
-func (p Program) Answering(input string, args ...string) (code int, stdout, stderr string) {
+// RunWithInput runs a command line with input on standard input, as if an operator typed it.
+func (p Program) RunWithInput(input string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	code = p.Run(args, strings.NewReader(input), &out, &errs)
 	return code, out.String(), errs.String()
@@ -33,7 +33,7 @@ func (p Program) Answering(input string, args ...string) (code int, stdout, stde
 
 // Output runs a command line without input.
 func (p Program) Output(args ...string) (code int, stdout, stderr string) {
-	return p.Answering("", args...)
+	return p.RunWithInput("", args...)
 }
 
 // Gateway starts a gateway that answers with h. last is the newest request to it.

@@ -45,41 +45,41 @@ const keysBackupExamples = `  kring backup /mnt/backups/kring
       --every 1h --keep-within 2d --keep-daily 14
   kring backup s3://backups/kring --continuous --keep-within 7d`
 
-// retryBackupAfter is the longest wait of --every after a failure.
-const retryBackupAfter = time.Minute
+// backupRetryDelay is the longest wait of --every after a failure.
+const backupRetryDelay = time.Minute
 
 type keysBackupFlags struct {
-	client    cli.ClientFlags
-	target    targetFlags
-	public    publicKeyFlag
-	take      backup.TakeOptions
-	every     time.Duration
-	newTarget bool
+	client      cli.ClientFlags
+	target      targetFlags
+	publicKeys  publicKeyFlag
+	takeOptions backup.TakeOptions
+	interval    time.Duration
+	newTarget   bool
 
 	continuous, abandonContinuous bool
 
-	scheduled bool // probably no operator reads the messages
-	memory    *targetMemory
-	gateways  *rest.Client // with the credentials that were read last
+	scheduled     bool // probably no operator reads the messages
+	targetHistory *targetHistory
+	gateways      *rest.Client // with the credentials that were read last
 }
 
 func newKeysBackup() *cobra.Command {
 	var f keysBackupFlags
 	cmd := &cobra.Command{
 		Use: "backup TARGET", Short: "Back up all keys as of one moment", Long: keysBackupHelp, Example: keysBackupExamples,
-		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
+		Args: cli.RangeArgs(0, 1, "one TARGET"), RunE: f.run,
 	}
-	f.client.RegisterWith(cmd, cli.WaitTimeout)
+	f.client.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	f.target.register(cmd)
-	f.public.register(cmd)
-	registerRetention(cmd, &f.take.Keep)
+	f.publicKeys.register(cmd)
+	registerRetention(cmd, &f.takeOptions.Keep)
 	flags := cmd.Flags()
-	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
+	flags.DurationVar(&f.interval, "every", 0, "keep running, and begin a backup when the newest one is this old")
 	flags.BoolVar(&f.continuous, "continuous", false, "keep running, and save the changes of every second; implies --every 1h")
 	flags.BoolVar(&f.abandonContinuous, "abandon-stream", false, "take no backup, and end the warning that the continuous backup into TARGET has stopped")
-	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
-	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
-	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
+	flags.BoolVar(&f.takeOptions.Full, "full", false, "use no file of an earlier backup")
+	flags.BoolVar(&f.takeOptions.AllowUnencrypted, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
+	flags.BoolVar(&f.takeOptions.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
 	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
 	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupChanges(), newBackupPrune(), newBackupDelete(), newBackupRelease(), newBackupKeygen())
 	return cmd
@@ -89,29 +89,29 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.abandonContinuous:
 		return f.abandon(cmd, args)
-	case f.every < 0:
+	case f.interval < 0:
 		return exit.Usagef("--every must not be negative")
-	case f.take.Plain && len(f.public.items) > 0:
+	case f.takeOptions.AllowUnencrypted && len(f.publicKeys.items) > 0:
 		return exit.Usagef("--encrypt-to and --no-encryption: give one of them")
 	case len(args) > 0 && looksLikeCommand(args[0], f.target.location != ""):
 		return exit.Usagef("%q is no command: there are 'kring backup list', verify, changes, prune, delete, release and keygen, and "+
 			"'kring restore'; for a directory, write ./%[1]s", args[0])
 	}
-	interval := f.every
+	interval := f.interval
 	if f.continuous { // its window has every second, however rare the backups are
-		f.every, interval = cmp.Or(f.every, continuousBackupEvery), 0
+		f.interval, interval = cmp.Or(f.interval, defaultContinuousInterval), 0
 	}
-	if err := checkRetention(cmd.ErrOrStderr(), f.take.Keep, interval); err != nil {
+	if err := checkRetention(cmd.ErrOrStderr(), f.takeOptions.Keep, interval); err != nil {
 		return err
 	}
-	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)
+	f.scheduled, f.targetHistory = f.interval > 0 || !f.takeOptions.Keep.KeepsAll() || len(args) == 0, newTargetHistory(f.target.options.Endpoint)
 	switch {
 	case f.continuous:
 		return f.runContinuous(cmd, args)
-	case f.every == 0:
-		return f.connected(cmd, args, f.once)
+	case f.interval == 0:
+		return f.withBackupRun(cmd, args, f.runOnce)
 	}
-	return f.repeat(cmd, args)
+	return f.runPeriodically(cmd, args)
 }
 
 // looksLikeCommand keeps a mistyped or guessed command from starting a backup into a directory of that name. If the
@@ -120,7 +120,7 @@ func looksLikeCommand(word string, hasTarget bool) bool {
 	if strings.ContainsAny(word, "/~") || strings.Trim(word, ".") == "" {
 		return false
 	}
-	if slices.Contains([]string{"restore", "status", "help", "create"}, word) || len(config.Similar(word, []string{"list", "verify"})) > 0 {
+	if slices.Contains([]string{"restore", "status", "help", "create"}, word) || len(config.SimilarNames(word, []string{"list", "verify"})) > 0 {
 		return true
 	}
 	if info, err := os.Stat(word); err == nil && info.IsDir() {
@@ -129,19 +129,19 @@ func looksLikeCommand(word string, hasTarget bool) bool {
 	guesses := strings.Fields(`check info show init run start stop now take make new add remove forget expire purge clean cleanup gc
 		compact snapshots stats inspect describe validate repair unlock resume cancel abort schedule mount diff copy sync get
 		version encrypt decrypt key history log logs stream follow continuous`)
-	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"changes", "prune", "delete", "release", "keygen"})) > 0
+	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.SimilarNames(word, []string{"changes", "prune", "delete", "release", "keygen"})) > 0
 }
 
 // backupRun is what one backup works with.
 type backupRun struct {
-	cluster backup.ContinuousCluster
-	target  target.Target
-	options backup.TakeOptions
-	end     func() // of the progress; call it before printing
+	cluster     backup.ContinuousCluster
+	target      target.Target
+	options     backup.TakeOptions
+	endProgress func() // of the progress; call it before printing
 }
 
-// connected reads every credential and key, and calls do. So a command that runs for months follows their rotation.
-func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(context.Context, *cobra.Command, *backupRun) error) error {
+// withBackupRun reads every credential and key, and calls do. So a command that runs for months follows their rotation.
+func (f *keysBackupFlags) withBackupRun(cmd *cobra.Command, args []string, do func(context.Context, *cobra.Command, *backupRun) error) error {
 	t, err := f.target.open(args, f.client.Timeout)
 	if err != nil {
 		return err
@@ -149,12 +149,12 @@ func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(c
 	if err := f.readCredentials(cmd); err != nil {
 		return err
 	}
-	r := &backupRun{target: t, options: f.take}
+	r := &backupRun{target: t, options: f.takeOptions}
 	return cli.UseClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
-		ctx, r.options.RunOptions, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
+		ctx, r.options.RunOptions, r.endProgress = f.target.beginOperation(ctx, cmd.ErrOrStderr())
 		r.cluster, r.options.Control = cluster, cluster
-		r.options.OnEmpty = func(id string) error { return f.checkEmpty(id, t, r.options.Say) }
+		r.options.OnEmptyTarget = func(id string) error { return f.checkEmptyTarget(id, t, r.options.Notify) }
 		return do(ctx, cmd, r)
 	})
 }
@@ -163,7 +163,7 @@ func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(c
 // pipe, it continues with the earlier ones.
 func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
 	gateways, clientErr := f.client.Open()
-	keys, keysErr := f.public.read(cmd)
+	keys, keysErr := f.publicKeys.read(cmd)
 	if err := cmp.Or(clientErr, keysErr); err != nil {
 		if f.gateways == nil {
 			return err
@@ -174,14 +174,14 @@ func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
 		f.gateways = gateways
 	}
 	if keysErr == nil {
-		f.take.PublicKeys = keys
+		f.takeOptions.PublicKeys = keys
 	}
 	return nil
 }
 
-// checkEmpty judges a target that has no backups.
-func (f *keysBackupFlags) checkEmpty(cluster string, t target.Target, say func(string)) error {
-	if !f.memory.has(cluster, t) {
+// checkEmptyTarget judges a target that has no backups.
+func (f *keysBackupFlags) checkEmptyTarget(cluster string, t target.Target, notify func(string)) error {
+	if !f.targetHistory.has(cluster, t) {
 		return nil
 	}
 	gone := fmt.Sprintf("the earlier backups in %s have disappeared", t)
@@ -189,69 +189,69 @@ func (f *keysBackupFlags) checkEmpty(cluster string, t target.Target, say func(s
 		return fmt.Errorf("%s: check that its disk is mounted. If you have removed them, give --new-target once", gone)
 	}
 	if !f.newTarget {
-		say(gone + ": check that its disk is mounted")
+		notify(gone + ": check that its disk is mounted")
 	}
-	if err := f.memory.forget(cluster, t); err != nil {
-		say(fmt.Sprintf("cannot note that the target is new: %v", err))
+	if err := f.targetHistory.forget(cluster, t); err != nil {
+		notify(fmt.Sprintf("cannot note that the target is new: %v", err))
 	}
 	return nil
 }
 
-func (f *keysBackupFlags) remember(cmd *cobra.Command, cluster string, t target.Target) {
+func (f *keysBackupFlags) recordTargetUse(cmd *cobra.Command, cluster string, t target.Target) {
 	// These flags allow one exception, and not one in each round.
-	f.newTarget, f.take.TakeOver = false, false
-	if err := f.memory.add(cluster, t); err != nil && f.scheduled && !isBucket(t) {
+	f.newTarget, f.takeOptions.TakeOver = false, false
+	if err := f.targetHistory.add(cluster, t); err != nil && f.scheduled && !isBucket(t) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the next start will not notice an unmounted disk (set XDG_STATE_HOME to a writable directory): %v\n", err)
 	}
 }
 
-// repeat ends if its first step fails, because the cause is then probably a wrong setting. It retries later ones. After a
+// runPeriodically ends if its first step fails, because the cause is then probably a wrong setting. It retries later ones. After a
 // start, it waits until a backup is due. Otherwise restarts would push out the old backups.
-func (f *keysBackupFlags) repeat(cmd *cobra.Command, args []string) error {
-	ctx, stop := service.UntilSignal(cmd.Context())
+func (f *keysBackupFlags) runPeriodically(cmd *cobra.Command, args []string) error {
+	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
 	var wait time.Duration
-	err := f.connected(cmd, args, func(ctx context.Context, _ *cobra.Command, r *backupRun) error {
-		defer r.end()
+	err := f.withBackupRun(cmd, args, func(ctx context.Context, _ *cobra.Command, r *backupRun) error {
+		defer r.endProgress()
 		var cluster string
 		var err error
-		if wait, cluster, err = backup.Due(ctx, r.cluster, r.target, r.options, f.every); wait > 0 {
-			f.remember(cmd, cluster, r.target)
-			r.options.Say(fmt.Sprintf("%s has a recent backup: the next one begins in %s", r.target, output.Span(wait)))
+		if wait, cluster, err = backup.TimeUntilDue(ctx, r.cluster, r.target, r.options, f.interval); wait > 0 {
+			f.recordTargetUse(cmd, cluster, r.target)
+			r.options.Notify(fmt.Sprintf("%s has a recent backup: the next one begins in %s", r.target, output.Duration(wait)))
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	for first := wait == 0; first || backoff.Pause(ctx, wait); first = false {
+	for first := wait == 0; first || backoff.Sleep(ctx, wait); first = false {
 		began := time.Now()
-		err := f.connected(cmd, args, f.once)
+		err := f.withBackupRun(cmd, args, f.runOnce)
 		if err != nil && (first || ctx.Err() != nil) {
 			return err
 		}
-		wait = f.every - time.Since(began)
+		wait = f.interval - time.Since(began)
 		if err != nil {
-			wait = min(f.every, retryBackupAfter)
-			fmt.Fprintf(cmd.ErrOrStderr(), "kring: a backup has failed, and the next attempt is in %s: %v\n", output.Span(wait), err)
+			wait = min(f.interval, backupRetryDelay)
+			fmt.Fprintf(cmd.ErrOrStderr(), "kring: a backup has failed, and the next attempt is in %s: %v\n", output.Duration(wait), err)
 		}
 	}
 	return nil
 }
 
-func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, r *backupRun) error {
+func (f *keysBackupFlags) runOnce(ctx context.Context, cmd *cobra.Command, r *backupRun) error {
 	began := time.Now()
 	taken, failure := backup.Take(ctx, r.cluster, r.target, r.options)
-	r.end()
+	r.endProgress()
 	if taken == nil {
 		return failure
 	}
-	f.remember(cmd, taken.Cluster, r.target)
-	return errors.Join(failure, f.printTaken(cmd, taken, time.Since(began)))
+	f.recordTargetUse(cmd, taken.Cluster, r.target)
+	return errors.Join(failure, f.printResult(cmd, taken, time.Since(began)))
 }
 
-func (f *keysBackupFlags) printTaken(cmd *cobra.Command, taken *backup.Taken, took time.Duration) error {
-	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, archive.Stamp(taken.Moment),
+func (f *keysBackupFlags) printResult(cmd *cobra.Command, taken *backup.TakeResult, took time.Duration) error {
+	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, archive.FormatMoment(taken.Moment),
 		output.Size(uint64(taken.NewBytes)), taken.Target, took.Round(10*time.Millisecond), describeContents(&taken.Summary))
 	if taken.Deleted > 0 {
 		text += fmt.Sprintf("; old backups deleted: %d", taken.Deleted)

@@ -41,7 +41,7 @@ func TestWriteNewFile(t *testing.T) {
 // TestBackupToStandardOutput: nothing but the backup itself goes there.
 func TestBackupToStandardOutput(t *testing.T) {
 	var out, errs bytes.Buffer
-	cmd := newBackup()
+	cmd := newCoordinatorBackup()
 	cmd.SetOut(&out)
 	cmd.SetErr(&errs)
 	require.NoError(t, storeBackup(cmd, "-", []byte("content"), "cluster x"))

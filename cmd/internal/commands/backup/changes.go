@@ -41,7 +41,7 @@ func newBackupChanges() *cobra.Command {
 	var f backupChangesFlags
 	cmd := &cobra.Command{
 		Use: "changes TARGET", Short: "Show when keys were written and deleted", Long: backupChangesHelp, Example: backupChangesExamples,
-		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
+		Args: cli.RangeArgs(0, 1, "one TARGET"), RunE: f.run,
 	}
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
@@ -56,10 +56,10 @@ func newBackupChanges() *cobra.Command {
 	return cmd
 }
 
-// check returns the options that the flags give. All its errors are usage errors.
-func (f *backupChangesFlags) check(cmd *cobra.Command) (o readback.ChangesOptions, err error) {
-	o.Prefix, o.Exact, o.Deletes = []byte(f.prefix+f.key), cmd.Flags().Changed("key"), f.deletes
-	if o.Exact && (f.key == "" || f.prefix != "") {
+// parseOptions returns the options that the flags give. All its errors are usage errors.
+func (f *backupChangesFlags) parseOptions(cmd *cobra.Command) (o readback.ChangesOptions, err error) {
+	o.Prefix, o.ExactKey, o.OnlyDeletes = []byte(f.prefix+f.key), cmd.Flags().Changed("key"), f.deletes
+	if o.ExactKey && (f.key == "" || f.prefix != "") {
 		return o, exit.Usagef("give either --key with a key, or --prefix")
 	}
 	now := time.Now()
@@ -76,7 +76,7 @@ func (f *backupChangesFlags) check(cmd *cobra.Command) (o readback.ChangesOption
 }
 
 func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
-	o, err := f.check(cmd)
+	o, err := f.parseOptions(cmd)
 	if err != nil {
 		return err
 	}
@@ -84,9 +84,9 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := service.UntilSignal(cmd.Context())
+	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
-	ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
+	ctx, common, end := f.target.beginOperation(ctx, cmd.ErrOrStderr())
 	defer end()
 	o.RunOptions = common
 	rows := changeRows{w: cmd.OutOrStdout(), json: f.target.format == output.JSON, eachKey: f.eachKey}
@@ -96,11 +96,11 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 		return exit.With(exit.NotFound, err)
 	case err != nil:
 		return err
-	case rows.printed == 0:
+	case rows.printedRows == 0:
 		return exit.With(exit.NotFound, fmt.Errorf("the continuous backup has no such change after %s, and was read up to %s: --since begins earlier",
-			archive.Stamp(o.Since), archive.Stamp(reached)))
+			archive.FormatMoment(o.Since), archive.FormatMoment(reached)))
 	case !rows.json:
-		common.Say("to undo the changes of a row, give its BEFORE to 'kring restore --at'")
+		common.Notify("to undo the changes of a row, give its BEFORE to 'kring restore --at'")
 	}
 	return nil
 }
@@ -109,25 +109,25 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 type changeRows struct {
 	w             io.Writer
 	json, eachKey bool
-	printed       int
+	printedRows   int
 
 	// The next row.
-	first         readback.Change // with the lowest key
+	exampleChange readback.Change // with the lowest key
 	puts, deletes int
 }
 
 func (r *changeRows) add(c readback.Change) error {
-	if r.eachKey || !c.Moment.Equal(r.first.Moment) {
+	if r.eachKey || !c.Moment.Equal(r.exampleChange.Moment) {
 		if err := r.flush(); err != nil {
 			return err
 		}
 	}
 	// The example is a deleted key if there is one.
-	firstDelete := c.Deleted && !r.first.Deleted
-	sortsFirst := c.Deleted == r.first.Deleted && bytes.Compare(c.Key, r.first.Key) < 0
+	firstDelete := c.Deleted && !r.exampleChange.Deleted
+	sortsFirst := c.Deleted == r.exampleChange.Deleted && bytes.Compare(c.Key, r.exampleChange.Key) < 0
 	if r.puts+r.deletes == 0 || firstDelete || sortsFirst {
-		r.first = c
-		r.first.Key = bytes.Clone(c.Key)
+		r.exampleChange = c
+		r.exampleChange.Key = bytes.Clone(c.Key)
 	}
 	if c.Deleted {
 		r.deletes++
@@ -142,18 +142,18 @@ func (r *changeRows) flush() error {
 	if puts+deletes == 0 {
 		return nil
 	}
-	r.puts, r.deletes, r.printed = 0, 0, r.printed+1
-	before, after := archive.Stamp(r.first.Before), archive.Stamp(r.first.Moment)
+	r.puts, r.deletes, r.printedRows = 0, 0, r.printedRows+1
+	before, after := archive.FormatMoment(r.exampleChange.Before), archive.FormatMoment(r.exampleChange.Moment)
 	if r.json {
 		row := map[string]any{"before": before, "after": after, "puts": puts, "deletes": deletes}
-		output.Bytes(row, "key", r.first.Key)
+		output.SetBytesField(row, "key", r.exampleChange.Key)
 		return jsontext.WriteLine(r.w, row)
 	}
-	text := fmt.Sprintf(changeLayout, before, after, puts, deletes, output.Printable(string(r.first.Key)))
+	text := fmt.Sprintf(changeLayout, before, after, puts, deletes, output.Printable(string(r.exampleChange.Key)))
 	if more := puts + deletes - 1; more > 0 {
 		text = fmt.Sprintf("%s and %d more\n", text[:len(text)-1], more)
 	}
-	if r.printed == 1 {
+	if r.printedRows == 1 {
 		text = fmt.Sprintf(changeLayout, "BEFORE", "AFTER", "PUTS", "DELETES", "KEYS") + text
 	}
 	_, err := io.WriteString(r.w, text)

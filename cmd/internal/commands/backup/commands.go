@@ -11,5 +11,5 @@ func Commands() []*cobra.Command {
 
 // CoordinatorCommands returns the subcommands of kring coordinator that save the coordinators' state, and bring it back.
 func CoordinatorCommands() []*cobra.Command {
-	return []*cobra.Command{newBackup(), newRestore(), newRebuild(), newAcceptMissing()}
+	return []*cobra.Command{newCoordinatorBackup(), newCoordinatorRestore(), newRebuild(), newAcceptMissing()}
 }

@@ -18,30 +18,30 @@ import (
 )
 
 const (
-	// continuousBackupEvery is the default of --every for a continuous backup. A restore reads the segments of at most this time.
-	continuousBackupEvery = time.Hour
+	// defaultContinuousInterval is the default of --every for a continuous backup. A restore reads the segments of at most this time.
+	defaultContinuousInterval = time.Hour
 	// A continuous backup that has failed tries again after this pause. It is short, because the continuous backup saves nothing meanwhile.
-	continuousPause = time.Second
+	continuousRetryDelay = time.Second
 )
 
 // runContinuous runs a continuous backup until a signal. Like repeat, it ends if it fails before it has begun. After a signal, it
 // succeeds only if the target has the last writes.
 func (f *keysBackupFlags) runContinuous(cmd *cobra.Command, args []string) error {
-	signaled, stop := service.UntilSignal(cmd.Context())
+	signaled, stop := service.SignalContext(cmd.Context())
 	defer stop()
 	var begun bool
-	var told time.Time
+	var lastWarning time.Time
 	for {
-		err := f.connected(cmd, args, func(_ context.Context, _ *cobra.Command, r *backupRun) error {
-			defer r.end()
-			o := backup.ContinuousOptions{TakeOptions: r.options, Every: f.every}
+		err := f.withBackupRun(cmd, args, func(_ context.Context, _ *cobra.Command, r *backupRun) error {
+			defer r.endProgress()
+			o := backup.ContinuousOptions{TakeOptions: r.options, BackupInterval: f.interval}
 			o.OnBegin = func(cluster string) {
-				begun, told = true, time.Time{}
-				f.remember(cmd, cluster, r.target)
+				begun, lastWarning = true, time.Time{}
+				f.recordTargetUse(cmd, cluster, r.target)
 			}
-			o.OnTaken = func(taken *backup.Taken, took time.Duration) {
-				if err := f.printTaken(cmd, taken, took); err != nil {
-					o.Say(fmt.Sprintf("a backup is complete, and its report is lost: %v", err))
+			o.OnBackupDone = func(taken *backup.TakeResult, took time.Duration) {
+				if err := f.printResult(cmd, taken, took); err != nil {
+					o.Notify(fmt.Sprintf("a backup is complete, and its report is lost: %v", err))
 				}
 			}
 			return backup.Continuous(signaled, r.cluster, r.target, o) // this context also has a signal from before this attempt
@@ -50,16 +50,16 @@ func (f *keysBackupFlags) runContinuous(cmd *cobra.Command, args []string) error
 		if err == nil || !begun || mustStop {
 			return err
 		}
-		if time.Since(told) >= retryBackupAfter {
-			told = time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the continuous backup has stopped, and tries again every %s: %v\n", output.Span(continuousPause), err)
+		if time.Since(lastWarning) >= backupRetryDelay {
+			lastWarning = time.Now()
+			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the continuous backup has stopped, and tries again every %s: %v\n", output.Duration(continuousRetryDelay), err)
 		}
-		backoff.Pause(signaled, continuousPause)
+		backoff.Sleep(signaled, continuousRetryDelay)
 	}
 }
 
 func (f *keysBackupFlags) abandon(cmd *cobra.Command, args []string) error {
-	if err := output.Check(f.target.format, output.Table, output.JSON); err != nil {
+	if err := output.CheckFormat(f.target.format, output.Table, output.JSON); err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	// The target may be gone, and its credentials too.
@@ -69,7 +69,7 @@ func (f *keysBackupFlags) abandon(cmd *cobra.Command, args []string) error {
 			locations = []string{place.String(), args[0]}
 		}
 	}
-	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		switch err := backup.AbandonContinuous(ctx, newBackupCluster(&f.client, c, 1), locations...); {
 		case errors.Is(err, backup.ErrNoContinuous):
 			return exit.With(exit.NotFound, err)

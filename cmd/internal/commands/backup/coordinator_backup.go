@@ -35,7 +35,7 @@ beside the backups of the keys. If TARGET is -, the backup goes to standard outp
 You need this backup only if all coordinators' directories are lost. While most coordinators still run, do not
 restore one: replace the lost coordinators.`
 
-func newBackup() *cobra.Command {
+func newCoordinatorBackup() *cobra.Command {
 	var (
 		flags   coordinators.Flags
 		options target.Options
@@ -44,14 +44,14 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup TARGET", Short: "Back up the coordinators' state", Long: backupHelp,
 		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n  kring coordinator backup s3://backups/kring\n" +
-			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: cli.Arguments(1, 1, "TARGET"),
+			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: cli.RangeArgs(1, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keys, err := public.read(cmd)
 			if err != nil {
 				return err
 			}
 			options.Timeout = flags.Timeout
-			place, err := openStatePlace(args[0], options)
+			place, err := openStateLocation(args[0], options)
 			if err != nil {
 				return err
 			}
@@ -129,7 +129,7 @@ type restoreFlags struct{ id, data, raft, advertise string }
 func (f *restoreFlags) register(cmd *cobra.Command) {
 	cli.IDFlag(cmd.Flags(), &f.id, "ID of the coordinator that will use the directory (default: the machine's host name)")
 	cmd.Flags().StringVar(&f.data, "data", "", "directory to create; it must be empty or missing")
-	settings.DataDirectory(cmd.Flags(), "data", datadir.Coordinator)
+	settings.MarkDataDirectory(cmd.Flags(), "data", datadir.Coordinator)
 	cmd.Flags().StringVar(&f.raft, "raft", cli.CoordinatorRaft, "the coordinator's --raft, IP:PORT")
 	cmd.Flags().StringVar(&f.advertise, "advertise-raft", "", "IP:PORT at which others reach --raft, if different")
 }
@@ -157,16 +157,16 @@ The directory must be empty, or that of a coordinator that has never had a clust
 Make sure that no old coordinator runs or starts again: while one is reachable, the
 restored one decides nothing.`
 
-func newRestore() *cobra.Command {
+func newCoordinatorRestore() *cobra.Command {
 	var (
 		flags   restoreFlags
-		options = target.Options{Timeout: cli.WaitTimeout, Existing: true}
+		options = target.Options{Timeout: cli.WaitTimeout, OnlyExisting: true}
 		secret  secretKeyFlag
 	)
 	cmd := &cobra.Command{
 		Use: "restore TARGET", Short: "Create a coordinator's data directory from a backup", Long: restoreHelp,
 		Example: "  kring coordinator restore /backup/kring-2026-01-31 --id c1 \\\n      --data /var/lib/kring/c1 --raft 10.0.0.1:7101",
-		Args:    cli.Arguments(1, 1, "TARGET"),
+		Args:    cli.RangeArgs(1, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			config, err := flags.config()
 			if err != nil {
@@ -177,16 +177,16 @@ func newRestore() *cobra.Command {
 				return err
 			}
 			var header *kringv1.BackupHeader
-			if err := flags.create(func() (err error) {
+			if err := flags.createDataDir(func() (err error) {
 				header, err = coordinator.Restore(config, bytes.NewReader(backup))
 				return err
 			}); err != nil {
 				return err
 			}
-			if err := sayRestored(cmd.OutOrStdout(), &flags, "from the backup of "+describeBackup(header)); err != nil {
+			if err := printRestored(cmd.OutOrStdout(), &flags, "from the backup of "+describeBackup(header)); err != nil {
 				return err
 			}
-			return sayTokens(cmd.OutOrStdout(), backup)
+			return printBackupTokens(cmd.OutOrStdout(), backup)
 		},
 	}
 	flags.register(cmd)
@@ -195,8 +195,8 @@ func newRestore() *cobra.Command {
 	return cmd
 }
 
-// create calls write, which creates the data directory, and gives the directory to the user of the service.
-func (f *restoreFlags) create(write func() error) error {
+// createDataDir calls write, which creates the data directory, and gives the directory to the user of the service.
+func (f *restoreFlags) createDataDir(write func() error) error {
 	owner, err := ownerOf(f.data)
 	if err != nil {
 		return err
@@ -204,11 +204,11 @@ func (f *restoreFlags) create(write func() error) error {
 	if err := write(); err != nil {
 		return err
 	}
-	return owner.give(f.data)
+	return owner.chownAll(f.data)
 }
 
-// sayTokens tells which tokens a backup has. Tokens that were revoked later may be valid again.
-func sayTokens(w io.Writer, backup []byte) error {
+// printBackupTokens tells which tokens a backup has. Tokens that were revoked later may be valid again.
+func printBackupTokens(w io.Writer, backup []byte) error {
 	list, err := coordinator.BackupTokens(backup)
 	if err != nil {
 		return err
@@ -226,7 +226,7 @@ func sayTokens(w io.Writer, backup []byte) error {
 	return err
 }
 
-func sayRestored(w io.Writer, f *restoreFlags, from string) error {
+func printRestored(w io.Writer, f *restoreFlags, from string) error {
 	_, err := fmt.Fprintf(w, "%s is ready: %s\nstart %s with it, alone; kring status says what it waits for. Then add others, with empty directories\n",
 		f.data, from, f.id)
 	return err

@@ -28,22 +28,22 @@ const (
 	maxStateBytes = 1 << 30
 )
 
-var stateName = regexp.MustCompile(`^coordinators-\d{8}T\d{6}\.\d{3}Z$`)
+var stateNamePattern = regexp.MustCompile(`^coordinators-\d{8}T\d{6}\.\d{3}Z$`)
 
-// statePlace is where a backup of the coordinators' state is: a single file, or a target.
-type statePlace struct {
+// stateLocation is where a backup of the coordinators' state is: a single file, or a target.
+type stateLocation struct {
 	file   string        // "-": standard output
 	target target.Target // nil: use file
 }
 
-// openStatePlace takes a local path for a file, unless it is a directory or ends with a slash. Its errors are usage errors.
-func openStatePlace(location string, o target.Options) (statePlace, error) {
+// openStateLocation takes a local path for a file, unless it is a directory or ends with a slash. Its errors are usage errors.
+func openStateLocation(location string, o target.Options) (stateLocation, error) {
 	if location == "-" {
-		return statePlace{file: location}, nil
+		return stateLocation{file: location}, nil
 	}
-	place, err := target.Parse(location, o.Existing)
+	place, err := target.Parse(location, o.OnlyExisting)
 	if err != nil {
-		return statePlace{}, exit.With(exit.Usage, err)
+		return stateLocation{}, exit.With(exit.Usage, err)
 	}
 	info, err := os.Stat(place.Path)
 	isDirectory := strings.HasSuffix(location, "/") || err == nil && info.IsDir()
@@ -51,13 +51,13 @@ func openStatePlace(location string, o target.Options) (statePlace, error) {
 		if strings.HasPrefix(location, "~") || strings.Contains(location, "://") {
 			location = place.Path
 		}
-		return statePlace{file: location}, nil
+		return stateLocation{file: location}, nil
 	}
 	t, err := target.Open(location, o)
-	return statePlace{target: t}, exit.With(exit.Usage, err)
+	return stateLocation{target: t}, exit.With(exit.Usage, err)
 }
 
-func (p statePlace) store(ctx context.Context, cmd *cobra.Command, b []byte, header *kringv1.BackupHeader) error {
+func (p stateLocation) store(ctx context.Context, cmd *cobra.Command, b []byte, header *kringv1.BackupHeader) error {
 	description := describeBackup(header)
 	if crypt.IsEncrypted(b) {
 		description += ", encrypted"
@@ -96,10 +96,10 @@ func loadState(ctx context.Context, location string, o target.Options, secret *s
 // readState reads a file, an object, or the newest backup in a target.
 func readState(ctx context.Context, location string, o target.Options) ([]byte, error) {
 	folder, name := path.Split(location)
-	if !strings.HasPrefix(strings.ToLower(location), "s3://") || !stateName.MatchString(name) {
+	if !strings.HasPrefix(strings.ToLower(location), "s3://") || !stateNamePattern.MatchString(name) {
 		folder, name = location, ""
 	}
-	p, err := openStatePlace(folder, o)
+	p, err := openStateLocation(folder, o)
 	switch {
 	case err != nil:
 		return nil, err
@@ -110,7 +110,7 @@ func readState(ctx context.Context, location string, o target.Options) ([]byte, 
 		if err != nil {
 			return nil, err
 		}
-		names := slices.DeleteFunc(slices.Collect(maps.Keys(sizes)), func(name string) bool { return !stateName.MatchString(name) })
+		names := slices.DeleteFunc(slices.Collect(maps.Keys(sizes)), func(name string) bool { return !stateNamePattern.MatchString(name) })
 		if len(names) == 0 {
 			return nil, exit.With(exit.NotFound, fmt.Errorf("%s has no backup of the coordinators", p.target))
 		}

@@ -25,7 +25,7 @@ func registerS3(cmd *cobra.Command, o *target.Options) {
 	flags.StringVar(&o.Endpoint, "s3-endpoint", "", "URL of the S3 server (default: AWS_ENDPOINT_URL, the profile's, or Amazon's)")
 	flags.StringVar(&o.Region, "s3-region", "", "region of the bucket (default: AWS_REGION, the profile's, or the server's answer)")
 	flags.StringVar(&o.Addressing, "s3-addressing", "", "path (HOST/BUCKET), virtual (BUCKET.HOST), or auto (default: the profile's, or auto)")
-	flags.BoolVar(&o.Role, "s3-role", false, "ask the cloud for the credentials of this machine or pod")
+	flags.BoolVar(&o.UseCloudRole, "s3-role", false, "ask the cloud for the credentials of this machine or pod")
 	flags.StringVar(&o.SSE, "s3-sse", "", "ask the server to encrypt uploads: AES256 or aws:kms")
 	flags.StringVar(&o.KMSKey, "s3-kms-key", "", "ID of the key for --s3-sse aws:kms")
 }
@@ -65,12 +65,12 @@ func (f *secretKeyFlag) read() (crypt.SecretKeys, error) {
 
 // targetFlags are the flags of every command that reads or writes backups of the keys.
 type targetFlags struct {
-	location string
-	options  target.Options
-	parallel int
-	format   string
-	secret   secretKeyFlag // registered only by commands that read keys
-	keys     crypt.SecretKeys
+	location   string
+	options    target.Options
+	parallel   int
+	format     string
+	secret     secretKeyFlag // registered only by commands that read keys
+	secretKeys crypt.SecretKeys
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
@@ -83,17 +83,17 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 
 // openExisting is open for a command that takes no backup.
 func (f *targetFlags) openExisting(args []string, timeout time.Duration) (_ target.Target, err error) {
-	if f.keys, err = f.secret.read(); err != nil {
+	if f.secretKeys, err = f.secret.read(); err != nil {
 		return nil, err
 	}
-	f.options.Existing = true
+	f.options.OnlyExisting = true
 	return f.open(args, timeout)
 }
 
 // print writes a result as JSON or as text.
 func (f *targetFlags) print(w io.Writer, result any, text string) error {
 	if f.format == output.JSON {
-		return output.Write(w, result)
+		return output.WriteJSON(w, result)
 	}
 	_, err := fmt.Fprintln(w, text)
 	return err
@@ -104,7 +104,7 @@ func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target,
 	if len(args) > 0 {
 		f.location = args[0]
 	}
-	switch err := output.Check(f.format, output.Table, output.JSON); {
+	switch err := output.CheckFormat(f.format, output.Table, output.JSON); {
 	case err != nil:
 		return nil, exit.With(exit.Usage, err)
 	case f.location == "":
@@ -119,53 +119,53 @@ func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target,
 	return t, exit.With(exit.Usage, err)
 }
 
-// begin prepares one operation, which shows its progress and reports a signal as an interruption. The caller must call
+// beginOperation prepares one operation, which shows its progress and reports a signal as an interruption. The caller must call
 // end before it prints the result.
-func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ archive.RunOptions, end func()) {
-	p := &phases{Progress: cli.NewProgress(w)}
+func (f *targetFlags) beginOperation(parent context.Context, w io.Writer) (_ context.Context, _ archive.RunOptions, end func()) {
+	p := &phaseProgress{Progress: cli.NewProgress(w)}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(exit.ErrInterrupted) })
-	return ctx, archive.RunOptions{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
+	return ctx, archive.RunOptions{Parallel: f.parallel, Notify: p.printMessage, Progress: p.showProgress, SecretKeys: f.secretKeys}, func() {
 		stop()
 		cancel(nil)
 		p.Erase()
 	}
 }
 
-// phases shows the progress of work in several phases.
-type phases struct {
+// phaseProgress shows the progress of work in several phases.
+type phaseProgress struct {
 	cli.Progress
 
 	mu    sync.Mutex
 	phase string
 	// The remaining time follows from the speed since marks[0]. The limit for transfers changes that speed.
-	marks [2]phaseMark
+	samples [2]progressSample
 }
 
-type phaseMark struct {
+type progressSample struct {
 	at   time.Time
 	done int64
 }
 
-func (p *phases) say(text string) {
+func (p *phaseProgress) printMessage(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Println(text)
 }
 
-func (p *phases) show(phase string, done, total int64) {
+func (p *phaseProgress) showProgress(phase string, done, total int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := phaseMark{time.Now(), done}
+	now := progressSample{time.Now(), done}
 	if phase != p.phase {
-		p.phase, p.marks = phase, [2]phaseMark{now, now}
-	} else if now.at.Sub(p.marks[1].at) > 10*time.Second && done-p.marks[1].done > total/50 {
-		p.marks = [2]phaseMark{p.marks[1], now}
+		p.phase, p.samples = phase, [2]progressSample{now, now}
+	} else if now.at.Sub(p.samples[1].at) > 10*time.Second && done-p.samples[1].done > total/50 {
+		p.samples = [2]progressSample{p.samples[1], now}
 	}
 	p.Report(now.at, func() string {
 		text := fmt.Sprintf("%s: %d%%", phase, 100*done/max(total, 1))
-		if from := p.marks[0]; done > from.done {
-			text += ", " + output.Span(time.Duration(float64(now.at.Sub(from.at))*float64(total-done)/float64(done-from.done))) + " left"
+		if from := p.samples[0]; done > from.done {
+			text += ", " + output.Duration(time.Duration(float64(now.at.Sub(from.at))*float64(total-done)/float64(done-from.done))) + " left"
 		}
 		return text
 	})

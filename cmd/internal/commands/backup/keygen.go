@@ -16,7 +16,7 @@ away from the cluster, and keep a copy: without it, you cannot restore these bac
 func newBackupKeygen() *cobra.Command {
 	return &cobra.Command{
 		Use: "keygen FILE", Short: "Create a key for encrypted backups", Long: keygenHelp,
-		Example: "  kring backup keygen backup.key > backup.pub", Args: cli.Arguments(1, 1, "the FILE for the secret key"),
+		Example: "  kring backup keygen backup.key > backup.pub", Args: cli.RangeArgs(1, 1, "the FILE for the secret key"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "-" {
 				return exit.Usagef("standard output is for the public key: name a file for the secret one")

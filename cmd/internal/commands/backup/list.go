@@ -57,15 +57,15 @@ func inspectBackups(
 		f.secret.register(cmd)
 	}
 	timeout := cmd.Flags().Duration("timeout", cli.WaitTimeout, "how long to wait for one file")
-	cmd.Args = cli.Arguments(0, 1, "one TARGET")
+	cmd.Args = cli.RangeArgs(0, 1, "one TARGET")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := f.openExisting(args, *timeout)
 		if err != nil {
 			return err
 		}
-		ctx, stop := service.UntilSignal(cmd.Context())
+		ctx, stop := service.SignalContext(cmd.Context())
 		defer stop()
-		ctx, common, end := f.begin(ctx, cmd.ErrOrStderr())
+		ctx, common, end := f.beginOperation(ctx, cmd.ErrOrStderr())
 		infos, err := inspect(ctx, t, common)
 		var periods []readback.Period
 		if err == nil {
@@ -73,7 +73,7 @@ func inspectBackups(
 		}
 		var held []archive.Loss
 		if err == nil {
-			held, err = readback.Held(ctx, t, common)
+			held, err = readback.HeldLosses(ctx, t, common)
 		}
 		end()
 		if err == nil {
@@ -102,7 +102,7 @@ func inspectBackups(
 
 func printBackups(w io.Writer, format string, t target.Target, infos []archive.Summary, periods []readback.Period, held []archive.Loss) error {
 	if format == output.JSON {
-		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods, "held": held})
+		return output.WriteJSON(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods, "held": held})
 	}
 	if len(infos) == 0 {
 		_, err := fmt.Fprintln(w, "no backups in", t)
@@ -112,7 +112,7 @@ func printBackups(w io.Writer, format string, t target.Target, infos []archive.S
 	for _, i := range infos {
 		moment, age, state := "-", "-", cmp.Or(i.Problem, i.State)
 		if !i.Moment.IsZero() {
-			moment, age = archive.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
+			moment, age = archive.FormatMoment(i.Moment), output.Duration(max(time.Since(i.Moment), 0))
 		}
 		if i.Keys != nil {
 			state += ", " + wording.Plural(*i.Keys, "key")
@@ -126,7 +126,7 @@ func printBackups(w io.Writer, format string, t target.Target, infos []archive.S
 		}
 		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
 	}
-	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil {
+	if err := output.WriteTable(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil {
 		return err
 	}
 	if err := printPeriods(w, periods); err != nil {
@@ -154,15 +154,15 @@ func printPeriods(w io.Writer, periods []readback.Period) error {
 		}
 		for ; count < len(periods) && continuesRow(count); count++ {
 			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
-			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
+			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Duration(apart))
 		}
-		rows = append(rows, []string{archive.Stamp(p.From), archive.Stamp(p.To), output.Span(p.To.Sub(p.From)), state + describeLoss(p.Follows)})
+		rows = append(rows, []string{archive.FormatMoment(p.From), archive.FormatMoment(p.To), output.Duration(p.To.Sub(p.From)), state + describeLoss(p.Follows)})
 		periods = periods[count:]
 	}
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
 	}
-	return output.Rows(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
+	return output.WriteTable(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
 }
 
 func isSingleMoment(p readback.Period) bool { return p.State == archive.Complete && p.From.Equal(p.To) }
@@ -175,7 +175,7 @@ func describeContents(i *archive.Summary) (text string) {
 		text += ", with tokens"
 	}
 	if !i.Source.IsZero() {
-		text += ", of a standby with its source's keys of " + archive.Stamp(i.Source)
+		text += ", of a standby with its source's keys of " + archive.FormatMoment(i.Source)
 	}
 	return text + describeLoss(i.Follows)
 }
@@ -184,5 +184,5 @@ func describeLoss(kind string) string {
 	if kind == "" {
 		return ""
 	}
-	return ", after " + archive.Cause(kind)
+	return ", after " + archive.DescribeLossKind(kind)
 }

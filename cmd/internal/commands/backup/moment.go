@@ -41,13 +41,13 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	if t, ok := parseRecent(text, now); ok {
+	if t, ok := parseWithoutYear(text, now); ok {
 		return t, nil
 	}
 	if t, ok := parseUnix(text); ok {
 		return t, nil
 	}
-	if t, err := parseNamed(text, now.Location()); err != nil || !t.IsZero() {
+	if t, err := parseWithZoneName(text, now.Location()); err != nil || !t.IsZero() {
 		return t, err
 	}
 	// Another number without a unit may be meant as a year, or as Unix milliseconds.
@@ -68,9 +68,9 @@ func parseUnix(text string) (time.Time, bool) {
 	return time.Unix(seconds, nanos), err == nil && fractionErr == nil
 }
 
-// parseNamed parses a time in one of namedLayouts; zero: it is in none. The name of a zone is ambiguous: CST lies in America and
+// parseWithZoneName parses a time in one of namedLayouts; zero: it is in none. The name of a zone is ambiguous: CST lies in America and
 // in China. So it accepts only UTC, GMT and the names of the local zone.
-func parseNamed(text string, local *time.Location) (time.Time, error) {
+func parseWithZoneName(text string, local *time.Location) (time.Time, error) {
 	m := zoneWord.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
 	if m == nil {
 		return time.Time{}, nil
@@ -114,9 +114,9 @@ func lacksZone(text string) bool {
 	return ok
 }
 
-// parseRecent parses the local times without a year that kring events, kring operations and kring top print. It takes the
+// parseWithoutYear parses the local times without a year that kring events, kring operations and kring top print. It takes the
 // last such time. One that is slightly ahead stays in the future, and is not read as a year or a day ago.
-func parseRecent(text string, now time.Time) (time.Time, bool) {
+func parseWithoutYear(text string, now time.Time) (time.Time, bool) {
 	text = strings.Join(strings.Fields(text), " ")
 	on := func(year int, month time.Month, day int, t time.Time) time.Time {
 		return time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())

@@ -7,4 +7,4 @@ type owner struct{}
 
 func ownerOf(string) (owner, error) { return owner{}, nil }
 
-func (owner) give(string) error { return nil }
+func (owner) chownAll(string) error { return nil }

@@ -31,9 +31,9 @@ func ownerOf(dir string) (owner, error) {
 	return owner{}, err
 }
 
-// give changes the owner of dir and of everything in it, if root runs this process. Otherwise a service with a user of its
+// chownAll changes the owner of dir and of everything in it, if root runs this process. Otherwise a service with a user of its
 // own could not open what root has created.
-func (o owner) give(dir string) error {
+func (o owner) chownAll(dir string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}

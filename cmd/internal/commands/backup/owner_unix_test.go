@@ -23,7 +23,7 @@ func TestOwner(t *testing.T) {
 	require.Equal(t, owner{61999, 61998}, found)
 	require.NoError(t, os.MkdirAll(made, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(made, "log"), nil, 0o600))
-	require.NoError(t, found.give(made))
+	require.NoError(t, found.chownAll(made))
 	for _, path := range []string{made, filepath.Join(made, "log")} {
 		now, err := ownerOf(path)
 		require.NoError(t, err)

@@ -53,9 +53,9 @@ func checkRetention(warnings io.Writer, r backup.Retention, every time.Duration)
 	case r.Within == 0:
 	case r.Within < every:
 		fmt.Fprintf(warnings, "warning: --keep-within %s is shorter than --every %s, so it keeps only the newest backup. %s\n",
-			output.Span(r.Within), output.Span(every), units)
+			output.Duration(r.Within), output.Duration(every), units)
 	case r.Within < time.Hour:
-		fmt.Fprintf(warnings, "warning: --keep-within %s keeps less than an hour of backups. %s\n", output.Span(r.Within), units)
+		fmt.Fprintf(warnings, "warning: --keep-within %s keeps less than an hour of backups. %s\n", output.Duration(r.Within), units)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ type pruneFlags struct {
 }
 
 func (f *pruneFlags) register(cmd *cobra.Command) {
-	f.client.RegisterWith(cmd, cli.WaitTimeout)
+	f.client.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	f.target.register(cmd)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only say what would be deleted")
 	cmd.Flags().BoolVar(&f.noCluster, "no-cluster", false, "do not ask the cluster for its unfinished restores; only those noted in TARGET count")
@@ -78,7 +78,7 @@ func newBackupPrune() *cobra.Command {
 	var f pruneFlags
 	var keep backup.Retention
 	cmd := &cobra.Command{
-		Use: "prune TARGET", Short: "Delete old backups", Long: backupPruneHelp, Args: cli.Arguments(0, 1, "one TARGET"),
+		Use: "prune TARGET", Short: "Delete old backups", Long: backupPruneHelp, Args: cli.RangeArgs(0, 1, "one TARGET"),
 		Example: "  kring backup prune DIR --keep-within 2d --keep-daily 14 --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keep.KeepsAll() {
@@ -87,7 +87,7 @@ func newBackupPrune() *cobra.Command {
 			if err := checkRetention(cmd.ErrOrStderr(), keep, 0); err != nil {
 				return err
 			}
-			return f.run(cmd, args, func(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions) (*backup.Pruned, error) {
+			return f.run(cmd, args, func(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions) (*backup.PruneResult, error) {
 				pruned, err := backup.Prune(ctx, c, t, o, keep, f.dryRun)
 				if err == nil && pruned.Kept == 0 {
 					err = fmt.Errorf("%s has %w", t, archive.ErrNoBackup)
@@ -105,14 +105,14 @@ func newBackupDelete() *cobra.Command {
 	var f pruneFlags
 	cmd := &cobra.Command{
 		Use: "delete TARGET MOMENT", Aliases: []string{"del", "rm"}, Short: "Delete one backup", Long: backupDeleteHelp,
-		Example: "  kring backup delete s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.Arguments(1, 2, "a TARGET and a MOMENT"),
+		Example: "  kring backup delete s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.RangeArgs(1, 2, "a TARGET and a MOMENT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text := args[len(args)-1]
 			moment, ok := parseDate(text, zonedLayouts)
 			if !ok && text != archive.Unfinished {
 				return exit.Usagef("%q is no MOMENT: give one from 'kring backup list', after the TARGET", text)
 			}
-			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions) (*backup.Pruned, error) {
+			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions) (*backup.PruneResult, error) {
 				if text == archive.Unfinished {
 					return backup.DeleteUnfinished(ctx, t, o, f.dryRun)
 				}
@@ -125,16 +125,16 @@ func newBackupDelete() *cobra.Command {
 }
 
 func (f *pruneFlags) run(
-	cmd *cobra.Command, args []string, prune func(context.Context, archive.Cluster, target.Target, archive.RunOptions) (*backup.Pruned, error),
+	cmd *cobra.Command, args []string, prune func(context.Context, archive.Cluster, target.Target, archive.RunOptions) (*backup.PruneResult, error),
 ) error {
 	t, err := f.target.openExisting(args, f.client.Timeout)
 	if err != nil {
 		return err
 	}
-	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
+	return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
+		ctx, common, end := f.target.beginOperation(ctx, cmd.ErrOrStderr())
 		cluster, err := f.cluster(ctx, c, common)
-		pruned := new(backup.Pruned)
+		pruned := new(backup.PruneResult)
 		if err == nil {
 			pruned, err = prune(ctx, cluster, t, common)
 		}
@@ -157,9 +157,9 @@ func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o archive.RunO
 	cluster := newBackupCluster(&f.client, c, 1)
 	ctx, cancel := context.WithTimeout(ctx, min(f.client.Timeout, 10*time.Second))
 	defer cancel()
-	switch _, err := cluster.Note(ctx, &kringv1.NoteBackupRequest{}); {
+	switch _, err := cluster.UpdateNotes(ctx, &kringv1.NoteBackupRequest{}); {
 	case errors.Is(err, rest.ErrUnreachable):
-		o.Say("no gateway answers, so only the restores that are noted in the target keep their backups")
+		o.Notify("no gateway answers, so only the restores that are noted in the target keep their backups")
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("cannot ask the cluster for its unfinished restores (--no-cluster continues without that): %w", err)
@@ -167,14 +167,14 @@ func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o archive.RunO
 	return cluster, nil
 }
 
-func describePruned(p *backup.Pruned) string {
+func describePruned(p *backup.PruneResult) string {
 	deleted, freed := "deleted", "freed"
 	if p.DryRun {
 		deleted, freed = "would delete", "would free"
 	}
 	var text strings.Builder
 	for _, moment := range p.Deleted {
-		fmt.Fprintf(&text, "%s the backup of %s\n", deleted, archive.Stamp(moment))
+		fmt.Fprintf(&text, "%s the backup of %s\n", deleted, archive.FormatMoment(moment))
 	}
 	fmt.Fprintf(&text, "%s %s in %s; backups that stay: %d", freed, output.Size(uint64(p.FreedBytes)), p.Target, p.Kept)
 	return text.String()

@@ -28,11 +28,11 @@ continuous backup has saved the last write. So after its success, 'kring restore
 If nodes fail, it waits for the failover. It needs an administrator, and cluster level 9.`
 
 func newReadOnly() *cobra.Command {
-	cmd := cli.Look[api.Cluster]{
+	cmd := cli.GetCommand[api.Cluster]{
 		Use: "readonly", Short: "Stop the writes of the cluster, and allow them again", Long: readOnlyHelp,
 		Example:   "  kring readonly on\n  kring readonly off",
-		Arguments: cli.Arguments(0, 0, "on or off"), Request: cli.Document(api.ClusterPath),
-		Table: func(w io.Writer, c *api.Cluster) error {
+		Arguments: cli.RangeArgs(0, 0, "on or off"), Request: cli.FixedPath(api.ClusterPath),
+		PrintTable: func(w io.Writer, c *api.Cluster) error {
 			text := "off: the cluster takes writes"
 			switch {
 			case c.Standby != nil:
@@ -57,28 +57,28 @@ func newReadOnly() *cobra.Command {
 func newFenceCommand(cmd *cobra.Command, closes bool) *cobra.Command {
 	var flags cli.ClientFlags
 	var format string
-	cmd.Args = cli.Arguments(0, 0, "no arguments")
+	cmd.Args = cli.RangeArgs(0, 0, "no arguments")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return flags.Session(cmd, func(ctx context.Context, c *rest.Client) (err error) {
+		return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) (err error) {
 			cluster := newBackupCluster(&flags, c, 1)
-			var result *standby.Closed
+			var result *standby.ReadOnlyResult
 			if closes {
-				result, err = standby.Close(ctx, cluster, flags.Timeout)
+				result, err = standby.DisableWrites(ctx, cluster, flags.Timeout)
 			} else {
-				result, err = standby.Open(ctx, cluster)
+				result, err = standby.EnableWrites(ctx, cluster)
 			}
 			if err != nil {
 				return err
 			}
-			return output.Print(cmd.OutOrStdout(), format, result, printClosed)
+			return output.Print(cmd.OutOrStdout(), format, result, printReadOnlyResult)
 		})
 	}
-	flags.RegisterWith(cmd, cli.WaitTimeout)
+	flags.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
 
-func printClosed(w io.Writer, c *standby.Closed) error {
+func printReadOnlyResult(w io.Writer, c *standby.ReadOnlyResult) error {
 	text := "the cluster takes writes"
 	if c.ReadOnly {
 		text = "the cluster is read-only, and all earlier writes have ended"

@@ -47,7 +47,7 @@ func newRebuild() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rebuild", Short: "Create a coordinator's data directory from the nodes' records", Long: rebuildHelp,
 		Example: "  kring coordinator rebuild --id c1 --data /var/lib/kring/c1 \\\n      --raft 10.0.0.1:7101 --nodes 10.0.0.4:7200,10.0.0.5:7200",
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return flags.run(cmd) },
 	}
 	flags.register(cmd)
@@ -95,7 +95,7 @@ func (f *rebuildFlags) run(cmd *cobra.Command) error {
 	defer cancel()
 	shown := false
 	var found *coordinator.Rebuilt
-	err = f.create(func() (err error) {
+	err = f.createDataDir(func() (err error) {
 		found, err = coordinator.Rebuild(ctx, f.config, func(found *coordinator.Rebuilt) error {
 			shown = true
 			return f.confirm(cmd, found)
@@ -107,28 +107,28 @@ func (f *rebuildFlags) run(cmd *cobra.Command) error {
 		return nil
 	case err != nil && found != nil && !shown:
 		found.Unsure = nil // err contains it
-		return errors.Join(sayFound(cmd.ErrOrStderr(), found), err)
+		return errors.Join(printRebuildSummary(cmd.ErrOrStderr(), found), err)
 	case errors.Is(err, coordinator.ErrMissingNodes) && f.identity == "":
 		return fmt.Errorf("%w (if the members have identities, give admin.pem with --identity)", err)
 	case err != nil:
 		return err
 	}
-	return sayRestored(cmd.OutOrStdout(), &f.restoreFlags, fmt.Sprintf("cluster %s, according to %s", found.Settings.ClusterID,
+	return printRestored(cmd.OutOrStdout(), &f.restoreFlags, fmt.Sprintf("cluster %s, according to %s", found.Settings.ClusterID,
 		strings.Join(found.Answered, ", ")))
 }
 
 // confirm prints what was found. Unless --yes is set, it asks the operator to confirm.
 func (f *rebuildFlags) confirm(cmd *cobra.Command, found *coordinator.Rebuilt) error {
 	if f.dryRun {
-		return errors.Join(sayFound(cmd.OutOrStdout(), found), errDryRun)
+		return errors.Join(printRebuildSummary(cmd.OutOrStdout(), found), errDryRun)
 	}
-	if err := sayFound(cmd.ErrOrStderr(), found); err != nil || f.yes {
+	if err := printRebuildSummary(cmd.ErrOrStderr(), found); err != nil || f.yes {
 		return err
 	}
 	return cli.Confirm(cmd, "Are all coordinators of this cluster lost, and is "+f.data+" to be made?")
 }
 
-func sayFound(w io.Writer, found *coordinator.Rebuilt) error {
+func printRebuildSummary(w io.Writer, found *coordinator.Rebuilt) error {
 	s := found.Settings
 	table := fmt.Sprintf("version %d, held by a node", found.TableVersion)
 	if found.TableVersion == 0 {
@@ -173,9 +173,9 @@ func newAcceptMissing() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "accept-missing NODE...", Short: "Let restored coordinators continue without lost nodes", Long: acceptMissingHelp,
-		Example: "  kring coordinator accept-missing n3", Args: cli.Arguments(1, ring.MaxMembers, "the IDs of nodes"),
+		Example: "  kring coordinator accept-missing n3", Args: cli.RangeArgs(1, ring.MaxMembers, "the IDs of nodes"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := askToGoWithout(cmd, yes, args); err != nil {
+			if err := confirmMissingNodes(cmd, yes, args); err != nil {
 				return err
 			}
 			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
@@ -193,7 +193,7 @@ func newAcceptMissing() *cobra.Command {
 	return cmd
 }
 
-func askToGoWithout(cmd *cobra.Command, yes bool, nodes []string) error {
+func confirmMissingNodes(cmd *cobra.Command, yes bool, nodes []string) error {
 	if yes {
 		return nil
 	}

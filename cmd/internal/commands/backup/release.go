@@ -23,11 +23,11 @@ func newBackupRelease() *cobra.Command {
 	var f targetFlags
 	cmd := &cobra.Command{
 		Use: "release TARGET MOMENT", Short: "Let pruning and standbys delete the lost keys", Long: backupReleaseHelp,
-		Example: "  kring backup release s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.Arguments(1, 2, "a TARGET and a MOMENT"),
+		Example: "  kring backup release s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.RangeArgs(1, 2, "a TARGET and a MOMENT"),
 	}
 	f.register(cmd)
 	var client cli.ClientFlags
-	client.RegisterWith(cmd, cli.WaitTimeout)
+	client.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		moment, ok := parseDate(args[len(args)-1], zonedLayouts)
 		if !ok {
@@ -42,7 +42,7 @@ func newBackupRelease() *cobra.Command {
 			return err
 		}
 		defer c.Close()
-		ctx, common, end := f.begin(cmd.Context(), cmd.ErrOrStderr())
+		ctx, common, end := f.beginOperation(cmd.Context(), cmd.ErrOrStderr())
 		held, err := backup.Release(ctx, newBackupCluster(&client, c, f.parallel), t, common, moment)
 		end()
 		if errors.Is(err, archive.ErrNoBackup) {
@@ -51,9 +51,9 @@ func newBackupRelease() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		text := "released " + archive.Stamp(moment) + ": pruning may delete that moment, and standbys follow the loss"
+		text := "released " + archive.FormatMoment(moment) + ": pruning may delete that moment, and standbys follow the loss"
 		if !held {
-			text = "the target does not hold " + archive.Stamp(moment) + "; a standby that has stopped there follows the loss"
+			text = "the target does not hold " + archive.FormatMoment(moment) + "; a standby that has stopped there follows the loss"
 		}
 		return f.print(cmd.OutOrStdout(), map[string]any{"target": t.String(), "moment": moment.UTC(), "was_held": held}, text)
 	}

@@ -65,9 +65,9 @@ func newKeysRestore() *cobra.Command {
 	var f keysRestoreFlags
 	cmd := &cobra.Command{
 		Use: "restore TARGET", Short: "Restore keys from a backup, or keep a standby", Long: keysRestoreHelp, Example: keysRestoreExamples,
-		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
+		Args: cli.RangeArgs(0, 1, "one TARGET"), RunE: f.run,
 	}
-	f.client.RegisterWith(cmd, cli.WaitTimeout)
+	f.client.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
@@ -96,27 +96,27 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 	if f.follow || f.promote {
 		return f.runStandby(cmd, args)
 	}
-	o, err := f.check(cmd)
+	o, err := f.parseOptions(cmd)
 	if err != nil {
 		return err
 	}
 	if f.abandon {
-		return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-			return f.forget(ctx, cmd.OutOrStdout(), c, o.ToPrefix)
+		return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
+			return f.abandonRestores(ctx, cmd.OutOrStdout(), c, o.ToPrefix)
 		})
 	}
 	t, err := f.target.openExisting(args, f.client.Timeout)
 	if err != nil {
 		return err
 	}
-	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
-		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
+		ctx, common, end := f.target.beginOperation(ctx, cmd.ErrOrStderr())
 		o.RunOptions, o.Control = common, cluster
 		result, err := readback.Restore(ctx, cluster, t, o)
 		if err == nil && len(result.Tokens) > 0 && !o.DryRun {
 			if err := cluster.AwaitTokens(ctx); err != nil {
-				common.Say(fmt.Sprintf("the tokens are restored, but may not work everywhere: %v", err))
+				common.Notify(fmt.Sprintf("the tokens are restored, but may not work everywhere: %v", err))
 			}
 		}
 		end()
@@ -130,8 +130,8 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// check returns the options that the flags give. All its errors are usage errors.
-func (f *keysRestoreFlags) check(cmd *cobra.Command) (o readback.RestoreOptions, err error) {
+// parseOptions returns the options that the flags give. All its errors are usage errors.
+func (f *keysRestoreFlags) parseOptions(cmd *cobra.Command) (o readback.RestoreOptions, err error) {
 	o, given := f.options, cmd.Flags().Changed
 	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.Timeout
 	if given("to-prefix") {
@@ -158,13 +158,13 @@ func (f *keysRestoreFlags) check(cmd *cobra.Command) (o readback.RestoreOptions,
 		return o, err
 	}
 	if _, offset := o.At.Local().Zone(); offset != 0 && lacksZone(f.at) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", output.LocalStamp(o.At))
+		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", output.LocalTime(o.At))
 	}
 	return o, nil
 }
 
-func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
-	notes, err := readback.Abandon(ctx, c.Backups(f.client.Timeout, 1), prefix)
+func (f *keysRestoreFlags) abandonRestores(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
+	notes, err := readback.Abandon(ctx, c.BackupClient(f.client.Timeout, 1), prefix)
 	if err != nil {
 		return err
 	}
@@ -178,16 +178,16 @@ func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Clie
 	return f.target.print(w, map[string]any{"abandoned": prefixes}, fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay", prefixes))
 }
 
-func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
-	text := "restored the backup of " + archive.Stamp(r.Moment)
+func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) string {
+	text := "restored the backup of " + archive.FormatMoment(r.Moment)
 	if r.DryRun {
-		text = "would restore the backup of " + archive.Stamp(r.Moment)
+		text = "would restore the backup of " + archive.FormatMoment(r.Moment)
 	}
 	if !r.Saved.IsZero() {
 		text += ", which a standby had from its source"
 	}
 	if r.Gap != nil {
-		text += "\nnot restored: the writes from then until " + archive.Stamp(r.Gap.To)
+		text += "\nnot restored: the writes from then until " + archive.FormatMoment(r.Gap.To)
 	}
 	if !o.NoKeys {
 		text += describeRestoredKeys(r, o)
@@ -195,7 +195,7 @@ func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
 	if r.Limits {
 		text += "\nsettings: the limits of 'kring rebalance'"
 		if !r.LimitsMoment.IsZero() && !r.LimitsMoment.Equal(r.Moment) {
-			text += " of " + archive.Stamp(r.LimitsMoment)
+			text += " of " + archive.FormatMoment(r.LimitsMoment)
 		}
 	}
 	if len(r.Tokens) > 0 {
@@ -215,7 +215,7 @@ func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
 	return text
 }
 
-func describeRestoredKeys(r *readback.Restored, o *readback.RestoreOptions) string {
+func describeRestoredKeys(r *readback.RestoreResult, o *readback.RestoreOptions) string {
 	text := fmt.Sprintf("\nkeys written: %d", r.Written)
 	if r.DryRun {
 		text = fmt.Sprintf("\nkeys to write: %d", r.Written)

@@ -77,11 +77,11 @@ func TestListFoldsSingleMoments(t *testing.T) {
 // TestPrintedTimesCanBePasted uses the layouts of kring events, operations, top and ls, in a zone east of Greenwich.
 func TestPrintedTimesCanBePasted(t *testing.T) {
 	want := time.Date(2025, 12, 31, 23, 30, 5, 0, time.FixedZone("", 9*3600))
-	texts := []string{output.LocalStamp(want), archive.Stamp(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
+	texts := []string{output.LocalTime(want), archive.FormatMoment(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
 	for _, layout := range []string{"Jan 02 15:04:05.000", "Jan 2 15:04:05", "15:04:05", "2006-01-02 15:04:05Z07:00", time.RFC3339} {
 		texts = append(texts, want.Format(layout))
 	}
-	for _, text := range append(texts, output.Span(2*time.Hour)) {
+	for _, text := range append(texts, output.Duration(2*time.Hour)) {
 		got, err := parseMoment(text, want.Add(2*time.Hour))
 		require.NoError(t, err, text)
 		require.Equal(t, want.UTC(), got.UTC(), text)
@@ -106,7 +106,7 @@ func TestBackupUsage(t *testing.T) {
 
 // TestRestoreNamesItsRange: the settings file or KRING_PREFIX may set --prefix without the operator's knowledge.
 func TestRestoreNamesItsRange(t *testing.T) {
-	result := &readback.Restored{Expired: 1}
+	result := &readback.RestoreResult{Expired: 1}
 	require.Contains(t, describeRestored(result, &readback.RestoreOptions{}), "--extend-ttl")
 	text := describeRestored(result, &readback.RestoreOptions{Prefix: []byte("a/"), ToPrefix: []byte("b/"), ExtendTTL: true})
 	require.Contains(t, text, `only keys with the prefix "a/"`)

@@ -19,11 +19,11 @@ import (
 	"github.com/kringdb/kring/cmd/internal/standby"
 )
 
-// tokensWithin is how long a promotion waits until all members know the last tokens. Heartbeats bring them within 200 ms.
-const tokensWithin = time.Second
+// tokenPropagationTimeout is how long a promotion waits until all members know the last tokens. Heartbeats bring them within 200 ms.
+const tokenPropagationTimeout = time.Second
 
-// applierBytes is the soft limit of the applier's memory. The rest of 256 MiB is for its code.
-const applierBytes = 160 << 20
+// applierMemoryLimit is the soft limit of the applier's memory. The rest of 256 MiB is for its code.
+const applierMemoryLimit = 160 << 20
 
 // checkStandby refuses the flags that select or change keys: a standby is a whole copy.
 func (f *keysRestoreFlags) checkStandby(cmd *cobra.Command) error {
@@ -39,7 +39,7 @@ func (f *keysRestoreFlags) checkStandby(cmd *cobra.Command) error {
 	if f.abandon && f.options.FailOnGap {
 		return exit.Usagef("--abandon reads no target, so it cannot rule out a gap: omit --fail-on-gap")
 	}
-	return exit.With(exit.Usage, output.Check(f.target.format, output.Table, output.JSON))
+	return exit.With(exit.Usage, output.CheckFormat(f.target.format, output.Table, output.JSON))
 }
 
 // runStandby runs --follow or --promote.
@@ -47,14 +47,14 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 	if err := f.checkStandby(cmd); err != nil {
 		return err
 	}
-	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		o := standby.Options{Timeout: f.client.Timeout}
 		var source standby.Source
 		t, err := f.target.openExisting(args, f.client.Timeout)
 		if err != nil && !f.abandon { // that needs no target
 			return err
 		}
-		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
+		ctx, common, end := f.target.beginOperation(ctx, cmd.ErrOrStderr())
 		defer end()
 		o.RunOptions = common
 		if !f.abandon {
@@ -82,23 +82,23 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 // limitMemory makes the garbage collector work before the garbage of large values has doubled the process's memory.
 func limitMemory() {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(applierBytes)
+		debug.SetMemoryLimit(applierMemoryLimit)
 	}
 }
 
-func awaitTokens(ctx context.Context, cluster backupCluster, o archive.RunOptions, r *standby.Promoted) {
+func awaitTokens(ctx context.Context, cluster backupCluster, o archive.RunOptions, r *standby.PromoteResult) {
 	if len(r.Tokens) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, tokensWithin)
+	ctx, cancel := context.WithTimeout(ctx, tokenPropagationTimeout)
 	defer cancel()
 	if err := cluster.AwaitTokens(ctx); err != nil {
-		o.Say(fmt.Sprintf("the last changes of the tokens may not hold everywhere yet: %v", err))
+		o.Notify(fmt.Sprintf("the last changes of the tokens may not hold everywhere yet: %v", err))
 	}
 }
 
-func describePromoted(r *standby.Promoted) string {
-	text := "promoted: this cluster takes writes, and began with the source's keys of " + archive.Stamp(r.Moment)
+func describePromoted(r *standby.PromoteResult) string {
+	text := "promoted: this cluster takes writes, and began with the source's keys of " + archive.FormatMoment(r.Moment)
 	switch {
 	case !r.Exact:
 		text = "promoted: this cluster takes writes\nwarning: its keys are not those of one moment, so transactions and collections may be incomplete"

@@ -20,10 +20,10 @@ count, and so do refused requests. The rates are estimates for the last 5 to 10 
 administrators may see them.`
 
 func newBusy() *cobra.Command {
-	return cli.Look[api.Busy]{
+	return cli.GetCommand[api.Busy]{
 		Use: "busy", Short: "List the busiest clients, prefixes and keys", Long: busyHelp,
 		Example:   "  kring busy\n  kring busy -o json | jq -r '.clients[0].client'",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.BusyPath), Table: printBusy,
+		Arguments: cli.RangeArgs(0, 0, "no arguments"), Request: cli.FixedPath(api.BusyPath), PrintTable: printBusy,
 	}.Command()
 }
 
@@ -56,7 +56,7 @@ func printBusy(w io.Writer, v *api.Busy) error {
 		rows   [][]string
 	}{{[]string{"CLIENT"}, clients}, {[]string{"PREFIX"}, prefixes}, {[]string{"KEY", "PARTITION", "NODE"}, keys}} {
 		if len(table.rows) > 0 {
-			if err := output.Rows(&text, append(table.header, "READS/S", "WRITES/S", "BYTES/S"), table.rows); err != nil {
+			if err := output.WriteTable(&text, append(table.header, "READS/S", "WRITES/S", "BYTES/S"), table.rows); err != nil {
 				return err
 			}
 			text.WriteString("\n")

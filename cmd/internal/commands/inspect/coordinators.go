@@ -22,19 +22,19 @@ const coordinatorsHelp = `List the coordinators, their votes and their progress.
 
 func newCoordinators() *cobra.Command {
 	var format string
-	cmd := coordinators.Calling(&cobra.Command{
+	cmd := coordinators.ClientCommand(&cobra.Command{
 		Use: "coordinators", Short: "List coordinators", Long: coordinatorsHelp,
 		Example: "  kring coordinators\n  kring coordinators --coordinator 10.0.0.1:7100,10.0.0.2:7100 -o json",
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, _ []string) error {
 		list, err := coordinators.List(ctx, c)
 		if err != nil {
 			return err
 		}
 		if format == output.JSON {
-			return output.Write(cmd.OutOrStdout(), coordinatorViews(list))
+			return output.WriteJSON(cmd.OutOrStdout(), coordinatorViews(list))
 		}
-		return output.Rows(cmd.OutOrStdout(), []string{"ID", "ADDRESS", "RAFT", "STATE", "VOTES", "APPLIED"}, coordinatorRows(list))
+		return output.WriteTable(cmd.OutOrStdout(), []string{"ID", "ADDRESS", "RAFT", "STATE", "VOTES", "APPLIED"}, coordinatorRows(list))
 	})
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd

@@ -33,15 +33,15 @@ func newDebug() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "debug [FILE]", Short: "Collect logs, metrics and profiles of all members", Long: debugHelp,
 		Example: "  kring debug\n  kring debug slow.zip --profile 20s\n  docker exec kring /kring debug - > debug.zip",
-		Args:    cli.Arguments(0, 1, "at most FILE"),
+		Args:    cli.RangeArgs(0, 1, "at most FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := "kring-debug-" + time.Now().UTC().Format("20060102-150405") + ".zip"
 			if len(args) > 0 && args[0] != "" {
 				path = args[0]
 			}
 			switch {
-			case profile < 0 || profile > diagnosis.MaxProfile:
-				return exit.Usagef("--profile %s: write 0s to %s", profile, diagnosis.MaxProfile)
+			case profile < 0 || profile > diagnosis.MaxProfileDuration:
+				return exit.Usagef("--profile %s: write 0s to %s", profile, diagnosis.MaxProfileDuration)
 			case path == "-" && isScreen(cmd.OutOrStdout()):
 				return exit.Usagef("the archive is not text: name a file, or redirect the output")
 			}
@@ -49,8 +49,8 @@ func newDebug() *cobra.Command {
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-				return writeDiagnosis(ctx, cmd, path, diagnosis.Config{Gateway: c, Options: options, Profile: profile, Timeout: flags.Timeout})
+			return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
+				return writeDiagnosis(ctx, cmd, path, diagnosis.Config{Gateway: c, Options: options, ProfileDuration: profile, Timeout: flags.Timeout})
 			})
 		},
 	}

@@ -30,12 +30,12 @@ func newEvents() *cobra.Command {
 	var a eventsFlags
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show cluster events", Long: eventsHelp,
-		Example: "  kring events --last 20\n  kring events --follow\n  kring events --after 208384 -o json", Args: cli.Arguments(0, 0, "no arguments"),
+		Example: "  kring events --last 20\n  kring events --follow\n  kring events --after 208384 -o json", Args: cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.last < 0 {
 				return exit.Usagef("--last %d: must not be negative", a.last)
 			}
-			return a.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 				return printEvents(ctx, cmd, c, &a)
 			})
 		},
@@ -66,7 +66,7 @@ func (a *eventsFlags) hides(e api.Event) bool {
 }
 
 func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a *eventsFlags) error {
-	known, err := cli.Within(ctx, a.Timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
+	known, err := cli.CallWithTimeout(ctx, a.Timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
 	if err != nil {
 		return err
 	}

@@ -23,11 +23,11 @@ after + counts those that are catching up. The copies of a node that is down or 
 groups, GROUP shows which nodes share their partitions.`
 
 func newMembers() *cobra.Command {
-	return cli.Look[api.Members]{
+	return cli.GetCommand[api.Members]{
 		Use: "members", Short: "List members",
 		Long:      membersHelp,
 		Example:   "  kring members\n  kring members -o json | jq '.nodes[] | {node, copies}'",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.MembersPath), Table: printMembers,
+		Arguments: cli.RangeArgs(0, 0, "no arguments"), Request: cli.FixedPath(api.MembersPath), PrintTable: printMembers,
 	}.Command()
 }
 
@@ -70,7 +70,7 @@ func printMembers(w io.Writer, m *api.Members) error {
 		rows = append(rows, []string{g.ID, "gateway", g.Address, state})
 	}
 	header := withGroup([]string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}, "GROUP")
-	if err := output.Rows(w, header, rows); err != nil || m.CoordinatorsReachable {
+	if err := output.WriteTable(w, header, rows); err != nil || m.CoordinatorsReachable {
 		return err
 	}
 	_, err := fmt.Fprintf(w, "\nNo coordinator answers (%s): this is the last state that the gateway knows.\n", m.CoordinatorsError)
@@ -92,13 +92,13 @@ func copiesText(n *api.Node) string {
 		return text
 	}
 	behind := n.Report.JoiningCopies - n.Report.StandbyCopies
-	switch aside := n.SidelinedCopies(); {
+	switch sidelined := n.SidelinedCopies(); {
 	case n.WaitingCopies > 0:
 		return strings.TrimPrefix(fmt.Sprintf("%s, %d waiting", text, n.WaitingCopies), "0, ")
-	case aside > 0 && behind > 0:
-		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined (%d behind)", text, aside, behind), "0, ")
-	case aside > 0:
-		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined", text, aside), "0, ")
+	case sidelined > 0 && behind > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined (%d behind)", text, sidelined, behind), "0, ")
+	case sidelined > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined", text, sidelined), "0, ")
 	case n.Report.JoiningCopies > 0:
 		return fmt.Sprintf("%s +%d", text, n.Report.JoiningCopies)
 	}

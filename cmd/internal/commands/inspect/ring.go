@@ -21,14 +21,14 @@ document, with members and settings.`
 
 func newRing() *cobra.Command {
 	var node string
-	return cli.Look[api.Ring]{
+	return cli.GetCommand[api.Ring]{
 		Use: "ring", Short: "Show the partition map", Long: ringHelp,
 		Example:   "  kring ring\n  kring ring --node n2\n  kring ring -o json | jq '.partitions[7]'",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.RingPath),
-		Register: func(cmd *cobra.Command) {
+		Arguments: cli.RangeArgs(0, 0, "no arguments"), Request: cli.FixedPath(api.RingPath),
+		RegisterFlags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&node, "node", "", "only partitions with a copy on this node")
 		},
-		Table: func(w io.Writer, r *api.Ring) error {
+		PrintTable: func(w io.Writer, r *api.Ring) error {
 			if names := memberNames(r.Members); node != "" && !slices.Contains(names, node) {
 				return fmt.Errorf("--node %s: no such node; there are %s", node, strings.Join(names, ", "))
 			}
@@ -41,7 +41,7 @@ func newRing() *cobra.Command {
 					})
 				}
 			}
-			return output.Rows(w, []string{"PARTITION", "EPOCH", "PRIMARY", "IN SYNC", "JOINING"}, rows)
+			return output.WriteTable(w, []string{"PARTITION", "EPOCH", "PRIMARY", "IN SYNC", "JOINING"}, rows)
 		},
 	}.Command()
 }
@@ -59,10 +59,10 @@ map.`
 
 func newLocate() *cobra.Command {
 	var keys cli.KeyFlags
-	return cli.Look[api.Location]{
+	return cli.GetCommand[api.Location]{
 		Use: "locate KEY", Short: "Show the nodes of a key", Long: locateHelp,
 		Example:   "  kring locate greeting\n  kring locate --key-base64 AP8=",
-		Arguments: cli.Arguments(1, 1, "KEY"), Register: keys.Register,
+		Arguments: cli.RangeArgs(1, 1, "KEY"), RegisterFlags: keys.Register,
 		Request: func(args []string) (string, url.Values, error) {
 			key, err := keys.Key(args[0])
 			if err != nil {
@@ -70,7 +70,7 @@ func newLocate() *cobra.Command {
 			}
 			return api.LocatePath, rest.KeyQuery(key), nil
 		},
-		Table: printLocation,
+		PrintTable: printLocation,
 	}.Command()
 }
 
@@ -92,5 +92,5 @@ func printLocation(w io.Writer, l *api.Location) error {
 	if _, err := fmt.Fprintf(w, "partition %d, epoch %s\n", l.Partition.ID, output.Escape(l.Partition.Epoch)); err != nil {
 		return err
 	}
-	return output.Rows(w, []string{"NODE", "ROLE", "ADDRESS", "STATE"}, rows)
+	return output.WriteTable(w, []string{"NODE", "ROLE", "ADDRESS", "STATE"}, rows)
 }

@@ -51,10 +51,10 @@ process that remains the member. Stop the others, or give them an ID and a data 
 In scripts, use 'kring wait --healthy'.`
 
 func newStatus() *cobra.Command {
-	return cli.Look[api.Cluster]{
+	return cli.GetCommand[api.Cluster]{
 		Use: "status", Short: "Show cluster health", Long: statusHelp,
 		Example:   "  kring status\n  kring status -o json | jq .health\n  kring status -o json | jq '.problems[] | select(.kind == \"offline\")'",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath), Instead: showStatus,
+		Arguments: cli.RangeArgs(0, 0, "no arguments"), Request: cli.FixedPath(api.ClusterPath), Override: showStatus,
 	}.Command()
 }
 
@@ -70,7 +70,7 @@ func showStatus(cmd *cobra.Command, flags *cli.ClientFlags, format string) (bool
 		}
 		var more [][]string
 		if c.Formed && c.Health != api.HealthUnknown {
-			if r, err := cli.Within(ctx, time.Second, client.Rebalance); err == nil && r.Settings.Paused {
+			if r, err := cli.CallWithTimeout(ctx, time.Second, client.Rebalance); err == nil && r.Settings.Paused {
 				more = append(more, []string{"moves", "paused, except for repair: kring rebalance resume"})
 			}
 		}
@@ -79,14 +79,14 @@ func showStatus(cmd *cobra.Command, flags *cli.ClientFlags, format string) (bool
 }
 
 func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
-	rows := output.FoldedRows("health", c.Summary())
+	rows := output.WrappedRows("health", c.Summary())
 	add := func(name, format string, args ...any) {
 		rows = append(rows, []string{name, fmt.Sprintf(format, args...)})
 	}
 	if c.Coordinators != nil {
-		add("coordinators", "%s", count(*c.Coordinators))
+		add("coordinators", "%s", countText(*c.Coordinators))
 	}
-	add("nodes", "%s", count(c.Nodes))
+	add("nodes", "%s", countText(c.Nodes))
 	if c.Gateways != nil {
 		add("gateways", "%d", *c.Gateways)
 	}
@@ -96,7 +96,7 @@ func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 		add("table", "version %d", c.TableVersion)
 	}
 	if c.Primaries != nil {
-		rows = append(rows, output.FoldedRows("primaries", cli.PrimariesText(c.Primaries))...)
+		rows = append(rows, output.WrappedRows("primaries", cli.PrimariesText(c.Primaries))...)
 	}
 	rows = slices.Concat(rows, more, balanceRows(c.Balance))
 	now := time.Now()
@@ -128,7 +128,7 @@ func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 	if id := c.Identity; id != nil && id.Expires.Sub(now) < identity.WarnBefore {
 		add("identities", "expire on %s: run 'kring certs rotate'", id.Expires.Format(time.DateOnly))
 	}
-	return output.Rows(w, []string{"cluster", c.ClusterID}, append(rows, explanationRows(c)...))
+	return output.WriteTable(w, []string{"cluster", c.ClusterID}, append(rows, explanationRows(c)...))
 }
 
 // balanceRows returns the heavy partitions, and the busiest and the fullest node. A cluster without heavy partitions has no such rows.
@@ -143,26 +143,26 @@ func balanceRows(b *api.Spread) [][]string {
 	if p := b.Fullest; p != nil && b.LargePartitions > 0 {
 		text += fmt.Sprintf("; %s has %.2f times its share of the bytes", p.Node, p.Ratio)
 	}
-	return output.FoldedRows("balance", text)
+	return output.WrappedRows("balance", text)
 }
 
-// mostExplained is how many waits and how many concerns the table shows.
-const mostExplained = 8
+// maxExplanations is how many waits and how many concerns the table shows.
+const maxExplanations = 8
 
 // explanationRows returns what partitions wait for, and the concerns, each with its remedy.
 func explanationRows(c *api.Cluster) (rows [][]string) {
 	add := func(name, reason, remedy string) {
-		rows = slices.Concat(rows, output.FoldedRows(name, reason), output.FoldedRows("  remedy", remedy))
+		rows = slices.Concat(rows, output.WrappedRows(name, reason), output.WrappedRows("  remedy", remedy))
 	}
-	for _, w := range c.Waits[:min(len(c.Waits), mostExplained)] {
+	for _, w := range c.Waits[:min(len(c.Waits), maxExplanations)] {
 		add("waiting", fmt.Sprintf("%d of %d partitions: %s", len(w.Partitions), c.Partitions.Total, w.Reason), w.Remedy)
 	}
 	// Clashes have rows of their own.
 	concerns := slices.DeleteFunc(slices.Clone(c.Concerns), func(one api.Concern) bool { return one.Kind == string(concern.Clash) })
-	for _, one := range concerns[:min(len(concerns), mostExplained)] {
+	for _, one := range concerns[:min(len(concerns), maxExplanations)] {
 		add(map[bool]string{true: "problem", false: "warning"}[one.Degrades], one.Reason, one.Remedy)
 	}
-	if more := max(len(c.Waits)-mostExplained, 0) + max(len(concerns)-mostExplained, 0); more > 0 {
+	if more := max(len(c.Waits)-maxExplanations, 0) + max(len(concerns)-maxExplanations, 0); more > 0 {
 		rows = append(rows, []string{"", fmt.Sprintf("and %d more: kring status -o json", more)})
 	}
 	return rows
@@ -237,7 +237,7 @@ func partitionsText(problems []api.Problematic, kind string, now time.Time) stri
 	return text + list
 }
 
-func count(c api.Count) string {
+func countText(c api.Count) string {
 	if c.Expected > 0 {
 		return fmt.Sprintf("%d of %d here", c.Up, c.Expected)
 	}
@@ -254,12 +254,12 @@ func standbyRows(s *api.Standby, now time.Time) [][]string {
 	case s.Loaded != nil:
 		text = fmt.Sprintf("has loaded %.0f%% of a backup in %s", 100**s.Loaded, output.Printable(s.Target))
 	case !s.Moment.IsZero():
-		text = fmt.Sprintf("%s behind, follows %s", output.Span(max(now.Sub(s.Moment), 0)), output.Printable(s.Target))
+		text = fmt.Sprintf("%s behind, follows %s", output.Duration(max(now.Sub(s.Moment), 0)), output.Printable(s.Target))
 	}
 	if s.SourceReadOnly {
 		text += "; the source is read-only"
 	}
-	return output.FoldedRows("standby", text)
+	return output.WrappedRows("standby", text)
 }
 
 // backupRows returns the rows of kring status about backups and restores.
@@ -268,14 +268,14 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 		return nil
 	}
 	if !b.Newest.IsZero() {
-		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
+		rows = append(rows, []string{"backup", output.Duration(max(now.Sub(b.Newest), 0)) + " old"})
 	}
 	streams := b.Streams
 	if len(streams) == 0 && !b.Stream.IsZero() {
 		streams = []api.Stream{{Saved: b.Stream}}
 	}
 	for _, s := range streams {
-		text := "saved up to " + output.Span(max(now.Sub(s.Saved), 0)) + " ago"
+		text := "saved up to " + output.Duration(max(now.Sub(s.Saved), 0)) + " ago"
 		if s.Target != "" {
 			text += " in " + output.Printable(s.Target)
 		}
@@ -283,14 +283,14 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 	}
 	for _, r := range b.Restores {
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
-			archive.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
+			archive.FormatMoment(r.Moment), output.Duration(max(now.Sub(r.Reported), 0)))})
 	}
 	return rows
 }
 
 // checkedText describes the background check for kring status.
 func checkedText(c *api.Checked, now time.Time) string {
-	text := "all data, " + output.Span(max(now.Sub(c.Oldest), 0)) + " ago"
+	text := "all data, " + output.Duration(max(now.Sub(c.Oldest), 0)) + " ago"
 	switch {
 	case c.Oldest.IsZero():
 		text = "not yet"

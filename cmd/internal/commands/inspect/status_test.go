@@ -59,7 +59,7 @@ func TestStatusDuringAFailureFitsATerminal(t *testing.T) {
 func TestWaitSaysWhatItWaitsFor(t *testing.T) {
 	var out bytes.Buffer
 	answers := []string{"a", "a", "b\x1b", ""}
-	look := cli.Telling(&out, func(context.Context) (bool, string, error) {
+	look := cli.WithWaitMessages(&out, func(context.Context) (bool, string, error) {
 		missing := answers[0]
 		answers = answers[1:]
 		return missing == "", missing, nil
@@ -71,7 +71,7 @@ func TestWaitSaysWhatItWaitsFor(t *testing.T) {
 	require.Equal(t, "waiting: a\n", out.String(), "no more than a line a second")
 
 	out.Reset()
-	look = cli.Telling(&out, func(context.Context) (bool, string, error) { return false, "", errors.New("refused") })
+	look = cli.WithWaitMessages(&out, func(context.Context) (bool, string, error) { return false, "", errors.New("refused") })
 	_, _, err := look(t.Context())
 	require.Error(t, err)
 	require.Equal(t, "waiting: refused\n", out.String())

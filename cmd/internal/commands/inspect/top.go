@@ -28,9 +28,9 @@ each line names its subject. The exit code is 1 if no gateway answers for the la
 
 // Defaults and bounds of kring top.
 const (
-	topInterval      = time.Second
-	topLeastInterval = 100 * time.Millisecond
-	topTimeout       = 2 * time.Second
+	topInterval    = time.Second
+	topMinInterval = 100 * time.Millisecond
+	topTimeout     = 2 * time.Second
 )
 
 func newTop() *cobra.Command {
@@ -44,11 +44,11 @@ func newTop() *cobra.Command {
 		Short:   "Watch the cluster live",
 		Long:    topHelp,
 		Example: "  kring top\n  kring top --addr http://10.0.0.1:8080,http://10.0.0.2:8080\n  kring top --interval 10s >>cluster.log\n  kring top --count 1",
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case interval < topLeastInterval:
-				return exit.Usagef("--interval %s: at least %s", interval, topLeastInterval)
+			case interval < topMinInterval:
+				return exit.Usagef("--interval %s: at least %s", interval, topMinInterval)
 			case count < 0:
 				return exit.Usagef("--count %d: must not be negative", count)
 			case flags.Timeout <= 0:
@@ -62,7 +62,7 @@ func newTop() *cobra.Command {
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			ctx, stop := service.UntilSignal(cmd.Context())
+			ctx, stop := service.SignalContext(cmd.Context())
 			defer stop()
 			watching, end := context.WithCancel(ctx)
 			ended := make(chan struct{})
@@ -74,7 +74,7 @@ func newTop() *cobra.Command {
 			return top.Screen(ctx, w, cmd.InOrStdin(), cmd.OutOrStdout())
 		},
 	}
-	flags.RegisterWith(cmd, topTimeout)
+	flags.RegisterWithTimeout(cmd, topTimeout)
 	cmd.Flags().Lookup("timeout").Usage = "how long to wait for an answer"
 	cmd.Flags().DurationVar(&interval, "interval", topInterval, "how often to ask")
 	cmd.Flags().IntVar(&count, "count", 0, "end after this many blocks of plain lines; 0: never")

@@ -23,52 +23,52 @@ steps of a rolling restart:
       kring wait --healthy --timeout 10m || break
   done`
 
-// waitFor is the default of --for. If it were below a second, a node that has just died might go unnoticed.
-const waitFor = time.Second
+// defaultHealthyDuration is the default of --for. If it were below a second, a node that has just died might go unnoticed.
+const defaultHealthyDuration = time.Second
 
 func newWait() *cobra.Command {
 	var (
-		flags   cli.ClientFlags
-		healthy bool
-		stretch time.Duration
-		quiet   bool
+		flags           cli.ClientFlags
+		healthy         bool
+		healthyDuration time.Duration
+		quiet           bool
 	)
 	cmd := &cobra.Command{
 		Use:     "wait",
 		Short:   "Wait until the cluster is ready or healthy",
 		Long:    waitHelp,
 		Example: "  kring wait\n  kring wait --healthy --timeout 30s",
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("for") {
-				stretch = min(stretch, flags.Timeout/2) // a short --timeout shortens the default
+				healthyDuration = min(healthyDuration, flags.Timeout/2) // a short --timeout shortens the default
 			}
 			switch {
-			case stretch < 0:
-				return exit.Usagef("--for %s: must not be negative", stretch)
-			case healthy && stretch >= flags.Timeout:
-				return exit.Usagef("--for %s is not below --timeout %s", stretch, flags.Timeout)
+			case healthyDuration < 0:
+				return exit.Usagef("--for %s: must not be negative", healthyDuration)
+			case healthy && healthyDuration >= flags.Timeout:
+				return exit.Usagef("--for %s is not below --timeout %s", healthyDuration, flags.Timeout)
 			}
 			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
-				look := formed(c)
+				condition := formedCondition(c)
 				if healthy {
-					look = c.Steady(stretch)
+					condition = c.StableHealthCheck(healthyDuration)
 				}
 				if !quiet {
-					look = cli.Telling(cmd.ErrOrStderr(), look)
+					condition = cli.WithWaitMessages(cmd.ErrOrStderr(), condition)
 				}
-				return c.Wait(ctx, look)
+				return c.Wait(ctx, condition)
 			})
 		},
 	}
-	flags.RegisterWith(cmd, cli.WaitTimeout)
+	flags.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	cmd.Flags().BoolVar(&healthy, "healthy", false, "wait until all copies are in sync and all members are up")
-	cmd.Flags().DurationVar(&stretch, "for", waitFor, "with --healthy: for how long that must hold")
+	cmd.Flags().DurationVar(&healthyDuration, "for", defaultHealthyDuration, "with --healthy: for how long that must hold")
 	cmd.Flags().BoolVar(&quiet, "quiet", false, "do not print what is missing")
 	return cmd
 }
 
-func formed(c *rest.Client) cli.Lookup {
+func formedCondition(c *rest.Client) cli.WaitCondition {
 	return func(ctx context.Context) (bool, string, error) {
 		cluster, err := c.Cluster(ctx)
 		if err != nil {

@@ -31,7 +31,7 @@ func newDel() *cobra.Command {
 		Example: "  kring del greeting\n  kring del greeting --if-version 7\n  kring del --prefix cache/",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("prefix") {
-				return cli.Arguments(1, 1, "KEY")(cmd, args)
+				return cli.RangeArgs(1, 1, "KEY")(cmd, args)
 			}
 			if len(args) > 0 {
 				return exit.Usagef("KEY and --prefix: give one of them")
@@ -48,7 +48,7 @@ func newDel() *cobra.Command {
 				}
 				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
 					answer, err := c.Delete(ctx, key, &m)
-					return "the key no longer exists" + before(&answer), mutationObject(key, &answer), err
+					return "the key no longer exists" + replayedSuffix(&answer), mutationObject(key, &answer), err
 				}, nil
 			})
 		},
@@ -70,12 +70,12 @@ func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
 	if err != nil {
 		return err
 	}
-	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		stalled := time.AfterFunc(f.client.Timeout, func() { cancel(context.DeadlineExceeded) })
 		defer stalled.Stop()
-		shown := newTally(cmd.ErrOrStderr(), 0)
+		shown := newKeyProgress(cmd.ErrOrStderr(), 0)
 		shown.keysOnly = true
 		deleted, err := c.DeletePrefix(ctx, prefix, func(deleted uint64) {
 			stalled.Reset(f.client.Timeout)
@@ -86,7 +86,7 @@ func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
 			return err
 		}
 		if deleted == 0 {
-			hintPattern(cmd.ErrOrStderr(), "--prefix", string(prefix))
+			warnIfGlob(cmd.ErrOrStderr(), "--prefix", string(prefix))
 		}
 		return f.print(cmd, "deleted "+wording.Plural(int(deleted), "key"), map[string]any{"deleted": deleted})
 	})

@@ -44,12 +44,12 @@ func newDu() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "du [PREFIX]", Short: "Show which keys take the space", Long: duHelp,
 		Example: "  kring du\n  kring du users/ --limit 50\n  kring du --timeout 30s",
-		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.RangeArgs(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.Call(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, strings.Join(args, "")) })
 		},
 	}
-	f.RegisterWith(cmd, duTimeout)
+	f.RegisterWithTimeout(cmd, duTimeout)
 	cmd.Flags().IntVarP(&f.limit, "limit", "n", 20, "show at most this many parts")
 	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
@@ -69,13 +69,13 @@ func (f *duFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, p
 	}
 	err = output.Print(cmd.OutOrStdout(), f.format, &v, printUsage)
 	if v.Total.Keys == 0 {
-		hintPattern(cmd.ErrOrStderr(), "du", prefix)
+		warnIfGlob(cmd.ErrOrStderr(), "du", prefix)
 	}
-	return cmp.Or(err, usageGaps(v.Missing))
+	return cmp.Or(err, missingPartitionsError(v.Missing))
 }
 
-// usageGaps returns an error if partitions are missing.
-func usageGaps(gaps []api.UsageGap) error {
+// missingPartitionsError returns an error if partitions are missing.
+func missingPartitionsError(gaps []api.UsageGap) error {
 	var reasons []string
 	partitions := 0
 	for _, gap := range gaps {

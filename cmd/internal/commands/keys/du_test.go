@@ -32,7 +32,7 @@ SIZE   LARGEST KEYS
 ~ marks an estimate. The nodes have read 25% of the keys, so a large key may be missing. A longer --timeout reads more.
 Only keys that your token may read are counted.
 `, out.String())
-	require.NoError(t, usageGaps(nil))
-	require.EqualError(t, usageGaps([]api.UsageGap{{Partitions: 2, Error: "node n1 is down"}, {Partitions: 1, Error: "node n2 is down"}}),
+	require.NoError(t, missingPartitionsError(nil))
+	require.EqualError(t, missingPartitionsError([]api.UsageGap{{Partitions: 2, Error: "node n1 is down"}, {Partitions: 1, Error: "node n2 is down"}}),
 		"the figures lack 3 partitions: node n1 is down; node n2 is down")
 }

@@ -29,58 +29,58 @@ func newExport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [PREFIX]", Short: "Write keys and values to a file", Long: exportHelp,
 		Example: "  kring export > all.ndjson\n  kring export users/ --file users.ndjson\n  kring export | gzip > all.ndjson.gz",
-		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.RangeArgs(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix := strings.Join(args, "")
-			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-				p := newTally(cmd.ErrOrStderr(), 0)
+			return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
+				p := newKeyProgress(cmd.ErrOrStderr(), 0)
 				err := cli.WriteFile(ctx, file, cmd.OutOrStdout(), func(w io.Writer) error {
 					err := export(ctx, c, f.Timeout, []byte(prefix), w, p)
-					p.end(err)
+					p.finish(err)
 					if err == nil && summary {
 						_, err = fmt.Fprintf(w, "{\"complete\":true,\"keys\":%d}\n", p.keys)
 					}
 					return err
 				})
 				if err == nil && p.keys == 0 {
-					hintPattern(cmd.ErrOrStderr(), "export", prefix)
+					warnIfGlob(cmd.ErrOrStderr(), "export", prefix)
 				}
 				return err
 			})
 		},
 	}
-	f.RegisterWith(cmd, cli.WaitTimeout)
+	f.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	cmd.Flags().StringVarP(&file, "file", "f", "", "write to this file, pipe or device; -: standard output")
 	cmd.Flags().BoolVar(&summary, "summary", false, "end with a line that has the number of keys: without it, the lines are not complete")
 	return cmd
 }
 
-func export(ctx context.Context, c *rest.Client, timeout time.Duration, prefix []byte, w io.Writer, p *tally) error {
+func export(ctx context.Context, c *rest.Client, timeout time.Duration, prefix []byte, w io.Writer, p *keyProgress) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := fmt.Errorf("nothing arrived for %s (--timeout allows more)", timeout)
 	silence := time.AfterFunc(timeout, func() { cancel(late) })
 	defer silence.Stop()
-	retries := rest.NewPatience(timeout)
+	retries := rest.NewRetrier(timeout)
 	// While the reader of the export pauses, nothing can arrive, and no time runs.
 	out := bufio.NewWriterSize(writerFunc(func(text []byte) (int, error) {
 		silence.Stop()
 		n, err := w.Write(text)
-		retries.Worked()
+		retries.RecordSuccess()
 		silence.Reset(timeout)
 		return n, err
 	}), 256<<10)
 	job := progress.WithListener(ctx, func() { silence.Reset(timeout) })
 	err := c.Export(job, prefix, func(line []byte) error {
-		retries.Worked()
+		retries.RecordSuccess()
 		keys := uint64(1)
-		if rest.IsEarlyPart(line) {
+		if rest.IsNonFinalPart(line) {
 			keys = 0
 		}
 		p.add(keys, int64(len(line)))
 		_, err := out.Write(line)
 		return err
-	}, func() bool { return retries.Again(ctx) })
+	}, func() bool { return retries.WaitForRetry(ctx) })
 	return cmp.Or(err, out.Flush())
 }
 

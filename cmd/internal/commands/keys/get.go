@@ -36,10 +36,10 @@ func newGet() *cobra.Command {
 		Short:   "Print a value",
 		Long:    getHelp,
 		Example: "  kring get greeting\n  kring get photos/1 > photo.jpg\n  kring get greeting -o json\n  kring get session/9 -v",
-		Args:    cli.Arguments(1, 1, "KEY"),
+		Args:    cli.RangeArgs(1, 1, "KEY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// An operator may set table for all commands in the environment. Here, it only means: not JSON.
-			if err := output.Check(format, output.Raw, output.Table, output.JSON); err != nil {
+			if err := output.CheckFormat(format, output.Raw, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
 			}
 			key, err := keys.Key(args[0])
@@ -56,13 +56,13 @@ func newGet() *cobra.Command {
 					return printValue(cmd.OutOrStdout(), key, answer)
 				}
 				if verbose {
-					fmt.Fprintln(cmd.ErrOrStderr(), aboutValue(&answer))
+					fmt.Fprintln(cmd.ErrOrStderr(), describeAttributes(&answer))
 				}
 				asked := format == output.Raw && cmd.Flags().Changed("output")
 				if !asked && cli.IsTerminal(cmd.OutOrStdout()) {
 					return showValue(cmd.OutOrStdout(), answer.Body)
 				}
-				return cli.Printing(ctx, func() error {
+				return cli.PrintInterruptibly(ctx, func() error {
 					if _, err := io.Copy(cmd.OutOrStdout(), answer.Body); err != nil {
 						return fmt.Errorf("the value is incomplete: %w", err)
 					}
@@ -99,8 +99,8 @@ func isText(value []byte) bool {
 	return utf8.Valid(value) && !bytes.ContainsFunc(value, func(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\n\r\t", r) })
 }
 
-// aboutValue returns the attributes of a value as a line of text.
-func aboutValue(a *rest.Answer) string {
+// describeAttributes returns the attributes of a value as a line of text.
+func describeAttributes(a *rest.KeyResult) string {
 	text := "version " + a.Version
 	if a.Size >= 0 {
 		text += fmt.Sprintf(", %d bytes", a.Size)
@@ -114,7 +114,7 @@ func aboutValue(a *rest.Answer) string {
 	return text + ", served by " + output.Printable(a.Node) + " in epoch " + output.Printable(a.Epoch)
 }
 
-func printValue(w io.Writer, key []byte, answer rest.Answer) error {
+func printValue(w io.Writer, key []byte, answer rest.KeyResult) error {
 	value, err := io.ReadAll(io.LimitReader(answer.Body, maxValueBytes+1))
 	if err != nil {
 		return fmt.Errorf("the value is incomplete: %w", err)
@@ -127,7 +127,7 @@ func printValue(w io.Writer, key []byte, answer rest.Answer) error {
 	if seconds, err := strconv.ParseUint(answer.TTL, 10, 64); err == nil {
 		object["ttl_seconds"] = seconds
 	}
-	output.Bytes(object, "key", key)
-	output.Bytes(object, "value", value)
-	return output.Write(w, object)
+	output.SetBytesField(object, "key", key)
+	output.SetBytesField(object, "value", value)
+	return output.WriteJSON(w, object)
 }

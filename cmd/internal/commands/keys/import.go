@@ -79,11 +79,11 @@ func newImport() *cobra.Command {
 	var f importFlags
 	cmd := &cobra.Command{
 		Use: "import FILE|-|URL", Short: "Store the keys and values of a file or of Redis", Long: importHelp, Example: importExamples,
-		Args: cli.Arguments(1, 1, "FILE, - for standard input, or redis://HOST:PORT"),
+		Args: cli.RangeArgs(1, 1, "FILE, - for standard input, or redis://HOST:PORT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := output.Check(f.Format, records.Auto, records.NDJSON, records.CSV, records.Etcd, records.Consul)
+			err := output.CheckFormat(f.Format, records.Auto, records.NDJSON, records.CSV, records.Etcd, records.Consul)
 			if err == nil {
-				err = output.Check(f.Quotes, records.QuotesAuto, records.QuotesEnclose, records.QuotesText)
+				err = output.CheckFormat(f.Quotes, records.QuotesAuto, records.QuotesEnclose, records.QuotesText)
 			}
 			if err == nil {
 				f.Columns, err = records.ColumnNames(f.columns)
@@ -94,8 +94,8 @@ func newImport() *cobra.Command {
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			f.report = &importReport{out: cmd.OutOrStdout(), errs: cmd.ErrOrStderr()}
-			f.Notice = f.report.notice
+			f.report = &importReport{stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
+			f.Notice = f.report.printNotice
 			if redis.IsURL(args[0]) {
 				return f.runRedis(cmd, args[0])
 			}
@@ -105,10 +105,10 @@ func newImport() *cobra.Command {
 			if f.rate > 0 { // no error, because KRING_RATE may be set for another command
 				f.Notice("--rate applies only to Redis: this import has no limit")
 			}
-			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
+			return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
 		},
 	}
-	f.RegisterWith(cmd, cli.WaitTimeout)
+	f.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.dryRun, "dry-run", false, "store nothing; check the source, and print the first records of FILE")
 	flags.BoolVar(&f.compare, "compare", false, "store nothing; name the keys that differ between the source and the cluster")
@@ -121,7 +121,7 @@ func newImport() *cobra.Command {
 	flags.StringVar(&f.Value, "value", "value", "column or field of the values")
 	flags.BoolVar(&f.WholeRow, "whole-row", false, "store each row as a JSON object; with --key, also each line")
 	flags.StringVar(&f.columns, "columns", "", "CSV: names of the columns, separated by commas, for a table without a header")
-	flags.UintVar(&f.Header, "header", 0, "CSV: line of the header; 0: find it")
+	flags.UintVar(&f.HeaderLine, "header", 0, "CSV: line of the header; 0: find it")
 	flags.StringVar(&f.Separator, "separator", "", "CSV: comma, semicolon, tab, pipe or another character; empty: find it")
 	flags.StringVar(&f.Quotes, "quotes", records.QuotesAuto, "CSV: auto, or whether quotation marks enclose cells or are text")
 	return cmd
@@ -129,52 +129,52 @@ func newImport() *cobra.Command {
 
 func openImport(cmd *cobra.Command, path string) (*importer.File, error) {
 	if path == "-" {
-		return importer.Stream(sayWaiting(cmd.InOrStdin(), cmd.ErrOrStderr(), "records")), nil
+		return importer.Stream(withStdinHint(cmd.InOrStdin(), cmd.ErrOrStderr(), "records")), nil
 	}
 	return importer.Open(path)
 }
 
 func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, path string) error {
-	file, err := cli.UntilDone(ctx, func() (*importer.File, error) { return openImport(cmd, path) }) // a named pipe may never open
+	file, err := cli.RunInterruptibly(ctx, func() (*importer.File, error) { return openImport(cmd, path) }) // a named pipe may never open
 	if err != nil {
 		return err
 	}
 	i := f.newImport(c)
 	switch {
 	case f.dryRun:
-		_, err = cli.UntilDone(ctx, func() (any, error) { return nil, i.Preview(ctx, file, f.report.show) }) // a pipe may never end
+		_, err = cli.RunInterruptibly(ctx, func() (any, error) { return nil, i.Preview(ctx, file, f.report.printLine) }) // a pipe may never end
 		return err
 	case f.compare:
-		return f.comparing(i).File(ctx, file)
+		return f.newComparison(i).CompareFile(ctx, file)
 	}
 	return i.Run(ctx, file)
 }
 
 func (f *importFlags) newImport(c *rest.Client) *importer.Import {
 	return &importer.Import{
-		Options: f.Options, Fingerprint: f.place(), SkipUnfit: f.skipUnfit,
+		Options: f.Options, Fingerprint: f.fingerprint(), SkipUnfit: f.skipUnfit,
 		Target:   &importer.Target{Client: c, Timeout: f.Timeout, Notice: f.Notice, Optional: f.dryRun},
-		NewMeter: func(name string, size int64) importer.Meter { return f.report.meter(name, size) },
+		NewMeter: func(name string, size int64) importer.Meter { return f.report.newMeter(name, size) },
 	}
 }
 
-// place returns the options on which the number of a record depends.
-func (f *importFlags) place() string {
+// fingerprint returns the options on which the number of a record depends.
+func (f *importFlags) fingerprint() string {
 	return strings.Join([]string{
 		f.Format, f.Encoding, f.Prefix, f.Key, f.Value, fmt.Sprint(f.WholeRow), strings.Join(f.Addresses, ","),
-		f.columns, fmt.Sprint(f.Header), f.Separator, f.Quotes,
+		f.columns, fmt.Sprint(f.HeaderLine), f.Separator, f.Quotes,
 	}, "\n")
 }
 
-// comparing returns the comparison of an import's source with the cluster.
-func (f *importFlags) comparing(i *importer.Import) *importer.Comparing {
+// newComparison returns the comparison of an import's source with the cluster.
+func (f *importFlags) newComparison(i *importer.Import) *importer.Comparison {
 	exportAll := func(ctx context.Context, prefixes []string, w io.Writer) (err error) {
-		meter := f.report.meter("cluster", 0)
+		meter := f.report.newMeter("cluster", 0)
 		for n := 0; n < len(prefixes) && err == nil; n++ {
-			err = export(ctx, i.Target.Client, f.Timeout, []byte(prefixes[n]), w, meter.tally)
+			err = export(ctx, i.Target.Client, f.Timeout, []byte(prefixes[n]), w, meter.keyProgress)
 		}
 		meter.End(err)
 		return err
 	}
-	return &importer.Comparing{Import: i, Export: exportAll, Show: f.report.show}
+	return &importer.Comparison{Import: i, Export: exportAll, Show: f.report.printLine}
 }

@@ -69,7 +69,7 @@ func TestImportSaysThatAFileHasNoRate(t *testing.T) {
 }
 
 func TestImportOfAnExportResumes(t *testing.T) {
-	const all = importer.RequestRecords + 10
+	const all = importer.MaxRequestRecords + 10
 	path := clitest.File(t, "etcd.json", etcdExport(all, leasedKey))
 	s := &fakeStore{cluster: "c1", fail: func(request int, _ *api.BatchLine) *api.BatchAnswer {
 		if request == 2 {
@@ -80,7 +80,7 @@ func TestImportOfAnExportResumes(t *testing.T) {
 	address := s.start(t)
 	code, _, errs := kring("import", path, "--addr", address)
 	require.Equal(t, exit.Failed, code)
-	require.Contains(t, errs, fmt.Sprintf(`key "%d": no`, importer.RequestRecords))
+	require.Contains(t, errs, fmt.Sprintf(`key "%d": no`, importer.MaxRequestRecords))
 	code, _, errs = kring("import", path, "--addr", address)
 	require.Equal(t, exit.OK, code, errs)
 	require.Len(t, s.lines, all)

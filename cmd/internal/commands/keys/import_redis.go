@@ -78,16 +78,16 @@ func (f *importFlags) runRedis(cmd *cobra.Command, url string) error {
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		i := f.newImport(c)
 		// No other option changes what is stored, so the import also resumes at another gateway.
 		i.Fingerprint = strings.Join(append([]string{f.Prefix}, f.match...), "\x00")
 		switch {
 		case f.dryRun:
-			return i.PreviewRedis(ctx, source, f.report.show)
+			return i.PreviewRedis(ctx, source, f.report.printLine)
 		case f.compare:
-			return f.comparing(i).Redis(ctx, source)
+			return f.newComparison(i).CompareRedis(ctx, source)
 		}
-		return i.RunRedis(ctx, source, f.report.show)
+		return i.RunRedis(ctx, source, f.report.printLine)
 	})
 }

@@ -12,42 +12,42 @@ import (
 
 // importReport is the output of an import. The goroutines that read and that store share it.
 type importReport struct {
-	mu        sync.Mutex
-	out, errs io.Writer
+	mu             sync.Mutex
+	stdout, stderr io.Writer
 }
 
-// erase removes a line of progress from a terminal.
-func (r *importReport) erase() { newTally(r.errs, 0).Erase() }
+// eraseProgress removes a line of progress from a terminal.
+func (r *importReport) eraseProgress() { newKeyProgress(r.stderr, 0).Erase() }
 
-// notice writes a line to standard error.
-func (r *importReport) notice(text string) {
+// printNotice writes a line to standard error.
+func (r *importReport) printNotice(text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.erase()
-	fmt.Fprintln(r.errs, output.Escape(text))
+	r.eraseProgress()
+	fmt.Fprintln(r.stderr, output.Escape(text))
 }
 
-// show writes a line, which has its end, to standard output.
-func (r *importReport) show(line []byte) error {
+// printLine writes a line, which has its end, to standard output.
+func (r *importReport) printLine(line []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	text := string(line)
-	if cli.IsTerminal(r.out) {
-		r.erase()
+	if cli.IsTerminal(r.stdout) {
+		r.eraseProgress()
 		text = output.Escape(strings.TrimSuffix(text, "\n")) + "\n"
 	}
-	_, err := io.WriteString(r.out, text)
+	_, err := io.WriteString(r.stdout, text)
 	return err
 }
 
 // importMeter implements importer.Meter.
 type importMeter struct {
-	*tally
+	*keyProgress
 	report *importReport
 }
 
-func (r *importReport) meter(name string, size int64) importMeter {
-	t := newTally(r.errs, size)
+func (r *importReport) newMeter(name string, size int64) importMeter {
+	t := newKeyProgress(r.stderr, size)
 	if name != "" {
 		t.label, t.keysOnly = name+": ", true
 	}
@@ -63,5 +63,5 @@ func (m importMeter) Add(keys uint64, bytes int64) {
 func (m importMeter) End(err error) {
 	m.report.mu.Lock()
 	defer m.report.mu.Unlock()
-	m.end(err)
+	m.finish(err)
 }

@@ -130,12 +130,12 @@ func TestImportStopsAtARefusedRecord(t *testing.T) {
 // TestImportContinuesInItsClusterOnly: another cluster at the same address gets all records.
 func TestImportContinuesInItsClusterOnly(t *testing.T) {
 	var text strings.Builder
-	const all = importer.RequestRecords + 10
+	const all = importer.MaxRequestRecords + 10
 	for i := range all {
 		fmt.Fprintf(&text, "{\"key\":\"%d\",\"value\":\"\"}\n", i)
 	}
 	path := clitest.File(t, "all.ndjson", text.String())
-	last := fmt.Sprint(importer.RequestRecords + 5)
+	last := fmt.Sprint(importer.MaxRequestRecords + 5)
 	s := &fakeStore{cluster: "c1", fail: func(_ int, line *api.BatchLine) *api.BatchAnswer {
 		if line.Key == last {
 			return &api.BatchAnswer{Code: "value_too_large"}
@@ -175,7 +175,7 @@ func TestImportDryRun(t *testing.T) {
 	path := clitest.File(t, "t.csv", "Prices\n\nid;price\n"+strings.Repeat("a;1,5\n", 20))
 	code, out, errs := kring("import", path, "--key", "id", "--value", "price", "--dry-run", "--addr", "http://127.0.0.1:1")
 	require.Equal(t, exit.OK, code, errs)
-	require.Equal(t, strings.Repeat(`{"key":"a","value":"1,5"}`+"\n", importer.Previewed), out)
+	require.Equal(t, strings.Repeat(`{"key":"a","value":"1,5"}`+"\n", importer.PreviewRecords), out)
 	for _, text := range []string{"separator: semicolon", "encoding: UTF-8", "header: line 3", "columns: id, price", "20 records with 1 keys"} {
 		require.Contains(t, errs, text)
 	}

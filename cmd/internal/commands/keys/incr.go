@@ -37,13 +37,13 @@ func newIncr() *cobra.Command {
 		Short:   "Increment a number",
 		Long:    incrHelp,
 		Example: incrExamples,
-		Args:    cli.Arguments(1, 2, "KEY and DELTA"),
+		Args:    cli.RangeArgs(1, 2, "KEY and DELTA"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
 				if err := checkTTL(cmd, ttl); err != nil {
 					return nil, err
 				}
-				delta, err := deltaOf(args[1:])
+				delta, err := parseDelta(args[1:])
 				if err != nil {
 					return nil, err
 				}
@@ -62,7 +62,7 @@ func newIncr() *cobra.Command {
 	return cmd
 }
 
-func deltaOf(arguments []string) (int64, error) {
+func parseDelta(arguments []string) (int64, error) {
 	if len(arguments) == 0 {
 		return 1, nil
 	}

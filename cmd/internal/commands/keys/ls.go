@@ -39,15 +39,15 @@ type lsFlags struct {
 	limit                uint64
 }
 
-// lsPage is how many keys ls requests at a time.
-const lsPage = 10_000
+// lsPageSize is how many keys ls requests at a time.
+const lsPageSize = 10_000
 
 func newLs() *cobra.Command {
 	var f lsFlags
 	cmd := &cobra.Command{
 		Use: "ls [PREFIX]", Aliases: []string{"list", "keys"}, Short: "List keys", Long: lsHelp,
 		Example: "  kring ls users/\n  kring ls users/ -l --limit 20\n  kring ls --start b --end c --reverse\n  kring ls users/ --count",
-		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.RangeArgs(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			query := url.Values{}
 			set := func(name, value string) {
@@ -60,13 +60,13 @@ func newLs() *cobra.Command {
 			set("start", f.start)
 			set("end", f.end)
 			set("separator", f.separator)
-			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+			return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 				if f.count {
 					return f.printCount(ctx, cmd.OutOrStdout(), c, query)
 				}
-				n, err := cli.UntilDone(ctx, func() (uint64, error) { return f.print(ctx, cmd.OutOrStdout(), c, query) })
+				n, err := cli.RunInterruptibly(ctx, func() (uint64, error) { return f.print(ctx, cmd.OutOrStdout(), c, query) })
 				if n == 0 && err == nil {
-					hintPattern(cmd.ErrOrStderr(), "ls", prefix)
+					warnIfGlob(cmd.ErrOrStderr(), "ls", prefix)
 				}
 				return err
 			})
@@ -95,7 +95,7 @@ func (f *lsFlags) printCount(ctx context.Context, w io.Writer, c *rest.Client, q
 		return err
 	}
 	if f.format == output.JSON {
-		return output.Write(w, n)
+		return output.WriteJSON(w, n)
 	}
 	_, err := fmt.Fprintln(w, n.Count)
 	return err
@@ -108,12 +108,12 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 	query.Set("reverse", strconv.FormatBool(f.reverse))
 	terminal := cli.IsTerminal(w)
 	for f.limit == 0 || n < f.limit {
-		page := uint64(lsPage)
+		page := uint64(lsPageSize)
 		if f.limit > 0 {
 			page = min(page, f.limit-n)
 		}
 		query.Set("limit", strconv.FormatUint(page, 10))
-		keys, err := f.page(ctx, c, query)
+		keys, err := f.fetchPage(ctx, c, query)
 		if err != nil {
 			return n, err
 		}
@@ -135,7 +135,7 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 	return n, nil
 }
 
-func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*api.Keys, error) {
+func (f *lsFlags) fetchPage(ctx context.Context, c *rest.Client, query url.Values) (*api.Keys, error) {
 	ctx, cancel := progress.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	return rest.Get[api.Keys](ctx, c, api.KeysPath, query)
@@ -159,7 +159,7 @@ func (f *lsFlags) entriesOf(page *api.Keys) ([]lsEntry, error) {
 	}
 	entries := make([]lsEntry, len(all))
 	for i := range all {
-		name, _, err := rest.BytesOf(&all[i])
+		name, _, err := rest.DecodeKeyValue(&all[i])
 		if err != nil {
 			return nil, err
 		}
@@ -193,14 +193,14 @@ func (f *lsFlags) printEntry(w io.Writer, e lsEntry, terminal bool) error {
 	}
 	expires := "-"
 	if k.Expires != nil {
-		expires = output.LocalStamp(*k.Expires)
+		expires = output.LocalTime(*k.Expires)
 	}
 	_, err := fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
 	return err
 }
 
-// hintPattern explains why no key begins with a prefix that looks like a pattern of other programs.
-func hintPattern(w io.Writer, command, prefix string) {
+// warnIfGlob explains why no key begins with a prefix that looks like a pattern of other programs.
+func warnIfGlob(w io.Writer, command, prefix string) {
 	if strings.HasSuffix(prefix, "*") {
 		fmt.Fprintf(w, "no key begins with %s; %s takes the beginning of the keys, not a pattern: leave out the *\n", output.Printable(prefix), command)
 	}

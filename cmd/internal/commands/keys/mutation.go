@@ -53,7 +53,7 @@ func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(ke
 
 func (f *mutationFlags) print(cmd *cobra.Command, text string, object map[string]any) error {
 	if f.format == output.JSON {
-		return output.Write(cmd.OutOrStdout(), object)
+		return output.WriteJSON(cmd.OutOrStdout(), object)
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), output.Escape(text))
 	return err
@@ -82,7 +82,7 @@ func (f *mutationFlags) mutation(cmd *cobra.Command) (rest.Mutation, error) {
 }
 
 // mutationObject returns the result of a change as a JSON object.
-func mutationObject(key []byte, a *rest.Answer) map[string]any {
+func mutationObject(key []byte, a *rest.KeyResult) map[string]any {
 	object := map[string]any{"node": a.Node, "epoch": a.Epoch}
 	if a.Version != "" {
 		addVersion(object, a.Version)
@@ -90,7 +90,7 @@ func mutationObject(key []byte, a *rest.Answer) map[string]any {
 	if a.Replayed {
 		object["replayed"] = true
 	}
-	output.Bytes(object, "key", key)
+	output.SetBytesField(object, "key", key)
 	return object
 }
 
@@ -102,8 +102,8 @@ func addVersion(object map[string]any, version string) {
 	}
 }
 
-// before returns a note for an answer that the gateway repeats from an earlier run.
-func before(a *rest.Answer) string {
+// replayedSuffix returns a note for an answer that the gateway repeats from an earlier run.
+func replayedSuffix(a *rest.KeyResult) string {
 	if a.Replayed {
 		return " (by an earlier run with this idempotency key)"
 	}
@@ -111,11 +111,11 @@ func before(a *rest.Answer) string {
 }
 
 // withVersion adds the version of an answer to the text of a result.
-func withVersion(text string, a *rest.Answer) string {
+func withVersion(text string, a *rest.KeyResult) string {
 	if a.Version != "" {
 		text += ", version " + a.Version
 	}
-	return text + before(a)
+	return text + replayedSuffix(a)
 }
 
 // checkTTL checks the value of --ttl.

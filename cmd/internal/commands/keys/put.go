@@ -45,7 +45,7 @@ func newPut() *cobra.Command {
 		Short:   "Store a value",
 		Long:    putHelp,
 		Example: putExamples,
-		Args:    cli.Arguments(1, 2, "KEY and VALUE"),
+		Args:    cli.RangeArgs(1, 2, "KEY and VALUE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
 				if err := checkTTL(cmd, ttl); err != nil {
@@ -57,7 +57,7 @@ func newPut() *cobra.Command {
 					}
 					m.IfVersion = new(uint64)
 				}
-				value, err := valueOf(args[1:], cmd.InOrStdin(), cmd.ErrOrStderr())
+				value, err := readValueArg(args[1:], cmd.InOrStdin(), cmd.ErrOrStderr())
 				if err != nil {
 					return nil, err
 				}
@@ -80,11 +80,11 @@ func newPut() *cobra.Command {
 	return cmd
 }
 
-func valueOf(arguments []string, stdin io.Reader, stderr io.Writer) ([]byte, error) {
+func readValueArg(arguments []string, stdin io.Reader, stderr io.Writer) ([]byte, error) {
 	if len(arguments) == 1 && arguments[0] != "-" {
 		return []byte(arguments[0]), nil
 	}
-	value, err := io.ReadAll(io.LimitReader(sayWaiting(stdin, stderr, "the value"), maxValueBytes+1))
+	value, err := io.ReadAll(io.LimitReader(withStdinHint(stdin, stderr, "the value"), maxValueBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the value from standard input: %w", err)
 	}

@@ -31,13 +31,13 @@ func newTouch() *cobra.Command {
 		Short:   "Change when a key expires",
 		Long:    touchHelp,
 		Example: touchExamples,
-		Args:    cli.Arguments(1, 2, "KEY and TTL"),
+		Args:    cli.RangeArgs(1, 2, "KEY and TTL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 2 {
 				ttlText = args[1]
 			}
 			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
-				ttl, text, err := newTTLOf(ttlText)
+				ttl, text, err := parseTouchTTL(ttlText)
 				if err != nil {
 					return nil, err
 				}
@@ -53,8 +53,8 @@ func newTouch() *cobra.Command {
 	return cmd
 }
 
-// newTTLOf returns the TTL of a touch, and its effect in words.
-func newTTLOf(argument string) (ttl time.Duration, effect string, err error) {
+// parseTouchTTL returns the TTL of a touch, and its effect in words.
+func parseTouchTTL(argument string) (ttl time.Duration, effect string, err error) {
 	if strings.EqualFold(argument, api.NoTTL) {
 		return 0, "never expires", nil
 	}

@@ -88,7 +88,7 @@ func transactionLines(in io.Reader, stderr io.Writer, file string, args []string
 	case "":
 		return operationLines(args)
 	case "-":
-		return parse.Limited(sayWaiting(in, stderr, "operations"), "standard input", maxTransactionBytes)
+		return parse.ReadLimited(withStdinHint(in, stderr, "operations"), "standard input", maxTransactionBytes)
 	}
 	return parse.File(file, maxTransactionBytes)
 }
@@ -166,8 +166,8 @@ func setText(s string, text *string, encoded func(string)) {
 	encoded(rest.Base64([]byte(s)))
 }
 
-// writes reports whether a line that the gateway has accepted changes its key. The answer does not always show that.
-func writes(line []byte) bool {
+// isWriteLine reports whether a line that the gateway has accepted changes its key. The answer does not always show that.
+func isWriteLine(line []byte) bool {
 	var op struct {
 		Op string `json:"op"`
 	}
@@ -187,14 +187,14 @@ func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, fo
 		}
 		switch {
 		case a.Key != nil:
-			if _, err := fmt.Fprintf(w, "%10d  %s = %s\n", a.Version, output.Printable(text(a.Key.Key, a.KeyBase64)), valueText(a.Key)); err != nil {
+			if _, err := fmt.Fprintf(w, "%10d  %s = %s\n", a.Version, output.Printable(plainOrBase64(a.Key.Key, a.KeyBase64)), valueText(a.Key)); err != nil {
 				return err
 			}
 		case a.Code != "":
 			if _, err := fmt.Fprintf(w, "%10s  line %d: %s\n", "-", a.Line, output.Escape(a.Error)); err != nil {
 				return err
 			}
-		case a.Version != 0, a.Line-1 < uint64(len(lines)) && writes(lines[a.Line-1]):
+		case a.Version != 0, a.Line-1 < uint64(len(lines)) && isWriteLine(lines[a.Line-1]):
 			changed, version = changed+1, a.Version
 		}
 		if a.Replayed {
@@ -211,7 +211,7 @@ func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, fo
 	return err
 }
 
-func text(plain, encoded string) string {
+func plainOrBase64(plain, encoded string) string {
 	if encoded != "" {
 		return encoded + " (base64)"
 	}
@@ -222,5 +222,5 @@ func valueText(k *api.Key) string {
 	if k.Value != nil {
 		return output.Printable(*k.Value)
 	}
-	return text("", k.ValueBase64)
+	return plainOrBase64("", k.ValueBase64)
 }

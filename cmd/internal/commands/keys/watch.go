@@ -46,14 +46,14 @@ type watchFlags struct {
 	prefix                 string
 }
 
-var errWatchedEnough = errors.New("the limit of changes is reached")
+var errLimitReached = errors.New("the limit of changes is reached")
 
 func newWatch() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use: "watch [PREFIX]", Short: "Print the changes of keys", Long: watchHelp,
 		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --exec '[ $WATCH_EVENT != put ] || cat > app.conf'",
-		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.RangeArgs(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, prefix := "prefix_base64", strings.Join(args, "")
 			f.prefix = prefix
@@ -72,7 +72,7 @@ func newWatch() *cobra.Command {
 			if f.skipRenewals { // older gateways refuse the parameter
 				query.Set("skip_renewals", "true")
 			}
-			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
+			return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
 		},
 	}
 	f.Register(cmd)
@@ -95,16 +95,16 @@ func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	late := time.AfterFunc(f.Timeout, cancel)
 	defer late.Stop()
 	events := &watchEvents{watchFlags: f, cmd: cmd, client: c}
-	_, err := cli.UntilDone(watching, func() (struct{}, error) {
-		return struct{}{}, c.WatchNoting(watching, query, func(change *api.Change) error {
+	_, err := cli.RunInterruptibly(watching, func() (struct{}, error) {
+		return struct{}{}, c.WatchWithInterruptions(watching, query, func(change *api.Change) error {
 			if change.Event != api.ChangePosition || change.Position != api.NoPosition { // that line needs no node
 				late.Stop()
 			}
-			return events.take(watching, change)
-		}, events.note)
+			return events.handleEvent(watching, change)
+		}, events.reportInterruption)
 	})
 	switch {
-	case ctx.Err() != nil || errors.Is(err, errWatchedEnough):
+	case ctx.Err() != nil || errors.Is(err, errLimitReached):
 		return nil
 	case watching.Err() != nil:
 		return fmt.Errorf("the watch did not begin within %s; 'kring status' shows whether partitions are offline: %w", f.Timeout, context.DeadlineExceeded)
@@ -112,7 +112,7 @@ func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	return err
 }
 
-func (f *watchFlags) report(ctx context.Context, cmd *cobra.Command, c *api.Change) error {
+func (f *watchFlags) emitChange(ctx context.Context, cmd *cobra.Command, c *api.Change) error {
 	out := cmd.OutOrStdout()
 	switch {
 	case f.format == output.JSON && f.command == "":
@@ -124,7 +124,7 @@ func (f *watchFlags) report(ctx context.Context, cmd *cobra.Command, c *api.Chan
 		return nil
 	}
 	k := cmp.Or(c.Key, &api.Key{})
-	key, value, err := rest.BytesOf(k)
+	key, value, err := rest.DecodeKeyValue(k)
 	if err != nil {
 		return err
 	}

@@ -22,27 +22,27 @@ type watchEvents struct {
 
 	stalled bool
 	// With --exact and --exec.
-	unconfirmed bool // there was a reset, and no change of the key since
-	absent      bool // the last change was a delete
+	resetPending bool // there was a reset, and no change of the key since
+	keyDeleted   bool // the last change was a delete
 
-	changes  uint64
-	position client.Position // the last one
-	after    []client.Item   // keys and versions since position, if the watch must end with a position
+	changes       uint64
+	position      client.Position // the last one
+	sincePosition []client.Item   // keys and versions since position, if the watch must end with a position
 }
 
 func (e *watchEvents) endsWithPosition() bool {
 	return e.limit > 0 && e.format == output.JSON && e.command == ""
 }
 
-// take handles one event. It returns errWatchedEnough after the last one.
-func (e *watchEvents) take(ctx context.Context, c *api.Change) error {
-	e.noteStall(c)
+// handleEvent handles one event. It returns errLimitReached after the last one.
+func (e *watchEvents) handleEvent(ctx context.Context, c *api.Change) error {
+	e.reportStall(c)
 	if e.exact && e.command != "" {
 		c = e.withoutReset(c)
 	}
 	var item client.Item
 	if c.Key != nil {
-		key, _, err := rest.BytesOf(c.Key)
+		key, _, err := rest.DecodeKeyValue(c.Key)
 		if err != nil {
 			return err
 		}
@@ -52,20 +52,20 @@ func (e *watchEvents) take(ctx context.Context, c *api.Change) error {
 	if enough && (c.Event == api.ChangeReset || c.Key != nil && !e.continuesTransaction(&item)) {
 		return e.printExactPosition(ctx)
 	}
-	if err := e.report(ctx, e.cmd, c); err != nil {
+	if err := e.emitChange(ctx, e.cmd, c); err != nil {
 		return err
 	}
 	switch {
 	case c.Position != "" && enough:
-		return errWatchedEnough
+		return errLimitReached
 	case c.Position != "":
-		e.position, e.after = client.Position(c.Position), e.after[:0]
+		e.position, e.sincePosition = client.Position(c.Position), e.sincePosition[:0]
 	case c.Key != nil && e.endsWithPosition(): // a position follows within a second
-		e.changes, e.after = e.changes+1, append(e.after, item)
+		e.changes, e.sincePosition = e.changes+1, append(e.sincePosition, item)
 	case c.Key != nil:
 		e.changes++
 		if e.changes == e.limit {
-			return errWatchedEnough
+			return errLimitReached
 		}
 	}
 	return nil
@@ -76,20 +76,20 @@ func (e *watchEvents) take(ctx context.Context, c *api.Change) error {
 func (e *watchEvents) withoutReset(c *api.Change) *api.Change {
 	switch {
 	case c.Event == api.ChangeReset:
-		e.unconfirmed = true
+		e.resetPending = true
 		return &api.Change{Event: api.ChangePosition, Position: c.Position}
-	case c.Event == api.ChangeSynced && e.unconfirmed && !e.absent:
+	case c.Event == api.ChangeSynced && e.resetPending && !e.keyDeleted:
 		c = &api.Change{Event: api.ChangeDelete, Key: &api.Key{KeyBase64: rest.Base64([]byte(e.prefix))}}
 	}
 	if c.Key != nil {
-		e.unconfirmed, e.absent = false, c.Event == api.ChangeDelete
+		e.resetPending, e.keyDeleted = false, c.Event == api.ChangeDelete
 	}
 	return c
 }
 
 // continuesTransaction reports whether a change belongs to the transaction of the one before. No position lies between them.
 func (e *watchEvents) continuesTransaction(next *client.Item) bool {
-	last := &e.after[len(e.after)-1]
+	last := &e.sincePosition[len(e.sincePosition)-1]
 	return next.Version == last.Version && bytes.Equal(ring.HashedPart(next.Key), ring.HashedPart(last.Key))
 }
 
@@ -105,15 +105,15 @@ func (e *watchEvents) printExactPosition(ctx context.Context) error {
 		}
 		keys, partitions = client.Range{Prefix: keys.Prefix}, cluster.Partitions.Total
 	}
-	last := &api.Change{Event: api.ChangePosition, Position: string(e.position.After(keys, partitions, e.after))}
-	if err := e.report(ctx, e.cmd, last); err != nil {
+	last := &api.Change{Event: api.ChangePosition, Position: string(e.position.After(keys, partitions, e.sincePosition))}
+	if err := e.emitChange(ctx, e.cmd, last); err != nil {
 		return err
 	}
-	return errWatchedEnough
+	return errLimitReached
 }
 
-// noteStall tells the user when partitions stop to send their changes, and when they continue.
-func (e *watchEvents) noteStall(c *api.Change) {
+// reportStall tells the user when partitions stop to send their changes, and when they continue.
+func (e *watchEvents) reportStall(c *api.Change) {
 	switch {
 	case c.Event == api.ChangeStalled && !e.stalled:
 		e.stalled = true
@@ -124,8 +124,8 @@ func (e *watchEvents) noteStall(c *api.Change) {
 	}
 }
 
-// note tells the user that the watch is interrupted, or with nil that it has resumed.
-func (e *watchEvents) note(cause error) {
+// reportInterruption tells the user that the watch is interrupted, or with nil that it has resumed.
+func (e *watchEvents) reportInterruption(cause error) {
 	if cause == nil {
 		fmt.Fprintln(e.cmd.ErrOrStderr(), "The watch has resumed.")
 		return

@@ -39,7 +39,7 @@ act as a node. The key that signed them is not stored anywhere.`
 func newCerts() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "certs", Short: "Create and renew the identities of members", Long: certsHelp, Example: "  kring certs new prod",
-		Args: cli.Arguments(0, 0, "new or rotate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args: cli.RangeArgs(0, 0, "new or rotate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newCertsNew(), newCertsRotate())
 	return cmd
@@ -53,7 +53,7 @@ func newCertsNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "new NAME", Short: "Create the identities of a cluster", Long: certsNewHelp,
 		Example: "  kring certs new prod\n  scp prod/node.pem n1:/etc/kring/identity.pem",
-		Args:    cli.Arguments(1, 1, "the NAME of the cluster"),
+		Args:    cli.RangeArgs(1, 1, "the NAME of the cluster"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := identity.CheckName(args[0]); err != nil {
 				return exit.With(exit.Usage, err)
@@ -66,7 +66,7 @@ func newCertsNew() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := writeNew(dir, a); err != nil {
+			if err := writeNewIdentities(dir, a); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %s, valid until %s.\n\nStart every member with the file of its role:\n"+
@@ -80,12 +80,12 @@ func newCertsNew() *cobra.Command {
 	return cmd
 }
 
-// writeNew writes the files of a new cluster. It replaces none.
-func writeNew(dir string, a *identity.Authority) error {
+// writeNewIdentities writes the files of a new cluster. It replaces none.
+func writeNewIdentities(dir string, a *identity.Authority) error {
 	if _, err := os.Stat(filepath.Join(dir, "ca.pem")); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s holds identities already: choose another --dir, or renew them with 'kring certs rotate'", dir)
 	}
-	return identity.Write(dir, a.Identities(), a.Clients())
+	return identity.Write(dir, a.Identities(), a.ClientCAs())
 }
 
 const certsRotateHelp = `Replace the identities of a running cluster, in three steps. Each run writes the files for the next step. After each,
@@ -102,7 +102,7 @@ func newCertsRotate() *cobra.Command {
 	days := defaultDays
 	cmd := &cobra.Command{
 		Use: "rotate DIR", Short: "Replace the identities of a running cluster", Long: certsRotateHelp,
-		Example: "  kring certs rotate prod --coordinator 10.0.0.1:7100", Args: cli.Arguments(1, 1, "the DIR that 'kring certs new' wrote"),
+		Example: "  kring certs rotate prod --coordinator 10.0.0.1:7100", Args: cli.RangeArgs(1, 1, "the DIR that 'kring certs new' wrote"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if days < 1 {
 				return exit.Usagef("--days %d: must be 1 or more", days)
@@ -127,7 +127,7 @@ func newCertsRotate() *cobra.Command {
 				return err
 			}
 			next := "Copy them to all members, then run this command again."
-			if step == identity.Require {
+			if step == identity.StepRequireNew {
 				next = "Copy them to all members. That is the last step."
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote the files of step %d of 3 to %s. %s\n", step, args[0], next)

@@ -30,10 +30,10 @@ restart. --wait shows the progress until the end; if you interrupt it, the check
 1 if copies differ, if damage cannot be repaired, or if some data was not checked.`
 
 const (
-	checkPollEvery   = 500 * time.Millisecond
-	checkReportEvery = 5 * time.Second
-	// checkPatience is how long --wait waits for a node or for the gateway if they do not answer. Both may be restarting.
-	checkPatience = 2 * time.Minute
+	checkPollInterval   = 500 * time.Millisecond
+	checkReportInterval = 5 * time.Second
+	// checkStallTimeout is how long --wait waits for a node or for the gateway if they do not answer. Both may be restarting.
+	checkStallTimeout = 2 * time.Minute
 )
 
 type checkFlags struct {
@@ -46,9 +46,9 @@ func newCheck() *cobra.Command {
 	var flags checkFlags
 	cmd := &cobra.Command{
 		Use: "check", Short: "Verify all stored data, and compare the replicas", Long: checkHelp,
-		Example: "  kring check --wait\n  kring check --status", Args: cli.Arguments(0, 0, "no arguments"),
+		Example: "  kring check --wait\n  kring check --status", Args: cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c) })
+			return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c) })
 		},
 	}
 	flags.Register(cmd)
@@ -61,23 +61,23 @@ func newCheck() *cobra.Command {
 func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client) error {
 	first := c.StartCheck
 	if f.status {
-		first = c.Check
+		first = c.CheckStatus
 	}
-	v, err := cli.Within(ctx, f.Timeout, first)
+	v, err := cli.CallWithTimeout(ctx, f.Timeout, first)
 	if err != nil {
 		return err
 	}
 	begun, refilled := v, false
 	var unfilled error
 	if f.wait {
-		if v, err = f.follow(ctx, cmd.ErrOrStderr(), c, begun); err != nil {
+		if v, err = f.awaitCheck(ctx, cmd.ErrOrStderr(), c, begun); err != nil {
 			return err
 		}
-		unfilled = f.awaitRefill(ctx, cmd.ErrOrStderr(), c.Steady(time.Second), replacedNodes(begun, v))
+		unfilled = f.awaitRefill(ctx, cmd.ErrOrStderr(), c.StableHealthCheck(time.Second), replacedNodes(begun, v))
 		refilled = unfilled == nil
 	}
 	if f.format == output.JSON {
-		err = output.Write(cmd.OutOrStdout(), v)
+		err = output.WriteJSON(cmd.OutOrStdout(), v)
 	} else {
 		err = printCheck(cmd.OutOrStdout(), begun, v, refilled, time.Now())
 	}
@@ -85,16 +85,16 @@ func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	case err != nil:
 		return err
 	case f.wait:
-		return errors.Join(checkVerdict(begun, v), unfilled)
+		return errors.Join(checkFindingsError(begun, v), unfilled)
 	case !f.status && f.format != output.JSON:
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), "Follow it: kring check --status --wait")
 	}
 	return err
 }
 
-// follow returns the state once the nodes that were checking in begun have ended.
-func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Client, begun *api.Check) (*api.Check, error) {
-	ticker := time.NewTicker(checkPollEvery)
+// awaitCheck returns the state once the nodes that were checking in begun have ended.
+func (f *checkFlags) awaitCheck(ctx context.Context, progress io.Writer, c *rest.Client, begun *api.Check) (*api.Check, error) {
+	ticker := time.NewTicker(checkPollInterval)
 	defer ticker.Stop()
 	for heard, reported := time.Now(), time.Now(); ; {
 		select {
@@ -102,21 +102,21 @@ func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Cli
 			return nil, errors.New("interrupted; the check continues: kring check --status")
 		case <-ticker.C:
 		}
-		v, err := cli.Within(ctx, f.Timeout, c.Check)
+		v, err := cli.CallWithTimeout(ctx, f.Timeout, c.CheckStatus)
 		if err != nil {
-			if time.Since(heard) > checkPatience {
+			if time.Since(heard) > checkStallTimeout {
 				return nil, err
 			}
 			continue
 		}
-		running, silent := checkProgress(begun, v)
+		running, silent := countUnfinishedChecks(begun, v)
 		if silent == 0 || running > 0 {
 			heard = time.Now()
 		}
-		if running == 0 && (silent == 0 || time.Since(heard) > checkPatience) {
+		if running == 0 && (silent == 0 || time.Since(heard) > checkStallTimeout) {
 			return v, nil
 		}
-		if time.Since(reported) >= checkReportEvery {
+		if time.Since(reported) >= checkReportInterval {
 			reported = time.Now()
 			fmt.Fprintln(progress, checkProgressText(v))
 		}
@@ -134,9 +134,9 @@ func replacedNodes(begun, v *api.Check) (nodes []string) {
 }
 
 // awaitRefill waits until the cluster is healthy, if nodes have replaced their stores. It returns an error if the health
-// has not changed for checkPatience.
+// has not changed for checkStallTimeout.
 func (f *checkFlags) awaitRefill(ctx context.Context, progress io.Writer, healthy func(context.Context) (bool, string, error), nodes []string) error {
-	ticker := time.NewTicker(checkPollEvery)
+	ticker := time.NewTicker(checkPollInterval)
 	defer ticker.Stop()
 	var last string
 	for changed, reported := time.Now(), time.Now(); len(nodes) > 0; {
@@ -151,10 +151,10 @@ func (f *checkFlags) awaitRefill(ctx context.Context, progress io.Writer, health
 		case missing != last:
 			last, changed = missing, time.Now()
 		}
-		if ctx.Err() != nil || time.Since(changed) > checkPatience {
+		if ctx.Err() != nil || time.Since(changed) > checkStallTimeout {
 			return fmt.Errorf("%s must still be refilled (%s): see 'kring status'", strings.Join(nodes, ", "), last)
 		}
-		if time.Since(reported) >= checkReportEvery {
+		if time.Since(reported) >= checkReportInterval {
 			reported = time.Now()
 			fmt.Fprintf(progress, "refilling %s: %s\n", strings.Join(nodes, ", "), last)
 		}
@@ -177,8 +177,8 @@ func isSilent(v *api.Check, node string) bool {
 	return slices.ContainsFunc(v.Silent, func(s api.Silent) bool { return s.Node == node })
 }
 
-// checkProgress counts the nodes that were checking in begun, and that still do or that do not answer.
-func checkProgress(begun, now *api.Check) (running, silent int) {
+// countUnfinishedChecks counts the nodes that were checking in begun, and that still do or that do not answer.
+func countUnfinishedChecks(begun, now *api.Check) (running, silent int) {
 	for i := range begun.Nodes {
 		was := &begun.Nodes[i]
 		switch n := nodeCheck(now, was.Node); {
@@ -202,8 +202,8 @@ func checkProgressText(v *api.Check) string {
 	return fmt.Sprintf("%d of %d copies checked, %s read", done, done+left, output.Size(bytes))
 }
 
-// checkVerdict returns an error unless all data was checked, and is intact or repaired.
-func checkVerdict(begun, v *api.Check) error {
+// checkFindingsError returns an error unless all data was checked, and is intact or repaired.
+func checkFindingsError(begun, v *api.Check) error {
 	var findings []string
 	for i := range v.Nodes {
 		switch n, was := &v.Nodes[i], nodeCheck(begun, v.Nodes[i].Node); {
@@ -235,12 +235,12 @@ func printCheck(w io.Writer, begun, v *api.Check, refilled bool, now time.Time) 
 		n := &v.Nodes[i]
 		last, copies := "never", strconv.Itoa(int(n.Partitions))
 		if !n.CompletedAt.IsZero() {
-			last = output.Span(max(now.Sub(n.CompletedAt), 0)) + " ago"
+			last = output.Duration(max(now.Sub(n.CompletedAt), 0)) + " ago"
 		}
 		if n.Running {
 			copies = fmt.Sprintf("%d of %d", n.Partitions, n.Partitions+n.PartitionsLeft)
 		}
-		rows = append(rows, []string{n.Node, checkResult(nodeCheck(begun, n.Node), n, refilled), copies, output.Size(n.Bytes), last})
+		rows = append(rows, []string{n.Node, checkResultText(nodeCheck(begun, n.Node), n, refilled), copies, output.Size(n.Bytes), last})
 		for _, d := range n.Differences {
 			notes = append(notes, fmt.Sprintf("partition %d: the copy on %s differs from %s", d.Partition, n.Node, strings.Join(d.From, ", ")))
 		}
@@ -249,7 +249,7 @@ func printCheck(w io.Writer, begun, v *api.Check, refilled bool, now time.Time) 
 	for _, s := range v.Silent {
 		notes = append(notes, "not known for "+s.Node+": "+s.Error)
 	}
-	if err := output.Rows(w, []string{"NODE", "RESULT", "COPIES", "READ", "LAST COMPLETE"}, rows); err != nil {
+	if err := output.WriteTable(w, []string{"NODE", "RESULT", "COPIES", "READ", "LAST COMPLETE"}, rows); err != nil {
 		return err
 	}
 	for _, note := range notes {
@@ -278,8 +278,8 @@ func damageNotes(n *api.NodeCheck) (notes []string) {
 	return notes
 }
 
-// checkResult describes a node's check. was is its state when the command began; nil: not known.
-func checkResult(was, n *api.NodeCheck, refilled bool) string {
+// checkResultText describes a node's check. was is its state when the command began; nil: not known.
+func checkResultText(was, n *api.NodeCheck, refilled bool) string {
 	switch {
 	case n.Damage != "" || n.LostValues > 0:
 		return "damaged"

@@ -32,23 +32,23 @@ func TestCheckResults(t *testing.T) {
 	} {
 		c.now.Node = "n1"
 		now := &api.Check{Nodes: []api.NodeCheck{c.now}}
-		running, silent := checkProgress(begun, now)
+		running, silent := countUnfinishedChecks(begun, now)
 		require.Zero(t, running+silent, c.printed)
 		var b strings.Builder
 		require.NoError(t, printCheck(&b, begun, now, false, time.Now()))
 		require.Contains(t, b.String(), c.printed)
-		if err := checkVerdict(begun, now); c.verdict == "" {
+		if err := checkFindingsError(begun, now); c.verdict == "" {
 			require.NoError(t, err)
 		} else {
 			require.ErrorContains(t, err, c.verdict)
 		}
 	}
-	running, _ := checkProgress(begun, begun)
+	running, _ := countUnfinishedChecks(begun, begun)
 	require.Equal(t, 1, running)
 	gone := &api.Check{Silent: []api.Silent{{Node: "n1"}}}
-	_, silent := checkProgress(begun, gone)
+	_, silent := countUnfinishedChecks(begun, gone)
 	require.Equal(t, 1, silent)
-	require.ErrorContains(t, checkVerdict(begun, gone), "n1 did not answer")
+	require.ErrorContains(t, checkFindingsError(begun, gone), "n1 did not answer")
 }
 
 func TestCheckWaitsForARefill(t *testing.T) {
@@ -67,12 +67,12 @@ func TestCheckWaitsForARefill(t *testing.T) {
 
 func TestCheckIgnoresANodeThatJoinsMeanwhile(t *testing.T) {
 	after := &api.Check{Nodes: []api.NodeCheck{{Node: "n4"}}}
-	require.NoError(t, checkVerdict(&api.Check{}, after))
-	require.ErrorContains(t, checkVerdict(&api.Check{Silent: []api.Silent{{Node: "n4"}}}, after), "n4 was not checked")
+	require.NoError(t, checkFindingsError(&api.Check{}, after))
+	require.ErrorContains(t, checkFindingsError(&api.Check{Silent: []api.Silent{{Node: "n4"}}}, after), "n4 was not checked")
 }
 
 func TestCheckDoesNotWaitForARemovedNode(t *testing.T) {
 	begun := &api.Check{Nodes: []api.NodeCheck{{Node: "n4", Running: true}, {Node: "n5", Running: true}}}
-	running, silent := checkProgress(begun, &api.Check{Silent: []api.Silent{{Node: "n5"}}})
+	running, silent := countUnfinishedChecks(begun, &api.Check{Silent: []api.Silent{{Node: "n5"}}})
 	require.Equal(t, []int{0, 1}, []int{running, silent})
 }

@@ -10,4 +10,4 @@ import (
 // program is kring with only the commands of this package.
 var program = clitest.Program(func() *cobra.Command { return cli.NewRoot(append(Commands(), NewRecover())...) })
 
-var kring, answering = program.Output, program.Answering
+var kring, answering = program.Output, program.RunWithInput

@@ -22,33 +22,33 @@ The longest prefix of a key decides. A rule applies to later writes of all clien
 key does not extend its life.`
 
 func newDefaultTTL() *cobra.Command {
-	cmd := cli.Look[api.DefaultTTLs]{
+	cmd := cli.GetCommand[api.DefaultTTLs]{
 		Use: "default-ttl", Short: "Make the keys of a prefix expire by default", Long: defaultTTLHelp,
 		Example:   "  kring default-ttl\n  kring default-ttl set cache/ 7d\n  kring default-ttl remove cache/",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.DefaultTTLsPath), Table: printDefaultTTLs,
+		Arguments: cli.RangeArgs(0, 0, "no arguments"), Request: cli.FixedPath(api.DefaultTTLsPath), PrintTable: printDefaultTTLs,
 	}.Command()
-	cmd.AddCommand(changingDefaultTTLs(&cobra.Command{
+	cmd.AddCommand(defaultTTLCommand(&cobra.Command{
 		Use: "set PREFIX TTL", Short: "Set the default TTL of a prefix",
 		Long: "Make later writes of keys that begin with PREFIX expire after TTL, unless they name their own. The TTL \"none\"\n" +
 			"exempts PREFIX from the rule of a shorter prefix.",
-		Example: "  kring default-ttl set cache/ 7d\n  kring default-ttl set cache/releases/ none", Args: cli.Arguments(2, 2, "PREFIX and TTL"),
+		Example: "  kring default-ttl set cache/ 7d\n  kring default-ttl set cache/releases/ none", Args: cli.RangeArgs(2, 2, "PREFIX and TTL"),
 	}, func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error) {
 		return c.SetDefaultTTL(ctx, []byte(args[0]), args[1])
-	}), changingDefaultTTLs(&cobra.Command{
+	}), defaultTTLCommand(&cobra.Command{
 		Use: "remove PREFIX", Short: "Remove the default TTL of a prefix",
 		Long:    "Remove the rule of PREFIX. Stored keys keep their expiry.",
-		Example: "  kring default-ttl remove cache/", Args: cli.Arguments(1, 1, "a PREFIX"),
+		Example: "  kring default-ttl remove cache/", Args: cli.RangeArgs(1, 1, "a PREFIX"),
 	}, func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error) {
 		return c.RemoveDefaultTTL(ctx, []byte(args[0]))
 	}))
 	return cmd
 }
 
-// changingDefaultTTLs makes cmd call change, and print the resulting rules.
-func changingDefaultTTLs(
+// defaultTTLCommand makes cmd call change, and print the resulting rules.
+func defaultTTLCommand(
 	cmd *cobra.Command, change func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error),
 ) *cobra.Command {
-	run := cli.Sending(cmd, printDefaultTTLs, change).RunE
+	run := cli.RequestCommand(cmd, printDefaultTTLs, change).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if strings.HasSuffix(args[0], "*") {
 			fmt.Fprintln(cmd.ErrOrStderr(), "PREFIX is the beginning of the keys, not a pattern: the * counts as a character")
@@ -66,7 +66,7 @@ func printDefaultTTLs(w io.Writer, all *api.DefaultTTLs) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "PREFIX\tTTL")
 	for _, r := range all.Rules {
-		prefix, _, err := rest.BytesOf(&api.Key{Key: r.Prefix, KeyBase64: r.PrefixBase64})
+		prefix, _, err := rest.DecodeKeyValue(&api.Key{Key: r.Prefix, KeyBase64: r.PrefixBase64})
 		if err != nil {
 			return err
 		}

@@ -15,23 +15,23 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// groups is the output of kring groups without arguments.
-type groups struct {
-	Size       uint32  `json:"group_size"`
-	Groups     []group `json:"groups"`
-	Partitions int     `json:"partitions"`
-	Sets       int     `json:"copy_sets"`     // distinct sets of in-sync copies
-	Across     int     `json:"across_groups"` // partitions with copies in several groups
+// groupsView is the output of kring groups without arguments.
+type groupsView struct {
+	Size       uint32      `json:"group_size"`
+	Groups     []groupView `json:"groups"`
+	Partitions int         `json:"partitions"`
+	Sets       int         `json:"copy_sets"`     // distinct sets of in-sync copies
+	Across     int         `json:"across_groups"` // partitions with copies in several groups
 }
 
-type group struct {
+type groupView struct {
 	Number     uint32   `json:"group"`
 	Nodes      []string `json:"nodes"`
 	Partitions int      `json:"partitions"` // with all their copies in it
 }
 
-func groupsOf(r *api.Ring) groups {
-	v := groups{Size: r.Settings.GroupSize, Groups: []group{}, Partitions: len(r.Partitions)}
+func groupsOf(r *api.Ring) groupsView {
+	v := groupsView{Size: r.Settings.GroupSize, Groups: []groupView{}, Partitions: len(r.Partitions)}
 	groupOf, nodes, within, sets := map[string]uint32{}, map[uint32][]string{}, map[uint32]int{}, map[string]bool{}
 	for i := range r.Members {
 		if m := &r.Members[i]; m.Group != 0 {
@@ -48,7 +48,7 @@ func groupsOf(r *api.Ring) groups {
 		}
 	}
 	for _, number := range slices.Sorted(maps.Keys(nodes)) {
-		v.Groups = append(v.Groups, group{number, nodes[number], within[number]})
+		v.Groups = append(v.Groups, groupView{number, nodes[number], within[number]})
 	}
 	v.Sets = len(sets)
 	return v
@@ -66,7 +66,7 @@ func showGroups(ctx context.Context, w io.Writer, c *rest.Client, format string)
 	return v.print(w)
 }
 
-func (v *groups) print(w io.Writer) error {
+func (v *groupsView) print(w io.Writer) error {
 	size := "none; 'kring groups 3 --dry-run' shows what they would give"
 	if v.Size > 0 {
 		size = fmt.Sprintf("%d of at least %d nodes; partitions with copies in several: %d", len(v.Groups), v.Size, v.Across)
@@ -78,5 +78,5 @@ func (v *groups) print(w io.Writer) error {
 	for i, g := range v.Groups {
 		rows[i] = []string{fmt.Sprint(g.Number), strconv.Itoa(g.Partitions), strings.Join(g.Nodes, " ")}
 	}
-	return output.Rows(w, []string{"GROUP", "PARTITIONS", "NODES"}, rows)
+	return output.WriteTable(w, []string{"GROUP", "PARTITIONS", "NODES"}, rows)
 }

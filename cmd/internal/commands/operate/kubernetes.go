@@ -26,7 +26,7 @@ func newKubernetes() *cobra.Command {
 		Use: "kubernetes", Short: "Run a step of the Helm chart", Long: "The Helm chart runs these commands in pods, before an installation or upgrade.",
 		Hidden:  true,
 		Example: "  kring kubernetes check-removed kring-node-3",
-		Args:    cli.Arguments(0, 0, "create-secrets or check-removed"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args:    cli.RangeArgs(0, 0, "create-secrets or check-removed"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newCreateSecrets(), newCheckRemoved())
 	return cmd
@@ -42,7 +42,7 @@ A Secret that exists stays unchanged. The pod's service account needs the right 
 func newCreateSecrets() *cobra.Command {
 	return &cobra.Command{
 		Use: "create-secrets PREFIX CLUSTER", Short: "Create the identities and the first token as Secrets", Long: createSecretsHelp,
-		Example: "  kring kubernetes create-secrets prod-kring prod", Args: cli.Arguments(2, 2, "the PREFIX of the Secrets and the name of the CLUSTER"),
+		Example: "  kring kubernetes create-secrets prod-kring prod", Args: cli.RangeArgs(2, 2, "the PREFIX of the Secrets and the name of the CLUSTER"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := identity.CheckName(args[1]); err != nil {
 				return exit.With(exit.Usage, err)
@@ -61,7 +61,7 @@ func createSecrets(ctx context.Context, w io.Writer, client *kubernetes.API, pre
 	if err != nil {
 		return err
 	}
-	identities, err := identity.Files(authority.Identities(), authority.Clients())
+	identities, err := identity.Files(authority.Identities(), authority.ClientCAs())
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func newCheckRemoved() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check-removed ID...", Short: "Check that pods are no longer members",
 		Long:    "Exit with 0 if no node and no coordinator has one of these IDs. Otherwise, print the commands that remove them.",
-		Example: "  kring kubernetes check-removed kring-node-3 kring-node-4", Args: cli.Arguments(1, ring.MaxMembers, "the IDs of pods"),
+		Example: "  kring kubernetes check-removed kring-node-3 kring-node-4", Args: cli.RangeArgs(1, ring.MaxMembers, "the IDs of pods"),
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				members, err := c.Members(ctx)

@@ -21,11 +21,11 @@ every member runs the new release, run 'kring level raise'. The level never fall
 members.`
 
 func newLevel() *cobra.Command {
-	cmd := cli.Look[api.Cluster]{
+	cmd := cli.GetCommand[api.Cluster]{
 		Use: "level", Short: "Show the cluster level, and raise it after an upgrade", Long: levelHelp,
 		Example:   "  kring level\n  kring level raise",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath),
-		Table: func(w io.Writer, c *api.Cluster) error {
+		Arguments: cli.RangeArgs(0, 0, "no arguments"), Request: cli.FixedPath(api.ClusterPath),
+		PrintTable: func(w io.Writer, c *api.Cluster) error {
 			if c.Level == nil {
 				_, err := fmt.Fprintln(w, "not known: no leading coordinator answers, or it runs a release without levels")
 				return err
@@ -39,11 +39,11 @@ func newLevel() *cobra.Command {
 
 func newRaiseLevel() *cobra.Command {
 	var to uint32
-	cmd := cli.Sending(&cobra.Command{
+	cmd := cli.RequestCommand(&cobra.Command{
 		Use: "raise", Short: "Raise the cluster level",
 		Long: "Raise the cluster level to the newest that the coordinators support, or to --to. Members of older releases are\n" +
 			"refused from then on. While a member does not support the level, the command fails and names it.",
-		Example: "  kring level raise", Args: cli.Arguments(0, 0, "no arguments"),
+		Example: "  kring level raise", Args: cli.RangeArgs(0, 0, "no arguments"),
 	}, printLevel, func(ctx context.Context, c *rest.Client, _ []string) (*api.Level, error) {
 		return c.RaiseLevel(ctx, to)
 	})

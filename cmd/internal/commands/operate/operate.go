@@ -24,18 +24,18 @@ The command returns once the coordinators have accepted the operation. Copies mo
 --wait shows the progress until the end; if you interrupt it, the operation continues. --dry-run changes nothing: it shows
 what would move, why, how long that takes, and each node before and after. It fails if the change cannot finish.`
 
-// operate is a command that starts an operation.
-type operate struct {
+// operationCommand is a command that starts an operation.
+type operationCommand struct {
 	use, short, long, example string
-	least, most               int
-	what                      string // names of the arguments, for error messages
-	asks                      bool   // for confirmation, because the operation cannot be undone
-	// register adds the command's own flags; may be nil
-	register func(cmd *cobra.Command)
-	// request returns the operation to start
-	request func(args []string) (api.OperationRequest, error)
-	// show prints the present state, if the command has no arguments and none of the flags of a change; may be nil
-	show func(ctx context.Context, w io.Writer, c *rest.Client, format string) error
+	minArgs, maxArgs          int
+	argNames                  string // names of the arguments, for error messages
+	needsConfirmation         bool   // for confirmation, because the operation cannot be undone
+	// registerFlags adds the command's own flags; may be nil
+	registerFlags func(cmd *cobra.Command)
+	// buildRequest returns the operation to start
+	buildRequest func(args []string) (api.OperationRequest, error)
+	// showState prints the present state, if the command has no arguments and none of the flags of a change; may be nil
+	showState func(ctx context.Context, w io.Writer, c *rest.Client, format string) error
 }
 
 // operateFlags are the flags of every command that starts an operation.
@@ -43,29 +43,29 @@ type operateFlags struct {
 	cli.ClientFlags
 	dryRun, wait, yes bool
 	format            string
-	key               string
+	idempotencyKey    string
 }
 
-func (o operate) command() *cobra.Command {
+func (o operationCommand) command() *cobra.Command {
 	var flags operateFlags
 	cmd := &cobra.Command{
-		Use: o.use, Short: o.short, Long: o.long + operateHelp, Example: o.example, Args: cli.Arguments(o.least, o.most, o.what),
+		Use: o.use, Short: o.short, Long: o.long + operateHelp, Example: o.example, Args: cli.RangeArgs(o.minArgs, o.maxArgs, o.argNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if flags.dryRun && flags.wait {
 				return exit.Usagef("--dry-run starts nothing that --wait could wait for: give one of them")
 			}
-			if o.show != nil && len(args) == 0 && !flags.dryRun && !flags.wait && !cmd.Flags().Changed("none") {
-				return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+			if o.showState != nil && len(args) == 0 && !flags.dryRun && !flags.wait && !cmd.Flags().Changed("none") {
+				return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 					ctx, cancel := context.WithTimeout(ctx, flags.Timeout)
 					defer cancel()
-					return o.show(ctx, cmd.OutOrStdout(), c, flags.format)
+					return o.showState(ctx, cmd.OutOrStdout(), c, flags.format)
 				})
 			}
-			r, err := o.request(args)
+			r, err := o.buildRequest(args)
 			if err != nil {
 				return err
 			}
-			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c, r, o.asks) })
+			return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c, r, o.needsConfirmation) })
 		},
 	}
 	flags.Register(cmd)
@@ -73,19 +73,19 @@ func (o operate) command() *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would happen")
 	f.BoolVar(&flags.wait, "wait", false, "show the progress until the operation ends")
-	f.StringVar(&flags.key, "idempotency-key", "", "start only one operation for all runs with this key, such as a UUID")
-	if o.asks {
+	f.StringVar(&flags.idempotencyKey, "idempotency-key", "", "start only one operation for all runs with this key, such as a UUID")
+	if o.needsConfirmation {
 		f.BoolVarP(&flags.yes, "yes", "y", false, "do not ask for confirmation")
 	}
-	if o.register != nil {
-		o.register(cmd)
+	if o.registerFlags != nil {
+		o.registerFlags(cmd)
 	}
 	return cmd
 }
 
-func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, asks bool) error {
-	asks = asks && !f.yes && !f.dryRun
-	if asks {
+func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, confirm bool) error {
+	confirm = confirm && !f.yes && !f.dryRun
+	if confirm {
 		if err := cli.CheckTerminal(cmd); err != nil {
 			return err
 		}
@@ -93,8 +93,8 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 	if f.dryRun {
 		return dryRun(ctx, cmd, c, r, f.Timeout, f.format)
 	}
-	if asks {
-		plan, _, err := try(ctx, c, r, f.Timeout)
+	if confirm {
+		plan, _, err := fetchPlan(ctx, c, r, f.Timeout)
 		if err != nil {
 			return err
 		}
@@ -105,22 +105,22 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 			return err
 		}
 	}
-	key := cmp.Or(f.key, rand.Text())
-	op, err := cli.Within(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Start(ctx, r, key) })
+	key := cmp.Or(f.idempotencyKey, rand.Text())
+	op, err := cli.CallWithTimeout(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.StartOperation(ctx, r, key) })
 	if err != nil {
 		return err
 	}
-	return f.follow(ctx, cmd, c, op)
+	return f.reportOperation(ctx, cmd, c, op)
 }
 
-// follow prints the operation that was started. With --wait, it first waits for its end.
-func (f *operateFlags) follow(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) error {
+// reportOperation prints the operation that was started. With --wait, it first waits for its end.
+func (f *operateFlags) reportOperation(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) error {
 	if f.wait {
 		if op.Message != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), output.Printable(op.Message))
 		}
 		var err error
-		if op, err = f.waitFor(ctx, cmd, c, op); err != nil {
+		if op, err = f.awaitOperation(ctx, cmd, c, op); err != nil {
 			return err
 		}
 	}

@@ -226,7 +226,7 @@ func TestReportOfAFinishedOperation(t *testing.T) {
 
 func TestPercentFollowsTheBytes(t *testing.T) {
 	op := &api.Operation{State: "running", CopiesTotal: 100, BytesTotal: 1000 << 20, Progress: &api.Progress{CopiesLeft: 1, BytesLeft: 800 << 20}}
-	require.Contains(t, (&bar{}).text(op, ""), " 20%, 99 of 100 copies")
+	require.Contains(t, (&progressBar{}).text(op, ""), " 20%, 99 of 100 copies")
 }
 
 func TestItAsksBeforeWhatCannotBeUndone(t *testing.T) {
@@ -264,7 +264,7 @@ func TestWaitShowsHowFarItIs(t *testing.T) {
 // TestBar checks the progress bar. On a terminal, it redraws a single line of at most 80 columns.
 func TestBar(t *testing.T) {
 	var out bytes.Buffer
-	b := bar{w: &out, terminal: true}
+	b := progressBar{w: &out, isTerminal: true}
 	op := &api.Operation{ID: 1, State: "running", CopiesTotal: 1200, Progress: &api.Progress{
 		CopiesLeft: 660, BytesPerSecond: 123 << 20, EtaMillis: 3_725_000,
 	}}

@@ -30,10 +30,10 @@ an ideal plan moves, and how long that takes if all nodes send at the rate limit
 	state.MaxEndedOperations)
 
 func newOperations() *cobra.Command {
-	return cli.Look[api.Operations]{
+	return cli.GetCommand[api.Operations]{
 		Use: "operations [ID]", Short: "List operations and their progress", Long: operationsHelp,
 		Example:   "  kring operations\n  kring operations 812\n  kring operations 812 -o json | jq .progress",
-		Arguments: cli.Arguments(0, 1, "at most an ID"),
+		Arguments: cli.RangeArgs(0, 1, "at most an ID"),
 		Request: func(args []string) (string, url.Values, error) {
 			if len(args) == 0 {
 				return api.OperationsPath, nil, nil
@@ -41,7 +41,7 @@ func newOperations() *cobra.Command {
 			id, err := operationID(args[0])
 			return api.OperationPath(id), nil, err
 		},
-		Table: printOperations,
+		PrintTable: printOperations,
 	}.Command()
 }
 
@@ -62,7 +62,7 @@ func printOperations(w io.Writer, v *api.Operations) error {
 	for _, op := range v.Changes() {
 		rows = append(rows, operationRow(&op))
 	}
-	return output.Rows(w, []string{"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "DONE", "MINIMUM", "STARTED", "MESSAGE"}, rows)
+	return output.WriteTable(w, []string{"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "DONE", "MINIMUM", "STARTED", "MESSAGE"}, rows)
 }
 
 func operationRow(op *api.Operation) []string {
@@ -111,7 +111,7 @@ func newOperation() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "operation", Short: "Pause, resume, cancel or wait for an operation", Long: operationHelp,
 		Example: "  kring operation pause 812\n  kring operation wait 812",
-		Args:    cli.Arguments(0, 0, "no arguments"),
+		Args:    cli.RangeArgs(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	for _, verb := range []string{"pause", "resume", "cancel"} {
@@ -128,14 +128,14 @@ func newOperationVerb(verb string) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: verb + " ID", Short: strings.ToUpper(verb[:1]) + verb[1:] + " an operation", Long: operationHelp,
-		Example: "  kring operation " + verb + " 812", Args: cli.Arguments(1, 1, "ID"),
+		Example: "  kring operation " + verb + " 812", Args: cli.RangeArgs(1, 1, "ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := operationID(args[0])
 			if err != nil {
 				return err
 			}
 			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
-				op, err := c.Change(ctx, id, verb)
+				op, err := c.ChangeOperation(ctx, id, verb)
 				if err != nil {
 					return err
 				}
@@ -168,7 +168,7 @@ func writeOperation(w io.Writer, op *api.Operation) error {
 	if err := decoder.Decode(&object); err != nil {
 		return err
 	}
-	return output.Write(w, object)
+	return output.WriteJSON(w, object)
 }
 
 func newOperationWait() *cobra.Command {
@@ -177,14 +177,14 @@ func newOperationWait() *cobra.Command {
 		Use: "wait ID", Short: "Show the progress of an operation until it ends",
 		Long: `Show the progress of an operation on standard error until it ends. The exit code is 0 if it is done, and 1 if it was
 canceled or has failed.`,
-		Example: "  kring operation wait 812", Args: cli.Arguments(1, 1, "ID"),
+		Example: "  kring operation wait 812", Args: cli.RangeArgs(1, 1, "ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := operationID(args[0])
 			if err != nil {
 				return err
 			}
-			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-				return flags.follow(ctx, cmd, c, &api.Operation{ID: id})
+			return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
+				return flags.reportOperation(ctx, cmd, c, &api.Operation{ID: id})
 			})
 		},
 	}

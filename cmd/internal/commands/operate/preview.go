@@ -19,21 +19,21 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// try returns the plan of an operation, decoded and as JSON.
-func try(ctx context.Context, c *rest.Client, r api.OperationRequest, timeout time.Duration) (*api.Plan, json.RawMessage, error) {
+// fetchPlan returns the plan of an operation, decoded and as JSON.
+func fetchPlan(ctx context.Context, c *rest.Client, r api.OperationRequest, timeout time.Duration) (*api.Plan, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return c.Try(ctx, r)
+	return c.PreviewOperation(ctx, r)
 }
 
 // dryRun prints the plan of an operation. It returns an error if the operation cannot finish.
 func dryRun(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, timeout time.Duration, format string) error {
-	plan, raw, err := try(ctx, c, r, timeout)
+	plan, raw, err := fetchPlan(ctx, c, r, timeout)
 	if err != nil {
 		return err
 	}
 	if format == output.JSON {
-		err = output.Write(cmd.OutOrStdout(), raw)
+		err = output.WriteJSON(cmd.OutOrStdout(), raw)
 	} else {
 		err = printPlan(cmd.OutOrStdout(), r, plan)
 	}
@@ -120,7 +120,7 @@ func printBalance(w io.Writer, nodes []api.Balance) error {
 			}
 		}
 	}
-	return output.Rows(w, head, rows)
+	return output.WriteTable(w, head, rows)
 }
 
 // printVerdict prints the warnings, and whether the change can finish. A leader of an older release gives no verdict.

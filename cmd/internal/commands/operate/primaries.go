@@ -38,16 +38,16 @@ func newPrimaries() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "primaries [ZONE...]", Short: "Keep primaries in the zone of your application", Long: primariesHelp,
 		Example: "  kring primaries\n  kring primaries eu-west eu-north --wait\n  kring primaries --anywhere",
-		Args:    cli.Arguments(0, ring.MaxPrimaryZones, fmt.Sprintf("at most %d zones", ring.MaxPrimaryZones)),
+		Args:    cli.RangeArgs(0, ring.MaxPrimaryZones, fmt.Sprintf("at most %d zones", ring.MaxPrimaryZones)),
 		RunE: func(cmd *cobra.Command, zones []string) error {
-			err := output.Check(f.format, output.Table, output.JSON)
+			err := output.CheckFormat(f.format, output.Table, output.JSON)
 			if f.anywhere && len(zones) > 0 {
 				err = errors.New("--anywhere ends the preference: omit ZONE")
 			}
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, zones) })
+			return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, zones) })
 		},
 	}
 	cmd.Flags().BoolVar(&f.anywhere, "anywhere", false, "prefer no zone")
@@ -70,7 +70,7 @@ func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Cl
 		ctx = short
 	}
 	if wanted := slices.Clone(now.Zones); err == nil && f.wait {
-		err = c.Wait(ctx, cli.Telling(cmd.ErrOrStderr(), func(ctx context.Context) (bool, string, error) {
+		err = c.Wait(ctx, cli.WithWaitMessages(cmd.ErrOrStderr(), func(ctx context.Context) (bool, string, error) {
 			if err := c.JSON(ctx, api.PrimariesPath, nil, now); err != nil || !slices.Equal(now.Zones, wanted) {
 				return false, "the gateway knows other zones", err
 			}
@@ -84,10 +84,10 @@ func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Cl
 }
 
 func printPrimaries(w io.Writer, p *api.Primaries) error {
-	rows := output.FoldedRows("primaries", cli.PrimariesText(p))
+	rows := output.WrappedRows("primaries", cli.PrimariesText(p))
 	if p.WithoutCopy > 0 {
-		rows = append(rows, output.FoldedRows("warning", fmt.Sprintf("%s has no copy of %s, because there are more zones than copies or its nodes are "+
+		rows = append(rows, output.WrappedRows("warning", fmt.Sprintf("%s has no copy of %s, because there are more zones than copies or its nodes are "+
 			"missing: name further zones", p.Zones[0], wording.Plural(p.WithoutCopy, "partition")))...)
 	}
-	return output.Rows(w, rows[0], rows[1:])
+	return output.WriteTable(w, rows[0], rows[1:])
 }

@@ -64,14 +64,14 @@ func minimumText(a *api.Work) string {
 
 const barWidth = 30
 
-// waitFor shows the progress of op on standard error until op has ended: as a bar on a terminal, otherwise as lines
+// awaitOperation shows the progress of op on standard error until op has ended: as a bar on a terminal, otherwise as lines
 // from time to time. It continues while gateways or coordinators are unreachable.
-func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) (*api.Operation, error) {
-	b := bar{w: cmd.ErrOrStderr(), terminal: cli.IsTerminal(cmd.ErrOrStderr())}
-	ticker := time.NewTicker(cli.RedrawEvery)
+func (f *operateFlags) awaitOperation(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) (*api.Operation, error) {
+	b := progressBar{w: cmd.ErrOrStderr(), isTerminal: cli.IsTerminal(cmd.ErrOrStderr())}
+	ticker := time.NewTicker(cli.RedrawInterval)
 	defer ticker.Stop()
 	for id := op.ID; ; {
-		now, err := cli.Within(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
+		now, err := cli.CallWithTimeout(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
 		switch {
 		case ctx.Err() != nil:
 			b.end()
@@ -99,35 +99,35 @@ func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.
 	}
 }
 
-// bar shows an operation's progress.
-type bar struct {
-	w        io.Writer
-	terminal bool
-	told     string // the last line
-	at       time.Time
+// progressBar shows an operation's progress.
+type progressBar struct {
+	w             io.Writer
+	isTerminal    bool
+	lastLine      string // the last line
+	lastPrintTime time.Time
 }
 
-func (b *bar) show(op *api.Operation, trouble string) {
+func (b *progressBar) show(op *api.Operation, trouble string) {
 	text := b.text(op, trouble)
-	if b.terminal {
+	if b.isTerminal {
 		// A write error is ignored: the terminal is gone.
 		fmt.Fprintf(b.w, "\r\x1b[K%s", text)
 		return
 	}
-	if text != b.told && (b.told == "" || time.Since(b.at) >= cli.LineEvery || op.Ended != nil) {
+	if text != b.lastLine && (b.lastLine == "" || time.Since(b.lastPrintTime) >= cli.LineInterval || op.Ended != nil) {
 		fmt.Fprintln(b.w, text)
-		b.told, b.at = text, time.Now()
+		b.lastLine, b.lastPrintTime = text, time.Now()
 	}
 }
 
-func (b *bar) end() {
-	if b.terminal {
+func (b *progressBar) end() {
+	if b.isTerminal {
 		fmt.Fprintln(b.w)
 	}
 }
 
 // text returns the progress as one line. It has at most 80 columns unless it contains an error.
-func (b *bar) text(op *api.Operation, trouble string) string {
+func (b *progressBar) text(op *api.Operation, trouble string) string {
 	left := 0
 	if op.Progress != nil {
 		left = op.Progress.CopiesLeft
@@ -154,7 +154,7 @@ func (b *bar) text(op *api.Operation, trouble string) string {
 		parts = append(parts, op.Message)
 	}
 	text := operationText(&op.OperationRequest) + "  "
-	if b.terminal {
+	if b.isTerminal {
 		filled := int(done * barWidth)
 		text += "[" + strings.Repeat("#", filled) + strings.Repeat(".", barWidth-filled) + "] "
 	}

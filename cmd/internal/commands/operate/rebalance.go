@@ -25,15 +25,15 @@ latency is high. For each node, show the copies now and after the plan.`
 
 func newRebalance() *cobra.Command {
 	var preview rebalancePreview
-	cmd := cli.Look[api.Rebalance]{
+	cmd := cli.GetCommand[api.Rebalance]{
 		Use: "rebalance", Short: "Show, limit, pause and resume moves", Long: rebalanceHelp,
 		Example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
-		Arguments: cli.Arguments(0, 0, "no arguments"),
-		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
+		Arguments: cli.RangeArgs(0, 0, "no arguments"),
+		Request:   cli.FixedPath(api.RebalancePath), PrintTable: printRebalance, RegisterFlags: preview.register, Override: preview.run,
 	}.Command()
 	cmd.AddCommand(
 		newPause(),
-		changingLimits(&cobra.Command{
+		limitsCommand(&cobra.Command{
 			Use: "resume", Short: "Resume moves", Long: "Resume moves after \"kring rebalance pause\".",
 		}, func(l *api.Limits) error { l.Paused, l.BalancePaused = false, false; return nil }),
 		newLimits(),
@@ -53,7 +53,7 @@ operation runs. Drains and joins continue, and primaries still return after a re
 		Example: "  kring rebalance pause\n  kring rebalance pause --balance",
 	}
 	cmd.Flags().BoolVar(&balance, "balance", false, "pause only the automatic balance")
-	return changingLimits(cmd, func(l *api.Limits) error {
+	return limitsCommand(cmd, func(l *api.Limits) error {
 		l.Paused, l.BalancePaused = l.Paused || !balance, l.BalancePaused || balance
 		return nil
 	})
@@ -61,13 +61,13 @@ operation runs. Drains and joins continue, and primaries still return after a re
 
 // rebalancePreview has the flags for the dry run of kring rebalance.
 type rebalancePreview struct {
-	wanted  bool
+	dryRun  bool
 	request api.OperationRequest
 }
 
 func (p *rebalancePreview) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.BoolVar(&p.wanted, "dry-run", false, "show each node at the end of the plan, and whether it gets there")
+	f.BoolVar(&p.dryRun, "dry-run", false, "show each node at the end of the plan, and whether it gets there")
 	f.Uint32Var(&p.request.Add, "add", 0, "with --dry-run: assume this many more nodes")
 	f.StringVar(&p.request.Zone, "add-zone", "", "zone of the added nodes")
 	f.Uint32Var(&p.request.Weight, "add-weight", 0, "weight of the added nodes; 0: 100")
@@ -78,19 +78,19 @@ func (p *rebalancePreview) run(cmd *cobra.Command, flags *cli.ClientFlags, forma
 	switch {
 	case r.Add == 0 && r != api.OperationRequest{}:
 		return true, exit.Usagef("--add-zone and --add-weight describe added nodes: give their number with --add")
-	case !p.wanted && r.Add > 0:
+	case !p.dryRun && r.Add > 0:
 		return true, exit.Usagef("--add needs --dry-run: to add a node, start it with kring node")
-	case !p.wanted:
+	case !p.dryRun:
 		return false, nil
 	}
 	r.Kind = "rebalance"
-	return true, flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.Timeout, format) })
+	return true, flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.Timeout, format) })
 }
 
-// changingLimits makes cmd change some of the limits of moves, and print them all.
-func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.Command {
-	cmd.Args = cli.Arguments(0, 0, "no arguments")
-	return cli.Sending(cmd, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
+// limitsCommand makes cmd change some of the limits of moves, and print them all.
+func limitsCommand(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.Command {
+	cmd.Args = cli.RangeArgs(0, 0, "no arguments")
+	return cli.RequestCommand(cmd, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
 		now, err := c.Rebalance(ctx)
 		if err != nil {
 			return nil, err
@@ -137,7 +137,7 @@ func newLimits() *cobra.Command {
 	f.StringVar(&floor, "repair-floor", "", "bytes a second for re-replication that the throttle leaves to a node; 0: the default")
 	f.StringVar(&guard, "guard", "", "on or off")
 	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which moves slow down; 0: calculated")
-	return changingLimits(cmd, func(l *api.Limits) error {
+	return limitsCommand(cmd, func(l *api.Limits) error {
 		for name, do := range map[string]func() error{
 			"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
 			"transfers":          func() error { l.Transfers = all; return nil },
@@ -240,7 +240,7 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 			rows[i] = []string{strconv.Itoa(int(t.Partition)), t.From, t.To, t.Reason, t.Phase, done, output.Size(t.BytesPerSecond) + "/s"}
 			rows[i] = append(rows[i], accountText(t.Account)...)
 		}
-		if err := output.Rows(w, []string{"PARTITION", "FROM", "TO", "REASON", "PHASE", "DONE", "RATE", "LACKS", "KEEPS"}, rows); err != nil {
+		if err := output.WriteTable(w, []string{"PARTITION", "FROM", "TO", "REASON", "PHASE", "DONE", "RATE", "LACKS", "KEEPS"}, rows); err != nil {
 			return err
 		}
 		if _, err := fmt.Fprintln(w); err != nil {

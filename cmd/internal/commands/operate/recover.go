@@ -43,17 +43,17 @@ moment, and standbys stop there, until 'kring backup release'.`
 
 // recoverOptions are the flags of kring recover, except those of every client, and its input and output.
 type recoverOptions struct {
-	partitions       []uint
-	yes, dry, empty  bool
-	format           string
-	terminal         bool // an operator can answer
-	in               io.Reader
-	out, forPeople   io.Writer // results; messages and questions for the operator
-	overridesAtATime int
+	partitions               []uint
+	yes, dryRun, acceptEmpty bool
+	format                   string
+	isTerminal               bool // an operator can answer
+	in                       io.Reader
+	out, stderr              io.Writer // results; messages and questions for the operator
+	overridesPerRequest      int
 }
 
-// overridesAtATime is the number of partitions in one request. It keeps the body far below the limit of gateways.
-const overridesAtATime = 1000
+// maxOverridesPerRequest is the number of partitions in one request. It keeps the body far below the limit of gateways.
+const maxOverridesPerRequest = 1000
 
 // NewRecover returns kring recover. The caller adds salvage, which opens the store of a node.
 func NewRecover() *cobra.Command {
@@ -68,51 +68,51 @@ func NewRecover() *cobra.Command {
 		Example: "  kring recover --dry-run             show what is offline and what is left\n" +
 			"  kring recover                       show it and ask\n" +
 			"  kring recover --partition 7 --yes   do not ask",
-		Args: cli.Arguments(0, 0, "no arguments"),
+		Args: cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.dry && o.yes {
+			if o.dryRun && o.yes {
 				return exit.Usagef("--dry-run changes nothing, --yes does: give one of them")
 			}
-			o.in, o.out, o.forPeople = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
-			o.terminal, o.overridesAtATime = cli.IsTerminal(o.in), overridesAtATime
+			o.in, o.out, o.stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+			o.isTerminal, o.overridesPerRequest = cli.IsTerminal(o.in), maxOverridesPerRequest
 			// Each call has its own timeout, so that the operator can take any time to answer.
 			return o.run(func(do func(ctx context.Context, c *rest.Client) error) error { return flags.Call(cmd, do) })
 		},
 	}
-	flags.RegisterWith(cmd, cli.WaitTimeout)
+	flags.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	cli.CheckedOutputFlag(cmd, &o.format)
 	cmd.Flags().UintSliceVar(&o.partitions, "partition", nil, "only these partitions, separated by commas")
-	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "only show the copies")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show the copies")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&o.empty, "accept-empty", false, "start partitions without any copy as empty ones")
+	cmd.Flags().BoolVar(&o.acceptEmpty, "accept-empty", false, "start partitions without any copy as empty ones")
 	return cmd
 }
 
-// calls is a function that calls do with a client, for at most --timeout.
-type calls = func(do func(ctx context.Context, c *rest.Client) error) error
+// clientRunner is a function that calls do with a client, for at most --timeout.
+type clientRunner = func(do func(ctx context.Context, c *rest.Client) error) error
 
-func (o *recoverOptions) run(call calls) error {
+func (o *recoverOptions) run(call clientRunner) error {
 	var offline *api.Offline
 	var overrides []api.Override
 	var remedy string
 	err := call(func(ctx context.Context, c *rest.Client) (err error) {
-		if offline, err = o.look(ctx, c); err == nil && !o.dry {
-			overrides, err = o.choose(ctx, c, offline)
+		if offline, err = o.fetchOffline(ctx, c); err == nil && !o.dryRun {
+			overrides, err = o.chooseOverrides(ctx, c, offline)
 		}
 		if err == nil && len(overrides) > 0 {
-			remedy, err = askWayBack(ctx, c, offline)
+			remedy, err = fetchRestoreAdvice(ctx, c, offline)
 		}
 		return err
 	})
 	switch {
 	case err != nil:
 		return err
-	case o.dry:
-		return o.list(offline)
+	case o.dryRun:
+		return o.printOffline(offline)
 	case len(offline.Partitions) == 0:
 		return o.print(&api.Overridden{}, "nothing is offline: there is nothing to recover")
 	}
-	if err := show(o.forPeople, offline); err != nil {
+	if err := printOfflineCopies(o.stderr, offline); err != nil {
 		return err
 	}
 	if len(overrides) == 0 {
@@ -121,17 +121,17 @@ func (o *recoverOptions) run(call calls) error {
 	if err := o.confirm(len(overrides)); err != nil {
 		return err
 	}
-	return call(func(ctx context.Context, c *rest.Client) error { return o.decide(ctx, c, overrides, remedy) })
+	return call(func(ctx context.Context, c *rest.Client) error { return o.applyOverrides(ctx, c, overrides, remedy) })
 }
 
-func (o *recoverOptions) look(ctx context.Context, c *rest.Client) (*api.Offline, error) {
-	offline, err := c.Offline(ctx)
+func (o *recoverOptions) fetchOffline(ctx context.Context, c *rest.Client) (*api.Offline, error) {
+	offline, err := c.OfflinePartitions(ctx)
 	if err != nil || len(o.partitions) == 0 {
 		return offline, err
 	}
 	for _, id := range o.partitions {
 		if !slices.ContainsFunc(offline.Partitions, func(p api.OfflinePartition) bool { return uint(p.Partition) == id }) {
-			fmt.Fprintf(o.forPeople, "partition %d is not offline\n", id)
+			fmt.Fprintf(o.stderr, "partition %d is not offline\n", id)
 		}
 	}
 	offline.Partitions = slices.DeleteFunc(offline.Partitions, func(p api.OfflinePartition) bool {
@@ -140,21 +140,21 @@ func (o *recoverOptions) look(ctx context.Context, c *rest.Client) (*api.Offline
 	return offline, nil
 }
 
-// list prints the offline partitions, which is all that --dry-run does.
-func (o *recoverOptions) list(offline *api.Offline) error {
+// printOffline prints the offline partitions, which is all that --dry-run does.
+func (o *recoverOptions) printOffline(offline *api.Offline) error {
 	if o.format == output.JSON {
-		return output.Write(o.out, offline)
+		return output.WriteJSON(o.out, offline)
 	}
 	if len(offline.Partitions) == 0 {
 		_, err := fmt.Fprintln(o.out, "nothing is offline")
 		return err
 	}
-	return show(o.out, offline)
+	return printOfflineCopies(o.out, offline)
 }
 
-// choose selects the best copy of each partition. Partitions without a copy stay offline, unless --accept-empty is set.
+// chooseOverrides selects the best copy of each partition. Partitions without a copy stay offline, unless --accept-empty is set.
 // Then they start empty on the nodes that are up, in turn.
-func (o *recoverOptions) choose(ctx context.Context, c *rest.Client, offline *api.Offline) ([]api.Override, error) {
+func (o *recoverOptions) chooseOverrides(ctx context.Context, c *rest.Client, offline *api.Offline) ([]api.Override, error) {
 	var overrides []api.Override
 	var empty []*api.OfflinePartition
 	for i := range offline.Partitions {
@@ -165,7 +165,7 @@ func (o *recoverOptions) choose(ctx context.Context, c *rest.Client, offline *ap
 		}
 		overrides = append(overrides, api.Override{Partition: p.Partition, Epoch: p.Epoch, Node: p.Copies[0].Node, Store: p.Copies[0].Store})
 	}
-	if len(empty) == 0 || !o.empty {
+	if len(empty) == 0 || !o.acceptEmpty {
 		return overrides, nil
 	}
 	members, err := c.Members(ctx)
@@ -183,8 +183,8 @@ func (o *recoverOptions) choose(ctx context.Context, c *rest.Client, offline *ap
 	return overrides, nil
 }
 
-// show prints the copies that exist and what may be lost.
-func show(w io.Writer, offline *api.Offline) error {
+// printOfflineCopies prints the copies that exist and what may be lost.
+func printOfflineCopies(w io.Writer, offline *api.Offline) error {
 	var rows [][]string
 	nothing := 0
 	for i := range offline.Partitions {
@@ -211,7 +211,7 @@ func show(w io.Writer, offline *api.Offline) error {
 		}
 	}
 	header := []string{"PARTITION", "OFFLINE SINCE", "WAS IN SYNC ON", "LEFT ON", "KEYS", "LAST ENTRY", "WRITTEN", "MAY LACK"}
-	if err := output.Rows(w, header, rows); err != nil {
+	if err := output.WriteTable(w, header, rows); err != nil {
 		return err
 	}
 	for _, s := range offline.Silent {
@@ -233,10 +233,10 @@ func (o *recoverOptions) confirm(count int) error {
 	switch {
 	case o.yes:
 		return nil
-	case !o.terminal:
+	case !o.isTerminal:
 		return exit.Usagef("nothing was changed: standard input is not a terminal; confirm the loss with --yes, or look first with --dry-run")
 	}
-	fmt.Fprintf(o.forPeople, "\nType yes to accept the loss for %s: ", wording.Plural(count, "partition"))
+	fmt.Fprintf(o.stderr, "\nType yes to accept the loss for %s: ", wording.Plural(count, "partition"))
 	answer, err := bufio.NewReader(o.in).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
@@ -247,12 +247,12 @@ func (o *recoverOptions) confirm(count int) error {
 	return nil
 }
 
-// decide sends the overrides to the gateway, and waits until the recovered partitions serve. It prints remedy if it has
+// applyOverrides sends the overrides to the gateway, and waits until the recovered partitions serve. It prints remedy if it has
 // dropped any copy.
-func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides []api.Override, remedy string) error {
+func (o *recoverOptions) applyOverrides(ctx context.Context, c *rest.Client, overrides []api.Override, remedy string) error {
 	done := &api.Overridden{}
 	var failed []error
-	for some := range slices.Chunk(overrides, o.overridesAtATime) {
+	for some := range slices.Chunk(overrides, o.overridesPerRequest) {
 		part, err := c.Recover(ctx, some)
 		if err != nil {
 			failed = append(failed, err)
@@ -270,7 +270,7 @@ func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides [
 	}
 	text := ""
 	if len(decided) > 0 {
-		if err := c.Wait(ctx, serving(c, decided)); err != nil {
+		if err := c.Wait(ctx, servingCondition(c, decided)); err != nil {
 			failed = append(failed, fmt.Errorf("the recovery was accepted, but not all partitions serve yet: %w", err))
 		} else {
 			text = wording.Plural(len(decided), "partition") + " back; the copies that are missing are being made now: kring wait --healthy"
@@ -280,7 +280,7 @@ func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides [
 	if len(decided) > 0 && remedy != "" {
 		w := o.out
 		if o.format == output.JSON {
-			w = o.forPeople
+			w = o.stderr
 		}
 		_, err := fmt.Fprintln(w, remedy)
 		failed = append(failed, err)
@@ -288,9 +288,9 @@ func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides [
 	return errors.Join(failed...)
 }
 
-// serving returns a lookup that succeeds when the partitions have no problem except missing copies, whose
+// servingCondition returns a lookup that succeeds when the partitions have no problem except missing copies, whose
 // re-replication takes time. The primaries must also report as many open partitions as the cluster should have.
-func serving(c *rest.Client, partitions map[uint32]bool) cli.Lookup {
+func servingCondition(c *rest.Client, partitions map[uint32]bool) cli.WaitCondition {
 	return func(ctx context.Context) (bool, string, error) {
 		cluster, err := c.Cluster(ctx)
 		if err != nil {
@@ -317,7 +317,7 @@ func serving(c *rest.Client, partitions map[uint32]bool) cli.Lookup {
 
 func (o *recoverOptions) print(done *api.Overridden, text string) error {
 	if o.format == output.JSON {
-		return output.Write(o.out, done)
+		return output.WriteJSON(o.out, done)
 	}
 	for _, p := range done.Partitions {
 		if p.Decided == nil {

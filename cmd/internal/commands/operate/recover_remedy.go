@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-func askWayBack(ctx context.Context, c *rest.Client, offline *api.Offline) (string, error) {
+func fetchRestoreAdvice(ctx context.Context, c *rest.Client, offline *api.Offline) (string, error) {
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return "", err
@@ -20,13 +20,13 @@ func askWayBack(ctx context.Context, c *rest.Client, offline *api.Offline) (stri
 	if err != nil {
 		return "", err
 	}
-	return wayBack(cluster, members.Nodes, offline, time.Now()), nil
+	return restoreAdvice(cluster, members.Nodes, offline, time.Now()), nil
 }
 
-// wayBack returns how an operator gets the keys back that a recovery of offline partitions drops. No backup completes while a partition
+// restoreAdvice returns how an operator gets the keys back that a recovery of offline partitions drops. No backup completes while a partition
 // is offline. So each time in that outage selects the last moment before the loss. The clock of this machine may be wrong, so it
 // takes the latest time that the cluster has named.
-func wayBack(c *api.Cluster, nodes []api.Node, offline *api.Offline, now time.Time) string {
+func restoreAdvice(c *api.Cluster, nodes []api.Node, offline *api.Offline, now time.Time) string {
 	if c.Standby != nil {
 		return "the applier of this standby loads the missing keys again"
 	}
@@ -57,5 +57,5 @@ func wayBack(c *api.Cluster, nodes []api.Node, offline *api.Offline, now time.Ti
 	return fmt.Sprintf("%s (an encrypted backup also needs --decrypt-with):\nkring restore %s --merge --at %s\n"+
 		"that also revives keys that were deleted since, and replaces no older value; see 'kring restore --help'\n"+
 		"pruning keeps that moment, and standbys stop there, until 'kring backup release' with the same target and time",
-		intro, location, archive.Stamp(at))
+		intro, location, archive.FormatMoment(at))
 }

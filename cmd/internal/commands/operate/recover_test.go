@@ -185,7 +185,7 @@ func asking(t *testing.T, addr, typed string) (o *recoverOptions, told *bytes.Bu
 	t.Cleanup(c.Close)
 	told = new(bytes.Buffer)
 	o = &recoverOptions{
-		format: "table", terminal: true, in: strings.NewReader(typed), out: new(bytes.Buffer), forPeople: told, overridesAtATime: 1,
+		format: "table", isTerminal: true, in: strings.NewReader(typed), out: new(bytes.Buffer), stderr: told, overridesPerRequest: 1,
 	}
 	return o, told, o.run(func(do func(ctx context.Context, c *rest.Client) error) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -216,10 +216,10 @@ func TestRecoverTellsWhatWasRefused(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	var out bytes.Buffer
-	o := &recoverOptions{format: "table", out: &out, overridesAtATime: 10}
+	o := &recoverOptions{format: "table", out: &out, overridesPerRequest: 10}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	err = o.decide(ctx, c, []api.Override{{Partition: 4, Node: "n4"}, {Partition: 7, Node: "n3"}}, "")
+	err = o.applyOverrides(ctx, c, []api.Override{{Partition: 4, Node: "n4"}, {Partition: 7, Node: "n3"}}, "")
 	require.EqualError(t, err, "partition 4: node n4 is not well")
 	require.Contains(t, out.String(), "partition 7: led by n3")
 	require.Contains(t, out.String(), "1 partition back")
@@ -241,8 +241,8 @@ func TestWayBackNamesATimeInTheOutage(t *testing.T) {
 	at := func(second int) time.Time { return time.Date(2026, 11, 22, 10, 0, second, 0, time.UTC) }
 	offline := &api.Offline{Partitions: []api.OfflinePartition{{Since: at(1)}, {Since: at(9)}}}
 	c := &api.Cluster{Backups: &api.Backups{Streams: []api.Stream{{Target: "/old", Saved: at(2)}, {Target: "/my backups", Saved: at(5)}}}}
-	require.Contains(t, wayBack(c, nil, offline, at(30)), "\nkring restore '/my backups' --merge --at 2026-11-22T10:00:09.000Z\n")
+	require.Contains(t, restoreAdvice(c, nil, offline, at(30)), "\nkring restore '/my backups' --merge --at 2026-11-22T10:00:09.000Z\n")
 	replaced := []api.Node{{Report: &api.Report{Started: at(20)}}, {Report: &api.Report{Started: at(3600)}}} // the second one had a wrong clock
-	require.Contains(t, wayBack(new(api.Cluster), replaced, offline, at(30)), "\nkring restore TARGET --merge --at 2026-11-22T10:00:20.000Z\n")
-	require.NotContains(t, wayBack(&api.Cluster{Standby: new(api.Standby)}, nil, offline, at(30)), "kring restore")
+	require.Contains(t, restoreAdvice(new(api.Cluster), replaced, offline, at(30)), "\nkring restore TARGET --merge --at 2026-11-22T10:00:20.000Z\n")
+	require.NotContains(t, restoreAdvice(&api.Cluster{Standby: new(api.Standby)}, nil, offline, at(30)), "kring restore")
 }

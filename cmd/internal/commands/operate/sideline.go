@@ -40,9 +40,9 @@ func newSideline() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "sideline [NODE]", Short: "Keep a slow node out of the way of requests", Long: sidelineHelp,
 		Example: "  kring sideline\n  kring sideline n3\n  kring sideline n3 --end\n  kring sideline --auto off",
-		Args:    cli.Arguments(0, 1, "at most one NODE"),
+		Args:    cli.RangeArgs(0, 1, "at most one NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := errors.Join(output.Check(f.format, output.Table, output.JSON), f.check(cmd, args)); err != nil {
+			if err := errors.Join(output.CheckFormat(f.format, output.Table, output.JSON), f.check(cmd, args)); err != nil {
 				return exit.With(exit.Usage, err)
 			}
 			return f.client.Call(cmd, func(ctx context.Context, c *rest.Client) error {
@@ -90,11 +90,11 @@ func printSidelined(w io.Writer, all *api.Sidelined) error {
 		if s.HoldMillis > 0 {
 			returns = fmt.Sprintf("after %s without trouble", time.Duration(s.HoldMillis)*time.Millisecond)
 		}
-		rows = append(rows, output.FoldedRows(s.Node, fmt.Sprintf("sidelined for %s: %s", output.Since(s.Since, time.Now()), s.Reason))...)
+		rows = append(rows, output.WrappedRows(s.Node, fmt.Sprintf("sidelined for %s: %s", output.Since(s.Since, time.Now()), s.Reason))...)
 		rows = append(rows, []string{"  returns", returns})
 	}
 	if len(rows) == 0 {
 		rows = append(rows, []string{"sidelined", "no node"})
 	}
-	return output.Rows(w, []string{"automatic", map[bool]string{true: "on", false: "off"}[all.Automatic]}, rows)
+	return output.WriteTable(w, []string{"automatic", map[bool]string{true: "on", false: "off"}[all.Automatic]}, rows)
 }

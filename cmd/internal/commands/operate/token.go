@@ -36,7 +36,7 @@ func newToken() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "token", Aliases: []string{"tokens"}, Short: "Decide what applications and people may do", Long: tokenHelp,
 		Example: "  kring token create shop --write shop/ --read prices/\n  kring token list\n  kring token revoke shop",
-		Args:    cli.Arguments(0, 0, "create, list, revoke or generate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args:    cli.RangeArgs(0, 0, "create, list, revoke or generate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke(), newTokenGenerate())
 	return cmd
@@ -55,11 +55,11 @@ func newTokenCreate() *cobra.Command {
 		Long: "Create a token and print it. The cluster stores only a hash, so it cannot be shown again. A token with the same name is\n" +
 			"replaced. The rights of requests without a token are those of the name 'anonymous'.",
 		Example: "  kring token create shop --write shop/ --read prices/ --expires 90d\n  kring token create backup --read ''",
-		Args:    cli.Arguments(1, 1, "the NAME of the token"),
+		Args:    cli.RangeArgs(1, 1, "the NAME of the token"),
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			err := cmd.Root().PersistentPreRunE(cmd, args) // the settings may have the prefixes
-			hintPatterns(cmd.ErrOrStderr(), "read", read)
-			hintPatterns(cmd.ErrOrStderr(), "write", write)
+			warnIfGlobs(cmd.ErrOrStderr(), "read", read)
+			warnIfGlobs(cmd.ErrOrStderr(), "write", write)
 			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -94,7 +94,7 @@ func newTokenCreate() *cobra.Command {
 				if secret != "" {
 					fmt.Fprintln(cmd.OutOrStdout(), secret)
 				}
-				return untilKnown(ctx, cmd.ErrOrStderr(), c)
+				return awaitTokenPropagation(ctx, cmd.ErrOrStderr(), c)
 			})
 		},
 	}
@@ -113,7 +113,7 @@ func newTokenGenerate() *cobra.Command {
 		Use: "generate", Short: "Print a secret for the first token of a new cluster",
 		Long: "Print a random secret for the coordinators' --bootstrap-token-file. The command contacts no cluster. The secret becomes\n" +
 			"valid when a new cluster forms with it.",
-		Example: "  kring token generate > prod/token", Args: cli.Arguments(0, 0, "no arguments"),
+		Example: "  kring token generate > prod/token", Args: cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			secret, _, err := access.NewSecret()
 			if err != nil {
@@ -127,8 +127,8 @@ func newTokenGenerate() *cobra.Command {
 
 func newTokenList() *cobra.Command {
 	var format string
-	cmd := coordinators.Calling(&cobra.Command{
-		Use: "list", Short: "Show all tokens and their rights", Example: "  kring token list", Args: cli.Arguments(0, 0, "no arguments"),
+	cmd := coordinators.ClientCommand(&cobra.Command{
+		Use: "list", Short: "Show all tokens and their rights", Example: "  kring token list", Args: cli.RangeArgs(0, 0, "no arguments"),
 		Long: "Show all tokens and their rights. The tokens themselves are not stored.",
 	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, _ []string) error {
 		resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
@@ -136,7 +136,7 @@ func newTokenList() *cobra.Command {
 			return err
 		}
 		if format == output.JSON {
-			return output.Write(cmd.OutOrStdout(), resp.GetList().GetTokens())
+			return output.WriteJSON(cmd.OutOrStdout(), resp.GetList().GetTokens())
 		}
 		return printTokens(cmd.OutOrStdout(), resp.GetList())
 	})
@@ -153,14 +153,14 @@ func printTokens(w io.Writer, list *kringv1.AccessList) error {
 	for _, token := range list.GetTokens() {
 		expires, rate := "never", "-"
 		if ms := token.GetExpiresUnixMillis(); ms != 0 {
-			expires = output.LocalStamp(time.UnixMilli(ms))
+			expires = output.LocalTime(time.UnixMilli(ms))
 		}
 		if n := token.GetRequestsPerSecond(); n != 0 {
 			rate = fmt.Sprintf("%d/s", n)
 		}
 		rows = append(rows, []string{token.GetName(), rightsText(token), expires, rate})
 	}
-	return output.Rows(w, []string{"NAME", "RIGHTS", "EXPIRES", "RATE"}, rows)
+	return output.WriteTable(w, []string{"NAME", "RIGHTS", "EXPIRES", "RATE"}, rows)
 }
 
 func rightsText(t *kringv1.Token) string {
@@ -178,11 +178,11 @@ func rightsText(t *kringv1.Token) string {
 }
 
 func newTokenRevoke() *cobra.Command {
-	return coordinators.Calling(&cobra.Command{
+	return coordinators.ClientCommand(&cobra.Command{
 		Use: "revoke NAME", Aliases: []string{"delete", "remove"}, Short: "Revoke a token",
 		Long: "Revoke a token, and wait until every gateway and node refuses it. A member that reaches no coordinator still accepts it;\n" +
 			"the command names such members.",
-		Example: "  kring token revoke shop", Args: cli.Arguments(1, 1, "the NAME of the token"),
+		Example: "  kring token revoke shop", Args: cli.RangeArgs(1, 1, "the NAME of the token"),
 	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
 		resp, err := coordinators.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
 		switch {
@@ -191,7 +191,7 @@ func newTokenRevoke() *cobra.Command {
 		case !resp.GetExisted():
 			return exit.With(exit.NotFound, fmt.Errorf("there is no token %s", args[0]))
 		}
-		if err := untilKnown(ctx, cmd.ErrOrStderr(), c); err != nil {
+		if err := awaitTokenPropagation(ctx, cmd.ErrOrStderr(), c); err != nil {
 			return err
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is revoked.\n", args[0])
@@ -200,14 +200,14 @@ func newTokenRevoke() *cobra.Command {
 }
 
 const (
-	knownWithin = 10 * time.Second
-	knownEvery  = 100 * time.Millisecond
+	tokenPropagationTimeout = 10 * time.Second
+	tokenPollInterval       = 100 * time.Millisecond
 )
 
-// untilKnown waits until all members use the newest list of tokens. If the change has ended the caller's own rights, the
-// coordinators refuse to say so. Then untilKnown waits for all of knownWithin.
-func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, knownWithin)
+// awaitTokenPropagation waits until all members use the newest list of tokens. If the change has ended the caller's own rights, the
+// coordinators refuse to say so. Then awaitTokenPropagation waits for all of tokenPropagationTimeout.
+func awaitTokenPropagation(ctx context.Context, errors io.Writer, c *coordinators.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, tokenPropagationTimeout)
 	defer cancel()
 	var (
 		behind []string
@@ -222,7 +222,7 @@ func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) e
 		} else if failed == nil {
 			failed = err
 		}
-		if !backoff.Pause(ctx, knownEvery) {
+		if !backoff.Sleep(ctx, tokenPollInterval) {
 			if len(behind) == 0 {
 				fmt.Fprintf(errors, "the change is made, but this command cannot check whether all members know of it: %s\n",
 					output.Printable(failed.Error()))
@@ -234,8 +234,8 @@ func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) e
 	}
 }
 
-// hintPatterns warns of prefixes for a token that look like patterns of other programs.
-func hintPatterns(w io.Writer, flag string, prefixes []string) {
+// warnIfGlobs warns of prefixes for a token that look like patterns of other programs.
+func warnIfGlobs(w io.Writer, flag string, prefixes []string) {
 	for _, prefix := range prefixes {
 		if strings.HasSuffix(prefix, "*") {
 			fmt.Fprintf(w, "--%s %s allows keys that begin with exactly this, with the *: "+

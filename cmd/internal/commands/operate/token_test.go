@@ -24,7 +24,7 @@ func TestRevokingOwnToken(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	var out bytes.Buffer
-	require.NoError(t, untilKnown(ctx, &out, c))
+	require.NoError(t, awaitTokenPropagation(ctx, &out, c))
 	require.Contains(t, out.String(), "cannot check whether all members know of it")
 	require.Contains(t, out.String(), "a token is needed")
 }

@@ -21,11 +21,11 @@ const addCoordinatorHelp = `Add a coordinator to a running cluster. Start it fir
 can interrupt and repeat it; the cluster continues anyway.`
 
 func newAddCoordinator() *cobra.Command {
-	return coordinators.Calling(&cobra.Command{
+	return coordinators.ClientCommand(&cobra.Command{
 		Use: "add ID", Short: "Add a coordinator", Long: addCoordinatorHelp,
-		Example: "  kring coordinator add c4", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
+		Example: "  kring coordinator add c4", Args: cli.RangeArgs(1, 1, "the ID of a coordinator"),
 	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
-		resp, err := whenHeard(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
+		resp, err := retryUntilDiscovered(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
 			return coordinators.Call(ctx, c, &kringv1.AddCoordinatorRequest{Id: args[0]}, kringv1.CoordinatorsServiceClient.AddCoordinator)
 		})
 		if err != nil {
@@ -44,9 +44,9 @@ coordinators decide nothing until enough of them are back; reads and writes cont
 
 func newRemoveCoordinator() *cobra.Command {
 	var force bool
-	cmd := coordinators.Calling(&cobra.Command{
+	cmd := coordinators.ClientCommand(&cobra.Command{
 		Use: "remove ID", Short: "Remove a coordinator permanently", Long: removeCoordinatorHelp,
-		Example: "  kring coordinator remove c1", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
+		Example: "  kring coordinator remove c1", Args: cli.RangeArgs(1, 1, "the ID of a coordinator"),
 	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
 		resp, err := coordinators.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
 			kringv1.CoordinatorsServiceClient.RemoveCoordinator)
@@ -64,11 +64,11 @@ machine or to replace a lost one. Start NEW first, as for 'kring coordinator add
 own.`
 
 func newReplaceCoordinator() *cobra.Command {
-	return coordinators.Calling(&cobra.Command{
+	return coordinators.ClientCommand(&cobra.Command{
 		Use: "replace OLD NEW", Short: "Replace a coordinator with another", Long: replaceCoordinatorHelp,
-		Example: "  kring coordinator replace c1 c4", Args: cli.Arguments(2, 2, "the IDs of the old and the new coordinator"),
+		Example: "  kring coordinator replace c1 c4", Args: cli.RangeArgs(2, 2, "the IDs of the old and the new coordinator"),
 	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
-		resp, err := whenHeard(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
+		resp, err := retryUntilDiscovered(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
 			return coordinators.Call(ctx, c, &kringv1.ReplaceCoordinatorRequest{OldId: args[0], NewId: args[1]},
 				kringv1.CoordinatorsServiceClient.ReplaceCoordinator)
 		})
@@ -80,15 +80,15 @@ func newReplaceCoordinator() *cobra.Command {
 }
 
 const (
-	votersPoll  = 100 * time.Millisecond
-	heardWithin = 5 * time.Second // time in which the others see a coordinator that has just started
+	votersPollInterval = 100 * time.Millisecond
+	discoveryTimeout   = 5 * time.Second // time in which the others see a coordinator that has just started
 )
 
-// whenHeard calls ask, and repeats that for up to heardWithin while the coordinators have not yet seen the one to add.
-func whenHeard[R any](ctx context.Context, ask func() (R, error)) (R, error) {
-	for deadline := time.Now().Add(heardWithin); ; {
+// retryUntilDiscovered calls ask, and repeats that for up to discoveryTimeout while the coordinators have not yet seen the one to add.
+func retryUntilDiscovered[R any](ctx context.Context, ask func() (R, error)) (R, error) {
+	for deadline := time.Now().Add(discoveryTimeout); ; {
 		resp, err := ask()
-		if kverr.CodeOf(err) != kverr.NotFound || time.Now().After(deadline) || !backoff.Pause(ctx, votersPoll) {
+		if kverr.CodeOf(err) != kverr.NotFound || time.Now().After(deadline) || !backoff.Sleep(ctx, votersPollInterval) {
 			return resp, err
 		}
 	}
@@ -100,9 +100,9 @@ func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Clie
 	for {
 		list, err := coordinators.List(ctx, c)
 		if err == nil && votersChanged(list, in, out) {
-			return sayVoters(cmd, list, in, out, warnings)
+			return printVoters(cmd, list, in, out, warnings)
 		}
-		if !backoff.Pause(ctx, votersPoll) {
+		if !backoff.Sleep(ctx, votersPollInterval) {
 			if err != nil {
 				return fmt.Errorf("the change was accepted, but its progress is unknown: %w", err)
 			}
@@ -122,7 +122,7 @@ func votersChanged(list []*kringv1.CoordinatorStatus, in, out string) bool {
 	return voted && coordinators.HasLeader(list)
 }
 
-func sayVoters(cmd *cobra.Command, list []*kringv1.CoordinatorStatus, in, out string, warnings []string) error {
+func printVoters(cmd *cobra.Command, list []*kringv1.CoordinatorStatus, in, out string, warnings []string) error {
 	var voters, done []string
 	for _, s := range list {
 		if s.GetVoter() {

@@ -13,12 +13,12 @@ import (
 type Quotes int
 
 const (
-	// Enclose: quotation marks enclose a cell, as in RFC 4180. Inside, two of them stand for one.
-	Enclose Quotes = iota
-	// Text: quotation marks are text like any other.
-	Text
-	// Guess: the first cell that allows only one of the two readings decides. A cell that allows both is an error.
-	Guess
+	// QuotesEnclose: quotation marks enclose a cell, as in RFC 4180. Inside, two of them stand for one.
+	QuotesEnclose Quotes = iota
+	// QuotesLiteral: quotation marks are text like any other.
+	QuotesLiteral
+	// QuotesGuess: the first cell that allows only one of the two readings decides. A cell that allows both is an error.
+	QuotesGuess
 )
 
 // Limits of a row. MaxCellBytes is the size of the largest value that a cluster stores.
@@ -30,13 +30,13 @@ const (
 
 // Causes of an Error.
 var (
-	ErrBareQuote   = errors.New("a quotation mark stands inside a cell that does not begin with one")
-	ErrAfterQuote  = errors.New("text follows the quotation mark that ends a cell")
-	ErrOpenQuote   = errors.New("a quotation mark opens a cell, and none closes it")
-	ErrTwoReadings = errors.New("quotation marks may enclose the cell, or be part of its text")
-	ErrLongCell    = fmt.Errorf("a cell has over %d bytes", MaxCellBytes)
-	ErrLongRow     = fmt.Errorf("the row has over %d bytes", MaxRowBytes)
-	ErrManyCells   = fmt.Errorf("the row has over %d cells", MaxCells)
+	ErrBareQuote       = errors.New("a quotation mark stands inside a cell that does not begin with one")
+	ErrAfterQuote      = errors.New("text follows the quotation mark that ends a cell")
+	ErrOpenQuote       = errors.New("a quotation mark opens a cell, and none closes it")
+	ErrAmbiguousQuotes = errors.New("quotation marks may enclose the cell, or be part of its text")
+	ErrLongCell        = fmt.Errorf("a cell has over %d bytes", MaxCellBytes)
+	ErrLongRow         = fmt.Errorf("the row has over %d bytes", MaxRowBytes)
+	ErrManyCells       = fmt.Errorf("the row has over %d cells", MaxCells)
 )
 
 // Error is a row that cannot be read.
@@ -52,38 +52,38 @@ func (e *Error) Unwrap() error { return e.Err }
 
 // Reader reads rows. Set its exported fields before the first Read.
 type Reader struct {
-	Separator byte
-	Quotes    Quotes // with Guess, Read sets it once a cell has decided
-	Returns   bool   // a carriage return alone ends a row, as on old Macs
-	Lazy      bool   // where quotation marks enclose no cell, they are text; for titles above a table
-	Spaced    bool   // spaces after a separator belong to the separator
-	Sample    bool   // with Guess, count cells that allow both readings instead of returning an error
-	Careful   bool   // with Text, refuse a cell that may continue in the next line; Read sets it after a guess
+	Separator        byte
+	Quotes           Quotes // with Guess, Read sets it once a cell has decided
+	CREndsRow        bool   // a carriage return alone ends a row, as on old Macs
+	LazyQuotes       bool   // where quotation marks enclose no cell, they are text; for titles above a table
+	TrimLeadingSpace bool   // spaces after a separator belong to the separator
+	CountAmbiguous   bool   // with Guess, count cells that allow both readings instead of returning an error
+	RejectOpenQuotes bool   // with Text, refuse a cell that may continue in the next line; Read sets it after a guess
 
-	// Undecided is the number of such cells.
-	Undecided int
+	// AmbiguousCells is the number of such cells.
+	AmbiguousCells int
 
-	from    io.Reader
-	failed  error // of from
-	buf     []byte
-	at, end int // buf[at:end] is the current row, and what was read after it
-	size    int // of the current row with its line end
-	cells   []cell
-	line    int // of the current row
-	next    int // of the row after it
-	begin   int // position of the cell that is being read
-	stops   [256]bool
+	source           io.Reader
+	readErr          error // of from
+	buf              []byte
+	rowStart, bufEnd int // buf[at:end] is the current row, and what was read after it
+	rowBytes         int // of the current row with its line end
+	cells            []cell
+	line             int // of the current row
+	nextLine         int // of the row after it
+	cellStart        int // position of the cell that is being read
+	isSpecialByte    [256]bool
 }
 
 // cell is a part of the current row.
 type cell struct{ from, to int }
 
-// firstBuffer is the initial size of the buffer. It grows for longer rows.
-const firstBuffer = 64 << 10
+// initialBufferBytes is the initial size of the buffer. It grows for longer rows.
+const initialBufferBytes = 64 << 10
 
 // NewReader returns a reader for rows from r.
 func NewReader(r io.Reader, separator byte, quotes Quotes) *Reader {
-	return &Reader{Separator: separator, Quotes: quotes, from: r, next: 1}
+	return &Reader{Separator: separator, Quotes: quotes, source: r, nextLine: 1}
 }
 
 // Len returns the number of cells in the current row. A row has at least one.
@@ -95,13 +95,13 @@ func (r *Reader) Cell(i int) []byte {
 		return nil
 	}
 	c := r.cells[i]
-	return r.buf[r.at+c.from : r.at+c.to]
+	return r.buf[r.rowStart+c.from : r.rowStart+c.to]
 }
 
-// Enclosed reports whether quotation marks enclose a cell of the current row.
-func (r *Reader) Enclosed(i int) bool {
+// IsQuoted reports whether quotation marks enclose a cell of the current row.
+func (r *Reader) IsQuoted(i int) bool {
 	from := r.cells[i].from
-	return from > 0 && r.buf[r.at+from-1] == '"'
+	return from > 0 && r.buf[r.rowStart+from-1] == '"'
 }
 
 // Line returns the line in which the current row begins, counted from 1.
@@ -112,135 +112,135 @@ func (r *Reader) Line() int { return r.line }
 func (r *Reader) Read() error {
 	if r.line == 0 {
 		for _, c := range []byte{r.Separator, '\n', '\r', '"'} {
-			r.stops[c] = true
+			r.isSpecialByte[c] = true
 		}
 	}
-	r.at, r.size, r.line, r.cells = r.at+r.size, 0, r.next, r.cells[:0]
-	r.begin = 0
-	if r.at == r.end && !r.more() {
-		return r.failed
+	r.rowStart, r.rowBytes, r.line, r.cells = r.rowStart+r.rowBytes, 0, r.nextLine, r.cells[:0]
+	r.cellStart = 0
+	if r.rowStart == r.bufEnd && !r.fillBuffer() {
+		return r.readErr
 	}
 	for ended := false; !ended; {
 		var err error
 		switch {
 		case len(r.cells) == MaxCells:
 			err = ErrManyCells
-		case r.begin == r.end-r.at && !r.more(): // the file ends after a separator
+		case r.cellStart == r.bufEnd-r.rowStart && !r.fillBuffer(): // the file ends after a separator
 			ended = true
-			r.add(r.begin, r.begin, r.begin)
-		case r.Spaced && len(r.cells) > 0 && r.buf[r.at+r.begin] == ' ':
-			r.begin++
+			r.addCell(r.cellStart, r.cellStart, r.cellStart)
+		case r.TrimLeadingSpace && len(r.cells) > 0 && r.buf[r.rowStart+r.cellStart] == ' ':
+			r.cellStart++
 			err = r.tooManySpaces()
-		case r.buf[r.at+r.begin] == '"' && r.Quotes != Text:
-			ended, err = r.quoted()
+		case r.buf[r.rowStart+r.cellStart] == '"' && r.Quotes != QuotesLiteral:
+			ended, err = r.readQuoted()
 		default:
-			ended, err = r.plain(r.begin)
+			ended, err = r.readUnquoted(r.cellStart)
 		}
-		if r.failed != nil && !errors.Is(r.failed, io.EOF) {
-			return r.failed
+		if r.readErr != nil && !errors.Is(r.readErr, io.EOF) {
+			return r.readErr
 		}
 		if err != nil {
-			return &Error{Line: r.next, Err: err}
+			return &Error{Line: r.nextLine, Err: err}
 		}
 	}
-	r.next++
+	r.nextLine++
 	return nil
 }
 
-// add ends a cell. The next one begins at next.
-func (r *Reader) add(from, to, next int) {
+// addCell ends a cell. The next one begins at next.
+func (r *Reader) addCell(from, to, next int) {
 	r.cells = append(r.cells, cell{from, to})
-	r.begin, r.size = next, next
+	r.cellStart, r.rowBytes = next, next
 }
 
-// plain reads a cell without quotation marks around it, whose text up to i is known.
-func (r *Reader) plain(i int) (ended bool, err error) {
+// readUnquoted reads a cell without quotation marks around it, whose text up to i is known.
+func (r *Reader) readUnquoted(i int) (ended bool, err error) {
 	for {
-		text := r.buf[r.at:r.end]
-		for i < len(text) && !r.stops[text[i]] {
+		text := r.buf[r.rowStart:r.bufEnd]
+		for i < len(text) && !r.isSpecialByte[text[i]] {
 			i++
 		}
 		if i == len(text) {
-			if long := r.tooLong(); long != nil {
+			if long := r.checkLength(); long != nil {
 				return false, long
 			}
-			if r.more() {
+			if r.fillBuffer() {
 				continue
 			}
 		}
-		width, ended := r.separates(i)
+		width, ended := r.delimiterAt(i)
 		if width < 0 {
-			if r.buf[r.at+i] == '"' && r.Quotes != Text && !r.decide(Text) && !r.Lazy {
+			if r.buf[r.rowStart+i] == '"' && r.Quotes != QuotesLiteral && !r.resolveQuotes(QuotesLiteral) && !r.LazyQuotes {
 				return false, ErrBareQuote
 			}
 			i++
 			continue
 		}
-		if i-r.begin > MaxCellBytes {
+		if i-r.cellStart > MaxCellBytes {
 			return false, ErrLongCell
 		}
-		if cell := r.buf[r.at+r.begin : r.at+i]; r.Careful && len(cell) > 0 && cell[0] == '"' && bytes.Count(cell, []byte{'"'})%2 == 1 {
-			return false, ErrTwoReadings // the cell may continue in the next line
+		if cell := r.buf[r.rowStart+r.cellStart : r.rowStart+i]; r.RejectOpenQuotes && len(cell) > 0 && cell[0] == '"' && bytes.Count(cell, []byte{'"'})%2 == 1 {
+			return false, ErrAmbiguousQuotes // the cell may continue in the next line
 		}
-		r.add(r.begin, i, i+width)
+		r.addCell(r.cellStart, i, i+width)
 		return ended, nil
 	}
 }
 
-// separates returns the length of the separator or line end at i, and whether it ends the row. It returns -1 if the cell
+// delimiterAt returns the length of the separator or line end at i, and whether it ends the row. It returns -1 if the cell
 // continues. The end of the file ends the row, also after a carriage return.
-func (r *Reader) separates(i int) (width int, ended bool) {
-	if i == r.end-r.at && !r.more() {
+func (r *Reader) delimiterAt(i int) (width int, ended bool) {
+	if i == r.bufEnd-r.rowStart && !r.fillBuffer() {
 		return 0, true
 	}
-	switch r.buf[r.at+i] {
+	switch r.buf[r.rowStart+i] {
 	case r.Separator:
 		return 1, false
 	case '\n':
 		return 1, true
 	case '\r':
-		if i+1 == r.end-r.at && !r.more() {
+		if i+1 == r.bufEnd-r.rowStart && !r.fillBuffer() {
 			return 1, true
 		}
-		if r.buf[r.at+i+1] == '\n' {
+		if r.buf[r.rowStart+i+1] == '\n' {
 			return 2, true
 		}
-		if r.Returns {
+		if r.CREndsRow {
 			return 1, true
 		}
 	}
 	return -1, false
 }
 
-// quoted reads a cell that begins with a quotation mark. It removes the first of two adjacent ones in the buffer.
-func (r *Reader) quoted() (ended bool, err error) {
-	from := r.begin + 1
+// readQuoted reads a cell that begins with a quotation mark. It removes the first of two adjacent ones in the buffer.
+func (r *Reader) readQuoted() (ended bool, err error) {
+	from := r.cellStart + 1
 	to, rest, scan := from, from, from // the text so far is from:to, and it continues at rest
 	doubled := false
 	for {
-		text := r.buf[r.at:r.end]
+		text := r.buf[r.rowStart:r.bufEnd]
 		found := bytes.IndexByte(text[scan:], '"')
 		if found < 0 {
 			scan = len(text)
-			if r.tooLong() != nil {
+			if r.checkLength() != nil {
 				return false, fmt.Errorf("%w within %d bytes", ErrOpenQuote, MaxCellBytes)
 			}
-			if !r.more() {
+			if !r.fillBuffer() {
 				return false, ErrOpenQuote
 			}
 			continue
 		}
 		mark := scan + found
-		if mark+1 < len(text) && text[mark+1] == '"' || mark+1 == len(text) && r.more() && r.buf[r.at+mark+1] == '"' {
-			text = r.buf[r.at:r.end]
+		if mark+1 < len(text) && text[mark+1] == '"' || mark+1 == len(text) && r.fillBuffer() && r.buf[r.rowStart+mark+1] == '"' {
+			text = r.buf[r.rowStart:r.bufEnd]
 			to += copy(text[to:], text[rest:mark+1])
 			rest, scan, doubled = mark+2, mark+2, true
 			continue
 		}
-		width, ended := r.separates(mark + 1)
-		text = r.buf[r.at:r.end] // reading may have moved it
-		if width < 0 && !doubled && !r.spans(text[from:mark]) && (r.decide(Text) || r.Lazy) {
-			return r.plain(mark + 1)
+		width, ended := r.delimiterAt(mark + 1)
+		text = r.buf[r.rowStart:r.bufEnd] // reading may have moved it
+		if width < 0 && !doubled && !r.containsDelimiter(text[from:mark]) && (r.resolveQuotes(QuotesLiteral) || r.LazyQuotes) {
+			return r.readUnquoted(mark + 1)
 		}
 		if width < 0 {
 			return false, ErrAfterQuote
@@ -253,59 +253,59 @@ func (r *Reader) quoted() (ended bool, err error) {
 		if to-from > MaxCellBytes {
 			return false, ErrLongCell
 		}
-		if r.Quotes == Guess {
-			if err := r.judge(text[from:to], doubled); err != nil {
+		if r.Quotes == QuotesGuess {
+			if err := r.inferQuotes(text[from:to], doubled); err != nil {
 				return false, err
 			}
 		}
-		r.next += bytes.Count(text[from:to], r.lineEnd())
-		r.add(from, to, mark+1+width)
+		r.nextLine += bytes.Count(text[from:to], r.lineEnd())
+		r.addCell(from, to, mark+1+width)
 		return ended, nil
 	}
 }
 
 func (r *Reader) lineEnd() []byte {
-	if r.Returns {
+	if r.CREndsRow {
 		return []byte{'\r'}
 	}
 	return []byte{'\n'}
 }
 
-// spans reports whether text would be more than one cell without quotation marks around it.
-func (r *Reader) spans(text []byte) bool {
+// containsDelimiter reports whether text would be more than one cell without quotation marks around it.
+func (r *Reader) containsDelimiter(text []byte) bool {
 	return bytes.IndexByte(text, r.Separator) >= 0 || bytes.Contains(text, r.lineEnd())
 }
 
-// judge decides what quotation marks mean by a cell that they enclose. Programs write them around a cell with a separator,
+// inferQuotes decides what quotation marks mean by a cell that they enclose. Programs write them around a cell with a separator,
 // a line end or a quotation mark. But a cell with separators and line ends may also be several rows, the first and last of
 // which have a quotation mark.
-func (r *Reader) judge(text []byte, doubled bool) error {
+func (r *Reader) inferQuotes(text []byte, doubled bool) error {
 	separator, lines := bytes.IndexByte(text, r.Separator) >= 0, bytes.Contains(text, r.lineEnd())
 	if doubled || separator != lines {
-		r.decide(Enclose)
+		r.resolveQuotes(QuotesEnclose)
 		return nil
 	}
-	if r.Sample {
-		r.Undecided++
+	if r.CountAmbiguous {
+		r.AmbiguousCells++
 		return nil
 	}
-	return ErrTwoReadings
+	return ErrAmbiguousQuotes
 }
 
-// decide sets the meaning of quotation marks. It returns false if that was known before.
-func (r *Reader) decide(q Quotes) bool {
-	if r.Quotes != Guess {
+// resolveQuotes sets the meaning of quotation marks. It returns false if that was known before.
+func (r *Reader) resolveQuotes(q Quotes) bool {
+	if r.Quotes != QuotesGuess {
 		return false
 	}
-	r.Quotes, r.Careful = q, true
+	r.Quotes, r.RejectOpenQuotes = q, true
 	return true
 }
 
-func (r *Reader) tooLong() error {
+func (r *Reader) checkLength() error {
 	switch {
-	case r.end-r.at > MaxRowBytes:
+	case r.bufEnd-r.rowStart > MaxRowBytes:
 		return ErrLongRow
-	case r.end-r.at-r.begin > MaxCellBytes:
+	case r.bufEnd-r.rowStart-r.cellStart > MaxCellBytes:
 		return ErrLongCell
 	}
 	return nil
@@ -314,23 +314,23 @@ func (r *Reader) tooLong() error {
 // maxEmptyReads is how often a source may return nothing without an error.
 const maxEmptyReads = 100
 
-// more reads more text. It returns false at the end of the file, and after an error, which failed holds.
-func (r *Reader) more() bool {
-	if r.failed != nil {
+// fillBuffer reads more text. It returns false at the end of the file, and after an error, which failed holds.
+func (r *Reader) fillBuffer() bool {
+	if r.readErr != nil {
 		return false
 	}
-	if r.end == len(r.buf) {
+	if r.bufEnd == len(r.buf) {
 		room := r.buf
-		if kept := r.end - r.at; kept > len(r.buf)/2 || len(r.buf) == 0 {
-			room = make([]byte, max(2*len(r.buf), firstBuffer))
+		if kept := r.bufEnd - r.rowStart; kept > len(r.buf)/2 || len(r.buf) == 0 {
+			room = make([]byte, max(2*len(r.buf), initialBufferBytes))
 		}
-		r.end = copy(room, r.buf[r.at:r.end])
-		r.buf, r.at = room, 0
+		r.bufEnd = copy(room, r.buf[r.rowStart:r.bufEnd])
+		r.buf, r.rowStart = room, 0
 	}
 	for range maxEmptyReads {
-		n, err := r.from.Read(r.buf[r.end:])
-		r.end += n
-		r.failed = err
+		n, err := r.source.Read(r.buf[r.bufEnd:])
+		r.bufEnd += n
+		r.readErr = err
 		if n > 0 {
 			return true
 		}
@@ -338,12 +338,12 @@ func (r *Reader) more() bool {
 			return false
 		}
 	}
-	r.failed = io.ErrNoProgress
+	r.readErr = io.ErrNoProgress
 	return false
 }
 
 func (r *Reader) tooManySpaces() error {
-	if r.begin > MaxRowBytes {
+	if r.cellStart > MaxRowBytes {
 		return ErrLongRow
 	}
 	return nil

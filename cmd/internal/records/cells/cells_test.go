@@ -40,7 +40,7 @@ func TestCellsArriveByteForByte(t *testing.T) {
 		"x, a , \tb":               {{"x", " a ", " \tb"}},
 	} {
 		for _, source := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
-			got, _, err := rows(NewReader(source, ',', Enclose))
+			got, _, err := rows(NewReader(source, ',', QuotesEnclose))
 			require.NoError(t, err, "%q", text)
 			require.Equal(t, want, got, "%q", text)
 		}
@@ -48,8 +48,8 @@ func TestCellsArriveByteForByte(t *testing.T) {
 }
 
 func TestCarriageReturnsEndRows(t *testing.T) {
-	r := NewReader(strings.NewReader("a,\"1\r2\"\rb,3\r\nc,4"), ',', Enclose)
-	r.Returns = true
+	r := NewReader(strings.NewReader("a,\"1\r2\"\rb,3\r\nc,4"), ',', QuotesEnclose)
+	r.CREndsRow = true
 	got, lines, err := rows(r)
 	require.NoError(t, err)
 	require.Equal(t, [][]string{{"a", "1\r2"}, {"b", "3"}, {"c", "4"}}, got)
@@ -65,7 +65,7 @@ func TestQuotesInTabSeparatedText(t *testing.T) {
 		"\"a\tb\"\t\"c\"":               {{"a\tb", "c"}},
 		"\"a \"\"b\"\"\"\t\"c\"":        {{"a \"b\"", "c"}},
 	} {
-		got, _, err := rows(NewReader(strings.NewReader(text), '\t', Guess))
+		got, _, err := rows(NewReader(strings.NewReader(text), '\t', QuotesGuess))
 		require.NoError(t, err, "%q", text)
 		require.Equal(t, want, got, "%q", text)
 	}
@@ -74,13 +74,13 @@ func TestQuotesInTabSeparatedText(t *testing.T) {
 		"a\t\"b\nc\td\"":           1, // one row or two
 		"5\"\n\"two\nlines\"\tc\n": 2, // marks were text before
 	} {
-		_, _, err := rows(NewReader(strings.NewReader(text), '\t', Guess))
-		require.ErrorIs(t, err, ErrTwoReadings, "%q", text)
+		_, _, err := rows(NewReader(strings.NewReader(text), '\t', QuotesGuess))
+		require.ErrorIs(t, err, ErrAmbiguousQuotes, "%q", text)
 		var wrong *Error
 		require.ErrorAs(t, err, &wrong)
 		require.Equal(t, line, wrong.Line, "%q", text)
 	}
-	got, _, err := rows(NewReader(strings.NewReader("\"a\"\t\"b\n"), '\t', Text))
+	got, _, err := rows(NewReader(strings.NewReader("\"a\"\t\"b\n"), '\t', QuotesLiteral))
 	require.NoError(t, err)
 	require.Equal(t, [][]string{{"\"a\"", "\"b"}}, got)
 }
@@ -110,21 +110,21 @@ func TestLimitsEndTheReading(t *testing.T) {
 		"a\nb\nc,": {ErrLongCell, 3},
 	} {
 		source := &endless{begin: begin}
-		_, _, err := rows(NewReader(source, ',', Enclose))
+		_, _, err := rows(NewReader(source, ',', QuotesEnclose))
 		require.ErrorIs(t, err, test.why)
 		var wrong *Error
 		require.ErrorAs(t, err, &wrong)
 		require.Equal(t, test.line, wrong.Line)
 		require.Less(t, source.read, 4*MaxCellBytes)
 	}
-	_, _, err := rows(NewReader(strings.NewReader(strings.Repeat(",", MaxCells)), ',', Enclose))
+	_, _, err := rows(NewReader(strings.NewReader(strings.Repeat(",", MaxCells)), ',', QuotesEnclose))
 	require.ErrorIs(t, err, ErrManyCells)
 	half := strings.Repeat("x", MaxCellBytes) + ","
-	_, _, err = rows(NewReader(io.MultiReader(strings.NewReader(half), strings.NewReader(half), &endless{}), ',', Enclose))
+	_, _, err = rows(NewReader(io.MultiReader(strings.NewReader(half), strings.NewReader(half), &endless{}), ',', QuotesEnclose))
 	require.ErrorIs(t, err, ErrLongRow)
-	_, _, err = rows(NewReader(iotest.ErrReader(io.ErrClosedPipe), ',', Enclose))
+	_, _, err = rows(NewReader(iotest.ErrReader(io.ErrClosedPipe), ',', QuotesEnclose))
 	require.ErrorIs(t, err, io.ErrClosedPipe)
-	_, _, err = rows(NewReader(io.MultiReader(strings.NewReader("a,b"), iotest.ErrReader(io.ErrClosedPipe)), ',', Enclose))
+	_, _, err = rows(NewReader(io.MultiReader(strings.NewReader("a,b"), iotest.ErrReader(io.ErrClosedPipe)), ',', QuotesEnclose))
 	require.ErrorIs(t, err, io.ErrClosedPipe)
 }
 
@@ -138,11 +138,11 @@ func FuzzReader(f *testing.F) {
 		}
 		theirs := csv.NewReader(strings.NewReader(text))
 		theirs.Comma, theirs.FieldsPerRecord = rune(separator), -1
-		ours := NewReader(iotest.HalfReader(strings.NewReader(text)), separator, Enclose)
+		ours := NewReader(iotest.HalfReader(strings.NewReader(text)), separator, QuotesEnclose)
 		for {
 			want, failed := theirs.Read()
 			err := ours.Read()
-			for err == nil && ours.Len() == 1 && len(ours.Cell(0)) == 0 && !ours.Enclosed(0) {
+			for err == nil && ours.Len() == 1 && len(ours.Cell(0)) == 0 && !ours.IsQuoted(0) {
 				err = ours.Read()
 			}
 			if (failed == nil) != (err == nil) || errors.Is(failed, io.EOF) != errors.Is(err, io.EOF) {
@@ -168,8 +168,8 @@ func FuzzGuess(f *testing.F) {
 	f.Add("a\t5\"\n\"b\"\t\"c\n", true)
 	f.Add("\"a\tb\"\t\"x\"\"\"\r", false)
 	f.Fuzz(func(t *testing.T, text string, returns bool) {
-		whole, pieces := NewReader(strings.NewReader(text), '\t', Guess), NewReader(iotest.OneByteReader(strings.NewReader(text)), '\t', Guess)
-		whole.Returns, pieces.Returns = returns, returns
+		whole, pieces := NewReader(strings.NewReader(text), '\t', QuotesGuess), NewReader(iotest.OneByteReader(strings.NewReader(text)), '\t', QuotesGuess)
+		whole.CREndsRow, pieces.CREndsRow = returns, returns
 		want, _, failed := rows(whole)
 		got, _, err := rows(pieces)
 		require.Equal(t, want, got)
@@ -185,7 +185,7 @@ func BenchmarkReader(b *testing.B) {
 	text := benchmarkText()
 	b.SetBytes(int64(len(text)))
 	for b.Loop() {
-		r := NewReader(strings.NewReader(text), ',', Enclose)
+		r := NewReader(strings.NewReader(text), ',', QuotesEnclose)
 		for r.Read() == nil {
 		}
 	}

@@ -37,7 +37,7 @@ func write(t testing.TB, kind string, maxValue int, texts []string) (values []va
 		values = append(values, v)
 		return nil
 	})
-	w.ordering.sorter.Memory = 5000
+	w.items.sorter.MaxMemoryBytes = 5000
 	for piece := range slices.Chunk(texts, 14) {
 		require.NoError(t, w.Add(piece))
 	}
@@ -69,7 +69,7 @@ func TestFlatAndTreeAgree(t *testing.T) {
 	for kind, wanted := range map[string]int{Hash: names, Set: names, SortedSet: 2 * names, List: 2 * names} {
 		var texts []string
 		for i, n := range rand.New(rand.NewPCG(1, 0)).Perm(2 * names) {
-			texts = append(texts, []string{fmt.Sprint("\xff", n%names), fmt.Sprint(i%50 - 25)}[:Width(kind)]...)
+			texts = append(texts, []string{fmt.Sprint("\xff", n%names), fmt.Sprint(i%50 - 25)}[:TextsPerElement(kind)]...)
 		}
 		flat := write(t, kind, 1<<20, texts)
 		require.Len(t, flat, 1)
@@ -97,7 +97,7 @@ func TestEmptyCollectionHasNoRecord(t *testing.T) {
 }
 
 func FuzzArray(f *testing.F) {
-	f.Add(string(Array([]string{"a", "1.5", "", "-inf"})))
+	f.Add(string(EncodeArray([]string{"a", "1.5", "", "-inf"})))
 	f.Add("*1\r\n$9\r\na\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		texts, ok := parseArray(text)
@@ -105,7 +105,7 @@ func FuzzArray(f *testing.F) {
 			require.ErrorIs(t, err, ErrInvalid)
 			return
 		}
-		again, ok := parseArray(string(Array(texts)))
+		again, ok := parseArray(string(EncodeArray(texts)))
 		require.True(t, ok)
 		require.Equal(t, texts, again)
 	})

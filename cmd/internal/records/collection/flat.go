@@ -17,14 +17,14 @@ const (
 // flatPrefix begins the content type of a flat collection. The name of its type follows.
 const flatPrefix = "application/vnd.kring."
 
-// widths has the number of texts in one element of a flat collection.
-var widths = map[string]int{Hash: 2, Set: 1, SortedSet: 2, List: 1}
+// textsPerElement has the number of texts in one element of a flat collection.
+var textsPerElement = map[string]int{Hash: 2, Set: 1, SortedSet: 2, List: 1}
 
-// Width returns the number of texts in one element. It is 0 for a stream, and for a type that is no collection.
-func Width(kind string) int { return widths[kind] }
+// TextsPerElement returns the number of texts in one element. It is 0 for a stream, and for a type that is no collection.
+func TextsPerElement(kind string) int { return textsPerElement[kind] }
 
-// Array returns texts as a RESP array of bulk strings: the stored form of a flat collection, and of an entry of a stream.
-func Array(texts []string) []byte {
+// EncodeArray returns texts as a RESP array of bulk strings: the stored form of a flat collection, and of an entry of a stream.
+func EncodeArray(texts []string) []byte {
 	size := 16
 	for _, text := range texts {
 		size += bulkBytes(text)

@@ -10,18 +10,18 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 )
 
-// ordering turns elements in any order into the items of a tree, in the tree's order.
-type ordering struct {
+// itemSorter turns elements in any order into the items of a tree, in the tree's order.
+type itemSorter struct {
 	kind   string
-	take   func(tree.Item) error
+	emit   func(tree.Item) error
 	sorter spill.Sorter
 }
 
 // add takes the texts of one element. Only the elements of a list are passed on at once.
-func (o *ordering) add(element []string) error {
+func (o *itemSorter) add(element []string) error {
 	switch o.kind {
 	case List:
-		return o.take(tree.Item{Value: element[0]})
+		return o.emit(tree.Item{Value: element[0]})
 	case Set:
 		return o.sorter.Add(tree.Item{Key: element[0]})
 	case SortedSet:
@@ -43,7 +43,7 @@ func parseScore(text string) (float64, error) {
 }
 
 // drain passes on the sorted items. A scan can return a name twice, and then its first element counts.
-func (o *ordering) drain() (err error) {
+func (o *itemSorter) drain() (err error) {
 	var byScore spill.Sorter
 	defer func() { err = errors.Join(err, byScore.Close()) }()
 	last, begun := "", false
@@ -58,10 +58,10 @@ func (o *ordering) drain() (err error) {
 				return err
 			}
 		}
-		return o.take(item)
+		return o.emit(item)
 	})
 	if err != nil {
 		return err
 	}
-	return byScore.Drain(o.take)
+	return byScore.Drain(o.emit)
 }

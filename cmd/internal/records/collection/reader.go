@@ -14,7 +14,7 @@ import (
 
 // FlatType returns the type of a flat collection with this content type, or "".
 func FlatType(contentType string) string {
-	if kind, ours := strings.CutPrefix(contentType, flatPrefix); ours && Width(kind) > 0 {
+	if kind, ours := strings.CutPrefix(contentType, flatPrefix); ours && TextsPerElement(kind) > 0 {
 		return kind
 	}
 	return ""
@@ -26,15 +26,15 @@ var ErrInvalid = errors.New("the value is no valid Redis collection")
 // ReadFlat passes on the items that a flat collection would have as a tree.
 func ReadFlat(kind, value string, take func(tree.Item)) (err error) {
 	texts, ok := parseArray(value)
-	if !ok || len(texts)%Width(kind) != 0 {
+	if !ok || len(texts)%TextsPerElement(kind) != 0 {
 		return ErrInvalid
 	}
-	o := ordering{kind: kind, take: func(item tree.Item) error {
+	o := itemSorter{kind: kind, emit: func(item tree.Item) error {
 		take(item)
 		return nil
 	}}
 	defer func() { err = errors.Join(err, o.sorter.Close()) }()
-	for element := range slices.Chunk(texts, Width(kind)) {
+	for element := range slices.Chunk(texts, TextsPerElement(kind)) {
 		if err := o.add(element); err != nil {
 			return err
 		}
@@ -45,32 +45,32 @@ func ReadFlat(kind, value string, take func(tree.Item)) (err error) {
 // PartReader puts trees together from their parts, one tree at a time. An export of a tree that changes has its pages in any
 // order, so they wait in a temporary file. The zero value is ready, and the caller must close it.
 type PartReader struct {
-	pages, index   *spill.File // index has the place of each page, by its number
-	end            int64       // of pages
-	transfer, next uint64
-	anchor         string
+	pages, index         *spill.File // index has the place of each page, by its number
+	pagesEnd             int64       // of pages
+	transferID, nextPart uint64
+	anchor               string
 }
 
 const (
-	placeBytes = 16      // offset and length
-	mostPages  = 1 << 36 // keeps the sparse index within the size that file systems allow
+	indexEntryBytes = 16      // offset and length
+	maxPages        = 1 << 36 // keeps the sparse index within the size that file systems allow
 )
 
 // Add takes the next part. A part with the index 0 begins another tree.
 func (r *PartReader) Add(part *tree.Part) error {
 	switch {
-	case part.Index == 0 && r.end > 0:
+	case part.Index == 0 && r.pagesEnd > 0:
 		if err := errors.Join(r.pages.Truncate(0), r.index.Truncate(0)); err != nil {
 			return err
 		}
-		r.end = 0
-	case part.Index > 0 && (part.Transfer != r.transfer || part.Index != r.next):
+		r.pagesEnd = 0
+	case part.Index > 0 && (part.TransferID != r.transferID || part.Index != r.nextPart):
 		return fmt.Errorf("%w: a part lacks the parts before it", ErrInvalid)
 	}
-	r.transfer, r.next = part.Transfer, part.Index+1
+	r.transferID, r.nextPart = part.TransferID, part.Index+1
 	for _, e := range part.Entries {
 		if e.Kind == tree.StorePage { // the head does not reach the other pages
-			if err := r.store(e); err != nil {
+			if err := r.storePage(e); err != nil {
 				return err
 			}
 		}
@@ -78,8 +78,8 @@ func (r *PartReader) Add(part *tree.Part) error {
 	return nil
 }
 
-func (r *PartReader) store(e tree.Entry) (err error) {
-	if e.Number >= mostPages {
+func (r *PartReader) storePage(e tree.Entry) (err error) {
+	if e.Number >= maxPages {
 		return ErrInvalid
 	}
 	for _, file := range []**spill.File{&r.pages, &r.index} {
@@ -89,12 +89,12 @@ func (r *PartReader) store(e tree.Entry) (err error) {
 			}
 		}
 	}
-	place := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.end)), uint64(len(e.Page)))
-	if _, err = r.pages.WriteAt([]byte(e.Page), r.end); err == nil {
-		_, err = r.index.WriteAt(place, int64(e.Number)*placeBytes)
+	place := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.pagesEnd)), uint64(len(e.Page)))
+	if _, err = r.pages.WriteAt([]byte(e.Page), r.pagesEnd); err == nil {
+		_, err = r.index.WriteAt(place, int64(e.Number)*indexEntryBytes)
 	}
-	r.end += int64(len(e.Page)) + 1 // so that an empty page counts, too
-	return spill.Explain(err)
+	r.pagesEnd += int64(len(e.Page)) + 1 // so that an empty page counts, too
+	return spill.ExplainError(err)
 }
 
 // Items passes on the items of the tree whose last part was added, and returns the meta of its head.
@@ -120,8 +120,8 @@ func (r *PartReader) Close() error { return errors.Join(r.pages.Close(), r.index
 // partHost is the tree.Host of a PartReader.
 type partHost struct{ *PartReader }
 
-func (partHost) Charge(int, int) error { return nil }
-func (partHost) Take(int) error        { return nil }
+func (partHost) Charge(int, int) error   { return nil }
+func (partHost) ReserveMemory(int) error { return nil }
 
 func (h partHost) Read(pages []tree.Page) ([]string, error) {
 	values := make([]string, len(pages))
@@ -130,7 +130,7 @@ func (h partHost) Read(pages []tree.Page) ([]string, error) {
 		switch _, number, _ := tree.ParseKey(page.Key); {
 		case number == 0:
 			values[i] = h.anchor
-		case h.end > 0 && number < mostPages:
+		case h.pagesEnd > 0 && number < maxPages:
 			values[i], err = h.page(number)
 		}
 		if err != nil {
@@ -142,8 +142,8 @@ func (h partHost) Read(pages []tree.Page) ([]string, error) {
 
 // page returns a page, or "" if no part had it.
 func (h partHost) page(number uint64) (string, error) {
-	var place [placeBytes]byte
-	if _, err := h.index.ReadAt(place[:], int64(number)*placeBytes); err != nil && !errors.Is(err, io.EOF) {
+	var place [indexEntryBytes]byte
+	if _, err := h.index.ReadAt(place[:], int64(number)*indexEntryBytes); err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
 	page := make([]byte, binary.BigEndian.Uint64(place[8:]))

@@ -12,8 +12,8 @@ import (
 
 // A collection is flat within the same bounds as at Redis's port, so that its first change does not convert it.
 const (
-	flatBytes    = 32 << 10
-	recordFields = 32 // a hash with up to so many fields is flat while it fits one value
+	maxFlatBytes      = 32 << 10
+	maxFlatHashFields = 32 // a hash with up to so many fields is flat while it fits one value
 )
 
 // partBytes is the size of the parts of an export, too.
@@ -21,23 +21,23 @@ const partBytes = 256 << 10
 
 // Writer makes the records of one collection. The key changes only with the last of them. The caller must close it.
 type Writer struct {
-	key      string
-	maxValue int
-	emit     func(records.Record) error
+	key           string
+	maxValueBytes int
+	emit          func(records.Record) error
 
-	flat  []string // the texts, until the collection becomes a tree
-	bytes int      // of their stored form
+	flatTexts []string // the texts, until the collection becomes a tree
+	bytes     int      // of their stored form
 
-	ordering ordering
-	builder  *tree.Builder // nil: the collection is flat
-	packer   tree.Packer
-	drained  bool
-	expires  time.Time
+	items   itemSorter
+	builder *tree.Builder // nil: the collection is flat
+	packer  tree.Packer
+	drained bool
+	expires time.Time
 }
 
 // NewWriter returns the Writer for a stored key. No value that it makes exceeds what a gateway with maxValue accepts.
 func NewWriter(key, kind string, maxValue int, emit func(records.Record) error) *Writer {
-	w := &Writer{key: key, maxValue: maxValue, emit: emit, ordering: ordering{kind: kind}, bytes: len("*99999\r\n")}
+	w := &Writer{key: key, maxValueBytes: maxValue, emit: emit, items: itemSorter{kind: kind}, bytes: len("*99999\r\n")}
 	if kind == Stream {
 		w.beginTree()
 	}
@@ -45,9 +45,9 @@ func NewWriter(key, kind string, maxValue int, emit func(records.Record) error) 
 }
 
 func (w *Writer) beginTree() {
-	w.packer = tree.Packer{MaxBytes: min(partBytes, w.maxValue), Send: w.send}
-	w.builder = tree.NewBuilder(min(tree.PageBytes, w.maxValue), w.packer.Add)
-	w.ordering.take = w.builder.Add
+	w.packer = tree.Packer{MaxBytes: min(partBytes, w.maxValueBytes), Send: w.send}
+	w.builder = tree.NewBuilder(min(tree.PageBytes, w.maxValueBytes), w.packer.Add)
+	w.items.emit = w.builder.Add
 }
 
 func (w *Writer) send(contentType string, value []byte) error {
@@ -65,30 +65,30 @@ func (w *Writer) Add(texts []string) error {
 		for _, text := range texts {
 			w.bytes += bulkBytes(text)
 		}
-		w.flat = append(w.flat, texts...)
-		isRecord := w.ordering.kind == Hash && len(w.flat) <= 2*recordFields
-		if w.bytes <= w.maxValue && (w.bytes <= flatBytes || isRecord) {
+		w.flatTexts = append(w.flatTexts, texts...)
+		isRecord := w.items.kind == Hash && len(w.flatTexts) <= 2*maxFlatHashFields
+		if w.bytes <= w.maxValueBytes && (w.bytes <= maxFlatBytes || isRecord) {
 			return nil
 		}
-		return w.convert()
+		return w.convertToTree()
 	}
-	for element := range slices.Chunk(texts, Width(w.ordering.kind)) {
-		if err := w.ordering.add(element); err != nil {
+	for element := range slices.Chunk(texts, TextsPerElement(w.items.kind)) {
+		if err := w.items.add(element); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *Writer) convert() error {
-	texts := w.flat
-	w.flat = nil
+func (w *Writer) convertToTree() error {
+	texts := w.flatTexts
+	w.flatTexts = nil
 	w.beginTree()
 	return w.Add(texts)
 }
 
 // AddGroupItem adds an item of a stream's consumer groups, in any order. If a key comes twice, its first item counts.
-func (w *Writer) AddGroupItem(item tree.Item) error { return w.ordering.sorter.Add(item) }
+func (w *Writer) AddGroupItem(item tree.Item) error { return w.items.sorter.Add(item) }
 
 // AddEntry adds an entry of a stream. Entries must come in their order, after all items of groups.
 func (w *Writer) AddEntry(item tree.Item) error {
@@ -103,7 +103,7 @@ func (w *Writer) drain() error {
 		return nil
 	}
 	w.drained = true
-	return w.ordering.drain()
+	return w.items.drain()
 }
 
 // Finish emits the remaining records. meta is that of a stream. Any other collection without elements has no records, because
@@ -120,16 +120,16 @@ func (w *Writer) Finish(meta string, expires time.Time) error {
 	if err != nil {
 		return err
 	}
-	return w.packer.Finish(tree.ContentTypePrefix+w.ordering.kind, string(head))
+	return w.packer.Finish(tree.ContentTypePrefix+w.items.kind, string(head))
 }
 
 func (w *Writer) finishFlat() error {
-	kind := w.ordering.kind
-	if len(w.flat) == 0 {
+	kind := w.items.kind
+	if len(w.flatTexts) == 0 {
 		return nil
 	}
-	texts, seen := w.flat[:0], map[string]bool{}
-	for element := range slices.Chunk(w.flat, Width(kind)) {
+	texts, seen := w.flatTexts[:0], map[string]bool{}
+	for element := range slices.Chunk(w.flatTexts, TextsPerElement(kind)) {
 		if kind == SortedSet {
 			if _, err := parseScore(element[1]); err != nil {
 				return err
@@ -140,8 +140,8 @@ func (w *Writer) finishFlat() error {
 			texts = append(texts, element...)
 		}
 	}
-	return w.send(flatPrefix+kind, Array(texts))
+	return w.send(flatPrefix+kind, EncodeArray(texts))
 }
 
 // Close removes the temporary files.
-func (w *Writer) Close() error { return w.ordering.sorter.Close() }
+func (w *Writer) Close() error { return w.items.sorter.Close() }

@@ -22,30 +22,30 @@ import (
 type Comparison struct {
 	Source, Cluster Side
 
-	name   func(key string) string
-	sorter spill.Sorter // each value is the mark of a side, and a summary
-	parts  collection.PartReader
-	again  bool // the source was read twice
+	displayName  func(key string) string
+	sorter       spill.Sorter // each value is the mark of a side, and a summary
+	parts        collection.PartReader
+	sourceReread bool // the source was read twice
 }
 
 // Marks of the sides.
 const (
-	ofSource = iota
-	ofCluster
-	ofSourceAgain
+	sideSource = iota
+	sideCluster
+	sideSourceReread
 )
 
 // New returns a Comparison. name returns how to call a stored key, or "" if the key does not count.
 func New(name func(key string) string) *Comparison {
-	c := &Comparison{name: name}
-	c.Source, c.Cluster = Side{of: c, mark: ofSource}, Side{of: c, mark: ofCluster}
+	c := &Comparison{displayName: name}
+	c.Source, c.Cluster = Side{comparison: c, tag: sideSource}, Side{comparison: c, tag: sideCluster}
 	return c
 }
 
-// Again returns the side for a second reading of the source.
-func (c *Comparison) Again() *Side {
-	c.again = true
-	return &Side{of: c, mark: ofSourceAgain}
+// RereadSide returns the side for a second reading of the source.
+func (c *Comparison) RereadSide() *Side {
+	c.sourceReread = true
+	return &Side{comparison: c, tag: sideSourceReread}
 }
 
 // Close removes the temporary files.
@@ -54,43 +54,43 @@ func (c *Comparison) Close() error { return errors.Join(c.sorter.Close(), c.part
 // Side takes lines for POST /v1/batch, in pieces of any size. Among several states of a key, the last one counts. The lines of
 // one side must be complete before those of the other begin.
 type Side struct {
-	of   *Comparison
-	mark byte
-	rest []byte // the beginning of a line
+	comparison  *Comparison
+	tag         byte
+	partialLine []byte // the beginning of a line
 }
 
 // Write implements io.Writer.
 func (s *Side) Write(text []byte) (int, error) {
 	for line := range bytes.Lines(text) {
-		s.rest = append(s.rest, line...)
+		s.partialLine = append(s.partialLine, line...)
 		if line[len(line)-1] != '\n' {
 			break
 		}
-		if err := s.add(s.rest); err != nil {
+		if err := s.addLine(s.partialLine); err != nil {
 			return 0, err
 		}
-		s.rest = s.rest[:0]
+		s.partialLine = s.partialLine[:0]
 	}
 	return len(text), nil
 }
 
-func (s *Side) add(text []byte) error {
+func (s *Side) addLine(text []byte) error {
 	var line api.BatchLine
 	if err := json.Unmarshal(text, &line); err != nil {
 		return fmt.Errorf("the line %.100q cannot be compared: %w", text, err)
 	}
 	key, err := decode(line.Key, line.KeyBase64)
-	if err != nil || s.of.name(key) == "" {
+	if err != nil || s.comparison.displayName(key) == "" {
 		return err
 	}
-	state, err := summarize(&line, &s.of.parts)
+	state, err := summarize(&line, &s.comparison.parts)
 	if err != nil {
 		return fmt.Errorf("%s cannot be compared: %w", records.KeyName(key), err)
 	}
 	if state == nil {
 		return nil
 	}
-	return s.of.sorter.Add(tree.Item{Key: key, Value: string(state.append([]byte{s.mark}))})
+	return s.comparison.sorter.Add(tree.Item{Key: key, Value: string(state.append([]byte{s.tag}))})
 }
 
 // Result has the numbers of keys.
@@ -103,15 +103,15 @@ type Result struct {
 // Finish shows one line for each key that differs, in the order of the stored keys.
 func (c *Comparison) Finish(now time.Time, show func(line []byte) error) (r Result, err error) {
 	var key string
-	var states [3]*summary
-	judge := func() error {
-		source, cluster, again := states[ofSource], states[ofCluster], states[ofSourceAgain]
-		states = [3]*summary{}
+	var states [3]*keySummary
+	compareKey := func() error {
+		source, cluster, again := states[sideSource], states[sideCluster], states[sideSourceReread]
+		states = [3]*keySummary{}
 		var text string
 		switch only := cmp.Or(source, cluster); {
-		case c.again && changed(source, again, now):
+		case c.sourceReread && changedBetweenReads(source, again, now):
 			r.Changed++
-			text = "changed in the source: " + c.name(key)
+			text = "changed in the source: " + c.displayName(key)
 		case only == nil:
 			return nil
 		case source != nil && cluster != nil:
@@ -121,42 +121,42 @@ func (c *Comparison) Finish(now time.Time, show func(line []byte) error) (r Resu
 				return nil
 			}
 			r.Different++
-			text = "differs: " + c.name(key) + ": " + why
+			text = "differs: " + c.displayName(key) + ": " + why
 		case only.expired(now):
 			r.Expired++
 			return nil
 		case source != nil:
 			r.Missing++
-			text = "only in the source: " + c.name(key)
+			text = "only in the source: " + c.displayName(key)
 		default:
 			r.Extra++
-			text = "only in the cluster: " + c.name(key)
+			text = "only in the cluster: " + c.displayName(key)
 		}
 		return show([]byte(text + "\n"))
 	}
 	err = c.sorter.Drain(func(item tree.Item) (err error) {
 		if item.Key != key {
-			err = judge()
+			err = compareKey()
 		}
 		key, states[item.Value[0]] = item.Key, parseSummary(item.Value[1:])
 		return err
 	})
 	if err == nil {
-		err = judge()
+		err = compareKey()
 	}
 	return r, err
 }
 
-// tolerance is how far equal expiries may be apart. Before Redis 7.0, a source tells only the remaining time. Tools that copy a
+// expiryTolerance is how far equal expiries may be apart. Before Redis 7.0, a source tells only the remaining time. Tools that copy a
 // key also send that.
-const tolerance = 2 * time.Second
+const expiryTolerance = 2 * time.Second
 
-func (s *summary) expired(now time.Time) bool {
-	return s.expires > never && s.expires <= now.Add(tolerance).UnixMilli()
+func (s *keySummary) expired(now time.Time) bool {
+	return s.expires > neverExpires && s.expires <= now.Add(expiryTolerance).UnixMilli()
 }
 
-// changed reports whether a client has written a key between two readings. Each is nil if it lacks the key.
-func changed(first, second *summary, now time.Time) bool {
+// changedBetweenReads reports whether a client has written a key between two readings. Each is nil if it lacks the key.
+func changedBetweenReads(first, second *keySummary, now time.Time) bool {
 	switch {
 	case first == nil:
 		return second != nil
@@ -167,37 +167,37 @@ func changed(first, second *summary, now time.Time) bool {
 }
 
 // difference says how two states differ, or returns "".
-func difference(source, cluster *summary, now time.Time) string {
+func difference(source, cluster *keySummary, now time.Time) string {
 	horizon := now.AddDate(99, 0, 0).UnixMilli() // Kring shortens a TTL to 100 years
 	apart := min(source.expires, horizon) - min(cluster.expires, horizon)
 	switch {
 	case source.kind != cluster.kind || source.size != cluster.size:
 		return fmt.Sprintf("%s in the source, %s in the cluster", source.describe(), cluster.describe())
-	case source.content != cluster.content:
+	case source.contentHash != cluster.contentHash:
 		return source.describe() + " with another content"
-	case source.groups != cluster.groups:
+	case source.groupsHash != cluster.groupsHash:
 		return "the stream has other counters, groups, consumers or pending entries"
-	case source.attributes != cluster.attributes:
+	case source.attributesHash != cluster.attributesHash:
 		return "it has another content type, encoding or metadata"
-	case source.expires == relative && cluster.expires != never:
-	case max(apart, -apart) > tolerance.Milliseconds() || source.expires == relative:
-		return fmt.Sprintf("it expires %s in the source, %s in the cluster", source.expiry(), cluster.expiry())
+	case source.expires == relativeExpiry && cluster.expires != neverExpires:
+	case max(apart, -apart) > expiryTolerance.Milliseconds() || source.expires == relativeExpiry:
+		return fmt.Sprintf("it expires %s in the source, %s in the cluster", source.expiryText(), cluster.expiryText())
 	}
 	return ""
 }
 
-func (s *summary) describe() string {
+func (s *keySummary) describe() string {
 	if s.kind == stringKind {
 		return "a string of " + wording.Plural(int(s.size), "byte")
 	}
 	return "a " + s.kind + " of " + wording.Plural(int(s.size), "element")
 }
 
-func (s *summary) expiry() string {
+func (s *keySummary) expiryText() string {
 	switch s.expires {
-	case never:
+	case neverExpires:
 		return "never"
-	case relative:
+	case relativeExpiry:
 		return "after a TTL"
 	}
 	return "at " + time.UnixMilli(s.expires).UTC().Format(time.RFC3339)

@@ -21,7 +21,7 @@ func TestSecondReading(t *testing.T) {
 {"key":"written","value":"2"}
 {"key":"new","value":"1"}
 `
-	for side, text := range map[*Side]string{&c.Source: first, &c.Cluster: first, c.Again(): second} {
+	for side, text := range map[*Side]string{&c.Source: first, &c.Cluster: first, c.RereadSide(): second} {
 		_, err := io.WriteString(side, text)
 		require.NoError(t, err)
 	}

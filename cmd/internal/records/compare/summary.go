@@ -17,34 +17,34 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 )
 
-// summary stands for the state of a key. A flat collection and a tree with the same elements have the same one.
-type summary struct {
-	kind       string // Redis's type
-	size       uint64 // bytes of a string, or elements
-	content    uint64 // hash of the value, or of the elements
-	groups     uint64 // hash of a stream's counters and groups, without their times
-	attributes uint64 // hash
-	expires    int64  // Unix time in milliseconds, or one of the next constants
+// keySummary stands for the state of a key. A flat collection and a tree with the same elements have the same one.
+type keySummary struct {
+	kind           string // Redis's type
+	size           uint64 // bytes of a string, or elements
+	contentHash    uint64 // hash of the value, or of the elements
+	groupsHash     uint64 // hash of a stream's counters and groups, without their times
+	attributesHash uint64 // hash
+	expires        int64  // Unix time in milliseconds, or one of the next constants
 }
 
 const (
-	never    = 0
-	relative = -1 // a TTL that begins with the import
+	neverExpires   = 0
+	relativeExpiry = -1 // a TTL that begins with the import
 )
 
 const stringKind = "string"
 
-func (s *summary) append(b []byte) []byte {
-	for _, n := range []uint64{s.size, s.content, s.groups, s.attributes, uint64(s.expires)} {
+func (s *keySummary) append(b []byte) []byte {
+	for _, n := range []uint64{s.size, s.contentHash, s.groupsHash, s.attributesHash, uint64(s.expires)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	return append(b, s.kind...)
 }
 
 // parseSummary is the inverse of append.
-func parseSummary(text string) *summary {
+func parseSummary(text string) *keySummary {
 	number := func(i int) uint64 { return binary.BigEndian.Uint64([]byte(text[8*i : 8*i+8])) }
-	return &summary{size: number(0), content: number(1), groups: number(2), attributes: number(3), expires: int64(number(4)), kind: text[40:]}
+	return &keySummary{size: number(0), contentHash: number(1), groupsHash: number(2), attributesHash: number(3), expires: int64(number(4)), kind: text[40:]}
 }
 
 // digest hashes a sequence of texts.
@@ -90,12 +90,12 @@ func valueOf(line *api.BatchLine) (value string, err error) {
 }
 
 // summarize returns the summary of a line, or nil if the key has further lines.
-func summarize(line *api.BatchLine, parts *collection.PartReader) (*summary, error) {
+func summarize(line *api.BatchLine, parts *collection.PartReader) (*keySummary, error) {
 	value, err := valueOf(line)
 	if err != nil {
 		return nil, err
 	}
-	s, contentType := &summary{}, ""
+	s, contentType := &keySummary{}, ""
 	switch kind := collection.FlatType(line.ContentType); {
 	case tree.IsPart(line.ContentType):
 		part, ok := tree.ParsePart(value)
@@ -113,7 +113,7 @@ func summarize(line *api.BatchLine, parts *collection.PartReader) (*summary, err
 		}
 		fallthrough // a REST client can store anything
 	default:
-		*s, contentType, err = summary{kind: stringKind, size: uint64(len(value)), content: xxhash.Sum64String(value)}, line.ContentType, nil
+		*s, contentType, err = keySummary{kind: stringKind, size: uint64(len(value)), contentHash: xxhash.Sum64String(value)}, line.ContentType, nil
 	}
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func summarize(line *api.BatchLine, parts *collection.PartReader) (*summary, err
 	return s, s.addAttributes(line, contentType)
 }
 
-func (s *summary) addItems(kind string, read func(take func(tree.Item)) (meta string, err error)) error {
+func (s *keySummary) addItems(kind string, read func(take func(tree.Item)) (meta string, err error)) error {
 	content, groups := newDigest(), newDigest()
 	meta, err := read(func(item tree.Item) {
 		if kind == collection.Stream && !tree.IsStreamEntry(item) {
@@ -136,11 +136,11 @@ func (s *summary) addItems(kind string, read func(take func(tree.Item)) (meta st
 		s.size /= 2
 	}
 	groups.add(meta)
-	s.kind, s.content, s.groups = kind, content.Sum64(), groups.Sum64()
+	s.kind, s.contentHash, s.groupsHash = kind, content.Sum64(), groups.Sum64()
 	return err
 }
 
-func (s *summary) addAttributes(line *api.BatchLine, contentType string) error {
+func (s *keySummary) addAttributes(line *api.BatchLine, contentType string) error {
 	meta := map[string]string{}
 	for name, encoded := range line.MetaBase64 {
 		value, err := decode("", encoded)
@@ -157,10 +157,10 @@ func (s *summary) addAttributes(line *api.BatchLine, contentType string) error {
 	for _, name := range slices.Sorted(maps.Keys(meta)) {
 		d.add(name, meta[name])
 	}
-	s.attributes = d.Sum64()
+	s.attributesHash = d.Sum64()
 	switch ttl := strings.ToLower(strings.Trim(string(line.TTL), `"`)); {
 	case ttl != "" && ttl != "null" && ttl != api.NoTTL:
-		s.expires = relative
+		s.expires = relativeExpiry
 	case line.Expires != nil:
 		s.expires = max(line.Expires.UnixMilli(), 1)
 	}

@@ -18,28 +18,28 @@ import (
 
 // This file compares the lines that an import would store with the cluster. Only verdict says that both are equal.
 
-// Comparing describes one comparison. Its methods show each key that differs, and fail unless both sides are equal.
-type Comparing struct {
+// Comparison describes one comparison. Its methods show each key that differs, and fail unless both sides are equal.
+type Comparison struct {
 	*Import
 	Export func(ctx context.Context, prefixes []string, w io.Writer) error // writes the lines of the cluster's keys
 	Show   func(line []byte) error
 
-	left    omissions
-	written bool // the source has certainly changed meanwhile
+	omitted       omissionCounts
+	sourceChanged bool // the source has certainly changed meanwhile
 }
 
 // fileKeyName names all keys besides those that gateways store for their own work.
 func fileKeyName(key string) string {
-	if key >= ownkeys.First && key < ownkeys.End {
+	if key >= ownkeys.RangeStart && key < ownkeys.RangeEnd {
 		return ""
 	}
 	return records.KeyName(key)
 }
 
-// File compares a file, and closes it.
-func (c *Comparing) File(ctx context.Context, in *File) (err error) {
+// CompareFile compares a file, and closes it.
+func (c *Comparison) CompareFile(ctx context.Context, in *File) (err error) {
 	defer in.close()
-	file, err := records.Open(in, c.options(ctx, c.omit))
+	file, err := records.Open(in, c.options(ctx, c.recordOmission))
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -63,23 +63,23 @@ func (c *Comparing) File(ctx context.Context, in *File) (err error) {
 	if err := c.Export(ctx, []string{c.Prefix}, &sides.Cluster); err != nil {
 		return err
 	}
-	return c.verdict(ctx, sides)
+	return c.reportResult(ctx, sides)
 }
 
-// Redis compares a source. The source must stay the same until the cluster is read, too. If its counters cannot prove that, a second
+// CompareRedis compares a source. The source must stay the same until the cluster is read, too. If its counters cannot prove that, a second
 // reading must find the same keys as the first.
-func (c *Comparing) Redis(ctx context.Context, source *redis.Source) (err error) {
-	if err := c.prepare(ctx, source); err != nil {
+func (c *Comparison) CompareRedis(ctx context.Context, source *redis.Source) (err error) {
+	if err := c.prepareSource(ctx, source); err != nil {
 		return err
 	}
-	source.Current = true
-	sides := compare.New(source.Name)
+	source.RequireCurrent = true
+	sides := compare.New(source.SourceKeyName)
 	defer func() { err = errors.Join(err, sides.Close()) }()
-	first, err := c.read(ctx, source, "source", &sides.Source, c.omit)
+	first, err := c.readSource(ctx, source, "source", &sides.Source, c.recordOmission)
 	if err != nil {
 		return err
 	}
-	if first.keys == 0 && c.left.unfit.Load()+c.left.changing.Load() == 0 && len(source.Match) > 0 {
+	if first.keys == 0 && c.omitted.unfit.Load()+c.omitted.changing.Load() == 0 && len(source.Match) > 0 {
 		return errNoMatch
 	}
 	if err := c.Export(ctx, source.StoredPrefixes(), &sides.Cluster); err != nil {
@@ -89,34 +89,34 @@ func (c *Comparing) Redis(ctx context.Context, source *redis.Source) (err error)
 	if err != nil {
 		return err
 	}
-	c.written = max(change, first.change) == redis.Written
-	if change != redis.Unchanged && !c.written {
-		var left omissions
-		second, err := c.read(ctx, source, "source again", sides.Again(), left.naming(func(string) {}))
+	c.sourceChanged = max(change, first.change) == redis.Written
+	if change != redis.Unchanged && !c.sourceChanged {
+		var left omissionCounts
+		second, err := c.readSource(ctx, source, "source again", sides.RereadSide(), left.countAndWarn(func(string) {}))
 		if err != nil {
 			return err
 		}
-		c.written = second.change == redis.Written || left.changing.Load() > 0 || left.unfit.Load() > c.left.unfit.Load()
+		c.sourceChanged = second.change == redis.Written || left.changing.Load() > 0 || left.unfit.Load() > c.omitted.unfit.Load()
 	}
-	return c.verdict(ctx, sides)
+	return c.reportResult(ctx, sides)
 }
 
-// pass is the result of one reading of a source.
-type pass struct {
+// readResult is the result of one reading of a source.
+type readResult struct {
 	keys   int
 	end    redis.Position
 	change redis.Change
 }
 
-func (c *Comparing) read(ctx context.Context, source *redis.Source, name string, w io.Writer, omit func(records.Omission) error) (p pass, err error) {
+func (c *Comparison) readSource(ctx context.Context, source *redis.Source, name string, w io.Writer, omit func(records.Omission) error) (p readResult, err error) {
 	meter := c.NewMeter(name, 0)
 	p.change, err = source.Read(ctx, redis.Position{}, redis.Sink{
-		Omit: omit,
-		Record: func(r records.Record) error {
+		OnOmission: omit,
+		OnRecord: func(r records.Record) error {
 			_, err := w.Write(r.Text)
 			return err
 		},
-		Passed: func(keys int, at redis.Position) error {
+		OnProgress: func(keys int, at redis.Position) error {
 			p.keys, p.end = p.keys+keys, at
 			meter.Add(uint64(keys), 0)
 			return nil
@@ -126,26 +126,26 @@ func (c *Comparing) read(ctx context.Context, source *redis.Source, name string,
 	return p, err
 }
 
-// omit shows the omissions that make the comparison fail. The verdict has the number of the others.
-func (c *Comparing) omit(one records.Omission) error {
+// recordOmission shows the omissions that make the comparison fail. The verdict has the number of the others.
+func (c *Comparison) recordOmission(one records.Omission) error {
 	if one.Cause == records.Temporary || one.Cause == records.Unfit && c.SkipUnfit {
-		c.left.count(one)
+		c.omitted.count(one)
 		return nil
 	}
-	return c.left.listing(c.Show)(one)
+	return c.omitted.countAndList(c.Show)(one)
 }
 
-func (c *Comparing) verdict(ctx context.Context, sides *compare.Comparison) error {
-	r, err := sides.Finish(time.Now().Add(c.Target.Ahead(ctx)), c.Show)
+func (c *Comparison) reportResult(ctx context.Context, sides *compare.Comparison) error {
+	r, err := sides.Finish(time.Now().Add(c.Target.ClockOffset(ctx)), c.Show)
 	if err != nil {
 		return err
 	}
-	unfit, skipped := int(c.left.unfit.Load()), 0
+	unfit, skipped := int(c.omitted.unfit.Load()), 0
 	if c.SkipUnfit {
 		unfit, skipped = 0, unfit
 	}
 	switch {
-	case c.written || r.Changed > 0 || c.left.changing.Load() > 0:
+	case c.sourceChanged || r.Changed > 0 || c.omitted.changing.Load() > 0:
 		return errors.New("the source has changed during the comparison: stop its writers, import again, and repeat the comparison. " +
 			"CLIENT LIST shows the clients of the source")
 	case r.Different+r.Missing+r.Extra+unfit > 0:
@@ -159,7 +159,7 @@ func (c *Comparing) verdict(ctx context.Context, sides *compare.Comparison) erro
 		}
 	}
 	except(skipped, "item", " that would not fit")
-	except(int(c.left.temporary.Load()), "key", " with a lease or of a lock")
+	except(int(c.omitted.temporary.Load()), "key", " with a lease or of a lock")
 	except(r.Expired, "key", " that expired meanwhile")
 	text := "the source and the cluster are equal: " + wording.Plural(r.Equal, "key")
 	if len(exceptions) > 0 {

@@ -33,61 +33,61 @@ type Meter interface {
 
 func (i *Import) options(ctx context.Context, omit func(records.Omission) error) records.Options {
 	o := i.Options
-	o.MaxValue, o.Omit = func() (int, error) { return i.Target.MaxValue(ctx) }, omit
+	o.MaxValue, o.OnOmission = func() (int, error) { return i.Target.MaxValue(ctx) }, omit
 	return o
 }
 
 // Run stores the records of a file, and closes it.
 func (i *Import) Run(ctx context.Context, file *File) (err error) {
-	place := &file.progress
-	place.Options = i.Fingerprint
-	if err = place.load(ctx, i.Target, i.Notice); err == nil && place.path != "" && place.Records == 0 {
+	progress := &file.progress
+	progress.Options = i.Fingerprint
+	if err = progress.load(ctx, i.Target, i.Notice); err == nil && progress.path != "" && progress.Records == 0 {
 		err = i.checkExport(ctx, io.NewSectionReader(file.file, 0, file.size))
 	}
 	if err != nil {
 		file.close()
 		return err
 	}
-	var sum total
-	var left omissions
-	r := startReading(ctx, file, i.options(ctx, left.whileStoring(i.SkipUnfit, i.Notice)), place.Records)
+	var sum importStats
+	var omitted omissionCounts
+	r := startReading(ctx, file, i.options(ctx, omitted.warnOrFail(i.SkipUnfit, i.Notice)), progress.Records)
 	defer r.stop()
 	meter, read := i.NewMeter("", file.size), int64(0)
 	defer func() {
 		meter.End(err)
 		sum.report(i.Notice, err)
-		left.report(i.Notice)
+		omitted.report(i.Notice)
 	}()
 	for {
 		part, err := r.next(ctx)
 		if errors.Is(err, io.EOF) {
-			return place.remove()
+			return progress.remove()
 		}
 		if err != nil {
-			return place.keep(err)
+			return progress.saveAfterError(err)
 		}
-		s := sending{client: i.Target.Client, timeout: i.Target.Timeout, all: part.records, stored: make([]bool, len(part.records))}
+		s := batchSender{client: i.Target.Client, timeout: i.Target.Timeout, records: part.records, stored: make([]bool, len(part.records))}
 		err = s.send(ctx)
-		place.Records += uint64(s.before())
-		meter.Add(sum.count(&s), part.read-read)
-		read = part.read
+		progress.Records += uint64(s.storedPrefixLen())
+		meter.Add(sum.addBatch(&s), part.endOffset-read)
+		read = part.endOffset
 		if err != nil {
-			return place.keep(err)
+			return progress.saveAfterError(err)
 		}
-		place.saveSometimes(i.Notice)
+		progress.maybeSave(i.Notice)
 	}
 }
 
 // checkExport reads an export of another database to its end, so that nothing is stored if it is incomplete or does not fit.
 func (i *Import) checkExport(ctx context.Context, from io.Reader) error {
-	var found omissions
-	o := i.options(ctx, found.naming(i.Notice))
+	var found omissionCounts
+	o := i.options(ctx, found.countAndWarn(i.Notice))
 	o.Notice = func(string) {} // the import reads the file again
 	if i.SkipUnfit {
-		o.Omit = func(records.Omission) error { return nil }
+		o.OnOmission = func(records.Omission) error { return nil }
 	}
 	file, err := records.Open(from, o)
-	if err != nil || !file.Export {
+	if err != nil || !file.IsExport {
 		return nil //nolint:nilerr // the import gets the same error, after its notices
 	}
 	for err == nil && ctx.Err() == nil {
@@ -95,26 +95,26 @@ func (i *Import) checkExport(ctx context.Context, from io.Reader) error {
 	}
 	switch {
 	case errors.Is(err, io.EOF):
-		return found.verdict(i.SkipUnfit)
+		return found.unfitError(i.SkipUnfit)
 	case err == nil:
 		return exit.ErrInterrupted
 	}
 	return fmt.Errorf("%w; nothing was stored", err)
 }
 
-// Previewed is how many records Preview shows.
-const Previewed = 10
+// PreviewRecords is how many records Preview shows.
+const PreviewRecords = 10
 
 // Preview reads a whole file, and closes it. It says how the file is read, and shows its first records and all that an import
 // would leave out.
 func (i *Import) Preview(ctx context.Context, in *File, show func(text []byte) error) error {
 	defer in.close()
-	var found omissions
-	file, err := records.Open(in, i.options(ctx, found.listing(show)))
+	var found omissionCounts
+	file, err := records.Open(in, i.options(ctx, found.countAndList(show)))
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	for _, line := range file.About {
+	for _, line := range file.Description {
 		i.Notice(line)
 	}
 	var keys keySet
@@ -122,14 +122,14 @@ func (i *Import) Preview(ctx context.Context, in *File, show func(text []byte) e
 		r, err := file.Next()
 		if errors.Is(err, io.EOF) {
 			i.Notice(fmt.Sprintf("%d records with %d keys can be read; nothing was stored", all, keys.count))
-			return found.verdict(i.SkipUnfit)
+			return found.unfitError(i.SkipUnfit)
 		}
-		if err == nil && all < Previewed {
+		if err == nil && all < PreviewRecords {
 			err = show(r.Text)
 		}
 		if err != nil {
 			return err
 		}
-		keys.add(r.Key)
+		keys.add(r.KeyHash)
 	}
 }

@@ -15,14 +15,14 @@ import (
 )
 
 func TestRefusedRecordsAreNotStored(t *testing.T) {
-	s := sending{all: []records.Record{{Key: 1}, {Key: 2}, {Key: 2}, {Key: 1}}, stored: make([]bool, 4)}
-	again, refused, err := s.take([]int{0, 1, 2, 3}, []api.BatchAnswer{{Line: 2, Code: "value_too_large"}})
+	s := batchSender{records: []records.Record{{KeyHash: 1}, {KeyHash: 2}, {KeyHash: 2}, {KeyHash: 1}}, stored: make([]bool, 4)}
+	again, refused, err := s.applyResults([]int{0, 1, 2, 3}, []api.BatchAnswer{{Line: 2, Code: "value_too_large"}})
 	require.ErrorContains(t, err, "value_too_large")
 	require.Equal(t, 1, refused)
 	require.Empty(t, again)
 	require.Equal(t, []bool{true, false, true, true}, s.stored)
-	require.Equal(t, 1, s.before())
-	again, _, err = s.take([]int{2, 3}, []api.BatchAnswer{{Line: 3}})
+	require.Equal(t, 1, s.storedPrefixLen())
+	again, _, err = s.applyResults([]int{2, 3}, []api.BatchAnswer{{Line: 3}})
 	require.ErrorContains(t, err, "line 3 of 2")
 	require.Equal(t, []int{2, 3}, again, "an answer that makes no sense is no success")
 }
@@ -30,18 +30,18 @@ func TestRefusedRecordsAreNotStored(t *testing.T) {
 func TestKeySet(t *testing.T) {
 	k := keySet{}
 	for round := range 2 {
-		for i := range uint64(3 * firstSlots) {
+		for i := range uint64(3 * initialSlots) {
 			require.Equal(t, round == 0, k.add(i*i+1), i)
 		}
 	}
-	require.Equal(t, uint64(3*firstSlots), k.count)
+	require.Equal(t, uint64(3*initialSlots), k.count)
 }
 
 func TestProgressWithoutRoom(t *testing.T) {
 	var said []string
 	p := progressFile{path: filepath.Join(t.TempDir(), "none", "f.progress"), Records: 1, Cluster: "c1"}
 	for range 2 {
-		p.saveSometimes(func(text string) { said = append(said, text) })
+		p.maybeSave(func(text string) { said = append(said, text) })
 	}
 	require.Len(t, said, 1)
 	require.Contains(t, said[0], "starts at the first record")
@@ -58,7 +58,7 @@ func TestClockOfTheGatewayApplies(t *testing.T) {
 		require.NoError(t, err)
 		said := false
 		target := &Target{Client: client, Timeout: time.Minute, Notice: func(string) { said = true }}
-		require.InDelta(t, ahead.Minutes(), target.Ahead(t.Context()).Minutes(), 1)
+		require.InDelta(t, ahead.Minutes(), target.ClockOffset(t.Context()).Minutes(), 1)
 		require.Equal(t, ahead != 0, said)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// omissions counts what an import leaves out. The reading goroutine counts, and another one reports.
-type omissions struct{ unfit, temporary, changing atomic.Int64 }
+// omissionCounts counts what an import leaves out. The reading goroutine counts, and another one reports.
+type omissionCounts struct{ unfit, temporary, changing atomic.Int64 }
 
-func (o *omissions) count(one records.Omission) {
+func (o *omissionCounts) count(one records.Omission) {
 	switch one.Cause {
 	case records.Unfit:
 		o.unfit.Add(1)
@@ -22,32 +22,32 @@ func (o *omissions) count(one records.Omission) {
 	}
 }
 
-var labels = map[records.Cause]string{records.Unfit: "does not fit: ", records.Temporary: "skipped: ", records.Changing: "cannot be read: "}
+var causeLabels = map[records.OmissionCause]string{records.Unfit: "does not fit: ", records.Temporary: "skipped: ", records.Changing: "cannot be read: "}
 
 const unfitAdvice = "change the source, or import the rest with --skip-unfit"
 
-// naming returns the function that counts each omission, and names those that lose data.
-func (o *omissions) naming(say func(string)) func(records.Omission) error {
+// countAndWarn returns the function that counts each omission, and names those that lose data.
+func (o *omissionCounts) countAndWarn(notify func(string)) func(records.Omission) error {
 	return func(one records.Omission) error {
 		o.count(one)
 		if one.Cause != records.Temporary {
-			say(labels[one.Cause] + one.String())
+			notify(causeLabels[one.Cause] + one.String())
 		}
 		return nil
 	}
 }
 
-// listing returns the function that counts and shows each omission.
-func (o *omissions) listing(show func(text []byte) error) func(records.Omission) error {
+// countAndList returns the function that counts and shows each omission.
+func (o *omissionCounts) countAndList(show func(text []byte) error) func(records.Omission) error {
 	return func(one records.Omission) error {
 		o.count(one)
-		return show([]byte(labels[one.Cause] + one.String() + "\n"))
+		return show([]byte(causeLabels[one.Cause] + one.String() + "\n"))
 	}
 }
 
-// whileStoring is naming, but without skipUnfit, it stops at the first omission that does not fit.
-func (o *omissions) whileStoring(skipUnfit bool, say func(string)) func(records.Omission) error {
-	name := o.naming(say)
+// warnOrFail is naming, but without skipUnfit, it stops at the first omission that does not fit.
+func (o *omissionCounts) warnOrFail(skipUnfit bool, notify func(string)) func(records.Omission) error {
+	name := o.countAndWarn(notify)
 	return func(one records.Omission) error {
 		if one.Cause == records.Unfit && !skipUnfit {
 			return fmt.Errorf("%s: %s", one, unfitAdvice)
@@ -56,8 +56,8 @@ func (o *omissions) whileStoring(skipUnfit bool, say func(string)) func(records.
 	}
 }
 
-// verdict returns the result of a check that has stored nothing.
-func (o *omissions) verdict(skipUnfit bool) error {
+// unfitError returns the result of a check that has stored nothing.
+func (o *omissionCounts) unfitError(skipUnfit bool) error {
 	if n := o.unfit.Load(); n > 0 && !skipUnfit {
 		return fmt.Errorf("%s of the source would not fit, and nothing was stored: %s", wording.Plural(int(n), "item"), unfitAdvice)
 	}
@@ -65,11 +65,11 @@ func (o *omissions) verdict(skipUnfit bool) error {
 }
 
 // report says what was left out.
-func (o *omissions) report(say func(string)) {
+func (o *omissionCounts) report(notify func(string)) {
 	if n := o.temporary.Load(); n > 0 {
-		say(fmt.Sprintf("skipped %s with a lease or of a lock: their owners must create them again, and --dry-run lists them", wording.Plural(int(n), "key")))
+		notify(fmt.Sprintf("skipped %s with a lease or of a lock: their owners must create them again, and --dry-run lists them", wording.Plural(int(n), "key")))
 	}
 	if n := o.unfit.Load(); n > 0 {
-		say(fmt.Sprintf("skipped %s that would not fit", wording.Plural(int(n), "item")))
+		notify(fmt.Sprintf("skipped %s that would not fit", wording.Plural(int(n), "item")))
 	}
 }

@@ -16,7 +16,7 @@ import (
 type progressFile struct {
 	path     string
 	exists   bool
-	saved    time.Time
+	lastSave time.Time
 	Records  uint64    `json:"records"`
 	Size     int64     `json:"size"`
 	Modified time.Time `json:"modified"`
@@ -32,7 +32,7 @@ type progressFile struct {
 
 // load continues where an earlier run has stopped. If the file, the options or the cluster have changed since, the import
 // starts at the first record: storing a value twice does no harm.
-func (p *progressFile) load(ctx context.Context, t *Target, say func(string)) error {
+func (p *progressFile) load(ctx context.Context, t *Target, notify func(string)) error {
 	if p.path == "" {
 		return nil
 	}
@@ -57,27 +57,27 @@ func (p *progressFile) load(ctx context.Context, t *Target, say func(string)) er
 	case old.Size != p.Size || !old.Modified.Equal(p.Modified) || old.Options != p.Options:
 	case old.MaxValue != p.MaxValue && old.MaxValue != 0: // earlier releases did not note it
 	case p.Cluster == "" || old.Cluster != p.Cluster:
-		say("importing all records, because " + p.path + " is not of this cluster")
+		notify("importing all records, because " + p.path + " is not of this cluster")
 	default:
 		p.Records, p.Position, p.Unfit, p.Changing = old.Records, old.Position, old.Unfit, old.Changing
-		say(fmt.Sprintf("continuing after %d records, as %s says", p.Records, p.path))
+		notify(fmt.Sprintf("continuing after %d records, as %s says", p.Records, p.path))
 	}
 	return nil
 }
 
-// saveSometimes saves at most once a second. If there is no place for the file, the import continues without it.
-func (p *progressFile) saveSometimes(say func(string)) {
-	if time.Since(p.saved) <= time.Second {
+// maybeSave saves at most once a second. If there is no place for the file, the import continues without it.
+func (p *progressFile) maybeSave(notify func(string)) {
+	if time.Since(p.lastSave) <= time.Second {
 		return
 	}
 	if err := p.save(); err != nil {
-		say(fmt.Sprintf("after an interruption, the import starts at the first record: %v", err))
+		notify(fmt.Sprintf("after an interruption, the import starts at the first record: %v", err))
 		p.path = ""
 	}
 }
 
-// keep saves the progress after an error, and returns that error.
-func (p *progressFile) keep(err error) error {
+// saveAfterError saves the progress after an error, and returns that error.
+func (p *progressFile) saveAfterError(err error) error {
 	if serr := p.save(); serr != nil {
 		return fmt.Errorf("%w (the next run starts at the first record: %w)", err, serr)
 	}
@@ -88,7 +88,7 @@ func (p *progressFile) save() error {
 	if p.path == "" || p.Records == 0 || p.Cluster == "" {
 		return nil
 	}
-	p.saved = time.Now()
+	p.lastSave = time.Now()
 	text, err := json.Marshal(p)
 	if err == nil {
 		err = durable.WriteFile(p.path, text, 0o600)

@@ -11,8 +11,8 @@ import (
 
 // Bounds of one request.
 const (
-	RequestRecords = 4000
-	requestBytes   = 1 << 20
+	MaxRequestRecords = 4000
+	maxRequestBytes   = 1 << 20
 )
 
 // File is the file that is imported.
@@ -51,14 +51,14 @@ func (f *File) close() {
 	}
 }
 
-// counted counts the bytes that are read.
-type counted struct {
+// countingReader counts the bytes that are read.
+type countingReader struct {
 	io.Reader
 	n int64
 }
 
 // Read implements io.Reader.
-func (c *counted) Read(p []byte) (int, error) {
+func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.Reader.Read(p)
 	c.n += int64(n)
 	return n, err
@@ -66,33 +66,33 @@ func (c *counted) Read(p []byte) (int, error) {
 
 // chunk is what one request stores.
 type chunk struct {
-	records []records.Record
-	read    int64 // bytes of the file up to its end
-	err     error // why there is no other chunk; io.EOF after the last
+	records   []records.Record
+	endOffset int64 // bytes of the file up to its end
+	err       error // why there is no other chunk; io.EOF after the last
 }
 
-// reader reads the next chunk while the one before it is stored.
-type reader struct {
-	chunks chan chunk
-	cancel context.CancelFunc
-	ended  error // that the last chunk had
-	waits  bool  // reading always ends soon, so stop may wait for it
+// chunkReader reads the next chunk while the one before it is stored.
+type chunkReader struct {
+	chunks     chan chunk
+	cancel     context.CancelFunc
+	finalErr   error // that the last chunk had
+	waitOnStop bool  // reading always ends soon, so stop may wait for it
 }
 
 // startReading reads the records after the first skip ones.
-func startReading(ctx context.Context, file *File, o records.Options, skip uint64) *reader {
+func startReading(ctx context.Context, file *File, o records.Options, skip uint64) *chunkReader {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &reader{chunks: make(chan chunk, 1), cancel: cancel, waits: file.progress.path != ""}
+	r := &chunkReader{chunks: make(chan chunk, 1), cancel: cancel, waitOnStop: file.progress.path != ""}
 	go func() {
 		defer close(r.chunks)
 		defer file.close()
-		source := &counted{Reader: file}
+		source := &countingReader{Reader: file}
 		from, err := records.Open(source, o)
 		part := chunk{err: exit.With(exit.Usage, err)}
 		for {
 			if err == nil {
 				part = readChunk(from, &skip)
-				part.read, err = source.n, part.err
+				part.endOffset, err = source.n, part.err
 			}
 			select {
 			case r.chunks <- part:
@@ -110,7 +110,7 @@ func startReading(ctx context.Context, file *File, o records.Options, skip uint6
 // readChunk reads the records of one request, without those to skip.
 func readChunk(from *records.File, skip *uint64) (part chunk) {
 	size := 0
-	for n := 0; n < RequestRecords && size < requestBytes; n++ {
+	for n := 0; n < MaxRequestRecords && size < maxRequestBytes; n++ {
 		record, err := from.Next()
 		if err != nil {
 			part.err = err
@@ -127,16 +127,16 @@ func readChunk(from *records.File, skip *uint64) (part chunk) {
 }
 
 // next returns the next chunk. It returns the records before one that cannot be read, and the error afterwards.
-func (r *reader) next(ctx context.Context) (chunk, error) {
-	if r.ended != nil {
-		return chunk{}, r.ended
+func (r *chunkReader) next(ctx context.Context) (chunk, error) {
+	if r.finalErr != nil {
+		return chunk{}, r.finalErr
 	}
 	select {
 	case part, more := <-r.chunks:
 		if !more {
 			return part, ctx.Err()
 		}
-		r.ended = part.err
+		r.finalErr = part.err
 		if part.err != nil && len(part.records) == 0 {
 			return part, part.err
 		}
@@ -147,9 +147,9 @@ func (r *reader) next(ctx context.Context) (chunk, error) {
 }
 
 // stop ends the reading. A pipe or terminal may block it forever, and then the end of the process does it.
-func (r *reader) stop() {
+func (r *chunkReader) stop() {
 	r.cancel()
-	for r.waits {
+	for r.waitOnStop {
 		if _, more := <-r.chunks; !more {
 			return
 		}

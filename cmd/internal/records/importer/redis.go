@@ -21,45 +21,45 @@ import (
 // RunRedis stores the keys of a source. Unless it resumes or may skip keys, it first checks that all of them fit. If the source
 // has changed meanwhile, it shows that as its result.
 func (i *Import) RunRedis(ctx context.Context, source *redis.Source, show func(text []byte) error) (err error) {
-	if err := i.prepare(ctx, source); err != nil {
+	if err := i.prepareSource(ctx, source); err != nil {
 		return err
 	}
-	place := &progressFile{path: progressPath(source.Address), Options: i.Fingerprint}
-	if err := place.load(ctx, i.Target, i.Notice); err != nil {
+	progress := &progressFile{path: progressPath(source.Address), Options: i.Fingerprint}
+	if err := progress.load(ctx, i.Target, i.Notice); err != nil {
 		return err
 	}
-	if place.Records == 0 && !i.SkipUnfit {
-		var found omissions
-		if _, err := i.checkRedis(ctx, source, found.naming(i.Notice)); err != nil {
+	if progress.Records == 0 && !i.SkipUnfit {
+		var found omissionCounts
+		if _, err := i.checkRedis(ctx, source, found.countAndWarn(i.Notice)); err != nil {
 			return err
 		}
-		if err := found.verdict(false); err != nil {
+		if err := found.unfitError(false); err != nil {
 			return err
 		}
 	}
-	c := &copying{Import: i, source: source, place: place, from: place.Position, meter: i.NewMeter("", 0)}
-	c.left.unfit.Store(place.Unfit)
-	c.left.changing.Store(place.Changing)
+	c := &redisCopier{Import: i, source: source, progress: progress, startPosition: progress.Position, meter: i.NewMeter("", 0)}
+	c.omitted.unfit.Store(progress.Unfit)
+	c.omitted.changing.Store(progress.Changing)
 	err = c.run(ctx)
 	if ctx.Err() != nil {
 		err = exit.ErrInterrupted
 	}
 	err = cmp.Or(err, c.readErr)
 	c.meter.End(err)
-	c.left.report(i.Notice)
+	c.omitted.report(i.Notice)
 	if err != nil {
-		return place.keep(err)
+		return progress.saveAfterError(err)
 	}
-	if err := place.remove(); err != nil { // the next run must read all keys again
+	if err := progress.remove(); err != nil { // the next run must read all keys again
 		return err
 	}
-	switch changing := c.left.changing.Load(); {
+	switch changing := c.omitted.changing.Load(); {
 	case changing > 0:
 		return fmt.Errorf("the copy lacks %s that changed during each reading: stop the writers of the source, and import again",
 			wording.Plural(int(changing), "key"))
-	case place.Records == 0 && c.left.unfit.Load() == 0 && len(source.Match) > 0:
+	case progress.Records == 0 && c.omitted.unfit.Load() == 0 && len(source.Match) > 0:
 		return errNoMatch
-	case c.change != redis.Unchanged:
+	case c.sourceChange != redis.Unchanged:
 		return show([]byte("the source may have changed during the import: stop its writers, import again, and check the copy with --compare\n"))
 	}
 	return nil
@@ -72,22 +72,22 @@ func progressPath(a redis.Address) string {
 	return "redis-" + strings.NewReplacer(":", "-", "/", "-", "[", "", "]", "").Replace(a.String()) + ".progress"
 }
 
-// prepare gives the source the limits and the clock of the cluster.
-func (i *Import) prepare(ctx context.Context, source *redis.Source) (err error) {
+// prepareSource gives the source the limits and the clock of the cluster.
+func (i *Import) prepareSource(ctx context.Context, source *redis.Source) (err error) {
 	if source.MaxValue, err = i.Target.MaxValue(ctx); err != nil {
 		return err
 	}
-	if level := i.Target.known.Level; level != nil && level.Level < ring.TreeLevel {
+	if level := i.Target.cachedCluster.Level; level != nil && level.Level < ring.TreeLevel {
 		return fmt.Errorf("an import from Redis needs cluster level %d: once all members run this release, run 'kring level raise'", ring.TreeLevel)
 	}
-	source.ClusterAhead = i.Target.Ahead(ctx)
+	source.ClusterClockOffset = i.Target.ClockOffset(ctx)
 	return nil
 }
 
 // checkRedis passes all that does not fit to omit, and returns the number of the other keys.
 func (i *Import) checkRedis(ctx context.Context, source *redis.Source, omit func(records.Omission) error) (keys int, err error) {
 	meter := i.NewMeter("checked", 0)
-	_, err = source.Read(ctx, redis.Position{}, redis.Sink{Omit: omit, Passed: func(n int, _ redis.Position) error {
+	_, err = source.Read(ctx, redis.Position{}, redis.Sink{OnOmission: omit, OnProgress: func(n int, _ redis.Position) error {
 		keys += n
 		meter.Add(uint64(n), 0)
 		return nil
@@ -98,11 +98,11 @@ func (i *Import) checkRedis(ctx context.Context, source *redis.Source, omit func
 
 // PreviewRedis reads a whole source, and shows all that does not fit.
 func (i *Import) PreviewRedis(ctx context.Context, source *redis.Source, show func(text []byte) error) error {
-	if err := i.prepare(ctx, source); err != nil {
+	if err := i.prepareSource(ctx, source); err != nil {
 		return err
 	}
-	var found omissions
-	keys, err := i.checkRedis(ctx, source, found.listing(show))
+	var found omissionCounts
+	keys, err := i.checkRedis(ctx, source, found.countAndList(show))
 	if err != nil {
 		return err
 	}
@@ -110,41 +110,41 @@ func (i *Import) PreviewRedis(ctx context.Context, source *redis.Source, show fu
 		return errNoMatch
 	}
 	i.Notice(wording.Plural(keys, "key") + " would fit; nothing was stored")
-	return found.verdict(i.SkipUnfit)
+	return found.unfitError(i.SkipUnfit)
 }
 
-// requestsAtOnce keeps the gateway busy while the last lines of a request wait for their disks.
-const requestsAtOnce = 4
+// maxConcurrentRequests keeps the gateway busy while the last lines of a request wait for their disks.
+const maxConcurrentRequests = 4
 
-// copying stores the records of a source in several requests at once.
-type copying struct {
+// redisCopier stores the records of a source in several requests at once.
+type redisCopier struct {
 	*Import
-	source *redis.Source
-	from   redis.Position
-	place  *progressFile
-	meter  Meter
-	left   omissions
+	source        *redis.Source
+	startPosition redis.Position
+	progress      *progressFile
+	meter         Meter
+	omitted       omissionCounts
 
 	// Results of the reading.
-	change  redis.Change
-	readErr error
+	sourceChange redis.Change
+	readErr      error
 }
 
 // request is the records of one request, and what is done once they and all earlier ones are stored.
 type request struct {
-	records         []records.Record
-	bytes           int
-	keys            uint64
-	parts           bool            // a collection continues in the next request, or from the last one
-	reached         *redis.Position // nil: the position has not advanced
-	unfit, changing int64           // omissions up to reached
-	err             error
+	records            []records.Record
+	bytes              int
+	keys               uint64
+	hasCollectionParts bool            // a collection continues in the next request, or from the last one
+	endPosition        *redis.Position // nil: the position has not advanced
+	unfit, changing    int64           // omissions up to reached
+	err                error
 }
 
 var errStopped = errors.New("a request has failed")
 
 // run copies until the source ends or a request fails. A failure also ends the reading, because the next request may be hours away.
-func (c *copying) run(ctx context.Context) error {
+func (c *redisCopier) run(ctx context.Context) error {
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	deliver := func(r *request) error {
@@ -152,57 +152,57 @@ func (c *copying) run(ctx context.Context) error {
 			stop()
 			return r.err
 		}
-		c.note(r)
+		c.recordProgress(r)
 		return nil
 	}
-	limit := inorder.Limit{Tasks: requestsAtOnce, Bytes: requestsAtOnce * requestBytes}
+	limit := inorder.Limit{Tasks: maxConcurrentRequests, Bytes: maxConcurrentRequests * maxRequestBytes}
 	return inorder.Run(ctx, limit, c.tasks(reading), deliver, func() error { return nil })
 }
 
 // tasks reads the source, and yields a task for each request.
-func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
+func (c *redisCopier) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
 	return func(yield func(inorder.Task[*request]) bool) {
 		next, number := &request{}, 0
 		send := func() error {
 			r := next
 			number++
 			task := inorder.Task[*request]{Key: strconv.Itoa(number), Bytes: int64(r.bytes), Run: func(ctx context.Context) *request {
-				s := sending{client: c.Target.Client, timeout: c.Target.Timeout, all: r.records, stored: make([]bool, len(r.records))}
+				s := batchSender{client: c.Target.Client, timeout: c.Target.Timeout, records: r.records, stored: make([]bool, len(r.records))}
 				r.err = s.send(ctx)
 				return r
 			}}
-			if r.parts {
+			if r.hasCollectionParts {
 				task.Key = "parts" // these requests run in their order
 			}
-			next = &request{parts: len(r.records) > 0 && rest.IsEarlyPart(r.records[len(r.records)-1].Text)}
+			next = &request{hasCollectionParts: len(r.records) > 0 && rest.IsNonFinalPart(r.records[len(r.records)-1].Text)}
 			if !yield(task) {
 				return errStopped
 			}
 			return nil
 		}
-		c.change, c.readErr = c.source.Read(ctx, c.from, redis.Sink{
-			Omit: c.left.whileStoring(c.SkipUnfit, c.Notice),
-			Record: func(r records.Record) error {
+		c.sourceChange, c.readErr = c.source.Read(ctx, c.startPosition, redis.Sink{
+			OnOmission: c.omitted.warnOrFail(c.SkipUnfit, c.Notice),
+			OnRecord: func(r records.Record) error {
 				next.records, next.bytes = append(next.records, r), next.bytes+len(r.Text)
-				next.parts = next.parts || rest.IsEarlyPart(r.Text)
-				if next.bytes < requestBytes {
+				next.hasCollectionParts = next.hasCollectionParts || rest.IsNonFinalPart(r.Text)
+				if next.bytes < maxRequestBytes {
 					return nil
 				}
 				return send()
 			},
-			Passed: func(keys int, at redis.Position) error {
-				next.keys, next.reached, next.unfit, next.changing = uint64(keys), &at, c.left.unfit.Load(), c.left.changing.Load()
+			OnProgress: func(keys int, at redis.Position) error {
+				next.keys, next.endPosition, next.unfit, next.changing = uint64(keys), &at, c.omitted.unfit.Load(), c.omitted.changing.Load()
 				return send()
 			},
 		})
 	}
 }
 
-// note records the progress of a request that is stored.
-func (c *copying) note(r *request) {
+// recordProgress records the progress of a request that is stored.
+func (c *redisCopier) recordProgress(r *request) {
 	c.meter.Add(r.keys, int64(r.bytes))
-	if r.reached != nil {
-		c.place.Records, c.place.Position, c.place.Unfit, c.place.Changing = c.place.Records+r.keys, *r.reached, r.unfit, r.changing
-		c.place.saveSometimes(c.Notice)
+	if r.endPosition != nil {
+		c.progress.Records, c.progress.Position, c.progress.Unfit, c.progress.Changing = c.progress.Records+r.keys, *r.endPosition, r.unfit, r.changing
+		c.progress.maybeSave(c.Notice)
 	}
 }

@@ -14,28 +14,28 @@ import (
 	"github.com/kringdb/kring/internal/progress"
 )
 
-// sending stores the records of one chunk. It repeats those that fail for a time, so that the records of one key still take
+// batchSender stores the records of one chunk. It repeats those that fail for a time, so that the records of one key still take
 // effect in their order.
-type sending struct {
-	client  *rest.Client
-	timeout time.Duration
-	all     []records.Record
-	stored  []bool // by position in all; also true for a record that a later one of its key has replaced
-	refused int
+type batchSender struct {
+	client       *rest.Client
+	timeout      time.Duration
+	records      []records.Record
+	stored       []bool // by position in all; also true for a record that a later one of its key has replaced
+	refusedCount int
 }
 
-// before returns how many records are stored before the first that is not.
-func (s *sending) before() int {
+// storedPrefixLen returns how many records are stored before the first that is not.
+func (s *batchSender) storedPrefixLen() int {
 	if i := slices.Index(s.stored, false); i >= 0 {
 		return i
 	}
-	return len(s.all)
+	return len(s.records)
 }
 
 // send sends all records. After one that is refused, it still stores those before it.
-func (s *sending) send(ctx context.Context) error {
-	retries := rest.NewPatience(s.timeout)
-	left := make([]int, len(s.all)) // positions in all
+func (s *batchSender) send(ctx context.Context) error {
+	retries := rest.NewRetrier(s.timeout)
+	left := make([]int, len(s.records)) // positions in all
 	for i := range left {
 		left[i] = i
 	}
@@ -44,10 +44,10 @@ func (s *sending) send(ctx context.Context) error {
 	for len(left) > 0 {
 		lines = lines[:0]
 		for _, i := range left {
-			lines = append(lines, s.all[i].Text...)
+			lines = append(lines, s.records[i].Text...)
 		}
 		call, cancel := progress.WithTimeout(ctx, s.timeout)
-		failures, err := s.client.BatchFailures(call, lines)
+		failures, err := s.client.SendBatch(call, lines)
 		cancel()
 		var p *rest.Problem
 		switch {
@@ -55,15 +55,15 @@ func (s *sending) send(ctx context.Context) error {
 			return errors.Join(refusal, err)
 		case err == nil:
 			if len(failures) < len(left) {
-				retries.Worked()
+				retries.RecordSuccess()
 			}
 			var refused int
-			if left, refused, err = s.take(left, failures); refused >= 0 {
+			if left, refused, err = s.applyResults(left, failures); refused >= 0 {
 				refusal, err = err, nil
 				left = slices.DeleteFunc(left, func(i int) bool { return i > refused })
 			}
 		}
-		if len(left) > 0 && !retries.Again(ctx) {
+		if len(left) > 0 && !retries.WaitForRetry(ctx) {
 			if ctx.Err() != nil {
 				err = exit.ErrInterrupted
 			}
@@ -73,9 +73,9 @@ func (s *sending) send(ctx context.Context) error {
 	return refusal
 }
 
-// take notes which of the sent records are stored, and returns those to send again. refused is the position of the first
+// applyResults notes which of the sent records are stored, and returns those to send again. refused is the position of the first
 // record that no repeat can store, or -1. The error is that of the first failure, or of the refused record.
-func (s *sending) take(sent []int, failures []api.BatchAnswer) (again []int, refused int, err error) {
+func (s *batchSender) applyResults(sent []int, failures []api.BatchAnswer) (again []int, refused int, err error) {
 	refused = -1
 	if len(failures) == 0 {
 		for _, i := range sent {
@@ -92,14 +92,14 @@ func (s *sending) take(sent []int, failures []api.BatchAnswer) (again []int, ref
 		}
 		at := sent[a.Line-1]
 		failed[at] = true
-		why := fmt.Errorf("%s: %s (%s)", s.all[at].Place(), a.Error, a.Code)
+		why := fmt.Errorf("%s: %s (%s)", s.records[at].Location(), a.Error, a.Code)
 		if a.Outcome == "unknown" {
-			if _, known := unsure[s.all[at].Key]; !known {
-				unsure[s.all[at].Key] = at
+			if _, known := unsure[s.records[at].KeyHash]; !known {
+				unsure[s.records[at].KeyHash] = at
 			}
 		} else if !a.Retryable {
 			denied[at] = true
-			s.refused++
+			s.refusedCount++
 			if refused < 0 {
 				refused, err = at, why
 			}
@@ -111,11 +111,11 @@ func (s *sending) take(sent []int, failures []api.BatchAnswer) (again []int, ref
 	newest := make(map[uint64]int, len(sent)) // by key: the last record that is stored
 	for _, i := range sent {
 		if !failed[i] {
-			newest[s.all[i].Key] = i
+			newest[s.records[i].KeyHash] = i
 		}
 	}
 	for _, i := range sent {
-		key := s.all[i].Key
+		key := s.records[i].KeyHash
 		first, doubt := unsure[key]
 		last, found := newest[key]
 		switch {

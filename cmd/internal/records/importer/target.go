@@ -24,32 +24,32 @@ type Target struct {
 	// Optional says that the work needs no cluster. If no gateway answers at once, the defaults then apply.
 	Optional bool
 
-	known   *api.Cluster
-	refusal error // why known is empty
-	ahead   *time.Duration
-	assumed bool // the user knows that the default applies
+	cachedCluster      *api.Cluster
+	clusterErr         error // why known is empty
+	clockOffset        *time.Duration
+	warnedDefaultLimit bool // the user knows that the default applies
 }
 
 // cluster returns the state of the cluster. It is empty if the gateway refuses to tell it. It waits while gateways fail.
 func (t *Target) cluster(ctx context.Context) (*api.Cluster, error) {
-	for retries := rest.NewPatience(t.Timeout); t.known == nil; {
+	for retries := rest.NewRetrier(t.Timeout); t.cachedCluster == nil; {
 		call, cancel := context.WithTimeout(ctx, t.Timeout)
 		cluster, err := t.Client.Cluster(call)
 		cancel()
 		var p *rest.Problem
 		switch {
 		case err == nil:
-			t.known = cluster
+			t.cachedCluster = cluster
 		case ctx.Err() == nil && t.Optional, errors.As(err, &p) && !p.Retryable:
-			t.known, t.refusal = &api.Cluster{}, err
-		case !retries.Again(ctx):
+			t.cachedCluster, t.clusterErr = &api.Cluster{}, err
+		case !retries.WaitForRetry(ctx):
 			if ctx.Err() != nil {
 				err = exit.ErrInterrupted
 			}
 			return nil, err
 		}
 	}
-	return t.known, nil
+	return t.cachedCluster, nil
 }
 
 // MaxValue returns the size of the largest value that the gateway accepts.
@@ -58,21 +58,21 @@ func (t *Target) MaxValue(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if cluster.MaxValueBytes == 0 && !t.assumed {
-		t.assumed = true
-		why := cmp.Or(t.refusal, errors.New("it runs an older release"))
+	if cluster.MaxValueBytes == 0 && !t.warnedDefaultLimit {
+		t.warnedDefaultLimit = true
+		why := cmp.Or(t.clusterErr, errors.New("it runs an older release"))
 		t.Notice(fmt.Sprintf("assuming that values may have %d bytes, because the gateway has not told its limit: %v", defaultMaxValue, why))
 	}
 	return int(cmp.Or(cluster.MaxValueBytes, defaultMaxValue)), nil
 }
 
-// Ahead returns how far the gateway's clock is ahead of this machine's. The Date of an answer has whole seconds, so a difference of
+// ClockOffset returns how far the gateway's clock is ahead of this machine's. The Date of an answer has whole seconds, so a difference of
 // less than two counts as none. Without such an answer, the result is 0.
-func (t *Target) Ahead(ctx context.Context) time.Duration {
-	if t.ahead != nil {
-		return *t.ahead
+func (t *Target) ClockOffset(ctx context.Context) time.Duration {
+	if t.clockOffset != nil {
+		return *t.clockOffset
 	}
-	t.ahead = new(time.Duration)
+	t.clockOffset = new(time.Duration)
 	call, cancel := context.WithTimeout(ctx, t.Timeout)
 	defer cancel()
 	asked := time.Now()
@@ -87,8 +87,8 @@ func (t *Target) Ahead(ctx context.Context) time.Duration {
 	}
 	half := time.Since(asked) / 2
 	if ahead := date.Add(time.Second / 2).Sub(asked.Add(half)); ahead.Abs() > 3*time.Second/2+half {
-		*t.ahead = ahead
+		*t.clockOffset = ahead
 		t.Notice(fmt.Sprintf("the clocks of this machine and of the gateway differ by %s: the gateway's clock applies", ahead.Abs().Round(time.Second)))
 	}
-	return *t.ahead
+	return *t.clockOffset
 }

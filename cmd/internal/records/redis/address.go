@@ -20,13 +20,13 @@ type Address struct {
 	Database       int
 }
 
-// schemes says whether a scheme has TLS.
-var schemes = map[string]bool{"redis": false, "rediss": true, "valkey": false, "valkeys": true}
+// schemeUsesTLS says whether a scheme has TLS.
+var schemeUsesTLS = map[string]bool{"redis": false, "rediss": true, "valkey": false, "valkeys": true}
 
 // IsURL reports whether an argument names a source, and no file.
 func IsURL(text string) bool {
 	scheme, _, found := strings.Cut(text, "://")
-	_, known := schemes[strings.ToLower(scheme)]
+	_, known := schemeUsesTLS[strings.ToLower(scheme)]
 	return found && known
 }
 
@@ -40,7 +40,7 @@ func ParseURL(text string) (Address, error) {
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" {
 		return Address{}, errURL
 	}
-	a := Address{Host: u.Hostname(), Port: cmp.Or(u.Port(), "6379"), TLS: schemes[u.Scheme], User: u.User.Username(), Database: AllDatabases}
+	a := Address{Host: u.Hostname(), Port: cmp.Or(u.Port(), "6379"), TLS: schemeUsesTLS[u.Scheme], User: u.User.Username(), Database: AllDatabases}
 	a.Password, _ = u.User.Password()
 	if number := strings.TrimPrefix(u.Path, "/"); number != "" {
 		n, err := strconv.ParseUint(number, 10, 31)

@@ -36,6 +36,6 @@ func TestStoredKeysOfASource(t *testing.T) {
 		"p:a": {`key "p:a"`, ""}, ".redis/2/p:a": {`key "p:a" in database 2`, `key "a" in database 2`},
 		".redis/12/": {`key "" in database 12`, ""}, ".redis/cursors/1": {"", ""},
 	} {
-		require.Equal(t, want, [2]string{all.Name(stored), one.Name(stored)}, stored)
+		require.Equal(t, want, [2]string{all.SourceKeyName(stored), one.SourceKeyName(stored)}, stored)
 	}
 }

@@ -12,36 +12,36 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records/collection"
 )
 
-// write stores the collection that fill adds. If the source is only checked, fill gets nil.
-func (s *scan) write(k key, fill func(*collection.Writer) (meta string, expires time.Time, err error)) error {
+// writeCollection stores the collection that fill adds. If the source is only checked, fill gets nil.
+func (s *scan) writeCollection(k key, fill func(*collection.Writer) (meta string, expires time.Time, err error)) error {
 	var w *collection.Writer
-	if s.to.Record != nil {
-		w = collection.NewWriter(s.stored(k), k.kind, s.MaxValue, s.to.Record)
+	if s.sink.OnRecord != nil {
+		w = collection.NewWriter(s.storedKey(k), k.kind, s.MaxValue, s.sink.OnRecord)
 	}
 	meta, expires, err := fill(w)
 	if w == nil {
 		return err
 	}
 	if err == nil {
-		err = local(w.Finish(meta, expires))
+		err = wrapLocalError(w.Finish(meta, expires))
 	}
-	return cmp.Or(local(w.Close()), err)
+	return cmp.Or(wrapLocalError(w.Close()), err)
 }
 
-// add checks elements, and adds them unless w is nil.
-func (s *scan) add(ctx context.Context, w *collection.Writer, k key, texts []string) error {
-	if err := s.pace(ctx, len(texts)/collection.Width(k.kind)); err != nil {
+// addElements checks elements, and adds them unless w is nil.
+func (s *scan) addElements(ctx context.Context, w *collection.Writer, k key, texts []string) error {
+	if err := s.awaitRateLimit(ctx, len(texts)/collection.TextsPerElement(k.kind)); err != nil {
 		return err
 	}
 	for _, text := range texts {
 		if len(text) > s.MaxValue {
-			return unfit(records.TooLarge("an element", len(text), s.MaxValue))
+			return unfitError(records.TooLargeReason("an element", len(text), s.MaxValue))
 		}
 	}
 	if w == nil {
 		return nil
 	}
-	return local(w.Add(texts))
+	return wrapLocalError(w.Add(texts))
 }
 
 var scanCommands = map[string]string{collection.Hash: "hscan", collection.Set: "sscan", collection.SortedSet: "zscan"}
@@ -50,24 +50,24 @@ var scanCommands = map[string]string{collection.Hash: "hscan", collection.Set: "
 // the reading then begins again, with smaller pieces.
 func (s *scan) readLarge(ctx context.Context, k key) error {
 	const shrink = 8
-	for s.piece = s.mostAsked(); ; s.piece = max(s.piece/shrink, 1) {
-		err := s.write(k, func(w *collection.Writer) (meta string, expires time.Time, err error) {
-			err = s.guarded(ctx, k.name, func() (err error) {
-				meta, expires, err = s.readPieces(ctx, w, k)
+	for s.maxElements = s.batchSize(); ; s.maxElements = max(s.maxElements/shrink, 1) {
+		err := s.writeCollection(k, func(w *collection.Writer) (meta string, expires time.Time, err error) {
+			err = s.readIfUnchanged(ctx, k.name, func() (err error) {
+				meta, expires, err = s.readElements(ctx, w, k)
 				return err
 			})
 			return meta, expires, err
 		})
 		switch {
-		case !errors.Is(err, errAnswerTooLarge):
+		case !errors.Is(err, errReplyTooLarge):
 			return err
-		case s.piece == 1:
+		case s.maxElements == 1:
 			return s.errOversized()
 		}
 	}
 }
 
-func (s *scan) readPieces(ctx context.Context, w *collection.Writer, k key) (meta string, expires time.Time, err error) {
+func (s *scan) readElements(ctx context.Context, w *collection.Writer, k key) (meta string, expires time.Time, err error) {
 	switch k.kind {
 	case collection.Stream:
 		meta, err = s.readStream(ctx, w, k)
@@ -79,47 +79,47 @@ func (s *scan) readPieces(ctx context.Context, w *collection.Writer, k key) (met
 	if err != nil {
 		return "", time.Time{}, err
 	}
-	asked := s.now()
-	expires, err = s.expiry(s.do(ctx, s.askExpiry(k.name).Args()...), asked)
+	asked := s.clusterNow()
+	expires, err = s.parseExpiry(s.do(ctx, s.expiryCommand(k.name).Args()...), asked)
 	return meta, expires, err
 }
 
-// inPieces runs a command for count elements until take reports the end. It fits count to the size of the answers.
-func (s *scan) inPieces(ctx context.Context, ask func(count int) []any, take func(answer *redis.Cmd, count int) (end bool, err error)) error {
+// readInBatches runs a command for count elements until take reports the end. It fits count to the size of the answers.
+func (s *scan) readInBatches(ctx context.Context, ask func(count int) []any, take func(answer *redis.Cmd, count int) (end bool, err error)) error {
 	const firstCount, growth = 16, 4
-	for count := min(firstCount, s.piece); ; {
+	for count := min(firstCount, s.maxElements); ; {
 		answer := s.do(ctx, ask(count)...)
-		if errors.Is(answer.Err(), errAnswerTooLarge) {
-			s.piece = count
-			return errAnswerTooLarge
+		if errors.Is(answer.Err(), errReplyTooLarge) {
+			s.maxElements = count
+			return errReplyTooLarge
 		}
-		fitting := count * stepBytes / max(s.received, 1)
+		fitting := count * stepBytes / max(s.receivedBytes, 1)
 		if end, err := take(answer, count); end || err != nil {
 			return err
 		}
-		count = max(min(fitting, growth*count, s.piece), 1)
+		count = max(min(fitting, growth*count, s.maxElements), 1)
 	}
 }
 
 func (s *scan) readMembers(ctx context.Context, w *collection.Writer, k key) error {
 	cursor := "0"
-	return s.inPieces(ctx, func(count int) []any { return []any{scanCommands[k.kind], k.name, cursor, "count", count} },
+	return s.readInBatches(ctx, func(count int) []any { return []any{scanCommands[k.kind], k.name, cursor, "count", count} },
 		func(answer *redis.Cmd, _ int) (end bool, err error) {
 			var texts []string
-			if cursor, texts, err = scanAnswer(answer); err != nil {
+			if cursor, texts, err = parseScanReply(answer); err != nil {
 				return false, err
 			}
-			if len(texts)%collection.Width(k.kind) != 0 {
-				return false, errForm(answer)
+			if len(texts)%collection.TextsPerElement(k.kind) != 0 {
+				return false, malformedReplyError(answer)
 			}
-			outcomes, err := s.checkFields(ctx, []key{k}, [][]string{texts})
+			outcomes, err := s.checkFieldTTLs(ctx, []key{k}, [][]string{texts})
 			if err == nil {
 				err = outcomes[0]
 			}
 			if err != nil {
 				return false, err
 			}
-			return cursor == endCursor, s.add(ctx, w, k, texts)
+			return cursor == endCursor, s.addElements(ctx, w, k, texts)
 		})
 }
 
@@ -130,13 +130,13 @@ func (s *scan) readList(ctx context.Context, w *collection.Writer, k key) error 
 		return err
 	}
 	next := 0
-	return s.inPieces(ctx, func(count int) []any { return []any{"lrange", k.name, next, next + count - 1} },
+	return s.readInBatches(ctx, func(count int) []any { return []any{"lrange", k.name, next, next + count - 1} },
 		func(answer *redis.Cmd, count int) (end bool, err error) {
 			texts, err := answer.StringSlice()
 			if err != nil {
 				return false, err
 			}
 			next += len(texts)
-			return len(texts) < count || next >= length, s.add(ctx, w, k, texts)
+			return len(texts) < count || next >= length, s.addElements(ctx, w, k, texts)
 		})
 }

@@ -17,36 +17,36 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 )
 
-// leastAnswerLimit and answerFactor bound the answers to one pipeline: the larger of this many bytes, and of so many of the largest
+// minReplyLimit and replyLimitFactor bound the answers to one pipeline: the larger of this many bytes, and of so many of the largest
 // values. A scan with COUNT 1 can return a whole bucket of a hash table.
 const (
-	leastAnswerLimit = 24 << 20
-	answerFactor     = 8
+	minReplyLimit    = 24 << 20
+	replyLimitFactor = 8
 )
 
 var (
-	errAnswerTooLarge = errors.New("an answer of the source is too large")
-	errRestarted      = errors.New("the server has restarted")
+	errReplyTooLarge = errors.New("an answer of the source is too large")
+	errRestarted     = errors.New("the server has restarted")
 )
 
-// silence keeps the library from writing errors to standard error. It also returns them.
-var silence = sync.OnceFunc(logging.Disable)
+// disableLibraryLog keeps the library from writing errors to standard error. It also returns them.
+var disableLibraryLog = sync.OnceFunc(logging.Disable)
 
 // conn is the connection to one database of one server. It is for one goroutine. After an error, it connects again, but only to
 // the same process: the cursors of another one mean something else.
 type conn struct {
-	client *redis.Client
-	stop   func() bool
-	runID  *string // nil until the first connection
-	opened int     // number of connections so far
+	client        *redis.Client
+	stopAutoClose func() bool
+	runID         *string // nil until the first connection
+	connectCount  int     // number of connections so far
 
-	limit, received int // bytes of the current pipeline
+	maxReplyBytes, receivedBytes int // bytes of the current pipeline
 }
 
 // connect returns a connection. The first command opens it.
 func (s *Source) connect(ctx context.Context, address string, database int) *conn {
-	silence()
-	c := &conn{limit: max(leastAnswerLimit, answerFactor*s.MaxValue)}
+	disableLibraryLog()
+	c := &conn{maxReplyBytes: max(minReplyLimit, replyLimitFactor*s.MaxValue)}
 	c.client = redis.NewClient(&redis.Options{
 		Addr: address, DB: database, Username: s.User, Password: s.Password,
 		Protocol: 2, DisableIdentity: true, // all versions then answer in the same form
@@ -56,16 +56,16 @@ func (s *Source) connect(ctx context.Context, address string, database int) *con
 			if err != nil {
 				return nil, err
 			}
-			return &limited{socket, c, s.Timeout}, nil
+			return &limitedConn{socket, c, s.Timeout}, nil
 		},
-		OnConnect: c.checkProcess,
+		OnConnect: c.checkRunID,
 	})
-	c.stop = context.AfterFunc(ctx, func() { _ = c.client.Close() }) // ends a read that waits; only read
+	c.stopAutoClose = context.AfterFunc(ctx, func() { _ = c.client.Close() }) // ends a read that waits; only read
 	return c
 }
 
 func (c *conn) close() {
-	if c.stop() {
+	if c.stopAutoClose() {
 		_ = c.client.Close() // only read
 	}
 }
@@ -84,7 +84,7 @@ func (s *Source) dial(ctx context.Context, address string) (net.Conn, error) {
 	return socket, err
 }
 
-func (c *conn) checkProcess(ctx context.Context, opened *redis.Conn) error {
+func (c *conn) checkRunID(ctx context.Context, opened *redis.Conn) error {
 	text, err := opened.Info(ctx, "server").Result()
 	if err != nil {
 		return err
@@ -94,25 +94,25 @@ func (c *conn) checkProcess(ctx context.Context, opened *redis.Conn) error {
 		return errRestarted
 	}
 	c.runID = &id
-	c.opened++
+	c.connectCount++
 	return nil
 }
 
-// limited fails when the answers to a pipeline exceed the limit. Only an estimate says how large they will be.
-type limited struct {
+// limitedConn fails when the answers to a pipeline exceed the limit. Only an estimate says how large they will be.
+type limitedConn struct {
 	net.Conn
-	of      *conn
+	owner   *conn
 	timeout time.Duration // It restarts when data arrives, because the library has one deadline for a whole pipeline.
 }
 
 // Read implements io.Reader.
-func (l *limited) Read(p []byte) (int, error) {
+func (l *limitedConn) Read(p []byte) (int, error) {
 	const most = 1 << 20 // the library reads a whole string with one call
-	if l.of.received > l.of.limit {
-		return 0, errAnswerTooLarge
+	if l.owner.receivedBytes > l.owner.maxReplyBytes {
+		return 0, errReplyTooLarge
 	}
 	n, err := l.Conn.Read(p[:min(len(p), most)])
-	l.of.received += n
+	l.owner.receivedBytes += n
 	if err == nil && l.timeout > 0 {
 		err = l.SetReadDeadline(time.Now().Add(l.timeout))
 	}
@@ -127,10 +127,10 @@ func (c *conn) pipeline(ctx context.Context, commands ...*redis.Cmd) error {
 			return err
 		}
 	}
-	c.received = 0
+	c.receivedBytes = 0
 	_, err := p.Exec(ctx)
 	for _, command := range commands {
-		if command.Err() != nil && !refused(command.Err()) {
+		if command.Err() != nil && !isServerError(command.Err()) {
 			return command.Err()
 		}
 	}
@@ -151,13 +151,13 @@ func (c *conn) do(ctx context.Context, args ...any) *redis.Cmd {
 	return one
 }
 
-// knows reports whether the server has a command that needs arguments.
-func (c *conn) knows(ctx context.Context, name string) (bool, error) {
+// supportsCommand reports whether the server has a command that needs arguments.
+func (c *conn) supportsCommand(ctx context.Context, name string) (bool, error) {
 	err := c.do(ctx, name).Err()
-	if err != nil && (!refused(err) || temporary(err)) {
+	if err != nil && (!isServerError(err) || isTransient(err)) {
 		return false, err
 	}
-	return !unknown(err), nil
+	return !isUnknownCommand(err), nil
 }
 
 // parseInfo returns the fields of an answer to INFO.
@@ -171,31 +171,31 @@ func parseInfo(text string) info {
 	return fields
 }
 
-// refused reports whether err is an answer of the server.
-func refused(err error) bool {
+// isServerError reports whether err is an answer of the server.
+func isServerError(err error) bool {
 	_, ok := errors.AsType[redis.Error](err)
 	return ok
 }
 
-func unknown(err error) bool {
-	return refused(err) && strings.Contains(strings.ToLower(err.Error()), "unknown command")
+func isUnknownCommand(err error) bool {
+	return isServerError(err) && strings.Contains(strings.ToLower(err.Error()), "unknown command")
 }
 
-// passing begins the refusals that end without an operator: the server is not ready, or a slot has moved.
-var passing = []string{
+// transientErrorPrefixes begins the refusals that end without an operator: the server is not ready, or a slot has moved.
+var transientErrorPrefixes = []string{
 	"LOADING ", "BUSY ", "MASTERDOWN ", "max number of clients", "CLUSTERDOWN ", "TRYAGAIN ", "MOVED ", "ASK ",
 }
 
-// temporary reports whether another try may succeed.
-func temporary(err error) bool {
+// isTransient reports whether another try may succeed.
+func isTransient(err error) bool {
 	_, network := errors.AsType[net.Error](err)
 	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		slices.ContainsFunc([]error{errRestarted, errMoving, errLoading, errDemoted, errBehind}, func(e error) bool { return errors.Is(err, e) }) ||
-		slices.ContainsFunc(passing, func(word string) bool { return redis.HasErrorPrefix(err, word) })
+		slices.ContainsFunc([]error{errRestarted, errSlotsMoving, errLoading, errDemoted, errReplicaBehind}, func(e error) bool { return errors.Is(err, e) }) ||
+		slices.ContainsFunc(transientErrorPrefixes, func(word string) bool { return redis.HasErrorPrefix(err, word) })
 }
 
-// explain says that an error is one of the source, and what to do.
-func (s *Source) explain(err error) error {
+// explainError says that an error is one of the source, and what to do.
+func (s *Source) explainError(err error) error {
 	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
 	advice := ""
 	switch {
@@ -205,7 +205,7 @@ func (s *Source) explain(err error) error {
 		advice = ": the user needs ~* +@read +@connection +@transaction +info +cluster|slots +cluster|nodes +function|list"
 	case untrusted:
 		advice = ": name the authority of its certificate with --source-ca"
-	case s.reached || refused(err):
+	case s.everReached || isServerError(err):
 	case s.TLS: // a server that misses a client certificate may only close the connection
 		advice = ": check the address; for a port without TLS, write redis://; if the server wants a client certificate, give --source-cert"
 	default:

@@ -24,7 +24,7 @@ func TestTheTimeoutOfAnAnswerRunsOnlyInSilence(t *testing.T) {
 			}
 		}()
 		require.NoError(t, near.SetReadDeadline(time.Now().Add(timeout)))
-		answer, err := io.ReadAll(&limited{near, &conn{limit: 100}, timeout})
+		answer, err := io.ReadAll(&limitedConn{near, &conn{maxReplyBytes: 100}, timeout})
 		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 		require.Len(t, answer, 10)
 	})

@@ -12,28 +12,28 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records/collection"
 )
 
-// longestTTL is that of Kring. Redis accepts times that JSON cannot express.
-const longestTTL = 100 * 365 * 24 * time.Hour
+// maxTTL is that of Kring. Redis accepts times that JSON cannot express.
+const maxTTL = 100 * 365 * 24 * time.Hour
 
 // Answers to the commands for expiries.
 const (
-	never  = -1
-	absent = -2
+	ttlNone       = -1
+	ttlKeyMissing = -2
 )
 
 // clockTolerance is how far the clocks of the source and of Kring may be apart. It is below the tolerance of a comparison.
 const clockTolerance = time.Second
 
-// now returns the time on Kring's clock.
-func (s *Source) now() time.Time { return time.Now().Add(s.ClusterAhead) }
+// clusterNow returns the time on Kring's clock.
+func (s *Source) clusterNow() time.Time { return time.Now().Add(s.ClusterClockOffset) }
 
 // trustsExpiries reports whether a server tells the times of its expiries, and has the same clock as Kring. From any other server, a
 // key keeps its remaining time, which is less exact.
 func (s *Source) trustsExpiries(ctx context.Context, c *conn, address string) (bool, error) {
-	if known, err := c.knows(ctx, "pexpiretime"); !known {
+	if known, err := c.supportsCommand(ctx, "pexpiretime"); !known {
 		return false, err
 	}
-	asked := s.now()
+	asked := s.clusterNow()
 	server, err := c.info(ctx, "server") // TIME would need a further right
 	if err != nil {
 		return false, err
@@ -42,48 +42,48 @@ func (s *Source) trustsExpiries(ctx context.Context, c *conn, address string) (b
 	if err != nil {
 		return false, nil //nolint:nilerr // the server does not tell its time
 	}
-	late, early := asked.Sub(time.UnixMicro(micros)), time.UnixMicro(micros).Sub(s.now())
+	late, early := asked.Sub(time.UnixMicro(micros)), time.UnixMicro(micros).Sub(s.clusterNow())
 	apart := max(late, early)
-	if apart > clockTolerance && !s.said[address] {
-		s.said[address] = true
+	if apart > clockTolerance && !s.sentNotices[address] {
+		s.sentNotices[address] = true
 		s.Notice(fmt.Sprintf("the clock of %s is %s %s the cluster's: its keys keep their remaining times",
 			address, apart.Round(time.Second), map[bool]string{true: "behind", false: "ahead of"}[late > early]))
 	}
 	return apart <= clockTolerance, nil
 }
 
-func (s *scan) askExpiry(name string) *redis.Cmd {
-	if s.primary.expiryAt {
+func (s *scan) expiryCommand(name string) *redis.Cmd {
+	if s.primary.absoluteExpiries {
 		return command("pexpiretime", name)
 	}
 	return command("pttl", name)
 }
 
-// expiry returns the time in an answer to askExpiry, which was sent at asked.
-func (s *scan) expiry(answer *redis.Cmd, asked time.Time) (time.Time, error) {
+// parseExpiry returns the time in an answer to expiryCommand, which was sent at asked.
+func (s *scan) parseExpiry(answer *redis.Cmd, asked time.Time) (time.Time, error) {
 	millis, err := answer.Int64()
 	switch {
-	case err != nil, millis == never:
+	case err != nil, millis == ttlNone:
 		return time.Time{}, err
-	case millis == absent:
-		return time.Time{}, errGone
-	case s.primary.expiryAt:
+	case millis == ttlKeyMissing:
+		return time.Time{}, errKeyGone
+	case s.primary.absoluteExpiries:
 		millis -= asked.UnixMilli()
 	}
-	if millis > longestTTL.Milliseconds() {
-		s.sayOnce("some keys expire in more than 100 years: in Kring, they expire in 100 years")
+	if millis > maxTTL.Milliseconds() {
+		s.notifyOnce("some keys expire in more than 100 years: in Kring, they expire in 100 years")
 	}
-	return time.UnixMilli(asked.UnixMilli() + min(millis, longestTTL.Milliseconds())), nil
+	return time.UnixMilli(asked.UnixMilli() + min(millis, maxTTL.Milliseconds())), nil
 }
 
-const errFieldTTL = unfit("a field of the hash has a TTL, and Kring has TTLs only for whole keys")
+const errFieldTTL = unfitError("a field of the hash has a TTL, and Kring has TTLs only for whole keys")
 
-// checkFields returns an error for each hash in whose texts a field has a TTL, or no longer exists.
-func (s *scan) checkFields(ctx context.Context, keys []key, texts [][]string) ([]error, error) {
+// checkFieldTTLs returns an error for each hash in whose texts a field has a TTL, or no longer exists.
+func (s *scan) checkFieldTTLs(ctx context.Context, keys []key, texts [][]string) ([]error, error) {
 	var commands []*redis.Cmd
 	var asked []int
 	for i, k := range keys {
-		if s.primary.fieldTTLs && k.kind == collection.Hash && len(texts[i]) > 0 {
+		if s.primary.hasFieldTTLs && k.kind == collection.Hash && len(texts[i]) > 0 {
 			args := []any{"hpttl", k.name, "fields", len(texts[i]) / 2}
 			for pair := range slices.Chunk(texts[i], 2) {
 				args = append(args, pair[0])
@@ -101,8 +101,8 @@ func (s *scan) checkFields(ctx context.Context, keys []key, texts [][]string) ([
 			outcomes[i] = err
 		case slices.ContainsFunc(ttls, func(ttl int64) bool { return ttl >= 0 }):
 			outcomes[i] = errFieldTTL
-		case slices.Contains(ttls, absent): // it may have had a TTL
-			outcomes[i] = errChanged
+		case slices.Contains(ttls, ttlKeyMissing): // it may have had a TTL
+			outcomes[i] = errKeyChanged
 		}
 	}
 	return outcomes, nil

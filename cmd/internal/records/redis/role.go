@@ -24,11 +24,11 @@ func (i info) mode() string { return cmp.Or(i["redis_mode"], i["server_mode"]) }
 
 func (i info) isReplica() bool { return i["role"] == "slave" || i["role"] == "replica" }
 
-func (i info) primary() string { return net.JoinHostPort(i["master_host"], i["master_port"]) }
+func (i info) primaryAddress() string { return net.JoinHostPort(i["master_host"], i["master_port"]) }
 
-// errSentinel returns the error that names the primaries of a Sentinel.
-func errSentinel(ctx context.Context, c *conn) error {
-	var p parser
+// redisSentinelError returns the error that names the primaries of a Sentinel.
+func redisSentinelError(ctx context.Context, c *conn) error {
+	var p replyParser
 	var all []string
 	answer := c.do(ctx, "sentinel", "masters")
 	for _, one := range p.list(answer.Val(), 0) {
@@ -47,23 +47,23 @@ func checkLink(server info) error {
 		return nil
 	}
 	return fmt.Errorf("it is a replica without a link to its primary %s, so its keys may be old: give the address of the primary. "+
-		"If the primary is lost, promote the replica with REPLICAOF NO ONE", server.primary())
+		"If the primary is lost, promote the replica with REPLICAOF NO ONE", server.primaryAddress())
 }
 
-var errBehind = errors.New("it is a replica that lacks writes of its primary: stop the writers, or give the address of the primary")
+var errReplicaBehind = errors.New("it is a replica that lacks writes of its primary: stop the writers, or give the address of the primary")
 
-// longestChain bounds the replicas between a source and its primary. Replicas can form a circle.
-const longestChain = 8
+// maxReplicaChain bounds the replicas between a source and its primary. Replicas can form a circle.
+const maxReplicaChain = 8
 
-// confirm proves that a replica has all writes of its primary, and returns the primary's INFO. The replica's own word is not enough.
+// confirmReplicaCurrent proves that a replica has all writes of its primary, and returns the primary's INFO. The replica's own word is not enough.
 // Its link counts as up for a minute after the last packet, and also if it follows a replica without a link.
-func (s *Source) confirm(ctx context.Context, c *conn, replica info) (info, error) {
+func (s *Source) confirmReplicaCurrent(ctx context.Context, c *conn, replica info) (info, error) {
 	top := replica
 	for hops := 0; top.isReplica(); hops++ {
-		if hops == longestChain {
+		if hops == maxReplicaChain {
 			return nil, errors.New("it is a replica, and its chain of replicas leads to no primary: give the address of the primary")
 		}
-		address, above := top.primary(), s.connect(ctx, top.primary(), 0)
+		address, above := top.primaryAddress(), s.connect(ctx, top.primaryAddress(), 0)
 		var err error
 		top, err = above.info(ctx)
 		above.close()
@@ -82,7 +82,7 @@ func (s *Source) confirm(ctx context.Context, c *conn, replica info) (info, erro
 	written, err := strconv.ParseInt(top["master_repl_offset"], 10, 64)
 	applied, otherErr := strconv.ParseInt(replica["slave_repl_offset"], 10, 64)
 	if err != nil || otherErr != nil || replica["master_replid"] != top["master_replid"] || applied < written {
-		return nil, errBehind
+		return nil, errReplicaBehind
 	}
 	return top, nil
 }

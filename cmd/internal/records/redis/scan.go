@@ -20,20 +20,20 @@ import (
 // of its keys in a pipeline each.
 
 const (
-	mostAsked = 1000    // keys or elements in one command: about a millisecond of the source's time
-	stepBytes = 1 << 20 // the wanted size of the answers to one pipeline; the source holds them in its memory, too
+	maxBatchSize = 1000    // keys or elements in one command: about a millisecond of the source's time
+	stepBytes    = 1 << 20 // the wanted size of the answers to one pipeline; the source holds them in its memory, too
 )
 
-// mostAsked returns how many keys or elements one command may ask for. With a rate, that is the share of a tenth of a second.
-func (s *Source) mostAsked() int {
+// batchSize returns how many keys or elements one command may ask for. With a rate, that is the share of a tenth of a second.
+func (s *Source) batchSize() int {
 	if s.Rate == 0 {
-		return mostAsked
+		return maxBatchSize
 	}
-	return min(max(s.Rate/10, 1), mostAsked)
+	return min(max(s.Rate/10, 1), maxBatchSize)
 }
 
-// pace waits until the rate allows n keys or elements.
-func (s *Source) pace(ctx context.Context, n int) error {
+// awaitRateLimit waits until the rate allows n keys or elements.
+func (s *Source) awaitRateLimit(ctx context.Context, n int) error {
 	for ; s.limiter != nil && n > 0; n -= s.limiter.Burst() {
 		if err := s.limiter.WaitN(ctx, min(n, s.limiter.Burst())); err != nil {
 			return err
@@ -44,16 +44,16 @@ func (s *Source) pace(ctx context.Context, n int) error {
 
 // scan is the scan of one database.
 type scan struct {
-	*reading
+	*readRun
 	*conn
-	primary  *primary
-	database int
-	piece    int // most elements in one answer about the current key
+	primary     *primary
+	database    int
+	maxElements int // most elements in one answer about the current key
 
 	// Of the current step.
-	keys      int
-	omissions []records.Omission
-	changed   []string // keys that have changed during the current try
+	keysRead    int
+	omissions   []records.Omission
+	changedKeys []string // keys that have changed during the current try
 }
 
 // key is a key of a step.
@@ -71,56 +71,56 @@ var lengthCommands = map[string]string{
 	collection.Stream: "xlen",
 }
 
-// unfit says why a key does not fit.
-type unfit string
+// unfitError says why a key does not fit.
+type unfitError string
 
-func (u unfit) Error() string { return string(u) }
+func (u unfitError) Error() string { return string(u) }
 
-const errDatabase = unfit("Kring has the databases 0 to 15; SWAPDB moves the keys of the source to one of them")
+const errDatabase = unfitError("Kring has the databases 0 to 15; SWAPDB moves the keys of the source to one of them")
 
-func (r *reading) scan(ctx context.Context, p *primary, database int) error {
+func (r *readRun) scan(ctx context.Context, p *primary, database int) error {
 	id := p.scanID(database)
-	if database >= databases && len(r.Match) == 0 {
-		return r.pass(id, endCursor, 0, []records.Omission{{
-			What: fmt.Sprintf("database %d with %s", database, wording.Plural(int(p.keys[database]), "key")),
+	if database >= databaseCount && len(r.Match) == 0 {
+		return r.finishStep(id, endCursor, 0, []records.Omission{{
+			What: fmt.Sprintf("database %d with %s", database, wording.Plural(int(p.keyCounts[database]), "key")),
 			Why:  string(errDatabase),
 		}})
 	}
-	s := &scan{reading: r, conn: r.connect(ctx, p.address, database), primary: p, database: database}
+	s := &scan{readRun: r, conn: r.connect(ctx, p.address, database), primary: p, database: database}
 	defer s.close()
 	s.runID = &p.runID
-	for cursor := cmp.Or(r.at.Cursors[id], "0"); ; {
-		next, names, err := scanAnswer(s.do(ctx, "scan", cursor, "count", r.mostAsked()))
+	for cursor := cmp.Or(r.position.Cursors[id], "0"); ; {
+		next, names, err := parseScanReply(s.do(ctx, "scan", cursor, "count", r.batchSize()))
 		if err == nil {
-			err = s.step(ctx, names)
+			err = s.readKeysWithRetry(ctx, names)
 		}
 		if err == nil {
-			err = r.pass(id, next, s.keys, s.omissions)
+			err = r.finishStep(id, next, s.keysRead, s.omissions)
 		}
 		if err != nil || next == endCursor {
 			return err
 		}
-		cursor, s.keys, s.omissions = next, 0, nil
+		cursor, s.keysRead, s.omissions = next, 0, nil
 	}
 }
 
-// tries is how often a step reads a key that changes meanwhile.
-const tries = 3
+// maxReadAttempts is how often a step reads a key that changes meanwhile.
+const maxReadAttempts = 3
 
-func (s *scan) step(ctx context.Context, names []string) error {
-	if err := s.pace(ctx, len(names)); err != nil {
+func (s *scan) readKeysWithRetry(ctx context.Context, names []string) error {
+	if err := s.awaitRateLimit(ctx, len(names)); err != nil {
 		return err
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return !s.selects(name) })
-	for try := 0; try < tries && len(names) > 0; try++ {
+	names = slices.DeleteFunc(names, func(name string) bool { return !s.matchesKey(name) })
+	for try := 0; try < maxReadAttempts && len(names) > 0; try++ {
 		if err := s.readKeys(ctx, names); err != nil {
 			return err
 		}
-		names, s.changed = s.changed, nil
+		names, s.changedKeys = s.changedKeys, nil
 	}
-	why := fmt.Sprintf("it has changed during each of %d readings", tries)
-	if !s.primary.watches {
-		why = fmt.Sprintf("the source refuses WATCH (+@transaction allows it), and may have changed during each of %d readings", tries)
+	why := fmt.Sprintf("it has changed during each of %d readings", maxReadAttempts)
+	if !s.primary.allowsWatch {
+		why = fmt.Sprintf("the source refuses WATCH (+@transaction allows it), and may have changed during each of %d readings", maxReadAttempts)
 	}
 	for _, name := range names {
 		s.omissions = append(s.omissions, records.Omission{What: keyName(s.database, name), Why: why, Cause: records.Changing})
@@ -129,9 +129,9 @@ func (s *scan) step(ctx context.Context, names []string) error {
 }
 
 func (s *scan) readKeys(ctx context.Context, names []string) error {
-	keys, err := s.types(ctx, names)
+	keys, err := s.fetchTypes(ctx, names)
 	if err == nil {
-		keys, err = s.sizes(ctx, keys)
+		keys, err = s.fetchSizes(ctx, keys)
 	}
 	if err != nil {
 		return err
@@ -141,13 +141,13 @@ func (s *scan) readKeys(ctx context.Context, names []string) error {
 	for _, k := range keys {
 		switch {
 		case k.kind == stringKind && k.length > s.MaxValue:
-			err = s.settle(k.name, unfit(records.TooLarge("the string", k.length, s.MaxValue)))
-		case k.kind == stringKind && s.to.Record == nil:
-			s.keys++
-		case k.kind != stringKind && (k.length > s.mostAsked() || k.bytes > stepBytes):
-			err = s.readOnce(ctx, k)
+			err = s.recordOutcome(k.name, unfitError(records.TooLargeReason("the string", k.length, s.MaxValue)))
+		case k.kind == stringKind && s.sink.OnRecord == nil:
+			s.keysRead++
+		case k.kind != stringKind && (k.length > s.batchSize() || k.bytes > stepBytes):
+			err = s.readLargeOnce(ctx, k)
 		case k.kind == collection.Stream:
-			err = s.settle(k.name, s.readLarge(ctx, k))
+			err = s.recordOutcome(k.name, s.readLarge(ctx, k))
 		default:
 			small, bytes = append(small, k), bytes+k.bytes
 		}
@@ -161,40 +161,40 @@ func (s *scan) readKeys(ctx context.Context, names []string) error {
 	return s.readSmall(ctx, small)
 }
 
-// readOnce reads a large collection, unless an earlier try of this step has completed it.
-func (s *scan) readOnce(ctx context.Context, k key) error {
+// readLargeOnce reads a large collection, unless an earlier try of this step has completed it.
+func (s *scan) readLargeOnce(ctx context.Context, k key) error {
 	id := xxhash.Sum64String(s.primary.scanID(s.database) + "/" + k.name)
-	if slices.Contains(s.at.Large, id) {
+	if slices.Contains(s.position.Large, id) {
 		return nil
 	}
 	if err := s.readLarge(ctx, k); err != nil {
-		return s.settle(k.name, err)
+		return s.recordOutcome(k.name, err)
 	}
-	s.at.Large = append(s.at.Large, id)
-	return s.advance(1)
+	s.position.Large = append(s.position.Large, id)
+	return s.reportProgress(1)
 }
 
-// errGone says that a key was deleted or has expired during its step.
-var errGone = errors.New("the key no longer exists")
+// errKeyGone says that a key was deleted or has expired during its step.
+var errKeyGone = errors.New("the key no longer exists")
 
-// settle notes the outcome of one key. It returns the error if that ends the step.
-func (s *scan) settle(name string, outcome error) error {
-	why, isUnfit := errors.AsType[unfit](outcome)
+// recordOutcome notes the outcome of one key. It returns the error if that ends the step.
+func (s *scan) recordOutcome(name string, outcome error) error {
+	why, isUnfit := errors.AsType[unfitError](outcome)
 	switch {
 	case outcome == nil:
-		s.keys++
+		s.keysRead++
 	case isUnfit:
 		s.omissions = append(s.omissions, records.Omission{What: keyName(s.database, name), Why: string(why)})
-	case errors.Is(outcome, errChanged), redis.HasErrorPrefix(outcome, "WRONGTYPE "), redis.HasErrorPrefix(outcome, "NOGROUP "):
-		s.changed = append(s.changed, name)
-	case !errors.Is(outcome, errGone) && !redis.HasErrorPrefix(outcome, "no such key"): // XINFO's word for errGone
+	case errors.Is(outcome, errKeyChanged), redis.HasErrorPrefix(outcome, "WRONGTYPE "), redis.HasErrorPrefix(outcome, "NOGROUP "):
+		s.changedKeys = append(s.changedKeys, name)
+	case !errors.Is(outcome, errKeyGone) && !redis.HasErrorPrefix(outcome, "no such key"): // XINFO's word for errKeyGone
 		return outcome
 	}
 	return nil
 }
 
-// types returns the keys whose names and types fit.
-func (s *scan) types(ctx context.Context, names []string) (keys []key, _ error) {
+// fetchTypes returns the keys whose names and types fit.
+func (s *scan) fetchTypes(ctx context.Context, names []string) (keys []key, _ error) {
 	commands := make([]*redis.Cmd, len(names))
 	for i, name := range names {
 		commands[i] = command("type", name)
@@ -207,12 +207,12 @@ func (s *scan) types(ctx context.Context, names []string) (keys []key, _ error) 
 		switch why := records.CheckKey(databasePrefix(s.database), s.Prefix+name); {
 		case err != nil:
 		case kind == "none":
-		case s.database >= databases:
-			err = s.settle(name, errDatabase)
+		case s.database >= databaseCount:
+			err = s.recordOutcome(name, errDatabase)
 		case why != "":
-			err = s.settle(name, unfit(why))
+			err = s.recordOutcome(name, unfitError(why))
 		case lengthCommands[kind] == "":
-			err = s.settle(name, unfit(fmt.Sprintf("Kring does not have its type %s, which belongs to a module or to a newer Redis", kind)))
+			err = s.recordOutcome(name, unfitError(fmt.Sprintf("Kring does not have its type %s, which belongs to a module or to a newer Redis", kind)))
 		default:
 			keys = append(keys, key{name: name, kind: kind})
 		}
@@ -223,8 +223,8 @@ func (s *scan) types(ctx context.Context, names []string) (keys []key, _ error) 
 	return keys, nil
 }
 
-// sizes returns the keys with their lengths and bytes.
-func (s *scan) sizes(ctx context.Context, keys []key) (sized []key, _ error) {
+// fetchSizes returns the keys with their lengths and bytes.
+func (s *scan) fetchSizes(ctx context.Context, keys []key) (sized []key, _ error) {
 	const assumedElementBytes = 1 << 10 // if the source refuses MEMORY USAGE
 	var commands []*redis.Cmd
 	for _, k := range keys {
@@ -248,7 +248,7 @@ func (s *scan) sizes(ctx context.Context, keys []key) (sized []key, _ error) {
 		}
 		if err == nil {
 			sized = append(sized, k)
-		} else if err := s.settle(k.name, err); err != nil {
+		} else if err := s.recordOutcome(k.name, err); err != nil {
 			return nil, err
 		}
 	}
@@ -258,7 +258,7 @@ func (s *scan) sizes(ctx context.Context, keys []key) (sized []key, _ error) {
 // readSmall reads the value of each key with one command.
 func (s *scan) readSmall(ctx context.Context, keys []key) error {
 	states, err := s.readStates(ctx, keys)
-	if errors.Is(err, errAnswerTooLarge) {
+	if errors.Is(err, errReplyTooLarge) {
 		return s.readEach(ctx, keys)
 	}
 	if err != nil {
@@ -270,7 +270,7 @@ func (s *scan) readSmall(ctx context.Context, keys []key) error {
 			texts[i], errs[i] = elementsOf(k.kind, states[i].value)
 		}
 	}
-	fieldErrs, err := s.checkFields(ctx, keys, texts)
+	fieldErrs, err := s.checkFieldTTLs(ctx, keys, texts)
 	if err != nil {
 		return err
 	}
@@ -281,9 +281,11 @@ func (s *scan) readSmall(ctx context.Context, keys []key) error {
 		case k.kind == stringKind:
 			err = s.putString(k, states[i].value, expires)
 		default:
-			err = s.write(k, func(w *collection.Writer) (string, time.Time, error) { return "", expires, s.add(ctx, w, k, texts[i]) })
+			err = s.writeCollection(k, func(w *collection.Writer) (string, time.Time, error) {
+				return "", expires, s.addElements(ctx, w, k, texts[i])
+			})
 		}
-		if err := s.settle(k.name, err); err != nil {
+		if err := s.recordOutcome(k.name, err); err != nil {
 			return err
 		}
 	}
@@ -295,11 +297,11 @@ func (s *scan) readEach(ctx context.Context, keys []key) (err error) {
 	for _, k := range keys {
 		switch {
 		case k.kind != stringKind:
-			err = s.settle(k.name, s.readLarge(ctx, k))
+			err = s.recordOutcome(k.name, s.readLarge(ctx, k))
 		case len(keys) > 1:
 			err = s.readSmall(ctx, []key{k})
 		default:
-			err = s.settle(k.name, s.errOversized())
+			err = s.recordOutcome(k.name, s.errOversized())
 		}
 		if err != nil {
 			return err
@@ -308,11 +310,11 @@ func (s *scan) readEach(ctx context.Context, keys []key) (err error) {
 	return nil
 }
 
-func (s *scan) errOversized() unfit {
-	return unfit(fmt.Sprintf("a value or an element of it has over %d bytes, and the gateway allows %d (--max-value-bytes)", s.limit, s.MaxValue))
+func (s *scan) errOversized() unfitError {
+	return unfitError(fmt.Sprintf("a value or an element of it has over %d bytes, and the gateway allows %d (--max-value-bytes)", s.maxReplyBytes, s.MaxValue))
 }
 
-func readWhole(k key) *redis.Cmd {
+func readValueCommand(k key) *redis.Cmd {
 	switch k.kind {
 	case collection.Hash:
 		return command("hgetall", k.name)
@@ -326,18 +328,18 @@ func readWhole(k key) *redis.Cmd {
 	return command("get", k.name)
 }
 
-func (s *scan) stored(k key) string { return databasePrefix(s.database) + s.Prefix + k.name }
+func (s *scan) storedKey(k key) string { return databasePrefix(s.database) + s.Prefix + k.name }
 
 func (s *scan) putString(k key, answer *redis.Cmd, expires time.Time) error {
 	value, err := answer.Text()
 	switch {
 	case errors.Is(err, redis.Nil):
-		return errGone
+		return errKeyGone
 	case err != nil:
 		return err
 	case len(value) > s.MaxValue:
-		return unfit(records.TooLarge("the string", len(value), s.MaxValue))
+		return unfitError(records.TooLargeReason("the string", len(value), s.MaxValue))
 	}
-	p := records.Put{Key: []byte(s.stored(k)), Value: []byte(value), Expires: expires}
-	return local(s.to.Record(p.Record()))
+	p := records.Put{Key: []byte(s.storedKey(k)), Value: []byte(value), Expires: expires}
+	return wrapLocalError(s.sink.OnRecord(p.Record()))
 }

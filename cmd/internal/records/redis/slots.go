@@ -18,7 +18,7 @@ import (
 
 const clusterSlots = 16384
 
-var errMoving = errors.New("the cluster is moving slots: wait until that has ended")
+var errSlotsMoving = errors.New("the cluster is moving slots: wait until that has ended")
 
 // slotRange is one element of an answer to CLUSTER SLOTS.
 type slotRange struct {
@@ -35,7 +35,7 @@ type node struct {
 
 // parseSlots accepts each endpoint that Redis documents: an IP address, a hostname, null, the empty string and "?".
 func parseSlots(answer *redis.Cmd) (all []slotRange, _ error) {
-	var p parser
+	var p replyParser
 	for _, one := range p.list(answer.Val(), 0) {
 		list := p.list(one, 3)
 		r := slotRange{first: p.number(list[0]), last: p.number(list[1])}
@@ -58,9 +58,9 @@ func parseSlots(answer *redis.Cmd) (all []slotRange, _ error) {
 	return all, p.err(answer)
 }
 
-// locate returns the address of each node. host has answered CLUSTER SLOTS. It cannot stand for several nodes with the same port, so
+// nodeAddresses returns the address of each node. host has answered CLUSTER SLOTS. It cannot stand for several nodes with the same port, so
 // these get their IP addresses.
-func locate(ranges []slotRange, host string) map[node]string {
+func nodeAddresses(ranges []slotRange, host string) map[node]string {
 	addresses, sharing := map[node]string{}, map[string]int{}
 	for _, r := range ranges {
 		for _, n := range r.nodes {
@@ -80,7 +80,7 @@ func locate(ranges []slotRange, host string) map[node]string {
 
 // clusterPrimaries asks the node at an address for the primaries of its cluster.
 func (s *Source) clusterPrimaries(ctx context.Context, c *conn, address string) (all []*primary, _ error) {
-	s.reached = true
+	s.everReached = true
 	ranges, err := parseSlots(c.do(ctx, "cluster", "slots")) // its successor needs Redis 7.0
 	if err != nil {
 		return nil, err
@@ -89,16 +89,16 @@ func (s *Source) clusterPrimaries(ctx context.Context, c *conn, address string) 
 		return nil, errors.New("the node belongs to no cluster that has slots: give the address of another node")
 	}
 	host, _, _ := net.SplitHostPort(address) // it was dialed
-	addresses, primaries := locate(ranges, host), map[string]*primary{}
+	addresses, primaries := nodeAddresses(ranges, host), map[string]*primary{}
 	slices.SortFunc(ranges, func(a, b slotRange) int { return cmp.Compare(a.first, b.first) })
-	s.unserved = clusterSlots
+	s.unservedSlots = clusterSlots
 	for _, r := range ranges {
 		address := addresses[r.nodes[0]]
 		p := cmp.Or(primaries[address], &primary{address: address})
 		p.slots = strings.TrimSpace(fmt.Sprintf("%s %05d-%d", p.slots, r.first, r.last))
 		p.nodeIDs = append(p.nodeIDs, r.nodes[0].id)
 		primaries[address] = p
-		s.unserved -= r.last - r.first + 1
+		s.unservedSlots -= r.last - r.first + 1
 	}
 	s.nodes = slices.Compact(slices.Sorted(maps.Values(addresses)))
 	return slices.SortedFunc(maps.Values(primaries), func(a, b *primary) int { return strings.Compare(a.address, b.address) }), nil
@@ -112,7 +112,7 @@ func checkNode(ctx context.Context, c *conn, p *primary) error {
 		return err
 	}
 	if strings.Contains(text, "->-") || strings.Contains(text, "-<-") {
-		return errMoving
+		return errSlotsMoving
 	}
 	var own []string // a proxy can serve several nodes
 	for line := range strings.Lines(text) {

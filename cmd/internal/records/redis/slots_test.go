@@ -28,7 +28,7 @@ func answerOf(text string) *redis.Cmd {
 	if json.Unmarshal([]byte(text), &value) != nil {
 		return nil
 	}
-	return answered(command("cluster", "slots"), convert(value))
+	return withReply(command("cluster", "slots"), convert(value))
 }
 
 func TestFormsOfClusterSlots(t *testing.T) {
@@ -44,7 +44,7 @@ func TestFormsOfClusterSlots(t *testing.T) {
 	} {
 		ranges, err := parseSlots(answerOf(text))
 		require.NoError(t, err, text)
-		require.Equal(t, want, slices.Sorted(maps.Values(locate(ranges, "asked"))), text)
+		require.Equal(t, want, slices.Sorted(maps.Values(nodeAddresses(ranges, "asked"))), text)
 	}
 	for _, text := range []string{`[[0,9]]`, `[[0,9,["a"]]]`, `[[0,9,[1,1]]]`, `"OK"`} {
 		_, err := parseSlots(answerOf(text))
@@ -62,7 +62,7 @@ func FuzzSlots(f *testing.F) {
 		}
 		ranges, err := parseSlots(answer)
 		for i := 0; err == nil && i < len(ranges); i++ {
-			require.NotEmpty(t, locate(ranges, "asked")[ranges[i].nodes[0]])
+			require.NotEmpty(t, nodeAddresses(ranges, "asked")[ranges[i].nodes[0]])
 		}
 	})
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// databases is the number of databases at Kring's Redis port.
-const databases = 16
+// databaseCount is the number of databases at Kring's Redis port.
+const databaseCount = 16
 
 // Source is a server or a cluster that is read. It is for one goroutine.
 type Source struct {
@@ -38,41 +38,41 @@ type Source struct {
 	Notice    func(text string)
 	// Match has patterns of Redis. If it has any, only the keys that match one of them belong to the source.
 	Match []string
-	// Current says that the primary of a replica must confirm that the replica has all its writes.
-	Current bool
-	// ClusterAhead is how far the clock of Kring is ahead of this machine's.
-	ClusterAhead time.Duration
+	// RequireCurrent says that the primary of a replica must confirm that the replica has all its writes.
+	RequireCurrent bool
+	// ClusterClockOffset is how far the clock of Kring is ahead of this machine's.
+	ClusterClockOffset time.Duration
 
-	limiter  *rate.Limiter
-	reached  bool            // it has answered once
-	counted  bool            // its number of keys was said
-	nodes    []string        // of its cluster
-	unserved int64           // slots of its cluster that have no primary
-	loaded   string          // how far a server has loaded its keys
-	said     map[string]bool // notices, and servers whose clock was named
+	limiter          *rate.Limiter
+	everReached      bool            // it has answered once
+	reportedKeyCount bool            // its number of keys was said
+	nodes            []string        // of its cluster
+	unservedSlots    int64           // slots of its cluster that have no primary
+	loadProgress     string          // how far a server has loaded its keys
+	sentNotices      map[string]bool // notices, and servers whose clock was named
 }
 
 // Sink gets what is read. An error of a function ends the reading.
 type Sink struct {
-	Record func(records.Record) error // nil: the source is only checked, and its strings are not read
-	Omit   func(records.Omission) error
-	// Passed is called after each step and after each large collection, with the number of new keys that fit. A later Read from
+	OnRecord   func(records.Record) error // nil: the source is only checked, and its strings are not read
+	OnOmission func(records.Omission) error
+	// OnProgress is called after each step and after each large collection, with the number of new keys that fit. A later Read from
 	// this position repeats none of them. Passed may keep the position.
-	Passed func(keys int, at Position) error
+	OnProgress func(keys int, at Position) error
 }
 
 // Position says how far a source is read. The zero value is its beginning.
 type Position struct {
 	Cursors map[string]string `json:"cursors"` // by primary.scanID; "0": the scan is complete
-	Writes  map[string]string `json:"writes"`  // primary.writes at the beginning, by the primary's address
+	Writes  map[string]string `json:"writes"`  // primary.writeCounter at the beginning, by the primary's address
 	// Large has hashes of the large collections that are complete in the current step. One step can have a thousand of them.
 	Large []uint64 `json:"large,omitempty"`
 }
 
 const (
 	endCursor = "0"
-	// definitions stands in Position.Cursors for all that is no key.
-	definitions = "definitions"
+	// definitionsScanID stands in Position.Cursors for all that is no key.
+	definitionsScanID = "definitions"
 )
 
 // localError is an error that is not the source's. No retry helps, although it may wrap an error of the network.
@@ -80,7 +80,7 @@ type localError struct{ error }
 
 func (e localError) Unwrap() error { return e.error }
 
-func local(err error) error {
+func wrapLocalError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -90,29 +90,29 @@ func local(err error) error {
 // Read passes all keys after a position to a sink. It waits while the source fails. If a server restarts, or if its slots change,
 // Read begins that server's keys again. It reports whether the source has changed since the first position.
 func (s *Source) Read(ctx context.Context, from Position, to Sink) (Change, error) {
-	r := &reading{Source: s, to: to, at: Position{Cursors: map[string]string{}, Writes: from.Writes, Large: slices.Clone(from.Large)}}
-	maps.Copy(r.at.Cursors, from.Cursors)
+	r := &readRun{Source: s, sink: to, position: Position{Cursors: map[string]string{}, Writes: from.Writes, Large: slices.Clone(from.Large)}}
+	maps.Copy(r.position.Cursors, from.Cursors)
 	if s.Rate > 0 && s.limiter == nil {
-		s.limiter = rate.NewLimiter(rate.Limit(s.Rate), s.mostAsked())
+		s.limiter = rate.NewLimiter(rate.Limit(s.Rate), s.batchSize())
 	}
-	err := s.persist(ctx, func() (complete, progressed bool, err error) {
+	err := s.retry(ctx, func() (complete, progressed bool, err error) {
 		r.progressed = false
-		complete, err = r.round(ctx)
+		complete, err = r.runPendingScans(ctx)
 		return complete, r.progressed, err
 	})
-	return r.outcome, err
+	return r.sourceChange, err
 }
 
-// persist repeats try until it is complete. After temporary errors, it ends when Timeout has passed without progress.
-func (s *Source) persist(ctx context.Context, try func() (complete, progressed bool, err error)) error {
-	if s.said == nil {
-		s.said = map[string]bool{}
+// retry repeats try until it is complete. After temporary errors, it ends when Timeout has passed without progress.
+func (s *Source) retry(ctx context.Context, try func() (complete, progressed bool, err error)) error {
+	if s.sentNotices == nil {
+		s.sentNotices = map[string]bool{}
 	}
-	for retries, first := rest.NewPatience(s.Timeout), true; ; first = false {
-		loaded := s.loaded
+	for retries, first := rest.NewRetrier(s.Timeout), true; ; first = false {
+		loaded := s.loadProgress
 		complete, progressed, err := try()
-		if progressed || s.loaded != loaded {
-			retries.Worked()
+		if progressed || s.loadProgress != loaded {
+			retries.RecordSuccess()
 		}
 		own, isLocal := errors.AsType[localError](err)
 		switch {
@@ -121,63 +121,63 @@ func (s *Source) persist(ctx context.Context, try func() (complete, progressed b
 		case isLocal:
 			return own.error
 		case err == nil && ctx.Err() == nil:
-		case ctx.Err() == nil && temporary(err) && (s.reached || refused(err)) && retries.Again(ctx):
+		case ctx.Err() == nil && isTransient(err) && (s.everReached || isServerError(err)) && retries.WaitForRetry(ctx):
 			if (first || progressed) && !errors.Is(err, errLoading) {
 				s.Notice(fmt.Sprintf("reading the source again after an error: %v", err))
 			}
 		case ctx.Err() != nil:
 			return exit.ErrInterrupted
 		default:
-			return s.explain(err)
+			return s.explainError(err)
 		}
 	}
 }
 
-func (s *Source) sayOnce(text string) {
-	if !s.said[text] {
-		s.said[text] = true
+func (s *Source) notifyOnce(text string) {
+	if !s.sentNotices[text] {
+		s.sentNotices[text] = true
 		s.Notice(text)
 	}
 }
 
-// reading is one call of Read.
-type reading struct {
+// readRun is one call of Read.
+type readRun struct {
 	*Source
-	to         Sink
-	at         Position
-	progressed bool // since the last round
-	outcome    Change
+	sink         Sink
+	position     Position
+	progressed   bool // since the last round
+	sourceChange Change
 }
 
-// round runs the scans that are not complete. The reading is complete after a round that finds none.
-func (r *reading) round(ctx context.Context) (complete bool, err error) {
-	all, err := r.survey(ctx)
+// runPendingScans runs the scans that are not complete. The reading is complete after a round that finds none.
+func (r *readRun) runPendingScans(ctx context.Context) (complete bool, err error) {
+	all, err := r.discoverPrimaries(ctx)
 	if err != nil {
 		return false, err
 	}
-	writes, keys := writesOf(all), int64(0)
+	writes, keys := writeCountersOf(all), int64(0)
 	for _, p := range all {
-		for _, n := range p.keys {
+		for _, n := range p.keyCounts {
 			keys += n
 		}
 	}
-	if r.at.Writes == nil {
-		r.at.Writes = writes
+	if r.position.Writes == nil {
+		r.position.Writes = writes
 	}
-	r.outcome = r.change(r.at.Writes, writes)
-	if !r.counted {
-		r.counted = true
+	r.sourceChange = r.compareWriteCounters(r.position.Writes, writes)
+	if !r.reportedKeyCount {
+		r.reportedKeyCount = true
 		r.Notice(fmt.Sprintf("the source has %s on %s", wording.Plural(int(keys), "key"), wording.Plural(len(all), "server")))
 	}
-	if r.at.Cursors[definitions] != endCursor {
+	if r.position.Cursors[definitionsScanID] != endCursor {
 		if err := r.checkDefinitions(ctx, all[0]); err != nil {
 			return false, err
 		}
 	}
 	complete = true
 	for _, p := range all {
-		for _, database := range slices.Sorted(maps.Keys(p.keys)) {
-			if r.at.Cursors[p.scanID(database)] == endCursor {
+		for _, database := range slices.Sorted(maps.Keys(p.keyCounts)) {
+			if r.position.Cursors[p.scanID(database)] == endCursor {
 				continue
 			}
 			complete = false
@@ -189,33 +189,33 @@ func (r *reading) round(ctx context.Context) (complete bool, err error) {
 	return complete, nil
 }
 
-// pass ends a step. A step that fails is repeated, so its omissions wait until here.
-func (r *reading) pass(id, cursor string, keys int, omissions []records.Omission) error {
+// finishStep ends a step. A step that fails is repeated, so its omissions wait until here.
+func (r *readRun) finishStep(id, cursor string, keys int, omissions []records.Omission) error {
 	for _, o := range omissions {
-		if err := r.to.Omit(o); err != nil {
-			return local(err)
+		if err := r.sink.OnOmission(o); err != nil {
+			return wrapLocalError(err)
 		}
 	}
-	r.at.Cursors[id], r.at.Large = cursor, nil
-	return r.advance(keys)
+	r.position.Cursors[id], r.position.Large = cursor, nil
+	return r.reportProgress(keys)
 }
 
-// advance gives the sink the new position.
-func (r *reading) advance(keys int) error {
+// reportProgress gives the sink the new position.
+func (r *readRun) reportProgress(keys int) error {
 	r.progressed = true
-	return local(r.to.Passed(keys, Position{Cursors: maps.Clone(r.at.Cursors), Writes: r.at.Writes, Large: slices.Clone(r.at.Large)}))
+	return wrapLocalError(r.sink.OnProgress(keys, Position{Cursors: maps.Clone(r.position.Cursors), Writes: r.position.Writes, Large: slices.Clone(r.position.Large)}))
 }
 
 // checkDefinitions finds slots without a primary, functions and search indexes. All primaries of a cluster have the same.
-func (r *reading) checkDefinitions(ctx context.Context, p *primary) error {
+func (r *readRun) checkDefinitions(ctx context.Context, p *primary) error {
 	var omissions []records.Omission
-	if r.unserved > 0 {
+	if r.unservedSlots > 0 {
 		omissions = append(omissions, records.Omission{
-			What: wording.Plural(int(r.unserved), "slot") + " of the Redis Cluster", Why: "no primary serves them, so their keys cannot be read",
+			What: wording.Plural(int(r.unservedSlots), "slot") + " of the Redis Cluster", Why: "no primary serves them, so their keys cannot be read",
 		})
 	}
 	if len(r.Match) > 0 { // the user has asked only for keys
-		return r.pass(definitions, endCursor, 0, omissions)
+		return r.finishStep(definitionsScanID, endCursor, 0, omissions)
 	}
 	c := r.connect(ctx, p.address, 0)
 	defer c.close()
@@ -228,9 +228,9 @@ func (r *reading) checkDefinitions(ctx context.Context, p *primary) error {
 	} {
 		list, err := c.do(ctx, kind.command...).Slice()
 		switch {
-		case unknown(err):
-		case refused(err) && !temporary(err):
-			r.sayOnce(fmt.Sprintf("cannot check whether the source has a %s: %v", kind.name, err))
+		case isUnknownCommand(err):
+		case isServerError(err) && !isTransient(err):
+			r.notifyOnce(fmt.Sprintf("cannot check whether the source has a %s: %v", kind.name, err))
 		case err != nil:
 			return err
 		}
@@ -241,7 +241,7 @@ func (r *reading) checkDefinitions(ctx context.Context, p *primary) error {
 			omissions = append(omissions, records.Omission{What: fmt.Sprintf("%s %q", kind.name, name), Why: kind.why})
 		}
 	}
-	return r.pass(definitions, endCursor, 0, omissions)
+	return r.finishStep(definitionsScanID, endCursor, 0, omissions)
 }
 
 // databasePrefix begins the stored keys of a database.
@@ -249,7 +249,7 @@ func databasePrefix(database int) string {
 	if database == 0 {
 		return ""
 	}
-	return records.Reserved + strconv.Itoa(database) + "/"
+	return records.ReservedPrefix + strconv.Itoa(database) + "/"
 }
 
 func keyName(database int, key string) string {
@@ -259,8 +259,8 @@ func keyName(database int, key string) string {
 	return records.KeyName(key) + " in database " + strconv.Itoa(database)
 }
 
-// selects reports whether a key belongs to the source.
-func (s *Source) selects(key string) bool {
+// matchesKey reports whether a key belongs to the source.
+func (s *Source) matchesKey(key string) bool {
 	return len(s.Match) == 0 || slices.ContainsFunc(s.Match, func(pattern string) bool { return glob.Match(pattern, key) })
 }
 
@@ -271,7 +271,7 @@ func (s *Source) StoredPrefixes() []string {
 		patterns = []string{"*"}
 	}
 	var all, distinct []string
-	for database := range databases {
+	for database := range databaseCount {
 		for _, pattern := range patterns {
 			if s.Database == AllDatabases || s.Database == database {
 				all = append(all, databasePrefix(database)+s.Prefix+glob.LiteralPrefix(pattern))
@@ -287,12 +287,12 @@ func (s *Source) StoredPrefixes() []string {
 	return distinct
 }
 
-// Name returns the name in the source of a stored key. It returns "" if no import of the source could store that key.
-func (s *Source) Name(stored string) string {
-	for database := range databases {
+// SourceKeyName returns the name in the source of a stored key. It returns "" if no import of the source could store that key.
+func (s *Source) SourceKeyName(stored string) string {
+	for database := range databaseCount {
 		key, found := strings.CutPrefix(stored, databasePrefix(database)+s.Prefix)
-		if found && s.selects(key) && (s.Database == AllDatabases || s.Database == database) &&
-			(database > 0 || !strings.HasPrefix(stored, records.Reserved)) {
+		if found && s.matchesKey(key) && (s.Database == AllDatabases || s.Database == database) &&
+			(database > 0 || !strings.HasPrefix(stored, records.ReservedPrefix)) {
 			return keyName(database, key)
 		}
 	}

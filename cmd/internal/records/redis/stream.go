@@ -22,53 +22,53 @@ func (s *scan) readStream(ctx context.Context, w *collection.Writer, k key) (met
 	if err != nil {
 		return "", err
 	}
-	length, err := s.readEntries(ctx, w, k, before.last)
+	length, err := s.readEntries(ctx, w, k, before.lastID)
 	if err != nil || w == nil {
 		return "", err
 	}
 	after, err := s.readHead(ctx, nil, k)
 	if err == nil && after != before {
-		err = errChanged
+		err = errKeyChanged
 	}
-	return tree.StreamMeta(length, max(before.added, length), before.last, before.deleted), err
+	return tree.StreamMeta(length, max(before.entriesAdded, length), before.lastID, before.maxDeletedID), err
 }
 
 // streamHead is the state of a stream without its entries.
 type streamHead struct {
-	last, deleted tree.StreamID
-	added         int64
-	groups        uint64 // hash, without the idle times
+	lastID, maxDeletedID tree.StreamID
+	entriesAdded         int64
+	groupsHash           uint64 // hash, without the idle times
 }
 
 func (s *scan) readHead(ctx context.Context, w *collection.Writer, k key) (h streamHead, err error) {
-	if h.groups, err = s.readGroups(ctx, w, k); err != nil {
+	if h.groupsHash, err = s.readGroups(ctx, w, k); err != nil {
 		return h, err
 	}
-	var p parser
+	var p replyParser
 	answer := s.do(ctx, "xinfo", "stream", k.name)
 	info := fieldsOf(p.list(answer.Val(), 0))
-	h.last = p.id(info["last-generated-id"])
+	h.lastID = p.id(info["last-generated-id"])
 	if info["entries-added"] != nil { // from Redis 7.0 on
-		h.deleted, h.added = p.id(info["max-deleted-entry-id"]), p.number(info["entries-added"])
+		h.maxDeletedID, h.entriesAdded = p.id(info["max-deleted-entry-id"]), p.number(info["entries-added"])
 	}
 	if producers, _ := info["pids-tracked"].(int64); producers > 0 {
-		return h, unfit("the stream has idempotent producers, and Kring's XADD has no IDMP")
+		return h, unfitError("the stream has idempotent producers, and Kring's XADD has no IDMP")
 	}
 	return h, p.err(answer)
 }
 
 func (s *scan) readEntries(ctx context.Context, w *collection.Writer, k key, last tree.StreamID) (length int64, err error) {
 	err = s.eachID(ctx, func(from string, count int) []any { return []any{"xrange", k.name, from, idText(last), "count", count} },
-		func(p *parser, id tree.StreamID, entry []any) error {
-			fields := collection.Array(p.texts(p.list(entry, 2)[1]))
+		func(p *replyParser, id tree.StreamID, entry []any) error {
+			fields := collection.EncodeArray(p.texts(p.list(entry, 2)[1]))
 			length++
 			switch {
 			case len(fields) > s.MaxValue:
-				return unfit(records.TooLarge("the entry "+idText(id), len(fields), s.MaxValue))
+				return unfitError(records.TooLargeReason("the entry "+idText(id), len(fields), s.MaxValue))
 			case w == nil:
 				return nil
 			}
-			return local(w.AddEntry(tree.StreamEntry(id, string(fields))))
+			return wrapLocalError(w.AddEntry(tree.StreamEntry(id, string(fields))))
 		})
 	return length, err
 }
@@ -77,10 +77,10 @@ func idText(id tree.StreamID) string { return fmt.Sprintf("%d-%d", id.Millis, id
 
 // eachID passes on the lists that begin with an ID, from all answers to a command with a range. Before Redis 6.2, a range
 // includes its first ID.
-func (s *scan) eachID(ctx context.Context, ask func(from string, count int) []any, take func(*parser, tree.StreamID, []any) error) error {
+func (s *scan) eachID(ctx context.Context, ask func(from string, count int) []any, take func(*replyParser, tree.StreamID, []any) error) error {
 	var from tree.StreamID
-	return s.inPieces(ctx, func(count int) []any { return ask(idText(from), count) }, func(answer *redis.Cmd, count int) (end bool, _ error) {
-		var p parser
+	return s.readInBatches(ctx, func(count int) []any { return ask(idText(from), count) }, func(answer *redis.Cmd, count int) (end bool, _ error) {
+		var p replyParser
 		all := p.list(answer.Val(), 0)
 		for _, one := range all {
 			list := p.list(one, 1)
@@ -94,26 +94,26 @@ func (s *scan) eachID(ctx context.Context, ask func(from string, count int) []an
 		if from.Seq == 0 {
 			from.Millis++
 		}
-		return end, cmp.Or(p.err(answer), s.pace(ctx, len(all)))
+		return end, cmp.Or(p.err(answer), s.awaitRateLimit(ctx, len(all)))
 	})
 }
 
-// group reads one consumer group.
-type group struct {
+// groupReader reads one consumer group.
+type groupReader struct {
 	*scan
 	w            *collection.Writer // may be nil
 	stream, name string
 	consumers    map[string]bool
-	sum          *uint64 // of the hashes of all items
+	hashSum      *uint64 // of the hashes of all items
 }
 
 // readGroups returns a hash of all groups.
 func (s *scan) readGroups(ctx context.Context, w *collection.Writer, k key) (sum uint64, _ error) {
-	var p parser
+	var p replyParser
 	answer := s.do(ctx, "xinfo", "groups", k.name)
 	for _, one := range p.list(answer.Val(), 0) {
 		info := fieldsOf(p.list(one, 0))
-		g := group{scan: s, w: w, stream: k.name, name: p.text(info["name"]), consumers: map[string]bool{}, sum: &sum}
+		g := groupReader{scan: s, w: w, stream: k.name, name: p.text(info["name"]), consumers: map[string]bool{}, hashSum: &sum}
 		delivered := p.id(info["last-delivered-id"])
 		read, known := info["entries-read"].(int64)
 		if !known {
@@ -137,53 +137,53 @@ func (s *scan) readGroups(ctx context.Context, w *collection.Writer, k key) (sum
 }
 
 // add adds items that have the name of a group or a consumer.
-func (g *group) add(name string, items ...tree.Item) error {
+func (g *groupReader) add(name string, items ...tree.Item) error {
 	if len(name) > tree.MaxStreamName {
-		return unfit(fmt.Sprintf("the name of a group or a consumer has %d bytes, and Kring allows %d", len(name), tree.MaxStreamName))
+		return unfitError(fmt.Sprintf("the name of a group or a consumer has %d bytes, and Kring allows %d", len(name), tree.MaxStreamName))
 	}
 	for _, item := range items {
 		timeless := tree.WithoutStreamTime(item)
-		*g.sum += xxhash.Sum64String(timeless.Key + "\x00" + timeless.Value)
+		*g.hashSum += xxhash.Sum64String(timeless.Key + "\x00" + timeless.Value)
 		if g.w == nil {
 			continue
 		}
 		if err := g.w.AddGroupItem(item); err != nil {
-			return local(err)
+			return wrapLocalError(err)
 		}
 	}
 	return nil
 }
 
-// since returns the Unix time in milliseconds at which an idle time began. A negative one means that it has always lasted.
-func (s *Source) since(idle int64) int64 {
+// idleStartMillis returns the Unix time in milliseconds at which an idle time began. A negative one means that it has always lasted.
+func (s *Source) idleStartMillis(idle int64) int64 {
 	if idle < 0 {
 		return 0
 	}
-	return max(s.now().UnixMilli()-idle, 0)
+	return max(s.clusterNow().UnixMilli()-idle, 0)
 }
 
-func (g *group) readConsumers(ctx context.Context) error {
-	var p parser
+func (g *groupReader) readConsumers(ctx context.Context) error {
+	var p replyParser
 	answer := g.do(ctx, "xinfo", "consumers", g.stream, g.name)
 	for _, one := range p.list(answer.Val(), 0) {
 		info := fieldsOf(p.list(one, 0))
 		name := p.text(info["name"])
 		g.consumers[name] = true
-		if err := g.add(name, tree.StreamConsumer(g.name, name, g.since(p.number(info["idle"])))); err != nil {
+		if err := g.add(name, tree.StreamConsumer(g.name, name, g.idleStartMillis(p.number(info["idle"])))); err != nil {
 			return err
 		}
 	}
 	return p.err(answer)
 }
 
-func (g *group) readPending(ctx context.Context, count int64) error {
+func (g *groupReader) readPending(ctx context.Context, count int64) error {
 	if count == 0 {
 		return nil
 	}
 	return g.eachID(ctx, func(from string, count int) []any { return []any{"xpending", g.stream, g.name, from, "+", count} },
-		func(p *parser, id tree.StreamID, entry []any) error {
+		func(p *replyParser, id tree.StreamID, entry []any) error {
 			entry = p.list(entry, 4)
-			consumer, delivered := p.text(entry[1]), g.since(p.number(entry[2]))
+			consumer, delivered := p.text(entry[1]), g.idleStartMillis(p.number(entry[2]))
 			items := []tree.Item{tree.StreamPending(g.name, consumer, id, delivered, p.number(entry[3])), tree.StreamOwner(g.name, consumer, id)}
 			if !g.consumers[consumer] { // it is new, or it is the empty name of an entry that XNACK has released
 				g.consumers[consumer] = true

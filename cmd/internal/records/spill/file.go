@@ -17,7 +17,7 @@ type File struct {
 func Create() (*File, error) {
 	f, err := os.CreateTemp("", "kring-import-")
 	if err != nil {
-		return nil, Explain(err)
+		return nil, ExplainError(err)
 	}
 	return &File{File: f, unlinked: os.Remove(f.Name()) == nil}, nil
 }
@@ -34,8 +34,8 @@ func (f *File) Close() error {
 	return err
 }
 
-// Explain adds the remedy to an error of a temporary file. It returns nil for nil.
-func Explain(err error) error {
+// ExplainError adds the remedy to an error of a temporary file. It returns nil for nil.
+func ExplainError(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -15,25 +15,25 @@ import (
 
 const (
 	// DefaultMemory lets three sorters and the garbage collector stay far below 256 MiB.
-	DefaultMemory = 12 << 20
-	itemMemory    = 64 // two string headers, the slice's spare room, and the rounding of allocations
-	mostMerged    = 16 // runs at once; each holds a buffer and one item
-	bufferBytes   = 64 << 10
+	DefaultMemory     = 12 << 20
+	itemOverheadBytes = 64 // two string headers, the slice's spare room, and the rounding of allocations
+	maxMergeFanIn     = 16 // runs at once; each holds a buffer and one item
+	bufferBytes       = 64 << 10
 )
 
 // Sorter sorts items by their keys. Items with equal keys keep their order. The zero value is ready, and the caller must close it.
 type Sorter struct {
-	Memory int // bytes of items before they go to a file; 0: DefaultMemory
+	MaxMemoryBytes int // bytes of items before they go to a file; 0: DefaultMemory
 
 	items []tree.Item
 	bytes int
-	runs  runs
+	runs  runFile
 }
 
 // Add adds an item.
 func (s *Sorter) Add(item tree.Item) error {
-	s.items, s.bytes = append(s.items, item), s.bytes+len(item.Key)+len(item.Value)+itemMemory
-	if s.bytes < cmp.Or(s.Memory, DefaultMemory) {
+	s.items, s.bytes = append(s.items, item), s.bytes+len(item.Key)+len(item.Value)+itemOverheadBytes
+	if s.bytes < cmp.Or(s.MaxMemoryBytes, DefaultMemory) {
 		return nil
 	}
 	return s.runs.write(s.drainMemory)
@@ -48,9 +48,9 @@ func (s *Sorter) Drain(take func(tree.Item) error) error {
 		return err
 	}
 	s.items = nil
-	for len(s.runs.all) > mostMerged {
-		var longer runs
-		for some := range slices.Chunk(s.runs.all, mostMerged) {
+	for len(s.runs.sections) > maxMergeFanIn {
+		var longer runFile
+		for some := range slices.Chunk(s.runs.sections, maxMergeFanIn) {
 			if err := longer.write(func(take func(tree.Item) error) error { return merge(some, take) }); err != nil {
 				return errors.Join(err, longer.file.Close())
 			}
@@ -61,7 +61,7 @@ func (s *Sorter) Drain(take func(tree.Item) error) error {
 			return err
 		}
 	}
-	return merge(s.runs.all, take)
+	return merge(s.runs.sections, take)
 }
 
 // Close removes the sorter's file.
@@ -84,69 +84,69 @@ func (s *Sorter) drainMemory(take func(tree.Item) error) error {
 	return nil
 }
 
-// runs is a file with sorted sequences of items. A key and a value each follow their length.
-type runs struct {
-	file *File
-	all  []*io.SectionReader
-	end  int64
+// runFile is a file with sorted sequences of items. A key and a value each follow their length.
+type runFile struct {
+	file     *File
+	sections []*io.SectionReader
+	size     int64
 }
 
 // write appends a run with the items that drain passes on.
-func (r *runs) write(drain func(take func(tree.Item) error) error) (err error) {
+func (r *runFile) write(drain func(take func(tree.Item) error) error) (err error) {
 	if r.file == nil {
 		if r.file, err = Create(); err != nil {
 			return err
 		}
 	}
-	to, begin := bufio.NewWriterSize(r.file, bufferBytes), r.end
+	to, begin := bufio.NewWriterSize(r.file, bufferBytes), r.size
 	err = drain(func(item tree.Item) error {
 		text := to.AvailableBuffer()
 		text = append(binary.AppendUvarint(text, uint64(len(item.Key))), item.Key...)
 		text = append(binary.AppendUvarint(text, uint64(len(item.Value))), item.Value...)
-		r.end += int64(len(text))
+		r.size += int64(len(text))
 		_, err := to.Write(text)
-		return Explain(err)
+		return ExplainError(err)
 	})
 	if err != nil {
 		return err
 	}
-	r.all = append(r.all, io.NewSectionReader(r.file, begin, r.end-begin))
+	r.sections = append(r.sections, io.NewSectionReader(r.file, begin, r.size-begin))
 	// Only a sync reports a failed write-back. Without it, a later read could return zeros in place of the items.
-	return Explain(errors.Join(to.Flush(), r.file.Sync()))
+	return ExplainError(errors.Join(to.Flush(), r.file.Sync()))
 }
 
-// run is a run that is being read, with its lowest remaining item.
-type run struct {
-	from *bufio.Reader
-	item tree.Item
+// runReader is a run that is being read, with its lowest remaining item.
+type runReader struct {
+	source *bufio.Reader
+	item   tree.Item
 }
 
 // advance reads the next item, and reports whether there is one.
-func (r *run) advance() (more bool, err error) {
-	if _, err := r.from.Peek(1); errors.Is(err, io.EOF) {
+func (r *runReader) advance() (more bool, err error) {
+	if _, err := r.source.Peek(1); errors.Is(err, io.EOF) {
 		return false, nil
 	}
-	if r.item.Key, err = r.text(); err == nil {
-		r.item.Value, err = r.text()
+	if r.item.Key, err = r.readString(); err == nil {
+		r.item.Value, err = r.readString()
 	}
 	return err == nil, err
 }
 
-func (r *run) text() (string, error) {
-	size, err := binary.ReadUvarint(r.from)
+func (r *runReader) readString() (string, error) {
+	size, err := binary.ReadUvarint(r.source)
 	if err != nil {
 		return "", err
 	}
 	text := make([]byte, size)
-	_, err = io.ReadFull(r.from, text)
+	_, err = io.ReadFull(r.source, text)
 	return string(text), err
 }
 
 // merge passes on the items of a few runs. Among equal keys, the earlier run goes first.
 func merge(sections []*io.SectionReader, take func(tree.Item) error) error {
-	var open []*run
+	var open []*runReader
 	for _, section := range sections {
-		r := &run{from: bufio.NewReaderSize(section, bufferBytes)}
+		r := &runReader{source: bufio.NewReaderSize(section, bufferBytes)}
 		more, err := r.advance()
 		if err != nil {
 			return err

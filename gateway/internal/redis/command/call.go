@@ -23,13 +23,13 @@ type Keys interface {
 
 // Env is what commands need besides their keys.
 type Env struct {
-	Now       int64 // Unix milliseconds
-	MaxValue  int   // bytes; only commands that could allocate far more than their arguments check it
-	MaxAnswer int   // bytes; likewise
-	PageBytes int   // of trees; 0: the cluster level allows none
-	Host      tree.Host
-	// Room makes sure that the gateway has memory for a new value of this size.
-	Room func(bytes int) error
+	NowMillis      int64 // Unix milliseconds
+	MaxValueBytes  int   // bytes; only commands that could allocate far more than their arguments check it
+	MaxAnswerBytes int   // bytes; likewise
+	PageBytes      int   // of trees; 0: the cluster level allows none
+	Host           tree.Host
+	// ReserveMemory makes sure that the gateway has memory for a new value of this size.
+	ReserveMemory func(bytes int) error
 }
 
 func (env *Env) pageBytes() int { return cmp.Or(env.PageBytes, tree.PageBytes) }
@@ -55,23 +55,23 @@ type call struct {
 	name string
 	args []string
 
-	ready  *string // the key for which a waiting command runs again; nil: it is the first run
-	result Result
-	// changed says that a command has changed a tree, and continues with a part that reserve could refuse.
-	changed bool
+	readyKey *string // the key for which a waiting command runs again; nil: it is the first run
+	result   Result
+	// treeChanged says that a command has changed a tree, and continues with a part that reserve could refuse.
+	treeChanged bool
 }
 
-type refusal string
+type errorReply string
 
 // Errors of many commands.
 const (
-	errSyntax    = refusal("ERR syntax error")
-	errWrongType = refusal("WRONGTYPE Operation against a key holding the wrong kind of value")
-	errNotInt    = refusal("ERR value is not an integer or out of range")
-	errNotFloat  = refusal("ERR value is not a valid float")
-	errNegative  = refusal("ERR value is out of range, must be positive")
-	errNoSuchKey = refusal("ERR no such key")
-	errOverflow  = refusal("ERR increment or decrement would overflow")
+	errSyntax    = errorReply("ERR syntax error")
+	errWrongType = errorReply("WRONGTYPE Operation against a key holding the wrong kind of value")
+	errNotInt    = errorReply("ERR value is not an integer or out of range")
+	errNotFloat  = errorReply("ERR value is not a valid float")
+	errNegative  = errorReply("ERR value is out of range, must be positive")
+	errNoSuchKey = errorReply("ERR no such key")
+	errOverflow  = errorReply("ERR increment or decrement would overflow")
 )
 
 // Run applies a command whose arguments fit its arity. If the answer is an error, no key has changed. If Run returns an error,
@@ -82,20 +82,20 @@ func (s *Spec) Run(env Env, keys Keys, args []string) (Result, error) {
 
 // Resume is Run for the arguments of a Wait, after one of its keys may have changed. It looks at no other of those keys.
 func (s *Spec) Resume(env Env, keys Keys, args []string, ready string) (Result, error) {
-	return s.call(&call{Env: env, keys: keys, name: s.Name, args: args, ready: &ready})
+	return s.call(&call{Env: env, keys: keys, name: s.Name, args: args, readyKey: &ready})
 }
 
 func (s *Spec) call(c *call) (result Result, err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case refusal:
+		case errorReply:
 			result = Result{Answer: resp.Error(string(r))}
 		default:
 			panic(r)
 		}
 	}()
-	if refusal := s.CheckSubcommand(c.args); refusal.Failed() {
+	if refusal := s.CheckSubcommand(c.args); refusal.IsError() {
 		return Result{Answer: refusal}, nil
 	}
 	err = tree.Try(func() { c.result.Answer = s.run(c) })
@@ -114,38 +114,38 @@ func must(err error) {
 	}
 }
 
-// reserve takes the memory for so many elements with so many bytes, before the command reads them. It refuses more than an
+// reserveAnswer takes the memory for so many elements with so many bytes, before the command reads them. It refuses more than an
 // answer can hold.
-func (c *call) reserve(elements, bytes int) {
+func (c *call) reserveAnswer(elements, bytes int) {
 	const free = 64 << 10 // the caller counts a small answer afterwards
-	size := elements*resp.ItemBytes + bytes
-	if size > c.MaxAnswer {
+	size := elements*resp.ItemOverheadBytes + bytes
+	if size > c.MaxAnswerBytes {
 		why := fmt.Sprintf("the command needs more than the %d MiB that this gateway allows for an answer: ask for a smaller range, or scan",
-			c.MaxAnswer>>20)
-		require(c.changed, refusal("LIMIT "+why))
+			c.MaxAnswerBytes>>20)
+		require(c.treeChanged, errorReply("LIMIT "+why))
 		tree.Fail(TooLargeError(why))
 	}
 	if size > free {
-		must(c.Host.Take(size))
+		must(c.Host.ReserveMemory(size))
 	}
 }
 
-// room precedes the building of a value that can be far larger than the arguments.
-func (c *call) room(bytes int) {
+// reserveValue precedes the building of a value that can be far larger than the arguments.
+func (c *call) reserveValue(bytes int) {
 	const free = 64 << 10 // the caller counts a small value afterwards
 	if bytes > free {
-		must(c.Room(bytes))
+		must(c.ReserveMemory(bytes))
 	}
 }
 
-// buffer returns zeros for such a value.
-func (c *call) buffer(size int) []byte {
-	c.room(size)
+// allocValue returns zeros for such a value.
+func (c *call) allocValue(size int) []byte {
+	c.reserveValue(size)
 	return make([]byte, size)
 }
 
 // require ends the command with an error unless ok is true.
-func require(ok bool, otherwise refusal) {
+func require(ok bool, otherwise errorReply) {
 	if !ok {
 		panic(otherwise)
 	}
@@ -153,55 +153,55 @@ func require(ok bool, otherwise refusal) {
 
 func (c *call) requireArity(ok bool) {
 	if !ok {
-		panic(refusal(WrongArity(c.name).Text))
+		panic(errorReply(WrongArity(c.name).Text))
 	}
 }
 
-// word returns argument i in lower case, to compare it with the names of options.
-func (c *call) word(i int) string { return strings.ToLower(c.args[i]) }
+// lowerArg returns argument i in lower case, to compare it with the names of options.
+func (c *call) lowerArg(i int) string { return strings.ToLower(c.args[i]) }
 
-func (c *call) integer(i int) int64 { return c.integerOr(i, errNotInt) }
+func (c *call) intArg(i int) int64 { return c.intArgOrFail(i, errNotInt) }
 
-func (c *call) integerOr(i int, otherwise refusal) int64 {
+func (c *call) intArgOrFail(i int, otherwise errorReply) int64 {
 	n, ok := resp.ParseInt(c.args[i])
 	require(ok, otherwise)
 	return n
 }
 
-// natural returns argument i, which must be an integer of 0 or more.
-func (c *call) natural(i int, otherwise refusal) int64 {
-	n := c.integerOr(i, otherwise)
+// nonNegativeArg returns argument i, which must be an integer of 0 or more.
+func (c *call) nonNegativeArg(i int, otherwise errorReply) int64 {
+	n := c.intArgOrFail(i, otherwise)
 	require(n >= 0, otherwise)
 	return n
 }
 
-func (c *call) float(i int) float64 {
+func (c *call) floatArg(i int) float64 {
 	f, ok := parseFloat(c.args[i])
 	require(ok, errNotFloat)
 	return f
 }
 
-// find returns the entry of the key in argument i, or nil. The entry must have type t.
-func (c *call) find(i int, t Type) *Entry {
+// findEntry returns the entry of the key in argument i, or nil. The entry must have type t.
+func (c *call) findEntry(i int, t Type) *Entry {
 	e := c.keys.Get(c.args[i])
 	if e == nil {
 		return nil
 	}
 	require(e.Type == t, errWrongType)
-	c.open(e)
+	c.openEntry(e)
 	return e
 }
 
-func (c *call) open(e *Entry) {
+func (c *call) openEntry(e *Entry) {
 	if !e.open(&c.Env) {
-		panic(refusal("ERR the value has the content type " + e.ContentType() + ", but it is not a " + e.Type.String() +
+		panic(errorReply("ERR the value has the content type " + e.ContentType() + ", but it is not a " + e.Type.String() +
 			" in RESP: delete the key, or store it with another content type"))
 	}
 }
 
-// collection is find, but returns an empty collection for an absent key.
-func (c *call) collection(i int, t Type) *Entry {
-	if e := c.find(i, t); e != nil {
+// collectionOrEmpty is find, but returns an empty collection for an absent key.
+func (c *call) collectionOrEmpty(i int, t Type) *Entry {
+	if e := c.findEntry(i, t); e != nil {
 		return e
 	}
 	return newCollection(t)
@@ -210,14 +210,14 @@ func (c *call) collection(i int, t Type) *Entry {
 // store writes the key in argument i. It deletes an empty collection, and converts one that has become large.
 func (c *call) store(i int, e *Entry) {
 	switch {
-	case e == nil || !e.opened || e.Type == Stream:
+	case e == nil || !e.decoded || e.Type == Stream:
 	case e.count() == 0:
 		e = nil
-	case e.outgrown(&c.Env):
-		e.convert(&c.Env)
+	case e.shouldBecomeTree(&c.Env):
+		e.convertToTree(&c.Env)
 	}
 	if e != nil {
-		e.written = true
+		e.valueChanged = true
 	}
 	c.keys.Put(c.args[i], e)
 }
@@ -229,9 +229,9 @@ func (c *call) storeIf(changed bool, i int, e *Entry) {
 	}
 }
 
-// span converts an inclusive range of positions into the bounds of a slice of n elements. Negative positions count from
+// sliceBounds converts an inclusive range of positions into the bounds of a slice of n elements. Negative positions count from
 // the end.
-func span(start, stop int64, n int) (from, to int) {
+func sliceBounds(start, stop int64, n int) (from, to int) {
 	if start < 0 {
 		start = max(start+int64(n), 0)
 	}
@@ -245,23 +245,23 @@ func span(start, stop int64, n int) (from, to int) {
 	return int(start), int(stop) + 1
 }
 
-// requireElements refuses an argument, from argument i on, that is too long for an element of a collection.
-func (c *call) requireElements(i int) {
+// requireElementSizes refuses an argument, from argument i on, that is too long for an element of a collection.
+func (c *call) requireElementSizes(i int) {
 	for _, arg := range c.args[i:] {
-		c.requireElement(len(arg))
+		c.requireElementSize(len(arg))
 	}
 }
 
-func (c *call) requireElement(size int) {
-	if size > c.MaxValue {
-		panic(refusal(fmt.Sprintf("LIMIT an element has %d bytes, and this gateway allows %d (--max-value-bytes)", size, c.MaxValue)))
+func (c *call) requireElementSize(size int) {
+	if size > c.MaxValueBytes {
+		panic(errorReply(fmt.Sprintf("LIMIT an element has %d bytes, and this gateway allows %d (--max-value-bytes)", size, c.MaxValueBytes)))
 	}
 }
 
 // keyCount returns argument i, which is the number of the keys that follow it.
 func (c *call) keyCount(i int) int {
-	const errKeys = refusal("ERR numkeys should be greater than 0")
-	keys := c.integerOr(i, errKeys)
+	const errKeys = errorReply("ERR numkeys should be greater than 0")
+	keys := c.intArgOrFail(i, errKeys)
 	require(keys > 0, errKeys)
 	return int(min(keys, int64(len(c.args))))
 }

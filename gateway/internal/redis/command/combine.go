@@ -13,26 +13,26 @@ import (
 // This file has intersections, unions and differences, of sets and of sorted sets.
 
 func init() {
-	for name := range combinations {
-		define("z"+name, -3, read, func(c *call) resp.Value {
+	for name := range setOperations {
+		define("z"+name, -3, readAccess, func(c *call) resp.Value {
 			o := c.combineOptions(1, name)
-			items := c.gather(SortedSet, combinations[name](o.operands, o.aggregate)).members.(*flatMembers).all()
-			if o.scores {
-				return listing(resp.KindPairs, items, nameOf, scoreOf)
+			items := c.buildCollection(SortedSet, setOperations[name](o.operands, o.aggregate)).members.(*flatMembers).all()
+			if o.withScores {
+				return membersAnswer(resp.KindPairs, items, nameOf, scoreOf)
 			}
-			return listing(resp.KindArray, items, nameOf)
-		}).counted(1, read)
-		define("z"+name+"store", -4, update, func(c *call) resp.Value {
+			return membersAnswer(resp.KindArray, items, nameOf)
+		}).withNumKeys(1, readAccess)
+		define("z"+name+"store", -4, updateAccess, func(c *call) resp.Value {
 			o := c.combineOptions(2, name)
-			e := c.gather(SortedSet, combinations[name](o.operands, o.aggregate))
+			e := c.buildCollection(SortedSet, setOperations[name](o.operands, o.aggregate))
 			c.store(1, e)
 			return resp.Int(e.count())
-		}).counted(2, read)
+		}).withNumKeys(2, readAccess)
 	}
-	define("zintercard", -3, read, func(c *call) resp.Value {
+	define("zintercard", -3, readAccess, func(c *call) resp.Value {
 		o := c.combineOptions(1, "card")
 		return countUpTo(intersection(o.operands, nil), o.limit)
-	}).counted(1, read)
+	}).withNumKeys(1, readAccess)
 }
 
 // operand is a set or a sorted set with the factor of its scores. The members of a set have the score 1.
@@ -53,9 +53,9 @@ func (o operand) batches() iter.Seq[[]member] {
 	return func(yield func([]member) bool) {
 		var batch []member
 		for m := range o.members.between(0, o.count(), false) {
-			m.score = orZero(o.scoreOf(&m))
+			m.score = zeroIfNaN(o.scoreOf(&m))
 			batch = append(batch, m)
-			if len(batch) < tree.MaxExpected {
+			if len(batch) < tree.MaxPrefetch {
 				continue
 			}
 			if !yield(batch) {
@@ -69,7 +69,7 @@ func (o operand) batches() iter.Seq[[]member] {
 
 // filter keeps the members of a batch for which keep returns true. keep gets what o has of each, or nil.
 func (o operand) filter(batch []member, keep func(m, found *member) bool) []member {
-	o.members.expect(slices.Collect(mapped(slices.Values(batch), func(m member) string { return m.name })))
+	o.members.prefetch(slices.Collect(mapSeq(slices.Values(batch), func(m member) string { return m.name })))
 	kept := batch[:0]
 	for i := range batch {
 		if keep(&batch[i], o.members.find(batch[i].name)) {
@@ -79,7 +79,7 @@ func (o operand) filter(batch []member, keep func(m, found *member) bool) []memb
 	return kept
 }
 
-func orZero(score float64) float64 {
+func zeroIfNaN(score float64) float64 {
 	if math.IsNaN(score) {
 		return 0
 	}
@@ -90,27 +90,27 @@ func orZero(score float64) float64 {
 type aggregate func(a, b float64) float64
 
 var aggregates = map[string]aggregate{
-	"sum": func(a, b float64) float64 { return orZero(a + b) },
-	"min": func(a, b float64) float64 { return pick(b < a, b, a) },
-	"max": func(a, b float64) float64 { return pick(b > a, b, a) },
+	"sum": func(a, b float64) float64 { return zeroIfNaN(a + b) },
+	"min": func(a, b float64) float64 { return ifElse(b < a, b, a) },
+	"max": func(a, b float64) float64 { return ifElse(b > a, b, a) },
 }
 
-func pick[T any](first bool, a, b T) T {
+func ifElse[T any](first bool, a, b T) T {
 	if first {
 		return a
 	}
 	return b
 }
 
-var combinations = map[string]func([]operand, aggregate) iter.Seq[member]{"inter": intersection, "union": union, "diff": difference}
+var setOperations = map[string]func([]operand, aggregate) iter.Seq[member]{"inter": intersection, "union": union, "diff": difference}
 
-// bySize sorts operands as Redis does. The order decides how a sum is rounded.
-func bySize(operands []operand) []operand {
+// sortedBySize sorts operands as Redis does. The order decides how a sum is rounded.
+func sortedBySize(operands []operand) []operand {
 	return slices.SortedStableFunc(slices.Values(operands), func(a, b operand) int { return cmp.Compare(a.count(), b.count()) })
 }
 
-// filtered returns the members of first that keep accepts for each of the others.
-func filtered(first operand, others []operand, keep func(other operand, m, found *member) bool) iter.Seq[member] {
+// filterMembers returns the members of first that keep accepts for each of the others.
+func filterMembers(first operand, others []operand, keep func(other operand, m, found *member) bool) iter.Seq[member] {
 	return func(yield func(member) bool) {
 		for batch := range first.batches() {
 			for _, other := range others {
@@ -126,8 +126,8 @@ func filtered(first operand, others []operand, keep func(other operand, m, found
 }
 
 func intersection(operands []operand, combine aggregate) iter.Seq[member] {
-	operands = bySize(operands)
-	return filtered(operands[0], operands[1:], func(other operand, m, found *member) bool {
+	operands = sortedBySize(operands)
+	return filterMembers(operands[0], operands[1:], func(other operand, m, found *member) bool {
 		if found != nil && combine != nil {
 			m.score = combine(m.score, other.scoreOf(found))
 		}
@@ -136,19 +136,19 @@ func intersection(operands []operand, combine aggregate) iter.Seq[member] {
 }
 
 func difference(operands []operand, _ aggregate) iter.Seq[member] {
-	return filtered(operands[0], operands[1:], func(_ operand, _, found *member) bool { return found == nil })
+	return filterMembers(operands[0], operands[1:], func(_ operand, _, found *member) bool { return found == nil })
 }
 
 // union returns a member again for each further operand that has it, with the aggregate so far.
 func union(operands []operand, combine aggregate) iter.Seq[member] {
 	if combine != nil {
-		operands = bySize(operands)
+		operands = sortedBySize(operands)
 	}
 	return func(yield func(member) bool) {
 		scores := map[string]float64{}
 		for _, o := range operands {
-			for m := range filtered(o, nil, nil) {
-				m = m.detached()
+			for m := range filterMembers(o, nil, nil) {
+				m = m.detachFromPage()
 				if old, seen := scores[m.name]; seen {
 					m.score = combine(old, m.score)
 				}
@@ -163,24 +163,24 @@ func union(operands []operand, combine aggregate) iter.Seq[member] {
 	}
 }
 
-// gather returns a new flat collection with all members. It refuses more than an answer can hold.
-func (c *call) gather(t Type, all iter.Seq[member]) *Entry {
-	const portion, perMember = 1 << 20, 3 * resp.ItemBytes // with the index, and the answer
+// buildCollection returns a new flat collection with all members. It refuses more than an answer can hold.
+func (c *call) buildCollection(t Type, all iter.Seq[member]) *Entry {
+	const portion, perMember = 1 << 20, 3 * resp.ItemOverheadBytes // with the index, and the answer
 	out, bytes, taken := newCollection(t), 0, portion/16
 	for m := range all {
-		m = m.detached()
+		m = m.detachFromPage()
 		if t == SortedSet {
-			m = scored(m.name, m.score)
+			m = newScoredMember(m.name, m.score)
 		}
 		if !out.members.put(m) {
 			continue
 		}
 		bytes += len(m.name) + perMember
-		if bytes > c.MaxAnswer {
-			c.reserve(0, bytes)
+		if bytes > c.MaxAnswerBytes {
+			c.reserveAnswer(0, bytes)
 		}
 		if bytes > taken {
-			must(c.Host.Take(bytes - taken + portion))
+			must(c.Host.ReserveMemory(bytes - taken + portion))
 			taken = bytes + portion
 		}
 	}
@@ -200,25 +200,25 @@ func countUpTo(all iter.Seq[member], limit int64) resp.Value {
 }
 
 type combineOptions struct {
-	operands  []operand
-	aggregate aggregate
-	scores    bool
-	limit     int64
+	operands   []operand
+	aggregate  aggregate
+	withScores bool
+	limit      int64
 }
 
 // combineOptions parses a command on several sorted sets. Argument i is their number.
 func (c *call) combineOptions(i int, kind string) combineOptions {
-	keys := c.integer(i)
-	require(keys >= 1, refusal("ERR at least 1 input key is needed for '"+c.name+"' command"))
+	keys := c.intArg(i)
+	require(keys >= 1, errorReply("ERR at least 1 input key is needed for '"+c.name+"' command"))
 	require(keys < int64(len(c.args)-i), errSyntax)
 	o := combineOptions{operands: make([]operand, keys), aggregate: aggregates["sum"]}
 	for j := range o.operands {
 		e := c.keys.Get(c.args[i+1+j])
-		o.operands[j] = operand{c.collection(i+1+j, pick(e != nil && e.Type == Set, Set, SortedSet)), 1}
+		o.operands[j] = operand{c.collectionOrEmpty(i+1+j, ifElse(e != nil && e.Type == Set, Set, SortedSet)), 1}
 	}
 	weighs, stores := kind == "inter" || kind == "union", i == 2
 	for i += 1 + len(o.operands); i < len(c.args); i++ {
-		switch word, left := c.word(i), len(c.args)-1-i; {
+		switch word, left := c.lowerArg(i), len(c.args)-1-i; {
 		case word == "weights" && weighs && left >= len(o.operands):
 			for j := range o.operands {
 				i++
@@ -228,13 +228,13 @@ func (c *call) combineOptions(i int, kind string) combineOptions {
 			}
 		case word == "aggregate" && weighs && left > 0:
 			i++
-			o.aggregate = aggregates[c.word(i)]
+			o.aggregate = aggregates[c.lowerArg(i)]
 			require(o.aggregate != nil, errSyntax)
 		case word == "withscores" && !stores && kind != "card":
-			o.scores = true
+			o.withScores = true
 		case word == "limit" && kind == "card" && left > 0:
 			i++
-			o.limit = c.natural(i, "ERR LIMIT can't be negative")
+			o.limit = c.nonNegativeArg(i, "ERR LIMIT can't be negative")
 		default:
 			panic(errSyntax)
 		}

@@ -43,8 +43,8 @@ func TypeOf(contentType string) Type {
 
 // Expiry says when a key ends, in milliseconds. The zero value means never.
 type Expiry struct {
-	At   int64 // Unix time
-	Left int64 // until then
+	AtMillis        int64 // Unix time
+	RemainingMillis int64 // until then
 	// Relative says that a command gave Left, and that At is an estimate. The primary's clock then decides the time.
 	Relative bool
 }
@@ -56,15 +56,15 @@ type Expiry struct {
 type Entry struct {
 	Type   Type
 	Expiry Expiry
-	// Origin belongs to the caller. A command that changes a key keeps it. An entry that a command creates has none.
-	Origin any
+	// StoredAttributes belongs to the caller. A command that changes a key keeps it. An entry that a command creates has none.
+	StoredAttributes any
 
-	text       string // a string, or the stored form of a collection until a command opens it
-	storedAt   string // the key from which a tree's head was read
-	storedSize int
-	paged      bool // it is a tree
-	opened     bool
-	written    bool // a command has created or moved it, or has changed more than its expiry
+	text         string // a string, or the stored form of a collection until a command opens it
+	storedKey    string // the key from which a tree's head was read
+	storedSize   int
+	paged        bool // it is a tree
+	decoded      bool
+	valueChanged bool // a command has created or moved it, or has changed more than its expiry
 
 	// Of an opened collection.
 	members members  // of a hash, set or sorted set
@@ -72,19 +72,19 @@ type Entry struct {
 	tree    *tree.Tree
 }
 
-// Stored returns the entry of the value that is stored at a key.
-func Stored(key, contentType, value string, expiry Expiry, origin any) *Entry {
+// NewStoredEntry returns the entry of the value that is stored at a key.
+func NewStoredEntry(key, contentType, value string, expiry Expiry, origin any) *Entry {
 	t := TypeOf(contentType)
 	return &Entry{
-		Type: t, text: value, Expiry: expiry, Origin: origin, storedAt: key, storedSize: len(value), paged: t != String && tree.IsHead(contentType),
+		Type: t, text: value, Expiry: expiry, StoredAttributes: origin, storedKey: key, storedSize: len(value), paged: t != String && tree.IsHead(contentType),
 	}
 }
 
 func newCollection(t Type) *Entry {
 	if t == List {
-		return &Entry{Type: t, opened: true, list: &flatList{}}
+		return &Entry{Type: t, decoded: true, list: &flatList{}}
 	}
-	return &Entry{Type: t, opened: true, members: &flatMembers{of: t}}
+	return &Entry{Type: t, decoded: true, members: &flatMembers{kind: t}}
 }
 
 // ContentType returns the content type of a collection, or "" for a string.
@@ -98,8 +98,8 @@ func (e *Entry) ContentType() string {
 // Paged reports whether the entry is a tree. No command on it can be undone. It is false for nil.
 func (e *Entry) Paged() bool { return e != nil && e.paged }
 
-// KeepsValue reports whether commands have changed at most the expiry of a stored entry. It is false for nil.
-func (e *Entry) KeepsValue() bool { return e != nil && !e.written }
+// ValueUnchanged reports whether commands have changed at most the expiry of a stored entry. It is false for nil.
+func (e *Entry) ValueUnchanged() bool { return e != nil && !e.valueChanged }
 
 // Tree returns the tree of an entry that a command has opened, or nil.
 func (e *Entry) Tree() *tree.Tree {
@@ -112,14 +112,14 @@ func (e *Entry) Tree() *tree.Tree {
 // open decodes a collection. It reports whether the stored form is valid: a REST client can store anything.
 func (e *Entry) open(env *Env) bool {
 	switch {
-	case e.opened || e.Type == String:
+	case e.decoded || e.Type == String:
 		return true
 	case e.paged:
-		e.setTree(tree.Open(e.storedAt, e.text, env.Host, env.pageBytes()))
+		e.setTree(tree.Open(e.storedKey, e.text, env.Host, env.pageBytes()))
 	default:
 		texts, ok := resp.ParseStrings(e.text)
 		if ok && e.Type == List {
-			e.list = &flatList{elements: texts, bytes: sizeOf(texts)}
+			e.list = &flatList{elements: texts, bytes: encodedSize(texts)}
 		} else if ok {
 			e.members, ok = decodeMembers(e.Type, texts)
 		}
@@ -127,7 +127,7 @@ func (e *Entry) open(env *Env) bool {
 			return false
 		}
 	}
-	e.opened, e.text = true, ""
+	e.decoded, e.text = true, ""
 	return true
 }
 
@@ -139,20 +139,20 @@ func (e *Entry) setTree(t *tree.Tree) {
 	case Hash, Set:
 		e.members = treeMembers{t}
 	case SortedSet:
-		e.members = treeScores{t}
+		e.members = treeSortedSet{t}
 	}
 }
 
-// outgrown reports whether a flat collection should become a tree. A change that makes it smaller never converts it, because
+// shouldBecomeTree reports whether a flat collection should become a tree. A change that makes it smaller never converts it, because
 // that change must work on a full disk. A hash with few fields is a record, whose commands mostly need all of it.
-func (e *Entry) outgrown(env *Env) bool {
+func (e *Entry) shouldBecomeTree(env *Env) bool {
 	const recordFields = 32
-	if env.PageBytes == 0 || e.paged || !e.opened {
+	if env.PageBytes == 0 || e.paged || !e.decoded {
 		return false
 	}
-	most := min(env.MaxValue, flatPages*env.PageBytes)
+	most := min(env.MaxValueBytes, maxFlatPages*env.PageBytes)
 	if e.Type == Hash && e.count() <= recordFields*env.PageBytes/tree.PageBytes {
-		most = env.MaxValue
+		most = env.MaxValueBytes
 	}
 	size := e.Size()
 	tooLarge := size > most && size >= e.storedSize
@@ -160,11 +160,11 @@ func (e *Entry) outgrown(env *Env) bool {
 	return tooLarge
 }
 
-// flatPages is the size of the largest flat collection, in pages.
-const flatPages = 8
+// maxFlatPages is the size of the largest flat collection, in pages.
+const maxFlatPages = 8
 
-// convert makes a flat collection a tree.
-func (e *Entry) convert(env *Env) {
+// convertToTree makes a flat collection a tree.
+func (e *Entry) convertToTree(env *Env) {
 	list, members, n := e.list, e.members, e.count()
 	e.setTree(tree.New(env.Host, env.PageBytes))
 	if e.Type == List {
@@ -176,7 +176,7 @@ func (e *Entry) convert(env *Env) {
 	}
 }
 
-func sizeOf(texts []string) (bytes int) {
+func encodedSize(texts []string) (bytes int) {
 	for _, s := range texts {
 		bytes += resp.BulkSize(len(s))
 	}
@@ -191,8 +191,8 @@ func (e *Entry) count() int {
 	return e.members.len()
 }
 
-// texts returns the number of strings in the stored form of an opened flat collection.
-func (e *Entry) texts() int {
+// stringCount returns the number of strings in the stored form of an opened flat collection.
+func (e *Entry) stringCount() int {
 	if e.Type == Hash || e.Type == SortedSet {
 		return 2 * e.count()
 	}
@@ -202,12 +202,12 @@ func (e *Entry) texts() int {
 // Size returns the length of the stored value. For the head of a tree, it is an upper bound.
 func (e *Entry) Size() int {
 	switch {
-	case !e.opened:
+	case !e.decoded:
 		return len(e.text)
 	case e.paged:
 		return e.tree.HeadBytes()
 	}
-	header := len("*\r\n") + len(strconv.Itoa(e.texts()))
+	header := len("*\r\n") + len(strconv.Itoa(e.stringCount()))
 	if e.Type == List {
 		return header + e.list.(*flatList).bytes
 	}
@@ -217,7 +217,7 @@ func (e *Entry) Size() int {
 // Flush returns the value to store at a key, and the other writes of a tree. The caller must not change them.
 func (e *Entry) Flush(key string) ([]byte, []tree.Write) {
 	switch {
-	case !e.opened:
+	case !e.decoded:
 		return resp.Bytes(e.text), nil
 	case e.paged:
 		return e.tree.Flush(key)
@@ -226,7 +226,7 @@ func (e *Entry) Flush(key string) ([]byte, []tree.Write) {
 	if e.Type == List {
 		return resp.AppendStrings(b, e.list.(*flatList).elements), nil
 	}
-	b = resp.AppendHeader(b, '*', int64(e.texts()))
+	b = resp.AppendHeader(b, '*', int64(e.stringCount()))
 	for _, m := range e.members.(*flatMembers).all() {
 		b = resp.AppendBulk(b, m.name)
 		if e.Type != Set {
@@ -253,8 +253,8 @@ func (e *Entry) Clone() *Entry {
 	return &c
 }
 
-// MemoryOf estimates the memory of a stored value after a command has opened it.
-func MemoryOf(contentType, value string) int {
+// EstimateMemory estimates the memory of a stored value after a command has opened it.
+func EstimateMemory(contentType, value string) int {
 	const perText = 64 // the string's header, and its share of a member and of the index
 	switch {
 	case TypeOf(contentType) == String:

@@ -8,65 +8,65 @@ import (
 )
 
 func init() {
-	define("pfadd", -2, update, pfAdd)
-	define("pfcount", -2, read, pfCount).upTo(-1)
-	define("pfmerge", -2, update, pfMerge).upTo(-1).accessOf = func(_ []string, i int) Access {
+	define("pfadd", -2, updateAccess, pfAdd)
+	define("pfcount", -2, readAccess, pfCount).withLastKey(-1)
+	define("pfmerge", -2, updateAccess, pfMerge).withLastKey(-1).accessOf = func(_ []string, i int) Access {
 		if i == 1 {
-			return update
+			return updateAccess
 		}
-		return read
+		return readAccess
 	}
 }
 
-// requireCounter ends the command after an error of package hll.
-func requireCounter(err error) {
+// requireValidHLL ends the command after an error of package hll.
+func requireValidHLL(err error) {
 	require(!errors.Is(err, hll.ErrDamaged), "INVALIDOBJ Corrupted HLL object detected")
 	require(err == nil, "WRONGTYPE Key is not a valid HyperLogLog string value.")
 }
 
-// union returns the counter that has the elements of the first n keys. An absent key is an empty counter.
-func (c *call) union(n int) *hll.Counter {
+// mergeHLLs returns the counter that has the elements of the first n keys. An absent key is an empty counter.
+func (c *call) mergeHLLs(n int) *hll.Counter {
 	counter, merged := new(hll.Counter), map[*Entry]bool{}
 	for i := 1; i <= n; i++ {
 		// A command can name one key a million times, and each merge takes about 20 µs.
-		if e := c.find(i, String); e != nil && !merged[e] {
+		if e := c.findEntry(i, String); e != nil && !merged[e] {
 			merged[e] = true
-			requireCounter(counter.Merge(e.text))
+			requireValidHLL(counter.Merge(e.text))
 		}
 	}
 	return counter
 }
 
-func (c *call) storeCounter(counter *hll.Counter) {
-	e := c.text()
+func (c *call) storeHLL(counter *hll.Counter) {
+	e := c.stringOrEmpty()
 	c.storeText(e, resp.Text(counter.Encode(e.text)))
 }
 
 func pfAdd(c *call) resp.Value {
-	counter, changed := c.union(1), c.find(1, String) == nil
+	counter, changed := c.mergeHLLs(1), c.findEntry(1, String) == nil
 	for _, element := range c.args[2:] {
 		changed = counter.Add(element) || changed
 	}
 	if changed {
-		c.storeCounter(counter)
+		c.storeHLL(counter)
 	}
-	return resp.Flag(changed)
+	return resp.BoolInt(changed)
 }
 
 func pfMerge(c *call) resp.Value {
-	c.storeCounter(c.union(len(c.args) - 1))
+	c.storeHLL(c.mergeHLLs(len(c.args) - 1))
 	return resp.OK
 }
 
 func pfCount(c *call) resp.Value {
-	e := c.find(1, String)
+	e := c.findEntry(1, String)
 	if e == nil || len(c.args) > 2 {
-		return resp.Int(c.union(len(c.args) - 1).Count())
+		return resp.Int(c.mergeHLLs(len(c.args) - 1).Count())
 	}
 	count, current, err := hll.CachedCount(e.text)
-	requireCounter(err)
+	requireValidHLL(err)
 	if !current {
-		count = c.union(1).Count()
+		count = c.mergeHLLs(1).Count()
 		cached := *e
 		cached.text = hll.WithCount(e.text, count)
 		c.result.Cached = &cached

@@ -7,31 +7,31 @@ import (
 )
 
 func init() {
-	define("del", -2, Looks|Writes, del).upTo(-1)
-	define("unlink", -2, Looks|Writes, del).upTo(-1)
-	define("exists", -2, Looks, exists).upTo(-1)
-	define("touch", -2, Looks, exists).upTo(-1)
-	define("type", 2, Looks, typeOf)
+	define("del", -2, ReadsMeta|Writes, del).withLastKey(-1)
+	define("unlink", -2, ReadsMeta|Writes, del).withLastKey(-1)
+	define("exists", -2, ReadsMeta, exists).withLastKey(-1)
+	define("touch", -2, ReadsMeta, exists).withLastKey(-1)
+	define("type", 2, ReadsMeta, typeOf)
 	for _, name := range []string{"rename", "renamenx"} {
-		define(name, 3, update, rename).upTo(2).accessOf = func(_ []string, i int) Access {
+		define(name, 3, updateAccess, rename).withLastKey(2).accessOf = func(_ []string, i int) Access {
 			switch {
 			case i == 1:
-				return update
+				return updateAccess
 			case name == "renamenx":
-				return Looks | Writes
+				return ReadsMeta | Writes
 			}
 			return Writes
 		}
 	}
 	for name, form := range expireForms {
-		define(name, -3, update, func(c *call) resp.Value { return expire(c, form) })
+		define(name, -3, updateAccess, func(c *call) resp.Value { return expire(c, form) })
 	}
-	define("memory", -2, read, memoryUsage).withSubcommands(map[string]int{"usage": -3})
-	define("persist", 2, update, persist)
-	define("ttl", 2, Looks, expiryOf(func(e Expiry) int64 { return (e.Left + 500) / 1000 }))
-	define("pttl", 2, Looks, expiryOf(func(e Expiry) int64 { return e.Left }))
-	define("expiretime", 2, Looks, expiryOf(func(e Expiry) int64 { return (e.At + 500) / 1000 }))
-	define("pexpiretime", 2, Looks, expiryOf(func(e Expiry) int64 { return e.At }))
+	define("memory", -2, readAccess, memoryUsage).withSubcommands(map[string]int{"usage": -3})
+	define("persist", 2, updateAccess, persist)
+	define("ttl", 2, ReadsMeta, expiryCommand(func(e Expiry) int64 { return (e.RemainingMillis + 500) / 1000 }))
+	define("pttl", 2, ReadsMeta, expiryCommand(func(e Expiry) int64 { return e.RemainingMillis }))
+	define("expiretime", 2, ReadsMeta, expiryCommand(func(e Expiry) int64 { return (e.AtMillis + 500) / 1000 }))
+	define("pexpiretime", 2, ReadsMeta, expiryCommand(func(e Expiry) int64 { return e.AtMillis }))
 }
 
 func del(c *call) resp.Value {
@@ -74,7 +74,7 @@ func rename(c *call) resp.Value {
 	}
 	if c.args[1] != c.args[2] {
 		if e.paged {
-			c.open(e) // so that its anchor gets the new key
+			c.openEntry(e) // so that its anchor gets the new key
 		}
 		c.store(1, nil)
 		c.store(2, e)
@@ -85,15 +85,15 @@ func rename(c *call) resp.Value {
 // memoryUsage is MEMORY USAGE. It returns about the bytes that one copy of the key takes on disk.
 func memoryUsage(c *call) resp.Value {
 	for i := 3; i < len(c.args); i += 2 {
-		require(c.word(i) == "samples" && i+1 < len(c.args), errSyntax)
-		require(c.integer(i+1) >= 0, errSyntax)
+		require(c.lowerArg(i) == "samples" && i+1 < len(c.args), errSyntax)
+		require(c.intArg(i+1) >= 0, errSyntax)
 	}
 	e := c.keys.Get(c.args[2])
 	switch {
 	case e == nil:
 		return resp.Null
 	case e.paged:
-		c.open(e)
+		c.openEntry(e)
 		return resp.Int(len(c.args[2]) + len(e.tree.Meta) + e.tree.Weight(0, e.tree.Len()))
 	}
 	return resp.Int(len(c.args[2]) + e.Size())
@@ -109,39 +109,39 @@ type timeForm struct {
 }
 
 var (
-	expireForms = map[string]timeForm{"expire": {1000, false}, "pexpire": {1, false}, "expireat": {1000, true}, "pexpireat": {1, true}}
-	optionForms = map[string]timeForm{"ex": {1000, false}, "px": {1, false}, "exat": {1000, true}, "pxat": {1, true}}
+	expireForms       = map[string]timeForm{"expire": {1000, false}, "pexpire": {1, false}, "expireat": {1000, true}, "pexpireat": {1, true}}
+	expiryOptionForms = map[string]timeForm{"ex": {1000, false}, "px": {1, false}, "exat": {1000, true}, "pxat": {1, true}}
 )
 
 // expiry converts a time. If the time has passed, Left is 0.
 func (c *call) expiry(n int64, form timeForm) Expiry {
-	c.requireTime(n <= math.MaxInt64/form.unit && n >= math.MinInt64/form.unit)
+	c.requireValidExpiry(n <= math.MaxInt64/form.unit && n >= math.MinInt64/form.unit)
 	n *= form.unit
 	if form.absolute {
-		n = max(n, 0) - c.Now
+		n = max(n, 0) - c.NowMillis
 	} else {
-		c.requireTime(n <= math.MaxInt64-c.Now)
+		c.requireValidExpiry(n <= math.MaxInt64-c.NowMillis)
 	}
 	left := min(max(n, 0), MaxTTL)
-	return Expiry{At: c.Now + left, Left: left, Relative: !form.absolute}
+	return Expiry{AtMillis: c.NowMillis + left, RemainingMillis: left, Relative: !form.absolute}
 }
 
 // positiveExpiry is expiry for argument i, which must be above 0.
 func (c *call) positiveExpiry(i int, form timeForm) Expiry {
-	n := c.integer(i)
-	c.requireTime(n > 0)
+	n := c.intArg(i)
+	c.requireValidExpiry(n > 0)
 	return c.expiry(n, form)
 }
 
-func (c *call) requireTime(ok bool) {
+func (c *call) requireValidExpiry(ok bool) {
 	if !ok {
-		panic(refusal("ERR invalid expire time in '" + c.name + "' command"))
+		panic(errorReply("ERR invalid expire time in '" + c.name + "' command"))
 	}
 }
 
-// storeUntil writes the first key with an expiry. If that has passed, it deletes the key.
-func (c *call) storeUntil(e *Entry, expiry Expiry) {
-	if expiry.At != 0 && expiry.Left == 0 {
+// storeWithExpiry writes the first key with an expiry. If that has passed, it deletes the key.
+func (c *call) storeWithExpiry(e *Entry, expiry Expiry) {
+	if expiry.AtMillis != 0 && expiry.RemainingMillis == 0 {
 		c.store(1, nil)
 		return
 	}
@@ -149,17 +149,17 @@ func (c *call) storeUntil(e *Entry, expiry Expiry) {
 	c.store(1, e)
 }
 
-// renew is storeUntil for a command that changes only the expiry.
-func (c *call) renew(e *Entry, expiry Expiry) {
-	written, paged := e.written, e.paged
-	c.storeUntil(e, expiry)
-	e.written = written || e.paged != paged
+// updateExpiry is storeWithExpiry for a command that changes only the expiry.
+func (c *call) updateExpiry(e *Entry, expiry Expiry) {
+	written, paged := e.valueChanged, e.paged
+	c.storeWithExpiry(e, expiry)
+	e.valueChanged = written || e.paged != paged
 }
 
 func expire(c *call, form timeForm) resp.Value {
 	var nx, xx, gt, lt bool
 	for i := 3; i < len(c.args); i++ {
-		flag := map[string]*bool{"nx": &nx, "xx": &xx, "gt": &gt, "lt": &lt}[c.word(i)]
+		flag := map[string]*bool{"nx": &nx, "xx": &xx, "gt": &gt, "lt": &lt}[c.lowerArg(i)]
 		if flag == nil {
 			return resp.Errorf("ERR Unsupported option %.128s", c.args[i])
 		}
@@ -167,38 +167,38 @@ func expire(c *call, form timeForm) resp.Value {
 	}
 	require(!nx || !xx && !gt && !lt, "ERR NX and XX, GT or LT options at the same time are not compatible")
 	require(!gt || !lt, "ERR GT and LT options at the same time are not compatible")
-	expiry := c.expiry(c.integer(2), form)
+	expiry := c.expiry(c.intArg(2), form)
 	e := c.keys.Get(c.args[1])
 	if e == nil {
 		return resp.Int(0)
 	}
 	// Each form is compared by the clock that it refers to.
-	has, old, wanted := e.Expiry.At != 0, e.Expiry.Left, expiry.Left
+	has, old, wanted := e.Expiry.AtMillis != 0, e.Expiry.RemainingMillis, expiry.RemainingMillis
 	if form.absolute {
-		old, wanted = e.Expiry.At, expiry.At
+		old, wanted = e.Expiry.AtMillis, expiry.AtMillis
 	}
 	if nx && has || xx && !has || gt && (!has || wanted <= old) || lt && has && wanted >= old {
 		return resp.Int(0)
 	}
-	c.renew(e, expiry)
+	c.updateExpiry(e, expiry)
 	return resp.Int(1)
 }
 
 func persist(c *call) resp.Value {
 	e := c.keys.Get(c.args[1])
-	if e == nil || e.Expiry.At == 0 {
+	if e == nil || e.Expiry.AtMillis == 0 {
 		return resp.Int(0)
 	}
-	c.renew(e, Expiry{})
+	c.updateExpiry(e, Expiry{})
 	return resp.Int(1)
 }
 
-func expiryOf(figure func(Expiry) int64) func(*call) resp.Value {
+func expiryCommand(figure func(Expiry) int64) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		switch e := c.keys.Get(c.args[1]); {
 		case e == nil:
 			return resp.Int(-2)
-		case e.Expiry.At == 0:
+		case e.Expiry.AtMillis == 0:
 			return resp.Int(-1)
 		default:
 			return resp.Int(figure(e.Expiry))

@@ -19,15 +19,15 @@ type member struct {
 	removed bool
 }
 
-// detached returns m with copies of its short texts, so that it does not keep its whole page in memory.
-func (m member) detached() member {
+// detachFromPage returns m with copies of its short texts, so that it does not keep its whole page in memory.
+func (m member) detachFromPage() member {
 	if len(m.name)+len(m.value) < tree.PageBytes/4 {
 		m.name, m.value = strings.Clone(m.name), strings.Clone(m.value)
 	}
 	return m
 }
 
-func scored(name string, score float64) member {
+func newScoredMember(name string, score float64) member {
 	return member{name: name, score: score, value: strconv.FormatFloat(score, 'g', -1, 64)}
 }
 
@@ -46,13 +46,13 @@ type members interface {
 	at(position int) member
 	// between returns the members from one position up to another. The loop must not change them.
 	between(from, to int, reverse bool) iter.Seq[member]
-	// weight estimates the bytes of the names and values between two positions.
-	weight(from, to int) int
+	// estimateBytes estimates the bytes of the names and values between two positions.
+	estimateBytes(from, to int) int
 	removeRange(from, to int)
 
-	// expect and expectAt say which members the next calls need, so that a tree can read their pages together.
-	expect(names []string)
-	expectAt(positions []int)
+	// prefetch and prefetchAt say which members the next calls need, so that a tree can read their pages together.
+	prefetch(names []string)
+	prefetchAt(positions []int)
 }
 
 func inOrder[T any](items []T, reverse bool) iter.Seq[T] {
@@ -68,13 +68,13 @@ func inOrder[T any](items []T, reverse bool) iter.Seq[T] {
 	}
 }
 
-// expected returns every step-th name of args with its index among those. It lets m read the pages of the next names together.
-func expected(m members, args []string, step int) iter.Seq2[int, string] {
+// withPrefetch returns every step-th name of args with its index among those. It lets m read the pages of the next names together.
+func withPrefetch(m members, args []string, step int) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
-		const batch = tree.MaxExpected
+		const batch = tree.MaxPrefetch
 		for i := 0; i*step < len(args); i++ {
 			if i%batch == 0 && (i+1)*step < len(args) {
-				m.expect(every(step, args[i*step:min((i+batch)*step, len(args))]))
+				m.prefetch(everyNth(step, args[i*step:min((i+batch)*step, len(args))]))
 			}
 			if !yield(i, args[i*step]) {
 				return
@@ -83,7 +83,7 @@ func expected(m members, args []string, step int) iter.Seq2[int, string] {
 	}
 }
 
-func every(step int, args []string) []string {
+func everyNth(step int, args []string) []string {
 	if step == 1 {
 		return args
 	}
@@ -94,15 +94,15 @@ func every(step int, args []string) []string {
 	return out
 }
 
-// collect returns the members between two positions, if an answer can hold them.
-func (c *call) collect(m members, from, to int, reverse bool) []member {
-	c.reserve(to-from, m.weight(from, to))
+// readMembers returns the members between two positions, if an answer can hold them.
+func (c *call) readMembers(m members, from, to int, reverse bool) []member {
+	c.reserveAnswer(to-from, m.estimateBytes(from, to))
 	return slices.AppendSeq(make([]member, 0, to-from), m.between(from, to, reverse))
 }
 
-// list returns an answer with the columns of the members between two positions.
-func (c *call) list(kind resp.Kind, m members, from, to int, reverse bool, columns ...func(*member) resp.Value) resp.Value {
-	c.reserve((to-from)*len(columns), m.weight(from, to))
+// rangeAnswer returns an answer with the columns of the members between two positions.
+func (c *call) rangeAnswer(kind resp.Kind, m members, from, to int, reverse bool, columns ...func(*member) resp.Value) resp.Value {
+	c.reserveAnswer((to-from)*len(columns), m.estimateBytes(from, to))
 	out := make([]resp.Value, 0, (to-from)*len(columns))
 	var current member
 	for current = range m.between(from, to, reverse) {
@@ -113,7 +113,7 @@ func (c *call) list(kind resp.Kind, m members, from, to int, reverse bool, colum
 	return resp.Value{Kind: kind, Items: out}
 }
 
-func byScore(a, b member) int {
+func compareByScore(a, b member) int {
 	if c := cmp.Compare(a.score, b.score); c != 0 {
 		return c
 	}
@@ -125,8 +125,8 @@ func nameOf(m *member) resp.Value  { return resp.Bulk(m.name) }
 func valueOf(m *member) resp.Value { return resp.Bulk(m.value) }
 func scoreOf(m *member) resp.Value { return resp.Double(m.score) }
 
-// listing returns an answer with the columns of each member.
-func listing(kind resp.Kind, items []member, columns ...func(*member) resp.Value) resp.Value {
+// membersAnswer returns an answer with the columns of each member.
+func membersAnswer(kind resp.Kind, items []member, columns ...func(*member) resp.Value) resp.Value {
 	out := make([]resp.Value, 0, len(items)*len(columns))
 	for i := range items {
 		for _, column := range columns {

@@ -12,13 +12,13 @@ import (
 // Most requests decode a collection for one command, so flatMembers does the costly work only on demand. It builds its index
 // after several lookups. It drops removed members and sorts when a command needs the order.
 type flatMembers struct {
-	of       Type
-	items    []member
-	index    map[string]int // positions in items; nil: not built
-	lookups  int
-	removed  int
-	unsorted bool
-	bytes    int // of the stored form
+	kind         Type
+	items        []member
+	index        map[string]int // positions in items; nil: not built
+	lookups      int
+	removedCount int
+	unsorted     bool
+	bytes        int // of the stored form
 }
 
 // lookupsWithoutIndex is how many linear searches cost about as much as building the index.
@@ -32,7 +32,7 @@ func decodeMembers(t Type, texts []string) (m *flatMembers, ok bool) {
 	if len(texts)%step != 0 {
 		return nil, false
 	}
-	m = &flatMembers{of: t, items: make([]member, len(texts)/step), bytes: sizeOf(texts), unsorted: t == SortedSet}
+	m = &flatMembers{kind: t, items: make([]member, len(texts)/step), bytes: encodedSize(texts), unsorted: t == SortedSet}
 	for i := range m.items {
 		item := &m.items[i]
 		item.name = texts[i*step]
@@ -49,7 +49,7 @@ func decodeMembers(t Type, texts []string) (m *flatMembers, ok bool) {
 	return m, true
 }
 
-func (m *flatMembers) len() int { return len(m.items) - m.removed }
+func (m *flatMembers) len() int { return len(m.items) - m.removedCount }
 
 // find returns the member with this name, or nil. The pointer is valid until the next change.
 func (m *flatMembers) find(name string) *member {
@@ -79,7 +79,7 @@ func (m *flatMembers) find(name string) *member {
 // put adds or replaces a member, and reports whether it is new.
 func (m *flatMembers) put(item member) bool {
 	m.bytes += m.sizeOf(&item)
-	m.unsorted = m.of == SortedSet
+	m.unsorted = m.kind == SortedSet
 	if old := m.find(item.name); old != nil {
 		m.bytes -= m.sizeOf(old)
 		*old = item
@@ -104,13 +104,13 @@ func (m *flatMembers) remove(name string) bool {
 // drop removes a member that find or all has returned.
 func (m *flatMembers) drop(item *member) {
 	item.removed = true
-	m.removed++
+	m.removedCount++
 	m.bytes -= m.sizeOf(item)
 	delete(m.index, item.name)
 }
 
 func (m *flatMembers) sizeOf(item *member) int {
-	if m.of == Set {
+	if m.kind == Set {
 		return resp.BulkSize(len(item.name))
 	}
 	return resp.BulkSize(len(item.name)) + resp.BulkSize(len(item.value))
@@ -118,12 +118,12 @@ func (m *flatMembers) sizeOf(item *member) int {
 
 // all returns the members in their order. The slice is valid until the next call of put or all.
 func (m *flatMembers) all() []member {
-	if m.removed > 0 {
+	if m.removedCount > 0 {
 		m.items = slices.DeleteFunc(m.items, func(item member) bool { return item.removed })
-		m.removed, m.index, m.lookups = 0, nil, 0
+		m.removedCount, m.index, m.lookups = 0, nil, 0
 	}
-	if m.unsorted && !slices.IsSortedFunc(m.items, byScore) {
-		slices.SortFunc(m.items, byScore)
+	if m.unsorted && !slices.IsSortedFunc(m.items, compareByScore) {
+		slices.SortFunc(m.items, compareByScore)
 		m.index, m.lookups = nil, 0
 	}
 	m.unsorted = false
@@ -137,11 +137,11 @@ func (m *flatMembers) between(from, to int, reverse bool) iter.Seq[member] {
 func (m *flatMembers) at(position int) member { return m.all()[position] }
 
 func (m *flatMembers) rank(score float64, name string) int {
-	i, _ := slices.BinarySearchFunc(m.all(), member{name: name, score: score}, byScore)
+	i, _ := slices.BinarySearchFunc(m.all(), member{name: name, score: score}, compareByScore)
 	return i
 }
 
-func (m *flatMembers) weight(from, to int) (bytes int) {
+func (m *flatMembers) estimateBytes(from, to int) (bytes int) {
 	for _, item := range m.all()[from:to] {
 		bytes += len(item.name) + len(item.value)
 	}
@@ -155,5 +155,5 @@ func (m *flatMembers) removeRange(from, to int) {
 	}
 }
 
-func (*flatMembers) expect([]string) {}
-func (*flatMembers) expectAt([]int)  {}
+func (*flatMembers) prefetch([]string) {}
+func (*flatMembers) prefetchAt([]int)  {}

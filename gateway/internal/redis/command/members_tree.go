@@ -17,10 +17,10 @@ func (t treeMembers) len() int                        { return t.Len() }
 func (t treeMembers) remove(name string) bool         { return t.Delete(name) }
 func (t treeMembers) rank(_ float64, name string) int { return t.Rank(name) }
 func (t treeMembers) at(position int) member          { return memberOf(t.At(position)) }
-func (t treeMembers) weight(from, to int) int         { return t.Weight(from, to) }
+func (t treeMembers) estimateBytes(from, to int) int  { return t.Weight(from, to) }
 func (t treeMembers) removeRange(from, to int)        { t.Remove(from, to) }
-func (t treeMembers) expect(names []string)           { t.Expect(names) }
-func (t treeMembers) expectAt(positions []int)        { t.ExpectAt(positions) }
+func (t treeMembers) prefetch(names []string)         { t.Prefetch(names) }
+func (t treeMembers) prefetchAt(positions []int)      { t.PrefetchAt(positions) }
 
 func (t treeMembers) find(name string) *member {
 	if value, found := t.Get(name); found {
@@ -37,10 +37,10 @@ func (t treeMembers) put(item member) bool {
 }
 
 func (t treeMembers) between(from, to int, reverse bool) iter.Seq[member] {
-	return mapped(t.Between(from, to, reverse), memberOf)
+	return mapSeq(t.Between(from, to, reverse), memberOf)
 }
 
-func mapped[A, B any](all iter.Seq[A], convert func(A) B) iter.Seq[B] {
+func mapSeq[A, B any](all iter.Seq[A], convert func(A) B) iter.Seq[B] {
 	return func(yield func(B) bool) {
 		for a := range all {
 			if !yield(convert(a)) {
@@ -50,10 +50,10 @@ func mapped[A, B any](all iter.Seq[A], convert func(A) B) iter.Seq[B] {
 	}
 }
 
-// treeScores holds a large sorted set. The first half of its items is in the order of names, and the second in that of scores.
-type treeScores struct{ *tree.Tree }
+// treeSortedSet holds a large sorted set. The first half of its items is in the order of names, and the second in that of scores.
+type treeSortedSet struct{ *tree.Tree }
 
-func parsed(parse func(tree.Item) (string, float64, bool)) func(tree.Item) member {
+func memberParser(parse func(tree.Item) (string, float64, bool)) func(tree.Item) member {
 	return func(item tree.Item) member {
 		name, score, ok := parse(item)
 		if !ok {
@@ -63,21 +63,21 @@ func parsed(parse func(tree.Item) (string, float64, bool)) func(tree.Item) membe
 	}
 }
 
-var fromName, fromScore = parsed(tree.ParseByName), parsed(tree.ParseByScore)
+var parseNameItem, parseScoreItem = memberParser(tree.ParseByName), memberParser(tree.ParseByScore)
 
-func (t treeScores) len() int                { return t.Len() / 2 }
-func (t treeScores) at(position int) member  { return fromScore(t.At(t.len() + position)) }
-func (t treeScores) weight(from, to int) int { return t.Weight(t.len()+from, t.len()+to) }
+func (t treeSortedSet) len() int                       { return t.Len() / 2 }
+func (t treeSortedSet) at(position int) member         { return parseScoreItem(t.At(t.len() + position)) }
+func (t treeSortedSet) estimateBytes(from, to int) int { return t.Weight(t.len()+from, t.len()+to) }
 
-func (t treeScores) find(name string) *member {
+func (t treeSortedSet) find(name string) *member {
 	key := tree.NameKey(name)
 	if value, found := t.Get(key); found {
-		return new(fromName(tree.Item{Key: key, Value: value}))
+		return new(parseNameItem(tree.Item{Key: key, Value: value}))
 	}
 	return nil
 }
 
-func (t treeScores) put(item member) bool {
+func (t treeSortedSet) put(item member) bool {
 	old := t.find(item.name)
 	if old != nil {
 		t.Delete(tree.ByScore(item.name, old.score).Key)
@@ -88,35 +88,35 @@ func (t treeScores) put(item member) bool {
 	return old == nil
 }
 
-func (t treeScores) remove(name string) bool {
+func (t treeSortedSet) remove(name string) bool {
 	old := t.find(name)
 	return old != nil && t.Delete(tree.NameKey(name)) && t.Delete(tree.ByScore(name, old.score).Key)
 }
 
-func (t treeScores) rank(score float64, name string) int {
+func (t treeSortedSet) rank(score float64, name string) int {
 	return min(max(t.Rank(tree.ByScore(name, score).Key)-t.len(), 0), t.len())
 }
 
-func (t treeScores) between(from, to int, reverse bool) iter.Seq[member] {
-	return mapped(t.Between(t.len()+from, t.len()+to, reverse), fromScore)
+func (t treeSortedSet) between(from, to int, reverse bool) iter.Seq[member] {
+	return mapSeq(t.Between(t.len()+from, t.len()+to, reverse), parseScoreItem)
 }
 
 // removeRange removes the items by name in their order. It then changes each page once, and at once to its final size.
-func (t treeScores) removeRange(from, to int) {
-	t.Reserve(t.weight(from, to))
-	keys := slices.Sorted(mapped(t.between(from, to, false), func(m member) string { return tree.NameKey(m.name) }))
+func (t treeSortedSet) removeRange(from, to int) {
+	t.Reserve(t.estimateBytes(from, to))
+	keys := slices.Sorted(mapSeq(t.between(from, to, false), func(m member) string { return tree.NameKey(m.name) }))
 	t.Remove(t.len()+from, t.len()+to)
 	if t.DeleteAll(keys) != len(keys) {
 		tree.Fail(tree.ErrInvalid)
 	}
 }
 
-func (t treeScores) expect(names []string) {
-	t.Expect(slices.Collect(mapped(slices.Values(names), tree.NameKey)))
+func (t treeSortedSet) prefetch(names []string) {
+	t.Prefetch(slices.Collect(mapSeq(slices.Values(names), tree.NameKey)))
 }
 
-// expectScores is expect for the places by score: the old ones of the members, and their new ones.
-func (t treeScores) expectScores(items []member) {
+// prefetchScores is expect for the places by score: the old ones of the members, and their new ones.
+func (t treeSortedSet) prefetchScores(items []member) {
 	var keys []string
 	for _, item := range items {
 		keys = append(keys, tree.ByScore(item.name, item.score).Key)
@@ -124,9 +124,9 @@ func (t treeScores) expectScores(items []member) {
 			keys = append(keys, tree.ByScore(item.name, old.score).Key)
 		}
 	}
-	t.Expect(keys)
+	t.Prefetch(keys)
 }
 
-func (t treeScores) expectAt(positions []int) {
-	t.ExpectAt(slices.Collect(mapped(slices.Values(positions), func(position int) int { return t.len() + position })))
+func (t treeSortedSet) prefetchAt(positions []int) {
+	t.PrefetchAt(slices.Collect(mapSeq(slices.Values(positions), func(position int) int { return t.len() + position })))
 }

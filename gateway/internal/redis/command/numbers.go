@@ -33,14 +33,14 @@ func addInts(a, b int64) int64 {
 
 // INCRBYFLOAT calculates with C's long double of x86. These are its limits.
 const (
-	longMantissaBits = 64
-	longMaxExponent  = 16384
-	longMaxText      = 5 << 10
+	longDoubleMantissaBits = 64
+	longDoubleMaxExponent  = 16384
+	longDoubleMaxText      = 5 << 10
 )
 
-func parseLong(s string, otherwise refusal) *big.Float {
+func parseLongDouble(s string, otherwise errorReply) *big.Float {
 	_, ok := parseBound(s)
-	require(ok && len(s) < longMaxText, otherwise)
+	require(ok && len(s) < longDoubleMaxText, otherwise)
 	lower := strings.ToLower(s)
 	if strings.Contains(lower, "inf") {
 		return new(big.Float).SetInf(s[0] == '-')
@@ -49,19 +49,19 @@ func parseLong(s string, otherwise refusal) *big.Float {
 	if strings.Contains(lower, "x") {
 		base = 0
 	}
-	f, _, err := big.ParseFloat(s, base, longMantissaBits, big.ToNearestEven)
+	f, _, err := big.ParseFloat(s, base, longDoubleMantissaBits, big.ToNearestEven)
 	require(err == nil && !f.IsInf(), otherwise)
 	exponent := f.MantExp(nil)
-	require(exponent <= longMaxExponent && exponent > -longMaxExponent-longMantissaBits, otherwise)
+	require(exponent <= longDoubleMaxExponent && exponent > -longDoubleMaxExponent-longDoubleMantissaBits, otherwise)
 	return f
 }
 
-// addLongs returns the sum as text, with at most 17 decimals and no exponent.
-func addLongs(a, b *big.Float) string {
-	const errInfinite = refusal("ERR increment would produce NaN or Infinity")
+// addLongDoubles returns the sum as text, with at most 17 decimals and no exponent.
+func addLongDoubles(a, b *big.Float) string {
+	const errInfinite = errorReply("ERR increment would produce NaN or Infinity")
 	require(!a.IsInf() && !b.IsInf(), errInfinite)
-	sum := new(big.Float).SetPrec(longMantissaBits).Add(a, b)
-	require(sum.MantExp(nil) <= longMaxExponent, errInfinite)
+	sum := new(big.Float).SetPrec(longDoubleMantissaBits).Add(a, b)
+	require(sum.MantExp(nil) <= longDoubleMaxExponent, errInfinite)
 	text := strings.TrimSuffix(strings.TrimRight(sum.Text('f', 17), "0"), ".")
 	if text == "-0" {
 		return "0"

@@ -10,24 +10,24 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 )
 
-// randomOf returns HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. With option, the answer has a second column.
-func randomOf(t Type, option string, second func(*member) resp.Value) func(*call) resp.Value {
+// randomCommand returns HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. With option, the answer has a second column.
+func randomCommand(t Type, option string, second func(*member) resp.Value) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		if len(c.args) == 2 {
-			if m := c.collection(1, t).members; m.len() > 0 {
+			if m := c.collectionOrEmpty(1, t).members; m.len() > 0 {
 				return resp.Bulk(m.at(rand.IntN(m.len())).name)
 			}
 			return resp.Null
 		}
 		require(t != Set || len(c.args) == 3, errSyntax)
-		count := c.integer(2)
+		count := c.intArg(2)
 		require(count != math.MinInt64, "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
 		if len(c.args) == 3 {
-			return listing(resp.KindArray, c.sample(c.collection(1, t).members, count), nameOf)
+			return membersAnswer(resp.KindArray, c.sample(c.collectionOrEmpty(1, t).members, count), nameOf)
 		}
-		require(len(c.args) == 4 && c.word(3) == option, errSyntax)
+		require(len(c.args) == 4 && c.lowerArg(3) == option, errSyntax)
 		require(count >= -math.MaxInt64/2 && count <= math.MaxInt64/2, "ERR value is out of range")
-		return listing(resp.KindPairs, c.sample(c.collection(1, t).members, count), nameOf, second)
+		return membersAnswer(resp.KindPairs, c.sample(c.collectionOrEmpty(1, t).members, count), nameOf, second)
 	}
 }
 
@@ -35,15 +35,15 @@ func randomOf(t Type, option string, second func(*member) resp.Value) func(*call
 func (c *call) sample(m members, count int64) []member {
 	n := m.len()
 	if count >= int64(n) || n == 0 {
-		all := c.collect(m, 0, n, false)
+		all := c.readMembers(m, 0, n, false)
 		rand.Shuffle(n, func(i, j int) { all[i], all[j] = all[j], all[i] })
 		return all
 	}
-	if most := int64(c.MaxAnswer / (8 * resp.ItemBytes)); max(count, -count) > most {
-		panic(refusal(fmt.Sprintf("LIMIT value is out of range: ask for at most %d random members", most)))
+	if most := int64(c.MaxAnswerBytes / (8 * resp.ItemOverheadBytes)); max(count, -count) > most {
+		panic(errorReply(fmt.Sprintf("LIMIT value is out of range: ask for at most %d random members", most)))
 	}
 	wanted := int(max(count, -count))
-	c.reserve(2*wanted, wanted*(m.weight(0, n)/n)) // as members, and as an answer
+	c.reserveAnswer(2*wanted, wanted*(m.estimateBytes(0, n)/n)) // as members, and as an answer
 	positions, chosen := make([]int, wanted), map[int]bool{}
 	for i := range positions {
 		if count < 0 {
@@ -59,10 +59,10 @@ func (c *call) sample(m members, count int64) []member {
 	}
 	slices.Sort(positions)
 	out := make([]member, 0, len(positions))
-	for batch := range slices.Chunk(positions, tree.MaxExpected) {
-		m.expectAt(batch)
+	for batch := range slices.Chunk(positions, tree.MaxPrefetch) {
+		m.prefetchAt(batch)
 		for _, position := range batch {
-			out = append(out, m.at(position).detached())
+			out = append(out, m.at(position).detachFromPage())
 		}
 	}
 	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })

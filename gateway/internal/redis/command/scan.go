@@ -63,32 +63,32 @@ const (
 	maxScanBytes   = 1 << 20
 )
 
-// scanOf returns HSCAN, SSCAN or ZSCAN. They return all matches of a flat collection at once.
-func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value {
+// scanCommand returns HSCAN, SSCAN or ZSCAN. They return all matches of a flat collection at once.
+func scanCommand(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value {
 	// A pattern can take its length times the length of a name. This bound keeps a command below a second.
 	const maxWork = 1 << 28
 	return func(c *call) resp.Value {
 		_, failure := ParseScan(c.args[2:3], false)
-		require(!failure.Failed(), refusal(failure.Text))
-		e := c.collection(1, t)
+		require(!failure.IsError(), errorReply(failure.Text))
+		e := c.collectionOrEmpty(1, t)
 		o, failure := ParseScan(c.args[2:], false)
-		require(!failure.Failed() || e.count() == 0, refusal(failure.Text)) // Redis ignores the options for an absent key
+		require(!failure.IsError() || e.count() == 0, errorReply(failure.Text)) // Redis ignores the options for an absent key
 		var items []member
 		var next uint64
 		if e.paged {
 			items, next = c.scanTree(e, o)
 		} else {
-			items = c.collect(e.members, 0, e.count(), false)
+			items = c.readMembers(e.members, 0, e.count(), false)
 		}
 		bytes := 0
 		for i := range items {
 			bytes += len(items[i].name)
 		}
 		if len(o.Pattern)*bytes > maxWork {
-			panic(refusal(fmt.Sprintf("LIMIT the pattern is too long for names of %d bytes: shorten it", bytes)))
+			panic(errorReply(fmt.Sprintf("LIMIT the pattern is too long for names of %d bytes: shorten it", bytes)))
 		}
 		items = slices.DeleteFunc(items, func(m member) bool { return !glob.Match(o.Pattern, m.name) })
-		return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), listing(resp.KindArray, items, columns...))
+		return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), membersAnswer(resp.KindArray, items, columns...))
 	}
 }
 
@@ -97,7 +97,7 @@ func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value 
 func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
 	prefix, keyOf, parse := glob.LiteralPrefix(o.Pattern), func(name string) string { return name }, memberOf
 	if e.Type == SortedSet {
-		keyOf, parse = tree.NameKey, fromName
+		keyOf, parse = tree.NameKey, parseNameItem
 	}
 	start := prefix
 	if o.Cursor != 0 {
@@ -106,7 +106,7 @@ func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
 		start = max(start, name)
 	}
 	from, most, bytes := e.tree.Rank(keyOf(start)), int(min(max(o.Count, minScanMembers*int64(c.pageBytes())/tree.PageBytes, 1), maxScanMembers)), 0
-	for m := range mapped(e.tree.Between(from, min(from+most+1, e.count()), false), parse) {
+	for m := range mapSeq(e.tree.Between(from, min(from+most+1, e.count()), false), parse) {
 		if !strings.HasPrefix(m.name, prefix) {
 			break
 		}

@@ -7,40 +7,40 @@ import (
 )
 
 func init() {
-	define("sadd", -3, update, sadd).names = 2
-	define("srem", -3, update, removeFrom(Set)).names = 2
-	define("scard", 2, read, countOf(Set))
-	define("sismember", 3, read, contains(Set)).names = 2
-	define("smismember", -3, read, smismember).names = 2
-	define("smembers", 2, read, listAll(Set, resp.KindSet, nameOf))
-	define("spop", -2, update, spop)
-	define("srandmember", -2, read, randomOf(Set, "", nil))
-	define("smove", 4, update, smove).upTo(2)
-	define("sscan", -3, read, scanOf(Set, nameOf))
-	for name, combine := range combinations {
-		define("s"+name, -2, read, func(c *call) resp.Value {
-			return listing(resp.KindSet, c.gather(Set, combine(c.sets(1, len(c.args)), nil)).members.(*flatMembers).all(), nameOf)
-		}).upTo(-1)
-		define("s"+name+"store", -3, update, func(c *call) resp.Value {
-			e := c.gather(Set, combine(c.sets(2, len(c.args)), nil))
+	define("sadd", -3, updateAccess, sadd).firstMemberArg = 2
+	define("srem", -3, updateAccess, removeCommand(Set)).firstMemberArg = 2
+	define("scard", 2, readAccess, lengthCommand(Set))
+	define("sismember", 3, readAccess, containsCommand(Set)).firstMemberArg = 2
+	define("smismember", -3, readAccess, smismember).firstMemberArg = 2
+	define("smembers", 2, readAccess, listAllCommand(Set, resp.KindSet, nameOf))
+	define("spop", -2, updateAccess, spop)
+	define("srandmember", -2, readAccess, randomCommand(Set, "", nil))
+	define("smove", 4, updateAccess, smove).withLastKey(2)
+	define("sscan", -3, readAccess, scanCommand(Set, nameOf))
+	for name, combine := range setOperations {
+		define("s"+name, -2, readAccess, func(c *call) resp.Value {
+			return membersAnswer(resp.KindSet, c.buildCollection(Set, combine(c.setOperands(1, len(c.args)), nil)).members.(*flatMembers).all(), nameOf)
+		}).withLastKey(-1)
+		define("s"+name+"store", -3, updateAccess, func(c *call) resp.Value {
+			e := c.buildCollection(Set, combine(c.setOperands(2, len(c.args)), nil))
 			c.store(1, e)
 			return resp.Int(e.count())
-		}).upTo(-1).accessOf = storeAccess
+		}).withLastKey(-1).accessOf = storeAccess
 	}
-	define("sintercard", -3, read, sinterCard).counted(1, read)
+	define("sintercard", -3, readAccess, sinterCard).withNumKeys(1, readAccess)
 }
 
 func storeAccess(_ []string, i int) Access {
 	if i == 1 {
-		return Looks | Writes // an empty result must not delete an absent key
+		return ReadsMeta | Writes // an empty result must not delete an absent key
 	}
-	return read
+	return readAccess
 }
 
 func sadd(c *call) resp.Value {
-	c.requireElements(2)
-	e, added := c.collection(1, Set), 0
-	for _, name := range expected(e.members, c.args[2:], 1) {
+	c.requireElementSizes(2)
+	e, added := c.collectionOrEmpty(1, Set), 0
+	for _, name := range withPrefetch(e.members, c.args[2:], 1) {
 		if e.members.put(member{name: name}) {
 			added++
 		}
@@ -50,9 +50,9 @@ func sadd(c *call) resp.Value {
 }
 
 func smismember(c *call) resp.Value {
-	e, flags := c.collection(1, Set), make([]resp.Value, len(c.args)-2)
-	for i, name := range expected(e.members, c.args[2:], 1) {
-		flags[i] = resp.Flag(e.members.find(name) != nil)
+	e, flags := c.collectionOrEmpty(1, Set), make([]resp.Value, len(c.args)-2)
+	for i, name := range withPrefetch(e.members, c.args[2:], 1) {
+		flags[i] = resp.BoolInt(e.members.find(name) != nil)
 	}
 	return resp.Array(flags...)
 }
@@ -61,21 +61,21 @@ func spop(c *call) resp.Value {
 	require(len(c.args) <= 3, errSyntax)
 	count := int64(1)
 	if len(c.args) == 3 {
-		count = c.natural(2, errNegative)
+		count = c.nonNegativeArg(2, errNegative)
 	}
-	e := c.collection(1, Set)
+	e := c.collectionOrEmpty(1, Set)
 	popped := c.sample(e.members, count)
 	if len(popped) == e.count() {
 		e.members.removeRange(0, len(popped))
 	}
-	names := slices.Sorted(mapped(slices.Values(popped), func(m member) string { return m.name }))
-	for _, name := range expected(e.members, names, 1) {
+	names := slices.Sorted(mapSeq(slices.Values(popped), func(m member) string { return m.name }))
+	for _, name := range withPrefetch(e.members, names, 1) {
 		e.members.remove(name)
 	}
 	c.storeIf(len(popped) > 0, 1, e)
 	switch {
 	case len(c.args) == 3:
-		return listing(resp.KindSet, popped, nameOf)
+		return membersAnswer(resp.KindSet, popped, nameOf)
 	case len(popped) == 0:
 		return resp.Null
 	}
@@ -83,13 +83,13 @@ func spop(c *call) resp.Value {
 }
 
 func smove(c *call) resp.Value {
-	from, name := c.find(1, Set), c.args[3]
+	from, name := c.findEntry(1, Set), c.args[3]
 	if from == nil {
 		return resp.Int(0)
 	}
-	to := c.collection(2, Set)
+	to := c.collectionOrEmpty(2, Set)
 	if from == to {
-		return resp.Flag(from.members.find(name) != nil)
+		return resp.BoolInt(from.members.find(name) != nil)
 	}
 	if !from.members.remove(name) {
 		return resp.Int(0)
@@ -99,13 +99,13 @@ func smove(c *call) resp.Value {
 	return resp.Int(1)
 }
 
-// sets returns the sets of the arguments from up to to. After the first argument, it omits repeated keys.
-func (c *call) sets(from, to int) []operand {
-	sets, seen := []operand{{Entry: c.collection(from, Set)}}, map[string]bool{}
+// setOperands returns the sets of the arguments from up to to. After the first argument, it omits repeated keys.
+func (c *call) setOperands(from, to int) []operand {
+	sets, seen := []operand{{Entry: c.collectionOrEmpty(from, Set)}}, map[string]bool{}
 	for i := from + 1; i < to; i++ {
 		if !seen[c.args[i]] {
 			seen[c.args[i]] = true
-			sets = append(sets, operand{Entry: c.collection(i, Set)})
+			sets = append(sets, operand{Entry: c.collectionOrEmpty(i, Set)})
 		}
 	}
 	return sets
@@ -116,8 +116,8 @@ func sinterCard(c *call) resp.Value {
 	require(keys <= len(c.args)-2, "ERR Number of keys can't be greater than number of args")
 	end, limit := 2+keys, int64(0)
 	for i := end; i < len(c.args); i += 2 {
-		require(c.word(i) == "limit" && i+1 < len(c.args), errSyntax)
-		limit = c.natural(i+1, "ERR LIMIT can't be negative")
+		require(c.lowerArg(i) == "limit" && i+1 < len(c.args), errSyntax)
+		limit = c.nonNegativeArg(i+1, "ERR LIMIT can't be negative")
 	}
-	return countUpTo(intersection(c.sets(2, end), nil), limit)
+	return countUpTo(intersection(c.setOperands(2, end), nil), limit)
 }

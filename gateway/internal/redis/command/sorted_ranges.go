@@ -9,61 +9,61 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 )
 
-// axis says what the two ends of a range in a sorted set are.
-type axis uint8
+// rangeKind says what the two ends of a range in a sorted set are.
+type rangeKind uint8
 
 const (
-	byRanks axis = iota
+	byRanks rangeKind = iota
 	byScores
 	byNames
 )
 
 func init() {
-	define("zrange", -4, read, zrange(rangeOptions{}))
-	define("zrevrange", -4, read, zrange(rangeOptions{reverse: true}))
-	define("zrangebyscore", -4, read, zrange(rangeOptions{axis: byScores}))
-	define("zrevrangebyscore", -4, read, zrange(rangeOptions{axis: byScores, reverse: true}))
-	define("zrangebylex", -4, read, zrange(rangeOptions{axis: byNames}))
-	define("zrevrangebylex", -4, read, zrange(rangeOptions{axis: byNames, reverse: true}))
-	define("zrangestore", -5, update, zrangeStore).upTo(2).accessOf = storeAccess
-	define("zcount", 4, read, zcount(byScores))
-	define("zlexcount", 4, read, zcount(byNames))
-	define("zremrangebyrank", 4, update, zremRange(byRanks))
-	define("zremrangebyscore", 4, update, zremRange(byScores))
-	define("zremrangebylex", 4, update, zremRange(byNames))
+	define("zrange", -4, readAccess, zrange(rangeOptions{}))
+	define("zrevrange", -4, readAccess, zrange(rangeOptions{reverse: true}))
+	define("zrangebyscore", -4, readAccess, zrange(rangeOptions{kind: byScores}))
+	define("zrevrangebyscore", -4, readAccess, zrange(rangeOptions{kind: byScores, reverse: true}))
+	define("zrangebylex", -4, readAccess, zrange(rangeOptions{kind: byNames}))
+	define("zrevrangebylex", -4, readAccess, zrange(rangeOptions{kind: byNames, reverse: true}))
+	define("zrangestore", -5, updateAccess, zrangeStore).withLastKey(2).accessOf = storeAccess
+	define("zcount", 4, readAccess, zcount(byScores))
+	define("zlexcount", 4, readAccess, zcount(byNames))
+	define("zremrangebyrank", 4, updateAccess, zremRange(byRanks))
+	define("zremrangebyscore", 4, updateAccess, zremRange(byScores))
+	define("zremrangebylex", 4, updateAccess, zremRange(byNames))
 }
 
 // selectRange returns the sorted set of argument i, and the ranks of the range in the next two arguments. With reverse, the
 // arguments describe the range from its high end.
-func (c *call) selectRange(i int, by axis, reverse bool) (e *Entry, from, to int) {
+func (c *call) selectRange(i int, by rangeKind, reverse bool) (e *Entry, from, to int) {
 	if by == byRanks {
-		start, stop := c.integer(i+1), c.integer(i+2)
-		e = c.collection(i, SortedSet)
-		from, to = span(start, stop, e.count())
+		start, stop := c.intArg(i+1), c.intArg(i+2)
+		e = c.collectionOrEmpty(i, SortedSet)
+		from, to = sliceBounds(start, stop, e.count())
 		if reverse {
 			from, to = e.count()-to, e.count()-from
 		}
 		return e, from, to
 	}
-	low, high := parseEnd(by, c.args[i+1]), parseEnd(by, c.args[i+2])
+	low, high := parseRangeBound(by, c.args[i+1]), parseRangeBound(by, c.args[i+2])
 	if reverse {
 		low, high = high, low
 	}
-	e = c.collection(i, SortedSet)
-	from = low.rank(e.members, low.open)
-	return e, from, max(from, high.rank(e.members, !high.open))
+	e = c.collectionOrEmpty(i, SortedSet)
+	from = low.rank(e.members, low.exclusive)
+	return e, from, max(from, high.rank(e.members, !high.exclusive))
 }
 
-// rangeEnd is one end of a range of scores or names.
-type rangeEnd struct {
+// rangeBound is one end of a range of scores or names.
+type rangeBound struct {
 	// rank returns the number of members below the end. With after, it also counts those at the end.
-	rank func(m members, after bool) int
-	open bool // the range excludes the end
+	rank      func(m members, after bool) int
+	exclusive bool // the range excludes the end
 }
 
-func parseEnd(by axis, s string) (end rangeEnd) {
+func parseRangeBound(by rangeKind, s string) (end rangeBound) {
 	var rest string
-	rest, end.open = strings.CutPrefix(s, "(")
+	rest, end.exclusive = strings.CutPrefix(s, "(")
 	switch {
 	case by == byScores:
 		score, ok := parseBound(cmp.Or(rest, "0"))
@@ -74,8 +74,8 @@ func parseEnd(by axis, s string) (end rangeEnd) {
 	case s == "+":
 		end.rank = func(m members, _ bool) int { return m.len() }
 	default:
-		require(end.open || strings.HasPrefix(s, "["), "ERR min or max not valid string range item")
-		end.rank = func(m members, after bool) int { return rankOfName(m, s[1:]+pick(after, "\x00", "")) }
+		require(end.exclusive || strings.HasPrefix(s, "["), "ERR min or max not valid string range item")
+		end.rank = func(m members, after bool) int { return rankOfName(m, s[1:]+ifElse(after, "\x00", "")) }
 	}
 	return end
 }
@@ -101,9 +101,9 @@ func rankOfName(m members, name string) int {
 }
 
 type rangeOptions struct {
-	axis            axis
-	reverse, scores bool
-	offset, limit   int64 // a negative limit means all
+	kind                rangeKind
+	reverse, withScores bool
+	offset, limit       int64 // a negative limit means all
 }
 
 func (c *call) rangeOptions(first int, o rangeOptions) rangeOptions {
@@ -111,37 +111,37 @@ func (c *call) rangeOptions(first int, o rangeOptions) rangeOptions {
 	stores := c.name == "zrangestore"
 	free := stores || c.name == "zrange" // the other commands have their axis and direction in their names
 	for i := first; i < len(c.args); i++ {
-		switch word := c.word(i); {
+		switch word := c.lowerArg(i); {
 		case word == "withscores" && !stores:
-			o.scores = true
+			o.withScores = true
 		case word == "limit" && i+2 < len(c.args):
-			o.offset, o.limit = c.integer(i+1), c.integer(i+2)
+			o.offset, o.limit = c.intArg(i+1), c.intArg(i+2)
 			i += 2
 		case word == "rev" && free && !o.reverse:
 			o.reverse = true
-		case word == "byscore" && free && o.axis == byRanks:
-			o.axis = byScores
-		case word == "bylex" && free && o.axis == byRanks:
-			o.axis = byNames
+		case word == "byscore" && free && o.kind == byRanks:
+			o.kind = byScores
+		case word == "bylex" && free && o.kind == byRanks:
+			o.kind = byNames
 		default:
 			panic(errSyntax)
 		}
 	}
-	require(o.limit == -1 || o.axis != byRanks, errSyntax+", LIMIT is only supported in combination with either BYSCORE or BYLEX")
-	require(!o.scores || o.axis != byNames, errSyntax+", WITHSCORES not supported in combination with BYLEX")
+	require(o.limit == -1 || o.kind != byRanks, errSyntax+", LIMIT is only supported in combination with either BYSCORE or BYLEX")
+	require(!o.withScores || o.kind != byNames, errSyntax+", WITHSCORES not supported in combination with BYLEX")
 	return o
 }
 
 // limitedRange is selectRange with the options that follow the range.
 func (c *call) limitedRange(i int, preset rangeOptions) (o rangeOptions, e *Entry, from, to int) {
 	o = c.rangeOptions(i+3, preset)
-	e, from, to = c.selectRange(i, o.axis, o.reverse)
+	e, from, to = c.selectRange(i, o.kind, o.reverse)
 	n := int64(to - from)
-	skipped := pick(o.offset < 0, n, min(o.offset, n))
-	if o.axis == byRanks {
+	skipped := ifElse(o.offset < 0, n, min(o.offset, n))
+	if o.kind == byRanks {
 		skipped = 0
 	}
-	n = pick(o.limit < 0, n-skipped, min(o.limit, n-skipped))
+	n = ifElse(o.limit < 0, n-skipped, min(o.limit, n-skipped))
 	if o.reverse {
 		return o, e, to - int(skipped+n), to - int(skipped)
 	}
@@ -151,27 +151,27 @@ func (c *call) limitedRange(i int, preset rangeOptions) (o rangeOptions, e *Entr
 func zrange(preset rangeOptions) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		o, e, from, to := c.limitedRange(1, preset)
-		if o.scores {
-			return c.list(resp.KindPairs, e.members, from, to, o.reverse, nameOf, scoreOf)
+		if o.withScores {
+			return c.rangeAnswer(resp.KindPairs, e.members, from, to, o.reverse, nameOf, scoreOf)
 		}
-		return c.list(resp.KindArray, e.members, from, to, o.reverse, nameOf)
+		return c.rangeAnswer(resp.KindArray, e.members, from, to, o.reverse, nameOf)
 	}
 }
 
 func zrangeStore(c *call) resp.Value {
 	_, source, from, to := c.limitedRange(2, rangeOptions{})
-	c.store(1, c.gather(SortedSet, source.members.between(from, to, false)))
+	c.store(1, c.buildCollection(SortedSet, source.members.between(from, to, false)))
 	return resp.Int(to - from)
 }
 
-func zcount(by axis) func(*call) resp.Value {
+func zcount(by rangeKind) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		_, from, to := c.selectRange(1, by, false)
 		return resp.Int(to - from)
 	}
 }
 
-func zremRange(by axis) func(*call) resp.Value {
+func zremRange(by rangeKind) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		e, from, to := c.selectRange(1, by, false)
 		c.removeRange(1, e, from, to)

@@ -9,28 +9,28 @@ import (
 )
 
 func init() {
-	define("zadd", -4, update, zadd).names = 3
-	define("zincrby", 4, update, zadd).names = 3
-	define("zrem", -3, update, removeFrom(SortedSet)).names = 2
-	define("zcard", 2, read, countOf(SortedSet))
-	define("zscore", 3, read, func(c *call) resp.Value { return lookUp(c.collection(1, SortedSet), c.args[2], scoreOf) }).names = 2
-	define("zmscore", -3, read, lookUpAll(SortedSet, scoreOf)).names = 2
-	define("zrank", 3, read, zrank).names = 2
-	define("zrevrank", 3, read, zrank).names = 2
-	define("zpopmin", -2, update, zpop)
-	define("zpopmax", -2, update, zpop)
-	define("zrandmember", -2, read, randomOf(SortedSet, "withscores", scoreOf))
-	define("zscan", -3, read, scanOf(SortedSet, nameOf, func(m *member) resp.Value { return scoreOf(m).InRESP2() }))
+	define("zadd", -4, updateAccess, zadd).firstMemberArg = 3
+	define("zincrby", 4, updateAccess, zadd).firstMemberArg = 3
+	define("zrem", -3, updateAccess, removeCommand(SortedSet)).firstMemberArg = 2
+	define("zcard", 2, readAccess, lengthCommand(SortedSet))
+	define("zscore", 3, readAccess, func(c *call) resp.Value { return lookupMember(c.collectionOrEmpty(1, SortedSet), c.args[2], scoreOf) }).firstMemberArg = 2
+	define("zmscore", -3, readAccess, multiLookupCommand(SortedSet, scoreOf)).firstMemberArg = 2
+	define("zrank", 3, readAccess, zrank).firstMemberArg = 2
+	define("zrevrank", 3, readAccess, zrank).firstMemberArg = 2
+	define("zpopmin", -2, updateAccess, zpop)
+	define("zpopmax", -2, updateAccess, zpop)
+	define("zrandmember", -2, readAccess, randomCommand(SortedSet, "withscores", scoreOf))
+	define("zscan", -3, readAccess, scanCommand(SortedSet, nameOf, func(m *member) resp.Value { return scoreOf(m).InRESP2() }))
 }
 
-type zaddOptions struct{ nx, xx, gt, lt, changed, incr bool }
+type zaddOptions struct{ nx, xx, gt, lt, countChanged, incr bool }
 
 // zaddOptions returns the options, and the position of the first score.
 func (c *call) zaddOptions() (o zaddOptions, first int) {
 	o.incr = c.name == "zincrby"
-	flags := map[string]*bool{"nx": &o.nx, "xx": &o.xx, "gt": &o.gt, "lt": &o.lt, "ch": &o.changed, "incr": &o.incr}
-	for first = 2; first < len(c.args) && flags[c.word(first)] != nil; first++ {
-		*flags[c.word(first)] = true
+	flags := map[string]*bool{"nx": &o.nx, "xx": &o.xx, "gt": &o.gt, "lt": &o.lt, "ch": &o.countChanged, "incr": &o.incr}
+	for first = 2; first < len(c.args) && flags[c.lowerArg(first)] != nil; first++ {
+		*flags[c.lowerArg(first)] = true
 	}
 	rest := len(c.args) - first
 	require(rest > 0 && rest%2 == 0, errSyntax)
@@ -44,13 +44,13 @@ func zadd(c *call) resp.Value {
 	o, first := c.zaddOptions()
 	items := make([]member, (len(c.args)-first)/2)
 	for i := range items {
-		items[i] = member{name: c.args[first+2*i+1], score: c.float(first + 2*i)}
+		items[i] = member{name: c.args[first+2*i+1], score: c.floatArg(first + 2*i)}
 	}
-	c.requireElements(first)
-	e, added, updated, last := c.collection(1, SortedSet), 0, 0, resp.Null
-	for i, name := range expected(e.members, c.args[first+1:], 2) {
-		if t, ok := e.members.(treeScores); ok && i%(tree.MaxExpected/2) == 0 && !o.incr && !o.nx {
-			t.expectScores(items[i:min(i+tree.MaxExpected/2, len(items))])
+	c.requireElementSizes(first)
+	e, added, updated, last := c.collectionOrEmpty(1, SortedSet), 0, 0, resp.Null
+	for i, name := range withPrefetch(e.members, c.args[first+1:], 2) {
+		if t, ok := e.members.(treeSortedSet); ok && i%(tree.MaxPrefetch/2) == 0 && !o.incr && !o.nx {
+			t.prefetchScores(items[i:min(i+tree.MaxPrefetch/2, len(items))])
 		}
 		score, old := items[i].score, e.members.find(name)
 		if old == nil && o.xx || old != nil && o.nx {
@@ -66,7 +66,7 @@ func zadd(c *call) resp.Value {
 		last = resp.Double(score)
 		switch {
 		case old != nil && old.score == score:
-		case e.members.put(scored(name, score)):
+		case e.members.put(newScoredMember(name, score)):
 			added++
 		default:
 			updated++
@@ -76,29 +76,29 @@ func zadd(c *call) resp.Value {
 	switch {
 	case o.incr:
 		return last
-	case o.changed:
+	case o.countChanged:
 		return resp.Int(added + updated)
 	}
 	return resp.Int(added)
 }
 
 func zrank(c *call) resp.Value {
-	m := c.collection(1, SortedSet).members
+	m := c.collectionOrEmpty(1, SortedSet).members
 	found := m.find(c.args[2])
 	if found == nil {
 		return resp.Null
 	}
 	rank := m.rank(found.score, found.name)
-	return resp.Int(pick(c.name == "zrevrank", m.len()-1-rank, rank))
+	return resp.Int(ifElse(c.name == "zrevrank", m.len()-1-rank, rank))
 }
 
 func zpop(c *call) resp.Value {
 	require(len(c.args) <= 3, errSyntax)
 	count, kind := int64(1), resp.KindArray
 	if len(c.args) == 3 {
-		count, kind = c.natural(2, errNegative), resp.KindPairs
+		count, kind = c.nonNegativeArg(2, errNegative), resp.KindPairs
 	}
-	return listing(kind, c.popScores(1, c.collection(1, SortedSet), c.name == "zpopmax", count), nameOf, scoreOf)
+	return membersAnswer(kind, c.popScores(1, c.collectionOrEmpty(1, SortedSet), c.name == "zpopmax", count), nameOf, scoreOf)
 }
 
 // popScores removes up to count members from one end of the sorted set of argument i, and returns them in that order.
@@ -107,7 +107,7 @@ func (c *call) popScores(i int, e *Entry, highest bool, count int64) []member {
 	if highest {
 		from, to = e.count()-to, e.count()
 	}
-	popped := c.collect(e.members, from, to, highest)
+	popped := c.readMembers(e.members, from, to, highest)
 	c.removeRange(i, e, from, to)
 	return popped
 }
@@ -122,10 +122,10 @@ func (c *call) removeRange(i int, e *Entry, from, to int) {
 		return
 	case kept == 0:
 		e = nil
-	case e.paged && to-from > 4*kept && to-from > c.pageBytes()/4 && e.members.weight(0, n)-e.members.weight(from, to) < fewPages*c.pageBytes():
+	case e.paged && to-from > 4*kept && to-from > c.pageBytes()/4 && e.members.estimateBytes(0, n)-e.members.estimateBytes(from, to) < fewPages*c.pageBytes():
 		old := e
-		e = c.gather(SortedSet, slices.Values(append(c.collect(old.members, 0, from, false), c.collect(old.members, to, n, false)...)))
-		e.Expiry, e.Origin = old.Expiry, old.Origin
+		e = c.buildCollection(SortedSet, slices.Values(append(c.readMembers(old.members, 0, from, false), c.readMembers(old.members, to, n, false)...)))
+		e.Expiry, e.StoredAttributes = old.Expiry, old.StoredAttributes
 	default:
 		e.members.removeRange(from, to)
 	}

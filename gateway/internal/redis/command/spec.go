@@ -15,22 +15,22 @@ type Access uint8
 
 // The bits of an Access. A key with only Writes is replaced without a read.
 const (
-	Looks  Access = 1 << iota // needs the key's existence, type or expiry
-	Opens                     // needs the value
-	Writes                    // may change the key
+	ReadsMeta  Access = 1 << iota // needs the key's existence, type or expiry
+	ReadsValue                    // needs the value
+	Writes                        // may change the key
 
-	read   = Looks | Opens
-	update = read | Writes
+	readAccess   = ReadsMeta | ReadsValue
+	updateAccess = readAccess | Writes
 )
 
 // Spec describes a command.
 type Spec struct {
 	Name  string // in lower case
 	Arity int    // the number of arguments with the name; -n: n or more
-	// First, Last and Step are the positions of the keys. A negative Last counts from the end.
-	First, Last, Step int
-	// Movable says that only the arguments tell which of these positions are keys.
-	Movable bool
+	// FirstKey, Last and Step are the positions of the keys. A negative Last counts from the end.
+	FirstKey, LastKey, KeyStep int
+	// MovableKeys says that only the arguments tell which of these positions are keys.
+	MovableKeys bool
 	// Blocks says that the command can return a Wait.
 	Blocks bool
 
@@ -38,29 +38,29 @@ type Spec struct {
 	// accessOf overrides access for commands whose keys or options differ. It returns 0 for an argument that is no key.
 	accessOf func(args []string, i int) Access
 	run      func(*call) resp.Value
-	// names is the position of the first member that the command looks up in its only key, or 0.
-	names       int
-	subcommands map[string]int // their arities
+	// firstMemberArg is the position of the first member that the command looks up in its only key, or 0.
+	firstMemberArg int
+	subcommands    map[string]int // their arities
 }
 
 var specs = map[string]*Spec{}
 
 // define adds a command whose only key is its first argument. The caller may then change the Spec.
 func define(name string, arity int, access Access, run func(*call) resp.Value) *Spec {
-	s := &Spec{Name: name, Arity: arity, First: 1, Last: 1, Step: 1, access: access, run: run}
+	s := &Spec{Name: name, Arity: arity, FirstKey: 1, LastKey: 1, KeyStep: 1, access: access, run: run}
 	specs[name] = s
 	return s
 }
 
-// upTo makes all arguments from the first up to last keys.
-func (s *Spec) upTo(last int) *Spec {
-	s.Last = last
+// withLastKey makes all arguments from the first up to last keys.
+func (s *Spec) withLastKey(last int) *Spec {
+	s.LastKey = last
 	return s
 }
 
-// counted makes keys of the arguments after argument i, which is their number. Earlier keys are replaced without a read.
-func (s *Spec) counted(i int, access Access) *Spec {
-	s.Last, s.Movable = -1, true
+// withNumKeys makes keys of the arguments after argument i, which is their number. Earlier keys are replaced without a read.
+func (s *Spec) withNumKeys(i int, access Access) *Spec {
+	s.LastKey, s.MovableKeys = -1, true
 	s.accessOf = func(args []string, position int) Access {
 		switch n, ok := resp.ParseInt(args[i]); {
 		case position == 1 && i == 2 && !s.Blocks:
@@ -75,7 +75,7 @@ func (s *Spec) counted(i int, access Access) *Spec {
 
 // withSubcommands makes the argument after a subcommand the only key.
 func (s *Spec) withSubcommands(arities map[string]int) {
-	s.First, s.Last, s.subcommands = 2, 2, arities
+	s.FirstKey, s.LastKey, s.subcommands = 2, 2, arities
 }
 
 // CheckSubcommand returns an error answer if the subcommand is unknown, or if the arguments do not fit its arity. s may be nil.
@@ -87,7 +87,7 @@ func (s *Spec) CheckSubcommand(args []string) resp.Value {
 	switch arity, known := s.subcommands[word]; {
 	case !known:
 		return resp.Errorf("ERR unknown subcommand '%.128s'. docs/redis.md lists what Kring serves.", args[1])
-	case !Fits(arity, len(args)):
+	case !MatchesArity(arity, len(args)):
 		return WrongArity(s.Name + "|" + word)
 	}
 	return resp.Null
@@ -98,8 +98,8 @@ func All() []*Spec {
 	return slices.SortedFunc(maps.Values(specs), func(a, b *Spec) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// Fits reports whether a command with this arity takes n arguments.
-func Fits(arity, n int) bool { return n == arity || arity < 0 && n >= -arity }
+// MatchesArity reports whether a command with this arity takes n arguments.
+func MatchesArity(arity, n int) bool { return n == arity || arity < 0 && n >= -arity }
 
 // WrongArity is the answer to a command with too few or too many arguments.
 func WrongArity(name string) resp.Value {
@@ -116,11 +116,11 @@ func (s *Spec) IsLookup(how Access) bool { return how&Writes == 0 || strings.Has
 // Keys returns the keys of a command whose arguments fit its arity. A key may occur several times.
 func (s *Spec) Keys(args []string) iter.Seq2[string, Access] {
 	return func(yield func(string, Access) bool) {
-		last := s.Last
+		last := s.LastKey
 		if last < 0 {
 			last += len(args)
 		}
-		for i := s.First; i <= min(last, len(args)-1); i += s.Step {
+		for i := s.FirstKey; i <= min(last, len(args)-1); i += s.KeyStep {
 			access := s.access
 			if s.accessOf != nil {
 				access = s.accessOf(args, i)
@@ -132,19 +132,19 @@ func (s *Spec) Keys(args []string) iter.Seq2[string, Access] {
 	}
 }
 
-// Member returns the first member that a command looks up in its only key.
-func (s *Spec) Member(args []string) (string, bool) {
-	if s.names == 0 {
+// FirstMember returns the first member that a command looks up in its only key.
+func (s *Spec) FirstMember(args []string) (string, bool) {
+	if s.firstMemberArg == 0 {
 		return "", false
 	}
-	return args[s.names], true
+	return args[s.firstMemberArg], true
 }
 
-// Expect lets a tree read the pages of some members together, before several commands look them up one after the other.
-func (e *Entry) Expect(env Env, names []string) error {
+// PrefetchMembers lets a tree read the pages of some members together, before several commands look them up one after the other.
+func (e *Entry) PrefetchMembers(env Env, names []string) error {
 	return tree.Try(func() {
 		if e.Paged() && e.open(&env) && e.members != nil {
-			e.members.expect(names[:min(len(names), tree.MaxExpected)])
+			e.members.prefetch(names[:min(len(names), tree.MaxPrefetch)])
 		}
 	})
 }

@@ -35,21 +35,21 @@ func (id streamID) String() string {
 }
 
 func (id streamID) value() resp.Value { return resp.Bulk(id.String()) }
-func (id streamID) key() string       { return packed(id.millis, id.seq) }
+func (id streamID) key() string       { return packUint64s(id.millis, id.seq) }
 
 func (id streamID) compare(other streamID) int {
 	return cmp.Or(cmp.Compare(id.millis, other.millis), cmp.Compare(id.seq, other.seq))
 }
 
 func (id streamID) next() streamID {
-	return pick(id.seq == math.MaxUint64, streamID{id.millis + 1, 0}, streamID{id.millis, id.seq + 1})
+	return ifElse(id.seq == math.MaxUint64, streamID{id.millis + 1, 0}, streamID{id.millis, id.seq + 1})
 }
 
 func (id streamID) previous() streamID {
-	return pick(id.seq == 0, streamID{id.millis - 1, math.MaxUint64}, streamID{id.millis, id.seq - 1})
+	return ifElse(id.seq == 0, streamID{id.millis - 1, math.MaxUint64}, streamID{id.millis, id.seq - 1})
 }
 
-func packed(numbers ...uint64) string {
+func packUint64s(numbers ...uint64) string {
 	b := make([]byte, 0, 8*len(numbers))
 	for _, n := range numbers {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -57,8 +57,8 @@ func packed(numbers ...uint64) string {
 	return resp.Text(b)
 }
 
-// unpacked returns number i of a packed text.
-func unpacked(text string, i int) uint64 {
+// unpackUint64 returns number i of a packed text.
+func unpackUint64(text string, i int) uint64 {
 	if len(text) < 8*(i+1) {
 		tree.Fail(tree.ErrInvalid)
 	}
@@ -68,10 +68,10 @@ func unpacked(text string, i int) uint64 {
 // idOf returns the ID with which the key of an item ends.
 func idOf(item tree.Item) streamID {
 	end := item.Key[max(len(item.Key)-idBytes, 0):]
-	return streamID{unpacked(end, 0), unpacked(end, 1)}
+	return streamID{unpackUint64(end, 0), unpackUint64(end, 1)}
 }
 
-const errStreamID = refusal("ERR Invalid stream ID specified as stream command argument")
+const errStreamID = errorReply("ERR Invalid stream ID specified as stream command argument")
 
 // parseID parses an ID whose second part may be missing.
 func parseID(text string, missingSeq uint64) (id streamID, ok bool) {
@@ -85,14 +85,14 @@ func parseID(text string, missingSeq uint64) (id streamID, ok bool) {
 	return id, first == nil && second == nil
 }
 
-func (c *call) id(i int) streamID {
+func (c *call) streamIDArg(i int) streamID {
 	id, ok := parseID(c.args[i], 0)
 	require(ok, errStreamID)
 	return id
 }
 
-// bound returns the first or the last ID of an interval.
-func (c *call) bound(i int, last bool) streamID {
+// streamBoundArg returns the first or the last ID of an interval.
+func (c *call) streamBoundArg(i int, last bool) streamID {
 	switch c.args[i] {
 	case "-":
 		return streamID{}
@@ -100,7 +100,7 @@ func (c *call) bound(i int, last bool) streamID {
 		return lastPossibleID
 	}
 	text, open := strings.CutPrefix(c.args[i], "(")
-	id, ok := parseID(text, pick[uint64](last, math.MaxUint64, 0))
+	id, ok := parseID(text, ifElse[uint64](last, math.MaxUint64, 0))
 	require(ok, errStreamID)
 	switch {
 	case open && last:
@@ -116,70 +116,70 @@ func (c *call) bound(i int, last bool) streamID {
 // stream is an opened stream. save stores its changes.
 type stream struct {
 	*tree.Tree
-	c             *call
-	position      int // of the key in the arguments
-	entry         *Entry
-	length        int
-	added         int64
-	last, deleted streamID
+	c                    *call
+	keyArg               int // of the key in the arguments
+	entry                *Entry
+	length               int
+	entriesAdded         int64
+	lastID, maxDeletedID streamID
 }
 
-// stream returns the stream of argument i, or nil.
-func (c *call) stream(i int) *stream {
-	e := c.find(i, Stream)
+// openStream returns the stream of argument i, or nil.
+func (c *call) openStream(i int) *stream {
+	e := c.findEntry(i, Stream)
 	if e == nil {
 		return nil
 	}
 	meta := e.tree.Meta
-	if unpacked(meta, 0) > uint64(e.tree.Len()) {
+	if unpackUint64(meta, 0) > uint64(e.tree.Len()) {
 		tree.Fail(tree.ErrInvalid)
 	}
 	return &stream{
-		Tree: e.tree, c: c, position: i, entry: e, length: int(unpacked(meta, 0)), added: int64(unpacked(meta, 1)),
-		last: streamID{unpacked(meta, 2), unpacked(meta, 3)}, deleted: streamID{unpacked(meta, 4), unpacked(meta, 5)},
+		Tree: e.tree, c: c, keyArg: i, entry: e, length: int(unpackUint64(meta, 0)), entriesAdded: int64(unpackUint64(meta, 1)),
+		lastID: streamID{unpackUint64(meta, 2), unpackUint64(meta, 3)}, maxDeletedID: streamID{unpackUint64(meta, 4), unpackUint64(meta, 5)},
 	}
 }
 
 // newStream returns an empty stream for argument i.
 func (c *call) newStream(i int) *stream {
 	require(c.PageBytes > 0, "LIMIT streams need cluster level 7: once all members run this release, run 'kring level raise'")
-	e := &Entry{Type: Stream, opened: true}
+	e := &Entry{Type: Stream, decoded: true}
 	e.setTree(tree.New(c.Host, c.PageBytes))
-	return &stream{Tree: e.tree, c: c, position: i, entry: e}
+	return &stream{Tree: e.tree, c: c, keyArg: i, entry: e}
 }
 
 func (s *stream) save() {
-	s.Meta = packed(uint64(s.length), uint64(s.added)) + s.last.key() + s.deleted.key()
-	s.c.store(s.position, s.entry)
+	s.Meta = packUint64s(uint64(s.length), uint64(s.entriesAdded)) + s.lastID.key() + s.maxDeletedID.key()
+	s.c.store(s.keyArg, s.entry)
 }
 
-const entries = "x"
+const entryPrefix = "x"
 
-// start returns the position of the first entry. The entries are the last items.
-func (s *stream) start() int { return s.Len() - s.length }
+// firstEntryIndex returns the position of the first entry. The entries are the last items.
+func (s *stream) firstEntryIndex() int { return s.Len() - s.length }
 
-// first returns the ID of the first entry, or 0-0.
-func (s *stream) first() streamID {
+// firstID returns the ID of the first entry, or 0-0.
+func (s *stream) firstID() streamID {
 	if s.length == 0 {
 		return streamID{}
 	}
-	return idOf(s.At(s.start()))
+	return idOf(s.At(s.firstEntryIndex()))
 }
 
-// interval returns the positions of the items whose keys are a prefix and an ID from first to last.
-func (s *stream) interval(prefix string, first, last streamID) (from, to int) {
-	from, to = s.start(), s.Len()
-	if prefix != entries || first != (streamID{}) {
+// idRange returns the positions of the items whose keys are a prefix and an ID from first to last.
+func (s *stream) idRange(prefix string, first, last streamID) (from, to int) {
+	from, to = s.firstEntryIndex(), s.Len()
+	if prefix != entryPrefix || first != (streamID{}) {
 		from = s.Rank(prefix + first.key())
 	}
-	if prefix != entries || last.compare(s.last) < 0 {
+	if prefix != entryPrefix || last.compare(s.lastID) < 0 {
 		to = s.Rank(prefix + last.key() + "\x00")
 	}
 	return from, max(from, to)
 }
 
-// withPrefix returns the positions of the items whose keys have a prefix, which begins with a letter.
-func (s *stream) withPrefix(prefix string) (from, to int) {
+// prefixRange returns the positions of the items whose keys have a prefix, which begins with a letter.
+func (s *stream) prefixRange(prefix string) (from, to int) {
 	after := []byte(prefix)
 	for after[len(after)-1] == 0xff {
 		after = after[:len(after)-1]
@@ -199,7 +199,7 @@ func (s *stream) items(from, to int, count int64, reverse bool) []tree.Item {
 	default:
 		to = from + int(count)
 	}
-	s.c.reserve(valuesOfItem*(to-from), s.Weight(from, to))
+	s.c.reserveAnswer(valuesOfItem*(to-from), s.Weight(from, to))
 	items := make([]tree.Item, 0, to-from)
 	for item := range s.Between(from, to, reverse) {
 		items = append(items, item)
@@ -207,8 +207,8 @@ func (s *stream) items(from, to int, count int64, reverse bool) []tree.Item {
 	return items
 }
 
-// entryOf returns the answer for a stored entry.
-func entryOf(item tree.Item) resp.Value {
+// entryAnswer returns the answer for a stored entry.
+func entryAnswer(item tree.Item) resp.Value {
 	fields, ok := resp.ParseStrings(item.Value)
 	if !ok {
 		tree.Fail(tree.ErrInvalid)
@@ -216,8 +216,8 @@ func entryOf(item tree.Item) resp.Value {
 	return resp.Array(idOf(item).value(), resp.Bulks(fields))
 }
 
-// answerWith converts each item.
-func answerWith[T any](items []T, convert func(T) resp.Value) resp.Value {
+// arrayAnswer converts each item.
+func arrayAnswer[T any](items []T, convert func(T) resp.Value) resp.Value {
 	out := make([]resp.Value, len(items))
 	for i, item := range items {
 		out[i] = convert(item)
@@ -225,9 +225,9 @@ func answerWith[T any](items []T, convert func(T) resp.Value) resp.Value {
 	return resp.Array(out...)
 }
 
-// lookUp returns the stored entry with an ID.
-func (s *stream) lookUp(id streamID) (item tree.Item, found bool) {
-	item.Key = entries + id.key()
+// findEntry returns the stored entry with an ID.
+func (s *stream) findEntry(id streamID) (item tree.Item, found bool) {
+	item.Key = entryPrefix + id.key()
 	item.Value, found = s.Get(item.Key)
 	return item, found
 }

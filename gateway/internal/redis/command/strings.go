@@ -11,39 +11,39 @@ import (
 )
 
 func init() {
-	define("get", 2, read, func(c *call) resp.Value { return textOf(c.find(1, String)) })
+	define("get", 2, readAccess, func(c *call) resp.Value { return stringAnswer(c.findEntry(1, String)) })
 	define("set", -3, Writes, set).accessOf = setAccess
-	define("setnx", 3, Looks|Writes, setIfAbsent)
-	define("setex", 4, Writes, setExpiring(optionForms["ex"]))
-	define("psetex", 4, Writes, setExpiring(optionForms["px"]))
-	define("getset", 3, update, getSet)
-	define("getdel", 2, update, getDel)
-	define("getex", -2, update, getEx)
-	define("mget", -2, read, mget).upTo(-1)
-	define("mset", -3, Writes, mset).upTo(-1).Step = 2
-	define("msetnx", -3, Looks|Writes, setIfAbsent).upTo(-1).Step = 2
-	define("append", 3, update, appendText)
-	define("strlen", 2, read, func(c *call) resp.Value { return resp.Int(len(c.text().text)) })
-	define("getrange", 4, read, getRange)
-	define("substr", 4, read, getRange)
-	define("setrange", 4, update, setRange)
-	define("incr", 2, update, incr)
-	define("decr", 2, update, incr)
-	define("incrby", 3, update, incr)
-	define("decrby", 3, update, incr)
-	define("incrbyfloat", 3, update, incrByFloat)
+	define("setnx", 3, ReadsMeta|Writes, setIfAbsent)
+	define("setex", 4, Writes, setExpiring(expiryOptionForms["ex"]))
+	define("psetex", 4, Writes, setExpiring(expiryOptionForms["px"]))
+	define("getset", 3, updateAccess, getSet)
+	define("getdel", 2, updateAccess, getDel)
+	define("getex", -2, updateAccess, getEx)
+	define("mget", -2, readAccess, mget).withLastKey(-1)
+	define("mset", -3, Writes, mset).withLastKey(-1).KeyStep = 2
+	define("msetnx", -3, ReadsMeta|Writes, setIfAbsent).withLastKey(-1).KeyStep = 2
+	define("append", 3, updateAccess, appendText)
+	define("strlen", 2, readAccess, func(c *call) resp.Value { return resp.Int(len(c.stringOrEmpty().text)) })
+	define("getrange", 4, readAccess, getRange)
+	define("substr", 4, readAccess, getRange)
+	define("setrange", 4, updateAccess, setRange)
+	define("incr", 2, updateAccess, incr)
+	define("decr", 2, updateAccess, incr)
+	define("incrby", 3, updateAccess, incr)
+	define("decrby", 3, updateAccess, incr)
+	define("incrbyfloat", 3, updateAccess, incrByFloat)
 }
 
-func textOf(e *Entry) resp.Value {
+func stringAnswer(e *Entry) resp.Value {
 	if e == nil || e.Type != String {
 		return resp.Null
 	}
 	return resp.Bulk(e.text)
 }
 
-// text returns the string of the first key. For an absent key, it returns a new and empty one.
-func (c *call) text() *Entry {
-	if e := c.find(1, String); e != nil {
+// stringOrEmpty returns the string of the first key. For an absent key, it returns a new and empty one.
+func (c *call) stringOrEmpty() *Entry {
+	if e := c.findEntry(1, String); e != nil {
 		return e
 	}
 	return &Entry{}
@@ -54,27 +54,27 @@ func setAccess(args []string, _ int) Access {
 	for _, option := range args[3:] {
 		switch strings.ToLower(option) {
 		case "get":
-			access |= update
+			access |= updateAccess
 		case "nx", "xx", "keepttl":
-			access |= Looks
+			access |= ReadsMeta
 		}
 	}
 	return access
 }
 
-// textOptions are the options of SET and GETEX.
-type textOptions struct {
-	condition string // nx, xx or empty
-	get       bool
-	ending    string // ex, px, exat, pxat, keepttl, persist or empty
-	time      int    // the position of ending's time; 0: it has none
+// setOptions are the options of SET and GETEX.
+type setOptions struct {
+	condition    string // nx, xx or empty
+	get          bool
+	expiryOption string // ex, px, exat, pxat, keepttl, persist or empty
+	expiryArg    int    // the position of ending's time; 0: it has none
 }
 
-func (c *call) textOptions(from int) (o textOptions) {
+func (c *call) parseSetOptions(from int) (o setOptions) {
 	isSet := c.name == "set"
 	for i := from; i < len(c.args); i++ {
-		word := c.word(i)
-		_, timed := optionForms[word]
+		word := c.lowerArg(i)
+		_, timed := expiryOptionForms[word]
 		switch {
 		case isSet && (word == "nx" || word == "xx"):
 			require(o.condition == "" || o.condition == word, errSyntax)
@@ -82,11 +82,11 @@ func (c *call) textOptions(from int) (o textOptions) {
 		case isSet && word == "get":
 			o.get = true
 		case timed && i+1 < len(c.args), isSet && word == "keepttl", !isSet && word == "persist":
-			require(o.ending == "" || o.ending == word, errSyntax)
-			o.ending = word
+			require(o.expiryOption == "" || o.expiryOption == word, errSyntax)
+			o.expiryOption = word
 			if timed {
 				i++
-				o.time = i
+				o.expiryArg = i
 			}
 		default:
 			panic(errSyntax)
@@ -95,30 +95,30 @@ func (c *call) textOptions(from int) (o textOptions) {
 	return o
 }
 
-func (c *call) expiryOption(o textOptions) Expiry {
-	if o.time == 0 {
+func (c *call) expiryOption(o setOptions) Expiry {
+	if o.expiryArg == 0 {
 		return Expiry{}
 	}
-	return c.positiveExpiry(o.time, optionForms[o.ending])
+	return c.positiveExpiry(o.expiryArg, expiryOptionForms[o.expiryOption])
 }
 
 func set(c *call) resp.Value {
-	o := c.textOptions(3)
+	o := c.parseSetOptions(3)
 	expiry := c.expiryOption(o)
 	done, refused := resp.OK, resp.Null
 	if o.get {
-		done = textOf(c.find(1, String))
+		done = stringAnswer(c.findEntry(1, String))
 		refused = done
 	}
 	if o.condition != "" && (c.keys.Get(c.args[1]) == nil) != (o.condition == "nx") {
 		return refused
 	}
-	if o.ending == "keepttl" {
+	if o.expiryOption == "keepttl" {
 		if old := c.keys.Get(c.args[1]); old != nil {
 			expiry = old.Expiry
 		}
 	}
-	c.storeUntil(&Entry{text: c.args[2]}, expiry)
+	c.storeWithExpiry(&Entry{text: c.args[2]}, expiry)
 	return done
 }
 
@@ -146,7 +146,7 @@ func (s *Spec) ConditionalSet(args []string) (set ConditionalSet, ok bool) {
 		case (word == "ex" || word == "px") && set.TTLMillis == 0 && i+1 < len(args):
 			i++
 			var valid bool
-			if set.TTLMillis, valid = parseTTL(args[i], optionForms[word]); !valid {
+			if set.TTLMillis, valid = parseTTL(args[i], expiryOptionForms[word]); !valid {
 				return set, false
 			}
 		default:
@@ -158,36 +158,36 @@ func (s *Spec) ConditionalSet(args []string) (set ConditionalSet, ok bool) {
 
 func setExpiring(form timeForm) func(*call) resp.Value {
 	return func(c *call) resp.Value {
-		c.storeUntil(&Entry{text: c.args[3]}, c.positiveExpiry(2, form))
+		c.storeWithExpiry(&Entry{text: c.args[3]}, c.positiveExpiry(2, form))
 		return resp.OK
 	}
 }
 
 func getSet(c *call) resp.Value {
-	old := textOf(c.find(1, String))
+	old := stringAnswer(c.findEntry(1, String))
 	c.store(1, &Entry{text: c.args[2]})
 	return old
 }
 
 func getDel(c *call) resp.Value {
-	e := c.find(1, String)
+	e := c.findEntry(1, String)
 	c.storeIf(e != nil, 1, nil)
-	return textOf(e)
+	return stringAnswer(e)
 }
 
 func getEx(c *call) resp.Value {
-	o := c.textOptions(2)
-	e := c.find(1, String)
-	if e != nil && (o.time != 0 || o.ending == "persist" && e.Expiry.At != 0) {
-		c.renew(e, c.expiryOption(o))
+	o := c.parseSetOptions(2)
+	e := c.findEntry(1, String)
+	if e != nil && (o.expiryArg != 0 || o.expiryOption == "persist" && e.Expiry.AtMillis != 0) {
+		c.updateExpiry(e, c.expiryOption(o))
 	}
-	return textOf(e)
+	return stringAnswer(e)
 }
 
 func mget(c *call) resp.Value {
 	values := make([]resp.Value, len(c.args)-1)
 	for i, key := range c.args[1:] {
-		values[i] = textOf(c.keys.Get(key))
+		values[i] = stringAnswer(c.keys.Get(key))
 	}
 	return resp.Array(values...)
 }
@@ -217,44 +217,44 @@ func (c *call) storeText(e *Entry, text string) {
 }
 
 func appendText(c *call) resp.Value {
-	e := c.text()
-	c.room(len(e.text) + len(c.args[2]))
+	e := c.stringOrEmpty()
+	c.reserveValue(len(e.text) + len(c.args[2]))
 	c.storeText(e, e.text+c.args[2])
 	return resp.Int(len(e.text))
 }
 
 func getRange(c *call) resp.Value {
-	start, stop := c.integer(2), c.integer(3)
-	text := c.text().text
+	start, stop := c.intArg(2), c.intArg(3)
+	text := c.stringOrEmpty().text
 	if start < 0 && stop < 0 && start > stop {
 		return resp.Bulk("")
 	}
 	if stop < -int64(len(text)) {
 		stop = 0 // unlike in LRANGE
 	}
-	from, to := span(start, stop, len(text))
+	from, to := sliceBounds(start, stop, len(text))
 	return resp.Bulk(text[from:to])
 }
 
 func setRange(c *call) resp.Value {
-	offset, part := c.integer(2), c.args[3]
+	offset, part := c.intArg(2), c.args[3]
 	require(offset >= 0, "ERR offset is out of range")
-	e := c.text()
+	e := c.stringOrEmpty()
 	if part == "" {
 		return resp.Int(len(e.text))
 	}
-	if offset > int64(c.MaxValue-len(part)) {
-		panic(refusal(fmt.Sprintf("LIMIT string exceeds maximum allowed size of %d bytes (--max-value-bytes)", c.MaxValue)))
+	if offset > int64(c.MaxValueBytes-len(part)) {
+		panic(errorReply(fmt.Sprintf("LIMIT string exceeds maximum allowed size of %d bytes (--max-value-bytes)", c.MaxValueBytes)))
 	}
-	b := c.buffer(max(len(e.text), int(offset)+len(part)))
+	b := c.allocValue(max(len(e.text), int(offset)+len(part)))
 	copy(b, e.text)
 	copy(b[offset:], part)
 	c.storeText(e, resp.Text(b))
 	return resp.Int(len(b))
 }
 
-// Increment returns what a valid INCR, DECR, INCRBY or DECRBY adds.
-func (s *Spec) Increment(args []string) (int64, bool) {
+// IncrementDelta returns what a valid INCR, DECR, INCRBY or DECRBY adds.
+func (s *Spec) IncrementDelta(args []string) (int64, bool) {
 	switch s.Name {
 	case "incr":
 		return 1, true
@@ -270,27 +270,27 @@ func (s *Spec) Increment(args []string) (int64, bool) {
 }
 
 func incr(c *call) resp.Value {
-	delta, ok := specs[c.name].Increment(c.args)
+	delta, ok := specs[c.name].IncrementDelta(c.args)
 	if !ok {
-		c.integer(2)
-		panic(refusal("ERR decrement would overflow"))
+		c.intArg(2)
+		panic(errorReply("ERR decrement would overflow"))
 	}
 	var n int64
-	if e := c.find(1, String); e != nil {
+	if e := c.findEntry(1, String); e != nil {
 		n, ok = resp.ParseInt(e.text)
 		require(ok, errNotInt)
 	}
 	n = addInts(n, delta)
-	c.storeText(c.text(), strconv.FormatInt(n, 10))
+	c.storeText(c.stringOrEmpty(), strconv.FormatInt(n, 10))
 	return resp.Int(n)
 }
 
 func incrByFloat(c *call) resp.Value {
 	old := new(big.Float)
-	if e := c.find(1, String); e != nil {
-		old = parseLong(e.text, errNotFloat)
+	if e := c.findEntry(1, String); e != nil {
+		old = parseLongDouble(e.text, errNotFloat)
 	}
-	sum := addLongs(old, parseLong(c.args[2], errNotFloat))
-	c.storeText(c.text(), sum)
+	sum := addLongDoubles(old, parseLongDouble(c.args[2], errNotFloat))
+	c.storeText(c.stringOrEmpty(), sum)
 	return resp.Bulk(sum)
 }

@@ -7,7 +7,7 @@ import "math"
 //
 // The conversions to float64 forbid fused operations, so all machines compute the same count.
 func (c *Counter) Count() int64 {
-	const m, alpha = float64(registers), 0.5 / math.Ln2
+	const m, alpha = float64(registerCount), 0.5 / math.Ln2
 	var histogram [registerMask + 1]int
 	for _, r := range &c.registers {
 		histogram[r]++

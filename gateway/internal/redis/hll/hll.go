@@ -20,53 +20,53 @@ import (
 )
 
 const (
-	indexBits    = 14
-	registers    = 1 << indexBits
-	registerMask = 1<<6 - 1
-	rankBits     = 64 - indexBits // of the hash; a register holds at most one more
+	indexBits     = 14
+	registerCount = 1 << indexBits
+	registerMask  = 1<<6 - 1
+	rankBits      = 64 - indexBits // of the hash; a register holds at most one more
 
-	magic       = "HYLL"
-	encodingAt  = 4
-	countAt     = 8
-	headerBytes = 16
-	staleBit    = 1 << 63
+	magic          = "HYLL"
+	encodingOffset = 4
+	countOffset    = 8
+	headerBytes    = 16
+	staleBit       = 1 << 63
 
 	dense, sparse = 0, 1
-	denseBytes    = headerBytes + registers*6/8
+	denseBytes    = headerBytes + registerCount*6/8
 	// maxSparseBytes is Redis's default of hll-sparse-max-bytes. It holds about 1,600 elements.
 	maxSparseBytes = 3000
 
-	longZeros, values = 0x40, 0x80 // the first bits of a run
-	maxShortZeros     = 64
-	maxValueRun       = 4
-	maxSparseValue    = 32
+	longZeroRunFlag, valueRunFlag = 0x40, 0x80 // the first bits of a run
+	maxShortZeros                 = 64
+	maxValueRun                   = 4
+	maxSparseValue                = 32
 )
 
 // The errors of Merge and CachedCount.
 var (
-	ErrNoCounter = errors.New("the string is no HyperLogLog")
-	ErrDamaged   = errors.New("the runs of the HyperLogLog do not cover its registers")
+	ErrNotHLL  = errors.New("the string is no HyperLogLog")
+	ErrDamaged = errors.New("the runs of the HyperLogLog do not cover its registers")
 )
 
 // Counter estimates the number of different elements that it has seen. The zero value is empty.
 type Counter struct {
-	registers [registers]uint8
+	registers [registerCount]uint8
 	dense     bool // a dense counter never becomes sparse again
 }
 
 // CachedCount returns the count in the header of a stored counter, and whether it is current.
 func CachedCount(stored string) (count int64, current bool, err error) {
-	if len(stored) < headerBytes || !strings.HasPrefix(stored, magic) || stored[encodingAt] > sparse ||
-		stored[encodingAt] == dense && len(stored) != denseBytes {
-		return 0, false, ErrNoCounter
+	if len(stored) < headerBytes || !strings.HasPrefix(stored, magic) || stored[encodingOffset] > sparse ||
+		stored[encodingOffset] == dense && len(stored) != denseBytes {
+		return 0, false, ErrNotHLL
 	}
-	cached := binary.LittleEndian.Uint64([]byte(stored[countAt:headerBytes]))
+	cached := binary.LittleEndian.Uint64([]byte(stored[countOffset:headerBytes]))
 	return int64(cached &^ staleBit), cached&staleBit == 0, nil
 }
 
 // WithCount returns a valid stored counter with a current count in its header.
 func WithCount(stored string, count int64) string {
-	return stored[:countAt] + string(binary.LittleEndian.AppendUint64(nil, uint64(count))) + stored[headerBytes:]
+	return stored[:countOffset] + string(binary.LittleEndian.AppendUint64(nil, uint64(count))) + stored[headerBytes:]
 }
 
 // Merge adds the elements of a stored counter. After an error, c is unusable.
@@ -74,11 +74,11 @@ func (c *Counter) Merge(stored string) error {
 	if _, _, err := CachedCount(stored); err != nil {
 		return err
 	}
-	if stored[encodingAt] == sparse {
+	if stored[encodingOffset] == sparse {
 		return c.mergeSparse(stored[headerBytes:])
 	}
 	c.dense = true
-	for i, b := 0, stored[headerBytes:]; i < registers; i, b = i+4, b[3:] {
+	for i, b := 0, stored[headerBytes:]; i < registerCount; i, b = i+4, b[3:] {
 		packed, r := uint32(b[0])|uint32(b[1])<<8|uint32(b[2])<<16, c.registers[i:i+4]
 		for j := range r {
 			r[j] = max(r[j], uint8(packed>>(6*j))&registerMask)
@@ -92,15 +92,15 @@ func (c *Counter) mergeSparse(runs string) error {
 	for i := 0; i < len(runs); i++ {
 		length, value := int(runs[i]&(maxShortZeros-1))+1, uint8(0)
 		switch {
-		case runs[i]&values != 0:
-			length, value = int(runs[i]%maxValueRun)+1, runs[i]&^values/maxValueRun+1
-		case runs[i]&longZeros != 0 && i+1 == len(runs):
+		case runs[i]&valueRunFlag != 0:
+			length, value = int(runs[i]%maxValueRun)+1, runs[i]&^valueRunFlag/maxValueRun+1
+		case runs[i]&longZeroRunFlag != 0 && i+1 == len(runs):
 			return ErrDamaged
-		case runs[i]&longZeros != 0:
+		case runs[i]&longZeroRunFlag != 0:
 			i++
 			length = (length-1)<<8 + int(runs[i]) + 1
 		}
-		if next+length > registers {
+		if next+length > registerCount {
 			return ErrDamaged
 		}
 		for j := next; value > 0 && j < next+length; j++ {
@@ -108,7 +108,7 @@ func (c *Counter) mergeSparse(runs string) error {
 		}
 		next += length
 	}
-	if next < registers {
+	if next < registerCount {
 		return ErrDamaged
 	}
 	return nil
@@ -117,7 +117,7 @@ func (c *Counter) mergeSparse(runs string) error {
 // Add adds an element, and reports whether a register has changed.
 func (c *Counter) Add(element string) bool {
 	h := hash(element)
-	r, rank := &c.registers[h%registers], uint8(bits.TrailingZeros64(h>>indexBits|1<<rankBits)+1)
+	r, rank := &c.registers[h%registerCount], uint8(bits.TrailingZeros64(h>>indexBits|1<<rankBits)+1)
 	changed := rank > *r
 	*r = max(*r, rank)
 	return changed
@@ -130,12 +130,12 @@ func (c *Counter) Encode(old string) []byte {
 	copy(header[:], old)
 	header[headerBytes-1] |= staleBit >> 56
 	if !c.dense {
-		header[encodingAt] = sparse
+		header[encodingOffset] = sparse
 		if b, ok := c.appendSparse(header[:]); ok {
 			return b
 		}
 	}
-	header[encodingAt] = dense
+	header[encodingOffset] = dense
 	b := append(make([]byte, 0, denseBytes), header[:]...)
 	for r := c.registers[:]; len(r) > 0; r = r[4:] {
 		b = append(b, r[0]|r[1]<<6, r[1]>>2|r[2]<<4, r[2]>>4|r[3]<<2)
@@ -152,9 +152,9 @@ func (c *Counter) appendSparse(b []byte) ([]byte, bool) {
 		}
 		switch {
 		case value > 0:
-			b = append(b, values|(value-1)*maxValueRun|byte(length-1))
+			b = append(b, valueRunFlag|(value-1)*maxValueRun|byte(length-1))
 		case length > maxShortZeros:
-			b = binary.BigEndian.AppendUint16(b, longZeros<<8|uint16(length-1))
+			b = binary.BigEndian.AppendUint16(b, longZeroRunFlag<<8|uint16(length-1))
 		default:
 			b = append(b, byte(length-1))
 		}

@@ -39,8 +39,8 @@ func TestSparseEncoding(t *testing.T) {
 
 func TestInvalidCounters(t *testing.T) {
 	for stored, want := range map[string]error{
-		"": ErrNoCounter, sparseHeader[:15]: ErrNoCounter, "X" + sparseHeader[1:] + "\x7f\xff": ErrNoCounter,
-		"HYLL\x02" + sparseHeader[5:] + "\x7f\xff": ErrNoCounter, denseHeader + "\x7f\xff": ErrNoCounter,
+		"": ErrNotHLL, sparseHeader[:15]: ErrNotHLL, "X" + sparseHeader[1:] + "\x7f\xff": ErrNotHLL,
+		"HYLL\x02" + sparseHeader[5:] + "\x7f\xff": ErrNotHLL, denseHeader + "\x7f\xff": ErrNotHLL,
 		sparseHeader: ErrDamaged, sparseHeader + "\x7f": ErrDamaged, sparseHeader + "\x7f\xfe": ErrDamaged,
 		sparseHeader + "\x7f\xfe\x81": ErrDamaged, sparseHeader + "\x7f\xff\x00": ErrDamaged,
 	} {
@@ -54,7 +54,7 @@ func TestInvalidCounters(t *testing.T) {
 // FuzzMerge reads any string. A valid one must keep its registers through Encode.
 func FuzzMerge(f *testing.F) {
 	f.Add(sparseHeader + "\x3f\x83\x80\xfc\x40\x40\x84\x7f\x77")
-	f.Add(denseHeader + strings.Repeat("\x01\x23\xcd", registers/4))
+	f.Add(denseHeader + strings.Repeat("\x01\x23\xcd", registerCount/4))
 	f.Fuzz(func(t *testing.T, stored string) {
 		var c, again Counter
 		if c.Merge(stored) != nil {

@@ -12,22 +12,22 @@ import (
 
 // The keys that database 0 hides.
 const (
-	ReservedPrefix = ".redis/"
-	AfterReserved  = ".redis0" // the first key after all reserved ones
-	ScriptsPrefix  = ReservedPrefix + "scripts/"
-	CursorsPrefix  = ownkeys.Cursors
-	EmptyKey       = ReservedPrefix + "0/" // stands for the empty key of database 0, and is never written
-	MessagesKey    = ownkeys.Messages + "messages"
-	CountsPrefix   = ownkeys.Messages + "gateways/"
-	// SettingKey has the hash tag of MessagesKey, so a subscriber needs no further partition. Unlike that key, a restore brings it back.
-	SettingKey = ReservedPrefix + "settings/{pubsub}notify-keyspace-events"
+	ReservedPrefix         = ".redis/"
+	ReservedPrefixEnd      = ".redis0" // the first key after all reserved ones
+	ScriptsPrefix          = ReservedPrefix + "scripts/"
+	CursorsPrefix          = ownkeys.CursorsPrefix
+	EmptyKey               = ReservedPrefix + "0/" // stands for the empty key of database 0, and is never written
+	MessagesKey            = ownkeys.MessagesPrefix + "messages"
+	SubscriberCountsPrefix = ownkeys.MessagesPrefix + "gateways/"
+	// NotifySettingKey has the hash tag of MessagesKey, so a subscriber needs no further partition. Unlike that key, a restore brings it back.
+	NotifySettingKey = ReservedPrefix + "settings/{pubsub}notify-keyspace-events"
 )
 
 // CoversReserved reports whether all reserved keys begin with prefix.
 func CoversReserved(prefix string) bool { return strings.HasPrefix(ReservedPrefix, prefix) }
 
-// Databases is the number of databases.
-const Databases = 16
+// DatabaseCount is the number of databases.
+const DatabaseCount = 16
 
 // Database is the prefix of the stored keys of a Redis database. That of database 0 is empty.
 type Database string
@@ -40,5 +40,5 @@ func DatabaseOf(n int) Database {
 	return Database(ReservedPrefix + strconv.Itoa(n) + "/")
 }
 
-// NameOf returns the name under which the cluster stores a valid key.
-func (db Database) NameOf(key string) string { return cmp.Or(string(db)+key, EmptyKey) }
+// StoredKey returns the name under which the cluster stores a valid key.
+func (db Database) StoredKey(key string) string { return cmp.Or(string(db)+key, EmptyKey) }

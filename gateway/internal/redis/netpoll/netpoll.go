@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-type pipe struct{ from, to *os.File }
+type pipe struct{ reader, writer *os.File }
 
 // The garbage collector closes the pipes that the pool drops.
 var pipes sync.Pool
@@ -22,7 +22,7 @@ func Yield() {
 	var err error
 	if p == nil {
 		p = new(pipe)
-		p.from, p.to, err = os.Pipe()
+		p.reader, p.writer, err = os.Pipe()
 	}
 	if err == nil && p.awaitPoll() == nil { // without a pipe, the poll is only late
 		pipes.Put(p)
@@ -31,7 +31,7 @@ func Yield() {
 }
 
 func (p *pipe) awaitPoll() error {
-	raw, err := p.from.SyscallConn()
+	raw, err := p.reader.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -41,11 +41,11 @@ func (p *pipe) awaitPoll() error {
 		if written > 0 {
 			return true
 		}
-		written, unwritten = p.to.Write(signal)
+		written, unwritten = p.writer.Write(signal)
 		return unwritten != nil
 	})
 	if err = cmp.Or(err, unwritten); err == nil {
-		_, err = p.from.Read(signal)
+		_, err = p.reader.Read(signal)
 	}
 	return err
 }

@@ -16,25 +16,25 @@ import (
 // first answer. If the connection stopped reading during a write, both sides would wait for each other. A Queue is safe for
 // concurrent use.
 type Queue struct {
-	socket   net.Conn
-	raw      syscall.RawConn // nil with TLS
-	budget   *core.Budget
-	patience time.Duration // see write
-	sent     *atomic.Int64 // bytes of all queues
+	socket       net.Conn
+	raw          syscall.RawConn // nil with TLS
+	budget       *core.Budget
+	writeTimeout time.Duration // see write
+	bytesSent    *atomic.Int64 // bytes of all queues
 
-	mu      sync.Mutex
-	changed sync.Cond
-	owner   admission.Caller // of the last answer
-	chunks  []*Chunk
-	bytes   int  // in the queue, or being written
-	writing bool // drain runs
-	failed  bool
+	mu          sync.Mutex
+	changed     sync.Cond
+	owner       admission.Caller // of the last answer
+	chunks      []*Chunk
+	queuedBytes int  // in the queue, or being written
+	writing     bool // drain runs
+	failed      bool
 }
 
 // Chunk is output that waits for one or more clients. The budget counts it once, until the last has got it.
 type Chunk struct {
 	data  []byte
-	users atomic.Int32
+	refs  atomic.Int32
 	owner admission.Caller // in whose share it counts; zero: it is a message
 }
 
@@ -42,16 +42,16 @@ type Chunk struct {
 func NewChunk(data []byte) *Chunk { return &Chunk{data: data} }
 
 const (
-	// chunkBytes is the memory of a chunk's place in a queue.
-	chunkBytes = 16
+	// chunkOverheadBytes is the memory of a chunk's place in a queue.
+	chunkOverheadBytes = 16
 	// maxUnreadBytes is the size of the largest answer. Above it, AwaitRoom waits.
 	maxUnreadBytes = 64 << 20
 )
 
 // New returns the Queue of a socket. The Queue fails if the client makes no progress for the time patience. It adds the bytes
 // that it writes to sent.
-func New(socket net.Conn, budget *core.Budget, patience time.Duration, sent *atomic.Int64) *Queue {
-	q := &Queue{socket: socket, budget: budget, patience: patience, sent: sent}
+func New(socket net.Conn, budget *core.Budget, writeTimeout time.Duration, sent *atomic.Int64) *Queue {
+	q := &Queue{socket: socket, budget: budget, writeTimeout: writeTimeout, bytesSent: sent}
 	q.changed.L = &q.mu
 	if tcp, ok := socket.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil { // without it, drain writes everything
@@ -76,7 +76,7 @@ func (q *Queue) SendFor(owner admission.Caller, data []byte) (kept bool) {
 			}
 			return true
 		})
-		q.sent.Add(int64(written))
+		q.bytesSent.Add(int64(written))
 		if err == nil && written == len(data) {
 			return false
 		}
@@ -92,7 +92,7 @@ func (q *Queue) Push(message *Chunk) bool {
 	const maxBytes, maxBytesInShortage = 32 << 20, 1 << 20
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.bytes > maxBytes || q.bytes > maxBytesInShortage && q.budget.Used() > q.budget.Limit()/2 {
+	if q.queuedBytes > maxBytes || q.queuedBytes > maxBytesInShortage && q.budget.Used() > q.budget.Limit()/2 {
 		return false
 	}
 	q.enqueue(message)
@@ -103,19 +103,19 @@ func (q *Queue) enqueue(c *Chunk) {
 	if q.failed {
 		return
 	}
-	counted := chunkBytes
-	if c.users.Add(1) == 1 {
+	counted := chunkOverheadBytes
+	if c.refs.Add(1) == 1 {
 		counted += cap(c.data)
 	}
-	q.count(c, counted)
-	q.chunks, q.bytes = append(q.chunks, c), q.bytes+len(c.data)
+	q.chargeBudget(c, counted)
+	q.chunks, q.queuedBytes = append(q.chunks, c), q.queuedBytes+len(c.data)
 	if !q.writing {
 		q.writing = true
 		go q.drain()
 	}
 }
 
-func (q *Queue) count(c *Chunk, bytes int) {
+func (q *Queue) chargeBudget(c *Chunk, bytes int) {
 	if c.owner.Client == "" {
 		q.budget.Add(int64(bytes)) // takes no lock, which thousands of subscribers would share
 	} else {
@@ -145,12 +145,12 @@ func (q *Queue) drain() {
 			}
 		}
 		for _, c := range q.chunks[:n] {
-			counted := chunkBytes
-			if c.users.Add(-1) == 0 {
+			counted := chunkOverheadBytes
+			if c.refs.Add(-1) == 0 {
 				counted += cap(c.data)
 			}
-			q.count(c, -counted)
-			q.bytes -= len(c.data)
+			q.chargeBudget(c, -counted)
+			q.queuedBytes -= len(c.data)
 		}
 		clear(q.chunks[:n])
 		q.chunks = q.chunks[n:]
@@ -159,11 +159,11 @@ func (q *Queue) drain() {
 	q.chunks, q.writing = nil, false
 }
 
-// Extend gives a waiting write more time, because the client has sent something. It may read only after its last command.
-func (q *Queue) Extend() {
+// ExtendDeadline gives a waiting write more time, because the client has sent something. It may read only after its last command.
+func (q *Queue) ExtendDeadline() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.writing && q.socket.SetWriteDeadline(time.Now().Add(q.patience)) != nil {
+	if q.writing && q.socket.SetWriteDeadline(time.Now().Add(q.writeTimeout)) != nil {
 		q.fail()
 	}
 }
@@ -172,11 +172,11 @@ func (q *Queue) Extend() {
 func (q *Queue) write(data []byte) error {
 	const pieceBytes = 256 << 10
 	for len(data) > 0 {
-		if err := q.socket.SetWriteDeadline(time.Now().Add(q.patience)); err != nil {
+		if err := q.socket.SetWriteDeadline(time.Now().Add(q.writeTimeout)); err != nil {
 			return err
 		}
 		n, err := q.socket.Write(data[:min(len(data), pieceBytes)])
-		q.sent.Add(int64(n))
+		q.bytesSent.Add(int64(n))
 		if err != nil {
 			return err
 		}
@@ -191,14 +191,14 @@ func (q *Queue) AwaitRoom() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	most := min(maxUnreadBytes, int(q.budget.Limit()/4))
-	for !q.failed && q.bytes > 0 && (q.bytes > most || q.budget.Room(q.owner) == 0) {
+	for !q.failed && q.queuedBytes > 0 && (q.queuedBytes > most || q.budget.Available(q.owner) == 0) {
 		q.changed.Wait()
 	}
 	return !q.failed
 }
 
-// Finish waits until the queue is empty. It reports whether everything was written.
-func (q *Queue) Finish() bool {
+// AwaitDrained waits until the queue is empty. It reports whether everything was written.
+func (q *Queue) AwaitDrained() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for q.writing {

@@ -32,11 +32,11 @@ type Cluster interface {
 // Config is what a Broker needs of its gateway. All fields are required.
 type Config struct {
 	Cluster       Cluster
-	Gateway       string // its ID
+	GatewayID     string // its ID
 	Log           *slog.Logger
 	Timeout       time.Duration // of a write that the broker makes
 	MaxValueBytes int           // Publish joins messages up to this size
-	Dropped       func()        // counts a subscriber that the broker has disconnected
+	OnDisconnect  func()        // counts a subscriber that the broker has disconnected
 }
 
 // MaxTopics bounds the different channels and patterns that have subscribers at a gateway.
@@ -44,46 +44,46 @@ const MaxTopics = 50_000
 
 // Topic is a channel or a pattern.
 type Topic struct {
-	Name    string
-	Pattern bool
+	Name      string
+	IsPattern bool
 }
 
-type audience = map[*Subscriber]struct{}
+type subscriberSet = map[*Subscriber]struct{}
 
 // Broker publishes messages, and delivers them to the subscribers of this gateway. It is safe for concurrent use.
 //
 // A subscriber never misses a message silently. If it would, the broker disconnects it, and its client subscribes again.
 type Broker struct {
-	config    Config
-	ctx       context.Context
-	publisher publisher
-	counts    counts
-	running   sync.WaitGroup
-	warnings  rate.Sometimes
+	config         Config
+	ctx            context.Context
+	publisher      publisher
+	countReporter  countReporter
+	running        sync.WaitGroup
+	warningLimiter rate.Sometimes
 
-	mu                 sync.Mutex
-	subscribers        audience
-	channels, patterns map[string]audience
-	messages, setting  *feed     // of the messages and of the setting; nil while there is no subscriber
-	selection          Selection // as the feed of the setting has it
-	watches            map[scope]*keyWatch
-	expected           map[string]*parcel // this gateway's parcels whose receivers must be counted, by ID
+	mu                       sync.Mutex
+	subscribers              subscriberSet
+	channels, patterns       map[string]subscriberSet
+	messageFeed, settingFeed *feed       // of the messages and of the setting; nil while there is no subscriber
+	notifyFlags              NotifyFlags // as the feed of the setting has it
+	watches                  map[keyScope]*keyWatch
+	awaitedBatches           map[string]*messageBatch // this gateway's parcels whose receivers must be counted, by ID
 }
 
 // New returns a Broker whose calls of the cluster end with ctx. It starts nothing before its first use.
 func New(ctx context.Context, config Config) *Broker {
 	b := &Broker{
-		config: config, ctx: ctx, subscribers: audience{}, channels: map[string]audience{}, patterns: map[string]audience{},
-		expected: map[string]*parcel{}, watches: map[scope]*keyWatch{}, warnings: rate.Sometimes{Interval: time.Minute},
+		config: config, ctx: ctx, subscribers: subscriberSet{}, channels: map[string]subscriberSet{}, patterns: map[string]subscriberSet{},
+		awaitedBatches: map[string]*messageBatch{}, watches: map[keyScope]*keyWatch{}, warningLimiter: rate.Sometimes{Interval: time.Minute},
 	}
-	b.publisher.broker, b.publisher.room = b, admission.NewBudget(maxUnpublishedBytes)
-	b.counts = counts{broker: b, changed: make(chan struct{}, 1), stop: make(chan struct{})}
+	b.publisher.broker, b.publisher.queueBudget = b, admission.NewBudget(maxUnpublishedBytes)
+	b.countReporter = countReporter{broker: b, changed: make(chan struct{}, 1), stop: make(chan struct{})}
 	return b
 }
 
 // Close waits for the broker's goroutines. All subscribers must have left.
 func (b *Broker) Close() {
-	close(b.counts.stop)
+	close(b.countReporter.stop)
 	b.running.Wait()
 }
 
@@ -101,55 +101,55 @@ func (b *Broker) Stats() Stats {
 	return Stats{Subscribers: len(b.subscribers), Channels: len(b.channels), Patterns: len(b.patterns), Watches: len(b.watches)}
 }
 
-func (b *Broker) topicsOf(pattern bool) map[string]audience {
+func (b *Broker) topicsOf(pattern bool) map[string]subscriberSet {
 	if pattern {
 		return b.patterns
 	}
 	return b.channels
 }
 
-// remove ends all subscriptions of s. The last subscriber ends the feeds.
-func (b *Broker) remove(s *Subscriber) {
+// removeSubscriber ends all subscriptions of s. The last subscriber ends the feeds.
+func (b *Broker) removeSubscriber(s *Subscriber) {
 	for t := range s.topics {
-		b.drop(s, t)
+		b.removeSubscription(s, t)
 	}
 	delete(b.subscribers, s)
 	if len(b.subscribers) == 0 {
-		b.messages.stop()
-		b.setting.stop()
-		b.messages, b.setting, b.selection = nil, nil, ""
+		b.messageFeed.stop()
+		b.settingFeed.stop()
+		b.messageFeed, b.settingFeed, b.notifyFlags = nil, nil, ""
 	}
 }
 
-func (b *Broker) add(s *Subscriber, t Topic) {
-	topics := b.topicsOf(t.Pattern)
+func (b *Broker) addSubscription(s *Subscriber, t Topic) {
+	topics := b.topicsOf(t.IsPattern)
 	if topics[t.Name] == nil {
-		topics[t.Name] = audience{}
+		topics[t.Name] = subscriberSet{}
 		if w := b.watchOf(t); w != nil {
-			w.namesOf(t.Pattern)[t.Name] = struct{}{}
+			w.namesOf(t.IsPattern)[t.Name] = struct{}{}
 		}
 	}
 	s.topics[t], topics[t.Name][s] = struct{}{}, struct{}{}
 }
 
-func (b *Broker) drop(s *Subscriber, t Topic) {
-	topics := b.topicsOf(t.Pattern)
+func (b *Broker) removeSubscription(s *Subscriber, t Topic) {
+	topics := b.topicsOf(t.IsPattern)
 	delete(s.topics, t)
 	delete(topics[t.Name], s)
 	if len(topics[t.Name]) == 0 {
 		delete(topics, t.Name)
 		if w := b.watchOf(t); w != nil {
-			delete(w.namesOf(t.Pattern), t.Name)
-			b.adjust(w)
+			delete(w.namesOf(t.IsPattern), t.Name)
+			b.reconcileWatch(w)
 		}
 	}
-	b.counts.notify()
+	b.countReporter.notify()
 }
 
 // disconnect ends a subscriber's connection.
 func (b *Broker) disconnect(s *Subscriber) {
-	b.config.Dropped()
-	b.remove(s)
+	b.config.OnDisconnect()
+	b.removeSubscriber(s)
 	s.out.Abort()
 }
 
@@ -160,12 +160,12 @@ func (b *Broker) disconnectAll(err error) {
 		if len(s.topics) > 0 {
 			b.disconnect(s)
 		} else { // its first SUBSCRIBE is waiting, and gets an error
-			b.remove(s)
+			b.removeSubscriber(s)
 		}
 	}
 }
 
-func (b *Broker) receiveParcel(f *feed, change *client.Change) {
+func (b *Broker) receiveBatch(f *feed, change *client.Change) {
 	if !f.synced || change.Kind != client.ChangePut { // the present state precedes all subscriptions
 		return
 	}
@@ -174,20 +174,20 @@ func (b *Broker) receiveParcel(f *feed, change *client.Change) {
 		b.config.Log.Warn("ignoring a value that holds no Redis messages", "key", layout.MessagesKey)
 		return
 	}
-	if p := b.expected[texts[0]]; p != nil {
-		b.count(p)
+	if p := b.awaitedBatches[texts[0]]; p != nil {
+		b.countBatchReceivers(p)
 	}
 	for i := 1; i < len(texts); i += 2 {
 		m := Message{texts[i], texts[i+1]}
-		for t := range b.audiences(m.Channel) {
+		for t := range b.matchingSubscribers(m.Channel) {
 			b.deliver(m, t, nil)
 		}
 	}
 }
 
-// audiences returns the subscribers of a channel, and those of each pattern that matches it.
-func (b *Broker) audiences(channel string) iter.Seq2[Topic, audience] {
-	return func(yield func(Topic, audience) bool) {
+// matchingSubscribers returns the subscribers of a channel, and those of each pattern that matches it.
+func (b *Broker) matchingSubscribers(channel string) iter.Seq2[Topic, subscriberSet] {
+	return func(yield func(Topic, subscriberSet) bool) {
 		if a := b.channels[channel]; a != nil && !yield(Topic{Name: channel}, a) {
 			return
 		}
@@ -207,13 +207,13 @@ func (b *Broker) deliver(m Message, t Topic, changed []byte) {
 		key = resp.Bytes(m.Channel)
 	}
 	push := resp.Push(resp.Bulk("message"), resp.Bulk(m.Channel), resp.Bulk(m.Text))
-	if t.Pattern {
+	if t.IsPattern {
 		push = resp.Push(resp.Bulk("pmessage"), resp.Bulk(t.Name), resp.Bulk(m.Channel), resp.Bulk(m.Text))
 	}
 	var encoded [4]*output.Chunk // by protocol
-	for s := range b.topicsOf(t.Pattern)[t.Name] {
-		err := s.caller.Read(key)
-		if kverr.CodeOf(err) == kverr.Forbidden && (changed != nil || t.forEvents()) {
+	for s := range b.topicsOf(t.IsPattern)[t.Name] {
+		err := s.caller.CheckRead(key)
+		if kverr.CodeOf(err) == kverr.Forbidden && (changed != nil || t.isKeyspaceTopic()) {
 			continue // the subscription has needed only the right to some keys
 		}
 		if encoded[s.protocol] == nil {
@@ -225,45 +225,45 @@ func (b *Broker) deliver(m Message, t Topic, changed []byte) {
 	}
 }
 
-// Receivers returns how many times this gateway would deliver a message.
-func (b *Broker) Receivers(channel string) int {
+// ReceiverCount returns how many times this gateway would deliver a message.
+func (b *Broker) ReceiverCount(channel string) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.receiversLocked(channel)
+	return b.receiverCountLocked(channel)
 }
 
-func (b *Broker) receiversLocked(channel string) (n int) {
-	for _, a := range b.audiences(channel) {
+func (b *Broker) receiverCountLocked(channel string) (n int) {
+	for _, a := range b.matchingSubscribers(channel) {
 		n += len(a)
 	}
 	return n
 }
 
-// expect makes the broker count the receivers of a parcel when it arrives, if any of its messages has one now.
-func (b *Broker) expect(p *parcel) {
+// trackBatch makes the broker count the receivers of a parcel when it arrives, if any of its messages has one now.
+func (b *Broker) trackBatch(p *messageBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := 1; i < len(p.texts); i += 2 {
-		if b.receiversLocked(p.texts[i]) > 0 {
-			p.counted, b.expected[p.texts[0]] = make(chan struct{}), p
+		if b.receiverCountLocked(p.texts[i]) > 0 {
+			p.countsReady, b.awaitedBatches[p.texts[0]] = make(chan struct{}), p
 			return
 		}
 	}
 }
 
-// stopExpecting counts the receivers of a parcel that has not arrived.
-func (b *Broker) stopExpecting(p *parcel) {
+// untrackBatch counts the receivers of a parcel that has not arrived.
+func (b *Broker) untrackBatch(p *messageBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p.counts == nil {
-		b.count(p)
+	if p.receiverCounts == nil {
+		b.countBatchReceivers(p)
 	}
 }
 
-func (b *Broker) count(p *parcel) {
+func (b *Broker) countBatchReceivers(p *messageBatch) {
 	for i := 1; i < len(p.texts); i += 2 {
-		p.counts = append(p.counts, b.receiversLocked(p.texts[i]))
+		p.receiverCounts = append(p.receiverCounts, b.receiverCountLocked(p.texts[i]))
 	}
-	delete(b.expected, p.texts[0])
-	close(p.counted)
+	delete(b.awaitedBatches, p.texts[0])
+	close(p.countsReady)
 }

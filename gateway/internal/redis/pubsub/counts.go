@@ -17,30 +17,30 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// counts stores how many subscribers each channel has at this gateway, so that PUBSUB NUMSUB counts those of all gateways.
+// countReporter stores how many subscribers each channel has at this gateway, so that PUBSUB NUMSUB counts those of all gateways.
 // Socket.IO learns from NUMSUB how many servers must answer a request.
 //
-// The keys are layout.CountsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
+// The keys are layout.SubscriberCountsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
 // counts in turns. Any subscriber causes these writes, so both their size and their rate are bounded.
-type counts struct {
-	broker  *Broker
-	started sync.Once
-	changed chan struct{}
-	stop    chan struct{}
-	parts   int // that may be stored
+type countReporter struct {
+	broker      *Broker
+	startOnce   sync.Once
+	changed     chan struct{}
+	stop        chan struct{}
+	storedParts int // that may be stored
 }
 
 const (
-	countsTTL       = 10 * time.Second // the counts of a dead gateway last this long
-	countsPause     = 50 * time.Millisecond
-	countsPerSecond = 1 << 20 // bytes
-	longName        = 32      // bytes
+	countsTTL            = 10 * time.Second // the counts of a dead gateway last this long
+	minCountsInterval    = 50 * time.Millisecond
+	countsBytesPerSecond = 1 << 20 // bytes
+	maxShortNameBytes    = 32      // bytes
 )
 
 // MaxLongNameBytes bounds the long names of channels that a gateway stores. It stores a digest in place of each further one.
 const MaxLongNameBytes = 1 << 20
 
-func (c *counts) notify() {
+func (c *countReporter) notify() {
 	select {
 	case c.changed <- struct{}{}:
 	default:
@@ -48,7 +48,7 @@ func (c *counts) notify() {
 }
 
 // run stores the counts after each change and before they expire. It also checks the subscribers' tokens.
-func (c *counts) run() {
+func (c *countReporter) run() {
 	const renewalTicks = 3
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -58,7 +58,7 @@ func (c *counts) run() {
 		case <-c.stop:
 			stopped = true
 		case <-ticker.C:
-			c.broker.dropEndedTokens()
+			c.broker.disconnectInvalidTokens()
 			ticks++
 			if ticks%renewalTicks != 0 {
 				continue
@@ -69,30 +69,32 @@ func (c *counts) run() {
 			c.broker.config.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
 		}
 		select {
-		case <-time.After(countsPause + time.Duration(size)*time.Second/countsPerSecond):
+		case <-time.After(minCountsInterval + time.Duration(size)*time.Second/countsBytesPerSecond):
 		case <-c.stop:
 		}
 	}
 }
 
-func (b *Broker) dropEndedTokens() {
+func (b *Broker) disconnectInvalidTokens() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for s := range b.subscribers {
-		if s.caller.Check() != nil {
+		if s.caller.CheckToken() != nil {
 			b.disconnect(s)
 		}
 	}
 }
 
-func (b *Broker) ownCountsPrefix() string { return layout.CountsPrefix + b.config.Gateway + "/" }
+func (b *Broker) ownCountsPrefix() string {
+	return layout.SubscriberCountsPrefix + b.config.GatewayID + "/"
+}
 
-func (c *counts) store(parts [][]string) error {
+func (c *countReporter) store(parts [][]string) error {
 	b := c.broker
 	ctx, cancel := context.WithTimeout(b.ctx, b.config.Timeout)
 	defer cancel()
-	c.parts = max(c.parts, len(parts))
-	for i := range c.parts {
+	c.storedParts = max(c.storedParts, len(parts))
+	for i := range c.storedParts {
 		var err error
 		if key := []byte(b.ownCountsPrefix() + strconv.Itoa(i)); i < len(parts) {
 			_, err = b.config.Cluster.Put(ctx, key, resp.AppendStrings(nil, parts[i]), client.TTL(countsTTL))
@@ -103,12 +105,12 @@ func (c *counts) store(parts [][]string) error {
 			return err
 		}
 	}
-	c.parts = len(parts)
+	c.storedParts = len(parts)
 	return nil
 }
 
 // encode returns the texts of each part, and their size.
-func (c *counts) encode() (parts [][]string, total int) {
+func (c *countReporter) encode() (parts [][]string, total int) {
 	const maxPartBytes = 256 << 10
 	b := c.broker
 	b.mu.Lock()
@@ -118,7 +120,7 @@ func (c *counts) encode() (parts [][]string, total int) {
 		if size >= maxPartBytes {
 			parts, size = append(parts, nil), 0
 		}
-		if len(channel) > longName {
+		if len(channel) > maxShortNameBytes {
 			long += len(channel)
 			if long > MaxLongNameBytes {
 				channel = digestOf(channel)
@@ -133,11 +135,11 @@ func (c *counts) encode() (parts [][]string, total int) {
 
 func digestOf(channel string) string {
 	sum := sha256.Sum256(resp.Bytes(channel))
-	return "\x00" + string(sum[:longName-1])
+	return "\x00" + string(sum[:maxShortNameBytes-1])
 }
 
-// Names returns this gateway's channels or patterns that match filter, in order. It omits those to which rights allow no subscription.
-func (b *Broker) Names(patterns bool, filter string, rights *access.Holder) []string {
+// TopicNames returns this gateway's channels or patterns that match filter, in order. It omits those to which rights allow no subscription.
+func (b *Broker) TopicNames(patterns bool, filter string, rights *access.Holder) []string {
 	var names []string
 	b.mu.Lock()
 	for name := range b.topicsOf(patterns) {
@@ -159,7 +161,7 @@ func (b *Broker) CountSubscribers(ctx context.Context, channels []string) ([]int
 		b.mu.Unlock()
 		totals[digestOf(channel)] = 0
 	}
-	for item, err := range b.config.Cluster.Scan(ctx, client.Range{Prefix: []byte(layout.CountsPrefix), Values: true}) {
+	for item, err := range b.config.Cluster.Scan(ctx, client.Range{Prefix: []byte(layout.SubscriberCountsPrefix), Values: true}) {
 		if err != nil {
 			return nil, err
 		}

@@ -13,29 +13,29 @@ import (
 
 // This file has the names of keyspace notifications: the letters of their setting, their events, and their channels.
 
-// Selection is a value of the setting notify-keyspace-events, in the form that Redis prints.
-type Selection string
+// NotifyFlags is a value of the setting notify-keyspace-events, in the form that Redis prints.
+type NotifyFlags string
 
 const (
 	allClasses = "g$lshzxetd" // what the letter A stands for
 	// typeClasses all select the event set. A watch without values tells neither the type of a key nor the command.
 	typeClasses = "$lshzt"
-	// unknownClasses are misses and new keys. A watch sees no read, and does not tell whether a key has existed.
-	unknownClasses = "mn"
+	// unsupportedClasses are misses and new keys. A watch sees no read, and does not tell whether a key has existed.
+	unsupportedClasses = "mn"
 )
 
-// ParseSelection returns the selection of text. It reports whether Redis knows all letters of text.
-func ParseSelection(text string) (Selection, bool) {
+// ParseNotifyFlags returns the selection of text. It reports whether Redis knows all letters of text.
+func ParseNotifyFlags(text string) (NotifyFlags, bool) {
 	const letters = allClasses + "nKEm"
 	text = strings.ReplaceAll(text, "A", allClasses)
 	given := slices.DeleteFunc([]byte(letters), func(letter byte) bool { return strings.IndexByte(text, letter) < 0 })
-	return Selection(strings.Replace(string(given), allClasses, "A", 1)), strings.Trim(text, letters) == ""
+	return NotifyFlags(strings.Replace(string(given), allClasses, "A", 1)), strings.Trim(text, letters) == ""
 }
 
-func (s Selection) hasAny(letters string) bool { return strings.ContainsAny(string(s), letters) }
+func (s NotifyFlags) hasAny(letters string) bool { return strings.ContainsAny(string(s), letters) }
 
 // Supported reports whether Kring can send all classes of events that s selects.
-func (s Selection) Supported() bool { return !s.hasAny(unknownClasses) }
+func (s NotifyFlags) Supported() bool { return !s.hasAny(unsupportedClasses) }
 
 // event is a kind of change.
 type event struct{ name, classes string }
@@ -57,109 +57,109 @@ func eventOf(change *client.Change) event {
 	return eventDel
 }
 
-// space is a database with the beginnings of its channels. A key follows keyspace, and an event follows keyevent.
-type space struct {
-	db                 layout.Database
-	keyspace, keyevent string
+// dbChannels is a database with the beginnings of its channels. A key follows keyspace, and an event follows keyevent.
+type dbChannels struct {
+	db                             layout.Database
+	keyspacePrefix, keyeventPrefix string
 }
 
-const eventChannels = "__key" // all of them begin so
+const eventChannelPrefix = "__key" // all of them begin so
 
-var spaces = func() (all [layout.Databases]space) {
+var allDBChannels = func() (all [layout.DatabaseCount]dbChannels) {
 	for n := range all {
-		all[n] = space{layout.DatabaseOf(n), "__keyspace@" + strconv.Itoa(n) + "__:", "__keyevent@" + strconv.Itoa(n) + "__:"}
+		all[n] = dbChannels{layout.DatabaseOf(n), "__keyspace@" + strconv.Itoa(n) + "__:", "__keyevent@" + strconv.Itoa(n) + "__:"}
 	}
 	return all
 }()
 
-// spaceOf returns the database of a stored key, or nil for a key of the gateways.
-func spaceOf(stored string) *space {
+// dbChannelsOf returns the database of a stored key, or nil for a key of the gateways.
+func dbChannelsOf(stored string) *dbChannels {
 	if !strings.HasPrefix(stored, layout.ReservedPrefix) {
-		return &spaces[0]
+		return &allDBChannels[0]
 	}
-	for n := 1; n < layout.Databases; n++ {
-		if strings.HasPrefix(stored, string(spaces[n].db)) {
-			return &spaces[n]
+	for n := 1; n < layout.DatabaseCount; n++ {
+		if strings.HasPrefix(stored, string(allDBChannels[n].db)) {
+			return &allDBChannels[n]
 		}
 	}
 	return nil
 }
 
-// scope is the stored keys whose notifications a topic can match: one key, or a prefix.
-type scope struct {
-	stored string
-	prefix bool
+// keyScope is the stored keys whose notifications a topic can match: one key, or a prefix.
+type keyScope struct {
+	storedKey string
+	isPrefix  bool
 }
 
-func (s scope) keys() client.Range {
-	if s.prefix {
-		return client.Range{Prefix: []byte(s.stored)}
+func (s keyScope) keyRange() client.Range {
+	if s.isPrefix {
+		return client.Range{Prefix: []byte(s.storedKey)}
 	}
-	return client.OneKey([]byte(s.stored))
+	return client.OneKey([]byte(s.storedKey))
 }
 
-// check returns an error if the caller may read no key of the scope.
-func (s scope) check(rights *access.Holder) error {
-	if s.prefix {
-		return rights.ReadSome([]byte(s.stored))
+// checkReadable returns an error if the caller may read no key of the scope.
+func (s keyScope) checkReadable(rights *access.Holder) error {
+	if s.isPrefix {
+		return rights.ReadSome([]byte(s.storedKey))
 	}
-	return rights.Read([]byte(s.stored))
+	return rights.Read([]byte(s.storedKey))
 }
 
-// literal returns the text with which all channels of the topic begin.
-func (t Topic) literal() string {
-	if t.Pattern {
+// literalPrefix returns the text with which all channels of the topic begin.
+func (t Topic) literalPrefix() string {
+	if t.IsPattern {
 		return glob.LiteralPrefix(t.Name)
 	}
 	return t.Name
 }
 
 func (t Topic) matches(channel string) bool {
-	return t.Pattern && glob.Match(t.Name, channel) || !t.Pattern && t.Name == channel
+	return t.IsPattern && glob.Match(t.Name, channel) || !t.IsPattern && t.Name == channel
 }
 
-// reaches reports whether a channel that has this beginning may match the topic.
-func (t Topic) reaches(literal, beginning string) bool {
-	return strings.HasPrefix(literal, beginning) || t.Pattern && strings.HasPrefix(beginning, literal)
+// mayMatchPrefix reports whether a channel that has this beginning may match the topic.
+func (t Topic) mayMatchPrefix(literal, beginning string) bool {
+	return strings.HasPrefix(literal, beginning) || t.IsPattern && strings.HasPrefix(beginning, literal)
 }
 
 // scope reports whether the topic can match notifications, and of which keys.
-func (t Topic) scope() (s scope, ok bool) {
-	literal := t.literal()
-	if !t.reaches(literal, eventChannels) {
-		return scope{}, false
+func (t Topic) scope() (s keyScope, ok bool) {
+	literal := t.literalPrefix()
+	if !t.mayMatchPrefix(literal, eventChannelPrefix) {
+		return keyScope{}, false
 	}
-	for i := range spaces {
-		space := &spaces[i]
-		key, named := strings.CutPrefix(literal, space.keyspace)
+	for i := range allDBChannels {
+		space := &allDBChannels[i]
+		key, named := strings.CutPrefix(literal, space.keyspacePrefix)
 		switch {
-		case named && t.Pattern:
-			return scope{string(space.db) + key, true}, true
+		case named && t.IsPattern:
+			return keyScope{string(space.db) + key, true}, true
 		case named:
-			return scope{space.db.NameOf(key), false}, true
-		case !t.reaches(literal, space.keyspace) && !t.reaches(literal, space.keyevent):
+			return keyScope{space.db.StoredKey(key), false}, true
+		case !t.mayMatchPrefix(literal, space.keyspacePrefix) && !t.mayMatchPrefix(literal, space.keyeventPrefix):
 		case ok: // several databases have no common prefix
-			return scope{"", true}, true
+			return keyScope{"", true}, true
 		default:
-			s, ok = scope{string(space.db), true}, true
+			s, ok = keyScope{string(space.db), true}, true
 		}
 	}
 	return s, ok
 }
 
-// forEvents reports whether the topic is meant for notifications. A pattern such as * matches them only among other channels.
-func (t Topic) forEvents() bool {
+// isKeyspaceTopic reports whether the topic is meant for notifications. A pattern such as * matches them only among other channels.
+func (t Topic) isKeyspaceTopic() bool {
 	_, ok := t.scope()
-	return ok && strings.HasPrefix(t.literal(), eventChannels)
+	return ok && strings.HasPrefix(t.literalPrefix(), eventChannelPrefix)
 }
 
-// serves reports whether the selection may have notifications that match a topic.
-func (s Selection) serves(t Topic) bool {
-	literal := t.literal()
-	for i := range spaces {
+// enablesTopic reports whether the selection may have notifications that match a topic.
+func (s NotifyFlags) enablesTopic(t Topic) bool {
+	literal := t.literalPrefix()
+	for i := range allDBChannels {
 		for _, e := range events {
 			if s.hasAny(e.classes) &&
-				(s.hasAny("K") && t.reaches(literal, spaces[i].keyspace) || s.hasAny("E") && t.matches(spaces[i].keyevent+e.name)) {
+				(s.hasAny("K") && t.mayMatchPrefix(literal, allDBChannels[i].keyspacePrefix) || s.hasAny("E") && t.matches(allDBChannels[i].keyeventPrefix+e.name)) {
 				return true
 			}
 		}
@@ -168,4 +168,4 @@ func (s Selection) serves(t Topic) bool {
 }
 
 // active reports whether the selection has any notification.
-func (s Selection) active() bool { return s.serves(Topic{"*", true}) }
+func (s NotifyFlags) active() bool { return s.enablesTopic(Topic{"*", true}) }

@@ -18,12 +18,12 @@ func FuzzScope(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, name string, pattern bool, db uint8, key string) {
-		space, topic := spaces[db%layout.Databases], Topic{name, pattern}
-		if key != "" && (topic.matches(space.keyspace+key) || topic.matches(space.keyevent+"del")) {
+		space, topic := allDBChannels[db%layout.DatabaseCount], Topic{name, pattern}
+		if key != "" && (topic.matches(space.keyspacePrefix+key) || topic.matches(space.keyeventPrefix+"del")) {
 			s, ok := topic.scope()
-			stored := space.db.NameOf(key)
-			require.True(t, ok && (s.stored == stored || s.prefix && strings.HasPrefix(stored, s.stored)), "%+v", s)
-			require.True(t, Selection("KEg").serves(topic))
+			stored := space.db.StoredKey(key)
+			require.True(t, ok && (s.storedKey == stored || s.isPrefix && strings.HasPrefix(stored, s.storedKey)), "%+v", s)
+			require.True(t, NotifyFlags("KEg").enablesTopic(topic))
 		}
 	})
 }

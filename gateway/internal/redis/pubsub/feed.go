@@ -10,13 +10,13 @@ import (
 // feed is a watch of the broker. It ends if it cannot continue without a gap. The broker's mutex guards the fields below cancel,
 // and is held during receive and fail.
 type feed struct {
-	keys    client.Range
-	initial bool // it begins with the present state
-	// patient says that the feed waits for partitions that are offline. They take no writes, and the other partitions still do.
-	patient bool
-	receive func(*feed, *client.Change) // gets each put and delete
-	fail    func(error)                 // follows the end, unless stop has caused it
-	cancel  context.CancelFunc
+	keys             client.Range
+	withInitialState bool // it begins with the present state
+	// toleratesOffline says that the feed waits for partitions that are offline. They take no writes, and the other partitions still do.
+	toleratesOffline bool
+	onChange         func(*feed, *client.Change) // gets each put and delete
+	onFailure        func(error)                 // follows the end, unless stop has caused it
+	cancel           context.CancelFunc
 
 	synced, stopped bool
 	version         uint64 // of a feed of one key: receive has had every change up to this one
@@ -24,19 +24,19 @@ type feed struct {
 	changed         chan struct{} // closed and replaced when another field changes
 }
 
-// start runs a feed, and returns it. The caller holds the mutex.
-func (b *Broker) start(f *feed) *feed {
+// startFeed runs a feed, and returns it. The caller holds the mutex.
+func (b *Broker) startFeed(f *feed) *feed {
 	ctx, cancel := context.WithCancel(b.ctx)
 	f.cancel, f.changed = cancel, make(chan struct{})
 	b.running.Go(func() {
 		defer cancel()
-		err := b.follow(ctx, f)
+		err := b.runFeed(ctx, f)
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		f.err = kverr.Newf(kverr.Unavailable, "the gateway cannot receive messages: %v", err)
 		f.notify()
 		if !f.stopped {
-			f.fail(err)
+			f.onFailure(err)
 		}
 	})
 	return f
@@ -55,8 +55,8 @@ func (f *feed) notify() {
 	f.changed = make(chan struct{})
 }
 
-func (b *Broker) follow(ctx context.Context, f *feed) error {
-	for changes, err := range b.config.Cluster.WatchBatches(ctx, f.keys, client.WatchOptions{Initial: f.initial}) {
+func (b *Broker) runFeed(ctx context.Context, f *feed) error {
+	for changes, err := range b.config.Cluster.WatchBatches(ctx, f.keys, client.WatchOptions{Initial: f.withInitialState}) {
 		if err != nil {
 			return err
 		}
@@ -83,10 +83,10 @@ func (f *feed) apply(change *client.Change) error {
 		f.synced = true
 	case change.Kind == client.ChangeReset && f.synced:
 		return kverr.New(kverr.Unavailable, "the nodes no longer have the changes that this gateway lacks")
-	case change.Kind == client.ChangeStalled && (!f.patient || !f.synced || !stall.Offline):
+	case change.Kind == client.ChangeStalled && (!f.toleratesOffline || !f.synced || !stall.Offline):
 		return kverr.New(kverr.Unavailable, stall.Reason)
 	case change.Kind == client.ChangePut, change.Kind == client.ChangeDelete:
-		f.receive(f, change)
+		f.onChange(f, change)
 	}
 	f.version = max(f.version, change.Version)
 	return nil
@@ -95,7 +95,7 @@ func (f *feed) apply(change *client.Change) error {
 // catchUp waits until a feed of one key has received every put that preceded the call. A subscription that begins
 // afterwards gets no earlier message.
 func (b *Broker) catchUp(ctx context.Context, f *feed) error {
-	if err := b.await(ctx, f, 0); err != nil {
+	if err := b.awaitVersion(ctx, f, 0); err != nil {
 		return err
 	}
 	last, err := b.config.Cluster.Head(ctx, f.keys.Prefix)
@@ -105,11 +105,11 @@ func (b *Broker) catchUp(ctx context.Context, f *feed) error {
 	case err != nil:
 		return err
 	}
-	return b.await(ctx, f, last.Version)
+	return b.awaitVersion(ctx, f, last.Version)
 }
 
-// await waits until a feed has begun, and has reached a version.
-func (b *Broker) await(ctx context.Context, f *feed, version uint64) error {
+// awaitVersion waits until a feed has begun, and has reached a version.
+func (b *Broker) awaitVersion(ctx context.Context, f *feed, version uint64) error {
 	for {
 		b.mu.Lock()
 		reached, err, changed := f.synced && f.version >= version, f.err, f.changed
@@ -125,8 +125,8 @@ func (b *Broker) await(ctx context.Context, f *feed, version uint64) error {
 	}
 }
 
-// valuesOf returns the range of one key with its values.
-func valuesOf(key string) client.Range {
+// keyRangeWithValues returns the range of one key with its values.
+func keyRangeWithValues(key string) client.Range {
 	r := client.OneKey([]byte(key))
 	r.Values = true
 	return r

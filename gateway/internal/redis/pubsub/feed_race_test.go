@@ -18,7 +18,7 @@ import (
 // The next subscriber starts another feed, so a stopped one would deliver a message twice.
 func TestRaceFeedStopsWithinABatch(t *testing.T) {
 	received := 0
-	f := &feed{cancel: func() {}, receive: func(*feed, *client.Change) { received++ }}
+	f := &feed{cancel: func() {}, onChange: func(*feed, *client.Change) { received++ }}
 	require.NoError(t, f.apply(&client.Change{Kind: client.ChangePut}))
 	f.stop()
 	require.Error(t, f.apply(&client.Change{Kind: client.ChangePut}))
@@ -42,11 +42,11 @@ var (
 func withHeldBroker(t *testing.T, test func(*testing.T, *heldBroker)) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &heldBroker{watches: map[string]chan *client.Change{}}
-		for _, key := range []string{layout.MessagesKey, layout.SettingKey, "k"} {
+		for _, key := range []string{layout.MessagesKey, layout.NotifySettingKey, "k"} {
 			h.watches[key] = make(chan *client.Change)
 		}
-		h.broker = New(t.Context(), Config{Cluster: h, Log: slog.New(slog.DiscardHandler), Dropped: func() {}})
-		h.broker.counts.started.Do(func() {}) // The broker stores no counts.
+		h.broker = New(t.Context(), Config{Cluster: h, Log: slog.New(slog.DiscardHandler), OnDisconnect: func() {}})
+		h.broker.countReporter.startOnce.Do(func() {}) // The broker stores no counts.
 		t.Cleanup(h.broker.Close)
 		test(t, h)
 	})
@@ -76,7 +76,7 @@ func (*heldBroker) Head(context.Context, []byte, ...client.Option) (client.Value
 func (*heldBroker) Send([]byte) bool        { return true }
 func (*heldBroker) Push(*output.Chunk) bool { return true }
 func (h *heldBroker) Abort()                { h.aborts.Add(1) }
-func (*heldBroker) Take(int) error          { return nil }
+func (*heldBroker) Reserve(int) error       { return nil }
 func (*heldBroker) Release(int)             {}
 
 func (h *heldBroker) report(key string, changes ...*client.Change) {
@@ -96,7 +96,7 @@ func untilBlocked(call func() error) chan error {
 // subscribe begins a subscription to the notifications of the key "k".
 func (h *heldBroker) subscribe(t *testing.T) chan error {
 	return untilBlocked(func() error {
-		return h.broker.Join(h, h, nil, 2).Subscribe(t.Context(), "subscribe", []Topic{{Name: "__keyspace@0__:k"}})
+		return h.broker.NewSubscriber(h, h, nil, 2).Subscribe(t.Context(), "subscribe", []Topic{{Name: "__keyspace@0__:k"}})
 	})
 }
 
@@ -105,12 +105,12 @@ func TestRaceConfirmationsWaitForTheWatches(t *testing.T) {
 		done := h.subscribe(t)
 		h.report(layout.MessagesKey, watchBegins)
 		require.Empty(t, done)
-		h.report(layout.SettingKey, allEvents, watchBegins)
+		h.report(layout.NotifySettingKey, allEvents, watchBegins)
 		require.Empty(t, done)
 		h.report("k", watchBegins)
 		require.NoError(t, <-done)
 
-		h.report(layout.SettingKey, &client.Change{Kind: client.ChangeDelete}, allEvents)
+		h.report(layout.NotifySettingKey, &client.Change{Kind: client.ChangeDelete}, allEvents)
 		done = untilBlocked(func() error { return h.broker.AwaitSetting(t.Context()) })
 		require.Empty(t, done)
 		h.report("k", watchBegins)
@@ -122,7 +122,7 @@ func TestRaceConfirmationsWaitForTheWatches(t *testing.T) {
 func TestRaceWatchFailsDuringSubscribe(t *testing.T) {
 	withHeldBroker(t, func(t *testing.T, h *heldBroker) {
 		first := h.subscribe(t)
-		h.report(layout.SettingKey, allEvents, watchBegins)
+		h.report(layout.NotifySettingKey, allEvents, watchBegins)
 		h.report("k", watchBegins)
 		h.report("k", watchHasGap)
 		second := h.subscribe(t)

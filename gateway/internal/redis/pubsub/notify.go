@@ -16,10 +16,10 @@ import (
 // Keyspace notifications are no messages: no write publishes or stores them. A gateway watches the keys that its own subscribers
 // ask for, and turns each change into an event. So a write costs nothing more, and the writes of all doors count.
 //
-// The setting is the value of layout.SettingKey, because a client can set it at one gateway and subscribe at another.
+// The setting is the value of layout.NotifySettingKey, because a client can set it at one gateway and subscribe at another.
 
-// SettingName is the name of that setting in CONFIG.
-const SettingName = "notify-keyspace-events"
+// NotifySettingName is the name of that setting in CONFIG.
+const NotifySettingName = "notify-keyspace-events"
 
 // MaxScopes bounds the watches for notifications. Each has a goroutine, and a position for each of its partitions.
 const MaxScopes = 4096
@@ -27,10 +27,10 @@ const MaxScopes = 4096
 // keyWatch serves the topics that have one scope. So the events of a key keep their order across the channels of a database. The
 // broker's mutex guards its fields.
 type keyWatch struct {
-	scope              scope
-	feed               *feed // nil while the setting selects no event
-	channels, patterns map[string]struct{}
-	holders            int // subscriptions that are not confirmed yet
+	scope                keyScope
+	feed                 *feed // nil while the setting selects no event
+	channels, patterns   map[string]struct{}
+	pendingSubscriptions int // subscriptions that are not confirmed yet
 }
 
 func (w *keyWatch) namesOf(pattern bool) map[string]struct{} {
@@ -50,34 +50,34 @@ func (b *Broker) watchOf(t Topic) *keyWatch {
 
 // receiveSetting starts or stops the watches after a change of the setting.
 func (b *Broker) receiveSetting(_ *feed, change *client.Change) {
-	b.selection = b.storedSelection(change.Value)
+	b.notifyFlags = b.parseStoredFlags(change.Value)
 	for _, w := range b.watches {
-		b.adjust(w)
+		b.reconcileWatch(w)
 	}
 }
 
-// adjust lets a watch run while it has both subscribers and events.
-func (b *Broker) adjust(w *keyWatch) {
-	unused := w.holders+len(w.channels)+len(w.patterns) == 0
+// reconcileWatch lets a watch run while it has both subscribers and events.
+func (b *Broker) reconcileWatch(w *keyWatch) {
+	unused := w.pendingSubscriptions+len(w.channels)+len(w.patterns) == 0
 	switch {
 	case b.watches[w.scope] != w: // it has failed
 	case unused:
 		w.feed.stop()
 		delete(b.watches, w.scope)
-	case !b.selection.active():
+	case !b.notifyFlags.active():
 		w.feed.stop()
 		w.feed = nil
 	case w.feed == nil:
-		w.feed = b.start(&feed{
-			keys: w.scope.keys(), patient: true,
-			receive: func(_ *feed, change *client.Change) { b.announce(w, change) },
-			fail:    func(err error) { b.failWatch(w, err) },
+		w.feed = b.startFeed(&feed{
+			keys: w.scope.keyRange(), toleratesOffline: true,
+			onChange:  func(_ *feed, change *client.Change) { b.notifyKeyChange(w, change) },
+			onFailure: func(err error) { b.failWatch(w, err) },
 		})
 	}
 }
 
 func (b *Broker) failWatch(w *keyWatch, err error) {
-	b.config.Log.Warn("disconnecting Redis subscribers, because they could miss keyspace notifications", "prefix", w.scope.stored, "error", err)
+	b.config.Log.Warn("disconnecting Redis subscribers, because they could miss keyspace notifications", "prefix", w.scope.storedKey, "error", err)
 	delete(b.watches, w.scope)
 	for _, pattern := range []bool{false, true} {
 		for name := range w.namesOf(pattern) {
@@ -88,11 +88,11 @@ func (b *Broker) failWatch(w *keyWatch, err error) {
 	}
 }
 
-// announce delivers the notifications of a change to the topics of a watch.
-func (b *Broker) announce(w *keyWatch, change *client.Change) {
+// notifyKeyChange delivers the notifications of a change to the topics of a watch.
+func (b *Broker) notifyKeyChange(w *keyWatch, change *client.Change) {
 	stored, e := resp.Text(change.Key), eventOf(change)
-	space := spaceOf(stored)
-	if space == nil || !b.selection.hasAny(e.classes) {
+	space := dbChannelsOf(stored)
+	if space == nil || !b.notifyFlags.hasAny(e.classes) {
 		return
 	}
 	deliver := func(m Message) {
@@ -106,17 +106,17 @@ func (b *Broker) announce(w *keyWatch, change *client.Change) {
 		}
 	}
 	key := stored[len(space.db):]
-	if b.selection.hasAny("K") {
-		deliver(Message{space.keyspace + key, e.name})
+	if b.notifyFlags.hasAny("K") {
+		deliver(Message{space.keyspacePrefix + key, e.name})
 	}
-	if b.selection.hasAny("E") {
-		deliver(Message{space.keyevent + e.name, key})
+	if b.notifyFlags.hasAny("E") {
+		deliver(Message{space.keyeventPrefix + e.name, key})
 	}
 }
 
-// holdWatches returns the watches that new topics need, once they have begun. The caller must release them, also after an error.
-func (b *Broker) holdWatches(ctx context.Context, s *Subscriber, topics []Topic) (held []*keyWatch, err error) {
-	scopes := map[scope]struct{}{}
+// acquireWatches returns the watches that new topics need, once they have begun. The caller must release them, also after an error.
+func (b *Broker) acquireWatches(ctx context.Context, s *Subscriber, topics []Topic) (held []*keyWatch, err error) {
+	scopes := map[keyScope]struct{}{}
 	for _, t := range topics {
 		if scope, ok := t.scope(); ok {
 			scopes[scope] = struct{}{}
@@ -125,17 +125,17 @@ func (b *Broker) holdWatches(ctx context.Context, s *Subscriber, topics []Topic)
 	if len(scopes) == 0 {
 		return nil, nil
 	}
-	if err := b.catchUp(ctx, s.setting); err != nil {
+	if err := b.catchUp(ctx, s.settingFeed); err != nil {
 		return nil, err
 	}
-	if held, err = b.hold(scopes); err != nil {
+	if held, err = b.refWatches(scopes); err != nil {
 		return nil, err
 	}
-	b.warnOfSilence(topics)
+	b.warnIfEventsDisabled(topics)
 	return held, b.awaitWatches(ctx, held)
 }
 
-func (b *Broker) hold(scopes map[scope]struct{}) (held []*keyWatch, err error) {
+func (b *Broker) refWatches(scopes map[keyScope]struct{}) (held []*keyWatch, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	total := len(b.watches)
@@ -152,19 +152,19 @@ func (b *Broker) hold(scopes map[scope]struct{}) (held []*keyWatch, err error) {
 			b.watches[s] = &keyWatch{scope: s, channels: map[string]struct{}{}, patterns: map[string]struct{}{}}
 		}
 		w := b.watches[s]
-		w.holders++
-		b.adjust(w)
+		w.pendingSubscriptions++
+		b.reconcileWatch(w)
 		held = append(held, w)
 	}
 	return held, nil
 }
 
-func (b *Broker) release(held []*keyWatch) {
+func (b *Broker) releaseWatches(held []*keyWatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, w := range held {
-		w.holders--
-		b.adjust(w)
+		w.pendingSubscriptions--
+		b.reconcileWatch(w)
 	}
 }
 
@@ -177,52 +177,52 @@ func (b *Broker) awaitWatches(ctx context.Context, watches []*keyWatch) error {
 		if f == nil {
 			continue
 		}
-		if err := b.await(ctx, f, 0); err != nil {
+		if err := b.awaitVersion(ctx, f, 0); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// warnOfSilence logs a subscription that waits for notifications in vain. Redis accepts it, so its client cannot tell.
-func (b *Broker) warnOfSilence(topics []Topic) {
+// warnIfEventsDisabled logs a subscription that waits for notifications in vain. Redis accepts it, so its client cannot tell.
+func (b *Broker) warnIfEventsDisabled(topics []Topic) {
 	b.mu.Lock()
-	selected := b.selection
+	selected := b.notifyFlags
 	b.mu.Unlock()
-	if i := slices.IndexFunc(topics, func(t Topic) bool { return t.forEvents() && !selected.serves(t) }); i >= 0 {
-		b.warnings.Do(func() {
+	if i := slices.IndexFunc(topics, func(t Topic) bool { return t.isKeyspaceTopic() && !selected.enablesTopic(t) }); i >= 0 {
+		b.warningLimiter.Do(func() {
 			b.config.Log.Warn("a Redis subscription gets no keyspace notifications: Kring sends only set, del and expired, and only after "+
-				"CONFIG SET "+SettingName+" has selected them", "channel", topics[i].Name, "setting", string(selected))
+				"CONFIG SET "+NotifySettingName+" has selected them", "channel", topics[i].Name, "setting", string(selected))
 		})
 	}
 }
 
-// storedSelection parses the value of layout.SettingKey. A REST client can store anything.
-func (b *Broker) storedSelection(value []byte) Selection {
-	selected, ok := ParseSelection(string(value))
+// parseStoredFlags parses the value of layout.NotifySettingKey. A REST client can store anything.
+func (b *Broker) parseStoredFlags(value []byte) NotifyFlags {
+	selected, ok := ParseNotifyFlags(string(value))
 	if !ok {
-		b.config.Log.Warn("ignoring an invalid setting of keyspace notifications: replace it with CONFIG SET", "key", layout.SettingKey)
+		b.config.Log.Warn("ignoring an invalid setting of keyspace notifications: replace it with CONFIG SET", "key", layout.NotifySettingKey)
 		return ""
 	}
 	return selected
 }
 
 // ReadSetting returns the stored selection.
-func (b *Broker) ReadSetting(ctx context.Context) (Selection, error) {
+func (b *Broker) ReadSetting(ctx context.Context) (NotifyFlags, error) {
 	if level, known := b.config.Cluster.Level(); known && level < ring.NotificationLevel {
 		return "", nil
 	}
-	value, err := b.config.Cluster.Get(ctx, []byte(layout.SettingKey))
+	value, err := b.config.Cluster.Get(ctx, []byte(layout.NotifySettingKey))
 	if err != nil && kverr.CodeOf(err) != kverr.NotFound {
 		return "", err
 	}
-	return b.storedSelection(value.Value), nil
+	return b.parseStoredFlags(value.Value), nil
 }
 
 // AwaitSetting waits until the stored setting holds for the subscribers of this gateway.
 func (b *Broker) AwaitSetting(ctx context.Context) error {
 	b.mu.Lock()
-	f := b.setting
+	f := b.settingFeed
 	b.mu.Unlock()
 	if f == nil {
 		return nil

@@ -21,8 +21,8 @@ import (
 const (
 	messagesTTL         = 10 * time.Second
 	maxUnpublishedBytes = 16 << 20
-	// ParcelBytes is what a stored value has besides its messages: the array's header and the ID.
-	ParcelBytes = 64
+	// BatchOverheadBytes is what a stored value has besides its messages: the array's header and the ID.
+	BatchOverheadBytes = 64
 )
 
 // Message is the arguments of PUBLISH.
@@ -31,20 +31,22 @@ type Message struct{ Channel, Text string }
 // Bytes returns the stored size of the message.
 func (m Message) Bytes() int { return resp.BulkSize(len(m.Channel)) + resp.BulkSize(len(m.Text)) }
 
-// parcel is one version of layout.MessagesKey.
-type parcel struct {
+// messageBatch is one version of layout.MessagesKey.
+type messageBatch struct {
 	texts []string // as stored
 	bytes int
 
-	// counted is closed when counts has the number of this gateway's receivers for each message. It is nil if none had any.
-	counted chan struct{}
-	counts  []int
+	// countsReady is closed when counts has the number of this gateway's receivers for each message. It is nil if none had any.
+	countsReady    chan struct{}
+	receiverCounts []int
 }
 
-func newParcel() *parcel { return &parcel{texts: []string{rand.Text()}, bytes: ParcelBytes} }
+func newMessageBatch() *messageBatch {
+	return &messageBatch{texts: []string{rand.Text()}, bytes: BatchOverheadBytes}
+}
 
 // add appends messages, and returns the receipt of the first.
-func (p *parcel) add(messages []Message) Receipt {
+func (p *messageBatch) add(messages []Message) Receipt {
 	first := Receipt{p, len(p.texts) / 2}
 	for _, m := range messages {
 		p.texts, p.bytes = append(p.texts, m.Channel, m.Text), p.bytes+m.Bytes()
@@ -54,61 +56,61 @@ func (p *parcel) add(messages []Message) Receipt {
 
 // Receipt names a message that was sent. The zero Receipt names none.
 type Receipt struct {
-	parcel *parcel
-	index  int
+	batch *messageBatch
+	index int
 }
 
-// Plus returns the receipt of the nth message after r. That message must have been sent in the same call.
-func (r Receipt) Plus(n int) Receipt { return Receipt{r.parcel, r.index + n} }
+// Offset returns the receipt of the nth message after r. That message must have been sent in the same call.
+func (r Receipt) Offset(n int) Receipt { return Receipt{r.batch, r.index + n} }
 
 // Await waits until this gateway has delivered the message, and returns the number of its receivers. If no message of the parcel had a
 // receiver when it was sent, Await returns at once, and counted is false.
 func (r Receipt) Await() (receivers int, counted bool) {
-	if r.parcel == nil || r.parcel.counted == nil {
+	if r.batch == nil || r.batch.countsReady == nil {
 		return 0, false
 	}
-	<-r.parcel.counted
-	return r.parcel.counts[r.index], true
+	<-r.batch.countsReady
+	return r.batch.receiverCounts[r.index], true
 }
 
 // Send passes write the operation that stores messages, so that write can add it to a transaction. Send returns the receipt of the
 // first message, and the error of write.
 func (b *Broker) Send(messages []Message, write func(client.Op) error) (Receipt, error) {
-	first := newParcel().add(messages)
-	return first, b.send(first.parcel, write)
+	first := newMessageBatch().add(messages)
+	return first, b.sendBatch(first.batch, write)
 }
 
-// send passes the operation that stores a parcel to write. Meanwhile, the broker waits for the parcel to count its receivers.
-func (b *Broker) send(p *parcel, write func(client.Op) error) error {
-	b.expect(p)
+// sendBatch passes the operation that stores a parcel to write. Meanwhile, the broker waits for the parcel to count its receivers.
+func (b *Broker) sendBatch(p *messageBatch, write func(client.Op) error) error {
+	b.trackBatch(p)
 	err := write(client.Op{
 		Kind: client.OpPut, Key: []byte(layout.MessagesKey), Value: resp.AppendStrings(make([]byte, 0, p.bytes), p.texts),
 		Options: []client.Option{client.TTL(messagesTTL)},
 	})
 	switch {
-	case p.counted == nil:
+	case p.countsReady == nil:
 	case err != nil:
-		b.stopExpecting(p)
+		b.untrackBatch(p)
 	default:
 		const lateDelivery = time.Second
-		time.AfterFunc(lateDelivery, func() { b.stopExpecting(p) })
+		time.AfterFunc(lateDelivery, func() { b.untrackBatch(p) })
 	}
 	return err
 }
 
 // publisher writes one parcel at a time. The messages that arrive meanwhile form the next one.
 type publisher struct {
-	broker *Broker
-	room   *admission.Budget // the bytes of queue
+	broker      *Broker
+	queueBudget *admission.Budget // the bytes of queue
 
 	mu      sync.Mutex
-	queue   []*shipment
+	queue   []*queuedBatch
 	running bool
 }
 
-// shipment is a parcel in the publisher's queue.
-type shipment struct {
-	*parcel
+// queuedBatch is a parcel in the publisher's queue.
+type queuedBatch struct {
+	*messageBatch
 	deadline time.Time
 	written  chan struct{}
 	err      error // valid once written is closed
@@ -118,15 +120,15 @@ type shipment struct {
 // the first message. It fails with kverr.Busy if the caller of ctx gets no room in time.
 func (b *Broker) Publish(ctx context.Context, messages []Message, bytes int) (Receipt, error) {
 	p := &b.publisher
-	room, err := p.room.Enter(ctx, admission.Request{Caller: admission.CallerOf(ctx), Cost: bytes})
+	room, err := p.queueBudget.Acquire(ctx, admission.Request{Caller: admission.CallerOf(ctx), Cost: bytes})
 	if err != nil {
 		return Receipt{}, kverr.New(kverr.Busy, "too many messages wait to be published: try again")
 	}
-	defer room.Leave()
+	defer room.Release()
 	p.mu.Lock()
 	if n := len(p.queue); n == 0 || p.queue[n-1].bytes+bytes > b.config.MaxValueBytes {
 		deadline := time.Now().Add(b.config.Timeout)
-		p.queue = append(p.queue, &shipment{parcel: newParcel(), deadline: deadline, written: make(chan struct{})})
+		p.queue = append(p.queue, &queuedBatch{messageBatch: newMessageBatch(), deadline: deadline, written: make(chan struct{})})
 	}
 	last := p.queue[len(p.queue)-1]
 	first := last.add(messages)
@@ -153,12 +155,12 @@ func (p *publisher) run() {
 	p.running = false
 }
 
-func (p *publisher) write(next *shipment) {
+func (p *publisher) write(next *queuedBatch) {
 	defer close(next.written)
 	b := p.broker
 	ctx, cancel := context.WithDeadline(b.ctx, next.deadline)
 	defer cancel()
-	next.err = b.send(next.parcel, func(op client.Op) error {
+	next.err = b.sendBatch(next.messageBatch, func(op client.Op) error {
 		_, err := b.config.Cluster.Put(ctx, op.Key, op.Value, op.Options...)
 		return err
 	})

@@ -22,24 +22,24 @@ type Output interface {
 
 // Caller has the present rights of a subscriber. *core.Caller implements it.
 type Caller interface {
-	Check() error // nil while the token is valid
-	Read(key []byte) error
+	CheckToken() error // nil while the token is valid
+	CheckRead(key []byte) error
 }
 
 // Memory counts the bytes of a connection's subscriptions. Only the methods of its Subscriber call it.
 type Memory interface {
-	Take(bytes int) error
+	Reserve(bytes int) error
 	Release(bytes int)
 }
 
 // Subscriber is a connection with subscriptions. Only the connection's goroutine may call its methods, except for Count.
 type Subscriber struct {
-	broker *Broker
-	out    Output
-	memory Memory
-	bytes  int // taken from memory
+	broker        *Broker
+	out           Output
+	memory        Memory
+	reservedBytes int // taken from memory
 	// The broker's feeds when the subscriber joined. They never change.
-	messages, setting *feed
+	messageFeed, settingFeed *feed
 
 	// Guarded by the broker's mutex.
 	caller   Caller
@@ -47,17 +47,17 @@ type Subscriber struct {
 	topics   map[Topic]struct{}
 }
 
-// Join returns a subscriber without topics, which must call Leave. The first one starts the feeds.
-func (b *Broker) Join(out Output, memory Memory, caller Caller, protocol int) *Subscriber {
+// NewSubscriber returns a subscriber without topics, which must call Leave. The first one starts the feeds.
+func (b *Broker) NewSubscriber(out Output, memory Memory, caller Caller, protocol int) *Subscriber {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.messages == nil {
-		b.messages = b.start(&feed{keys: valuesOf(layout.MessagesKey), initial: true, receive: b.receiveParcel, fail: b.disconnectAll})
-		b.setting = b.start(&feed{keys: valuesOf(layout.SettingKey), initial: true, receive: b.receiveSetting, fail: b.disconnectAll})
-		b.counts.started.Do(func() { b.running.Go(b.counts.run) })
+	if b.messageFeed == nil {
+		b.messageFeed = b.startFeed(&feed{keys: keyRangeWithValues(layout.MessagesKey), withInitialState: true, onChange: b.receiveBatch, onFailure: b.disconnectAll})
+		b.settingFeed = b.startFeed(&feed{keys: keyRangeWithValues(layout.NotifySettingKey), withInitialState: true, onChange: b.receiveSetting, onFailure: b.disconnectAll})
+		b.countReporter.startOnce.Do(func() { b.running.Go(b.countReporter.run) })
 	}
 	s := &Subscriber{
-		broker: b, out: out, memory: memory, messages: b.messages, setting: b.setting,
+		broker: b, out: out, memory: memory, messageFeed: b.messageFeed, settingFeed: b.settingFeed,
 		caller: caller, protocol: protocol, topics: map[Topic]struct{}{},
 	}
 	b.subscribers[s] = struct{}{}
@@ -73,20 +73,20 @@ func (s *Subscriber) Update(caller Caller, protocol int) {
 	}
 }
 
-// Leave ends all subscriptions, and releases their memory. s may be nil.
-func (s *Subscriber) Leave() {
+// Close ends all subscriptions, and releases their memory. s may be nil.
+func (s *Subscriber) Close() {
 	if s == nil {
 		return
 	}
 	s.broker.mu.Lock()
-	s.broker.remove(s)
+	s.broker.removeSubscriber(s)
 	s.broker.mu.Unlock()
-	s.memory.Release(s.bytes)
-	s.bytes = 0
+	s.memory.Release(s.reservedBytes)
+	s.reservedBytes = 0
 }
 
 // Idle reports whether the client has ended all its subscriptions, or has made none.
-func (s *Subscriber) Idle() bool { return s.bytes == 0 }
+func (s *Subscriber) Idle() bool { return s.reservedBytes == 0 }
 
 // Count returns the numbers of the subscriptions. s may be nil.
 func (s *Subscriber) Count() (channels, patterns int) {
@@ -96,7 +96,7 @@ func (s *Subscriber) Count() (channels, patterns int) {
 	s.broker.mu.Lock()
 	defer s.broker.mu.Unlock()
 	for t := range s.topics {
-		if t.Pattern {
+		if t.IsPattern {
 			patterns++
 		}
 	}
@@ -104,13 +104,13 @@ func (s *Subscriber) Count() (channels, patterns int) {
 }
 
 // CatchUp waits until the subscriber's output has the messages that were published before the call.
-func (s *Subscriber) CatchUp(ctx context.Context) error { return s.broker.catchUp(ctx, s.messages) }
+func (s *Subscriber) CatchUp(ctx context.Context) error { return s.broker.catchUp(ctx, s.messageFeed) }
 
 // Subscribe adds topics, and sends their confirmations with the name of the command. After an error, it has added none. The caller
 // checks the topics first.
 func (s *Subscriber) Subscribe(ctx context.Context, name string, topics []Topic) error {
-	held, err := s.broker.holdWatches(ctx, s, topics)
-	defer s.broker.release(held)
+	held, err := s.broker.acquireWatches(ctx, s, topics)
+	defer s.broker.releaseWatches(held)
 	if err != nil {
 		return err
 	}
@@ -130,12 +130,12 @@ func (t Topic) Check(rights *access.Holder) error {
 		return kverr.Newf(kverr.ValueTooLarge, "the channel or pattern has %d bytes: give at most %d", len(t.Name), ring.MaxKeyBytes)
 	}
 	err := rights.Read(resp.Bytes(t.Name))
-	if t.Pattern {
-		err = rights.List([]byte(t.literal()), nil, nil)
+	if t.IsPattern {
+		err = rights.List([]byte(t.literalPrefix()), nil, nil)
 	}
-	if err != nil && t.forEvents() {
+	if err != nil && t.isKeyspaceTopic() {
 		keys, _ := t.scope()
-		return keys.check(rights)
+		return keys.checkReadable(rights)
 	}
 	return err
 }
@@ -151,14 +151,14 @@ func (s *Subscriber) addTopics(name string, topics []Topic, held []*keyWatch) er
 	bytes, added := 0, 0
 	for _, t := range topics {
 		bytes += t.bytes()
-		if b.topicsOf(t.Pattern)[t.Name] == nil {
+		if b.topicsOf(t.IsPattern)[t.Name] == nil {
 			added++
 		}
 	}
 	if len(b.channels)+len(b.patterns)+added > MaxTopics {
 		return kverr.Newf(kverr.ValueTooLarge, "this gateway has reached its limit of %d subscribed channels and patterns: use fewer, or another gateway", MaxTopics)
 	}
-	if err := s.memory.Take(bytes); err != nil {
+	if err := s.memory.Reserve(bytes); err != nil {
 		return err
 	}
 	var confirmations []byte
@@ -166,13 +166,13 @@ func (s *Subscriber) addTopics(name string, topics []Topic, held []*keyWatch) er
 		if _, known := s.topics[t]; known {
 			s.memory.Release(t.bytes())
 		} else {
-			s.bytes += t.bytes()
+			s.reservedBytes += t.bytes()
 		}
-		b.add(s, t)
+		b.addSubscription(s, t)
 		confirmations = s.confirmation(name, resp.Bulk(t.Name)).Append(confirmations, s.protocol)
 	}
 	s.out.Send(confirmations)
-	b.counts.notify()
+	b.countReporter.notify()
 	return nil
 }
 
@@ -183,7 +183,7 @@ func (s *Subscriber) Unsubscribe(name string, topics []Topic) {
 	defer s.broker.mu.Unlock()
 	if len(topics) == 0 {
 		for t := range s.topics {
-			if t.Pattern == (name[0] == 'p') {
+			if t.IsPattern == (name[0] == 'p') {
 				topics = append(topics, t)
 			}
 		}
@@ -192,9 +192,9 @@ func (s *Subscriber) Unsubscribe(name string, topics []Topic) {
 	var confirmations []byte
 	for _, t := range topics {
 		if _, known := s.topics[t]; known {
-			s.broker.drop(s, t)
+			s.broker.removeSubscription(s, t)
 			s.memory.Release(t.bytes())
-			s.bytes -= t.bytes()
+			s.reservedBytes -= t.bytes()
 		}
 		confirmations = s.confirmation(name, resp.Bulk(t.Name)).Append(confirmations, s.protocol)
 	}

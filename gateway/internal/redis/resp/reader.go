@@ -13,8 +13,8 @@ const (
 	bufferBytes  = 16 << 10
 	maxLineBytes = 64 << 10  // of an inline command
 	maxBulkBytes = 512 << 20 // Redis treats a longer argument as a protocol error
-	// ArgumentBytes is the memory of an argument without its text.
-	ArgumentBytes = 32
+	// ArgumentOverheadBytes is the memory of an argument without its text.
+	ArgumentOverheadBytes = 32
 )
 
 // ProtocolError says that the input is not RESP. The connection cannot continue.
@@ -24,8 +24,8 @@ func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 
 // Command is what a client has sent.
 type Command struct {
-	Args    []string
-	Refused error // from Reader.Admit; Args is then incomplete
+	Args     []string
+	AdmitErr error // from Reader.Admit; Args is then incomplete
 }
 
 // Reader parses commands: arrays of bulk strings, and inline commands.
@@ -34,16 +34,16 @@ type Command struct {
 type Reader struct {
 	// Admit is called before the Reader allocates an argument of size bytes. count is the number of arguments that the
 	// command has. If Admit returns a ProtocolError, Read returns it. After another error, Read skips the rest of the
-	// command and returns the error in Command.Refused.
+	// command and returns the error in Command.AdmitErr.
 	Admit func(count, size int) error
 
-	in      *bufio.Reader
-	command Command // in progress
-	count   int     // arguments of the command in progress; 0: it has not begun
-	missing int     // of count: not read completely
-	line    []byte  // the beginning of an incomplete line
-	bulk    []byte  // the beginning of an incomplete argument
-	left    int     // bytes of that argument that are not read, with its line break; 0: its header comes next
+	in             *bufio.Reader
+	command        Command // in progress
+	argCount       int     // arguments of the command in progress; 0: it has not begun
+	remainingArgs  int     // of count: not read completely
+	partialLine    []byte  // the beginning of an incomplete line
+	partialArg     []byte  // the beginning of an incomplete argument
+	remainingBytes int     // bytes of that argument that are not read, with its line break; 0: its header comes next
 }
 
 // NewReader returns a Reader that admits everything.
@@ -51,12 +51,14 @@ func NewReader(source io.Reader) *Reader {
 	return &Reader{in: bufio.NewReaderSize(source, bufferBytes), Admit: func(int, int) error { return nil }}
 }
 
-// Begun reports whether a part of the next command has arrived.
-func (r *Reader) Begun() bool { return r.count > 0 || len(r.line) > 0 || r.in.Buffered() > 0 }
+// HasInput reports whether a part of the next command has arrived.
+func (r *Reader) HasInput() bool {
+	return r.argCount > 0 || len(r.partialLine) > 0 || r.in.Buffered() > 0
+}
 
 // Wait blocks until Begun is true.
 func (r *Reader) Wait() error {
-	if r.Begun() {
+	if r.HasInput() {
 		return nil
 	}
 	_, err := r.in.Peek(1)
@@ -65,13 +67,13 @@ func (r *Reader) Wait() error {
 
 // Read returns the next command. For an empty line or array, the command has no arguments.
 func (r *Reader) Read() (Command, error) {
-	if r.count == 0 {
+	if r.argCount == 0 {
 		line, err := r.readLine()
 		if err != nil {
 			return Command{}, err
 		}
 		if len(line) == 0 || line[0] != '*' {
-			return r.inline(line)
+			return r.parseInline(line)
 		}
 		n, ok := ParseInt(Text(line[1:]))
 		if !ok || n > math.MaxInt32 {
@@ -80,40 +82,40 @@ func (r *Reader) Read() (Command, error) {
 		if n <= 0 {
 			return Command{}, nil
 		}
-		r.count, r.missing, r.command = int(n), int(n), Command{Args: make([]string, 0, min(n, 64))}
+		r.argCount, r.remainingArgs, r.command = int(n), int(n), Command{Args: make([]string, 0, min(n, 64))}
 	}
-	for ; r.missing > 0; r.missing-- {
+	for ; r.remainingArgs > 0; r.remainingArgs-- {
 		if err := r.readArgument(); err != nil {
 			return Command{}, err
 		}
 	}
 	command := r.command
-	r.count, r.command = 0, Command{}
+	r.argCount, r.command = 0, Command{}
 	return command, nil
 }
 
 func (r *Reader) readArgument() error {
-	if r.left == 0 {
+	if r.remainingBytes == 0 {
 		if err := r.beginArgument(); err != nil {
 			return err
 		}
 	}
-	for len(r.bulk) < cap(r.bulk) {
-		n, err := r.in.Read(r.bulk[len(r.bulk):cap(r.bulk)])
-		r.bulk, r.left = r.bulk[:len(r.bulk)+n], r.left-n
+	for len(r.partialArg) < cap(r.partialArg) {
+		n, err := r.in.Read(r.partialArg[len(r.partialArg):cap(r.partialArg)])
+		r.partialArg, r.remainingBytes = r.partialArg[:len(r.partialArg)+n], r.remainingBytes-n
 		if err != nil {
 			return err
 		}
 	}
-	n, err := r.in.Discard(r.left)
-	r.left -= n
+	n, err := r.in.Discard(r.remainingBytes)
+	r.remainingBytes -= n
 	if err != nil {
 		return err
 	}
-	if r.command.Refused == nil {
-		r.command.Args = append(r.command.Args, Text(r.bulk))
+	if r.command.AdmitErr == nil {
+		r.command.Args = append(r.command.Args, Text(r.partialArg))
 	}
-	r.bulk = nil
+	r.partialArg = nil
 	return nil
 }
 
@@ -132,21 +134,21 @@ func (r *Reader) beginArgument() error {
 	if !ok || size < 0 || size > maxBulkBytes {
 		return ProtocolError("invalid bulk length")
 	}
-	if err := r.admit(&r.command, r.count, int(size)); err != nil {
+	if err := r.admit(&r.command, r.argCount, int(size)); err != nil {
 		return err
 	}
-	r.left = int(size) + len("\r\n")
-	if r.command.Refused == nil {
-		r.bulk = make([]byte, 0, size)
+	r.remainingBytes = int(size) + len("\r\n")
+	if r.command.AdmitErr == nil {
+		r.partialArg = make([]byte, 0, size)
 	}
 	return nil
 }
 
 func (r *Reader) admit(command *Command, count, size int) error {
-	if command.Refused == nil {
-		command.Refused = r.Admit(count, size)
+	if command.AdmitErr == nil {
+		command.AdmitErr = r.Admit(count, size)
 	}
-	if fatal, ok := errors.AsType[ProtocolError](command.Refused); ok {
+	if fatal, ok := errors.AsType[ProtocolError](command.AdmitErr); ok {
 		return fatal
 	}
 	return nil
@@ -156,15 +158,15 @@ func (r *Reader) admit(command *Command, count, size int) error {
 func (r *Reader) readLine() ([]byte, error) {
 	for {
 		part, err := r.in.ReadSlice('\n')
-		if err != nil || len(r.line) > 0 {
-			r.line = append(r.line, part...)
-			part = r.line
+		if err != nil || len(r.partialLine) > 0 {
+			r.partialLine = append(r.partialLine, part...)
+			part = r.partialLine
 		}
 		switch {
 		case len(part) > maxLineBytes:
 			return nil, ProtocolError("too big inline request")
 		case err == nil:
-			r.line = nil
+			r.partialLine = nil
 			return bytes.TrimSuffix(part[:len(part)-1], []byte("\r")), nil
 		case !errors.Is(err, bufio.ErrBufferFull):
 			return nil, err
@@ -172,7 +174,7 @@ func (r *Reader) readLine() ([]byte, error) {
 	}
 }
 
-func (r *Reader) inline(line []byte) (Command, error) {
+func (r *Reader) parseInline(line []byte) (Command, error) {
 	args, ok := splitWords(string(line))
 	if !ok {
 		return Command{}, ProtocolError("unbalanced quotes in request")

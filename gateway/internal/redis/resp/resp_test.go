@@ -45,7 +45,7 @@ func readAll(source io.Reader) (commands [][]string, end error) {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 		case err != nil:
 			return commands, err
-		case c.Refused != nil:
+		case c.AdmitErr != nil:
 			commands = append(commands, nil)
 		case len(c.Args) > 0:
 			commands = append(commands, c.Args)

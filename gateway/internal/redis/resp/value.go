@@ -55,8 +55,8 @@ func Map(items ...Value) Value     { return Value{Kind: KindMap, Items: items} }
 func Push(items ...Value) Value    { return Value{Kind: KindPush, Items: items} }
 func Int[N int | int64](n N) Value { return Value{Kind: KindInt, Int: int64(n)} }
 
-// Flag returns the integer 1 or 0.
-func Flag(b bool) Value {
+// BoolInt returns the integer 1 or 0.
+func BoolInt(b bool) Value {
 	if b {
 		return Int(1)
 	}
@@ -78,18 +78,18 @@ func Bulks(texts []string) Value {
 	return Array(items...)
 }
 
-// Failed reports whether v is an error.
-func (v Value) Failed() bool { return v.Kind == KindError }
+// IsError reports whether v is an error.
+func (v Value) IsError() bool { return v.Kind == KindError }
 
 // Float returns the number of a KindDouble.
 func (v Value) Float() float64 { return math.Float64frombits(uint64(v.Int)) }
 
-// ItemBytes is the memory of a Value without its text and items. No encoding of a Value adds more than this.
-const ItemBytes = 56
+// ItemOverheadBytes is the memory of a Value without its text and items. No encoding of a Value adds more than this.
+const ItemOverheadBytes = 56
 
 // Size returns an upper bound for the memory of v, and for the length of its encoding.
 func (v Value) Size() int {
-	n := ItemBytes + len(v.Text)
+	n := ItemOverheadBytes + len(v.Text)
 	for i := range v.Items {
 		n += v.Items[i].Size()
 	}

@@ -13,12 +13,12 @@ import (
 type jsonDecoder struct {
 	*lua.State
 	text string
-	at   int
+	pos  int
 
 	// The last token.
-	kind  string // cjson's name of it, or what is wrong with it
-	begin int
-	value lua.Value
+	tokenKind  string // cjson's name of it, or what is wrong with it
+	tokenStart int
+	tokenValue lua.Value
 }
 
 // The kinds of tokens.
@@ -45,81 +45,81 @@ func decodeJSON(c *lua.Call) []lua.Value {
 	if len(c.Args) != 1 {
 		c.ArgError(1, "expected 1 argument")
 	}
-	text := c.String(1)
+	text := c.StringArg(1)
 	if len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
 		c.Errorf("JSON parser does not support UTF-16 or UTF-32")
 	}
-	c.Step(len(text) / 8)
-	d := jsonDecoder{State: c.State, text: lua.BeforeZero(text)}
+	c.CountSteps(len(text) / 8)
+	d := jsonDecoder{State: c.State, text: lua.TruncateAtNUL(text)}
 	d.advance()
 	v := d.decode(0)
 	d.advance()
-	d.expect(d.kind == jsonEnd, "the end")
+	d.expect(d.tokenKind == jsonEnd, "the end")
 	return lua.Values(v)
 }
 
 func (d *jsonDecoder) expect(ok bool, what string) {
 	if !ok {
-		d.Errorf("Expected %s but found %s at character %d", what, d.kind, d.begin+1)
+		d.Errorf("Expected %s but found %s at character %d", what, d.tokenKind, d.tokenStart+1)
 	}
 }
 
 // advance reads the next token.
 func (d *jsonDecoder) advance() {
-	rest := strings.TrimLeft(d.text[d.at:], " \t\r\n")
-	d.at = len(d.text) - len(rest)
-	d.kind, d.begin, d.value = "invalid token", d.at, nil
+	rest := strings.TrimLeft(d.text[d.pos:], " \t\r\n")
+	d.pos = len(d.text) - len(rest)
+	d.tokenKind, d.tokenStart, d.tokenValue = "invalid token", d.pos, nil
 	for _, word := range jsonWords {
 		if strings.HasPrefix(rest, word.text) {
-			d.kind, d.value, d.at = word.kind, word.value, d.at+len(word.text)
+			d.tokenKind, d.tokenValue, d.pos = word.kind, word.value, d.pos+len(word.text)
 			return
 		}
 	}
 	switch {
 	case rest == "":
-		d.kind = jsonEnd
+		d.tokenKind = jsonEnd
 	case rest[0] == '"':
 		d.readString()
 	case strings.IndexByte("+-0123456789iInN", rest[0]) >= 0:
 		if n, length := lua.ScanNumber(rest); length > 0 {
-			d.kind, d.value, d.at = "T_NUMBER", n, d.at+length
+			d.tokenKind, d.tokenValue, d.pos = "T_NUMBER", n, d.pos+length
 		} else if rest[0] == '+' || rest[0] == '-' {
-			d.kind = "invalid number"
+			d.tokenKind = "invalid number"
 		}
 	}
 }
 
 // decode returns the value that begins with the last token.
 func (d *jsonDecoder) decode(depth int) lua.Value {
-	d.Step(1)
-	if d.kind != objectBegins && d.kind != arrayBegins {
-		d.expect(d.value != nil, "value")
-		return d.value
+	d.CountSteps(1)
+	if d.tokenKind != objectBegins && d.tokenKind != arrayBegins {
+		d.expect(d.tokenValue != nil, "value")
+		return d.tokenValue
 	}
 	if depth == maxJSONDepth {
-		d.Errorf("Found too many nested data structures (%d) at character %d", depth+1, d.at)
+		d.Errorf("Found too many nested data structures (%d) at character %d", depth+1, d.pos)
 	}
-	d.Recurse(depth)
+	d.ChargeRecursion(depth)
 	t, closing, separator := d.NewTable(), arrayEnds, "comma or array end"
-	if d.kind == objectBegins {
+	if d.tokenKind == objectBegins {
 		closing, separator = objectEnds, "comma or object end"
 	}
 	d.advance()
-	for i := 1; i > 1 || d.kind != closing; i++ {
+	for i := 1; i > 1 || d.tokenKind != closing; i++ {
 		var key lua.Value = float64(i)
 		if closing == objectEnds {
-			d.expect(d.kind == jsonString, "object key string")
-			key = d.value
+			d.expect(d.tokenKind == jsonString, "object key string")
+			key = d.tokenValue
 			d.advance()
-			d.expect(d.kind == jsonColon, "colon")
+			d.expect(d.tokenKind == jsonColon, "colon")
 			d.advance()
 		}
 		d.Set(t, key, d.decode(depth+1))
 		d.advance()
-		if d.kind == closing {
+		if d.tokenKind == closing {
 			break
 		}
-		d.expect(d.kind == jsonComma, separator)
+		d.expect(d.tokenKind == jsonComma, separator)
 		d.advance()
 	}
 	return t
@@ -127,29 +127,29 @@ func (d *jsonDecoder) decode(depth int) lua.Value {
 
 func (d *jsonDecoder) readString() {
 	out := lua.Builder{State: d.State}
-	for d.at++; ; {
-		rest := d.text[d.at:]
+	for d.pos++; ; {
+		rest := d.text[d.pos:]
 		n := strings.IndexAny(rest, `"\`)
 		if n < 0 {
-			d.kind, d.begin = "unexpected end of string", len(d.text)
+			d.tokenKind, d.tokenStart = "unexpected end of string", len(d.text)
 			return
 		}
 		out.Add(rest[:n])
-		d.at += n
+		d.pos += n
 		if rest[n] == '"' {
-			d.kind, d.value, d.at = jsonString, out.Value(), d.at+1
+			d.tokenKind, d.tokenValue, d.pos = jsonString, out.Value(), d.pos+1
 			return
 		}
 		text, length := unescape(rest[n:])
 		if length == 0 {
-			d.kind, d.begin = "invalid escape code", d.at
+			d.tokenKind, d.tokenStart = "invalid escape code", d.pos
 			if strings.HasPrefix(rest[n:], `\u`) {
-				d.kind = "invalid unicode escape code"
+				d.tokenKind = "invalid unicode escape code"
 			}
 			return
 		}
 		out.Add(text)
-		d.at += length
+		d.pos += length
 	}
 }
 

@@ -9,23 +9,25 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/script/lua"
 )
 
-// word returns the low 32 bits of an argument. Adding 2^52 + 2^51 rounds it, and moves them to the end of the mantissa.
-func word(c *lua.Call, i int) uint32 { return uint32(math.Float64bits(c.Number(i) + (1<<52 + 1<<51))) }
+// uint32Arg returns the low 32 bits of an argument. Adding 2^52 + 2^51 rounds it, and moves them to the end of the mantissa.
+func uint32Arg(c *lua.Call, i int) uint32 {
+	return uint32(math.Float64bits(c.NumberArg(i) + (1<<52 + 1<<51)))
+}
 
 // bitLibrary has the functions of LuaBitOp. They work on 32 bits, and their results have a sign.
 func bitLibrary() *lua.Table {
 	signed := func(x uint32) []lua.Value { return lua.Values(float64(int32(x))) }
 	unary := func(f func(uint32) uint32) lua.Builtin {
-		return func(c *lua.Call) []lua.Value { return signed(f(word(c, 1))) }
+		return func(c *lua.Call) []lua.Value { return signed(f(uint32Arg(c, 1))) }
 	}
 	shift := func(f func(x uint32, n int) uint32) lua.Builtin {
-		return func(c *lua.Call) []lua.Value { return signed(f(word(c, 1), int(word(c, 2)&31))) }
+		return func(c *lua.Call) []lua.Value { return signed(f(uint32Arg(c, 1), int(uint32Arg(c, 2)&31))) }
 	}
 	fold := func(f func(x, y uint32) uint32) lua.Builtin {
 		return func(c *lua.Call) []lua.Value {
-			x := word(c, 1)
+			x := uint32Arg(c, 1)
 			for i := len(c.Args); i > 1; i-- {
-				x = f(x, word(c, i))
+				x = f(x, uint32Arg(c, i))
 			}
 			return signed(x)
 		}
@@ -47,12 +49,12 @@ func bitLibrary() *lua.Table {
 }
 
 func toHex(c *lua.Call) []lua.Value {
-	text, digits := fmt.Sprintf("%08x", word(c, 1)), 8
+	text, digits := fmt.Sprintf("%08x", uint32Arg(c, 1)), 8
 	if len(c.Args) > 1 {
-		digits = int(int32(word(c, 2)))
+		digits = int(int32(uint32Arg(c, 2)))
 	}
 	if digits < 0 {
 		text, digits = strings.ToUpper(text), -digits
 	}
-	return lua.Values(c.Text(text[8-min(digits, 8):]))
+	return lua.Values(c.NewString(text[8-min(digits, 8):]))
 }

@@ -27,7 +27,7 @@ func jsonLibrary() *lua.Table {
 }
 
 func encodeJSON(out *lua.Builder, value lua.Value, depth int) {
-	out.State.Step(1)
+	out.State.CountSteps(1)
 	switch v := value.(type) {
 	case nil, lua.Null:
 		out.Add("null")
@@ -41,7 +41,7 @@ func encodeJSON(out *lua.Builder, value lua.Value, depth int) {
 		if depth == maxJSONDepth {
 			out.State.Errorf("Cannot serialise, excessive nesting (%d)", depth+1)
 		}
-		out.State.Recurse(depth)
+		out.State.ChargeRecursion(depth)
 		encodeJSONTable(out, v, depth+1)
 	default:
 		out.State.Errorf("Cannot serialise %s: type not supported", lua.TypeOf(value))
@@ -119,7 +119,7 @@ func encodeJSONString(out *lua.Builder, s string) {
 		if c >= ' ' && c != 0x7f && c != '"' && c != '\\' && c != '/' {
 			continue
 		}
-		out.State.Step(1)
+		out.State.CountSteps(1)
 		out.Add(s[plain:i])
 		plain = i + 1
 		if k := strings.IndexByte(escapedBytes, c); k >= 0 {

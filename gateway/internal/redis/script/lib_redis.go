@@ -17,35 +17,39 @@ func redisLibrary() *lua.Table {
 	nothing := func(*lua.Call) []lua.Value { return nil }
 	return lua.Library{
 		"call": func(c *lua.Call) []lua.Value {
-			answer := runOf(c).call(c.Args)
-			if answer.Failed() {
-				c.Raise(runOf(c).toLua(answer))
+			answer := executionOf(c).callCommand(c.Args)
+			if answer.IsError() {
+				c.Raise(executionOf(c).toLua(answer))
 			}
-			return lua.Values(runOf(c).toLua(answer))
+			return lua.Values(executionOf(c).toLua(answer))
 		},
-		"pcall": func(c *lua.Call) []lua.Value { return lua.Values(runOf(c).toLua(runOf(c).call(c.Args))) },
+		"pcall": func(c *lua.Call) []lua.Value {
+			return lua.Values(executionOf(c).toLua(executionOf(c).callCommand(c.Args)))
+		},
 		"error_reply": func(c *lua.Call) []lua.Value {
-			text := strings.TrimPrefix(c.String(1), "-")
+			text := strings.TrimPrefix(c.StringArg(1), "-")
 			if !strings.Contains(text, " ") {
 				text = "ERR " + text
 			}
-			return lua.Values(runOf(c).field("err", c.Text(text)))
+			return lua.Values(executionOf(c).singleFieldTable("err", c.NewString(text)))
 		},
-		"status_reply": func(c *lua.Call) []lua.Value { return lua.Values(runOf(c).field("ok", c.Text(c.String(1)))) },
+		"status_reply": func(c *lua.Call) []lua.Value {
+			return lua.Values(executionOf(c).singleFieldTable("ok", c.NewString(c.StringArg(1))))
+		},
 		"sha1hex": func(c *lua.Call) []lua.Value {
 			if len(c.Args) != 1 {
-				c.Raise(runOf(c).field("err", "ERR wrong number of arguments"))
+				c.Raise(executionOf(c).singleFieldTable("err", "ERR wrong number of arguments"))
 			}
 			text, _ := lua.AsString(c.Arg(1)) // Redis takes any other value as the empty string
-			c.Step(len(text) / 32)
-			return lua.Values(c.Text(SHA(text)))
+			c.CountSteps(len(text) / 32)
+			return lua.Values(c.NewString(SHA(text)))
 		},
 		"setresp": func(c *lua.Call) []lua.Value {
-			protocol := c.Int(1)
+			protocol := c.IntArg(1)
 			if protocol != 2 && protocol != 3 {
-				c.Raise(runOf(c).field("err", "ERR RESP version must be 2 or 3."))
+				c.Raise(executionOf(c).singleFieldTable("err", "ERR RESP version must be 2 or 3."))
 			}
-			runOf(c).protocol = protocol
+			executionOf(c).protocol = protocol
 			return nil
 		},
 		// Kring always replicates a script's writes, and a script may run several times: its log lines would mislead.
@@ -57,8 +61,8 @@ func redisLibrary() *lua.Table {
 	}.Table()
 }
 
-// call runs a command.
-func (r *run) call(values []lua.Value) resp.Value {
+// callCommand runs a command.
+func (r *execution) callCommand(values []lua.Value) resp.Value {
 	const commandSteps = 20
 	if len(values) == 0 {
 		return resp.Error("ERR Please specify at least one argument for this redis lib call")
@@ -74,7 +78,7 @@ func (r *run) call(values []lua.Value) resp.Value {
 			return resp.Error("ERR Lua redis lib command arguments must be strings or integers")
 		}
 	}
-	r.Step(commandSteps + len(args))
+	r.CountSteps(commandSteps + len(args))
 	r.CheckBudget() // a command can take long, so look at the clock
 	answer, err := r.host.Call(args)
 	if err != nil {
@@ -83,16 +87,16 @@ func (r *run) call(values []lua.Value) resp.Value {
 	return answer
 }
 
-// field returns a table with one field, such as {ok = "OK"}.
-func (r *run) field(name, value lua.Value) *lua.Table {
+// singleFieldTable returns a table with one field, such as {ok = "OK"}.
+func (r *execution) singleFieldTable(name, value lua.Value) *lua.Table {
 	t := r.NewTable()
 	r.Set(t, name, value)
 	return t
 }
 
 // toLua converts the answer of a command.
-func (r *run) toLua(v resp.Value) lua.Value {
-	r.Step(1)
+func (r *execution) toLua(v resp.Value) lua.Value {
+	r.CountSteps(1)
 	if r.protocol == 2 {
 		v = v.InRESP2()
 	}
@@ -103,22 +107,22 @@ func (r *run) toLua(v resp.Value) lua.Value {
 		}
 		return nil
 	case resp.KindStatus:
-		return r.field("ok", r.Text(v.Text))
+		return r.singleFieldTable("ok", r.NewString(v.Text))
 	case resp.KindError:
-		return r.field("err", r.Text(v.Text))
+		return r.singleFieldTable("err", r.NewString(v.Text))
 	case resp.KindInt:
 		return float64(v.Int)
 	case resp.KindDouble:
-		return r.field("double", v.Float())
+		return r.singleFieldTable("double", v.Float())
 	case resp.KindTable:
 		return r.itemsToLua(resp.Map(v.Items...))
 	case resp.KindArray, resp.KindSet, resp.KindMap, resp.KindPairs:
 		return r.itemsToLua(v)
 	}
-	return r.Text(v.Text)
+	return r.NewString(v.Text)
 }
 
-func (r *run) itemsToLua(v resp.Value) lua.Value {
+func (r *execution) itemsToLua(v resp.Value) lua.Value {
 	t := r.NewTable()
 	for i := range v.Items {
 		switch {
@@ -135,24 +139,24 @@ func (r *run) itemsToLua(v resp.Value) lua.Value {
 	}
 	switch v.Kind {
 	case resp.KindSet:
-		return r.field("set", t)
+		return r.singleFieldTable("set", t)
 	case resp.KindMap:
-		return r.field("map", t)
+		return r.singleFieldTable("map", t)
 	}
 	return t
 }
 
 // toRESP converts the result of a script.
-func (r *run) toRESP(value lua.Value, depth int) resp.Value {
-	r.Step(1)
-	r.Charge(2 * resp.ItemBytes) // with the spare capacity of its array
+func (r *execution) toRESP(value lua.Value, depth int) resp.Value {
+	r.CountSteps(1)
+	r.ChargeMemory(2 * resp.ItemOverheadBytes) // with the spare capacity of its array
 	switch v := value.(type) {
 	case string:
 		return resp.Bulk(v)
 	case float64:
 		return resp.Int(lua.ToInteger(v))
 	case bool:
-		answer := resp.Flag(v)
+		answer := resp.BoolInt(v)
 		if r.protocol == 3 {
 			answer.Kind = resp.KindBool
 		} else if !v {
@@ -169,7 +173,7 @@ func (r *run) toRESP(value lua.Value, depth int) resp.Value {
 	return resp.Null
 }
 
-func (r *run) tableToRESP(t *lua.Table, depth int) resp.Value {
+func (r *execution) tableToRESP(t *lua.Table, depth int) resp.Value {
 	for _, form := range [...]struct {
 		field string
 		kind  resp.Kind

@@ -30,8 +30,8 @@ func (f structField) padding(position int) int {
 	return -position & (size - 1)
 }
 
-// shift returns the place of byte i of the field in a number.
-func (f structField) shift(i int) int {
+// bitShift returns the place of byte i of the field in a number.
+func (f structField) bitShift(i int) int {
 	if f.bigEndian {
 		return 8 * (f.size - 1 - i)
 	}
@@ -43,7 +43,7 @@ var structSizes = map[byte]int{'b': 1, 'B': 1, 'x': 1, 'h': 2, 'H': 2, 'f': 4, '
 // structFields parses the format in the first argument.
 func structFields(c *lua.Call) iter.Seq[structField] {
 	const maxIntegerBytes = 32
-	format := lua.BeforeZero(c.String(1))
+	format := lua.TruncateAtNUL(c.StringArg(1))
 	number := func(otherwise int) (n int) {
 		digits := len(format) - len(strings.TrimLeft(format, "0123456789"))
 		if digits == 0 {
@@ -60,7 +60,7 @@ func structFields(c *lua.Call) iter.Seq[structField] {
 	}
 	return func(yield func(structField) bool) {
 		for f := (structField{align: 1}); format != ""; {
-			c.Step(1)
+			c.CountSteps(1)
 			f.letter, format = format[0], format[1:]
 			var isData bool
 			switch f.size, isData = structSizes[f.letter]; f.letter {
@@ -110,9 +110,9 @@ func (f structField) pack(c *lua.Call, arg int) string {
 	var n uint64
 	switch f.letter {
 	case 's':
-		return c.String(arg) + "\x00"
+		return c.StringArg(arg) + "\x00"
 	case 'c':
-		text := c.String(arg)
+		text := c.StringArg(arg)
 		if len(text) < f.size {
 			c.ArgError(arg+1, "string too short")
 		}
@@ -121,25 +121,25 @@ func (f structField) pack(c *lua.Call, arg int) string {
 		}
 		return text
 	case 'f':
-		n = uint64(math.Float32bits(float32(c.Number(arg))))
+		n = uint64(math.Float32bits(float32(c.NumberArg(arg))))
 	case 'd':
-		n = math.Float64bits(c.Number(arg))
+		n = math.Float64bits(c.NumberArg(arg))
 	default:
-		n = uint64(lua.ToInteger(c.Number(arg)))
-		if x := c.Number(arg); x >= 1<<63 {
+		n = uint64(lua.ToInteger(c.NumberArg(arg)))
+		if x := c.NumberArg(arg); x >= 1<<63 {
 			n = uint64(lua.ToInteger(x-1<<63)) ^ 1<<63
 		}
 	}
 	b := make([]byte, f.size)
 	for i := range b {
-		b[i] = byte(n >> f.shift(i))
+		b[i] = byte(n >> f.bitShift(i))
 	}
 	return string(b)
 }
 
 func unpackStruct(c *lua.Call) (values []lua.Value) {
 	const maxResults = 8000
-	fields, data, position := structFields(c), c.String(2), optionalInt(c, 3, 1)-1
+	fields, data, position := structFields(c), c.StringArg(2), optionalInt(c, 3, 1)-1
 	if position == -1 {
 		c.ArgError(3, "offset must be 1 or greater")
 	}
@@ -157,16 +157,16 @@ func unpackStruct(c *lua.Call) (values []lua.Value) {
 		switch f.letter {
 		case 'x':
 		case 'c':
-			values = append(values, c.Text(data[position:position+f.size]))
+			values = append(values, c.NewString(data[position:position+f.size]))
 		case 's':
 			text, _, ended := strings.Cut(data[position:], "\x00")
 			if !ended {
 				c.Errorf("unfinished string in data")
 			}
-			c.Step(len(text) / 64)
-			values, f.size = append(values, c.Text(text)), len(text)+1
+			c.CountSteps(len(text) / 64)
+			values, f.size = append(values, c.NewString(text)), len(text)+1
 		default:
-			values = append(values, f.number(data[position:]))
+			values = append(values, f.decodeNumber(data[position:]))
 		}
 		position += f.size
 	}
@@ -189,10 +189,10 @@ func previousSize(c *lua.Call, values []lua.Value) int {
 	return 0
 }
 
-func (f structField) number(data string) float64 {
+func (f structField) decodeNumber(data string) float64 {
 	var n uint64
 	for i := range f.size {
-		n |= uint64(data[i]) << f.shift(i)
+		n |= uint64(data[i]) << f.bitShift(i)
 	}
 	switch {
 	case f.letter == 'f':

@@ -28,7 +28,7 @@ var globals = func() *lua.Table {
 
 // pcall is that of Redis, which replaces an error such as {err = "ERR no"} with its text.
 func pcall(c *lua.Call) []lua.Value {
-	results, raised := c.Try(c.Any(1), c.Args[1:]...)
+	results, raised := c.ProtectedCall(c.RequiredArg(1), c.Args[1:]...)
 	if raised == nil {
 		return append(lua.Values(true), results...)
 	}
@@ -42,40 +42,40 @@ func pcall(c *lua.Call) []lua.Value {
 	return lua.Values(false, raised.Value, field)
 }
 
-// run is one run of a script.
-type run struct {
+// execution is one run of a script.
+type execution struct {
 	*lua.State
-	host     Host
-	steps    int // that the host has counted
-	protocol int // of the answers that redis.call converts
-	bytes    int
-	taken    int // of the host's memory
+	host           Host
+	chargedSteps   int // that the host has counted
+	protocol       int // of the answers that redis.call converts
+	allocatedBytes int
+	reservedBytes  int // of the host's memory
 }
 
-func runOf(c *lua.Call) *run { return c.Host.(*run) }
+func executionOf(c *lua.Call) *execution { return c.Host.(*execution) }
 
 // budget is a run as a lua.Budget.
-type budget run
+type budget execution
 
 func (b *budget) CheckSteps(steps int) error {
 	if steps > MaxSteps {
 		return LimitError(fmt.Sprintf("the script took more than %d steps: split its work", MaxSteps))
 	}
-	more := steps - b.steps
-	b.steps = steps
-	return b.host.Compute(more)
+	more := steps - b.chargedSteps
+	b.chargedSteps = steps
+	return b.host.ChargeSteps(more)
 }
 
 // Charge needs no reservation from the host for the first bytes of a script.
 func (b *budget) Charge(bytes int) error {
 	const free, portion = 32 << 10, 128 << 10
-	b.bytes += min(bytes, MaxBytes+1)
-	switch needed := b.bytes - free - b.taken; {
-	case b.bytes > MaxBytes:
+	b.allocatedBytes += min(bytes, MaxBytes+1)
+	switch needed := b.allocatedBytes - free - b.reservedBytes; {
+	case b.allocatedBytes > MaxBytes:
 		return LimitError(fmt.Sprintf("the script allocated more than %d MiB: split its work", MaxBytes>>20))
 	case needed > 0:
-		b.taken += needed + portion
-		return b.host.Take(needed + portion)
+		b.reservedBytes += needed + portion
+		return b.host.ChargeMemory(needed + portion)
 	}
 	return nil
 }
@@ -83,35 +83,35 @@ func (b *budget) Charge(bytes int) error {
 // Run runs the script. If the script ends, also with an error of its own, Run returns its answer. If the script was
 // stopped, Run returns a LimitError or the error of the Host. The caller must then drop the script's writes.
 func (s *Script) Run(host Host, keys, args []string) (answer resp.Value, stopped error) {
-	r, own := &run{host: host, protocol: 2}, globals.Clone()
+	r, own := &execution{host: host, protocol: 2}, globals.Clone()
 	r.State = lua.NewState(own, (*budget)(r))
 	r.Host = r
 	err := r.Run(func() {
 		r.Set(own, "_G", own)
-		r.Set(own, "KEYS", r.sequence(keys))
-		r.Set(own, "ARGV", r.sequence(args))
+		r.Set(own, "KEYS", r.stringArray(keys))
+		r.Set(own, "ARGV", r.stringArray(args))
 		own.Freeze()
 		results := append(r.Invoke(s.program.Function()), nil)
 		answer = r.toRESP(results[0], 0)
 	})
 	if raised, ok := errors.AsType[*lua.Error](err); ok {
-		err = r.Run(func() { answer = r.failure(s, raised) })
+		err = r.Run(func() { answer = r.errorAnswer(s, raised) })
 	}
 	return answer, err
 }
 
-func (r *run) sequence(texts []string) *lua.Table {
+func (r *execution) stringArray(texts []string) *lua.Table {
 	const headerBytes = 16 // the request has the bytes
 	t := r.NewTable()
-	r.Charge(headerBytes * len(texts))
+	r.ChargeMemory(headerBytes * len(texts))
 	for i, s := range texts {
 		r.SetElement(t, i+1, s)
 	}
 	return t
 }
 
-// failure returns the answer to an error that the script has not caught.
-func (r *run) failure(s *Script, raised *lua.Error) resp.Value {
+// errorAnswer returns the answer to an error that the script has not caught.
+func (r *execution) errorAnswer(s *Script, raised *lua.Error) resp.Value {
 	text := "ERR " + lua.ToString(raised.Value)
 	if t, ok := raised.Value.(*lua.Table); ok {
 		if field, ok := r.Get(t, "err").(string); ok {

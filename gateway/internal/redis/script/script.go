@@ -31,10 +31,10 @@ const sourceName = "user_script"
 type Host interface {
 	// Call runs a command. An error stops the script, which cannot catch it.
 	Call(args []string) (resp.Value, error)
-	// Take reserves memory for the script. An error stops the script.
-	Take(bytes int) error
-	// Compute counts some steps of the script, and may pause it. An error, such as ErrOutOfTime, stops the script.
-	Compute(steps int) error
+	// ChargeMemory reserves memory for the script. An error stops the script.
+	ChargeMemory(bytes int) error
+	// ChargeSteps counts some steps of the script, and may pause it. An error, such as ErrOutOfTime, stops the script.
+	ChargeSteps(steps int) error
 }
 
 // Script is a compiled script. It is safe for concurrent use.

@@ -25,14 +25,14 @@ var errMemory = errors.New("no memory")
 
 func (h *host) Call(args []string) (resp.Value, error) { return resp.Bulks(args), nil }
 
-func (h *host) Compute(int) error {
+func (h *host) ChargeSteps(int) error {
 	if !h.deadline.IsZero() && time.Now().After(h.deadline) {
 		return ErrOutOfTime
 	}
 	return nil
 }
 
-func (h *host) Take(bytes int) error {
+func (h *host) ChargeMemory(bytes int) error {
 	h.taken += bytes
 	if h.taken > h.limit {
 		return errMemory
@@ -107,7 +107,7 @@ func TestDepthIsBounded(t *testing.T) {
 	} {
 		answer, err := evaluate(t, &host{limit: MaxBytes}, text)
 		require.NoError(t, err, text)
-		require.True(t, answer.Failed(), text)
+		require.True(t, answer.IsError(), text)
 	}
 	for _, text := range []string{"return " + strings.Repeat("{", 10_000) + strings.Repeat("}", 10_000), strings.Repeat(" ", MaxTextBytes+1)} {
 		_, err := Compile(text)

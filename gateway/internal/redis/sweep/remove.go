@@ -14,14 +14,14 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// smallTree is the most pages that go in one transaction with their anchor. Larger trees take three writes in a row.
-const smallTree = 32
+// maxSmallTreePages is the most pages that go in one transaction with their anchor. Larger trees take three writes in a row.
+const maxSmallTreePages = 32
 
 // isGarbage reports whether the head of an anchor is gone. An empty anchor is garbage, and a mark is empty from the
 // start, unless it is that of staged pages. It then has the form of an anchor that no head names.
 func (s *Sweeper) isGarbage(ctx context.Context, item *client.Item) (bool, error) {
 	anchor, ok := tree.ParseAnchor(resp.Text(item.Value))
-	if !ok || anchor.Until > wallclock.Now().UnixMilli() {
+	if !ok || anchor.ProtectedUntil > wallclock.Now().UnixMilli() {
 		return len(item.Value) == 0, nil
 	}
 	value, err := s.cluster.Get(ctx, []byte(anchor.Key))
@@ -55,7 +55,7 @@ func (s *Sweeper) remove(ctx context.Context, item *client.Item) error {
 func (s *Sweeper) removeTree(ctx context.Context, name tree.Name, anchor *client.Item) error {
 	prefix := []byte(name.PagePrefix())
 	ops := []client.Op{{Kind: client.OpDelete, Key: anchor.Key, Options: []client.Option{client.IfVersion(anchor.Version)}}}
-	small := knob.Value("redis.large-tree", smallTree)
+	small := knob.Value("redis.large-tree", maxSmallTreePages)
 	for page, err := range s.cluster.Scan(ctx, client.Range{Prefix: prefix, Limit: small + 1}) {
 		if err != nil {
 			return err
@@ -65,16 +65,16 @@ func (s *Sweeper) removeTree(ctx context.Context, name tree.Name, anchor *client
 	if pages := len(ops) - 1; pages <= small {
 		_, err := s.cluster.Atomic(ctx, ops)
 		if err == nil {
-			s.swept(float64(pages))
+			s.onPagesDeleted(float64(pages))
 		}
 		return err
 	}
 	knob.Mark("redis.large-tree")
 	return s.removeInSteps(ctx, anchor, func() error {
-		s.large <- struct{}{} // the holders end with ctx
-		defer func() { <-s.large }()
+		s.largeTreeSlots <- struct{}{} // the holders end with ctx
+		defer func() { <-s.largeTreeSlots }()
 		n, err := s.cluster.DeletePrefix(ctx, prefix, nil)
-		s.swept(float64(n))
+		s.onPagesDeleted(float64(n))
 		return err
 	})
 }
@@ -117,7 +117,7 @@ func (s *Sweeper) removeSubtree(ctx context.Context, name tree.Name, number uint
 		if _, err := s.cluster.Atomic(ctx, part); err != nil {
 			return err
 		}
-		s.swept(float64(len(part)))
+		s.onPagesDeleted(float64(len(part)))
 	}
 	return nil
 }

@@ -34,74 +34,74 @@ type Cluster interface {
 
 // Sweeper finds unreachable pages by a regular search. Its hints only make that faster. It is safe for concurrent use.
 type Sweeper struct {
-	cluster  Cluster
-	swept    func(pages float64)
-	suspects chan tree.Name
-	flushed  chan struct{} // says that many heads are gone
-	large    chan struct{} // has a token for each large tree whose pages are being deleted
-	backlog  atomic.Int64
+	cluster            Cluster
+	onPagesDeleted     func(pages float64)
+	candidates         chan tree.Name
+	fullSweepRequested chan struct{} // says that many heads are gone
+	largeTreeSlots     chan struct{} // has a token for each large tree whose pages are being deleted
+	backlog            atomic.Int64
 
-	mu    sync.Mutex
-	trees map[string]tree.Name // some keys whose trees this gateway has written
+	mu        sync.Mutex
+	treeByKey map[string]tree.Name // some keys whose trees this gateway has written
 }
 
 const (
-	// Every is the usual time between two searches.
-	Every    = 30 * time.Second
-	hurry    = 10 // divides that time after a search that has found much garbage
-	mostRest = 20 // times the duration of the last search
-	// A search examines one more tree at a time for each deadOfWorker in its backlog. So its share of the cluster grows
+	// DefaultInterval is the usual time between two searches.
+	DefaultInterval        = 30 * time.Second
+	backlogIntervalDivisor = 10 // divides that time after a search that has found much garbage
+	maxDelayFactor         = 20 // times the duration of the last search
+	// A search examines one more tree at a time for each backlogPerWorker in its backlog. So its share of the cluster grows
 	// until it keeps up with the clients.
-	leastWorkers, mostWorkers, deadOfWorker = 4, 512, 8
-	// mostLarge bounds the large trees among those, because each has hundreds of deletes in progress.
-	mostLarge = 16
-	// shuffled is how many anchors a search holds, to examine them in a random order.
-	shuffled = 8192
-	// maxSuspects bounds suspects and trees.
-	maxSuspects = 1024
+	minWorkers, maxWorkers, backlogPerWorker = 4, 512, 8
+	// maxConcurrentLargeTrees bounds the large trees among those, because each has hundreds of deletes in progress.
+	maxConcurrentLargeTrees = 16
+	// shuffleBatchSize is how many anchors a search holds, to examine them in a random order.
+	shuffleBatchSize = 8192
+	// maxCandidates bounds suspects and trees.
+	maxCandidates = 1024
 )
 
 // New returns a Sweeper that tells swept how many pages it has deleted. It starts nothing.
 func New(cluster Cluster, swept func(pages float64)) *Sweeper {
 	return &Sweeper{
-		cluster: cluster, swept: swept, suspects: make(chan tree.Name, maxSuspects), flushed: make(chan struct{}, 1), trees: map[string]tree.Name{},
-		large: make(chan struct{}, mostLarge),
+		cluster: cluster, onPagesDeleted: swept, candidates: make(chan tree.Name, maxCandidates), fullSweepRequested: make(chan struct{}, 1), treeByKey: map[string]tree.Name{},
+		largeTreeSlots: make(chan struct{}, maxConcurrentLargeTrees),
 	}
 }
 
-// Suspect makes the sweeper look at a tree soon.
-func (s *Sweeper) Suspect(name tree.Name) {
+// ScheduleSweep makes the sweeper look at a tree soon.
+func (s *Sweeper) ScheduleSweep(name tree.Name) {
 	select {
-	case s.suspects <- name:
+	case s.candidates <- name:
 	default:
 	}
 }
 
-// SuspectAll makes the sweeper search soon.
-func (s *Sweeper) SuspectAll() {
+// ScheduleFullSweep makes the sweeper search soon.
+func (s *Sweeper) ScheduleFullSweep() {
 	select {
-	case s.flushed <- struct{}{}:
+	case s.fullSweepRequested <- struct{}{}:
 	default:
 	}
 }
 
-// Replaced says that a key now has the tree with this name, or none.
-func (s *Sweeper) Replaced(key string, name tree.Name) {
+// RecordReplacement says that a key now has the tree with this name, or none.
+func (s *Sweeper) RecordReplacement(key string, name tree.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := s.trees[key]
+	old := s.treeByKey[key]
 	if old == name {
 		return
 	}
 	if old != "" {
-		delete(s.trees, key)
-		s.Suspect(old)
+		delete(s.treeByKey, key)
+		s.ScheduleSweep(old)
 	}
-	if len(s.trees) == maxSuspects {
-		clear(s.trees)
+	if len(s.treeByKey) == maxCandidates {
+		clear(s.treeByKey)
 	}
 	if name != "" {
-		s.trees[strings.Clone(key)] = tree.Name(strings.Clone(string(name)))
+		s.treeByKey[strings.Clone(key)] = tree.Name(strings.Clone(string(name)))
 	}
 }
 
@@ -110,7 +110,7 @@ func (s *Sweeper) Backlog() int { return int(s.backlog.Load()) }
 
 // Run sweeps until ctx ends.
 func (s *Sweeper) Run(ctx context.Context, every time.Duration, log *slog.Logger) {
-	sweep := func(name tree.Name) Found {
+	sweep := func(name tree.Name) Stats {
 		found, err := s.Sweep(ctx, name)
 		if err != nil && ctx.Err() == nil {
 			log.Warn("cannot delete the pages of deleted Redis collections: the gateway tries again later", "error", err)
@@ -122,7 +122,7 @@ func (s *Sweeper) Run(ctx context.Context, every time.Duration, log *slog.Logger
 	suspects.Go(func() {
 		for {
 			select {
-			case name := <-s.suspects:
+			case name := <-s.candidates:
 				sweep(name)
 			case <-ctx.Done():
 				return
@@ -131,115 +131,115 @@ func (s *Sweeper) Run(ctx context.Context, every time.Duration, log *slog.Logger
 	})
 	for rest := every; ; {
 		select {
-		case <-s.flushed:
+		case <-s.fullSweepRequested:
 		case <-time.After(rest):
 		case <-ctx.Done():
 			return
 		}
 		began := time.Now()
 		found := sweep("")
-		rest = found.rest(every, time.Since(began))
+		rest = found.nextDelay(every, time.Since(began))
 	}
 }
 
-// Found counts the anchors and marks that a search has examined.
-type Found struct {
+// Stats counts the anchors and marks that a search has examined.
+type Stats struct {
 	Live, Dead int
 	Failed     int // dead ones that it could not remove
 }
 
-// rest returns the time until the next search. It is the duration of the last one, multiplied by the remaining trees
+// nextDelay returns the time until the next search. It is the duration of the last one, multiplied by the remaining trees
 // for each removed one. So searches that free more get more time.
-func (f Found) rest(every, took time.Duration) time.Duration {
+func (f Stats) nextDelay(every, took time.Duration) time.Duration {
 	removed := f.Dead - f.Failed
-	if removed > leastWorkers*deadOfWorker {
-		every /= hurry
+	if removed > minWorkers*backlogPerWorker {
+		every /= backlogIntervalDivisor
 	}
-	return max(every, took*time.Duration(min((f.Live+f.Failed)/(removed+1), mostRest)))
+	return max(every, took*time.Duration(min((f.Live+f.Failed)/(removed+1), maxDelayFactor)))
 }
 
 // Sweep examines one tree, or all if the name is empty.
-func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (Found, error) {
+func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (Stats, error) {
 	if level, _ := s.cluster.Level(); level < ring.TreeLevel || s.cluster.Fence().Closed() {
-		return Found{}, nil
+		return Stats{}, nil
 	}
-	w := search{Sweeper: s, whole: name == "", verdicts: make(chan verdict)}
+	w := sweepRun{Sweeper: s, allTrees: name == "", results: make(chan anchorResult)}
 	var items []client.Item
-	for item, err := range s.cluster.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Anchors + name), Values: true}) {
+	for item, err := range s.cluster.Scan(ctx, client.Range{Prefix: []byte(ownkeys.AnchorsPrefix + name), Values: true}) {
 		if err != nil {
-			w.failure = cmp.Or(w.failure, err)
+			w.firstErr = cmp.Or(w.firstErr, err)
 			break
 		}
 		if _, _, ok := tree.ParseKey(string(item.Key)); ok {
 			items = append(items, item)
 		}
-		if knob.Reached("redis.sweep-anchors", len(items), shuffled) {
-			w.examine(ctx, items)
+		if knob.Reached("redis.sweep-anchors", len(items), shuffleBatchSize) {
+			w.sweepAnchors(ctx, items)
 			items = nil
 		}
 	}
-	w.examine(ctx, items)
-	for w.running > 0 {
-		w.await()
+	w.sweepAnchors(ctx, items)
+	for w.activeWorkers > 0 {
+		w.awaitResult()
 	}
-	if w.whole && w.failure == nil {
-		s.backlog.Store(int64(w.found.Dead))
+	if w.allTrees && w.firstErr == nil {
+		s.backlog.Store(int64(w.stats.Dead))
 	}
-	return w.found, w.failure
+	return w.stats, w.firstErr
 }
 
-// search is one call of Sweep.
-type search struct {
+// sweepRun is one call of Sweep.
+type sweepRun struct {
 	*Sweeper
-	whole    bool // it examines all trees
-	verdicts chan verdict
-	running  int
-	found    Found
-	failure  error // the first one: one partition must not stop the work in the others
+	allTrees      bool // it examines all trees
+	results       chan anchorResult
+	activeWorkers int
+	stats         Stats
+	firstErr      error // the first one: one partition must not stop the work in the others
 }
 
-type verdict struct {
+type anchorResult struct {
 	dead bool
 	err  error
 }
 
-// examine starts the work on each anchor or mark. Their order is random, so that gateways which search at the same time
+// sweepAnchors starts the work on each anchor or mark. Their order is random, so that gateways which search at the same time
 // remove different trees.
-func (w *search) examine(ctx context.Context, items []client.Item) {
+func (w *sweepRun) sweepAnchors(ctx context.Context, items []client.Item) {
 	for _, i := range rand.Perm(len(items)) {
-		for w.running >= min(leastWorkers+w.Backlog()/deadOfWorker, mostWorkers) {
-			w.await()
+		for w.activeWorkers >= min(minWorkers+w.Backlog()/backlogPerWorker, maxWorkers) {
+			w.awaitResult()
 		}
 		// In a standby, a head may have expired while its renewal is in transfer. A verdict from then must not outlast
 		// the promotion.
 		if w.cluster.Fence().Closed() || ctx.Err() != nil {
 			return
 		}
-		w.running++
+		w.activeWorkers++
 		go func() {
 			dead, err := w.isGarbage(ctx, &items[i])
 			if dead {
 				err = w.remove(ctx, &items[i])
 			}
-			w.verdicts <- verdict{dead, err}
+			w.results <- anchorResult{dead, err}
 		}()
 	}
 }
 
-// await waits until the work on one anchor or mark has ended.
-func (w *search) await() {
-	v := <-w.verdicts
-	w.running--
-	w.failure = cmp.Or(w.failure, v.err)
+// awaitResult waits until the work on one anchor or mark has ended.
+func (w *sweepRun) awaitResult() {
+	v := <-w.results
+	w.activeWorkers--
+	w.firstErr = cmp.Or(w.firstErr, v.err)
 	if !v.dead {
-		w.found.Live++
+		w.stats.Live++
 		return
 	}
-	w.found.Dead++
+	w.stats.Dead++
 	if v.err != nil {
-		w.found.Failed++
+		w.stats.Failed++
 	}
-	if w.whole && w.found.Dead > w.Backlog() {
-		w.backlog.Store(int64(w.found.Dead))
+	if w.allTrees && w.stats.Dead > w.Backlog() {
+		w.backlog.Store(int64(w.stats.Dead))
 	}
 }

@@ -40,7 +40,7 @@ func (c *cluster) add(count, pages int, lease time.Duration) {
 	defer c.mu.Unlock()
 	for range count {
 		name := tree.NewName("k")
-		c.keys[name.AnchorKey()] = tree.Anchor{Key: "k", Until: time.Now().Add(lease).UnixMilli()}.Encode()
+		c.keys[name.AnchorKey()] = tree.Anchor{Key: "k", ProtectedUntil: time.Now().Add(lease).UnixMilli()}.Encode()
 		c.pages[name.PagePrefix()] = pages
 	}
 }
@@ -76,7 +76,7 @@ func (c *cluster) Scan(_ context.Context, r client.Range) iter.Seq2[client.Item,
 	defer c.call(0)()
 	c.fence = c.afterScan
 	items := slices.Repeat([]client.Item{{Key: r.Prefix}}, min(c.pages[string(r.Prefix)], r.Limit))
-	if string(r.Prefix) == ownkeys.Anchors {
+	if string(r.Prefix) == ownkeys.AnchorsPrefix {
 		for _, key := range slices.Sorted(maps.Keys(c.keys)) {
 			items = append(items, client.Item{Key: []byte(key), Value: c.keys[key]})
 		}
@@ -133,7 +133,7 @@ func (c *cluster) sweep(t *testing.T) *atomic.Int64 {
 	var pages atomic.Int64
 	var running sync.WaitGroup
 	s := New(c, func(n float64) { pages.Add(int64(n)) })
-	running.Go(func() { s.Run(t.Context(), Every, slog.New(slog.DiscardHandler)) })
+	running.Go(func() { s.Run(t.Context(), DefaultInterval, slog.New(slog.DiscardHandler)) })
 	t.Cleanup(running.Wait)
 	return &pages
 }
@@ -154,7 +154,7 @@ func TestStandbyKeepsThePagesOfAnExpiredHead(t *testing.T) {
 func TestCostOfExpiringCollections(t *testing.T) {
 	slowtest.Mark(t)
 	const rate, seconds = 200, 50
-	for _, pages := range []int{smallTree, smallTree + 1} {
+	for _, pages := range []int{maxSmallTreePages, maxSmallTreePages + 1} {
 		for _, live := range []int{200, 2000} {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster()
@@ -165,11 +165,11 @@ func TestCostOfExpiringCollections(t *testing.T) {
 					pass(time.Second)
 				}
 				require.Less(t, c.trees()-live, 10*rate, "the sweeper keeps up")
-				pass(2 * Every)
+				pass(2 * DefaultInterval)
 				require.Equal(t, live, c.trees())
 				require.EqualValues(t, rate*seconds*pages, swept.Load())
 				require.Less(t, c.calls, 7*rate*seconds)
-				require.LessOrEqual(t, c.most, mostWorkers+1)
+				require.LessOrEqual(t, c.most, maxWorkers+1)
 			})
 		}
 	}
@@ -181,7 +181,7 @@ func TestGatewaysDivideTheSweeping(t *testing.T) {
 		c := newCluster()
 		c.add(trees, 1, 0)
 		gateways := []*atomic.Int64{c.sweep(t), c.sweep(t), c.sweep(t)}
-		pass(Every * 3 / 2)
+		pass(DefaultInterval * 3 / 2)
 		require.Zero(t, c.trees())
 		require.Less(t, c.writes, trees*5/4)
 		for _, swept := range gateways {
@@ -191,8 +191,8 @@ func TestGatewaysDivideTheSweeping(t *testing.T) {
 }
 
 func TestSearchesRestUnlessTheyFreeMuch(t *testing.T) {
-	require.Equal(t, Every, Found{Live: 10, Dead: 10}.rest(Every, time.Millisecond))
-	require.Equal(t, mostRest*time.Minute, Found{Live: 1e6, Dead: 100}.rest(Every, time.Minute))
-	require.Equal(t, mostRest*time.Minute, Found{Dead: 1e6, Failed: 1e6}.rest(Every, time.Minute))
-	require.Equal(t, Every/hurry, Found{Live: 1e6, Dead: 1e6}.rest(Every, time.Minute))
+	require.Equal(t, DefaultInterval, Stats{Live: 10, Dead: 10}.nextDelay(DefaultInterval, time.Millisecond))
+	require.Equal(t, maxDelayFactor*time.Minute, Stats{Live: 1e6, Dead: 100}.nextDelay(DefaultInterval, time.Minute))
+	require.Equal(t, maxDelayFactor*time.Minute, Stats{Dead: 1e6, Failed: 1e6}.nextDelay(DefaultInterval, time.Minute))
+	require.Equal(t, DefaultInterval/backlogIntervalDivisor, Stats{Live: 1e6, Dead: 1e6}.nextDelay(DefaultInterval, time.Minute))
 }

@@ -26,45 +26,45 @@ type Cluster interface {
 
 // Set has the waiters of each key. C describes a waiter's command, and the Set never looks at it. A Set is safe for concurrent use.
 type Set[C any] struct {
-	ctx     context.Context
-	cluster Cluster
-	serve   func(key string) error
-	log     *slog.Logger
-	running sync.WaitGroup
-	count   atomic.Int64
-	changes atomic.Uint64 // that the watches have reported
+	ctx       context.Context
+	cluster   Cluster
+	serveKey  func(key string) error
+	log       *slog.Logger
+	running   sync.WaitGroup
+	count     atomic.Int64
+	changeSeq atomic.Uint64 // that the watches have reported
 
 	mu   sync.Mutex
-	keys map[string]*awaited
+	keys map[string]*keyQueue
 }
 
-// awaited is a key with its waiters. Set.mu guards the fields that change.
-type awaited struct {
-	key        string
-	queue      list.List // of *Waiter, the oldest first
-	endWithKey int       // waiters whose wait ends when the key is deleted
-	changedAt  uint64    // Set.changes at its last change
-	emptySince time.Time
-	due        chan struct{} // says that an attempt must look at the key
+// keyQueue is a key with its waiters. Set.mu guards the fields that change.
+type keyQueue struct {
+	key              string
+	queue            list.List // of *Waiter, the oldest first
+	endOnDeleteCount int       // waiters whose wait ends when the key is deleted
+	lastChangeSeq    uint64    // Set.changeSeq at its last change
+	emptySince       time.Time
+	wakeup           chan struct{} // says that an attempt must look at the key
 }
 
 // Waiter is one blocking command.
 type Waiter[C any] struct {
-	Command     C
-	keys        []string
-	endsWithKey bool
-	outcome     chan Outcome
+	Command      C
+	keys         []string
+	endsOnDelete bool
+	outcome      chan Outcome
 
 	// Guarded by Set.mu.
-	places  map[*awaited]*list.Element
-	claim   any  // the attempt that runs its command, or commits it
-	missed  bool // another attempt has passed it meanwhile
-	leaving bool // the client has stopped waiting meanwhile
+	queueElements map[*keyQueue]*list.Element
+	claimedBy     any  // the attempt that runs its command, or commits it
+	missedWakeup  bool // another attempt has passed it meanwhile
+	leaving       bool // the client has stopped waiting meanwhile
 }
 
 // NewWaiter returns a waiter for changes of stored keys. With endsWithKey, the deletion of a key ends the wait too.
 func NewWaiter[C any](c C, keys []string, endsWithKey bool) *Waiter[C] {
-	return &Waiter[C]{Command: c, keys: keys, endsWithKey: endsWithKey, outcome: make(chan Outcome, 1)}
+	return &Waiter[C]{Command: c, keys: keys, endsOnDelete: endsWithKey, outcome: make(chan Outcome, 1)}
 }
 
 // Done returns a channel that gets one value when an attempt has ended the wait.
@@ -79,15 +79,15 @@ type Outcome struct {
 
 const (
 	maxAwaitedKeys = 50_000
-	// linger is how long a watch outlasts the last waiter. A worker waits again after each job.
-	linger     = 10 * time.Second
-	retryPause = 50 * time.Millisecond
+	// idleWatchTimeout is how long a watch outlasts the last waiter. A worker waits again after each job.
+	idleWatchTimeout = 10 * time.Second
+	retryDelay       = 50 * time.Millisecond
 )
 
 // New returns an empty Set, whose goroutines end with ctx. When a key with waiters may have changed, the Set calls serve. That function
 // must run an attempt that claims the key's waiters. If it fails, the Set calls it again after a pause.
 func New[C any](ctx context.Context, cluster Cluster, serve func(key string) error, log *slog.Logger) *Set[C] {
-	return &Set[C]{ctx: ctx, cluster: cluster, serve: serve, log: log, keys: map[string]*awaited{}}
+	return &Set[C]{ctx: ctx, cluster: cluster, serveKey: serve, log: log, keys: map[string]*keyQueue{}}
 }
 
 // Close waits for the goroutines of the Set. Its context must have ended.
@@ -96,8 +96,8 @@ func (ws *Set[C]) Close() { ws.running.Wait() }
 // Len returns the number of waiters.
 func (ws *Set[C]) Len() int64 { return ws.count.Load() }
 
-// Leaving returns how many waiters of a key have called Leave, and still wait for the outcome of an attempt.
-func (ws *Set[C]) Leaving(key string) (n int) {
+// LeavingCount returns how many waiters of a key have called Leave, and still wait for the outcome of an attempt.
+func (ws *Set[C]) LeavingCount(key string) (n int) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if a := ws.keys[key]; a != nil {
@@ -110,73 +110,73 @@ func (ws *Set[C]) Leaving(key string) (n int) {
 	return n
 }
 
-// Changes returns the number of changes that the watches have reported.
-func (ws *Set[C]) Changes() uint64 { return ws.changes.Load() }
+// ChangeSeq returns the number of changes that the watches have reported.
+func (ws *Set[C]) ChangeSeq() uint64 { return ws.changeSeq.Load() }
 
-// Join queues a waiter. seen is the result of Changes from before the read that has found nothing. If the Set has too many keys, Join
+// Enqueue queues a waiter. seen is the result of Changes from before the read that has found nothing. If the Set has too many keys, Join
 // fails with kverr.ValueTooLarge.
-func (ws *Set[C]) Join(w *Waiter[C], seen uint64) error {
+func (ws *Set[C]) Enqueue(w *Waiter[C], seen uint64) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if len(ws.keys)+len(w.keys) > maxAwaitedKeys {
 		return kverr.Newf(kverr.ValueTooLarge, "the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
 	}
 	ws.count.Add(1) // Any reads the count without the lock, so it must rise before a poke starts an attempt.
-	w.places, w.missed, w.leaving = make(map[*awaited]*list.Element, len(w.keys)), false, false
+	w.queueElements, w.missedWakeup, w.leaving = make(map[*keyQueue]*list.Element, len(w.keys)), false, false
 	for _, key := range w.keys {
-		a := ws.await(key)
-		if w.places[a] != nil {
+		a := ws.ensureQueue(key)
+		if w.queueElements[a] != nil {
 			continue
 		}
-		w.places[a] = a.queue.PushBack(w)
-		if w.endsWithKey {
-			a.endWithKey++
+		w.queueElements[a] = a.queue.PushBack(w)
+		if w.endsOnDelete {
+			a.endOnDeleteCount++
 		}
-		if a.changedAt > seen {
-			a.poke()
+		if a.lastChangeSeq > seen {
+			a.wake()
 		}
 	}
 	return nil
 }
 
-func (ws *Set[C]) await(key string) *awaited {
+func (ws *Set[C]) ensureQueue(key string) *keyQueue {
 	if a := ws.keys[key]; a != nil {
 		return a
 	}
-	a := &awaited{key: strings.Clone(key), due: make(chan struct{}, 1)}
+	a := &keyQueue{key: strings.Clone(key), wakeup: make(chan struct{}, 1)}
 	ws.keys[a.key] = a
 	ctx, cancel := context.WithCancel(ws.ctx)
 	ws.running.Go(func() { ws.watch(ctx, a) })
 	ws.running.Go(func() {
 		defer cancel()
-		ws.attend(ctx, a)
+		ws.serveLoop(ctx, a)
 	})
 	return a
 }
 
-func (a *awaited) poke() {
+func (a *keyQueue) wake() {
 	select {
-	case a.due <- struct{}{}:
+	case a.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 // watch reports each change of a key, and each moment from which the watch is complete.
-func (ws *Set[C]) watch(ctx context.Context, a *awaited) {
-	for pause := retryPause; ; pause = min(2*pause, time.Second) {
+func (ws *Set[C]) watch(ctx context.Context, a *keyQueue) {
+	for pause := retryDelay; ; pause = min(2*pause, time.Second) {
 		for changes, err := range ws.cluster.WatchBatches(ctx, client.OneKey([]byte(a.key)), client.WatchOptions{}) {
-			if err != nil && ctx.Err() == nil && pause == retryPause {
+			if err != nil && ctx.Err() == nil && pause == retryDelay {
 				ws.log.Warn("cannot watch a key for which Redis clients wait: the gateway tries again", "key", a.key, "error", err)
 			}
 			for _, change := range changes {
 				if change.Kind != client.ChangePosition && change.Kind != client.ChangeStalled {
-					ws.changed(a)
-					pause = retryPause
+					ws.recordChange(a)
+					pause = retryDelay
 					break
 				}
 			}
 		}
-		ws.changed(a) // without a watch, only a look finds a new element
+		ws.recordChange(a) // without a watch, only a look finds a new element
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -185,31 +185,31 @@ func (ws *Set[C]) watch(ctx context.Context, a *awaited) {
 	}
 }
 
-func (ws *Set[C]) changed(a *awaited) {
+func (ws *Set[C]) recordChange(a *keyQueue) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	a.changedAt = ws.changes.Add(1)
+	a.lastChangeSeq = ws.changeSeq.Add(1)
 	if a.queue.Len() > 0 {
-		a.poke()
+		a.wake()
 	}
 }
 
-// attend starts an attempt of a key whenever one is due. It returns when the key has had no waiters for a while.
-func (ws *Set[C]) attend(ctx context.Context, a *awaited) {
-	idle := time.NewTicker(linger)
+// serveLoop starts an attempt of a key whenever one is due. It returns when the key has had no waiters for a while.
+func (ws *Set[C]) serveLoop(ctx context.Context, a *keyQueue) {
+	idle := time.NewTicker(idleWatchTimeout)
 	defer idle.Stop()
 	var retry <-chan time.Time
-	for due := a.due; ; {
+	for due := a.wakeup; ; {
 		select {
 		case <-due:
-			if ws.Any(a.key) && ws.serve(a.key) != nil {
-				a.poke()
-				due, retry = nil, time.After(retryPause)
+			if ws.HasWaiters(a.key) && ws.serveKey(a.key) != nil {
+				a.wake()
+				due, retry = nil, time.After(retryDelay)
 			}
 		case <-retry:
-			due = a.due
+			due = a.wakeup
 		case <-idle.C:
-			if ws.forget(a) {
+			if ws.removeIfIdle(a) {
 				return
 			}
 		case <-ctx.Done():
@@ -218,18 +218,18 @@ func (ws *Set[C]) attend(ctx context.Context, a *awaited) {
 	}
 }
 
-func (ws *Set[C]) forget(a *awaited) bool {
+func (ws *Set[C]) removeIfIdle(a *keyQueue) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if a.queue.Len() > 0 || time.Since(a.emptySince) < linger {
+	if a.queue.Len() > 0 || time.Since(a.emptySince) < idleWatchTimeout {
 		return false
 	}
 	delete(ws.keys, a.key)
 	return true
 }
 
-// Any reports whether a key has waiters.
-func (ws *Set[C]) Any(key string) bool {
+// HasWaiters reports whether a key has waiters.
+func (ws *Set[C]) HasWaiters(key string) bool {
 	if ws.count.Load() == 0 {
 		return false
 	}
@@ -238,12 +238,12 @@ func (ws *Set[C]) Any(key string) bool {
 	return ws.keys[key] != nil && ws.keys[key].queue.Len() > 0
 }
 
-// Poke makes an attempt look at a key again.
-func (ws *Set[C]) Poke(key string) {
+// Wake makes an attempt look at a key again.
+func (ws *Set[C]) Wake(key string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if a := ws.keys[key]; a != nil {
-		a.poke()
+		a.wake()
 	}
 }
 
@@ -253,20 +253,20 @@ func (ws *Set[C]) Claim(attempt any, key string, after *Waiter[C], absent bool) 
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	a := ws.keys[key]
-	if a == nil || absent && a.endWithKey == 0 {
+	if a == nil || absent && a.endOnDeleteCount == 0 {
 		return nil
 	}
 	e := a.queue.Front()
 	if after != nil {
-		e = after.places[a].Next()
+		e = after.queueElements[a].Next()
 	}
 	for ; e != nil; e = e.Next() {
 		switch w := e.Value.(*Waiter[C]); {
-		case absent && !w.endsWithKey, w.claim == attempt:
-		case w.claim != nil:
-			w.missed = true
+		case absent && !w.endsOnDelete, w.claimedBy == attempt:
+		case w.claimedBy != nil:
+			w.missedWakeup = true
 		default:
-			w.claim = attempt
+			w.claimedBy = attempt
 			return w
 		}
 	}
@@ -277,34 +277,34 @@ func (ws *Set[C]) Claim(attempt any, key string, after *Waiter[C], absent bool) 
 func (ws *Set[C]) Release(w *Waiter[C]) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	w.claim = nil
+	w.claimedBy = nil
 	if w.leaving {
 		ws.remove(w)
 		w.outcome <- Outcome{}
 		return
 	}
-	if w.missed {
-		w.missed = false
-		for a := range w.places {
-			a.poke()
+	if w.missedWakeup {
+		w.missedWakeup = false
+		for a := range w.queueElements {
+			a.wake()
 		}
 	}
 }
 
-// End ends the wait of a claimed waiter.
-func (ws *Set[C]) End(w *Waiter[C], o Outcome) {
+// Complete ends the wait of a claimed waiter.
+func (ws *Set[C]) Complete(w *Waiter[C], o Outcome) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	w.claim = nil
+	w.claimedBy = nil
 	ws.remove(w)
 	w.outcome <- o
 }
 
-// Leave ends a wait, and returns its outcome. If an attempt has claimed the waiter, that attempt decides.
-func (ws *Set[C]) Leave(w *Waiter[C]) Outcome {
+// Cancel ends a wait, and returns its outcome. If an attempt has claimed the waiter, that attempt decides.
+func (ws *Set[C]) Cancel(w *Waiter[C]) Outcome {
 	ws.mu.Lock()
 	w.leaving = true
-	if w.claim == nil && w.places != nil {
+	if w.claimedBy == nil && w.queueElements != nil {
 		ws.remove(w)
 		w.outcome <- Outcome{}
 	}
@@ -313,15 +313,15 @@ func (ws *Set[C]) Leave(w *Waiter[C]) Outcome {
 }
 
 func (ws *Set[C]) remove(w *Waiter[C]) {
-	for a, e := range w.places {
+	for a, e := range w.queueElements {
 		a.queue.Remove(e)
-		if w.endsWithKey {
-			a.endWithKey--
+		if w.endsOnDelete {
+			a.endOnDeleteCount--
 		}
 		if a.queue.Len() == 0 {
 			a.emptySince = time.Now()
 		}
 	}
-	w.places = nil
+	w.queueElements = nil
 	ws.count.Add(-1)
 }

@@ -74,10 +74,10 @@ func (s *heldSet) attempts() int {
 
 func TestRacePushBetweenTheEmptyReadAndTheJoin(t *testing.T) {
 	withHeldSet(t, func(t *testing.T, s *heldSet) {
-		s.Leave(join(t, s.Set, "earlier", false)) // The watch outlasts this waiter.
-		seen := s.Changes()
+		s.Cancel(join(t, s.Set, "earlier", false)) // The watch outlasts this waiter.
+		seen := s.ChangeSeq()
 		s.report(client.ChangePut)
-		require.NoError(t, s.Join(NewWaiter("w", []string{"other", "k"}, false), seen))
+		require.NoError(t, s.Enqueue(NewWaiter("w", []string{"other", "k"}, false), seen))
 		require.Equal(t, 1, s.attempts())
 		join(t, s.Set, "later", false)
 		require.Zero(t, s.attempts())
@@ -87,8 +87,8 @@ func TestRacePushBetweenTheEmptyReadAndTheJoin(t *testing.T) {
 func TestRaceEachEventThatMayHideAPushStartsAnAttempt(t *testing.T) {
 	withHeldSet(t, func(t *testing.T, s *heldSet) {
 		join(t, s.Set, "w", false)
-		<-time.After(3 * linger)
-		require.True(t, s.Any("k"))
+		<-time.After(3 * idleWatchTimeout)
+		require.True(t, s.HasWaiters("k"))
 		for kind, want := range map[client.ChangeKind]int{
 			0: 1, client.ChangeSynced: 1, client.ChangeReset: 1, client.ChangePut: 1, client.ChangeDelete: 1,
 			client.ChangePosition: 0, client.ChangeStalled: 0,
@@ -130,14 +130,14 @@ func (c hookedContext) Done() <-chan struct{} {
 // and does nothing if the Set seems empty.
 func TestRaceAttemptBeginsDuringTheJoin(t *testing.T) {
 	withHeldSet(t, func(t *testing.T, s *heldSet) {
-		s.Leave(join(t, s.Set, "earlier", false))
+		s.Cancel(join(t, s.Set, "earlier", false))
 		s.report(client.ChangePut)
 		s.ctx = hookedContext{s.ctx, sync.OnceFunc(func() {
 			if s.Len() == 0 { // Otherwise the attempt waits for the lock, and so would Wait.
 				synctest.Wait()
 			}
 		})}
-		require.NoError(t, s.Join(NewWaiter("w", []string{"k", "other"}, false), 0))
+		require.NoError(t, s.Enqueue(NewWaiter("w", []string{"k", "other"}, false), 0))
 		require.Equal(t, 1, s.attempts())
 	})
 }

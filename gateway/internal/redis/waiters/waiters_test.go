@@ -44,7 +44,7 @@ func open(t *testing.T, cluster puts, serve func(string) error) *Set[string] {
 
 func join(t *testing.T, ws *Set[string], name string, endsWithKey bool) *Waiter[string] {
 	w := NewWaiter(name, []string{"k"}, endsWithKey)
-	require.NoError(t, ws.Join(w, ws.Changes()))
+	require.NoError(t, ws.Enqueue(w, ws.ChangeSeq()))
 	return w
 }
 
@@ -66,10 +66,10 @@ func TestAttemptDecidesForAWaiterThatLeaves(t *testing.T) {
 		ws, left := open(t, nil, serveNone), make(chan Outcome)
 		w := join(t, ws, "w", false)
 		require.Same(t, w, ws.Claim(new(int), "k", nil, false))
-		go func() { left <- ws.Leave(w) }()
-		await.Until(t, "the waiter to leave", func() bool { return ws.Leaving("k") == 1 })
+		go func() { left <- ws.Cancel(w) }()
+		await.Until(t, "the waiter to leave", func() bool { return ws.LeavingCount("k") == 1 })
 		if served {
-			ws.End(w, Outcome{Served: true})
+			ws.Complete(w, Outcome{Served: true})
 		} else {
 			ws.Release(w)
 		}
@@ -85,7 +85,7 @@ func TestChangeStartsAttemptsUntilOneSucceeds(t *testing.T) {
 	cluster <- struct{}{}
 	results <- errors.New("failover")
 	results <- nil
-	require.True(t, ws.Any("k"))
+	require.True(t, ws.HasWaiters("k"))
 }
 
 func TestLimitOfKeys(t *testing.T) {
@@ -93,6 +93,6 @@ func TestLimitOfKeys(t *testing.T) {
 	for i := range keys {
 		keys[i] = strconv.Itoa(i)
 	}
-	require.Equal(t, kverr.ValueTooLarge, kverr.CodeOf(ws.Join(NewWaiter("w", keys, false), 0)))
+	require.Equal(t, kverr.ValueTooLarge, kverr.CodeOf(ws.Enqueue(NewWaiter("w", keys, false), 0)))
 	require.Zero(t, ws.Len())
 }

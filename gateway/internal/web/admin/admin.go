@@ -38,61 +38,61 @@ type Admin struct {
 	History view.History // begins each watch of the cluster; its owner runs Record
 
 	core   *core.Core
-	keys   collections.Store // the client, as users see its keys
+	store  collections.Store // the client, as users see its keys
 	config Config
 
-	backupCalls, usageCalls, eventStreams *core.Budget
+	backupSlots, usageSlots, eventStreamSlots *core.Budget
 
-	feed     view.ClusterFeed
-	ring     ringCache
-	counting sync.Mutex // held by an audit of copies: only one may run
+	feed          view.ClusterFeed
+	ringCache     ringCache
+	countCopiesMu sync.Mutex // held by an audit of copies: only one may run
 }
 
 // New adds the routes. It starts nothing.
 func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	const put, post, remove = http.MethodPut, http.MethodPost, http.MethodDelete
-	a := &Admin{core: c, keys: collections.New(c), config: config}
-	a.backupCalls = core.NewBudget(admission.NewBudget(maxBackupCalls), "calls for backups and restores")
-	a.usageCalls = core.NewBudget(admission.NewBudget(min(max(c.Limits.MaxAnswerBytes/usageHolds, 2), maxUsageCalls)),
+	a := &Admin{core: c, store: collections.New(c), config: config}
+	a.backupSlots = core.NewBudget(admission.NewBudget(maxConcurrentBackupCalls), "calls for backups and restores")
+	a.usageSlots = core.NewBudget(admission.NewBudget(min(max(c.Limits.MaxAnswerBytes/usageCallBytes, 2), maxConcurrentUsageCalls)),
 		"calls that measure keys")
-	a.eventStreams = core.NewBudget(admission.NewSlots(int64(config.MaxEventStreams)),
+	a.eventStreamSlots = core.NewBudget(admission.NewSlotBudget(int64(config.MaxEventStreams)),
 		"event streams: close some, or use another gateway")
-	a.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: a.describe}
+	a.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, AddGatewayInfo: a.addGatewayInfo}
 	audit := min(copiesTimeout, c.Limits.MaxTimeout)
 
-	routes.Get("/v1/cluster", a.within(view.CoordinatorTimeout, a.getCluster))
-	routes.Get("/v1/cluster/members", a.within(view.CoordinatorTimeout, a.getMembers))
+	routes.Get("/v1/cluster", a.withTimeout(view.CoordinatorTimeout, a.getCluster))
+	routes.Get("/v1/cluster/members", a.withTimeout(view.CoordinatorTimeout, a.getMembers))
 	routes.Get("/v1/cluster/ring", a.getRing)
 	routes.Get("/v1/cluster/locate", a.getLocate)
 	routes.Get("/v1/cluster/events", a.getEvents)
 	routes.Get("/v1/cluster/watch", a.watchCluster)
 	routes.Get(api.UsagePath, a.getUsage)
-	routes.Get(api.BusyPath, a.within(busyTimeout, a.getBusy))
-	routes.Add(api.CheckPath, a.within(checkTimeout, a.serveCheck), http.MethodGet, http.MethodHead, post)
-	routes.Get("/v1/cluster/copies", a.within(audit, a.getCopies, "timeout", "from", "limit"))
-	routes.Get("/v1/cluster/recover", a.within(audit, a.getRecover))
-	routes.Add("/v1/cluster/recover", a.within(audit, a.postRecover), post)
+	routes.Get(api.BusyPath, a.withTimeout(busyTimeout, a.getBusy))
+	routes.Add(api.CheckPath, a.withTimeout(checkTimeout, a.serveCheck), http.MethodGet, http.MethodHead, post)
+	routes.Get("/v1/cluster/copies", a.withTimeout(audit, a.getCopies, "timeout", "from", "limit"))
+	routes.Get("/v1/cluster/recover", a.withTimeout(audit, a.getRecover))
+	routes.Add("/v1/cluster/recover", a.withTimeout(audit, a.postRecover), post)
 
-	routes.Get("/v1/operations", a.ask(a.listOperations))
-	routes.Add("/v1/operations", a.ask(a.postOperation, "dry_run"), post)
-	routes.Get("/v1/operations/{id}", a.onOperation(a.getOperation))
+	routes.Get("/v1/operations", a.controlHandler(a.listOperations))
+	routes.Add("/v1/operations", a.controlHandler(a.postOperation, "dry_run"), post)
+	routes.Get("/v1/operations/{id}", a.operationHandler(a.getOperation))
 	routes.Add("/v1/operations/{id}/pause", a.changeOperation(kringv1.OperationState_OPERATION_STATE_PAUSED), post)
 	routes.Add("/v1/operations/{id}/resume", a.changeOperation(kringv1.OperationState_OPERATION_STATE_RUNNING), post)
 	routes.Add("/v1/operations/{id}/cancel", a.changeOperation(kringv1.OperationState_OPERATION_STATE_CANCELED), post)
-	routes.Get("/v1/cluster/rebalance", a.ask(a.getRebalance))
-	routes.Add("/v1/cluster/rebalance", a.ask(a.putRebalance), put)
-	routes.Add("/v1/cluster/level", a.ask(a.putLevel), put)
+	routes.Get("/v1/cluster/rebalance", a.controlHandler(a.getRebalance))
+	routes.Add("/v1/cluster/rebalance", a.controlHandler(a.putRebalance), put)
+	routes.Add("/v1/cluster/level", a.controlHandler(a.putLevel), put)
 	routes.Get(api.DefaultTTLsPath, a.listDefaultTTLs)
-	routes.Add(api.DefaultTTLsPath, a.ask(a.changeDefaultTTL, "prefix", "prefix_base64", "ttl"), put)
-	routes.Add(api.DefaultTTLsPath, a.ask(a.changeDefaultTTL, "prefix", "prefix_base64"), remove)
+	routes.Add(api.DefaultTTLsPath, a.controlHandler(a.changeDefaultTTL, "prefix", "prefix_base64", "ttl"), put)
+	routes.Add(api.DefaultTTLsPath, a.controlHandler(a.changeDefaultTTL, "prefix", "prefix_base64"), remove)
 	routes.Get(api.PrimariesPath, a.getPrimaries)
-	routes.Add(api.PrimariesPath, a.ask(a.putPrimaries), put)
-	routes.Get(api.SidelinedPath, a.within(view.CoordinatorTimeout, a.listSidelined))
-	routes.Add(api.SidelinedPath, a.ask(a.switchSidelining, "automatic"), put)
-	routes.Add(api.SidelinedPath+"/{node}", a.ask(a.changeSideline), put, remove)
-	routes.Get(api.TokensPath, a.onTokens(listTokens))
-	routes.Add(api.TokensPath+"/{name}", a.onTokens(putToken), put)
-	routes.Add(api.TokensPath+"/{name}", a.onTokens(deleteToken), remove)
+	routes.Add(api.PrimariesPath, a.controlHandler(a.putPrimaries), put)
+	routes.Get(api.SidelinedPath, a.withTimeout(view.CoordinatorTimeout, a.listSidelined))
+	routes.Add(api.SidelinedPath, a.controlHandler(a.switchSidelining, "automatic"), put)
+	routes.Add(api.SidelinedPath+"/{node}", a.controlHandler(a.changeSideline), put, remove)
+	routes.Get(api.TokensPath, a.tokensHandler(listTokens))
+	routes.Add(api.TokensPath+"/{name}", a.tokensHandler(putToken), put)
+	routes.Add(api.TokensPath+"/{name}", a.tokensHandler(deleteToken), remove)
 
 	a.backupRoutes(routes)
 	a.devRoutes(routes)

@@ -24,33 +24,33 @@ import (
 )
 
 const (
-	maxBackupCalls = 37 // at a time, and so 32 of one client; each holds a page or a batch of keys
-	backupTimeout  = 30 * time.Second
+	maxConcurrentBackupCalls = 37 // at a time, and so 32 of one client; each holds a page or a batch of keys
+	backupTimeout            = 30 * time.Second
 	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
 	maxMessageFields = api.MaxRestoreKeys + 16
-	// messageSlack is the room for what kring restore sends beside a large value: its key, its attributes, and 1 MiB of other keys.
-	messageSlack = 2 << 20
+	// messageSlackBytes is the room for what kring restore sends beside a large value: its key, its attributes, and 1 MiB of other keys.
+	messageSlackBytes = 2 << 20
 )
 
 func (a *Admin) backupRoutes(routes exchange.Routes) {
-	notes := new(noteLimit)
-	routes.Add(api.BackupPositionsPath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.Positions)), http.MethodPost)
-	routes.Add(api.BackupPagePath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.ReadPage)), http.MethodPost)
-	routes.Add(api.BackupLogsPath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.ReadLogs)), http.MethodPost)
-	routes.Add(api.BackupNotesPath, backupRoute(a, mayNote, notes.guard(onBackups(a, client.Backups.Note))), http.MethodPost)
-	routes.Add(api.BackupTokensPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.ListTokens)), http.MethodPost)
-	routes.Add(api.RestoreKeysPath, backupRoute(a, a.mayRestore, a.restoreKeys), http.MethodPost)
-	routes.Add(api.RestoreVersionsPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.RaiseVersions)), http.MethodPost)
-	routes.Add(api.RestoreTokenPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.PutToken)), http.MethodPost)
-	routes.Add(api.RestoreFencePath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.ChangeFence)), http.MethodPost)
-	routes.Add(api.RestoreBarrierPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.AwaitFence)), http.MethodPost)
-	routes.Add(api.RestoreProgressPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.NoteStandby)), http.MethodPost)
-	routes.Add(api.RestoreChangesPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.ApplyChanges)), http.MethodPost)
+	notes := new(restoreNoteLimiter)
+	routes.Add(api.BackupPositionsPath, backupRoute(a, authorizeBackup, backupsMethod(a, client.Backups.Positions)), http.MethodPost)
+	routes.Add(api.BackupPagePath, backupRoute(a, authorizeBackup, backupsMethod(a, client.Backups.ReadPage)), http.MethodPost)
+	routes.Add(api.BackupLogsPath, backupRoute(a, authorizeBackup, backupsMethod(a, client.Backups.ReadLogs)), http.MethodPost)
+	routes.Add(api.BackupNotesPath, backupRoute(a, authorizeBackupNote, notes.wrap(backupsMethod(a, client.Backups.Note))), http.MethodPost)
+	routes.Add(api.BackupTokensPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Tokens.ListTokens)), http.MethodPost)
+	routes.Add(api.RestoreKeysPath, backupRoute(a, a.authorizeRestore, a.restoreKeys), http.MethodPost)
+	routes.Add(api.RestoreVersionsPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.RaiseVersions)), http.MethodPost)
+	routes.Add(api.RestoreTokenPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Tokens.PutToken)), http.MethodPost)
+	routes.Add(api.RestoreFencePath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.ChangeFence)), http.MethodPost)
+	routes.Add(api.RestoreBarrierPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.AwaitFence)), http.MethodPost)
+	routes.Add(api.RestoreProgressPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.NoteStandby)), http.MethodPost)
+	routes.Add(api.RestoreChangesPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.ApplyChanges)), http.MethodPost)
 }
 
-// JudgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
+// HandlerAuthorizes reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
 // tokens, so a refusal of that call does not belong in the audit log. Nor do the calls that a standby's applier makes every second.
-func JudgedByBody(path string) bool {
+func HandlerAuthorizes(path string) bool {
 	switch path {
 	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath,
 		api.RestoreProgressPath, api.RestoreChangesPath:
@@ -59,32 +59,32 @@ func JudgedByBody(path string) bool {
 	return false
 }
 
-// mayBackUp requires the right to read every key.
-func mayBackUp[Request any](h *access.Holder, _ Request) error {
+// authorizeBackup requires the right to read every key.
+func authorizeBackup[Request any](h *access.Holder, _ Request) error {
 	if h.List(nil, nil, nil) != nil {
 		return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys: create one with --read ''", h.Name())
 	}
 	return nil
 }
 
-func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
+func authorizeBackupNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
 	if r := req.GetRestore(); r != nil && h.Write(r.GetToPrefix()) != nil {
 		return kverr.Newf(kverr.Forbidden, "the token %s may not restore these keys: create one with --write %.100q", h.Name(), r.GetToPrefix())
 	}
 	if req.GetBackupUnixMillis() != 0 || req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
-		return mayBackUp(h, req)
+		return authorizeBackup(h, req)
 	}
 	return nil
 }
 
-// mayRestore requires the right to write each key. Only an administrator may exceed MaxValueBytes: other tokens could
+// authorizeRestore requires the right to write each key. Only an administrator may exceed MaxValueBytes: other tokens could
 // otherwise store values here that a PUT refuses.
-func (a *Admin) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
+func (a *Admin) authorizeRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
 	for _, r := range req.GetRecords() {
 		if err := h.Write(r.GetKey()); err != nil {
 			return err
 		}
-		if int64(len(r.GetValue())) > collections.MaxValueOf(r.GetAttributes().GetContentType(), a.core.Limits.MaxValueBytes) && h.Admin() != nil {
+		if int64(len(r.GetValue())) > collections.MaxValueBytesFor(r.GetAttributes().GetContentType(), a.core.Limits.MaxValueBytes) && h.Admin() != nil {
 			return kverr.Newf(kverr.ValueTooLarge, "the value of %.100q has more than %d bytes: restore as an administrator, or raise "+
 				"the gateway's --max-value-bytes", r.GetKey(), a.core.Limits.MaxValueBytes)
 		}
@@ -97,10 +97,10 @@ func (a *Admin) restoreKeys(ctx context.Context, _ *access.Holder, req *kringv1.
 	if err != nil {
 		return nil, err
 	}
-	return a.keys.RestoreKeys(ctx, b, req)
+	return a.store.RestoreKeys(ctx, b, req)
 }
 
-func mayAdminister[Request any](h *access.Holder, _ Request) error { return h.Admin() }
+func authorizeAdmin[Request any](h *access.Holder, _ Request) error { return h.Admin() }
 
 // message is a message of backup.proto or access.proto.
 type message = proto.Message
@@ -108,7 +108,7 @@ type message = proto.Message
 // backupCall is the work of one route. h is the caller, whose rights are checked.
 type backupCall[Request, Response any] func(ctx context.Context, h *access.Holder, req Request) (Response, error)
 
-func onBackups[Request, Response any](
+func backupsMethod[Request, Response any](
 	a *Admin, method func(client.Backups, context.Context, Request) (Response, error),
 ) backupCall[Request, Response] {
 	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
@@ -120,7 +120,7 @@ func onBackups[Request, Response any](
 	}
 }
 
-func onTokenList[Request, Response any](
+func tokensMethod[Request, Response any](
 	a *Admin, method func(Tokens, context.Context, Request) (Response, error),
 ) backupCall[Request, Response] {
 	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
@@ -138,8 +138,8 @@ func backupRoute[T any, Request interface {
 	message
 }, Response message](a *Admin, may func(*access.Holder, Request) error, call backupCall[Request, Response]) exchange.Handler {
 	return func(x *exchange.Exchange, r *http.Request) error {
-		x.Streams = true // waits for the limit for transfers are no client latency
-		leave, err := a.backupCalls.Take(x.Caller, 1)
+		x.IsStreaming = true // waits for the limit for transfers are no client latency
+		leave, err := a.backupSlots.TryReserve(x.Caller, 1)
 		if err != nil {
 			return err
 		}
@@ -161,13 +161,13 @@ func backupRoute[T any, Request interface {
 			return err
 		}
 		if restore, ok := any(req).(*kringv1.RestoreKeysRequest); ok {
-			noteRestore(x, restore)
+			auditRestore(x, restore)
 		}
-		_, timeout, err := x.TimedQuery("timeout")
+		_, timeout, err := x.QueryAndTimeout("timeout")
 		if err != nil {
 			return err
 		}
-		ctx, end := withBackupTimeout(a.forwarding(r), x, cmp.Or(timeout, backupTimeout))
+		ctx, end := withBackupTimeout(a.contextWithToken(r), x, cmp.Or(timeout, backupTimeout))
 		defer end()
 		resp, err := call(ctx, h, req)
 		end()
@@ -205,9 +205,9 @@ func withBackupTimeout(
 }
 
 // readMessage is ReadBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
-// messageSlack, if the gateway holds no other body.
+// messageSlackBytes, if the gateway holds no other body.
 func (a *Admin) readMessage(x *exchange.Exchange) (body []byte, release func(), err error) {
-	limit := min(a.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
+	limit := min(a.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlackBytes) + messageSlackBytes
 	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
 	return x.ReadBodyUpTo(limit, tooLarge)
 }
@@ -236,11 +236,11 @@ func sendMessage(x *exchange.Exchange, m message) error {
 	return nil
 }
 
-// noteRestore makes the audit see the keys of a restore or an import.
-func noteRestore(x *exchange.Exchange, req *kringv1.RestoreKeysRequest) {
-	x.Writes, x.Uses = true, func() (uses []traffic.Use) {
+// auditRestore makes the audit see the keys of a restore or an import.
+func auditRestore(x *exchange.Exchange, req *kringv1.RestoreKeysRequest) {
+	x.WriteAuthorized, x.TrafficUses = true, func() (uses []traffic.KeyAccess) {
 		for _, r := range req.GetRecords() {
-			uses = append(uses, traffic.Use{Key: r.GetKey(), Writes: true, Operation: "restore"})
+			uses = append(uses, traffic.KeyAccess{Key: r.GetKey(), Writes: true, Operation: "restore"})
 		}
 		return uses
 	}

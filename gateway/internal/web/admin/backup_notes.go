@@ -15,20 +15,20 @@ import (
 // The coordinators keep 64 notes of unfinished restores. Tokens that may write only some keys get a part of them, so that
 // they cannot block the restores of others.
 const (
-	maxNotesOfToken = 8
-	maxNarrowNotes  = 48 // the rest also covers the notes that other gateways add at the same time
+	maxRestoreNotesPerToken = 8
+	maxRestrictedTokenNotes = 48 // the rest also covers the notes that other gateways add at the same time
 )
 
-// noteLimit enforces these limits.
-type noteLimit struct {
+// restoreNoteLimiter enforces these limits.
+type restoreNoteLimiter struct {
 	adding atomic.Bool // a narrow token is between the count and its new note
 }
 
-type noteCall = backupCall[*kringv1.NoteBackupRequest, *kringv1.BackupNotes]
+type backupNoteCall = backupCall[*kringv1.NoteBackupRequest, *kringv1.BackupNotes]
 
-// guard returns note with the limits. It also removes the notes that the caller may not read, because prefixes may be
+// wrap returns note with the limits. It also removes the notes that the caller may not read, because prefixes may be
 // confidential.
-func (l *noteLimit) guard(note noteCall) noteCall {
+func (l *restoreNoteLimiter) wrap(note backupNoteCall) backupNoteCall {
 	return func(ctx context.Context, h *access.Holder, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 		if req.GetRestore() != nil && !req.GetForget() && h.Write(nil) != nil {
 			done, err := l.admit(ctx, h, req.GetRestore().GetToPrefix(), note)
@@ -47,22 +47,22 @@ func (l *noteLimit) guard(note noteCall) noteCall {
 }
 
 // admit returns an error unless a narrow token may store a note for prefix. The caller calls done after it has stored it.
-func (l *noteLimit) admit(ctx context.Context, h *access.Holder, prefix []byte, note noteCall) (done func(), err error) {
-	if isNew, err := checkNoteRoom(ctx, h, prefix, note); err != nil || !isNew {
+func (l *restoreNoteLimiter) admit(ctx context.Context, h *access.Holder, prefix []byte, note backupNoteCall) (done func(), err error) {
+	if isNew, err := checkRestoreNoteQuota(ctx, h, prefix, note); err != nil || !isNew {
 		return func() {}, err
 	}
 	if l.adding.Swap(true) {
 		return nil, kverr.Retry(kverr.Busy, 100*time.Millisecond, "another restore is beginning")
 	}
-	if _, err := checkNoteRoom(ctx, h, prefix, note); err != nil { // another note may have come since the first count
+	if _, err := checkRestoreNoteQuota(ctx, h, prefix, note); err != nil { // another note may have come since the first count
 		l.adding.Store(false)
 		return nil, err
 	}
 	return func() { l.adding.Store(false) }, nil
 }
 
-// checkNoteRoom reports whether a note for prefix would be new. It returns an error if there is no room for a new one.
-func checkNoteRoom(ctx context.Context, h *access.Holder, prefix []byte, note noteCall) (isNew bool, err error) {
+// checkRestoreNoteQuota reports whether a note for prefix would be new. It returns an error if there is no room for a new one.
+func checkRestoreNoteQuota(ctx context.Context, h *access.Holder, prefix []byte, note backupNoteCall) (isNew bool, err error) {
 	notes, err := note(ctx, h, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return false, err
@@ -77,10 +77,10 @@ func checkNoteRoom(ctx context.Context, h *access.Holder, prefix []byte, note no
 		}
 	}
 	switch {
-	case own >= maxNotesOfToken:
+	case own >= maxRestoreNotesPerToken:
 		return true, kverr.Newf(kverr.BadRequest, "%d restores of the keys of the token %s are not finished: complete some, or run "+
 			"'kring restore --abandon'", own, h.Name())
-	case len(notes.GetRestores()) >= maxNarrowNotes:
+	case len(notes.GetRestores()) >= maxRestrictedTokenNotes:
 		return true, kverr.Newf(kverr.BadRequest, "%d restores are not finished: restore as an administrator, or let one run "+
 			"'kring restore --abandon'", len(notes.GetRestores()))
 	}

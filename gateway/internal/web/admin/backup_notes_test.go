@@ -15,7 +15,7 @@ import (
 
 func TestNarrowTokensLeaveRoomForRestores(t *testing.T) {
 	var stored []*kringv1.RestoreNote
-	note := new(noteLimit).guard(func(_ context.Context, _ *access.Holder, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+	note := new(restoreNoteLimiter).wrap(func(_ context.Context, _ *access.Holder, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 		if r := req.GetRestore(); r != nil {
 			stored = slices.DeleteFunc(stored, func(n *kringv1.RestoreNote) bool { return string(n.ToPrefix) == string(r.ToPrefix) })
 			stored = append(stored, r)
@@ -32,15 +32,15 @@ func TestNarrowTokensLeaveRoomForRestores(t *testing.T) {
 		require.NoError(t, err)
 		for i := range 64 {
 			_, err := add(h, fmt.Sprint(prefix, i))
-			require.Equal(t, i < maxNotesOfToken && app < maxNarrowNotes/maxNotesOfToken, err == nil, "%s%d: %v", prefix, i, err)
+			require.Equal(t, i < maxRestoreNotesPerToken && app < maxRestrictedTokenNotes/maxRestoreNotesPerToken, err == nil, "%s%d: %v", prefix, i, err)
 		}
 		if app == 1 {
 			notes, err := add(h, prefix+"0")
 			require.NoError(t, err, "a running restore reports its progress")
-			require.Len(t, notes.Restores, maxNotesOfToken, "the notes of other ranges are hidden")
+			require.Len(t, notes.Restores, maxRestoreNotesPerToken, "the notes of other ranges are hidden")
 		}
 	}
 	notes, err := add(nil, "users/")
 	require.NoError(t, err)
-	require.Len(t, notes.Restores, maxNarrowNotes+1)
+	require.Len(t, notes.Restores, maxRestrictedTokenNotes+1)
 }

@@ -16,11 +16,11 @@ const busyTimeout = 2 * time.Second
 func (a *Admin) getBusy(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
-	nodes, err := core.As[core.BusyNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for busy keys")
+	nodes, err := core.BackendAs[core.BusyNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for busy keys")
 	if err != nil {
 		return err
 	}
-	return x.SendJSON(view.Busy(table, nodes.Busy(ctx, core.BusyRows), core.BusyRows))
+	return x.SendJSON(view.Busy(table, nodes.Busy(ctx, core.MaxBusyRows), core.MaxBusyRows))
 }

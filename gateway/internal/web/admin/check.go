@@ -17,9 +17,9 @@ const checkTimeout = 3 * time.Second
 func (a *Admin) serveCheck(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
-	nodes, err := core.As[core.CheckedNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for their checks")
+	nodes, err := core.BackendAs[core.CheckedNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for their checks")
 	if err != nil {
 		return err
 	}

@@ -17,21 +17,21 @@ import (
 func (a *Admin) getCluster(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	response, unreachable := a.core.Client.Cluster(ctx)
 	if unreachable == nil {
-		return x.SendJSON(a.describe(view.Cluster(response)))
+		return x.SendJSON(a.addGatewayInfo(view.Cluster(response)))
 	}
 	table := a.core.Client.Table()
 	if table == nil {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
-	return x.SendJSON(a.describe(view.ClusterOfTable(table, unreachable)))
+	return x.SendJSON(a.addGatewayInfo(view.ClusterOfTable(table, unreachable)))
 }
 
-// describe adds the fields that come from this gateway's configuration.
-func (a *Admin) describe(v api.Cluster) api.Cluster {
+// addGatewayInfo adds the fields that come from this gateway's configuration.
+func (a *Admin) addGatewayInfo(v api.Cluster) api.Cluster {
 	v.ClusterName, v.Dev = a.config.ClusterName, a.config.Dev != nil
 	v.MaxValueBytes = a.core.Limits.MaxValueBytes
 	v.Detours = view.Detours(a.core.Client.Detours())
-	view.LocateHeavy(v.Balance, a.core.Client.Table())
+	view.LocateHeavyPartitions(v.Balance, a.core.Client.Table())
 	if t := a.core.Client.Table(); t != nil && t.Settings.PrimaryZones != "" {
 		primaries := view.Primaries(t)
 		v.Primaries = &primaries
@@ -49,11 +49,11 @@ func (a *Admin) describe(v api.Cluster) api.Cluster {
 func (a *Admin) getMembers(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	response, unreachable := a.core.Client.Cluster(ctx)
 	if unreachable == nil {
-		return x.SendJSON(view.Described(response, new(a.describe(view.Cluster(response)))))
+		return x.SendJSON(view.LabeledMembers(response, new(a.addGatewayInfo(view.Cluster(response)))))
 	}
 	table := a.core.Client.Table()
 	if table == nil {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
 	return x.SendJSON(view.MembersOfTable(table, unreachable))
 }
@@ -89,7 +89,7 @@ func (a *Admin) getRing(x *exchange.Exchange, r *http.Request) error {
 	// Client.Table may include newer configurations that nodes reported. One version would then have several bodies.
 	table := a.core.Client.CoordinatorsTable()
 	if table == nil {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
 	x.NoCache()
 	switch conditions.ForRead(table.Version) {
@@ -100,12 +100,12 @@ func (a *Admin) getRing(x *exchange.Exchange, r *http.Request) error {
 		x.WriteHeader(http.StatusNotModified)
 		return nil
 	}
-	body, err := a.ring.render(table)
+	body, err := a.ringCache.render(table)
 	if err != nil {
 		return err
 	}
 	x.SetETag(table.Version)
-	x.AnswerAs(http.StatusOK, "application/json", body)
+	x.AnswerWithType(http.StatusOK, "application/json", body)
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (a *Admin) getLocate(x *exchange.Exchange, r *http.Request) error {
 	}
 	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
 	location := a.core.Client.Locate(key)
 	v := api.Location{

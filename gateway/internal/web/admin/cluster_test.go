@@ -202,9 +202,9 @@ func TestCopies(t *testing.T) {
 	require.Equal(t, 4, v.Incomplete)
 	require.Equal(t, "n3", v.Silent[0].Node)
 
-	h.server.counting.Lock()
+	h.server.countCopiesMu.Lock()
 	require.Equal(t, 503, h.do(http.MethodGet, "/v1/cluster/copies", nil).StatusCode)
-	h.server.counting.Unlock()
+	h.server.countCopiesMu.Unlock()
 }
 
 // TestCopiesWithoutAnIdleNode checks that an audit is complete without a node that is down and has no copies.

@@ -17,13 +17,13 @@ import (
 // A slow client costs no memory. The stream remembers what it has sent. When the client is ready for more, the stream
 // sends the difference to the newest state.
 func (a *Admin) watchCluster(x *exchange.Exchange, r *http.Request) error {
-	req, err := eventsAsked(r)
+	req, err := parseEventsRequest(r)
 	if err != nil {
 		return err
 	}
 	return a.streamEvents(x, r, req, func(ctx context.Context, events *eventStream, ended <-chan error) error {
-		a.feed.Enter()
-		defer a.feed.Leave()
+		a.feed.Subscribe()
+		defer a.feed.Unsubscribe()
 		s := &watchStream{eventStream: events, feed: &a.feed}
 		return s.run(ctx, ended)
 	})
@@ -32,25 +32,25 @@ func (a *Admin) watchCluster(x *exchange.Exchange, r *http.Request) error {
 // watchStream is the answer to one request. It is an eventStream that also sends the state of the cluster.
 type watchStream struct {
 	*eventStream
-	feed  *view.ClusterFeed
-	table *ring.Table // the last one that was sent
-	parts [len(view.PartNames)]uint64
-	round uint64 // of the last state that was sent
+	feed             *view.ClusterFeed
+	sentTable        *ring.Table // the last one that was sent
+	sentPartVersions [len(view.PartNames)]uint64
+	sentRound        uint64 // of the last state that was sent
 }
 
 // run sends changes until one side ends the stream.
 func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 	a := s.admin
-	keepAlive := time.NewTicker(min(a.config.KeepAlive, view.RefreshEvery)) // clients take a silent gateway for dead after some seconds
+	keepAlive := time.NewTicker(min(a.config.KeepAlive, view.RefreshInterval)) // clients take a silent gateway for dead after some seconds
 	defer keepAlive.Stop()
 	s.begin()
-	s.text = append(s.text, '\n')
+	s.buffer = append(s.buffer, '\n')
 	if past, problem := a.History.JSON(); problem != nil {
 		return problem
 	} else if past != nil {
 		s.appendBlock("history", past)
 	}
-	err := s.write(s.text)
+	err := s.write(s.buffer)
 	for err == nil {
 		state, changed := s.feed.Newest()
 		if err = s.sendState(state); err != nil {
@@ -65,7 +65,7 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 		case err := <-ended: // the client reconnects
 			a.core.Log.Debug("the coordinators' events ended, and with them a stream", "error", err)
 			return nil
-		case <-a.core.Ending():
+		case <-a.core.ShuttingDown():
 			return nil
 		case <-ctx.Done():
 			return nil
@@ -78,48 +78,48 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 // sendState sends the partition map or its changes, and then the parts of the state that have changed since the last
 // call.
 func (s *watchStream) sendState(state view.ClusterState) error {
-	s.text = s.text[:0]
-	if state.Table != s.table {
-		name, data := s.feed.TableEvent(s.table, state.Table)
+	s.buffer = s.buffer[:0]
+	if state.Table != s.sentTable {
+		name, data := s.feed.TableEvent(s.sentTable, state.Table)
 		s.appendBlock(name, data)
-		s.table = state.Table
+		s.sentTable = state.Table
 	}
-	if state.Round != s.round {
-		s.round = state.Round
-		s.text = append(s.text, "event: now\ndata: {\"time\":\""...)
-		s.text = state.At.UTC().AppendFormat(s.text, "2006-01-02T15:04:05.000Z07:00")
-		s.text = append(s.text, '"')
+	if state.Round != s.sentRound {
+		s.sentRound = state.Round
+		s.buffer = append(s.buffer, "event: now\ndata: {\"time\":\""...)
+		s.buffer = state.UpdatedAt.UTC().AppendFormat(s.buffer, "2006-01-02T15:04:05.000Z07:00")
+		s.buffer = append(s.buffer, '"')
 		for i := range state.Parts {
 			part := &state.Parts[i]
-			if part.Version == s.parts[i] {
+			if part.Version == s.sentPartVersions[i] {
 				continue
 			}
-			s.parts[i] = part.Version
-			s.text = append(s.text, ",\""...)
-			s.text = append(s.text, view.PartNames[i]...)
-			s.text = append(s.text, "\":"...)
-			s.text = append(s.text, part.Data...)
+			s.sentPartVersions[i] = part.Version
+			s.buffer = append(s.buffer, ",\""...)
+			s.buffer = append(s.buffer, view.PartNames[i]...)
+			s.buffer = append(s.buffer, "\":"...)
+			s.buffer = append(s.buffer, part.Data...)
 		}
-		s.text = append(s.text, "}\n\n"...)
+		s.buffer = append(s.buffer, "}\n\n"...)
 	}
-	if len(s.text) == 0 {
+	if len(s.buffer) == 0 {
 		return nil
 	}
-	return s.write(s.text)
+	return s.write(s.buffer)
 }
 
 // sendEvents sends events under one name, so that a page needs no list of their types.
 func (s *watchStream) sendEvents(resp *kringv1.WatchEventsResponse) error {
-	s.text = s.text[:0]
+	s.buffer = s.buffer[:0]
 	if err := s.appendEvents(resp, func(*kringv1.Event) string { return "happened" }); err != nil {
 		return err
 	}
-	if !s.placed && !resp.GetMore() {
+	if !s.resumeIDSent && !resp.GetMore() {
 		// A client that reconnects can resume from this ID, even if nothing has happened yet.
-		s.place(resp.GetNewestId())
+		s.appendResumeID(resp.GetNewestId())
 	}
-	if len(s.text) == 0 {
+	if len(s.buffer) == 0 {
 		return nil
 	}
-	return s.write(s.text)
+	return s.write(s.buffer)
 }

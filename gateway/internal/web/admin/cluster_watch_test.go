@@ -52,7 +52,7 @@ func TestWatchSendsThePartitionMapAndItsChanges(t *testing.T) {
 		"partitions":[[1,[1,2,3]],[1,[1,2],[3]],[3,[1,2,3]],[1,[1,2,3]]]}`, e.next("table"), "places have shifted")
 
 	e.close()
-	await.Until(t, "a reader that has gone is noticed", func() bool { return h.server.eventStreams.Used() == 0 })
+	await.Until(t, "a reader that has gone is noticed", func() bool { return h.server.eventStreamSlots.Used() == 0 })
 	require.Zero(t, h.server.feed.Streams())
 }
 
@@ -68,7 +68,7 @@ func TestWatchSendsTheStateOnce(t *testing.T) {
 	}
 	var first, second now
 	require.NoError(t, json.Unmarshal([]byte(e.next("now")), &first))
-	require.WithinDuration(t, time.Now(), first.Time, patience)
+	require.WithinDuration(t, time.Now(), first.Time, testTimeout)
 	require.Equal(t, api.HealthHealthy, first.Cluster.Health)
 	require.Equal(t, "kring", first.Cluster.ClusterName)
 	require.Len(t, first.Members.Nodes, 3)

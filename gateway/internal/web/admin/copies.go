@@ -18,25 +18,25 @@ const copiesTimeout = time.Minute
 func (a *Admin) getCopies(ctx context.Context, x *exchange.Exchange, q exchange.Query) error {
 	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
 	page, err := copiesPage(q, len(table.Partitions))
 	if err != nil {
 		return err
 	}
-	answers, err := a.count(ctx, page)
+	answers, err := a.countCopies(ctx, page)
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(view.Copies(table, answers, page...))
 }
 
-// count asks all nodes to count their copies. Only one audit runs at a time.
-func (a *Admin) count(ctx context.Context, ids []ring.PartitionID) ([]client.NodeCopies, error) {
-	if !a.counting.TryLock() {
+// countCopies asks all nodes to count their copies. Only one audit runs at a time.
+func (a *Admin) countCopies(ctx context.Context, ids []ring.PartitionID) ([]client.NodeCopies, error) {
+	if !a.countCopiesMu.TryLock() {
 		return nil, kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
 	}
-	defer a.counting.Unlock()
+	defer a.countCopiesMu.Unlock()
 	return a.core.Client.CountCopies(ctx, ids...), nil
 }
 

@@ -37,7 +37,7 @@ func (a *Admin) listDefaultTTLs(x *exchange.Exchange, r *http.Request) error {
 	}
 	table := a.core.Client.Table()
 	if table == nil {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
 	return x.SendJSON(viewDefaultTTLs(table.Settings.DefaultTTLs))
 }
@@ -65,7 +65,7 @@ func (a *Admin) changeDefaultTTL(ctx context.Context, x *exchange.Exchange, q ex
 	}
 	resp, err := control.SetDefaultTTL(ctx, req)
 	if err != nil {
-		return a.explainLevel(err, "default TTLs need", ring.DefaultTTLLevel)
+		return a.explainLevelTooLow(err, "default TTLs need", ring.DefaultTTLLevel)
 	}
 	return x.SendJSON(viewDefaultTTLs(ringpb.ToDefaultTTLs(resp.GetRules())))
 }

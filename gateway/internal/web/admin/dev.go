@@ -14,7 +14,7 @@ func (a *Admin) devRoutes(routes exchange.Routes) {
 		return
 	}
 	pass := func(x *exchange.Exchange, r *http.Request) error {
-		x.Streams = true // the start of a node is no latency
+		x.IsStreaming = true // the start of a node is no latency
 		a.config.Dev.ServeHTTP(x, r)
 		return nil
 	}
@@ -32,7 +32,7 @@ func (a *Admin) devRoutes(routes exchange.Routes) {
 const DebugPath = "/debug/"
 
 func (a *Admin) getDebug(x *exchange.Exchange, r *http.Request) error {
-	x.Streams = true // the duration of a profile is no latency
-	a.config.Debug.ServeHTTP(x, r.WithContext(a.forwarding(r)))
+	x.IsStreaming = true // the duration of a profile is no latency
+	a.config.Debug.ServeHTTP(x, r.WithContext(a.contextWithToken(r)))
 	return nil
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// eventsWriteLimit is the time for the client to receive one write.
-const eventsWriteLimit = 10 * time.Second
+// eventsWriteTimeout is the time for the client to receive one write.
+const eventsWriteTimeout = 10 * time.Second
 
 // getEvents sends server-sent events until the client disconnects or the gateway stops. The stream continues when a
 // coordinator fails. A client that reconnects sends the last ID that it received. It then gets all later events that
 // the coordinators still remember.
 func (a *Admin) getEvents(x *exchange.Exchange, r *http.Request) error {
-	req, err := eventsAsked(r)
+	req, err := parseEventsRequest(r)
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (a *Admin) getEvents(x *exchange.Exchange, r *http.Request) error {
 		list := func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 			return a.listEvents(ctx, x, req)
 		}
-		return a.ask(list, "after")(x, r)
+		return a.controlHandler(list, "after")(x, r)
 	}
 	return a.streamEvents(x, r, req, func(ctx context.Context, s *eventStream, ended <-chan error) error {
 		return s.run(ctx, r, ended)
@@ -49,12 +49,12 @@ func (a *Admin) streamEvents(
 		x.BeginEvents()
 		return nil
 	}
-	leave, full := a.eventStreams.Take(x.Caller, 1)
+	leave, full := a.eventStreamSlots.TryReserve(x.Caller, 1)
 	if full != nil {
-		return laterEvents(x, r, kverr.Busy, kverr.As(full).Message)
+		return refuseStreamTemporarily(x, r, kverr.Busy, kverr.As(full).Message)
 	}
 	defer leave()
-	ctx, cancel := context.WithCancel(a.forwarding(r))
+	ctx, cancel := context.WithCancel(a.contextWithToken(r))
 	s := &eventStream{admin: a, x: x, answers: make(chan *kringv1.WatchEventsResponse)}
 	ended := make(chan error, 1)
 	go func() {
@@ -82,7 +82,7 @@ func wantsJSON(h http.Header) bool {
 	return exchange.Accepts(h, "application/json") && !exchange.Accepts(h, "text/event-stream")
 }
 
-var errAllTold = errors.New("all that is remembered has been told")
+var errEndOfEvents = errors.New("all that is remembered has been told")
 
 // listEvents answers with the events that the coordinators remember. It does not wait for new ones.
 func (a *Admin) listEvents(ctx context.Context, x *exchange.Exchange, req *kringv1.WatchEventsRequest) error {
@@ -95,17 +95,17 @@ func (a *Admin) listEvents(ctx context.Context, x *exchange.Exchange, req *kring
 		if resp.GetMore() {
 			return nil
 		}
-		return errAllTold
+		return errEndOfEvents
 	})
-	if !errors.Is(err, errAllTold) {
+	if !errors.Is(err, errEndOfEvents) {
 		return err
 	}
 	return x.SendJSON(v)
 }
 
-// eventsAsked returns the request for the coordinators. Events start after the ID in Last-Event-ID, or else in ?after=.
+// parseEventsRequest returns the request for the coordinators. Events start after the ID in Last-Event-ID, or else in ?after=.
 // An ID of 0 requests all events that the coordinators remember. Without an ID, only new events are sent.
-func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
+func parseEventsRequest(r *http.Request) (*kringv1.WatchEventsRequest, error) {
 	q, err := exchange.ParseQuery(r.URL.RawQuery, "after", "timeout", exchange.LastEventID)
 	if err != nil {
 		return nil, err
@@ -127,20 +127,20 @@ func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
 // eventStream is the answer to one request for events. getEvents sends the header with the first answer of a
 // coordinator, so that it can still return an error before that.
 type eventStream struct {
-	admin   *Admin
-	x       *exchange.Exchange
-	answers chan *kringv1.WatchEventsResponse
-	placed  bool // the client has received an ID from which it can resume
-	text    []byte
+	admin        *Admin
+	x            *exchange.Exchange
+	answers      chan *kringv1.WatchEventsResponse
+	resumeIDSent bool // the client has received an ID from which it can resume
+	buffer       []byte
 }
 
-// laterEvents refuses a stream because of a temporary problem. An EventSource gets a stream that ends at once, and then
+// refuseStreamTemporarily refuses a stream because of a temporary problem. An EventSource gets a stream that ends at once, and then
 // reconnects.
-func laterEvents(x *exchange.Exchange, r *http.Request, code kverr.Code, why string) error {
+func refuseStreamTemporarily(x *exchange.Exchange, r *http.Request, code kverr.Code, why string) error {
 	if !exchange.IsEventSource(r.Header) {
 		return kverr.Retry(code, time.Second, why)
 	}
-	return (&eventStream{x: x}).beginWithout(why)
+	return (&eventStream{x: x}).beginWithComment(why)
 }
 
 // run sends events until one side ends the stream.
@@ -162,7 +162,7 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 				continue
 			}
 			follows := a.core.Client.Stats().WatchConnected
-			if !follows && (followed || !s.placed) { // the stream must not look alive: the client tries another gateway
+			if !follows && (followed || !s.resumeIDSent) { // the stream must not look alive: the client tries another gateway
 				return nil
 			}
 			followed, err = follows, s.write([]byte(":\n\n"))
@@ -171,15 +171,15 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 			if !exchange.IsEventSource(r.Header) {
 				return kverr.Retry(kverr.Unavailable, time.Second, why)
 			}
-			err = s.beginWithout(why)
+			err = s.beginWithComment(why)
 		case err := <-ended:
 			if s.x.Status != 0 || ctx.Err() != nil {
 				return nil // the client can reconnect
 			}
 			return err
-		case <-a.core.Ending():
+		case <-a.core.ShuttingDown():
 			if s.x.Status == 0 {
-				return laterEvents(s.x, r, kverr.Unavailable, "this gateway is stopping")
+				return refuseStreamTemporarily(s.x, r, kverr.Unavailable, "this gateway is stopping")
 			}
 			return nil
 		case <-ctx.Done():
@@ -192,48 +192,48 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 	}
 }
 
-// beginWithout starts the stream with a comment, before a coordinator has answered.
-func (s *eventStream) beginWithout(why string) error {
+// beginWithComment starts the stream with a comment, before a coordinator has answered.
+func (s *eventStream) beginWithComment(why string) error {
 	s.begin()
-	s.text = append(s.text, ": "+why+"\n\n"...)
-	return s.write(s.text)
+	s.buffer = append(s.buffer, ": "+why+"\n\n"...)
+	return s.write(s.buffer)
 }
 
 // begin sends the header and starts the first block of the stream. The caller completes that block.
 func (s *eventStream) begin() {
 	s.x.BeginEvents()
-	s.text = append(s.text[:0], "retry: "...)
-	s.text = strconv.AppendInt(s.text, exchange.EventsRetry.Milliseconds(), 10)
-	s.text = append(s.text, '\n')
+	s.buffer = append(s.buffer[:0], "retry: "...)
+	s.buffer = strconv.AppendInt(s.buffer, exchange.EventsRetryDelay.Milliseconds(), 10)
+	s.buffer = append(s.buffer, '\n')
 }
 
-// place adds an ID without an event. If the connection breaks before the first event, the client resumes from this ID.
-func (s *eventStream) place(position uint64) {
-	s.placed = true
-	s.text = append(s.text, "id: "...)
-	s.text = strconv.AppendUint(s.text, position, 10)
-	s.text = append(s.text, "\n\n"...)
+// appendResumeID adds an ID without an event. If the connection breaks before the first event, the client resumes from this ID.
+func (s *eventStream) appendResumeID(position uint64) {
+	s.resumeIDSent = true
+	s.buffer = append(s.buffer, "id: "...)
+	s.buffer = strconv.AppendUint(s.buffer, position, 10)
+	s.buffer = append(s.buffer, "\n\n"...)
 }
 
 func (s *eventStream) send(resp *kringv1.WatchEventsResponse) error {
-	s.text = s.text[:0]
+	s.buffer = s.buffer[:0]
 	if s.x.Status == 0 {
 		s.begin()
 	}
-	if !s.placed {
+	if !s.resumeIDSent {
 		position := resp.GetNewestId()
 		if events := resp.GetEvents(); len(events) > 0 {
 			position = events[0].GetId() - 1
 		}
-		s.place(position)
+		s.appendResumeID(position)
 	}
 	if err := s.appendEvents(resp, func(e *kringv1.Event) string { return view.EventTypes[e.GetType()] }); err != nil {
 		return err
 	}
-	if len(s.text) == 0 {
+	if len(s.buffer) == 0 {
 		return nil
 	}
-	return s.write(s.text)
+	return s.write(s.buffer)
 }
 
 // appendEvents adds events to s.text, under the names that the client listens for.
@@ -246,20 +246,20 @@ func (s *eventStream) appendEvents(resp *kringv1.WatchEventsResponse, nameOf fun
 		if err != nil {
 			return err
 		}
-		s.text = append(s.text, "id: "...)
-		s.text = strconv.AppendUint(s.text, e.GetId(), 10)
-		s.text = append(s.text, '\n')
+		s.buffer = append(s.buffer, "id: "...)
+		s.buffer = strconv.AppendUint(s.buffer, e.GetId(), 10)
+		s.buffer = append(s.buffer, '\n')
 		s.appendBlock(nameOf(e), data)
 	}
 	return nil
 }
 
 func (s *eventStream) appendBlock(name string, data []byte) {
-	s.text = append(s.text, "event: "...)
-	s.text = append(s.text, name...)
-	s.text = append(s.text, "\ndata: "...)
-	s.text = append(s.text, data...)
-	s.text = append(s.text, "\n\n"...)
+	s.buffer = append(s.buffer, "event: "...)
+	s.buffer = append(s.buffer, name...)
+	s.buffer = append(s.buffer, "\ndata: "...)
+	s.buffer = append(s.buffer, data...)
+	s.buffer = append(s.buffer, "\n\n"...)
 }
 
 // write sends text under a deadline. Without it, a client that does not read would keep one of the limited streams
@@ -268,5 +268,5 @@ func (s *eventStream) write(text []byte) error {
 	if _, err := s.x.Rights(); err != nil {
 		return err // the token was revoked
 	}
-	return s.x.FlushWithin(eventsWriteLimit, text)
+	return s.x.FlushWithin(eventsWriteTimeout, text)
 }

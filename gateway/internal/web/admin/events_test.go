@@ -67,7 +67,7 @@ func TestEventsFromNowOn(t *testing.T) {
 		ID: 11008, Time: time.UnixMilli(twinStarted).UTC(), Type: "operation", Operation: 812, Text: "drain\nof n3",
 	}, v)
 	e.close()
-	await.Until(t, "a reader that has gone is noticed", func() bool { return h.control.following() == 0 && h.server.eventStreams.Used() == 0 })
+	await.Until(t, "a reader that has gone is noticed", func() bool { return h.control.following() == 0 && h.server.eventStreamSlots.Used() == 0 })
 }
 
 func TestEventsResume(t *testing.T) {
@@ -136,7 +136,7 @@ func TestEventStreamsAreBounded(t *testing.T) {
 	require.Equal(t, "busy", a.problem(t).Code)
 	require.NotEmpty(t, a.Header.Get("Retry-After"))
 	first.close()
-	await.Until(t, "a stream ends", func() bool { return h.server.eventStreams.Used() < 2 })
+	await.Until(t, "a stream ends", func() bool { return h.server.eventStreamSlots.Used() < 2 })
 	h.events("/v1/cluster/events").block()
 }
 

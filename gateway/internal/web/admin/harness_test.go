@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds each wait. Only a failing test waits that long.
-const patience = 2 * time.Minute
+// testTimeout bounds each wait. Only a failing test waits that long.
+const testTimeout = 2 * time.Minute
 
 type shared = core.Config
 
@@ -60,13 +60,13 @@ func start(t testing.TB, change ...func(*settings)) *harness {
 	require.NoError(t, err)
 	mux := chi.NewRouter()
 	h.server = New(c, s.Config, exchange.Routes{Mux: mux})
-	door := httpconn.New(c, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	frontend := httpconn.New(c, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		x := pool.Begin(w, r)
 		defer x.Finish()
 		mux.ServeHTTP(x, r)
-	}), httpconn.Config{HeaderTimeout: patience, IdleTimeout: patience, WriteTimeout: s.MaxTimeout})
+	}), httpconn.Config{HeaderTimeout: testTimeout, IdleTimeout: testTimeout, WriteTimeout: s.MaxTimeout})
 	ended := make(chan error, 1)
-	go func() { ended <- c.Run(t.Context(), core.Port{Door: door, Listener: listener}) }()
+	go func() { ended <- c.Run(t.Context(), core.Port{Frontend: frontend, Listener: listener}) }()
 	t.Cleanup(func() { require.NoError(t, <-ended) })
 	return h
 }
@@ -88,7 +88,7 @@ func (h *harness) send(method, target string, body []byte, headers ...string) (*
 	h.t.Helper()
 	c, err := net.Dial("tcp", h.address)
 	require.NoError(h.t, err)
-	require.NoError(h.t, c.SetDeadline(time.Now().Add(patience)))
+	require.NoError(h.t, c.SetDeadline(time.Now().Add(testTimeout)))
 	_, err = fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n%s\r\n%s", method, target, len(body),
 		strings.Join(append(headers, ""), "\r\n"), body)
 	require.NoError(h.t, err)

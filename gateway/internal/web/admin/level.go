@@ -24,7 +24,7 @@ func (a *Admin) putLevel(ctx context.Context, x *exchange.Exchange, _ exchange.Q
 	var body struct {
 		Level uint32 `json:"level"`
 	}
-	if err := readControl(x, &body, exampleLevel); err != nil {
+	if err := readJSONBody(x, &body, exampleLevel); err != nil {
 		return err
 	}
 	if body.Level > ring.NewestLevel {

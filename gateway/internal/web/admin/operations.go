@@ -53,25 +53,25 @@ func (a *Admin) postOperation(ctx context.Context, x *exchange.Exchange, q excha
 		return err
 	}
 	var body operationBody
-	if err := readControl(x, &body, exampleOperation); err != nil {
+	if err := readJSONBody(x, &body, exampleOperation); err != nil {
 		return err
 	}
 	op, err := operationOf(&body.OperationRequest)
 	if err == nil {
-		err = body.checkGiven()
+		err = body.checkRequiredFields()
 	}
 	if err != nil {
 		return err
 	}
-	resp, err := a.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: repeatToken(x)})
+	resp, err := a.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: idempotencyToken(x)})
 	if err != nil {
-		return refusedControl(err)
+		return translateNotFound(err)
 	}
 	if dryRun {
 		return sendPlan(x, view.Plan(resp.GetOperation(), resp.GetPlan()))
 	}
 	x.Header()["Location"] = []string{"/v1/operations/" + strconv.FormatUint(resp.GetOperation().GetId(), 10)}
-	return x.SendJSONAs(http.StatusAccepted, view.Operation(resp.GetOperation()))
+	return x.SendJSONWithStatus(http.StatusAccepted, view.Operation(resp.GetOperation()))
 }
 
 // sendPlan answers a dry run. If the operation cannot finish, the answer is an error that contains the plan.
@@ -85,31 +85,31 @@ func sendPlan(x *exchange.Exchange, plan api.Plan) error {
 // operationBody is a request of which the fields are known that were left out: a missing number must not count as 0.
 type operationBody struct {
 	api.OperationRequest
-	given map[string]json.RawMessage
+	rawFields map[string]json.RawMessage
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (b *operationBody) UnmarshalJSON(text []byte) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
-	return errors.Join(decoder.Decode(&b.OperationRequest), json.Unmarshal(text, &b.given))
+	return errors.Join(decoder.Decode(&b.OperationRequest), json.Unmarshal(text, &b.rawFields))
 }
 
-// neededFields are the fields without which a kind of operation would do something else than was meant.
-var neededFields = map[string]string{"set_weight": "weight", "set_replication": "replicas"}
+// requiredFields are the fields without which a kind of operation would do something else than was meant.
+var requiredFields = map[string]string{"set_weight": "weight", "set_replication": "replicas"}
 
-func (b *operationBody) checkGiven() error {
-	name := neededFields[b.Kind]
-	if value, there := b.given[name]; name != "" && (!there || string(value) == "null") {
+func (b *operationBody) checkRequiredFields() error {
+	name := requiredFields[b.Kind]
+	if value, there := b.rawFields[name]; name != "" && (!there || string(value) == "null") {
 		return kverr.Newf(kverr.BadRequest, "%s needs the field %s", b.Kind, name)
 	}
 	return nil
 }
 
-// repeatToken returns the ID by which the coordinators recognize repeats of a request, so that they start one operation. With
+// idempotencyToken returns the ID by which the coordinators recognize repeats of a request, so that they start one operation. With
 // an Idempotency-Key, this covers repeats by the client. Without one, it covers only the retries of this gateway.
-func repeatToken(x *exchange.Exchange) string {
-	key := "id " + x.OwnID()
+func idempotencyToken(x *exchange.Exchange) string {
+	key := "id " + x.GeneratedID()
 	if lines := x.Request.Header["Idempotency-Key"]; len(lines) > 0 {
 		key = "key " + lines[0]
 	}
@@ -185,8 +185,8 @@ func (a *Admin) listOperations(ctx context.Context, x *exchange.Exchange, _ exch
 	return x.SendJSON(view.Operations(resp))
 }
 
-// onOperation is ask for a call about the operation in the path.
-func (a *Admin) onOperation(do func(context.Context, *exchange.Exchange, uint64) error) exchange.Handler {
+// operationHandler is ask for a call about the operation in the path.
+func (a *Admin) operationHandler(do func(context.Context, *exchange.Exchange, uint64) error) exchange.Handler {
 	return func(x *exchange.Exchange, r *http.Request) error {
 		id, err := strconv.ParseUint(chi.URLParam(r, "id"), 10, 64)
 		if err != nil || id == 0 {
@@ -195,14 +195,14 @@ func (a *Admin) onOperation(do func(context.Context, *exchange.Exchange, uint64)
 				Detail: "operations have numbers; /v1/operations lists them",
 			}
 		}
-		return a.ask(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error { return do(ctx, x, id) })(x, r)
+		return a.controlHandler(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error { return do(ctx, x, id) })(x, r)
 	}
 }
 
 func (a *Admin) getOperation(ctx context.Context, x *exchange.Exchange, id uint64) error {
 	resp, err := a.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{Id: id})
 	if err != nil {
-		return refusedControl(err)
+		return translateNotFound(err)
 	}
 	if len(resp.GetOperations()) != 1 {
 		return kverr.Newf(kverr.Internal, "asked for operation %d, got %d", id, len(resp.GetOperations()))
@@ -212,7 +212,7 @@ func (a *Admin) getOperation(ctx context.Context, x *exchange.Exchange, id uint6
 		if resp, err = a.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{}); err != nil {
 			return err
 		}
-		if part, found := view.WithChange(view.Operations(resp), id); found {
+		if part, found := view.FindOperationWithGroup(view.Operations(resp), id); found {
 			op = part
 		}
 	}
@@ -220,10 +220,10 @@ func (a *Admin) getOperation(ctx context.Context, x *exchange.Exchange, id uint6
 }
 
 func (a *Admin) changeOperation(to kringv1.OperationState) exchange.Handler {
-	return a.onOperation(func(ctx context.Context, x *exchange.Exchange, id uint64) error {
+	return a.operationHandler(func(ctx context.Context, x *exchange.Exchange, id uint64) error {
 		resp, err := a.config.Control.ChangeOperation(ctx, &kringv1.ChangeOperationRequest{Id: id, State: to})
 		if err != nil {
-			return refusedControl(err)
+			return translateNotFound(err)
 		}
 		return x.SendJSON(view.Operation(resp.GetOperation()))
 	})
@@ -239,7 +239,7 @@ func (a *Admin) getRebalance(ctx context.Context, x *exchange.Exchange, _ exchan
 
 func (a *Admin) putRebalance(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	var settings api.Limits
-	if err := readControl(x, &settings, exampleRebalance); err != nil {
+	if err := readJSONBody(x, &settings, exampleRebalance); err != nil {
 		return err
 	}
 	resp, err := a.config.Control.SetRebalance(ctx, &kringv1.SetRebalanceRequest{Rebalance: view.RebalanceOf(&settings)})

@@ -23,7 +23,7 @@ func (a *Admin) getPrimaries(x *exchange.Exchange, r *http.Request) error {
 	}
 	t := a.core.Client.Table()
 	if t == nil {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
 	return x.SendJSON(view.Primaries(t))
 }
@@ -31,7 +31,7 @@ func (a *Admin) getPrimaries(x *exchange.Exchange, r *http.Request) error {
 // putPrimaries replaces the preferred zones. It may be repeated.
 func (a *Admin) putPrimaries(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	var body api.PrimariesRequest
-	if err := readControl(x, &body, `{"zones": ["eu-west", "eu-north"]}`); err != nil {
+	if err := readJSONBody(x, &body, `{"zones": ["eu-west", "eu-north"]}`); err != nil {
 		return err
 	}
 	zones, err := ring.NewPrimaryZones(body.Zones)
@@ -42,12 +42,12 @@ func (a *Admin) putPrimaries(ctx context.Context, x *exchange.Exchange, _ exchan
 	control, ok := a.config.Control.(zonePreferrer)
 	switch {
 	case t == nil:
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	case !ok:
 		return kverr.New(kverr.Unavailable, "this gateway cannot prefer zones")
 	}
 	if _, err := control.SetPrimaryZones(ctx, &kringv1.SetPrimaryZonesRequest{Zones: body.Zones}); err != nil {
-		return a.explainLevel(refusedControl(err), "preferred zones need", ring.StandingLevel)
+		return a.explainLevelTooLow(translateNotFound(err), "preferred zones need", ring.StandingLevel)
 	}
 	decided := *t // this gateway may not have the new partition map yet
 	decided.Settings.PrimaryZones = zones

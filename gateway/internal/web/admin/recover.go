@@ -20,22 +20,22 @@ import (
 
 // getRecover lists the offline partitions and the copies that are left. It changes nothing.
 func (a *Admin) getRecover(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
-	v, _, err := a.offline(ctx)
+	v, _, err := a.listOfflinePartitions(ctx)
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(v)
 }
 
-// offline asks the coordinators which partitions are offline, and the nodes which copies of them they have.
-func (a *Admin) offline(ctx context.Context) (*api.Offline, *ring.Table, error) {
+// listOfflinePartitions asks the coordinators which partitions are offline, and the nodes which copies of them they have.
+func (a *Admin) listOfflinePartitions(ctx context.Context) (*api.Offline, *ring.Table, error) {
 	response, err := a.core.Client.Cluster(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	table := a.core.Client.CoordinatorsTable()
 	if table == nil || !table.Formed() {
-		return nil, nil, a.core.Client.NoTable()
+		return nil, nil, a.core.Client.NoTableError()
 	}
 	v := &api.Offline{TableVersion: table.Version, Partitions: []api.OfflinePartition{}, Silent: []api.Silent{}}
 	var ids []ring.PartitionID
@@ -53,7 +53,7 @@ func (a *Admin) offline(ctx context.Context) (*api.Offline, *ring.Table, error) 
 	if len(ids) == 0 {
 		return v, table, nil
 	}
-	answers, err := a.count(ctx, ids)
+	answers, err := a.countCopies(ctx, ids)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -114,22 +114,22 @@ func (a *Admin) postRecover(ctx context.Context, x *exchange.Exchange, _ exchang
 	if err != nil {
 		return err
 	}
-	v, err := a.override(ctx, items)
+	v, err := a.recoverPartitions(ctx, items)
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(v)
 }
 
-// override requests all overrides except those whose chosen node does not answer. It first counts the copies again,
+// recoverPartitions requests all overrides except those whose chosen node does not answer. It first counts the copies again,
 // because the operator's listing may be old or missing. New versions begin above the highest sequence number that it
 // finds.
-func (a *Admin) override(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (*api.Overridden, error) {
+func (a *Admin) recoverPartitions(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (*api.Overridden, error) {
 	table := a.core.Client.CoordinatorsTable()
 	if table == nil || !table.Formed() {
-		return nil, a.core.Client.NoTable()
+		return nil, a.core.Client.NoTableError()
 	}
-	refused, err := a.countFor(ctx, items)
+	refused, err := a.fillHighestSeqs(ctx, items)
 	if err != nil {
 		return nil, err
 	}
@@ -161,14 +161,14 @@ func (a *Admin) override(ctx context.Context, items []*kringv1.RecoverPartitions
 	return v, nil
 }
 
-// countFor sets HighestKnownSeq of each item to the highest sequence number that any node reports. refused says why an
+// fillHighestSeqs sets HighestKnownSeq of each item to the highest sequence number that any node reports. refused says why an
 // item cannot be requested, and is "" for the others.
-func (a *Admin) countFor(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (refused []string, err error) {
+func (a *Admin) fillHighestSeqs(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (refused []string, err error) {
 	ids := make([]ring.PartitionID, len(items))
 	for i, item := range items {
 		ids[i] = ring.PartitionID(item.GetPartition())
 	}
-	answers, err := a.count(ctx, ids)
+	answers, err := a.countCopies(ctx, ids)
 	if err != nil {
 		return nil, err
 	}

@@ -128,8 +128,8 @@ func TestRecoverRefusesOtherBodies(t *testing.T) {
 // TestRecoverCountsAlone checks that a second audit is refused while one runs.
 func TestRecoverCountsAlone(t *testing.T) {
 	h := lost(t)
-	h.server.counting.Lock()
-	defer h.server.counting.Unlock()
+	h.server.countCopiesMu.Lock()
+	defer h.server.countCopiesMu.Unlock()
 	require.Equal(t, 503, h.do(http.MethodGet, recoverPath, nil).StatusCode)
 	_, a := h.override(`{"partitions": [{"partition": 1, "epoch": "2", "node": "n1", "store": "20"}]}`)
 	require.Equal(t, 503, a.StatusCode)

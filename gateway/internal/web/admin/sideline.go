@@ -64,7 +64,7 @@ func (a *Admin) setSideline(ctx context.Context, x *exchange.Exchange, req *krin
 	}
 	resp, err := control.SetSideline(ctx, req)
 	if err != nil {
-		return a.explainLevel(refusedControl(err), "sidelining needs", ring.SidelineLevel)
+		return a.explainLevelTooLow(translateNotFound(err), "sidelining needs", ring.SidelineLevel)
 	}
 	return x.SendJSON(viewSidelined(resp.GetSidelining()))
 }

@@ -26,9 +26,9 @@ type Tokens interface {
 	ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
 }
 
-// onTokens is ask for calls about tokens.
-func (a *Admin) onTokens(do func(context.Context, *exchange.Exchange, Tokens) error) exchange.Handler {
-	return a.ask(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+// tokensHandler is ask for calls about tokens.
+func (a *Admin) tokensHandler(do func(context.Context, *exchange.Exchange, Tokens) error) exchange.Handler {
+	return a.controlHandler(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 		tokens, ok := a.config.Control.(Tokens)
 		if !ok {
 			return kverr.New(kverr.Unavailable, "this gateway cannot change tokens")
@@ -84,7 +84,7 @@ func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
 		return err
 	}
 	var body api.TokenRequest
-	if err := readControl(x, &body, exampleToken); err != nil {
+	if err := readJSONBody(x, &body, exampleToken); err != nil {
 		return err
 	}
 	t := &kringv1.Token{
@@ -108,7 +108,7 @@ func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
 	if _, err := tokens.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
 		return err
 	}
-	awaitKnown(ctx, tokens)
+	awaitTokenPropagation(ctx, tokens)
 	v := viewToken(t)
 	v.Secret = secret
 	return x.SendJSON(v)
@@ -124,23 +124,23 @@ func deleteToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error
 	case err != nil:
 		return err
 	case !resp.GetExisted():
-		return refusedControl(kverr.Newf(kverr.NotFound, "there is no token %s", name))
+		return translateNotFound(kverr.Newf(kverr.NotFound, "there is no token %s", name))
 	}
-	awaitKnown(ctx, tokens)
+	awaitTokenPropagation(ctx, tokens)
 	x.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-const knownWithin, knownEvery = 2 * time.Second, 25 * time.Millisecond
+const tokenPropagationTimeout, tokenPollInterval = 2 * time.Second, 25 * time.Millisecond
 
-// awaitKnown waits until all gateways and nodes use the newest list of tokens, because the caller's next request may reach
+// awaitTokenPropagation waits until all gateways and nodes use the newest list of tokens, because the caller's next request may reach
 // any of them. The change is made in any case, so a member that stays behind only ends the wait.
-func awaitKnown(ctx context.Context, tokens Tokens) {
-	ctx, cancel := context.WithTimeout(ctx, knownWithin)
+func awaitTokenPropagation(ctx context.Context, tokens Tokens) {
+	ctx, cancel := context.WithTimeout(ctx, tokenPropagationTimeout)
 	defer cancel()
 	for {
 		list, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
-		if err == nil && len(list.GetBehind()) == 0 || !backoff.Pause(ctx, knownEvery) {
+		if err == nil && len(list.GetBehind()) == 0 || !backoff.Sleep(ctx, tokenPollInterval) {
 			return
 		}
 	}

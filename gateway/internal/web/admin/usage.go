@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	usageParts, maxUsageParts = 20, 1000                // in an answer
-	usageTimeout              = 4500 * time.Millisecond // so that the answer arrives within 5 s
-	usageHolds                = 8 << 20                 // bytes that a request may hold
-	maxUsageCalls             = 4                       // at a time, which is all that a node takes
+	defaultUsageParts, maxUsageParts = 20, 1000                // in an answer
+	usageTimeout                     = 4500 * time.Millisecond // so that the answer arrives within 5 s
+	usageCallBytes                   = 8 << 20                 // bytes that a request may hold
+	maxConcurrentUsageCalls          = 4                       // at a time, which is all that a node takes
 )
 
 // getUsage shows which keys take the space. It takes no turn of the admission, because the nodes limit this work themselves,
@@ -32,7 +32,7 @@ func (a *Admin) getUsage(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	limit, err := q.Number("limit", 1, maxUsageParts, usageParts)
+	limit, err := q.Number("limit", 1, maxUsageParts, defaultUsageParts)
 	if err != nil {
 		return err
 	}
@@ -49,17 +49,17 @@ func (a *Admin) getUsage(x *exchange.Exchange, r *http.Request) error {
 		return kverr.Newf(kverr.Forbidden, "the token %s may read no key with this prefix", h.Name())
 	}
 	if table := a.core.Client.Table(); table == nil || !table.Formed() {
-		return a.core.Client.NoTable()
+		return a.core.Client.NoTableError()
 	}
-	place, err := x.Await(a.usageCalls, x.Caller, 1)
+	place, err := x.AwaitBudget(a.usageSlots, x.Caller, 1)
 	if err != nil {
 		return err
 	}
-	defer place.Leave()
+	defer place.Release()
 	ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(timeout, usageTimeout))
 	defer cancel()
-	found, gaps, err := a.keys.Usage(ctx, prefix, within)
-	place.Leave() // a slow client must not hold it
+	found, gaps, err := a.store.Usage(ctx, prefix, within)
+	place.Release() // a slow client must not hold it
 	if err != nil {
 		return err
 	}

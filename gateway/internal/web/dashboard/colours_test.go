@@ -74,8 +74,8 @@ func distance(a, b vector) float64 {
 // other for every kind of colour vision. None may have the hue that means failure.
 func TestNodeColoursDiffer(t *testing.T) {
 	const (
-		leastContrast = 3     // for graphics, by the same guidelines
-		leastDistance = 0.065 // three times the smallest visible difference
+		minContrast = 3     // for graphics, by the same guidelines
+		minDistance = 0.065 // three times the smallest visible difference
 	)
 	files, err := readFiles()
 	require.NoError(t, err)
@@ -86,14 +86,14 @@ func TestNodeColoursDiffer(t *testing.T) {
 	for theme, name := range []string{"light", "dark"} {
 		for i := range 8 {
 			one := colours[fmt.Sprintf("n%d", i)][theme]
-			require.GreaterOrEqual(t, contrast(one, colours["panel"][theme]), float64(leastContrast), "n%d, %s", i, name)
+			require.GreaterOrEqual(t, contrast(one, colours["panel"][theme]), float64(minContrast), "n%d, %s", i, name)
 			own, bad := oklab(one), oklab(colours["bad"][theme])
 			apart := math.Remainder(math.Atan2(own[2], own[1])-math.Atan2(bad[2], bad[1]), 2*math.Pi)
 			require.Greater(t, math.Abs(apart), math.Pi/6, "n%d is red, %s", i, name)
 			for j := range i {
 				for vision, rows := range visions {
 					other := colours[fmt.Sprintf("n%d", j)][theme]
-					require.GreaterOrEqual(t, distance(oklab(one.times(rows)), oklab(other.times(rows))), leastDistance, "n%d and n%d, %s, %s vision", i, j, name, vision)
+					require.GreaterOrEqual(t, distance(oklab(one.times(rows)), oklab(other.times(rows))), minDistance, "n%d and n%d, %s, %s vision", i, j, name, vision)
 				}
 			}
 		}

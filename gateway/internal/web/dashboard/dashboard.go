@@ -21,13 +21,13 @@ import (
 
 // Path is where the files of the dashboard are. The page itself is at /.
 const (
-	Path = "/dashboard/"
-	page = "index.html"
+	Path      = "/dashboard/"
+	indexFile = "index.html"
 )
 
-// policy allows the page to use only its own files and calls. It forbids inline scripts and styles, other
+// contentSecurityPolicy allows the page to use only its own files and calls. It forbids inline scripts and styles, other
 // hosts and frames.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // contentTypes are the content types by file extension. The list of the operating system may lack some or have
@@ -66,13 +66,13 @@ var readFiles = sync.OnceValues(func() (map[string]servedFile, error) {
 })
 
 // SendPage sends the page itself.
-func SendPage(x *exchange.Exchange, r *http.Request) error { return send(x, r, page) }
+func SendPage(x *exchange.Exchange, r *http.Request) error { return send(x, r, indexFile) }
 
 // SendFile serves all files except the page itself. The page works only at /, because its links are relative to
 // /.
 func SendFile(x *exchange.Exchange, r *http.Request) error {
 	name := chi.URLParam(r, "file")
-	if name == page {
+	if name == indexFile {
 		return problem.NoRoute
 	}
 	return send(x, r, name)
@@ -92,7 +92,7 @@ func send(x *exchange.Exchange, r *http.Request, name string) error {
 	header := x.Header()
 	header["Content-Type"] = []string{contentTypes[path.Ext(name)]}
 	x.NoCache()
-	header["Content-Security-Policy"] = []string{policy}
+	header["Content-Security-Policy"] = []string{contentSecurityPolicy}
 	header["Referrer-Policy"] = []string{"no-referrer"}
 	header["Etag"] = []string{file.etag}
 	http.ServeContent(x, r, name, time.Time{}, bytes.NewReader(file.body))

@@ -39,11 +39,11 @@ func TestDashboardFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, len(files), 5)
 	for name, file := range files {
-		if name != page {
+		if name != indexFile {
 			a := get(Path + name)
 			require.Equal(t, 200, a.Code, name)
 			require.Equal(t, string(file.body), a.Body.String())
-			require.Equal(t, policy, a.Header().Get("Content-Security-Policy"))
+			require.Equal(t, contentSecurityPolicy, a.Header().Get("Content-Security-Policy"))
 		}
 		for _, link := range linked.FindAllStringSubmatch(string(file.body), -1) {
 			require.Contains(t, files, strings.TrimPrefix(link[1]+link[2], Path[1:]), "%s names it", name)
@@ -52,7 +52,7 @@ func TestDashboardFiles(t *testing.T) {
 			require.Equal(t, "http://www.w3.org/2000/svg", address, name)
 		}
 	}
-	for _, none := range []string{Path, Path + "none.js", Path + page, Path + "dashboard.go", Path + "..%2fdoc.go"} {
+	for _, none := range []string{Path, Path + "none.js", Path + indexFile, Path + "dashboard.go", Path + "..%2fdoc.go"} {
 		require.Equal(t, 404, get(none).Code, none)
 	}
 }

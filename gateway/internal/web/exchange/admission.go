@@ -21,21 +21,21 @@ import (
 // IsWrite reports whether a request waits at the gate for writes.
 func IsWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
 
-// turn describes the request to a gate or a budget.
-func (x *Exchange) turn(caller admission.Caller, cost int) admission.Request {
-	r := admission.Request{Caller: caller, Cost: cost, Waited: x.inLobby + x.queued}
+// admissionRequest describes the request to a gate or a budget.
+func (x *Exchange) admissionRequest(caller admission.Caller, cost int) admission.Request {
+	r := admission.Request{Caller: caller, Cost: cost, PriorWait: x.acceptQueueWait + x.budgetWait}
 	if x.Conn != nil {
-		r.Gone = x.Conn.Gone
+		r.CallerGone = x.Conn.ClientGone
 	}
 	return r
 }
 
-// Await waits until a budget has room for the request. The wait uses up a part of the request's timeout.
-func (x *Exchange) Await(b *core.Budget, caller admission.Caller, cost int) (ticket admission.Ticket, err error) {
+// AwaitBudget waits until a budget has room for the request. The wait uses up a part of the request's timeout.
+func (x *Exchange) AwaitBudget(b *core.Budget, caller admission.Caller, cost int) (ticket admission.Ticket, err error) {
 	if b.Resize(&ticket, caller, cost, false) {
 		return ticket, nil
 	}
-	err = x.queue(x.turn(caller, cost), func(ctx context.Context, r admission.Request) (err error) {
+	err = x.waitInQueue(x.admissionRequest(caller, cost), func(ctx context.Context, r admission.Request) (err error) {
 		ticket, err = b.Enter(ctx, r)
 		return err
 	})
@@ -43,20 +43,20 @@ func (x *Exchange) Await(b *core.Budget, caller admission.Caller, cost int) (tic
 }
 
 // AwaitMemory is Await for further bytes of a charge.
-func (x *Exchange) AwaitMemory(c *core.Charge, bytes int) error {
-	return x.queue(x.turn(x.Caller, bytes), c.Wait)
+func (x *Exchange) AwaitMemory(c *core.MemoryCharge, bytes int) error {
+	return x.waitInQueue(x.admissionRequest(x.Caller, bytes), c.WaitAdd)
 }
 
-func (x *Exchange) queue(r admission.Request, wait func(context.Context, admission.Request) error) error {
+func (x *Exchange) waitInQueue(r admission.Request, wait func(context.Context, admission.Request) error) error {
 	began := time.Now()
 	if timeout := x.declaredTimeout(); timeout > 0 {
-		r.Deadline = began.Add(timeout - x.queued)
+		r.Deadline = began.Add(timeout - x.budgetWait)
 	}
-	if x.Conn != nil && x.body != bodyDone { // the end of the client's data waits behind the body
-		r.Gone = x.Conn.GoneBehindBody(began)
+	if x.Conn != nil && x.bodyState != bodyDone { // the end of the client's data waits behind the body
+		r.CallerGone = x.Conn.ClientGoneDuringUpload(began)
 	}
 	err := wait(x.Request.Context(), r)
-	x.queued += time.Since(began)
+	x.budgetWait += time.Since(began)
 	return err
 }
 
@@ -70,46 +70,46 @@ func (x *Exchange) declaredTimeout() time.Duration {
 	return cmp.Or(x.DefaultTimeout, limits.DefaultTimeout)
 }
 
-// Enter waits for the turn of a request with this cost. It returns the context for the calls to the cluster, which ends
+// AwaitAdmission waits for the turn of a request with this cost. It returns the context for the calls to the cluster, which ends
 // after timeout; 0: the default. The turn ends with the header of the answer, or with that context.
-func (x *Exchange) Enter(timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
-	return x.enter(x.Context(), timeout, cost)
+func (x *Exchange) AwaitAdmission(timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
+	return x.awaitAdmission(x.Context(), timeout, cost)
 }
 
-// Listing is the cost that selects the gate for listings and counts.
-const Listing = -1
+// UseListingGate is the cost that selects the gate for listings and counts.
+const UseListingGate = -1
 
-func (x *Exchange) enter(ctx context.Context, timeout time.Duration, cost int) (context.Context, func(), error) {
+func (x *Exchange) awaitAdmission(ctx context.Context, timeout time.Duration, cost int) (context.Context, func(), error) {
 	if timeout > 0 {
-		timeout = max(timeout-x.queued, time.Millisecond)
+		timeout = max(timeout-x.budgetWait, time.Millisecond)
 	}
-	ctx, cancel := x.limit(ctx, timeout)
+	ctx, cancel := x.withTimeout(ctx, timeout)
 	var err error
-	if gates := x.pool.core.Admission; cost == Listing {
-		x.ticket, err = gates.EnterListing(ctx, x.turn(x.Caller, core.ListingCost))
+	if gates := x.pool.core.Admission; cost == UseListingGate {
+		x.gateTicket, err = gates.EnterListing(ctx, x.admissionRequest(x.Caller, core.ListingCost))
 	} else {
-		x.ticket, err = gates.Enter(ctx, IsWrite(x.Request), x.turn(x.Caller, cost))
+		x.gateTicket, err = gates.Enter(ctx, IsWrite(x.Request), x.admissionRequest(x.Caller, cost))
 	}
 	if err != nil {
 		cancel()
 		return nil, nil, err
 	}
 	return ctx, func() {
-		x.ticket.Leave()
+		x.gateTicket.Release()
 		cancel()
 	}, nil
 }
 
-// LeaveGate ends the request's turn, because it begins to wait for something else.
-func (x *Exchange) LeaveGate() { x.ticket.Skip() }
+// ReleaseAdmission ends the request's turn, because it begins to wait for something else.
+func (x *Exchange) ReleaseAdmission() { x.gateTicket.ReleaseUnmeasured() }
 
-// Fetch is core.Read in the request's turn. The result replaces what x.Memory has held.
-func Fetch[T any](x *Exchange, timeout time.Duration, cost int, read core.Reader[T]) (T, error) {
+// AdmitAndRead is core.ReadMetered in the request's turn. The result replaces what x.Memory has held.
+func AdmitAndRead[T any](x *Exchange, timeout time.Duration, cost int, read core.MeteredReader[T]) (T, error) {
 	x.Memory.Close()
 	x.Memory.Caller = x.Caller
 	wait := func(bytes int) error { return x.AwaitMemory(&x.Memory, bytes) }
-	return core.Read(x.Context(), &x.Memory, wait, func(ctx context.Context) (none T, _ int, _ error) {
-		ctx, cancel, err := x.enter(ctx, timeout, cost)
+	return core.ReadMetered(x.Context(), &x.Memory, wait, func(ctx context.Context) (none T, _ int, _ error) {
+		ctx, cancel, err := x.awaitAdmission(ctx, timeout, cost)
 		if err != nil {
 			return none, 0, err
 		}
@@ -118,48 +118,48 @@ func Fetch[T any](x *Exchange, timeout time.Duration, cost int, read core.Reader
 	})
 }
 
-// DropBody reads the body of a flood's request without keeping it. After any other refusal, with a large body, or if the read
+// DiscardBody reads the body of a flood's request without keeping it. After any other refusal, with a large body, or if the read
 // fails, the connection ends after the answer.
-func (x *Exchange) DropBody(refusal error) {
+func (x *Exchange) DiscardBody(refusal error) {
 	r := x.Request
-	if refusal != error(core.ErrOverload) || r.ContentLength <= 0 || r.ContentLength > httpconn.DropBytes || r.Header["Expect"] != nil { //nolint:errorlint // Is compares only codes
+	if refusal != error(core.ErrOverload) || r.ContentLength <= 0 || r.ContentLength > httpconn.MaxRefusedBodyBytes || r.Header["Expect"] != nil { //nolint:errorlint // Is compares only codes
 		return
 	}
 	b := bodyReader{exchange: x, started: time.Now(), control: http.NewResponseController(x.ResponseWriter)}
-	if b.allow(int(r.ContentLength)) != nil {
+	if b.setDeadlineForSize(int(r.ContentLength)) != nil {
 		return
 	}
 	if _, err := io.Copy(io.Discard, r.Body); err == nil && b.setDeadline(time.Time{}) == nil {
-		x.body = bodyDone
+		x.bodyState = bodyDone
 	}
 }
 
-// Refuse returns core.ErrOverload after a pause. The time that the request has already waited is a part of the pause.
-func (x *Exchange) Refuse(pause time.Duration) error {
-	x.DropBody(core.ErrOverload)
+// RefuseOverloaded returns core.ErrOverload after a pause. The time that the request has already waited is a part of the pause.
+func (x *Exchange) RefuseOverloaded(pause time.Duration) error {
+	x.DiscardBody(core.ErrOverload)
 	if x.Conn != nil {
-		pause -= max(x.inLobby, socket.Age(socket.Of(x.Conn)))
+		pause -= max(x.acceptQueueWait, socket.SinceLastReceive(socket.TCPConnOf(x.Conn)))
 	}
-	backoff.Pause(x.Request.Context(), pause)
+	backoff.Sleep(x.Request.Context(), pause)
 	return core.ErrOverload
 }
 
-func nothing() {}
+func noop() {}
 
 // Context returns the context of the request, for calls that use the shares of its client.
 func (x *Exchange) Context() context.Context {
 	return admission.WithCaller(x.Request.Context(), x.Caller)
 }
 
-// limit returns the context for the request's calls to the cluster. The timeout starts now. If neither the request nor
+// withTimeout returns the context for the request's calls to the cluster. The timeout starts now. If neither the request nor
 // the configuration sets one, the Go client applies its own. limit then returns the context of the request, which needs
 // no timer and no goroutine.
-func (x *Exchange) limit(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+func (x *Exchange) withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout == 0 {
 		timeout = x.pool.core.Limits.DefaultTimeout
 	}
 	if timeout == 0 {
-		return ctx, nothing
+		return ctx, noop
 	}
 	return context.WithTimeout(ctx, timeout)
 }

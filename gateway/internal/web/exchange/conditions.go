@@ -30,7 +30,7 @@ func parseTags(name string, lines []string) (tagList, error) {
 	if !list.Present {
 		return list, nil
 	}
-	if !differ(lines) { // "*" twice is no list
+	if !valuesDiffer(lines) { // "*" twice is no list
 		lines = lines[:1]
 	}
 	rest := strings.Join(lines, ",")
@@ -141,9 +141,9 @@ func (c *Conditions) ForRead(version uint64) int {
 	return 0
 }
 
-// unmatchable explains an If-Match that fails because of the form of its tags, and otherwise returns "". Proxies that
+// explainUnmatchableTag explains an If-Match that fails because of the form of its tags, and otherwise returns "". Proxies that
 // compress answers change the tags: nginx marks them as weak, and Apache adds to them.
-func unmatchable(h http.Header, version uint64) string {
+func explainUnmatchableTag(h http.Header, version uint64) string {
 	list, err := parseTags("If-Match", h["If-Match"])
 	switch {
 	case err != nil || !list.Present || list.Any || slices.Contains(list.strong, version):

@@ -23,38 +23,38 @@ import (
 // they cost almost no allocation.
 type Exchange struct {
 	http.ResponseWriter
-	Request *http.Request
-	Conn    *httpconn.Conn // nil: another server has the connection
-	Caller  admission.Caller
-	Memory  core.Charge // of the answer, until the request is finished
-	Use     core.Use    // for Rights
+	Request       *http.Request
+	Conn          *httpconn.Conn // nil: another server has the connection
+	Caller        admission.Caller
+	Memory        core.MemoryCharge  // of the answer, until the request is finished
+	AccessPurpose core.AccessPurpose // for Rights
 
 	DefaultTimeout time.Duration // of this route; 0: that of the gateway
 
-	Started time.Time
-	Waits   time.Time     // start of the client latency: the request, with the body of a PUT, has arrived
-	Node    time.Duration // time until the cluster answered; 0: it was not asked
-	Streams bool          // the duration of the answer is no latency, and is not measured
+	Started        time.Time
+	LatencyStart   time.Time     // start of the client latency: the request, with the body of a PUT, has arrived
+	ClusterLatency time.Duration // time until the cluster answered; 0: it was not asked
+	IsStreaming    bool          // the duration of the answer is no latency, and is not measured
 
 	// For the observer of the Pool.
-	Status   int                  // 0: the header is not sent
-	Written  int64                // bytes of the answer's body
-	Received int64                // bytes of the request's body
-	Outcome  string               // the code of the problem
-	Uses     func() []traffic.Use // nil: the URL names the key
-	Writes   bool                 // the handler has checked the right to write, and begins
-	InLines  bool                 // each line of the body is a request
+	Status          int                        // 0: the header is not sent
+	BytesWritten    int64                      // bytes of the answer's body
+	BytesReceived   int64                      // bytes of the request's body
+	Outcome         string                     // the code of the problem
+	TrafficUses     func() []traffic.KeyAccess // nil: the URL names the key
+	WriteAuthorized bool                       // the handler has checked the right to write, and begins
+	ObservedPerLine bool                       // each line of the body is a request
 
-	pool      *Pool
-	requestID string // from the client; empty: created from number
-	number    uint64
-	body      bodyState
-	inLobby   time.Duration    // for the slot of its connection
-	queued    time.Duration    // in the queues of budgets
-	ticket    admission.Ticket // of a gate
+	pool            *Pool
+	requestID       string // from the client; empty: created from number
+	requestNumber   uint64
+	bodyState       bodyState
+	acceptQueueWait time.Duration    // for the slot of its connection
+	budgetWait      time.Duration    // in the queues of budgets
+	gateTicket      admission.Ticket // of a gate
 
-	text   []byte
-	fields []field
+	headerValues []byte
+	headerFields []headerField
 }
 
 // WriteHeader sends the header, with the fields that every answer has.
@@ -67,42 +67,42 @@ func (x *Exchange) WriteHeader(status int) {
 		return
 	}
 	x.Status = status
-	x.ticket.Leave()
-	if x.body != bodyDone {
-		httpconn.LeaveBody(x.ResponseWriter, x.body == bodyTimed, x.pool.core.Limits.BodyGrace)
+	x.gateTicket.Release()
+	if x.bodyState != bodyDone {
+		httpconn.AbandonBody(x.ResponseWriter, x.bodyState == bodyDeadlineSet, x.pool.core.Limits.BodyGrace)
 	}
-	if x.Conn != nil && x.Conn.ShouldEnd() {
-		x.CloseAfter()
+	if x.Conn != nil && x.Conn.ShouldClose() {
+		x.CloseAfterAnswer()
 	}
-	x.text = append(x.text, "nosniff"...)
-	x.field("X-Content-Type-Options")
+	x.headerValues = append(x.headerValues, "nosniff"...)
+	x.endHeaderField("X-Content-Type-Options")
 	if x.requestID != "" {
-		x.text = append(x.text, x.requestID...)
+		x.headerValues = append(x.headerValues, x.requestID...)
 	} else {
-		x.text = x.pool.appendRequestID(x.text, x.number)
+		x.headerValues = x.pool.appendRequestID(x.headerValues, x.requestNumber)
 	}
-	x.field("Request-Id")
-	if x.Node > 0 {
-		x.text = append(x.text, "node;dur="...)
-		x.text = appendMillis(x.text, x.Node)
-		x.text = append(x.text, ", "...)
+	x.endHeaderField("Request-Id")
+	if x.ClusterLatency > 0 {
+		x.headerValues = append(x.headerValues, "node;dur="...)
+		x.headerValues = appendMillis(x.headerValues, x.ClusterLatency)
+		x.headerValues = append(x.headerValues, ", "...)
 	}
-	x.text = append(x.text, "total;dur="...)
+	x.headerValues = append(x.headerValues, "total;dur="...)
 	now := time.Now()
-	x.text = appendMillis(x.text, now.Sub(x.Started))
-	x.field("Server-Timing")
+	x.headerValues = appendMillis(x.headerValues, now.Sub(x.Started))
+	x.endHeaderField("Server-Timing")
 	took := core.NoLatency
-	if x.Node > 0 || status < http.StatusBadRequest && readsRange(x.Request.URL.Path) {
-		took = now.Sub(x.Waits)
+	if x.ClusterLatency > 0 || status < http.StatusBadRequest && isRangePath(x.Request.URL.Path) {
+		took = now.Sub(x.LatencyStart)
 	}
-	x.pool.core.Observe(took, status >= http.StatusInternalServerError)
+	x.pool.core.ObserveLatency(took, status >= http.StatusInternalServerError)
 
-	x.setFields(x.Header())
+	x.applyHeaderFields(x.Header())
 	x.ResponseWriter.WriteHeader(status)
 }
 
-// readsRange reports whether a path lists, counts or deletes many keys. Its latency is the time until the answer begins.
-func readsRange(path string) bool { return path == api.KeysPath || path == api.ElementsPath }
+// isRangePath reports whether a path lists, counts or deletes many keys. Its latency is the time until the answer begins.
+func isRangePath(path string) bool { return path == api.KeysPath || path == api.ElementsPath }
 
 // Write counts the bytes that it sends. If no header was sent, it first sends one with status 200, as net/http does.
 func (x *Exchange) Write(p []byte) (int, error) {
@@ -110,46 +110,46 @@ func (x *Exchange) Write(p []byte) (int, error) {
 		x.WriteHeader(http.StatusOK)
 	}
 	n, err := x.ResponseWriter.Write(p)
-	x.Written += int64(n)
+	x.BytesWritten += int64(n)
 	return n, err
 }
 
 // Unwrap is for http.ResponseController.
 func (x *Exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
-// ID returns the ID that the client has sent, or else OwnID.
+// ID returns the ID that the client has sent, or else GeneratedID.
 func (x *Exchange) ID() string {
 	if x.requestID == "" {
-		x.requestID = x.OwnID()
+		x.requestID = x.GeneratedID()
 	}
 	return x.requestID
 }
 
-// OwnID returns an ID that no other request has.
-func (x *Exchange) OwnID() string { return string(x.pool.appendRequestID(nil, x.number)) }
+// GeneratedID returns an ID that no other request has.
+func (x *Exchange) GeneratedID() string { return string(x.pool.appendRequestID(nil, x.requestNumber)) }
 
 // SendJSON answers 200 with v as indented JSON.
-func (x *Exchange) SendJSON(v any) error { return x.SendJSONAs(http.StatusOK, v) }
+func (x *Exchange) SendJSON(v any) error { return x.SendJSONWithStatus(http.StatusOK, v) }
 
-// SendJSONAs is SendJSON with another status.
-func (x *Exchange) SendJSONAs(status int, v any) error {
+// SendJSONWithStatus is SendJSON with another status.
+func (x *Exchange) SendJSONWithStatus(status int, v any) error {
 	body, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the answer: %w", err)
 	}
-	x.AnswerAs(status, "application/json", append(body, '\n'))
+	x.AnswerWithType(status, "application/json", append(body, '\n'))
 	return nil
 }
 
 // Answer sends the header and the whole body.
 func (x *Exchange) Answer(status int, body []byte) {
-	x.SetNumber("Content-Length", int64(len(body)))
+	x.SetIntHeader("Content-Length", int64(len(body)))
 	x.WriteHeader(status)
 	x.Send(body)
 }
 
-// AnswerAs is Answer with a content type and NoCache.
-func (x *Exchange) AnswerAs(status int, contentType string, body []byte) {
+// AnswerWithType is Answer with a content type and NoCache.
+func (x *Exchange) AnswerWithType(status int, contentType string, body []byte) {
 	x.Header()["Content-Type"] = []string{contentType}
 	x.NoCache()
 	x.Answer(status, body)
@@ -163,11 +163,11 @@ func (x *Exchange) Send(body []byte) {
 	}
 }
 
-// AnswerText is AnswerAs for a text.
+// AnswerText is AnswerWithType for a text.
 func (x *Exchange) AnswerText(status int, contentType string, text *jsonout.Text) {
 	x.Header()["Content-Type"] = []string{contentType}
 	x.NoCache()
-	x.SetNumber("Content-Length", int64(text.Len()))
+	x.SetIntHeader("Content-Length", int64(text.Len()))
 	x.WriteHeader(status)
 	x.SendText(text)
 }

@@ -57,7 +57,7 @@ func ExplainJSON(err error, text []byte, into any, example string) string {
 	case errors.As(err, &wrong) && wrong.Field == "":
 		return fmt.Sprintf("the body is %s: send a JSON object such as %s", jsonKind(wrong.Value), example)
 	case errors.As(err, &wrong):
-		text := fmt.Sprintf("%s must be %s, and is %s", wrong.Field, expected(wrong.Type), jsonKind(wrong.Value))
+		text := fmt.Sprintf("%s must be %s, and is %s", wrong.Field, describeType(wrong.Type), jsonKind(wrong.Value))
 		if wrong.Value == "string" {
 			text += ": leave out the quotes"
 		}
@@ -85,8 +85,8 @@ func jsonKind(value string) string {
 	return "an object"
 }
 
-// expected describes the type of a field.
-func expected(t reflect.Type) string {
+// describeType describes the type of a field.
+func describeType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
 		return "text in double quotes"

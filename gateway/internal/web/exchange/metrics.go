@@ -14,17 +14,17 @@ import (
 // cannot create new labels.
 var countedMethods = [...]string{"GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "other"}
 
-const statuses = 512 // HTTP statuses 100 to 511; 0 is an answer that was cut off
+const statusCount = 512 // HTTP statuses 100 to 511; 0 is an answer that was cut off
 
 // metrics holds the counters of HTTP.
 type metrics struct {
-	requests  *prometheus.CounterVec
-	durations [len(countedMethods)]prometheus.Observer
-	Sent      prometheus.Counter
-	Unsent    prometheus.Counter
+	requests      *prometheus.CounterVec
+	durations     [len(countedMethods)]prometheus.Observer
+	BytesSent     prometheus.Counter
+	UnsentAnswers prometheus.Counter
 
-	// handles caches the counters of requests. A lookup by label costs more than the count itself.
-	handles [len(countedMethods)][statuses]atomic.Pointer[prometheus.Counter]
+	// counterCache caches the counters of requests. A lookup by label costs more than the count itself.
+	counterCache [len(countedMethods)][statusCount]atomic.Pointer[prometheus.Counter]
 }
 
 func newMetrics(registry *prometheus.Registry) (*metrics, error) {
@@ -35,8 +35,8 @@ func newMetrics(registry *prometheus.Registry) (*metrics, error) {
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "kring_gateway_http_requests_total", Help: "Requests answered, by method and HTTP status; status 0 was cut.",
 		}, []string{"method", "code"}),
-		Sent:   counter("http_response_bytes_total", "Bytes of bodies sent."),
-		Unsent: counter("http_unsent_total", "Answers whose client went away before it had all of them."),
+		BytesSent:     counter("http_response_bytes_total", "Bytes of bodies sent."),
+		UnsentAnswers: counter("http_unsent_total", "Answers whose client went away before it had all of them."),
 	}
 	durations := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "kring_gateway_http_request_duration_seconds",
@@ -50,21 +50,21 @@ func newMetrics(registry *prometheus.Registry) (*metrics, error) {
 	}
 
 	var errs []error
-	for _, c := range []prometheus.Collector{m.requests, durations, m.Sent, m.Unsent} {
+	for _, c := range []prometheus.Collector{m.requests, durations, m.BytesSent, m.UnsentAnswers} {
 		errs = append(errs, registry.Register(c))
 	}
 	return m, errors.Join(errs...)
 }
 
-func (m *metrics) count(method string, status int, took time.Duration, sent int64) {
+func (m *metrics) recordRequest(method string, status int, took time.Duration, sent int64) {
 	i := slices.Index(countedMethods[:], method)
 	if i < 0 {
 		i = len(countedMethods) - 1
 	}
-	if status < 0 || status >= statuses {
+	if status < 0 || status >= statusCount {
 		status = 0
 	}
-	handle := &m.handles[i][status]
+	handle := &m.counterCache[i][status]
 	c := handle.Load()
 	if c == nil {
 		resolved := m.requests.WithLabelValues(countedMethods[i], strconv.Itoa(status))
@@ -76,6 +76,6 @@ func (m *metrics) count(method string, status int, took time.Duration, sent int6
 		m.durations[i].Observe(took.Seconds())
 	}
 	if sent > 0 {
-		m.Sent.Add(float64(sent))
+		m.BytesSent.Add(float64(sent))
 	}
 }

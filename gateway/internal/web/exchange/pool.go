@@ -19,10 +19,10 @@ import (
 // Pool creates the exchanges of one gateway, and has what they share.
 type Pool struct {
 	*metrics
-	core     *core.Core
-	observe  func(x *Exchange, broken bool)
-	idPrefix string        // of the request IDs that the gateway creates
-	numbers  atomic.Uint64 // number of the last request
+	core              *core.Core
+	observe           func(x *Exchange, broken bool)
+	idPrefix          string        // of the request IDs that the gateway creates
+	lastRequestNumber atomic.Uint64 // number of the last request
 }
 
 // NewPool registers the metrics of HTTP. Finish calls observe for each exchange. broken says that its answer is cut off.
@@ -38,25 +38,25 @@ func NewPool(c *core.Core, observe func(x *Exchange, broken bool)) (*Pool, error
 	return &Pool{metrics: m, core: c, observe: observe, idPrefix: hex.EncodeToString(random[:]) + "-"}, nil
 }
 
-var exchanges = sync.Pool{New: func() any {
-	return &Exchange{text: make([]byte, 0, 256), fields: make([]field, 0, 8)}
+var exchangePool = sync.Pool{New: func() any {
+	return &Exchange{headerValues: make([]byte, 0, 256), headerFields: make([]headerField, 0, 8)}
 }}
 
 // Begin returns the exchange of a request. The caller must defer its Finish.
 func (p *Pool) Begin(w http.ResponseWriter, r *http.Request) *Exchange {
-	c, waited := httpconn.Begin(r)
+	c, waited := httpconn.BeginAnswer(r)
 	if p.core.Stopping() { // the client opens its next connection to another gateway
 		w.Header().Set("Connection", "close")
 	}
-	x := exchanges.Get().(*Exchange)
+	x := exchangePool.Get().(*Exchange)
 	now := time.Now()
 	*x = Exchange{
-		ResponseWriter: w, pool: p, Request: r, Started: now, Waits: now, requestID: incomingRequestID(r.Header),
-		number: p.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], Conn: c, inLobby: waited,
-		Memory: core.Charge{Memory: p.core.Answers},
+		ResponseWriter: w, pool: p, Request: r, Started: now, LatencyStart: now, requestID: incomingRequestID(r.Header),
+		requestNumber: p.lastRequestNumber.Add(1), headerValues: x.headerValues[:0], headerFields: x.headerFields[:0], Conn: c, acceptQueueWait: waited,
+		Memory: core.MemoryCharge{Memory: p.core.AnswerMemory},
 	}
 	if r.ContentLength != 0 {
-		x.body = bodyUnread
+		x.bodyState = bodyUnread
 	}
 	return x
 }
@@ -72,24 +72,24 @@ func (x *Exchange) Finish() {
 				"panic", fmt.Sprint(failure), "stack", string(debug.Stack()))
 		}
 		if !aborted && x.Status == 0 {
-			x.text, x.fields = x.text[:0], x.fields[:0]
+			x.headerValues, x.headerFields = x.headerValues[:0], x.headerFields[:0]
 			x.Fail(errPanic)
 			failure = nil
 		}
 	}
-	x.ticket.Skip()
+	x.gateTicket.ReleaseUnmeasured()
 	x.Memory.Close()
 	took := time.Since(x.Started)
-	if x.Streams {
+	if x.IsStreaming {
 		took = -1
 	}
-	x.pool.count(x.Request.Method, x.Status, took, x.Written)
+	x.pool.recordRequest(x.Request.Method, x.Status, took, x.BytesWritten)
 	x.pool.observe(x, failure != nil)
-	if failure == nil && x.body != bodyDone {
-		httpconn.DropRest(x.ResponseWriter, x.Request, x.pool.core.Limits.BodyGrace)
+	if failure == nil && x.bodyState != bodyDone {
+		httpconn.DiscardRemainingBody(x.ResponseWriter, x.Request, x.pool.core.Limits.BodyGrace)
 	}
-	*x = Exchange{text: x.text, fields: x.fields}
-	exchanges.Put(x)
+	*x = Exchange{headerValues: x.headerValues, headerFields: x.headerFields}
+	exchangePool.Put(x)
 	if failure != nil {
 		// Part of the answer may have been sent. Only a closed connection tells the client about the error.
 		panic(http.ErrAbortHandler)
@@ -103,12 +103,12 @@ func (p *Pool) appendRequestID(b []byte, number uint64) []byte {
 }
 
 // AppendNewID appends the ID of a request that gets no exchange.
-func (p *Pool) AppendNewID(b []byte) []byte { return p.appendRequestID(b, p.numbers.Add(1)) }
+func (p *Pool) AppendNewID(b []byte) []byte { return p.appendRequestID(b, p.lastRequestNumber.Add(1)) }
 
 // CountRefusal counts a 503 that a connection has sent without an exchange.
 func (p *Pool) CountRefusal(method string, sent int64) {
-	p.count(method, http.StatusServiceUnavailable, -1, sent)
-	p.core.Observe(core.NoLatency, true)
+	p.recordRequest(method, http.StatusServiceUnavailable, -1, sent)
+	p.core.ObserveLatency(core.NoLatency, true)
 }
 
 const maxRequestIDBytes = 128

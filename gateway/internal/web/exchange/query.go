@@ -67,15 +67,15 @@ func ParseQuery(raw string, allowed ...string) (Query, error) {
 		case !slices.Contains(allowed, name):
 			return Query{}, kverr.Newf(kverr.BadRequest, "unknown query parameter %q: here are known %s",
 				name, strings.Join(allowed, ", "))
-		case differ(values[name]):
+		case valuesDiffer(values[name]):
 			return Query{}, kverr.Newf(kverr.BadRequest, "%s= is given twice, with different values", name)
 		}
 	}
 	return Query{values}, nil
 }
 
-// differ reports whether the repeats of a parameter or a header contradict each other.
-func differ(values []string) bool {
+// valuesDiffer reports whether the repeats of a parameter or a header contradict each other.
+func valuesDiffer(values []string) bool {
 	return slices.ContainsFunc(values, func(v string) bool { return v != values[0] })
 }
 
@@ -119,25 +119,25 @@ func (q Query) Key(name string) (key []byte, given bool, err error) {
 }
 
 // Number returns the whole number in a parameter, or usual if the query lacks it.
-func (q Query) Number(name string, least, most, usual int) (int, error) {
+func (q Query) Number(name string, lowest, highest, fallback int) (int, error) {
 	text, given := q.Lookup(name)
 	if !given {
-		return usual, nil
+		return fallback, nil
 	}
 	n, err := parse.Int(text, 64)
-	if err != nil || n < int64(least) || n > int64(most) {
-		return 0, kverr.Newf(kverr.BadRequest, "%s= must be a whole number from %d to %d", name, least, most)
+	if err != nil || n < int64(lowest) || n > int64(highest) {
+		return 0, kverr.Newf(kverr.BadRequest, "%s= must be a whole number from %d to %d", name, lowest, highest)
 	}
 	return int(n), nil
 }
 
 // ParseTimeout parses a positive duration. It reduces longer ones to most.
-func ParseTimeout(name, s string, most time.Duration) (time.Duration, error) {
+func ParseTimeout(name, s string, highest time.Duration) (time.Duration, error) {
 	d, err := parse.Duration(s)
 	if err != nil || d <= 0 {
 		return 0, kverr.Newf(kverr.BadRequest, `%s must be a positive duration such as "2s", "250ms", or seconds such as "2"`, name)
 	}
-	return min(d, most), nil
+	return min(d, highest), nil
 }
 
 // Timeout returns the timeout that the request sets with timeout= or else with Request-Timeout. 0 means that it sets
@@ -152,8 +152,8 @@ func (x *Exchange) Timeout(q Query) (time.Duration, error) {
 	return 0, nil
 }
 
-// TimedQuery returns the results of ParseQuery and Timeout.
-func (x *Exchange) TimedQuery(allowed ...string) (q Query, timeout time.Duration, err error) {
+// QueryAndTimeout returns the results of ParseQuery and Timeout.
+func (x *Exchange) QueryAndTimeout(allowed ...string) (q Query, timeout time.Duration, err error) {
 	if q, err = ParseQuery(x.Request.URL.RawQuery, allowed...); err == nil {
 		timeout, err = x.Timeout(q)
 	}
@@ -184,7 +184,7 @@ func CheckIdempotencyKey(lines []string) error {
 	switch {
 	case len(lines) == 0:
 		return nil
-	case differ(lines):
+	case valuesDiffer(lines):
 		return kverr.New(kverr.BadRequest, "Idempotency-Key is given twice, with different values")
 	case lines[0] == "" || len(lines[0]) > client.MaxIdempotencyKeyBytes:
 		return kverr.Newf(kverr.BadRequest, "Idempotency-Key must have 1 to %d bytes; a UUID will do", client.MaxIdempotencyKeyBytes)

@@ -12,12 +12,12 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 )
 
-// EventsRetry is the time before a browser reconnects to a stream of server-sent events.
-const EventsRetry = time.Second
+// EventsRetryDelay is the time before a browser reconnects to a stream of server-sent events.
+const EventsRetryDelay = time.Second
 
 // BeginStream sends the header of an answer whose length is not known.
 func (x *Exchange) BeginStream(contentType string) {
-	x.Streams = true
+	x.IsStreaming = true
 	header := x.Header()
 	header["Content-Type"] = []string{contentType}
 	header["Cache-Control"] = []string{"no-store"}
@@ -27,13 +27,13 @@ func (x *Exchange) BeginStream(contentType string) {
 
 // BeginEvents sends the header of server-sent events. Only the client ends such a stream.
 func (x *Exchange) BeginEvents() {
-	x.Conn.BeginEndless()
+	x.Conn.BeginEndlessStream()
 	x.BeginStream("text/event-stream")
 }
 
 // WriteWithin writes a part of a stream. A client that does not read it within patience loses its connection.
-func (x *Exchange) WriteWithin(patience time.Duration, text []byte) error {
-	err := http.NewResponseController(x.ResponseWriter).SetWriteDeadline(time.Now().Add(patience))
+func (x *Exchange) WriteWithin(timeout time.Duration, text []byte) error {
+	err := http.NewResponseController(x.ResponseWriter).SetWriteDeadline(time.Now().Add(timeout))
 	if err == nil || errors.Is(err, http.ErrNotSupported) {
 		_, err = x.Write(text)
 	}
@@ -41,10 +41,10 @@ func (x *Exchange) WriteWithin(patience time.Duration, text []byte) error {
 }
 
 // DrainWithin is WriteWithin for each piece of a text. It empties the text.
-func (x *Exchange) DrainWithin(patience time.Duration, text *jsonout.Text) error {
+func (x *Exchange) DrainWithin(timeout time.Duration, text *jsonout.Text) error {
 	defer text.Reset()
 	for piece := range text.Pieces {
-		if err := x.WriteWithin(patience, piece); err != nil {
+		if err := x.WriteWithin(timeout, piece); err != nil {
 			return err
 		}
 	}
@@ -52,15 +52,15 @@ func (x *Exchange) DrainWithin(patience time.Duration, text *jsonout.Text) error
 }
 
 // FlushWithin is WriteWithin, and also sends what net/http has buffered.
-func (x *Exchange) FlushWithin(patience time.Duration, text []byte) error {
-	if err := x.WriteWithin(patience, text); err != nil {
+func (x *Exchange) FlushWithin(timeout time.Duration, text []byte) error {
+	if err := x.WriteWithin(timeout, text); err != nil {
 		return err
 	}
 	return http.NewResponseController(x.ResponseWriter).Flush()
 }
 
 // CountUnsent counts an answer whose client has disconnected, or does not read.
-func (x *Exchange) CountUnsent() { x.pool.Unsent.Inc() }
+func (x *Exchange) CountUnsent() { x.pool.UnsentAnswers.Inc() }
 
 // LastEventID is the parameter in which some libraries send Last-Event-ID, because they cannot set headers.
 const LastEventID = "lastEventId"
@@ -77,9 +77,9 @@ func IsEventSource(h http.Header) bool {
 	return Accepts(h, "text/event-stream")
 }
 
-// watchLater answers a browser whose watch has met a temporary problem, and reports whether it did. An EventSource never
+// sendWatchRetry answers a browser whose watch has met a temporary problem, and reports whether it did. An EventSource never
 // reconnects after a status other than 200, so it gets a stream that ends at once.
-func (x *Exchange) watchLater(p *api.Problem) bool {
+func (x *Exchange) sendWatchRetry(p *api.Problem) bool {
 	if !p.Retryable || x.Request.URL.Path != api.WatchKeysPath || !IsEventSource(x.Request.Header) {
 		return false
 	}
@@ -90,6 +90,6 @@ func (x *Exchange) watchLater(p *api.Problem) bool {
 
 // AppendRetry tells a browser when to reconnect. The time is random, so that the watchers of a gateway spread out.
 func AppendRetry(text []byte) []byte {
-	after := EventsRetry/2 + rand.N(2*EventsRetry)
+	after := EventsRetryDelay/2 + rand.N(2*EventsRetryDelay)
 	return append(strconv.AppendInt(append(text, "retry: "...), after.Milliseconds(), 10), "\n\n"...)
 }

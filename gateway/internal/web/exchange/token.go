@@ -26,14 +26,14 @@ func TokenOf(r *http.Request) string {
 // front of the gateway, so that request stays anonymous.
 func basicToken(r *http.Request) string {
 	_, password, ok := r.BasicAuth()
-	if password = strings.TrimSpace(password); !ok || !access.ResemblesSecret(password) || fromOtherPage(r) {
+	if password = strings.TrimSpace(password); !ok || !access.ResemblesSecret(password) || isCrossOrigin(r) {
 		return ""
 	}
 	return password
 }
 
-// fromOtherPage reports whether a browser has sent a request for a page of another origin.
-func fromOtherPage(r *http.Request) bool {
+// isCrossOrigin reports whether a browser has sent a request for a page of another origin.
+func isCrossOrigin(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		return site != "same-origin" && site != "none"
 	}
@@ -46,8 +46,8 @@ func fromOtherPage(r *http.Request) bool {
 	return false
 }
 
-// challenges returns the WWW-Authenticate of a 401. Some libraries send a password only after it has asked for Basic.
-func challenges(r *http.Request) []string {
+// authChallenges returns the WWW-Authenticate of a 401. Some libraries send a password only after it has asked for Basic.
+func authChallenges(r *http.Request) []string {
 	if r.Header["Sec-Fetch-Site"] != nil || r.Header["Origin"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/") {
 		return []string{"Bearer"}
 	}
@@ -56,5 +56,5 @@ func challenges(r *http.Request) []string {
 
 // Rights returns the present rights of the request's sender. They end when the token is revoked or expires.
 func (x *Exchange) Rights() (*access.Holder, error) {
-	return x.pool.core.Rights(TokenOf(x.Request), x.Use)
+	return x.pool.core.Rights(TokenOf(x.Request), x.AccessPurpose)
 }

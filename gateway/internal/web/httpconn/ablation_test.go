@@ -45,7 +45,7 @@ func (c *countedConn) Close() error {
 func probesWithin(wait time.Duration) func(*testing.T) float64 {
 	return func(*testing.T) float64 {
 		counted, began := &countedConn{}, time.Now()
-		for gone := (&Conn{Conn: counted}).GoneBehindBody(began); time.Since(began) < wait; synctest.Wait() {
+		for gone := (&Conn{Conn: counted}).ClientGoneDuringUpload(began); time.Since(began) < wait; synctest.Wait() {
 			<-time.After(50 * time.Millisecond)
 			gone()
 		}
@@ -56,20 +56,20 @@ func probesWithin(wait time.Duration) func(*testing.T) float64 {
 // closedWhileOthersMakeRoom has a connection that its pool does not use for 3 s.
 func closedWhileOthersMakeRoom(t *testing.T) float64 {
 	slots, idle := core.NewSlots(1, 1), &countedConn{}
-	p := &place{slot: slots.Try("pool")}
+	p := &connEntry{slot: slots.TryAcquire("pool")}
 	p.state.Store(int32(http.StateIdle))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	guest, err := slots.Join(ctx, "pool", nil)
+	pending, err := slots.Enqueue(ctx, "pool", nil)
 	require.NoError(t, err)
 	go func() {
-		_, err := guest.Await("pool", nil)
+		_, err := pending.AwaitSlot("pool", nil)
 		assert.ErrorIs(t, err, context.Canceled)
 	}()
-	l := &listener{ctx: ctx, Server: &Server{core: &core.Core{Connections: slots}, open: map[net.Conn]*place{idle: p}}}
-	go l.endIdle()
+	l := &listener{ctx: ctx, Server: &Server{core: &core.Core{ConnSlots: slots}, openConns: map[net.Conn]*connEntry{idle: p}}}
+	go l.closeIdleLoop()
 	for range 30 {
-		l.ended.Add(1)
+		l.yieldedSlots.Add(1)
 		<-time.After(100 * time.Millisecond)
 		synctest.Wait()
 	}

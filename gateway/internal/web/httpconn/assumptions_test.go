@@ -86,7 +86,7 @@ func startPlain(t *testing.T, first string, handler http.HandlerFunc) *plain {
 		}
 	}))
 	server.Listener = recordingListener{server.Listener, p}
-	server.Config.ReadHeaderTimeout, server.Config.MaxHeaderBytes = time.Hour, 2*requestBuffer
+	server.Config.ReadHeaderTimeout, server.Config.MaxHeaderBytes = time.Hour, 2*requestBufferBytes
 	server.Config.ConnState = func(_ net.Conn, state http.ConnState) { p.note("state %s", state) }
 	server.Config.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 		p.mu.Lock()
@@ -155,7 +155,7 @@ func TestAssumptions(t *testing.T) {
 
 func assumeBuffer(t *testing.T) {
 	p := startPlain(t, get, nil)
-	whole := fmt.Sprintf("read %d.", requestBuffer)
+	whole := fmt.Sprintf("read %d.", requestBufferBytes)
 	first, _ := p.until("read")
 	require.Equal(t, whole, first)
 	p.until("state idle")
@@ -164,14 +164,14 @@ func assumeBuffer(t *testing.T) {
 	p.send(get + "GET /")
 	p.until("state idle")
 	third, _ := p.until("read")
-	require.Equal(t, fmt.Sprintf("read %d.", requestBuffer-len("GET /")), third)
+	require.Equal(t, fmt.Sprintf("read %d.", requestBufferBytes-len("GET /")), third)
 }
 
 func assumeFraming(t *testing.T) {
 	const request = "PUT /k HTTP/1.1\r\nHost: h\r\ncontent-length: 3\r\nConnection: keep-alive\r\n\r\nabc"
 	h, ok := parsePlainHead([]byte(request+get), "/")
 	require.True(t, ok)
-	require.Len(t, request, h.length+h.Body)
+	require.Len(t, request, h.headerBytes+h.BodyBytes)
 	bodies := make(chan string, 2)
 	startPlain(t, request+get, func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -207,7 +207,7 @@ func assumeRefusals(t *testing.T) {
 	for _, c := range []struct{ request, status, text string }{
 		{"GET /%zz HTTP/1.1\r\nHost: h\r\n\r\n", "400", "400 Bad Request"},
 		{"GET / HTTP/1.1\r\n\r\n", "400", "400 Bad Request: missing required Host header"},
-		{"GET /" + strings.Repeat("a", 4*requestBuffer), "431", "431 Request Header Fields Too Large"},
+		{"GET /" + strings.Repeat("a", 4*requestBufferBytes), "431", "431 Request Header Fields Too Large"},
 		{"PUT / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: zip\r\n\r\n", "501", "Unsupported transfer encoding"},
 	} {
 		status, text := startPlain(t, c.request, nil).refusalOf()
@@ -217,7 +217,7 @@ func assumeRefusals(t *testing.T) {
 
 func assumeSlowHeader(t *testing.T) {
 	p := startPlain(t, "GET / HTTP/1.1\r\nHo", nil)
-	p.until(fmt.Sprintf("read %d.", requestBuffer-len("Ho")))
+	p.until(fmt.Sprintf("read %d.", requestBufferBytes-len("Ho")))
 	require.NoError(t, p.served.SetReadDeadline(time.Now()))
 	status, _ := p.refusalOf()
 	require.Equal(t, "400", status)
@@ -254,14 +254,14 @@ func assumeWrites(t *testing.T) {
 	})
 	_, events := p.until("state closed")
 	writes := only(events, "write")
-	require.Len(t, only(writes, "write "+answerStart), 4)
+	require.Len(t, only(writes, "write "+statusLinePrefix), 4)
 	require.Len(t, writes, 4)
 	require.Equal(t, "write "+refusalStart+"100 Continue\r\n\r\n", writes[0])
 }
 
 func assumeStates(t *testing.T) {
 	p := startPlain(t, "", func(w http.ResponseWriter, _ *http.Request) {
-		_, err := w.Write(make([]byte, 3*requestBuffer+1))
+		_, err := w.Write(make([]byte, 3*requestBufferBytes+1))
 		assert.NoError(t, err)
 	})
 	_, before := p.until("read")
@@ -281,7 +281,7 @@ func assumeTakeOver(t *testing.T) {
 		taken := make(chan net.Conn, 1)
 		p := startPlain(t, "GET / HTTP/"+version+"\r\nHost: h\r\n\r\n", func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Connection", "close")
-			c, chunked := TakeOver(w, r)
+			c, chunked := Hijack(w, r)
 			assert.Equal(t, chunks, chunked)
 			taken <- c
 		})

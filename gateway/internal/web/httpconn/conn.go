@@ -35,28 +35,28 @@ func connContext(ctx context.Context, c net.Conn) context.Context {
 // answering is set before a handler runs, and cleared when its answer has been flushed.
 type Conn struct {
 	net.Conn
-	Gone func() bool // hasLeft
+	ClientGone func() bool // clientHasLeft
 
-	answering atomic.Bool
-	slow      atomic.Bool    // a deadline passed while net/http read a header
-	renewable core.Renewable // the connection below, if it can become outdated
+	answering      atomic.Bool
+	headerTimedOut atomic.Bool    // a deadline passed while net/http read a header
+	renewable      core.Renewable // the connection below, if it can become outdated
 
-	server  *Server
-	place   *place        // nil in the lobby
-	ahead   []byte        // what was read in the lobby, and not yet by net/http
-	waited  time.Duration // of that request, for a slot
-	between atomic.Bool   // nothing has been read since the last answer
-	address string        // of the client; empty until it is needed
-	used    bool          // readBeginning has read from it
-	ending
+	server          *Server
+	entry           *connEntry    // nil in the lobby
+	readAhead       []byte        // what was read in the lobby, and not yet by net/http
+	slotWait        time.Duration // of that request, for a slot
+	betweenRequests atomic.Bool   // nothing has been read since the last answer
+	remoteAddress   string        // of the client; empty until it is needed
+	firstReadDone   bool          // readRequestStart has read from it
+	answerState
 }
 
-// Begin precedes the answer to a request. It returns the request's connection, and how long the request has waited in the
+// BeginAnswer precedes the answer to a request. It returns the request's connection, and how long the request has waited in the
 // lobby. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
-func Begin(r *http.Request) (c *Conn, waited time.Duration) {
+func BeginAnswer(r *http.Request) (c *Conn, waited time.Duration) {
 	if c, _ = r.Context().Value(connKey{}).(*Conn); c != nil {
 		c.answering.Store(true) // until net/http reports the connection idle
-		waited, c.waited = c.waited, 0
+		waited, c.slotWait = c.slotWait, 0
 	}
 	return c, waited
 }
@@ -64,52 +64,52 @@ func Begin(r *http.Request) (c *Conn, waited time.Duration) {
 // Socket returns the socket of a request. It is nil if the request belongs to another server, or does not use TCP.
 func Socket(r *http.Request) *net.TCPConn {
 	c, _ := r.Context().Value(connKey{}).(net.Conn)
-	return socket.Of(c)
+	return socket.TCPConnOf(c)
 }
 
-// NetConn returns the connection below c, for socket.Of.
+// NetConn returns the connection below c, for socket.TCPConnOf.
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
-// Rename counts the connection's slot for a client.
-func (c *Conn) Rename(client string) { c.place.slot.Rename(client) }
+// SetClient counts the connection's slot for a client.
+func (c *Conn) SetClient(client string) { c.entry.slot.SetClient(client) }
 
 // Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header
 // malformed, and Write corrects that.
 func (c *Conn) Read(p []byte) (int, error) {
-	if len(c.ahead) > 0 {
-		n := copy(p, c.ahead)
-		c.ahead = slices.Clone(c.ahead[n:])
-		c.between.Store(false)
+	if len(c.readAhead) > 0 {
+		n := copy(p, c.readAhead)
+		c.readAhead = slices.Clone(c.readAhead[n:])
+		c.betweenRequests.Store(false)
 		return n, nil
 	}
 	read := c.Conn.Read
-	if c.between.Swap(false) && !c.answering.Load() {
+	if c.betweenRequests.Swap(false) && !c.answering.Load() {
 		read = c.readOrRefuse
 	}
 	n, err := read(p)
 	switch {
 	case n > 0:
-		c.place.idleLooks.Store(0)
+		c.entry.idleChecks.Store(0)
 		if errors.Is(err, io.EOF) { // TLS reports the end early. The next read reports it again
 			err = nil
 		}
 	case len(p) == 1 && errors.Is(err, io.EOF): // net/http reads one byte while a handler runs, or is about to
 		c.answering.Store(true)
-		err = c.awaitLeaving()
+		err = c.awaitDisconnect()
 	}
 	if err != nil && !c.answering.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
-		c.slow.Store(true)
+		c.headerTimedOut.Store(true)
 	}
 	return n, err
 }
 
-// readBeginning reads the first bytes of a request. Pools open spare connections, so one without a request is idle, also before
+// readRequestStart reads the first bytes of a request. Pools open spare connections, so one without a request is idle, also before
 // its first request. net/http would end it after the time for a header, just when the next burst may want to use it.
-func (c *Conn) readBeginning(p []byte) (int, error) {
-	if c.used || c.place.state.Load() != int32(http.StateNew) {
+func (c *Conn) readRequestStart(p []byte) (int, error) {
+	if c.firstReadDone || c.entry.state.Load() != int32(http.StateNew) {
 		return c.Conn.Read(p)
 	}
-	c.used = true
+	c.firstReadDone = true
 	if err := c.SetReadDeadline(time.Now().Add(c.server.config.IdleTimeout)); err != nil {
 		return 0, err
 	}
@@ -138,10 +138,10 @@ func (c *Conn) Write(p []byte) (int, error) {
 	if !ok || err != nil || status < 400 {
 		return c.Conn.Write(p)
 	}
-	if status == http.StatusBadRequest && c.slow.Load() {
+	if status == http.StatusBadRequest && c.headerTimedOut.Load() {
 		status = http.StatusRequestTimeout
 	}
-	if _, err := c.writeAnswer(ownRefusal(status, text, c.server.config.MaxHeaderBytes)); err != nil {
+	if _, err := c.writeAnswer(problemRefusal(status, text, c.server.config.MaxHeaderBytes)); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -161,8 +161,8 @@ func firstWord(s string) string {
 	return word
 }
 
-// ownRefusal returns the complete answer that replaces a refusal of net/http with this status and text.
-func ownRefusal(status int, text string, maxHeader int) []byte {
+// problemRefusal returns the complete answer that replaces a refusal of net/http with this status and text.
+func problemRefusal(status int, text string, maxHeader int) []byte {
 	p := api.Problem{Title: http.StatusText(status), Status: status, Detail: text, Code: "bad_request", Outcome: kverr.OutcomeNone}
 	switch status {
 	case http.StatusBadRequest:

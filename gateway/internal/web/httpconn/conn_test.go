@@ -33,7 +33,7 @@ func TestTheEndOfTheDataMayPrecedeTheHandler(t *testing.T) {
 			assert.NoError(t, server.SetReadDeadline(time.Now()))
 		}
 	}()
-	_, err = (&Conn{Conn: server, place: &place{}}).Read(make([]byte, 1))
+	_, err = (&Conn{Conn: server, entry: &connEntry{}}).Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
@@ -41,7 +41,7 @@ func TestTheEndOfTheDataMayPrecedeTheHandler(t *testing.T) {
 // the connection.
 func TestABrokenAnswerIsAnErrorInHTTP10(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		BreakOff(r)
+		ResetOnClose(r)
 		panic(http.ErrAbortHandler)
 	}))
 	server.Config.ConnContext = connContext
@@ -77,8 +77,8 @@ func FuzzPlainHead(f *testing.F) {
 		if err != nil {
 			return
 		}
-		require.Equal(t, h.length, len(b)-source.Len()-reader.Buffered())
-		require.EqualValues(t, h.Body, r.ContentLength)
+		require.Equal(t, h.headerBytes, len(b)-source.Len()-reader.Buffered())
+		require.EqualValues(t, h.BodyBytes, r.ContentLength)
 		require.Equal(t, h.Method, r.Method)
 		require.False(t, r.Close)
 	})

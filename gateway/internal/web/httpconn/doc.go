@@ -10,13 +10,13 @@
 //   - HeaderDeadline (conn.go): net/http sets the deadline for the first header before its first read, and not after it.
 //   - Refusals (conn.go): net/http sends each refusal in one Write, with a fixed header, and calls no handler.
 //   - SlowHeader (conn.go): if the deadline passes within a line of the header, net/http calls the header malformed.
-//   - BackgroundRead (conn.go, leaving.go): while a handler runs, net/http reads one byte. After the answer, it ends that
+//   - BackgroundRead (conn.go, disconnect.go): while a handler runs, net/http reads one byte. After the answer, it ends that
 //     read with a deadline.
-//   - EndOfData (conn.go, leaving.go): if that read returns io.EOF, net/http cancels the request.
-//   - Writes (leaving.go): each answer begins a Write, with "HTTP/1.". A 100 Continue has a Write of its own.
+//   - EndOfData (conn.go, disconnect.go): if that read returns io.EOF, net/http cancels the request.
+//   - Writes (disconnect.go): each answer begins a Write, with "HTTP/1.". A 100 Continue has a Write of its own.
 //   - States (listener.go): a connection is new until its first bytes arrive. It is idle from the last Write of an answer
 //     until the next request. net/http reports its end once.
-//   - TakeOver (leaving.go): a flushed header announces chunks in HTTP/1.1, and not in HTTP/1.0. After Hijack, net/http
+//   - Hijack (disconnect.go): a flushed header announces chunks in HTTP/1.1, and not in HTTP/1.0. After Hijack, net/http
 //     writes nothing.
 //   - UnreadBody (body.go): net/http reads the rest of a body before it sends the header, without a deadline. With
 //     "Connection: close", it sends the header first, and the handler can still read the body.

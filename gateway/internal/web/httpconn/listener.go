@@ -21,12 +21,12 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// place is the state of a connection that has a slot.
-type place struct {
-	slot      *core.Slot
-	opened    time.Time
-	state     atomic.Int32 // an http.ConnState
-	idleLooks atomic.Int32 // of endIdle, since the connection last received something
+// connEntry is the state of a connection that has a slot.
+type connEntry struct {
+	slot       *core.Slot
+	openedAt   time.Time
+	state      atomic.Int32 // an http.ConnState
+	idleChecks atomic.Int32 // of closeIdleLoop, since the connection last received something
 }
 
 // listener passes connections to net/http once they have a slot.
@@ -35,11 +35,11 @@ type listener struct {
 	*Server
 	ctx     context.Context // ends with Close
 	stop    context.CancelCauseFunc
-	ready   chan accepted
+	ready   chan acceptResult
 	running sync.WaitGroup
 }
 
-type accepted struct {
+type acceptResult struct {
 	net.Conn
 	err error
 }
@@ -48,10 +48,10 @@ var errStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: use an
 
 // listen begins to accept connections. The caller must call Close, and then wait for running.
 func (s *Server) listen(inner net.Listener) *listener {
-	l := &listener{Listener: inner, Server: s, ready: make(chan accepted)}
+	l := &listener{Listener: inner, Server: s, ready: make(chan acceptResult)}
 	l.ctx, l.stop = context.WithCancelCause(context.Background())
-	l.running.Go(l.acceptAll)
-	l.running.Go(l.endIdle)
+	l.running.Go(l.acceptLoop)
+	l.running.Go(l.closeIdleLoop)
 	return l
 }
 
@@ -71,21 +71,21 @@ func (l *listener) Close() error {
 	return l.Listener.Close()
 }
 
-func (l *listener) acceptAll() {
+func (l *listener) acceptLoop() {
 	for l.ctx.Err() == nil {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			select {
-			case l.ready <- accepted{err: err}: // net/http pauses, or closes the listener
+			case l.ready <- acceptResult{err: err}: // net/http pauses, or closes the listener
 			case <-l.ctx.Done():
 			}
 			continue
 		}
 		host := core.ClientName("", c.RemoteAddr().String())
-		if slot := l.core.Connections.Try(host); slot != nil {
-			l.pass(l.wrap(c), slot)
+		if slot := l.core.ConnSlots.TryAcquire(host); slot != nil {
+			l.handToServer(l.wrap(c), slot)
 		} else {
-			l.join(l.wrap(socket.Count(c)), host)
+			l.enqueue(l.wrap(socket.CountReads(c)), host)
 		}
 	}
 }
@@ -96,86 +96,86 @@ func (l *listener) wrap(inner net.Conn) net.Conn {
 		return inner
 	}
 	own := &Conn{Conn: inner, server: l.Server}
-	own.Gone = own.hasLeft
-	own.between.Store(true)
+	own.ClientGone = own.clientHasLeft
+	own.betweenRequests.Store(true)
 	own.renewable, _ = inner.(core.Renewable)
 	return own
 }
 
-// pass gives a connection to net/http.
-func (l *listener) pass(c net.Conn, slot *core.Slot) {
-	p := &place{slot: slot, opened: time.Now()}
+// handToServer gives a connection to net/http.
+func (l *listener) handToServer(c net.Conn, slot *core.Slot) {
+	p := &connEntry{slot: slot, openedAt: time.Now()}
 	if own, ok := c.(*Conn); ok {
-		own.place = p
+		own.entry = p
 	}
 	l.mu.Lock()
-	l.open[c] = p
+	l.openConns[c] = p
 	l.mu.Unlock()
 	select {
-	case l.ready <- accepted{Conn: c}:
+	case l.ready <- acceptResult{Conn: c}:
 	case <-l.ctx.Done():
 		_ = c.Close() // no request has begun
 		l.connState(c, http.StateClosed)
 	}
 }
 
-// join puts a connection into the lobby. While it waits for room there, further connections wait in the kernel.
-func (l *listener) join(c net.Conn, host string) {
+// enqueue puts a connection into the lobby. While it waits for room there, further connections wait in the kernel.
+func (l *listener) enqueue(c net.Conn, host string) {
 	var quiet func() time.Duration
 	if own, ok := c.(*Conn); ok {
-		quiet = func() time.Duration { return socket.Quiet(own.Conn) }
+		quiet = func() time.Duration { return socket.IdleTime(own.Conn) }
 	}
-	guest, err := l.core.Connections.Join(l.ctx, host, quiet)
+	pending, err := l.core.ConnSlots.Enqueue(l.ctx, host, quiet)
 	if err != nil {
 		_ = c.Close() // the gateway stops, and no request has begun
 		return
 	}
-	l.running.Go(func() { l.await(c, guest, host) })
+	l.running.Go(func() { l.admitPending(c, pending, host) })
 }
 
-// await passes a guest on once it has a slot, or refuses it.
-func (l *listener) await(c net.Conn, guest *core.Guest, host string) {
+// admitPending passes a guest on once it has a slot, or refuses it.
+func (l *listener) admitPending(c net.Conn, pending *core.PendingConn, host string) {
 	var slot *core.Slot
 	var err error
 	own, _ := c.(*Conn)
 	if own == nil { // net/http must get any other connection unread
-		slot, err = guest.Await(host, nil)
+		slot, err = pending.AwaitSlot(host, nil)
 	} else {
-		slot, err = own.awaitSlot(guest, host)
+		slot, err = own.awaitSlot(pending, host)
 	}
 	if err == nil {
-		l.pass(c, slot)
+		l.handToServer(c, slot)
 		return
 	}
 	defer c.Close()
-	if own == nil || len(own.ahead) == 0 || c.SetDeadline(time.Now().Add(abortTime)) != nil {
+	if own == nil || len(own.readAhead) == 0 || c.SetDeadline(time.Now().Add(lingerTimeout)) != nil {
 		return
 	}
-	p := problem.Of(kverr.As(err))
+	p := problem.FromError(kverr.As(err))
 	p.Status, p.Retryable, p.Outcome = http.StatusServiceUnavailable, true, kverr.OutcomeNone
 	if _, err := own.writeAnswer(closingAnswer(&p)); err == nil {
-		linger(own.Conn)
+		closeWriteAndDrain(own.Conn)
 	}
 }
 
 // awaitSlot waits for a slot of the connection's client.
-func (c *Conn) awaitSlot(guest *core.Guest, host string) (slot *core.Slot, err error) {
+func (c *Conn) awaitSlot(pending *core.PendingConn, host string) (slot *core.Slot, err error) {
 	var client string
-	if client, c.ahead, err = c.identify(guest, host); err != nil {
-		guest.Leave()
+	if client, c.readAhead, err = c.identifyClient(pending, host); err != nil {
+		pending.Dequeue()
 		return nil, err
 	}
 	identified := time.Now()
-	slot, err = guest.Await(client, c.Gone)
-	c.waited = time.Since(identified)
+	slot, err = pending.AwaitSlot(client, c.ClientGone)
+	c.slotWait = time.Since(identified)
 	return slot, err
 }
 
-// identify reads the header of a connection's first request that is not refused. It returns the request's client, and all
+// identifyClient reads the header of a connection's first request that is not refused. It returns the request's client, and all
 // that it has read of it. If the header is long, malformed or has an invalid token, the client is the host.
-func (c *Conn) identify(guest *core.Guest, host string) (client string, ahead []byte, err error) {
+func (c *Conn) identifyClient(pending *core.PendingConn, host string) (client string, ahead []byte, err error) {
 	const step = 512 // bounds the memory of a silent guest
-	srv, ctx := c.server, guest.Context()
+	srv, ctx := c.server, pending.Context()
 	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
 		return "", nil, err
 	}
@@ -187,7 +187,7 @@ func (c *Conn) identify(guest *core.Guest, host string) (client string, ahead []
 			return "", nil, err
 		}
 		first = first[:n]
-		refused, err = c.refuse(ctx, first, guest)
+		refused, err = c.refuseIfFlooding(ctx, first, pending)
 		if errors.Is(err, context.Canceled) { // the request has no answer yet
 			return "", first, context.Cause(ctx)
 		}
@@ -196,55 +196,55 @@ func (c *Conn) identify(guest *core.Guest, host string) (client string, ahead []
 		}
 	}
 	read := bytes.NewBuffer(first)
-	rest := io.TeeReader(io.LimitReader(c.Conn, int64(requestBuffer-len(first))), read)
+	rest := io.TeeReader(io.LimitReader(c.Conn, int64(requestBufferBytes-len(first))), read)
 	r, err := http.ReadRequest(bufio.NewReaderSize(io.MultiReader(bytes.NewReader(first), rest), step))
 	client = host
 	if err == nil {
 		r.RemoteAddr = c.RemoteAddr().String()
-		client = srv.config.Client(r)
+		client = srv.config.ClientName(r)
 	}
 	return client, read.Bytes(), c.SetDeadline(time.Time{})
 }
 
-// ShouldEnd reports whether the next answer should end the connection.
-func (c *Conn) ShouldEnd() bool {
-	return c.renewable != nil && c.renewable.Outdated() || c.place.slot.Wanted()
+// ShouldClose reports whether the next answer should end the connection.
+func (c *Conn) ShouldClose() bool {
+	return c.renewable != nil && c.renewable.Outdated() || c.entry.slot.ShouldYield()
 }
 
-// endIdle closes the connections that stay idle while their slots are wanted. A client may be about to use one, and then gets
+// closeIdleLoop closes the connections that stay idle while their slots are wanted. A client may be about to use one, and then gets
 // an error. So they may stay idle for one turn, and longer while other connections make room.
-func (l *listener) endIdle() {
-	for ended := uint64(0); backoff.Pause(l.ctx, core.SlotTurn); {
+func (l *listener) closeIdleLoop() {
+	for ended := uint64(0); backoff.Sleep(l.ctx, core.SlotTurn); {
 		most := int32(1)
-		if now := l.ended.Load(); now != ended {
+		if now := l.yieldedSlots.Load(); now != ended {
 			ended, most = now, idleTurns
 		}
-		if l.core.Connections.Stats().Waiting == 0 {
+		if l.core.ConnSlots.Stats().Waiting == 0 {
 			continue
 		}
-		l.end(func(c net.Conn, p *place) bool {
+		l.closeMatching(func(c net.Conn, p *connEntry) bool {
 			state := http.ConnState(p.state.Load())
-			idle := state == http.StateIdle || state == http.StateNew && time.Since(p.opened) > l.config.HeaderTimeout
-			return idle && p.idleLooks.Add(1) > most && p.slot.Wanted() && !socket.Readable(socket.Of(c))
+			idle := state == http.StateIdle || state == http.StateNew && time.Since(p.openedAt) > l.config.HeaderTimeout
+			return idle && p.idleChecks.Add(1) > most && p.slot.ShouldYield() && !socket.Readable(socket.TCPConnOf(c))
 		})
 	}
 }
 
-// silentGrace is how long a client may take between opening a connection and sending a request while the gateway stops.
-const silentGrace = 500 * time.Millisecond
+// firstRequestGrace is how long a client may take between opening a connection and sending a request while the gateway stops.
+const firstRequestGrace = 500 * time.Millisecond
 
-// endSilent closes the connections that opened at least silent ago and have sent nothing. http.Server.Shutdown would wait
+// closeUnusedConns closes the connections that opened at least silent ago and have sent nothing. http.Server.Shutdown would wait
 // 5 s for each.
-func (s *Server) endSilent(silent time.Duration) {
-	s.end(func(_ net.Conn, p *place) bool {
-		return p.state.Load() == int32(http.StateNew) && time.Since(p.opened) >= silent
+func (s *Server) closeUnusedConns(silent time.Duration) {
+	s.closeMatching(func(_ net.Conn, p *connEntry) bool {
+		return p.state.Load() == int32(http.StateNew) && time.Since(p.openedAt) >= silent
 	})
 }
 
-// end closes the connections that which selects. It does not wait for that, because closing TLS writes to the socket.
-func (s *Server) end(which func(net.Conn, *place) bool) {
+// closeMatching closes the connections that which selects. It does not wait for that, because closing TLS writes to the socket.
+func (s *Server) closeMatching(which func(net.Conn, *connEntry) bool) {
 	s.mu.Lock()
-	open := maps.Clone(s.open)
+	open := maps.Clone(s.openConns)
 	s.mu.Unlock()
 	for c, p := range open {
 		if which(c, p) {
@@ -257,22 +257,22 @@ func (s *Server) end(which func(net.Conn, *place) bool) {
 func (s *Server) connState(c net.Conn, state http.ConnState) {
 	own, _ := c.(*Conn)
 	ended := state == http.StateClosed || state == http.StateHijacked
-	var p *place
+	var p *connEntry
 	if own != nil && !ended { // the lock is not for every request
-		p = own.place
+		p = own.entry
 	} else {
 		s.mu.Lock()
-		p = s.open[c]
+		p = s.openConns[c]
 		if ended {
-			delete(s.open, c)
+			delete(s.openConns, c)
 		}
 		s.mu.Unlock()
 	}
 	p.state.Store(int32(state)) //nolint:gosec // there are five states
-	p.idleLooks.Store(0)
+	p.idleChecks.Store(0)
 	if ended {
-		if p.slot.Wanted() { // the connections of probes make no room for a flood
-			s.ended.Add(1)
+		if p.slot.ShouldYield() { // the connections of probes make no room for a flood
+			s.yieldedSlots.Add(1)
 		}
 		p.slot.Release()
 	}

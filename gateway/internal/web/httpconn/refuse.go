@@ -21,12 +21,12 @@ import (
 // capacity would have little time left for anything else. So while a client floods, its connections refuse plain requests
 // for keys themselves, also in the lobby. They leave every other request to net/http, where the handler gives the same answer.
 
-// requestBuffer is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
-const requestBuffer = 4 << 10
+// requestBufferBytes is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
+const requestBufferBytes = 4 << 10
 
-// DropBytes is the largest body that the gateway reads and drops to keep the connection of a refused request. A new
+// MaxRefusedBodyBytes is the largest body that the gateway reads and drops to keep the connection of a refused request. A new
 // connection costs about as much.
-const DropBytes = 256 << 10
+const MaxRefusedBodyBytes = 256 << 10
 
 // ForwardedFor is the header in which proxies name the client.
 const ForwardedFor = "X-Forwarded-For"
@@ -34,16 +34,16 @@ const ForwardedFor = "X-Forwarded-For"
 // readOrRefuse is Read at the beginning of a request. It returns the first bytes that are not those of a refused request.
 func (c *Conn) readOrRefuse(p []byte) (int, error) {
 	for {
-		n, err := c.readBeginning(p)
+		n, err := c.readRequestStart(p)
 		if err != nil {
 			return n, err
 		}
-		c.server.core.Admission.NoteRead(c.Conn)
-		if len(p) < requestBuffer || !c.server.core.Admission.Floods() || c.ShouldEnd() {
+		c.server.core.Admission.SampleSocketLag(c.Conn)
+		if len(p) < requestBufferBytes || !c.server.core.Admission.AnyClientFloods() || c.ShouldClose() {
 			return n, nil
 		}
-		c.place.idleLooks.Store(0)
-		refused, err := c.refuse(context.Background(), p[:n], nil)
+		c.entry.idleChecks.Store(0)
+		refused, err := c.refuseIfFlooding(context.Background(), p[:n], nil)
 		if !refused {
 			return n, nil
 		}
@@ -53,44 +53,44 @@ func (c *Conn) readOrRefuse(p []byte) (int, error) {
 	}
 }
 
-// refuse answers the request that begins with read, if it is plain and its client floods. If it has sent the answer, it
+// refuseIfFlooding answers the request that begins with read, if it is plain and its client floods. If it has sent the answer, it
 // has overwritten read. If ctx ends first, it sends nothing. guest is nil if the connection has a slot.
-func (c *Conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refused bool, err error) {
+func (c *Conn) refuseIfFlooding(ctx context.Context, read []byte, pending *core.PendingConn) (refused bool, err error) {
 	srv := c.server
-	if !srv.core.Admission.Floods() {
+	if !srv.core.Admission.AnyClientFloods() {
 		return false, nil
 	}
-	h, ok := parsePlainHead(read, srv.config.KeyPrefix)
-	if !ok || len(read) > h.length+h.Body || srv.core.Stopping() {
+	h, ok := parsePlainHead(read, srv.config.KeyPathPrefix)
+	if !ok || len(read) > h.headerBytes+h.BodyBytes || srv.core.Stopping() {
 		return false, nil
 	}
-	first := c.address == ""
+	first := c.remoteAddress == ""
 	if first {
-		c.address = c.RemoteAddr().String()
+		c.remoteAddress = c.RemoteAddr().String()
 	}
-	sender := srv.config.Sender(c.address, h.forwarded)
+	sender := srv.config.ClientAddress(c.remoteAddress, h.forwardedFor)
 	caller := admission.Caller{Client: core.ClientName(string(h.Token), sender)}
-	pause, refused := srv.core.Admission.Refuses(h.Method != http.MethodGet, caller, guest != nil && guest.WouldWait(caller.Client))
+	pause, refused := srv.core.Admission.ShouldRefuse(h.Method != http.MethodGet, caller, pending != nil && pending.WouldWait(caller.Client))
 	if !refused {
 		return false, nil
 	}
-	if guest != nil {
-		guest.Refused(caller.Client)
+	if pending != nil {
+		pending.MarkRefused(caller.Client)
 	}
-	srv.config.Observe(h, sender)
+	srv.config.ObserveRefusal(h, sender)
 	if err := c.SetDeadline(time.Now().Add(srv.config.IdleTimeout)); err != nil {
 		return true, err
 	}
 	if ctx.Err() != nil { // the new deadline may have replaced that of its end
 		return true, ctx.Err()
 	}
-	if _, err := io.CopyN(io.Discard, c.Conn, int64(h.length+h.Body-len(read))); err != nil {
+	if _, err := io.CopyN(io.Discard, c.Conn, int64(h.headerBytes+h.BodyBytes-len(read))); err != nil {
 		return true, err
 	}
 	if first { // the connection may have waited to be accepted. Asking costs an eighth of a refusal
-		pause -= socket.Age(socket.Of(c))
+		pause -= socket.SinceLastReceive(socket.TCPConnOf(c))
 	}
-	if !backoff.Pause(ctx, pause) {
+	if !backoff.Sleep(ctx, pause) {
 		return true, ctx.Err()
 	}
 	_, err = c.Conn.Write(srv.appendOverloaded(read[:0], h.Method))
@@ -99,7 +99,7 @@ func (c *Conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 
 // overloadedBody is the problem of core.ErrOverload, split where the request ID belongs.
 var overloadedBody = sync.OnceValue(func() []string {
-	p := problem.Of(core.ErrOverload)
+	p := problem.FromError(core.ErrOverload)
 	p.RequestID = "\x7f"
 	return strings.Split(string(problem.Encode(&p)), p.RequestID)
 })
@@ -109,35 +109,35 @@ func (s *Server) appendOverloaded(b []byte, method string) []byte {
 	b = append(b, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\nCache-Control: no-cache\r\n"+
 		"X-Content-Type-Options: nosniff\r\nRetry-After: 1\r\nRequest-Id: "...)
 	start := len(b)
-	b = s.config.AppendID(b)
+	b = s.config.AppendRequestID(b)
 	id, body := b[start:], overloadedBody()
 	length := int64(len(body[0]) + len(id) + len(body[1]))
-	s.config.Count(method, length)
+	s.config.CountRefusal(method, length)
 	b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), length, 10)
 	return append(append(append(append(b, "\r\n\r\n"...), body[0]...), id...), body[1]...)
 }
 
 // PlainHead is the request line and header of a plain request for a key.
 type PlainHead struct {
-	Method        string
-	Target, Token []byte
-	forwarded     []string
-	length, Body  int // in bytes
+	Method                 string
+	Target, Token          []byte
+	forwardedFor           []string
+	headerBytes, BodyBytes int // in bytes
 }
 
-// notPlain has the fields that change where a request ends, or what its answer must contain.
-var notPlain = []string{"Transfer-Encoding", "Expect", "Upgrade", "Origin", "Request-Id", "X-Request-Id"}
+// nonPlainHeaders has the fields that change where a request ends, or what its answer must contain.
+var nonPlainHeaders = []string{"Transfer-Encoding", "Expect", "Upgrade", "Origin", "Request-Id", "X-Request-Id"}
 
 // parsePlainHead parses the beginning of b. If net/http might understand it differently, ok is false.
 func parsePlainHead(b []byte, keyPrefix string) (h PlainHead, ok bool) {
 	line, rest, _ := bytes.Cut(b, crlf)
-	if h.Method, h.Target, ok = plainMethod(line, keyPrefix); !ok {
+	if h.Method, h.Target, ok = parsePlainRequestLine(line, keyPrefix); !ok {
 		return h, false
 	}
 	sized := false
 	for {
 		if line, rest, ok = bytes.Cut(rest, crlf); !ok || len(line) == 0 {
-			h.length = len(b) - len(rest)
+			h.headerBytes = len(b) - len(rest)
 			return h, ok
 		}
 		name, value, ok := bytes.Cut(line, []byte(": "))
@@ -147,15 +147,15 @@ func parsePlainHead(b []byte, keyPrefix string) (h PlainHead, ok bool) {
 			ok = false
 		case is("Content-Length"):
 			size, err := strconv.ParseUint(string(value), 10, 31)
-			h.Body, sized, ok = int(size), true, err == nil && !sized && size <= DropBytes
+			h.BodyBytes, sized, ok = int(size), true, err == nil && !sized && size <= MaxRefusedBodyBytes
 		case is("Authorization"):
 			h.Token, ok = bytes.CutPrefix(value, []byte("Bearer "))
 		case is(ForwardedFor):
-			h.forwarded = append(h.forwarded, string(value))
+			h.forwardedFor = append(h.forwardedFor, string(value))
 		case is("Connection"):
 			ok = bytes.EqualFold(value, []byte("keep-alive"))
 		}
-		for _, other := range notPlain {
+		for _, other := range nonPlainHeaders {
 			ok = ok && !is(other)
 		}
 		if !ok {
@@ -166,7 +166,7 @@ func parsePlainHead(b []byte, keyPrefix string) (h PlainHead, ok bool) {
 
 var crlf = []byte("\r\n")
 
-func plainMethod(line []byte, keyPrefix string) (method string, target []byte, ok bool) {
+func parsePlainRequestLine(line []byte, keyPrefix string) (method string, target []byte, ok bool) {
 	name, target, _ := bytes.Cut(line, []byte(" "))
 	target, ok = bytes.CutSuffix(target, []byte(" HTTP/1.1"))
 	if !ok || !bytes.HasPrefix(target, []byte(keyPrefix)) || bytes.IndexByte(target, '\n') >= 0 || bytes.Contains(target, []byte("wait=")) {

@@ -26,28 +26,28 @@ type Config struct {
 	MaxHeaderBytes                           int
 	HeaderTimeout, IdleTimeout, WriteTimeout time.Duration
 
-	KeyPrefix string                                       // begins the paths that a connection may refuse itself
-	Sender    func(peer string, forwarded []string) string // returns the address of a client behind trusted proxies
-	Client    func(*http.Request) string                   // returns the name under which a request waits in the lobby
-	Observe   func(h PlainHead, sender string)             // notes a request before its connection refuses it
-	AppendID  func([]byte) []byte                          // appends a new request ID
-	Count     func(method string, sent int64)              // counts a 503 of a connection
+	KeyPathPrefix   string                                       // begins the paths that a connection may refuse itself
+	ClientAddress   func(peer string, forwarded []string) string // returns the address of a client behind trusted proxies
+	ClientName      func(*http.Request) string                   // returns the name under which a request waits in the lobby
+	ObserveRefusal  func(h PlainHead, sender string)             // notes a request before its connection refuses it
+	AppendRequestID func([]byte) []byte                          // appends a new request ID
+	CountRefusal    func(method string, sent int64)              // counts a 503 of a connection
 }
 
 // Server is an http.Server whose connections each have a slot.
 type Server struct {
-	core   *core.Core
-	config Config
-	http   *http.Server
-	ended  atomic.Uint64 // connections whose slots were wanted
+	core         *core.Core
+	config       Config
+	http         *http.Server
+	yieldedSlots atomic.Uint64 // connections whose slots were wanted
 
-	mu   sync.Mutex
-	open map[net.Conn]*place
+	mu        sync.Mutex
+	openConns map[net.Conn]*connEntry
 }
 
 // New returns a Server. The handler must call Begin before it answers.
 func New(c *core.Core, handler http.Handler, config Config) *Server {
-	s := &Server{core: c, config: config, open: map[net.Conn]*place{}}
+	s := &Server{core: c, config: config, openConns: map[net.Conn]*connEntry{}}
 	s.http = &http.Server{
 		Handler:                      handler,
 		DisableGeneralOptionsHandler: true,
@@ -58,7 +58,7 @@ func New(c *core.Core, handler http.Handler, config Config) *Server {
 		// These are errors of single connections, such as clients that disconnect.
 		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context {
-			return admission.WithAdmitted(admission.WithReadAhead(context.Background(), c.ReadAhead.Budget.Budget))
+			return admission.WithAdmitted(admission.WithReadAhead(context.Background(), c.ReadAheadMemory.Budget.Budget))
 		},
 		ConnContext: connContext,
 		ConnState:   s.connState,
@@ -66,7 +66,7 @@ func New(c *core.Core, handler http.Handler, config Config) *Server {
 	return s
 }
 
-// Serve implements core.Door.
+// Serve implements core.Frontend.
 func (s *Server) Serve(l net.Listener) error {
 	accepting := s.listen(l)
 	defer accepting.running.Wait()
@@ -76,10 +76,10 @@ func (s *Server) Serve(l net.Listener) error {
 	return nil
 }
 
-// Shutdown implements core.Door.
+// Shutdown implements core.Frontend.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.endSilent(silentGrace)
-	defer time.AfterFunc(silentGrace, func() { s.endSilent(0) }).Stop()
+	s.closeUnusedConns(firstRequestGrace)
+	defer time.AfterFunc(firstRequestGrace, func() { s.closeUnusedConns(0) }).Stop()
 	if err := s.http.Shutdown(ctx); err != nil {
 		return errors.Join(err, s.http.Close())
 	}

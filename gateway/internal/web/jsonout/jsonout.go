@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	WriteBytes = 32 << 10 // are sent at a time
-	pieceBytes = 3 << 10  // of a value are encoded at a time; base64 needs a multiple of 3
-	valueBytes = 48       // the size of a value struct
+	WriteBytes            = 32 << 10 // are sent at a time
+	pieceBytes            = 3 << 10  // of a value are encoded at a time; base64 needs a multiple of 3
+	deferredValueOverhead = 48       // the size of a value struct
 )
 
 // Encoding appends bytes as a JSON string, with its quotes.
@@ -24,25 +24,25 @@ func Base64(to, value []byte) []byte {
 
 // Text is JSON with gaps for its long values. The zero Text is empty.
 type Text struct {
-	JSON   []byte // callers append to it
-	Inline int    // values are encoded at once while they fit into so many bytes of JSON
+	JSON           []byte // callers append to it
+	MaxInlineBytes int    // values are encoded at once while they fit into so many bytes of JSON
 
-	values []value
-	kept   int // bytes of values
+	deferred      []deferredValue
+	deferredBytes int // bytes of values
 }
 
-type value struct {
-	at       int // in JSON
+type deferredValue struct {
+	offset   int // in JSON
 	bytes    []byte
 	encoding Encoding
 }
 
-// String appends a string. Unless the encoding is nil, b must be UTF-8. The caller must not change b afterwards.
-func (t *Text) String(b []byte, encoding Encoding) {
+// AppendString appends a string. Unless the encoding is nil, b must be UTF-8. The caller must not change b afterwards.
+func (t *Text) AppendString(b []byte, encoding Encoding) {
 	switch {
-	case len(b) > valueBytes && len(t.JSON)+len(b) > t.Inline:
+	case len(b) > deferredValueOverhead && len(t.JSON)+len(b) > t.MaxInlineBytes:
 		t.JSON = append(t.JSON, `""`...)
-		t.values, t.kept = append(t.values, value{len(t.JSON) - 1, b, encoding}), t.kept+len(b)+valueBytes
+		t.deferred, t.deferredBytes = append(t.deferred, deferredValue{len(t.JSON) - 1, b, encoding}), t.deferredBytes+len(b)+deferredValueOverhead
 	case encoding == nil:
 		t.JSON = Base64(t.JSON, b)
 	default:
@@ -50,8 +50,8 @@ func (t *Text) String(b []byte, encoding Encoding) {
 	}
 }
 
-// Object appends an encoded object. b replaces its first field "value", or "value_base64" if that comes first.
-func (t *Text) Object(object, b []byte, encoding Encoding) {
+// AppendObject appends an encoded object. b replaces its first field "value", or "value_base64" if that comes first.
+func (t *Text) AppendObject(object, b []byte, encoding Encoding) {
 	field, binary := bytes.Index(object, []byte(`"value":`)), bytes.Index(object, []byte(`"value_base64":`))
 	if binary >= 0 && (field < 0 || binary < field) {
 		field, encoding = binary, nil
@@ -59,14 +59,14 @@ func (t *Text) Object(object, b []byte, encoding Encoding) {
 	if field >= 0 && len(b) > 0 {
 		parts := bytes.SplitN(object[field:], []byte(`"`), 5) // around the name and around the value
 		t.JSON = append(t.JSON, object[:len(object)-len(parts[4])-len(parts[3])-len(`""`)]...)
-		t.String(b, encoding)
+		t.AppendString(b, encoding)
 		object = parts[4]
 	}
 	t.JSON = append(t.JSON, object...)
 }
 
-// Held returns the bytes that t keeps in memory.
-func (t *Text) Held() int { return len(t.JSON) + t.kept }
+// RetainedBytes returns the bytes that t keeps in memory.
+func (t *Text) RetainedBytes() int { return len(t.JSON) + t.deferredBytes }
 
 // Len returns the length of the encoded text. It costs as much as the encoding.
 func (t *Text) Len() (length int) {
@@ -78,8 +78,8 @@ func (t *Text) Len() (length int) {
 
 // Reset empties t.
 func (t *Text) Reset() {
-	t.JSON, t.values, t.kept = t.JSON[:0], nil, 0
-	if cap(t.JSON) > 2*max(t.Inline, WriteBytes) {
+	t.JSON, t.deferred, t.deferredBytes = t.JSON[:0], nil, 0
+	if cap(t.JSON) > 2*max(t.MaxInlineBytes, WriteBytes) {
 		t.JSON = nil
 	}
 }
@@ -101,12 +101,12 @@ func (t *Text) Pieces(yield func([]byte) bool) {
 		return true
 	}
 	from := 0
-	for _, v := range t.values {
-		if !write(t.JSON[from:v.at]) {
+	for _, v := range t.deferred {
+		if !write(t.JSON[from:v.offset]) {
 			return
 		}
-		for from = v.at; len(v.bytes) > 0; {
-			if quoted = v.next(quoted[:0]); !write(quoted[1 : len(quoted)-1]) {
+		for from = v.offset; len(v.bytes) > 0; {
+			if quoted = v.encodeNextPiece(quoted[:0]); !write(quoted[1 : len(quoted)-1]) {
 				return
 			}
 		}
@@ -116,8 +116,8 @@ func (t *Text) Pieces(yield func([]byte) bool) {
 	}
 }
 
-// next removes the first piece of v, and appends it as a string.
-func (v *value) next(to []byte) []byte {
+// encodeNextPiece removes the first piece of v, and appends it as a string.
+func (v *deferredValue) encodeNextPiece(to []byte) []byte {
 	n, encoding := min(len(v.bytes), pieceBytes), v.encoding
 	for encoding != nil && n < len(v.bytes) && !utf8.RuneStart(v.bytes[n]) {
 		n++

@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Types is the address at which each code is explained. The type of a problem is this address plus its code.
-const Types = "https://github.com/kringdb/kring/blob/main/docs/api.md#error-"
+// TypeURLPrefix is the address at which each code is explained. The type of a problem is this address plus its code.
+const TypeURLPrefix = "https://github.com/kringdb/kring/blob/main/docs/api.md#error-"
 
 // Refusal is an error with an HTTP status, code and title of its own, instead of those of a kverr code. Its outcome is
 // always none.
@@ -21,20 +21,20 @@ type Refusal struct {
 	Code          string // part of the API
 	Title, Detail string
 	Retryable     bool
-	Close         bool      // the connection cannot be used again
+	CloseConn     bool      // the connection cannot be used again
 	Plan          *api.Plan // of a dry run
 }
 
 func (e *Refusal) Error() string { return e.Code + ": " + e.Detail }
 
-// rendering is the HTTP form of a kverr code.
-type rendering struct {
+// httpStatus is the HTTP form of a kverr code.
+type httpStatus struct {
 	status int
 	title  string
 }
 
-// renderings has every kverr code. 503 always means outcome none, and 504 always means outcome unknown.
-var renderings = map[kverr.Code]rendering{
+// statusByCode has every kverr code. 503 always means outcome none, and 504 always means outcome unknown.
+var statusByCode = map[kverr.Code]httpStatus{
 	kverr.Internal:            {http.StatusInternalServerError, "Internal error"},
 	kverr.BadRequest:          {http.StatusBadRequest, "Bad request"},
 	kverr.NotFound:            {http.StatusNotFound, "No such key"},
@@ -69,17 +69,17 @@ var renderings = map[kverr.Code]rendering{
 // requests in the metrics.
 const statusClientGone = 499
 
-// Unmet is the error of a transaction whose conditions do not hold.
-type Unmet struct {
+// UnmetConditions is the error of a transaction whose conditions do not hold.
+type UnmetConditions struct {
 	Cause *kverr.Error
 	Keys  []api.CheckedKey
 	// AppendKey appends the JSON of one of Keys with its value; nil: they have no values.
 	AppendKey func(to *jsonout.Text, i int)
 }
 
-func (e *Unmet) Error() string { return e.Cause.Error() }
+func (e *UnmetConditions) Error() string { return e.Cause.Error() }
 
-func (e *Unmet) Unwrap() error { return e.Cause }
+func (e *UnmetConditions) Unwrap() error { return e.Cause }
 
 // NoRoute is the error for a path at which nothing is served.
 var NoRoute error = &Refusal{
@@ -87,11 +87,11 @@ var NoRoute error = &Refusal{
 	Detail: "nothing is served at this path; / lists what is",
 }
 
-// Of returns the problem of a kverr error.
-func Of(e *kverr.Error) api.Problem {
-	look, ok := renderings[e.Code]
+// FromError returns the problem of a kverr error.
+func FromError(e *kverr.Error) api.Problem {
+	look, ok := statusByCode[e.Code]
 	if !ok {
-		look = renderings[kverr.Internal]
+		look = statusByCode[kverr.Internal]
 	}
 	return api.Problem{
 		Title: look.title, Status: look.status, Detail: e.Message, Code: kverr.Name(e.Code),
@@ -101,7 +101,7 @@ func Of(e *kverr.Error) api.Problem {
 
 // Encode sets the type of a problem, and returns it as the body of an answer.
 func Encode(p *api.Problem) []byte {
-	p.Type = Types + p.Code
+	p.Type = TypeURLPrefix + p.Code
 	body, err := json.Marshal(p)
 	if err != nil { // strings, numbers and booleans always encode
 		panic(err)
@@ -110,7 +110,7 @@ func Encode(p *api.Problem) []byte {
 }
 
 // Text is Encode for a problem with these keys.
-func (e *Unmet) Text(p *api.Problem) *jsonout.Text {
+func (e *UnmetConditions) Text(p *api.Problem) *jsonout.Text {
 	if e.AppendKey == nil {
 		p.Keys = e.Keys
 		return &jsonout.Text{JSON: Encode(p)}

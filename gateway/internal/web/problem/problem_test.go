@@ -16,7 +16,7 @@ func TestEveryCodeIsRendered(t *testing.T) {
 		if number == 0 {
 			continue
 		}
-		look, ok := renderings[kverr.Code(number)]
+		look, ok := statusByCode[kverr.Code(number)]
 		require.True(t, ok, name)
 		require.NotEmpty(t, look.title)
 		if look.status == http.StatusServiceUnavailable {

@@ -20,13 +20,13 @@ var (
 	ErrClosed  = errors.New("store: closed")
 )
 
-// Advice says what an operator can do about ErrCorrupt.
-const Advice = "this copy cannot be trusted: keep the data directory aside for inspection, check the disk, and " +
+// CorruptionAdvice says what an operator can do about ErrCorrupt.
+const CorruptionAdvice = "this copy cannot be trusted: keep the data directory aside for inspection, check the disk, and " +
 	"start the node with an empty directory so that it is rebuilt from the other copies"
 
 // CorruptAt returns the error for damage at offset of a file.
 func CorruptAt(file string, offset int64, what string) error {
-	return fmt.Errorf("%w: %s at offset %d: %s; %s", ErrCorrupt, file, offset, what, Advice)
+	return fmt.Errorf("%w: %s at offset %d: %s; %s", ErrCorrupt, file, offset, what, CorruptionAdvice)
 }
 
 // StoppedError is the ErrClosed of a store that has stopped permanently, with the cause.
@@ -35,27 +35,27 @@ type StoppedError struct{ Cause error }
 func (e *StoppedError) Error() string   { return fmt.Sprintf("%v: stopped by: %v", ErrClosed, e.Cause) }
 func (e *StoppedError) Unwrap() []error { return []error{ErrClosed, e.Cause} }
 
-// DataError adds context to an error from Pebble. A corruption error becomes an ErrCorrupt.
-func DataError(err error) error {
+// WrapPebbleError adds context to an error from Pebble. A corruption error becomes an ErrCorrupt.
+func WrapPebbleError(err error) error {
 	switch {
 	case err == nil || errors.Is(err, ErrCorrupt):
 		return err
 	case pebble.IsCorruptionError(err):
-		return fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, Advice)
+		return fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, CorruptionAdvice)
 	}
 	return fmt.Errorf("store: data: %w", err)
 }
 
-// Unreadable reports whether err shows that a part of a file is wrong or gone. Other errors say nothing about the file.
-func Unreadable(err error) bool {
-	return errors.Is(DataError(err), ErrCorrupt) || errors.Is(err, syscall.EIO) || errors.Is(err, iofs.ErrNotExist)
+// IsUnreadable reports whether err shows that a part of a file is wrong or gone. Other errors say nothing about the file.
+func IsUnreadable(err error) bool {
+	return errors.Is(WrapPebbleError(err), ErrCorrupt) || errors.Is(err, syscall.EIO) || errors.Is(err, iofs.ErrNotExist)
 }
 
 // IsNoSpace reports whether err says that there is no space, on the disk or in a quota.
 func IsNoSpace(err error) bool { return vfs.IsNoSpaceError(err) || errors.Is(err, syscall.EDQUOT) }
 
-// IsGone reports whether err says that a file does not exist.
-func IsGone(err error) bool { return errors.Is(err, iofs.ErrNotExist) }
+// IsNotExist reports whether err says that a file does not exist.
+func IsNotExist(err error) bool { return errors.Is(err, iofs.ErrNotExist) }
 
 // ReadPrefix returns the first bytes of a file, or all if it is shorter.
 func ReadPrefix(fs vfs.FS, name string, length int64) ([]byte, error) {

@@ -48,7 +48,7 @@ type reportingFile struct {
 	report func(error)
 }
 
-func (f *reportingFile) check(err error) error {
+func (f *reportingFile) reportIfFailed(err error) error {
 	if err != nil && !IsNoSpace(err) {
 		f.report(fmt.Errorf("store: write %s: %w", f.name, err))
 	}
@@ -57,19 +57,19 @@ func (f *reportingFile) check(err error) error {
 
 func (f *reportingFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
-	return n, f.check(err)
+	return n, f.reportIfFailed(err)
 }
 
 func (f *reportingFile) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.WriteAt(b, offset)
-	return n, f.check(err)
+	return n, f.reportIfFailed(err)
 }
 
 func (f *reportingFile) SyncTo(length int64) (bool, error) {
 	fullSync, err := f.File.SyncTo(length)
-	return fullSync, f.check(err)
+	return fullSync, f.reportIfFailed(err)
 }
 
-func (f *reportingFile) Sync() error     { return f.check(f.File.Sync()) }
-func (f *reportingFile) SyncData() error { return f.check(f.File.SyncData()) }
-func (f *reportingFile) Close() error    { return f.check(f.File.Close()) }
+func (f *reportingFile) Sync() error     { return f.reportIfFailed(f.File.Sync()) }
+func (f *reportingFile) SyncData() error { return f.reportIfFailed(f.File.SyncData()) }
+func (f *reportingFile) Close() error    { return f.reportIfFailed(f.File.Close()) }

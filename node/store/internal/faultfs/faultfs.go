@@ -160,7 +160,7 @@ func (f *faultFile) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := f.File.Read(p)
-	f.flip(p[:max(0, n)])
+	f.maybeFlipBit(p[:max(0, n)])
 	return n, err
 }
 
@@ -169,11 +169,11 @@ func (f *faultFile) ReadAt(p []byte, offset int64) (int, error) {
 		return 0, err
 	}
 	n, err := f.File.ReadAt(p, offset)
-	f.flip(p[:max(0, n)])
+	f.maybeFlipBit(p[:max(0, n)])
 	return n, err
 }
 
-func (f *faultFile) flip(p []byte) {
+func (f *faultFile) maybeFlipBit(p []byte) {
 	if len(p) > 0 && f.fs.dir.Has(faultdir.ReadFlip, f.path) {
 		p[len(p)/2] ^= 1
 	}

@@ -21,11 +21,11 @@ const (
 	// PrefixBytes is the length of the prefix that the keys of a partition's generation share.
 	PrefixBytes = 9
 
-	mostGaps      = 64      // of a partition
-	mostPieces    = 10      // that one write leaves of a gap, because each costs a listing a seek
-	mostGapBytes  = 4 << 20 // of all gaps
-	mostPutBytes  = 4 << 20 // of the keys that are kept for open iterators
-	overheadBytes = 64      // of a gap or a kept key
+	maxGapsPerPartition = 64      // of a partition
+	maxGapPieces        = 10      // that one write leaves of a gap, because each costs a listing a seek
+	maxGapBytes         = 4 << 20 // of all gaps
+	maxRecentWriteBytes = 4 << 20 // of the keys that are kept for open iterators
+	overheadBytes       = 64      // of a gap or a kept key
 )
 
 // Prefix names a generation of a partition.
@@ -33,37 +33,37 @@ type Prefix [PrefixBytes]byte
 
 // Set has the gaps of one Pebble database. The zero value is empty. It is safe for concurrent use.
 type Set struct {
-	mu        sync.Mutex
-	gaps      map[Prefix][]gap // sorted, and never modified, because iterators share them
-	gapBytes  int
-	excisions uint64 // their count when the gaps were found
-	clock     uint64 // counts writes and new gaps
+	mu            sync.Mutex
+	gaps          map[Prefix][]gap // sorted, and never modified, because iterators share them
+	gapBytes      int
+	excisionCount uint64 // their count when the gaps were found
+	clock         uint64 // counts writes and new gaps
 
 	// An iterator sees an older state. So the keys that were put since then must be cut out of the gaps that it finds.
-	iterators int
-	writing   write              // in progress
-	written   map[Prefix][]write // while iterators were open, oldest first
-	putBytes  int
-	forgotten uint64 // written lacks writes up to this time
+	openIterators    int
+	currentWrite     write              // in progress
+	recentWrites     map[Prefix][]write // while iterators were open, oldest first
+	recentWriteBytes int
+	writesDroppedAt  uint64 // written lacks writes up to this time
 }
 
 type gap struct {
 	keyspan.Span
-	found uint64
+	foundAt uint64
 }
 
 type write struct {
-	prefix Prefix
-	keys   []string // sorted, without the prefix
-	ended  uint64
+	prefix  Prefix
+	keys    []string // sorted, without the prefix
+	endedAt uint64
 }
 
 // Put calls commit, which must put these keys into Pebble. They are sorted, and lack the prefix. Every new key must
 // reach Pebble this way, and the calls must not overlap.
 func (s *Set) Put(prefix Prefix, keys []string, commit func() error) error {
 	s.mu.Lock()
-	s.writing = write{prefix: prefix, keys: keys}
-	s.replace(prefix, s.writing.cut(s.gaps[prefix]))
+	s.currentWrite = write{prefix: prefix, keys: keys}
+	s.setGaps(prefix, s.currentWrite.splitGaps(s.gaps[prefix]))
 	s.mu.Unlock()
 	defer s.endWrite()
 	return commit()
@@ -73,32 +73,34 @@ func (s *Set) endWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clock++
-	w := s.writing
-	s.writing = write{}
-	if s.iterators == 0 || len(w.keys) == 0 {
+	w := s.currentWrite
+	s.currentWrite = write{}
+	if s.openIterators == 0 || len(w.keys) == 0 {
 		return
 	}
-	w.keys, w.ended = slices.Clone(w.keys), s.clock
+	w.keys, w.endedAt = slices.Clone(w.keys), s.clock
 	for i, key := range w.keys {
 		w.keys[i] = strings.Clone(key) // the key shares its memory with values
-		s.putBytes += len(key) + overheadBytes
+		s.recentWriteBytes += len(key) + overheadBytes
 	}
-	if s.written == nil {
-		s.written = make(map[Prefix][]write)
+	if s.recentWrites == nil {
+		s.recentWrites = make(map[Prefix][]write)
 	}
-	s.written[w.prefix] = append(s.written[w.prefix], w)
-	if s.putBytes > mostPutBytes {
-		s.forgetWrites()
+	s.recentWrites[w.prefix] = append(s.recentWrites[w.prefix], w)
+	if s.recentWriteBytes > maxRecentWriteBytes {
+		s.dropRecentWrites()
 	}
 }
 
-func (s *Set) forgetWrites() { s.written, s.putBytes, s.forgotten = nil, 0, s.clock }
+func (s *Set) dropRecentWrites() {
+	s.recentWrites, s.recentWriteBytes, s.writesDroppedAt = nil, 0, s.clock
+}
 
-// replace sets the gaps of a partition. At a limit, it forgets the partition's oldest gaps, or those of any partitions.
-func (s *Set) replace(prefix Prefix, gaps []gap) {
-	if most := knob.Value("gaps.count", mostGaps); len(gaps) > most {
+// setGaps sets the gaps of a partition. At a limit, it forgets the partition's oldest gaps, or those of any partitions.
+func (s *Set) setGaps(prefix Prefix, gaps []gap) {
+	if most := knob.Value("gaps.count", maxGapsPerPartition); len(gaps) > most {
 		knob.Mark("gaps.count")
-		gaps = keepLowest(gaps, most, func(g gap) int { return int(s.clock - g.found) })
+		gaps = keepLowest(gaps, most, func(g gap) int { return int(s.clock - g.foundAt) })
 	}
 	s.gapBytes += bytesOf(gaps) - bytesOf(s.gaps[prefix])
 	delete(s.gaps, prefix)
@@ -106,7 +108,7 @@ func (s *Set) replace(prefix Prefix, gaps []gap) {
 		return
 	}
 	for other, its := range s.gaps {
-		if s.gapBytes <= mostGapBytes {
+		if s.gapBytes <= maxGapBytes {
 			break
 		}
 		s.gapBytes -= bytesOf(its)
@@ -129,25 +131,25 @@ func bytesOf(gaps []gap) (n int) {
 func (s *Set) add(empty keyspan.Span, by *Iter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if by.opened < s.forgotten || by.excisions != s.excisions {
+	if by.openedAt < s.writesDroppedAt || by.excisionCount != s.excisionCount {
 		return
 	}
 	s.clock++
 	prefix, gaps := Prefix(empty.From), []gap{{empty, s.clock}}
-	if s.writing.prefix == prefix {
-		gaps = s.writing.cut(gaps)
+	if s.currentWrite.prefix == prefix {
+		gaps = s.currentWrite.splitGaps(gaps)
 	}
-	for _, w := range slices.Backward(s.written[prefix]) {
-		if w.ended <= by.opened {
+	for _, w := range slices.Backward(s.recentWrites[prefix]) {
+		if w.endedAt <= by.openedAt {
 			break
 		}
-		gaps = keepLowest(w.cut(gaps), mostPieces, narrowness)
+		gaps = keepLowest(w.splitGaps(gaps), maxGapPieces, sharedPrefixLen)
 	}
-	s.replace(prefix, merge(append(gaps, s.gaps[prefix]...)))
+	s.setGaps(prefix, merge(append(gaps, s.gaps[prefix]...)))
 }
 
-// cut returns what the write leaves of the gaps.
-func (w *write) cut(gaps []gap) (left []gap) {
+// splitGaps returns what the write leaves of the gaps.
+func (w *write) splitGaps(gaps []gap) (left []gap) {
 	var scratch []byte
 	key := func(i int) []byte {
 		scratch = append(append(scratch[:0], w.prefix[:]...), w.keys[i]...)
@@ -164,13 +166,13 @@ func (w *write) cut(gaps []gap) (left []gap) {
 		}
 		knob.MarkIf("gaps.divided", len(pieces) > 0)
 		pieces = slices.DeleteFunc(append(pieces, g), gap.Empty)
-		left = append(left, keepLowest(pieces, mostPieces, narrowness)...)
+		left = append(left, keepLowest(pieces, maxGapPieces, sharedPrefixLen)...)
 	}
 	return left
 }
 
-// narrowness returns how many bytes the ends of a gap share. Few tombstones lie between two new jobs of one queue.
-func narrowness(g gap) (n int) {
+// sharedPrefixLen returns how many bytes the ends of a gap share. Few tombstones lie between two new jobs of one queue.
+func sharedPrefixLen(g gap) (n int) {
 	for n < min(len(g.From), len(g.To)) && g.From[n] == g.To[n] {
 		n++
 	}
@@ -197,7 +199,7 @@ func merge(gaps []gap) (merged []gap) {
 			continue
 		}
 		last := &merged[len(merged)-1]
-		last.found = max(last.found, g.found)
+		last.foundAt = max(last.foundAt, g.foundAt)
 		if bytes.Compare(g.To, last.To) > 0 {
 			last.To = g.To
 		}

@@ -116,7 +116,7 @@ func TestEachIteratorShowsItsMoment(t *testing.T) {
 			list()
 		}
 		require.NotEmpty(t, d.set.gaps)
-		require.Empty(t, d.set.written)
+		require.Empty(t, d.set.recentWrites)
 	}
 }
 
@@ -165,15 +165,15 @@ func TestMemoryIsBounded(t *testing.T) {
 	d.delete(numbered("a", 0, 100)...)
 	slow := d.open("a", "b", false)
 	d.put(func() {}, "a1")
-	d.put(func() {}, numbered(strings.Repeat("z", 4096), 0, mostPutBytes/4096)...)
-	require.Empty(t, d.set.written)
+	d.put(func() {}, numbered(strings.Repeat("z", 4096), 0, maxRecentWriteBytes/4096)...)
+	require.Empty(t, d.set.recentWrites)
 	d.live = map[string]bool{"a1": true} // no listing reaches the long keys
 	slow()
 	d.open("a", "b", false)()
-	for _, name := range numbered("c", 0, 2*mostGaps) {
+	for _, name := range numbered("c", 0, 2*maxGapsPerPartition) {
 		d.delete(numbered(name, 0, 20)...)
 		d.open(name, name+"1", false)()
 	}
-	require.Len(t, d.set.gaps[prefix], mostGaps)
+	require.Len(t, d.set.gaps[prefix], maxGapsPerPartition)
 	require.Equal(t, bytesOf(d.set.gaps[prefix]), d.set.gapBytes)
 }

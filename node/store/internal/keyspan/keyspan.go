@@ -15,8 +15,8 @@ func (s Span) Has(key []byte) bool {
 	return bytes.Compare(s.From, key) <= 0 && bytes.Compare(key, s.To) < 0
 }
 
-// Within returns the part of s that other has, too.
-func (s Span) Within(other Span) Span {
+// Intersect returns the part of s that other has, too.
+func (s Span) Intersect(other Span) Span {
 	if bytes.Compare(other.From, s.From) > 0 {
 		s.From = other.From
 	}

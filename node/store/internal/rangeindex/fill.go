@@ -8,60 +8,60 @@ import (
 )
 
 const (
-	// freeSeeks in vain are normal for a listing, because the entries have only prefixes.
-	freeSeeks = 16
+	// toleratedSeeks in vain are normal for a listing, because the entries have only prefixes.
+	toleratedSeeks = 16
 	// A round of learning begins when listings have wasted two seeks for each partition, which is the least that it costs. If the index
 	// is full, what it learns displaces other leaves. Listings must then have wasted far more than a round can cost.
-	wasteOfRound, wasteOfRoundIfFull = 2, 128
-	// A round reads roundKeys of each partition in each direction, and at most roundBytes. With fewer, it would mostly seek.
-	roundKeys, maxRoundKeys, roundBytes = 32, 16384, 1 << 20
-	// A round fails if more than arrivalBytes of keys arrive in its range.
-	arrivalBytes, arrivalOverhead = 2 << 20, 32
-	// maxReplaced limits the search for outdated leaves beside a wasteful listing.
-	maxReplaced = 1024
+	wastedSeeksToFill, wastedSeeksToFillIfFull = 2, 128
+	// A round reads roundKeysPerPartition of each partition in each direction, and at most maxRoundBytes. With fewer, it would mostly seek.
+	roundKeysPerPartition, maxRoundKeys, maxRoundBytes = 32, 16384, 1 << 20
+	// A round fails if more than maxConcurrentPutBytes of keys arrive in its range.
+	maxConcurrentPutBytes, concurrentPutOverhead = 2 << 20, 32
+	// maxReplacedLeaves limits the search for outdated leaves beside a wasteful listing.
+	maxReplacedLeaves = 1024
 )
 
 // filler is the part of an Index that reads ranges from the store, in rounds.
 type filler struct {
-	round    uint64   // the number of the newest
-	waste    int      // seeks in vain since it began
-	wasteful *Listing // the subject of the next round; nil: none is due
+	round       uint64   // the number of the newest
+	wastedSeeks int      // seeks in vain since it began
+	nextTarget  *Listing // the subject of the next round; nil: none is due
 
-	sweptInVain bool // the next round is no sweep
+	lastSweepFailed bool // the next round is no sweep
 
 	// A key that is put during a round may be missing from what the round reads. So the round adds these keys at its end.
-	reading  *Range // nil: there is no round
-	arrivals entries
-	room     int // for arrivals; negative: some were lost
+	fillRange      *Range // nil: there is no round
+	concurrentPuts entries
+	putBytesLeft   int // for arrivals; negative: some were lost
 }
 
-// NoteWastedSeeks reports that a listing has made so many seeks for so many keys. l has the range that it has passed, and the partitions
+// RecordWastedSeeks reports that a listing has made so many seeks for so many keys. l has the range that it has passed, and the partitions
 // before Find.
-func (x *Index) NoteWastedSeeks(l Listing, seeks, keys int) {
-	waste := seeks - 2*keys - freeSeeks
+func (x *Index) RecordWastedSeeks(l Listing, seeks, keys int) {
+	waste := seeks - 2*keys - toleratedSeeks
 	if waste <= 0 || x.config.MaxBytes <= 0 {
 		return
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	price := wasteOfRound
+	price := wastedSeeksToFill
 	if x.bytes > x.config.MaxBytes-x.config.MaxBytes/16 {
-		price = wasteOfRoundIfFull
+		price = wastedSeeksToFillIfFull
 	}
-	x.waste += waste
-	if x.waste >= price*len(l.Partitions) {
-		x.wasteful = &Listing{Range: Range{strings.Clone(l.From), strings.Clone(l.To)}, Reverse: l.Reverse}
+	x.wastedSeeks += waste
+	if x.wastedSeeks >= price*len(l.Partitions) {
+		x.nextTarget = &Listing{Range: Range{strings.Clone(l.From), strings.Clone(l.To)}, Reverse: l.Reverse}
 		x.config.Wake()
 	}
 }
 
-func (x *Index) noteArrival(id ring.PartitionID, key string) {
-	if x.reading == nil || !x.reading.Has(key) {
+func (x *Index) recordConcurrentPut(id ring.PartitionID, key string) {
+	if x.fillRange == nil || !x.fillRange.Has(key) {
 		return
 	}
-	x.room -= len(key) + arrivalOverhead
-	if x.room >= 0 {
-		x.arrivals.add(key, id)
+	x.putBytesLeft -= len(key) + concurrentPutOverhead
+	if x.putBytesLeft >= 0 {
+		x.concurrentPuts.add(key, id)
 	}
 }
 
@@ -72,24 +72,24 @@ type Source func(l Listing, keys int, visit func(id ring.PartitionID, key string
 // Fill runs a round if one is due. The round reads the keys on both sides of the place where a wasteful listing began. Only one
 // goroutine may call Fill. It returns the error of the store.
 func (x *Index) Fill(source Source, sweeper Sweeper) error {
-	partitions, wasteful, round := x.begin()
+	partitions, wasteful, round := x.beginRound()
 	if wasteful == nil {
 		return nil
 	}
-	before, after := Listing{partitions, *x.reading, true}, Listing{partitions, *x.reading, false}
+	before, after := Listing{partitions, *x.fillRange, true}, Listing{partitions, *x.fillRange, false}
 	before.To, after.From = wasteful.From, wasteful.From
 	if wasteful.Reverse {
 		before.To, after.From = wasteful.To, wasteful.To
 	}
 	var found entries
 	var err error
-	whole := leaf{Range: *x.reading, round: round}
+	whole := leaf{Range: *x.fillRange, round: round}
 	atEnd := wasteful.Reverse && wasteful.To == ""
 	var earlier *Range
 	if atEnd || before.From < before.To {
 		earlier = &before.Range
 	}
-	if a, ok := x.allowance(sweeper, len(partitions)); ok {
+	if a, ok := x.sweepBudget(sweeper, len(partitions)); ok {
 		return x.sweep(sweeper, a, whole, partitions, earlier)
 	}
 	if earlier != nil {
@@ -99,7 +99,7 @@ func (x *Index) Fill(source Source, sweeper Sweeper) error {
 	if err == nil && !atEnd && after.endsAfter(after.From) {
 		whole.To, err = found.read(source, after)
 	}
-	return x.end(whole.Range, func(early []entry) []*leaf { return pack(whole, append(found.list, early...)) }, err)
+	return x.endRound(whole.Range, func(early []entry) []*leaf { return packLeaves(whole, append(found.list, early...)) }, err)
 }
 
 // read adds the first keys of a listing. It returns the far end of the range of which it has all keys.
@@ -108,7 +108,7 @@ func (e *entries) read(source Source, l Listing) (end string, err error) {
 	if l.Reverse {
 		end = l.From
 	}
-	keys, room := min(roundKeys*len(l.Partitions), maxRoundKeys), roundBytes
+	keys, room := min(roundKeysPerPartition*len(l.Partitions), maxRoundKeys), maxRoundBytes
 	err = source(l, keys, func(id ring.PartitionID, key string) bool {
 		if last := len(e.list) - 1; (keys <= 0 || room <= 0) && key != e.list[last].prefix {
 			end = key
@@ -125,37 +125,37 @@ func (e *entries) read(source Source, l Listing) (end string, err error) {
 	return end, err
 }
 
-// begin starts a round for the partitions that were listed since the last one. So the index does not grow for the copies that
+// beginRound starts a round for the partitions that were listed since the last one. So the index does not grow for the copies that
 // the node only follows. wasteful is nil if no round is due.
-func (x *Index) begin() (partitions []ring.PartitionID, wasteful *Listing, round uint64) {
+func (x *Index) beginRound() (partitions []ring.PartitionID, wasteful *Listing, round uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	wasteful, x.wasteful = x.wasteful, nil
-	if wasteful == nil || !slices.ContainsFunc(x.partitions, func(p partition) bool { return p.listed }) {
+	wasteful, x.nextTarget = x.nextTarget, nil
+	if wasteful == nil || !slices.ContainsFunc(x.partitions, func(p partition) bool { return p.recentlyListed }) {
 		return nil, nil, 0
 	}
 	x.round++
 	var current uint64 // the first round whose leaves have all partitions
 	for i := range x.partitions {
 		id, p := ring.PartitionID(i), &x.partitions[i]
-		if !p.listed {
-			p.since = 0
+		if !p.recentlyListed {
+			p.firstIndexedRound = 0
 			continue
 		}
-		if origin := x.config.Origin(id); p.since == 0 || p.origin != origin {
-			p.since, p.origin = x.round, origin
+		if origin := x.config.DataVersion(id); p.firstIndexedRound == 0 || p.dataVersion != origin {
+			p.firstIndexedRound, p.dataVersion = x.round, origin
 		}
-		p.listed, partitions, current = false, append(partitions, id), max(current, p.since)
+		p.recentlyListed, partitions, current = false, append(partitions, id), max(current, p.firstIndexedRound)
 	}
-	x.reading, x.room = new(x.widen(wasteful.Range, current)), arrivalBytes
+	x.fillRange, x.putBytesLeft = new(x.widenRange(wasteful.Range, current)), maxConcurrentPutBytes
 	return partitions, wasteful, x.round
 }
 
-// widen extends r to the nearest leaves on both sides that are not older than a round.
-func (x *Index) widen(r Range, round uint64) (wide Range) {
-	left := maxReplaced
+// widenRange extends r to the nearest leaves on both sides that are not older than a round.
+func (x *Index) widenRange(r Range, round uint64) (wide Range) {
+	left := maxReplacedLeaves
 	if r.From != "" {
-		x.each(Range{To: r.From}, true, func(l *leaf) bool {
+		x.forEachLeaf(Range{To: r.From}, true, func(l *leaf) bool {
 			left--
 			if l.endsAfter(r.From) || l.round < round && left > 0 {
 				return true
@@ -164,9 +164,9 @@ func (x *Index) widen(r Range, round uint64) (wide Range) {
 			return false
 		})
 	}
-	left = maxReplaced
+	left = maxReplacedLeaves
 	if r.To != "" {
-		x.each(Range{From: r.To}, false, func(l *leaf) bool {
+		x.forEachLeaf(Range{From: r.To}, false, func(l *leaf) bool {
 			left--
 			if l.From < r.To || l.round < round && left > 0 {
 				return true
@@ -178,25 +178,25 @@ func (x *Index) widen(r Range, round uint64) (wide Range) {
 	return wide
 }
 
-// end ends a round. Unless it has failed, the leaves of its keys and of early arrivals replace all others in whole.
-func (x *Index) end(whole Range, leavesWith func(early []entry) []*leaf, failure error) error {
+// endRound ends a round. Unless it has failed, the leaves of its keys and of early arrivals replace all others in whole.
+func (x *Index) endRound(whole Range, leavesWith func(early []entry) []*leaf, failure error) error {
 	var leaves []*leaf
 	if failure == nil {
 		// Applies wait for the lock, so only the keys that arrive from now on are added under it.
 		x.mu.Lock()
-		early := x.takeArrivals(whole)
+		early := x.drainConcurrentPuts(whole)
 		x.mu.Unlock()
 		leaves = leavesWith(early)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	late := x.takeArrivals(whole)
-	x.reading, x.waste, x.wasteful = nil, 0, nil
-	if failure != nil || x.room < 0 {
+	late := x.drainConcurrentPuts(whole)
+	x.fillRange, x.wastedSeeks, x.nextTarget = nil, 0, nil
+	if failure != nil || x.putBytesLeft < 0 {
 		return failure
 	}
 	var replaced []*leaf
-	x.each(whole, false, func(l *leaf) bool { replaced = append(replaced, l); return true })
+	x.forEachLeaf(whole, false, func(l *leaf) bool { replaced = append(replaced, l); return true })
 	for _, l := range replaced {
 		x.remove(l)
 	}
@@ -208,9 +208,9 @@ func (x *Index) end(whole Range, leavesWith func(early []entry) []*leaf, failure
 	return nil
 }
 
-// takeArrivals empties the arrivals, and returns those in r.
-func (x *Index) takeArrivals(r Range) []entry {
-	list := x.arrivals.list
-	x.arrivals = entries{}
+// drainConcurrentPuts empties the arrivals, and returns those in r.
+func (x *Index) drainConcurrentPuts(r Range) []entry {
+	list := x.concurrentPuts.list
+	x.concurrentPuts = entries{}
 	return slices.DeleteFunc(list, func(e entry) bool { return !r.Has(e.prefix) })
 }

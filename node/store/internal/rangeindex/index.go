@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// A leaf is packed again after repackAfter new entries. If that happens maxIdle times without a listing, the index forgets the
+	// A leaf is packed again after repackThreshold new entries. If that happens maxIdleRepacks times without a listing, the index forgets the
 	// leaf. So writes pay only for ranges that are listed.
-	repackAfter, maxIdle = 32, 16
+	repackThreshold, maxIdleRepacks = 32, 16
 	// wakeBytes is the growth after which Config.Wake is called.
 	wakeBytes = 256 << 10
 )
@@ -37,33 +37,33 @@ func (r Range) Has(key string) bool { return r.From <= key && r.endsAfter(key) }
 
 func (r Range) endsAfter(key string) bool { return r.To == "" || key < r.To }
 
-// Origin identifies the data from which a partition's present data follows by puts and deletes alone.
-type Origin uint64
+// DataVersion identifies the data from which a partition's present data follows by puts and deletes alone.
+type DataVersion uint64
 
 // Config is what an Index needs of its store. Its functions must not block, and must not call the Index.
 type Config struct {
-	MaxBytes int                           // of memory; 0 or less: the index learns nothing
-	Origin   func(ring.PartitionID) Origin // a partition never returns to an earlier one
-	Wake     func()                        // Fill has work, or Bytes has grown
+	MaxBytes    int                                // of memory; 0 or less: the index learns nothing
+	DataVersion func(ring.PartitionID) DataVersion // a partition never returns to an earlier one
+	Wake        func()                             // Fill has work, or Bytes has grown
 }
 
 // Index is safe for concurrent use. It takes no other lock while it holds its own.
 type Index struct {
 	config Config
 
-	mu         sync.Mutex
-	leaves     *btree.BTreeG[placed] // they do not overlap
-	partitions []partition           // by id
-	bytes      int
-	wokenAt    int    // bytes
-	hand       string // the eviction continues here
+	mu              sync.Mutex
+	leaves          *btree.BTreeG[treeItem] // they do not overlap
+	partitions      []partition             // by id
+	bytes           int
+	bytesAtLastWake int    // bytes
+	evictionCursor  string // the eviction continues here
 	filler
-	reader  reader
+	reader  leafReader
 	matches entries // scratch of Find
 }
 
-// placed is a leaf in the tree. It repeats the leaf's first key, so that a search reads no other leaf.
-type placed struct {
+// treeItem is a leaf in the tree. It repeats the leaf's first key, so that a search reads no other leaf.
+type treeItem struct {
 	from string
 	*leaf
 }
@@ -71,23 +71,23 @@ type placed struct {
 // partition is what the index knows about a partition. The leaves of round since and of later rounds have all its keys, as long
 // as it has this origin.
 type partition struct {
-	since  uint64 // 0: no leaf has its keys
-	origin Origin
-	listed bool // since the last round began
-	named  bool // scratch of Find
+	firstIndexedRound uint64 // 0: no leaf has its keys
+	dataVersion       DataVersion
+	recentlyListed    bool // since the last round began
+	matched           bool // scratch of Find
 }
 
 // New returns an index that knows nothing.
 func New(config Config) *Index {
 	const degree = 16
-	return &Index{config: config, leaves: btree.NewG(degree, func(a, b placed) bool { return a.from < b.from })}
+	return &Index{config: config, leaves: btree.NewG(degree, func(a, b treeItem) bool { return a.from < b.from })}
 }
 
 // Bytes returns about how much memory the index takes.
 func (x *Index) Bytes() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.wokenAt = x.bytes
+	x.bytesAtLastWake = x.bytes
 	return x.bytes
 }
 
@@ -95,13 +95,13 @@ func (x *Index) Bytes() int {
 func (x *Index) Add(id ring.PartitionID, key string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if int(id) >= len(x.partitions) || x.partitions[id].since == 0 {
+	if int(id) >= len(x.partitions) || x.partitions[id].firstIndexedRound == 0 {
 		return
 	}
-	x.noteArrival(id, key)
+	x.recordConcurrentPut(id, key)
 	x.add(id, key)
-	if x.bytes > x.wokenAt+wakeBytes {
-		x.wokenAt = x.bytes
+	if x.bytes > x.bytesAtLastWake+wakeBytes {
+		x.bytesAtLastWake = x.bytes
 		x.config.Wake()
 	}
 }
@@ -114,9 +114,9 @@ func (x *Index) add(id ring.PartitionID, key string) {
 	before := l.bytes()
 	l.add(&x.reader, id, key)
 	x.bytes += l.bytes() - before
-	if l.added >= repackAfter {
+	if l.addedSincePack >= repackThreshold {
 		x.remove(l)
-		if l.idle < maxIdle {
+		if l.idleRepacks < maxIdleRepacks {
 			x.insert(l.repack(&x.reader))
 		}
 	}
@@ -125,44 +125,44 @@ func (x *Index) add(id ring.PartitionID, key string) {
 
 // leafOf returns the leaf whose range has key; nil: none.
 func (x *Index) leafOf(key string) *leaf {
-	if l := x.lastLeaf(key); l != nil && l.endsAfter(key) {
+	if l := x.leafAtOrBefore(key); l != nil && l.endsAfter(key) {
 		return l
 	}
 	return nil
 }
 
-// lastLeaf returns the last leaf that begins at or before key; nil: none.
-func (x *Index) lastLeaf(key string) (l *leaf) {
-	x.leaves.DescendLessOrEqual(placed{from: key}, func(p placed) bool { l = p.leaf; return false })
+// leafAtOrBefore returns the last leaf that begins at or before key; nil: none.
+func (x *Index) leafAtOrBefore(key string) (l *leaf) {
+	x.leaves.DescendLessOrEqual(treeItem{from: key}, func(p treeItem) bool { l = p.leaf; return false })
 	return l
 }
 
-// each calls visit for the leaves that overlap r, in order, until it returns false. visit must not change the tree.
-func (x *Index) each(r Range, reverse bool, visit func(*leaf) bool) {
+// forEachLeaf calls visit for the leaves that overlap r, in order, until it returns false. visit must not change the tree.
+func (x *Index) forEachLeaf(r Range, reverse bool, visit func(*leaf) bool) {
 	if !reverse {
 		if l := x.leafOf(r.From); l != nil {
 			r.From = l.From
 		}
-		x.leaves.AscendGreaterOrEqual(placed{from: r.From}, func(p placed) bool { return r.endsAfter(p.from) && visit(p.leaf) })
+		x.leaves.AscendGreaterOrEqual(treeItem{from: r.From}, func(p treeItem) bool { return r.endsAfter(p.from) && visit(p.leaf) })
 		return
 	}
-	back := func(p placed) bool { return !r.endsAfter(p.from) || p.endsAfter(r.From) && visit(p.leaf) }
+	back := func(p treeItem) bool { return !r.endsAfter(p.from) || p.endsAfter(r.From) && visit(p.leaf) }
 	if r.To == "" {
 		x.leaves.Descend(back)
 	} else {
-		x.leaves.DescendLessOrEqual(placed{from: r.To}, back)
+		x.leaves.DescendLessOrEqual(treeItem{from: r.To}, back)
 	}
 }
 
 func (x *Index) insert(leaves []*leaf) {
 	for _, l := range leaves {
-		x.leaves.ReplaceOrInsert(placed{l.From, l})
+		x.leaves.ReplaceOrInsert(treeItem{l.From, l})
 		x.bytes += l.bytes()
 	}
 }
 
 func (x *Index) remove(l *leaf) {
-	x.leaves.Delete(placed{from: l.From})
+	x.leaves.Delete(treeItem{from: l.From})
 	x.bytes -= l.bytes()
 }
 
@@ -170,16 +170,16 @@ func (x *Index) remove(l *leaf) {
 func (x *Index) evict() {
 	for x.bytes > x.config.MaxBytes && x.leaves.Len() > 0 {
 		var victim *leaf
-		x.each(Range{From: x.hand}, false, func(l *leaf) bool {
-			if !l.used {
+		x.forEachLeaf(Range{From: x.evictionCursor}, false, func(l *leaf) bool {
+			if !l.referenced {
 				victim = l
 			}
-			l.used = false
+			l.referenced = false
 			return victim == nil
 		})
-		x.hand = ""
+		x.evictionCursor = ""
 		if victim != nil {
-			x.hand = victim.To
+			x.evictionCursor = victim.To
 			x.remove(victim)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 type world struct {
 	*Index
 	keys       []entry
-	origins    []Origin
+	origins    []DataVersion
 	partitions []ring.PartitionID
 	during     func() // runs after a round has taken its keys; nil: nothing
 	seekBytes  int
@@ -27,11 +27,11 @@ type world struct {
 }
 
 func newWorld(partitions, maxBytes int) *world {
-	w := &world{origins: make([]Origin, partitions)}
+	w := &world{origins: make([]DataVersion, partitions)}
 	for id := range ring.PartitionID(partitions) {
 		w.partitions = append(w.partitions, id)
 	}
-	w.Index = New(Config{MaxBytes: maxBytes, Origin: func(id ring.PartitionID) Origin { return w.origins[id] }, Wake: func() {}})
+	w.Index = New(Config{MaxBytes: maxBytes, DataVersion: func(id ring.PartitionID) DataVersion { return w.origins[id] }, Wake: func() {}})
 	return w
 }
 
@@ -113,14 +113,14 @@ func (w *world) list(t *testing.T, l Listing, keys int) (seeks int) {
 	if l.Reverse {
 		require.True(t, part.To == l.To && part.From >= l.From, "%q is no end of %q", part.Range, l.Range)
 	} else {
-		require.True(t, part.From == l.From && l.reaches(part.To), "%q is no start of %q", part.Range, l.Range)
+		require.True(t, part.From == l.From && l.extendsTo(part.To), "%q is no start of %q", part.Range, l.Range)
 	}
 	require.True(t, part.endsAfter(part.From), "%q is empty", part.Range)
 	found := w.within(part)
 	if want := w.within(Listing{l.Partitions, part.Range, l.Reverse}); len(found) != len(want) {
 		require.Equal(t, want, found, "keys of %q are missing", part.Range)
 	}
-	w.NoteWastedSeeks(Listing{l.Partitions, part.Range, l.Reverse}, len(part.Partitions), min(len(found), keys))
+	w.RecordWastedSeeks(Listing{l.Partitions, part.Range, l.Reverse}, len(part.Partitions), min(len(found), keys))
 	require.NoError(t, w.Fill(w.source, w))
 	return len(part.Partitions)
 }
@@ -277,7 +277,7 @@ func TestNewKeysStayCheap(t *testing.T) {
 			w.put(key)
 		}
 		if seeks := w.list(t, w.prefix(prefix), 1000); user > 2 {
-			require.LessOrEqual(t, seeks, 4+freeSeeks, "user %d", user)
+			require.LessOrEqual(t, seeks, 4+toleratedSeeks, "user %d", user)
 		}
 	}
 	require.EqualValues(t, 1, w.round)
@@ -292,7 +292,7 @@ func TestTheIndexForgetsWhatIsOnlyWritten(t *testing.T) {
 		w.put(fmt.Sprintf("user/%07d", i))
 	}
 	require.Less(t, w.Bytes(), 8<<10)
-	require.Less(t, w.list(t, w.prefix("settings/"), 1000), freeSeeks)
+	require.Less(t, w.list(t, w.prefix("settings/"), 1000), toleratedSeeks)
 }
 
 func TestTheIndexRecovers(t *testing.T) {
@@ -327,14 +327,14 @@ func TestAFailedRoundTeachesNothing(t *testing.T) {
 	l := w.prefix("k")
 	learn := func(source Source) error {
 		w.Find(l, 10)
-		w.NoteWastedSeeks(l, 10*len(l.Partitions), 0)
+		w.RecordWastedSeeks(l, 10*len(l.Partitions), 0)
 		return w.Fill(source, w)
 	}
 	require.ErrorIs(t, learn(func(Listing, int, func(ring.PartitionID, string) bool) error { return errRead }), errRead)
 	require.Equal(t, l, w.Find(l, 10))
 
 	w.during = func() {
-		for i := range arrivalBytes / 4000 {
+		for i := range maxConcurrentPutBytes / 4000 {
 			w.put(fmt.Sprintf("%04000d", i))
 		}
 	}
@@ -352,13 +352,13 @@ func BenchmarkAdd(b *testing.B) {
 	var key []byte
 	for range 3 {
 		w.Find(w.prefix("user/"), 1)
-		w.NoteWastedSeeks(w.prefix("user/"), 341, 0)
+		w.RecordWastedSeeks(w.prefix("user/"), 341, 0)
 	}
 	require.NoError(b, w.Fill(w.source, w))
 	for b.Loop() {
 		n := r.IntN(500_000)
 		key = fmt.Appendf(key[:0], "user/%07d/field%d", n/4, n%4)
-		w.Add(ring.PartitionOf(key, 341), borrow(key))
-		w.leafOf(borrow(key)).idle = 0
+		w.Add(ring.PartitionOf(key, 341), unsafeString(key))
+		w.leafOf(unsafeString(key)).idleRepacks = 0
 	}
 }

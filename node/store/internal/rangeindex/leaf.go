@@ -13,11 +13,11 @@ import (
 const (
 	// leafEntries is the usual size of a leaf. Each search reads a whole leaf. A leaf of twice this size is split.
 	leafEntries = 80
-	// An entry keeps the shortest prefix of its key that at most groupKeys entries share. So its size hardly depends on the length of
+	// An entry keeps the shortest prefix of its key that at most maxKeysPerPrefix entries share. So its size hardly depends on the length of
 	// the keys, and a listing makes a few needless seeks at most.
-	groupKeys = 4
-	// leafBytes is the memory of a leaf and of its place in the tree, without keys and entries.
-	leafBytes = 144
+	maxKeysPerPrefix = 4
+	// leafOverheadBytes is the memory of a leaf and of its place in the tree, without keys and entries.
+	leafOverheadBytes = 144
 )
 
 // entry says that a partition may have keys with a prefix.
@@ -26,8 +26,8 @@ type entry struct {
 	partition ring.PartitionID
 }
 
-// overlaps reports whether keys with a prefix can be in r.
-func (r Range) overlaps(prefix string) bool {
+// overlapsPrefix reports whether keys with a prefix can be in r.
+func (r Range) overlapsPrefix(prefix string) bool {
 	return r.endsAfter(prefix) && (prefix >= r.From || strings.HasPrefix(r.From, prefix))
 }
 
@@ -40,25 +40,25 @@ func compareEntries(a, b entry) int {
 
 // entries is a list whose prefixes share memory.
 type entries struct {
-	list []entry
-	text []byte
+	list  []entry
+	arena []byte
 }
 
 // add copies prefix.
 func (e *entries) add(prefix string, id ring.PartitionID) {
-	if len(prefix) > cap(e.text)-len(e.text) {
-		e.text = make([]byte, 0, max(len(prefix), 4<<10))
+	if len(prefix) > cap(e.arena)-len(e.arena) {
+		e.arena = make([]byte, 0, max(len(prefix), 4<<10))
 	}
-	from := len(e.text)
-	e.text = append(e.text, prefix...)
-	e.list = append(e.list, entry{borrow(e.text[from:]), id})
+	from := len(e.arena)
+	e.arena = append(e.arena, prefix...)
+	e.list = append(e.list, entry{unsafeString(e.arena[from:]), id})
 }
 
 // reset empties the list. Its earlier prefixes become invalid.
-func (e *entries) reset() { e.list, e.text = e.list[:0], e.text[:0] }
+func (e *entries) reset() { e.list, e.arena = e.list[:0], e.arena[:0] }
 
-// borrow returns a string that is valid while b stays the same.
-func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// unsafeString returns a string that is valid while b stays the same.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // leaf has an entry for each key in its range, in any order. An entry says nothing about keys outside the range.
 //
@@ -69,19 +69,19 @@ func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b))
 //	          the bytes to append
 type leaf struct {
 	Range
-	data  []byte
-	round uint64 // in which the range was read
-	added uint8  // entries since it was packed
-	idle  uint8  // times that it was packed since the last listing
-	used  bool   // by a listing, since the eviction has passed it
+	data           []byte
+	round          uint64 // in which the range was read
+	addedSincePack uint8  // entries since it was packed
+	idleRepacks    uint8  // times that it was packed since the last listing
+	referenced     bool   // by a listing, since the eviction has passed it
 }
 
 const longForm = 0xFF
 
-func (l *leaf) bytes() int { return leafBytes + len(l.From) + cap(l.data) }
+func (l *leaf) bytes() int { return leafOverheadBytes + len(l.From) + cap(l.data) }
 
 func appendEntry(data []byte, previous string, e entry) []byte {
-	shared := sharedBytes(previous, e.prefix)
+	shared := sharedPrefixLen(previous, e.prefix)
 	if drop, add := len(previous)-shared, len(e.prefix)-shared; drop < 15 && add < 16 {
 		data = append(data, byte(drop<<4|add))
 	} else {
@@ -90,7 +90,7 @@ func appendEntry(data []byte, previous string, e entry) []byte {
 	return append(binary.LittleEndian.AppendUint16(data, uint16(e.partition)), e.prefix[shared:]...)
 }
 
-func sharedBytes(a, b string) int {
+func sharedPrefixLen(a, b string) int {
 	n := min(len(a), len(b))
 	for i := range n {
 		if a[i] != b[i] {
@@ -100,17 +100,17 @@ func sharedBytes(a, b string) int {
 	return n
 }
 
-// reader decodes the entries of a leaf.
-type reader struct {
+// leafReader decodes the entries of a leaf.
+type leafReader struct {
 	data      []byte
 	prefix    []byte
 	partition ring.PartitionID
 }
 
-func (r *reader) open(l *leaf) { r.data, r.prefix = l.data, append(r.prefix[:0], l.From...) }
+func (r *leafReader) open(l *leaf) { r.data, r.prefix = l.data, append(r.prefix[:0], l.From...) }
 
 // next moves to the next entry. It returns false at the end.
-func (r *reader) next() bool {
+func (r *leafReader) next() bool {
 	data := r.data
 	if len(data) == 0 {
 		return false
@@ -130,28 +130,28 @@ func (r *reader) next() bool {
 }
 
 // add appends an entry for a key, unless one covers it.
-func (l *leaf) add(r *reader, id ring.PartitionID, key string) {
+func (l *leaf) add(r *leafReader, id ring.PartitionID, key string) {
 	for r.open(l); r.next(); {
-		if r.partition == id && strings.HasPrefix(key, borrow(r.prefix)) {
+		if r.partition == id && strings.HasPrefix(key, unsafeString(r.prefix)) {
 			return
 		}
 	}
-	l.data = appendEntry(l.data, borrow(r.prefix), entry{key, id})
-	l.added++
+	l.data = appendEntry(l.data, unsafeString(r.prefix), entry{key, id})
+	l.addedSincePack++
 }
 
 // repack returns the leaves that replace l.
-func (l *leaf) repack(r *reader) []*leaf {
-	all := entries{list: make([]entry, 0, 2*leafEntries+repackAfter)}
+func (l *leaf) repack(r *leafReader) []*leaf {
+	all := entries{list: make([]entry, 0, 2*leafEntries+repackThreshold)}
 	for r.open(l); r.next(); {
-		all.add(borrow(r.prefix), r.partition)
+		all.add(unsafeString(r.prefix), r.partition)
 	}
-	return pack(leaf{Range: l.Range, round: l.round, idle: l.idle + 1, used: l.used}, all.list)
+	return packLeaves(leaf{Range: l.Range, round: l.round, idleRepacks: l.idleRepacks + 1, referenced: l.referenced}, all.list)
 }
 
-// pack returns leaves like whole that divide its range among them, and have the entries. It changes list.
-func pack(whole leaf, list []entry) (leaves []*leaf) {
-	list = shorten(list)
+// packLeaves returns leaves like whole that divide its range among them, and have the entries. It changes list.
+func packLeaves(whole leaf, list []entry) (leaves []*leaf) {
+	list = shortenPrefixes(list)
 	var carried []entry // of earlier leaves, whose keys may be in this one too
 	for {
 		l, n := whole, splitAt(whole.Range, list)
@@ -165,21 +165,21 @@ func pack(whole leaf, list []entry) (leaves []*leaf) {
 			return leaves
 		}
 		whole.From, list = l.To, list[n:]
-		carried = slices.DeleteFunc(own, func(e entry) bool { return !whole.overlaps(e.prefix) })
+		carried = slices.DeleteFunc(own, func(e entry) bool { return !whole.overlapsPrefix(e.prefix) })
 	}
 }
 
-// shorten cuts the prefixes (groupKeys). It returns the entries in order, and none twice. A shorter prefix covers more keys, so no
+// shortenPrefixes cuts the prefixes (maxKeysPerPrefix). It returns the entries in order, and none twice. A shorter prefix covers more keys, so no
 // cut loses one.
-func shorten(list []entry) []entry {
+func shortenPrefixes(list []entry) []entry {
 	slices.SortFunc(list, compareEntries)
-	shared := make([]int, len(list)) // with the entry groupKeys later
-	for i := range len(list) - groupKeys {
-		shared[i] = sharedBytes(list[i].prefix, list[i+groupKeys].prefix)
+	shared := make([]int, len(list)) // with the entry maxKeysPerPrefix later
+	for i := range len(list) - maxKeysPerPrefix {
+		shared[i] = sharedPrefixLen(list[i].prefix, list[i+maxKeysPerPrefix].prefix)
 	}
 	for i := range list {
 		e := &list[i]
-		e.prefix = e.prefix[:min(len(e.prefix), slices.Max(shared[max(i-groupKeys, 0):i+1])+1)]
+		e.prefix = e.prefix[:min(len(e.prefix), slices.Max(shared[max(i-maxKeysPerPrefix, 0):i+1])+1)]
 	}
 	slices.SortFunc(list, compareEntries)
 	return slices.Compact(list)

@@ -18,35 +18,35 @@ import (
 //   - For a moment, the old records are gone and the new ones are not visible. So reads outside of snapshots begin here.
 //   - Open snapshots lose the range. So the reader of a snapshot must compare Count before and after its reads.
 type Excisions struct {
-	reads sync.RWMutex // held exclusively during an excision; no other lock is taken while it is held
-	count atomic.Uint64
+	readMu sync.RWMutex // held exclusively during an excision; no other lock is taken while it is held
+	count  atomic.Uint64
 }
 
 // Count returns the number of excisions so far.
 func (x *Excisions) Count() uint64 { return x.count.Load() }
 
 func (x *Excisions) Get(db *pebble.DB, key []byte) ([]byte, io.Closer, error) {
-	x.reads.RLock()
-	defer x.reads.RUnlock()
+	x.readMu.RLock()
+	defer x.readMu.RUnlock()
 	return db.Get(key)
 }
 
 // NewIter returns an iterator, which later excisions do not affect.
 func (x *Excisions) NewIter(db *pebble.DB, o *pebble.IterOptions) (*pebble.Iterator, error) {
-	x.reads.RLock()
-	defer x.reads.RUnlock()
+	x.readMu.RLock()
+	defer x.readMu.RUnlock()
 	return db.NewIter(o)
 }
 
 // replace replaces all records of s by those in tables. It is durable on return.
 func (x *Excisions) replace(db *pebble.DB, s keyspan.Span, tables []string) (err error) {
-	x.reads.Lock()
-	defer x.reads.Unlock()
+	x.readMu.Lock()
+	defer x.readMu.Unlock()
 	x.count.Add(1)
 	if keys := (pebble.KeyRange{Start: s.From, End: s.To}); len(tables) == 0 {
 		err = db.Excise(context.Background(), keys)
 	} else {
 		_, err = db.IngestAndExcise(context.Background(), tables, nil, nil, keys)
 	}
-	return diskio.DataError(err)
+	return diskio.WrapPebbleError(err)
 }

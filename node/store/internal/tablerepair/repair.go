@@ -25,8 +25,8 @@ import (
 
 // Rebuild is the store's part in the repair of one range. The repair calls the methods in this order.
 type Rebuild interface {
-	// Replicated returns the parts of the range whose records other replicas have, in the order of their keys.
-	Replicated() []keyspan.Span
+	// ReplicatedSpans returns the parts of the range whose records other replicas have, in the order of their keys.
+	ReplicatedSpans() []keyspan.Span
 	// Fetch returns the first page of a gap from another replica. The gap lies within one of those parts.
 	Fetch(ctx context.Context, gap keyspan.Span) (Patch, error)
 	// Freeze stops all writes to Pebble, brings Pebble and the patches to the applied position, and runs replace.
@@ -57,7 +57,7 @@ func (t Tables) Repair(ctx context.Context, numbers []uint64, begin func(keyspan
 	var failure error
 	for _, s := range keyspan.Merge(spans) {
 		b := begin(s)
-		failure = cmp.Or(failure, b.End(t.replace(ctx, s, b)))
+		failure = cmp.Or(failure, b.End(t.replaceSpan(ctx, s, b)))
 	}
 	left, _, err := t.findDamage(ctx, bad, forget)
 	if err != nil {
@@ -73,7 +73,7 @@ func (t Tables) Repair(ctx context.Context, numbers []uint64, begin func(keyspan
 // findDamage returns the tables that have ranges to replace, and these ranges. It passes the other tables to forget.
 func (t Tables) findDamage(ctx context.Context, numbers []uint64, forget func(uint64)) (bad []uint64, all []keyspan.Span, err error) {
 	for _, number := range numbers {
-		spans, err := t.damageOf(ctx, number)
+		spans, err := t.spansToReplace(ctx, number)
 		switch {
 		case err != nil:
 			return nil, nil, err
@@ -86,39 +86,39 @@ func (t Tables) findDamage(ctx context.Context, numbers []uint64, forget func(ui
 	return bad, all, nil
 }
 
-// damageOf returns the ranges to replace in one table.
-func (t Tables) damageOf(ctx context.Context, number uint64) ([]keyspan.Span, error) {
+// spansToReplace returns the ranges to replace in one table.
+func (t Tables) spansToReplace(ctx context.Context, number uint64) ([]keyspan.Span, error) {
 	levels, err := t.DB.SSTables()
 	if err != nil {
-		return nil, diskio.DataError(err)
+		return nil, diskio.WrapPebbleError(err)
 	}
 	table := t.Table(number, func(int) error { return ctx.Err() })
-	parts, excised := table.parts(levels)
+	parts, excised := table.liveSpans(levels)
 	if len(parts) > 0 {
 		err = table.Verify()
 	}
-	if !diskio.Unreadable(err) {
+	if !diskio.IsUnreadable(err) {
 		return nil, err
 	}
-	spans, err := table.badSpans(parts, excised)
+	spans, err := table.damagedSpans(parts, excised)
 	if err != nil {
 		return nil, err
 	}
 	// A compaction may have deleted the file meanwhile, which is no damage.
 	if levels, err = t.DB.SSTables(); err != nil {
-		return nil, diskio.DataError(err)
+		return nil, diskio.WrapPebbleError(err)
 	}
-	if inUse, _ := table.parts(levels); len(inUse) == 0 {
+	if inUse, _ := table.liveSpans(levels); len(inUse) == 0 {
 		return nil, nil
 	}
 	return spans, nil
 }
 
-// replace does all steps for one range.
-func (t Tables) replace(ctx context.Context, s keyspan.Span, b Rebuild) error {
+// replaceSpan does all steps for one range.
+func (t Tables) replaceSpan(ctx context.Context, s keyspan.Span, b Rebuild) error {
 	var patches []Patch
-	for _, part := range b.Replicated() {
-		gap, err := t.gapIn(part)
+	for _, part := range b.ReplicatedSpans() {
+		gap, err := t.unreadableSpanIn(part)
 		if err != nil {
 			return err
 		}
@@ -131,7 +131,7 @@ func (t Tables) replace(ctx context.Context, s keyspan.Span, b Rebuild) error {
 		}
 	}
 	return b.Freeze(patches, func() error {
-		paths, err := b.Write(func(s keyspan.Span, f func(key, record []byte) error) error { return t.visit(patches, s, f) })
+		paths, err := b.Write(func(s keyspan.Span, f func(key, record []byte) error) error { return t.visitPatched(patches, s, f) })
 		if err != nil {
 			return err
 		}
@@ -139,12 +139,12 @@ func (t Tables) replace(ctx context.Context, s keyspan.Span, b Rebuild) error {
 	})
 }
 
-// gapIn returns the part of s between the first and the last record that Pebble cannot read; empty: it can read all.
-func (t Tables) gapIn(s keyspan.Span) (gap keyspan.Span, err error) {
-	return findGap(s, func(forward bool, visit func(key []byte)) error {
+// unreadableSpanIn returns the part of s between the first and the last record that Pebble cannot read; empty: it can read all.
+func (t Tables) unreadableSpanIn(s keyspan.Span) (gap keyspan.Span, err error) {
+	return findUnreadableSpan(s, func(forward bool, visit func(key []byte)) error {
 		iter, err := t.DB.NewIter(&pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
 		if err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
 		first, next := iter.First, iter.Next
 		if !forward {
@@ -153,14 +153,14 @@ func (t Tables) gapIn(s keyspan.Span) (gap keyspan.Span, err error) {
 		for valid := first(); valid; valid = next() {
 			visit(iter.Key())
 		}
-		return diskio.DataError(cmp.Or(iter.Error(), iter.Close()))
+		return diskio.WrapPebbleError(cmp.Or(iter.Error(), iter.Close()))
 	})
 }
 
-// visit calls f for the records of s in order. It takes them from the patches, and from Pebble where there is none.
-func (t Tables) visit(patches []Patch, s keyspan.Span, f func(key, record []byte) error) error {
+// visitPatched calls f for the records of s in order. It takes them from the patches, and from Pebble where there is none.
+func (t Tables) visitPatched(patches []Patch, s keyspan.Span, f func(key, record []byte) error) error {
 	for _, p := range patches {
-		covered := s.Within(p.Span)
+		covered := s.Intersect(p.Span)
 		if covered.Empty() {
 			continue
 		}
@@ -185,17 +185,17 @@ func (t Tables) visitLocal(s keyspan.Span, f func(key, record []byte) error) (er
 	}
 	iter, err := t.DB.NewIter(&pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
 	if err != nil {
-		return diskio.DataError(err)
+		return diskio.WrapPebbleError(err)
 	}
-	defer func() { err = cmp.Or(err, diskio.DataError(iter.Close())) }()
+	defer func() { err = cmp.Or(err, diskio.WrapPebbleError(iter.Close())) }()
 	for valid := iter.First(); valid; valid = iter.Next() {
 		record, err := iter.ValueAndErr()
 		if err == nil {
 			err = f(iter.Key(), record)
 		}
 		if err != nil {
-			return diskio.DataError(err)
+			return diskio.WrapPebbleError(err)
 		}
 	}
-	return diskio.DataError(iter.Error())
+	return diskio.WrapPebbleError(iter.Error())
 }

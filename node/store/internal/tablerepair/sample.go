@@ -14,16 +14,16 @@ import (
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 )
 
-// Sampled is a record of a table, which may be a tombstone or an old version.
-type Sampled struct {
+// SampledRecord is a record of a table, which may be a tombstone or an old version.
+type SampledRecord struct {
 	Key   []byte
 	Bytes int // of the key and the value, before compression
 }
 
 // Sample returns count random records, each with a chance in proportion to its space in the file. It reads the index,
 // and a block or two for each record. A table that only deletes ranges has no records.
-func (t Table) Sample(count int) (sample []Sampled, err error) {
-	err = t.read(func(reader *sstable.Reader) error {
+func (t Table) Sample(count int) (sample []SampledRecord, err error) {
+	err = t.withReader(func(reader *sstable.Reader) error {
 		blocks, err := pickBlocks(reader, count)
 		if err != nil {
 			return err
@@ -33,13 +33,13 @@ func (t Table) Sample(count int) (sample []Sampled, err error) {
 			return err
 		}
 		for i := 0; i < len(blocks) && iter.Error() == nil; i++ {
-			var picked Sampled
+			var picked SampledRecord
 			total := 0
 			for kv := iter.SeekGE(blocks[i].From, 0); kv != nil && blocks[i].Has(kv.K.UserKey); kv = iter.Next() {
 				size := len(kv.K.UserKey) + kv.V.Len()
 				total += size
 				if rand.IntN(total) < size {
-					picked = Sampled{append(picked.Key[:0], kv.K.UserKey...), size}
+					picked = SampledRecord{append(picked.Key[:0], kv.K.UserKey...), size}
 				}
 			}
 			if total > 0 {

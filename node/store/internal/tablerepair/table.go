@@ -90,17 +90,17 @@ func (t Table) Path() string {
 	return t.tables.FS.PathJoin(t.tables.Dir, fmt.Sprintf("%06d%s", t.number, Suffix))
 }
 
-// UsesDamage reports whether Pebble, which has these levels, still uses a damaged part of the file. The file must have failed Verify.
-func (t Table) UsesDamage(levels [][]pebble.SSTableInfo) (_ bool, err error) {
-	parts, excised := t.parts(levels)
+// HasLiveDamage reports whether Pebble, which has these levels, still uses a damaged part of the file. The file must have failed Verify.
+func (t Table) HasLiveDamage(levels [][]pebble.SSTableInfo) (_ bool, err error) {
+	parts, excised := t.liveSpans(levels)
 	if excised { // the damaged blocks may be those that a repair has cut out
-		parts, err = t.badSpans(parts, excised)
+		parts, err = t.damagedSpans(parts, excised)
 	}
 	return len(parts) > 0, err
 }
 
-// parts returns the key ranges for which Pebble uses the file. excised means that a repair has cut other ranges out.
-func (t Table) parts(levels [][]pebble.SSTableInfo) (parts []keyspan.Span, excised bool) {
+// liveSpans returns the key ranges for which Pebble uses the file. excised means that a repair has cut other ranges out.
+func (t Table) liveSpans(levels [][]pebble.SSTableInfo) (parts []keyspan.Span, excised bool) {
 	for _, tables := range levels {
 		for i := range tables {
 			if info := &tables[i]; uint64(info.BackingSSTNum) == t.number {
@@ -115,8 +115,8 @@ func (t Table) parts(levels [][]pebble.SSTableInfo) (parts []keyspan.Span, excis
 	return parts, excised
 }
 
-// read opens the file for use.
-func (t Table) read(use func(*sstable.Reader) error) error {
+// withReader opens the file for use.
+func (t Table) withReader(use func(*sstable.Reader) error) error {
 	file, err := t.tables.FS.Open(t.Path())
 	if err != nil {
 		return err
@@ -133,19 +133,19 @@ func (t Table) read(use func(*sstable.Reader) error) error {
 }
 
 // Verify verifies all checksums of the file.
-func (t Table) Verify() error { return t.read((*sstable.Reader).ValidateBlockChecksums) }
+func (t Table) Verify() error { return t.withReader((*sstable.Reader).ValidateBlockChecksums) }
 
-// badSpans returns the key ranges that Pebble must stop using the file for. The file must have failed Verify.
+// damagedSpans returns the key ranges that Pebble must stop using the file for. The file must have failed Verify.
 //
 // If only blocks of records are damaged, a range reaches from the last readable key before them to the first one after
 // them.
-func (t Table) badSpans(parts []keyspan.Span, excised bool) (bad []keyspan.Span, err error) {
-	err = t.read(func(reader *sstable.Reader) error {
+func (t Table) damagedSpans(parts []keyspan.Span, excised bool) (bad []keyspan.Span, err error) {
+	err = t.withReader(func(reader *sstable.Reader) error {
 		if err := readCommonBlocks(reader); err != nil {
 			return err
 		}
 		for _, part := range parts {
-			s, err := badRecords(reader, part)
+			s, err := damagedSpanIn(reader, part)
 			if err != nil {
 				return err
 			}
@@ -155,7 +155,7 @@ func (t Table) badSpans(parts []keyspan.Span, excised bool) (bad []keyspan.Span,
 		}
 		return nil
 	})
-	if diskio.Unreadable(err) || err == nil && len(bad) == 0 && !excised {
+	if diskio.IsUnreadable(err) || err == nil && len(bad) == 0 && !excised {
 		return parts, nil
 	}
 	return bad, err
@@ -186,9 +186,9 @@ func readCommonBlocks(reader *sstable.Reader) error {
 	return cmp.Or(iter.Error(), iter.Close())
 }
 
-// badRecords returns the range of badSpans in one part of a table; empty: all its records can be read.
-func badRecords(reader *sstable.Reader, part keyspan.Span) (keyspan.Span, error) {
-	return findGap(part, func(forward bool, visit func(key []byte)) error {
+// damagedSpanIn returns the range of damagedSpans in one part of a table; empty: all its records can be read.
+func damagedSpanIn(reader *sstable.Reader, part keyspan.Span) (keyspan.Span, error) {
+	return findUnreadableSpan(part, func(forward bool, visit func(key []byte)) error {
 		iter, err := reader.NewIter(sstable.NoTransforms, part.From, part.To, sstable.AssertNoBlobHandles)
 		if err != nil {
 			return err
@@ -206,15 +206,15 @@ func badRecords(reader *sstable.Reader, part keyspan.Span) (keyspan.Span, error)
 	})
 }
 
-// findGap walks through s from both ends, as far as it is readable. The gap includes the last key of each walk, because an
+// findUnreadableSpan walks through s from both ends, as far as it is readable. The gap includes the last key of each walk, because an
 // iterator that ends behind that key may read the damaged block. The gap is empty if all of s is readable.
-func findGap(s keyspan.Span, walk func(forward bool, visit func(key []byte)) error) (gap keyspan.Span, err error) {
+func findUnreadableSpan(s keyspan.Span, walk func(forward bool, visit func(key []byte)) error) (gap keyspan.Span, err error) {
 	gap = keyspan.Span{From: bytes.Clone(s.From), To: bytes.Clone(s.To)}
-	if err := walk(true, func(key []byte) { gap.From = append(gap.From[:0], key...) }); !diskio.Unreadable(err) {
+	if err := walk(true, func(key []byte) { gap.From = append(gap.From[:0], key...) }); !diskio.IsUnreadable(err) {
 		return keyspan.Span{}, err
 	}
 	err = walk(false, func(key []byte) { gap.To = append(append(gap.To[:0], key...), 0) })
-	if err != nil && !diskio.Unreadable(err) {
+	if err != nil && !diskio.IsUnreadable(err) {
 		return keyspan.Span{}, err
 	}
 	if err == nil || gap.Empty() { // the damaged block lies at the end of s, where only a forward walk reads it

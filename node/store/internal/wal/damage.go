@@ -2,48 +2,48 @@ package wal
 
 import "github.com/kringdb/kring/node/store/internal/diskio"
 
-// NoteDamage marks a segment and all before it as damaged. The log leaves them, and no retention keeps them.
-func (l *Log) NoteDamage(number uint64) {
+// MarkDamaged marks a segment and all before it as damaged. The log leaves them, and no retention keeps them.
+func (l *Log) MarkDamaged(number uint64) {
 	l.mu.Lock()
-	l.damaged.Store(max(l.damaged.Load(), number))
+	l.lastDamagedSegment.Store(max(l.lastDamagedSegment.Load(), number))
 	l.mu.Unlock()
 	l.config.OnDamage()
 }
 
-// Damaged returns the number of the newest damaged segment that the log still has; 0: none.
-func (l *Log) Damaged() uint64 {
+// LastDamagedSegment returns the number of the newest damaged segment that the log still has; 0: none.
+func (l *Log) LastDamagedSegment() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.segments) == 0 || !l.isDamaged(l.segments[0]) {
 		return 0
 	}
-	return l.damaged.Load()
+	return l.lastDamagedSegment.Load()
 }
 
 // isDamaged reports whether seg or a later segment is damaged.
-func (l *Log) isDamaged(seg *segment) bool { return seg.number <= l.damaged.Load() }
+func (l *Log) isDamaged(seg *segment) bool { return seg.number <= l.lastDamagedSegment.Load() }
 
-// AfterDamage returns the address at which the damaged segments end.
-func (l *Log) AfterDamage() uint64 {
+// DamageEndAddress returns the address at which the damaged segments end.
+func (l *Log) DamageEndAddress() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, seg := range l.segments {
 		if !l.isDamaged(seg) {
-			return seg.first
+			return seg.firstAddress
 		}
 	}
 	return 0
 }
 
-// LeaveDamaged returns when the log writes into a segment after the damaged ones.
-func (l *Log) LeaveDamaged() error {
+// RotatePastDamage returns when the log writes into a segment after the damaged ones.
+func (l *Log) RotatePastDamage() error {
 	l.mu.Lock()
 	if l.isDamaged(l.segments[len(l.segments)-1]) && l.err == nil {
 		empty := l.newFrame() // the log changes its segment only for a frame
-		empty.last = l.appended
-		l.waiting = append(l.waiting, empty)
+		empty.lastPosition = l.appendedPosition
+		l.pendingFrames = append(l.pendingFrames, empty)
 	}
-	end := l.end
+	end := l.endAddress
 	l.mu.Unlock()
 	l.Wake()
 	return l.WaitDurable(end)
@@ -52,7 +52,7 @@ func (l *Log) LeaveDamaged() error {
 // Check verifies the durable frames of all segments, and notes damage. It calls pace with the length of each read, and ends if
 // that returns an error.
 func (l *Log) Check(pace func(bytes int) error) error {
-	for number, length := l.durableAfter(0); number != 0; number, length = l.durableAfter(number) {
+	for number, length := l.nextDurableSegment(0); number != 0; number, length = l.nextDurableSegment(number) {
 		if err := pace(int(length)); err != nil {
 			return err
 		}
@@ -65,30 +65,30 @@ func (l *Log) Check(pace func(bytes int) error) error {
 
 // CheckSegment is Check for one segment. It does nothing if the log lacks the segment.
 func (l *Log) CheckSegment(number uint64) error {
-	present, length := l.durableAfter(number - 1)
+	present, length := l.nextDurableSegment(number - 1)
 	if present != number {
 		return nil
 	}
 	intact, err := l.verify(number, length)
 	// The log may have dropped the segment meanwhile, and used its file again.
-	if present, _ = l.durableAfter(number - 1); err == nil && !intact && present == number {
-		l.NoteDamage(number)
+	if present, _ = l.nextDurableSegment(number - 1); err == nil && !intact && present == number {
+		l.MarkDamaged(number)
 	}
 	return err
 }
 
-// durableAfter returns the first segment with a higher number, and how many of its bytes are durable. number is 0 if there
+// nextDurableSegment returns the first segment with a higher number, and how many of its bytes are durable. number is 0 if there
 // is none.
-func (l *Log) durableAfter(after uint64) (number uint64, length int64) {
+func (l *Log) nextDurableSegment(after uint64) (number uint64, length int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, seg := range l.segments {
 		switch {
 		case seg.number <= after:
 		case i < len(l.segments)-1:
-			return seg.number, seg.length
+			return seg.number, seg.usedBytes
 		default:
-			return seg.number, seg.offsetOf(max(l.durable, seg.first))
+			return seg.number, seg.offsetOf(max(l.durableAddress, seg.firstAddress))
 		}
 	}
 	return 0, 0
@@ -98,14 +98,14 @@ func (l *Log) durableAfter(after uint64) (number uint64, length int64) {
 func (l *Log) verify(number uint64, length int64) (intact bool, err error) {
 	fs := l.files.fs
 	file, err := diskio.ReadPrefix(fs, fs.PathJoin(l.files.dir, SegmentName(number)), length)
-	if diskio.Unreadable(err) {
+	if diskio.IsUnreadable(err) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
 	for offset := int64(0); offset < length; {
-		_, body, ok := openFrame(file, offset, number, l.salt)
+		_, body, ok := decodeFrame(file, offset, number, l.salt)
 		if !ok {
 			return false, nil
 		}

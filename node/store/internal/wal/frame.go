@@ -41,18 +41,18 @@ const (
 	frameStart frameKind = 1
 	// frameBatch holds records.
 	frameBatch frameKind = 2
-	// frameMark has no body and only says how far the log was synced. It is written when no other frame waits, and the
+	// frameSyncMarker has no body and only says how far the log was synced. It is written when no other frame waits, and the
 	// next frame overwrites it. It is synced only when the log closes.
-	frameMark frameKind = 3
+	frameSyncMarker frameKind = 3
 )
 
 type frameHeader struct {
-	kind    frameKind
-	segment uint64
-	offset  uint32
-	synced  uint32
-	records uint32
-	body    uint32 // length
+	kind         frameKind
+	segment      uint64
+	offset       uint32
+	syncedOffset uint32
+	recordCount  uint32
+	bodyLength   uint32 // length
 }
 
 // frameSalt is the start value of a store's frame checksums. So the log of another store is not taken for this one's.
@@ -69,13 +69,13 @@ func (h *frameHeader) seal(b []byte, salt uint32) {
 	le.PutUint64(b[8:], h.segment)
 	le.PutUint32(b[16:], h.offset)
 	le.PutUint32(b[20:], uint32(len(b)-frameHeaderBytes))
-	le.PutUint32(b[24:], h.synced)
-	le.PutUint32(b[28:], h.records)
+	le.PutUint32(b[24:], h.syncedOffset)
+	le.PutUint32(b[28:], h.recordCount)
 	le.PutUint32(b, crc32.Update(salt, castagnoli, b[4:]))
 }
 
-// openFrame reads the frame at offset in segment number, whose content is file. ok is false if there is no valid frame.
-func openFrame(file []byte, offset int64, number uint64, salt uint32) (h frameHeader, body []byte, ok bool) {
+// decodeFrame reads the frame at offset in segment number, whose content is file. ok is false if there is no valid frame.
+func decodeFrame(file []byte, offset int64, number uint64, salt uint32) (h frameHeader, body []byte, ok bool) {
 	if offset < 0 || offset+frameHeaderBytes > int64(len(file)) {
 		return frameHeader{}, nil, false
 	}
@@ -90,13 +90,13 @@ func openFrame(file []byte, offset int64, number uint64, salt uint32) (h frameHe
 	}
 	h = frameHeader{
 		kind: frameKind(b[5]), segment: number, offset: uint32(offset),
-		synced: le.Uint32(b[24:]), records: le.Uint32(b[28:]), body: uint32(end - frameHeaderBytes),
+		syncedOffset: le.Uint32(b[24:]), recordCount: le.Uint32(b[28:]), bodyLength: uint32(end - frameHeaderBytes),
 	}
 	return h, b[frameHeaderBytes:end], true
 }
 
-// sealStart builds the start frame of segment number.
-func sealStart(number, previous uint64, previousEnd int64, salt uint32) []byte {
+// encodeStartFrame builds the start frame of segment number.
+func encodeStartFrame(number, previous uint64, previousEnd int64, salt uint32) []byte {
 	b := make([]byte, startFrameBytes)
 	binary.LittleEndian.PutUint64(b[frameHeaderBytes:], previous)
 	binary.LittleEndian.PutUint32(b[frameHeaderBytes+8:], uint32(previousEnd))

@@ -33,17 +33,17 @@ const (
 	// frameTargetBytes is the size at which a waiting frame is closed and the next one begun. It limits what one
 	// checksum covers and how much memory a reused buffer takes.
 	frameTargetBytes = 1 << 20
-	// frameFirstBytes is the first size of a buffer. If that is not enough, it grows to frameTargetBytes in one step.
-	frameFirstBytes = 64 << 10
+	// frameInitialBytes is the first size of a buffer. If that is not enough, it grows to frameTargetBytes in one step.
+	frameInitialBytes = 64 << 10
 )
 
 // Category labels the log's writes in statistics.
 const Category = cold.LogCategory
 
-// RecordMoved is a copy of an earlier entry, so that the segment with the original can be dropped. It has no position.
-const RecordMoved entry.RecordKind = 128
+// RecordRelocated is a copy of an earlier entry, so that the segment with the original can be dropped. It has no position.
+const RecordRelocated entry.RecordKind = 128
 
-// Location is where a record's payload is in the log: an address (see segment.first) and a length, in 12 bytes.
+// Location is where a record's payload is in the log: an address (see segment.firstAddress) and a length, in 12 bytes.
 type Location struct{ high, low, bytes uint32 }
 
 func (l Location) Address() uint64 { return uint64(l.high)<<32 | uint64(l.low) }
@@ -61,82 +61,82 @@ type Config struct {
 	Store        ring.StoreID // salts the checksums
 	Pacer        *pacer.Pacer // for the creation of files
 	Disk         *cold.Disk   // for Load, and for the priority of new files
-	KeepPast     bool         // Replay keeps the segments before the first needed one (retain.go)
+	KeepHistory  bool         // Replay keeps the segments before the first needed one (retain.go)
 
 	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records
 	// since New, from 1.
-	OnSynced  func(position uint64, err error)
-	OnFail    func(error)                           // called once, before OnSynced(0, err)
-	OnFile    func()                                // called after a file was created
-	OnDamage  func()                                // called after a segment was found damaged
-	HasValues func(number uint64) bool              // asked for each file that Replay finds: do pointers refer to it?
-	OnValues  func(number uint64, size int64) error // takes over the closed file of a dropped segment that holds values
+	OnSynced       func(position uint64, err error)
+	OnFail         func(error)                           // called once, before OnSynced(0, err)
+	OnFileCreated  func()                                // called after a file was created
+	OnDamage       func()                                // called after a segment was found damaged
+	HasValues      func(number uint64) bool              // asked for each file that Replay finds: do pointers refer to it?
+	AdoptValueFile func(number uint64, size int64) error // takes over the closed file of a dropped segment that holds values
 }
 
 // Log is the log. Call Replay unless the directory is new, then OpenSegment, then Start. After that, all other methods are
 // safe for concurrent use. Only Batch holds the log's lock beyond a call.
 type Log struct {
-	config  Config
-	files   segmentFiles
-	salt    uint32
-	latency latencies
-	damaged atomic.Uint64 // number of the newest segment that was found damaged (damage.go); 0: none
+	config             Config
+	files              segmentFiles
+	salt               uint32
+	syncLatencies      latencies
+	lastDamagedSegment atomic.Uint64 // number of the newest segment that was found damaged (damage.go); 0: none
 
-	wake     chan struct{} // capacity 1: frames wait, or the log has failed or is closing
-	want     chan struct{} // capacity 1: prepare should make a segment ready
-	ready    chan *segment // capacity 1: the segment that prepare has made ready
-	failed   chan struct{} // closed by Fail
-	stop     chan struct{} // closed when the log goroutine has ended, which ends prepare
-	done     sync.WaitGroup
-	failOnce sync.Once
+	wake          chan struct{} // capacity 1: frames wait, or the log has failed or is closing
+	segmentWanted chan struct{} // capacity 1: prepare should make a segment ready
+	segmentReady  chan *segment // capacity 1: the segment that prepare has made ready
+	failed        chan struct{} // closed by Fail
+	stop          chan struct{} // closed when the log goroutine has ended, which ends prepare
+	done          sync.WaitGroup
+	failOnce      sync.Once
 
-	mu         sync.Mutex
-	syncing    sync.Cond // broadcast when durable rises or err is set
-	err        error
-	closing    bool
-	waiting    []*frame  // the last one receives records
-	writing    []*frame  // taken by the log goroutine and not yet known to be durable
-	free       sync.Pool // of *frame
-	end        uint64    // address of the next byte
-	durable    uint64    // everything below this address is durable
-	appended   uint64
-	synced     uint64
-	syncs      uint64
-	unsynced   uint64     // bytes in waiting and writing
-	segments   []*segment // oldest first; the last is being written
-	bytes      int64      // total size of segments
-	recentFrom uint64     // segments with lower numbers are the past (retain.go)
-	spare      []*segment // files to recycle
-	number     uint64     // highest number of a segment or a value file
+	mu                 sync.Mutex
+	durableCond        sync.Cond // broadcast when durable rises or err is set
+	err                error
+	closing            bool
+	pendingFrames      []*frame  // the last one receives records
+	inflightFrames     []*frame  // taken by the log goroutine and not yet known to be durable
+	framePool          sync.Pool // of *frame
+	endAddress         uint64    // address of the next byte
+	durableAddress     uint64    // everything below this address is durable
+	appendedPosition   uint64
+	syncedPosition     uint64
+	syncs              uint64
+	unsyncedBytes      uint64     // bytes in waiting and writing
+	segments           []*segment // oldest first; the last is being written
+	bytes              int64      // total size of segments
+	firstRecentSegment uint64     // segments with lower numbers are the past (retain.go)
+	spareSegments      []*segment // files to recycle
+	lastFileNumber     uint64     // highest number of a segment or a value file
 
 	// Only the log goroutine uses these.
-	offset     int64 // in the last segment: where the next frame goes
-	syncedTo   int64 // in the last segment: how far it is synced
-	askedReady bool
-	traffic    traffic
+	offset           int64 // in the last segment: where the next frame goes
+	syncedOffset     int64 // in the last segment: how far it is synced
+	segmentRequested bool
+	writeStats       writeStats
 }
 
 // frame is a batch of records to be written to disk.
 type frame struct {
-	buf     []byte // space for the header, then records
-	address uint64 // of buf[0]
-	records uint32
-	last    uint64
+	buf          []byte // space for the header, then records
+	address      uint64 // of buf[0]
+	recordCount  uint32
+	lastPosition uint64
 }
 
 // New returns a log that has opened no file yet.
 func New(c Config) *Log {
 	l := &Log{
-		config: c,
-		files:  segmentFiles{fs: c.FS, dir: c.Dir, bytes: c.SegmentBytes, pacer: c.Pacer},
-		salt:   frameSalt(c.Store),
-		wake:   make(chan struct{}, 1),
-		want:   make(chan struct{}, 1),
-		ready:  make(chan *segment, 1),
-		failed: make(chan struct{}),
-		stop:   make(chan struct{}),
+		config:        c,
+		files:         segmentFiles{fs: c.FS, dir: c.Dir, segmentBytes: c.SegmentBytes, pacer: c.Pacer},
+		salt:          frameSalt(c.Store),
+		wake:          make(chan struct{}, 1),
+		segmentWanted: make(chan struct{}, 1),
+		segmentReady:  make(chan *segment, 1),
+		failed:        make(chan struct{}),
+		stop:          make(chan struct{}),
 	}
-	l.syncing.L = &l.mu
+	l.durableCond.L = &l.mu
 	return l
 }
 
@@ -153,7 +153,7 @@ func (b Batch) End() { b.log.mu.Unlock() }
 
 // Position returns the position of the last record. open is false if the log has stopped or is closing.
 func (b Batch) Position() (position uint64, open bool) {
-	return b.log.appended, b.log.err == nil && !b.log.closing
+	return b.log.appendedPosition, b.log.err == nil && !b.log.closing
 }
 
 // Add appends a record and returns the location of its payload.
@@ -161,35 +161,35 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 	l := b.log
 	need := maxRecordHeaderBytes + len(r.Payload)
 	var f *frame
-	if n := len(l.waiting); n > 0 && !knob.Exceeds("wal.frame", len(l.waiting[n-1].buf)+need, frameTargetBytes) {
-		f = l.waiting[n-1]
+	if n := len(l.pendingFrames); n > 0 && !knob.Exceeds("wal.frame", len(l.pendingFrames[n-1].buf)+need, frameTargetBytes) {
+		f = l.pendingFrames[n-1]
 	} else {
 		f = l.newFrame()
-		l.waiting = append(l.waiting, f)
+		l.pendingFrames = append(l.pendingFrames, f)
 	}
 	before := len(f.buf)
-	if before+need+zeroBytes > cap(f.buf) { // with room for the usual padding
-		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before)+zeroBytes)
+	if before+need+pageBytes > cap(f.buf) { // with room for the usual padding
+		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before)+pageBytes)
 	}
 	var payload int
 	f.buf, payload = appendRecord(f.buf, r, generation)
-	f.records++
-	if r.Kind != RecordMoved { // positions count what callers appended
-		l.appended++
+	f.recordCount++
+	if r.Kind != RecordRelocated { // positions count what callers appended
+		l.appendedPosition++
 	}
-	f.last = l.appended
-	l.end += uint64(len(f.buf) - before)
-	l.unsynced += uint64(len(f.buf) - before)
+	f.lastPosition = l.appendedPosition
+	l.endAddress += uint64(len(f.buf) - before)
+	l.unsyncedBytes += uint64(len(f.buf) - before)
 	return newLocation(f.address+uint64(payload), len(r.Payload))
 }
 
 func (l *Log) newFrame() *frame {
-	f, ok := l.free.Get().(*frame)
+	f, ok := l.framePool.Get().(*frame)
 	if !ok {
-		f = &frame{buf: make([]byte, 0, frameFirstBytes)}
+		f = &frame{buf: make([]byte, 0, frameInitialBytes)}
 	}
-	*f = frame{buf: f.buf[:frameHeaderBytes], address: l.end}
-	l.end += frameHeaderBytes
+	*f = frame{buf: f.buf[:frameHeaderBytes], address: l.endAddress}
+	l.endAddress += frameHeaderBytes
 	return f
 }
 
@@ -205,7 +205,7 @@ func (l *Log) Wake() {
 func (l *Log) Start() {
 	l.done.Add(2)
 	go l.run()
-	go l.prepare()
+	go l.prepareLoop()
 }
 
 // run is the log goroutine.
@@ -219,15 +219,15 @@ func (l *Log) run() {
 		var err error
 		select {
 		case <-l.wake:
-			if closing, err = l.writeWaiting(); closing && err == nil {
-				err = l.mark(true)
+			if closing, err = l.writePending(); closing && err == nil {
+				err = l.writeSyncMarker(true)
 			} else if !due {
 				due = true
-				marking.Reset(markAfter)
+				marking.Reset(syncMarkerDelay)
 			}
 		case <-marking.C:
 			due = false
-			err = l.mark(false)
+			err = l.writeSyncMarker(false)
 		}
 		if err != nil {
 			l.Fail(err)
@@ -237,42 +237,42 @@ func (l *Log) run() {
 	}
 }
 
-// writeWaiting writes and syncs until no frame waits.
-func (l *Log) writeWaiting() (closing bool, err error) {
+// writePending writes and syncs until no frame waits.
+func (l *Log) writePending() (closing bool, err error) {
 	for {
 		// Goroutines that are about to append join this batch, which saves them a sync of their own.
 		runtime.Gosched()
-		frames, closing, err := l.take()
+		frames, closing, err := l.takePendingFrames()
 		if err != nil || len(frames) == 0 {
 			return closing, err
 		}
 		if err := l.write(frames); err != nil {
 			return false, err
 		}
-		if position, news := l.finish(frames); news {
+		if position, news := l.markDurable(frames); news {
 			l.config.OnSynced(position, nil)
 		}
 	}
 }
 
-// take moves the waiting frames to writing.
-func (l *Log) take() (frames []*frame, closing bool, err error) {
+// takePendingFrames moves the waiting frames to writing.
+func (l *Log) takePendingFrames() (frames []*frame, closing bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
 		return nil, l.closing, l.err
 	}
-	l.waiting, l.writing = l.writing[:0], l.waiting
-	return l.writing, l.closing, nil
+	l.pendingFrames, l.inflightFrames = l.inflightFrames[:0], l.pendingFrames
+	return l.inflightFrames, l.closing, nil
 }
 
 // write writes frames to the log and syncs it.
 func (l *Log) write(frames []*frame) error {
 	for _, f := range frames {
-		if l.traffic.bytes == 0 {
-			l.traffic.since = time.Now()
+		if l.writeStats.bytes == 0 {
+			l.writeStats.startedAt = time.Now()
 		}
-		seg := l.current()
+		seg := l.activeSegment()
 		if l.offset+int64(len(f.buf)) > seg.size || l.isDamaged(seg) {
 			if err := l.sync(seg); err != nil {
 				return err
@@ -283,23 +283,23 @@ func (l *Log) write(frames []*frame) error {
 			}
 		}
 		h := frameHeader{
-			kind: frameBatch, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo), records: f.records,
+			kind: frameBatch, segment: seg.number, offset: uint32(l.offset), syncedOffset: uint32(l.syncedOffset), recordCount: f.recordCount,
 		}
 		h.seal(f.buf, l.salt)
 		if err := seg.writeFrame(f.buf, l.offset); err != nil {
 			return err
 		}
 		l.offset += int64(len(f.buf))
-		l.traffic.bytes, l.traffic.records = l.traffic.bytes+len(f.buf), l.traffic.records+int(f.records)
+		l.writeStats.bytes, l.writeStats.records = l.writeStats.bytes+len(f.buf), l.writeStats.records+int(f.recordCount)
 		if l.offset > seg.size/4 {
-			l.askReady()
+			l.requestNextSegment()
 		}
 	}
-	return l.sync(l.current())
+	return l.sync(l.activeSegment())
 }
 
 func (l *Log) sync(seg *segment) error {
-	if l.syncedTo == l.offset {
+	if l.syncedOffset == l.offset {
 		return nil
 	}
 	begun := time.Now()
@@ -307,46 +307,46 @@ func (l *Log) sync(seg *segment) error {
 		return fmt.Errorf("store: sync %s: %w", seg.name, err)
 	}
 	took := time.Since(begun)
-	l.latency.add(took)
-	l.traffic.syncs++
-	l.traffic.syncTime += took
-	l.syncedTo = l.offset
+	l.syncLatencies.add(took)
+	l.writeStats.syncs++
+	l.writeStats.syncTime += took
+	l.syncedOffset = l.offset
 	return nil
 }
 
-// finish marks frames as durable. It returns the position to report; news is false if it was reported before.
-func (l *Log) finish(frames []*frame) (_ uint64, news bool) {
+// markDurable marks frames as durable. It returns the position to report; news is false if it was reported before.
+func (l *Log) markDurable(frames []*frame) (_ uint64, news bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	before := l.synced
+	before := l.syncedPosition
 	for i, f := range frames {
-		l.synced = f.last
-		l.durable = f.address + uint64(len(f.buf))
-		l.unsynced -= uint64(len(f.buf) - frameHeaderBytes)
+		l.syncedPosition = f.lastPosition
+		l.durableAddress = f.address + uint64(len(f.buf))
+		l.unsyncedBytes -= uint64(len(f.buf) - frameHeaderBytes)
 		if cap(f.buf) <= 2*frameTargetBytes {
-			l.free.Put(f)
+			l.framePool.Put(f)
 		}
 		frames[i] = nil
 	}
-	l.writing = l.writing[:0]
+	l.inflightFrames = l.inflightFrames[:0]
 	l.syncs++
-	l.syncing.Broadcast()
-	return l.synced, l.synced != before
+	l.durableCond.Broadcast()
+	return l.syncedPosition, l.syncedPosition != before
 }
 
-// markAfter is the delay until the last frame is marked. The next frame has the same effect, and under load it comes
+// syncMarkerDelay is the delay until the last frame is marked. The next frame has the same effect, and under load it comes
 // soon.
-const markAfter = 100 * time.Millisecond
+const syncMarkerDelay = 100 * time.Millisecond
 
-// mark writes a frame which says that the last frame was synced. So New can tell damage to the last frame from a torn
+// writeSyncMarker writes a frame which says that the last frame was synced. So New can tell damage to the last frame from a torn
 // tail. The mark itself is synced only when the log closes: if it is lost, nothing else is.
-func (l *Log) mark(closing bool) error {
-	seg := l.current()
+func (l *Log) writeSyncMarker(closing bool) error {
+	seg := l.activeSegment()
 	if l.offset+frameHeaderBytes > seg.size {
 		return nil // no room; the start frame of the next segment will say the same
 	}
 	var b [frameHeaderBytes]byte
-	h := frameHeader{kind: frameMark, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo)}
+	h := frameHeader{kind: frameSyncMarker, segment: seg.number, offset: uint32(l.offset), syncedOffset: uint32(l.syncedOffset)}
 	h.seal(b[:], l.salt)
 	if err := seg.writeFrame(b[:], l.offset); err != nil {
 		return err
@@ -359,7 +359,7 @@ func (l *Log) mark(closing bool) error {
 	return nil
 }
 
-func (l *Log) current() *segment {
+func (l *Log) activeSegment() *segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.segments[len(l.segments)-1]
@@ -371,16 +371,16 @@ func (l *Log) rotate(seg *segment, f *frame) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := next.writeFrame(sealStart(next.number, seg.number, l.offset, l.salt), 0); err != nil {
+	if err := next.writeFrame(encodeStartFrame(next.number, seg.number, l.offset, l.salt), 0); err != nil {
 		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	seg.length, seg.end, seg.sealed = l.offset, f.address, time.Now()
-	next.first = f.address
+	seg.usedBytes, seg.endAddress, seg.sealedAt = l.offset, f.address, time.Now()
+	next.firstAddress = f.address
 	l.segments = append(l.segments, next)
 	l.bytes += next.size
-	l.offset, l.syncedTo = startFrameBytes, 0
+	l.offset, l.syncedOffset = startFrameBytes, 0
 	return next, nil
 }
 
@@ -389,8 +389,8 @@ func (l *Log) Fail(err error) {
 	l.failOnce.Do(func() {
 		l.mu.Lock()
 		l.err = &diskio.StoppedError{Cause: err}
-		l.waiting = nil
-		l.syncing.Broadcast()
+		l.pendingFrames = nil
+		l.durableCond.Broadcast()
 		l.mu.Unlock()
 		close(l.failed)
 		l.config.OnFail(err)
@@ -412,15 +412,15 @@ func (l *Log) Err() error {
 func (l *Log) WaitDurable(address uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.durable < address && l.err == nil {
-		l.syncing.Wait()
+	for l.durableAddress < address && l.err == nil {
+		l.durableCond.Wait()
 	}
 	return l.err
 }
 
 // Close writes and syncs the waiting frames, ends the goroutines and closes the files.
 func (l *Log) Close() error {
-	l.files.waited.Add(1)
+	l.files.waiters.Add(1)
 	l.mu.Lock()
 	l.closing = true
 	l.mu.Unlock()
@@ -432,9 +432,9 @@ func (l *Log) Close() error {
 	if err == nil {
 		l.err = diskio.ErrClosed
 	}
-	open := append(l.segments, l.spare...)
+	open := append(l.segments, l.spareSegments...)
 	select {
-	case seg := <-l.ready:
+	case seg := <-l.segmentReady:
 		open = append(open, seg)
 	default:
 	}
@@ -446,27 +446,27 @@ func (l *Log) Close() error {
 	return err
 }
 
-// Tail returns the address of the next byte.
-func (l *Log) Tail() uint64 {
+// EndAddress returns the address of the next byte.
+func (l *Log) EndAddress() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.end
+	return l.endAddress
 }
 
-// Head returns how far the log is durable. Dropping segments does not lower that.
-func (l *Log) Head() SyncPoint {
+// DurablePoint returns how far the log is durable. Dropping segments does not lower that.
+func (l *Log) DurablePoint() SyncPoint {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// Return a segment only if frames after its start frame are durable. The start frame of the newest may not be
 	// durable yet.
-	segments, _ := l.recent()
+	segments, _ := l.recentSegments()
 	for i := len(segments) - 1; i > 0; i-- {
-		if seg := segments[i]; l.durable > seg.first {
-			return SyncPoint{Segment: seg.number, Offset: startFrameBytes + int64(l.durable-seg.first)}
+		if seg := segments[i]; l.durableAddress > seg.firstAddress {
+			return SyncPoint{Segment: seg.number, Offset: startFrameBytes + int64(l.durableAddress-seg.firstAddress)}
 		}
 	}
 	oldest := segments[0]
-	return SyncPoint{Segment: oldest.number, Offset: startFrameBytes + int64(l.durable-oldest.first)}
+	return SyncPoint{Segment: oldest.number, Offset: startFrameBytes + int64(l.durableAddress-oldest.firstAddress)}
 }
 
 // SyncPoint is a place in the log up to which it is durable.
@@ -484,8 +484,8 @@ type Stats struct {
 }
 
 func (l *Log) Stats() Stats {
-	p99 := l.latency.p99()
+	p99 := l.syncLatencies.p99()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Stats{Bytes: uint64(l.bytes), Unsynced: l.unsynced, Appended: l.appended, Synced: l.synced, Syncs: l.syncs, SyncP99: p99}
+	return Stats{Bytes: uint64(l.bytes), Unsynced: l.unsyncedBytes, Appended: l.appendedPosition, Synced: l.syncedPosition, Syncs: l.syncs, SyncP99: p99}
 }

@@ -56,9 +56,9 @@ func TestFirstWriteOfEachBlockCoversIt(t *testing.T) {
 			l := startLog(t, blockFS{vfs.NewMem(), stat, func(end int) { written = max(written, end) }})
 			for range 30 {
 				commit(t, l, 1, 10_000)
-				<-time.After(markAfter)
+				<-time.After(syncMarkerDelay)
 				synctest.Wait()
-				used := int(l.Head().Offset) + frameHeaderBytes
+				used := int(l.DurablePoint().Offset) + frameHeaderBytes
 				require.Equal(t, (used+block-1)/block*block, written, "blocks of %d bytes", stat.Blksize)
 			}
 		})

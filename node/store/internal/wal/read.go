@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
-// Reading is one payload to be read from the log. It is copied already, or in a segment whose file is kept until Load.
-type Reading struct {
+// PinnedRead is one payload to be read from the log. It is copied already, or in a segment whose file is kept until Load.
+type PinnedRead struct {
 	location Location
 	bytes    []byte
 	segment  *segment
@@ -21,13 +21,13 @@ type Reading struct {
 
 // Pin prepares to read payloads. It copies those that are still in memory, and keeps the files of the others from being
 // recycled. No segment may have been dropped since the caller read the locations. The caller must call Load next.
-func (l *Log) Pin(locations []Location) []Reading {
+func (l *Log) Pin(locations []Location) []PinnedRead {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := make([]Reading, len(locations))
+	out := make([]PinnedRead, len(locations))
 	for i, loc := range locations {
-		out[i] = Reading{location: loc, bytes: make([]byte, loc.bytes)}
-		if f := l.inMemory(loc.Address()); f != nil {
+		out[i] = PinnedRead{location: loc, bytes: make([]byte, loc.bytes)}
+		if f := l.bufferedFrameAt(loc.Address()); f != nil {
 			copy(out[i].bytes, f.buf[loc.Address()-f.address:])
 			continue
 		}
@@ -37,9 +37,9 @@ func (l *Log) Pin(locations []Location) []Reading {
 	return out
 }
 
-// inMemory returns the frame that contains address if it may not be durable yet, or nil. mu must be held.
-func (l *Log) inMemory(address uint64) *frame {
-	for _, frames := range [][]*frame{l.writing, l.waiting} {
+// bufferedFrameAt returns the frame that contains address if it may not be durable yet, or nil. mu must be held.
+func (l *Log) bufferedFrameAt(address uint64) *frame {
+	for _, frames := range [][]*frame{l.inflightFrames, l.pendingFrames} {
 		for _, f := range frames {
 			if f != nil && address >= f.address && address < f.address+uint64(len(f.buf)) {
 				return f
@@ -51,7 +51,7 @@ func (l *Log) inMemory(address uint64) *frame {
 
 // Load reads the payloads that Pin has prepared, and releases the files. It checks each payload that it reads from a
 // file. The entries of a partition are scattered over the log, so a cold disk gets their reads concurrently.
-func (l *Log) Load(readings []Reading) ([][]byte, error) {
+func (l *Log) Load(readings []PinnedRead) ([][]byte, error) {
 	failed := l.config.Disk.Each(len(readings), func(i int) error {
 		readings[i].err = readings[i].load()
 		return readings[i].err
@@ -66,7 +66,7 @@ func (l *Log) Load(readings []Reading) ([][]byte, error) {
 	return out, l.unpin(readings, failed)
 }
 
-func (r *Reading) load() error {
+func (r *PinnedRead) load() error {
 	if r.segment == nil {
 		return nil
 	}
@@ -82,7 +82,7 @@ func (r *Reading) load() error {
 	return nil
 }
 
-func (l *Log) unpin(readings []Reading, err error) error {
+func (l *Log) unpin(readings []PinnedRead, err error) error {
 	var remove []*segment
 	l.mu.Lock()
 	for i := range readings {
@@ -104,14 +104,16 @@ func (l *Log) unpin(readings []Reading, err error) error {
 
 // segmentAt returns the segment that contains a written address. mu must be held.
 func (l *Log) segmentAt(address uint64) *segment {
-	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > address })
+	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].firstAddress > address })
 	if n == 0 {
-		panic(fmt.Sprintf("store: address %d is below the log's first, %d", address, l.segments[0].first))
+		panic(fmt.Sprintf("store: address %d is below the log's first, %d", address, l.segments[0].firstAddress))
 	}
 	return l.segments[n-1]
 }
 
-func (s *segment) offsetOf(address uint64) int64 { return startFrameBytes + int64(address-s.first) }
+func (s *segment) offsetOf(address uint64) int64 {
+	return startFrameBytes + int64(address-s.firstAddress)
+}
 
 // ReadError is a failed read of a segment.
 type ReadError struct {

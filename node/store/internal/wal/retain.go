@@ -15,7 +15,7 @@ type Boundary struct {
 	Address uint64 // all earlier segments end at or below it
 }
 
-func (s *segment) boundary() Boundary { return Boundary{s.number, s.first} }
+func (s *segment) boundary() Boundary { return Boundary{s.number, s.firstAddress} }
 
 // Retention is how long the log keeps entries that are not needed for recovery.
 type Retention struct {
@@ -40,10 +40,10 @@ func (l *Log) Segments() (numbers []uint64) {
 	return numbers
 }
 
-// recent returns the segments of the recent part and their size. mu must be held.
-func (l *Log) recent() (segments []*segment, bytes int64) {
+// recentSegments returns the segments of the recent part and their size. mu must be held.
+func (l *Log) recentSegments() (segments []*segment, bytes int64) {
 	segments, bytes = l.segments, l.bytes
-	for segments[0].number < l.recentFrom {
+	for segments[0].number < l.firstRecentSegment {
 		segments, bytes = segments[1:], bytes-segments[0].size
 	}
 	return segments, bytes
@@ -53,17 +53,17 @@ func (l *Log) recent() (segments []*segment, bytes int64) {
 func (l *Log) FirstRecent() Boundary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	recent, _ := l.recent()
+	recent, _ := l.recentSegments()
 	return recent[0].boundary()
 }
 
-// FirstKept returns where the recent part should begin. Entries below floor are not needed for recovery.
-func (l *Log) FirstKept(floor uint64, keep Retention) Boundary {
+// FirstRetained returns where the recent part should begin. Entries below floor are not needed for recovery.
+func (l *Log) FirstRetained(floor uint64, keep Retention) Boundary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	segments, bytes := l.recent()
+	segments, bytes := l.recentSegments()
 	for _, seg := range segments[:len(segments)-1] {
-		if seg.end > floor || (!l.isDamaged(seg) && bytes <= keep.Bytes && time.Since(seg.sealed) < keep.Age) {
+		if seg.endAddress > floor || (!l.isDamaged(seg) && bytes <= keep.Bytes && time.Since(seg.sealedAt) < keep.Age) {
 			return seg.boundary()
 		}
 		bytes -= seg.size
@@ -71,19 +71,19 @@ func (l *Log) FirstKept(floor uint64, keep Retention) Boundary {
 	return segments[len(segments)-1].boundary()
 }
 
-// BeginRecent makes the segments before first the past.
-func (l *Log) BeginRecent(first Boundary) {
+// SetFirstRecent makes the segments before first the past.
+func (l *Log) SetFirstRecent(first Boundary) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.recentFrom = first.Number
+	l.firstRecentSegment = first.Number
 }
 
-// FirstKeptPast returns the first segment to keep.
-func (l *Log) FirstKeptPast(keep Retention) Boundary {
+// FirstRetainedHistory returns the first segment to keep.
+func (l *Log) FirstRetainedHistory(keep Retention) Boundary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	segments, bytes := l.segments, l.bytes
-	for segments[0].number < l.recentFrom && (l.isDamaged(segments[0]) || bytes > keep.Bytes || time.Since(segments[0].sealed) >= keep.Age) {
+	for segments[0].number < l.firstRecentSegment && (l.isDamaged(segments[0]) || bytes > keep.Bytes || time.Since(segments[0].sealedAt) >= keep.Age) {
 		segments, bytes = segments[1:], bytes-segments[0].size
 	}
 	return segments[0].boundary()
@@ -117,7 +117,7 @@ func (l *Log) Drop(first Boundary) error {
 // dispose removes a file that is no part of the log and is not being read. If it holds values, it becomes a value file.
 func (l *Log) dispose(seg *segment) error {
 	if seg.holdsValues {
-		return errors.Join(seg.file.Close(), l.config.OnValues(seg.number, seg.size))
+		return errors.Join(seg.file.Close(), l.config.AdoptValueFile(seg.number, seg.size))
 	}
 	if err := l.files.remove(seg); err != nil {
 		return fmt.Errorf("store: remove %s: %w", seg.name, err)
@@ -125,46 +125,46 @@ func (l *Log) dispose(seg *segment) error {
 	return nil
 }
 
-// Crowded returns the address below which no entry should be needed, so that the log stays within bytes. It returns 0
+// RelocationCutoff returns the address below which no entry should be needed, so that the log stays within bytes. It returns 0
 // if the log is small enough.
-func (l *Log) Crowded(bytes int64) uint64 {
+func (l *Log) RelocationCutoff(bytes int64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, recent := l.recent(); recent <= bytes {
+	if _, recent := l.recentSegments(); recent <= bytes {
 		return 0
 	}
 	kept := int64(0)
 	for i := len(l.segments) - 1; i > 0; i-- {
 		kept += l.segments[i].size
 		if kept > bytes/2 {
-			return l.segments[i].first
+			return l.segments[i].firstAddress
 		}
 	}
 	return 0
 }
 
 const (
-	tidyAtLeast = time.Second // between two looks
-	tidyAtMost  = time.Minute
+	minTrimInterval = time.Second // between two looks
+	maxTrimInterval = time.Minute
 )
 
-// TidyAfter returns when to look at the log again; 0: it has no sealed segment.
-func (l *Log) TidyAfter(retainFor, historyFor time.Duration) time.Duration {
+// NextTrimDelay returns when to look at the log again; 0: it has no sealed segment.
+func (l *Log) NextTrimDelay(retainFor, historyFor time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.segments) == 1 {
 		return 0
 	}
-	after := tidyAtMost
-	if oldest := l.segments[0]; oldest.number < l.recentFrom {
-		after = min(after, historyFor-time.Since(oldest.sealed))
+	after := maxTrimInterval
+	if oldest := l.segments[0]; oldest.number < l.firstRecentSegment {
+		after = min(after, historyFor-time.Since(oldest.sealedAt))
 	}
-	if recent, _ := l.recent(); len(recent) > 1 {
-		wait := retainFor - time.Since(recent[0].sealed)
+	if recent, _ := l.recentSegments(); len(recent) > 1 {
+		wait := retainFor - time.Since(recent[0].sealedAt)
 		if wait < 0 { // a snapshot or another replica still needs it
 			wait = retainFor
 		}
 		after = min(after, wait)
 	}
-	return max(after, tidyAtLeast)
+	return max(after, minTrimInterval)
 }

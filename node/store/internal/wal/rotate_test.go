@@ -25,8 +25,8 @@ func startLog(t *testing.T, fs vfs.FS) *Log {
 	p := pacer.New()
 	disk := cold.New(p)
 	l := New(Config{
-		FS: disk.Observe(fs), SegmentBytes: testSegmentBytes, Pacer: p, Disk: disk,
-		OnSynced: func(uint64, error) {}, OnFail: func(err error) { t.Error(err) }, OnFile: func() {},
+		FS: disk.WrapFS(fs), SegmentBytes: testSegmentBytes, Pacer: p, Disk: disk,
+		OnSynced: func(uint64, error) {}, OnFail: func(err error) { t.Error(err) }, OnFileCreated: func() {},
 	})
 	require.NoError(t, l.OpenSegment())
 	l.Start()
@@ -42,7 +42,7 @@ func commit(t *testing.T, l *Log, records, bytes int) time.Duration {
 	}
 	batch.End()
 	l.Wake()
-	require.NoError(t, l.WaitDurable(l.Tail()))
+	require.NoError(t, l.WaitDurable(l.EndAddress()))
 	return time.Since(began)
 }
 
@@ -94,7 +94,7 @@ func TestLogDoesNotWaitBehindReadsForItsNextFile(t *testing.T) {
 				longest = max(longest, commit(t, l, 600, 800))
 			}
 			assert.Less(t, longest, limit)
-			assert.False(t, l.config.Disk.Prioritized(cold.LogFiles))
+			assert.False(t, l.config.Disk.Prioritized(cold.WorkLogFiles))
 		})
 	}
 }
@@ -118,7 +118,7 @@ func TestFilesGetZerosUnlessLargeWritesKeepTheLogBusy(t *testing.T) {
 			v.Limit(volume.Limits{Latency: c.latency})
 			l := startLog(t, v.Files(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpFileWrite && op.Path == SegmentName(2) {
-					zeros.Add(zeroBytes)
+					zeros.Add(pageBytes)
 				}
 				return nil
 			}))))

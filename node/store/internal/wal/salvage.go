@@ -46,7 +46,7 @@ func (l *Log) salvageEnds() map[uint64]int64 {
 		if _, err := seg.file.ReadAt(start, 0); err != nil {
 			continue // it is read again later, and reported then
 		}
-		if found, ok := l.openStart(seg, start); ok {
+		if found, ok := l.decodeStartFrame(seg, start); ok {
 			ends[found.previous] = found.previousEnd
 		}
 	}
@@ -57,8 +57,8 @@ func (l *Log) salvageEnds() map[uint64]int64 {
 // the first damage.
 func (l *Log) salvageSegment(seg *segment, end int64, broken map[ring.PartitionID]bool, replay ReplayFunc) error {
 	file := make([]byte, seg.size)
-	seg.first = l.end
-	l.end += uint64(max(0, seg.size-startFrameBytes))
+	seg.firstAddress = l.endAddress
+	l.endAddress += uint64(max(0, seg.size-startFrameBytes))
 	if _, err := seg.file.ReadAt(file, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("store: read %s: %w", seg.name, err)
 	}
@@ -102,7 +102,7 @@ func (l *Log) nextFrame(file []byte, from int64, number uint64) (h frameHeader, 
 			break
 		}
 		at += int64(n)
-		if h, body, ok := openFrame(file, at, number, l.salt); ok {
+		if h, body, ok := decodeFrame(file, at, number, l.salt); ok {
 			return h, body, at
 		}
 	}

@@ -21,16 +21,16 @@ import (
 
 // segment is one file of the log.
 type segment struct {
-	number uint64
-	name   string // full path; changes when the file is recycled
-	file   vfs.File
-	size   int64 // of the file; set once, so that a later sync never records a new size
-	length int64 // of its frames, set when it is sealed
-	// first is the address of the first batch frame, which lies at startFrameBytes. Addresses count the bytes of all
+	number    uint64
+	name      string // full path; changes when the file is recycled
+	file      vfs.File
+	size      int64 // of the file; set once, so that a later sync never records a new size
+	usedBytes int64 // of its frames, set when it is sealed
+	// firstAddress is the address of the first batch frame, which lies at startFrameBytes. Addresses count the bytes of all
 	// batch frames since the oldest segment that New found.
-	first  uint64
-	end    uint64 // address after the last frame, once sealed
-	sealed time.Time
+	firstAddress uint64
+	endAddress   uint64 // address after the last frame, once sealed
+	sealedAt     time.Time
 	// readers counts the reads in progress, during which the file must not be recycled. Log.mu guards it.
 	readers int
 	retired bool
@@ -58,12 +58,12 @@ func SegmentNumber(name string) (uint64, bool) {
 
 // segmentFiles creates, recycles and removes the files of a log.
 type segmentFiles struct {
-	fs    vfs.FS
-	dir   string
-	bytes int64 // size of a file
-	pacer *pacer.Pacer
-	// waited counts the goroutines that wait for a file to be created.
-	waited atomic.Int32
+	fs           vfs.FS
+	dir          string
+	segmentBytes int64 // size of a file
+	pacer        *pacer.Pacer
+	// waiters counts the goroutines that wait for a file to be created.
+	waiters atomic.Int32
 	// skipZeros is set while the traffic is bulk, or once the log needs the new file. Its rest is then only reserved.
 	skipZeros atomic.Bool
 }
@@ -84,9 +84,9 @@ func (s *segmentFiles) list() ([]uint64, error) {
 	return numbers, nil
 }
 
-// zeroBytes is the size of each write to a new file: one page. Linux keeps the pages of a larger write together. When
+// pageBytes is the size of each write to a new file: one page. Linux keeps the pages of a larger write together. When
 // one of them is written later, it counts all of them as written by the process (/proc/PID/io).
-const zeroBytes = 4 << 10
+const pageBytes = 4 << 10
 
 // maxBlockBytes is the largest block of Linux's page cache. Network file systems and ZFS report larger sizes, which
 // only describe their preferred writes.
@@ -97,7 +97,7 @@ const maxBlockBytes = 64 << 10
 func blockBytes(info os.FileInfo) int64 {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return zeroBytes
+		return pageBytes
 	}
 	if page := os.Getpagesize(); int(stat.Blksize) < page || stat.Blksize > maxBlockBytes {
 		return int64(page)
@@ -125,9 +125,9 @@ func (s *segment) writeFrame(frame []byte, offset int64) error {
 	return nil
 }
 
-// While no goroutine waits for a new file, it is synced in pieces of calmBytes, with pauses between them. If all 16 MiB
+// While no goroutine waits for a new file, it is synced in pieces of zeroFillChunkBytes, with pauses between them. If all 16 MiB
 // were synced at once, every other sync on that disk would wait for 100 ms (BenchmarkSyncWhileFileIsMade).
-const calmBytes = cold.PieceBytes
+const zeroFillChunkBytes = cold.PieceBytes
 
 // create creates a file of size bytes, written and synced, so that later syncs write data only. If that fails, create
 // removes the file. While no goroutine waits for the file, create pauses for as long as it works. This leaves the disk
@@ -138,7 +138,7 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = s.fill(f, size); err == nil {
+	if err = s.zeroFill(f, size); err == nil {
 		err = f.Sync()
 	}
 	if cerr := f.Close(); err == nil {
@@ -153,22 +153,22 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 	return seg, s.syncDir()
 }
 
-// fill gives a new file its size. A sync into space that is only reserved must also commit the file system's journal.
+// zeroFill gives a new file its size. A sync into space that is only reserved must also commit the file system's journal.
 // That usually takes longer than the write itself, so the file is filled with zeros. For bulk traffic, the zeros
 // would cost more: they double what the disk has to write.
-func (s *segmentFiles) fill(f vfs.File, size int64) error {
-	work := s.pacer.Begin(pacer.LogFile, nil)
-	for written := int64(0); written < size; written += calmBytes {
+func (s *segmentFiles) zeroFill(f vfs.File, size int64) error {
+	work := s.pacer.NewWorker(pacer.LogFile, nil)
+	for written := int64(0); written < size; written += zeroFillChunkBytes {
 		if s.skipZeros.Load() {
-			return reserve(f, written, size)
+			return preallocate(f, written, size)
 		}
-		if err := writeZeros(f, min(size-written, calmBytes)); err != nil {
+		if err := writeZeros(f, min(size-written, zeroFillChunkBytes)); err != nil {
 			return err
 		}
-		if written+calmBytes >= size || s.waited.Load() > 0 {
+		if written+zeroFillChunkBytes >= size || s.waiters.Load() > 0 {
 			continue
 		}
-		if _, err := f.SyncTo(written + calmBytes); err != nil {
+		if _, err := f.SyncTo(written + zeroFillChunkBytes); err != nil {
 			return err
 		}
 		work.Pause(context.Background())
@@ -176,9 +176,9 @@ func (s *segmentFiles) fill(f vfs.File, size int64) error {
 	return nil
 }
 
-// reserve extends a file from written to size bytes. Where it cannot reserve space, it writes zeros, which also reveal
+// preallocate extends a file from written to size bytes. Where it cannot reserve space, it writes zeros, which also reveal
 // a failing disk.
-func reserve(f vfs.File, written, size int64) error {
+func preallocate(f vfs.File, written, size int64) error {
 	if err := f.Preallocate(written, size-written); diskio.IsNoSpace(err) {
 		return err
 	} else if err != nil {
@@ -189,19 +189,19 @@ func reserve(f vfs.File, written, size int64) error {
 }
 
 func writeZeros(f vfs.File, bytes int64) error {
-	for zeros := make([]byte, zeroBytes); bytes > 0; bytes -= zeroBytes {
+	for zeros := make([]byte, pageBytes); bytes > 0; bytes -= pageBytes {
 		clear(zeros) // vfs.File may change what it writes
-		if _, err := f.Write(zeros[:min(bytes, zeroBytes)]); err != nil {
+		if _, err := f.Write(zeros[:min(bytes, pageBytes)]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// traffic is what the log has written since it last asked for a file.
-type traffic struct {
+// writeStats is what the log has written since it last asked for a file.
+type writeStats struct {
 	bytes, records, syncs int
-	since                 time.Time
+	startedAt             time.Time
 	syncTime              time.Duration
 }
 
@@ -217,10 +217,10 @@ const (
 	busySyncShare      = 0.75
 )
 
-// bulk reports whether zeros would cost more than they save. They are cheap for any writes while the log is not busy.
-func (t traffic) bulk() bool {
+// isBulk reports whether zeros would cost more than they save. They are cheap for any writes while the log is not busy.
+func (t writeStats) isBulk() bool {
 	large := t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
-	seconds := time.Since(t.since).Seconds()
+	seconds := time.Since(t.startedAt).Seconds()
 	busy := float64(t.bytes) > seconds*busyBytesPerSecond || t.syncTime.Seconds() > seconds*busySyncShare
 	return large && busy
 }
@@ -237,7 +237,7 @@ func (s *segmentFiles) recycle(old *segment, number uint64) (*segment, error) {
 // remove deletes a file that is not being read.
 func (s *segmentFiles) remove(seg *segment) error {
 	err := s.fs.Remove(seg.name)
-	if diskio.IsGone(err) {
+	if diskio.IsNotExist(err) {
 		err = nil
 	}
 	return errors.Join(err, seg.file.Close())

@@ -17,7 +17,7 @@ import (
 // TestFilesAreMadeWithPauses checks that the store pauses half of the time while it creates a segment file, which
 // leaves the disk to other writers. If the log waits for the file, the store creates it without pauses.
 func TestFilesAreMadeWithPauses(t *testing.T) {
-	const size, takes = 16 * calmBytes, 10 * time.Microsecond
+	const size, takes = 16 * zeroFillChunkBytes, 10 * time.Microsecond
 	slow := errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWrite {
 			<-time.After(takes)
@@ -26,9 +26,9 @@ func TestFilesAreMadeWithPauses(t *testing.T) {
 	})
 	for _, calm := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			files := segmentFiles{fs: errorfs.Wrap(vfs.NewMem(), slow), bytes: size, pacer: pacer.New()}
+			files := segmentFiles{fs: errorfs.Wrap(vfs.NewMem(), slow), segmentBytes: size, pacer: pacer.New()}
 			if !calm {
-				files.waited.Add(1)
+				files.waiters.Add(1)
 			}
 			begun := time.Now()
 			seg, err := files.create(1, size)
@@ -38,7 +38,7 @@ func TestFilesAreMadeWithPauses(t *testing.T) {
 			require.NoError(t, err)
 			require.EqualValues(t, size, info.Size())
 			require.NoError(t, seg.file.Close())
-			work := size / zeroBytes * takes
+			work := size / pageBytes * takes
 			if calm {
 				require.Equal(t, 2*work-work/16, took, "no pause after the last part")
 			} else {
@@ -55,11 +55,11 @@ const segmentBytes = 16 << 20 // the store's default
 func BenchmarkSyncWhileFileIsMade(b *testing.B) {
 	for _, calm := range []bool{false, true} {
 		b.Run(fmt.Sprintf("calm=%t", calm), func(b *testing.B) {
-			files := segmentFiles{fs: vfs.Default, dir: b.TempDir(), bytes: segmentBytes, pacer: pacer.New()}
+			files := segmentFiles{fs: vfs.Default, dir: b.TempDir(), segmentBytes: segmentBytes, pacer: pacer.New()}
 			synced, err := files.create(1, segmentBytes)
 			require.NoError(b, err)
 			if !calm {
-				files.waited.Add(1)
+				files.waiters.Add(1)
 			}
 			var longest []time.Duration
 			for b.Loop() {
@@ -84,7 +84,7 @@ func longestSync(b *testing.B, files *segmentFiles, synced *segment) time.Durati
 			done <- err
 		}()
 	}
-	longest, page := time.Duration(0), make([]byte, zeroBytes)
+	longest, page := time.Duration(0), make([]byte, pageBytes)
 	for ended := 0; ended < made; {
 		begun := time.Now()
 		_, err := synced.file.WriteAt(page, 0)

@@ -20,7 +20,7 @@ type write struct {
 func spend(t *testing.T, bytes int, pace uint64) (writes []write, left int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c, began, unused := Credit{Wanted: bytes}, time.Now(), 0
+		c, began, unused := Credit{UnreservedBytes: bytes}, time.Now(), 0
 		reserve := func(bytes int) (*kringv1.ReserveBytesResponse, error) {
 			unused += bytes
 			return &kringv1.ReserveBytesResponse{PaceBytesPerSecond: pace}, nil
@@ -42,12 +42,12 @@ func spend(t *testing.T, bytes int, pace uint64) (writes []write, left int) {
 
 func TestThrottledWritesLeaveEvenly(t *testing.T) {
 	for _, pace := range []float64{400 << 10, 1 << 20, 4 << 20} {
-		writes, left := spend(t, reserveStep, uint64(pace))
+		writes, left := spend(t, reserveStepBytes, uint64(pace))
 		require.Zero(t, left)
 		sent := 0.0
 		for _, w := range writes {
-			require.InDelta(t, sent/pace, w.at.Seconds(), burst.Seconds())
-			require.LessOrEqual(t, float64(w.bytes), pace*burst.Seconds())
+			require.InDelta(t, sent/pace, w.at.Seconds(), burstDuration.Seconds())
+			require.LessOrEqual(t, float64(w.bytes), pace*burstDuration.Seconds())
 			sent += float64(w.bytes)
 		}
 	}
@@ -58,7 +58,7 @@ func TestFastWritesAreLargeAndNeverPause(t *testing.T) {
 		writes, left := spend(t, 1<<20, pace)
 		require.Zero(t, left)
 		for _, w := range writes {
-			require.Equal(t, write{0, largestWrite}, w)
+			require.Equal(t, write{0, maxWriteBytes}, w)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestACallEndsInTimeAtAnyPace(t *testing.T) {
 
 func TestNothingLeavesWithoutAReservation(t *testing.T) {
 	for _, failure := range []error{nil, errors.New("the node is down")} {
-		c := Credit{Wanted: 1 << 20}
+		c := Credit{UnreservedBytes: 1 << 20}
 		refuse := func(int) (*kringv1.ReserveBytesResponse, error) {
 			return &kringv1.ReserveBytesResponse{Postponed: failure == nil}, failure
 		}

@@ -25,34 +25,34 @@ const (
 	Failed
 	Avoided
 	Level
-	outcomes
+	outcomeCount
 )
 
 const (
-	// Patience is how long a read waits for a follower that makes no progress. Progress is that LeastProgress bytes arrive from it.
-	Patience      = 100 * time.Millisecond
-	LeastProgress = 32 << 10
+	// StallTimeout is how long a read waits for a follower that makes no progress. Progress is that MinProgressBytes bytes arrive from it.
+	StallTimeout     = 100 * time.Millisecond
+	MinProgressBytes = 32 << 10
 	// transferRate is in bytes a second. The time that an answer takes at this rate says nothing about its node.
 	transferRate = 32 << 20
-	// A node loads a whole value before it sends a byte. So for largeFor after a value of largeBytes or more, reads wait longer.
-	largeBytes, largeFor = 1 << 20, time.Minute
-	// After a failure, a follower gets no reads for leastPause. Then one read tries it. Each further failure doubles the pause.
-	leastPause = 250 * time.Millisecond
-	mostPause  = 8 * time.Second
+	// A node loads a whole value before it sends a byte. So for largeValueWindow after a value of largeValueBytes or more, reads wait longer.
+	largeValueBytes, largeValueWindow = 1 << 20, time.Minute
+	// After a failure, a follower gets no reads for minBackoff. Then one read tries it. Each further failure doubles the pause.
+	minBackoff = 250 * time.Millisecond
+	maxBackoff = 8 * time.Second
 	// A follower is too slow if its answers take this much longer than those of primaries in other zones, on average.
-	slowerBy = 20 * time.Millisecond
-	// meanOver is about how many reads make up such an average.
-	meanOver = 16
+	maxExtraLatency = 20 * time.Millisecond
+	// averageWindow is about how many reads make up such an average.
+	averageWindow = 16
 )
 
 // Chooser chooses for one client. It is safe for concurrent use.
 type Chooser struct {
-	zone   atomic.Pointer[string]
-	beside ring.NodeID
-	copies sync.Map                   // *Copy by ring.NodeID; it has only nodes of the zone
-	far    mean                       // of reads at primaries in other zones
-	large  atomic.Pointer[largeValue] // the largest recent one; nil: none
-	counts [outcomes]atomic.Uint64
+	zone               atomic.Pointer[string]
+	colocatedNode      ring.NodeID
+	healthByNode       sync.Map                   // *Copy by ring.NodeID; it has only nodes of the zone
+	remoteLatency      movingAverage              // of reads at primaries in other zones
+	largestRecentValue atomic.Pointer[largeValue] // the largest recent one; nil: none
+	counts             [outcomeCount]atomic.Uint64
 }
 
 type largeValue struct {
@@ -60,20 +60,20 @@ type largeValue struct {
 	at    time.Time
 }
 
-// Copy is what a Chooser knows about a node in its zone.
-type Copy struct {
-	took    mean
+// NodeHealth is what a Chooser knows about a node in its zone.
+type NodeHealth struct {
+	latency movingAverage
 	failing atomic.Bool // pause is not 0
 
-	mu    sync.Mutex
-	pause time.Duration
-	until time.Time // no read tries the node before
-	began time.Time // of the pause
+	mu           sync.Mutex
+	backoff      time.Duration
+	retryAt      time.Time // no read tries the node before
+	backoffStart time.Time // of the pause
 }
 
 // NewChooser returns a Chooser for a zone. If beside is not empty, Keep adopts the zone of that node.
 func NewChooser(zone string, beside ring.NodeID) *Chooser {
-	c := &Chooser{beside: beside}
+	c := &Chooser{colocatedNode: beside}
 	c.zone.Store(&zone)
 	return c
 }
@@ -86,8 +86,8 @@ func (c *Chooser) Zone() string { return *c.zone.Load() }
 //
 // Copies in the same zone share the partitions, whichever is the primary. Otherwise a handover would move these reads, and the balance
 // could not know where. Only if all copies are in the zone, reads follow the primary.
-func (c *Chooser) Choose(t *ring.Table, p *ring.Partition, now time.Time) (m *ring.Member, known *Copy, why Outcome) {
-	if c.HasPrimary(t, p) && !c.ReadsStay(t, p) {
+func (c *Chooser) Choose(t *ring.Table, p *ring.Partition, now time.Time) (m *ring.Member, health *NodeHealth, why Outcome) {
+	if c.PrimaryInZone(t, p) && !c.ReadsPinnedToCopy(t, p) {
 		return nil, nil, Primary
 	}
 	if t.Settings.Level < ring.NearLevel {
@@ -105,21 +105,21 @@ func (c *Chooser) Choose(t *ring.Table, p *ring.Partition, now time.Time) (m *ri
 		if m.Node == p.Primary.Node {
 			return nil, nil, Primary
 		}
-		if known := c.copyOn(m.Node); known.mayTry(now) {
-			return m, known, Follower
+		if health := c.healthOf(m.Node); health.mayTry(now) {
+			return m, health, Follower
 		}
 		why = Avoided
 	}
 	return nil, nil, why
 }
 
-// HasPrimary reports whether the primary of p is in the zone.
-func (c *Chooser) HasPrimary(t *ring.Table, p *ring.Partition) bool {
+// PrimaryInZone reports whether the primary of p is in the zone.
+func (c *Chooser) PrimaryInZone(t *ring.Table, p *ring.Partition) bool {
 	return c.inZone(t.Member(p.Primary.Node))
 }
 
-// ReadsStay reports whether the reads of p stay with their copy in the zone after a handover.
-func (c *Chooser) ReadsStay(t *ring.Table, p *ring.Partition) bool {
+// ReadsPinnedToCopy reports whether the reads of p stay with their copy in the zone after a handover.
+func (c *Chooser) ReadsPinnedToCopy(t *ring.Table, p *ring.Partition) bool {
 	return t.Settings.Level >= ring.NearLevel && slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return !c.inZone(t.Member(r.Node)) })
 }
 
@@ -131,45 +131,45 @@ func (c *Chooser) inZone(m *ring.Member) bool {
 	return zone == c.Zone()
 }
 
-func (c *Chooser) copyOn(node ring.NodeID) *Copy {
-	known, ok := c.copies.Load(node)
+func (c *Chooser) healthOf(node ring.NodeID) *NodeHealth {
+	health, ok := c.healthByNode.Load(node)
 	if !ok {
-		known, _ = c.copies.LoadOrStore(node, new(Copy))
+		health, _ = c.healthByNode.LoadOrStore(node, new(NodeHealth))
 	}
-	return known.(*Copy)
+	return health.(*NodeHealth)
 }
 
-// Keep follows the zone of the node beside the client, and forgets the nodes that have left the cluster or the zone.
-func (c *Chooser) Keep(t *ring.Table) {
-	if m := t.Member(c.beside); m != nil {
+// ApplyMap follows the zone of the node beside the client, and forgets the nodes that have left the cluster or the zone.
+func (c *Chooser) ApplyMap(t *ring.Table) {
+	if m := t.Member(c.colocatedNode); m != nil {
 		zone, _ := ring.SplitZone(m.Zone)
 		c.zone.Store(&zone)
 	}
-	c.copies.Range(func(node, _ any) bool {
+	c.healthByNode.Range(func(node, _ any) bool {
 		if !c.inZone(t.Member(node.(ring.NodeID))) {
-			c.copies.Delete(node)
+			c.healthByNode.Delete(node)
 		}
 		return true
 	})
 }
 
-// Answered notes that a follower has answered or refused a read that lasted from began to now. bytes have arrived from it meanwhile.
-func (c *Chooser) Answered(known *Copy, began, now time.Time, bytes uint64) {
+// RecordAnswer notes that a follower has answered or refused a read that lasted from began to now. bytes have arrived from it meanwhile.
+func (c *Chooser) RecordAnswer(health *NodeHealth, began, now time.Time, bytes uint64) {
 	took := withoutTransfer(now.Sub(began), bytes)
-	if !known.failing.Load() {
-		took = known.took.add(took)
+	if !health.failing.Load() {
+		took = health.latency.add(took)
 	}
-	switch far := c.far.get(); {
-	case far != 0 && took > far+slowerBy:
-		known.Failed(began, now)
-	case known.failing.Load():
-		known.recover(began)
+	switch far := c.remoteLatency.get(); {
+	case far != 0 && took > far+maxExtraLatency:
+		health.RecordFailure(began, now)
+	case health.failing.Load():
+		health.endBackoff(began)
 	}
 }
 
-// AnsweredFar notes how long a primary in another zone took for a read of so many bytes.
-func (c *Chooser) AnsweredFar(took time.Duration, bytes uint64) {
-	c.far.add(min(withoutTransfer(took, bytes), Patience))
+// RecordRemoteAnswer notes how long a primary in another zone took for a read of so many bytes.
+func (c *Chooser) RecordRemoteAnswer(took time.Duration, bytes uint64) {
+	c.remoteLatency.add(min(withoutTransfer(took, bytes), StallTimeout))
 }
 
 func transferTime(bytes uint64) time.Duration {
@@ -180,76 +180,76 @@ func withoutTransfer(took time.Duration, bytes uint64) time.Duration {
 	return max(took-transferTime(bytes), 1)
 }
 
-// NoteValue notes the size of a value that a read has returned.
-func (c *Chooser) NoteValue(bytes int) {
-	if bytes < largeBytes {
+// RecordValueSize notes the size of a value that a read has returned.
+func (c *Chooser) RecordValueSize(bytes int) {
+	if bytes < largeValueBytes {
 		return
 	}
-	if now, old := time.Now(), c.large.Load(); old == nil || bytes >= old.bytes || now.Sub(old.at) > largeFor {
-		c.large.Store(&largeValue{bytes, now})
+	if now, old := time.Now(), c.largestRecentValue.Load(); old == nil || bytes >= old.bytes || now.Sub(old.at) > largeValueWindow {
+		c.largestRecentValue.Store(&largeValue{bytes, now})
 	}
 }
 
-// FirstWait returns how long a read waits for the first data of a follower.
-func (c *Chooser) FirstWait(now time.Time) time.Duration {
-	if large := c.large.Load(); large != nil && now.Sub(large.at) <= largeFor {
-		return Patience + transferTime(uint64(large.bytes))
+// FirstByteTimeout returns how long a read waits for the first data of a follower.
+func (c *Chooser) FirstByteTimeout(now time.Time) time.Duration {
+	if large := c.largestRecentValue.Load(); large != nil && now.Sub(large.at) <= largeValueWindow {
+		return StallTimeout + transferTime(uint64(large.bytes))
 	}
-	return Patience
+	return StallTimeout
 }
 
-// Count counts a read.
-func (c *Chooser) Count(o Outcome) { c.counts[o].Add(1) }
+// RecordOutcome counts a read.
+func (c *Chooser) RecordOutcome(o Outcome) { c.counts[o].Add(1) }
 
-// Counted returns the number of reads with an outcome.
-func (c *Chooser) Counted(o Outcome) uint64 { return c.counts[o].Load() }
+// OutcomeCount returns the number of reads with an outcome.
+func (c *Chooser) OutcomeCount(o Outcome) uint64 { return c.counts[o].Load() }
 
 // mayTry reports whether a read may ask the node. After a pause, it allows one read at a time.
-func (k *Copy) mayTry(now time.Time) bool {
+func (k *NodeHealth) mayTry(now time.Time) bool {
 	if !k.failing.Load() {
 		return true
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if now.Before(k.until) {
+	if now.Before(k.retryAt) {
 		return false
 	}
-	k.until = now.Add(2 * Patience)
+	k.retryAt = now.Add(2 * StallTimeout)
 	return true
 }
 
-// Failed notes that a read from began has failed. Reads that were in progress together count as one failure.
-func (k *Copy) Failed(began, now time.Time) {
+// RecordFailure notes that a read from began has failed. Reads that were in progress together count as one failure.
+func (k *NodeHealth) RecordFailure(began, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if began.Before(k.began) {
+	if began.Before(k.backoffStart) {
 		return
 	}
-	k.pause = min(max(2*k.pause, leastPause), mostPause)
-	k.began, k.until = now, now.Add(k.pause)
+	k.backoff = min(max(2*k.backoff, minBackoff), maxBackoff)
+	k.backoffStart, k.retryAt = now, now.Add(k.backoff)
 	k.failing.Store(true)
 }
 
-// recover ends the pause, unless the read is from before it.
-func (k *Copy) recover(began time.Time) {
+// endBackoff ends the pause, unless the read is from before it.
+func (k *NodeHealth) endBackoff(began time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if began.After(k.began) {
-		k.pause, k.until = 0, time.Time{}
-		k.took.nanos.Store(0)
+	if began.After(k.backoffStart) {
+		k.backoff, k.retryAt = 0, time.Time{}
+		k.latency.nanos.Store(0)
 		k.failing.Store(false)
 	}
 }
 
-// mean is a moving average. Concurrent samples may replace each other.
-type mean struct{ nanos atomic.Int64 }
+// movingAverage is a moving average. Concurrent samples may replace each other.
+type movingAverage struct{ nanos atomic.Int64 }
 
 // get returns the average; 0: there was no sample.
-func (m *mean) get() time.Duration { return time.Duration(m.nanos.Load()) }
+func (m *movingAverage) get() time.Duration { return time.Duration(m.nanos.Load()) }
 
-func (m *mean) add(sample time.Duration) time.Duration {
+func (m *movingAverage) add(sample time.Duration) time.Duration {
 	if old := m.get(); old != 0 {
-		sample = old + (sample-old)/meanOver
+		sample = old + (sample-old)/averageWindow
 	}
 	m.nanos.Store(int64(sample))
 	return sample

@@ -58,7 +58,7 @@ type rig struct {
 func newRig() *rig { return &rig{NewChooser("b", ""), threeZones(), time.Unix(1, 0)} }
 
 // after chooses after d. It returns nil if the follower is avoided.
-func (r *rig) after(d time.Duration) *Copy {
+func (r *rig) after(d time.Duration) *NodeHealth {
 	r.now = r.now.Add(d)
 	_, known, _ := r.Choose(r.table, &r.table.Partitions[0], r.now)
 	return known
@@ -69,15 +69,15 @@ func TestFailingFollowerIsTriedLessAndLessOften(t *testing.T) {
 	known := r.after(0)
 	for _, pause := range []time.Duration{250 * ms, 500 * ms, time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 8 * time.Second} {
 		began := r.now
-		r.now = r.now.Add(Patience)
-		known.Failed(began, r.now)
-		known.Failed(began, r.now) // a read of the same time
-		r.Answered(known, began, began.Add(ms), 0)
+		r.now = r.now.Add(StallTimeout)
+		known.RecordFailure(began, r.now)
+		known.RecordFailure(began, r.now) // a read of the same time
+		r.RecordAnswer(known, began, began.Add(ms), 0)
 		require.Nil(t, r.after(pause-ms))
 		require.NotNil(t, r.after(ms))
 		require.Nil(t, r.after(0), "one read tries it")
 	}
-	r.Answered(known, r.now, r.now.Add(ms), 0)
+	r.RecordAnswer(known, r.now, r.now.Add(ms), 0)
 	require.NotNil(t, r.after(ms))
 	require.NotNil(t, r.after(0), "all reads use it again")
 }
@@ -85,13 +85,13 @@ func TestFailingFollowerIsTriedLessAndLessOften(t *testing.T) {
 func TestFollowerThatIsSlowerThanThePrimariesIsAvoided(t *testing.T) {
 	for far, avoided := range map[time.Duration]bool{2 * ms: true, 70 * ms: false} {
 		r := newRig()
-		r.AnsweredFar(far, 0)
+		r.RecordRemoteAnswer(far, 0)
 		known := r.after(0)
-		r.Answered(known, r.now, r.now.Add(ms), 0)
-		r.Answered(known, r.now, r.now.Add(50*ms), 0)
+		r.RecordAnswer(known, r.now, r.now.Add(ms), 0)
+		r.RecordAnswer(known, r.now, r.now.Add(50*ms), 0)
 		require.NotNil(t, r.after(50*ms), "one slow answer is not enough")
-		for range meanOver {
-			r.Answered(known, r.now, r.now.Add(50*ms), 0)
+		for range averageWindow {
+			r.RecordAnswer(known, r.now, r.now.Add(50*ms), 0)
 		}
 		require.Equal(t, avoided, r.after(50*ms) == nil)
 	}
@@ -100,39 +100,39 @@ func TestFollowerThatIsSlowerThanThePrimariesIsAvoided(t *testing.T) {
 func TestNodesThatLeftAreForgotten(t *testing.T) {
 	r := newRig()
 	known := r.after(0)
-	r.Keep(r.table)
+	r.ApplyMap(r.table)
 	require.Same(t, known, r.after(0))
-	r.Keep(&ring.Table{})
+	r.ApplyMap(&ring.Table{})
 	require.NotSame(t, known, r.after(0))
 }
 
 func TestLargeAnswersMakeNoFollowerSlow(t *testing.T) {
 	r := newRig()
-	r.AnsweredFar(ms, 0)
+	r.RecordRemoteAnswer(ms, 0)
 	known := r.after(0)
-	for range meanOver {
-		r.Answered(known, r.now, r.now.Add(200*ms), 16<<20)
+	for range averageWindow {
+		r.RecordAnswer(known, r.now, r.now.Add(200*ms), 16<<20)
 	}
 	require.NotNil(t, r.after(200*ms))
 }
 
 func TestZoneFollowsTheNodeBesideTheClient(t *testing.T) {
 	c, table := NewChooser("flag", "n2"), threeZones()
-	c.Keep(&ring.Table{})
+	c.ApplyMap(&ring.Table{})
 	require.Equal(t, "flag", c.Zone())
-	c.Keep(table)
+	c.ApplyMap(table)
 	m, _, _ := c.Choose(table, &table.Partitions[0], time.Now())
 	require.Same(t, &table.Members[1], m)
 	table.Members[1].Zone = ring.JoinZone("", "m")
-	c.Keep(table)
+	c.ApplyMap(table)
 	require.Empty(t, c.Zone())
 }
 
 func TestReadsFollowThePrimaryWithinOneZone(t *testing.T) {
 	c, table := NewChooser("a", ""), threeZones()
-	require.True(t, c.ReadsStay(table, &table.Partitions[0]))
+	require.True(t, c.ReadsPinnedToCopy(table, &table.Partitions[0]))
 	table.Members[1].Zone, table.Members[2].Zone = "a", "a"
-	require.False(t, c.ReadsStay(table, &table.Partitions[0]))
+	require.False(t, c.ReadsPinnedToCopy(table, &table.Partitions[0]))
 }
 
 func TestHandoverMovesNoReadBetweenTheCopiesOfAZone(t *testing.T) {
@@ -153,10 +153,10 @@ func TestHandoverMovesNoReadBetweenTheCopiesOfAZone(t *testing.T) {
 
 func TestFollowerGetsTimeToLoadLargeValues(t *testing.T) {
 	c := NewChooser("b", "")
-	c.NoteValue(100)
-	require.Equal(t, Patience, c.FirstWait(time.Now()))
-	c.NoteValue(16 << 20)
-	c.NoteValue(1 << 20)
-	require.Equal(t, Patience+500*ms, c.FirstWait(time.Now()))
-	require.Equal(t, Patience, c.FirstWait(time.Now().Add(2*largeFor)))
+	c.RecordValueSize(100)
+	require.Equal(t, StallTimeout, c.FirstByteTimeout(time.Now()))
+	c.RecordValueSize(16 << 20)
+	c.RecordValueSize(1 << 20)
+	require.Equal(t, StallTimeout+500*ms, c.FirstByteTimeout(time.Now()))
+	require.Equal(t, StallTimeout, c.FirstByteTimeout(time.Now().Add(2*largeValueWindow)))
 }

@@ -30,32 +30,32 @@ type Hook func(w http.ResponseWriter, r *http.Request, key string) bool
 type Server struct {
 	URL string
 
-	mu      sync.Mutex
-	objects map[string][]byte
-	sorted  []string // the keys of objects; nil: they must be sorted again
-	hook    Hook
-	delay   time.Duration
-	listed  Listed
+	mu         sync.Mutex
+	objects    map[string][]byte
+	sortedKeys []string // the keys of objects; nil: they must be sorted again
+	hook       Hook
+	pageDelay  time.Duration
+	listStats  ListStats
 }
 
 // PageSize is how many names the page of a listing has at most, as at Amazon.
 const PageSize = 1000
 
-// Listed counts the pages of listings, and their names.
-type Listed struct{ Pages, Names int }
+// ListStats counts the pages of listings, and their names.
+type ListStats struct{ Pages, Names int }
 
-// Listed returns what the server has listed so far.
-func (s *Server) Listed() Listed {
+// ListStats returns what the server has listed so far.
+func (s *Server) ListStats() ListStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.listed
+	return s.listStats
 }
 
 // SetPageDelay sets how long a full page of a listing takes. A shorter one takes its share of that.
 func (s *Server) SetPageDelay(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.delay = d
+	s.pageDelay = d
 }
 
 // Start starts a server that ends with the test.
@@ -95,7 +95,7 @@ func (s *Server) Objects() map[string][]byte {
 func (s *Server) Store(key string, data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.objects[key], s.sorted = data, nil
+	s.objects[key], s.sortedKeys = data, nil
 }
 
 // Refuse answers with an error of S3, and returns true.
@@ -132,7 +132,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.objects, key)
-		s.sorted = nil
+		s.sortedKeys = nil
 		w.WriteHeader(http.StatusNoContent)
 	case key == "":
 		s.list(w, r)
@@ -158,7 +158,7 @@ type page struct {
 func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	result, delay := s.page(query.Get("prefix"), cmp.Or(query.Get("continuation-token"), query.Get("start-after")))
-	if !backoff.Pause(r.Context(), delay) || xml.NewEncoder(w).Encode(result) != nil {
+	if !backoff.Sleep(r.Context(), delay) || xml.NewEncoder(w).Encode(result) != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -167,11 +167,11 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 func (s *Server) page(prefix, after string) (result page, _ time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sorted == nil {
-		s.sorted = slices.Sorted(maps.Keys(s.objects))
+	if s.sortedKeys == nil {
+		s.sortedKeys = slices.Sorted(maps.Keys(s.objects))
 	}
-	first, _ := slices.BinarySearch(s.sorted, max(prefix, after+"\x00"))
-	for _, key := range s.sorted[first:] {
+	first, _ := slices.BinarySearch(s.sortedKeys, max(prefix, after+"\x00"))
+	for _, key := range s.sortedKeys[first:] {
 		rest, ok := strings.CutPrefix(key, prefix)
 		if !ok {
 			break
@@ -185,6 +185,6 @@ func (s *Server) page(prefix, after string) (result page, _ time.Duration) {
 		}
 		result.Contents = append(result.Contents, item{key, len(s.objects[key])})
 	}
-	s.listed = Listed{s.listed.Pages + 1, s.listed.Names + len(result.Contents)}
-	return result, s.delay * time.Duration(len(result.Contents)) / PageSize
+	s.listStats = ListStats{s.listStats.Pages + 1, s.listStats.Names + len(result.Contents)}
+	return result, s.pageDelay * time.Duration(len(result.Contents)) / PageSize
 }

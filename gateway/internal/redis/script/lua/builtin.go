@@ -35,14 +35,14 @@ func (l Library) Table() *Table {
 }
 
 // Arg returns an argument, or nil.
-func (c *Call) Arg(i int) Value { return at(c.Args, i-1) }
+func (c *Call) Arg(i int) Value { return valueAt(c.Args, i-1) }
 
 // ArgError raises an error about an argument.
 func (c *Call) ArgError(i int, why string) {
 	name := "?"
-	if c.origin != nil && c.origin.kind != "" {
-		name = c.origin.name
-		if c.origin.kind == "method" {
+	if c.calleeInfo != nil && c.calleeInfo.kind != "" {
+		name = c.calleeInfo.name
+		if c.calleeInfo.kind == "method" {
 			i--
 		}
 	}
@@ -60,16 +60,16 @@ func (c *Call) typeError(i int, expected string) {
 	c.ArgError(i, expected+" expected, got "+got)
 }
 
-// Any returns an argument that must be present.
-func (c *Call) Any(i int) Value {
+// RequiredArg returns an argument that must be present.
+func (c *Call) RequiredArg(i int) Value {
 	if i > len(c.Args) {
 		c.ArgError(i, "value expected")
 	}
 	return c.Args[i-1]
 }
 
-// Number returns an argument as a number.
-func (c *Call) Number(i int) float64 {
+// NumberArg returns an argument as a number.
+func (c *Call) NumberArg(i int) float64 {
 	n, ok := c.toNumber(c.Arg(i))
 	if !ok {
 		c.typeError(i, "number")
@@ -77,18 +77,18 @@ func (c *Call) Number(i int) float64 {
 	return n
 }
 
-// Int returns an argument as C's int: the low 32 bits of its whole part.
-func (c *Call) Int(i int) int { return int(int32(ToInteger(c.Number(i)))) }
+// IntArg returns an argument as C's int: the low 32 bits of its whole part.
+func (c *Call) IntArg(i int) int { return int(int32(ToInteger(c.NumberArg(i)))) }
 
-func (c *Call) intOr(i, otherwise int) int {
+func (c *Call) intArgOr(i, otherwise int) int {
 	if c.Arg(i) == nil {
 		return otherwise
 	}
-	return c.Int(i)
+	return c.IntArg(i)
 }
 
-// String returns an argument that is a string or a number.
-func (c *Call) String(i int) string {
+// StringArg returns an argument that is a string or a number.
+func (c *Call) StringArg(i int) string {
 	text, ok := AsString(c.Arg(i))
 	if !ok {
 		c.typeError(i, "string")
@@ -96,7 +96,7 @@ func (c *Call) String(i int) string {
 	return text
 }
 
-func (c *Call) table(i int) *Table {
+func (c *Call) tableArg(i int) *Table {
 	t, ok := c.Arg(i).(*Table)
 	if !ok {
 		c.typeError(i, "table")
@@ -104,7 +104,7 @@ func (c *Call) table(i int) *Table {
 	return t
 }
 
-func (c *Call) callback(i int) *Function {
+func (c *Call) functionArg(i int) *Function {
 	f, ok := c.Arg(i).(*Function)
 	if !ok {
 		c.typeError(i, "function")
@@ -112,12 +112,12 @@ func (c *Call) callback(i int) *Function {
 	return f
 }
 
-// fits reports whether a Builtin may return so many values. Lua 5.1 has room for 8,000, with the arguments.
-func (c *Call) fits(results int) bool {
+// resultsFit reports whether a Builtin may return so many values. Lua 5.1 has room for 8,000, with the arguments.
+func (c *Call) resultsFit(results int) bool {
 	if results+len(c.Args) > 8000 {
 		return false
 	}
-	c.Step(results / 8)
+	c.CountSteps(results / 8)
 	return true
 }
 
@@ -129,13 +129,13 @@ type Builder struct {
 
 // Add appends text.
 func (b *Builder) Add(text string) {
-	b.State.Charge(2 * len(text)) // with the spare capacity
+	b.State.ChargeMemory(2 * len(text)) // with the spare capacity
 	b.bytes = append(b.bytes, text...)
 }
 
 // Value returns the string. The Builder must not be used again.
 func (b *Builder) Value() Value {
-	b.State.Charge(stringBytes)
+	b.State.ChargeMemory(stringBytes)
 	return textOf(b.bytes)
 }
 

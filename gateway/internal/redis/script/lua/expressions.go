@@ -3,17 +3,17 @@ package lua
 // expression is a node that has a value.
 type expression interface{ eval(c *Call) Value }
 
-// multiple is an expression that has any number of values at the end of a list. The caller must not change them.
-type multiple interface{ evalAll(c *Call) []Value }
+// multiValued is an expression that has any number of values at the end of a list. The caller must not change them.
+type multiValued interface{ evalAll(c *Call) []Value }
 
-type list []expression
+type expressionList []expression
 
 // appendTo evaluates the list.
-func (l list) appendTo(values []Value, c *Call) []Value {
+func (l expressionList) appendTo(values []Value, c *Call) []Value {
 	for i, e := range l {
-		if open, ok := e.(multiple); ok && i == len(l)-1 {
+		if open, ok := e.(multiValued); ok && i == len(l)-1 {
 			rest := open.evalAll(c)
-			c.Step(len(rest) / 8)
+			c.CountSteps(len(rest) / 8)
 			return append(values, rest...)
 		}
 		values = append(values, e.eval(c))
@@ -21,7 +21,7 @@ func (l list) appendTo(values []Value, c *Call) []Value {
 	return values
 }
 
-func (l list) values(c *Call) []Value { return l.appendTo(make([]Value, 0, len(l)), c) }
+func (l expressionList) values(c *Call) []Value { return l.appendTo(make([]Value, 0, len(l)), c) }
 
 type constant struct{ value Value }
 
@@ -32,8 +32,8 @@ type parentheses struct{ inner expression }
 
 func (e *parentheses) eval(c *Call) Value { return e.inner.eval(c) }
 
-// bare returns an expression without its parentheses.
-func bare(e expression) expression {
+// unparen returns an expression without its parentheses.
+func unparen(e expression) expression {
 	if p, ok := e.(*parentheses); ok {
 		return p.inner
 	}
@@ -92,17 +92,17 @@ func (e *global) eval(c *Call) Value {
 	return c.index(c.globals, e.name, nil)
 }
 
-type dots struct{}
+type varargs struct{}
 
-func (dots) eval(c *Call) Value      { return at(c.Args, 0) }
-func (dots) evalAll(c *Call) []Value { return c.Args }
+func (varargs) eval(c *Call) Value      { return valueAt(c.Args, 0) }
+func (varargs) evalAll(c *Call) []Value { return c.Args }
 
 // operands are the two sides of an operation.
 type operands struct{ left, right expression }
 
-// both evaluates from left to right, with one exception. Lua uses a local variable in its register, so it sees what the right
+// evalBoth evaluates from left to right, with one exception. Lua uses a local variable in its register, so it sees what the right
 // side has assigned to it.
-func (o *operands) both(c *Call) (left, right Value) {
+func (o *operands) evalBoth(c *Call) (left, right Value) {
 	if v, ok := o.left.(*local); ok {
 		right = o.right.eval(c)
 		return v.eval(c), right
@@ -117,7 +117,7 @@ type index struct {
 }
 
 func (e *index) eval(c *Call) Value {
-	object, key := e.both(c)
+	object, key := e.evalBoth(c)
 	c.line = e.line
 	return c.index(object, key, e.left)
 }
@@ -129,7 +129,7 @@ type arithmetic struct {
 }
 
 func (e *arithmetic) eval(c *Call) Value {
-	a, b := e.both(c)
+	a, b := e.evalBoth(c)
 	if x, ok := a.(float64); ok {
 		if y, ok := b.(float64); ok {
 			return calculate(e.operator, x, y)
@@ -147,7 +147,7 @@ type negation struct {
 func (e *negation) eval(c *Call) Value {
 	v := e.operand.eval(c)
 	c.line = e.line
-	return c.arithmetic(negate, v, v, &operands{e.operand, e.operand})
+	return c.arithmetic(opNegate, v, v, &operands{e.operand, e.operand})
 }
 
 type comparison struct {
@@ -157,7 +157,7 @@ type comparison struct {
 }
 
 func (e *comparison) eval(c *Call) Value {
-	a, b := e.both(c)
+	a, b := e.evalBoth(c)
 	c.line = e.line
 	switch e.operator {
 	case "==":
@@ -204,12 +204,12 @@ func (e *length) eval(c *Call) Value {
 		return float64(c.Length(v))
 	}
 	c.line = e.line
-	c.failType("get length of", v, originOf(e.operand))
+	c.failType("get length of", v, variableInfoOf(e.operand))
 	return nil
 }
 
 type concatenation struct {
-	operands list
+	operands expressionList
 	line     int
 }
 
@@ -225,7 +225,7 @@ func (e *concatenation) eval(c *Call) Value {
 type closure struct{ code *prototype }
 
 func (e *closure) eval(c *Call) Value {
-	c.Charge(closureBytes + upvalueBytes*len(e.code.captures))
+	c.ChargeMemory(closureBytes + upvalueBytes*len(e.code.captures))
 	f := &Function{code: e.code, upvalues: make([]*cell, len(e.code.captures))}
 	for i, origin := range e.code.captures {
 		if origin.local != nil {
@@ -238,11 +238,11 @@ func (e *closure) eval(c *Call) Value {
 }
 
 type callExpression struct {
-	callee    expression // of a method: its object
-	method    Value      // a string; nil: none
-	arguments list
-	origin    origin
-	line      int
+	callee     expression // of a method: its object
+	method     Value      // a string; nil: none
+	arguments  expressionList
+	calleeInfo variableInfo
+	line       int
 }
 
 // prepare returns the function and its arguments.
@@ -254,24 +254,24 @@ func (e *callExpression) prepare(c *Call) (*Function, []Value) {
 	}
 	args = e.arguments.appendTo(args, c)
 	c.line = e.line
-	return c.callable(callee, args, &e.origin)
+	return c.callable(callee, args, &e.calleeInfo)
 }
 
 func (e *callExpression) evalAll(c *Call) []Value {
 	f, args := e.prepare(c)
-	return c.call(f, args, &e.origin)
+	return c.call(f, args, &e.calleeInfo)
 }
 
-func (e *callExpression) eval(c *Call) Value { return at(e.evalAll(c), 0) }
+func (e *callExpression) eval(c *Call) Value { return valueAt(e.evalAll(c), 0) }
 
-type constructor struct {
-	items            []item
-	open             multiple // the last item, if it can have many values
-	elements, fields int      // the table's first size
+type tableConstructor struct {
+	items               []constructorItem
+	multiValuedTail     multiValued // the last item, if it can have many values
+	arraySize, hashSize int         // the table's first size
 }
 
-// item is a key and a value. An element has no key.
-type item struct {
+// constructorItem is a key and a value. An element has no key.
+type constructorItem struct {
 	operands
 	line int
 }
@@ -279,10 +279,10 @@ type item struct {
 // elementsPerStore is how many elements Lua collects before it stores them. That decides between {[1] = a, b} and its relatives.
 const elementsPerStore = 50
 
-func (e *constructor) eval(c *Call) Value {
-	t, stored := c.newTable(e.elements, e.fields), 0
-	waiting := make([]Value, 0, min(e.elements, elementsPerStore))
-	c.Step(len(e.items) / 2)
+func (e *tableConstructor) eval(c *Call) Value {
+	t, stored := c.newTable(e.arraySize, e.hashSize), 0
+	waiting := make([]Value, 0, min(e.arraySize, elementsPerStore))
+	c.CountSteps(len(e.items) / 2)
 	for i := range e.items {
 		if len(waiting) == elementsPerStore {
 			stored, waiting = c.storeElements(t, stored, waiting), waiting[:0]
@@ -290,13 +290,13 @@ func (e *constructor) eval(c *Call) Value {
 		if item := &e.items[i]; item.left == nil {
 			waiting = append(waiting, item.right.eval(c))
 		} else {
-			key, value := item.both(c)
+			key, value := item.evalBoth(c)
 			c.line = item.line
 			c.Set(t, key, value)
 		}
 	}
-	if e.open != nil {
-		waiting = append(waiting, e.open.evalAll(c)...)
+	if e.multiValuedTail != nil {
+		waiting = append(waiting, e.multiValuedTail.evalAll(c)...)
 	}
 	c.storeElements(t, stored, waiting)
 	return t

@@ -35,19 +35,19 @@ func (e SyntaxError) Error() string { return string(e) }
 
 // lexer splits a text into tokens. It panics with a SyntaxError.
 type lexer struct {
-	source string // the name of the text
-	rest   string
-	line   int
+	sourceName string // the name of the text
+	rest       string
+	line       int
 }
 
 func (l *lexer) fail(message, near string) {
 	if near != "" {
-		message += " near '" + BeforeZero(near) + "'"
+		message += " near '" + TruncateAtNUL(near) + "'"
 	}
-	panic(SyntaxError(fmt.Sprintf("%s:%d: %s", l.source, l.line, message)))
+	panic(SyntaxError(fmt.Sprintf("%s:%d: %s", l.sourceName, l.line, message)))
 }
 
-func (l *lexer) take(n int) string {
+func (l *lexer) consume(n int) string {
 	text := l.rest[:n]
 	l.rest = l.rest[n:]
 	return text
@@ -63,13 +63,13 @@ func wordLength(s string) (n int) {
 	return n
 }
 
-// newline skips a line break in any of its four forms, if one comes next.
-func (l *lexer) newline() bool {
+// skipNewline skips a line break in any of its four forms, if one comes next.
+func (l *lexer) skipNewline() bool {
 	switch {
 	case strings.HasPrefix(l.rest, "\r\n"), strings.HasPrefix(l.rest, "\n\r"):
-		l.take(2)
+		l.consume(2)
 	case strings.HasPrefix(l.rest, "\n"), strings.HasPrefix(l.rest, "\r"):
-		l.take(1)
+		l.consume(1)
 	default:
 		return false
 	}
@@ -86,18 +86,18 @@ func (l *lexer) next() token {
 
 func (l *lexer) skipSpaces() {
 	for {
-		l.take(span(l.rest, " \t\v\f"))
-		if l.newline() {
+		l.consume(prefixLenIn(l.rest, " \t\v\f"))
+		if l.skipNewline() {
 			continue
 		}
 		if !strings.HasPrefix(l.rest, "--") {
 			return
 		}
-		l.take(2)
-		if n := l.longBracket(); n > 0 {
-			l.longText(n, "comment")
+		l.consume(2)
+		if n := l.longBracketLen(); n > 0 {
+			l.scanLongString(n, "comment")
 		} else if end := strings.IndexAny(l.rest, "\r\n"); end >= 0 {
-			l.take(end)
+			l.consume(end)
 		} else {
 			l.rest = ""
 		}
@@ -110,39 +110,39 @@ func (l *lexer) scan() token {
 	}
 	switch c := l.rest[0]; {
 	case isLetter(c):
-		word := l.take(wordLength(l.rest))
+		word := l.consume(wordLength(l.rest))
 		if keywords[word] {
 			return token{kind: word, text: word}
 		}
 		return token{kind: tokenName, text: word}
 	case isDigit(c), c == '.' && len(l.rest) > 1 && isDigit(l.rest[1]):
-		return l.number()
+		return l.scanNumeral()
 	case c == '"' || c == '\'':
-		return l.quoted()
-	case l.longBracket() > 0:
-		opening := l.rest[:l.longBracket()]
-		text := l.longText(len(opening), "string")
+		return l.scanQuoted()
+	case l.longBracketLen() > 0:
+		opening := l.rest[:l.longBracketLen()]
+		text := l.scanLongString(len(opening), "string")
 		return token{kind: tokenString, text: opening + text + strings.ReplaceAll(opening, "[", "]"), value: text}
 	case strings.HasPrefix(l.rest, "[="):
-		l.fail("invalid long string delimiter", l.rest[:1+span(l.rest[1:], "=")])
+		l.fail("invalid long string delimiter", l.rest[:1+prefixLenIn(l.rest[1:], "=")])
 	case c < ' ' || c == 0x7f:
-		return token{kind: l.take(1), text: fmt.Sprintf("char(%d)", c)}
+		return token{kind: l.consume(1), text: fmt.Sprintf("char(%d)", c)}
 	}
 	for _, operator := range [...]string{"...", "..", "==", "~=", "<=", ">="} {
 		if strings.HasPrefix(l.rest, operator) {
-			return token{kind: l.take(len(operator)), text: operator}
+			return token{kind: l.consume(len(operator)), text: operator}
 		}
 	}
-	text := l.take(1)
+	text := l.consume(1)
 	return token{kind: text, text: text}
 }
 
-func (l *lexer) number() token {
-	n := span(l.rest, digits+".")
+func (l *lexer) scanNumeral() token {
+	n := prefixLenIn(l.rest, digits+".")
 	if hasPrefixFold(l.rest[n:], "e") {
-		n += 1 + min(span(l.rest[n+1:], "+-"), 1)
+		n += 1 + min(prefixLenIn(l.rest[n+1:], "+-"), 1)
 	}
-	text := l.take(n + wordLength(l.rest[n:]))
+	text := l.consume(n + wordLength(l.rest[n:]))
 	f, ok := parseNumber(text)
 	if !ok {
 		l.fail("malformed number", text)
@@ -150,37 +150,37 @@ func (l *lexer) number() token {
 	return token{kind: tokenNumber, text: text, value: f}
 }
 
-// longBracket returns the length of an opening such as [==[, or 0 if none comes next.
-func (l *lexer) longBracket() int {
+// longBracketLen returns the length of an opening such as [==[, or 0 if none comes next.
+func (l *lexer) longBracketLen() int {
 	if !strings.HasPrefix(l.rest, "[") {
 		return 0
 	}
-	if n := 1 + span(l.rest[1:], "="); strings.HasPrefix(l.rest[n:], "[") {
+	if n := 1 + prefixLenIn(l.rest[1:], "="); strings.HasPrefix(l.rest[n:], "[") {
 		return n + 1
 	}
 	return 0
 }
 
-func (l *lexer) longText(opening int, what string) string {
-	closing := strings.ReplaceAll(l.take(opening), "[", "]")
-	l.newline()
+func (l *lexer) scanLongString(opening int, what string) string {
+	closing := strings.ReplaceAll(l.consume(opening), "[", "]")
+	l.skipNewline()
 	var text []byte
 	for !strings.HasPrefix(l.rest, closing) {
 		switch {
 		case l.rest == "":
 			l.fail("unfinished long "+what, tokenEnd)
-		case l.newline():
+		case l.skipNewline():
 			text = append(text, '\n')
 		default:
-			text = append(text, l.take(1)...)
+			text = append(text, l.consume(1)...)
 		}
 	}
-	l.take(len(closing))
+	l.consume(len(closing))
 	return string(text)
 }
 
-func (l *lexer) quoted() token {
-	text := []byte(l.take(1))
+func (l *lexer) scanQuoted() token {
+	text := []byte(l.consume(1))
 	for {
 		switch {
 		case l.rest == "":
@@ -188,13 +188,13 @@ func (l *lexer) quoted() token {
 		case l.rest[0] == '\n' || l.rest[0] == '\r':
 			l.fail("unfinished string", string(text))
 		case l.rest[0] == text[0]:
-			whole := string(text) + l.take(1)
+			whole := string(text) + l.consume(1)
 			return token{kind: tokenString, text: whole, value: whole[1:len(text)]}
 		case l.rest[0] == '\\':
-			l.take(1)
+			l.consume(1)
 			text = l.appendEscape(text)
 		default:
-			text = append(text, l.take(1)...)
+			text = append(text, l.consume(1)...)
 		}
 	}
 }
@@ -203,24 +203,24 @@ func (l *lexer) appendEscape(text []byte) []byte {
 	switch {
 	case l.rest == "":
 		return text
-	case l.newline():
+	case l.skipNewline():
 		return append(text, '\n')
 	case isDigit(l.rest[0]):
-		code := decimal(l.take(span(l.rest[:min(len(l.rest), 3)], digits)))
+		code := parseDigits(l.consume(prefixLenIn(l.rest[:min(len(l.rest), 3)], digits)))
 		if code > 0xff {
 			l.fail("escape sequence too large", string(text))
 		}
 		return append(text, byte(code))
 	}
-	c := l.take(1)[0]
+	c := l.consume(1)[0]
 	if i := strings.IndexByte("abfnrtv", c); i >= 0 {
 		c = "\a\b\f\n\r\t\v"[i]
 	}
 	return append(text, c)
 }
 
-// decimal returns the value of a few digits.
-func decimal(text string) (n int) {
+// parseDigits returns the value of a few digits.
+func parseDigits(text string) (n int) {
 	for _, c := range text {
 		n = 10*n + int(c-'0')
 	}

@@ -12,13 +12,13 @@ func Standard() Library {
 		"_VERSION": "Lua 5.1", "string": stringLibrary, "table": tableLibrary(), "math": mathLibrary(),
 		"assert": assert, "error": raise, "pcall": pcall, "xpcall": xpcall, "select": selectArguments, "unpack": unpack,
 		"tonumber": toNumber, "tostring": toString, "getmetatable": getMetatable, "setmetatable": setMetatable, "next": next,
-		"pairs":    iteration(NewFunction(next), nil),
-		"ipairs":   iteration(NewFunction(nextElement), 0.0),
-		"type":     func(c *Call) []Value { return Values(typeNames[TypeOf(c.Any(1))]) },
-		"rawequal": func(c *Call) []Value { return Values(c.rawEqual(c.Any(1), c.Any(2))) },
-		"rawget":   func(c *Call) []Value { return Values(c.Get(c.table(1), c.Any(2))) },
+		"pairs":    iteratorBuiltin(NewFunction(next), nil),
+		"ipairs":   iteratorBuiltin(NewFunction(nextElement), 0.0),
+		"type":     func(c *Call) []Value { return Values(typeNames[TypeOf(c.RequiredArg(1))]) },
+		"rawequal": func(c *Call) []Value { return Values(c.rawEqual(c.RequiredArg(1), c.RequiredArg(2))) },
+		"rawget":   func(c *Call) []Value { return Values(c.Get(c.tableArg(1), c.RequiredArg(2))) },
 		"rawset": func(c *Call) []Value {
-			c.Set(c.table(1), c.Any(2), c.Any(3))
+			c.Set(c.tableArg(1), c.RequiredArg(2), c.RequiredArg(3))
 			return c.Args[:1]
 		},
 	}
@@ -31,26 +31,26 @@ var typeNames = map[string]Value{
 
 func assert(c *Call) []Value {
 	switch {
-	case IsTrue(c.Any(1)):
+	case IsTrue(c.RequiredArg(1)):
 	case c.Arg(2) == nil:
 		c.Errorf("assertion failed!")
 	default:
-		c.Raise(c.join([]string{c.where(1), BeforeZero(c.String(2))}))
+		c.Raise(c.join([]string{c.sourcePosition(1), TruncateAtNUL(c.StringArg(2))}))
 	}
 	return c.Args
 }
 
 func raise(c *Call) []Value {
-	level := c.intOr(2, 1)
+	level := c.intArgOr(2, 1)
 	if text, ok := AsString(c.Arg(1)); ok && level > 0 {
-		c.Raise(c.join([]string{c.where(level), text}))
+		c.Raise(c.join([]string{c.sourcePosition(level), text}))
 	}
 	c.Raise(c.Arg(1))
 	return nil
 }
 
 func pcall(c *Call) []Value {
-	results, raised := c.Try(c.Any(1), c.Args[1:]...)
+	results, raised := c.ProtectedCall(c.RequiredArg(1), c.Args[1:]...)
 	if raised != nil {
 		return Values(false, raised.Value)
 	}
@@ -59,14 +59,14 @@ func pcall(c *Call) []Value {
 
 // xpcall runs the handler after the stack is unwound. Only the library debug could tell the difference.
 func xpcall(c *Call) []Value {
-	handler, ok := c.Any(2).(*Function)
-	results, raised := c.Try(c.Arg(1))
+	handler, ok := c.RequiredArg(2).(*Function)
+	results, raised := c.ProtectedCall(c.Arg(1))
 	if raised == nil {
 		return append(Values(true), results...)
 	}
-	for tries := c.nested; ok && tries < maxNested; tries++ { // the handler also gets its own errors
-		if results, raised = c.Try(handler, raised.Value); raised == nil {
-			return Values(false, at(results, 0))
+	for tries := c.nativeDepth; ok && tries < maxNativeCallDepth; tries++ { // the handler also gets its own errors
+		if results, raised = c.ProtectedCall(handler, raised.Value); raised == nil {
+			return Values(false, valueAt(results, 0))
 		}
 	}
 	return Values(false, "error in error handling")
@@ -76,7 +76,7 @@ func selectArguments(c *Call) []Value {
 	if text, ok := c.Arg(1).(string); ok && strings.HasPrefix(text, "#") {
 		return Values(float64(len(c.Args) - 1))
 	}
-	i := c.Int(1)
+	i := c.IntArg(1)
 	if i < 0 {
 		i += len(c.Args)
 	}
@@ -87,10 +87,10 @@ func selectArguments(c *Call) []Value {
 }
 
 func unpack(c *Call) []Value {
-	t := c.table(1)
-	first := c.intOr(2, 1)
-	count := max(c.intOr(3, c.Length(t))-first+1, 0)
-	if !c.fits(count) {
+	t := c.tableArg(1)
+	first := c.intArgOr(2, 1)
+	count := max(c.intArgOr(3, c.Length(t))-first+1, 0)
+	if !c.resultsFit(count) {
 		c.Errorf("too many results to unpack")
 	}
 	values := make([]Value, count)
@@ -103,14 +103,14 @@ func unpack(c *Call) []Value {
 func toNumber(c *Call) []Value {
 	var n float64
 	var ok bool
-	if base := c.intOr(2, 10); base == 10 {
-		n, ok = c.toNumber(c.Any(1))
+	if base := c.intArgOr(2, 10); base == 10 {
+		n, ok = c.toNumber(c.RequiredArg(1))
 	} else {
-		text := c.String(1)
+		text := c.StringArg(1)
 		if base < 2 || base > 36 {
 			c.ArgError(2, "base out of range")
 		}
-		c.Step(len(text) / 8)
+		c.CountSteps(len(text) / 8)
 		n, ok = parseUnsigned(text, base)
 	}
 	if !ok {
@@ -121,7 +121,7 @@ func toNumber(c *Call) []Value {
 
 // parseUnsigned accepts what C's strtoul accepts, between spaces.
 func parseUnsigned(text string, base int) (float64, bool) {
-	text, negative := strings.CutPrefix(strings.Trim(BeforeZero(text), spaces), "-")
+	text, negative := strings.CutPrefix(strings.Trim(TruncateAtNUL(text), spaces), "-")
 	if !negative {
 		text = strings.TrimPrefix(text, "+")
 	}
@@ -141,18 +141,18 @@ func parseUnsigned(text string, base int) (float64, bool) {
 }
 
 func toString(c *Call) []Value {
-	v := c.Any(1)
+	v := c.RequiredArg(1)
 	if method := c.metamethod(v, "__tostring"); method != nil {
 		return Values(c.invokeOne(method, v))
 	}
 	if _, ok := v.(string); ok {
 		return c.Args[:1]
 	}
-	return Values(c.Text(ToString(v)))
+	return Values(c.NewString(ToString(v)))
 }
 
 func getMetatable(c *Call) []Value {
-	meta := metatableOf(c.Any(1))
+	meta := metatableOf(c.RequiredArg(1))
 	if meta == nil {
 		return Values(nil)
 	}
@@ -163,7 +163,7 @@ func getMetatable(c *Call) []Value {
 }
 
 func setMetatable(c *Call) []Value {
-	t := c.table(1)
+	t := c.tableArg(1)
 	meta, ok := c.Arg(2).(*Table)
 	if !ok && (len(c.Args) < 2 || c.Arg(2) != nil) {
 		c.ArgError(2, "nil or table expected")
@@ -176,12 +176,12 @@ func setMetatable(c *Call) []Value {
 	return c.Args[:1]
 }
 
-func iteration(iterator *Function, first Value) Builtin {
-	return func(c *Call) []Value { return Values(iterator, c.table(1), first) }
+func iteratorBuiltin(iterator *Function, first Value) Builtin {
+	return func(c *Call) []Value { return Values(iterator, c.tableArg(1), first) }
 }
 
 func next(c *Call) []Value {
-	key, value := c.next(c.table(1), c.Arg(2))
+	key, value := c.next(c.tableArg(1), c.Arg(2))
 	if key == nil {
 		return Values(nil)
 	}
@@ -189,8 +189,8 @@ func next(c *Call) []Value {
 }
 
 func nextElement(c *Call) []Value {
-	i := c.Int(2) + 1
-	if v := c.Element(c.table(1), i); v != nil {
+	i := c.IntArg(2) + 1
+	if v := c.Element(c.tableArg(1), i); v != nil {
 		return Values(float64(i), v)
 	}
 	return nil

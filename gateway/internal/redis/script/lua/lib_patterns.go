@@ -2,26 +2,26 @@ package lua
 
 import "strings"
 
-// pattern returns an argument as a pattern, which ends at a zero byte.
-func (c *Call) pattern(i int) string {
-	text := c.String(i)
-	c.Step(len(text) / 256)
-	return BeforeZero(text)
+// patternArg returns an argument as a pattern, which ends at a zero byte.
+func (c *Call) patternArg(i int) string {
+	text := c.StringArg(i)
+	c.CountSteps(len(text) / 256)
+	return TruncateAtNUL(text)
 }
 
-// search returns string.find or string.match.
-func search(positions bool) Builtin {
+// findBuiltin returns string.find or string.match.
+func findBuiltin(positions bool) Builtin {
 	return func(c *Call) []Value {
-		s, pattern := c.String(1), c.pattern(2)
-		start := max(c.position(3, 1, s)-1, 0)
+		s, pattern := c.StringArg(1), c.patternArg(2)
+		start := max(c.positionArg(3, 1, s)-1, 0)
 		if positions && (IsTrue(c.Arg(4)) || !strings.ContainsAny(pattern, "^$*+?.([%-")) {
-			plain := c.String(2)
+			plain := c.StringArg(2)
 			i := strings.Index(s[start:], plain)
 			if i < 0 {
-				c.Step((len(s) - start) / 256)
+				c.CountSteps((len(s) - start) / 256)
 				return Values(nil)
 			}
-			c.Step(i / 256)
+			c.CountSteps(i / 256)
 			return Values(float64(start+i+1), float64(start+i+len(plain)))
 		}
 		pattern, anchored := strings.CutPrefix(pattern, "^")
@@ -31,17 +31,17 @@ func search(positions bool) Builtin {
 		case !ok:
 			return Values(nil)
 		case !positions:
-			return p.values(from, to)
+			return p.captureValues(from, to)
 		case len(p.captures) == 0:
 			return Values(float64(from+1), float64(to))
 		}
-		return append(Values(float64(from+1), float64(to)), p.values(from, to)...)
+		return append(Values(float64(from+1), float64(to)), p.captureValues(from, to)...)
 	}
 }
 
 func gmatch(c *Call) []Value {
-	s, pattern, start := c.String(1), c.pattern(2), 0
-	c.Charge(3 * closureBytes)
+	s, pattern, start := c.StringArg(1), c.patternArg(2), 0
+	c.ChargeMemory(3 * closureBytes)
 	return Values(NewFunction(func(c *Call) []Value {
 		p := matcher{State: c.State, s: s, pattern: pattern}
 		from, to, ok := p.next(start, false)
@@ -49,14 +49,14 @@ func gmatch(c *Call) []Value {
 			return nil
 		}
 		start = max(to, from+1)
-		return p.values(from, to)
+		return p.captureValues(from, to)
 	}))
 }
 
 func gsub(c *Call) []Value {
-	s := c.String(1)
-	pattern, anchored := strings.CutPrefix(c.pattern(2), "^")
-	most := c.intOr(4, len(s)+1)
+	s := c.StringArg(1)
+	pattern, anchored := strings.CutPrefix(c.patternArg(2), "^")
+	most := c.intArgOr(4, len(s)+1)
 	switch c.Arg(3).(type) {
 	case string, float64, *Table, *Function:
 	default:
@@ -82,9 +82,9 @@ func (p *matcher) replace(out *Builder, with Value, from, to int) {
 	var value Value
 	switch with.(type) {
 	case *Function:
-		value = p.invokeOne(with, p.values(from, to)...)
+		value = p.invokeOne(with, p.captureValues(from, to)...)
 	case *Table:
-		value = p.Index(with, p.value(0, from, to))
+		value = p.Index(with, p.captureValue(0, from, to))
 	default:
 		p.expand(out, ToString(with), from, to)
 		return
@@ -92,7 +92,7 @@ func (p *matcher) replace(out *Builder, with Value, from, to int) {
 	switch {
 	case !IsTrue(value):
 		out.Add(p.s[from:to])
-	case isText(value):
+	case isStringOrNumber(value):
 		out.Add(ToString(value))
 	default:
 		p.Errorf("invalid replacement value (a %s)", TypeOf(value))
@@ -102,7 +102,7 @@ func (p *matcher) replace(out *Builder, with Value, from, to int) {
 // expand adds a template, in which %0 is the match and %1 to %9 are its captures.
 func (p *matcher) expand(out *Builder, template string, from, to int) {
 	for {
-		p.Step(1)
+		p.CountSteps(1)
 		text, rest, found := strings.Cut(template, "%")
 		out.Add(text)
 		switch {
@@ -114,7 +114,7 @@ func (p *matcher) expand(out *Builder, template string, from, to int) {
 		case rest[0] == '0':
 			out.Add(p.s[from:to])
 		case isDigit(rest[0]):
-			out.Add(ToString(p.value(int(rest[0]-'1'), from, to)))
+			out.Add(ToString(p.captureValue(int(rest[0]-'1'), from, to)))
 		default:
 			out.Add(rest[:1])
 		}

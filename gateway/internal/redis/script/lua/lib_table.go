@@ -2,14 +2,14 @@ package lua
 
 func tableLibrary() *Table {
 	return Library{
-		"getn": func(c *Call) []Value { return Values(float64(c.Length(c.table(1)))) },
+		"getn": func(c *Call) []Value { return Values(float64(c.Length(c.tableArg(1)))) },
 		"maxn": maxN, "insert": insert, "remove": remove, "concat": concat, "sort": sort, "foreach": forEach, "foreachi": forEachElement,
 	}.Table()
 }
 
 func maxN(c *Call) []Value {
 	highest := 0.0
-	for key := range c.Fields(c.table(1)) {
+	for key := range c.Fields(c.tableArg(1)) {
 		if n, ok := key.(float64); ok {
 			highest = max(highest, n)
 		}
@@ -18,7 +18,7 @@ func maxN(c *Call) []Value {
 }
 
 func forEach(c *Call) []Value {
-	t, f := c.table(1), c.callback(2)
+	t, f := c.tableArg(1), c.functionArg(2)
 	for key, value := c.next(t, nil); key != nil; key, value = c.next(t, key) {
 		if result := c.invokeOne(f, key, value); result != nil {
 			return Values(result)
@@ -28,7 +28,7 @@ func forEach(c *Call) []Value {
 }
 
 func forEachElement(c *Call) []Value {
-	t, f := c.table(1), c.callback(2)
+	t, f := c.tableArg(1), c.functionArg(2)
 	for i := range c.Length(t) {
 		if result := c.invokeOne(f, float64(i+1), c.Element(t, i+1)); result != nil {
 			return Values(result)
@@ -40,8 +40,8 @@ func forEachElement(c *Call) []Value {
 // elementsPerStep is how many elements of an array move in the time of a step.
 const elementsPerStep = 32
 
-// shift moves the elements from first to last by one position, up (1) or down (-1).
-func (s *State) shift(t *Table, first, last, by int) {
+// shiftElements moves the elements from first to last by one position, up (1) or down (-1).
+func (s *State) shiftElements(t *Table, first, last, by int) {
 	if first > last {
 		return
 	}
@@ -51,7 +51,7 @@ func (s *State) shift(t *Table, first, last, by int) {
 		last--
 	}
 	if min(first, first+by) >= 1 && max(last, last+by) <= len(t.array) {
-		s.Step((last - first) / elementsPerStep)
+		s.CountSteps((last - first) / elementsPerStep)
 		copy(t.array[first-1+by:], t.array[first-1:last])
 		return
 	}
@@ -60,20 +60,20 @@ func (s *State) shift(t *Table, first, last, by int) {
 		if by > 0 {
 			i = last - n
 		}
-		s.Step(1)
+		s.CountSteps(1)
 		s.SetElement(t, i+by, s.Element(t, i))
 	}
 }
 
 func insert(c *Call) []Value {
-	t := c.table(1)
+	t := c.tableArg(1)
 	last := c.Length(t)
 	position := last + 1
 	switch len(c.Args) {
 	case 2:
 	case 3:
-		position = c.Int(2)
-		c.shift(t, position, last, 1)
+		position = c.IntArg(2)
+		c.shiftElements(t, position, last, 1)
 	default:
 		c.Errorf("wrong number of arguments to 'insert'")
 	}
@@ -82,14 +82,14 @@ func insert(c *Call) []Value {
 }
 
 func remove(c *Call) []Value {
-	t := c.table(1)
+	t := c.tableArg(1)
 	last := c.Length(t)
-	position := c.intOr(2, last)
+	position := c.intArgOr(2, last)
 	if position < 1 || position > last {
 		return nil
 	}
 	removed := c.Element(t, position)
-	c.shift(t, position+1, last, -1)
+	c.shiftElements(t, position+1, last, -1)
 	c.SetElement(t, last, nil)
 	return Values(removed)
 }
@@ -97,10 +97,10 @@ func remove(c *Call) []Value {
 func concat(c *Call) []Value {
 	separator := ""
 	if c.Arg(2) != nil {
-		separator = c.String(2)
+		separator = c.StringArg(2)
 	}
-	t, first := c.table(1), c.intOr(3, 1)
-	last, size := c.intOr(4, c.Length(t)), 0
+	t, first := c.tableArg(1), c.intArgOr(3, 1)
+	last, size := c.intArgOr(4, c.Length(t)), 0
 	textAt := func(i int) string {
 		text, ok := AsString(c.Element(t, i))
 		if !ok {
@@ -109,10 +109,10 @@ func concat(c *Call) []Value {
 		return text
 	}
 	for i := first; i <= last; i++ {
-		c.Step(1)
+		c.CountSteps(1)
 		size += len(textAt(i)) + len(separator)
 	}
-	c.Charge(stringBytes + size)
+	c.ChargeMemory(stringBytes + size)
 	joined := make([]byte, 0, size)
 	for i := first; i <= last; i++ {
 		if i > first {
@@ -127,53 +127,53 @@ func concat(c *Call) []Value {
 // because that decides the order of equal elements.
 type sorter struct {
 	*Call
-	t     *Table
-	order *Function // nil: the operator <
+	t          *Table
+	comparator *Function // nil: the operator <
 }
 
 func sort(c *Call) []Value {
-	s := sorter{Call: c, t: c.table(1)}
+	s := sorter{Call: c, t: c.tableArg(1)}
 	if c.Arg(2) != nil {
-		s.order = c.callback(2)
+		s.comparator = c.functionArg(2)
 	}
 	s.sort(1, c.Length(s.t))
 	return nil
 }
 
-func (s sorter) before(a, b Value) bool {
-	s.Step(1)
-	if s.order == nil {
+func (s sorter) sortsBefore(a, b Value) bool {
+	s.CountSteps(1)
+	if s.comparator == nil {
 		return s.less(a, b, false)
 	}
-	return IsTrue(s.invokeOne(s.order, a, b))
+	return IsTrue(s.invokeOne(s.comparator, a, b))
 }
 
 func (s sorter) at(i int) Value { return s.Element(s.t, i) }
 
-func (s sorter) put(i int, a Value, j int, b Value) {
+func (s sorter) setPair(i int, a Value, j int, b Value) {
 	s.SetElement(s.t, i, a)
 	s.SetElement(s.t, j, b)
 }
 
-// arrange swaps two elements if the second belongs before the first, and reports that.
-func (s sorter) arrange(i, j int) bool {
+// swapIfUnordered swaps two elements if the second belongs before the first, and reports that.
+func (s sorter) swapIfUnordered(i, j int) bool {
 	a, b := s.at(i), s.at(j)
-	if !s.before(b, a) {
+	if !s.sortsBefore(b, a) {
 		return false
 	}
-	s.put(i, b, j, a)
+	s.setPair(i, b, j, a)
 	return true
 }
 
 func (s sorter) sort(low, high int) {
 	for low < high {
-		s.arrange(low, high)
+		s.swapIfUnordered(low, high)
 		if high-low == 1 {
 			return
 		}
 		middle := (low + high) / 2
-		if !s.arrange(low, middle) {
-			s.arrange(middle, high)
+		if !s.swapIfUnordered(low, middle) {
+			s.swapIfUnordered(middle, high)
 		}
 		if high-low == 2 {
 			return
@@ -192,26 +192,26 @@ func (s sorter) sort(low, high int) {
 // partition returns the final position of the element at middle.
 func (s sorter) partition(low, middle, high int) int {
 	pivot := s.at(middle)
-	s.put(middle, s.at(high-1), high-1, pivot)
+	s.setPair(middle, s.at(high-1), high-1, pivot)
 	for up, down := low, high-1; ; {
 		var large, small Value
 		for searching := true; searching; {
 			up++
 			large = s.at(up)
-			searching = s.before(large, pivot)
+			searching = s.sortsBefore(large, pivot)
 			s.requireOrder(!searching || up <= high)
 		}
 		for searching := true; searching; {
 			down--
 			small = s.at(down)
-			searching = s.before(pivot, small)
+			searching = s.sortsBefore(pivot, small)
 			s.requireOrder(!searching || down >= low)
 		}
 		if down < up {
-			s.put(high-1, s.at(up), up, s.at(high-1))
+			s.setPair(high-1, s.at(up), up, s.at(high-1))
 			return up
 		}
-		s.put(up, small, down, large)
+		s.setPair(up, small, down, large)
 	}
 }
 

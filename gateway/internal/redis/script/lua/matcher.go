@@ -5,13 +5,13 @@ import "strings"
 // matcher matches Lua's patterns by backtracking. That can take exponential time, so it counts its steps.
 type matcher struct {
 	*State
-	s, pattern string
-	captures   []group
-	level      int // of the recursion
+	s, pattern     string
+	captures       []captureSpan
+	recursionDepth int // of the recursion
 }
 
-// group is a capture.
-type group struct {
+// captureSpan is a capture.
+type captureSpan struct {
 	from, to int // to is captureOpen or capturePosition if the capture has no text
 }
 
@@ -36,17 +36,17 @@ func (p *matcher) next(start int, anchored bool) (from, to int, ok bool) {
 	return 0, 0, false
 }
 
-// values returns the captures, or the match if the pattern has none.
-func (p *matcher) values(from, to int) []Value {
+// captureValues returns the captures, or the match if the pattern has none.
+func (p *matcher) captureValues(from, to int) []Value {
 	out := make([]Value, max(len(p.captures), 1))
 	for i := range out {
-		out[i] = p.value(i, from, to)
+		out[i] = p.captureValue(i, from, to)
 	}
 	return out
 }
 
-// value returns one of the values.
-func (p *matcher) value(i, from, to int) Value {
+// captureValue returns one of the values.
+func (p *matcher) captureValue(i, from, to int) Value {
 	switch {
 	case i < len(p.captures):
 		from, to = p.captures[i].from, p.captures[i].to
@@ -59,22 +59,22 @@ func (p *matcher) value(i, from, to int) Value {
 	case capturePosition:
 		return float64(from + 1)
 	}
-	p.Charge(stringBytes)
+	p.ChargeMemory(stringBytes)
 	return p.s[from:to]
 }
 
 // match matches the pattern from j against the text from i. It returns the end of the match in the text, or noMatch.
 func (p *matcher) match(i, j int) int {
-	p.level++
-	p.Recurse(p.level)
+	p.recursionDepth++
+	p.ChargeRecursion(p.recursionDepth)
 	end := p.matchItems(i, j)
-	p.level--
+	p.recursionDepth--
 	return end
 }
 
 func (p *matcher) matchItems(i, j int) int {
 	for i != noMatch && j < len(p.pattern) {
-		p.Step(1)
+		p.CountSteps(1)
 		rest := p.pattern[j:]
 		switch {
 		case rest[0] == '(' || rest[0] == ')':
@@ -91,7 +91,7 @@ func (p *matcher) matchItems(i, j int) int {
 			if j < len(p.pattern) && strings.IndexByte("?*+-", p.pattern[j]) >= 0 {
 				return p.matchRepeated(i, j+1, class, p.pattern[j])
 			}
-			if !p.has(i, class) {
+			if !p.classMatchesAt(i, class) {
 				return noMatch
 			}
 			i++
@@ -120,7 +120,7 @@ func (p *matcher) matchCapture(i, j int) int {
 	if len(p.captures) == maxCaptures {
 		p.Errorf("too many captures")
 	}
-	c, width := group{i, captureOpen}, 1
+	c, width := captureSpan{i, captureOpen}, 1
 	if strings.HasPrefix(p.pattern[j:], "()") {
 		c.to, width = capturePosition, 2
 	}
@@ -158,7 +158,7 @@ func (p *matcher) matchSpecial(i, j int) (int, int) {
 		return noMatch, j
 	}
 	text := p.s[p.captures[n].from:p.captures[n].to]
-	p.Step(len(text) / 256)
+	p.CountSteps(len(text) / 256)
 	if !strings.HasPrefix(p.s[i:], text) {
 		return noMatch, j
 	}
@@ -178,7 +178,7 @@ func (p *matcher) matchBalanced(i int, opening, closing byte) int {
 		return noMatch
 	}
 	for level, k := 1, i+1; k < len(p.s); k++ {
-		p.Step(1)
+		p.CountSteps(1)
 		switch p.s[k] {
 		case closing:
 			level--
@@ -196,7 +196,7 @@ func (p *matcher) matchBalanced(i int, opening, closing byte) int {
 func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 	if quantifier == '-' {
 		for ; ; i++ {
-			if end := p.match(i, j); end != noMatch || !p.has(i, class) {
+			if end := p.match(i, j); end != noMatch || !p.classMatchesAt(i, class) {
 				return end
 			}
 		}
@@ -205,7 +205,7 @@ func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 	if quantifier == '+' {
 		least = 1
 	}
-	for p.has(i+count, class) && (quantifier != '?' || count == 0) {
+	for p.classMatchesAt(i+count, class) && (quantifier != '?' || count == 0) {
 		count++
 	}
 	for ; count >= least; count-- {
@@ -216,9 +216,9 @@ func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 	return noMatch
 }
 
-// has reports whether the text has a byte of the class at i.
-func (p *matcher) has(i int, class string) bool {
-	p.Step(1 + len(class)/8)
+// classMatchesAt reports whether the text has a byte of the class at i.
+func (p *matcher) classMatchesAt(i int, class string) bool {
+	p.CountSteps(1 + len(class)/8)
 	return i < len(p.s) && inClass(class, p.s[i])
 }
 
@@ -242,7 +242,7 @@ func (p *matcher) classAt(j int) string {
 		case rest[k] == '%':
 			k++
 		case rest[k] == ']' && k > first:
-			p.Step(k / 8)
+			p.CountSteps(k / 8)
 			return rest[:k+1]
 		}
 	}

@@ -15,8 +15,8 @@ const (
 var (
 	// notANumber is C's NAN. That of package math has another bit set, which the library bit would show.
 	notANumber = math.Float64frombits(0x7ff8 << 48)
-	// invalid is the result of an invalid operation on x86-64. It prints as -nan.
-	invalid = math.Copysign(notANumber, -1)
+	// negativeNaN is the result of an invalid operation on x86-64. It prints as -nan.
+	negativeNaN = math.Copysign(notANumber, -1)
 )
 
 // FormatNumber prints a number as C does with %.Ng.
@@ -42,15 +42,15 @@ func ToInteger(f float64) int64 {
 	return math.MinInt64
 }
 
-// BeforeZero returns the part of s that a function of C sees.
-func BeforeZero(s string) string {
+// TruncateAtNUL returns the part of s that a function of C sees.
+func TruncateAtNUL(s string) string {
 	s, _, _ = strings.Cut(s, "\x00")
 	return s
 }
 
 // parseNumber accepts a number between spaces.
 func parseNumber(s string) (float64, bool) {
-	s = strings.Trim(BeforeZero(s), spaces)
+	s = strings.Trim(TruncateAtNUL(s), spaces)
 	f, length := ScanNumber(s)
 	return f, length > 0 && length == len(s)
 }
@@ -104,15 +104,15 @@ func hasPrefixFold(s, prefix string) bool {
 	return len(s) >= len(prefix) && strings.EqualFold(s[:len(prefix)], prefix)
 }
 
-// span returns how many bytes at the beginning of s are in set.
-func span(s, set string) int { return len(s) - len(strings.TrimLeft(s, set)) }
+// prefixLenIn returns how many bytes at the beginning of s are in set.
+func prefixLenIn(s, set string) int { return len(s) - len(strings.TrimLeft(s, set)) }
 
 func mantissaLength(s, set string) int {
-	whole := span(s, set)
+	whole := prefixLenIn(s, set)
 	if !strings.HasPrefix(s[whole:], ".") {
 		return whole
 	}
-	if fraction := span(s[whole+1:], set); whole+fraction > 0 {
+	if fraction := prefixLenIn(s[whole+1:], set); whole+fraction > 0 {
 		return whole + 1 + fraction
 	}
 	return 0
@@ -122,8 +122,8 @@ func exponentLength(s, letter string) int {
 	if !hasPrefixFold(s, letter) {
 		return 0
 	}
-	head := 1 + min(span(s[1:], "+-"), 1)
-	if n := span(s[head:], digits); n > 0 {
+	head := 1 + min(prefixLenIn(s[1:], "+-"), 1)
+	if n := prefixLenIn(s[head:], digits); n > 0 {
 		return head + n
 	}
 	return 0
@@ -135,7 +135,7 @@ func (s *State) toNumber(v Value) (float64, bool) {
 	case float64:
 		return v, true
 	case string:
-		s.Step(len(v) / 8)
+		s.CountSteps(len(v) / 8)
 		return parseNumber(v)
 	}
 	return 0, false

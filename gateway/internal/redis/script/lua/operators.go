@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// maxChain bounds a chain of __index or __newindex.
-const maxChain = 100
+// maxMetatableChain bounds a chain of __index or __newindex.
+const maxMetatableChain = 100
 
 func metatableOf(v Value) *Table {
 	switch v := v.(type) {
@@ -25,16 +25,16 @@ func (s *State) metamethod(v Value, event string) Value {
 	return nil
 }
 
-// either returns the metamethod of a, or else that of b.
-func (s *State) either(a, b Value, event string) Value {
+// binaryMetamethod returns the metamethod of a, or else that of b.
+func (s *State) binaryMetamethod(a, b Value, event string) Value {
 	if method := s.metamethod(a, event); method != nil {
 		return method
 	}
 	return s.metamethod(b, event)
 }
 
-// common returns the metamethod of a and b if both have the same.
-func (s *State) common(a, b Value, event string) Value {
+// sharedMetamethod returns the metamethod of a and b if both have the same.
+func (s *State) sharedMetamethod(a, b Value, event string) Value {
 	if method := s.metamethod(a, event); method != nil && s.rawEqual(method, s.metamethod(b, event)) {
 		return method
 	}
@@ -42,7 +42,7 @@ func (s *State) common(a, b Value, event string) Value {
 }
 
 func (s *State) invokeOne(function Value, args ...Value) Value {
-	return at(s.Invoke(function, args...), 0)
+	return valueAt(s.Invoke(function, args...), 0)
 }
 
 // Index is object[key], with metamethods.
@@ -50,7 +50,7 @@ func (s *State) Index(object, key Value) Value { return s.index(object, key, nil
 
 // index gets the expression of the object, for errors. It may be nil.
 func (s *State) index(object, key Value, from expression) Value {
-	for range maxChain {
+	for range maxMetatableChain {
 		t, isTable := object.(*Table)
 		if isTable {
 			if v := s.Get(t, key); v != nil || t.meta == nil {
@@ -60,13 +60,13 @@ func (s *State) index(object, key Value, from expression) Value {
 		switch method := s.metamethod(object, "__index").(type) {
 		case nil:
 			if !isTable {
-				s.failType("index", object, originOf(from))
+				s.failType("index", object, variableInfoOf(from))
 			}
 			return nil
 		case *Function:
 			return s.invokeOne(method, object, key)
 		default:
-			s.Step(1)
+			s.CountSteps(1)
 			object, from = method, nil
 		}
 	}
@@ -75,32 +75,32 @@ func (s *State) index(object, key Value, from expression) Value {
 }
 
 func (s *State) setIndex(object, key, value Value, from expression) {
-	for range maxChain {
+	for range maxMetatableChain {
 		method := s.metamethod(object, "__newindex")
 		if t, ok := object.(*Table); ok {
 			// Lua adds the key also if a metamethod then takes the value.
-			if place := s.place(t, key); *place != nil || method == nil {
+			if place := s.valueSlot(t, key); *place != nil || method == nil {
 				*place = value
 				return
 			}
 		}
 		switch method.(type) {
 		case nil:
-			s.failType("index", object, originOf(from))
+			s.failType("index", object, variableInfoOf(from))
 		case *Function:
 			s.Invoke(method, object, key, value)
 			return
 		}
-		s.Step(1)
+		s.CountSteps(1)
 		object, from = method, nil
 	}
 	s.failf("loop in settable")
 }
 
-// negate is the operator of -a.
-const negate = '~'
+// opNegate is the operator of -a.
+const opNegate = '~'
 
-var events = map[byte]string{'+': "__add", '-': "__sub", '*': "__mul", '/': "__div", '%': "__mod", '^': "__pow", negate: "__unm"}
+var arithmeticMetamethods = map[byte]string{'+': "__add", '-': "__sub", '*': "__mul", '/': "__div", '%': "__mod", '^': "__pow", opNegate: "__unm"}
 
 func calculate(operator byte, x, y float64) float64 {
 	switch operator {
@@ -125,18 +125,18 @@ func (s *State) arithmetic(operator byte, a, b Value, from *operands) Value {
 	if y, ok := s.toNumber(b); ok && leftIsNumber {
 		return calculate(operator, x, y)
 	}
-	if method := s.either(a, b, events[operator]); method != nil {
+	if method := s.binaryMetamethod(a, b, arithmeticMetamethods[operator]); method != nil {
 		return s.invokeOne(method, a, b)
 	}
 	if leftIsNumber {
-		s.failType("perform arithmetic on", b, originOf(from.right))
+		s.failType("perform arithmetic on", b, variableInfoOf(from.right))
 	}
-	s.failType("perform arithmetic on", a, originOf(from.left))
+	s.failType("perform arithmetic on", a, variableInfoOf(from.left))
 	return nil
 }
 
 func (s *State) rawEqual(a, b Value) bool {
-	s.stepCompare(a)
+	s.countCompareSteps(a)
 	return a == b
 }
 
@@ -147,7 +147,7 @@ func (s *State) equal(a, b Value) bool {
 	if t, ok := a.(*Table); !ok || t.meta == nil {
 		return false
 	}
-	method := s.common(a, b, "__eq")
+	method := s.sharedMetamethod(a, b, "__eq")
 	return method != nil && IsTrue(s.invokeOne(method, a, b))
 }
 
@@ -160,17 +160,17 @@ func (s *State) less(a, b Value, orEqual bool) bool {
 		}
 	case string:
 		if y, ok := b.(string); ok {
-			s.Step(min(len(x), len(y)) / 256)
+			s.CountSteps(min(len(x), len(y)) / 256)
 			return x < y || orEqual && x == y
 		}
 	}
 	if TypeOf(a) != TypeOf(b) {
 		s.failf("attempt to compare %s with %s", TypeOf(a), TypeOf(b))
 	}
-	if method := s.common(a, b, "__le"); orEqual && method != nil {
+	if method := s.sharedMetamethod(a, b, "__le"); orEqual && method != nil {
 		return IsTrue(s.invokeOne(method, a, b))
 	}
-	method := s.common(a, b, "__lt")
+	method := s.sharedMetamethod(a, b, "__lt")
 	switch {
 	case method == nil:
 		s.failf("attempt to compare two %s values", TypeOf(a))
@@ -180,7 +180,7 @@ func (s *State) less(a, b Value, orEqual bool) bool {
 	return IsTrue(s.invokeOne(method, a, b))
 }
 
-func isText(v Value) bool {
+func isStringOrNumber(v Value) bool {
 	switch v.(type) {
 	case string, float64:
 		return true
@@ -189,21 +189,21 @@ func isText(v Value) bool {
 }
 
 // concatenate joins values from right to left. It joins neighbouring strings at once, without strings in between.
-func (s *State) concatenate(values []Value, from list) Value {
+func (s *State) concatenate(values []Value, from expressionList) Value {
 	for last := len(values) - 1; last > 0; last = len(values) - 1 {
 		first := last - 1
-		if a, b := values[first], values[last]; !isText(a) || !isText(b) {
-			method := s.either(a, b, "__concat")
+		if a, b := values[first], values[last]; !isStringOrNumber(a) || !isStringOrNumber(b) {
+			method := s.binaryMetamethod(a, b, "__concat")
 			if method == nil {
-				if isText(a) {
+				if isStringOrNumber(a) {
 					first = last
 				}
-				s.failType("concatenate", values[first], originOf(from[first]))
+				s.failType("concatenate", values[first], variableInfoOf(from[first]))
 			}
 			values = append(values[:first], s.invokeOne(method, a, b))
 			continue
 		}
-		for first > 0 && isText(values[first-1]) {
+		for first > 0 && isStringOrNumber(values[first-1]) {
 			first--
 		}
 		parts := make([]string, 0, 8)
@@ -222,6 +222,6 @@ func (s *State) join(parts []string) Value {
 	for _, part := range parts {
 		size += len(part)
 	}
-	s.Charge(size)
+	s.ChargeMemory(size)
 	return strings.Join(parts, "")
 }

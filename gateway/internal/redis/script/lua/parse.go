@@ -16,11 +16,11 @@ func Compile(source, text string) (program *Program, err error) {
 			panic(r)
 		}
 	}()
-	main := &prototype{source: source, variadic: true}
-	p := &parser{lexer: lexer{source: source, rest: text, line: 1}, function: &scope{prototype: main}, visible: names{}}
+	main := &prototype{sourceName: source, variadic: true}
+	p := &parser{lexer: lexer{sourceName: source, rest: text, line: 1}, function: &functionScope{prototype: main}, visibleLocals: localsByName{}}
 	p.advance()
 	main.body = p.statements()
-	main.height = p.height
+	main.treeHeight = p.treeHeight
 	p.require(tokenEnd)
 	return &Program{main}, nil
 }
@@ -34,10 +34,10 @@ type parser struct {
 	token    token // the next one
 	lastLine int   // of the token before
 
-	function *scope
-	visible  names
-	level    int // of the parser's recursion
-	height   int // of the highest tree so far at this level; it bounds the stack that the evaluation needs
+	function       *functionScope
+	visibleLocals  localsByName
+	recursionDepth int // of the parser's recursion
+	treeHeight     int // of the highest tree so far at this level; it bounds the stack that the evaluation needs
 }
 
 func (p *parser) advance() token {
@@ -80,12 +80,12 @@ func (p *parser) expectClosing(kind, opening string, line int) {
 // descend begins a subtree, and returns the function that ends it.
 func (p *parser) descend() (ascend func()) {
 	const maxLevel = 199
-	if p.level == maxLevel {
+	if p.recursionDepth == maxLevel {
 		p.lexer.fail("chunk has too many syntax levels", "")
 	}
-	siblings := p.height
-	p.level, p.height = p.level+1, 0
-	return func() { p.level, p.height = p.level-1, max(siblings, p.height+1) }
+	siblings := p.treeHeight
+	p.recursionDepth, p.treeHeight = p.recursionDepth+1, 0
+	return func() { p.recursionDepth, p.treeHeight = p.recursionDepth-1, max(siblings, p.treeHeight+1) }
 }
 
 func (p *parser) atBlockEnd() bool {
@@ -103,7 +103,7 @@ func (p *parser) statements() (b block) {
 		last = p.token.kind == "return" || p.token.kind == "break"
 		b = append(b, p.statement())
 	}
-	p.height++ // of the statement
+	p.treeHeight++ // of the statement
 	return b
 }
 
@@ -117,9 +117,9 @@ func (p *parser) loopBody(opening string, line int, names ...string) ([]*local, 
 	defer p.openBlock()()
 	p.expect("do")
 	variables := p.declareAll(names)
-	p.function.loops++
+	p.function.loopDepth++
 	body := p.statements()
-	p.function.loops--
+	p.function.loopDepth--
 	p.expectClosing("end", opening, line)
 	return variables, body
 }
@@ -148,7 +148,7 @@ func (p *parser) statement() statement {
 	case p.accept("return"):
 		return p.returnStatement()
 	case p.accept("break"):
-		if p.function.loops == 0 {
+		if p.function.loopDepth == 0 {
 			p.fail("no loop to break")
 		}
 		return breakStatement{}
@@ -172,9 +172,9 @@ func (p *parser) ifStatement(line int) statement {
 
 func (p *parser) repeatStatement(line int) statement {
 	defer p.openBlock()() // the condition sees the variables of the body
-	p.function.loops++
+	p.function.loopDepth++
 	loop := &repeatLoop{body: p.statements()}
-	p.function.loops--
+	p.function.loopDepth--
 	p.expectClosing("until", "repeat", line)
 	loop.condition = p.expression()
 	return loop
@@ -219,7 +219,7 @@ func (p *parser) functionStatement(line int) statement {
 		method = p.advance().kind == ":"
 		target = p.field(target)
 	}
-	return &assignment{targets: list{target}, values: list{p.functionBody(line, method)}, line: line}
+	return &assignment{targets: expressionList{target}, values: expressionList{p.functionBody(line, method)}, line: line}
 }
 
 func (p *parser) localStatement() statement {
@@ -247,7 +247,7 @@ func (p *parser) returnStatement() statement {
 }
 
 func (p *parser) callOrAssignment() statement {
-	s := &assignment{targets: list{p.suffixed()}}
+	s := &assignment{targets: expressionList{p.suffixedExpression()}}
 	if call, ok := s.targets[0].(*callExpression); ok {
 		return call
 	}
@@ -263,19 +263,19 @@ func (p *parser) callOrAssignment() statement {
 		if !p.accept(",") {
 			break
 		}
-		s.targets = append(s.targets, p.suffixed())
+		s.targets = append(s.targets, p.suffixedExpression())
 	}
 	p.expect("=")
 	s.values = p.list()
 	s.line = p.lastLine
-	p.height += len(s.targets) / valuesPerLevel * 2
+	p.treeHeight += len(s.targets) / valuesPerLevel * 2
 	return s
 }
 
 // functionBody parses from the parameters to "end".
 func (p *parser) functionBody(line int, method bool) expression {
-	f, outerHeight := &scope{prototype: &prototype{source: p.lexer.source, line: line}, outer: p.function}, p.height
-	p.function, p.height = f, 0
+	f, outerHeight := &functionScope{prototype: &prototype{sourceName: p.lexer.sourceName, line: line}, outer: p.function}, p.treeHeight
+	p.function, p.treeHeight = f, 0
 	closeBlock := p.openBlock()
 	p.expect("(")
 	if method {
@@ -298,7 +298,7 @@ func (p *parser) functionBody(line int, method bool) expression {
 	if f.variadic && !f.arg.used {
 		f.arg = nil
 	}
-	f.height = p.height
-	p.function, p.height = f.outer, outerHeight
+	f.treeHeight = p.treeHeight
+	p.function, p.treeHeight = f.outer, outerHeight
 	return &closure{f.prototype}
 }

@@ -13,30 +13,30 @@ const unaryPriority = 8
 // valuesPerLevel is how many waiting values take the memory of one level of a tree.
 const valuesPerLevel = 4
 
-func (p *parser) expression() expression { return p.operation(0) }
+func (p *parser) expression() expression { return p.subexpression(0) }
 
-func (p *parser) list() list {
-	l := list{p.expression()}
+func (p *parser) list() expressionList {
+	l := expressionList{p.expression()}
 	for p.accept(",") {
 		l = append(l, p.expression())
 	}
-	p.height += 1 + len(l)/valuesPerLevel
+	p.treeHeight += 1 + len(l)/valuesPerLevel
 	return l
 }
 
-// operation parses an expression whose operators bind more strongly than limit.
-func (p *parser) operation(limit int) (e expression) {
+// subexpression parses an expression whose operators bind more strongly than limit.
+func (p *parser) subexpression(limit int) (e expression) {
 	defer p.descend()()
 	if kind := p.token.kind; kind == "not" || kind == "-" || kind == "#" {
 		p.advance()
-		e = p.unary(kind, p.operation(unaryPriority))
+		e = p.unary(kind, p.subexpression(unaryPriority))
 	} else {
 		e = p.operand()
 	}
 	for priorities[p.token.kind][0] > limit {
 		operator := p.advance().kind
-		e = p.binary(operator, e, p.operation(priorities[operator][1]))
-		p.height += 2
+		e = p.binary(operator, e, p.subexpression(priorities[operator][1]))
+		p.treeHeight += 2
 	}
 	return e
 }
@@ -48,7 +48,7 @@ func (p *parser) unary(operator string, operand expression) expression {
 	case "#":
 		return &length{operand, p.lastLine}
 	}
-	if k, ok := bare(operand).(*constant); ok {
+	if k, ok := unparen(operand).(*constant); ok {
 		return &constant{!IsTrue(k.value)}
 	}
 	return &not{operand}
@@ -58,20 +58,20 @@ func (p *parser) binary(operator string, left, right expression) expression {
 	switch operator {
 	case "and", "or":
 		// Lua drops a constant that decides nothing. What remains counts as a plain variable, in errors and in operands.
-		if k, ok := bare(left).(*constant); ok && IsTrue(k.value) == (operator == "and") {
-			return &parentheses{bare(right)}
+		if k, ok := unparen(left).(*constant); ok && IsTrue(k.value) == (operator == "and") {
+			return &parentheses{unparen(right)}
 		}
 		return &logical{left, right, operator == "or"}
 	case "..":
-		if rest, ok := bare(right).(*concatenation); ok {
-			p.height++
-			return &concatenation{append(list{left}, rest.operands...), p.lastLine}
+		if rest, ok := unparen(right).(*concatenation); ok {
+			p.treeHeight++
+			return &concatenation{append(expressionList{left}, rest.operands...), p.lastLine}
 		}
-		return &concatenation{list{left, right}, p.lastLine}
+		return &concatenation{expressionList{left, right}, p.lastLine}
 	case "+", "-", "*", "/", "%", "^":
-		return &arithmetic{operands{bare(left), right}, operator[0], p.lastLine}
+		return &arithmetic{operands{unparen(left), right}, operator[0], p.lastLine}
 	}
-	return &comparison{operands{bare(left), right}, operator, p.lastLine}
+	return &comparison{operands{unparen(left), right}, operator, p.lastLine}
 }
 
 func (p *parser) operand() expression {
@@ -85,24 +85,24 @@ func (p *parser) operand() expression {
 			p.fail("cannot use '...' outside a vararg function")
 		}
 		p.advance()
-		p.function.usesDots = true
-		return dots{}
+		p.function.usesVarargs = true
+		return varargs{}
 	case "{":
 		return p.constructor()
 	case "function":
 		p.advance()
 		return p.functionBody(p.token.line, false)
 	}
-	return p.suffixed()
+	return p.suffixedExpression()
 }
 
-// suffixed parses a name or parentheses, with all indexes and calls behind them.
-func (p *parser) suffixed() (e expression) {
+// suffixedExpression parses a name or parentheses, with all indexes and calls behind them.
+func (p *parser) suffixedExpression() (e expression) {
 	switch line := p.token.line; {
 	case p.token.kind == tokenName:
 		e = p.resolve(p.name())
 	case p.accept("("):
-		e = &parentheses{bare(p.expression())}
+		e = &parentheses{unparen(p.expression())}
 		p.expectClosing(")", "(", line)
 	default:
 		p.fail("unexpected symbol")
@@ -116,13 +116,13 @@ func (p *parser) suffixed() (e expression) {
 			p.advance()
 			key := p.expression()
 			p.expect("]")
-			e, p.height = &index{operands{bare(e), bare(key)}, p.lastLine}, p.height+2
+			e, p.treeHeight = &index{operands{unparen(e), unparen(key)}, p.lastLine}, p.treeHeight+2
 		case ":":
 			p.advance()
 			method := p.name()
-			e = p.call(&callExpression{callee: e, method: method, origin: origin{"method", method}})
+			e = p.call(&callExpression{callee: e, method: method, calleeInfo: variableInfo{"method", method}})
 		case "(", "{", tokenString:
-			e = p.call(&callExpression{callee: e, origin: originOf(e)})
+			e = p.call(&callExpression{callee: e, calleeInfo: variableInfoOf(e)})
 		default:
 			return e
 		}
@@ -131,8 +131,8 @@ func (p *parser) suffixed() (e expression) {
 
 func (p *parser) field(object expression) expression {
 	key := &constant{p.name()}
-	p.height += 2
-	return &index{operands{bare(object), key}, p.lastLine}
+	p.treeHeight += 2
+	return &index{operands{unparen(object), key}, p.lastLine}
 }
 
 // call parses the arguments of a call.
@@ -140,9 +140,9 @@ func (p *parser) call(e *callExpression) expression {
 	e.line = p.token.line
 	switch p.token.kind {
 	case tokenString:
-		e.arguments = list{&constant{p.advance().value}}
+		e.arguments = expressionList{&constant{p.advance().value}}
 	case "{":
-		e.arguments = list{p.constructor()}
+		e.arguments = expressionList{p.constructor()}
 	case "(":
 		if e.line != p.lastLine {
 			p.fail("ambiguous syntax (function call x new statement)")
@@ -155,20 +155,20 @@ func (p *parser) call(e *callExpression) expression {
 	default:
 		p.fail("function arguments expected")
 	}
-	p.height += 3
+	p.treeHeight += 3
 	return e
 }
 
 func (p *parser) constructor() expression {
-	e, line := &constructor{}, p.expect("{").line
+	e, line := &tableConstructor{}, p.expect("{").line
 	for p.token.kind != "}" {
-		var item item
+		var item constructorItem
 		switch {
 		case p.accept("["):
-			item.left = bare(p.expression())
+			item.left = unparen(p.expression())
 			p.expect("]")
 			p.expect("=")
-		case p.token.kind == tokenName && p.secondToken().kind == "=":
+		case p.token.kind == tokenName && p.peekToken().kind == "=":
 			item.left = &constant{p.name()}
 			p.advance()
 		}
@@ -176,9 +176,9 @@ func (p *parser) constructor() expression {
 		item.line = p.lastLine
 		e.items = append(e.items, item)
 		if item.left == nil {
-			e.elements++
+			e.arraySize++
 		} else {
-			e.fields++
+			e.hashSize++
 		}
 		if !p.accept(",") && !p.accept(";") {
 			break
@@ -186,16 +186,16 @@ func (p *parser) constructor() expression {
 	}
 	p.expectClosing("}", "{", line)
 	if n := len(e.items); n > 0 && e.items[n-1].left == nil {
-		if open, ok := e.items[n-1].right.(multiple); ok {
-			e.items, e.open, e.elements = e.items[:n-1], open, e.elements-1
+		if open, ok := e.items[n-1].right.(multiValued); ok {
+			e.items, e.multiValuedTail, e.arraySize = e.items[:n-1], open, e.arraySize-1
 		}
 	}
-	p.height += 2 + min(e.elements, elementsPerStore)/valuesPerLevel
-	e.elements, e.fields = roundSize(e.elements), roundSize(e.fields)
+	p.treeHeight += 2 + min(e.arraySize, elementsPerStore)/valuesPerLevel
+	e.arraySize, e.hashSize = roundSize(e.arraySize), roundSize(e.hashSize)
 	return e
 }
 
-func (p *parser) secondToken() token {
+func (p *parser) peekToken() token {
 	ahead := p.lexer
 	return ahead.next()
 }

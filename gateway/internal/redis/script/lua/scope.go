@@ -13,16 +13,16 @@ const (
 
 // prototype is the code of a function.
 type prototype struct {
-	source     string
-	line       int // 0: the whole program
-	parameters []*local
-	variadic   bool
-	arg        *local // gets the further arguments as a table, as in Lua 5.0; nil: the function does not use it
-	usesDots   bool   // then arg stays nil
-	body       block
-	captures   []capture // the origins of its upvalues
-	slots      int       // for its local variables
-	height     int       // of the tree of its body
+	sourceName  string
+	line        int // 0: the whole program
+	parameters  []*local
+	variadic    bool
+	arg         *local // gets the further arguments as a table, as in Lua 5.0; nil: the function does not use it
+	usesVarargs bool   // then arg stays nil
+	body        block
+	captures    []capture // the origins of its upvalues
+	slotCount   int       // for its local variables
+	treeHeight  int       // of the tree of its body
 }
 
 // capture names a local variable of the enclosing function, or else one of its upvalues.
@@ -31,16 +31,16 @@ type capture struct {
 	upvalue int
 }
 
-// scope is a function that is being parsed.
-type scope struct {
+// functionScope is a function that is being parsed.
+type functionScope struct {
 	*prototype
-	outer  *scope
-	locals []*local // that are visible
-	loops  int      // around the current statement
+	outer     *functionScope
+	locals    []*local // that are visible
+	loopDepth int      // around the current statement
 }
 
-// names has the visible local variables of all open functions. The last one of a name hides the others.
-type names map[string][]*local
+// localsByName has the visible local variables of all open functions. The last one of a name hides the others.
+type localsByName map[string][]*local
 
 // declare makes a new variable visible.
 func (p *parser) declare(name string) *local {
@@ -49,8 +49,8 @@ func (p *parser) declare(name string) *local {
 		p.failLimit(f, maxLocals, "local variables")
 	}
 	v := &local{name: name, slot: len(f.locals), owner: f.prototype}
-	f.locals, f.slots = append(f.locals, v), max(f.slots, len(f.locals)+1)
-	p.visible[name] = append(p.visible[name], v)
+	f.locals, f.slotCount = append(f.locals, v), max(f.slotCount, len(f.locals)+1)
+	p.visibleLocals[name] = append(p.visibleLocals[name], v)
 	return v
 }
 
@@ -66,7 +66,7 @@ func (p *parser) openBlock() (closeBlock func()) {
 	f, before := p.function, len(p.function.locals)
 	return func() {
 		for _, v := range f.locals[before:] {
-			p.visible[v.name] = p.visible[v.name][:len(p.visible[v.name])-1]
+			p.visibleLocals[v.name] = p.visibleLocals[v.name][:len(p.visibleLocals[v.name])-1]
 		}
 		f.locals = f.locals[:before]
 	}
@@ -74,7 +74,7 @@ func (p *parser) openBlock() (closeBlock func()) {
 
 // resolve returns the variable that a name means here.
 func (p *parser) resolve(name string) expression {
-	candidates := p.visible[name]
+	candidates := p.visibleLocals[name]
 	if len(candidates) == 0 {
 		return &global{name: name, hash: hashString(name), line: p.lastLine}
 	}
@@ -87,7 +87,7 @@ func (p *parser) resolve(name string) expression {
 	return &upvalue{name: name, index: p.upvalueOf(p.function, v)}
 }
 
-func (p *parser) upvalueOf(f *scope, v *local) int {
+func (p *parser) upvalueOf(f *functionScope, v *local) int {
 	origin := capture{local: v}
 	if v.owner != f.outer.prototype {
 		origin = capture{upvalue: p.upvalueOf(f.outer, v)}
@@ -102,7 +102,7 @@ func (p *parser) upvalueOf(f *scope, v *local) int {
 	return len(f.captures) - 1
 }
 
-func (p *parser) failLimit(f *scope, limit int, what string) {
+func (p *parser) failLimit(f *functionScope, limit int, what string) {
 	function := "main function"
 	if f.line > 0 {
 		function = fmt.Sprintf("function at line %d", f.line)

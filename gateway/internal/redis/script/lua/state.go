@@ -18,11 +18,11 @@ type State struct {
 	// Host belongs to the caller, for its Builtins.
 	Host any
 
-	globals *Table
-	budget  Budget
-	steps   int
-	checkAt int     // steps at which to ask the budget
-	random  *uint64 // of math.random; nil: not used yet
+	globals         *Table
+	budget          Budget
+	steps           int
+	nextBudgetCheck int     // steps at which to ask the budget
+	randomState     *uint64 // of math.random; nil: not used yet
 
 	stack
 	stackCharged int
@@ -30,23 +30,23 @@ type State struct {
 
 // stack describes the calls in progress.
 type stack struct {
-	top    *Call
-	depth  int
-	nested int // calls from Go
-	bytes  int
+	top         *Call
+	depth       int
+	nativeDepth int // calls from Go
+	stackBytes  int
 }
 
 // Limits of the stack. The first two are those of Lua 5.1.
 const (
-	maxDepth      = 19_999
-	maxNested     = 198
-	maxStackBytes = 40 << 20
+	maxDepth           = 19_999
+	maxNativeCallDepth = 198
+	maxStackBytes      = 40 << 20
 )
 
 // The memory of a call, and of each level of its function's tree. Go's stack can be twice as large as its content.
 const (
-	callBytes  = 768
-	levelBytes = 256
+	callFrameBytes      = 768
+	treeLevelStackBytes = 256
 )
 
 // NewState returns a state with these global variables.
@@ -58,15 +58,15 @@ type Call struct {
 	// Args has the arguments of a Builtin. Of a closure, it has those after the parameters.
 	Args []Value
 
-	caller   *Call
-	function *Function
-	origin   *origin // of the function
-	line     int
-	replaced int // functions that have ended with a tail call
+	caller     *Call
+	function   *Function
+	calleeInfo *variableInfo // of the function
+	line       int
+	tailCalls  int // functions that have ended with a tail call
 
-	slots     []Value
-	results   []Value
-	successor *Function // of a tail call
+	slots      []Value
+	results    []Value
+	tailCallee *Function // of a tail call
 }
 
 // Error is an error that a program has raised.
@@ -77,16 +77,16 @@ type Error struct {
 
 func (e *Error) Error() string { return ToString(e.Value) }
 
-// stop is the panic that ends a program.
-type stop struct{ err error }
+// stopPanic is the panic that ends a program.
+type stopPanic struct{ err error }
 
 // Stop ends the program. Run returns err.
-func (*State) Stop(err error) { panic(stop{err}) }
+func (*State) Stop(err error) { panic(stopPanic{err}) }
 
-// Step counts work.
-func (s *State) Step(steps int) {
+// CountSteps counts work.
+func (s *State) CountSteps(steps int) {
 	s.steps += steps
-	if s.steps >= s.checkAt {
+	if s.steps >= s.nextBudgetCheck {
 		s.CheckBudget()
 	}
 }
@@ -94,29 +94,29 @@ func (s *State) Step(steps int) {
 // CheckBudget asks the budget now. It is for work whose time no steps describe.
 func (s *State) CheckBudget() {
 	const stepsPerCheck = 256
-	s.checkAt = s.steps + stepsPerCheck
+	s.nextBudgetCheck = s.steps + stepsPerCheck
 	if err := s.budget.CheckSteps(s.steps); err != nil {
 		s.Stop(err)
 	}
 }
 
-// stepCompare counts the comparison of v with another value.
-func (s *State) stepCompare(v Value) {
+// countCompareSteps counts the comparison of v with another value.
+func (s *State) countCompareSteps(v Value) {
 	if text, ok := v.(string); ok {
-		s.Step(len(text) / 256)
+		s.CountSteps(len(text) / 256)
 	}
 }
 
-// Charge counts memory before it is allocated.
-func (s *State) Charge(bytes int) {
+// ChargeMemory counts memory before it is allocated.
+func (s *State) ChargeMemory(bytes int) {
 	if err := s.budget.Charge(bytes); err != nil {
 		s.Stop(err)
 	}
 }
 
-// Text counts a short string that was built already, or one of the host.
-func (s *State) Text(text string) Value {
-	s.Charge(stringBytes + len(text))
+// NewString counts a short string that was built already, or one of the host.
+func (s *State) NewString(text string) Value {
+	s.ChargeMemory(stringBytes + len(text))
 	return text
 }
 
@@ -125,7 +125,7 @@ func (s *State) Run(f func()) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case stop:
+		case stopPanic:
 			err = r.err
 		default:
 			panic(r)
@@ -152,33 +152,33 @@ func (s *State) protect(f func()) (raised *Error) {
 	return nil
 }
 
-// Try is Invoke, and returns an error that the function raises.
-func (s *State) Try(function Value, args ...Value) (results []Value, raised *Error) {
+// ProtectedCall is Invoke, and returns an error that the function raises.
+func (s *State) ProtectedCall(function Value, args ...Value) (results []Value, raised *Error) {
 	const unwindSteps = 20
 	if raised = s.protect(func() { results = s.Invoke(function, args...) }); raised != nil {
-		s.Step(unwindSteps)
+		s.CountSteps(unwindSteps)
 	}
 	return results, raised
 }
 
 // Invoke calls a value from Go.
 func (s *State) Invoke(function Value, args ...Value) []Value {
-	f, args := s.callable(function, args, &origin{})
+	f, args := s.callable(function, args, &variableInfo{})
 	return s.callNested(f, args, nil)
 }
 
-func (s *State) callNested(f *Function, args []Value, from *origin) []Value {
-	if s.nested > maxNested {
+func (s *State) callNested(f *Function, args []Value, from *variableInfo) []Value {
+	if s.nativeDepth > maxNativeCallDepth {
 		s.failf("C stack overflow")
 	}
-	s.nested++
+	s.nativeDepth++
 	results := s.call(f, args, from)
-	s.nested--
+	s.nativeDepth--
 	return results
 }
 
 // callable returns the function that a call of v runs, and its arguments.
-func (s *State) callable(v Value, args []Value, from *origin) (*Function, []Value) {
+func (s *State) callable(v Value, args []Value, from *variableInfo) (*Function, []Value) {
 	if f, ok := v.(*Function); ok {
 		return f, args
 	}
@@ -189,12 +189,12 @@ func (s *State) callable(v Value, args []Value, from *origin) (*Function, []Valu
 	return f, slices.Concat([]Value{v}, args)
 }
 
-func (s *State) call(f *Function, args []Value, from *origin) []Value {
+func (s *State) call(f *Function, args []Value, from *variableInfo) []Value {
 	before := s.stack
-	c := &Call{State: s, caller: s.top, origin: from}
-	for c.successor, c.results = f, args; c.successor != nil; c.replaced++ {
+	c := &Call{State: s, caller: s.top, calleeInfo: from}
+	for c.tailCallee, c.results = f, args; c.tailCallee != nil; c.tailCalls++ {
 		s.stack = before
-		c.function, c.Args, c.successor, c.results = c.successor, c.results, nil, nil
+		c.function, c.Args, c.tailCallee, c.results = c.tailCallee, c.results, nil, nil
 		s.push(c)
 		if c.function.builtin != nil {
 			c.results = c.function.builtin(c)
@@ -208,39 +208,41 @@ func (s *State) call(f *Function, args []Value, from *origin) []Value {
 }
 
 func (s *State) push(c *Call) {
-	bytes := s.bytes + callBytes + slotBytes*len(c.Args)
+	bytes := s.stackBytes + callFrameBytes + slotBytes*len(c.Args)
 	if code := c.function.code; code != nil {
-		bytes += 2*slotBytes*code.slots + levelBytes*code.height
+		bytes += 2*slotBytes*code.slotCount + treeLevelStackBytes*code.treeHeight
 	} else {
-		bytes += 4 * levelBytes
+		bytes += 4 * treeLevelStackBytes
 	}
 	if s.depth == maxDepth || bytes > maxStackBytes {
 		s.failf("stack overflow")
 	}
 	s.reserveStack(bytes)
-	s.Step(1)
-	s.top, s.depth, s.bytes = c, s.depth+1, bytes
+	s.CountSteps(1)
+	s.top, s.depth, s.stackBytes = c, s.depth+1, bytes
 }
 
 // reserveStack counts the stack when it reaches a new height.
 func (s *State) reserveStack(bytes int) {
 	if bytes > s.stackCharged {
-		s.Charge(bytes - s.stackCharged)
+		s.ChargeMemory(bytes - s.stackCharged)
 		s.stackCharged = bytes
 	}
 }
 
-// Recurse counts the stack of a Builtin whose recursion has reached a depth.
-func (s *State) Recurse(depth int) { s.reserveStack(s.bytes + depth*4*levelBytes) }
+// ChargeRecursion counts the stack of a Builtin whose recursion has reached a depth.
+func (s *State) ChargeRecursion(depth int) {
+	s.reserveStack(s.stackBytes + depth*4*treeLevelStackBytes)
+}
 
 func (c *Call) bindParameters() {
 	code := c.function.code
-	c.slots = make([]Value, code.slots)
-	createAll(c, code.parameters, c.Args)
+	c.slots = make([]Value, code.slotCount)
+	initLocals(c, code.parameters, c.Args)
 	c.Args = c.Args[min(len(code.parameters), len(c.Args)):]
 	switch {
 	case code.arg == nil:
-	case code.usesDots:
+	case code.usesVarargs:
 		code.arg.create(c, nil)
 	default:
 		t := c.newTable(len(c.Args), 1)
@@ -256,34 +258,34 @@ func (s *State) Raise(v Value) {
 	for c := s.top; c != nil && e.Line == 0; c = c.caller {
 		e.Line = c.line
 	}
-	s.Step(s.depth / 8) // Go unwinds the stack
+	s.CountSteps(s.depth / 8) // Go unwinds the stack
 	panic(e)
 }
 
-// where returns the position of a call as the beginning of a message. Level 0 is the running function, and 1 its caller.
-func (s *State) where(level int) string {
+// sourcePosition returns the position of a call as the beginning of a message. Level 0 is the running function, and 1 its caller.
+func (s *State) sourcePosition(level int) string {
 	c := s.top
 	for ; c != nil && level > 0; c = c.caller {
-		s.Step(1)
-		level -= 1 + c.replaced
+		s.CountSteps(1)
+		level -= 1 + c.tailCalls
 	}
 	if c == nil || level < 0 || c.function.code == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s:%d: ", c.function.code.source, c.line)
+	return fmt.Sprintf("%s:%d: ", c.function.code.sourceName, c.line)
 }
 
 // failf raises an error of the language.
 func (s *State) failf(format string, args ...any) {
-	s.Raise(s.Text(s.where(0) + fmt.Sprintf(format, args...)))
+	s.Raise(s.NewString(s.sourcePosition(0) + fmt.Sprintf(format, args...)))
 }
 
 // Errorf raises the error of a Builtin, with the position of its call.
 func (s *State) Errorf(format string, args ...any) {
-	s.Raise(s.Text(s.where(1) + fmt.Sprintf(format, args...)))
+	s.Raise(s.NewString(s.sourcePosition(1) + fmt.Sprintf(format, args...)))
 }
 
-func (s *State) failType(action string, v Value, from origin) {
+func (s *State) failType(action string, v Value, from variableInfo) {
 	if from.kind == "" {
 		s.failf("attempt to %s a %s value", action, TypeOf(v))
 	}

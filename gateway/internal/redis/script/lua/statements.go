@@ -4,9 +4,9 @@ package lua
 type flow uint8
 
 const (
-	proceed  flow = iota
-	broke         // out of a loop
-	returned      // Call.results has the values, or the arguments of Call.successor
+	flowNext   flow = iota
+	flowBreak       // out of a loop
+	flowReturn      // Call.results has the values, or the arguments of Call.tailCallee
 )
 
 type statement interface{ run(c *Call) flow }
@@ -15,45 +15,45 @@ type block []statement
 
 func (b block) run(c *Call) flow {
 	for _, s := range b {
-		c.Step(1)
-		if f := s.run(c); f != proceed {
+		c.CountSteps(1)
+		if f := s.run(c); f != flowNext {
 			return f
 		}
 	}
-	return proceed
+	return flowNext
 }
 
 // iterate runs the body of a loop once. If the loop ends, it also returns how.
 func (b block) iterate(c *Call) (f flow, ends bool) {
-	c.Step(1)
-	if f = b.run(c); f == broke {
-		return proceed, true
+	c.CountSteps(1)
+	if f = b.run(c); f == flowBreak {
+		return flowNext, true
 	}
-	return f, f == returned
+	return f, f == flowReturn
 }
 
 func (e *callExpression) run(c *Call) flow {
 	e.evalAll(c)
-	return proceed
+	return flowNext
 }
 
 type declaration struct {
 	variables []*local
-	values    list
+	values    expressionList
 }
 
 func (s *declaration) run(c *Call) flow {
 	if len(s.variables) == 1 && len(s.values) == 1 {
 		s.variables[0].create(c, s.values[0].eval(c))
 	} else {
-		createAll(c, s.variables, s.values.values(c))
+		initLocals(c, s.variables, s.values.values(c))
 	}
-	return proceed
+	return flowNext
 }
 
-func createAll(c *Call, variables []*local, values []Value) {
+func initLocals(c *Call, variables []*local, values []Value) {
 	for i, v := range variables {
-		v.create(c, at(values, i))
+		v.create(c, valueAt(values, i))
 	}
 }
 
@@ -65,14 +65,14 @@ type localFunction struct {
 func (s *localFunction) run(c *Call) flow {
 	s.variable.create(c, nil)
 	s.variable.assign(c, s.function.eval(c))
-	return proceed
+	return flowNext
 }
 
 // assignment evaluates the tables and keys of its targets, and then its values. It stores from right to left.
 //
 // If a table or key is a local variable, Lua reads it only when it stores. If a later target is that variable, Lua reads it there.
 type assignment struct {
-	targets, values list
+	targets, values expressionList
 	line            int
 }
 
@@ -85,30 +85,30 @@ func (s *assignment) run(c *Call) flow {
 	for i, target := range s.targets {
 		switch target := target.(type) {
 		case *index:
-			operands[2*i] = unlessLocal(c, target.left)
-			operands[2*i+1] = unlessLocal(c, target.right)
+			operands[2*i] = evalUnlessLocal(c, target.left)
+			operands[2*i+1] = evalUnlessLocal(c, target.right)
 		case *local:
 			s.copyOperands(c, operands[:2*i], target)
 		}
 	}
 	if len(s.targets) == 1 && len(s.values) == 1 {
 		s.store(c, 0, operands, s.values[0].eval(c))
-		return proceed
+		return flowNext
 	}
 	values := make([]Value, len(s.targets)) // surplus values must not stay in memory while a metamethod runs
 	copy(values, s.values.values(c))
 	for i := len(s.targets) - 1; i >= 0; i-- {
 		s.store(c, i, operands, values[i])
 	}
-	return proceed
+	return flowNext
 }
 
-// unread stands for an operand that is a local variable, until it is read.
-type unread struct{}
+// deferredOperand stands for an operand that is a local variable, until it is read.
+type deferredOperand struct{}
 
-func unlessLocal(c *Call, e expression) Value {
+func evalUnlessLocal(c *Call, e expression) Value {
 	if _, ok := e.(*local); ok {
-		return unread{}
+		return deferredOperand{}
 	}
 	return e.eval(c)
 }
@@ -116,7 +116,7 @@ func unlessLocal(c *Call, e expression) Value {
 // copyOperands reads the operands of earlier targets that are the variable v.
 func (s *assignment) copyOperands(c *Call, operands []Value, v *local) {
 	for i := range operands {
-		if _, ok := operands[i].(unread); ok && s.operand(i) == expression(v) {
+		if _, ok := operands[i].(deferredOperand); ok && s.operand(i) == expression(v) {
 			operands[i] = v.eval(c)
 		}
 	}
@@ -140,7 +140,7 @@ func (s *assignment) store(c *Call, i int, operands []Value, value Value) {
 		c.setIndex(c.globals, target.name, value, nil)
 	case *index:
 		for k := 2 * i; k < 2*i+2; k++ {
-			if _, ok := operands[k].(unread); ok {
+			if _, ok := operands[k].(deferredOperand); ok {
 				operands[k] = s.operand(k).eval(c)
 			}
 		}
@@ -175,7 +175,7 @@ func (s *whileLoop) run(c *Call) flow {
 			return f
 		}
 	}
-	return proceed
+	return flowNext
 }
 
 type repeatLoop branch
@@ -212,29 +212,29 @@ func (s *numericLoop) run(c *Call) flow {
 			return f
 		}
 	}
-	return proceed
+	return flowNext
 }
 
 type genericLoop struct {
 	variables []*local
-	values    list
+	values    expressionList
 	body      block
 	line      int
 }
 
-var generator = origin{"local", "(for generator)"}
+var forGeneratorInfo = variableInfo{"local", "(for generator)"}
 
 func (s *genericLoop) run(c *Call) flow {
 	values := s.values.values(c)
-	iterator, state, control := at(values, 0), at(values, 1), at(values, 2)
+	iterator, state, control := valueAt(values, 0), valueAt(values, 1), valueAt(values, 2)
 	for {
 		c.line = s.line
-		function, args := c.callable(iterator, []Value{state, control}, &origin{})
-		values = c.callNested(function, args, &generator)
-		if control = at(values, 0); control == nil {
-			return proceed
+		function, args := c.callable(iterator, []Value{state, control}, &variableInfo{})
+		values = c.callNested(function, args, &forGeneratorInfo)
+		if control = valueAt(values, 0); control == nil {
+			return flowNext
 		}
-		createAll(c, s.variables, values)
+		initLocals(c, s.variables, values)
 		if f, ends := s.body.iterate(c); ends {
 			return f
 		}
@@ -243,13 +243,13 @@ func (s *genericLoop) run(c *Call) flow {
 
 type breakStatement struct{}
 
-func (breakStatement) run(*Call) flow { return broke }
+func (breakStatement) run(*Call) flow { return flowBreak }
 
-type returnStatement struct{ values list }
+type returnStatement struct{ values expressionList }
 
 func (s *returnStatement) run(c *Call) flow {
 	c.results = s.values.values(c)
-	return returned
+	return flowReturn
 }
 
 // tailCall replaces the running function with another, so that the stack does not grow.
@@ -258,9 +258,9 @@ type tailCall struct{ call *callExpression }
 func (s tailCall) run(c *Call) flow {
 	f, args := s.call.prepare(c)
 	if f.builtin != nil {
-		c.results = c.call(f, args, &s.call.origin)
+		c.results = c.call(f, args, &s.call.calleeInfo)
 	} else {
-		c.successor, c.results = f, args
+		c.tailCallee, c.results = f, args
 	}
-	return returned
+	return flowReturn
 }

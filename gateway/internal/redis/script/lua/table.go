@@ -12,11 +12,11 @@ import (
 // the keys from 1, and a chained scatter table for all others. Programs can observe that layout, through pairs, cjson.encode
 // and the length of a table with holes. So the hashes and the rules of growth are those of Lua 5.1.
 type Table struct {
-	array  []Value
-	nodes  []node // none, or a power of two
-	free   int    // all nodes from here on have a key
-	meta   *Table
-	frozen bool
+	array    []Value
+	nodes    []node // none, or a power of two
+	lastFree int    // all nodes from here on have a key
+	meta     *Table
+	frozen   bool
 }
 
 // node keeps its key when its value becomes nil, so that a traversal can continue there.
@@ -32,7 +32,7 @@ const endOfChain = -1
 func (s *State) NewTable() *Table { return s.newTable(0, 0) }
 
 func (s *State) newTable(elements, fields int) *Table {
-	s.Charge(tableBytes)
+	s.ChargeMemory(tableBytes)
 	t := &Table{}
 	if elements+fields > 0 {
 		s.resize(t, elements, fields)
@@ -51,7 +51,7 @@ func (t *Table) SetMetatable(meta *Table) { t.meta = meta }
 
 // Clone returns a copy that is not frozen. The caller counts its memory.
 func (t *Table) Clone() *Table {
-	return &Table{array: slices.Clone(t.array), nodes: slices.Clone(t.nodes), free: t.free, meta: t.meta}
+	return &Table{array: slices.Clone(t.array), nodes: slices.Clone(t.nodes), lastFree: t.lastFree, meta: t.meta}
 }
 
 var pointerSeed = maphash.MakeSeed()
@@ -67,7 +67,7 @@ func hashString(text string) uint32 {
 func (s *State) hashOf(key Value) uint32 {
 	switch key := key.(type) {
 	case string:
-		s.Step(len(key) / 64)
+		s.CountSteps(len(key) / 64)
 		return hashString(key)
 	case float64:
 		if key == 0 { // also -0
@@ -84,8 +84,8 @@ func (s *State) hashOf(key Value) uint32 {
 	return uint32(maphash.Comparable(pointerSeed, key))
 }
 
-// home returns the node at which the chain of a key begins.
-func (t *Table) home(key Value, hash uint32) int32 {
+// mainPosition returns the node at which the chain of a key begins.
+func (t *Table) mainPosition(key Value, hash uint32) int32 {
 	mask := uint32(len(t.nodes) - 1)
 	switch key.(type) {
 	case string, bool:
@@ -94,8 +94,8 @@ func (t *Table) home(key Value, hash uint32) int32 {
 	return int32(hash % (mask | 1))
 }
 
-// position returns key as an index of the array, from 1. It returns 0 for all other keys.
-func position(key Value) int {
+// arrayIndex returns key as an index of the array, from 1. It returns 0 for all other keys.
+func arrayIndex(key Value) int {
 	const most = 1 << 26
 	if n, ok := key.(float64); ok && n >= 1 && n <= most && n == math.Trunc(n) {
 		return int(n)
@@ -108,22 +108,22 @@ func (s *State) findNode(t *Table, key Value, hash uint32) int32 {
 	if len(t.nodes) == 0 {
 		return endOfChain
 	}
-	i, visited := t.home(key, hash), 0
+	i, visited := t.mainPosition(key, hash), 0
 	for i != endOfChain && (t.nodes[i].hash != hash || t.nodes[i].key != key) {
 		if t.nodes[i].hash == hash {
-			s.stepCompare(key)
+			s.countCompareSteps(key)
 		}
 		i, visited = t.nodes[i].next, visited+1
 	}
 	if visited >= 8 { // a program can choose keys that collide
-		s.Step(visited / 8)
+		s.CountSteps(visited / 8)
 	}
 	return i
 }
 
 // Get returns a field, without metamethods.
 func (s *State) Get(t *Table, key Value) Value {
-	if i := position(key); i > 0 && i <= len(t.array) {
+	if i := arrayIndex(key); i > 0 && i <= len(t.array) {
 		return t.array[i-1]
 	}
 	if key == nil || len(t.nodes) == 0 {
@@ -148,7 +148,7 @@ func (s *State) Element(t *Table, i int) Value {
 }
 
 // Set stores a field, without metamethods.
-func (s *State) Set(t *Table, key, value Value) { *s.place(t, key) = value }
+func (s *State) Set(t *Table, key, value Value) { *s.valueSlot(t, key) = value }
 
 // SetElement is Set for an integer.
 func (s *State) SetElement(t *Table, i int, value Value) {
@@ -165,10 +165,10 @@ func (s *State) requireWritable(t *Table) {
 	}
 }
 
-// place returns where the value of a key is stored. It adds an absent key.
-func (s *State) place(t *Table, key Value) *Value {
+// valueSlot returns where the value of a key is stored. It adds an absent key.
+func (s *State) valueSlot(t *Table, key Value) *Value {
 	s.requireWritable(t)
-	if i := position(key); i > 0 && i <= len(t.array) {
+	if i := arrayIndex(key); i > 0 && i <= len(t.array) {
 		return &t.array[i-1]
 	}
 	if n, ok := key.(float64); ok && math.IsNaN(n) {
@@ -180,57 +180,57 @@ func (s *State) place(t *Table, key Value) *Value {
 	if i := s.findNode(t, key, hash); i != endOfChain {
 		return &t.nodes[i].value
 	}
-	return s.add(t, key, hash)
+	return s.insertKey(t, key, hash)
 }
 
-// add adds an absent key.
-func (s *State) add(t *Table, key Value, hash uint32) *Value {
+// insertKey adds an absent key.
+func (s *State) insertKey(t *Table, key Value, hash uint32) *Value {
 	for {
-		if i := position(key); i > 0 && i <= len(t.array) {
+		if i := arrayIndex(key); i > 0 && i <= len(t.array) {
 			return &t.array[i-1]
 		}
-		if n := s.claim(t, key, hash); n != nil {
+		if n := s.claimNode(t, key, hash); n != nil {
 			n.key, n.hash = key, hash
 			return &n.value
 		}
-		s.rebalance(t, key)
+		s.rehash(t, key)
 	}
 }
 
-// claim returns a node in the chain of a new key, or nil if the table is full. If another chain passes through the key's home,
+// claimNode returns a node in the chain of a new key, or nil if the table is full. If another chain passes through the key's home,
 // that chain has to make way.
-func (s *State) claim(t *Table, key Value, hash uint32) *node {
+func (s *State) claimNode(t *Table, key Value, hash uint32) *node {
 	if len(t.nodes) == 0 {
 		return nil
 	}
-	home := t.home(key, hash)
+	home := t.mainPosition(key, hash)
 	occupant := &t.nodes[home]
 	if occupant.value == nil {
 		return occupant
 	}
-	for t.free > 0 && t.nodes[t.free-1].key != nil {
-		t.free--
+	for t.lastFree > 0 && t.nodes[t.lastFree-1].key != nil {
+		t.lastFree--
 	}
-	if t.free == 0 {
+	if t.lastFree == 0 {
 		return nil
 	}
-	t.free--
-	spare, before := &t.nodes[t.free], t.home(occupant.key, occupant.hash)
+	t.lastFree--
+	spare, before := &t.nodes[t.lastFree], t.mainPosition(occupant.key, occupant.hash)
 	if before == home {
-		spare.next, occupant.next = occupant.next, int32(t.free)
+		spare.next, occupant.next = occupant.next, int32(t.lastFree)
 		return spare
 	}
 	for t.nodes[before].next != home {
-		s.Step(1)
+		s.CountSteps(1)
 		before = t.nodes[before].next
 	}
-	t.nodes[before].next, *spare = int32(t.free), *occupant
+	t.nodes[before].next, *spare = int32(t.lastFree), *occupant
 	*occupant = node{next: endOfChain}
 	return occupant
 }
 
-// rebalance makes room for one more key. The array gets the largest power of two that is more than half full.
-func (s *State) rebalance(t *Table, key Value) {
+// rehash makes room for one more key. The array gets the largest power of two that is more than half full.
+func (s *State) rehash(t *Table, key Value) {
 	var byBits [32]int // integer keys above 2^(i-1), up to 2^i
 	total := 0
 	count := func(i int) {
@@ -239,7 +239,7 @@ func (s *State) rebalance(t *Table, key Value) {
 			byBits[bits.Len(uint(i-1))]++
 		}
 	}
-	count(position(key))
+	count(arrayIndex(key))
 	for i, v := range t.array {
 		if v != nil {
 			count(i + 1)
@@ -247,7 +247,7 @@ func (s *State) rebalance(t *Table, key Value) {
 	}
 	for i := range t.nodes {
 		if t.nodes[i].value != nil {
-			count(position(t.nodes[i].key))
+			count(arrayIndex(t.nodes[i].key))
 		}
 	}
 	size, inArray, upTo := 0, 0, 0
@@ -265,14 +265,14 @@ func (s *State) resize(t *Table, elements, fields int) {
 	if fields > 0 {
 		fields = 1 << bits.Len(uint(fields-1))
 	}
-	s.Step((len(t.array) + len(t.nodes)) / 16)
-	s.Charge(max(elements-len(t.array), 0)*slotBytes + max(fields-len(t.nodes), 0)*nodeBytes)
+	s.CountSteps((len(t.array) + len(t.nodes)) / 16)
+	s.ChargeMemory(max(elements-len(t.array), 0)*slotBytes + max(fields-len(t.nodes), 0)*nodeBytes)
 	array, nodes := t.array, t.nodes
 	if elements != len(array) {
 		t.array = make([]Value, elements)
 		copy(t.array, array)
 	}
-	t.nodes, t.free = make([]node, fields), fields
+	t.nodes, t.lastFree = make([]node, fields), fields
 	for i := range t.nodes {
 		t.nodes[i].next = endOfChain
 	}
@@ -283,7 +283,7 @@ func (s *State) resize(t *Table, elements, fields int) {
 	}
 	for _, n := range slices.Backward(nodes) {
 		if n.value != nil {
-			*s.add(t, n.key, n.hash) = n.value
+			*s.insertKey(t, n.key, n.hash) = n.value
 		}
 	}
 }
@@ -311,14 +311,14 @@ func (s *State) Length(t *Table) int {
 
 func (s *State) countElements(t *Table) (n int) {
 	for s.Element(t, n+1) != nil {
-		s.Step(1)
+		s.CountSteps(1)
 		n++
 	}
 	return n
 }
 
-// from returns the first field at or after a position. The nodes' positions follow those of the array.
-func (s *State) from(t *Table, i int) (key, value Value, next int) {
+// nextFieldFrom returns the first field at or after a position. The nodes' positions follow those of the array.
+func (s *State) nextFieldFrom(t *Table, i int) (key, value Value, next int) {
 	for skipped := 1; i < len(t.array)+len(t.nodes); i, skipped = i+1, skipped+1 {
 		if i < len(t.array) && t.array[i] != nil {
 			return float64(i + 1), t.array[i], i + 1
@@ -327,7 +327,7 @@ func (s *State) from(t *Table, i int) (key, value Value, next int) {
 			return t.nodes[k].key, t.nodes[k].value, i + 1
 		}
 		if skipped%64 == 0 {
-			s.Step(1)
+			s.CountSteps(1)
 		}
 	}
 	return nil, nil, i
@@ -335,7 +335,7 @@ func (s *State) from(t *Table, i int) (key, value Value, next int) {
 
 // next returns the field after a key. For nil, that is the first field. After the last field, it returns nil.
 func (s *State) next(t *Table, after Value) (key, value Value) {
-	i := position(after)
+	i := arrayIndex(after)
 	if after != nil && (i == 0 || i > len(t.array)) {
 		k := s.findNode(t, after, s.hashOf(after))
 		if k == endOfChain {
@@ -343,15 +343,15 @@ func (s *State) next(t *Table, after Value) (key, value Value) {
 		}
 		i = len(t.array) + int(k) + 1
 	}
-	key, value, _ = s.from(t, i)
+	key, value, _ = s.nextFieldFrom(t, i)
 	return key, value
 }
 
 // Fields returns the fields in the order of pairs. The table must not grow meanwhile.
 func (s *State) Fields(t *Table) iter.Seq2[Value, Value] {
 	return func(yield func(Value, Value) bool) {
-		for key, value, i := s.from(t, 0); key != nil && yield(key, value); key, value, i = s.from(t, i) {
-			s.Step(1)
+		for key, value, i := s.nextFieldFrom(t, 0); key != nil && yield(key, value); key, value, i = s.nextFieldFrom(t, i) {
+			s.CountSteps(1)
 		}
 	}
 }

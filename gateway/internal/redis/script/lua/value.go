@@ -89,8 +89,8 @@ func ToString(v Value) string {
 	return text
 }
 
-// at returns the value at position i, or nil behind the last.
-func at(values []Value, i int) Value {
+// valueAt returns the value at position i, or nil behind the last.
+func valueAt(values []Value, i int) Value {
 	if i < len(values) {
 		return values[i]
 	}

@@ -1,0 +1,102 @@
+package backup
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// logCursor is how far a continuous backup has read the logs. Times are Unix milliseconds by the cluster's clock.
+type logCursor struct {
+	positions []archive.Position // they include pages
+
+	moment            int64 // of the last cut that was reached
+	changedSinceCut   bool  // keys have changed after that cut
+	lastSegmentMoment int64 // the moment of the last segment
+
+	fence    uint64              // of the last cut, if the cluster was read-only; 0: it was not
+	metadata archive.CutMetadata // of the last cut in this folder
+	disks    archive.Disks       // of the last cut
+	tokens   *savedTokens        // the newest ones in this folder; nil: none
+
+	// The next segment.
+	pages             []*kringv1.LogPage
+	bytes             int
+	changedPartitions map[uint32]bool // partitions
+	newTokens         *[]byte         // nil: none
+}
+
+// newLogCursor returns the tip of a continuous backup that has no segment after a backup.
+func newLogCursor(base *archive.Manifest) *logCursor {
+	moment := base.Moment.UnixMilli()
+	return &logCursor{positions: slices.Clone(base.Partitions), moment: moment, lastSegmentMoment: moment, changedPartitions: make(map[uint32]bool)}
+}
+
+// readLogCursor returns the tip after all segments of a chain.
+func readLogCursor(ctx context.Context, c *archive.Catalog, ch archive.Chain) (*logCursor, error) {
+	cut, err := c.CutAfter(ctx, ch, archive.SegmentName{})
+	if err != nil {
+		return nil, err
+	}
+	t := newLogCursor(ch.Base.Manifest)
+	t.positions, t.disks = cut.Positions, cut.Disks
+	if cut.LastSegment != (archive.SegmentName{}) {
+		t.advancePast(cut.LastSegment)
+	}
+	return t, nil
+}
+
+// advancePast moves the tip past a segment.
+func (t *logCursor) advancePast(n archive.SegmentName) {
+	t.moment, t.changedSinceCut, t.lastSegmentMoment = n.Moment, n.Partial, n.Moment
+	if n.Partial {
+		t.moment = n.After
+	}
+}
+
+// addPage adds a page to the next segment.
+func (t *logCursor) addPage(page *kringv1.LogPage) {
+	t.changedPartitions[page.GetPartition()] = true
+	if page.GetSeq() > page.GetSince() {
+		t.pages = append(t.pages, &kringv1.LogPage{Partition: page.GetPartition(), Since: page.GetSince(), Seq: page.GetSeq(), Records: page.GetRecords()})
+		t.bytes, t.changedSinceCut = t.bytes+len(page.GetRecords()), t.changedSinceCut || len(page.GetRecords()) > 0
+	}
+}
+
+// emitSegment hands the next segment to an outbox.
+func (t *logCursor) emitSegment(to *outbox, keys crypt.PublicKeys, moment int64, partial bool) (err error) {
+	u := &outboxItem{name: archive.SegmentName{After: t.moment, Moment: moment, Partial: partial}, changedPositions: make(map[uint32]archive.Position, len(t.changedPartitions))}
+	for id := range t.changedPartitions {
+		u.changedPositions[id] = t.positions[id]
+	}
+	if u.body, err = archive.EncodePages(t.pages, keys); err != nil {
+		return err
+	}
+	u.tokens, t.newTokens = t.newTokens, nil
+	if !partial {
+		u.fence, u.metadata, u.disks = t.fence, t.metadata, t.disks
+	}
+	to.add(u)
+	t.pages, t.bytes = nil, 0
+	clear(t.changedPartitions)
+	t.advancePast(u.name)
+	return nil
+}
+
+// emitIdleTime hands an empty segment to an outbox if the keys have provably stayed unchanged since the last one.
+func (t *logCursor) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
+	if t.moment <= t.lastSegmentMoment {
+		return nil
+	}
+	t.lastSegmentMoment = t.moment
+	return (&logCursor{moment: t.moment, fence: t.fence, metadata: t.metadata, disks: t.disks}).emitSegment(to, keys, t.moment, false)
+}
+
+// emitFolder makes the segments after the tip go into a new folder.
+func (t *logCursor) emitFolder(to *outbox, id string) {
+	t.tokens, t.fence, t.metadata = nil, 0, archive.CutMetadata{} // a reader may begin here, so the next segment repeats them
+	to.add(&outboxItem{name: archive.SegmentName{After: t.moment, Moment: t.moment}, newFolder: id})
+}

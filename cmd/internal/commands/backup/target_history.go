@@ -1,0 +1,84 @@
+package backup
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// targetHistory knows which targets this user has backed a cluster up to. An unmounted disk looks like a new directory, so
+// the target itself cannot say that. Each pair of cluster and target has a small file in the user's state directory.
+type targetHistory struct {
+	endpoint string          // buckets of different servers may have one name
+	used     map[string]bool // by this process, also if the state directory is not writable
+}
+
+func newTargetHistory(endpoint string) *targetHistory {
+	endpoint = cmp.Or(endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), os.Getenv("AWS_PROFILE"))
+	return &targetHistory{endpoint: endpoint, used: make(map[string]bool)}
+}
+
+// stateDirectory returns where this user's state is kept. systemd sets STATE_DIRECTORY, and one of those may be the target.
+func stateDirectory(t target.Target) (string, error) {
+	for _, dir := range filepath.SplitList(os.Getenv("STATE_DIRECTORY")) {
+		if !strings.HasPrefix(t.String()+"/", filepath.Clean(dir)+"/") {
+			return dir, nil
+		}
+	}
+	if dir := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
+		return filepath.Join(dir, "kring"), nil
+	}
+	home, err := os.UserHomeDir()
+	return filepath.Join(home, ".local", "state", "kring"), err
+}
+
+// entry returns the text and the path of the file for a target.
+func (m *targetHistory) entry(cluster string, t target.Target) (text, path string, err error) {
+	text = fmt.Sprintln(cluster, t)
+	if isBucket(t) {
+		text = fmt.Sprintln(cluster, t, m.endpoint)
+	}
+	dir, err := stateDirectory(t)
+	return text, filepath.Join(dir, "used-targets", fmt.Sprintf("%.16x", sha256.Sum256([]byte(text)))), err
+}
+
+func isBucket(t target.Target) bool { return strings.HasPrefix(t.String(), "s3://") }
+
+func (m *targetHistory) has(cluster string, t target.Target) bool {
+	text, path, err := m.entry(cluster, t)
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	return err == nil || m.used[text]
+}
+
+func (m *targetHistory) add(cluster string, t target.Target) error {
+	text, path, err := m.entry(cluster, t)
+	m.used[text] = true
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(text), 0o600)
+}
+
+func (m *targetHistory) forget(cluster string, t target.Target) error {
+	text, path, err := m.entry(cluster, t)
+	delete(m.used, text)
+	if err != nil {
+		return err
+	}
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

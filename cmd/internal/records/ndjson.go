@@ -1,0 +1,340 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/cmd/internal/records/cells"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
+)
+
+// maxLineBytes is the longest line of JSON, in which an escape such as \u0000 counts as one byte: the largest value in
+// base64, and its key and attributes.
+const maxLineBytes = cells.MaxCellBytes/3*4 + 256<<10
+
+// ndjsonReader reads one JSON object from each line.
+type ndjsonReader struct {
+	*Options
+	wholeLine        bool // the value is the line
+	source           *bufio.Reader
+	longLine         []byte // of a line that is longer than the buffer
+	line             int
+	keysSinceSummary uint64 // since the last summary
+}
+
+func newNDJSONReader(from *bufio.Reader, o *Options, crEndsRow bool) *ndjsonReader {
+	if crEndsRow {
+		from = bufio.NewReaderSize(&crToLFReader{from}, bufferBytes)
+	}
+	// An export stays an export with --whole-row, as in earlier releases.
+	return &ndjsonReader{Options: o, wholeLine: o.WholeRow && o.Key != "key", source: from}
+}
+
+// crToLFReader turns carriage returns into line ends. JSON has none inside of values.
+type crToLFReader struct{ from io.Reader }
+
+func (r *crToLFReader) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	for i := range p[:n] {
+		if p[i] == '\r' {
+			p[i] = '\n'
+		}
+	}
+	return n, err
+}
+
+// readLine returns the next line. It is valid until the next call.
+func (l *ndjsonReader) readLine() ([]byte, error) {
+	l.line++
+	l.longLine = l.longLine[:0]
+	for size := 0; ; {
+		part, err := l.source.ReadSlice('\n')
+		if err == nil && len(l.longLine) == 0 {
+			return part, nil
+		}
+		size += len(part) - 5*bytes.Count(part, []byte(`\u`))
+		if size > maxLineBytes {
+			return nil, fmt.Errorf("line %d has over %d bytes, more than any value: write one object on each line", l.line, maxLineBytes)
+		}
+		l.longLine = append(l.longLine, part...)
+		switch {
+		case errors.Is(err, bufio.ErrBufferFull):
+		case errors.Is(err, io.EOF) && len(l.longLine) > 0:
+			return l.longLine, nil
+		default:
+			return l.longLine, err
+		}
+	}
+}
+
+func (l *ndjsonReader) next() (Record, error) {
+	for {
+		text, err := l.readLine()
+		if err != nil {
+			return Record{}, err
+		}
+		text = bytes.TrimPrefix(text, []byte("\ufeff")) // where files were joined
+		if text = bytes.TrimSpace(text); len(text) == 0 {
+			continue
+		}
+		r, err := l.parseRecord(text)
+		if cap(l.longLine) > 16*bufferBytes {
+			l.longLine = nil
+		}
+		if errors.Is(err, errSummary) {
+			continue
+		}
+		l.keysSinceSummary++
+		return r, err
+	}
+}
+
+// errorf returns an error that names the line.
+func (l *ndjsonReader) errorf(format string, args ...any) error {
+	return fmt.Errorf("line %d "+format, append([]any{l.line}, args...)...)
+}
+
+// errSummary is the error of a line that only says that the lines before it are complete.
+var errSummary = errors.New("a summary")
+
+// checkSummary checks the last line of a listing against the lines before it.
+func (l *ndjsonReader) checkSummary(keys []byte) error {
+	if before := fmt.Sprint(l.keysSinceSummary); before != string(keys) {
+		return l.errorf("says that %s keys stand above it, and there are %s: the file is not complete", displayText(string(keys)), before)
+	}
+	l.keysSinceSummary = 0
+	return errSummary
+}
+
+const exampleLine = `{"key":"a","value":"1"}`
+
+// field is a field that a line may have.
+type field int
+
+const (
+	fieldUnknown field = iota
+	fieldKey
+	fieldKeyBase64
+	fieldValue
+	fieldValueBase64
+	fieldContentType
+	fieldContentEncoding
+	fieldMeta
+	fieldTTL
+	fieldExpires
+	fieldOp
+	fieldBy
+	fieldIfVersion
+	fieldIfExists
+	fieldIfAbsent
+	fieldVersion
+	fieldBytes
+	fieldError // of a listing that is not complete
+	fieldMetaBase64
+	fieldComplete // of the last line of a listing with a summary
+	fieldKeys     // the same
+	fieldCount
+)
+
+var fieldNames = [fieldCount]string{
+	"", "key", "key_base64", "value", "value_base64", "content_type", "content_encoding", "meta", "ttl", "expires", "op", "by",
+	"if_version", "if_exists", "if_absent", "version", "bytes", "error", "meta_base64",
+	"complete", "keys",
+}
+
+var fieldsByName = func() map[string]field {
+	all := make(map[string]field, fieldCount)
+	for f := fieldKey; f < fieldCount; f++ {
+		all[fieldNames[f]] = f
+	}
+	return all
+}()
+
+// field returns the meaning of a name. Gateways ignore its case.
+func (l *ndjsonReader) field(name []byte) field {
+	switch {
+	case string(name) == l.Key:
+		return fieldKey
+	case l.wholeLine:
+		return fieldUnknown
+	case string(name) == l.Value:
+		return fieldValue
+	}
+	if f, ok := fieldsByName[string(name)]; ok {
+		return f
+	}
+	return fieldsByName[strings.ToLower(string(name))]
+}
+
+// parsedLine is a line with its fields. Those that are missing or null are nil.
+type parsedLine struct {
+	fields       [fieldCount][]byte
+	unknownField []byte // name of a field that has no meaning
+	needsRewrite bool   // the gateway would not take the line as it is
+}
+
+func (l *ndjsonReader) parseRecord(text []byte) (Record, error) {
+	if !utf8.Valid(text) {
+		return Record{}, l.errEncoding(l.line)
+	}
+	if text[0] != '{' || !json.Valid(text) {
+		return Record{}, l.invalidLineError(text)
+	}
+	o := parsedLine{needsRewrite: l.Prefix != "" || l.Key != "key" || l.Value != "value"}
+	err := forEachMember(text, func(name, value []byte) error {
+		f := l.field(name)
+		switch {
+		case f == fieldUnknown:
+			o.unknownField = name
+		case o.fields[f] != nil:
+			return l.errorf("has the field %s twice: leave one of them", displayText(fieldNames[f]))
+		case string(value) == "null":
+			o.needsRewrite = true
+		default:
+			o.fields[f] = value
+		}
+		return nil
+	})
+	if err == nil && !l.wholeLine {
+		err = l.check(&o)
+	}
+	if err != nil {
+		return Record{}, err
+	}
+	key, err := l.key(&o)
+	if err != nil {
+		return Record{}, err
+	}
+	r := Record{Line: l.line, KeyHash: hashKey(key)}
+	switch {
+	case l.wholeLine:
+		r.Text = appendKey(append(make([]byte, 0, len(text)+len(key)+64), '{'), key)
+		r.Text = append(append(r.Text, `,"content_type":"application/json","value":`...), text...)
+		r.Text = append(r.Text, "}\n"...)
+	case o.needsRewrite:
+		r.Text, err = l.rewriteLine(&o, key, len(text))
+	default:
+		r.Text = append(append(make([]byte, 0, len(text)+1), text...), '\n')
+	}
+	return r, err
+}
+
+// check checks what the gateway cannot check: whether the line is meant to be imported, and whether its text is complete.
+func (l *ndjsonReader) check(o *parsedLine) error {
+	f := &o.fields
+	op := string(f[fieldOp])
+	switch {
+	case f[fieldComplete] != nil && f[fieldKey] == nil && f[fieldKeyBase64] == nil:
+		return l.checkSummary(f[fieldKeys])
+	case f[fieldError] != nil:
+		return l.errorf("says that this listing is not complete (%s): make it again, for example with kring export", displayText(string(f[fieldError])))
+	case op != "" && op != `"put"` && op != `""`, f[fieldIfVersion] != nil, string(f[fieldIfAbsent]) == "true", string(f[fieldIfExists]) == "true":
+		return l.errorf("has an op or a condition: import only stores values; send such lines to POST %s", api.BatchPath)
+	case exportFields[string(o.unknownField)] != "":
+		return l.errorf("has the field %s, as the keys of %s have, whose values are base64: import the whole export unchanged. "+
+			"If the line is not from there, remove the field", displayText(string(o.unknownField)), exportFields[string(o.unknownField)])
+	case o.unknownField != nil:
+		return l.errorf("has the field %s, which import does not know: remove it, name the fields of the key and the value with --key and --value, "+
+			"or store whole lines with --whole-row and a --key other than key", displayText(string(o.unknownField)))
+	}
+	if f[fieldValue] == nil && f[fieldValueBase64] == nil {
+		return l.errorf(`has no value: an empty one is "value":""`)
+	}
+	for _, i := range []field{fieldValue, fieldContentType, fieldContentEncoding, fieldMeta} {
+		text := f[i]
+		if i == fieldValue && (len(text) == 0 || text[0] != '"') { // the value is this text itself
+			continue
+		}
+		if bytes.Contains(text, []byte(`\u`)) && jsontext.HasLoneSurrogate(text) {
+			return l.errorf("%w: correct the field %s, or write the bytes of a value in value_base64", errSurrogate, fieldNames[i])
+		}
+	}
+	if value := f[fieldValue]; len(value) > shortLineBytes && value[0] == '"' && bytes.IndexByte(value, '\\') >= 0 {
+		o.needsRewrite = true
+	}
+	return nil
+}
+
+// shortLineBytes is a length up to which every gateway accepts a line, however its value is written.
+const shortLineBytes = 64 << 10
+
+// key returns the key of a line, with the prefix.
+func (l *ndjsonReader) key(o *parsedLine) ([]byte, error) {
+	text, encoded := o.fields[fieldKey], o.fields[fieldKeyBase64]
+	if text != nil && encoded != nil {
+		return nil, l.errorf("has key and key_base64: leave one of them")
+	}
+	quotedKey := text
+	if text == nil {
+		quotedKey = encoded
+	}
+	switch {
+	case quotedKey == nil:
+		return nil, l.errorf("has no field %s: name the field of the key with --key", displayText(l.Key))
+	case quotedKey[0] != '"' && l.wholeLine && quotedKey[0] != '{' && quotedKey[0] != '[': // many programs number their records
+		return append([]byte(l.Prefix), quotedKey...), nil
+	case quotedKey[0] != '"':
+		return nil, l.errorf("has a key that is not text: write it in quotation marks, such as %s", exampleLine)
+	}
+	key, err := decodeString(quotedKey)
+	if err != nil {
+		return nil, l.errorf("%w: correct the key, or write its bytes in key_base64", err)
+	}
+	if encoded != nil {
+		key, err = base64.RawURLEncoding.DecodeString(strings.TrimRight(string(key), "="))
+		if err != nil {
+			return nil, l.errorf("has a key_base64 that is not base64url (RFC 4648): %w", err)
+		}
+	}
+	if len(key) == 0 {
+		return nil, l.errorf("has an empty key")
+	}
+	return append([]byte(l.Prefix), key...), nil
+}
+
+// rewriteLine replaces the key and a long value in a line. The other fields keep their text.
+func (l *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte, error) {
+	text := appendKey(append(make([]byte, 0, size+len(l.Prefix)+64), '{'), key)
+	for f := fieldValue; f < fieldCount; f++ {
+		value := o.fields[f]
+		if value == nil {
+			continue
+		}
+		text = append(text, ',')
+		if f == fieldValue && len(value) > shortLineBytes && value[0] == '"' {
+			decoded, err := decodeString(value)
+			if err != nil {
+				return nil, l.errorf("%w: correct the value", err)
+			}
+			text = appendValue(text, decoded)
+			continue
+		}
+		text = append(append(append(append(text, '"'), fieldNames[f]...), `":`...), value...)
+	}
+	return append(text, "}\n"...), nil
+}
+
+// invalidLineError explains a line that is no JSON object.
+func (l *ndjsonReader) invalidLineError(text []byte) error {
+	if len(text) <= 2 && l.line == 1 {
+		return errors.New("line 1 is not a whole JSON object: write one object on each line, for example with: jq -c . FILE")
+	}
+	var o map[string]json.RawMessage
+	why := json.Unmarshal(text, &o)
+	if why == nil {
+		why = errors.New("it begins with " + displayText(string(text[:min(len(text), 10)])))
+	}
+	err := l.errorf("is not a JSON object such as %s: %w", exampleLine, why)
+	if l.line == 1 && l.Format == Auto {
+		err = fmt.Errorf("%w. If the file is a table, use --format csv", err)
+	}
+	return err
+}

@@ -1,0 +1,36 @@
+package rest
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+)
+
+// Retrier decides whether to try again after an error. It ends when nothing has worked for some time.
+type Retrier struct {
+	timeout     time.Duration
+	lastSuccess time.Time // when something last worked
+	backoff     backoff.Backoff
+}
+
+const (
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+)
+
+// NewRetrier returns a Patience that ends after timeout without a success.
+func NewRetrier(timeout time.Duration) *Retrier {
+	return &Retrier{timeout: timeout, lastSuccess: time.Now(), backoff: backoff.Backoff{Base: minRetryDelay, Max: maxRetryDelay}}
+}
+
+// RecordSuccess notes a success.
+func (p *Retrier) RecordSuccess() {
+	p.lastSuccess = time.Now()
+	p.backoff.Reset()
+}
+
+// WaitForRetry waits before the next attempt. It returns false if there should be none.
+func (p *Retrier) WaitForRetry(ctx context.Context) bool {
+	return time.Since(p.lastSuccess) <= p.timeout && backoff.Sleep(ctx, p.backoff.NextWithoutJitter())
+}

@@ -1,0 +1,128 @@
+package gossip
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/internal/system"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// The member list does not say who has answered at an address. Behind a load balancer or a Kubernetes service, no member
+// has that address. And members of another cluster enter the list when they call this process. So a process without a
+// cluster asks each address separately, with a member list that exists only for this question.
+
+// clusterReply is what a member at an address has said.
+type clusterReply struct {
+	clusterDigest     uint64          // digest of its cluster; 0: it has none yet, or its release publishes none
+	bootID            uint64          // its boot ID; 0: its release does not say who answers
+	freshCoordinators map[uint64]bool // boot IDs of the coordinators without a cluster that it knows
+}
+
+// errSelf means that the address leads to this process.
+var errSelf = errors.New("this process has answered itself")
+
+// queryCluster asks the member at an address to which cluster it belongs. The member learns nothing.
+func (g *Gossip) queryCluster(address string) (a clusterReply, err error) {
+	q := new(clusterQuery)
+	config := g.config.memberlistConfig("question", netip.MustParseAddrPort(g.Addr()), g.logger)
+	config.Transport, config.Delegate, config.Alive, config.Merge, config.Keyring = dialOnlyTransport{}, q, q, q, g.keys
+	config.ProbeInterval, config.GossipInterval, config.PushPullInterval = 0, 0, 0
+	config.SecretKey = nil
+	if g.keys == nil {
+		config.SecretKey = g.config.SecretKey
+	}
+	list, err := memberlist.Create(config)
+	if err != nil {
+		return a, fmt.Errorf("gossip: %w", err)
+	}
+	_, err = list.Join([]string{address})
+	if err := errors.Join(err, list.Shutdown()); err != nil {
+		return a, err
+	}
+	if q.responder != nil && q.responder.GetBootId() == g.BootID() {
+		return a, errSelf
+	}
+	return q.reply(address), nil
+}
+
+// clusterQuery collects the state that one member sends. memberlist calls it in the goroutine that calls Join.
+type clusterQuery struct {
+	members   []Member            // alive
+	responder *kringv1.GossipMeta // nil: a release that does not say who answers
+}
+
+func (q *clusterQuery) reply(address string) clusterReply {
+	a := clusterReply{freshCoordinators: map[uint64]bool{}}
+	counts, at := map[uint64]int{}, (*Member)(nil)
+	for i := range q.members {
+		m := &q.members[i]
+		if m.clusterDigest != 0 {
+			counts[m.clusterDigest]++
+		} else if m.Role == RoleCoordinator {
+			a.freshCoordinators[m.BootID] = true
+		}
+		if m.Address == address && (at == nil || at.startedBefore(m)) {
+			at = m
+		}
+	}
+	switch {
+	case q.responder != nil:
+		a.clusterDigest, a.bootID = q.responder.GetCluster(), q.responder.GetBootId()
+	case at != nil:
+		a.clusterDigest = at.clusterDigest
+	default: // a member with a cluster drops the members of others
+		a.clusterDigest, _ = plurality(counts)
+	}
+	return a
+}
+
+// NotifyMerge implements memberlist.MergeDelegate.
+func (q *clusterQuery) NotifyMerge(nodes []*memberlist.Node) error {
+	for _, n := range nodes {
+		if m, err := decodeMember(n); err == nil && (n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect) {
+			q.members = append(q.members, m)
+		}
+	}
+	return nil
+}
+
+// MergeRemoteState implements memberlist.Delegate; see view.LocalState.
+func (q *clusterQuery) MergeRemoteState(state []byte, _ bool) {
+	if meta := new(kringv1.GossipMeta); proto.Unmarshal(state, meta) == nil {
+		q.responder = meta
+	}
+}
+
+// NotifyAlive implements memberlist.AliveDelegate. It keeps the list empty, so that the question announces no member.
+func (*clusterQuery) NotifyAlive(*memberlist.Node) error { return errors.New("this list only asks") }
+
+// The other methods of memberlist.Delegate have nothing to send or receive.
+func (*clusterQuery) NodeMeta(int) []byte             { return nil }
+func (*clusterQuery) NotifyMsg([]byte)                {}
+func (*clusterQuery) GetBroadcasts(int, int) [][]byte { return nil }
+func (*clusterQuery) LocalState(bool) []byte          { return nil }
+
+// dialOnlyTransport is a memberlist.Transport that binds no address.
+type dialOnlyTransport struct{}
+
+func (dialOnlyTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+	return net.ParseIP(ip), port, nil
+}
+
+func (dialOnlyTransport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	return system.DialTimeout(address, timeout)
+}
+
+func (dialOnlyTransport) WriteTo([]byte, string) (time.Time, error) {
+	return time.Now(), errors.ErrUnsupported
+}
+func (dialOnlyTransport) PacketCh() <-chan *memberlist.Packet { return nil }
+func (dialOnlyTransport) StreamCh() <-chan net.Conn           { return nil }
+func (dialOnlyTransport) Shutdown() error                     { return nil }

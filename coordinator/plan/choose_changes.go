@@ -1,0 +1,300 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/cause"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const maxChanges = 256 // changes in one look; the next look adds more
+
+// movePriority is the priority of a move. Lower ranks start first.
+type movePriority uint8
+
+const (
+	priorityUrgent        movePriority = iota
+	priorityRereplication              // one live copy; the next ranks are for two, three and so on
+	priorityDrain         = priorityRereplication + ring.MaxReplicas
+	prioritySpread        = priorityDrain + 1
+	priorityBalance       = prioritySpread + 1 // balance
+	numPriorities         = priorityBalance + 1
+)
+
+// A small copy takes only a part of a slot among the moves: one of unitsPerSlot for each bytesPerSlotUnit. So one decision
+// starts many small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive
+// only TransfersPerNode snapshots at once.
+const (
+	unitsPerSlot     = 8
+	bytesPerSlotUnit = 1 << 20
+)
+
+// slotUnits returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves,
+// each copy takes a whole slot.
+func (in *Input) slotUnits(p ring.PartitionID) uint32 {
+	r := in.Rebalance
+	if r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
+		return unitsPerSlot
+	}
+	bytes, ok := in.Measured[p]
+	if !ok {
+		return unitsPerSlot
+	}
+	return uint32(min(bytes/bytesPerSlotUnit+1, unitsPerSlot))
+}
+
+// While clients send requests, a node has only slotsUnderLoad moves in progress: one sends its data while the other one is
+// decided. More would share the same budget, so each would end later, and a move gives relief only at its end.
+// Re-replications may take twice as many slots.
+const slotsUnderLoad = 2
+
+// The smallest copies spend their time waiting for decisions, and hardly use the budget. Under a light load, they get
+// slotsUnderLightLoad.
+const slotsUnderLightLoad = 6
+
+// moveSlots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the
+// total.
+type moveSlots struct {
+	input                   *Input
+	hasClients              bool
+	nodeLimit, clusterLimit uint32
+	incoming, outgoing      map[ring.NodeID]uint32
+	used                    uint32
+}
+
+func newMoveSlots(in *Input, hasClients bool) *moveSlots {
+	return &moveSlots{
+		input: in, hasClients: hasClients, nodeLimit: in.Rebalance.GetTransfersPerNode() * unitsPerSlot, clusterLimit: in.Rebalance.GetTransfers() * unitsPerSlot,
+		incoming: map[ring.NodeID]uint32{}, outgoing: map[ring.NodeID]uint32{},
+	}
+}
+
+// acquire counts a move. After a restart, all copies of a node may catch up at the same time. Only perNode of them
+// count towards the total: the node runs no more at once, so re-replications elsewhere need not wait for the others.
+func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
+	parts := s.input.slotUnits(p.ID)
+	if s.incoming[to] < s.nodeLimit {
+		s.used += parts
+	}
+	s.incoming[to] += parts
+	s.outgoing[p.Primary.Node] += parts
+}
+
+// nodeLimitFor returns how many parts of a slot each node has for moves of a rank.
+// small says that the load is light, and that each copy takes one part.
+func (s *moveSlots) nodeLimitFor(at movePriority, small bool) uint32 {
+	switch {
+	case !s.hasClients:
+		return s.nodeLimit
+	case small:
+		return min(s.nodeLimit, slotsUnderLightLoad*unitsPerSlot)
+	case at < priorityDrain:
+		return min(s.nodeLimit, 2*slotsUnderLoad*unitsPerSlot)
+	}
+	return min(s.nodeLimit, slotsUnderLoad*unitsPerSlot)
+}
+
+func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriority) bool {
+	small := s.input.LightLoad && s.input.slotUnits(p.ID) == 1
+	return s.used < s.clusterLimit && max(s.incoming[to], s.outgoing[p.Primary.Node]) < s.nodeLimitFor(at, small)
+}
+
+// chooseChanges selects the changes to decide now. Surplus copies leave, and joiners start in the order of their rank, within
+// the limits.
+func (m *Plan) chooseChanges(in *Input) {
+	t := in.Table
+	m.changes, m.desiredPrimaries, m.moveCounts = nil, nil, Counts{Cramped: len(m.nodesWithoutRoom) > 0}
+	// A re-replication takes the place of any other move, so only its own kind counts against it. The nodes slow the others down meanwhile.
+	used, rereplicating := newMoveSlots(in, in.HasClients), newMoveSlots(in, in.HasClients)
+	var queues [numPriorities][]ring.PartitionID
+	for i := range m.diffs {
+		v := &m.diffs[i]
+		if v.degraded {
+			m.moveCounts.Ill++
+		}
+		p := &t.Partitions[i]
+		v.skipReasons.laggingCopy, v.skipReasons.blockedReceiver = waitReason{}, waitReason{}
+		for _, r := range v.sidelinedCopies {
+			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a slot only at its own node
+				used.incoming[r.Node] += in.slotUnits(p.ID)
+				rereplicating.incoming[r.Node] += in.slotUnits(p.ID)
+				v.skipReasons.laggingCopy = m.member(r).lagReason()
+			}
+		}
+		if v.idle {
+			continue
+		}
+		for j, r := range v.joining {
+			used.acquire(p, r.Node)
+			if _, reason := m.causeOfJoining(p, v, j); reason == ring.ReasonRepair {
+				rereplicating.acquire(p, r.Node)
+			}
+		}
+		m.moveCounts.UnderWay += len(v.joining)
+		m.recordPauses(in, p, v)
+		if v.removable != removeNothing && !m.membersChanged && len(m.changes) < maxChanges && v.mayRemoveCopies(in, p) {
+			next, why := v.withoutRemovable(p)
+			m.changes = append(m.changes, changeCommand(&next, why))
+		} else if v.desiredPrimary != (PrimaryWish{}) { // a handover names an epoch, so it would fail beside the change
+			m.desiredPrimaries = append(m.desiredPrimaries, v.desiredPrimary)
+		}
+		if v.removable != removeNothing {
+			m.moveCounts.toDrop++
+			continue
+		}
+		if len(v.toRemove) > 0 && len(v.joining) == 0 && len(v.toAdd) == 0 {
+			m.moveCounts.toDrop++
+		}
+		if len(v.toAdd) > 0 {
+			at := m.priorityOf(p, v, 0)
+			queues[at] = append(queues[at], p.ID)
+		}
+	}
+	m.sortByLoadRelief(in, queues[priorityDrain:])
+	for at, queue := range queues {
+		counted := []*moveSlots{used}
+		if movePriority(at) < priorityDrain {
+			counted = []*moveSlots{rereplicating, used}
+		}
+		counted[0].sortBySenders(queue)
+		for _, id := range queue {
+			m.startJoiners(in, &t.Partitions[id], movePriority(at), counted)
+		}
+	}
+}
+
+// sortBySenders sorts partitions so that their primaries take turns. Moves in progress count as turns. Otherwise the first sender in
+// the queue would get each slot that becomes free, and send alone.
+func (s *moveSlots) sortBySenders(queue []ring.PartitionID) {
+	turns, taken := make(map[ring.PartitionID]uint32, len(queue)), maps.Clone(s.outgoing)
+	for _, id := range queue {
+		sender := s.input.Table.Partitions[id].Primary.Node
+		turns[id] = taken[sender]
+		taken[sender] += s.input.slotUnits(id)
+	}
+	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
+}
+
+// startJoiners starts the joiners of one partition that are due, within the limits, and counts the others. A joiner takes a
+// slot in each of counted, and needs a free one in the first.
+func (m *Plan) startJoiners(in *Input, p *ring.Partition, at movePriority, counted []*moveSlots) {
+	v := &m.diffs[p.ID]
+	next, reason := *p, ""
+	var begun []*kringv1.PlannedMove
+	for i, r := range v.toAdd {
+		switch {
+		case v.addPaused[i]:
+			m.moveCounts.Held++
+			continue
+		case i >= v.maxConcurrentAdds && v.urgent:
+			continue // only after the partition is out of danger
+		case at != priorityUrgent && m.targets[p.ID].isSizeOutdated(in.bytesOf(p.ID)):
+			m.staleness = max(m.staleness, targetsOutdated)
+			m.moveCounts.Waiting++
+			continue
+		case i >= v.maxConcurrentAdds, m.membersChanged && at >= priorityDrain, reason == "" && len(m.changes) >= maxChanges, at != priorityUrgent && !counted[0].hasCapacity(p, r.Node, at):
+			if c := m.member(r); c != nil && c.Sidelined { // other nodes free their slots soon
+				v.skipReasons.blockedReceiver = m.receiveBlocker(c)
+			}
+			m.moveCounts.Waiting++
+			continue
+		}
+		joined, ok := m.withJoiner(&next, &m.targets[p.ID], r)
+		if !ok {
+			m.moveCounts.Waiting++
+			continue
+		}
+		for _, limits := range counted {
+			limits.acquire(p, r.Node)
+		}
+		m.moveCounts.Begun++
+		next, reason = joined, joinReasonText(at, m.reasonForAdd(p, v, i), r)
+		if m.settings.Level >= ring.OperationsLevel {
+			begun = append(begun, m.moveOf(in, p, v, i).Planned())
+		}
+	}
+	if reason != "" {
+		change := changeCommand(&next, reason)
+		change.Moves = begun
+		m.changes = append(m.changes, change)
+	}
+}
+
+// joinReasonText returns the reason for a joiner, for operators.
+func joinReasonText(at movePriority, reason ring.Reason, r ring.Replica) string {
+	if at == priorityUrgent {
+		return "too few copies live: " + string(r.Node) + " joins at once"
+	}
+	if reason == ring.ReasonRepair {
+		return "a copy is missing: " + string(r.Node) + " joins"
+	}
+	return reason.String() + ": " + string(r.Node) + " joins"
+}
+
+// recordPauses records which joiners of p a pause keeps from starting. begin obeys the record, and List reports it.
+// The joiners of a partition share the rank of the first one, and re-replications are exempt.
+func (m *Plan) recordPauses(in *Input, p *ring.Partition, v *partitionDiff) {
+	v.addPaused = v.addPaused[:0]
+	for i, to := range v.toAdd {
+		at := m.priorityOf(p, v, 0)
+		byCluster := in.Rebalance.GetPaused() || at == priorityBalance && in.Rebalance.GetBalancePaused()
+		byOperation := in.Held[v.replacedCopy(i).Node] || in.Held[to.Node]
+		v.addPaused = append(v.addPaused, at >= priorityDrain && (byCluster || byOperation))
+	}
+}
+
+// causeOfJoining returns why v.coming[i] joins p, and the copy that leaves afterwards; zero: none.
+func (m *Plan) causeOfJoining(p *ring.Partition, v *partitionDiff, i int) (from ring.Replica, _ ring.Reason) {
+	if v.liveCopies+len(v.sidelinedCopies) < int(m.settings.Replicas) || i >= len(v.toRemove) {
+		return ring.Replica{}, ring.ReasonRepair
+	}
+	return v.toRemove[i], m.reasonForMove(p, v.toRemove[i], v.joining[i])
+}
+
+// replacedCopy returns the copy that leaves after adds[i] has joined. It is zero if adds[i] replaces no copy.
+func (v *partitionDiff) replacedCopy(i int) ring.Replica {
+	if at := len(v.joining) + i; at < len(v.toRemove) {
+		return v.toRemove[at]
+	}
+	return ring.Replica{}
+}
+
+func (m *Plan) priorityOf(p *ring.Partition, v *partitionDiff, i int) movePriority {
+	switch reason := m.reasonForAdd(p, v, i); {
+	case v.urgent:
+		return priorityUrgent
+	case reason == ring.ReasonRepair:
+		return priorityRereplication + movePriority(min(v.liveCopies, ring.MaxReplicas)-1)
+	case reason == ring.ReasonDrain:
+		return priorityDrain
+	case reason == ring.ReasonSpread:
+		return prioritySpread
+	default:
+		return priorityBalance
+	}
+}
+
+// reasonForAdd returns why adds[i] joins. It uses no stored state, so a new leader returns the same reason.
+func (m *Plan) reasonForAdd(p *ring.Partition, v *partitionDiff, i int) ring.Reason {
+	if i < v.missingCopies {
+		return ring.ReasonRepair
+	}
+	return m.reasonForMove(p, v.replacedCopy(i), v.toAdd[i])
+}
+
+// reasonForMove returns why a copy moves from one node to another.
+func (m *Plan) reasonForMove(p *ring.Partition, from, to ring.Replica) ring.Reason {
+	if from.IsZero() {
+		return ring.ReasonBalance
+	}
+	return ring.Reason(cause.OfMove(from, to, p.InSync, func(r ring.Replica) *cause.Node {
+		if c := m.member(r); c != nil {
+			return &c.causeInfo
+		}
+		return nil
+	}))
+}

@@ -1,0 +1,156 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/flow"
+	"github.com/kringdb/kring/internal/stall"
+	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// delayReportInterval is the least time between two reports. With the default heartbeats, a node reports once a second.
+	delayReportInterval   = 900 * time.Millisecond
+	maxPeersInDelayReport = 64
+)
+
+// delayReporter makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
+type delayReporter struct {
+	stallMeter     stall.Meter
+	networkMeter   flow.Meter   // of its connections with clients and other nodes
+	diskProbeNanos atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
+
+	lastReportAt      time.Time     // of the last report
+	cpuAtLastReport   time.Duration // that the process had used by then
+	hadBackgroundWork bool          // since then
+
+	minRTTs peerRTTs
+}
+
+// peerRTTs holds the shortest round trip to each member since this node's start. The coordinators derive the distances between
+// zones from it. It outlasts a restart of the member, so that a restart does not turn a slow link into a distance.
+type peerRTTs map[ring.NodeID]peerRTT
+
+type peerRTT struct {
+	zone   string // of the member
+	minRTT time.Duration
+}
+
+// updated returns the distances after the round trips in peers. It may modify d. A member in another zone begins again.
+func (d peerRTTs) updated(t *ring.Table, peers []replica.Delay) peerRTTs {
+	if t == nil {
+		return nil
+	}
+	if d == nil {
+		d = peerRTTs{}
+	}
+	for _, p := range peers {
+		m := t.Member(p.Node)
+		if m == nil {
+			continue
+		}
+		zone, _ := ring.SplitZone(m.Zone)
+		known := d[p.Node]
+		if known.zone != zone {
+			known = peerRTT{zone: zone}
+		}
+		if p.Shortest > 0 {
+			known.minRTT = min(p.Shortest, cmp.Or(known.minRTT, p.Shortest))
+		}
+		d[p.Node] = known
+	}
+	if len(d) > len(t.Members) {
+		maps.DeleteFunc(d, func(id ring.NodeID, _ peerRTT) bool { return t.Member(id) == nil })
+	}
+	return d
+}
+
+// addToHeartbeat adds the delays to a heartbeat if they are due.
+func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine, jobs *pacer.Pacer, t *ring.Table, stats *statsSample, now time.Time) {
+	d.hadBackgroundWork = d.hadBackgroundWork || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
+	passed := now.Sub(d.lastReportAt)
+	if passed < delayReportInterval {
+		return
+	}
+	e.mu.Lock()
+	peers, sync := e.core.TakeDelays()
+	e.mu.Unlock()
+	sync = cmp.Or(sync, time.Duration(d.diskProbeNanos.Swap(0)))
+	losses := e.takePacketLossRates()
+	d.minRTTs = d.minRTTs.updated(t, peers)
+	cpu, _ := stall.CPU()
+	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / stats.cores) }
+	req.Delays = &kringv1.Delays{
+		SyncMicros: micros(sync), StallMicros: micros(d.stallMeter.MeanLag(passed, now)), Chores: d.hadBackgroundWork,
+		CpuPercent: percent(cpu - d.cpuAtLastReport), MovesCpuPercent: percent(min(jobs.TakeMovesCPU(), cpu-d.cpuAtLastReport)), Millicores: uint32(1000 * stats.cores),
+	}
+	bytes := max(d.networkMeter.Sent.Swap(0), d.networkMeter.Received.Swap(0))
+	req.Delays.NetworkKilobytes = uint32(float64(bytes)/1000/passed.Seconds()) + 1
+	// In a large cluster, the followers of this node's partitions matter most.
+	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })
+	for _, p := range peers[:min(len(peers), maxPeersInDelayReport)] {
+		req.Delays.Peers = append(req.Delays.Peers, &kringv1.Delays_Peer{
+			NodeId: string(p.Node), AckMicros: micros(p.Ack), BeaconMicros: micros(p.Beacon), LossPerMillion: losses[p.Node],
+			ShortestMicros: micros(d.minRTTs[p.Node].minRTT),
+		})
+	}
+	d.lastReportAt, d.cpuAtLastReport, d.hadBackgroundWork = now, cpu, false
+}
+
+// probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced
+// would seem well, and get them back.
+func (n *Node) probeDisk(ctx context.Context) {
+	disk := n.capabilities.prober
+	var syncs uint64
+	for disk != nil && backoff.Sleep(ctx, delayReportInterval) {
+		if !isSidelined(n.table.Load(), n.cfg.ID) {
+			continue
+		}
+		before := syncs
+		syncs = n.cfg.Store.Stats().Syncs
+		if syncs != before {
+			continue
+		}
+		began := time.Now()
+		done, err := disk.Probe()
+		if err != nil {
+			n.log.Warn("the disk could not be timed", "error", err)
+		}
+		if done {
+			n.delayReporter.diskProbeNanos.Store(int64(max(time.Since(began), 1)))
+		}
+	}
+}
+
+// micros rounds up, because 0 means that nothing was measured.
+func micros(d time.Duration) uint32 {
+	return uint32((min(d, time.Hour) + time.Microsecond - 1) / time.Microsecond)
+}
+
+// isSidelined reports whether id is a sidelined member of t, which may be nil.
+func isSidelined(t *ring.Table, id ring.NodeID) bool {
+	if t == nil {
+		return false
+	}
+	m := t.Member(id)
+	return m != nil && m.Aside()
+}
+
+// movesToReport returns the copies that this node receives. A sidelined node is a joiner of all its partitions, but only a snapshot
+// counts as a move there.
+func (n *Node) movesToReport() []*kringv1.TransferProgress {
+	told := n.moveProgress.report()
+	if !isSidelined(n.table.Load(), n.cfg.ID) {
+		return told
+	}
+	return slices.DeleteFunc(told, func(t *kringv1.TransferProgress) bool { return t.GetPhase() != kringv1.TransferProgress_PHASE_SNAPSHOT })
+}

@@ -1,0 +1,103 @@
+package cold
+
+import "sync"
+
+const (
+	slotBits = 13
+	// A stream has at least minSequentialReads adjacent reads. Two random reads are too often adjacent by chance.
+	minSequentialReads = 3
+	// A stream's run ends if the store makes maxInterleavedReads other reads before its next one. A piece would not last so long.
+	maxInterleavedReads = 256
+	// A run is long from readaheadWindowBytes on. Shorter ones read so far ahead into the page cache, which has room for the
+	// thousand slow streams of an export.
+	readaheadWindowBytes = 32 << 10
+	maxReadaheadCredits  = 8
+	// A region of a file, as long as a piece, is crowded if it has hotRegionSeeks of the last seekHistorySize.
+	hotRegionSeeks, seekHistorySize = 4, 32
+)
+
+// readaheadDetector finds sequential reads among all reads of a store. Linux follows only one stream for each open file, and
+// Pebble only the reads of one iterator. But a long job opens many iterators, and reads many partitions of one table.
+type readaheadDetector struct {
+	mu        sync.Mutex
+	slots     []sequentialRead // by the hash of next; a collision only ends a stream
+	readCount uint64           // counts reads
+	// readaheadCredits is the number of short runs that get a piece. Each long run adds two. So a job that reads whole partitions
+	// gets a piece at the start of each, and listings of a few keys get none.
+	readaheadCredits int
+
+	recentSeeks   [seekHistorySize]uint64 // the regions of the last misses that began a stream
+	nextSeekIndex int
+}
+
+type sequentialRead struct {
+	nextPosition   uint64 // the file and offset at which it continues
+	reads          int
+	runBytes       int    // bytes
+	lastReadNumber uint64 // the clock after its last read
+}
+
+func (s *readaheadDetector) slot(next uint64) *sequentialRead {
+	if s.slots == nil {
+		s.slots = make([]sequentialRead, 1<<slotBits)
+	}
+	const golden = 0x9E3779B97F4A7C15
+	return &s.slots[next*golden>>(64-slotBits)]
+}
+
+// beginRead returns the stream that a read continues, or a new one. The caller passes it to end after the read.
+func (s *readaheadDetector) beginRead(file uint64, offset int64) sequentialRead {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	one := sequentialRead{nextPosition: file + uint64(offset)}
+	if known := s.slot(one.nextPosition); known.nextPosition == one.nextPosition {
+		one, *known = *known, sequentialRead{}
+	}
+	if s.readCount-one.lastReadNumber > maxInterleavedReads {
+		one.runBytes = 0
+	}
+	one.reads++
+	return one
+}
+
+func (s *readaheadDetector) endRead(one sequentialRead, length int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if one.reads >= minSequentialReads && one.runBytes < readaheadWindowBytes && one.runBytes+length >= readaheadWindowBytes {
+		s.readaheadCredits = min(s.readaheadCredits+2, maxReadaheadCredits)
+	}
+	s.readCount++
+	one.nextPosition, one.runBytes, one.lastReadNumber = one.nextPosition+uint64(length), one.runBytes+length, s.readCount
+	*s.slot(one.nextPosition) = one
+}
+
+// readaheadBytes returns how many bytes a stream should read when it misses the page cache.
+func (s *readaheadDetector) readaheadBytes(one sequentialRead) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case one.reads >= minSequentialReads && one.runBytes >= readaheadWindowBytes:
+		return PieceBytes
+	case one.runBytes > 0 && s.readaheadCredits > 0:
+		s.readaheadCredits--
+		return PieceBytes
+	case one.reads >= minSequentialReads:
+		return readaheadWindowBytes
+	}
+	return 0
+}
+
+// seekMakesRegionHot notes a miss that begins a stream, and reports whether it makes its region crowded. Scans of many small
+// partitions do that, and so do scans backwards, although none of their streams is long.
+func (s *readaheadDetector) seekMakesRegionHot(file uint64, offset int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	region, count := file+uint64(offset/PieceBytes), 0
+	s.recentSeeks[s.nextSeekIndex], s.nextSeekIndex = region, (s.nextSeekIndex+1)%seekHistorySize
+	for _, other := range &s.recentSeeks {
+		if other == region {
+			count++
+		}
+	}
+	return count == hotRegionSeeks
+}

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package node
-
-import "net"
-
-// segments reports nothing on this system. A lossy link then shows only in the delays.
-func segments(net.Conn) (sent, lost uint32, ok bool) { return 0, 0, false }

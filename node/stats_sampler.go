@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/internal/stall"
+	"github.com/kringdb/kring/node/store"
+)
+
+// statsSampler measures the store and the CPU quota, and updates what depends on them: the accounts of moves, and the pacer.
+// Measuring waits while Pebble syncs its manifest. Heartbeats therefore only copy the last result, so that a slow disk
+// does not delay the message that reports it.
+type statsSampler struct {
+	node       *Node
+	lastSample atomic.Pointer[statsSample]
+
+	cores          float64
+	coresCheckedAt time.Time
+}
+
+// statsSample is one measurement.
+type statsSample struct {
+	store.Stats
+	cores float64 // that the process can keep busy
+}
+
+// run updates as often as the node sends heartbeats, until ctx ends.
+func (u *statsSampler) run(ctx context.Context) {
+	ticks := time.Tick(u.node.cfg.HeartbeatEvery)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks:
+			u.update(time.Now())
+		}
+	}
+}
+
+// update takes a sample and acts on it. Calls must not overlap.
+func (u *statsSampler) update(now time.Time) {
+	n := u.node
+	if now.Sub(u.coresCheckedAt) >= delayReportInterval {
+		u.cores, u.coresCheckedAt = usableCores(n.cfg.Cores), now
+		n.pacer.SetCores(u.cores)
+	}
+	stats := n.cfg.Store.Stats()
+	u.lastSample.Store(&statsSample{Stats: stats, cores: u.cores})
+	n.peerDisks.localDiskCritical.Store(stats.FreeBytes < criticalFreeBytes)
+	n.moveAccounts.Update(n.table.Load(), n.self(), now)
+}
+
+// currentStats returns the last sample, which must exist, with the present progress of the log. The coordinators recognize a
+// hung disk by that progress, so it must never be stale.
+func (u *statsSampler) currentStats() statsSample {
+	s, disk := *u.lastSample.Load(), u.node.capabilities.logStats
+	if disk == nil {
+		s.Stats = u.node.cfg.Store.Stats()
+		return s
+	}
+	log := disk.LogStats()
+	s.Appended, s.Synced = log.Appended, log.Synced
+	s.Syncs, s.SyncP99 = log.Syncs, log.SyncP99
+	return s
+}
+
+// usableCores returns the result of Config.Cores, or without it the number of Go's threads.
+func usableCores(configured func() float64) float64 {
+	if configured != nil {
+		return configured()
+	}
+	_, threads := stall.CPU()
+	return float64(threads)
+}

@@ -1,8 +1,0 @@
-package store
-
-// IndexPast indexes all of the past now.
-func IndexPast(s Store) {
-	for s.(*disk).indexPast() {
-		continue
-	}
-}

@@ -1,0 +1,22 @@
+package client
+
+import (
+	"context"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// PutToken adds a token, or replaces the one with the same name.
+func (c *Coordinators) PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
+	return callWithFailover(ctx, c, coordinatorAPI.PutToken, req, nil)
+}
+
+// RevokeToken removes a token.
+func (c *Coordinators) RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
+	return callWithFailover(ctx, c, coordinatorAPI.RevokeToken, req, nil)
+}
+
+// ListTokens returns all tokens without their secrets.
+func (c *Coordinators) ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
+	return callWithFailover(ctx, c, coordinatorAPI.ListTokens, req, nil)
+}

@@ -1,0 +1,131 @@
+package client
+
+import (
+	"context"
+
+	"github.com/kringdb/kring/internal/inorder"
+	"github.com/kringdb/kring/internal/role"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// OpKind says what an Op does.
+type OpKind uint8
+
+// The kinds of an Op.
+const (
+	OpPut OpKind = iota
+	OpGet
+	OpDelete
+	OpIncr
+	OpCheck        // of Atomic only: changes nothing, but its condition must hold
+	OpTouch        // of Batch only: the option TTL has the new TTL; without it, the key never expires
+	OpDeletePrefix // of Batch only: Key is the prefix; it runs after all earlier operations, and before all later ones
+)
+
+// Op is one operation of Batch or Atomic.
+type Op struct {
+	Kind    OpKind
+	Key     []byte
+	Value   []byte   // of OpPut
+	Delta   int64    // of OpIncr
+	Options []Option // as for the call of the same name
+}
+
+// OpResult is the result of one Op.
+type OpResult struct {
+	Value        // of OpGet; the others set only Value.Result
+	Number int64 // of OpIncr: the sum; of OpDeletePrefix: the deleted keys
+	Err    error
+	// Absence is set if an OpGet of Atomic finds no value, from cluster level 6 on. See IfUnchanged.
+	Absence Absence
+	// Guard replaces Absence with the option Guarded.
+	Guard Guard
+}
+
+// batchLimit bounds the operations of one Batch that are in progress.
+var batchLimit = inorder.Limit{Tasks: 1024, Bytes: 8 << 20}
+
+// Batch runs many operations at the same time, and returns their results in the same order. Each operation is a call of
+// its own: some may fail while others succeed. Operations on the same key take effect in their order.
+func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
+	results := make([]OpResult, 0, len(ops))
+	tasks := func(yield func(inorder.Task[OpResult]) bool) {
+		for i := range ops {
+			op := &ops[i]
+			if !yield(inorder.Task[OpResult]{
+				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)), Exclusive: op.Kind == OpDeletePrefix,
+				Pipelined: op.Kind != OpGet && op.Kind != OpDeletePrefix,
+				Run: func(ctx context.Context) OpResult {
+					return inorder.Pipeline(ctx, func() OpResult { return c.runOp(ctx, op) })
+				},
+			}) {
+				return
+			}
+		}
+	}
+	err := inorder.Run(ctx, batchLimit, tasks, func(r OpResult) error {
+		results = append(results, r)
+		return nil
+	}, func() error { return nil })
+	for err != nil && len(results) < len(ops) { // ctx ended before these began
+		results = append(results, OpResult{Err: contextError(ctx)})
+	}
+	return results
+}
+
+func (c *Client) runOp(ctx context.Context, op *Op) (r OpResult) {
+	switch op.Kind {
+	case OpGet:
+		r.Value, r.Err = c.Get(ctx, op.Key, op.Options...)
+	case OpDelete:
+		r.Result, r.Err = c.Delete(ctx, op.Key, op.Options...)
+	case OpIncr:
+		r.Number, r.Result, r.Err = c.Incr(ctx, op.Key, op.Delta, op.Options...)
+	case OpTouch:
+		r.Result, r.Err = c.Touch(ctx, op.Key, AskedBy(op.Options...).TTL, op.Options...)
+	case OpDeletePrefix:
+		if len(op.Options) > 0 {
+			return OpResult{Err: kverr.New(kverr.BadRequest, "the deletion of a prefix takes no options")}
+		}
+		deleted, err := c.DeletePrefix(ctx, op.Key, nil)
+		r.Number, r.Err = int64(deleted), err
+	case OpCheck:
+		r.Err = kverr.New(kverr.BadRequest, "a batch has no checks: use Atomic")
+	default:
+		r.Result, r.Err = c.Put(ctx, op.Key, op.Value, op.Options...)
+	}
+	return r
+}
+
+// errDeferred never reaches a caller: inorder.Pipeline runs the write again.
+var errDeferred = kverr.New(kverr.Conflict, "the write must wait for the previous one of its key")
+
+// writeInBatch is callPrimary for a write that may overlap with the previous and the next write of its key.
+func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *inorder.Write) (*kringv1.Response, error) {
+	// Larger values may take different streams, and would overtake each other. A touch logs a value of any size.
+	small := w.bytes < c.pool.limits.mediumValue() && q.op != kringv1.Op_OP_TOUCH
+	if q.condition == nil && small && c.HasLevel(role.PipelineLevel) {
+		w.pipelined = write
+	}
+	if first := write.InDoubt; first != nil {
+		w.requestID, w.request.KnownCommitted = first.Request, first.KnownCommitted
+		q.attemptNumber, q.attempts, q.inDoubt = 1, 1, true
+	}
+	w.request.AfterRequestId = write.After()
+	if w.request.AfterRequestId == nil {
+		return c.callPrimary(ctx, q, w)
+	}
+	if w.pipelined != nil {
+		o := c.attempt(ctx, q, w)
+		if o.err == nil {
+			return o.response, nil
+		}
+		q.classifyRetry(&o)
+		if q.inDoubt {
+			write.InDoubt = &inorder.Attempt{Request: w.requestID, KnownCommitted: w.request.KnownCommitted}
+		}
+	}
+	write.Defer()
+	return nil, errDeferred
+}
