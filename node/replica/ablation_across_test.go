@@ -254,7 +254,7 @@ func crossingExpiries(p *profile) {
 }
 
 var acrossAblations = []ablation{
-	{rule: "1", what: "a retry starts a second run", seeds: 2000, profile: crossingFailovers, onBefore: zeroing("requests")},
+	{rule: "1", what: "a retry starts a second run", seeds: 2000, profile: crossingFailovers, onBefore: zeroing("runByRequestID")},
 	{rule: "1", what: "a new primary uses the IDs of runs again", seeds: 2000, profile: crossingFailovers, onBefore: zeroing("epoch")},
 	{
 		rule: "2", what: "keys that are only checked stay unlocked", seeds: 2000, profile: crossingCalmly,
@@ -279,7 +279,7 @@ var acrossAblations = []ablation{
 	{rule: "3", what: "expiries ignore locks", first: 127, seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
 	{rule: "3", what: "Prepares ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Prepare))},
 	{rule: "3", what: "decisions ignore locks", first: 180, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Vote))},
-	{rule: "4", what: "a get keeps what it has read under a lock", first: 1187, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
+	{rule: "4", what: "a get keeps what it has read under a lock", first: 1187, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("lastUnlockAt")},
 	{
 		rule: "5", what: "younger runs wait too", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{appending: onOp(entry.OpPrepare, func(_ *brokenLog, e *entry.Entry) { e.Run.Age.Millis = math.MaxUint64 })}),

@@ -245,7 +245,7 @@ func (r *racingClients) checkRefused(s *server, gateway *rest.Client) {
 
 // Without faults, each rival must get answers. Then the gateways restart.
 func TestRacingClients(t *testing.T) {
-	search(t, "sim-cluster TEST_FLAGS=-run=TestRivals", 1, func(w *world) {
+	search(t, "sim-cluster TEST_FLAGS=-run=TestRacingClients", 1, func(w *world) {
 		w.shrinkThresholds()
 		w.secure()
 		c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Replicas: 3, MinInSync: 2})
