@@ -64,12 +64,24 @@ func (r *Reader) Continue(
 			r.buffers.release(b)
 			return store.Scanned{}, err
 		}
+		if b.reserved < MaxBytes {
+			b.detach()
+		}
 	}
 	answer := b.cut(&in)
 	if len(b.Keys) == 0 || !r.buffers.keep(id, b) {
 		r.buffers.release(b)
 	}
 	return answer, nil
+}
+
+// detach copies the keys and values. They share their memory with all that the store has read ahead in each partition,
+// which can be many times the size of a small buffer.
+func (b *buffer) detach() {
+	for i := range b.Keys {
+		k := &b.Keys[i]
+		k.Key, k.Value.Value = bytes.Clone(k.Key), bytes.Clone(k.Value.Value)
+	}
 }
 
 func (b *buffer) continues(partitions []ring.PartitionID, in *store.ScanRange) bool {

@@ -124,3 +124,16 @@ func TestAbandonedBuffersAreBoundedAndExpire(t *testing.T) {
 		require.Zero(t, r.buffers.reserved)
 	})
 }
+
+func TestASmallBufferDoesNotRetainTheMemoryOfItsRead(t *testing.T) {
+	r, s := countingReader(t, 100, 10)
+	for id := range uint64(4) {
+		in := store.ScanRange{Keys: 10, Bytes: 1000}
+		nextAnswer(t, r, id+1, &in)
+		got, read := nextAnswer(t, r, id+1, &in).Keys[0], s.keys[10]
+		require.Equal(t, read, got)
+		fullSize := id < 3
+		require.Equal(t, fullSize, &got.Key[0] == &read.Key[0])
+		require.Equal(t, fullSize, &got.Value.Value[0] == &read.Value.Value[0])
+	}
+}
