@@ -29,8 +29,8 @@ func callerOf(ctx context.Context) *caller {
 	return c
 }
 
-// checkToken judges the token of a call. If its rights depend on keys, the handler checks them with the caller that the
-// returned context has.
+// checkToken validates the token of a call. If its rights depend on keys, the handler checks them with the caller that
+// the returned context has.
 func (n *Node) checkToken(ctx context.Context, token string, needs guard.Token) (context.Context, error) {
 	c := &caller{node: n, token: access.Finder{Secret: token}}
 	h, err := c.currentRights()

@@ -34,7 +34,7 @@ const (
 	agedAccounts   = 8
 	agedJobs       = 600 // pass through the queue in an age
 	agedRequests   = 200 // idempotent ones, in an age
-	agedReads      = 50  // of each kind, in a measurement
+	agedReads      = 50  // reads of each kind, in a measurement
 )
 
 // stepsOfTable is what one more table adds to a read. Flushes come at random times, so at any age the last one may have left a

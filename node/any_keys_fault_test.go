@@ -118,8 +118,8 @@ type trapped struct {
 	cl   *client.Client
 	a, b []byte
 	trap atomic.Pointer[trap]
-	gets atomic.Int64  // of all stores
-	cold sync.Map      // by key: a function for which the next Head waits
+	gets atomic.Int64  // the total of all stores
+	cold sync.Map      // maps a key to a function for which the next Head waits
 	full atomic.Value  // the ID of a node whose disk is nearly full
 	free atomic.Uint64 // bytes, of every disk
 	room atomic.Bool   // that disk still has half of its reserve

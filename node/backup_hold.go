@@ -47,7 +47,7 @@ type backupState struct {
 
 	pauseID            uint64 // the hold for which decisions are paused; 0: none
 	pausedSince        replica.Time
-	pauseCooldownUntil replica.Time  // no pause begins before
+	pauseCooldownUntil replica.Time  // no pause begins before this time
 	decisionsDrained   chan struct{} // closed and set to nil once no decision is left; nil: no call waits for that
 }
 

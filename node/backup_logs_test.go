@@ -34,7 +34,7 @@ func (f forgetful) History(id ring.PartitionID, after, limit uint64, maxBytes in
 }
 
 func TestReadLogs(t *testing.T) {
-	var trimmed sync.Map // of ring.NodeID
+	var trimmed sync.Map // a set of ring.NodeID
 	c := &cluster{t: t, via: loopback{}, configure: func(cfg *Config) {
 		history, ok := cfg.Store.(store.Historian)
 		require.True(t, ok)

@@ -56,7 +56,8 @@ func capabilitiesOf(s store.Store) (a storeCapabilities) {
 	return a
 }
 
-// resolveCapability finds an ability in s. A store that wraps another one keeps that store's abilities if it has Unwrap.
+// resolveCapability finds a capability in s. A store that wraps another one keeps that store's capabilities if it has
+// Unwrap.
 func resolveCapability[T any](s store.Store, capability *T) {
 	if found, ok := s.(T); ok {
 		*capability = found

@@ -10,7 +10,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// The compiler does not notice if a changed signature costs the store an ability.
+// The compiler does not notice if a changed signature costs the store a capability.
 func TestTheStoreHasEveryCapability(t *testing.T) {
 	s := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg.Store
 	all := reflect.ValueOf(capabilitiesOf(s))

@@ -10,20 +10,20 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// clusterClock keeps the time by which keys expire (the kept time): the node's own monotonic clock plus an offset. An
-// expiry cannot be undone, so the offset does not follow any single wall clock, not even this node's own. It follows
-// the median of all members' clocks, which the coordinators send in their answers to heartbeats. Without such answers,
-// the kept time continues at the rate of the monotonic clock.
+// clusterClock keeps the time by which keys expire (the cluster time): the node's own monotonic clock plus an offset.
+// An expiry cannot be undone, so the offset does not follow any single wall clock, not even this node's own. It
+// follows the median of all members' clocks, which the coordinators send in their answers to heartbeats. Without such
+// answers, the cluster time continues at the rate of the monotonic clock.
 type clusterClock struct {
 	offset     time.Duration // Unix time minus the node's monotonic clock
-	synced     bool          // a coordinator has sent an exact time since this start; before that, see guess
+	synced     bool          // a coordinator has sent an exact time since this start; before that, see adjustCoarsely
 	lastSyncAt replica.Time  // time of the newest comparison
 
-	nodeDeviation clockDeviation // from the median of the nodes' kept times
-	wallDeviation clockDeviation // from the median of the wall clocks
+	nodeDeviation clockDeviation // difference from the median of the nodes' cluster times
+	wallDeviation clockDeviation // difference from the median of the wall clocks
 }
 
-// clockDeviation is a lasting difference of the kept time from another time.
+// clockDeviation is a lasting difference of the cluster time from another time.
 type clockDeviation struct {
 	offset time.Duration // 0: there is none
 	since  replica.Time
@@ -31,14 +31,14 @@ type clockDeviation struct {
 
 const (
 	// clockTolerance is how far apart two times may be and still count as equal. Such a difference is corrected gradually:
-	// the kept time runs faster or slower, by at most one part in clockSlewDivisor.
+	// the cluster time runs faster or slower, by at most one part in clockSlewDivisor.
 	clockTolerance   = time.Second
 	clockSlewDivisor = 20
 	// wallClockStepDelay is how long the median of the wall clocks must show another time before the node adopts it. Clocks
 	// are often wrong for a moment: after a suspend, or if a time server sends a wrong time.
 	wallClockStepDelay = 5 * time.Minute
-	// nodeClockStepDelay is the same for the median of the nodes' kept times. It is short, because each node has already
-	// waited.
+	// nodeClockStepDelay is the same for the median of the nodes' cluster times. It is short, because each node has
+	// already waited.
 	nodeClockStepDelay = 3 * time.Second
 	// maxClockSyncRTT is the longest round trip of a heartbeat whose answer is used to compare clocks.
 	maxClockSyncRTT = 500 * time.Millisecond
@@ -50,9 +50,9 @@ func (k *clusterClock) millis(at replica.Time) uint64 {
 	return uint64(max(k.unix(at).Milliseconds(), 0))
 }
 
-// adjust compares the kept time with the members' clocks and corrects it. wall is this node's wall clock in Unix time.
-// It is used alone if c is nil, because coordinators of an earlier version send no clocks. stepped is how far the kept
-// time jumped; 0: by no more than clockTolerance.
+// adjust compares the cluster time with the members' clocks and corrects it. wall is this node's wall clock in Unix
+// time. It is used alone if c is nil, because coordinators of an earlier version send no clocks. stepped is how far
+// the kept time jumped; 0: by no more than clockTolerance.
 func (k *clusterClock) adjust(at replica.Time, wall time.Duration, c *kringv1.Clocks) (stepped time.Duration) {
 	if c == nil {
 		c = &kringv1.Clocks{WallFrom: int64(wall), WallTo: int64(wall)}
@@ -92,8 +92,9 @@ func (k *clusterClock) adjustCoarsely(at replica.Time, c *kringv1.Clocks) (stepp
 	return 0
 }
 
-// initialOffset returns the way to the nodes' kept time, or to the time of the wall clocks if no node has a kept time yet. If the two middle
-// clocks disagree, it takes the earlier one. Keys then expire late, which can be corrected.
+// initialOffset returns the offset to the nodes' cluster time, or to the time of the wall clocks if no node has a
+// cluster time yet. If the two middle clocks disagree, it takes the earlier one. Keys then expire late, which can be
+// corrected.
 func (k *clusterClock) initialOffset(at replica.Time, c *kringv1.Clocks) time.Duration {
 	from, to := c.GetWallFrom(), c.GetWallTo()
 	if c.GetKeptFrom() != 0 {
@@ -131,7 +132,7 @@ func (d *clockDeviation) hasPersisted(by time.Duration, at replica.Time, long ti
 	return time.Duration(at-d.since) >= long
 }
 
-// clusterUnixNanos returns the kept time in Unix nanoseconds; 0: no coordinator has sent the time yet.
+// clusterUnixNanos returns the cluster time in Unix nanoseconds; 0: no coordinator has sent the time yet.
 func (e *engine) clusterUnixNanos() int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -141,15 +142,15 @@ func (e *engine) clusterUnixNanos() int64 {
 	return int64(e.clock.unix(e.now()))
 }
 
-// clockSkew returns how far the wall clock is ahead of the kept time.
+// clockSkew returns how far the wall clock is ahead of the cluster time.
 func (e *engine) clockSkew() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return time.Duration(wallclock.UnixNano(time.Now())) - e.clock.unix(e.now())
 }
 
-// syncClock corrects the kept time with the members' clocks from the answer to a heartbeat. It also logs, once for
-// each change, how far this machine's wall clock is from the kept time.
+// syncClock corrects the cluster time with the members' clocks from the answer to a heartbeat. It also logs, once for
+// each change, how far this machine's wall clock is from the cluster time.
 func (n *Node) syncClock(sent, answered replica.Time, c *kringv1.Clocks) {
 	trip := answered - sent
 	e := n.engine

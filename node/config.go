@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// DefaultCheckEvery is the default of Config.CheckInterval.
+// DefaultCheckEvery is the default of Config.CheckEvery.
 const DefaultCheckEvery = 7 * 24 * time.Hour
 
 // Config configures a node. DefaultConfig sets every field that has a default.
@@ -52,10 +52,11 @@ type Config struct {
 
 	// The most requests in flight, and their bytes, on the whole node and on one stream. A request above a limit gets
 	// Busy at once.
-	MaxInFlight            int // default 16384
-	MaxInFlightBytes       int // default 64 MiB
-	MaxStreamInFlight      int // default 4096
-	MaxStreamInFlightBytes int // of answers that the client has not read, at most 8 MiB; default 16 MiB
+	MaxInFlight       int // default 16384
+	MaxInFlightBytes  int // default 64 MiB
+	MaxStreamInFlight int // default 4096
+	// MaxStreamInFlightBytes also limits the answers that the client has not read, to at most 8 MiB. Default 16 MiB.
+	MaxStreamInFlightBytes int
 
 	// Clock returns the time that leases are measured with, in nanoseconds. It must never step back, and must count the
 	// time during which the machine is suspended. nil: the system's boot-time clock. Only tests set it.
@@ -67,9 +68,9 @@ type Config struct {
 
 // Limits that are the same on every node.
 const (
-	MaxValueBytes  = 16 << 20              // of one value
-	maxTimeout     = 60 * time.Second      // of a request
-	defaultTimeout = 5 * time.Second       // of a request without one
+	MaxValueBytes  = 16 << 20              // the largest size of one value
+	maxTimeout     = 60 * time.Second      // the longest timeout of a request
+	defaultTimeout = 5 * time.Second       // the timeout of a request without one
 	busyRetryAfter = 20 * time.Millisecond // sent with Busy
 )
 

@@ -17,15 +17,15 @@ import (
 
 // configChanger requests configurations from the coordinators, as the protocol wants them. A call contains everything that
 // was requested since the previous one, except for partitions whose call is still in progress. A newer request for a
-// partition replaces a waiting one, so there are never more waiting requests than partitions. changer does not retry
-// changes that fail: the protocol requests what it still needs.
+// partition replaces a waiting one, so there are never more waiting requests than partitions. configChanger does not
+// retry changes that fail: the protocol requests what it still needs.
 type configChanger struct {
 	node   *Node
 	wakeup chan struct{} // capacity 1
 
 	mu       sync.Mutex
 	queued   map[ring.PartitionID]replica.ChangeRequest
-	inFlight map[ring.PartitionID]bool // in a call that is in progress
+	inFlight map[ring.PartitionID]bool // partitions in a call that is in progress
 }
 
 const (
@@ -69,7 +69,8 @@ func (c *configChanger) dropOutdated(decided []ring.Partition) {
 	}
 }
 
-// takeBatch removes and returns the requests that may be sent, sorted by partition. The caller must pass them to finish.
+// takeBatch removes and returns the requests that may be sent, sorted by partition. The caller must pass them to
+// finishBatch.
 func (c *configChanger) takeBatch() []replica.ChangeRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +98,7 @@ func (c *configChanger) finishBatch(batch []replica.ChangeRequest) {
 // run sends the waiting requests until ctx ends.
 func (c *configChanger) run(ctx context.Context) { c.sendLoop(ctx, c.requestChanges) }
 
-// sendLoop calls ask for each batch. At most changeTimeout / maxChangeBatchDelay calls are in progress.
+// sendLoop calls sendBatch for each batch. At most changeTimeout / maxChangeBatchDelay calls are in progress.
 func (c *configChanger) sendLoop(ctx context.Context, sendBatch func(context.Context, []replica.ChangeRequest)) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -166,8 +167,8 @@ func (c *configChanger) requestChanges(ctx context.Context, batch []replica.Chan
 	}
 }
 
-// refusalSummary are the refused changes of one call that have the same code. They are logged in one line, however many
-// partitions there are.
+// refusalSummary describes the refused changes of one call that have the same code. They are logged in one line,
+// however many partitions there are.
 type refusalSummary struct {
 	count   int
 	first   *replica.ChangeRequest

@@ -23,15 +23,16 @@ const (
 	maxPeersInDelayReport = 64
 )
 
-// delayReporter makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
+// delayReporter makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields
+// after diskProbeNanos.
 type delayReporter struct {
 	stallMeter     stall.Meter
-	networkMeter   flow.Meter   // of its connections with clients and other nodes
+	networkMeter   flow.Meter   // counts the bytes to and from clients and other nodes
 	diskProbeNanos atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
-	lastReportAt      time.Time     // of the last report
-	cpuAtLastReport   time.Duration // that the process had used by then
-	hadBackgroundWork bool          // since then
+	lastReportAt      time.Time
+	cpuAtLastReport   time.Duration // CPU time of the process
+	hadBackgroundWork bool          // each report resets it
 
 	minRTTs peerRTTs
 }
@@ -41,7 +42,7 @@ type delayReporter struct {
 type peerRTTs map[ring.NodeID]peerRTT
 
 type peerRTT struct {
-	zone   string // of the member
+	zone   string
 	minRTT time.Duration
 }
 

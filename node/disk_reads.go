@@ -22,7 +22,7 @@ import (
 // protocol without its stored state, and the protocol loads that in the same pool.
 
 const (
-	maxConcurrentProtocolReads = 32 // of the log and of locks
+	maxConcurrentProtocolReads = 32 // reads of the log and of locks
 	// A node is disk-bound while so many reads of requests wait on average, over about diskBoundSamples heartbeats.
 	diskBoundReads, diskBoundSamples = 4, 16
 	// Reads and background work explain slower syncs if they wait for the device for so much of the time.
@@ -37,7 +37,7 @@ type coldStore interface {
 	Disk() *cold.Disk
 	// InMemory is Get or Head without a read of a file. If known is false, the other results mean nothing.
 	InMemory(p ring.PartitionID, key []byte, withValue bool) (v store.Value, size int, found, known bool)
-	// GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
+	// GetUpTo is Get for a value of up to maxBytes bytes, and Head for a longer one.
 	GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v store.Value, size int, found bool, err error)
 }
 
@@ -51,7 +51,7 @@ type diskReads struct {
 
 	// Only heartbeats use these.
 	meanWaiting float64
-	lastUsage   cold.Usage // at the last report of delays
+	lastUsage   cold.Usage // the usage at the last report of delays
 	lastUsageAt time.Time
 }
 

@@ -30,7 +30,7 @@ const readTakes = 4 * time.Millisecond
 type slowFS struct {
 	vfs.FS
 	latency atomic.Int64
-	bytes   atomic.Int64 // that were read
+	bytes   atomic.Int64 // bytes that were read
 	mu      sync.Mutex
 	ready   map[page]time.Time
 }

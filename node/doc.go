@@ -9,7 +9,7 @@
 //     same lock it queues the resulting entries for the log. So the log has the protocol's order.
 //  3. The store's goroutine writes and syncs all queued entries, from all partitions, and reports the position
 //     (engine.onLogSynced). At the same time, the link to each follower collects the new entries and sends them in one frame
-//     (link.send).
+//     (frameSender.run).
 //  4. The follower receives the frame (Node.Exchange) and logs the entries in the same way. It acknowledges them in its
 //     next frame to the primary.
 //  5. When all in-sync replicas have synced an entry, it is committed. The applier makes it visible to reads

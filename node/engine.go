@@ -33,7 +33,7 @@ type engine struct {
 	answerBuffer []replica.Answer // buffer to swap with core.Out.Answers
 
 	urgentChanges     *configChanger
-	deferrableChanges *configChanger // for changes that can wait, so that they do not delay urgent ones
+	deferrableChanges *configChanger // takes the changes that can wait, so that they do not delay urgent ones
 	snapshotReceiver  *snapshotReceiver
 	reportSetBack     func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
 	leaveDone         chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
@@ -43,7 +43,7 @@ type engine struct {
 
 	expiryMu     sync.Mutex  // held during a round of expiry; locked before mu
 	expiryActive atomic.Bool // keys have expired in the last rounds
-	expiryRounds int         // rounds that found expired keys; guarded by expiring
+	expiryRounds int         // rounds that found expired keys; guarded by expiryMu
 	expiryDelay  prometheus.Histogram
 	expiredKeys  atomic.Uint64 // see countExpired
 
@@ -149,7 +149,7 @@ func (e *engine) withCore(steps func(now replica.Time, core *replica.Core)) {
 	e.deliverAnswers(answers)
 }
 
-// step is do for one event.
+// step is withCore for one event.
 func (e *engine) step(ev replica.Event) {
 	e.mu.Lock()
 	e.core.Step(e.now(), ev)
@@ -319,7 +319,6 @@ func (e *engine) tickLoop(ctx context.Context, every time.Duration) {
 	}
 }
 
-// minTickInterval is the shortest time between two ticks.
 const minTickInterval = 2 * time.Millisecond
 
 // tick sends one tick and returns the time until the next one.

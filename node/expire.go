@@ -20,7 +20,7 @@ import (
 // Expired keys that no request reads are deleted in the background, each by an entry in the log. A round searches up to
 // expiryPartitionsPerRound at once, and the next round follows soon while there are more. The longer keys have waited, the more
 // of them a round takes, until only the log limits the rate (replica.Core.ExpiryDue). A round that finds no expired keys
-// costs a look at one number in memory for each partition.
+// costs a read of one number in memory for each partition.
 const (
 	expiryIdleInterval = 250 * time.Millisecond
 	expiryBusyInterval = 10 * time.Millisecond
@@ -28,7 +28,7 @@ const (
 	// logged expiries are applied.
 	expiryRoundsUntilIdle    = 25
 	expiryPartitionsPerRound = 16
-	expiryBatchKeys          = 128 // of a partition in a round: about 0.2 ms of the protocol's time
+	expiryBatchKeys          = 128 // keys of a partition in a round: about 0.2 ms of the protocol's time
 	// A round takes expiryBatchKeys more for each second of delay, up to maxExpiryBatchKeys.
 	maxExpiryBatchKeys = 2048
 )
@@ -106,7 +106,7 @@ func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bo
 type expirySearch struct {
 	found int
 	more  bool          // the search has not reached the present
-	delay time.Duration // since the expiry of the oldest key that a primary has found
+	delay time.Duration // time since the expiry of the oldest key that a primary has found
 }
 
 // expirePartition reports up to limit expired keys of a partition to the protocol. On a follower, its only effect is that the
@@ -119,7 +119,7 @@ func (e *engine) expirePartition(p ring.PartitionID, before uint64, limit int) (
 	due, next, err := e.store.Expired(p, before, limit)
 	s.more = next != 0 && next <= before
 	if errors.Is(err, repair.ErrAwaitingRepair) {
-		due, next, err = nil, before, nil // the partition stays due, and reads judge each key's expiry themselves
+		due, next, err = nil, before, nil // the partition stays due, and reads check each key's expiry themselves
 	}
 	if err != nil {
 		return s, fmt.Errorf("node: keys past their expiry cannot be found, so this node stops: %w", err)

@@ -19,7 +19,7 @@ type fabric struct {
 
 	mu        sync.Mutex
 	hosts     map[string]netip.Addr
-	healFuncs map[[2]string]func() // of the cut links: from, to
+	healFuncs map[[2]string]func() // they heal the cut links: from, to
 }
 
 func newFabric() *fabric {

@@ -30,7 +30,7 @@ type pulled struct {
 	pull func() (client.Change, error, bool)
 	stop func()
 	at   client.Position
-	last client.Change // that next has returned
+	last client.Change // the last change that next has returned
 }
 
 func startWatch(t *testing.T, cl *client.Client, r client.Range, o client.WatchOptions) *pulled {

@@ -12,7 +12,8 @@ import (
 
 // A follower must log whatever its primary sends, so it cannot protect its own disk. Each frame therefore says whether the
 // sender's disk is full. A primary treats the full disk of an in-sync follower like its own. If other nodes have room, the
-// coordinators set the follower aside, and it leaves the in-sync set. Otherwise it stays, and receives the deletes that free its space.
+// coordinators sideline the follower, and it leaves the in-sync set. Otherwise it stays, and receives the deletes that
+// free its space.
 
 // diskPressure says how full a disk is.
 type diskPressure uint32
@@ -30,9 +31,9 @@ const criticalFreeBytes = 4 << 20
 // peerDisks knows the peers whose disks are full. It is safe for concurrent use.
 type peerDisks struct {
 	table             *atomic.Pointer[ring.Table]
-	localDiskCritical atomic.Bool // this node's own disk, as of the last upkeep
+	localDiskCritical atomic.Bool // this node's own disk, as of the last statsSample
 
-	mu             sync.Mutex                                    // of changes
+	mu             sync.Mutex                                    // serializes changes
 	pressureByPeer atomic.Pointer[map[ring.Replica]diskPressure] // nil: there is none
 }
 

@@ -35,12 +35,13 @@ func (n *Node) heartbeatLoop(ctx context.Context) {
 		case <-ticks:
 		case <-n.heartbeatNow: // a heartbeat is due at once
 		}
-		n.Ready() // notes the moment even if nothing asks at /readyz
+		n.Ready() // records the moment even if nothing asks at /readyz
 		n.sendHeartbeat(ctx, n.buildHeartbeat(&last))
 	}
 }
 
-// buildHeartbeat collects the figures of a heartbeat. Work that decides something or may wait for Pebble is in upkeep.
+// buildHeartbeat collects the figures of a heartbeat. Work that decides something or may wait for Pebble is in
+// statsSampler.
 func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	stats := n.statsSampler.currentStats()
 	next := lastHeartbeat{at: time.Now(), reads: n.readCount.Load(), writes: n.writeCount.Load(), failures: n.failureCount.Load(), appendedPosition: stats.Appended,
@@ -117,7 +118,7 @@ func (n *Node) sendHeartbeat(ctx context.Context, req *kringv1.HeartbeatRequest)
 		wake(n.allNodesStopping)
 	}
 	if n.moveBudget.SetLimits(resp.GetTransferLimits()) {
-		wake(n.snapshotReceiver.wakeup) // there may be more places for snapshots
+		wake(n.snapshotReceiver.wakeup) // there may be more slots for snapshots
 	}
 	if resp.GetEmptyStorePermitted() {
 		n.repairer.OnEmptyStorePermitted()

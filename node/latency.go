@@ -15,8 +15,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Latencies are counted in microseconds. Each power of two has bucketsPerPowerOfTwo bars, so that a bar's bounds are at most 12.5%
-// apart.
+// Latencies are counted in microseconds. Each power of two has bucketsPerPowerOfTwo buckets, so that a bucket's bounds
+// are at most 12.5% apart.
 const (
 	bucketsPerPowerOfTwo = 8
 	latencyBuckets       = 28 * bucketsPerPowerOfTwo // up to a minute and more
@@ -92,7 +92,7 @@ func latencyBucket(micros uint64) int {
 	return min((power+1)*bucketsPerPowerOfTwo+int(micros>>power)-bucketsPerPowerOfTwo, latencyBuckets-1)
 }
 
-// bucketUpperBound returns the upper bound of a bar in microseconds.
+// bucketUpperBound returns the upper bound of a bucket in microseconds.
 func bucketUpperBound(bar int) uint64 {
 	if bar < bucketsPerPowerOfTwo {
 		return uint64(bar) + 1
@@ -102,7 +102,7 @@ func bucketUpperBound(bar int) uint64 {
 
 // latencyWindow returns quantiles of the last seconds. Only the heartbeats use it.
 type latencyWindow struct {
-	lastSampleAt time.Time // of the newest entry of totals
+	lastSampleAt time.Time // time of the newest entry of totals
 	totals       [][latencyBuckets]uint64
 }
 

@@ -10,13 +10,15 @@ import (
 
 // Times for a clean stop.
 const (
-	leaveStepTimeout         = 2500 * time.Millisecond // for the next handover, or for leaving the next in-sync set
-	leaveTotalTimeout        = 5 * time.Second         // for all of them; the whole stop must fit into the 10 s that Docker allows
-	quietDuration            = 30 * time.Millisecond   // after this time without a request, all clients know the new primaries
-	redirectTimeout          = 300 * time.Millisecond  // the longest wait for that
-	drainTimeout             = time.Second             // for requests in flight after that
-	leavingHeartbeatInterval = 50 * time.Millisecond   // between heartbeats, whose answers say whether any node stays
-	gracefulStopTimeout      = 200 * time.Millisecond  // for sending the final status of streams
+	// The wait for the next handover, or for leaving the next in-sync set.
+	leaveStepTimeout = 2500 * time.Millisecond
+	// Covers all steps; the whole stop must fit into the 10 s that Docker allows.
+	leaveTotalTimeout        = 5 * time.Second
+	quietDuration            = 30 * time.Millisecond  // after this time without a request, all clients know the new primaries
+	redirectTimeout          = 300 * time.Millisecond // the longest wait for that
+	drainTimeout             = time.Second            // the wait for requests in flight after that
+	leavingHeartbeatInterval = 50 * time.Millisecond  // the answers to these heartbeats say whether any node stays
+	gracefulStopTimeout      = 200 * time.Millisecond // time for sending the final status of streams
 )
 
 // handOverBeforeStop hands over the partitions of which this node is the primary, and removes its copies from the in-sync sets. So
@@ -24,8 +26,8 @@ const (
 // partition that it has handed over, it answers with the new primary. If the handovers stall for
 // leaveStepTimeout, or are not complete within leaveTotalTimeout, other nodes take over as after a crash.
 //
-// If all nodes stop at the same time, they could only hand partitions to other stopping nodes, so leave does not wait.
-// It returns early with an error if the node fails.
+// If all nodes stop at the same time, they could only hand partitions to other stopping nodes, so the node does not
+// wait. It returns early with an error if the node fails.
 func (n *Node) handOverBeforeStop() error {
 	if !n.isClusterFormed() {
 		return nil

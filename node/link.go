@@ -40,8 +40,8 @@ type link struct {
 	resetConn      context.CancelFunc // ends the connection; nil without one
 	connectedAt    replica.Time       // when the connection was made
 
-	sendWindow    *transit.Sender // of the connection; nil without one, or if the peer sends no receipts
-	beaconUnacked bool            // the last beacon
+	sendWindow    *transit.Sender // belongs to the connection; nil without one, or if the peer sends no receipts
+	beaconUnacked bool            // the last beacon has no answer yet
 	lastPieceAt   replica.Time    // when the last piece of a large frame came from the peer
 	bulkActivity  transit.BulkActivity
 }
@@ -87,8 +87,8 @@ func logLevelOf(err error) slog.Level {
 	return slog.LevelWarn
 }
 
-// recordDisconnect records how a connection, or an attempt to connect, has ended. If the peer's process has ended, lost triggers a
-// heartbeat, so that the coordinators learn it at once.
+// recordDisconnect records how a connection, or an attempt to connect, has ended. If the peer's process has ended, it
+// triggers a heartbeat, so that the coordinators learn it at once.
 func (l *link) recordDisconnect(err error) {
 	e := l.node.engine
 	e.mu.Lock()
@@ -107,7 +107,7 @@ func isConnRefused(err error) bool {
 	return kverr.CodeOf(err) == kverr.Unavailable && strings.Contains(err.Error(), syscall.ECONNREFUSED.Error())
 }
 
-// markUp records that frames can be sent, and down that they cannot. Both tell the protocol.
+// markUp records that frames can be sent, and markDown that they cannot. Both tell the protocol.
 func (l *link) markUp(boot uint64, reset context.CancelFunc, window *transit.Sender) {
 	l.node.engine.withCore(func(now replica.Time, core *replica.Core) {
 		if !l.closed {

@@ -18,7 +18,7 @@ import (
 type packetLossMeter struct {
 	mu                         sync.Mutex
 	conn                       net.Conn // the newest one; nil: none
-	sentSegments, lostSegments uint32   // segments of conn at the last take
+	sentSegments, lostSegments uint32   // segments of conn at the last takeLossRate
 }
 
 // dial opens the link's next connection.

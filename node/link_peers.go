@@ -11,15 +11,15 @@ const (
 	// onDemandLinksLevel is the cluster level from which all nodes open links on demand. Older releases expect a link from every member.
 	onDemandLinksLevel = 9
 
-	// The coordinators judge a node by what its peers measure, and each peer compares it with another one. A node that shares
-	// partitions with fewer than minPartitionPeers nodes therefore gets witnesses. Without them, a sidelined node whose copies were
-	// replaced would never be found well.
+	// The coordinators evaluate a node by what its peers measure, and each peer compares it with another one. A node
+	// that shares partitions with fewer than minPartitionPeers nodes therefore gets monitoring peers. Without them, a
+	// sidelined node whose copies were replaced would never be found healthy.
 	minPartitionPeers   = 2
 	monitoringPeerCount = 3
 )
 
-// permanentPeers returns the replicas with which self keeps permanent links: those that share a partition with it, its witnesses, and
-// those whose witness it is. The relation is symmetric.
+// permanentPeers returns the replicas with which self keeps permanent links: those that share a partition with it, its
+// monitoring peers, and those that it monitors. The relation is symmetric.
 func permanentPeers(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
 	if level := t.Settings.Level; level >= ring.AnyKeysLevel && level < onDemandLinksLevel {
 		all := make(map[ring.Replica]bool, len(t.Members))
@@ -40,7 +40,7 @@ func permanentPeers(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
 			up = append(up, m.Replica())
 		}
 	}
-	// The witnesses of a node are the next members that are not down.
+	// The monitoring peers of a node are the next members that are not down.
 	at, lonely := slices.Index(up, self), len(found) < minPartitionPeers
 	for step := 1; at >= 0 && step <= min(monitoringPeerCount, len(up)-1); step++ {
 		if lonely {

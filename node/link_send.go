@@ -25,7 +25,7 @@ type frameSender struct {
 	frame        replica.Frame
 	encoder      frameEncoder
 	frameBudget  replica.Room
-	unsentPieces []byte // what is left to send of room.Unfinished, encoded
+	unsentPieces []byte // what is left to send of frameBudget.Unfinished, encoded
 }
 
 // run sends a frame whenever something is due. Each frame contains what has collected while the previous one was sent.
@@ -110,7 +110,7 @@ func (s *frameSender) sendNext() (more bool, err error) {
 	return more || s.frameBudget.Full || len(out.Piece) > 0, nil
 }
 
-// splitOversized moves what is too large to travel whole from the frame to rest.
+// splitOversized moves what is too large to travel whole from the frame to unsentPieces.
 func (s *frameSender) splitOversized(whole int) (err error) {
 	if s.frameBudget.UsedBulk <= whole {
 		return nil
@@ -123,7 +123,7 @@ func (s *frameSender) splitOversized(whole int) (err error) {
 	return err
 }
 
-// addPiece adds up to room bytes of rest to the encoded frame, and counts the frame in the window.
+// addPiece adds up to room bytes of unsentPieces to the encoded frame, and counts the frame in the window.
 func (s *frameSender) addPiece(out *kringv1.PeerFrame, room int, overdue bool) {
 	sent := transit.Frame{SmallBytes: s.frameBudget.UsedSmall, BulkBytes: s.frameBudget.UsedBulk, CollectedAt: s.frame.SentAt, AnswerOverdue: overdue}
 	if size := min(room, len(s.unsentPieces)); size > 0 {

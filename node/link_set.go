@@ -9,12 +9,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// linkIdleTimeout is how long a link to another node than a neighbour lasts without use. Its beacons cost about as much in that time as
-// a new connection with TLS.
+// linkIdleTimeout is how long a link that is not permanent lasts without use. Its beacons cost about as much in that
+// time as a new connection with TLS.
 const linkIdleTimeout = 10 * time.Second
 
-// linkSet has the links of a node. The links to its neighbours are permanent. Others open when either side needs them, and end when
-// they are idle. engine.mu must be held for all methods.
+// linkSet has the links of a node. The links to its permanentPeers stay open. Others open when either side needs them,
+// and end when they are idle. engine.mu must be held for all methods.
 type linkSet struct {
 	node       *Node
 	byPeer     map[ring.Replica]*link
@@ -24,7 +24,8 @@ type linkSet struct {
 }
 
 // needsLink reports whether a frame keeps the links between two nodes open. Empty beacons and their answers do not, because every
-// link carries them. A node whose partition map is behind thus answers a primary that it does not know as a neighbour yet.
+// link carries them. A node whose partition map is behind thus answers a primary that it does not know as a permanent
+// peer yet.
 func needsLink(f *replica.Frame) bool {
 	return len(f.Appends)+len(f.Acks)+len(f.Messages)+len(f.Decided) > 0 || f.Beacon != nil && len(f.Beacon.Entries) > 0
 }
@@ -76,7 +77,8 @@ func (s *linkSet) closeIdle(now replica.Time) {
 	}
 }
 
-// updateLinks follows a new partition map. It makes the links to the neighbours permanent, and ends those to former addresses.
+// updateLinks follows a new partition map. It makes the links to the given peers permanent, and ends those to former
+// addresses.
 func (e *engine) updateLinks(neighbours map[ring.Replica]bool) {
 	e.withCore(func(replica.Time, *replica.Core) {
 		s := &e.links

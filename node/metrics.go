@@ -10,7 +10,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// metrics contains all metrics of a node.
 type metrics struct {
 	registry   prometheus.Registerer
 	registered []prometheus.Collector
@@ -23,10 +22,10 @@ type metrics struct {
 
 	changesRequested prometheus.Counter
 	changesDecided   prometheus.Counter
-	changesRefused   *prometheus.CounterVec // by code
+	changesRefused   *prometheus.CounterVec // labelled by code
 	changeFailures   prometheus.Counter
 
-	snapshots                            *prometheus.CounterVec // by direction and result
+	snapshots                            *prometheus.CounterVec // labelled by direction and result
 	snapshotsSending, snapshotsReceiving prometheus.Gauge
 	sentBytes                            moveByteCounters
 	receivedBytes                        moveByteCounters
@@ -140,13 +139,11 @@ var (
 // moveByteCounters contains one counter for each way and cause of a move.
 type moveByteCounters [len(moveViaLabels)][len(moveCauseLabels)]prometheus.Counter
 
-// recordBytesSentToJoiner counts bytes that this node sent to a joiner.
 func (n *Node) recordBytesSentToJoiner(id ring.PartitionID, via, bytes int) {
 	n.moveBytesSent.Add(uint64(bytes))
 	n.metrics.sentBytes[via][n.moveCause(id)].Add(float64(bytes))
 }
 
-// recordBytesReceivedAsJoiner counts bytes that this node received as a joiner.
 func (n *Node) recordBytesReceivedAsJoiner(id ring.PartitionID, via, bytes int) {
 	n.moveBytesReceived.Add(uint64(bytes))
 	n.metrics.receivedBytes[via][n.moveCause(id)].Add(float64(bytes))

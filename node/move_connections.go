@@ -17,7 +17,7 @@ const moveConnIdleTimeout = 2 * time.Second
 // costs more than the data. A connection carries one snapshot at a time, so that it delays no other snapshot, entry or beacon.
 type moveConnPool struct {
 	dialOptions  func(...grpc.DialOption) []grpc.DialOption
-	networkMeter *flow.Meter // of the node
+	networkMeter *flow.Meter // the whole node shares it
 
 	mu   sync.Mutex
 	idle []idleConnection // oldest first; to each node at most as many as snapshots are received at once
@@ -34,7 +34,7 @@ type idleConnection struct {
 	idleSince time.Time
 }
 
-// get returns a connection. The caller must close it or pass it to keep.
+// get returns a connection. The caller must close it or pass it to put.
 func (c *moveConnPool) get(address string) (conn *moveConnection, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +57,7 @@ func (c *moveConnPool) put(address string, conn *moveConnection, now time.Time) 
 	c.idle = append(c.idle, idleConnection{conn, address, now})
 }
 
-// closeIdle closes the connections that have been spare for idle. It reports whether others remain.
+// closeIdle closes the connections that have been unused for idle. It reports whether others remain.
 func (c *moveConnPool) closeIdle(idle time.Duration, now time.Time) (remain bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,12 +13,12 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-const maxReportedMoves = 256 // in one heartbeat; running moves come first
+const maxReportedMoves = 256 // the limit in one heartbeat; running moves come first
 
 // moveProgress tracks the progress of the copies that this node receives, one for each partition that it joins. Heartbeats
 // report it.
 type moveProgress struct {
-	moveCount atomic.Int64 // len(of), readable without the lock
+	moveCount atomic.Int64 // len(byPartition), readable without the lock
 
 	mu          sync.Mutex
 	byPartition map[ring.PartitionID]*incomingMove
@@ -31,8 +31,8 @@ type incomingMove struct {
 	startedAt          time.Time
 	phase              kringv1.TransferProgress_Phase
 	snapshotBytes      uint64 // bytes received
-	logBytes           uint64 // of entries since the last snapshot
-	totalSnapshotBytes uint64 // of the snapshot, estimated; 0: not known
+	logBytes           uint64 // bytes of entries since the last snapshot
+	totalSnapshotBytes uint64 // an estimate; 0: not known
 }
 
 // applyConfigurations updates the copies from decided configurations.
@@ -92,7 +92,6 @@ func (a *moveProgress) recordSnapshotStart(id ring.PartitionID, from ring.Replic
 	x.phase, x.snapshotBytes, x.logBytes, x.totalSnapshotBytes = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, 0, bytes
 }
 
-// recordSnapshotBytes records that a part of a snapshot has arrived.
 func (a *moveProgress) recordSnapshotBytes(id ring.PartitionID, bytes int) {
 	a.update(id, func(x *incomingMove) { x.snapshotBytes += uint64(bytes) })
 }

@@ -24,7 +24,7 @@ import (
 // partition starts after a longer pause.
 type snapshotReceiver struct {
 	node   *Node
-	wakeup chan struct{} // capacity 1: a request waits, or a place is free
+	wakeup chan struct{} // capacity 1: a request waits, or a slot is free
 
 	connections moveConnPool
 
@@ -32,8 +32,8 @@ type snapshotReceiver struct {
 	queued       []replica.Fetch // at most one for each partition, because the protocol requests one at a time
 	running      map[ring.PartitionID]*incomingSnapshot
 	retries      map[ring.PartitionID]retryState
-	slots        snapshotSlots // of running
-	storingCount int           // of running: they are complete and wait for the store, so they take no place
+	slots        snapshotSlots
+	storingCount int // running snapshots that are complete and wait for the store, so they take no slot
 }
 
 // snapshotSlots counts the running snapshots.
@@ -115,8 +115,8 @@ func (r *snapshotReceiver) run(ctx context.Context) {
 	}
 }
 
-// reserveNext returns a request that can start now, and reserves a place for it. The partition with the fewest copies comes first. If
-// there is none, after is the time until one can start; 0: wait for due.
+// reserveNext returns a request that can start now, and reserves a slot for it. The partition with the fewest copies
+// comes first. If there is none, after is the time until one can start; 0: wait for wakeup.
 func (r *snapshotReceiver) reserveNext(ctx context.Context, now time.Time) (inCtx context.Context, in *incomingSnapshot, after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -248,7 +248,7 @@ func (r *snapshotReceiver) receive(ctx context.Context, in *incomingSnapshot) {
 	in.abort()
 }
 
-// releaseSlot frees the place of a snapshot. The next one may use it while the store makes this one durable.
+// releaseSlot frees the slot of a snapshot. The next one may use it while the store makes this one durable.
 func (r *snapshotReceiver) releaseSlot(in *incomingSnapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -257,7 +257,6 @@ func (r *snapshotReceiver) releaseSlot(in *incomingSnapshot) {
 	wake(r.wakeup)
 }
 
-// incomingSnapshot is one snapshot that this node receives.
 type incomingSnapshot struct {
 	replica.Fetch
 	node          *Node

@@ -59,7 +59,6 @@ func (n *Node) validateJoiner(req *kringv1.SnapshotRequest) (joiner ring.Replica
 	return joiner, nil
 }
 
-// outgoingSnapshot is one snapshot that this node sends.
 type outgoingSnapshot struct {
 	node      *Node
 	partition ring.PartitionID
@@ -70,7 +69,7 @@ type outgoingSnapshot struct {
 	tracking         atomic.Pointer[account.OutgoingSnapshot] // nil until the snapshot is open
 
 	mu             sync.Mutex
-	lastProgressAt time.Time // time of the last progress
+	lastProgressAt time.Time
 }
 
 // awaitCompletion returns when the snapshot has been sent. It returns early if sending makes no progress, if the move is abandoned, or if the
@@ -107,8 +106,8 @@ func (o *outgoingSnapshot) awaitCompletion(done <-chan error) error {
 	}
 }
 
-// recordProgress notes that the stream has accepted a chunk. The part above the window still has to cross, and only the joiner
-// can observe that.
+// recordProgress records that the stream has accepted a chunk. The part above the window still has to cross, and only
+// the joiner can observe that.
 func (o *outgoingSnapshot) recordProgress(bytes int) {
 	o.mu.Lock()
 	o.lastProgressAt = time.Now().Add(trickle.MaxTransferTime(max(bytes-moveWindowBytes, 0)))

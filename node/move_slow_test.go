@@ -43,7 +43,7 @@ func (f sizedFS) used(path string) (bytes int64) {
 // slowMove re-replicates a copy of 2 MiB at 64 KiB/s, which takes 36 s, while clients overwrite one of its keys.
 type slowMove struct {
 	disk   int64 // bytes
-	writes int   // of 32 KiB, a second
+	writes int   // writes of 32 KiB each second
 }
 
 const slowMoveReserve = 2 << 20

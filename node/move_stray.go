@@ -18,16 +18,16 @@ import (
 // copies for strayGracePeriod. These must be on nodes that are up, according to the newest partition map. After that, this node
 // can only get a full copy again.
 const (
-	strayCheckInterval      = 5 * time.Second  // between two checks
-	strayGracePeriod        = 30 * time.Second // in the same epoch
-	maxStrayDropsPerCheck   = 64               // deleted in one check
-	maxHeartbeatResponseAge = 5 * time.Second  // after this time without an answer to a heartbeat, the partition map may be old
+	strayCheckInterval      = 5 * time.Second
+	strayGracePeriod        = 30 * time.Second // a new epoch restarts it
+	maxStrayDropsPerCheck   = 64
+	maxHeartbeatResponseAge = 5 * time.Second // after this time without an answer to a heartbeat, the partition map may be old
 )
 
 // heartbeatResponse is the coordinators' answer to the newest heartbeat.
 type heartbeatResponse struct {
 	receivedAt   time.Time
-	tableVersion uint64   // of their partition map
+	tableVersion uint64
 	laggingNodes []string // IDs of the nodes whose sidelined copies may lack data
 }
 
@@ -36,19 +36,19 @@ func (h *heartbeatResponse) isBehind(id ring.NodeID) bool {
 	return h == nil || slices.Contains(h.laggingNodes, string(id))
 }
 
-// strayCollector records since when each stray copy has been useless.
+// strayCollector records since when each stray copy has been redundant.
 type strayCollector struct {
 	node           *Node
 	redundantSince map[replica.Stray]time.Time
 }
 
-// dropStraysLoop deletes useless stray copies until ctx ends. An error comes from the store.
+// dropStraysLoop deletes redundant stray copies until ctx ends. An error comes from the store.
 func (n *Node) dropStraysLoop(ctx context.Context) error {
 	s := strayCollector{node: n}
 	return backoff.Every(ctx, strayCheckInterval, func(context.Context) error { return s.dropRedundant(time.Now()) })
 }
 
-// dropRedundant deletes the copies that have been useless for strayGracePeriod.
+// dropRedundant deletes the copies that have been redundant for strayGracePeriod.
 func (s *strayCollector) dropRedundant(now time.Time) error {
 	n := s.node
 	before := s.redundantSince

@@ -245,7 +245,7 @@ func TestVirtualNearLeasesAddLittleToAGap(t *testing.T) {
 			if ofPrimary {
 				victim = z.primary
 			}
-			if !near { // a restart ends the follower's wish for leases
+			if !near { // a restart ends the follower's requests for leases
 				z.kill(z.follower)
 				z.start(z.follower)
 			}

@@ -14,7 +14,7 @@ import (
 // network connects the members of a test cluster.
 type network interface {
 	listen(t testing.TB, host string) net.Listener
-	dialOptions(host string) []grpc.DialOption // for connections from host
+	dialOptions(host string) []grpc.DialOption // options for connections from host
 	dialer(host string) func(context.Context, string) (net.Conn, error)
 }
 

@@ -52,25 +52,26 @@ type Node struct {
 	inFlightBytes         atomic.Int64
 	overload              loadShedder
 	diskReads             *diskReads
-	readCount, writeCount atomic.Uint64 // passed to the protocol since the start
+	readCount, writeCount atomic.Uint64 // requests passed to the protocol since the start
 	failureCount          atomic.Uint64 // requests that failed because of this node, since the start
 	latencies             latencyHistogram
-	directClientLatencies latencyHistogram  // of Go clients, since the last heartbeat
-	traffic               *traffic.Observer // of Go clients
-	partitionLoad         *survey.Meter     // of partitions
+	directClientLatencies latencyHistogram  // requests of Go clients, since the last heartbeat
+	traffic               *traffic.Observer // observes Go clients
+	partitionLoad         *survey.Meter
 	gatewayRates          gatewayRates
 	delayReporter         delayReporter
 	peerDisks             peerDisks
 
-	joinedClusterID       atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
-	minTableVersion       uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
+	joinedClusterID atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
+	// Partition maps of lower versions lack this start of the node; guarded by configMu.
+	minTableVersion       uint64
 	table                 atomic.Pointer[ring.Table]
 	lastHeartbeatResponse atomic.Pointer[heartbeatResponse] // nil: no heartbeat was answered yet
 	loggedSetBacks        setBackReplicas
 	lastLoggedSkew        time.Duration               // skew of the wall clock that was logged last; used only by heartbeats
 	rttFilter             rttFilter                   // used only by heartbeats
 	accessList            atomic.Pointer[access.List] // nil: no coordinator has sent the list since the start
-	accessChanged         chan struct{}               // capacity 1: access has changed
+	accessChanged         chan struct{}               // capacity 1: accessList has changed
 	refusalLogLimiter     rate.Sometimes              // limits how many refused calls are logged
 
 	configMu sync.Mutex // held while the node adopts decisions, and while it reports them to coordinators
@@ -112,7 +113,7 @@ type Node struct {
 	draining           atomic.Bool    // new requests are refused
 	closeClientStreams chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
 	openSessions       atomic.Int64   // batch streams that are open
-	drained            chan struct{}  // capacity 1: while draining, inFlight or sessions has reached 0
+	drained            chan struct{}  // capacity 1: while draining, inFlight or openSessions has reached 0
 	closePeerStreams   chan struct{}  // closed: the streams of peers end too
 	streamReceivers    sync.WaitGroup // goroutines that wait for messages of streams
 }
@@ -215,8 +216,8 @@ func (n *Node) dialOptions(extra ...grpc.DialOption) []grpc.DialOption {
 const tickInterval = 100 * time.Millisecond
 
 // Run serves until ctx ends or the node fails. When ctx ends, the node first hands over the partitions of which it is
-// the primary (leave). Then it shuts down: it stops accepting requests, ends the streams of peers, and stops the
-// protocol. Logged entries stay in the log. The caller must close the store after Run.
+// the primary (handOverBeforeStop). Then it shuts down: it stops accepting requests, ends the streams of peers, and
+// stops the protocol. Logged entries stay in the log. The caller must close the store after Run.
 func (n *Node) Run(ctx context.Context) error {
 	work, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

@@ -24,7 +24,8 @@ type loadShedder struct {
 	repeatCredits repeatCredits
 }
 
-// maxBacklogDelay bounds the backlog also for patient callers, so that it leaves time for those with a short timeout.
+// maxBacklogDelay bounds the backlog also for callers with a long timeout, so that it leaves time for those with a
+// short one.
 const maxBacklogDelay = 500 * time.Millisecond
 
 // admitWrite returns Busy for a write that would spend more than half its time behind the others. It spares a stream with

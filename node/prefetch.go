@@ -7,8 +7,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// prefetchProposalStates reads the state that the protocol needs to judge proposals, if that needs no wait for the disk. This saves
-// a load. The protocol uses this state only if nothing was applied to the partition in between.
+// prefetchProposalStates reads the state that the protocol needs to evaluate proposals, if that needs no wait for the
+// disk. This saves a load. The protocol uses this state only if nothing was applied to the partition in between.
 //
 // A small request can make the node read a large value. So these values count as bytes in flight. prefetchProposalStates refuses
 // proposals above the limit, and returns the others.
@@ -85,7 +85,6 @@ func (d diskReader) prefetch(p *replica.Propose) (err error) {
 	return err
 }
 
-// prefetchReplaced fills p.Ahead.Replaced.
 func (d diskReader) prefetchReplaced(p *replica.Propose) (err error) {
 	for i, key := range p.Replaces() {
 		if p.Ahead.Replaced[i], err = d.State(p.Partition, key, false); err != nil {

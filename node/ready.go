@@ -11,7 +11,7 @@ import (
 // partition lacks a copy that can be made now. Once the node has all its copies, it stays ready.
 func (n *Node) Ready() bool { return n.isClusterFormed() && n.catchUp.isDone(n.table.Load(), n.self()) }
 
-// catchUp notes when this node has had its copies for the first time since its start.
+// catchUp records when this node has had its copies for the first time since its start.
 type catchUp struct{ completed atomic.Bool }
 
 // isDone reports whether the catch-up is over, or cannot continue now, according to the partition map t of a formed cluster.

@@ -51,7 +51,7 @@ func (n *Node) GetRecords(_ context.Context, req *kringv1.GetRecordsRequest) (*k
 }
 
 // predatesRestore reports whether a decision with this version comes from coordinators from before a restore for which this
-// node has returned its records. It also logs that. The caller must hold taking if it then changes partitions.
+// node has returned its records. It also logs that. The caller must hold configMu if it then changes partitions.
 func (n *Node) predatesRestore(version uint64) bool {
 	above := n.cfg.Store.TablesAbove()
 	if above == 0 || version > above {

@@ -213,7 +213,7 @@ func (n *Node) applyConfigurations(partitions []ring.Partition) {
 }
 
 // changedPartitions returns the partitions of t whose epoch is not that in old. If the settings have changed, it
-// returns all partitions, because configure passes the settings on only with partitions.
+// returns all partitions, because applyConfigurations passes the settings on only with partitions.
 func changedPartitions(old, t *ring.Table) []ring.Partition {
 	if old == nil || len(old.Partitions) != len(t.Partitions) || old.Settings != t.Settings {
 		return t.Partitions

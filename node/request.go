@@ -15,19 +15,19 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// This file follows a request through the node: admit counts it, check validates it, prepare and ask pass it to the
-// protocol. prefetch.go reads what the protocol needs, and response.go writes the answer.
+// This file follows a request through the node: admit counts it, validate checks it, prepareRequest and submitBatch
+// pass it to the protocol. prefetch.go reads what the protocol needs, and response.go writes the answer.
 
 // request is one request until it is answered. It is also the protocol's token for it.
 type request struct {
 	sink            responseSink
 	req             *kringv1.Request // nil after the answer, so that an unsent answer keeps no frame in memory
 	response        kringv1.Response // a read's value waits here until the protocol allows the answer
-	inFlightBytes   int              // that the node counts as in flight
+	inFlightBytes   int              // bytes that the node counts as in flight
 	countedInFlight bool             // the node counts this request as in flight
-	responseBytes   int              // of the encoded response, once it is answered
+	responseBytes   int              // size of the encoded response, once it is answered
 	mutation        *mutation        // nil for a read
-	fencePermit     *fence.Permit    // of an admitted write
+	fencePermit     *fence.Permit    // an admitted write holds it
 	fenceErr        error            // the answer to a write unless it is a repeat; nil: the fence admits it
 
 	withoutValue  bool // a read that returns only the length of the value
@@ -43,13 +43,14 @@ type mutation struct {
 	propose     replica.Propose
 	entry       entry.Entry
 	idempotency entry.Idempotency // used by entry if the request has an idempotency key
-	stateOrder  []int             // of a transaction over several partitions: for each state of the answer, its place in the response
+	// stateOrder has the index in the response of each state, if the transaction spans several partitions.
+	stateOrder []int
 }
 
 // responseSink takes the answer of a request.
 type responseSink interface {
 	respond(r *request) // queues the answer
-	wakeWriter()        // to be called after one or more calls of respond
+	wakeWriter()        // must be called after one or more calls of respond
 }
 
 // admit counts a request as in flight, or returns why the node refuses it. There are two counts:
@@ -82,7 +83,8 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 		return err
 	}
 	if partitions == 0 && req.Op == kringv1.Op_OP_TRANSACT {
-		// check could not split the keys by partition. checkClusterLevel is no protection, because the map may have arrived since.
+		// validate could not split the keys by partition. checkClusterLevel is no protection, because the map may have
+		// arrived since.
 		return wire.ErrNoMap
 	}
 	if err := n.checkClusterLevel(r, req); err != nil {
@@ -234,7 +236,7 @@ func deadline(req *kringv1.Request, t replica.Time) replica.Time {
 // proposal returns the protocol's event for a mutation. The entry keeps the request's byte slices, which alias the
 // frame.
 func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propose {
-	e := &r.mutation.entry // check has set the other fields
+	e := &r.mutation.entry // validate has set the other fields
 	e.Attempt, e.WantExisted = req.Attempt, req.WantExisted
 	copy(e.Request[:], req.RequestId)
 	checks, ttls, others := r.mutation.propose.Checks, r.mutation.propose.TTLs, r.mutation.propose.Others

@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	maxScanKeys      = listing.MaxKeys  // in an answer
-	maxScanBytes     = listing.MaxBytes // of keys and values in an answer
-	maxListings      = 256              // that share a request
+	maxScanKeys      = listing.MaxKeys  // keys in an answer
+	maxScanBytes     = listing.MaxBytes // bytes of keys and values in an answer
+	maxListings      = 256              // listings that share a request
 	scanLeaseTimeout = 5 * time.Second
 )
 
@@ -294,7 +294,7 @@ func (n *Node) confirmReadLeases(
 		timeout = min(timeout, time.Duration(millis)*time.Millisecond)
 	}
 	wait := &scanSink{done: make(chan struct{})}
-	wait.remaining.Store(1) // until all partitions are asked
+	wait.remaining.Store(1) // this count stays until all partitions are asked
 	// Each watching client asks about all partitions every 2 s, and nearly all answer at once. A request for each of them would
 	// keep the garbage collector busy, which delays changes.
 	var open []pendingScanPartition
@@ -339,7 +339,7 @@ func (n *Node) confirmReadLeases(
 
 // pendingScanPartition is a partition of a scan that the protocol has not allowed at once.
 type pendingScanPartition struct {
-	index   int // in the scan's request
+	index   int // position in the scan's request
 	request *request
 	read    *replica.Read
 }

@@ -17,9 +17,9 @@ import (
 
 // session is one client's batch stream.
 //
-// Any goroutine may append answers to out. One goroutine at a time sends them: the one that has set sending. For reads,
-// that is the goroutine that received the frame, so that a frame of reads costs no wake-up. For mutations, it is the
-// session's writer.
+// Any goroutine may append answers to sendQueue. One goroutine at a time sends them: the one that has set sending. For
+// reads, that is the goroutine that received the frame, so that a frame of reads costs no wake-up. For mutations, it
+// is the session's writer.
 type session struct {
 	node       *Node
 	caller     *caller
@@ -27,17 +27,17 @@ type session struct {
 	writerWake chan struct{} // capacity 1
 
 	fromGateway bool   // a gateway observes its clients itself
-	address     string // of the client
+	address     string // the client's address
 
 	inFlight atomic.Int64 // requests received whose answers are not sent yet, including refused ones
 
 	handleMu    sync.Mutex // held while a frame is handled; locked before mu
-	inputClosed bool       // no more frames are handled; guarded by taking
+	inputClosed bool       // no more frames are handled; guarded by handleMu
 
 	mu             sync.Mutex
-	sentCond       sync.Cond // signalled when out gets shorter; uses mu
+	sentCond       sync.Cond // signalled when sendQueue gets shorter; uses mu
 	sendQueue      []*request
-	sendQueueBytes int // encoded
+	sendQueueBytes int // encoded size
 	sending        bool
 	closed         bool
 
@@ -47,8 +47,9 @@ type session struct {
 }
 
 const (
-	maxFrameBytes      = 1 << 20 // of a frame with more than one answer
-	maxSendQueueBytes  = 8 << 20 // of unsent answers; above that, the session waits before it handles more requests
+	maxFrameBytes = 1 << 20 // size of a frame with more than one answer
+	// Bytes of unsent answers; above that, the session waits before it handles more requests.
+	maxSendQueueBytes  = 8 << 20
 	maxAnswersPerFrame = 4096
 	// dedicatedFrameBytes is the size from which an answer has its own frame. A client must copy a value out of a shared frame.
 	dedicatedFrameBytes = 64 << 10
@@ -86,7 +87,7 @@ func (s *session) serve() error {
 	return s.drainResponses()
 }
 
-// receive handles frames until the stream ends or finish was called.
+// receive handles frames until the stream ends or drainResponses was called.
 func (s *session) receive() error {
 	for {
 		frame := new(kringv1.BatchRequest)
@@ -103,7 +104,7 @@ func (s *session) receive() error {
 	}
 }
 
-// handleFrameIfOpen calls handle, unless finish was called.
+// handleFrameIfOpen calls handleFrame, unless drainResponses was called.
 func (s *session) handleFrameIfOpen(frame *kringv1.BatchRequest) bool {
 	s.handleMu.Lock()
 	defer s.handleMu.Unlock()
@@ -203,8 +204,9 @@ func (s *session) respond(r *request) {
 	s.sendQueueBytes += r.responseBytes
 }
 
-// refuseIfSendQueueFull replaces values with Busy if too many answers wait for the client. throttle cannot limit the values
-// from other partitions or from a cold disk: they arrive after the session has accepted the whole frame.
+// refuseIfSendQueueFull replaces values with Busy if too many answers wait for the client. waitForQueueSpace cannot
+// limit the values from other partitions or from a cold disk: they arrive after the session has accepted the whole
+// frame.
 func (s *session) refuseIfSendQueueFull(r *request) {
 	s.mu.Lock()
 	full := s.sendQueueBytes > s.node.cfg.MaxInFlightBytes
@@ -260,7 +262,7 @@ func (s *session) flush(frames int) {
 	}
 }
 
-// fillNextFrame moves answers from out into the next frame.
+// fillNextFrame moves answers from sendQueue into the next frame.
 func (s *session) fillNextFrame() {
 	n, bytes := 0, 0
 	for n < len(s.sendQueue) && n < maxAnswersPerFrame {

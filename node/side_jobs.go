@@ -82,7 +82,7 @@ func (n *Node) waitForMoveBudget(ctx context.Context, bytes int) error {
 	return n.moveBudget.Acquire(ctx, noPartition, bytes, time.Hour, func() error { return nil })
 }
 
-// reserveSentBytes is pace for bytes that count as sent.
+// reserveSentBytes is waitForMoveBudget for bytes that count as sent.
 func (n *Node) reserveSentBytes(ctx context.Context, bytes int) error {
 	err := n.waitForMoveBudget(ctx, bytes)
 	if err == nil {

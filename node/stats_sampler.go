@@ -20,10 +20,9 @@ type statsSampler struct {
 	coresCheckedAt time.Time
 }
 
-// statsSample is one measurement.
 type statsSample struct {
 	store.Stats
-	cores float64 // that the process can keep busy
+	cores float64 // cores that the process can keep busy
 }
 
 // run updates as often as the node sends heartbeats, until ctx ends.

@@ -12,8 +12,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// validateTransaction is check for a transaction. It also sets the entry, the checks, the TTLs and the shares of other
-// partitions.
+// validateTransaction is validate for a transaction. It also sets the entry, the checks, the TTLs and the shares of
+// other partitions.
 func (r *request) validateTransaction(req *kringv1.Request, partitions uint32) *kverr.Error {
 	if err := checkParts(req.Parts, req.Guarded); err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 // TestUsageAsksOtherReplicas lets nodes hang, or answer as an older release does.
 func TestUsageAsksOtherReplicas(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
-		var faults sync.Map // by node: "old" or "hangs"
+		var faults sync.Map // keyed by node: "old" or "hangs"
 		c := unstartedVirtual(t)
 		c.configure = withUsageFaults(&faults)
 		c.startAll(3, ring.Settings{Partitions: 12, Replicas: 2, MinInSync: 2})

@@ -150,8 +150,8 @@ func appendString(dst []byte, s string) []byte {
 	return append(binary.LittleEndian.AppendUint16(dst, uint16(len(s))), s...)
 }
 
-// decoder reads values from the front of b. Once b is too short, all reads return zeros. So callers check short only
-// once, at the end.
+// decoder reads values from the front of b. Once b is too short, all reads return zeros. So callers check truncated
+// only once, at the end.
 type decoder struct {
 	b         []byte
 	truncated bool

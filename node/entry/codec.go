@@ -42,8 +42,8 @@ const (
 
 // Limits of an entry. The gateway's limits are equal or lower.
 const (
-	MaxValueBytes     = 16 << 20 // of a value
-	MaxAttributeBytes = 16 << 10 // of all attributes of an entry, encoded
+	MaxValueBytes     = 16 << 20 // size of a value
+	MaxAttributeBytes = 16 << 10 // size of all attributes of an entry, encoded
 
 	MaxIdempotencyKeyBytes  = 255
 	MinIdempotencyHashBytes = 8

@@ -11,7 +11,7 @@ type Condition struct {
 	IfAbsent      bool
 	IfNotVersions []uint64
 	AbsentSince   uint64   // the key is absent, and was not deleted after this State.Absence; 0: not set
-	Guards        []uint64 // of State.Guard: the keys of each have stayed absent
+	Guards        []uint64 // values of State.Guard: the keys of each have stayed absent
 }
 
 // Holds reports whether a key in this state meets the condition. Of AbsentSince, it checks only that the key is absent.
@@ -47,8 +47,8 @@ type State struct {
 
 	// The other fields are set only in the answer to a transaction.
 	TTLMillis uint64 // time left until the key expires; 0: it does not expire
-	Absence   uint64 // of an absent key: a committed entry after which it was absent
-	Guard     uint64 // of an absent key, in place of Absence: stands for all absent keys of the read; 0: none
+	Absence   uint64 // set for an absent key: a committed entry after which it was absent
+	Guard     uint64 // replaces Absence, and stands for all absent keys of the read; 0: none
 	Failed    bool   // the condition does not hold
 	Skipped   bool   // the state is not known, because a condition in another partition does not hold
 }

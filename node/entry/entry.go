@@ -38,7 +38,7 @@ func (id RequestID) IsZero() bool { return id == RequestID{} }
 // kept for AnswersKeptMillis.
 type Idempotency struct {
 	Key  []byte // 1 to MaxIdempotencyKeyBytes
-	Hash []byte // of the whole request: MinIdempotencyHashBytes to MaxIdempotencyHashBytes
+	Hash []byte // hash of the whole request: MinIdempotencyHashBytes to MaxIdempotencyHashBytes
 }
 
 // AnswersKeptMillis is how long the answer to an idempotent request is kept, in milliseconds of hybrid time.
@@ -71,8 +71,8 @@ type Entry struct {
 	IsNumber    bool         // Value is the decimal result of an increment
 	Renewal     bool         // the put changes only the expiry; from cluster level 12 on, in Parts from 13
 	Idempotency *Idempotency // nil: none
-	Parts       []Entry      // of a transaction: its puts and deletes, each with the Seq, Epoch and HybridTime of e
-	Run         *Run         // of a transaction over several partitions
+	Parts       []Entry      // a transaction's puts and deletes, each with the Seq, Epoch and HybridTime of e
+	Run         *Run         // set in a transaction over several partitions
 }
 
 // Millis returns e's hybrid time in Unix milliseconds.

@@ -32,7 +32,7 @@ type Record struct {
 	Generation uint32 // 0: the current one
 	Seq        uint64
 	Epoch      ring.Epoch
-	Payload    []byte // as Kind says; Store.Append copies it
+	Payload    []byte // its meaning depends on Kind; Store.Append copies it
 }
 
 // EncodeFlip returns the payload of a RecordFlip. The hybrid time is at least that of every entry up to the record's

@@ -30,21 +30,21 @@ const (
 // Limits of a Run.
 const (
 	MaxForgotten = 1024    // slots in one entry
-	MaxSlots     = 1 << 20 // of a partition
+	MaxSlots     = 1 << 20 // slots of a partition
 )
 
 // RunID identifies one try of a transaction. It is never used again.
 type RunID struct {
 	Home   ring.PartitionID // the partition that decides
-	Epoch  ring.Epoch       // in which the home's primary opened
-	Number uint64           // from 1
+	Epoch  ring.Epoch       // the epoch in which the home's primary opened
+	Number uint64           // counts from 1
 }
 
 // Age orders transactions that need the same key. All runs of a request have the age of the first.
 type Age struct {
 	Millis uint64 // when the request arrived, in Unix milliseconds
 	Home   ring.PartitionID
-	Number uint64 // of the first run
+	Number uint64 // RunID.Number of the first run
 }
 
 // Before reports whether a is older than b.
@@ -63,14 +63,14 @@ type Vote struct {
 // An OpPrepare or OpDecide stays in the applied state until its OpResolve or its OpForget. It is stored under a slot, a
 // small number that the partition uses again afterwards. So deleted records do not pile up in the store.
 type Run struct {
-	ID   RunID  // not of an OpForget
+	ID   RunID  // unset in an OpForget
 	Slot uint32 // an OpPrepare or OpDecide fills it, and an OpResolve empties it
-	Age  Age    // of an OpPrepare; its home is that of ID
+	Age  Age    // set in an OpPrepare; its home is that of ID
 	// Held has the keys that an OpPrepare locks. Each is a put or delete that a commit will write, or an OpNoop. If the lock
 	// also has guarded keys, an OpNoop repeats the last key.
 	Held      []Entry
-	Votes     []Vote   // of an OpDecide
-	Forgotten []uint32 // of an OpDecide or OpForget: slots of earlier decisions, which it empties
+	Votes     []Vote   // set in an OpDecide
+	Forgotten []uint32 // set in an OpDecide or OpForget: slots of earlier decisions, which it empties
 }
 
 // hasRun reports whether entries of this kind have a Run.

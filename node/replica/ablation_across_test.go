@@ -43,7 +43,7 @@ type brokenLog struct {
 type logHooks struct {
 	appending       func(l *brokenLog, e *entry.Entry)
 	appended        func(l *brokenLog, e *entry.Entry)
-	send            func(l *brokenLog, m *txn.Message) // in place of Send
+	send            func(l *brokenLog, m *txn.Message) // replaces Send
 	unleased        txn.Kind                           // such messages need no lease
 	answer          func(l *brokenLog, token any, r txn.Result)
 	unleasedAnswers []txn.Outcome // such answers need no lease

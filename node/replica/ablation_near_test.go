@@ -360,7 +360,8 @@ func skippingEpochs(p *profile) {
 	}
 }
 
-// nearSeeds is how many seeds an ablation tries. Its first one fails, unless the simulator has changed since that was noted.
+// nearSeeds is how many seeds an ablation tries. Its first one fails, unless the simulator has changed since that was
+// recorded.
 const nearSeeds = 2000
 
 // TestAblationsNear is TestAblations for the rules of near reads. Each ablation must lead to a wrong answer.

@@ -42,7 +42,9 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 		}
 		m.sendScheduled = false
 		if !c.isPromiseDurable(p) || c.needsSeqJump(p) {
-			continue // until the promise is durable (rule 6), or until the jump; syncedTo or maybeJumpAsPrimary marks it as due again
+			// m waits until the promise is durable (rule 6), or until the jump; handleSynced or maybeJumpAsPrimary
+			// marks it as due again.
+			continue
 		}
 		allowance, paced := c.sendAllowance(p, m, f.Pace)
 		kind, fitting := link.fittingEntries(p, m, m.inSync || c.commitsAwaitJoiner(m))

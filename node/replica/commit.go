@@ -12,10 +12,10 @@ type syncMark struct {
 	position    uint64
 	p           *partition
 	seq         uint64 // entries up to here, unless the log was truncated since; 0: none
-	logRewrites uint64 // p.rewrites at that time
+	logRewrites uint64 // p.logRewrites at that time
 }
 
-// emitRecord outputs a record for the log. It adds a mark, so that syncedTo can update p.
+// emitRecord outputs a record for the log. It adds a mark, so that handleSynced can update p.
 func (c *Core) emitRecord(p *partition, r entry.Record) {
 	r.Partition = p.id
 	if c.syncedPosition == c.emittedPosition {

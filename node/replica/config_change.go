@@ -10,8 +10,8 @@ import (
 
 // Timing of requests to the coordinators.
 const (
-	changeRetryInterval   = time.Second            // until the same request is repeated, if nothing was decided
-	minChangeInterval     = 100 * time.Millisecond // until a different request in the same epoch
+	changeRetryInterval   = time.Second            // time until the same request is repeated, if nothing was decided
+	minChangeInterval     = 100 * time.Millisecond // time until a different request in the same epoch
 	changeDecisionTimeout = 3 * time.Second        // after that, clients' requests no longer wait for the decision
 )
 
@@ -149,7 +149,7 @@ func (c *Core) isSuspect(m *member) bool {
 }
 
 // promoteJoiner moves a joiner into the in-sync set. If an earlier disk of the joiner's node is in the set, the joiner replaces
-// it, because that disk is permanently lost. If that disk still answers, admit returns false.
+// it, because that disk is permanently lost. If that disk still answers, promoteJoiner returns false.
 func (c *Core) promoteJoiner(p *partition, desired *ring.Partition, r ring.Replica) bool {
 	for i := range p.members {
 		m := &p.members[i]
@@ -203,7 +203,7 @@ func (c *Core) isCaughtUp(p *partition, m *member) bool {
 // joiner slightly slower than the other replicas would always lack what was committed during its last round trip. The
 // wait decides nothing, so it can end at any time.
 const (
-	nearlyCaughtUpEntries = 1024        // behind the log's end
+	nearlyCaughtUpEntries = 1024        // distance behind the log's end
 	joinerWaitDuration    = time.Second // a joiner that is as close as it seems catches up within this time
 	joinerWaitCooldown    = 5 * time.Second
 )

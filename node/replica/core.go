@@ -36,7 +36,7 @@ type Core struct {
 	now           Time
 	clock         func(Time) uint64 // see New
 	partitions    map[ring.PartitionID]*partition
-	partitionList []*partition // in the order of their first appearance; loops use it, so that replays are exact
+	partitionList []*partition // ordered by their first appearance; loops use it, so that replays are exact
 	peers         map[ring.Replica]*peer
 	peerList      []*peer // the same for peers, without those that dropIdlePeers has removed
 
@@ -49,27 +49,27 @@ type Core struct {
 	tailBytes     int // bytes of the entries in memory, of all partitions
 
 	requestIDs   requestIDs
-	expiryCursor int // index in all of the partition that ExpiryDue checked last
+	expiryCursor int // index in partitionList of the partition that ExpiryDue checked last
 
 	emittedPosition    uint64 // number of records output so far
 	syncedPosition     uint64
 	syncMarks          fifo[syncMark]
-	syncProgressAt     Time // when synced last rose, or when the first record after it was output
-	handledDiskStallAt Time // value of moved when this disk was last found to hang
+	syncProgressAt     Time // when syncedPosition last rose, or when the first record after it was output
+	handledDiskStallAt Time // value of syncProgressAt when this disk was last found to hang
 
 	leaving                bool // see Leave
 	maxConcurrentHandovers int  // partitions to hand over at a time; 0: not determined yet
 	handoversDone          bool // while leaving: there is no handover left to wait for
 	lastTick               Time
-	awakeSince             Time // since when this node has run without a pause; during a pause it sees no answers
+	awakeSince             Time // the end of this node's last pause; during a pause it sees no answers
 
 	standings    ring.Table  // see Standings; it has no partitions
 	selfStanding ring.Member // this node in standings
 	syncDelay    syncDelay
 
-	applyQueue       []*partition // have committed entries that TakeApplies has not returned yet
-	applyLogReader   logReader    // for those that are not in memory
-	activePartitions []*partition // have waiting requests or other work for each tick; see isActive
+	applyQueue       []*partition // partitions that have committed entries that TakeApplies has not returned yet
+	applyLogReader   logReader    // reads the entries that are not in memory
+	activePartitions []*partition // partitions that have waiting requests or other work for each tick; see isActive
 }
 
 // New returns a Core with the state that the disk had at start. Keys expire by clock, which returns the Unix
@@ -102,7 +102,7 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 }
 
 // recoverPartition builds a partition from its state on disk. The partition grants no lease and serves no request until a
-// configuration arrives. recover assumes that the replica granted a lease just before it stopped (rule 13).
+// configuration arrives. recoverPartition assumes that the replica granted a lease just before it stopped (rule 13).
 func (c *Core) recoverPartition(r *entry.Recovered) (*partition, error) {
 	p := newPartition(r.Partition)
 	p.restarted = true
@@ -128,8 +128,8 @@ func (c *Core) recoverPartition(r *entry.Recovered) (*partition, error) {
 	return p, nil
 }
 
-// recoverHybridTime sets p.hybrid at least to the newest entry's hybrid time. Hybrid time never falls along a log, but the
-// clock may have stepped back since.
+// recoverHybridTime sets p.hybridTime at least to the newest entry's hybrid time. Hybrid time never falls along a log,
+// but the clock may have stepped back since.
 func (c *Core) recoverHybridTime(p *partition, r *entry.Recovered) error {
 	p.hybridTime = r.HybridTime // covers entries that the log may no longer hold
 	if r.Last == r.Trim {

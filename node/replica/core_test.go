@@ -20,7 +20,7 @@ type rig struct {
 	cut   map[string]bool // "n1→n2": frames are dropped
 	// appendsLost is a node whose appends get lost while everything else arrives.
 	appendsLost ring.NodeID
-	pace        Pace        // for the frames of all nodes
+	pace        Pace        // paces the frames of all nodes
 	snapshots   bool        // the same, for Frame.PreferSnapshots
 	room        *Room       // the same
 	transcript  *transcript // nil: none is written

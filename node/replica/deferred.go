@@ -12,14 +12,14 @@ import (
 // just arrived. It logs nothing of the request before.
 type deferredRequest struct {
 	propose  *Propose // nil: a read, which the caller has to repeat
-	token    Token    // of a read
+	token    Token    // set for a read
 	epoch    ring.Epoch
 	deadline Time
 }
 
 const (
 	deferTimeout        = 250 * time.Millisecond // without a change, the request is refused after this time
-	maxDeferredRequests = 2048                   // in all partitions; further requests are refused at once
+	maxDeferredRequests = 2048                   // the total in all partitions; further requests are refused at once
 )
 
 // tryDefer keeps a request that p cannot take now but probably can soon. If it returns false, the caller must refuse the
@@ -48,7 +48,7 @@ func (c *Core) expectsChangeSoon(p *partition, epoch ring.Epoch) bool {
 	return p.isClosedForHandover()
 }
 
-// retryDeferred processes the held requests again after p has changed.
+// retryDeferred processes the deferred requests again after p has changed.
 func (c *Core) retryDeferred(p *partition) {
 	if len(p.deferred) == 0 {
 		return
@@ -68,7 +68,7 @@ func (c *Core) retryDeferred(p *partition) {
 	}
 }
 
-// expireDeferred refuses the requests that were held for long enough.
+// expireDeferred refuses the requests that were deferred for long enough.
 func (c *Core) expireDeferred(p *partition) {
 	keep := p.deferred[:0]
 	for i := range p.deferred {

@@ -11,16 +11,16 @@ import (
 // nodes. Nothing in this file influences the protocol.
 
 const (
-	minSampleInterval = 10 * time.Millisecond // from the start of one sample to the start of the next, at least
-	maxSampleDuration = time.Second           // of the duration and the weight of one sample
-	sampleWeightUnit  = time.Millisecond      // unit of weights
+	minSampleInterval = 10 * time.Millisecond // measured between the starts of two samples
+	maxSampleDuration = time.Second           // limits the duration and the weight of one sample
+	sampleWeightUnit  = time.Millisecond
 )
 
 // gauge measures a delay, with one sample at a time. Each sample stands for the time since the previous one ended. So a pause
 // counts by its length, although it yields only one sample.
 type gauge struct {
 	running            bool
-	startedAt, endedAt Time // of the newest sample
+	startedAt, endedAt Time // times of the newest sample
 	sum, weight        int64
 }
 
@@ -33,7 +33,6 @@ func (g *gauge) startSample(now Time) bool {
 	return true
 }
 
-// stopSample ends the running sample.
 func (g *gauge) stopSample(now Time) {
 	weight := int64(min(now-g.endedAt, Time(maxSampleDuration))/Time(sampleWeightUnit)) + 1
 	g.sum += weight * max(int64(min(now-g.startedAt, Time(maxSampleDuration))), 1)
@@ -51,7 +50,7 @@ func (g *gauge) takeMean() time.Duration {
 // peerDelays measures one peer.
 type peerDelays struct {
 	ack              gauge
-	sampledPartition *partition // of the entry that ack measures
+	sampledPartition *partition // has the entry that ack measures
 	sampledSeq       uint64
 	beacon           gauge
 
@@ -61,15 +60,15 @@ type peerDelays struct {
 // shorterRTT returns the shorter of two round trips. known is 0 if there was none.
 func shorterRTT(known, took Time) Time { return min(took, cmp.Or(known, took)) }
 
-// recordLogged notes that p's newest entry is due to m. The delay of an ordinary joiner says nothing, because its pace may hold it
-// back. A sidelined joiner is measured, so that the coordinators see when it is well again.
+// recordLogged records that p's newest entry is due to m. The delay of an ordinary joiner says nothing, because its
+// pace may hold it back. A sidelined joiner is measured, so that the coordinators see when it is well again.
 func (d *peerDelays) recordLogged(now Time, p *partition, m *member) {
 	if (m.inSync || m.peer.sidelined && !m.needsSnapshot) && p.role == rolePrimary && d.ack.startSample(now) {
 		d.sampledPartition, d.sampledSeq = p, p.lastSeq
 	}
 }
 
-// recordAcked notes that the peer has p's log up to match.
+// recordAcked records that the peer has p's log up to match.
 func (d *peerDelays) recordAcked(now Time, p *partition, match uint64) {
 	if d.sampledPartition == p && match >= d.sampledSeq {
 		d.sampledPartition = nil
@@ -90,13 +89,13 @@ func (d *peerDelays) dropStale(q *peer) {
 // syncDelay measures this node's disk.
 type syncDelay struct {
 	gauge
-	position uint64 // of the record that is measured
+	position uint64 // the record that is measured
 }
 
 // Delay is how long this node has waited for a peer, as a mean. 0: not measured.
 type Delay struct {
 	Node   ring.NodeID
-	Ack    time.Duration // from logging an entry until the peer has acked it
+	Ack    time.Duration // time from logging an entry until the peer has acked it
 	Beacon time.Duration // round trip of a beacon
 	// Shortest is the shortest round trip of a beacon, and no mean.
 	Shortest time.Duration

@@ -52,8 +52,8 @@ func (c *Core) dial(to ring.Replica) (waits *peer, alone bool) {
 	return q, c.now-d.dialStartedAt < Time(relayFallbackDelay)
 }
 
-// dropIdlePeers drops the messages that have waited too long for a connection, and removes idle peers from c.order. They stay
-// in c.peers, so that the numbers of their starts and beacons never go back.
+// dropIdlePeers drops the messages that have waited too long for a connection, and removes idle peers from c.peerList.
+// They stay in c.peers, so that the numbers of their starts and beacons never go back.
 func (c *Core) dropIdlePeers() {
 	if !c.cfg.DialsOnDemand {
 		return

@@ -12,7 +12,7 @@ import (
 
 var unrelatedReplica = ring.Replica{Node: "n9", Store: 99}
 
-// dialing returns a rig whose first core has just sent a message to the stranger, with which it shares no partition.
+// dialing returns a rig whose first core has just sent a message to a peer with which it shares no partition.
 func dialing(t *testing.T) (r *rig, c *Core, send func()) {
 	r = opened(t)
 	r.pass(time.Second)
@@ -25,7 +25,7 @@ func dialing(t *testing.T) (r *rig, c *Core, send func()) {
 	return r, c, send
 }
 
-// relayed removes the messages that wait for other peers than the stranger, and returns their number.
+// relayed removes the messages that wait for other peers than the dialed one, and returns their number.
 func relayed(c *Core) (count int) {
 	for _, q := range c.peerList {
 		if q.replica != unrelatedReplica {

@@ -32,14 +32,14 @@
 //
 // If an open primary is also the primary of the next epoch, it continues under that epoch (stayPrimary). Every other change
 // of the epoch closes the partition. The replica then opens it again as its primary (becomePrimary), or takes another role
-// (follow).
+// (becomeFollower).
 //
 // # Snapshots
 //
 // If the primary's log no longer holds the next entry of a joiner, the primary says so (Append.FetchSnapshot). The
 // joiner then requests the primary's applied state from its caller (Output.Fetches). The caller loads this snapshot
-// into a new generation. The comment on fetch explains why the switch to the snapshot takes back no ack. A snapshot
-// stays valid across epochs, because every applied entry is committed permanently.
+// into a new generation. The comment on incomingSnapshot explains why the switch to the snapshot takes back no ack. A
+// snapshot stays valid across epochs, because every applied entry is committed permanently.
 //
 // # Handovers
 //

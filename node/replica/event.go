@@ -23,8 +23,8 @@ type Event interface{ event() }
 // brings the cluster's settings if the caller knows them.
 type Configure struct {
 	Partitions []ring.Partition
-	MinInSync  int // of ring.Settings; 0: not known
-	Replicas   int // of ring.Settings
+	MinInSync  int // copied from ring.Settings; 0: not known
+	Replicas   int // copied from ring.Settings
 	// Retired lists replicas whose data directory the cluster refuses permanently: another one has replaced it, or its node
 	// was removed.
 	Retired []ring.Replica
@@ -59,7 +59,7 @@ type Propose struct {
 	// Checks are the keys on which a transaction depends. Entry is then an OpTransaction. If it has no parts, the
 	// transaction only reads: nothing is logged.
 	Checks []Check
-	TTLs   []uint64 // of a transaction: TTLMillis of each part; nil: none has one
+	TTLs   []uint64 // TTLMillis of each part of a transaction; nil: none has one
 	// Others has the keys of a transaction that belong to other partitions, sorted by partition. This partition is then the
 	// home of the transaction (package txn). Answer.States continues with their checks.
 	Others []txn.Share
@@ -107,8 +107,8 @@ func (ev *Propose) NeedsValue() bool { return ev.Increment || ev.Touch }
 type Ahead struct {
 	Mark     uint64
 	State    State
-	States   []State // of a transaction: for each of Checks
-	Replaced []State // for each key of Propose.Replaces; nil: not read
+	States   []State // one state for each of a transaction's Checks
+	Replaced []State // one state for each key of Propose.Replaces; nil: not read
 	Kept     *Kept   // nil: no answer is stored
 }
 
@@ -139,11 +139,11 @@ type Read struct {
 	Near bool
 
 	Result    ReadResult
-	Answer    Answer // with ReadRefused
-	Committed uint64 // with ReadAllowed: the partition's commit point
-	TTLMillis uint64 // with ReadAllowed: time left until ExpiresMillis; 0: the key does not expire
+	Answer    Answer // set with ReadRefused
+	Committed uint64 // set with ReadAllowed: the partition's commit point
+	TTLMillis uint64 // set with ReadAllowed: time left until ExpiresMillis; 0: the key does not expire
 
-	NearRefusal NearRefusal // with Near and ReadRefused
+	NearRefusal NearRefusal // set with Near and ReadRefused
 }
 
 // ReadResult is the core's decision on a Read.
@@ -209,12 +209,12 @@ type Installing struct {
 // the snapshot, it sets Ignored, and the caller aborts the generation.
 type Installed struct {
 	Partition  ring.PartitionID
-	Epoch      ring.Epoch // of the Fetch
+	Epoch      ring.Epoch // the epoch of the Fetch
 	Generation uint32
 	Seq        uint64
 	SeqEpoch   ring.Epoch
 	HybridTime uint64
-	Requests   [][]byte // recent request IDs, from Core.RequestSlots on the node that sent the snapshot
+	Requests   [][]byte // recent request IDs, from Core.Requests on the node that sent the snapshot
 
 	Ignored bool
 }
@@ -231,7 +231,7 @@ type InstallFailed struct {
 // need. If the copy is no longer stray, or is in use, the core sets Ignored, and the caller aborts the generation.
 type Drop struct {
 	Partition  ring.PartitionID
-	Epoch      ring.Epoch // from Strays
+	Epoch      ring.Epoch // the epoch from Strays
 	Generation uint32
 
 	Ignored bool
@@ -242,7 +242,7 @@ type Drop struct {
 // is written.
 type Expire struct {
 	Partition ring.PartitionID
-	Mark      uint64 // from AppliedMark, before the keys were read
+	Mark      uint64 // the result of AppliedMark before the keys were read
 	Keys      []Expiring
 	Next      uint64
 }
@@ -299,20 +299,21 @@ const (
 
 // Answer ends a request.
 type Answer struct {
-	Token         Token
-	Verdict       Verdict
-	Version       uint64
-	Existed       bool
-	Number        int64           // of an increment
-	Committed     uint64          // the partition's commit point, if this node is its primary
-	Forgotten     bool            // with OutcomeUnknown: a retry will not learn more
-	Replayed      bool            // this is the stored answer for the idempotency key
-	TTLMillis     uint64          // to a Read, with OK: time left until the key expires; 0: it does not expire
-	Read          *State          // to a Read, with OK: if set, the caller answers with this state instead
-	States        []State         // to a transaction that logged nothing: for each of Checks
+	Token     Token
+	Verdict   Verdict
+	Version   uint64
+	Existed   bool
+	Number    int64  // the result of an increment
+	Committed uint64 // the partition's commit point, if this node is its primary
+	Forgotten bool   // set with OutcomeUnknown: a retry will not learn more
+	Replayed  bool   // this is the stored answer for the idempotency key
+	TTLMillis uint64 // set for a Read with OK: time left until the key expires; 0: it does not expire
+	// Set for a Read with OK: unless it is nil, the caller answers with this state instead.
+	Read          *State
+	States        []State         // one state for each of Checks, if the transaction logged nothing
 	Configuration *ring.Partition // shared; must not be modified
 	Reason        string          // human-readable
-	RetryAfter    time.Duration   // with Unavailable: an earlier retry is pointless; 0: retry at any time
+	RetryAfter    time.Duration   // set with Unavailable: an earlier retry is pointless; 0: retry at any time
 	Err           error
 }
 
@@ -327,16 +328,17 @@ type Apply struct {
 // Output collects the caller's work after a Step. The caller takes Records and Answers, and empties both. It calls
 // Collect for each peer in Wake. If Applies is set, it calls TakeApplies.
 type Output struct {
-	Records []entry.Record // to be appended to the log, in this order
+	Records []entry.Record // the caller appends them to the log, in this order
 	Answers []Answer
-	Wake    []ring.Replica  // peers for which Collect has something to send
-	Dials   []ring.Replica  // peers that a message needs a connection to, perhaps repeated; only with Config.DialsOnDemand
-	Applies bool            // there is something to apply
-	Changes []ChangeRequest // to be requested from the coordinators; the core repeats a request that stays undecided
-	Fetches []Fetch         // snapshots to be fetched
-	Loads   []*Load         // to be run, in any order; only with Config.DefersReads
-	SetBack []SetBack       // to be logged and counted
-	TickAt  Time            // a Tick is due then, unless one comes earlier; 0: the regular ones are enough
+	Wake    []ring.Replica // peers for which Collect has something to send
+	Dials   []ring.Replica // peers that a message needs a connection to, perhaps repeated; only with Config.DialsOnDemand
+	Applies bool           // there is something to apply
+	// The caller requests them from the coordinators; the core repeats a request that stays undecided.
+	Changes []ChangeRequest
+	Fetches []Fetch   // snapshots to be fetched
+	Loads   []*Load   // the caller runs them in any order; only with Config.DefersReads
+	SetBack []SetBack // the caller logs and counts them
+	TickAt  Time      // a Tick is due then, unless one comes earlier; 0: the regular ones are enough
 }
 
 // SetBack reports that an in-sync replica, perhaps this one, lacks committed entries. Its data directory was replaced
@@ -384,7 +386,7 @@ type Frame struct {
 	Beacon    *Beacon
 	BeaconAck *BeaconAck
 	Decided   []ring.Partition // requested by the sender, whose new primary is the receiver
-	Messages  []*txn.Message   // of transactions across partitions
+	Messages  []*txn.Message   // messages of transactions across partitions
 
 	NearRequest *NearRequest
 	NearGrant   *NearGrant
@@ -423,11 +425,12 @@ type Append struct {
 	Committed     uint64
 	Barrier       uint64
 	Configuration *ring.Partition // set until the receiver has acked the epoch
-	FetchSnapshot bool            // to a joiner: the log no longer holds entry PrevSeq+1
+	FetchSnapshot bool            // tells a joiner that the log no longer holds entry PrevSeq+1
 	AskEnd        bool            // the ack must report where the log ends
 	Open          bool            // the primary has opened, so nothing above Committed is committed
-	JumpEpoch     ring.Epoch      // to a joiner: after Entries, the log has jumped to SeqFloor in this epoch (seq_jump.go); 0: it has not
-	Visible       uint64          // as in NearLease; 0: the receiver has no such lease
+	// Tells a joiner that after Entries, the log has jumped to SeqFloor in this epoch (seq_jump.go); 0: it has not.
+	JumpEpoch ring.Epoch
+	Visible   uint64 // the same as in NearLease; 0: the receiver has no such lease
 }
 
 // Encoded is an entry with its encoding, which is the same in all logs and messages.

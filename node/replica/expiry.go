@@ -21,7 +21,7 @@ import (
 // nowMillis returns the time by which keys expire, in Unix milliseconds.
 func (c *Core) nowMillis() uint64 { return c.clock(c.now) }
 
-// latestStateAfterExpiry returns the same as newest. If the key has expired, it first logs the expiry.
+// latestStateAfterExpiry returns the same as latestState. If the key has expired, it first logs the expiry.
 func (c *Core) latestStateAfterExpiry(p *partition, key []byte, read *State, withValue bool) (s State, pending uint64, err error) {
 	s, pending, err = p.latestState(key, read, withValue)
 	if err != nil || !s.Exists || !s.Attributes.Expired(c.nowMillis()) {
@@ -85,7 +85,7 @@ func (c *Core) mayHoldExpired(p *partition) bool {
 	return p.expirySearchPending || from != math.MaxUint64 && from <= c.nowMillis()
 }
 
-// Replaces returns the keys that the proposal changes without a look at their state.
+// Replaces returns the keys that the proposal changes without reading their state.
 func (ev *Propose) Replaces() (keys [][]byte) {
 	if ev.Entry.Op == entry.OpPut && !ev.Judged() {
 		return [][]byte{ev.Entry.Key}
@@ -114,8 +114,8 @@ func (c *Core) expireReplaced(p *partition, ev *Propose) error {
 }
 
 const (
-	expiryRetryDelay         = time.Second      // until a retry, if the expiry could not be logged
-	followerExpiryRetryDelay = 30 * time.Second // until a retry, if this node is not an open primary
+	expiryRetryDelay         = time.Second      // applies if the expiry could not be logged
+	followerExpiryRetryDelay = 30 * time.Second // applies if this node is not an open primary
 )
 
 // ExpiryDue returns at most limit partitions whose applied state may hold expired keys. The caller searches them and

@@ -53,7 +53,7 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 		}
 	}
 	if c.emittedPosition == before {
-		c.scheduleAck(p) // otherwise, syncedTo does this after the sync
+		c.scheduleAck(p) // otherwise, handleSynced does this after the sync
 	}
 }
 
@@ -83,7 +83,7 @@ func (c *Core) adoptEpochFromAppend(q *peer, a *Append, p *partition) *partition
 }
 
 // rejectAppend tells q which epoch this node has promised for a partition; 0 if it does not know the partition. This grants
-// no lease. If the promise is not durable yet, refuse sends nothing, and q sends its message again later.
+// no lease. If the promise is not durable yet, rejectAppend sends nothing, and q sends its message again later.
 func (c *Core) rejectAppend(q *peer, id ring.PartitionID) {
 	ack := Ack{Partition: id}
 	if p := c.partitions[id]; p != nil {
@@ -98,8 +98,9 @@ func (c *Core) rejectAppend(q *peer, id ring.PartitionID) {
 	}
 }
 
-// matchesPrevEntry reports whether this log agrees with the primary's up to a.PrevSeq. If not, hint is where the primary should
-// try next. It is always below PrevSeq, so the search ends. Up to the commit point, everything must match.
+// matchesPrevEntry reports whether this log agrees with the primary's up to a.PrevSeq. If not, mismatchHint is where
+// the primary should try next. It is always below PrevSeq, so the search ends. Up to the commit point, everything must
+// match.
 func (p *partition) matchesPrevEntry(a *Append) bool {
 	if a.PrevSeq <= max(p.committed, p.matchedSeq) {
 		return true

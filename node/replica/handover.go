@@ -65,7 +65,7 @@ func (c *Core) handleRelease(ev *Release) {
 
 func (c *Core) beginHandover(p *partition, to ring.Replica, stuck bool) {
 	p.handover = &handoverState{successor: to, startedAt: c.now, diskStuck: stuck}
-	p.pendingChange = nil // the handover is a new request, which ask outputs at once
+	p.pendingChange = nil // the handover is a new request, which requestChange outputs at once
 	c.markStateChanged(p)
 	c.activate(p)
 }
@@ -87,7 +87,7 @@ func (c *Core) pickSuccessor(p *partition) ring.Replica {
 	return c.pickSuccessorAmong(p, func(*member) bool { return true })
 }
 
-// pickSuccessorAmong is heir for the members that are fit.
+// pickSuccessorAmong is pickSuccessor for the members that are fit.
 func (c *Core) pickSuccessorAmong(p *partition, fit func(*member) bool) ring.Replica {
 	var best *member
 	for i := range p.members {

@@ -6,7 +6,8 @@ import (
 )
 
 // hasValidLease reports whether this primary may answer reads alone. It needs an unexpired grant from every other in-sync
-// member (rule 14). If it is alone in the set, it needs none. After a release, it uses no lease in this epoch (reopen).
+// member (rule 14). If it is alone in the set, it needs none. After a release, it uses no lease in this epoch
+// (maybeReopen).
 func (c *Core) hasValidLease(p *partition) bool {
 	if p.handover != nil {
 		return false

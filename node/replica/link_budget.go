@@ -75,7 +75,7 @@ func (r *frameBudget) remaining(kind trafficClass) int {
 	return r.Bulk - r.usedBytes[kind]
 }
 
-// hasRoom reports whether there is room, and otherwise notes that something waits for it.
+// hasRoom reports whether there is room, and otherwise records that something waits for it.
 func (r *frameBudget) hasRoom(kind trafficClass) bool {
 	if r.remaining(kind) > 0 {
 		return true
@@ -190,7 +190,7 @@ func (m *member) queueDelay(p *partition, now Time) Time {
 	return 0
 }
 
-// recordQueueDelay raises the peer's queue to the time for which p has waited for its turn.
+// recordQueueDelay raises the peer's queueDelay to the time for which p has waited for its turn.
 func (m *member) recordQueueDelay(p *partition, now Time) {
 	m.peer.queueDelay = max(m.peer.queueDelay, min(m.queueDelay(p, now), now-m.lastSentAt))
 }

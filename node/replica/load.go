@@ -29,7 +29,7 @@ type loader struct {
 	disk        Disk
 	out         *Output
 	async       bool // see Config.DefersReads
-	loadingKeys int  // in loads that have not returned
+	loadingKeys int  // keys in loads that have not returned
 	loadedBytes int  // see maxLoadedBytes
 }
 
@@ -53,13 +53,13 @@ type logRead struct {
 	err     error
 }
 
-const maxLogReads = 64 // in one load
+const maxLogReads = 64 // reads in one load
 
 // logReader reads entries that are no longer in memory, for one peer or for TakeApplies. It has one load at a time.
 type logReader struct {
-	queuedReads []logRead // for the next load
+	queuedReads []logRead // the next load runs them
 	loading     bool
-	loadedReads []logRead // of the last load
+	loadedReads []logRead // results of the last load
 }
 
 func (r *logReader) find(p *partition, from uint64) int {
@@ -68,7 +68,7 @@ func (r *logReader) find(p *partition, from uint64) int {
 	})
 }
 
-// ensureLoaded reports whether take can return entry from. If not, the next load may read it.
+// ensureLoaded reports whether takeEntries can return entry from. If not, the next load may read it.
 func (r *logReader) ensureLoaded(l *loader, p *partition, from, to uint64) bool {
 	if !l.async || r.find(p, from) >= 0 {
 		return true
@@ -90,7 +90,7 @@ func (r *logReader) takeEntries(l *loader, p *partition, from, to uint64, maxByt
 	return read.entries[:min(uint64(len(read.entries)), to-from+1)], read.err
 }
 
-// load reads about maxBytes of the wanted entries, and then calls done.
+// load reads about maxBytes of the queued entries, and then calls done.
 func (r *logReader) load(l *loader, maxBytes int, done func()) {
 	reads := r.queuedReads
 	r.queuedReads, r.loading = nil, true

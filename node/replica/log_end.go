@@ -75,7 +75,7 @@ func (c *Core) compareLogEnds(p *partition) {
 		return
 	}
 	if c.memberOwingLogEnd(p) != nil || p.memberWithNewestLog() != nil || p.memberCommittedBeyondLog() != nil {
-		return // wish requests the necessary change
+		return // desiredByLogEnds requests the necessary change
 	}
 	p.awaitingLogEnds = false
 	c.beginEpoch(p)
@@ -161,7 +161,7 @@ func (p *partition) blockingSetBackMember() *member {
 	return nil
 }
 
-// maybeMarkLogComplete notes that this log has everything that an open primary has committed.
+// maybeMarkLogComplete records that this log has everything that an open primary has committed.
 func (p *partition) maybeMarkLogComplete(a *Append) {
 	p.logComplete = p.logComplete || a.Open && p.matchedSeq >= a.Committed
 }

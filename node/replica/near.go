@@ -34,7 +34,7 @@ type NearRequest struct {
 // NearGrant replaces all near leases that the receiver has from the sender.
 type NearGrant struct {
 	Number  uint64 // rises, also across the sender's restarts
-	Boot    uint64 // of the receiver, when it sent the request
+	Boot    uint64 // the receiver's boot count when it sent the request
 	AskedAt Time   // Frame.SentAt of the request
 	Confirm bool   // the receiver must answer at once, because the sender waits for the end of a lease
 	Leases  []NearLease
@@ -44,7 +44,7 @@ type NearGrant struct {
 type NearLease struct {
 	Partition ring.PartitionID
 	Epoch     ring.Epoch
-	Lasts     time.Duration // from NearGrant.AskedAt, by the receiver's clock
+	Lasts     time.Duration // counts from NearGrant.AskedAt, by the receiver's clock
 	Committed uint64
 	Visible   uint64 // the primary has applied the entries up to here
 	Unlocked  uint64 // no entry up to here is a Prepare that still locks keys
@@ -64,12 +64,12 @@ type nearLeaseSource struct {
 
 // nearReadState is the state of a follower that has taken a near lease in its epoch.
 type nearReadState struct {
-	trackingSince Time // earlier reads may lack changes that nothing here has noted
+	trackingSince Time // earlier reads may lack changes that nothing here has recorded
 	leaseUntil    Time
 	visibleSeq    uint64 // the primary has applied the entries up to here
 
-	// changedAt has the time at which a change of a key was last applied, by the key's hash. Keys that share a place cause
-	// needless refusals, but only during one read of the store.
+	// changedAt has the time at which a change of a key was last applied, by the key's hash. Keys that share a slot
+	// cause needless refusals, but only during one read of the store.
 	changedAt [64]Time
 
 	tracksLocksAfterSeq uint64                   // prepares has the open Prepares above this entry
@@ -210,7 +210,8 @@ func (n *nearReadState) trackLocks(e *entry.Entry) {
 	}
 }
 
-// recordApplied notes the keys of an entry that leaves the tail. A read in progress may have found their earlier values (rule 34).
+// recordApplied records the keys of an entry that leaves the tail. A read in progress may have found their earlier
+// values (rule 34).
 func (n *nearReadState) recordApplied(e *entry.Entry, now Time) {
 	if e.Op.ChangesKey() {
 		*n.changeTimeSlot(e.Key) = now

@@ -12,12 +12,12 @@ import "slices"
 
 // nearLeaseRequester is what a primary knows about a peer that asks for near leases.
 type nearLeaseRequester struct {
-	bootCount      uint64 // of the newest request, with the next two
-	requestedAt    Time   // by the peer's clock
+	bootCount      uint64 // this field and the next two describe the newest request
+	requestedAt    Time   // measured by the peer's clock
 	receivedAt     Time   // 0: it has never asked
 	grantDue       bool
 	needsConfirm   bool   // the next grant ends a lease
-	grantsSent     uint64 // sent since this node's start
+	grantsSent     uint64 // counts from this node's start
 	confirmedGrant uint64 // number of the newest grant that the peer has confirmed
 }
 

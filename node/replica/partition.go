@@ -23,11 +23,11 @@ func (r role) String() string {
 
 // partition is this node's copy of one partition.
 //
-// Invariants: applied ≤ queued ≤ committed ≤ last; durable ≤ last; tailBase+len(tail) == last.
+// Invariants: applied ≤ applying ≤ committed ≤ lastSeq; durableSeq ≤ lastSeq; tailBase+len(tail) == lastSeq.
 type partition struct {
 	id     ring.PartitionID
 	role   role
-	config ring.Partition // of the promised epoch; this replica follows it
+	config ring.Partition // configuration of the promised epoch; this replica follows it
 
 	lastSeq     uint64             // last entry of the log
 	durableSeq  uint64             // entries up to here are on this disk
@@ -62,10 +62,10 @@ type partition struct {
 	ackSentAt        Time   // newest SentAt of the primary, to be echoed; 0: none in this epoch, so acks grant no lease
 	ackBarrier       uint64
 	ackPending       bool
-	mismatch         bool // tell the primary to go back to hint
+	mismatch         bool // tell the primary to go back to mismatchHint
 	mustReportLogEnd bool // tell the primary where the log ends
 	mismatchHint     uint64
-	jumpEpoch        ring.Epoch     // of the primary's jump, which this log repeats; see hasPendingSeqJump
+	jumpEpoch        ring.Epoch     // epoch of the primary's jump, which this log repeats; see hasPendingSeqJump
 	nearReads        *nearReadState // nil: it has taken no near lease
 
 	// As primary, open or opening.
@@ -82,19 +82,19 @@ type partition struct {
 	pendingChange          *pendingChange    // nil: no change was requested in this epoch
 	handover               *handoverState    // nil: no handover is in progress
 	nextSidelineHandoverAt Time              // a sidelined node begins no handover before this
-	deferred               []deferredRequest // to be processed again when p changes
+	deferred               []deferredRequest // they are processed again when p changes
 	mustForwardConfig      bool              // this node has requested the current configuration and has to report it to the primary
 	blockedReason          string            // why requests are refused although the partition is open; empty: they are not
 
 	// As open primary.
 	txnTable      *txn.Table
-	txnLog        *partitionLog // of table
+	txnLog        *partitionLog // the log of txnTable
 	recentDeletes *txn.Deletes  // nil until a transaction needs them
 	pins          pins          // nil: none
 
-	nearHolders []nearLeaseHolder // of the near leases that this node has granted, in any epoch
+	nearHolders []nearLeaseHolder // holders of the near leases that this node has granted, in any epoch
 
-	incomingSnapshot *incomingSnapshot // as a joiner; nil: none
+	incomingSnapshot *incomingSnapshot // only a joiner has one; nil: none
 	stateChangedAt   Time              // see Status.Since
 }
 
@@ -105,7 +105,7 @@ type tailEntry struct {
 	token    Token // nil: no request waits
 	deadline Time
 	loggedAt Time                    // 0: another primary has logged it
-	parts    map[string]*entry.Entry // by key; nil until changeOf needs it
+	parts    map[string]*entry.Entry // indexed by key; nil until changeOf needs it
 }
 
 // barrierWait is a request that logs nothing. It may be answered once every in-sync member has acked barrier and entry seq is
@@ -120,7 +120,7 @@ type barrierWait struct {
 // member is what the primary knows about another replica in its epoch.
 type member struct {
 	peer            *peer
-	inSync          bool   // in the effective in-sync set: by the configuration, or by a requested addition
+	inSync          bool   // it is in the effective in-sync set: by the configuration, or by a requested addition
 	match           uint64 // entries up to here are acked, in this epoch or in one that stayPrimary has continued
 	next            uint64 // next entry to send
 	probing         bool   // it is not known how far its log agrees: only one message at a time
@@ -128,19 +128,19 @@ type member struct {
 	inFlight        bool   // while probing or needsSnapshot: a message is not answered yet
 	epochAcked      bool   // has acked the epoch
 	sendScheduled   bool   // is in peer.sendQueue
-	leaseUntil      Time   // granted until
+	leaseUntil      Time   // the end of the lease that it has granted
 	barrierAcked    uint64 // newest acked one
 	barrierSent     uint64
 	lastSentAt      Time   // when it last had its turn on the link
 	lastProgressAt  Time   // when match last rose, or the entry after it was last sent
 	lastInTransitAt Time   // the last tick at which that entry was in transit
 	resent          bool   // that entry has arrived without an ack, and was sent again
-	spentCredits    uint64 // of partition.catchUpCredits, by a joiner
+	spentCredits    uint64 // the part of partition.catchUpCredits that a joiner has used
 	unackedBytes    int    // bytes of entries sent to a joiner since it had acked everything
 	logEndReported  bool   // has reported in this epoch where its log ends
 	logEnd          logEnd // zero: not reported
-	committed       uint64 // its commit point when it reported end
-	lostCommitted   bool   // in sync, but lacks committed entries
+	committed       uint64 // its commit point when it reported logEnd
+	lostCommitted   bool   // it is in sync, but lacks committed entries
 	awaitedUntil    Time   // until then, commits wait for this joiner although its addition was not requested yet
 
 	preJumpTail *preJumpTail // sent in place of entries until the member has answered; nil: none
@@ -245,7 +245,7 @@ func (c *Core) adoptConfig(p *partition, config ring.Partition) {
 	})
 }
 
-// markStateChanged notes the time of a change for Status.Since.
+// markStateChanged records the time of a change for Status.Since.
 func (c *Core) markStateChanged(p *partition) { p.stateChangedAt = c.now }
 
 // stepDown ends p's role. Logged requests may still be committed, so their outcome is unknown. Requests that only waited

@@ -11,27 +11,28 @@ type peer struct {
 	bootCount          uint64
 	connected          bool        // frames can be sent to it
 	lastAnsweredAt     Time        // when it last answered, or when the first connection after that answer came up
-	connectGraceUsed   bool        // a connection since its last answer has set answered; later ones do not
-	silent             bool        // as of the last tick
-	lagging            bool        // as of the last tick: it has not acked everything that this disk has synced
-	laggingSince       Time        // since when it has lagged without a new ack; 0: it does not lag
-	diskStuck          bool        // as of the last tick: it has lagged for too long
+	connectGraceUsed   bool        // a connection since its last answer has set lastAnsweredAt; later ones do not
+	silent             bool        // each tick updates it
+	lagging            bool        // updated each tick: it has not acked everything that this disk has synced
+	laggingSince       Time        // when it began to lag without a new ack; 0: it does not lag
+	diskStuck          bool        // updated each tick: it has lagged for too long
 	aheadDuringStallAt Time        // value of Core.syncProgressAt when this peer had synced more than this node, whose disk hangs
 	retired            bool        // its data directory is refused permanently, so it has nothing to report
 	handoverCount      int         // partitions handed to it by this node
 	standing           ring.Member // see Standings
 	sidelined          bool        // standing.Aside()
-	leaving            bool        // by its last beacon
+	leaving            bool        // its last beacon said so
 	delays             peerDelays
 	transit            Transit
-	queueDelay         Time // as of the last tick: the longest time for which a partition has waited for its turn on the link
-	dialState          dialState
+	// Updated each tick: the longest time for which a partition has waited for its turn on the link.
+	queueDelay Time
+	dialState  dialState
 
 	nearSource    nearLeaseSource
 	nearRequester nearLeaseRequester
 
 	sendQueue         []*partition // this node is the primary and has something to send; member.sendScheduled is set
-	sendQueueBuffer   []*partition // the other buffer of due
+	sendQueueBuffer   []*partition // the other buffer of sendQueue
 	ackQueue          []*partition // this node is a follower and has an ack to send; partition.ackPending is set
 	pendingRejections []Ack        // answers to appends since the last Collect that this node could not take
 	wakePending       bool         // already in Out.Wake since the last Collect
@@ -48,7 +49,7 @@ type peer struct {
 	ackedBeaconSentAt Time                           // when the newest beacon that has an answer was sent
 	pendingBeaconAck  *BeaconAck
 
-	logReader logReader // for members that are far behind
+	logReader logReader // reads entries for members that are far behind
 }
 
 // outstandingBeacons is how many beacons are remembered until their answers arrive. An answer to an older one grants

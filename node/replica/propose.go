@@ -22,7 +22,7 @@ func (c *Core) propose(ev *Propose) {
 	}
 }
 
-// isPrefetched reports whether evaluate needs no other stored state than those in ev.Ahead.
+// isPrefetched reports whether evaluateProposal needs no other stored state than those in ev.Ahead.
 func (ev *Propose) isPrefetched(p *partition, mayHoldExpired bool) bool {
 	usable := ev.Ahead.isCurrent(p)
 	switch {
@@ -34,7 +34,7 @@ func (ev *Propose) isPrefetched(p *partition, mayHoldExpired bool) bool {
 	return len(ev.Checks) == 0 || ev.Ahead.States != nil
 }
 
-// deferOrRefuse holds or refuses a proposal that this node cannot take now, and reports whether it has.
+// deferOrRefuse defers or refuses a proposal that this node cannot take now, and reports whether it has.
 func (c *Core) deferOrRefuse(p *partition, ev *Propose) bool {
 	refusal, refused := c.routingRefusal(p, ev.Epoch)
 	if refused && !c.tryDefer(p, deferredRequest{propose: ev, epoch: ev.Epoch}, ev.Deadline) {
@@ -44,8 +44,8 @@ func (c *Core) deferOrRefuse(p *partition, ev *Propose) bool {
 	return refused
 }
 
-// evaluateProposal answers or logs a proposal whose keys are free. It may see each proposal only once, because once refuses an
-// attempt that it has seen.
+// evaluateProposal answers or logs a proposal whose keys are free. It may see each proposal only once, because
+// deduplicate refuses an attempt that it has seen.
 func (c *Core) evaluateProposal(p *partition, ev *Propose) {
 	if ev.Reservation != 0 {
 		defer p.txnLog.updateReservation(ev)
@@ -245,7 +245,7 @@ func (ev *Propose) resolveIncrement(s *State) bool {
 func (ev *Propose) resolveTouch(s *State) bool {
 	e := ev.Entry
 	e.Value, e.Attributes = s.Value, s.Attributes
-	e.Attributes.ExpiresMillis = ev.TTLMillis // propose replaces the duration with a time
+	e.Attributes.ExpiresMillis = ev.TTLMillis // setExpiries replaces the duration with a time
 	return e.Attributes.EncodedBytes() <= entry.MaxAttributeBytes
 }
 
@@ -298,7 +298,6 @@ func (c *Core) appendAsPrimary(p *partition, e *entry.Entry, token Token, deadli
 	c.activate(p)
 }
 
-// appendToLog adds an entry to the log.
 func (c *Core) appendToLog(p *partition, t tailEntry) {
 	e := t.entry
 	if e.Seq != p.lastSeq+1 {

@@ -17,11 +17,11 @@ import (
 
 // Limits of one node.
 const (
-	keysPerLoad = 16 // without values; the caller runs several loads at once
+	keysPerLoad = 16 // keys without values; the caller runs several loads at once
 	// maxLoadsPerRequest makes the loads of a large transaction larger. After each load, the queue looks at all keys of its requests.
 	maxLoadsPerRequest = 64
-	maxLoadingKeys     = 1 << 17  // in loads that have not returned
-	maxLoadedBytes     = 64 << 20 // of the values that loads have read, and that requests still pin
+	maxLoadingKeys     = 1 << 17  // keys in loads that have not returned
+	maxLoadedBytes     = 64 << 20 // size of the values that loads have read, and that requests still pin
 )
 
 var errTooManyLoads = errors.New("too many requests wait for the disk")
@@ -54,8 +54,8 @@ type pin struct {
 	refs                       int
 	knownDetail, loadingDetail detailLevel
 	state                      State
-	storedAnswer               *Kept // of an answer; nil: none is stored
-	bytes                      int   // in loader.loadedBytes
+	storedAnswer               *Kept // set for an idempotency key; nil: none is stored
+	bytes                      int   // counted in loader.loadedBytes
 }
 
 // pins has the pinned states of a partition.
@@ -97,9 +97,9 @@ type readSet struct {
 	p *partition
 
 	required     []requiredPin
-	readyCount   int             // wants before this index are known
+	readyCount   int             // the required pins before this index are known
 	replacedKeys func() [][]byte // the keys that are wanted once the partition may hold expired keys; nil: none, or wanted already
-	maxBytes     int             // of its values
+	maxBytes     int             // limits its values
 	err          error
 }
 
@@ -142,7 +142,7 @@ func stateAt(states []State, i int) *State {
 	return &states[i]
 }
 
-// addProposal pins what evaluate reads. It uses what the caller has read ahead, if that is still valid.
+// addProposal pins what evaluateProposal reads. It uses what the caller has read ahead, if that is still valid.
 func (n *readSet) addProposal(ev *Propose) {
 	var ahead Ahead
 	var state *State

@@ -12,7 +12,7 @@ import (
 // any new primary recognizes a retry. If it finds the request, it returns the first answer again. If not, it logs the
 // request only if it would have found an earlier attempt. That is certain if the commit point that the client knew
 // before its first attempt is not below partitionRequests.coversAfterSeq. An earlier attempt would stand in the log after that commit
-// point, and every request after from is remembered.
+// point, and every request after coversAfterSeq is remembered.
 //
 // The primary looks up first attempts only while the partition has an index, which the first retry creates. So without
 // retries, an entry costs one append to a queue and no lookup.
@@ -21,7 +21,7 @@ import (
 type requestIDs struct {
 	retention   time.Duration // Config.RequestsFor
 	maxCount    int           // Config.MaxRequests
-	count       int           // in partition.requests, of all partitions
+	count       int           // requests in partition.requests, of all partitions
 	attempts    attemptTracker
 	sweepCursor int // index of the partition that sweep checked last
 }
@@ -35,13 +35,13 @@ func newRequestIDs(cfg *Config) requestIDs {
 
 // partitionRequests holds the requests of a partition's newest entries.
 //
-// Invariant: from ≤ committed, or nothing was logged here since a snapshot.
+// Invariant: coversAfterSeq ≤ committed, or nothing was logged here since a snapshot.
 type partitionRequests struct {
 	recent         fifo[loggedRequest]
 	coversAfterSeq uint64                     // every request logged after this entry is in recent
 	index          map[entry.RequestID]uint64 // seqs; nil until a retry arrives
 	indexedSeq     uint64                     // entries up to here are in index
-	indexUsedAt    Time                       // last use of index
+	indexUsedAt    Time
 }
 
 // loggedRequest is the request of one entry, with the data for its answer.
@@ -143,14 +143,14 @@ func (r *partitionRequests) isRecent(id entry.RequestID) bool {
 	return false
 }
 
-// firstIndexAfter returns the index in recent of the first mark above seq.
+// firstIndexAfter returns the index in recent of the first request above seq.
 func (r *partitionRequests) firstIndexAfter(seq uint64) int {
 	return sort.Search(r.recent.len(), func(i int) bool { return r.recent.at(i).seq > seq })
 }
 
 const (
-	partitionsPerSweep = 64             // partitions checked per tick
-	indexIdleTimeout   = 60 * Time(1e9) // after the last use of the index
+	partitionsPerSweep = 64 // partitions checked per tick
+	indexIdleTimeout   = 60 * Time(1e9)
 )
 
 // sweep releases memory that partitions no longer need for their requests. Each tick, it checks a few partitions.

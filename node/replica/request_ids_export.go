@@ -13,8 +13,8 @@ import (
 )
 
 // A chunk of exported request IDs is little endian. It begins with the format byte and the covered range of entries:
-// from (exclusive) and through, 8 bytes each. Then come the marks: the ID in 16 bytes, seq, milliseconds and number in
-// 8 bytes each, and existed in 1 byte. Seqs rise from chunk to chunk.
+// from (exclusive) and through, 8 bytes each. Then come the requests: the ID in 16 bytes, seq, milliseconds and number
+// in 8 bytes each, and existed in 1 byte. Seqs rise from chunk to chunk.
 //
 // The milliseconds are the partition's hybrid time minus the age of the request. Nodes of earlier versions compare them
 // with the hybrid time. This version ignores them and counts the age from the import.
@@ -23,7 +23,7 @@ const (
 	requestHeaderBytes  = 1 + 2*8
 	loggedRequestBytes  = 16 + 3*8 + 1
 	requestsPerChunk    = 1024
-	maxExportedRequests = 32 << 10 // 1.3 MB, because all marks travel in one message
+	maxExportedRequests = 32 << 10 // 1.3 MB, because all requests travel in one message
 )
 
 var errMalformedRequests = errors.New("replica: malformed request ids")

@@ -67,7 +67,7 @@ func (c *Core) tryJumpToSeqFloor(p *partition, epoch ring.Epoch) bool {
 	p.tailIndex = tailIndex{}
 	p.logRewrites++
 	p.applied, p.applying, p.committed, p.lastSeq, p.tailBase = floor, floor, floor, floor, floor
-	p.durableSeq = from // until the record is durable
+	p.durableSeq = from // it stays there until the record is durable
 	p.epochStarts = append(p.epochStarts[:0], entry.EpochStart{Epoch: epoch, First: floor})
 	c.emitRecord(p, entry.Record{Kind: entry.RecordJump, Seq: floor, Epoch: epoch, Payload: entry.EncodeJump(from)})
 	c.requestIDs.forgetAll(p, floor) // a retry may belong to a lost entry, so its outcome is unknown
@@ -83,7 +83,7 @@ type preJumpTail struct {
 	jumpEpoch ring.Epoch
 }
 
-// fill returns a with the bridge as its entries.
+// fill returns a with this tail as its entries.
 func (b *preJumpTail) fill(a Append) Append {
 	a.PrevSeq, a.PrevEpoch, a.Entries, a.JumpEpoch = b.prevSeq, b.prevEpoch, b.entries, b.jumpEpoch
 	return a
@@ -110,7 +110,7 @@ func (c *Core) raiseSeqFloor(p *partition, config ring.Partition) {
 	}
 }
 
-// receiveSeqJump notes that this joiner's log equals the log from which the primary has jumped, if a says so.
+// receiveSeqJump records that this joiner's log equals the log from which the primary has jumped, if a says so.
 func (c *Core) receiveSeqJump(p *partition, a *Append) {
 	if a.JumpEpoch == 0 || a.JumpEpoch > a.Epoch || a.JumpEpoch < p.epochAt(p.lastSeq) { // the last two are bugs of the sender
 		return

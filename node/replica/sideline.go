@@ -9,7 +9,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// The coordinators set a node aside if it is slow or its disk is full. This file calls both sidelined. That is advice, on which the primaries act with the usual changes (rule 31):
+// The coordinators sideline a node if it is slow or its disk is full. That is advice, on which the primaries act with
+// the usual changes (rule 31):
 //
 //   - A sidelined primary hands its partitions over.
 //   - A primary moves a sidelined follower from the in-sync set to the joiners, if the partition can spare it. The joiner still

@@ -23,10 +23,10 @@ type change struct {
 // committedLogs is what the logs of all partitions have committed.
 type committedLogs struct {
 	w        *world
-	entries  [][]*entry.Entry // by partition, in order
+	entries  [][]*entry.Entry // indexed by partition, in order
 	decided  map[entry.RunID]*entry.Entry
 	changes  map[*op][]change
-	seqs     [maxKeys][]uint64 // of the changes of each key
+	seqs     [maxKeys][]uint64 // seqs of the changes of each key
 	expiries []*op
 }
 

@@ -229,7 +229,7 @@ func (c *client) round(parts []part, reservation uint64, then func([]State)) {
 // times.
 type simBackup struct {
 	w         *world
-	lives     []int // of each node when it began to hold
+	lives     []int // the life of each node when it began to hold
 	missing   int
 	positions map[ring.PartitionID]uint64
 	refused   bool

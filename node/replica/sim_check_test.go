@@ -17,7 +17,7 @@ import (
 // ghost observes all nodes and checks the rules that must always hold.
 type ghost struct {
 	w        *world
-	eras     [][]*era // by partition, the oldest first
+	eras     [][]*era // indexed by partition, the oldest first
 	opens    map[openKey]opener
 	before   map[*partition]uint64
 	expiries map[expiryKey]*op // logged expiries

@@ -13,13 +13,13 @@ type toyCoordinator struct {
 	w       *world
 	current []ring.Partition
 	history [][]ring.Partition // earlier partition maps, which a lagging coordinator may still send
-	heard   []int64            // by node: time of its last heartbeat
+	heard   []int64            // indexed by node: time of its last heartbeat
 
 	away     bool // the coordinators decide nothing
 	diskLost bool // a disk has been lost
 	restores uint16
 	set      int    // number of restores so far: messages from before a restore are dropped
-	answered []bool // by node: it has reported to the restored coordinators; nil: they wait for no report
+	answered []bool // indexed by node: it has reported to the restored coordinators; nil: they wait for no report
 }
 
 func newToyCoordinator(w *world) *toyCoordinator {

@@ -18,8 +18,8 @@ type simDisk struct {
 	records    []entry.Record // all records since the disk was new
 	synced     int            // number of synced records
 	base       int            // number of records from earlier lives
-	logs       []*simLog      // by partition; nil: no records
-	state      []simState     // by partition
+	logs       []*simLog      // indexed by partition; nil: no records
+	state      []simState     // indexed by partition
 	flushed    []simState
 	trims      []uint64
 	generation uint32 // newest generation that was opened

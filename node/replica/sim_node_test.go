@@ -22,9 +22,9 @@ type simNode struct {
 	up          bool
 	life        int // events of an earlier life are ignored
 	boot        uint64
-	rate        float64 // of its clock
-	offset      int64   // of its clock
-	wallOffset  int64   // of its wall clock, milliseconds
+	rate        float64 // its clock's rate
+	offset      int64   // its clock's offset
+	wallOffset  int64   // milliseconds
 	pausedUntil int64
 	hungUntil   int64 // until then, its disk hangs
 	deaf        bool  // cut off from the coordinators

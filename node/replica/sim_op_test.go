@@ -33,16 +33,16 @@ const (
 // op is one operation of a client and its result.
 type op struct {
 	w           *world
-	number      uint64 // from 1; also the value that a put writes
+	number      uint64 // counts from 1; also the value that a put writes
 	kind        opKind
 	key         int
 	partition   ring.PartitionID
 	condition   *Condition
 	existed     bool   // the answer must say whether the key existed
 	near        bool   // a get that asks any node as a follower
-	delta       int64  // of an increment
-	ttl         uint64 // of a put, milliseconds; 0: none
-	parts       []part // of a transaction
+	delta       int64  // set for an increment
+	ttl         uint64 // set for a put, milliseconds; 0: none
+	parts       []part // set for a transaction
 	reservation uint64
 	known       uint64 // commit point before the first attempt
 
@@ -76,7 +76,7 @@ type outcome struct {
 	existed bool
 	version uint64
 	value   int64
-	states  []State // of a transaction that logged nothing
+	states  []State // set for a transaction that logged nothing
 }
 
 func requestNumber(id entry.RequestID) uint64 { return binary.LittleEndian.Uint64(id[:8]) }

@@ -11,12 +11,12 @@ import (
 // chosen copy lacks. Apart from that, every era must be a correct history.
 type era struct {
 	floor     uint64
-	committed map[uint64][]byte // by seq: entries that any replica has committed
+	committed map[uint64][]byte // keyed by seq: entries that any replica has committed
 	highest   uint64
 	logged    map[uint64]*entry.Entry // committed entries, by number of the operation
 	expired   []*op                   // committed expiries
 	unseen    []*op                   // expiries that no primary has applied
-	kept      map[uint64]uint64       // by number of the operation: seqs of the entries in the chosen copy
+	kept      map[uint64]uint64       // keyed by number of the operation: seqs of the entries in the chosen copy
 	initial   func() map[string]simValue
 	opened    int64 // stamp; 0: not yet
 }

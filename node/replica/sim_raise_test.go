@@ -31,7 +31,7 @@ func (w *world) raiseVersions() {
 	w.table.decide(next)
 }
 
-// jumped notes the data with which a primary has jumped. A joiner must repeat the jump with the same data.
+// jumped records the data with which a primary has jumped. A joiner must repeat the jump with the same data.
 func (g *ghost) jumped(n *simNode, key jumpKey) {
 	values := n.disk.jumped[key].values
 	if n.core.partitions[key.partition].isPrimary() {

@@ -21,7 +21,7 @@ func (n *simNode) currentSlowdown() slowdown {
 	return n.slowdown
 }
 
-// injectSlowdown makes a random node ill for a while, again and again.
+// injectSlowdown makes a random node slow for a while, again and again.
 func (w *world) injectSlowdown() {
 	if w.healed {
 		return

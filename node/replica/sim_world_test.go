@@ -14,7 +14,7 @@ import (
 // transcript.
 type world struct {
 	rnd     *rand.Rand
-	other   *rand.Rand // see aside
+	other   *rand.Rand // see useOtherRand
 	now     int64      // nanoseconds of true time
 	queue   eventQueue
 	profile profile
@@ -29,12 +29,13 @@ type world struct {
 	clients    []*client
 	ops        []*op
 	attempts   []*attempt
-	wholeReads []*op                         // of several partitions, each made of several ops
+	wholeReads []*op                         // reads of several partitions, each made of several ops
 	backups    []map[ring.PartitionID]uint64 // positions
 	ghost      *ghost
 	watch      simWatch
-	visible    []simState // by partition: the newest state that an open primary has applied; only with profile.near
-	stamp      int64      // counter that orders calls and returns
+	// Indexed by partition: the newest state that an open primary has applied; only with profile.near.
+	visible    []simState
+	stamp      int64 // counter that orders calls and returns
 	healed     bool
 	lastAdvice *Sideline // nil: no node was ever sidelined
 	// wasSetBack is true once a disk was replaced by an older copy.
@@ -72,8 +73,8 @@ func (w *world) logf(n *simNode, format string, args ...any) {
 	fmt.Fprintf(&w.printed, "%9.3fms %s  %s\n", float64(w.now)/1e6, who, fmt.Sprintf(format, args...))
 }
 
-// aside switches to another source of random numbers until end is called. So if the code in between has no effect, the
-// run stays the same as without that code.
+// useOtherRand switches to another source of random numbers until end is called. So if the code in between has no
+// effect, the run stays the same as without that code.
 func (w *world) aside() (end func()) {
 	w.rnd, w.other = w.other, w.rnd
 	return func() { w.rnd, w.other = w.other, w.rnd }

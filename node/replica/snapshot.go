@@ -6,9 +6,9 @@ import "github.com/kringdb/kring/node/entry"
 //
 // The switch to the snapshot moves this replica to Seq, whatever its log held. So no entry above Seq may have been
 // acked to a primary that counts the ack. When a primary tells a joiner to fetch a snapshot, it has no ack from it
-// above the message's PrevSeq (cap). The primary's log begins above cap, and its snapshot does not end before its log
-// begins. From then on, an ack above cap makes the snapshot void, in every epoch. A joiner whose log has advanced needs no
-// snapshot.
+// above the message's PrevSeq (maxAckedSeq). The primary's log begins above maxAckedSeq, and its snapshot does not end
+// before its log begins. From then on, an ack above maxAckedSeq makes the snapshot void, in every epoch. A joiner
+// whose log has advanced needs no snapshot.
 type incomingSnapshot struct {
 	generation  uint32 // 0: loading has not begun
 	maxAckedSeq uint64
@@ -25,8 +25,8 @@ func (c *Core) requestSnapshot(p *partition, a *Append) {
 	c.Out.Fetches = append(c.Out.Fetches, Fetch{Partition: p.id, Epoch: p.config.Epoch, From: p.config.Primary})
 }
 
-// maybeMarkSnapshotObsolete voids p's incoming snapshot if it is no longer needed. It is called whenever p.matched or the configuration has
-// changed.
+// maybeMarkSnapshotObsolete voids p's incoming snapshot if it is no longer needed. It is called whenever p.matchedSeq
+// or the configuration has changed.
 func (c *Core) maybeMarkSnapshotObsolete(p *partition) {
 	if f := p.incomingSnapshot; f != nil && (p.matchedSeq > f.maxAckedSeq || !p.config.IsJoining(c.cfg.Self)) {
 		f.obsolete = true
@@ -96,7 +96,7 @@ func (c *Core) switchGeneration(p *partition, ev *Installed) {
 	c.dropTail(p)
 	p.logRewrites++
 	p.applied, p.applying, p.committed, p.lastSeq, p.tailBase = ev.Seq, ev.Seq, ev.Seq, ev.Seq, ev.Seq
-	p.durableSeq = 0 // until the record is durable: a crash before that returns to the previous generation
+	p.durableSeq = 0 // it stays 0 until the record is durable: a crash before that returns to the previous generation
 	p.epochStarts = p.epochStarts[:0]
 	if ev.Seq > 0 {
 		p.epochStarts = append(p.epochStarts, entry.EpochStart{Epoch: ev.SeqEpoch, First: ev.Seq})

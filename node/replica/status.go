@@ -19,9 +19,9 @@ type Status struct {
 	Applied   uint64
 
 	Since   Time           // when the replica took its role in this epoch, or when the primary last opened or closed
-	Waiting string         // for operators: why it takes no writes or is incomplete here; empty: no reason
-	Silent  []ring.NodeID  // of a primary: in-sync members that do not answer
-	Joiners []JoinerStatus // of a primary
+	Waiting string         // tells operators why it takes no writes or is incomplete here; empty: no reason
+	Silent  []ring.NodeID  // a primary's in-sync members that do not answer
+	Joiners []JoinerStatus // only a primary has them
 }
 
 // JoinerStatus is the progress of a joiner.

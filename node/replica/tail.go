@@ -9,9 +9,9 @@ import (
 // tailIndex finds a key's newest entry in a tail that is too long for a scan. It is built on first use and holds only
 // hashes of keys. If two keys share a hash, the tail is scanned after all.
 type tailIndex struct {
-	seqByKeyHash map[uint64]uint64 // seq by hash of the key
-	baseSeq      uint64            // entries above this one were added
-	indexedSeq   uint64            // entries up to here were added
+	seqByKeyHash map[uint64]uint64
+	baseSeq      uint64 // entries above this one were added
+	indexedSeq   uint64 // entries up to here were added
 }
 
 const maxUnindexedTail = 64 // up to this length, a tail is scanned

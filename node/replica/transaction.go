@@ -17,7 +17,7 @@ const MaxReadBytes = txn.MaxReadBytes
 var ErrReadTooLarge = fmt.Errorf("the values together are too large for one transaction: at most %d bytes, and %d bytes of attributes",
 	MaxReadBytes, txn.MaxReadAttributeBytes)
 
-// evaluateTransaction evaluates the checks of a transaction. done is as for judge.
+// evaluateTransaction evaluates the checks of a transaction. done is as for evaluateCondition.
 func (c *Core) evaluateTransaction(p *partition, ev *Propose) (done bool, err error) {
 	var read []State
 	if ev.Ahead.isCurrent(p) {
@@ -58,10 +58,9 @@ func (p *partition) guardAbsent(checks []Check, states []State) {
 	}
 }
 
-// checkResult is the result of evaluateChecks.
 type checkResult struct {
 	states         []State
-	conditionsHold bool   // all conditions hold
+	conditionsHold bool
 	pendingSeq     uint64 // the last entry on which the states depend; 0: all are applied
 }
 

@@ -54,7 +54,6 @@ func (ev *Propose) reservesKeys() bool {
 	return ev.Reservation != 0 && len(ev.Others) == 0 && ev.isGetTransaction()
 }
 
-// isGetTransaction reports whether ev is a transaction of gets.
 func (ev *Propose) isGetTransaction() bool { return len(ev.Checks) > 0 && ev.Checks[0].WithValue }
 
 // lastDeleteBound returns an entry after which key was not deleted.

@@ -31,12 +31,12 @@ type route struct {
 type router struct {
 	self        ring.Replica
 	core        *Core                      // has the peers and the partitions
-	routes      map[ring.PartitionID]route // of all partitions
-	localQueue  fifo[*txn.Message]         // for partitions of this node; empty between two steps
+	routes      map[ring.PartitionID]route // covers all partitions
+	localQueue  fifo[*txn.Message]         // messages for partitions of this node; empty between two steps
 	relayCursor int                        // index in Core.peerList of the peer that nextRelay checked last
 }
 
-// updateRoute notes the primary of a decided configuration.
+// updateRoute records the primary of a decided configuration.
 func (r *router) updateRoute(config *ring.Partition) {
 	if config.Epoch > r.routes[config.ID].epoch {
 		r.routes[config.ID] = route{config.Epoch, config.Primary}
@@ -120,7 +120,7 @@ func (r *router) deliverLocal() {
 // collectMessages moves messages into f while there is room, and returns the room that is left. The last message may exceed
 // it. Messages pass a large one that waits for the link, unless they are about the same share of a transaction.
 func (q *peer) collectMessages(f *Frame, room int, link *frameBudget) int {
-	var large []*txn.Message // that have not left
+	var large []*txn.Message // large messages that have not left
 	if link.Room != nil {
 		large = slices.Clip(link.Unfinished.Messages)
 	}

@@ -141,7 +141,8 @@ func (t *Table) sendCommit(r *run, p *participant) {
 	t.host.Send(m)
 }
 
-// receiveConfirm notes that p has applied its writes. After the last participant, the home answers and may forget r (rule 8).
+// receiveConfirm records that p has applied its writes. After the last participant, the home answers and may forget r
+// (rule 8).
 func (t *Table) receiveConfirm(r *run, p *participant) {
 	if p.confirmed {
 		return

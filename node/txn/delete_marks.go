@@ -42,7 +42,7 @@ func (m *DeleteMarks) slot(key []byte) *uint64 { return &m[uint8(crc32.ChecksumI
 type Deletes struct {
 	olderMarks  *DeleteMarks
 	recent      []deletion // a ring once it is full
-	oldestIndex int        // position in newest
+	oldestIndex int        // position in recent
 }
 
 type deletion struct {

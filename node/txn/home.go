@@ -14,7 +14,7 @@ import (
 
 // Request is a client's transaction whose keys belong to several partitions.
 type Request struct {
-	Token       any             // for Log.Answer
+	Token       any             // passed to Log.Answer
 	ID          entry.RequestID // zero if the transaction writes nothing
 	Attempt     uint32
 	Idempotency *entry.Idempotency // nil: none
@@ -22,7 +22,7 @@ type Request struct {
 	Deadline    Time
 	// Shares begins with the home's share. The others are sorted by partition. The states of a Result are in the same order.
 	Shares []Share
-	Stored Stored // of the home's share; nil: it needs none. The Table releases it
+	Stored Stored // the states of the home's share; nil: it needs none. The Table releases it
 }
 
 type runState uint8
@@ -46,32 +46,32 @@ type run struct {
 	age            entry.Age
 	state          runState
 	hasWrites      bool
-	giveUpAt       Time // for Token
-	stateEnteredAt Time // when it entered its state
+	giveUpAt       Time // when Token gets a refusal
+	stateEnteredAt Time
 	sentAt         Time // when it last sent Prepare, Remind or Commit
 	voteTimeout    time.Duration
 
-	participants   []participant // in the order of Shares[1:]
+	participants   []participant // ordered like Shares[1:]
 	missingReplies int           // votes or confirmations
-	readSize       ReadSize      // of the states in the votes
-	waiter         *waiter       // in the home's queue; nil: none
+	readSize       ReadSize      // size of the states in the votes
+	waiter         *waiter       // its place in the home's queue; nil: none
 	window         window
-	ticket         queueTicket // in the queue of a participant
+	ticket         queueTicket // its place in the queue of a participant
 	hotParticipant int         // the index of the only participant that has got its Prepare; -1: no such wait
-	result         Result      // while reading
+	result         Result      // set in stateReading
 
-	decideSeq, forgetSeq uint64 // of the OpDecide, and of the entry that forgets it; 0: not logged
+	decideSeq, forgetSeq uint64 // the OpDecide, and the entry that forgets it; 0: not logged
 	slot                 uint32
 }
 
 // participant is what the home knows of another partition in the present run.
 type participant struct {
 	partition     ring.PartitionID
-	voteSeq       uint64 // of its vote; 0: none yet
+	voteSeq       uint64 // 0: it has not voted yet
 	states        []entry.State
 	confirmed     bool
 	lastHeardAt   Time
-	loggedAt      Time // when logged was set
+	loggedAt      Time // when prepareLogged was set
 	cost          int  // see baseWindowCost
 	requestSent   bool // it has got the Prepare, or after the decision the Commit
 	prepareLogged bool // it has reported that its Prepare is logged

@@ -50,7 +50,8 @@ type Log interface {
 // Stored stands for the stored states that a request needs. The host reads them from the disk in the background, and keeps
 // them up to date until Release. When a read ends, the host calls Table.Wake.
 type Stored interface {
-	// Ready reports whether the request can be judged without a read from the disk. It starts the reads that are missing.
+	// Ready reports whether the request can be evaluated without a read from the disk. It starts the reads that are
+	// missing.
 	Ready() bool
 	// Refusal returns why the states could not be read. Its Outcome is OK if no read has failed.
 	Refusal() Result
@@ -77,21 +78,21 @@ type Outcome uint8
 const (
 	OK              Outcome = iota
 	ConditionFailed         // Result.States says which
-	Conflict                // of a share: an older transaction needs one of its keys
+	Conflict                // an older transaction needs a key of the share
 	Busy                    // a limit is reached
 	Unavailable             // a partition does not serve, or a key stays locked
 	DiskFull                // a node's disk is nearly full
 	TooLarge                // the values that were read exceed MaxReadBytes
-	NotPrimary              // of a request: this node has lost the partition
-	Unknown                 // of a request: it is decided, and not known to be complete
+	NotPrimary              // this node has lost the request's partition
+	Unknown                 // the request is decided, and not known to be complete
 )
 
 // Result is an Outcome with its details.
 type Result struct {
 	Outcome Outcome
-	Reason  string        // for people; of a refusal
-	States  []entry.State // for each check
-	Seq     uint64        // with States: the last entry on which they depend; of a commit: the decision
+	Reason  string        // explains a refusal to people
+	States  []entry.State // one state for each check
+	Seq     uint64        // the last entry on which States depend, or the decision of a commit
 }
 
 // Limits of the values and the attributes that one transaction reads. Together they fit into one message.

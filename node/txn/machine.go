@@ -11,22 +11,23 @@ import (
 // Limits of one node, for all its partitions. Commit, Abort and Ask count against none of them, so a full node still
 // releases its locks.
 const (
-	maxWaiting          = 2048     // requests and Prepares that wait for keys
-	maxWaitingBytes     = 16 << 20 // of those; a single one may exceed it
-	maxLoading          = 1 << 15  // requests and Prepares that wait only for the disk
-	maxLoadingBytes     = 64 << 20
-	maxLockedBytes      = 64 << 20 // of the keys and values that locks hold; each lock counts at least minLockBytes
+	maxWaiting      = 2048     // requests and Prepares that wait for keys
+	maxWaitingBytes = 16 << 20 // their size; a single one may exceed it
+	maxLoading      = 1 << 15  // requests and Prepares that wait only for the disk
+	maxLoadingBytes = 64 << 20
+	// Size of the keys and values that locks hold; each lock counts at least minLockBytes.
+	maxLockedBytes      = 64 << 20
 	minLockBytes        = 1 << 10
-	maxDecisions        = 1 << 16 // that are not forgotten
+	maxDecisions        = 1 << 16 // decisions that are not forgotten
 	maxReservedKeys     = 1 << 16 // further reservations have no effect
 	bytesPerVoteTimeout = 8 << 20 // a participant gets one more baseVoteTimeout for so many bytes of a transaction
-	keysPerVoteTimeout  = 8192    // and for so many keys
+	keysPerVoteTimeout  = 8192    // the same for so many keys
 )
 
 // Timing. Machine.Tick is due at least every 100 ms. On slow disks, baseVoteTimeout, lockWaitTimeout and ReserveFor are longer by
 // Machine.timeoutSlack.
 const (
-	resendInterval     = 200 * time.Millisecond // until Remind, Commit or Ask is repeated
+	resendInterval     = 200 * time.Millisecond // time until Remind, Commit or Ask is repeated
 	queueTicketTimeout = 3 * resendInterval     // how long a participant and a home keep a place in the queue without a message from each other
 	baseVoteTimeout    = time.Second            // a participant that sends nothing for so long counts as offline
 	lockWaitTimeout    = time.Second            // how long a run that holds locks waits; nothing waits for a lock that stands still for so long
@@ -43,7 +44,7 @@ const (
 // Machine holds the transactions of one node. It is not safe for concurrent use.
 type Machine struct {
 	host         Host
-	activeTables []*Table // have locks, runs, waiting requests or reservations
+	activeTables []*Table // tables that have locks, runs, waiting requests or reservations
 
 	// offlinePartitions has the partitions that have not answered a home of this node. No run locks keys elsewhere for such a partition.
 	offlinePartitions map[ring.PartitionID]bool
@@ -67,7 +68,7 @@ type Counters struct {
 	Committed, Read, ConditionFailed, Refused uint64
 	Restarts                                  uint64        // runs that a conflict has ended
 	Waits                                     uint64        // requests and Prepares that have waited for keys
-	Waited                                    time.Duration // by all of them
+	Waited                                    time.Duration // the sum of their waits
 	WaitsRefused                              uint64        // requests and Prepares that did not get their keys, at once or after a wait
 }
 
@@ -76,15 +77,15 @@ type Stats struct {
 	Counters
 	LockedKeys int
 	Waiting    int        // requests and Prepares
-	Decisions  int        // that are not forgotten
-	Locks      []LockStat // for each home, sorted
+	Decisions  int        // decisions that are not forgotten
+	Locks      []LockStat // one for each home, sorted
 }
 
 // LockStat describes the locks on this node that wait for one home.
 type LockStat struct {
 	Home   ring.PartitionID
 	Keys   int
-	Oldest time.Duration // since this node has had the lock
+	Oldest time.Duration // how long this node has had the oldest lock
 }
 
 // New returns a Machine without Tables.

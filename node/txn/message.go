@@ -21,10 +21,10 @@ const (
 	Abort                   // unlock the run's keys
 
 	Vote    // Result; if it is OK, entry Seq has locked the keys
-	Pending // to Remind: the vote will follow; if Seq is set, that entry is the Prepare
-	Missing // to Remind: the participant knows nothing of the run
-	Free    // after a vote of Conflict: it is the request's turn
-	Confirm // to Commit
+	Pending // answers Remind: the vote will follow; if Seq is set, that entry is the Prepare
+	Missing // answers Remind: the participant knows nothing of the run
+	Free    // follows a vote of Conflict: it is the request's turn
+	Confirm // answers Commit
 	Ask     // the participant still has a lock of the run
 )
 
@@ -39,14 +39,14 @@ type Message struct {
 	From, To  ring.PartitionID
 	Forwarded bool // a node that is not the primary has passed it on
 	Run       entry.RunID
-	Seq       uint64 // of Vote, Pending and Commit
+	Seq       uint64 // set in Vote, Pending and Commit
 
-	// Of Prepare.
+	// The fields of a Prepare.
 	Share       *Share
 	Age         entry.Age
-	Reservation uint64 // also of an Abort, which ends it
+	Reservation uint64 // also set in an Abort, which ends it
 
-	// Of Vote.
+	// The fields of a Vote.
 	Outcome Outcome
 	Reason  string
 	States  []entry.State
@@ -88,7 +88,7 @@ type Share struct {
 	Partition ring.PartitionID
 	Checks    []entry.Check
 	Writes    []entry.Entry // puts and deletes
-	TTLs      []uint64      // of each write, in milliseconds; 0: its attributes have the expiry
+	TTLs      []uint64      // the TTL of each write, in milliseconds; 0: its attributes have the expiry
 }
 
 // partOverheadBytes is at least what an entry adds to each key.

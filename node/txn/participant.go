@@ -13,18 +13,18 @@ import (
 type lock struct {
 	run           entry.RunID
 	age           entry.Age
-	prepareSeq    uint64 // of the OpPrepare
+	prepareSeq    uint64
 	slot          uint32
-	lockedEntries []entry.Entry // as entry.Run.Held
-	states        []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
-	guards        []*guard      // whose keys it locks too; the next primary lacks them
-	bytes         int           // in Machine.lockedBytes
+	lockedEntries []entry.Entry // the same as entry.Run.Held
+	states        []entry.State // the vote carries them if the share writes nothing; the next primary lacks them
+	guards        []*guard      // it locks their keys too; the next primary lacks them
+	bytes         int           // counted in Machine.lockedBytes
 	lockedAt      Time
 	nextQueryAt   Time
 	stallDeadline Time // from then on, no request waits for it; each step of the lock moves this time
 
 	resolving bool // the OpResolve is logged
-	committed bool // by a Commit
+	committed bool // a Commit has resolved it
 	released  bool
 }
 
@@ -141,7 +141,6 @@ func (t *Table) refusePrepare(m *Message, r Result) {
 	}
 }
 
-// rejectingVote returns the vote against a Prepare.
 func (t *Table) rejectingVote(prepare *Message, r Result) *Message {
 	m := t.newMessage(Vote, prepare.From, prepare.Run)
 	m.Outcome, m.Reason, m.States = r.Outcome, r.Reason, r.States

@@ -34,12 +34,12 @@ const (
 
 // Waiter is a client's request that may have to wait for keys.
 type Waiter struct {
-	Request     any // for Log.Serve
-	Token       any // for Log.Answer
+	Request     any // passed to Log.Serve
+	Token       any // passed to Log.Answer
 	Access      Access
 	Keys        [][]byte // each once
 	Reservation uint64   // 0: none
-	Bytes       int      // of memory that the request holds
+	Bytes       int      // the memory that the request holds
 	Deadline    Time
 	Stored      Stored // nil: the request needs none. If Wait returns true, the Table releases it
 }
@@ -56,19 +56,19 @@ type waiter struct {
 	dequeued      bool   // it is no longer in the queue
 	turnGranted   bool   // it has its turn, and stays in the queue until its run uses the keys
 	loading       bool   // it has joined the queue only to wait for the disk, and counts against those limits
-	contended     bool   // it has waited for another request since then, and that wait is not counted yet
+	contended     bool   // it has waited for another request since waitingSince, and that wait is not counted yet
 	stored        Stored // nil: it needs none
 	runOwnsStored bool   // its run releases stored
 
-	token any          // of a client's request
-	run   entry.RunID  // with which it is in Table.waitingPrepares; zero: it is not
+	token any          // set for a client's request
+	run   entry.RunID  // its key in Table.waitingPrepares; zero: it is not there
 	serve func()       // called when the keys are free
 	fail  func(Result) // called with Conflict, Busy or Unavailable
 }
 
 // blocker is what keeps a waiter from its keys.
 type blocker struct {
-	blocked        bool  // by another request
+	blocked        bool  // another request blocks it
 	loading        bool  // its stored states are not ready
 	byOlderRequest bool  // the waiter would wait for an older request
 	lock           *lock // the lock on its keys that has stood still for the longest time; nil: none
@@ -232,7 +232,7 @@ func (t *Table) cancelWait(w *waiter) {
 	}
 }
 
-// dequeue takes w out of the queue, and keeps its stored states. The next wake removes it from Table.queue.
+// dequeue takes w out of the queue, and keeps its stored states. The next wakeWaiters removes it from Table.queue.
 func (t *Table) dequeue(w *waiter) {
 	w.dequeued, t.needsWake = true, true
 	count, bytes := t.machine.queueCounters(w)
@@ -267,7 +267,7 @@ func (t *Table) Wake() {
 // wakeWaiters serves the waiters whose keys have become free, and fails those that may no longer wait.
 func (t *Table) wakeWaiters() {
 	if t.waking {
-		return // a waiter's request has called the Table; the loop below sees t.changed
+		return // a waiter's request has called the Table; the loop below sees t.needsWake
 	}
 	t.waking = true
 	for t.needsWake {

@@ -61,7 +61,7 @@ func (t *Table) Release(id uint64) {
 	t.wakeWaiters()
 }
 
-// releaseReservation is Release for callers that call wake later.
+// releaseReservation is Release for callers that call wakeWaiters later.
 func (t *Table) releaseReservation(id uint64) {
 	if id != 0 {
 		t.endReservations(func(r *reservation) bool { return r.id == id })

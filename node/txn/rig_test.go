@@ -24,7 +24,7 @@ type rig struct {
 	now        Time
 	partitions []*rigPartition
 	messages   []*Message
-	answers    map[string]Result // by the name of the request
+	answers    map[string]Result // keyed by the name of the request
 	text       *strings.Builder
 }
 

@@ -17,7 +17,7 @@ type Table struct {
 	host    Host
 	log     Log
 	id      ring.PartitionID
-	epoch   ring.Epoch // in which the partition opened
+	epoch   ring.Epoch // the epoch in which the partition opened
 	active  bool       // is in Machine.activeTables
 	closed  bool
 	slots   slotAllocator
@@ -36,13 +36,13 @@ type Table struct {
 	runByRequestID      map[entry.RequestID]*run
 	runByIdempotencyKey map[string]*run
 	completedRuns       []*run // all participants have confirmed them, and no entry forgets them yet
-	forgettingRuns      []*run // in the order of the entries that forget them
+	forgettingRuns      []*run // ordered by the entries that forget them
 	readingRuns         []*run // wait until an entry is applied
 
 	queue            []*waiter
 	waitersByKey     map[string][]*waiter
 	waitingPrepares  map[entry.RunID]*waiter // Prepares in the queue, and refused ones whose home waits for Free
-	needsWake        bool                    // a key may have become free since the last look at the queue
+	needsWake        bool                    // a key may have become free since the last check of the queue
 	waking           bool
 	reservationByKey map[string]*reservation
 	reservations     []*reservation
@@ -102,7 +102,7 @@ func (t *Table) Receive(m *Message) {
 	t.wakeWaiters()
 }
 
-// Applied notes that an entry with a Run is applied. After a batch of entries, the caller must call Continue.
+// Applied records that an entry with a Run is applied. After a batch of entries, the caller must call Continue.
 func (t *Table) Applied(e *entry.Entry) {
 	switch e.Op {
 	case entry.OpPrepare:
@@ -186,7 +186,7 @@ func (t *Table) newMessage(kind Kind, to ring.PartitionID, id entry.RunID) *Mess
 // slotAllocator hands out the numbers under which the store keeps locks and decisions.
 type slotAllocator struct {
 	next uint32   // the lowest slot that was never used
-	free []uint32 // below next
+	free []uint32 // unused slots below next
 }
 
 func (s *slotAllocator) allocate() uint32 {
@@ -201,7 +201,7 @@ func (s *slotAllocator) allocate() uint32 {
 
 func (s *slotAllocator) release(slot uint32) { s.free = append(s.free, slot) }
 
-// markUsed marks a slot as used. Slots must be taken in rising order, before the first get.
+// markUsed marks a slot as used. Slots must be marked in rising order, before the first allocate.
 func (s *slotAllocator) markUsed(slot uint32) {
 	for ; s.next < slot; s.next++ {
 		s.release(s.next)

@@ -117,8 +117,8 @@ func (t *Table) awaitHomeTurn(r *run) {
 }
 
 const (
-	hotKeyTTL         = time.Second // after a conflict
-	maxHotKeysPerVote = 16          // a vote does not name its key, so the home notes the first keys of the share
+	hotKeyTTL         = time.Second // counts from the conflict
+	maxHotKeysPerVote = 16          // a vote does not name its key, so the home records the first keys of the share
 )
 
 // hotKeys has the keys on which runs of this node have had conflicts. A new run asks the partition of such a key first. Otherwise
@@ -128,7 +128,7 @@ type hotKeys struct {
 		hash  uint32
 		until Time
 	}
-	until Time // of the newest slot
+	until Time // the expiry of the newest slot
 }
 
 func (h *hotKeys) recordConflict(s *Share, until Time) {

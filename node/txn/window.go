@@ -13,8 +13,8 @@ import (
 // The work of a participant is counted in bytes.
 const (
 	baseWindowCost = 512 << 10
-	costPerShare   = 1 << 10 // of each share, besides its keys and values
-	costPerKey     = 256     // of each key, besides its bytes
+	costPerShare   = 1 << 10 // added to the bytes of its keys and values
+	costPerKey     = 256     // added to the key's bytes
 	// slackPerWindowStep is the Machine.timeoutSlack for which the window grows by baseWindowCost. On slow disks, each further round costs much,
 	// and other writes wait for the disk anyway.
 	slackPerWindowStep = 30 * time.Millisecond

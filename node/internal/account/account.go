@@ -21,7 +21,7 @@ const (
 	updateInterval      = 350 * time.Millisecond // every second heartbeat, by default
 	rateWindow          = 5 * time.Second        // rates are means of about so long
 	silentJoinerTimeout = time.Minute            // after that, the log is no longer kept for a joiner that does not answer
-	maxReportedMoves    = 256                    // in one heartbeat; the moves that have begun come first
+	maxReportedMoves    = 256                    // the limit in one heartbeat; the moves that have begun come first
 )
 
 // Store is what the accounts need of a store.
@@ -78,7 +78,7 @@ type moveKey struct {
 // move is the account of one joiner.
 type move struct {
 	snapshot *OutgoingSnapshot // nil: no snapshot is being sent
-	// While pinsLog is set, the store keeps the entries after `after`. The joiner has those up to it, or gets them
+	// While pinsLog is set, the store keeps the entries after joinerSeq. The joiner has those up to it, or gets them
 	// with a snapshot.
 	pinsLog            bool
 	joinerSeq, lastSeq uint64
@@ -87,7 +87,8 @@ type move struct {
 	abandonCount       uint32
 
 	snapshotBytesLeft, logBytesLeft, retainedBytes uint64
-	progressRate, writeRate, retainedGrowthRate    movingRate // of what the joiner has, of the partition's log, and of kept
+	// The rates measure the growth of what the joiner has, of the partition's log, and of retainedBytes.
+	progressRate, writeRate, retainedGrowthRate movingRate
 }
 
 func (m *move) remainingBytes() uint64 { return m.snapshotBytesLeft + m.logBytesLeft }
@@ -248,7 +249,7 @@ func (tr *Tracker) updateLogRetention() {
 	tr.cfg.Store.KeepLog(after)
 }
 
-// toProto returns m as a message. minRate is its result of space.minRate.
+// toProto returns m as a message. minRate is its result of diskSpace.minRate.
 func (m *move) toProto(k moveKey, minRate float64) *kringv1.MoveAccount {
 	if math.IsInf(minRate, 1) {
 		minRate = m.progressRate.perSecond()

@@ -7,14 +7,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// OutgoingSnapshot is a snapshot that the node sends.
 type OutgoingSnapshot struct {
 	tracker       *Tracker
 	key           moveKey
 	snapshot      Snapshot
 	size          uint64 // estimated
 	sentBytes     atomic.Uint64
-	reportedBytes uint64 // of sent; guarded by Tracker.mu
+	reportedBytes uint64 // sentBytes at the last takeProgress; guarded by Tracker.mu
 	abandoned     chan struct{}
 }
 

@@ -9,10 +9,10 @@ import (
 
 // Backlog is the garbage that a store knows of.
 type Backlog struct {
-	TableBytes          int64         // of deleted keys in Pebble, by the last estimate
-	ValueBytes          int64         // of dead values in value files, by the last census
+	TableBytes          int64         // size of deleted keys in Pebble, by the last estimate
+	ValueBytes          int64         // size of dead values in value files, by the last census
 	ObsoleteGenerations int           // old copies of partitions that wait for a compaction
-	ExpiredAnswerAge    time.Duration // since the oldest answer to an idempotency key has expired
+	ExpiredAnswerAge    time.Duration // time since the oldest answer to an idempotency key has expired
 }
 
 // Store is a store that cleans up.

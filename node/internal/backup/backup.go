@@ -26,9 +26,9 @@ const (
 type Server struct {
 	kringv1.UnimplementedBackupServiceServer
 	Config
-	processID     uint64       // random ID of this process; never 0
-	pagesInFlight atomic.Int64 // being read
-	usedRateLimit atomic.Bool  // since the last call of WasActive
+	processID     uint64 // random ID of this process; never 0
+	pagesInFlight atomic.Int64
+	usedRateLimit atomic.Bool // WasActive resets it
 }
 
 // Config is what a Server needs of its node.
@@ -64,7 +64,8 @@ func (s *Server) ReserveBytes(ctx context.Context, req *kringv1.ReserveBytesRequ
 	return &kringv1.ReserveBytesResponse{Postponed: !reserved, PaceBytesPerSecond: s.ThrottledRate()}, nil
 }
 
-// tryReserveBytes takes bytes from the rate limit of moves. It returns false if that is not possible within patience.
+// tryReserveBytes takes bytes from the rate limit of moves. It returns false if that is not possible within
+// reserveTimeout.
 func (s *Server) tryReserveBytes(ctx context.Context, bytes int) bool {
 	s.usedRateLimit.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)

@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const maxReadLogsBytes = 1 << 20 // that one call of ReadLogs reads; the last entry may exceed it
+const maxReadLogsBytes = 1 << 20 // bytes that one call of ReadLogs reads; the last entry may exceed it
 
 // ReadLogs reads log entries for a continuous backup. Applied entries are the same on all replicas, so it needs no role.
 // It leaves out a range that this replica has not reached. It does not wait for the rate limit of moves: a backup that is

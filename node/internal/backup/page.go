@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	pageBytes = 256 << 10 // that are read for a page; the last key may exceed it
+	pageBytes = 256 << 10 // bytes that are read for a page; the last key may exceed it
 	// pageUpfrontBytes counts against the rate limit of moves before a page is read. So waiting calls begin one after the other.
 	pageUpfrontBytes   = 8 << 10
-	maxConcurrentPages = 16 // being read at a time
+	maxConcurrentPages = 16
 )
 
 var errNoHistory = errors.New("this node's store has no history")

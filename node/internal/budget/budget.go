@@ -26,12 +26,13 @@ const (
 	// busyChunkBytes replaces it while clients send requests. It is less than a millisecond of work, for which a request may wait.
 	busyChunkBytes = 128 << 10
 
-	defaultConcurrentSnapshots = 2   // see Places
-	legacyTimePermille         = 250 // of the time, if a leader of an older release says only that there are clients
+	defaultConcurrentSnapshots = 2 // see MaxConcurrentSnapshots
+	// The moves' share of the time, if a leader of an older release says only that there are clients.
+	legacyTimePermille = 250
 
 	// burstDuration is how long unused bytes are saved up. A busy node wakes a move late, and the move would otherwise lose them.
 	burstDuration   = 100 * time.Millisecond
-	maxPollInterval = time.Second // between two looks at a bucket
+	maxPollInterval = time.Second // the longest time between two polls of a bucket
 )
 
 // Budget is safe for concurrent use. Re-replications have buckets of their own, so that they never wait for other moves.
@@ -44,14 +45,14 @@ type Budget struct {
 	hasClients          bool                    // moves pause for requests
 	moveBucket          tokenBucket
 	rereplicationBucket tokenBucket
-	minRateBuckets      map[ring.PartitionID]*tokenBucket // see Hurry
+	minRateBuckets      map[ring.PartitionID]*tokenBucket // see SetMinRates
 
 	rateWaitNanos, yieldNanos, workNanos, receiveNanos atomic.Int64 // see Times
 }
 
 // tokenBucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
 type tokenBucket struct {
-	rate       float64 // a second; 0: no limit
+	rate       float64 // bytes a second; 0: no limit
 	debtBytes  float64 // negative: saved
 	refilledAt time.Time
 }
@@ -94,8 +95,8 @@ func (b *Budget) SetLimits(limits *kringv1.TransferLimits) bool {
 	return true
 }
 
-// SetMinRates lets some partitions send so many bytes a second even if their bucket is overdrawn. A rate may be infinite. Hurry replaces the
-// previous call.
+// SetMinRates lets some partitions send so many bytes a second even if their bucket is overdrawn. A rate may be
+// infinite. It replaces the previous call.
 func (b *Budget) SetMinRates(rates map[ring.PartitionID]float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -173,7 +174,8 @@ func (b *Budget) sharedBucket(id ring.PartitionID) *tokenBucket {
 	return &b.moveBucket
 }
 
-// charge takes bytes for a partition. One that hurries leaves no debt to the others beyond one message. mu must be held.
+// charge takes bytes for a partition. One with a minimum rate leaves no debt to the others beyond one message. mu must
+// be held.
 func (b *Budget) charge(id ring.PartitionID, bytes int) {
 	shared, own := b.sharedBucket(id), b.minRateBuckets[id]
 	if shared.refill(time.Now()) == 0 || own == nil {
@@ -203,7 +205,8 @@ func (b *Budget) Charge(id ring.PartitionID, bytes int) {
 	b.charge(id, bytes)
 }
 
-// Acquire waits until Try succeeds. Whenever it has waited for every, it calls waiting, which can tell the joiner that the sender is alive.
+// Acquire waits until TryAcquire succeeds. Whenever it has waited for every, it calls waiting, which can tell the
+// joiner that the sender is alive.
 func (b *Budget) Acquire(ctx context.Context, id ring.PartitionID, bytes int, every time.Duration, waiting func() error) error {
 	for called := time.Now(); ; {
 		after, changed := b.TryAcquire(id, bytes)

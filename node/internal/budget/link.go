@@ -12,7 +12,7 @@ import (
 type LinkLimiter struct {
 	Budget *Budget
 
-	Delay         time.Duration   // until the first held entries may be sent; 0: none are held
+	Delay         time.Duration   // time until the first held entries may be sent; 0: none are held
 	LimitsChanged <-chan struct{} // closed if that may be possible earlier
 }
 

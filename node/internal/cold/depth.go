@@ -32,9 +32,9 @@ type depthController struct {
 	sampleCount, loadSum int     // sums since the last change
 	latencyRatioSum      float64 // sum of the times, each divided by the allowed time
 
-	ceiling         float64       // the depth for the throughput of the last periods
-	periodStart     time.Time     // of this period
-	periodSlotTime  time.Duration // in this period: the slots of each operation, times the time for which it may hold them
+	ceiling         float64 // the depth for the throughput of the last periods
+	periodStart     time.Time
+	periodSlotTime  time.Duration // the sum of the slots of each operation, times the time for which it may hold them
 	periodCongested bool          // in this period, the device has had a long queue
 }
 

@@ -22,10 +22,10 @@ type observedFS struct {
 	vfs.FS
 	disk                                  *Disk
 	usesSyscalls                          bool
-	supportsNoWaitReads, supportsDirectIO atomic.Bool // until the file system refuses
+	supportsNoWaitReads, supportsDirectIO atomic.Bool // true until the file system refuses
 
 	probeOnce    sync.Once
-	hasWriteBack bool // set by probe
+	hasWriteBack bool // set by supportsWriteBack
 }
 
 // supportsWriteBack probes the call once, with an empty file. That needs no I/O, so an error can only come from a

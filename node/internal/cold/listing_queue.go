@@ -16,7 +16,7 @@ type ListingQueue struct {
 	semaphore chan struct{} // full during a turn
 
 	mu                sync.Mutex
-	queued            int           // with the present turn
+	queued            int           // includes the running listing
 	estimatedDuration time.Duration // the estimate for a turn; it rises at once, and falls slowly
 }
 

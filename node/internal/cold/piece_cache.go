@@ -22,7 +22,7 @@ type piece struct {
 	file        *file
 	from, to    int64
 	data        *buffer
-	lastReadEnd int64 // the end of the last read
+	lastReadEnd int64
 }
 
 // pieceCache holds the newest pieces outside the page cache.

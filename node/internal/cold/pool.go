@@ -16,7 +16,7 @@ type Pool struct {
 	running       int             // tasks, and helpers of Each
 	idleWorkers   []chan struct{} // each wakes a worker
 	wakePending   bool            // a worker is about to look for a task
-	lastUsedAt    time.Time       // by Go
+	lastUsedAt    time.Time       // set by Go
 	closed        bool
 }
 

@@ -5,13 +5,12 @@ import (
 	"time"
 )
 
-// priorityClass is the priority of an operation.
 type priorityClass uint8
 
 const (
 	classLog     priorityClass = iota // never waits
 	classUrgent                       // background work that requests wait for (priority.go)
-	classRequest                      // and other random reads; Disk.Each limits those of jobs
+	classRequest                      // reads of requests and other random reads; Disk.Each limits those of jobs
 	classBackground
 	numClasses
 )
@@ -40,8 +39,8 @@ func (o *operation) slots() int { return 1 + min(o.bytes, PieceBytes)*(pieceSlot
 // Usage is what the device has done since the start.
 type Usage struct {
 	Operations, Bytes uint64
-	BusyTime          time.Duration // with at least one operation in progress
-	QueuedTime        time.Duration // with at least one operation waiting in the node
+	BusyTime          time.Duration // time with at least one operation in progress
+	QueuedTime        time.Duration // time with at least one operation waiting in the node
 }
 
 // queue keeps operations in the node until the device has room, because the device serves them in the order of their
@@ -52,14 +51,14 @@ type queue struct {
 	waiting             [numClasses][]*operation
 	running             [numClasses]int
 	priorityRefs        [numWorkKinds]int // unreleased calls of Prioritize
-	slotsInUse          int               // slots in use
-	slotsOwedToRequests int               // slots that requests get before the next background operation
+	slotsInUse          int
+	slotsOwedToRequests int // slots that requests get before the next background operation
 	usage               Usage
 	updatedAt           time.Time
 	lastContendedAt     time.Time // the last start of an operation that was not alone
 }
 
-// acquire waits until the device may get o. The caller must then call leave.
+// acquire waits until the device may get o. The caller must then call release.
 func (q *queue) acquire(o *operation) {
 	q.mu.Lock()
 	q.accrueUsage()
@@ -93,7 +92,6 @@ func (q *queue) release(o *operation, took time.Duration) {
 	q.dispatch()
 }
 
-// queuedCount returns the number of waiting operations.
 func (q *queue) queuedCount() int {
 	return len(q.waiting[classUrgent]) + len(q.waiting[classRequest]) + len(q.waiting[classBackground])
 }

@@ -12,7 +12,7 @@ const (
 	// thousand slow streams of an export.
 	readaheadWindowBytes = 32 << 10
 	maxReadaheadCredits  = 8
-	// A region of a file, as long as a piece, is crowded if it has hotRegionSeeks of the last seekHistorySize.
+	// A region of a file, as long as a piece, is hot if it has hotRegionSeeks of the last seekHistorySize seeks.
 	hotRegionSeeks, seekHistorySize = 4, 32
 )
 
@@ -20,8 +20,8 @@ const (
 // Pebble only the reads of one iterator. But a long job opens many iterators, and reads many partitions of one table.
 type readaheadDetector struct {
 	mu        sync.Mutex
-	slots     []sequentialRead // by the hash of next; a collision only ends a stream
-	readCount uint64           // counts reads
+	slots     []sequentialRead // indexed by the hash of nextPosition; a collision only ends a stream
+	readCount uint64
 	// readaheadCredits is the number of short runs that get a piece. Each long run adds two. So a job that reads whole partitions
 	// gets a piece at the start of each, and listings of a few keys get none.
 	readaheadCredits int
@@ -33,8 +33,8 @@ type readaheadDetector struct {
 type sequentialRead struct {
 	nextPosition   uint64 // the file and offset at which it continues
 	reads          int
-	runBytes       int    // bytes
-	lastReadNumber uint64 // the clock after its last read
+	runBytes       int
+	lastReadNumber uint64 // readCount after its last read
 }
 
 func (s *readaheadDetector) slot(next uint64) *sequentialRead {
@@ -45,7 +45,7 @@ func (s *readaheadDetector) slot(next uint64) *sequentialRead {
 	return &s.slots[next*golden>>(64-slotBits)]
 }
 
-// beginRead returns the stream that a read continues, or a new one. The caller passes it to end after the read.
+// beginRead returns the stream that a read continues, or a new one. The caller passes it to endRead after the read.
 func (s *readaheadDetector) beginRead(file uint64, offset int64) sequentialRead {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,8 +87,8 @@ func (s *readaheadDetector) readaheadBytes(one sequentialRead) int {
 	return 0
 }
 
-// seekMakesRegionHot notes a miss that begins a stream, and reports whether it makes its region crowded. Scans of many small
-// partitions do that, and so do scans backwards, although none of their streams is long.
+// seekMakesRegionHot records a miss that begins a stream, and reports whether it makes its region hot. Scans of many
+// small partitions do that, and so do scans backwards, although none of their streams is long.
 func (s *readaheadDetector) seekMakesRegionHot(file uint64, offset int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,10 +33,10 @@ import (
 )
 
 const (
-	MaxFeeds         = 1024      // of applications
-	maxGatewayFeeds  = 1024      // besides those, so that applications cannot lock gateways out
-	maxResponseBytes = 256 << 10 // of entries that are read for one response
-	maxFilterBytes   = 16 << 20  // of all filters of a feed
+	MaxFeeds         = 1024      // feeds of applications
+	maxGatewayFeeds  = 1024      // a separate limit, so that applications cannot lock gateways out
+	maxResponseBytes = 256 << 10 // size of entries that are read for one response
+	maxFilterBytes   = 16 << 20  // size of all filters of a feed
 	filterOverhead   = 64        // bytes that a filter takes besides its key
 	progressInterval = time.Second
 	// batchDelay is the time between two reads of new entries. Under load, many changes then share a response.
@@ -53,7 +53,7 @@ type Server struct {
 	Closing    <-chan struct{}        // closed: the node is stopping
 	RecordLoad func(*kringv1.FeedRun) // adds a run to the load of its partition
 
-	feedCount atomic.Int64 // len(all): without feeds, the applier takes no lock
+	feedCount atomic.Int64 // len(feeds): without feeds, the applier takes no lock
 
 	mu           sync.Mutex
 	feeds        []*feed
@@ -108,23 +108,23 @@ type feed struct {
 	stream      feedStream
 	caller      Caller
 	fromGateway bool
-	rights      *access.Holder // by which the filters were judged last
+	rights      *access.Holder // the rights against which the filters were last checked
 
 	requestNumber   uint64
 	filters         keyfilter.Index[bool] // true: with values
 	filterBytes     int
-	pendingRefusals []*kringv1.FeedResponse_Refusal // for the next response
+	pendingRefusals []*kringv1.FeedResponse_Refusal // they wait for the next response
 
-	entriesRead, entriesSkipped int           // that the feed has read, and those of them that no filter has selected
+	entriesRead, entriesSkipped int           // an entry is skipped if no filter selects it
 	pauseDone                   chan struct{} // closed at the end of the pause after a read of old changes; nil: there is no pause
 
-	changed      chan struct{} // capacity 1: marked is not empty
+	changed      chan struct{} // capacity 1: dirtyCursors is not empty
 	mu           sync.Mutex
 	cursors      map[ring.PartitionID]*cursor // only the feed's goroutine changes it
 	dirtyCursors []*cursor
 }
 
-// cursor is where a feed is in a followed partition. No filter selects an entry between sent and read.
+// cursor is where a feed is in a followed partition. No filter selects an entry between sentSeq and readSeq.
 type cursor struct {
 	partition        ring.PartitionID
 	sentSeq, readSeq uint64
@@ -217,7 +217,7 @@ func (f *feed) handle(req *kringv1.FeedRequest) error {
 	if err := f.checkRights(); err != nil {
 		return err
 	}
-	if len(req.GetAdd()) > 0 { // the entries that were read so far were not judged by the new filters
+	if len(req.GetAdd()) > 0 { // the entries that were read so far were not matched against the new filters
 		if err := f.send(&kringv1.FeedResponse{Runs: takeProgressRuns(slices.Collect(maps.Values(f.cursors)))}); err != nil {
 			return err
 		}
@@ -274,7 +274,7 @@ func (f *feed) takeDirty() (marked []*cursor) {
 	return slices.DeleteFunc(marked, func(c *cursor) bool { return f.cursors[c.partition] != c })
 }
 
-// sendNewChanges reads each marked partition once, and sends the selected changes.
+// sendNewChanges reads each dirty partition once, and sends the selected changes.
 func (f *feed) sendNewChanges() error {
 	for marked := f.takeDirty(); len(marked) > 0; {
 		if err := f.checkRights(); err != nil {
@@ -464,7 +464,8 @@ func (f *feed) removeFilter(filter keyfilter.Filter) {
 	}
 }
 
-// checkRights returns an error if the caller's token has ended. If its rights have changed, it judges all filters again.
+// checkRights returns an error if the caller's token has ended. If its rights have changed, it authorizes all filters
+// again.
 func (f *feed) checkRights() error {
 	if f.caller == nil {
 		return nil

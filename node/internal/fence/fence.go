@@ -22,7 +22,7 @@ type Gate struct {
 	highestPeerFence atomic.Uint64 // the highest number of a closed fence that a peer has named
 
 	mu              sync.Mutex
-	drainingPermits []*Permit // that may still have writes
+	drainingPermits []*Permit // earlier permits that may still have writes
 	aheadOfMap      bool      // the node obeys a later fence than its partition map has
 }
 
@@ -70,8 +70,9 @@ func (g *Gate) CurrentFence() ring.Fence {
 
 func isDrained(p *Permit) bool { return p.writesInFlight.Load() == 0 }
 
-// ObservePeerFence takes the result of a peer's Tell. A handover can make a node primary before its partition map arrives. If the node was cut
-// off while the fence was closed, only its peers can tell it of that in time.
+// ObservePeerFence takes the result of a peer's ClosedFenceNumber. A handover can make a node primary before its
+// partition map arrives. If the node was cut off while the fence was closed, only its peers can tell it of that in
+// time.
 func (g *Gate) ObservePeerFence(number uint64) {
 	for old := g.highestPeerFence.Load(); number > old && !g.highestPeerFence.CompareAndSwap(old, number); {
 		old = g.highestPeerFence.Load()
@@ -100,7 +101,8 @@ func MayBeRetry(req *kringv1.Request) bool {
 	return req.Fence == 0 && (req.Attempt > 1 || len(req.IdempotencyKey) > 0)
 }
 
-// AdmitWrite admits a write, or returns why the node refuses it. number is Request.fence. The caller calls Leave after the answer.
+// AdmitWrite admits a write, or returns why the node refuses it. number is Request.fence. The caller calls Release
+// after the answer.
 func (g *Gate) AdmitWrite(number uint64) (*Permit, *kverr.Error) {
 	for {
 		p := g.current.Load()

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	pollTimeout  = time.Second // of each step of a call; the gateway then asks again
+	pollTimeout  = time.Second // limits each step of a call; the gateway then asks again
 	pollInterval = 5 * time.Millisecond
 )
 
@@ -23,7 +23,7 @@ type Server struct {
 
 	CheckCluster    func(context.Context) error
 	LogStatuses     func() []replica.Status
-	LeasedPositions func() []replica.Position // of the partitions for which the node has the lease
+	LeasedPositions func() []replica.Position // positions of the partitions for which the node has the lease
 }
 
 // AwaitFence implements the call of that name. An answered write may still be in a log, if its outcome was unknown. So the call
@@ -57,7 +57,7 @@ func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 	return resp, kverr.ToGRPC(err)
 }
 
-// poll waits until done returns true. After patience, it returns the reason as an error.
+// poll waits until done returns true. After pollTimeout, it returns the reason as an error.
 func poll(ctx context.Context, reason string, done func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()

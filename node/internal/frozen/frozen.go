@@ -19,7 +19,7 @@ import (
 type States struct {
 	Store             store.Store
 	Freezer           store.Freezer // nil: the store cannot freeze
-	MaxKeys, MaxBytes int           // of one answer
+	MaxKeys, MaxBytes int           // limits of one answer
 
 	mu     sync.Mutex
 	states []*frozenState // the least recently used first

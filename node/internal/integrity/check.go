@@ -49,8 +49,8 @@ type Config struct {
 //  2. It reads each in-sync or sidelined copy in ranges, with all values, and compares each range with another replica
 //     (check_compare.go).
 //
-// The store notes the damage that a check finds, and the repairer repairs it (repair.go). After each part, the check waits
-// for that.
+// The store records the damage that a check finds, and the repairer repairs it (repair.go). After each part, the check
+// waits for that.
 type Checker struct {
 	kringv1.UnimplementedCheckServiceServer
 	node           *Config

@@ -35,7 +35,7 @@ const (
 	maxRangeKeys  = 8192
 	maxRangeBytes = 4 << 20
 
-	compareTimeout  = 5 * time.Second // for steps 2 and 3
+	compareTimeout  = 5 * time.Second // limits steps 2 and 3
 	compareAttempts = 3
 	historyBytes    = 1 << 20
 )
@@ -244,9 +244,9 @@ func (c *Checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uin
 
 // peerConnections keeps the connections of one check.
 type peerConnections struct {
-	meter     *flow.Meter // of all
+	meter     *flow.Meter // all connections share it
 	node      *Config
-	byAddress map[string]*grpc.ClientConn // by address
+	byAddress map[string]*grpc.ClientConn
 }
 
 const maxPeerConnections = 16

@@ -94,7 +94,8 @@ func (c *Checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*k
 	return &kringv1.GetDigestResponse{Applied: sums.Applied, Digest: sums.Digest()}, nil
 }
 
-// acquireServingSlot waits until entry seq is applied, and then for a token in c.serving. The caller must take the token out again.
+// acquireServingSlot waits until entry seq is applied, and then for a token in c.servingSlots. The caller must take
+// the token out again.
 func (c *Checker) acquireServingSlot(ctx context.Context, id ring.PartitionID, seq uint64) error {
 	if err := c.awaitApplied(ctx, id, seq); err != nil {
 		return err

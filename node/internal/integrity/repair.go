@@ -33,9 +33,9 @@ type Repairer struct {
 	disk    repair.Store // nil: the store cannot be repaired
 
 	mu                 sync.Mutex
-	lastErr            error     // of the last attempt; nil: it has left no damage
+	lastErr            error     // result of the last attempt; nil: it has left no damage
 	failingSince       time.Time // when attempts began to leave pending damage; zero: the last one has not
-	tablesDamagedSince time.Time // since when tables have been damaged; zero: none is
+	tablesDamagedSince time.Time // zero: no table is damaged
 	unrepairableErr    error     // damage that the check has found outside of any value or table; nil: none
 }
 
@@ -217,7 +217,6 @@ func (r *Repairer) describeLostKeys(d *repair.Report) string {
 	return text
 }
 
-// addToCheckState adds the damage to the state of the check.
 func (r *Repairer) addToCheckState(s *kringv1.CheckState) {
 	d := r.Damage()
 	s.Repaired, s.RepairBytes, s.LostValues, s.LostKeys = d.Repaired, d.FetchedBytes, uint32(d.LostValues), d.LostKeys

@@ -18,7 +18,7 @@ import (
 
 const (
 	maxStarts       = 64
-	persistInterval = time.Second // at most, because moves cause many decisions
+	persistInterval = time.Second // the minimum time between writes, because moves cause many decisions
 )
 
 // Disk is what a Record needs of a store. With any other store, it keeps only the decision, in memory.

@@ -19,13 +19,13 @@ import (
 // The limits of one read of the store, and so of an answer.
 const (
 	MaxKeys  = 8192
-	MaxBytes = 4 << 20 // of keys and values
+	MaxBytes = 4 << 20 // size of keys and values
 )
 
 const (
-	maxBufferedBytes = 4 * MaxBytes // of all listings
+	maxBufferedBytes = 4 * MaxBytes // the total of all listings
 	minBufferBytes   = 128 << 10
-	bufferTimeout    = 10 * time.Second // without a request
+	bufferTimeout    = 10 * time.Second // a buffer without a request is dropped after this time
 )
 
 // buffer has the keys of a listing that were read and not yet sent.
@@ -33,15 +33,15 @@ type buffer struct {
 	store.Scanned
 	partitions []ring.PartitionID
 	next       store.ScanRange // the request that continues the listing
-	reserved   int             // of maxBufferedBytes
+	reserved   int             // its share of maxBufferedBytes
 	expiry     *time.Timer
 }
 
 // buffers is safe for concurrent use. A request removes its buffer from idle while it uses it.
 type buffers struct {
 	mu              sync.Mutex
-	idle            map[uint64]*buffer // by the ID of the listing
-	count, reserved int                // also of the buffers in use
+	idle            map[uint64]*buffer // keyed by the ID of the listing
+	count, reserved int                // both include the buffers in use
 }
 
 // Continue is Read for a request of the long listing with this ID; 0: of no such listing.
@@ -77,7 +77,7 @@ func (b *buffer) continues(partitions []ring.PartitionID, in *store.ScanRange) b
 		in.Reverse == b.next.Reverse && in.Values == b.next.Values && slices.Equal(partitions, b.partitions)
 }
 
-// cut removes the answer to a request from the buffer.
+// takeAnswer removes the answer to a request from the buffer.
 func (b *buffer) cut(in *store.ScanRange) store.Scanned {
 	n := 0
 	for size := 0; n < min(len(b.Keys), in.Keys) && size < in.Bytes; n++ {
@@ -113,7 +113,7 @@ func (bs *buffers) release(b *buffer) {
 	bs.count, bs.reserved = bs.count-1, bs.reserved-b.reserved
 }
 
-// take returns the idle buffer of a listing if it matches, and otherwise nil.
+// takeIdle returns the idle buffer of a listing if it matches, and otherwise nil.
 func (bs *buffers) take(id uint64, matches func(*buffer) bool) *buffer {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
@@ -132,7 +132,7 @@ func (bs *buffers) drop(id uint64) {
 	}
 }
 
-// keep stores a buffer for the next request, unless the listing already has one.
+// putIdle stores a buffer for the next request, unless the listing already has one.
 func (bs *buffers) keep(id uint64, b *buffer) bool {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()

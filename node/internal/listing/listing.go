@@ -1,7 +1,7 @@
 // Package listing decides when a node's listings read the store, so that they leave it time for reads and writes of single keys.
 //
-// A listing is cheap if the store reads it in one piece of work, and otherwise costly. Each kind has its own places and its own part
-// of the time. So a small listing never waits behind an export.
+// A listing is cheap if the store reads it in one piece of work, and otherwise costly. Each kind has its own slots and
+// its own part of the time. So a small listing never waits behind an export.
 package listing
 
 import (
@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	slotsPerClient = 8   // of each kind, for one client; a costly listing holds up to 4 MiB and the store's own buffers
+	// Slots of each kind, for one client; a costly listing holds up to 4 MiB and the store's own buffers.
+	slotsPerClient = 8
 	totalSlots     = 10  // a Budget of this size gives one client those
-	maxWaiting     = 256 // requests of each kind, with those that have a place; each further client may add one
+	maxWaiting     = 256 // requests of each kind, with those that have a slot; each further client may add one
 	busyRetryAfter = 50 * time.Millisecond
 	// Behind a long queue, answers are short. Otherwise exports would time out while they wait for their next part.
 	longQueueLength, maxKeysUnderLoad, maxBytesUnderLoad = 3 * slotsPerClient, 1024, 512 << 10
@@ -34,13 +35,12 @@ type Reader struct {
 	store                   store.Scanner
 	node                    host.Host
 	lastTable               atomic.Pointer[ring.Table]
-	colocatedNodes          atomic.Int64 // other nodes on this host, in followed
+	colocatedNodes          atomic.Int64 // other nodes on this host, according to lastTable
 	cheapQueue, costlyQueue queue
 	hasUrgentListing        atomic.Bool // a costly listing does not pause
 	buffers                 buffers
 }
 
-// New returns a Reader.
 func New(h host.Host, scanner store.Scanner) *Reader {
 	return &Reader{node: h, store: scanner, cheapQueue: newQueue(), costlyQueue: newQueue()}
 }
@@ -124,7 +124,7 @@ func (r *Reader) Read(ctx context.Context, partitions []ring.PartitionID, in sto
 	})
 }
 
-// ReadCostly calls read when it has a place. read calls pause between its pieces of work.
+// ReadCostly calls read when it has a slot. read calls pause between its pieces of work.
 func (r *Reader) ReadCostly(ctx context.Context, read func(pause func() error) (store.Scanned, error)) (store.Scanned, error) {
 	place, err := r.costlyQueue.acquireSlot(ctx)
 	if err != nil {

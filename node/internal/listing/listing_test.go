@@ -100,7 +100,7 @@ func TestListingsGetTheProcessorsThatRequestsLeave(t *testing.T) {
 	for _, c := range []struct {
 		cores      float64
 		perSecond  time.Duration
-		processors float64 // that the listings of one of the two nodes get
+		processors float64 // processors that the listings of one of the two nodes get
 	}{{2, 60, 0.94}, {2, 500, 0.5}, {2, 5000, 1. / 6}, {8, 1000, 3}, {1, 1000, 1. / 12}, {0.5, 1000, 1. / 24}} {
 		synctest.Test(t, func(t *testing.T) {
 			took := timeOf(t.Context(), t, readerBeside(t, c.cores, time.Second/c.perSecond), slotsPerClient, 1, 200)

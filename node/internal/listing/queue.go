@@ -14,15 +14,15 @@ import (
 
 var errQueueFull = kverr.Retry(kverr.Busy, busyRetryAfter, "this node has reached its limit of concurrent listings")
 
-// queue shares the places of one kind of listing between clients.
+// queue shares the slots of one kind of listing between clients.
 type queue struct{ slots *admission.Budget }
 
 func newQueue() queue { return queue{admission.NewBudget(totalSlots)} }
 
-// length returns the requests that have a place or wait for one.
+// length returns the requests that have a slot or wait for one.
 func (q queue) length() int { return int(q.slots.Used()) + q.slots.Stats().Waiting }
 
-// acquireSlot waits for a place. Unless it fails, the caller must end the ticket.
+// acquireSlot waits for a slot. Unless it fails, the caller must release the ticket.
 func (q queue) acquireSlot(ctx context.Context) (admission.Ticket, error) {
 	caller := admission.Caller{Client: clientOf(ctx), Backpressured: true}
 	if q.length() >= maxWaiting {

@@ -55,9 +55,10 @@ var nearlyStopped = cpuShare{1e-4, ms}
 
 // pacingRule says how a job pauses.
 type pacingRule struct {
-	timeSlice        time.Duration // the work between two pauses, for which a request may wait; timers are too coarse for less than 200 µs
-	defaultShare     cpuShare
-	shareDuringMoves cpuShare      // replaces usual while moves run beside clients and the job CanWait; zero: usual stays
+	timeSlice    time.Duration // the work between two pauses, for which a request may wait; timers are too coarse for less than 200 µs
+	defaultShare cpuShare
+	// Replaces defaultShare while moves run beside clients and the job CanWait; zero: defaultShare stays.
+	shareDuringMoves cpuShare
 	minPause         time.Duration // a pause lasts so long even if the job has time left
 	maxCredit        time.Duration // a busy node wakes a worker late, and the job makes up for so much of that
 	isMove           bool          // other jobs make way for this one

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	maxPause           = 250 * time.Millisecond // so a job notices soon that it has become urgent
-	moveActiveDuration = 3 * time.Second        // after a move's last pause; it bridges the decisions between two moves
+	maxPause = 250 * time.Millisecond // so a job notices soon that it has become urgent
+	// Counts from a move's last pause; it bridges the decisions between two moves.
+	moveActiveDuration = 3 * time.Second
 )
 
 // Urgency says which pauses a job can afford at the moment.
@@ -78,7 +79,8 @@ func (p *Pacer) SetShare(job Job, share float64) {
 	p.jobStates[job].share.fraction = share
 }
 
-// PauseAfter pauses after one turn of work, until the job is within its share or ctx ends. Most workers use Begin, which times the turns.
+// PauseAfter pauses after one turn of work, until the job is within its share or ctx ends. Most workers use NewWorker,
+// which times the turns.
 func (p *Pacer) PauseAfter(ctx context.Context, job Job, worked time.Duration, urgency Urgency) {
 	paid, pauses := p.chargeWork(job, worked, urgency)
 	if !pauses {
@@ -124,7 +126,7 @@ func (p *Pacer) chargeWork(job Job, worked time.Duration, urgency Urgency) (paid
 
 // Worker is one worker of a job. Only one goroutine may use it.
 type Worker struct {
-	WorkTime time.Duration // in all finished turns
+	WorkTime time.Duration // the sum of all finished turns
 
 	pacer     *Pacer
 	job       Job

@@ -15,7 +15,7 @@ const (
 
 // cpuEstimate estimates the CPU time of a job's turns.
 type cpuEstimate struct {
-	median time.Duration // of the turns, roughly; 0: there was none
+	median time.Duration // an estimate for the turns so far; 0: there was none
 }
 
 // estimate returns the CPU time of a turn. A long one counts as the median, up to twice maxCPUBoundSlice.

@@ -18,11 +18,11 @@ const cpuReservedPerRequest = time.Millisecond
 
 // requestCounter knows how many cheap requests a node has served lately.
 type requestCounter struct {
-	count atomic.Int64 // in this window
+	count atomic.Int64 // requests in this window
 
 	mu            sync.Mutex
-	windowStart   time.Time // of this window
-	previousCount int64     // the count of the window before
+	windowStart   time.Time
+	previousCount int64
 }
 
 // recentCount returns the requests of about one window.
@@ -45,7 +45,7 @@ func (p *Pacer) RecordRequest() { p.requests.count.Add(1) }
 // UrgentIfIdle is the urgency of reads for which a client waits. They pause only if that helps other requests.
 func (p *Pacer) UrgentIfIdle() Urgency { return UrgentIf(p.requests.recentCount() < minBusyRequests) }
 
-// GrantSpareCPU gives a job the processors that the recent requests do not need, and at least the part least of them.
+// GrantSpareCPU gives a job the processors that the recent requests do not need, and at least minShare of them.
 // nodes is the number of nodes that divide the processors.
 func (p *Pacer) GrantSpareCPU(job Job, minShare float64, nodes int) {
 	claimed := float64(p.requests.recentCount()) * float64(cpuReservedPerRequest) / float64(requestsWindow)

@@ -21,7 +21,7 @@ const (
 	// maxRelays bounds the connections that a node relays at a time. Each holds about 100 KiB.
 	maxRelays        = 64
 	relayBufferBytes = 32 << 10
-	dialTimeout      = time.Second // for the connection to the other node
+	dialTimeout      = time.Second
 	maxEchoBytes     = 64 << 10
 	busyRetryAfter   = time.Second
 )

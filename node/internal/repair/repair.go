@@ -13,7 +13,8 @@ import (
 )
 
 var (
-	// ErrAwaitingRepair marks a read that has failed because of damage which the store has noted. The store continues.
+	// ErrAwaitingRepair marks a read that has failed because of damage which the store has recorded. The store
+	// continues.
 	ErrAwaitingRepair = errors.New("the damaged piece waits for its repair")
 	// ErrValueDamaged marks an ErrAwaitingRepair that concerns only the bytes of one value.
 	ErrValueDamaged = errors.New("a value is damaged")
@@ -27,13 +28,14 @@ var (
 
 // Store is a store that can repair itself.
 type Store interface {
-	// DamageFound receives a token when the store has noted new damage.
+	// DamageFound receives a token when the store has recorded new damage.
 	DamageFound() <-chan struct{}
-	// Damage returns what the store has noted and not repaired yet. It does no I/O.
+	// Damage returns what the store has recorded and not repaired yet. It does no I/O.
 	Damage() Report
-	// Repair tries once to repair all noted damage. It returns why some is left. One goroutine at a time may call it.
+	// Repair tries once to repair all recorded damage. It returns why some is left. One goroutine at a time may call
+	// it.
 	Repair(ctx context.Context, from Source) error
-	// CheckFiles verifies all files except for Pebble's tables and the content of value files, and notes damage. It
+	// CheckFiles verifies all files except for Pebble's tables and the content of value files, and records damage. It
 	// calls pace with the length of each large read, and ends if that returns an error.
 	CheckFiles(pace func(bytes int) error) error
 	// ReadRange returns the first page of a range for another replica.
@@ -78,10 +80,10 @@ type Report struct {
 	Pending       int      // files and values that wait for a repair, without the lost values
 	DamagedTables int      // the part of Pending that is Pebble's tables
 	LostValues    int      // values without an intact copy
-	LostKeys      [][]byte // of at most MaxLostKeys of them, sorted
+	LostKeys      [][]byte // the keys of at most MaxLostKeys of them, sorted
 
 	Repaired     uint64 // values and files, since the store was opened
-	FetchedBytes uint64 // from other replicas, for these repairs
+	FetchedBytes uint64 // bytes from other replicas, for these repairs
 }
 
 // MaxLostKeys limits Report.LostKeys.

@@ -1,7 +1,7 @@
 // Package replayed passes the requests of log entries from the store's replay to the replication protocol.
 //
 // The replay reads the log once, in order. The protocol needs the recent requests of each partition, whose entries are
-// scattered over the log. Without these notes, a start would make one read of the disk for each entry.
+// scattered over the log. Without this index, a start would make one read of the disk for each entry.
 package replayed
 
 import (
@@ -29,13 +29,13 @@ func Decode(encoded []byte) (Request, error) {
 	return Request{ID: e.Request, HybridTime: e.HybridTime, Number: e.Number(), Existed: e.Existed}, nil
 }
 
-// Store is a store that takes notes during its replay.
+// Store is a store that indexes requests during its replay.
 type Store interface {
 	// Replayed returns the request of an entry. If it returns false, the caller must read the entry.
 	Replayed(p ring.PartitionID, seq uint64) (Request, bool)
 }
 
-// Notes take about 24 MiB at most.
+// A RequestIndex takes about 24 MiB at most.
 const entriesPerBlock, maxBlocks = 4096, 128
 
 // RequestIndex holds the requests of the newest entries, by their addresses in the log. Unlike a sequence number, an address
@@ -50,7 +50,7 @@ type indexEntry struct {
 	request Request
 }
 
-// Add notes a request. Addresses must rise from call to call.
+// Add records a request. Addresses must rise from call to call.
 func (n *RequestIndex) Add(address uint64, r Request) {
 	if n.count == entriesPerBlock*maxBlocks {
 		n.blocks = slices.Delete(n.blocks, 0, 1)

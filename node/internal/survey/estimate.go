@@ -10,15 +10,16 @@ import "github.com/kringdb/kring/node/store"
 // disk, however well it is compressed.
 
 const (
-	minSimilarSamples = 3   // examples that must agree on a size
-	minSampleRecords  = 128 // of a example; with fewer, chance decides a partition's size
-	maxSamples        = 64  // that a survey keeps; it reads in the order of the drift, so the newest are the most similar
+	minSimilarSamples = 3   // samples that must agree on a size
+	minSampleRecords  = 128 // with fewer records, chance decides a partition's size
+	// Samples that a survey keeps; it reads in the order of the drift, so the newest are the most similar.
+	maxSamples = 64
 )
 
 // traits are what a node knows about a partition without reading it.
 type traits struct {
 	previousBytes, driftBytes uint64 // the last size, or 0, and by how much it may be wrong
-	writtenBytes, changes     uint64 // since that size
+	writtenBytes, changes     uint64 // both count since that size
 	diskBytes, valueFileBytes uint64
 }
 
@@ -42,7 +43,8 @@ func (all *sizeSamples) add(t traits, m store.Measured) {
 	}
 }
 
-// estimateSize returns the size of a partition from the examples that resemble it. It returns false if they are too few, or disagree.
+// estimateSize returns the size of a partition from the samples that resemble it. It returns false if they are too
+// few, or disagree.
 func (all *sizeSamples) estimateSize(t traits) (store.Measured, bool) {
 	var sum store.Measured
 	var count, most uint64

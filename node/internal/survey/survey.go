@@ -59,7 +59,7 @@ type Surveyor struct {
 	// Only Run uses these.
 	sizes            map[ring.PartitionID]*measurement
 	worker           *pacer.Worker
-	lastReportedLoad Counts // at the last answer
+	lastReportedLoad Counts
 }
 
 type request struct {
@@ -71,10 +71,10 @@ type request struct {
 // measurement is the last measurement of a partition.
 type measurement struct {
 	store.Measured
-	churn      store.Churn // before it
+	churn      store.Churn // the store's churn before the measurement
 	measuredAt time.Time
 	stable     bool   // the one before had about the same result
-	largestKey []byte // key; nil: not looked for
+	largestKey []byte // nil: not searched for yet
 }
 
 // New returns a Surveyor. It starts nothing.
@@ -172,7 +172,7 @@ func (s *Surveyor) refreshSizes(ctx context.Context, wanted *request) (failure e
 	return failure
 }
 
-// refreshSize derives the size of a partition from the examples of this survey, or else reads the partition.
+// refreshSize derives the size of a partition from the samples of this survey, or else reads the partition.
 func (s *Surveyor) refreshSize(ctx context.Context, id ring.PartitionID, read *sizeSamples) (err error) {
 	old, now, disk := s.sizes[id], s.cfg.Store.Churn(id), s.cfg.Store.Size(id)
 	t := traits{driftBytes: disk + now.Written, writtenBytes: now.Written, changes: now.Changes, diskBytes: disk, valueFileBytes: now.Separated}

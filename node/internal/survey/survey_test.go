@@ -21,7 +21,7 @@ import (
 type node struct {
 	*Surveyor
 	bytes     [50]uint64
-	unflushed [50]uint64 // of bytes
+	unflushed [50]uint64 // bytes
 	churn     [50]store.Churn
 	broken    ring.PartitionID
 	read      []ring.PartitionID

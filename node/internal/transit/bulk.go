@@ -23,7 +23,7 @@ func (b *BulkActivity) ObserveFrame(now replica.Time, f *replica.Frame, inPieces
 	}
 }
 
-// LastOneWayProgress returns replica.Transit.LastOneWayProgress, from the times of the peer's last receipt and its last frame.
+// LastOneWayProgress returns replica.Transit.OneWay, from the times of the peer's last receipt and its last frame.
 func (b *BulkActivity) LastOneWayProgress(confirmed, heard replica.Time) replica.Time {
 	if last := max(confirmed, heard); last < b.activeUntil {
 		return last

@@ -45,8 +45,8 @@ func entryBytes(a *replica.Append) (size int) {
 // Receiver is the other end of a stream.
 type Receiver struct {
 	framesReceived uint64
-	lastReceiptAt  replica.Time // when it last sent a receipt
-	partialFrame   []byte       // the pieces so far; its capacity is the size of their frame
+	lastReceiptAt  replica.Time
+	partialFrame   []byte // the pieces so far; its capacity is the size of their frame
 }
 
 // receiptInterval is how often the receiver of large frames shows progress without being asked.

@@ -17,7 +17,8 @@ const (
 	// targetQueueDelay is about how long a frame waits behind others, beyond two round trips. A write waits once on its way to a
 	// follower and once for its ack, and longer whenever another sender takes a share of the link.
 	targetQueueDelay = 25 * time.Millisecond
-	// minPieceBytes is the least piece. The least window for bulk data has two steps, so that it overflows no switch's queue.
+	// minPieceBytes is the least piece. The least window for bulk data has two such pieces, so that it overflows no
+	// switch's queue.
 	minPieceBytes = 4 << 10
 	// minSmallWindowBytes is the least window for small entries. With less, their receipts would cost noticeable CPU time.
 	minSmallWindowBytes = 32 << 10
@@ -42,7 +43,7 @@ const (
 // lane is the window for one kind of data.
 type lane struct {
 	flow.Window
-	bytesSinceReceiptRequest int // bytes since the last request for a receipt
+	bytesSinceReceiptRequest int
 	// retainedLimit is the highest limit since the last late receipt, up to Sender.maxRetainedLimit. The Window itself remembers
 	// only the last second.
 	retainedLimit int
@@ -61,7 +62,7 @@ func (l *lane) bytesPerFrame(now time.Duration) int {
 type batch struct {
 	lastFrame    uint64       // the number of its last frame
 	oldestDataAt replica.Time // when its oldest data was collected; 0: it has none
-	bytes        [2]int       // by lane
+	bytes        [2]int       // indexed by lane
 	marks        [2]flow.Mark
 	isRTTProbe   bool // next to nothing was in flight, so the receipt shows the round trip
 }
@@ -74,17 +75,17 @@ type Sender struct {
 
 	mu                 sync.Mutex
 	lanes              [2]lane
-	framesSent         uint64       // sent
-	oldestDataAt       replica.Time // of the next batch
+	framesSent         uint64
+	oldestDataAt       replica.Time // becomes oldestDataAt of the next batch
 	partialFrameAt     replica.Time // when the frame in pieces was collected; 0: none
 	unconfirmedBatches []batch
 	windowFull         bool // data waits for a receipt
 	maxRetainedLimit   int  // bytes, for the present round trip
 	draining           bool
 	lastProbeAt        time.Duration
-	nextDrain          time.Duration // the earliest time for it
+	nextDrain          time.Duration // the earliest time for a drain
 	lateSince          time.Duration // all receipts since then were late; 0: the last one was on time
-	lastReceiptAt      replica.Time  // when the last receipt came
+	lastReceiptAt      replica.Time
 }
 
 // NewSender returns the state of a new stream. capacity returns the bytes that TCP expects to deliver in a time, or 0.
@@ -134,8 +135,8 @@ func (s *Sender) AvailableBytes(at replica.Time) (smallBytes, bulkBytes, whole i
 
 // Frame describes the next frame of the stream.
 type Frame struct {
-	SmallBytes, BulkBytes int          // bytes
-	CollectedAt           replica.Time // of its data
+	SmallBytes, BulkBytes int
+	CollectedAt           replica.Time // when its data was collected
 	PartialFrameAt        replica.Time // when the frame whose pieces are left was collected; 0: none
 	Empty                 bool         // it is sent only if it asks for a receipt
 	WindowFull            bool         // more data waits for room

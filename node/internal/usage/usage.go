@@ -111,7 +111,7 @@ type source struct {
 	keyusage.ColdSource
 	ctx        context.Context
 	server     *Server
-	timeBudget time.Duration // for the call
+	timeBudget time.Duration
 	worker     *pacer.Worker
 }
 
