@@ -19,7 +19,7 @@ package ring
 //	   nodes open links on demand, and answer near reads; a cluster can be read-only, or a standby
 //	10 a standby keeps its record among its keys, and the list of tokens says which ones came from its source;
 //	   coordinators keep the near reads of nodes and a pause of the balance; a zone that an operator sets keeps the node's machine
-//	11 the settings have a revision; coordinators note the release of the applier and of each continuous backup, and which notes of
+//	11 the settings have a revision; coordinators record the release of the applier and of each continuous backup, and which notes of
 //	   restores come from their backup
 //	12 coordinators keep their newest decisions, and the losses that no operator has released;
 //	   nodes list folders, and mark renewals in their logs
@@ -80,7 +80,7 @@ const GuardLevel = 8
 // FrozenLevel is the cluster level from which nodes keep a frozen state of a partition for the reads of a client.
 const FrozenLevel = 8
 
-// StreamLevel is the cluster level from which nodes serve continuous backups, and coordinators note their progress.
+// StreamLevel is the cluster level from which nodes serve continuous backups, and coordinators record their progress.
 const StreamLevel = 8
 
 // BusyLevel is the cluster level from which gateways, and no longer nodes, count the keys of the gateways' clients.
@@ -103,11 +103,12 @@ const GroupLevel = 9
 // a removal may have several nodes, and a successor may start after its replacement and inherits the weight.
 const OperationsLevel = 9
 
-// StreamTargetLevel is the cluster level from which coordinators note the progress of each continuous backup on its own.
+// StreamTargetLevel is the cluster level from which coordinators record the progress of each continuous backup on its
+// own.
 const StreamTargetLevel = 9
 
 // FenceLevel is the cluster level from which the partition map has Settings.Fence.
 const FenceLevel = 9
 
-// MaxTargetNameBytes limits the name under which coordinators note the target of a continuous backup.
+// MaxTargetNameBytes limits the name under which coordinators record the target of a continuous backup.
 const MaxTargetNameBytes = 256

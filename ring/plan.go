@@ -87,15 +87,15 @@ type NodeTarget struct {
 
 // Target is where every partition should be. It depends on the partition map and the options alone.
 type Target struct {
-	Version    uint64      // of the partition map that it was computed for
+	Version    uint64      // version of the partition map that it was computed for
 	Placements []Placement // Placements[i] is partition i's
 	Nodes      []NodeTarget
 }
 
 // Room is how many more bytes a node can take, joiners not subtracted. Negative numbers admit not even an empty copy.
 type Room struct {
-	Ample int64 // for any move
-	Tight int64 // for a re-replication that has no other place
+	Ample int64 // space for any move
+	Tight int64 // space for a re-replication that has no other place
 }
 
 // PlanOptions are the inputs of Plan besides the partition map.

@@ -62,12 +62,12 @@ func (p *placer) evacuateNodes(why Reason) {
 }
 
 // spreadZones moves copies of partitions that are unevenly spread over machines or zones. The copy with the most
-// crowding moves to a node with less, if such a node can take it.
+// colocation moves to a node with less, if such a node can take it.
 func (p *placer) spreadZones() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		for !part.offline && p.spreadOnce(part) {
-			continue // terminates: each move lowers the crowding of this partition
+			continue // terminates: each move lowers the colocation of this partition
 		}
 	}
 }
@@ -139,8 +139,8 @@ func (p *placer) fillNode(node int32, goal int) {
 	heap.Init(&candidates.unsorted)
 	n := &p.nodes[node]
 	// The first round takes partitions that prefer the node, from every holder that can spare them. Each later round
-	// accepts less loaded givers, so that taking copies also levels the other nodes. If the followers' copies are not enough, as in
-	// a preferred zone, the rounds repeat with the primaries' copies.
+	// accepts less loaded donors, so that taking copies also levels the other nodes. If the followers' copies are not
+	// enough, as in a preferred zone, the rounds repeat with the primaries' copies.
 	for turn := range 2 * donorRounds {
 		round, primaries := turn%donorRounds, turn >= donorRounds || p.copiesPerPartition == 1
 		for c := range candidates.all {

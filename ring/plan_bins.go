@@ -82,7 +82,8 @@ func (s *binBalancer) accepts(to, relieved int32, part *placedPartition, limit f
 	return b.fairShare > 0 && b.load+s.weight(part) <= limit*b.fairShare && s.loadRatio(relieved, 0)-s.loadRatio(to, 0) > balanceTolerance
 }
 
-// bestMove returns the step that leaves the worse of from and its taker lowest. Among equal steps, the emptier taker wins.
+// bestMove returns the step that leaves the worse of from and its receiver lowest. Among equal steps, the emptier
+// receiver wins.
 func (s *binBalancer) bestMove(from int32, could receiverFunc) (best binMove, found bool) {
 	var bestWorse, bestTaker float64
 	for _, part := range s.bins[from].parts {

@@ -5,7 +5,7 @@ type evictionCandidate struct {
 	holder
 	*placedNode
 	colocation                                int
-	isLarge                                   bool // its partition is
+	isLarge                                   bool // its partition is large
 	outsideGroup, isDesiredPrimary, isPrimary bool // a single copy is no primary here, because no other could take over
 }
 

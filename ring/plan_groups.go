@@ -11,7 +11,7 @@ import (
 // group is a group of nodes in the working state of Plan.
 type group struct {
 	nodes []int32
-	quota // of the partitions whose group it is
+	quota // counts the partitions whose group it is
 }
 
 // addGroups finds the groups and their shares. With fewer than two that can hold partitions, the plan has no groups.
@@ -60,7 +60,7 @@ func (p *placer) addGroups(t *Table) {
 // copies of one partition.
 func (p *placer) copiesFittingGroup(g *group, partitions float64, perZone []int) (copies float64, unlimited map[int32]float64) {
 	unlimited = map[int32]float64{}
-	var zones []int32 // in a fixed order, so that the sum is always the same
+	var zones []int32 // kept in a fixed order, so that the sum is always the same
 	for _, i := range g.nodes {
 		n := &p.nodes[i]
 		if !slices.Contains(zones, n.zone) {

@@ -53,8 +53,8 @@ func (p *placer) assignGroup(part *placedPartition, group int32) {
 	p.reserveGroupSpace(part, part.bytes)
 }
 
-// reserveGroupSpace notes the room that part still needs in its group. Otherwise several partitions would set out for a group that has room for one.
-// They would return, and set out again.
+// reserveGroupSpace records the room that part still needs in its group. Otherwise several partitions would start
+// moving to a group that has room for one. They would return, and start again.
 func (p *placer) reserveGroupSpace(part *placedPartition, bytes int64) {
 	if part.group != none && p.copiesInGroup(part, part.group) < p.copiesPerPartition {
 		for _, i := range p.groups[part.group].nodes {
@@ -207,7 +207,7 @@ func (p *placer) balanceGroups() {
 	}
 	// A partition with borrowed copies has to move some in any case, so its new group costs least.
 	slices.SortStableFunc(ordinary, func(a, b *placedPartition) int { return p.copiesInGroup(a, a.group) - p.copiesInGroup(b, b.group) })
-	type round struct{ above, below func(*group) int } // of the giver, and of the taker
+	type round struct{ above, below func(*group) int } // the bounds of the donor and of the receiver
 	for _, rounds := range [][]round{{{high, low}, {tight, low}, {share, low}, {low, low}}, {{high, tight}, {high, high}}} {
 		for _, groupsOf := range []func(*placedPartition) iter.Seq[int32]{p.groupsWithCopies, p.preferredGroup, p.allGroups} {
 			for _, r := range rounds {

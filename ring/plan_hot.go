@@ -5,18 +5,18 @@ import (
 	"math"
 )
 
-// The lead of a hot partition is the holder that should be its primary once all holders are in sync. The plan chooses the leads
-// before it balances the copies, and then leaves their copies where they are.
+// The desired primary of a hot partition is the holder that should be its primary once all holders are in sync. The
+// plan chooses the desired primaries before it balances the copies, and then leaves their copies where they are.
 
-// hotBalancer evens out the leads.
+// hotBalancer evens out the desired primaries.
 type hotBalancer struct {
 	binBalancer
 	*placer
-	// Handovers of ordinary partitions can bring a node's load from its leads plus bound up to its leads plus free.
+	// Handovers of ordinary partitions can vary a node's load between these two, on top of its hot partitions.
 	minOrdinaryLoad, maxOrdinaryLoad []float64
 }
 
-// balanceHotByHandover chooses the leads, by handovers alone.
+// balanceHotByHandover chooses the desired primaries, by handovers alone.
 func (p *placer) balanceHotByHandover() {
 	if len(p.hot.parts) > 0 {
 		s := p.newHotBalancer()
@@ -33,7 +33,8 @@ func (p *placer) balanceHotWithMoves() {
 	}
 }
 
-// newHotBalancer gives each hot partition a lead. That is its present one if possible, and otherwise the holder with the least load.
+// newHotBalancer gives each hot partition a desired primary. That is its present one if possible, and otherwise the
+// holder with the least load.
 func (p *placer) newHotBalancer() *hotBalancer {
 	s := &hotBalancer{
 		binBalancer: binBalancer{bins: make([]bin, len(p.nodes)), weight: func(part *placedPartition) float64 { return part.hotWeight }},
@@ -91,7 +92,7 @@ func (s *hotBalancer) computeOrdinaryLoads() {
 	}
 }
 
-// primaryCandidates returns the holders that could be the lead of part.
+// primaryCandidates returns the holders that could be the desired primary of part.
 func (s *hotBalancer) primaryCandidates(part *placedPartition, from int32, wanted func(int32) bool) iter.Seq[int32] {
 	return func(yield func(int32) bool) {
 		for _, h := range part.holders {

@@ -13,14 +13,16 @@ import (
 
 // A worked example. Three nodes have 3 copies of 100 partitions, and n4 joins with the same weight.
 //
-//  1. Each node's share is 75 copies. Its quota allows 71 (low) to 79 (high). Without this slack, each small change of a share would move
-//     copies. tight is the share rounded up: a refill prefers nodes below it, so that the slack stays free.
+//  1. Each node's share is 75 copies. Its quota allows 71 (minLoad) to 79 (maxLoad). Without this slack, each small
+//     change of a share would move copies. targetLoad is the share rounded up: a refill prefers nodes below it, so
+//     that the slack stays free.
 //  2. fillUnderloaded gives n4 71 copies from the fullest holders. The others keep 76 or 77, so shedOverloaded has nothing to do.
 //  3. choosePrimaries does the same with a share of 25 primaries, among the copies that have the data.
 //
-// Now partition 7 gets as many requests as ten others. It is heavy: hot by its requests, as another may be large by its bytes. Its lead is
-// the holder that should be its primary once all holders are in sync. That node has an offset of 10. So its share of the 99 ordinary
-// primaries falls to 17.25, and that of the others rises to 27.25. Near reads add to the offset of the node that answers them.
+// Now partition 7 gets as many requests as ten others. It is heavy: hot by its requests, as another may be large by
+// its bytes. Its desired primary is the holder that should be its primary once all holders are in sync. That node has
+// an offset of 10. So its share of the 99 ordinary primaries falls to 17.25, and that of the others rises to 27.25.
+// Near reads add to the offset of the node that answers them.
 //
 // With groups, each partition also has a group, whose nodes should hold it. A copy on another node is borrowed.
 
@@ -30,29 +32,29 @@ type placedNode struct {
 	zone          int32
 	machine       int32 // lies in one zone
 	causeInput    cause.Node
-	hashSeed      uint64 // of rendezvous hashing
+	hashSeed      uint64 // seeds rendezvous hashing
 	keepsCopies   bool   // its copies survive: it is not out
 	draining      bool
-	hasShare      bool // has a share: neither out, draining nor yielding
-	acceptsCopies bool // counts, and is fit or reluctant: may receive copies for any reason
+	hasShare      bool // it is neither out, draining nor yielding
+	acceptsCopies bool // has a share, and is fit or reluctant: may receive copies for any reason
 	alive         bool // neither out nor down
 	standing      Standing
-	primaryRank   int // as a primary
+	primaryRank   int
 
-	group int32 // or none
+	group int32 // index in placer.groups, or none
 	// Its group gives it clearly less than its share, or clearly more.
 	underfilledByGroup, overfilledByGroup bool
 
-	freeSpace          Room // after the copies that the plan has added so far
+	freeSpace          Room // space left after the copies that the plan has added so far
 	lacksSpace         bool
-	groupReservedBytes int64 // bytes of the copies that are on their way to its group
+	groupReservedBytes int64 // bytes of the copies that are moving to its group
 
 	copies, primaries quota
 	largeWeight       float64 // weight of its large copies in the plan so far
 	nearReadWeight    float64 // weight of its near reads
 }
 
-// adjustCopyCount notes that n has gained (1) or lost (-1) a copy of part.
+// adjustCopyCount records that n has gained (1) or lost (-1) a copy of part.
 func (n *placedNode) adjustCopyCount(part *placedPartition, change int) {
 	n.copies.adjustCount(part.largeWeight, change)
 	n.largeWeight += float64(change) * part.largeWeight
@@ -63,7 +65,7 @@ func (n *placedNode) canAccept(part *placedPartition) bool {
 	return n.acceptsCopies && n.checkSpace(part)
 }
 
-// checkSpace reports whether n has ample room for a copy of part. If not, it notes that.
+// checkSpace reports whether n has ample room for a copy of part. If not, it records that.
 func (n *placedNode) checkSpace(part *placedPartition) bool {
 	n.lacksSpace = n.lacksSpace || part.bytes > n.freeSpace.Ample
 	return part.bytes <= n.freeSpace.Ample
@@ -86,7 +88,7 @@ type placedPartition struct {
 	holders         []holder
 	primary         int32 // node, or none
 	preferredNode   int32 // preferred node, or none
-	bytes           int64 // of one copy
+	bytes           int64 // size of one copy
 	bestPrimaryRank int   // the best among its holders with data, as primaries
 	fullyReplicated bool  // at least placer.copiesPerPartition in-sync copies are alive
 	stable          bool  // the same, and none is joining: one copy may move
@@ -94,9 +96,9 @@ type placedPartition struct {
 	offline         bool
 
 	hotWeight, largeWeight float64 // its weights; 0: it is ordinary
-	group                  int32   // or none
+	group                  int32   // index in placer.groups, or none
 	returningToGroup       bool    // a copy moves there in this plan, or is moving
-	desiredPrimary         int32   // of a hot partition, or none
+	desiredPrimary         int32   // a node if the partition is hot, or none
 }
 
 const none = int32(-1)
@@ -110,14 +112,14 @@ type placer struct {
 	machineCount       int
 	partitions         []placedPartition
 	partitionsByNode   [][]int32 // sorted partitions of each node, see indexCopies; nil until a step needs them
-	copiesPerPartition int       // of each partition: Settings.Replicas, or fewer if there are fewer nodes
+	copiesPerPartition int       // Settings.Replicas, or fewer if there are fewer nodes
 	preferredNodes     []NodeID
 	equalShares        bool // all nodes with a share have the same one
 	initialLayout      bool // nothing is stored yet, so every copy counts as caught up
 	nodeCosts          []float64
 
-	replicas          int  // Settings.Replicas
-	hasPrimaryZones   bool // Settings.PrimaryZones has a zone
+	replicas          int // Settings.Replicas
+	hasPrimaryZones   bool
 	hot, large        heavySet
 	maxHotMoveBytes   int64
 	groups            []group // nil: the plan has none
@@ -327,11 +329,11 @@ func (p *placer) run(t *Table) {
 		p.assignGroups()
 	}
 	p.addMissingCopies()
-	p.balanceHotByHandover() // before copies are dropped, so that a copy stays that has come for its load
+	p.balanceHotByHandover() // runs before copies are dropped, so that a copy stays that has come for its load
 	p.dropSurplus()
 	p.evacuateNodes(ReasonDrain)
 	p.spreadZones()
-	p.evacuateNodes(ReasonBalance) // after the zones, so that it takes no place that would add one
+	p.evacuateNodes(ReasonBalance) // runs after the zones, so that it takes no place that would add one
 	p.returnCopiesToGroups()
 	p.balanceLarge()
 	p.balanceHotWithMoves()

@@ -207,7 +207,7 @@ type chainLink struct {
 }
 
 // shedPrimaryViaChain takes one primary from node, along the shortest chain of co-holders. The chain ends at a
-// node below its share or, if need is set, below its cap. shedPrimaryViaChain reports whether there is such a chain.
+// node below its share or, if upToMax is set, below its cap. shedPrimaryViaChain reports whether there is such a chain.
 // If there is none, it adds the nodes that it has reached to deadEnds. No later handover opens a way out of those nodes.
 func (p *placer) shedPrimaryViaChain(node int32, primaryOf [][]*placedPartition, upToMax bool, deadEnds []bool) bool {
 	if deadEnds[node] {
@@ -229,7 +229,8 @@ func (p *placer) shedPrimaryViaChain(node int32, primaryOf [][]*placedPartition,
 				if n := &p.nodes[h.node]; float64(n.primaries.load+1) <= n.primaries.share || upToMax && n.primaries.belowMax() {
 					for to := h.node; to != node; to = reachedBy[to].from {
 						p.setPrimary(reachedBy[to].part, to)
-						primaryOf[to] = append(primaryOf[to], reachedBy[to].part) // its giver lists it too, and skips it
+						// Its donor lists it too, and skips it.
+						primaryOf[to] = append(primaryOf[to], reachedBy[to].part)
 					}
 					return true
 				}

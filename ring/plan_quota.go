@@ -15,13 +15,15 @@ type quota struct {
 	fairShare  float64 // what it would get if all partitions were equal
 	heavyCount int     // heavy partitions that it has; all further fields count ordinary ones
 
-	// pour computes the share from these.
+	// distributeByWeight computes the share from these.
 	weight      float64
-	heavyOffset float64 // that its heavy partitions stand for
-	maxShare    float64 // that it can have
+	heavyOffset float64 // ordinary partitions that its heavy partitions stand for
+	maxShare    float64 // the upper limit of share
 
-	share                        float64
-	minLoad, targetLoad, maxLoad int // filled up to low; refilled up to tight, if necessary to high; drained down to high
+	share float64
+	// A quota is filled up to minLoad, and drained down to maxLoad. Missing copies fill it up to targetLoad, and if
+	// necessary to maxLoad.
+	minLoad, targetLoad, maxLoad int
 	load                         int
 }
 
@@ -34,7 +36,7 @@ func (q *quota) setBounds(slack float64) {
 	}
 }
 
-// adjustCount notes that q has gained (1) or lost (-1) a partition with this weight; 0: an ordinary one.
+// adjustCount records that q has gained (1) or lost (-1) a partition with this weight; 0: an ordinary one.
 func (q *quota) adjustCount(weight float64, change int) {
 	if weight > 0 {
 		q.heavyCount += change

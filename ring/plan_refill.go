@@ -47,7 +47,7 @@ func (p *placer) addMissingCopiesTo(partitions []*placedPartition) {
 	}
 }
 
-// isGoodReceiver reports whether node should get a copy of part. node must be below its cap, have the least crowding,
+// isGoodReceiver reports whether node should get a copy of part. node must be below its cap, have the least colocation,
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) isGoodReceiver(part *placedPartition, node int32) bool {
@@ -83,8 +83,8 @@ func (p *placer) drainingHolder(part *placedPartition) int32 {
 	return none
 }
 
-// computeNodeCosts computes for pick how well each node suits part. The preferred owner comes first unless another node lacks far
-// more. The others follow in the order of rendezvous hashing.
+// computeNodeCosts computes for pickNodeForCopy how well each node suits part. The preferred owner comes first unless
+// another node lacks far more. The others follow in the order of rendezvous hashing.
 func (p *placer) computeNodeCosts(part *placedPartition) {
 	preferred := p.initialLayout || p.isGoodReceiver(part, part.preferredNode)
 	for i := range p.nodes {
@@ -106,10 +106,11 @@ func (p *placer) nodeCost(part *placedPartition, node int32) float64 {
 	return p.rendezvousCost(part.id, node)
 }
 
-// pickNodeForCopy returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with ample room come
-// first, and then those with the least crowding. The copy on node leaving does not count, because it is about to move. Next are
-// nodes that receive copies for any reason, then those of the group, then the emptiest, then those with the best rank. pick exceeds a cap only if all
-// those nodes are at their caps.
+// pickNodeForCopy returns the node that should get a copy of part, or none. The caller must call computeNodeCosts
+// first. Nodes with ample room come first, and then those with the least colocation. The copy on node leaving does not
+// count, because it is about to move. Next are nodes that receive copies for any reason, then those of the group, then
+// the emptiest, then those with the lowest cost. pickNodeForCopy exceeds a cap only if all those nodes are at their
+// caps.
 //
 // Only a re-replication or a drain may use a node that stands aside or yields. A re-replication does so last, because its
 // partition needs another in-sync copy more than another zone. Only a re-replication may leave a disk low.
@@ -159,7 +160,7 @@ func (q *quota) loadTier() int {
 
 func (part *placedPartition) hasCopyOn(node int32) bool { return part.holderOn(node).node != none }
 
-// sameMachinePenalty is the crowding by one copy on the same machine. It outweighs all copies in the same zone.
+// sameMachinePenalty is the colocation by one copy on the same machine. It outweighs all copies in the same zone.
 const sameMachinePenalty = 64
 
 // colocationScore measures how many copies of part would fail together with one on node. Each copy in its zone adds 1, and each

@@ -9,7 +9,7 @@ func (p *placer) rendezvousCost(id PartitionID, node int32) float64 {
 	if p.equalShares {
 		return float64(hash >> 1)
 	}
-	uniform := (float64(hash>>11) + 0.5) / (1 << 53) // in (0, 1)
+	uniform := (float64(hash>>11) + 0.5) / (1 << 53) // lies in (0, 1)
 	return -math.Log(uniform) / p.nodes[node].copies.fairShare
 }
 

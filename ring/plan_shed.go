@@ -42,8 +42,8 @@ func (p *placer) shedCopy(part *placedPartition, node int32, round int) {
 	}
 }
 
-// pickReceiver returns the least loaded node that can take the copy of part from node from, or none. The taker must be below
-// its share or, if need is set, below its cap.
+// pickReceiver returns the least loaded node that can take the copy of part from node from, or none. The receiver must
+// be below its share or, if upToMax is set, below its cap.
 func (p *placer) pickReceiver(part *placedPartition, from int32, upToMax bool) int32 {
 	best, ratio := none, 0.0
 	for i := range p.nodes {

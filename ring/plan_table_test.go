@@ -19,7 +19,7 @@ type row struct {
 	copies, primaries         float64 // max/mean when the cluster forms
 	join, leave               float64 // copies moved, relative to the minimum; leave is 0 if three copies need every node
 	copiesAfter, primaryAfter float64 // max/mean after the join or after the leave, whichever is worse
-	violations                int     // in all these clusters, and in the same ones in three zones
+	violations                int     // counted in all these clusters, and in the same ones in three zones
 	layout, plan              time.Duration
 }
 

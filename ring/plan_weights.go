@@ -11,7 +11,7 @@ const WholeWeight = 1_000_000
 
 // Weights say which partitions cost more than the others. With the zero value, all partitions are equal.
 type Weights struct {
-	Load  Skew // of requests: a primary weighs by it. Its heavy partitions are called hot.
+	Load  Skew // divides requests: a primary weighs by it. Its heavy partitions are called hot.
 	Bytes Skew // a copy weighs by it. Its heavy partitions are called large.
 	// MovableBytes is the size up to which a copy may move because of its load. A handover always comes first.
 	MovableBytes uint64
@@ -31,7 +31,7 @@ type Skew struct {
 // Heavy is a partition with a weight of its own.
 type Heavy struct {
 	Partition PartitionID
-	Weight    uint32 // of WholeWeight
+	Weight    uint32 // its part of WholeWeight
 }
 
 // Equal reports whether both lead to the same plans.

@@ -12,10 +12,10 @@ import (
 
 // Limits and defaults of a cluster.
 const (
-	MaxPartitions   = 16384 // of a cluster
+	MaxPartitions   = 16384 // partitions of a cluster
 	MaxReplicas     = 7     // copies of a partition
-	MaxKeyBytes     = 4096  // of a key
-	DefaultWeight   = 100   // of a node, unless set
+	MaxKeyBytes     = 4096  // size of a key
+	DefaultWeight   = 100   // weight of a node, unless set
 	DefaultReplicas = 3     // copies of a partition, unless set
 )
 

@@ -107,7 +107,7 @@ func (d *diskStore) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, b
 	return d.readAnswer(p, idempotencyKey)
 }
 
-// readAnswer is Answer for callers that have called enter.
+// readAnswer is Answer for callers that have called rlockIfOpen.
 func (d *diskStore) readAnswer(p ring.PartitionID, idempotencyKey []byte) (a Answer, ok bool, err error) {
 	key := appendAnswerKey(nil, p, d.generation(p), idempotencyKey)
 	b, closer, err := d.excisions.Get(d.db, key)

@@ -24,9 +24,9 @@ const (
 // first. Three rules ensure this:
 //
 //   - After staged data of a partition is flushed to Pebble, the partition's counter rises. Then the flushed keys are
-//     updated or removed here (flushed), and only then are they no longer staged. If this node serves the
+//     updated or removed here (updateAfterFlush), and only then are they no longer staged. If this node serves the
 //     partition's reads, flushed keys that are not cached yet are added.
-//   - A read notes the counter before it looks in the staged data. It caches what it finds in Pebble only if the
+//   - A read loads the counter before it looks in the staged data. It caches what it finds in Pebble only if the
 //     counter is still the same (fill). So a value that is cached after the counter rises is as new as the flushed
 //     data. One that is cached before is updated.
 //   - A cached key belongs to one generation of the partition's data. A read uses the same generation for the cache and
@@ -56,11 +56,10 @@ func (c *valueCache) init(bytes int64) {
 	c.cache = otter.Must(&otter.Options[cacheKey, Value]{
 		MaximumWeight: uint64(bytes),
 		Weigher:       cacheWeight,
-		Executor:      func(work func()) { work() }, // in the calling goroutine
+		Executor:      func(work func()) { work() }, // runs in the calling goroutine
 	})
 }
 
-// setCapacity changes the size of the cache.
 func (c *valueCache) setCapacity(bytes int64) {
 	if c.cache != nil {
 		c.cache.SetMaximum(uint64(bytes))

@@ -13,8 +13,8 @@ import (
 
 // Checker is a Store whose data can be checked while it is in use. New and NewMemory return Checkers.
 //
-// If CheckTable or Sums find damage, the error wraps ErrCorrupt, and the store continues. It notes a damaged value or table
-// for a repair. Sums continues after a damaged value, because the digest needs only the value's checksum.
+// If CheckTable or Sums find damage, the error wraps ErrCorrupt, and the store continues. It records a damaged value
+// or table for a repair. Sums continues after a damaged value, because the digest needs only the value's checksum.
 type Checker interface {
 	Historian
 	// Tables returns the numbers of Pebble's tables, ascending.
@@ -61,7 +61,6 @@ func (d *diskStore) KeepCheckRecord(record []byte) error {
 	return writeText(d.options.FS, d.dataDir(), checkFile, encodeText(checkFormat, textField{"record", base64.StdEncoding.EncodeToString(record)}))
 }
 
-// tablesByLevel lists the tables in each level of Pebble.
 func (d *diskStore) tablesByLevel() ([][]pebble.SSTableInfo, error) {
 	if err := d.rlockIfOpen(); err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ type SumRange struct {
 type Sums struct {
 	From, To []byte // the range that was read; an empty To: up to the partition's end
 	Applied  uint64 // the hashes include every entry up to this one and none after it
-	Bytes    int    // that were read
+	Bytes    int    // bytes that were read
 	// Unsettled means that Applied is not exact. After a crash, the data may have entries that are yet to be applied again.
 	Unsettled bool
 

@@ -86,7 +86,7 @@ func TestBitFlipInLog(t *testing.T) {
 		s, err := reopen(fs)
 		require.NoError(t, err)
 		h := storetest.NewHandle(t, s)
-		// Only a frame that is written after a sync records that sync. For the very last record this is the mark frame,
+		// Only a frame that is written after a sync records that sync. For the very last record this is the sync marker,
 		// which may not be on the disk yet.
 		for seq := uint64(101); seq <= 121; seq++ {
 			require.NoError(t, h.Await(h.Log(5, storetest.Put(seq, 1, "key", strings.Repeat("v", 500)))))

@@ -28,7 +28,7 @@ type damageTracker struct {
 	repairedCount, fetchedBytes atomic.Uint64
 
 	mu           sync.Mutex      // no other lock is taken while it is held
-	tables       map[uint64]bool // by number
+	tables       map[uint64]bool // indexed by number
 	files        map[uint64]bool // value files by number; true: its damaged values are yet to be searched
 	values       map[valuePointer]*damagedValue
 	cachedReport *repair.Report // nil: outdated
@@ -37,7 +37,7 @@ type damageTracker struct {
 // damagedValue is a separated value that cannot be read.
 type damagedValue struct {
 	dataKey      []byte
-	repairFailed bool // a repair has failed
+	repairFailed bool
 	lost         bool // all other in-sync replicas have reported it as damaged, too
 }
 
@@ -140,7 +140,7 @@ func (m *damageTracker) buildReport() *repair.Report {
 const (
 	damageFile           = "DAMAGE"
 	damageFormat         = "kring-damage 1"
-	maxSavedDamagedFiles = 1024 // numbers of each kind; the next check finds the others
+	maxSavedDamagedFiles = 1024 // file numbers of each kind; the next check finds the others
 )
 
 func (m *damageTracker) encode() []byte {
@@ -207,8 +207,8 @@ func newLocalDamageError(cause error, kinds ...error) error {
 
 func isLocalDamage(err error) bool { return errors.Is(err, repair.ErrAwaitingRepair) }
 
-// recordIfLocalDamage notes the damage that err proves, if it lies within one value or table. It then returns an error for which
-// isLocalDamage is true. It returns any other err as it is.
+// recordIfLocalDamage records the damage that err proves, if it lies within one value or table. It then returns an
+// error for which isLocalDamage is true. It returns any other err as it is.
 func (d *diskStore) recordIfLocalDamage(err error) error {
 	if err == nil || isLocalDamage(err) || errors.Is(err, ErrClosed) || d.salvaging {
 		return err
@@ -237,7 +237,7 @@ func (d *diskStore) recordIfLocalDamage(err error) error {
 	return newLocalDamageError(err, repair.ErrValueDamaged)
 }
 
-// tolerateLocalDamage is confine for work that can be left out. It returns nil if the damage is confined.
+// tolerateLocalDamage is recordIfLocalDamage for work that can be skipped. It returns nil if the damage is local.
 func (d *diskStore) tolerateLocalDamage(err error) error {
 	if err = d.recordIfLocalDamage(err); isLocalDamage(err) {
 		return nil

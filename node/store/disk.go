@@ -42,7 +42,7 @@ import (
 // in memory (staged.go) until a flush (flush.go) makes them durable. The flush also writes the M and L records, which
 // replace older parts of the log, and drops the segments that are no longer needed.
 //
-// Lock order: open, installing, flushing, stagingBuffer.flushMu, applying, mu. staged.mu comes after applying.
+// Lock order: closeMu, installMu, flusher.flushMu, staged.flushMu, applyMu, mu. staged.mu comes after applyMu.
 type diskStore struct {
 	options Options
 	dir     string
@@ -55,8 +55,8 @@ type diskStore struct {
 	salvaging     bool // damage is expected and does not stop the store (salvage.go)
 	// pebbleHung is set once a Pebble goroutine is blocked until the process ends (pebbleLogger.Fatalf).
 	pebbleHung atomic.Bool
-	fatalCh    chan struct{} // closed when held is set
-	fatalErr   error         // set before fatal is closed
+	fatalCh    chan struct{} // closed when pebbleHung is set
+	fatalErr   error         // set before fatalCh is closed
 	running    atomic.Bool   // load has succeeded
 	closing    atomic.Bool
 	// releasing is set once the log closes. Errors of Pebble then no longer stop the store.
@@ -88,10 +88,10 @@ type diskStore struct {
 	excisions  tablerepair.Excisions
 	// installMu is held shared while an install writes. A repair holds it exclusively from the reading of a range to its excision.
 	installMu sync.RWMutex
-	// applyMu is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
+	// applyMu is held shared from the moment a batch becomes visible until appliedSeq includes it. A caller that needs
 	// both to agree holds it exclusively.
 	applyMu       sync.RWMutex
-	scratch       sync.Pool // of *[]byte
+	scratch       sync.Pool // holds *[]byte
 	device        *cold.Disk
 	cache         valueCache
 	staged        stagingBuffer
@@ -102,18 +102,18 @@ type diskStore struct {
 	mu                  sync.Mutex
 	onSynced            func(Position, error)
 	partitions          partitions
-	unindexedSegments   []uint64           // segments of the past, oldest first; changed with flushing held, too
+	unindexedSegments   []uint64           // history segments, oldest first; changed with flusher.flushMu held, too
 	dirtyPartitions     []ring.PartitionID // their M records must be written
 	dirtyBitmap         [ring.MaxPartitions / 64]uint64
 	dirtyBytes          int64                      // applied since the last flush
 	flushThreshold      int64                      // dirtyBytes at which the next flush starts
 	replayEntriesLeft   int64                      // entries to apply before the flush that ends a long replay; 0: none is due
-	obsoleteGenerations []obsoleteGeneration       // to be deleted with the next flush
-	deletedGenerations  []deletedRange             // by a flush that is still in progress
+	obsoleteGenerations []obsoleteGeneration       // the next flush deletes them
+	deletedGenerations  []deletedRange             // deleted by a flush that is still in progress
 	snapshots           map[*diskSnapshot]struct{} // open ones
 	installs            map[*diskInstall]struct{}  // neither finished nor aborted
 	retainMore          bool
-	replayedRequests    replayed.RequestIndex // until Start
+	replayedRequests    replayed.RequestIndex // kept until Start
 	recoveredLoaded     bool                  // the user has read the entries that Recovered reports, so a flush may trim them
 
 	snapshotCount uint64 // opened so far
@@ -417,8 +417,8 @@ func (d *diskStore) onPebbleError(err error) {
 	}
 }
 
-// handleReadError handles a read error. It notes damage to one value or table for a repair (confine). Any other error stops the
-// store, and distrust returns it as the error of a stopped store.
+// handleReadError handles a read error. It records damage to one value or table for a repair (recordIfLocalDamage).
+// Any other error stops the store, and handleReadError returns it as the error of a stopped store.
 func (d *diskStore) handleReadError(err error) error {
 	if err = d.recordIfLocalDamage(err); err == nil || isLocalDamage(err) || errors.Is(err, ErrClosed) || d.salvaging {
 		return err

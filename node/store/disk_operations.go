@@ -14,7 +14,7 @@ import (
 )
 
 // rlockIfOpen begins a call that uses the files. It fails if the store is closed or has stopped. If it succeeds, the caller
-// must end the call with d.open.RUnlock.
+// must end the call with d.closeMu.RUnlock.
 func (d *diskStore) rlockIfOpen() error {
 	d.closeMu.RLock()
 	select {
@@ -133,7 +133,7 @@ func (d *diskStore) Apply(batch []Applied) error {
 	return nil
 }
 
-// recordApplied raises applied once the data is visible.
+// recordApplied raises appliedSeq once the data is visible.
 func (d *diskStore) recordApplied(batch []Applied, origins entryOrigins) {
 	if d.space.isLowOrUnknown() {
 		origins = nil // only a flush lets the log shrink

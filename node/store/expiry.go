@@ -33,10 +33,10 @@ type expiryIndex struct {
 	generation      uint32
 	lowerBound      []byte // no record has a lower key, so a search skips the tombstones of earlier ones
 	maxExpiryMillis uint64 // no record has a later time; math.MaxUint64: unknown
-	flushCount      uint64 // of the partition's staged data
+	flushCount      uint64 // flushes of the partition's staged data
 
 	recordCountKnown  bool // the pruner has visited this generation since the start
-	recordCount       int  // at most; valid if counted
+	recordCount       int  // an upper bound; valid if recordCountKnown
 	changesSincePrune int  // keys that were flushed since that visit; each may have made one record stale
 }
 

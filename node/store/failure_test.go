@@ -271,7 +271,7 @@ func (unlockedFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), ni
 // TestKilledThenPowerCut kills a process between a write and its sync, starts it again, and then cuts the power. The
 // second start may have reported the entries that it found to other members, so the power cut must not lose them.
 //
-// Sometimes the log writes a mark frame at the same moment. That counts as an operation too, so the process ends before
+// Sometimes the log writes a sync marker at the same moment. That counts as an operation too, so the process ends before
 // it writes the entries. The second start then finds only the synced entries, which proves nothing, and the test tries
 // again.
 func TestKilledThenPowerCut(t *testing.T) {

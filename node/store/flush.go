@@ -25,7 +25,7 @@ import (
 //  4. The staged data is flushed to Pebble (staged.go). M and L records follow, with the deletion of old generations.
 //     Then Pebble flushes its memtables, in the order of the writes. So if an M record is durable, all data that it
 //     counts as applied is, too.
-//  5. The old segments become the past, and are dropped once the history no longer needs them (log_history.go).
+//  5. The old segments become history, and are dropped once readers no longer need them (log_history.go).
 //
 // One timer starts the flushes. It is set by the first change after a flush, by generations to delete, and while the
 // disk is full. So an idle store does nothing once its log is short (gc_log.go). Every flush leaves files that are compacted with all data that they
@@ -33,7 +33,7 @@ import (
 // nodes with the same start time and load do not flush together.
 type flusher struct {
 	flushMu    sync.Mutex    // one flush at a time
-	worker                   // due: something changed since the last flush, or the disk is full
+	worker                   // woken when something changed since the last flush, or the disk is full
 	flushNowCh chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
 	logPins    logPins
 }
@@ -115,7 +115,7 @@ func (d *diskStore) flushDelay() time.Duration {
 	return jitter(d.options.FlushEvery)
 }
 
-// jitter returns a random value between half of most and most.
+// jitter returns a random value between half of limit and limit.
 func jitter[T ~int64](limit T) T { return limit - T(rand.Int64N(int64(limit)/2+1)) }
 
 // checkDiskSpace checks how much of the disk is free. If there is enough, it reserves some (space_ballast.go).
@@ -138,7 +138,7 @@ func (d *diskStore) checkDiskSpace() {
 	}
 }
 
-// markDirty notes that p's M record must be written. mu must be held.
+// markDirty records that p's M record must be written. mu must be held.
 func (d *diskStore) markDirty(p ring.PartitionID) {
 	if d.dirtyBitmap[p/64]&(1<<(p%64)) != 0 {
 		return
@@ -261,7 +261,7 @@ func (d *diskStore) minNeededAddress() uint64 {
 	return from
 }
 
-// trimTo moves the entries below address to the past. All of them are applied. mu must be held.
+// trimTo moves the entries below address to the history. All of them are applied. mu must be held.
 func (d *diskStore) trimTo(address uint64) {
 	for id, p := range d.partitions {
 		if p == nil || len(p.log.locations) == 0 || p.log.locations[0].Address() >= address {

@@ -5,7 +5,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// This file has what all cleanups share. docs/internals/cleanup.md lists them.
+// This file has what all garbage collectors share. docs/internals/cleanup.md lists them.
 
 // partitionIDs returns the partitions of which the store has a copy.
 func (d *diskStore) partitionIDs() (ids []ring.PartitionID) {
@@ -19,7 +19,8 @@ func (d *diskStore) partitionIDs() (ids []ring.PartitionID) {
 	return ids
 }
 
-// markDirtyAfterGC says that a cleanup has deleted records of a partition. Only a flush lets the reclaimer free their space.
+// markDirtyAfterGC records that garbage collection has deleted records of a partition. Only a flush lets the reclaimer
+// free their space.
 func (d *diskStore) markDirtyAfterGC(id ring.PartitionID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -27,18 +27,19 @@ import (
 // and adds the time that has passed since. So the answers of a last burst go too.
 type answerSweeper struct {
 	disk     *diskStore
-	worker                // due: answers have expired
-	lagNanos atomic.Int64 // see delay
+	worker                // woken when answers have expired
+	lagNanos atomic.Int64 // see lag
 
-	mu         sync.Mutex // held while answers are written or deleted; taken after applying
+	mu         sync.Mutex // held while answers are written or deleted; taken after applyMu
 	partitions map[ring.PartitionID]*answerIndex
 }
 
 const (
-	answerSweepBatchSize = 256                     // of a partition in one step
-	answerSweepPause     = 100 * time.Millisecond  // after a round that has left none, so that many answers share a step
-	answerSweepInterval  = time.Minute             // between rounds without applies
-	urgentAnswerSweepLag = 2 * answerSweepInterval // the delay from which the sweeper does not pause
+	answerSweepBatchSize = 256 // answers of a partition in one step
+	// answerSweepPause follows a round that has left none, so that many answers share a step.
+	answerSweepPause     = 100 * time.Millisecond
+	answerSweepInterval  = time.Minute             // time between rounds without applies
+	urgentAnswerSweepLag = 2 * answerSweepInterval // the lag from which the sweeper does not pause
 	noAnswerMillis       = math.MaxUint64
 )
 
@@ -46,8 +47,8 @@ const (
 type answerIndex struct {
 	generation uint32
 	lowerBound []byte // no record has a lower key, so a step skips the tombstones of earlier ones
-	// At the moment at, the time was millis. If no answer was applied, millis is noAnswerMillis, and all answers are older
-	// than at.
+	// At lastAnswerAt, the cluster's time was lastAnswerMillis. If no answer was applied, that is noAnswerMillis,
+	// and all answers are older than lastAnswerAt.
 	lastAnswerMillis    uint64
 	lastAnswerAt        time.Time
 	replacedDuringSweep map[string]uint64 // the times of the answers that were applied during a step; nil between steps
@@ -68,7 +69,7 @@ func (x *answerIndex) expiryCutoff() uint64 {
 	return 0
 }
 
-// extendLowerBound makes room below the floor for an answer of this time.
+// extendLowerBound lowers lowerBound to include an answer of this time.
 func (x *answerIndex) extendLowerBound(millis uint64) {
 	if millis <= answerTimeOf(x.lowerBound) {
 		x.lowerBound = binary.BigEndian.AppendUint64(bytes.Clone(x.lowerBound[:dataKeyPrefixBytes]), millis)
@@ -86,7 +87,7 @@ func (s *answerSweeper) indexOf(id ring.PartitionID) *answerIndex {
 	return x
 }
 
-// writeAnswers writes the answers of a batch to Pebble. applying must be held.
+// writeAnswers writes the answers of a batch to Pebble. applyMu must be held.
 func (s *answerSweeper) writeAnswers(batch []Applied) error {
 	if !slices.ContainsFunc(batch, func(a Applied) bool { return a.Entry.Idempotency != nil }) {
 		return nil
@@ -191,7 +192,7 @@ type expiredAnswer struct {
 
 func (e expiredAnswer) idempotencyKey() []byte { return e.indexKey[dataKeyPrefixBytes+8:] }
 
-// findExpired returns some T records from a key on, with times below a limit. next is the floor of the others.
+// findExpired returns some T records from a key on, with times below a limit. next is the lower bound of the others.
 func (s *answerSweeper) findExpired(from []byte, below uint64) (expired []expiredAnswer, next []byte, err error) {
 	d, id := s.disk, partitionOf(from)
 	next = appendAnswerTimeKey(nil, id, generationOf(from), noAnswerMillis, nil)

@@ -22,7 +22,7 @@ import (
 // the data in order.
 type expiryPruner struct {
 	store  *diskStore
-	worker // due: the store has flushed
+	worker // woken when the store has flushed
 }
 
 const (
@@ -35,8 +35,9 @@ const (
 	pruneBatchSize = 512
 	// pruneConcurrency of those are read concurrently on a cold disk.
 	pruneConcurrency = 16
-	// After its work, the pruner rests for that time, multiplied by the live records for each stale one. So it keeps up with
-	// any rate of renewals. maxPrunePauseFactor limits the factor: a search that finds nothing takes 2% of a core.
+	// After its work, the pruner pauses for that time, multiplied by the live records for each stale one. So it keeps
+	// up with any rate of renewals. maxPrunePauseFactor limits the factor: a search that finds nothing takes 2% of a
+	// core.
 	maxPrunePauseFactor = 50
 )
 

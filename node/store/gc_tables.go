@@ -16,12 +16,12 @@ import (
 )
 
 // Deleted data takes disk space until it is compacted. Pebble compacts where data is written, so never on an idle or a full
-// store. The reclaimer therefore compacts it, one range at a time. It has a chore for each kind of garbage (gc_tables_plan.go), and
-// the chores take turns.
+// store. The reclaimer therefore compacts it, one range at a time. It has a job for each kind of garbage
+// (gc_tables_plan.go), and the jobs take turns.
 //
-// A compaction needs space before it frees any. One rule covers that for all chores: the reclaimer tries the compaction, even on
-// a full disk. If the compaction runs out of room, it ends without harm (errCompactionNoSpace). Its chore then waits for the next flush,
-// which may delete more, or for reclaimRetryInterval.
+// A compaction needs space before it frees any. One rule covers that for all jobs: the reclaimer tries the compaction,
+// even on a full disk. If the compaction runs out of room, it ends without harm (errCompactionNoSpace). Its job then
+// waits for the next flush, which may delete more, or for reclaimRetryInterval.
 type reclaimer struct {
 	store   garbageStore
 	db      *pebble.DB
@@ -29,20 +29,20 @@ type reclaimer struct {
 	options *Options
 	space   *diskSpace
 
-	worker                     // due: a chore may have become due
-	flushCount   atomic.Uint64 // calls of noteFlush
-	garbageBytes atomic.Int64  // bytes of deleted keys, by the last look
+	worker                     // woken when a job may have become due
+	flushCount   atomic.Uint64 // calls of onFlush
+	garbageBytes atomic.Int64  // bytes of deleted keys, at the last estimate
 
-	deferredSpans []keyspan.Span // of voids that are not worth a compaction yet; used only by loop
+	deferredSpans []keyspan.Span // deleted ranges that are not worth a compaction yet; used only by loop
 	deferredBytes uint64
-	nextSampleAt  time.Time // no sample is taken before; used only by loop
+	nextSampleAt  time.Time // no sample is taken earlier; used only by loop
 
 	mu            sync.Mutex     // no other lock is taken while it is held
 	waitingRanges []deletedRange // deleted, oldest first; to be compacted after a wait
-	readyRanges   []deletedRange // to be compacted now
-	currentRange  deletedRange   // taken from ripe for the present round
-	batchDelay    time.Duration  // from the newest deletion in voids to their compaction
-	nextSweepAt   time.Time      // of the next look at the tombstones; zero: none is due
+	readyRanges   []deletedRange // due for compaction now
+	currentRange  deletedRange   // taken from readyRanges for the present round
+	batchDelay    time.Duration  // the wait from the newest deletion in waitingRanges to their compaction
+	nextSweepAt   time.Time      // the next check of the tombstones; zero: none is due
 	scanWaste     scanWaste
 }
 
@@ -62,7 +62,7 @@ const (
 type reclaimJob struct {
 	// plan returns the ranges of the next round. If there are none, wait is when to ask again.
 	plan func(c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error)
-	// finish ends the round that plan has returned. If cramped is set, some of its garbage is left.
+	// finish ends the round that plan has returned. If outOfSpace is set, some of its garbage is left.
 	finish func(outOfSpace bool)
 
 	// These describe the present round, or the last one.
@@ -73,7 +73,7 @@ type reclaimJob struct {
 	outOfSpace        bool // a compaction had no room
 }
 
-// remainingPause returns how long a rest of factor times the last round's work still lasts.
+// remainingPause returns how long a pause of factor times the last round's work still lasts.
 func (c *reclaimJob) remainingPause(factor int) time.Duration {
 	return time.Until(c.lastStepAt.Add(time.Duration(factor) * c.workDuration))
 }

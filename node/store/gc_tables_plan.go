@@ -14,20 +14,23 @@ import (
 
 // The reclaimer (gc_tables.go) compacts three kinds of garbage:
 //
-//   - Voids, the ranges of deleted generations. Pebble removes files that lie wholly in them, but small partitions share files.
+//   - The ranges of deleted generations. Pebble removes files that lie wholly in them, but small partitions share
+//     files.
 //   - Deleted keys, if they take much of the tables or the disk is low. A sweep compacts all tables.
 //   - The ranges in which listings have wasted as much work on tombstones as the compaction costs.
 const (
-	minReclaimBytes = 64 << 10 // bytes of tombstones' data, or of all voids together; less is left to Pebble
+	minReclaimBytes = 64 << 10 // bytes of tombstones' data, or of all deleted ranges together; less is left to Pebble
 	// maxReclaimDelayFactor limits the wait since the first deletion, as a multiple of the wait since the last one.
 	maxReclaimDelayFactor = 30
 
-	// A sweep is urgent if tombstones cover one in sweepGarbageDivisor bytes, or on a full disk one in lowDiskSweepGarbageDivisor. With rests, a low disk
-	// sweeps from lowDiskSweepGarbageDivisor on, and a full one sweeps any amount.
+	// A sweep is urgent if tombstones cover one in sweepGarbageDivisor bytes, or on a full disk one in
+	// lowDiskSweepGarbageDivisor. With pauses, a low disk sweeps from lowDiskSweepGarbageDivisor on, and a full one
+	// sweeps any amount.
 	sweepGarbageDivisor, lowDiskSweepGarbageDivisor = 4, 20
-	// sweepPauseFactor is the rest after a round that is not urgent, as a multiple of its time.
+	// sweepPauseFactor is the pause after a round that is not urgent, as a multiple of its time.
 	sweepPauseFactor = 10
-	// samplePauseFactor is the rest after a sample of the tables, as a multiple of its time. A low disk uses sweepPauseFactor.
+	// samplePauseFactor is the pause after a sample of the tables, as a multiple of its time. A low disk uses
+	// sweepPauseFactor.
 	samplePauseFactor = 50
 	// maxCompactionBytes is how many bytes of the lowest level one compaction covers, if they fit compactionSpaceDivisor times on the disk.
 	maxCompactionBytes, compactionSpaceDivisor = 128 << 20, 4
@@ -43,13 +46,13 @@ const (
 // deletedRange is a range of deleted generations of a partition. If the store closes before it is compacted, New finds it again.
 type deletedRange struct {
 	partition                    ring.PartitionID
-	fromGeneration, toGeneration uint32 // to is exclusive
+	fromGeneration, toGeneration uint32 // toGeneration is exclusive
 	lastVisibleSnapshot          uint64 // snapshots up to this number may show them
 	deletedAt                    time.Time
 }
 
-// onFlush says that Pebble has flushed, or that the disk has become low or full, or has room again. The reclaimer looks at the tombstones
-// some time later. Pebble needs that time for its estimate, and further deletes share the sweep.
+// onFlush records that Pebble has flushed, or that the disk has become low or full, or has room again. The reclaimer
+// checks the tombstones some time later. Pebble needs that time for its estimate, and further deletes share the sweep.
 func (r *reclaimer) onFlush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,8 +102,9 @@ func (r *reclaimer) deletedRangeCount() int {
 	return len(r.waitingRanges) + len(r.readyRanges)
 }
 
-// planDeletedRange returns the ranges of the next void. After each void, the chore rests for as long as it has worked. So voids take at
-// most half of the disk's time. Small voids wait until they are worth a compaction together.
+// planDeletedRange returns the spans of the next deleted range. After each one, the job pauses for as long as it has
+// worked. So deleted ranges take at most half of the disk's time. Small ranges wait until they are worth a compaction
+// together.
 func (r *reclaimer) planDeletedRange(c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error) {
 	if wait := c.remainingPause(1); wait > 0 {
 		return nil, wait, nil
@@ -136,8 +140,8 @@ func (r *reclaimer) finishDeletedRange(outOfSpace bool) {
 	}
 }
 
-// nextDeletedRange returns a void that can be compacted now. If there is none, wait is when to ask again. A void waits while an open
-// snapshot shows it, because a compaction could not remove it.
+// nextDeletedRange returns a range that can be compacted now. If there is none, wait is when to ask again. A range
+// waits while an open snapshot shows it, because a compaction could not remove it.
 func (r *reclaimer) nextDeletedRange(now time.Time) (next deletedRange, ok bool, wait time.Duration) {
 	oldest := r.store.oldestSnapshot()
 	r.mu.Lock()
@@ -157,7 +161,8 @@ func (r *reclaimer) nextDeletedRange(now time.Time) (next deletedRange, ok bool,
 	return deletedRange{}, false, never
 }
 
-// remainingBatchDelay returns how long the voids still wait for further ones. On a low disk, they do not wait. mu must be held.
+// remainingBatchDelay returns how long the deleted ranges still wait for further ones. On a low disk, they do not
+// wait. mu must be held.
 //
 // A compaction rewrites whole files, including the data that stays. If copies leave a node one by one, a compaction for each
 // would rewrite nearly all data each time. In a growing cluster of 100,000 keys, that takes a third of all CPU time. The wait is
@@ -169,7 +174,7 @@ func (r *reclaimer) remainingBatchDelay(now time.Time) time.Duration {
 	return min(r.waitingRanges[len(r.waitingRanges)-1].deletedAt.Add(r.batchDelay).Sub(now), r.waitingRanges[0].deletedAt.Add(maxReclaimDelayFactor*r.batchDelay).Sub(now))
 }
 
-// planSweep returns the ranges of a sweep, if a look is due and finds enough deleted keys.
+// planSweep returns the ranges of a sweep, if a check is due and finds enough deleted keys.
 func (r *reclaimer) planSweep(ctx context.Context, c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error) {
 	if rest := time.Until(r.nextSampleAt); rest > 0 && !r.space.isLow() {
 		return nil, rest, nil
@@ -186,7 +191,7 @@ func (r *reclaimer) planSweep(ctx context.Context, c *reclaimJob) (ranges []keys
 	full, some := r.space.full.Load(), garbage*lowDiskSweepGarbageDivisor >= all
 	urgent := garbage*sweepGarbageDivisor >= all || full && some
 	if wanted := urgent || full || r.space.isLow() && some; !wanted || garbage < minReclaimBytes {
-		return nil, 0, nil // the estimate may have scheduled another look
+		return nil, 0, nil // the estimate may have scheduled another check
 	}
 	if rest := c.remainingPause(sweepPauseFactor); !urgent && rest > 0 {
 		r.scheduleSweep(rest)
@@ -244,7 +249,7 @@ func (r *reclaimer) splitIntoCompactions(wanted []keyspan.Span, lowest []pebble.
 		limit = min(limit, free/compactionSpaceDivisor)
 	}
 	wanted = keyspan.Merge(wanted)
-	var size uint64 // of the tables in the last range
+	var size uint64 // bytes of the tables in the last range
 	for i, joins := 0, false; i < max(len(lowest), 1); i++ {
 		area, tableBytes := spanUpToNextTable(lowest, i)
 		part := coveringSpanWithin(wanted, area)
@@ -299,7 +304,8 @@ func (r *reclaimer) finishSweep(outOfSpace bool) {
 	}
 }
 
-// pollSweepTimer returns the wait until the next look at the tombstones. If the look is due, it returns 0, but only once.
+// pollSweepTimer returns the wait until the next check of the tombstones. If the check is due, it returns 0, but only
+// once.
 func (r *reclaimer) pollSweepTimer() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -313,7 +319,7 @@ func (r *reclaimer) pollSweepTimer() time.Duration {
 	return wait
 }
 
-// scheduleSweep schedules a look at the tombstones, unless a flush has done so.
+// scheduleSweep schedules a check of the tombstones, unless a flush has done so.
 func (r *reclaimer) scheduleSweep(wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -325,12 +331,12 @@ func (r *reclaimer) scheduleSweep(wait time.Duration) {
 // scanWaste is what listings have spent on tombstones and overwritten values since the last compaction for them.
 type scanWaste struct {
 	steps           int
-	stepsToCompact  int            // steps that pay for the compaction; 0: not known yet
-	worstScanSteps  int            // steps of a single listing
-	worstScanRanges []keyspan.Span // of that listing
+	stepsToCompact  int // steps that pay for the compaction; 0: not known yet
+	worstScanSteps  int
+	worstScanRanges []keyspan.Span
 }
 
-// recordScanWaste says that a listing has wasted steps in these ranges.
+// recordScanWaste records that a listing has wasted steps in these ranges.
 func (r *reclaimer) recordScanWaste(steps int, ranges []keyspan.Span) {
 	if steps == 0 {
 		return

@@ -19,7 +19,8 @@ import (
 const (
 	// A sample has up to maxSamplePicks·recordsPerPick records. Its error is about 3% of the tables' size.
 	maxSamplePicks, recordsPerPick = 32, 8
-	minBytesPerPick                = 32 << 10 // of tables for each pick, so that a small store gets a small sample
+	// Bytes of tables for each pick, so that a small store gets a small sample.
+	minBytesPerPick = 32 << 10
 )
 
 // sampleGarbage estimates the bytes of deleted keys in these tables, and those that values have lost by shrinking.
@@ -56,7 +57,7 @@ func (d *diskStore) sampleGarbage(ctx context.Context, tables []pebble.SSTableIn
 	return int64(garbage), nil
 }
 
-// garbageRatio returns the part of a record that its key no longer needs. Deleted generations have a chore of their own.
+// garbageRatio returns the part of a record that its key no longer needs. Deleted generations have a job of their own.
 func (d *diskStore) garbageRatio(s tablerepair.SampledRecord) (float64, error) {
 	hasGeneration := len(s.Key) >= dataKeyPrefixBytes && slices.Contains(generationKeySpaces[:], s.Key[0])
 	if !hasGeneration || generationOf(s.Key) != d.generation(partitionOf(s.Key)) {

@@ -18,14 +18,14 @@ import (
 // valueCollector frees the space of separated values that were overwritten or deleted. Writes do not look for the values
 // that they replace, so a round finds them:
 //
-//  1. A census reads all pointers and counts the live bytes of each sealed file (gc_values_count.go).
+//  1. A recount reads all pointers and counts the live bytes of each sealed file (gc_values_count.go).
 //  2. Files without live bytes are retired.
 //  3. If the other files take too much space, the emptiest are rewritten (gc_values_rewrite.go) and retired.
 //
 // To retire files, the collector deletes their V records and flushes Pebble. So whatever has replaced their pointers is
 // durable before the files are removed.
 //
-// A round follows a flush or a new file. After it, the collector rests for many times as long as the census took.
+// A round follows a flush or a new file. After it, the collector pauses for many times as long as the recount took.
 type valueCollector struct {
 	store   pointerStore
 	log     *wal.Log
@@ -38,15 +38,15 @@ type valueCollector struct {
 	pacer   *pacer.Pacer
 
 	roundMu      sync.Mutex   // held during a round; taken before all other locks
-	worker                    // due: pointers may have changed
-	diskWasFull  atomic.Bool  // the disk was full at the last look
+	worker                    // woken when pointers may have changed
+	diskWasFull  atomic.Bool  // the disk was full at the last check
 	diskWasLow   atomic.Bool  // the same for low
 	garbageBytes atomic.Int64 // dead bytes in the files that the last round has left
 	backlogged   atomic.Bool  // see recordGarbage
 
-	// Guarded by running; see aggressiveRewriteCutoff.
-	liveBytes         int64  // bytes of all separated values, by the last census
-	peakLiveBytes     int64  // since lowDiskFileNumber was set
+	// Guarded by roundMu; see aggressiveRewriteCutoff.
+	liveBytes         int64  // bytes of all separated values, by the last recount
+	peakLiveBytes     int64  // the maximum since lowDiskFileNumber was set
 	lowDiskFileNumber uint64 // a file number; 0: the disk is not low
 }
 
@@ -77,13 +77,14 @@ const (
 	// flushMarginDivisor is the part of a segment that a round leaves free for Pebble's flush of the new pointers.
 	flushMarginDivisor = 8
 
-	// The rest after a round, as a multiple of the census's work. It is short if space is scarce, if the round has left
-	// files to rewrite, or if the values have grown by an eighth.
+	// The pause after a round, as a multiple of the recount's work. It is short if space is scarce, if the round has
+	// left files to rewrite, or if the values have grown by an eighth.
 	longPauseFactor  = 30
 	shortPauseFactor = 10
 	// roundsPerReclaim sets the least time between rounds, as a part of Options.ReclaimAfter.
 	roundsPerReclaim = 12
-	// collectorPollInterval is how often the collector looks at the free space while it rests, and at files that views hold.
+	// collectorPollInterval is how often the collector checks the free space while it pauses, and the files that views
+	// hold.
 	collectorPollInterval = time.Second
 )
 
@@ -120,7 +121,7 @@ func (c *valueCollector) loop(ctx context.Context) error {
 	}
 }
 
-// roundInterval returns the time between two rounds. worked is the work of the last census.
+// roundInterval returns the time between two rounds. worked is the work of the last recount.
 func (c *valueCollector) roundInterval(worked time.Duration, more bool) time.Duration {
 	minInterval := c.options.ReclaimAfter / roundsPerReclaim
 	_, bytes := c.files.usage()
@@ -135,7 +136,7 @@ func (c *valueCollector) roundInterval(worked time.Duration, more bool) time.Dur
 	return max(minInterval, longPauseFactor*worked)
 }
 
-// runRound does one round. It returns the work of the census, and whether there is more to rewrite.
+// runRound does one round. It returns the work of the recount, and whether there is more to rewrite.
 func (c *valueCollector) runRound(ctx context.Context) (worked time.Duration, more bool, err error) {
 	c.roundMu.Lock()
 	defer c.roundMu.Unlock()
@@ -179,8 +180,8 @@ func (c *valueCollector) runRound(ctx context.Context) (worked time.Duration, mo
 	return worked, more, c.retireFiles(victims)
 }
 
-// recordGarbage records the dead bytes of these files. The collector is behind if they exceed the live bytes by more than
-// a round can rewrite. It then neither pauses nor rests.
+// recordGarbage records the dead bytes of these files. The collector is backlogged if they exceed the live bytes by
+// more than a round can rewrite. It then pauses neither within rounds nor between them.
 func (c *valueCollector) recordGarbage(uses []*fileUsage) {
 	var dead int64
 	for _, u := range uses {

@@ -11,18 +11,19 @@ import (
 )
 
 const (
-	// A census learns how well a file compresses from this many values, or from fewer if they have compressionSampleBytes.
+	// A recount learns how well a file compresses from this many values, or from fewer if they have
+	// compressionSampleBytes.
 	compressionSampleValues = 8
 	compressionSampleBytes  = 256 << 10
 )
 
-// fileUsage is what a census finds out about a sealed file.
+// fileUsage is what a recount finds out about a sealed file.
 type fileUsage struct {
 	file              *valueFile
 	liveBytes         int64 // bytes that pointers refer to
-	uncompressedBytes int64 // the part of live that is not compressed
+	uncompressedBytes int64 // the part of liveBytes that is not compressed
 	sample            []valuePointer
-	sampleCandidates  int // for the sample
+	sampleCandidates  int
 }
 
 // bytesAfterRewrite estimates what a rewrite would leave of the file.
@@ -105,8 +106,8 @@ func (c *valueCollector) sampleCompression(u *fileUsage) error {
 	return nil
 }
 
-// beginPacedWork starts work that pauses unless space is scarce or the collector is behind. pause returns an error if the work
-// must end.
+// beginPacedWork starts work that pauses unless space is scarce or the collector is backlogged. pause returns an error
+// if the work must end.
 func (c *valueCollector) beginPacedWork(ctx context.Context) (pause func() error, _ *pacer.Worker) {
 	work := c.pacer.NewWorker(pacer.ValueGC, func() pacer.Urgency {
 		return pacer.UrgentIf(c.space.isLowOrUnknown() || c.backlogged.Load())

@@ -42,7 +42,7 @@ func (d *diskStore) markGenerationObsolete(id ring.PartitionID, generation uint3
 	d.flusher.wake()
 }
 
-// dropObsoleteGenerations adds the deletion of the generations in left to b. mu must be held.
+// dropObsoleteGenerations adds the deletion of obsoleteGenerations to b. mu must be held.
 func (d *diskStore) dropObsoleteGenerations(b *pebble.Batch) error {
 	for _, l := range d.obsoleteGenerations {
 		if p := d.partitions.get(l.partition); p != nil && p.generation == l.generation {
@@ -158,7 +158,7 @@ func (d *diskStore) deleteStaleWithoutReading(b *pebble.Batch, space byte) error
 	return diskio.WrapPebbleError(b.DeleteRange(from, []byte{space + 1}, nil))
 }
 
-// applyNewRecord is record with additional rules for new records. An old log need not follow them.
+// applyNewRecord is applyRecord with additional rules for new records. An old log need not follow them.
 func applyNewRecord(p *partition, r *entry.Record, item wal.Location) error {
 	switch r.Kind {
 	case entry.RecordFlip:

@@ -30,11 +30,11 @@ type diskInstall struct {
 	partition  ring.PartitionID
 	generation uint32
 
-	mu             sync.Mutex // taken after diskStore.closeMu and before disk.mu
+	mu             sync.Mutex // taken after diskStore.closeMu and before diskStore.mu
 	orderChecker   itemOrderChecker
 	itemBatch      *pebble.Batch // nil if empty or if tables is set
 	indexBatch     *pebble.Batch // nil if empty
-	tables         *tableWriter  // nil until items reaches installTableBytes
+	tables         *tableWriter  // nil until itemBatch reaches installTableBytes
 	unflushedBytes int64         // committed to Pebble since the last flush
 	endErr         error         // why nothing more can be added; nil: it can
 	keyBuf         []byte
@@ -66,8 +66,8 @@ func (d *diskStore) Install(id ring.PartitionID) (Install, error) {
 	return n, nil
 }
 
-// closeInstalls releases what unfinished installs hold. The next New deletes what cannot be deleted now. open must be
-// held exclusively.
+// closeInstalls releases what unfinished installs hold. The next New deletes what cannot be deleted now. closeMu must
+// be held exclusively.
 func (d *diskStore) closeInstalls() {
 	d.mu.Lock()
 	left := make([]*diskInstall, 0, len(d.installs))
@@ -134,7 +134,7 @@ func (n *diskInstall) add(item *Item) error {
 	return n.addRecord(n.recordBuf)
 }
 
-// addRecord adds a record under n.key.
+// addRecord adds a record under n.keyBuf.
 func (n *diskInstall) addRecord(record []byte) error {
 	if n.tables != nil {
 		return n.tables.add(n.keyBuf, record)
@@ -293,7 +293,7 @@ func (n *diskInstall) syncValueFiles() error {
 }
 
 func (n *diskInstall) Abort() error {
-	n.store.closeMu.RLock() // not enter: Abort must work on a stopped store, too
+	n.store.closeMu.RLock() // not rlockIfOpen: Abort must work on a stopped store, too
 	defer n.store.closeMu.RUnlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -6,8 +6,9 @@ import (
 )
 
 const (
-	ingestInterval          = 100 * time.Millisecond // between two ingestions that are not full, while several installs are in progress
-	maxInstallsPerIngestion = 8                      // in a full ingestion
+	// ingestInterval separates two ingestions that are not full, while several installs are in progress.
+	ingestInterval          = 100 * time.Millisecond
+	maxInstallsPerIngestion = 8
 	maxIngestPause          = time.Second
 )
 
@@ -28,7 +29,7 @@ type ingestion struct {
 	installCount  int
 	startedAt     time.Time     // zero: it accepts tables until it is full
 	full          chan struct{} // closed by the last install that fits
-	done          chan struct{} // closed when err and rested are set
+	done          chan struct{} // closed when err and nextAllowedAt are set
 	nextAllowedAt time.Time     // the next ingestion does not begin earlier
 	err           error
 }

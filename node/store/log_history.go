@@ -13,9 +13,9 @@ import (
 )
 
 // The log has two parts. Restarts and other replicas need only the recent part, which the L and M records describe. The
-// segments before it are the past: only History reads them. So a long history makes no restart slower, and no replica
-// catches up through more log than without it. After a restart, the flusher indexes the past in the background. Older
-// releases delete it.
+// segments before it are the history: only History reads them. So a long history makes no restart slower, and no
+// replica catches up through more log than without it. After a restart, the flusher indexes the history in the
+// background. Older releases delete it.
 
 // Historian is a Store that can tell what has changed. New and NewMemory return Historians.
 type Historian interface {
@@ -28,8 +28,9 @@ type Historian interface {
 }
 
 const (
-	historyDiskDivisor   = 10                    // the log takes at most a tenth of the space that is free without it
-	historyIndexInterval = 50 * time.Millisecond // one segment, so that a node that has just started can catch up
+	historyDiskDivisor = 10 // the log takes at most a tenth of the space that is free without it
+	// The delay per segment, so that a node that has just started can catch up.
+	historyIndexInterval = 50 * time.Millisecond
 )
 
 func (d *diskStore) LastApplied(id ring.PartitionID) uint64 {
@@ -90,10 +91,10 @@ func (d *diskStore) pinHistory(id ring.PartitionID, after, limit uint64, maxByte
 	return d.log.Pin(locations), nil
 }
 
-// historyTrimSeq returns the newest entry that is neither in the run nor in its past.
+// historyTrimSeq returns the newest entry that is neither in locations nor in history.
 func (r *logIndex) historyTrimSeq() uint64 { return r.trimSeq - uint64(len(r.history)) }
 
-// locationWithHistory returns the location of seq, which must be in the run or in its past.
+// locationWithHistory returns the location of seq, which must be in locations or in history.
 func (r *logIndex) locationWithHistory(seq uint64) wal.Location {
 	if seq > r.trimSeq {
 		return *r.location(seq)
@@ -101,10 +102,10 @@ func (r *logIndex) locationWithHistory(seq uint64) wal.Location {
 	return r.history[seq-r.historyTrimSeq()-1]
 }
 
-// trimHistory drops the segments of the past that are too old or take too much space. A node sets Options.HistoryFor from
-// --history (10 minutes), and Options.HistoryBytes to half its memory, from 64 MiB to 1 GiB.
+// trimHistory drops the segments of the history that are too old or take too much space. A node sets
+// Options.HistoryFor from --history (10 minutes), and Options.HistoryBytes to half its memory, from 64 MiB to 1 GiB.
 //
-// The L record that has made the segments the past must be durable. flushing must be held.
+// The L record that has made the segments the history must be durable. flusher.flushMu must be held.
 func (d *diskStore) trimHistory() error {
 	keep := wal.Retention{Age: d.options.HistoryFor, Bytes: d.options.HistoryBytes}
 	if free := d.space.free.Load(); d.space.isLow() {
@@ -133,8 +134,8 @@ func (d *diskStore) trimHistory() error {
 	return d.log.Drop(first)
 }
 
-// indexHistorySegment indexes the newest segment of the past that is not indexed yet. It reports whether there are more. If a
-// segment cannot be read, the history begins after it: no data depends on the past.
+// indexHistorySegment indexes the newest segment of the history that is not indexed yet. It reports whether there are
+// more. If a segment cannot be read, the history begins after it: no data depends on the history.
 func (d *diskStore) indexHistorySegment() (more bool) {
 	d.flusher.flushMu.Lock()
 	defer d.flusher.flushMu.Unlock()
@@ -142,7 +143,7 @@ func (d *diskStore) indexHistorySegment() (more bool) {
 	if left < 0 {
 		return false
 	}
-	found := make(map[ring.PartitionID][]historyRecord) // in the order of the log
+	found := make(map[ring.PartitionID][]historyRecord) // kept in the order of the log
 	err := d.log.ReplayHistorySegment(d.unindexedSegments[left], func(r *entry.Record, at wal.Location) error {
 		if jump := r.Kind == entry.RecordJump; jump || r.Kind == entry.RecordEntry || r.Kind == wal.RecordRelocated {
 			found[r.Partition] = append(found[r.Partition], historyRecord{r.Seq, jump, r.Generation, at})
@@ -170,9 +171,9 @@ type historyRecord struct {
 	location   wal.Location
 }
 
-// prependHistory puts entries in front of a partition's past, as far as they continue it. If a truncation has replaced an
-// entry, the log has both, and the later one is committed. If a jump has skipped the number of a truncated entry, the
-// log has only that one. So the past begins at the newest jump.
+// prependHistory puts entries in front of a partition's history, as far as they continue it. If a truncation has
+// replaced an entry, the log has both, and the later one is committed. If a jump has skipped the number of a truncated
+// entry, the log has only that one. So the history begins at the newest jump.
 func (d *diskStore) prependHistory(id ring.PartitionID, entries []historyRecord) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,6 +1,6 @@
 package store
 
-// IndexPast indexes all of the past now.
+// IndexHistory indexes the whole history now.
 func IndexPast(s Store) {
 	for s.(*diskStore).indexHistorySegment() {
 		continue

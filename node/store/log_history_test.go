@@ -68,7 +68,7 @@ func TestHistory(t *testing.T) {
 	require.InDelta(t, 235, limited, 35)
 	require.LessOrEqual(t, h.Stats().LogBytes, uint64(options.HistoryBytes))
 
-	restart(func() { // damage in the past shortens the history, and is no damage of the store
+	restart(func() { // damage in an old segment shortens the history, and is no damage of the store
 		names, err := fs.List("node/log")
 		require.NoError(t, err)
 		slices.Sort(names)

@@ -8,26 +8,26 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// logIndex is the indexed part of a partition's log: the entries trim+1 to last, each with its location on disk. An empty
-// run uses no memory.
+// logIndex is the indexed part of a partition's log: the entries trimSeq+1 to lastSeq, each with its location on disk.
+// An empty index uses no memory.
 type logIndex struct {
 	trimSeq     uint64
-	trimEpoch   ring.Epoch         // of entry trim
-	epochs      []entry.EpochStart // covers trim+1 to last: the first starts at trim+1
-	locations   []wal.Location     // items[i] is entry trim+1+i
-	history     []wal.Location     // the entries up to trim that only History reads (log_history.go)
-	lastJumpSeq uint64             // where the newest known jump ends. The past has no entry up to it.
+	trimEpoch   ring.Epoch         // epoch of entry trimSeq
+	epochs      []entry.EpochStart // covers trimSeq+1 to lastSeq: the first starts at trimSeq+1
+	locations   []wal.Location     // locations[i] is entry trimSeq+1+i
+	history     []wal.Location     // the entries up to trimSeq that only History reads (log_history.go)
+	lastJumpSeq uint64             // the end of the newest known jump; history has no entry up to it
 }
 
 func (r *logIndex) lastSeq() uint64 { return r.trimSeq + uint64(len(r.locations)) }
 
-// location returns the item of seq, which must be in trim+1 to last.
+// location returns the location of seq, which must be in trimSeq+1 to lastSeq.
 func (r *logIndex) location(seq uint64) *wal.Location { return &r.locations[seq-r.trimSeq-1] }
 
-// contains reports whether seq is in trim+1 to last.
+// contains reports whether seq is in trimSeq+1 to lastSeq.
 func (r *logIndex) contains(seq uint64) bool { return seq > r.trimSeq && seq <= r.lastSeq() }
 
-// append adds the entry after last.
+// append adds the entry after lastSeq.
 func (r *logIndex) append(seq uint64, epoch ring.Epoch, item wal.Location) error {
 	if seq != r.lastSeq()+1 {
 		return fmt.Errorf("entry %d after %d", seq, r.lastSeq())
@@ -46,7 +46,7 @@ func (r *logIndex) append(seq uint64, epoch ring.Epoch, item wal.Location) error
 	return nil
 }
 
-// epochOf returns the epoch of seq, which must be trim or in trim+1 to last.
+// epochOf returns the epoch of seq, which must be trimSeq or in trimSeq+1 to lastSeq.
 func (r *logIndex) epochOf(seq uint64) ring.Epoch {
 	epoch := r.trimEpoch
 	for _, e := range r.epochs {
@@ -72,7 +72,7 @@ func (r *logIndex) truncate(seq uint64) {
 	}
 }
 
-// trimTo removes the entries up to seq, which must be at most last.
+// trimTo removes the entries up to seq, which must be at most lastSeq.
 func (r *logIndex) trimTo(seq uint64) {
 	if seq <= r.trimSeq {
 		return
@@ -101,7 +101,7 @@ func (r *logIndex) trimTo(seq uint64) {
 	r.epochs[0].First = seq + 1
 }
 
-// reset empties the run. The next entry is seq+1, and epoch is that of seq.
+// reset empties the index. The next entry is seq+1, and epoch is that of seq.
 func (r *logIndex) reset(seq uint64, epoch ring.Epoch) {
 	*r = logIndex{trimSeq: seq, trimEpoch: epoch}
 }

@@ -51,7 +51,7 @@ type entriesBeforeJump struct {
 }
 
 // replayJump replays a jump. If the last flush was before the jump, the data may lack entries that are no longer in the
-// index after it. replayJump keeps their locations for reapply.
+// index after it. replayJump keeps their locations for reapplyBeforeJumps.
 func (rp *replayer) replayJump(p *partition, r *entry.Record) error {
 	applied := p.log.trimSeq
 	if id := int(r.Partition); id < len(rp.flushedPartitions) && rp.flushedPartitions[id].generation == p.generation {

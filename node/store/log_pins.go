@@ -13,7 +13,7 @@ const maxEntrySizeSamples = 1024
 
 // logPins has the entries that stay in the log for joiners.
 type logPins struct {
-	mu       sync.Mutex // taken after disk.mu
+	mu       sync.Mutex // taken after diskStore.mu
 	afterSeq map[ring.PartitionID]uint64
 }
 

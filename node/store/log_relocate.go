@@ -13,7 +13,7 @@ import (
 type relocation struct {
 	partition  ring.PartitionID
 	generation uint32
-	firstSeq   uint64 // seq of the first
+	firstSeq   uint64
 	locations  []wal.Location
 	bytes      int64 // total length
 }

@@ -14,11 +14,11 @@ import (
 // replayer replays the log when a store is opened.
 type replayer struct {
 	partitions *partitions
-	// maxOrphanSeq are entries that were found without the ones before them. Those were repeated later in the log
+	// maxOrphanSeq tracks entries that were found without the ones before them. Those were repeated later in the log
 	// (log_relocate.go), so the orphans must be, too. The value is the highest sequence number in a partition, unless a
 	// truncation has lowered it.
 	maxOrphanSeq      map[ring.PartitionID]uint64
-	flushedPartitions []partition // as in the M records, by id
+	flushedPartitions []partition // the state in the M records, by id
 	beforeJumps       []entriesBeforeJump
 	requests          replayed.RequestIndex
 }
@@ -65,7 +65,7 @@ func (d *diskStore) replay() error {
 	return nil
 }
 
-// recoverPartitions restores applied after the replay, and lists the partitions for Recovered.
+// recoverPartitions restores appliedSeq after the replay, and lists the partitions for Recovered.
 func (d *diskStore) recoverPartitions(r *replayer) error {
 	flushed := r.flushedPartitions
 	for i, p := range d.partitions {
@@ -105,7 +105,7 @@ func (rp *replayer) replay(r *entry.Record, at wal.Location) error {
 		}
 		return rp.replayEntry(p, r, at)
 	case entry.RecordTruncate:
-		if r.Generation != p.generation || r.Seq < p.log.trimSeq { // from before a jump
+		if r.Generation != p.generation || r.Seq < p.log.trimSeq { // the record is from before a jump
 			return nil
 		}
 		if rp.maxOrphanSeq[r.Partition] > r.Seq {
@@ -200,7 +200,8 @@ func (d *diskStore) loadHybridTime(p *partition) error {
 	return nil
 }
 
-// newReplayer sets each partition back to its trim for the replay. Afterwards, the caller restores applied from flushed.
+// newReplayer sets each partition back to its trimSeq for the replay. Afterwards, the caller restores appliedSeq from
+// flushedPartitions.
 func (d *diskStore) newReplayer() replayer {
 	flushed := make([]partition, len(d.partitions))
 	for id, p := range d.partitions {

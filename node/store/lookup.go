@@ -19,7 +19,7 @@ type decodedRecord struct {
 	exists   bool
 }
 
-// lookup is get for callers that have called enter.
+// lookup is get for callers that have called rlockIfOpen.
 func (d *diskStore) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, length int, ok bool, err error) {
 	if wantValue {
 		return d.lookupUpTo(p, key, math.MaxInt)
@@ -27,7 +27,7 @@ func (d *diskStore) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Va
 	return d.lookupUpTo(p, key, -1)
 }
 
-// GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
+// GetUpTo is Get for a value of up to maxBytes, and Head for a longer one.
 func (d *diskStore) GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v Value, length int, ok bool, err error) {
 	if err := d.rlockIfOpen(); err != nil {
 		return Value{}, 0, false, err
@@ -113,7 +113,6 @@ func (d *diskStore) lookupInMemory(p ring.PartitionID, generation uint32, key, d
 	return true, f.decode(dataKey, record)
 }
 
-// readFromPebble reads a record from Pebble.
 func (d *diskStore) readFromPebble(dataKey []byte, maxBytes int, f *decodedRecord) error {
 	record, closer, err := d.excisions.Get(d.db, dataKey)
 	if errors.Is(err, pebble.ErrNotFound) {

@@ -34,14 +34,14 @@ type Churn struct {
 
 // Measured is the size of a copy.
 type Measured struct {
-	Bytes   uint64 // of keys, attributes and values, before compression
+	Bytes   uint64 // size of keys, attributes and values, before compression
 	Records uint64
 }
 
 const (
 	recordCostBytes  = 64 // the work of reading one record, in bytes, in addition to its length
 	measureStepBytes = 64 << 10
-	// A stretch covers enough of Pebble's blocks to tell how much their records are compressed.
+	// A sampled range covers enough of Pebble's blocks to tell how much their records are compressed.
 	sampleRangeBytes, sampleRangeCount = 1 << 20, 16
 )
 
@@ -85,9 +85,10 @@ type measurement struct {
 	id    ring.PartitionID
 	pause func() bool
 
-	Measured                                    // without separated values
-	separatedBytes, separatedStoredBytes uint64 // of the separated values that were read, before and after compression
-	extrapolated                         bool   // some records were not read
+	Measured // excludes separated values
+	// Size of the separated values that were read, before and after compression.
+	separatedBytes, separatedStoredBytes uint64
+	extrapolated                         bool // some records were not read
 }
 
 // runStep runs f while the store is open, and then pauses.
@@ -106,7 +107,7 @@ func (m *measurement) runStep(f func() error) error {
 	return err
 }
 
-// iterate runs f on an iterator over s, in one turn.
+// iterate runs f on an iterator over s, in one step.
 func (m *measurement) iterate(s keyspan.Span, f func(*pebble.Iterator) error) error {
 	return m.runStep(func() error {
 		iter, err := m.store.excisions.NewIter(m.store.db, &pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
@@ -156,9 +157,9 @@ func (m *measurement) measureRecord(iter *pebble.Iterator) (length uint64, err e
 	return uint64(len(iter.Key()) - dataKeyPrefixBytes + len(record)), nil
 }
 
-// sampleRange adds s by reading about so many stretches. The keys of a hash tag lie together, and may differ much from all others. So after the
-// first stretch, sample halves the rest, and divides the stretches between the halves by their space on disk. The last stretch of a range
-// predicts the rest of that range.
+// sampleRange adds s by reading about count samples. The keys of a hash tag lie together, and may differ much from all
+// others. So after the first sample, sampleRange halves the rest, and divides the samples between the halves by their
+// space on disk. The last sample of a range predicts the rest of that range.
 func (m *measurement) sampleRange(s keyspan.Span, count int) error {
 	rest, added, err := m.measureFirstRecords(s, sampleRangeBytes)
 	if err != nil || rest.Empty() {

@@ -18,8 +18,8 @@ type membership struct {
 
 	mu                   sync.Mutex
 	identity             Identity
-	settings             ring.Settings // as in SETTINGS; zero: unknown
-	maxIgnoredMapVersion uint64        // as in RESTORED; 0: there is no such file
+	settings             ring.Settings // content of SETTINGS; zero: unknown
+	maxIgnoredMapVersion uint64        // content of RESTORED; 0: there is no such file
 	starts               startIDs
 }
 
@@ -51,7 +51,8 @@ func (m *membership) Identity() Identity {
 	return m.identity
 }
 
-// repairFiles writes each damaged file again from memory. It passes each result to note, and ends if that returns an error.
+// repairFiles writes each damaged file again from memory. It passes each result to report, and ends if that returns an
+// error.
 func (m *membership) repairFiles(report func(rewritten string, err error) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

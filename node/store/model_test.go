@@ -16,7 +16,7 @@ import (
 type modelEntry struct {
 	epoch    ring.Epoch
 	payload  []byte
-	position int // of its record, counted over all partitions
+	position int // position of its record, counted over all partitions
 }
 
 // modelSnapshot is the state of a partition after a flip or a jump.
@@ -199,7 +199,7 @@ func checkEpochs(r entry.Recovered, p *modelPartition) error {
 	return nil
 }
 
-// checkPast compares the entries that only the history has.
+// checkHistory compares the entries that only the history has.
 func checkPast(s store.Store, r entry.Recovered, p *modelPartition) error {
 	store.IndexPast(s)
 	for seq := r.Trim; seq > 0; seq-- {

@@ -14,7 +14,7 @@ const firstGeneration = 1
 // partition is what the store keeps in memory about a partition, besides its data. An idle partition takes about 200
 // bytes and its configuration.
 //
-// Invariants: logIndex.trimSeq <= applied <= logIndex.lastSeq(); promised never falls.
+// Invariants: logIndex.trimSeq <= appliedSeq <= logIndex.lastSeq(); promisedEpoch never falls.
 type partition struct {
 	promisedEpoch             ring.Epoch
 	configuration             []byte

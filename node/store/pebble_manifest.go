@@ -52,7 +52,7 @@ type manifest struct {
 type manifestFile struct {
 	vfs.File
 	manifest    *manifest
-	name        string // without the directory
+	name        string // file name without the directory
 	content     []byte
 	syncedBytes int
 	closed      bool
@@ -236,8 +236,8 @@ func hasRecordAfter(content []byte, offset int) bool {
 	return false
 }
 
-// removeOptionsFiles removes the files in which Pebble notes its options. They have no checksum, and a wrong byte can keep
-// Pebble from opening. Each start writes a new one.
+// removeOptionsFiles removes the files in which Pebble records its options. They have no checksum, and a wrong byte
+// can keep Pebble from opening. Each start writes a new one.
 func removeOptionsFiles(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	for _, name := range names {

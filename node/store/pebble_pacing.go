@@ -40,7 +40,7 @@ type compactionPacing struct {
 	device         *cold.Disk
 	scheduler      *compactionScheduler
 	db             atomic.Pointer[pebble.DB] // nil until it is open
-	closing        atomic.Bool               // they must not pause
+	closing        atomic.Bool               // flushes and compactions must not pause
 	sublevels      atomic.Int32              // runs in Pebble's level 0, see refreshSublevels
 	sublevelsStale atomic.Bool               // a flush, a compaction or an ingestion has ended since that count
 	flushCanWait   atomic.Bool               // a flush is in progress, no install waits for it, and the next one is not due

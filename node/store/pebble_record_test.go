@@ -34,7 +34,7 @@ func TestPebbleRecordMissesDamage(t *testing.T) {
 	}
 	log := bytes.Clone(file.Bytes()[:20*219])
 	require.NoError(t, w.Close())
-	log[10*219+100] ^= 1 // in the eleventh record
+	log[10*219+100] ^= 1 // damages the eleventh record
 	r := record.NewReader(bytes.NewReader(log), 1)
 	read := 0
 	for {

@@ -28,7 +28,7 @@ type compactionScheduler struct {
 	enabled     bool       // pebble.Open has returned
 	running     int
 	progress    chan struct{} // closed when run has next looked for work; nil: no compaction runs or can start
-	lastFailure error         // of the last compaction that has failed in a table, or had no room; nil: none
+	lastFailure error         // error of the last compaction that has failed in a table, or had no room; nil: none
 	resumeAt    time.Time
 }
 
@@ -60,7 +60,7 @@ func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle)
 	if ok, _ := s.tryAcquireSlot(); ok {
 		return true, s
 	}
-	s.UpdateGetAllowedWithoutPermission() // run must look again if it holds the last place itself
+	s.UpdateGetAllowedWithoutPermission() // run must check again if it holds the last slot itself
 	return false, nil
 }
 
@@ -76,7 +76,8 @@ func (s *compactionScheduler) Done() {
 	s.UpdateGetAllowedWithoutPermission()
 }
 
-// tryAcquireSlot takes a place for a compaction. If there is none, pause is how long the pause after a failure still lasts.
+// tryAcquireSlot takes a slot for a compaction. If there is none, pause is how long the pause after a failure still
+// lasts.
 func (s *compactionScheduler) tryAcquireSlot() (ok bool, pause time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 // flushes, and drops the log up to there. Joiners then fetch a snapshot, and watches start again. Values in the segment
 // have checksums of their own (repair_values.go).
 
-// handleAppliedReadError is distrust for a read of applied entries. If they are damaged, it reports them as trimmed.
+// handleAppliedReadError is handleReadError for a read of applied entries. If they are damaged, it reports them as
+// trimmed.
 func (d *diskStore) handleAppliedReadError(err error) error {
 	var failed *wal.ReadError
 	if !errors.As(err, &failed) || d.salvaging || !Damaged(Confirm(d.options.FS, err)) {

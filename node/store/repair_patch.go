@@ -18,7 +18,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const repairPageBytes = 256 << 10 // of the items in a page, unless one item is larger
+const repairPageBytes = 256 << 10 // size of the items in a page, unless one item is larger
 
 var errReplayIncomplete = errors.New("store: the log has not been applied again since the start")
 
@@ -83,7 +83,7 @@ func (r *repairer) fillPage(view *view, s keyspan.Span, page *repair.Page) (err 
 	return diskio.WrapPebbleError(iter.Error())
 }
 
-// Fetch leaves the checksums of the records invalid, until advance.
+// Fetch leaves the checksums of the records invalid, until catchUpPatch.
 func (b *rangeRebuild) Fetch(ctx context.Context, gap keyspan.Span) (p tablerepair.Patch, err error) {
 	id := partitionOf(gap.From)
 	want := repair.Range{Partition: id, From: appendItemKey(nil, gap.From)}

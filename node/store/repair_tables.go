@@ -23,7 +23,6 @@ func (d *diskStore) tables() tablerepair.Tables {
 	return tablerepair.Tables{FS: d.options.FS, Dir: d.dataDir(), DB: d.db, Options: d.pebbleOptions, Excisions: &d.excisions}
 }
 
-// repairTables repairs the listed tables.
 func (r *repairer) repairTables(ctx context.Context, from repair.Source) error {
 	d, m := r.store, &r.store.damage
 	m.mu.Lock()
@@ -45,10 +44,10 @@ type rangeRebuild struct {
 	values        valueWriter // has the large values of the patches
 	hasLostValues bool        // a patch has a pointer to lostFileNumber
 	tables        *tableWriter
-	frozenSpans   []generationSpan // as of Freeze
+	frozenSpans   []generationSpan // liveSpans as of Freeze
 	read          tablerepair.Reader
 
-	fetchedBytes, writtenBytes int // bytes
+	fetchedBytes, writtenBytes int
 }
 
 // generationSpan is the part of a range that lies in one key space of one generation of a partition.
@@ -60,7 +59,7 @@ type generationSpan struct {
 	current    bool // otherwise a snapshot is being installed there
 }
 
-// liveSpans returns the pieces of the range that may have records which are still needed, in the order of their keys.
+// liveSpans returns the spans of the range that may have records which are still needed, in the order of their keys.
 func (b *rangeRebuild) liveSpans() (pieces []generationSpan) {
 	d, s := b.store, b.span
 	d.mu.Lock()
@@ -134,7 +133,7 @@ func (b *rangeRebuild) Freeze(patches []tablerepair.Patch, replace func() error)
 		defer lock.Unlock() //nolint:gocritic // all are held until the return
 	}
 	b.frozenSpans = b.liveSpans()
-	// The generations before the flips so far get no pieces. So these flips must survive a crash.
+	// The generations before the flips so far get no spans. So these flips must survive a crash.
 	if err := d.log.WaitDurable(d.log.EndAddress()); err != nil {
 		return err
 	}

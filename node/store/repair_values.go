@@ -52,7 +52,7 @@ func (m *damageTracker) pickValues(tried bool, limit int) (picked []pointerSwap)
 	return picked
 }
 
-// unsearchedFiles returns the files to search. They count as pending until search has ended.
+// unsearchedFiles returns the files to search. They count as pending until scrubValueFiles has ended.
 func (m *damageTracker) unsearchedFiles() (files []uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,7 +75,8 @@ func (m *damageTracker) forgetRepairedFiles() {
 	})
 }
 
-// scrubValueFiles verifies all values in some files, and repairs the damaged ones. It reads all pointers, as a census does.
+// scrubValueFiles verifies all values in some files, and repairs the damaged ones. It reads all pointers, as a recount
+// does.
 func (r *repairer) scrubValueFiles(ctx context.Context, from repair.Source, files []uint64) (failure error) {
 	d := r.store
 	if err := d.flushStaged(true); err != nil {
@@ -211,7 +212,7 @@ func (d *diskStore) copyOfRecord(key []byte) ([]byte, error) {
 	return record, diskio.WrapPebbleError(closer.Close())
 }
 
-// recordRepairAttempt notes why a value was not repaired; nil: it needs no repair any more.
+// recordRepairAttempt records why a value was not repaired; nil: it needs no repair any more.
 func (m *damageTracker) recordRepairAttempt(at valuePointer, failure error) {
 	m.update(func() {
 		if v := m.values[at]; v != nil && failure != nil {

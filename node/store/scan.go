@@ -34,8 +34,8 @@ type ScanRange struct {
 	PrefixBytes int
 	// FirstHash and LastHash bound the xxhash64 of the keys, both included. A LastHash of 0 means no bound.
 	FirstHash, LastHash uint64
-	Keys                int // at most
-	Bytes               int // of keys and values, at most; but at least one key is returned
+	Keys                int // the maximum number of keys
+	Bytes               int // the maximum size of keys and values; but at least one key is returned
 	// MaxValue is the size above which Scan need not read a value. Such a value still counts for Bytes. 0: no limit.
 	MaxValue int
 	// If Done is closed, Scan soon returns context.Canceled. nil: never.
@@ -51,7 +51,7 @@ type ScanRange struct {
 // Scanned is the result of Scan.
 type Scanned struct {
 	Keys  []ScannedKey
-	Count uint64 // of all keys in the range, with ScanRange.Count
+	Count uint64 // number of all keys in the range, with ScanRange.Count
 	More  bool   // there are keys after the last one of Keys
 }
 
@@ -99,7 +99,7 @@ func (d *diskStore) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, e
 // extraIndexKeys covers the keys that share an entry's prefix at the end of a range, and the one that shows that there are more.
 const extraIndexKeys = 5
 
-// reportWastedSeeks tells the index what a listing has returned for its seeks.
+// reportWastedSeeks reports to the index what a listing has returned for its seeks.
 func (d *diskStore) reportWastedSeeks(l rangeindex.Listing, r *ScanRange, out *Scanned, seeks int) {
 	if out.More {
 		if len(out.Keys) < max(r.Keys, 1) {
@@ -120,14 +120,14 @@ func (d *diskStore) reportWastedSeeks(l rangeindex.Listing, r *ScanRange, out *S
 const (
 	keyCost, seekCost = 2, 20
 	bytesPerCostUnit  = 256
-	costPerPause      = 3000 // between two calls of ScanRange.Pause
+	costPerPause      = 3000 // work between two calls of ScanRange.Pause
 )
 
 // scanPacer ends and pauses a scan.
 type scanPacer struct {
 	done           <-chan struct{}
 	pause          func() error
-	costSincePause int   // since the last pause
+	costSincePause int
 	stopErr        error // why the caller has ended the scan; it is no fault of the store
 }
 
@@ -178,7 +178,7 @@ func (s *scan) collect() (out Scanned, err error) {
 	out.Keys = make([]ScannedKey, 0, min(read, s.Keys))
 	type largeValue struct {
 		src *scanSource
-		at  int // in out.Keys
+		at  int // index in out.Keys
 	}
 	var large []largeValue
 	size, late := 0, s.halfDeadlineCheck()

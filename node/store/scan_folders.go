@@ -11,8 +11,9 @@ import (
 // A folder's keys are spread over all partitions, so most partitions have only a few of them. A seek for each would
 // cost far more than reading all keys, and so would merging the same folder from every partition.
 const (
-	stepsPerSeek    = 16  // so many steps to the next key cost as much as a seek
-	maxStepsPerFill = 256 // after so many, a partition stops reading ahead through folders that others have supplied
+	stepsPerSeek = 16 // so many steps to the next key cost as much as a seek
+	// After so many steps, a partition stops reading ahead through folders that others have supplied.
+	maxStepsPerFill = 256
 )
 
 // folderScan is what a scan has learned about its folders.
@@ -26,7 +27,7 @@ type folderScan struct {
 // folderCursor takes one fill of a source through its folders.
 type folderCursor struct {
 	*folderScan
-	name            []byte // of the folder that the source is in; empty: none
+	name            []byte // name of the folder that the source is in; empty: none
 	stepsBeforeSeek int    // steps that are left before a seek
 	skippedFolders  int    // folders that other sources have supplied
 	steps           int    // the cost so far

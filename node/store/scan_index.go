@@ -12,7 +12,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// indexer keeps the range index: it reads the ranges that the index wants to learn, and takes its memory from the value cache.
+// indexer keeps the range index: it reads the ranges that the index wants to add, and takes its memory from the value
+// cache.
 //
 // A key reaches a partition's data in three ways, and the index must know of each:
 //
@@ -42,7 +43,7 @@ func (x *indexer) loop(ctx context.Context) error {
 			return ctx.Err()
 		case <-x.wakeCh:
 		}
-		if err := x.fillIndex(ctx); err != nil && !isLocalDamage(err) { // the index does not learn a damaged range
+		if err := x.fillIndex(ctx); err != nil && !isLocalDamage(err) { // the index skips a damaged range
 			return err
 		}
 	}
@@ -80,7 +81,7 @@ type indexSweeper struct {
 	store *diskStore
 
 	mu    sync.Mutex
-	pacer *scanPacer // of all partitions
+	pacer *scanPacer // shared by all partitions
 }
 
 // SeekBytes assumes that a seek on a cold disk takes one operation.

@@ -114,7 +114,7 @@ func (l *listed) anyKey() string {
 	return key.String()
 }
 
-// change returns a put, a delete or an expiry, and notes it in the model.
+// change returns a put, a delete or an expiry, and records it in the model.
 func (l *listed) change(key string, ops ...entry.Op) entry.Entry {
 	e := entry.Entry{Op: ops[l.rand.IntN(len(ops))], Key: []byte(key)}
 	delete(l.model, key)

@@ -21,7 +21,7 @@ import (
 const (
 	minKeysPerFill     = 2
 	maxEagerValueBytes = 4 << 10 // larger values are read when they are returned
-	maxScanBufferBytes = 8 << 20 // of keys and small values that all partitions hold in memory
+	maxScanBufferBytes = 8 << 20 // size of keys and small values that all partitions hold in memory
 	// The blocks of an arena double from the least size to the largest.
 	minArenaBytes, maxArenaBytes = 1 << 10, 32 << 10
 )
@@ -50,11 +50,11 @@ type scan struct {
 type scanSource struct {
 	partition  ring.PartitionID
 	generation uint32
-	unread     keyspan.Span   // in Pebble: the part of the range that is not read yet
-	staged     []stagedRecord // of the whole range, in the order of the scan
-	nextStaged int            // the first one in rest
+	unread     keyspan.Span   // the part of the range in Pebble that is not read yet
+	staged     []stagedRecord // records of the whole range, in the order of the scan
+	nextStaged int            // index of the first unread record in staged
 	keys       []ScannedKey
-	pos        int // in keys
+	pos        int // index in keys
 	expected   int // bytes of values that the next fill is likely to need; 0: any number
 	exhausted  bool
 }
@@ -194,7 +194,7 @@ func (s *scan) fillSource(src *scanSource) error {
 	return err
 }
 
-// decode decodes a record that each has found.
+// decode decodes a record that forEachKey has found.
 func (s *scan) decode(dataKey, record []byte, f *decodedRecord) (err error) {
 	if record == nil {
 		if record, err = s.iter.ValueAndErr(); err != nil {
@@ -218,7 +218,7 @@ func (s *scan) loadValue(f *decodedRecord, k *ScannedKey) (err error) {
 
 var errKeyVanished = errors.New("store: a key has vanished from the state that a listing reads")
 
-// loadLargeValue reads a value that fill has left out because of its size.
+// loadLargeValue reads a value that fillSource has left out because of its size.
 func (s *scan) loadLargeValue(src *scanSource, k *ScannedKey) error {
 	dataKey := s.dataKey(src, k.Key)
 	one := scanSource{partition: src.partition, generation: src.generation, unread: keyspan.Span{From: dataKey, To: keyspan.Successor(dataKey)}}

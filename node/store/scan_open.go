@@ -47,7 +47,7 @@ func (s *scan) open(find func() rangeindex.Listing) error {
 		return nil
 	}
 	s.valueFilesView = d.valueFiles.beginView()
-	iter, err := d.tombstoneGaps.NewIter(d.db, &d.excisions, s.prefixes) // each sets the bounds
+	iter, err := d.tombstoneGaps.NewIter(d.db, &d.excisions, s.prefixes) // forEachKey sets the bounds
 	d.staged.mu.RUnlock()
 	if err != nil {
 		d.valueFiles.endView(s.valueFilesView)

@@ -12,7 +12,7 @@ type Item struct{ Key, Value []byte }
 // them. After the Close of its Store, Next returns ErrClosed.
 type Snapshot interface {
 	Seq() uint64          // the snapshot includes every entry up to this one and none after it
-	SeqEpoch() ring.Epoch // of entry Seq; zero for Seq 0
+	SeqEpoch() ring.Epoch // epoch of entry Seq; zero for Seq 0
 	HybridTime() uint64   // at least that of every entry up to Seq
 	Bytes() uint64        // approximate size of all items on disk: compressed, without unflushed data
 	// Next appends items to dst, about maxBytes but at least one, and returns dst. If it appends none, the snapshot has

@@ -29,7 +29,7 @@ func appendRecordKey(dst []byte, p ring.PartitionID, generation uint32, itemKey 
 // itemArena is unused memory for items.
 type itemArena []byte
 
-// alloc returns an empty slice with a capacity of n. If the room is too small, it allocates one.
+// alloc returns an empty slice with a capacity of n. If the arena is too small, it allocates one.
 func (r *itemArena) alloc(n int) (taken []byte) {
 	if n > len(*r) {
 		return make([]byte, 0, n)

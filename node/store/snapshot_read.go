@@ -27,19 +27,19 @@ type diskSnapshot struct {
 	epoch      ring.Epoch
 	hybridTime uint64
 	bytes      uint64
-	number     uint64 // of this snapshot, in order of opening
-	needsNoLog bool   // it is a Frozen; guarded by disk.mu
+	number     uint64 // counts snapshots in order of opening
+	needsNoLog bool   // it is a Frozen; guarded by diskStore.mu
 
-	mu                sync.Mutex // taken after diskStore.closeMu and before disk.mu
+	mu                sync.Mutex // taken after diskStore.closeMu and before diskStore.mu
 	view              *view
-	initialTableSizes *tableSizes // at the first call of Kept
+	initialTableSizes *tableSizes // taken at the first call of Kept
 	keySpaceIndex     int         // index in snapshotKeySpaces of the key space being read
 	resumeKey         []byte      // key to continue at; nil: begin the key space
 
-	iter         *pebble.Iterator // at from; nil: none
+	iter         *pebble.Iterator // positioned at resumeKey; nil: none
 	iterTimer    *time.Timer      // closes iter
 	prefetcher   valuePrefetcher
-	iterCloseErr error // of that
+	iterCloseErr error // set if iterTimer has failed to close iter
 }
 
 var _ Snapshot = (*diskSnapshot)(nil)
@@ -207,7 +207,7 @@ func (s *diskSnapshot) release() error {
 	return err
 }
 
-// closeSnapshots closes all open snapshots. open must be held exclusively.
+// closeSnapshots closes all open snapshots. closeMu must be held exclusively.
 func (d *diskStore) closeSnapshots() error {
 	d.mu.Lock()
 	open := make([]*diskSnapshot, 0, len(d.snapshots))

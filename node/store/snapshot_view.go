@@ -28,10 +28,10 @@ type view struct {
 	number uint64
 
 	excisions       *tablerepair.Excisions
-	excisionsAtOpen uint64 // their count when the view began
+	excisionsAtOpen uint64 // the number of excisions when the view began
 }
 
-// newView returns a view. applying must be held, so that no excision is in progress.
+// newView returns a view. applyMu must be held, so that no excision is in progress.
 func (d *diskStore) newView() *view {
 	number := d.valueFiles.beginView()
 	return &view{Snapshot: d.db.NewSnapshot(), files: &d.valueFiles, number: number, excisions: &d.excisions, excisionsAtOpen: d.excisions.Count()}
@@ -50,7 +50,7 @@ func (f *decodedRecord) readValue(files *valueFiles) ([]byte, error) {
 	return cloneBytes(f.Value.Value), nil
 }
 
-// get reads the state of k, with its value if that has up to most bytes.
+// get reads the state of k, with its value if that has up to maxBytes.
 func (v *view) get(dataKey []byte, k *ScannedKey, maxBytes int) error {
 	b, closer, err := v.Get(dataKey)
 	if err != nil {

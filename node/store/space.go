@@ -23,10 +23,10 @@ type diskSpace struct {
 	onLow        func() // called when a disk that had room is found to be low
 	openedAt     time.Time
 
-	lastRefreshNanos  atomic.Int64 // nanoseconds since opened
+	lastRefreshNanos  atomic.Int64 // nanoseconds since openedAt
 	free              atomic.Uint64
 	full              atomic.Bool
-	backoffUntilNanos atomic.Int64 // nanoseconds since opened
+	backoffUntilNanos atomic.Int64 // nanoseconds since openedAt
 }
 
 // refresh asks the disk how much is free.
@@ -99,7 +99,8 @@ func (s *diskSpace) freeBytesAbove(leave uint64) uint64 {
 // the deletes of about two minutes can arrive before the store has to stop (noSpaceFatalSublevels).
 const noSpaceBackoff = 10 * time.Second
 
-// startNoSpaceBackoff says that a compaction had no room. It reports whether that had happened in the last minute, too.
+// startNoSpaceBackoff records that a compaction had no room. It reports whether that had happened in the last minute,
+// too.
 func (s *diskSpace) startNoSpaceBackoff() (again bool) {
 	now := time.Since(s.openedAt)
 	before := time.Duration(s.backoffUntilNanos.Swap(int64(now + noSpaceBackoff)))

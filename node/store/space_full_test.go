@@ -22,7 +22,7 @@ type quotaFS struct {
 	asked atomic.Int64 // requests for the free space
 	mu    sync.Mutex
 	size  int64
-	used  map[string]int64 // by file
+	used  map[string]int64 // bytes of each file
 }
 
 func newQuotaFS(size int64) *quotaFS {

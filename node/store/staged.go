@@ -26,10 +26,10 @@ import (
 //
 //   - A read looks here first, then in the value cache (cache.go), then in Pebble. Data reaches the other two before
 //     it is removed here.
-//   - To flush a partition, its data is first set aside, where reads still find it. So applies continue meanwhile.
+//   - To flush a partition, its data is first made immutable, and reads still find it. So applies continue meanwhile.
 //   - Snapshots and audits read Pebble in key order. They first flush the partition's staged data, the last of it while
 //     no apply is in progress (pauseAppliesAndFlush). Listings read the staged data in place (scan_open.go).
-//   - A flush of the store (flush.go) first notes how far each partition is applied. Then it flushes all staged data,
+//   - A flush of the store (flush.go) first records how far each partition is applied. Then it flushes all staged data,
 //     and only then does it write the M records. The deletion of old generations comes last.
 //   - A value's record in the index of expiries goes to Pebble together with the value (expiry.go).
 //   - Locks and decisions are staged with the values (txn_slots.go). Most end before a flush, and then cost Pebble nothing but
@@ -39,16 +39,16 @@ type stagingBuffer struct {
 	flushMu    sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
 	mu         sync.RWMutex
 	partitions []stagedPartition
-	chunk      []byte            // free part of the newest chunk
-	keyBuf     []byte            // scratch
+	chunk      []byte // free part of the newest chunk
+	keyBuf     []byte
 	bytes      int64             // approximate size of what was added since the last flush began
-	rangeIndex *rangeindex.Index // learns of every key that is put (scan_index.go)
+	rangeIndex *rangeindex.Index // receives every key that is put (scan_index.go)
 }
 
 type stagedPartition struct {
-	values          map[string][]byte // by key; nil: deleted
+	values          map[string][]byte // records by key; nil: deleted
 	txnSlots        map[uint32][]byte // P records; nil: emptied
-	generation      uint32            // that the values belong to
+	generation      uint32            // the generation that the values belong to
 	sizeHint        uint32            // number of values at the last flush
 	servesReads     bool              // Applied.ReadHere was set for at least one value
 	hasPointers     bool              // at least one value is a pointer
@@ -180,7 +180,8 @@ func (s *stagingBuffer) txnSlots(id ring.PartitionID, generation uint32) map[str
 	return records
 }
 
-// minExpiry returns the earliest expiry of a partition's staged values, or an earlier time; 0: none expires. flushing must be held.
+// minExpiry returns the earliest expiry of a partition's staged values, or an earlier time; 0: none expires.
+// staged.flushMu must be held.
 func (s *stagingBuffer) minExpiry(id ring.PartitionID) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -190,7 +191,7 @@ func (s *stagingBuffer) minExpiry(id ring.PartitionID) uint64 {
 	return s.partitions[id].minExpiryMillis
 }
 
-// makeImmutable sets the staged data of a partition aside, so that new entries are kept apart from it. It returns nil if
+// makeImmutable freezes the staged data of a partition, so that new entries are staged separately. It returns nil if
 // there is none.
 func (s *stagingBuffer) makeImmutable(id ring.PartitionID) *stagedPartition {
 	s.mu.Lock()
@@ -203,7 +204,7 @@ func (s *stagingBuffer) makeImmutable(id ring.PartitionID) *stagedPartition {
 	return &immutable
 }
 
-// dropImmutable removes data that was set aside.
+// dropImmutable removes data that makeImmutable has returned.
 func (s *stagingBuffer) dropImmutable(id ring.PartitionID, immutable *stagedPartition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -236,7 +237,7 @@ func (d *diskStore) maybeFlushStaged() error {
 	if !full {
 		return nil
 	}
-	defer d.device.Prioritize(cold.WorkTables)() // a cleanup may read tables while it holds flushing
+	defer d.device.Prioritize(cold.WorkTables)() // garbage collection may read tables while it holds staged.flushMu
 	return d.flushStaged(true)
 }
 
@@ -265,9 +266,9 @@ func (d *diskStore) flushStaged(urgent bool) error {
 	return nil
 }
 
-// pauseAppliesAndFlush blocks all applies and flushes the staged data of the partition. `applied` and Pebble then agree until
-// resumeApplies. Most of the data is flushed before applies have to wait. The caller must call resumeApplies even after
-// an error.
+// pauseAppliesAndFlush blocks all applies and flushes the staged data of the partition. appliedSeq and Pebble then
+// agree until resumeApplies. Most of the data is flushed before applies have to wait. The caller must call
+// resumeApplies even after an error.
 func (d *diskStore) pauseAppliesAndFlush(id ring.PartitionID) error {
 	d.staged.flushMu.Lock()
 	err := d.flushPartition(id)
@@ -280,7 +281,7 @@ func (d *diskStore) resumeApplies() {
 	d.staged.flushMu.Unlock()
 }
 
-// flushPartition flushes the staged data of a partition to Pebble. flushing must be held.
+// flushPartition flushes the staged data of a partition to Pebble. staged.flushMu must be held.
 func (d *diskStore) flushPartition(id ring.PartitionID) error {
 	immutable := d.staged.makeImmutable(id)
 	if immutable == nil {

@@ -1,5 +1,3 @@
-// Package store is a node's storage on disk. One segmented log holds the records of all partitions; a write is durable
-// once the log is synced. Pebble holds the applied data. After a crash, New replays the log entries that Pebble lacks.
 package store
 
 import (
@@ -61,7 +59,7 @@ type Answer struct {
 	Existed  bool
 	IsNumber bool
 	Number   int64
-	Hash     []byte // of the request
+	Hash     []byte // hash of the request
 }
 
 // Applied is one committed entry to apply.
@@ -77,26 +75,27 @@ type Copy struct {
 	Partition ring.PartitionID
 	Keys      uint64
 	Applied   uint64
-	Digest    uint64 // of all records in key order; copies with equal data and equal Applied have equal digests
+	// Checksum of all records in key order; copies with equal data and equal Applied have equal digests.
+	Digest uint64
 
 	Last       uint64     // sequence number of the last entry in the log
-	LastEpoch  ring.Epoch // of that entry; 0: unknown
+	LastEpoch  ring.Epoch // epoch of that entry; 0: unknown
 	HybridTime uint64     // at least that of every applied entry; 0: none was applied
 }
 
 // Stats are gauges, and counters since the store was opened.
 type Stats struct {
-	LogBytes    uint64 // in segment files
-	DataBytes   uint64 // in Pebble and in value files
+	LogBytes    uint64 // bytes in segment files
+	DataBytes   uint64 // bytes in Pebble and in value files
 	Syncs       uint64
-	Records     uint64  // appended
+	Records     uint64  // records appended
 	CacheHits   uint64  // reads that found their key in memory
 	CacheMisses uint64  // reads that went to Pebble
 	SyncP99     float64 // milliseconds, over the last few hundred syncs
 	Appended    Position
 	Synced      Position
 	Unsynced    uint64 // bytes appended and not yet synced
-	FreeBytes   uint64 // on the disk, at most a second old; 0: unknown
+	FreeBytes   uint64 // free space on the disk, at most a second old; 0: unknown
 	Compacting  bool   // Pebble compacts or flushes now
 }
 

@@ -88,7 +88,7 @@ func (f *valueFiles) adoptSegment(number uint64) error {
 }
 
 // reconcileWithDisk seals the loaded files that are not in the log, and removes the files without a V record. Those were
-// being written or removed when the store stopped. It notes missing files for a repair.
+// being written or removed when the store stopped. It records missing files for a repair.
 func (f *valueFiles) reconcileWithDisk(inLog []uint64) error {
 	for _, file := range f.inState(fileGrowing) {
 		if slices.Contains(inLog, file.number) {
@@ -144,8 +144,8 @@ func (d *diskStore) adoptSegmentValues(number uint64, size int64) error {
 	return nil
 }
 
-// discardValueFile removes a forgotten file, or lets the log recycle it. Without that, a few large values among many
-// small ones would leave no segment to recycle.
+// discardValueFile removes an unregistered file, or lets the log recycle it. Without that, a few large values among
+// many small ones would leave no segment to recycle.
 func (d *diskStore) discardValueFile(file *valueFile) error {
 	switch {
 	case d.valueFiles.isMissing(file.number):

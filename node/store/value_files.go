@@ -33,23 +33,24 @@ type valueFiles struct {
 	device           *cold.Disk
 	fs               vfs.FS
 	logDir, dataDir  string
-	onMissing        func(number uint64) // notes a file that was deleted from outside
+	onMissing        func(number uint64) // records a file that was deleted from outside
 	openUnregistered bool                // a salvage opens whatever a pointer names, because the V records may be damaged
 
 	mu         sync.Mutex // no other lock is taken while it is held
 	byNumber   map[uint64]*valueFile
 	openFiles  map[*valueFile]struct{}
-	bytes      int64             // of all sealed and retired files
-	addedCount uint64            // files so far
-	views      map[uint64]uint64 // by number: the newest file that the view may read, as counted by added
-	viewCount  uint64            // opened so far
+	bytes      int64 // size of all sealed and retired files
+	addedCount uint64
+	// Views maps a view's number to the newest file that the view may read, as counted by addedCount.
+	views     map[uint64]uint64
+	viewCount uint64 // opened so far
 }
 
 type fileState uint8
 
 const (
 	fileGrowing fileState = iota // new pointers to it may still reach Pebble
-	fileSealed                   // in data/values, and pointers to it only disappear
+	fileSealed                   // the file is in data/values, and pointers to it only disappear
 	fileRetired                  // durably without pointers; views may still read it
 )
 
@@ -327,7 +328,7 @@ func (f *valueFiles) endView(view uint64) {
 	delete(f.views, view)
 }
 
-// retire notes that Pebble has no pointer to the files, and no V record.
+// retire records that Pebble has no pointer to the files, and no V record.
 func (f *valueFiles) retire(files []*valueFile) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -339,7 +340,7 @@ func (f *valueFiles) retire(files []*valueFile) {
 // tryUnregister forgets a retired file, unless it may still be read. If ok is true, the caller must remove it.
 func (f *valueFiles) tryUnregister(file *valueFile) (ok bool, err error) {
 	f.mu.Lock()
-	ok = file.readers == 0 && f.byNumber[file.number] == file // of two callers, only one removes it
+	ok = file.readers == 0 && f.byNumber[file.number] == file // only one of two callers removes it
 	for view := range f.views {
 		ok = ok && !f.viewPins(view, file)
 	}

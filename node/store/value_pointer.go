@@ -25,7 +25,7 @@ type valuePointer struct {
 	offset       uint32
 	storedLength uint32 // bytes in the file; below length if the value is compressed with Snappy
 	length       uint32
-	checksum     uint32 // of the uncompressed value
+	checksum     uint32 // checksum of the uncompressed value
 }
 
 func (p valuePointer) separated() bool  { return p.file != 0 }

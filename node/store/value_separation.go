@@ -63,7 +63,7 @@ func hasLargeValue(e *entry.Entry, length int) bool {
 	return len(e.Value) >= length
 }
 
-// locateValues returns the origins of the entries with large values. applying must be held until the batch is staged.
+// locateValues returns the origins of the entries with large values. applyMu must be held until the batch is staged.
 func (d *diskStore) locateValues(batch []Applied) entryOrigins {
 	least := d.options.SeparateBytes
 	if !d.valueSeparation.Load() || !slices.ContainsFunc(batch, func(a Applied) bool { return hasLargeValue(a.Entry, least) }) {

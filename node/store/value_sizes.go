@@ -12,15 +12,15 @@ import (
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
-// valueSizes estimates the bytes of separated values in each generation of each partition (place). A write does not
-// look for the value that it replaces. So the estimate is too high until the collector's next census.
+// valueSizes estimates the bytes of separated values in each generation of each partition (makeGenerationID). A write
+// does not look for the value that it replaces. So the estimate is too high until the collector's next recount.
 //
-// The S record keeps the estimates over a restart. Its value, little endian: place and bytes, 8 bytes each, for every
-// place; CRC-32C of the key and everything before, 4.
+// The S record keeps the estimates over a restart. Its value, little endian: generation ID and bytes, 8 bytes each,
+// for every generation; CRC-32C of the key and everything before, 4.
 type valueSizes struct {
 	mu                sync.Mutex // no other lock is taken while it is held
 	bytes             map[uint64]int64
-	addedSinceRecount map[uint64]int64 // since the last census began
+	addedSinceRecount map[uint64]int64
 }
 
 var sizesKey = []byte{keySpaceSizes}
@@ -53,7 +53,7 @@ func (s *valueSizes) get(generationID uint64) uint64 {
 	return uint64(s.bytes[generationID])
 }
 
-// growth returns the bytes that were added since the last census began.
+// growth returns the bytes that were added since the last recount began.
 func (s *valueSizes) growth() (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

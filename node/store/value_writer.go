@@ -23,7 +23,7 @@ type valueWriter struct {
 	space           *diskSpace
 	targetFileBytes int64 // size at which a file ends
 
-	fileNumbers []uint64 // of the files that are not sealed yet; the last is open if file is set
+	fileNumbers []uint64 // the files that are not sealed yet; the last is open if file is set
 	fileSizes   []int64
 	file        vfs.File
 	buffer      []byte

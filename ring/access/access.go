@@ -34,7 +34,7 @@ const (
 )
 
 // The form of a secret: kring_, 43 characters for 32 random bytes, and 6 for their checksum. So programs that search
-// for secrets find it, and a typing error is noticed without asking anybody.
+// for secrets find it, and a typing error is noticed without a request.
 const (
 	secretPrefix = "kring_"
 	secretBytes  = 32
@@ -88,7 +88,7 @@ type List struct {
 	message   *kringv1.AccessList // never modified; nil: there is none
 	clusterID string              // ID of the cluster; empty: not known
 	version   uint64              // 0: no token was ever made, and everyone may do everything
-	holders   map[string]*Holder  // by hash
+	holders   map[string]*Holder  // indexed by hash
 	anonymous *Holder
 }
 

@@ -66,13 +66,13 @@ func samePreference(a, b ring.Member) bool {
 	return a.Node == b.Node && (a.State == ring.MemberDraining) == (b.State == ring.MemberDraining)
 }
 
-// maxConcurrentNodeCalls bounds how many nodes count at the same time.
+// maxConcurrentNodeCalls bounds how many nodes are called at the same time.
 const maxConcurrentNodeCalls = 16
 
 // NodeCopies is one node's report on its copies.
 type NodeCopies struct {
 	Node   ring.NodeID
-	Copies []*kringv1.CountCopiesResponse_Copy // by partition, as the node lists them
+	Copies []*kringv1.CountCopiesResponse_Copy // one for each partition, as the node lists them
 	Err    error                               // the node did not answer; Copies is empty
 }
 

@@ -70,7 +70,7 @@ type usageCall struct {
 	prefix          []byte
 	allowedPrefixes [][]byte
 
-	triedNodes       [][]ring.NodeID          // by partition: the replicas to which it was assigned
+	triedNodes       [][]ring.NodeID          // the replicas to which each partition was assigned
 	pendingByNode    map[ring.NodeID][]uint32 // partitions for the next request to each node
 	failures         map[ring.NodeID]error    // the first one of each node
 	missingByPrimary map[ring.NodeID]int      // partitions that have no replica left, by primary

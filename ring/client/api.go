@@ -1,15 +1,3 @@
-// Package client is Kring's Go client. It holds the partition map, follows its changes, and sends each request directly
-// to the primary of the key's partition. It retries failed requests where that is safe, until the deadline of the
-// call's context.
-//
-// Programs that store data need Open, the methods of Client, the Options and the Err… values: see the examples.
-//
-// A request's way: call.go sends each attempt to the primary that the partition map names, and decides what follows a
-// failed one. node.go and stream.go send it to the node, together with others. After a failover, cached_ring.go
-// receives the new primary.
-//
-// Coordinators and CachedRing are for programs that operate a cluster: they start operations, change limits and follow
-// events. Kring's own members use them too. Most programs use the gateway's REST API or the command line instead.
 package client
 
 import (
@@ -70,7 +58,7 @@ type Attributes struct {
 
 // Result says which node answered a call, and for which version of the key.
 type Result struct {
-	Version   uint64 // of the key; for Delete the version of the deletion, 0 if nothing was logged
+	Version   uint64 // version of the key; for Delete the version of the deletion, 0 if nothing was logged
 	Existed   bool   // mutations with WantExisted: the key existed before
 	Partition ring.PartitionID
 	Epoch     ring.Epoch
@@ -192,13 +180,13 @@ type Location = ring.Location
 type Stats struct {
 	Requests       uint64 // finished calls of Get, Head, Put, Delete, Incr, Touch
 	Attempts       uint64 // sent to nodes
-	Withdrawn      uint64 // of Attempts: withdrawn because the partition map named another primary
+	Withdrawn      uint64 // the part of Attempts: withdrawn because the partition map named another primary
 	MasterRequests uint64 // requests for which the client asked the coordinators for the primary
 	TableVersion   uint64
 	TableUpdates   uint64
 	WatchConnected bool
 	InFlight       int
-	Waiting        int    // of InFlight: being retried, at most Config.MaxWaiting
+	Waiting        int    // the part of InFlight: being retried, at most Config.MaxWaiting
 	WaitRefused    uint64 // calls that failed at once because too many were waiting
 	Frames         uint64 // batch frames sent
 

@@ -15,15 +15,15 @@ import (
 
 // Limits of Atomic.
 const (
-	MaxAtomicOps = 10000 // below cluster level 7: see MaxAtomicOpsAt
+	MaxAtomicOps = 10000 // lower below cluster level 7: see MaxAtomicOpsAt
 	// MaxAtomicBytes bounds the keys, values, attributes and conditions of all operations, with 32 more bytes for each
 	// operation. It also bounds the values that a transaction reads.
 	MaxAtomicBytes = 16 << 20
 )
 
 const (
-	maxOpsOfOneTag  = 128  // below ring.AnyKeysLevel
-	maxOpsAtLevel6  = 1024 // below ring.LargeTransactionLevel
+	maxOpsOfOneTag  = 128  // the limit below ring.AnyKeysLevel
+	maxOpsAtLevel6  = 1024 // the limit below ring.LargeTransactionLevel
 	opOverheadBytes = 32   // at least what the log adds to each operation
 )
 

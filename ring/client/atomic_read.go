@@ -44,13 +44,13 @@ var errReadConflict = errors.New("a key has changed during the read")
 // partitionOps is the parts of a transaction that belong to one partition.
 type partitionOps struct {
 	partition ring.PartitionID
-	opIndexes []int // of the parts in the transaction
+	opIndexes []int // positions of the parts in the transaction
 	parts     []*kringv1.Request_Part
-	results   []OpResult // of the first round
+	results   []OpResult // results of the first round
 	oversized bool       // its values exceed its part of MaxAtomicBytes, so it is read alone
 }
 
-// splitByPartition splits parts by partition. The shares are sorted by partition.
+// splitByPartition splits parts by partition. The result is sorted by partition.
 func splitByPartition(parts []*kringv1.Request_Part, partitions int) []partitionOps {
 	var shares []partitionOps
 	index := make(map[ring.PartitionID]int)
@@ -74,7 +74,7 @@ type multiPartitionRead struct {
 	partitions []partitionOps
 	retrySlot  sharedRetrySlot
 	startedAt  time.Time
-	bytesRead  atomic.Int64 // of the values that the present try has read
+	bytesRead  atomic.Int64 // size of the values that the present try has read
 }
 
 // readMultiPartition runs a transaction of gets, or of checks, whose keys have different hash tags. Unless retries is set, a change
@@ -134,8 +134,8 @@ func (r *multiPartitionRead) newCall(parts []*kringv1.Request_Part, reservation 
 	}
 }
 
-// read reads the first shares together, and then the others in order. If it returns an error, failed is the share that has
-// caused it.
+// read reads the first partitions together, and then the others in order. If it returns an error, failed is the
+// partition that has caused it.
 //
 // The partitions that it reads together share the limit of bytes. A partition that needs more is read again alone, with what
 // is left of the limit. So the client receives at most about twice the limit for a read that is too large.
@@ -178,7 +178,7 @@ func (r *multiPartitionRead) readPartition(ctx context.Context, s *partitionOps,
 }
 
 // confirmUnchanged runs the second round. If a key has changed since the first one, it fails with kverr.PreconditionFailed, and returns
-// the index of its share.
+// the index of its partition.
 func (r *multiPartitionRead) confirmUnchanged(ctx context.Context, shares []partitionOps) (changed int, err error) {
 	return forEachPartition(ctx, shares, maxConcurrentConfirms, func(ctx context.Context, s *partitionOps) error {
 		checks := make([]*kringv1.Request_Part, len(s.parts))
@@ -194,8 +194,8 @@ func (r *multiPartitionRead) confirmUnchanged(ctx context.Context, shares []part
 	})
 }
 
-// forEachPartition calls do for all shares in order, with at most atOnce calls in progress. The first error ends the other calls.
-// forEachPartition returns it with the index of its share.
+// forEachPartition calls do for all partitions in order, with at most maxConcurrent calls in progress. The first error
+// ends the other calls. forEachPartition returns it with the index of its partition.
 func forEachPartition(ctx context.Context, shares []partitionOps, maxConcurrent int, do func(context.Context, *partitionOps) error) (failed int, first error) {
 	ctx, cancel := context.WithCancelCause(ctx) // with a cause, queues do not count the other calls as timeouts
 	defer cancel(nil)
@@ -219,7 +219,7 @@ func forEachPartition(ctx context.Context, shares []partitionOps, maxConcurrent 
 	return failed, first
 }
 
-// mergeResults returns the results of some shares in the order of the transaction.
+// mergeResults returns the results of some partitions in the order of the transaction.
 func mergeResults(parts int, shares []partitionOps) []OpResult {
 	results := make([]OpResult, parts)
 	for i := range shares {

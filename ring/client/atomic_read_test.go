@@ -66,7 +66,7 @@ func TestRefusedReadFetchesLittle(t *testing.T) {
 func TestReadNeedsNoLocksForOneHotPartition(t *testing.T) {
 	const hot = 17
 	var locked atomic.Bool
-	var events, hotReadAt, lastReadAt, firstConfirmAt atomic.Int64 // of the last try
+	var events, hotReadAt, lastReadAt, firstConfirmAt atomic.Int64 // these describe the last try
 	c, ops := readingAll(t, Config{}, func(r *kringv1.Request) (*kringv1.Response, error) {
 		switch now := events.Add(1); {
 		case len(r.GetParts()) > 1:

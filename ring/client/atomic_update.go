@@ -35,7 +35,7 @@ func (c *Client) Update(ctx context.Context, keys [][]byte, change func(read []O
 	if c.contendedKeys.hasAny(keys) {
 		reservation = NewReservation()
 	}
-	var work time.Duration // of the slowest call of change
+	var work time.Duration // duration of the slowest call of change
 	timed := func(read []OpResult) ([]Op, error) {
 		began := time.Now()
 		writes, err := change(read)
@@ -65,7 +65,7 @@ func (c *Client) tryUpdate(ctx context.Context, gets []Op, change func([]OpResul
 		return false, err
 	}
 	ops := make([]Op, len(gets))
-	for i := range gets { // before change, which may modify read
+	for i := range gets { // runs before change, which may modify read
 		ops[i] = Op{Kind: OpCheck, Key: gets[i].Key, Options: []Option{IfUnchanged(&read[i])}}
 	}
 	writes, err := change(read)

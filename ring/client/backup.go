@@ -26,15 +26,17 @@ type Backups struct {
 }
 
 const (
-	backupCallTimeout = 5 * time.Second // of one call to a node, so that one that hangs leaves time for its successor
+	// backupCallTimeout limits one call to a node, so that one that hangs leaves time for its successor.
+	backupCallTimeout = 5 * time.Second
 	// A hold usually ends after one round trip. Its limit matters if a node fails just then, and doubles with each attempt.
 	minHoldDuration, maxHoldDuration = 50 * time.Millisecond, time.Second
 	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
 	txnPauseFactor = 5
-	// A continuous backup never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
+	// A continuous backup never stops asking. So after a failed hold, it pauses this many times as long as
+	// transactions may have paused.
 	holdBackoffFactor = 10
-	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The backup then rests only as long as
-	// the nodes demand, because a join or a drain has hundreds of handovers.
+	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The backup then pauses only
+	// as long as the nodes demand, because a join or a drain has hundreds of handovers.
 	handoverBackoffFactor = 4
 )
 

@@ -19,8 +19,8 @@ import (
 var ErrReadOnly error = kverr.New(kverr.ReadOnly, "")
 
 const (
-	maxConcurrentApplies = 256     // partitions that one call writes at a time
-	maxApplyTxnBytes     = 4 << 20 // that a transaction has at most
+	maxConcurrentApplies = 256 // partitions that one call writes at a time
+	maxApplyTxnBytes     = 4 << 20
 )
 
 // ChangeFence changes who may write. In a secure cluster, it needs an administrator.
@@ -73,7 +73,7 @@ func (b Backups) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 	return resp, nil
 }
 
-// takeCutWithFence is cut, and says what the fence means for that cut.
+// takeCutWithFence is cut, and reports what the fence means for that cut.
 func (b Backups) takeCutWithFence(
 	ctx context.Context, t *ring.Table, cut func() (*kringv1.BackupPositions, *kverr.Error),
 ) (*kringv1.BackupPositions, *kverr.Error) {
@@ -92,8 +92,8 @@ func (b Backups) takeCutWithFence(
 	return at, nil
 }
 
-// takeStandbyCut takes a cut between two looks at the progress. The applier reports before and after it writes. So if both looks show the
-// same cut of the source, the keys had its state in between.
+// takeStandbyCut takes a cut between two reads of the progress. The applier reports before and after it writes. So if
+// both reads show the same cut of the source, the keys had its state in between.
 func (b Backups) takeStandbyCut(ctx context.Context, cut func() (*kringv1.BackupPositions, *kverr.Error)) (*kringv1.BackupPositions, *kverr.Error) {
 	before, err := b.NoteStandby(ctx, new(kringv1.NoteStandbyRequest))
 	if err != nil {

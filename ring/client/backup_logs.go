@@ -13,8 +13,8 @@ import (
 
 // These bound the memory of one call of ReadLogs.
 const (
-	maxLogPagesBytes      = 8 << 20 // of an answer; the last page may exceed it
-	maxConcurrentLogReads = 8       // that are asked at a time
+	maxLogPagesBytes      = 8 << 20 // size of an answer; the last page may exceed it
+	maxConcurrentLogReads = 8
 )
 
 // ReadLogs reads log entries of many partitions, with one call to each primary. If a primary's log does not reach back, it
@@ -59,16 +59,16 @@ func (b Backups) checkContinuousLevel() error {
 type logReadAttempt struct {
 	Backups
 	table  *ring.Table
-	ranges map[uint32]*kringv1.LogRange // by partition
+	ranges map[uint32]*kringv1.LogRange // indexed by partition
 
 	mu            sync.Mutex
-	pendingRanges []*kringv1.LogRange // for the next replica
+	pendingRanges []*kringv1.LogRange
 	pages         []*kringv1.LogPage
 	bytes         int
 	failure       *kverr.Error
 }
 
-// fetchPending sends each range in trimmed to one replica: in turn 0 to the primary, then to the followers.
+// fetchPending sends each range in pendingRanges to one replica: in turn 0 to the primary, then to the followers.
 func (l *logReadAttempt) fetchPending(ctx context.Context, turn int) {
 	byNode := make(map[ring.NodeID][]*kringv1.LogRange)
 	for _, r := range l.pendingRanges {

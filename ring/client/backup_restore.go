@@ -62,7 +62,7 @@ type restoreCall struct {
 	resp kringv1.RestoreKeysResponse
 }
 
-// restorePartition writes the records at some places, one transaction after the other. The primary can then check the
+// restorePartition writes the records at some indexes, one transaction after the other. The primary can then check the
 // conditions outside its lock.
 func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID, indexes []uint32, c *credit.Credit) error {
 	reserve := func(bytes int) (resp *kringv1.ReserveBytesResponse, err error) {
@@ -99,7 +99,7 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 	return nil
 }
 
-// nextParts returns one transaction with the records at the first places. Only a single record may exceed most bytes.
+// nextParts returns one transaction with the records at the first indexes. Only a single record may exceed maxBytes.
 func (r *restoreCall) nextParts(indexes []uint32, maxBytes int) (parts []*kringv1.Request_Part, bytes int) {
 	var condition *kringv1.Condition
 	if r.req.GetDryRun() || !r.req.GetOverwrite() {

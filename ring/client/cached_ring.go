@@ -36,7 +36,7 @@ const (
 
 // CachedRingConfig configures a CachedRing.
 type CachedRingConfig struct {
-	Coordinators *Coordinators // to follow. Required; the caller closes it
+	Coordinators *Coordinators // the coordinators to follow. Required; the caller closes it
 	ClusterID    string        // the only cluster to accept; empty: the first one that answers
 	Logger       *slog.Logger  // nil: slog.Default
 	ExpectWithin time.Duration // see CachedRing.Expect; 0: 2 s
@@ -55,7 +55,7 @@ type CachedRing struct {
 	clusterID      string
 	coordinatorMap *ring.Table // newest map from the coordinators; nil before the first
 	// overlay holds configurations that nodes reported before the coordinators did, at most one per partition. Each has
-	// a higher epoch than the one in base.
+	// a higher epoch than the one in coordinatorMap.
 	overlay      map[ring.PartitionID]ring.Partition
 	changed      chan struct{} // closed and replaced when something is published, or lastErr is set
 	lastErr      error         // why the last attempt to follow ended; nil while connected

@@ -12,14 +12,14 @@ import (
 const maxMissedStreams = 5
 
 // expectedVersion is a version of the partition map that a coordinator's answer named and that the stream has not sent yet.
-// It exposes a coordinator that is cut off from the others. Watchers can still reach such a coordinator, and would
+// It exposes a coordinator that is cut off from the others. Cached rings can still reach such a coordinator, and would
 // otherwise follow it forever.
 type expectedVersion struct {
 	version       uint64         // 0: none
 	missedStreams int            // streams ended because of it
 	timer         *flow.Watchdog // runs while version is expected and a stream is open
 	cancelStream  context.CancelCauseFunc
-	meter         *flow.Meter // of the stream, because a large map takes long on a thin link
+	meter         *flow.Meter // measures the stream, because a large map takes long on a thin link
 }
 
 // Expect tells the cached ring that the partition map has reached version, according to a coordinator. If the current
@@ -64,7 +64,7 @@ func (c *CachedRing) onExpectTimeout() {
 		"for %s", version, held, c.cfg.ExpectWithin))
 }
 
-// attachStream starts the timer of a new stream if a version is expected. end undoes what begin did.
+// attachStream starts the timer of a new stream if a version is expected. detachStream undoes that.
 func (c *CachedRing) attachStream(cancel context.CancelCauseFunc, meter *flow.Meter) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +81,8 @@ func (c *CachedRing) detachStream() {
 	c.stopTimer()
 }
 
-// clearExpectedIfReached ends the expectation if base fulfils it. Called with mu held, after base has changed.
+// clearExpectedIfReached ends the expectation if coordinatorMap fulfils it. Called with mu held, after coordinatorMap
+// has changed.
 func (c *CachedRing) clearExpectedIfReached() {
 	if c.expected.version != 0 && c.hasVersion(c.expected.version) {
 		c.expected.version, c.expected.missedStreams = 0, 0

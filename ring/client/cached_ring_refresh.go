@@ -52,7 +52,7 @@ func (r *refresher) run(ctx context.Context) {
 	}
 }
 
-// next removes one of the wanted partitions and returns it.
+// next removes one of the pending partitions and returns it.
 func (r *refresher) next() (ring.PartitionID, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +63,7 @@ func (r *refresher) next() (ring.PartitionID, bool) {
 	return 0, false
 }
 
-// fetch sends one request. It ignores a failure, because waiting requests call ask again with their next attempt.
+// fetch sends one request. It ignores a failure, because waiting requests call enqueue again with their next attempt.
 func (r *refresher) fetch(ctx context.Context, id ring.PartitionID) {
 	ctx, cancel := context.WithTimeout(ctx, maxCoordinatorTimeout)
 	defer cancel()

@@ -32,21 +32,21 @@ type call struct {
 	noDefaultTTL         bool
 	idempotencyKey       string // empty: none
 	idempotencyHash      []byte
-	parts                []*kringv1.Request_Part // of a transaction
+	parts                []*kringv1.Request_Part // operations of a transaction
 	reservation          Reservation             // 0: none
 	extraReservationTime time.Duration           // see ReserveLonger
 	holdsReservation     bool                    // it is a later round of a read with a reservation
 	guarded              bool                    // see Guarded
-	readLimit            int                     // of the values that a transaction reads; 0: MaxAtomicBytes
-	sharedRetrySlot      *sharedRetrySlot        // of the read that this call is a part of; nil: none
-	readStartedAt        time.Time               // of that read
-	fence                uint64                  // of a write into a standby; 0: none
+	readLimit            int                     // bytes of the values that a transaction reads; 0: MaxAtomicBytes
+	sharedRetrySlot      *sharedRetrySlot        // the slot of the read that this call is a part of; nil: none
+	readStartedAt        time.Time               // the start of that read
+	fence                uint64                  // the fence number of a write into a standby; 0: none
 
 	// State of the attempts.
 	partition         ring.PartitionID
-	epoch             ring.Epoch  // of the configuration that routed the last attempt
-	node              ring.NodeID // of the last attempt
-	address           string      // of the last attempt
+	epoch             ring.Epoch  // epoch of the configuration that routed the last attempt
+	node              ring.NodeID // target of the last attempt
+	address           string      // target of the last attempt
 	attempts          int
 	attemptNumber     uint32 // mutations: number of the last attempt under the current request ID
 	inDoubt           bool   // mutations: an attempt may have been logged; see classifyRetry
@@ -400,8 +400,9 @@ func (c *Client) hasNewerRoute(q *call) bool {
 	return m != nil && (p.Epoch > q.epoch || m.Address != q.address)
 }
 
-// sleepUnlessRerouted waits for d. It returns earlier if the client is closed, or once newer is true for q. If known is set,
-// newer was true before the pause and does not end it. sleepUnlessRerouted reports whether ctx is alive.
+// sleepUnlessRerouted waits for d. It returns earlier if the client is closed, or once hasNewerRoute is true for q. If
+// known is set, hasNewerRoute was true before the pause and does not end it. sleepUnlessRerouted reports whether ctx
+// is alive.
 func (c *Client) sleepUnlessRerouted(ctx context.Context, q *call, d time.Duration, known bool) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -433,7 +434,7 @@ const (
 	actionRenewID                          // retry under a new request ID
 )
 
-// classifyRetry returns the verdict by the rules below, and records whether the request is in doubt.
+// classifyRetry returns the action by the rules below, and records whether the request is in doubt.
 //
 // A mutation is in doubt from the first attempt that may have been logged without a clear answer. Either the answer was
 // lost: the stream broke, or the client withdrew the attempt because the partition map named another primary. Or the
@@ -504,7 +505,7 @@ func (q *call) classifyRetry(o *attemptOutcome) retryAction {
 // maxRequestIDRenewals bounds how often a mutation gets a new request ID.
 const maxRequestIDRenewals = 3
 
-// unlessInDoubt returns v, or unknown if the request is in doubt.
+// unlessInDoubt returns v, or actionReportUnknown if the request is in doubt.
 func (q *call) unlessInDoubt(v retryAction) retryAction {
 	if q.inDoubt {
 		return actionReportUnknown

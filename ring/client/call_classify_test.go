@@ -20,7 +20,7 @@ var (
 	fullOutcome      = attemptOutcome{err: kverr.New(kverr.Busy, ""), queueFull: true}
 )
 
-// TestVerdicts checks the rules of classifyRetry: the verdict on each failure of a read, a mutation, and a mutation in
+// TestClassifyRetry checks the action after each failure of a read, a mutation, and a mutation in
 // doubt.
 func TestVerdicts(t *testing.T) {
 	for _, row := range []struct {

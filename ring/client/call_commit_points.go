@@ -39,7 +39,7 @@ func (c commitPoints) observe(p ring.PartitionID, r *kringv1.Response) {
 	}
 }
 
-// fetch learns the commit point of a large write's partition from its primary. A node refuses a write whose commit point
+// fetch reads the commit point of a large write's partition from its primary. A node refuses a write whose commit point
 // is too old, and the value would then cross the link twice.
 func (c commitPoints) fetch(ctx context.Context, n *node, q *call) {
 	resp, err := n.scan(ctx, &kringv1.ScanRequest{

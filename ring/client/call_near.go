@@ -94,8 +94,8 @@ func (c *Client) callFollower(ctx context.Context, q *call, w *waiter, m *ring.M
 	return o, bytes
 }
 
-// classifyNearRead judges an attempt at a follower. Only a value or its absence is final. A follower's error says nothing about the
-// primary: its copy of the value may be the only damaged one.
+// classifyNearRead returns the outcome of an attempt at a follower. Only a value or its absence is final. A follower's
+// error says nothing about the primary: its copy of the value may be the only damaged one.
 func classifyNearRead(o *attemptOutcome) near.Outcome {
 	switch refusal := o.response.GetNearRefusal(); {
 	case o.err == nil, o.response.GetCode() == kverr.NotFound:

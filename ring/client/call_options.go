@@ -10,8 +10,8 @@ type Asked struct {
 	Condition   Condition
 	Attributes  Attributes
 	WantExisted bool
-	TTL         time.Duration // from TTL or TTLIfNew
-	// From IdempotencyKey; empty: none.
+	TTL         time.Duration // set by TTL or TTLIfNew
+	// Set by IdempotencyKey; empty: none.
 	IdempotencyKey  string
 	IdempotencyHash []byte
 	NoDefaultTTL    bool

@@ -15,13 +15,13 @@ import (
 // scarce, older requests would lose theirs to new ones at every attempt. Then no request would survive the restart of a
 // node.
 type retrySlots struct {
-	maxSlots     int // slots in all
+	maxSlots     int
 	refusedCount atomic.Uint64
 
 	mu         sync.Mutex
 	usedSlots  int
 	usedByNode map[ring.NodeID]int       // slots held, by the node that refused first; no zeros
-	inUseSince map[ring.NodeID]time.Time // when the node's slots were last unused; it has the keys of nodes
+	inUseSince map[ring.NodeID]time.Time // when the node's slots were last unused; it has the keys of usedByNode
 }
 
 // failoverGracePeriod covers the failover of a node that has become silent.
@@ -53,7 +53,6 @@ func (w *retrySlots) tryAcquire(node ring.NodeID, admitted bool) bool {
 	return true
 }
 
-// release returns a slot.
 func (w *retrySlots) release(node ring.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,7 +64,6 @@ func (w *retrySlots) release(node ring.NodeID) {
 	}
 }
 
-// inUse returns how many slots are held.
 func (w *retrySlots) inUse() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -84,7 +84,7 @@ func TestRequestsThatWaitForADeadNodeAreBounded(t *testing.T) {
 	require.Empty(t, c.retrySlots.usedByNode)
 }
 
-// TestPlacesAreKeptBetweenAttempts checks that the first requests to wait survive a node's restart, however many come
+// TestRetrySlotsAreKeptBetweenAttempts checks that the first requests to wait survive a node's restart, however many come
 // after them.
 func TestPlacesAreKeptBetweenAttempts(t *testing.T) {
 	n := startNode(t, "n1", failing(1<<60, kverr.Unavailable))
@@ -121,7 +121,7 @@ func TestEveryWayOutGivesThePlaceBack(t *testing.T) {
 	require.Zero(t, c.Stats().WaitRefused)
 }
 
-// TestInDoubtWaitsWithoutAPlace checks that the client keeps retrying a mutation in doubt even if all slots are taken.
+// TestInDoubtWaitsWithoutASlot checks that the client keeps retrying a mutation in doubt even if all slots are taken.
 func TestInDoubtWaitsWithoutAPlace(t *testing.T) {
 	n := startNode(t, "n1", refusing)
 	c := open(t, Config{MaxWaiting: 1, Timeout: time.Hour}, startCoordinator(t, tableOf(1, n)))

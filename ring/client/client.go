@@ -29,7 +29,7 @@ type Client struct {
 	pool           *pool
 	preferredNodes preferredCache
 	scanRoutes     atomic.Pointer[scanRoutes]
-	commitPoints   commitPoints // by partition; made by Open
+	commitPoints   commitPoints // indexed by partition; made by Open
 	retrySlots     *retrySlots
 	contendedKeys  contendedKeys
 	feeds          *feedManager

@@ -30,7 +30,7 @@ const (
 
 // CoordinatorsConfig says how to reach the coordinators.
 type CoordinatorsConfig struct {
-	Seeds       func() []string   // as Config.Seeds. Required
+	Seeds       func() []string   // see Config.Seeds. Required
 	DialOptions []grpc.DialOption // added to every connection; they override Security
 	Security    Security
 	Logger      *slog.Logger // nil: slog.Default
@@ -51,7 +51,7 @@ type Coordinators struct {
 	conns              map[string]*seedConn
 	preferredAddress   string    // tried first: it answered last, is the leader, or follows one that failed
 	lastUnreachable    string    // the last one that gave no answer
-	retryUnreachableAt time.Time // when preferLeader may choose unreached again
+	retryUnreachableAt time.Time // when preferLeader may choose lastUnreachable again
 	acceptedClusterID  string    // the only one that is accepted; empty: any
 	closed             bool
 	newestMapVersion   uint64         // the newest map version that an answer named
@@ -240,8 +240,8 @@ func (c *Coordinators) Close() error {
 }
 
 // callWithFailover calls one coordinator after another until one returns success or a final error, or ctx ends. WrongCluster is
-// final only if every seed returns it: another one may belong to the right cluster. If lastResort is not nil, failover calls it after each round in which no coordinator answered, and returns its result if it has
-// one.
+// final only if every seed returns it: another one may belong to the right cluster. If lastResort is not nil,
+// callWithFailover calls it after each round in which no coordinator answered, and returns its result if it has one.
 func callWithFailover[Request, Response any](
 	ctx context.Context, c *Coordinators,
 	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error),

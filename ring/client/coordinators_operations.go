@@ -112,7 +112,7 @@ type eventFollower struct {
 	lastEventID  uint64
 	fromStart    bool
 	onEvents     func(*kringv1.WatchEventsResponse) error
-	callbackErr  error // the error of take
+	callbackErr  error // the error of onEvents
 }
 
 // follow passes on what one coordinator sends, until the stream ends.
@@ -122,7 +122,7 @@ func (f *eventFollower) follow(ctx context.Context, address string) error {
 		return err
 	}
 	defer release()
-	ctx, cancel := context.WithCancel(ctx) // ends the stream when take fails
+	ctx, cancel := context.WithCancel(ctx) // ends the stream when onEvents fails
 	defer cancel()
 	stream, err := kringv1.NewOperationsServiceClient(conn).WatchEvents(guard.ForCluster(ctx, f.coordinators.clusterID()), &kringv1.WatchEventsRequest{AfterId: f.lastEventID, All: f.fromStart})
 	if err != nil {
@@ -140,8 +140,8 @@ func (f *eventFollower) follow(ctx context.Context, address string) error {
 	}
 }
 
-// dropSeenEvents records the position of the stream, and removes events that take has already received. If Lost is set, the
-// coordinators' state may have been set back, so all events count as new.
+// dropSeenEvents records the position of the stream, and removes events that onEvents has already received. If Lost is
+// set, the coordinators' state may have been rolled back, so all events count as new.
 func (f *eventFollower) dropSeenEvents(resp *kringv1.WatchEventsResponse) *kringv1.WatchEventsResponse {
 	if !resp.GetLost() && !f.fromStart {
 		resp.Events = slices.DeleteFunc(resp.GetEvents(), func(e *kringv1.Event) bool { return e.GetId() <= f.lastEventID })

@@ -42,7 +42,7 @@ type seedList struct {
 	security Security
 
 	mu       sync.Mutex
-	gateways map[string]*gatewaySeed // by URL
+	gateways map[string]*gatewaySeed // indexed by URL
 }
 
 // gatewaySeed is the last answer of one gateway.
@@ -93,7 +93,7 @@ func parseSeed(s string) (seed, error) {
 		return seed{address: trimmed}, nil
 	}
 	host, port, err := net.SplitHostPort(trimmed)
-	if err != nil { // without a port
+	if err != nil { // the seed has no port
 		host, port = strings.Trim(trimmed, "[]"), defaultCoordinatorPort
 		if strings.Contains(host, ":") && net.ParseIP(host) == nil {
 			return seed{}, fmt.Errorf("client: seed %q is not an address: %s", s, want)
@@ -206,7 +206,7 @@ func fetchCoordinatorAddresses(ctx context.Context, u *url.URL, security *Securi
 	resp, err := client.Do(req)
 	if err != nil {
 		if inner := (*url.Error)(nil); errors.As(err, &inner) {
-			err = inner.Err // without the URL, which the message already has
+			err = inner.Err // drop the URL, which the message already has
 		}
 		return nil, err
 	}

@@ -7,12 +7,13 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// adaptiveTimeout learns how long a call to a coordinator takes at least. A call divides its time among the coordinators, so that
-// one that hangs leaves time for the others. Far away from them, no share would be long enough for a round trip.
+// adaptiveTimeout estimates how long a call to a coordinator takes at least. A call divides its time among the
+// coordinators, so that one that hangs leaves time for the others. Far away from them, no share would be long enough
+// for a round trip.
 type adaptiveTimeout struct {
 	mu                  sync.Mutex
-	timeout             time.Duration // of the time that one coordinator gets
-	consecutiveTimeouts int           // calls in a row that ran out of time
+	timeout             time.Duration // the minimum time that one coordinator gets
+	consecutiveTimeouts int
 }
 
 func (d *adaptiveTimeout) get() time.Duration {

@@ -18,24 +18,24 @@ const (
 	OpGet
 	OpDelete
 	OpIncr
-	OpCheck        // of Atomic only: changes nothing, but its condition must hold
-	OpTouch        // of Batch only: the option TTL has the new TTL; without it, the key never expires
-	OpDeletePrefix // of Batch only: Key is the prefix; it runs after all earlier operations, and before all later ones
+	OpCheck        // Atomic only: changes nothing, but its condition must hold
+	OpTouch        // Batch only: the option TTL has the new TTL; without it, the key never expires
+	OpDeletePrefix // Batch only: Key is the prefix; it runs after all earlier operations, and before all later ones
 )
 
 // Op is one operation of Batch or Atomic.
 type Op struct {
 	Kind    OpKind
 	Key     []byte
-	Value   []byte   // of OpPut
-	Delta   int64    // of OpIncr
-	Options []Option // as for the call of the same name
+	Value   []byte   // OpPut stores it
+	Delta   int64    // OpIncr adds it
+	Options []Option // the same as for the call of the same name
 }
 
 // OpResult is the result of one Op.
 type OpResult struct {
-	Value        // of OpGet; the others set only Value.Result
-	Number int64 // of OpIncr: the sum; of OpDeletePrefix: the deleted keys
+	Value        // OpGet sets all of it; the others set only Value.Result
+	Number int64 // the sum of OpIncr, or the number of keys that OpDeletePrefix has deleted
 	Err    error
 	// Absence is set if an OpGet of Atomic finds no value, from cluster level 6 on. See IfUnchanged.
 	Absence Absence

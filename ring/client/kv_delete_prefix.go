@@ -19,9 +19,9 @@ const prefixDeleteBatchSize = 256
 // DeletePrefix deletes the keys that begin with prefix, and returns their number. The prefix must not be empty.
 // DeletePrefix needs cluster level 4.
 //
-// It first notes the commit point of each partition. Values that are written after that point survive. The deletion is
-// not atomic: other clients see the keys disappear one by one. After an error, at least the returned number of keys are
-// deleted, and another call deletes the rest. The error is then ErrOutcomeUnknown, unless nothing was deleted.
+// It first records the commit point of each partition. Values that are written after that point survive. The deletion
+// is not atomic: other clients see the keys disappear one by one. After an error, at least the returned number of keys
+// are deleted, and another call deletes the rest. The error is then ErrOutcomeUnknown, unless nothing was deleted.
 //
 // If progress is not nil, DeletePrefix calls it every few hundred keys with the number so far. An error from progress
 // ends the call. If ctx has no deadline, Config.Timeout applies to each key.

@@ -39,7 +39,7 @@ type memory struct {
 	mu      sync.Mutex
 	version uint64
 	keys    map[string]*kringv1.Response
-	once    map[string]*kringv1.Response // by idempotency key
+	once    map[string]*kringv1.Response // answers by idempotency key
 }
 
 func (m *memory) answer(r *kringv1.Request) (*kringv1.Response, error) {

@@ -34,8 +34,8 @@ type node struct {
 	relayNode                ring.NodeID // the node that relays the connection; empty: it is direct
 	limits                   nodeLimits
 	windows                  linkWindows
-	conn                     connection // for small requests
-	bulkConn, feedConn       connection // for large values and pages, and for watches
+	conn                     connection // carries small requests
+	bulkConn, feedConn       connection // bulkConn carries large values and pages; feedConn carries watches
 	client                   kringv1.DataServiceClient
 	smallStream, largeStream *batchStream
 	readGate, writeGate      *admission.Gate
@@ -145,7 +145,7 @@ func (n *node) withdrawMisrouted(t *ring.Table, now time.Time) (count int, waits
 }
 
 // reserveCapacity reserves room for a request of this many bytes, or returns an error if there is none. After success, the caller
-// must call release.
+// must call releaseCapacity.
 func (n *node) reserveCapacity(bytes int) *kverr.Error {
 	if n.inFlightRequests.Add(1) > n.limits.maxRequests {
 		n.inFlightRequests.Add(-1)

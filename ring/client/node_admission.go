@@ -21,7 +21,7 @@ const (
 )
 
 // awaitAdmission waits until the node can serve w quickly. Here, a request can still be refused without any doubt about its outcome.
-// After success, the caller must pass the ticket to leave.
+// After success, the caller must pass the ticket to releaseTicket.
 //
 // A call with a reservation does not wait, because it holds up other callers.
 func (n *node) awaitAdmission(ctx context.Context, q *call, w *waiter) (admission.Ticket, *kverr.Error) {
@@ -39,7 +39,7 @@ func (n *node) awaitAdmission(ctx context.Context, q *call, w *waiter) (admissio
 }
 
 // acquireFairShare shares the upper half of the node's limit of requests between the clients of a gateway. One call of a
-// client can become hundreds of requests, which must not make admit refuse those of other clients.
+// client can become hundreds of requests, which must not make reserveCapacity refuse those of other clients.
 func (n *node) acquireFairShare(ctx context.Context, w *waiter) (admission.Ticket, *kverr.Error) {
 	if n.inFlightRequests.Load() < n.limits.maxRequests/2 || !admission.Admitted(ctx) {
 		return admission.Ticket{}, nil

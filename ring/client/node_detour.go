@@ -50,7 +50,7 @@ type Detour struct {
 // as after any broken connection, so each mutation is still applied once.
 type detours struct {
 	pool    *pool
-	ctx     context.Context //nolint:containedctx // the goroutines' lifetime, ended by end
+	ctx     context.Context //nolint:containedctx // the goroutines' lifetime, ended by close
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -87,7 +87,7 @@ func (d *detours) startSearch(n *node) {
 	if known := d.active[n.id]; known != nil {
 		select {
 		case known.pathFailed <- struct{}{}:
-		default: // it will look anyway
+		default: // a wake-up is pending already
 		}
 		return
 	}

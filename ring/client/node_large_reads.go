@@ -42,7 +42,7 @@ func bytesOfValues(r *kringv1.Response) int {
 	return bytes
 }
 
-// read is do for a call that returns values. It returns an error if the read has got no turn.
+// read is roundTrip for a call that returns values. It returns an error if the read has got no turn.
 func (n *node) read(ctx context.Context, q *call, w *waiter) *kverr.Error {
 	hash := maphash.Bytes(hashSeed, q.key) + uint64(len(q.parts))
 	slot := &n.largeReads.sizes[hash%uint64(len(n.largeReads.sizes))]

@@ -31,8 +31,8 @@ type pool struct {
 	detours detours
 
 	mu            sync.Mutex
-	reconciledMap *ring.Table // as of the last reconcile
-	routingMap    *ring.Table // as of the last withdraw
+	reconciledMap *ring.Table // the map of the last reconcile
+	routingMap    *ring.Table // the map of the last withdrawMisrouted
 	closed        bool
 	closing       sync.WaitGroup
 }

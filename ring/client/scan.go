@@ -48,7 +48,7 @@ type Item struct {
 	Version    uint64
 	Size       uint64     // length of the value
 	Value      []byte     // only with Range.Values
-	Attributes Attributes // without Range.Values, only Expires is certain to be set
+	Attributes Attributes // only Expires is certain to be set without Range.Values
 	// Folder says that the range has keys that begin with Key, which ends with Range.Separator. No other field is set.
 	Folder bool
 }
@@ -126,7 +126,7 @@ type scan struct {
 	client      *Client
 	from, to    []byte        // the range; to is nil without an end
 	lastKey     []byte        // the last key that was returned; nil: none
-	timeout     time.Duration // for the next key, if the context has no deadline
+	timeout     time.Duration // wait for the next key, if the context has no deadline
 	reverse     bool
 	withValues  bool
 	folders     folder.Rule
@@ -138,16 +138,16 @@ type scan struct {
 	frozenKeys  [][]byte
 	long        bool          // nodes may buffer keys for its next requests
 	countOnly   bool          // only count keys
-	count       atomic.Uint64 // of the partitions that have answered
+	count       atomic.Uint64 // keys of the partitions that have answered
 	appliedSeqs []uint64      // not nil: only read the last applied entry of each partition, or of the only one
 	sources     []*scanSource
-	unassigned  []ring.PartitionID // without a source
+	unassigned  []ring.PartitionID // partitions without a source
 	// startCommitPoints has, by partition, the commit point in the first answer for it; nil: not needed. It has no lock, so such
 	// a scan must not read ahead.
 	startCommitPoints []uint64
 
-	readAheadCtx context.Context // of reads of keys that are not needed yet; nil: there are none
-	readAheads   sync.WaitGroup  // these reads
+	readAheadCtx context.Context // governs reads of keys that are not needed yet; nil: there are none
+	readAheads   sync.WaitGroup
 
 	memory scanMemory
 }
@@ -159,8 +159,8 @@ type scanSource struct {
 	id            uint64                           // see ScanRequest.listing_id
 	fetchedOnce   bool
 	items         []*kringv1.ScanResponse_Item
-	chargedBytes  int           // of scan.memory, for items
-	lastPageBytes int           // of the last answer
+	chargedBytes  int // what items takes of scan.memory
+	lastPageBytes int
 	done          bool          // there are no keys after items
 	nextPage      chan scanPage // gets the keys after items; nil: they are not being read
 }
@@ -168,7 +168,7 @@ type scanSource struct {
 // scanPage is the answer of a node.
 type scanPage struct {
 	items        []*kringv1.ScanResponse_Item
-	chargedBytes int // of scan.memory
+	chargedBytes int // what the page takes of scan.memory
 	bytes        int
 	more         bool
 	err          *kverr.Error
@@ -354,7 +354,7 @@ func (s *scan) shouldGiveUp(deadline time.Time, failure *kverr.Error) bool {
 	return failure.Code == kverr.Busy && failure.RetryAfter > longestPause
 }
 
-// assignPartitions gives each loose partition to its primary. It returns an error if one has no known primary.
+// assignPartitions gives each unassigned partition to its primary. It returns an error if one has no known primary.
 func (s *scan) assignPartitions() (failure *kverr.Error) {
 	t := s.client.cachedRing.Table()
 	var routes []scanRoute
@@ -392,7 +392,7 @@ func (s *scan) newSourceID() uint64 {
 // errNoSlot ends a listing at once. A retry would run it without a slot, for a caller that has already refused it.
 var errNoSlot = kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
 
-// refillDrained asks all hungry sources at the same time. The partitions that fail become loose.
+// refillDrained asks all drained sources at the same time. The partitions that fail become unassigned.
 func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 	drained := s.drainedSources()
 	if progress.IsJob(ctx) {
@@ -418,7 +418,7 @@ func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 	reads.Wait()
 	for i, src := range drained {
 		s.applyPage(src, &parts[i])
-		// A final error counts more than one that a retry can mend.
+		// A final error counts more than one that a retry can resolve.
 		if err := parts[i].err; err != nil && (failure == nil || kverr.Retryable(failure.Code)) {
 			failure = err
 		}
@@ -427,8 +427,8 @@ func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 	return failure
 }
 
-// fetchBatched asks the sources together with other listings, if the scan has a queue. alone has the indexes of the sources that are left
-// to ask.
+// fetchBatched asks the sources together with other listings, if the scan has a batcher. alone has the indexes of the
+// sources that are left to ask.
 func (s *scan) fetchBatched(ctx context.Context, sources []*scanSource) (parts []scanPage, alone []int) {
 	var group *scanGroup
 	var index int
@@ -510,7 +510,8 @@ func (s *scan) expectedKeys(src *scanSource) int {
 	return min(int(mean+2*math.Sqrt(mean*(1-part)))+1, s.keysLeft)
 }
 
-// nextLimit returns how many keys to ask a hungry source for. If its share was too few, hash tags may have given it all keys.
+// nextLimit returns how many keys to ask a drained source for. If its share was too few, hash tags may have given it
+// all keys.
 func (s *scan) nextLimit(src *scanSource) int {
 	if src.fetchedOnce && s.keysLeft > 0 {
 		return s.keysLeft

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	maxListingsPerGroup = 32                    // in one group, at most
-	maxScanGroupDelay   = 20 * time.Millisecond // for the answers to the group before
+	maxListingsPerGroup = 32
+	maxScanGroupDelay   = 20 * time.Millisecond // wait for the answers to the group before
 )
 
 // scanBatcher lets listings of all partitions share their first request to each node. For a few keys, the call, its list of partitions and
@@ -31,7 +31,7 @@ type scanBatcher struct {
 
 // scanGroup is some listings, with one request to each node.
 type scanGroup struct {
-	requests        []sharedScan // by route
+	requests        []sharedScan // indexed by route
 	pendingRequests atomic.Int32 // requests without an answer
 	done            chan struct{}
 }

@@ -16,7 +16,7 @@ import (
 // that a listing asks for. A value that exceeds an answer stays at its node until the listing reaches its key.
 
 const (
-	unchargedScanBytes = 32 << 10 // of one answer of each node together; they are not charged
+	unchargedScanBytes = 32 << 10 // size of one answer of each node together; they are not charged
 	minAnswerBytes     = 2 << 10
 	scanItemBytes      = 128 // a decoded item without its key and value
 
@@ -30,7 +30,7 @@ type scanMemory struct {
 	budget       *admission.Budget // nil: the scan is not charged
 	caller       admission.Caller
 	nodeCount    int
-	share        int // scanBudgetDivisor or pageRoomShare
+	share        int // scanBudgetDivisor or pageBudgetDivisor
 	chargedBytes atomic.Int64
 }
 
@@ -62,7 +62,7 @@ func (m *scanMemory) chargePage(size int) int {
 	return bytes
 }
 
-// chargeListings is hold for the largest answers to some listings.
+// chargeListings is chargePage for the largest answers to some listings.
 func (m *scanMemory) chargeListings(listings []*kringv1.ScanRequest_Listing) (bytes int) {
 	for _, l := range listings {
 		bytes += m.chargePage(int(l.MaxBytes))

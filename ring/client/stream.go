@@ -24,7 +24,7 @@ import (
 // to refuse. Requests above the window wait here, where they can still be withdrawn.
 const (
 	maxFrameRequests  = 1024
-	maxFrameBytes     = 256 << 10 // of keys and values; a larger request has its own frame
+	maxFrameBytes     = 256 << 10 // size of keys and values; a larger request has its own frame
 	maxWindowRequests = 4096
 	maxWindowBytes    = 16 << 20 // a larger request waits until nothing else is unanswered
 
@@ -44,31 +44,31 @@ const (
 // node has answered anything, or if the node hangs.
 //
 // A node that ends the stream in good order (io.EOF) has answered all requests that it accepted. So the unanswered ones
-// then fail as unsent too. If a node hangs, watch breaks the stream. If a partition moves to another primary, withdraw
-// returns its requests to their callers.
+// then fail as unsent too. If a node hangs, detectHang breaks the stream. If a partition moves to another primary,
+// withdrawMisrouted returns its requests to their callers.
 type batchStream struct {
 	node           ring.NodeID
 	open           func(context.Context) (grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error)
-	healthCheck    func(context.Context) error // makes a health check
-	meter          *flow.Meter                 // of the connection
-	silenceTimeout time.Duration               // time without any answer after which alive is called
-	onFailure      func()                      // called after each stream on which the node has answered nothing; nil: none
-	framesSent     *atomic.Uint64              // counts the frames sent
+	healthCheck    func(context.Context) error
+	meter          *flow.Meter   // measures the connection
+	silenceTimeout time.Duration // time without any answer after which healthCheck is called
+	onFailure      func()        // called after each stream on which the node has answered nothing; nil: none
+	framesSent     *atomic.Uint64
 
-	wake chan struct{} // capacity 1: a token makes the sender look again
+	wake chan struct{} // capacity 1: a token makes the sender check again
 
 	mu               sync.Mutex
-	table            *ring.Table          // of the last withdraw; nil before
+	table            *ring.Table          // the map of the last withdrawMisrouted; nil before
 	lanes            [laneCount]lane      // the queued requests
-	laneRotation     int                  // calls of gather: the lanes come first in turn, so none starves
-	onWire           map[uint64]wireEntry // by Request.id
+	laneRotation     int                  // calls of fillFrame: the lanes come first in turn, so none starves
+	onWire           map[uint64]wireEntry // indexed by Request.id
 	wireBytes        int                  // sum of the bytes in onWire
 	lastID           uint64
 	framesReceived   uint64       // frames with answers received; only compared with its own earlier values
 	senderSleeping   bool         // the sender waits for wake
 	broken           bool         // the receiver has ended
 	refuseErr        *kverr.Error // set while the stream is closed and will not reopen soon, and permanently once run ends
-	expiryTimer      *time.Timer  // calls expire at expires; nil until it is needed
+	expiryTimer      *time.Timer  // calls expireRequests at nextExpiryAt; nil until it is needed
 	nextExpiryAt     time.Time    // zero: not set
 	lingerTimer      *time.Timer  // calls endLingering; nil until it is needed
 	lingerTimerArmed bool         // lingerTimer is running
@@ -86,7 +86,7 @@ type batchStream struct {
 type wireEntry struct {
 	waiter     *waiter
 	bytes      int
-	lane       int       // in batchStream.lanes
+	lane       int       // index in batchStream.lanes
 	releasedAt time.Time // when the partition map first said that the node released the partition; zero: never
 }
 

@@ -42,7 +42,7 @@ func (s *batchStream) expireRequests() {
 	}
 }
 
-// scheduleExpiry makes expire run at w's deadline, unless it runs before that anyway. Called with mu held.
+// scheduleExpiry makes expireRequests run at w's deadline, unless it runs before that anyway. Called with mu held.
 func (s *batchStream) scheduleExpiry(w *waiter) {
 	if !w.streamEnforcesDeadline || !s.nextExpiryAt.IsZero() && !w.deadline.Before(s.nextExpiryAt) {
 		return

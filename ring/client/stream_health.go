@@ -18,7 +18,7 @@ import (
 // replica is removed from the in-sync set.
 const defaultSilenceTimeout = time.Second
 
-// pollsPerSilenceTimeout is how often watch looks for answers in that time.
+// pollsPerSilenceTimeout is how often detectHang polls for answers in that time.
 const pollsPerSilenceTimeout = 4
 
 // idleTimeoutFactor is how many times defaultSilenceTimeout a stream may be idle before its node gets a health check. So the client
@@ -26,8 +26,8 @@ const pollsPerSilenceTimeout = 4
 const idleTimeoutFactor = 5
 
 // detectHang returns true if the node fails a health check, and false if ctx ends. The node gets one if it answers nothing while
-// requests wait for it, and now and then while there are none. watch looks for answers at intervals, so that requests need
-// no timers.
+// requests wait for it, and now and then while there are none. detectHang polls for answers at intervals, so that
+// requests need no timers.
 func (s *batchStream) detectHang(ctx context.Context) bool {
 	ticker := time.NewTicker(s.silenceTimeout / pollsPerSilenceTimeout)
 	defer ticker.Stop()

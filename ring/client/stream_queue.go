@@ -17,8 +17,8 @@ type waiterState uint8
 
 const (
 	waiterIdle   waiterState = iota // only its caller uses it
-	waiterQueued                    // in a stream's queue: can still be withdrawn
-	waiterOnWire                    // in a frame: may have any effect
+	waiterQueued                    // it is in a stream's queue: can still be withdrawn
+	waiterOnWire                    // it is in a frame: may have any effect
 	waiterDone                      // answered: done has exactly one token, or is about to get it
 )
 
@@ -30,23 +30,23 @@ type waiter struct {
 	deadline               time.Time
 	streamEnforcesDeadline bool          // the caller's context has no deadline, so the stream ends the request at this one (stream_deadlines.go)
 	ofJob                  bool          // it is a read of a long job, whose timeout runs only while no data arrives
-	bytes                  int           // of key, value and idempotency key, or of the parts of a transaction
+	bytes                  int           // size of key, value and idempotency key, or of the parts of a transaction
 	hasReservation         bool          // the request belongs to a call with a reservation
-	progress               near.Progress // of a near read; otherwise zero
+	progress               near.Progress // tracks a near read; otherwise zero
 	done                   chan struct{}
 
 	pipelined *inorder.Write // is notified once the request is queued; nil: no write may follow it early
 
 	// Guarded by the stream's mu.
 	state      waiterState
-	id         uint64 // while on the wire
+	id         uint64 // valid while on the wire
 	prev, next *waiter
 
 	// The answer. The stream writes it before it sends to done. The caller reads it after it has received from done.
 	response       *kringv1.Response
 	sharesFrame    bool         // response aliases a frame that holds other answers too
 	err            *kverr.Error // set instead of response if the request failed
-	maybeDelivered bool         // with err: the node may have processed the request
+	maybeDelivered bool         // valid with err: the node may have processed the request
 }
 
 var waiterPool = sync.Pool{New: func() any { return &waiter{done: make(chan struct{}, 1)} }}
@@ -124,7 +124,7 @@ const (
 type lane struct {
 	queue
 	queued   int  // requests in queue
-	bytes    int  // of their keys and values
+	bytes    int  // size of their keys and values
 	onWire   int  // requests that were sent and not answered
 	noLinger bool // its requests never wait
 
@@ -201,7 +201,8 @@ func (s *batchStream) readyToSend() bool {
 	return s.lanes[laneReads].readyToSend() || s.lanes[laneWrites].readyToSend() || s.lanes[laneReserved].readyToSend()
 }
 
-// startLinger limits how long the requests in l wait. Whoever leaves requests in a lane that is not due must call it, with mu held.
+// startLinger limits how long the requests in l wait. Code that leaves requests in a lane that is not due must call
+// it, with mu held.
 func (s *batchStream) startLinger(l *lane) {
 	if l.empty() || !l.lingersSince.IsZero() {
 		return
@@ -242,7 +243,7 @@ func (s *batchStream) endLingering() {
 }
 
 // do sends w and waits for its answer. When do returns, the stream no longer refers to w and reads neither its key nor
-// its value. The answer is in w.response, or in w.err with w.sent.
+// its value. The answer is in w.response, or in w.err with w.maybeDelivered.
 func (s *batchStream) do(ctx context.Context, w *waiter) {
 	w.resetResponse()
 	if err := s.enqueue(w); err != nil {
@@ -321,7 +322,7 @@ func (s *batchStream) eachQueued(do func(l *lane, w *waiter)) {
 	}
 }
 
-// awaitEncoded waits until the frame in progress is encoded. The sender locks encoding before it unlocks mu, so
+// awaitEncoded waits until the frame in progress is encoded. The sender locks encodeMu before it unlocks mu, so
 // awaitEncoded cannot miss a frame.
 func (s *batchStream) awaitEncoded() {
 	s.encodeMu.Lock()
@@ -391,7 +392,7 @@ func (s *batchStream) withdrawMisrouted(t *ring.Table, now time.Time) (count int
 }
 
 // inHandoverGrace reports whether the client should still wait for the answer to e, although its partition has another
-// primary. Only one epoch says that the partition was released, so e.released keeps the time for later epochs. Called
+// primary. Only one epoch says that the partition was released, so e.releasedAt keeps the time for later epochs. Called
 // with mu held.
 func (s *batchStream) inHandoverGrace(e *wireEntry, now time.Time) bool {
 	if e.releasedAt.IsZero() {
@@ -413,7 +414,7 @@ func (s *batchStream) isMisrouted(w *waiter) bool {
 	return p != nil && p.Epoch > ring.Epoch(w.request.GetEpoch()) && p.Primary.Node != s.node
 }
 
-// refuseRequests fails all queued requests, and new ones until accept is called.
+// refuseRequests fails all queued requests, and new ones until acceptRequests is called.
 func (s *batchStream) refuseRequests(err *kverr.Error) {
 	var ready []*waiter
 	s.mu.Lock()
@@ -427,7 +428,7 @@ func (s *batchStream) refuseRequests(err *kverr.Error) {
 	wakeAll(ready)
 }
 
-// acceptRequests lets the stream take requests again after refuse.
+// acceptRequests lets the stream take requests again after refuseRequests.
 func (s *batchStream) acceptRequests() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

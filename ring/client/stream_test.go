@@ -213,7 +213,7 @@ func TestBrokenStreamFailsWhatWasSentAndKeepsWhatWaits(t *testing.T) {
 
 	sent := s.send(t, "sent")
 	<-one.frames
-	taken := s.send(t, "taken") // in a frame that is being sent when the stream breaks
+	taken := s.send(t, "taken") // it is in a frame that is being sent when the stream breaks
 	await.Until(t, "three are through", func() bool { return s.stream.lastEncodedID.Load() == 3 })
 	waiting := s.send(t, "waiting")
 	one.broken <- errors.New("cut")

@@ -45,12 +45,12 @@ func (k ChangeKind) String() string {
 // Change is one event of a watch. Watches share its slices and maps: do not modify them.
 type Change struct {
 	Kind    ChangeKind
-	Item         // of a put, whose Value is nil only without Range.Values; a delete has Key and Version
+	Item         // a put has all fields, and a nil Value only without Range.Values; a delete has Key and Version
 	Expired bool // the delete is the end of a TTL
 	// Position is set in all kinds but puts and deletes. It includes every change before this one. It is empty in a
 	// ChangeStalled of a watch that has not begun.
 	Position Position
-	Stall    *Stall // of ChangeStalled
+	Stall    *Stall // set in ChangeStalled
 	// Absence is set in ChangeSynced of a watch with WatchOptions.Absent. It is valid unless a put or a reset came before.
 	Absence Absence
 }
@@ -186,7 +186,7 @@ func (w *watchRun) send(batch ...*Change) error {
 }
 
 // run sends events until the watch ends. It sends ChangeReset and the present state in four cases:
-//   - The position is damaged, or belongs to another cluster or to other partitions (scope.decode).
+//   - The position is damaged, or belongs to another cluster or to other partitions (positionScope.decode).
 //   - No in-sync replica has the entries after it: they are too old, or an operator has dropped them (watchHub.handleMissingEntries).
 //   - The coordinators were restored, so sequence numbers may be used again (watchHub.applyMap).
 //   - A partition returns that was offline when the watch began (watchHub.handleConfirmation).
@@ -246,7 +246,7 @@ func (w *watchRun) currentScope() positionScope {
 	return positionScope{historyIDOf(w.client.cachedRing.Table()), w.scope.firstPartition, w.scope.partitionCount}
 }
 
-// streamChanges sends the changes after w.at, until the watch leaves the hub.
+// streamChanges sends the changes after w.resumeAt, until the watch leaves the hub.
 func (w *watchRun) streamChanges(ctx context.Context) error {
 	feeds := w.client.feeds
 	if !feeds.addWatch(w.watch) {

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	groupAdmitInterval      = 20 * time.Millisecond // at most, so that watches that begin together form a group
-	maxConcurrentWatchScans = 4                     // of all partitions, at a time
-	feedSilenceTimeout      = 3 * time.Second       // a node sends something every second
-	// After it has woken some watches, the client rests this long for each. Their next changes then share a batch. Without
-	// the rest, a gateway with many watchers of one key would spend all its time on writes of single changes.
+	// The longest wait, so that watches that begin together form a group.
+	groupAdmitInterval      = 20 * time.Millisecond
+	maxConcurrentWatchScans = 4               // counts only scans of all partitions
+	feedSilenceTimeout      = 3 * time.Second // a node sends something every second
+	// After it has woken some watches, the client pauses this long for each. Their next changes then share a batch.
+	// Without the pause, a gateway with many watchers of one key would spend all its time on writes of single changes.
 	pausePerWokenWatch = 10 * time.Microsecond
 )
 
@@ -31,7 +32,7 @@ type feedManager struct {
 	scanSlots         *admission.Budget
 	positionScanCount atomic.Uint64 // scans for the position of all partitions that have begun
 	lastPosition      atomic.Pointer[scannedPosition]
-	scanStall         atomic.Pointer[Stall] // of the last scan of all partitions; nil: it had none
+	scanStall         atomic.Pointer[Stall] // the stall of the last scan of all partitions; nil: it had none
 	wakeCh            chan struct{}         // capacity 1: watches are due, or the hub has new feeds
 
 	mu             sync.Mutex
@@ -95,7 +96,7 @@ func (fs *feedManager) takeChanges(w *watch, end error) (batch []*Change, left e
 	return batch, left
 }
 
-// releaseChanges releases the changes that take has returned.
+// releaseChanges releases the changes that takeChanges has returned.
 func (fs *feedManager) releaseChanges(w *watch) {
 	fs.withHub(func(h *watchHub) { h.releaseChanges(w) })
 }
@@ -258,7 +259,7 @@ func (fs *feedManager) sendRequests(ctx context.Context, stream kringv1.FeedServ
 
 // WatchStats describes the watches of a client.
 type WatchStats struct {
-	QueuedBytes int    // of changes that wait for their callers
+	QueuedBytes int    // size of changes that wait for their callers
 	Resets      uint64 // watches whose position was no longer in the history
 	// Stalled has the watched partitions whose primary does not answer, or does not serve them. Only their own changes are delayed.
 	Stalled []ring.PartitionID

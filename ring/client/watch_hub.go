@@ -14,7 +14,7 @@ import (
 //
 // The hub follows each watched partition at its primary, and knows up to which entry it has seen it. A watch is in step
 // in a partition if it has exactly the changes up to there. It then needs no number of its own, which keeps idle watches
-// small. Watches that enter at one position form a group, which has a lag in each partition: its own number. The hub
+// small. Watches that enter at one position form a group, which has a cursor in each partition: its own number. The hub
 // reads the entries after it through the same feed, and each read serves all groups whose numbers it passes. So the
 // watchers of a restarted gateway catch up together. A feed is ordered, so the hub sees exactly when a group is in step.
 //
@@ -31,7 +31,7 @@ type watchHub struct {
 	partitions []watchedPartition
 	// positionVersion rises whenever a position may have changed.
 	positionVersion   uint64
-	position          cachedPosition // of all partitions
+	position          cachedPosition // covers all partitions
 	laggingPartitions set[ring.PartitionID]
 	feeds             map[ring.NodeID]*feed
 
@@ -42,8 +42,8 @@ type watchHub struct {
 	resets       uint64
 	mapIsCurrent bool // the client follows a coordinator
 
-	// Of the groups that watch all partitions.
-	pendingGroups   []*catchUpGroup          // for admit, the oldest first
+	// These cover only the groups that watch all partitions.
+	pendingGroups   []*catchUpGroup          // they wait for admitPendingGroups, the oldest first
 	pendingByOrigin map[origin]*catchUpGroup // the same groups
 	cursorCount     int
 }
@@ -56,22 +56,23 @@ const unknownSeq = math.MaxUint64
 // watchedPartition is the state of one partition.
 type watchedPartition struct {
 	singlePartitionWatches int   // watches of only this partition
-	feed                   *feed // that follows it; nil: it has no watch
-	// feedGeneration is hub.generation when the partition got this feed. A run of an earlier generation may continue an earlier
-	// cursor of that node, so it must not move seq.
+	feed                   *feed // the feed that follows it; nil: it has no watch
+	// feedGeneration is watchHub.generation when the partition got this feed. A run of an earlier generation may
+	// continue an earlier cursor of that node, so it must not move seq.
 	feedGeneration uint64
 	// seq is the position of the watches that are in step. Invariant: each of them has queued exactly its changes up to
 	// seq. Only a live run of feed moves it. unknownSeq: no such run has arrived yet, and no watch is in step.
 	seq uint64
-	// cursors has the groups that are not in step here. A group leaves it only when its lag equals seq.
+	// cursors has the groups that are not in step here. A group leaves it only when its cursor equals seq.
 	cursors map[*catchUpGroup]catchUpCursor
-	// The nodes in lacking, the primary first, do not have the entries after missing. The hub asks the next replica.
+	// The nodes in nodesMissingEntries, the primary first, do not have the entries after missingAfterSeq. The hub asks
+	// the next replica.
 	nodesMissingEntries []ring.NodeID
 	missingAfterSeq     uint64
 	confirmation
 }
 
-// cachedPosition is a position that many watches share. It holds until hub.positionVersion rises.
+// cachedPosition is a position that many watches share. It holds until watchHub.positionVersion rises.
 type cachedPosition struct {
 	position Position
 	version  uint64
@@ -85,8 +86,8 @@ type catchUpGroup struct {
 	origin
 	scope   positionScope
 	members set[*watch]
-	// startGeneration is hub.generation when the group began; 0: it waits. A run of an earlier generation was read without the
-	// members' filters. It may lack their changes, so it must not move their lags.
+	// startGeneration is watchHub.generation when the group began; 0: it waits. A run of an earlier generation was
+	// read without the members' filters. It may lack their changes, so it must not move their cursors.
 	startGeneration uint64
 	cursorCount     int
 	position        cachedPosition
@@ -105,10 +106,10 @@ type catchUpCursor struct {
 // feed is what the hub knows of its stream to one node.
 type feed struct {
 	node           ring.NodeID
-	partitionCount int // partitions
+	partitionCount int
 	open           bool
 	responded      bool   // the node has answered on this stream
-	generation     uint64 // of the last request
+	generation     uint64 // sent with the last request
 	readInFlight   bool   // a read is not answered yet
 	readCount      int
 	idleTicks      int // ticks without partitions and reads
@@ -129,12 +130,12 @@ type watch struct {
 	resumeAt             Position      // where it enters, and where it has left
 	stateCompleteAt      Position      // where the present state is complete, as far as it is listed; empty: it is
 	stateCursor          *stateCursor  // how far the present state is listed; nil: it is complete
-	stall                *Stall        // that the last event with a position has reported
+	stall                *Stall        // the stall that the last event with a position has reported
 	synced               bool          // ChangeSynced was queued
 	group                *catchUpGroup // nil: it is in step everywhere
 	removeReason         error         // why it is no longer in the hub
 	ticksSincePosition   int           // ticks since its last position
-	changedSincePosition bool          // since its last position
+	changedSincePosition bool
 	changeQueue
 	ready chan struct{} // capacity 1: the queue has changes, or the watch has left
 }
@@ -222,7 +223,7 @@ func signal(ch chan<- struct{}) {
 }
 
 // addWatch adds a watch at its position. It returns false if that is no position in this cluster's history. A watch of all
-// partitions waits for admit.
+// partitions waits for admitPendingGroups.
 func (h *watchHub) addWatch(w *watch) bool {
 	w.scope.historyID = h.historyID
 	from := origin{w.resumeAt, w.stateCompleteAt}
@@ -253,10 +254,10 @@ func (h *watchHub) addWatch(w *watch) bool {
 	return true
 }
 
-// maxCatchUpCursors bounds the lags of groups that watch all partitions, to about 4 MB.
+// maxCatchUpCursors bounds the cursors of groups that watch all partitions, to about 4 MB.
 const maxCatchUpCursors = 64 << 10
 
-// admitPendingGroups lets waiting groups catch up, as far as there is room for their lags.
+// admitPendingGroups lets waiting groups catch up, as far as there is room for their cursors.
 func (h *watchHub) admitPendingGroups() {
 	for len(h.pendingGroups) > 0 && h.cursorCount < maxCatchUpCursors {
 		g := h.pendingGroups[0]
@@ -272,7 +273,7 @@ func (h *watchHub) removePendingGroup(g *catchUpGroup) {
 	delete(h.pendingByOrigin, g.origin)
 }
 
-// startCatchUp gives a group its lags.
+// startCatchUp gives a group its cursors.
 func (h *watchHub) startCatchUp(g *catchUpGroup) {
 	h.generation++
 	g.startGeneration, g.cursorCount = h.generation, g.scope.partitionCount
@@ -291,7 +292,7 @@ func (h *watchHub) startCatchUp(g *catchUpGroup) {
 	h.wakeFeeds()
 }
 
-// removeWatch removes a watch, unless it has left. Its queue stays, and w.at is the position after it.
+// removeWatch removes a watch, unless it has left. Its queue stays, and w.resumeAt is the position after it.
 func (h *watchHub) removeWatch(w *watch, why error) {
 	if w.removeReason != nil {
 		return
@@ -349,7 +350,7 @@ func (h *watchHub) markFilterDirty(filter keyfilter.Filter) {
 	}
 }
 
-// removeCursor removes the lag of g in a partition, if it has one. After the last one, the members are in step.
+// removeCursor removes the cursor of g in a partition, if it has one. After the last one, the members are in step.
 func (h *watchHub) removeCursor(g *catchUpGroup, id ring.PartitionID) {
 	p := &h.partitions[id]
 	if _, ok := p.cursors[g]; !ok {
@@ -420,10 +421,10 @@ func (h *watchHub) pushPosition(w *watch, event Change) {
 	h.push(w, newQueuedChange(event))
 }
 
-// In ticks, which are a second apart.
+// These count ticks, which are a second apart.
 const (
-	positionIntervalTicks = 15 // on a watch without changes
-	maxFeedIdleTicks      = 30 // without work, so that short watches do not open a stream each
+	positionIntervalTicks = 15 // applies to a watch without changes
+	maxFeedIdleTicks      = 30 // a feed stays this long without work, so that short watches do not open a stream each
 )
 
 // tick queues positions, allows reads that brought nothing again, and drops idle feeds.

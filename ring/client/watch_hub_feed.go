@@ -38,7 +38,7 @@ func (h *watchHub) nextRequest(f *feed) *kringv1.FeedRequest {
 	req := &kringv1.FeedRequest{Number: f.generation}
 	for filter := range f.dirtyFilters {
 		if len(req.Add)+len(req.Remove) == maxFiltersPerRequest {
-			return req // with the old generation: the node does not know all filters yet
+			return req // keep the old generation: the node does not know all filters yet
 		}
 		delete(f.dirtyFilters, filter)
 		m := &kringv1.FeedFilter{Key: []byte(filter.Key), Prefix: filter.Prefix, Values: filter.Values}
@@ -67,8 +67,8 @@ func (h *watchHub) nextRequest(f *feed) *kringv1.FeedRequest {
 	return req
 }
 
-// catchUpReads chooses a lag of each partition that f must read. Every second read takes the oldest, so that one pass through the
-// log collects many watches. The others take the newest, so that old watches do not hold up new ones.
+// catchUpReads chooses a cursor of each partition that f must read. Every second read takes the oldest, so that one
+// pass through the log collects many watches. The others take the newest, so that old watches do not hold up new ones.
 func (h *watchHub) catchUpReads(f *feed) (reads []*kringv1.FeedPosition) {
 	oldest := f.readCount%2 == 1
 	for _, id := range slices.Sorted(maps.Keys(h.laggingPartitions)) {
@@ -82,7 +82,7 @@ func (h *watchHub) catchUpReads(f *feed) (reads []*kringv1.FeedPosition) {
 	return reads
 }
 
-// nextReadSeq returns the position after which the hub reads next; unknownSeq: no lag needs a read.
+// nextReadSeq returns the position after which the hub reads next; unknownSeq: no cursor needs a read.
 func (p *watchedPartition) nextReadSeq(oldest bool) uint64 {
 	if len(p.nodesMissingEntries) > 0 {
 		return p.missingAfterSeq
@@ -96,7 +96,8 @@ func (p *watchedPartition) nextReadSeq(oldest bool) uint64 {
 	return seq
 }
 
-// catchUpSource returns the node from which to read the lags of a partition; empty: all in-sync replicas lack an entry.
+// catchUpSource returns the node from which to read the cursors of a partition; empty: all in-sync replicas lack an
+// entry.
 //
 // A replica that is down comes last. It returns or leaves the in-sync set. It may be the only one with the entry, for
 // example if the primary has started on an old copy of its directory.
@@ -142,9 +143,10 @@ func (h *watchHub) receive(f *feed, resp *kringv1.FeedResponse) {
 // receiveRun handles the changes of one partition after run.After, up to run.Through. A run is one of four kinds:
 //
 //   - missing: the node does not have the entries that a read has asked for.
-//   - read: it answers a read, and serves only lags.
-//   - live: it comes from the feed that follows the partition. It serves the watches in step, and lags too.
-//   - late: it comes from a feed that followed the partition earlier. Its entries are still valid, so it serves lags.
+//   - read: it answers a read, and serves only cursors.
+//   - live: it comes from the feed that follows the partition. It serves the watches in step, and cursors too.
+//   - late: it comes from a feed that followed the partition earlier. Its entries are still valid, so it serves
+//     cursors.
 func (h *watchHub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.PartitionID, run *kringv1.FeedRun) {
 	if run.GetMissing() {
 		h.handleMissingEntries(f.node, id, run.GetAfter())
@@ -158,7 +160,8 @@ func (h *watchHub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.Parti
 	if !r.isCatchUp && p.isFromCurrentFeed(f, r) && p.seq != unknownSeq && run.GetAfter() != p.seq {
 		h.handleGap(id)
 	}
-	live := !r.isCatchUp && p.isFromCurrentFeed(f, r) // after skipped, which may have removed the partition's last watch
+	// This must follow handleGap, which may have removed the partition's last watch.
+	live := !r.isCatchUp && p.isFromCurrentFeed(f, r)
 	for _, m := range run.GetChanges() {
 		h.deliver(m, func(g *catchUpGroup) bool {
 			if l, lags := p.cursors[g]; lags {
@@ -197,13 +200,14 @@ func (p *watchedPartition) isFromCurrentFeed(f *feed, r receivedRun) bool {
 	return p.feed == f && r.generation >= p.feedGeneration
 }
 
-// continuesCursor reports whether the run has all changes of a group from its lag on: the node knew the group's filters, and no
-// entry lies between the lag and the run.
+// continuesCursor reports whether the run has all changes of a group from its cursor on: the node knew the group's
+// filters, and no entry lies between the cursor and the run.
 func (r receivedRun) continuesCursor(g *catchUpGroup, l catchUpCursor) bool {
 	return g.startGeneration <= r.generation && r.GetAfter() <= l.seq
 }
 
-// advance returns a lag after a run that continues it. If a read from exactly this lag has brought nothing, the lag rests.
+// advance returns a cursor after a run that continues it. If a read from exactly this cursor has brought nothing, the
+// cursor pauses.
 func (r receivedRun) advance(l catchUpCursor) catchUpCursor {
 	if r.GetThrough() > l.seq {
 		return catchUpCursor{seq: r.GetThrough(), stateCompleteSeq: l.stateCompleteSeq}
@@ -213,7 +217,7 @@ func (r receivedRun) advance(l catchUpCursor) catchUpCursor {
 }
 
 // handleGap handles a primary that continues after a gap, because it lacks the entries. The watches in step would miss
-// them. So they leave with their positions, and enter again with a lag. Another replica may then have the entries.
+// them. So they leave with their positions, and enter again with a cursor. Another replica may then have the entries.
 func (h *watchHub) handleGap(id ring.PartitionID) {
 	for w := range h.watches {
 		if _, lags := h.partitions[id].cursors[w.group]; !lags && !w.group.isPending() && w.coversPartition(id) {
@@ -261,7 +265,8 @@ func changeOf(m *kringv1.FeedChange, values bool) Change {
 	return c
 }
 
-// handleMissingEntries notes that a node does not have the entries after seq. If no replica has them, the watches there begin again.
+// handleMissingEntries records that a node does not have the entries after seq. If no replica has them, the watches
+// there begin again.
 func (h *watchHub) handleMissingEntries(node ring.NodeID, id ring.PartitionID, seq uint64) {
 	p := &h.partitions[id]
 	if p.cursors == nil || node != h.catchUpSource(id) || len(p.nodesMissingEntries) > 0 && seq != p.missingAfterSeq {

@@ -35,7 +35,8 @@ const (
 	checksumBytes  = 8
 )
 
-// positionScope is what the numbers of a position refer to: count partitions from first on, in one history.
+// positionScope is what the numbers of a position refer to: partitionCount partitions from firstPartition on, in one
+// history.
 type positionScope struct {
 	historyID      uint64
 	firstPartition ring.PartitionID
@@ -119,7 +120,7 @@ func (s positionScope) decode(p Position) []uint64 {
 // bitString reads or writes bits, the lowest first. Beyond its end, it reads zeros.
 type bitString struct {
 	bytes     []byte
-	bitOffset int // in bits
+	bitOffset int
 }
 
 func (s *bitString) write(value uint64, n int) {

@@ -35,7 +35,7 @@ func (p Position) withStateCursor(page *stateCursor) Position {
 	return p + stateSeparator + Position(base64.RawURLEncoding.EncodeToString(b))
 }
 
-// split reverses within. If the second part is damaged, it returns NoPosition.
+// split reverses withStateCursor. If the second part is damaged, it returns NoPosition.
 func (p Position) split() (Position, *stateCursor) {
 	plain, rest, found := strings.Cut(string(p), stateSeparator)
 	if !found {

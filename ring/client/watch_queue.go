@@ -4,11 +4,12 @@ import "github.com/kringdb/kring/internal/knob"
 
 // Bounds of the changes that wait for their callers. A watch beyond its bound leaves the hub, and reads the history later.
 const (
-	maxQueueBytes              = 1 << 20  // of one watch
-	maxTotalQueueBytes         = 32 << 20 // above it, each watch has an equal share of this, and at most maxQueueBytesUnderPressure
+	maxQueueBytes = 1 << 20 // limits one watch
+	// If exceeded, each watch has an equal share of this, and at most maxQueueBytesUnderPressure.
+	maxTotalQueueBytes         = 32 << 20
 	maxQueueBytesUnderPressure = 16 << 10
 	changeOverhead             = 192 // bytes of a Change without its contents
-	pointerBytes               = 16  // of a change in a queue, and in the batch that is made of it
+	pointerBytes               = 16  // cost of a change in a queue, and in the batch that is made of it
 )
 
 func (c *Change) size() int {
@@ -31,15 +32,15 @@ func newQueuedChange(c Change) *queuedChange { return &queuedChange{Change: c, b
 // changeQueue has the changes of one watch that its caller has not finished with.
 type changeQueue struct {
 	pending, delivered     []*queuedChange
-	pendingBytes           int  // of waiting
+	pendingBytes           int
 	wakePending, overLimit bool // it is in queues.watchesToWake, or in queues.watchesOverLimit
 }
 
 // queues accounts for the queues of all watches. A change counts once, however many watches hold it.
 type queues struct {
 	queuedBytes      int
-	watchCount       int      // watches in the hub
-	watchesToWake    []*watch // to wake
+	watchCount       int // watches in the hub
+	watchesToWake    []*watch
 	watchesOverLimit []*watch
 }
 
@@ -82,7 +83,7 @@ func (qs *queues) takeOverLimit() (full []*watch) {
 	return full
 }
 
-// takeChanges returns the waiting changes of w. They count until release or the next take.
+// takeChanges returns the waiting changes of w. They count until releaseChanges or the next call.
 func (qs *queues) takeChanges(w *watch) []*Change {
 	qs.releaseChanges(w)
 	w.delivered, w.pending, w.pendingBytes = w.pending, nil, 0

@@ -29,10 +29,10 @@ type Stall struct {
 
 const (
 	confirmInterval     = 2 * time.Second
-	confirmLeaseTimeout = time.Second     // that a node may wait for a lease
-	confirmTimeout      = 5 * time.Second // of the whole call
+	confirmLeaseTimeout = time.Second     // time that a node may wait for a lease
+	confirmTimeout      = 5 * time.Second // limits the whole call
 
-	// In ticks since the last confirmation.
+	// These count ticks since the last confirmation.
 	suspectAfterTicks = 5  // positions are withheld
 	stallAfterTicks   = 10 // longer than any failover
 )
@@ -99,7 +99,7 @@ func (h *watchHub) buildConfirmRequest(f *feed) *kringv1.ScanRequest {
 	return req
 }
 
-// handleConfirmation takes the answer to a question.
+// handleConfirmation applies the answer to a confirmation request.
 func (h *watchHub) handleConfirmation(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanResponse) {
 	refused := set[uint32]{}
 	for _, r := range resp.GetRefused() {
@@ -123,7 +123,8 @@ func (h *watchHub) handleConfirmation(f *feed, req *kringv1.ScanRequest, resp *k
 	}
 }
 
-// handleConfirmFailure notes that a question to the node of f has failed. Its earlier refusals no longer explain a stall.
+// handleConfirmFailure records that a request to the node of f has failed. Its earlier refusals no longer explain a
+// stall.
 func (h *watchHub) handleConfirmFailure(f *feed) {
 	for id := range h.partitions {
 		if p := &h.partitions[id]; p.feed == f {
@@ -162,10 +163,10 @@ func (p *watchedPartition) isSuspect() bool {
 // watchHealth says whether a watch may get a position.
 type watchHealth struct {
 	suspect bool
-	stall   *Stall // nil: the doubt is recent
+	stall   *Stall // nil: no partition has been suspect for long enough
 }
 
-// evaluateHealth returns the health of a watch, given the result of age.
+// evaluateHealth returns the health of a watch, given the result of tickPartitions.
 func (h *watchHub) evaluateHealth(w *watch, doubtful []ring.PartitionID) (v watchHealth) {
 	if w.scope.partitionCount == 1 {
 		i, found := slices.BinarySearch(doubtful, w.scope.firstPartition)
@@ -231,7 +232,7 @@ func (h *watchHub) removeWatchesOfFeed(f *feed, why error) {
 // confirmLoop asks the node of f for confirmations until ctx ends.
 //
 // A confirmation costs the node work for each partition. Clients often begin together, for example after a restart of the
-// node. Their questions would then always arrive together, and delay the changes of that moment.
+// node. Their requests would then always arrive together, and delay the changes of that moment.
 func (fs *feedManager) confirmLoop(ctx context.Context, f *feed) {
 	for pause := backoff.RandomOffset(confirmInterval); backoff.Sleep(ctx, pause); pause = confirmInterval {
 		var req *kringv1.ScanRequest

@@ -12,9 +12,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// The present state needs no snapshot. The watch notes its position, and lists the keys that have not changed since. The
-// changes after that position then bring all others. Once they reach the position after the listing, the state of each
-// partition is that of one moment.
+// The present state needs no snapshot. The watch records its position, and lists the keys that have not changed since.
+// The changes after that position then bring all others. Once they reach the position after the listing, the state of
+// each partition is that of one moment.
 //
 // So the position and the last listed key say all that the caller has, and a watch can resume from these two.
 //
@@ -59,7 +59,7 @@ func (w *watchRun) sendState(ctx context.Context, kind ChangeKind) (err error) {
 	return w.continueState(ctx)
 }
 
-// continueState lists the keys after w.page. Then it sets the position at which the state is complete.
+// continueState lists the keys after w.stateCursor. Then it sets the position at which the state is complete.
 func (w *watchRun) continueState(ctx context.Context) (err error) {
 	keys, caughtUp := initialStateBatchKeys, time.Now()
 	for !w.stateCursor.complete {
@@ -100,8 +100,8 @@ func (w *watchRun) catchUp(ctx context.Context) (err error) {
 	return err
 }
 
-// readState asks the nodes once for so many keys, and advances w.page. A slow caller then holds one batch, and no answers
-// of nodes.
+// readState asks the nodes once for so many keys, and advances w.stateCursor. A slow caller then holds one batch, and
+// no answers of nodes.
 func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*Change, err error) {
 	at := w.currentScope().decode(w.resumeAt)
 	if at == nil {

@@ -18,7 +18,7 @@ type Kind string
 // Kinds that make the cluster degraded.
 const (
 	DiskFull           Kind = "disk_full"           // a node refuses writes
-	CoordinatorDown    Kind = "coordinator_down"    // by gossip
+	CoordinatorDown    Kind = "coordinator_down"    // gossip reports it down
 	Raft               Kind = "raft"                // a coordinator runs, and could not take part in an election
 	SetBack            Kind = "set_back"            // nodes know decisions that the coordinators lack
 	NodePath           Kind = "node_path"           // a node cannot reach another one that is up

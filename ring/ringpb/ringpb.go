@@ -159,7 +159,7 @@ func compactMemory(t *ring.Table) {
 		count += len(t.Partitions[i].InSync)
 	}
 	all := make([]ring.Replica, 0, count)
-	t.Partitions = slices.Clone(t.Partitions) // without the spare room of append
+	t.Partitions = slices.Clone(t.Partitions) // drops the spare room of append
 	for i := range t.Partitions {
 		p, from := &t.Partitions[i], len(all)
 		for _, r := range p.InSync {

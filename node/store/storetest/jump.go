@@ -47,6 +47,6 @@ func testJump(t *testing.T, f Factory) {
 	require.NoError(t, err)
 	require.Equal(t, encodeEntries(Puts(floor+1, floor+2, 2)), got)
 
-	s.Append([]entry.Record{Jump(6, 0, floor, 3)}) // of an empty partition
+	s.Append([]entry.Record{Jump(6, 0, floor, 3)}) // an empty partition can jump too
 	s.Write(6, Puts(floor+1, floor+1, 3)...)
 }

@@ -14,7 +14,7 @@ type Load struct {
 	writers []*loadWriter
 
 	mu     sync.Mutex
-	queue  []*loadWriter // in order of position
+	queue  []*loadWriter // sorted by position
 	synced store.Position
 	err    error
 }

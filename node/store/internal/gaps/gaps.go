@@ -21,11 +21,11 @@ const (
 	// PrefixBytes is the length of the prefix that the keys of a partition's generation share.
 	PrefixBytes = 9
 
-	maxGapsPerPartition = 64      // of a partition
-	maxGapPieces        = 10      // that one write leaves of a gap, because each costs a listing a seek
-	maxGapBytes         = 4 << 20 // of all gaps
-	maxRecentWriteBytes = 4 << 20 // of the keys that are kept for open iterators
-	overheadBytes       = 64      // of a gap or a kept key
+	maxGapsPerPartition = 64
+	maxGapPieces        = 10      // pieces that one write leaves of a gap, because each costs a listing a seek
+	maxGapBytes         = 4 << 20 // total size of all gaps
+	maxRecentWriteBytes = 4 << 20 // total size of the keys that are kept for open iterators
+	overheadBytes       = 64      // memory overhead of a gap or a kept key
 )
 
 // Prefix names a generation of a partition.
@@ -36,15 +36,15 @@ type Set struct {
 	mu            sync.Mutex
 	gaps          map[Prefix][]gap // sorted, and never modified, because iterators share them
 	gapBytes      int
-	excisionCount uint64 // their count when the gaps were found
+	excisionCount uint64 // the number of excisions when the gaps were found
 	clock         uint64 // counts writes and new gaps
 
 	// An iterator sees an older state. So the keys that were put since then must be cut out of the gaps that it finds.
 	openIterators    int
-	currentWrite     write              // in progress
-	recentWrites     map[Prefix][]write // while iterators were open, oldest first
+	currentWrite     write
+	recentWrites     map[Prefix][]write // writes made while iterators were open, oldest first
 	recentWriteBytes int
-	writesDroppedAt  uint64 // written lacks writes up to this time
+	writesDroppedAt  uint64 // recentWrites lacks writes up to this time
 }
 
 type gap struct {

@@ -13,7 +13,7 @@ import (
 
 const (
 	stepsPerSeek = 8  // what a seek costs, in steps to the next record
-	minGapSteps  = 16 // that one move must cost to record a gap
+	minGapSteps  = 16 // steps that one move must cost to record a gap
 )
 
 // Excisions opens iterators, and counts the repairs that have replaced records. Each repair ends all gaps.
@@ -27,16 +27,16 @@ type Excisions interface {
 type Iter struct {
 	raw           *pebble.Iterator
 	set           *Set
-	gaps          map[Prefix][]gap // that hold for the state which raw sees
+	gaps          map[Prefix][]gap // the gaps that hold for the state which raw sees
 	openedAt      uint64           // Set.clock
 	excisionCount uint64
 
 	bounds          keyspan.Span
 	reverse         bool
-	parts           []keyspan.Span // of the bounds, between the gaps, in the order of the pass
-	nextPart        int            // in parts
-	moveStartKey    []byte         // the bound of the range that the present move covers
-	stepsBeforeMove uint64         // in raw's statistics, before the present move
+	parts           []keyspan.Span // the pieces of the bounds, between the gaps, in the order of the pass
+	nextPart        int
+	moveStartKey    []byte // the bound of the range that the present move covers
+	stepsBeforeMove uint64 // the count in raw's statistics
 }
 
 // NewIter returns an iterator that knows the gaps of these partitions. The caller must close it.

@@ -10,8 +10,9 @@ import (
 const (
 	// toleratedSeeks in vain are normal for a listing, because the entries have only prefixes.
 	toleratedSeeks = 16
-	// A round of learning begins when listings have wasted two seeks for each partition, which is the least that it costs. If the index
-	// is full, what it learns displaces other leaves. Listings must then have wasted far more than a round can cost.
+	// A round of filling begins when listings have wasted two seeks for each partition, which is the least that it
+	// costs. If the index is full, what it reads displaces other leaves. Listings must then have wasted far more than
+	// a round can cost.
 	wastedSeeksToFill, wastedSeeksToFillIfFull = 2, 128
 	// A round reads roundKeysPerPartition of each partition in each direction, and at most maxRoundBytes. With fewer, it would mostly seek.
 	roundKeysPerPartition, maxRoundKeys, maxRoundBytes = 32, 16384, 1 << 20
@@ -23,8 +24,8 @@ const (
 
 // filler is the part of an Index that reads ranges from the store, in rounds.
 type filler struct {
-	round       uint64   // the number of the newest
-	wastedSeeks int      // seeks in vain since it began
+	round       uint64   // the number of the newest round
+	wastedSeeks int      // wasted since that round began
 	nextTarget  *Listing // the subject of the next round; nil: none is due
 
 	lastSweepFailed bool // the next round is no sweep
@@ -32,7 +33,7 @@ type filler struct {
 	// A key that is put during a round may be missing from what the round reads. So the round adds these keys at its end.
 	fillRange      *Range // nil: there is no round
 	concurrentPuts entries
-	putBytesLeft   int // for arrivals; negative: some were lost
+	putBytesLeft   int // room left in concurrentPuts; negative: some puts were lost
 }
 
 // RecordWastedSeeks reports that a listing has made so many seeks for so many keys. l has the range that it has passed, and the partitions
@@ -178,7 +179,8 @@ func (x *Index) widenRange(r Range, round uint64) (wide Range) {
 	return wide
 }
 
-// endRound ends a round. Unless it has failed, the leaves of its keys and of early arrivals replace all others in whole.
+// endRound ends a round. Unless it has failed, the leaves of its keys and of the early concurrent puts replace all
+// others in whole.
 func (x *Index) endRound(whole Range, leavesWith func(early []entry) []*leaf, failure error) error {
 	var leaves []*leaf
 	if failure == nil {
@@ -208,7 +210,7 @@ func (x *Index) endRound(whole Range, leavesWith func(early []entry) []*leaf, fa
 	return nil
 }
 
-// drainConcurrentPuts empties the arrivals, and returns those in r.
+// drainConcurrentPuts empties concurrentPuts, and returns those in r.
 func (x *Index) drainConcurrentPuts(r Range) []entry {
 	list := x.concurrentPuts.list
 	x.concurrentPuts = entries{}

@@ -47,8 +47,8 @@ type search struct {
 	index *Index
 	Listing
 	unread                     Range
-	entriesWanted, entriesLeft int    // entries
-	oldestRound                uint64 // the oldest of the leaves
+	entriesWanted, entriesLeft int
+	oldestRound                uint64 // the oldest round of the visited leaves
 	complete                   bool   // the leaves have covered all of Range
 }
 

@@ -1,14 +1,14 @@
 // Package rangeindex tells a listing which partitions may have keys in its range (docs/internals/listings.md).
 //
 // Keys are hashed, so any partition may have a key of any range, and a seek in each costs far more than ten keys. The index is an
-// ordered cache in memory. It knows some ranges of the key space, each in a leaf (leaf.go), and learns those on which listings have
-// wasted seeks (fill.go).
+// ordered cache in memory. It knows some ranges of the key space, each in a leaf (leaf.go), and reads those on which
+// listings have wasted seeks (fill.go).
 //
 // It may name too many partitions, and never too few. Three rules ensure that:
 //
 //   - The store calls Add for each key that it puts into a partition's data, before the key is visible.
-//   - If the store changes a partition's data in any other way, the partition has another Origin. What the index knows of the earlier
-//     one no longer counts.
+//   - If the store changes a partition's data in any other way, the partition has another DataVersion. What the index
+//     knows of the earlier one no longer counts.
 //   - No entry is ever removed from a leaf. The index forgets only whole leaves, and names all partitions for an unknown range.
 package rangeindex
 
@@ -42,7 +42,7 @@ type DataVersion uint64
 
 // Config is what an Index needs of its store. Its functions must not block, and must not call the Index.
 type Config struct {
-	MaxBytes    int                                // of memory; 0 or less: the index learns nothing
+	MaxBytes    int                                // limits the memory; 0 or less: the index stays empty
 	DataVersion func(ring.PartitionID) DataVersion // a partition never returns to an earlier one
 	Wake        func()                             // Fill has work, or Bytes has grown
 }
@@ -53,9 +53,9 @@ type Index struct {
 
 	mu              sync.Mutex
 	leaves          *btree.BTreeG[treeItem] // they do not overlap
-	partitions      []partition             // by id
+	partitions      []partition             // indexed by id
 	bytes           int
-	bytesAtLastWake int    // bytes
+	bytesAtLastWake int
 	evictionCursor  string // the eviction continues here
 	filler
 	reader  leafReader
@@ -68,12 +68,12 @@ type treeItem struct {
 	*leaf
 }
 
-// partition is what the index knows about a partition. The leaves of round since and of later rounds have all its keys, as long
-// as it has this origin.
+// partition is what the index knows about a partition. The leaves of firstIndexedRound and of later rounds have all
+// its keys, as long as it has this dataVersion.
 type partition struct {
 	firstIndexedRound uint64 // 0: no leaf has its keys
 	dataVersion       DataVersion
-	recentlyListed    bool // since the last round began
+	recentlyListed    bool // listed since the last round began
 	matched           bool // scratch of Find
 }
 
@@ -91,7 +91,7 @@ func (x *Index) Bytes() int {
 	return x.bytes
 }
 
-// Add notes that a partition has a key. It does not keep key.
+// Add records that a partition has a key. It does not keep key.
 func (x *Index) Add(id ring.PartitionID, key string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

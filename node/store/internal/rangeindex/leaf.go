@@ -70,10 +70,10 @@ func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), l
 type leaf struct {
 	Range
 	data           []byte
-	round          uint64 // in which the range was read
-	addedSincePack uint8  // entries since it was packed
-	idleRepacks    uint8  // times that it was packed since the last listing
-	referenced     bool   // by a listing, since the eviction has passed it
+	round          uint64 // the round in which the range was read
+	addedSincePack uint8
+	idleRepacks    uint8 // times that it was packed since the last listing
+	referenced     bool  // a listing has used it since the eviction passed it
 }
 
 const longForm = 0xFF
@@ -152,7 +152,7 @@ func (l *leaf) repack(r *leafReader) []*leaf {
 // packLeaves returns leaves like whole that divide its range among them, and have the entries. It changes list.
 func packLeaves(whole leaf, list []entry) (leaves []*leaf) {
 	list = shortenPrefixes(list)
-	var carried []entry // of earlier leaves, whose keys may be in this one too
+	var carried []entry // entries of earlier leaves, whose keys may be in this one too
 	for {
 		l, n := whole, splitAt(whole.Range, list)
 		if n < len(list) {
@@ -173,7 +173,7 @@ func packLeaves(whole leaf, list []entry) (leaves []*leaf) {
 // cut loses one.
 func shortenPrefixes(list []entry) []entry {
 	slices.SortFunc(list, compareEntries)
-	shared := make([]int, len(list)) // with the entry maxKeysPerPrefix later
+	shared := make([]int, len(list)) // bytes shared with the entry maxKeysPerPrefix later
 	for i := range len(list) - maxKeysPerPrefix {
 		shared[i] = sharedPrefixLen(list[i].prefix, list[i+maxKeysPerPrefix].prefix)
 	}

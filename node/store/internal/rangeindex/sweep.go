@@ -66,7 +66,7 @@ func (x *Index) sweep(s Sweeper, a sweepBudget, whole leaf, partitions []ring.Pa
 		_, from, err = readRun(s, Listing{partitions[:1], *before, true}, sweepBudget{a.readBytes / 2, a.memoryBytes / 2})
 		whole.From = max(whole.From, from)
 	}
-	var mu sync.Mutex // guards whole, which ends where the first partition has used up its allowance
+	var mu sync.Mutex // guards whole, which ends where the first partition has used up its budget
 	runs := make([][]byte, len(partitions))
 	if err == nil {
 		err = s.Each(len(partitions), func(i int) error {
@@ -94,9 +94,9 @@ func (x *Index) sweep(s Sweeper, a sweepBudget, whole leaf, partitions []ring.Pa
 	return err
 }
 
-// packRuns is pack for sorted runs. It ignores their keys after the range of whole.
+// packRuns is packLeaves for sorted runs. It ignores their keys after the range of whole.
 func packRuns(whole leaf, runs [][]byte) (leaves []*leaf) {
-	var heads []*leafReader // in descending order of their keys
+	var heads []*leafReader // sorted in descending order of their keys
 	advance := func(r *leafReader) {
 		if r.next() && whole.endsAfter(unsafeString(r.prefix)) {
 			i, _ := slices.BinarySearchFunc(heads, r, func(a, b *leafReader) int { return bytes.Compare(b.prefix, a.prefix) })

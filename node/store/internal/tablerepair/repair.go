@@ -41,7 +41,7 @@ type Rebuild interface {
 type Patch struct {
 	Span    keyspan.Span
 	Applied uint64
-	Records map[string][]byte // by their keys in Pebble
+	Records map[string][]byte // indexed by their keys in Pebble
 }
 
 // Reader calls f for the records of s in order.

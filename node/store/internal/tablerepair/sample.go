@@ -17,7 +17,7 @@ import (
 // SampledRecord is a record of a table, which may be a tombstone or an old version.
 type SampledRecord struct {
 	Key   []byte
-	Bytes int // of the key and the value, before compression
+	Bytes int // size of the key and the value, before compression
 }
 
 // Sample returns count random records, each with a chance in proportion to its space in the file. It reads the index,

@@ -69,7 +69,7 @@ type Tables struct {
 	FS        vfs.FS
 	Dir       string
 	DB        *pebble.DB
-	Options   *pebble.Options // of DB, with the defaults
+	Options   *pebble.Options // the options of DB, with the defaults
 	Excisions *Excisions
 }
 

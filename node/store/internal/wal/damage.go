@@ -49,8 +49,8 @@ func (l *Log) RotatePastDamage() error {
 	return l.WaitDurable(end)
 }
 
-// Check verifies the durable frames of all segments, and notes damage. It calls pace with the length of each read, and ends if
-// that returns an error.
+// Check verifies the durable frames of all segments, and records damage. It calls pace with the length of each read,
+// and ends if that returns an error.
 func (l *Log) Check(pace func(bytes int) error) error {
 	for number, length := l.nextDurableSegment(0); number != 0; number, length = l.nextDurableSegment(number) {
 		if err := pace(int(length)); err != nil {

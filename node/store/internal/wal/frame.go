@@ -52,7 +52,7 @@ type frameHeader struct {
 	offset       uint32
 	syncedOffset uint32
 	recordCount  uint32
-	bodyLength   uint32 // length
+	bodyLength   uint32
 }
 
 // frameSalt is the start value of a store's frame checksums. So the log of another store is not taken for this one's.

@@ -59,8 +59,8 @@ type Config struct {
 	Dir          string
 	SegmentBytes int64
 	Store        ring.StoreID // salts the checksums
-	Pacer        *pacer.Pacer // for the creation of files
-	Disk         *cold.Disk   // for Load, and for the priority of new files
+	Pacer        *pacer.Pacer // paces the creation of files
+	Disk         *cold.Disk   // runs the reads of Load, and prioritizes new files
 	KeepHistory  bool         // Replay keeps the segments before the first needed one (retain.go)
 
 	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records
@@ -83,35 +83,35 @@ type Log struct {
 	lastDamagedSegment atomic.Uint64 // number of the newest segment that was found damaged (damage.go); 0: none
 
 	wake          chan struct{} // capacity 1: frames wait, or the log has failed or is closing
-	segmentWanted chan struct{} // capacity 1: prepare should make a segment ready
-	segmentReady  chan *segment // capacity 1: the segment that prepare has made ready
+	segmentWanted chan struct{} // capacity 1: prepareLoop should make a segment ready
+	segmentReady  chan *segment // capacity 1: the segment that prepareLoop has made ready
 	failed        chan struct{} // closed by Fail
-	stop          chan struct{} // closed when the log goroutine has ended, which ends prepare
+	stop          chan struct{} // closed when the log goroutine has ended, which ends prepareLoop
 	done          sync.WaitGroup
 	failOnce      sync.Once
 
 	mu                 sync.Mutex
-	durableCond        sync.Cond // broadcast when durable rises or err is set
+	durableCond        sync.Cond // broadcast when durableAddress rises or err is set
 	err                error
 	closing            bool
 	pendingFrames      []*frame  // the last one receives records
 	inflightFrames     []*frame  // taken by the log goroutine and not yet known to be durable
-	framePool          sync.Pool // of *frame
+	framePool          sync.Pool // holds *frame
 	endAddress         uint64    // address of the next byte
 	durableAddress     uint64    // everything below this address is durable
 	appendedPosition   uint64
 	syncedPosition     uint64
 	syncs              uint64
-	unsyncedBytes      uint64     // bytes in waiting and writing
+	unsyncedBytes      uint64     // bytes in pendingFrames and inflightFrames
 	segments           []*segment // oldest first; the last is being written
 	bytes              int64      // total size of segments
-	firstRecentSegment uint64     // segments with lower numbers are the past (retain.go)
+	firstRecentSegment uint64     // segments with lower numbers are the history (retain.go)
 	spareSegments      []*segment // files to recycle
 	lastFileNumber     uint64     // highest number of a segment or a value file
 
 	// Only the log goroutine uses these.
-	offset           int64 // in the last segment: where the next frame goes
-	syncedOffset     int64 // in the last segment: how far it is synced
+	offset           int64 // the offset of the next frame in the last segment
+	syncedOffset     int64 // the last segment is synced up to here
 	segmentRequested bool
 	writeStats       writeStats
 }
@@ -119,7 +119,7 @@ type Log struct {
 // frame is a batch of records to be written to disk.
 type frame struct {
 	buf          []byte // space for the header, then records
-	address      uint64 // of buf[0]
+	address      uint64 // address of buf[0]
 	recordCount  uint32
 	lastPosition uint64
 }
@@ -168,7 +168,7 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 		l.pendingFrames = append(l.pendingFrames, f)
 	}
 	before := len(f.buf)
-	if before+need+pageBytes > cap(f.buf) { // with room for the usual padding
+	if before+need+pageBytes > cap(f.buf) { // leave room for the usual padding
 		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before)+pageBytes)
 	}
 	var payload int
@@ -255,7 +255,7 @@ func (l *Log) writePending() (closing bool, err error) {
 	}
 }
 
-// takePendingFrames moves the waiting frames to writing.
+// takePendingFrames moves pendingFrames to inflightFrames.
 func (l *Log) takePendingFrames() (frames []*frame, closing bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -339,7 +339,7 @@ func (l *Log) markDurable(frames []*frame) (_ uint64, news bool) {
 const syncMarkerDelay = 100 * time.Millisecond
 
 // writeSyncMarker writes a frame which says that the last frame was synced. So New can tell damage to the last frame from a torn
-// tail. The mark itself is synced only when the log closes: if it is lost, nothing else is.
+// tail. The marker itself is synced only when the log closes: if it is lost, nothing else is.
 func (l *Log) writeSyncMarker(closing bool) error {
 	seg := l.activeSegment()
 	if l.offset+frameHeaderBytes > seg.size {
@@ -477,7 +477,7 @@ type SyncPoint struct {
 
 // Stats are gauges, and counters since New.
 type Stats struct {
-	Bytes, Unsynced  uint64 // of all segments, and of the records that wait for a sync
+	Bytes, Unsynced  uint64 // bytes of all segments, and of the records that wait for a sync
 	Appended, Synced uint64 // positions
 	Syncs            uint64
 	SyncP99          float64 // milliseconds

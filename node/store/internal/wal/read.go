@@ -118,7 +118,7 @@ func (s *segment) offsetOf(address uint64) int64 {
 // ReadError is a failed read of a segment.
 type ReadError struct {
 	Segment uint64
-	Index   int // of the payload among those that were read
+	Index   int // position of the payload among those that were read
 	error
 }
 

@@ -24,7 +24,7 @@ func (l *Log) Replay(first uint64, known SyncPoint, replay ReplayFunc) error {
 		return err
 	}
 	if err := l.replayChain(chain, known, replay); err != nil {
-		l.segments = append(l.segments, others...) // so that Close closes them
+		l.segments = append(l.segments, others...) // Close must close them
 		return err
 	}
 	return l.disposeUnusedFiles(others, chain[len(chain)-1].segment.number)
@@ -83,7 +83,7 @@ func (l *Log) findChain(first uint64) (chain []segmentLink, others []*segment, e
 			return nil, nil, err
 		}
 		seg.holdsValues = l.config.HasValues(number)
-		l.segments = append(l.segments, seg) // so that Close closes it
+		l.segments = append(l.segments, seg) // Close must close it
 		start, err := seg.readPrefix(startFrameBytes)
 		if err != nil {
 			return nil, nil, err

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// The log has two parts. A start replays only the recent part. The segments before it are the past, which the store may keep
-// for readers of the history.
+// The log has two parts. A start replays only the recent part. The segments before it are the history, which the store
+// may keep for watches and other readers of old entries.
 
 // Boundary is the beginning of a segment.
 type Boundary struct {
-	Number  uint64 // of the segment
+	Number  uint64
 	Address uint64 // all earlier segments end at or below it
 }
 
@@ -71,7 +71,7 @@ func (l *Log) FirstRetained(floor uint64, keep Retention) Boundary {
 	return segments[len(segments)-1].boundary()
 }
 
-// SetFirstRecent makes the segments before first the past.
+// SetFirstRecent makes the segments before first the history.
 func (l *Log) SetFirstRecent(first Boundary) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,11 +144,11 @@ func (l *Log) RelocationCutoff(bytes int64) uint64 {
 }
 
 const (
-	minTrimInterval = time.Second // between two looks
+	minTrimInterval = time.Second
 	maxTrimInterval = time.Minute
 )
 
-// NextTrimDelay returns when to look at the log again; 0: it has no sealed segment.
+// NextTrimDelay returns when to check the log again; 0: it has no sealed segment.
 func (l *Log) NextTrimDelay(retainFor, historyFor time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -27,7 +27,7 @@ func (l *Log) Salvage(first uint64, replay ReplayFunc) error {
 			damage = cmp.Or(damage, err)
 			continue
 		}
-		l.segments = append(l.segments, seg) // so that Close finds it
+		l.segments = append(l.segments, seg) // Close must find it
 	}
 	ends := l.salvageEnds()
 	broken := make(map[ring.PartitionID]bool)

@@ -24,8 +24,8 @@ type segment struct {
 	number    uint64
 	name      string // full path; changes when the file is recycled
 	file      vfs.File
-	size      int64 // of the file; set once, so that a later sync never records a new size
-	usedBytes int64 // of its frames, set when it is sealed
+	size      int64 // size of the file; set once, so that a later sync never records a new size
+	usedBytes int64 // size of its frames, set when it is sealed
 	// firstAddress is the address of the first batch frame, which lies at startFrameBytes. Addresses count the bytes of all
 	// batch frames since the oldest segment that New found.
 	firstAddress uint64

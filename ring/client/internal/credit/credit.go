@@ -1,7 +1,7 @@
 // Package credit keeps a restore within a node's rate limit of moves.
 //
-// Beside clients, a restore must also send evenly. A burst fills the queue of a link however low the rate is, so the
-// throttle would keep lowering the rate while the link is mostly idle.
+// While clients are active, a restore must also send evenly. A burst fills the queue of a link however low the rate
+// is, so the throttle would keep lowering the rate while the link is mostly idle.
 package credit
 
 import (
@@ -35,8 +35,8 @@ type Credit struct {
 	availableBytes int // bytes that are reserved and not used
 	postponed      bool
 	expiresAt      time.Time // lifetime after the first reservation
-	bytesPerSecond float64   // bytes a second; 0: the throttle does not lower the rate
-	nextWriteAt    time.Time // of the next write, at that pace
+	bytesPerSecond float64   // 0: the throttle does not lower the rate
+	nextWriteAt    time.Time // follows from bytesPerSecond
 }
 
 // Take waits until the next write may leave, or returns false if it is postponed. fill prepares a write of at most so

@@ -49,9 +49,9 @@ const (
 type Chooser struct {
 	zone               atomic.Pointer[string]
 	colocatedNode      ring.NodeID
-	healthByNode       sync.Map                   // *Copy by ring.NodeID; it has only nodes of the zone
-	remoteLatency      movingAverage              // of reads at primaries in other zones
-	largestRecentValue atomic.Pointer[largeValue] // the largest recent one; nil: none
+	healthByNode       sync.Map                   // *NodeHealth by ring.NodeID; it has only nodes of the zone
+	remoteLatency      movingAverage              // latency of reads at primaries in other zones
+	largestRecentValue atomic.Pointer[largeValue] // nil: none
 	counts             [outcomeCount]atomic.Uint64
 }
 
@@ -63,15 +63,15 @@ type largeValue struct {
 // NodeHealth is what a Chooser knows about a node in its zone.
 type NodeHealth struct {
 	latency movingAverage
-	failing atomic.Bool // pause is not 0
+	failing atomic.Bool // backoff is not 0
 
 	mu           sync.Mutex
 	backoff      time.Duration
-	retryAt      time.Time // no read tries the node before
-	backoffStart time.Time // of the pause
+	retryAt      time.Time // no read tries the node earlier
+	backoffStart time.Time
 }
 
-// NewChooser returns a Chooser for a zone. If beside is not empty, Keep adopts the zone of that node.
+// NewChooser returns a Chooser for a zone. If beside is not empty, ApplyMap adopts the zone of that node.
 func NewChooser(zone string, beside ring.NodeID) *Chooser {
 	c := &Chooser{colocatedNode: beside}
 	c.zone.Store(&zone)
@@ -82,7 +82,8 @@ func NewChooser(zone string, beside ring.NodeID) *Chooser {
 func (c *Chooser) Zone() string { return *c.zone.Load() }
 
 // Choose returns the follower of p that a read should ask. If the read should go to the primary, m is nil, and why is its outcome.
-// After the read, the caller must call Answered or Failed with known, unless it has ended for a reason of its own.
+// After the read, the caller must call RecordAnswer or RecordFailure with health, unless it has ended for a reason of
+// its own.
 //
 // Copies in the same zone share the partitions, whichever is the primary. Otherwise a handover would move these reads, and the balance
 // could not know where. Only if all copies are in the zone, reads follow the primary.
@@ -139,7 +140,7 @@ func (c *Chooser) healthOf(node ring.NodeID) *NodeHealth {
 	return health.(*NodeHealth)
 }
 
-// ApplyMap follows the zone of the node beside the client, and forgets the nodes that have left the cluster or the zone.
+// ApplyMap follows the zone of colocatedNode, and forgets the nodes that have left the cluster or the zone.
 func (c *Chooser) ApplyMap(t *ring.Table) {
 	if m := t.Member(c.colocatedNode); m != nil {
 		zone, _ := ring.SplitZone(m.Zone)
@@ -153,7 +154,8 @@ func (c *Chooser) ApplyMap(t *ring.Table) {
 	})
 }
 
-// RecordAnswer notes that a follower has answered or refused a read that lasted from began to now. bytes have arrived from it meanwhile.
+// RecordAnswer records that a follower has answered or refused a read that lasted from began to now. bytes have
+// arrived from it meanwhile.
 func (c *Chooser) RecordAnswer(health *NodeHealth, began, now time.Time, bytes uint64) {
 	took := withoutTransfer(now.Sub(began), bytes)
 	if !health.failing.Load() {
@@ -167,7 +169,7 @@ func (c *Chooser) RecordAnswer(health *NodeHealth, began, now time.Time, bytes u
 	}
 }
 
-// RecordRemoteAnswer notes how long a primary in another zone took for a read of so many bytes.
+// RecordRemoteAnswer records how long a primary in another zone took for a read of so many bytes.
 func (c *Chooser) RecordRemoteAnswer(took time.Duration, bytes uint64) {
 	c.remoteLatency.add(min(withoutTransfer(took, bytes), StallTimeout))
 }
@@ -180,7 +182,7 @@ func withoutTransfer(took time.Duration, bytes uint64) time.Duration {
 	return max(took-transferTime(bytes), 1)
 }
 
-// RecordValueSize notes the size of a value that a read has returned.
+// RecordValueSize records the size of a value that a read has returned.
 func (c *Chooser) RecordValueSize(bytes int) {
 	if bytes < largeValueBytes {
 		return
@@ -198,10 +200,8 @@ func (c *Chooser) FirstByteTimeout(now time.Time) time.Duration {
 	return StallTimeout
 }
 
-// RecordOutcome counts a read.
 func (c *Chooser) RecordOutcome(o Outcome) { c.counts[o].Add(1) }
 
-// OutcomeCount returns the number of reads with an outcome.
 func (c *Chooser) OutcomeCount(o Outcome) uint64 { return c.counts[o].Load() }
 
 // mayTry reports whether a read may ask the node. After a pause, it allows one read at a time.
@@ -218,7 +218,7 @@ func (k *NodeHealth) mayTry(now time.Time) bool {
 	return true
 }
 
-// RecordFailure notes that a read from began has failed. Reads that were in progress together count as one failure.
+// RecordFailure records that a read from began has failed. Reads that were in progress together count as one failure.
 func (k *NodeHealth) RecordFailure(began, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -241,7 +241,7 @@ func (k *NodeHealth) endBackoff(began time.Time) {
 	}
 }
 
-// movingAverage is a moving average. Concurrent samples may replace each other.
+// movingAverage takes no lock, so concurrent samples may replace each other.
 type movingAverage struct{ nanos atomic.Int64 }
 
 // get returns the average; 0: there was no sample.

@@ -8,7 +8,7 @@ import (
 // Progress lets one read wait for a follower while data arrives from it: its own answer, or large ones ahead of it. The zero value
 // waits no longer.
 type Progress struct {
-	MaxDeadline time.Time // of all waiting
+	MaxDeadline time.Time // limits all waiting
 
 	received                       *atomic.Uint64
 	bytesAtStart, bytesAtLastCheck uint64 // values of received
