@@ -49,8 +49,8 @@ func (m *stateMachine) tokens() accessState {
 	return accessState{}
 }
 
-// checkToken judges the token of a caller whose certificate does not allow the call. If the call is forwarded to the
-// leader, the leader judges the token again.
+// checkToken checks the token of a caller whose certificate does not allow the call. If the call is forwarded to the
+// leader, the leader checks the token again.
 func (c *Coordinator) checkToken(ctx context.Context, token string, needs guard.Token) (context.Context, error) {
 	tokens := c.fsm.tokens()
 	if !tokens.known {

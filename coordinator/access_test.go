@@ -51,7 +51,7 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 		version := l.last.Version + 10
 		for _, c := range []struct {
 			name   string
-			backup *kringv1.AccessList // in the backup
+			backup *kringv1.AccessList // the list in the backup
 			known  *kringv1.KnownAccess
 			want   []string // nil: everybody may do everything
 		}{

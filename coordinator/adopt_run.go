@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	adoptInterval              = time.Second     // between two rounds of requests to the nodes
-	recordsTimeout             = 3 * time.Second // for the answer of one node
-	maxConcurrentRecordFetches = 32              // nodes asked at a time
+	adoptInterval              = time.Second
+	recordsTimeout             = 3 * time.Second // applies to each node
+	maxConcurrentRecordFetches = 32
 )
 
 // adoptNodeRecords requests the records of all nodes and adopts the newest configurations (rule 23 of the protocol). Until then,
@@ -163,7 +163,8 @@ func (a *recordsFetcher) fetchFunc(ctx context.Context) adopt.FetchFunc {
 	}
 }
 
-// fetchAll returns the records of the nodes that answered, by address. The caller judges whether a missing answer matters.
+// fetchAll returns the records of the nodes that answered, by address. The caller decides whether a missing answer
+// matters.
 func (a *recordsFetcher) fetchAll(ctx context.Context, addresses map[string]bool, table bool) map[string]*adopt.Records {
 	var mu sync.Mutex
 	out := map[string]*adopt.Records{}

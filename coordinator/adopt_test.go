@@ -88,7 +88,7 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 func TestForeignCoordinators(t *testing.T) {
 	seen := map[string]gossip.Member{
 		"c7": {ID: "c7", Alive: true, Disk: gossip.DiskUsed},                // itself
-		"c8": {ID: "c8", Alive: true, Disk: gossip.DiskFresh},               // to be added
+		"c8": {ID: "c8", Alive: true, Disk: gossip.DiskFresh},               // waits to be added
 		"c9": {ID: "c9", Alive: false, Disk: gossip.DiskUsed},               // dead
 		"c6": {ID: "c6", Alive: true, Leaving: true, Disk: gossip.DiskUsed}, // stopping
 	}

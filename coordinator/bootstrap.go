@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	bootstrapPollInterval        = 100 * time.Millisecond // while the disk is fresh
+	bootstrapPollInterval        = 100 * time.Millisecond // applies while the disk is fresh
 	singleCoordinatorJoinTimeout = 3 * time.Second        // how long a single coordinator looks for others at its join addresses
-	maxNamedNodes                = 5                      // in a message
+	maxNamedNodes                = 5
 )
 
 // bootstrapStatus is how a fresh coordinator sees all coordinators.
 type bootstrapStatus struct {
-	waitReason string          // what is missing, for operators; empty: the census is complete
+	waitReason string          // what is missing, for operators; empty: nothing is
 	digest     uint64          // digest of the settings and of the fresh coordinators seen; sent to the others
-	members    []gossip.Member // all coordinators, sorted by id; only if the census is complete
+	members    []gossip.Member // all coordinators, sorted by id; set only if all expected ones are there
 }
 
 // evaluateBootstrap checks whether exactly the expected coordinators are there, all with empty disks and the same view. It is
@@ -81,7 +81,7 @@ func evaluateBootstrap(self string, expected int, settings string, members []gos
 
 // reasonToAwaitNodes returns why coordinators with empty disks must not found a cluster yet; empty if they may. A node of an
 // existing cluster shows that the coordinators have lost their disks. Such a node needs some seconds to find a new
-// coordinator. So unless enough new nodes have arrived, the coordinators wait while patient is set.
+// coordinator. So unless enough new nodes have arrived, the coordinators wait while withinBootstrapWait is set.
 //
 // A node that gossip reports as dead counts too, because it may only be restarting.
 func reasonToAwaitNodes(members []gossip.Member, needed int, withinBootstrapWait bool) string {
@@ -146,7 +146,8 @@ func (c *Coordinator) bootstrapAndCatchUp(ctx context.Context, d *consensus.Disk
 // from another one. Only the coordinator with the lowest id bootstraps, so there is only one first entry. A disk that
 // holds this entry never bootstraps again.
 func (c *Coordinator) bootstrap(ctx context.Context) error {
-	if err := c.cfg.Gossip.SetFounding(c.cfg.foundingValues()); err != nil { // before any digest, which the others wait for
+	// The settings must precede any digest, which the others wait for.
+	if err := c.cfg.Gossip.SetFounding(c.cfg.foundingValues()); err != nil {
 		return err
 	}
 	changes := c.cfg.Gossip.Subscribe()
@@ -171,13 +172,13 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 }
 
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
-	joined := c.cfg.Gossip.Joined() // before Members, so that the list has everyone whom the join has found
+	joined := c.cfg.Gossip.Joined() // read before Members, so that the list has everyone whom the join has found
 	members := c.cfg.Gossip.Members()
 	census := evaluateBootstrap(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.legacyFoundingValues(), members)
 	if err := c.cfg.Gossip.SetFreshSeen(census.digest); err != nil {
 		return err
 	}
-	// The census of a single coordinator is complete immediately. If this coordinator has addresses to join, it must
+	// A single coordinator sees all expected ones immediately. If this coordinator has addresses to join, it must
 	// look for others there before it founds a cluster.
 	if census.waitReason == "" && c.cfg.BootstrapCoordinators == 1 && !joined && waited < singleCoordinatorJoinTimeout {
 		census.waitReason = "an answer from the addresses in --join"

@@ -53,7 +53,7 @@ func (c *Config) foundingValues() string {
 	return strings.Join(values, " ")
 }
 
-// legacyFoundingValues returns the settings in the digest of a census. Founders of older releases compare only those.
+// legacyFoundingValues returns the settings in bootstrapDigest. Founders of older releases compare only those.
 func (c *Config) legacyFoundingValues() string {
 	text := fmt.Sprintf("%d %d %d", c.Partitions, c.Replicas, c.MinInSync)
 	if c.GroupSize > 0 {

@@ -13,7 +13,7 @@ import (
 type changeBatcher struct {
 	mu        sync.Mutex
 	openBatch *changeBatch // accepts more changes; nil: there is none
-	lastFlush time.Time    // when the last gathering was decided
+	lastFlush time.Time
 }
 
 type changeBatch struct {
@@ -23,7 +23,7 @@ type changeBatch struct {
 	err     error
 }
 
-// addChanges adds changes to the open gathering, where they start at index from. The first caller must decide the gathering.
+// addChanges adds changes to the open batch, where they start at index from. The first caller must decide the batch.
 func (g *changeBatcher) addChanges(changes []*kringv1.ChangePartitionCommand) (b *changeBatch, from int, first bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -35,7 +35,7 @@ func (g *changeBatcher) addChanges(changes []*kringv1.ChangePartitionCommand) (b
 	return b, from, first
 }
 
-// flushDelay returns how long the next decision has to wait. apart is the least time between two decisions.
+// flushDelay returns how long the next decision has to wait. interval is the minimum time between two decisions.
 func (g *changeBatcher) flushDelay(interval time.Duration, now time.Time) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -52,7 +52,8 @@ func (g *changeBatcher) sealBatch(b *changeBatch, now time.Time) {
 	}
 }
 
-// proposeChangesBatched is decide for changes that can wait. It decides them together with those of other callers.
+// proposeChangesBatched is proposeChanges for changes that can wait. It decides them together with those of other
+// callers.
 func (c *Coordinator) proposeChangesBatched(changes []*kringv1.ChangePartitionCommand) (state.Result, error) {
 	b, from, first := c.changeBatcher.addChanges(changes)
 	if first {

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// This file gathers what package health judges, and stores the resulting events.
+// This file gathers what package health evaluates, and stores the resulting events.
 
 const (
 	concernsInterval = 500 * time.Millisecond
@@ -28,8 +28,8 @@ const (
 type concernTracker struct {
 	mu             sync.Mutex
 	journal        health.Journal
-	unstoredEvents []*kringv1.Event // below ring.ConcernLevel, the events that only the log has
-	tableVersion   delayedCounter   // of the partition map
+	unstoredEvents []*kringv1.Event // holds the events that were only logged, below ring.ConcernLevel
+	tableVersion   delayedCounter
 }
 
 func (c *concernTracker) reset() {
@@ -112,7 +112,7 @@ func (l *leader) recordConcerns(now time.Time) error {
 	return err
 }
 
-// pendingEvents returns the events that are due. Unless the cluster stores them, look remembers them itself.
+// pendingEvents returns the events that are due. Unless the cluster stores them, pendingEvents remembers them itself.
 func (c *concernTracker) pendingEvents(s *state.State, present []*kringv1.Concern, stores bool, now time.Time) []*kringv1.Event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,7 +154,7 @@ func (h *heartbeatTracker) nodeHealthReport(b *nodeHeartbeat, t *ring.Table, old
 		StaleMap: b.tableVersion < oldVersion && now.Sub(b.registeredAt) >= staleAfter,
 		SetBack:  h.copiesAheadOfTable(b, t, now),
 	}
-	if b.expiryClockNanos != 0 { // without the delay of the heartbeat
+	if b.expiryClockNanos != 0 { // this difference excludes the delay of the heartbeat
 		n.Ahead = time.Duration(b.wallNanos - b.expiryClockNanos)
 	}
 	for id, since := range b.unreachablePeers {

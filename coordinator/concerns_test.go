@@ -73,7 +73,7 @@ func TestConcernsShowEverywhere(t *testing.T) {
 		for _, kind := range concern.Kinds() {
 			all = append(all, concern.New(kind, "mend it", "has trouble"))
 		}
-		all = all[:min(len(all), 16)] // of one member
+		all = all[:min(len(all), 16)] // the limit of one member
 		reported.Store(&all)
 		registry := prometheus.NewRegistry()
 		c.processes[0].also(func(cfg *Config) {

@@ -48,9 +48,9 @@ type RaftSecurity = consensus.RaftSecurity
 type Config struct {
 	ID               string         // permanent id of this coordinator, such as "c1"
 	DataDir          string         // created if it is missing; used by one process at a time
-	Listener         net.Listener   // for gRPC, already bound; Run closes it
+	Listener         net.Listener   // serves gRPC; already bound; Run closes it
 	AdvertiseAddress string         // "IP:PORT" or "HOST:PORT" at which others reach Listener; empty: its own address
-	RaftListener     net.Listener   // for raft, already bound; Run closes it
+	RaftListener     net.Listener   // serves raft; already bound; Run closes it
 	RaftAdvertise    string         // like AdvertiseAddress, for RaftListener; it may change at a restart
 	Gossip           *gossip.Gossip // has role coordinator and the same id; the caller runs it, and closes it after Run
 

@@ -236,7 +236,6 @@ func (c *Coordinator) watchFSMFailure(ctx context.Context) error {
 	}
 }
 
-// wakeLeader wakes the leader's loop.
 func (c *Coordinator) wakeLeader() {
 	select {
 	case c.leaderWakeup <- struct{}{}:

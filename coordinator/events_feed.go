@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-const maxEventsPerResponse = 256 // in one answer
+const maxEventsPerResponse = 256
 
 // eventFeed serves events to watchers. Like mapFeed, it keeps no list of them: each watcher requests the events after the
 // last id that it has sent. So a slow watcher does not affect the others, and learns if it missed events.

@@ -17,13 +17,13 @@ import (
 // an operator needs in between: progress and obstacles. Moves without an operation also get their begin and end from it.
 
 const (
-	progressPollInterval     = time.Second      // between two looks
+	progressPollInterval     = time.Second
 	progressMilestones       = 4                // a change has an event for each quarter of its copies
 	minProgressEventInterval = 10 * time.Second // so a short change has none
-	obstacleEventDelay       = 5 * time.Second  // before it gets an event
-	automaticMovesEventDelay = 3 * time.Second  // before moves without an operation get an event
-	maxObstacleEvents        = 8                // events of one change
-	maxNodesPerEvent         = 4                // nodes in one event
+	obstacleEventDelay       = 5 * time.Second  // how long an obstacle must last to get an event
+	automaticMovesEventDelay = 3 * time.Second  // how long moves without an operation must last to get an event
+	maxObstacleEvents        = 8                // applies to each change
+	maxNodesPerEvent         = 4
 )
 
 // changeProgress is the present state of a change: an operation, all open joins, or the moves without an operation.
@@ -31,28 +31,28 @@ type changeProgress struct {
 	name                    string
 	operationID             uint64 // 0: none
 	node                    string // empty: none, or several
-	copiesLeft, copiesTotal uint32 // copies; without an operation, total is 0
+	copiesLeft, copiesTotal uint32 // copiesTotal is 0 without an operation
 	obstacle                string
 	operationCount          int
 }
 
-// reportedProgress is what the leader has told about a change.
+// reportedProgress is what the leader has reported about a change.
 type reportedProgress struct {
 	name           string
-	startReported  bool // an event has said so
+	startReported  bool // an event has announced the start
 	copiesTotal    uint32
-	milestones     uint32 // that are done
+	milestones     uint32 // how many are done
 	lastReport     time.Time
 	obstacle       string
-	obstacleSince  time.Time // of obstacle; zero: it has its event
+	obstacleSince  time.Time // zero: the obstacle has its event
 	obstacleEvents int
 
-	// Joins end one after the other. Their story keeps its name and their copies.
+	// Joins end one after the other. Their report keeps its name and their copies.
 	operationCount     int
-	copiesOfEndedJoins uint32 // copies
+	copiesOfEndedJoins uint32
 }
 
-// progressReporter has the stories of one leader by their subject. A new leader starts without them, and may repeat an obstacle.
+// progressReporter remembers what one leader has reported. A new leader starts afresh, and may repeat an obstacle.
 type progressReporter struct {
 	lastPoll  time.Time
 	bySubject map[string]*reportedProgress
@@ -61,7 +61,7 @@ type progressReporter struct {
 // automaticMovesKey is the subject of the moves without an operation.
 const automaticMovesKey = "moves"
 
-// automaticMoveNames names them by their most urgent reason.
+// automaticMoveNames names the moves without an operation by their most urgent reason.
 var automaticMoveNames = map[ring.Reason]string{
 	ring.ReasonRepair: "moves for missing copies", ring.ReasonDrain: "moves off nodes that drain or lack space",
 	ring.ReasonSpread: "moves to other zones or machines", ring.ReasonBalance: "moves for balance",

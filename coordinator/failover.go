@@ -13,9 +13,9 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// This file has the two halves of a failover: view decides which nodes have failed, and failOver replaces them.
+// This file has the two halves of a failover: healthView decides which nodes have failed, and failOver replaces them.
 
-// healthView judges every member. It returns nil if this coordinator does not lead.
+// healthView classifies every member. It returns nil if this coordinator does not lead.
 //
 // A node has failed in any of these cases:
 //
@@ -236,7 +236,7 @@ func (h *heartbeatTracker) dropRemovalsOfReadded(t *ring.Table, changes []*kring
 	})
 }
 
-const rollbackLogInterval = time.Minute // between two logged errors
+const rollbackLogInterval = time.Minute
 
 // failOver and updateMemberStates are the leader's steps that keep partitions available. Each reads the newest partition map
 // and proposes what the pure functions plan.Failover and plan.StateChanges return.

@@ -49,14 +49,14 @@ func nodesThatAre(h plan.Health, v plan.View) []string {
 	return out
 }
 
-// TestHealth judges n1, one of four nodes.
+// TestHealth classifies n1, one of four nodes.
 func TestHealth(t *testing.T) {
 	none := []string{}
 	n1 := []string{"n1"}
 	for name, test := range map[string]struct {
 		happens func(t *testing.T, h *heartbeatTracker)
 		gossip  func(ring.NodeID) bool
-		down    bool // in the partition map
+		down    bool // its state in the partition map
 		at      int
 		failed  []string
 		suspect []string

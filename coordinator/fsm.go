@@ -29,7 +29,7 @@ type stateMachine struct {
 	state *state.State
 
 	fatalErr error         // guarded by mu
-	fatal    chan struct{} // closed when broken is set
+	fatal    chan struct{} // closed when fatalErr is set
 }
 
 var _ raft.BatchingFSM = (*stateMachine)(nil)

@@ -26,7 +26,7 @@ const (
 type heartbeatTracker struct {
 	silentAfter, hungAfter time.Duration
 	minDiskFree            uint64      // bytes
-	stallMeter             stall.Meter // of this process
+	stallMeter             stall.Meter // measures this process
 
 	mu             sync.Mutex
 	listeningSince time.Time // when this coordinator began to listen; zero: it does not lead
@@ -34,11 +34,12 @@ type heartbeatTracker struct {
 	// time may have been its own.
 	pausedDuration       time.Duration
 	nodes                map[ring.NodeID]nodeHeartbeat
-	pendingRegistrations map[pendingRegistration]time.Time // until when each is expected
+	pendingRegistrations map[pendingRegistration]time.Time // when each one expires
 	gateways             map[string]gatewayHeartbeat
-	sidelinedCaughtUp    map[ring.NodeID]bool // as of the last view: the sidelined nodes of which every sidelined copy follows the log
-	clockComparison      clockComparison
-	readdedByPrimary     map[ring.NodeID]bool // failed nodes that a primary has added to an in-sync set; see recordInSyncAdditions
+	// The sidelined nodes whose sidelined copies all followed the log at the last healthView.
+	sidelinedCaughtUp map[ring.NodeID]bool
+	clockComparison   clockComparison
+	readdedByPrimary  map[ring.NodeID]bool // failed nodes that a primary has added to an in-sync set; see recordInSyncAdditions
 
 	wipePermits wipePermits // has a lock of its own
 }
@@ -53,18 +54,18 @@ type nodeHeartbeat struct {
 	tableVersion         uint64
 	diskProgress         uint64
 	clockSkew            time.Duration // its wall clock minus ours, including the network delay
-	hasClock             bool          // skew and wall are known
+	hasClock             bool          // clockSkew and wallNanos are known
 	wallNanos            int64         // its wall clock, in Unix nanoseconds
 	expiryClockNanos     int64         // the time by which keys expire there, in Unix nanoseconds; 0: not reported
 	leaving              bool
 	newestLevel          uint32
 
-	accessVersion    uint64                    // of the list of tokens that it uses
+	accessVersion    uint64                    // the version of the list of tokens that it uses
 	copiesAhead      uint32                    // copies whose epoch is above that of the partition map
 	aheadSince       time.Time                 // zero: there are none
-	diskStuckSince   time.Time                 // since when its disk has not synced waiting records; zero: it works
+	diskStuckSince   time.Time                 // when its disk stopped syncing waiting records; zero: it works
 	unreachablePeers map[ring.NodeID]time.Time // nodes that it cannot reach, and since when it reports that
-	refusingPeers    []string                  // those of them whose address refuses connections
+	refusingPeers    []string                  // the unreachable peers whose address refuses connections
 	timerLag         time.Duration             // how late its timers fire
 
 	wantsEmptyStore bool
@@ -73,7 +74,7 @@ type nodeHeartbeat struct {
 
 	concerns        []*kringv1.Concern
 	partitionStalls []*kringv1.Stall
-	stalledSince    time.Time // since when it has had stalls or a full disk; zero: it has neither
+	stalledSince    time.Time // when its stalls or its full disk began; zero: it has neither
 }
 
 type gatewayHeartbeat struct {
@@ -82,7 +83,7 @@ type gatewayHeartbeat struct {
 	address     string
 	newestLevel uint32
 
-	accessVersion uint64 // of the list of tokens that it uses
+	accessVersion uint64 // the version of the list of tokens that it uses
 	concerns      []*kringv1.Concern
 	clock         clockReading
 }
@@ -180,7 +181,7 @@ func (h *heartbeatTracker) checkTakeover(t *ring.Table, m *kringv1.Member, now t
 	return nil
 }
 
-// recordHeartbeat records a heartbeat that passed check.
+// recordHeartbeat records a heartbeat that passed checkHeartbeat.
 func (h *heartbeatTracker) recordHeartbeat(req *kringv1.HeartbeatRequest, now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -298,8 +299,8 @@ func (h *heartbeatTracker) silenceDuration(m *ring.Member, now time.Time) time.D
 	return max(now.Sub(from)-deaf, 0)
 }
 
-// heardWithin reports whether the current start of the node was heard within d. Unlike silence, it requires real
-// evidence that the node lives.
+// heardWithin reports whether the current start of the node was heard within d. Unlike silenceDuration, it requires
+// real evidence that the node lives.
 func (h *heartbeatTracker) heardWithin(m *ring.Member, d time.Duration, now time.Time) bool {
 	b, ok := h.nodes[m.Node]
 	return ok && b.bootCount == m.Boot && now.Sub(b.receivedAt) <= d
@@ -361,7 +362,8 @@ func (h *heartbeatTracker) heartbeatAge(m *ring.Member, now time.Time) time.Dura
 	return h.silenceDuration(m, now)
 }
 
-// lastHeartbeat returns the newest heartbeat of m's current start. If m reports its kept time, skew is relative to that time.
+// lastHeartbeat returns the newest heartbeat of m's current start. If m reports its expiry clock, clockSkew is
+// relative to that clock.
 func (h *heartbeatTracker) lastHeartbeat(m *ring.Member) (nodeHeartbeat, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -20,7 +20,7 @@ const minClocksForMedian = 3
 // clockComparison holds the members' clocks at one moment of this process's monotonic clock.
 type clockComparison struct {
 	comparedAt     time.Time
-	wallClockCount int // how many wall clocks it has; 0: no comparison yet
+	wallClockCount int // 0: no comparison yet
 	clocks         kringv1.Clocks
 }
 
@@ -40,7 +40,7 @@ func (h *heartbeatTracker) clusterClocks(t *ring.Table, now time.Time) *kringv1.
 	if c.GetKeptFrom() != 0 {
 		out.KeptFrom, out.KeptTo = c.GetKeptFrom()+passed, c.GetKeptTo()+passed
 	} else if out.WallTo-out.WallFrom > int64(time.Second) {
-		out.Early = true // the first kept time binds all later nodes, so a further clock must break the tie
+		out.Early = true // the first expiry clock binds all later nodes, so a further clock must break the tie
 	}
 	return out
 }
@@ -83,9 +83,9 @@ func medianBounds(clocks []int64) (from, to int64) {
 	return clocks[(len(clocks)-1)/2], clocks[len(clocks)/2]
 }
 
-// isClockSkewed reports whether a node would expire keys at the wrong time if it were a primary. A node that reports its kept
-// time, by which its keys expire, is judged by it. A node of an earlier version expires keys by its wall clock. The
-// caller must hold mu and have called compare.
+// isClockSkewed reports whether a node would expire keys at the wrong time if it were a primary. A node that reports
+// its expiry clock is evaluated by that clock. A node of an earlier version expires keys by its wall clock. The caller
+// must hold mu and have called compareClocks.
 func (h *heartbeatTracker) isClockSkewed(b *nodeHeartbeat, usual time.Duration) bool {
 	if b.expiryClockNanos == 0 {
 		return b.hasClock && (b.clockSkew-usual).Abs() > maxClockSkew

@@ -12,7 +12,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// saveClusterIDRetryInterval is the pause after the ID of the cluster could not be saved.
 const saveClusterIDRetryInterval = time.Second
 
 // publishClusterID tells gossip the cluster that the directory belongs to. A coordinator with an empty directory follows only
@@ -101,8 +100,8 @@ func (c *Coordinator) checkClonedStore(t *ring.Table, m *kringv1.Member) error {
 
 // checkAddressChange refuses a start at another address while heartbeats of the node still arrive from its present one. On a busy
 // machine, a running process may not answer gossip's pings in time. The refusal is temporary: a node that has ended sends
-// none. Only heartbeats that came count, because a coordinator that hears no node at all takes itself for deaf, and all nodes
-// may have been restarted at once.
+// none. Only heartbeats that came count, because a coordinator that hears no node at all assumes that it cannot
+// listen, and all nodes may have been restarted at once.
 func (h *heartbeatTracker) checkAddressChange(known *ring.Member, now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	leaderTickInterval   = 100 * time.Millisecond // between two rounds of the leader's loop
+	leaderTickInterval   = 100 * time.Millisecond
 	leaderStallThreshold = 3 * leaderTickInterval // a longer gap means that this process was stopped or starved
 	clusterIDBytes       = 16
 )
@@ -44,7 +44,7 @@ func (c *Coordinator) watchLeadership(ctx context.Context) error {
 		case <-stuck:
 		}
 		end()
-		stuck = c.consensus.DiskStuckChanged() // before the call of Leading, so that no change is missed
+		stuck = c.consensus.DiskStuckChanged() // read before the call of Leading, so that no change is missed
 		if c.consensus.Leading() {
 			stop = c.startLeading(ctx)
 		}
@@ -71,18 +71,18 @@ func (c *Coordinator) startLeading(ctx context.Context) (stop func()) {
 type leader struct {
 	*Coordinator
 
-	lastPlanProposal    time.Time // when the planner last proposed changes
-	lastStepError       string    // the last failure
-	healthyTableVersion uint64    // version of a partition map that needs no failover
-	lastRollbackLog     time.Time // when reportRollback last logged an error
-	lastRecordsFetch    time.Time // when the nodes were last asked for their records
-	lastConcernsCheck   time.Time // when recordConcerns last judged the cluster
-	lastOperationsCheck time.Time // when completeOperations last looked at the operations
+	lastPlanProposal    time.Time
+	lastStepError       string
+	healthyTableVersion uint64 // version of a partition map that needs no failover
+	lastRollbackLog     time.Time
+	lastRecordsFetch    time.Time
+	lastConcernsCheck   time.Time
+	lastOperationsCheck time.Time
 	starvation          starvationDetector
 	lastGroupedTable    *ring.Table // the last partition map whose groups were right
 	weigher             weigh.Weigher
 	progressReporter    progressReporter
-	lastDrainingCheck   time.Time // by recordDrainingNodeEvents
+	lastDrainingCheck   time.Time
 }
 
 // lead does the work of the leader until ctx ends.

@@ -16,8 +16,8 @@ type leaderLoss struct {
 
 func newLeaderLoss() *leaderLoss { return &leaderLoss{lost: make(chan struct{})} }
 
-// lostChannel returns a channel that is closed when there has been no leader for too long. It stays closed: call channel
-// again to get the current one.
+// lostChannel returns a channel that is closed when there has been no leader for too long. It stays closed: call
+// lostChannel again to get the current one.
 func (l *leaderLoss) lostChannel() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -40,7 +40,7 @@ func (l *leaderLoss) set(lost bool) bool {
 	return true
 }
 
-// watchLeaderLoss keeps loss up to date until ctx ends.
+// watchLeaderLoss keeps leaderLoss up to date until ctx ends.
 func (c *Coordinator) watchLeaderLoss(ctx context.Context) error {
 	changes, stop := c.consensus.WatchLeader()
 	defer stop()

@@ -11,7 +11,7 @@ import (
 )
 
 // A coordinator that gets too little CPU time reads heartbeats late, and takes its own delay for the silence of the nodes. So it
-// waits longer before it declares a node failed. If another coordinator is well, it hands over the leadership.
+// waits longer before it declares a node failed. If another coordinator is healthy, it hands over the leadership.
 
 const (
 	stallWindow = 5 * time.Second
@@ -95,7 +95,7 @@ func (s *starvationDetector) shouldStepDown(m *stall.Meter, best time.Duration, 
 	return false
 }
 
-// stepDownIfStarved hands the leadership to a coordinator that is well, if this one is not.
+// stepDownIfStarved hands the leadership to a coordinator that is healthy, if this one is not.
 func (l *leader) stepDownIfStarved(now time.Time) error {
 	own := l.heartbeats.stallMeter.MeanLag(stallWindow, now)
 	if own < stepDownLagThreshold || l.fsm.sidelining().GetOff() {

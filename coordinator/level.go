@@ -76,7 +76,7 @@ func (l *leader) initialLevel(t *ring.Table, now time.Time) (uint32, error) {
 	for _, g := range l.heartbeats.gatewayList(now) {
 		level = min(level, g.GetNewestLevel())
 	}
-	for _, m := range l.gossipMembers() { // also those that have not registered or sent a heartbeat yet
+	for _, m := range l.gossipMembers() { // includes members that have not registered or sent a heartbeat yet
 		if m.Alive && !m.Leaving {
 			level = min(level, m.NewestLevel)
 		}
@@ -172,8 +172,8 @@ func roleText(r kringv1.HeartbeatRole) string {
 	return gossip.RoleNode.String()
 }
 
-// levelToRecord returns what the coordinators note of the newest level that an applier or a continuous backup reports. Older releases
-// report none.
+// levelToRecord returns what the coordinators record of the newest level that an applier or a continuous backup
+// reports. Older releases report none.
 func levelToRecord(t *ring.Table, reported uint32) uint32 {
 	if t.Settings.Level < role.RevisionLevel {
 		return 0

@@ -24,8 +24,8 @@ type mapFeed struct {
 	current atomic.Pointer[ring.Table]
 
 	mu           sync.Mutex
-	history      []ring.TableChange // without gaps; the last one leads to current
-	historyItems int                // in history
+	history      []ring.TableChange // has no gaps; the last one leads to current
+	historyItems int
 	changed      chan struct{}      // closed and replaced by publish
 	frames       map[frameKey]frame // answers that lead to current, encoded at the first request
 }

@@ -23,7 +23,7 @@ type frame struct {
 // frameKey distinguishes the answers that lead to one version.
 type frameKey struct {
 	fromVersion uint64 // the version that the watcher holds
-	hasVersion  bool   // the watcher holds from; false: it holds nothing, and from is ignored
+	hasVersion  bool   // false: the watcher holds nothing, and fromVersion is ignored
 	leader      string
 }
 

@@ -24,7 +24,7 @@ func downSince(s *state.State, v plan.View, now time.Time) map[ring.NodeID]int64
 		case m.State == ring.MemberDown:
 			down[m.Node] = s.MemberSince[m.Node]
 		case m.State != ring.MemberDraining, inView && c.Health == plan.Healthy:
-		case was: // also while a new leader only suspects it
+		case was: // it stays down while a new leader only suspects it
 			down[m.Node] = since
 		case c.Health == plan.Failed:
 			down[m.Node] = now.Add(-c.Silence).UnixMilli()

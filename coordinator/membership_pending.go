@@ -11,7 +11,8 @@ import (
 const pendingRegistrationTimeout = 15 * time.Second
 
 // pendingRegistration is one start of a node whose registration the coordinators are deciding. The partition map has that start before
-// the leader notes its first sign of life. Without the arrival, the node would seem silent since the leader's election.
+// the leader records its first sign of life. Without this entry, the node would seem silent since the leader's
+// election.
 type pendingRegistration struct {
 	ring.Replica
 	bootCount, startID uint64
@@ -21,7 +22,7 @@ func pendingRegistrationOf(m *ring.Member) pendingRegistration {
 	return pendingRegistration{m.Replica(), m.Boot, m.Start}
 }
 
-// beginRegistration notes that a's registration is about to be proposed.
+// beginRegistration records that a's registration is about to be proposed.
 func (h *heartbeatTracker) beginRegistration(a pendingRegistration, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -32,7 +33,8 @@ func (h *heartbeatTracker) beginRegistration(a pendingRegistration, now time.Tim
 	h.pendingRegistrations[a] = now.Add(pendingRegistrationTimeout)
 }
 
-// endRegistration ends expect. If the registration was accepted, the caller must call registered first.
+// endRegistration ends what beginRegistration began. If the registration was accepted, the caller must call
+// recordRegistration first.
 func (h *heartbeatTracker) endRegistration(a pendingRegistration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

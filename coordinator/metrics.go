@@ -12,23 +12,22 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// metrics holds the metrics of one coordinator.
 type metrics struct {
 	watchers             prometheus.Gauge
 	inFlight             prometheus.Gauge
-	forwarded            *prometheus.CounterVec // by method and code
-	proposals            *prometheus.CounterVec // by command and code
-	proposalLatency      prometheus.Histogram   // seconds from proposal to applied
-	changes              *prometheus.CounterVec // by source and code
+	forwarded            *prometheus.CounterVec
+	proposals            *prometheus.CounterVec
+	proposalLatency      prometheus.Histogram // seconds from proposal to applied
+	changes              *prometheus.CounterVec
 	failovers            prometheus.Counter
 	handovers            prometheus.Counter
-	sidelines            *prometheus.CounterVec // by cause
+	sidelines            *prometheus.CounterVec
 	copiesAhead          prometheus.Gauge
-	moves                *prometheus.GaugeVec // by state
+	moves                *prometheus.GaugeVec
 	movesStarted         prometheus.Counter
-	failureDetectionTime prometheus.Histogram   // seconds of silence before a failover
-	calls                *prometheus.CounterVec // by method and code
-	scrapeCollectors     []prometheus.Collector // read when scraped
+	failureDetectionTime prometheus.Histogram // seconds of silence before a failover
+	calls                *prometheus.CounterVec
+	scrapeCollectors     []prometheus.Collector
 }
 
 const metricPrefix = "kring_coordinator_"
@@ -111,7 +110,6 @@ func (m *metrics) register(r prometheus.Registerer) error {
 	return nil
 }
 
-// recordMoves updates the metrics of planned moves.
 func (m *metrics) recordMoves(s plan.Counts) {
 	m.moves.WithLabelValues("under_way").Set(float64(s.UnderWay))
 	m.moves.WithLabelValues("waiting").Set(float64(s.Begun + s.Waiting))

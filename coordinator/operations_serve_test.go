@@ -369,7 +369,7 @@ func TestProgressOfAJoin(t *testing.T) {
 	s := statetest.Formed(t)
 	held := uint32(s.State.CopiesOf("n2"))
 	require.NotZero(t, held)
-	to := ring.Replica{Node: "n2"} // in no in-sync set
+	to := ring.Replica{Node: "n2"} // it is in no in-sync set
 	join := &kringv1.Operation{Kind: state.OpJoin, NodeId: "n2", State: state.OpRunning}
 	for missing := range 3 {
 		l := &plan.Remaining{Table: s.State.Table, Control: s.State.Control(), Bytes: func(ring.PartitionID) uint64 { return 10 }}

@@ -27,7 +27,7 @@ const peerCheckInterval = 500 * time.Millisecond
 // discards it.
 type peerTracker struct {
 	mu           sync.Mutex
-	statuses     map[string]peerStatus // by ID
+	statuses     map[string]peerStatus // keyed by ID
 	appliedIndex delayedCounter        // this coordinator's own log index
 }
 

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	surveyInterval    = 30 * time.Second // while copies have to move
+	surveyInterval    = 30 * time.Second // applies while copies have to move
 	surveyReuseWindow = 5 * time.Second  // operations that start within this time share a survey
 	surveyTimeout     = 2 * time.Second  // how long the start of an operation waits for the nodes
-	surveyMaxSilence  = time.Second      // it does not wait for a node that has been silent for this long
+	surveyMaxSilence  = time.Second      // an operation does not wait for a node that has been silent for this long
 )
 
 // copySizes holds the size and the load of each partition. It is the only source of both. The leader requests a survey in its answers
@@ -24,26 +24,26 @@ const (
 // weights. Below it, the leader requests one only for moves, because it costs older nodes much more.
 type copySizes struct {
 	mu              sync.Mutex
-	latestSurvey    uint64                          // the newest; 0: none
-	fullSurvey      uint64                          // the newest that is no routine
-	fullSurveyStart time.Time                       // of that one
-	nodes           map[ring.NodeID]nodeSurveyState // those that can measure
+	latestSurvey    uint64 // 0: none
+	fullSurvey      uint64 // the newest survey that is not a routine one
+	fullSurveyStart time.Time
+	nodes           map[ring.NodeID]nodeSurveyState // the nodes that can measure
 	changed         chan struct{}                   // closed by the next report; nil: no caller waits
 
 	bytes         map[ring.PartitionID]uint64
 	exact         map[ring.PartitionID]bool   // a primary has read the partition, so its size is no guess from the disk
 	bytesSnapshot map[ring.PartitionID]uint64 // a copy of bytes for callers; nil: bytes have changed since
 
-	pendingSample      weigh.Sample  // with the rates that nodes have reported since gathered
-	routineSurveyStart time.Time     // when the last routine survey began
-	routineSurvey      uint64        // that survey; 0: its sample has ended
+	pendingSample      weigh.Sample // has the rates that nodes have reported since routineSurveyStart
+	routineSurveyStart time.Time
+	routineSurvey      uint64        // the last routine survey; 0: its sample has ended
 	sample             *weigh.Sample // the last complete one; never modified
 }
 
 type nodeSurveyState struct {
 	lastHeartbeat  time.Time
-	answeredSurvey uint64              // survey
-	load           weigh.RequestCounts // since its last rates entered a sample
+	answeredSurvey uint64
+	load           weigh.RequestCounts // the requests since its last rates entered a sample
 }
 
 // reset drops everything, because this coordinator no longer leads.
@@ -54,7 +54,7 @@ func (s *copySizes) reset() {
 	s.pendingSample, s.routineSurveyStart, s.routineSurvey, s.sample = weigh.Sample{}, time.Time{}, 0, nil
 }
 
-// maybeStartFullSurvey starts a thorough survey, unless the last one is younger than age.
+// maybeStartFullSurvey starts a full survey, unless the last one is younger than age.
 func (s *copySizes) maybeStartFullSurvey(age time.Duration, now time.Time) (survey uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +162,7 @@ func (s *copySizes) storeSizes(t *ring.Table, reported *kringv1.CopySizes) {
 	}
 }
 
-// hasFullSurveyWithin reports whether the last thorough survey began less than age ago.
+// hasFullSurveyWithin reports whether the last full survey began less than age ago.
 func (s *copySizes) hasFullSurveyWithin(age time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -94,7 +94,7 @@ func TestFurtherSurveysChangeNoLoad(t *testing.T) {
 	var s copySizes
 	table, now := &ring.Table{Partitions: make([]ring.Partition, 1)}, time.Unix(1e9, 0)
 	answered := now.Add(-7 * time.Second)
-	answerAfter := func(d time.Duration) { // with 200 requests and 50 near reads a second
+	answerAfter := func(d time.Duration) { // reports 200 requests and 50 near reads a second
 		now = now.Add(d)
 		survey, _ := s.recordHeartbeat(table, "n1", &kringv1.CopySizes{}, now)
 		tenths := uint64(now.Sub(answered) / (100 * time.Millisecond))

@@ -14,8 +14,8 @@ import (
 )
 
 // recoverPartitions decides the overrides of an operator in one log entry. It runs only on the leader. The leader
-// judges the copies by what it sees itself. A new leader has not listened for long, so it treats no node as lost and
-// refuses.
+// evaluates the copies by what it sees itself. A new leader has not listened for long, so it treats no node as lost
+// and refuses.
 func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverPartitionsRequest) (*kringv1.RecoverPartitionsResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err

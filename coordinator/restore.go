@@ -29,7 +29,7 @@ const (
 
 // RestoreConfig describes the coordinator that Restore or Rebuild creates.
 type RestoreConfig struct {
-	ID            string // of the coordinator
+	ID            string // the ID of the coordinator
 	DataDir       string // empty, missing, or without any decision
 	RaftAdvertise string // "IP:PORT" at which others will reach its raft listener
 	Logger        *slog.Logger

@@ -20,7 +20,7 @@ type RebuildConfig struct {
 	RestoreConfig
 	Nodes         []string      // gRPC addresses; other nodes are found through the partition maps of these
 	AcceptMissing []string      // nodes that are accepted as missing
-	Settings      ring.Settings // for nodes that do not know the settings of the cluster; ClusterID is not used
+	Settings      ring.Settings // used for nodes that do not know the settings of the cluster; ClusterID is not used
 	DialOptions   []grpc.DialOption
 	// Secure says that the members have identities. If no node knows the tokens, the rebuilt cluster then refuses all
 	// requests until an administrator creates one.
@@ -36,7 +36,7 @@ type Rebuilt struct {
 	// none.
 	TableVersion uint64
 	Restores     uint16   // how often the coordinators were restored before, according to the epochs
-	Unsure       []string // for operators: what may be lost because nodes were accepted as missing
+	Unsure       []string // tells operators what may be lost because nodes were accepted as missing
 	// Tokens has the names of the tokens that the rebuilt cluster accepts, sorted. Open: no token was ever made, and
 	// everybody may do everything. If no node knows the tokens, Tokens is nil and Open is false: all requests are
 	// refused until an administrator creates a token.

@@ -34,8 +34,8 @@ func (m *stateMachine) newestDecision() *kringv1.Decision {
 	return m.state.Decisions.Newest()
 }
 
-// compareHistory hears a node as a witness. That includes nodes which the leader then refuses, because the lost
-// decision may be their registration.
+// compareHistory checks whether a node knows decisions that the coordinators lack. That includes nodes which the
+// leader then refuses, because the lost decision may be their registration.
 func compareHistory(c *Coordinator, req *kringv1.HeartbeatRequest) error {
 	if req.GetClusterId() != c.mapFeed.table().Settings.ClusterID {
 		return nil

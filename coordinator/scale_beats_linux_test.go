@@ -24,7 +24,7 @@ const (
 // ring/client, which would take three times the processor time. It belongs to one goroutine.
 type caller struct {
 	n         *simNode
-	seeds     []string // in random order
+	seeds     []string // shuffled
 	wires     map[string]*wire
 	preferred int
 	unreached int

@@ -36,7 +36,7 @@ type scaleCluster struct {
 	t         *testing.T
 	size      scaleSize
 	processes []*process
-	children  map[string]*exec.Cmd // by coordinator
+	children  map[string]*exec.Cmd // keyed by coordinator
 	specs     map[string]string    // configuration of the child process, by coordinator
 	profiles  map[string]string
 	swarm     *swarm

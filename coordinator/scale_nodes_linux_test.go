@@ -24,7 +24,7 @@ const (
 	// catchUpLeast to catchUpMost is how long a simulated joiner takes.
 	catchUpLeast, catchUpMost = 200 * time.Millisecond, 2 * time.Second
 	actEvery                  = 20 * time.Millisecond
-	askAgain                  = 100 * time.Millisecond // before a change that was not decided is requested again
+	askAgain                  = 100 * time.Millisecond // the time before a change that was not decided is requested again
 )
 
 // moveKey identifies a copy that is moving.

@@ -19,7 +19,7 @@ import (
 const (
 	maxCallsInFlight = 4096 // unary calls; further ones are refused
 	maxWatchers      = 8192
-	callTimeout      = 5 * time.Second // for a unary call without a deadline, or with a later one
+	callTimeout      = 5 * time.Second // limits a unary call without a deadline, or with a later one
 )
 
 // server implements the gRPC services. A method decodes the request, makes one call, and encodes the answer. The

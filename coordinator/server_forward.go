@@ -41,7 +41,6 @@ func newConnections(options []grpc.DialOption) *connections {
 	return &connections{options: append(all, options...), conns: map[string]*grpc.ClientConn{}}
 }
 
-// peerClient is a client of another coordinator.
 type peerClient struct {
 	kringv1.CoordinatorServiceClient
 	kringv1.OperationsServiceClient

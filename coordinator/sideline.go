@@ -14,7 +14,7 @@ import (
 
 // This file connects package slow to the leader's loop and to operators.
 
-// sidelineSlowNodes sidelines a node that has become slow, or takes back one that is well.
+// sidelineSlowNodes sidelines a node that has become slow, or takes back one that has recovered.
 func (l *leader) sidelineSlowNodes(now time.Time) error {
 	t := l.mapFeed.table()
 	v := l.heartbeats.healthView(t, l.gossipLiveness(), now)

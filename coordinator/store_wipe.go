@@ -34,8 +34,8 @@ const (
 	storeHealthy
 )
 
-// tryGrant reports whether asker may give up its store. Each of its partitions must keep min_insync copies on healthy
-// nodes, and one of these nodes must be without known damage.
+// tryGrant reports whether requester may give up its store. Each of its partitions must keep min_insync copies on
+// healthy nodes, and one of these nodes must be without known damage.
 func (p *wipePermits) tryGrant(t *ring.Table, requester ring.Replica, healthOf func(ring.NodeID) storeHealth, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,7 +73,7 @@ func (b *nodeHeartbeat) isDamaged() bool {
 	return b.wantsEmptyStore || slices.ContainsFunc(b.concerns, func(c *kringv1.Concern) bool { return concern.Kind(c.GetKind()) == concern.Damaged })
 }
 
-// classifyStores returns the soundness of each member, from the heartbeats.
+// classifyStores returns the storeHealth of each member, from the heartbeats.
 func (h *heartbeatTracker) classifyStores(t *ring.Table, v plan.View) func(ring.NodeID) storeHealth {
 	all := make(map[ring.NodeID]storeHealth, len(t.Members))
 	_, behind := v.Standbys(t)

@@ -18,7 +18,7 @@ import (
 // virtualHost has all sockets of a test on virtual time. Its disk is the real one.
 type virtualHost struct {
 	*memnet.Host
-	ports atomic.Int64 // that reserve has returned
+	ports atomic.Int64 // the ports that reserve has returned
 }
 
 // currentHost is nil outside such a test. Tests on real time are parallel, so they run after all of them.

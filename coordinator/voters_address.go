@@ -9,11 +9,11 @@ import (
 )
 
 // nextAddressChange returns the next change that brings the addresses in raft's configuration up to date with gossip.
-// Coordinators of earlier releases use these addresses. All coordinators use them while gossip knows none. readdress is
-// a pure function.
+// Coordinators of earlier releases use these addresses. All coordinators use them while gossip knows none.
+// nextAddressChange is a pure function.
 //
 // Raft refuses a configuration in which two coordinators have the same address. Coordinators may have exchanged their
-// addresses, so readdress first takes an address away from its old owner.
+// addresses, so nextAddressChange first takes an address away from its old owner.
 func nextAddressChange(servers []raft.Server, seen map[string]gossip.Member) (raft.Server, bool) {
 	holders := map[raft.ServerAddress]raft.Server{}
 	for _, s := range servers {

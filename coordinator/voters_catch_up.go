@@ -8,7 +8,7 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 )
 
-const catchUpPollInterval = 100 * time.Millisecond // while this coordinator has no vote
+const catchUpPollInterval = 100 * time.Millisecond // applies while this coordinator has no vote
 
 // majorityIsNew reports whether most of the expected coordinators are alive according to gossip and have never had a vote.
 // It is a pure function of what gossip reports.

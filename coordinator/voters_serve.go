@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-const peerRequestTimeout = time.Second // of one request to another coordinator
+const peerRequestTimeout = time.Second
 
 func (s server) ListCoordinators(ctx context.Context, req *kringv1.ListCoordinatorsRequest) (*kringv1.ListCoordinatorsResponse, error) {
 	resp, err := runOnLeader(ctx, s.Coordinator, "ListCoordinators", req, s.listCoordinators, peerClient.ListCoordinators)

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxSavedAddresses = 8 // addresses; each unreachable one costs up to streamTimeout
+	maxSavedAddresses = 8 // each unreachable address costs up to streamTimeout
 	addressFileMode   = 0o640
 )
 

@@ -16,7 +16,7 @@ import (
 
 // The member list does not say who has answered at an address. Behind a load balancer or a Kubernetes service, no member
 // has that address. And members of another cluster enter the list when they call this process. So a process without a
-// cluster asks each address separately, with a member list that exists only for this question.
+// cluster asks each address separately, with a member list that exists only for this query.
 
 // clusterReply is what a member at an address has said.
 type clusterReply struct {
@@ -100,7 +100,7 @@ func (q *clusterQuery) MergeRemoteState(state []byte, _ bool) {
 	}
 }
 
-// NotifyAlive implements memberlist.AliveDelegate. It keeps the list empty, so that the question announces no member.
+// NotifyAlive implements memberlist.AliveDelegate. It keeps the list empty, so that the query announces no member.
 func (*clusterQuery) NotifyAlive(*memberlist.Node) error { return errors.New("this list only asks") }
 
 // The other methods of memberlist.Delegate have nothing to send or receive.

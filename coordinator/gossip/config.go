@@ -70,14 +70,14 @@ const (
 	gossipInterval             = 50 * time.Millisecond
 	suspicionMult              = 4
 	suspicionMaxMult           = 3
-	streamTimeout              = 2 * time.Second        // for one state exchange over TCP
+	streamTimeout              = 2 * time.Second        // limits one state exchange over TCP
 	rejoinInterval             = 5 * time.Second        // interval between calls to configured addresses that no live member has
 	minRejoinInterval          = 500 * time.Millisecond // the same interval while no coordinator is alive; see rejoinPause
 	rejoinIntervalPerMember    = 20 * time.Millisecond
-	discoveryIntervalPerMember = 100 * time.Millisecond // so all members together seek ten times a second
-	joinWarningInterval        = 10 * time.Second       // interval between warnings while no other member has been reached
-	lookupTimeout              = 2 * time.Second        // a name may appear while a name server still looks elsewhere for it
-	maxConcurrentJoins         = 16                     // addresses that are contacted at the same time
+	discoveryIntervalPerMember = 100 * time.Millisecond // all members together run ten rounds a second
+	joinWarningInterval        = 10 * time.Second
+	lookupTimeout              = 2 * time.Second // a name may appear while a name server still looks elsewhere for it
+	maxConcurrentJoins         = 16
 	minJoinBackoff             = 100 * time.Millisecond
 	maxJoinBackoff             = 2 * time.Second
 	maxQueryBackoff            = time.Second
@@ -98,7 +98,7 @@ const (
 // Config holds the settings of a Gossip.
 type Config struct {
 	ClusterName string // label of every packet: other clusters' members stay invisible; 1 to 128 bytes
-	ClusterID   string // of the cluster that this process belongs to; empty: none yet, see SetCluster
+	ClusterID   string // the cluster that this process belongs to; empty: none yet, see SetCluster
 	ID          string // unique within the role, such as "c1"; 1 to 128 bytes, no '/'
 	Role        Role   // required
 	Boot        uint64 // boot count of the data directory, for operators; 0: none

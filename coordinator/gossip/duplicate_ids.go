@@ -22,13 +22,13 @@ import (
 // believes that the old process is alive. So each process asks the old one itself, which takes two probe timeouts at
 // most.
 const (
-	duplicateProbeInterval  = time.Second // while two processes run as the same member
+	duplicateProbeInterval  = time.Second // applies while two processes run as the same member
 	pingAttempts            = 2
 	clashExpiry             = time.Minute
 	maxClashes              = 256
 	simultaneousStartWindow = time.Second      // boots that became known within this time are ordered by their own clocks
 	displacementWindow      = 10 * time.Second // how long after its start a process may learn that another one is the member
-	maxConcurrentPings      = 64               // at once
+	maxConcurrentPings      = 64
 )
 
 // Clash says that several processes run as the same member.

@@ -37,17 +37,18 @@ type Gossip struct {
 	list              atomic.Pointer[memberlist.Memberlist]
 	bootID            atomic.Uint64
 	address           atomic.Pointer[string]
-	events            *eventForwarder // of list; guarded by announcing after New
+	events            *eventForwarder // forwards the events of list; guarded by announceLock after New
 	joined            atomic.Bool
 	joinReplies       joinReplies
-	previousAddresses []string    // addresses from an earlier run
-	savingAddresses   atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
-	// savedAddressText is the text that was last written to Config.Remember.
+	previousAddresses []string // addresses from an earlier run
+	// Config.Remember is being written; only the goroutine that set it uses savedAddressText.
+	savingAddresses  atomic.Bool
 	savedAddressText string
-	savedMembers     []Member                          // whose addresses remember has chosen; only Run uses it
+	savedMembers     []Member                          // the members that saveAddresses has chosen; only Run uses it
 	isRemoved        atomic.Pointer[func(Member) bool] // see SetRemoved
 
-	// announceLock has one place. Whatever changes meta or list holds it, also while memberlist waits for the network. Readers never need it.
+	// announceLock has one slot. Whatever changes meta or list holds it, also while memberlist waits for the network.
+	// Readers never need it.
 	announceLock chan struct{}
 	meta         *kringv1.GossipMeta
 	closed       atomic.Bool
@@ -266,7 +267,7 @@ func (g *Gossip) SetKeys(keys [][]byte, identity uint64) error {
 	return g.updateMeta(func(m *kringv1.GossipMeta) { m.Identity = identity })
 }
 
-// lockAnnouncements waits for the place in announcing.
+// lockAnnouncements acquires announceLock.
 func (g *Gossip) lockAnnouncements() (release func()) {
 	g.announceLock <- struct{}{}
 	return func() { <-g.announceLock }

@@ -11,8 +11,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Member is a process as gossip sees it. If several boots of its role and ID are known, it is the one that pick
-// returns.
+// Member is a process as gossip sees it. If several boots of its role and ID are known, it is the one that
+// pickActiveInstance returns.
 type Member struct {
 	ID          string
 	Role        Role
@@ -21,8 +21,8 @@ type Member struct {
 	Since       time.Time // when Alive last changed, by the local clock
 	BootID      uint64    // random at every start of the process
 	BootCount   uint64    // nodes: boot count of the data directory; 0: none
-	Started     time.Time // by the process's own clock
-	Address     string    // of its gossip, "IP:PORT"
+	Started     time.Time // measured by the process's own clock
+	Address     string    // its gossip address, "IP:PORT"
 	GRPCAddress string    // "IP:PORT" or "HOST:PORT"
 	RaftAddress string    // coordinators: "IP:PORT" or "HOST:PORT"
 	Disk        Disk      // coordinators: state of the data directory
@@ -38,8 +38,9 @@ type Member struct {
 	Rivals int
 
 	clusterDigest     uint64    // digest of its cluster's ID; 0: unknown
-	addressKnownSince time.Time // since when a boot with this role and ID is known at this address, by the local clock
-	probeFailed       bool      // it is alive according to gossip, but did not answer this process; see settle
+	addressKnownSince time.Time // when a boot with this role and ID became known at this address, by the local clock
+	// It is alive according to gossip, but did not answer this process; see runDuplicateProbes.
+	probeFailed bool
 }
 
 // memberKey identifies a member across all its boots. Processes of different roles may share an ID.

@@ -23,9 +23,10 @@ const pluralityTimeout = 2 * time.Second
 // joinReplies holds the answers from the addresses in Config.Join.
 type joinReplies struct {
 	mu       sync.Mutex
-	deadline time.Time                          // after it, unfinished questions no longer count; zero: no answer yet
-	replies  map[string]map[string]clusterReply // by address in Config.Join, then by IP:PORT; set once the first question has ended
-	warned   bool
+	deadline time.Time // when unfinished queries stop counting; zero: no answer yet
+	// Keyed by address in Config.Join, then by IP:PORT; set once the first query has ended.
+	replies map[string]map[string]clusterReply
+	warned  bool
 }
 
 // set stores the newest answers from the IP addresses of one address in Config.Join. If there are none, the
@@ -63,7 +64,7 @@ func (g *Gossip) pollJoinAddresses(ctx context.Context) {
 func (g *Gossip) queryAllIPs(ctx context.Context, address string) map[string]clusterReply {
 	found, err := g.config.lookup(ctx, address)
 	if err != nil {
-		return nil // call logs it
+		return nil // resolveAndJoin logs it
 	}
 	var mu sync.Mutex
 	var asking sync.WaitGroup

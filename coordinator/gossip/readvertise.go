@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	advertiseLookupInterval = 5 * time.Second // interval between lookups of the advertised name
-	readvertiseLeaveTimeout = time.Second     // for telling the others that the old address is out of use
+	advertiseLookupInterval = 5 * time.Second
+	readvertiseLeaveTimeout = time.Second // limits the announcement that the old address is out of use
 )
 
-// pinBoundPort replaces port 0 in the settings with the port that was chosen, for move.
+// pinBoundPort replaces port 0 in the settings with the port that was chosen, for readvertise.
 func (c *Config) pinBoundPort(address string) {
 	_, chosen, err := net.SplitHostPort(address)
 	if err != nil {
@@ -126,8 +126,8 @@ func (g *Gossip) restartMemberlist(next netip.AddrPort) error {
 	return nil
 }
 
-// eventForwarder passes the events of one memberlist on to the view. After end, it drops them: a state exchange of the old
-// list may still be running, and would bring members back that the new list does not know.
+// eventForwarder passes the events of one memberlist on to the view. After stop, it drops them: a state exchange of
+// the old list may still be running, and would bring members back that the new list does not know.
 type eventForwarder struct {
 	view    *view
 	mu      sync.Mutex
@@ -153,7 +153,8 @@ func (e *eventForwarder) NotifyJoin(n *memberlist.Node)   { e.forward(n, e.view.
 func (e *eventForwarder) NotifyUpdate(n *memberlist.Node) { e.forward(n, e.view.NotifyUpdate) }
 func (e *eventForwarder) NotifyLeave(n *memberlist.Node)  { e.forward(n, e.view.NotifyLeave) }
 
-// markDeadExcept marks the live members that are not in alive as dead. After move, memberlist does not report their end.
+// markDeadExcept marks the live members that are not in alive as dead. After readvertise, memberlist does not report
+// their end.
 func (v *view) markDeadExcept(alive []*memberlist.Node) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

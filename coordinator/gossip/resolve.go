@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	advertiseResolveTimeout = 10 * time.Second // limit for resolving the advertise address
+	advertiseResolveTimeout = 10 * time.Second
 	advertiseRetryInterval  = 200 * time.Millisecond
 )
 

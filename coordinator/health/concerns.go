@@ -26,7 +26,6 @@ const (
 	maxTextBytes        = 512
 )
 
-// concernList collects concerns.
 type concernList []*kringv1.Concern
 
 // add adds a copy of c for a member.

@@ -21,7 +21,7 @@ type Input struct {
 	State        *state.State
 	View         plan.View
 	Nodes        map[ring.NodeID]Node
-	Gateways     []Member // heard recently
+	Gateways     []Member // the gateways that were heard recently
 	Coordinators []Coordinator
 	Clashes      []*kringv1.GetClusterResponse_Clash
 	Level        *kringv1.Level
@@ -43,7 +43,7 @@ type Node struct {
 	Member
 	Load         *kringv1.Load
 	Stalls       []*kringv1.Stall
-	StalledSince time.Time     // since when it has had stalls or a full disk
+	StalledSince time.Time     // when its stalls or its full disk began
 	Unreachable  []ring.NodeID // nodes that have not answered it for long, sorted
 	StaleMap     bool          // its partition map has been outdated for long
 	SetBack      int           // copies whose epoch has been above the partition map's for long
@@ -52,7 +52,7 @@ type Node struct {
 // Coordinator is a coordinator in raft's configuration.
 type Coordinator struct {
 	Member
-	Alive    bool // by gossip
+	Alive    bool // gossip reports it alive
 	Answered bool // its present process has answered the leader
 	Voter    bool
 	Behind   bool // it has lacked decisions for long

@@ -26,7 +26,7 @@ func (l *concernList) addSharedFailureDomains(t *ring.Table) {
 }
 
 // Exposures returns the worst machines, and then the worst zones. A partition counts for one of them only if it has at least
-// so many copies there.
+// minCopies copies there.
 func Exposures(t *ring.Table, minCopies int) []Exposure {
 	zones, machines := map[ring.NodeID]string{}, map[ring.NodeID]string{}
 	for i := range t.Members {

@@ -15,7 +15,7 @@ import (
 // sooner, and has events of its own.
 const Settle = 3 * time.Second
 
-// maxEvents bounds the events of one look. The next look adds more.
+// maxEvents bounds the events of one call of Look. The next call adds more.
 const maxEvents = 64
 
 // concernKey identifies a concern over time. Its text may change.
@@ -29,21 +29,21 @@ func (t concernKey) isSideline() bool {
 // Journal remembers since when each concern has existed. A leader begins with an empty one. It is not safe for concurrent
 // use.
 type Journal struct {
-	startedAt     time.Time // of the first look
+	startedAt     time.Time // when Look was first called
 	seenIntervals map[concernKey]seenInterval
 }
 
 type seenInterval struct{ first, last time.Time }
 
-// Stamp sets the times of concerns. A concern that no look has seen begins now.
+// Stamp sets the times of concerns. A concern that Look has not seen begins now.
 func (j *Journal) Stamp(concerns []*kringv1.Concern, now time.Time) {
 	for _, c := range concerns {
 		c.SinceUnixMillis = cmp.Or(j.seenIntervals[concernKey{c.GetKind(), c.GetMember()}].first, now).UnixMilli()
 	}
 }
 
-// Look notes the present concerns, and returns the events that are due. stored are the events so far, the oldest first.
-// They say which concerns were reported, so a new leader repeats none and ends those of its predecessor.
+// Look records the present concerns, and returns the events that are due. stored are the events so far, the oldest
+// first. They say which concerns were reported, so a new leader repeats none and ends those of its predecessor.
 func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now time.Time) (due []*kringv1.Event) {
 	if j.seenIntervals == nil {
 		j.startedAt, j.seenIntervals = now, map[concernKey]seenInterval{}

@@ -99,11 +99,11 @@ func fullNode(in *Input, p *ring.Partition) ring.NodeID {
 
 // copyStates sorts the replicas of a partition by what they can do.
 type copyStates struct {
-	live          int      // in sync, and up
-	down          []string // in sync, on nodes that may return
-	lost          []string // in sync, on data directories that are refused
-	hasLiveJoiner bool     // a joiner is up
-	mayBeStarved  bool     // one of down may only lack CPU time
+	live          int      // in-sync copies that are up
+	down          []string // in-sync copies on nodes that may return
+	lost          []string // in-sync copies on data directories that are refused
+	hasLiveJoiner bool
+	mayBeStarved  bool // one of down may only lack CPU time
 }
 
 func classifyCopies(in *Input, p *ring.Partition) copyStates {

@@ -11,17 +11,17 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const maxChanges = 256 // changes in one look; the next look adds more
+const maxChanges = 256 // applies to one refresh; the next one adds more
 
-// movePriority is the priority of a move. Lower ranks start first.
+// movePriority is the priority of a move. Lower values start first.
 type movePriority uint8
 
 const (
 	priorityUrgent        movePriority = iota
-	priorityRereplication              // one live copy; the next ranks are for two, three and so on
+	priorityRereplication              // one live copy; the next priorities are for two, three and so on
 	priorityDrain         = priorityRereplication + ring.MaxReplicas
 	prioritySpread        = priorityDrain + 1
-	priorityBalance       = prioritySpread + 1 // balance
+	priorityBalance       = prioritySpread + 1
 	numPriorities         = priorityBalance + 1
 )
 
@@ -73,7 +73,7 @@ func newMoveSlots(in *Input, hasClients bool) *moveSlots {
 	}
 }
 
-// acquire counts a move. After a restart, all copies of a node may catch up at the same time. Only perNode of them
+// acquire counts a move. After a restart, all copies of a node may catch up at the same time. Only nodeLimit of them
 // count towards the total: the node runs no more at once, so re-replications elsewhere need not wait for the others.
 func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
 	parts := s.input.slotUnits(p.ID)
@@ -84,7 +84,7 @@ func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
 	s.outgoing[p.Primary.Node] += parts
 }
 
-// nodeLimitFor returns how many parts of a slot each node has for moves of a rank.
+// nodeLimitFor returns how many parts of a slot each node has for moves of a priority.
 // small says that the load is light, and that each copy takes one part.
 func (s *moveSlots) nodeLimitFor(at movePriority, small bool) uint32 {
 	switch {
@@ -103,8 +103,8 @@ func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriori
 	return s.used < s.clusterLimit && max(s.incoming[to], s.outgoing[p.Primary.Node]) < s.nodeLimitFor(at, small)
 }
 
-// chooseChanges selects the changes to decide now. Surplus copies leave, and joiners start in the order of their rank, within
-// the limits.
+// chooseChanges selects the changes to decide now. Surplus copies leave, and joiners start in the order of their
+// priority, within the limits.
 func (m *Plan) chooseChanges(in *Input) {
 	t := in.Table
 	m.changes, m.desiredPrimaries, m.moveCounts = nil, nil, Counts{Cramped: len(m.nodesWithoutRoom) > 0}
@@ -235,8 +235,8 @@ func joinReasonText(at movePriority, reason ring.Reason, r ring.Replica) string 
 	return reason.String() + ": " + string(r.Node) + " joins"
 }
 
-// recordPauses records which joiners of p a pause keeps from starting. begin obeys the record, and List reports it.
-// The joiners of a partition share the rank of the first one, and re-replications are exempt.
+// recordPauses records which joiners of p a pause keeps from starting. startJoiners obeys the record, and List reports
+// it. The joiners of a partition share the priority of the first one, and re-replications are exempt.
 func (m *Plan) recordPauses(in *Input, p *ring.Partition, v *partitionDiff) {
 	v.addPaused = v.addPaused[:0]
 	for i, to := range v.toAdd {
@@ -247,7 +247,7 @@ func (m *Plan) recordPauses(in *Input, p *ring.Partition, v *partitionDiff) {
 	}
 }
 
-// causeOfJoining returns why v.coming[i] joins p, and the copy that leaves afterwards; zero: none.
+// causeOfJoining returns why v.joining[i] joins p, and the copy that leaves afterwards; zero: none.
 func (m *Plan) causeOfJoining(p *ring.Partition, v *partitionDiff, i int) (from ring.Replica, _ ring.Reason) {
 	if v.liveCopies+len(v.sidelinedCopies) < int(m.settings.Replicas) || i >= len(v.toRemove) {
 		return ring.Replica{}, ring.ReasonRepair
@@ -255,7 +255,7 @@ func (m *Plan) causeOfJoining(p *ring.Partition, v *partitionDiff, i int) (from 
 	return v.toRemove[i], m.reasonForMove(p, v.toRemove[i], v.joining[i])
 }
 
-// replacedCopy returns the copy that leaves after adds[i] has joined. It is zero if adds[i] replaces no copy.
+// replacedCopy returns the copy that leaves after toAdd[i] has joined. It is zero if toAdd[i] replaces no copy.
 func (v *partitionDiff) replacedCopy(i int) ring.Replica {
 	if at := len(v.joining) + i; at < len(v.toRemove) {
 		return v.toRemove[at]
@@ -278,7 +278,7 @@ func (m *Plan) priorityOf(p *ring.Partition, v *partitionDiff, i int) movePriori
 	}
 }
 
-// reasonForAdd returns why adds[i] joins. It uses no stored state, so a new leader returns the same reason.
+// reasonForAdd returns why toAdd[i] joins. It uses no stored state, so a new leader returns the same reason.
 func (m *Plan) reasonForAdd(p *ring.Partition, v *partitionDiff, i int) ring.Reason {
 	if i < v.missingCopies {
 		return ring.ReasonRepair

@@ -24,7 +24,7 @@ const unknownFree = math.MaxInt64 / 2
 type Disk struct {
 	load         *kringv1.Load // the newest; nil: none
 	minFree      int64
-	periodMinima [2]diskSpace // in the present period and in the one before
+	periodMinima [2]diskSpace // the minima in the present period and in the one before
 	periodStart  time.Time
 }
 

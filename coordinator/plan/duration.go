@@ -98,7 +98,7 @@ func (m *Moves) coresOf(nodes ...ring.NodeID) float64 {
 
 // sendingTime returns how long bytes take if the share of the rate doubles at each step of the throttle.
 func sendingTime(bytes, rate uint64, share float64) (took time.Duration) {
-	left := float64(bytes) / float64(rate) * float64(time.Second) // at the full rate
+	left := float64(bytes) / float64(rate) * float64(time.Second) // the time at the full rate
 	for ; share < 1 && left > share*float64(throttleStepInterval); share *= 2 {
 		left, took = left-share*float64(throttleStepInterval), took+throttleStepInterval
 	}

@@ -15,10 +15,10 @@ import (
 // stops the writes of one partition for a few milliseconds. So only a few run at a time, and none for balance alone
 // while copies are missing.
 const (
-	maxConcurrentHandovers = 16              // at once
-	maxHandoversPerNode    = 4               // at once
-	handoverTimeout        = 5 * time.Second // after that, the leader stops requesting the handover
-	handoverRetryDelay     = time.Minute     // before the leader requests a handover again that got no reaction
+	maxConcurrentHandovers = 16
+	maxHandoversPerNode    = 4
+	handoverTimeout        = 5 * time.Second // how long the leader keeps requesting a handover
+	handoverRetryDelay     = time.Minute     // applies to a handover that got no reaction
 	WellBeforeHandovers    = 3 * time.Second // how long the cluster must have been healthy before handovers for balance
 )
 
@@ -91,8 +91,9 @@ func (h *Handovers) RemoveFinished(t *ring.Table, now time.Time) (done int) {
 	return done
 }
 
-// Ask requests the wished handovers within the limits and withdraws those that are no longer wished. Needed ones come
-// first, because a copy can leave only after them. The others wait until the cluster has been healthy for a while.
+// Ask requests the desired handovers within the limits and withdraws those that are no longer desired. Required ones
+// come first, because a copy can leave only after them. The others wait until the cluster has been healthy for a
+// while.
 func (h *Handovers) Ask(t *ring.Table, desired []PrimaryWish, healthy bool, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Health is the leader's judgement of a node at one moment.
+// Health is the leader's assessment of a node at one moment.
 type Health uint8
 
 // The values of Health.
@@ -20,7 +20,7 @@ const (
 type Condition struct {
 	Health   Health
 	Why      string        // why the node is not healthy, for operators
-	Silence  time.Duration // since its last heartbeat, or since this leader started to listen
+	Silence  time.Duration // the time since its last heartbeat, or since this leader started to listen
 	Unheard  bool          // suspect only because this leader started to listen recently
 	Leaving  bool          // it is stopping cleanly
 	Full     bool          // its disk is low on space
@@ -49,7 +49,7 @@ func (v View) isLost(t *ring.Table, r ring.Replica) bool {
 }
 
 // liveReplicas returns all replicas that are not lost. Looking up every copy of a large partition map in the result takes a
-// fifth of the time that lost takes.
+// fifth of the time that isLost takes.
 func (v View) liveReplicas(t *ring.Table) map[ring.Replica]bool {
 	out := make(map[ring.Replica]bool, len(t.Members))
 	for i := range t.Members {

@@ -56,7 +56,7 @@ func TestSenderWithFewestMovesGoesFirst(t *testing.T) {
 func TestHotAndSmallPartitionsMoveFirst(t *testing.T) {
 	table := joined(fiveNodes(t, 64), "n6")
 	m, begun := firstMoves(t, inputOf(table, viewOf(table, Healthy), nil))
-	var last ring.PartitionID // of those that bring a primary, and do not begin first
+	var last ring.PartitionID // the last of those that bring a primary, and do not begin first
 	for id := range ring.PartitionID(64) {
 		if m.targets[id].primary.Node == "n6" && m.diffs[id].maxConcurrentAdds > 0 && begun[id].IsZero() {
 			last = id

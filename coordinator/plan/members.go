@@ -10,9 +10,9 @@ import (
 
 // planMember holds everything about a member that affects the targets, except for its room, which changes all the time.
 type planMember struct {
-	ring.Member // as judged, without the fields that a restart changes
+	ring.Member // the effectiveMember, without the fields that a restart changes
 	standing    ring.Standing
-	primaryRank int  // as a primary
+	primaryRank int
 	copiesLost  bool // its copies no longer count: it is out, or draining and failed
 	evacuating  bool // its copies move to better places: its disk is low, or it has been sidelined for long
 	lowDisk     bool
@@ -89,7 +89,7 @@ type copyStatus struct {
 	liveCopies    int            // live in-sync copies
 	holders       []ring.Replica // in-sync and sidelined copies that count
 	joining       []ring.Replica // other joiners that count
-	missingCopies int            // missing copies
+	missingCopies int
 	urgent        bool
 }
 

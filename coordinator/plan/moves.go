@@ -13,7 +13,7 @@ import (
 // Limits for stored moves.
 const (
 	nodeExpiry       = time.Minute // a node that is silent for this long and no longer a member is dropped
-	MaxTransfersTold = 256         // in one heartbeat
+	MaxTransfersTold = 256         // the most moves that one heartbeat reports
 	// Moves count as in progress for moveIdleTimeout after the last report, so that a gap between two is no pause.
 	moveIdleTimeout       = 5 * time.Second
 	moveReportTTL         = 3 * time.Second // the moves of a node that is silent for this long are no longer reported
@@ -30,19 +30,20 @@ type Moves struct {
 	nodes              map[ring.NodeID]*nodeMoveStats
 	clientLatency      latencyTracker
 	throttle           throttle
-	lastMoveReport     time.Time // when a move was last reported
+	lastMoveReport     time.Time
 	lastRefresh        time.Time
-	lastThrottleUpdate time.Time // when the throttle last looked
-	tableVersion       uint64    // version of the partition map at the last look
+	lastThrottleUpdate time.Time
+	tableVersion       uint64 // version of the partition map at the last Look
 	recentLatency      latencySummary
 	settings           *kringv1.Rebalance
 	rereplications     map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
-	urgency            urgency                  // of the moves at the last look
-	bottleneck         bottleneck               // of the moves when the throttle last looked
-	accounts           moveAccounts             // at the last look
+	urgency            urgency
+	bottleneck         bottleneck   // found at the last update of the throttle
+	accounts           moveAccounts // collected at the last Look
 	pace               Pace
 
-	requestSteadiness, loadSteadiness steadyLoadDetector // of the requests that have a latency, and of the nodes' work for clients
+	// One observes the requests that have a latency, and the other the nodes' work for clients.
+	requestSteadiness, loadSteadiness steadyLoadDetector
 }
 
 // nodeMoveStats holds the reports of one node.
@@ -52,12 +53,12 @@ type nodeMoveStats struct {
 	lastBackupActivity time.Time // when it last worked for a backup or a check
 	load               *kringv1.Load
 	receivedBytes      rateMeter
-	clientLoad         rateMeter // the load of clients
+	clientLoad         rateMeter
 	times              moveTimes
 	incoming           map[ring.PartitionID]*incomingMove
 	outgoing           []*kringv1.MoveAccount
 
-	fullLogPartitions, shortLogPartitions []uint32 // as in its last CopySizes
+	fullLogPartitions, shortLogPartitions []uint32 // copied from its last CopySizes
 }
 
 // incomingMove is a copy that a node receives.

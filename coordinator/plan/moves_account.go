@@ -106,7 +106,7 @@ func (all moveAccounts) rateLimitAdvice(limit uint64) string {
 	return fmt.Sprintf("writes outrun the rate limit of %s/s, so the moves of %s must exceed it; --node-rate %s would suffice", wording.Size(limit), node, flag)
 }
 
-// firstExpeditedSender returns the first node with a move that hurries, or "".
+// firstExpeditedSender returns the first node with an expedited move, or "".
 func (all moveAccounts) firstExpeditedSender() (node ring.NodeID) {
 	for _, joiners := range all {
 		for _, a := range joiners {
@@ -118,7 +118,7 @@ func (all moveAccounts) firstExpeditedSender() (node ring.NodeID) {
 	return node
 }
 
-// currentAccounts returns the accounts at the leader's last look. p may be nil.
+// currentAccounts returns the accounts at the leader's last call of Moves.Look. p may be nil.
 func (p *Pace) currentAccounts() moveAccounts {
 	if p == nil {
 		return nil

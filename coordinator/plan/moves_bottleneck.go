@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	minBottleneckMicros = 300_000 // of a second; a shorter wait does not limit the moves
-	slowSyncMicros      = 10_000  // from which the disk of a node with spare CPU time counts as the cause
+	minBottleneckMicros = 300_000 // microseconds in each second; a shorter wait does not limit the moves
+	// The sync time from which the disk of a node with spare CPU time counts as the cause.
+	slowSyncMicros = 10_000
 	// A node is busy if it uses busyCPUPercent of its CPU quota, and requestCPUPercent of the quota are not for its moves.
 	busyCPUPercent, requestCPUPercent = 70, 50
 )
 
 // moveTimes measures how the moves of one node spend their time. The meters count microseconds.
 type moveTimes struct {
-	rateLimitWait, workTime, receiveWait rateMeter       // own: working on snapshots, and pausing after that
+	rateLimitWait, workTime, receiveWait rateMeter       // workTime: working on snapshots, and pausing after that
 	delays                               *kringv1.Delays // the newest report
 }
 

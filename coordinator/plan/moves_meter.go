@@ -4,7 +4,7 @@ import "time"
 
 // Rates cover the last few seconds.
 const (
-	meterSampleInterval = time.Second // between two stored samples
+	meterSampleInterval = time.Second
 	meterSamples        = 6
 	meterMaxAge         = 3 * time.Second // without a sample for this long, the rate is unknown and returned as 0
 )

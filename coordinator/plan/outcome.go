@@ -53,7 +53,7 @@ func (m *Plan) List(in *Input) []Move {
 	return moves
 }
 
-// moveOf returns the move by which v.adds[i] joins p.
+// moveOf returns the move by which v.toAdd[i] joins p.
 func (m *Plan) moveOf(in *Input, p *ring.Partition, v *partitionDiff, i int) *Move {
 	mv := &Move{Partition: p.ID, To: v.toAdd[i], Bytes: sizeOf(in.Bytes, p.ID), Reason: m.reasonForAdd(p, v, i), urgent: v.urgent}
 	if mv.Reason != ring.ReasonRepair {
@@ -86,7 +86,8 @@ func (m *Plan) Remaining(in *Input) *Remaining {
 	}
 }
 
-// deferredPartitions returns the partitions of which later plans move further copies, once for each copy. A plan that rests has no successor.
+// deferredPartitions returns the partitions of which later plans move further copies, once for each copy. A complete
+// plan has no successor.
 func (m *Plan) deferredPartitions() (ids []ring.PartitionID) {
 	for i := range m.targets {
 		if later := m.targets[i].deferredMoves; later > 0 && !m.isComplete() {
@@ -110,7 +111,7 @@ func boolCompare(a, b bool) int {
 type Outcome struct {
 	Moves  []Move // those of the first round come first
 	Before []nodeBalance
-	After  []nodeBalance // in the order of Before
+	After  []nodeBalance // has the order of Before
 	Start  *Remaining    // the first plan
 	End    *Remaining    // the last one, with the final partition map
 }
@@ -120,7 +121,7 @@ type nodeBalance struct {
 	Node      ring.NodeID
 	Copies    int
 	Primaries int
-	Bytes     uint64  // of the copies
+	Bytes     uint64  // the size of the copies
 	Share     float64 // planned number of copies; 0: none
 }
 

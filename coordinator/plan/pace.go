@@ -13,11 +13,11 @@ import (
 // further back while only few large copies finish.
 const (
 	paceWindow         = 5 * time.Second
-	paceMinCopies      = 8 // in the window, unless fewer have finished since moves began
+	paceMinCopies      = 8 // the window covers so many, unless fewer have finished since moves began
 	paceBucketDuration = time.Second
 	maxPaceBuckets     = 64
-	paceIdleTimeout    = 3 * time.Second // without moves for this long, the next move starts a new measurement
-	paceWarmup         = 3 * time.Second // after the start of moves, until there is an estimate
+	paceIdleTimeout    = 3 * time.Second // after a pause of this length, the next move starts a new measurement
+	paceWarmup         = 3 * time.Second // the time from the start of moves to the first estimate
 )
 
 // Pace measures how many copies finish a second, from successive partition maps. The remaining time of small
@@ -25,9 +25,9 @@ const (
 type Pace struct {
 	mu         sync.Mutex
 	table      *ring.Table      // nil: none seen yet
-	startedAt  time.Time        // of the present moves
+	startedAt  time.Time        // when the present moves began
 	lastActive time.Time        // when a copy was last moving or finished
-	rateLimit  uint64           // the limit of each node during the steps
+	rateLimit  uint64           // the limit of each node during the buckets
 	buckets    []paceBucket     // oldest first
 	joinTotals map[uint64]Share // totals of open joins by operation, see Remaining.joinProgress
 
@@ -36,7 +36,7 @@ type Pace struct {
 
 // paceBucket counts the copies that finished within paceBucketDuration.
 type paceBucket struct {
-	startedAt     time.Time // of the first one
+	startedAt     time.Time // when its first copy finished
 	addedCopies   int
 	changesByNode map[ring.NodeID]int // copies that were added to the node, and removed from it
 }
@@ -121,7 +121,7 @@ func (p *Pace) copiesPerSecond(node ring.NodeID, from, now time.Time) float64 {
 	for i, s := range slices.Backward(p.buckets) {
 		full := i == 0 && len(p.buckets) == maxPaceBuckets
 		if full || s.startedAt.Before(from) || now.Sub(s.startedAt) > paceWindow && finished >= paceMinCopies {
-			since = s.startedAt // the copies of later steps took the time since this one
+			since = s.startedAt // the copies of later buckets took the time since this one
 			break
 		}
 		if node == "" {

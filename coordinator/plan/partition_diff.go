@@ -8,20 +8,22 @@ import (
 
 // partitionDiff is the difference between a partition's configuration and its target.
 type partitionDiff struct {
-	epoch             ring.Epoch     // of the configuration; zero: no verdict yet
-	idle              bool           // nothing to do and nothing in progress; the fields for moves are empty
-	liveCopies        int            // live in-sync copies
-	missingCopies     int            // missing copies; copies that are moving count as present
-	urgent            bool           // see assess
-	joining           []ring.Replica // live joiners: each is a move
-	toAdd             []ring.Replica // still to join
-	addPaused         []bool         // for each of adds: a pause keeps it from joining. choose records that at every look
-	maxConcurrentAdds int            // how many of adds may join at once
+	epoch         ring.Epoch     // the configuration's epoch; zero: not compared yet
+	idle          bool           // nothing to do and nothing in progress; the fields for moves are empty
+	liveCopies    int            // live in-sync copies
+	missingCopies int            // copies that are moving count as present
+	urgent        bool           // see assessCopies
+	joining       []ring.Replica // live joiners: each is a move
+	toAdd         []ring.Replica
+	// Whether a pause keeps each of toAdd from joining; recordPauses sets it at every refresh.
+	addPaused         []bool
+	maxConcurrentAdds int
 	toRemove          []ring.Replica // in-sync replicas and sidelined copies that leave after the others have joined
 	toKeep            []ring.Replica // see replicasToKeep
-	sidelinedCopies   []ring.Replica // those in the target: they must follow the log before a copy leaves
-	removable         removalScope
-	skipReasons       skipReasons
+	// The sidelined copies in the target: they must follow the log before a copy leaves.
+	sidelinedCopies []ring.Replica
+	removable       removalScope
+	skipReasons     skipReasons
 	// degraded: copies are being re-replicated, or are on nodes that do not answer, so handovers for balance must wait.
 	degraded       bool
 	desiredPrimary PrimaryWish // zero: none
@@ -34,10 +36,10 @@ type removalScope uint8
 const (
 	removeNothing removalScope = iota
 	removeJoiners
-	removeCopies // and joiners; the primary's copy stays
+	removeCopies // removes joiners too; the primary's copy stays
 )
 
-// refreshDiffs updates the verdicts on partitions that have changed. After a change of the members it updates all.
+// refreshDiffs updates the diffs of partitions that have changed. After a change of the members it updates all.
 func (m *Plan) refreshDiffs(in *Input) {
 	t := in.Table
 	for i := range t.Partitions {

@@ -65,22 +65,22 @@ type PrimaryWish struct {
 // Plan is the result for an Input.
 type Plan struct {
 	tableVersion     uint64                            // version of the partition map for which the targets were computed
-	changes          []*kringv1.ChangePartitionCommand // to decide now
+	changes          []*kringv1.ChangePartitionCommand // the changes to decide now
 	desiredPrimaries []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
 	moveCounts       Counts
 	nodeTargets      []ring.NodeTarget // the final copies of each node, sorted by node
 	staleness        staleness         // whether the targets still fit
 
 	settings         ring.Settings
-	weights          ring.Weights // for which the targets were computed
+	weights          ring.Weights // the weights for which the targets were computed
 	members          []planMember
 	byNode           map[ring.NodeID]*planMember
 	reachableMembers int     // members that are neither away nor failed
-	nodesWithoutRoom nodeSet // with more disk space on these, the targets may be others
+	nodesWithoutRoom nodeSet // more disk space on these nodes may change the targets
 	movingPartitions int     // partitions whose target lacks one of their copies
 	hasDeferredMoves bool    // it leaves moves to the next plan, because it moves only one copy of a partition
 	targets          []partitionTarget
-	diffs            []partitionDiff // the last verdict on each partition
+	diffs            []partitionDiff // indexed by partition
 	membersChanged   bool            // the members have changed since the targets were computed
 }
 
@@ -157,8 +157,8 @@ func (m *Plan) refresh(in *Input) {
 	}
 }
 
-// setMembers stores changed members and settings, and discards all verdicts. The old targets stay until there are new
-// ones. They are then judged by the new members.
+// setMembers stores changed members and settings, and discards all diffs. The old targets stay until there are new
+// ones. They are then evaluated against the new members.
 func (m *Plan) setMembers(settings ring.Settings, members []planMember) {
 	m.settings, m.members, m.reachableMembers = settings, members, 0
 	clear(m.byNode)
@@ -189,7 +189,6 @@ func (m *Plan) needsNextPlan() bool {
 	return m.hasDeferredMoves && m.moveCounts.Begun+m.moveCounts.Waiting+m.moveCounts.Held <= m.movingPartitions/2
 }
 
-// computeTargets computes the targets.
 func (m *Plan) computeTargets(in *Input) error {
 	t, options := in.Table, m.options(in)
 	planning, urgent := m.planningTable(t)

@@ -92,7 +92,7 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 	return p.computeDuration, nil
 }
 
-// isInputUnchanged reports whether another look would have the same result.
+// isInputUnchanged reports whether another refresh would have the same result.
 func (m *Plan) isInputUnchanged(before, in *Input) bool {
 	return before.Table == in.Table && before.HasClients == in.HasClients && before.LightLoad == in.LightLoad &&
 		proto.Equal(before.Rebalance, in.Rebalance) &&

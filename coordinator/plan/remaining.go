@@ -22,7 +22,7 @@ type Remaining struct {
 	targets            []ring.NodeTarget
 	skipReasons        map[ring.PartitionID]skipReasons
 	receiveBlockers    map[ring.NodeID]waitReason
-	nodesToReplace     map[ring.NodeID]bool // as in Input
+	nodesToReplace     map[ring.NodeID]bool // see Input.Out
 	// planIsCurrent: the plan is up to date with Table, so a step that it does not contain is done.
 	planIsCurrent bool
 	hasStepsLeft  bool   // the plan has steps left, after which another plan may follow
@@ -102,7 +102,6 @@ func (l *Remaining) addCopies(s *Share, id ring.PartitionID, copies, moves int, 
 	s.Bytes += size
 }
 
-// nodeSet is a set of nodes.
 type nodeSet map[ring.NodeID]bool
 
 // leavingNodes returns the nodes that op empties.

@@ -11,8 +11,8 @@ import (
 )
 
 // A plan moves no copy of a partition that is incomplete, and none to a node that cannot receive it. So a plan without
-// moves proves that an operation is done only if nothing hinders it. The functions here return the zero wait then.
-// They choose which of the planner's records (skip_reasons.go) concern an operation.
+// moves proves that an operation is done only if nothing blocks it. The functions here return the zero waitReason
+// then. They choose which of the planner's records (skip_reasons.go) concern an operation.
 
 // planningBlocker returns why op may need moves that the plan does not have.
 func (l *Remaining) planningBlocker(op *kringv1.Operation) waitReason {

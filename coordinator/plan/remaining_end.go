@@ -9,8 +9,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Obstacle returns why op would still be open at the end of the plan, or "". It judges the final partition map by the rules
-// that end a running operation, so a preview and the operation agree.
+// Obstacle returns why op would still be open at the end of the plan, or "". It evaluates the final partition map by
+// the rules that end a running operation, so a preview and the operation agree.
 func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 	l := w.End
 	s, why := l.Of(op), l.planningBlocker(op)

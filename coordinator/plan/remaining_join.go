@@ -9,10 +9,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// joinProgress returns the remaining work of a join, and its total. planned and all are the results of account.
+// joinProgress returns the remaining work of a join, and its total. planned and all are the results of attributedWork.
 //
-// A join stores no total, and a plan that is hindered lacks moves (remaining_blockers.go). Then the total is the last one that this leader
-// has told, or else the node's fair share.
+// A join stores no total, and a plan that is blocked lacks moves (remaining_blockers.go). Then the total is the last
+// one that this leader has reported, or else the node's fair share.
 func (l *Remaining) joinProgress(op *kringv1.Operation, planned, all Share) (left, total Share) {
 	node := ring.NodeID(op.GetNodeId())
 	if op.GetMoved() == nil { // below ring.OperationsLevel, only the node's copies show what has moved

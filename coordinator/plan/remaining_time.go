@@ -109,7 +109,8 @@ func (l *Remaining) moveBytesLeft(m *Move) uint64 {
 }
 
 // sendingMillis returns how long the busiest primary needs at its rate limit for the moves of the node, or for all moves
-// if node is empty. A move that hurries has a higher rate, and none holds for the entries that a joiner gets because of new writes.
+// if node is empty. An expedited move has a higher rate, and none holds for the entries that a joiner gets because of
+// new writes.
 func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
 	var bytes nodeTotals
 	hurried, limit := uint64(0), l.Control.Rebalance.GetNodeBytesPerSecond()

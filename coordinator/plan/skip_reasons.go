@@ -18,7 +18,7 @@ type skipReasons struct {
 
 func (s skipReasons) removalBlocker() waitReason { return cmp.Or(s.unreachableCopy, s.laggingCopy) }
 
-// skipsByPartition returns the records of the last look, by partition. It omits the empty ones.
+// skipsByPartition returns the records of the last refresh, by partition. It omits the empty ones.
 func (m *Plan) skipsByPartition() map[ring.PartitionID]skipReasons {
 	all := map[ring.PartitionID]skipReasons{}
 	for i := range m.diffs {

@@ -9,18 +9,20 @@ import (
 
 // Parameters of the throttle, which slows moves down.
 const (
-	throttleStepInterval   = time.Second            // between two steps
-	latencyWindow          = 5 * time.Second        // the window of client latency
-	throttleSettleDelay    = 500 * time.Millisecond // until a step shows in the reports: a bit more than two heartbeats
-	throttleMinRequestRate = 20.0                   // a second; with fewer client requests, the throttle is off
-	maxBaselineSamples     = 12                     // number of remembered usual p99s, latencyWindow apart
+	throttleStepInterval = time.Second
+	latencyWindow        = 5 * time.Second
+	// The time until a step shows in the reports: a bit more than two heartbeats.
+	throttleSettleDelay    = 500 * time.Millisecond
+	throttleMinRequestRate = 20.0 // with fewer client requests a second, the throttle is off
+	maxBaselineSamples     = 12   // number of remembered baseline p99s, latencyWindow apart
 
-	throttleInitialShare = 1.0 / 16 // the first share
-	throttleMinShare     = 0.005    // the lowest share
-	throttleSlowGrowth   = 1.1      // factor of a step up, once a share was too high
+	throttleInitialShare = 1.0 / 16
+	throttleMinShare     = 0.005
+	throttleSlowGrowth   = 1.1 // factor of a step up, once a share was too high
 
-	// Unless an operator sets it, the threshold is throttleTolerance times the usual p99, and at least throttleMinThreshold. A full link or disk
-	// exceeds that. Sharing the cores with moves usually does not, and slower moves would only prolong it.
+	// Unless an operator sets it, the threshold is throttleTolerance times the baseline p99, and at least
+	// throttleMinThreshold. A full link or disk exceeds that. Sharing the cores with moves usually does not, and
+	// slower moves would only prolong it.
 	throttleTolerance    = 3
 	throttleMinThreshold = 20 * time.Millisecond
 
@@ -30,7 +32,7 @@ const (
 	throttleBusyMinShare = 0.4
 	throttleCriticalP99  = 500 * time.Millisecond
 
-	// The usual p99 is at most maxBaselineFactor times the present one, if that rests on so many requests.
+	// The baseline p99 is at most maxBaselineFactor times the present one, if that rests on so many requests.
 	maxBaselineFactor, minBaselineRequests = 2, 50
 
 	// A missing copy is a risk, so re-replications have a higher threshold, by this factor, and a higher first share.
@@ -41,22 +43,22 @@ const (
 // latency exceeds the threshold. From then on, a step halves it if latency is too high, and otherwise adds a tenth. Several
 // cuts in a row may have had another cause, such as a failover. The share then doubles until only the first cut is left.
 //
-// The throttle is pure: look receives all its input. It judges a step by requests that were answered after the step took effect, so
-// it does not react twice to the same cause.
+// The throttle is pure: update receives all its input. It evaluates a step by requests that were answered after the
+// step took effect, so it does not react twice to the same cause.
 type throttle struct {
-	rateShare      float64         // from throttleMinShare to 1
-	congested      bool            // it was too high during the present moves
-	lastStepWasCut bool            // the last step was a cut
+	rateShare      float64 // ranges from throttleMinShare to 1
+	congested      bool    // the share was too high during the present moves
+	lastStepWasCut bool
 	atMinShare     bool            // the share has reached throttleMinShare, and has not doubled since
 	recoveryShare  float64         // the share after the first of the last cuts in a row; 0: a return to it has failed
-	hasClients     bool            // at the last look, the throttle was on and there were clients
-	throttling     bool            // and there were moves
-	lightLoad      bool            // at the last look, the nodes were not busy, and client latency was low
-	lastStep       time.Time       // when the share was last judged
-	threshold      time.Duration   // latency limit at the last look; 0: off or unknown
-	baselineP99s   []time.Duration // the newest usual p99s, oldest first
+	hasClients     bool            // the throttle was on and there were clients at the last update
+	throttling     bool            // hasClients holds, and there were moves
+	lightLoad      bool            // the nodes were not busy and client latency was low at the last update
+	lastStep       time.Time       // when the share was last evaluated
+	threshold      time.Duration   // latency limit at the last update; 0: off or unknown
+	baselineP99s   []time.Duration // the newest ones, oldest first
 	baselineLoad   float64         // the load of clients during the newest of them
-	baselineStart  time.Time       // begin of the time that the next usual p99 covers
+	baselineStart  time.Time       // start of the time that the next baseline p99 covers
 }
 
 // urgency says what the moves in progress are for. The highest one counts.
@@ -68,16 +70,16 @@ const (
 	urgencyWritesBlocked         // a partition takes no writes until it has another copy
 )
 
-// throttleInput is the throttle's input.
 type throttleInput struct {
-	now              time.Time
-	settings         *kringv1.Guard
-	moving           bool // moves are in progress
-	urgency          urgency
-	load             float64        // of all calls for clients, in small requests a second; not all of them have a latency
+	now      time.Time
+	settings *kringv1.Guard
+	moving   bool // moves are in progress
+	urgency  urgency
+	// All calls for clients, in small requests a second; not all of them have a latency.
+	load             float64
 	cpuBusy          bool           // a node that works for moves is short of CPU time, and no link limits them
 	bursty           bool           // the load comes in bursts, with idle seconds in between
-	recentLatency    latencySummary // in the last latencyWindow
+	recentLatency    latencySummary // covers the last latencyWindow
 	latencySinceStep latencySummary // requests answered since throttle.stepEffectiveAt
 }
 
@@ -138,8 +140,8 @@ func (g *throttle) recordCut(cuts bool) {
 	g.lastStepWasCut = cuts
 }
 
-// updateBaseline records the usual p99 while moves cannot be the cause of latency: there are none, or they have the lowest share. If
-// this leader knows no usual p99 yet, the first share must do.
+// updateBaseline records the baseline p99 while moves cannot be the cause of latency: there are none, or they have the
+// lowest share. If this leader knows no baseline p99 yet, the first share must do.
 //
 // Latency that stays high at the lowest share comes from the clients' own load, and only the moves can end it. So it replaces all
 // earlier figures, and the share starts again. Each pause of that load raises the share a little, so it counts as the lowest
@@ -161,8 +163,9 @@ func (g *throttle) updateBaseline(l throttleInput) {
 	g.baselineP99s = g.baselineP99s[max(len(g.baselineP99s)-maxBaselineSamples, 0):]
 }
 
-// capBaseline drops usual p99s that are far too high, such as those of a bulk load before a join. Moves can only raise latency, so a low one is
-// evidence even while they run. If the load has fallen too, the share starts again, and the throttle learns at the first share.
+// capBaseline drops baseline p99s that are far too high, such as those of a bulk load before a join. Moves can only
+// raise latency, so a low one is evidence even while they run. If the load has fallen too, the share starts again, and
+// the throttle measures at the first share.
 func (g *throttle) capBaseline(l throttleInput) {
 	if l.recentLatency.requests < minBaselineRequests || g.baselineP99() <= max(maxBaselineFactor*l.recentLatency.p99, throttleMinThreshold/throttleTolerance) {
 		return

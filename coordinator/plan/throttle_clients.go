@@ -9,7 +9,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and dropped with their slot.
+// Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and
+// dropped with their bucket.
 const (
 	latencyBucketDuration = 250 * time.Millisecond
 	numLatencyBuckets     = int(latencyWindow/latencyBucketDuration) + 1 // one more, because the newest is incomplete
@@ -25,11 +26,11 @@ const (
 type latencySummary struct {
 	requests        uint64
 	perSecond       float64
-	errorsPerSecond float64 // a second
+	errorsPerSecond float64
 	p50, p99        time.Duration
-	// trimmedLate counts the requests that took longer than a threshold, and others counts all requests. Both omit the time
-	// slot with the most late requests: a single disk stall delays all requests at that moment, with or without
-	// moves.
+	// trimmedLate counts the requests that took longer than a threshold, and trimmedTotal counts all requests. Both
+	// omit the bucket with the most late requests: a single disk stall delays all requests at that moment, with or
+	// without moves.
 	trimmedLate, trimmedTotal uint64
 }
 
@@ -45,9 +46,9 @@ type latencyTracker struct {
 	buckets   [numLatencyBuckets]latencyBucket
 }
 
-// latencyBucket holds the reports of one time slot.
+// latencyBucket holds the reports of one latencyBucketDuration.
 type latencyBucket struct {
-	number    int64 // number of the slot: Unix time divided by latencyBucketDuration
+	number    int64 // Unix time divided by latencyBucketDuration
 	histogram *hdr.Histogram
 	failed    uint64
 }
@@ -89,14 +90,14 @@ func (w *latencyTracker) summarize(from, now time.Time, threshold time.Duration)
 	if from.After(oldest) {
 		oldest = from
 	}
-	first, last := bucketNumber(oldest)+1, bucketNumber(now) // slots that started after oldest
+	first, last := bucketNumber(oldest)+1, bucketNumber(now) // buckets that started after oldest
 	if w.startedAt.After(oldest) {
 		oldest = w.startedAt
-		first = bucketNumber(oldest) // this slot has no older reports
+		first = bucketNumber(oldest) // this bucket has no older reports
 	}
 	all := newClientHistogram()
 	var wait latencySummary
-	var failed, late, most, there uint64 // there: all requests of the slot with the most late ones
+	var failed, late, most, there uint64 // there: all requests of the bucket with the most late ones
 	for i := range w.buckets {
 		if s := &w.buckets[i]; s.histogram != nil && s.number >= first && s.number <= last {
 			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped

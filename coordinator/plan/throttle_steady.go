@@ -12,9 +12,9 @@ const (
 // steadyLoadDetector tells a steady load from rare bursts, such as a batch every few seconds. Both may have the same mean. But
 // a burst ends before the throttle can take a step, and slow moves would waste the idle time until the next one.
 type steadyLoadDetector struct {
-	pendingRequests      uint64    // requests since last
-	runStart, lastActive time.Time // of the present run
-	lastSteady           time.Time // when the load was last steady
+	pendingRequests      uint64    // requests since lastActive
+	runStart, lastActive time.Time // the bounds of the present run
+	lastSteady           time.Time
 }
 
 // add counts the requests of one heartbeat.

@@ -23,7 +23,7 @@ type plant struct {
 	now      time.Time
 	settings *kringv1.Guard
 	requests float64                     // a second
-	p99      func(moved float64) float64 // in milliseconds, for the share of the rate in use
+	p99      func(moved float64) float64 // milliseconds, for the share of the rate in use
 	moving   bool
 	all      *hdr.Histogram
 }
@@ -91,7 +91,7 @@ func TestThrottleConverges(t *testing.T) {
 	slowtest.Mark(t)
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		calm := 8 + 42*rng.Float64()        // in milliseconds
+		calm := 8 + 42*rng.Float64()        // milliseconds
 		right := 0.06 + 0.74*rng.Float64()  // share at which the p99 reaches the limit
 		power := 1 + 2*rng.Float64()        // steepness
 		requests := 200 + 300*rng.Float64() // a second
@@ -231,7 +231,7 @@ func TestThrottleIsQuickWhereNobodyWaits(t *testing.T) {
 	p := newPlant(300, func(moved float64) float64 { return 7 * (1 + moved/8) })
 	p.run(30 * time.Second)
 	p.moving = true
-	moved := 0.0 // in seconds of moving without a throttle
+	moved := 0.0 // seconds of moving without a throttle
 	for _, share := range p.run(7 * time.Second) {
 		moved += share / 5
 	}

@@ -13,8 +13,8 @@ import (
 type waitReason struct {
 	kind waitKind
 	node ring.NodeID
-	op   *kringv1.Operation // for waitPaused and waitSuccessorDown
-	text string             // for waitUnopened
+	op   *kringv1.Operation // set for waitPaused and waitSuccessorDown
+	text string             // set for waitUnopened
 }
 
 type waitKind uint8

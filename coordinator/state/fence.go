@@ -88,7 +88,7 @@ func (s *State) mutableStandbyNote() *kringv1.StandbyNote {
 	return s.Standby
 }
 
-// markStandbyLost notes that a standby may lack writes that its progress counts.
+// markStandbyLost records that a standby may lack writes that its progress counts.
 func (s *State) markStandbyLost() {
 	if s.Table.Settings.Fence.Standby() {
 		s.mutableStandbyNote().Lost = true

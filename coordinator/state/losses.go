@@ -11,8 +11,8 @@ import (
 
 const maxLossNotes = 32
 
-// recordRecoveryLoss notes the loss of a forced recovery before any backup has seen it. It replaces the note of an earlier
-// one, because both have the same last backup. A standby gets its keys back without an operator.
+// recordRecoveryLoss records the loss of a forced recovery before any backup has seen it. It replaces the note of an
+// earlier one, because both have the same last backup. A standby gets its keys back without an operator.
 func (s *State) recordRecoveryLoss(now int64) {
 	settings := s.Table.Settings
 	if settings.Level < role.HistoryLevel || settings.Fence.Standby() || s.Backups.GetNewestUnixMillis() == 0 {

@@ -81,7 +81,7 @@ func (s *State) knownNode(id string) (*ring.Member, error) {
 	return m, nil
 }
 
-const maxListedNodes = 16 // limit for the members listed in a message
+const maxListedNodes = 16
 
 func (s *State) memberNames() string {
 	var ids []string

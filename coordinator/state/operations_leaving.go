@@ -36,7 +36,7 @@ func setSubjects(op *kringv1.Operation, ids []string) {
 	}
 }
 
-// setDrains lets the nodes of op drain, or ends their drain. It notes in op which of them drained before.
+// setDrains lets the nodes of op drain, or ends their drain. It records in op which of them drained before.
 func (s *State) setDrains(index uint64, now int64, op *kringv1.Operation) {
 	for _, id := range Subjects(op) {
 		m := s.Table.Member(ring.NodeID(id))

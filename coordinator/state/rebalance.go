@@ -81,9 +81,9 @@ func CheckRebalance(r *kringv1.Rebalance) error {
 type Control struct {
 	version   uint64               // changes whenever another field changes
 	Open      []*kringv1.Operation // open operations, sorted by ID
-	Rebalance *kringv1.Rebalance   // with defaults for zero fields
-	Chosen    *kringv1.Rebalance   // without them
-	Weights   *kringv1.Weights     // which the leader has decided; not covered by version
+	Rebalance *kringv1.Rebalance   // has defaults for zero fields
+	Chosen    *kringv1.Rebalance   // has no defaults filled in
+	Weights   *kringv1.Weights     // decided by the leader; not covered by version
 }
 
 // Paused returns the nodes with paused operations: plans omit their moves. If all is true, the moves for all drains and

@@ -8,7 +8,7 @@ import (
 )
 
 // recoverPartitions decides each override separately, in order; see ring.Override. Table.Override checks again that the
-// in-sync copies are lost: a node may have returned since the leader looked.
+// in-sync copies are lost: a node may have returned since the leader checked.
 func (s *State) recoverPartitions(index uint64, now int64, c *kringv1.RecoverPartitionsCommand) []Changed {
 	out := make([]Changed, len(c.GetItems()))
 	var decided []ring.Partition

@@ -33,7 +33,7 @@ func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberComma
 	reported.State = ring.MemberUp
 	old := s.Table.Member(reported.Node)
 	reported.Sidelined, reported.Full, reported.Reluctant, reported.Group = false, false, false, 0
-	if old != nil { // a restart does not show that the host is well
+	if old != nil { // a restart does not show that the host is healthy
 		reported.Sidelined, reported.Full, reported.Reluctant, reported.Group = old.Sidelined, old.Full, old.Reluctant, old.Group
 	}
 	if err := s.admitMember(index, now, c, s.Overridden(reported)); err != nil {

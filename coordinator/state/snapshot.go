@@ -18,7 +18,7 @@ import (
 // Formats and size limit of snapshots.
 const (
 	FirstFormat      = 1         // releases without cluster levels refuse all other formats
-	LevelFormat      = 2         // since cluster level 1: the same fields, and the level in the settings
+	LevelFormat      = 2         // used since cluster level 1: the same fields, and the level in the settings
 	MaxSnapshotBytes = 256 << 20 // a full partition map with 16,384 partitions takes about 4 MiB
 )
 

@@ -16,7 +16,7 @@ import (
 // command and its log index, so every coordinator reaches the same state and refuses the same commands.
 type State struct {
 	// Table is the partition map. Its version is the log index of the last command that changed it. A published map is
-	// never modified; private means that this one is not published yet.
+	// never modified; tableUnpublished means that this one is not published yet.
 	Table            *ring.Table
 	tableUnpublished bool
 
@@ -55,8 +55,8 @@ type retiredStore struct {
 // Result is the outcome of a command.
 type Result struct {
 	Err       error              // *kverr.Error: the command was refused and the state is unchanged
-	Version   uint64             // of the partition map after the command
-	Changes   []Changed          // for changes of several partitions, in the order of the command
+	Version   uint64             // the version of the partition map after the command
+	Changes   []Changed          // the outcomes for changes of several partitions, in the order of the command
 	Operation *kringv1.Operation // its current state, for commands about an operation; must not be modified
 }
 
@@ -205,7 +205,7 @@ func (s *State) setMemberStates(index uint64, now int64, c *kringv1.SetMemberSta
 		to := ring.MemberState(change.GetState())
 		switch {
 		case m == nil, uint64(m.Store) != change.GetStoreId(), m.Boot != change.GetBootCount():
-			continue // about an earlier start of the node
+			continue // the change is about an earlier start of the node
 		case to != ring.MemberUp && to != ring.MemberDown, m.State == ring.MemberDraining, m.State == to:
 			to = m.State
 		case to == ring.MemberUp:

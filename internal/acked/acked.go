@@ -6,7 +6,7 @@ import "fmt"
 // Write is what a client knows of the last write of a key.
 type Write struct {
 	Outcome     Outcome
-	Version     uint64 // of an acknowledged write
+	Version     uint64 // set for an acknowledged write
 	WrittenOnce bool   // the key was written once, so a later version is wrong too
 }
 
@@ -31,7 +31,7 @@ type ReadResult struct {
 // Result says how a read fits a write. All from Missing on are faults.
 type Result uint8
 
-// The verdicts.
+// The results.
 const (
 	Verified  Result = iota
 	Appeared         // the key exists after an unknown outcome

@@ -14,10 +14,10 @@ type Backlog struct {
 
 	mu         sync.Mutex
 	roundStart time.Duration
-	samples    []time.Duration // of delayPerRequest
+	samples    []time.Duration
 }
 
-// Observe notes an answered request. ahead is how many others were in progress when it arrived.
+// Observe records an answered request. ahead is how many others were in progress when it arrived.
 func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 	if ahead < minBacklog {
 		return

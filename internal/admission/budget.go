@@ -11,7 +11,7 @@ type Budget struct {
 	queues
 	limit        int64
 	used         atomic.Int64
-	maxPerClient func(free int64) int64 // that one client may hold
+	maxPerClient func(free int64) int64 // returns how much one client may hold
 }
 
 // NewBudget returns a budget of which one client gets seven eighths.
@@ -37,7 +37,7 @@ func newBudget(limit int64, maxPerClient func(free int64) int64) *Budget {
 	return b
 }
 
-// Limit returns the limit.
+// Limit returns the amount that the clients share.
 func (b *Budget) Limit() int64 { return b.limit }
 
 // Used returns how much is counted now.
@@ -121,8 +121,8 @@ func (*Budget) advance(time.Duration, bool) {}
 func (t *Ticket) Cost() int { return t.cost }
 
 // Resize sets what a ticket of b holds, without waiting. It reports whether there was room. An empty ticket takes only what
-// Enter would give the caller at once. Any other may take all that is free: if holders waited for more, they could deadlock.
-// With force, Resize always succeeds.
+// Acquire would give the caller at once. Any other may take all that is free: if holders waited for more, they could
+// deadlock. With force, Resize always succeeds.
 func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
 	if cost == t.cost {
 		return true

@@ -9,11 +9,11 @@ import "time"
 type Gate struct {
 	queues
 	limit          adaptiveLimit
-	window         int64         // its number
-	windowStart    time.Duration // when it began
+	window         int64 // the number of the present window
+	windowStart    time.Duration
 	inFlight       int           // the cost in progress, of this window and the one before
-	windowInFlight int           // the part of this window
-	lastLagSample  time.Duration // the last one of ObserveLag
+	windowInFlight int           // the part of inFlight from this window
+	lastLagSample  time.Duration // set by ObserveLag
 }
 
 // NewGate returns an open gate.

@@ -20,11 +20,11 @@ import (
 type cluster struct {
 	gate     *Gate
 	capacity int
-	delay    func(n int) time.Duration // of the nth request; nil: none
+	delay    func(n int) time.Duration // delays the nth request; nil: none
 	// unnoticed is how long a server without spare CPU time needs to see that a caller has left.
 	unnoticed time.Duration
-	declared  bool           // the gate learns the callers' patience
-	sizes     map[string]int // of each client's values
+	declared  bool           // the gate learns the callers' timeout
+	sizes     map[string]int // the size of each client's values
 
 	mu   sync.Mutex
 	free time.Time // when the queue is empty

@@ -20,20 +20,19 @@ func baseLatency(samples []time.Duration) time.Duration {
 //     more work in progress, so the target rises.
 type adaptiveLimit struct {
 	value         int
-	floor         int // of value
+	floor         int // the lowest value
 	targetLatency time.Duration
-	wasQueued     bool // requests have waited at the last look
+	wasQueued     bool // requests were waiting at the last advance
 
 	round        uint32 // requests that were admitted in other rounds are no samples
 	roundStart   time.Duration
 	samples      []time.Duration
 	servedCost   int // cost of the requests that have ended in this round
-	peakInFlight int // of the cost in progress in this round
+	peakInFlight int // the highest cost in progress in this round
 
 	beforeCuts roundResult // the round before the present series of cuts; zero: none
 }
 
-// roundResult is the result of a round.
 type roundResult struct {
 	value   int
 	latency time.Duration

@@ -24,8 +24,8 @@ const (
 type Link struct {
 	queues
 	window     flow.Window
-	minLatency time.Duration // of a transfer, since the last one that had the link to itself
-	latency    time.Duration // of the slower recent transfers
+	minLatency time.Duration // the shortest transfer since the last one that had the link to itself
+	latency    time.Duration // follows the slower recent transfers
 }
 
 // NewLink returns a Link that knows nothing about its bandwidth.

@@ -13,7 +13,7 @@ import (
 type Request struct {
 	Caller
 	Cost      int
-	PriorWait time.Duration // in earlier queues
+	PriorWait time.Duration // the time spent in earlier queues
 	// Deadline is when the caller stops waiting. Zero: that of the context, if it has one.
 	Deadline time.Time
 	// CallerGone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
@@ -32,7 +32,7 @@ type Request struct {
 type resource interface {
 	// fits reports whether a client that holds so much may take cost more.
 	fits(held, cost int) bool
-	// allocate counts a ticket, and may lower its cost. give undoes that.
+	// allocate counts a ticket, and may lower its cost. deallocate undoes that.
 	allocate(t Ticket) Ticket
 	deallocate(now time.Duration, t Ticket, served bool)
 	// advance does what follows from the time alone.
@@ -44,19 +44,19 @@ type resource interface {
 type queues struct {
 	resource         resource
 	start            time.Time
-	smallHolderLimit int         // a client that holds no more is never held back for another
-	anyFlooding      atomic.Bool // of any client
+	smallHolderLimit int // a client that holds no more is never held back for another
+	anyFlooding      atomic.Bool
 	waiting          atomic.Int64
 	refusedCount     atomic.Uint64
 
 	mu          sync.Mutex
 	clients     map[Caller]*client
-	active      list.List // of the *client that have waiters or flood, in the order of their last turn
-	servedCount uint64    // tickets
+	active      list.List // holds each *client that has waiters or floods, in the order of their last turn
+	servedCount uint64    // counts tickets
 	ticking     bool
 	lastTick    time.Duration
 
-	lag, lagUntil time.Duration // until then, requests have waited so long in their sockets; see Gate.ObserveLag
+	lag, lagUntil time.Duration // the wait of requests in their sockets, and when it expires; see Gate.ObserveLag
 }
 
 // client exists while it holds something, or is active.
@@ -64,18 +64,19 @@ type client struct {
 	Caller
 	flood
 	heldCost            int
-	waiters             list.List     // of *waiter, the oldest first
-	activeElement       *list.Element // in queues.active
-	admittedSinceTick   int           // since the last tick
+	waiters             list.List     // holds *waiter, the oldest first
+	activeElement       *list.Element // its element in queues.active
+	admittedSinceTick   int
 	admitRate           float64       // recent turns in a nanosecond
-	peakWaiters         int           // of waiters at a tick, since there were none
-	growthTicksLeft     int           // ticks for which the last rise of longest still counts
-	queuedSince         time.Duration // since when it has waiters
-	admittedSinceQueued int           // turns since then
+	peakWaiters         int           // the most waiters at a tick since the queue was empty
+	growthTicksLeft     int           // ticks for which the last rise of peakWaiters still counts
+	queuedSince         time.Duration // when its queue stopped being empty
+	admittedSinceQueued int
 }
 
 // nextWaiter returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
-// scouts. If callers have a short timeout that they did not declare, the scouts show it while all others can still get an answer.
+// probes. If callers have a short timeout that they did not declare, the probes show it while all others can still get
+// an answer.
 func (c *client) nextWaiter() *waiter {
 	e, oldest, newest := c.waiters.Front(), c.oldestWaiter(), c.waiters.Back().Value.(*waiter)
 	mayStay := !c.Backpressured && !oldest.Resumed
@@ -94,10 +95,10 @@ type waiter struct {
 	Request
 	arrivedAt, admittedAt, deadline time.Duration
 
-	servedAtArrival uint64          // of the queues, when it arrived
+	servedAtArrival uint64          // queues.servedCount when it arrived
 	ctx             context.Context //nolint:containedctx // of the request
 	element         *list.Element   // nil: it has left the queue
-	round           uint32          // of a gate's limit, if its latency is a sample; otherwise 0
+	round           uint32          // the round of a gate's limit, if its latency is a sample; otherwise 0
 
 	done   chan struct{}
 	ticket Ticket
@@ -109,7 +110,7 @@ type Ticket struct {
 	queues *queues
 	client *client
 	cost   int
-	window int64   // of a Gate
+	window int64   // the Gate's window at the admission
 	waiter *waiter // nil: the request did not wait
 }
 
@@ -135,8 +136,8 @@ func (q *queues) dropIfIdle(c *client) {
 	}
 }
 
-// Acquire waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
-// package, that of ctx, and context.DeadlineExceeded.
+// Acquire waits for the request's turn. After success, the caller must call Release or ReleaseUnmeasured. The errors
+// are those of this package, that of ctx, and context.DeadlineExceeded.
 func (q *queues) Acquire(ctx context.Context, r Request) (t Ticket, err error) {
 	now := q.now()
 	q.mu.Lock()
@@ -289,7 +290,7 @@ func (q *queues) nextClient() (best *client) {
 func (t *Ticket) Release() { t.release(true) }
 
 // ReleaseUnmeasured ends a request whose duration says nothing about the load: it was refused elsewhere, or it begins to wait for an
-// event. Further calls of Skip and Leave do nothing.
+// event. Further calls of either method do nothing.
 func (t *Ticket) ReleaseUnmeasured() { t.release(false) }
 
 func (t *Ticket) release(served bool) {

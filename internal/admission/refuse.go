@@ -19,11 +19,10 @@ var (
 // flood is what a client's recent requests have shown.
 type flood struct {
 	floodUntil    time.Duration // the other fields count until then
-	timeouts      int           // requests
+	timeouts      int
 	maxQueueDelay time.Duration // 0: the client does not flood
 }
 
-// refusalDelay returns how long a refusal takes.
 func (f *flood) refusalDelay() time.Duration {
 	return min(scale(f.maxQueueDelay, refusalDelayShare/delayShare), maxRefusalDelay)
 }
@@ -36,7 +35,7 @@ func (q *queues) socketDelay(now time.Duration) time.Duration {
 	return q.lag
 }
 
-// AnyFlooding reports whether Refuses may be true for any caller. It costs almost nothing.
+// AnyFlooding reports whether ShouldRefuse may be true for any caller. It costs almost nothing.
 func (q *queues) AnyFlooding() bool { return q.anyFlooding.Load() }
 
 // ShouldRefuse reports whether a new request is refused at once, and counts that. A server asks before it spends anything on the
@@ -170,8 +169,9 @@ func (q *queues) abortWait(now time.Duration, c *client, w *waiter, err error) {
 	}
 }
 
-// recordTimeout learns from a request that ends without an answer. That counts only if the queue is the cause: the request has
-// spent most of its time there, while others were served. If the client's other callers wait far longer, it does not count.
+// recordTimeout records a request that ends without an answer. That counts only if the queue is the cause: the request
+// has spent most of its time there, while others were served. If the client's other callers wait far longer, it does
+// not count.
 func (q *queues) recordTimeout(now time.Duration, c *client, w *waiter) {
 	lag := q.socketDelay(now)
 	age := now - w.arrivedAt + w.PriorWait + lag

@@ -11,12 +11,13 @@ const (
 	reportDuration = 10 * time.Second
 )
 
-// OverloadReport turns a count of refusals into a state for operators. The zero Report is ready, and safe for concurrent use.
+// OverloadReport turns a count of refusals into a state for operators. The zero value is ready, and safe for
+// concurrent use.
 type OverloadReport struct {
 	mu        sync.Mutex
-	lastRead  time.Time // of the last reading
+	lastRead  time.Time
 	refused   uint64
-	perSecond float64 // in the last interval with refusals
+	perSecond float64 // the rate in the last interval with refusals
 	expiresAt time.Time
 }
 

@@ -29,7 +29,7 @@ func OfMove[Copy any](from, to Copy, inSync []Copy, nodeOf func(Copy) *Node) Cau
 	case giver.Evacuating:
 		return Drain
 	}
-	var zone, machine int // by how many copies the giver's failure domain exceeds the taker's
+	var zone, machine int // how many more copies the giver's failure domain has than the taker's
 	for _, c := range inSync {
 		n := nodeOf(c)
 		giverZone, giverMachine := giver.sharedDomains(n)

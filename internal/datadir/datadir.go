@@ -124,7 +124,7 @@ func isHiddenOrTemp(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".tmp") || strings.HasSuffix(name, ".new")
 }
 
-const maxListedFiles = 3 // files in a message
+const maxListedFiles = 3
 
 func abbreviateList(names []string) string {
 	if len(names) <= maxListedFiles {

@@ -19,7 +19,7 @@ import (
 // times up to its ticks of at most 10 ms, and refuses less than two ticks.
 const (
 	minRTO      = 50 * time.Millisecond // a peer with Linux's defaults delays acknowledgements for 40 ms
-	minQuickRTO = 20 * time.Millisecond // for a peer with QuickAcks
+	minQuickRTO = 20 * time.Millisecond // applies to a peer with QuickAcks
 	maxAckDelay = 12 * time.Millisecond
 )
 

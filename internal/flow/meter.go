@@ -24,8 +24,8 @@ type Watchdog struct {
 	mu           sync.Mutex
 	timer        *time.Timer // nil: it has stopped
 	startedAt    time.Time
-	lastReceived uint64 // at the last look
-	idlePolls    int    // looks in a row without progress
+	lastReceived uint64
+	idlePolls    int // polls in a row without progress
 }
 
 // Watch calls expired once m's connection has made no progress for timeout. The caller must call Stop.

@@ -11,7 +11,7 @@ import "time"
 // measurementTTL is how long a measured limit counts. Links are shared, so an older one says little.
 const measurementTTL = time.Second
 
-// Window limits the bytes in flight to what a link delivers within a span of time, plus a least amount. The limit
+// Window limits the bytes in flight to what a link delivers within a span of time, plus MinBytes. The limit
 // doubles with each round trip until a queue forms. Times count from any fixed moment. The caller serializes the calls.
 type Window struct {
 	MinBytes int
@@ -19,8 +19,8 @@ type Window struct {
 
 	inFlight      int
 	delivered     int64
-	measuredLimit int           // the limit, without Least
-	expiresAt     time.Duration // of measured
+	measuredLimit int           // the limit, without MinBytes
+	expiresAt     time.Duration // when measuredLimit expires
 }
 
 // Mark is the state of a Window at the time when some bytes left.

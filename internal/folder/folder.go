@@ -38,7 +38,7 @@ func (r Rule) After(key []byte) []byte {
 			return append(name[:i:i], name[i]+1)
 		}
 	}
-	return bytes.Repeat([]byte{0xff}, ring.MaxKeyBytes+1) // above all keys
+	return bytes.Repeat([]byte{0xff}, ring.MaxKeyBytes+1) // sorts above all keys
 }
 
 // Before returns the end of the range that precedes a key and its folder.

@@ -44,7 +44,7 @@ func Find(n int) ([]int, error) {
 	return ports, err
 }
 
-// search returns the next n free ports after last, and moves last on.
+// search returns the next n free ports after lastAssigned, and advances it.
 func search(n int) ([]int, error) {
 	ports := make([]int, 0, n)
 	for tried := 0; len(ports) < n; tried++ {

@@ -53,7 +53,7 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 	queue := make(chan *runningTask[R], limit.Tasks)
 	running.Go(func() {
 		defer close(queue)
-		newest := map[string]predecessor{} // by key
+		newest := map[string]predecessor{}
 		for task := range tasks {
 			s := &runningTask[R]{done: make(chan struct{}), weight: min(max(task.Bytes, minWeight), minWeight*int64(limit.Tasks))}
 			if task.Exclusive {
@@ -97,7 +97,6 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 	}
 }
 
-// pruneDone removes the tasks that are done.
 func pruneDone(newest map[string]predecessor) {
 	for key, task := range newest {
 		if task.isDone() {

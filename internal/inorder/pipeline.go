@@ -55,7 +55,7 @@ type Write struct {
 
 	ready    sync.WaitGroup // ends when the write is sent or done; the fields below are then constant
 	request  [16]byte
-	position uint8 // among the writes in flight, from 1; 0: not sent
+	position uint8 // its place among the writes in flight, from 1; 0: not sent
 }
 
 // Attempt has the fields of a first attempt that its retries repeat.

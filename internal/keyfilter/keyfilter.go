@@ -22,7 +22,7 @@ type Index[T any] struct {
 
 // shape counts the filters that one lookup finds: those that differ only in the bytes of their keys.
 type shape struct {
-	length  int // of the prefixes; -1: whole keys
+	length  int // the length of the prefixes; -1: whole keys
 	values  bool
 	filters int
 }

@@ -2,7 +2,7 @@
 package ownkeys
 
 // Redis's port keeps the numbered databases, which are data of users, below ".redis/" too. Their names begin with a
-// digit. So the gateways' own keys are those from First up to, and not including, End.
+// digit. So the gateways' own keys are those from RangeStart up to, and not including, RangeEnd.
 const (
 	RangeStart = ".redis/:"
 	RangeEnd   = ".redis0"
@@ -15,13 +15,14 @@ const MessagesPrefix = ".redis/{pubsub}/"
 // CursorsPrefix is the prefix of the keys at which Redis's SCANs continue.
 const CursorsPrefix = ".redis/cursors/"
 
-// PagesPrefix and Anchors are the prefixes of the keys that hold large collections; see package tree. They are data of users, but
-// only together with the key of their collection.
+// PagesPrefix and AnchorsPrefix are the prefixes of the keys that hold large collections; see package tree. They are
+// data of users, but only together with the key of their collection.
 const (
 	PagesPrefix   = ".redis/pages/"
 	AnchorsPrefix = ".redis/trees/"
 )
 
-// StandbyPrefix is the prefix of the keys in which a standby notes what it has. It lies below Pages, so that listings, watches and
-// restores of all releases leave these keys out. The name of a tree begins with a brace, so they are no pages.
+// StandbyPrefix is the prefix of the keys in which a standby records what it has. It lies below PagesPrefix, so that
+// listings, watches and restores of all releases leave these keys out. The name of a tree begins with a brace, so they
+// are no pages.
 const StandbyPrefix = PagesPrefix + "standby/"

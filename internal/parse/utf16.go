@@ -11,8 +11,8 @@ import (
 // write a replacement character instead, which looks like text.
 const InvalidByte = 0xff
 
-// UTF16 returns a decoder for UTF-16 without a byte-order mark. It writes Invalid for half of a surrogate pair, and for an
-// odd byte at the end.
+// UTF16 returns a decoder for UTF-16 without a byte-order mark. It writes InvalidByte for half of a surrogate pair,
+// and for an odd byte at the end.
 func UTF16(bigEndian bool) transform.Transformer {
 	d := utf16Decoder{low: 0, high: 1}
 	if bigEndian {

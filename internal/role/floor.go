@@ -12,8 +12,8 @@ func IsLosslessFloorChange(before, after uint64) bool {
 	return after >= before && (after-before)%floorStep == 0
 }
 
-// NextLosslessSeq returns the lowest number from least on for which ring.Override moves a floor as a restore must. least must not be
-// below the floor.
+// NextLosslessSeq returns the lowest number from minSeq on for which ring.Override moves a floor as a restore must.
+// minSeq must not be below the floor.
 func NextLosslessSeq(floor, minSeq uint64) uint64 {
 	return minSeq + (floorStep-(minSeq+ring.OverrideGap-floor)%floorStep)%floorStep
 }

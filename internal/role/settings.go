@@ -5,7 +5,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// RevisionLevel is the cluster level from which settings have a revision, and coordinators note the releases of appliers and continuous backups.
+// RevisionLevel is the cluster level from which settings have a revision, and coordinators record the releases of
+// appliers and continuous backups.
 const RevisionLevel = 11
 
 // HistoryLevel is the cluster level from which coordinators keep their newest decisions, and notes of losses.

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// A table states a goal in a column whose name ends with "met". So Missed finds every goal, whatever has written its table.
+// A table states a goal in a column whose name ends with "met". So MissedGoals finds every goal, whatever has written
+// its table.
 const metColumn, missedCell = "met", "no"
 
 var goalHeader = []string{"figure", "result", "goal", metColumn}

@@ -81,7 +81,7 @@ func (s Table) add(t Test, r record) {
 // Sheet is the content of one file.
 type Sheet struct {
 	Notes  []string
-	Tables []table.Table // in the order of their first rows
+	Tables []table.Table // ordered by their first rows
 }
 
 // Read decodes a file.

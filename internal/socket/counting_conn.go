@@ -11,10 +11,11 @@ import (
 type countingConn struct {
 	*net.TCPConn
 	bytesRead      atomic.Uint64
-	bytesProcessed atomic.Uint64 // read, when the last Read began
+	bytesProcessed atomic.Uint64 // bytesRead when the last Read began
 }
 
-// CountReads prepares a socket for Quiet. It must precede the first read. It returns any other connection unchanged.
+// CountReads prepares a socket for IdleTime. It must precede the first read. It returns any other connection
+// unchanged.
 func CountReads(c net.Conn) net.Conn {
 	if socket, ok := c.(*net.TCPConn); ok {
 		return &countingConn{TCPConn: socket}
@@ -34,7 +35,8 @@ func (c *countingConn) Read(p []byte) (int, error) {
 func (c *countingConn) NetConn() net.Conn { return c.TCPConn }
 
 // IdleTime returns how long a reader has waited for the peer since the last write. It is 0 while the peer waits for the reader:
-// data has arrived, and the reader has not asked for more. If that is not known, Quiet returns the longest duration.
+// data has arrived, and the reader has not asked for more. If that is not known, IdleTime returns the longest
+// duration.
 func IdleTime(c net.Conn) time.Duration {
 	switch c := c.(type) {
 	case *countingConn:

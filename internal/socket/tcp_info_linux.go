@@ -22,7 +22,7 @@ func Capacity(socket *net.TCPConn, span time.Duration) int64 {
 	return int64(i.Snd_cwnd) * int64(i.Snd_mss) * span.Microseconds() / int64(i.Rtt)
 }
 
-// idleTime is Quiet for a reader that has dealt with so many bytes.
+// idleTime is IdleTime for a reader that has dealt with so many bytes.
 func idleTime(socket *net.TCPConn, done uint64) time.Duration {
 	i := tcpInfo(socket)
 	if i.Bytes_received > done {

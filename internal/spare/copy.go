@@ -6,8 +6,8 @@ import "github.com/kringdb/kring/ring"
 
 // OtherReplicas counts the replicas of a partition beside one whose node stands aside.
 type OtherReplicas struct {
-	canCommit int // in sync, and could commit a write now
-	copies    int // in sync or sidelined
+	canCommit int // in-sync replicas that could commit a write now
+	copies    int // in-sync and sidelined replicas
 }
 
 // Add counts a replica on the member m. answers says whether it holds up no commit.

@@ -10,8 +10,8 @@ import (
 
 // UseBatchScheduling makes this process and its later children batch work for the scheduler (sched(7)). A batch thread that wakes up
 // does not interrupt the running thread. This changes nothing while processors are free. Where clients and servers
-// share a few processors, a client that wakes up for each answer would delay the server's next answer. Batch raised the
-// read throughput there by 40%.
+// share a few processors, a client that wakes up for each answer would delay the server's next answer. Batch
+// scheduling raised the read throughput there by 40%.
 func UseBatchScheduling() error {
 	for changed := true; changed; { // a thread that was not batch work yet may have created others
 		changed = false

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/internal/spawn"
 )
 
-// TestBatch checks that Batch applies to all existing and later threads and to child processes.
+// TestBatch checks that UseBatchScheduling applies to all existing and later threads and to child processes.
 func TestBatch(t *testing.T) {
 	done := make(chan struct{})
 	defer close(done)

@@ -39,7 +39,7 @@ type request struct {
 
 // Start starts cmd in its own process group. Ctrl-C in a terminal then reaches only the parent, which stops its
 // children in order. The kernel kills the child if this process dies. The child's timers may fire a millisecond late,
-// and the scheduler treats it as batch work (see Batch).
+// and the scheduler treats it as batch work (see UseBatchScheduling).
 func Start(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	answer := make(chan error, 1)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// A Meter sleeps for a random time between nap and twice that. A fixed time could always miss the pauses of a CPU limit, which
-	// have a period of their own.
+	// A Meter sleeps for a random time between minSleep and twice that. A fixed time could always miss the pauses of a
+	// CPU limit, which have a period of their own.
 	minSleep = 100 * time.Millisecond
 	// maxSamples is the number of samples that a Meter remembers. They cover at least 12 s.
 	maxSamples = 128
@@ -25,7 +25,7 @@ type Meter struct {
 	mu            sync.Mutex
 	samples       [maxSamples]sample
 	next          int       // index of the oldest sample
-	timerDeadline time.Time // of the running timer; zero: none
+	timerDeadline time.Time // zero: no timer runs
 }
 
 type sample struct {
@@ -88,7 +88,8 @@ func (m *Meter) MeanLag(window time.Duration, now time.Time) time.Duration {
 	return time.Duration(sum / weight)
 }
 
-// TotalStalls returns the sum of the stalls in the window before now that lasted for least or longer, and their number.
+// TotalStalls returns the sum of the stalls in the window before now that lasted for minLag or longer, and their
+// number.
 func (m *Meter) TotalStalls(minLag, window time.Duration, now time.Time) (total time.Duration, count int) {
 	m.forEachLag(window, now, func(late time.Duration) {
 		if late >= minLag {

@@ -21,7 +21,7 @@ const AuditMessage = "a client has sent a write"
 const (
 	// maxAuditQueueBytes bounds the lines that wait for the log. It holds those of the largest transaction of a REST client.
 	maxAuditQueueBytes = 8 << 20
-	lineOverheadBytes  = 160 // of a waiting line without its key
+	lineOverheadBytes  = 160 // the size of a waiting line without its key
 	// auditFlushTimeout is how long a member that stops waits for the log.
 	auditFlushTimeout = time.Second
 )
@@ -35,8 +35,8 @@ type Audit struct {
 
 	mu              sync.Mutex
 	queuedLines     []auditLine
-	queuedBytes     int           // of the waiting lines, and of those that are being logged
-	unreportedDrops int           // dropped lines that the log does not tell of yet
+	queuedBytes     int           // includes the lines that are being logged
+	unreportedDrops int           // dropped lines that the log has not reported yet
 	done            chan struct{} // closed when the goroutine that logs has ended; nil: none runs
 }
 

@@ -19,9 +19,9 @@ const (
 	windowSamples = 2500
 	// alwaysSampleBytes is the size from which each request is counted. Few requests are so large, and one of them may change a rate.
 	alwaysSampleBytes = 64 << 10
-	maxKeysPerSample  = 16 // of one request, so that a large transaction does not hold the lock for long
+	maxKeysPerSample  = 16 // keeps a large transaction from holding the lock for long
 
-	minHotShare     = 0.01 // of all load, below which a name does not stand out
+	minHotShare     = 0.01 // the share of all load below which a name does not stand out
 	minHotRate      = 10   // requests a second, below which no single key or partition matters
 	minReportedRate = 0.5  // requests a second; views round to whole numbers
 )
@@ -46,8 +46,8 @@ type Meter struct {
 
 // period has the counts of one window.
 type period struct {
-	startedAt time.Time // zero: it has not been
-	samples   int       // since skips was last set
+	startedAt time.Time // zero: it has not begun
+	samples   int       // counted since skipsPerSample was last set
 	requests  float64   // small ones, estimated
 	load      [numKinds]float64
 	sketches  [numKinds]sketch
@@ -117,7 +117,8 @@ func (m *Meter) Keys(now time.Time) []*Row {
 // RequestUnits returns for how many small requests one of this size counts.
 func RequestUnits(bytes int) uint32 { return 1 + uint32(bytes/bytesPerRequest) }
 
-// recordSample returns the period for a sample. If a flood begins within a window, take halves the share of the counted requests.
+// recordSample returns the period for a sample. If a flood begins within a window, recordSample halves the share of
+// the counted requests.
 func (m *Meter) recordSample(bytes int, weight float64, now time.Time) *period {
 	m.advance(now)
 	p := &m.current

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	sketchEntries = 128 // so a name with 1% of the load is never replaced
+	sketchEntries = 128 // a name with 1% of the load is never replaced
 	// bytesPerRequest is how many bytes rank like one request. A cluster moves about 16 KiB in the time of a small request.
 	bytesPerRequest = 16 << 10
 )
@@ -32,7 +32,7 @@ func amountOf(writes bool, requests, bytes float64) amount {
 // sketch is a space-saving list: it keeps the names with the highest load. A new name replaces the lightest entry and takes over
 // its weight. The entry's amount has only what came after that, so it is never too high.
 type sketch struct {
-	index   map[string]int // of entries, by name
+	index   map[string]int // the position of each name in entries
 	entries []entry
 }
 

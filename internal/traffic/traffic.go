@@ -14,7 +14,7 @@ import (
 // Request is one answered request, line of a batch, or command.
 type Request struct {
 	Token    string // its name; empty: none
-	Address  string // of the sender, with or without a port
+	Address  string // the sender's address, with or without a port
 	Accesses []KeyAccess
 	Outcome  string // "ok", or the code of the error
 	// Unauthorized says that the request has not passed the check of its rights. The audit skips it, because otherwise anybody
@@ -27,8 +27,9 @@ type KeyAccess struct {
 	Key       []byte
 	Prefix    bool // the request concerns all keys that begin with Key
 	Writes    bool
-	Operation string // for the audit; empty: the audit skips this use
-	Uncounted bool   // the meter skips this use, so that its rates do not depend on the audit. Such uses stand last
+	Operation string // empty: the audit skips this access
+	// The meter skips this access, so that its rates do not depend on the audit. Such accesses stand last.
+	Uncounted bool
 }
 
 // Client returns the name under which the request counts.
@@ -66,8 +67,8 @@ func NewObserver(log *slog.Logger, audited []string) *Observer {
 	return &Observer{Audit: Audit{log: log, prefixes: audited}}
 }
 
-// Observe notes a request. bytes is its size and that of its answer. Under load, most requests are not in the sample, so Observe
-// calls describe only if it needs the details.
+// Observe records a request. bytes is its size and that of its answer. Under load, most requests are not in the
+// sample, so Observe calls describe only if it needs the details.
 func (o *Observer) Observe(writes bool, bytes int, describe func() Request) {
 	weight, audited := o.Meter.Sample(bytes), writes && o.Audit.Enabled()
 	if weight == 0 && !audited {

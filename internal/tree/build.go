@@ -11,7 +11,7 @@ import (
 type Builder struct {
 	splitter  Tree // divides nodes into pages
 	emit      func(Entry) error
-	openNodes []childRef // by height: the entries that no page has yet
+	openNodes []childRef // the entries of each height that no page has yet
 	stamp     uint64
 }
 

@@ -51,7 +51,7 @@ func StagingKey(key string) string {
 // HiddenPrefixes has the prefixes of all keys that belong to trees, besides the heads, in order.
 var HiddenPrefixes = [...]string{ownkeys.PagesPrefix, ownkeys.AnchorsPrefix}
 
-// HiddenPrefixOf returns the member of Hidden with which key begins, or "".
+// HiddenPrefixOf returns the member of HiddenPrefixes with which key begins, or "".
 func HiddenPrefixOf(key []byte) string {
 	for _, prefix := range HiddenPrefixes {
 		if len(key) >= len(prefix) && string(key[:len(prefix)]) == prefix {

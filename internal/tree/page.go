@@ -33,16 +33,16 @@ func (i Item) weight() int { return len(i.Key) + len(i.Value) + ItemBytes }
 // node is a page in memory, or the root.
 type node struct {
 	height   int
-	items    []Item     // at height 0
-	children []childRef // above
-	size     int        // the weight of items or kids
+	items    []Item     // used at height 0
+	children []childRef // used above height 0
+	size     int        // the weight of items or children
 }
 
 // childRef is what a parent knows of a child.
 type childRef struct {
 	key               string // no key of the child is lower, and all keys of the child before are; unused in the first child
 	pageNumber, stamp uint64 // 0: the page was never stored
-	count, weight     int    // of all items below
+	count, weight     int    // the totals of all items below
 	dirty             *node  // nil: the stored page is current
 }
 
@@ -162,7 +162,7 @@ type Head struct {
 	AnchorStamp uint64 // valid with a Name
 	Meta        string // belongs to the caller
 
-	lastPageNumber uint64 // the highest page number in use
+	lastPageNumber uint64
 	root           *node
 }
 

@@ -32,8 +32,8 @@ type EntryKind uint8
 // The kinds of an Entry.
 const (
 	StorePage  EntryKind = iota
-	DeletePage           // of an earlier part
-	MarkPage             // as garbage, with the pages below it
+	DeletePage           // deletes a page of an earlier part
+	MarkPage             // marks a page as garbage, with the pages below it
 )
 
 // Entry concerns one page.
@@ -77,7 +77,7 @@ func ParsePart(value string) (Part, bool) {
 
 // Packer collects the entries of one tree into parts.
 type Packer struct {
-	MaxBytes int // of a part with several entries
+	MaxBytes int // limits a part with several entries
 	Send     func(contentType string, part []byte) error
 
 	part    Part
@@ -85,7 +85,7 @@ type Packer struct {
 	numbers map[uint64]bool // a part has each once, because it is one transaction
 }
 
-// Add adds an entry.
+// Add appends an entry. If it does not fit the present part, Add sends that part first.
 func (p *Packer) Add(e Entry) error {
 	if len(p.part.Entries) == MaxPartEntries || p.numbers[e.Number] || len(p.part.Entries) > 0 && p.bytes+len(e.Page) > p.MaxBytes {
 		if err := p.send(PartType); err != nil {

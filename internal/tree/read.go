@@ -155,7 +155,7 @@ func (t *Tree) Prefetch(keys []string) {
 	t.prefetch(len(keys), func(i int, n *node) int { return n.childOf(keys[i]) })
 }
 
-// PrefetchAt is Expect for positions.
+// PrefetchAt is Prefetch for positions.
 func (t *Tree) PrefetchAt(positions []int) {
 	positions = slices.Clone(positions)
 	t.prefetch(len(positions), func(i int, n *node) (child int) {

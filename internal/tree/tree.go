@@ -67,16 +67,16 @@ type Tree struct {
 	host      Host
 	pageBytes int
 	ownerKey  string   // the key that the anchor names
-	rootRef   childRef // of the root, which always counts as changed
+	rootRef   childRef // the root always counts as changed
 
 	pageCache   map[uint64]*node // unchanged pages, by number
 	cachedBytes int
 
 	dirtyBytes                  int
 	freedPages, droppedSubtrees []uint64 // pages to delete, and subtrees to mark
-	stagingMarks                []Write  // of staged pages: the commit deletes them
-	unstagedBytes               int      // of dirtyBytes: the parents that remained after the last staging
-	reservedBytes               int      // of the host's memory
+	stagingMarks                []Write  // the commit deletes them
+	unstagedBytes               int      // the part of dirtyBytes for the parents that remained after the last staging
+	reservedBytes               int      // memory reserved from the host
 }
 
 // New returns an empty tree. Its pages split at pageBytes.

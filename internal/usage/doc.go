@@ -4,8 +4,8 @@
 //
 //  1. In every partition, it reads the first keys of each part, and skips the rest of the part. So a part with few keys is
 //     exact, however large its values are.
-//  2. It reads the skipped rests. Keys hash evenly, so the rests of one part are alike in all partitions, and form one stratum
-//     of a stratified sample. A rest that is much larger on disk than the others has a hash tag, and is a stratum of its own.
+//  2. It reads the skipped ranges. Keys hash evenly, so the ranges of one part are alike in all partitions, and form one stratum
+//     of a stratified sample. A range that is much larger on disk than the others has a hash tag, and is a stratum of its own.
 //     The strata take turns until all is read or the time is over. Then each one extrapolates what it has not read.
 //
 // If a node is too slow to finish the first pass, the partitions that it has reached predict the others.

@@ -17,14 +17,14 @@ const (
 	// firstPassKeys of each part are read in every partition. With 1,024 partitions, a part of 15,000 keys needs no more.
 	firstPassKeys = 32
 	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
-	// enough for 15 large parts. The further parts of a partition become one mixed rest.
+	// enough for 15 large parts. The further parts of a partition become one mixed range.
 	firstPassWork = 1 << 19
 	// The steps of the first pass end at these shares of the time, so that a slow node keeps some for the second pass. The
 	// sizes of the partitions get the most: with 0.25, a node with cold caches missed a hash tag with 8% of all keys. A
 	// partition that the first pass does not reach is the largest error: with 0.75 for the keys, it was up to 12%.
 	sizesTimeShare, anchorsTimeShare, keysTimeShare = 0.5, 0.6, 0.85
-	// Until outlierTimeShare, up to maxOutlierScans rests that stand out get outlierWork more. That passes the ordinary keys of a partition in a
-	// cluster of 30 million keys.
+	// Until outlierTimeShare, up to maxOutlierScans ranges that stand out get outlierWork more. That passes the
+	// ordinary keys of a partition in a cluster of 30 million keys.
 	outlierTimeShare, maxOutlierScans, outlierWork = 0.92, 8, 32 << 10
 	// minPartitionWork is for each partition of a node that has thousands. It is enough for two large parts.
 	minPartitionWork = 256
@@ -53,20 +53,20 @@ type Source interface {
 // measurement is one call of Measure.
 type measurement struct {
 	source     Source
-	partitions uint32 // of the cluster
-	keys       spans  // that count
+	partitions uint32 // the number in the whole cluster
+	keys       spans  // the keys that count
 	tally      *Tally
-	prefetched map[ring.PartitionID][]recording // by the last rehearsal
+	prefetched map[ring.PartitionID][]recording // recorded by the last prefetch
 
 	work, workAtLastPause int
-	timeShareUsed         float64 // share of the time
+	timeShareUsed         float64
 
 	outliers       map[ring.PartitionID]bool // partitions that stand out by their size
 	typicalScanned int                       // other partitions that the first pass has reached
-	typicalTotal   amount                    // of those
+	typicalTotal   amount                    // the sum over those partitions
 
 	skippedRanges map[class][]*skippedRange
-	classes       []class // the keys of rests, in the order of their creation
+	classes       []class // the keys of skippedRanges, in the order of their creation
 	distant       []*kringv1.DistantCollection
 	distantBytes  int
 }
@@ -141,7 +141,7 @@ func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err er
 	return sum, nil
 }
 
-// firstPass is the first pass. It begins with the partitions that stand out by their size, and takes the others in random order.
+// firstPass begins with the partitions that stand out by their size, and takes the others in random order.
 // It returns the number of partitions for which it had no time.
 func (m *measurement) firstPass(ids []uint32, random *rand.Rand) (unseen int, err error) {
 	ids = slices.Clone(ids)
@@ -214,7 +214,7 @@ func (m *measurement) countKey(p ring.PartitionID, key []byte, size uint64) {
 	}
 }
 
-// extrapolateUnscanned adds the partitions that the first pass has not reached, by the usual ones that it has.
+// extrapolateUnscanned adds the partitions that the first pass has not reached, by the typical ones that it has.
 func (m *measurement) extrapolateUnscanned(unseen int) {
 	if unseen == 0 {
 		return
@@ -229,8 +229,8 @@ func (m *measurement) extrapolateUnscanned(unseen int) {
 	}
 }
 
-// scanOutliers continues the first pass in the largest mixed rests that stand out. Each probably has a large part with a hash tag
-// behind many small parts, and no other partition can predict that part.
+// scanOutliers continues the first pass in the largest mixed ranges that stand out. Each probably has a large part
+// with a hash tag behind many small parts, and no other partition can predict that part.
 func (m *measurement) scanOutliers() error {
 	c := class{kind: kindMixed}
 	outliers := sizeOutliers(m.skippedRanges[c])
@@ -246,9 +246,9 @@ func (m *measurement) scanOutliers() error {
 	return nil
 }
 
-// readFirstKeys reads the first keys of each part from a key on, and leaves the others as rests.
+// readFirstKeys reads the first keys of each part from a key on, and leaves the others as skipped ranges.
 func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) error {
-	var name []byte // of the part of the last key
+	var name []byte // the name of the part of the last key
 	var first amount
 	for limit := m.work + work; ; {
 		if m.work >= limit || !m.yieldAndCheckTime() {
@@ -282,7 +282,7 @@ func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) e
 	}
 }
 
-// deferRange keeps a rest for the second pass.
+// deferRange keeps a range for the second pass.
 func (m *measurement) deferRange(c class, r *skippedRange) {
 	if m.skippedRanges[c] == nil {
 		m.classes = append(m.classes, c)
@@ -290,7 +290,7 @@ func (m *measurement) deferRange(c class, r *skippedRange) {
 	m.skippedRanges[c] = append(m.skippedRanges[c], r)
 }
 
-// sizeAndDeferRange keeps a rest of keys, with its size on disk.
+// sizeAndDeferRange keeps a range of keys, with its size on disk.
 func (m *measurement) sizeAndDeferRange(c class, r *skippedRange) (err error) {
 	r.diskBytes, err = m.diskBytes(r.partition, m.keys.within(r.span))
 	m.deferRange(c, r)

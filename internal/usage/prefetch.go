@@ -8,11 +8,11 @@ import (
 )
 
 // A measurement decides each step from the earlier ones, so it reads one partition at a time. On a cold disk, it first
-// rehearses the next steps concurrently, and records the keys that they read. The real steps then replay those.
+// runs the next steps concurrently, and records the keys that they read. The real steps then replay those.
 const (
-	prefetchSteps    = 96       // steps at a time
-	prefetchWork     = 1024     // of a rest; the store reads ahead in a longer one
-	maxRecordedBytes = 64 << 10 // of one step; the real step reads further keys again
+	prefetchSteps    = 96
+	prefetchWork     = 1024     // applies to each range; the store reads ahead in a longer one
+	maxRecordedBytes = 64 << 10 // applies to each step; the real step reads further keys again
 	keyOverhead      = 32
 )
 
@@ -44,7 +44,7 @@ func (m *measurement) prefetch(next, count int, step func(scratch *measurement, 
 	return err
 }
 
-// runStep runs step next of count, after its rehearsal.
+// runStep runs step next of count, after its prefetch.
 func (m *measurement) runStep(next, count int, step func(m *measurement, i int) error) error {
 	if err := m.prefetch(next, count, step); err != nil {
 		return err
@@ -75,7 +75,7 @@ type sizedKey struct {
 	valueBytes int
 }
 
-// recorder is the source of one rehearsed step.
+// recorder is the source of one prefetched step.
 type recorder struct {
 	Source
 	calls []recording
@@ -101,7 +101,7 @@ func (r *recorder) Sizes(p ring.PartitionID, from, to []byte, visit func([]byte,
 	return err
 }
 
-// scanSizes is Source.Sizes. It replays the first keys of s if the last rehearsal has recorded them.
+// scanSizes is Source.Sizes. It replays the first keys of s if the last prefetch has recorded them.
 func (m *measurement) scanSizes(p ring.PartitionID, s span, visit func([]byte, int) bool) error {
 	i := slices.IndexFunc(m.prefetched[p], func(r recording) bool { return r.from <= s.from && s.from < r.to })
 	if i < 0 {

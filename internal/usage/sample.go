@@ -8,27 +8,28 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// This file has the second pass, which reads a sample of the rests and extrapolates it.
+// This file has the second pass, which reads a sample of the ranges and extrapolates it.
 
-// A rest is a stratum of its own if it is more than outlierFactor times as large on disk as the median of its class. Overwritten
-// values alone make sizes differ by up to that factor. Below minOutlierBytes, the sizes are too coarse: Pebble counts whole blocks.
+// A range is a stratum of its own if it is more than outlierFactor times as large on disk as the median of its class.
+// Overwritten values alone make sizes differ by up to that factor. Below minOutlierBytes, the sizes are too coarse:
+// Pebble counts whole blocks.
 const (
 	outlierFactor   = 2
 	minOutlierBytes = 32 << 10
 )
 
-// class says what a rest contains. The rests of one class are alike, unless keys have hash tags.
+// class says what a range contains. The ranges of one class are alike, unless keys have hash tags.
 type class struct {
 	kind        kind
-	name        string // of the part, for kindOnePart
-	sizeUnknown bool   // the sizes on disk are not known
+	name        string // the part's name, for kindOnePart
+	sizeUnknown bool
 }
 
 type kind uint8
 
 const (
-	kindAnchors kind = iota // of collections
-	kindMixed               // keys of any parts
+	kindAnchors kind = iota
+	kindMixed        // keys of any parts
 	kindOnePart
 )
 
@@ -36,25 +37,25 @@ const (
 type skippedRange struct {
 	partition       ring.PartitionID
 	span                   // not read yet
-	diskBytes       uint64 // at the start
+	diskBytes       uint64 // measured at the start
 	startKey        string // the keys from here up to span.from were read
 	firstPassAmount amount // those of them that the first pass has read
 }
 
-// stratum is a set of rests that are alike. It reads them one after the other.
+// stratum is a set of ranges that are alike. It reads them one after the other.
 type stratum struct {
 	class
-	ranges        []*skippedRange // in random order
-	diskBytes     uint64          // of all rests
-	rangesStarted int             // rests
-	rangesDone    int             // rests that are read
-	doneAmount    amount          // in those
-	partialAmount amount          // in the next one
-	directKeys    amount          // of all that was read: the keys without a further part
-	parts         *Tally          // of all that was read; nil for one part, and for one rest
+	ranges        []*skippedRange // shuffled
+	diskBytes     uint64          // the sum over all ranges
+	rangesStarted int
+	rangesDone    int
+	doneAmount    amount // what the completed ranges contain
+	partialAmount amount // what was read of the next range
+	directKeys    amount // the keys without a further part, among all that were read
+	parts         *Tally // counts all that was read; nil for one part, and for one range
 }
 
-// sizeOutliers sorts the rests of a class by their size, and returns the last ones if they stand out.
+// sizeOutliers sorts the ranges of a class by their size, and returns the last ones if they stand out.
 func sizeOutliers(rests []*skippedRange) []*skippedRange {
 	if len(rests) == 0 {
 		return nil
@@ -126,7 +127,7 @@ func (m *measurement) takeTurn(s *stratum) error {
 	return nil
 }
 
-// readNext reads in the current rest of s, until the rest ends or the work reaches end.
+// readNext reads in the current range of s, until the range ends or the work reaches end.
 func (m *measurement) readNext(s *stratum, end int) (err error) {
 	r := s.ranges[s.rangesDone]
 	counted := func(key []byte, a amount) {
@@ -167,8 +168,8 @@ func (a amount) scaled(factor float64) amount {
 	return amount{uint64(float64(a.keys)*factor + 0.5), uint64(float64(a.bytes)*factor + 0.5)}
 }
 
-// estimateUnread estimates what s has not read. Complete rests are the better measure, because sizes on disk include overwritten and
-// deleted keys, and lack recent ones.
+// estimateUnread estimates what s has not read. Complete ranges are the better measure, because sizes on disk include
+// overwritten and deleted keys, and lack recent ones.
 func (m *measurement) estimateUnread(s *stratum) (amount, error) {
 	if s.rangesDone > 0 {
 		a := s.doneAmount.scaled(float64(len(s.ranges)-s.rangesDone) / float64(s.rangesDone))
@@ -201,7 +202,7 @@ func (m *measurement) estimateUnread(s *stratum) (amount, error) {
 // extrapolate adds what s has not read to the tally.
 func (m *measurement) extrapolate(s *stratum, unread amount) {
 	m.tally.estimated = true
-	usual := 0.0 // the share of its rests that are in usual partitions
+	usual := 0.0 // the share of its ranges that are in typical partitions
 	for _, r := range s.ranges {
 		if s.kind != kindAnchors && !m.outliers[r.partition] {
 			usual += 1 / float64(len(s.ranges))
@@ -231,7 +232,8 @@ func (m *measurement) extrapolate(s *stratum, unread amount) {
 		return
 	}
 	for name, p := range s.parts.parts {
-		if p.rangeCount > 1 { // a part that only one rest has is probably in no other partition, as with user:1: or {order-7}:
+		// A part that only one range has is probably in no other partition, as with "user:1:" or "{order-7}:".
+		if p.rangeCount > 1 {
 			share(name, p.amount)
 		}
 	}

@@ -39,12 +39,12 @@ type part struct {
 	amount
 	name       string
 	estimated  bool
-	rangeCount int // how many rests of a stratum have it
+	rangeCount int // how many ranges of a stratum have it
 	lastRange  int // the last of those, counted from 1
 
-	typicalAmount  amount           // of its amount: what is in partitions that do not stand out
-	partition      ring.PartitionID // of the last key
-	multiPartition bool             // it has keys in several partitions
+	typicalAmount  amount           // the amount in partitions that are no outliers
+	partition      ring.PartitionID // where its last key was
+	multiPartition bool
 }
 
 // Tally adds up the keys of one prefix in bounded memory. If it has too many parts, it forgets the smaller half. They stay in
@@ -53,11 +53,11 @@ type Tally struct {
 	prefix           []byte
 	total            amount
 	keysRead         uint64 // keys of total that are not estimated
-	estimated, rough bool   // as in GetUsageResponse
+	estimated, rough bool   // see GetUsageResponse
 
 	parts       map[string]*part
 	lastPart    *part // keys come in order, so the next one usually has the same part
-	memoryBytes int   // bytes of memory in parts
+	memoryBytes int
 	largest     []*kringv1.UsageRow
 }
 

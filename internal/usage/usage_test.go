@@ -19,10 +19,10 @@ import (
 
 // memory is a Source. Its time is over after a number of pauses.
 type memory struct {
-	keys         [][]stored // by partition
+	keys         [][]stored // indexed by partition
 	values       map[string]string
 	heads        map[string]bool
-	sizes        map[string]int // of the users' keys, as they should be reported
+	sizes        map[string]int // the sizes of the users' keys, as they should be reported
 	paused, time int
 	failure      error
 }

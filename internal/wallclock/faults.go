@@ -18,7 +18,7 @@ var (
 	dir         = os.Getenv(faultdir.EnvVar)
 	start       = time.Now()
 	lastPoll    atomic.Int64 // time of the last file read after start, in nanoseconds
-	offsetNanos atomic.Int64 // nanoseconds
+	offsetNanos atomic.Int64
 )
 
 // UnixNano returns t in nanoseconds since 1970, plus the offset of the fault. The caller must take t from time.Now.

@@ -17,7 +17,7 @@ const (
 // pool holds the buffers of frames. gRPC's own pool has no size between 32 KiB and 1 MiB, and clears the whole buffer
 // for each frame. This one clears nothing, because encoders and readers overwrite every byte that they use.
 type pool struct {
-	sizes [maxPooledBits + 1]sync.Pool // by exponent
+	sizes [maxPooledBits + 1]sync.Pool // indexed by exponent
 }
 
 var buffers = new(pool)

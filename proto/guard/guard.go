@@ -39,7 +39,7 @@ const (
 	NoToken    Token = iota
 	KeyToken         // the handler checks the rights to the keys
 	AnyToken         // any valid one
-	AdminToken       // that of an administrator
+	AdminToken       // an administrator's token
 )
 
 type rule struct {
@@ -135,11 +135,11 @@ func RoleNamed(name string) Roles { return roleNames[name] }
 
 // Caller says who calls.
 type Caller struct {
-	Plain bool  // over a plain connection: may call everything, as without identities
+	Plain bool  // the connection is plain: the caller may call everything, as without identities
 	Roles Roles // 0: no certificate
 	Token string
 	// Behalf: a coordinator forwards the call of somebody who has only Token. The called one may know newer tokens than
-	// the coordinator, so it judges Token again.
+	// the coordinator, so it checks Token again.
 	Behalf bool
 }
 
@@ -226,7 +226,7 @@ func (c Caller) Decide(method string) (needs Token, err error) {
 	return r.token, nil
 }
 
-// Check judges a token. It gets the kind that the method needs, and may change the context for the handler.
+// Check verifies a token. It gets the kind that the method needs, and may change the context for the handler.
 type Check func(ctx context.Context, token string, needs Token) (context.Context, error)
 
 // Audit receives every call with which an administrator, or a gateway for one, changes something. It also receives every

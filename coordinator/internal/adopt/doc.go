@@ -9,7 +9,7 @@
 //
 //  1. [Evidence.FetchRecords] requests the records of the nodes, and of all further nodes that their partition maps name.
 //  2. [Evidence.Reconcile] takes the newest configuration of each partition. It lists contradictions and missing nodes.
-//  3. If there are none, [Finding.Command] gives every partition an epoch that was never used. [AccessCommands] brings
+//  3. If there are none, [Result.Command] gives every partition an epoch that was never used. [AccessCommands] brings
 //     the list of tokens up to date.
 //
 // The package is pure: the caller sends the requests and proposes the commands.

@@ -11,19 +11,20 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const maxListedItems = 5 // partitions listed in one message
+const maxListedItems = 5
 
-// Evidence is everything that is known about the decisions of the coordinators. Set the fields, call Gather, then Find.
+// Evidence is everything that is known about the decisions of the coordinators. Set the fields, call FetchRecords,
+// then Reconcile.
 type Evidence struct {
 	ClusterID string // empty: the cluster that the nodes agree on
 	// BaseTable is the partition map of the coordinators. It may be old, and has no partitions if they have none.
 	BaseTable       *ring.Table
-	Overrides       map[ring.NodeID]state.Override // known to the coordinators
+	Overrides       map[ring.NodeID]state.Override // the overrides that the coordinators know
 	RetiredStores   map[ring.StoreID]bool          // disks that were replaced or removed
 	Alive           []ring.NodeID                  // nodes that are alive according to gossip
 	AcceptedMissing map[ring.NodeID]bool           // nodes that an operator accepted as missing
 
-	records map[ring.NodeID]*Records // of nodes that answered
+	records map[ring.NodeID]*Records // has only the nodes that answered
 }
 
 // Reconcile combines the newest decisions in the evidence. It is a pure function.

@@ -15,7 +15,7 @@ type Records struct {
 	configurations  []ring.Partition // the primary is unset if the node knows only the epoch
 	settings        ring.Settings    // zero: unknown
 	settingsAssumed bool             // an operator has given the settings
-	tableVersion    uint64           // of the node's newest partition map
+	tableVersion    uint64
 	// tableVersionFloor: the node accepts only partition maps of higher versions, because restored coordinators have requested its
 	// records. 0: any.
 	tableVersionFloor uint64

@@ -17,7 +17,7 @@ var ErrMissingNodes = errors.New("coordinator: not all nodes answered")
 
 // Result is the conclusion from the evidence.
 type Result struct {
-	Table        *ring.Table // with the epochs and the version that were found
+	Table        *ring.Table // has the epochs and the version that were found
 	Overrides    map[ring.NodeID]state.Override
 	RestoreCount uint16 // the highest restore count of all known epochs
 	// Version is the highest version that a partition map has or that a node no longer accepts.
@@ -29,11 +29,11 @@ type Result struct {
 	SettingsWarning string               // what an operator must check in the settings; empty: they are the newest
 
 	// What prevents the adoption.
-	missingNodes []string // the nodes of Awaited, with the reason if the node answered
+	missingNodes []string // AwaitedNodes, with the reason if the node answered
 	conflicts    []string // problems that waiting does not solve
 }
 
-// Ready reports whether the coordinators may adopt the finding. If not, WaitingFor and Refusal give the reason.
+// Ready reports whether the coordinators may adopt the result. If not, WaitingFor and RebuildError give the reason.
 func (f *Result) Ready() bool { return len(f.missingNodes) == 0 && len(f.conflicts) == 0 }
 
 // CheckVersion prevents the adoption if the nodes would refuse the next partition map. Its version will follow last,
@@ -45,7 +45,7 @@ func (f *Result) CheckVersion(last uint64) {
 	}
 }
 
-// WaitingFor tells operators what restored coordinators wait for, if the finding is not ready.
+// WaitingFor tells operators what restored coordinators wait for, if the result is not ready.
 func (f *Result) WaitingFor() string {
 	if len(f.conflicts) > 0 {
 		return "an operator: these coordinators were restored, and the records of the nodes contradict each other: " + strings.Join(f.conflicts, "; ")
@@ -58,7 +58,7 @@ func (f *Result) WaitingFor() string {
 		"the missing nodes or, if they are permanently lost: kring coordinator accept-missing " + strings.Join(names, " ")
 }
 
-// RebuildError returns the reason why coordinators cannot be rebuilt from the finding, or nil.
+// RebuildError returns the reason why coordinators cannot be rebuilt from the result, or nil.
 func (f *Result) RebuildError() error {
 	switch {
 	case len(f.conflicts) > 0:
@@ -79,7 +79,7 @@ func (f *Result) RebuildError() error {
 	return nil
 }
 
-// Command returns the command that adopts the finding. Every partition gets a new epoch. If all nodes answered, the
+// Command returns the command that adopts the result. Every partition gets a new epoch. If all nodes answered, the
 // restore count of the epoch is higher than any before. atLeast is the restore count that the restore itself chose.
 //
 // An operator may have accepted a node as missing that alone knew of an earlier restore. Then the restore count may

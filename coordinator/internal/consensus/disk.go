@@ -34,7 +34,7 @@ type Disk struct {
 	snapshots  raft.SnapshotStore
 	dir        string
 	fresh      bool // it holds no log entry and no snapshot
-	catchingUp bool // it was fresh and has not caught up since; see votes
+	catchingUp bool // it was fresh and has not caught up since; see voteFilter
 	identity   Identity
 }
 
@@ -301,7 +301,7 @@ func (d *Disk) Close() error {
 		errs = append(errs, err)
 	}
 	if d.lock != nil {
-		errs = append(errs, d.lock.Close()) // releases the lock
+		errs = append(errs, d.lock.Close())
 	}
 	return errors.Join(errs...)
 }

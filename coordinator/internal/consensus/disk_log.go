@@ -23,15 +23,15 @@ const (
 	diskProbeInterval = 500 * time.Millisecond
 	minDiskRetryDelay = 50 * time.Millisecond
 	maxDiskRetryDelay = time.Second
-	diskStopTimeout   = 3 * time.Second // for operations in progress
+	diskStopTimeout   = 3 * time.Second // how long close waits for operations in progress
 )
 
 // diskLog keeps raft's log entries and its few stable values.
 //
 // Raft does not survive a failing disk. It panics if it cannot save a term, and some failed writes leave its view of
-// the log wrong. So once persist is called, diskLog returns no error of the disk. It reopens the log and repeats the
-// operation until the disk accepts it. To raft, a failing disk is only slow. The watchdog separates a coordinator with
-// a slow disk from the others.
+// the log wrong. So once enableRetries is called, diskLog returns no error of the disk. It reopens the log and repeats
+// the operation until the disk accepts it. To raft, a failing disk is only slow. The watchdog separates a coordinator
+// with a slow disk from the others.
 type diskLog struct {
 	dir      string
 	logger   *slog.Logger
@@ -46,7 +46,7 @@ type diskLog struct {
 
 	mu        sync.RWMutex // held for reading by every operation, for writing while the log is reopened
 	log       *wal.WAL     // nil if it could not be reopened
-	openCount uint64       // how often the log was opened
+	openCount uint64
 }
 
 var (
@@ -133,7 +133,7 @@ func (l *diskLog) attempt(name string, retried bool, do func(*wal.WAL, bool) err
 }
 
 // reopen reopens a log that failed, because after some errors the library refuses all further writes. failed is the
-// value of opened at the failed operation. If another operation has reopened the log since, there is nothing to do.
+// value of openCount at the failed operation. If another operation has reopened the log since, there is nothing to do.
 func (l *diskLog) reopen(failed uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -24,10 +24,10 @@ type watchdog struct {
 	notify func(stuck bool, operation string, reason error)
 
 	mu              sync.Mutex
-	extendedTimeout time.Duration // the timeout with a slow disk; see learn
-	extendedUntil   time.Time     // when slower ends
+	extendedTimeout time.Duration // the timeout with a slow disk; see extendTimeout
+	extendedUntil   time.Time
 	overdueCount    int           // operations in progress that take too long
-	changed         chan struct{} // closed and replaced when late changes from or to 0
+	changed         chan struct{} // closed and replaced when overdueCount changes from or to 0
 }
 
 func newWatchdog(timeout time.Duration) *watchdog {
@@ -47,9 +47,9 @@ type watchedOperation struct {
 	operation string
 	startedAt time.Time
 	timer     *time.Timer
-	finished  bool  // guarded by the watchdog's mu, like the fields below
-	overdue   bool  // counted in the watchdog's late
-	lastErr   error // error of the last attempt
+	finished  bool // guarded by the watchdog's mu, like the fields below
+	overdue   bool // counted in the watchdog's overdueCount
+	lastErr   error
 }
 
 func (w *watchdog) begin(operation string) *watchedOperation {

@@ -18,13 +18,13 @@ import (
 // Settings of raft, except its election timeouts.
 const (
 	raftCommitInterval    = 50 * time.Millisecond // how soon an idle leader sends its commit index to followers
-	raftTransportTimeout  = 5 * time.Second       // of one message
-	raftPooledConnections = 3                     // to each other coordinator
-	raftRequestsInFlight  = 1                     // to each other coordinator: no pipeline, see newTransport
+	raftTransportTimeout  = 5 * time.Second       // applies to each message
+	raftPooledConnections = 3                     // applies to each other coordinator
+	raftRequestsInFlight  = 1                     // applies to each other coordinator: no pipeline, see newTransport
 	snapshotInterval      = 30 * time.Second      // how often raft checks whether a snapshot is due
 	snapshotThreshold     = 4096                  // log entries since the last snapshot
 	trailingEntries       = 4096                  // log entries kept before a snapshot, for followers slightly behind
-	proposeTimeout        = 2 * time.Second       // for a place in raft's queue
+	proposeTimeout        = 2 * time.Second       // limits the wait for a slot in raft's queue
 	barrierTimeout        = 10 * time.Second      // the same, for Barrier
 )
 
@@ -33,7 +33,7 @@ const MaxCommandBytes = 16 << 20
 
 // Options configures Start. All fields are required, except Security.
 type Options struct {
-	ID          string        // of this coordinator
+	ID          string
 	ClusterName string        // connections that name another cluster are refused
 	Listener    net.Listener  // already bound
 	Advertise   string        // address at which the other coordinators reach Listener
@@ -53,11 +53,11 @@ type Options struct {
 type Group struct {
 	id            raft.ServerID
 	raft          *raft.Raft
-	transport     *voteFilter  // raft's network
-	network       *streamLayer // below votes
-	log           *diskLog     // raft's log
+	transport     *voteFilter
+	network       *streamLayer // lies below transport
+	log           *diskLog
 	logger        *slog.Logger
-	awaitRaftLoop func() // see peers
+	awaitRaftLoop func() // see peerTransport
 }
 
 // ErrDiskStuck means that raft makes no progress, because it waits for the disk.
@@ -134,7 +134,7 @@ func (g *Group) DiskStuck() bool {
 	return stuck
 }
 
-// DiskStuckChanged returns a channel that is closed when the result of Stuck next changes.
+// DiskStuckChanged returns a channel that is closed when the result of DiskStuck next changes.
 func (g *Group) DiskStuckChanged() <-chan struct{} {
 	_, changed := g.log.watchdog.stuck()
 	return changed

@@ -9,9 +9,9 @@ import (
 )
 
 // peerTransport is raft's network, addressed by the ids of coordinators. The addresses in raft's configuration may be outdated:
-// a coordinator may have restarted with a new address, and another one may now use the old one. So peers looks up the
-// address for every message. It drops the answer of any other coordinator, because raft would attribute it to the one
-// that was asked.
+// a coordinator may have restarted with a new address, and another one may now use the old one. So peerTransport looks
+// up the address for every message. It drops the answer of any other coordinator, because raft would attribute it to
+// the one that was asked.
 type peerTransport struct {
 	*raft.NetworkTransport
 	lookupAddress func(id string) string // returns the newest known address; empty: none

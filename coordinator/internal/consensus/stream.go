@@ -38,7 +38,7 @@ type streamLayer struct {
 
 	mu       sync.Mutex
 	conns    map[*streamConn]struct{}
-	isolated bool // see isolate
+	isolated bool // see setIsolated
 }
 
 // RaftSecurity encrypts the connections between coordinators.
@@ -182,7 +182,7 @@ type streamConn struct {
 	stream           *streamLayer
 	expectedGreeting []byte // expected greeting; nil: none, or already checked. Only the reader uses it.
 
-	deadline time.Time // of raft's call; zero: none. Only the writer uses it
+	deadline time.Time // ends raft's call; zero: none. Only the writer uses it
 }
 
 // SetDeadline begins a call of raft, which allows a fixed time for any number of entries.

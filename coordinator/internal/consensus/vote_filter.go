@@ -27,8 +27,8 @@ type voteFilter struct {
 	refusedVotes atomic.Uint64
 
 	mu           sync.Mutex
-	leaderTerm   uint64 // of the last leader that was heard
-	leaderCommit uint64 // commit index of that leader
+	leaderTerm   uint64 // the term of the last leader that was heard
+	leaderCommit uint64
 }
 
 var (
@@ -103,7 +103,7 @@ func (v *voteFilter) filterRPCs() {
 	}
 }
 
-// SetHeartbeatHandler implements raft.Transport. Heartbeats do not pass through filter.
+// SetHeartbeatHandler implements raft.Transport. Heartbeats do not pass through filterRPCs.
 func (v *voteFilter) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if handle == nil {
 		v.peerTransport.SetHeartbeatHandler(nil)

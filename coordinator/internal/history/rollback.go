@@ -10,7 +10,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// RollbackRemedy says what ends a set-back.
+// RollbackRemedy says what ends a rollback.
 const RollbackRemedy = "stop all coordinators, and run 'kring coordinator rebuild' or 'kring coordinator restore'"
 
 // Result is what the nodes have shown to one leader.
@@ -23,7 +23,7 @@ type Result struct {
 // RolledBack reports whether the coordinators have lost decisions.
 func (f Result) RolledBack() bool { return f.NodeAhead != "" }
 
-// RollbackDetector collects a Finding. The zero value has heard no node. It is safe for concurrent use.
+// RollbackDetector collects a Result. The zero value has heard no node. It is safe for concurrent use.
 type RollbackDetector struct {
 	mu     sync.Mutex
 	result Result
@@ -40,7 +40,7 @@ func (w *RollbackDetector) Observe(id ring.NodeID, ahead bool, obeyed ring.Fence
 	}
 }
 
-// Result returns what the nodes have shown since the last call of Forget.
+// Result returns what the nodes have shown since the last call of Reset.
 func (w *RollbackDetector) Result() Result {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -16,14 +16,14 @@ const lookEvery = 100 * time.Millisecond // like the real leader
 
 // The costs of the model, in seconds of a node's time. They follow profiles of nodes with 15% of a core.
 const (
-	requestTakes  = 1.0 / 2000 // on its primary
+	requestTakes  = 1.0 / 2000 // spent on its primary
 	followerTakes = 0.3 * requestTakes
-	joinerTakes   = 0.15 * requestTakes // on the primary, which keeps and sends the entries since the snapshot
-	mebibyteTakes = 0.05                // of a snapshot, on each of its two nodes
+	joinerTakes   = 0.15 * requestTakes // spent on the primary, which keeps and sends the entries since the snapshot
+	mebibyteTakes = 0.05                // spent on each of a snapshot's two nodes
 	entriesTake   = 3                   // times as long as a snapshot of their size, because they lie apart in the log
-	copyTakes     = 0.01                // on both nodes, beside its bytes
-	decisionTakes = 0.003               // on each node
-	writtenBytes  = 512                 // by a request: half of them write 1 KiB
+	copyTakes     = 0.01                // spent on both nodes, beside its bytes
+	decisionTakes = 0.003               // spent on each node
+	writtenBytes  = 512                 // the mean of a request: half of them write 1 KiB
 
 	chunkTakes, largeChunk = 0.65, 2.0 // times the pause after a chunk; a re-replication's chunk is larger
 
@@ -51,7 +51,7 @@ type capacity struct {
 	nodes     map[ring.NodeID]*busyNode
 	transfers map[moveKey]*transfer
 	caughtUp  time.Time // when the primaries last reported joiners
-	decisions int       // since the last look
+	decisions int       // counted since the last refresh
 	phase     clientPhase
 }
 
@@ -74,7 +74,7 @@ type transfer struct {
 type clientPhase struct {
 	seconds, failed, p99s, worstP99 float64
 	sent                            map[ring.NodeID]int // copies, by their senders
-	longestMove                     time.Duration       // from its decision until it is in sync
+	longestMove                     time.Duration       // measured from its decision until it is in sync
 }
 
 // p99 returns the mean of the p99s of the looks, in seconds.

@@ -35,7 +35,7 @@ func (g growth) String() string {
 // growthResult is what clients have seen before and during a growth.
 type growthResult struct {
 	before, during, after clientPhase
-	served                time.Duration // until each new node was a primary
+	served                time.Duration // the time until each new node was a primary
 }
 
 // run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.

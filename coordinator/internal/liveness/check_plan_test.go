@@ -74,7 +74,7 @@ func (w *world) checkJoiners(all []ring.Partition, next *ring.Partition, limits 
 		case coming > 0 && writable >= replicas && counted >= replicas && !slices.ContainsFunc(p.Joining, w.table().StandsBy):
 			// The replacement of a sidelined copy need not wait for another move.
 			w.bad("%s joins %s, which has enough joiners", r.Node, describe(p))
-		case !urgent && w.capacity == nil: // with capacity, sizes are measured, so small copies share a place
+		case !urgent && w.capacity == nil: // with capacity, sizes are measured, so small copies share a slot
 			w.checkLimits(all, p.Primary.Node, r.Node, limits, rereplicates)
 		}
 		writable, coming = writable+1, coming+1

@@ -102,8 +102,8 @@ func (w *world) onlySlowNodesAreFree(p *ring.Partition) bool {
 		})
 }
 
-// hasRoomInItsZones is false if a copy of p must stay on an ill node, because its zone has no other place and no other zone is free.
-// The partition must serve all the same if the other copies are enough.
+// hasRoomInItsZones is false if a copy of p must stay on an unhealthy node, because its zone has no other place and no
+// other zone is free. The partition must serve all the same if the other copies are enough.
 func (w *world) hasRoomInItsZones(p *ring.Partition) bool {
 	if len(w.zones) == 0 {
 		return true
@@ -120,7 +120,8 @@ func (w *world) hasRoomInItsZones(p *ring.Partition) bool {
 	})
 }
 
-// checkPrimary verifies that an ill node is the primary only if no other can be, and that the preferred zone has the primary.
+// checkPrimary verifies that an unhealthy node is the primary only if no other can be, and that the preferred zone has
+// the primary.
 func (w *world) checkPrimary(p *ring.Partition) {
 	t, primary := w.table(), w.live(p.Primary)
 	if primary == nil {

@@ -8,8 +8,8 @@
 //
 //  1. It serves. A partition takes writes if an in-sync copy is alive, and enough live nodes have room.
 //  2. It re-replicates. A partition gets all its copies, as far as live nodes have room.
-//  3. Jobs end. A job that cannot end names a node that really hinders it, and the remedy ends the wait.
-//  4. It rests. Afterwards no copy and no primary moves, and no node changes its standing.
+//  3. Jobs end. A job that cannot end names a node that really blocks it, and the remedy ends the wait.
+//  4. It settles. Afterwards no copy and no primary moves, and no node changes its standing.
 //
 // With skewed sizes and loads, the nodes must also reach their shares, within bounds on handovers and moved bytes.
 //

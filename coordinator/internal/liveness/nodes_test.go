@@ -41,13 +41,13 @@ type node struct {
 	copies                []diskCopy
 
 	heard plan.Disk
-	sizes []int64 // of the world
+	sizes []int64 // the world's sizes
 }
 
 // diskCopy is what a node stores of one partition.
 type diskCopy struct {
 	stored, current bool
-	steps           int // until a joiner is current
+	steps           int // the steps until a joiner is current
 	straySince      time.Time
 }
 

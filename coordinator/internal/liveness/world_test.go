@@ -32,7 +32,7 @@ const (
 // shape is the size and the settings of a cluster.
 type shape struct {
 	nodes, replicas, minInSync int
-	zones                      []string // of the nodes, in turns; nil: none
+	zones                      []string // assigned to the nodes in turns; nil: none
 }
 
 func (s shape) String() string {
@@ -45,7 +45,7 @@ type world struct {
 	random *rand.Rand
 	now    time.Time
 	steps  int
-	tick   time.Duration // between two steps
+	tick   time.Duration // the time between two steps
 	nodes  []*node
 
 	state        *state.State
@@ -55,8 +55,8 @@ type world struct {
 	handovers    *plan.Handovers
 	held, wasOut map[ring.NodeID]bool // as in plan.Input
 
-	asked         []*kringv1.ChangePartitionCommand // by nodes, and not decided yet
-	handoverSteps int                               // that a primary waits before a requested handover
+	asked         []*kringv1.ChangePartitionCommand // requested by nodes, and not decided yet
+	handoverSteps int                               // the steps that a primary waits before a requested handover
 	handing       map[ring.PartitionID]int          // steps that it has waited
 	capacity      *capacity                         // nil: nodes have all the time they need, and a joiner catches up after a random delay
 
@@ -65,7 +65,7 @@ type world struct {
 	tamper func(*plan.Input)
 	ruin   func([]*kringv1.ChangePartitionCommand, *[]plan.PrimaryWish)
 
-	sizes   []int64                         // by partition
+	sizes   []int64                         // indexed by partition
 	load    func(id int) float64            // requests a second at this moment; nil: the leader weighs nothing
 	near    map[string]func(id int) float64 // reads a second of the applications in each zone
 	weigher weigh.Weigher
@@ -196,7 +196,7 @@ func (w *world) step() {
 	w.runNodes()
 }
 
-// sidelineSlow stands for the judge of package slow, which has its own tests.
+// sidelineSlow stands for the detector of package slow, which has its own tests.
 func (w *world) sidelineSlow() {
 	for _, n := range w.nodes {
 		m, cmd := w.table().Member(n.id), &kringv1.SidelineCommand{}

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// applyRebalance adds the requested nodes to the state. The aims are their joins, and all operations that are open.
+// applyRebalance adds the requested nodes to the state. It requires their joins, and all open operations.
 func (c *Cluster) applyRebalance(request *kringv1.Operation) (*dryRun, error) {
 	t := &dryRun{
 		op:          &kringv1.Operation{Kind: state.OpRebalance, Add: request.GetAdd(), Zone: request.GetZone(), Weight: request.GetWeight()},

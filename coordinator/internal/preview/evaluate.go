@@ -14,9 +14,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// evaluate follows the plan to its end, and compares that with the aims.
+// evaluate follows the plan to its end, and compares that with the required operations.
 //
-// A node that is down holds up some moves, but only until it is out. If the aims are reached then, that is the outcome, with
+// A node that is down holds up some moves, but only until it is out. If they are done then, that is the outcome, with
 // a warning.
 func (t *dryRun) evaluate(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, error) {
 	outcome, verdict, err := t.simulatePlan(in)

@@ -1,5 +1,5 @@
-// Package preview tries an operation on a copy of the coordinators' state. It follows the plan to its end, and judges whether
-// the operation reaches its aim there. The package is pure.
+// Package preview tries an operation on a copy of the coordinators' state. It follows the plan to its end, and
+// evaluates whether the operation reaches its aim there. The package is pure.
 package preview
 
 import (
@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	maxListedMoves = 1000 // listed in a dry run
+	maxListedMoves = 1000
 	retryDelay     = 100 * time.Millisecond
 )
 
-// Cluster is what the leader knows at one moment. It serves one call of Try or Prepare.
+// Cluster is what the leader knows at one moment. It serves one call of DryRun or Prepare.
 type Cluster struct {
 	State      *state.State // a copy, which the call modifies
 	UnixMillis int64
-	Input      plan.Input                       // without Table and Preferred
+	Input      plan.Input                       // lacks Table and Preferred
 	Load       func(*ring.Member) *kringv1.Load // the newest report of a node; nil: there is none
 	// EstimateDuration estimates how long moves take.
 	EstimateDuration func(plan.Input, []plan.Move) time.Duration
@@ -108,7 +108,7 @@ func (c *Cluster) apply(request *kringv1.Operation) (*dryRun, error) {
 	return c.startOperation(request, "")
 }
 
-// startOperation starts an operation in the state. If a successor is no member yet, start adds it.
+// startOperation starts an operation in the state. If a successor is no member yet, startOperation adds it.
 func (c *Cluster) startOperation(request *kringv1.Operation, token string) (*dryRun, error) {
 	t := &dryRun{tableBefore: c.State.Table}
 	op, err := c.State.StartOperation(c.nextIndex(), c.UnixMillis, &kringv1.StartOperationCommand{Operation: request, Token: token})
@@ -122,7 +122,7 @@ func (c *Cluster) startOperation(request *kringv1.Operation, token string) (*dry
 		}
 		for _, open := range c.State.Control().Open {
 			if open.GetId() == op.GetId() {
-				op = open // with the inherited weight
+				op = open // it has the inherited weight
 			}
 		}
 	}
@@ -136,7 +136,7 @@ func (c *Cluster) nextIndex() uint64 {
 }
 
 // planInput returns the planner's input for the state. A suspect node answers again or fails within seconds. The input assumes
-// the former, so that one late heartbeat changes no verdict.
+// the former, so that one late heartbeat changes no result.
 func (c *Cluster) planInput() *plan.Input {
 	in := c.Input
 	in.Table, in.View = c.State.Table.Grouped(), maps.Clone(in.View)

@@ -105,7 +105,7 @@ func TestSizesBeforeAndAfter(t *testing.T) {
 func TestChangesThatDoNotFit(t *testing.T) {
 	for name, c := range map[string]struct {
 		op   *kringv1.Operation
-		room int64 // of n1 to n3, in copies
+		room int64 // the room of n1 to n3, in copies
 		dead bool  // n4
 	}{
 		"no room":          {op: drain("n4")},

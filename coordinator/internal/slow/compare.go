@@ -28,11 +28,11 @@ var (
 	defaultThreshold = threshold{floor: 15_000, factor: 4}
 	// A node that has more copies than the others, receives copies, compacts, or works for a backup is expected to be slower.
 	busyThreshold = threshold{floor: 75_000, factor: 4}
-	// A sidelined node has less work, so it must stay below a lower bar to count as well.
+	// A sidelined node has less work, so it must stay below a lower threshold to count as healthy.
 	recoveryThreshold = threshold{floor: 10_000, factor: 3}
 )
 
-// window says in how many of the last reports a node must be over the bar.
+// window says in how many of the last reports a node must be over the threshold.
 type window struct{ reports, minExceeding int }
 
 var (
@@ -42,27 +42,28 @@ var (
 )
 
 const (
-	// A node is a witness if it has measured the peer in its recent reports.
+	// A node is an observer if it has measured the peer in its recent reports.
 	recentReports = 8
 	// The latest reports describe the present.
 	latestReports = 3
-	// A node with overloadFactor times the work of the others that uses saturated percent of its cores is overloaded, not ill. If it
-	// were sidelined, its work would overload the next node.
+	// A node with overloadFactor times the work of the others that uses saturatedCPUPercent of its cores is
+	// overloaded, not unhealthy. If it were sidelined, its work would overload the next node.
 	overloadFactor      = 1.25
 	saturatedCPUPercent = 60
 	// requestRateSmoothing is added to the requests a second of each node, because small numbers differ by chance.
 	requestRateSmoothing = 200
 )
 
-// slowObservation is the statement of one witness that a node is slow. The times are in microseconds, without distances.
+// slowObservation is the statement of one observer that a node is slow. The times are in microseconds, without
+// distances.
 type slowObservation struct {
 	delay, baseline float64
-	crossZone       bool // a distance was subtracted from wait
+	crossZone       bool // a distance was subtracted from delay
 }
 
-// checkPeer compares the delays of a node with those of the witness's other peers. measured is false if the witness cannot tell.
-// A node is over the bar only while its newest reports are, so old evidence alone decides nothing. far is the part of the delays that
-// the node's distance explains.
+// checkPeer compares the delays of a node with those of the observer's other peers. measured is false if the observer
+// cannot tell. A node is over the threshold only while its newest reports are, so old evidence alone decides nothing.
+// far is the part of the delays that the node's distance explains.
 func (w *nodeReports) checkPeer(of *series, far float64, node ring.NodeID, s signal, b threshold, win window) (c *slowObservation, measured bool) {
 	if of.mean(recentReports, false) == 0 {
 		return nil, false
@@ -93,10 +94,10 @@ func median(values []float64) float64 {
 	return values[len(values)/2]
 }
 
-// diagnosis says why a node is ill.
+// diagnosis says why a node is unhealthy.
 type diagnosis struct {
 	cause, reason    string
-	minHold          time.Duration // the least time for which it must be well before it returns
+	minHold          time.Duration // how long the node must be healthy before it returns
 	delayedInTransit bool          // the delay arises on the way to the node, where copies that are moving would explain it
 }
 
@@ -104,7 +105,7 @@ type diagnosis struct {
 type comparison struct {
 	reports           reportsByNode
 	now               time.Time
-	observers         map[ring.NodeID][]*nodeReports // by the node that they have measured
+	observers         map[ring.NodeID][]*nodeReports // keyed by the node that they have measured
 	copies            map[ring.NodeID]int
 	medianCopies      float64
 	medianRequestRate float64
@@ -187,8 +188,9 @@ func (c *comparison) syncsSlowly(id ring.NodeID) bool {
 	return own != nil && own.syncLatency.countAtLeast(latestReports, limit) > 0 && own.syncLatency.countAtLeast(recoveryWindow.reports, limit) >= recoveryWindow.minExceeding
 }
 
-// diagnoseByMajority returns a finding if most witnesses complain about a node, for one of the signals. Only primaries measure acks. So a node
-// may also complain about its own disk, which no other node sees if it is the primary of all busy partitions.
+// diagnoseByMajority returns a diagnosis if most observers complain about a node, for one of the signals. Only
+// primaries measure acks. So a node may also complain about its own disk, which no other node sees if it is the
+// primary of all busy partitions.
 func (c *comparison) diagnoseByMajority(id ring.NodeID, b threshold, win window) (f *diagnosis, measured bool) {
 	own := cmp.Or(c.reports[id], &nodeReports{})
 	for s := range numSignals {

@@ -10,14 +10,16 @@ import (
 )
 
 const (
-	// A sidelined node returns after it has been well for its hold. The hold doubles at each relapse.
+	// A sidelined node returns after it has been healthy for its hold. The hold doubles at each relapse.
 	minHoldDuration = 15 * time.Second
 	maxHoldDuration = 16 * time.Minute
 	relapseWindow   = 30 * time.Minute
-	// earlyReturnDelay is how long a sidelined node must have been well to return early, because another one is slow now.
+	// earlyReturnDelay is how long a sidelined node must have been healthy to return early, because another one is
+	// slow now.
 	earlyReturnDelay = 3 * time.Second
 	compareInterval  = 250 * time.Millisecond
-	// A finding is shown for diagnosisTTL after the node was last slow, so that the status does not flicker between two pauses.
+	// A diagnosis is shown for diagnosisTTL after the node was last slow, so that the status does not flicker between
+	// two pauses.
 	diagnosisTTL = 10 * time.Second
 )
 
@@ -28,8 +30,8 @@ type Status uint8
 const (
 	Suspect   Status = iota // it may be about to fail
 	Reachable               // it answers the leader and its peers
-	Failed                  // it has failed
-	Stopping                // it stops cleanly, which is no failure
+	Failed
+	Stopping // it stops cleanly, which is no failure
 )
 
 // Input is what the leader knows at one moment. None of it may be modified.
@@ -42,7 +44,7 @@ type Input struct {
 }
 
 // Detector holds the leader's knowledge about slow nodes, in memory only. A new leader needs a few seconds of reports, and begins the
-// hold of each sidelined node again. The zero Judge is ready. It is safe for concurrent use.
+// hold of each sidelined node again. The zero Detector is ready. It is safe for concurrent use.
 type Detector struct {
 	mu             sync.Mutex
 	reports        reportsByNode
@@ -58,7 +60,7 @@ type nodeState struct {
 	sidelined       bool
 	diagnosis       *diagnosis // the newest; nil: none is shown
 	diagnosedAt     time.Time
-	healthyDuration time.Duration // while it is sidelined
+	healthyDuration time.Duration // counts only while it is sidelined
 }
 
 // Reset drops everything, because this coordinator is no longer the leader.
@@ -88,7 +90,8 @@ func (j *Detector) RecordHeartbeat(req *kringv1.HeartbeatRequest, now time.Time)
 	j.reports.add(id, req, now)
 }
 
-// Evaluate judges the nodes, and returns the next command to decide, or nil. The leader calls it at least every 200 ms.
+// Evaluate compares the nodes, and returns the next command to decide, or nil. The leader calls it at least every 200
+// ms.
 func (j *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -105,7 +108,8 @@ func (j *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
 			continue
 		}
 		cause := lastSideline(in.Sidelining, id).GetCause()
-		// The leader sees failures itself. For delays, it needs a witness with a second peer, which a cluster of two nodes never has.
+		// The leader sees failures itself. For delays, it needs an observer with a second peer, which a cluster of two
+		// nodes never has.
 		needsWitness := cause != causeFailures && len(in.Table.Members) > 2
 		switch stillSlow, measured := c.isStillSlow(id); {
 		case stillSlow || in.Status[id] == Failed || cause == causeDisk && c.syncsSlowly(id):
@@ -120,7 +124,7 @@ func (j *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
 	return j.nextCommand(in)
 }
 
-// syncMembers keeps a record for each member, and counts its failures.
+// syncMembers keeps a nodeState for each member, and counts its failures.
 func (j *Detector) syncMembers(in *Input) {
 	if j.nodes == nil {
 		j.nodes = map[ring.NodeID]*nodeState{}
@@ -152,7 +156,7 @@ func (j *Detector) syncMembers(in *Input) {
 	}
 }
 
-// recordDiagnosis stores a finding, which may be nil.
+// recordDiagnosis stores a diagnosis, which may be nil.
 func (r *nodeState) recordDiagnosis(f *diagnosis, now time.Time) {
 	switch {
 	case f != nil:

@@ -8,7 +8,7 @@ import (
 )
 
 // distanceMargin times the shortest round trip between two zones counts as their distance. The delays of a long path vary with its
-// length: a path of 150 ms often takes 20 ms more, which would exceed the bar.
+// length: a path of 150 ms often takes 20 ms more, which would exceed the threshold.
 const distanceMargin = 1.25
 
 // updateZoneDelays sets the distance of each link. All links between two zones have the same distance, which follows from the

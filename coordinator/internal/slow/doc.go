@@ -4,7 +4,7 @@
 //   - reports.go: what each node has measured about its peers in the last minute.
 //   - distance.go: the distance between two zones is no delay.
 //   - compare.go: a node is slow if most of its peers wait for it, and not for each other.
-//   - failures.go: a node that fails and returns repeatedly is ill too.
+//   - failures.go: a node that fails and returns repeatedly is unhealthy too.
 //   - detector.go: who is sidelined, and for how long.
 //
 // Package node/replica acts on the decision. A wrong decision costs a copy of redundancy for a while, and never a write.

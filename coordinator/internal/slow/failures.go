@@ -26,7 +26,7 @@ type outage struct {
 // outages holds the recent failures of one node.
 type outages struct {
 	downSince time.Time // when the present failure began; zero: there is none
-	bootCount uint64    // of the node before that
+	bootCount uint64    // the node's boot count before that failure
 	history   []outage  // the oldest first
 }
 
@@ -65,7 +65,8 @@ func (o *outages) count(d time.Duration, now time.Time) (all, pauses int) {
 	return all, pauses
 }
 
-// detectFlapping returns a finding if a node has failed more often than any other. If other nodes fail too, the cause is not this node.
+// detectFlapping returns a diagnosis if a node has failed more often than any other. If other nodes fail too, the
+// cause is not this node.
 func detectFlapping(id ring.NodeID, nodes map[ring.NodeID]*nodeState, now time.Time) *diagnosis {
 	others := 0
 	for other, r := range nodes {

@@ -20,9 +20,10 @@ const (
 type signal int
 
 const (
-	signalPacketLoss  signal = iota // of packets, per million; bars apply to them as to microseconds, so 15 ms stand for 1.5%
-	signalAckDelay                  // covers disk, CPU and network, but only while there are writes
-	signalBeaconDelay               // covers CPU and network
+	// Lost packets per million; thresholds apply to them as to microseconds, so 15 ms stand for 1.5%.
+	signalPacketLoss  signal = iota
+	signalAckDelay           // covers disk, CPU and network, but only while there are writes
+	signalBeaconDelay        // covers CPU and network
 	numSignals
 )
 
@@ -65,7 +66,7 @@ func (s *series) countAtLeast(n int, limit float64) (count int) {
 // linkStats is what a node has reported about one peer.
 type linkStats struct {
 	bySignal  [numSignals]series
-	minRTT    uint32  // round trip since the node's start; 0: not known
+	minRTT    uint32  // the shortest round trip since the node's start; 0: not known
 	zoneDelay float64 // the part of each delay that the zones of the two nodes explain; see updateZoneDelays
 }
 
@@ -80,13 +81,15 @@ func (l *linkStats) expectedDelay(s signal) float64 {
 // nodeReports is what one start of a node has reported.
 type nodeReports struct {
 	bootCount  uint64
-	lastReport time.Time // of the newest report
+	lastReport time.Time
 	peers      map[ring.NodeID]*linkStats
 
-	syncLatency, timerLag, cpu    series
-	requestRate                   series                 // requests a second as a primary
-	backgroundJobs, incomingMoves series                 // 1 for each report during which the node had chores, or received copies
-	packetLoss                    map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
+	syncLatency, timerLag, cpu series
+	requestRate                series // requests a second as a primary
+	// 1 for each report during which the node had background jobs, or received copies.
+	backgroundJobs, incomingMoves series
+	// The loss of its own packets to each peer, by the newest report.
+	packetLoss map[ring.NodeID]uint32
 
 	disk        diskStats
 	networkRate series // kB a second on its link
@@ -135,7 +138,6 @@ func (w *nodeReports) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 }
 
-// reportsByNode holds the reports of all nodes.
 type reportsByNode map[ring.NodeID]*nodeReports
 
 // dropReportsAbout drops what the nodes have measured about one of them.

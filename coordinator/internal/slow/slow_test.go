@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// cluster simulates the reports of nodes, second by second, and decides what the judge proposes.
+// cluster simulates the reports of nodes, second by second, and decides what the detector proposes.
 type cluster struct {
 	t        *testing.T
 	scribe   *statetest.Scribe

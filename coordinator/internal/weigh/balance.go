@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	maxListedHeavy = 16 // of each kind
+	maxListedHeavy = 16 // applies to hot and to large partitions separately
 	minListedLoad  = 5  // requests a second; below, chance decides which partitions a sample finds hot
 )
 
@@ -34,7 +34,7 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 			}
 		}
 	}
-	shared := b.Load // among the nodes that should be primaries
+	shared := b.Load // the load of the nodes that should be primaries
 	for _, target := range targets {
 		if target.LoadShare > 0 {
 			shared += s.NearReads[target.Node]

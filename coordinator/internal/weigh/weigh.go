@@ -26,14 +26,14 @@ const (
 	numWindows = 5
 	// A window has one sample at first, and at most maxWindowSamples. All windows together then take 47 minutes.
 	windowGrowth, maxWindowSamples = 3, 81
-	// A decision follows closely on the last one if that is younger than memory times all its windows.
+	// A decision follows closely on the last one if that is younger than recentChangeFactor times all its windows.
 	recentChangeFactor = 10
 
 	minLoadDifference  = 20 // requests a second
 	minBytesDifference = 32 << 20
-	minShareDifference = 0.1 // of a node
+	minShareDifference = 0.1 // a fraction of a node's share
 
-	minRelativeChange  = 0.15 // of a weight
+	minRelativeChange  = 0.15 // a fraction of a weight
 	heavyFactor        = 2    // times an ordinary partition
 	maxHeavyPartitions = 1024
 
@@ -44,7 +44,7 @@ const (
 
 // Sample is one measurement of all partitions.
 type Sample struct {
-	Load, Bytes []float64               // by partition, as in kringv1.Balance; Load is what a handover moves
+	Load, Bytes []float64               // indexed by partition, as in kringv1.Balance; Load is what a handover moves
 	NearReads   map[ring.NodeID]float64 // the near reads of all copies of a node
 	// The busiest and the largest key of some heavy partitions.
 	BusiestKeys, LargestKeys map[ring.PartitionID]string
@@ -115,10 +115,10 @@ func toSkew(s *kringv1.Skew) ring.Skew {
 
 // dimension is load or bytes.
 type dimension struct {
-	minDifference     float64 // difference between nodes that matters
+	minDifference     float64 // the smallest difference between nodes that matters
 	nodesPerPartition int     // how many nodes a partition counts on
 	nodesOf           func(*ring.Partition) []ring.Replica
-	movesData         bool // so the plan must know what is too little to move
+	movesData         bool // a change moves data, so the plan must know what is too little to move
 }
 
 // becameBalanceable reports whether the ordinary partitions were too light to make up for the heavy ones, and no longer are. The whole may have
@@ -132,13 +132,13 @@ func (q dimension) becameBalanceable(t *ring.Table, stored *kringv1.Skew, least 
 type history struct {
 	windows        []window // the oldest first
 	sums           []float64
-	nearReadSums   map[ring.NodeID]float64 // sums too
-	sampleCount    uint32                  // in sums
-	pendingWeights *kringv1.Skew           // to which the last window would have changed the weights; nil: no change was due
+	nearReadSums   map[ring.NodeID]float64
+	sampleCount    uint32        // the samples in sums
+	pendingWeights *kringv1.Skew // the weights that the last window would have set; nil: no change was due
 }
 
 type window struct {
-	fractions []float32               // of the total, by partition
+	fractions []float32               // each partition's part of the total
 	nearReads map[ring.NodeID]float64 // relative to the total, and no part of it
 	total     float64
 }

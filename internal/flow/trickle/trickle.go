@@ -5,7 +5,7 @@ package trickle
 import "time"
 
 const (
-	minBytesPerSecond = 16 << 10 // bytes a second, up to which a connection makes no progress
+	minBytesPerSecond = 16 << 10 // up to this rate, a connection makes no progress
 	// MaxWait is the most that progress adds to a timeout. The bytes may be those of other calls.
 	MaxWait = 2 * time.Minute
 )

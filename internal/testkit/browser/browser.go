@@ -71,7 +71,7 @@ func Open(t testing.TB) *Page {
 	return p
 }
 
-// run executes an action. The test fails if Chromium returns an error or takes longer than patience.
+// run executes an action. The test fails if Chromium returns an error or takes longer than waitTimeout.
 func run[T any](p *Page, what string, action chromedp.Action[T]) T {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)

@@ -17,7 +17,7 @@ type faults struct {
 	mu   sync.Mutex
 	host string // the only host that the page may contact
 	list []string
-	// scriptErrors has the script errors. take leaves them, so that no test can drop them unseen.
+	// drain leaves scriptErrors, so that no test can drop them unseen.
 	scriptErrors []string
 }
 

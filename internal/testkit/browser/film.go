@@ -18,7 +18,7 @@ import (
 type Film struct {
 	page   *Page
 	frames [][]byte // PNG
-	delays []int    // in hundredths of a second
+	delays []int    // hundredths of a second
 }
 
 // Film returns an empty animation.

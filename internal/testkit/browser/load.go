@@ -31,7 +31,7 @@ const frameTimingScript = `{
 	}
 }`
 
-// CountFrames enables Load. The test must call it before Go.
+// CountFrames enables Load. The test must call it before Navigate.
 func (p *Page) CountFrames() {
 	p.t.Helper()
 	call(p, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: frameTimingScript})

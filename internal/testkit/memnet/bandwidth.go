@@ -14,7 +14,7 @@ type wire struct {
 	idleAt time.Time // when all bursts so far have crossed
 }
 
-// Limit gives an address a link that carries so many bytes a second in each direction, until mend is called.
+// Limit gives an address a link that carries so many bytes a second in each direction, until heal is called.
 func (n *Network) Limit(ip netip.Addr, rate int64) (heal func()) {
 	out, in := link{from: ip}, link{to: ip}
 	n.updateAndWake(func() { n.wires[out], n.wires[in] = &wire{rate: rate}, &wire{rate: rate} })

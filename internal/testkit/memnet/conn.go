@@ -23,14 +23,14 @@ type conn struct {
 	changed *sync.Cond
 
 	incoming                    bytes.Buffer
-	arrivals                    []arrival // of the bytes in incoming, in their order
+	arrivals                    []arrival // the arrivals of the bytes in incoming, in their order
 	unsent                      int       // the last bytes of incoming, which wait for a limited link
 	transmitting                bool      // a burst is on that link
 	closed, reset               bool
 	readDeadline, writeDeadline time.Time
 
 	timer         *time.Timer // wakes the reader and the writer
-	timerDeadline time.Time   // of timer; zero: it does not run
+	timerDeadline time.Time   // zero: timer does not run
 }
 
 type arrival struct {
@@ -102,7 +102,6 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// readArrived reads the bytes that have arrived.
 func (c *conn) readArrived(b []byte, now time.Time) (int, error) {
 	if c.incoming.Len() >= windowBytes {
 		c.peer.changed.Broadcast()

@@ -14,7 +14,7 @@ import (
 
 const (
 	backlog   = 1024  // connections that wait for Accept
-	firstPort = 32768 // of the ports that the network chooses
+	firstPort = 32768 // the lowest of the ports that the network chooses
 )
 
 // Network connects hosts. One mutex guards all of it.
@@ -67,7 +67,7 @@ func (n *Network) updateAndWake(do func()) {
 	}
 }
 
-// Cut stops the traffic from one address to another, until mend is called. Cuts may overlap.
+// Cut stops the traffic from one address to another, until heal is called. Cuts may overlap.
 func (n *Network) Cut(from, to netip.Addr) (heal func()) {
 	l := link{from, to}
 	n.updateAndWake(func() { n.cuts[l]++ })
@@ -81,7 +81,7 @@ func (n *Network) Cut(from, to netip.Addr) (heal func()) {
 	}
 }
 
-// Isolate stops all traffic to and from an address, until mend is called.
+// Isolate stops all traffic to and from an address, until heal is called.
 func (n *Network) Isolate(ip netip.Addr) (heal func()) {
 	in, out := n.Cut(netip.Addr{}, ip), n.Cut(ip, netip.Addr{})
 	return func() { in(); out() }
@@ -90,7 +90,7 @@ func (n *Network) Isolate(ip netip.Addr) (heal func()) {
 // SetLatency changes the time that each message takes.
 func (n *Network) SetLatency(latency time.Duration) { n.updateAndWake(func() { n.latency = latency }) }
 
-// Slow delays each message between an address and the others, until mend is called.
+// Slow delays each message between an address and the others, until heal is called.
 func (n *Network) Slow(ip netip.Addr, by time.Duration) (heal func()) {
 	n.updateAndWake(func() { n.extraDelay[ip] += by })
 	return func() { n.updateAndWake(func() { n.extraDelay[ip] -= by }) }
