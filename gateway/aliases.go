@@ -6,9 +6,9 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/admin"
 )
 
-// What a gateway needs from its Config.ClientName. *client.Client implements all of these.
+// What a gateway needs from its Config.Client. *client.Client implements all of these.
 type (
-	// Backend has the calls that every Config.ClientName must have: KV and Cluster.
+	// Backend has the calls that every Config.Client must have: KV and Cluster.
 	Backend = core.Backend
 	// KV has the calls that read and write one key.
 	KV = core.KV
@@ -31,7 +31,7 @@ type (
 	Measurer = core.Measurer
 	// BusyNodes is optional. It asks the nodes for their busiest partitions and keys.
 	BusyNodes = core.BusyNodes
-	// NoteBusy leaves the rates of a gateway's clients with a node.
+	// NoteBusy reports the rates of a gateway's clients to a node.
 	NoteBusy = core.NoteBusy
 	// CheckedNodes is optional. It starts and follows the nodes' background check.
 	CheckedNodes = core.CheckedNodes

@@ -20,7 +20,7 @@ import (
 
 // Fixed limits.
 const (
-	MaxKeyBytes = ring.MaxKeyBytes // of a decoded key
+	MaxKeyBytes = ring.MaxKeyBytes // size of a decoded key
 	// MaxAttributeBytes bounds Content-Type, Content-Encoding and Kring-Meta-* of one value together. A name counts
 	// without its prefix Kring-Meta-.
 	MaxAttributeBytes = web.MaxAttributeBytes
@@ -30,7 +30,7 @@ const (
 // Config says what a gateway serves, and sets its limits. Start with DefaultConfig, and set ID, Listener and Client.
 type Config struct {
 	ID       string       // the gateway's name for operators, such as "g1"
-	Listener net.Listener // for HTTP, with or without TLS; already bound. Run closes it
+	Listener net.Listener // serves HTTP, with or without TLS; already bound. Run closes it
 	// AdvertiseAddress is the "IP:PORT" at which others reach the listener. Empty: the listener's own address.
 	AdvertiseAddress string
 	Client           Backend
@@ -63,19 +63,20 @@ type Config struct {
 	// administrators may change something. nil: there are no such paths.
 	Dev http.Handler
 
-	MaxValueBytes   int64         // of the body of a PUT; at most 16 MiB
-	DefaultTimeout  time.Duration // of a request that sets none; 0: client.Config.Timeout, which is cheaper
+	MaxValueBytes   int64         // size of the body of a PUT; at most 16 MiB
+	DefaultTimeout  time.Duration // applies to a request that sets none; 0: client.Config.Timeout, which is cheaper
 	MaxTimeout      time.Duration // longer values of Request-Timeout and timeout= are reduced to this
 	MaxInFlight     int           // requests under /v1 and Redis commands at a time; more wait
-	MaxBodyBytes    int64         // of all bodies in memory together, besides one large body; more wait
-	MaxAnswerBytes  int64         // of one answer; all answers together get twice as much, and more wait
-	MaxConnections  int           // served at a time, at all listeners together; more wait
+	MaxBodyBytes    int64         // size of all bodies in memory together, besides one large body; more wait
+	MaxAnswerBytes  int64         // size of one answer; all answers together get twice as much, and more wait
+	MaxConnections  int           // connections served at a time, at all listeners together; more wait
 	MaxEventStreams int           // event streams at a time; more return 503
-	MaxWatchers     int           // of keys at a time, besides MaxConnections; more return 503. 0: the default
-	MaxWatchBytes   int64         // that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default
-	MaxHeaderBytes  int           // of the request line and header; a fully escaped key of 4 KiB takes 12 KiB
-	HeaderTimeout   time.Duration // for the client to send the request line and header
-	IdleTimeout     time.Duration // between two requests on a connection
+	MaxWatchers     int           // watchers of keys at a time, besides MaxConnections; more return 503. 0: the default
+	// Bytes that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default.
+	MaxWatchBytes   int64
+	MaxHeaderBytes  int           // size of the request line and header; a fully escaped key of 4 KiB takes 12 KiB
+	HeaderTimeout   time.Duration // time for the client to send the request line and header
+	IdleTimeout     time.Duration // time between two requests on a connection
 	BodyGrace       time.Duration // a body may take this long, plus its size at BodyBytesPerSec; slower ones return 408
 	BodyBytesPerSec int64         // minimum rate for bodies, and for clients that read answers
 	// ShutdownDelay is how long Run continues to serve after its context has ended, so that load balancers notice. Meanwhile
@@ -102,7 +103,7 @@ type Config struct {
 	// the most get 503. 0: the default.
 	MaxWaitingConnections int
 
-	Version  string // of the binary, shown at /
+	Version  string // version of the binary, shown at /
 	Logger   *slog.Logger
 	Registry *prometheus.Registry // nil: the gateway creates one
 }

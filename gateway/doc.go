@@ -8,9 +8,9 @@
 // This package has the configuration, and assembles these parts:
 //
 //   - internal/core has what all protocols share: the client, rights, budgets, heartbeats and the order of the shutdown.
-//   - internal/web is the door for HTTP: REST and the dashboard.
-//   - internal/redis is the door for Redis's protocol.
+//   - internal/web is the frontend for HTTP: REST and the dashboard.
+//   - internal/redis is the frontend for Redis's protocol.
 //   - internal/view turns the state of the cluster into the JSON of package api.
 //
-// The doors never import each other.
+// The frontends never import each other.
 package gateway

@@ -83,7 +83,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// TestEveryPortTakesTheOnlySlotInTurn: a port without clients keeps no slot, and each door releases the slots that it took.
+// TestEveryPortTakesTheOnlySlotInTurn: a port without clients keeps no slot, and each frontend releases the slots that
+// it took.
 func TestEveryPortTakesTheOnlySlotInTurn(t *testing.T) {
 	config := DefaultConfig()
 	config.ID, config.Client, config.Logger, config.MaxConnections = "g1", new(Opening), slog.New(slog.DiscardHandler), 1

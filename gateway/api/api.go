@@ -34,8 +34,8 @@ type Problem struct {
 	Retryable bool          `json:"retryable"`
 	Outcome   kverr.Outcome `json:"outcome"`
 	RequestID string        `json:"request_id,omitempty"`
-	Keys      []CheckedKey  `json:"keys,omitempty"` // of a 412 of a transaction, or with current=true
-	Plan      *Plan         `json:"plan,omitempty"` // of a dry run whose operation cannot finish
+	Keys      []CheckedKey  `json:"keys,omitempty"` // set in a 412 of a transaction, or with current=true
+	Plan      *Plan         `json:"plan,omitempty"` // set for a dry run whose operation cannot finish
 }
 
 // CheckedKey is the current state of a key on which a transaction depends. A single write counts as line 1.
@@ -46,7 +46,7 @@ type CheckedKey struct {
 	Version   uint64 `json:"version"` // 0: the key does not exist
 	Failed    bool   `json:"failed"`  // the condition does not hold
 
-	// With current=true, if the key exists. The fields are those of Key.
+	// These fields are set with current=true, if the key exists. They are those of Key.
 	Value           *string `json:"value,omitempty"`
 	ValueBase64     string  `json:"value_base64,omitempty"`
 	ContentType     string  `json:"content_type,omitempty"`
@@ -65,7 +65,7 @@ type Event struct {
 	Type      string    `json:"type"`
 	Node      string    `json:"node,omitempty"`
 	Operation uint64    `json:"operation,omitempty"`
-	Count     uint32    `json:"count,omitempty"` // of partitions
+	Count     uint32    `json:"count,omitempty"` // number of partitions
 	Text      string    `json:"text"`
 }
 

@@ -25,8 +25,8 @@ const MaxRestoreKeys = 16384
 type Backups struct {
 	Newest   time.Time `json:"newest,omitzero"`    // the moment of the newest complete backup
 	Stream   time.Time `json:"stream,omitzero"`    // the newest moment that all continuous backups have reported as saved
-	Streams  []Stream  `json:"streams,omitempty"`  // from cluster level 9 on
-	Restores []Restore `json:"restores,omitempty"` // that are not finished
+	Streams  []Stream  `json:"streams,omitempty"`  // set from cluster level 9 on
+	Restores []Restore `json:"restores,omitempty"` // unfinished restores only
 }
 
 // Stream is a continuous backup that the cluster expects.
@@ -37,7 +37,7 @@ type Stream struct {
 
 // Restore is a restore that is running or was interrupted.
 type Restore struct {
-	Moment   time.Time `json:"moment"`   // of its backup
+	Moment   time.Time `json:"moment"`   // the moment of its backup
 	Progress float64   `json:"progress"` // 0 to 1
 	Reported time.Time `json:"reported"` // a running restore reports every few seconds
 }

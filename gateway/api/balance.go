@@ -7,8 +7,8 @@ import "fmt"
 // Load is in requests a second, and each 16 KiB of a request counts as one more. Bytes are those of keys and values, before
 // compression.
 type Spread struct {
-	Load  float64 `json:"load"`  // of all partitions
-	Bytes uint64  `json:"bytes"` // of one copy of all partitions
+	Load  float64 `json:"load"`  // sum over all partitions
+	Bytes uint64  `json:"bytes"` // size of one copy of all partitions
 
 	Busiest *Peak `json:"busiest,omitempty"` // nil: the cluster is nearly idle
 	Fullest *Peak `json:"fullest,omitempty"` // nil: the cluster is nearly empty
@@ -50,14 +50,14 @@ type HeavyPartition struct {
 	Load      float64  `json:"load"`
 	Bytes     uint64   `json:"bytes"`
 	Primary   string   `json:"primary"`
-	Nodes     []string `json:"nodes,omitempty"` // that have a copy
+	Nodes     []string `json:"nodes,omitempty"` // the nodes that have a copy
 }
 
 // Amounts are the load and the bytes of one node, beside its shares. The units are those of Spread.
 type Amounts struct {
-	Load       float64 `json:"load"` // of the partitions of which it is the primary
+	Load       float64 `json:"load"` // sum over the partitions of which it is the primary
 	LoadShare  float64 `json:"load_share"`
-	Bytes      uint64  `json:"bytes"` // of its in-sync and sidelined copies
+	Bytes      uint64  `json:"bytes"` // size of its in-sync and sidelined copies
 	BytesShare uint64  `json:"bytes_share"`
 }
 

@@ -20,21 +20,21 @@ type BatchLine struct {
 	Key       string `json:"key,omitempty"`
 	KeyBase64 string `json:"key_base64,omitempty"`
 
-	// Of delete_prefix, in place of the key.
+	// Prefix replaces the key in delete_prefix.
 	Prefix       string `json:"prefix,omitempty"`
 	PrefixBase64 string `json:"prefix_base64,omitempty"`
 
-	// Of put. A value that is not a JSON string is stored as its JSON text.
+	// Value is the value of a put. A value that is not a JSON string is stored as its JSON text.
 	Value           json.RawMessage   `json:"value,omitempty"`
 	ValueBase64     *string           `json:"value_base64,omitempty"`
 	ContentType     string            `json:"content_type,omitempty"`
 	ContentEncoding string            `json:"content_encoding,omitempty"`
 	Meta            map[string]string `json:"meta,omitempty"`
 	MetaBase64      map[string]string `json:"meta_base64,omitempty"` // values that are not UTF-8
-	TTL             json.RawMessage   `json:"ttl,omitempty"`         // "30s", or seconds; also of incr and touch
-	Expires         *time.Time        `json:"expires,omitempty"`     // in place of TTL
+	TTL             json.RawMessage   `json:"ttl,omitempty"`         // "30s", or seconds; applies also to incr and touch
+	Expires         *time.Time        `json:"expires,omitempty"`     // an alternative to TTL
 
-	By *int64 `json:"by,omitempty"` // of incr; 1 unless given
+	By *int64 `json:"by,omitempty"` // the delta of incr; 1 unless given
 
 	// Conditions of all but get and delete_prefix.
 	IfVersion *uint64 `json:"if_version,omitempty"` // 0: the key must not exist
@@ -55,9 +55,9 @@ type BatchLine struct {
 type BatchAnswer struct {
 	Line uint64 `json:"line"`
 	*Key
-	Version  uint64  `json:"version,omitempty"` // also of a key that did not meet a condition
-	Number   *int64  `json:"number,omitempty"`  // of incr
-	Deleted  *uint64 `json:"deleted,omitempty"` // of delete_prefix
+	Version  uint64  `json:"version,omitempty"` // set also for a key that did not meet a condition
+	Number   *int64  `json:"number,omitempty"`  // the result of incr
+	Deleted  *uint64 `json:"deleted,omitempty"` // number of keys that delete_prefix has deleted
 	Replayed bool    `json:"replayed,omitempty"`
 
 	Error     string        `json:"error,omitempty"`
@@ -68,6 +68,6 @@ type BatchAnswer struct {
 
 // BatchTotal is the last line of an answer with quiet=true.
 type BatchTotal struct {
-	Lines  uint64 `json:"lines"` // that were answered
+	Lines  uint64 `json:"lines"` // number of answered lines
 	Failed uint64 `json:"failed"`
 }

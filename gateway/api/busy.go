@@ -10,7 +10,7 @@ type Busy struct {
 	Prefixes   []BusyPrefix    `json:"prefixes"`
 	Partitions []BusyPartition `json:"partitions"`
 	Keys       []BusyKey       `json:"keys"`
-	Silent     []Silent        `json:"silent_nodes"` // did not answer, or do not report this
+	Silent     []Silent        `json:"silent_nodes"` // nodes that did not answer, or do not report this
 }
 
 // Rates counts requests, including refused ones. The bytes are those of requests and answers.

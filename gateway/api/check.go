@@ -8,7 +8,7 @@ const CheckPath = "/v1/cluster/check"
 // Check is the state of the background check, in which each node reads all its data and compares it with other replicas.
 type Check struct {
 	Nodes  []NodeCheck `json:"nodes"`
-	Silent []Silent    `json:"silent_nodes"` // without nodes that are down and hold no copies
+	Silent []Silent    `json:"silent_nodes"` // omits nodes that are down and hold no copies
 }
 
 // Checked summarizes the background check of the nodes that are up and hold copies.
@@ -30,12 +30,12 @@ type NodeCheck struct {
 	PartitionsLeft uint32       `json:"partitions_left"`
 	NotCompared    uint32       `json:"not_compared"` // partitions that were read while no other replica answered
 	Differences    []Difference `json:"differences"`
-	Damage         string       `json:"damage,omitempty"` // that the node cannot repair yet
+	Damage         string       `json:"damage,omitempty"` // damage that the node cannot repair yet
 
 	Repaired    uint64   `json:"repaired,omitempty"`     // damaged values and files, since the node's start
-	RepairBytes uint64   `json:"repair_bytes,omitempty"` // fetched from other nodes for that
-	LostValues  uint32   `json:"lost_values,omitempty"`  // that are damaged on all in-sync replicas
-	LostKeys    []string `json:"lost_keys,omitempty"`    // of at most 100 of them, percent-encoded as in a URL
+	RepairBytes uint64   `json:"repair_bytes,omitempty"` // bytes fetched from other nodes for these repairs
+	LostValues  uint32   `json:"lost_values,omitempty"`  // values that are damaged on all in-sync replicas
+	LostKeys    []string `json:"lost_keys,omitempty"`    // the keys of at most 100 lost values, percent-encoded as in a URL
 }
 
 // Difference says that a node's copy of a partition differs from those on other nodes, at the same position.

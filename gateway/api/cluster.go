@@ -26,7 +26,7 @@ type Cluster struct {
 	CoordinatorsError     string          `json:"coordinators_error,omitempty"`
 	TableVersion          uint64          `json:"table_version"`
 	Settings              Settings        `json:"settings"`
-	MaxValueBytes         int64           `json:"max_value_bytes,omitempty"` // of the gateway that answers
+	MaxValueBytes         int64           `json:"max_value_bytes,omitempty"` // the limit of the gateway that answers
 	Level                 *Level          `json:"level,omitempty"`           // nil: no leader answered, or an older one
 	Coordinators          *Count          `json:"coordinators,omitempty"`    // nil: none answered
 	Nodes                 Count           `json:"nodes"`
@@ -82,7 +82,7 @@ type Clash struct {
 
 // Identity describes the identity files of a cluster that has them.
 type Identity struct {
-	Expires time.Time `json:"expires"` // that of this gateway
+	Expires time.Time `json:"expires"` // the expiry of this gateway's identity
 	Node    string    `json:"node"`    // the path at which a new node expects its file
 }
 
@@ -93,13 +93,13 @@ type Settings struct {
 	MinInSync  uint32 `json:"min_in_sync"`
 	GroupSize  uint32 `json:"group_size,omitempty"` // each partition stays within a group of at least so many nodes; 0: no groups
 
-	OutAfterMillis uint64 `json:"out_after_ms,omitempty"` // from the leader
+	OutAfterMillis uint64 `json:"out_after_ms,omitempty"` // reported by the leader
 }
 
 // Level is the cluster level: which features of newer builds the members may use.
 type Level struct {
 	Level    uint32   `json:"level"`
-	Newest   uint32   `json:"newest"`    // that the leader supports
+	Newest   uint32   `json:"newest"`    // the highest level that the leader supports
 	HeldBack []string `json:"held_back"` // why it cannot be raised to Newest now; empty: it can be, or already is
 }
 
@@ -107,7 +107,7 @@ type Level struct {
 type Count struct {
 	Total    int    `json:"total"`
 	Up       int    `json:"up"`
-	Expected uint32 `json:"expected,omitempty"` // while the cluster forms
+	Expected uint32 `json:"expected,omitempty"` // set while the cluster forms
 }
 
 // PartitionCounts counts a partition under its worst problem. The counts are nil if no coordinator answered.
@@ -140,7 +140,7 @@ type NodeProblem struct {
 	Kind               string    `json:"kind"`
 	StateSince         time.Time `json:"state_since"` // when the node went up or down
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
-	Copies             int       `json:"copies"` // in sync, by the partition map
+	Copies             int       `json:"copies"` // in-sync copies, according to the partition map
 	JoiningCopies      int       `json:"joining_copies"`
 	StandbyCopies      int       `json:"standby_copies,omitempty"` // those of JoiningCopies that follow the log, and could serve at once
 }
@@ -163,7 +163,7 @@ type Coordinator struct {
 	Alive        bool   `json:"alive"`
 	AppliedIndex uint64 `json:"applied_index"`
 
-	Started time.Time `json:"started,omitzero"` // of the process
+	Started time.Time `json:"started,omitzero"` // start of the process
 }
 
 // Gateway is one gateway.
@@ -173,7 +173,7 @@ type Gateway struct {
 	HeartbeatMillisAgo uint64 `json:"heartbeat_ms_ago"`
 	Silent             bool   `json:"silent,omitempty"` // it does not respond: see Members.Describe
 
-	Started time.Time `json:"started,omitzero"` // of the process
+	Started time.Time `json:"started,omitzero"` // start of the process
 
 	NearReads *NearReads `json:"near_reads,omitempty"` // nil: the gateway has no zone
 }
@@ -197,12 +197,13 @@ type Member struct {
 // Node is a storage node with its copies.
 type Node struct {
 	Member
-	Primaries int `json:"primaries"` // by the partition map
-	Copies    int `json:"copies"`    // by the partition map
+	Primaries int `json:"primaries"` // counted in the partition map
+	Copies    int `json:"copies"`    // counted in the partition map
 	// Label is the state that every view shows: see Members.Describe. Note says why the node has few primaries or copies.
-	Label         string `json:"label,omitempty"`
-	Note          string `json:"note,omitempty"`
-	WaitingCopies int    `json:"waiting_copies,omitempty"` // out of sync, until the node returns or has space again
+	Label string `json:"label,omitempty"`
+	Note  string `json:"note,omitempty"`
+	// Copies that are out of sync, until the node returns or has space again.
+	WaitingCopies int `json:"waiting_copies,omitempty"`
 
 	Report  *Report  `json:"report,omitempty"`
 	Amounts *Amounts `json:"amounts,omitempty"` // nil: the leader has not measured them
@@ -211,7 +212,7 @@ type Node struct {
 // Report is what the coordinators know of a node beyond the partition map.
 type Report struct {
 	StateSince         time.Time `json:"state_since"`
-	Started            time.Time `json:"started,omitzero"` // of the process
+	Started            time.Time `json:"started,omitzero"` // start of the process
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
 	GossipAlive        bool      `json:"gossip_alive"`
 	Down               *bool     `json:"down,omitempty"` // nil: an older member answers. Use Node.IsDown
@@ -232,7 +233,7 @@ type Load struct {
 	LogBytes          uint64  `json:"log_bytes"`
 	DiskFreeBytes     uint64  `json:"disk_free_bytes"`
 	InFlight          uint32  `json:"in_flight"`
-	PartitionsPrimary int     `json:"partitions_primary"` // that the node serves as primary
+	PartitionsPrimary int     `json:"partitions_primary"` // partitions that the node serves as primary
 	PartitionsHeld    int     `json:"partitions_held"`
 	SyncP99Millis     float64 `json:"sync_p99_ms"`
 	ErrorsPerSecond   float64 `json:"errors_per_second"` // requests that failed because of the node

@@ -9,8 +9,8 @@ type Copies struct {
 	Complete     bool              `json:"complete"`
 	TableVersion uint64            `json:"table_version"`
 	Replicas     uint32            `json:"replicas"`
-	Keys         uint64            `json:"keys"`       // by the primaries
-	KeyCopies    uint64            `json:"key_copies"` // over all copies
+	Keys         uint64            `json:"keys"`       // counted by the primaries
+	KeyCopies    uint64            `json:"key_copies"` // sum over all copies
 	Incomplete   int               `json:"incomplete_partitions"`
 	Silent       []Silent          `json:"silent_nodes"`
 	Nodes        []NodeCopies      `json:"nodes"`
@@ -44,7 +44,7 @@ type Copy struct {
 	Role    string `json:"role"` // primary, in_sync, joining, or stray: held, though the partition map does not list it
 	Keys    uint64 `json:"keys"`
 	Applied uint64 `json:"applied"` // sequence number up to which the copy was counted
-	Digest  string `json:"digest"`  // of all records: equal on equal copies
+	Digest  string `json:"digest"`  // hash of all records: equal on equal copies
 }
 
 // Offline is the answer to a GET of RecoverPath: every partition without a reachable in-sync copy, and the copies that
@@ -52,7 +52,7 @@ type Copy struct {
 type Offline struct {
 	TableVersion uint64             `json:"table_version"`
 	Partitions   []OfflinePartition `json:"partitions"`
-	Silent       []Silent           `json:"silent_nodes"` // did not say which copies they hold
+	Silent       []Silent           `json:"silent_nodes"` // nodes that did not report their copies
 }
 
 // OfflinePartition has no reachable in-sync copy.
@@ -71,7 +71,7 @@ type LeftCopy struct {
 	Store     string     `json:"store"`
 	Applied   uint64     `json:"applied"`
 	Last      uint64     `json:"last"`       // last entry of its log; entries above Applied may be unacknowledged
-	LastEpoch string     `json:"last_epoch"` // in which the last entry was written
+	LastEpoch string     `json:"last_epoch"` // the epoch in which the last entry was written
 	Keys      uint64     `json:"keys"`
 	Newest    *time.Time `json:"newest,omitempty"` // about when its newest entry was written
 }

@@ -11,6 +11,6 @@ type DefaultTTLs struct {
 // DefaultTTL is the rule of one prefix.
 type DefaultTTL struct {
 	Prefix       string `json:"prefix,omitempty"`
-	PrefixBase64 string `json:"prefix_base64,omitempty"` // in place of a Prefix that is not UTF-8
+	PrefixBase64 string `json:"prefix_base64,omitempty"` // replaces a Prefix that is not UTF-8
 	TTL          string `json:"ttl"`                     // a duration such as "168h0m0s", or NoTTL
 }

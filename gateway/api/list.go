@@ -8,7 +8,8 @@ const KeysPath = "/v1/kv"
 // Keys is a page of a listing, in byte order. A stream (application/x-ndjson) has one Key on each line instead.
 type Keys struct {
 	Keys []Key `json:"keys"`
-	// With separator=, the folders. Those that are not UTF-8 are in PrefixesBase64 (base64url).
+	// Prefixes has the folders of a listing with separator=. Those that are not UTF-8 are in PrefixesBase64
+	// (base64url).
 	Prefixes       []string `json:"prefixes,omitempty"`
 	PrefixesBase64 []string `json:"prefixes_base64,omitempty"`
 
@@ -45,9 +46,9 @@ type Key struct {
 	Key       string `json:"key,omitempty"`
 	KeyBase64 string `json:"key_base64,omitempty"`
 	Version   uint64 `json:"version"`
-	Bytes     uint64 `json:"bytes"` // of the value
+	Bytes     uint64 `json:"bytes"` // size of the value
 
-	// With values=true.
+	// These fields are set with values=true.
 	Value           *string           `json:"value,omitempty"`
 	ValueBase64     string            `json:"value_base64,omitempty"`
 	ContentType     string            `json:"content_type,omitempty"`

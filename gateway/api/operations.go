@@ -24,7 +24,7 @@ type OperationRequest struct {
 	// Nodes are all nodes of a drain or a removal with several. It is a pointer, so that requests stay comparable.
 	Nodes     *[]string `json:"nodes,omitempty"`
 	Add       uint32    `json:"add,omitempty"`        // nodes that do not exist yet, for a dry run of the kind rebalance
-	GroupSize uint32    `json:"group_size,omitempty"` // for the kind set_groups
+	GroupSize uint32    `json:"group_size,omitempty"` // used for the kind set_groups
 }
 
 // Subjects returns the nodes of r: Nodes, or else Node, or none.
@@ -49,12 +49,12 @@ type Operation struct {
 
 	CopiesTotal int       `json:"copies_total"`
 	BytesTotal  uint64    `json:"bytes_total"`
-	Progress    *Progress `json:"progress,omitempty"` // until it ends, in answers to GET
+	Progress    *Progress `json:"progress,omitempty"` // set in answers to GET, until the operation ends
 	Moved       *Work     `json:"moved,omitempty"`    // the transfers that have begun for it; from cluster level 9 on
-	Minimum     *Work     `json:"minimum,omitempty"`  // that it had to move, once it is done
+	Minimum     *Work     `json:"minimum,omitempty"`  // the least that it had to move; set once it is done
 
 	// Nodes that join together are one change. Each has an operation of its own, with its part of the figures.
-	Together *Together `json:"together,omitempty"` // in a list, only the oldest of these operations has it
+	Together *Together `json:"together,omitempty"` // only the oldest of these operations in a list has it
 	PartOf   uint64    `json:"part_of,omitempty"`  // ID of the oldest one, or of the replacement for which the node joins
 }
 
@@ -76,7 +76,7 @@ type Together struct {
 type Work struct {
 	Copies         int    `json:"copies"`
 	Bytes          uint64 `json:"bytes"`
-	DurationMillis uint64 `json:"duration_ms,omitempty"` // of an operation that has ended
+	DurationMillis uint64 `json:"duration_ms,omitempty"` // set once the operation has ended
 }
 
 // emptyCopyBytes is added to the size of each copy in Fraction, so that copies without keys count too.
@@ -199,8 +199,8 @@ type Balance struct {
 	PrimariesAfter  int     `json:"primaries_after"`
 	Share           float64 `json:"share"`
 	// Only a dry run has the sizes. Those of a disk are nil if the node has not reported them.
-	Bytes    *Sizes `json:"bytes,omitempty"`     // of its copies
-	DiskUsed *Sizes `json:"disk_used,omitempty"` // by its own files
+	Bytes    *Sizes `json:"bytes,omitempty"`     // size of its copies
+	DiskUsed *Sizes `json:"disk_used,omitempty"` // space used by its own files
 	DiskFree *Sizes `json:"disk_free,omitempty"`
 }
 
@@ -285,10 +285,10 @@ type Transfer struct {
 
 // Account is what the sender of a copy knows of its move. Sizes are estimates, and rates cover the last seconds.
 type Account struct {
-	BytesLeft uint64 `json:"bytes_left"` // that the joiner lacks
+	BytesLeft uint64 `json:"bytes_left"` // bytes that the joiner lacks
 	// ShrinksPerSecond is by how many bytes a second BytesLeft falls. It is negative while clients write more than the joiner gets.
 	ShrinksPerSecond int64  `json:"shrinks_per_second"`
-	KeptBytes        uint64 `json:"kept_bytes"`          // that the move keeps on the sender's disk
+	KeptBytes        uint64 `json:"kept_bytes"`          // bytes that the move keeps on the sender's disk
 	Hurries          bool   `json:"hurries,omitempty"`   // it may exceed the limits, because it keeps much
 	Abandoned        uint32 `json:"abandoned,omitempty"` // how often it had to start again, because it kept too much
 }

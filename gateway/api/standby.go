@@ -13,9 +13,10 @@ const (
 
 // Standby describes a cluster that follows the continuous backup of another one.
 type Standby struct {
-	Source         string    `json:"source,omitempty"` // ID of that cluster
-	Target         string    `json:"target,omitempty"`
-	Moment         time.Time `json:"moment,omitzero"`            // of the source's newest state that the standby has; zero: it has none yet
+	Source string `json:"source,omitempty"` // ID of that cluster
+	Target string `json:"target,omitempty"`
+	// Time of the source's newest state that the standby has; zero: it has none yet.
+	Moment         time.Time `json:"moment,omitzero"`
 	Reported       time.Time `json:"reported"`                   // a running applier reports every few seconds
 	Loaded         *float64  `json:"loaded,omitempty"`           // 0 to 1; nil: no backup is being loaded
 	SourceReadOnly bool      `json:"source_read_only,omitempty"` // proven by a recent Moment

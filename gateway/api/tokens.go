@@ -11,7 +11,7 @@ type TokenRequest struct {
 	Read              []string   `json:"read,omitempty"`  // prefixes of keys
 	Write             []string   `json:"write,omitempty"` // prefixes of keys; writing includes reading
 	Expires           *time.Time `json:"expires,omitempty"`
-	RequestsPerSecond uint32     `json:"requests_per_second,omitempty"` // at each gateway and node; 0: no limit
+	RequestsPerSecond uint32     `json:"requests_per_second,omitempty"` // the limit at each gateway and node; 0: no limit
 }
 
 // Token is a token without its secret, except in the answer to a PUT.

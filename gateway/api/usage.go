@@ -7,10 +7,10 @@ const UsagePath = "/v1/usage"
 // collection is one key, with all its elements.
 type Usage struct {
 	Total    Amount      `json:"total"`
-	KeysRead uint64      `json:"keys_read"` // of Total; the others are estimated
+	KeysRead uint64      `json:"keys_read"` // the keys of Total that were read; the others are estimated
 	Parts    []UsagePart `json:"parts"`     // the largest first
 	Other    Amount      `json:"other"`     // what Total has besides Parts
-	Largest  []LargeKey  `json:"largest"`   // among the keys that were read, the largest first
+	Largest  []LargeKey  `json:"largest"`   // the largest of the keys that were read, in descending order
 	Limited  bool        `json:"limited"`   // the token may read only some keys of the prefix, and only those count
 	Missing  []UsageGap  `json:"missing"`   // partitions that are not counted
 }

@@ -10,7 +10,7 @@ const (
 	ChangeSynced   = "synced"
 	ChangeReset    = "reset"
 	ChangePosition = "position"
-	ChangeStalled  = "stalled" // in place of a position, while some of the watched partitions are offline
+	ChangeStalled  = "stalled" // replaces a position, while some of the watched partitions are offline
 	ChangeError    = "error"   // the last line
 )
 
@@ -20,12 +20,12 @@ const NoPosition = "none"
 // Change is one line of a watch in NDJSON. Readers skip empty lines, and events that they do not know.
 type Change struct {
 	Event   string `json:"event"`
-	*Key           // of a put or a delete
+	*Key           // set for a put or a delete
 	Expired bool   `json:"expired,omitempty"`
 
 	Position string `json:"position,omitempty"` // since= of a watch that continues after this line
 
-	Partitions int    `json:"partitions,omitempty"` // of ChangeStalled: how many are offline
+	Partitions int    `json:"partitions,omitempty"` // number of offline partitions, for ChangeStalled
 	Reason     string `json:"reason,omitempty"`
 
 	Error     string `json:"error,omitempty"`

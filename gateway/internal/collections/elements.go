@@ -22,9 +22,9 @@ import (
 const (
 	MaxElements        = 100
 	maxTextBytes       = 1 << 10
-	maxTextsPerElement = 1 + 2*32 // of one element: an ID and 32 fields
+	maxTextsPerElement = 1 + 2*32 // an ID and 32 fields
 	maxPageBytes       = 256 << 10
-	maxReadBytes       = 4 << 20 // of the items that a page is cut from
+	maxReadBytes       = 4 << 20 // bounds the items that a page is cut from
 )
 
 // textsPerFlatElement has the number of texts in one element of a flat collection.

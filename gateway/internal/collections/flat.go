@@ -14,7 +14,7 @@ import (
 const flatTypePrefix = "application/vnd.kring."
 
 // flatten returns the flat form of the tree whose head is v, or a newer value of the key. If there is no flat form, it returns
-// the head with the tree's weight as its size, and an opaque error.
+// the head with the tree's weight as its size, and an error that lacksFlatForm recognizes.
 func (s Store) flatten(ctx context.Context, key []byte, v client.Value) (client.Value, error) {
 	for range maxAttempts {
 		if !tree.IsHead(v.Attributes.ContentType) {
@@ -54,7 +54,7 @@ func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) err
 	if err != nil {
 		return err
 	}
-	pages[0] = string(tree.Anchor{Stamp: head.AnchorStamp, Key: string(key)}.Encode()) // copy has checked the real one
+	pages[0] = string(tree.Anchor{Stamp: head.AnchorStamp, Key: string(key)}.Encode()) // copyTree has checked the real one
 	var flat []byte
 	err = tree.Try(func() { flat = flatForm(tree.Open(string(key), string(v.Value), pages, tree.PageBytes), kind, most) })
 	switch {

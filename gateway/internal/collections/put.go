@@ -20,7 +20,7 @@ const stagingLease = time.Hour
 // stagingState is the progress of the parts for one key.
 type stagingState struct {
 	Transfer uint64 `json:"transfer"`
-	Next     uint64 `json:"next"` // index
+	Next     uint64 `json:"next"` // index of the next part
 	Name     []byte `json:"name"`
 	Complete bool   `json:"complete"`
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	maxConcurrentHeadReads = 32 // are read at a time
+	maxConcurrentHeadReads = 32
 	// sizeBatchKeys keys of a listing wait at most for the sizes of the collections among them.
 	sizeBatchKeys = 256
 	// maxUsageHeadReads bounds the heads that one call of Usage reads. They take about a fifth of a second.

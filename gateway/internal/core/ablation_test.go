@@ -24,7 +24,7 @@ func TestAblations(t *testing.T) {
 	})
 }
 
-// connect opens a connection through a proxy, as a door does. It returns nil if the connection gets no slot.
+// connect opens a connection through a proxy, as a frontend does. It returns nil if the connection gets no slot.
 func connect(t *testing.T, slots *Slots, client string) *Slot {
 	if slot := slots.TryAcquire("proxy"); slot != nil {
 		slot.SetClient(client)
@@ -64,7 +64,7 @@ func waitBehindAFloodsProxy(t *testing.T) float64 {
 	return time.Since(began).Seconds()
 }
 
-// evictedProbes has a full lobby, and a probe whose header takes 100 ms.
+// evictedProbes has a full accept queue, and a probe whose header takes 100 ms.
 func evictedProbes(t *testing.T) float64 {
 	slots := NewSlots(1, 1)
 	probe := joinQuietFrom(t, slots, "proxy", 0)

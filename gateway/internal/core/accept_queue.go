@@ -13,15 +13,15 @@ import (
 // acceptQueue has the connections without a slot.
 type acceptQueue struct {
 	capacity   int
-	spaceFreed chan struct{} // a guest has left
+	spaceFreed chan struct{} // a pending connection has left
 	evictions  atomic.Uint64
 
 	mu     sync.Mutex
 	size   int
-	groups map[pendingGroup]*list.List // of *Guest, in the order of seen
+	groups map[pendingGroup]*list.List // each list holds *PendingConn, ordered by lastIdleCheck
 }
 
-// pendingGroup has the guests of one client.
+// pendingGroup has the pending connections of one client.
 type pendingGroup struct {
 	client string
 	state  pendingState
@@ -35,23 +35,23 @@ const (
 	pendingQueued                           // it waits for a slot
 )
 
-// PendingConn is a connection in the lobby.
+// PendingConn is a connection in the accept queue.
 type PendingConn struct {
 	slots    *Slots
 	idleTime func() time.Duration
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 
-	// The lock of the lobby guards these.
+	// The lock of the accept queue guards these.
 	group         pendingGroup
 	element       *list.Element // nil: it has left
-	lastIdleCheck time.Time     // when it joined its group, or was last found not to be quiet
+	lastIdleCheck time.Time     // when it joined its group, or was last found not to be idle
 }
 
-// Enqueue puts a connection into the lobby. If the lobby is full, Join evicts a guest, or waits until it may. After success, the
-// caller must call Await or Leave.
+// Enqueue puts a connection into the accept queue. If the queue is full, Enqueue evicts a connection, or waits until
+// it may. After success, the caller must call AwaitSlot or Dequeue.
 //
-// quiet returns how long the gateway has waited for the connection's client. If it is nil, the client is the host.
+// idleTime returns how long the gateway has waited for the connection's client. If it is nil, the client is the host.
 func (s *Slots) Enqueue(ctx context.Context, host string, idleTime func() time.Duration) (*PendingConn, error) {
 	g := &PendingConn{slots: s, idleTime: idleTime}
 	g.ctx, g.cancel = context.WithCancelCause(ctx)
@@ -62,7 +62,7 @@ func (s *Slots) Enqueue(ctx context.Context, host string, idleTime func() time.D
 	for !s.acceptQueue.tryAdd(g, to) {
 		select {
 		case <-s.acceptQueue.spaceFreed:
-		case <-time.After(minIdleBeforeEviction): // no event shows that a guest has become quiet
+		case <-time.After(minIdleBeforeEviction): // no event shows that a connection has become idle
 		case <-ctx.Done():
 			g.cancel(nil)
 			return nil, context.Cause(ctx)
@@ -87,8 +87,8 @@ func (l *acceptQueue) tryAdd(g *PendingConn, to pendingGroup) bool {
 	return true
 }
 
-// pickVictim returns a guest of the largest group, or nil. Pools open spare connections, so a guest that has been quiet for a
-// whole turn goes first. A silent guest may be a probe, so it stays unless it is quiet.
+// pickVictim returns a connection of the largest group, or nil. Pools open spare connections, so one that has been
+// idle for a whole turn goes first. An unidentified connection may be a probe, so it stays unless it is idle.
 func (l *acceptQueue) pickVictim() *PendingConn {
 	var largest pendingGroup
 	size := 0
@@ -108,8 +108,8 @@ func (l *acceptQueue) pickVictim() *PendingConn {
 	return l.groups[largest].Back().Value.(*PendingConn)
 }
 
-// findIdleConn returns a guest that has been quiet for so long, or nil. Each look costs a system call, so it looks at a guest only
-// once within that time.
+// findIdleConn returns a connection that has been idle for so long, or nil. Each check costs a system call, so it
+// checks a connection only once within that time.
 func findIdleConn(conns *list.List, minIdle time.Duration) *PendingConn {
 	for now := time.Now(); ; conns.MoveToBack(conns.Front()) {
 		g := conns.Front().Value.(*PendingConn)
@@ -131,7 +131,7 @@ func (l *acceptQueue) add(g *PendingConn, to pendingGroup) {
 	g.group, g.element, g.lastIdleCheck = to, l.groups[to].PushBack(g), time.Now()
 }
 
-// remove reports whether the guest was in the lobby.
+// remove reports whether the connection was in the accept queue.
 func (l *acceptQueue) remove(g *PendingConn) bool {
 	if g.element == nil {
 		return false
@@ -155,20 +155,21 @@ func (g *PendingConn) moveToGroup(to pendingGroup) {
 	}
 }
 
-// Context ends when the guest must leave. If it was evicted, the cause is ErrOverload.
+// Context ends when the pending connection must leave. If it was evicted, the cause is ErrOverload.
 func (g *PendingConn) Context() context.Context { return g.ctx }
 
-// MarkRefused counts the guest for a client whose request the gateway refuses in the lobby. Such a guest may never be quiet.
+// MarkRefused counts the connection for a client whose request the gateway refuses in the accept queue. Such a
+// connection may never be idle.
 func (g *PendingConn) MarkRefused(client string) { g.moveToGroup(pendingGroup{client, pendingRefused}) }
 
-// WouldWait reports whether Await would find no slot for this client.
+// WouldWait reports whether AwaitSlot would find no slot for this client.
 func (g *PendingConn) WouldWait(client string) bool {
 	var trial admission.Ticket
 	defer trial.ReleaseUnmeasured()
 	return !g.slots.budget.Resize(&trial, admission.Caller{Client: client}, 1, false)
 }
 
-// AwaitSlot waits for a slot, and leaves the lobby. gone is the admission.Request.Gone of the wait.
+// AwaitSlot waits for a slot, and leaves the accept queue. gone is the admission.Request.CallerGone of the wait.
 func (g *PendingConn) AwaitSlot(client string, gone func() bool) (_ *Slot, err error) {
 	defer g.Dequeue()
 	g.moveToGroup(pendingGroup{client, pendingQueued})
@@ -185,7 +186,7 @@ func (g *PendingConn) AwaitSlot(client string, gone func() bool) (_ *Slot, err e
 	return slot, nil
 }
 
-// Dequeue frees the guest's place.
+// Dequeue removes the connection from the accept queue.
 func (g *PendingConn) Dequeue() {
 	g.cancel(nil)
 	l := &g.slots.acceptQueue

@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// joinQuietFrom adds a silent guest, for which the gateway waits from that time on. Until then, the guest waits for the gateway.
+// joinQuietFrom adds an unidentified connection, for which the gateway waits from that time on. Until then, the
+// connection waits for the gateway.
 func joinQuietFrom(t *testing.T, slots *Slots, host string, from time.Duration) *PendingConn {
 	t.Helper()
 	began := time.Now()
@@ -74,7 +75,8 @@ func TestAFullAcceptQueueEvictsSpareConnectionsAndThenTheFlood(t *testing.T) {
 	})
 }
 
-// TestAPendingConnectionNeedNotWaitWhileSlotsAreFree: otherwise, the lobby would refuse it for as long as its client floods.
+// TestAPendingConnectionNeedNotWaitWhileSlotsAreFree: otherwise, the accept queue would refuse it for as long as its
+// client floods.
 func TestAPendingConnectionNeedNotWaitWhileSlotsAreFree(t *testing.T) {
 	slots := NewSlots(1, 1)
 	first, pending := slots.TryAcquire("flood"), joinQuietFrom(t, slots, "proxy", 0)

@@ -13,7 +13,7 @@ const tokensUnknownMessage = "this gateway does not know the tokens yet: no coor
 // AccessPurpose says what a caller wants. It matters only while the gateway does not know the tokens of its cluster.
 type AccessPurpose uint8
 
-// The uses can be combined.
+// The purposes can be combined.
 const (
 	// ForKeys needs the tokens of the gateway's own cluster.
 	ForKeys AccessPurpose = 0
@@ -34,7 +34,8 @@ func (c *Core) Rights(secret string, use AccessPurpose) (*access.Holder, error) 
 	return list.Find(secret, time.Now())
 }
 
-// accessListFor returns the list of tokens that judges a use; nil: everyone is allowed. Without heartbeats, there is no list.
+// accessListFor returns the list of tokens that applies to a purpose; nil: everyone is allowed. Without heartbeats,
+// there is no list.
 func (c *Core) accessListFor(use AccessPurpose) (*access.List, error) {
 	if list := c.accessList(); list != nil || c.config.Heartbeat == nil {
 		return list, nil

@@ -17,8 +17,8 @@ import (
 type AskAccess func(ctx context.Context, address string, request *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error)
 
 const (
-	fetchAccessTimeout         = 3 * time.Second // for a new connection to one node, and its answer
-	maxConcurrentAccessFetches = 32              // nodes asked at a time
+	fetchAccessTimeout         = 3 * time.Second // covers a new connection to one node, and its answer
+	maxConcurrentAccessFetches = 32
 )
 
 // fetchAccessFromNodes asks the nodes for the list of tokens. Only the leading coordinator sends it with heartbeats. Without a

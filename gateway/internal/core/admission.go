@@ -22,14 +22,14 @@ var ErrOverload = kverr.Retry(kverr.Busy, time.Second, "the cluster is overloade
 
 var errQueueTimeout = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
 
-// Admission decides when the requests of all doors reach the cluster. Reads and writes have a gate each, because a slow
-// disk or a failover can hold up all writes and no read. Listings have a third one, because nodes pause them for the sake of the
-// others. Admission also reports the queues of the budgets.
+// Admission decides when the requests of all frontends reach the cluster. Reads and writes have a gate each, because a
+// slow disk or a failover can hold up all writes and no read. Listings have a third one, because nodes pause them for
+// the sake of the others. Admission also reports the queues of the budgets.
 type Admission struct {
 	readGate, writeGate *admission.Gate
 	listingGate         *admission.Gate
 	requestSlots        *Budget
-	queueStats          map[string]func() admission.Stats // of all queues, by their kind in the metrics
+	queueStats          map[string]func() admission.Stats // keyed by the queue's kind in the metrics
 	overloadReport      admission.OverloadReport
 }
 
@@ -102,13 +102,13 @@ func (a *Admission) HasWaiters() bool {
 	return a.readGate.Stats().Waiting+a.writeGate.Stats().Waiting+a.listingGate.Stats().Waiting+a.requestSlots.Stats().Waiting > 0
 }
 
-// AnyClientFloods reports whether Refuses may be true for any caller. It costs almost nothing.
+// AnyClientFloods reports whether ShouldRefuse may be true for any caller. It costs almost nothing.
 func (a *Admission) AnyClientFloods() bool {
 	return a.readGate.AnyFlooding() || a.writeGate.AnyFlooding() || a.requestSlots.AnyFlooding()
 }
 
-// ShouldRefuse reports whether a door should answer with ErrOverload after a pause, without looking at the rest of the request.
-// wouldWait says that the request would have to wait for a slot for its connection.
+// ShouldRefuse reports whether a frontend should answer with ErrOverload after a pause, without looking at the rest of
+// the request. wouldWait says that the request would have to wait for a slot for its connection.
 func (a *Admission) ShouldRefuse(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
 	if pause, refused = a.gate(writes).ShouldRefuse(c, wouldWait); refused {
 		return pause, true

@@ -8,8 +8,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Budget bounds the requests or the bytes that all doors hold together. A client's request waits for its share with Enter,
-// or holds a ticket that Resize changes. Force is for what belongs to no single client.
+// Budget bounds the requests or the bytes that all frontends hold together. A client's request waits for its share
+// with Enter, or holds a ticket that Resize changes. ForceAdd is for what belongs to no single client.
 type Budget struct {
 	*admission.Budget
 	// ErrFull is the refusal of what cannot wait. Its code is kverr.Busy.
@@ -29,7 +29,8 @@ func (b *Budget) Enter(ctx context.Context, r admission.Request) (admission.Tick
 	return ticket, explainRefusal(err, b.ErrFull)
 }
 
-// TryReserve counts n more for a client that cannot wait, or returns Full. After success, the caller must call release once.
+// TryReserve counts n more for a client that cannot wait, or returns ErrFull. After success, the caller must call
+// release once.
 func (b *Budget) TryReserve(caller admission.Caller, n int) (release func(), err error) {
 	if n > 0 && !b.TryCharge(caller, n) {
 		return nil, b.ErrFull
@@ -40,7 +41,7 @@ func (b *Budget) TryReserve(caller admission.Caller, n int) (release func(), err
 // ForceAdd counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
 func (b *Budget) ForceAdd(n int64) { b.Add(n) }
 
-// Release gives back n of what Force has counted.
+// Release gives back n of what ForceAdd has counted.
 func (b *Budget) Release(n int64) { b.Add(-n) }
 
 // SmallValueBytes is the size up to which a body, or a value that is being sent, is not counted. With the default MaxInFlight,

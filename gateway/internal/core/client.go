@@ -15,7 +15,7 @@ import (
 )
 
 // Client is a Backend together with the optional interfaces that are released. If the Backend lacks one, the calls of that
-// interface return an error. Add none: a new call reaches the Backend through As.
+// interface return an error. Add none: a new call reaches the Backend through BackendAs.
 type Client struct {
 	Backend
 	Lister
@@ -25,7 +25,8 @@ type Client struct {
 	KeyWatcher
 	BackupCalls
 
-	nodesFence atomic.Pointer[kringv1.Fence] // by the nodes, while the coordinators are set back; otherwise nil
+	// The fence that the nodes obey while the coordinators are rolled back; otherwise nil.
+	nodesFence atomic.Pointer[kringv1.Fence]
 }
 
 func newClient(b Backend) *Client {
@@ -48,8 +49,9 @@ type lazyBackend interface {
 	backendReady() <-chan struct{}
 }
 
-// BackendAs returns the Backend as the interface T, which the caller declares with the calls that it needs. As waits for the real
-// Backend of an Opening. If that lacks the calls, the error has this code, and says what the gateway cannot do.
+// BackendAs returns the Backend as the interface T, which the caller declares with the calls that it needs. It waits
+// for the real Backend of an Opening. If that lacks the calls, the error has this code, and says what the gateway
+// cannot do.
 func BackendAs[T any](ctx context.Context, b Backend, code kverr.Code, what string) (calls T, err error) {
 	if own, ok := b.(T); ok {
 		return own, nil
@@ -60,7 +62,7 @@ func BackendAs[T any](ctx context.Context, b Backend, code kverr.Code, what stri
 	return calls, kverr.New(code, "this gateway cannot "+what)
 }
 
-// awaitBackendAs is As for the real Backend of an Opening.
+// awaitBackendAs is BackendAs for the real Backend of an Opening.
 func awaitBackendAs[T any](ctx context.Context, o lazyBackend, code kverr.Code, what string) (calls T, err error) {
 	b, err := o.awaitBackend(ctx)
 	if err != nil {

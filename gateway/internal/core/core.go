@@ -1,9 +1,9 @@
-// Package core has what all doors of a gateway share. A door serves one protocol: package web serves REST, and package
-// redis serves Redis's protocol.
+// Package core has what all frontends of a gateway share. A frontend serves one protocol: package web serves REST, and
+// package redis serves Redis's protocol.
 //
-// Limits hold for the gateway as a whole, whichever doors its clients use. So the doors check rights with a Caller, count
-// memory in the same Budgets, take connections from the same Slots, and report latency to Observe and requests to
-// Traffic. They reach the cluster through Client. Run starts and stops them.
+// Limits hold for the gateway as a whole, whichever frontends its clients use. So the frontends check rights with a
+// Caller, count memory in the same Budgets, take connections from the same Slots, and report latency to ObserveLatency
+// and requests to Traffic. They reach the cluster through Client. Run starts and stops them.
 package core
 
 import (
@@ -66,10 +66,10 @@ func DefaultConfig() Config {
 	}
 }
 
-// Core is the state that the doors of one gateway share. Doors must not assign to its fields.
+// Core is the state that the frontends of one gateway share. Frontends must not assign to its fields.
 type Core struct {
 	ID       string
-	Version  string // of the binary
+	Version  string // version of the binary
 	Started  time.Time
 	Limits   Limits
 	Client   *Client
@@ -78,15 +78,15 @@ type Core struct {
 
 	Traffic         *traffic.Observer
 	Admission       *Admission
-	RequestSlots    *Budget       // in flight, at most Limits.MaxInFlight
+	RequestSlots    *Budget       // requests in flight, at most Limits.MaxInFlight
 	BodyMemory      *MemoryBudget // requests that are arriving or running
 	AnswerMemory    *MemoryBudget // values that are being read or sent, and scripts
 	ReadAheadMemory *MemoryBudget // values that were read before their turn; no request waits for it
 	CostlyPageSlots *Budget       // slots for the costly pages of listings
-	CPUSlots        *Budget       // for long computations
+	CPUSlots        *Budget       // slots for long computations
 	ConnSlots       *Slots        // at most Limits.MaxConnections
 
-	Panics            prometheus.Counter // that a door has caught
+	Panics            prometheus.Counter // panics that a frontend has caught
 	AnonymousRequests prometheus.Counter // requests without a token, except those that never need one
 
 	config           Config
@@ -98,7 +98,7 @@ type Core struct {
 	shuttingDown chan struct{} // closed after Limits.ShutdownDelay
 
 	latestAccessList  atomic.Pointer[access.List] // nil: not known yet
-	accessKnown       chan struct{}               // closed when access is known
+	accessKnown       chan struct{}               // closed when latestAccessList is set
 	refusalLogLimiter rate.Sometimes              // limits how many refused requests are logged
 }
 

@@ -17,9 +17,9 @@ type Heartbeat func(ctx context.Context, request *kringv1.HeartbeatRequest) (*kr
 const heartbeatTimeout = time.Second
 
 // runHeartbeats sends heartbeats to the coordinators until ctx ends. A heartbeat shows operators that this gateway exists. It
-// also reports client latency to the guard, which slows transfers down. The answer brings the list of tokens. Once the
-// gateway has a list, it needs no answer: if all coordinators are unreachable, it continues, and only the metrics show
-// it.
+// also reports client latency to the throttle, which slows transfers down. The answer brings the list of tokens. Once
+// the gateway has a list, it needs no answer: if all coordinators are unreachable, it continues, and only the metrics
+// show it.
 func (c *Core) runHeartbeats(ctx context.Context) {
 	ticker := time.NewTicker(c.config.HeartbeatInterval)
 	defer ticker.Stop()

@@ -24,8 +24,8 @@ const (
 // NoLatency is the latency of a request for which the gateway did not ask the cluster.
 const NoLatency time.Duration = -1
 
-// ObserveLatency records one answered request, for the dashboard and for the guard that slows transfers down. took runs from the
-// end of the request to the start of the answer. failed means that the fault is not the client's.
+// ObserveLatency records one answered request, for the dashboard and for the throttle that slows transfers down. took
+// runs from the end of the request to the start of the answer. failed means that the fault is not the client's.
 func (c *Core) ObserveLatency(took time.Duration, failed bool) {
 	if took != NoLatency {
 		c.latencies.record(rand.Uint64(), took)
@@ -46,9 +46,9 @@ type latencies struct {
 	// Used only by the heartbeats.
 	spareHistogram  *hdr.Histogram // empty; replaces the histogram of a shard
 	pending         *hdr.Histogram // taken from the shards since the last heartbeat that was answered
-	pendingFailures uint64         // taken from failed, likewise
-	pendingSince    time.Time      // when that heartbeat was sent
-	lastCollected   time.Time      // when pending was last extended
+	pendingFailures uint64         // taken from failures, likewise
+	pendingSince    time.Time      // the time when that heartbeat was sent
+	lastCollected   time.Time
 }
 
 type latencyShard struct {
@@ -74,8 +74,8 @@ func (l *latencies) record(number uint64, took time.Duration) {
 	s.mu.Unlock()
 }
 
-// collectPending returns all latencies since the last answered heartbeat. If that was more than latencyRetention ago, take drops
-// them and returns nil.
+// collectPending returns all latencies since the last answered heartbeat. If that was more than latencyRetention ago,
+// it drops them and returns nil.
 func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 	for i := range l.shards {
 		s := &l.shards[i]
@@ -104,7 +104,7 @@ func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 	return counts
 }
 
-// clearPending drops the latencies that take returned, because a coordinator has received them.
+// clearPending drops the latencies that collectPending returned, because a coordinator has received them.
 func (l *latencies) clearPending() {
 	l.pending.Reset()
 	l.pendingFailures = 0

@@ -14,7 +14,7 @@ const (
 	MaxTTL = 100 * 365 * 24 * time.Hour
 )
 
-// Limits are the limits that all doors share. gateway.Config explains them.
+// Limits are the limits that all frontends share. gateway.Config explains them.
 type Limits struct {
 	MaxValueBytes         int64
 	MaxBodyBytes          int64

@@ -29,14 +29,15 @@ func (m *MemoryBudget) Used() int64 { return m.Budget.Used() + m.overdraftBytes.
 // ErrNoMemory ends a try that has found no memory. The request can wait for MemoryCharge.TakeNeededBytes, and run again.
 var ErrNoMemory = kverr.New(kverr.Busy, "the request must wait for memory, and run again")
 
-// MemoryCharge is the memory of one request. It is safe for concurrent use, but only one call of Wait may run at a time.
+// MemoryCharge is the memory of one request. It is safe for concurrent use, but only one call of WaitAdd may run at a
+// time.
 type MemoryCharge struct {
 	Memory *MemoryBudget
-	Caller admission.Caller // it may change only while the Charge is small
+	Caller admission.Caller // it may change only while the charge is small
 
 	mu              sync.Mutex
 	usedBytes       int
-	reservedBytes   int // of Memory; more than used after Try has got a negative number
+	reservedBytes   int // bytes taken from the budget; exceeds usedBytes after a negative TryAdd
 	neededBytes     int
 	overdraftTicket admission.Ticket
 }
@@ -51,7 +52,7 @@ func (c *MemoryCharge) Used() int {
 	return c.usedBytes
 }
 
-// TryAdd adds n bytes if they fit at once. After a negative n, the request keeps the memory for later calls of Try.
+// TryAdd adds n bytes if they fit at once. After a negative n, the request keeps the memory for later calls of TryAdd.
 func (c *MemoryCharge) TryAdd(n int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,7 +77,8 @@ func (c *MemoryCharge) tryChargeBudget(size, more int) bool {
 
 func (c *MemoryCharge) oversized(size int) bool { return int64(size) > c.Memory.Limit()/8*7 }
 
-// TakeNeededBytes returns the size that the next try should wait for, if Try has failed since the last call. Otherwise it is 0.
+// TakeNeededBytes returns the size that the next try should wait for, if TryAdd has failed since the last call.
+// Otherwise it is 0.
 func (c *MemoryCharge) TakeNeededBytes() (size int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,7 +108,7 @@ func (c *MemoryCharge) Add(n int) {
 // Set is Add with the new sum.
 func (c *MemoryCharge) Set(size int) { c.Add(size - c.Used()) }
 
-// Close returns all memory. The Charge can be used again.
+// Close returns all memory. The charge can be used again.
 func (c *MemoryCharge) Close() { c.Set(0) }
 
 // WaitAdd adds r.Cost bytes when they fit.
@@ -196,7 +198,8 @@ func TryReadMetered[T any](ctx context.Context, c *MemoryCharge, read MeteredRea
 	return result, err
 }
 
-// ReadMetered repeats TryReadMetered until the values fit. Between the tries it holds none of them, and calls wait, which is c.Wait.
+// ReadMetered repeats TryReadMetered until the values fit. Between the tries it holds none of them, and calls wait,
+// which is c.WaitAdd.
 func ReadMetered[T any](ctx context.Context, c *MemoryCharge, wait func(bytes int) error, read MeteredReader[T]) (T, error) {
 	defer c.Add(0)
 	for {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// registerMetrics creates the metrics that all doors share.
+// registerMetrics creates the metrics that all frontends share.
 func (c *Core) registerMetrics() error {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "kring_gateway_" + name, Help: help})
@@ -25,7 +25,7 @@ func (c *Core) registerMetrics() error {
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "kring_gateway_audit_dropped_total", Help: "Lines of --audit-writes that were dropped, because the log was too slow.",
 		}, c.Traffic.Audit.Dropped),
-		// These names are released. Despite "http", they count all doors.
+		// These names are released. Despite "http", they count all frontends.
 		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.RequestSlots),
 		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.BodyMemory),
 		gauge("http_answer_bytes", "Bytes of values over 4 KiB being read or sent.", c.AnswerMemory),
@@ -36,8 +36,8 @@ func (c *Core) registerMetrics() error {
 	return errors.Join(errs...)
 }
 
-// statsCollector exports the counters of the Go client as metrics. requests and lookups together show that requests for
-// keys do not go through the coordinators.
+// statsCollector exports the counters of the Go client as metrics. requests and coordinatorLookups together show that
+// requests for keys do not go through the coordinators.
 type statsCollector struct {
 	client                                                                                       *Client
 	requests, coordinatorLookups, attempts, withdrawnAttempts, frames, tableUpdates, waitRefused *prometheus.Desc

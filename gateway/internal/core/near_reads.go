@@ -9,13 +9,13 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// zoneReadsInterval is the time between two marks. A heartbeat reports the reads since the older one.
+// zoneReadsInterval is the time between two samples. A heartbeat reports the reads since the older one.
 const zoneReadsInterval = 5 * time.Second
 
 // zoneReads turns the client's counters into those of the last seconds.
 type zoneReads struct {
 	olderSample, newerSample client.ZoneReads
-	lastSampleTime           time.Time // of newer
+	lastSampleTime           time.Time // the time of newerSample
 }
 
 // recent returns nil if the gateway has no zone.

@@ -23,7 +23,7 @@ type Opening struct {
 
 	initOnce      sync.Once
 	opened        chan struct{} // closed when there is a Backend
-	graceDeadline time.Time     // from then on, calls do not wait
+	graceDeadline time.Time     // later calls do not wait
 }
 
 func (o *Opening) ensureInit() {

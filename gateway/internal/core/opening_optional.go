@@ -10,7 +10,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// These methods are released. A new call needs none, because As reaches the real Backend.
+// These methods are released. A new call needs none, because BackendAs reaches the real Backend.
 
 // errorSeq returns a sequence that has only an error.
 func errorSeq[T any](err error) iter.Seq2[T, error] {

@@ -12,7 +12,7 @@ import (
 // MaxBusyRows is the most clients, prefixes, keys and partitions that a view of the load has.
 const MaxBusyRows = 20
 
-// NoteBusy leaves the rates of a gateway's clients with a node.
+// NoteBusy reports the rates of a gateway's clients to a node.
 type NoteBusy func(ctx context.Context, request *kringv1.NoteBusyRequest) error
 
 // TokenName returns the name of the token with this secret; empty: there is none.
@@ -20,7 +20,7 @@ func (c *Core) TokenName(secret string) string {
 	return traffic.TokenOf(c.latestAccessList.Load(), secret)
 }
 
-// runRateReports leaves the gateway's rates with a node each second, while it has clients.
+// runRateReports reports the gateway's rates to a node each second, while it has clients.
 func (c *Core) runRateReports(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()

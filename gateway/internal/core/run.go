@@ -22,7 +22,7 @@ type Frontend interface {
 	Shutdown(ctx context.Context) error
 }
 
-// Port is a listener with the door that serves it. A door may have several ports.
+// Port is a listener with the frontend that serves it. A frontend may have several ports.
 type Port struct {
 	Frontend Frontend
 	Listener net.Listener
@@ -31,9 +31,9 @@ type Port struct {
 // Run serves the ports and sends heartbeats until ctx ends. Then it stops in this order:
 //
 //  1. Stopping returns true, and Ready returns an error.
-//  2. The doors continue to serve for Limits.ShutdownDelay, so that load balancers notice.
-//  3. The heartbeats stop, and the channel of Ending is closed.
-//  4. All doors shut down at the same time, within Limits.StopTimeout.
+//  2. The frontends continue to serve for Limits.ShutdownDelay, so that load balancers notice.
+//  3. The heartbeats stop, and the channel of ShuttingDown is closed.
+//  4. All frontends shut down at the same time, within Limits.StopTimeout.
 //
 // If a listener fails, Run stops without the delay and returns the error.
 func (c *Core) Run(ctx context.Context, ports ...Port) error {
@@ -77,7 +77,7 @@ func (c *Core) Run(ctx context.Context, ports ...Port) error {
 	return errors.Join(results...)
 }
 
-// shutDownFrontends calls Shutdown of each door once, and waits for all.
+// shutDownFrontends calls Shutdown of each frontend once, and waits for all.
 func (c *Core) shutDownFrontends(ctx context.Context, ports []Port) {
 	ctx, cancel := context.WithTimeout(ctx, c.Limits.StopTimeout)
 	defer cancel()
@@ -95,10 +95,11 @@ func (c *Core) shutDownFrontends(ctx context.Context, ports []Port) {
 	closing.Wait()
 }
 
-// Stopping reports whether the gateway has begun to stop. Doors still serve, but should send clients to other gateways.
+// Stopping reports whether the gateway has begun to stop. Frontends still serve, but should send clients to other
+// gateways.
 func (c *Core) Stopping() bool { return c.stopping.Load() }
 
-// ShuttingDown returns a channel that is closed when streams must end, just before the doors shut down.
+// ShuttingDown returns a channel that is closed when streams must end, just before the frontends shut down.
 func (c *Core) ShuttingDown() <-chan struct{} { return c.shuttingDown }
 
 // Ready returns an error unless the gateway can serve keys. It must have the partition map of a formed cluster and the list

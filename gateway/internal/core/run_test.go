@@ -13,7 +13,7 @@ import (
 // stuckFrontend has a request that never ends.
 type stuckFrontend struct {
 	core     *Core
-	failure  error // of Serve
+	failure  error // the result of Serve
 	closed   chan struct{}
 	ended    bool // when Shutdown began, streams had been told to end
 	shutdown time.Time

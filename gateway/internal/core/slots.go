@@ -12,23 +12,26 @@ import (
 // The tuned factors of connections. Only TestAblations changes them.
 var (
 	// SlotTurn is how long a connection keeps its slot while others wait, because each new connection costs a handshake.
-	SlotTurn              = time.Second
-	unnamedShare          = 0.75                   // of the slots need no header, and the rest stays for other clients behind a flood's proxy
-	wantedShare           = 0.5                    // of an equal share is safe from turns, so that a modest client keeps its connections
-	minIdleBeforeEviction = 250 * time.Millisecond // is how long a full lobby waits for a header, which may be that of a probe
-	requestsPerLagSample  = 16                     // one in so many requests is a sample of the lag, because each sample costs a system call
+	SlotTurn = time.Second
+	// This share of the slots needs no header, and the rest stays for other clients behind a flood's proxy.
+	unnamedShare = 0.75
+	// This part of an equal share is safe from turns, so that a modest client keeps its connections.
+	wantedShare = 0.5
+	// How long a full accept queue waits for a header, which may be that of a probe.
+	minIdleBeforeEviction = 250 * time.Millisecond
+	requestsPerLagSample  = 16 // one in so many requests is a sample of the lag, because each sample costs a system call
 )
 
-// Slots shares the open connections of all doors between clients.
+// Slots shares the open connections of all frontends between clients.
 //
-// The doors accept every connection, because only then can they tell a probe from a flood. A connection without a slot
-// waits in the lobby, where it takes little memory.
+// The frontends accept every connection, because only then can they tell a probe from a flood. A connection without a
+// slot waits in the accept queue, where it takes little memory.
 type Slots struct {
 	budget      *Budget
 	acceptQueue acceptQueue
 }
 
-// NewSlots returns slots for so many open connections, and a lobby for so many more.
+// NewSlots returns slots for so many open connections, and an accept queue for so many more.
 func NewSlots(open, waiting int) *Slots {
 	return &Slots{
 		budget:      newBudget(int64(open), "connections"),

@@ -189,9 +189,9 @@ type contest struct {
 	other           *peer // a client of another gateway
 	random          *rand.Rand
 	grants          bool              // reservations
-	competingWriter func(commit bool) // runs before each request of door
+	competingWriter func(commit bool) // runs before each request of the frontend
 	requests        atomic.Int64
-	reserved        sync.Map // the keys that door has reserved since its last commit
+	reserved        sync.Map // the keys that the frontend has reserved since its last commit
 }
 
 func newContest(t *testing.T) *contest {
@@ -199,7 +199,8 @@ func newContest(t *testing.T) *contest {
 	c := &contest{memory: newMemory(), t: t, random: rand.New(rand.NewPCG(1, 2)), grants: true, competingWriter: func(bool) {}}
 	c.table = c.memory.Table()
 	c.table.Partitions = slices.Repeat(c.table.Partitions, partitions)
-	// The door does not listen, so no sweeper adds requests. The long times keep the counts independent of the machine's speed.
+	// The frontend does not listen, so no sweeper adds requests. The long times keep the counts independent of the
+	// machine's speed.
 	config, own := core.DefaultConfig(), Config{commandTimeout: time.Hour}
 	config.ID, config.Client, config.Logger = "g1", c, slog.New(slog.DiscardHandler)
 	smallPages(&config, &own)

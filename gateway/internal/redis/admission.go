@@ -10,19 +10,20 @@ import (
 	"github.com/kringdb/kring/internal/socket"
 )
 
-// longPipelineTasks is the number of tasks from which a pipeline is patient. Its client sends no faster than the connection
-// reads, so waiting slows it down.
+// longPipelineTasks is the number of tasks from which a pipeline counts as backpressured. Its client sends no faster
+// than the connection reads, so waiting slows it down.
 const longPipelineTasks = 16
 
 // admissionState is a connection's part in admission.
 type admissionState struct {
 	connSlot *core.Slot // nil: it has none
-	// requestTicket and ticket are the places of the pipeline that runs. A command that blocks must end them before it waits.
+	// requestTicket and gateTicket are the slots of the pipeline that runs. A command that blocks must end them before
+	// it waits.
 	requestTicket, gateTicket admission.Ticket
-	clientGone                func() bool // clientHasLeft
+	clientGone                func() bool // caches the method value clientHasLeft
 	halfClosed                bool        // the client's data has ended right behind its commands
-	waitedForMemory           bool        // for the memory of the next command
-	remoteAddress             string      // of the client
+	waitedForMemory           bool        // the next command has waited for its memory
+	remoteAddress             string
 }
 
 // clientName returns the name under which the connection's commands wait.
@@ -98,7 +99,7 @@ func (c *conn) memoryWaitFunc(memory *core.MemoryCharge) func(bytes int) error {
 }
 
 // awaitAdmission waits for the turn of a pipeline. If it returns an error, none of the tasks may reach the cluster. The caller must
-// call leave in any case.
+// call releaseAdmission in any case.
 func (c *conn) awaitAdmission(tasks []*task, keys, bytes int) (err error) {
 	if !slices.ContainsFunc(tasks, (*task).needsCluster) {
 		return nil

@@ -108,9 +108,10 @@ func (at *attempt) applyDefaultTTL(u keyAccess) {
 	}
 }
 
-// snapshotKeys returns copies of the slots, to undo a command that exceeds a limit. It copies a collection only if that can happen.
+// snapshotKeys returns copies of the key states, to undo a command that exceeds a limit. It copies a collection only
+// if that can happen.
 func (at *attempt) snapshotKeys(args []string, uses []keyAccess) []keyState {
-	growth := argsBytes(args) + 8<<10 // with the longest result of HINCRBYFLOAT, and the attributes' share
+	growth := argsBytes(args) + 8<<10 // includes the longest result of HINCRBYFLOAT, and the attributes' share
 	saved, clones := make([]keyState, len(uses)), map[*command.Entry]*command.Entry(nil)
 	for i, u := range uses {
 		saved[i] = *at.keyStates[u.key]

@@ -27,18 +27,18 @@ type attempt struct {
 	cpuUsage
 	tasks           []*task
 	timeLimit       *timeLimit
-	ctx             context.Context // of limit
+	ctx             context.Context // the context of timeLimit
 	hints           *retryHints
 	env             command.Env
 	keyLimit        int
-	hasManyTasks    bool           // it runs several tasks
+	hasManyTasks    bool
 	mayBeBulk       bool           // it runs one task, which is no bulk task yet
 	mayWrite        bool           // a task may write
-	firstReceipt    pubsub.Receipt // of the first message, after the commit
+	firstReceipt    pubsub.Receipt // the receipt of the first message; set after the commit
 	memory          *core.MemoryCharge
-	baseMemoryBytes int // of memory, before the attempt
+	baseMemoryBytes int // the size of the memory charge before the attempt
 	began           time.Time
-	waitTime        time.Duration // for the reads of keys, for a processor, and for other scripts
+	waitTime        time.Duration // time spent waiting for the reads of keys, for a processor, and for other scripts
 	pagesRead       int
 	hasStagedPages  bool // a tree has stored pages before the commit
 }
@@ -47,13 +47,13 @@ type attempt struct {
 type passState struct {
 	keyStates       map[string]*keyState
 	messages        []pubsub.Message
-	txnBytes        int                                 // of the transaction that would commit the attempt
-	pageOps         int                                 // of that transaction
-	chargedTxnBytes int                                 // the most of those bytes that the gateway has counted; see room
-	answerBytes     int                                 // bytes of all answers
+	txnBytes        int // size of the transaction that would commit the attempt
+	pageOps         int // page operations in that transaction
+	chargedTxnBytes int // the peak of txnBytes that the gateway has charged; see chargeWriteBytes
+	answerBytes     int
 	hits, misses    int64                               // see countLookups
 	poppedElement   bool                                // a blocking command has removed an element
-	absenceGuards   map[ring.PartitionID]*absenceGuards // of a bulk task
+	absenceGuards   map[ring.PartitionID]*absenceGuards // used only by a bulk task
 	cachedResult    *command.Entry                      // see storeCachedResult
 
 	readyKeys              []string // keys whose waiters are still to be served
@@ -65,14 +65,14 @@ type passState struct {
 // keyState is one key of an attempt.
 type keyState struct {
 	entry         *command.Entry // nil: absent
-	access        command.Access // of its first use
+	access        command.Access // the access of its first use
 	fetched       bool
-	version       uint64 // as fetched; 0: absent
+	version       uint64 // the fetched version; 0: absent
 	inReadSet     bool   // a command has depended on the fetched state, so the commit needs its version as a condition
 	changed       bool
 	anchorCounted bool // attempt.pageOps counts its anchor
-	txnBytes      int  // of attempt.bytes
-	decodedBytes  int  // of attempt.memory: what the entry needs besides the stored value
+	txnBytes      int  // its part of attempt.txnBytes
+	decodedBytes  int  // its part of attempt.memory: what the entry needs besides the stored value
 }
 
 var (
@@ -83,7 +83,7 @@ var (
 	errWatchFailed = errors.New("a watched key has changed")
 )
 
-// runAttempt runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
+// runAttempt runs tasks and commits their changes. After an error with a known outcome, nothing was written.
 func (s *Server) runAttempt(limit *timeLimit, tasks []*task, hints *retryHints) error {
 	at := &attempt{
 		Server: s, tasks: tasks, timeLimit: limit, ctx: limit.ctx,
@@ -110,7 +110,7 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, hints *retryHints) 
 		at.env.PageBytes = s.config.pageBytes
 	}
 	defer func() {
-		at.releaseServedWaiters() // after a panic
+		at.releaseServedWaiters() // needed after a panic
 		at.releaseCPU()
 		hints.neededMemory = max(hints.neededMemory, at.memory.TakeNeededBytes())
 		at.memory.Set(at.baseMemoryBytes)

@@ -38,7 +38,7 @@ func (c *conn) endBacklog() {
 	}
 }
 
-// hasInput reports whether more has arrived. A read without patience finds what TLS has taken from the socket.
+// hasInput reports whether more has arrived. A read that does not wait finds what TLS has taken from the socket.
 func (c *conn) hasInput() bool {
 	c.readTimeout = time.Nanosecond
 	return socket.Readable(c.tcp) || c.reader.Wait() == nil
@@ -50,7 +50,7 @@ func (s *Server) isTimeout(answer resp.Value, took time.Duration) bool {
 	return answer.IsError() && took > s.config.commandTimeout*3/4 && (errorCodeOf(answer) == codeUnavailable || errorCodeOf(answer) == codeUncertain)
 }
 
-// recordIfTimedOut learns from a command that took so long.
+// recordIfTimedOut sets timedOut if a command that took so long has timed out.
 func (c *conn) recordIfTimedOut(answer resp.Value, took time.Duration) {
 	c.backlog.timedOut = c.backlog.timedOut || c.isTimeout(answer, took)
 }

@@ -21,7 +21,7 @@ const blockingRetryTimeout = 10 * time.Second
 // blockingRetryDelay separates the tries of such a command.
 const blockingRetryDelay = 50 * time.Millisecond
 
-// fenceCheckInterval is how often a waiter looks whether the cluster has become read-only.
+// fenceCheckInterval is how often a waiter checks whether the cluster has become read-only.
 const fenceCheckInterval = 2 * time.Second
 
 // blockedCommand is what an attempt needs to run the command of a waiter.
@@ -61,7 +61,7 @@ func (c *conn) runBlocking(t *task, bytes int) {
 	c.finishTask(t, took)
 }
 
-// tryBlocking runs a command as if it did not block. seen is the argument for waiters.Join.
+// tryBlocking runs a command as if it did not block. seen is the argument for waiters.Set.Enqueue.
 func (c *conn) tryBlocking(t *task, bytes int) (o waiters.Outcome, seen uint64) {
 	tasks := []*task{t}
 	defer c.releaseAdmission()
@@ -180,7 +180,7 @@ func (c *conn) watchDisconnect() (left <-chan struct{}, stop func()) {
 		close(stopping)
 		c.interruptRead()
 		<-stopped
-		c.hasReadDeadline = true // so that the next read removes the deadline
+		c.hasReadDeadline = true // makes the next read remove the deadline
 	}
 }
 

@@ -30,7 +30,7 @@ func (s *Server) serveWaiters(key string) error {
 	return s.executeTasks([]*task{{keyAccesses: []keyAccess{{key, command.ReadsMeta | command.ReadsValue}}, mayWrite: true}})
 }
 
-// serveReadyKeys serves the waiters of the keys in at.ready. Their commands can add more keys.
+// serveReadyKeys serves the waiters of the keys in at.readyKeys. Their commands can add more keys.
 func (at *attempt) serveReadyKeys() error {
 	for i := 0; i < len(at.readyKeys); i++ {
 		if err := at.serveKeyWaiters(at.readyKeys[i]); err != nil {
@@ -135,7 +135,7 @@ func (at *attempt) finishServedWaiters(tasks []*task, err error) error {
 		}
 	}
 	if at.waiterPartitionOffline && !own && err == nil {
-		return errWaitedTooLong // so that the next attempt follows after a pause
+		return errWaitedTooLong // the next attempt then follows after a pause
 	}
 	for _, key := range at.unservedKeys {
 		at.waiters.Wake(key)

@@ -23,13 +23,13 @@ import (
 //
 //   - It runs alone, and has more time.
 //   - It keeps the undeclared keys that it has read from try to try. A try that has guessed ends after reading them.
-//   - The primaries guard the absent ones (client.Guarded). These keys get no slot, and no place in the transaction.
+//   - The primaries guard the absent ones (client.Guarded). These keys get no keyState, and no place in the transaction.
 //   - From the second try on, it reserves its declared keys. So other writers of those wait only for the last pass and the commit.
 
 // bulkState is what the tries of a bulk task share.
 type bulkState struct {
 	readCache      map[string]*client.OpResult // the absent keys of one guard share their result
-	readCacheBytes int                         // of known, without the values
+	readCacheBytes int                         // excludes the values
 	guardsEnabled  bool                        // the cluster level allows guards
 	tries          int
 }
@@ -59,7 +59,7 @@ var (
 	assumedAbsentResult = &client.OpResult{Err: client.ErrNotFound}
 )
 
-// runBulkUntilCommitted is settle for a bulk task.
+// runBulkUntilCommitted is runUntilCommitted for a bulk task.
 func (s *Server) runBulkUntilCommitted(t *task, began time.Time) error {
 	limit := s.newTimeLimit([]*task{t}, began.Add(bulkTimeoutFactor*s.config.commandTimeout))
 	defer limit.release()
@@ -194,8 +194,8 @@ type absenceGuards struct {
 	ids []client.Guard
 }
 
-// dropGuardedKeys follows a command of a bulk task. It removes the slots of the keys that are guarded, or guessed, and unchanged. It also
-// returns the memory of the collections that the command has deleted.
+// dropGuardedKeys follows a command of a bulk task. It removes the states of the keys that are guarded, or guessed,
+// and unchanged. It also returns the memory of the collections that the command has deleted.
 func (at *attempt) dropGuardedKeys(uses []keyAccess) {
 	for _, u := range uses {
 		s, r := at.keyStates[u.key], at.readCache[u.key]
@@ -205,7 +205,7 @@ func (at *attempt) dropGuardedKeys(uses []keyAccess) {
 		case s.changed && s.entry == nil && len(uses) != 2: // RENAME moves the entry to its other key
 			at.memory.TryAdd(-s.decodedBytes)
 			s.decodedBytes = 0
-		case watched: // The slot carries the condition of WATCH, which reaches further back than a guard.
+		case watched: // The keyState carries the condition of WATCH, which reaches further back than a guard.
 		case !s.changed && (r.Guard != 0 || r == assumedAbsentResult):
 			delete(at.keyStates, u.key)
 			at.txnBytes -= len(u.key) + opOverheadBytes
@@ -230,7 +230,8 @@ func (at *attempt) addGuard(guard client.Guard, key string) {
 	}
 }
 
-// guardConditions gives a slot to the key that carries the guards of each partition, and returns the conditions of these keys.
+// guardConditions gives a keyState to the key that carries the guards of each partition, and returns the conditions of
+// these keys.
 func (at *attempt) guardConditions() map[string]client.Condition {
 	conditions := make(map[string]client.Condition, len(at.absenceGuards))
 	for _, g := range at.absenceGuards {

@@ -115,7 +115,7 @@ func TestBulkTaskOutlastsTheTimeout(t *testing.T) {
 	require.Equal(t, ":1", behind.read().String())
 }
 
-// scatteredSet returns a door with a sorted set z whose names and scores have unrelated orders.
+// scatteredSet returns a frontend with a sorted set z whose names and scores have unrelated orders.
 func scatteredSet(t *testing.T, members int) (*testFrontend, *peer) {
 	d := open(t, newMemory(), smallPages, unhurried, func(_ *core.Config, c *Config) { c.sweepInterval = time.Hour })
 	p := d.dial()
@@ -169,7 +169,7 @@ func TestRemovalOfScatteredElementsStagesPages(t *testing.T) {
 	}
 	p.expect(fmt.Sprint("zcard z => :", members*3/4), fmt.Sprint("zremrangebyrank z 0 -2 => :", members*3/4-1))
 	sweep()
-	// If the door's own sweeper has condemned the tree first, it may still be deleting.
+	// If the frontend's own sweeper has condemned the tree first, it may still be deleting.
 	await.Until(t, "the pages are deleted", func() bool { return d.store.ofTrees() < 10 })
 }
 

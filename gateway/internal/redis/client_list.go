@@ -24,13 +24,13 @@ type connInfo struct {
 	name, lastCommand        string
 	library, libraryVersion  string
 	db                       layout.Database
-	protocol, queuedCommands int // queued is -1 outside of a MULTI
+	protocol, queuedCommands int // queuedCommands is -1 outside of a MULTI
 	blocked                  bool
 	subscriber               *pubsub.Subscriber
 	lastActive               time.Time
 }
 
-// publishedConnInfo is a connection's profile as of its last commands.
+// publishedConnInfo is a connection's connInfo as of its last commands.
 type publishedConnInfo struct {
 	openedAt time.Time
 	mu       sync.Mutex

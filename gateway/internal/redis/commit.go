@@ -81,7 +81,7 @@ func (at *attempt) buildCommitOps(watched map[string]client.Condition, f *pageWr
 	return ops, writes, nil
 }
 
-// writeConditionally is write, and tells a changed key of WATCH from other conflicts.
+// writeConditionally is writeOps, and tells a changed key of WATCH from other conflicts.
 func (at *attempt) writeConditionally(ops []client.Op, watched map[string]client.Condition) error {
 	results, err := at.writeOps(ops)
 	if at.holdsReservation && (err == nil || slices.ContainsFunc(ops, func(op client.Op) bool { return op.Kind != client.OpCheck })) {

@@ -26,9 +26,9 @@ type retryHints struct {
 	undeclaredKeys  []keyAccess     // keys that scripts did not declare: the attempt reads them at its start
 	maxWorkDuration time.Duration   // the longest time from a reservation to the commit
 	readOnly        bool            // the last try had a conflict, and had changed nothing
-	prefetchPages   map[string]bool // that such tries have used
+	prefetchPages   map[string]bool // pages that such tries have used
 	pageBytes       int
-	maxWaiters      int        // waiters
+	maxWaiters      int
 	neededMemory    int        // bytes that an earlier try lacked: the attempt waits for them at its start
 	bulk            *bulkState // nil: the tasks are no bulk task
 }
@@ -43,8 +43,8 @@ const (
 	endReservationTimeout = 500 * time.Millisecond
 )
 
-// recordConflict notes that other writers have changed keys, and returns errConflict. For a second, the other attempts of this gateway
-// reserve these keys too.
+// recordConflict records that other writers have changed keys, and returns errConflict. For a second, the other
+// attempts of this gateway reserve these keys too.
 func (at *attempt) recordConflict(keys ...string) error {
 	const most = 64
 	l := at.hints

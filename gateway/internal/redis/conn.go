@@ -23,15 +23,16 @@ const (
 	maxReadAheadBytes    = 4 << 20
 )
 
-// conn is one client. One goroutine reads its commands and runs them. Only out, subscriber and shown are shared.
+// conn is one client. One goroutine reads its commands and runs them. Only out, subscriber and publishedInfo are
+// shared.
 type conn struct {
 	*Server
 	id              int64
 	socket          net.Conn
-	tcp             *net.TCPConn // below socket; nil if it has none
+	tcp             *net.TCPConn // the connection below socket; nil if it has none
 	reader          *resp.Reader
-	readTimeout     time.Duration // of the next read from the socket; 0: none
-	hasReadDeadline bool          // the socket has a read deadline
+	readTimeout     time.Duration // applies to the next read from the socket; 0: none
+	hasReadDeadline bool
 	out             *output.Queue
 	answerBuffer    []byte // encoded, and not yet passed to out
 	commandMemory   core.MemoryCharge
@@ -39,7 +40,7 @@ type conn struct {
 	incomingBytes   int               // the memory of the command that is being read
 
 	caller           *core.Caller
-	authenticated    bool // the caller was valid at the last look
+	authenticated    bool // the caller was valid at the last check
 	protocol         int
 	db               layout.Database
 	name             string
@@ -136,7 +137,7 @@ func (c *conn) readRequests(requests []request) ([]request, error) {
 		// The rest of a command that has begun is usually in the socket already. If it is not, the others must not wait.
 		c.readTimeout = time.Millisecond
 		if !c.authenticated {
-			break // this may be AUTH, which lifts the limits of admit
+			break // this may be AUTH, which lifts the limits of reserveArgument
 		}
 		if c.commandMemory.Used() > core.SmallValueBytes && c.BodyMemory.Used() > c.BodyMemory.Limit()/2 {
 			break // these commands must not wait for the memory of the next one
@@ -157,7 +158,7 @@ func (c *conn) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	if c.stopping.Load() { // after the deadline is set, so that it cannot undo interrupt
+	if c.stopping.Load() { // checked after the deadline is set, so that it cannot undo interruptRead
 		return 0, net.ErrClosed
 	}
 	n, err := c.socket.Read(p)

@@ -15,8 +15,8 @@ import (
 // clients after each slice. No holder of a processor waits for anything else.
 
 const (
-	stepsPerTimeSlice = 1 << 15 // of a script: about half a millisecond
-	bytesPerStep      = 16      // of a collection that is decoded or encoded
+	stepsPerTimeSlice = 1 << 15 // a script needs about half a millisecond for these
+	bytesPerStep      = 16      // applies to a collection that is decoded or encoded
 )
 
 // timeLimit is the time of all attempts of some tasks.
@@ -47,8 +47,8 @@ func (l *timeLimit) extend(by time.Duration) {
 // cpuUsage is an attempt's use of the processors.
 type cpuUsage struct {
 	cpuTicket      admission.Ticket
-	stepsInSlice   int // of this slice
-	finishedSlices int // that have ended
+	stepsInSlice   int
+	finishedSlices int
 }
 
 // chargeCPU counts work. At the end of a slice, it may wait for a processor.

@@ -25,10 +25,10 @@ const (
 // Clients parse a cursor as a number, so the cursor cannot hold the key itself.
 //
 // The number is a hash of the token's name and the key, so a repeated SCAN stores nothing new. For a token that may not
-// write, the gateway also deletes the cursors that have left its ledger.
+// write, the gateway also deletes the cursors that have left its quota account.
 type cursorStore struct {
 	server *Server
-	seed   maphash.Seed // so that a gateway deletes only its own cursors
+	seed   maphash.Seed // ensures that a gateway deletes only its own cursors
 	quotas *tokenQuotas
 }
 

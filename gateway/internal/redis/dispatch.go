@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-// commandFlags is a property of a verb.
+// commandFlags are the properties of a commandDef.
 type commandFlags uint8
 
 const (
@@ -20,14 +20,15 @@ const (
 	flagAllowedWhenSubscribed                          // a subscriber may send it in RESP2
 	flagNotQueued                                      // MULTI does not queue it
 	flagRunsAfterExec                                  // MULTI queues it, and it runs after the transaction: it touches no key of the client
-	flagNeedsCluster                                   // needs the cluster
-	flagWholeDatabase                                  // reaches a whole database, which no transaction can
+	flagNeedsCluster
+	flagWholeDatabase // reaches a whole database, which no transaction can
 	// flagChangesConnState commands change the meaning of later ones, which the client may have sent already. So neither a rate limit nor
 	// an overload refuses them. They also leave the pipeline running.
 	flagChangesConnState
 )
 
-// commandDef is a command that the door knows. Exactly one of spec, attemptHandler, evaluate and local is set.
+// commandDef is a command that the frontend knows. Exactly one of spec, attemptHandler, evalForm and connHandler is
+// set.
 type commandDef struct {
 	name  string
 	arity int
@@ -108,7 +109,7 @@ func lookupCommand(name string) *commandDef {
 	return commandTable[strings.ToLower(name)]
 }
 
-// alreadyAnswered is the result of a local command that has sent or queued its answer itself.
+// alreadyAnswered is the result of a connHandler that has sent or queued its answer itself.
 var alreadyAnswered = resp.Value{Kind: resp.KindPush}
 
 // dispatch runs a command, queues it in a MULTI, or adds it to the pipeline.
@@ -181,7 +182,7 @@ func (c *conn) runLocal(call *call) {
 	}
 }
 
-// checkCommand returns the call, or an error answer. With an error, the call has its verb if that is known.
+// checkCommand returns the call, or an error answer. With an error, the call has its commandDef if that is known.
 func (c *conn) checkCommand(r *request) (out call, refusal resp.Value) {
 	if len(r.Args) > 0 {
 		out = call{commandDef: lookupCommand(r.Args[0]), args: r.Args}
@@ -218,7 +219,7 @@ func (c *conn) checkCommand(r *request) (out call, refusal resp.Value) {
 	return out, resp.Null
 }
 
-// authorize checks the token and its rate. A steering command gets no rights, and must not use them.
+// authorize checks the token and its rate. A command with flagChangesConnState gets no rights, and must not use them.
 func (c *conn) authorize(traits commandFlags) (*access.Holder, error) {
 	rights, err := c.caller.Rights()
 	c.authenticated = err == nil

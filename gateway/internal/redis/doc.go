@@ -1,7 +1,7 @@
-// Package redis is the gateway's door for Redis's protocol. docs/redis.md describes it for users.
+// Package redis is the gateway's frontend for Redis's protocol. docs/redis.md describes it for users.
 //
 // What Redis promises holds: a command, a MULTI and a script are each atomic over any keys, and a connection's commands
-// take effect in their order. The door refuses what it cannot keep.
+// take effect in their order. The frontend refuses what it cannot keep.
 //
 // The way of a command:
 //

@@ -28,8 +28,9 @@ func (s *step) scriptArguments() (keys, args []string) {
 	return s.args[3 : 3+n], s.args[3+n:]
 }
 
-// declareKeys notes the keys of a script, so that the attempt reads them in one request and takes their turn. Scripts also
-// pass channels and prefixes as keys. So a key that the caller cannot use is only an error when a command uses it.
+// declareKeys records the keys of a script, so that the attempt reads them in one request and takes their turn.
+// Scripts also pass channels and prefixes as keys. So a key that the caller cannot use is only an error when a command
+// uses it.
 func (s *step) declareKeys() resp.Value {
 	switch n, ok := resp.ParseInt(s.args[2]); {
 	case !ok:
@@ -54,7 +55,7 @@ func (at *attempt) runScript(t *task, s *step) (resp.Value, error) {
 	s.scriptWrites = nil
 	keys, args := s.scriptArguments()
 	answer, err := s.script.Run(h, keys, args)
-	at.memory.TryAdd(min(answer.Size()-h.chargedBytes, 0)) // of the script's own memory, only its answer stays
+	at.memory.TryAdd(min(answer.Size()-h.chargedBytes, 0)) // only the answer remains of the script's own memory
 	if errors.Is(err, script.ErrOutOfTime) {
 		return resp.Null, at.deadlineError(err)
 	}

@@ -14,7 +14,7 @@ import (
 // expiringSet is a set whose members leave after a while. It holds only hints, so it drops new members when it is full.
 type expiringSet[T comparable] struct {
 	lifetime        time.Duration
-	lastExpiryNanos atomic.Int64 // the end of the newest member, in Unix nanoseconds
+	lastExpiryNanos atomic.Int64 // the expiry of the newest member, in Unix nanoseconds
 
 	mu       sync.Mutex
 	expiries map[T]time.Time

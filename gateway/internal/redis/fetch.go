@@ -29,11 +29,11 @@ type readState struct {
 	reservation      client.Reservation
 	reservedKeys     []string
 	holdsReservation bool      // the reservation was made, and no commit has ended it
-	workBegan        time.Time // after the wait for a reservation
+	workBegan        time.Time // set after the wait for a reservation
 
 	undeclaredKeys        []keyAccess
-	speculativePassesLeft int      // passes that may still guess
-	assumedAbsent         []string // in this pass
+	speculativePassesLeft int
+	assumedAbsent         []string // the keys that this pass has guessed
 	uncachedKeyCount      int      // keys that a try of a bulk task did not know
 }
 
@@ -86,7 +86,7 @@ func (at *attempt) prefetch(tasks []*task, hints *retryHints) ([]keyAccess, erro
 	}
 	keys, err := at.reserveHotKeys(wanted)
 	for _, key := range at.reservedKeys {
-		if !seen[key] { // the commit ends the reservation of each key that has a slot
+		if !seen[key] { // the commit ends the reservation of each key that has a keyState
 			uses = append(uses, keyAccess{key, command.ReadsMeta})
 		}
 	}
@@ -101,7 +101,7 @@ func (at *attempt) prefetch(tasks []*task, hints *retryHints) ([]keyAccess, erro
 	return uses, at.readKeys(append(keys, pages...))
 }
 
-// fetchKeys gives each key a slot, and fills those that a command needs.
+// fetchKeys gives each key a keyState, and fills those that a command needs.
 func (at *attempt) fetchKeys(uses []keyAccess) error {
 	var added, missing []string
 	for _, u := range uses {
@@ -189,7 +189,6 @@ func (at *attempt) verifyAssumedAbsent() (right bool, err error) {
 	return !slices.ContainsFunc(keys, func(key string) bool { return at.readCache[key].Err == nil }), nil
 }
 
-// readKeys reads keys.
 func (at *attempt) readKeys(keys []string) error {
 	if len(keys) == 0 {
 		return nil
@@ -256,7 +255,7 @@ func (at *attempt) readPerPartition(keys []string) ([]client.OpResult, error) {
 	})
 }
 
-// readPartitionGroups reads keys. shares has their places, by partition.
+// readPartitionGroups reads keys. shares has their indexes, by partition.
 func (at *attempt) readPartitionGroups(ctx context.Context, keys []string, shares map[ring.PartitionID][]int) ([]client.OpResult, error) {
 	const concurrent = 64
 	results := make([]client.OpResult, len(keys))

@@ -27,7 +27,7 @@ var errHistoryLost = kverr.New(kverr.Unavailable, "the history of a partition do
 // flushWriteTracker is the keys that clients have written during a flush.
 type flushWriteTracker struct {
 	*conn
-	prefix     layout.Database       // of all these keys
+	prefix     layout.Database       // shared by all these keys
 	inScope    func(key []byte) bool // reports whether a key with that prefix belongs to the flush
 	position   client.Position
 	keys       map[string]bool

@@ -31,7 +31,7 @@ type testFrontend struct {
 	stop    func()
 }
 
-// open starts a door. At the end of the test, it checks that the door has returned all its memory and turns.
+// open starts a frontend. At the end of the test, it checks that the frontend has returned all its memory and turns.
 func open(t *testing.T, store *memory, change ...func(*core.Config, *Config)) *testFrontend {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -16,21 +16,21 @@ type keyspaceStats struct {
 	keyCountRefresher, expiryRefresher statsRefresher
 
 	mu              sync.Mutex
-	keysPerDatabase [layout.DatabaseCount]int64 // of the last complete count
+	keysPerDatabase [layout.DatabaseCount]int64 // result of the last complete count
 	expiredTotal    uint64
 	expiredByNode   map[string]uint64 // the last number of each node
 }
 
-// statsRefresher renews some numbers of the census. Clients send INFO on each new connection, and a count reads all keys. So one
-// renewal runs at a time, and renewals take a small share of the time.
+// statsRefresher refreshes some numbers of keyspaceStats. Clients send INFO on each new connection, and a count reads
+// all keys. So one refresh runs at a time, and refreshes take a small share of the time.
 type statsRefresher struct {
 	mu          sync.Mutex
 	nextRefresh time.Time
-	refreshDone chan struct{} // nil between renewals; closed when INFO waits no longer
+	refreshDone chan struct{} // nil between refreshes; closed when INFO waits no longer
 }
 
 const (
-	statsRefreshPauseFactor = 50 // times the duration of the last renewal
+	statsRefreshPauseFactor = 50 // multiplies the duration of the last refresh
 	statsRefreshWait        = 500 * time.Millisecond
 )
 

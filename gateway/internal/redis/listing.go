@@ -69,8 +69,8 @@ type keyMatches struct {
 	db        layout.Database
 	pattern   string
 	keys      []string
-	bytes     int // of keys
-	maxBytes  int // of bytes
+	bytes     int // total size of keys
+	maxBytes  int
 	tryCharge func(bytes int) bool
 }
 
@@ -94,7 +94,7 @@ func (s *Server) newMatches(db layout.Database, pattern string, fits func(bytes 
 	return &keyMatches{db: db, pattern: pattern, maxBytes: min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)/2), tryCharge: fits}
 }
 
-// collectKeys runs a listing, whose keys count in c.listed.
+// collectKeys runs a listing, whose keys count in c.listingMemory.
 func (c *conn) collectKeys(pattern string, list func(*keyMatches) error) ([]string, error) {
 	c.listingMemory.Close()
 	c.listingMemory.Caller = c.admissionCaller()

@@ -36,10 +36,10 @@ type memory struct {
 	reservations atomic.Int64 // reads with one
 	guards       [][]string   // the absent keys of each guarded read; nil: one of them was written
 	guardOf      map[string][]int
-	maxWriteOps  int // of a write
+	maxWriteOps  int // operations of a write
 	reads        int
 	changed      chan struct{}
-	watches      atomic.Int64 // that run
+	watches      atomic.Int64 // running watches
 	writes       int
 	nodes        []*kringv1.NodeInfo
 	// before runs before each call, without the lock. Its error fails the call.

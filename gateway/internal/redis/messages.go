@@ -35,7 +35,7 @@ func (at *attempt) publish(t *task, args []string) (resp.Value, error) {
 	case at.txnBytes+bytes > client.MaxAtomicBytes && at.txnBytes > 0:
 		return resp.Null, errTooManyBytes
 	}
-	if err := at.chargeMemory(2*m.Bytes() + resp.ItemOverheadBytes); err != nil { // with its copy in the parcel
+	if err := at.chargeMemory(2*m.Bytes() + resp.ItemOverheadBytes); err != nil { // includes its copy in the batch
 		return resp.Null, err
 	}
 	t.lastMessageNumber = len(at.messages) + 1

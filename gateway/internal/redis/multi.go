@@ -16,8 +16,8 @@ import (
 // multiState holds the commands between MULTI and EXEC.
 type multiState struct {
 	steps   []step
-	db      layout.Database // of the next command: a queued SELECT changes it
-	bytes   int             // of the connection's memory
+	db      layout.Database // the database of the next command: a queued SELECT changes it
+	bytes   int             // its part of the connection's memory
 	aborted bool            // a command was refused
 }
 
@@ -40,7 +40,7 @@ func (c *conn) beginMulti(*call) resp.Value {
 	return resp.OK
 }
 
-// markRefused notes that a command did not pass its checks. v is nil for an unknown command.
+// markRefused records that a command did not pass its checks. v is nil for an unknown command.
 func (c *conn) markRefused(v *commandDef) {
 	switch {
 	case c.multi != nil && v != nil && v.name == "exec":
@@ -194,7 +194,7 @@ func (c *conn) watchKeys(call *call) resp.Value {
 	return resp.OK
 }
 
-// addWatches notes the version of each key. For an absent key, it notes since when it is absent.
+// addWatches records the version of each key. For an absent key, it records since when it is absent.
 func (c *conn) addWatches(call *call) error {
 	var keys []string
 	for _, key := range call.args[1:] {

@@ -17,7 +17,7 @@ type pageCache struct {
 	maxBytes int
 
 	mu           sync.Mutex
-	lru          list.List // of *cachedPage, the least recently used first
+	lru          list.List // holds *cachedPage, the least recently used first
 	byKey        map[string]*list.Element
 	bytes        int
 	ticks        int                 // calls of tick
@@ -114,7 +114,7 @@ func (c *pageCache) recordWritten(writes []tree.Write) {
 	if c.writtenByTag == nil || len(c.writtenByTag) > maxTags {
 		c.writtenByTag = map[string][]string{}
 	}
-	byTag := map[string][]string{} // so that one request reads them
+	byTag := map[string][]string{} // one request can read the pages of a tag
 	for _, key := range keys {
 		tag := string(ring.HashedPart([]byte(key)))
 		byTag[tag] = append(byTag[tag], key)

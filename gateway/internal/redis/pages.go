@@ -208,7 +208,7 @@ func (at *attempt) prefetchPages(steps []*step) error {
 // pageWrites is the pages of a commit.
 type pageWrites struct {
 	writes           []tree.Write
-	treesWithGarbage []tree.Name // of the trees that leave pages behind
+	treesWithGarbage []tree.Name
 }
 
 func (f *pageWrites) appendOps(ops []client.Op) []client.Op {

@@ -118,7 +118,7 @@ func (c *conn) runByKey(tasks []*task) {
 		c.refuseTasks(tasks, err, core.NoLatency)
 		return
 	}
-	var refusal atomic.Pointer[error] // of the tasks that have not begun
+	var refusal atomic.Pointer[error] // the error of the tasks that have not begun
 	all := func(yield func(inorder.Task[result]) bool) {
 		previous := make(chan struct{})
 		close(previous)

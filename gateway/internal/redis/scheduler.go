@@ -17,19 +17,19 @@ type keyScheduler struct {
 	mu              sync.Mutex
 	roundsByKey     map[string][]*round // the rounds that have a key, the oldest first
 	lastRoundNumber uint64
-	jobTimeout      time.Duration // of a job
+	jobTimeout      time.Duration
 }
 
-// round is jobs that run together. Until it begins, turns.mu guards its fields.
+// round is jobs that run together. Until it begins, keyScheduler.mu guards its fields.
 type round struct {
 	number      uint64
 	jobs        []*job
 	keys        []string
 	taskCount   int
 	blockedKeys int  // so many of its keys belong to an older round
-	longRunning bool // it runs a bulk task; turns.mu guards this
+	longRunning bool // it runs a bulk task; keyScheduler.mu guards this
 
-	runnable chan struct{} // when behind reaches 0, it gets a value for the job that runs the round
+	runnable chan struct{} // when blockedKeys reaches 0, it gets a value for the job that runs the round
 	done     chan struct{} // nil if the round had its turn at once
 }
 

@@ -34,7 +34,7 @@ const (
 	maxPageCacheBytes = 256 << 20
 )
 
-// Config has the settings of the door.
+// Config has the settings of the frontend.
 type Config struct {
 	AllowFlush bool // FLUSHALL, and FLUSHDB in database 0, which also has the keys of REST applications
 	KeyOrder   bool // a pipeline keeps only the order of each key
@@ -70,17 +70,17 @@ type Server struct {
 	stopped             chan struct{} // closed with stopping
 	startBackgroundOnce sync.Once
 	backgroundGroup     sync.WaitGroup // goroutines that end with ctx
-	peakMemory          atomic.Uint64  // that INFO has seen
+	peakMemory          atomic.Uint64  // the highest value that INFO has seen
 	lastConnID          atomic.Int64
-	admittedConns       atomic.Int64   // connections that have a slot
-	connGroup           sync.WaitGroup // connections
+	admittedConns       atomic.Int64 // connections that have a slot
+	connGroup           sync.WaitGroup
 
 	mu        sync.Mutex
 	listeners []net.Listener
 	conns     map[*conn]struct{}
 }
 
-// New returns a door. It starts nothing.
+// New returns a frontend. It starts nothing.
 func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
 	config.sweepInterval = cmp.Or(config.sweepInterval, sweep.DefaultInterval)
@@ -177,7 +177,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.connGroup.Wait()
 	s.broker.Close()
 	s.cancel()
-	s.waiters.Close() // first, because its attempts can start goroutines of background
+	s.waiters.Close() // first, because its attempts can start goroutines of backgroundGroup
 	s.backgroundGroup.Wait()
 	if !stop() {
 		return ctx.Err()
@@ -195,7 +195,7 @@ func (s *Server) clusterLevel() uint32 {
 	return level
 }
 
-// maxKeys returns the most keys of a transaction. The door serves no command below ring.AnyKeysLevel.
+// maxKeys returns the most keys of a transaction. The frontend serves no command below ring.AnyKeysLevel.
 func (s *Server) maxKeys() int {
 	return client.MaxAtomicOpsAt(max(s.clusterLevel(), ring.AnyKeysLevel))
 }

@@ -18,7 +18,7 @@ func isSplittable(t *task) bool {
 	return false
 }
 
-// executeInChunks runs a divisible task. It runs as one piece if it fits a transaction.
+// executeInChunks runs a splittable task. It runs as one piece if it fits a transaction.
 func (s *Server) executeInChunks(t *task) {
 	whole := t.steps[0]
 	t.memory = &core.MemoryCharge{Memory: s.AnswerMemory, Caller: t.caller}

@@ -11,16 +11,16 @@ import (
 
 // stats has the counters of INFO. They count what this gateway has served since its start.
 type stats struct {
-	commands                 map[*commandDef]*commandStats // has all verbs, and never changes
+	commands                 map[*commandDef]*commandStats // has all commands, and never changes
 	lookups                  struct{ hits, misses atomic.Int64 }
-	bytesReceived, bytesSent atomic.Int64 // bytes, without those of TLS
+	bytesReceived, bytesSent atomic.Int64 // exclude the overhead of TLS
 	errors, refusedConns     atomic.Int64 // error answers, and connections above the limit
 }
 
 // commandStats counts the commands that clients send, and not those of scripts.
 type commandStats struct {
 	calls, failed atomic.Int64
-	rejected      atomic.Int64 // by the general checks; these are no calls
+	rejected      atomic.Int64 // commands that failed the general checks; they do not count as calls
 	micros        atomic.Int64 // the time of a MULTI counts for EXEC
 }
 

@@ -16,25 +16,25 @@ import (
 )
 
 // task is what must be atomic: one command, one script, or the commands of a MULTI. A task without steps has its answer
-// from the beginning. If it has uses, it makes an attempt serve the waiters of those keys.
+// from the beginning. If it has keyAccesses, it makes an attempt serve the waiters of those keys.
 type task struct {
-	commandDef  *commandDef // for which INFO counts the answer; nil: none
+	commandDef  *commandDef // the command for which INFO counts the answer; nil: none
 	steps       []step
 	isMulti     bool
-	watchedKeys map[string]client.Condition // of WATCH, by stored key
+	watchedKeys map[string]client.Condition // the conditions of WATCH, by stored key
 	keyAccesses []keyAccess                 // the keys that the steps declare
 	mayWrite    bool                        // a step may write
-	caller      admission.Caller            // whose share of the memory it uses
-	memory      *core.MemoryCharge          // of its attempts without other tasks; nil: each has its own
-	socket      *net.TCPConn                // of its client; nil: unknown
+	caller      admission.Caller            // the client whose share of the memory it uses
+	memory      *core.MemoryCharge          // the charge of its attempts without other tasks; nil: each has its own
+	socket      *net.TCPConn                // its client's socket; nil: unknown
 
 	// The results of the last run.
 	answer            resp.Value
-	wait              *command.Wait  // of a blocking command that has found nothing
+	wait              *command.Wait  // set by a blocking command that has found nothing
 	undoCommand       []string       // see command.Result
 	lastMessageNumber int            // the number of its last message in the attempt, from 1; 0: it has none
-	receipt           pubsub.Receipt // of that message, once the attempt is committed
-	chargedBytes      int            // of the gateway's budget for answers, until the answer is encoded
+	receipt           pubsub.Receipt // the receipt of that message, once the attempt is committed
+	chargedBytes      int            // its part of the gateway's budget for answers, until the answer is encoded
 }
 
 // step is one command of a task.
@@ -43,8 +43,9 @@ type step struct {
 	db           layout.Database
 	keyAccesses  []keyAccess
 	script       *script.Script
-	scriptWrites map[scriptWrite]bool // by the last run of the script
-	// fixedAnswer is the answer of a step without a verb: a command of a MULTI that failed its checks, or runs after it.
+	scriptWrites map[scriptWrite]bool // made by the last run of the script
+	// fixedAnswer is the answer of a step without a commandDef: a command of a MULTI that failed its checks, or runs
+	// after it.
 	fixedAnswer resp.Value
 }
 
@@ -54,8 +55,8 @@ type keyAccess struct {
 	access command.Access
 }
 
-// noWriteRight marks the use of a key that the caller may only read. Such a use takes no turn and no reservation, because both
-// delay writers.
+// noWriteRight marks the access to a key that the caller may only read. Such an access takes no turn and no
+// reservation, because both delay writers.
 const noWriteRight command.Access = 1 << 7
 
 // newTask returns the task of a single command.

@@ -9,7 +9,7 @@ import (
 // tokenQuotas remembers, for each token, the keys of Kring's own that this gateway has stored for it. It is the bound on these keys
 // for tokens that may not write. Without tokens, all clients share the account with the empty name.
 type tokenQuotas struct {
-	maxBytes int // of an account
+	maxBytes int // the limit of each account
 	lifetime time.Duration
 
 	mu       sync.Mutex
@@ -17,7 +17,7 @@ type tokenQuotas struct {
 }
 
 type quotaAccount struct {
-	order list.List // of *record, the oldest first
+	order list.List // holds *quotaRecord, the oldest first
 	byKey map[string]*list.Element
 	bytes int
 }
@@ -35,7 +35,8 @@ func newTokenQuotas(maxBytes int, lifetime time.Duration) *tokenQuotas {
 	return &tokenQuotas{maxBytes: maxBytes, lifetime: lifetime, accounts: map[string]*quotaAccount{}}
 }
 
-// addEvicting adds or renews a record with a note. It returns the keys of the oldest records, which it has dropped to make room.
+// addEvicting adds or renews a record with a value. It returns the keys of the oldest records, which it has dropped to
+// make room.
 func (l *tokenQuotas) addEvicting(token, key, note string) (dropped []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -59,7 +60,7 @@ func (l *tokenQuotas) tryAdd(token, key string, bytes int) bool {
 	return true
 }
 
-// lookup returns the note of a record.
+// lookup returns the value of a record.
 func (l *tokenQuotas) lookup(token, key string) (string, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

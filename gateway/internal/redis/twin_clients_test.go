@@ -28,7 +28,7 @@ var (
 	}
 )
 
-// twinClient is one connection to Redis, and one to a door.
+// twinClient is one connection to Redis, and one to a frontend.
 type twinClient struct {
 	theirs, ours *peer
 	frontend     *testFrontend
@@ -36,7 +36,7 @@ type twinClient struct {
 	waits        []string // its blocking command; nil: none
 }
 
-// twinClients runs the same steps against Redis and two doors.
+// twinClients runs the same steps against Redis and two frontends.
 type twinClients struct {
 	t         *testing.T
 	random    *rand.Rand

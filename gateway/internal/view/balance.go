@@ -8,11 +8,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// noiseThreshold says when the ratio of an amount to its share means nothing: no node has enough, and none exceeds its share by least.
+// noiseThreshold says when the ratio of an amount to its share means nothing: no node reaches minAmount, and none
+// exceeds its share by minExcess.
 type noiseThreshold struct{ minAmount, minExcess float64 }
 
-// The planner ignores differences below least. At 30 requests a second, chance changes a node's sample by about 7%. That is
-// less than a third of the excess from which the views call a node uneven.
+// The planner ignores differences below minExcess. At 30 requests a second, chance changes a node's sample by about
+// 7%. That is less than a third of the excess from which the views call a node uneven.
 var (
 	loadNoise  = noiseThreshold{minAmount: 30, minExcess: 20}
 	bytesNoise = noiseThreshold{minAmount: 32 << 20, minExcess: 32 << 20}

@@ -63,7 +63,7 @@ func TableJSON(t *ring.Table) ([]byte, error) {
 	return append(body, '\n'), err
 }
 
-// countNodes counts the nodes and lists those with problems. holdersAway is the number of nodes with copies that are
+// countNodes counts the nodes and lists those with problems. unhealthyHolders is the number of nodes with copies that are
 // down, leaving, suspect, full or sidelined. Such a node without copies does no harm.
 func countNodes(v *api.Cluster, nodes []api.Node) (unhealthyHolders int) {
 	joining := 0

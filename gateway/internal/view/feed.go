@@ -21,7 +21,7 @@ const CoordinatorTimeout = 2 * time.Second
 
 const (
 	TablePollInterval = 250 * time.Millisecond // how long changes of the partition map are collected
-	RefreshInterval   = time.Second            // between two requests for the state of the members
+	RefreshInterval   = time.Second            // time between two requests for the state of the members
 )
 
 // PartNames are the names of the parts of the state in JSON. Each part has the content of the call with that name.
@@ -31,7 +31,7 @@ var PartNames = [...]string{"cluster", "members", "rebalance", "operations"}
 type ClusterState struct {
 	Table     *ring.Table // nil until the cluster has formed
 	Round     uint64      // counts the requests for parts
-	UpdatedAt time.Time   // when the newest round ended
+	UpdatedAt time.Time   // the end of the newest round
 	Parts     [len(PartNames)]Part
 }
 
@@ -55,7 +55,7 @@ type ClusterFeed struct {
 	Log            *slog.Logger
 	AddGatewayInfo func(api.Cluster) api.Cluster // adds what only this gateway knows
 
-	streamsMu   sync.Mutex // guards streams, cancel and ended
+	streamsMu   sync.Mutex // guards streams, cancel and refreshDone
 	streams     int
 	cancel      context.CancelFunc
 	refreshDone chan struct{}
@@ -66,7 +66,7 @@ type ClusterFeed struct {
 	lastTableEvent tableEvent    // the last one that was built, because most streams need the same
 }
 
-// Subscribe counts a new stream. The first stream starts refresh.
+// Subscribe counts a new stream. The first stream starts refreshLoop.
 func (s *ClusterFeed) Subscribe() {
 	s.streamsMu.Lock()
 	defer s.streamsMu.Unlock()
@@ -74,7 +74,7 @@ func (s *ClusterFeed) Subscribe() {
 	if s.streams > 1 {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background()) // refresh may outlast the request that starts it
+	ctx, cancel := context.WithCancel(context.Background()) // refreshLoop may outlast the request that starts it
 	s.cancel, s.refreshDone = cancel, make(chan struct{})
 	s.mu.Lock()
 	s.changed = make(chan struct{})
@@ -86,7 +86,7 @@ func (s *ClusterFeed) Subscribe() {
 	}()
 }
 
-// Unsubscribe removes a stream. The last stream stops refresh and waits until it has returned.
+// Unsubscribe removes a stream. The last stream stops refreshLoop and waits until it has returned.
 func (s *ClusterFeed) Unsubscribe() {
 	s.streamsMu.Lock()
 	defer s.streamsMu.Unlock()
@@ -147,7 +147,7 @@ func (s *ClusterFeed) refreshLoop(ctx context.Context) {
 		case <-ticker.C:
 		case <-ctx.Done():
 			if asking {
-				<-answers // ask returns soon after ctx ends
+				<-answers // fetchParts returns soon after ctx ends
 			}
 			return
 		}

@@ -11,7 +11,7 @@ import (
 // tableEvent is the event that takes a client from one partition map to another.
 type tableEvent struct {
 	from, to *ring.Table
-	name     string // of the event
+	name     string
 	data     []byte
 }
 

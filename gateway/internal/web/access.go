@@ -42,7 +42,7 @@ func requiredAccess(method, path string) accessLevel {
 	return needsToken
 }
 
-// authorize judges every request before its handler runs. It logs administrative requests, and at most one refused
+// authorize checks every request before its handler runs. It logs administrative requests, and at most one refused
 // request a second.
 func (srv *Server) authorize(x *exchange.Exchange, r *http.Request) error {
 	needed := requiredAccess(r.Method, r.URL.Path)

@@ -50,7 +50,7 @@ func leaderless(t *testing.T, secure bool, answers map[string]*kringv1.KnownAcce
 	return h, nodes
 }
 
-const node1, node2, node3 = "127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103" // of the twin
+const node1, node2, node3 = "127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103" // addresses of the twin
 
 // TestGatewayWithoutLeader: a gateway that starts while no coordinator leads refuses requests until it knows the tokens
 // from the nodes.
@@ -120,7 +120,7 @@ func TestTokensOfAnotherCluster(t *testing.T) {
 }
 
 // TestFirstHeartbeatReachesAnotherCluster: before a gateway knows its cluster, a coordinator of another one may send the
-// list of tokens. A request that waits for the cluster must not be judged by that list.
+// list of tokens. A request that waits for the cluster must not be checked against that list.
 func TestFirstHeartbeatReachesAnotherCluster(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		tokens := newHolders(t)

@@ -176,7 +176,7 @@ func TestAuditNamesTheForwardedClient(t *testing.T) {
 	require.Equal(t, []string{"from=192.0.2.1", "from=2001:db8::2"}, regexp.MustCompile(`from=\S+`).FindAllString(string(text), -1))
 }
 
-// TestRevokedTokenEndsStreams checks that the rights are judged again while a long answer is sent.
+// TestRevokedTokenEndsStreams checks that the rights are checked again while a long answer is sent.
 func TestRevokedTokenEndsStreams(t *testing.T) {
 	h, tokens := start(t), newHolders(t)
 	tokens.use(h.server)

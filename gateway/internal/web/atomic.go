@@ -96,8 +96,8 @@ func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
 	return maxAtomicBody, errLargeBody
 }
 
-// parseTransaction returns the operations of a transaction, the number of each one's line, and the places of the deletes of listed
-// keys. The sender must be allowed to run all of them.
+// parseTransaction returns the operations of a transaction, the number of each one's line, and the indexes of the
+// deletes of listed keys. The sender must be allowed to run all of them.
 func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint64, ops []client.Op, listed []int, err error) {
 	caller := srv.core.Caller(exchange.TokenOf(r))
 	if parse.HasBOM(body) || parse.Encoding(body) != "UTF-8" {

@@ -15,11 +15,11 @@ import (
 // first expects the versions. If it fails only for keys that are gone, it runs again, and expects these keys to be absent.
 
 const (
-	maxListedDeleteAttempts   = 8  // while further keys disappear
-	maxConcurrentAbsenceReads = 64 // at the same time
+	maxListedDeleteAttempts   = 8 // bounds the retries while further keys disappear
+	maxConcurrentAbsenceReads = 64
 )
 
-// transactWithListedDeletes runs a transaction. listed has the places of its deletes of listed keys.
+// transactWithListedDeletes runs a transaction. listed has the indexes of its deletes of listed keys.
 func (srv *Server) transactWithListedDeletes(ctx context.Context, ops []client.Op, listed []int, options []client.Option) ([]client.OpResult, error) {
 	if len(listed) > 0 {
 		ops, listed = slices.Clone(ops), slices.Clone(listed) // expectAbsent changes both

@@ -30,7 +30,7 @@ const (
 	maxBatchBytesInFlight = 4 << 20              // what they hold, unless the gateway has little memory
 	batchIdleTimeout      = time.Minute          // longest silence of the client between two lines
 	lineOverheadBytes     = core.SmallValueBytes // the goroutine of a line in progress, and later its small answer
-	maxLineNumberDigits   = 20                   // of a line number in an idempotency key
+	maxLineNumberDigits   = 20                   // length of a line number in an idempotency key
 	// batchFlushDelay is how long the client must be silent before it gets answers ahead of the body's end. Some clients wait
 	// for an answer before they send the next line.
 	batchFlushDelay = 500 * time.Millisecond
@@ -55,14 +55,14 @@ type batch struct {
 	idempotencyKey   string
 	answerOptions
 
-	lineMemory      core.MemoryCharge // of Core.BodyMemory: lineOverheadBytes for each line in progress
-	readAheadMemory core.MemoryCharge // of Core.ReadAheadMemory: values that wait for the answers of earlier lines
+	lineMemory      core.MemoryCharge // charged to Core.BodyMemory: lineOverheadBytes for each line in progress
+	readAheadMemory core.MemoryCharge // charged to Core.ReadAheadMemory: values that wait for the answers of earlier lines
 	liveness        clientLiveness
 	body            *idleTimeoutBody
 	readErr         error // why reading stopped before the end of the body; set before the last answer is due
 
 	pendingAnswers jsonout.Text // answers that are not yet sent
-	chargedBytes   int          // of Exchange.Memory, for text
+	chargedBytes   int          // the part of Exchange.Memory that pendingAnswers uses
 	total          api.BatchTotal
 }
 
@@ -77,11 +77,11 @@ type answerOptions struct {
 type batchAnswer struct {
 	text      []byte
 	failed    bool
-	code      kringv1.ErrorCode  // of a failed line
+	code      kringv1.ErrorCode  // set for a failed line
 	outage    bool               // see isOutage
-	value     []byte             // of a get; text has its placeholder
+	value     []byte             // the result of a get; text has its placeholder
 	charge    *core.MemoryCharge // has core.ChargedBytes(len(value)) for it
-	delivered chan struct{}      // closed by deliver
+	delivered chan struct{}      // closed by appendAnswer
 }
 
 // postBatch serves POST of /v1/batch.
@@ -474,7 +474,7 @@ func (b *batch) finish() error {
 	}
 	if b.exchange.Status == 0 {
 		b.exchange.WriteHeader(http.StatusOK)
-		if err := b.control.Flush(); err != nil { // so that all answers are streams, also short ones
+		if err := b.control.Flush(); err != nil { // makes all answers streams, also short ones
 			return err
 		}
 	}
@@ -486,10 +486,10 @@ type idleTimeoutBody struct {
 	body              io.Reader
 	control           *http.ResponseController
 	cancel            context.CancelCauseFunc // ends the reader's wait for memory
-	deadlineSetAt     time.Time               // when the deadline was last set
-	stopErr           atomic.Pointer[error]   // why nothing more may be read
-	waitingSinceNanos atomic.Int64            // since when Read waits for the client, in Unix nanoseconds; 0: it does not
-	reachedEOF        atomic.Bool             // all of the body has arrived
+	deadlineSetAt     time.Time
+	stopErr           atomic.Pointer[error] // why nothing more may be read
+	waitingSinceNanos atomic.Int64          // the Unix time since which Read waits for the client; 0: it does not
+	reachedEOF        atomic.Bool           // all of the body has arrived
 }
 
 // idleFor reports whether the client has sent nothing for that long, or has sent everything.

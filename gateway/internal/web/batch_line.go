@@ -33,7 +33,7 @@ func maxLineBytes(l *core.Limits) int {
 type lineReader struct {
 	reader        *bufio.Reader
 	maxBytes      int
-	number        uint64               // of the last line, counted from 1
+	number        uint64               // number of the last line, counted from 1
 	reserveMemory func(size int) error // precedes each growth of a line
 }
 
@@ -83,7 +83,7 @@ func (l *lineReader) read() (line []byte, size int, err error) {
 // lineOp is the operation of one line.
 type lineOp struct {
 	kind       client.OpKind
-	key        []byte // or the prefix
+	key        []byte // the key or the prefix
 	value      []byte
 	delta      int64
 	ttl        time.Duration // 0: none

@@ -22,10 +22,10 @@ type clientLiveness struct {
 	request             *http.Request
 	socket              *net.TCPConn // nil with HTTP/2
 	lastCheck           time.Time
-	lastProgress        time.Time // when a line last ended, or the client was last probed
-	linesAtLastProgress uint64    // that had ended by then
+	lastProgress        time.Time // the time when a line last ended, or the client was last probed
+	linesAtLastProgress uint64    // lines that had ended by then
 	probed              bool      // the client was sent something after it had finished
-	sawOutage           bool      // the cluster has failed a line since the last look
+	sawOutage           bool      // the cluster has failed a line since the last check
 }
 
 func newClientLiveness(r *http.Request) clientLiveness {

@@ -26,7 +26,7 @@ type scene struct {
 	size          int
 	what          string
 	zones, groups bool
-	prefix        string  // of the names of nodes; empty: "n"
+	prefix        string  // begins the names of nodes; empty: "n"
 	errors        float64 // a second
 
 	subjects []string // the last nodes, so that no order by name shows them

@@ -1,8 +1,9 @@
-// Package web is the gateway's door for HTTP. It has the routes for keys, and checks every request before its handler runs.
+// Package web is the gateway's frontend for HTTP. It has the routes for keys, and checks every request before its
+// handler runs.
 //
 // A request for a key goes through these steps:
 //
-//  1. Package httpconn gives the connection a slot, or lets it wait in the lobby. During a flood, its own small parser
+//  1. Package httpconn gives the connection a slot, or lets it wait in the accept queue. During a flood, its own small parser
 //     refuses plain requests. net/http reads the header of all others, under a deadline.
 //  2. routes.go begins an exchange.Exchange, which holds the start time, the request ID and the status. It checks the Host,
 //     the origin, the token (access.go) and the limit of requests in flight.

@@ -30,7 +30,7 @@ const testTimeout = 2 * time.Minute
 
 type shared = core.Config
 
-// settings configure a gateway that has only this door.
+// settings configure a gateway that has only this frontend.
 type settings struct {
 	shared
 	Config

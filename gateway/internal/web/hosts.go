@@ -51,8 +51,8 @@ func (c *hostCheck) allows(host string) bool {
 	return c.checkAndCache(host)
 }
 
-// checkAndCache checks host and keeps its address if it is allowed. That moves host to the heap. In ok, every request would
-// pay for this copy.
+// checkAndCache checks host and keeps its address if it is allowed. That moves host to the heap. In allows, every
+// request would pay for this copy.
 func (c *hostCheck) checkAndCache(host string) bool {
 	if !c.matches(host) {
 		return false

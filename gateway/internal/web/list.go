@@ -30,10 +30,10 @@ import (
 const (
 	defaultPageKeys    = 1000
 	maxPageKeys        = 10_000
-	maxPageBytes       = 8 << 20 // of keys and values
+	maxPageBytes       = 8 << 20 // counts keys and values
 	listTimeout        = 10 * time.Second
 	streamWriteBytes   = jsonout.WriteBytes
-	streamWriteTimeout = 10 * time.Second // for the client to receive one write
+	streamWriteTimeout = 10 * time.Second // time for the client to receive one write
 	listWriteTimeout   = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
 	ndjson             = "application/x-ndjson"
 )
@@ -184,7 +184,7 @@ func (srv *Server) fillPage(ctx context.Context, l *listRequest, page *pageEncod
 	longest := max(int(srv.core.Limits.MaxAnswerBytes)/2, maxPageBytes*3/2) // keys can be six times as long in JSON
 	var last []byte
 	size, counted := 0, 0
-	var arrived atomic.Int64 // of the next key; the page is charged for it once it is added
+	var arrived atomic.Int64 // bytes of the next key; the page is charged for it once it is added
 	full := false
 	var refused atomic.Bool // the value that follows a full page is not needed
 	scanning := admission.WithMeter(ctx, func(bytes int) bool {

@@ -37,7 +37,7 @@ func viewKey(item *client.Item, values bool) api.Key {
 	return k
 }
 
-// viewKeyWithPlaceholder is viewKey with a placeholder for the value, which jsonout.Text.Object replaces.
+// viewKeyWithPlaceholder is viewKey with a placeholder for the value, which jsonout.Text.AppendObject replaces.
 func viewKeyWithPlaceholder(item client.Item, values bool) api.Key {
 	if utf8.Valid(item.Value) {
 		item.Value = nil

@@ -25,7 +25,7 @@ const (
 // originCheck decides which pages may use the gateway from a browser.
 type originCheck struct {
 	sameOrigin *http.CrossOriginProtection
-	allowed    map[string]bool // in the form that browsers send
+	allowed    map[string]bool // origins in the form that browsers send
 }
 
 func newOriginCheck(origins []string) (*originCheck, error) {
@@ -54,7 +54,7 @@ func ParseOrigin(text string) (string, error) {
 	return u.Scheme + "://" + strings.TrimSuffix(u.Host, usualPort), nil
 }
 
-// allows reports whether the page that has sent a request is on the list. The star stands for pages of strangers, so it
+// allows reports whether the page that has sent a request is on the list. The star stands for untrusted pages, so it
 // opens only the routes of keys.
 func (c *originCheck) allows(origin string, r *http.Request) bool {
 	forKeys := requiredAccess(r.Method, r.URL.Path) == needsKeyRights && !admin.HandlerAuthorizes(r.URL.Path)

@@ -48,7 +48,7 @@ func (p trustedProxies) clientAddress(peer string, forwarded []string) string {
 	return address
 }
 
-// clientAddressOf is sender for a request that net/http has parsed.
+// clientAddressOf is clientAddress for a request that net/http has parsed.
 func (p trustedProxies) clientAddressOf(r *http.Request) string {
 	return p.clientAddress(r.RemoteAddr, r.Header[httpconn.ForwardedFor])
 }

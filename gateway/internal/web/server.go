@@ -20,7 +20,7 @@ import (
 
 // Config has the settings of HTTP. gateway.Config explains them.
 type Config struct {
-	Address          net.Addr // of the listener
+	Address          net.Addr // the listener's address
 	AdvertiseAddress string
 	AllowedHosts     []string
 	AllowedOrigins   []string
@@ -47,7 +47,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Server is the door for HTTP. It implements core.Frontend and http.Handler.
+// Server is the frontend for HTTP. It implements core.Frontend and http.Handler.
 type Server struct {
 	core       *core.Core
 	store      collections.Store // the client, as users see its keys
@@ -62,7 +62,7 @@ type Server struct {
 	watchers   watcherSet
 }
 
-// New builds the door. It starts nothing.
+// New builds the frontend. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
 	srv := &Server{core: c, store: collections.New(c), config: config, mux: chi.NewRouter()}
 	srv.watchers.watcherSlots = core.NewBudget(admission.NewSlotBudget(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),

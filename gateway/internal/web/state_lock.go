@@ -19,9 +19,9 @@ const (
 	methodLock      = "LOCK"
 	methodUnlock    = "UNLOCK"
 	lockSuffix      = ".tflock"
-	lockParameter   = "ID" // of a write by the holder
+	lockParameter   = "ID" // names the holder in a write
 	maxLockBytes    = 64 << 10
-	maxLockAttempts = 5 // while the lock changes between a read and a write
+	maxLockAttempts = 5 // bounds the retries while the lock changes between a read and a write
 )
 
 var errLockContended = kverr.Retry(kverr.Busy, time.Second, "the lock changes its holder too often")

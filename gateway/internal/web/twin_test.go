@@ -23,7 +23,7 @@ import (
 type twin struct {
 	mu      sync.Mutex
 	values  map[string]client.Value
-	answers map[string]twinAnswer // by key and idempotency key
+	answers map[string]twinAnswer // indexed by key and idempotency key
 	version uint64
 	table   *ring.Table
 	stats   client.Stats

@@ -19,7 +19,7 @@ import (
 
 const (
 	defaultMaxWatchers = 65536
-	maxWatchBody       = 1 << 20 // of a POST: the position of the largest cluster fits
+	maxWatchBody       = 1 << 20 // bounds a POST: the position of the largest cluster fits
 
 	// While the gateway receives a value for a watch, its client gets an empty line this often.
 	watchKeepAliveInterval = 15 * time.Second
@@ -30,7 +30,7 @@ type watcherSet struct {
 	encoder       changeEncoder
 	largeChanges  largeChanges
 	sendSlots     *sendSlots
-	watcherSlots  *core.Budget // watchers
+	watcherSlots  *core.Budget
 	longPollSlots *core.Budget // requests with wait=
 
 	mu      sync.Mutex
@@ -44,13 +44,13 @@ type watcherSet struct {
 type watcher struct {
 	server          *Server
 	keyRange        client.Range
-	isNDJSON        bool // NDJSON; otherwise server-sent events
+	isNDJSON        bool // false: server-sent events
 	inInitialState  bool // it is sending the present state
 	caller          *core.Caller
 	admissionCaller admission.Caller
-	memory          core.MemoryCharge // of the value that it reads
+	memory          core.MemoryCharge // holds the value that it reads
 	stop            context.CancelFunc
-	out             *watchOutput // nil until the header is sent; set with watchers.mu held
+	out             *watchOutput // nil until the header is sent; set with watcherSet.mu held
 
 	keepAlive exchange.KeepAlive
 	streaming bool // The first batch is sent. The lock of keepAlive guards it.

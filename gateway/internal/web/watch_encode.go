@@ -65,7 +65,7 @@ func appendChange(to *jsonout.Text, c *client.Change, lines bool) {
 	}
 	to.JSON = text
 	appendKey(to, &c.Item, c.Value != nil, 2*len(c.Value)+maxEncodedBytes)
-	to.JSON[len(text)] = ',' // in place of the brace
+	to.JSON[len(text)] = ',' // replaces the brace
 	if !lines {
 		to.JSON = append(to.JSON, '\n')
 	}

@@ -53,7 +53,7 @@ func (c largeChange) encode() *jsonout.Text {
 
 type sharedChangeText struct {
 	get     func() *jsonout.Text
-	release func() // of Core.AnswerMemory, where it counts for its first sender
+	release func() // frees its part of Core.AnswerMemory, where it counts for its first sender
 	refs    int
 }
 

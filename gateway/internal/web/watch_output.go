@@ -18,15 +18,16 @@ import (
 )
 
 // A watcher whose client does not read holds its batch, a buffer, and data in its socket. So a watcher needs one of a
-// limited number of places to send more than a little. It keeps the place until the kernel has sent the data. While
-// memory is short, a watcher loses its connection after a second in its place. Its client resumes from its last position.
+// limited number of send slots to send more than a little. It keeps the slot until the kernel has sent the data. While
+// memory is short, a watcher loses its connection after a second in its slot. Its client resumes from its last
+// position.
 const (
-	defaultMaxWatchBytes = 128 << 20 // half for the places, half for the queues of changes
+	defaultMaxWatchBytes = 128 << 20 // half for the send slots, half for the queues of changes
 
 	watchWriteBytes  = 16 << 10 // bytes of one write
-	watchUnsentBytes = 4 << 10  // that a socket may hold without a place
+	watchUnsentBytes = 4 << 10  // bytes that a socket may hold without a send slot
 	sendSlotBytes    = 3 * watchWriteBytes
-	watchSocketBytes = 128 << 10 // that are sent and not acknowledged
+	watchSocketBytes = 128 << 10 // bytes that are sent and not acknowledged
 
 	// watchWriteTimeout is the time for one piece. TCP reports a reader's progress in steps of 64 KiB and more, so a client
 	// that reads 2 KB a second looks stalled for most of a minute.
@@ -40,7 +41,7 @@ var errSlowWatcher = errors.New("the watcher does not read")
 type sendSlots struct {
 	*admission.Budget
 	maxQueuedBytes   int64
-	lowMemoryTimeout time.Duration // with a holder while memory is short
+	lowMemoryTimeout time.Duration // how long a watcher may hold a slot while memory is short
 }
 
 func newSendSlots(bytes int64) *sendSlots {
@@ -66,8 +67,8 @@ type deadlineWriter interface {
 // watchOutput is the body of a watcher's answer.
 type watchOutput struct {
 	writer      deadlineWriter
-	socket      *net.TCPConn // below to; nil: unknown
-	chunked     bool         // to is a connection that needs the chunks of HTTP/1.1
+	socket      *net.TCPConn // the socket below writer; nil: unknown
+	chunked     bool         // writer is a connection that needs the chunks of HTTP/1.1
 	unsentBytes int          // at most so many bytes wait in the socket
 
 	mu    sync.Mutex
@@ -117,7 +118,7 @@ func (w *watcher) writePiece(piece []byte) error {
 	if out.unsentBytes < watchUnsentBytes {
 		return out.write(piece)
 	}
-	// Every holder leaves within lowMemoryWriteTimeout while a place is wanted.
+	// Every holder leaves within lowMemoryWriteTimeout while a slot is wanted.
 	request := admission.Request{Caller: w.admissionCaller, Cost: 1, Deadline: time.Now().Add(watchWriteTimeout)}
 	place, err := w.server.watchers.sendSlots.Acquire(context.Background(), request)
 	if err != nil {
@@ -132,7 +133,8 @@ func (w *watcher) writePiece(piece []byte) error {
 	return awaitSent(out.socket)
 }
 
-// abortOnLowMemory looks every second whether memory is short, and then aborts the connection. The caller must call stop.
+// abortOnLowMemory checks every second whether memory is short, and then aborts the connection. The caller must call
+// stop.
 func (w *watcher) abortOnLowMemory() (stop func()) {
 	timeout := w.server.watchers.sendSlots.lowMemoryTimeout
 	var mu sync.Mutex

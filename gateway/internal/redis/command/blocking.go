@@ -13,8 +13,8 @@ import (
 // Wait describes a blocking command that has found nothing.
 type Wait struct {
 	Timeout time.Duration // 0: none
-	Keys    []string      // whose changes can end the wait
-	Args    []string      // for Resume
+	Keys    []string      // the keys whose changes can end the wait
+	Args    []string      // the arguments for Resume
 	// EndsOnDelete says that the deletion of a key ends the wait too.
 	EndsOnDelete bool
 }

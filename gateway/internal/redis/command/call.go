@@ -11,7 +11,7 @@ import (
 
 // Keys is the database that a command runs on.
 type Keys interface {
-	// Get returns the entry of a key whose Access has Looks. It returns nil if the key is absent.
+	// Get returns the entry of a key whose Access has ReadsMeta. It returns nil if the key is absent.
 	Get(key string) *Entry
 	// Put says that a command has created or changed an entry. A nil entry deletes the key.
 	Put(key string, e *Entry)
@@ -23,10 +23,10 @@ type Keys interface {
 
 // Env is what commands need besides their keys.
 type Env struct {
-	NowMillis      int64 // Unix milliseconds
-	MaxValueBytes  int   // bytes; only commands that could allocate far more than their arguments check it
-	MaxAnswerBytes int   // bytes; likewise
-	PageBytes      int   // of trees; 0: the cluster level allows none
+	NowMillis      int64 // Unix time
+	MaxValueBytes  int   // only commands that could allocate far more than their arguments check it
+	MaxAnswerBytes int   // checked like MaxValueBytes
+	PageBytes      int   // page size of trees; 0: the cluster level allows none
 	Host           tree.Host
 	// ReserveMemory makes sure that the gateway has memory for a new value of this size.
 	ReserveMemory func(bytes int) error
@@ -47,8 +47,8 @@ type Result struct {
 
 // call is one run of a command.
 //
-// A command has many checks, and each ends it with an error. So a failed check panics with a refusal, and Run recovers
-// it. A command makes all checks before its first change.
+// A command has many checks, and each ends it with an error. So a failed check panics with an errorReply, and Run
+// recovers it. A command makes all checks before its first change.
 type call struct {
 	Env
 	keys Keys
@@ -57,7 +57,7 @@ type call struct {
 
 	readyKey *string // the key for which a waiting command runs again; nil: it is the first run
 	result   Result
-	// treeChanged says that a command has changed a tree, and continues with a part that reserve could refuse.
+	// treeChanged says that a command has changed a tree, and continues with a part that reserveAnswer could refuse.
 	treeChanged bool
 }
 
@@ -199,7 +199,7 @@ func (c *call) openEntry(e *Entry) {
 	}
 }
 
-// collectionOrEmpty is find, but returns an empty collection for an absent key.
+// collectionOrEmpty is findEntry, but returns an empty collection for an absent key.
 func (c *call) collectionOrEmpty(i int, t Type) *Entry {
 	if e := c.findEntry(i, t); e != nil {
 		return e

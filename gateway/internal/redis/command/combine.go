@@ -165,7 +165,7 @@ func union(operands []operand, combine aggregate) iter.Seq[member] {
 
 // buildCollection returns a new flat collection with all members. It refuses more than an answer can hold.
 func (c *call) buildCollection(t Type, all iter.Seq[member]) *Entry {
-	const portion, perMember = 1 << 20, 3 * resp.ItemOverheadBytes // with the index, and the answer
+	const portion, perMember = 1 << 20, 3 * resp.ItemOverheadBytes // perMember includes the index and the answer
 	out, bytes, taken := newCollection(t), 0, portion/16
 	for m := range all {
 		m = m.detachFromPage()

@@ -69,8 +69,8 @@ func FuzzTrees(f *testing.F) {
 	})
 }
 
-// FuzzCommands runs commands on any stored value. The door relies on three things: a command uses only declared keys, an
-// error changes nothing, and Size is exact.
+// FuzzCommands runs commands on any stored value. The frontend relies on three things: a command uses only declared
+// keys, an error changes nothing, and Size is exact.
 func FuzzCommands(f *testing.F) {
 	for _, spec := range All() {
 		for t := range contentTypes {

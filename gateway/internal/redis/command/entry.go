@@ -44,8 +44,9 @@ func TypeOf(contentType string) Type {
 // Expiry says when a key ends, in milliseconds. The zero value means never.
 type Expiry struct {
 	AtMillis        int64 // Unix time
-	RemainingMillis int64 // until then
-	// Relative says that a command gave Left, and that At is an estimate. The primary's clock then decides the time.
+	RemainingMillis int64 // the time until AtMillis
+	// Relative says that a command gave RemainingMillis, and that AtMillis is an estimate. The primary's clock then
+	// decides the time.
 	Relative bool
 }
 
@@ -66,9 +67,9 @@ type Entry struct {
 	decoded      bool
 	valueChanged bool // a command has created or moved it, or has changed more than its expiry
 
-	// Of an opened collection.
-	members members  // of a hash, set or sorted set
-	list    sequence // of a list
+	// These fields are set once a collection is opened.
+	members members // set for a hash, set or sorted set
+	list    sequence
 	tree    *tree.Tree
 }
 

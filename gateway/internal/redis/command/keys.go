@@ -104,7 +104,7 @@ const MaxTTL = 100 * 365 * 24 * 3600 * 1000
 
 // timeForm says how a command gives a time.
 type timeForm struct {
-	unit     int64 // in milliseconds
+	unit     int64 // length of the unit in milliseconds
 	absolute bool
 }
 
@@ -113,7 +113,7 @@ var (
 	expiryOptionForms = map[string]timeForm{"ex": {1000, false}, "px": {1, false}, "exat": {1000, true}, "pxat": {1, true}}
 )
 
-// expiry converts a time. If the time has passed, Left is 0.
+// expiry converts a time. If the time has passed, RemainingMillis is 0.
 func (c *call) expiry(n int64, form timeForm) Expiry {
 	c.requireValidExpiry(n <= math.MaxInt64/form.unit && n >= math.MinInt64/form.unit)
 	n *= form.unit

@@ -50,7 +50,7 @@ func (e *Entry) push(at listEnd, elements ...string) {
 	e.list.splice(0, 0, slices.Collect(inOrder(elements, true))...)
 }
 
-// readElements returns those between two positions, if an answer can hold them.
+// readElements returns the elements between two positions, if an answer can hold them.
 func (c *call) readElements(l sequence, from, to int, reverse bool) []string {
 	if to-from > 1 {
 		c.reserveAnswer(to-from, l.estimateBytes(from, to))
@@ -201,7 +201,7 @@ func ltrim(c *call) resp.Value {
 func lrem(c *call) resp.Value {
 	count := c.intArg(2)
 	e, removed := c.collectionOrEmpty(1, List), int64(0)
-	var runs [][2]int // of neighbouring matches
+	var runs [][2]int // ranges of neighbouring matches
 	for i := range positionsOf(e.list, c.args[3], count >= 0, e.count()) {
 		if n := len(runs); n > 0 && (runs[n-1][1] == i || runs[n-1][0] == i+1) {
 			runs[n-1] = [2]int{min(runs[n-1][0], i), max(runs[n-1][1], i+1)}

@@ -14,7 +14,7 @@ import (
 // member is a field of a hash, or a member of a set or sorted set.
 type member struct {
 	name    string
-	value   string // of a hash; in a sorted set, the stored form of score
+	value   string // the value of a hash's field; in a sorted set, the stored form of score
 	score   float64
 	removed bool
 }

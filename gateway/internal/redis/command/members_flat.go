@@ -18,7 +18,7 @@ type flatMembers struct {
 	lookups      int
 	removedCount int
 	unsorted     bool
-	bytes        int // of the stored form
+	bytes        int // size of the stored form
 }
 
 // lookupsWithoutIndex is how many linear searches cost about as much as building the index.

@@ -115,7 +115,7 @@ func (t treeSortedSet) prefetch(names []string) {
 	t.Prefetch(slices.Collect(mapSeq(slices.Values(names), tree.NameKey)))
 }
 
-// prefetchScores is expect for the places by score: the old ones of the members, and their new ones.
+// prefetchScores is prefetch for the positions by score: the old ones of the members, and their new ones.
 func (t treeSortedSet) prefetchScores(items []member) {
 	var keys []string
 	for _, item := range items {

@@ -43,7 +43,7 @@ func (c *call) sample(m members, count int64) []member {
 		panic(errorReply(fmt.Sprintf("LIMIT value is out of range: ask for at most %d random members", most)))
 	}
 	wanted := int(max(count, -count))
-	c.reserveAnswer(2*wanted, wanted*(m.estimateBytes(0, n)/n)) // as members, and as an answer
+	c.reserveAnswer(2*wanted, wanted*(m.estimateBytes(0, n)/n)) // counts them twice: as members, and as an answer
 	positions, chosen := make([]int, wanted), map[int]bool{}
 	for i := range positions {
 		if count < 0 {

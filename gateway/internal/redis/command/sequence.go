@@ -20,7 +20,7 @@ type sequence interface {
 
 type flatList struct {
 	elements []string
-	bytes    int // of their stored form
+	bytes    int // size of the stored form
 }
 
 func (l *flatList) len() int                       { return len(l.elements) }

@@ -109,7 +109,7 @@ type rangeOptions struct {
 func (c *call) rangeOptions(first int, o rangeOptions) rangeOptions {
 	o.limit = -1
 	stores := c.name == "zrangestore"
-	free := stores || c.name == "zrange" // the other commands have their axis and direction in their names
+	free := stores || c.name == "zrange" // the other commands have their rangeKind and direction in their names
 	for i := first; i < len(c.args); i++ {
 		switch word := c.lowerArg(i); {
 		case word == "withscores" && !stores:

@@ -25,9 +25,9 @@ const (
 
 // Spec describes a command.
 type Spec struct {
-	Name  string // in lower case
+	Name  string // lower case
 	Arity int    // the number of arguments with the name; -n: n or more
-	// FirstKey, Last and Step are the positions of the keys. A negative Last counts from the end.
+	// FirstKey, LastKey and KeyStep are the positions of the keys. A negative LastKey counts from the end.
 	FirstKey, LastKey, KeyStep int
 	// MovableKeys says that only the arguments tell which of these positions are keys.
 	MovableKeys bool

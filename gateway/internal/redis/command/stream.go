@@ -117,7 +117,7 @@ func (c *call) streamBoundArg(i int, last bool) streamID {
 type stream struct {
 	*tree.Tree
 	c                    *call
-	keyArg               int // of the key in the arguments
+	keyArg               int // position of the key in the arguments
 	entry                *Entry
 	length               int
 	entriesAdded         int64

@@ -24,7 +24,7 @@ type consumerGroup struct {
 	name            string
 	lastDeliveredID streamID
 	entriesRead     int64
-	answerBytes     int // bytes
+	answerBytes     int
 }
 
 // group returns a consumer group, or nil. s may be nil.

@@ -117,7 +117,8 @@ func (c *call) parseReadSource(o *readOptions, i int) readSource {
 	return readSource{keyArg: i, afterID: c.streamIDArg(i + o.streamCount)}
 }
 
-// readySource is source for a read that waits. It returns nothing for another key than the one that has changed.
+// readySource is parseReadSource for a read that waits. It returns nothing for another key than the one that has
+// changed.
 func (c *call) readySource(o *readOptions, i int) []readSource {
 	if c.args[i] != *c.readyKey {
 		return nil

@@ -67,7 +67,7 @@ type setOptions struct {
 	condition    string // nx, xx or empty
 	get          bool
 	expiryOption string // ex, px, exat, pxat, keepttl, persist or empty
-	expiryArg    int    // the position of ending's time; 0: it has none
+	expiryArg    int    // the position of expiryOption's time; 0: it has none
 }
 
 func (c *call) parseSetOptions(from int) (o setOptions) {
@@ -230,7 +230,7 @@ func getRange(c *call) resp.Value {
 		return resp.Bulk("")
 	}
 	if stop < -int64(len(text)) {
-		stop = 0 // unlike in LRANGE
+		stop = 0 // LRANGE differs here
 	}
 	from, to := sliceBounds(start, stop, len(text))
 	return resp.Bulk(text[from:to])

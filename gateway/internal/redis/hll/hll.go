@@ -23,7 +23,7 @@ const (
 	indexBits     = 14
 	registerCount = 1 << indexBits
 	registerMask  = 1<<6 - 1
-	rankBits      = 64 - indexBits // of the hash; a register holds at most one more
+	rankBits      = 64 - indexBits // bits of the hash; a register holds at most one more
 
 	magic          = "HYLL"
 	encodingOffset = 4

@@ -32,7 +32,7 @@ const DatabaseCount = 16
 // Database is the prefix of the stored keys of a Redis database. That of database 0 is empty.
 type Database string
 
-// DatabaseOf returns database n. The caller checks that n is below Databases.
+// DatabaseOf returns database n. The caller checks that n is below DatabaseCount.
 func DatabaseOf(n int) Database {
 	if n == 0 {
 		return ""

@@ -24,9 +24,9 @@ type Queue struct {
 
 	mu          sync.Mutex
 	changed     sync.Cond
-	owner       admission.Caller // of the last answer
+	owner       admission.Caller // the client of the last answer
 	chunks      []*Chunk
-	queuedBytes int  // in the queue, or being written
+	queuedBytes int  // includes the bytes that are being written
 	writing     bool // drain runs
 	failed      bool
 }
@@ -35,7 +35,7 @@ type Queue struct {
 type Chunk struct {
 	data  []byte
 	refs  atomic.Int32
-	owner admission.Caller // in whose share it counts; zero: it is a message
+	owner admission.Caller // the client in whose share it counts; zero: it is a message
 }
 
 // NewChunk returns a Chunk that owns data.
@@ -48,8 +48,8 @@ const (
 	maxUnreadBytes = 64 << 20
 )
 
-// New returns the Queue of a socket. The Queue fails if the client makes no progress for the time patience. It adds the bytes
-// that it writes to sent.
+// New returns the Queue of a socket. The Queue fails if the client makes no progress within the write timeout. It adds
+// the bytes that it writes to sent.
 func New(socket net.Conn, budget *core.Budget, writeTimeout time.Duration, sent *atomic.Int64) *Queue {
 	q := &Queue{socket: socket, budget: budget, writeTimeout: writeTimeout, bytesSent: sent}
 	q.changed.L = &q.mu
@@ -168,7 +168,7 @@ func (q *Queue) ExtendDeadline() {
 	}
 }
 
-// write fails if the client reads less than a piece within the patience, and sends nothing either.
+// write fails if the client reads less than a piece within writeTimeout, and sends nothing either.
 func (q *Queue) write(data []byte) error {
 	const pieceBytes = 256 << 10
 	for len(data) > 0 {

@@ -32,9 +32,9 @@ type Cluster interface {
 // Config is what a Broker needs of its gateway. All fields are required.
 type Config struct {
 	Cluster       Cluster
-	GatewayID     string // its ID
+	GatewayID     string
 	Log           *slog.Logger
-	Timeout       time.Duration // of a write that the broker makes
+	Timeout       time.Duration // bounds a write that the broker makes
 	MaxValueBytes int           // Publish joins messages up to this size
 	OnDisconnect  func()        // counts a subscriber that the broker has disconnected
 }
@@ -64,10 +64,10 @@ type Broker struct {
 	mu                       sync.Mutex
 	subscribers              subscriberSet
 	channels, patterns       map[string]subscriberSet
-	messageFeed, settingFeed *feed       // of the messages and of the setting; nil while there is no subscriber
-	notifyFlags              NotifyFlags // as the feed of the setting has it
+	messageFeed, settingFeed *feed       // nil while there is no subscriber
+	notifyFlags              NotifyFlags // the last value from settingFeed
 	watches                  map[keyScope]*keyWatch
-	awaitedBatches           map[string]*messageBatch // this gateway's parcels whose receivers must be counted, by ID
+	awaitedBatches           map[string]*messageBatch // this gateway's batches whose receivers must be counted, by ID
 }
 
 // New returns a Broker whose calls of the cluster end with ctx. It starts nothing before its first use.
@@ -210,7 +210,7 @@ func (b *Broker) deliver(m Message, t Topic, changed []byte) {
 	if t.IsPattern {
 		push = resp.Push(resp.Bulk("pmessage"), resp.Bulk(t.Name), resp.Bulk(m.Channel), resp.Bulk(m.Text))
 	}
-	var encoded [4]*output.Chunk // by protocol
+	var encoded [4]*output.Chunk // indexed by protocol
 	for s := range b.topicsOf(t.IsPattern)[t.Name] {
 		err := s.caller.CheckRead(key)
 		if kverr.CodeOf(err) == kverr.Forbidden && (changed != nil || t.isKeyspaceTopic()) {
@@ -239,7 +239,7 @@ func (b *Broker) receiverCountLocked(channel string) (n int) {
 	return n
 }
 
-// trackBatch makes the broker count the receivers of a parcel when it arrives, if any of its messages has one now.
+// trackBatch makes the broker count the receivers of a batch when it arrives, if any of its messages has one now.
 func (b *Broker) trackBatch(p *messageBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -251,7 +251,7 @@ func (b *Broker) trackBatch(p *messageBatch) {
 	}
 }
 
-// untrackBatch counts the receivers of a parcel that has not arrived.
+// untrackBatch counts the receivers of a batch that has not arrived.
 func (b *Broker) untrackBatch(p *messageBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -27,14 +27,14 @@ type countReporter struct {
 	startOnce   sync.Once
 	changed     chan struct{}
 	stop        chan struct{}
-	storedParts int // that may be stored
+	storedParts int // number of parts that may be stored
 }
 
 const (
 	countsTTL            = 10 * time.Second // the counts of a dead gateway last this long
 	minCountsInterval    = 50 * time.Millisecond
-	countsBytesPerSecond = 1 << 20 // bytes
-	maxShortNameBytes    = 32      // bytes
+	countsBytesPerSecond = 1 << 20
+	maxShortNameBytes    = 32
 )
 
 // MaxLongNameBytes bounds the long names of channels that a gateway stores. It stores a digest in place of each further one.

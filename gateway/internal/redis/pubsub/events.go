@@ -24,7 +24,7 @@ const (
 	unsupportedClasses = "mn"
 )
 
-// ParseNotifyFlags returns the selection of text. It reports whether Redis knows all letters of text.
+// ParseNotifyFlags returns the flags of text. It reports whether Redis knows all letters of text.
 func ParseNotifyFlags(text string) (NotifyFlags, bool) {
 	const letters = allClasses + "nKEm"
 	text = strings.ReplaceAll(text, "A", allClasses)
@@ -57,7 +57,8 @@ func eventOf(change *client.Change) event {
 	return eventDel
 }
 
-// dbChannels is a database with the beginnings of its channels. A key follows keyspace, and an event follows keyevent.
+// dbChannels is a database with the beginnings of its channels. A key follows keyspacePrefix, and an event follows
+// keyeventPrefix.
 type dbChannels struct {
 	db                             layout.Database
 	keyspacePrefix, keyeventPrefix string
@@ -153,7 +154,7 @@ func (t Topic) isKeyspaceTopic() bool {
 	return ok && strings.HasPrefix(t.literalPrefix(), eventChannelPrefix)
 }
 
-// enablesTopic reports whether the selection may have notifications that match a topic.
+// enablesTopic reports whether the flags may enable notifications that match a topic.
 func (s NotifyFlags) enablesTopic(t Topic) bool {
 	literal := t.literalPrefix()
 	for i := range allDBChannels {
@@ -167,5 +168,5 @@ func (s NotifyFlags) enablesTopic(t Topic) bool {
 	return false
 }
 
-// active reports whether the selection has any notification.
+// active reports whether the flags enable any notification.
 func (s NotifyFlags) active() bool { return s.enablesTopic(Topic{"*", true}) }

@@ -8,10 +8,10 @@ import (
 )
 
 // feed is a watch of the broker. It ends if it cannot continue without a gap. The broker's mutex guards the fields below cancel,
-// and is held during receive and fail.
+// and is held during onChange and onFailure.
 type feed struct {
 	keys             client.Range
-	withInitialState bool // it begins with the present state
+	withInitialState bool
 	// toleratesOffline says that the feed waits for partitions that are offline. They take no writes, and the other partitions still do.
 	toleratesOffline bool
 	onChange         func(*feed, *client.Change) // gets each put and delete
@@ -19,7 +19,7 @@ type feed struct {
 	cancel           context.CancelFunc
 
 	synced, stopped bool
-	version         uint64 // of a feed of one key: receive has had every change up to this one
+	version         uint64 // onChange has had every change up to this version; only a feed of one key uses it
 	err             error
 	changed         chan struct{} // closed and replaced when another field changes
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // Keyspace notifications are no messages: no write publishes or stores them. A gateway watches the keys that its own subscribers
-// ask for, and turns each change into an event. So a write costs nothing more, and the writes of all doors count.
+// ask for, and turns each change into an event. So a write costs nothing more, and the writes of all frontends count.
 //
 // The setting is the value of layout.NotifySettingKey, because a client can set it at one gateway and subscribe at another.
 
@@ -207,7 +207,7 @@ func (b *Broker) parseStoredFlags(value []byte) NotifyFlags {
 	return selected
 }
 
-// ReadSetting returns the stored selection.
+// ReadSetting returns the stored flags.
 func (b *Broker) ReadSetting(ctx context.Context) (NotifyFlags, error) {
 	if level, known := b.config.Cluster.Level(); known && level < ring.NotificationLevel {
 		return "", nil

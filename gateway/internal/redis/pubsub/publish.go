@@ -33,10 +33,11 @@ func (m Message) Bytes() int { return resp.BulkSize(len(m.Channel)) + resp.BulkS
 
 // messageBatch is one version of layout.MessagesKey.
 type messageBatch struct {
-	texts []string // as stored
+	texts []string // the stored form
 	bytes int
 
-	// countsReady is closed when counts has the number of this gateway's receivers for each message. It is nil if none had any.
+	// countsReady is closed when receiverCounts has the number of this gateway's receivers for each message. It is nil
+	// if none had any.
 	countsReady    chan struct{}
 	receiverCounts []int
 }
@@ -63,8 +64,8 @@ type Receipt struct {
 // Offset returns the receipt of the nth message after r. That message must have been sent in the same call.
 func (r Receipt) Offset(n int) Receipt { return Receipt{r.batch, r.index + n} }
 
-// Await waits until this gateway has delivered the message, and returns the number of its receivers. If no message of the parcel had a
-// receiver when it was sent, Await returns at once, and counted is false.
+// Await waits until this gateway has delivered the message, and returns the number of its receivers. If no message of
+// the batch had a receiver when it was sent, Await returns at once, and counted is false.
 func (r Receipt) Await() (receivers int, counted bool) {
 	if r.batch == nil || r.batch.countsReady == nil {
 		return 0, false
@@ -80,7 +81,8 @@ func (b *Broker) Send(messages []Message, write func(client.Op) error) (Receipt,
 	return first, b.sendBatch(first.batch, write)
 }
 
-// sendBatch passes the operation that stores a parcel to write. Meanwhile, the broker waits for the parcel to count its receivers.
+// sendBatch passes the operation that stores a batch to write. Meanwhile, the broker waits for the batch to count its
+// receivers.
 func (b *Broker) sendBatch(p *messageBatch, write func(client.Op) error) error {
 	b.trackBatch(p)
 	err := write(client.Op{
@@ -98,7 +100,7 @@ func (b *Broker) sendBatch(p *messageBatch, write func(client.Op) error) error {
 	return err
 }
 
-// publisher writes one parcel at a time. The messages that arrive meanwhile form the next one.
+// publisher writes one batch at a time. The messages that arrive meanwhile form the next one.
 type publisher struct {
 	broker      *Broker
 	queueBudget *admission.Budget // the bytes of queue
@@ -108,7 +110,7 @@ type publisher struct {
 	running bool
 }
 
-// queuedBatch is a parcel in the publisher's queue.
+// queuedBatch is a batch in the publisher's queue.
 type queuedBatch struct {
 	*messageBatch
 	deadline time.Time
@@ -134,7 +136,7 @@ func (b *Broker) Publish(ctx context.Context, messages []Message, bytes int) (Re
 	first := last.add(messages)
 	if !p.running {
 		p.running = true
-		go p.run() // the connections wait for its parcels, so it ends with them
+		go p.run() // the connections wait for its batches, so it ends with them
 	}
 	p.mu.Unlock()
 	<-last.written

@@ -47,7 +47,7 @@ type Subscriber struct {
 	topics   map[Topic]struct{}
 }
 
-// NewSubscriber returns a subscriber without topics, which must call Leave. The first one starts the feeds.
+// NewSubscriber returns a subscriber without topics, which must call Close. The first one starts the feeds.
 func (b *Broker) NewSubscriber(out Output, memory Memory, caller Caller, protocol int) *Subscriber {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -204,7 +204,7 @@ func (s *Subscriber) Unsubscribe(name string, topics []Topic) {
 	s.out.Send(confirmations)
 }
 
-// UnsubscribeNone is Unsubscribe for a connection that has not joined. It only sends the confirmations.
+// UnsubscribeNone is Unsubscribe for a connection that has no Subscriber. It only sends the confirmations.
 func (b *Broker) UnsubscribeNone(out Output, protocol int, name string, topics []Topic) {
 	(&Subscriber{broker: b, out: out, protocol: protocol}).Unsubscribe(name, topics)
 }

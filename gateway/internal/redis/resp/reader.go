@@ -11,7 +11,7 @@ import (
 
 const (
 	bufferBytes  = 16 << 10
-	maxLineBytes = 64 << 10  // of an inline command
+	maxLineBytes = 64 << 10  // bounds an inline command
 	maxBulkBytes = 512 << 20 // Redis treats a longer argument as a protocol error
 	// ArgumentOverheadBytes is the memory of an argument without its text.
 	ArgumentOverheadBytes = 32
@@ -25,7 +25,7 @@ func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 // Command is what a client has sent.
 type Command struct {
 	Args     []string
-	AdmitErr error // from Reader.Admit; Args is then incomplete
+	AdmitErr error // the error from Reader.Admit; Args is then incomplete
 }
 
 // Reader parses commands: arrays of bulk strings, and inline commands.
@@ -38,9 +38,9 @@ type Reader struct {
 	Admit func(count, size int) error
 
 	in             *bufio.Reader
-	command        Command // in progress
+	command        Command // the command in progress
 	argCount       int     // arguments of the command in progress; 0: it has not begun
-	remainingArgs  int     // of count: not read completely
+	remainingArgs  int     // arguments that are not read completely
 	partialLine    []byte  // the beginning of an incomplete line
 	partialArg     []byte  // the beginning of an incomplete argument
 	remainingBytes int     // bytes of that argument that are not read, with its line break; 0: its header comes next
@@ -56,7 +56,7 @@ func (r *Reader) HasInput() bool {
 	return r.argCount > 0 || len(r.partialLine) > 0 || r.in.Buffered() > 0
 }
 
-// Wait blocks until Begun is true.
+// Wait blocks until HasInput is true.
 func (r *Reader) Wait() error {
 	if r.HasInput() {
 		return nil

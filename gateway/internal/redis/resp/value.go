@@ -35,7 +35,7 @@ const (
 // Value is an answer.
 type Value struct {
 	Kind  Kind
-	Int   int64 // of KindInt and KindBool; for KindDouble, the bits of the number
+	Int   int64 // the value of KindInt and KindBool; for KindDouble, the bits of the number
 	Text  string
 	Items []Value
 }
@@ -227,7 +227,7 @@ func Text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 // Bytes returns s as a slice without a copy. The caller must not change the slice.
 func Bytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
-// AppendStrings appends an array of bulk strings: the form of commands, and of the values that the door stores.
+// AppendStrings appends an array of bulk strings: the form of commands, and of the values that the frontend stores.
 func AppendStrings(b []byte, texts []string) []byte {
 	b = AppendHeader(b, '*', int64(len(texts)))
 	for _, s := range texts {

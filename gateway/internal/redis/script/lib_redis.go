@@ -61,7 +61,6 @@ func redisLibrary() *lua.Table {
 	}.Table()
 }
 
-// callCommand runs a command.
 func (r *execution) callCommand(values []lua.Value) resp.Value {
 	const commandSteps = 20
 	if len(values) == 0 {
@@ -149,7 +148,7 @@ func (r *execution) itemsToLua(v resp.Value) lua.Value {
 // toRESP converts the result of a script.
 func (r *execution) toRESP(value lua.Value, depth int) resp.Value {
 	r.CountSteps(1)
-	r.ChargeMemory(2 * resp.ItemOverheadBytes) // with the spare capacity of its array
+	r.ChargeMemory(2 * resp.ItemOverheadBytes) // includes the spare capacity of its array
 	switch v := value.(type) {
 	case string:
 		return resp.Bulk(v)

@@ -199,7 +199,7 @@ func (f structField) decodeNumber(data string) float64 {
 		return float64(math.Float32frombits(uint32(n)))
 	case f.letter == 'd':
 		return math.Float64frombits(n)
-	case f.letter < 'a': // without a sign
+	case f.letter < 'a': // unsigned
 		return float64(n)
 	}
 	unused := max(64-8*f.size, 0)

@@ -46,15 +46,15 @@ func pcall(c *lua.Call) []lua.Value {
 type execution struct {
 	*lua.State
 	host           Host
-	chargedSteps   int // that the host has counted
-	protocol       int // of the answers that redis.call converts
+	chargedSteps   int // steps that the host has counted
+	protocol       int // RESP version of the answers that redis.call converts
 	allocatedBytes int
-	reservedBytes  int // of the host's memory
+	reservedBytes  int // bytes charged to the host
 }
 
 func executionOf(c *lua.Call) *execution { return c.Host.(*execution) }
 
-// budget is a run as a lua.Budget.
+// budget is an execution as a lua.Budget.
 type budget execution
 
 func (b *budget) CheckSteps(steps int) error {

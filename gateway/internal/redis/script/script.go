@@ -21,7 +21,7 @@ import (
 const (
 	MaxTextBytes = 256 << 10
 	MaxSteps     = 10_000_000
-	MaxBytes     = 64 << 20 // of all allocations, also of those that are garbage by now
+	MaxBytes     = 64 << 20 // bounds the sum of all allocations, including garbage
 )
 
 // sourceName is the script's name in errors.

@@ -13,7 +13,7 @@ import (
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
-// host answers each command with its arguments. It refuses memory above its limit, and notes the largest heap.
+// host answers each command with its arguments. It refuses memory above its limit, and records the largest heap.
 type host struct {
 	deadline     time.Time // zero: none
 	taken, limit int

@@ -80,7 +80,7 @@ func (s *Sweeper) removeTree(ctx context.Context, name tree.Name, anchor *client
 }
 
 // removeInSteps first empties an anchor or a mark, so that no restore or commit uses its pages. It deletes it last, so
-// that a later search can continue.
+// that a later sweep can continue.
 func (s *Sweeper) removeInSteps(ctx context.Context, item *client.Item, removePages func() error) error {
 	if len(item.Value) > 0 {
 		if _, err := s.cluster.Put(ctx, item.Key, nil, client.IfVersion(item.Version), client.NoDefaultTTL()); err != nil {

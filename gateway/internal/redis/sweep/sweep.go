@@ -32,7 +32,7 @@ type Cluster interface {
 	DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64) error) (uint64, error)
 }
 
-// Sweeper finds unreachable pages by a regular search. Its hints only make that faster. It is safe for concurrent use.
+// Sweeper finds unreachable pages by a regular sweep. Its hints only make that faster. It is safe for concurrent use.
 type Sweeper struct {
 	cluster            Cluster
 	onPagesDeleted     func(pages float64)
@@ -46,18 +46,18 @@ type Sweeper struct {
 }
 
 const (
-	// DefaultInterval is the usual time between two searches.
+	// DefaultInterval is the usual time between two sweeps.
 	DefaultInterval        = 30 * time.Second
-	backlogIntervalDivisor = 10 // divides that time after a search that has found much garbage
-	maxDelayFactor         = 20 // times the duration of the last search
-	// A search examines one more tree at a time for each backlogPerWorker in its backlog. So its share of the cluster grows
-	// until it keeps up with the clients.
+	backlogIntervalDivisor = 10 // divides that time after a sweep that has found much garbage
+	maxDelayFactor         = 20 // multiplies the duration of the last sweep
+	// A sweep examines one more tree at a time for each backlogPerWorker in its backlog. So its share of the cluster
+	// grows until it keeps up with the clients.
 	minWorkers, maxWorkers, backlogPerWorker = 4, 512, 8
 	// maxConcurrentLargeTrees bounds the large trees among those, because each has hundreds of deletes in progress.
 	maxConcurrentLargeTrees = 16
-	// shuffleBatchSize is how many anchors a search holds, to examine them in a random order.
+	// shuffleBatchSize is how many anchors a sweep holds, to examine them in a random order.
 	shuffleBatchSize = 8192
-	// maxCandidates bounds suspects and trees.
+	// maxCandidates bounds candidates and treeByKey.
 	maxCandidates = 1024
 )
 
@@ -69,7 +69,7 @@ func New(cluster Cluster, swept func(pages float64)) *Sweeper {
 	}
 }
 
-// ScheduleSweep makes the sweeper look at a tree soon.
+// ScheduleSweep makes the sweeper examine a tree soon.
 func (s *Sweeper) ScheduleSweep(name tree.Name) {
 	select {
 	case s.candidates <- name:
@@ -77,7 +77,7 @@ func (s *Sweeper) ScheduleSweep(name tree.Name) {
 	}
 }
 
-// ScheduleFullSweep makes the sweeper search soon.
+// ScheduleFullSweep makes the sweeper examine all trees soon.
 func (s *Sweeper) ScheduleFullSweep() {
 	select {
 	case s.fullSweepRequested <- struct{}{}:
@@ -105,7 +105,7 @@ func (s *Sweeper) RecordReplacement(key string, name tree.Name) {
 	}
 }
 
-// Backlog returns how many dead trees and subtrees the last search has found, or the present one if that is more.
+// Backlog returns how many dead trees and subtrees the last sweep has found, or the present one if that is more.
 func (s *Sweeper) Backlog() int { return int(s.backlog.Load()) }
 
 // Run sweeps until ctx ends.
@@ -142,14 +142,14 @@ func (s *Sweeper) Run(ctx context.Context, every time.Duration, log *slog.Logger
 	}
 }
 
-// Stats counts the anchors and marks that a search has examined.
+// Stats counts the anchors and marks that a sweep has examined.
 type Stats struct {
 	Live, Dead int
 	Failed     int // dead ones that it could not remove
 }
 
-// nextDelay returns the time until the next search. It is the duration of the last one, multiplied by the remaining trees
-// for each removed one. So searches that free more get more time.
+// nextDelay returns the time until the next sweep. It is the duration of the last one, multiplied by the remaining
+// trees for each removed one. So sweeps that free more get more time.
 func (f Stats) nextDelay(every, took time.Duration) time.Duration {
 	removed := f.Dead - f.Failed
 	if removed > minWorkers*backlogPerWorker {
@@ -191,11 +191,11 @@ func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (Stats, error) {
 // sweepRun is one call of Sweep.
 type sweepRun struct {
 	*Sweeper
-	allTrees      bool // it examines all trees
+	allTrees      bool
 	results       chan anchorResult
 	activeWorkers int
 	stats         Stats
-	firstErr      error // the first one: one partition must not stop the work in the others
+	firstErr      error // one partition must not stop the work in the others
 }
 
 type anchorResult struct {
@@ -203,14 +203,14 @@ type anchorResult struct {
 	err  error
 }
 
-// sweepAnchors starts the work on each anchor or mark. Their order is random, so that gateways which search at the same time
-// remove different trees.
+// sweepAnchors starts the work on each anchor or mark. Their order is random, so that gateways which sweep at the same
+// time remove different trees.
 func (w *sweepRun) sweepAnchors(ctx context.Context, items []client.Item) {
 	for _, i := range rand.Perm(len(items)) {
 		for w.activeWorkers >= min(minWorkers+w.Backlog()/backlogPerWorker, maxWorkers) {
 			w.awaitResult()
 		}
-		// In a standby, a head may have expired while its renewal is in transfer. A verdict from then must not outlast
+		// In a standby, a head may have expired while its renewal is in transfer. A result from then must not outlast
 		// the promotion.
 		if w.cluster.Fence().Closed() || ctx.Err() != nil {
 			return

@@ -26,7 +26,7 @@ type cluster struct {
 	Cluster
 	mu               sync.Mutex
 	keys             map[string][]byte
-	pages            map[string]int // by their prefix
+	pages            map[string]int // keyed by their prefix
 	fence, afterScan ring.Fence
 	calls, writes    int
 	running, most    int

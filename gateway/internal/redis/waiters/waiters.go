@@ -32,7 +32,7 @@ type Set[C any] struct {
 	log       *slog.Logger
 	running   sync.WaitGroup
 	count     atomic.Int64
-	changeSeq atomic.Uint64 // that the watches have reported
+	changeSeq atomic.Uint64 // counts the changes that the watches have reported
 
 	mu   sync.Mutex
 	keys map[string]*keyQueue
@@ -41,11 +41,11 @@ type Set[C any] struct {
 // keyQueue is a key with its waiters. Set.mu guards the fields that change.
 type keyQueue struct {
 	key              string
-	queue            list.List // of *Waiter, the oldest first
+	queue            list.List // holds *Waiter, the oldest first
 	endOnDeleteCount int       // waiters whose wait ends when the key is deleted
 	lastChangeSeq    uint64    // Set.changeSeq at its last change
 	emptySince       time.Time
-	wakeup           chan struct{} // says that an attempt must look at the key
+	wakeup           chan struct{} // says that an attempt must check the key
 }
 
 // Waiter is one blocking command.
@@ -74,7 +74,7 @@ func (w *Waiter[C]) Done() <-chan Outcome { return w.outcome }
 type Outcome struct {
 	Served bool
 	command.Result
-	Err error // of the commit
+	Err error // the error of the commit
 }
 
 const (
@@ -96,7 +96,7 @@ func (ws *Set[C]) Close() { ws.running.Wait() }
 // Len returns the number of waiters.
 func (ws *Set[C]) Len() int64 { return ws.count.Load() }
 
-// LeavingCount returns how many waiters of a key have called Leave, and still wait for the outcome of an attempt.
+// LeavingCount returns how many waiters of a key have called Cancel, and still wait for the outcome of an attempt.
 func (ws *Set[C]) LeavingCount(key string) (n int) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -113,15 +113,15 @@ func (ws *Set[C]) LeavingCount(key string) (n int) {
 // ChangeSeq returns the number of changes that the watches have reported.
 func (ws *Set[C]) ChangeSeq() uint64 { return ws.changeSeq.Load() }
 
-// Enqueue queues a waiter. seen is the result of Changes from before the read that has found nothing. If the Set has too many keys, Join
-// fails with kverr.ValueTooLarge.
+// Enqueue queues a waiter. seen is the result of ChangeSeq from before the read that has found nothing. If the Set has
+// too many keys, it fails with kverr.ValueTooLarge.
 func (ws *Set[C]) Enqueue(w *Waiter[C], seen uint64) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if len(ws.keys)+len(w.keys) > maxAwaitedKeys {
 		return kverr.Newf(kverr.ValueTooLarge, "the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
 	}
-	ws.count.Add(1) // Any reads the count without the lock, so it must rise before a poke starts an attempt.
+	ws.count.Add(1) // HasWaiters reads the count without the lock, so it must rise before a wakeup starts an attempt.
 	w.queueElements, w.missedWakeup, w.leaving = make(map[*keyQueue]*list.Element, len(w.keys)), false, false
 	for _, key := range w.keys {
 		a := ws.ensureQueue(key)
@@ -176,7 +176,7 @@ func (ws *Set[C]) watch(ctx context.Context, a *keyQueue) {
 				}
 			}
 		}
-		ws.recordChange(a) // without a watch, only a look finds a new element
+		ws.recordChange(a) // without a watch, only a poll finds a new element
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -238,7 +238,7 @@ func (ws *Set[C]) HasWaiters(key string) bool {
 	return ws.keys[key] != nil && ws.keys[key].queue.Len() > 0
 }
 
-// Wake makes an attempt look at a key again.
+// Wake makes an attempt check a key again.
 func (ws *Set[C]) Wake(key string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -248,7 +248,8 @@ func (ws *Set[C]) Wake(key string) {
 }
 
 // Claim gives an attempt the next waiter of a key, or nil. The attempt must have claimed after, unless that is nil. With absent, Claim
-// returns only a waiter whose wait ends with the key. attempt is a pointer that identifies the caller. Release or End must follow.
+// returns only a waiter whose wait ends with the key. attempt is a pointer that identifies the caller. Release or
+// Complete must follow.
 func (ws *Set[C]) Claim(attempt any, key string, after *Waiter[C], absent bool) *Waiter[C] {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -126,7 +126,7 @@ func (c hookedContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// While Join starts the watch of its second key, the attempt for the first one may begin. That attempt takes no lock
+// While Enqueue starts the watch of its second key, the attempt for the first one may begin. That attempt takes no lock
 // and does nothing if the Set seems empty.
 func TestRaceAttemptBeginsDuringTheJoin(t *testing.T) {
 	withHeldSet(t, func(t *testing.T, s *heldSet) {

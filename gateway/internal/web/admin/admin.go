@@ -27,7 +27,7 @@ type Config struct {
 	Debug, Dev    http.Handler
 
 	MaxEventStreams int
-	KeepAlive       time.Duration // between two comments in an event stream
+	KeepAlive       time.Duration // time between two comments in an event stream
 }
 
 // DefaultConfig returns a Config with every limit set.

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	maxConcurrentBackupCalls = 37 // at a time, and so 32 of one client; each holds a page or a batch of keys
+	maxConcurrentBackupCalls = 37 // one client gets 32 of them; each holds a page or a batch of keys
 	backupTimeout            = 30 * time.Second
 	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
 	maxMessageFields = api.MaxRestoreKeys + 16

@@ -21,7 +21,7 @@ const (
 
 // restoreNoteLimiter enforces these limits.
 type restoreNoteLimiter struct {
-	adding atomic.Bool // a narrow token is between the count and its new note
+	adding atomic.Bool // a restricted token is between the count and its new note
 }
 
 type backupNoteCall = backupCall[*kringv1.NoteBackupRequest, *kringv1.BackupNotes]
@@ -46,7 +46,8 @@ func (l *restoreNoteLimiter) wrap(note backupNoteCall) backupNoteCall {
 	}
 }
 
-// admit returns an error unless a narrow token may store a note for prefix. The caller calls done after it has stored it.
+// admit returns an error unless a restricted token may store a note for prefix. The caller calls done after it has
+// stored it.
 func (l *restoreNoteLimiter) admit(ctx context.Context, h *access.Holder, prefix []byte, note backupNoteCall) (done func(), err error) {
 	if isNew, err := checkRestoreNoteQuota(ctx, h, prefix, note); err != nil || !isNew {
 		return func() {}, err

@@ -40,7 +40,7 @@ func (a *Admin) withTimeout(usual time.Duration, do queryHandler, parameters ...
 	}
 }
 
-// controlHandler is within for a call that needs Config.Control.
+// controlHandler is withTimeout for a call that needs Config.Control.
 func (a *Admin) controlHandler(do queryHandler, parameters ...string) exchange.Handler {
 	if a.config.Control == nil {
 		do = func(context.Context, *exchange.Exchange, exchange.Query) error { return errNoControl }

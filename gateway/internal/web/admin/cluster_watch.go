@@ -33,9 +33,9 @@ func (a *Admin) watchCluster(x *exchange.Exchange, r *http.Request) error {
 type watchStream struct {
 	*eventStream
 	feed             *view.ClusterFeed
-	sentTable        *ring.Table // the last one that was sent
+	sentTable        *ring.Table
 	sentPartVersions [len(view.PartNames)]uint64
-	sentRound        uint64 // of the last state that was sent
+	sentRound        uint64
 }
 
 // run sends changes until one side ends the stream.

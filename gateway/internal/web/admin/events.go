@@ -236,7 +236,7 @@ func (s *eventStream) send(resp *kringv1.WatchEventsResponse) error {
 	return s.write(s.buffer)
 }
 
-// appendEvents adds events to s.text, under the names that the client listens for.
+// appendEvents adds events to s.buffer, under the names that the client listens for.
 func (s *eventStream) appendEvents(resp *kringv1.WatchEventsResponse, nameOf func(*kringv1.Event) string) error {
 	if resp.GetLost() {
 		s.appendBlock("lost", []byte(`{"text":"some events before the next one are no longer remembered"}`))

@@ -185,7 +185,7 @@ func (a *Admin) listOperations(ctx context.Context, x *exchange.Exchange, _ exch
 	return x.SendJSON(view.Operations(resp))
 }
 
-// operationHandler is ask for a call about the operation in the path.
+// operationHandler is controlHandler for a call about the operation in the path.
 func (a *Admin) operationHandler(do func(context.Context, *exchange.Exchange, uint64) error) exchange.Handler {
 	return func(x *exchange.Exchange, r *http.Request) error {
 		id, err := strconv.ParseUint(chi.URLParam(r, "id"), 10, 64)

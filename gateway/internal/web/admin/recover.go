@@ -57,7 +57,7 @@ func (a *Admin) listOfflinePartitions(ctx context.Context) (*api.Offline, *ring.
 	if err != nil {
 		return nil, nil, err
 	}
-	epochs := make([]map[string]ring.Epoch, len(v.Partitions)) // of the last entry, by node
+	epochs := make([]map[string]ring.Epoch, len(v.Partitions)) // the epoch of the last entry, by node
 	for i := range epochs {
 		epochs[i] = map[string]ring.Epoch{}
 	}

@@ -26,7 +26,7 @@ type Tokens interface {
 	ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
 }
 
-// tokensHandler is ask for calls about tokens.
+// tokensHandler is controlHandler for calls about tokens.
 func (a *Admin) tokensHandler(do func(context.Context, *exchange.Exchange, Tokens) error) exchange.Handler {
 	return a.controlHandler(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 		tokens, ok := a.config.Control.(Tokens)

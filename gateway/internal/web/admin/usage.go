@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	defaultUsageParts, maxUsageParts = 20, 1000                // in an answer
-	usageTimeout                     = 4500 * time.Millisecond // so that the answer arrives within 5 s
+	defaultUsageParts, maxUsageParts = 20, 1000                // parts in an answer
+	usageTimeout                     = 4500 * time.Millisecond // lets the answer arrive within 5 s
 	usageCallBytes                   = 8 << 20                 // bytes that a request may hold
-	maxConcurrentUsageCalls          = 4                       // at a time, which is all that a node takes
+	maxConcurrentUsageCalls          = 4                       // a node accepts no more
 )
 
 // getUsage shows which keys take the space. It takes no turn of the admission, because the nodes limit this work themselves,

@@ -11,7 +11,7 @@ import (
 // sends special types only to clients that know them.
 func Accepts(h http.Header, mediaType string) bool {
 	for part := range strings.SplitSeq(strings.Join(h["Accept"], ","), ",") {
-		named, parameters, err := mime.ParseMediaType(part) // in lower case
+		named, parameters, err := mime.ParseMediaType(part) // the result is in lower case
 		if err != nil || named != mediaType {
 			continue
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/kringdb/kring/internal/socket"
 )
 
-// A request waits for each scarce thing when it needs it: for a place among the requests in flight, for the memory of its
-// body, at a gate, and for the memory of its answer. The gate follows the body and any wait=, so that neither a slow upload
-// nor a long poll takes the place of another request.
+// A request waits for each scarce thing when it needs it: for a slot among the requests in flight, for the memory of
+// its body, at a gate, and for the memory of its answer. The gate follows the body and any wait=, so that neither a
+// slow upload nor a long poll takes the slot of another request.
 
 // IsWrite reports whether a request waits at the gate for writes.
 func IsWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
@@ -42,7 +42,7 @@ func (x *Exchange) AwaitBudget(b *core.Budget, caller admission.Caller, cost int
 	return ticket, err
 }
 
-// AwaitMemory is Await for further bytes of a charge.
+// AwaitMemory is AwaitBudget for further bytes of a charge.
 func (x *Exchange) AwaitMemory(c *core.MemoryCharge, bytes int) error {
 	return x.waitInQueue(x.admissionRequest(x.Caller, bytes), c.WaitAdd)
 }
@@ -152,8 +152,8 @@ func (x *Exchange) Context() context.Context {
 }
 
 // withTimeout returns the context for the request's calls to the cluster. The timeout starts now. If neither the request nor
-// the configuration sets one, the Go client applies its own. limit then returns the context of the request, which needs
-// no timer and no goroutine.
+// the configuration sets one, the Go client applies its own. withTimeout then returns the context of the request,
+// which needs no timer and no goroutine.
 func (x *Exchange) withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout == 0 {
 		timeout = x.pool.core.Limits.DefaultTimeout

@@ -63,7 +63,7 @@ func (x *Exchange) problemOf(e *kverr.Error) api.Problem {
 		p.Detail = "the key does not exist"
 	case e.Code == kverr.Unauthenticated:
 		x.Header()["Www-Authenticate"] = authChallenges(r)
-	case e.Code == kverr.PreconditionFailed && e.Message != "": // of a transaction
+	case e.Code == kverr.PreconditionFailed && e.Message != "": // a transaction has failed
 	case e.Code == kverr.PreconditionFailed && e.Version == 0:
 		p.Detail = "the key does not exist"
 	case e.Code == kverr.PreconditionFailed:

@@ -19,24 +19,24 @@ import (
 // Exchange is one request and its answer. Handlers get it as their http.ResponseWriter. Exchanges are pooled, so
 // nothing may keep one after ServeHTTP returns.
 //
-// Header values that differ between answers are appended to text, one after the other. field marks the end of each. So
-// they cost almost no allocation.
+// Header values that differ between answers are appended to headerValues, one after the other. endHeaderField marks
+// the end of each. So they cost almost no allocation.
 type Exchange struct {
 	http.ResponseWriter
 	Request       *http.Request
 	Conn          *httpconn.Conn // nil: another server has the connection
 	Caller        admission.Caller
-	Memory        core.MemoryCharge  // of the answer, until the request is finished
-	AccessPurpose core.AccessPurpose // for Rights
+	Memory        core.MemoryCharge  // holds the answer, until the request is finished
+	AccessPurpose core.AccessPurpose // used by Rights
 
-	DefaultTimeout time.Duration // of this route; 0: that of the gateway
+	DefaultTimeout time.Duration // the default of this route; 0: that of the gateway
 
 	Started        time.Time
 	LatencyStart   time.Time     // start of the client latency: the request, with the body of a PUT, has arrived
 	ClusterLatency time.Duration // time until the cluster answered; 0: it was not asked
 	IsStreaming    bool          // the duration of the answer is no latency, and is not measured
 
-	// For the observer of the Pool.
+	// The observer of the Pool reads these fields.
 	Status          int                        // 0: the header is not sent
 	BytesWritten    int64                      // bytes of the answer's body
 	BytesReceived   int64                      // bytes of the request's body
@@ -46,12 +46,12 @@ type Exchange struct {
 	ObservedPerLine bool                       // each line of the body is a request
 
 	pool            *Pool
-	requestID       string // from the client; empty: created from number
+	requestID       string // sent by the client; empty: created from requestNumber
 	requestNumber   uint64
 	bodyState       bodyState
-	acceptQueueWait time.Duration    // for the slot of its connection
-	budgetWait      time.Duration    // in the queues of budgets
-	gateTicket      admission.Ticket // of a gate
+	acceptQueueWait time.Duration // time spent waiting for the slot of its connection
+	budgetWait      time.Duration // time spent in the queues of budgets
+	gateTicket      admission.Ticket
 
 	headerValues []byte
 	headerFields []headerField

@@ -17,10 +17,10 @@ var (
 
 type headerField struct {
 	name string
-	end  int // of the value in Exchange.headerValues
+	end  int // end offset of the value in Exchange.headerValues
 }
 
-// endHeaderField turns the text that was appended to x.text since the last call into the value of a header.
+// endHeaderField turns the text that was appended to x.headerValues since the last call into the value of a header.
 func (x *Exchange) endHeaderField(name string) {
 	x.headerFields = append(x.headerFields, headerField{name, len(x.headerValues)})
 }

@@ -21,8 +21,8 @@ type Pool struct {
 	*metrics
 	core              *core.Core
 	observe           func(x *Exchange, broken bool)
-	idPrefix          string        // of the request IDs that the gateway creates
-	lastRequestNumber atomic.Uint64 // number of the last request
+	idPrefix          string // begins the request IDs that the gateway creates
+	lastRequestNumber atomic.Uint64
 }
 
 // NewPool registers the metrics of HTTP. Finish calls observe for each exchange. broken says that its answer is cut off.

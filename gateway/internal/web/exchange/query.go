@@ -118,7 +118,7 @@ func (q Query) Key(name string) (key []byte, given bool, err error) {
 	return key, plain || other, err
 }
 
-// Number returns the whole number in a parameter, or usual if the query lacks it.
+// Number returns the whole number in a parameter, or fallback if the query lacks it.
 func (q Query) Number(name string, lowest, highest, fallback int) (int, error) {
 	text, given := q.Lookup(name)
 	if !given {
@@ -131,7 +131,7 @@ func (q Query) Number(name string, lowest, highest, fallback int) (int, error) {
 	return int(n), nil
 }
 
-// ParseTimeout parses a positive duration. It reduces longer ones to most.
+// ParseTimeout parses a positive duration. It reduces longer ones to highest.
 func ParseTimeout(name, s string, highest time.Duration) (time.Duration, error) {
 	d, err := parse.Duration(s)
 	if err != nil || d <= 0 {

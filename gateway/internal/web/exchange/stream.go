@@ -31,7 +31,7 @@ func (x *Exchange) BeginEvents() {
 	x.BeginStream("text/event-stream")
 }
 
-// WriteWithin writes a part of a stream. A client that does not read it within patience loses its connection.
+// WriteWithin writes a part of a stream. A client that does not read it within the timeout loses its connection.
 func (x *Exchange) WriteWithin(timeout time.Duration, text []byte) error {
 	err := http.NewResponseController(x.ResponseWriter).SetWriteDeadline(time.Now().Add(timeout))
 	if err == nil || errors.Is(err, http.ErrNotSupported) {

@@ -35,24 +35,24 @@ func connContext(ctx context.Context, c net.Conn) context.Context {
 // answering is set before a handler runs, and cleared when its answer has been flushed.
 type Conn struct {
 	net.Conn
-	ClientGone func() bool // clientHasLeft
+	ClientGone func() bool // caches the method value clientHasLeft
 
 	answering      atomic.Bool
 	headerTimedOut atomic.Bool    // a deadline passed while net/http read a header
 	renewable      core.Renewable // the connection below, if it can become outdated
 
 	server          *Server
-	entry           *connEntry    // nil in the lobby
-	readAhead       []byte        // what was read in the lobby, and not yet by net/http
-	slotWait        time.Duration // of that request, for a slot
+	entry           *connEntry    // nil in the accept queue
+	readAhead       []byte        // what was read in the accept queue, and not yet by net/http
+	slotWait        time.Duration // how long that request waited for a slot
 	betweenRequests atomic.Bool   // nothing has been read since the last answer
-	remoteAddress   string        // of the client; empty until it is needed
+	remoteAddress   string        // empty until it is needed
 	firstReadDone   bool          // readRequestStart has read from it
 	answerState
 }
 
 // BeginAnswer precedes the answer to a request. It returns the request's connection, and how long the request has waited in the
-// lobby. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
+// accept queue. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
 func BeginAnswer(r *http.Request) (c *Conn, waited time.Duration) {
 	if c, _ = r.Context().Value(connKey{}).(*Conn); c != nil {
 		c.answering.Store(true) // until net/http reports the connection idle

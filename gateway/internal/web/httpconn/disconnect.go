@@ -56,7 +56,7 @@ func (c *Conn) awaitDisconnect() error {
 	return io.EOF
 }
 
-// ClientGoneDuringUpload returns an admission.Request.Gone for a request whose body is unread. A client's close waits behind that
+// ClientGoneDuringUpload returns an admission.Request.CallerGone for a request whose body is unread. A client's close waits behind that
 // body, so only a probe shows it.
 func (c *Conn) ClientGoneDuringUpload(began time.Time) func() bool {
 	tcp, next := socket.TCPConnOf(c), firstProbe
@@ -69,7 +69,7 @@ func (c *Conn) ClientGoneDuringUpload(began time.Time) func() bool {
 	}
 }
 
-// clientHasLeft is the admission.Request.Gone of a request that has arrived. The request's context shows the same, but a gateway
+// clientHasLeft is the admission.Request.CallerGone of a request that has arrived. The request's context shows the same, but a gateway
 // without spare CPU time ends it up to half a second later. By then, the callers behind it have left too.
 func (c *Conn) clientHasLeft() bool {
 	tcp := socket.TCPConnOf(c)

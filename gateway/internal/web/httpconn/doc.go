@@ -3,7 +3,7 @@
 //
 // That work depends on details that net/http does not promise, and no other package may depend on them. For each
 // assumption below, TestAssumptions has a subtest of that name against a plain http.Server. If one fails with a new
-// release of Go, mend the file that it names.
+// release of Go, fix the file that it names.
 //
 //   - Buffer (refuse.go): net/http asks for 4 KiB at the beginning of a request. If it holds a part of one, it asks for less.
 //   - Framing (refuse.go): net/http ends a plain request at the same byte as parsePlainHead. FuzzPlainHead checks that too.

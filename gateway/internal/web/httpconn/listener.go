@@ -26,7 +26,7 @@ type connEntry struct {
 	slot       *core.Slot
 	openedAt   time.Time
 	state      atomic.Int32 // an http.ConnState
-	idleChecks atomic.Int32 // of closeIdleLoop, since the connection last received something
+	idleChecks atomic.Int32 // checks by closeIdleLoop, since the connection last received something
 }
 
 // listener passes connections to net/http once they have a slot.
@@ -65,7 +65,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close also refuses the connections in the lobby.
+// Close also refuses the connections in the accept queue.
 func (l *listener) Close() error {
 	l.stop(errStopping)
 	return l.Listener.Close()
@@ -90,7 +90,7 @@ func (l *listener) acceptLoop() {
 	}
 }
 
-// wrap returns a *conn. It does not wrap a *tls.Conn, because net/http recognizes it by its type.
+// wrap returns a *Conn. It does not wrap a *tls.Conn, because net/http recognizes it by its type.
 func (l *listener) wrap(inner net.Conn) net.Conn {
 	if _, ok := inner.(*tls.Conn); ok {
 		return inner
@@ -119,7 +119,8 @@ func (l *listener) handToServer(c net.Conn, slot *core.Slot) {
 	}
 }
 
-// enqueue puts a connection into the lobby. While it waits for room there, further connections wait in the kernel.
+// enqueue puts a connection into the accept queue. While it waits for room there, further connections wait in the
+// kernel.
 func (l *listener) enqueue(c net.Conn, host string) {
 	var quiet func() time.Duration
 	if own, ok := c.(*Conn); ok {
@@ -133,7 +134,7 @@ func (l *listener) enqueue(c net.Conn, host string) {
 	l.running.Go(func() { l.admitPending(c, pending, host) })
 }
 
-// admitPending passes a guest on once it has a slot, or refuses it.
+// admitPending passes a pending connection on once it has a slot, or refuses it.
 func (l *listener) admitPending(c net.Conn, pending *core.PendingConn, host string) {
 	var slot *core.Slot
 	var err error
@@ -174,7 +175,7 @@ func (c *Conn) awaitSlot(pending *core.PendingConn, host string) (slot *core.Slo
 // identifyClient reads the header of a connection's first request that is not refused. It returns the request's client, and all
 // that it has read of it. If the header is long, malformed or has an invalid token, the client is the host.
 func (c *Conn) identifyClient(pending *core.PendingConn, host string) (client string, ahead []byte, err error) {
-	const step = 512 // bounds the memory of a silent guest
+	const step = 512 // bounds the memory of an unidentified connection
 	srv, ctx := c.server, pending.Context()
 	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
 		return "", nil, err

@@ -19,7 +19,8 @@ import (
 
 // net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
 // capacity would have little time left for anything else. So while a client floods, its connections refuse plain requests
-// for keys themselves, also in the lobby. They leave every other request to net/http, where the handler gives the same answer.
+// for keys themselves, also in the accept queue. They leave every other request to net/http, where the handler gives
+// the same answer.
 
 // requestBufferBytes is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
 const requestBufferBytes = 4 << 10
@@ -54,7 +55,7 @@ func (c *Conn) readOrRefuse(p []byte) (int, error) {
 }
 
 // refuseIfFlooding answers the request that begins with read, if it is plain and its client floods. If it has sent the answer, it
-// has overwritten read. If ctx ends first, it sends nothing. guest is nil if the connection has a slot.
+// has overwritten read. If ctx ends first, it sends nothing. pending is nil if c has a slot.
 func (c *Conn) refuseIfFlooding(ctx context.Context, read []byte, pending *core.PendingConn) (refused bool, err error) {
 	srv := c.server
 	if !srv.core.Admission.AnyClientFloods() {
@@ -122,7 +123,7 @@ type PlainHead struct {
 	Method                 string
 	Target, Token          []byte
 	forwardedFor           []string
-	headerBytes, BodyBytes int // in bytes
+	headerBytes, BodyBytes int
 }
 
 // nonPlainHeaders has the fields that change where a request ends, or what its answer must contain.

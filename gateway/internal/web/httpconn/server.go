@@ -26,12 +26,13 @@ type Config struct {
 	MaxHeaderBytes                           int
 	HeaderTimeout, IdleTimeout, WriteTimeout time.Duration
 
-	KeyPathPrefix   string                                       // begins the paths that a connection may refuse itself
-	ClientAddress   func(peer string, forwarded []string) string // returns the address of a client behind trusted proxies
-	ClientName      func(*http.Request) string                   // returns the name under which a request waits in the lobby
-	ObserveRefusal  func(h PlainHead, sender string)             // notes a request before its connection refuses it
-	AppendRequestID func([]byte) []byte                          // appends a new request ID
-	CountRefusal    func(method string, sent int64)              // counts a 503 of a connection
+	KeyPathPrefix string                                       // begins the paths that a connection may refuse itself
+	ClientAddress func(peer string, forwarded []string) string // returns the address of a client behind trusted proxies
+	// Returns the name under which a request waits in the accept queue.
+	ClientName      func(*http.Request) string
+	ObserveRefusal  func(h PlainHead, sender string) // records a request before its connection refuses it
+	AppendRequestID func([]byte) []byte              // appends a new request ID
+	CountRefusal    func(method string, sent int64)  // counts a 503 of a connection
 }
 
 // Server is an http.Server whose connections each have a slot.
@@ -45,7 +46,7 @@ type Server struct {
 	openConns map[net.Conn]*connEntry
 }
 
-// New returns a Server. The handler must call Begin before it answers.
+// New returns a Server. The handler must call BeginAnswer before it answers.
 func New(c *core.Core, handler http.Handler, config Config) *Server {
 	s := &Server{core: c, config: config, openConns: map[net.Conn]*connEntry{}}
 	s.http = &http.Server{

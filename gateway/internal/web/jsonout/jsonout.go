@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	WriteBytes            = 32 << 10 // are sent at a time
-	pieceBytes            = 3 << 10  // of a value are encoded at a time; base64 needs a multiple of 3
-	deferredValueOverhead = 48       // the size of a value struct
+	WriteBytes            = 32 << 10 // bytes that are sent at a time
+	pieceBytes            = 3 << 10  // bytes of a value that are encoded at a time; base64 needs a multiple of 3
+	deferredValueOverhead = 48       // the size of a deferredValue
 )
 
 // Encoding appends bytes as a JSON string, with its quotes.
@@ -28,11 +28,11 @@ type Text struct {
 	MaxInlineBytes int    // values are encoded at once while they fit into so many bytes of JSON
 
 	deferred      []deferredValue
-	deferredBytes int // bytes of values
+	deferredBytes int
 }
 
 type deferredValue struct {
-	offset   int // in JSON
+	offset   int // position in JSON
 	bytes    []byte
 	encoding Encoding
 }

@@ -22,7 +22,7 @@ type Refusal struct {
 	Title, Detail string
 	Retryable     bool
 	CloseConn     bool      // the connection cannot be used again
-	Plan          *api.Plan // of a dry run
+	Plan          *api.Plan // set for a dry run
 }
 
 func (e *Refusal) Error() string { return e.Code + ": " + e.Detail }

@@ -129,7 +129,7 @@ type Builder struct {
 
 // Add appends text.
 func (b *Builder) Add(text string) {
-	b.State.ChargeMemory(2 * len(text)) // with the spare capacity
+	b.State.ChargeMemory(2 * len(text)) // includes the spare capacity
 	b.bytes = append(b.bytes, text...)
 }
 

@@ -238,7 +238,7 @@ func (e *closure) eval(c *Call) Value {
 }
 
 type callExpression struct {
-	callee     expression // of a method: its object
+	callee     expression // the object, in a method call
 	method     Value      // a string; nil: none
 	arguments  expressionList
 	calleeInfo variableInfo

@@ -15,9 +15,9 @@ const (
 
 type token struct {
 	kind  string
-	text  string // as errors show it
-	value Value  // of a string or a number
-	line  int    // at its end
+	text  string // the form that errors show
+	value Value  // set for a string or a number
+	line  int    // the line in which the token ends
 }
 
 var keywords = func() map[string]bool {
@@ -35,7 +35,7 @@ func (e SyntaxError) Error() string { return string(e) }
 
 // lexer splits a text into tokens. It panics with a SyntaxError.
 type lexer struct {
-	sourceName string // the name of the text
+	sourceName string
 	rest       string
 	line       int
 }

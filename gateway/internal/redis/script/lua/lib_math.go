@@ -41,7 +41,7 @@ func mathLibrary() *Table {
 		"rad": func(x float64) float64 { return x * radiansPerDegree },
 	} {
 		undefined := negativeNaN
-		if name == "asin" || name == "acos" || name == "log10" { // as in glibc
+		if name == "asin" || name == "acos" || name == "log10" { // glibc does the same
 			undefined = notANumber
 		}
 		l[name] = func(c *Call) []Value {

@@ -7,10 +7,9 @@ type matcher struct {
 	*State
 	s, pattern     string
 	captures       []captureSpan
-	recursionDepth int // of the recursion
+	recursionDepth int
 }
 
-// captureSpan is a capture.
 type captureSpan struct {
 	from, to int // to is captureOpen or capturePosition if the capture has no text
 }

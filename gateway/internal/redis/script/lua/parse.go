@@ -32,12 +32,12 @@ func (p *Program) Function() *Function { return &Function{code: p.main} }
 type parser struct {
 	lexer    lexer
 	token    token // the next one
-	lastLine int   // of the token before
+	lastLine int   // the line of the previous token
 
 	function       *functionScope
 	visibleLocals  localsByName
-	recursionDepth int // of the parser's recursion
-	treeHeight     int // of the highest tree so far at this level; it bounds the stack that the evaluation needs
+	recursionDepth int
+	treeHeight     int // height of the highest tree so far at this level; it bounds the stack that the evaluation needs
 }
 
 func (p *parser) advance() token {
@@ -103,7 +103,7 @@ func (p *parser) statements() (b block) {
 		last = p.token.kind == "return" || p.token.kind == "break"
 		b = append(b, p.statement())
 	}
-	p.treeHeight++ // of the statement
+	p.treeHeight++ // counts the statement itself
 	return b
 }
 

@@ -21,8 +21,8 @@ type prototype struct {
 	usesVarargs bool   // then arg stays nil
 	body        block
 	captures    []capture // the origins of its upvalues
-	slotCount   int       // for its local variables
-	treeHeight  int       // of the tree of its body
+	slotCount   int       // slots for its local variables
+	treeHeight  int       // height of the tree of its body
 }
 
 // capture names a local variable of the enclosing function, or else one of its upvalues.
@@ -35,8 +35,8 @@ type capture struct {
 type functionScope struct {
 	*prototype
 	outer     *functionScope
-	locals    []*local // that are visible
-	loopDepth int      // around the current statement
+	locals    []*local // the visible variables
+	loopDepth int      // number of loops around the current statement
 }
 
 // localsByName has the visible local variables of all open functions. The last one of a name hides the others.

@@ -22,7 +22,7 @@ type State struct {
 	budget          Budget
 	steps           int
 	nextBudgetCheck int     // steps at which to ask the budget
-	randomState     *uint64 // of math.random; nil: not used yet
+	randomState     *uint64 // state of math.random; nil: not used yet
 
 	stack
 	stackCharged int
@@ -60,19 +60,19 @@ type Call struct {
 
 	caller     *Call
 	function   *Function
-	calleeInfo *variableInfo // of the function
+	calleeInfo *variableInfo
 	line       int
 	tailCalls  int // functions that have ended with a tail call
 
 	slots      []Value
 	results    []Value
-	tailCallee *Function // of a tail call
+	tailCallee *Function
 }
 
 // Error is an error that a program has raised.
 type Error struct {
 	Value Value
-	Line  int // of the innermost closure
+	Line  int // the line of the innermost closure
 }
 
 func (e *Error) Error() string { return ToString(e.Value) }

@@ -4,9 +4,9 @@ package lua
 type flow uint8
 
 const (
-	flowNext   flow = iota
-	flowBreak       // out of a loop
-	flowReturn      // Call.results has the values, or the arguments of Call.tailCallee
+	flowNext flow = iota
+	flowBreak
+	flowReturn // Call.results has the values, or the arguments of Call.tailCallee
 )
 
 type statement interface{ run(c *Call) flow }

@@ -23,7 +23,7 @@ type Table struct {
 type node struct {
 	key, value Value
 	hash       uint32
-	next       int32 // in the chain of one home; endOfChain: none
+	next       int32 // the next node with the same main position; endOfChain: none
 }
 
 const endOfChain = -1
@@ -197,8 +197,8 @@ func (s *State) insertKey(t *Table, key Value, hash uint32) *Value {
 	}
 }
 
-// claimNode returns a node in the chain of a new key, or nil if the table is full. If another chain passes through the key's home,
-// that chain has to make way.
+// claimNode returns a node in the chain of a new key, or nil if the table is full. If another chain passes through the
+// key's main position, that chain has to make way.
 func (s *State) claimNode(t *Table, key Value, hash uint32) *node {
 	if len(t.nodes) == 0 {
 		return nil
