@@ -39,15 +39,16 @@ const (
 	minInTimeShare = 0.98
 	// hangThreshold is how much longer than the median an operation must have waited to count as hanging.
 	hangThreshold = time.Second
-	// maxUnsentGracePeriod bounds the time before the end in which the generator may leave operations unsent with any target.
+	// maxUnsentGracePeriod bounds the time before the end in which the generator may leave operations unsent with any
+	// target.
 	maxUnsentGracePeriod = 100 * time.Millisecond
-	// maxBaselineDuration bounds the opening: the first tenth of the measured part, which shows the usual latency.
+	// maxBaselineDuration bounds the baseline period: the first tenth of the measured part, which shows the usual
+	// latency.
 	maxBaselineDuration = time.Second
-	// baselineBuckets divides the planned opening, because an interruption can shorten the run and so the opening.
+	// baselineBuckets divides the planned baseline period, because an interruption can shorten the run and that period.
 	baselineBuckets = 10
 )
 
-// opOutcome is how an operation has ended.
 type opOutcome uint8
 
 const (
@@ -63,7 +64,7 @@ type opRecord struct {
 	kind                         Kind
 	outcome                      opOutcome
 	scheduledAt, sentAt, endedAt time.Time
-	code                         kverr.Code // of a failed operation
+	code                         kverr.Code // set if the operation failed
 	writtenBytes                 int        // bytes of key and value, for a write
 	connTrace
 }
@@ -72,10 +73,10 @@ func (e *opRecord) latency() time.Duration { return e.endedAt.Sub(e.scheduledAt)
 
 // runPeriod holds the borders of a run.
 type runPeriod struct {
-	warmUpStart         time.Time     // of the warm-up
-	measureStart        time.Time     // of the measured part
-	measureEnd          time.Time     // of the measured part; zero if none is planned
-	baselineBucketWidth time.Duration // of the planned opening
+	warmUpStart         time.Time
+	measureStart        time.Time
+	measureEnd          time.Time // zero if no end is planned
+	baselineBucketWidth time.Duration
 }
 
 func newRunPeriod(begin time.Time, warmUp, duration time.Duration) runPeriod {
@@ -94,9 +95,9 @@ func (p *runPeriod) hasEnded(t time.Time) bool {
 
 // workerStats is what one worker knows about the borders of the run. The Recorder has the rest of the account.
 type workerStats struct {
-	measuredAnswers      uint64                         // answers that came in the measured part, also for operations of the warm-up
-	minLatency           time.Duration                  // latency of the fastest answer
-	baselineMaxLatencies [baselineBuckets]time.Duration // highest latency in each part
+	measuredAnswers      uint64 // answers that came in the measured part, also for operations of the warm-up
+	minLatency           time.Duration
+	baselineMaxLatencies [baselineBuckets]time.Duration
 	lastAnswerAt         time.Time
 	// inFlightAtEnd has the operations that were in progress at the end. A worker has at most one.
 	inFlightAtEnd []opRecord
@@ -141,14 +142,14 @@ type runTotals struct {
 	runPeriod
 	workerStats
 	total            *opStats
-	targetRate       float64   // of an open loop
+	targetRate       float64   // 0 in a closed loop
 	scheduleEnd      time.Time // no operation was due from then on: the planned end, or an earlier one
-	interruptedAt    time.Time // of the interruption; zero if there was none
+	interruptedAt    time.Time // zero if the run was not interrupted
 	reachedOpLimit   bool      // Config.Operations has ended the run
-	scheduledOps     uint64    // slots of an open loop before until
-	opsInGracePeriod uint64    // those of them in the last moment
+	scheduledOps     uint64    // slots of an open loop before scheduleEnd
+	opsInGracePeriod uint64    // scheduledOps that were due just before scheduleEnd
 
-	baselineLatency time.Duration // highest latency in the opening; set by settle
+	baselineLatency time.Duration // highest latency in the baseline period; set by computeAccount
 }
 
 func (b *runTotals) measuredDuration() time.Duration {
@@ -203,8 +204,8 @@ func (b *runTotals) unstartedOps() uint64 {
 	return b.scheduledOps - min(b.scheduledOps, b.total.totalOps)
 }
 
-// classifyInFlight judges the operations that were in progress at the end. It returns how many say nothing about the rate, because
-// an interruption came within their usual latency.
+// classifyInFlight classifies the operations that were in progress at the end. It returns how many say nothing about
+// the rate, because an interruption came within their usual latency.
 func (b *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *histogram) (undecided uint64) {
 	for i := range b.inFlightAtEnd {
 		e := &b.inFlightAtEnd[i]
@@ -228,8 +229,8 @@ func (b *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *his
 	return undecided
 }
 
-// answerRate returns the answers a second that came in the measured part. No answer can come before the shortest latency has
-// passed. So unless the warm-up covers that time, the count begins and ends that much later.
+// answerRate returns the answers a second that came in the measured part. No answer can come before the shortest
+// latency has passed. So unless the warm-up covers that time, the count begins and ends that much later.
 func (b *runTotals) answerRate() float64 {
 	from := b.warmUpStart.Add(min(b.minLatency, b.baselineLatency))
 	if b.reachedOpLimit || from.Before(b.measureStart) {

@@ -19,7 +19,7 @@ type Acks struct {
 
 	mu              sync.Mutex
 	ackedVersions   map[uint64]uint64 // index → version
-	unknownOutcomes map[uint64]bool   // outcome unknown
+	unknownOutcomes map[uint64]bool
 	file            *os.File
 	writer          *bufio.Writer
 	err             error // first write error; later calls return it

@@ -31,7 +31,7 @@ const maxFindings = 100
 
 // AuditReport is the result of an audit. The audit passes if Missing, Corrupt, Older and Unreadable are all 0.
 type AuditReport struct {
-	Keys         uint64        `json:"keys"`         // in the audit
+	Keys         uint64        `json:"keys"`         // all keys in the audit
 	Acknowledged uint64        `json:"acknowledged"` // writes
 	Suspected    uint64        `json:"suspected"`    // writes with an unknown outcome
 	Refused      uint64        `json:"refused"`      // failed writes that were certainly not applied
@@ -78,7 +78,7 @@ func (a *auditProgress) recordResult(change func(r *AuditReport)) {
 	a.keysDone++
 }
 
-// addFinding adds a finding, up to maxFindings. It is called only inside note, which holds mu.
+// addFinding adds a finding, up to maxFindings. It is called only inside recordResult, which holds mu.
 func (r *AuditReport) addFinding(format string, args ...any) {
 	if len(r.Findings) < maxFindings {
 		r.Findings = append(r.Findings, fmt.Sprintf(format, args...))

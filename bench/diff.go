@@ -30,14 +30,14 @@ type Difference struct {
 
 // Values of Difference.Verdict.
 const (
-	verdictWorse         = "WORSE"  // beyond the bound
-	verdictSlightlyWorse = "worse"  // within the bound
-	verdictBetter        = "better" //
+	verdictWorse         = "WORSE" // worse beyond the bound
+	verdictSlightlyWorse = "worse" // worse, but within the bound
+	verdictBetter        = "better"
 	verdictSame          = "no change seen"
 	verdictUnknown       = "needs repeats"
 )
 
-// metric is one measured quantity of a run. of returns 0 if the run does not have it.
+// metric is one measured quantity of a run. runValue returns 0 if the run does not have it.
 type metric struct {
 	name           string
 	higherIsBetter bool
@@ -85,7 +85,8 @@ func metricsOf(all []*Result) []metric {
 }
 
 const (
-	// maxFalseAlarmRate is the highest chance that any interval of a comparison misses the truth. Each figure gets an equal part of it.
+	// maxFalseAlarmRate is the highest chance that any interval of a comparison misses the truth. Each figure gets an
+	// equal part of it.
 	maxFalseAlarmRate = 0.05
 	// minSecondsForVariance is how many seconds of a single run can stand in for repeats.
 	minSecondsForVariance = 3
@@ -126,8 +127,8 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	return append(all, failures, compareOutages(a, b)), notes, nil
 }
 
-// checkComparable returns an error if the runs differ in their settings or the format is wrong. It returns a note for anything
-// else that weakens the comparison.
+// checkComparable returns an error if the runs differ in their settings or the format is wrong. It returns a note for
+// anything else that weakens the comparison.
 func checkComparable(runs []*Result) (notes []string, err error) {
 	note := func(text string) {
 		if !slices.Contains(notes, text) {
@@ -182,8 +183,8 @@ func wholeSeconds(r *Result) []Second {
 	return slices.DeleteFunc(slices.Clone(r.Seconds), func(s Second) bool { return s.Length < 0.5 })
 }
 
-// sampleStatsOf returns a figure of the runs on a scale. If single is set, there are no repeats, and a run is taken to vary as much as one
-// of its seconds.
+// sampleStatsOf returns a figure of the runs on a scale. If single is set, there are no repeats, and a run is taken to
+// vary as much as one of its seconds.
 func sampleStatsOf(runs []*Result, f metric, scale func(float64) float64, single bool) sampleStats {
 	var values []float64
 	for _, r := range runs {

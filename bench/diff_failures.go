@@ -11,18 +11,20 @@ import (
 // much they vary by chance. Otherwise a longer outage would excuse itself.
 
 const (
-	// maxFailedShareIncrease is the largest increase of the share of failed operations that is never a regression. If none failed before,
-	// regressionFailedShare is always one.
+	// maxFailedShareIncrease is the largest increase of the share of failed operations that is never a regression. If
+	// none failed before, regressionFailedShare is always one.
 	maxFailedShareIncrease, regressionFailedShare = 0.001, 0.01
 	// failedShareRelStdDev is the assumed standard deviation of that share between equal runs, as a part of the share.
 	failedShareRelStdDev = 0.03
 	// failedShareZScore is how many standard deviations the share exceeds by chance in one of a hundred comparisons.
 	failedShareZScore = 2.33
-	// maxOutageGrowthSeconds is by how many seconds an outage may grow. It is below 1, because the usual latency hides a part of it.
+	// maxOutageGrowthSeconds is by how many seconds an outage may grow. It is below 1, because the usual latency hides
+	// a part of it.
 	maxOutageGrowthSeconds = 0.7
 	// maxOutageGrowthShare is the part by which an outage that both sets have may grow, such as that of a failover.
 	maxOutageGrowthShare = 0.25
-	// minOutageLossShare is the part of a second's usual answers that must be lost for the second to belong to an outage.
+	// minOutageLossShare is the part of a second's usual answers that must be lost for the second to belong to an
+	// outage.
 	minOutageLossShare = 0.1
 )
 
@@ -120,7 +122,7 @@ func longestOutage(r *Result) float64 {
 	return longest
 }
 
-// compareByDifference judges a figure that may change by half through chance.
+// compareByDifference compares a figure that may change through chance by the margin half.
 func compareByDifference(name string, before, after, half float64, a, b []*Result) Difference {
 	d := Difference{Figure: name, A: before, B: after, RunsA: len(a), RunsB: len(b), Verdict: verdictSame}
 	switch {

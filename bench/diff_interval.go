@@ -9,7 +9,7 @@ import (
 type sampleStats struct {
 	runs             int
 	mean, variance   float64
-	degreesOfFreedom int // degrees of freedom of the variance; 0: it is not known
+	degreesOfFreedom int // 0 if the variance is not known
 }
 
 func newSampleStats(values []float64) sampleStats {
@@ -23,8 +23,9 @@ func newSampleStats(values []float64) sampleStats {
 	return s
 }
 
-// confidenceMargin returns half the width of Student's interval for the difference of two means. For equal sets, the interval misses with
-// exactly the given chance. Welch's interval misses several times as often if one set is small and the other large.
+// confidenceMargin returns half the width of Student's interval for the difference of two means. For equal sets, the
+// interval misses with exactly the given chance. Welch's interval misses several times as often if one set is small
+// and the other large.
 func confidenceMargin(a, b sampleStats, chance float64) (half float64, known bool) {
 	freedom := a.degreesOfFreedom + b.degreesOfFreedom
 	if freedom == 0 {
@@ -42,8 +43,8 @@ func studentCriticalValue(freedom int, chance float64) float64 {
 	return math.Sqrt(float64(freedom)) * math.Tan(angle(found))
 }
 
-// studentProbabilityWithin returns the chance that the magnitude of t is below √freedom × tan(angle). For whole degrees of freedom, that is a
-// finite series in the cosine.
+// studentProbabilityWithin returns the chance that the magnitude of t is below √freedom × tan(angle). For whole
+// degrees of freedom, that is a finite series in the cosine.
 func studentProbabilityWithin(freedom int, angle float64) float64 {
 	sin, cos := math.Sincos(angle)
 	odd := freedom % 2

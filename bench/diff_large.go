@@ -11,18 +11,19 @@ import (
 // such large changes. They take the variation from the runs before the change alone.
 
 const (
-	// minLargeChangeFactor is the least factor between the typical seconds of two sets, and minStallChangeFactor that between two single runs whose
-	// typical seconds are alike.
+	// minLargeChangeFactor is the minimum factor between the typical seconds of two sets, and minStallChangeFactor
+	// that between two single runs whose typical seconds are alike.
 	minLargeChangeFactor, minStallChangeFactor = 1.5, 2
-	// largeChangeSignificance is how often each of these tests exceeds its margin by chance, in either direction. The least factors make false
-	// alarms much rarer than that.
+	// largeChangeSignificance is how often each of these tests exceeds its margin by chance, in either direction. The
+	// minimum factors make false alarms much rarer than that.
 	largeChangeSignificance = 0.04
-	// priorLogStdDev is the assumed standard deviation of a figure's logarithm between equal runs. It weighs as much as priorWeightRuns
-	// further runs.
+	// priorLogStdDev is the assumed standard deviation of a figure's logarithm between equal runs. It weighs as much
+	// as priorWeightRuns further runs.
 	priorLogStdDev, priorWeightRuns = 0.1, 3
 )
 
-// minLogRegression returns the logarithm of the factor by which b is certainly worse than a. It is 0 unless the change is large.
+// minLogRegression returns the logarithm of the factor by which b is certainly worse than a. It is 0 unless the change
+// is large.
 func minLogRegression(f metric, a, b []*Result) float64 {
 	badness := func(v float64) float64 {
 		if f.higherIsBetter {
@@ -56,10 +57,10 @@ func minLogRegression(f metric, a, b []*Result) float64 {
 	return 0
 }
 
-// robustVariance estimates a variance from the median deviation. It ignores a few outliers, such as the first second of a run without
-// a warm-up.
+// robustVariance estimates a variance from the median deviation. It ignores a few outliers, such as the first second
+// of a run without a warm-up.
 func robustVariance(values []float64) float64 {
-	const deviationsPerMedian = 1.4826 // of a normal distribution
+	const deviationsPerMedian = 1.4826 // holds for a normal distribution
 	middle, deviations := stats.Median(values), make([]float64, len(values))
 	for i, v := range values {
 		deviations[i] = math.Abs(v - middle)
@@ -68,7 +69,8 @@ func robustVariance(values []float64) float64 {
 	return spread * spread
 }
 
-// baselineMargin returns how far the mean of so many other runs may lie from that of s by chance. usual is the assumed variance of a run.
+// baselineMargin returns how far the mean of so many other runs may lie from that of s by chance. usual is the assumed
+// variance of a run.
 func baselineMargin(s sampleStats, usual float64, runs int, chance float64) float64 {
 	freedom := s.degreesOfFreedom + priorWeightRuns
 	variance := (float64(s.degreesOfFreedom)*s.variance + priorWeightRuns*usual) / float64(freedom)

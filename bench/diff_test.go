@@ -112,7 +112,7 @@ type trouble struct {
 	failing float64 // chance of each operation
 	refuses float64 // seconds in which all operations fail
 	stalls  float64 // seconds for which all operations wait. The loop is closed, so the p99 stays
-	runs    int     // that suffer; 0: all
+	runs    int     // number of affected runs; 0: all
 }
 
 // noisy returns runs of 1,000 operations a second with 15 figures. Each figure varies by 10% between the runs, and by
@@ -157,7 +157,7 @@ func TestDiffTellsWorseFromEqual(t *testing.T) {
 	for _, test := range []struct {
 		name          string
 		before, after trouble
-		figure        string // that must be worse; empty: the sets are equal
+		figure        string // the figure that must be worse; empty: the sets are equal
 	}{
 		{"equal", trouble{}, trouble{}, ""},
 		{"equal with rare failures", trouble{failing: 0.002}, trouble{failing: 0.002}, ""},

@@ -27,7 +27,7 @@ const (
 // counted from the lowest key.
 type Hot struct {
 	Keys       float64 `json:"keys"`       // above 0, below 1
-	Operations float64 `json:"operations"` // from 0 to 1
+	Operations float64 `json:"operations"` // ranges from 0 to 1
 }
 
 // DefaultHot is the default of YCSB.
@@ -113,7 +113,8 @@ func (z zipfian) next(r *rand.Rand) uint64 {
 // maxExactZetaTerms is the largest n for which zeta adds up all terms.
 const maxExactZetaTerms = 1000
 
-// zetaTailOffset is the difference between the exact sum up to maxExactZetaTerms and zetaTail. It depends only on theta.
+// zetaTailOffset is the difference between the exact sum up to maxExactZetaTerms and zetaTail. It depends only on
+// theta.
 var zetaTailOffset = zetaSum(maxExactZetaTerms) - zetaTail(maxExactZetaTerms)
 
 // zeta returns the sum of 1/i^ycsbTheta for i from 1 to n. For a large n it uses the Euler–Maclaurin formula, exact to

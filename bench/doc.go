@@ -2,7 +2,7 @@
 //
 // A Workload chooses the next operation, a Target carries it out, a Runner sets the pace, and a Recorder keeps the
 // results. The parts know each other only by their interfaces. So the fault tests and the drivers of the peers bring
-// their own targets. History checkers receive every operation through Config.ObserveRefusal.
+// their own targets. History checkers receive every operation through Config.Observe.
 //
 // # Time
 //

@@ -15,10 +15,10 @@ import (
 
 // ClusterEvent is something that happened in a cluster, such as the failure of a node.
 type ClusterEvent struct {
-	Time  time.Time `json:"time"` // by the clock of the coordinators
+	Time  time.Time `json:"time"` // measured by the clock of the coordinators
 	Text  string    `json:"text"`
-	Type  string    `json:"type,omitempty"`  // as in the REST API; only the steps of a rebalance need one
-	Count int       `json:"count,omitempty"` // of the partitions that it concerns
+	Type  string    `json:"type,omitempty"`  // named as in the REST API; only the steps of a rebalance need one
+	Count int       `json:"count,omitempty"` // number of affected partitions
 }
 
 // ClusterEvents is the answer of an EventSource.
@@ -35,10 +35,10 @@ type EventSource interface {
 }
 
 const (
-	eventsPollInterval = 250 * time.Millisecond // between two requests
-	eventsTimeout      = 3 * time.Second        // of the requests that delay the start and the end of a run
-	maxEventsAttempts  = 3                      // within eventsTimeout; the next gateway may answer
-	maxEvents          = 2000                   // from the cluster, in one run
+	eventsPollInterval = 250 * time.Millisecond
+	eventsTimeout      = 3 * time.Second // bounds the requests that delay the start and the end of a run
+	maxEventsAttempts  = 3               // all attempts share eventsTimeout; the next gateway may answer
+	maxEvents          = 2000            // limit for the cluster's events in one run
 )
 
 // eventPoller copies the events of a cluster to the timeline of a run.
@@ -46,11 +46,11 @@ type eventPoller struct {
 	source EventSource
 
 	lastEventID      uint64
-	lastEventIDKnown bool      // after is known, so that all later events belong to the run
+	lastEventIDKnown bool      // if set, all events after lastEventID belong to the run
 	lastPollAt       time.Time // start of the last request that was answered
 	recordedEvents   int
 	eventsLost       bool
-	lastErr          error // of the last request
+	lastErr          error
 
 	movesInProgress bool // copies may be moving
 	lastMovesPollAt time.Time

@@ -23,11 +23,10 @@ type movesSource interface {
 	movesLeft(ctx context.Context) (int, error)
 }
 
-// movesPollInterval is the time between two questions for the progress.
 const movesPollInterval = 900 * time.Millisecond
 
-// pollMoveProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while copies move.
-// Without an answer, the seconds show only the steps.
+// pollMoveProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while
+// copies move. Without an answer, the seconds show only the steps.
 func (f *eventPoller) pollMoveProgress(ctx context.Context, to *Recorder) {
 	source, ok := f.source.(movesSource)
 	if !ok || !f.movesInProgress || time.Since(f.lastMovesPollAt) < movesPollInterval {

@@ -27,14 +27,16 @@ type Generator struct {
 	Notes          []string `json:"notes,omitempty"`
 }
 
-// Limits for judging the generator. At bottleneckCPUShare it is the bottleneck. It is also the bottleneck if WakeLag at
-// p99 is above both other bottleneck limits and operations were dropped. At machineBusyThreshold there is only a note.
+// Limits for evaluating the generator. At bottleneckCPUShare it is the bottleneck. It is also the bottleneck if
+// WakeLag at p99 is above both other bottleneck limits and operations were dropped. At machineBusyThreshold there is
+// only a note.
 const (
 	bottleneckCPUShare   = 0.9
 	bottleneckWakeLag    = 2 * time.Millisecond
-	bottleneckWakeShare  = 0.25 // of the latency at p99
+	bottleneckWakeShare  = 0.25 // share of the latency at p99
 	machineBusyThreshold = 0.95
-	// maxUnloadedServiceFactor is the multiple of the shortest service time up to which a target shows no queue of its own.
+	// maxUnloadedServiceFactor is the multiple of the shortest service time up to which a target shows no queue of its
+	// own.
 	maxUnloadedServiceFactor = 1.25
 )
 
@@ -77,7 +79,8 @@ func isSignificantDelay(delay, p99 float64) bool {
 	return delay > max(nanosToMicros(int64(bottleneckWakeLag)), bottleneckWakeShare*p99)
 }
 
-// checkCPUBottleneck decides whether the generator lacked CPU time. p99 is the measured latency in microseconds, and dropped is Account.Dropped.
+// checkCPUBottleneck decides whether the generator lacked CPU time. p99 is the measured latency in microseconds, and
+// dropped is Account.Dropped.
 func (g *Generator) checkCPUBottleneck(p99 float64, dropped uint64) {
 	if g.CPUShare >= bottleneckCPUShare {
 		g.Bottleneck = true
@@ -90,8 +93,9 @@ func (g *Generator) checkCPUBottleneck(p99 float64, dropped uint64) {
 	}
 }
 
-// checkConnectionBottleneck decides whether the connections were the limit. queued operations found all of them in use. That also
-// happens in a stall of the target. So the connections are the limit only if the rate needs more of them on average.
+// checkConnectionBottleneck decides whether the connections were the limit. queued operations found all of them in
+// use. That also happens in a stall of the target. So the connections are the limit only if the rate needs more of
+// them on average.
 func (g *Generator) checkConnectionBottleneck(res *Result, queued uint64) {
 	s, wait, some := res.Settings, g.ConnectionWait, res.Account.Due/100
 	mean, _ := res.serviceSeconds()
@@ -106,8 +110,8 @@ func (g *Generator) checkConnectionBottleneck(res *Result, queued uint64) {
 	}
 }
 
-// checkWorkerBottleneck decides whether an open loop had too few workers. An overloaded target also keeps all of them busy. So they are
-// the limit only if they could not hold the rate with a target that has no queue.
+// checkWorkerBottleneck decides whether an open loop had too few workers. An overloaded target also keeps all of them
+// busy. So they are the limit only if they could not hold the rate with a target that has no queue.
 func (g *Generator) checkWorkerBottleneck(res *Result) {
 	s := res.Settings
 	if g.LateBlocked == 0 && res.Account.Dropped == 0 {
@@ -134,7 +138,8 @@ func (r *Result) serviceSeconds() (mean, shortest float64) {
 	return mean, shortest
 }
 
-// explainBusyMachine adds a note if the machine was busy, with the part of each user. members is the CPU time of the measured processes.
+// explainBusyMachine adds a note if the machine was busy, with the part of each user. members is the CPU time of the
+// measured processes.
 func (g *Generator) explainBusyMachine(members, elapsed float64) {
 	if g.MachineBusy < machineBusyThreshold || elapsed <= 0 {
 		return

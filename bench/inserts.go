@@ -10,19 +10,19 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// insertTracker assigns the numbers of new keys. It also knows the limit below which every key is written. As in YCSB, no
-// operation reads a key before its insert was acknowledged.
+// insertTracker assigns the numbers of new keys. It also knows the limit below which every key is written. As in YCSB,
+// no operation reads a key before its insert was acknowledged.
 type insertTracker struct {
 	firstNewKey uint64 // number of the first new key
 	ackedLimit  atomic.Uint64
-	// earlierRunKeys is the number of keys from first on that belong to earlier runs. The new keys follow them.
+	// earlierRunKeys is the number of keys from firstNewKey on that belong to earlier runs. The new keys follow them.
 	earlierRunKeys atomic.Uint64
 
 	mu         sync.Mutex
 	nextNumber uint64
-	// failedNumbers holds numbers to assign again: a gap would hold limit back forever.
+	// failedNumbers holds numbers to assign again: a gap would hold ackedLimit back forever.
 	failedNumbers []uint64
-	// ackedAboveLimit holds the keys above limit that were written while the insert at limit is in progress.
+	// ackedAboveLimit holds the keys that were written while the insert at ackedLimit is in progress.
 	ackedAboveLimit map[uint64]struct{}
 }
 
@@ -43,14 +43,14 @@ func (n *insertTracker) storedKeyNumber(number uint64) uint64 {
 // readableKeyCount returns the limit below which every key is written.
 func (n *insertTracker) readableKeyCount() uint64 { return n.ackedLimit.Load() }
 
-// allocatedEnd returns the number after the last one that take has returned.
+// allocatedEnd returns the number after the last one that allocateNumber has returned.
 func (n *insertTracker) allocatedEnd() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.nextNumber
 }
 
-// allocateNumber returns the number of a key to insert. The caller must call ended afterwards.
+// allocateNumber returns the number of a key to insert. The caller must call finishInsert afterwards.
 func (n *insertTracker) allocateNumber() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,8 +118,8 @@ func findKeyEndByListing(ctx context.Context, t Target, keys Keys) (uint64, erro
 	}
 }
 
-// findKeyEndByProbing is findKeyEndByListing for a target without listings. It reads keys at growing distances, and starts again behind the last one
-// that exists. So it passes the gaps that failed inserts have left.
+// findKeyEndByProbing is findKeyEndByListing for a target without listings. It reads keys at growing distances, and
+// starts again behind the last one that exists. So it passes the gaps that failed inserts have left.
 func findKeyEndByProbing(ctx context.Context, t Target, keys Keys) (uint64, error) {
 	end := keys.Count
 	for from := uint64(0); from != end; {

@@ -40,7 +40,8 @@ func (r KeyRange) parseKeyNumber(key []byte) (number uint64, ok bool) {
 	return number, err == nil
 }
 
-// hasBenchValue reports whether the harness wrote the value of k. The name of a key is no proof: an application may use it, too.
+// hasBenchValue reports whether the harness wrote the value of k. The name of a key is no proof: an application may
+// use it, too.
 func (r KeyRange) hasBenchValue(k storedKey) bool {
 	switch {
 	case r.Counters:
@@ -65,11 +66,12 @@ type storedKey struct {
 // keyMutation is a conditional write or delete of one key.
 type keyMutation struct {
 	key, value      []byte
-	expectedVersion uint64 // that the key must have; 0: the key must be absent
+	expectedVersion uint64 // 0: the key must be absent
 	isDelete        bool
 }
 
-// bulkTarget is a Target that reads and changes many keys in one request. Servers of older releases refuse these requests.
+// bulkTarget is a Target that reads and changes many keys in one request. Servers of older releases refuse these
+// requests.
 type bulkTarget interface {
 	// listPage lists the first keys from start on and below end. more is false if no key follows them.
 	listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error)
@@ -79,10 +81,10 @@ type bulkTarget interface {
 
 // Limits of one request to a bulk target.
 const (
-	maxPageKeys       = 2000    // keys
-	maxBatchMutations = 500     // changes
-	maxBatchBytes     = 1 << 20 // of values; the last value may exceed it
-	maxPageBytes      = 8 << 20 // likewise; a gateway has the same limit
+	maxPageKeys       = 2000
+	maxBatchMutations = 500
+	maxBatchBytes     = 1 << 20 // total size of values; the last value may exceed it
+	maxPageBytes      = 8 << 20 // total size of values, as above; a gateway has the same limit
 )
 
 // errNoListing means that a target cannot list its keys.
@@ -102,8 +104,8 @@ type keyWalk struct {
 	visit       func([]storedKey) error // gets the keys in order
 }
 
-// walkByListing walks by listings. It returns errNoListing if the target refuses one. Keys that were visited before are below
-// w.keys.First then, so that read can continue.
+// walkByListing walks by listings. It returns errNoListing if the target refuses one. Keys that were visited before
+// are below w.keys.First then, so that walkByGets can continue.
 func (w *keyWalk) walkByListing(ctx context.Context) error {
 	target, ok := w.target.(bulkTarget)
 	if !ok {
@@ -171,8 +173,8 @@ func (w *keyWalk) walkByGets(ctx context.Context) error {
 	return nil
 }
 
-// applyMutations makes the changes, and returns how many took effect. It skips a change whose condition fails. The conditions
-// make every retry safe.
+// applyMutations makes the changes, and returns how many took effect. It skips a change whose condition fails. The
+// conditions make every retry safe.
 func applyMutations(ctx context.Context, t Target, changes []keyMutation) (uint64, error) {
 	var applied atomic.Uint64
 	if target, ok := t.(bulkTarget); ok && len(changes) > 0 {

@@ -23,7 +23,7 @@ type LoadConfig struct {
 	// Stride scatters the order of the writes: it is the distance from one key to the next, modulo Keys.Count. The two
 	// must have no common divisor. Default 1.
 	Stride  uint64
-	Sizes   Sizes  // of values
+	Sizes   Sizes  // sizes of values
 	Seed    uint64 // determines the size of each value, if sizes differ
 	Workers int    // default 64
 	// Rate is the maximum number of writes a second; 0 means no limit.
@@ -37,7 +37,7 @@ type LoadConfig struct {
 // Loaded is the result of a load phase.
 type Loaded struct {
 	Keys    uint64        `json:"keys"`
-	Bytes   uint64        `json:"bytes"` // of keys and values
+	Bytes   uint64        `json:"bytes"` // total size of keys and values
 	Elapsed time.Duration `json:"elapsed_ns"`
 }
 

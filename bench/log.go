@@ -54,7 +54,8 @@ func (l *HistogramLog) writeHeader(start time.Time) {
 	l.writeUnlessFailed(l.w.OutputLegend)
 }
 
-// writeInterval writes the operations that ended between from and to. It sets the tag and the times of the histograms in c.
+// writeInterval writes the operations that ended between from and to. It sets the tag and the times of the histograms
+// in c.
 func (l *HistogramLog) writeInterval(from, to time.Time, c *opStats) {
 	if !l.wroteHeader {
 		l.writeHeader(from)

@@ -24,8 +24,8 @@ type world struct {
 	seed                  uint64
 	pace                  bench.Pace
 	warmUp, duration      time.Duration // duration 0: until stop
-	stop                  time.Duration // of the interruption
-	delay, jitter         time.Duration // of the link
+	stop                  time.Duration // time of the interruption
+	delay, jitter         time.Duration // properties of the link
 	each                  time.Duration // the server does one request at a time, for this long
 	stallFrom, stallUntil time.Duration
 	timeout               time.Duration
@@ -172,7 +172,7 @@ func quantile(of []time.Duration, q float64) time.Duration {
 
 // truth is what a run must report.
 type truth struct {
-	latencies               []time.Duration // of the answered operations
+	latencies               []time.Duration // answered operations only
 	failed, waiting, unsent uint64
 	rate                    float64
 	held                    bool

@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// forEachParallel calls f for every i in [0, n), with all workers in parallel. It stops at the first error or when ctx ends, and
-// returns that error. worker is in [0, workers).
+// forEachParallel calls f for every i in [0, n), with all workers in parallel. It stops at the first error or when ctx
+// ends, and returns that error. worker is in [0, workers).
 func forEachParallel(ctx context.Context, n uint64, workers int, f func(ctx context.Context, worker int, i uint64) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var next atomic.Uint64

@@ -36,7 +36,8 @@ func (p *Printer) printf(format string, args ...any) {
 	}
 }
 
-// minPrintedIntervalSeconds is the length in seconds below which the last Second gets no line, unless an operation failed in it.
+// minPrintedIntervalSeconds is the length in seconds below which the last Second gets no line, unless an operation
+// failed in it.
 const minPrintedIntervalSeconds = 0.1
 
 // Second prints one line. It can serve as Config.OnSecond.

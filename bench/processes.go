@@ -30,7 +30,7 @@ type ProcessUse struct {
 
 // ProcessSecond holds one reading of all processes.
 type ProcessSecond struct {
-	At float64 `json:"at_seconds"` // since the measured part began
+	At float64 `json:"at_seconds"` // time since the measured part began
 	// CPU is the number of cores in use since the previous reading. A process that does not run is absent.
 	CPU    map[string]float64 `json:"cpu_cores"`
 	Memory map[string]uint64  `json:"memory_bytes"`
@@ -61,8 +61,8 @@ type processMeter struct {
 type meteredProcess struct {
 	usage       ProcessUse
 	lastReading processReading
-	// peakMemoryBeforeRun is the peak memory that this process had reached before the run. Only a higher peak belongs to the
-	// run.
+	// peakMemoryBeforeRun is the peak memory that this process had reached before the run. Only a higher peak belongs
+	// to the run.
 	peakMemoryBeforeRun uint64
 }
 

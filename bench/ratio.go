@@ -14,8 +14,8 @@ type RatioConfig struct {
 	A, B     Target
 	Workload Workload
 	Workers  int           // default 64
-	Duration time.Duration // of one turn of one target; default 5 s
-	WarmUp   time.Duration // before each turn; default a tenth of Duration
+	Duration time.Duration // length of one turn of one target; default 5 s
+	WarmUp   time.Duration // time before each turn; default a tenth of Duration
 	Rounds   int           // default 3
 	// OnRound, if not nil, is called after each round.
 	OnRound func(Round)
@@ -23,7 +23,7 @@ type RatioConfig struct {
 
 // Round is one turn of each target.
 type Round struct {
-	Number int     `json:"number"` // from 1
+	Number int     `json:"number"` // counts from 1
 	A      float64 `json:"a_operations_per_second"`
 	B      float64 `json:"b_operations_per_second"`
 	Ratio  float64 `json:"ratio"` // A ÷ B
@@ -38,7 +38,7 @@ type Ratios struct {
 	A       Description `json:"a"`
 	B       Description `json:"b"`
 	Rounds  []Round     `json:"rounds"`
-	Median  float64     `json:"median_ratio"` // of the rounds
+	Median  float64     `json:"median_ratio"` // median of the rounds
 	Machine Machine     `json:"machine"`
 }
 

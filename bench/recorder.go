@@ -10,7 +10,7 @@ import (
 
 // Event marks a moment of a run, such as the kill of a node.
 type Event struct {
-	At    float64 `json:"at_seconds"` // since the measured part began; negative in the warm-up
+	At    float64 `json:"at_seconds"` // time since the measured part began; negative in the warm-up
 	Label string  `json:"label"`
 }
 
@@ -25,11 +25,11 @@ type Second struct {
 	P99         float64           `json:"p99_us"`
 	P999        float64           `json:"p999_us"`
 	Max         float64           `json:"max_us"`
-	Errors      map[string]uint64 `json:"errors,omitempty"` // by kverr name
+	Errors      map[string]uint64 `json:"errors,omitempty"` // counts by kverr name
 	Outstanding int               `json:"outstanding"`      // operations in progress at the end of the second
 	Late        uint64            `json:"late"`             // slots started more than LateAfter late
 	Skipped     uint64            `json:"skipped"`          // slots never started
-	Events      []Event           `json:"events,omitempty"` // since the last Second
+	Events      []Event           `json:"events,omitempty"` // events since the last Second
 	// Rate is the rate of an open loop. CutOff and Unsent count the operations that the end of the run found waiting, or not yet sent.
 	Rate   float64 `json:"rate,omitempty"`
 	CutOff uint64  `json:"cut_off,omitempty"`
@@ -42,10 +42,10 @@ type Second struct {
 
 // Recorder collects operations and events. Workers are spread over shards, so that they rarely contend for a lock.
 type Recorder struct {
-	measureStart time.Time // of the measured part
+	measureStart time.Time
 	shards       []shard
 	histogramLog *HistogramLog // nil for no log
-	targetRate   float64       // of an open loop
+	targetRate   float64       // 0 in a closed loop
 
 	// mu guards the fields below. It is locked before a shard's lock, never after it.
 	mu             sync.Mutex
@@ -67,14 +67,15 @@ type shard struct {
 
 // opStats holds the totals of operations.
 type opStats struct {
-	latency, serviceTime [kindCount]histogram // of successful operations; the Histogram inside is nil until its first use
-	failedLatency        histogram            // latency of failed operations
-	refusedLatency       histogram            // latency of the failed operations that the target has answered
-	connectionWait       histogram            // waits for a connection
-	wakeLag              histogram            // how late the generator woke up for slots that it waited for
+	// Successful operations only; the Histogram inside is nil until its first use.
+	latency, serviceTime [kindCount]histogram
+	failedLatency        histogram
+	refusedLatency       histogram // latency of the failed operations that the target has answered
+	connectionWait       histogram
+	wakeLag              histogram // how late the generator woke up for slots that it waited for
 	errors               map[kverr.Code]uint64
 	errorsByKind         [kindCount]map[kverr.Code]uint64
-	totalOps             uint64 // all operations, whatever their fate
+	totalOps             uint64 // all operations, whatever their outcome
 	userBytes            uint64 // bytes of keys and values in successful writes
 	interruptedOps       uint64
 	interruptedUnsentOps uint64
@@ -128,8 +129,9 @@ func (r *Recorder) recordEvent(at time.Time, label string) {
 	r.events = append(r.events, Event{At: at.Sub(r.measureStart).Seconds(), Label: label})
 }
 
-// finishSecond closes the second that ends now, and adds its counts to the total. It returns false if the second has no length
-// and no content. For the last second, scheduled is the number of slots in the run: those without an entry are unsent.
+// finishSecond closes the second that ends now, and adds its counts to the total. It returns false if the second has
+// no length and no content. For the last second, scheduled is the number of slots in the run: those without an entry
+// are unsent.
 func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64) (Second, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

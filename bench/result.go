@@ -17,10 +17,11 @@ const ResultFormat = 1
 // Result is the result of a run: the output of `--json`. Times are in microseconds if the JSON name ends in _us,
 // otherwise in seconds.
 type Result struct {
-	Format      int               `json:"format"`
-	Started     time.Time         `json:"started"`
-	Elapsed     float64           `json:"elapsed_seconds"` // of the measured part, to the end of its last operation
-	Interrupted bool              `json:"interrupted"`     // the context ended the run early
+	Format  int       `json:"format"`
+	Started time.Time `json:"started"`
+	// Elapsed is the length of the measured part, to the end of its last operation.
+	Elapsed     float64           `json:"elapsed_seconds"`
+	Interrupted bool              `json:"interrupted"` // the context ended the run early
 	Target      Description       `json:"target"`
 	Settings    Settings          `json:"settings"`
 	Machine     Machine           `json:"machine"`
@@ -28,7 +29,7 @@ type Result struct {
 	Operations  uint64            `json:"operations"` // successful operations
 	Throughput  float64           `json:"operations_per_second"`
 	Failed      uint64            `json:"failed"`
-	Errors      map[string]uint64 `json:"errors"` // by kverr name
+	Errors      map[string]uint64 `json:"errors"` // counts by kverr name
 	CutOff      uint64            `json:"cut_off"`
 	Latency     Summary           `json:"latency"` // all kinds, from the intended start
 	FailedAfter Summary           `json:"failed_after"`
@@ -48,7 +49,7 @@ type Result struct {
 	// FewestOfAWorker is the smallest number of operations that a worker of a closed loop has completed in the measured
 	// part. If it is 0, a worker has made no progress.
 	FewestOfAWorker uint64 `json:"fewest_of_a_worker,omitempty"`
-	// Notes name circumstances that a reader needs to judge the result, such as the state of the keys.
+	// Notes name circumstances that a reader needs to interpret the result, such as the state of the keys.
 	Notes []string `json:"notes,omitempty"`
 	// Thresholds has the outcome of each limit in Config.Thresholds.
 	Thresholds []Threshold `json:"thresholds,omitempty"`
@@ -56,8 +57,8 @@ type Result struct {
 
 // ByKind holds the figures of one kind of operation in a Result.
 type ByKind struct {
-	Latency Summary           `json:"latency"` // from the intended start
-	Service Summary           `json:"service"` // from the real start
+	Latency Summary           `json:"latency"` // measured from the intended start
+	Service Summary           `json:"service"` // measured from the real start
 	Errors  map[string]uint64 `json:"errors,omitempty"`
 }
 
@@ -67,18 +68,19 @@ type Settings struct {
 	Distribution Distribution `json:"distribution,omitempty"`
 	Keys         uint64       `json:"keys,omitempty"`
 	KeyPrefix    string       `json:"key_prefix,omitempty"`
-	Hot          *Hot         `json:"hot,omitempty"`              // of Hotspot
-	ValueSize    int          `json:"value_size_bytes,omitempty"` // if all values have one size
-	ValueSizes   string       `json:"value_sizes,omitempty"`      // as ParseSizes reads it
+	Hot          *Hot         `json:"hot,omitempty"`              // set for the distribution Hotspot
+	ValueSize    int          `json:"value_size_bytes,omitempty"` // set if all values have one size
+	ValueSizes   string       `json:"value_sizes,omitempty"`      // the form that ParseSizes reads
 	Seed         uint64       `json:"seed,omitempty"`
 	Loop         string       `json:"loop"` // open or closed
 	Rate         float64      `json:"rate,omitempty"`
 	Workers      int          `json:"workers"`
-	Connections  int          `json:"connections,omitempty"` // to all addresses, at most Workers; 0 if not known
-	Duration     float64      `json:"duration_seconds"`
-	WarmUp       float64      `json:"warm_up_seconds"`
-	MaxLag       float64      `json:"max_lag_seconds,omitempty"`
-	Verified     bool         `json:"verified"`
+	// Connections is the total for all addresses, at most Workers; 0 if not known.
+	Connections int     `json:"connections,omitempty"`
+	Duration    float64 `json:"duration_seconds"`
+	WarmUp      float64 `json:"warm_up_seconds"`
+	MaxLag      float64 `json:"max_lag_seconds,omitempty"`
+	Verified    bool    `json:"verified"`
 }
 
 const closedLoopNote = "a closed loop sends nothing during a stall, so its p99 hides stalls: look at the slowest operation, or measure with --rate"

@@ -39,8 +39,8 @@ const (
 )
 
 const (
-	defaultWorkers     = 64   // of a closed loop
-	defaultOutstanding = 1024 // of an open loop
+	defaultWorkers     = 64   // applies to a closed loop
+	defaultOutstanding = 1024 // applies to an open loop
 
 	maxWorkers = 1 << 16
 	maxRate    = 1e7
@@ -58,7 +58,7 @@ type Observation struct {
 	// version.
 	Version    uint64
 	Intended   time.Time
-	Start, End time.Time // of the call; monotonic
+	Start, End time.Time // monotonic times of the call
 	Err        error     // nil, or a *kverr.Error
 	Outcome    kverr.Outcome
 }
@@ -90,7 +90,7 @@ type Config struct {
 	// Events, if not nil, is the cluster whose events go on the timeline. If it fails, the run continues, and the
 	// result has a note.
 	Events EventSource
-	// Thresholds are judged in Result.Thresholds.
+	// Thresholds are evaluated in Result.Thresholds.
 	Thresholds Thresholds
 }
 
@@ -131,7 +131,7 @@ type Runner struct {
 	eventPoller  *eventPoller  // nil if no events are recorded
 	unanswered   *unansweredMonitor
 
-	statsByWorker []workerStats // by worker; each worker writes its own when it ends
+	statsByWorker []workerStats // each worker writes its own element when it ends
 	claimedOps    atomic.Uint64 // number of claimed slots, or of operations in a closed loop
 	inFlightOps   atomic.Int64
 	started       chan struct{} // closed when Run has set the fields above
@@ -197,7 +197,8 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 	return r.buildResult(b, stopped, usage)
 }
 
-// collectTotals collects what the workers know. stopped is the time when the last of them ended, and cut that of an interruption.
+// collectTotals collects what the workers know. stopped is the time when the last of them ended, and cut that of an
+// interruption.
 func (r *Runner) collectTotals(stopped, cut time.Time) *runTotals {
 	c := &r.config
 	b := &runTotals{runPeriod: r.runPeriod, total: &r.recorder.total, targetRate: c.Pace.Rate, interruptedAt: cut, scheduleEnd: r.measureEnd}
@@ -225,7 +226,7 @@ func (r *Runner) scheduledTime(n uint64) time.Time {
 
 // opsScheduledBefore returns the number of slots of an open loop that are due before t.
 func (r *Runner) opsScheduledBefore(t time.Time) uint64 {
-	n := uint64(max(0, t.Sub(r.warmUpStart).Seconds()*r.config.Pace.Rate-1)) // due decides at the border
+	n := uint64(max(0, t.Sub(r.warmUpStart).Seconds()*r.config.Pace.Rate-1)) // scheduledTime decides at the border
 	for r.scheduledTime(n).Before(t) {
 		n++
 	}
@@ -235,8 +236,8 @@ func (r *Runner) opsScheduledBefore(t time.Time) uint64 {
 	return n
 }
 
-// monitorUntilDone closes a second every second until the workers are done. It returns the CPU use of the measured part, and its
-// end. The last second stays open for late events.
+// monitorUntilDone closes a second every second until the workers are done. It returns the CPU use of the measured
+// part, and its end. The last second stays open for late events.
 func (r *Runner) monitorUntilDone(ctx context.Context, done <-chan struct{}) (cpuUsage, time.Time) {
 	if r.config.WarmUp > 0 {
 		select {

@@ -20,8 +20,8 @@ type Sizes struct {
 	minBytes, maxBytes int
 	zipfian            zipfian
 	file               string
-	bucketBytes        int      // of a histogram: bytes per bucket
-	cumulativeCounts   []uint64 // of a histogram: number of values in this bucket and all before
+	bucketBytes        int      // set for a histogram
+	cumulativeCounts   []uint64 // number of a histogram's values in each bucket and all before it
 }
 
 const (

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// maxSurveyValueBytes limits the values that a survey reads. Of later keys it lists only names and sizes, so that a large data
-// set is not read before each run.
+// maxSurveyValueBytes limits the values that a survey reads. Of later keys it lists only names and sizes, so that a
+// large data set is not read before each run.
 const maxSurveyValueBytes = 256 << 20
 
 // Survey is the state of a workload's keys before a run.
@@ -30,9 +30,9 @@ type Survey struct {
 	Listed bool
 
 	mix            *Mix
-	missingRanges  []missingKeyRange // in order
+	missingRanges  []missingKeyRange // sorted by key
 	nextKeyNumber  uint64            // number after the last visited key
-	valueBytesRead uint64            // bytes of values
+	valueBytesRead uint64
 }
 
 // missingKeyRange is a run of keys to write, each only if it has this version.
@@ -106,7 +106,7 @@ func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64))
 	start := time.Now()
 	done, stop := startProgressCounter(onSecond)
 	defer stop()
-	var mu sync.Mutex // guards s.gaps and loaded
+	var mu sync.Mutex // guards s.missingRanges and loaded
 	var loaded Loaded
 	err := forEachParallel(ctx, maxConcurrentLoadBatches, maxConcurrentLoadBatches, func(ctx context.Context, _ int, _ uint64) error {
 		for {
@@ -128,7 +128,7 @@ func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64))
 	return loaded, err
 }
 
-// nextBatch takes the next keys out of the gaps. bytes counts their names and values.
+// nextBatch takes the next keys out of missingRanges. bytes counts their names and values.
 func (s *Survey) nextBatch() (changes []keyMutation, bytes uint64) {
 	for len(s.missingRanges) > 0 && len(changes) < maxBatchMutations && bytes < maxBatchBytes {
 		g := &s.missingRanges[0]
@@ -144,7 +144,8 @@ func (s *Survey) nextBatch() (changes []keyMutation, bytes uint64) {
 	return changes, bytes
 }
 
-// startProgressCounter returns a counter, and calls onSecond with it once a second until stop is called. onSecond may be nil.
+// startProgressCounter returns a counter, and calls onSecond with it once a second until stop is called. onSecond may
+// be nil.
 func startProgressCounter(onSecond func(uint64)) (counter *atomic.Uint64, stop func()) {
 	counter = new(atomic.Uint64)
 	return counter, everySecond(func() {

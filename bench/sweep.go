@@ -24,7 +24,7 @@ type Sweep struct {
 	// Config describes each step. Pace.Rate is the rate of the first step. If it is 0, a closed loop runs first for one
 	// step, and the first rate is a tenth of its throughput.
 	Config
-	Growth float64 // above 1; default 1.5
+	Growth float64 // must be above 1; default 1.5
 	Steps  int     // maximum number of steps with a growing rate; default 20
 	Refine int     // number of halvings; default 3, negative for none
 	// Limit is the highest allowed p99. 0 means ten times the p99 of the first step.
@@ -41,8 +41,8 @@ const (
 	defaultGrowth         = 1.5
 	defaultSteps          = 20
 	defaultBisections     = 3
-	sweepInitialRateShare = 0.1 // of the closed loop's throughput
-	sweepP99LimitFactor   = 10  // times the first step's p99
+	sweepInitialRateShare = 0.1 // share of the closed loop's throughput
+	sweepP99LimitFactor   = 10  // multiple of the first step's p99
 )
 
 // SweepStep is the result of one rate. Times are in microseconds.
@@ -53,7 +53,7 @@ type SweepStep struct {
 	P99        float64 `json:"p99_us"`
 	P999       float64 `json:"p999_us"`
 	Failed     uint64  `json:"failed"`
-	Unknown    uint64  `json:"outcome_unknown,omitempty"` // among Failed
+	Unknown    uint64  `json:"outcome_unknown,omitempty"` // included in Failed
 	Unsent     uint64  `json:"unsent"`                    // see Result.Dropped
 	CPUShare   float64 `json:"generator_cpu_share"`
 	Bottleneck bool    `json:"generator_bottleneck"`
@@ -78,8 +78,8 @@ type SweepResult struct {
 	Verdict    string `json:"verdict"`
 
 	Interrupted bool        `json:"interrupted,omitempty"` // the context ended the sweep early
-	Events      []Event     `json:"events,omitempty"`      // of all steps, in seconds since Started
-	Notes       []string    `json:"notes,omitempty"`       // of all steps
+	Events      []Event     `json:"events,omitempty"`      // events of all steps, in seconds since Started
+	Notes       []string    `json:"notes,omitempty"`       // notes of all steps
 	Thresholds  []Threshold `json:"thresholds,omitempty"`
 }
 
@@ -181,7 +181,8 @@ func (s *Sweep) searchKnee(ctx context.Context, r *SweepResult) error {
 	return s.runOverloadSteps(ctx, r, held, missed)
 }
 
-// runOverloadSteps offers multiples of the knee. Each rate gets one step, because the target is not expected to hold it.
+// runOverloadSteps offers multiples of the knee. Each rate gets one step, because the target is not expected to hold
+// it.
 func (s *Sweep) runOverloadSteps(ctx context.Context, r *SweepResult, knee, missed float64) error {
 	for times := 1.5; knee > 0 && missed > 0 && s.Beyond > 0; times *= 2 {
 		p := s.Pace
@@ -299,8 +300,8 @@ func evaluateStep(rate float64, res *Result, limit float64) SweepStep {
 	return s
 }
 
-// setKneeAndVerdict finds the knee in the sorted steps: the highest rate below the first one that was not held. It ignores higher
-// rates, even if they were held.
+// setKneeAndVerdict finds the knee in the sorted steps: the highest rate below the first one that was not held. It
+// ignores higher rates, even if they were held.
 func (r *SweepResult) setKneeAndVerdict() {
 	var missed *SweepStep
 	for i := range r.Steps {

@@ -40,7 +40,7 @@ func (k Kind) Mutates() bool { return k != OpGet && k != OpScan }
 type Read struct {
 	// Value may alias the buffer given to Get, or memory of the target that does not change.
 	Value   []byte
-	Version uint64 // of the key; 0 if the target does not report versions
+	Version uint64 // 0 if the target does not report versions
 }
 
 // Target is a store under load. All methods except Close may be called from many goroutines.
@@ -98,9 +98,9 @@ type Operation struct {
 	Kind    Kind
 	Key     []byte
 	Value   []byte // value to write
-	Version uint64 // of OpCAS: the expected version, 0 for an absent key
-	Limit   int    // of OpScan: how many keys to list; 0: all
-	Prefix  bool   // of OpScan: list the keys that begin with Key, with their values
+	Version uint64 // OpCAS: the expected version, 0 for an absent key
+	Limit   int    // OpScan: how many keys to list; 0: all
+	Prefix  bool   // OpScan: list the keys that begin with Key, with their values
 	// Keys and Values are those of OpTransfer and OpPutAll. Key and Value are the first of them.
 	Keys, Values [][]byte
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// listPage implements bulk.
+// listPage implements bulkTarget.
 func (t *Client) listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
 	bytes := 0
 	for item, err := range t.client.Scan(ctx, client.Range{Start: start, End: end, Limit: maxPageKeys, Values: values}) {
@@ -26,7 +26,7 @@ func (t *Client) listPage(ctx context.Context, start, end []byte, values bool) (
 	return keys, len(keys) == maxPageKeys, nil
 }
 
-// applyBatch implements bulk.
+// applyBatch implements bulkTarget.
 func (t *Client) applyBatch(ctx context.Context, changes []keyMutation) ([]error, error) {
 	ops := make([]client.Op, len(changes))
 	for i, c := range changes {

@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// connTrace is what the connections know about one operation, and its error does not say. A worker passes it in the context.
+// connTrace is what the connections know about one operation, and its error does not say. A worker passes it in the
+// context.
 type connTrace struct {
-	connectionWait time.Duration // spent waiting for a connection, or opening one
+	connectionWait time.Duration // time spent waiting for a connection, or opening one
 	queuedForConn  bool          // all connections were in use
 	neverSent      bool          // the generator had no connection for the request
-	outOfSockets   bool          // because this machine has no more files or ports
+	outOfSockets   bool          // this machine has no more files or ports
 	unanswered     bool          // the address did not answer
 }
 
@@ -22,7 +23,7 @@ func withConnTrace(ctx context.Context, w *connTrace) context.Context {
 	return context.WithValue(ctx, connTraceKey{}, w)
 }
 
-// connTraceFrom returns the wire of the operation. Outside a run, it returns one that is never read.
+// connTraceFrom returns the connTrace of the operation. Outside a run, it returns one that is never read.
 func connTraceFrom(ctx context.Context) *connTrace {
 	if w, ok := ctx.Value(connTraceKey{}).(*connTrace); ok {
 		return w

@@ -13,7 +13,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// listPage implements bulk.
+// listPage implements bulkTarget.
 func (t *REST) listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
 	encode := base64.RawURLEncoding.EncodeToString
 	query := url.Values{
@@ -67,7 +67,7 @@ func textOrBase64(text, encoded string) ([]byte, error) {
 	return b, nil
 }
 
-// applyBatch implements bulk.
+// applyBatch implements bulkTarget.
 func (t *REST) applyBatch(ctx context.Context, changes []keyMutation) ([]error, error) {
 	var body []byte
 	for _, c := range changes {

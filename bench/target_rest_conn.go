@@ -18,20 +18,21 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// connPool is the fixed set of connections to one address. A connection is in idle, in unused, or used by one exchange.
+// connPool is the fixed set of connections to one address. A connection is in idleConns, in undialedConns, or used by
+// one request.
 type connPool struct {
 	address       string // HOST:PORT to dial
-	hostHeader    []byte // of the Host header
+	hostHeader    []byte
 	config        RESTConfig
 	tlsConfig     *tls.Config   // nil: plain connections
 	authHeader    string        // the value of the Authorization header
-	idleTokens    chan struct{} // has an element for each connection in open
+	idleTokens    chan struct{} // has an element for each connection in idleConns
 	undialedConns chan *pooledConn
-	dialSlots     chan struct{} // has an element for each exchange that may connect
+	dialSlots     chan struct{} // has an element for each request that may connect
 	unanswered    unansweredCounter
 
-	// open has the idle connections, with the last used one on top. If they were used in turn, the many that a stall has opened
-	// would each stay idle for maxIdleDuration, and every request would connect again.
+	// idleConns has the idle connections, with the last used one on top. If they were used in turn, the many that a
+	// stall has opened would each stay idle for maxIdleDuration, and every request would connect again.
 	mu        sync.Mutex
 	idleConns []*pooledConn
 }
@@ -50,14 +51,15 @@ type pooledConn struct {
 
 const (
 	connBufferBytes = 16 << 10
-	// maxIdleDuration is the idle time after which a connection is replaced. It is below the idle timeout of common servers. A
-	// mutation on a connection that the server is just closing would have an unknown outcome for no good reason.
+	// maxIdleDuration is the idle time after which a connection is replaced. It is below the idle timeout of common
+	// servers. A mutation on a connection that the server is just closing would have an unknown outcome for no good
+	// reason.
 	maxIdleDuration = 5 * time.Second
-	// idleCheckThreshold is the idle time after which a connection is checked before its next use. The check costs a system
-	// call.
+	// idleCheckThreshold is the idle time after which a connection is checked before its next use. The check costs a
+	// system call.
 	idleCheckThreshold = 50 * time.Millisecond
-	// maxConcurrentDials is how many connections are opened at a time. Without a bound, a generator that is late opens thousands.
-	// It then spends its time on them, and its requests time out before it has sent them.
+	// maxConcurrentDials is how many connections are opened at a time. Without a bound, a generator that is late opens
+	// thousands. It then spends its time on them, and its requests time out before it has sent them.
 	maxConcurrentDials = 64
 	// maxRetainedBodyBytes is the largest body buffer that a connection keeps for the next response.
 	maxRetainedBodyBytes = 1 << 20
@@ -132,8 +134,8 @@ func (h *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*poole
 	return answer
 }
 
-// withConn calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no answer. sent
-// says that bytes of its request may have left.
+// withConn calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no
+// answer. sent says that bytes of its request may have left.
 func (h *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooledConn) (sent bool, err error)) error {
 	c, err := h.acquire(ctx)
 	if err != nil {
@@ -176,7 +178,7 @@ func (h *connPool) deadline(ctx context.Context) time.Time {
 }
 
 // acquire waits for a connection, and prefers an open one. If one is idle already, acquire takes it without setting a timer.
-// With a connection that is not open, the caller has a place in dialing.
+// With a connection that is not open, the caller has one of dialSlots.
 func (h *connPool) acquire(ctx context.Context) (*pooledConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, kverr.As(err)
@@ -214,7 +216,7 @@ func (h *connPool) acquire(ctx context.Context) (*pooledConn, error) {
 	return c, err
 }
 
-// takeIdle returns the last used connection. The caller has taken an element from idle.
+// takeIdle returns the last used connection. The caller has taken an element from idleTokens.
 func (h *connPool) takeIdle() *pooledConn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -270,8 +272,8 @@ func (h *connPool) connect(ctx context.Context, c *pooledConn, deadline time.Tim
 	return nil
 }
 
-// isConnReusable reports whether conn has nothing to read, not even its end. If the server closed the connection or sent data
-// without a request, the connection is not fit for a request.
+// isConnReusable reports whether conn has nothing to read, not even its end. If the server closed the connection or
+// sent data without a request, the connection is not fit for a request.
 func isConnReusable(conn net.Conn) bool {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
@@ -298,7 +300,7 @@ func (c *pooledConn) doWithDeadline(ctx context.Context, deadline time.Time, do 
 	if err := c.netConn.SetDeadline(deadline); err != nil {
 		return false, err
 	}
-	// The function below uses a copy of c.net, because it may still run when this call is over.
+	// The function below uses a copy of c.netConn, because it may still run when this call is over.
 	conn := c.netConn
 	stop := context.AfterFunc(ctx, func() {
 		// A deadline in the past ends reads and writes at once. An error means that the connection is already closed.

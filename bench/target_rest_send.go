@@ -11,7 +11,7 @@ import (
 type Request struct {
 	Method string // http.MethodGet and so on
 	Key    []byte
-	Path   string      // instead of the path of Key; escaped, with the leading slash
+	Path   string      // replaces the path of Key; escaped, with the leading slash
 	Query  string      // encoded, without the "?"; may be empty
 	Header [][2]string // names and values
 	Body   []byte

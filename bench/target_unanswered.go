@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// unansweredCounter counts the requests that one address did not answer. Their error codes are those of a cluster that cannot serve,
-// so a result must name the address.
+// unansweredCounter counts the requests that one address did not answer. Their error codes are those of a cluster that
+// cannot serve, so a result must name the address.
 type unansweredCounter struct {
 	mu      sync.Mutex
 	count   uint64
@@ -35,7 +35,7 @@ type pooledTarget interface {
 type unansweredMonitor struct {
 	pools           []*connPool
 	totals          []unansweredCounter
-	wasUnresponsive []bool // at the last look
+	wasUnresponsive []bool // state of each pool at the last poll
 }
 
 func newUnansweredMonitor(t Target) *unansweredMonitor {
@@ -45,7 +45,7 @@ func newUnansweredMonitor(t Target) *unansweredMonitor {
 	}
 	w.totals, w.wasUnresponsive = make([]unansweredCounter, len(w.pools)), make([]bool, len(w.pools))
 	for _, h := range w.pools {
-		_, _ = h.unanswered.readAndReset() // those before the run
+		_, _ = h.unanswered.readAndReset() // discards the counts from before the run
 	}
 	return w
 }

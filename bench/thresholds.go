@@ -12,7 +12,7 @@ import (
 
 // Thresholds are the limits that a run must meet. The zero value has none.
 type Thresholds struct {
-	MaxP99    time.Duration // of Account.P99; 0: no limit
+	MaxP99    time.Duration // limit of Account.P99; 0: no limit
 	MaxFailed FailureLimit
 	// MinRate is the lowest throughput, in operations a second. An open loop that holds this rate meets it, too.
 	MinRate float64

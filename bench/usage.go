@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/bench/internal/cputime"
 )
 
-// cpuUsage is the CPU time of this process and of the machine. The machine fields are zero if the system does not report
-// them.
+// cpuUsage is the CPU time of this process and of the machine. The machine fields are zero if the system does not
+// report them.
 type cpuUsage struct {
 	sampledAt                time.Time
 	elapsed                  time.Duration
@@ -97,7 +97,7 @@ func readProcField(path, name string) string {
 // Versions lists the software versions behind a result.
 type Versions struct {
 	Go       string            `json:"go"`
-	Revision string            `json:"revision,omitempty"` // of the generator's source
+	Revision string            `json:"revision,omitempty"` // commit of the generator's source
 	Modified bool              `json:"modified,omitempty"`
 	Modules  map[string]string `json:"modules,omitempty"` // modules that carry requests
 }

@@ -80,8 +80,8 @@ func CheckValue(key, value []byte) (counter uint64, err error) {
 	return binary.BigEndian.Uint64(value[checksumBytes:]), nil
 }
 
-// describeValueOwner names the key to which a wrong value belongs, if it is a complete value of another key. Otherwise it returns
-// "".
+// describeValueOwner names the key to which a wrong value belongs, if it is a complete value of another key. Otherwise
+// it returns "".
 func describeValueOwner(key, value []byte) string {
 	rest := value[MinValueSize:]
 	if len(rest) < 2 {

@@ -48,8 +48,8 @@ type workerState struct {
 	stats     workerStats
 }
 
-// awaitScheduledStart waits until slot n is due, and returns its intended start. It returns false if the run is over, and a zero time
-// if the slot was skipped.
+// awaitScheduledStart waits until slot n is due, and returns its intended start. It returns false if the run is over,
+// and a zero time if the slot was skipped.
 func (w *workerState) awaitScheduledStart(ctx context.Context, n uint64) (time.Time, bool) {
 	r, now := w.runner, time.Now()
 	if !r.config.Pace.Open() {

@@ -59,8 +59,8 @@ type MixConfig struct {
 	Workload     string // one of WorkloadNames, or "reads:80%" for a share of reads and otherwise updates
 	Keys         Keys   // keys that exist at the start; inserts continue after them
 	Distribution Distribution
-	Hot          Hot   // of Hotspot; the zero value means DefaultHot
-	Sizes        Sizes // of values; if one may be below MinValueSize, no value is verified
+	Hot          Hot   // shares of Hotspot; the zero value means DefaultHot
+	Sizes        Sizes // sizes of values; if one may be below MinValueSize, no value is verified
 	Seed         uint64
 }
 
@@ -69,8 +69,8 @@ type Mix struct {
 	MixConfig
 	opShares     []opShare
 	inserts      *insertTracker
-	valueCounter atomic.Uint64 // for written values; unique in the run
-	runsStarted  atomic.Uint64 // that have begun
+	valueCounter atomic.Uint64 // numbers the written values; unique in the run
+	runsStarted  atomic.Uint64
 }
 
 // opShare is the part of a workload that belongs to one kind of operation. The parts of a workload add up to 1.
@@ -84,8 +84,8 @@ type mixSpec struct {
 	distribution Distribution
 }
 
-// mixSpecs holds the workloads by name. The workloads with one letter are those that YCSB publishes. put and get measure
-// raw speed.
+// mixSpecs holds the workloads by name. The workloads with one letter are those that YCSB publishes. put and get
+// measure raw speed.
 var mixSpecs = map[string]mixSpec{
 	"a":   {[]opShare{{OpGet, 0.5}, {OpPut, 0.5}}, Zipfian},
 	"b":   {[]opShare{{OpGet, 0.95}, {OpPut, 0.05}}, Zipfian},
@@ -240,7 +240,7 @@ type mixSource struct {
 	chooser        keyChooser
 	random         *rand.Rand
 	key, value     []byte
-	keys, values   [][]byte // of a transaction
+	keys, values   [][]byte // buffers of a transaction
 	insertInFlight bool
 	insertNumber   uint64
 }

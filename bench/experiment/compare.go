@@ -15,7 +15,7 @@ type CompareConfig struct {
 	Data
 	Systems  []System
 	Rounds   int
-	Dir      string // for the servers' data, on a disk
+	Dir      string // directory for the servers' data, on a disk
 	Binaries string // directory with the servers of the peers
 	Baseline string // the other build of kring, if Systems has BaselineServers
 	// Start starts the turn of a system.

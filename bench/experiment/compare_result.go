@@ -39,7 +39,7 @@ type Measured struct {
 // MeasuredStep holds the figures of one step, by round.
 type MeasuredStep struct {
 	Name    string        `json:"name"`
-	Rate    float64       `json:"rate,omitempty"` // of an open loop
+	Rate    float64       `json:"rate,omitempty"` // 0 in a closed loop
 	Figures []TurnFigures `json:"figures"`
 }
 
@@ -74,7 +74,6 @@ func newTurnFigures(round int, r *bench.Result) TurnFigures {
 	return f
 }
 
-// valueOf returns the value of one figure.
 func (f TurnFigures) valueOf(what Figure) float64 {
 	switch what {
 	case P50:
@@ -135,7 +134,8 @@ func (r *Compare) recordStep(s System, step Step, f TurnFigures, result *bench.R
 }
 
 // halfOfPeak returns half of the highest throughput that the reference reached in the first round, in the steps that
-// s.peakRateSteps names. All systems get that rate in all rounds. halfOfPeak returns 0 if the reference was not measured.
+// s.peakRateSteps names. All systems get that rate in all rounds. halfOfPeak returns 0 if the reference was not
+// measured.
 func (r *Compare) halfOfPeak(s Step) float64 {
 	m := r.findSystem(referenceSystem)
 	if m == nil {

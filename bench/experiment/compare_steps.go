@@ -14,7 +14,7 @@ type Step struct {
 	Name     string        `json:"name"`
 	Workload string        `json:"workload"` // one of bench.WorkloadNames
 	Workers  int           `json:"workers"`
-	Rate     float64       `json:"rate"` // of an open loop; 0 for a closed loop
+	Rate     float64       `json:"rate"` // operations a second; 0 for a closed loop
 	WarmUp   time.Duration `json:"warm_up_ns"`
 	Duration time.Duration `json:"duration_ns"`
 	// WatchClients is the number of clients that the watchers are spread over; 0: there are no watchers.
@@ -30,7 +30,8 @@ type Step struct {
 	// Timeout is when a caller gives up a write, and the most that it may start late; 0: the system's own timeout.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 
-	// peakRateSteps names the steps that determine Rate: half of the highest throughput that the reference reached in them.
+	// peakRateSteps names the steps that determine Rate: half of the highest throughput that the reference reached in
+	// them.
 	peakRateSteps []string
 }
 
@@ -66,7 +67,6 @@ const (
 	WideHot      = "wide-hot"      // one caller writes 1,024 keys at a time, while 64 callers write 10 of them
 )
 
-// largeValueSteps are the steps with large values.
 var largeValueSteps = []string{Put4K, Put16K, Put256K, Get256K}
 
 // referenceSystem is the system whose peak rates determine the rates of open loops.
@@ -122,15 +122,15 @@ type System struct {
 const (
 	Kring           = "kring"                  // the Go client
 	KringTwo        = "kring-two-copies"       // the Go client, with two copies like Redis
-	KringREST       = "kring-rest"             // through a gateway
+	KringREST       = "kring-rest"             // REST through a gateway
 	Baseline        = "kring-baseline"         // the Go client and the servers of another build
 	BaselineServers = "kring-baseline-servers" // the servers of another build, for steps that it does not know
 	Handler         = "handler"                // net/http and chi, without a store
 	Etcd            = referenceSystem
-	NATS            = "nats"           // with a sync of every message
-	NATSDefaults    = "nats-defaults"  // with default settings
-	Redis           = "redis"          // with the safest settings
-	RedisDefaults   = "redis-defaults" // with default settings
+	NATS            = "nats"           // NATS with a sync of every message
+	NATSDefaults    = "nats-defaults"  // NATS with default settings
+	Redis           = "redis"          // Redis with the safest settings
+	RedisDefaults   = "redis-defaults" // Redis with default settings
 )
 
 // systems lists all systems, in the order of the first round. Etcd is first, because its peak rates determine the rates
@@ -204,7 +204,7 @@ const (
 type Goal struct {
 	Title       string
 	Of, Against string // systems
-	Step        string // of both systems, unless they are the same
+	Step        string // the step of both systems, unless they are the same
 	Figure      Figure
 	Bound       float64
 	Access      Access

@@ -33,7 +33,8 @@ func (r *Compare) Summary() string {
 		r.Machine.Cores, strings.TrimSpace(r.Machine.CPU), r.ValueSize)
 }
 
-// medianThroughputText returns a median throughput with two significant digits. Runs differ by more than a third digit could show.
+// medianThroughputText returns a median throughput with two significant digits. Runs differ by more than a third digit
+// could show.
 func (r *Compare) medianThroughputText(system, step string) string {
 	m := r.findSystem(system)
 	if m == nil || m.findStep(step) == nil {

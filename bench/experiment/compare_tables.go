@@ -71,9 +71,10 @@ func (r *Compare) tables() []table.Table {
 	return []table.Table{systems, figures, ratios}
 }
 
-// writeAmplificationText returns the disk bytes of all rounds for each of their user bytes, or "-" if none are known. Stores write in bursts
-// that one round may or may not contain: three nodes of Kring fill their next log files with 48 MiB of zeros at once. The ratio of a
-// slow round would charge such a burst to its few operations, and a median would omit it.
+// writeAmplificationText returns the disk bytes of all rounds for each of their user bytes, or "-" if none are known.
+// Stores write in bursts that one round may or may not contain: three nodes of Kring fill their next log files with 48
+// MiB of zeros at once. The ratio of a slow round would charge such a burst to its few operations, and a median would
+// omit it.
 func writeAmplificationText(rounds []TurnFigures) string {
 	var disk, user float64
 	for _, f := range rounds {

@@ -50,9 +50,9 @@ const (
 	costMaxValueSize            = 1 << 20   // largest value that clusters accept by default
 	costMaxTotalValueBytes      = 128 << 20 // maximum size of one copy of all values, along ByValueSize
 	costMaxValueAxisKeys        = 10_000    // maximum number of keys, along ByValueSize
-	costWorkers                 = 64        // of closed loops
+	costWorkers                 = 64        // callers of closed loops
 	costMaxSmallValueSize       = 4096      // largest value in bytes that loadWorkers load; costWorkers load larger ones
-	costProgressIntervalSeconds = 10        // seconds between two progress messages of a load
+	costProgressIntervalSeconds = 10
 )
 
 // ManyKeys is a number of keys that takes a long time to load.

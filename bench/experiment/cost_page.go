@@ -58,8 +58,8 @@ func (r *Cost) Page() report.Document {
 // pointColumns is the number of table columns that describe a point.
 const pointColumns = 3
 
-// withoutConstantColumns makes a table narrower. If a column that describes the points has the same value in all rows, the
-// value moves to a note.
+// withoutConstantColumns makes a table narrower. If a column that describes the points has the same value in all rows,
+// the value moves to a note.
 func withoutConstantColumns(t table.Table) report.Table {
 	var constant []string
 	shown := report.Table{Title: t.Title, Rows: make([][]string, len(t.Rows))}
@@ -77,7 +77,6 @@ func withoutConstantColumns(t table.Table) report.Table {
 	return shown
 }
 
-// pointsOnAxis returns the points of an axis.
 func (r *Cost) pointsOnAxis(axis string) (all []CostPoint) {
 	for _, p := range r.Points {
 		if p.Axis == axis {

@@ -51,8 +51,8 @@ func (p *CostPoint) row(s *CostStep) []string {
 	}
 }
 
-// formatOrDash formats a figure. A 0 was not measured, for example because no operation ended in time. It is shown as "-", so
-// that it does not look like zero cost.
+// formatOrDash formats a figure. A 0 was not measured, for example because no operation ended in time. It is shown as
+// "-", so that it does not look like zero cost.
 func formatOrDash(digits int, v float64) string {
 	if v == 0 {
 		return "-"

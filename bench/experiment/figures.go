@@ -12,7 +12,7 @@ import (
 // Speed holds the figures that all experiments have. Times are in microseconds.
 type Speed struct {
 	Throughput float64 `json:"operations_per_second"`
-	P50        float64 `json:"p50_us"` // in an open loop from the intended start
+	P50        float64 `json:"p50_us"` // an open loop measures from the intended start
 	P99        float64 `json:"p99_us"`
 	P999       float64 `json:"p999_us"`
 	Failed     uint64  `json:"failed"`

@@ -30,7 +30,6 @@ type Guarantee struct {
 	Reads        Reads  `json:"reads"`
 }
 
-// isComplete reports whether the guarantee is complete.
 func (g Guarantee) isComplete() bool { return g.Sync != "" && g.Reads != "" }
 
 // Access says whether a comparison reads or writes keys.

@@ -45,10 +45,10 @@ type Data struct {
 	Keys      uint64        `json:"keys"`
 	ValueSize int           `json:"value_size_bytes"`
 	Seed      uint64        `json:"seed"`
-	Duration  time.Duration `json:"duration_ns"` // of the measured part of a step
-	WarmUp    time.Duration `json:"warm_up_ns"`  // before the measured part
+	Duration  time.Duration `json:"duration_ns"` // length of the measured part of a step
+	WarmUp    time.Duration `json:"warm_up_ns"`  // time before the measured part
 
-	keyPrefix string // of the keys; empty: the default
+	keyPrefix string // empty: the default
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -72,8 +72,8 @@ func (d *Data) newMix(workload string) (*bench.Mix, error) {
 	return bench.NewMix(bench.MixConfig{Workload: workload, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed})
 }
 
-// loadKeys writes every key once, and returns the number of keys a second. onSecond, if not nil, is called once a second
-// with the number of written keys.
+// loadKeys writes every key once, and returns the number of keys a second. onSecond, if not nil, is called once a
+// second with the number of written keys.
 func (d *Data) loadKeys(ctx context.Context, t bench.Target, workers int, onSecond func(written uint64)) (perSecond float64, err error) {
 	loaded, err := bench.Load(ctx, bench.LoadConfig{
 		Target: t, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed, Workers: workers, OnSecond: onSecond,
@@ -113,8 +113,8 @@ func (d *Data) run(ctx context.Context, workload string, servers map[string]benc
 	return result, err
 }
 
-// orderForRound returns all in the order of a round: as given in odd rounds, and reversed in even ones. So a machine that
-// slows down or warms up affects all equally.
+// orderForRound returns all in the order of a round: as given in odd rounds, and reversed in even ones. So a machine
+// that slows down or warms up affects all equally.
 func orderForRound[T any](round int, all []T) []T {
 	all = slices.Clone(all)
 	if round%2 == 0 {

@@ -16,8 +16,8 @@ type StandardStep struct {
 	Name     string `json:"name"`
 	Title    string `json:"title"`
 	Workload string `json:"workload"` // one of bench.WorkloadNames
-	REST     bool   `json:"rest"`     // through the gateway; otherwise with the Go client
-	Workers  int    `json:"workers"`  // of a closed loop; 0 for an open loop
+	REST     bool   `json:"rest"`     // use the gateway instead of the Go client
+	Workers  int    `json:"workers"`  // 0 for an open loop
 	// Rate is the number of operations a second in an open loop. It is half of the highest throughput that the steps in
 	// HalfOf reached in the first round.
 	Rate   float64  `json:"rate,omitempty"`
@@ -155,7 +155,6 @@ func (r *Standard) halfOfPeak(names []string) float64 {
 	return peak / 2
 }
 
-// compareWithBareHandler compares the gateway with the bare handler.
 func (c *StandardConfig) compareWithBareHandler(ctx context.Context, cluster *Cluster, r *Standard) error {
 	// The handler's value does not belong to the keys, so its answers cannot be verified. Both sides must do the same
 	// work. So the mix has no Sizes, which turns off the verification.

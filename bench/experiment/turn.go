@@ -17,14 +17,14 @@ import (
 // Setup is the first message to a turn. It describes the system to start and its keys.
 type Setup struct {
 	System    string `json:"system"`
-	Dir       string `json:"dir"`      // for the servers' data; must exist and be empty
+	Dir       string `json:"dir"`      // directory for the servers' data; must exist and be empty
 	Binaries  string `json:"binaries"` // directory with the servers of the peers
 	Keys      uint64 `json:"keys"`
 	ValueSize int    `json:"value_size_bytes"`
 	Seed      uint64 `json:"seed"`
 	// Baseline is the other build of kring, for the system BaselineServers.
 	Baseline string `json:"baseline,omitempty"`
-	// Connections is the most that a client of REST may open; 0: 64.
+	// Connections is the maximum number of connections that a client of REST may open; 0: 64.
 	Connections int `json:"connections,omitempty"`
 }
 
@@ -70,8 +70,9 @@ type Running struct {
 // Open starts a system, and returns once it accepts requests.
 type Open func(ctx context.Context, s Setup) (*Running, error)
 
-// generatorMaxProcs returns the number of processors for a generator that shares the machine with the servers. It is half of
-// them, unless GOMAXPROCS is set. With all processors, Redis reached the same throughput, and Kring a lower one.
+// generatorMaxProcs returns the number of processors for a generator that shares the machine with the servers. It is
+// half of them, unless GOMAXPROCS is set. With all processors, Redis reached the same throughput, and Kring a lower
+// one.
 func generatorMaxProcs() int {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return runtime.GOMAXPROCS(0)

@@ -36,7 +36,7 @@ type turnProcess struct {
 	encoder    *json.Encoder
 	stderrTail *tailBuffer
 	done       chan struct{}
-	waitErr    error // of Wait; valid once done is closed
+	waitErr    error // valid once done is closed
 	closeOnce  sync.Once
 }
 
@@ -66,7 +66,7 @@ func StartTurn(binary string, args ...string) (Turn, error) {
 	return p, nil
 }
 
-// roundTrip sends a request and waits for its reply. When ctx ends, ask ends the turn, which also ends this call.
+// roundTrip sends a request and waits for its reply. When ctx ends, roundTrip ends the turn, which also ends this call.
 func (p *turnProcess) roundTrip(ctx context.Context, request any) (turnReply, error) {
 	stop := context.AfterFunc(ctx, p.closeStdin)
 	defer stop()

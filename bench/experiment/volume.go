@@ -25,13 +25,14 @@ type SingleNode struct {
 // VolumeConfig describes what RunVolume stores.
 type VolumeConfig struct {
 	Data             // Keys is not used
-	Bytes    []int64 // of all values, for each cluster
+	Bytes    []int64 // total size of all values, for each cluster
 	Patience time.Duration
 	Start    func(ctx context.Context) (*SingleNode, error)
 	Progress
 }
 
-// spaceAmplificationGoal is the size of the data that a node should reach after overwrites and deletes, as a multiple of the values.
+// spaceAmplificationGoal is the size of the data that a node should reach after overwrites and deletes, as a multiple
+// of the values.
 const spaceAmplificationGoal = 1.5
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -82,8 +83,8 @@ type volumeRun struct {
 const (
 	volumeWorkers = 64
 	keepOneKeyIn  = 10 // one key in so many is not deleted
-	// overwriteStride is a prime above any number of keys. As a stride, it overwrites the values of all files evenly, which is
-	// the worst case for freeing space.
+	// overwriteStride is a prime above any number of keys. As a stride, it overwrites the values of all files evenly,
+	// which is the worst case for freeing space.
 	overwriteStride = 1_000_000_007
 )
 

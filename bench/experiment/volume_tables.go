@@ -51,7 +51,7 @@ type Writes struct {
 
 // Space is what a node takes on its disk, some seconds after the last write.
 type Space struct {
-	Data     float64 `json:"data_per_live_byte"` // without the log
+	Data     float64 `json:"data_per_live_byte"` // excludes the log
 	LogBytes int64   `json:"log_bytes"`
 	Seconds  float64 `json:"seconds"`
 }

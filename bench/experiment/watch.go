@@ -18,11 +18,13 @@ import (
 const (
 	watcherCount        = 100
 	watchPrefix         = "watched/"
-	watchesReadyTimeout = 2 * time.Minute  // until all watchers have begun
-	deliveryTimeout     = 10 * time.Second // after its acknowledgement, or the write has failed
+	watchesReadyTimeout = 2 * time.Minute
+	// Counts from the acknowledgement; a write that is delivered later has failed.
+	deliveryTimeout = 10 * time.Second
 
-	// watchDelayGCPercent is GOGC while a step measures the delay. All watchers share this process, so each of its collections would delay
-	// them all. With the default, those collections were the p99: 30 ms, and 17 ms without them.
+	// watchDelayGCPercent is GOGC while a step measures the delay. All watchers share this process, so each of its
+	// collections would delay them all. With the default, those collections were the p99: 30 ms, and 17 ms without
+	// them.
 	watchDelayGCPercent = 1000
 )
 
@@ -96,12 +98,12 @@ type watchedTarget struct {
 	bench.Target
 	prefix            string
 	writes            atomic.Uint64
-	pendingDeliveries sync.Map // *delivery by key
+	pendingDeliveries sync.Map // *pendingDelivery by key
 }
 
 // pendingDelivery is a write that some watchers still lack.
 type pendingDelivery struct {
-	valueSize     int                // of the value
+	valueSize     int
 	seenByWatcher [watcherCount]bool // each watcher uses only its own element
 	receivedCount atomic.Int32
 	done          chan struct{}

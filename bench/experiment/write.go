@@ -15,7 +15,8 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// describeEnvironment returns a sentence that says when, on which machine and with which versions the figures were measured.
+// describeEnvironment returns a sentence that says when, on which machine and with which versions the figures were
+// measured.
 func describeEnvironment(started time.Time, seconds float64, m bench.Machine, v bench.Versions) string {
 	revision := v.Revision
 	if len(revision) > 12 {

@@ -14,23 +14,23 @@ import (
 type faultAction struct {
 	// inject injects the fault and returns its targets.
 	inject func(ctx context.Context, s *activeFault) (targets []string, err error)
-	// checkEffect reports whether the fault took effect, with the evidence. It is repeated until it returns true or the hold
-	// is over.
+	// checkEffect reports whether the fault took effect, with the evidence. It is repeated until it returns true or
+	// the hold is over.
 	checkEffect func(ctx context.Context, s *activeFault) (effective bool, evidence string, err error)
-	// heal undoes the fault: all members run and reach each other again. It also runs after begin has failed.
+	// heal undoes the fault: all members run and reach each other again. It also runs after inject has failed.
 	heal func(ctx context.Context, s *activeFault) error
-	// checkEffectAfterHeal reports an effect that shows only once the fault is over. It is repeated until it returns true or
-	// confirmTimeout is over.
+	// checkEffectAfterHeal reports an effect that shows only once the fault is over. It is repeated until it returns
+	// true or confirmTimeout is over.
 	checkEffectAfterHeal func(ctx context.Context, s *activeFault) (effective bool, evidence string, err error)
-	// mustTakeEffect: a fault without effect is a violation. The proof then runs at the end of the hold, not before.
+	// mustTakeEffect: a fault without effect is a violation. checkEffect then runs at the end of the hold, not before.
 	mustTakeEffect bool
-	// memberMayExit: the fault may make a member exit. recover restarts such a member. For other faults, the exit is also a
-	// violation.
+	// memberMayExit: the fault may make a member exit. awaitRecovery restarts such a member. For other faults, the
+	// exit is also a violation.
 	memberMayExit bool
 	// forbidsFailedRequests: no request may fail because of the fault.
 	forbidsFailedRequests bool
-	// forbidsRefusedRequests: no request may be refused because of the fault. A client's first write to a partition may have an unknown
-	// outcome if the fault interrupts it.
+	// forbidsRefusedRequests: no request may be refused because of the fault. A client's first write to a partition
+	// may have an unknown outcome if the fault interrupts it.
 	forbidsRefusedRequests bool
 	// damagesData: the targets lose data and may return with a new store.
 	damagesData bool
@@ -42,15 +42,15 @@ type activeFault struct {
 	plan           Planned
 	random         *rand.Rand
 	targets        []string
-	storeIDsBefore map[string]string // store IDs by node, before the fault
-	evidence       []string          // details that begin reports
-	effectProven   bool              // begin itself has proven the effect
+	storeIDsBefore map[string]string
+	evidence       []string // details that inject reports
+	effectProven   bool     // inject itself has proven the effect
 
-	cutLinks                 []link // links that were cut
-	dirsSwapped, dirRestored bool   // directories that are in use by another node, or replaced by a copy
+	cutLinks                 []link
+	dirsSwapped, dirRestored bool // directories that are in use by another node, or replaced by a copy
 }
 
-// markEffectProven records the effect of an action that is complete when begin returns.
+// markEffectProven records the effect of an action that is complete when inject returns.
 func (s *activeFault) markEffectProven(format string, args ...any) {
 	s.effectProven = true
 	s.evidence = append(s.evidence, fmt.Sprintf(format, args...))

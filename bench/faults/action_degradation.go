@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// The kinds in which one node is ill, but not dead. In every second one, another node is killed while the ill one is sidelined.
+// The kinds in which one node is degraded, but not dead. In every second one, another node is killed while the
+// degraded one is sidelined.
 const (
 	slowDisk     Kind = "slow-disk"   // each sync takes 100 ms
 	throttledCPU Kind = "throttled"   // the node runs 20 ms of each 100 ms
@@ -20,18 +21,18 @@ const (
 
 var degradationKinds = []Kind{slowDisk, throttledCPU, shortPauses, longPauses, slowLink, lossyLink}
 
-// Illnesses makes a running node ill. It is optional.
+// Illnesses degrades a running node. It is optional.
 type Illnesses interface {
-	// Possible returns an error if this environment cannot cause the illness.
+	// Possible returns an error if this environment cannot cause the degradation.
 	Possible(degradation Kind) error
-	// Infect begins an illness. Cure ends it, and takes the node back if it is sidelined.
+	// Infect begins a degradation. Cure ends it, and takes the node back if it is sidelined.
 	Infect(id string, degradation Kind) error
 	Cure(ctx context.Context, id string, degradation Kind) error
 	// Sidelined returns why a node is sidelined; empty: it is not.
 	Sidelined(ctx context.Context, id string) (reason string, err error)
 }
 
-// sidelineTimeout is how long an illness lasts at most before the node is sidelined. On an overloaded machine it may never be,
+// sidelineTimeout bounds the wait until a degraded node is sidelined. On an overloaded machine it may never be,
 // because all nodes are slow. The fault then counts as one without effect.
 const sidelineTimeout = 20 * time.Second
 

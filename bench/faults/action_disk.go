@@ -6,7 +6,6 @@ import (
 	"fmt"
 )
 
-// diskActions are disk faults.
 var diskActions = map[Kind]faultAction{
 	DiskFull: {
 		inject: func(_ context.Context, s *activeFault) ([]string, error) {
@@ -81,12 +80,12 @@ var diskActions = map[Kind]faultAction{
 	CopiedDirectory: {inject: injectCopiedDirectory, checkEffect: checkTargetsRejected, heal: healCopiedDirectory, mustTakeEffect: true},
 }
 
-// diskFullThresholdBytes is the free space in bytes below which a disk counts as full. It is less than a new file needs at its
-// start.
+// diskFullThresholdBytes is the free space in bytes below which a disk counts as full. It is less than a new file
+// needs at its start.
 const diskFullThresholdBytes = 64 << 10
 
-// bitFlipAction kills a node, flips one bit of its data on disk and restarts it. The fault is effective once the node has
-// repaired the damage, or rejoined with a new store. Meanwhile the load checks that no client reads wrong bytes.
+// bitFlipAction kills a node, flips one bit of its data on disk and restarts it. The fault is effective once the node
+// has repaired the damage, or rejoined with a new store. Meanwhile the load checks that no client reads wrong bytes.
 func bitFlipAction(flip func(s *activeFault, id string) (string, error)) faultAction {
 	return faultAction{
 		inject: func(_ context.Context, s *activeFault) ([]string, error) {
@@ -135,8 +134,8 @@ func checkTargetNotUp(ctx context.Context, s *activeFault) (bool, string, error)
 	return !node.Up, fmt.Sprintf("%s with %d copies, %d of which it leads, is up: %t", s.targets[0], node.Copies, node.Primaries, node.Up), nil
 }
 
-// checkTargetsRejected proves that no target serves with the data it was given. Each has ended or is not up according to the
-// coordinators.
+// checkTargetsRejected proves that no target serves with the data it was given. Each has ended or is not up according
+// to the coordinators.
 func checkTargetsRejected(ctx context.Context, s *activeFault) (bool, string, error) {
 	var evidence string
 	for _, id := range s.targets {
@@ -156,8 +155,8 @@ func checkTargetsRejected(ctx context.Context, s *activeFault) (bool, string, er
 	return true, evidence, nil
 }
 
-// injectCopiedDirectory copies the directory of a stopped node and lets the node run again. It then starts the node from the
-// outdated copy.
+// injectCopiedDirectory copies the directory of a stopped node and lets the node run again. It then starts the node
+// from the outdated copy.
 func injectCopiedDirectory(ctx context.Context, s *activeFault) ([]string, error) {
 	id := s.plan.Nodes[0]
 	s.targets = []string{id}

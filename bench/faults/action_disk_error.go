@@ -32,8 +32,8 @@ var diskErrorActions = map[Kind]faultAction{
 	LeaderDiskHang: leaderDiskFaultAction(func(s *activeFault, id string) error { return s.config.Errors.HangDisk(id) }),
 }
 
-// diskErrorAction makes one kind of disk operation fail for one member. If the running member does not use that operation, it
-// is restarted with the fault in place.
+// diskErrorAction makes one kind of disk operation fail for one member. If the running member does not use that
+// operation, it is restarted with the fault in place.
 func diskErrorAction(choose func(s *activeFault) (id string, operations []string)) faultAction {
 	return faultAction{
 		inject: func(ctx context.Context, s *activeFault) ([]string, error) {
@@ -78,8 +78,8 @@ func checkDiskFaultTriggered(_ context.Context, s *activeFault) (bool, string, e
 	return what != "", s.targets[0] + " was refused: " + what, err
 }
 
-// leaderDiskFaultAction breaks the disk of the leader. Another coordinator must become the leader, and no request may fail.
-// The former leader must become ready again without a restart.
+// leaderDiskFaultAction breaks the disk of the leader. Another coordinator must become the leader, and no request may
+// fail. The former leader must become ready again without a restart.
 func leaderDiskFaultAction(breakDisk func(s *activeFault, id string) error) faultAction {
 	return faultAction{
 		inject: func(ctx context.Context, s *activeFault) ([]string, error) {

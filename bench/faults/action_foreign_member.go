@@ -55,7 +55,8 @@ func checkMemberNotDisplaced(ctx context.Context, s *activeFault) (bool, string,
 	return apart && node.Up && node.Store == s.storeIDsBefore[id], fmt.Sprintf("%s, up: %t, store: %s", what, node.Up, node.Store), nil
 }
 
-// startSecondCluster starts the second cluster, and restarts a node of the first one while members of both reach each other.
+// startSecondCluster starts the second cluster, and restarts a node of the first one while members of both reach each
+// other.
 func startSecondCluster(ctx context.Context, s *activeFault) ([]string, error) {
 	id := s.plan.Nodes[0]
 	if err := s.config.Strangers.StartSecond(ctx); err != nil {

@@ -62,8 +62,8 @@ func injectClockJump(ctx context.Context, s *activeFault) ([]string, error) {
 	return s.targets, s.config.Cluster.Start(id)
 }
 
-// injectRestoredDirectory copies a node's directory while the node is paused. After the hold, it kills all nodes at once, and
-// with probability 1/2 all coordinators too. The copy then replaces the directory.
+// injectRestoredDirectory copies a node's directory while the node is paused. After the hold, it kills all nodes at
+// once, and with probability 1/2 all coordinators too. The copy then replaces the directory.
 func injectRestoredDirectory(ctx context.Context, s *activeFault) ([]string, error) {
 	id, disks := s.plan.Nodes[0], s.config.Disks
 	if err := s.config.Cluster.Pause(id); err != nil {

@@ -23,7 +23,6 @@ func bidirectionalLinks(a string, others []string) []link {
 	return links
 }
 
-// networkActions are link faults.
 var networkActions = map[Kind]faultAction{
 	CutBoth: cutAction(func(_ context.Context, s *activeFault) ([]link, error) {
 		return bidirectionalLinks(s.plan.Nodes[0], s.plan.Nodes[1:2]), nil
@@ -96,8 +95,8 @@ func (s *activeFault) probeLinks(links []link) ([]bool, error) {
 	return passing, errors.Join(failures...)
 }
 
-// checkLinksCut proves with packets that the links are cut. For a link that is cut one way, it also proves that the other
-// direction works.
+// checkLinksCut proves with packets that the links are cut. For a link that is cut one way, it also proves that the
+// other direction works.
 func checkLinksCut(_ context.Context, s *activeFault) (bool, string, error) {
 	links := slices.Clone(s.cutLinks)
 	for _, l := range s.cutLinks {

@@ -10,7 +10,6 @@ import (
 // maxStaggerDelay bounds the time between the kills of KillStaggered.
 const maxStaggerDelay = 700 * time.Millisecond
 
-// processActions are process faults.
 var processActions = map[Kind]faultAction{
 	KillNode: {
 		inject:      func(_ context.Context, s *activeFault) ([]string, error) { return s.kill(s.plan.Nodes[0]) },

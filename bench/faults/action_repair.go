@@ -24,9 +24,9 @@ const (
 	flipAttempts      = 64      // keys that are written until the node has a copy of one
 )
 
-// flipBitsOnAllNodes flips a bit in a value on every running node, each in another key, and one in a table of the first node.
-// Clients must read the right values, and every node must repair itself with the store that it has. A node drops its history
-// with a damaged log file. Here all replicas do so at once, so a watch that resumes may get a reset.
+// flipBitsOnAllNodes flips a bit in a value on every running node, each in another key, and one in a table of the
+// first node. Clients must read the right values, and every node must repair itself with the store that it has. A node
+// drops its history with a damaged log file. Here all replicas do so at once, so a watch that resumes may get a reset.
 func flipBitsOnAllNodes(ctx context.Context, s *activeFault) ([]string, error) {
 	s.allowWatchResets()
 	nodes, repairs := s.withoutDegradedNode(s.config.Cluster.Nodes()), s.config.Repairs

@@ -42,8 +42,8 @@ var versionActions = map[Kind]faultAction{
 	},
 }
 
-// injectRaisedVersions raises the versions of a quarter of the partitions. With probability 1/2, it then kills a node, which is the only
-// in-sync replica of some of them.
+// injectRaisedVersions raises the versions of a quarter of the partitions. With probability 1/2, it then kills a node,
+// which is the only in-sync replica of some of them.
 func injectRaisedVersions(ctx context.Context, s *activeFault) ([]string, error) {
 	s.allowWatchResets()
 	quarter := s.random.Uint32N(4)

@@ -19,7 +19,8 @@ type OnceTransactor interface {
 	PutAllOnce(ctx context.Context, writes []Write, idempotencyKey string) error
 }
 
-// appendWorkload reads lists and appends to them, with transactions and with requests for single keys. The keys have no hash tag.
+// appendWorkload reads lists and appends to them, with transactions and with requests for single keys. The keys have
+// no hash tag.
 //
 // The clients work on one group of lists at a time. After EpochOperations steps, they continue with a new group. No
 // transaction spans two groups, so the history of each group can be checked alone. Only a summary of it stays in memory.
@@ -35,19 +36,20 @@ type appendWorkload struct {
 	finishedGroups []groupSummary
 }
 
-// listGroup is a set of lists with its history. The mutex of appends guards history, begun and open.
+// listGroup is a set of lists with its history. The mutex of appendWorkload guards history, startedSteps and
+// inFlightSteps.
 type listGroup struct {
 	name          string
 	history       []*transaction
-	startedSteps  int // steps that have begun
-	inFlightSteps int // steps that have not ended
+	startedSteps  int
+	inFlightSteps int
 }
 
 // groupSummary is the summary of a group for the audit.
 type groupSummary struct {
 	name                 string
 	lists                [listsPerGroup]string // the longest known contents
-	unknownOutcomeWrites []*transaction        // writes of unknown outcome
+	unknownOutcomeWrites []*transaction
 }
 
 const (

@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// TestRegistersAudited checks how the audit judges whether a key is present after healing. The times of the deletes and
-// writes decide.
+// TestRegistersAudited checks how the audit decides whether a key is present after healing. The times of the deletes
+// and writes decide.
 func TestRegistersAudited(t *testing.T) {
 	failed := at(2, 3, registerOp{kind: registerDelete, outcome: Failed})
 	for _, test := range []struct {

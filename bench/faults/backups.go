@@ -22,7 +22,7 @@ type backupWorkload struct {
 	backups           Backups
 	totalBalanceCheck *checkRecorder
 
-	nextBackupAt time.Duration // when the next backup may begin
+	nextBackupAt time.Duration
 	failures     int
 	lastError    error
 }

@@ -15,7 +15,7 @@ import (
 type counterWorkload struct {
 	*workloadEnv
 	hotCounters     []*counter
-	ackedIncrements atomic.Uint64 // acknowledged increments
+	ackedIncrements atomic.Uint64
 	monotonicCheck  *checkRecorder
 	sumCheck        *checkRecorder
 }
@@ -26,7 +26,7 @@ type counter struct {
 
 	mu               sync.Mutex
 	returnedValues   map[int64]struct{} // numbers that increments returned
-	maxReturnedValue int64              // highest of these numbers
+	maxReturnedValue int64
 	ackedIncrements  int64
 	unknownOutcomes  int64
 }

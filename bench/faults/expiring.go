@@ -19,7 +19,8 @@ type expiryWorkload struct {
 	staysExpiredCheck *checkRecorder
 }
 
-// expiringClient owns the keys PREFIXexpiring/NUMBER/0, 1, … and reads up to maxLiveKeysPerClient of them in random order.
+// expiringClient owns the keys PREFIXexpiring/NUMBER/0, 1, … and reads up to maxLiveKeysPerClient of them in random
+// order.
 type expiringClient struct {
 	workload    *expiryWorkload
 	id          int
@@ -34,10 +35,10 @@ type expiringClient struct {
 type expiringKey struct {
 	name                 string
 	ttl                  time.Duration
-	callTime, returnTime time.Duration // of the write
-	writeAcked           bool          // the write was acknowledged
-	seenPresent          bool          // a read found the key
-	absentReads          int           // reads that found the key absent
+	callTime, returnTime time.Duration // start and end of the write
+	writeAcked           bool
+	seenPresent          bool // a read found the key
+	absentReads          int  // reads that found the key absent
 }
 
 const (
@@ -48,11 +49,11 @@ const (
 	minAbsentReads = 5
 	// maxExpiredKeysToAudit bounds the keys that a client keeps for the audit.
 	maxExpiredKeysToAudit = 2000
-	// maxClockSkew is the largest apparent difference between the clocks of members on one machine. Only rounding causes
-	// it.
+	// maxClockSkew is the largest apparent difference between the clocks of members on one machine. Only rounding
+	// causes it.
 	maxClockSkew = 50 * time.Millisecond
-	// maxExpiryDelay is how long after its expiry a key may still be readable. A primary's clock is never behind, but its
-	// times are rounded.
+	// maxExpiryDelay is how long after its expiry a key may still be readable. A primary's clock is never behind, but
+	// its times are rounded.
 	maxExpiryDelay     = 250 * time.Millisecond
 	expiringValueBytes = 48
 )

@@ -24,9 +24,9 @@ type fakeStore struct {
 	random  *rand.Rand
 	version uint64
 	entries map[string]fakeEntry
-	answers map[string]Answer // by idempotency key
+	answers map[string]Answer // keyed by idempotency key
 	writes  int
-	earlier map[string]fakeEntry // with staleSnapshots: the entries before the last transaction
+	earlier map[string]fakeEntry // the entries before the last transaction, for staleSnapshots
 }
 
 type fakeEntry struct {

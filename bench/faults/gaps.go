@@ -14,7 +14,7 @@ type Gaps struct {
 	mu           sync.Mutex
 	lastAckByKey []time.Duration // time of the last acknowledgement, by key
 	activeMarks  map[*Mark]struct{}
-	wholeRunMark *Mark // since NewGaps
+	wholeRunMark *Mark
 }
 
 // NewGaps starts to measure the keys 0 to keys-1.
@@ -43,12 +43,12 @@ func (g *Gaps) Acknowledged(key int, call time.Duration) {
 type Mark struct {
 	gaps              *Gaps
 	startedAt         time.Duration
-	longestGapByKey   []time.Duration // longest time since from without an acknowledgement, by key
-	firstAckByKey     []time.Duration // first acknowledgement of a write sent after from, by key; 0: none yet
-	lastAckOfAnyKey   time.Duration   // last acknowledgement of any key
-	longestOverallGap time.Duration   // longest time without an acknowledgement of any key
-	unackedKeys       int             // keys without an entry in first
-	allKeysAcked      chan struct{}   // closed when missing is 0
+	longestGapByKey   []time.Duration // longest time since startedAt without an acknowledgement, by key
+	firstAckByKey     []time.Duration // first acknowledgement of a write sent after startedAt, by key; 0: none yet
+	lastAckOfAnyKey   time.Duration
+	longestOverallGap time.Duration // longest time without an acknowledgement of any key
+	unackedKeys       int           // keys without an entry in firstAckByKey
+	allKeysAcked      chan struct{} // closed when unackedKeys is 0
 }
 
 // Mark starts a measurement now.
@@ -87,7 +87,7 @@ type GapReport struct {
 	Key     int           `json:"key"`                // the key with the longest gap
 	Median  time.Duration `json:"median_ns"`          // median over the keys of each key's longest gap
 	Overall time.Duration `json:"overall_ns"`         // longest time without an acknowledged write of any key
-	First   time.Duration `json:"first_ns,omitempty"` // from the mark until every key was written again; 0: never
+	First   time.Duration `json:"first_ns,omitempty"` // time from the mark until every key was written again; 0: never
 }
 
 // End ends the measurement. Gaps that are still open count up to now.

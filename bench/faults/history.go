@@ -41,7 +41,7 @@ func (t *transaction) String() string {
 // history is the transactions on one set of lists.
 type history struct {
 	appliedTxns []*transaction // acknowledged, or of unknown outcome and seen by another one
-	lists       map[int][]int  // by key: the longest known contents
+	lists       map[int][]int  // the longest known contents of each key
 }
 
 // newHistory finds the applied transactions and the contents of the lists. It returns an error if the lists alone prove a

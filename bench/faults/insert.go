@@ -10,8 +10,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// insertWorkload writes new keys, each once and only if absent. After healing, an acknowledged key must be present with its
-// bytes and version. A refused key must be absent.
+// insertWorkload writes new keys, each once and only if absent. After healing, an acknowledged key must be present
+// with its bytes and version. A refused key must be absent.
 type insertWorkload struct {
 	*workloadEnv
 	allClients      []*insertClient

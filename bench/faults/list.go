@@ -10,8 +10,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// listWorkload grows lists by compare-and-set: a client reads a list, appends a unique element, and writes over the version it
-// read. It retries a write of unknown outcome under the same idempotency key until it knows the outcome.
+// listWorkload grows lists by compare-and-set: a client reads a list, appends a unique element, and writes over the
+// version it read. It retries a write of unknown outcome under the same idempotency key until it knows the outcome.
 type listWorkload struct {
 	*workloadEnv
 	hotLists         []*hotList
@@ -155,7 +155,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// observeContents records contents that an operation read or wrote. The contents known before the operation began are floor.
+// observeContents records contents that an operation read or wrote. The contents known before the operation began are
+// floor.
 func (w *listWorkload) observeContents(hot int, l *list, floor, contents string) {
 	h := w.hotLists[hot]
 	h.mu.Lock()

@@ -29,8 +29,8 @@ func isUnsupportedByCluster(err error) bool {
 	return kverr.CodeOf(err) == kverr.UpgradeFirst || err != nil && strings.Contains(err.Error(), "unknown query parameter")
 }
 
-// listingWorkload writes keys that never change, and then lists them again and again. Every listing must have each key once, in
-// order. Each page is a step of its own, so faults happen between the pages.
+// listingWorkload writes keys that never change, and then lists them again and again. Every listing must have each key
+// once, in order. Each page is a step of its own, so faults happen between the pages.
 type listingWorkload struct {
 	*workloadEnv
 	lister            Lister
@@ -44,8 +44,8 @@ type listingClient struct {
 	id            int
 	keysWritten   int
 	cursor        string
-	listedEntries []string // by the listing in progress
-	withFolders   bool     // that listing has a separator, as every second one does
+	listedEntries []string // entries that the listing in progress has returned
+	withFolders   bool     // the listing in progress has a separator, as every second one does
 }
 
 const (
@@ -93,7 +93,7 @@ func (c *listingClient) step(ctx context.Context) {
 	}
 }
 
-// readPage reads the next page, and judges the listing after the last one.
+// readPage reads the next page, and checks the listing after the last one.
 func (c *listingClient) readPage(ctx context.Context) error {
 	call := c.workload.clock.Now()
 	keys, next, err := c.workload.lister.List(ctx, c.prefix(), c.cursor)
@@ -109,7 +109,7 @@ func (c *listingClient) readPage(ctx context.Context) error {
 	return nil
 }
 
-// readFolderPage is page for a listing with folders.
+// readFolderPage is readPage for a listing with folders.
 func (c *listingClient) readFolderPage(ctx context.Context, lister folderLister) {
 	call := c.workload.clock.Now()
 	entries, next, err := lister.listWithFolders(ctx, c.prefix(), folderSeparator, c.cursor)

@@ -104,7 +104,8 @@ type workloadEnv struct {
 	opCounter      *opCounter
 	writeGaps      *Gaps
 	primaryChecker *primaryChecker
-	// watchResetsAllowedUntil is the time of the clock until which a watch may get a reset, because a fault has dropped history.
+	// watchResetsAllowedUntil is the time of the clock until which a watch may get a reset, because a fault has
+	// dropped history.
 	watchResetsAllowedUntil atomic.Int64
 }
 

@@ -142,7 +142,6 @@ func newCounts() Counts {
 	}
 }
 
-// opCounter counts operations.
 type opCounter struct {
 	mu          sync.Mutex
 	counts      Counts
@@ -157,14 +156,12 @@ type failureWindow struct {
 	firstError      string // text of the first error
 }
 
-// startWindow starts a window.
 func (t *opCounter) startWindow(now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.windowStart, t.window = now, failureWindow{}
 }
 
-// currentWindow returns the current window.
 func (t *opCounter) currentWindow() failureWindow {
 	t.mu.Lock()
 	defer t.mu.Unlock()

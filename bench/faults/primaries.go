@@ -2,8 +2,8 @@ package faults
 
 import "sync"
 
-// primaryChecker checks that at most one node answers in each epoch of a partition. The hash tag of a hot key stands for its
-// partition.
+// primaryChecker checks that at most one node answers in each epoch of a partition. The hash tag of a hot key stands
+// for its partition.
 type primaryChecker struct {
 	*checkRecorder
 	mu             sync.Mutex

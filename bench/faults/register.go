@@ -44,28 +44,30 @@ type registerKey struct {
 
 	// The hotRegister's mutex guards the fields below.
 	history         []registerOp
-	startedOps      int  // operations that have begun
-	inFlightOps     int  // operations that have not ended
-	unknownOutcomes int  // operations of unknown outcome
+	startedOps      int
+	inFlightOps     int
+	unknownOutcomes int
 	sealed          bool // no further operation may begin
 }
 
 // registerSummary is the summary of a register for the audit.
 type registerSummary struct {
-	name                 string
-	newestAckedWrite     registerOp          // the acknowledged write with the highest version
-	unknownOutcomeValues map[uint64]struct{} // values of unknown outcome, which may have been written after newest
-	// Deletes have no version. mayBeDeleted: a delete may have been applied after newest. mustBeDeleted: one was.
+	name             string
+	newestAckedWrite registerOp // the acknowledged write with the highest version
+	// Values of unknown outcome, which may have been written after newestAckedWrite.
+	unknownOutcomeValues map[uint64]struct{}
+	// Deletes have no version. mayBeDeleted: a delete may have been applied after newestAckedWrite. mustBeDeleted: one
+	// was.
 	mayBeDeleted, mustBeDeleted bool
 }
 
 const (
 	registerValueBytes = 64
-	// maxUnknownOutcomes is the number of operations of unknown outcome after which a register is sealed. Each may have been
-	// applied at any later time, which makes a history hard to check.
+	// maxUnknownOutcomes is the number of operations of unknown outcome after which a register is sealed. Each may
+	// have been applied at any later time, which makes a history hard to check.
 	maxUnknownOutcomes = 12
-	// maxConcurrentHistoryChecks bounds the histories that are checked at the same time. If all places are taken, the register
-	// clients wait.
+	// maxConcurrentHistoryChecks bounds the histories that are checked at the same time. If all slots are taken, the
+	// register clients wait.
 	maxConcurrentHistoryChecks = 2
 	auditWorkers               = 32
 	// With LoadConfig.NearReads, followers must answer at least one in so many reads.
@@ -214,7 +216,6 @@ func (r *registerWorkload) executeOp(ctx context.Context, hot int, key *register
 	return err
 }
 
-// recordServingNode records which node has answered.
 func (r *registerWorkload) recordServingNode(hot int, kind registerKind, s Served) {
 	if kind != registerGet || r.nearReadCheck == nil {
 		r.primaryChecker.recordPrimaryAnswer(r.workloadEnv.hotHashTag(hot), s)
@@ -227,8 +228,8 @@ func (r *registerWorkload) recordServingNode(hot int, kind registerKind, s Serve
 	}
 }
 
-// decodeRead extracts the number of a value. Wrong bytes are a violation of their own, and the history then excludes the
-// read.
+// decodeRead extracts the number of a value. Wrong bytes are a violation of their own, and the history then excludes
+// the read.
 func (r *registerWorkload) decodeRead(name string, o *registerOp, a Answer) {
 	r.valueIntegrityCheck.addChecked(1)
 	number, err := bench.CheckValue([]byte(name), a.Value)
@@ -240,7 +241,6 @@ func (r *registerWorkload) decodeRead(name string, o *registerOp, a Answer) {
 	o.value, o.version = number, a.Version
 }
 
-// summarizeRegister summarizes a register.
 func summarizeRegister(key *registerKey) registerSummary {
 	e := registerSummary{name: key.name, unknownOutcomeValues: make(map[uint64]struct{})}
 	var deletes []registerOp

@@ -61,8 +61,8 @@ type registerState struct {
 	exists  bool
 	value   uint64
 	version uint64
-	// versionIsLowerBound: the exact version is unknown, but it is higher than version. The value comes from a write of unknown
-	// outcome.
+	// versionIsLowerBound: the exact version is unknown, but it is higher than version. The value comes from a write
+	// of unknown outcome.
 	versionIsLowerBound bool
 }
 
@@ -179,7 +179,6 @@ func simplifyHistory(history []registerOp) []registerOp {
 	return kept
 }
 
-// linearizabilityResult is the result of a linearizability check.
 type linearizabilityResult string
 
 const (
@@ -188,8 +187,8 @@ const (
 	checkTimedOut   linearizabilityResult = "not judged in time"
 )
 
-// checkLinearizable checks whether the history of one key is linearizable. The key was absent before. The check stops after
-// limit.
+// checkLinearizable checks whether the history of one key is linearizable. The key was absent before. The check stops
+// after limit.
 func checkLinearizable(history []registerOp, limit time.Duration) linearizabilityResult {
 	kept := simplifyHistory(history)
 	operations := make([]porcupine.Operation, len(kept))
@@ -206,9 +205,9 @@ func checkLinearizable(history []registerOp, limit time.Duration) linearizabilit
 	}
 }
 
-// checkVersionsIncrease compares operations of which one ended before the other began. The later one must not report a lower
-// version, and a later write must not report the same version. checkVersionsIncrease returns the first pair that breaks this
-// rule.
+// checkVersionsIncrease compares operations of which one ended before the other began. The later one must not report a
+// lower version, and a later write must not report the same version. checkVersionsIncrease returns the first pair that
+// breaks this rule.
 func checkVersionsIncrease(history []registerOp) (earlier, later registerOp, ok bool) {
 	var told []registerOp
 	for _, o := range history {

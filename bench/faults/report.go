@@ -26,12 +26,13 @@ type Fault struct {
 	Effective   bool          `json:"effective"`
 	Healed      bool          `json:"healed"` // the cluster was whole again, and every hot key was written
 	Evidence    []string      `json:"evidence,omitempty"`
-	Detected    time.Duration `json:"detected_ns,omitempty"` // from Begin until the cluster was seen not whole
+	Detected    time.Duration `json:"detected_ns,omitempty"` // time from Begin until the cluster was seen not whole
 	WasDetected bool          `json:"was_detected"`
 	// Written is the time from Begun until every hot key had an acknowledged write that was sent after Begun. 0: never.
-	Written      time.Duration `json:"written_ns,omitempty"`
-	Gaps         GapReport     `json:"gaps"`         // from Begin until Whole and until every hot key was written
-	Acknowledged uint64        `json:"acknowledged"` // acknowledged writes in the same time
+	Written time.Duration `json:"written_ns,omitempty"`
+	// Gaps are measured from Begin until Whole and until every hot key was written.
+	Gaps         GapReport `json:"gaps"`
+	Acknowledged uint64    `json:"acknowledged"` // acknowledged writes in the same time
 	// FailedRequests counts requests sent in the same time, including reads, that returned an error. Unknown counts
 	// those of unknown outcome. FirstFailed is the text of the first error.
 	FailedRequests uint64   `json:"failed_requests"`
@@ -75,7 +76,7 @@ type Report struct {
 	Faults            []Fault            `json:"faults"`
 	LeftOut           []string           `json:"left_out,omitempty"` // skipped kinds, with the reason
 	Counts            Counts             `json:"counts"`
-	Gaps              GapReport          `json:"gaps"` // of the whole run
+	Gaps              GapReport          `json:"gaps"` // covers the whole run
 	Verdicts          []Verdict          `json:"verdicts"`
 	Violations        uint64             `json:"violations"`
 	Void              []string           `json:"void,omitempty"` // why the run proves nothing
@@ -115,7 +116,6 @@ func (r *runner) audit(ctx context.Context) []Verdict {
 	return verdicts
 }
 
-// finishReport completes the report.
 func (r *runner) finishReport(verdicts []Verdict) {
 	p := r.report
 	p.Took, p.Counts, p.Verdicts = r.clock.Now(), r.load.Counts(), verdicts

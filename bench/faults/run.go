@@ -186,8 +186,8 @@ func (r *runner) injectFaults(ctx context.Context) {
 	}
 }
 
-// awaitHealthy waits until the cluster is whole. If that takes longer than RecoverWithin, it returns what is missing. All later calls
-// then return the same at once.
+// awaitHealthy waits until the cluster is whole. If that takes longer than RecoverWithin, it returns what is missing.
+// All later calls then return the same at once.
 func (r *runner) awaitHealthy(ctx context.Context) (missing string) {
 	if r.recoveryFailure == "" {
 		r.recoveryFailure = r.pollUntil(ctx, "the cluster to recover", r.config.Cluster.Whole)
@@ -232,7 +232,7 @@ const maxRestarts = 5
 // pollInterval is the time between two repeated requests for the same state.
 const pollInterval = 50 * time.Millisecond
 
-// run runs one fault from its begin to the recovery.
+// run runs one fault from its injection to the recovery.
 func (s *activeFault) run(ctx context.Context) Fault {
 	a, err := s.actionOf(s.plan.Kind)
 	f := Fault{Planned: s.plan}
@@ -327,7 +327,8 @@ func (s *activeFault) confirmEffectAfterHeal(ctx context.Context, a faultAction,
 		yes, evidence, err := a.checkEffectAfterHeal(ctx, s)
 		if err == nil {
 			f.Effective = yes
-			// The requests of a.after may have made a member exit, or find damage that it must now repair.
+			// The requests of a.checkEffectAfterHeal may have made a member exit, or find damage that it must now
+			// repair.
 			if missing := s.awaitRecovery(ctx, a, f); missing != "" {
 				f.Errors = append(f.Errors, "not whole: "+missing)
 			}

@@ -52,8 +52,9 @@ const (
 	RepeatedID    Kind = "repeated-id"    // a process starts beside a member, with its ID and an empty directory
 	SecondCluster Kind = "second-cluster" // a cluster with the same name and IDs runs on the same network
 
-	RaisedVersions Kind = "raised-versions" // as by a restore: for a while, only the primary of a partition is in sync
-	MovedCopies    Kind = "moved-copies"    // a node gets a lower weight for a while, so that copies and primaries move
+	// RaisedVersions acts like a restore: for a while, only the primary of a partition is in sync.
+	RaisedVersions Kind = "raised-versions"
+	MovedCopies    Kind = "moved-copies" // a node gets a lower weight for a while, so that copies and primaries move
 )
 
 // Kinds returns all kinds.
@@ -75,13 +76,14 @@ func (k Kind) CutsLinks() bool {
 
 // Planned is one fault of a schedule, as known before the run.
 type Planned struct {
-	Number int           `json:"number"`
-	Kind   Kind          `json:"kind"`
-	Nodes  []string      `json:"nodes"`   // in random order; a kind takes the nodes that it needs from the front
-	HotKey int           `json:"hot_key"` // for kinds that target the primary of a hot key
+	Number int  `json:"number"`
+	Kind   Kind `json:"kind"`
+	// Nodes are in random order; a kind takes the nodes that it needs from the front.
+	Nodes  []string      `json:"nodes"`
+	HotKey int           `json:"hot_key"` // used by kinds that target the primary of a hot key
 	Hold   time.Duration `json:"hold_ns"` // time from begin to end
 	Pause  time.Duration `json:"pause_ns"`
-	Seed   uint64        `json:"seed"` // for the random choices of the fault itself
+	Seed   uint64        `json:"seed"` // determines the random choices of the fault itself
 }
 
 func (p Planned) String() string {
@@ -117,8 +119,8 @@ type Schedule struct {
 	faultCount     int
 }
 
-// maxFailureDetectionTime is the time after which the coordinators have always detected an unreachable node. It is longer than their
-// longest wait.
+// maxFailureDetectionTime is the time after which the coordinators have always detected an unreachable node. It is
+// longer than their longest wait.
 const maxFailureDetectionTime = 5 * time.Second
 
 // NewSchedule returns the schedule that seed and p determine.

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// storeIDChecker checks that nodes keep their stores. A node replaces its store only if the data in it is damaged. So a new
-// store without a fault that damages data means that the node discarded good data.
+// storeIDChecker checks that nodes keep their stores. A node replaces its store only if the data in it is damaged. So
+// a new store without a fault that damages data means that the node discarded good data.
 type storeIDChecker struct {
 	check *checkRecorder
 
 	mu            sync.Mutex
-	storeIDByNode map[string]string // store ID by node
-	damagedNodes  map[string]bool   // nodes that may get a new store; a node may find damage much later
+	storeIDByNode map[string]string
+	damagedNodes  map[string]bool // nodes that may get a new store; a node may find damage much later
 }
 
 func newStoreIDChecker() *storeIDChecker {
@@ -66,7 +66,8 @@ func (r *runner) checkStoreIDs(ctx context.Context, after string) {
 	}
 }
 
-// pollUntil repeats ask until it returns yes. If that takes longer than RecoverWithin, until returns what is missing.
+// pollUntil repeats ask until it returns yes. If that takes longer than RecoverWithin, pollUntil returns what is
+// missing.
 func (r *runner) pollUntil(ctx context.Context, goal string, ask func(ctx context.Context) (yes bool, missing string, err error)) (missing string) {
 	ctx, cancel := context.WithTimeout(ctx, r.config.RecoverWithin)
 	defer cancel()
@@ -89,7 +90,7 @@ func (r *runner) pollUntil(ctx context.Context, goal string, ask func(ctx contex
 	}
 }
 
-// awaitCondition is until, but returns an error.
+// awaitCondition is pollUntil, but returns an error.
 func (r *runner) awaitCondition(ctx context.Context, what string, ask func(ctx context.Context) (yes bool, missing string, err error)) error {
 	if missing := r.pollUntil(ctx, what, ask); missing != "" {
 		return fmt.Errorf("%s: %w", what, errors.New(missing))
@@ -100,7 +101,8 @@ func (r *runner) awaitCondition(ctx context.Context, what string, ask func(ctx c
 // waitLogInterval is the time between two log lines of a long wait.
 const waitLogInterval = 20 * time.Second
 
-// newWaitLogger returns a function that a wait calls after each attempt. Once in waitLogInterval, it logs what is still missing.
+// newWaitLogger returns a function that a wait calls after each attempt. Once in waitLogInterval, it logs what is
+// still missing.
 func (r *runner) newWaitLogger(goal string) (remind func(missing string)) {
 	began := r.clock.Now()
 	last := began

@@ -26,12 +26,12 @@ type Write struct {
 	CheckOnly  bool   // only the condition applies; the key stays as it is
 }
 
-// transferWorkload moves amounts between accounts. Every read of all accounts must find the same total, because each transfer
-// changes two of them at once.
+// transferWorkload moves amounts between accounts. Every read of all accounts must find the same total, because each
+// transfer changes two of them at once.
 type transferWorkload struct {
 	*workloadEnv
 	transactor        Transactor
-	clientCount       int // of clients
+	clientCount       int
 	prefix            string
 	keys              []string
 	totalBalanceCheck *checkRecorder

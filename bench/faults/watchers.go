@@ -94,9 +94,9 @@ func (r *REST) watch(ctx context.Context, prefix, since string, skipRenewals boo
 	}
 }
 
-// watchWorkload put and delete keys, and watch them. Each must see every acknowledged change in order, and end with the state
-// of a listing. No fault loses the history of all replicas, so a reset is a violation, too. Only raised versions
-// cause one. The watch must then send the present state, and continue from there.
+// watchWorkload puts and deletes keys, and watches them. Each client must see every acknowledged change in order, and
+// end with the state of a listing. No fault loses the history of all replicas, so a reset is a violation, too. Only
+// raised versions cause one. The watch must then send the present state, and continue from there.
 type watchWorkload struct {
 	*workloadEnv
 	watcher                           Watcher
@@ -116,7 +116,7 @@ type watchClient struct {
 	mu            sync.Mutex
 	keys          map[string]*watchedKey
 	position      string
-	hasSynced     bool  // it has been
+	hasSynced     bool  // the watch has sent a synced event
 	resyncing     bool  // it receives the present state after a reset
 	lastStreamErr error // why the last stream ended
 }
@@ -124,15 +124,15 @@ type watchClient struct {
 // watchedKey has the changes of a key. A change is the value of a put, or empty for a delete.
 type watchedKey struct {
 	ackedChanges, seenChanges []string
-	lastSeenVersion           uint64 // of the last that was seen
-	unseenSinceReset          bool   // the watch has not sent it since a reset
+	lastSeenVersion           uint64
+	unseenSinceReset          bool // the watch has not sent it since a reset
 }
 
 const (
 	keysPerWatcher = 50
 	// The streams of every second watcher end after shortWatchDuration, so that it resumes in the middle of faults.
 	shortWatchDuration = 3 * time.Second
-	watchAuditAttempts = 4 * readBackAttempts // of the audit
+	watchAuditAttempts = 4 * readBackAttempts
 	longWatchDuration  = 10 * time.Minute
 )
 
@@ -297,7 +297,8 @@ func (w *watchWorkload) audit(ctx context.Context) {
 	}
 }
 
-// checkAllChangesSeen returns an error unless the acknowledged changes were seen in their order. Others had an unknown outcome.
+// checkAllChangesSeen returns an error unless the acknowledged changes were seen in their order. Others had an unknown
+// outcome.
 func (c *watchClient) checkAllChangesSeen() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,7 +2,7 @@ package faults
 
 import "sync"
 
-// workerPool runs functions concurrently, at most one for each place.
+// workerPool runs functions concurrently, at most one for each slot.
 type workerPool struct {
 	wg    sync.WaitGroup
 	slots chan struct{}
@@ -10,7 +10,7 @@ type workerPool struct {
 
 func newWorkerPool(places int) *workerPool { return &workerPool{slots: make(chan struct{}, places)} }
 
-// submit waits for a free place and starts f.
+// submit waits for a free slot and starts f.
 func (w *workerPool) submit(f func()) {
 	w.slots <- struct{}{}
 	w.wg.Go(func() {

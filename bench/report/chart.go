@@ -13,7 +13,7 @@ import (
 // point is one value of a line. If y is NaN, the line has a gap there.
 type point struct {
 	x, y    float64
-	tooltip string // tooltip; if empty, it is made from the values
+	tooltip string // if empty, it is made from the values
 }
 
 // series is one line of a chart.
@@ -26,7 +26,7 @@ type series struct {
 	fillArea   bool // filled down to the axis
 }
 
-// eventMarker is a vertical line for an event. n is the number of the event in the list of events.
+// eventMarker is a vertical line for an event. eventNumber refers to the list of events.
 type eventMarker struct {
 	x           float64
 	text        string
@@ -41,7 +41,7 @@ type chart struct {
 	xScale, yScale scale
 	xFormat        func(float64) string
 	yFormat        func(float64) string
-	xTicks         []tick // nil for the ticks of x
+	xTicks         []tick // nil for the ticks of xScale
 	xName          string
 	series         []series
 	eventMarkers   []eventMarker
@@ -68,7 +68,8 @@ func (c *chart) plotWidth() int { return c.width() - marginLeft - marginRight }
 // digitWidth is an upper bound for the average width of a character in a tick label, in SVG units.
 const digitWidth = 7
 
-// minTickSpacing is a distance between ticks of the x axis, in SVG units. Below it, narrow screens hide every other label.
+// minTickSpacing is a distance between ticks of the x axis, in SVG units. Below it, narrow screens hide every other
+// label.
 const minTickSpacing = 80
 
 func (c *chart) pixelX(v float64) (float64, bool) {
@@ -136,8 +137,8 @@ func (c *chart) drawGrid(b *strings.Builder) {
 	fmt.Fprintf(b, `<text class="tick" text-anchor="middle" x="%d" y="%d">%s</text>`, marginLeft+c.plotWidth()/2, pictureHeight-5, html.EscapeString(c.xName))
 }
 
-// drawSeries draws each unbroken part of a line, and a dot with a tooltip at each point. The dots are invisible until the
-// reader points at them, except for isolated points and for series with dots or dotted.
+// drawSeries draws each unbroken part of a line, and a dot with a tooltip at each point. The dots are invisible until
+// the reader points at them, except for isolated points and for series with pointsOnly or showPoints.
 func (c *chart) drawSeries(b *strings.Builder, s series) {
 	var piece []string
 	var dots strings.Builder

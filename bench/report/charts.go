@@ -15,7 +15,8 @@ var colourClasses = []string{"c1", "c2", "c3", "c4", "c5", "c6", "c7", "c8"}
 
 func colourClass(i int) string { return colourClasses[i%len(colourClasses)] }
 
-// minPlottedIntervalSeconds is the length in seconds below which a last Second is not drawn, because its rates mean nothing.
+// minPlottedIntervalSeconds is the length in seconds below which a last Second is not drawn, because its rates mean
+// nothing.
 const minPlottedIntervalSeconds = 0.5
 
 // timeline holds what all charts over time share.
@@ -45,11 +46,11 @@ func (t timeline) newChart(title, note string) chart {
 	return chart{title: title, note: note, xScale: t.xScale, xFormat: formatSeconds, xName: "seconds since the measured part began", eventMarkers: t.eventMarkers}
 }
 
-// maxPoints is the maximum number of points in a line. If there are more, thin joins neighbouring points.
+// maxPoints is the maximum number of points in a line. If there are more, downsample joins neighbouring points.
 const maxPoints = 600
 
-// downsample joins neighbouring points into their mean, or into the highest of them. The joined point is a gap only if all of
-// them are gaps.
+// downsample joins neighbouring points into their mean, or into the highest of them. The joined point is a gap only if
+// all of them are gaps.
 func downsample(points []point, highest bool) []point {
 	n := (len(points) + maxPoints - 1) / maxPoints
 	if n <= 1 {
@@ -76,8 +77,8 @@ func downsample(points []point, highest bool) []point {
 	return joined
 }
 
-// newSeries returns a line with a point for each second. If seconds are joined, the line shows their mean, or the highest
-// of them.
+// newSeries returns a line with a point for each second. If seconds are joined, the line shows their mean, or the
+// highest of them.
 func (t timeline) newSeries(name, class string, highest bool, of func(bench.Second) float64) series {
 	s := series{name: name, cssClass: class}
 	for _, second := range t.seconds {
@@ -279,7 +280,8 @@ func kneeChart(r *bench.SweepResult) chart {
 	return c
 }
 
-// goodputChart draws what succeeds against what is offered. Past the knee, it shows whether the target keeps its throughput.
+// goodputChart draws what succeeds against what is offered. Past the knee, it shows whether the target keeps its
+// throughput.
 func goodputChart(r *bench.SweepResult) chart {
 	c := chart{
 		title: "What succeeds against what is offered", note: "Past the knee, a level line means that overload costs no throughput.",

@@ -60,7 +60,7 @@ type pageView struct {
 	Facts           []Fact
 	Warnings        []string
 	Events          []eventView
-	Charts          []chartView // in the order of the page
+	Charts          []chartView // listed in the order of the page
 	Before, Tables  []Table
 	Settings        []Fact
 }

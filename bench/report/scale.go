@@ -16,7 +16,7 @@ type scale struct {
 // linearScale returns a scale that begins at 0 and includes the value most. Its step is 1, 2 or 5 times a power of ten.
 func linearScale(most float64) scale { return linearScaleInUnit(1, most) }
 
-// linearByteScale returns a scale like linear, with steps in a binary unit such as KiB, MiB or GiB.
+// linearByteScale returns a scale like linearScale, with steps in a binary unit such as KiB, MiB or GiB.
 func linearByteScale(most float64) scale {
 	unit := 1.
 	for most >= 1024*unit && unit < 1<<40 {
@@ -62,8 +62,8 @@ func logScale(least, most float64) scale {
 	return s
 }
 
-// paddedScale returns a scale that extends slightly beyond the values least and most. On a logarithmic scale, both must be
-// above 0.
+// paddedScale returns a scale that extends slightly beyond the values least and most. On a logarithmic scale, both
+// must be above 0.
 func paddedScale(least, most float64, log bool) scale {
 	const over = 0.03
 	if log {

@@ -33,7 +33,7 @@ type Plot struct {
 // Axis is an axis of a plot. X extends from the lowest to the highest value, and each value is a tick. Y begins at 0
 // unless it is logarithmic.
 type Axis struct {
-	Name string // of X; written below the axis
+	Name string // used only for X; written below the axis
 	Unit Unit
 	Log  bool // all values must be above 0
 }
@@ -129,7 +129,8 @@ func (p *Plot) chart() (chart, error) {
 	return c, nil
 }
 
-// checkPlottable returns an error if an axis cannot show v. Otherwise the plot would show v at its edge, as a different value.
+// checkPlottable returns an error if an axis cannot show v. Otherwise the plot would show v at its edge, as a
+// different value.
 func (p *Plot) checkPlottable(v Value) error {
 	wrong := func(x float64, log bool) bool { return math.IsInf(x, 0) || x < 0 || log && x <= 0 }
 	switch {

@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// ackedWrites keeps the highest acknowledged version of every key that the load wrote. It cannot check the bytes of every
-// write, but it checks every version: a lost write leaves its key at a lower version.
+// ackedWrites keeps the highest acknowledged version of every key that the load wrote. It cannot check the bytes of
+// every write, but it checks every version: a lost write leaves its key at a lower version.
 type ackedWrites struct {
 	mu       sync.Mutex
 	versions map[string]uint64

@@ -9,10 +9,10 @@ import (
 	"github.com/kringdb/kring/bench/report"
 )
 
-// pollInterval is the time between two looks.
 const pollInterval = 500 * time.Millisecond
 
-// receivedBytesSample is the number of bytes that all nodes had received since the first look. at counts from the start of the load.
+// receivedBytesSample is the number of bytes that all nodes had received since the first poll. at counts from the
+// start of the load.
 type receivedBytesSample struct {
 	at    time.Duration
 	bytes uint64
@@ -33,7 +33,7 @@ func newClusterMonitor(now func() time.Duration) *clusterMonitor {
 	return &clusterMonitor{Watch: health.NewWatch(now), now: now, lastReceivedByNode: make(map[string]uint64)}
 }
 
-// run looks until ctx ends.
+// run polls until ctx ends.
 func (w *clusterMonitor) run(ctx context.Context, cluster Cluster) {
 	w.Run(ctx, pollInterval, func(ctx context.Context) (bool, string, error) {
 		l, err := cluster.Look(ctx)

@@ -50,7 +50,7 @@ type Load struct {
 
 // Event is one action during the load.
 type Event struct {
-	At     time.Duration `json:"at_ns"` // since the load began
+	At     time.Duration `json:"at_ns"` // time since the load began
 	Verb   Verb          `json:"verb"`
 	Target string        `json:"target,omitempty"` // a member, "coordinators", or empty
 }

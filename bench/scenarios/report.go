@@ -28,7 +28,7 @@ type Report struct {
 	Keys         int              `json:"keys_written"`
 	Lost         uint64           `json:"lost"`
 	LostFindings []string         `json:"lost_findings,omitempty"`
-	Verdicts     []faults.Verdict `json:"verdicts"` // on the sampled keys
+	Verdicts     []faults.Verdict `json:"verdicts"` // results of the checks on the sampled keys
 	WorstP99     float64          `json:"worst_p99_us"`
 	WorstAt      float64          `json:"worst_p99_at_seconds"`
 	// Missing says why the cluster was not healthy at the end. It is empty if the cluster was healthy.
@@ -38,7 +38,7 @@ type Report struct {
 // Step is one event, or several at the same time. Its window ends when the next step begins. The window of the last
 // step ends after all checks. Times are in seconds. A time is null if its event did not happen within the window.
 type Step struct {
-	At     float64  `json:"at_seconds"` // since the load began
+	At     float64  `json:"at_seconds"` // time since the load began
 	Took   float64  `json:"took_seconds"`
 	Do     string   `json:"do"`
 	Errors []string `json:"errors,omitempty"`
@@ -60,7 +60,7 @@ type Step struct {
 	// had been stopped. BytesLeast is CopiesLeast times the mean size of a copy after the load phase.
 	BytesMoved uint64  `json:"bytes_moved"`
 	BytesLeast uint64  `json:"bytes_least"`
-	WorstP99   float64 `json:"worst_p99_us"` // of the worst second
+	WorstP99   float64 `json:"worst_p99_us"` // p99 of the worst second
 	Failed     uint64  `json:"failed"`       // failed requests
 }
 
@@ -110,8 +110,8 @@ func (r *scenarioRun) buildReport(result *bench.Result, after map[uint32][]strin
 	return p
 }
 
-// addStoppedNodeCopies adds the copies of stopped nodes to s.before. The cluster continues without these nodes, but they have their
-// copies when they return.
+// addStoppedNodeCopies adds the copies of stopped nodes to s.copiesBefore. The cluster continues without these nodes,
+// but they have their copies when they return.
 func (r *scenarioRun) addStoppedNodeCopies(s *step, away map[string]int) {
 	if s.copiesBefore == nil {
 		return
@@ -164,8 +164,8 @@ func (r *scenarioRun) summarizeStep(s *step, until time.Duration, after map[uint
 	return t
 }
 
-// countMovedCopies compares the copies before and after. moved is the number of copies on nodes that had no copy of that
-// partition before. least is the minimum number of moves that gives each node as many copies as it has after.
+// countMovedCopies compares the copies before and after. moved is the number of copies on nodes that had no copy of
+// that partition before. least is the minimum number of moves that gives each node as many copies as it has after.
 func countMovedCopies(before, after map[uint32][]string) (moved, least int) {
 	counts := map[string]int{}
 	for partition, nodes := range after {

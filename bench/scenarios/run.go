@@ -66,7 +66,7 @@ type step struct {
 	startedAt, finishedAt time.Duration
 	errs                  []string
 	writeGaps             faults.GapReport
-	copiesBefore          map[uint32][]string // copies; nil if not known
+	copiesBefore          map[uint32][]string // nil if not known
 }
 
 func (s *step) String() string {
@@ -164,8 +164,8 @@ func (r *scenarioRun) prepare(ctx context.Context) error {
 	return err
 }
 
-// runStep waits until the step is due, and carries it out. Then it measures until every sampled key was written again, or
-// until the load has ended.
+// runStep waits until the step is due, and carries it out. Then it measures until every sampled key was written again,
+// or until the load has ended.
 func (r *scenarioRun) runStep(ctx context.Context, s *step, ended <-chan struct{}) {
 	timer := time.NewTimer(s.scheduledAt - r.clock.Now())
 	defer timer.Stop()
@@ -208,7 +208,8 @@ func (r *scenarioRun) awaitHealthy(ctx context.Context) (missing string) {
 	return r.monitor.AwaitHealthy(ctx, from)
 }
 
-// executeEvent carries out one event. Work that the event started in the cluster may continue after act returns.
+// executeEvent carries out one event. Work that the event started in the cluster may continue after executeEvent
+// returns.
 func (r *scenarioRun) executeEvent(ctx context.Context, e Event) error {
 	c := r.Cluster
 	switch e.Verb {

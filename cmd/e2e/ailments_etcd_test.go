@@ -24,14 +24,14 @@ import (
 
 var etcdMembers = []string{"e1", "e2", "e3"}
 
-// ailingEtcd is three members of etcd, each with a network of its own. e3 falls ill, and the clients call e1.
+// degradedEtcd is three members of etcd, each with a network of its own. e3 is degraded, and the clients call e1.
 type ailingEtcd struct {
 	links    *netns.Network
 	degraded *local.Process
 }
 
-// figureEtcdAilments gives etcd the illnesses of figureAilments: first a follower, then the leader. Last, it kills each of them.
-// It needs etcd and strace in PATH.
+// figureEtcdAilments gives etcd the degradations of figureAilments: first a follower, then the leader. Last, it kills
+// each of them. It needs etcd and strace in PATH.
 func figureEtcdAilments(t *testing.T) {
 	require.NoError(t, netns.CheckSupported())
 	out := sheet.New("ailments-etcd", "fault", "slow follower: write", "read", "failed", "slow leader: write", "read", "failed")

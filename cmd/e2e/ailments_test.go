@@ -25,16 +25,16 @@ import (
 	"github.com/kringdb/kring/internal/sheet"
 )
 
-// These measurements make one host ill, and show what clients see. Environment variables change them:
+// These measurements degrade one host, and show what clients see. Environment variables change them:
 //
-//   - KRING_FIGURES_CASES: the illnesses, separated by commas (all)
+//   - KRING_FIGURES_CASES: the degradations, separated by commas (all)
 //   - KRING_FIGURES_FOR: how long the latency is measured (14s)
 //   - KRING_FIGURES_CHECK: if set, the test fails where Kring misses the goal
 
 const (
 	ailingRate = 200 // requests a second, half reads and half writes
 	ailingKeys = 5000
-	// noticeFor is the time after the start of an illness in which clients may notice it.
+	// noticeFor is the time after the start of a degradation in which clients may notice it.
 	noticeFor = 10 * time.Second
 	// afterKill is how long requests are sent after a second node was killed. gapGoal is the longest that one may take.
 	afterKill = 2 * time.Second
@@ -43,7 +43,7 @@ const (
 
 var ailingValue = strings.Repeat("v", 128)
 
-// ailment is one row of the table.
+// degradationCase is one row of the table.
 type ailment struct {
 	kind faults.Kind
 	text string
@@ -61,7 +61,7 @@ var hostAilments = []ailment{
 	{"lossy-link", "it loses 5% of its packets"},
 }
 
-// chosen returns the ailments that KRING_FIGURES_CASES names. The healthy cluster is always among them.
+// chosen returns the cases that KRING_FIGURES_CASES names. The healthy cluster is always among them.
 func chosen(all []ailment) []ailment {
 	names := os.Getenv("KRING_FIGURES_CASES")
 	return slices.DeleteFunc(slices.Clone(all), func(a ailment) bool {
@@ -152,7 +152,7 @@ func measureFor(t *testing.T) time.Duration {
 	return setting(t, "KRING_FIGURES_FOR", 14*time.Second, time.ParseDuration)
 }
 
-// ailing is a cluster of Kring in which each member has a network of its own.
+// degradedCluster is a cluster of Kring in which each member has a network of its own.
 type ailing struct{ *breakable }
 
 func startAiling(t *testing.T, coordinators, nodes int, kind faults.Kind) ailing {
@@ -200,7 +200,7 @@ func met(t *testing.T, yes bool) string {
 	return sheet.MetCell(yes)
 }
 
-// figureAilments makes n3 ill, and in the end kills n1 too.
+// figureAilments degrades n3, and in the end kills n1 too.
 func figureAilments(t *testing.T, name string, nodes int) {
 	out := sheet.New(name, "fault", "write", "read", "failed", "sidelined", "goal met", "after a kill")
 	var calm *seen
@@ -240,7 +240,7 @@ func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named
 	return fmt.Sprintf("%s after %.1f s: %s", s.Node, s.Since.Sub(began).Seconds(), s.Cause), len(all.Nodes) == 1 && s.Node == "n3"
 }
 
-// figureOtherAilments makes the leading coordinator ill.
+// figureOtherAilments degrades the leading coordinator.
 func figureOtherAilments(t *testing.T) {
 	out := sheet.New("ailments-others", "fault", "write", "read", "failed", "reaction", "goal met", "after a kill")
 	var calm *seen

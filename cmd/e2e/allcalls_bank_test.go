@@ -13,7 +13,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// The bank has the keys that the scenes share. Each door moves amounts between the accounts, reads their total, and
+// The bank has the keys that the scenes share. Each frontend moves amounts between the accounts, reads their total, and
 // counts on one key.
 const (
 	bankPrefix = "calls/accounts/"

@@ -27,7 +27,7 @@ import (
 // The limits are generous, because a loaded machine is slow.
 const (
 	callWithin  = 30 * time.Second
-	roundWithin = 10 * time.Minute // in a long run, a check reads gigabytes of log at the pace of the guard
+	roundWithin = 10 * time.Minute // in a long run, a check reads gigabytes of log at the pace of the throttle
 )
 
 // round is one run of a scene. Its methods end the round at the first wrong result.
@@ -35,7 +35,7 @@ type round struct {
 	*allCalls
 	ctx    context.Context //nolint:containedctx // a round lasts for one call of its scene
 	number int
-	prefix string // of its keys
+	prefix string // prefix of the round's keys
 	calls  int
 }
 

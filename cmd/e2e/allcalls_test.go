@@ -59,7 +59,7 @@ var leftOut = map[string]string{
 // finding is a round that has failed.
 type finding struct {
 	scene, text string
-	from, to    time.Time // of the round
+	from, to    time.Time // start and end of the round
 	// excusable: the manual allows this error while a part of the cluster has failed.
 	excusable bool
 }
@@ -70,13 +70,13 @@ type allCalls struct {
 	kring, dir string
 	client     *client.Client
 	bank       bank
-	rebalance  sync.Mutex // of a scene that needs the settings of kring rebalance as it has set them
+	rebalance  sync.Mutex // held by a scene that needs the settings of kring rebalance as it has set them
 	recording  *recording // nil: the calls are not recorded
 	keepsKeys  bool       // a round does not delete its keys
 
 	mu       sync.Mutex
 	used     map[string]bool // names of the calls that were made
-	rounds   map[string]int  // that have passed, by scene
+	rounds   map[string]int  // passed rounds by scene
 	findings []finding
 }
 

@@ -39,9 +39,9 @@ type streamRun struct {
 	*operated // without a fixture: kring dev runs the cluster
 	redis     *redis.Client
 	target    string
-	flags     []string    // of the stream
-	token     string      // of the stream
-	server    *os.Process // of S3; nil: the target is a directory
+	flags     []string    // flags of the continuous backup
+	token     string      // token of the continuous backup
+	server    *os.Process // the S3 server; nil: the target is a directory
 	log       string      // the file with the messages of the stream
 	stream    *exec.Cmd
 }

@@ -43,7 +43,8 @@ func (b *breakable) skew(t *testing.T, node ring.NodeID, count int) (tags []stri
 		require.NoError(t, err)
 		reading.Go(func() {
 			for ticks := time.Tick(hotTagEvery); ctx.Err() == nil; <-ticks {
-				if value, err := b.get(ctx, 0, []byte(tag)); err == nil && string(value) != "hot" { // other tests judge the errors
+				// Other tests check the errors.
+				if value, err := b.get(ctx, 0, []byte(tag)); err == nil && string(value) != "hot" {
 					t.Errorf("%s is %q", tag, value)
 				}
 			}

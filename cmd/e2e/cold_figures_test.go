@@ -34,7 +34,7 @@ var coldVolume = volume.Limits{Operations: 500, Bytes: 100e6, Latency: 2 * time.
 type coldCluster struct {
 	*operated
 	home  string
-	disks map[string]*coldDisk // by node
+	disks map[string]*coldDisk // keyed by node
 	cold  bool                 // nodes start with those limits
 	keys  int
 }

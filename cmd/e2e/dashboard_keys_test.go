@@ -79,7 +79,7 @@ func (d *dashboard) testManageKey(t *testing.T) {
 func (d *dashboard) testUnchangedParts(t *testing.T) {
 	d.Eval(`fetch('v1/cluster/default-ttls?prefix=cache/&ttl=1h', { method: 'PUT' })`, nil)
 	for probe := ""; !strings.Contains(probe, "ttl_seconds"); probe = d.dev.ok(t, "get", "-o", "json", "cache/probe") {
-		d.dev.ok(t, "put", "cache/probe", "x") // until the nodes know the rule
+		d.dev.ok(t, "put", "cache/probe", "x") // repeated until the nodes know the rule
 	}
 	d.Eval(`fetch('v1/batch', { method: 'POST', body: JSON.stringify({
 		key: 'cache/raw', value_base64: '_wA', content_encoding: 'br', meta_base64: { who: '6Q' }, ttl: 'none' }) }).then(a => a.text())`, nil)

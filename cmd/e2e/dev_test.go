@@ -202,8 +202,8 @@ func TestDevCommands(t *testing.T) {
 	require.NoDirExists(t, dir, "the temporary directory is removed")
 }
 
-// importAndExport imports a table as a spreadsheet saves it, and mends the line that stops it. Then it exports the keys,
-// and imports them elsewhere.
+// importAndExport imports a table as a spreadsheet saves it, and corrects the line that stops it. Then it exports the
+// keys, and imports them elsewhere.
 func importAndExport(t *testing.T, d *devRun) {
 	table := filepath.Join(t.TempDir(), "users.csv")
 	const rows = 10_000

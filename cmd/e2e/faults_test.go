@@ -65,7 +65,7 @@ func TestFaults(t *testing.T) {
 	b := startBreakable(t, local.TopologySpec{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	c := b.config(seeded.One(t, 1))
 	c.Faults = max(len(chosen), 10)   // with fewer, the run may be void
-	c.RecoverWithin = 3 * time.Minute // on a busy machine
+	c.RecoverWithin = 3 * time.Minute // allows for a busy machine
 	c.Plan = faults.Plan{HoldLeast: time.Second, HoldMost: 3 * time.Second, NoCoordinators: 5 * time.Second, Pause: 500 * time.Millisecond}
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))

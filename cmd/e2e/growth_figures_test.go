@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	growthShareMicros       = 3_000 // of sharePeriodMicros
+	growthShareMicros       = 3_000 // part of sharePeriodMicros
 	growthKeys              = "200000"
 	growthBefore, growthEnd = 20, 10 // seconds of load before and after the change
 	growthWarmUp            = 5      // seconds

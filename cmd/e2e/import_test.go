@@ -38,7 +38,7 @@ type importing struct {
 	*fixture
 	dir     string
 	env     []string
-	peakMiB int // of the commands that interrupt has run
+	peakMiB int // peak memory of the commands that interrupt has run
 }
 
 func (f *fixture) importing(t *testing.T) *importing { return &importing{fixture: f, dir: t.TempDir()} }
@@ -267,7 +267,7 @@ func importUnfit(t *testing.T, i *importing) {
 		`key ".redis/1/a"`, "the key has 4097 bytes", `key "set"`, "database 16 with 1 key", `function library "shop"`,
 	}
 	send(t, s, "hset fields a 1 b 2")
-	if s.HExpire(t.Context(), "fields", time.Hour, "b").Err() == nil { // from Redis 7.4 and Valkey 9 on
+	if s.HExpire(t.Context(), "fields", time.Hour, "b").Err() == nil { // needs Redis 7.4 or Valkey 9
 		unfit = append(unfit, `key "fields": a field of the hash has a TTL`)
 	}
 	if s.Do(t.Context(), "vadd", "vectors", "values", 2, 1, 0, "a").Err() == nil { // a module of Redis 8

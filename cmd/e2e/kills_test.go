@@ -20,7 +20,7 @@ const (
 	killKeys       = 2000
 	// 1 MB a partition is several chunks of a snapshot. The rate limit lets only one of them pass at once.
 	killValueBytes = 16 << 10
-	slowBytes      = 64 << 10 // per second and node, the lowest limit: a copy takes about ten seconds
+	slowBytes      = 64 << 10 // bytes per second and node, the lowest limit: a copy takes about ten seconds
 	killTries      = 5
 )
 

@@ -98,7 +98,7 @@ type fixture struct {
 	bases []string       // addresses of the gateways: http://IP:PORT
 	rest  []*rest.Client // one for each gateway
 	store *faults.REST   // uses all gateways
-	redis []string       // with Request.Redis, one for each gateway: IP:PORT
+	redis []string       // IP:PORT of each gateway, if Request.Redis is set
 	// With startEncrypted, the last gateway has further ports for TLS.
 	https, redisTLS string
 	certificate     string // its file

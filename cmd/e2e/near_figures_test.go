@@ -39,8 +39,8 @@ const (
 
 // zoneFigures is one column of the table.
 type zoneFigures struct {
-	reads         [3][]time.Duration // by zone, sorted
-	writes        []time.Duration    // in the preferred zone, sorted
+	reads         [3][]time.Duration // sorted latencies by zone
+	writes        []time.Duration    // sorted latencies in the preferred zone
 	near, failed  int
 	gapOfFollower time.Duration // the median of the kills
 	gapOfPrimary  time.Duration

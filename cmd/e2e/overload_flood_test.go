@@ -22,11 +22,11 @@ const (
 
 // flood describes callers that give up after 1 s, and ignore Retry-After.
 type flood struct {
-	Callers int // at most
+	Callers int // upper limit
 	Times   int // the rate that 32 callers reach; 0: each caller retries at once
 
 	Base, Result string
-	Size         int // of a value
+	Size         int // size of a value
 }
 
 // run returns the flood's answers by their status. The flood has a process of its own, with one core. In the test's process, its

@@ -104,7 +104,7 @@ type application struct {
 	*cell
 	token    string
 	timeout  time.Duration
-	declared bool // the gateway learns the patience
+	declared bool // the gateway learns the timeout
 	client   http.Client
 
 	mu        sync.Mutex
@@ -243,7 +243,9 @@ func (c *cell) besideModest(f flood, slowest time.Duration) {
 		loop(64, 0, after.put)
 		return after
 	}
-	if !c.idle { // a busy machine can delay any answer beyond 1 s, and a probe's header until a full lobby closes its connection
+	// A busy machine can delay any answer beyond 1 s, and a probe's header until a full accept queue closes its
+	// connection.
+	if !c.idle {
 		assert.Positive(c.t, probes.statuses[http.StatusOK], probes.failure)
 		await.Until(c.t, "the flood's client to be served again", func() bool { return again().failure == "" })
 		return

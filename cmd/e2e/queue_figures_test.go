@@ -36,7 +36,7 @@ func figureQueues(t *testing.T) {
 	}
 	type load struct {
 		name  string
-		goals []float64 // for one gateway, and for two; 0: the row has none
+		goals []float64 // goals for one gateway, and for two; 0: the row has none
 		rate  func(addresses []string) float64
 	}
 	loads := []load{

@@ -19,7 +19,7 @@ import (
 const (
 	stepWithin    = 6 * time.Hour // only a broken cluster takes this long
 	peakFor       = 6 * time.Second
-	peakKeys      = 20_000 // for a cluster that only serves to measure its peak rate
+	peakKeys      = 20_000 // keys for a cluster that only serves to measure its peak rate
 	progressEvery = 15 * time.Second
 )
 

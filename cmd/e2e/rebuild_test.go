@@ -46,8 +46,8 @@ func (a *absence) write(t *testing.T, keys int) {
 
 // restarted is the result of a short absence.
 type restarted struct {
-	away           time.Duration // until the node was ready
-	took           time.Duration // until all copies were in sync
+	away           time.Duration // time until the node was ready
+	took           time.Duration // time until all copies were in sync
 	snapshots, log float64       // bytes that all nodes received
 	moved          int           // copies that were started on other nodes
 	withinOutDelay bool
@@ -86,7 +86,7 @@ func (a *absence) restart(t *testing.T) restarted {
 
 // rebuilt is the result of a long absence.
 type rebuilt struct {
-	took    time.Duration       // from the start of the first copy until the last was in sync
+	took    time.Duration       // time from the start of the first copy until the last was in sync
 	copies  int                 // re-replicated copies
 	bytes   float64             // bytes that nodes received
 	senders []string            // nodes that sent copies, with the amount

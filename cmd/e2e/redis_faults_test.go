@@ -19,7 +19,7 @@ func TestRedisUnderFaults(t *testing.T) {
 	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	ctx, clients := t.Context(), []*redis.Client{redisClient(t, f.redis[0], 3, 1), redisClient(t, f.redis[1], 2, 1)}
 	load := startRedisLoad(t, redisPace{writers: 200 * time.Millisecond, counters: 5 * time.Millisecond}, clients...)
-	job := make(chan *redis.StringSliceCmd, 1) // of a client that waits through all faults
+	job := make(chan *redis.StringSliceCmd, 1) // result of a client that waits through all faults
 	go func() { job <- clients[0].BRPop(ctx, 0, "jobs") }()
 	for _, fault := range []struct {
 		member string

@@ -79,7 +79,7 @@ type redisHistory struct {
 	clock        atomic.Int64
 	mu           sync.Mutex
 	single, pair []counterOp
-	applied      map[string]bool // by ID; absent: uncertain
+	applied      map[string]bool // keyed by ID; absent: uncertain
 	done         [5]int          // answered operations by kind
 	errs         []error
 }

@@ -70,7 +70,7 @@ type redisLoad struct {
 
 	history redisHistory
 	writers [4][]sent
-	brief   []sent // of keys with briefTTL
+	brief   []sent // writes of keys with briefTTL
 }
 
 // redisPace has the pauses between two commands of a client.

@@ -288,7 +288,7 @@ func otherPartitionFailed(path string, was, now *observed) bool {
 	return ofKeys && bothFailed && ring.PartitionOf([]byte(a), sidePartitions) != ring.PartitionOf([]byte(b), sidePartitions)
 }
 
-// compare notes the differences between the answers to one request that no known difference explains.
+// compare records the differences between the answers to one request that no known difference explains.
 func (c *comparison) compare(request string, was, now *observed) {
 	paths := maps.Clone(was.fields)
 	maps.Copy(paths, now.fields)

@@ -15,7 +15,7 @@ const unreleased = "Unreleased"
 
 // difference is a deliberate change of an answer. Its regular expressions select it, and an empty one matches everything.
 type difference struct {
-	section, words string // of CHANGELOG.md, which name it
+	section, words string // the part of CHANGELOG.md that names the difference
 	reason         string // why it breaks no correct program
 
 	request, was, now string // see trial.String and observed.text

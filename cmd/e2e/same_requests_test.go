@@ -28,7 +28,7 @@ type trial struct {
 	headers        []string
 	body           string
 	listed         string // if not empty, the body is the listing of the keys, with this text in place of each {
-	query          string // of that listing
+	query          string // query of that listing
 	before         string // method of a request for the key a that comes between the listing and the request
 	repeated       bool
 	doubled        bool // a parameter appears twice
@@ -61,7 +61,7 @@ type route struct {
 
 type generator struct {
 	keyRoutes, otherRoutes []route
-	parameters             []*openapi3.Parameter // of all routes of keys
+	parameters             []*openapi3.Parameter // parameters of all routes of keys
 	lineFields             map[string]*openapi3.SchemaRef
 }
 

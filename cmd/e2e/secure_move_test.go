@@ -24,7 +24,7 @@ type securable struct {
 	dir string // the identities
 
 	mu    sync.Mutex
-	flags map[string][]string // of each member, about its identity
+	flags map[string][]string // identity flags of each member
 }
 
 func startSecurable(t *testing.T) *securable {

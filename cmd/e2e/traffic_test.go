@@ -56,7 +56,7 @@ type newest struct {
 // phase holds the results of the requests that ended in one phase of the test.
 type phase struct {
 	began, ended time.Time
-	latency      *hdr.Histogram // in microseconds, from the scheduled time of a request
+	latency      *hdr.Histogram // microseconds, from the scheduled time of a request
 	failed       map[string]int
 	first        string // text of the first failure
 }

@@ -130,7 +130,7 @@ func testReleasedClientWaitsAtALock(t *testing.T, f *fixture) {
 	control, err := chaos.NewCluster(f.Cluster)
 	require.NoError(t, err)
 	defer control.Close()
-	keys := map[string]string{} // by node
+	keys := map[string]string{} // one key for each node
 	for i := 0; len(keys) < 2; i++ {
 		key := fmt.Sprint("locked/", i)
 		node, err := control.Primary(t.Context(), key)

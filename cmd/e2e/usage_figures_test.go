@@ -119,7 +119,7 @@ func TestUsageFigures(t *testing.T) {
 	}
 
 	prefixes := []string{"", "user:", "events/", "tenant/", "cart:"}
-	truth := map[[2]string]api.Amount{} // by prefix and part; the total has the part "*"
+	truth := map[[2]string]api.Amount{} // keyed by prefix and part; the total has the part "*"
 	count := func(key string, size int) {
 		for _, prefix := range prefixes {
 			if rest, ok := strings.CutPrefix(key, prefix); ok {

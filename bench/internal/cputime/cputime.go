@@ -45,7 +45,8 @@ func (t Ticks) Since(before Ticks) Ticks {
 	return Ticks{Busy: t.Busy - before.Busy, Idle: t.Idle - before.Idle, Niced: t.Niced - before.Niced}
 }
 
-// SpareShare returns the share of the time that an ordinary process could have had in addition. Without counts, it is 1.
+// SpareShare returns the share of the time that an ordinary process could have had in addition. Without counts, it is
+// 1.
 func (t Ticks) SpareShare() float64 {
 	if t.Busy+t.Idle <= 0 {
 		return 1

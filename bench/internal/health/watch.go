@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// probeTimeout bounds one question. If it takes longer, the cluster counts as not healthy.
+// probeTimeout bounds one probe. If it takes longer, the cluster counts as not healthy.
 const probeTimeout = 3 * time.Second
 
 // Probe reports whether the cluster is healthy, and otherwise what is missing.
@@ -26,8 +26,8 @@ type Watch struct {
 
 	mu              sync.Mutex
 	samples         []sample
-	unhealthyReason string        // at the last look
-	changed         chan struct{} // closed and replaced with every look
+	unhealthyReason string        // reason in the last sample
+	changed         chan struct{} // closed and replaced with every sample
 }
 
 // NewWatch returns a Watch whose times are readings of now.
@@ -35,7 +35,7 @@ func NewWatch(now func() time.Duration) *Watch {
 	return &Watch{now: now, unhealthyReason: "nobody looked yet", changed: make(chan struct{})}
 }
 
-// Run asks until ctx ends, with a pause after each answer.
+// Run polls until ctx ends, with a pause after each answer.
 func (w *Watch) Run(ctx context.Context, pause time.Duration, ask Probe) {
 	for {
 		asking, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -64,11 +64,12 @@ func (w *Watch) recordSample(healthy bool, missing string) {
 	w.changed = make(chan struct{})
 }
 
-// minHealthySamples is the number of successive looks that must be healthy. Just after a change, the cluster may not have
-// noticed it yet.
+// minHealthySamples is the number of successive samples that must be healthy. Just after a change, the cluster may not
+// have noticed it yet.
 const minHealthySamples = 4
 
-// FirstSteadilyHealthy returns when the first series of healthy looks between from and until began. It returns false if there is none.
+// FirstSteadilyHealthy returns when the first series of healthy samples between from and until began. It returns false
+// if there is none.
 func (w *Watch) FirstSteadilyHealthy(from, until time.Duration) (time.Duration, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,8 +90,9 @@ func (w *Watch) FirstSteadilyHealthy(from, until time.Duration) (time.Duration, 
 	return 0, false
 }
 
-// FirstTurnedUnhealthy returns the time of the first look between from and until at which the cluster had stopped being healthy. It returns false
-// if there is none. A cluster that was already ill at from does not count, because that shows nothing about a later change.
+// FirstTurnedUnhealthy returns the time of the first sample between from and until at which the cluster had stopped
+// being healthy. It returns false if there is none. A cluster that was already unhealthy at from does not count,
+// because that shows nothing about a later change.
 func (w *Watch) FirstTurnedUnhealthy(from, until time.Duration) (time.Duration, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -62,7 +62,7 @@ func confine(t *testing.T) {
 		{Code: equals, K: unix.AF_INET6, Jt: 1},
 		{Code: answer, K: unix.SECCOMP_RET_ALLOW},
 		{Code: answer, K: unix.SECCOMP_RET_TRAP},
-		{Code: answer, K: unix.SECCOMP_RET_ERRNO}, // with the error number 0
+		{Code: answer, K: unix.SECCOMP_RET_ERRNO}, // the error number is 0
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -14,9 +14,9 @@ import (
 
 // The budgets are about three times the most that correct runs have needed. A loop exceeds them by far.
 const (
-	epochsInASecond = 15 // of one partition
-	epochsForACause = 4  // of the average partition
-	linesForACause  = 30 // of one member, with one message
+	epochsInASecond = 15 // limit for one partition
+	epochsForACause = 4  // limit for the average partition
+	linesForACause  = 30 // limit for one member and one message
 	linesInASecond  = 2  // the same, without a cause
 )
 

@@ -25,11 +25,13 @@ const clusterName = "kring"
 type shape struct {
 	Coordinators, Nodes, Gateways, Zones       int
 	Partitions, Replicas, MinInSync, GroupSize uint32
-	MaxValueBytes                              int64         // of the gateways; 0: the default
-	History                                    time.Duration // of the nodes; 0: the default, which no run reaches
-	OutAfter                                   time.Duration // 0: the default
-	RaftEntries                                uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches
-	ReadTakes                                  time.Duration // from a node's tables and value files; 0: all data is in memory
+	MaxValueBytes                              int64 // setting of the gateways; 0: the default
+	// Setting of the nodes; 0: the default, which no run reaches.
+	History     time.Duration
+	OutAfter    time.Duration // 0: the default
+	RaftEntries uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches
+	// Time of a read from a node's tables and value files; 0: all data is in memory.
+	ReadTakes time.Duration
 
 	Measured      bool          // the nodes have the sizes of real ones, and their disks cannot lose power
 	GatewayMemory int64         // 0: 256 MiB
@@ -60,7 +62,7 @@ func (w *world) randomShape() shape {
 // cluster is a cluster, and what its operator knows of it.
 type cluster struct {
 	*world
-	prefix  string // of its members' names in the logs
+	prefix  string // prefix of its members' names in the logs
 	shape   shape
 	servers []*server
 	named   map[identity.Role]int // how many IDs have been used
@@ -76,7 +78,7 @@ type cluster struct {
 
 	// What the operators have done.
 	replicas      int
-	snapshotTakes time.Duration // at least, because of the rate limit
+	snapshotTakes time.Duration // lower bound, because of the rate limit
 	hotBytes      int64         // written beside the loads and the ledger
 	hasTTL        bool
 	backedUp      bool // continuously
@@ -85,7 +87,7 @@ type cluster struct {
 	eventsLost    bool             // the coordinators were restored
 	setBack       bool             // all disks were, so versions repeat
 	held          bool             // a standby that may have stopped before a loss of its source
-	operators     int              // that run a command now
+	operators     int              // operators that run a command now
 	recovering    bool             // a recovery keeps them from further ones
 
 	// What has happened since the cluster was last whole.

@@ -137,7 +137,7 @@ type job struct {
 	stop    context.CancelFunc
 	wanted  bool
 	last    result
-	wait    func() // for the end of the supervisor
+	wait    func() // waits for the end of the supervisor
 }
 
 func (c *cluster) startJob(args ...string) *job {

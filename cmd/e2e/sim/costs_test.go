@@ -47,8 +47,8 @@ var columns = [costColumns]struct {
 type costs [costColumns]float64
 
 const (
-	notMeasured = -1  // in costs
-	omitted     = "-" // in costsFile
+	notMeasured = -1  // placeholder in costs
+	omitted     = "-" // placeholder in costsFile
 )
 
 // costRow is one measured line of the table.
@@ -94,7 +94,9 @@ func (s costSection) update(t *testing.T, recorded string) string {
 		return o.Costs
 	}
 	rows := measure()
-	text := func() string { return fmt.Sprintf("%s: %s\n\n%s", s.name, s.title, formatCosts(rows, parseCosts(recorded))) }
+	text := func() string {
+		return fmt.Sprintf("%s: %s\n\n%s", s.name, s.title, formatCosts(rows, parseCosts(recorded)))
+	}
 	if recorded == "" || text() == recorded {
 		return text()
 	}

@@ -165,7 +165,7 @@ func cutZone(c *cluster, begun func()) {
 	c.last()
 }
 
-// split cuts all links between the machines inside and the others, until mend is called.
+// split cuts all links between the machines inside and the others, until heal is called.
 func (c *cluster) split(isInside func(*server) bool) (heal func()) {
 	inside := slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return !isInside(s) })
 	var ends []func()

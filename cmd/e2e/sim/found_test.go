@@ -121,7 +121,7 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 		cuts := c.later
 		c.later = nil
 		for _, s := range inside {
-			c.later = append(c.later, c.network.Slow(s.ip, 100*time.Millisecond)) // in each direction
+			c.later = append(c.later, c.network.Slow(s.ip, 100*time.Millisecond)) // applies in each direction
 		}
 		for _, heal := range cuts {
 			heal()

@@ -25,10 +25,10 @@ type history struct {
 	restored    atomic.Bool  // the coordinators are being restored
 	resetsUntil atomic.Int64 // Unix nanoseconds: after that
 	stalled     atomic.Int64 // Unix nanoseconds: when a partition last waited for restartedWaits. Its watches keep their position meanwhile
-	installs    atomic.Int64 // of snapshots
+	installs    atomic.Int64 // installed snapshots
 
 	mu   sync.Mutex
-	lost map[string]map[string]time.Time // by partition and node
+	lost map[string]map[string]time.Time // keyed by partition and node
 }
 
 func (h *history) recordLoss(node, partition string) {
@@ -100,7 +100,7 @@ func (c *cluster) newLoad(s fullStore, config faults.LoadConfig) (load *faults.L
 	load = faults.NewLoad(resettable{s, new(sync.Map), func(prefix string, unsynced bool) {
 		log.Info("a watch is reset", "prefix", prefix, "again", unsynced)
 		if unsynced || c.history.mayLack(int(c.shape.MinInSync)) {
-			load.AllowResets(false) // for the next 30 s
+			load.AllowResets(false) // resets stay allowed for the next 30 s
 		}
 	}}, faults.NewClock(), c.random.Uint64(), config)
 	return load

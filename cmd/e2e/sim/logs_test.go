@@ -20,7 +20,7 @@ type logs struct {
 
 	mu     sync.Mutex
 	out    *bufio.Writer
-	counts map[string]map[string]int // by member and message, since the last call of take
+	counts map[string]map[string]int // lines by member and message, since the last call of take
 }
 
 func (l *logs) write(text string) {

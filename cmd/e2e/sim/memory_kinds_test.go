@@ -14,7 +14,7 @@ type dataset struct {
 	prefix string
 	value  string
 	count  int
-	fields int // of 100 bytes, in the hash
+	fields int // number of 100-byte fields in the hash
 }
 
 // upTo returns a number in which all orders of magnitude are equally likely. It is often the limit itself.
@@ -34,7 +34,7 @@ func (w *world) randomDataset(prefix string, maxValue int) dataset {
 // memoryKind is a kind of request that needs memory. Writes have a condition that fails, so that the disks stay empty.
 type memoryKind struct {
 	name    string
-	replies int // of Redis's port; 0: it is a request of REST
+	replies int // replies of Redis's port; 0: it is a request of REST
 	text    func() string
 }
 

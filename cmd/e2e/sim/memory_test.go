@@ -27,8 +27,8 @@ import (
 func TestMemory(t *testing.T) { search(t, "sim-memory", 2, (*world).mixRequests) }
 
 const (
-	stallTime  = 4500 * time.Millisecond // of slow clients; a gateway allows a body 5 s
-	crowdBytes = 80 << 20                // that one crowd sends or receives, which exceeds each budget
+	stallTime  = 4500 * time.Millisecond // pause of slow clients; a gateway allows a body 5 s
+	crowdBytes = 80 << 20                // bytes that one crowd sends or receives, which exceeds each budget
 	maxCharged = 150 << 20
 )
 
@@ -255,7 +255,7 @@ func (s *sharing) exchange(c *crowd, from *memnet.Host, resume time.Time) (size 
 	return seen.size, cmp.Or(seen.failure, err)
 }
 
-// answerSink measures an answer, and notes its first error other than a failed condition.
+// answerSink measures an answer, and records its first error other than a failed condition.
 type answerSink struct {
 	size    int
 	failure error

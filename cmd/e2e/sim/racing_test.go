@@ -26,7 +26,7 @@ type racingClients struct {
 	overREST     []*rest.Client // one for each gateway
 	overRedis    []*redis.Client
 	overGo       *client.Client
-	elements     []string        // of the collections, sorted
+	elements     []string        // elements of the collections, sorted
 	renamed      map[string]bool // whether the rename of each key was acknowledged
 	unread       *unreadKeys
 	queue        *queue
@@ -54,7 +54,7 @@ func (c *cluster) startRacingClients() *racingClients {
 	return r
 }
 
-// inTurn repeats the steps until the rivals stop. Each call gets a new number.
+// inTurn repeats the steps until the racing clients stop. Each call gets a new number.
 func (r *racingClients) inTurn(steps ...func(n int)) {
 	r.running = append(r.running, r.beside(func() {
 		for n := 0; !r.stopped; n++ {
@@ -243,7 +243,7 @@ func (r *racingClients) checkRefused(s *server, gateway *rest.Client) {
 	}
 }
 
-// Without faults, each rival must get answers. Then the gateways restart.
+// Without faults, each racing client must get answers. Then the gateways restart.
 func TestRacingClients(t *testing.T) {
 	search(t, "sim-cluster TEST_FLAGS=-run=TestRivals", 1, func(w *world) {
 		w.shrinkThresholds()

@@ -43,12 +43,12 @@ var (
 // outcome is what a run leaves in its directory.
 type outcome struct {
 	Violations []string
-	Counts     map[string]int // by "fault kill", "operation drain", …
+	Counts     map[string]int // keyed by "fault kill", "operation drain", …
 	Simulated  time.Duration
 	Figures    []string
 	Costs      []costRow
-	Paths      []string       // that the run has taken
-	Thresholds map[string]int // that the seed has shrunk
+	Paths      []string       // paths that the run has taken
+	Thresholds map[string]int // thresholds that the seed has shrunk
 
 	cpu time.Duration
 	dir string // empty: deleted

@@ -47,13 +47,14 @@ type server struct {
 	since  time.Time // when the last process began or ended
 	mayEnd int       // how many reasons its process has to end on its own
 
-	emptied   bool      // since the cluster was last whole; after a removal, its empty directory would join as a new node
+	// Emptied since the cluster was last whole; after a removal, its empty directory would join as a new node.
+	emptied   bool
 	twinned   bool      // a second process may have replaced its directory
 	busy      bool      // a fault or a recovery controls its process
 	troubles  int       // faults that it has now
 	calmSince time.Time // when the last one ended
 
-	arrives, drains, leaves bool // by the operator's commands
+	arrives, drains, leaves bool // set by the operator's commands
 }
 
 // run is one process of a member.
@@ -75,7 +76,7 @@ func (s *server) calmFor(d time.Duration) bool {
 
 func (s *server) deadFor(d time.Duration) bool { return s.run == nil && time.Since(s.since) >= d }
 
-// trouble notes a fault of the server, until end is called.
+// trouble records a fault of the server, until end is called.
 func (s *server) trouble() (end func()) {
 	s.troubles++
 	return func() { s.troubles, s.calmSince = s.troubles-1, time.Now() }

@@ -13,9 +13,9 @@ type requestKind struct {
 	covers       string // operations of openapi.json, or classes of Redis's commands
 	heavy, light string
 	endless      bool // the answer has no end, so its beginning counts
-	replies      int  // of Redis's port; 0: it is a request of REST
-	connections  int  // of the heavy client; 0: heavyConnections
-	hosts        int  // of a heavy client that stalls; 0: two
+	replies      int  // replies of Redis's port; 0: it is a request of REST
+	connections  int  // connections of the heavy client; 0: heavyConnections
+	hosts        int  // hosts of a heavy client that stalls; 0: two
 }
 
 // withoutKind has the classes of commands that use nothing but their connection, or the resources of another kind.

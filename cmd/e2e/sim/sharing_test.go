@@ -31,8 +31,8 @@ import (
 
 const (
 	heavyConnections = 48
-	linkDelay        = 50 * time.Millisecond   // to the node, so that its link carries about 20 MB a second
-	lightDelay       = 1500 * time.Millisecond // that a heavy client may add to a light request
+	linkDelay        = 50 * time.Millisecond   // delay to the node, so that its link carries about 20 MB a second
+	lightDelay       = 1500 * time.Millisecond // delay that a heavy client may add to a light request
 )
 
 // TestSharing runs each kind of request as a heavy client, beside a light client of each kind. The gateway has 256 MiB.

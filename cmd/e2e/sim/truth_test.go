@@ -103,7 +103,7 @@ type observer struct {
 	leader      *server
 	leaderSince time.Time
 	mourned     map[*server]time.Time // the deaths whose event has been checked
-	stuck       map[uint64]time.Time  // since when each operation has waited with a remaining time
+	stuck       map[uint64]time.Time  // the time since when each operation has waited with a remaining time
 	stands      map[uint64]standing
 	epochs      epochs
 	lastMap     api.Ring

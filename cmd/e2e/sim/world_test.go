@@ -31,10 +31,10 @@ type world struct {
 	mu            sync.Mutex
 	seed          uint64
 	random        *rand.Rand
-	dir           string // for real files
+	dir           string // directory for real files
 	began         time.Time
 	network       *memnet.Network
-	addresses     int // that machines have taken
+	addresses     int // addresses that machines have taken
 	processes     registry
 	knobs         *knobs
 	desk          *process // the operator's machine, which no fault hits
@@ -42,7 +42,7 @@ type world struct {
 	timeline      *os.File
 	outcome       outcome
 	fail          func()        // ends the run soon
-	announcedWait time.Duration // that kring status has named, beyond patience
+	announcedWait time.Duration // wait that kring status has named, beyond recoveryTimeout
 	clusters      []*cluster
 	security      *security // nil: the clusters have no identities
 }
@@ -182,7 +182,8 @@ func ask[T any](w *world, question func(context.Context) (T, error)) (answer T, 
 // recoveryTimeout is how long anything may take after the last fault. The soak allows the same.
 const recoveryTimeout = 3 * time.Minute
 
-// awaitLonger repeats missing until it returns nil. If that takes longer than patience and more, it reports a violation, and never returns.
+// awaitLonger repeats missing until it returns nil. If that takes longer than recoveryTimeout and more, it reports a
+// violation, and never returns.
 func (w *world) awaitLonger(goal string, missing func() error, more func() time.Duration) {
 	began := time.Now()
 	err := missing()

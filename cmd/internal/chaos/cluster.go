@@ -160,7 +160,8 @@ func (c *Cluster) Whole(ctx context.Context) (whole bool, missing string, err er
 	return true, "", nil
 }
 
-// checkReadyCached returns nil if the member is ready. After a success, it does not ask again until the member's next start.
+// checkReadyCached returns nil if the member is ready. After a success, it does not ask again until the member's next
+// start.
 func (c *Cluster) checkReadyCached(ctx context.Context, m local.Member) error {
 	run := c.cluster.Handle(m.ID)
 	c.mu.Lock()

@@ -2,7 +2,7 @@ package chaos
 
 import "fmt"
 
-// pipedProcess is a process whose output pipe can be left unread; see procs.Process.
+// pipedProcess is a process whose output pipe can be left unread; see local.Process.
 type pipedProcess interface {
 	BlockOutput() error
 	OutputBlocked() (bool, error)

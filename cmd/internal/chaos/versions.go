@@ -11,8 +11,8 @@ import (
 
 var _ faults.Versions = (*Cluster)(nil)
 
-// raiseVersionsTimeout limits each call of a raise. A raised partition serves again when it has its copies, which takes long on a
-// busy machine.
+// raiseVersionsTimeout limits each call of a raise. A raised partition serves again when it has its copies, which
+// takes long on a busy machine.
 const raiseVersionsTimeout = 2 * time.Minute
 
 // RaiseVersions implements faults.Versions.

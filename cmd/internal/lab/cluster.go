@@ -20,11 +20,12 @@ import (
 
 // Timeouts for clusters that are started for a measurement.
 const (
-	requestTimeout = 10 * time.Second // of one request, for all systems
-	readyTimeout   = 2 * time.Minute  // of a start; longer than for kring dev, where an operator waits
+	requestTimeout = 10 * time.Second // the same for all systems
+	readyTimeout   = 2 * time.Minute  // bounds a start; longer than for kring dev, where an operator waits
 )
 
-// startBenchCluster starts a cluster of processes, with one coordinator and one gateway, and returns once it is healthy.
+// startBenchCluster starts a cluster of processes, with one coordinator and one gateway, and returns once it is
+// healthy.
 func startBenchCluster(ctx context.Context, dir string, nodes, copies int) (*local.Cluster, error) {
 	binary, err := os.Executable()
 	if err != nil {
@@ -93,8 +94,8 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.
 // experimentCopies is the number of copies of each key in clusters of experiments.
 const experimentCopies = 3
 
-// newClusterStarter returns a function that starts clusters of experiments. Each cluster has a directory of its own below dir,
-// which is removed when the cluster has stopped.
+// newClusterStarter returns a function that starts clusters of experiments. Each cluster has a directory of its own
+// below dir, which is removed when the cluster has stopped.
 func newClusterStarter(dir string) experiment.Start {
 	return func(ctx context.Context, s experiment.Spec) (c *experiment.Cluster, err error) {
 		below, err := os.MkdirTemp(dir, strconv.Itoa(s.Nodes)+"-nodes-")

@@ -91,7 +91,8 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	return running, err
 }
 
-// raiseClusterLevel enables all features of a cluster. Clusters of 0.3.0 and before start at level 0, which has no transactions.
+// raiseClusterLevel enables all features of a cluster. Clusters of 0.3.0 and before start at level 0, which has no
+// transactions.
 func raiseClusterLevel(ctx context.Context, t *local.Topology) error {
 	gateway, err := rest.New([]string{t.FirstWithRole(local.Gateway).Endpoint()})
 	if err != nil {
@@ -104,7 +105,8 @@ func raiseClusterLevel(ctx context.Context, t *local.Topology) error {
 	return err
 }
 
-// stopGatewayAndOpenClient opens the Go client. Before that, it stops the gateway, which only had to report the cluster healthy.
+// stopGatewayAndOpenClient opens the Go client. Before that, it stops the gateway, which only had to report the
+// cluster healthy.
 func stopGatewayAndOpenClient(ctx context.Context, c *local.Cluster) (bench.Target, error) {
 	t := c.Topology()
 	if err := c.Stop(t.FirstWithRole(local.Gateway).ID); err != nil {

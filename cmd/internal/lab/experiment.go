@@ -82,9 +82,9 @@ type experimentReport interface {
 	WriteJSON(w io.Writer) error
 }
 
-// runInScratchDir calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the files
-// that the flags request. A report that measure returns with an error is incomplete: the files receive it, but the page
-// does not.
+// runInScratchDir calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the
+// files that the flags request. A report that measure returns with an error is incomplete: the files receive it, but
+// the page does not.
 func (f *experimentFlags) runInScratchDir(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) (err error) {
 	out, err := f.openOutputs(cmd)
 	if err != nil {

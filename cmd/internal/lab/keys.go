@@ -24,7 +24,7 @@ type runKeys struct {
 	mix     *bench.Mix
 	textOut io.Writer
 
-	notes          []string // about the state of the keys, for the result
+	notes          []string // remarks about the state of the keys, for the result
 	mayHaveWritten bool     // the run may have written keys
 	allKeysExist   bool     // every key of the workload exists
 }

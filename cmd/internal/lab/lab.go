@@ -48,8 +48,8 @@ const (
 )
 
 const (
-	defaultCallers     = 64   // of a closed loop, and of the check and the load of keys
-	defaultOutstanding = 1024 // of an open loop
+	defaultCallers     = 64   // applies to a closed loop, and to the check and the load of keys
+	defaultOutstanding = 1024 // applies to an open loop
 	maxCallers         = 1 << 16
 )
 
@@ -69,9 +69,9 @@ type targetFlags struct {
 	coordinators      []string
 	zone              string
 	connections       int
-	maxInFlight       int // operations that the command has under way at most
+	maxInFlight       int
 	timeout           time.Duration
-	caFile, tokenFile string // files
+	caFile, tokenFile string
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {

@@ -8,7 +8,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// markdownPage is the place for a command's tables in the page that a flag names. If path is empty, there is no page.
+// markdownPage is the section for a command's tables in the page that a flag names. If path is empty, there is no page.
 type markdownPage struct {
 	path    string
 	section experiment.Place
@@ -34,7 +34,7 @@ func (p markdownPage) check(flag string) error {
 	return nil
 }
 
-// update replaces the text in the page's place.
+// update resections the text in the page's place.
 func (p markdownPage) update(text string) error {
 	if p.path == "" {
 		return nil

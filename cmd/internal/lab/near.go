@@ -29,7 +29,8 @@ func nearReadNotes(ctx context.Context, target bench.Target) (notes []string) {
 	return notes
 }
 
-// fetchNearReadsByZone returns nothing if the cluster does not answer, or the token may not ask. The run's figures are valid without it.
+// fetchNearReadsByZone returns nothing if the cluster does not answer, or the token may not ask. The run's figures are
+// valid without it.
 func fetchNearReadsByZone(ctx context.Context, t *bench.REST) []api.NearReads {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

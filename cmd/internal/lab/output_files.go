@@ -24,7 +24,7 @@ type outputFiles struct {
 	cmd               *cobra.Command
 	resultOnStdout    bool // a result goes to standard output
 	openFiles         []*os.File
-	regularFileByFlag map[string]os.FileInfo // by flag
+	regularFileByFlag map[string]os.FileInfo
 	sigpipe           chan os.Signal
 }
 
@@ -102,7 +102,8 @@ func (o *outputFiles) close() error {
 	return errors.Join(failures...)
 }
 
-// lazyTruncateWriter truncates its file at the first write. So a run that fails before it has a result keeps the older one.
+// lazyTruncateWriter truncates its file at the first write. So a run that fails before it has a result keeps the older
+// one.
 type lazyTruncateWriter struct {
 	file      *os.File
 	truncated bool

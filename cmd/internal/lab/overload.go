@@ -17,12 +17,13 @@ import (
 )
 
 const (
-	overloadCallers        = 64   // of the closed loop that finds the capacity
+	overloadCallers        = 64   // callers of the closed loop that finds the capacity
 	overloadMaxInFlight    = 8000 // requests that an open loop may have in progress
 	overloadRequestTimeout = time.Second
 )
 
-// overloadFactors are the offered rates, as multiples of the capacity. The last one shows whether the system has recovered.
+// overloadFactors are the offered rates, as multiples of the capacity. The last one shows whether the system has
+// recovered.
 var overloadFactors = []float64{1.5, 3, 10, 0.5}
 
 // newOverload returns the command that writes bench/results/overload.md. Only bench/measure runs it.

@@ -33,7 +33,7 @@ type overloadStep struct {
 	Times     float64 `json:"times_the_capacity"`
 	Sent      float64 `json:"sent"`
 	Succeeded float64 `json:"succeeded"`
-	P99       float64 `json:"p99_ms"`  // of the successful writes, from their real start
+	P99       float64 `json:"p99_ms"`  // latency of the successful writes, from their real start
 	Refused   float64 `json:"refused"` // share of the sent writes that failed and had no effect
 	Unknown   float64 `json:"unknown"` // share with an unknown outcome
 }

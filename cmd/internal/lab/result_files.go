@@ -9,7 +9,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// maxResultFileBytes limits the size of a file with results.
 const maxResultFileBytes = 1 << 30
 
 // readDocuments returns all results in a file that --json wrote. It has several after --repeat, or if runs appended to it. The file is

@@ -184,7 +184,8 @@ func unhealthyReason(info *api.Cluster, moves *api.Rebalance) string {
 	return ""
 }
 
-// receivedBytesByNode returns how many bytes each node has received, from the nodes' metrics. It omits nodes that do not answer.
+// receivedBytesByNode returns how many bytes each node has received, from the nodes' metrics. It omits nodes that do
+// not answer.
 func (c *scenarioCluster) receivedBytesByNode(ctx context.Context) map[string]uint64 {
 	found := make(map[string]uint64)
 	for _, id := range c.Nodes() {

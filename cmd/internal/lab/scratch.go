@@ -14,8 +14,9 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// withScratchDir creates a directory for servers' data in parent, which must be on a disk. It calls do with the directory
-// and then removes it. If do fails and leaves files there, such as logs, the directory stays and the error names it.
+// withScratchDir creates a directory for servers' data in parent, which must be on a disk. It calls do with the
+// directory and then removes it. If do fails and leaves files there, such as logs, the directory stays and the error
+// names it.
 func withScratchDir(ctx context.Context, parent, name string, do func(dir string) error) error {
 	dir, err := os.MkdirTemp(parent, name)
 	if err != nil {
@@ -30,7 +31,8 @@ func withScratchDir(ctx context.Context, parent, name string, do func(dir string
 	return os.RemoveAll(dir)
 }
 
-// cleanScratchAfterFailure handles the directory after do has failed. If the reason was an interruption, it removes the directory.
+// cleanScratchAfterFailure handles the directory after do has failed. If the reason was an interruption, it removes
+// the directory.
 func cleanScratchAfterFailure(ctx context.Context, dir string) error {
 	if ctx.Err() != nil {
 		return os.RemoveAll(dir)
@@ -45,12 +47,12 @@ func cleanScratchAfterFailure(ctx context.Context, dir string) error {
 	return fmt.Errorf("the servers' logs are in %s", dir)
 }
 
-// outputFlagNames are the flags that select where figures go. They do not affect the figures, and their paths are valid on
-// one machine only.
+// outputFlagNames are the flags that select where figures go. They do not affect the figures, and their paths are
+// valid on one machine only.
 var outputFlagNames = []string{"dir", "html", "json", "markdown", "quiet"}
 
-// reproducibleCommandLine returns the command with the given flags that affect the figures. A page shows it, so that readers can
-// repeat the measurement.
+// reproducibleCommandLine returns the command with the given flags that affect the figures. A page shows it, so that
+// readers can repeat the measurement.
 func reproducibleCommandLine(cmd *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString(cmd.CommandPath())

@@ -30,7 +30,7 @@ type impairer struct {
 	running   sync.WaitGroup
 
 	mu    sync.Mutex
-	links map[netip.Addr]*impairedLink // by destination
+	links map[netip.Addr]*impairedLink // keyed by destination
 }
 
 type impairedLink struct {

@@ -20,14 +20,15 @@ import (
 )
 
 const (
-	// namespacePrefix begins the name of every namespace. The pid of the process that created it and the member's number follow.
+	// namespacePrefix begins the name of every namespace. The pid of the process that created it and the member's
+	// number follow.
 	namespacePrefix = "kring-"
 	// linkPrefix begins the name of every link. Such a name has at most 15 bytes.
 	linkPrefix = "kr"
 	// namespaceDir is the directory in which iproute2 keeps namespaces.
 	namespaceDir = "/run/netns/"
-	// blackholeMAC is a hardware address that no member has. It is locally administered and fixed, while the kernel's are
-	// random.
+	// blackholeMAC is a hardware address that no member has. It is locally administered and fixed, while the kernel's
+	// are random.
 	blackholeMAC = "02:00:00:00:00:99"
 	// memberLinkName is the name of a member's link in its namespace.
 	memberLinkName = "eth0"
@@ -41,7 +42,7 @@ type Network struct {
 	receivers sync.WaitGroup
 
 	mu            sync.Mutex
-	lastProbeID   uint64                   // number of the last probe
+	lastProbeID   uint64
 	pendingProbes map[uint64]chan struct{} // closed when the probe with this number arrives
 }
 
@@ -137,7 +138,8 @@ func (n *Network) addHost(id string, number int, address netip.Prefix) error {
 // Address returns the member's IP address.
 func (n *Network) Address(id string) string { return n.hosts[id].address.String() }
 
-// CommandPrefix returns the words to put before a command to run it in the member's namespace. The process id stays the same.
+// CommandPrefix returns the words to put before a command to run it in the member's namespace. The process id stays
+// the same.
 func (n *Network) CommandPrefix(id string) []string {
 	return []string{"nsenter", "--net=" + filepath.Join(namespaceDir, n.hosts[id].namespace), "--"}
 }
@@ -256,7 +258,8 @@ func run(program string, arguments ...string) error {
 	return nil
 }
 
-// runInNamespace calls f on a thread in the namespace. Sockets that f opens stay in that namespace, whichever thread uses them.
+// runInNamespace calls f on a thread in the namespace. Sockets that f opens stay in that namespace, whichever thread
+// uses them.
 func runInNamespace(namespace string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {

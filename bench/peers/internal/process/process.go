@@ -20,7 +20,7 @@ import (
 
 // Group is a set of servers that run and stop together.
 type Group struct {
-	Dir     string // for their output
+	Dir     string // directory for the servers' output
 	servers []*server
 }
 
@@ -29,7 +29,7 @@ type server struct {
 	logPath string
 	cmd     *exec.Cmd
 	done    chan struct{}
-	waitErr error // of Wait; valid once done is closed
+	waitErr error // valid once done is closed
 }
 
 // Start starts a server. If the system supports it, the server ends when this process ends.
@@ -92,7 +92,7 @@ const (
 	stopGrace         = 20 * time.Second
 )
 
-// AwaitReady calls ready until it returns no error. Until fails if a server ends, ctx ends, or two minutes have passed.
+// AwaitReady calls ready until it returns no error. It fails if a server ends, ctx ends, or two minutes have passed.
 func (g *Group) AwaitReady(ctx context.Context, what string, ready func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

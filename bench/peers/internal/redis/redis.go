@@ -13,8 +13,8 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// blockingPoolSize is the number of connections to each server for requests that cannot share one. It must be at least the number
-// of callers.
+// blockingPoolSize is the number of connections to each server for requests that cannot share one. It must be at least
+// the number of callers.
 const blockingPoolSize = 512
 
 type store struct {
@@ -23,9 +23,9 @@ type store struct {
 	servers        []string
 	waitForReplica bool // writes wait for a replica
 
-	primariesOnce  sync.Once        // determines the rest
-	primaryClients []rueidis.Client // of the primaries
-	primariesErr   error            // why they are not known
+	primariesOnce  sync.Once // sets the fields below
+	primaryClients []rueidis.Client
+	primariesErr   error
 }
 
 func newStore(servers []string, safe bool) (*store, error) {

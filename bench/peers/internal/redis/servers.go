@@ -102,8 +102,8 @@ func startServer(g *process.Group, dir string, i int, address, bus string, safe 
 		"--appendonly", "yes", "--appendfsync", sync, "--save", "", "--repl-diskless-sync-delay", "0")
 }
 
-// formCluster joins the servers to a cluster. It returns their version once every slot is served and every replica follows its
-// primary.
+// formCluster joins the servers to a cluster. It returns their version once every slot is served and every replica
+// follows its primary.
 func formCluster(ctx context.Context, g *process.Group, clients []string) (version string, err error) {
 	direct := make([]rueidis.Client, 0, len(clients))
 	defer func() {

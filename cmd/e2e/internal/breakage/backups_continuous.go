@@ -15,7 +15,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// ContinuousBackup implements faults.Backups with the code of `kring backup --continuous`. One goroutine at a time may use it.
+// ContinuousBackup implements faults.Backups with the code of `kring backup --continuous`. One goroutine at a time may
+// use it.
 type ContinuousBackup struct {
 	*Backups
 	logger  *slog.Logger
@@ -25,16 +26,18 @@ type ContinuousBackup struct {
 
 var _ faults.Backups = (*ContinuousBackup)(nil)
 
-// backupProgressTimeout is how long BackUpAndRestore waits for a new moment. After a fault, that may take a full backup.
+// backupProgressTimeout is how long BackUpAndRestore waits for a new moment. After a fault, that may take a full
+// backup.
 const backupProgressTimeout = 2 * time.Minute
 
-// NewContinuousBackup returns a Stream of c into dir. It starts at its first use, so that every moment has the keys of the load.
+// NewContinuousBackup returns a continuous backup of c into dir. It starts at its first use, so that every moment has
+// the keys of the load.
 func NewContinuousBackup(c *chaos.Cluster, dir string, logger *slog.Logger) (*ContinuousBackup, error) {
 	b, err := NewBackups(c.REST(), dir)
 	return &ContinuousBackup{Backups: b, logger: logger}, err
 }
 
-// Close stops the stream.
+// Close stops the continuous backup.
 func (s *ContinuousBackup) Close() {
 	if s.stop != nil {
 		s.stop()
@@ -52,7 +55,8 @@ func (s *ContinuousBackup) run(ctx context.Context) {
 	}
 }
 
-// BackUpAndRestore implements faults.Backups. It waits until the stream has reported another moment, and restores the newest.
+// BackUpAndRestore implements faults.Backups. It waits until the continuous backup has reported another moment, and
+// restores the newest.
 func (s *ContinuousBackup) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
 	if s.stop == nil {
 		var running context.Context
@@ -76,7 +80,7 @@ func (s *ContinuousBackup) BackUpAndRestore(ctx context.Context, prefix string) 
 	return nil, fmt.Errorf("the stream has reported no new moment: %w", waiting.Err())
 }
 
-// Verify returns the periods of the stream, after it has read all their segments.
+// Verify returns the periods of the continuous backup, after it has read all their segments.
 func (s *ContinuousBackup) Verify(ctx context.Context) ([]readback.Period, error) {
 	return readback.Periods(ctx, s.target, quietRunOptions(backupParallel), true)
 }

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// copyLiveDir replaces the directory to with a copy of from, whose owner may write to it meanwhile. It leaves out files that
-// disappear before they are copied. With empty, the new directory has no files.
+// copyLiveDir replaces the directory to with a copy of from, whose owner may write to it meanwhile. It leaves out
+// files that disappear before they are copied. With empty, the new directory has no files.
 func copyLiveDir(to, from string, empty bool) error {
 	if err := errors.Join(os.RemoveAll(to), os.MkdirAll(to, 0o750)); err != nil || empty {
 		return err

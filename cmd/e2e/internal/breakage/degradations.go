@@ -15,15 +15,15 @@ import (
 	"github.com/kringdb/kring/internal/faultdir"
 )
 
-// Degradation describes a host that is ill, but not dead. One group of its fields is set.
+// Degradation describes a host that is degraded, but not dead. One group of its fields is set.
 type Degradation struct {
 	SyncDelay                  time.Duration // added to each sync
 	PauseDuration, PausePeriod time.Duration // the process stands still for the first part of each period
-	PacketDelay                time.Duration // of each packet, in each direction
+	PacketDelay                time.Duration // added to each packet, in each direction
 	PacketLoss                 float64       // fraction of the packets, in each direction
 }
 
-// Degradations has the illness of each kind of fault.
+// Degradations has the degradation of each kind of fault.
 var Degradations = map[faults.Kind]Degradation{
 	"slow-disk":   {SyncDelay: 100 * time.Millisecond},
 	"throttled":   {PauseDuration: 80 * time.Millisecond, PausePeriod: 100 * time.Millisecond},
@@ -33,10 +33,10 @@ var Degradations = map[faults.Kind]Degradation{
 	"lossy-link":  {PacketLoss: 0.05},
 }
 
-// AffectsLinks reports whether the illness needs a network of namespaces.
+// AffectsLinks reports whether the degradation needs a network of namespaces.
 func (i Degradation) AffectsLinks() bool { return i.PacketDelay > 0 || i.PacketLoss > 0 }
 
-// ImpairLinks gives the links between a host and others the illness. The zero Illness restores them.
+// ImpairLinks degrades the links between a host and others. The zero Degradation restores them.
 func (i Degradation) ImpairLinks(links *netns.Network, id string, others []string) error {
 	var failures []error
 	for _, other := range others {
@@ -83,7 +83,7 @@ func (w Degrader) Infect(id string, k faults.Kind) error {
 	return err
 }
 
-// Heal ends an illness, and leaves the return of the node to the coordinators.
+// Heal ends a degradation, and leaves the return of the node to the coordinators.
 func (w Degrader) Heal(id string, k faults.Kind) error {
 	switch i := Degradations[k]; {
 	case i.SyncDelay > 0:
@@ -98,7 +98,8 @@ func (w Degrader) Heal(id string, k faults.Kind) error {
 	return p.EndStutter()
 }
 
-// Cure implements faults.Illnesses. The coordinators would wait twice as long after each illness of a node, and soon for minutes.
+// Cure implements faults.Illnesses. The coordinators would wait twice as long after each degradation of a node, and
+// soon for minutes.
 func (w Degrader) Cure(ctx context.Context, id string, k faults.Kind) error {
 	if err := w.Heal(id, k); err != nil {
 		return err

@@ -41,8 +41,8 @@ func spaceLeft(dir string) (uint64, error) {
 // smallDiskPrefix begins the names of small disks in the temporary directory. The pid of their creator follows.
 const smallDiskPrefix = "kring-small-"
 
-// MountSmallDisk mounts an in-memory disk of the given size and returns its directory; unmount removes it. It needs root.
-// It first removes the disks that killed processes left behind.
+// MountSmallDisk mounts an in-memory disk of the given size and returns its directory; unmount removes it. It needs
+// root. It first removes the disks that killed processes left behind.
 func MountSmallDisk(bytes int64) (dir string, unmount func() error, err error) {
 	if err := removeLeftovers(); err != nil {
 		return "", nil, err

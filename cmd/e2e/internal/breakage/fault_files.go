@@ -16,8 +16,8 @@ import (
 // with the tag "faults" read it.
 const FaultDirEnvVar = faultdir.EnvVar
 
-// FaultFiles breaks the disks and clocks of members that were built with the tag "faults". Each member has a directory of
-// fault files below Dir. Package faultdir describes these files.
+// FaultFiles breaks the disks and clocks of members that were built with the tag "faults". Each member has a directory
+// of fault files below Dir. Package faultdir describes these files.
 type FaultFiles struct{ Dir string }
 
 var (
@@ -26,13 +26,13 @@ var (
 	_ faults.Clocks = FaultFiles{}
 )
 
-// MemberDir returns a member's directory of fault files, the value of Environment.
+// MemberDir returns a member's directory of fault files, the value of FaultDirEnvVar.
 func (s FaultFiles) MemberDir(id string) string { return filepath.Join(s.Dir, id) }
 
-// MakeMemberDir creates a member's directory of fault files.
 func (s FaultFiles) MakeMemberDir(id string) error { return os.MkdirAll(s.MemberDir(id), 0o750) }
 
-// writeFaultFile creates a fault file atomically. Before that, it deletes the note of what an earlier fault of this name struck.
+// writeFaultFile creates a fault file atomically. Before that, it deletes the marker that an earlier fault of this
+// name was triggered.
 func (s FaultFiles) writeFaultFile(id, name, text string) error {
 	path := filepath.Join(s.MemberDir(id), name)
 	if err := removeIfExists(strings.TrimSuffix(path, faultdir.OnceSuffix) + faultdir.TriggeredSuffix); err != nil {

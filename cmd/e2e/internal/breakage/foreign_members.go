@@ -23,7 +23,7 @@ type ForeignMembers struct {
 	secondCluster secondCluster
 
 	mu         sync.Mutex
-	duplicates map[string]duplicateProcess // by member ID
+	duplicates map[string]duplicateProcess // keyed by member ID
 }
 
 var _ faults.Strangers = (*ForeignMembers)(nil)
@@ -34,8 +34,8 @@ type duplicateProcess struct {
 	member local.Member
 }
 
-// NewForeignMembers returns a Strangers for processes beside the cluster first. They run at the IP address host and keep
-// their data and logs below dir. Adapt changes their commands as for a local.Processes, and may be nil.
+// NewForeignMembers returns a ForeignMembers for processes beside the cluster first. They run at the IP address host
+// and keep their data and logs below dir. adapt changes their commands as for a local.Processes, and may be nil.
 func NewForeignMembers(first *chaos.Cluster, binary, host, dir string, adapt func(local.Member, *local.Command)) *ForeignMembers {
 	s := &ForeignMembers{firstCluster: first, host: host, dir: dir, duplicates: make(map[string]duplicateProcess)}
 	s.runner = local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(first.Local().Topology().Members)), AdaptCommand: adapt}

@@ -21,16 +21,16 @@ type secondCluster struct {
 	topology          *local.Topology // nil before the first start
 	cluster           *local.Cluster
 	rest              *rest.Client
-	bridgesJoinFirst  bool     // the members in bridges also join the first cluster
+	bridgesJoinFirst  bool     // the members in bridgeMemberIDs also join the first cluster
 	gatewayJoinsFirst bool     // the gateway also joins one address of the first cluster
-	writtenKeys       []string // keys; each has itself as its value
+	writtenKeys       []string // each key has itself as its value
 }
 
 // keysPerStart is how many keys each StartSecond writes.
 const keysPerStart = 50
 
-// bridgeMemberIDs are the members of the second cluster that also join the addresses of the first one. They know their cluster
-// from their directories. A gateway has none, so it follows most of its addresses.
+// bridgeMemberIDs are the members of the second cluster that also join the addresses of the first one. They know their
+// cluster from their directories. A gateway has none, so it follows most of its addresses.
 var bridgeMemberIDs = []string{"c1", "n1"}
 
 // StartSecond implements faults.Strangers.
@@ -63,7 +63,8 @@ func (s *ForeignMembers) StartSecond(ctx context.Context) error {
 			return fmt.Errorf("write to the second cluster: %w", err)
 		}
 	}
-	// A gateway has no directory, so it must find its cluster again. Its coordinators run now, and outvote a wrong address.
+	// A gateway has no directory, so it must find its cluster again. Its coordinators run now, and outvote a wrong
+	// address.
 	two.gatewayJoinsFirst = true
 	defer func() { two.gatewayJoinsFirst = false }()
 	return two.restart(ctx, two.topology.FirstWithRole(local.Gateway).ID)
