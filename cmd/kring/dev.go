@@ -63,7 +63,7 @@ type devFlags struct {
 	processes, secure, insecure   bool
 	demo                          bool
 	gateway                       member.HTTP  // only the settings of registerRequestFlags
-	redis                         member.Redis // of the first gateway
+	redis                         member.Redis // the ports of the first gateway
 	log                           logFlags
 	audit                         auditFlag
 }
@@ -270,7 +270,7 @@ type devSession struct {
 
 	mu       sync.Mutex
 	traffic  *sample.Traffic // nil: it has never run
-	client   *rest.Client    // of the traffic
+	client   *rest.Client    // sends the traffic
 	stopping bool
 }
 
@@ -311,7 +311,7 @@ func (d *devSession) announceWhenReady(ctx context.Context) {
 	}
 }
 
-// awaitReady reports whether the cluster becomes ready within patience. If not, it prints why and returns only after
+// awaitReady reports whether the cluster becomes ready within timeout. If not, it prints why and returns only after
 // all of that time.
 func (d *devSession) awaitReady(parent context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(parent, timeout)

@@ -22,7 +22,7 @@ import (
 const (
 	startupTimeout     = 30 * time.Second // how long an order waits for a cluster that is still starting
 	memberStartTimeout = 8 * time.Second  // less than the dashboard waits for an answer
-	gatewayCallTimeout = 6 * time.Second  // for a question to the cluster's own gateway
+	gatewayCallTimeout = 6 * time.Second  // limits a request to the cluster's own gateway
 )
 
 // Kill ends a member at once.
@@ -216,7 +216,7 @@ func (d *devSession) Pids() map[string]int {
 type devView struct {
 	Data      string          `json:"data"`      // directory of the cluster
 	Processes bool            `json:"processes"` // false: a kill is simulated
-	Running   map[string]bool `json:"running"`   // by member
+	Running   map[string]bool `json:"running"`   // keyed by member
 	Slow      map[string]bool `json:"slow"`      // the nodes that were made slow
 	Traffic   sample.Report   `json:"traffic"`
 }

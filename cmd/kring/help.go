@@ -8,7 +8,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-// wrapHelp folds the help of cmd and its subcommands to helpWidth.
+// wrapHelp folds the help of cmd and its subcommands to output.Width.
 func wrapHelp(cmd *cobra.Command) {
 	cmd.Long = output.Wrap(cmd.Long, output.Width)
 	for _, sub := range cmd.Commands() {
@@ -16,7 +16,7 @@ func wrapHelp(cmd *cobra.Command) {
 	}
 }
 
-// wrappedUsage returns cobra's usage template with the flags wrapped at helpWidth.
+// wrappedUsage returns cobra's usage template with the flags wrapped at output.Width.
 func wrappedUsage(cmd *cobra.Command) string {
 	return strings.ReplaceAll(cmd.UsageTemplate(), ".FlagUsages", ".FlagUsagesWrapped 80")
 }

@@ -142,7 +142,7 @@ func (f *logFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
 	if err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
-	cmd.Root().SetErr(out) // other messages keep their order among the log lines, and run closes out
+	cmd.Root().SetErr(out) // other messages keep their order among the log lines, and cli.Execute closes out
 	return logger, nil
 }
 

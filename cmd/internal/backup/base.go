@@ -12,7 +12,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-const maxIncrements = 23 // so a damaged file costs at most a day of hourly backups
+const maxIncrements = 23 // a damaged file costs at most a day of hourly backups
 
 // continuityError is a reason why a backup cannot build on earlier files.
 type continuityError struct{ error }
@@ -85,7 +85,7 @@ func (r *backupRun) resumableCheckpoint(ctx context.Context, c *archive.Catalog,
 	return m, nil
 }
 
-// checkBase returns an obstacle unless an increment can build on a backup.
+// checkBase returns a continuityError unless an increment can build on a backup.
 func (r *backupRun) checkBase(ctx context.Context, base *archive.Summary, at *kringv1.BackupPositions) error {
 	if base.State != archive.Complete {
 		return continuityError{base.Err}
@@ -100,7 +100,8 @@ func (r *backupRun) checkBase(ctx context.Context, base *archive.Summary, at *kr
 	return nil
 }
 
-// proveContinuation returns an obstacle unless the log of every partition provably continues m. It renews m's marks.
+// proveContinuation returns a continuityError unless the log of every partition provably continues m. It renews m's
+// marks.
 func (r *backupRun) proveContinuation(ctx context.Context, m *archive.Manifest, at *kringv1.BackupPositions) error {
 	switch {
 	case m.Cluster != r.clusterID || len(m.Partitions) != len(at.GetPartitions()):

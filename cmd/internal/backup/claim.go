@@ -49,7 +49,7 @@ func (c *claim) check(ctx context.Context) error {
 	return err
 }
 
-// readClaim returns the text of the claim in a slot; empty if there is a later slot.
+// readClaim returns the text of the claim in a file of its series; empty if there is a later file.
 func readClaim(ctx context.Context, t target.Target, s archive.SeriesFile) (string, error) {
 	b, err := t.Get(ctx, s.File(), 0, maxClaimBytes)
 	if err != nil {

@@ -30,11 +30,11 @@ type ContinuousCluster interface {
 // ContinuousOptions are the options of Continuous. The functions must be set.
 type ContinuousOptions struct {
 	TakeOptions
-	BackupInterval time.Duration        // between two backups
+	BackupInterval time.Duration
 	OnBegin        func(cluster string) // the continuous backup has resumed, or has begun a period
 	OnBackupDone   func(taken *TakeResult, took time.Duration)
 
-	segmentBytes int // 0: fileBytes
+	segmentBytes int // 0: targetFileBytes
 }
 
 const (
@@ -60,13 +60,13 @@ func isPermanent(err error) bool {
 	return errors.As(err, new(continuityError)) || errors.As(err, new(permanentError)) || errors.Is(err, ErrSuperseded)
 }
 
-// continuousRun is one run of Continuous. Changes pass three stages, so that a slow stage costs no moment: cuts takes the cuts, tip
-// reads their logs, and out writes the segments.
+// continuousRun is one run of Continuous. Changes pass three stages, so that a slow stage costs no moment:
+// cuts takes the cuts, cursor reads their logs, and outbox writes the segments.
 type continuousRun struct {
 	ContinuousOptions
 	cluster         ContinuousCluster
 	target          target.Target
-	clusterID       string // of the cluster
+	clusterID       string
 	targetIdentity  *kringv1.StreamTarget
 	claim           *claim
 	warnUnmonitored func()
@@ -75,14 +75,14 @@ type continuousRun struct {
 	tokens          tokenWatch
 
 	cuts                   cutQueue
-	cursorMu               sync.Mutex // of tip, during a request too
+	cursorMu               sync.Mutex // guards cursor; also held during a request
 	cursor                 *logCursor // nil: a backup must begin a period
 	outbox                 outbox
-	wakeReader, wakeWriter chan struct{} // wake the loops
+	wakeReader, wakeWriter chan struct{}
 
 	mu         sync.Mutex
 	baseBackup *archive.Manifest // the newest backup of the period; nil: none has begun
-	auditErr   error             // of the last audit
+	auditErr   error             // the result of the last audit
 }
 
 // Continuous saves every change of the keys in a target, and takes backups beside that. When ctx ends, it takes a last cut. It
@@ -215,7 +215,7 @@ func (s *continuousRun) periodIntact() bool {
 	return s.baseBackup != nil && s.auditErr == nil
 }
 
-// endPeriod prepares a new period if err is an obstacle. It returns any other error. No loop may run.
+// endPeriod prepares a new period if err is a continuityError. It returns any other error. No loop may run.
 func (s *continuousRun) endPeriod(err error) error {
 	if !errors.As(err, new(continuityError)) {
 		return err

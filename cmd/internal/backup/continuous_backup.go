@@ -72,7 +72,7 @@ func (s *continuousRun) takeBackup(ctx context.Context) error {
 type cutBackup struct {
 	ContinuousCluster
 	continuous *continuousRun
-	folder     string // that begins at the last exact positions
+	folder     string // the folder that begins at the last exact positions
 }
 
 func (b *cutBackup) Positions(ctx context.Context, exact bool) (at *kringv1.BackupPositions, err error) {

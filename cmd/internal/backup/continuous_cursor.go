@@ -13,29 +13,29 @@ import (
 type logCursor struct {
 	positions []archive.Position // they include pages
 
-	moment            int64 // of the last cut that was reached
+	moment            int64 // the time of the last cut that was reached
 	changedSinceCut   bool  // keys have changed after that cut
-	lastSegmentMoment int64 // the moment of the last segment
+	lastSegmentMoment int64
 
-	fence    uint64              // of the last cut, if the cluster was read-only; 0: it was not
-	metadata archive.CutMetadata // of the last cut in this folder
-	disks    archive.Disks       // of the last cut
+	fence    uint64              // the fence of the last cut, if the cluster was read-only; 0: it was not
+	metadata archive.CutMetadata // the metadata of the last cut in this folder
+	disks    archive.Disks       // the disks of the last cut
 	tokens   *savedTokens        // the newest ones in this folder; nil: none
 
 	// The next segment.
 	pages             []*kringv1.LogPage
 	bytes             int
-	changedPartitions map[uint32]bool // partitions
-	newTokens         *[]byte         // nil: none
+	changedPartitions map[uint32]bool
+	newTokens         *[]byte // nil: none
 }
 
-// newLogCursor returns the tip of a continuous backup that has no segment after a backup.
+// newLogCursor returns the cursor of a continuous backup that has no segment after a backup.
 func newLogCursor(base *archive.Manifest) *logCursor {
 	moment := base.Moment.UnixMilli()
 	return &logCursor{positions: slices.Clone(base.Partitions), moment: moment, lastSegmentMoment: moment, changedPartitions: make(map[uint32]bool)}
 }
 
-// readLogCursor returns the tip after all segments of a chain.
+// readLogCursor returns the cursor after all segments of a chain.
 func readLogCursor(ctx context.Context, c *archive.Catalog, ch archive.Chain) (*logCursor, error) {
 	cut, err := c.CutAfter(ctx, ch, archive.SegmentName{})
 	if err != nil {
@@ -49,7 +49,7 @@ func readLogCursor(ctx context.Context, c *archive.Catalog, ch archive.Chain) (*
 	return t, nil
 }
 
-// advancePast moves the tip past a segment.
+// advancePast moves the cursor past a segment.
 func (t *logCursor) advancePast(n archive.SegmentName) {
 	t.moment, t.changedSinceCut, t.lastSegmentMoment = n.Moment, n.Partial, n.Moment
 	if n.Partial {
@@ -95,7 +95,7 @@ func (t *logCursor) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
 	return (&logCursor{moment: t.moment, fence: t.fence, metadata: t.metadata, disks: t.disks}).emitSegment(to, keys, t.moment, false)
 }
 
-// emitFolder makes the segments after the tip go into a new folder.
+// emitFolder makes the segments after the cursor go into a new folder.
 func (t *logCursor) emitFolder(to *outbox, id string) {
 	t.tokens, t.fence, t.metadata = nil, 0, archive.CutMetadata{} // a reader may begin here, so the next segment repeats them
 	to.add(&outboxItem{name: archive.SegmentName{After: t.moment, Moment: t.moment}, newFolder: id})

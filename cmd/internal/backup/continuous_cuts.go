@@ -11,7 +11,7 @@ import (
 // While the target is slow, cuts wait, and the nodes keep their changes. That is of no use beyond the nodes' history.
 const (
 	maxWaitingCuts      = int(nodeHistoryDuration / cutInterval)
-	maxWaitingPositions = 1 << 18 // of all waiting cuts
+	maxWaitingPositions = 1 << 18 // the total of all waiting cuts
 )
 
 // cutQueue takes cuts, and keeps them until their logs are read.
@@ -19,13 +19,13 @@ type cutQueue struct {
 	cluster ContinuousCluster
 	notify  func(string)
 
-	requestMu sync.Mutex // of a request for a cut, so that the cuts wait in order
+	requestMu sync.Mutex // held during a request for a cut, so that the cuts queue in order
 
 	mu              sync.Mutex
 	active          bool // a period has begun, or its backup has chosen a moment
 	baseIncomplete  bool // that backup is not complete
 	pending         []*pendingCut
-	avgHoldDuration time.Duration // average of the recent holds
+	avgHoldDuration time.Duration
 }
 
 // takeCut takes a cut. Unless force is set, its segment is omitted if it has no changes. If folder is not empty, the segments

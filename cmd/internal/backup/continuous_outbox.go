@@ -14,7 +14,7 @@ import (
 
 const (
 	maxOutboxBytes = 32 << 20 // above this, cuts wait until the target has taken some segments
-	positionBytes  = 150      // that a position takes in memory
+	positionBytes  = 150      // the bytes that a position takes in memory
 	// From minBatchSegments waiting segments on, the outbox writes maxConcurrentUploads at a time. So it catches up even with a target that
 	// needs more than a second for each request.
 	minBatchSegments, maxBatchSegments, maxConcurrentUploads = 8, 256, 16
@@ -22,12 +22,12 @@ const (
 
 // outboxItem is a segment that waits for the target, or the beginning of a folder.
 type outboxItem struct {
-	name             archive.SegmentName // without a folder and a number
+	name             archive.SegmentName // has no folder and no number yet
 	changedPositions map[uint32]archive.Position
-	body             []byte  // as it is stored
+	body             []byte  // the stored form
 	newFolder        string  // the folder; empty: this is a segment
-	tokens           *[]byte // as in SegmentHeader
-	fence            uint64  // as in tip
+	tokens           *[]byte // see SegmentHeader
+	fence            uint64  // see logCursor
 	metadata         archive.CutMetadata
 	disks            archive.Disks
 }
@@ -41,19 +41,19 @@ type outbox struct {
 	target target.Target
 	claim  *claim
 
-	mu                       sync.Mutex // of the next fields; never held during a request
+	mu                       sync.Mutex // guards the next fields; never held during a request
 	queue                    []*outboxItem
 	queuedBytes              int
-	addedItems, writtenItems int                  // of all items so far
-	latestMoment             int64                // the newest moment whose state is in the target or in waiting
-	savedEnd                 archive.SegmentRange // in the target
-	fence                    uint64               // of the last segment in the target
+	addedItems, writtenItems int                  // totals since the start
+	latestMoment             int64                // the newest moment whose state is in the target or in queue
+	savedEnd                 archive.SegmentRange // where the segments in the target end
+	fence                    uint64               // the fence of the last segment in the target
 
-	writeMu        sync.Mutex         // of the next fields, and of changes to end
-	folderMarker   string             // of end's folder
-	positions      []archive.Position // at end
+	writeMu        sync.Mutex         // guards the next fields, and changes to savedEnd
+	folderMarker   string             // the marker of savedEnd's folder
+	positions      []archive.Position // the positions at savedEnd
 	claimCheckedAt int64              // the moment at which the claim was last checked
-	pendingBatch   *uploadBatch       // whose attempt has failed; nil: none
+	pendingBatch   *uploadBatch       // the batch whose attempt has failed; nil: none
 }
 
 // uploadBatch is the files of the first waiting items. Readers must never see a segment without the one before. So several segments
@@ -83,7 +83,7 @@ func (o *outbox) add(u *outboxItem) {
 	o.queue, o.queuedBytes, o.addedItems = append(o.queue, u), o.queuedBytes+u.bytes(), o.addedItems+1
 }
 
-// setLatestMoment notes that the added segments lead to the state of a moment.
+// setLatestMoment records that the added segments lead to the state of a moment.
 func (o *outbox) setLatestMoment(moment int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -163,7 +163,8 @@ func (o *outbox) newBatch(waiting []*outboxItem) (*uploadBatch, error) {
 	switch {
 	case len(segments) >= minBatchSegments,
 		len(segments) > 0 && knob.Reached("backup.folder-segments", o.savedEnd.Count, archive.MaxFolderSegments):
-		// The ID sorts before that of a continuous backup that takes over after the check of the claim; see catalog.chains.
+		// The ID sorts before that of a continuous backup that takes over after the check of the claim; see
+		// Catalog.Chains.
 		b.items, begins = len(segments), archive.NewFolderID()
 	case len(segments) > 0:
 		segments = segments[:1]

@@ -88,7 +88,7 @@ func (s *continuousRun) saveCut(ctx context.Context, force bool) (*kringv1.Backu
 	return s.saveCutAndBeginFolder(ctx, force, "")
 }
 
-// saveCutAndBeginFolder is step, and begins a folder after the cut.
+// saveCutAndBeginFolder is saveCut, and begins a folder after the cut.
 func (s *continuousRun) saveCutAndBeginFolder(ctx context.Context, force bool, folder string) (*kringv1.BackupPositions, error) {
 	for {
 		c, err := s.cuts.takeCut(ctx, force, folder)
@@ -144,7 +144,7 @@ func (s *continuousRun) readNext(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// completeCut hands the segment of a cut to the outbox, once the tip has reached that cut.
+// completeCut hands the segment of a cut to the outbox, once the cursor has reached that cut.
 func (s *continuousRun) completeCut(ctx context.Context, c *pendingCut) error {
 	t := s.cursor
 	if !t.changedSinceCut {
@@ -187,13 +187,13 @@ func (s *continuousRun) saveIdleTime() error {
 // pendingCut is a cut until the continuous backup has read the logs up to it.
 type pendingCut struct {
 	*kringv1.BackupPositions
-	primaryRunIDs  map[uint64]bool // of its primaries
-	forceSegment   bool            // it needs a segment, even without changes
-	newFolder      string          // begins after it; empty: none
-	baseIncomplete bool            // it was taken while the backup that begins the period could still make marks
-	done           atomic.Bool     // it no longer waits, and no field changes
+	primaryRunIDs  map[uint64]bool
+	forceSegment   bool        // it needs a segment, even without changes
+	newFolder      string      // the folder that begins after it; empty: none
+	baseIncomplete bool        // it was taken while the backup that begins the period could still make marks
+	done           atomic.Bool // it no longer waits, and no field changes
 
-	validated       bool // follow has accepted it
+	validated       bool // validateAfter has accepted it
 	primarySurvived bool // the last cut was recent, and one of its primaries is still running
 	invalid         bool // a page is of a process that may have started after the cut, and so of other disks
 }
@@ -206,7 +206,7 @@ func newPendingCut(at *kringv1.BackupPositions) *pendingCut {
 	return c
 }
 
-// validateAfter makes c the cut after the tip's. It may correct the time of c.
+// validateAfter makes c the cut after the cursor's. It may correct the time of c.
 func (c *pendingCut) validateAfter(t *logCursor, cluster string) error {
 	switch back := archive.TimeFromMillis(t.moment).Sub(archive.TimeFromMillis(c.GetUnixMillis())); {
 	case c.validated:
@@ -254,7 +254,8 @@ func (c *pendingCut) rewindMark(p *archive.Position, at *kringv1.BackupPosition)
 	return err
 }
 
-// advancePosition moves the position of a partition to the end of a page. It returns an obstacle unless the page continues it.
+// advancePosition moves the position of a partition to the end of a page. It returns a continuityError unless the page
+// continues it.
 func (c *pendingCut) advancePosition(positions []archive.Position, page *kringv1.LogPage) (err error) {
 	id := page.GetPartition()
 	switch {
@@ -280,7 +281,7 @@ func (c *pendingCut) advancePosition(positions []archive.Position, page *kringv1
 //
 // The last entry of a quiet partition has left all logs, and a new primary has no fingerprint of it. But if disks had been set
 // back since the last cut, the entry of that number would be new: the log would have it, with a later epoch. Epochs repeat only
-// if all disks were set back, and a witness rules that out.
+// if all disks were set back, and a surviving primary rules that out.
 func (c *pendingCut) provesContinuity(p *archive.Position, page *kringv1.LogPage) bool {
 	mark := p.DecodedMark()
 	switch {

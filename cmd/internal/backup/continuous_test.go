@@ -123,15 +123,15 @@ func TestStreamRestoresEverySecond(t *testing.T) {
 	s.c.failOver()
 	moments = append(moments, s.seconds(3)...)
 	require.NoError(t, s.takeBackup(t.Context()))
-	take(t, s.c, s.to) // by an operator
+	take(t, s.c, s.to) // a backup by an operator
 	s.c.restart()
 	moments = append(moments, s.seconds(3)...)
 	require.Len(t, s.said, 1, "it has only resumed")
 	last := moments[len(moments)-1]
 	require.Equal(t, []readback.Period{{From: first, To: last, State: archive.Complete}}, s.periods(true))
 	s.requireMoments(slices.Concat(moments[:3], moments[len(moments)-9:]))
-	s.requireMoments(moments[20:21], func(o *readback.RestoreOptions) { o.SpoolBytes = 1 })    // with merges of temporary files
-	s.requireMoments(moments[20:24], func(o *readback.RestoreOptions) { o.SpoolBytes = 1000 }) // with the rest in memory
+	s.requireMoments(moments[20:21], func(o *readback.RestoreOptions) { o.SpoolBytes = 1 })    // a restore with merges of temporary files
+	s.requireMoments(moments[20:24], func(o *readback.RestoreOptions) { o.SpoolBytes = 1000 }) // a restore with the rest in memory
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))                                  // as in the container image
 
 	for at, want := range map[time.Time]time.Time{{}: last, moments[5].Add(999 * time.Millisecond): moments[5], last.Add(time.Hour): last} {
@@ -283,7 +283,7 @@ func TestDamagedSegment(t *testing.T) {
 func TestPause(t *testing.T) {
 	s := startStream(t)
 	before := s.seconds(2)
-	s.c.millis += 60_000 // without changes
+	s.c.millis += 60_000 // a minute without changes
 	quiet := s.cut()
 	s.c.millis += 60_000
 	after := s.seconds(2)

@@ -20,9 +20,9 @@ import (
 
 // tokenWatch has the newest list of tokens.
 type tokenWatch struct {
-	fetchMu         sync.Mutex                  // so that an older answer never replaces a newer one
+	fetchMu         sync.Mutex                  // ensures that an older answer never replaces a newer one
 	newest          atomic.Pointer[savedTokens] // nil: not known
-	lastFetchFailed atomic.Bool                 // the last reading has
+	lastFetchFailed atomic.Bool
 }
 
 // state returns CutMetadata.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
@@ -38,7 +38,7 @@ func (w *tokenWatch) state(saved *savedTokens, staleCopies bool) string {
 
 type savedTokens struct {
 	list   *kringv1.AccessList
-	packed []byte // like a page
+	packed []byte // stored like a page
 }
 
 // tokenLoop reads the tokens every second. The keys matter more, so it never fails.

@@ -17,7 +17,7 @@ import (
 const (
 	// defaultRoundDuration is how long a backup scans before it follows the logs. It is halved when a log was too short for that.
 	defaultRoundDuration = 30 * time.Second
-	maxPartitionRetries  = 8 // of one partition
+	maxPartitionRetries  = 8
 )
 
 // copier reads the pages of one backup; see the package comment.
@@ -27,14 +27,14 @@ type copier struct {
 	options      *TakeOptions
 	pages        chan<- *copiedPage
 	partitions   []partitionProgress  // one goroutine at a time uses each
-	nodeStartIDs archive.NodeStartIDs // when the pages were last known to be of one history
+	nodeStartIDs archive.NodeStartIDs // the processes when the pages were last known to be of one history
 }
 
 // partitionProgress is the progress of one partition.
 type partitionProgress struct {
 	archive.Position
 	caughtUp bool // only the log of this run is missing
-	retries  int  // how often it has stopped being current
+	retries  int  // how often it has lost progress
 }
 
 // run works in rounds. In the last one, the positions are exact, and every partition reaches its own through the log.
@@ -61,7 +61,7 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 			return at, nil
 		}
 		if after == total {
-			continue // with a moment after the restart
+			continue // choose a moment after the restart
 		}
 		if after < before {
 			round = max(round/2, min(round, time.Second))
@@ -97,7 +97,7 @@ func (c *copier) countCaughtUp() (n int) {
 	return n
 }
 
-// followLog reads the log of a partition that is current or being scanned, up to at.
+// followLog reads the log of a partition that is caught up or being scanned, up to at.
 func (c *copier) followLog(ctx context.Context, at *kringv1.BackupPosition) (err error) {
 	p := &c.partitions[at.GetPartition()]
 	ok := p.MayPrecede(at)
@@ -121,7 +121,7 @@ func (c *copier) followLog(ctx context.Context, at *kringv1.BackupPosition) (err
 	return p.recordRetry(at)
 }
 
-// recordRetry notes that a partition has lost progress. It returns an error if that happens too often.
+// recordRetry records that a partition has lost progress. It returns an error if that happens too often.
 func (p *partitionProgress) recordRetry(at *kringv1.BackupPosition) error {
 	p.caughtUp, p.retries = false, p.retries+1
 	if p.retries < maxPartitionRetries {
@@ -149,7 +149,7 @@ func (c *copier) verifyContinuity(ctx context.Context, p *partitionProgress, at 
 	return true, c.send(ctx, &copiedPage{position: p.Position, page: archive.Page{Partition: at.GetPartition(), Kind: archive.KindLog}})
 }
 
-// copyPagesUntil works on the partitions that are not current, until end.
+// copyPagesUntil works on the partitions that are not caught up, until end.
 func (c *copier) copyPagesUntil(ctx context.Context, all *kringv1.BackupPositions, end time.Time) error {
 	var done atomic.Int64
 	var begun atomic.Bool // every round reads at least one page

@@ -6,7 +6,7 @@
 // A backup copies first and chooses its moment last:
 //
 //  1. It scans the keys of each partition in pages. Clients keep writing, so each page is of another time. The backup
-//     notes the partition's position before the first page.
+//     records the partition's position before the first page.
 //  2. It follows each partition's log from that position on.
 //  3. When all partitions are scanned, it asks for exact positions (node/backup_hold.go). They are later than every page.
 //  4. It reads each log up to its position.

@@ -64,13 +64,13 @@ func (r *backupRun) targetHeads(ctx context.Context, c *archive.Catalog) (all []
 	return []targetHead{chained, alone}, err
 }
 
-// findLosses adds a loss to r.losses for each end that has lost writes, and reports whether any is new.
+// findLosses adds a loss to r.losses for each head that has lost writes, and reports whether any is new.
 func (r *backupRun) findLosses(ctx context.Context, c *archive.Catalog) (found bool, _ error) {
 	ends, err := r.targetHeads(ctx, c)
 	if err != nil || len(ends) == 0 {
 		return false, err
 	}
-	at, err := r.cluster.Positions(ctx, false) // after the ends, which a continuous backup may be moving
+	at, err := r.cluster.Positions(ctx, false) // must follow the heads, which a continuous backup may be moving
 	if err != nil {
 		return false, err
 	}
@@ -98,7 +98,7 @@ func (r *backupRun) findLosses(ctx context.Context, c *archive.Catalog) (found b
 	return found, nil
 }
 
-// classifyLoss returns the kind of the loss between an end and the positions at; empty: nothing shows one.
+// classifyLoss returns the kind of the loss between a head and the positions at; empty: nothing shows one.
 func (r *backupRun) classifyLoss(ctx context.Context, e targetHead, at *kringv1.BackupPositions) (kind string, _ error) {
 	for i, now := range at.GetPartitions() {
 		switch p := &e.Positions[i]; {

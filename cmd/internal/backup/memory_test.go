@@ -19,7 +19,7 @@ func liveBytes() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// measured notes the most memory that is live while a restore sends keys.
+// measured records the most memory that is live while a restore sends keys.
 type measured struct {
 	*model
 	most int64

@@ -129,13 +129,13 @@ type model struct {
 	newest   int64  // backup in the coordinators' notes
 	streamed int64  // the moment of the stream in those notes
 	between  func() // runs before each call of a backup, and before keys are restored
-	pages    int    // of keys
+	pages    int    // pages of keys
 	restored int    // records
 
-	starts []*kringv1.DiskStart // of its only disk, after the first
+	starts []*kringv1.DiskStart // the starts of its only disk, after the first
 	logEnd uint64
 
-	run, epoch uint64 // of all primaries
+	run, epoch uint64 // the run and epoch of all primaries
 	steady     bool   // only exact positions take time
 	noMarks    bool   // like the nodes of an older release
 }

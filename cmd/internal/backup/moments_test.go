@@ -34,7 +34,7 @@ type shelf struct {
 	*memory
 	owner    *site
 	stream   *continuousRun
-	streams  *site          // whose stream it is
+	streams  *site          // the site whose stream it is
 	pending  []int64        // cuts that the stream must save with its next segment
 	promised map[int64]bool // moments that must restore exactly
 	heir     *site          // has restored all keys, and the owner has provably saved nothing since; nil: none
@@ -51,7 +51,7 @@ type world struct {
 	now     int64
 	sites   [2]*site
 	shelves [2]*shelf
-	counts  map[string]int // of the risks that were run
+	counts  map[string]int // the counts of the risks that were run
 }
 
 // TestEveryPromisedMomentRestores mixes streams, many plain backups, every rule of retention, idle times, two targets,

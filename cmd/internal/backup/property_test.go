@@ -25,10 +25,10 @@ type history struct {
 	common archive.RunOptions
 
 	snapshots []disks
-	taken     []*TakeResult // that have ended without an error, in order
+	taken     []*TakeResult // backups that have ended without an error, in order
 	keys      map[time.Time]map[string]string
-	faults    int // that may still hit the present command
-	restores  int // that have ended without an error
+	faults    int // faults that may still hit the present command
+	restores  int // restores that have ended without an error
 
 	stream *continuousRun // nil: none runs
 	saved  []time.Time    // moments that a stream has reported as saved

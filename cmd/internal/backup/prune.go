@@ -25,15 +25,16 @@ type PruneResult struct {
 // pruner deletes backups. It writes nothing before it has deleted, so it works in a full target. A backup may run beside it.
 type pruner struct {
 	archive.RunOptions
-	target         target.Target
-	fetchNotes     func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
-	finishedWriter *writer                              // of the backup that this process has just completed; nil: none
-	retention      Retention                            // zero: every backup keeps its segments
-	strict         bool                                 // a backup that must stay is an error
-	gracePeriod    time.Duration                        // see standbyGracePeriod; 0: none
+	target     target.Target
+	fetchNotes func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
+	// The writer of the backup that this process has just completed; nil: none.
+	finishedWriter *writer
+	retention      Retention     // zero: every backup keeps its segments
+	strict         bool          // a backup that must stay is an error
+	gracePeriod    time.Duration // see standbyGracePeriod; 0: none
 
 	catalog       *archive.Catalog
-	keepsSegments map[*archive.Summary]bool // the backups whose segments keep keeps
+	keepsSegments map[*archive.Summary]bool // the backups whose segments the retention keeps
 	backupStopped bool                      // the checkpoint no longer counts
 	result        PruneResult
 }
@@ -166,8 +167,8 @@ func (p *pruner) planDeletions(ctx context.Context, choose func(context.Context)
 	}
 }
 
-// excludeNewestSettings removes the backups with the newest tokens and settings from doomed. An operator who names such a
-// backup may delete it.
+// excludeNewestSettings removes the backups with the newest tokens and settings from obsolete. An operator who names
+// such a backup may delete it.
 func (p *pruner) excludeNewestSettings(obsolete []*archive.Summary) []*archive.Summary {
 	last := newestSettingsBackups(p.catalog.Backups)
 	return slices.DeleteFunc(obsolete, func(info *archive.Summary) bool {
@@ -179,7 +180,8 @@ func (p *pruner) excludeNewestSettings(obsolete []*archive.Summary) []*archive.S
 	})
 }
 
-// excludeInUse removes the backups of unfinished restores and of held moments from doomed. Newer backups may lack their keys.
+// excludeInUse removes the backups of unfinished restores and of held moments from obsolete. Newer backups may lack
+// their keys.
 func (p *pruner) excludeInUse(ctx context.Context, obsolete []*archive.Summary) (free []*archive.Summary, err error) {
 	if len(obsolete) == 0 {
 		return nil, nil
@@ -236,8 +238,8 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 	return used, nil
 }
 
-// filesToCheck returns the fewest files that prove that no last intact backup is among doomed. They are the files of one
-// remaining backup, without those that every complete doomed backup needs too, and without those just written.
+// filesToCheck returns the fewest files that prove that no last intact backup is among obsolete. They are the files of
+// one remaining backup, without those that every complete obsolete backup needs too, and without those just written.
 func (p *pruner) filesToCheck(obsolete []*archive.Summary) ([]archive.File, error) {
 	users, complete, isObsolete := make(map[archive.File]int), 0, make(map[*archive.Summary]bool)
 	for _, info := range obsolete {

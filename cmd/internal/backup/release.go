@@ -172,8 +172,8 @@ func (r *backupRun) reportRelease(ctx context.Context, c *archive.Catalog) error
 	return err
 }
 
-// lossReport returns what the coordinators note of a target's losses. It lists the releases again, because an operator
-// may have added one during a backup.
+// lossReport returns what the coordinators record of a target's losses. It lists the releases again, because an
+// operator may have added one during a backup.
 func lossReport(ctx context.Context, t target.Target, losses []archive.Loss, floors uint64) (*kringv1.LossReport, error) {
 	markers, err := t.ListAfter(ctx, "", archive.ReleasedPrefix, "")
 	if err != nil {

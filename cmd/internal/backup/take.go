@@ -22,7 +22,7 @@ type TakeOptions struct {
 	archive.RunOptions
 	Full             bool                   // use no file of an earlier backup
 	Keep             Retention              // the zero value deletes nothing
-	PublicKeys       crypt.PublicKeys       // to encrypt to
+	PublicKeys       crypt.PublicKeys       // the recipients of the encryption
 	AllowUnencrypted bool                   // allow a backup without encryption after an encrypted one
 	TakeOver         bool                   // allow a backup after one of another cluster
 	Control          archive.SettingsClient // nil: the backup has no settings and tokens
@@ -31,7 +31,7 @@ type TakeOptions struct {
 
 	cutBackup     *cutBackup    // nil: the backup is not of a continuous backup
 	gracePeriod   time.Duration // see standbyGracePeriod; 0: none
-	fileBytes     int           // 0: the constant
+	fileBytes     int           // 0: targetFileBytes
 	roundDuration time.Duration // 0: defaultRoundDuration
 }
 
@@ -43,20 +43,20 @@ type TakeResult struct {
 	Deleted    int    `json:"deleted"`     // old backups
 }
 
-const maxQueuedPages = 8 // pages that wait for the writer
+const maxQueuedPages = 8
 
 // backupRun is one run of Take.
 type backupRun struct {
 	TakeOptions
 	cluster        archive.Cluster
 	target         target.Target
-	clusterID      string               // of the cluster
-	nodeStartIDs   archive.NodeStartIDs // at the beginning
+	clusterID      string
+	nodeStartIDs   archive.NodeStartIDs // the processes at the beginning
 	fetchNotes     func() (*kringv1.BackupNotes, error)
-	losses         []archive.Loss // that are held, and that this backup has found
+	losses         []archive.Loss // the held losses, and those that this backup has found
 	deletedBackups int
 
-	comparedPositions *kringv1.BackupPositions // by the last search for losses; nil: there was none
+	comparedPositions *kringv1.BackupPositions // set by the last search for losses; nil: there was none
 }
 
 func newBackupRun(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions) *backupRun {
@@ -138,7 +138,7 @@ func readClusterAndCatalog(ctx context.Context, c archive.Cluster, t target.Targ
 
 // begin makes room, claims the target, and chooses what the backup builds on. It returns the target's state after the claim.
 func (r *backupRun) begin(ctx context.Context) (*writer, *archive.Catalog, error) {
-	// The first look keeps a run for the wrong cluster from stopping the right one.
+	// The first check keeps a run for the wrong cluster from stopping the right one.
 	at, backups, err := readClusterAndCatalog(ctx, r.cluster, r.target, &r.TakeOptions)
 	if err != nil {
 		return nil, nil, err

@@ -29,7 +29,7 @@ type writer struct {
 	publicKeys crypt.PublicKeys
 	manifest   *archive.Manifest // its positions include the pages in data
 
-	maxFileBytes      int // fileBytes
+	maxFileBytes      int
 	data              []byte
 	index             []archive.Page
 	pendingBytes      int // bytes of data and index

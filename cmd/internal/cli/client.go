@@ -16,8 +16,8 @@ import (
 
 // Defaults of --timeout.
 const (
-	CallTimeout = 10 * time.Second // of one request
-	WaitTimeout = time.Minute      // of wait
+	CallTimeout = 10 * time.Second // limits one request
+	WaitTimeout = time.Minute      // limits kring wait
 )
 
 // ClientFlags are the flags of every command that sends requests to a gateway.
@@ -47,7 +47,7 @@ func (f *ClientFlags) Call(cmd *cobra.Command, do func(ctx context.Context, c *r
 	})
 }
 
-// WithClient is call without the time limit. The caller applies --timeout to each of its requests.
+// WithClient is Call without the time limit. The caller applies --timeout to each of its requests.
 func (f *ClientFlags) WithClient(cmd *cobra.Command, do func(ctx context.Context, c *rest.Client) error) error {
 	c, err := f.Open()
 	if err != nil {

@@ -27,7 +27,7 @@ type problemView struct {
 	Outcome   string   `json:"outcome,omitempty"`
 	Warnings  []string `json:"warnings,omitempty"`
 
-	Keys []api.CheckedKey `json:"keys,omitempty"` // of a transaction whose checks have failed
+	Keys []api.CheckedKey `json:"keys,omitempty"` // set if the checks of a transaction have failed
 }
 
 // printProblem prints the error, if there is one, and the warnings as one line.

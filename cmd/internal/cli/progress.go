@@ -11,8 +11,8 @@ import (
 
 // Times between two reports of progress.
 const (
-	RedrawInterval = 500 * time.Millisecond // on a terminal
-	LineInterval   = 5 * time.Second        // elsewhere
+	RedrawInterval = 500 * time.Millisecond // used on a terminal
+	LineInterval   = 5 * time.Second        // used elsewhere
 )
 
 // Progress shows how far work has come: as one line that changes on a terminal, otherwise as lines from time to time.
@@ -59,7 +59,7 @@ type WaitCondition = func(ctx context.Context) (ok bool, missing string, err err
 // waitMessageInterval is the shortest time between two lines, so that numbers that change at every check do not fill the screen.
 const waitMessageInterval = time.Second
 
-// WithWaitMessages returns a lookup that calls look and prints what is missing when that changes.
+// WithWaitMessages returns a check that calls condition and prints what is missing when that changes.
 func WithWaitMessages(w io.Writer, condition WaitCondition) WaitCondition {
 	var lastText string
 	var at time.Time

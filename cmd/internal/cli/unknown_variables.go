@@ -26,7 +26,7 @@ func UnknownVariables(root *cobra.Command, environ []string) (warnings, services
 // warnOfUnknownVariables prints a warning for each environment variable that looks like a setting but is none. Members log the
 // warnings, and one more line with the variables that Kubernetes sets.
 func warnOfUnknownVariables(cmd *cobra.Command, environ []string) {
-	if isCompletion(cmd) || wantsJSON(cmd, nil) { // run prints the warnings in JSON
+	if isCompletion(cmd) || wantsJSON(cmd, nil) { // Execute prints the warnings in JSON
 		return
 	}
 	warnings, services := UnknownVariables(cmd.Root(), environ)

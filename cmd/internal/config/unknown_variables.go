@@ -46,7 +46,7 @@ func UnknownVariables(root *cobra.Command, environ []string) []Variable {
 	return unknown
 }
 
-// similarSetting is Similar for settings. It also finds a setting after the name of a command: node-zone is zone.
+// similarSetting is SimilarNames for settings. It also finds a setting after the name of a command: node-zone is zone.
 func similarSetting(typed string, commands map[string]bool, names []string) []string {
 	for command := range commands {
 		if rest, found := strings.CutPrefix(typed, command+"-"); found && slices.Contains(names, rest) {

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	attemptTimeout      = 20 * time.Second // for one call to one coordinator; a backup takes the longest
+	attemptTimeout      = 20 * time.Second // limits one call to one coordinator; a backup takes the longest
 	leaderSearchTimeout = 3 * time.Second  // see List; the leader waits 1 s for a coordinator that is cut off
 	retryDelay          = 100 * time.Millisecond
 )

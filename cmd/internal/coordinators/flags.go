@@ -96,12 +96,13 @@ func (f *Flags) explainError(err error) error {
 }
 
 const (
-	discoveryTimeout  = 2 * time.Second        // limits the search for coordinators
-	discoveryInterval = 100 * time.Millisecond // between two attempts at the default address
+	discoveryTimeout  = 2 * time.Second // limits the search for coordinators
+	discoveryInterval = 100 * time.Millisecond
 )
 
 // discoverAddresses returns the default address if a coordinator listens there, or else the addresses that a gateway reports. If the
-// gateway reports none, find tries the default address for the rest of discoveryTimeout: a coordinator may be starting there.
+// gateway reports none, it tries the default address for the rest of discoveryTimeout: a coordinator may be starting
+// there.
 func (f *Flags) discoverAddresses(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()

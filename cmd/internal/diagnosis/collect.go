@@ -34,9 +34,9 @@ var clusterFiles = map[string]string{
 // Config says how Collect asks.
 type Config struct {
 	Gateway         *rest.Client
-	Options         rest.Options  // for the other gateways
-	ProfileDuration time.Duration // of the CPU; 0: none
-	Timeout         time.Duration // of one request, in addition to Profile
+	Options         rest.Options  // used for the other gateways
+	ProfileDuration time.Duration // the length of the CPU profile; 0: none
+	Timeout         time.Duration // limits one request, in addition to ProfileDuration
 	Progress        func(line string)
 }
 

@@ -33,7 +33,7 @@ const relayTimeout = 30 * time.Second
 type Member struct {
 	Role    string `json:"role"`
 	ID      string `json:"id"`
-	Address string `json:"address,omitempty"` // for gRPC; gateways have none
+	Address string `json:"address,omitempty"` // the gRPC address; gateways have none
 }
 
 func (m Member) String() string { return m.Role + "/" + m.ID }
@@ -42,8 +42,8 @@ func (m Member) String() string { return m.Role + "/" + m.ID }
 // member checks their token again.
 type Relay struct {
 	Self        Member
-	Source      *Source            // of Self
-	Members     func() []Member    // according to gossip, which works without a leading coordinator
+	Source      *Source            // describes Self
+	Members     func() []Member    // asks gossip, which works without a leading coordinator
 	Table       func() *ring.Table // may return nil
 	DialOptions []grpc.DialOption
 }

@@ -138,7 +138,7 @@ func peek(raw net.Conn) (byte, net.Conn, error) {
 type peekedConn struct {
 	net.Conn
 	first       [1]byte
-	firstUnread bool // first was not read yet; only the reader uses it
+	firstUnread bool // only the reader uses it
 }
 
 func (c *peekedConn) Read(b []byte) (int, error) {

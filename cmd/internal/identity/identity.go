@@ -9,7 +9,7 @@
 //	CERTIFICATE, PRIVATE KEY     what the member shows to others; the role and the cluster stand in the certificate
 //	KRING CA                     one or more authorities that the member trusts
 //	KRING GOSSIP KEY             one or more; the member encrypts with the first, and accepts all
-//	KRING HTTPS CA, … CA KEY     of a gateway: it issues itself certificates for HTTPS with them
+//	KRING HTTPS CA, … CA KEY     a gateway issues itself certificates for HTTPS with them
 //	KRING CHECKSUM               SHA-256 of everything before, so that half a file is noticed
 package identity
 
@@ -52,7 +52,7 @@ const (
 	blockWebKey      = "KRING HTTPS CA KEY"
 	blockChecksum    = "KRING CHECKSUM"
 
-	scheme         = "kring" // of the URI in a certificate: kring://ROLE/CLUSTER
+	scheme         = "kring" // the scheme of the URI in a certificate: kring://ROLE/CLUSTER
 	gossipKeyBytes = 32
 )
 

@@ -12,7 +12,7 @@ import (
 )
 
 // connSet has the connections that were opened with an identity file. A certificate is checked only when a connection
-// opens. So when the file changes, open ends the connections that would no longer be accepted.
+// opens. So when the file changes, closeInvalid ends the connections that would no longer be accepted.
 type connSet struct {
 	mu    sync.Mutex
 	conns map[*trackedConn]struct{}
@@ -22,7 +22,7 @@ type connSet struct {
 type trackedConn struct {
 	net.Conn
 	file      *File
-	localCert *x509.Certificate // to the other side; nil: the connection is not encrypted
+	localCert *x509.Certificate // shown to the other side; nil: the connection is not encrypted
 
 	mu   sync.Mutex
 	peer *tls.ConnectionState // nil before the handshake
@@ -55,7 +55,7 @@ func (t *trackedConn) recordHandshake(state tls.ConnectionState) error {
 	return nil
 }
 
-// recordGRPCHandshake is secured for a connection of gRPC.
+// recordGRPCHandshake is recordHandshake for a connection of gRPC.
 func (t *trackedConn) recordGRPCHandshake(info credentials.AuthInfo) error {
 	if i, ok := info.(credentials.TLSInfo); ok {
 		return t.recordHandshake(i.State)

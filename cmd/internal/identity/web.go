@@ -22,7 +22,7 @@ import (
 const (
 	webValidity            = 30 * 24 * time.Hour
 	webRenewBefore         = webValidity / 2
-	addressRefreshInterval = time.Minute // the addresses of the machine
+	addressRefreshInterval = time.Minute // how often the machine's addresses are read
 	certReloadInterval     = time.Second
 )
 
@@ -38,8 +38,8 @@ type WebCertificates struct {
 	mu          sync.Mutex
 	current     *tls.Certificate
 	lastRefresh time.Time    // when path was last read
-	modTimes    [2]time.Time // modification times of path and key
-	expires     time.Time    // of the chain in path
+	modTimes    [2]time.Time // modification times of path and keyPath
+	expires     time.Time    // the expiry of the chain in path
 	reloadErr   error        // why path was not used when it was last read
 	coveredIPs  []net.IP
 	signer      *x509.Certificate // the authority that has issued current; nil: current comes from path

@@ -31,7 +31,7 @@ func (l webListener) Accept() (net.Conn, error) {
 type webConn struct {
 	net.Conn
 	certificates *WebCertificates
-	signer       *x509.Certificate // of the certificate that the client was shown
+	signer       *x509.Certificate // the issuer of the certificate that the client was shown
 
 	mu             sync.Mutex
 	idle, outdated bool

@@ -161,7 +161,7 @@ func (s *DevServer) execute(order, id string) error {
 }
 
 type controlResponse struct {
-	Node   string `json:"node,omitempty"` // that was added
+	Node   string `json:"node,omitempty"` // the node that was added
 	Error  string `json:"error,omitempty"`
 	Detail string `json:"detail,omitempty"` // the error again, where REST clients expect it
 }

@@ -21,10 +21,10 @@ const ClusterName = "kring-dev"
 type InProcess struct {
 	Logger      *slog.Logger
 	Version     string
-	Settings    map[string]string // of this process, see diagnosis.Process
+	Settings    map[string]string // the settings of this process, see diagnosis.Process
 	MemoryBytes int64             // memory that all members together may use; 0: unknown
 	Gateways    member.HTTP       // settings of all gateways; the topology has their addresses
-	AuditWrites []string          // of all gateways and nodes
+	AuditWrites []string          // applies to all gateways and nodes
 }
 
 // Start opens the member and runs it.
@@ -84,7 +84,7 @@ func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, 
 // inProcessHandle is a member that runs in this process.
 type inProcessHandle struct {
 	member *member.Member
-	disk   *slowDisk // of a node
+	disk   *slowDisk // only nodes have one
 	cancel context.CancelFunc
 	done   chan struct{}
 

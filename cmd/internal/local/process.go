@@ -19,7 +19,7 @@ import (
 
 // Command describes the process to run.
 type Command struct {
-	Name   string // for messages
+	Name   string // used in messages
 	Binary string
 	Args   []string
 	Env    []string // added to this process's environment without its KRING_ variables
@@ -33,7 +33,7 @@ type Process struct {
 	cmd     *exec.Cmd
 	output  *outputPipe // nil unless piped
 	done    chan struct{}
-	waitErr error // of Wait; valid once done is closed
+	waitErr error // the result of Wait; valid once done is closed
 	stutter stutter
 
 	mu            sync.Mutex

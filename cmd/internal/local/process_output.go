@@ -101,7 +101,7 @@ func (o *outputPipe) fill() (filled int, err error) {
 	return filled, nil
 }
 
-// isBlocked reports whether nothing was read since stick.
+// isBlocked reports whether nothing was read since block.
 func (o *outputPipe) isBlocked() (bool, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -112,7 +112,7 @@ func (o *outputPipe) isBlocked() (bool, error) {
 	return room == 0, err
 }
 
-// unblock resumes the reading. It returns no error if the output is not stuck.
+// unblock resumes the reading. It returns no error if the output is not blocked.
 func (o *outputPipe) unblock() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// readyPollInterval is the pause between two looks at an endpoint that is not ready.
+// readyPollInterval is the pause between two polls of an endpoint that is not ready.
 const readyPollInterval = 20 * time.Millisecond
 
 // AwaitReady returns once url answers 200, or ctx's error with what was seen last.
@@ -39,7 +39,7 @@ func probeReady(ctx context.Context, client *http.Client, url string) (seen stri
 		return err.Error(), false
 	}
 	defer response.Body.Close()
-	// For the message only: half a body does as well.
+	// The body only goes into the message, so a part of it is enough.
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 512))
 	return fmt.Sprintf("%s answered %s: %s", url, response.Status, body), response.StatusCode == http.StatusOK
 }

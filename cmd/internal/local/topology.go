@@ -83,11 +83,11 @@ func (t *Topology) IdentityFile(role Role) string {
 
 // TopologySpec describes the cluster to lay out.
 type TopologySpec struct {
-	Dir          string        // for the members' directories
+	Dir          string        // contains the members' directories
 	Coordinators int           // 1, 3 or 5
 	Nodes        int           // at least 1
 	Gateways     int           // at least 1
-	HTTP         string        // of the first gateway; empty: a free port, as all others get
+	HTTP         string        // the address of the first gateway; empty: a free port, as all others get
 	Partitions   uint32        // 0: 1024
 	Replicas     uint32        // 0: 3, or as many as there are nodes
 	MinInSync    uint32        // 0: 2, or 1 with fewer than 3 copies

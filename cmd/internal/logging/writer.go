@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	maxQueuedBytes      = 1 << 20               // limit for queued lines, in bytes
+	maxQueuedBytes      = 1 << 20
 	defaultWriteTimeout = 20 * time.Millisecond // how long Write waits for a slow reader
 )
 
@@ -32,15 +32,15 @@ type Writer struct {
 
 	mu              sync.Mutex
 	queue           [][]byte
-	queuedBytes     int           // bytes in waiting and in the line that is being written
+	queuedBytes     int           // bytes in the queue and in the line that is being written
 	drained         chan struct{} // closed when all lines are written; the next line creates a new one
 	readerSlow      bool          // the reader is too slow, so Write does not wait for it
-	unreportedDrops uint64        // lines dropped since the last call of tell
+	unreportedDrops uint64        // lines dropped since the last call of reportDropped
 	closed          bool
 }
 
-// NewWriter starts a Writer, which the caller must close. The Writer calls tell to report dropped lines. tell may be
-// nil.
+// NewWriter starts a Writer, which the caller must close. The Writer reports dropped lines to reportDropped,
+// which may be nil.
 func NewWriter(to io.Writer, reportDropped func(to io.Writer, lines uint64)) *Writer {
 	w := &Writer{out: to, reportDropped: reportDropped, writeTimeout: defaultWriteTimeout, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go w.run()

@@ -25,7 +25,7 @@ const (
 	dataMode           = 0o750
 )
 
-// storeOptions returns the options of the next store. When that store stops, n.stopped receives the reason.
+// storeOptions returns the options of the next store. When that store stops, n.diskStopped receives the reason.
 func (n *nodeRunner) storeOptions() store.Options {
 	o := store.Options{FS: n.config.FS, Node: ring.NodeID(n.config.ID), Logger: n.config.Logger}
 	o.ValueCacheBytes, o.CacheBytes = cacheSizes(n.config.CacheBytes, n.config.MemoryBytes)
@@ -190,7 +190,7 @@ func (n *nodeRunner) run(ctx context.Context) error {
 }
 
 // runOrAbandon runs a node. When the node's disk stops, stopped gives the reason. Parts of the node may then wait for the
-// disk forever. So if the node does not end within patience, runOrAbandon abandons it and returns that reason.
+// disk forever. So if the node does not end within timeout, runOrAbandon abandons it and returns that reason.
 func runOrAbandon(run func() error, stopped <-chan error, timeout time.Duration) error {
 	done := make(chan error, 1)
 	go func() { done <- run() }()

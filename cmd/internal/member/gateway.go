@@ -26,7 +26,7 @@ import (
 
 // HTTP configures a gateway, as a member of its own or as a part of a node.
 type HTTP struct {
-	Listen         string      // "IP:PORT"; empty: only Secure
+	Listen         string      // "IP:PORT"; empty: only ListenTLS
 	Advertise      string      // empty: Listen
 	AllowedHosts   []string    // see gateway.Config
 	AllowedOrigins []string    // likewise
@@ -37,7 +37,7 @@ type HTTP struct {
 	localNode      ring.NodeID // likewise; the node of this process
 
 	ListenTLS    string   // "IP:PORT" for HTTPS; empty: none
-	Certificate  string   // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
+	Certificate  string   // PEM file with a certificate and its key, for ListenTLS; empty: the gateway issues its own
 	Key          string   // PEM file with the key of Certificate; empty: Certificate has it
 	IssueFor     []string // host names for which the gateway issues its own certificate although Certificate is set
 	InsecureHTTP bool     // Listen and Redis.Listen may be reachable from other machines although the member has an identity
@@ -45,7 +45,7 @@ type HTTP struct {
 	Redis Redis
 
 	ShutdownDelay time.Duration // see gateway.Config
-	DevSocket     string        // of the kring dev that starts this gateway; empty: none does
+	DevSocket     string        // the socket of the kring dev that starts this gateway; empty: none does
 }
 
 // GatewayConfig configures a gateway that is a member of its own.

@@ -78,10 +78,10 @@ type Member struct {
 	webCerts *identity.WebCertificates // nil: the member serves no clients over TLS
 	// services in start order
 	services      []service.Service
-	closers       []func() error // in the order of opening
+	closers       []func() error // listed in the order of opening
 	crashed       chan struct{}  // closed: stop without notice to other members
 	ready         func() bool
-	localIP       func() (netip.Addr, error) // for members bound to every interface; see service.LocalAddress
+	localIP       func() (netip.Addr, error) // used for members bound to every interface; see service.LocalAddress
 	halt          func()                     // ends the node as a crash would; nil without a node
 	stopWait      stopWait
 	shutdownDelay time.Duration // the gateway takes this much longer to stop

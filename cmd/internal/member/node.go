@@ -33,7 +33,7 @@ type NodeConfig struct {
 	Weight          uint32        // 0: the default weight
 	CacheBytes      int64         // memory for the read caches, at least the store's defaults
 	History         time.Duration // how long changes stay readable for watches; 0: the default
-	CheckInterval   time.Duration // between checks of all data; 0: the default; negative: only on request
+	CheckInterval   time.Duration // the time between checks of all data; 0: the default; negative: only on request
 	HTTP            *HTTP         // a gateway in the same process; nil: none
 	FS              vfs.FS        // nil: the system's
 

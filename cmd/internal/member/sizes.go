@@ -10,9 +10,10 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// The sizes of buffers, caches and data in transfer depend on the memory that the process may use (Common.MemoryBytes).
-// The defaults are for 2 GiB and more. With less memory, each size keeps its share of it. One counted byte takes two or
-// three bytes of memory, because values are copied into frames and the garbage collector lags behind.
+// The sizes of buffers, caches and data in transfer depend on the memory that the process may use
+// (CommonConfig.MemoryBytes). The defaults are for 2 GiB and more. With less memory, each size keeps its share of it.
+// One counted byte takes two or three bytes of memory, because values are copied into frames and the garbage collector
+// lags behind.
 
 // memoryFraction returns memory/part, but not less than least and not more than most. It returns most if the memory is unknown.
 func memoryFraction(memory, part, least, most int64) int64 {

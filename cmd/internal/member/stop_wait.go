@@ -22,7 +22,7 @@ import (
 const (
 	stopGossipDelay  = time.Second
 	stopPollInterval = 100 * time.Millisecond
-	stopLogInterval  = 30 * time.Second // between two log lines of a waiting member
+	stopLogInterval  = 30 * time.Second
 )
 
 // redundancy says at one moment which members of one role the cluster needs.
@@ -49,8 +49,8 @@ func (w *stopWait) concerns() []*kringv1.Concern {
 		"delays its stop for at most %s: %s", w.timeout, *reason)}
 }
 
-// AwaitSafeToStop returns when the cluster can spare this member, after Common.StopWait, or when ctx ends. The member must be
-// running, and the caller must stop it afterwards.
+// AwaitSafeToStop returns when the cluster can spare this member, after CommonConfig.StopWait, or when ctx ends. The
+// member must be running, and the caller must stop it afterwards.
 func (m *Member) AwaitSafeToStop(ctx context.Context) {
 	if m.stopWait.timeout <= 0 || m.stopWait.redundancy == nil {
 		return

@@ -14,7 +14,7 @@ type etcdExport struct {
 	*exportReader
 	inObject, inList     bool
 	page, prevPage       etcdPage
-	keys, nonEmptyValues int // values counts those that are not empty
+	keys, nonEmptyValues int
 }
 
 // etcdPage describes one object.

@@ -34,12 +34,12 @@ const (
 type layout struct {
 	separator     byte
 	quotes        cells.Quotes
-	quotesGuessed bool // quotes is a guess
+	quotesGuessed bool // the meaning of quotation marks is a guess
 	rows          []row
 	headerIndex   int   // position in rows; -1: none
-	columns       int   // of the header that are filled
+	columns       int   // the number of filled cells in the header
 	multiCellRows int   // rows with several cells that are filled
-	rowErr        error // of the first row that cannot be read, if the header may be below it
+	rowErr        error // the error of the first row that cannot be read, if the header may be below it
 	err           error
 }
 
@@ -100,7 +100,7 @@ func (o *Options) findLayout(s *sample, crEndsRow bool) (*layout, error) {
 	var best *layout
 	for _, separator := range try {
 		l := o.tryLayout(s, separator, crEndsRow)
-		if len(l.rows) == 0 && errors.Is(l.rowErr, cells.ErrOpenQuote) { // with any separator
+		if len(l.rows) == 0 && errors.Is(l.rowErr, cells.ErrOpenQuote) { // no other separator would help
 			return nil, l.err
 		}
 		switch order := l.compare(best); {

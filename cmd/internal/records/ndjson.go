@@ -25,9 +25,9 @@ type ndjsonReader struct {
 	*Options
 	wholeLine        bool // the value is the line
 	source           *bufio.Reader
-	longLine         []byte // of a line that is longer than the buffer
+	longLine         []byte // holds a line that is longer than the buffer
 	line             int
-	keysSinceSummary uint64 // since the last summary
+	keysSinceSummary uint64
 }
 
 func newNDJSONReader(from *bufio.Reader, o *Options, crEndsRow bool) *ndjsonReader {
@@ -137,10 +137,10 @@ const (
 	fieldIfAbsent
 	fieldVersion
 	fieldBytes
-	fieldError // of a listing that is not complete
+	fieldError // marks a listing that is not complete
 	fieldMetaBase64
-	fieldComplete // of the last line of a listing with a summary
-	fieldKeys     // the same
+	fieldComplete // appears in the last line of a listing with a summary
+	fieldKeys     // appears in the same line
 	fieldCount
 )
 

@@ -18,7 +18,7 @@ type Omission struct {
 // OmissionCause is the kind of an omission.
 type OmissionCause int
 
-// The values of Cause.
+// The values of OmissionCause.
 const (
 	Unfit OmissionCause = iota // the data does not fit into the cluster
 	// Temporary says that the key belongs to a lease or a lock of its database. Its owner creates it again, so leaving it out loses

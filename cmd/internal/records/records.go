@@ -15,7 +15,7 @@ import (
 
 // Formats of a file.
 const (
-	Auto   = "auto" // by its beginning
+	Auto   = "auto" // detected from the file's beginning
 	NDJSON = "ndjson"
 	CSV    = "csv"
 	Etcd   = "etcd"
@@ -32,13 +32,13 @@ type Options struct {
 	Key, Value string
 	WholeRow   bool // the value is the row or line as a JSON object
 
-	// Of tables.
-	Columns    []string // names of the columns; without Header, the table has no header
-	HeaderLine uint     // line of the header
+	// Options for tables.
+	Columns    []string // names of the columns; without HeaderLine, the table has no header
+	HeaderLine uint
 	Separator  string
 	Quotes     string // one of the Quotes constants; required
 
-	// Of exports of other databases; required for them.
+	// Options that exports of other databases require.
 	MaxValue   func() (int, error)  // returns the size of the largest value
 	OnOmission func(Omission) error // gets each key that is left out; an error ends the reading
 
@@ -47,9 +47,9 @@ type Options struct {
 
 // Record is one key with its value.
 type Record struct {
-	Text    []byte // for POST /v1/batch, with the line end
+	Text    []byte // the line for POST /v1/batch, with the line end
 	Line    int    // where it begins in the file; 0: the source has no lines
-	KeyHash uint64 // hash of the key
+	KeyHash uint64
 }
 
 // File returns the records of a file.
@@ -193,7 +193,7 @@ func formatNames(names []string) string {
 	return strings.Join(parts, ", ")
 }
 
-const maxNameBytes = 60 // in a message
+const maxNameBytes = 60
 
 func displayText(name string) string {
 	if len(name) > maxNameBytes {

@@ -16,7 +16,7 @@ const sampleBytes = 256 << 10
 type sample struct {
 	source  io.Reader
 	text    []byte
-	readErr error // of from
+	readErr error
 }
 
 // fullReader returns a reader of the whole table.
@@ -26,7 +26,7 @@ func (s *sample) fullReader() io.Reader { return io.MultiReader(bytes.NewReader(
 type sampleReader struct {
 	*sample
 	offset    int
-	rowsRead  int // that were read
+	rowsRead  int
 	truncated bool
 }
 
@@ -53,7 +53,7 @@ func (p *sampleReader) Read(into []byte) (int, error) {
 type row struct {
 	line          int
 	names         []string
-	nonBlankCells int  // cells that are not blank
+	nonBlankCells int
 	allQuoted     bool // all of them are in quotation marks
 }
 

@@ -18,9 +18,9 @@ type tableReader struct {
 	*Options
 	rows                   *cells.Reader
 	header                 []string
-	jsonNames              [][]byte // of the columns, as JSON
-	keyColumn, valueColumn int      // columns; value is -1 for whole rows
-	warnedRepeatedHeader   bool     // the header, and that was said
+	jsonNames              [][]byte // the names of the columns, as JSON
+	keyColumn, valueColumn int      // valueColumn is -1 for whole rows
+	warnedRepeatedHeader   bool
 }
 
 // openTable finds out how the table is written, and reads up to its header.

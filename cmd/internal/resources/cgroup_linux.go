@@ -49,7 +49,7 @@ func groupsOf(lines []string, controller string) map[int]string {
 // cgroupMount is a directory where control groups are mounted.
 type cgroupMount struct {
 	version          int
-	root, mountPoint string // directory at shows the tree from root on
+	root, mountPoint string // mountPoint shows the tree from root on
 }
 
 // cgroupMounts reads lines such as "34 25 0:30 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw".

@@ -12,7 +12,7 @@ import (
 // Shares of the machine for processes that run together on it.
 const (
 	memoryDivisor  = 2         // all processes together get 1/memoryDivisor of the memory as a soft limit
-	minMemoryBytes = 256 << 20 // bytes, of one process
+	minMemoryBytes = 256 << 20 // applies to each process
 	bytesPerMiB    = 1 << 20
 	minThreads     = 1
 )
@@ -42,7 +42,7 @@ func SharedMachineEnv(n int) []string {
 const GatewayGCPercent = 400
 
 // TuneGC configures Go's runtime for a process that has the machine or the container to itself. Unless GOMEMLIMIT is
-// off, the memory limit becomes Memory. The limit is soft: near it, the garbage collector works more. Unless the
+// off, the memory limit becomes MemoryLimit. The limit is soft: near it, the garbage collector works more. Unless the
 // environment sets GOGC, garbage becomes its value: how much garbage may gather before a collection, in percent of the
 // memory in use. 0 leaves Go's default, 100.
 func TuneGC(garbage int) {
@@ -65,7 +65,7 @@ var ballast []byte //nolint:unused // only the garbage collector looks at it
 const ballastDivisor, maxBallast = 64, 32 << 20
 
 // ReserveOffHeap lowers the memory limit of Go's runtime by what the process uses outside Go's heap, but not below a quarter
-// of Memory.
+// of MemoryLimit.
 func ReserveOffHeap(bytes int64) {
 	if memory := MemoryLimit(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
 		debug.SetMemoryLimit(max(memory-bytes, memory/4))
@@ -85,7 +85,7 @@ func MemoryLimit() int64 {
 	return limit
 }
 
-// DefaultCacheBytes returns how much of Memory a node uses as a cache for reads: an eighth. 0 means unknown.
+// DefaultCacheBytes returns how much of MemoryLimit a node uses as a cache for reads: an eighth. 0 means unknown.
 func DefaultCacheBytes() int64 { return MemoryLimit() / 8 }
 
 // MaxProcsFor returns the right GOMAXPROCS for a process with this number of nodes. The log of each node spends most of its

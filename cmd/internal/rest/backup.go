@@ -40,7 +40,8 @@ func (c *Client) BackupClient(timeout time.Duration, parallel int) *BackupClient
 	return c.BackupClientWithTokenFile(timeout, parallel, "")
 }
 
-// BackupClientWithTokenFile is Backups for a token from a file. It reads the file again if a gateway refuses the token.
+// BackupClientWithTokenFile is BackupClient for a token from a file. It reads the file again if a gateway refuses the
+// token.
 func (c *Client) BackupClientWithTokenFile(timeout time.Duration, parallel int, tokenFile string) *BackupClient {
 	if t, ok := c.http.Transport.(*http.Transport); ok {
 		t.MaxIdleConnsPerHost = parallel + 1

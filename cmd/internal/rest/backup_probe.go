@@ -16,11 +16,11 @@ import (
 // With the second between two cuts of a continuous backup, these stay below the 3 s that count as a gap.
 const (
 	probeInterval       = 500 * time.Millisecond
-	initialProbeTimeout = time.Second // for the answer to a probe
+	initialProbeTimeout = time.Second
 )
 
-// callWithLivenessProbe runs a call, and ends it if the only gateway of c leaves a probe unanswered for patience. A mere time limit would
-// also end the calls that wait for a slow cluster, and so keep them from ever succeeding.
+// callWithLivenessProbe runs a call, and ends it if the only gateway of c leaves a probe unanswered for timeout. A
+// mere time limit would also end the calls that wait for a slow cluster, and so keep them from ever succeeding.
 func (c *Client) callWithLivenessProbe(ctx context.Context, timeout time.Duration, call func(context.Context, *Client) error) (hangs bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var advanced atomic.Bool // A probe may be late because the call's own data fills the link.
@@ -41,7 +41,8 @@ func (c *Client) callWithLivenessProbe(ctx context.Context, timeout time.Duratio
 	return true, fmt.Errorf("%w: %s has not answered for %s", ErrUnreachable, c.baseURLs[0].Host, timeout)
 }
 
-// probeTimesOut reports whether the gateway has neither answered nor refused a probe within patience. Any status is an answer.
+// probeTimesOut reports whether the gateway has neither answered nor refused a probe within timeout. Any status is an
+// answer.
 func (c *Client) probeTimesOut(ctx context.Context, timeout time.Duration) bool {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

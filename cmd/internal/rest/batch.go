@@ -73,9 +73,9 @@ func (c *Client) Atomic(ctx context.Context, lines []byte, idempotency string) (
 	}
 }
 
-// Export calls take with each line of a listing with values: all keys that begin with prefix, in order. When the stream
-// breaks, it continues after the last key, at another gateway if the first is unreachable. It fails if an attempt ends with
-// an error that is not temporary, or if again does not allow another one.
+// Export calls onLine with each line of a listing with values: all keys that begin with prefix, in order. When the
+// stream breaks, it continues after the last key, at another gateway if the first is unreachable. It fails if an
+// attempt ends with an error that is not temporary, or if shouldRetry does not allow another one.
 func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []byte) error, shouldRetry func() bool) error {
 	query := url.Values{"values": {"true"}, "summary": {"true"}, "prefix_base64": {Base64(prefix)}}
 	if len(prefix) == 0 {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	reconnectDelay = 500 * time.Millisecond // between the end of a stream and the next request
+	reconnectDelay = 500 * time.Millisecond // the pause between the end of a stream and the next request
 	maxEventBytes  = 64 << 10
 )
 
@@ -26,10 +26,10 @@ func (c *Client) Events(ctx context.Context, after uint64) (*api.Events, error) 
 	return Get[api.Events](ctx, c, api.EventsPath, url.Values{"after": {strconv.FormatUint(after, 10)}})
 }
 
-// FollowEvents calls take for every event with an id above after. It stops when ctx ends, take returns an error, or a
-// gateway returns an error that is not retryable. When a stream ends, FollowEvents continues with the next event, at
-// the next gateway. No event is lost or repeated. But if gateways no longer store some
-// events, lost is true for the first event after them.
+// FollowEvents calls onEvent for every event with an id above after. It stops when ctx ends, onEvent returns an error,
+// or a gateway returns an error that is not retryable. When a stream ends, FollowEvents continues with the next event,
+// at the next gateway. No event is lost or repeated. But if gateways no longer store some events, lost is true for the
+// first event after them.
 func (c *Client) FollowEvents(ctx context.Context, after uint64, onEvent func(e api.Event, lost bool) error) error {
 	s := eventStream{lastID: after, onEvent: onEvent}
 	for {
@@ -51,7 +51,7 @@ func (c *Client) FollowEvents(ctx context.Context, after uint64, onEvent func(e 
 type eventStream struct {
 	lastID      uint64
 	onEvent     func(e api.Event, lost bool) error
-	callbackErr error // error that take returned
+	callbackErr error // error that onEvent returned
 
 	id         uint64 // id of the event that is being read
 	kind       string

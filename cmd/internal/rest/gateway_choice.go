@@ -13,8 +13,8 @@ import (
 // that was sent there has an unknown outcome, and cannot be sent again. So a client with several addresses asks /readyz
 // before it sends anything.
 const (
-	preferenceTTL  = 2 * time.Second        // until the client asks again
-	nextProbeDelay = 250 * time.Millisecond // without an answer, until the next gateway is asked too
+	preferenceTTL  = 2 * time.Second        // the time until the client asks again
+	nextProbeDelay = 250 * time.Millisecond // the time without an answer, until the next gateway is asked too
 	probeTimeout   = 2 * time.Second
 )
 
@@ -24,7 +24,7 @@ type gatewayPreference struct {
 
 	mu       sync.Mutex
 	index    int       // index in Client.baseURLs
-	chosenAt time.Time // zero: it must be made again
+	chosenAt time.Time // zero: the gateway must be chosen again
 }
 
 // gatewayOrder returns the gateways in the order in which to try them.

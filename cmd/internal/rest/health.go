@@ -42,8 +42,8 @@ func onlySidelined(c *api.Cluster) bool {
 		!slices.ContainsFunc(c.NodeProblems, func(n api.NodeProblem) bool { return n.Kind != "sidelined" && n.Copies+n.JoiningCopies > 0 })
 }
 
-// StableHealthCheck returns a check for Wait. It is ok once every call of Health for the duration stretch was ok. A node that has
-// just stopped counts as healthy for a moment. A stretch of at least a second detects it.
+// StableHealthCheck returns a check for Wait. It is ok once every call of Health was ok for duration. A node that has
+// just stopped counts as healthy for a moment. A duration of at least a second detects it.
 func (c *Client) StableHealthCheck(duration time.Duration) func(ctx context.Context) (ok bool, missing string, err error) {
 	var since time.Time
 	return func(ctx context.Context) (bool, string, error) {

@@ -149,7 +149,7 @@ func explainMethod(err error) error {
 	return err
 }
 
-// Get returns the value of key as Answer.Body, which the caller must close.
+// Get returns the value of key as KeyResult.Body, which the caller must close.
 func (c *Client) Get(ctx context.Context, key []byte) (KeyResult, error) {
 	response, err := c.Do(ctx, Request{Method: http.MethodGet, Path: KeyPath(key)}) //nolint:bodyclose // by the caller
 	if err != nil {

@@ -75,8 +75,8 @@ type Problem struct {
 	Retryable bool   `json:"retryable"`
 	Outcome   string `json:"outcome"` // "none" or "unknown"
 
-	Keys []api.CheckedKey `json:"keys"` // of a transaction whose checks have failed
-	Plan json.RawMessage  `json:"plan"` // of a dry run whose operation cannot finish
+	Keys []api.CheckedKey `json:"keys"` // set if the checks of a transaction have failed
+	Plan json.RawMessage  `json:"plan"` // set if the operation of a dry run cannot finish
 }
 
 func (p *Problem) Error() string {

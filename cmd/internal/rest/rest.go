@@ -287,7 +287,7 @@ func (c *Client) checkResponse(response *http.Response, changes bool) (*http.Res
 	p := problemOf(response)
 	c.explainToken(p, response.Request)
 	if changes && p.Code == "" && p.Status >= http.StatusInternalServerError {
-		p.Outcome = "unknown" // from a proxy, which may have lost the gateway's answer
+		p.Outcome = "unknown" // the error is from a proxy, which may have lost the gateway's answer
 	}
 	return nil, p
 }

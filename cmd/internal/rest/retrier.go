@@ -10,7 +10,7 @@ import (
 // Retrier decides whether to try again after an error. It ends when nothing has worked for some time.
 type Retrier struct {
 	timeout     time.Duration
-	lastSuccess time.Time // when something last worked
+	lastSuccess time.Time
 	backoff     backoff.Backoff
 }
 
@@ -19,12 +19,12 @@ const (
 	maxRetryDelay = 2 * time.Second
 )
 
-// NewRetrier returns a Patience that ends after timeout without a success.
+// NewRetrier returns a Retrier that ends after timeout without a success.
 func NewRetrier(timeout time.Duration) *Retrier {
 	return &Retrier{timeout: timeout, lastSuccess: time.Now(), backoff: backoff.Backoff{Base: minRetryDelay, Max: maxRetryDelay}}
 }
 
-// RecordSuccess notes a success.
+// RecordSuccess restarts the timeout.
 func (p *Retrier) RecordSuccess() {
 	p.lastSuccess = time.Now()
 	p.backoff.Reset()

@@ -21,7 +21,7 @@ import (
 
 const (
 	streamIdleTimeout = 35 * time.Second // a gateway sends something every 15 s, or 10 s later if it is stalled
-	maxChangeBytes    = 64 << 20         // of a line with the largest value
+	maxChangeBytes    = 64 << 20         // the size of a line with the largest value
 	maxTrackedKeys    = 1 << 20          // keys whose versions a watch keeps to drop repeats
 )
 
@@ -30,8 +30,8 @@ var (
 	errStreamIdle  = fmt.Errorf("the gateway has sent nothing for %s", streamIdleTimeout)
 )
 
-// Watch calls take for every event of the watch that query describes. When a stream ends, Watch resumes it at the next
-// gateway, and drops the changes that arrive again. It stops when ctx ends, take returns an error, a gateway
+// Watch calls onChange for every event of the watch that query describes. When a stream ends, Watch resumes it at the
+// next gateway, and drops the changes that arrive again. It stops when ctx ends, onChange returns an error, a gateway
 // returns an error that is not retryable, or the first request fails.
 func (c *Client) Watch(ctx context.Context, query url.Values, onChange func(*api.Change) error) error {
 	return c.WatchWithInterruptions(ctx, query, onChange, func(error) {})
@@ -64,12 +64,12 @@ func (c *Client) WatchWithInterruptions(ctx context.Context, query url.Values, o
 type watch struct {
 	query       url.Values
 	onChange    func(*api.Change) error
-	callbackErr error // that take returned
+	callbackErr error // the error that onChange returned
 	accepted    bool  // a gateway has accepted the watch
 
 	onInterruption func(error)
-	interrupted    bool // note has got a cause, and no stream has made progress since
-	lines          int  // of this stream
+	interrupted    bool // onInterruption has got a cause, and no stream has made progress since
+	lines          int  // the lines of this stream
 
 	synced    bool // this stream has caught up
 	resumable bool // a stream resumes at the position without a reset
@@ -83,7 +83,7 @@ func newWatch(query url.Values, onChange func(*api.Change) error) *watch {
 	return &watch{query: maps.Clone(query), onChange: onChange, recentVersions: map[[2]string]uint64{}}
 }
 
-// beginStream notes that a gateway has accepted a stream.
+// beginStream records that a gateway has accepted a stream.
 func (w *watch) beginStream() {
 	w.accepted, w.synced, w.lines = true, false, 0
 	if w.priorStreamVersions == nil || len(w.priorStreamVersions) >= maxTrackedKeys {
@@ -156,7 +156,8 @@ func (w *watch) handleLine(text []byte) error {
 	return w.callbackErr
 }
 
-// advancePosition notes a position. Until a stream has caught up, its positions may lie before changes of an earlier stream.
+// advancePosition records a position. Until a stream has caught up, its positions may lie before changes of an earlier
+// stream.
 func (w *watch) advancePosition(change *api.Change) {
 	w.query.Set("since", change.Position)
 	w.resumable = change.Position != api.NoPosition

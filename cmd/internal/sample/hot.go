@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	maxHotKeys         = 15 // at most, so that the leader lists all their partitions
-	hotReadsPerRequest = 2  // of its hot key, that a writer sends before each other request
+	maxHotKeys         = 15 // few enough that the leader lists all their partitions
+	hotReadsPerRequest = 2  // how often a writer reads its hot key before each other request
 )
 
-// ErrNotRunning is the error of Heat in any phase but Running.
+// ErrNotRunning is the error of StartHotSpot in any phase but Running.
 var ErrNotRunning = errors.New("the sample traffic does not run: start it, and wait until it has loaded its keys")
 
 // hotSpot is a set of hot keys. It never changes.
@@ -25,8 +25,9 @@ type hotSpot struct {
 	startedAt time.Time
 }
 
-// StartHotSpot makes a few keys hot, until Cool or Stop. With Default, they get half of the requests. By the partition map, they all have the same
-// primary. The rate stays the same. If keys are hot already, they stay. Heat fails unless the phase is Running.
+// StartHotSpot makes a few keys hot, until StopHotSpot or Stop. With Default, they get half of the requests.
+// By the partition map, they all have the same primary. The rate stays the same. If keys are hot already, they stay.
+// StartHotSpot fails unless the phase is Running.
 func (t *Traffic) StartHotSpot(partitions []api.Partition) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -68,7 +68,7 @@ type Report struct {
 
 	HotKeys    int    `json:"hot_keys,omitempty"`
 	HotNode    string `json:"hot_node,omitempty"`    // their primary when they became hot
-	HotSeconds int    `json:"hot_seconds,omitempty"` // since then
+	HotSeconds int    `json:"hot_seconds,omitempty"` // how long they have been hot
 }
 
 // Traffic is the traffic of one cluster. Its methods may be called concurrently.

@@ -151,7 +151,7 @@ func TestHotKeysBeginOnOneNode(t *testing.T) {
 			partitions[i].Primary.Node = []string{"n1", "n2", "n3"}[i%3]
 		}
 		store := counting{&memory{values: map[string][]byte{}, previous: map[string][]byte{}}, map[string]int{}}
-		hotKeys := func() (nodes []string) { // of the next minute
+		hotKeys := func() (nodes []string) { // covers the requests of the next minute
 			store.change(func(*memory) { clear(store.reads) })
 			pass(time.Minute)
 			store.change(func(*memory) {

@@ -22,9 +22,9 @@ const (
 )
 
 // keyState is what the writer of a key knows of it. Writes of a key are numbered from 1. A write that has failed may still
-// be applied, so the key may have any number from least to sent.
+// be applied, so the key may have any number from lastConfirmedWrite to lastSentWrite.
 type keyState struct {
-	lastSentWrite      uint64 // the newest write
+	lastSentWrite      uint64
 	lastConfirmedWrite uint64 // the newest write that was acknowledged or read; 0: the key may have any value
 	needsReadBack      bool   // no read has followed the newest acknowledged write
 	loaded             bool
@@ -147,7 +147,8 @@ func (w *writer) checkKey(ctx context.Context, i int) bool {
 	return true
 }
 
-// verifyValue returns the number of the write that a key has. If the key must not have this value, judge returns 0 and says why.
+// verifyValue returns the number of the write that a key has. If the key must not have this value, it returns 0 and
+// says why.
 func (w *writer) verifyValue(i int, value []byte) (number uint64, wrong string) {
 	if len(value) >= writeNumberBytes {
 		number = binary.BigEndian.Uint64(value)

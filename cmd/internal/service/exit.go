@@ -26,7 +26,7 @@ func exitOverdue(limit time.Duration) {
 // exitMessageTimeout limits the time for the last message, because standard error may lead to a disk that hangs, too.
 const exitMessageTimeout = 100 * time.Millisecond
 
-// exitWithMessage prints a message for the operator and calls End.
+// exitWithMessage prints a message for the operator and calls Exit.
 func exitWithMessage(message string, code int) {
 	printed := make(chan struct{})
 	go func() {

@@ -17,8 +17,8 @@ var ErrAddress = errors.New("not an IP:PORT")
 var ErrExposed = errors.New("is reachable from other machines and nothing is encrypted or authenticated yet; " +
 	"bind a loopback address such as 127.0.0.1, or give --insecure if the network is trusted")
 
-// CheckAddress judges an address to bind, "IP:PORT". Names are refused: they may resolve to any interface. Unless insecure, so is
-// whatever is not loopback.
+// CheckAddress validates an address to bind, "IP:PORT". Names are refused: they may resolve to any interface. Unless
+// insecure, so is whatever is not loopback.
 func CheckAddress(address string, insecure bool) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

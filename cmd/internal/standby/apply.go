@@ -38,14 +38,14 @@ type applier struct {
 	Options
 	*writeLease
 	source        Source
-	clusterID     string   // of the standby
-	partitions    uint32   // of the standby; 0: not known yet
-	stampPrefixes []string // of the stamps
+	clusterID     string // the standby's ID
+	partitions    uint32 // the standby's count; 0: not known yet
+	stampPrefixes []string
 
 	verified             *verifiedState
 	activeLoad           *backupLoad  // nil: this process has begun no load
-	earlyDeletes         earlyDeletes // the deletes that the state full has applied
-	highestSourceVersion uint64       // of the source's versions that this process has seen
+	earlyDeletes         earlyDeletes // the deletes that stateDiskFull has applied
+	highestSourceVersion uint64       // the highest that this process has seen
 	lastChangeTime       time.Time    // when a step last had keys
 }
 
@@ -98,8 +98,8 @@ func (a *applier) applyStep(ctx context.Context, s *readback.Step) error {
 	})
 }
 
-// applyRecords writes the tokens and some records of a step. It first notes how far the step reaches, so that a later process knows which
-// keys may have changed.
+// applyRecords writes the tokens and some records of a step. It first records how far the step reaches, so that a
+// later process knows which keys may have changed.
 func (a *applier) applyRecords(ctx context.Context, s *readback.Step, records []*record) error {
 	if records = slices.DeleteFunc(records, isExcludedKey); len(records) == 0 && s.Tokens == nil {
 		return nil

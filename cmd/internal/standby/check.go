@@ -27,15 +27,15 @@ var (
 
 // verifiedState is what an applier has read in the keys, and has written since.
 type verifiedState struct {
-	checkedAt       time.Time             // when the applier read the keys; zero: the proof no longer holds
+	checkedAt       time.Time             // when the applier read the keys; zero: this state no longer holds
 	writeFailed     atomic.Bool           // a write has failed since then
-	recoveries      uint64                // as in FenceState, before the reading
+	recoveries      uint64                // the count in FenceState before the reading
 	recordSupported bool                  // the cluster level allows a record
-	minLoadMoment   int64                 // as in verdict
-	tokensMillis    int64                 // as in StandbyRecord
-	loadedBackup    readback.LoadedBackup // as in StandbyRecord
-	committedRounds []uint64              // as StandbyRecord.stamps
-	stampRounds     [][]uint64            // of the stamps that each partition may have
+	minLoadMoment   int64                 // see reconciledProgress
+	tokensMillis    int64                 // see StandbyRecord
+	loadedBackup    readback.LoadedBackup // see StandbyRecord
+	committedRounds []uint64              // see StandbyRecord.stamps
+	stampRounds     [][]uint64            // the rounds of the stamps that each partition may have
 }
 
 // verifyStoredState takes the progress from the keys, unless nothing can have changed them since the last call.
@@ -79,7 +79,7 @@ func (a *applier) verifyStoredState(ctx context.Context) error {
 	return nil
 }
 
-// readStoredState returns the evidence, and the coordinators' state before it.
+// readStoredState returns the state in the keys, and the coordinators' state before it.
 func (a *applier) readStoredState(ctx context.Context) (*storedState, *kringv1.FenceState, error) {
 	fence, err := a.ensureFence(ctx)
 	if err == nil && a.partitions == 0 {

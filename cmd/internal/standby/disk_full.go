@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	maxEarlyDeleteBytes      = 32 << 20 // of the keys that a earlyDeletes remembers
-	earlyDeleteOverheadBytes = 64       // that a key takes there, besides its own
+	maxEarlyDeleteBytes      = 32 << 20 // limits the keys that earlyDeletes remembers
+	earlyDeleteOverheadBytes = 64       // the bytes that a key takes there, besides its own
 )
 
 var errDiskFull = errors.New("a disk of this standby is full: see kring status")

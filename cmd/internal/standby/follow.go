@@ -22,8 +22,8 @@ const (
 	// promotionReportTimeout is how long a promotion may report nothing before the applier continues.
 	promotionReportTimeout = 15 * time.Second
 
-	maxRetryDelay = 5 * time.Second // after a failure
-	warnInterval  = time.Minute     // that a failure lasts
+	maxRetryDelay = 5 * time.Second
+	warnInterval  = time.Minute // how often a lasting failure is reported
 )
 
 // ErrPromoted means that Follow was called for a cluster that is no standby any more.
@@ -203,7 +203,7 @@ func (a *applier) explainLoss(stop *readback.LossError, atCut bool) error {
 // pollPacer paces a loop, and tells the operator of its failures once a minute.
 type pollPacer struct {
 	notify       func(string)
-	retryDelay   time.Duration // after the last failure; 0: the last round has succeeded
+	retryDelay   time.Duration // the pause after the last failure; 0: the last round has succeeded
 	lastWarning  time.Time
 	warnedOfLoss bool // the last warning was that of a loss, which no earlier warning may delay
 	idle         bool // the next round can wait longer

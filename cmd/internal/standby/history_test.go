@@ -54,11 +54,11 @@ type operated struct {
 
 	disks       []partitionLog
 	coordinator []byte
-	copied      *bucket // of its target
+	copied      *bucket // a copy of its target
 
 	moment  int64                // the newest that it has claimed, since its keys last went back
 	had     map[string]bool      // tokens: true while it has them
-	revoked map[string]time.Time // by its operator
+	revoked map[string]time.Time // revoked by its operator
 
 	recovered []int64 // when it has run kring recover as a source, until its operator releases a loss
 }

@@ -20,7 +20,7 @@ const (
 	// versionMargin is how far the versions of a standby begin above those of its source, at least. With 10,000 writes a second to one
 	// partition, the source needs more than a year for half of that.
 	versionMargin   = 1 << 40
-	loadCheckpoints = 16 // after each, a load notes its progress
+	loadCheckpoints = 16 // how many times a load saves its progress
 	// maxFutureSkew is how far a moment may lie in the future before the source's clock counts as wrong.
 	maxFutureSkew = time.Minute
 )

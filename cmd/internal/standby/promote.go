@@ -18,7 +18,7 @@ import (
 
 const (
 	maxPromotionAttempts = 3               // each outlasts a failover
-	leaseReleaseTimeout  = 5 * time.Second // after a promotion has failed
+	leaseReleaseTimeout  = 5 * time.Second // applies after a promotion has failed
 	// readOnlyProofTimeout is how long a promotion waits for a sign that its source is still read-only. Older releases give one every 15 s.
 	readOnlyProofTimeout = 20 * time.Second
 )
@@ -35,12 +35,13 @@ type PromoteResult struct {
 	Source string    `json:"source,omitempty"` // ID of that cluster
 	Moment time.Time `json:"moment,omitzero"`
 	// Exact says that the keys had exactly the source's state of Moment. Only Abandon can prevent that.
-	Exact          bool     `json:"exact"`
-	SourceReadOnly bool     `json:"source_read_only"`  // from Moment until the promotion, so it had acknowledged no other write
+	Exact bool `json:"exact"`
+	// SourceReadOnly: the source was read-only from Moment until the promotion, so it had acknowledged no other write.
+	SourceReadOnly bool     `json:"source_read_only"`
 	Problem        string   `json:"problem,omitempty"` // why later moments of the target are missing
 	Earlier        bool     `json:"earlier,omitempty"` // an earlier run has promoted the cluster
 	HasTokens      bool     `json:"has_tokens"`        // the backup had the source's tokens
-	Tokens         []string `json:"tokens,omitempty"`  // of the source that this cluster has
+	Tokens         []string `json:"tokens,omitempty"`  // the source's tokens that this cluster has
 	Clashing       []string `json:"tokens_not_copied,omitempty"`
 	// TokensStale says that nothing proves that Tokens are those of Moment.
 	TokensStale bool `json:"tokens_stale,omitempty"`
@@ -106,7 +107,8 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 	return nil, err
 }
 
-// finishPromotion applies the remaining cuts, and notes the promotion in the keys. No applier changes them after that.
+// finishPromotion applies the remaining cuts, and records the promotion in the keys. No applier changes them after
+// that.
 func (a *applier) finishPromotion(parent context.Context, o PromoteOptions) (err error) {
 	ctx, stop := a.keepReporting(parent)
 	defer stop()
@@ -116,7 +118,7 @@ func (a *applier) finishPromotion(parent context.Context, o PromoteOptions) (err
 	} else {
 		err = a.finalCatchUp(ctx, o.Lossless)
 	}
-	decided := errors.Is(err, errPromotionRecorded) // the record notes the promotion, so only the fence is missing
+	decided := errors.Is(err, errPromotionRecorded) // the record contains the promotion, so only the fence is missing
 	if err != nil && !decided {
 		return err
 	}

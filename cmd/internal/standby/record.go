@@ -46,8 +46,8 @@ func stampKey(prefix string, round uint64) []byte {
 // storedState is what the keys of a standby say about themselves.
 type storedState struct {
 	record          *kringv1.StandbyRecord // nil: there is none
-	stampRounds     [][]uint64             // of the stamps in each partition
-	hasInitialStamp []bool                 // it has the stamp of round 0, which is not in rounds
+	stampRounds     [][]uint64             // the rounds of the stamps in each partition
+	hasInitialStamp []bool                 // the partition has the stamp of round 0, which is not in stampRounds
 	stamps          []*progress
 }
 
@@ -101,7 +101,8 @@ type reconciledProgress struct {
 	reloadReason  string // why all keys must be written again; empty: the progress holds
 }
 
-// reconcile compares the evidence with the progress that the coordinators or this process have noted. The keys have the last word.
+// reconcile compares the stored state with the progress that the coordinators or this process have recorded.
+// The keys take precedence.
 func (e *storedState) reconcile(noted *progress, s *kringv1.FenceState) reconciledProgress {
 	v := reconciledProgress{progress: proto.CloneOf(cmp.Or(e.record.GetProgress(), noted))}
 	newest := noted // an applier of an older release advances without a new round

@@ -32,14 +32,14 @@ var errCut = errors.New("cut off")
 type site struct {
 	*world
 	id     string
-	target *bucket // of its continuous backup
+	target *bucket // the target of its continuous backup
 
 	state *state.State
 	index uint64
 
 	logs       []partitionLog
 	run, epoch uint64
-	obeyed     ring.Fence          // by the nodes; they learn of a new one only in AwaitFence
+	obeyed     ring.Fence          // the fence obeyed by the nodes; they learn of a new one only in AwaitFence
 	lastTokens *kringv1.AccessList // before the last change, if an applier has made that
 	late       []*kringv1.ApplyChangesRequest
 	room       int // keys that fit; 0: any number

@@ -38,7 +38,7 @@ type Source interface {
 type Options struct {
 	archive.RunOptions
 	Target  string        // the location of the source
-	Timeout time.Duration // for copies to catch up after versions were raised
+	Timeout time.Duration // how long copies may take to catch up after versions were raised
 }
 
 // errFenceTakenOver means that another process has changed the fence.

@@ -10,32 +10,35 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// applierState is what an applier does next. No process stores it: each catch-up begins as unchecked, and the keys decide from there.
+// applierState is what an applier does next. No process stores it: each catch-up begins in stateUnchecked,
+// and the keys decide from there.
 type applierState int
 
 const (
-	// An stateUnchecked applier has no proof of what the keys hold, or must renew it. It reads the record and the stamps, and writes
-	// nothing. It leaves for following if the keys are those of a cut or lie between two cuts, and otherwise for loading or promoted.
+	// In stateUnchecked, the applier has no proof of what the keys hold, or must renew it. It reads the record and
+	// the stamps, and writes nothing. It moves to stateFollowing if the keys are those of a cut or lie between two
+	// cuts, and otherwise to stateLoading or statePromoted.
 	stateUnchecked applierState = iota
-	// A stateLoading applier writes all keys of a backup, and then deletes the others. It leaves for following.
+	// In stateLoading, the applier writes all keys of a backup, and then deletes the others.
+	// It moves to stateFollowing.
 	stateLoading
-	// A stateFollowing applier writes the changes of each segment. At the newest cut, the catch-up ends. It leaves for loading if the
-	// segments have a gap, or if the source's versions approach those of the standby.
+	// In stateFollowing, the applier writes the changes of each segment. At the newest cut, the catch-up ends.
+	// It moves to stateLoading if the segments have a gap, or if the source's versions approach those of the standby.
 	stateFollowing
-	// A stateStoppedAtLoss applier has met a held loss of its source. It writes nothing after the last cut before the loss. Each catch-up
-	// reaches this state again, until an operator releases the loss.
+	// In stateStoppedAtLoss, the applier has met a held loss of its source. It writes nothing after the last cut
+	// before the loss. Each catch-up reaches this state again, until an operator releases the loss.
 	stateStoppedAtLoss
-	// A stateDiskFull applier has met a full disk. It writes only the source's deletes and tokens, and the catch-up fails.
+	// In stateDiskFull, the applier writes only the source's deletes and tokens, and the catch-up fails.
 	stateDiskFull
-	// A statePromoted applier has read in the record that clients may have written. It never writes again.
+	// In statePromoted, the applier has read in the record that clients may have written. It never writes again.
 	statePromoted
 )
 
 // catchUp applies all cuts that the target has. Unless it returns an error, the keys then have exactly the state of one cut.
 // problem says why that may not be the newest one.
 //
-// Every state leaves for unchecked after a recovery, and for full if a disk is full. A catch-up checks again and loads again at most
-// once each, so it ends.
+// Every state moves to stateUnchecked after a recovery, and to stateDiskFull if a disk is full.
+// A catch-up checks again and loads again at most once each, so it ends.
 func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 	var gap error // why the applier loads again
 	for now, rechecked := stateUnchecked, false; ; {

@@ -35,7 +35,7 @@ type world struct {
 	failing int // one in so many calls of a flaky process fails; 0: none
 	millis  int64
 	moments map[int64]map[string]string // the keys at each cut of a cluster that is no standby
-	owners  map[string]*site            // of each version of a key
+	owners  map[string]*site            // the owner of each version of a key
 	writes  int
 	diary   []string
 }

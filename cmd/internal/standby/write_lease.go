@@ -70,7 +70,8 @@ func (lease *writeLease) ensureFence(ctx context.Context) (uint64, error) {
 	return number, nil
 }
 
-// invalidateFence notes that a write has failed. It could still arrive after later writes of its key, so those need a new fence.
+// invalidateFence records that a write has failed. It could still arrive after later writes of its key, so those need
+// a new fence.
 func (lease *writeLease) invalidateFence() {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	minBusyPollInterval = 5 * time.Second // at least, between two requests: for each, the gateway asks all nodes
+	minBusyPollInterval = 5 * time.Second // each request makes the gateway ask all nodes
 	maxBusyKeyRows      = 5               // keys, and partitions
 	maxBusyClientRows   = 3               // clients, and prefixes
 )

@@ -138,7 +138,7 @@ func coordinatorsText(s *Snapshot) string {
 	return text
 }
 
-// clientsLine shows client latency, and how much the guard slows moves down because of it.
+// clientsLine shows client latency, and how much the throttle slows moves down because of it.
 func clientsLine(s *Snapshot, o *Options) line {
 	r := s.Rebalance.Value
 	name := headerLabel("clients")
@@ -162,7 +162,7 @@ func clientsLine(s *Snapshot, o *Options) line {
 		return joinFitting(o.Width, "   ", append(all, stalenessLine(&s.Rebalance, s.Now))...)
 	case r.Settings.Guard.Off:
 		return joinFitting(o.Width, "   ", append(all, styledLine(faint, "guard off"), stalenessLine(&s.Rebalance, s.Now))...)
-	case len(r.Transfers) == 0 && r.MovesLeft == 0: // without moves, the guard's share has no meaning
+	case len(r.Transfers) == 0 && r.MovesLeft == 0: // without moves, the throttle's share has no meaning
 		return joinFitting(o.Width, "   ", append(all, styledLine(faint, "guard on"), stalenessLine(&s.Rebalance, s.Now))...)
 	}
 	look := normal

@@ -15,13 +15,13 @@ import (
 const (
 	rankHealthy = iota
 	rankChanging
-	rankErrors // and above it the nodes that are ill, by their severity
+	rankErrors // unhealthy nodes rank above it, by their severity
 )
 
 // maxReservedNodeRows is the most rows that nodes which need attention take from the later sections.
 const maxReservedNodeRows = 10
 
-// nodeSection has a row for each node. Those that are ill or take part in a change come first.
+// nodeSection has a row for each node. Those that are unhealthy or take part in a change come first.
 func nodeSection(s *Snapshot, o *Options) (section, bool) {
 	m := s.Members.Value
 	if m == nil {
@@ -206,7 +206,7 @@ func errorsText(perSecond float64) string {
 	return output.Rate(max(perSecond, 1))
 }
 
-// copiesText returns how many copies a node has in sync or standing by, and how many more are catching up or waiting.
+// copiesText returns how many copies a node has in sync or sidelined, and how many more are catching up or waiting.
 func copiesText(n *api.Node) string {
 	if n.WaitingCopies > 0 {
 		return strings.TrimPrefix(fmt.Sprintf("%d, %d waiting", n.Copies, n.WaitingCopies), "0, ")
@@ -232,8 +232,8 @@ func movesText(to, from int) string {
 // nodeBars draws the copies and primaries of all nodes to one scale. It ends at the highest number that a node has or
 // should have.
 type nodeBars struct {
-	desiredCopies           map[string]float64 // of copies
-	primariesPerWeight      float64            // primaries
+	desiredCopies           map[string]float64
+	primariesPerWeight      float64
 	copyScale, primaryScale float64
 }
 

@@ -182,7 +182,7 @@ func Print(ctx context.Context, w *Watcher, out io.Writer, interval time.Duratio
 	for i := 0; ; i++ {
 		s := w.Snapshot()
 		text := Plain(s, told)
-		if i == 0 { // without the events from before the start
+		if i == 0 { // omit the events from before the start
 			text = Plain(s, ^uint64(0))
 		} else {
 			text = "\n" + text

@@ -14,9 +14,9 @@ import (
 
 // Part is the newest answer to one kind of request. If a later request fails, the answer stays.
 type Part[T any] struct {
-	Value     *T        // nil: never answered
-	FetchedAt time.Time // when it was answered
-	Error     string    // of the last request; empty: it succeeded, or there has been none
+	Value     *T // nil: never answered
+	FetchedAt time.Time
+	Error     string // the error of the last request; empty: it succeeded, or there has been none
 }
 
 // Gateway is the state of one gateway.

@@ -17,8 +17,8 @@ type column struct {
 	title         string
 	cells         []span
 	fullNameCells []span // replace cells with shortened names, if the table has room
-	alignRight    bool   // aligned right, for numbers
-	maxWidth      int    // widest, in cells; 0: no limit
+	alignRight    bool   // used for numbers
+	maxWidth      int    // measured in cells; 0: no limit
 	bars          []gauge
 }
 

@@ -11,10 +11,10 @@ import (
 // Options control how a view looks.
 type Options struct {
 	Width, Height int  // cells
-	Colour        bool // with ANSI escapes
+	Colour        bool // draws with ANSI escapes
 	ASCII         bool // draws with ASCII only; names stay as they are
 	Help          bool
-	Location      *time.Location // for times of day; nil: the local one
+	Location      *time.Location // the zone for times of day; nil: the local one
 	// Prompt replaces the list of keys at the bottom: a question, or its result.
 	Prompt string
 }
@@ -70,7 +70,7 @@ type section struct {
 	head         line
 	rows         []line
 	minRows      int // rows without which it is not shown, if it has that many
-	rowsPerRound int // rows it gets in each round, see arrange
+	rowsPerRound int // rows it gets in each round, see layoutSections
 	// overflowLine returns a line in place of n rows for which there is no room. nil: there is no such line.
 	overflowLine func(n int) line
 }

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	maxEvents            = 200             // the newest
-	gatewayProbeInterval = 5 * time.Second // between two checks of unreachable gateways
-	eventsRetryDelay     = time.Second     // between two attempts to follow events
+	maxEvents            = 200             // only the newest are kept
+	gatewayProbeInterval = 5 * time.Second // the time between two checks of unreachable gateways
+	eventsRetryDelay     = time.Second
 )
 
 // Config says which gateways a Watcher asks, and how often.
 type Config struct {
-	Addresses []string // of gateways, tried in turn
+	Addresses []string // the gateways, tried in turn
 	Options   rest.Options
-	Interval  time.Duration // between two requests of one kind; above 0
-	Timeout   time.Duration // of one request; above 0
+	Interval  time.Duration // the time between two requests of one kind; above 0
+	Timeout   time.Duration // limits one request; above 0
 }
 
 // Watcher asks gateways about the cluster until its context ends. Each kind of request has a goroutine of its own, so a
@@ -36,8 +36,8 @@ type Watcher struct {
 	probeInterval time.Duration // gatewayProbeInterval, or less in tests
 
 	mu          sync.Mutex
-	latest      Snapshot // without Now, Gateways and Asked
-	lastEventID uint64   // ID of the newest event received
+	latest      Snapshot // lacks Now, Gateways and CurrentGateway
+	lastEventID uint64
 }
 
 // NewWatcher checks the addresses. Run starts the requests.
@@ -49,7 +49,7 @@ func NewWatcher(c Config) (*Watcher, error) {
 	return &Watcher{config: c, gateways: g, ready: make(chan struct{}), probeInterval: gatewayProbeInterval}, nil
 }
 
-// Ready is closed when the first round of every kind of request has ended, see ask.
+// Ready is closed when the first round of every kind of request has ended, see pollPart.
 func (w *Watcher) Ready() <-chan struct{} { return w.ready }
 
 // Snapshot returns what is known now. Later answers do not change what it points to.

@@ -22,9 +22,9 @@ const (
 )
 
 const (
-	MaxNearbyManifests = 16          // that are read around a time, if not all are needed
-	MaxClockSkew       = time.Minute // by which clocks may differ before a date counts as wrong
-	maxTimeouts        = 8           // of files, after which the target as a whole counts as failed
+	MaxNearbyManifests = 16          // the limit for manifests read around a time, if not all are needed
+	MaxClockSkew       = time.Minute // how far clocks may differ before a date counts as wrong
+	maxTimeouts        = 8           // after this many files time out, the whole target counts as failed
 )
 
 // Summary describes a backup.
@@ -33,8 +33,8 @@ type Summary struct {
 	State     string    `json:"state"`
 	Kind      string    `json:"kind,omitempty"` // full or incremental
 	Cluster   string    `json:"cluster,omitempty"`
-	NewBytes  int64     `json:"new_bytes"`              // that it has added to the target
-	Bytes     int64     `json:"bytes"`                  // of all files that it needs
+	NewBytes  int64     `json:"new_bytes"`              // the bytes that it has added to the target
+	Bytes     int64     `json:"bytes"`                  // the size of all files that it needs
 	Keys      *int64    `json:"keys,omitempty"`         // counted by Verify, for the newest complete backup
 	Source    time.Time `json:"source_moment,omitzero"` // the cluster was a standby, and had its source's keys of this moment
 	Problem   string    `json:"problem,omitempty"`      // why it is damaged or unreadable
@@ -44,7 +44,7 @@ type Summary struct {
 	Follows   string    `json:"follows,omitempty"`  // the kind of the loss between the backup before and this one
 
 	Manifest *Manifest `json:"-"` // nil: not readable
-	Err      error     `json:"-"` // of Problem
+	Err      error     `json:"-"` // the error behind Problem
 }
 
 // Summary describes the backup, without checking its files.
@@ -63,7 +63,7 @@ func (m *Manifest) Summary() Summary {
 	return i
 }
 
-// RecordProblem notes the first problem of a backup. Damage replaces a problem that may pass.
+// RecordProblem records the first problem of a backup. Damage replaces a problem that may pass.
 func (i *Summary) RecordProblem(err error) {
 	switch {
 	case err == nil, i.State == Damaged:
@@ -99,8 +99,8 @@ func (p *TimeoutBudget) FatalError(ctx context.Context, err error) error {
 type Catalog struct {
 	Target   target.Target
 	Listing  Listing
-	Backups  []*Summary // whose manifests were requested, in the order in which they were taken
-	Barriers []string   // see barrier.go; they are not in sizes
+	Backups  []*Summary // the requested backups, in the order in which they were taken
+	Barriers []string   // see barrier.go; they are not in Listing
 }
 
 // ReadCatalog lists a target and reads its manifests. If near is not zero and the target has no continuous backup, it reads only those

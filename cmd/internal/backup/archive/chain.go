@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// This file decides which moments a target has. Every command that lists, reads, keeps or claims moments asks chains and spans.
+// This file decides which moments a target has. Every command that lists, reads, keeps or claims moments uses chains
+// and state intervals.
 
 // MaxMomentSpacing is the longest time between two moments that is no gap. A continuous backup takes a cut every second, and may repeat one.
 const MaxMomentSpacing = 3 * time.Second
@@ -18,7 +19,7 @@ const MaxMomentSpacing = 3 * time.Second
 type Chain struct {
 	Base       *Summary
 	Ranges     []SegmentRange
-	nextBackup *Summary // the backup at which the path ends; nil: the continuous backup ends here, or continues
+	nextBackup *Summary // the backup at which Ranges ends; nil: the continuous backup ends here, or continues
 	Unpruned   bool     // pruning has not deleted its segments
 }
 
@@ -95,7 +96,7 @@ func (c *Catalog) Segments(ctx context.Context, ch Chain) iter.Seq2[SegmentName,
 	}
 }
 
-// YieldSegments is Segments for one stretch, of which it skips the first ones. It returns false if the caller must end.
+// YieldSegments is Segments for one range, of which it skips the first ones. It returns false if the caller must end.
 func (c *Catalog) YieldSegments(ctx context.Context, s SegmentRange, skip int, yield func(SegmentName, error) bool) bool {
 	names, err := c.listFolderAfter(ctx, s, skip)
 	if err != nil {
@@ -123,10 +124,11 @@ func (c *Catalog) YieldSegments(ctx context.Context, s SegmentRange, skip int, y
 type stateInterval struct {
 	From, To    time.Time
 	lastSegment SegmentName // completes the cut; zero: it is that of the backup
-	Problem     error       // an interruption: the span cannot be restored
+	Problem     error       // a BrokenChainError: the interval cannot be restored
 }
 
-// StateIntervals returns the spans of a chain, in order. The first one begins at the backup. It ends after an error.
+// StateIntervals returns the intervals of a chain, in order. The first one begins at the backup. It ends after an
+// error.
 func (c *Catalog) StateIntervals(ctx context.Context, ch Chain) iter.Seq2[stateInterval, error] {
 	return func(yield func(stateInterval, error) bool) {
 		s := stateInterval{From: ch.Base.Moment, To: ch.Base.Moment}
@@ -209,7 +211,7 @@ type Cut struct {
 	Disks        Disks
 	Positions    []Position
 	LastSegment  SegmentName // zero: the cut is that of the backup
-	SourceMillis int64       // as in CutMetadata
+	SourceMillis int64       // see CutMetadata
 }
 
 // CutAfter returns the cut after a segment of a chain. If the chain does not have that one, it returns the cut after all.

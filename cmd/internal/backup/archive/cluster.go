@@ -66,9 +66,9 @@ func (s NodeStartIDs) AllEnded(later NodeStartIDs) bool {
 type RunOptions struct {
 	Parallel int                                   // partitions or files at a time
 	Notify   func(text string)                     // tells the operator something
-	Progress func(phase string, done, total int64) // in a unit that depends on the phase
+	Progress func(phase string, done, total int64) // counts in a unit that depends on the phase
 
-	SecretKeys crypt.SecretKeys // to read the keys of an encrypted backup
+	SecretKeys crypt.SecretKeys // needed to read the keys of an encrypted backup
 }
 
 // InParallel calls do for 0 to count-1, beginning the calls in order, with at most parallel at a time. It stops at an

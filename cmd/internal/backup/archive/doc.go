@@ -5,20 +5,21 @@
 // The catalog alone decides which moments a target has (chain.go). Restores, changes, retention and the target's owner
 // all derive from its chains. In this chain, the writer restarted after segment 3, and continued in a second folder:
 //
-//		          |-- Stretch: folder A --|-- Stretch: folder B --|
+//		          |--- SegmentRange (A) --|--- SegmentRange (B) --|
 //		backup ----- 1 ------ 2 ------ 3 ----- 1 -------- 2 ---------  next backup
-//		             ^        |- span -|       ^
-//		            Cut                      Point
+//		             ^        |interval|       ^
+//		            Cut                  RestorePoint
 //		|------------------------- Chain -------------------------|
 //
 //	  - A [Chain] is a backup and the segments that continue it.
-//	  - A [Stretch] is the part of a chain that lies in one folder.
+//	  - A [SegmentRange] is the part of a chain that lies in one folder.
 //	  - A [Cut] has the position of each partition's log after a backup or a segment.
-//	  - A span is the time for which the keys had the state of one cut.
-//	  - A [Point] is a moment that can be restored, with the backup and the last segment that the restore reads.
+//	  - A stateInterval is the time for which the keys had the state of one cut.
+//	  - A [RestorePoint] is a moment that can be restored, with the backup and the last segment that the restore reads.
 //
-// Package readback adds the terms of readers. A Period joins spans that have no gap between them. A Place lies after
-// one segment, a Reading says at which Place a reader's keys are, and an End why the reader can get no further.
+// Package readback adds the terms of readers. A Period joins intervals that have no gap between them.
+// A SegmentPosition lies after one segment, a ReaderState says at which position a reader's keys are,
+// and a FollowResult says why the reader can get no further.
 //
 // # Files
 //

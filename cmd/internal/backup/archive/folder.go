@@ -15,7 +15,7 @@ import (
 // A continuous backup writes its segments into folders. It begins a new one at each backup, and after each restart. So two processes
 // never write into one folder, and a reader lists only the folders that it needs.
 const (
-	MaxFolderSegments  = 4096 // at most, so that the listing of a folder stays small
+	MaxFolderSegments  = 4096 // keeps the listing of a folder small
 	NoFolder           = "0"
 	FolderMarkerPrefix = "stream-"
 )
@@ -75,7 +75,7 @@ func (sizes Listing) Folders() (all []Folder) {
 	return all
 }
 
-// listFolder returns the segments of a stretch that the target has, in order.
+// listFolder returns the segments of a range that the target has, in order.
 func (c *Catalog) listFolder(ctx context.Context, s SegmentRange) ([]SegmentName, error) {
 	return c.listFolderAfter(ctx, s, 0)
 }

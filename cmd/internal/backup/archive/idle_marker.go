@@ -31,7 +31,7 @@ func ReadIdleMarker(ctx context.Context, t target.Target, end SegmentRange) (tim
 	return time.Time{}, err
 }
 
-// ParseIdleMarker returns the last stretch that an idle marker names, and until when its state has lasted.
+// ParseIdleMarker returns the last segment range that an idle marker names, and until when its state has lasted.
 func ParseIdleMarker(text string) (at SegmentRange, until time.Time, ok bool) {
 	var millis int64
 	_, err := fmt.Sscanf(text, IdleMarkerLayout, &at.Folder, &at.Count, &millis)

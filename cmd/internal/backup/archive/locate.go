@@ -21,8 +21,8 @@ var errWrongClock = errors.New("a clock was wrong")
 type RestorePoint struct {
 	Moment       time.Time
 	BackupMoment time.Time   // the moment of the backup with which the restore begins
-	Chain        Chain       // of that backup, if Last is set
-	LastSegment  SegmentName // of those that follow the backup; zero: none
+	Chain        Chain       // the chain of that backup, if LastSegment is set
+	LastSegment  SegmentName // the last segment to read after the backup; zero: none
 }
 
 // locateResult is the newest point of a chain up to a time.

@@ -23,8 +23,8 @@ const (
 type Loss struct {
 	Kind   string    `json:"kind"`
 	Before time.Time `json:"before"`                  // the last moment before the loss; it identifies the loss
-	Backup time.Time `json:"backup"`                  // with which a restore of Before begins
-	Source int64     `json:"source_moment,omitempty"` // of Before, as in CutMetadata
+	Backup time.Time `json:"backup"`                  // the backup with which a restore of Before begins
+	Source int64     `json:"source_moment,omitempty"` // CutMetadata.Source at Before
 	After  time.Time `json:"after,omitzero"`          // the moment of the keys in the first backup after the loss
 }
 

@@ -47,22 +47,22 @@ func FormatMoment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:
 // Manifest describes one backup.
 type Manifest struct {
 	Cluster string    `json:"cluster"`
-	Moment  time.Time `json:"moment,omitzero"` // by the cluster's clock, which may have been wrong
+	Moment  time.Time `json:"moment,omitzero"` // the time on the cluster's clock, which may have been wrong
 	// Order sorts the backups of a target as they were taken. It is set only if Moment is not later than After.
 	Order      time.Time    `json:"order,omitzero"`
 	After      time.Time    `json:"after,omitzero"` // the highest order in the target when this one began
-	Increments int          `json:"increments"`     // since the last full backup; 0: this is one
-	FullBytes  int64        `json:"full_bytes"`     // of that backup
-	NewBytes   int64        `json:"new_bytes"`      // of the files that this backup has added
+	Increments int          `json:"increments"`     // the count since the last full backup; 0: this is one
+	FullBytes  int64        `json:"full_bytes"`     // the size of that backup
+	NewBytes   int64        `json:"new_bytes"`      // the size of the files that this backup has added
 	Files      []File       `json:"files"`
 	Partitions []Position   `json:"partitions"`
 	Starts     NodeStartIDs `json:"starts,omitempty"`
 	Disks      Disks        `json:"disks,omitempty"`
-	PublicKeys []string     `json:"public_keys,omitempty"`   // to which it is encrypted, sorted
+	PublicKeys []string     `json:"public_keys,omitempty"`   // the keys to which it is encrypted, sorted
 	Settings   []byte       `json:"settings,omitempty"`      // SavedSettings, stored like a page
-	HasTokens  bool         `json:"has_tokens,omitempty"`    // in Settings
+	HasTokens  bool         `json:"has_tokens,omitempty"`    // Settings includes the tokens
 	Folder     string       `json:"stream,omitempty"`        // the folder of the segments that continue it
-	Source     int64        `json:"source_moment,omitempty"` // as in CutMetadata
+	Source     int64        `json:"source_moment,omitempty"` // see CutMetadata
 	// Losses has those before this backup that were not released then, oldest first. It is nil only if an older release wrote the manifest.
 	Losses []Loss `json:"losses,omitzero"`
 }
@@ -152,7 +152,7 @@ func (m *Manifest) CheckListing(sizes Listing) error {
 // manifestEnvelope is the file of a manifest.
 type manifestEnvelope struct {
 	Format int             `json:"format"`
-	SHA256 string          `json:"sha256"` // of Backup
+	SHA256 string          `json:"sha256"` // the checksum of Backup
 	Backup json.RawMessage `json:"backup"`
 }
 

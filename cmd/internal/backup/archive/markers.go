@@ -106,7 +106,7 @@ func PutIdempotent(ctx context.Context, t target.Target, name string, data []byt
 	return err
 }
 
-// TargetName returns a location as the coordinators note it: printable, and shortened at its beginning.
+// TargetName returns a location as the coordinators record it: printable, and shortened at its beginning.
 func TargetName(location string) string {
 	name := strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {

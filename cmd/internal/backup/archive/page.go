@@ -36,7 +36,7 @@ type Page struct {
 	Bytes     int64  `json:"bytes"`
 	CRC       uint32 `json:"crc32c"`
 	Records   uint32 `json:"records"`
-	First     []byte `json:"first,omitempty"` // key
+	First     []byte `json:"first,omitempty"` // the first key
 	Last      []byte `json:"last,omitempty"`
 
 	File   string `json:"-"`

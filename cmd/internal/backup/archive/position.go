@@ -15,7 +15,7 @@ type Position struct {
 	Floor    uint64 `json:"floor,omitempty"`
 	Restores uint16 `json:"restores,omitempty"`
 
-	Epoch uint64 `json:"epoch,omitempty"` // of the last page; 0: written by a release without proofs
+	Epoch uint64 `json:"epoch,omitempty"` // the epoch of the last page; 0: written by a release without proofs
 	Mark  []byte `json:"mark,omitempty"`  // the encoded BackupMark of that page; nil: its node has no marks
 
 	ScanFrom  []byte `json:"scan_from,omitempty"`  // a scan continues at this key; nil: none is in progress

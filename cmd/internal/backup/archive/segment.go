@@ -32,9 +32,9 @@ const (
 // SegmentName is what the name of a segment says. Times are Unix milliseconds.
 type SegmentName struct {
 	Folder  string
-	Number  int   // from 1 on in each folder
+	Number  int   // starts at 1 in each folder
 	After   int64 // the state of the last cut before this segment has lasted at least until then
-	Moment  int64 // of its cut
+	Moment  int64 // the time of its cut
 	Partial bool  // it does not reach its cut; later segments do, or reach a later one
 }
 
@@ -65,11 +65,14 @@ func ParseSegmentName(folder, file string) (SegmentName, bool) {
 
 // SegmentHeader is not encrypted, so that a continuous backup can resume without a secret key.
 type SegmentHeader struct {
-	Name      string              `json:"name"`
-	Positions map[uint32]Position `json:"positions"`           // after this segment, of the partitions that have changed
-	Tokens    *[]byte             `json:"tokens,omitempty"`    // an AccessList, stored like a page; nil: no change
-	ReadOnly  bool                `json:"read_only,omitempty"` // at its cut, the cluster was read-only, and all writes had ended
-	Disks     Disks               `json:"disks,omitempty"`     // at its cut; empty: as in the segment before
+	Name string `json:"name"`
+	// Positions: the positions of the changed partitions after this segment.
+	Positions map[uint32]Position `json:"positions"`
+	Tokens    *[]byte             `json:"tokens,omitempty"` // an AccessList, stored like a page; nil: no change
+	// ReadOnly: the cluster was read-only at its cut, and all writes had ended.
+	ReadOnly bool `json:"read_only,omitempty"`
+	// Disks: the disks at its cut; empty: unchanged since the segment before.
+	Disks Disks `json:"disks,omitempty"`
 	CutMetadata
 }
 
@@ -86,7 +89,7 @@ const TokensCurrent, TokensStale = "current", "stale"
 // Segment is a file that was read.
 type Segment struct {
 	SegmentHeader
-	Body []byte // as it is stored
+	Body []byte // the stored form
 }
 
 // EncodePages returns the body of a segment.

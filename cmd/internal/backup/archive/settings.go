@@ -12,7 +12,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// ErrNotAdmin is the error of Control.Tokens for a caller who is no administrator.
+// ErrNotAdmin is the error of SettingsClient.Tokens for a caller who is no administrator.
 var ErrNotAdmin = errors.New("only an administrator may read and restore the tokens")
 
 // SettingsClient reads and changes what the coordinators know.
@@ -31,7 +31,7 @@ type SavedSettings struct {
 	Access  []byte       `json:"access,omitempty"` // an encoded AccessList
 	Open    bool         `json:"open,omitempty"`   // the cluster had no tokens
 
-	Tokens []*kringv1.Token `json:"-"` // of Access
+	Tokens []*kringv1.Token `json:"-"` // decoded from Access
 }
 
 // ReadSettings returns the settings of a backup; nil: it has none.

@@ -29,7 +29,7 @@ type Change struct {
 	Before  time.Time // the last moment without it
 	Moment  time.Time // the first moment with it
 	Key     []byte    // valid only during the call
-	Deleted bool      // or expired
+	Deleted bool      // also true if the key has expired
 }
 
 // Changes calls visit for the changes of some keys between two times, ordered by their moments. It says which parts of that

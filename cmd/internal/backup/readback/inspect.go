@@ -65,7 +65,7 @@ func Verify(ctx context.Context, t target.Target, o archive.RunOptions) ([]archi
 	return summarizeBackups(ctx, c, o), nil
 }
 
-// verifyFiles judges each backup by its files, whatever earlier checks have found in those.
+// verifyFiles evaluates each backup by its files, whatever earlier checks have found in those.
 func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.RunOptions) error {
 	unmarked := maps.Clone(c.Listing)
 	var files []archive.File

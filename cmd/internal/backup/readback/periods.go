@@ -21,7 +21,7 @@ type Period struct {
 	To      time.Time `json:"to"`
 	State   string    `json:"state"`             // Complete; otherwise the period should be longer, and To is its last good moment
 	Problem string    `json:"problem,omitempty"` // why it is damaged or unreadable
-	Follows string    `json:"follows,omitempty"` // as in the backup that begins it
+	Follows string    `json:"follows,omitempty"` // see Summary.Follows of the backup that begins it
 }
 
 // Periods returns the periods in a target, in the order in which they were saved. It checks that no segment is missing. With

@@ -28,10 +28,10 @@ type reader struct {
 	manifest       *archive.Manifest
 	prefix         []byte
 	unpack         archive.Unpacker
-	layers         [][]layer // of each partition, oldest first
+	layers         [][]layer // the layers of each partition, oldest first
 	spool          *spool    // the changes after the backup; nil: none
 	blockCache     *otter.Cache[block, []byte]
-	largePageSlots *semaphore.Weighted // of the pages above largePageBytes that are being decoded; nil: any number
+	largePageSlots *semaphore.Weighted // limits the pages above largePageBytes that are being decoded; nil: any number
 }
 
 // layer is one scan, and the log from its beginning up to the next scan.

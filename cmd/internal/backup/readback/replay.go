@@ -25,10 +25,10 @@ type replay struct {
 	reader          segmentReader
 	lastGoodMoment  time.Time
 	pendingSegments []archive.SegmentName
-	damagedSegment  archive.SegmentName // at which the run has ended; zero: none
+	damagedSegment  archive.SegmentName // the segment at which the run has ended; zero: none
 }
 
-// run returns an interruption if a segment is missing or damaged.
+// run returns a BrokenChainError if a segment is missing or damaged.
 func (r *replay) run(ctx context.Context) error {
 	r.reader = segmentReader{RunOptions: r.RunOptions, target: r.catalog.Target, base: r.chain.Base.Manifest, skipDecryption: r.skipDecryption, expectedSeqs: make(map[uint32]uint64)}
 	r.lastGoodMoment = r.chain.Base.Moment

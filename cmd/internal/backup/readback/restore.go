@@ -23,40 +23,40 @@ type RestoreOptions struct {
 	archive.RunOptions
 	At        time.Time // use the newest moment up to this time; zero: that of an unfinished restore, or the newest
 	FailOnGap bool      // refuse a moment long before At, unless no key has changed in between
-	Prefix    []byte    // of the keys in the backup
+	Prefix    []byte    // selects the keys in the backup
 	ToPrefix  []byte    // replaces Prefix
 	Merge     bool      // the cluster may have keys with ToPrefix
 	Overwrite bool      // replace keys that exist
 	ExtendTTL bool      // add the age of the backup to every expiry
 	DryRun    bool
 	Versions  string        // VersionsAuto, VersionsRaise or VersionsKeep
-	Timeout   time.Duration // for copies to catch up after versions were raised
+	Timeout   time.Duration // how long copies may take to catch up after versions were raised
 
 	Settings bool                   // also restore the limits for transfers
 	Tokens   bool                   // also restore the tokens
 	NoKeys   bool                   // restore only those
 	Control  archive.SettingsClient // needed for Settings and Tokens
 
-	BatchKeys, SpoolBytes int // 0: the constants
+	BatchKeys, SpoolBytes int // 0: the defaults
 }
 
 // RestoreResult says what one run has done, or would do.
 type RestoreResult struct {
-	Moment time.Time `json:"moment"` // of the data
+	Moment time.Time `json:"moment"` // the moment of the data
 	// Saved is set for the backup of a standby. It is the moment that selects the backup, and Moment is one of the source.
 	Saved    time.Time `json:"saved,omitzero"`
 	Gap      *Gap      `json:"gap,omitempty"`
 	DryRun   bool      `json:"dry_run"`
 	Written  int64     `json:"written"`
 	Kept     int64     `json:"kept"`               // keys that exist, and keep their present value
-	Replaced int64     `json:"replaced,omitempty"` // of Written; only a dry run counts them
+	Replaced int64     `json:"replaced,omitempty"` // a part of Written; only a dry run counts them
 	Expired  int64     `json:"expired"`
 	Earlier  int64     `json:"earlier,omitempty"` // keys that an earlier run has written, and that are still there
 
 	Target       string         `json:"target"`
 	Limits       bool           `json:"limits,omitempty"`       // the limits for transfers are those of the backup
 	LimitsMoment time.Time      `json:"limits_moment,omitzero"` // segments have no limits, so these may be older than Moment
-	Tokens       []string       `json:"tokens,omitempty"`       // of the backup that the cluster now has
+	Tokens       []string       `json:"tokens,omitempty"`       // the backup's tokens that the cluster now has
 	NotRestored  []string       `json:"not_restored,omitempty"` // each with its reason
 	Continues    bool           `json:"continues,omitempty"`    // this cluster may now add backups to the target
 	Held         []archive.Loss `json:"held,omitempty"`         // the losses just after Moment that no operator has released
@@ -70,21 +70,21 @@ func (r *RestoreResult) addNotRestored(format string, args ...any) {
 type restoreRun struct {
 	RestoreOptions
 	cluster         archive.Cluster
-	clusterID       string // of the cluster
+	clusterID       string
 	target          target.Target
 	catalog         *archive.Catalog
 	point           archive.RestorePoint
 	gap             *Gap                   // nil: none
 	successorMarker string                 // the marker that passes the target on, as of the beginning; empty: the restore does not
-	sourceMillis    int64                  // of the point, as in archive.CutMetadata
-	manifest        *archive.Manifest      // of the point's backup
+	sourceMillis    int64                  // the point's archive.CutMetadata.Source
+	manifest        *archive.Manifest      // the manifest of the point's backup
 	spool           *spool                 // nil: the point has no segments
 	settings        *archive.SavedSettings // nil: the backup has none
 	reader          *reader
 	isResumed       bool
 	firstPartition  int // partitions of the backup that earlier runs have restored
 	pinned          bool
-	pins            []archive.Pin // to delete at the end
+	pins            []archive.Pin // the pins to delete at the end
 }
 
 // Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The coordinators

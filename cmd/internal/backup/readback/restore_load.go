@@ -27,12 +27,12 @@ const (
 // loader is one pass over the keys of a restore.
 type loader struct {
 	*restoreRun
-	totalKeys          int64  // keys
-	ttlExtensionMillis uint64 // milliseconds to add to every expiry
+	totalKeys          int64
+	ttlExtensionMillis uint64 // added to every expiry
 
 	mu            sync.Mutex
 	result        RestoreResult
-	partitionDone []bool // by partition
+	partitionDone []bool
 	pendingTrees  pendingTreeSet
 }
 
@@ -92,7 +92,7 @@ func (l *loader) restoreAll(ctx context.Context, counts []int64) error {
 	return l.restoreTrees(ctx)
 }
 
-// reportInterruption notes the last progress, and adds to err how to continue.
+// reportInterruption records the last progress, and adds to err how to continue.
 func (l *loader) reportInterruption(ctx context.Context, err error) error {
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), progressReportInterval)
 	defer cancel()
@@ -109,7 +109,7 @@ func (l *loader) reportInterruption(ctx context.Context, err error) error {
 
 // startProgressReports sends the progress to the coordinators until stop is called. The restore continues without them.
 func (l *loader) startProgressReports(ctx context.Context) (stop func()) {
-	end := make(chan struct{}) // a canceled note could be decided after the last one
+	end := make(chan struct{}) // a canceled report could be decided after the last one
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {

@@ -21,7 +21,7 @@ func (r *restoreRun) pinBackup(ctx context.Context) error {
 	own := archive.Pin{Moment: r.manifest.Moment.UnixMilli(), StartMillis: time.Now().UnixMilli(), ClusterHash: archive.ShortHash(r.clusterID), PrefixHash: archive.ShortHash(string(r.ToPrefix))}
 	r.pins = []archive.Pin{own}
 	for _, p := range r.catalog.Listing.Pins() {
-		if p.ClusterHash == own.ClusterHash && p.PrefixHash == own.PrefixHash { // of an earlier run
+		if p.ClusterHash == own.ClusterHash && p.PrefixHash == own.PrefixHash { // an earlier run has left this pin
 			r.pins = append(r.pins, p)
 		}
 	}
@@ -34,7 +34,7 @@ func (r *restoreRun) pinBackup(ctx context.Context) error {
 	return nil
 }
 
-// unpinBackup ends hold.
+// unpinBackup reverses pinBackup.
 func (r *restoreRun) unpinBackup(ctx context.Context) error {
 	if err := r.reportProgress(ctx, len(r.manifest.Partitions), true); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (r *restoreRun) unpinBackup(ctx context.Context) error {
 	return nil
 }
 
-// unpinAfterFailure ends the hold of a run that has written nothing, also after an interruption.
+// unpinAfterFailure removes the pin of a run that has written nothing, also after an interruption.
 func (r *restoreRun) unpinAfterFailure(ctx context.Context) {
 	if !r.pinned || r.isResumed {
 		return

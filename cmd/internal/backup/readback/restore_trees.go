@@ -23,7 +23,7 @@ type pendingTreeSet struct {
 
 // pendingTree is a tree whose pages are still to be sent.
 type pendingTree struct {
-	head      *record // with its new key
+	head      *record // has its new key
 	sourceKey string  // its key in the backup
 	marks     []uint64
 }

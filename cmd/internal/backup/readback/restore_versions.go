@@ -26,7 +26,7 @@ const (
 
 const (
 	raisePollInterval = 100 * time.Millisecond
-	raiseBatches      = 16 // in a cluster with keys, one in so many partitions is raised at a time
+	raiseBatches      = 16 // a cluster with keys raises one in so many partitions at a time
 )
 
 // versionOffset returns how much further than necessary a cluster raises its versions. Otherwise two clusters that begin with one backup

@@ -22,7 +22,8 @@ type segmentReader struct {
 	target         target.Target
 	base           *archive.Manifest // has the partitions and the encryption
 	skipDecryption bool              // check only what needs no secret key, and decode no pages
-	expectedSeqs   map[uint32]uint64 // at which the next page of a partition must begin, if that is known
+	// The sequence number at which the next page of a partition must begin, if that is known.
+	expectedSeqs map[uint32]uint64
 }
 
 // decodedSegment is a segment that was read.

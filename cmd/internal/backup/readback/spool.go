@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	spoolBytes     = 16 << 20 // of changes in memory
+	spoolBytes     = 16 << 20 // the limit for changes in memory
 	spoolItemBytes = 100      // about the bytes of a change in memory, without its record
 	spoolPageBytes = 256 << 10
 	spoolFanIn     = 8 // files of one level that are merged into one of the next level
@@ -26,7 +26,7 @@ const (
 // spool sorts the changes of any number of segments by partition and key, and keeps the last one of each key. Beyond a limit,
 // it uses temporary files, so its memory does not depend on that number. After the last add, it is safe for concurrent reads.
 type spool struct {
-	maxMemoryBytes int // SpoolBytes
+	maxMemoryBytes int
 	publicKeys     crypt.PublicKeys
 	unpack         archive.Unpacker
 
@@ -39,7 +39,7 @@ type spool struct {
 type spoolFile struct {
 	*os.File
 	level int
-	pages map[int][]*archive.Page // by partition
+	pages map[int][]*archive.Page // keyed by partition
 	size  int64
 }
 

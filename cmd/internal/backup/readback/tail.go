@@ -20,7 +20,7 @@ var ErrGap = errors.New("the continuous backup has a gap")
 // ErrNotContinuous means that a target has no moment of a continuous backup.
 var ErrNotContinuous = errors.New("has no continuous backup")
 
-// SegmentPosition is the place after a segment.
+// SegmentPosition is the position after a segment.
 type SegmentPosition = kringv1.SegmentPlace
 
 // relistInterval is how often a Tail lists all markers and manifests. In between, it sees only markers that sort after the known ones.
@@ -33,16 +33,16 @@ type Tail struct {
 
 	catalog         *archive.Catalog // has only markers of folders, and the newest manifests without their files
 	manifestMoments []time.Time
-	lastListTime    time.Time     // zero: the catalog is in doubt
-	newestMarker    string        // marker before that listing
-	lastChain       archive.Chain // of the catalog
+	lastListTime    time.Time // zero: the catalog is in doubt
+	newestMarker    string    // the newest marker before that listing
+	lastChain       archive.Chain
 
-	verifiedThrough archive.SegmentRange // where seqs is valid
+	verifiedThrough archive.SegmentRange // where expectedSeqs is valid
 	damagedSegment  archive.SegmentName  // was damaged at the last reading; zero: none
 	lastProbe       reachProbe
-	gapSince        time.Time // since when a gap may be one of files that are still in transfer; zero: there is none
+	gapSince        time.Time // the start of a gap whose files may still be in transfer; zero: there is none
 
-	StepBytes int // from which a step takes no further segment; 0: the default
+	StepBytes int // the size from which a step takes no further segment; 0: the default
 }
 
 // NewTail returns a reader of a target.
@@ -131,7 +131,7 @@ func (t *Tail) leadsToEnd(path []archive.SegmentRange) bool {
 		slices.ContainsFunc(t.rangesFrom(t.lastChain.Base.Manifest.Folder), func(s archive.SegmentRange) bool { return s.Folder == path[0].Folder })
 }
 
-// onPath reports whether a path counts all segments up to a place.
+// onPath reports whether a path counts all segments up to a position.
 func onPath(path []archive.SegmentRange, p *SegmentPosition) bool {
 	return slices.ContainsFunc(path, func(s archive.SegmentRange) bool {
 		return s.Folder == p.GetFolder() && (s.Count < 0 || int(p.GetSegments()) <= s.Count)
@@ -143,7 +143,7 @@ type ReaderState struct {
 	Cluster      string
 	Applied      *SegmentPosition // they have all changes up to this cut
 	Applying     *SegmentPosition // they may have changes up to this cut; nil: none after Applied
-	Moment       time.Time        // of Applied
+	Moment       time.Time        // the moment of Applied
 	LoadedBackup LoadedBackup
 	// GapTimeout is how long the reader waits for missing files before they count as a gap. A copy of a target may
 	// receive a manifest before the segments that lead to it.
@@ -159,7 +159,8 @@ type FollowResult struct {
 }
 
 // Follow passes all changes after a state to visit, in order. It passes only those of cuts that are complete in the target. Its memory
-// does not depend on their number. Unless it returns an error, the reader then has the state of one cut. Before a held loss, it returns a Stop.
+// does not depend on their number. Unless it returns an error, the reader then has the state of one cut. Before a held
+// loss, it returns a LossError.
 func (t *Tail) Follow(ctx context.Context, from ReaderState, visit func(*Step) error) (FollowResult, error) {
 	if err := t.refresh(ctx); err != nil {
 		return FollowResult{}, err
@@ -178,7 +179,7 @@ func (t *Tail) Follow(ctx context.Context, from ReaderState, visit func(*Step) e
 	return t.handleGap(ctx, reached, err, visit)
 }
 
-// trackSteps returns visit, and moves the reading with each step that visit accepts.
+// trackSteps returns visit, and moves the state with each step that visit accepts.
 func (r *ReaderState) trackSteps(visit func(*Step) error) func(*Step) error {
 	return func(s *Step) error {
 		if err := visit(s); err != nil {

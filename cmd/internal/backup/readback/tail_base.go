@@ -20,12 +20,12 @@ var ErrTargetTooOld = errors.New("is older than this standby")
 // Base is a state of the source's keys that segments continue.
 type Base struct {
 	Cluster        string
-	BackupMoment   time.Time        // with which it begins
-	Moment         time.Time        // of the keys
-	Position       *SegmentPosition // at which its segments begin
+	BackupMoment   time.Time        // the backup with which it begins
+	Moment         time.Time        // the moment of the keys
+	Position       *SegmentPosition // where its segments begin
 	Partitions     int
-	HighestVersion uint64              // of its versions
-	SeqFloorSum    uint64              // as in Loaded
+	HighestVersion uint64
+	SeqFloorSum    uint64              // see LoadedBackup
 	Tokens         *kringv1.AccessList // nil: it has none, because no administrator took it
 	TokensStale    bool
 	// Open checks the backup's files. walk passes each key of a partition to visit, which may keep it. It is safe for concurrent use.
@@ -46,8 +46,8 @@ func (b *Base) Close() error {
 }
 
 // Base returns the backup of the moment wanted if segments lead from it to the newest moment. Otherwise it returns the newest such
-// backup. If that is older than least, the result also has the segments after it, so that no key of the reader goes back in time. If
-// those end before least too, it returns ErrTargetTooOld.
+// backup. If that is older than minMoment, the result also has the segments after it, so that no key of the reader
+// goes back in time. If those end before minMoment too, it returns ErrTargetTooOld.
 func (t *Tail) Base(ctx context.Context, wanted, minMoment time.Time) (*Base, error) {
 	if err := t.relist(ctx); err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func (t *Tail) extendBase(ctx context.Context, b *Base, m *archive.Manifest, min
 	return err
 }
 
-// followUntil moves a reading to the newest cut. It returns ErrTargetTooOld if that is before least.
+// followUntil advances r to the newest cut. It returns ErrTargetTooOld if that is before minMoment.
 func (t *Tail) followUntil(ctx context.Context, r *ReaderState, minMoment time.Time, visit func(*Step) error) error {
 	for {
 		moved := false

@@ -22,7 +22,7 @@ func (s *LossError) Error() string { return "at its source, " + s.Loss.String() 
 // taken the backups, or the target may have lost the earlier ones. The zero value says nothing.
 type LoadedBackup struct {
 	Moment      time.Time
-	SeqFloorSum uint64 // see archive.Manifest.Floors
+	SeqFloorSum uint64 // see archive.Manifest.SeqFloorSum
 }
 
 // handleGap returns gap if the reader should begin again with the newest backup. If a held loss lies in the gap, or if files may still
@@ -68,8 +68,9 @@ func (t *Tail) hasPeriodAfter(id string) bool {
 	return slices.ContainsFunc(t.catalog.Listing.Folders(), func(f archive.Folder) bool { return f.Parent == archive.NoFolder && f.ID > id })
 }
 
-// CheckLosses returns a Stop if a loss that no operator has released lies between the keys of a reader and the newest backup that Base or
-// Follow has seen. A source that is still a standby catches up automatically, and Base waits for that.
+// CheckLosses returns a LossError if a loss that no operator has released lies between the keys of a reader and the
+// newest backup that Base or Follow has seen. A source that is still a standby catches up automatically, and Base
+// waits for that.
 func (t *Tail) CheckLosses(ctx context.Context, r ReaderState) error {
 	relays := t.base.Source != 0
 	losses := slices.DeleteFunc(slices.Clone(t.base.Losses), func(l archive.Loss) bool { return !l.HappenedAfter(r.Moment) || l.Source != 0 && relays })

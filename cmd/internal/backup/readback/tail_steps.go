@@ -14,15 +14,16 @@ import (
 )
 
 // Step has the changes of some segments. A reader that is behind gets many cuts in one step, and a large cut takes several. A step
-// ends at Reading.Applying.
+// ends at ReaderState.Applying.
 type Step struct {
 	Records        []*kringv1.BackupRecord // the last one of each key
 	Tokens         *kringv1.AccessList     // nil: they have not changed
-	HighestVersion uint64                  // of the versions in the step
-	TargetCut      *SegmentPosition        // the reader has no change after this cut
-	CompletesCut   bool                    // after the step, the reader has exactly the state of that cut. Only then are the next fields set
+	HighestVersion uint64
+	TargetCut      *SegmentPosition // the reader has no change after this cut
+	// CompletesCut: the step leaves the reader exactly at that cut. Only then are the next fields set.
+	CompletesCut bool
 
-	Moment      time.Time // of the keys; if the cluster is a standby itself, that is a moment of its source
+	Moment      time.Time // the moment of the keys; if the cluster is a standby itself, that is a moment of its source
 	ReadOnly    bool      // the cluster was read-only at Moment
 	TokensStale bool      // the cluster's tokens may have changed since the last list
 }
@@ -38,14 +39,14 @@ type stepBuilder struct {
 	visit               func(*Step) error
 	maybeAppliedThrough *SegmentPosition // an earlier reader may have applied changes up to here; nil: passed
 	atCut               bool             // the reader has exactly the state of one cut
-	lastCut             *SegmentPosition // of the last such cut
+	lastCut             *SegmentPosition // the position of the last such cut
 	moment              time.Time
 	steps               int
 
 	nextStep   Step
-	changes    map[string]*record // of next
+	changes    map[string]*record // the changes of nextStep
 	bytes      int
-	hasSegment bool // next has a segment
+	hasSegment bool // nextStep has a segment
 }
 
 func positionOf(n archive.SegmentName) *SegmentPosition {
@@ -63,7 +64,7 @@ func (s *stepBuilder) run(ctx context.Context, path []archive.SegmentRange, skip
 			s.damagedSegment = archive.SegmentName{}
 		}
 	}
-	var waiting []archive.SegmentName // of a cut that is not complete yet
+	var waiting []archive.SegmentName // the segments of a cut that is not complete yet
 	for _, folder := range path {
 		names, problem := s.namesAfter(ctx, folder, skip)
 		end, skip = archive.SegmentRange{Folder: folder.Folder, Count: skip + len(names)}, 0
@@ -81,7 +82,7 @@ func (s *stepBuilder) run(ctx context.Context, path []archive.SegmentRange, skip
 		if errors.Is(err, archive.ErrDamaged) && s.nextStep.CompletesCut {
 			err = cmp.Or(s.flush(), err)
 		}
-		if s.hasSegment { // seqs is ahead of the reader
+		if s.hasSegment { // expectedSeqs is ahead of the reader
 			s.verifiedThrough = archive.SegmentRange{}
 		}
 		return end, err
@@ -92,7 +93,8 @@ func (s *stepBuilder) run(ctx context.Context, path []archive.SegmentRange, skip
 	return end, s.flush()
 }
 
-// namesAfter returns the segments of a stretch without the first ones, up to the first one that is missing or known to be damaged.
+// namesAfter returns the segments of a range without the first ones, up to the first one that is missing or known to
+// be damaged.
 func (s *stepBuilder) namesAfter(ctx context.Context, folder archive.SegmentRange, skip int) (names []archive.SegmentName, problem error) {
 	if folder.Count == skip {
 		return nil, nil
@@ -122,8 +124,8 @@ func (s *stepBuilder) addCuts(ctx context.Context, names []archive.SegmentName) 
 	return err
 }
 
-// TokensStale judges the tokens at a cut. If its segment does not say, the newest backup shows whether an administrator runs the
-// continuous backup.
+// TokensStale evaluates the tokens at a cut. If its segment does not say, the newest backup shows whether an
+// administrator runs the continuous backup.
 func (s *stepBuilder) tokensStale(l *decodedSegment) bool {
 	if l.TokenState != "" || l.tokens != nil {
 		return l.TokenState == archive.TokensStale

@@ -20,8 +20,8 @@ const absentSize = -2
 
 // rangeResponse is what a server has sent for a range.
 type rangeResponse struct {
-	data       []byte // from the offset that was asked for
-	objectSize int64  // size of the object, as the answer says; UnknownSize; or absent
+	data       []byte // begins at the requested offset
+	objectSize int64  // the size that the response states, UnknownSize or absentSize
 }
 
 func badResponsef(format string, args ...any) error {

@@ -103,7 +103,7 @@ func clientOptions(o Options) (host string, _ minio.Options, _ error) {
 	return u.Host, minio.Options{
 		Creds: keys, Secure: u.Scheme == "https", BucketLookup: lookup, Transport: stallDetector{transport, o.Timeout / stallTimeoutDivisor},
 		Region:     cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"]),
-		MaxRetries: 1, // patient retries, and keeps the reason
+		MaxRetries: 1, // retryingTarget retries, and keeps the reason
 	}, nil
 }
 
@@ -130,7 +130,7 @@ func newTransport(secure bool, bundle string) (*http.Transport, error) {
 }
 
 // findCredentials asks the cloud's metadata service only if role is set. Outside a cloud, that request hangs or reaches
-// a stranger.
+// an unknown host.
 func findCredentials(role bool) (*credentials.Credentials, error) {
 	if role {
 		return credentials.NewIAM(""), nil

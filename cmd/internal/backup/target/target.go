@@ -33,8 +33,9 @@ const UnknownSize = -1
 
 // Errors of a Target that callers treat specially.
 var (
-	ErrFull     = errors.New("the target is full")
-	ErrRefused  = errors.New("the target refuses this") // because of rights, or of a rule against overwrites or deletes
+	ErrFull = errors.New("the target is full")
+	// ErrRefused: the cause is a lack of rights, or a rule against overwrites or deletes.
+	ErrRefused  = errors.New("the target refuses this")
 	ErrArchived = errors.New("the file is in an archive class")
 	ErrVanished = errors.New("the target has lost all its files: check that its disk is mounted. If you have removed them, start again with --new-target")
 	ErrTimeout  = errors.New("the time is over")
@@ -49,7 +50,7 @@ const (
 
 // Options say how a target is reached. An empty S3 option comes from the environment or the AWS profile.
 type Options struct {
-	Timeout time.Duration // of one operation with its retries
+	Timeout time.Duration // limits one operation with its retries
 	// OnlyExisting says that the caller only uses files that exist. A directory that is there may then have any name.
 	OnlyExisting bool
 
@@ -58,7 +59,7 @@ type Options struct {
 	Addressing   string
 	UseCloudRole bool   // ask the cloud for S3 credentials
 	SSE          string // encryption by the server: AES256 or aws:kms; empty: as the bucket says
-	KMSKey       string // for aws:kms
+	KMSKey       string // used for aws:kms
 
 	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil: the default
 }

@@ -60,7 +60,7 @@ type keysBackupFlags struct {
 
 	scheduled     bool // probably no operator reads the messages
 	targetHistory *targetHistory
-	gateways      *rest.Client // with the credentials that were read last
+	gateways      *rest.Client // has the credentials that were read last
 }
 
 func newKeysBackup() *cobra.Command {
@@ -137,7 +137,7 @@ type backupRun struct {
 	cluster     backup.ContinuousCluster
 	target      target.Target
 	options     backup.TakeOptions
-	endProgress func() // of the progress; call it before printing
+	endProgress func() // call it before printing
 }
 
 // withBackupRun reads every credential and key, and calls do. So a command that runs for months follows their rotation.
@@ -179,7 +179,7 @@ func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
 	return nil
 }
 
-// checkEmptyTarget judges a target that has no backups.
+// checkEmptyTarget evaluates a target that has no backups.
 func (f *keysBackupFlags) checkEmptyTarget(cluster string, t target.Target, notify func(string)) error {
 	if !f.targetHistory.has(cluster, t) {
 		return nil

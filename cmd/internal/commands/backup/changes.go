@@ -112,7 +112,7 @@ type changeRows struct {
 	printedRows   int
 
 	// The next row.
-	exampleChange readback.Change // with the lowest key
+	exampleChange readback.Change // the change with the lowest key
 	puts, deletes int
 }
 

@@ -13,8 +13,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// backupCluster is a archive.Cluster and a archive.SettingsClient. Older gateways do not serve the hashes of tokens, so it then
-// calls the coordinators.
+// backupCluster is an archive.Cluster and an archive.SettingsClient. Older gateways do not serve the hashes of tokens,
+// so it then calls the coordinators.
 type backupCluster struct {
 	*rest.BackupClient
 	flags *cli.ClientFlags

@@ -24,8 +24,8 @@ const (
 	continuousRetryDelay = time.Second
 )
 
-// runContinuous runs a continuous backup until a signal. Like repeat, it ends if it fails before it has begun. After a signal, it
-// succeeds only if the target has the last writes.
+// runContinuous runs a continuous backup until a signal. Like runPeriodically, it ends if it fails before it has
+// begun. After a signal, it succeeds only if the target has the last writes.
 func (f *keysBackupFlags) runContinuous(cmd *cobra.Command, args []string) error {
 	signaled, stop := service.SignalContext(cmd.Context())
 	defer stop()

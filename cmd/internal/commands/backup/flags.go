@@ -138,7 +138,7 @@ type phaseProgress struct {
 
 	mu    sync.Mutex
 	phase string
-	// The remaining time follows from the speed since marks[0]. The limit for transfers changes that speed.
+	// The remaining time follows from the speed since samples[0]. The limit for transfers changes that speed.
 	samples [2]progressSample
 }
 

@@ -17,7 +17,7 @@ import (
 // the target itself cannot say that. Each pair of cluster and target has a small file in the user's state directory.
 type targetHistory struct {
 	endpoint string          // buckets of different servers may have one name
-	used     map[string]bool // by this process, also if the state directory is not writable
+	used     map[string]bool // the targets that this process has used, even if the state directory is not writable
 }
 
 func newTargetHistory(endpoint string) *targetHistory {

@@ -15,8 +15,8 @@ type keyProgress struct {
 	cli.Progress
 	label        string // begins each line
 	keysOnly     bool   // the bytes are not known
-	totalBytes   int64  // bytes; 0: not known
-	skippedBytes int64  // of total, by an earlier run
+	totalBytes   int64  // 0: not known
+	skippedBytes int64  // the part of totalBytes that an earlier run has done
 	startTime    time.Time
 	keys         uint64
 	bytes        int64

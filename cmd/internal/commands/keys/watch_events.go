@@ -21,7 +21,7 @@ type watchEvents struct {
 	client *rest.Client
 
 	stalled bool
-	// With --exact and --exec.
+	// The next two fields are used with --exact and --exec.
 	resetPending bool // there was a reset, and no change of the key since
 	keyDeleted   bool // the last change was a delete
 

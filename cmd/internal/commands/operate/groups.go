@@ -27,7 +27,7 @@ type groupsView struct {
 type groupView struct {
 	Number     uint32   `json:"group"`
 	Nodes      []string `json:"nodes"`
-	Partitions int      `json:"partitions"` // with all their copies in it
+	Partitions int      `json:"partitions"` // partitions with all their copies in it
 }
 
 func groupsOf(r *api.Ring) groupsView {

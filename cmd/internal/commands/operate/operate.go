@@ -29,7 +29,7 @@ type operationCommand struct {
 	use, short, long, example string
 	minArgs, maxArgs          int
 	argNames                  string // names of the arguments, for error messages
-	needsConfirmation         bool   // for confirmation, because the operation cannot be undone
+	needsConfirmation         bool   // the operation cannot be undone
 	// registerFlags adds the command's own flags; may be nil
 	registerFlags func(cmd *cobra.Command)
 	// buildRequest returns the operation to start

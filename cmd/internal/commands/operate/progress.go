@@ -103,7 +103,7 @@ func (f *operateFlags) awaitOperation(ctx context.Context, cmd *cobra.Command, c
 type progressBar struct {
 	w             io.Writer
 	isTerminal    bool
-	lastLine      string // the last line
+	lastLine      string
 	lastPrintTime time.Time
 }
 

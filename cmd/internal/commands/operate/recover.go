@@ -288,7 +288,7 @@ func (o *recoverOptions) applyOverrides(ctx context.Context, c *rest.Client, ove
 	return errors.Join(failed...)
 }
 
-// servingCondition returns a lookup that succeeds when the partitions have no problem except missing copies, whose
+// servingCondition returns a check that succeeds when the partitions have no problem except missing copies, whose
 // re-replication takes time. The primaries must also report as many open partitions as the cluster should have.
 func servingCondition(c *rest.Client, partitions map[uint32]bool) cli.WaitCondition {
 	return func(ctx context.Context) (bool, string, error) {

@@ -53,24 +53,26 @@ func (e *Error) Unwrap() error { return e.Err }
 // Reader reads rows. Set its exported fields before the first Read.
 type Reader struct {
 	Separator        byte
-	Quotes           Quotes // with Guess, Read sets it once a cell has decided
+	Quotes           Quotes // Read replaces QuotesGuess once a cell has decided
 	CREndsRow        bool   // a carriage return alone ends a row, as on old Macs
-	LazyQuotes       bool   // where quotation marks enclose no cell, they are text; for titles above a table
+	LazyQuotes       bool   // quotation marks that enclose no cell are text, as in titles above a table
 	TrimLeadingSpace bool   // spaces after a separator belong to the separator
-	CountAmbiguous   bool   // with Guess, count cells that allow both readings instead of returning an error
-	RejectOpenQuotes bool   // with Text, refuse a cell that may continue in the next line; Read sets it after a guess
+	CountAmbiguous   bool   // makes QuotesGuess count cells that allow both readings instead of returning an error
+	// RejectOpenQuotes: makes QuotesLiteral refuse a cell that may continue in the next line; Read sets it after a
+	// guess.
+	RejectOpenQuotes bool
 
 	// AmbiguousCells is the number of such cells.
 	AmbiguousCells int
 
 	source           io.Reader
-	readErr          error // of from
+	readErr          error
 	buf              []byte
-	rowStart, bufEnd int // buf[at:end] is the current row, and what was read after it
-	rowBytes         int // of the current row with its line end
+	rowStart, bufEnd int // buf[rowStart:bufEnd] is the current row, and what was read after it
+	rowBytes         int // the size of the current row with its line end
 	cells            []cell
-	line             int // of the current row
-	nextLine         int // of the row after it
+	line             int // the line of the current row
+	nextLine         int // the line of the row after it
 	cellStart        int // position of the cell that is being read
 	isSpecialByte    [256]bool
 }
@@ -314,7 +316,7 @@ func (r *Reader) checkLength() error {
 // maxEmptyReads is how often a source may return nothing without an error.
 const maxEmptyReads = 100
 
-// fillBuffer reads more text. It returns false at the end of the file, and after an error, which failed holds.
+// fillBuffer reads more text. It returns false at the end of the file, and after an error, which readErr holds.
 func (r *Reader) fillBuffer() bool {
 	if r.readErr != nil {
 		return false

@@ -42,7 +42,7 @@ func appendHeader(b []byte, kind byte, n int) []byte {
 
 func bulkBytes(text string) int { return len("$\r\n\r\n") + len(strconv.Itoa(len(text))) + len(text) }
 
-// parseArray is the inverse of Array.
+// parseArray is the inverse of EncodeArray.
 func parseArray(value string) (texts []string, ok bool) {
 	n, value, ok := cutHeader(value, "*")
 	for ; ok && n > 0; n-- {

@@ -46,7 +46,7 @@ func ReadFlat(kind, value string, take func(tree.Item)) (err error) {
 // order, so they wait in a temporary file. The zero value is ready, and the caller must close it.
 type PartReader struct {
 	pages, index         *spill.File // index has the place of each page, by its number
-	pagesEnd             int64       // of pages
+	pagesEnd             int64
 	transferID, nextPart uint64
 	anchor               string
 }

@@ -26,7 +26,7 @@ type Writer struct {
 	emit          func(records.Record) error
 
 	flatTexts []string // the texts, until the collection becomes a tree
-	bytes     int      // of their stored form
+	bytes     int      // the size of their stored form
 
 	items   itemSorter
 	builder *tree.Builder // nil: the collection is flat
@@ -59,7 +59,7 @@ func (w *Writer) send(contentType string, value []byte) error {
 }
 
 // Add adds elements, as Redis lists them: the fields and values of a hash, the members and scores of a sorted set, or the
-// elements of a set or list. The number of texts must be a multiple of Width.
+// elements of a set or list. The number of texts must be a multiple of TextsPerElement.
 func (w *Writer) Add(texts []string) error {
 	if w.builder == nil {
 		for _, text := range texts {

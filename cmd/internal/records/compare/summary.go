@@ -23,8 +23,8 @@ type keySummary struct {
 	size           uint64 // bytes of a string, or elements
 	contentHash    uint64 // hash of the value, or of the elements
 	groupsHash     uint64 // hash of a stream's counters and groups, without their times
-	attributesHash uint64 // hash
-	expires        int64  // Unix time in milliseconds, or one of the next constants
+	attributesHash uint64
+	expires        int64 // Unix time in milliseconds, or one of the next constants
 }
 
 const (

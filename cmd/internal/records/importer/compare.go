@@ -16,7 +16,8 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// This file compares the lines that an import would store with the cluster. Only verdict says that both are equal.
+// This file compares the lines that an import would store with the cluster. Only reportResult says that both are
+// equal.
 
 // Comparison describes one comparison. Its methods show each key that differs, and fail unless both sides are equal.
 type Comparison struct {
@@ -126,7 +127,7 @@ func (c *Comparison) readSource(ctx context.Context, source *redis.Source, name 
 	return p, err
 }
 
-// recordOmission shows the omissions that make the comparison fail. The verdict has the number of the others.
+// recordOmission shows the omissions that make the comparison fail. The result has the number of the others.
 func (c *Comparison) recordOmission(one records.Omission) error {
 	if one.Cause == records.Temporary || one.Cause == records.Unfit && c.SkipUnfit {
 		c.omitted.count(one)

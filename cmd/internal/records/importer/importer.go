@@ -1,5 +1,6 @@
 // Package importer stores the records of a file or of a Redis server in a cluster. It reads the next records while it sends the
-// last ones, repeats those that fail for a time, and notes its progress in a file, so that an interrupted import resumes.
+// last ones, repeats those that fail for a time, and records its progress in a file, so that an interrupted import
+// resumes.
 package importer
 
 import (

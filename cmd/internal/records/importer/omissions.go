@@ -45,7 +45,7 @@ func (o *omissionCounts) countAndList(show func(text []byte) error) func(records
 	}
 }
 
-// warnOrFail is naming, but without skipUnfit, it stops at the first omission that does not fit.
+// warnOrFail is countAndWarn, but without skipUnfit, it stops at the first omission that does not fit.
 func (o *omissionCounts) warnOrFail(skipUnfit bool, notify func(string)) func(records.Omission) error {
 	name := o.countAndWarn(notify)
 	return func(one records.Omission) error {

@@ -24,7 +24,7 @@ type progressFile struct {
 	Cluster  string    `json:"cluster"`
 	MaxValue int64     `json:"max_value,omitempty"` // decides which keys of an export are records
 
-	// Of an import from Redis. Records then counts its keys.
+	// The next fields belong to an import from Redis. Records then counts its keys.
 	Position redis.Position `json:"position,omitzero"`
 	Unfit    int64          `json:"unfit,omitempty"`
 	Changing int64          `json:"changing,omitempty"`
@@ -55,7 +55,7 @@ func (p *progressFile) load(ctx context.Context, t *Target, notify func(string))
 	}
 	switch {
 	case old.Size != p.Size || !old.Modified.Equal(p.Modified) || old.Options != p.Options:
-	case old.MaxValue != p.MaxValue && old.MaxValue != 0: // earlier releases did not note it
+	case old.MaxValue != p.MaxValue && old.MaxValue != 0: // earlier releases did not record it
 	case p.Cluster == "" || old.Cluster != p.Cluster:
 		notify("importing all records, because " + p.path + " is not of this cluster")
 	default:

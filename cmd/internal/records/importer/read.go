@@ -75,7 +75,7 @@ type chunk struct {
 type chunkReader struct {
 	chunks     chan chunk
 	cancel     context.CancelFunc
-	finalErr   error // that the last chunk had
+	finalErr   error // the error of the last chunk
 	waitOnStop bool  // reading always ends soon, so stop may wait for it
 }
 

@@ -137,7 +137,7 @@ type request struct {
 	keys               uint64
 	hasCollectionParts bool            // a collection continues in the next request, or from the last one
 	endPosition        *redis.Position // nil: the position has not advanced
-	unfit, changing    int64           // omissions up to reached
+	unfit, changing    int64           // omissions up to endPosition
 	err                error
 }
 

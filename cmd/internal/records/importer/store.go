@@ -20,7 +20,7 @@ type batchSender struct {
 	client       *rest.Client
 	timeout      time.Duration
 	records      []records.Record
-	stored       []bool // by position in all; also true for a record that a later one of its key has replaced
+	stored       []bool // indexed like records; also true for a record that a later one of its key has replaced
 	refusedCount int
 }
 
@@ -35,7 +35,7 @@ func (s *batchSender) storedPrefixLen() int {
 // send sends all records. After one that is refused, it still stores those before it.
 func (s *batchSender) send(ctx context.Context) error {
 	retries := rest.NewRetrier(s.timeout)
-	left := make([]int, len(s.records)) // positions in all
+	left := make([]int, len(s.records)) // positions in s.records
 	for i := range left {
 		left[i] = i
 	}
@@ -73,8 +73,9 @@ func (s *batchSender) send(ctx context.Context) error {
 	return refusal
 }
 
-// applyResults notes which of the sent records are stored, and returns those to send again. refused is the position of the first
-// record that no repeat can store, or -1. The error is that of the first failure, or of the refused record.
+// applyResults records which of the sent records are stored, and returns those to send again. refused is the position
+// of the first record that no repeat can store, or -1. The error is that of the first failure, or of the refused
+// record.
 func (s *batchSender) applyResults(sent []int, failures []api.BatchAnswer) (again []int, refused int, err error) {
 	refused = -1
 	if len(failures) == 0 {
@@ -84,7 +85,7 @@ func (s *batchSender) applyResults(sent []int, failures []api.BatchAnswer) (agai
 		return nil, refused, nil
 	}
 	failed, denied := make(map[int]bool, len(failures)), map[int]bool{}
-	unsure := map[uint64]int{} // by key: the first record that may or may not be stored
+	unsure := map[uint64]int{} // each key's first record that may or may not be stored
 	for i := range failures {
 		a := &failures[i]
 		if a.Line == 0 || a.Line > uint64(len(sent)) {
@@ -108,7 +109,7 @@ func (s *batchSender) applyResults(sent []int, failures []api.BatchAnswer) (agai
 			err = why
 		}
 	}
-	newest := make(map[uint64]int, len(sent)) // by key: the last record that is stored
+	newest := make(map[uint64]int, len(sent)) // each key's last record that is stored
 	for _, i := range sent {
 		if !failed[i] {
 			newest[s.records[i].KeyHash] = i

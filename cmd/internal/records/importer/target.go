@@ -19,13 +19,13 @@ const defaultMaxValue = 1 << 20
 // Target is the cluster that gets the records. It asks a gateway about the cluster once, and only if an import needs that.
 type Target struct {
 	Client  *rest.Client
-	Timeout time.Duration // of a request, and of the time without any success
+	Timeout time.Duration // limits a request, and the time without any success
 	Notice  func(text string)
 	// Optional says that the work needs no cluster. If no gateway answers at once, the defaults then apply.
 	Optional bool
 
 	cachedCluster      *api.Cluster
-	clusterErr         error // why known is empty
+	clusterErr         error // why cachedCluster is empty
 	clockOffset        *time.Duration
 	warnedDefaultLimit bool // the user knows that the default applies
 }

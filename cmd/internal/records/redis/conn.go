@@ -38,7 +38,7 @@ type conn struct {
 	client        *redis.Client
 	stopAutoClose func() bool
 	runID         *string // nil until the first connection
-	connectCount  int     // number of connections so far
+	connectCount  int
 
 	maxReplyBytes, receivedBytes int // bytes of the current pipeline
 }
@@ -137,7 +137,7 @@ func (c *conn) pipeline(ctx context.Context, commands ...*redis.Cmd) error {
 	if slices.ContainsFunc(commands, func(command *redis.Cmd) bool { return command.Err() != nil }) {
 		return nil
 	}
-	return err // of opening the connection
+	return err // opening the connection has failed
 }
 
 func command(args ...any) *redis.Cmd { return redis.NewCmd(context.Background(), args...) }

@@ -17,9 +17,9 @@ import (
 type primary struct {
 	address          string
 	runID            string
-	slots            string        // of a cluster
-	nodeIDs          []string      // of a cluster: the owners of these slots
-	keyCounts        map[int]int64 // by database, without the empty ones
+	slots            string        // set only in a cluster
+	nodeIDs          []string      // the owners of these slots; set only in a cluster
+	keyCounts        map[int]int64 // keyed by database, without the empty ones
 	writeCounter     string        // see info.writeCounter
 	absoluteExpiries bool          // it has PEXPIRETIME, and its clock agrees with that of Kring
 	hasFieldTTLs     bool          // it has HPTTL
@@ -78,7 +78,7 @@ func (s *Source) listPrimaries(ctx context.Context, address string) ([]*primary,
 	return []*primary{{address: address}}, nil
 }
 
-// checkCurrent fails unless a server has the current keys. It notes the server's counter of writes.
+// checkCurrent fails unless a server has the current keys. It records the server's counter of writes.
 func (s *Source) checkCurrent(ctx context.Context, c *conn, p *primary, server info) (err error) {
 	switch {
 	case server["loading"] == "1":

@@ -46,7 +46,7 @@ func fieldsOf(list []any) map[string]any {
 	return fields
 }
 
-// replyParser converts the values of an answer. For a value of another form, it returns zeros and notes the failure.
+// replyParser converts the values of an answer. For a value of another form, it returns zeros and records the failure.
 type replyParser struct{ failed bool }
 
 // err returns the error of the command, or that of the conversions.

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// This file judges whether a server has the current keys of the source.
+// This file decides whether a server has the current keys of the source.
 
 // info has the fields of an answer to INFO.
 type info map[string]string

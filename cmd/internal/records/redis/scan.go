@@ -50,7 +50,7 @@ type scan struct {
 	database    int
 	maxElements int // most elements in one answer about the current key
 
-	// Of the current step.
+	// State of the current step.
 	keysRead    int
 	omissions   []records.Omission
 	changedKeys []string // keys that have changed during the current try
@@ -177,7 +177,7 @@ func (s *scan) readLargeOnce(ctx context.Context, k key) error {
 // errKeyGone says that a key was deleted or has expired during its step.
 var errKeyGone = errors.New("the key no longer exists")
 
-// recordOutcome notes the outcome of one key. It returns the error if that ends the step.
+// recordOutcome records the outcome of one key. It returns the error if that ends the step.
 func (s *scan) recordOutcome(name string, outcome error) error {
 	why, isUnfit := errors.AsType[unfitError](outcome)
 	switch {
@@ -225,7 +225,7 @@ func (s *scan) fetchTypes(ctx context.Context, names []string) (keys []key, _ er
 
 // fetchSizes returns the keys with their lengths and bytes.
 func (s *scan) fetchSizes(ctx context.Context, keys []key) (sized []key, _ error) {
-	const assumedElementBytes = 1 << 10 // if the source refuses MEMORY USAGE
+	const assumedElementBytes = 1 << 10 // used if the source refuses MEMORY USAGE
 	var commands []*redis.Cmd
 	for _, k := range keys {
 		commands = append(commands, command(lengthCommands[k.kind], k.name))

@@ -29,7 +29,7 @@ type slotRange struct {
 type node struct {
 	id       string // empty before Redis 4.0
 	endpoint string // empty: the host that has answered
-	ip       string // from Redis 7.0 on, if the endpoint is no IP address
+	ip       string // set from Redis 7.0 on, if the endpoint is no IP address
 	port     string
 }
 

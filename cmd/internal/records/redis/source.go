@@ -34,7 +34,7 @@ type Source struct {
 	Prefix    string        // added to each key, within its database
 	MaxValue  int           // bytes of a string or an element
 	Rate      int           // keys and elements in a second; 0: no limit
-	Timeout   time.Duration // of an answer, and of the time without progress
+	Timeout   time.Duration // limits the wait for an answer, and the time without progress
 	Notice    func(text string)
 	// Match has patterns of Redis. If it has any, only the keys that match one of them belong to the source.
 	Match []string
@@ -44,9 +44,9 @@ type Source struct {
 	ClusterClockOffset time.Duration
 
 	limiter          *rate.Limiter
-	everReached      bool            // it has answered once
-	reportedKeyCount bool            // its number of keys was said
-	nodes            []string        // of its cluster
+	everReached      bool
+	reportedKeyCount bool
+	nodes            []string        // the nodes of its cluster
 	unservedSlots    int64           // slots of its cluster that have no primary
 	loadProgress     string          // how far a server has loaded its keys
 	sentNotices      map[string]bool // notices, and servers whose clock was named
@@ -57,13 +57,13 @@ type Sink struct {
 	OnRecord   func(records.Record) error // nil: the source is only checked, and its strings are not read
 	OnOmission func(records.Omission) error
 	// OnProgress is called after each step and after each large collection, with the number of new keys that fit. A later Read from
-	// this position repeats none of them. Passed may keep the position.
+	// this position repeats none of them. OnProgress may keep the position.
 	OnProgress func(keys int, at Position) error
 }
 
 // Position says how far a source is read. The zero value is its beginning.
 type Position struct {
-	Cursors map[string]string `json:"cursors"` // by primary.scanID; "0": the scan is complete
+	Cursors map[string]string `json:"cursors"` // keyed by primary.scanID; "0": the scan is complete
 	Writes  map[string]string `json:"writes"`  // primary.writeCounter at the beginning, by the primary's address
 	// Large has hashes of the large collections that are complete in the current step. One step can have a thousand of them.
 	Large []uint64 `json:"large,omitempty"`
@@ -145,7 +145,7 @@ type readRun struct {
 	*Source
 	sink         Sink
 	position     Position
-	progressed   bool // since the last round
+	progressed   bool // there was progress since the last round
 	sourceChange Change
 }
 

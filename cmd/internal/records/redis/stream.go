@@ -37,7 +37,7 @@ func (s *scan) readStream(ctx context.Context, w *collection.Writer, k key) (met
 type streamHead struct {
 	lastID, maxDeletedID tree.StreamID
 	entriesAdded         int64
-	groupsHash           uint64 // hash, without the idle times
+	groupsHash           uint64 // excludes the idle times
 }
 
 func (s *scan) readHead(ctx context.Context, w *collection.Writer, k key) (h streamHead, err error) {
@@ -48,7 +48,7 @@ func (s *scan) readHead(ctx context.Context, w *collection.Writer, k key) (h str
 	answer := s.do(ctx, "xinfo", "stream", k.name)
 	info := fieldsOf(p.list(answer.Val(), 0))
 	h.lastID = p.id(info["last-generated-id"])
-	if info["entries-added"] != nil { // from Redis 7.0 on
+	if info["entries-added"] != nil { // the field exists from Redis 7.0 on
 		h.maxDeletedID, h.entriesAdded = p.id(info["max-deleted-entry-id"]), p.number(info["entries-added"])
 	}
 	if producers, _ := info["pids-tracked"].(int64); producers > 0 {
@@ -104,7 +104,7 @@ type groupReader struct {
 	w            *collection.Writer // may be nil
 	stream, name string
 	consumers    map[string]bool
-	hashSum      *uint64 // of the hashes of all items
+	hashSum      *uint64 // the sum of the hashes of all items
 }
 
 // readGroups returns a hash of all groups.
