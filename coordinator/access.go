@@ -100,7 +100,7 @@ func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest
 		return nil, err
 	}
 	req.Token.Copied = false
-	err := c.setToken(ctx, req.GetToken().GetName(), req.GetToken())
+	err := c.proposeTokenChange(ctx, req.GetToken().GetName(), req.GetToken())
 	return &kringv1.PutTokenResponse{Version: c.fsm.tokens().encoded.GetVersion()}, err
 }
 
@@ -131,11 +131,11 @@ func (c *Coordinator) revokeToken(ctx context.Context, req *kringv1.RevokeTokenR
 	for _, t := range c.fsm.tokens().encoded.GetTokens() {
 		existed = existed || t.GetName() == req.GetName()
 	}
-	err := c.setToken(ctx, req.GetName(), nil)
+	err := c.proposeTokenChange(ctx, req.GetName(), nil)
 	return &kringv1.RevokeTokenResponse{Version: c.fsm.tokens().encoded.GetVersion(), Existed: existed}, err
 }
 
-func (c *Coordinator) setToken(_ context.Context, name string, token *kringv1.Token) error {
+func (c *Coordinator) proposeTokenChange(_ context.Context, name string, token *kringv1.Token) error {
 	if err := c.checkCanPropose(); err != nil {
 		return err
 	}

@@ -185,7 +185,7 @@ func TestBootstrapToken(t *testing.T) {
 		require.Equal(t, "root", holder.Name())
 		require.NoError(t, holder.Admin())
 
-		require.NoError(t, p.coordinator.setToken(t.Context(), "root", nil))
+		require.NoError(t, p.coordinator.proposeTokenChange(t.Context(), "root", nil))
 		require.NoError(t, (&leader{Coordinator: p.coordinator}).createFirstToken(time.Now()))
 		require.Empty(t, p.coordinator.fsm.tokens().encoded.GetTokens())
 	})

@@ -10,10 +10,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// adoptAccess replaces the list of tokens from the backup with the newest one that a node knows. Otherwise, tokens that
+// adoptAccessList replaces the list of tokens from the backup with the newest one that a node knows. Otherwise, tokens that
 // were revoked after the backup would be valid again. Until the partition map is adopted too, this coordinator sends its
 // list to no member.
-func (l *leader) adoptAccess(f *adopt.Result) error {
+func (l *leader) adoptAccessList(f *adopt.Result) error {
 	if f.Access == nil {
 		l.cfg.Logger.Warn("restored: no node knows the tokens, so tokens that were revoked after the backup are valid again: see 'kring token list'")
 		return nil

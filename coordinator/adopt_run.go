@@ -48,7 +48,7 @@ func (l *leader) adoptNodeRecords(ctx context.Context, now time.Time, restored *
 		l.setWaitReason(found.WaitingFor())
 		return nil
 	}
-	if err := l.adoptAccess(found); err != nil {
+	if err := l.adoptAccessList(found); err != nil {
 		return err
 	}
 	if err := l.warnOfUncertainSettings(found); err != nil {
@@ -222,15 +222,15 @@ func (c *Coordinator) checkCanPropose() error {
 }
 
 func (s server) AcceptMissing(ctx context.Context, req *kringv1.AcceptMissingRequest) (*kringv1.AcceptMissingResponse, error) {
-	return runOperatorChange(ctx, s.Coordinator, "AcceptMissing", req, s.acceptMissing, peerClient.AcceptMissing)
+	return runOperatorChange(ctx, s.Coordinator, "AcceptMissing", req, s.acceptMissingNodes, peerClient.AcceptMissing)
 }
 
-// acceptMissing records that an operator accepts nodes as missing. It runs only on the leader.
-func (c *Coordinator) acceptMissing(_ context.Context, req *kringv1.AcceptMissingRequest) (*kringv1.AcceptMissingResponse, error) {
+// acceptMissingNodes records that an operator accepts nodes as missing. It runs only on the leader.
+func (c *Coordinator) acceptMissingNodes(_ context.Context, req *kringv1.AcceptMissingRequest) (*kringv1.AcceptMissingResponse, error) {
 	if err := c.checkLeading(); err != nil {
 		return nil, err
 	}
-	if err := c.checkAwaited(req.GetNodeIds()); err != nil {
+	if err := c.checkNodesAwaited(req.GetNodeIds()); err != nil {
 		return nil, err
 	}
 	if _, err := c.proposeIdempotent("accept_missing", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_AcceptMissing{
@@ -242,9 +242,9 @@ func (c *Coordinator) acceptMissing(_ context.Context, req *kringv1.AcceptMissin
 	return &kringv1.AcceptMissingResponse{}, nil
 }
 
-// checkAwaited refuses nodes that the coordinators do not wait for. Either the operator mistyped an id, or the node has
+// checkNodesAwaited refuses nodes that the coordinators do not wait for. Either the operator mistyped an id, or the node has
 // answered in the meantime.
-func (c *Coordinator) checkAwaited(ids []string) error {
+func (c *Coordinator) checkNodesAwaited(ids []string) error {
 	restored := c.fsm.pendingRestore()
 	awaited := c.awaitedNodes.Load()
 	switch {

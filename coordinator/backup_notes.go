@@ -29,15 +29,15 @@ func validTargetName(name string) bool {
 }
 
 func (s server) NoteBackup(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
-	return runOnLeader(ctx, s.Coordinator, "NoteBackup", req, s.recordBackup, peerClient.NoteBackup)
+	return runOnLeader(ctx, s.Coordinator, "NoteBackup", req, s.updateBackupNotes, peerClient.NoteBackup)
 }
 
 func (s server) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
-	return runOperatorChange(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersions, peerClient.RaiseVersions)
+	return runOperatorChange(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersionFloors, peerClient.RaiseVersions)
 }
 
-// recordBackup also proposes an empty request, so that the answer has everything that was decided before.
-func (c *Coordinator) recordBackup(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+// updateBackupNotes also proposes an empty request, so that the answer has everything that was decided before.
+func (c *Coordinator) updateBackupNotes(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	if r := req.GetRestore(); len(r.GetToPrefix()) > ring.MaxKeyBytes || len(r.GetOptions()) > sha256.Size {
 		return nil, kverr.New(kverr.BadRequest, "the prefix or the options of the restore are too long")
 	}
@@ -74,7 +74,7 @@ func (c *Coordinator) recordBackup(_ context.Context, req *kringv1.NoteBackupReq
 	return c.fsm.backupNotes(), nil
 }
 
-func (c *Coordinator) raiseVersions(_ context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
+func (c *Coordinator) raiseVersionFloors(_ context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
 	if own := c.fsm.clusterID(); req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the request is for cluster %q, this is cluster %s", req.GetClusterId(), own)
 	}
@@ -114,7 +114,7 @@ func redactedBackupNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
 	return notes
 }
 
-func (m *metrics) addBackups(c *Coordinator) {
+func (m *metrics) addBackupMetrics(c *Coordinator) {
 	m.addGauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
 		return float64(c.fsm.backupNotes().GetNewestUnixMillis()) / 1000
 	})

@@ -21,7 +21,7 @@ func told(members ...gossip.Member) []gossip.Member {
 	return members
 }
 
-func TestCensus(t *testing.T) {
+func TestEvaluateBootstrap(t *testing.T) {
 	three := func() []gossip.Member { return told(freshMember("c1"), freshMember("c2"), freshMember("c3")) }
 	for name, test := range map[string]struct {
 		expected int

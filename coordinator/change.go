@@ -59,7 +59,7 @@ func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePar
 		resp.Results = append(resp.Results, &kringv1.ChangePartitionsResponse_Result{})
 		if err := checkChange(t, ringpb.ToReplica(req.GetAskedBy()), change); err != nil {
 			resp.Results[i].Code, resp.Results[i].Message = kverr.As(err).Code, kverr.As(err).Message
-			c.metrics.changes.WithLabelValues(sourcePrimary, codeLabel(err)).Inc()
+			c.metrics.partitionChanges.WithLabelValues(sourcePrimary, codeLabel(err)).Inc()
 			continue
 		}
 		places = append(places, i)
@@ -136,13 +136,13 @@ func (c *Coordinator) proposeChanges(by string, changes []*kringv1.ChangePartiti
 		ChangePartitions: &kringv1.ChangePartitionsCommand{Changes: changes},
 	}})
 	if err != nil {
-		c.metrics.changes.WithLabelValues(by, codeLabel(err)).Add(float64(len(changes)))
+		c.metrics.partitionChanges.WithLabelValues(by, codeLabel(err)).Add(float64(len(changes)))
 		return r, err
 	}
 	refused := 0
 	reasons := map[string]int{}
 	for i, change := range r.Changes {
-		c.metrics.changes.WithLabelValues(by, codeLabel(change.Err)).Inc()
+		c.metrics.partitionChanges.WithLabelValues(by, codeLabel(change.Err)).Inc()
 		if change.Err != nil {
 			refused++
 			c.cfg.Logger.Debug("change refused", "by", by, "partition", changes[i].GetDesired().GetId(), "error", change.Err)

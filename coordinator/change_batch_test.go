@@ -12,9 +12,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// TestGathering checks that the changes of several callers form one batch, in which each caller knows its part. The
+// TestChangeBatcher checks that the changes of several callers form one batch, in which each caller knows its part. The
 // first caller decides the batch when it is due.
-func TestGathering(t *testing.T) {
+func TestChangeBatcher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g changeBatcher
 		g.sealBatch(nil, time.Now())

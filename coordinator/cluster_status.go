@@ -185,7 +185,7 @@ func (c *Coordinator) nodeInfos(s *state.State, v plan.View, now time.Time) []*k
 		}
 		if b, ok := c.heartbeats.lastHeartbeat(m); ok {
 			info.Load, info.TableVersion, info.ClockSkewMillis = b.load, b.tableVersion, b.clockSkew.Milliseconds()
-			info.NewestLevel = b.newestLevel
+			info.NewestLevel = b.maxSupportedLevel
 		}
 		info.LastHeartbeatMillisAgo = uint64(max(c.heartbeats.heartbeatAge(m, now), 0).Milliseconds())
 		out = append(out, info)

@@ -18,8 +18,8 @@ import (
 
 const (
 	concernsInterval = 500 * time.Millisecond
-	// staleAfter is how long a member may lack a decision.
-	staleAfter = 5 * time.Second
+	// maxPropagationLag is how long a member may lack a decision.
+	maxPropagationLag = 5 * time.Second
 	// gatewayReportTTL is how long the report of a gateway counts. A stopped gateway stays in the list for longer.
 	gatewayReportTTL = 3 * time.Second
 )
@@ -38,14 +38,14 @@ func (c *concernTracker) reset() {
 	c.journal, c.unstoredEvents, c.tableVersion = health.Journal{}, nil, delayedCounter{}
 }
 
-// delayedCounter follows a rising number with a delay of one to two times staleAfter.
+// delayedCounter follows a rising number with a delay of one to two times maxPropagationLag.
 type delayedCounter struct {
 	delayed, pending uint64
 	advancedAt       time.Time
 }
 
 func (l *delayedCounter) observe(value uint64, now time.Time) {
-	if now.Sub(l.advancedAt) >= staleAfter {
+	if now.Sub(l.advancedAt) >= maxPropagationLag {
 		l.delayed, l.pending, l.advancedAt = l.pending, value, now
 	}
 }
@@ -151,7 +151,7 @@ func (h *heartbeatTracker) nodeHealthReport(b *nodeHeartbeat, t *ring.Table, old
 	n := health.Node{
 		Member: health.Member{Concerns: b.concerns, Ahead: clockReading{b.clockSkew, b.hasClock}.skewFromCluster(offset)},
 		Load:   b.load, Stalls: b.partitionStalls, StalledSince: b.stalledSince,
-		StaleMap: b.tableVersion < oldVersion && now.Sub(b.registeredAt) >= staleAfter,
+		StaleMap: b.tableVersion < oldVersion && now.Sub(b.registeredAt) >= maxPropagationLag,
 		SetBack:  h.copiesAheadOfTable(b, t, now),
 	}
 	if b.expiryClockNanos != 0 { // this difference excludes the delay of the heartbeat

@@ -73,7 +73,7 @@ func New(cfg Config) (*Coordinator, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := checkGossip(&cfg); err != nil {
+	if err := checkGossipAddresses(&cfg); err != nil {
 		return nil, err
 	}
 	f := newMapFeed()
@@ -94,8 +94,8 @@ func New(cfg Config) (*Coordinator, error) {
 	return c, nil
 }
 
-// checkGossip checks that gossip sends the real addresses of this coordinator to the others.
-func checkGossip(cfg *Config) error {
+// checkGossipAddresses checks that gossip sends the real addresses of this coordinator to the others.
+func checkGossipAddresses(cfg *Config) error {
 	self, ok := cfg.Gossip.Member(gossip.RoleCoordinator, cfg.ID)
 	if !ok {
 		return errors.New("coordinator: the gossip has another role: make it with gossip.RoleCoordinator")

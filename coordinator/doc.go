@@ -21,7 +21,7 @@
 //
 // # The path of a move
 //
-//  1. A node joins (Coordinator.register), or an operator starts an operation (Coordinator.startOperation).
+//  1. A node joins (Coordinator.registerNode), or an operator starts an operation (Coordinator.startOperation).
 //  2. Package plan computes where the copies belong, and the leader proposes the next joiners (leader.planMoves).
 //  3. The nodes transfer the data. The answers to their heartbeats carry the rate limits (leader.throttleMoves), and
 //     request handovers.

@@ -44,7 +44,7 @@ func TestMovesWithoutAnOperationBeginAndEnd(t *testing.T) {
 	}))
 }
 
-func TestJoinsHaveOneStory(t *testing.T) {
+func TestJoinsShareOneProgressReport(t *testing.T) {
 	l := &plan.Remaining{Table: &ring.Table{Partitions: make([]ring.Partition, 3)}}
 	for i, node := range []string{"n7", "n8", "n9"} {
 		l.Control.Open = append(l.Control.Open, &kringv1.Operation{

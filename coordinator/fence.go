@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-// maxProgressBytes bounds the report of a standby's applier.
-const maxProgressBytes = 2 << 10
+// maxStandbyProgressBytes bounds the report of a standby's applier.
+const maxStandbyProgressBytes = 2 << 10
 
 // fenceServer serves the calls for read-only clusters and standbys. coordinator/state/fence.go has the rules.
 type fenceServer struct {
@@ -28,7 +28,7 @@ func (s fenceServer) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRe
 }
 
 func (s fenceServer) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
-	return runOnLeader(ctx, s.c, "NoteStandby", req, s.recordStandby, peerClient.NoteStandby)
+	return runOnLeader(ctx, s.c, "NoteStandby", req, s.updateStandbyNote, peerClient.NoteStandby)
 }
 
 func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
@@ -43,12 +43,12 @@ func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequ
 	return s.proposeFenceCommand("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
 }
 
-// recordStandby also proposes an empty request, so that the answer has everything that was decided before.
-func (s fenceServer) recordStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+// updateStandbyNote also proposes an empty request, so that the answer has everything that was decided before.
+func (s fenceServer) updateStandbyNote(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
 	if err := checkNoRollback(ctx, s.c); err != nil {
 		return nil, err
 	}
-	if p := req.GetProgress(); proto.Size(p) > maxProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
+	if p := req.GetProgress(); proto.Size(p) > maxStandbyProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
 		return nil, kverr.New(kverr.BadRequest, "the progress of the standby is too long")
 	}
 	req.NewestLevel = levelToRecord(s.c.mapFeed.table(), req.GetNewestLevel())
@@ -117,7 +117,7 @@ func redactedStandbyNote(s *state.State) *kringv1.StandbyNote {
 	}
 }
 
-func (m *metrics) addFence(c *Coordinator) {
+func (m *metrics) addFenceMetrics(c *Coordinator) {
 	m.addGauge("read_only", "1 while the cluster refuses the writes of clients: it is read-only, or a standby.", func() float64 {
 		settings, _ := c.fsm.settingsAndStandby()
 		return boolToFloat(settings.Fence.Closed())

@@ -58,7 +58,7 @@ type nodeHeartbeat struct {
 	wallNanos            int64         // its wall clock, in Unix nanoseconds
 	expiryClockNanos     int64         // the time by which keys expire there, in Unix nanoseconds; 0: not reported
 	leaving              bool
-	newestLevel          uint32
+	maxSupportedLevel    uint32
 
 	accessVersion    uint64                    // the version of the list of tokens that it uses
 	copiesAhead      uint32                    // copies whose epoch is above that of the partition map
@@ -78,10 +78,10 @@ type nodeHeartbeat struct {
 }
 
 type gatewayHeartbeat struct {
-	nearReads   *kringv1.NearReads
-	receivedAt  time.Time
-	address     string
-	newestLevel uint32
+	nearReads         *kringv1.NearReads
+	receivedAt        time.Time
+	address           string
+	maxSupportedLevel uint32
 
 	accessVersion uint64 // the version of the list of tokens that it uses
 	concerns      []*kringv1.Concern
@@ -164,9 +164,9 @@ func checkHeartbeat(t *ring.Table, req *kringv1.HeartbeatRequest) error {
 	return nil
 }
 
-// checkTakeover refuses a start with another disk while the node with this id is still heard. Two processes may have
+// checkNodeIDTakeover refuses a start with another disk while the node with this id is still heard. Two processes may have
 // the same id by mistake, and the one that works must keep it. The refusal is temporary.
-func (h *heartbeatTracker) checkTakeover(t *ring.Table, m *kringv1.Member, now time.Time) error {
+func (h *heartbeatTracker) checkNodeIDTakeover(t *ring.Table, m *kringv1.Member, now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	old := t.Member(ring.NodeID(m.GetNodeId()))
@@ -187,13 +187,13 @@ func (h *heartbeatTracker) recordHeartbeat(req *kringv1.HeartbeatRequest, now ti
 	defer h.mu.Unlock()
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
 		return h.recordGatewayHeartbeat(req.GetId(), gatewayHeartbeat{
-			receivedAt: now, address: req.GetAddress(), newestLevel: req.GetNewestLevel(), accessVersion: req.GetAccessVersion(),
+			receivedAt: now, address: req.GetAddress(), maxSupportedLevel: req.GetNewestLevel(), accessVersion: req.GetAccessVersion(),
 			concerns: req.GetConcerns(), clock: readClock(req.GetUnixNanos(), now), nearReads: req.GetNearReads(),
 		})
 	}
 	b := nodeHeartbeat{
 		receivedAt: now, leaderPausedDuration: h.pausedDuration, bootCount: req.GetBootCount(), load: req.GetLoad(), tableVersion: req.GetTableVersion(),
-		diskProgress: req.GetDiskProgress(), leaving: req.GetLeaving(), newestLevel: req.GetNewestLevel(),
+		diskProgress: req.GetDiskProgress(), leaving: req.GetLeaving(), maxSupportedLevel: req.GetNewestLevel(),
 		accessVersion: req.GetAccessVersion(), concerns: req.GetConcerns(), partitionStalls: req.GetStalls(),
 	}
 	if req.GetUnixNanos() != 0 {
@@ -283,9 +283,9 @@ func (h *heartbeatTracker) recordRegistration(req *kringv1.RegisterRequest, now 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	// An earlier heartbeat with the same boot count may be that of another disk under this name.
-	h.nodes[ring.NodeID(m.GetNodeId())] = nodeHeartbeat{receivedAt: now, leaderPausedDuration: h.pausedDuration, bootCount: m.GetBootCount(), registeredAt: now, newestLevel: req.GetNewestLevel()}
+	h.nodes[ring.NodeID(m.GetNodeId())] = nodeHeartbeat{receivedAt: now, leaderPausedDuration: h.pausedDuration, bootCount: m.GetBootCount(), registeredAt: now, maxSupportedLevel: req.GetNewestLevel()}
 	if gatewayHTTP != "" && len(h.gateways) < maxGateways {
-		h.gateways[m.GetNodeId()] = gatewayHeartbeat{receivedAt: now, address: gatewayHTTP, newestLevel: req.GetNewestLevel()}
+		h.gateways[m.GetNodeId()] = gatewayHeartbeat{receivedAt: now, address: gatewayHTTP, maxSupportedLevel: req.GetNewestLevel()}
 	}
 }
 
@@ -408,7 +408,7 @@ func (h *heartbeatTracker) gatewayList(now time.Time) []*kringv1.GatewayInfo {
 	for id, g := range h.gateways {
 		out = append(out, &kringv1.GatewayInfo{
 			Id: id, HttpAddress: g.address, LastHeartbeatMillisAgo: uint64(max(now.Sub(g.receivedAt), 0).Milliseconds()),
-			NewestLevel: g.newestLevel, NearReads: g.nearReads,
+			NewestLevel: g.maxSupportedLevel, NearReads: g.nearReads,
 		})
 	}
 	slices.SortFunc(out, func(a, b *kringv1.GatewayInfo) int { return cmp.Compare(a.GetId(), b.GetId()) })

@@ -84,7 +84,7 @@ func (c *Coordinator) watchDuplicateID(ctx context.Context) error {
 
 // checkClonedStore refuses a node whose data directory is a copy of that of a running node. A node that was restarted comes
 // from the same address, or its former process no longer runs. So it is not delayed. Other data directories are subject
-// to checkTakeover.
+// to checkNodeIDTakeover.
 func (c *Coordinator) checkClonedStore(t *ring.Table, m *kringv1.Member) error {
 	known := t.Member(ring.NodeID(m.GetNodeId()))
 	if known == nil || uint64(known.Store) != m.GetStoreId() || known.Address == m.GetAddress() {

@@ -174,7 +174,7 @@ func (l *leader) tick(ctx context.Context, now time.Time) {
 	}{{"give the cluster its id", l.assignClusterID}, {"create the first token", l.createFirstToken},
 		{"lay the cluster out", l.formCluster}, {"fail over", l.failOver},
 		{"mark members", l.updateMemberStates}, {"sideline slow nodes", l.sidelineSlowNodes}, {"weigh partitions", l.weighPartitions},
-		{"group the nodes", l.updateGroups}, {"pace moves", l.throttleMoves}, {"plan moves", l.planMoves}, {"end operations", l.completeOperations},
+		{"group the nodes", l.updateNodeGroups}, {"pace moves", l.throttleMoves}, {"plan moves", l.planMoves}, {"end operations", l.completeOperations},
 		{"compare epochs", l.reportRollback}, {"note concerns", l.recordConcerns}, {"tell of changes", l.recordProgressEvents},
 		{"note draining nodes", l.recordDrainingNodeEvents}, {"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {

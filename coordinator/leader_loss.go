@@ -24,8 +24,8 @@ func (l *leaderLoss) lostChannel() <-chan struct{} {
 	return l.lost
 }
 
-// set updates the state and reports whether it has changed.
-func (l *leaderLoss) set(lost bool) bool {
+// setLost updates the state and reports whether it has changed.
+func (l *leaderLoss) setLost(lost bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if lost == l.isLost {
@@ -52,7 +52,7 @@ func (c *Coordinator) watchLeaderLoss(ctx context.Context) error {
 			timer.Reset(c.cfg.LeaderlessAfter)
 		} else {
 			timer.Stop()
-			if c.leaderLoss.set(false) {
+			if c.leaderLoss.setLost(false) {
 				c.cfg.Logger.Info("there is a leader again", "leader", leader)
 			}
 		}
@@ -62,7 +62,7 @@ func (c *Coordinator) watchLeaderLoss(ctx context.Context) error {
 		case <-changes:
 		case <-stuck:
 		case <-timer.C:
-			if c.leaderLoss.set(true) {
+			if c.leaderLoss.setLost(true) {
 				c.cfg.Logger.Warn("no leader: watchers are given the partition map and sent to other coordinators",
 					"for", c.cfg.LeaderlessAfter, "waiting_for", c.waitReasonText())
 			}

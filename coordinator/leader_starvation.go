@@ -17,9 +17,9 @@ const (
 	stallWindow = 5 * time.Second
 	// Timers that are later than starvationThreshold on average show a lack of CPU time. A process with work to do is then delayed many
 	// times longer than a timer.
-	starvationThreshold = 10 * time.Millisecond
-	graceFactor         = 15
-	maxGrace            = 2 * time.Second
+	starvationThreshold   = 10 * time.Millisecond
+	starvationGraceFactor = 15
+	maxStarvationGrace    = 2 * time.Second
 	// minStallDuration is the shortest delay of a timer that counts as a pause of the process.
 	minStallDuration = 50 * time.Millisecond
 
@@ -50,7 +50,7 @@ func (h *heartbeatTracker) starvationGrace(t *ring.Table, now time.Time) time.Du
 	if late < starvationThreshold {
 		return 0
 	}
-	return min(graceFactor*late, maxGrace)
+	return min(starvationGraceFactor*late, maxStarvationGrace)
 }
 
 // adjustedSilence returns the silence of m that a lack of CPU time cannot explain. h.mu must be held.

@@ -45,8 +45,8 @@ func TestStarvedLeaderExtendsTimeouts(t *testing.T) {
 	}
 }
 
-// TestFirstLookAfterAPause: a request for the status, or a step of the leader, may run before any heartbeat that has arrived meanwhile.
-func TestFirstLookAfterAPause(t *testing.T) {
+// TestFirstHealthViewAfterAPause: a request for the status, or a step of the leader, may run before any heartbeat that has arrived meanwhile.
+func TestFirstHealthViewAfterAPause(t *testing.T) {
 	h, table := listener(), statetest.Formed(t).State.Table
 	beats(t, h, 0, 2000, nil, 1, 2, 3, 4)
 	wakes(h, 0, 2000, 0)

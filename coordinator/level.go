@@ -17,8 +17,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// raiseLevel raises the cluster level for an operator. It runs only on the leader.
-func (c *Coordinator) raiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
+// raiseClusterLevel raises the cluster level for an operator. It runs only on the leader.
+func (c *Coordinator) raiseClusterLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (l *leader) initialLevel(t *ring.Table, now time.Time) (uint32, error) {
 	}
 	for i := range t.Members {
 		b, _ := l.heartbeats.lastHeartbeat(&t.Members[i])
-		level = min(level, b.newestLevel)
+		level = min(level, b.maxSupportedLevel)
 	}
 	for _, g := range l.heartbeats.gatewayList(now) {
 		level = min(level, g.GetNewestLevel())
@@ -119,7 +119,7 @@ func (c *Coordinator) levelBlockers(t *ring.Table, level uint32, now time.Time) 
 	}
 	for i := range t.Members {
 		m := &t.Members[i]
-		if b, ok := c.heartbeats.lastHeartbeat(m); !ok || b.newestLevel < level {
+		if b, ok := c.heartbeats.lastHeartbeat(m); !ok || b.maxSupportedLevel < level {
 			held = append(held, upgradeAdvice("node "+string(m.Node), ok && m.State != ring.MemberDown, "kring remove"))
 		}
 	}
@@ -155,9 +155,9 @@ func abbreviateReasons(reasons []string) string {
 	return text
 }
 
-// checkLevel refuses a member that does not support the cluster level. It returns WRONG_CLUSTER, because members of the
+// checkSupportsLevel refuses a member that does not support the cluster level. It returns WRONG_CLUSTER, because members of the
 // first release treat this code as final and log the reason.
-func checkLevel(t *ring.Table, member string, newest uint32) error {
+func checkSupportsLevel(t *ring.Table, member string, newest uint32) error {
 	if level := t.Settings.Level; newest < level {
 		return kverr.Newf(kverr.WrongCluster, "the cluster level is %d and %s supports %d at most: start it with a newer release of kring",
 			level, member, newest)

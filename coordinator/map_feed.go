@@ -13,8 +13,8 @@ import (
 
 // Limits of the change history for watchers.
 const (
-	maxHistory      = 1024
-	maxHistoryItems = 65536 // members and partitions in the changes
+	maxMapChanges     = 1024
+	maxMapChangeItems = 65536 // members and partitions in the changes
 )
 
 // mapFeed serves the newest partition map to watchers. It keeps recent changes, but no list of watchers: each watcher
@@ -56,7 +56,7 @@ func (f *mapFeed) publish(t *ring.Table) {
 		f.history = append(f.history, change)
 		f.historyItems += countChangeItems(&change)
 		for len(f.history) > 0 &&
-			(knob.Exceeds("coordinator.map-history", len(f.history), maxHistory) || f.historyItems > maxHistoryItems) {
+			(knob.Exceeds("coordinator.map-history", len(f.history), maxMapChanges) || f.historyItems > maxMapChangeItems) {
 			f.historyItems -= countChangeItems(&f.history[0])
 			f.history = f.history[1:]
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// maxFrames is how many frames the feed keeps for one version of the partition map. Watchers hold only a few versions,
+// maxCachedFrames is how many frames the feed keeps for one version of the partition map. Watchers hold only a few versions,
 // most of them the previous one.
-const maxFrames = 16
+const maxCachedFrames = 16
 
 // frame is an encoded answer of WatchRing. All watchers that hold the same version get the same bytes. So a thousand
 // watchers cost one encoding and no more memory than one. A frame is never modified and belongs to no pool.
@@ -47,7 +47,7 @@ func (f *mapFeed) frame(key frameKey) (frame, error) {
 	}
 	made, err := encodeFrame(resp)
 	made.version = t.Version
-	if err == nil && len(f.frames) < maxFrames {
+	if err == nil && len(f.frames) < maxCachedFrames {
 		f.frames[key] = made
 	}
 	return made, err

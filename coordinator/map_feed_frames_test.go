@@ -61,11 +61,11 @@ func TestFramesAreShared(t *testing.T) {
 	next, err = f.frame(frameKey{fromVersion: first.Version, hasVersion: true, leader: "c1"})
 	require.NoError(t, err)
 	require.Equal(t, third.Version, next.version, "bytes of before the change")
-	for i := range 3 * maxFrames {
+	for i := range 3 * maxCachedFrames {
 		_, err = f.frame(frameKey{leader: fmt.Sprint(i)})
 		require.NoError(t, err)
 	}
-	require.LessOrEqual(t, len(f.frames), maxFrames)
+	require.LessOrEqual(t, len(f.frames), maxCachedFrames)
 }
 
 // formedTable returns a partition map with three copies of each partition.

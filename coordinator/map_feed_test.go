@@ -61,10 +61,10 @@ func TestMapFeedForgets(t *testing.T) {
 	f.publish(table)
 	_, ok := f.changesSince(0)
 	require.False(t, ok, "settings do not travel in changes")
-	for v := uint64(2); v < 3*maxHistory; v++ {
+	for v := uint64(2); v < 3*maxMapChanges; v++ {
 		table = table.WithMember(v, ring.Member{Node: "n1", Boot: v})
 		f.publish(table)
-		require.LessOrEqual(t, len(f.history), maxHistory)
+		require.LessOrEqual(t, len(f.history), maxMapChanges)
 	}
 	_, ok = f.changesSince(5)
 	require.False(t, ok)
@@ -87,6 +87,6 @@ func TestMapFeedBoundsItems(t *testing.T) {
 		}
 		table = table.WithPartitions(v, next...)
 		f.publish(table)
-		require.LessOrEqual(t, f.historyItems, maxHistoryItems)
+		require.LessOrEqual(t, f.historyItems, maxMapChangeItems)
 	}
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// register registers the start of a node. It runs only on the leader.
-func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
+// registerNode registers the start of a node. It runs only on the leader.
+func (c *Coordinator) registerNode(_ context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	if err := checkLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
+	if err := checkSupportsLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}
-	if err := compareHistory(c, &kringv1.HeartbeatRequest{
+	if err := compareDecisionHistory(c, &kringv1.HeartbeatRequest{
 		ClusterId: req.GetClusterId(), Id: req.GetMember().GetNodeId(), Decision: req.GetDecision(),
 	}); err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	}
 	if t := c.mapFeed.table(); !c.fsm.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
 		replaced := c.checkDiskReplacement(t, req.GetMember(), time.Now())
-		if err := c.heartbeats.checkTakeover(t, req.GetMember(), time.Now()); err != nil {
+		if err := c.heartbeats.checkNodeIDTakeover(t, req.GetMember(), time.Now()); err != nil {
 			return nil, err
 		}
 		if replaced != nil {
@@ -61,13 +61,13 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	return &kringv1.RegisterResponse{ClusterId: c.mapFeed.table().Settings.ClusterID, TableVersion: r.Version}, nil
 }
 
-// heartbeat records a heartbeat and answers it. It runs only on the leader.
-func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
+// handleHeartbeat records a heartbeat and answers it. It runs only on the leader.
+func (c *Coordinator) handleHeartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
-		if err := compareHistory(c, req); err != nil {
+		if err := compareDecisionHistory(c, req); err != nil {
 			return nil, err
 		}
 	}
@@ -75,7 +75,7 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	if err := checkHeartbeat(t, req); err != nil {
 		return nil, err
 	}
-	if err := checkLevel(t, roleText(req.GetRole())+" "+req.GetId(), req.GetNewestLevel()); err != nil {
+	if err := checkSupportsLevel(t, roleText(req.GetRole())+" "+req.GetId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}
 	now := time.Now()

@@ -41,7 +41,7 @@ func TestAStartingNodeIsNeverDown(t *testing.T) {
 }
 
 // The leader has lost its majority during a registration, and is elected again. The node has died meanwhile.
-func TestArrivalEndsWithTheLeadership(t *testing.T) {
+func TestPendingRegistrationEndsWithTheLeadership(t *testing.T) {
 	table, h := statetest.Formed(t).State.Table, listener()
 	h.beginRegistration(pendingRegistrationOf(table.Member("n1")), after(0))
 	h.stopListening()

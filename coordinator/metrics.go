@@ -15,10 +15,10 @@ import (
 type metrics struct {
 	watchers             prometheus.Gauge
 	inFlight             prometheus.Gauge
-	forwarded            *prometheus.CounterVec
+	forwardedCalls       *prometheus.CounterVec
 	proposals            *prometheus.CounterVec
 	proposalLatency      prometheus.Histogram // seconds from proposal to applied
-	changes              *prometheus.CounterVec
+	partitionChanges     *prometheus.CounterVec
 	failovers            prometheus.Counter
 	handovers            prometheus.Counter
 	sidelines            *prometheus.CounterVec
@@ -49,14 +49,14 @@ func newMetrics(c *Coordinator) *metrics {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: metricPrefix + name, Help: help, Buckets: buckets})
 	}
 	m := &metrics{
-		watchers:        prometheus.NewGauge(metricOpts("watchers", "Streams that follow the partition map.")),
-		inFlight:        prometheus.NewGauge(metricOpts("calls_in_flight", "Unary calls being answered.")),
-		forwarded:       counter("forwarded_total", "Calls handed on to the leader.", "method", "code"),
-		proposals:       counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
-		changes:         counter("partition_changes_total", "Changes of configurations decided or refused while leading.", "by", "code"),
-		calls:           counter("calls_total", "Calls answered.", "method", "code"),
-		sidelines:       counter("sidelines_total", "Nodes that this coordinator has sidelined automatically: disk, cpu, network or failures.", "cause"),
-		proposalLatency: histogram("decision_seconds", "From a proposal to its being applied.", prometheus.ExponentialBuckets(0.0005, 2, 14)...),
+		watchers:         prometheus.NewGauge(metricOpts("watchers", "Streams that follow the partition map.")),
+		inFlight:         prometheus.NewGauge(metricOpts("calls_in_flight", "Unary calls being answered.")),
+		forwardedCalls:   counter("forwarded_total", "Calls handed on to the leader.", "method", "code"),
+		proposals:        counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
+		partitionChanges: counter("partition_changes_total", "Changes of configurations decided or refused while leading.", "by", "code"),
+		calls:            counter("calls_total", "Calls answered.", "method", "code"),
+		sidelines:        counter("sidelines_total", "Nodes that this coordinator has sidelined automatically: disk, cpu, network or failures.", "cause"),
+		proposalLatency:  histogram("decision_seconds", "From a proposal to its being applied.", prometheus.ExponentialBuckets(0.0005, 2, 14)...),
 	}
 	m.failovers = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("failovers_total", "Nodes whose roles were given to others because they failed.")))
 	m.handovers = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("handovers_total", "Partitions whose lead was handed over because the leader asked for it.")))
@@ -84,9 +84,9 @@ func newMetrics(c *Coordinator) *metrics {
 		func() float64 {
 			return c.heartbeats.maxHeartbeatAge(tableForMetrics(c, time.Now()), time.Now()).Seconds()
 		})
-	m.addMoves(c.moves)
-	m.addBackups(c)
-	m.addFence(c)
+	m.addMoveMetrics(c.moves)
+	m.addBackupMetrics(c)
+	m.addFenceMetrics(c)
 	m.scrapeCollectors = append(m.scrapeCollectors, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
 		o := metricOpts("members", "Storage nodes by state. A draining node that has failed counts as down.")
@@ -101,7 +101,7 @@ func (m *metrics) register(r prometheus.Registerer) error {
 		return nil
 	}
 	var errs []error
-	for _, c := range append([]prometheus.Collector{m.watchers, m.inFlight, m.forwarded, m.proposals, m.changes, m.failovers, m.handovers, m.sidelines, m.moves, m.movesStarted, m.copiesAhead, m.failureDetectionTime, m.calls, m.proposalLatency}, m.scrapeCollectors...) {
+	for _, c := range append([]prometheus.Collector{m.watchers, m.inFlight, m.forwardedCalls, m.proposals, m.partitionChanges, m.failovers, m.handovers, m.sidelines, m.moves, m.movesStarted, m.copiesAhead, m.failureDetectionTime, m.calls, m.proposalLatency}, m.scrapeCollectors...) {
 		errs = append(errs, r.Register(c))
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -26,11 +26,11 @@ func (s server) ListOperations(ctx context.Context, req *kringv1.ListOperationsR
 }
 
 func (s server) SetRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
-	return runOperatorChange(ctx, s.Coordinator, "SetRebalance", req, s.setRebalance, peerClient.SetRebalance)
+	return runOperatorChange(ctx, s.Coordinator, "SetRebalance", req, s.setRebalanceSettings, peerClient.SetRebalance)
 }
 
 func (s server) GetRebalance(ctx context.Context, req *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {
-	return runOnLeader(ctx, s.Coordinator, "GetRebalance", req, s.getRebalance, peerClient.GetRebalance)
+	return runOnLeader(ctx, s.Coordinator, "GetRebalance", req, s.getRebalanceStatus, peerClient.GetRebalance)
 }
 
 // proposeIdempotent proposes a command that can safely be decided twice. If the outcome is unknown, the caller may try
@@ -50,7 +50,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	c.copySizes.refresh(ctx, slices.ContainsFunc(c.fsm.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
+	c.copySizes.surveyAndWait(ctx, slices.ContainsFunc(c.fsm.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
 	trial := c.fsm.cloneState()
 	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)
@@ -156,8 +156,8 @@ func (c *Coordinator) listOperations(_ context.Context, req *kringv1.ListOperati
 	return resp, nil
 }
 
-// setRebalance replaces the limits of moves. It runs only on the leader.
-func (c *Coordinator) setRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
+// setRebalanceSettings replaces the limits of moves. It runs only on the leader.
+func (c *Coordinator) setRebalanceSettings(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
@@ -178,8 +178,8 @@ func (c *Coordinator) setRebalance(ctx context.Context, req *kringv1.SetRebalanc
 	return &kringv1.SetRebalanceResponse{Rebalance: state.WithDefaults(req.GetRebalance())}, nil
 }
 
-// getRebalance returns the moves in progress and the moves that are left. It runs only on the leader.
-func (c *Coordinator) getRebalance(context.Context, *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {
+// getRebalanceStatus returns the moves in progress and the moves that are left. It runs only on the leader.
+func (c *Coordinator) getRebalanceStatus(context.Context, *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}

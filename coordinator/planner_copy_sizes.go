@@ -169,11 +169,11 @@ func (s *copySizes) hasFullSurveyWithin(age time.Duration, now time.Time) bool {
 	return s.fullSurvey != 0 && now.Sub(s.fullSurveyStart) < age
 }
 
-// refresh starts a survey and waits for the nodes, at most for surveyTimeout. Late nodes keep their earlier sizes.
+// surveyAndWait starts a survey and waits for the nodes, at most for surveyTimeout. Late nodes keep their earlier sizes.
 //
 // If another operation is open, a recent survey is enough. While the second of two drains waited, the first would move copies
 // to its node.
-func (s *copySizes) refresh(ctx context.Context, othersOpen bool) {
+func (s *copySizes) surveyAndWait(ctx context.Context, othersOpen bool) {
 	now := time.Now()
 	if othersOpen && s.hasFullSurveyWithin(surveyReuseWindow, now) {
 		return

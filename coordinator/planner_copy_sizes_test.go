@@ -29,7 +29,7 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Equal(t, []uint64{7, 7, 7}, sizes())
 
 		begun, done := time.Now(), make(chan struct{})
-		go func() { s.refresh(t.Context(), false); close(done) }()
+		go func() { s.surveyAndWait(t.Context(), false); close(done) }()
 		synctest.Wait()
 		survey := beat("n1", &kringv1.CopySizes{})
 		require.NotZero(t, survey)
@@ -39,24 +39,24 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Zero(t, time.Since(begun), "an older release is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
-		s.refresh(t.Context(), true)
+		s.surveyAndWait(t.Context(), true)
 		require.Zero(t, time.Since(begun), "operations in a row share a survey")
-		s.refresh(t.Context(), false)
+		s.surveyAndWait(t.Context(), false)
 		require.Equal(t, surveyTimeout, time.Since(begun), "n1 does not answer")
-		s.refresh(t.Context(), false)
+		s.surveyAndWait(t.Context(), false)
 		require.Equal(t, surveyTimeout, time.Since(begun), "a silent node is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
 		time.Sleep(surveyReuseWindow) //nolint:forbidigo // the clock is simulated
 		before := s.latestSurvey
-		s.refresh(t.Context(), true)
+		s.surveyAndWait(t.Context(), true)
 		require.Greater(t, s.latestSurvey, before, "an old survey is not shared")
 
 		beat("n1", &kringv1.CopySizes{})
 		call, cancel := context.WithTimeout(t.Context(), surveyTimeout)
 		defer cancel()
 		begun = time.Now()
-		s.refresh(call, false)
+		s.surveyAndWait(call, false)
 		require.Equal(t, surveyTimeout*2/3, time.Since(begun), "a late node leaves time for the answer")
 	})
 }

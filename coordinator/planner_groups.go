@@ -7,8 +7,8 @@ import (
 	"github.com/kringdb/kring/coordinator/state"
 )
 
-// updateGroups stores the groups of the nodes after a change of the members or the settings.
-func (l *leader) updateGroups(time.Time) error {
+// updateNodeGroups stores the groups of the nodes after a change of the members or the settings.
+func (l *leader) updateNodeGroups(time.Time) error {
 	t := l.mapFeed.table()
 	if !t.Formed() || l.lastGroupedTable != nil && l.lastGroupedTable.Settings == t.Settings && slices.Equal(l.lastGroupedTable.Members, t.Members) {
 		return nil

@@ -37,8 +37,8 @@ func concernsOfMoves(moves *plan.Moves, now time.Time) []*kringv1.Concern {
 	return []*kringv1.Concern{concern.New(concern.MovesOutrun, "raise the limit with 'kring rebalance limits'", "%s", report.GetOutrun())}
 }
 
-// addMoves adds the metrics of moves, as the leader sees them. Other coordinators know of no moves.
-func (m *metrics) addMoves(moves *plan.Moves) {
+// addMoveMetrics adds the metrics of moves, as the leader sees them. Other coordinators know of no moves.
+func (m *metrics) addMoveMetrics(moves *plan.Moves) {
 	gauge := func(name, help string, read func(*kringv1.GetRebalanceResponse) float64) {
 		m.addGauge(name, help, func() float64 {
 			var now kringv1.GetRebalanceResponse

@@ -21,7 +21,7 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 		return nil, err
 	}
 	t := c.mapFeed.table()
-	if err := checkRecover(t, req); err != nil {
+	if err := checkRecoverRequest(t, req); err != nil {
 		return nil, err
 	}
 	v := c.heartbeats.healthView(t, c.gossipLiveness(), time.Now())
@@ -35,7 +35,7 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 		resp.Results = append(resp.Results, &kringv1.RecoverPartitionsResponse_Result{})
 		if err := plan.MayOverride(t, v, item); err != nil {
 			resp.Results[i].Code, resp.Results[i].Message = kverr.As(err).Code, kverr.As(err).Message
-			c.metrics.changes.WithLabelValues(sourceOperator, codeLabel(err)).Inc()
+			c.metrics.partitionChanges.WithLabelValues(sourceOperator, codeLabel(err)).Inc()
 			continue
 		}
 		places = append(places, i)
@@ -51,12 +51,12 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 		RecoverPartitions: cmd,
 	}})
 	if err != nil {
-		c.metrics.changes.WithLabelValues(sourceOperator, codeLabel(err)).Add(float64(len(places)))
+		c.metrics.partitionChanges.WithLabelValues(sourceOperator, codeLabel(err)).Add(float64(len(places)))
 		return nil, err
 	}
 	resp.TableVersion = r.Version
 	for i, change := range r.Changes {
-		c.metrics.changes.WithLabelValues(sourceOperator, codeLabel(change.Err)).Inc()
+		c.metrics.partitionChanges.WithLabelValues(sourceOperator, codeLabel(change.Err)).Inc()
 		result := resp.Results[places[i]]
 		if change.Err != nil {
 			result.Code, result.Message = kverr.As(change.Err).Code, kverr.As(change.Err).Message
@@ -70,8 +70,8 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 	return resp, nil
 }
 
-// checkRecover checks the request as a whole. After an error none of its items is decided.
-func checkRecover(t *ring.Table, req *kringv1.RecoverPartitionsRequest) error {
+// checkRecoverRequest checks the request as a whole. After an error none of its items is decided.
+func checkRecoverRequest(t *ring.Table, req *kringv1.RecoverPartitionsRequest) error {
 	switch {
 	case !t.Formed():
 		return kverr.Retry(kverr.Unavailable, leaderTickInterval, "the cluster has not formed yet")

@@ -34,9 +34,9 @@ func (m *stateMachine) newestDecision() *kringv1.Decision {
 	return m.state.Decisions.Newest()
 }
 
-// compareHistory checks whether a node knows decisions that the coordinators lack. That includes nodes which the
+// compareDecisionHistory checks whether a node knows decisions that the coordinators lack. That includes nodes which the
 // leader then refuses, because the lost decision may be their registration.
-func compareHistory(c *Coordinator, req *kringv1.HeartbeatRequest) error {
+func compareDecisionHistory(c *Coordinator, req *kringv1.HeartbeatRequest) error {
 	if req.GetClusterId() != c.mapFeed.table().Settings.ClusterID {
 		return nil
 	}

@@ -51,11 +51,11 @@ func (c *Coordinator) newServer() *grpc.Server {
 }
 
 func (s server) Register(ctx context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
-	return runOnLeader(ctx, s.Coordinator, "Register", req, s.register, peerClient.Register)
+	return runOnLeader(ctx, s.Coordinator, "Register", req, s.registerNode, peerClient.Register)
 }
 
 func (s server) Heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
-	return runOnLeader(ctx, s.Coordinator, "Heartbeat", req, s.heartbeat, peerClient.Heartbeat)
+	return runOnLeader(ctx, s.Coordinator, "Heartbeat", req, s.handleHeartbeat, peerClient.Heartbeat)
 }
 
 func (s server) ChangePartition(ctx context.Context, req *kringv1.ChangePartitionRequest) (*kringv1.ChangePartitionResponse, error) {
@@ -73,7 +73,7 @@ func (s server) RecoverPartitions(
 }
 
 func (s server) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
-	return runOperatorChange(ctx, s.Coordinator, "RaiseLevel", req, s.raiseLevel, peerClient.RaiseLevel)
+	return runOperatorChange(ctx, s.Coordinator, "RaiseLevel", req, s.raiseClusterLevel, peerClient.RaiseLevel)
 }
 
 // GetCluster returns the leader's view. If the leader's view is unavailable, it returns what this coordinator knows

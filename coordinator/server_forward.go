@@ -127,7 +127,7 @@ func runOnLeader[Request, Response any](
 	defer cancel()
 	resp, err := there(client, c.forwardingContext(ctx), req)
 	err = kverr.FromGRPC(err)
-	c.metrics.forwarded.WithLabelValues(method, codeLabel(err)).Inc()
+	c.metrics.forwardedCalls.WithLabelValues(method, codeLabel(err)).Inc()
 	if err != nil {
 		return none, err
 	}

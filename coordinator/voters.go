@@ -56,7 +56,7 @@ func (c *Coordinator) takeVoterStep() error {
 	case voterPromote:
 		return c.promoteToVoter(due.server)
 	case voterConfirmRemoval:
-		return c.confirmLeaving(due.server)
+		return c.confirmCoordinatorRemoval(due.server)
 	case voterRemove:
 		return c.removeFromRaft(due.server)
 	}
@@ -110,9 +110,9 @@ func (c *Coordinator) promoteToVoter(s raft.Server) error {
 	})
 }
 
-// confirmLeaving makes the removal of a replaced coordinator final before it is carried out. Otherwise a later removal
+// confirmCoordinatorRemoval makes the removal of a replaced coordinator final before it is carried out. Otherwise a later removal
 // of the new coordinator would bring the old one back.
-func (c *Coordinator) confirmLeaving(s raft.Server) error {
+func (c *Coordinator) confirmCoordinatorRemoval(s raft.Server) error {
 	if err := c.checkQuorumWithout(string(s.ID), false); err != nil {
 		return err
 	}

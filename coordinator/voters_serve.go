@@ -23,15 +23,15 @@ func (s server) ListCoordinators(ctx context.Context, req *kringv1.ListCoordinat
 	if err == nil || ctx.Err() != nil || isForwarded(ctx) {
 		return resp, err
 	}
-	if resp := s.fetchListFromPeers(ctx, req); resp != nil {
+	if resp := s.fetchCoordinatorListFromPeers(ctx, req); resp != nil {
 		return resp, nil
 	}
 	return s.coordinatorList(ctx, "")
 }
 
-// fetchListFromPeers asks all other coordinators, because one of them may lead. While its disk hangs or while it is cut off,
-// this coordinator does not know the leader. fetchListFromPeers returns nil if none of them leads.
-func (c *Coordinator) fetchListFromPeers(ctx context.Context, req *kringv1.ListCoordinatorsRequest) *kringv1.ListCoordinatorsResponse {
+// fetchCoordinatorListFromPeers asks all other coordinators, because one of them may lead. While its disk hangs or while it is cut off,
+// this coordinator does not know the leader. fetchCoordinatorListFromPeers returns nil if none of them leads.
+func (c *Coordinator) fetchCoordinatorListFromPeers(ctx context.Context, req *kringv1.ListCoordinatorsRequest) *kringv1.ListCoordinatorsResponse {
 	ctx, cancel := context.WithTimeout(c.forwardingContext(ctx), peerRequestTimeout)
 	defer cancel()
 	others := c.gossipCoordinators()

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestZoneLevels(t *testing.T) {
+func TestCopiesPerZone(t *testing.T) {
 	for _, test := range []struct {
 		sizes     []int
 		copies    int

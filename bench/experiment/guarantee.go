@@ -21,7 +21,7 @@ const (
 
 // Guarantee describes what a system guarantees in this setup while nothing has failed.
 type Guarantee struct {
-	Copies int `json:"copies"` // of each key; 0 if the system is not a store
+	Copies int `json:"copies"` // copies of each key; 0 if the system is not a store
 	// Acknowledged is the number of copies that have a write when it is acknowledged. Synced is the number of copies
 	// that have it on disk at that time.
 	Acknowledged int    `json:"copies_at_acknowledgement"`

@@ -25,7 +25,7 @@ import (
 var etcdMembers = []string{"e1", "e2", "e3"}
 
 // degradedEtcd is three members of etcd, each with a network of its own. e3 is degraded, and the clients call e1.
-type ailingEtcd struct {
+type degradedEtcd struct {
 	links    *netns.Network
 	degraded *local.Process
 }
@@ -38,10 +38,10 @@ func figureEtcdAilments(t *testing.T) {
 	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
 	out.Note(t, strings.Replace(version, " Version:", "", 1)+".")
 	out.Note(t, fmt.Sprintf("Measurement begins %.0f s after the fault.", noticeFor.Seconds()))
-	for _, one := range chosen(hostAilments) {
+	for _, one := range chosen(hostDegradations) {
 		cells := []string{one.text}
 		for _, leader := range []string{"e1", "e3"} {
-			if one.kind == noAilment && leader == "e3" {
+			if one.kind == noDegradation && leader == "e3" {
 				cells = append(cells, "", "", "")
 				continue
 			}
@@ -74,14 +74,14 @@ func figureEtcdAilments(t *testing.T) {
 }
 
 // startEtcd starts the members. strace adds slowSync to each sync of e3, and stops it for no other call.
-func startEtcd(t *testing.T, slowSync time.Duration) *ailingEtcd {
+func startEtcd(t *testing.T, slowSync time.Duration) *degradedEtcd {
 	t.Helper()
 	etcd, err := exec.LookPath("etcd")
 	require.NoError(t, err)
 	links, err := netns.New(etcdMembers)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, links.Close()) })
-	e, dir := &ailingEtcd{links: links}, t.TempDir()
+	e, dir := &degradedEtcd{links: links}, t.TempDir()
 	var initial []string
 	for _, id := range etcdMembers {
 		initial = append(initial, id+"="+e.url(id, 2380))
@@ -105,18 +105,18 @@ func startEtcd(t *testing.T, slowSync time.Duration) *ailingEtcd {
 	return e
 }
 
-func (e *ailingEtcd) url(id string, port int) string {
+func (e *degradedEtcd) url(id string, port int) string {
 	return fmt.Sprint("http://", e.links.Address(id), ":", port)
 }
 
-func (e *ailingEtcd) post(ctx context.Context, id, path, body string) (*http.Request, error) {
+func (e *degradedEtcd) post(ctx context.Context, id, path, body string) (*http.Request, error) {
 	return http.NewRequestWithContext(ctx, http.MethodPost, e.url(id, 2379)+path, strings.NewReader(body))
 }
 
-func (e *ailingEtcd) request(ctx context.Context, write bool, key string) (*http.Request, error) {
+func (e *degradedEtcd) request(ctx context.Context, write bool, key string) (*http.Request, error) {
 	encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 	if write {
-		return e.post(ctx, "e1", "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, encode(key), encode(ailingValue)))
+		return e.post(ctx, "e1", "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, encode(key), encode(degradationValue)))
 	}
 	return e.post(ctx, "e1", "/v3/kv/range", fmt.Sprintf(`{"key":%q}`, encode(key)))
 }
@@ -130,7 +130,7 @@ type etcdStatus struct {
 }
 
 // ask calls a member's maintenance service. The result is empty if the call fails.
-func (e *ailingEtcd) ask(ctx context.Context, id, call, body string) (s etcdStatus) {
+func (e *degradedEtcd) ask(ctx context.Context, id, call, body string) (s etcdStatus) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	r, err := e.post(ctx, id, "/v3/maintenance/"+call, body)
@@ -150,7 +150,7 @@ func (e *ailingEtcd) ask(ctx context.Context, id, call, body string) (s etcdStat
 }
 
 // makeLeader reports whether a member leads. If not, it asks the leader to hand over.
-func (e *ailingEtcd) makeLeader(ctx context.Context, id string) bool {
+func (e *degradedEtcd) makeLeader(ctx context.Context, id string) bool {
 	s := e.ask(ctx, id, "status", "{}")
 	own := s.Header.MemberID
 	for _, other := range etcdMembers {

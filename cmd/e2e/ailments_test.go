@@ -32,8 +32,8 @@ import (
 //   - KRING_FIGURES_CHECK: if set, the test fails where Kring misses the goal
 
 const (
-	ailingRate = 200 // requests a second, half reads and half writes
-	ailingKeys = 5000
+	degradationRate = 200 // requests a second, half reads and half writes
+	degradationKeys = 5000
 	// noticeFor is the time after the start of a degradation in which clients may notice it.
 	noticeFor = 10 * time.Second
 	// afterKill is how long requests are sent after a second node was killed. gapGoal is the longest that one may take.
@@ -41,18 +41,18 @@ const (
 	gapGoal   = 3 * time.Second
 )
 
-var ailingValue = strings.Repeat("v", 128)
+var degradationValue = strings.Repeat("v", 128)
 
 // degradationCase is one row of the table.
-type ailment struct {
+type degradationCase struct {
 	kind faults.Kind
 	text string
 }
 
-const noAilment faults.Kind = "none"
+const noDegradation faults.Kind = "none"
 
-var hostAilments = []ailment{
-	{noAilment, "none"},
+var hostDegradations = []degradationCase{
+	{noDegradation, "none"},
 	{"slow-disk", "each sync takes 100 ms"},
 	{"throttled", "it runs 20 ms of each 100 ms"},
 	{"pauses", "it pauses 500 ms of each 2 s"},
@@ -62,10 +62,10 @@ var hostAilments = []ailment{
 }
 
 // chosen returns the cases that KRING_FIGURES_CASES names. The healthy cluster is always among them.
-func chosen(all []ailment) []ailment {
+func chosen(all []degradationCase) []degradationCase {
 	names := os.Getenv("KRING_FIGURES_CASES")
-	return slices.DeleteFunc(slices.Clone(all), func(a ailment) bool {
-		return names != "" && a.kind != noAilment && !slices.Contains(strings.Split(names, ","), string(a.kind))
+	return slices.DeleteFunc(slices.Clone(all), func(a degradationCase) bool {
+		return names != "" && a.kind != noDegradation && !slices.Contains(strings.Split(names, ","), string(a.kind))
 	})
 }
 
@@ -109,7 +109,7 @@ func offer(t *testing.T, request requester, settle, measure time.Duration) *seen
 		running sync.WaitGroup
 	)
 	began := time.Now()
-	for due := time.Duration(0); due < settle+measure; due += time.Second / ailingRate {
+	for due := time.Duration(0); due < settle+measure; due += time.Second / degradationRate {
 		letPass(t, time.Until(began.Add(due)))
 		running.Go(func() {
 			write := rand.IntN(2) == 0
@@ -134,7 +134,7 @@ func offer(t *testing.T, request requester, settle, measure time.Duration) *seen
 }
 
 func succeeds(ctx context.Context, client *http.Client, request requester, write bool) bool {
-	r, err := request(ctx, write, fmt.Sprint("k", rand.IntN(ailingKeys)))
+	r, err := request(ctx, write, fmt.Sprint("k", rand.IntN(degradationKeys)))
 	if err != nil {
 		return false
 	}
@@ -153,28 +153,28 @@ func measureFor(t *testing.T) time.Duration {
 }
 
 // degradedCluster is a cluster of Kring in which each member has a network of its own.
-type ailing struct{ *breakable }
+type degradedCluster struct{ *breakable }
 
-func startAiling(t *testing.T, coordinators, nodes int, kind faults.Kind) ailing {
+func startDegradedCluster(t *testing.T, coordinators, nodes int, kind faults.Kind) degradedCluster {
 	t.Helper()
 	if err := netns.CheckSupported(); err != nil {
 		t.Skip(err)
 	}
 	request := local.TopologySpec{Coordinators: coordinators, Nodes: nodes, Gateways: 1, OutAfter: coordinator.DefaultOutAfter}
-	a := ailing{startBreakable(t, request, isolation{networks: true, syncs: breakage.Degradations[kind].SyncDelay > 0})}
+	a := degradedCluster{startBreakable(t, request, isolation{networks: true, syncs: breakage.Degradations[kind].SyncDelay > 0})}
 	offer(t, a.request, 2*time.Second, 0) // opens the connections, and lets each partition have a first write
 	return a
 }
 
-func (a ailing) request(ctx context.Context, write bool, key string) (*http.Request, error) {
+func (a degradedCluster) request(ctx context.Context, write bool, key string) (*http.Request, error) {
 	if write {
-		return http.NewRequestWithContext(ctx, http.MethodPut, a.bases[0]+"/v1/kv/"+key, strings.NewReader(ailingValue))
+		return http.NewRequestWithContext(ctx, http.MethodPut, a.bases[0]+"/v1/kv/"+key, strings.NewReader(degradationValue))
 	}
 	return http.NewRequestWithContext(ctx, http.MethodGet, a.bases[0]+"/v1/kv/"+key, http.NoBody)
 }
 
 // gapAfterKill kills a node, and returns how long a request then takes at most.
-func (a ailing) gapAfterKill(t *testing.T, id string) (longest time.Duration, failed int) {
+func (a degradedCluster) gapAfterKill(t *testing.T, id string) (longest time.Duration, failed int) {
 	t.Helper()
 	require.NoError(t, a.Kill(id))
 	return slowest(t, a.request)
@@ -204,23 +204,23 @@ func met(t *testing.T, yes bool) string {
 func figureAilments(t *testing.T, name string, nodes int) {
 	out := sheet.New(name, "fault", "write", "read", "failed", "sidelined", "goal met", "after a kill")
 	var calm *seen
-	for _, one := range chosen(hostAilments) {
+	for _, one := range chosen(hostDegradations) {
 		t.Run(string(one.kind), func(t *testing.T) {
-			a := startAiling(t, 1, nodes, one.kind)
-			if one.kind != noAilment {
+			a := startDegradedCluster(t, 1, nodes, one.kind)
+			if one.kind != noDegradation {
 				require.NoError(t, a.degrader().Infect("n3", one.kind))
 			}
 			began := time.Now()
 			s := offer(t, a.request, noticeFor, measureFor(t))
-			if one.kind == noAilment {
+			if one.kind == noDegradation {
 				calm = s
 			}
 			require.NotNil(t, calm, "the healthy cluster was not measured")
 			found, named := a.firstSideline(t, began)
 			gap, failed := a.gapAfterKill(t, "n1")
 			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), found,
-				met(t, s.near(calm) && named == (one.kind != noAilment)), gapText(gap, failed))
-			if one.kind != noAilment {
+				met(t, s.near(calm) && named == (one.kind != noDegradation)), gapText(gap, failed))
+			if one.kind != noDegradation {
 				require.NoError(t, a.degrader().Heal("n3", one.kind))
 			}
 		})
@@ -228,7 +228,7 @@ func figureAilments(t *testing.T, name string, nodes int) {
 }
 
 // firstSideline says when which node was sidelined, and for which cause. named reports whether that was n3 alone.
-func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named bool) {
+func (a degradedCluster) firstSideline(t *testing.T, began time.Time) (text string, named bool) {
 	t.Helper()
 	var all api.Sidelined
 	require.NoError(t, a.rest[0].JSON(t.Context(), api.SidelinedPath, nil, &all))
@@ -244,23 +244,23 @@ func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named
 func figureOtherAilments(t *testing.T) {
 	out := sheet.New("ailments-others", "fault", "write", "read", "failed", "reaction", "goal met", "after a kill")
 	var calm *seen
-	for _, one := range chosen([]ailment{
-		{noAilment, "none"},
+	for _, one := range chosen([]degradationCase{
+		{noDegradation, "none"},
 		{"throttled", "the leader runs 20 ms of each 100 ms"},
 		{"pauses", "the leader pauses 500 ms of each 2 s"},
 		{"slow-disk", "each sync of the leader takes 100 ms"},
 		{"slow-link", "the leader is 50 ms away"},
 	}) {
 		t.Run(string(one.kind), func(t *testing.T) {
-			a, settle := startAiling(t, 3, 3, one.kind), noticeFor
+			a, settle := startDegradedCluster(t, 3, 3, one.kind), noticeFor
 			leader := a.leader(t)
-			if one.kind == noAilment {
+			if one.kind == noDegradation {
 				settle = 0
 			} else {
 				require.NoError(t, a.degrader().Infect(leader, one.kind))
 			}
 			s := offer(t, a.request, settle, measureFor(t)/2)
-			if one.kind == noAilment {
+			if one.kind == noDegradation {
 				calm = s
 			}
 			require.NotNil(t, calm, "the healthy cluster was not measured")
@@ -273,7 +273,7 @@ func figureOtherAilments(t *testing.T) {
 }
 
 // answerTo describes what the cluster has done since leader led it.
-func (a ailing) answerTo(t *testing.T, leader string) string {
+func (a degradedCluster) answerTo(t *testing.T, leader string) string {
 	t.Helper()
 	if a.leader(t) != leader {
 		return "another coordinator leads"

@@ -32,7 +32,7 @@ func (g *Gossip) loadAddresses() []string {
 // remembers nor calls its address. removed must be quick, and safe for concurrent use.
 func (g *Gossip) SetRemoved(removed func(Member) bool) { g.isRemoved.Store(&removed) }
 
-func (g *Gossip) withoutRemoved(members []Member) []Member {
+func (g *Gossip) withoutRemovedMembers(members []Member) []Member {
 	removed := g.isRemoved.Load()
 	return slices.DeleteFunc(members, func(m Member) bool { return !m.Alive && removed != nil && (*removed)(m) })
 }
@@ -49,7 +49,7 @@ func (g *Gossip) saveAddresses() {
 			members = append(members, Member{ID: old.ID, Role: old.Role, Address: old.Address})
 		}
 	}
-	members = g.withoutRemoved(members)
+	members = g.withoutRemovedMembers(members)
 	text := formatAddressFile(slices.Clone(members), g.Addr())
 	addresses := strings.Fields(text)
 	g.savedMembers = slices.DeleteFunc(members, func(m Member) bool { return !slices.Contains(addresses, m.Address) })

@@ -67,5 +67,5 @@ func TestForgetsARemovedMember(t *testing.T) {
 	var g Gossip
 	g.SetRemoved(func(m Member) bool { return m.ID != "member" })
 	require.Equal(t, []Member{{ID: "member"}, {ID: "joins", Alive: true}},
-		g.withoutRemoved([]Member{{ID: "member"}, {ID: "removed"}, {ID: "joins", Alive: true}}))
+		g.withoutRemovedMembers([]Member{{ID: "member"}, {ID: "removed"}, {ID: "joins", Alive: true}}))
 }

@@ -48,7 +48,7 @@ func (v *view) NotifyAlive(n *memberlist.Node) error {
 	if old, ok := v.instances[n.Name]; ok && old.clusterDigest != m.clusterDigest {
 		old.clusterDigest = m.clusterDigest
 		v.instances[n.Name] = old
-		v.notify()
+		v.notifySubscribers()
 	}
 	v.logForeignMember(&m)
 	if _, known := v.foreignAddresses[m.Address]; known || len(v.foreignAddresses) < maxForeignAddresses {
@@ -95,6 +95,6 @@ func (v *view) setCluster(digest uint64) error {
 			v.logForeignMember(&m)
 		}
 	}
-	v.notify()
+	v.notifySubscribers()
 	return nil
 }

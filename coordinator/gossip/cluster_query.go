@@ -32,10 +32,10 @@ var errSelf = errors.New("this process has answered itself")
 func (g *Gossip) queryCluster(address string) (a clusterReply, err error) {
 	q := new(clusterQuery)
 	config := g.config.memberlistConfig("question", netip.MustParseAddrPort(g.Addr()), g.logger)
-	config.Transport, config.Delegate, config.Alive, config.Merge, config.Keyring = dialOnlyTransport{}, q, q, q, g.keys
+	config.Transport, config.Delegate, config.Alive, config.Merge, config.Keyring = dialOnlyTransport{}, q, q, q, g.keyring
 	config.ProbeInterval, config.GossipInterval, config.PushPullInterval = 0, 0, 0
 	config.SecretKey = nil
-	if g.keys == nil {
+	if g.keyring == nil {
 		config.SecretKey = g.config.SecretKey
 	}
 	list, err := memberlist.Create(config)

@@ -25,7 +25,7 @@ func (g *Gossip) runDiscovery(ctx context.Context) {
 		if address := pickSyncPeer(members, g.Addr(), newcomer); address != "" {
 			g.join(address)
 		}
-		if silent := g.withoutRemoved(deadMembersToRetry(members, g.config.Role)); len(silent) > 0 {
+		if silent := g.withoutRemovedMembers(deadMembersToRetry(members, g.config.Role)); len(silent) > 0 {
 			m := silent[rand.IntN(len(silent))]
 			go g.rejoin(m.Address, m.BootID) // streamTimeout ends it within a few rounds, and it must not delay a stop
 		}

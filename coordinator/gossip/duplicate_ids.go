@@ -273,7 +273,7 @@ func (v *view) applyProbeResults(self uint64, now time.Time, duplicates [][]Memb
 		}
 	}
 	if changed || v.displacedByBootID != displaced {
-		v.notify()
+		v.notifySubscribers()
 	}
 }
 

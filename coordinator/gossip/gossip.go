@@ -28,10 +28,10 @@ import (
 
 // Gossip is this process's membership in the gossip cluster.
 type Gossip struct {
-	config Config
-	logger *slog.Logger
-	view   *view
-	keys   *memberlist.Keyring // nil: gossip is not encrypted
+	config  Config
+	logger  *slog.Logger
+	view    *view
+	keyring *memberlist.Keyring // nil: gossip is not encrypted
 	// list, bootID and address change together, in open. address is read once there: every update changes the result of
 	// LocalNode under memberlist's lock.
 	list              atomic.Pointer[memberlist.Memberlist]
@@ -97,7 +97,7 @@ func New(config Config) (*Gossip, error) {
 		return nil, err
 	}
 	if len(config.Keys) > 0 {
-		if g.keys, err = memberlist.NewKeyring(config.Keys, config.Keys[0]); err != nil {
+		if g.keyring, err = memberlist.NewKeyring(config.Keys, config.Keys[0]); err != nil {
 			return nil, fmt.Errorf("gossip: keys: %w", err)
 		}
 	}
@@ -118,7 +118,7 @@ type simulatedMachine interface {
 func (g *Gossip) startMemberlist(advertise netip.AddrPort) error {
 	mc := g.config.memberlistConfig(memberName(g.config.Role, g.config.ID, g.meta.GetBootId()), advertise, g.logger)
 	g.events = &eventForwarder{view: g.view}
-	mc.Delegate, mc.Events, mc.Alive, mc.Keyring = g.view, g.events, g.view, g.keys
+	mc.Delegate, mc.Events, mc.Alive, mc.Keyring = g.view, g.events, g.view, g.keyring
 	if m := system.Simulated(); m != nil {
 		var err error
 		if mc.Transport, err = m.(simulatedMachine).Gossip(g.config.BindAddr); err != nil {
@@ -246,20 +246,20 @@ func (g *Gossip) SetBoot(boot uint64) error {
 // SetKeys replaces the keys of encrypted gossip. This process encrypts with the first, and accepts all. identity is
 // published; see Config.
 func (g *Gossip) SetKeys(keys [][]byte, identity uint64) error {
-	if g.keys == nil || len(keys) == 0 {
+	if g.keyring == nil || len(keys) == 0 {
 		return errors.New("gossip: it was started without keys")
 	}
 	for _, key := range keys {
-		if err := g.keys.AddKey(key); err != nil {
+		if err := g.keyring.AddKey(key); err != nil {
 			return fmt.Errorf("gossip: key: %w", err)
 		}
 	}
-	if err := g.keys.UseKey(keys[0]); err != nil {
+	if err := g.keyring.UseKey(keys[0]); err != nil {
 		return fmt.Errorf("gossip: key: %w", err)
 	}
-	for _, old := range g.keys.GetKeys() {
+	for _, old := range g.keyring.GetKeys() {
 		if !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, old) }) {
-			if err := g.keys.RemoveKey(old); err != nil {
+			if err := g.keyring.RemoveKey(old); err != nil {
 				return fmt.Errorf("gossip: key: %w", err)
 			}
 		}
@@ -383,7 +383,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 			lastWarning = time.Now()
 		}
 		wait := rejoinInterval
-		if !g.joinMissing(ctx) {
+		if !g.joinMissingAddresses(ctx) {
 			wait = retry.NextWithoutJitter()
 		} else {
 			retry.Reset()
@@ -416,10 +416,10 @@ func rejoinPause(members []Member) time.Duration {
 	return min(max(minRejoinInterval, time.Duration(len(members))*rejoinIntervalPerMember), rejoinInterval)
 }
 
-// joinMissing contacts the configured addresses that no live member has. If no other process is alive, it also contacts
+// joinMissingAddresses contacts the configured addresses that no live member has. If no other process is alive, it also contacts
 // the addresses from an earlier run. It contacts them at the same time: after a restart of all members with new addresses,
 // most lead nowhere, and each takes seconds. It reports whether another process is alive or no address is missing.
-func (g *Gossip) joinMissing(ctx context.Context) bool {
+func (g *Gossip) joinMissingAddresses(ctx context.Context) bool {
 	missing := g.otherJoinAddresses()
 	configured := len(missing)
 	if !g.othersAlive() {

@@ -265,7 +265,7 @@ func TestOtherClustersAreNotSeen(t *testing.T) {
 	b := start(t, named("c2", a.Addr()))
 	foreignMember := start(t, func(c *Config) { c.ClusterName, c.ID, c.Join = "other", "c3", []string{a.Addr(), b.Addr()} })
 	until(t, a.Gossip, "its own", alive("c2"))
-	require.False(t, foreignMember.joinMissing(context.Background()), "both addresses were called at, to no avail")
+	require.False(t, foreignMember.joinMissingAddresses(context.Background()), "both addresses were called at, to no avail")
 	for _, g := range []*peer{a, b} {
 		_, seen := g.Member(RoleCoordinator, "c3")
 		require.False(t, seen)
@@ -280,7 +280,7 @@ func TestWrongKeyIsNotSeen(t *testing.T) {
 	b := start(t, func(c *Config) { named("c2", a.Addr())(c); c.SecretKey = []byte("0123456789abcdef") })
 	until(t, a.Gossip, "its own", alive("c2"))
 	open := start(t, named("c3", a.Addr(), b.Addr()))
-	require.False(t, open.joinMissing(context.Background()))
+	require.False(t, open.joinMissingAddresses(context.Background()))
 	require.Len(t, open.Members(), 1)
 }
 

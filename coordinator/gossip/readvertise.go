@@ -164,5 +164,5 @@ func (v *view) markDeadExcept(alive []*memberlist.Node) {
 			v.instances[name] = m
 		}
 	}
-	v.notify()
+	v.notifySubscribers()
 }

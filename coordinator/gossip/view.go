@@ -115,12 +115,12 @@ func (v *view) recordMember(n *memberlist.Node, alive bool) {
 		}
 	}
 	v.instances[n.Name] = m
-	v.pruneDead(&m)
-	v.notify()
+	v.pruneDeadInstances(&m)
+	v.notifySubscribers()
 }
 
-// notify tells all subscribers that the members have changed. Called with mu held.
-func (v *view) notify() {
+// notifySubscribers tells all subscribers that the members have changed. Called with mu held.
+func (v *view) notifySubscribers() {
 	for s := range v.subscribers {
 		select {
 		case s.c <- struct{}{}:
@@ -129,9 +129,9 @@ func (v *view) notify() {
 	}
 }
 
-// pruneDead removes dead boots that a newer boot of the same role and ID replaces. Above maxRememberedDead, it also
+// pruneDeadInstances removes dead boots that a newer boot of the same role and ID replaces. Above maxRememberedDead, it also
 // removes the boot that has been dead the longest.
-func (v *view) pruneDead(changed *Member) {
+func (v *view) pruneDeadInstances(changed *Member) {
 	dead, oldest := 0, ""
 	for name, m := range v.instances {
 		if m.Alive {

@@ -44,10 +44,10 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addUnavailablePartitions(waits)
 	l.addSlowNodes(in)
 	for i := range in.Coordinators {
-		l.addCoordinator(&in.Coordinators[i])
+		l.addCoordinatorConcerns(&in.Coordinators[i])
 	}
 	for i := range in.State.Table.Members {
-		l.addNode(in, in.State.Table.Members[i].Node)
+		l.addNodeConcerns(in, in.State.Table.Members[i].Node)
 	}
 	for i := range in.Gateways {
 		l.addMemberConcerns("gateway "+in.Gateways[i].ID, &in.Gateways[i])
@@ -57,10 +57,10 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addBalancePaused(in)
 	l.addTooFewPartitions(in.State.Table)
 	l.addStoppedBackups(in)
-	l.addLosses(in)
+	l.addDataLossConcerns(in)
 	l.addOutdatedJobs(in)
 	l.addUncertainSettings(in)
-	l.addFence(in)
+	l.addFenceConcerns(in)
 	l.adaptRemediesToFence(in)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
@@ -118,7 +118,7 @@ func (l *concernList) addMemberConcerns(name string, m *Member) {
 	}
 }
 
-func (l *concernList) addCoordinator(c *Coordinator) {
+func (l *concernList) addCoordinatorConcerns(c *Coordinator) {
 	name := "coordinator " + c.ID
 	if !c.Alive {
 		l.add(name, concern.New(concern.CoordinatorDown, "start it, or run 'kring coordinator replace'", "is down"))
@@ -144,7 +144,7 @@ func (l *concernList) addDegradingIfHasCopies(in *Input, id ring.NodeID, degradi
 	l.add("node "+string(id), concern.New(kind, remedy, "%s", reason))
 }
 
-func (l *concernList) addNode(in *Input, id ring.NodeID) {
+func (l *concernList) addNodeConcerns(in *Input, id ring.NodeID) {
 	n, condition, name := in.Nodes[id], in.View[id], "node "+string(id)
 	l.addMemberConcerns(name, &n.Member)
 	const moreSpace = "free space on its disk, delete keys, or add a node"

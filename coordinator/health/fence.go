@@ -15,8 +15,8 @@ const (
 	maxApplierSilence = 15 * time.Second
 )
 
-// addFence adds a warning for a read-only cluster, and a problem for a standby that could not take over with recent keys.
-func (l *concernList) addFence(in *Input) {
+// addFenceConcerns adds a warning for a read-only cluster, and a problem for a standby that could not take over with recent keys.
+func (l *concernList) addFenceConcerns(in *Input) {
 	switch in.State.Table.Settings.Fence.Mode {
 	case ring.FenceClosing:
 		l.add("", concern.New(concern.ReadOnly, "run 'kring readonly on' again, or 'kring readonly off'",
@@ -24,12 +24,12 @@ func (l *concernList) addFence(in *Input) {
 	case ring.FenceReadOnly:
 		l.add("", concern.New(concern.ReadOnly, "if it is meant to take writes, run 'kring readonly off'", "the cluster is read-only"))
 	case ring.FenceStandby, ring.FencePromoting:
-		l.addStandby(in)
+		l.addStandbyConcerns(in)
 	case ring.FenceOpen:
 	}
 }
 
-func (l *concernList) addStandby(in *Input) {
+func (l *concernList) addStandbyConcerns(in *Input) {
 	n := in.State.Standby
 	p, noted, current := n.GetProgress(), time.UnixMilli(n.GetNotedUnixMillis()), time.UnixMilli(n.GetCurrentUnixMillis())
 	add := func(remedy, reason string, args ...any) {

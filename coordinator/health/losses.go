@@ -7,8 +7,8 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// addLosses adds a warning for each loss that no operator has released.
-func (l *concernList) addLosses(in *Input) {
+// addDataLossConcerns adds a warning for each loss that no operator has released.
+func (l *concernList) addDataLossConcerns(in *Input) {
 	for _, n := range in.State.Backups.GetLosses() {
 		moment := time.UnixMilli(n.GetMomentUnixMillis()).UTC().Format("2006-01-02T15:04:05.000Z")
 		target := "TARGET"

@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const maxChanges = 256 // applies to one refresh; the next one adds more
+const maxChangesPerRefresh = 256 // applies to one refresh; the next one adds more
 
 // movePriority is the priority of a move. Lower values start first.
 type movePriority uint8
@@ -135,8 +135,8 @@ func (m *Plan) chooseChanges(in *Input) {
 			}
 		}
 		m.moveCounts.UnderWay += len(v.joining)
-		m.recordPauses(in, p, v)
-		if v.removable != removeNothing && !m.membersChanged && len(m.changes) < maxChanges && v.mayRemoveCopies(in, p) {
+		m.markPausedJoiners(in, p, v)
+		if v.removable != removeNothing && !m.membersChanged && len(m.changes) < maxChangesPerRefresh && v.mayRemoveCopies(in, p) {
 			next, why := v.withoutRemovable(p)
 			m.changes = append(m.changes, changeCommand(&next, why))
 		} else if v.desiredPrimary != (PrimaryWish{}) { // a handover names an epoch, so it would fail beside the change
@@ -192,11 +192,11 @@ func (m *Plan) startJoiners(in *Input, p *ring.Partition, at movePriority, count
 			continue
 		case i >= v.maxConcurrentAdds && v.urgent:
 			continue // only after the partition is out of danger
-		case at != priorityUrgent && m.targets[p.ID].isSizeOutdated(in.bytesOf(p.ID)):
+		case at != priorityUrgent && m.targets[p.ID].isSizeOutdated(in.copyBytesOf(p.ID)):
 			m.staleness = max(m.staleness, targetsOutdated)
 			m.moveCounts.Waiting++
 			continue
-		case i >= v.maxConcurrentAdds, m.membersChanged && at >= priorityDrain, reason == "" && len(m.changes) >= maxChanges, at != priorityUrgent && !counted[0].hasCapacity(p, r.Node, at):
+		case i >= v.maxConcurrentAdds, m.membersChanged && at >= priorityDrain, reason == "" && len(m.changes) >= maxChangesPerRefresh, at != priorityUrgent && !counted[0].hasCapacity(p, r.Node, at):
 			if c := m.member(r); c != nil && c.Sidelined { // other nodes free their slots soon
 				v.skipReasons.blockedReceiver = m.receiveBlocker(c)
 			}
@@ -235,9 +235,9 @@ func joinReasonText(at movePriority, reason ring.Reason, r ring.Replica) string 
 	return reason.String() + ": " + string(r.Node) + " joins"
 }
 
-// recordPauses records which joiners of p a pause keeps from starting. startJoiners obeys the record, and List reports
+// markPausedJoiners records which joiners of p a pause keeps from starting. startJoiners obeys the record, and List reports
 // it. The joiners of a partition share the priority of the first one, and re-replications are exempt.
-func (m *Plan) recordPauses(in *Input, p *ring.Partition, v *partitionDiff) {
+func (m *Plan) markPausedJoiners(in *Input, p *ring.Partition, v *partitionDiff) {
 	v.addPaused = v.addPaused[:0]
 	for i, to := range v.toAdd {
 		at := m.priorityOf(p, v, 0)

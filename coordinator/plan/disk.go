@@ -13,7 +13,7 @@ import (
 //
 // Free space counts only when it has lasted for one to two diskPeriods. So neither a disk at a threshold nor a program that
 // takes and returns space moves anything back and forth.
-const diskPeriod = 10 * time.Second
+const diskSpaceWindow = 10 * time.Second
 
 // A move for balance leaves 1/growthReserveDivisor of a node's data free, so that its growth does not push the copy out again at once.
 const growthReserveDivisor = 20
@@ -41,7 +41,7 @@ func (d Disk) Heard(load *kringv1.Load, minFree uint64, now time.Time) Disk {
 	switch {
 	case d.load == nil:
 		d.periodMinima, d.periodStart = [2]diskSpace{free, free}, now
-	case now.Sub(d.periodStart) >= diskPeriod:
+	case now.Sub(d.periodStart) >= diskSpaceWindow:
 		d.periodMinima, d.periodStart = [2]diskSpace{free, d.periodMinima[0]}, now
 	}
 	d.load, d.minFree, d.periodMinima[0] = load, int64(minFree), free.min(d.periodMinima[0])

@@ -27,7 +27,7 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 	var changes []*kringv1.ChangePartitionCommand
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		if !anyLost(t, living, p) {
+		if !hasLostReplica(t, living, p) {
 			continue
 		}
 		next := p.Clone()
@@ -45,7 +45,7 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 			next.Primary = primary
 			why = "the primary " + string(p.Primary.Node) + " is lost"
 		}
-		if demoted := demote(t, v, &next, p.Primary); demoted != "" && why == "" {
+		if demoted := removeLostReplicas(t, v, &next, p.Primary); demoted != "" && why == "" {
 			why = "the follower " + string(demoted) + " is lost"
 		}
 		if why == "" && len(next.Joining) != len(p.Joining) {
@@ -63,14 +63,14 @@ func changeCommand(p *ring.Partition, why string) *kringv1.ChangePartitionComman
 	return &kringv1.ChangePartitionCommand{ExpectedEpoch: uint64(p.Epoch), Desired: ringpb.FromPartition(p), Reason: why}
 }
 
-// anyLost reports whether p has a lost in-sync replica or a joiner whose disk is gone. Joiners on failed nodes may
+// hasLostReplica reports whether p has a lost in-sync replica or a joiner whose disk is gone. Joiners on failed nodes may
 // stay: they cost nothing.
-func anyLost(t *ring.Table, living map[ring.Replica]bool, p *ring.Partition) bool {
+func hasLostReplica(t *ring.Table, living map[ring.Replica]bool, p *ring.Partition) bool {
 	return slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return !living[r] }) ||
 		slices.ContainsFunc(p.Joining, func(r ring.Replica) bool { return !t.Holds(r) })
 }
 
-// demote removes lost replicas from p's in-sync set as far as min_insync allows, and joiners whose disk is gone. p's
+// removeLostReplicas removes lost replicas from p's in-sync set as far as min_insync allows, and joiners whose disk is gone. p's
 // primary stays. It returns the node of the first replica removed from the in-sync set, or "".
 //
 // If too few live replicas are left to serve, a smaller set would not help, so replicas that may return stay in it. The
@@ -79,7 +79,7 @@ func anyLost(t *ring.Table, living map[ring.Replica]bool, p *ring.Partition) boo
 //
 // Suspect replicas do not count as live. If all nodes fail together, their failures are noticed one after the other.
 // Demoting the first would make the partition wait for the others after the restart.
-func demote(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (first ring.NodeID) {
+func removeLostReplicas(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (first ring.NodeID) {
 	p.Joining = slices.DeleteFunc(p.Joining, func(r ring.Replica) bool { return !t.Holds(r) })
 	var lost []ring.Replica
 	live := 0
@@ -136,8 +136,8 @@ func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *primar
 	total := 0.0
 	for i := range t.Members {
 		if m := &t.Members[i]; v.MayBePrimary(m) {
-			c.targetCounts[m.Node] = weightOf(m)
-			total += weightOf(m)
+			c.targetCounts[m.Node] = nodeWeightOf(m)
+			total += nodeWeightOf(m)
 		}
 	}
 	for id := range c.targetCounts {
@@ -146,7 +146,7 @@ func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *primar
 	return c
 }
 
-func weightOf(m *ring.Member) float64 {
+func nodeWeightOf(m *ring.Member) float64 {
 	if m.Weight == 0 {
 		return ring.DefaultWeight
 	}

@@ -121,13 +121,13 @@ func (h *Handovers) Ask(t *ring.Table, desired []PrimaryWish, healthy bool, now 
 	for _, needed := range [...]bool{true, false} {
 		for _, w := range desired {
 			if w.required == needed && wanted[w.partition] == w.to {
-				h.maybeRequest(&t.Partitions[w.partition], w.to, ofNode, now)
+				h.maybeRequestHandover(&t.Partitions[w.partition], w.to, ofNode, now)
 			}
 		}
 	}
 }
 
-func (h *Handovers) maybeRequest(p *ring.Partition, to ring.Replica, ofNode map[ring.NodeID]int, now time.Time) {
+func (h *Handovers) maybeRequestHandover(p *ring.Partition, to ring.Replica, ofNode map[ring.NodeID]int, now time.Time) {
 	_, asked := h.pending[p.ID]
 	_, paused := h.retryAt[p.ID]
 	if asked || paused || len(h.pending) >= maxConcurrentHandovers || ofNode[p.Primary.Node] >= maxHandoversPerNode {

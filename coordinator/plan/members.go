@@ -164,8 +164,8 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 	return &next, urgent
 }
 
-// options returns what ring.Plan must know beside the planning table.
-func (m *Plan) options(in *Input) ring.PlanOptions {
+// placementOptions returns what ring.Plan must know beside the planning table.
+func (m *Plan) placementOptions(in *Input) ring.PlanOptions {
 	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes, Weights: in.Weights}
 	for i := range m.members {
 		c := &m.members[i]

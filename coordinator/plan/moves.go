@@ -123,11 +123,11 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	if len(reported) > 0 || req.GetBackingUp() {
 		m.lastMoveReport = now
 	}
-	n.setIncoming(reported[:min(len(reported), MaxTransfersTold)], now)
+	n.setIncomingMoves(reported[:min(len(reported), MaxTransfersTold)], now)
 }
 
-// setIncoming replaces the moves that the node receives.
-func (n *nodeMoveStats) setIncoming(reported []*kringv1.TransferProgress, now time.Time) {
+// setIncomingMoves replaces the moves that the node receives.
+func (n *nodeMoveStats) setIncomingMoves(reported []*kringv1.TransferProgress, now time.Time) {
 	if len(reported) == 0 {
 		n.incoming = nil
 		return
@@ -165,7 +165,7 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	defer m.mu.Unlock()
 	m.lastRefresh, m.tableVersion, m.settings, m.rereplications = now, t.Version, settings, rereplications
 	m.urgency, m.accounts = m.maxUrgency(needs, now), m.currentAccounts(now)
-	m.pace.setAccounts(m.accounts)
+	m.pace.setMoveAccounts(m.accounts)
 	for id, n := range m.nodes {
 		if now.Sub(n.lastHeartbeat) > nodeExpiry && t.Member(id) == nil {
 			delete(m.nodes, id)

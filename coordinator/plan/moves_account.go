@@ -128,7 +128,7 @@ func (p *Pace) currentAccounts() moveAccounts {
 	return p.accounts
 }
 
-func (p *Pace) setAccounts(all moveAccounts) {
+func (p *Pace) setMoveAccounts(all moveAccounts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.accounts = all

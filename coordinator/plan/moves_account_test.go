@@ -30,7 +30,7 @@ func TestProgressFollowsTheAccount(t *testing.T) {
 			m.table.Members = append(m.table.Members, ring.Member{Node: node, Store: 1, State: ring.MemberUp})
 		}
 		m.now = m.now.Add(time.Minute)
-		m.pace.setAccounts(moveAccounts{0: {{sender: "n2", MoveAccount: &kringv1.MoveAccount{
+		m.pace.setMoveAccounts(moveAccounts{0: {{sender: "n2", MoveAccount: &kringv1.MoveAccount{
 			To: "n3", Begun: true, CopyBytes: c.copyMiB * mib, LogBytes: c.logMiB * mib, SentBytesPerSecond: c.sent * mib, WrittenBytesPerSecond: c.written * mib,
 		}}}})
 		l := m.remaining(op)
@@ -158,7 +158,7 @@ func TestRemainingTimeCountsEachFixedCostOnce(t *testing.T) {
 			open[ring.PartitionID(id)] = []moveAccount{{sender: "n2", MoveAccount: &kringv1.MoveAccount{To: "n3", Begun: true}}}
 		}
 		m.now = m.now.Add(time.Duration(paid) * 4 * time.Second)
-		m.pace.setAccounts(open)
+		m.pace.setMoveAccounts(open)
 		l := m.remaining()
 		l.Control.Rebalance, l.CopyCost = state.WithDefaults(&kringv1.Rebalance{NodeBytesPerSecond: 64 << 10}), 256<<10
 		for i := range l.Moves {
@@ -179,7 +179,7 @@ func TestRemainingTimeCoversTheBytesOfEachMove(t *testing.T) {
 		m := newMover(1)
 		m.change(0, []ring.Replica{copyOn("n3")}, m.table.Partitions[0].InSync)
 		m.now, a.To, a.Begun = m.now.Add(time.Minute), "n3", true
-		m.pace.setAccounts(moveAccounts{0: {{sender: "n2", MoveAccount: a}}})
+		m.pace.setMoveAccounts(moveAccounts{0: {{sender: "n2", MoveAccount: a}}})
 		l := m.remaining()
 		l.Control.Rebalance = state.WithDefaults(&kringv1.Rebalance{NodeBytesPerSecond: 1 << 20})
 		l.Moves[0].UnderWay, l.Under[0] = true, Share{Bytes: 1000, PerSecond: 1 << 30}

@@ -11,9 +11,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// maxRounds limits how many rounds ToEnd follows a plan. Each round moves at most one copy of a partition, and the last
+// maxPlanRounds limits how many rounds ToEnd follows a plan. Each round moves at most one copy of a partition, and the last
 // rounds only a few in total.
-const maxRounds = 12
+const maxPlanRounds = 12
 
 // List returns all moves that are in progress, start with the plan's changes or are still to come, in that order. It
 // contains only the next move of each partition.
@@ -30,7 +30,7 @@ func (m *Plan) List(in *Input) []Move {
 		}
 		p := &in.Table.Partitions[i]
 		for j, r := range v.joining {
-			mv := Move{Partition: p.ID, To: r, Bytes: sizeOf(in.Bytes, p.ID), UnderWay: true}
+			mv := Move{Partition: p.ID, To: r, Bytes: copySizeOf(in.Bytes, p.ID), UnderWay: true}
 			mv.From, mv.Reason = m.causeOfJoining(p, v, j)
 			all = append(all, placed{mv, 0})
 		}
@@ -55,7 +55,7 @@ func (m *Plan) List(in *Input) []Move {
 
 // moveOf returns the move by which v.toAdd[i] joins p.
 func (m *Plan) moveOf(in *Input, p *ring.Partition, v *partitionDiff, i int) *Move {
-	mv := &Move{Partition: p.ID, To: v.toAdd[i], Bytes: sizeOf(in.Bytes, p.ID), Reason: m.reasonForAdd(p, v, i), urgent: v.urgent}
+	mv := &Move{Partition: p.ID, To: v.toAdd[i], Bytes: copySizeOf(in.Bytes, p.ID), Reason: m.reasonForAdd(p, v, i), urgent: v.urgent}
 	if mv.Reason != ring.ReasonRepair {
 		mv.From = v.replacedCopy(i)
 		mv.paused = v.addPaused[i]
@@ -70,8 +70,8 @@ func (m *Move) Planned() *kringv1.PlannedMove {
 	}
 }
 
-// sizeOf returns the size of one copy, or 0 if bytes is nil.
-func sizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64 {
+// copySizeOf returns the size of one copy, or 0 if bytes is nil.
+func copySizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64 {
 	if bytes == nil {
 		return 0
 	}
@@ -81,7 +81,7 @@ func sizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64 {
 // Remaining returns all steps of m, which must be the plan for in.
 func (m *Plan) Remaining(in *Input) *Remaining {
 	return &Remaining{
-		Table: in.Table, Moves: m.List(in), targets: m.nodeTargets, nodesToReplace: in.Out, planIsCurrent: true, hasStepsLeft: !m.isComplete(), planVersion: m.tableVersion,
+		Table: in.Table, Moves: m.List(in), nodeTargets: m.nodeTargets, nodesToReplace: in.Out, planIsCurrent: true, hasStepsLeft: !m.isComplete(), planVersion: m.tableVersion,
 		Bytes: in.Bytes, View: in.View, deferredPartitions: m.deferredPartitions(), skipReasons: m.skipsByPartition(), receiveBlockers: m.receiveBlockers(),
 	}
 }
@@ -130,7 +130,7 @@ type nodeBalance struct {
 func ToEnd(in *Input) (*Outcome, error) {
 	w := &Outcome{Before: balanceOf(in.Table, in.Bytes)}
 	next := *in
-	for round := range maxRounds {
+	for round := range maxPlanRounds {
 		m, err := Make(&next)
 		if err != nil {
 			return nil, err
@@ -205,7 +205,7 @@ func balanceOf(t *ring.Table, bytes func(ring.PartitionID) uint64) []nodeBalance
 		for _, r := range p.InSync {
 			if j, ok := at[r.Node]; ok {
 				out[j].Copies++
-				out[j].Bytes += sizeOf(bytes, p.ID)
+				out[j].Bytes += copySizeOf(bytes, p.ID)
 			}
 		}
 		if j, ok := at[p.Primary.Node]; ok {

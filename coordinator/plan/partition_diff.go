@@ -15,7 +15,7 @@ type partitionDiff struct {
 	urgent        bool           // see assessCopies
 	joining       []ring.Replica // live joiners: each is a move
 	toAdd         []ring.Replica
-	// Whether a pause keeps each of toAdd from joining; recordPauses sets it at every refresh.
+	// Whether a pause keeps each of toAdd from joining; markPausedJoiners sets it at every refresh.
 	addPaused         []bool
 	maxConcurrentAdds int
 	toRemove          []ring.Replica // in-sync replicas and sidelined copies that leave after the others have joined

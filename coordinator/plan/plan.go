@@ -72,7 +72,7 @@ type Plan struct {
 	staleness        staleness         // whether the targets still fit
 
 	settings         ring.Settings
-	weights          ring.Weights // the weights for which the targets were computed
+	partitionWeights ring.Weights // the weights for which the targets were computed
 	members          []planMember
 	byNode           map[ring.NodeID]*planMember
 	reachableMembers int     // members that are neither away nor failed
@@ -110,8 +110,8 @@ func (t *partitionTarget) isSizeOutdated(bytes uint64) bool {
 	return bytes > t.bytes+t.bytes/8+bytesPerSlotUnit
 }
 
-// bytesOf returns the size of a copy; 0: unknown.
-func (in *Input) bytesOf(id ring.PartitionID) uint64 {
+// copyBytesOf returns the size of a copy; 0: unknown.
+func (in *Input) copyBytesOf(id ring.PartitionID) uint64 {
 	if in.Bytes == nil {
 		return 0
 	}
@@ -129,7 +129,7 @@ const (
 
 // Make computes the target placement and the next steps towards it.
 func Make(in *Input) (*Plan, error) {
-	m := &Plan{tableVersion: in.Table.Version, weights: in.Weights, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
+	m := &Plan{tableVersion: in.Table.Version, partitionWeights: in.Weights, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
 	m.setMembers(in.Table.Settings, membersOf(in))
 	if err := m.computeTargets(in); err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (m *Plan) refresh(in *Input) {
 		m.staleness, m.membersChanged = targetsOutdated, true
 		m.setMembers(in.Table.Settings, members)
 	}
-	if m.membersChanged || !m.weights.Equal(&in.Weights) {
+	if m.membersChanged || !m.partitionWeights.Equal(&in.Weights) {
 		m.staleness = targetsOutdated
 	}
 	m.refreshDiffs(in)
@@ -190,7 +190,7 @@ func (m *Plan) needsNextPlan() bool {
 }
 
 func (m *Plan) computeTargets(in *Input) error {
-	t, options := in.Table, m.options(in)
+	t, options := in.Table, m.placementOptions(in)
 	planning, urgent := m.planningTable(t)
 	target, err := ring.Plan(planning, options)
 	if err != nil {
@@ -202,7 +202,7 @@ func (m *Plan) computeTargets(in *Input) error {
 		placed := &target.Placements[i]
 		drops := placed.Drops(&planning.Partitions[i])
 		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, deferredMoves: placed.Later,
-			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i)),
+			urgent: urgent[ring.PartitionID(i)], bytes: in.copyBytesOf(ring.PartitionID(i)),
 			interim: slices.ContainsFunc(placed.Holders, m.isDraining) && slices.ContainsFunc(drops, m.isDraining)}
 		m.movingPartitions, m.hasDeferredMoves = m.movingPartitions+min(len(drops), 1), m.hasDeferredMoves || m.targets[i].interim
 	}

@@ -59,7 +59,7 @@ func (p *Planner) Tell(l *Remaining) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.plan != nil {
-		l.Moves, l.targets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
+		l.Moves, l.nodeTargets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
 		l.planIsCurrent = p.input.Table == l.Table && p.plan.staleness == targetsFresh
 		l.planVersion, l.nodesToReplace, l.hasStepsLeft = p.plan.tableVersion, p.input.Out, !p.plan.isComplete()
 		l.deferredPartitions = p.plan.deferredPartitions()

@@ -19,7 +19,7 @@ type Remaining struct {
 	Control            state.Control
 	Moves              []Move
 	deferredPartitions []ring.PartitionID // see Plan.deferredPartitions
-	targets            []ring.NodeTarget
+	nodeTargets        []ring.NodeTarget
 	skipReasons        map[ring.PartitionID]skipReasons
 	receiveBlockers    map[ring.NodeID]waitReason
 	nodesToReplace     map[ring.NodeID]bool // see Input.Out
@@ -61,7 +61,7 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 			}
 		}
 		// The map stops naming a failed node when the re-replication of its copy begins.
-		for i, dead := 0, l.anyDead(op); dead && i < len(l.Moves); i++ {
+		for i, dead := 0, l.hasFailedNode(op); dead && i < len(l.Moves); i++ {
 			m := &l.Moves[i]
 			if p := &l.Table.Partitions[m.Partition]; m.Reason == ring.ReasonRepair && !m.To.IsZero() && !leaving.holdsCopyOf(p) {
 				l.addCopies(&s, m.Partition, 1, 1, m.UnderWay)
@@ -92,10 +92,10 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 
 // addCopies adds copies of a partition to s. Only so many of them still need a move: the others wait to be dropped.
 func (l *Remaining) addCopies(s *Share, id ring.PartitionID, copies, moves int, moving bool) {
-	size := sizeOf(l.Bytes, id) * uint64(max(moves, 0))
+	size := copySizeOf(l.Bytes, id) * uint64(max(moves, 0))
 	if moving && l.Unopened[id] == "" {
 		s.moving++
-		size = l.bytesLeft(id, sizeOf(l.Bytes, id), moves)
+		size = l.bytesLeft(id, copySizeOf(l.Bytes, id), moves)
 		s.PerSecond += l.Under[id].PerSecond
 	}
 	s.Copies += uint32(copies)
@@ -131,20 +131,20 @@ func (s nodeSet) holdsCopyOf(p *ring.Partition) bool {
 	return s.countReplicas(p.InSync)+s.countReplicas(p.Joining) > 0
 }
 
-// anyDead reports whether a node of op has failed.
-func (l *Remaining) anyDead(op *kringv1.Operation) bool {
-	return slices.ContainsFunc(state.Subjects(op), func(id string) bool { return l.isDead(ring.NodeID(id)) })
+// hasFailedNode reports whether a node of op has failed.
+func (l *Remaining) hasFailedNode(op *kringv1.Operation) bool {
+	return slices.ContainsFunc(state.Subjects(op), func(id string) bool { return l.isNodeFailed(ring.NodeID(id)) })
 }
 
 // isMoving reports whether p has a joiner that receives its copy.
 func (l *Remaining) isMoving(p *ring.Partition) bool {
-	return !l.isDead(p.Primary.Node) && slices.ContainsFunc(p.Joining, func(r ring.Replica) bool {
-		return l.Table.Holds(r) && !l.isDead(r.Node) && !l.Table.Member(r.Node).Aside() && !l.View[r.Node].NoSpace
+	return !l.isNodeFailed(p.Primary.Node) && slices.ContainsFunc(p.Joining, func(r ring.Replica) bool {
+		return l.Table.Holds(r) && !l.isNodeFailed(r.Node) && !l.Table.Member(r.Node).Aside() && !l.View[r.Node].NoSpace
 	})
 }
 
-// isDead reports whether the node has failed in the leader's view.
-func (l *Remaining) isDead(node ring.NodeID) bool { return l.View[node].Health == Failed }
+// isNodeFailed reports whether the node has failed in the leader's view.
+func (l *Remaining) isNodeFailed(node ring.NodeID) bool { return l.View[node].Health == Failed }
 
 // isMoveRequiredBy reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for re-replications and
 // drains only if they bring the node the copies of a higher weight. A zone also waits for the moves between other nodes that
@@ -289,7 +289,7 @@ func (l *Remaining) waitMessage(op *kringv1.Operation, s Share) string {
 // Balance returns the copies and primaries of every node, now and after the current plan.
 func (l *Remaining) Balance() []*kringv1.NodeBalance {
 	targets := map[ring.NodeID]ring.NodeTarget{}
-	for _, t := range l.targets {
+	for _, t := range l.nodeTargets {
 		targets[t.Node] = t
 	}
 	out := make([]*kringv1.NodeBalance, 0, len(l.Table.Members))

@@ -69,7 +69,7 @@ func (l *Remaining) attributedWork(op *kringv1.Operation) (left, total Share) {
 	add := func(id ring.PartitionID, begun bool) {
 		l.addCopies(&left, id, 1, 1, begun)
 		if !begun {
-			total.Copies, total.Bytes = total.Copies+1, total.Bytes+sizeOf(l.Bytes, id)
+			total.Copies, total.Bytes = total.Copies+1, total.Bytes+copySizeOf(l.Bytes, id)
 		}
 	}
 	pays := l.attributedTo(op)
@@ -98,8 +98,8 @@ func (l *Remaining) attributedTo(op *kringv1.Operation) func(*Move) bool {
 		case l.involvesNodesOf(m, op):
 			return true
 		}
-		return mayCause(op, m) && !slices.ContainsFunc(others, func(o *kringv1.Operation) bool {
-			return l.involvesNodesOf(m, o) || o.GetId() > op.GetId() && o.GetState() == state.OpRunning && mayCause(o, m)
+		return mayCauseIndirectMove(op, m) && !slices.ContainsFunc(others, func(o *kringv1.Operation) bool {
+			return l.involvesNodesOf(m, o) || o.GetId() > op.GetId() && o.GetState() == state.OpRunning && mayCauseIndirectMove(o, m)
 		})
 	}
 }
@@ -115,8 +115,8 @@ func (l *Remaining) involvesNodesOf(m *Move, op *kringv1.Operation) bool {
 	})
 }
 
-// mayCause reports whether op can be the cause of a move between other nodes.
-func mayCause(op *kringv1.Operation, m *Move) bool {
+// mayCauseIndirectMove reports whether op can be the cause of a move between other nodes.
+func mayCauseIndirectMove(op *kringv1.Operation, m *Move) bool {
 	return m.Reason != ring.ReasonRepair || state.Leaves(op) || op.GetKind() == state.OpReplication
 }
 

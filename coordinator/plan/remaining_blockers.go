@@ -28,7 +28,7 @@ func (l *Remaining) planningBlocker(op *kringv1.Operation) waitReason {
 		if why := cmp.Or(l.successorBlocker(op), l.unreachableReason(ring.NodeID(op.GetOtherNodeId()))); why.blocks() {
 			return why
 		}
-		if l.anyDead(op) && l.anyMissingCopies() {
+		if l.hasFailedNode(op) && l.anyMissingCopies() {
 			return l.unreachableMemberBlocker() // the map no longer says which partitions the node had
 		}
 		return waitReason{}
@@ -62,7 +62,7 @@ func (l *Remaining) successorBlocker(op *kringv1.Operation) waitReason {
 
 // otherDiskBlocker returns which other node has no room for the copies of node.
 func (l *Remaining) otherDiskBlocker(node ring.NodeID) waitReason {
-	for _, n := range l.targets {
+	for _, n := range l.nodeTargets {
 		if n.Cramped && n.Node != node {
 			return l.receiveBlockers[n.Node]
 		}
@@ -193,8 +193,8 @@ func (l *Remaining) explainWait(why waitReason) string {
 
 // nodeTarget returns what the plan leaves a node with.
 func (l *Remaining) nodeTarget(node ring.NodeID) ring.NodeTarget {
-	if at := slices.IndexFunc(l.targets, func(n ring.NodeTarget) bool { return n.Node == node }); at >= 0 {
-		return l.targets[at]
+	if at := slices.IndexFunc(l.nodeTargets, func(n ring.NodeTarget) bool { return n.Node == node }); at >= 0 {
+		return l.nodeTargets[at]
 	}
 	return ring.NodeTarget{}
 }

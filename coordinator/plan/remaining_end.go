@@ -46,7 +46,7 @@ func describeUnplaceable(s Share, why string) string {
 
 // Cramped returns the nodes on which a copy does not fit.
 func (l *Remaining) Cramped() (nodes []ring.NodeID) {
-	for _, n := range l.targets {
+	for _, n := range l.nodeTargets {
 		if n.Cramped {
 			nodes = append(nodes, n.Node)
 		}

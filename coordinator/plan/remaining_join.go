@@ -22,7 +22,7 @@ func (l *Remaining) joinProgress(op *kringv1.Operation, planned, all Share) (lef
 	off := l.nodeTarget(node).Off - len(l.deferredPartitions)
 	if off > 0 && l.planningBlocker(op).blocks() && !l.receiveBlockers[node].blocks() {
 		// A partition takes part in one move at a time, so the plan may leave the node short. The next plan has these copies.
-		short := Share{Copies: uint32(off), Bytes: uint64(off) * l.meanBytes()}
+		short := Share{Copies: uint32(off), Bytes: uint64(off) * l.meanCopyBytes()}
 		planned.Copies, planned.Bytes = planned.Copies+short.Copies, planned.Bytes+short.Bytes
 		all.Copies, all.Bytes = all.Copies+short.Copies, all.Bytes+short.Bytes
 	}
@@ -34,7 +34,7 @@ func (l *Remaining) joinProgress(op *kringv1.Operation, planned, all Share) (lef
 	}
 	known := l.Pace.joinTotal(op.GetId())
 	if known.Copies == 0 && (hindered && (all.Copies == 0 || l.unreachableMemberBlocker().blocks()) || l.planPredates(op)) {
-		known = l.fairShare(node)
+		known = l.fairShareOfCopies(node)
 	}
 	total = all.atLeast(known)
 	planned.Copies, planned.Bytes = planned.Copies+total.Copies-all.Copies, planned.Bytes+total.Bytes-all.Bytes
@@ -56,13 +56,13 @@ func (l *Remaining) copiesOnNode(node ring.NodeID) (held Share) {
 			continue
 		}
 		held.Copies++
-		held.Bytes += sizeOf(l.Bytes, p.ID)
+		held.Bytes += copySizeOf(l.Bytes, p.ID)
 	}
 	return held
 }
 
-// fairShare returns the copies of a node by its weight, beside the nodes that are up.
-func (l *Remaining) fairShare(node ring.NodeID) Share {
+// fairShareOfCopies returns the copies of a node by its weight, beside the nodes that are up.
+func (l *Remaining) fairShareOfCopies(node ring.NodeID) Share {
 	var own, all uint64
 	for i := range l.Table.Members {
 		m := &l.Table.Members[i]
@@ -75,13 +75,13 @@ func (l *Remaining) fairShare(node ring.NodeID) Share {
 	}
 	partitions := uint64(len(l.Table.Partitions))
 	copies := min(partitions, partitions*uint64(l.Table.Settings.Replicas)*own/max(all, 1))
-	return Share{Copies: uint32(copies), Bytes: l.meanBytes() * copies}
+	return Share{Copies: uint32(copies), Bytes: l.meanCopyBytes() * copies}
 }
 
-// meanBytes returns the mean size of a copy.
-func (l *Remaining) meanBytes() (bytes uint64) {
+// meanCopyBytes returns the mean size of a copy.
+func (l *Remaining) meanCopyBytes() (bytes uint64) {
 	for i := range l.Table.Partitions {
-		bytes += sizeOf(l.Bytes, l.Table.Partitions[i].ID)
+		bytes += copySizeOf(l.Bytes, l.Table.Partitions[i].ID)
 	}
 	return bytes / uint64(max(len(l.Table.Partitions), 1))
 }

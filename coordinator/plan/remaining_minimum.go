@@ -58,7 +58,7 @@ func (l *Remaining) Minimum(op *kringv1.Operation) *kringv1.Amount {
 		held, before := l.copiesOnNode(node), op.GetHeldBefore()
 		for i := range l.Moves {
 			if m := &l.Moves[i]; m.From.Node == node && m.To.IsZero() && l.Table.Partitions[m.Partition].IsInSync(m.From) {
-				held.Copies, held.Bytes = held.Copies-1, held.Bytes-sizeOf(l.Bytes, m.Partition)
+				held.Copies, held.Bytes = held.Copies-1, held.Bytes-copySizeOf(l.Bytes, m.Partition)
 			}
 		}
 		least.Copies = max(least.Copies, max(held.Copies, before.GetCopies())-min(held.Copies, before.GetCopies()))

@@ -41,7 +41,7 @@ func (l *Remaining) operationETAMillis(op *kringv1.Operation, s Share) uint64 {
 		return 0
 	case l.soleRunningOperation() != nil:
 		return l.MillisLeft()
-	case l.isDead(node), len(state.Subjects(op)) > 1: // the copies of one node do not show the pace
+	case l.isNodeFailed(node), len(state.Subjects(op)) > 1: // the copies of one node do not show the pace
 		node = ""
 	}
 	return l.estimateMillis(s, node, time.UnixMilli(op.GetStartedUnixMillis()))
@@ -76,7 +76,7 @@ func (l *Remaining) estimateMillis(s Share, node ring.NodeID, from time.Time) ui
 	millis := max(uint64(seconds*1000), l.sendingMillis(node), 1)
 	for i := range l.Moves {
 		m := &l.Moves[i]
-		if a := l.accountOf(m); a != nil && (node == "" || m.touches(node)) {
+		if a := l.moveAccountOf(m); a != nil && (node == "" || m.touches(node)) {
 			own, ends := moveAccount{MoveAccount: a}.catchUpMillis()
 			if !ends {
 				return 0
@@ -92,8 +92,8 @@ func (l *Remaining) isCopyCostCharged(m *Move) bool {
 	return m.UnderWay && l.Under[m.Partition].Bytes > 0
 }
 
-// accountOf returns the account of a move, or nil.
-func (l *Remaining) accountOf(m *Move) *kringv1.MoveAccount {
+// moveAccountOf returns the account of a move, or nil.
+func (l *Remaining) moveAccountOf(m *Move) *kringv1.MoveAccount {
 	if !m.UnderWay {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (l *Remaining) accountOf(m *Move) *kringv1.MoveAccount {
 
 // moveBytesLeft returns the bytes that the joiner of a move still lacks.
 func (l *Remaining) moveBytesLeft(m *Move) uint64 {
-	if a := l.accountOf(m); a != nil {
+	if a := l.moveAccountOf(m); a != nil {
 		return remainingBytes(a)
 	}
 	return m.Bytes - min(m.Bytes, l.Under[m.Partition].Bytes)
@@ -120,7 +120,7 @@ func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
 		if m.To.IsZero() || node != "" && !m.touches(node) {
 			continue
 		}
-		switch a, sender := l.accountOf(m), l.Table.Partitions[m.Partition].Primary.Node; {
+		switch a, sender := l.moveAccountOf(m), l.Table.Partitions[m.Partition].Primary.Node; {
 		case !a.GetBegun() || !l.isCopyCostCharged(m):
 			bytes.add(sender, l.moveBytesLeft(m)+l.CopyCost)
 		case a.GetHurryBytesPerSecond() == 0:

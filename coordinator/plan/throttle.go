@@ -115,7 +115,7 @@ func (g *throttle) update(l throttleInput) {
 	g.lastStep = l.now
 	floored := l.cpuBusy && l.latencySinceStep.p99 < throttleCriticalP99 && l.settings.GetP99Micros() == 0
 	slow := l.latencySinceStep.exceedsThreshold()
-	g.recordCut(slow)
+	g.recordRateCut(slow)
 	switch {
 	case floored && (slow || g.rateShare < throttleBusyMinShare):
 		g.rateShare, g.congested = min(max(g.rateShare/2, throttleBusyMinShare), g.rateShare*2), g.congested || slow
@@ -128,8 +128,8 @@ func (g *throttle) update(l throttleInput) {
 	}
 }
 
-// recordCut sets the share to resume. If the way back to it raises the latency again, the moves were the cause.
-func (g *throttle) recordCut(cuts bool) {
+// recordRateCut sets the share to resume. If the way back to it raises the latency again, the moves were the cause.
+func (g *throttle) recordRateCut(cuts bool) {
 	switch {
 	case !cuts, g.lastStepWasCut && g.congested:
 	case g.congested && g.rateShare <= g.recoveryShare:

@@ -26,7 +26,7 @@ func (s *State) adoptTable(index uint64, now int64, c *kringv1.AdoptCommand) err
 	for _, p := range c.GetPartitions() {
 		next.Partitions = append(next.Partitions, ringpb.ToPartition(p))
 	}
-	if err := s.checkAdopted(next); err != nil {
+	if err := s.checkAdoptedTable(next); err != nil {
 		return err
 	}
 	s.failOpenOperations(index, now)
@@ -34,19 +34,19 @@ func (s *State) adoptTable(index uint64, now int64, c *kringv1.AdoptCommand) err
 	s.Table, s.tableUnpublished = next, true
 	s.markStandbyLost()
 	s.markRestoresInherited()
-	s.recordCopiedTokens()
+	s.syncCopiedTokensToNote()
 	s.MemberSince = SinceThen(before, next, s.MemberSince, now)
 	s.PartitionChanged, s.PartitionShort = make([]int64, len(next.Partitions)), make([]int64, len(next.Partitions))
 	for i := range next.Partitions {
-		s.recordPartitionChange(now, &next.Partitions[i])
+		s.recordPartitionChangeTime(now, &next.Partitions[i])
 	}
-	s.Restored, s.Overrides = nil, decodeOverrides(c.GetMemberOverrides())
+	s.Restored, s.Overrides = nil, decodeNodeOverrides(c.GetMemberOverrides())
 	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_RECOVERED, Count: uint32(len(next.Partitions)),
 		Text: "the coordinators were restored, and have taken over what the nodes follow"})
 	return nil
 }
 
-func (s *State) checkAdopted(next *ring.Table) error {
+func (s *State) checkAdoptedTable(next *ring.Table) error {
 	if own := s.Table.Settings.ClusterID; own != "" && next.Settings.ClusterID != own {
 		return kverr.Newf(kverr.WrongCluster, "what was found is of cluster %s, this is cluster %s", next.Settings.ClusterID, own)
 	}
@@ -70,7 +70,7 @@ func (s *State) failOpenOperations(index uint64, now int64) {
 		next := proto.CloneOf(op)
 		next.State, next.EndedUnixMillis, next.Message = OpFailed, now, "the coordinators were restored: where it is still wanted, start it again"
 		s.Operations.Put(index, next)
-		s.recordOperationEvent(next, stateText(OpFailed))
+		s.recordOperationEvent(next, operationStateText(OpFailed))
 	}
 }
 
@@ -87,7 +87,7 @@ func SinceThen(before, next *ring.Table, since map[ring.NodeID]int64, now int64)
 	return out
 }
 
-func (s *State) acceptMissing(c *kringv1.AcceptMissingCommand) error {
+func (s *State) acceptMissingNodes(c *kringv1.AcceptMissingCommand) error {
 	if s.Restored == nil {
 		return kverr.New(kverr.Conflict, "the coordinators wait for no node's records")
 	}

@@ -20,8 +20,8 @@ const (
 	maxContinuousNotes = 16
 )
 
-// recordBackup applies the command. The notes are replaced and never modified, because others read them.
-func (s *State) recordBackup(now int64, c *kringv1.NoteBackupRequest) error {
+// updateBackupNotes applies the command. The notes are replaced and never modified, because others read them.
+func (s *State) updateBackupNotes(now int64, c *kringv1.NoteBackupRequest) error {
 	next := &kringv1.BackupNotes{
 		// A moment in the future would silence the alert for old backups.
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
@@ -104,10 +104,10 @@ func updateContinuousNotes(old []*kringv1.StreamNote, now int64, c *kringv1.Note
 	return next, nil
 }
 
-// raiseVersions gives partitions a floor. Only a primary that is alone in its in-sync set can jump to one, so this is an
+// raiseVersionFloors gives partitions a floor. Only a primary that is alone in its in-sync set can jump to one, so this is an
 // override (ring.Override) that chooses the present primary. That loses nothing: the primary has every committed entry.
 // The followers repeat the jump as joiners. The partition takes writes again once min_insync copies are in sync.
-func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsRequest) error {
+func (s *State) raiseVersionFloors(index uint64, now int64, c *kringv1.RaiseVersionsRequest) error {
 	var decided []ring.Partition
 	for i, at := range c.GetPartitions() {
 		p := s.Table.Partition(ring.PartitionID(at.GetPartition()))

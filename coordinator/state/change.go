@@ -27,7 +27,7 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 	moves := newChangeCounts()
 	var begun []*kringv1.PlannedMove
 	for i, change := range c.GetChanges() {
-		p, err := s.nextPartition(change)
+		p, err := s.partitionAfterChange(change)
 		if err == nil && seen[p.ID] {
 			err = kverr.Newf(kverr.StaleEpoch, "partition %d has changed within this command", p.ID)
 		}
@@ -49,9 +49,9 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 	return out
 }
 
-// nextPartition returns the configuration after a change. A replica has requested the change, or the coordinators have
+// partitionAfterChange returns the configuration after a change. A replica has requested the change, or the coordinators have
 // decided it. Coordinators clear Released, because only the primary knows that it has released the partition.
-func (s *State) nextPartition(c *kringv1.ChangePartitionCommand) (ring.Partition, error) {
+func (s *State) partitionAfterChange(c *kringv1.ChangePartitionCommand) (ring.Partition, error) {
 	desired, expected := ringpb.ToPartition(c.GetDesired()), ring.Epoch(c.GetExpectedEpoch())
 	var next ring.Partition
 	var err error

@@ -33,7 +33,7 @@ func (s *State) changeCoordinator(c *kringv1.ChangeCoordinatorCommand) error {
 		if after != "" {
 			event.Text += " when " + after + " votes"
 		} else {
-			s.cancelReplacementsBy(id)
+			s.cancelCoordinatorReplacementsBy(id)
 		}
 	default:
 		return kverr.Newf(kverr.BadRequest, "no change of a coordinator has number %d", c.GetKind())
@@ -42,8 +42,8 @@ func (s *State) changeCoordinator(c *kringv1.ChangeCoordinatorCommand) error {
 	return nil
 }
 
-// cancelReplacementsBy cancels the departure of coordinators that were to leave once id votes, because id never will.
-func (s *State) cancelReplacementsBy(id string) {
+// cancelCoordinatorReplacementsBy cancels the departure of coordinators that were to leave once id votes, because id never will.
+func (s *State) cancelCoordinatorReplacementsBy(id string) {
 	maps.DeleteFunc(s.Leaving, func(_ string, l Leaving) bool { return l.After == id })
 }
 
@@ -58,7 +58,7 @@ func (s *State) Gone() []string {
 	return out
 }
 
-func encodeLeaving(m map[string]Leaving) []*kringv1.CoordinatorSnapshot_LeavingCoordinator {
+func encodeLeavingCoordinators(m map[string]Leaving) []*kringv1.CoordinatorSnapshot_LeavingCoordinator {
 	out := make([]*kringv1.CoordinatorSnapshot_LeavingCoordinator, 0, len(m))
 	for _, id := range slices.Sorted(maps.Keys(m)) {
 		out = append(out, &kringv1.CoordinatorSnapshot_LeavingCoordinator{Id: id, After: m[id].After})
@@ -66,7 +66,7 @@ func encodeLeaving(m map[string]Leaving) []*kringv1.CoordinatorSnapshot_LeavingC
 	return out
 }
 
-func decodeLeaving(in []*kringv1.CoordinatorSnapshot_LeavingCoordinator) map[string]Leaving {
+func decodeLeavingCoordinators(in []*kringv1.CoordinatorSnapshot_LeavingCoordinator) map[string]Leaving {
 	out := make(map[string]Leaving, len(in))
 	for _, l := range in {
 		out[l.GetId()] = Leaving{l.GetAfter()}

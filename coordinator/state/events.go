@@ -47,7 +47,7 @@ func (s *State) recordEvents(c *kringv1.NoteEventsCommand) {
 }
 
 func (s *State) recordMemberEvent(kind kringv1.Event_Type, id ring.NodeID, text string) {
-	s.recordEvent(&kringv1.Event{Type: kind, NodeId: string(id), Text: string(id) + " " + text, OperationId: s.operationOf(id)})
+	s.recordEvent(&kringv1.Event{Type: kind, NodeId: string(id), Text: string(id) + " " + text, OperationId: s.soleOpenOperationID(id)})
 }
 
 // recordMemberEvents stores the same event for several nodes. More than MaxNamedInEvents nodes share one event.
@@ -61,8 +61,8 @@ func (s *State) recordMemberEvents(kind kringv1.Event_Type, ids []ring.NodeID, t
 	s.recordEvent(&kringv1.Event{Type: kind, Text: fmt.Sprintf("%d nodes %s, such as %s", len(ids), ofMany, ids[0])})
 }
 
-// operationOf returns the ID of the open operation on the node, or 0 if there is none or more than one.
-func (s *State) operationOf(id ring.NodeID) uint64 {
+// soleOpenOperationID returns the ID of the open operation on the node, or 0 if there is none or more than one.
+func (s *State) soleOpenOperationID(id ring.NodeID) uint64 {
 	of := s.Operations.filterOpen(func(op *kringv1.Operation) bool {
 		return slices.Contains(Subjects(op), string(id)) || op.GetOtherNodeId() == string(id)
 	})
@@ -188,7 +188,7 @@ func (s *State) recordMoveEvents(m *changeCounts) {
 	}
 	e := &kringv1.Event{Type: kringv1.Event_TYPE_MOVES, NodeId: soleNode(nodes), Count: m.partitions, Text: "copies " + strings.Join(parts, "; ")}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
-		if of := s.operationOf(id); of != 0 && e.OperationId != of {
+		if of := s.soleOpenOperationID(id); of != 0 && e.OperationId != of {
 			if e.OperationId != 0 {
 				e.OperationId = 0 // several operations
 				break

@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-func TestEventsTellWhatWasDecided(t *testing.T) {
+func TestEventsReportWhatWasDecided(t *testing.T) {
 	s := statetest.Formed(t)
 	require.Empty(t, s.State.Events, "not in logs of releases that had none")
 	n5 := statetest.Member(5)

@@ -22,7 +22,7 @@ var fenceTransitions = map[ring.FenceMode][]ring.FenceMode{
 	ring.FencePromoting: {ring.FenceStandby, ring.FencePromoting, ring.FenceOpen},
 }
 
-var fenceEvents = map[ring.FenceMode]string{
+var fenceEventTexts = map[ring.FenceMode]string{
 	ring.FenceOpen:      "the cluster takes writes",
 	ring.FenceReadOnly:  "the cluster is read-only",
 	ring.FenceStandby:   "the cluster is a standby",
@@ -36,7 +36,7 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	case c.GetNumber() != old.Number:
 		return nil
 	case c.GetNext() == nil && old.Standby() && c.GetTokens() != nil:
-		return s.copyTokens(index, now, c.GetTokens())
+		return s.replaceCopiedTokens(index, now, c.GetTokens())
 	case c.GetNext() == nil:
 		return nil
 	}
@@ -58,7 +58,7 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	if f.Standby() && (s.Standby == nil || !old.Standby()) {
 		s.Standby = &kringv1.StandbyNote{NotedUnixMillis: now, CurrentUnixMillis: now}
 	}
-	if text := fenceEvents[f.Mode]; text != "" && f.Mode != old.Mode {
+	if text := fenceEventTexts[f.Mode]; text != "" && f.Mode != old.Mode {
 		s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: text})
 	}
 	return nil
@@ -68,8 +68,8 @@ func (s *State) supportsStandbyRecord() bool {
 	return s.Table.Settings.Level >= role.StandbyRecordLevel
 }
 
-// recordStandby applies the command. The note is replaced and never modified, because others read it.
-func (s *State) recordStandby(now int64, c *kringv1.NoteStandbyRequest) {
+// updateStandbyNote applies the command. The note is replaced and never modified, because others read it.
+func (s *State) updateStandbyNote(now int64, c *kringv1.NoteStandbyRequest) {
 	f, p := s.Table.Settings.Fence, c.GetProgress()
 	if !f.Standby() || f.Number != c.GetNumber() || p.GetReport() <= s.Standby.GetProgress().GetReport() {
 		return

@@ -26,14 +26,14 @@ func (s *State) setGroupSize(index uint64, size uint32) {
 	s.Table = &next
 }
 
-// setGroups applies the command. It ignores nodes that are no longer members.
-func (s *State) setGroups(index uint64, now int64, c *kringv1.SetGroupsCommand) {
+// setNodeGroups applies the command. It ignores nodes that are no longer members.
+func (s *State) setNodeGroups(index uint64, now int64, c *kringv1.SetGroupsCommand) {
 	for _, m := range c.GetMembers() {
-		s.setGroup(index, now, ring.NodeID(m.GetNodeId()), m.GetGroup())
+		s.setNodeGroup(index, now, ring.NodeID(m.GetNodeId()), m.GetGroup())
 	}
 }
 
-func (s *State) setGroup(index uint64, now int64, id ring.NodeID, group uint32) {
+func (s *State) setNodeGroup(index uint64, now int64, id ring.NodeID, group uint32) {
 	if m := s.Table.Member(id); m != nil && m.Group != group {
 		next := *m
 		next.Group = group

@@ -8,9 +8,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// recordDecision adds a command that has succeeded to the history. It omits reports, which their senders repeat: coordinators
+// appendToDecisionHistory adds a command that has succeeded to the history. It omits reports, which their senders repeat: coordinators
 // that have lost only those need no recovery.
-func (s *State) recordDecision(index uint64, cmd *kringv1.CoordinatorCommand) {
+func (s *State) appendToDecisionHistory(index uint64, cmd *kringv1.CoordinatorCommand) {
 	switch cmd.GetCommand().(type) {
 	case *kringv1.CoordinatorCommand_NoteBackup, *kringv1.CoordinatorCommand_NoteStandby,
 		*kringv1.CoordinatorCommand_NoteEvents, *kringv1.CoordinatorCommand_SetWeights:

@@ -15,8 +15,8 @@ import (
 // heartbeat and in gossip. When an operator raises the level, the leader checks these reports. The leader also raises
 // the level just before a new cluster forms, as far as its founders allow.
 
-// raiseLevel applies the command. The level never falls. Raising it to the current level changes nothing.
-func (s *State) raiseLevel(index uint64, c *kringv1.RaiseLevelCommand) error {
+// raiseClusterLevel applies the command. The level never falls. Raising it to the current level changes nothing.
+func (s *State) raiseClusterLevel(index uint64, c *kringv1.RaiseLevelCommand) error {
 	switch now := s.Table.Settings.Level; {
 	case s.Table.Settings.ClusterID == "":
 		return kverr.New(kverr.Conflict, "the cluster has no id yet")

@@ -13,12 +13,12 @@ import (
 
 // Limits for stored operations.
 const (
-	MaxOperations      = 256 // open ones
-	MaxEndedOperations = 200 // ended ones; the newest are kept
-	maxTokenBytes      = 64
-	MaxWeight          = 100 * ring.DefaultWeight
-	maxZoneBytes       = 128
-	maxNodeIDBytes     = 128 // as in gossip
+	MaxOperations        = 256 // open ones
+	MaxEndedOperations   = 200 // ended ones; the newest are kept
+	maxRequestTokenBytes = 64
+	MaxWeight            = 100 * ring.DefaultWeight
+	maxZoneBytes         = 128
+	maxNodeIDBytes       = 128 // as in gossip
 )
 
 // Short names for the kinds and states of operations.
@@ -117,8 +117,8 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 	if err != nil {
 		return nil, err
 	}
-	if len(c.GetToken()) > maxTokenBytes {
-		return nil, kverr.Newf(kverr.BadRequest, "the token has %d bytes, at most %d", len(c.GetToken()), maxTokenBytes)
+	if len(c.GetToken()) > maxRequestTokenBytes {
+		return nil, kverr.Newf(kverr.BadRequest, "the token has %d bytes, at most %d", len(c.GetToken()), maxRequestTokenBytes)
 	}
 	if id, known := s.Operations.Tokens[c.GetToken()]; known {
 		return s.resolveRepeatedRequest(id, op)
@@ -132,8 +132,8 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 	op.Id, op.State, op.StartedUnixMillis = index, OpRunning, now
 	op.CopiesTotal, op.BytesTotal = c.GetOperation().GetCopiesTotal(), c.GetOperation().GetBytesTotal()
 	s.startMoveAccounting(op, c.GetOperation())
-	s.cancelSuperseded(index, now, op)
-	s.applySetting(index, now, op)
+	s.cancelSupersededOperations(index, now, op)
+	s.applyOperationSetting(index, now, op)
 	s.Operations.Put(index, op)
 	if c.GetToken() != "" {
 		s.Operations.Tokens[c.GetToken()] = op.GetId()
@@ -147,7 +147,7 @@ func normalizeOperation(in *kringv1.Operation) (*kringv1.Operation, error) {
 	op := &kringv1.Operation{Kind: in.GetKind(), NodeId: in.GetNodeId()}
 	switch in.GetKind() {
 	case OpDrain, OpRemove:
-		setSubjects(op, Subjects(in))
+		setOperationNodes(op, Subjects(in))
 	case OpUndrain:
 	case OpReplace:
 		op.OtherNodeId = in.GetOtherNodeId()
@@ -197,12 +197,12 @@ func (s *State) startJoin(index uint64, now int64, id ring.NodeID) {
 	s.recordOperationEvent(op, "began")
 }
 
-// cancelSuperseded cancels the operations that by replaces. An operation with further nodes continues for those.
-func (s *State) cancelSuperseded(index uint64, now int64, by *kringv1.Operation) {
+// cancelSupersededOperations cancels the operations that by replaces. An operation with further nodes continues for those.
+func (s *State) cancelSupersededOperations(index uint64, now int64, by *kringv1.Operation) {
 	for _, op := range s.Operations.filterOpen(func(op *kringv1.Operation) bool { return supersedes(by, op) }) {
 		next := proto.CloneOf(op)
 		if rest := slices.DeleteFunc(slices.Clone(op.GetNodeIds()), func(id string) bool { return slices.Contains(Subjects(by), id) }); len(rest) > 0 {
-			setSubjects(next, rest)
+			setOperationNodes(next, rest)
 			s.Operations.Put(index, next)
 			continue
 		}
@@ -229,21 +229,21 @@ func supersedes(later, earlier *kringv1.Operation) bool {
 	return false
 }
 
-// applySetting applies op's setting and stores the previous value in op. checkOperation must have accepted op.
-func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
+// applyOperationSetting applies op's setting and stores the previous value in op. checkOperation must have accepted op.
+func (s *State) applyOperationSetting(index uint64, now int64, op *kringv1.Operation) {
 	m := s.Table.Member(ring.NodeID(op.GetNodeId()))
 	switch op.GetKind() {
 	case OpDrain, OpRemove, OpUndrain:
-		s.setDrains(index, now, op)
+		s.setOperationNodesDraining(index, now, op)
 	case OpReplace:
-		s.setDrains(index, now, op)
+		s.setOperationNodesDraining(index, now, op)
 		s.startReplacement(index, now, op)
 	case OpWeight:
 		op.WeightBefore = m.Weight
-		s.updateOverride(index, now, m, func(o *Override) { o.Weight = op.GetWeight() })
+		s.updateNodeOverride(index, now, m, func(o *Override) { o.Weight = op.GetWeight() })
 	case OpZone:
 		op.ZoneBefore, op.NoZoneBefore = m.Zone, s.Overrides[m.Node].NoZone
-		s.updateOverride(index, now, m, func(o *Override) { o.zone, o.NoZone = op.GetZone(), op.GetNoZone() })
+		s.updateNodeOverride(index, now, m, func(o *Override) { o.zone, o.NoZone = op.GetZone(), op.GetNoZone() })
 	case OpReplication:
 		before := s.Table.Settings
 		op.ReplicasBefore, op.MinInSyncBefore = before.Replicas, before.MinInSync
@@ -257,19 +257,19 @@ func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
 	}
 }
 
-// undoSetting restores the setting from before op. It moves no copies back.
-func (s *State) undoSetting(index uint64, now int64, op *kringv1.Operation) {
+// undoOperationSetting restores the setting from before op. It moves no copies back.
+func (s *State) undoOperationSetting(index uint64, now int64, op *kringv1.Operation) {
 	m := s.Table.Member(ring.NodeID(op.GetNodeId()))
 	switch op.GetKind() {
 	case OpDrain, OpRemove, OpReplace, OpUndrain:
 		s.undoDrains(index, now, op)
 	case OpWeight:
 		if m != nil {
-			s.updateOverride(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
+			s.updateNodeOverride(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
 		}
 	case OpZone:
 		if m != nil {
-			s.updateOverride(index, now, m, func(o *Override) { s.restoreZone(o, op) })
+			s.updateNodeOverride(index, now, m, func(o *Override) { s.restoreZone(o, op) })
 		}
 	case OpReplication:
 		s.setReplication(index, now, op.GetReplicasBefore(), op.GetMinInSyncBefore())
@@ -318,11 +318,11 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 		return s.setOperationMessage(index, op, c.GetMessage()), nil
 	}
 	if Ended(op) {
-		return nil, kverr.Newf(kverr.Conflict, "operation %d, %s, has ended: it is %s", op.GetId(), Describe(op), stateText(op.GetState()))
+		return nil, kverr.Newf(kverr.Conflict, "operation %d, %s, has ended: it is %s", op.GetId(), Describe(op), operationStateText(op.GetState()))
 	}
 	next := proto.CloneOf(op)
 	next.State = c.GetState()
-	what := stateText(c.GetState())
+	what := operationStateText(c.GetState())
 	switch c.GetState() {
 	case OpRunning:
 		what = "goes on"
@@ -331,7 +331,7 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 		if err := s.checkCancel(op); err != nil {
 			return nil, err
 		}
-		s.undoSetting(index, now, op)
+		s.undoOperationSetting(index, now, op)
 		fallthrough
 	case OpDone, OpFailed:
 		next.EndedUnixMillis = now
@@ -367,8 +367,8 @@ func (s *State) setOperationMessage(index uint64, op *kringv1.Operation, message
 	return next
 }
 
-// setRebalance replaces the rebalance settings.
-func (s *State) setRebalance(index uint64, c *kringv1.SetRebalanceCommand) error {
+// setRebalanceSettings replaces the rebalance settings.
+func (s *State) setRebalanceSettings(index uint64, c *kringv1.SetRebalanceCommand) error {
 	if err := CheckRebalance(c.GetRebalance()); err != nil {
 		return err
 	}
@@ -376,10 +376,10 @@ func (s *State) setRebalance(index uint64, c *kringv1.SetRebalanceCommand) error
 	if next == nil {
 		next = &kringv1.Rebalance{}
 	}
-	if proto.Equal(s.rebalance, next) {
+	if proto.Equal(s.rebalanceSettings, next) {
 		return nil
 	}
-	s.recordRebalanceEvent(s.rebalance, next)
-	s.rebalance, s.Operations.Version = next, index
+	s.recordRebalanceEvent(s.rebalanceSettings, next)
+	s.rebalanceSettings, s.Operations.Version = next, index
 	return nil
 }

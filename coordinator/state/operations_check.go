@@ -62,7 +62,7 @@ func (s *State) checkOperationNodes(op *kringv1.Operation) error {
 		if slices.Contains(ids[:i], id) {
 			return kverr.Newf(kverr.BadRequest, "node %s is named twice", id)
 		}
-		if err := s.checkConflicts(op, m); err != nil {
+		if err := s.checkOperationConflicts(op, m); err != nil {
 			return err
 		}
 	}
@@ -95,8 +95,8 @@ func (s *State) memberNames() string {
 	return strings.Join(ids, ", ")
 }
 
-// checkConflicts refuses an operation that conflicts with an open one, or with the node's state.
-func (s *State) checkConflicts(op *kringv1.Operation, m *ring.Member) error {
+// checkOperationConflicts refuses an operation that conflicts with an open one, or with the node's state.
+func (s *State) checkOperationConflicts(op *kringv1.Operation, m *ring.Member) error {
 	for _, existing := range s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }) {
 		same := slices.Contains(Subjects(existing), string(m.Node))
 		switch {
@@ -112,7 +112,7 @@ func (s *State) checkConflicts(op *kringv1.Operation, m *ring.Member) error {
 	switch op.GetKind() {
 	case OpDrain:
 		if draining {
-			return s.checkDrained(m)
+			return s.checkNotAlreadyDrained(m)
 		}
 	case OpUndrain:
 		if !draining {
@@ -126,9 +126,9 @@ func (s *State) checkConflicts(op *kringv1.Operation, m *ring.Member) error {
 	return nil
 }
 
-// checkDrained refuses another drain of a node that has no copies. A node may also drain without an open operation, after
+// checkNotAlreadyDrained refuses another drain of a node that has no copies. A node may also drain without an open operation, after
 // a restore of the coordinators or after a cancel. A new drain then reports on the rest.
-func (s *State) checkDrained(m *ring.Member) error {
+func (s *State) checkNotAlreadyDrained(m *ring.Member) error {
 	copies := s.CopiesOf(m.Node)
 	switch {
 	case copies == 0:
@@ -288,7 +288,7 @@ func Describe(op *kringv1.Operation) string {
 	return "operation of unknown kind"
 }
 
-func stateText(state kringv1.OperationState) string {
+func operationStateText(state kringv1.OperationState) string {
 	switch state {
 	case OpRunning:
 		return "running"

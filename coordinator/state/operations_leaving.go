@@ -28,16 +28,16 @@ func Subjects(op *kringv1.Operation) []string {
 	return []string{op.GetNodeId()}
 }
 
-// setSubjects replaces the nodes of op. There must be at least one.
-func setSubjects(op *kringv1.Operation, ids []string) {
+// setOperationNodes replaces the nodes of op. There must be at least one.
+func setOperationNodes(op *kringv1.Operation, ids []string) {
 	op.NodeId, op.NodeIds = ids[0], nil
 	if len(ids) > 1 {
 		op.NodeIds = ids
 	}
 }
 
-// setDrains lets the nodes of op drain, or ends their drain. It records in op which of them drained before.
-func (s *State) setDrains(index uint64, now int64, op *kringv1.Operation) {
+// setOperationNodesDraining lets the nodes of op drain, or ends their drain. It records in op which of them drained before.
+func (s *State) setOperationNodesDraining(index uint64, now int64, op *kringv1.Operation) {
 	for _, id := range Subjects(op) {
 		m := s.Table.Member(ring.NodeID(id))
 		switch {
@@ -53,7 +53,7 @@ func (s *State) setDrains(index uint64, now int64, op *kringv1.Operation) {
 	}
 }
 
-// undoDrains reverses setDrains and startReplacement.
+// undoDrains reverses setOperationNodesDraining and startReplacement.
 func (s *State) undoDrains(index uint64, now int64, op *kringv1.Operation) {
 	for _, id := range Subjects(op) {
 		if m := s.Table.Member(ring.NodeID(id)); m != nil {
@@ -61,7 +61,7 @@ func (s *State) undoDrains(index uint64, now int64, op *kringv1.Operation) {
 		}
 	}
 	if m := s.Table.Member(ring.NodeID(op.GetOtherNodeId())); m != nil && op.GetInheritedWeight() != 0 {
-		s.updateOverride(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
+		s.updateNodeOverride(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
 	}
 }
 
@@ -74,13 +74,13 @@ func (s *State) startReplacement(index uint64, now int64, op *kringv1.Operation)
 	}
 	s.setDraining(index, now, old, true)
 	if old.Group != 0 {
-		s.setGroup(index, now, successor.Node, old.Group)
+		s.setNodeGroup(index, now, successor.Node, old.Group)
 		successor = s.Table.Member(successor.Node)
 	}
 	own := successor.Weight != ring.DefaultWeight || s.Overrides[successor.Node].Weight != 0
 	if s.Table.Settings.Level >= ring.OperationsLevel && !own && old.Weight != successor.Weight {
 		op.InheritedWeight, op.WeightBefore = old.Weight, successor.Weight
-		s.updateOverride(index, now, successor, func(o *Override) { o.Weight = old.Weight })
+		s.updateNodeOverride(index, now, successor, func(o *Override) { o.Weight = old.Weight })
 	}
 }
 
@@ -128,7 +128,7 @@ func (s *State) removeMember(index uint64, now int64, c *kringv1.RemoveMemberCom
 	next.State, next.EndedUnixMillis, next.Message = OpDone, now, ""
 	finishMoveAccounting(next, c.GetMinimum())
 	s.Operations.Put(index, next)
-	s.recordOperationEvent(next, stateText(OpDone))
+	s.recordOperationEvent(next, operationStateText(OpDone))
 	return next, nil
 }
 

@@ -76,8 +76,8 @@ func (s *State) recordRegisteredValues(m ring.Member) {
 	}
 }
 
-// updateOverride changes the overrides of m and applies them.
-func (s *State) updateOverride(index uint64, now int64, m *ring.Member, change func(*Override)) {
+// updateNodeOverride changes the overrides of m and applies them.
+func (s *State) updateNodeOverride(index uint64, now int64, m *ring.Member, change func(*Override)) {
 	o, ok := s.Overrides[m.Node]
 	if !ok {
 		o = Override{RegisteredWeight: m.Weight, RegisteredZone: m.Zone}
@@ -108,7 +108,7 @@ func EncodeOverrides(overrides map[ring.NodeID]Override) []*kringv1.MemberOverri
 	return out
 }
 
-func decodeOverrides(in []*kringv1.MemberOverride) map[ring.NodeID]Override {
+func decodeNodeOverrides(in []*kringv1.MemberOverride) map[ring.NodeID]Override {
 	out := make(map[ring.NodeID]Override, len(in))
 	for _, o := range in {
 		out[ring.NodeID(o.GetNodeId())] = Override{

@@ -106,7 +106,7 @@ func (c *Control) Paused() (nodes map[ring.NodeID]bool, all bool) {
 // Control returns the settings and open operations of the operators.
 func (s *State) Control() Control {
 	return Control{
-		version: s.Operations.Version, Rebalance: WithDefaults(s.rebalance), Chosen: s.rebalance, Weights: s.Weights,
+		version: s.Operations.Version, Rebalance: WithDefaults(s.rebalanceSettings), Chosen: s.rebalanceSettings, Weights: s.Weights,
 		Open: s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }),
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// register records a node's start. The store ID identifies the disk, and the boot count the start:
+// registerNode records a node's start. The store ID identifies the disk, and the boot count the start:
 //
 //   - A new node is added.
 //   - A known disk with a higher boot count that remembers its last accepted start is a restart. The member is updated.
@@ -28,7 +28,7 @@ import (
 //   - A retired disk is refused permanently: it lacks later writes, or it was removed with its node.
 //
 // After a replacement, failover and re-replication change the partitions that still name the old disk.
-func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberCommand) error {
+func (s *State) registerNode(index uint64, now int64, c *kringv1.RegisterMemberCommand) error {
 	reported := ringpb.ToMember(c.GetMember())
 	reported.State = ring.MemberUp
 	old := s.Table.Member(reported.Node)
@@ -44,7 +44,7 @@ func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberComma
 }
 
 func (s *State) admitMember(index uint64, now int64, c *kringv1.RegisterMemberCommand, m ring.Member) error {
-	if err := s.checkCluster(c.GetClusterId()); err != nil {
+	if err := s.checkClusterID(c.GetClusterId()); err != nil {
 		return err
 	}
 	if m.Node == "" || m.Store == 0 || m.Boot == 0 || m.Address == "" || m.Weight == 0 {
@@ -89,7 +89,7 @@ func (r retiredStore) refusalError(id ring.StoreID) error {
 		"later writes: start the node with its present directory, or empty this one", uint64(id), r.node)
 }
 
-func (s *State) checkCluster(id string) error {
+func (s *State) checkClusterID(id string) error {
 	own := s.Table.Settings.ClusterID
 	switch {
 	case own == "":

@@ -17,8 +17,8 @@ import (
 // causeOperator is the cause of a sideline that only an operator can end.
 const causeOperator = "operator"
 
-// sideline applies the command. Repeating it changes nothing.
-func (s *State) sideline(index uint64, now int64, c *kringv1.SidelineCommand) error {
+// applySidelineCommand applies the command. Repeating it changes nothing.
+func (s *State) applySidelineCommand(index uint64, now int64, c *kringv1.SidelineCommand) error {
 	next := proto.CloneOf(cmp.Or(s.Sidelining, &kringv1.Sidelining{}))
 	next.Nodes = slices.DeleteFunc(next.Nodes, func(r *kringv1.Sideline) bool { return s.Table.Member(ring.NodeID(r.GetNodeId())) == nil })
 	id := cmp.Or(c.GetBegin().GetNodeId(), c.GetEnd())

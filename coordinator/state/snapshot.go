@@ -27,8 +27,8 @@ func Encode(s *State) ([]byte, error) {
 	out := &kringv1.CoordinatorSnapshot{
 		Format: snapshotFormatForLevel(s.Table.Settings.Level), Table: ringpb.FromTable(s.Table), PartitionChangedUnixMillis: s.PartitionChanged,
 		PartitionShortUnixMillis: s.PartitionShort,
-		Operations:               s.Operations.List, Rebalance: s.rebalance, MemberOverrides: EncodeOverrides(s.Overrides), Events: s.Events,
-		OperationsVersion: s.Operations.Version, LeavingCoordinators: encodeLeaving(s.Leaving), Restored: s.Restored,
+		Operations:               s.Operations.List, Rebalance: s.rebalanceSettings, MemberOverrides: EncodeOverrides(s.Overrides), Events: s.Events,
+		OperationsVersion: s.Operations.Version, LeavingCoordinators: encodeLeavingCoordinators(s.Leaving), Restored: s.Restored,
 		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
 		Decisions: s.Decisions,
 	}
@@ -92,22 +92,22 @@ func Decode(b []byte) (*State, error) {
 	for _, r := range in.GetRetiredStores() {
 		s.Retired[ring.StoreID(r.GetStoreId())] = retiredStore{ring.NodeID(r.GetNodeId()), r.GetRemoved()}
 	}
-	return s, s.decodeControl(&in)
+	return s, s.decodeOperatorControl(&in)
 }
 
-// decodeControl reads the fields for operations and settings. Snapshots of older releases lack them: then no operation
+// decodeOperatorControl reads the fields for operations and settings. Snapshots of older releases lack them: then no operation
 // exists and no setting is changed.
-func (s *State) decodeControl(in *kringv1.CoordinatorSnapshot) error {
+func (s *State) decodeOperatorControl(in *kringv1.CoordinatorSnapshot) error {
 	s.Operations = operations{List: in.GetOperations(), Tokens: map[string]uint64{}, Version: in.GetOperationsVersion()}
 	for _, t := range in.GetOperationTokens() {
 		s.Operations.Tokens[t.GetToken()] = t.GetOperationId()
 	}
-	s.rebalance, s.Overrides, s.Events = in.GetRebalance(), decodeOverrides(in.GetMemberOverrides()), in.GetEvents()
-	s.Leaving, s.Restored, s.Access = decodeLeaving(in.GetLeavingCoordinators()), in.GetRestored(), in.GetAccess()
+	s.rebalanceSettings, s.Overrides, s.Events = in.GetRebalance(), decodeNodeOverrides(in.GetMemberOverrides()), in.GetEvents()
+	s.Leaving, s.Restored, s.Access = decodeLeavingCoordinators(in.GetLeavingCoordinators()), in.GetRestored(), in.GetAccess()
 	s.Backups, s.Sidelining, s.Weights, s.Standby = in.GetBackups(), in.GetSidelining(), in.GetWeights(), in.GetStandby()
 	s.Decisions = in.GetDecisions()
-	if s.rebalance == nil {
-		s.rebalance = &kringv1.Rebalance{}
+	if s.rebalanceSettings == nil {
+		s.rebalanceSettings = &kringv1.Rebalance{}
 	}
 	if !slices.IsSortedFunc(s.Operations.List, func(a, b *kringv1.Operation) int { return cmp.Compare(a.GetId(), b.GetId()) }) ||
 		!slices.IsSortedFunc(s.Events, func(a, b *kringv1.Event) int { return cmp.Compare(a.GetId(), b.GetId()) }) {

@@ -24,9 +24,9 @@ func sameSecret(a, b *kringv1.Token) bool {
 	return bytes.Equal(a.GetHash(), b.GetHash()) && (len(a.GetHash()) > 0 || a.GetName() == b.GetName())
 }
 
-// copyTokens replaces the tokens that came from a standby's source. The standby's own tokens stay as they are, so the source never
+// replaceCopiedTokens replaces the tokens that came from a standby's source. The standby's own tokens stay as they are, so the source never
 // locks out an operator or the applier. It never gives everybody the rights of an administrator either.
-func (s *State) copyTokens(index uint64, now int64, source *kringv1.AccessList) error {
+func (s *State) replaceCopiedTokens(index uint64, now int64, source *kringv1.AccessList) error {
 	moment := min(source.GetSourceUnixMillis(), now)
 	if moment != 0 && moment < s.Access.GetSourceUnixMillis() { // the applier repeats older segments
 		return nil
@@ -88,8 +88,8 @@ func (s *State) markCopiedTokens(index uint64) {
 	s.replaceTokens(index, next)
 }
 
-// recordCopiedTokens makes the note agree with a list of tokens that came from the nodes.
-func (s *State) recordCopiedTokens() {
+// syncCopiedTokensToNote makes the note agree with a list of tokens that came from the nodes.
+func (s *State) syncCopiedTokensToNote() {
 	if !role.HasStandbyTokenFields(s.Access) {
 		return
 	}

@@ -28,10 +28,10 @@ type State struct {
 
 	Retired map[ring.StoreID]retiredStore // disks that are refused permanently
 
-	Operations operations
-	rebalance  *kringv1.Rebalance // the settings as the operator wrote them; never nil, never modified
-	Overrides  map[ring.NodeID]Override
-	Leaving    map[string]Leaving // coordinators that have left or must leave, by ID
+	Operations        operations
+	rebalanceSettings *kringv1.Rebalance // the settings as the operator wrote them; never nil, never modified
+	Overrides         map[ring.NodeID]Override
+	Leaving           map[string]Leaving // coordinators that have left or must leave, by ID
 	// Restored is set after a restore: Table may be outdated, so it is not published. Nil: Table is current. Never
 	// modified.
 	Restored *kringv1.CoordinatorSnapshot_Restored
@@ -64,7 +64,7 @@ type Result struct {
 func New() *State {
 	return &State{
 		Table: &ring.Table{}, MemberSince: map[ring.NodeID]int64{}, Retired: map[ring.StoreID]retiredStore{},
-		Operations: operations{Tokens: map[string]uint64{}}, rebalance: &kringv1.Rebalance{}, Overrides: map[ring.NodeID]Override{},
+		Operations: operations{Tokens: map[string]uint64{}}, rebalanceSettings: &kringv1.Rebalance{}, Overrides: map[ring.NodeID]Override{},
 		Leaving: map[string]Leaving{},
 	}
 }
@@ -78,7 +78,7 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	case *kringv1.CoordinatorCommand_Mint:
 		r.Err = s.assignClusterID(index, c.Mint)
 	case *kringv1.CoordinatorCommand_Register:
-		r.Err = s.register(index, now, c.Register)
+		r.Err = s.registerNode(index, now, c.Register)
 	case *kringv1.CoordinatorCommand_Form:
 		r.Err = s.formCluster(index, now, c.Form)
 	case *kringv1.CoordinatorCommand_ChangePartitions:
@@ -92,35 +92,35 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	case *kringv1.CoordinatorCommand_ChangeOperation:
 		r.Operation, r.Err = s.changeOperation(index, now, c.ChangeOperation)
 	case *kringv1.CoordinatorCommand_SetRebalance:
-		r.Err = s.setRebalance(index, c.SetRebalance)
+		r.Err = s.setRebalanceSettings(index, c.SetRebalance)
 	case *kringv1.CoordinatorCommand_RemoveMember:
 		r.Operation, r.Err = s.removeMember(index, now, c.RemoveMember)
 	case *kringv1.CoordinatorCommand_Adopt:
 		r.Err = s.adoptTable(index, now, c.Adopt)
 	case *kringv1.CoordinatorCommand_AcceptMissing:
-		r.Err = s.acceptMissing(c.AcceptMissing)
+		r.Err = s.acceptMissingNodes(c.AcceptMissing)
 	case *kringv1.CoordinatorCommand_RaiseLevel:
-		r.Err = s.raiseLevel(index, c.RaiseLevel)
+		r.Err = s.raiseClusterLevel(index, c.RaiseLevel)
 	case *kringv1.CoordinatorCommand_SetDefaultTtl:
 		r.Err = s.setDefaultTTL(index, c.SetDefaultTtl)
 	case *kringv1.CoordinatorCommand_Sideline:
-		r.Err = s.sideline(index, now, c.Sideline)
+		r.Err = s.applySidelineCommand(index, now, c.Sideline)
 	case *kringv1.CoordinatorCommand_SetPrimaryZones:
 		r.Err = s.setPrimaryZones(index, c.SetPrimaryZones)
 	case *kringv1.CoordinatorCommand_SetWeights:
-		r.Err = s.setWeights(c.SetWeights)
+		r.Err = s.setPartitionWeights(c.SetWeights)
 	case *kringv1.CoordinatorCommand_SetGroups:
-		s.setGroups(index, now, c.SetGroups)
+		s.setNodeGroups(index, now, c.SetGroups)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
-		r.Err = s.recordBackup(now, c.NoteBackup)
+		r.Err = s.updateBackupNotes(now, c.NoteBackup)
 	case *kringv1.CoordinatorCommand_RaiseVersions:
-		r.Err = s.raiseVersions(index, now, c.RaiseVersions)
+		r.Err = s.raiseVersionFloors(index, now, c.RaiseVersions)
 	case *kringv1.CoordinatorCommand_ChangeFence:
 		r.Err = s.changeFence(index, now, c.ChangeFence)
 	case *kringv1.CoordinatorCommand_NoteStandby:
-		s.recordStandby(now, c.NoteStandby)
+		s.updateStandbyNote(now, c.NoteStandby)
 	case *kringv1.CoordinatorCommand_NoteEvents:
 		s.recordEvents(c.NoteEvents)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:
@@ -130,7 +130,7 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	}
 	s.bumpSettingsRevision(index, before, restored)
 	if r.Err == nil {
-		s.recordDecision(index, cmd)
+		s.appendToDecisionHistory(index, cmd)
 	}
 	r.Version = s.Table.Version
 	return r, true
@@ -191,7 +191,7 @@ func (s *State) formCluster(index uint64, now int64, c *kringv1.FormClusterComma
 	s.PartitionChanged = make([]int64, len(partitions))
 	s.PartitionShort = make([]int64, len(partitions))
 	for i := range partitions {
-		s.recordPartitionChange(now, &partitions[i])
+		s.recordPartitionChangeTime(now, &partitions[i])
 	}
 	s.recordEvent(&kringv1.Event{Type: kringv1.Event_TYPE_FORMED, Count: uint32(len(partitions)), Text: fmt.Sprintf(
 		"the cluster has formed: %d partitions with %d copies on %s", len(partitions), t.Settings.Replicas, wording.Plural(len(t.Members), "node"))})
@@ -241,13 +241,13 @@ func (s *State) setPartitions(index uint64, now int64, changed []ring.Partition)
 	}
 	for _, p := range changed {
 		next.Partitions[p.ID] = p
-		s.recordPartitionChange(now, &p)
+		s.recordPartitionChangeTime(now, &p)
 	}
 	s.Table = &next
 }
 
-// recordPartitionChange records now as the time of p's new configuration.
-func (s *State) recordPartitionChange(now int64, p *ring.Partition) {
+// recordPartitionChangeTime records now as the time of p's new configuration.
+func (s *State) recordPartitionChangeTime(now int64, p *ring.Partition) {
 	s.PartitionChanged[p.ID] = now
 	s.updateUnderReplicatedSince(now, p)
 }
@@ -274,8 +274,8 @@ func (s *State) Clone() *State {
 	return &State{
 		Table: s.Table, MemberSince: maps.Clone(s.MemberSince), PartitionChanged: slices.Clone(s.PartitionChanged),
 		PartitionShort: slices.Clone(s.PartitionShort), Retired: maps.Clone(s.Retired),
-		Operations: operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
-		rebalance:  s.rebalance, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
+		Operations:        operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
+		rebalanceSettings: s.rebalanceSettings, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
 		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
 		Decisions: slices.Clip(s.Decisions),
 		Events:    s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other

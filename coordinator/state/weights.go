@@ -10,8 +10,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// setWeights applies the command. Only the planner needs the weights, so they are no part of the partition map.
-func (s *State) setWeights(c *kringv1.Weights) error {
+// setPartitionWeights applies the command. Only the planner needs the weights, so they are no part of the partition map.
+func (s *State) setPartitionWeights(c *kringv1.Weights) error {
 	for _, skew := range []*kringv1.Skew{c.GetLoad(), c.GetBytes()} {
 		if len(skew.GetPartitions()) != len(skew.GetWeights()) {
 			return kverr.Newf(kverr.BadRequest, "%d weights for %d partitions", len(skew.GetWeights()), len(skew.GetPartitions()))

@@ -96,7 +96,7 @@ type waiter struct {
 	arrivedAt, admittedAt, deadline time.Duration
 
 	servedAtArrival uint64          // queues.servedCount when it arrived
-	ctx             context.Context //nolint:containedctx // of the request
+	ctx             context.Context //nolint:containedctx // the queue watches the request's context
 	element         *list.Element   // nil: it has left the queue
 	round           uint32          // the round of a gate's limit, if its latency is a sample; otherwise 0
 

@@ -38,7 +38,7 @@ func (c *coldMemory) Sizes(p ring.PartitionID, from, to []byte, visit func([]byt
 	return c.memory.Sizes(p, from, to, visit)
 }
 
-func TestRehearsalsChangeNoResult(t *testing.T) {
+func TestPrefetchChangesNoResult(t *testing.T) {
 	m := newMemory(128)
 	for i := range 10_000 {
 		m.put(fmt.Sprint("users/", i), i%100)

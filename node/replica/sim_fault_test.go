@@ -102,7 +102,7 @@ func (w *world) hang() {
 	if w.healed {
 		return
 	}
-	defer w.aside()()
+	defer w.useOtherRand()()
 	n := pick(w, w.nodes...)
 	d := w.between(200*time.Millisecond, pick(w, time.Second, 3*time.Second))
 	w.logf(n, "its disk hangs for %v", d)

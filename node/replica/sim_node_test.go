@@ -217,7 +217,7 @@ func (n *simNode) expire() {
 
 // dropStrays drops stray copies, much sooner than package node would.
 func (n *simNode) dropStrays() {
-	defer n.w.aside()()
+	defer n.w.useOtherRand()()
 	for _, s := range n.core.Strays() {
 		ev := &Drop{Partition: s.Partition, Epoch: s.Epoch, Generation: n.disk.openGeneration()}
 		n.disk.finish(ev.Generation, simState{})

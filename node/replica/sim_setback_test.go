@@ -26,7 +26,7 @@ func (w *world) copyDisks() {
 	if w.healed {
 		return
 	}
-	defer w.aside()()
+	defer w.useOtherRand()()
 	if n := pick(w, w.nodes...); n.up && !w.wasSetBack {
 		n.copied, n.copiedLife = n.disk.copyOf(), n.life
 	}
@@ -39,7 +39,7 @@ func (w *world) setBack() {
 	if w.healed || w.wasSetBack {
 		return
 	}
-	defer w.aside()()
+	defer w.useOtherRand()()
 	i := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.up && n.copied != nil && n.copiedLife == n.life })
 	if i < 0 || !w.table.decides() {
 		w.after(w.between(50*time.Millisecond, 500*time.Millisecond), w.setBack)

@@ -26,7 +26,7 @@ func (w *world) injectSlowdown() {
 	if w.healed {
 		return
 	}
-	defer w.aside()()
+	defer w.useOtherRand()()
 	n, lasts := pick(w, w.nodes...), w.between(500*time.Millisecond, 3*time.Second)
 	n.slowdown = slowdown{until: w.now + int64(lasts)}
 	switch w.rnd.IntN(5) {
@@ -58,7 +58,7 @@ func (w *world) sideline() {
 	if w.healed {
 		return
 	}
-	defer w.aside()()
+	defer w.useOtherRand()()
 	ev := &Sideline{}
 	for _, n := range w.nodes {
 		if w.chance(0.15) || n.currentSlowdown().until != 0 && w.chance(0.8) {

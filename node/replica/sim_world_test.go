@@ -75,7 +75,7 @@ func (w *world) logf(n *simNode, format string, args ...any) {
 
 // useOtherRand switches to another source of random numbers until end is called. So if the code in between has no
 // effect, the run stays the same as without that code.
-func (w *world) aside() (end func()) {
+func (w *world) useOtherRand() (end func()) {
 	w.rnd, w.other = w.other, w.rnd
 	return func() { w.rnd, w.other = w.other, w.rnd }
 }
@@ -259,7 +259,7 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	if w.profile.setsBack {
 		w.after(0, w.copyDisks)
 		func() {
-			defer w.aside()()
+			defer w.useOtherRand()()
 			w.after(w.between(500*time.Millisecond, w.profile.chaos), w.setBack)
 		}()
 	}

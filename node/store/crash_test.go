@@ -126,7 +126,7 @@ func (w *wreck) check() (err error) {
 	if err != nil {
 		return err
 	}
-	s := &decodedRecord{Store: opened}
+	s := &recoveredStore{Store: opened}
 	defer func() {
 		err = errors.Join(err, s.Close())
 		if err == nil && w.index%4 == 0 {

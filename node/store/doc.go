@@ -27,7 +27,7 @@
 // # Errors
 //
 // Damage within one value or table fails only its reads, until the node has repaired it from another replica. Any other
-// failed read stops the store, as does a failed write or sync of the log. Damaged reports whether such an error proves
+// failed read stops the store, as does a failed write or sync of a file. Damaged reports whether such an error proves
 // that data is lost. Only then is the directory quarantined.
 //
 // # Locks

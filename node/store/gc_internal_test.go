@@ -52,7 +52,7 @@ func TestComparisonRepeatsOnlyAfterAFlush(t *testing.T) {
 	}
 }
 
-func TestCollectorRestsUnlessItIsBehind(t *testing.T) {
+func TestCollectorPausesUnlessBacklogged(t *testing.T) {
 	d := newDeleting(1 << 40)
 	c := &d.collector
 	c.liveBytes = 1 << 30

@@ -1,7 +1,7 @@
 package store
 
 // IndexHistory indexes the whole history now.
-func IndexPast(s Store) {
+func IndexHistory(s Store) {
 	for s.(*diskStore).indexHistorySegment() {
 		continue
 	}

@@ -17,7 +17,7 @@ import (
 // oldest returns the lowest position from which the history of partition 5 continues, and checks all entries after it.
 func oldest(t *testing.T, s store.Store) uint64 {
 	t.Helper()
-	store.IndexPast(s)
+	store.IndexHistory(s)
 	history := s.(store.Historian)
 	for after := history.LastApplied(5); after > 0; after-- {
 		got, err := history.History(5, after-1, math.MaxUint64, 1)

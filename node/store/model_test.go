@@ -133,14 +133,14 @@ func outline(recovered []entry.Recovered) string {
 	return b.String()
 }
 
-// decodedRecord is a store that was opened after a crash.
-type decodedRecord struct {
+// recoveredStore is a store that was opened after a crash.
+type recoveredStore struct {
 	store.Store
 	caughtUp bool // check has applied the remaining entries
 }
 
 // check compares s with m in every byte, and applies the entries that were not applied yet.
-func (m model) check(s *decodedRecord) error {
+func (m model) check(s *recoveredStore) error {
 	var batch []store.Applied // applied last, because a flush could trim entries before they are compared
 	for _, r := range s.Recovered() {
 		p := m.partition(r.Partition)
@@ -163,7 +163,7 @@ func (m model) check(s *decodedRecord) error {
 		if err := checkEpochs(r, p); err != nil {
 			return err
 		}
-		if err := checkPast(s.Store, r, p); err != nil {
+		if err := checkHistory(s.Store, r, p); err != nil {
 			return err
 		}
 		left, err := checkEntries(s, r, p)
@@ -200,8 +200,8 @@ func checkEpochs(r entry.Recovered, p *modelPartition) error {
 }
 
 // checkHistory compares the entries that only the history has.
-func checkPast(s store.Store, r entry.Recovered, p *modelPartition) error {
-	store.IndexPast(s)
+func checkHistory(s store.Store, r entry.Recovered, p *modelPartition) error {
+	store.IndexHistory(s)
 	for seq := r.Trim; seq > 0; seq-- {
 		got, err := s.(store.Historian).History(r.Partition, seq-1, seq, 1)
 		switch {
@@ -321,7 +321,7 @@ func (p *modelPartition) checkData(s store.Store, id ring.PartitionID) error {
 
 // checkSlots compares the locks and decisions with the slots in want, and removes those from it.
 func checkSlots(s store.Store, id ring.PartitionID, want map[string]*entry.Entry) error {
-	if f, ok := s.(*decodedRecord); ok {
+	if f, ok := s.(*recoveredStore); ok {
 		s = f.Store
 	}
 	pending, err := s.(store.PendingKeeper).Pending(id)

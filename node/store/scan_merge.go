@@ -48,15 +48,15 @@ type scan struct {
 
 // scanSource is one partition of a scan.
 type scanSource struct {
-	partition  ring.PartitionID
-	generation uint32
-	unread     keyspan.Span   // the part of the range in Pebble that is not read yet
-	staged     []stagedRecord // records of the whole range, in the order of the scan
-	nextStaged int            // index of the first unread record in staged
-	keys       []ScannedKey
-	pos        int // index in keys
-	expected   int // bytes of values that the next fill is likely to need; 0: any number
-	exhausted  bool
+	partition          ring.PartitionID
+	generation         uint32
+	unread             keyspan.Span   // the part of the range in Pebble that is not read yet
+	staged             []stagedRecord // records of the whole range, in the order of the scan
+	nextStaged         int            // index of the first unread record in staged
+	keys               []ScannedKey
+	pos                int // index in keys
+	expectedValueBytes int // bytes of values that the next fill is likely to need; 0: any number
+	exhausted          bool
 }
 
 // scanHead is a source in the heap. It repeats the next key, so that a comparison need not read the source.
@@ -94,7 +94,7 @@ func (s *scan) initHeap() (read int, err error) {
 		s.keysPerFill += int(2 * math.Sqrt(float64(share)))
 	} else if s.Values { // The answer may end by its bytes long before it has all keys.
 		for i := range s.sources {
-			s.sources[i].expected = min(s.Bytes, maxScanBufferBytes)*3/2/count + 1
+			s.sources[i].expectedValueBytes = min(s.Bytes, maxScanBufferBytes)*3/2/count + 1
 		}
 	}
 	if err := s.fillSources(); err != nil {
@@ -153,7 +153,7 @@ func (s *scan) fillSource(src *scanSource) error {
 	add := func(k *ScannedKey) {
 		s.fillBuf, size = append(s.fillBuf, *k), size+len(k.Key)+len(k.Value.Value)+entryOverhead
 		full = len(s.fillBuf)+folder.skippedFolders >= s.keysPerFill || knob.Reached("scan.partition-bytes", size, s.bytesPerFill) ||
-			0 < src.expected && src.expected <= values
+			0 < src.expectedValueBytes && src.expectedValueBytes <= values
 		values += k.Size
 	}
 	visit := func(dataKey, record []byte) (bool, error) {
@@ -189,7 +189,7 @@ func (s *scan) fillSource(src *scanSource) error {
 			err = s.forEachKey(src, visit)
 		}
 	}
-	src.expected = min(2*src.expected, maxScanBufferBytes) // A hash tag may give one partition all keys.
+	src.expectedValueBytes = min(2*src.expectedValueBytes, maxScanBufferBytes) // A hash tag may give one partition all keys.
 	src.keys, src.pos = append(src.keys[:0], s.fillBuf...), 0
 	return err
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/kringdb/kring/node/entry"
 )
 
-// guard stands for the keys that one read has found absent (rule 16). A transaction names the guard in a single condition, in
+// absenceGuard stands for the keys that one read has found absent (rule 16). A transaction names the guard in a single condition, in
 // place of a check for each key. The primary drops a guard when it logs a put of one of these keys, or a Prepare that holds such
 // a put. So a guard that exists proves that its keys are absent.
 //
 // A guard is only in the primary's memory. If it gets lost, or if two keys have one hash, a condition fails needlessly.
-type guard struct {
+type absenceGuard struct {
 	id        uint64
 	keyHashes []uint64 // sorted
 	expiresAt Time
@@ -30,7 +30,7 @@ const (
 
 var guardSeed = maphash.MakeSeed()
 
-func (g *guard) covers(key []byte) bool {
+func (g *absenceGuard) covers(key []byte) bool {
 	_, found := slices.BinarySearch(g.keyHashes, maphash.Bytes(guardSeed, key))
 	return found
 }
@@ -38,18 +38,18 @@ func (g *guard) covers(key []byte) bool {
 // Guard guards keys that are absent in the newest state, and that no transaction has locked. It returns the guard's ID; 0: the node
 // has no room for it.
 func (t *Table) Guard(keys [][]byte) uint64 {
-	if len(keys) == 0 || len(t.guards) == maxGuards || t.machine.guardedKeys+len(keys) > maxGuardedKeys {
+	if len(keys) == 0 || len(t.absenceGuards) == maxGuards || t.machine.guardedKeys+len(keys) > maxGuardedKeys {
 		return 0
 	}
 	// A later primary must not use an ID again. The odd factor spreads the epochs far apart.
 	const spread = 0x9e3779b97f4a7c15
 	t.lastGuardNumber++
-	g := &guard{id: uint64(t.epoch)*spread + t.lastGuardNumber, keyHashes: make([]uint64, len(keys)), expiresAt: t.host.Now().add(guardTTL)}
+	g := &absenceGuard{id: uint64(t.epoch)*spread + t.lastGuardNumber, keyHashes: make([]uint64, len(keys)), expiresAt: t.host.Now().add(guardTTL)}
 	for i, key := range keys {
 		g.keyHashes[i] = maphash.Bytes(guardSeed, key)
 	}
 	slices.Sort(g.keyHashes)
-	t.guards, t.machine.guardedKeys = append(t.guards, g), t.machine.guardedKeys+len(keys)
+	t.absenceGuards, t.machine.guardedKeys = append(t.absenceGuards, g), t.machine.guardedKeys+len(keys)
 	t.activate()
 	return g.id
 }
@@ -57,17 +57,17 @@ func (t *Table) Guard(keys [][]byte) uint64 {
 // Guarded reports whether all these guards exist.
 func (t *Table) Guarded(ids []uint64) bool {
 	return !slices.ContainsFunc(ids, func(id uint64) bool {
-		return !slices.ContainsFunc(t.guards, func(g *guard) bool { return g.id == id })
+		return !slices.ContainsFunc(t.absenceGuards, func(g *absenceGuard) bool { return g.id == id })
 	})
 }
 
 // Logged drops the guards of the keys that an entry puts, or may put later. The caller must pass each entry that it logs.
 func (t *Table) Logged(e *entry.Entry) {
-	if len(t.guards) == 0 {
+	if len(t.absenceGuards) == 0 {
 		return
 	}
 	if e.Op == entry.OpPut {
-		t.dropGuards(func(g *guard) bool { return g.covers(e.Key) })
+		t.dropGuards(func(g *absenceGuard) bool { return g.covers(e.Key) })
 	}
 	parts := e.Parts
 	if e.Op == entry.OpPrepare {
@@ -81,14 +81,14 @@ func (t *Table) Logged(e *entry.Entry) {
 // EndGuards drops the guards that the checks of a committed transaction name.
 func (t *Table) EndGuards(checks []entry.Check) { t.endGuards(t.guardsOf(checks)) }
 
-func (t *Table) endGuards(ended []*guard) {
+func (t *Table) endGuards(ended []*absenceGuard) {
 	if len(ended) > 0 {
-		t.dropGuards(func(g *guard) bool { return slices.Contains(ended, g) })
+		t.dropGuards(func(g *absenceGuard) bool { return slices.Contains(ended, g) })
 	}
 }
 
-func (t *Table) dropGuards(ends func(*guard) bool) {
-	t.guards = slices.DeleteFunc(t.guards, func(g *guard) bool {
+func (t *Table) dropGuards(ends func(*absenceGuard) bool) {
+	t.absenceGuards = slices.DeleteFunc(t.absenceGuards, func(g *absenceGuard) bool {
 		if !ends(g) {
 			return false
 		}
@@ -98,12 +98,12 @@ func (t *Table) dropGuards(ends func(*guard) bool) {
 }
 
 // guardsOf returns the existing guards that checks name.
-func (t *Table) guardsOf(checks []entry.Check) (named []*guard) {
-	for i := 0; i < len(checks) && len(t.guards) > 0; i++ {
+func (t *Table) guardsOf(checks []entry.Check) (named []*absenceGuard) {
+	for i := 0; i < len(checks) && len(t.absenceGuards) > 0; i++ {
 		if !referencesGuards(checks[i]) {
 			continue
 		}
-		for _, g := range t.guards {
+		for _, g := range t.absenceGuards {
 			if slices.Contains(checks[i].Condition.Guards, g.id) && !slices.Contains(named, g) {
 				named = append(named, g)
 			}
@@ -127,7 +127,7 @@ func (t *Table) blockingLock(w *waiter, key []byte) *lock {
 		return l
 	}
 	for _, l := range t.locksWithGuards {
-		if l.guards == nil || slices.ContainsFunc(l.guards, func(g *guard) bool { return g.covers(key) }) {
+		if l.guards == nil || slices.ContainsFunc(l.guards, func(g *absenceGuard) bool { return g.covers(key) }) {
 			return l
 		}
 	}

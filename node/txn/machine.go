@@ -101,7 +101,7 @@ func (m *Machine) Tick() {
 		}
 	}
 	m.activeTables = slices.DeleteFunc(m.activeTables, func(t *Table) bool {
-		t.active = !t.closed && len(t.lockOrder)+len(t.runOrder)+len(t.queue)+len(t.reservations)+len(t.guards) > 0
+		t.active = !t.closed && len(t.lockOrder)+len(t.runOrder)+len(t.queue)+len(t.reservations)+len(t.absenceGuards) > 0
 		return !t.active
 	})
 }

@@ -15,10 +15,10 @@ type lock struct {
 	age           entry.Age
 	prepareSeq    uint64
 	slot          uint32
-	lockedEntries []entry.Entry // the same as entry.Run.Held
-	states        []entry.State // the vote carries them if the share writes nothing; the next primary lacks them
-	guards        []*guard      // it locks their keys too; the next primary lacks them
-	bytes         int           // counted in Machine.lockedBytes
+	lockedEntries []entry.Entry   // the same as entry.Run.Held
+	states        []entry.State   // the vote carries them if the share writes nothing; the next primary lacks them
+	guards        []*absenceGuard // it locks their keys too; the next primary lacks them
+	bytes         int             // counted in Machine.lockedBytes
 	lockedAt      Time
 	nextQueryAt   Time
 	stallDeadline Time // from then on, no request waits for it; each step of the lock moves this time

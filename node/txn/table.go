@@ -47,7 +47,7 @@ type Table struct {
 	reservationByKey map[string]*reservation
 	reservations     []*reservation
 
-	guards          []*guard
+	absenceGuards   []*absenceGuard
 	lastGuardNumber uint64
 	locksWithGuards []*lock // the locks that have guarded keys
 }
@@ -147,7 +147,7 @@ func (t *Table) Close() {
 		}
 	}
 	t.machine.reservedKeys -= len(t.reservationByKey)
-	t.dropGuards(func(*guard) bool { return true })
+	t.dropGuards(func(*absenceGuard) bool { return true })
 	t.lockByKey, t.lockOrder, t.locksWithGuards = nil, nil, nil
 }
 
@@ -160,7 +160,7 @@ func (t *Table) activate() {
 
 func (t *Table) tick() {
 	t.expireReservations()
-	t.dropGuards(func(g *guard) bool { return t.host.Now() >= g.expiresAt })
+	t.dropGuards(func(g *absenceGuard) bool { return t.host.Now() >= g.expiresAt })
 	t.needsWake = len(t.queue) > 0 // time ends waits too
 	t.wakeWaiters()
 	t.lockOrder = slices.DeleteFunc(t.lockOrder, func(l *lock) bool { return l.released })

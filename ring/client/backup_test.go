@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMomentOfCut(t *testing.T) {
+func TestCutTimeMillis(t *testing.T) {
 	const now, hour = 1_700_000_000_000, 3600_000
 	for name, c := range map[string]struct {
 		own   int64

@@ -95,11 +95,11 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	if !ok {
 		deadline = time.Now().Add(c.cfg.Timeout)
 	}
-	w.ofJob = !ok && !q.isMutation && progress.IsJob(ctx)
-	w.deadline, w.streamEnforcesDeadline = deadline, !ok && !w.ofJob
+	w.isJobRead = !ok && !q.isMutation && progress.IsJob(ctx)
+	w.deadline, w.streamEnforcesDeadline = deadline, !ok && !w.isJobRead
 	c.initRequest(w, q)
 	// A job reads from primaries, because a near read would abandon a long transfer.
-	if c.nearChooser != nil && c.nearChooser.Zone() != "" && !w.ofJob && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
+	if c.nearChooser != nil && c.nearChooser.Zone() != "" && !w.isJobRead && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
 	}
 	if write := inorder.WriteOf(ctx); write != nil && q.isMutation {

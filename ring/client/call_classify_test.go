@@ -22,7 +22,7 @@ var (
 
 // TestClassifyRetry checks the action after each failure of a read, a mutation, and a mutation in
 // doubt.
-func TestVerdicts(t *testing.T) {
+func TestClassifyRetry(t *testing.T) {
 	for _, row := range []struct {
 		o                       attemptOutcome
 		read, mutation, inDoubt retryAction

@@ -371,7 +371,7 @@ func TestSilentNodeIsLeft(t *testing.T) {
 	back.requireAnswered(t)
 }
 
-func TestSignOfLife(t *testing.T) {
+func TestHealthCheck(t *testing.T) {
 	n := startNode(t, "n1", echo)
 	conn, err := dial(n.address, nil)
 	require.NoError(t, err)

@@ -86,7 +86,7 @@ func TestRequestsThatWaitForADeadNodeAreBounded(t *testing.T) {
 
 // TestRetrySlotsAreKeptBetweenAttempts checks that the first requests to wait survive a node's restart, however many come
 // after them.
-func TestPlacesAreKeptBetweenAttempts(t *testing.T) {
+func TestRetrySlotsAreKeptBetweenAttempts(t *testing.T) {
 	n := startNode(t, "n1", failing(1<<60, kverr.Unavailable))
 	table := tableOf(1, n)
 	c := open(t, Config{MaxWaiting: 2, Timeout: time.Hour}, startCoordinator(t, table))
@@ -108,7 +108,7 @@ func TestPlacesAreKeptBetweenAttempts(t *testing.T) {
 	require.Greater(t, (<-first).Attempts, 5)
 }
 
-func TestEveryWayOutGivesThePlaceBack(t *testing.T) {
+func TestEveryExitReleasesTheRetrySlot(t *testing.T) {
 	c, n, _ := cluster(t, Config{}, nil)
 	for name, h := range map[string]handler{
 		"served": failing(2, kverr.Busy), "unknown": inTurn(answered(kverr.Busy, 0), answered(kverr.OutcomeUnknown, 0), forgottenAnswer), "bad": first(kverr.Busy, kverr.BadRequest),
@@ -122,7 +122,7 @@ func TestEveryWayOutGivesThePlaceBack(t *testing.T) {
 }
 
 // TestInDoubtWaitsWithoutASlot checks that the client keeps retrying a mutation in doubt even if all slots are taken.
-func TestInDoubtWaitsWithoutAPlace(t *testing.T) {
+func TestInDoubtWaitsWithoutASlot(t *testing.T) {
 	n := startNode(t, "n1", refusing)
 	c := open(t, Config{MaxWaiting: 1, Timeout: time.Hour}, startCoordinator(t, tableOf(1, n)))
 	ctx, cancel := context.WithCancel(t.Context())

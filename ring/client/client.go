@@ -104,15 +104,15 @@ func newClient(cfg Config) (*Client, error) {
 	})
 	c.running.Go(func() { c.refresher.run(running) })
 	c.running.Go(func() { c.feeds.run(running) })
-	c.running.Go(func() { c.withdrawLoop(running) })
+	c.running.Go(func() { c.withdrawMisroutedLoop(running) })
 	return c, nil
 }
 
-// withdrawLoop watches the partition map. When it names another primary for a partition, withdrawLoop withdraws the
+// withdrawMisroutedLoop watches the partition map. When it names another primary for a partition, withdrawMisroutedLoop withdraws the
 // requests that wait at the old one, so that they are retried. The old primary may hang or be unreachable, and once
-// deposed it can no longer serve them. If several maps arrive at once, withdrawLoop uses only the newest. A node that
+// deposed it can no longer serve them. If several maps arrive at once, withdrawMisroutedLoop uses only the newest. A node that
 // has released the partition gets time to answer; see batchStream.withdrawMisrouted.
-func (c *Client) withdrawLoop(ctx context.Context) {
+func (c *Client) withdrawMisroutedLoop(ctx context.Context) {
 	var seen *ring.Table
 	again := time.NewTimer(0)
 	defer again.Stop()

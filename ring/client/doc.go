@@ -23,7 +23,7 @@
 // # The path of a failover
 //
 // The cached ring receives the new primary from a coordinator (CachedRing.Run), or earlier with a node's refusal
-// (CachedRing.Overlay). The client withdraws the requests that wait at the old primary (Client.withdrawLoop), and they
+// (CachedRing.Overlay). The client withdraws the requests that wait at the old primary (Client.withdrawMisroutedLoop), and they
 // continue at step 5. If the coordinators reach a node that this client cannot, another node relays the connection
 // (node_detour.go).
 //

@@ -111,7 +111,7 @@ func (n *node) sendOnStream(ctx context.Context, w *waiter, large bool) {
 		s, started = n.largeStream, &n.largeStart
 	}
 	started.Do(func() { n.startStream(s) })
-	if w.ofJob {
+	if w.isJobRead {
 		s.doForJob(ctx, w)
 	} else {
 		s.do(ctx, w)

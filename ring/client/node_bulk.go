@@ -73,17 +73,17 @@ func (n *node) sendLarge(ctx context.Context, q *call, w *waiter, bytes int) *kv
 		}
 	}
 	left := time.Until(w.deadline)
-	if w.ofJob { // Its timeout pauses in the queue.
+	if w.isJobRead { // Its timeout pauses in the queue.
 		r.Deadline = time.Now().Add(trickle.MaxWait)
 		defer progress.Observe(ctx, &n.bulkConn.meter.Received)()
 	}
 	return n.transferBulk(ctx, link, r, func() int {
-		if w.ofJob {
+		if w.isJobRead {
 			w.deadline = time.Now().Add(left)
 		}
 		n.sendOnStream(ctx, w, true)
 		switch {
-		case w.err != nil && w.err.Code == kverr.Deadline && !w.ofJob && bytes >= n.limits.largeValueBytes:
+		case w.err != nil && w.err.Code == kverr.Deadline && !w.isJobRead && bytes >= n.limits.largeValueBytes:
 			explained := *w.err
 			explained.Message += fmt.Sprintf("; %s may need longer on this network: allow more time", wording.Size(uint64(bytes)))
 			w.err = &explained

@@ -405,7 +405,7 @@ func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 		if !admission.AwaitCostlyScan(ctx) {
 			return errNoSlot
 		}
-		s.memory.share = pageRoomShare
+		s.memory.budgetDivisor = pageBudgetDivisor
 	}
 	var reads sync.WaitGroup
 	for n, i := range alone {

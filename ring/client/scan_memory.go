@@ -22,23 +22,23 @@ const (
 
 	// One answer of each node takes this part of the free budget. Pages take more, because only a few costly ones run at
 	// a time, and no slow reader can make them keep their answers.
-	scanBudgetDivisor, pageRoomShare = 8, 3
+	scanBudgetDivisor, pageBudgetDivisor = 8, 3
 )
 
 // scanMemory is what a scan holds of that budget.
 type scanMemory struct {
-	budget       *admission.Budget // nil: the scan is not charged
-	caller       admission.Caller
-	nodeCount    int
-	share        int // scanBudgetDivisor or pageBudgetDivisor
-	chargedBytes atomic.Int64
+	budget        *admission.Budget // nil: the scan is not charged
+	caller        admission.Caller
+	nodeCount     int
+	budgetDivisor int // scanBudgetDivisor or pageBudgetDivisor
+	chargedBytes  atomic.Int64
 }
 
 // attachMemoryBudget makes the scan use the budget of ctx, if it has one. The caller must call release after the scan's last read.
 func (s *scan) attachMemoryBudget(ctx context.Context) (release func()) {
 	m := &s.memory
 	m.budget, m.caller = admission.ReadAheadOf(ctx), admission.CallerOf(ctx)
-	m.share = scanBudgetDivisor
+	m.budgetDivisor = scanBudgetDivisor
 	m.nodeCount = max(min(len(s.client.cachedRing.Table().Members), len(s.unassigned)), 1)
 	return func() { m.add(-int(m.chargedBytes.Load())) }
 }
@@ -73,7 +73,7 @@ func (m *scanMemory) chargeListings(listings []*kringv1.ScanRequest_Listing) (by
 // limitToBudget lowers the size of a listing's answer to what the budget can spare.
 func (m *scanMemory) limitToBudget(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
 	if m.budget != nil {
-		l.MaxBytes = uint32(min(max(m.budget.Available(m.caller)/m.share/m.nodeCount, m.unchargedBytes()), MaxValueBytes))
+		l.MaxBytes = uint32(min(max(m.budget.Available(m.caller)/m.budgetDivisor/m.nodeCount, m.unchargedBytes()), MaxValueBytes))
 		l.Limit = min(l.Limit, l.MaxBytes/scanItemBytes)
 	}
 	return l

@@ -29,7 +29,7 @@ type waiter struct {
 	requestID              [16]byte // memory for request.RequestId of a mutation
 	deadline               time.Time
 	streamEnforcesDeadline bool          // the caller's context has no deadline, so the stream ends the request at this one (stream_deadlines.go)
-	ofJob                  bool          // it is a read of a long job, whose timeout runs only while no data arrives
+	isJobRead              bool          // it is a read of a long job, whose timeout runs only while no data arrives
 	bytes                  int           // size of key, value and idempotency key, or of the parts of a transaction
 	hasReservation         bool          // the request belongs to a call with a reservation
 	progress               near.Progress // tracks a near read; otherwise zero
@@ -58,7 +58,7 @@ func putWaiter(w *waiter) {
 	w.request.Key, w.request.Value, w.request.RequestId = nil, nil, nil
 	w.request.Attributes, w.request.Condition = nil, nil
 	w.request.IdempotencyKey, w.request.IdempotencyHash, w.request.Parts = nil, nil, nil
-	w.hasReservation, w.ofJob = false, false
+	w.hasReservation, w.isJobRead = false, false
 	w.pipelined, w.request.AfterRequestId = nil, nil
 	w.resetResponse()
 	waiterPool.Put(w)

@@ -63,7 +63,7 @@ func (fs *feedManager) withHub(step func(h *watchHub)) {
 	}
 	h := fs.hub
 	step(h)
-	if len(h.watchesToWake) > 0 || len(h.pendingGroups) > 0 && !fs.admitScheduled || len(h.feeds) != len(fs.cancelByFeed) {
+	if len(h.watchesToWake) > 0 || len(h.pendingCatchUpGroups) > 0 && !fs.admitScheduled || len(h.feeds) != len(fs.cancelByFeed) {
 		signal(fs.wakeCh)
 	}
 }
@@ -127,7 +127,7 @@ func (fs *feedManager) run(ctx context.Context) {
 		changed, woken := fs.client.cachedRing.Changed(), 0
 		fs.withHub(func(h *watchHub) {
 			h.applyMap(fs.client.cachedRing.Table())
-			if len(h.pendingGroups) > 0 && !fs.admitScheduled {
+			if len(h.pendingCatchUpGroups) > 0 && !fs.admitScheduled {
 				h.admitPendingGroups()
 				fs.admitScheduled = true
 				admitted.Reset(groupAdmitInterval)

@@ -43,9 +43,9 @@ type watchHub struct {
 	mapIsCurrent bool // the client follows a coordinator
 
 	// These cover only the groups that watch all partitions.
-	pendingGroups   []*catchUpGroup          // they wait for admitPendingGroups, the oldest first
-	pendingByOrigin map[origin]*catchUpGroup // the same groups
-	cursorCount     int
+	pendingCatchUpGroups []*catchUpGroup          // they wait for admitPendingGroups, the oldest first
+	pendingByOrigin      map[origin]*catchUpGroup // the same groups
+	cursorCount          int
 }
 
 type set[T comparable] map[T]struct{}
@@ -234,7 +234,7 @@ func (h *watchHub) addWatch(w *watch) bool {
 		}
 		g = (&catchUpGroup{origin: from, scope: w.scope, members: set[*watch]{}})
 		if w.scope.partitionCount > 1 {
-			h.pendingByOrigin[from], h.pendingGroups = g, append(h.pendingGroups, g)
+			h.pendingByOrigin[from], h.pendingCatchUpGroups = g, append(h.pendingCatchUpGroups, g)
 		}
 	}
 	w.group, w.removeReason, w.resumeAt = g, nil, ""
@@ -259,8 +259,8 @@ const maxCatchUpCursors = 64 << 10
 
 // admitPendingGroups lets waiting groups catch up, as far as there is room for their cursors.
 func (h *watchHub) admitPendingGroups() {
-	for len(h.pendingGroups) > 0 && h.cursorCount < maxCatchUpCursors {
-		g := h.pendingGroups[0]
+	for len(h.pendingCatchUpGroups) > 0 && h.cursorCount < maxCatchUpCursors {
+		g := h.pendingCatchUpGroups[0]
 		h.removePendingGroup(g)
 		h.cursorCount += g.scope.partitionCount
 		h.startCatchUp(g)
@@ -268,8 +268,8 @@ func (h *watchHub) admitPendingGroups() {
 }
 
 func (h *watchHub) removePendingGroup(g *catchUpGroup) {
-	i := slices.Index(h.pendingGroups, g)
-	h.pendingGroups = slices.Delete(h.pendingGroups, i, i+1)
+	i := slices.Index(h.pendingCatchUpGroups, g)
+	h.pendingCatchUpGroups = slices.Delete(h.pendingCatchUpGroups, i, i+1)
 	delete(h.pendingByOrigin, g.origin)
 }
 

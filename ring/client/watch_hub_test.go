@@ -278,7 +278,7 @@ func (w *hubWorld) run(seed uint64) error {
 		}
 		w.end(x)
 	}
-	w.check(w.hub.queuedBytes == 0 && len(w.hub.laggingPartitions) == 0 && w.hub.allPartitionWatches+w.hub.cursorCount+len(w.hub.pendingGroups) == 0, "ended watches leave something behind")
+	w.check(w.hub.queuedBytes == 0 && len(w.hub.laggingPartitions) == 0 && w.hub.allPartitionWatches+w.hub.cursorCount+len(w.hub.pendingCatchUpGroups) == 0, "ended watches leave something behind")
 	return w.failure
 }
 

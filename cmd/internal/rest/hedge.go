@@ -73,7 +73,7 @@ func (a *hedgedRequest) startAttempt(ctx context.Context) bool {
 	a.running[base] = cancel
 	r.halveTimeout = a.client.preference != nil && len(a.untried) > 0 && r.isMutation() && r.forOneKey()
 	go func() {
-		response, connected, err := a.client.send(ctx, base, r) //nolint:bodyclose // by the receiver
+		response, connected, err := a.client.send(ctx, base, r) //nolint:bodyclose // the receiver closes it
 		a.replies <- attemptResult{base, response, connected, err}
 	}()
 	return true

@@ -151,7 +151,7 @@ func explainMethod(err error) error {
 
 // Get returns the value of key as KeyResult.Body, which the caller must close.
 func (c *Client) Get(ctx context.Context, key []byte) (KeyResult, error) {
-	response, err := c.Do(ctx, Request{Method: http.MethodGet, Path: KeyPath(key)}) //nolint:bodyclose // by the caller
+	response, err := c.Do(ctx, Request{Method: http.MethodGet, Path: KeyPath(key)}) //nolint:bodyclose // the caller closes it
 	if err != nil {
 		return KeyResult{}, err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-// newestAccess returns the newest list of tokens that a node of the cluster knows; nil: none knows it.
-func (e *Evidence) newestAccess() *kringv1.KnownAccess {
+// newestAccessList returns the newest list of tokens that a node of the cluster knows; nil: none knows it.
+func (e *Evidence) newestAccessList() *kringv1.KnownAccess {
 	var known []*kringv1.KnownAccess
 	for _, r := range e.records {
 		if e.isSameCluster(r) {

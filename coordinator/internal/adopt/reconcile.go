@@ -34,14 +34,14 @@ type Evidence struct {
 // knows is the newest that matters. The coordinators may have decided later configurations, but no node has acted on
 // them. Their epochs are never used again, because the restore count rises.
 func (e *Evidence) Reconcile() *Result {
-	f := &Result{AwaitedNodes: []ring.NodeID{}, Access: e.newestAccess()}
+	f := &Result{AwaitedNodes: []ring.NodeID{}, Access: e.newestAccessList()}
 	for _, id := range slices.Sorted(maps.Keys(e.records)) {
 		f.AnsweredNodes = append(f.AnsweredNodes, string(id))
 	}
 	newest := e.newestTable()
-	e.checkClusters(f)
+	e.checkClusterIDs(f)
 	e.checkBootCounts(newest, f)
-	f.Overrides = e.mergeOverrides(newest)
+	f.Overrides = e.mergeNodeOverrides(newest)
 	f.Table = &ring.Table{Version: newest.Version, Settings: e.mergeSettings(newest, f), Members: e.mergeMembers(newest, f.Overrides)}
 	f.Version = newest.Version
 	for _, r := range e.records {
@@ -70,7 +70,7 @@ func (e *Evidence) isSameCluster(r *Records) bool {
 	return r.clusterID != "" && (e.ClusterID == "" || r.clusterID == e.ClusterID)
 }
 
-func (e *Evidence) checkClusters(f *Result) {
+func (e *Evidence) checkClusterIDs(f *Result) {
 	clusters := map[string][]string{}
 	for _, id := range slices.Sorted(maps.Keys(e.records)) {
 		if c := e.records[id].clusterID; c != "" {
@@ -100,9 +100,9 @@ func (e *Evidence) checkBootCounts(newest *ring.Table, f *Result) {
 	}
 }
 
-// mergeOverrides returns the weights and zones that operators have set. The coordinators know them, unless a node holds a
+// mergeNodeOverrides returns the weights and zones that operators have set. The coordinators know them, unless a node holds a
 // newer partition map. In that case, every difference between the map and the registration of a node is an override.
-func (e *Evidence) mergeOverrides(newest *ring.Table) map[ring.NodeID]state.Override {
+func (e *Evidence) mergeNodeOverrides(newest *ring.Table) map[ring.NodeID]state.Override {
 	if newest == e.BaseTable {
 		return e.Overrides
 	}

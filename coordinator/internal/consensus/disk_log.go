@@ -96,11 +96,11 @@ func (l *diskLog) enableRetries() { l.retryForever = true }
 
 // runWithRetry executes one operation. retried means that an earlier attempt failed, but may have had an effect.
 func (l *diskLog) runWithRetry(name string, do func(log *wal.WAL, retried bool) error) error {
-	flight := l.watchdog.begin(name)
+	flight := l.watchdog.beginOperation(name)
 	defer flight.end()
 	wait := backoff.Backoff{Base: minDiskRetryDelay, Max: maxDiskRetryDelay}
 	for retried := false; ; retried = true {
-		opened, err := l.attempt(name, retried, do)
+		opened, err := l.attemptOperation(name, retried, do)
 		if err == nil || errors.Is(err, raft.ErrLogNotFound) || !l.retryForever {
 			return err
 		}
@@ -118,7 +118,7 @@ func (l *diskLog) runWithRetry(name string, do func(log *wal.WAL, retried bool) 
 
 var errLogNotOpen = errors.New("the log could not be opened again")
 
-func (l *diskLog) attempt(name string, retried bool, do func(*wal.WAL, bool) error) (opened uint64, err error) {
+func (l *diskLog) attemptOperation(name string, retried bool, do func(*wal.WAL, bool) error) (opened uint64, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.log == nil {
@@ -186,8 +186,8 @@ func (l *diskLog) stopped() bool {
 	}
 }
 
-// overwrite changes the first bytes of a file in place. On most file systems this needs no free space.
-func overwrite(path string, b []byte) error {
+// overwriteFileStart changes the first bytes of a file in place. On most file systems this needs no free space.
+func overwriteFileStart(path string, b []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, fileMode)
 	if err != nil {
 		return err
@@ -251,7 +251,7 @@ func (l *diskLog) probe(now time.Time) {
 	go func() {
 		defer l.probing.Store(false)
 		err := l.runWithRetry("probe", func(*wal.WAL, bool) error {
-			err := overwrite(filepath.Join(l.dir, probeFile), []byte{1})
+			err := overwriteFileStart(filepath.Join(l.dir, probeFile), []byte{1})
 			if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 				err = nil // the log has space in its current file, and notices when it has none
 			}

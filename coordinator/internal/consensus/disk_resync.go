@@ -35,5 +35,5 @@ func resyncFile(path string) error {
 	if err != nil {
 		return err
 	}
-	return overwrite(path, bytes.TrimRight(content, "\x00"))
+	return overwriteFileStart(path, bytes.TrimRight(content, "\x00"))
 }

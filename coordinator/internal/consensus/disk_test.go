@@ -84,7 +84,7 @@ func TestDiskIsReadableAfterEntriesWereReplaced(t *testing.T) {
 	require.NoError(t, d.Close())
 }
 
-func TestDiskTellsADamagedLog(t *testing.T) {
+func TestDiskReportsADamagedLog(t *testing.T) {
 	dir := t.TempDir()
 	d, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
 	require.NoError(t, err)

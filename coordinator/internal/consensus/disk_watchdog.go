@@ -52,7 +52,7 @@ type watchedOperation struct {
 	lastErr   error
 }
 
-func (w *watchdog) begin(operation string) *watchedOperation {
+func (w *watchdog) beginOperation(operation string) *watchedOperation {
 	f := &watchedOperation{watchdog: w, operation: operation, startedAt: time.Now()}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -180,9 +180,9 @@ func (g *Group) CanReach(ctx context.Context, address string) bool {
 	return g.network.canConnect(ctx, address)
 }
 
-// await waits for a future of raft. It returns ErrDiskStuck as soon as raft itself waits for a disk that does not
+// awaitFuture waits for a future of raft. It returns ErrDiskStuck as soon as raft itself waits for a disk that does not
 // answer.
-func (g *Group) await(f raft.Future) error {
+func (g *Group) awaitFuture(f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	for {
@@ -209,7 +209,7 @@ func (g *Group) Propose(command []byte) (any, error) {
 		return nil, proposeError(raft.ErrNotLeader)
 	}
 	f := g.raft.Apply(command, proposeTimeout)
-	if err := g.await(f); err != nil {
+	if err := g.awaitFuture(f); err != nil {
 		return nil, proposeError(err)
 	}
 	return f.Response(), nil
@@ -217,14 +217,14 @@ func (g *Group) Propose(command []byte) (any, error) {
 
 // Barrier waits until the state machine has applied all earlier decisions. It fails if this coordinator is not the
 // leader.
-func (g *Group) Barrier() error { return g.await(g.raft.Barrier(barrierTimeout)) }
+func (g *Group) Barrier() error { return g.awaitFuture(g.raft.Barrier(barrierTimeout)) }
 
 // TransferLeadership makes another coordinator the leader.
-func (g *Group) TransferLeadership() error { return g.await(g.raft.LeadershipTransfer()) }
+func (g *Group) TransferLeadership() error { return g.awaitFuture(g.raft.LeadershipTransfer()) }
 
 // TransferLeadershipTo hands the leadership to a certain voter.
 func (g *Group) TransferLeadershipTo(s raft.Server) error {
-	return g.await(g.raft.LeadershipTransferToServer(s.ID, s.Address))
+	return g.awaitFuture(g.raft.LeadershipTransferToServer(s.ID, s.Address))
 }
 
 func proposeError(err error) error {

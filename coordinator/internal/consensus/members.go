@@ -24,7 +24,7 @@ func (g *Group) Servers() ([]raft.Server, error) {
 // Bootstrap writes the first entry of the log, which names the voters. It returns raft.ErrCantBootstrap if the disk
 // already has an entry or a term. After ErrDiskStuck, raft completes the bootstrap when the disk answers.
 func (g *Group) Bootstrap(voters []raft.Server) error {
-	return g.await(g.raft.BootstrapCluster(raft.Configuration{Servers: voters}))
+	return g.awaitFuture(g.raft.BootstrapCluster(raft.Configuration{Servers: voters}))
 }
 
 // AddNonvoter adds a coordinator that receives the log but has no vote.
@@ -53,7 +53,7 @@ func (g *Group) UpdateAddress(s raft.Server) error {
 
 // awaitConfigChange waits for a change of raft's configuration. It returns within a few raft timeouts, as Propose does.
 func (g *Group) awaitConfigChange(f raft.IndexFuture) error {
-	err := g.await(f)
+	err := g.awaitFuture(f)
 	if err == nil {
 		return nil
 	}

@@ -80,7 +80,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, err
 	}
-	return s.track(conn, nil)
+	return s.trackConn(conn, nil)
 }
 
 // canConnect reports whether a connection to the address can be opened. It sends no raft message.
@@ -122,7 +122,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 		if s.security != nil {
 			conn = s.security.Accepted(conn)
 		}
-		tracked, err := s.track(conn, s.greeting)
+		tracked, err := s.trackConn(conn, s.greeting)
 		if !errors.Is(err, errIsolated) {
 			return tracked, err
 		}
@@ -147,7 +147,7 @@ func (s *streamLayer) setIsolated(is bool) {
 	}
 }
 
-func (s *streamLayer) track(conn net.Conn, expect []byte) (net.Conn, error) {
+func (s *streamLayer) trackConn(conn net.Conn, expect []byte) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {

@@ -47,7 +47,7 @@ func (c *Cluster) applyRebalance(request *kringv1.Operation) (*dryRun, error) {
 // addHypotheticalNode registers a node that does not exist yet. It is healthy, and its disk has no limit.
 func (c *Cluster) addHypotheticalNode(t *dryRun, m ring.Member) error {
 	m.Store, m.Boot, m.Address = ring.StoreID(math.MaxUint64-uint64(len(t.addedNodes))), 1, "none"
-	r, _ := c.State.Apply(c.nextIndex(), &kringv1.CoordinatorCommand{UnixMillis: c.UnixMillis, Command: &kringv1.CoordinatorCommand_Register{
+	r, _ := c.State.Apply(c.nextLogIndex(), &kringv1.CoordinatorCommand{UnixMillis: c.UnixMillis, Command: &kringv1.CoordinatorCommand_Register{
 		Register: &kringv1.RegisterMemberCommand{Member: ringpb.FromMember(&m), StartsJoin: true},
 	}})
 	t.addedNodes = append(t.addedNodes, m)

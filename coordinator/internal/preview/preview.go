@@ -41,7 +41,7 @@ type dryRun struct {
 // DryRun returns the answer to a dry run.
 func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationResponse, error) {
 	before := c.State.Clone()
-	t, err := c.apply(request)
+	t, err := c.applyDryRunRequest(request)
 	if err != nil {
 		return nil, err
 	}
@@ -100,8 +100,8 @@ func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv
 	return cmd, verdict.GetObstacle(), err
 }
 
-// apply applies the request of a dry run to the state.
-func (c *Cluster) apply(request *kringv1.Operation) (*dryRun, error) {
+// applyDryRunRequest applies the request of a dry run to the state.
+func (c *Cluster) applyDryRunRequest(request *kringv1.Operation) (*dryRun, error) {
 	if request.GetKind() == state.OpRebalance {
 		return c.applyRebalance(request)
 	}
@@ -111,7 +111,7 @@ func (c *Cluster) apply(request *kringv1.Operation) (*dryRun, error) {
 // startOperation starts an operation in the state. If a successor is no member yet, startOperation adds it.
 func (c *Cluster) startOperation(request *kringv1.Operation, token string) (*dryRun, error) {
 	t := &dryRun{tableBefore: c.State.Table}
-	op, err := c.State.StartOperation(c.nextIndex(), c.UnixMillis, &kringv1.StartOperationCommand{Operation: request, Token: token})
+	op, err := c.State.StartOperation(c.nextLogIndex(), c.UnixMillis, &kringv1.StartOperationCommand{Operation: request, Token: token})
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +130,8 @@ func (c *Cluster) startOperation(request *kringv1.Operation, token string) (*dry
 	return t, nil
 }
 
-// nextIndex returns a log index that no operation and no partition map has yet.
-func (c *Cluster) nextIndex() uint64 {
+// nextLogIndex returns a log index that no operation and no partition map has yet.
+func (c *Cluster) nextLogIndex() uint64 {
 	return max(c.State.Table.Version, c.State.Operations.Version) + 1
 }
 

@@ -61,10 +61,10 @@ type slowObservation struct {
 	crossZone       bool // a distance was subtracted from delay
 }
 
-// checkPeer compares the delays of a node with those of the observer's other peers. measured is false if the observer
+// comparePeerDelays compares the delays of a node with those of the observer's other peers. measured is false if the observer
 // cannot tell. A node is over the threshold only while its newest reports are, so old evidence alone decides nothing.
 // far is the part of the delays that the node's distance explains.
-func (w *nodeReports) checkPeer(of *series, far float64, node ring.NodeID, s signal, b threshold, win window) (c *slowObservation, measured bool) {
+func (w *nodeReports) comparePeerDelays(of *series, far float64, node ring.NodeID, s signal, b threshold, win window) (c *slowObservation, measured bool) {
 	if of.mean(recentReports, false) == 0 {
 		return nil, false
 	}
@@ -198,7 +198,7 @@ func (c *comparison) diagnoseByMajority(id ring.NodeID, b threshold, win window)
 		asked := 0
 		for _, w := range c.observers[id] {
 			l := w.peers[id]
-			one, can := w.checkPeer(&l.bySignal[s], l.expectedDelay(s), id, s, b, win)
+			one, can := w.comparePeerDelays(&l.bySignal[s], l.expectedDelay(s), id, s, b, win)
 			if can {
 				asked++
 			}
@@ -207,7 +207,7 @@ func (c *comparison) diagnoseByMajority(id ring.NodeID, b threshold, win window)
 			}
 		}
 		if s == signalAckDelay && c.now.Sub(own.lastReport) <= maxReportAge {
-			if one, _ := own.checkPeer(&own.syncLatency, 0, id, s, b, win); one != nil {
+			if one, _ := own.comparePeerDelays(&own.syncLatency, 0, id, s, b, win); one != nil {
 				complaints, asked = append(complaints, one), asked+1
 			}
 		}

@@ -121,7 +121,7 @@ func (j *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
 	if in.Table.Settings.Level < ring.SidelineLevel {
 		return nil
 	}
-	return j.nextCommand(in)
+	return j.nextSidelineCommand(in)
 }
 
 // syncMembers keeps a nodeState for each member, and counts its failures.
@@ -178,8 +178,8 @@ func (j *Detector) copyCounts(t *ring.Table) map[ring.NodeID]int {
 	return j.copies
 }
 
-// nextCommand ends a sideline that is over, or begins one.
-func (j *Detector) nextCommand(in *Input) *kringv1.SidelineCommand {
+// nextSidelineCommand ends a sideline that is over, or begins one.
+func (j *Detector) nextSidelineCommand(in *Input) *kringv1.SidelineCommand {
 	waiting := false // a slow node cannot be sidelined, because others are
 	for i := range in.Table.Members {
 		m := &in.Table.Members[i]
@@ -192,7 +192,7 @@ func (j *Detector) nextCommand(in *Input) *kringv1.SidelineCommand {
 			continue
 		}
 		return &kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{
-			NodeId: string(m.Node), Cause: r.diagnosis.cause, Reason: r.diagnosis.reason, HoldMillis: uint64(holdDuration(in, m.Node, r.diagnosis).Milliseconds()),
+			NodeId: string(m.Node), Cause: r.diagnosis.cause, Reason: r.diagnosis.reason, HoldMillis: uint64(sidelineHoldDuration(in, m.Node, r.diagnosis).Milliseconds()),
 		}}}
 	}
 	for _, s := range ActiveSidelines(in.Table, in.Sidelining).GetNodes() {
@@ -204,7 +204,7 @@ func (j *Detector) nextCommand(in *Input) *kringv1.SidelineCommand {
 	return nil
 }
 
-func holdDuration(in *Input, id ring.NodeID, f *diagnosis) time.Duration {
+func sidelineHoldDuration(in *Input, id ring.NodeID, f *diagnosis) time.Duration {
 	hold := max(minHoldDuration, f.minHold)
 	if last := lastSideline(in.Sidelining, id); last != nil && in.ClusterTime.Sub(time.UnixMilli(last.GetEndedUnixMillis())) < relapseWindow {
 		hold = max(hold, 2*time.Duration(last.GetHoldMillis())*time.Millisecond)

@@ -407,7 +407,7 @@ func TestRoom(t *testing.T) {
 	require.False(t, CanSideline(table, &table.Members[2]))
 }
 
-func TestReturnWithoutAWitness(t *testing.T) {
+func TestReturnWithoutAnObserver(t *testing.T) {
 	for _, test := range []struct {
 		cause   string
 		nodes   int

@@ -29,7 +29,7 @@ func (c *RequestCounts) Add(id ring.NodeID, reported *kringv1.CopySizes, s *Samp
 	for _, load := range reported.GetNearLoads() {
 		c.nearReads += load
 	}
-	s.recordKeys(reported)
+	s.addReportedKeys(reported)
 	if !c.periodStart.Before(began) {
 		return
 	}

@@ -27,7 +27,7 @@ func nearReadWeights(s *kringv1.Skew) map[ring.NodeID]uint32 {
 
 // applySustainedNearReads sets the near reads of next, and returns their sum relative to all other load. If a change has lasted at one node, all
 // nodes get new weights, because the plan compares them with each other.
-func (h *history) applySustainedNearReads(t *ring.Table, stored, next *kringv1.Skew) (sum float64) {
+func (h *sampleHistory) applySustainedNearReads(t *ring.Table, stored, next *kringv1.Skew) (sum float64) {
 	old, changed := nearReadWeights(stored), false
 	for i := range t.Members {
 		id := t.Members[i].Node

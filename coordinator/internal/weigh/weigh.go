@@ -58,8 +58,8 @@ func NewSample(partitions int) Sample {
 	}
 }
 
-// recordKeys adds the keys of a node's report.
-func (s *Sample) recordKeys(reported *kringv1.CopySizes) {
+// addReportedKeys adds the keys of a node's report.
+func (s *Sample) addReportedKeys(reported *kringv1.CopySizes) {
 	note := func(to map[ring.PartitionID]string, keys []*kringv1.HeavyKey) {
 		for _, k := range keys {
 			if int(k.GetPartition()) < len(s.Load) {
@@ -72,7 +72,7 @@ func (s *Sample) recordKeys(reported *kringv1.CopySizes) {
 }
 
 // Weigher has the recent samples of one leader. The zero value is ready.
-type Weigher struct{ load, bytes history }
+type Weigher struct{ load, bytes sampleHistory }
 
 // Observe adds a sample, and returns the parts of the weights that should change; nil: none.
 func (w *Weigher) Observe(t *ring.Table, stored *kringv1.Weights, s *Sample, now time.Time) *kringv1.Weights {
@@ -128,8 +128,8 @@ func (q dimension) becameBalanceable(t *ring.Table, stored *kringv1.Skew, least 
 	return q.movesData && len(stored.GetPartitions()) > 0 && float64(stored.GetLeast())/ring.WholeWeight >= ofNode && least*(1+minRelativeChange) < ofNode
 }
 
-// history has the last windows of one quantity.
-type history struct {
+// sampleHistory has the last windows of one quantity.
+type sampleHistory struct {
 	windows        []window // the oldest first
 	sums           []float64
 	nearReadSums   map[ring.NodeID]float64
@@ -145,7 +145,7 @@ type window struct {
 
 // observe adds a sample, and returns new weights; nil: the stored ones stay. It waits for a second window that agrees, so that it does not
 // weigh the first half of a change.
-func (h *history) observe(t *ring.Table, q dimension, stored *kringv1.Skew, amounts []float64, near map[ring.NodeID]float64, now time.Time) *kringv1.Skew {
+func (h *sampleHistory) observe(t *ring.Table, q dimension, stored *kringv1.Skew, amounts []float64, near map[ring.NodeID]float64, now time.Time) *kringv1.Skew {
 	age := now.Sub(time.UnixMilli(stored.GetSetUnixMillis()))
 	recent := age < recentChangeFactor*numWindows*SampleInterval*time.Duration(stored.GetWindowSamples())
 	samples, nextSamples := uint32(1), uint32(1)
@@ -179,9 +179,9 @@ func (h *history) observe(t *ring.Table, q dimension, stored *kringv1.Skew, amou
 }
 
 // addSample adds a sample to the present window. It reports whether that has ended the window, and all windows are filled.
-func (h *history) addSample(amounts []float64, near map[ring.NodeID]float64, samples uint32) bool {
+func (h *sampleHistory) addSample(amounts []float64, near map[ring.NodeID]float64, samples uint32) bool {
 	if len(h.sums) != len(amounts) {
-		*h = history{sums: make([]float64, len(amounts)), nearReadSums: map[ring.NodeID]float64{}}
+		*h = sampleHistory{sums: make([]float64, len(amounts)), nearReadSums: map[ring.NodeID]float64{}}
 	}
 	for id, load := range near {
 		h.nearReadSums[id] += load
@@ -234,7 +234,7 @@ type heavyPartition struct {
 }
 
 // median returns the median of a value in all windows. It has lasted if it clearly differs from old, and each window is nearer to it.
-func (h *history) median(old float64, of func(*window) float64) (median float64, lasted bool) {
+func (h *sampleHistory) median(old float64, of func(*window) float64) (median float64, lasted bool) {
 	var seen [numWindows]float64
 	for i := range h.windows {
 		seen[i] = of(&h.windows[i])
@@ -246,7 +246,7 @@ func (h *history) median(old float64, of func(*window) float64) (median float64,
 }
 
 // sustainedWeights returns the stored weights with the changes that have lasted.
-func (h *history) sustainedWeights(stored *kringv1.Skew, old []float64) *kringv1.Skew {
+func (h *sampleHistory) sustainedWeights(stored *kringv1.Skew, old []float64) *kringv1.Skew {
 	wasHeavy := make(map[uint32]bool, len(stored.GetPartitions()))
 	for _, id := range stored.GetPartitions() {
 		wasHeavy[id] = true

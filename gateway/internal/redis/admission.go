@@ -20,7 +20,7 @@ type admissionState struct {
 	// requestTicket and gateTicket are the slots of the pipeline that runs. A command that blocks must end them before
 	// it waits.
 	requestTicket, gateTicket admission.Ticket
-	clientGone                func() bool // caches the method value clientHasLeft
+	clientGone                func() bool // caches the method value pollClientGone
 	halfClosed                bool        // the client's data has ended right behind its commands
 	waitedForMemory           bool        // the next command has waited for its memory
 	remoteAddress             string
@@ -65,9 +65,9 @@ func (s *Server) releaseConnSlot(slot *core.Slot) {
 	}
 }
 
-// clientHasLeft reports whether the client has given up. A client may send commands and close its sending direction at once, so
+// pollClientGone reports whether the client has given up. A client may send commands and close its sending direction at once, so
 // the first call must come before the connection waits.
-func (c *conn) clientHasLeft() bool {
+func (c *conn) pollClientGone() bool {
 	finished := socket.PeerClosed(c.tcp)
 	if !c.backlogOverdue() {
 		c.halfClosed = finished
@@ -85,7 +85,7 @@ func (c *conn) reserveMemory(bytes int) error {
 		return nil
 	}
 	c.beginBacklog()
-	c.clientHasLeft()
+	c.pollClientGone()
 	c.waitedForMemory = true
 	return c.memoryWaitFunc(&c.commandMemory)(bytes)
 }
@@ -114,10 +114,10 @@ func (c *conn) awaitAdmission(tasks []*task, keys, bytes int) (err error) {
 	switch {
 	case r.Backpressured: // its data may end at any time, and checkBacklog finds out whether it has left
 		r.CallerGone = nil
-	case waited && c.clientHasLeft():
+	case waited && c.pollClientGone():
 		return errClientLeft
 	case c.Admission.HasWaiters():
-		c.clientHasLeft()
+		c.pollClientGone()
 	}
 	if !r.Backpressured {
 		c.Admission.SampleSocketLag(c.socket)

@@ -69,7 +69,7 @@ func newConn(s *Server, accepted net.Conn) *conn {
 		out:           output.New(accepted, s.AnswerMemory.Budget, s.config.clientTimeout, &s.stats.bytesSent),
 		commandMemory: core.MemoryCharge{Memory: s.BodyMemory}, listingMemory: core.MemoryCharge{Memory: s.AnswerMemory}, caller: s.Caller(""), protocol: 2,
 	}
-	c.remoteAddress, c.clientGone = accepted.RemoteAddr().String(), c.clientHasLeft
+	c.remoteAddress, c.clientGone = accepted.RemoteAddr().String(), c.pollClientGone
 	c.commandMemory.Caller = c.admissionCaller()
 	c.publishedInfo.openedAt = time.Now()
 	c.publishInfo(false)

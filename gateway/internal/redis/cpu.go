@@ -21,7 +21,7 @@ const (
 
 // timeLimit is the time of all attempts of some tasks.
 type timeLimit struct {
-	parent          context.Context //nolint:containedctx // of ctx
+	parent          context.Context //nolint:containedctx // ctx derives from it
 	ctx             context.Context //nolint:containedctx // it ends at deadline
 	cancel          context.CancelFunc
 	initialDeadline time.Time // the deadline before any extension

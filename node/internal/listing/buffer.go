@@ -51,7 +51,7 @@ func (r *Reader) Continue(
 	if id == 0 || in.Count || len(in.Separator) > 0 || in.LastHash != 0 {
 		return r.Read(ctx, partitions, in)
 	}
-	b := r.buffers.take(id, func(b *buffer) bool { return b.continues(partitions, &in) })
+	b := r.buffers.takeIdle(id, func(b *buffer) bool { return b.continues(partitions, &in) })
 	if b == nil {
 		if b = r.buffers.reserve(in.Bytes); b == nil {
 			return r.Read(ctx, partitions, in)
@@ -68,8 +68,8 @@ func (r *Reader) Continue(
 			b.detach()
 		}
 	}
-	answer := b.cut(&in)
-	if len(b.Keys) == 0 || !r.buffers.keep(id, b) {
+	answer := b.takeAnswer(&in)
+	if len(b.Keys) == 0 || !r.buffers.putIdle(id, b) {
 		r.buffers.release(b)
 	}
 	return answer, nil
@@ -90,7 +90,7 @@ func (b *buffer) continues(partitions []ring.PartitionID, in *store.ScanRange) b
 }
 
 // takeAnswer removes the answer to a request from the buffer.
-func (b *buffer) cut(in *store.ScanRange) store.Scanned {
+func (b *buffer) takeAnswer(in *store.ScanRange) store.Scanned {
 	n := 0
 	for size := 0; n < min(len(b.Keys), in.Keys) && size < in.Bytes; n++ {
 		size += len(b.Keys[n].Key) + len(b.Keys[n].Value.Value)
@@ -126,7 +126,7 @@ func (bs *buffers) release(b *buffer) {
 }
 
 // takeIdle returns the idle buffer of a listing if it matches, and otherwise nil.
-func (bs *buffers) take(id uint64, matches func(*buffer) bool) *buffer {
+func (bs *buffers) takeIdle(id uint64, matches func(*buffer) bool) *buffer {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
 	b := bs.idle[id]
@@ -139,13 +139,13 @@ func (bs *buffers) take(id uint64, matches func(*buffer) bool) *buffer {
 }
 
 func (bs *buffers) drop(id uint64) {
-	if b := bs.take(id, func(*buffer) bool { return true }); b != nil {
+	if b := bs.takeIdle(id, func(*buffer) bool { return true }); b != nil {
 		bs.release(b)
 	}
 }
 
 // putIdle stores a buffer for the next request, unless the listing already has one.
-func (bs *buffers) keep(id uint64, b *buffer) bool {
+func (bs *buffers) putIdle(id uint64, b *buffer) bool {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
 	if bs.idle[id] != nil {
