@@ -69,7 +69,7 @@ type opRecord struct {
 	connTrace
 }
 
-func (e *opRecord) latency() time.Duration { return e.endedAt.Sub(e.scheduledAt) }
+func (r *opRecord) latency() time.Duration { return r.endedAt.Sub(r.scheduledAt) }
 
 // runPeriod holds the borders of a run.
 type runPeriod struct {
@@ -103,38 +103,38 @@ type workerStats struct {
 	inFlightAtEnd []opRecord
 }
 
-func (t *workerStats) add(p *runPeriod, e *opRecord) {
+func (s *workerStats) add(p *runPeriod, e *opRecord) {
 	if e.outcome == outcomeInterrupted || e.outcome == outcomeInterruptedUnsent || e.outcome == outcomeAnswered && p.hasEnded(e.endedAt) {
-		t.inFlightAtEnd = append(t.inFlightAtEnd, *e)
+		s.inFlightAtEnd = append(s.inFlightAtEnd, *e)
 	}
 	if e.outcome != outcomeAnswered {
 		return
 	}
 	latency := e.latency()
-	if t.lastAnswerAt.IsZero() || latency < t.minLatency {
-		t.minLatency = latency
+	if s.lastAnswerAt.IsZero() || latency < s.minLatency {
+		s.minLatency = latency
 	}
-	t.lastAnswerAt = e.endedAt
+	s.lastAnswerAt = e.endedAt
 	if !e.endedAt.Before(p.measureStart) && !p.hasEnded(e.endedAt) {
-		t.measuredAnswers++
+		s.measuredAnswers++
 	}
 	// A run cannot tell a latency above half its length from an outage.
 	if since := e.scheduledAt.Sub(p.measureStart); since >= 0 && since < baselineBuckets*p.baselineBucketWidth && (p.measureEnd.IsZero() || latency <= p.measureEnd.Sub(p.measureStart)/2) {
-		t.baselineMaxLatencies[since/p.baselineBucketWidth] = max(t.baselineMaxLatencies[since/p.baselineBucketWidth], latency-e.connectionWait) // only the first operations connect
+		s.baselineMaxLatencies[since/p.baselineBucketWidth] = max(s.baselineMaxLatencies[since/p.baselineBucketWidth], latency-e.connectionWait) // only the first operations connect
 	}
 }
 
-func (t *workerStats) merge(from *workerStats) {
-	if !from.lastAnswerAt.IsZero() && (t.lastAnswerAt.IsZero() || from.minLatency < t.minLatency) {
-		t.minLatency = from.minLatency
+func (s *workerStats) merge(from *workerStats) {
+	if !from.lastAnswerAt.IsZero() && (s.lastAnswerAt.IsZero() || from.minLatency < s.minLatency) {
+		s.minLatency = from.minLatency
 	}
-	if from.lastAnswerAt.After(t.lastAnswerAt) {
-		t.lastAnswerAt = from.lastAnswerAt
+	if from.lastAnswerAt.After(s.lastAnswerAt) {
+		s.lastAnswerAt = from.lastAnswerAt
 	}
 	for i, latency := range from.baselineMaxLatencies {
-		t.baselineMaxLatencies[i] = max(t.baselineMaxLatencies[i], latency)
+		s.baselineMaxLatencies[i] = max(s.baselineMaxLatencies[i], latency)
 	}
-	t.measuredAnswers, t.inFlightAtEnd = t.measuredAnswers+from.measuredAnswers, append(t.inFlightAtEnd, from.inFlightAtEnd...)
+	s.measuredAnswers, s.inFlightAtEnd = s.measuredAnswers+from.measuredAnswers, append(s.inFlightAtEnd, from.inFlightAtEnd...)
 }
 
 // runTotals holds all that is known when the last worker has ended.
@@ -152,24 +152,24 @@ type runTotals struct {
 	baselineLatency time.Duration // highest latency in the baseline period; set by computeAccount
 }
 
-func (b *runTotals) measuredDuration() time.Duration {
-	return max(0, b.scheduleEnd.Sub(b.measureStart))
+func (r *runTotals) measuredDuration() time.Duration {
+	return max(0, r.scheduleEnd.Sub(r.measureStart))
 }
 
 // latencyGrowthTolerance is the growth of the latency that a backlog within minInTimeShare causes.
-func (b *runTotals) latencyGrowthTolerance() time.Duration {
-	return time.Duration((1 - minInTimeShare) * float64(b.measuredDuration()))
+func (r *runTotals) latencyGrowthTolerance() time.Duration {
+	return time.Duration((1 - minInTimeShare) * float64(r.measuredDuration()))
 }
 
 // computeAccount returns the account and the rate of answers.
-func (b *runTotals) computeAccount() (a *Account, rate float64) {
-	t, answers := b.total, b.total.mergedLatency()
-	parts := max(1, min(b.measuredDuration()/10/b.baselineBucketWidth, baselineBuckets))
-	b.baselineLatency = min(slices.Max(b.baselineMaxLatencies[:parts]), b.measuredDuration()/2)
+func (r *runTotals) computeAccount() (a *Account, rate float64) {
+	t, answers := r.total, r.total.mergedLatency()
+	parts := max(1, min(r.measuredDuration()/10/r.baselineBucketWidth, baselineBuckets))
+	r.baselineLatency = min(slices.Max(r.baselineMaxLatencies[:parts]), r.measuredDuration()/2)
 	a = &Account{Answered: uint64(answers.count()), Failed: uint64(t.failedLatency.count()), Waiting: t.interruptedOps}
-	left := b.unstartedOps()
+	left := r.unstartedOps()
 	a.Unsent, a.Dropped = t.skippedOps+t.interruptedUnsentOps+left, t.skippedOps
-	if left > b.opsInGracePeriod {
+	if left > r.opsInGracePeriod {
 		a.Dropped += left
 	}
 	a.Due = a.Answered + a.Failed + a.Waiting + a.Unsent
@@ -178,41 +178,41 @@ func (b *runTotals) computeAccount() (a *Account, rate float64) {
 	mergeHistogram(&timed, answers)
 	mergeHistogram(&timed, t.refusedLatency)
 	hangs := answers.atQuantile(0.5) + hangThreshold
-	undecided := b.classifyInFlight(a, hangs, &timed)
+	undecided := r.classifyInFlight(a, hangs, &timed)
 	a.Unanswered = a.Hanging + a.Dropped + a.Failed - uint64(t.refusedLatency.count())
 	if rank := rankOf(0.99, timed.count()+int64(a.Unanswered)); a.Answered > 0 && rank <= timed.count() {
 		p99 := nanosToMicros(int64(max(answers.atQuantile(0.99), timed.atRank(rank))))
 		a.P99 = &p99
 	}
-	if silence := min(b.interruptedAt.Sub(b.lastAnswerAt), b.interruptedAt.Sub(b.warmUpStart)); a.Hanging > 0 && silence > hangThreshold {
+	if silence := min(r.interruptedAt.Sub(r.lastAnswerAt), r.interruptedAt.Sub(r.warmUpStart)); a.Hanging > 0 && silence > hangThreshold {
 		a.Outage = silence.Seconds()
 	}
 
-	rate = b.answerRate()
+	rate = r.answerRate()
 	switch inTime := float64(a.Answered-a.Behind) / float64(max(1, a.Due-undecided)); {
-	case b.targetRate == 0:
-	case b.reachedOpLimit:
-		a.Held = rate >= minInTimeShare*b.targetRate
+	case r.targetRate == 0:
+	case r.reachedOpLimit:
+		a.Held = rate >= minInTimeShare*r.targetRate
 	case inTime >= minInTimeShare:
-		a.Held, rate = true, inTime*b.targetRate
+		a.Held, rate = true, inTime*r.targetRate
 	}
 	return a, rate
 }
 
 // unstartedOps returns the number of slots that no worker has reached.
-func (b *runTotals) unstartedOps() uint64 {
-	return b.scheduledOps - min(b.scheduledOps, b.total.totalOps)
+func (r *runTotals) unstartedOps() uint64 {
+	return r.scheduledOps - min(r.scheduledOps, r.total.totalOps)
 }
 
 // classifyInFlight classifies the operations that were in progress at the end. It returns how many say nothing about
 // the rate, because an interruption came within their usual latency.
-func (b *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *histogram) (undecided uint64) {
-	for i := range b.inFlightAtEnd {
-		e := &b.inFlightAtEnd[i]
+func (r *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *histogram) (undecided uint64) {
+	for i := range r.inFlightAtEnd {
+		e := &r.inFlightAtEnd[i]
 		switch latency := e.latency(); {
-		case !b.isAfterWarmUp(e.scheduledAt):
+		case !r.isAfterWarmUp(e.scheduledAt):
 		case e.outcome == outcomeAnswered:
-			if latency > b.baselineLatency+b.latencyGrowthTolerance() {
+			if latency > r.baselineLatency+r.latencyGrowthTolerance() {
 				a.Behind++
 			}
 		case latency > hangs && e.outcome == outcomeInterrupted:
@@ -221,7 +221,7 @@ func (b *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *his
 			a.Dropped++
 		default:
 			ensureHistogram(timed).record(latency)
-			if latency <= b.baselineLatency {
+			if latency <= r.baselineLatency {
 				undecided++
 			}
 		}
@@ -231,18 +231,18 @@ func (b *runTotals) classifyInFlight(a *Account, hangs time.Duration, timed *his
 
 // answerRate returns the answers a second that came in the measured part. No answer can come before the shortest
 // latency has passed. So unless the warm-up covers that time, the count begins and ends that much later.
-func (b *runTotals) answerRate() float64 {
-	from := b.warmUpStart.Add(min(b.minLatency, b.baselineLatency))
-	if b.reachedOpLimit || from.Before(b.measureStart) {
-		from = b.measureStart
+func (r *runTotals) answerRate() float64 {
+	from := r.warmUpStart.Add(min(r.minLatency, r.baselineLatency))
+	if r.reachedOpLimit || from.Before(r.measureStart) {
+		from = r.measureStart
 	}
-	to := from.Add(b.measuredDuration())
-	if !b.interruptedAt.IsZero() && b.interruptedAt.Before(to) {
-		to = b.interruptedAt
+	to := from.Add(r.measuredDuration())
+	if !r.interruptedAt.IsZero() && r.interruptedAt.Before(to) {
+		to = r.interruptedAt
 	}
-	n := b.measuredAnswers
-	for i := range b.inFlightAtEnd {
-		if e := &b.inFlightAtEnd[i]; e.outcome == outcomeAnswered && e.endedAt.Before(to) {
+	n := r.measuredAnswers
+	for i := range r.inFlightAtEnd {
+		if e := &r.inFlightAtEnd[i]; e.outcome == outcomeAnswered && e.endedAt.Before(to) {
 			n++
 		}
 	}

@@ -57,27 +57,27 @@ type eventPoller struct {
 }
 
 // skipEarlierEvents finds the newest event before the run.
-func (f *eventPoller) skipEarlierEvents(ctx context.Context) {
-	f.movesInProgress = true
-	f.pollWithRetries(ctx, nil)
-	if !f.lastEventIDKnown {
-		f.lastPollAt = time.Now()
+func (p *eventPoller) skipEarlierEvents(ctx context.Context) {
+	p.movesInProgress = true
+	p.pollWithRetries(ctx, nil)
+	if !p.lastEventIDKnown {
+		p.lastPollAt = time.Now()
 	}
 }
 
 // startPolling records events until stop is called. stop records the last ones, even if ctx has ended.
-func (f *eventPoller) startPolling(ctx context.Context, to *Recorder) (stop func()) {
+func (p *eventPoller) startPolling(ctx context.Context, to *Recorder) (stop func()) {
 	polling, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		ticker := time.NewTicker(eventsPollInterval)
 		defer ticker.Stop()
-		for !isPermanentError(polling, f.lastErr) {
+		for !isPermanentError(polling, p.lastErr) {
 			select {
 			case <-ticker.C:
-				f.poll(polling, to)
-				f.pollMoveProgress(polling, to)
+				p.poll(polling, to)
+				p.pollMoveProgress(polling, to)
 			case <-polling.Done():
 				return
 			}
@@ -86,56 +86,56 @@ func (f *eventPoller) startPolling(ctx context.Context, to *Recorder) (stop func
 	return func() {
 		cancel()
 		<-ended
-		f.pollWithRetries(context.WithoutCancel(ctx), to)
+		p.pollWithRetries(context.WithoutCancel(ctx), to)
 	}
 }
 
-func (f *eventPoller) pollWithRetries(ctx context.Context, to *Recorder) {
+func (p *eventPoller) pollWithRetries(ctx context.Context, to *Recorder) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	f.lastErr = retry(ctx, maxEventsAttempts, func() error {
-		f.poll(ctx, to)
-		return f.lastErr
+	p.lastErr = retry(ctx, maxEventsAttempts, func() error {
+		p.poll(ctx, to)
+		return p.lastErr
 	})
 }
 
 // poll makes one request. If to is nil, it records nothing.
-func (f *eventPoller) poll(ctx context.Context, to *Recorder) {
+func (p *eventPoller) poll(ctx context.Context, to *Recorder) {
 	asked := time.Now()
-	answer, err := f.source.Events(ctx, f.lastEventID)
-	f.lastErr = err
+	answer, err := p.source.Events(ctx, p.lastEventID)
+	p.lastErr = err
 	if err != nil {
 		return
 	}
 	for _, e := range answer.Events {
 		switch {
-		case to == nil, !f.lastEventIDKnown && e.Time.Before(f.lastPollAt):
+		case to == nil, !p.lastEventIDKnown && e.Time.Before(p.lastPollAt):
 		case e.Type == eventTypeMoves || e.Type == eventTypeHandover:
-			f.movesInProgress = true
+			p.movesInProgress = true
 			to.updateMoveProgress(func(s *Second) { s.Moved += max(e.Count, 1) })
-		case f.recordedEvents == maxEvents:
-			f.eventsLost = true
+		case p.recordedEvents == maxEvents:
+			p.eventsLost = true
 		default:
 			// The event happened between the last request and now. That bounds the error if the clocks differ.
-			since := min(max(e.Time.Sub(f.lastPollAt), 0), time.Since(f.lastPollAt))
-			to.recordEvent(f.lastPollAt.Add(since), e.Text)
-			f.recordedEvents++
+			since := min(max(e.Time.Sub(p.lastPollAt), 0), time.Since(p.lastPollAt))
+			to.recordEvent(p.lastPollAt.Add(since), e.Text)
+			p.recordedEvents++
 		}
 	}
-	f.eventsLost = f.eventsLost || f.lastEventIDKnown && answer.Lost
-	f.lastEventID, f.lastEventIDKnown, f.lastPollAt = max(f.lastEventID, answer.Newest), true, asked
+	p.eventsLost = p.eventsLost || p.lastEventIDKnown && answer.Lost
+	p.lastEventID, p.lastEventIDKnown, p.lastPollAt = max(p.lastEventID, answer.Newest), true, asked
 }
 
 // notes returns what is missing from the timeline. An empty timeline must not pass for a quiet cluster.
-func (f *eventPoller) notes() []string {
-	switch code := kverr.CodeOf(f.lastErr); {
+func (p *eventPoller) notes() []string {
+	switch code := kverr.CodeOf(p.lastErr); {
 	case code == kverr.Unauthenticated || code == kverr.Forbidden:
 		return []string{"the cluster's events are not recorded: they need an admin token"}
-	case !f.lastEventIDKnown:
-		return []string{fmt.Sprintf("the cluster's events are not recorded: %v", f.lastErr)}
-	case f.lastErr != nil:
-		return []string{fmt.Sprintf("the cluster's last events may be missing: %v", f.lastErr)}
-	case f.eventsLost:
+	case !p.lastEventIDKnown:
+		return []string{fmt.Sprintf("the cluster's events are not recorded: %v", p.lastErr)}
+	case p.lastErr != nil:
+		return []string{fmt.Sprintf("the cluster's last events may be missing: %v", p.lastErr)}
+	case p.eventsLost:
 		return []string{"some of the cluster's events are missing, because there were too many"}
 	}
 	return nil

@@ -27,17 +27,17 @@ const movesPollInterval = 900 * time.Millisecond
 
 // pollMoveProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while
 // copies move. Without an answer, the seconds show only the steps.
-func (f *eventPoller) pollMoveProgress(ctx context.Context, to *Recorder) {
-	source, ok := f.source.(movesSource)
-	if !ok || !f.movesInProgress || time.Since(f.lastMovesPollAt) < movesPollInterval {
+func (p *eventPoller) pollMoveProgress(ctx context.Context, to *Recorder) {
+	source, ok := p.source.(movesSource)
+	if !ok || !p.movesInProgress || time.Since(p.lastMovesPollAt) < movesPollInterval {
 		return
 	}
-	f.lastMovesPollAt = time.Now()
+	p.lastMovesPollAt = time.Now()
 	left, err := source.movesLeft(ctx)
 	if err != nil {
 		left = 0
 	}
-	f.movesInProgress = left > 0
+	p.movesInProgress = left > 0
 	to.updateMoveProgress(func(s *Second) { s.MovesLeft = left })
 }
 

@@ -33,52 +33,52 @@ func newInsertTracker(first uint64) *insertTracker {
 }
 
 // storedKeyNumber returns the number in the name of a key. It leaves out the keys of earlier runs, which may have gaps.
-func (n *insertTracker) storedKeyNumber(number uint64) uint64 {
-	if number < n.firstNewKey {
+func (t *insertTracker) storedKeyNumber(number uint64) uint64 {
+	if number < t.firstNewKey {
 		return number
 	}
-	return number + n.earlierRunKeys.Load()
+	return number + t.earlierRunKeys.Load()
 }
 
 // readableKeyCount returns the limit below which every key is written.
-func (n *insertTracker) readableKeyCount() uint64 { return n.ackedLimit.Load() }
+func (t *insertTracker) readableKeyCount() uint64 { return t.ackedLimit.Load() }
 
 // allocatedEnd returns the number after the last one that allocateNumber has returned.
-func (n *insertTracker) allocatedEnd() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.nextNumber
+func (t *insertTracker) allocatedEnd() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.nextNumber
 }
 
 // allocateNumber returns the number of a key to insert. The caller must call finishInsert afterwards.
-func (n *insertTracker) allocateNumber() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if last := len(n.failedNumbers) - 1; last >= 0 {
-		number := n.failedNumbers[last]
-		n.failedNumbers = n.failedNumbers[:last]
+func (t *insertTracker) allocateNumber() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if last := len(t.failedNumbers) - 1; last >= 0 {
+		number := t.failedNumbers[last]
+		t.failedNumbers = t.failedNumbers[:last]
 		return number
 	}
-	n.nextNumber++
-	return n.nextNumber - 1
+	t.nextNumber++
+	return t.nextNumber - 1
 }
 
-func (n *insertTracker) finishInsert(number uint64, written bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (t *insertTracker) finishInsert(number uint64, written bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if !written {
-		n.failedNumbers = append(n.failedNumbers, number)
+		t.failedNumbers = append(t.failedNumbers, number)
 		return
 	}
-	n.ackedAboveLimit[number] = struct{}{}
-	limit := n.ackedLimit.Load()
+	t.ackedAboveLimit[number] = struct{}{}
+	limit := t.ackedLimit.Load()
 	for ; ; limit++ {
-		if _, there := n.ackedAboveLimit[limit]; !there {
+		if _, there := t.ackedAboveLimit[limit]; !there {
 			break
 		}
-		delete(n.ackedAboveLimit, limit)
+		delete(t.ackedAboveLimit, limit)
 	}
-	n.ackedLimit.Store(limit)
+	t.ackedLimit.Store(limit)
 }
 
 // beginRun gives a run keys of its own, and returns notes for its result.

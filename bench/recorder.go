@@ -177,35 +177,35 @@ func ensureHistogram(h *histogram) histogram {
 	return *h
 }
 
-func (c *opStats) add(e *opRecord) {
-	c.totalOps++
+func (o *opStats) add(e *opRecord) {
+	o.totalOps++
 	if e.connectionWait > 0 {
-		ensureHistogram(&c.connectionWait).record(e.connectionWait)
+		ensureHistogram(&o.connectionWait).record(e.connectionWait)
 	}
 	if e.queuedForConn {
-		c.queuedForConnOps++
+		o.queuedForConnOps++
 	}
 	if e.outOfSockets {
-		c.outOfSocketsOps++
+		o.outOfSocketsOps++
 	}
 	switch e.outcome {
 	case outcomeAnswered:
-		ensureHistogram(&c.latency[e.kind]).record(e.latency())
-		ensureHistogram(&c.serviceTime[e.kind]).record(e.endedAt.Sub(e.sentAt))
-		c.userBytes += uint64(e.writtenBytes)
+		ensureHistogram(&o.latency[e.kind]).record(e.latency())
+		ensureHistogram(&o.serviceTime[e.kind]).record(e.endedAt.Sub(e.sentAt))
+		o.userBytes += uint64(e.writtenBytes)
 	case outcomeFailed:
-		ensureHistogram(&c.failedLatency).record(e.latency())
+		ensureHistogram(&o.failedLatency).record(e.latency())
 		if !e.unanswered {
-			ensureHistogram(&c.refusedLatency).record(e.latency())
+			ensureHistogram(&o.refusedLatency).record(e.latency())
 		}
-		addErrorCount(&c.errors, e.code, 1)
-		addErrorCount(&c.errorsByKind[e.kind], e.code, 1)
+		addErrorCount(&o.errors, e.code, 1)
+		addErrorCount(&o.errorsByKind[e.kind], e.code, 1)
 	case outcomeInterrupted:
-		c.interruptedOps++
+		o.interruptedOps++
 	case outcomeSkipped:
-		c.skippedOps++
+		o.skippedOps++
 	case outcomeInterruptedUnsent:
-		c.interruptedUnsentOps++
+		o.interruptedUnsentOps++
 	}
 }
 
@@ -223,44 +223,44 @@ func mergeHistogram(to *histogram, from histogram) {
 	}
 }
 
-func (c *opStats) merge(from *opStats) {
+func (o *opStats) merge(from *opStats) {
 	for k := range kindCount {
-		mergeHistogram(&c.latency[k], from.latency[k])
-		mergeHistogram(&c.serviceTime[k], from.serviceTime[k])
+		mergeHistogram(&o.latency[k], from.latency[k])
+		mergeHistogram(&o.serviceTime[k], from.serviceTime[k])
 		for code, n := range from.errorsByKind[k] {
-			addErrorCount(&c.errorsByKind[k], code, n)
+			addErrorCount(&o.errorsByKind[k], code, n)
 		}
 	}
-	mergeHistogram(&c.failedLatency, from.failedLatency)
-	mergeHistogram(&c.refusedLatency, from.refusedLatency)
-	mergeHistogram(&c.connectionWait, from.connectionWait)
-	mergeHistogram(&c.wakeLag, from.wakeLag)
+	mergeHistogram(&o.failedLatency, from.failedLatency)
+	mergeHistogram(&o.refusedLatency, from.refusedLatency)
+	mergeHistogram(&o.connectionWait, from.connectionWait)
+	mergeHistogram(&o.wakeLag, from.wakeLag)
 	for code, n := range from.errors {
-		addErrorCount(&c.errors, code, n)
+		addErrorCount(&o.errors, code, n)
 	}
-	c.totalOps += from.totalOps
-	c.userBytes += from.userBytes
-	c.interruptedOps += from.interruptedOps
-	c.interruptedUnsentOps += from.interruptedUnsentOps
-	c.queuedForConnOps += from.queuedForConnOps
-	c.outOfSocketsOps += from.outOfSocketsOps
-	c.lateOps += from.lateOps
-	c.lateBlockedOps += from.lateBlockedOps
-	c.skippedOps += from.skippedOps
+	o.totalOps += from.totalOps
+	o.userBytes += from.userBytes
+	o.interruptedOps += from.interruptedOps
+	o.interruptedUnsentOps += from.interruptedUnsentOps
+	o.queuedForConnOps += from.queuedForConnOps
+	o.outOfSocketsOps += from.outOfSocketsOps
+	o.lateOps += from.lateOps
+	o.lateBlockedOps += from.lateBlockedOps
+	o.skippedOps += from.skippedOps
 }
 
 // reset sets all counts to zero, and keeps the memory of the histograms.
-func (c *opStats) reset() {
-	old := *c
-	*c = opStats{latency: old.latency, serviceTime: old.serviceTime, failedLatency: old.failedLatency, refusedLatency: old.refusedLatency, connectionWait: old.connectionWait, wakeLag: old.wakeLag}
+func (o *opStats) reset() {
+	old := *o
+	*o = opStats{latency: old.latency, serviceTime: old.serviceTime, failedLatency: old.failedLatency, refusedLatency: old.refusedLatency, connectionWait: old.connectionWait, wakeLag: old.wakeLag}
 	for k := range kindCount {
-		clearHistogram(c.latency[k])
-		clearHistogram(c.serviceTime[k])
+		clearHistogram(o.latency[k])
+		clearHistogram(o.serviceTime[k])
 	}
-	clearHistogram(c.failedLatency)
-	clearHistogram(c.refusedLatency)
-	clearHistogram(c.connectionWait)
-	clearHistogram(c.wakeLag)
+	clearHistogram(o.failedLatency)
+	clearHistogram(o.refusedLatency)
+	clearHistogram(o.connectionWait)
+	clearHistogram(o.wakeLag)
 }
 
 func clearHistogram(h histogram) {
@@ -270,22 +270,22 @@ func clearHistogram(h histogram) {
 }
 
 // mergedLatency returns one latency histogram for all kinds.
-func (c *opStats) mergedLatency() histogram {
+func (o *opStats) mergedLatency() histogram {
 	var all histogram
 	for k := range kindCount {
-		mergeHistogram(&all, c.latency[k])
+		mergeHistogram(&all, o.latency[k])
 	}
 	return all
 }
 
-func (c *opStats) summarizeSecond() Second {
-	s := Second{ByKind: make(map[string]uint64), Errors: errorCountsByName(c.errors), Late: c.lateOps, Skipped: c.skippedOps, CutOff: c.interruptedOps, Unsent: c.interruptedUnsentOps}
+func (o *opStats) summarizeSecond() Second {
+	s := Second{ByKind: make(map[string]uint64), Errors: errorCountsByName(o.errors), Late: o.lateOps, Skipped: o.skippedOps, CutOff: o.interruptedOps, Unsent: o.interruptedUnsentOps}
 	for k := range kindCount {
-		if h := c.latency[k]; h.Histogram != nil && h.TotalCount() > 0 {
+		if h := o.latency[k]; h.Histogram != nil && h.TotalCount() > 0 {
 			s.ByKind[k.String()] = uint64(h.TotalCount())
 		}
 	}
-	sum := c.mergedLatency().summarize()
+	sum := o.mergedLatency().summarize()
 	s.Operations, s.P50, s.P99, s.P999, s.Max = sum.Count, sum.P50, sum.P99, sum.P999, sum.Max
 	return s
 }

@@ -15,7 +15,7 @@ type connTrace struct {
 	unanswered     bool          // the address did not answer
 }
 
-func (w *connTrace) addWaitSince(t time.Time) { w.connectionWait += time.Since(t) }
+func (c *connTrace) addWaitSince(t time.Time) { c.connectionWait += time.Since(t) }
 
 type connTraceKey struct{}
 

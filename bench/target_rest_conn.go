@@ -88,12 +88,12 @@ func newConnPool(u *url.URL, c RESTConfig) *connPool {
 	return h
 }
 
-func (h *connPool) close() {
-	for range h.config.Connections {
+func (p *connPool) close() {
+	for range p.config.Connections {
 		select {
-		case <-h.idleTokens:
-			h.takeIdle().disconnect()
-		case <-h.undialedConns:
+		case <-p.idleTokens:
+			p.takeIdle().disconnect()
+		case <-p.undialedConns:
 		}
 	}
 }
@@ -107,19 +107,19 @@ func (c *pooledConn) disconnect() {
 }
 
 // roundTrip sends the request that fill builds on one of the connections, and passes the response to read.
-func (h *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*pooledConn), read func(*fasthttp.Response) error) error {
+func (p *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*pooledConn), read func(*fasthttp.Response) error) error {
 	var answer error
-	err := h.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
+	err := p.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
 		c.request.Reset()
 		c.response.Reset()
 		c.request.Header.SetNoDefaultContentType(true)
-		c.request.Header.SetHostBytes(h.hostHeader)
-		if h.authHeader != "" {
-			c.request.Header.Set(fasthttp.HeaderAuthorization, h.authHeader)
+		c.request.Header.SetHostBytes(p.hostHeader)
+		if p.authHeader != "" {
+			c.request.Header.Set(fasthttp.HeaderAuthorization, p.authHeader)
 		}
 		fill(c)
 		c.response.SkipBody = c.request.Header.IsHead() // the length in the answer is that of GET
-		if err := c.roundTrip(h.config.MaxValueBytes); err != nil {
+		if err := c.roundTrip(p.config.MaxValueBytes); err != nil {
 			return true, err
 		}
 		if c.response.ConnectionClose() || c.reader.Buffered() > 0 { // the next request must not take those bytes for its answer
@@ -136,18 +136,18 @@ func (h *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*poole
 
 // withConn calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no
 // answer. sent says that bytes of its request may have left.
-func (h *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooledConn) (sent bool, err error)) error {
-	c, err := h.acquire(ctx)
+func (p *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooledConn) (sent bool, err error)) error {
+	c, err := p.acquire(ctx)
 	if err != nil {
 		connTraceFrom(ctx).neverSent = true
 		return err
 	}
-	defer h.release(c)
-	deadline := h.deadline(ctx) // the server gets the whole timeout, however long the request has waited here
+	defer p.release(c)
+	deadline := p.deadline(ctx) // the server gets the whole timeout, however long the request has waited here
 	dials := c.netConn == nil
-	sent, err := false, h.connect(ctx, c, deadline)
+	sent, err := false, p.connect(ctx, c, deadline)
 	if dials {
-		<-h.dialSlots
+		<-p.dialSlots
 	}
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.EADDRNOTAVAIL) {
 		w := connTraceFrom(ctx)
@@ -163,14 +163,14 @@ func (h *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooled
 	}
 	c.disconnect()
 	if ctx.Err() == nil {
-		h.unanswered.recordError(err)
+		p.unanswered.recordError(err)
 		connTraceFrom(ctx).unanswered = true
 	}
 	return noResponseError(ctx, err, mutates && sent)
 }
 
-func (h *connPool) deadline(ctx context.Context) time.Time {
-	deadline := time.Now().Add(h.config.Timeout)
+func (p *connPool) deadline(ctx context.Context) time.Time {
+	deadline := time.Now().Add(p.config.Timeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		return d
 	}
@@ -179,68 +179,68 @@ func (h *connPool) deadline(ctx context.Context) time.Time {
 
 // acquire waits for a connection, and prefers an open one. If one is idle already, acquire takes it without setting a timer.
 // With a connection that is not open, the caller has one of dialSlots.
-func (h *connPool) acquire(ctx context.Context) (*pooledConn, error) {
+func (p *connPool) acquire(ctx context.Context) (*pooledConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, kverr.As(err)
 	}
 	select {
-	case <-h.idleTokens:
-		return h.takeIdle(), nil
+	case <-p.idleTokens:
+		return p.takeIdle(), nil
 	default:
 	}
 	w := connTraceFrom(ctx)
-	w.queuedForConn = w.queuedForConn || len(h.undialedConns) == 0
+	w.queuedForConn = w.queuedForConn || len(p.undialedConns) == 0
 	defer w.addWaitSince(time.Now())
-	timer := time.NewTimer(time.Until(h.deadline(ctx)))
+	timer := time.NewTimer(time.Until(p.deadline(ctx)))
 	defer timer.Stop()
-	dialing, unused := h.dialSlots, (chan *pooledConn)(nil)
+	dialing, unused := p.dialSlots, (chan *pooledConn)(nil)
 	var c *pooledConn
 	var err error
 	for c == nil && err == nil {
 		select {
 		case dialing <- struct{}{}:
-			dialing, unused = nil, h.undialedConns
+			dialing, unused = nil, p.undialedConns
 		case c = <-unused:
 			return c, nil
-		case <-h.idleTokens:
-			c = h.takeIdle()
+		case <-p.idleTokens:
+			c = p.takeIdle()
 		case <-ctx.Done():
 			err = kverr.As(ctx.Err())
 		case <-timer.C:
-			err = kverr.Newf(kverr.Deadline, "no connection to %s became free in time", h.address)
+			err = kverr.Newf(kverr.Deadline, "no connection to %s became free in time", p.address)
 		}
 	}
 	if dialing == nil {
-		<-h.dialSlots
+		<-p.dialSlots
 	}
 	return c, err
 }
 
 // takeIdle returns the last used connection. The caller has taken an element from idleTokens.
-func (h *connPool) takeIdle() *pooledConn {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	c := h.idleConns[len(h.idleConns)-1]
-	h.idleConns = h.idleConns[:len(h.idleConns)-1]
+func (p *connPool) takeIdle() *pooledConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := p.idleConns[len(p.idleConns)-1]
+	p.idleConns = p.idleConns[:len(p.idleConns)-1]
 	return c
 }
 
-func (h *connPool) release(c *pooledConn) {
+func (p *connPool) release(c *pooledConn) {
 	if cap(c.response.Body()) > maxRetainedBodyBytes {
 		c.response = fasthttp.Response{}
 	}
 	c.request.ResetBody() // the body is the caller's memory
 	if c.netConn == nil {
-		h.undialedConns <- c
+		p.undialedConns <- c
 		return
 	}
-	h.mu.Lock()
-	h.idleConns = append(h.idleConns, c)
-	h.mu.Unlock()
-	h.idleTokens <- struct{}{}
+	p.mu.Lock()
+	p.idleConns = append(p.idleConns, c)
+	p.mu.Unlock()
+	p.idleTokens <- struct{}{}
 }
 
-func (h *connPool) connect(ctx context.Context, c *pooledConn, deadline time.Time) error {
+func (p *connPool) connect(ctx context.Context, c *pooledConn, deadline time.Time) error {
 	if c.netConn != nil {
 		if idle := time.Since(c.lastUsed); idle > maxIdleDuration || idle > idleCheckThreshold && !isConnReusable(c.netConn) {
 			c.disconnect()
@@ -252,12 +252,12 @@ func (h *connPool) connect(ctx context.Context, c *pooledConn, deadline time.Tim
 	defer connTraceFrom(ctx).addWaitSince(time.Now())
 	dialing, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	conn, err := dial(dialing, h.address)
+	conn, err := dial(dialing, p.address)
 	if err != nil {
 		return err
 	}
-	if h.tlsConfig != nil {
-		secured := tls.Client(conn, h.tlsConfig)
+	if p.tlsConfig != nil {
+		secured := tls.Client(conn, p.tlsConfig)
 		if err := secured.HandshakeContext(dialing); err != nil {
 			return errors.Join(err, conn.Close())
 		}

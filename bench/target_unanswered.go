@@ -13,17 +13,17 @@ type unansweredCounter struct {
 	lastErr error
 }
 
-func (s *unansweredCounter) recordError(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.count, s.lastErr = s.count+1, err
+func (c *unansweredCounter) recordError(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.count, c.lastErr = c.count+1, err
 }
 
-func (s *unansweredCounter) readAndReset() (count uint64, last error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	count, s.count = s.count, 0
-	return count, s.lastErr
+func (c *unansweredCounter) readAndReset() (count uint64, last error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	count, c.count = c.count, 0
+	return count, c.lastErr
 }
 
 // pooledTarget is a Target that sends requests to addresses that the user has named.
@@ -51,20 +51,20 @@ func newUnansweredMonitor(t Target) *unansweredMonitor {
 }
 
 // pollEvents returns an event for each address that has begun to leave requests unanswered.
-func (w *unansweredMonitor) pollEvents() (events []string) {
-	for i, h := range w.pools {
+func (m *unansweredMonitor) pollEvents() (events []string) {
+	for i, h := range m.pools {
 		count, last := h.unanswered.readAndReset()
-		if count > 0 && !w.wasUnresponsive[i] {
+		if count > 0 && !m.wasUnresponsive[i] {
 			events = append(events, fmt.Sprintf("%s does not answer: %v", h.address, last))
 		}
-		w.totals[i].count, w.totals[i].lastErr, w.wasUnresponsive[i] = w.totals[i].count+count, last, count > 0
+		m.totals[i].count, m.totals[i].lastErr, m.wasUnresponsive[i] = m.totals[i].count+count, last, count > 0
 	}
 	return events
 }
 
-func (w *unansweredMonitor) notes() (notes []string) {
-	for i, h := range w.pools {
-		if t := &w.totals[i]; t.count > 0 {
+func (m *unansweredMonitor) notes() (notes []string) {
+	for i, h := range m.pools {
+		if t := &m.totals[i]; t.count > 0 {
 			notes = append(notes, fmt.Sprintf("%s of the failures are requests that %s did not answer; check this address (%v)",
 				formatCount(float64(t.count)), h.address, t.lastErr))
 		}

@@ -42,14 +42,14 @@ func NewURL(raw string, connections int) (*URL, error) {
 }
 
 // Describe implements Target.
-func (t *URL) Describe() Description { return Description{Name: "url", Endpoints: []string{t.raw}} }
+func (u *URL) Describe() Description { return Description{Name: "url", Endpoints: []string{u.raw}} }
 
 // Get implements Target.
-func (t *URL) Get(ctx context.Context, key, buffer []byte) (read Read, err error) {
-	err = t.pool.roundTrip(ctx, false, func(c *pooledConn) {
-		c.uri = append(c.uri[:0], t.uriPrefix...)
-		if t.hasKeyPlaceholder {
-			c.uri = append(appendPath(c.uri, key), t.uriSuffix...)
+func (u *URL) Get(ctx context.Context, key, buffer []byte) (read Read, err error) {
+	err = u.pool.roundTrip(ctx, false, func(c *pooledConn) {
+		c.uri = append(c.uri[:0], u.uriPrefix...)
+		if u.hasKeyPlaceholder {
+			c.uri = append(appendPath(c.uri, key), u.uriSuffix...)
 		}
 		c.request.Header.SetRequestURIBytes(c.uri)
 	}, func(r *fasthttp.Response) error {
@@ -65,18 +65,18 @@ func (t *URL) Get(ctx context.Context, key, buffer []byte) (read Read, err error
 var errReadOnly = kverr.New(kverr.BadRequest, "a URL target only reads")
 
 // Put implements Target. It always fails.
-func (t *URL) Put(context.Context, []byte, []byte) (uint64, error) { return 0, errReadOnly }
+func (u *URL) Put(context.Context, []byte, []byte) (uint64, error) { return 0, errReadOnly }
 
 // Delete implements Target. It always fails.
-func (t *URL) Delete(context.Context, []byte) (uint64, error) { return 0, errReadOnly }
+func (u *URL) Delete(context.Context, []byte) (uint64, error) { return 0, errReadOnly }
 
 // CompareAndSwap implements Target. It always fails.
-func (t *URL) CompareAndSwap(context.Context, []byte, []byte, uint64) (uint64, error) {
+func (u *URL) CompareAndSwap(context.Context, []byte, []byte, uint64) (uint64, error) {
 	return 0, errReadOnly
 }
 
 // Close implements Target.
-func (t *URL) Close() error {
-	t.pool.close()
+func (u *URL) Close() error {
+	u.pool.close()
 	return nil
 }

@@ -157,15 +157,15 @@ type recordsFetcher struct {
 }
 
 // fetchFunc returns a function that asks nodes until ctx ends.
-func (a *recordsFetcher) fetchFunc(ctx context.Context) adopt.FetchFunc {
+func (f *recordsFetcher) fetchFunc(ctx context.Context) adopt.FetchFunc {
 	return func(addresses map[string]bool, table bool) map[string]*adopt.Records {
-		return a.fetchAll(ctx, addresses, table)
+		return f.fetchAll(ctx, addresses, table)
 	}
 }
 
 // fetchAll returns the records of the nodes that answered, by address. The caller decides whether a missing answer
 // matters.
-func (a *recordsFetcher) fetchAll(ctx context.Context, addresses map[string]bool, table bool) map[string]*adopt.Records {
+func (f *recordsFetcher) fetchAll(ctx context.Context, addresses map[string]bool, table bool) map[string]*adopt.Records {
 	var mu sync.Mutex
 	out := map[string]*adopt.Records{}
 	var asking sync.WaitGroup
@@ -177,7 +177,7 @@ func (a *recordsFetcher) fetchAll(ctx context.Context, addresses map[string]bool
 		slots <- struct{}{}
 		asking.Go(func() {
 			defer func() { <-slots }()
-			if r, err := a.fetchOne(ctx, address, table); err == nil {
+			if r, err := f.fetchOne(ctx, address, table); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				out[address] = r
@@ -188,9 +188,9 @@ func (a *recordsFetcher) fetchAll(ctx context.Context, addresses map[string]bool
 	return out
 }
 
-func (a *recordsFetcher) fetchOne(ctx context.Context, address string, table bool) (_ *adopt.Records, err error) {
+func (f *recordsFetcher) fetchOne(ctx context.Context, address string, table bool) (_ *adopt.Records, err error) {
 	all := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	conn, err := grpc.NewClient("passthrough:///"+address, append(all, a.dialOptions...)...)
+	conn, err := grpc.NewClient("passthrough:///"+address, append(all, f.dialOptions...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (a *recordsFetcher) fetchOne(ctx context.Context, address string, table boo
 	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
 	defer cancel()
 	resp, err := kringv1.NewRecordsServiceClient(conn).GetRecords(ctx, &kringv1.GetRecordsRequest{
-		WithTable: table, TablesAbove: a.tableVersionFloor, ClusterId: a.clusterID,
+		WithTable: table, TablesAbove: f.tableVersionFloor, ClusterId: f.clusterID,
 	})
 	if err != nil {
 		return nil, kverr.FromGRPC(err)

@@ -24,31 +24,31 @@ type changeBatch struct {
 }
 
 // addChanges adds changes to the open batch, where they start at index from. The first caller must decide the batch.
-func (g *changeBatcher) addChanges(changes []*kringv1.ChangePartitionCommand) (b *changeBatch, from int, first bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.openBatch == nil || len(g.openBatch.changes)+len(changes) > ring.MaxPartitions {
-		g.openBatch, first = &changeBatch{done: make(chan struct{})}, true
+func (c *changeBatcher) addChanges(changes []*kringv1.ChangePartitionCommand) (b *changeBatch, from int, first bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.openBatch == nil || len(c.openBatch.changes)+len(changes) > ring.MaxPartitions {
+		c.openBatch, first = &changeBatch{done: make(chan struct{})}, true
 	}
-	b, from = g.openBatch, len(g.openBatch.changes)
+	b, from = c.openBatch, len(c.openBatch.changes)
 	b.changes = append(b.changes, changes...)
 	return b, from, first
 }
 
 // flushDelay returns how long the next decision has to wait. interval is the minimum time between two decisions.
-func (g *changeBatcher) flushDelay(interval time.Duration, now time.Time) time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.lastFlush.Add(interval).Sub(now)
+func (c *changeBatcher) flushDelay(interval time.Duration, now time.Time) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lastFlush.Add(interval).Sub(now)
 }
 
 // sealBatch closes b, so that it accepts no more changes.
-func (g *changeBatcher) sealBatch(b *changeBatch, now time.Time) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.lastFlush = now
-	if g.openBatch == b {
-		g.openBatch = nil
+func (c *changeBatcher) sealBatch(b *changeBatch, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastFlush = now
+	if c.openBatch == b {
+		c.openBatch = nil
 	}
 }
 

@@ -44,9 +44,9 @@ type delayedCounter struct {
 	advancedAt       time.Time
 }
 
-func (l *delayedCounter) observe(value uint64, now time.Time) {
-	if now.Sub(l.advancedAt) >= maxPropagationLag {
-		l.delayed, l.pending, l.advancedAt = l.pending, value, now
+func (c *delayedCounter) observe(value uint64, now time.Time) {
+	if now.Sub(c.advancedAt) >= maxPropagationLag {
+		c.delayed, c.pending, c.advancedAt = c.pending, value, now
 	}
 }
 

@@ -133,9 +133,9 @@ func abbreviateNodes(nodes []string) string {
 }
 
 // pendingEvents returns the events that are due.
-func (s *progressReporter) pendingEvents(changes map[string]changeProgress, now time.Time) (due []*kringv1.Event) {
-	before := s.bySubject
-	s.lastPoll, s.bySubject = now, make(map[string]*reportedProgress, len(changes))
+func (r *progressReporter) pendingEvents(changes map[string]changeProgress, now time.Time) (due []*kringv1.Event) {
+	before := r.bySubject
+	r.lastPoll, r.bySubject = now, make(map[string]*reportedProgress, len(changes))
 	if reported := before[automaticMovesKey]; reported != nil && reported.startReported && len(changes) == 0 {
 		due = append(due, &kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Text: reported.name + ": ended"})
 	}
@@ -144,7 +144,7 @@ func (s *progressReporter) pendingEvents(changes map[string]changeProgress, now 
 		if reported == nil {
 			reported = &reportedProgress{name: c.name, lastReport: now, startReported: subject != automaticMovesKey}
 		}
-		s.bySubject[subject] = reported
+		r.bySubject[subject] = reported
 		text := reported.nextEventText(&c, now)
 		if text == "" {
 			continue
@@ -160,36 +160,36 @@ func (s *progressReporter) pendingEvents(changes map[string]changeProgress, now 
 }
 
 // nextEventText returns what is new about c, or "".
-func (s *reportedProgress) nextEventText(c *changeProgress, now time.Time) string {
+func (p *reportedProgress) nextEventText(c *changeProgress, now time.Time) string {
 	switch {
-	case c.operationCount > s.operationCount:
-		s.name = c.name
-	case c.operationCount < s.operationCount:
-		s.copiesOfEndedJoins = s.copiesTotal - min(s.copiesTotal, c.copiesTotal)
+	case c.operationCount > p.operationCount:
+		p.name = c.name
+	case c.operationCount < p.operationCount:
+		p.copiesOfEndedJoins = p.copiesTotal - min(p.copiesTotal, c.copiesTotal)
 	}
-	s.operationCount, s.copiesTotal = c.operationCount, cmp.Or(s.copiesOfEndedJoins+c.copiesTotal, max(s.copiesTotal, c.copiesLeft))
-	if !s.startReported {
-		if now.Sub(s.lastReport) < automaticMovesEventDelay {
+	p.operationCount, p.copiesTotal = c.operationCount, cmp.Or(p.copiesOfEndedJoins+c.copiesTotal, max(p.copiesTotal, c.copiesLeft))
+	if !p.startReported {
+		if now.Sub(p.lastReport) < automaticMovesEventDelay {
 			return ""
 		}
-		s.startReported = true
-		return "began, " + copiesText(s.copiesTotal) + " to move"
+		p.startReported = true
+		return "began, " + copiesText(p.copiesTotal) + " to move"
 	}
-	if c.obstacle != s.obstacle {
-		s.obstacle, s.obstacleSince = c.obstacle, now
+	if c.obstacle != p.obstacle {
+		p.obstacle, p.obstacleSince = c.obstacle, now
 	}
-	if s.obstacle != "" && !s.obstacleSince.IsZero() && now.Sub(s.obstacleSince) >= obstacleEventDelay && s.obstacleEvents < maxObstacleEvents {
-		s.obstacleSince = time.Time{}
-		s.obstacleEvents++
-		return s.obstacle
+	if p.obstacle != "" && !p.obstacleSince.IsZero() && now.Sub(p.obstacleSince) >= obstacleEventDelay && p.obstacleEvents < maxObstacleEvents {
+		p.obstacleSince = time.Time{}
+		p.obstacleEvents++
+		return p.obstacle
 	}
-	moved := s.copiesTotal - min(s.copiesTotal, c.copiesLeft)
-	parts := progressMilestones * moved / max(s.copiesTotal, 1)
-	if parts <= s.milestones || c.copiesLeft == 0 || now.Sub(s.lastReport) < minProgressEventInterval {
+	moved := p.copiesTotal - min(p.copiesTotal, c.copiesLeft)
+	parts := progressMilestones * moved / max(p.copiesTotal, 1)
+	if parts <= p.milestones || c.copiesLeft == 0 || now.Sub(p.lastReport) < minProgressEventInterval {
 		return ""
 	}
-	s.milestones, s.lastReport = parts, now
-	return fmt.Sprintf("%d of %s moved", moved, copiesText(s.copiesTotal))
+	p.milestones, p.lastReport = parts, now
+	return fmt.Sprintf("%d of %s moved", moved, copiesText(p.copiesTotal))
 }
 
 func copiesText(n uint32) string {

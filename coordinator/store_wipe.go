@@ -69,8 +69,8 @@ func (p *wipePermits) tryGrant(t *ring.Table, requester ring.Replica, healthOf f
 }
 
 // isDamaged reports whether the node has damage that it cannot repair now. Lost values do not count: all replicas lack them.
-func (b *nodeHeartbeat) isDamaged() bool {
-	return b.wantsEmptyStore || slices.ContainsFunc(b.concerns, func(c *kringv1.Concern) bool { return concern.Kind(c.GetKind()) == concern.Damaged })
+func (h *nodeHeartbeat) isDamaged() bool {
+	return h.wantsEmptyStore || slices.ContainsFunc(h.concerns, func(c *kringv1.Concern) bool { return concern.Kind(c.GetKind()) == concern.Damaged })
 }
 
 // classifyStores returns the storeHealth of each member, from the heartbeats.

@@ -44,50 +44,50 @@ const (
 	maxClockSyncRTT = 500 * time.Millisecond
 )
 
-func (k *clusterClock) unix(at replica.Time) time.Duration { return time.Duration(at) + k.offset }
+func (cc *clusterClock) unix(at replica.Time) time.Duration { return time.Duration(at) + cc.offset }
 
-func (k *clusterClock) millis(at replica.Time) uint64 {
-	return uint64(max(k.unix(at).Milliseconds(), 0))
+func (cc *clusterClock) millis(at replica.Time) uint64 {
+	return uint64(max(cc.unix(at).Milliseconds(), 0))
 }
 
 // adjust compares the cluster time with the members' clocks and corrects it. wall is this node's wall clock in Unix
 // time. It is used alone if c is nil, because coordinators of an earlier version send no clocks. stepped is how far
 // the kept time jumped; 0: by no more than clockTolerance.
-func (k *clusterClock) adjust(at replica.Time, wall time.Duration, c *kringv1.Clocks) (stepped time.Duration) {
+func (cc *clusterClock) adjust(at replica.Time, wall time.Duration, c *kringv1.Clocks) (stepped time.Duration) {
 	if c == nil {
 		c = &kringv1.Clocks{WallFrom: int64(wall), WallTo: int64(wall)}
 	}
 	if c.GetEarly() {
 		return 0
 	}
-	passed := time.Duration(at - k.lastSyncAt)
-	k.lastSyncAt = at
-	if !k.synced {
-		k.synced = true
-		return k.step(k.initialOffset(at, c))
+	passed := time.Duration(at - cc.lastSyncAt)
+	cc.lastSyncAt = at
+	if !cc.synced {
+		cc.synced = true
+		return cc.step(cc.initialOffset(at, c))
 	}
 	if c.GetKeptFrom() != 0 {
-		if off := offsetToRange(k.unix(at), c.GetKeptFrom(), c.GetKeptTo()); k.nodeDeviation.hasPersisted(off, at, nodeClockStepDelay) {
-			return k.step(off)
+		if off := offsetToRange(cc.unix(at), c.GetKeptFrom(), c.GetKeptTo()); cc.nodeDeviation.hasPersisted(off, at, nodeClockStepDelay) {
+			return cc.step(off)
 		}
 	}
-	off := offsetToRange(k.unix(at), c.GetWallFrom(), c.GetWallTo())
-	if k.wallDeviation.hasPersisted(off, at, wallClockStepDelay) {
-		return k.step(off)
+	off := offsetToRange(cc.unix(at), c.GetWallFrom(), c.GetWallTo())
+	if cc.wallDeviation.hasPersisted(off, at, wallClockStepDelay) {
+		return cc.step(off)
 	}
 	if off.Abs() <= clockTolerance {
-		k.offset += min(max(off, -passed/clockSlewDivisor), passed/clockSlewDivisor)
+		cc.offset += min(max(off, -passed/clockSlewDivisor), passed/clockSlewDivisor)
 	}
 	return 0
 }
 
 // adjustCoarsely corrects a wall clock that is far off, until the node has an exact time. A slow or early answer suffices for that.
-func (k *clusterClock) adjustCoarsely(at replica.Time, c *kringv1.Clocks) (stepped time.Duration) {
-	if k.synced || c == nil {
+func (cc *clusterClock) adjustCoarsely(at replica.Time, c *kringv1.Clocks) (stepped time.Duration) {
+	if cc.synced || c == nil {
 		return 0
 	}
-	if by := k.initialOffset(at, c); by.Abs() > clockTolerance {
-		return k.step(by)
+	if by := cc.initialOffset(at, c); by.Abs() > clockTolerance {
+		return cc.step(by)
 	}
 	return 0
 }
@@ -95,7 +95,7 @@ func (k *clusterClock) adjustCoarsely(at replica.Time, c *kringv1.Clocks) (stepp
 // initialOffset returns the offset to the nodes' cluster time, or to the time of the wall clocks if no node has a
 // cluster time yet. If the two middle clocks disagree, it takes the earlier one. Keys then expire late, which can be
 // corrected.
-func (k *clusterClock) initialOffset(at replica.Time, c *kringv1.Clocks) time.Duration {
+func (cc *clusterClock) initialOffset(at replica.Time, c *kringv1.Clocks) time.Duration {
 	from, to := c.GetWallFrom(), c.GetWallTo()
 	if c.GetKeptFrom() != 0 {
 		from, to = c.GetKeptFrom(), c.GetKeptTo()
@@ -103,12 +103,12 @@ func (k *clusterClock) initialOffset(at replica.Time, c *kringv1.Clocks) time.Du
 	if to-from > int64(clockTolerance) {
 		to = from
 	}
-	return offsetToRange(k.unix(at), from, to)
+	return offsetToRange(cc.unix(at), from, to)
 }
 
-func (k *clusterClock) step(by time.Duration) time.Duration {
-	k.offset += by
-	k.nodeDeviation, k.wallDeviation = clockDeviation{}, clockDeviation{}
+func (cc *clusterClock) step(by time.Duration) time.Duration {
+	cc.offset += by
+	cc.nodeDeviation, cc.wallDeviation = clockDeviation{}, clockDeviation{}
 	if by.Abs() <= clockTolerance {
 		return 0
 	}
@@ -187,13 +187,13 @@ type rttFilter struct {
 // rttSlack is how much longer than usual a round trip may be, besides twice the usual time.
 const rttSlack = 20 * time.Millisecond
 
-func (t *rttFilter) acceptSample(trip time.Duration) bool {
-	first := t.baselineRTT == 0
-	ok := !first && trip <= 2*t.baselineRTT+rttSlack && trip <= maxClockSyncRTT
-	if first || trip < t.baselineRTT {
-		t.baselineRTT = max(trip, 1)
+func (f *rttFilter) acceptSample(trip time.Duration) bool {
+	first := f.baselineRTT == 0
+	ok := !first && trip <= 2*f.baselineRTT+rttSlack && trip <= maxClockSyncRTT
+	if first || trip < f.baselineRTT {
+		f.baselineRTT = max(trip, 1)
 	} else if !ok {
-		t.baselineRTT += t.baselineRTT/4 + time.Millisecond // the way to the coordinators may have become longer
+		f.baselineRTT += f.baselineRTT/4 + time.Millisecond // the way to the coordinators may have become longer
 	}
 	return ok
 }

@@ -46,13 +46,13 @@ type peerRTT struct {
 	minRTT time.Duration
 }
 
-// updated returns the distances after the round trips in peers. It may modify d. A member in another zone begins again.
-func (d peerRTTs) updated(t *ring.Table, peers []replica.Delay) peerRTTs {
+// updated returns the distances after the round trips in peers. It may modify prt. A member in another zone begins again.
+func (prt peerRTTs) updated(t *ring.Table, peers []replica.Delay) peerRTTs {
 	if t == nil {
 		return nil
 	}
-	if d == nil {
-		d = peerRTTs{}
+	if prt == nil {
+		prt = peerRTTs{}
 	}
 	for _, p := range peers {
 		m := t.Member(p.Node)
@@ -60,19 +60,19 @@ func (d peerRTTs) updated(t *ring.Table, peers []replica.Delay) peerRTTs {
 			continue
 		}
 		zone, _ := ring.SplitZone(m.Zone)
-		known := d[p.Node]
+		known := prt[p.Node]
 		if known.zone != zone {
 			known = peerRTT{zone: zone}
 		}
 		if p.Shortest > 0 {
 			known.minRTT = min(p.Shortest, cmp.Or(known.minRTT, p.Shortest))
 		}
-		d[p.Node] = known
+		prt[p.Node] = known
 	}
-	if len(d) > len(t.Members) {
-		maps.DeleteFunc(d, func(id ring.NodeID, _ peerRTT) bool { return t.Member(id) == nil })
+	if len(prt) > len(t.Members) {
+		maps.DeleteFunc(prt, func(id ring.NodeID, _ peerRTT) bool { return t.Member(id) == nil })
 	}
-	return d
+	return prt
 }
 
 // addToHeartbeat adds the delays to a heartbeat if they are due.

@@ -37,28 +37,28 @@ type peerDisks struct {
 	pressureByPeer atomic.Pointer[map[ring.Replica]diskPressure] // nil: there is none
 }
 
-func (f *peerDisks) setPressure(peer ring.Replica, p diskPressure) {
-	if full := f.pressureByPeer.Load(); full == nil && p == pressureNone || full != nil && (*full)[peer] == p {
+func (d *peerDisks) setPressure(peer ring.Replica, p diskPressure) {
+	if full := d.pressureByPeer.Load(); full == nil && p == pressureNone || full != nil && (*full)[peer] == p {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	next := map[ring.Replica]diskPressure{}
-	if old := f.pressureByPeer.Load(); old != nil {
+	if old := d.pressureByPeer.Load(); old != nil {
 		next = maps.Clone(*old)
 	}
 	next[peer] = p
 	maps.DeleteFunc(next, func(_ ring.Replica, p diskPressure) bool { return p == pressureNone })
 	if len(next) == 0 {
-		f.pressureByPeer.Store(nil)
+		d.pressureByPeer.Store(nil)
 	} else {
-		f.pressureByPeer.Store(&next)
+		d.pressureByPeer.Store(&next)
 	}
 }
 
 // fullestFollower returns the in-sync follower of a partition whose disk is fullest.
-func (f *peerDisks) fullestFollower(id ring.PartitionID) (node ring.NodeID, maxPressure diskPressure) {
-	full, t := f.pressureByPeer.Load(), f.table.Load()
+func (d *peerDisks) fullestFollower(id ring.PartitionID) (node ring.NodeID, maxPressure diskPressure) {
+	full, t := d.pressureByPeer.Load(), d.table.Load()
 	if full == nil || t == nil || int(id) >= len(t.Partitions) {
 		return "", pressureNone
 	}

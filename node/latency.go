@@ -29,15 +29,15 @@ type latencyHistogram struct {
 	buckets [latencyBuckets]atomic.Uint64
 }
 
-func (w *latencyHistogram) observe(took time.Duration, requests uint64) {
-	w.buckets[latencyBucket(uint64(max(took.Microseconds(), 0)))].Add(requests)
+func (h *latencyHistogram) observe(took time.Duration, requests uint64) {
+	h.buckets[latencyBucket(uint64(max(took.Microseconds(), 0)))].Add(requests)
 }
 
 // takeCounts returns the counts of the last period, and resets them. It returns nil if there are none.
-func (w *latencyHistogram) takeCounts(period time.Duration) *kringv1.LatencyCounts {
+func (h *latencyHistogram) takeCounts(period time.Duration) *kringv1.LatencyCounts {
 	counts := &kringv1.LatencyCounts{OverMillis: uint64(max(period.Milliseconds(), 0))}
-	for i := range w.buckets {
-		if n := w.buckets[i].Swap(0); n > 0 {
+	for i := range h.buckets {
+		if n := h.buckets[i].Swap(0); n > 0 {
 			counts.UpperMicros, counts.Counts = append(counts.UpperMicros, bucketUpperBound(i)), append(counts.Counts, n)
 		}
 	}
@@ -49,7 +49,7 @@ func (w *latencyHistogram) takeCounts(period time.Duration) *kringv1.LatencyCoun
 
 // unaryInterceptor counts the latency of the unary calls with which Go clients read and write. A large listing counts as several requests, as
 // in the meter of load, and each of them has its part of the time.
-func (w *latencyHistogram) unaryInterceptor(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (h *latencyHistogram) unaryInterceptor(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	began := time.Now()
 	resp, err := handle(ctx, req)
 	var requests uint64
@@ -60,7 +60,7 @@ func (w *latencyHistogram) unaryInterceptor(ctx context.Context, req any, _ *grp
 		requests = survey.EquivalentRequests(resp)
 	}
 	if requests > 0 && err == nil && !guard.FromGateway(ctx) {
-		w.observe(time.Since(began)/time.Duration(requests), requests)
+		h.observe(time.Since(began)/time.Duration(requests), requests)
 	}
 	return resp, err
 }

@@ -36,86 +36,86 @@ type incomingMove struct {
 }
 
 // applyConfigurations updates the copies from decided configurations.
-func (a *moveProgress) applyConfigurations(self ring.Replica, partitions []ring.Partition) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (m *moveProgress) applyConfigurations(self ring.Replica, partitions []ring.Partition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for i := range partitions {
 		p := &partitions[i]
-		switch known := a.byPartition[p.ID]; {
+		switch known := m.byPartition[p.ID]; {
 		case p.IsJoining(self):
-			a.getOrCreate(p.ID, p.Primary).inPartitionMap = true
+			m.getOrCreate(p.ID, p.Primary).inPartitionMap = true
 		case known != nil:
 			known.inPartitionMap = false
-			a.removeIfDone(p.ID)
+			m.removeIfDone(p.ID)
 		}
 	}
 }
 
 // getOrCreate returns the move of a partition, which may be new. mu must be held.
-func (a *moveProgress) getOrCreate(id ring.PartitionID, from ring.Replica) *incomingMove {
-	if a.byPartition == nil {
-		a.byPartition = make(map[ring.PartitionID]*incomingMove)
+func (m *moveProgress) getOrCreate(id ring.PartitionID, from ring.Replica) *incomingMove {
+	if m.byPartition == nil {
+		m.byPartition = make(map[ring.PartitionID]*incomingMove)
 	}
-	if a.byPartition[id] == nil {
-		a.byPartition[id] = &incomingMove{startedAt: time.Now(), phase: kringv1.TransferProgress_PHASE_WAITING}
-		a.moveCount.Add(1)
+	if m.byPartition[id] == nil {
+		m.byPartition[id] = &incomingMove{startedAt: time.Now(), phase: kringv1.TransferProgress_PHASE_WAITING}
+		m.moveCount.Add(1)
 	}
-	a.byPartition[id].from = from
-	return a.byPartition[id]
+	m.byPartition[id].from = from
+	return m.byPartition[id]
 }
 
 // removeIfDone forgets a move that is not in the partition map, and receives no snapshot. mu must be held.
-func (a *moveProgress) removeIfDone(id ring.PartitionID) {
-	if x := a.byPartition[id]; !x.inPartitionMap && x.phase != kringv1.TransferProgress_PHASE_SNAPSHOT {
-		delete(a.byPartition, id)
-		a.moveCount.Add(-1)
+func (m *moveProgress) removeIfDone(id ring.PartitionID) {
+	if x := m.byPartition[id]; !x.inPartitionMap && x.phase != kringv1.TransferProgress_PHASE_SNAPSHOT {
+		delete(m.byPartition, id)
+		m.moveCount.Add(-1)
 	}
 }
 
 // update changes the progress of a partition, if this node joins it.
-func (a *moveProgress) update(id ring.PartitionID, change func(*incomingMove)) {
-	if a.moveCount.Load() == 0 {
+func (m *moveProgress) update(id ring.PartitionID, change func(*incomingMove)) {
+	if m.moveCount.Load() == 0 {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if known := a.byPartition[id]; known != nil {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if known := m.byPartition[id]; known != nil {
 		change(known)
 	}
 }
 
 // recordSnapshotStart records that a snapshot of about this many bytes has started.
-func (a *moveProgress) recordSnapshotStart(id ring.PartitionID, from ring.Replica, bytes uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	x := a.getOrCreate(id, from)
+func (m *moveProgress) recordSnapshotStart(id ring.PartitionID, from ring.Replica, bytes uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	x := m.getOrCreate(id, from)
 	x.phase, x.snapshotBytes, x.logBytes, x.totalSnapshotBytes = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, 0, bytes
 }
 
-func (a *moveProgress) recordSnapshotBytes(id ring.PartitionID, bytes int) {
-	a.update(id, func(x *incomingMove) { x.snapshotBytes += uint64(bytes) })
+func (m *moveProgress) recordSnapshotBytes(id ring.PartitionID, bytes int) {
+	m.update(id, func(x *incomingMove) { x.snapshotBytes += uint64(bytes) })
 }
 
 // recordSnapshotEnd records that a snapshot is complete, or has failed. After a failure, the partition waits for another one.
-func (a *moveProgress) recordSnapshotEnd(id ring.PartitionID, whole bool) {
-	a.update(id, func(x *incomingMove) {
+func (m *moveProgress) recordSnapshotEnd(id ring.PartitionID, whole bool) {
+	m.update(id, func(x *incomingMove) {
 		x.phase = kringv1.TransferProgress_PHASE_WAITING
 		if whole {
 			x.phase, x.totalSnapshotBytes = kringv1.TransferProgress_PHASE_LOG, x.snapshotBytes
 		}
-		a.removeIfDone(id)
+		m.removeIfDone(id)
 	})
 }
 
 // recordLogBytes records the entries in a frame from a primary. It calls each for the partitions that this node joins.
-func (a *moveProgress) recordLogBytes(f *replica.Frame, each func(id ring.PartitionID, bytes int)) {
-	if a.moveCount.Load() == 0 {
+func (m *moveProgress) recordLogBytes(f *replica.Frame, each func(id ring.PartitionID, bytes int)) {
+	if m.moveCount.Load() == 0 {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for i := range f.Appends {
-		x := a.byPartition[f.Appends[i].Partition]
+		x := m.byPartition[f.Appends[i].Partition]
 		if x == nil || len(f.Appends[i].Entries) == 0 {
 			continue
 		}
@@ -135,14 +135,14 @@ func (a *moveProgress) recordLogBytes(f *replica.Frame, each func(id ring.Partit
 
 // report returns the progress of at most maxReportedMoves copies. Snapshots come first and waiting copies last, each
 // group sorted by partition.
-func (a *moveProgress) report() []*kringv1.TransferProgress {
-	if a.moveCount.Load() == 0 {
+func (m *moveProgress) report() []*kringv1.TransferProgress {
+	if m.moveCount.Load() == 0 {
 		return nil
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	all := make([]*kringv1.TransferProgress, 0, len(a.byPartition))
-	for id, x := range a.byPartition {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := make([]*kringv1.TransferProgress, 0, len(m.byPartition))
+	for id, x := range m.byPartition {
 		t := &kringv1.TransferProgress{
 			Partition: uint32(id), From: ringpb.FromReplica(x.from), StartedUnixMillis: x.startedAt.UnixMilli(), Phase: x.phase,
 			BytesDone: x.snapshotBytes + x.logBytes,

@@ -41,14 +41,14 @@ type snapshotSlots struct{ total, rereplications int }
 
 // hasFree reports whether another snapshot may start. A re-replication waits only for others of its kind, because other moves
 // may be very slow.
-func (p *snapshotSlots) hasFree(limit int, rereplication bool) bool {
-	return p.total < limit || rereplication && p.rereplications < limit
+func (s *snapshotSlots) hasFree(limit int, rereplication bool) bool {
+	return s.total < limit || rereplication && s.rereplications < limit
 }
 
-func (p *snapshotSlots) add(n int, rereplication bool) {
-	p.total += n
+func (s *snapshotSlots) add(n int, rereplication bool) {
+	s.total += n
 	if rereplication {
-		p.rereplications += n
+		s.rereplications += n
 	}
 }
 

@@ -227,12 +227,12 @@ func newItemChecksum() *itemChecksum {
 	return s
 }
 
-func (s *itemChecksum) add(key, value []byte) error {
-	s.count++
+func (c *itemChecksum) add(key, value []byte) error {
+	c.count++
 	for _, b := range [][]byte{key, value} {
-		binary.LittleEndian.PutUint32(s.length[:], uint32(len(b)))
-		for _, part := range [][]byte{s.length[:], b} {
-			if _, err := s.digest.Write(part); err != nil {
+		binary.LittleEndian.PutUint32(c.length[:], uint32(len(b)))
+		for _, part := range [][]byte{c.length[:], b} {
+			if _, err := c.digest.Write(part); err != nil {
 				return fmt.Errorf("node: digest of a snapshot: %w", err)
 			}
 		}

@@ -33,21 +33,21 @@ const maxBacklogDelay = 500 * time.Millisecond
 //
 // The pause that it asks for is the budget of retries: a client repeats each write at most about twice within the time
 // that the node needs for its backlog.
-func (o *loadShedder) admitWrite(s *session, req *kringv1.Request, at replica.Time, onStream int64) *kverr.Error {
+func (l *loadShedder) admitWrite(s *session, req *kringv1.Request, at replica.Time, onStream int64) *kverr.Error {
 	if !isMutation(req.Op) || req.Reservation != 0 {
 		return nil
 	}
 	ahead := s.node.inFlight.Load()
-	wait := o.backlog.EstimateWait(time.Duration(at), ahead)
+	wait := l.backlog.EstimateWait(time.Duration(at), ahead)
 	if wait == 0 || wait <= min(time.Duration(deadline(req, 0))/2, maxBacklogDelay) || onStream*s.node.openSessions.Load() < ahead/2 {
 		return nil
 	}
-	o.refusedCount.Add(1)
+	l.refusedCount.Add(1)
 	return kverr.Retry(kverr.Busy, min(wait, maxBacklogDelay)/2, "this node is overloaded: nothing was written; send fewer requests")
 }
 
-func (o *loadShedder) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
-	if refused := o.report.Read(now, o.refusedCount.Load()); refused > 0 {
+func (l *loadShedder) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
+	if refused := l.report.Read(now, l.refusedCount.Load()); refused > 0 {
 		return concern.OfOverloadBy(refused, meter.BusiestClient(now))
 	}
 	return nil

@@ -24,27 +24,27 @@ type repeatCredits struct {
 // maxRepeatCredits bounds the burst that a token can save up.
 const maxRepeatCredits = 4096
 
-func (p *repeatCredits) add(token string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.byToken == nil {
-		p.byToken = map[string]int{}
+func (c *repeatCredits) add(token string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byToken == nil {
+		c.byToken = map[string]int{}
 	}
-	p.byToken[token] = min(p.byToken[token]+1, maxRepeatCredits)
+	c.byToken[token] = min(c.byToken[token]+1, maxRepeatCredits)
 }
 
 // consume reports whether req is a repeat for which the token has paid.
-func (p *repeatCredits) consume(token string, req *kringv1.Request) bool {
+func (c *repeatCredits) consume(token string, req *kringv1.Request) bool {
 	if !req.RepeatsRead || req.Op != kringv1.Op_OP_GET && (req.Op != kringv1.Op_OP_TRANSACT || transactionWrites(req)) {
 		return false
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	paid := p.byToken[token]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	paid := c.byToken[token]
 	if paid > 1 {
-		p.byToken[token]--
+		c.byToken[token]--
 	} else {
-		delete(p.byToken, token)
+		delete(c.byToken, token)
 	}
 	return paid > 0
 }

@@ -350,10 +350,10 @@ type scanSink struct {
 	done      chan struct{}
 }
 
-func (w *scanSink) respond(*request) {
-	if w.remaining.Add(-1) == 0 {
-		close(w.done)
+func (s *scanSink) respond(*request) {
+	if s.remaining.Add(-1) == 0 {
+		close(s.done)
 	}
 }
 
-func (w *scanSink) wakeWriter() {}
+func (s *scanSink) wakeWriter() {}

@@ -26,37 +26,37 @@ type statsSample struct {
 }
 
 // run updates as often as the node sends heartbeats, until ctx ends.
-func (u *statsSampler) run(ctx context.Context) {
-	ticks := time.Tick(u.node.cfg.HeartbeatEvery)
+func (ss *statsSampler) run(ctx context.Context) {
+	ticks := time.Tick(ss.node.cfg.HeartbeatEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks:
-			u.update(time.Now())
+			ss.update(time.Now())
 		}
 	}
 }
 
 // update takes a sample and acts on it. Calls must not overlap.
-func (u *statsSampler) update(now time.Time) {
-	n := u.node
-	if now.Sub(u.coresCheckedAt) >= delayReportInterval {
-		u.cores, u.coresCheckedAt = usableCores(n.cfg.Cores), now
-		n.pacer.SetCores(u.cores)
+func (ss *statsSampler) update(now time.Time) {
+	n := ss.node
+	if now.Sub(ss.coresCheckedAt) >= delayReportInterval {
+		ss.cores, ss.coresCheckedAt = usableCores(n.cfg.Cores), now
+		n.pacer.SetCores(ss.cores)
 	}
 	stats := n.cfg.Store.Stats()
-	u.lastSample.Store(&statsSample{Stats: stats, cores: u.cores})
+	ss.lastSample.Store(&statsSample{Stats: stats, cores: ss.cores})
 	n.peerDisks.localDiskCritical.Store(stats.FreeBytes < criticalFreeBytes)
 	n.moveAccounts.Update(n.table.Load(), n.self(), now)
 }
 
 // currentStats returns the last sample, which must exist, with the present progress of the log. The coordinators recognize a
 // hung disk by that progress, so it must never be stale.
-func (u *statsSampler) currentStats() statsSample {
-	s, disk := *u.lastSample.Load(), u.node.capabilities.logStats
+func (ss *statsSampler) currentStats() statsSample {
+	s, disk := *ss.lastSample.Load(), ss.node.capabilities.logStats
 	if disk == nil {
-		s.Stats = u.node.cfg.Store.Stats()
+		s.Stats = ss.node.cfg.Store.Stats()
 		return s
 	}
 	log := disk.LogStats()

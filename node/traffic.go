@@ -36,31 +36,31 @@ type gatewayReport struct {
 	receivedAt time.Time
 }
 
-func (b *gatewayRates) expire(now time.Time) {
-	maps.DeleteFunc(b.byGateway, func(_ string, report gatewayReport) bool { return now.Sub(report.receivedAt) > gatewayRatesTTL })
+func (r *gatewayRates) expire(now time.Time) {
+	maps.DeleteFunc(r.byGateway, func(_ string, report gatewayReport) bool { return now.Sub(report.receivedAt) > gatewayRatesTTL })
 }
 
-func (b *gatewayRates) put(req *kringv1.NoteBusyRequest, now time.Time) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.expire(now)
-	switch _, known := b.byGateway[req.GetGateway()]; {
+func (r *gatewayRates) put(req *kringv1.NoteBusyRequest, now time.Time) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.expire(now)
+	switch _, known := r.byGateway[req.GetGateway()]; {
 	case req.SizeVT() > maxGatewayReportBytes:
 		return kverr.Newf(kverr.BadRequest, "the rates of a gateway take at most %d bytes", maxGatewayReportBytes)
-	case !known && len(b.byGateway) == maxGatewayReports:
+	case !known && len(r.byGateway) == maxGatewayReports:
 		return kverr.Newf(kverr.Busy, "this node keeps the rates of %d other gateways", maxGatewayReports)
-	case b.byGateway == nil:
-		b.byGateway = map[string]gatewayReport{}
+	case r.byGateway == nil:
+		r.byGateway = map[string]gatewayReport{}
 	}
-	b.byGateway[req.GetGateway()] = gatewayReport{req.GetBusy(), now}
+	r.byGateway[req.GetGateway()] = gatewayReport{req.GetBusy(), now}
 	return nil
 }
 
-func (b *gatewayRates) list(now time.Time) (all []*kringv1.GetBusyResponse_Gateway) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.expire(now)
-	for id, report := range b.byGateway {
+func (r *gatewayRates) list(now time.Time) (all []*kringv1.GetBusyResponse_Gateway) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.expire(now)
+	for id, report := range r.byGateway {
 		all = append(all, &kringv1.GetBusyResponse_Gateway{Id: id, AgeMillis: millis(now.Sub(report.receivedAt)), Busy: report.rates})
 	}
 	return all

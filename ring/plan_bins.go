@@ -34,37 +34,37 @@ type receiverFunc func(part *placedPartition, from int32, wanted func(to int32) 
 // nearly nothing.
 const minGainRatio = 0.25
 
-func (s *binBalancer) loadRatio(at int32, more float64) float64 {
-	return (s.bins[at].load + more) / s.bins[at].fairShare
+func (bb *binBalancer) loadRatio(at int32, more float64) float64 {
+	return (bb.bins[at].load + more) / bb.bins[at].fairShare
 }
 
-func (s *binBalancer) addToBin(part *placedPartition, at int32) {
-	b := &s.bins[at]
-	b.load, b.parts = b.load+s.weight(part), append(b.parts, part)
+func (bb *binBalancer) addToBin(part *placedPartition, at int32) {
+	b := &bb.bins[at]
+	b.load, b.parts = b.load+bb.weight(part), append(b.parts, part)
 }
 
-func (s *binBalancer) applyMove(next binMove) {
-	b := &s.bins[next.from]
-	b.load, b.parts = b.load-s.weight(next.part), slices.DeleteFunc(b.parts, func(part *placedPartition) bool { return part == next.part })
-	s.addToBin(next.part, next.to)
+func (bb *binBalancer) applyMove(next binMove) {
+	b := &bb.bins[next.from]
+	b.load, b.parts = b.load-bb.weight(next.part), slices.DeleteFunc(b.parts, func(part *placedPartition) bool { return part == next.part })
+	bb.addToBin(next.part, next.to)
 }
 
 // balance calls relieve for the fullest bin that it can help, until it can help none. relieve reports whether it has taken a step.
-func (s *binBalancer) balance(relieve func(from int32) bool) {
+func (bb *binBalancer) balance(relieve func(from int32) bool) {
 	for moved := true; moved; {
 		moved = false
-		stuck := make([]bool, len(s.bins))
-		for from := s.fullestBin(stuck); from != none; from = s.fullestBin(stuck) {
+		stuck := make([]bool, len(bb.bins))
+		for from := bb.fullestBin(stuck); from != none; from = bb.fullestBin(stuck) {
 			stuck[from] = !relieve(from)
 			moved = moved || !stuck[from]
 		}
 	}
 }
 
-func (s *binBalancer) fullestBin(except []bool) int32 {
+func (bb *binBalancer) fullestBin(except []bool) int32 {
 	best, ratio := none, 0.0
-	for i := range s.bins {
-		if b := &s.bins[i]; !except[i] && b.fairShare > 0 && b.load > ratio*b.fairShare {
+	for i := range bb.bins {
+		if b := &bb.bins[i]; !except[i] && b.fairShare > 0 && b.load > ratio*b.fairShare {
 			best, ratio = int32(i), b.load/b.fairShare
 		}
 	}
@@ -72,27 +72,27 @@ func (s *binBalancer) fullestBin(except []bool) int32 {
 }
 
 // maxRatioAfterMove returns the ratio that no bin may exceed after from has given part away.
-func (s *binBalancer) maxRatioAfterMove(part *placedPartition, from int32) float64 {
-	return s.loadRatio(from, -minGainRatio*s.weight(part))
+func (bb *binBalancer) maxRatioAfterMove(part *placedPartition, from int32) float64 {
+	return bb.loadRatio(from, -minGainRatio*bb.weight(part))
 }
 
 // accepts reports whether to differs from the bin that is being relieved by more than the slack, and stays within limit with part.
-func (s *binBalancer) accepts(to, relieved int32, part *placedPartition, limit float64) bool {
-	b := &s.bins[to]
-	return b.fairShare > 0 && b.load+s.weight(part) <= limit*b.fairShare && s.loadRatio(relieved, 0)-s.loadRatio(to, 0) > balanceTolerance
+func (bb *binBalancer) accepts(to, relieved int32, part *placedPartition, limit float64) bool {
+	b := &bb.bins[to]
+	return b.fairShare > 0 && b.load+bb.weight(part) <= limit*b.fairShare && bb.loadRatio(relieved, 0)-bb.loadRatio(to, 0) > balanceTolerance
 }
 
 // bestMove returns the step that leaves the worse of from and its receiver lowest. Among equal steps, the emptier
 // receiver wins.
-func (s *binBalancer) bestMove(from int32, could receiverFunc) (best binMove, found bool) {
+func (bb *binBalancer) bestMove(from int32, could receiverFunc) (best binMove, found bool) {
 	var bestWorse, bestTaker float64
-	for _, part := range s.bins[from].parts {
-		weight, limit := s.weight(part), s.maxRatioAfterMove(part, from)
+	for _, part := range bb.bins[from].parts {
+		weight, limit := bb.weight(part), bb.maxRatioAfterMove(part, from)
 		after := func(to int32) (worse, taker float64) {
-			return max(s.loadRatio(from, -weight), s.loadRatio(to, weight)), s.loadRatio(to, 0)
+			return max(bb.loadRatio(from, -weight), bb.loadRatio(to, weight)), bb.loadRatio(to, 0)
 		}
 		better := func(to int32) bool {
-			if !s.accepts(to, from, part, limit) {
+			if !bb.accepts(to, from, part, limit) {
 				return false
 			}
 			worse, taker := after(to)
@@ -108,21 +108,21 @@ func (s *binBalancer) bestMove(from int32, could receiverFunc) (best binMove, fo
 
 // findMoveChain returns the shortest chain of steps that relieves from: it gives a partition to a second bin, which gives another to a third,
 // and so on. The last step comes first in the result.
-func (s *binBalancer) findMoveChain(from int32, could receiverFunc) (steps []binMove) {
-	came, limits := make([]binMove, len(s.bins)), make([]float64, len(s.bins))
-	unseen := func(to int32) bool { return to != from && came[to].part == nil && s.bins[to].fairShare > 0 }
+func (bb *binBalancer) findMoveChain(from int32, could receiverFunc) (steps []binMove) {
+	came, limits := make([]binMove, len(bb.bins)), make([]float64, len(bb.bins))
+	unseen := func(to int32) bool { return to != from && came[to].part == nil && bb.bins[to].fairShare > 0 }
 	for queue := []int32{from}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
-		for _, part := range s.bins[at].parts {
+		for _, part := range bb.bins[at].parts {
 			limit := limits[at]
 			if at == from {
-				limit = s.maxRatioAfterMove(part, from)
-			} else if s.loadRatio(at, s.weight(came[at].part)-s.weight(part)) > limit {
+				limit = bb.maxRatioAfterMove(part, from)
+			} else if bb.loadRatio(at, bb.weight(came[at].part)-bb.weight(part)) > limit {
 				continue
 			}
 			for to := range could(part, at, unseen) {
 				came[to], limits[to] = binMove{part, at, to}, limit
-				if !s.accepts(to, from, part, limit) {
+				if !bb.accepts(to, from, part, limit) {
 					queue = append(queue, to)
 					continue
 				}

@@ -77,26 +77,26 @@ func (p *placer) nearReadWeight(counts func(*placedNode) bool) (sum float64) {
 	return sum
 }
 
-func (s *hotBalancer) computeOrdinaryLoads() {
-	for i := range s.partitions {
-		part, able, last := &s.partitions[i], 0, none
+func (b *hotBalancer) computeOrdinaryLoads() {
+	for i := range b.partitions {
+		part, able, last := &b.partitions[i], 0, none
 		for _, h := range part.holders {
-			if part.hotWeight == 0 && s.nodes[h.node].eligibleAsPrimary(part) {
-				s.maxOrdinaryLoad[h.node] += s.hot.ordinaryWeight
+			if part.hotWeight == 0 && b.nodes[h.node].eligibleAsPrimary(part) {
+				b.maxOrdinaryLoad[h.node] += b.hot.ordinaryWeight
 				able, last = able+1, h.node
 			}
 		}
 		if able == 1 {
-			s.minOrdinaryLoad[last] += s.hot.ordinaryWeight
+			b.minOrdinaryLoad[last] += b.hot.ordinaryWeight
 		}
 	}
 }
 
 // primaryCandidates returns the holders that could be the desired primary of part.
-func (s *hotBalancer) primaryCandidates(part *placedPartition, from int32, wanted func(int32) bool) iter.Seq[int32] {
+func (b *hotBalancer) primaryCandidates(part *placedPartition, from int32, wanted func(int32) bool) iter.Seq[int32] {
 	return func(yield func(int32) bool) {
 		for _, h := range part.holders {
-			if h.node != from && s.nodes[h.node].eligibleAsPrimary(part) && wanted(h.node) && !yield(h.node) {
+			if h.node != from && b.nodes[h.node].eligibleAsPrimary(part) && wanted(h.node) && !yield(h.node) {
 				return
 			}
 		}
@@ -104,31 +104,31 @@ func (s *hotBalancer) primaryCandidates(part *placedPartition, from int32, wante
 }
 
 // overloaded reports whether a node would stay far above its share, even if it gave all ordinary primaries away.
-func (s *hotBalancer) overloaded(node int32) bool {
-	return s.binBalancer.loadRatio(node, s.minOrdinaryLoad[node]) > 1+2*balanceTolerance
+func (b *hotBalancer) overloaded(node int32) bool {
+	return b.binBalancer.loadRatio(node, b.minOrdinaryLoad[node]) > 1+2*balanceTolerance
 }
 
 // underloaded reports whether a node would stay far below its share, even if it took all ordinary primaries.
-func (s *hotBalancer) underloaded(node int32) bool {
-	return s.binBalancer.loadRatio(node, s.maxOrdinaryLoad[node]) < 1-2*balanceTolerance
+func (b *hotBalancer) underloaded(node int32) bool {
+	return b.binBalancer.loadRatio(node, b.maxOrdinaryLoad[node]) < 1-2*balanceTolerance
 }
 
-func (s *hotBalancer) setDesiredPrimary(next binMove) {
-	s.applyMove(next)
+func (b *hotBalancer) setDesiredPrimary(next binMove) {
+	b.applyMove(next)
 	next.part.desiredPrimary = next.to
 }
 
-func (s *hotBalancer) handOver(from int32) bool {
-	next, found := s.bestMove(from, s.primaryCandidates)
+func (b *hotBalancer) handOver(from int32) bool {
+	next, found := b.bestMove(from, b.primaryCandidates)
 	if found {
-		s.setDesiredPrimary(next)
+		b.setDesiredPrimary(next)
 	}
-	if found || !s.overloaded(from) {
+	if found || !b.overloaded(from) {
 		return found
 	}
-	steps := s.findMoveChain(from, s.primaryCandidates)
+	steps := b.findMoveChain(from, b.primaryCandidates)
 	for _, next := range steps {
-		s.setDesiredPrimary(next)
+		b.setDesiredPrimary(next)
 	}
 	return len(steps) > 0
 }
@@ -139,21 +139,21 @@ func (p *placer) mayMoveForLoad(part *placedPartition) bool {
 }
 
 // moveCopy gives a hot partition of from to a node without a copy.
-func (s *hotBalancer) moveCopy(from int32) bool {
-	overloaded := s.overloaded(from)
-	next, found := s.bestMove(from, func(part *placedPartition, _ int32, wanted func(int32) bool) iter.Seq[int32] {
-		nodes := len(s.nodes)
-		if !s.mayMoveForLoad(part) {
+func (b *hotBalancer) moveCopy(from int32) bool {
+	overloaded := b.overloaded(from)
+	next, found := b.bestMove(from, func(part *placedPartition, _ int32, wanted func(int32) bool) iter.Seq[int32] {
+		nodes := len(b.nodes)
+		if !b.mayMoveForLoad(part) {
 			nodes = 0
 		}
 		return filterIndexes(nodes, wanted, func(to int32) bool {
-			n := &s.nodes[to]
-			return (overloaded || s.underloaded(to)) && !part.hasCopyOn(to) && n.eligibleAsPrimary(part) && s.pickHolderToReplace(part, to) != none && n.canAccept(part)
+			n := &b.nodes[to]
+			return (overloaded || b.underloaded(to)) && !part.hasCopyOn(to) && n.eligibleAsPrimary(part) && b.pickHolderToReplace(part, to) != none && n.canAccept(part)
 		})
 	})
 	if found {
-		s.replaceCopy(next.part, s.pickHolderToReplace(next.part, next.to), next.to)
-		s.setDesiredPrimary(next)
+		b.replaceCopy(next.part, b.pickHolderToReplace(next.part, next.to), next.to)
+		b.setDesiredPrimary(next)
 	}
 	return found
 }

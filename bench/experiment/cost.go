@@ -222,4 +222,4 @@ func (c *CostConfig) loadWithProgress(ctx context.Context, cluster *Cluster, dat
 }
 
 // WriteJSON writes the figures as indented JSON.
-func (r *Cost) WriteJSON(w io.Writer) error { return writeJSON(w, r) }
+func (c *Cost) WriteJSON(w io.Writer) error { return writeJSON(w, c) }

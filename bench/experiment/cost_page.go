@@ -30,26 +30,26 @@ func costAxes() []costAxis {
 }
 
 // Page returns the figures as a page with plots, and with tables below them.
-func (r *Cost) Page() report.Document {
+func (c *Cost) Page() report.Document {
 	study := &report.Study{
 		Subtitle: "Each point is a cluster of its own with a coordinator and a gateway, and three synced copies, all on one machine; the Go client, one for " +
 			"all callers.",
-		Warnings: r.warnings(), Started: r.Started, Machine: r.Machine, Versions: r.Versions,
+		Warnings: c.warnings(), Started: c.Started, Machine: c.Machine, Versions: c.Versions,
 		Settings: []report.Fact{
-			{Name: "Keys", Value: report.Count.Text(float64(r.Keys)) + ", unless they are what changes"},
-			{Name: "Values", Value: fmt.Sprintf("%d bytes, unless they are what changes", r.ValueSize)},
-			{Name: "A step", Value: fmt.Sprintf("%g s, after %g s to warm up", r.Duration.Seconds(), r.WarmUp.Seconds())},
-			{Name: "Seed", Value: fmt.Sprint(r.Seed)},
+			{Name: "Keys", Value: report.Count.Text(float64(c.Keys)) + ", unless they are what changes"},
+			{Name: "Values", Value: fmt.Sprintf("%d bytes, unless they are what changes", c.ValueSize)},
+			{Name: "A step", Value: fmt.Sprintf("%g s, after %g s to warm up", c.Duration.Seconds(), c.WarmUp.Seconds())},
+			{Name: "Seed", Value: fmt.Sprint(c.Seed)},
 		},
 	}
 	d := report.Document{Title: "What a request costs", Study: study}
 	for _, a := range costAxes() {
-		if points := r.pointsOnAxis(a.name); len(points) > 0 {
+		if points := c.pointsOnAxis(a.name); len(points) > 0 {
 			study.Plots = append(study.Plots, a.cpuPlot(points), a.throughputPlot(points))
 			d.Facts = append(d.Facts, a.facts(points)...)
 		}
 	}
-	for _, t := range r.tables() {
+	for _, t := range c.tables() {
 		study.Tables = append(study.Tables, withoutConstantColumns(t))
 	}
 	return d
@@ -77,8 +77,8 @@ func withoutConstantColumns(t table.Table) report.Table {
 	return shown
 }
 
-func (r *Cost) pointsOnAxis(axis string) (all []CostPoint) {
-	for _, p := range r.Points {
+func (c *Cost) pointsOnAxis(axis string) (all []CostPoint) {
+	for _, p := range c.Points {
 		if p.Axis == axis {
 			all = append(all, p)
 		}
@@ -183,13 +183,13 @@ func (p Point) axisValueText() string {
 }
 
 // warnings returns what a reader must know before reading the figures.
-func (r *Cost) warnings() (all []string) {
-	if r.Incomplete != "" {
-		all = append(all, "The measurement ended before its end: "+r.Incomplete+".")
+func (c *Cost) warnings() (all []string) {
+	if c.Incomplete != "" {
+		all = append(all, "The measurement ended before its end: "+c.Incomplete+".")
 	}
 	var limited, failed []string
-	for i := range r.Points {
-		p := &r.Points[i]
+	for i := range c.Points {
+		p := &c.Points[i]
 		for j := range p.Steps {
 			s := &p.Steps[j]
 			where := s.name() + " with " + p.axisValueText()

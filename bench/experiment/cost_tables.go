@@ -11,25 +11,25 @@ import (
 const CostPlace Place = "kring bench cost"
 
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
-func (r *Cost) WriteMarkdown(w io.Writer, command string) error {
+func (c *Cost) WriteMarkdown(w io.Writer, command string) error {
 	heading := fmt.Sprintf("%s Each row is a cluster of its own with a coordinator and a gateway, and three synced copies; the Go client, one for all "+
-		"callers; %g s a step.", describeEnvironment(r.Started, r.Elapsed, r.Machine, r.Versions), r.Duration.Seconds())
-	for _, warning := range r.warnings() {
+		"callers; %g s a step.", describeEnvironment(c.Started, c.Elapsed, c.Machine, c.Versions), c.Duration.Seconds())
+	for _, warning := range c.warnings() {
 		heading += " " + warning
 	}
-	return writeMarkdown(w, heading, command, r.tables())
+	return writeMarkdown(w, heading, command, c.tables())
 }
 
 // WriteText writes the same tables for a terminal.
-func (r *Cost) WriteText(w io.Writer) error { return writeText(w, r.tables()) }
+func (c *Cost) WriteText(w io.Writer) error { return writeText(w, c.tables()) }
 
-func (r *Cost) tables() (all []table.Table) {
+func (c *Cost) tables() (all []table.Table) {
 	for _, axis := range costAxes() {
 		t := table.Table{Title: "Cost against " + axis.description, Header: []string{
 			"nodes", "value, bytes", "keys", "", "loop", "operations/s", "p99 ms", "nodes' CPU µs an operation", "all servers' CPU µs", "generator's CPU µs",
 			"nodes' memory, MiB", "write amplification", "failed or not served",
 		}}
-		for _, p := range r.pointsOnAxis(axis.name) {
+		for _, p := range c.pointsOnAxis(axis.name) {
 			for i := range p.Steps {
 				t.Rows = append(t.Rows, p.row(&p.Steps[i]))
 			}

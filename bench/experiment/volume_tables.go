@@ -86,16 +86,16 @@ var volumeRows = []struct {
 	{"load average after the overwrite", 1, func(f *VolumeFigures) float64 { return f.Overwrite.LoadAverage }, false, 0, 0},
 }
 
-func (r *Volume) tables() []table.Table {
+func (v *Volume) tables() []table.Table {
 	t := table.Table{Header: []string{""}}
-	for i := range r.Volumes {
-		t.Header = append(t.Header, formatGigabytes(r.Volumes[i].Bytes))
+	for i := range v.Volumes {
+		t.Header = append(t.Header, formatGigabytes(v.Volumes[i].Bytes))
 	}
 	t.Header = append(t.Header, "ratio", "goal", "met")
 	for _, row := range volumeRows {
 		cells, ratio, evaluated := []string{row.title}, "-", []float64(nil)
-		for i := range r.Volumes {
-			figure, first := row.of(&r.Volumes[i]), row.of(&r.Volumes[0])
+		for i := range v.Volumes {
+			figure, first := row.of(&v.Volumes[i]), row.of(&v.Volumes[0])
 			cells = append(cells, fmt.Sprintf("%.*f", row.digits, figure))
 			if row.ratio && i > 0 && first > 0 {
 				ratio, evaluated = fmt.Sprintf("%.2f", figure/first), []float64{figure / first}
@@ -124,13 +124,13 @@ func evaluateGoal(figures []float64, least, most float64) (goal, met string) {
 }
 
 // WriteMarkdown writes the table for a page. command is the command that measured it.
-func (r *Volume) WriteMarkdown(w io.Writer, command string) error {
-	heading := fmt.Sprintf("%s One node, values of %d bytes, %d callers.", describeEnvironment(r.Started, r.Elapsed, r.Machine, r.Versions), r.ValueSize, volumeWorkers)
-	return writeMarkdown(w, heading, command, r.tables())
+func (v *Volume) WriteMarkdown(w io.Writer, command string) error {
+	heading := fmt.Sprintf("%s One node, values of %d bytes, %d callers.", describeEnvironment(v.Started, v.Elapsed, v.Machine, v.Versions), v.ValueSize, volumeWorkers)
+	return writeMarkdown(w, heading, command, v.tables())
 }
 
 // WriteText writes the table for a terminal.
-func (r *Volume) WriteText(w io.Writer) error { return writeText(w, r.tables()) }
+func (v *Volume) WriteText(w io.Writer) error { return writeText(w, v.tables()) }
 
 // WriteJSON writes the report as indented JSON.
-func (r *Volume) WriteJSON(w io.Writer) error { return writeJSON(w, r) }
+func (v *Volume) WriteJSON(w io.Writer) error { return writeJSON(w, v) }

@@ -51,9 +51,9 @@ type activeFault struct {
 }
 
 // markEffectProven records the effect of an action that is complete when inject returns.
-func (s *activeFault) markEffectProven(format string, args ...any) {
-	s.effectProven = true
-	s.evidence = append(s.evidence, fmt.Sprintf(format, args...))
+func (af *activeFault) markEffectProven(format string, args ...any) {
+	af.effectProven = true
+	af.evidence = append(af.evidence, fmt.Sprintf(format, args...))
 }
 
 // actionOf returns the action of a kind, or an error if this environment cannot inject it.
@@ -126,9 +126,9 @@ func checkTargetsExited(_ context.Context, s *activeFault) (bool, string, error)
 	return s.allInState(Ended, s.targets)
 }
 
-func (s *activeFault) allInState(want State, ids []string) (bool, string, error) {
+func (af *activeFault) allInState(want State, ids []string) (bool, string, error) {
 	for _, id := range ids {
-		state, err := s.config.Cluster.State(id)
+		state, err := af.config.Cluster.State(id)
 		if err != nil {
 			return false, "", err
 		}
@@ -140,12 +140,12 @@ func (s *activeFault) allInState(want State, ids []string) (bool, string, error)
 }
 
 // restartExited starts the given members that do not run.
-func (s *activeFault) restartExited(ids []string) error {
+func (af *activeFault) restartExited(ids []string) error {
 	var failures []error
 	for _, id := range ids {
-		state, err := s.config.Cluster.State(id)
+		state, err := af.config.Cluster.State(id)
 		if err == nil && state == Ended {
-			err = s.config.Cluster.Start(id)
+			err = af.config.Cluster.Start(id)
 		}
 		failures = append(failures, err)
 	}
@@ -154,8 +154,8 @@ func (s *activeFault) restartExited(ids []string) error {
 
 func startTargets(_ context.Context, s *activeFault) error { return s.restartExited(s.targets) }
 
-func (s *activeFault) kill(ids ...string) ([]string, error) {
-	return ids, forEachConcurrently(s.config.Cluster.Kill, ids)
+func (af *activeFault) kill(ids ...string) ([]string, error) {
+	return ids, forEachConcurrently(af.config.Cluster.Kill, ids)
 }
 
 // forEachConcurrently calls do for all members at the same time.
@@ -172,23 +172,23 @@ func forEachConcurrently(do func(id string) error, ids []string) error {
 }
 
 // hotKeyPrimary returns the primary of the fault's hot key.
-func (s *activeFault) hotKeyPrimary(ctx context.Context) (string, error) {
-	return s.config.Cluster.Primary(ctx, s.hotKeys[s.plan.HotKey%len(s.hotKeys)])
+func (af *activeFault) hotKeyPrimary(ctx context.Context) (string, error) {
+	return af.config.Cluster.Primary(ctx, af.hotKeys[af.plan.HotKey%len(af.hotKeys)])
 }
 
 // sleep pauses within a fault.
-func (s *activeFault) sleep(ctx context.Context, d time.Duration) error {
+func (af *activeFault) sleep(ctx context.Context, d time.Duration) error {
 	if !sleep(ctx, d) {
 		return ctx.Err()
 	}
 	return nil
 }
 
-func (s *activeFault) coordinatorsAndNodes() []string {
-	return slices.Concat(s.config.Cluster.Coordinators(), s.config.Cluster.Nodes())
+func (af *activeFault) coordinatorsAndNodes() []string {
+	return slices.Concat(af.config.Cluster.Coordinators(), af.config.Cluster.Nodes())
 }
 
 // withoutDegradedNode returns the given members without the one that has a lasting condition.
-func (s *activeFault) withoutDegradedNode(ids []string) []string {
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == s.config.Plan.Ill })
+func (af *activeFault) withoutDegradedNode(ids []string) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == af.config.Plan.Ill })
 }

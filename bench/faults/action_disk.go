@@ -191,10 +191,10 @@ func healCopiedDirectory(_ context.Context, s *activeFault) error {
 }
 
 // filterRunning returns the given members that have not ended.
-func (s *activeFault) filterRunning(ids []string) []string {
+func (af *activeFault) filterRunning(ids []string) []string {
 	var left []string
 	for _, id := range ids {
-		if state, err := s.config.Cluster.State(id); err != nil || state != Ended {
+		if state, err := af.config.Cluster.State(id); err != nil || state != Ended {
 			left = append(left, id)
 		}
 	}

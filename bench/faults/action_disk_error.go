@@ -15,7 +15,7 @@ var (
 	diskErrnos                = []string{"EMFILE", "EACCES", "EDQUOT", "EROFS", "ENOSPC", "EIO"}
 )
 
-func (s *activeFault) randomErrno() string { return diskErrnos[s.random.IntN(len(diskErrnos))] }
+func (af *activeFault) randomErrno() string { return diskErrnos[af.random.IntN(len(diskErrnos))] }
 
 // diskErrorActions are disk errors without data loss. The affected member must continue with its data.
 var diskErrorActions = map[Kind]faultAction{
@@ -48,28 +48,28 @@ func diskErrorAction(choose func(s *activeFault) (id string, operations []string
 	}
 }
 
-func (s *activeFault) failDiskOperation(ctx context.Context, id, operation string) error {
-	errno := s.randomErrno()
+func (af *activeFault) failDiskOperation(ctx context.Context, id, operation string) error {
+	errno := af.randomErrno()
 	// If a file is unreadable even after it was reopened, its data is lost. That is another kind of fault, so a read
 	// fails with EIO only once.
 	once := operation == "read" && errno == "EIO"
-	s.evidence = append(s.evidence, fmt.Sprintf("%s fails with %s, once: %t", operation, errno, once))
-	if err := s.config.Errors.FailDisk(id, operation, errno, once); err != nil {
+	af.evidence = append(af.evidence, fmt.Sprintf("%s fails with %s, once: %t", operation, errno, once))
+	if err := af.config.Errors.FailDisk(id, operation, errno, once); err != nil {
 		return err
 	}
-	for until := s.clock.Now() + s.plan.Hold/2; s.clock.Now() < until; {
-		if yes, _, err := checkDiskFaultTriggered(ctx, s); yes || err != nil {
+	for until := af.clock.Now() + af.plan.Hold/2; af.clock.Now() < until; {
+		if yes, _, err := checkDiskFaultTriggered(ctx, af); yes || err != nil {
 			return err
 		}
-		if err := s.sleep(ctx, pollInterval); err != nil {
+		if err := af.sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
-	s.evidence = append(s.evidence, id+" starts with it")
-	if _, err := s.kill(s.filterRunning(s.targets)...); err != nil {
+	af.evidence = append(af.evidence, id+" starts with it")
+	if _, err := af.kill(af.filterRunning(af.targets)...); err != nil {
 		return err
 	}
-	return s.config.Cluster.Start(id)
+	return af.config.Cluster.Start(id)
 }
 
 // checkDiskFaultTriggered proves that a disk operation has failed or hangs.
@@ -110,9 +110,9 @@ func leaderDiskFaultAction(breakDisk func(s *activeFault, id string) error) faul
 }
 
 // awaitReady waits until a member is ready again.
-func (s *activeFault) awaitReady(ctx context.Context, id string) error {
-	return s.awaitCondition(ctx, id, func(ctx context.Context) (bool, string, error) {
-		ready, err := s.config.Cluster.Ready(ctx, id)
+func (af *activeFault) awaitReady(ctx context.Context, id string) error {
+	return af.awaitCondition(ctx, id, func(ctx context.Context) (bool, string, error) {
+		ready, err := af.config.Cluster.Ready(ctx, id)
 		return ready, "it is not ready", err
 	})
 }

@@ -85,11 +85,11 @@ func cutAction(choose func(ctx context.Context, s *activeFault) ([]link, error))
 }
 
 // probeLinks sends packets over all links at once and reports for each link whether one arrived.
-func (s *activeFault) probeLinks(links []link) ([]bool, error) {
+func (af *activeFault) probeLinks(links []link) ([]bool, error) {
 	passing, failures := make([]bool, len(links)), make([]error, len(links))
 	var probing sync.WaitGroup
 	for i, l := range links {
-		probing.Go(func() { passing[i], failures[i] = s.config.Network.Passes(l.from, l.to) })
+		probing.Go(func() { passing[i], failures[i] = af.config.Network.Passes(l.from, l.to) })
 	}
 	probing.Wait()
 	return passing, errors.Join(failures...)

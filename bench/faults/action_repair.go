@@ -58,27 +58,27 @@ func flipBitsOnAllNodes(ctx context.Context, s *activeFault) ([]string, error) {
 }
 
 // flipNewValue writes new keys until the node has a copy of one, and damages that copy.
-func (s *activeFault) flipNewValue(ctx context.Context, id string, written map[string][]byte) error {
+func (af *activeFault) flipNewValue(ctx context.Context, id string, written map[string][]byte) error {
 	for range flipAttempts {
 		key, value := fmt.Sprintf("flipped/%016x", rand.Uint64()), make([]byte, flippedValueBytes)
 		for i := range value {
 			value[i] = byte(rand.Uint32())
 		}
-		if _, err := s.config.Store.Put(ctx, key, value, PutOptions{}); err != nil {
+		if _, err := af.config.Store.Put(ctx, key, value, PutOptions{}); err != nil {
 			return err
 		}
 		written[key] = value
-		if where, err := s.config.Repairs.FlipValue(id, value, s.random.IntN); !errors.Is(err, ErrNothingThere) {
-			s.evidence = append(s.evidence, where)
+		if where, err := af.config.Repairs.FlipValue(id, value, af.random.IntN); !errors.Is(err, ErrNothingThere) {
+			af.evidence = append(af.evidence, where)
 			return err
 		}
 	}
 	return fmt.Errorf("%s has a copy of none of %d new keys", id, flipAttempts)
 }
 
-func (s *activeFault) verifyFlippedKeys(ctx context.Context, written map[string][]byte) error {
+func (af *activeFault) verifyFlippedKeys(ctx context.Context, written map[string][]byte) error {
 	for key, value := range written {
-		got, err := s.config.Store.Get(ctx, key)
+		got, err := af.config.Store.Get(ctx, key)
 		if err != nil {
 			return fmt.Errorf("read %s: %w", key, err)
 		}

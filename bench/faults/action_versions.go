@@ -17,7 +17,7 @@ type Versions interface {
 const watchResetGracePeriod = 30 * time.Second
 
 // allowWatchResets accepts resets of watches until watchResetGracePeriod after disallowWatchResets.
-func (s *activeFault) allowWatchResets() { s.load.AllowResets(true) }
+func (af *activeFault) allowWatchResets() { af.load.AllowResets(true) }
 
 func disallowWatchResets(_ context.Context, s *activeFault) error {
 	s.load.AllowResets(false)

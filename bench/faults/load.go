@@ -155,7 +155,7 @@ func NewLoad(store Store, clock Clock, seed uint64, c LoadConfig) *Load {
 }
 
 // hotHashTag returns the hash tag that keeps a key in the k-th hot partition.
-func (s *workloadEnv) hotHashTag(k int) string { return fmt.Sprintf("{%shot%d}", s.config.Prefix, k) }
+func (e *workloadEnv) hotHashTag(k int) string { return fmt.Sprintf("{%shot%d}", e.config.Prefix, k) }
 
 // HotKeys returns one key for each hot partition.
 func (l *Load) HotKeys() []string {

@@ -69,25 +69,25 @@ func newCheckRecorder(check, unit string) *checkRecorder {
 	return &checkRecorder{verdict: Verdict{Check: check, Unit: unit}}
 }
 
-func (f *checkRecorder) addChecked(n uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.verdict.Checked += n
+func (r *checkRecorder) addChecked(n uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.verdict.Checked += n
 }
 
-func (f *checkRecorder) addViolation(format string, args ...any) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.verdict.Violations++
-	if len(f.verdict.Findings) < maxFindings {
-		f.verdict.Findings = append(f.verdict.Findings, fmt.Sprintf(format, args...))
+func (r *checkRecorder) addViolation(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.verdict.Violations++
+	if len(r.verdict.Findings) < maxFindings {
+		r.verdict.Findings = append(r.verdict.Findings, fmt.Sprintf(format, args...))
 	}
 }
 
-func (f *checkRecorder) result() Verdict {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	v := f.verdict
+func (r *checkRecorder) result() Verdict {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	v := r.verdict
 	v.Findings = append([]string(nil), v.Findings...)
 	return v
 }
@@ -156,16 +156,16 @@ type failureWindow struct {
 	firstError      string // text of the first error
 }
 
-func (t *opCounter) startWindow(now time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.windowStart, t.window = now, failureWindow{}
+func (o *opCounter) startWindow(now time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.windowStart, o.window = now, failureWindow{}
 }
 
-func (t *opCounter) currentWindow() failureWindow {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.window
+func (o *opCounter) currentWindow() failureWindow {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.window
 }
 
 func newOpCounter() *opCounter {
@@ -174,7 +174,7 @@ func newOpCounter() *opCounter {
 
 // record records one operation that was sent at call. NotFound and PreconditionFailed are answers: they count as ok for
 // reads, as failed for mutations, and never as errors.
-func (t *opCounter) record(kind string, err error, call time.Duration) {
+func (o *opCounter) record(kind string, err error, call time.Duration) {
 	code := kverr.CodeOf(err)
 	answered := code == kverr.NotFound || code == kverr.PreconditionFailed
 	outcome := outcomeOf(err)
@@ -184,22 +184,22 @@ func (t *opCounter) record(kind string, err error, call time.Duration) {
 	case kind == kindGet:
 		outcome = Failed
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	by := t.counts.Operations[kind]
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	by := o.counts.Operations[kind]
 	if by == nil {
 		by = make(map[Outcome]uint64)
-		t.counts.Operations[kind] = by
+		o.counts.Operations[kind] = by
 	}
 	by[outcome]++
 	if err != nil && !answered {
 		name := kverr.Name(code)
-		if t.counts.Errors[name] == 0 {
-			t.counts.Samples[name] = kind + ": " + err.Error()
+		if o.counts.Errors[name] == 0 {
+			o.counts.Samples[name] = kind + ": " + err.Error()
 		}
-		t.counts.Errors[name]++
-		if call >= t.windowStart {
-			t.window.add(kind, err)
+		o.counts.Errors[name]++
+		if call >= o.windowStart {
+			o.window.add(kind, err)
 		}
 	}
 }
@@ -215,14 +215,14 @@ func (w *failureWindow) add(kind string, err error) {
 }
 
 // snapshot returns a copy of the counts.
-func (t *opCounter) snapshot() Counts {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (o *opCounter) snapshot() Counts {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	c := newCounts()
-	for kind, by := range t.counts.Operations {
+	for kind, by := range o.counts.Operations {
 		c.Operations[kind] = maps.Clone(by)
 	}
-	maps.Copy(c.Errors, t.counts.Errors)
-	maps.Copy(c.Samples, t.counts.Samples)
+	maps.Copy(c.Errors, o.counts.Errors)
+	maps.Copy(c.Samples, o.counts.Samples)
 	return c
 }

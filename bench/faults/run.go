@@ -196,19 +196,19 @@ func (r *runner) awaitHealthy(ctx context.Context) (missing string) {
 }
 
 // awaitRecovery waits until the cluster is whole. Meanwhile it restarts members that exit, as a supervisor would.
-func (s *activeFault) awaitRecovery(ctx context.Context, a faultAction, f *Fault) (missing string) {
+func (af *activeFault) awaitRecovery(ctx context.Context, a faultAction, f *Fault) (missing string) {
 	watching, stop := context.WithCancel(ctx)
 	supervised := make(chan struct{})
 	go func() {
 		defer close(supervised)
 		for restarts := 0; restarts < maxRestarts && sleep(watching, pollInterval); {
-			for _, id := range slices.Concat(s.coordinatorsAndNodes(), s.config.Cluster.Gateways()) {
-				if state, err := s.config.Cluster.State(id); err != nil || state != Ended {
+			for _, id := range slices.Concat(af.coordinatorsAndNodes(), af.config.Cluster.Gateways()) {
+				if state, err := af.config.Cluster.State(id); err != nil || state != Ended {
 					continue
 				}
 				restarts++
 				f.Evidence = append(f.Evidence, id+" ended unexpectedly and was started again")
-				err := s.config.Cluster.Start(id)
+				err := af.config.Cluster.Start(id)
 				if !a.memberMayExit {
 					err = errors.Join(fmt.Errorf("%s ended unexpectedly", id), err)
 				}
@@ -218,8 +218,8 @@ func (s *activeFault) awaitRecovery(ctx context.Context, a faultAction, f *Fault
 			}
 		}
 	}()
-	if missing = s.awaitHealthy(ctx); missing == "" && a.memberMayExit && sleep(ctx, s.config.EndWithin) {
-		missing = s.awaitHealthy(ctx)
+	if missing = af.awaitHealthy(ctx); missing == "" && a.memberMayExit && sleep(ctx, af.config.EndWithin) {
+		missing = af.awaitHealthy(ctx)
 	}
 	stop()
 	<-supervised
@@ -233,9 +233,9 @@ const maxRestarts = 5
 const pollInterval = 50 * time.Millisecond
 
 // run runs one fault from its injection to the recovery.
-func (s *activeFault) run(ctx context.Context) Fault {
-	a, err := s.actionOf(s.plan.Kind)
-	f := Fault{Planned: s.plan}
+func (af *activeFault) run(ctx context.Context) Fault {
+	a, err := af.actionOf(af.plan.Kind)
+	f := Fault{Planned: af.plan}
 	if err != nil {
 		f.Errors = append(f.Errors, err.Error())
 		return f
@@ -245,98 +245,98 @@ func (s *activeFault) run(ctx context.Context) Fault {
 			f.Errors = append(f.Errors, what+": "+err.Error())
 		}
 	}
-	for _, id := range s.config.Cluster.Nodes() {
-		if node, err := s.config.Cluster.Node(ctx, id); err == nil {
-			s.storeIDsBefore[id] = node.Store
+	for _, id := range af.config.Cluster.Nodes() {
+		if node, err := af.config.Cluster.Node(ctx, id); err == nil {
+			af.storeIDsBefore[id] = node.Store
 		}
 	}
-	before := s.load.Counts().Acknowledged()
-	mark := s.load.Gaps().Mark()
-	f.Begin = s.clock.Now()
-	s.load.env.opCounter.startWindow(f.Begin)
-	s.config.Logger.Info("begins: " + s.plan.String())
-	s.targets, err = a.inject(ctx, s)
+	before := af.load.Counts().Acknowledged()
+	mark := af.load.Gaps().Mark()
+	f.Begin = af.clock.Now()
+	af.load.env.opCounter.startWindow(f.Begin)
+	af.config.Logger.Info("begins: " + af.plan.String())
+	af.targets, err = a.inject(ctx, af)
 	if a.damagesData {
-		s.runner.storeIDs.allowNewStore(s.targets)
+		af.runner.storeIDs.allowNewStore(af.targets)
 	}
 	note("begin", err)
-	f.Begun, f.Targets = s.clock.Now(), s.targets
-	begun := s.load.Gaps().Mark()
+	f.Begun, f.Targets = af.clock.Now(), af.targets
+	begun := af.load.Gaps().Mark()
 
 	if err == nil {
-		s.holdAndCheckEffect(ctx, a, &f)
+		af.holdAndCheckEffect(ctx, a, &f)
 	}
-	note("end", a.heal(ctx, s))
-	f.End = s.clock.Now()
-	missing := s.awaitRecovery(ctx, a, &f)
-	f.Whole = s.clock.Now()
+	note("end", a.heal(ctx, af))
+	f.End = af.clock.Now()
+	missing := af.awaitRecovery(ctx, a, &f)
+	f.Whole = af.clock.Now()
 	if missing != "" {
 		f.Errors = append(f.Errors, fmt.Sprintf("not whole %v after its end: %s", f.Whole-f.End, missing))
 	} else {
-		s.confirmEffectAfterHeal(ctx, a, &f)
+		af.confirmEffectAfterHeal(ctx, a, &f)
 	}
-	if s.recoveryFailure == "" {
-		s.checkStoreIDs(ctx, s.plan.String())
-		s.awaitWrites(ctx, begun, &f)
+	if af.recoveryFailure == "" {
+		af.checkStoreIDs(ctx, af.plan.String())
+		af.awaitWrites(ctx, begun, &f)
 	}
 	f.Written, f.Gaps = begun.End().First, mark.End()
-	f.Healed = s.recoveryFailure == "" && f.Written > 0
-	if at, ok := s.healthWatch.FirstTurnedUnhealthy(f.Begin, f.Whole+1); ok {
+	f.Healed = af.recoveryFailure == "" && f.Written > 0
+	if at, ok := af.healthWatch.FirstTurnedUnhealthy(f.Begin, f.Whole+1); ok {
 		f.Detected, f.WasDetected = at-f.Begin, true
 	}
-	f.Evidence = append(s.evidence, f.Evidence...)
-	f.Acknowledged = s.load.Counts().Acknowledged() - before
-	failed := s.load.env.opCounter.currentWindow()
+	f.Evidence = append(af.evidence, f.Evidence...)
+	f.Acknowledged = af.load.Counts().Acknowledged() - before
+	failed := af.load.env.opCounter.currentWindow()
 	f.FailedRequests, f.Unknown, f.FirstFailed = failed.failedRequests, failed.unknownOutcomes, failed.firstError
-	s.recordViolations(a, &f)
+	af.recordViolations(a, &f)
 	return f
 }
 
 // holdAndCheckEffect proves the effect of the fault while the fault lasts.
-func (s *activeFault) holdAndCheckEffect(ctx context.Context, a faultAction, f *Fault) {
-	until := f.Begun + s.plan.Hold
-	if a.mustTakeEffect && !sleep(ctx, until-s.clock.Now()) {
+func (af *activeFault) holdAndCheckEffect(ctx context.Context, a faultAction, f *Fault) {
+	until := f.Begun + af.plan.Hold
+	if a.mustTakeEffect && !sleep(ctx, until-af.clock.Now()) {
 		return
 	}
-	f.Effective = s.effectProven
+	f.Effective = af.effectProven
 	for a.checkEffect != nil {
-		yes, evidence, err := a.checkEffect(ctx, s)
-		if err == nil && (yes || s.clock.Now() >= until) {
+		yes, evidence, err := a.checkEffect(ctx, af)
+		if err == nil && (yes || af.clock.Now() >= until) {
 			f.Effective = f.Effective || yes
 			f.Evidence = append(f.Evidence, evidence)
 		}
-		if err != nil && s.clock.Now() >= until {
+		if err != nil && af.clock.Now() >= until {
 			f.Errors = append(f.Errors, "proof: "+err.Error())
 		}
-		if err == nil && yes || s.clock.Now() >= until || !sleep(ctx, pollInterval) {
+		if err == nil && yes || af.clock.Now() >= until || !sleep(ctx, pollInterval) {
 			break
 		}
 	}
-	if !s.effectProven {
-		sleep(ctx, until-s.clock.Now())
+	if !af.effectProven {
+		sleep(ctx, until-af.clock.Now())
 	}
 }
 
 // confirmEffectAfterHeal proves an effect that shows only after the fault.
-func (s *activeFault) confirmEffectAfterHeal(ctx context.Context, a faultAction, f *Fault) {
+func (af *activeFault) confirmEffectAfterHeal(ctx context.Context, a faultAction, f *Fault) {
 	if a.checkEffectAfterHeal == nil || f.Effective {
 		return
 	}
-	until := s.clock.Now() + confirmTimeout
+	until := af.clock.Now() + confirmTimeout
 	for {
-		yes, evidence, err := a.checkEffectAfterHeal(ctx, s)
+		yes, evidence, err := a.checkEffectAfterHeal(ctx, af)
 		if err == nil {
 			f.Effective = yes
 			// The requests of a.checkEffectAfterHeal may have made a member exit, or find damage that it must now
 			// repair.
-			if missing := s.awaitRecovery(ctx, a, f); missing != "" {
+			if missing := af.awaitRecovery(ctx, a, f); missing != "" {
 				f.Errors = append(f.Errors, "not whole: "+missing)
 			}
-			if _, relapsed := s.healthWatch.FirstTurnedUnhealthy(f.Whole, s.clock.Now()); yes || relapsed {
-				f.Whole = s.clock.Now()
+			if _, relapsed := af.healthWatch.FirstTurnedUnhealthy(f.Whole, af.clock.Now()); yes || relapsed {
+				f.Whole = af.clock.Now()
 			}
 		}
-		last := f.Effective || s.clock.Now() >= until || ctx.Err() != nil
+		last := f.Effective || af.clock.Now() >= until || ctx.Err() != nil
 		if last && err != nil {
 			f.Errors = append(f.Errors, "proof: "+err.Error())
 		}
@@ -355,13 +355,13 @@ const (
 )
 
 // awaitWrites waits until every hot key has been written again.
-func (s *activeFault) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
-	timer := time.NewTimer(s.config.RecoverWithin)
+func (af *activeFault) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
+	timer := time.NewTimer(af.config.RecoverWithin)
 	defer timer.Stop()
 	ask := time.NewTicker(confirmPollInterval)
 	defer ask.Stop()
-	remind := s.newWaitLogger("writes to resume")
-	for !s.load.reachedIncrementLimit() { // afterwards nobody writes any more
+	remind := af.newWaitLogger("writes to resume")
+	for !af.load.reachedIncrementLimit() { // afterwards nobody writes any more
 		select {
 		case <-mark.All():
 			return
@@ -369,7 +369,7 @@ func (s *activeFault) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
 			remind("an acknowledged write of each hot key")
 		case <-timer.C:
 			f.Errors = append(
-				f.Errors, fmt.Sprintf("not every hot key was written within %v of recovery", s.config.RecoverWithin),
+				f.Errors, fmt.Sprintf("not every hot key was written within %v of recovery", af.config.RecoverWithin),
 			)
 			return
 		case <-ctx.Done():
@@ -379,18 +379,18 @@ func (s *activeFault) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
 }
 
 // recordViolations records the violations that the fault itself showed.
-func (s *activeFault) recordViolations(a faultAction, f *Fault) {
-	s.faultCheck.addChecked(1)
+func (af *activeFault) recordViolations(a faultAction, f *Fault) {
+	af.faultCheck.addChecked(1)
 	if a.mustTakeEffect && !f.Effective {
-		s.faultCheck.addViolation("%v: %s", s.plan, strings.Join(f.Evidence, "; "))
+		af.faultCheck.addViolation("%v: %s", af.plan, strings.Join(f.Evidence, "; "))
 	}
 	if a.forbidsFailedRequests && f.FailedRequests > 0 {
-		s.faultCheck.addViolation("%v: %d requests failed, none was to; the first: %s", s.plan, f.FailedRequests, f.FirstFailed)
+		af.faultCheck.addViolation("%v: %d requests failed, none was to; the first: %s", af.plan, f.FailedRequests, f.FirstFailed)
 	}
 	if a.forbidsRefusedRequests && f.FailedRequests > f.Unknown {
-		s.faultCheck.addViolation("%v: %d requests were refused, none was to be; the first failure: %s", s.plan, f.FailedRequests-f.Unknown, f.FirstFailed)
+		af.faultCheck.addViolation("%v: %d requests were refused, none was to be; the first failure: %s", af.plan, f.FailedRequests-f.Unknown, f.FirstFailed)
 	}
 	for _, e := range f.Errors {
-		s.faultCheck.addViolation("%v: %s", s.plan, e)
+		af.faultCheck.addViolation("%v: %s", af.plan, e)
 	}
 }

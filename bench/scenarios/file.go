@@ -43,20 +43,20 @@ type (
 	yamlDuration time.Duration
 )
 
-func (v *yamlInt) UnmarshalYAML(node *yaml.Node) error {
-	return decodeScalar(node, v, func(s string) (yamlInt, error) { n, err := parse.Int(s, 32); return yamlInt(n), err })
+func (i *yamlInt) UnmarshalYAML(node *yaml.Node) error {
+	return decodeScalar(node, i, func(s string) (yamlInt, error) { n, err := parse.Int(s, 32); return yamlInt(n), err })
 }
 
-func (v *yamlUint) UnmarshalYAML(node *yaml.Node) error {
-	return decodeScalar(node, v, func(s string) (yamlUint, error) { n, err := parse.Uint(s, 64); return yamlUint(n), err })
+func (u *yamlUint) UnmarshalYAML(node *yaml.Node) error {
+	return decodeScalar(node, u, func(s string) (yamlUint, error) { n, err := parse.Uint(s, 64); return yamlUint(n), err })
 }
 
-func (v *yamlFloat) UnmarshalYAML(node *yaml.Node) error {
-	return decodeScalar(node, v, func(s string) (yamlFloat, error) { f, err := parse.Float(s); return yamlFloat(f), err })
+func (y *yamlFloat) UnmarshalYAML(node *yaml.Node) error {
+	return decodeScalar(node, y, func(s string) (yamlFloat, error) { f, err := parse.Float(s); return yamlFloat(f), err })
 }
 
-func (v *yamlDuration) UnmarshalYAML(node *yaml.Node) error {
-	return decodeScalar(node, v, func(s string) (yamlDuration, error) { d, err := parse.Duration(s); return yamlDuration(d), err })
+func (y *yamlDuration) UnmarshalYAML(node *yaml.Node) error {
+	return decodeScalar(node, y, func(s string) (yamlDuration, error) { d, err := parse.Duration(s); return yamlDuration(d), err })
 }
 
 func decodeScalar[T any](node *yaml.Node, into *T, from func(string) (T, error)) error {

@@ -34,42 +34,42 @@ func newClusterMonitor(now func() time.Duration) *clusterMonitor {
 }
 
 // run polls until ctx ends.
-func (w *clusterMonitor) run(ctx context.Context, cluster Cluster) {
-	w.Run(ctx, pollInterval, func(ctx context.Context) (bool, string, error) {
+func (m *clusterMonitor) run(ctx context.Context, cluster Cluster) {
+	m.Run(ctx, pollInterval, func(ctx context.Context) (bool, string, error) {
 		l, err := cluster.Look(ctx)
 		if err == nil {
-			w.recordState(l)
+			m.recordState(l)
 		}
 		return l.Healthy, l.Missing, err
 	})
 }
 
-func (w *clusterMonitor) recordState(l Look) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	total := receivedBytesSample{at: w.now()}
-	if len(w.receivedTotals) > 0 {
-		total.bytes = w.receivedTotals[len(w.receivedTotals)-1].bytes
+func (m *clusterMonitor) recordState(l Look) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	total := receivedBytesSample{at: m.now()}
+	if len(m.receivedTotals) > 0 {
+		total.bytes = m.receivedTotals[len(m.receivedTotals)-1].bytes
 	}
 	for node, n := range l.Received {
-		switch before := w.lastReceivedByNode[node]; {
-		case len(w.receivedTotals) == 0: // the node received this before the load
+		switch before := m.lastReceivedByNode[node]; {
+		case len(m.receivedTotals) == 0: // the node received this before the load
 		case n < before: // the node was restarted
 			total.bytes += n
 		default:
 			total.bytes += n - before
 		}
-		w.lastReceivedByNode[node] = n
+		m.lastReceivedByNode[node] = n
 	}
-	w.receivedTotals = append(w.receivedTotals, total)
-	w.moves = append(w.moves, report.Move{At: total.at.Seconds(), MovesLeft: l.MovesLeft, BytesLeft: l.BytesLeft, BytesPerSecond: l.BytesPerSecond})
+	m.receivedTotals = append(m.receivedTotals, total)
+	m.moves = append(m.moves, report.Move{At: total.at.Seconds(), MovesLeft: l.MovesLeft, BytesLeft: l.BytesLeft, BytesPerSecond: l.BytesPerSecond})
 }
 
 // bytesReceivedBefore returns the number of bytes that all nodes had received before a time.
-func (w *clusterMonitor) bytesReceivedBefore(at time.Duration) (bytes uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, total := range w.receivedTotals {
+func (m *clusterMonitor) bytesReceivedBefore(at time.Duration) (bytes uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, total := range m.receivedTotals {
 		if total.at < at {
 			bytes = total.bytes
 		}

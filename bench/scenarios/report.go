@@ -189,35 +189,35 @@ func countMovedCopies(before, after map[uint32][]string) (moved, least int) {
 
 // Err returns an error if a write was lost, a check found a violation, or an event failed. It also returns an error if
 // the cluster was not healthy at the end, or if Result has one.
-func (p *Report) Err() error {
+func (r *Report) Err() error {
 	var wrong []string
-	if p.Lost > 0 {
-		wrong = append(wrong, fmt.Sprintf("%d acknowledged writes are lost, the first: %s", p.Lost, p.LostFindings[0]))
+	if r.Lost > 0 {
+		wrong = append(wrong, fmt.Sprintf("%d acknowledged writes are lost, the first: %s", r.Lost, r.LostFindings[0]))
 	}
-	for _, v := range p.Verdicts {
+	for _, v := range r.Verdicts {
 		if v.Violations > 0 {
 			wrong = append(wrong, fmt.Sprintf("%s: %d violations, the first: %s", v.Check, v.Violations, v.Findings[0]))
 		}
 	}
-	for _, s := range p.Steps {
+	for _, s := range r.Steps {
 		wrong = append(wrong, s.Errors...)
 	}
-	if p.Missing != "" {
-		wrong = append(wrong, "not everything is in its place in the end: "+p.Missing)
+	if r.Missing != "" {
+		wrong = append(wrong, "not everything is in its place in the end: "+r.Missing)
 	}
-	if err := p.Result.Err(); err != nil {
+	if err := r.Result.Err(); err != nil {
 		wrong = append(wrong, err.Error())
 	}
 	if len(wrong) == 0 {
 		return nil
 	}
-	return fmt.Errorf("scenario %s: %s", p.Scenario.Name, strings.Join(wrong, "; "))
+	return fmt.Errorf("scenario %s: %s", r.Scenario.Name, strings.Join(wrong, "; "))
 }
 
 // linearizabilityText returns the verdict on the sampled keys in a few words, and whether it is bad.
-func (p *Report) linearizabilityText() (text string, bad bool) {
+func (r *Report) linearizabilityText() (text string, bad bool) {
 	var checked, violations uint64
-	for _, v := range p.Verdicts {
+	for _, v := range r.Verdicts {
 		violations += v.Violations
 		if strings.Contains(v.Check, "linearizable") {
 			checked += v.Checked
@@ -264,55 +264,55 @@ func (s Step) row() []string {
 }
 
 // Text prints the steps and the checks of the scenario. It does not print the details of Result.
-func (p *Report) Text(w io.Writer) error {
+func (r *Report) Text(w io.Writer) error {
 	t := table.Table{Header: stepHeader}
-	for _, s := range p.Steps {
+	for _, s := range r.Steps {
 		t.Rows = append(t.Rows, s.row())
 	}
 	if _, err := io.WriteString(w, "\n"+t.Text()); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
-	verdict, _ := p.linearizabilityText()
+	verdict, _ := r.linearizabilityText()
 	fmt.Fprintf(w, "\nworst one-second p99 %s, at %.0f s; failed requests %d\nacknowledged writes %d, to %d keys; lost %d\nsampled keys linearizable: %s\n",
-		formatLatency(p.WorstP99), p.WorstAt, p.Result.Failed, p.Writes, p.Keys, p.Lost, verdict)
-	for _, v := range p.Verdicts {
+		formatLatency(r.WorstP99), r.WorstAt, r.Result.Failed, r.Writes, r.Keys, r.Lost, verdict)
+	for _, v := range r.Verdicts {
 		fmt.Fprintf(w, "  %s: %d %s, %d violations\n", v.Check, v.Checked, v.Unit, v.Violations)
 	}
 	return nil
 }
 
 // WriteJSON writes the report as indented JSON.
-func (p *Report) WriteJSON(w io.Writer) error {
+func (r *Report) WriteJSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
-	if err := e.Encode(p); err != nil {
+	if err := e.Encode(r); err != nil {
 		return fmt.Errorf("write the result: %w", err)
 	}
 	return nil
 }
 
 // Page returns the report as a page with plots.
-func (p *Report) Page() report.Document {
-	verdict, bad := p.linearizabilityText()
+func (r *Report) Page() report.Document {
+	verdict, bad := r.linearizabilityText()
 	d := report.Document{
-		Title: "Scenario " + p.Scenario.Name, Result: p.Result, Moves: p.Moves,
+		Title: "Scenario " + r.Scenario.Name, Result: r.Result, Moves: r.Moves,
 		Facts: []report.Fact{
-			{Name: "Acknowledged writes lost", Value: fmt.Sprint(p.Lost), Note: fmt.Sprintf("of %d, to %d keys", p.Writes, p.Keys), Bad: p.Lost > 0},
+			{Name: "Acknowledged writes lost", Value: fmt.Sprint(r.Lost), Note: fmt.Sprintf("of %d, to %d keys", r.Writes, r.Keys), Bad: r.Lost > 0},
 			{Name: "Sampled keys linearizable", Value: verdict, Bad: bad},
-			{Name: "Worst one-second p99", Value: formatLatency(p.WorstP99), Note: fmt.Sprintf("at %.0f s", p.WorstAt)},
+			{Name: "Worst one-second p99", Value: formatLatency(r.WorstP99), Note: fmt.Sprintf("at %.0f s", r.WorstAt)},
 		},
 		Tables: []report.Table{
-			{Title: "What was done", Note: p.Scenario.About + " A step's window ends when the next begins. “-”: not within the window.", Header: stepHeader},
+			{Title: "What was done", Note: r.Scenario.About + " A step's window ends when the next begins. “-”: not within the window.", Header: stepHeader},
 			{Title: "Checks of the sampled keys", Header: []string{"check", "checked", "violations"}},
 		},
 	}
-	if p.Missing != "" {
-		d.Facts = append(d.Facts, report.Fact{Name: "Not in its place in the end", Value: p.Missing, Bad: true})
+	if r.Missing != "" {
+		d.Facts = append(d.Facts, report.Fact{Name: "Not in its place in the end", Value: r.Missing, Bad: true})
 	}
-	for _, s := range p.Steps {
+	for _, s := range r.Steps {
 		d.Tables[0].Rows = append(d.Tables[0].Rows, s.row())
 	}
-	for _, v := range p.Verdicts {
+	for _, v := range r.Verdicts {
 		d.Tables[1].Rows = append(d.Tables[1].Rows, []string{v.Check, fmt.Sprintf("%d %s", v.Checked, v.Unit), fmt.Sprint(v.Violations)})
 	}
 	return d

@@ -21,9 +21,9 @@ const maxEvents = 64
 // concernKey identifies a concern over time. Its text may change.
 type concernKey struct{ kind, member string }
 
-// isSideline reports whether t is about a sidelined node. The decision has stored an event already.
-func (t concernKey) isSideline() bool {
-	return t.kind == string(concern.Sidelined) && strings.HasPrefix(t.member, "node ")
+// isSideline reports whether k is about a sidelined node. The decision has stored an event already.
+func (k concernKey) isSideline() bool {
+	return k.kind == string(concern.Sidelined) && strings.HasPrefix(k.member, "node ")
 }
 
 // Journal remembers since when each concern has existed. A leader begins with an empty one. It is not safe for concurrent

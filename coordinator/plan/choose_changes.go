@@ -256,9 +256,9 @@ func (m *Plan) causeOfJoining(p *ring.Partition, v *partitionDiff, i int) (from 
 }
 
 // replacedCopy returns the copy that leaves after toAdd[i] has joined. It is zero if toAdd[i] replaces no copy.
-func (v *partitionDiff) replacedCopy(i int) ring.Replica {
-	if at := len(v.joining) + i; at < len(v.toRemove) {
-		return v.toRemove[at]
+func (d *partitionDiff) replacedCopy(i int) ring.Replica {
+	if at := len(d.joining) + i; at < len(d.toRemove) {
+		return d.toRemove[at]
 	}
 	return ring.Replica{}
 }

@@ -31,8 +31,8 @@ type Disk struct {
 // diskSpace is the free space of a disk, alone and together with the node's own data. The sum shows what other programs leave.
 type diskSpace struct{ free, freePlusData int64 }
 
-func (a diskSpace) min(b diskSpace) diskSpace {
-	return diskSpace{min(a.free, b.free), min(a.freePlusData, b.freePlusData)}
+func (s diskSpace) min(b diskSpace) diskSpace {
+	return diskSpace{min(s.free, b.free), min(s.freePlusData, b.freePlusData)}
 }
 
 // Heard returns d after a heartbeat. A disk is low below minFree bytes.

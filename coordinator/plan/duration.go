@@ -111,10 +111,10 @@ type nodeTotals struct {
 	highest uint64
 }
 
-func (b *nodeTotals) add(node ring.NodeID, n uint64) {
-	if b.byNode == nil {
-		b.byNode = map[ring.NodeID]uint64{}
+func (t *nodeTotals) add(node ring.NodeID, n uint64) {
+	if t.byNode == nil {
+		t.byNode = map[ring.NodeID]uint64{}
 	}
-	b.byNode[node] += n
-	b.highest = max(b.highest, b.byNode[node])
+	t.byNode[node] += n
+	t.highest = max(t.highest, t.byNode[node])
 }

@@ -20,7 +20,7 @@ type planMember struct {
 	causeInfo   cause.Node
 }
 
-func (c *planMember) isDraining() bool { return c.State == ring.MemberDraining }
+func (m *planMember) isDraining() bool { return m.State == ring.MemberDraining }
 
 // membersOf returns in's members in the order of the partition map.
 func membersOf(in *Input) []planMember {

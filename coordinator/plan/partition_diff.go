@@ -150,22 +150,22 @@ func (m *Plan) desiredPrimaryOf(p *ring.Partition, target *partitionTarget, v *p
 
 // mayRemoveCopies reports whether the copies that leave p may do so now. The remaining ones must have all data, and be enough to serve. If
 // they need a sidelined copy for that, its primary adds it to the in-sync set.
-func (v *partitionDiff) mayRemoveCopies(in *Input, p *ring.Partition) bool {
-	if v.removable != removeCopies || len(v.sidelinedCopies) == 0 {
+func (d *partitionDiff) mayRemoveCopies(in *Input, p *ring.Partition) bool {
+	if d.removable != removeCopies || len(d.sidelinedCopies) == 0 {
 		return true
 	}
 	settings := in.Table.Settings
-	return len(Without(p.InSync, v.toRemove...)) >= int(max(settings.MinInSync, min(settings.Replicas, 2))) &&
-		!v.skipReasons.laggingCopy.blocks()
+	return len(Without(p.InSync, d.toRemove...)) >= int(max(settings.MinInSync, min(settings.Replicas, 2))) &&
+		!d.skipReasons.laggingCopy.blocks()
 }
 
 // withoutRemovable returns p without the copies that may leave, and the reason.
-func (v *partitionDiff) withoutRemovable(p *ring.Partition) (next ring.Partition, why string) {
+func (d *partitionDiff) withoutRemovable(p *ring.Partition) (next ring.Partition, why string) {
 	next = p.Clone()
 	next.Released = false
-	next.Joining = Filter(next.Joining, func(r ring.Replica) bool { return slices.Contains(v.toKeep, r) || slices.Contains(v.toRemove, r) })
-	leaves := Without(v.toRemove, p.Primary)
-	if v.removable != removeCopies || len(leaves) == 0 {
+	next.Joining = Filter(next.Joining, func(r ring.Replica) bool { return slices.Contains(d.toKeep, r) || slices.Contains(d.toRemove, r) })
+	leaves := Without(d.toRemove, p.Primary)
+	if d.removable != removeCopies || len(leaves) == 0 {
 		return next, "enough copies are in sync: no copy needs to join"
 	}
 	next.InSync, next.Joining = Without(next.InSync, leaves...), Without(next.Joining, leaves...)

@@ -11,8 +11,8 @@ import (
 
 // Obstacle returns why op would still be open at the end of the plan, or "". It evaluates the final partition map by
 // the rules that end a running operation, so a preview and the operation agree.
-func (w *Outcome) Obstacle(op *kringv1.Operation) string {
-	l := w.End
+func (o *Outcome) Obstacle(op *kringv1.Operation) string {
+	l := o.End
 	s, why := l.Of(op), l.planningBlocker(op)
 	switch {
 	case s.Copies > 0:
@@ -23,7 +23,7 @@ func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 	// The final map omits the copies of a failed node even if they found no place. A running operation waits for them.
 	leaving := leavingNodes(op)
 	for i := range l.Table.Partitions {
-		if p := &l.Table.Partitions[i]; leaving.holdsCopyOf(&w.Start.Table.Partitions[i]) && l.missingCopies(p) > 0 {
+		if p := &l.Table.Partitions[i]; leaving.holdsCopyOf(&o.Start.Table.Partitions[i]) && l.missingCopies(p) > 0 {
 			l.addCopies(&s, p.ID, l.missingCopies(p), l.missingCopies(p), false)
 			if !why.blocks() {
 				why = l.skipReason(p.ID)

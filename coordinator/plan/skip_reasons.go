@@ -52,15 +52,15 @@ func (m *Plan) receiveBlocker(c *planMember) waitReason {
 	return waitReason{}
 }
 
-// lagReason returns why a joiner on c does not catch up.
-func (c *planMember) lagReason() waitReason {
-	if c.noSpace {
-		return waitReason{kind: waitDiskSpace, node: c.Node}
+// lagReason returns why a joiner on m does not catch up.
+func (m *planMember) lagReason() waitReason {
+	if m.noSpace {
+		return waitReason{kind: waitDiskSpace, node: m.Node}
 	}
-	return waitReason{kind: waitSidelinedBehind, node: c.Node}
+	return waitReason{kind: waitSidelinedBehind, node: m.Node}
 }
 
-func (c *planMember) unreachableReason() waitReason { return unreachableReason(c.Node, c.standing) }
+func (m *planMember) unreachableReason() waitReason { return unreachableReason(m.Node, m.standing) }
 
 // unreachableReason returns why a node does not answer.
 func unreachableReason(node ring.NodeID, standing ring.Standing) waitReason {

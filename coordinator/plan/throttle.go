@@ -84,60 +84,60 @@ type throttleInput struct {
 }
 
 // clientLoad returns the load of clients. Nodes of older releases report none, so the number of latencies counts too.
-func (l *throttleInput) clientLoad() float64 { return max(l.load, l.recentLatency.perSecond) }
+func (i *throttleInput) clientLoad() float64 { return max(i.load, i.recentLatency.perSecond) }
 
 // stepEffectiveAt returns the time since which the reports of latency reflect the current share.
-func (g *throttle) stepEffectiveAt() time.Time { return g.lastStep.Add(throttleSettleDelay) }
+func (t *throttle) stepEffectiveAt() time.Time { return t.lastStep.Add(throttleSettleDelay) }
 
 // update processes one input and takes a step if one is due.
-func (g *throttle) update(l throttleInput) {
-	g.updateBaseline(l)
+func (t *throttle) update(l throttleInput) {
+	t.updateBaseline(l)
 	least := throttleMinRequestRate
-	if g.throttling {
+	if t.throttling {
 		least /= 2 // avoids switching on and off repeatedly
 	}
-	g.hasClients = !l.settings.GetOff() && !l.bursty && l.clientLoad() >= least
-	g.lightLoad = !l.cpuBusy && !g.congested && l.recentLatency.p99 <= max(g.threshold, throttleMinThreshold)
-	if !g.hasClients || !g.throttling || !l.moving {
-		g.throttling, g.lastStep, g.threshold, g.rateShare, g.congested = g.hasClients && l.moving, l.now, 0, throttleInitialShare, false
-		if !g.hasClients {
-			g.rateShare = 1
+	t.hasClients = !l.settings.GetOff() && !l.bursty && l.clientLoad() >= least
+	t.lightLoad = !l.cpuBusy && !t.congested && l.recentLatency.p99 <= max(t.threshold, throttleMinThreshold)
+	if !t.hasClients || !t.throttling || !l.moving {
+		t.throttling, t.lastStep, t.threshold, t.rateShare, t.congested = t.hasClients && l.moving, l.now, 0, throttleInitialShare, false
+		if !t.hasClients {
+			t.rateShare = 1
 		}
 		return
 	}
-	if l.urgency > urgencyNormal && !g.congested {
-		g.rateShare = max(g.rateShare, rereplicationInitialShare)
+	if l.urgency > urgencyNormal && !t.congested {
+		t.rateShare = max(t.rateShare, rereplicationInitialShare)
 	}
-	g.threshold = g.latencyThreshold(l)
-	if g.threshold == 0 || l.now.Sub(g.lastStep) < throttleStepInterval || l.latencySinceStep.requests == 0 && l.recentLatency.requests > 0 {
+	t.threshold = t.latencyThreshold(l)
+	if t.threshold == 0 || l.now.Sub(t.lastStep) < throttleStepInterval || l.latencySinceStep.requests == 0 && l.recentLatency.requests > 0 {
 		return
 	}
-	g.lastStep = l.now
+	t.lastStep = l.now
 	floored := l.cpuBusy && l.latencySinceStep.p99 < throttleCriticalP99 && l.settings.GetP99Micros() == 0
 	slow := l.latencySinceStep.exceedsThreshold()
-	g.recordRateCut(slow)
+	t.recordRateCut(slow)
 	switch {
-	case floored && (slow || g.rateShare < throttleBusyMinShare):
-		g.rateShare, g.congested = min(max(g.rateShare/2, throttleBusyMinShare), g.rateShare*2), g.congested || slow
+	case floored && (slow || t.rateShare < throttleBusyMinShare):
+		t.rateShare, t.congested = min(max(t.rateShare/2, throttleBusyMinShare), t.rateShare*2), t.congested || slow
 	case slow:
-		g.rateShare, g.congested = max(g.rateShare/2, throttleMinShare), true
-	case g.congested:
-		g.rateShare = min(max(g.rateShare*throttleSlowGrowth, min(g.rateShare*2, g.recoveryShare)), 1)
+		t.rateShare, t.congested = max(t.rateShare/2, throttleMinShare), true
+	case t.congested:
+		t.rateShare = min(max(t.rateShare*throttleSlowGrowth, min(t.rateShare*2, t.recoveryShare)), 1)
 	default:
-		g.rateShare = min(g.rateShare*2, 1)
+		t.rateShare = min(t.rateShare*2, 1)
 	}
 }
 
 // recordRateCut sets the share to resume. If the way back to it raises the latency again, the moves were the cause.
-func (g *throttle) recordRateCut(cuts bool) {
+func (t *throttle) recordRateCut(cuts bool) {
 	switch {
-	case !cuts, g.lastStepWasCut && g.congested:
-	case g.congested && g.rateShare <= g.recoveryShare:
-		g.recoveryShare = 0
+	case !cuts, t.lastStepWasCut && t.congested:
+	case t.congested && t.rateShare <= t.recoveryShare:
+		t.recoveryShare = 0
 	default:
-		g.recoveryShare = g.rateShare / 2
+		t.recoveryShare = t.rateShare / 2
 	}
-	g.lastStepWasCut = cuts
+	t.lastStepWasCut = cuts
 }
 
 // updateBaseline records the baseline p99 while moves cannot be the cause of latency: there are none, or they have the
@@ -146,53 +146,53 @@ func (g *throttle) recordRateCut(cuts bool) {
 // Latency that stays high at the lowest share comes from the clients' own load, and only the moves can end it. So it replaces all
 // earlier figures, and the share starts again. Each pause of that load raises the share a little, so it counts as the lowest
 // until it has doubled.
-func (g *throttle) updateBaseline(l throttleInput) {
-	g.capBaseline(l)
-	g.atMinShare = g.throttling && (g.rateShare == throttleMinShare || g.atMinShare && g.rateShare < 2*throttleMinShare)
-	innocent := !l.moving || g.atMinShare || g.throttling && len(g.baselineP99s) == 0
-	if !innocent || l.clientLoad() < throttleMinRequestRate/2 || g.baselineStart.IsZero() {
-		g.baselineStart = l.now
+func (t *throttle) updateBaseline(l throttleInput) {
+	t.capBaseline(l)
+	t.atMinShare = t.throttling && (t.rateShare == throttleMinShare || t.atMinShare && t.rateShare < 2*throttleMinShare)
+	innocent := !l.moving || t.atMinShare || t.throttling && len(t.baselineP99s) == 0
+	if !innocent || l.clientLoad() < throttleMinRequestRate/2 || t.baselineStart.IsZero() {
+		t.baselineStart = l.now
 	}
-	if l.now.Sub(g.baselineStart) < latencyWindow {
+	if l.now.Sub(t.baselineStart) < latencyWindow {
 		return
 	}
-	if g.atMinShare && l.settings.GetP99Micros() == 0 {
-		g.baselineP99s, g.congested = nil, false
+	if t.atMinShare && l.settings.GetP99Micros() == 0 {
+		t.baselineP99s, t.congested = nil, false
 	}
-	g.baselineP99s, g.baselineStart, g.baselineLoad = append(g.baselineP99s, l.recentLatency.p99), l.now, l.clientLoad()
-	g.baselineP99s = g.baselineP99s[max(len(g.baselineP99s)-maxBaselineSamples, 0):]
+	t.baselineP99s, t.baselineStart, t.baselineLoad = append(t.baselineP99s, l.recentLatency.p99), l.now, l.clientLoad()
+	t.baselineP99s = t.baselineP99s[max(len(t.baselineP99s)-maxBaselineSamples, 0):]
 }
 
 // capBaseline drops baseline p99s that are far too high, such as those of a bulk load before a join. Moves can only
 // raise latency, so a low one is evidence even while they run. If the load has fallen too, the share starts again, and
 // the throttle measures at the first share.
-func (g *throttle) capBaseline(l throttleInput) {
-	if l.recentLatency.requests < minBaselineRequests || g.baselineP99() <= max(maxBaselineFactor*l.recentLatency.p99, throttleMinThreshold/throttleTolerance) {
+func (t *throttle) capBaseline(l throttleInput) {
+	if l.recentLatency.requests < minBaselineRequests || t.baselineP99() <= max(maxBaselineFactor*l.recentLatency.p99, throttleMinThreshold/throttleTolerance) {
 		return
 	}
-	if l.clientLoad() < g.baselineLoad/maxBaselineFactor && l.settings.GetP99Micros() == 0 {
-		g.baselineP99s, g.baselineStart, g.throttling = nil, l.now, false
+	if l.clientLoad() < t.baselineLoad/maxBaselineFactor && l.settings.GetP99Micros() == 0 {
+		t.baselineP99s, t.baselineStart, t.throttling = nil, l.now, false
 	}
-	for i := range g.baselineP99s {
-		g.baselineP99s[i] = min(g.baselineP99s[i], maxBaselineFactor*l.recentLatency.p99)
+	for i := range t.baselineP99s {
+		t.baselineP99s[i] = min(t.baselineP99s[i], maxBaselineFactor*l.recentLatency.p99)
 	}
 }
 
 // baselineP99 returns the p99 without moves; 0: unknown yet. It is the median of the recorded ones, because a
 // failure often comes just before a re-replication. If the last three are higher, the load has risen, and the lowest of them counts.
-func (g *throttle) baselineP99() time.Duration {
-	n := len(g.baselineP99s)
+func (t *throttle) baselineP99() time.Duration {
+	n := len(t.baselineP99s)
 	if n == 0 {
 		return 0
 	}
-	return max(slices.Sorted(slices.Values(g.baselineP99s))[n/2], slices.Min(g.baselineP99s[max(n-3, 0):]))
+	return max(slices.Sorted(slices.Values(t.baselineP99s))[n/2], slices.Min(t.baselineP99s[max(n-3, 0):]))
 }
 
 // latencyThreshold returns the p99 above which moves slow down; 0: unknown yet.
-func (g *throttle) latencyThreshold(l throttleInput) time.Duration {
+func (t *throttle) latencyThreshold(l throttleInput) time.Duration {
 	threshold := time.Duration(l.settings.GetP99Micros()) * time.Microsecond
-	if threshold == 0 && len(g.baselineP99s) > 0 {
-		threshold = max(throttleTolerance*g.baselineP99(), throttleMinThreshold)
+	if threshold == 0 && len(t.baselineP99s) > 0 {
+		threshold = max(throttleTolerance*t.baselineP99(), throttleMinThreshold)
 	}
 	if l.urgency > urgencyNormal {
 		threshold *= rereplicationTolerance

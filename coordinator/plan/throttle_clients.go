@@ -35,9 +35,9 @@ type latencySummary struct {
 }
 
 // exceedsThreshold reports whether more requests were late than a p99 at the threshold explains, by two standard deviations.
-func (w latencySummary) exceedsThreshold() bool {
-	expected := float64(w.trimmedTotal) / 100
-	return float64(w.trimmedLate) > expected+2*math.Sqrt(expected)
+func (s latencySummary) exceedsThreshold() bool {
+	expected := float64(s.trimmedTotal) / 100
+	return float64(s.trimmedLate) > expected+2*math.Sqrt(expected)
 }
 
 // latencyTracker merges the reports of the last latencyWindow.
@@ -57,13 +57,13 @@ func newClientHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, h
 
 // add adds the report of one heartbeat. It ignores a report that covers more time than the window, because its requests
 // may be too old.
-func (w *latencyTracker) add(counts *kringv1.LatencyCounts, now time.Time) {
+func (t *latencyTracker) add(counts *kringv1.LatencyCounts, now time.Time) {
 	if counts == nil || counts.GetOverMillis() > uint64(latencyWindow.Milliseconds()) ||
 		len(counts.GetUpperMicros()) != len(counts.GetCounts()) || len(counts.GetCounts()) > maxLatencyBars {
 		return
 	}
 	number := bucketNumber(now)
-	slot := &w.buckets[number%int64(numLatencyBuckets)]
+	slot := &t.buckets[number%int64(numLatencyBuckets)]
 	if slot.histogram == nil {
 		slot.histogram = newClientHistogram()
 	}
@@ -85,21 +85,21 @@ func bucketNumber(t time.Time) int64 { return t.UnixNano() / int64(latencyBucket
 
 // summarize summarizes the reports between from and now, but none older than the window. Requests that took longer than
 // threshold are late.
-func (w *latencyTracker) summarize(from, now time.Time, threshold time.Duration) latencySummary {
+func (t *latencyTracker) summarize(from, now time.Time, threshold time.Duration) latencySummary {
 	oldest := now.Add(-latencyWindow)
 	if from.After(oldest) {
 		oldest = from
 	}
 	first, last := bucketNumber(oldest)+1, bucketNumber(now) // buckets that started after oldest
-	if w.startedAt.After(oldest) {
-		oldest = w.startedAt
+	if t.startedAt.After(oldest) {
+		oldest = t.startedAt
 		first = bucketNumber(oldest) // this bucket has no older reports
 	}
 	all := newClientHistogram()
 	var wait latencySummary
 	var failed, late, most, there uint64 // there: all requests of the bucket with the most late ones
-	for i := range w.buckets {
-		if s := &w.buckets[i]; s.histogram != nil && s.number >= first && s.number <= last {
+	for i := range t.buckets {
+		if s := &t.buckets[i]; s.histogram != nil && s.number >= first && s.number <= last {
 			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped
 			failed += s.failed
 			n := countAbove(s.histogram, threshold)
@@ -137,9 +137,9 @@ func countAbove(h *hdr.Histogram, threshold time.Duration) uint64 {
 }
 
 // reset drops all reports.
-func (w *latencyTracker) reset(now time.Time) {
-	w.startedAt = now
-	for i := range w.buckets {
-		w.buckets[i].number = 0
+func (t *latencyTracker) reset(now time.Time) {
+	t.startedAt = now
+	for i := range t.buckets {
+		t.buckets[i].number = 0
 	}
 }

@@ -121,36 +121,36 @@ func newChangeCounts() *changeCounts {
 	return m
 }
 
-func (m *changeCounts) add(before, after *ring.Partition) {
+func (c *changeCounts) add(before, after *ring.Partition) {
 	touched := uint32(0)
 	count := func(counts map[ring.NodeID]int, r ring.Replica) { counts[r.Node]++; touched = 1 }
 	for _, r := range after.Joining {
 		switch {
 		case before.IsInSync(r):
-			count(m.fellBehind, r)
+			count(c.fellBehind, r)
 		case !before.IsJoining(r):
-			count(m.startedJoining, r)
+			count(c.startedJoining, r)
 		}
 	}
 	for _, r := range after.InSync {
 		if !before.IsInSync(r) {
-			count(m.becameInSync, r)
+			count(c.becameInSync, r)
 		}
 	}
 	for _, set := range [][]ring.Replica{before.InSync, before.Joining} {
 		for _, r := range set {
 			if !after.IsInSync(r) && !after.IsJoining(r) {
-				count(m.removed, r)
+				count(c.removed, r)
 			}
 		}
 	}
-	m.partitions += touched
+	c.partitions += touched
 	switch {
 	case after.Primary == before.Primary:
 	case after.Released:
-		m.handedOver[before.Primary.Node]++
+		c.handedOver[before.Primary.Node]++
 	default:
-		m.failedOver[before.Primary.Node]++
+		c.failedOver[before.Primary.Node]++
 	}
 }
 

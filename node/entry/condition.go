@@ -16,16 +16,16 @@ type Condition struct {
 
 // Holds reports whether a key in this state meets the condition. Of AbsentSince, it checks only that the key is absent.
 // It does not check Guards.
-func (k *Condition) Holds(version uint64, exists bool) bool {
-	if k == nil {
+func (c *Condition) Holds(version uint64, exists bool) bool {
+	if c == nil {
 		return true
 	}
 	switch {
-	case len(k.IfVersions) > 0 && (!exists || !slices.Contains(k.IfVersions, version)):
+	case len(c.IfVersions) > 0 && (!exists || !slices.Contains(c.IfVersions, version)):
 		return false
-	case k.IfExists && !exists, (k.IfAbsent || k.AbsentSince != 0) && exists:
+	case c.IfExists && !exists, (c.IfAbsent || c.AbsentSince != 0) && exists:
 		return false
-	case exists && slices.Contains(k.IfNotVersions, version):
+	case exists && slices.Contains(c.IfNotVersions, version):
 		return false
 	}
 	return true

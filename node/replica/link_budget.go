@@ -65,46 +65,46 @@ type frameBudget struct {
 	usedBytes [numTrafficClasses]int
 }
 
-func (r *frameBudget) remaining(kind trafficClass) int {
+func (b *frameBudget) remaining(kind trafficClass) int {
 	switch {
-	case r.Room == nil:
+	case b.Room == nil:
 		return math.MaxInt
 	case kind < trafficLarge:
-		return r.Small - r.usedBytes[kind]
+		return b.Small - b.usedBytes[kind]
 	}
-	return r.Bulk - r.usedBytes[kind]
+	return b.Bulk - b.usedBytes[kind]
 }
 
 // hasRoom reports whether there is room, and otherwise records that something waits for it.
-func (r *frameBudget) hasRoom(kind trafficClass) bool {
-	if r.remaining(kind) > 0 {
+func (b *frameBudget) hasRoom(kind trafficClass) bool {
+	if b.remaining(kind) > 0 {
 		return true
 	}
-	r.Full = true
+	b.Full = true
 	return false
 }
 
-func (r *frameBudget) consume(kind trafficClass, bytes int) {
-	r.usedBytes[kind] += bytes
+func (b *frameBudget) consume(kind trafficClass, bytes int) {
+	b.usedBytes[kind] += bytes
 	switch {
-	case r.Room == nil:
+	case b.Room == nil:
 	case kind < trafficLarge:
-		r.UsedSmall += bytes
+		b.UsedSmall += bytes
 	default:
-		r.UsedBulk += bytes
+		b.UsedBulk += bytes
 	}
 }
 
 // loadBytes returns how many bytes of entries are read from the disk for the next frame.
-func (r *frameBudget) loadBytes(cfg *Config) int {
-	if r.Room == nil {
+func (b *frameBudget) loadBytes(cfg *Config) int {
+	if b.Room == nil {
 		return cfg.MaxFrameBytes
 	}
-	return min(max(r.Bulk, bulkThresholdBytes), cfg.MaxFrameBytes)
+	return min(max(b.Bulk, bulkThresholdBytes), cfg.MaxFrameBytes)
 }
 
-func (r *frameBudget) hasPartialAppend(id ring.PartitionID) bool {
-	return r.Room != nil && slices.ContainsFunc(r.Unfinished.Appends, func(a Append) bool { return a.Partition == id })
+func (b *frameBudget) hasPartialAppend(id ring.PartitionID) bool {
+	return b.Room != nil && slices.ContainsFunc(b.Unfinished.Appends, func(a Append) bool { return a.Partition == id })
 }
 
 // lastSmallEntrySeq returns the last entry before the first large one, among those that fit into room. m.next is in memory.
@@ -121,9 +121,9 @@ func (m *member) lastSmallEntrySeq(p *partition, room int) uint64 {
 }
 
 // fittingEntries returns the kind of m's next entries, and how many of them the link takes. awaited says that commits wait for m.
-func (r *frameBudget) fittingEntries(p *partition, m *member, awaited bool) (kind trafficClass, entries uint64) {
+func (b *frameBudget) fittingEntries(p *partition, m *member, awaited bool) (kind trafficClass, entries uint64) {
 	switch {
-	case r.Room == nil || m.next > p.lastSeq || m.inFlight || m.isWindowFull():
+	case b.Room == nil || m.next > p.lastSeq || m.inFlight || m.isWindowFull():
 		return trafficSmall, unlimitedEntries
 	case !awaited:
 		kind = trafficJoiner
@@ -131,10 +131,10 @@ func (r *frameBudget) fittingEntries(p *partition, m *member, awaited bool) (kin
 		kind = trafficLarge
 	}
 	switch {
-	case !r.hasRoom(kind):
+	case !b.hasRoom(kind):
 		return kind, 0
 	case kind == trafficSmall:
-		return kind, m.lastSmallEntrySeq(p, r.remaining(kind)) + 1 - m.next
+		return kind, m.lastSmallEntrySeq(p, b.remaining(kind)) + 1 - m.next
 	}
 	return kind, unlimitedEntries
 }

@@ -106,21 +106,21 @@ type readSet struct {
 func (c *Core) newReadSet(p *partition) *readSet { return &readSet{c: c, p: p, maxBytes: MaxReadBytes} }
 
 // pinState pins a state. If the pin is not known yet and read is not nil, read is the applied state.
-func (n *readSet) pinState(key pinKey, d detailLevel, read *State) *pin {
-	k := n.p.pins[key]
+func (s *readSet) pinState(key pinKey, d detailLevel, read *State) *pin {
+	k := s.p.pins[key]
 	if k == nil {
-		if n.p.pins == nil {
-			n.p.pins = make(pins)
+		if s.p.pins == nil {
+			s.p.pins = make(pins)
 		}
 		k = &pin{pinKey: key}
-		n.p.pins[key] = k
+		s.p.pins[key] = k
 	}
 	k.refs++
-	n.required = append(n.required, requiredPin{k, d})
+	s.required = append(s.required, requiredPin{k, d})
 	if k.knownDetail >= d || key.isIdempotencyKey {
 		return k
 	}
-	if e := n.p.findInTail([]byte(key.key)); e != nil {
+	if e := s.p.findInTail([]byte(key.key)); e != nil {
 		k.knownDetail, k.state = detailFull, stateAfter(e)
 	} else if read != nil {
 		k.knownDetail, k.state = d, *read
@@ -129,9 +129,9 @@ func (n *readSet) pinState(key pinKey, d detailLevel, read *State) *pin {
 }
 
 // addChecks pins the keys of checks. read has their applied states, or is nil.
-func (n *readSet) addChecks(checks []Check, read []State) {
+func (s *readSet) addChecks(checks []Check, read []State) {
 	for i := range checks {
-		n.pinState(pinKey{key: string(checks[i].Key)}, detailOf(checks[i].WithValue), stateAt(read, i))
+		s.pinState(pinKey{key: string(checks[i].Key)}, detailOf(checks[i].WithValue), stateAt(read, i))
 	}
 }
 
@@ -143,49 +143,49 @@ func stateAt(states []State, i int) *State {
 }
 
 // addProposal pins what evaluateProposal reads. It uses what the caller has read ahead, if that is still valid.
-func (n *readSet) addProposal(ev *Propose) {
+func (s *readSet) addProposal(ev *Propose) {
 	var ahead Ahead
 	var state *State
-	if ev.Ahead.isCurrent(n.p) {
+	if ev.Ahead.isCurrent(s.p) {
 		ahead, state = *ev.Ahead, &ev.Ahead.State
 	}
 	if ev.Entry.Op == entry.OpTransaction {
-		n.addChecks(ev.Checks, ahead.States)
+		s.addChecks(ev.Checks, ahead.States)
 	} else if ev.Judged() {
-		n.pinState(pinKey{key: string(ev.Entry.Key)}, detailOf(ev.NeedsValue()), state)
+		s.pinState(pinKey{key: string(ev.Entry.Key)}, detailOf(ev.NeedsValue()), state)
 	}
 	if i := ev.Entry.Idempotency; i != nil {
-		if k := n.pinState(pinKey{string(i.Key), true}, detailFull, nil); k.knownDetail == detailNone && state != nil {
+		if k := s.pinState(pinKey{string(i.Key), true}, detailFull, nil); k.knownDetail == detailNone && state != nil {
 			k.knownDetail, k.storedAnswer = detailFull, ahead.Kept
 		}
 	}
-	n.maxBytes = ev.readLimit()
+	s.maxBytes = ev.readLimit()
 	if ahead.Replaced == nil {
-		n.replacedKeys = ev.Replaces
+		s.replacedKeys = ev.Replaces
 		return
 	}
 	for i, key := range ev.Replaces() {
-		n.pinState(pinKey{key: string(key)}, detailMetadata, &ahead.Replaced[i])
+		s.pinState(pinKey{key: string(key)}, detailMetadata, &ahead.Replaced[i])
 	}
 }
 
 // Ready implements txn.Stored.
-func (n *readSet) Ready() bool {
-	if n.replacedKeys != nil && n.c.mayHoldExpired(n.p) {
-		for _, key := range n.replacedKeys() {
-			n.pinState(pinKey{key: string(key)}, detailMetadata, nil)
+func (s *readSet) Ready() bool {
+	if s.replacedKeys != nil && s.c.mayHoldExpired(s.p) {
+		for _, key := range s.replacedKeys() {
+			s.pinState(pinKey{key: string(key)}, detailMetadata, nil)
 		}
-		n.replacedKeys = nil
+		s.replacedKeys = nil
 	}
-	if w := n.firstUnknown(); w != nil && w.loadingDetail < w.detail && n.err == nil {
-		n.loadUnknown()
+	if w := s.firstUnknown(); w != nil && w.loadingDetail < w.detail && s.err == nil {
+		s.loadUnknown()
 	}
-	return n.err != nil || n.firstUnknown() == nil
+	return s.err != nil || s.firstUnknown() == nil
 }
 
-func (n *readSet) firstUnknown() *requiredPin {
-	for ; n.readyCount < len(n.required); n.readyCount++ {
-		if w := &n.required[n.readyCount]; w.knownDetail < w.detail {
+func (s *readSet) firstUnknown() *requiredPin {
+	for ; s.readyCount < len(s.required); s.readyCount++ {
+		if w := &s.required[s.readyCount]; w.knownDetail < w.detail {
 			return w
 		}
 	}
@@ -194,14 +194,14 @@ func (n *readSet) firstUnknown() *requiredPin {
 
 // loadUnknown starts loads for the states that are neither known nor being read. All values are in one load, which stops at
 // their limit.
-func (n *readSet) loadUnknown() {
-	l := &n.c.loader
+func (s *readSet) loadUnknown() {
+	l := &s.c.loader
 	if l.loadingKeys >= maxLoadingKeys {
-		n.err = errTooManyLoads
+		s.err = errTooManyLoads
 		return
 	}
 	var heads, values []requiredPin
-	for _, w := range n.required[n.readyCount:] {
+	for _, w := range s.required[s.readyCount:] {
 		switch {
 		case max(w.knownDetail, w.loadingDetail) >= w.detail:
 			continue
@@ -213,28 +213,28 @@ func (n *readSet) loadUnknown() {
 		w.loadingDetail = w.detail
 	}
 	if len(values) > 0 {
-		n.load(values)
+		s.load(values)
 	}
 	for some := range slices.Chunk(heads, max(keysPerLoad, len(heads)/maxLoadsPerRequest)) {
-		n.load(some)
+		s.load(some)
 	}
 }
 
-func (n *readSet) load(wants []requiredPin) {
-	read := &keyRead{partition: n.p.id, maxBytes: n.maxBytes, required: wants}
-	n.c.loader.loadingKeys += len(wants)
-	n.c.loader.start(true, read.run, func() { n.finishLoad(read) })
+func (s *readSet) load(wants []requiredPin) {
+	read := &keyRead{partition: s.p.id, maxBytes: s.maxBytes, required: wants}
+	s.c.loader.loadingKeys += len(wants)
+	s.c.loader.start(true, read.run, func() { s.finishLoad(read) })
 }
 
 // finishLoad takes the result of a load. After an error, other requests for the same keys start loads of their own.
-func (n *readSet) finishLoad(read *keyRead) {
-	l := &n.c.loader
+func (s *readSet) finishLoad(read *keyRead) {
+	l := &s.c.loader
 	l.loadingKeys -= len(read.required)
 	if read.err == nil && read.bytes.Load() > 0 && l.loadedBytes >= maxLoadedBytes {
 		read.err = errTooManyLoads
 	}
 	if read.err != nil {
-		n.err = read.err
+		s.err = read.err
 	}
 	for i, w := range read.required {
 		if w.loadingDetail == w.detail {
@@ -248,13 +248,13 @@ func (n *readSet) finishLoad(read *keyRead) {
 			}
 		}
 	}
-	if l.async && n.p.txnTable != nil {
-		n.p.txnTable.Wake()
+	if l.async && s.p.txnTable != nil {
+		s.p.txnTable.Wake()
 	}
 }
 
 // Refusal implements txn.Stored.
-func (n *readSet) Refusal() txn.Result { return refusalOf(n.err) }
+func (s *readSet) Refusal() txn.Result { return refusalOf(s.err) }
 
 // refusalOf turns the error of a read into the result of a share.
 func refusalOf(err error) txn.Result {
@@ -270,26 +270,26 @@ func refusalOf(err error) txn.Result {
 }
 
 // failureAnswer returns the answer to a request whose states could not be read.
-func (n *readSet) failureAnswer(token Token) Answer {
-	if errors.Is(n.err, errTooManyLoads) {
-		return Answer{Token: token, Verdict: Busy, Reason: n.err.Error()}
+func (s *readSet) failureAnswer(token Token) Answer {
+	if errors.Is(s.err, errTooManyLoads) {
+		return Answer{Token: token, Verdict: Busy, Reason: s.err.Error()}
 	}
-	return Answer{Token: token, Verdict: Failed, Err: n.err}
+	return Answer{Token: token, Verdict: Failed, Err: s.err}
 }
 
 // Release implements txn.Stored.
-func (n *readSet) Release() {
-	for _, w := range n.required {
+func (s *readSet) Release() {
+	for _, w := range s.required {
 		w.refs--
 		if w.refs == 0 {
-			n.c.loader.loadedBytes -= w.bytes
-			delete(n.p.pins, w.pinKey)
+			s.c.loader.loadedBytes -= w.bytes
+			delete(s.p.pins, w.pinKey)
 		}
 	}
-	if len(n.p.pins) == 0 {
-		n.p.pins = nil // a large transaction leaves no large map
+	if len(s.p.pins) == 0 {
+		s.p.pins = nil // a large transaction leaves no large map
 	}
-	n.required, n.replacedKeys = nil, nil
+	s.required, s.replacedKeys = nil, nil
 }
 
 // keyRead is the part of a load that runs outside the core. Of its pins, it uses only the names, which never change.

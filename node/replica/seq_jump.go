@@ -84,8 +84,8 @@ type preJumpTail struct {
 }
 
 // fill returns a with this tail as its entries.
-func (b *preJumpTail) fill(a Append) Append {
-	a.PrevSeq, a.PrevEpoch, a.Entries, a.JumpEpoch = b.prevSeq, b.prevEpoch, b.entries, b.jumpEpoch
+func (t *preJumpTail) fill(a Append) Append {
+	a.PrevSeq, a.PrevEpoch, a.Entries, a.JumpEpoch = t.prevSeq, t.prevEpoch, t.entries, t.jumpEpoch
 	return a
 }
 

@@ -155,10 +155,10 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 	return diskio.WrapPebbleError(iter.Error())
 }
 
-// hash returns the hash of the record that f has decoded.
-func (f *decodedRecord) hash(key, record []byte) uint64 {
-	if f.ptr.separated() {
-		return hashRecord(key, recordHeaderOf(record), f.valueLen, f.ptr.checksum)
+// hash returns the hash of the record that r has decoded.
+func (r *decodedRecord) hash(key, record []byte) uint64 {
+	if r.ptr.separated() {
+		return hashRecord(key, recordHeaderOf(record), r.valueLen, r.ptr.checksum)
 	}
-	return hashRecord(key, record[:len(record)-f.valueLen-crcBytes], f.valueLen, crc32.Checksum(f.Value.Value, castagnoli))
+	return hashRecord(key, record[:len(record)-r.valueLen-crcBytes], r.valueLen, crc32.Checksum(r.Value.Value, castagnoli))
 }

@@ -41,89 +41,89 @@ type damagedValue struct {
 	lost         bool // all other in-sync replicas have reported it as damaged, too
 }
 
-func (m *damageTracker) init() {
-	m.foundCh = make(chan struct{}, 1)
-	m.tables, m.files, m.values = make(map[uint64]bool), make(map[uint64]bool), make(map[valuePointer]*damagedValue)
+func (t *damageTracker) init() {
+	t.foundCh = make(chan struct{}, 1)
+	t.tables, t.files, t.values = make(map[uint64]bool), make(map[uint64]bool), make(map[valuePointer]*damagedValue)
 }
 
 // update runs f with the lock.
-func (m *damageTracker) update(f func()) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.cachedReport = nil
+func (t *damageTracker) update(f func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cachedReport = nil
 	f()
 }
 
-func (m *damageTracker) notifyFound() { notify(m.foundCh) }
+func (t *damageTracker) notifyFound() { notify(t.foundCh) }
 
-func (m *damageTracker) recordTable(number uint64) {
-	m.update(func() {
-		if !m.tables[number] {
-			m.tables[number] = true
-			m.notifyFound()
+func (t *damageTracker) recordTable(number uint64) {
+	t.update(func() {
+		if !t.tables[number] {
+			t.tables[number] = true
+			t.notifyFound()
 		}
 	})
 }
 
 // recordFile has a value file searched for damaged values.
-func (m *damageTracker) recordFile(number uint64) {
-	m.update(func() {
-		if !m.files[number] {
-			m.files[number] = true
-			m.notifyFound()
+func (t *damageTracker) recordFile(number uint64) {
+	t.update(func() {
+		if !t.files[number] {
+			t.files[number] = true
+			t.notifyFound()
 		}
 	})
 }
 
 // recordValue lists a value. It returns false if the list is full.
-func (m *damageTracker) recordValue(dataKey []byte, at valuePointer) (listed bool) {
-	m.update(func() {
-		if m.values[at] == nil && len(m.values) < maxDamagedValues {
-			m.values[at] = &damagedValue{dataKey: bytes.Clone(dataKey)}
+func (t *damageTracker) recordValue(dataKey []byte, at valuePointer) (listed bool) {
+	t.update(func() {
+		if t.values[at] == nil && len(t.values) < maxDamagedValues {
+			t.values[at] = &damagedValue{dataKey: bytes.Clone(dataKey)}
 		}
-		listed = m.values[at] != nil
+		listed = t.values[at] != nil
 	})
 	return listed
 }
 
 // lookupValue returns what is known of a value; zero: it is not listed.
-func (m *damageTracker) lookupValue(at valuePointer) damagedValue {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if v := m.values[at]; v != nil {
+func (t *damageTracker) lookupValue(at valuePointer) damagedValue {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if v := t.values[at]; v != nil {
 		return *v
 	}
 	return damagedValue{}
 }
 
 // hasFile reports whether a value file may have damaged values that are still needed.
-func (m *damageTracker) hasFile(number uint64) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	_, ok := m.files[number]
+func (t *damageTracker) hasFile(number uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, ok := t.files[number]
 	return ok
 }
 
 // summary returns the report. It is cached, because each heartbeat asks for it.
-func (m *damageTracker) summary() repair.Report {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.cachedReport == nil {
-		m.cachedReport = m.buildReport()
+func (t *damageTracker) summary() repair.Report {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cachedReport == nil {
+		t.cachedReport = t.buildReport()
 	}
-	r := *m.cachedReport
-	r.Repaired, r.FetchedBytes = m.repairedCount.Load(), m.fetchedBytes.Load()
+	r := *t.cachedReport
+	r.Repaired, r.FetchedBytes = t.repairedCount.Load(), t.fetchedBytes.Load()
 	return r
 }
 
-func (m *damageTracker) buildReport() *repair.Report {
-	r := &repair.Report{Pending: len(m.tables), DamagedTables: len(m.tables)}
-	for _, unsearched := range m.files {
+func (t *damageTracker) buildReport() *repair.Report {
+	r := &repair.Report{Pending: len(t.tables), DamagedTables: len(t.tables)}
+	for _, unsearched := range t.files {
 		if unsearched {
 			r.Pending++
 		}
 	}
-	for _, v := range m.values {
+	for _, v := range t.values {
 		if v.lost {
 			r.LostKeys = append(r.LostKeys, v.dataKey[dataKeyPrefixBytes:])
 		} else {
@@ -143,9 +143,9 @@ const (
 	maxSavedDamagedFiles = 1024 // file numbers of each kind; the next check finds the others
 )
 
-func (m *damageTracker) encode() []byte {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (t *damageTracker) encode() []byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	list := func(set map[uint64]bool) string {
 		var numbers []string
 		for number := range set {
@@ -154,15 +154,15 @@ func (m *damageTracker) encode() []byte {
 		slices.Sort(numbers)
 		return strings.Join(numbers[:min(len(numbers), maxSavedDamagedFiles)], " ")
 	}
-	return encodeText(damageFormat, textField{"tables", list(m.tables)}, textField{"values", list(m.files)})
+	return encodeText(damageFormat, textField{"tables", list(t.tables)}, textField{"values", list(t.files)})
 }
 
-func (m *damageTracker) decode(b []byte) error {
+func (t *damageTracker) decode(b []byte) error {
 	values, err := decodeText(b, damageFormat, "tables", "values")
 	if err != nil {
 		return err
 	}
-	for i, record := range []func(uint64){m.recordTable, m.recordFile} {
+	for i, record := range []func(uint64){t.recordTable, t.recordFile} {
 		for _, text := range strings.Fields(values[i]) {
 			number, err := strconv.ParseUint(text, 10, 64)
 			if err != nil {
@@ -174,12 +174,12 @@ func (m *damageTracker) decode(b []byte) error {
 	return nil
 }
 
-func (m *damageTracker) load(fs vfs.FS, dir string) error {
+func (t *damageTracker) load(fs vfs.FS, dir string) error {
 	b, found, err := readText(fs, dir, damageFile)
 	if err != nil || !found {
 		return err
 	}
-	return m.decode(b)
+	return t.decode(b)
 }
 
 // valueError is a failed read of a separated value.

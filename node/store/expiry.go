@@ -213,17 +213,17 @@ func (d *diskStore) scanExpiries(id ring.PartitionID, x *expiryIndex, before uin
 }
 
 // loadMaxExpiry reads the time of the last record.
-func (x *expiryIndex) loadMaxExpiry(iter *pebble.Iterator) error {
+func (i *expiryIndex) loadMaxExpiry(iter *pebble.Iterator) error {
 	if !iter.Last() {
 		if iter.Error() == nil {
-			x.maxExpiryMillis = 0
+			i.maxExpiryMillis = 0
 		}
 		return diskio.WrapPebbleError(iter.Error())
 	}
 	if err := checkExpiry(iter.Key()); err != nil {
 		return err
 	}
-	x.maxExpiryMillis = decodeExpiry(iter.Key()).Millis
+	i.maxExpiryMillis = decodeExpiry(iter.Key()).Millis
 	return nil
 }
 

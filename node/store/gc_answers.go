@@ -58,11 +58,11 @@ type answerIndex struct {
 func answerTimeOf(record []byte) uint64 { return binary.BigEndian.Uint64(record[dataKeyPrefixBytes:]) }
 
 // expiryCutoff returns the time below which answers have expired.
-func (x *answerIndex) expiryCutoff() uint64 {
-	passed := uint64(time.Since(x.lastAnswerAt).Truncate(answerSweepInterval).Milliseconds())
+func (i *answerIndex) expiryCutoff() uint64 {
+	passed := uint64(time.Since(i.lastAnswerAt).Truncate(answerSweepInterval).Milliseconds())
 	switch {
-	case x.lastAnswerMillis != noAnswerMillis:
-		return max(x.lastAnswerMillis+passed, entry.AnswersKeptMillis) - entry.AnswersKeptMillis
+	case i.lastAnswerMillis != noAnswerMillis:
+		return max(i.lastAnswerMillis+passed, entry.AnswersKeptMillis) - entry.AnswersKeptMillis
 	case passed > entry.AnswersKeptMillis:
 		return noAnswerMillis
 	}
@@ -70,9 +70,9 @@ func (x *answerIndex) expiryCutoff() uint64 {
 }
 
 // extendLowerBound lowers lowerBound to include an answer of this time.
-func (x *answerIndex) extendLowerBound(millis uint64) {
-	if millis <= answerTimeOf(x.lowerBound) {
-		x.lowerBound = binary.BigEndian.AppendUint64(bytes.Clone(x.lowerBound[:dataKeyPrefixBytes]), millis)
+func (i *answerIndex) extendLowerBound(millis uint64) {
+	if millis <= answerTimeOf(i.lowerBound) {
+		i.lowerBound = binary.BigEndian.AppendUint64(bytes.Clone(i.lowerBound[:dataKeyPrefixBytes]), millis)
 	}
 }
 

@@ -74,8 +74,8 @@ type reclaimJob struct {
 }
 
 // remainingPause returns how long a pause of factor times the last round's work still lasts.
-func (c *reclaimJob) remainingPause(factor int) time.Duration {
-	return time.Until(c.lastStepAt.Add(time.Duration(factor) * c.workDuration))
+func (j *reclaimJob) remainingPause(factor int) time.Duration {
+	return time.Until(j.lastStepAt.Add(time.Duration(factor) * j.workDuration))
 }
 
 func (r *reclaimer) loop(ctx context.Context) error {

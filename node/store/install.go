@@ -85,112 +85,112 @@ func (d *diskStore) closeInstalls() {
 	}
 }
 
-func (n *diskInstall) Generation() uint32 { return n.generation }
+func (d *diskInstall) Generation() uint32 { return d.generation }
 
-func (n *diskInstall) Add(items []Item) error {
-	if err := n.store.rlockIfOpen(); err != nil {
+func (d *diskInstall) Add(items []Item) error {
+	if err := d.store.rlockIfOpen(); err != nil {
 		return err
 	}
-	defer n.store.closeMu.RUnlock()
-	n.store.installMu.RLock()
-	defer n.store.installMu.RUnlock()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.endErr != nil {
-		return n.endErr
+	defer d.store.closeMu.RUnlock()
+	d.store.installMu.RLock()
+	defer d.store.installMu.RUnlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.endErr != nil {
+		return d.endErr
 	}
-	knob.MarkIf("move.chunk-bytes", len(n.keyBuf) > 0 && len(items) > 0)
+	knob.MarkIf("move.chunk-bytes", len(d.keyBuf) > 0 && len(items) > 0)
 	for i := range items {
-		if err := n.add(&items[i]); err != nil {
-			n.endErr = err // an item is missing now
+		if err := d.add(&items[i]); err != nil {
+			d.endErr = err // an item is missing now
 			return err
 		}
 	}
 	return nil
 }
 
-func (n *diskInstall) add(item *Item) error {
+func (d *diskInstall) add(item *Item) error {
 	millis, value, err := checkItem(item)
 	if err == nil {
-		err = n.orderChecker.checkNext(item)
+		err = d.orderChecker.checkNext(item)
 	}
 	if err != nil {
-		return fmt.Errorf("store: partition %d: item of a snapshot: %w", n.partition, err)
+		return fmt.Errorf("store: partition %d: item of a snapshot: %w", d.partition, err)
 	}
-	if err := n.addIndex(item, millis); err != nil {
+	if err := d.addIndex(item, millis); err != nil {
 		return err
 	}
-	n.keyBuf, n.hasLostValues = appendRecordKey(n.keyBuf[:0], n.partition, n.generation, item.Key), n.hasLostValues || isLostItem(item)
-	if len(value) < n.store.options.SeparateBytes || !n.store.valueSeparation.Load() {
-		return n.addRecord(item.Value)
+	d.keyBuf, d.hasLostValues = appendRecordKey(d.keyBuf[:0], d.partition, d.generation, item.Key), d.hasLostValues || isLostItem(item)
+	if len(value) < d.store.options.SeparateBytes || !d.store.valueSeparation.Load() {
+		return d.addRecord(item.Value)
 	}
-	at, err := n.values.add(value)
+	at, err := d.values.add(value)
 	if err != nil {
 		return err
 	}
-	n.valueBytes += int64(at.storedLength)
+	d.valueBytes += int64(at.storedLength)
 	head := item.Value[:len(item.Value)-len(value)-crcBytes]
-	n.recordBuf = appendPointer(append(n.recordBuf[:0], head...), 0, n.keyBuf, at)
-	return n.addRecord(n.recordBuf)
+	d.recordBuf = appendPointer(append(d.recordBuf[:0], head...), 0, d.keyBuf, at)
+	return d.addRecord(d.recordBuf)
 }
 
-// addRecord adds a record under n.keyBuf.
-func (n *diskInstall) addRecord(record []byte) error {
-	if n.tables != nil {
-		return n.tables.add(n.keyBuf, record)
+// addRecord adds a record under d.keyBuf.
+func (d *diskInstall) addRecord(record []byte) error {
+	if d.tables != nil {
+		return d.tables.add(d.keyBuf, record)
 	}
-	if n.itemBatch == nil {
-		n.itemBatch = n.store.db.NewBatch()
+	if d.itemBatch == nil {
+		d.itemBatch = d.store.db.NewBatch()
 	}
-	op := n.itemBatch.SetDeferred(len(n.keyBuf), len(record))
-	copy(op.Key, n.keyBuf)
+	op := d.itemBatch.SetDeferred(len(d.keyBuf), len(record))
+	copy(op.Key, d.keyBuf)
 	copy(op.Value, record)
 	updateChecksum(op.Key, op.Value)
 	if err := op.Finish(); err != nil {
 		return diskio.WrapPebbleError(err)
 	}
-	if !knob.Reached("store.install-table", n.itemBatch.Len(), installTableBytes) {
+	if !knob.Reached("store.install-table", d.itemBatch.Len(), installTableBytes) {
 		return nil
 	}
-	return n.spillToTables()
+	return d.spillToTables()
 }
 
 // addIndex adds the index record of an item, if it has one.
-func (n *diskInstall) addIndex(item *Item, millis uint64) error {
+func (d *diskInstall) addIndex(item *Item, millis uint64) error {
 	switch {
 	case item.Key[0] == keySpaceAnswer:
-		n.keyBuf = appendAnswerTimeKey(n.keyBuf[:0], n.partition, n.generation, millis, item.Key[1:])
+		d.keyBuf = appendAnswerTimeKey(d.keyBuf[:0], d.partition, d.generation, millis, item.Key[1:])
 	case millis != 0:
-		n.keyBuf = appendExpiryKey(n.keyBuf[:0], n.partition, n.generation, millis, item.Key[1:])
+		d.keyBuf = appendExpiryKey(d.keyBuf[:0], d.partition, d.generation, millis, item.Key[1:])
 	default:
 		return nil
 	}
-	if n.indexBatch == nil {
-		n.indexBatch = n.store.db.NewBatch()
+	if d.indexBatch == nil {
+		d.indexBatch = d.store.db.NewBatch()
 	}
-	if err := n.indexBatch.Set(n.keyBuf, nil, nil); err != nil {
+	if err := d.indexBatch.Set(d.keyBuf, nil, nil); err != nil {
 		return diskio.WrapPebbleError(err)
 	}
-	if n.indexBatch.Len() < n.batchBytes() {
+	if d.indexBatch.Len() < d.batchBytes() {
 		return nil
 	}
-	return n.commit(&n.indexBatch)
+	return d.commit(&d.indexBatch)
 }
 
-func (n *diskInstall) batchBytes() int {
-	return int(min(installBatchBytes, n.store.options.MemTableBytes/32))
+func (d *diskInstall) batchBytes() int {
+	return int(min(installBatchBytes, d.store.options.MemTableBytes/32))
 }
 
 // spillToTables moves the items added so far from the batch into tables.
-func (n *diskInstall) spillToTables() error {
-	b := n.itemBatch
-	n.itemBatch, n.tables = nil, newTableWriter(n.store, n.partition, n.generation)
+func (d *diskInstall) spillToTables() error {
+	b := d.itemBatch
+	d.itemBatch, d.tables = nil, newTableWriter(d.store, d.partition, d.generation)
 	for reader := b.Reader(); ; {
 		_, key, value, ok, err := reader.Next()
 		if err != nil || !ok {
 			return firstError(diskio.WrapPebbleError(err), diskio.WrapPebbleError(b.Close()))
 		}
-		if err := n.tables.add(key, value); err != nil {
+		if err := d.tables.add(key, value); err != nil {
 			return firstError(err, diskio.WrapPebbleError(b.Close()))
 		}
 	}
@@ -199,129 +199,129 @@ func (n *diskInstall) spillToTables() error {
 // commit commits a batch to Pebble. After each half memtable of data, it waits for a flush. Otherwise a snapshot could
 // fill the memtables faster than they are flushed, which would block all applies (for up to 2 s in BenchmarkInstall).
 // mu must be held.
-func (n *diskInstall) commit(batch **pebble.Batch) error {
+func (d *diskInstall) commit(batch **pebble.Batch) error {
 	b := *batch
 	*batch = nil
 	if b == nil {
 		return nil
 	}
-	n.unflushedBytes += int64(b.Len())
+	d.unflushedBytes += int64(b.Len())
 	if err := firstError(diskio.WrapPebbleError(b.Commit(pebble.NoSync)), diskio.WrapPebbleError(b.Close())); err != nil {
 		return err
 	}
-	if n.unflushedBytes < n.store.options.MemTableBytes/2 {
+	if d.unflushedBytes < d.store.options.MemTableBytes/2 {
 		return nil
 	}
-	return n.flush()
+	return d.flush()
 }
 
 // flush makes the committed batches durable.
-func (n *diskInstall) flush() error {
-	n.store.pacing.flushCanWait.Store(false)
-	err := n.store.flushMemtables()
+func (d *diskInstall) flush() error {
+	d.store.pacing.flushCanWait.Store(false)
+	err := d.store.flushMemtables()
 	if err == nil {
-		n.unflushedBytes = 0
+		d.unflushedBytes = 0
 	}
 	return err
 }
 
-func (n *diskInstall) Finish() error {
-	if err := n.store.rlockIfOpen(); err != nil {
+func (d *diskInstall) Finish() error {
+	if err := d.store.rlockIfOpen(); err != nil {
 		return err
 	}
-	defer n.store.closeMu.RUnlock()
-	n.store.installMu.RLock()
-	defer n.store.installMu.RUnlock()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.endErr != nil {
-		return n.endErr
+	defer d.store.closeMu.RUnlock()
+	d.store.installMu.RLock()
+	defer d.store.installMu.RUnlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.endErr != nil {
+		return d.endErr
 	}
-	err := n.flushRemaining()
-	if err == nil && n.orderChecker.lastKey != nil {
-		err = n.store.manifest.saveSynced() // the log will not have these records
+	err := d.flushRemaining()
+	if err == nil && d.orderChecker.lastKey != nil {
+		err = d.store.manifest.saveSynced() // the log will not have these records
 	}
 	if err != nil {
-		n.endErr = err
+		d.endErr = err
 		return err
 	}
-	if n.hasLostValues {
-		n.store.damage.recordFile(lostFileNumber)
+	if d.hasLostValues {
+		d.store.damage.recordFile(lostFileNumber)
 	}
-	n.endErr = errFinished
-	n.store.mu.Lock()
-	defer n.store.mu.Unlock()
-	delete(n.store.installs, n)
-	n.store.partitions.getOrCreate(n.partition).installedGeneration = n.generation
+	d.endErr = errFinished
+	d.store.mu.Lock()
+	defer d.store.mu.Unlock()
+	delete(d.store.installs, d)
+	d.store.partitions.getOrCreate(d.partition).installedGeneration = d.generation
 	return nil
 }
 
 // flushRemaining writes everything that is left to Pebble. It is durable on return.
-func (n *diskInstall) flushRemaining() error {
-	if err := n.syncValueFiles(); err != nil {
+func (d *diskInstall) flushRemaining() error {
+	if err := d.syncValueFiles(); err != nil {
 		return err
 	}
-	if err := firstError(n.commit(&n.itemBatch), n.commit(&n.indexBatch)); err != nil {
+	if err := firstError(d.commit(&d.itemBatch), d.commit(&d.indexBatch)); err != nil {
 		return err
 	}
-	if n.tables != nil {
-		n.store.mu.Lock()
-		alone := len(n.store.installs) == 1
-		n.store.mu.Unlock()
-		if err := n.tables.ingest(alone); err != nil {
+	if d.tables != nil {
+		d.store.mu.Lock()
+		alone := len(d.store.installs) == 1
+		d.store.mu.Unlock()
+		if err := d.tables.ingest(alone); err != nil {
 			return err
 		}
 	}
-	if n.valueBytes > 0 {
-		n.store.valueSizes.add(makeGenerationID(n.partition, n.generation), n.valueBytes)
+	if d.valueBytes > 0 {
+		d.store.valueSizes.add(makeGenerationID(d.partition, d.generation), d.valueBytes)
 	}
-	if err := n.values.seal(); err != nil || n.unflushedBytes == 0 {
+	if err := d.values.seal(); err != nil || d.unflushedBytes == 0 {
 		return err
 	}
-	return n.flush()
+	return d.flush()
 }
 
 // syncValueFiles makes the value files durable, and adds their V records to the index.
-func (n *diskInstall) syncValueFiles() error {
-	if err := n.values.sync(); err != nil || len(n.values.fileNumbers) == 0 {
+func (d *diskInstall) syncValueFiles() error {
+	if err := d.values.sync(); err != nil || len(d.values.fileNumbers) == 0 {
 		return err
 	}
-	if n.indexBatch == nil {
-		n.indexBatch = n.store.db.NewBatch()
+	if d.indexBatch == nil {
+		d.indexBatch = d.store.db.NewBatch()
 	}
-	return addFileRecords(n.indexBatch, n.values.fileNumbers)
+	return addFileRecords(d.indexBatch, d.values.fileNumbers)
 }
 
-func (n *diskInstall) Abort() error {
-	n.store.closeMu.RLock() // not rlockIfOpen: Abort must work on a stopped store, too
-	defer n.store.closeMu.RUnlock()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.endErr = errAborted
-	err := n.release()
-	n.store.mu.Lock()
-	defer n.store.mu.Unlock()
-	n.store.partitions.getOrCreate(n.partition).abandonGeneration(n.generation)
-	n.store.markGenerationObsolete(n.partition, n.generation)
+func (d *diskInstall) Abort() error {
+	d.store.closeMu.RLock() // not rlockIfOpen: Abort must work on a stopped store, too
+	defer d.store.closeMu.RUnlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.endErr = errAborted
+	err := d.release()
+	d.store.mu.Lock()
+	defer d.store.mu.Unlock()
+	d.store.partitions.getOrCreate(d.partition).abandonGeneration(d.generation)
+	d.store.markGenerationObsolete(d.partition, d.generation)
 	return err
 }
 
 // release drops everything that is not in Pebble yet. mu must be held.
-func (n *diskInstall) release() error {
-	err := n.values.seal()
-	if n.valueBytes > 0 {
-		n.store.collector.wake()
+func (d *diskInstall) release() error {
+	err := d.values.seal()
+	if d.valueBytes > 0 {
+		d.store.collector.wake()
 	}
-	for _, batch := range []**pebble.Batch{&n.itemBatch, &n.indexBatch} {
+	for _, batch := range []**pebble.Batch{&d.itemBatch, &d.indexBatch} {
 		if *batch != nil {
 			err, *batch = firstError(err, diskio.WrapPebbleError((*batch).Close())), nil
 		}
 	}
-	if n.tables != nil {
-		err = firstError(err, n.tables.remove())
+	if d.tables != nil {
+		err = firstError(err, d.tables.remove())
 	}
-	n.store.mu.Lock()
-	defer n.store.mu.Unlock()
-	delete(n.store.installs, n)
+	d.store.mu.Lock()
+	defer d.store.mu.Unlock()
+	delete(d.store.installs, d)
 	return err
 }

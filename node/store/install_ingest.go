@@ -36,22 +36,22 @@ type ingestion struct {
 
 // add returns when the tables are ingested. alone means that no other install is in progress. An error is that of all
 // installs of the ingestion.
-func (g *ingester) add(paths []string, alone bool) error {
-	g.mu.Lock()
-	previous := g.newest
+func (i *ingester) add(paths []string, alone bool) error {
+	i.mu.Lock()
+	previous := i.newest
 	first := previous == nil || !previous.startedAt.IsZero() || previous.installCount == maxInstallsPerIngestion
 	if first {
-		g.newest = &ingestion{full: make(chan struct{}), done: make(chan struct{})}
+		i.newest = &ingestion{full: make(chan struct{}), done: make(chan struct{})}
 	}
-	in := g.newest
+	in := i.newest
 	in.paths, in.installCount = append(in.paths, paths...), in.installCount+1
 	if in.installCount == maxInstallsPerIngestion {
 		close(in.full)
 	}
-	g.mu.Unlock()
+	i.mu.Unlock()
 	if first {
 		in.awaitTurn(previous, alone)
-		g.run(in)
+		i.run(in)
 	}
 	<-in.done
 	return in.err
@@ -73,11 +73,11 @@ func (in *ingestion) awaitTurn(previous *ingestion, alone bool) {
 	}
 }
 
-func (g *ingester) run(in *ingestion) {
-	g.mu.Lock()
+func (i *ingester) run(in *ingestion) {
+	i.mu.Lock()
 	in.startedAt = time.Now()
-	g.mu.Unlock()
-	in.err = g.ingest(in.paths)
+	i.mu.Unlock()
+	in.err = i.ingest(in.paths)
 	in.nextAllowedAt = time.Now().Add(min(time.Since(in.startedAt), maxIngestPause))
 	close(in.done)
 }

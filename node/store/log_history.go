@@ -92,14 +92,14 @@ func (d *diskStore) pinHistory(id ring.PartitionID, after, limit uint64, maxByte
 }
 
 // historyTrimSeq returns the newest entry that is neither in locations nor in history.
-func (r *logIndex) historyTrimSeq() uint64 { return r.trimSeq - uint64(len(r.history)) }
+func (i *logIndex) historyTrimSeq() uint64 { return i.trimSeq - uint64(len(i.history)) }
 
 // locationWithHistory returns the location of seq, which must be in locations or in history.
-func (r *logIndex) locationWithHistory(seq uint64) wal.Location {
-	if seq > r.trimSeq {
-		return *r.location(seq)
+func (i *logIndex) locationWithHistory(seq uint64) wal.Location {
+	if seq > i.trimSeq {
+		return *i.location(seq)
 	}
-	return r.history[seq-r.historyTrimSeq()-1]
+	return i.history[seq-i.historyTrimSeq()-1]
 }
 
 // trimHistory drops the segments of the history that are too old or take too much space. A node sets

@@ -19,37 +19,37 @@ type logIndex struct {
 	lastJumpSeq uint64             // the end of the newest known jump; history has no entry up to it
 }
 
-func (r *logIndex) lastSeq() uint64 { return r.trimSeq + uint64(len(r.locations)) }
+func (i *logIndex) lastSeq() uint64 { return i.trimSeq + uint64(len(i.locations)) }
 
 // location returns the location of seq, which must be in trimSeq+1 to lastSeq.
-func (r *logIndex) location(seq uint64) *wal.Location { return &r.locations[seq-r.trimSeq-1] }
+func (i *logIndex) location(seq uint64) *wal.Location { return &i.locations[seq-i.trimSeq-1] }
 
 // contains reports whether seq is in trimSeq+1 to lastSeq.
-func (r *logIndex) contains(seq uint64) bool { return seq > r.trimSeq && seq <= r.lastSeq() }
+func (i *logIndex) contains(seq uint64) bool { return seq > i.trimSeq && seq <= i.lastSeq() }
 
 // append adds the entry after lastSeq.
-func (r *logIndex) append(seq uint64, epoch ring.Epoch, item wal.Location) error {
-	if seq != r.lastSeq()+1 {
-		return fmt.Errorf("entry %d after %d", seq, r.lastSeq())
+func (i *logIndex) append(seq uint64, epoch ring.Epoch, item wal.Location) error {
+	if seq != i.lastSeq()+1 {
+		return fmt.Errorf("entry %d after %d", seq, i.lastSeq())
 	}
-	newest := r.trimEpoch
-	if n := len(r.epochs); n > 0 {
-		newest = r.epochs[n-1].Epoch
+	newest := i.trimEpoch
+	if n := len(i.epochs); n > 0 {
+		newest = i.epochs[n-1].Epoch
 	}
 	if epoch < newest {
 		return fmt.Errorf("entry %d of epoch %v after epoch %v", seq, epoch, newest)
 	}
-	if len(r.epochs) == 0 || epoch != newest {
-		r.epochs = append(r.epochs, entry.EpochStart{Epoch: epoch, First: seq})
+	if len(i.epochs) == 0 || epoch != newest {
+		i.epochs = append(i.epochs, entry.EpochStart{Epoch: epoch, First: seq})
 	}
-	r.locations = append(r.locations, item)
+	i.locations = append(i.locations, item)
 	return nil
 }
 
 // epochOf returns the epoch of seq, which must be trimSeq or in trimSeq+1 to lastSeq.
-func (r *logIndex) epochOf(seq uint64) ring.Epoch {
-	epoch := r.trimEpoch
-	for _, e := range r.epochs {
+func (i *logIndex) epochOf(seq uint64) ring.Epoch {
+	epoch := i.trimEpoch
+	for _, e := range i.epochs {
 		if e.First > seq {
 			break
 		}
@@ -59,49 +59,49 @@ func (r *logIndex) epochOf(seq uint64) ring.Epoch {
 }
 
 // truncate removes the entries above seq.
-func (r *logIndex) truncate(seq uint64) {
-	seq = max(seq, r.trimSeq)
-	if seq >= r.lastSeq() {
+func (i *logIndex) truncate(seq uint64) {
+	seq = max(seq, i.trimSeq)
+	if seq >= i.lastSeq() {
 		return
 	}
-	keep := seq - r.trimSeq
-	clear(r.locations[keep:])
-	r.locations = r.locations[:keep]
-	for len(r.epochs) > 0 && r.epochs[len(r.epochs)-1].First > seq {
-		r.epochs = r.epochs[:len(r.epochs)-1]
+	keep := seq - i.trimSeq
+	clear(i.locations[keep:])
+	i.locations = i.locations[:keep]
+	for len(i.epochs) > 0 && i.epochs[len(i.epochs)-1].First > seq {
+		i.epochs = i.epochs[:len(i.epochs)-1]
 	}
 }
 
 // trimTo removes the entries up to seq, which must be at most lastSeq.
-func (r *logIndex) trimTo(seq uint64) {
-	if seq <= r.trimSeq {
+func (i *logIndex) trimTo(seq uint64) {
+	if seq <= i.trimSeq {
 		return
 	}
-	r.trimEpoch = r.epochOf(seq)
-	drop := seq - r.trimSeq
-	r.trimSeq = seq
-	kept := r.locations[drop:]
+	i.trimEpoch = i.epochOf(seq)
+	drop := seq - i.trimSeq
+	i.trimSeq = seq
+	kept := i.locations[drop:]
 	switch {
 	case len(kept) == 0:
-		r.locations, r.epochs = nil, nil
+		i.locations, i.epochs = nil, nil
 		return
 	case int(drop) >= len(kept):
 		// Copy the kept entries, so that a log that was long and became short frees its memory. That is cheap, because
 		// at least as many entries are dropped as copied.
-		r.locations = append(make([]wal.Location, 0, len(kept)+len(kept)/4+1), kept...)
+		i.locations = append(make([]wal.Location, 0, len(kept)+len(kept)/4+1), kept...)
 	default:
-		clear(r.locations[:drop])
-		r.locations = kept
+		clear(i.locations[:drop])
+		i.locations = kept
 	}
 	first := 0
-	for first+1 < len(r.epochs) && r.epochs[first+1].First <= seq+1 {
+	for first+1 < len(i.epochs) && i.epochs[first+1].First <= seq+1 {
 		first++
 	}
-	r.epochs = append([]entry.EpochStart(nil), r.epochs[first:]...)
-	r.epochs[0].First = seq + 1
+	i.epochs = append([]entry.EpochStart(nil), i.epochs[first:]...)
+	i.epochs[0].First = seq + 1
 }
 
 // reset empties the index. The next entry is seq+1, and epoch is that of seq.
-func (r *logIndex) reset(seq uint64, epoch ring.Epoch) {
-	*r = logIndex{trimSeq: seq, trimEpoch: epoch}
+func (i *logIndex) reset(seq uint64, epoch ring.Epoch) {
+	*i = logIndex{trimSeq: seq, trimEpoch: epoch}
 }

@@ -130,10 +130,10 @@ func (d *diskStore) readFromPebble(dataKey []byte, maxBytes int, f *decodedRecor
 }
 
 // decode decodes a record. The value aliases it.
-func (f *decodedRecord) decode(dataKey, record []byte) (err error) {
-	if f.ptr, err = decodeRecord(dataKey, record, &f.Value); err != nil {
+func (r *decodedRecord) decode(dataKey, record []byte) (err error) {
+	if r.ptr, err = decodeRecord(dataKey, record, &r.Value); err != nil {
 		return fmt.Errorf("%w; %s", err, diskio.CorruptionAdvice)
 	}
-	f.exists, f.valueLen = true, len(f.Value.Value)+int(f.ptr.length)
+	r.exists, r.valueLen = true, len(r.Value.Value)+int(r.ptr.length)
 	return nil
 }

@@ -56,24 +56,24 @@ func newCompactionPacing() compactionPacing {
 func (d *diskStore) Pacer() *pacer.Pacer { return d.pacing.pacer }
 
 // onFlushEnd is Pebble's event. So it also sees the flushes of installs.
-func (b *compactionPacing) onFlushEnd(pebble.FlushInfo) {
-	b.sublevelsStale.Store(true)
-	b.lastFlushNanos.Store(time.Now().UnixNano())
+func (p *compactionPacing) onFlushEnd(pebble.FlushInfo) {
+	p.sublevelsStale.Store(true)
+	p.lastFlushNanos.Store(time.Now().UnixNano())
 }
 
 // refreshSublevels renews sublevels. Pebble's events cannot do that, because they hold its lock.
-func (b *compactionPacing) refreshSublevels() {
-	if db := b.db.Load(); db != nil && b.sublevelsStale.Swap(false) {
-		b.sublevels.Store(db.Metrics().Levels[0].Sublevels)
+func (p *compactionPacing) refreshSublevels() {
+	if db := p.db.Load(); db != nil && p.sublevelsStale.Swap(false) {
+		p.sublevels.Store(db.Metrics().Levels[0].Sublevels)
 	}
 }
 
 // awaitCompactions delays a flush while level 0 has too many runs, so that writes stall once the memtables are full. Unlike Pebble's own
 // write stall, it waits only while compactions run. Pebble cannot compact a damaged table, and the repair of that table needs flushes.
-func (b *compactionPacing) awaitCompactions() {
-	for b.refreshSublevels(); b.sublevels.Load() >= stallSublevels; b.refreshSublevels() {
-		release := b.device.Prioritize(cold.WorkTables)
-		running := b.scheduler.awaitProgress()
+func (p *compactionPacing) awaitCompactions() {
+	for p.refreshSublevels(); p.sublevels.Load() >= stallSublevels; p.refreshSublevels() {
+		release := p.device.Prioritize(cold.WorkTables)
+		running := p.scheduler.awaitProgress()
 		release()
 		if !running {
 			return
@@ -82,16 +82,16 @@ func (b *compactionPacing) awaitCompactions() {
 }
 
 // beginJob starts a flush or a compaction. canWait reports whether it may make way for moves.
-func (b *compactionPacing) beginJob(job pacer.Job, canWait func() bool) *pacer.Worker {
-	return b.pacer.NewWorker(job, func() pacer.Urgency { return b.urgency(canWait()) })
+func (p *compactionPacing) beginJob(job pacer.Job, canWait func() bool) *pacer.Worker {
+	return p.pacer.NewWorker(job, func() pacer.Urgency { return p.urgency(canWait()) })
 }
 
-func (b *compactionPacing) urgency(canWait bool) pacer.Urgency {
-	b.refreshSublevels()
-	switch runs := b.sublevels.Load(); {
-	case b.closing.Load() || runs >= urgentSublevels || b.device.Prioritized(cold.WorkTables):
+func (p *compactionPacing) urgency(canWait bool) pacer.Urgency {
+	p.refreshSublevels()
+	switch runs := p.sublevels.Load(); {
+	case p.closing.Load() || runs >= urgentSublevels || p.device.Prioritized(cold.WorkTables):
 		return pacer.Urgent
-	case canWait && runs < yieldSublevels && time.Since(time.Unix(0, b.lastFlushNanos.Load())) > minFlushIntervalToYield:
+	case canWait && runs < yieldSublevels && time.Since(time.Unix(0, p.lastFlushNanos.Load())) > minFlushIntervalToYield:
 		return pacer.CanWait
 	}
 	return pacer.Normal

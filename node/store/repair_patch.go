@@ -84,13 +84,13 @@ func (r *repairer) fillPage(view *view, s keyspan.Span, page *repair.Page) (err 
 }
 
 // Fetch leaves the checksums of the records invalid, until catchUpPatch.
-func (b *rangeRebuild) Fetch(ctx context.Context, gap keyspan.Span) (p tablerepair.Patch, err error) {
+func (r *rangeRebuild) Fetch(ctx context.Context, gap keyspan.Span) (p tablerepair.Patch, err error) {
 	id := partitionOf(gap.From)
 	want := repair.Range{Partition: id, From: appendItemKey(nil, gap.From)}
 	if bytes.HasPrefix(gap.To, gap.From[:dataKeyPrefixBytes]) {
 		want.To = appendItemKey(nil, gap.To)
 	}
-	page, err := b.source.Range(ctx, want)
+	page, err := r.source.Range(ctx, want)
 	if err != nil {
 		return p, fmt.Errorf("the records of partition %d from key %q on cannot be fetched: %w", id, want.From[1:], err)
 	}
@@ -101,12 +101,12 @@ func (b *rangeRebuild) Fetch(ctx context.Context, gap keyspan.Span) (p tablerepa
 	if p.Span.Empty() || bytes.Compare(p.Span.To, gap.To) > 0 {
 		return p, fmt.Errorf("%w: a page of partition %d ends outside of its range", ErrMalformed, id)
 	}
-	return p, b.addItems(p, page.Items)
+	return p, r.addItems(p, page.Items)
 }
 
 // addItems adds the items of a page to its patch. Their large values go to value files.
-func (b *rangeRebuild) addItems(p tablerepair.Patch, items []repair.Item) error {
-	d := b.store
+func (r *rangeRebuild) addItems(p tablerepair.Patch, items []repair.Item) error {
+	d := r.store
 	for _, received := range items {
 		item := Item(received)
 		_, value, err := checkItem(&item)
@@ -118,26 +118,26 @@ func (b *rangeRebuild) addItems(p tablerepair.Patch, items []repair.Item) error 
 			return fmt.Errorf("%w: item %x is outside of its page", ErrMalformed, item.Key)
 		}
 		if len(value) >= d.options.SeparateBytes && d.valueSeparation.Load() {
-			at, err := b.values.add(value)
+			at, err := r.values.add(value)
 			if err != nil {
 				return err
 			}
 			record = appendPointer(bytes.Clone(record[:len(record)-len(value)-crcBytes]), 0, key, at)
 		}
-		b.hasLostValues = b.hasLostValues || isLostItem(&item)
+		r.hasLostValues = r.hasLostValues || isLostItem(&item)
 		p.Records[string(key)] = bytes.Clone(record)
-		b.fetchedBytes += len(key) + len(record)
+		r.fetchedBytes += len(key) + len(record)
 		d.damage.fetchedBytes.Add(uint64(len(item.Key) + len(item.Value)))
 	}
-	if b.fetchedBytes > maxRebuildBytes {
+	if r.fetchedBytes > maxRebuildBytes {
 		return repair.ErrTooLarge
 	}
-	return b.checkFreeSpace()
+	return r.checkFreeSpace()
 }
 
 // catchUpPatch brings p to the applied position, and gives its records their checksums. Applies must wait.
-func (b *rangeRebuild) catchUpPatch(p *tablerepair.Patch) error {
-	d, id := b.store, partitionOf(p.Span.From)
+func (r *rangeRebuild) catchUpPatch(p *tablerepair.Patch) error {
+	d, id := r.store, partitionOf(p.Span.From)
 	for applied := d.LastApplied(id); p.Applied != applied; {
 		readings, err := d.pinHistory(id, p.Applied, applied, repairPageBytes)
 		if len(readings) == 0 {

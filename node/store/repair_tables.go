@@ -60,8 +60,8 @@ type generationSpan struct {
 }
 
 // liveSpans returns the spans of the range that may have records which are still needed, in the order of their keys.
-func (b *rangeRebuild) liveSpans() (pieces []generationSpan) {
-	d, s := b.store, b.span
+func (r *rangeRebuild) liveSpans() (pieces []generationSpan) {
+	d, s := r.store, r.span
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	add := func(id ring.PartitionID, generation uint32, current bool) {
@@ -86,8 +86,8 @@ func (b *rangeRebuild) liveSpans() (pieces []generationSpan) {
 	return pieces
 }
 
-func (b *rangeRebuild) ReplicatedSpans() (parts []keyspan.Span) {
-	for _, p := range b.liveSpans() {
+func (r *rangeRebuild) ReplicatedSpans() (parts []keyspan.Span) {
+	for _, p := range r.liveSpans() {
 		if p.current && slices.Contains(snapshotKeySpaces[:], p.keySpace) {
 			parts = append(parts, p.span)
 		}
@@ -100,13 +100,13 @@ var keySpaces = [...]byte{keySpaceData, keySpaceLog, keySpaceMeta, keySpacePendi
 
 // prepare makes the fetched values durable. It also flushes, with new M, L and S records if the range has any. Reads of
 // these records then end in a new table, before they reach the damaged one.
-func (b *rangeRebuild) prepare() error {
-	d := b.store
-	if err := b.values.sync(); err != nil {
+func (r *rangeRebuild) prepare() error {
+	d := r.store
+	if err := r.values.sync(); err != nil {
 		return err
 	}
 	batch := d.db.NewBatch()
-	if err := addFileRecords(batch, b.values.fileNumbers); err != nil {
+	if err := addFileRecords(batch, r.values.fileNumbers); err != nil {
 		return firstError(err, batch.Close())
 	}
 	if err := d.commitBatch(batch); err != nil {
@@ -114,7 +114,7 @@ func (b *rangeRebuild) prepare() error {
 	}
 	d.mu.Lock()
 	for id, p := range d.partitions {
-		if p != nil && b.span.Has(appendMetaKey(nil, ring.PartitionID(id))) {
+		if p != nil && r.span.Has(appendMetaKey(nil, ring.PartitionID(id))) {
 			d.markDirty(ring.PartitionID(id))
 		}
 	}
@@ -123,69 +123,69 @@ func (b *rangeRebuild) prepare() error {
 }
 
 // Freeze takes the locks of all others that write to Pebble.
-func (b *rangeRebuild) Freeze(patches []tablerepair.Patch, replace func() error) error {
-	if err := b.prepare(); err != nil {
+func (r *rangeRebuild) Freeze(patches []tablerepair.Patch, replace func() error) error {
+	if err := r.prepare(); err != nil {
 		return err
 	}
-	d := b.store
+	d := r.store
 	for _, lock := range []sync.Locker{&d.collector.roundMu, &d.installMu, &d.flusher.flushMu, &d.staged.flushMu, &d.applyMu} {
 		lock.Lock()
 		defer lock.Unlock() //nolint:gocritic // all are held until the return
 	}
-	b.frozenSpans = b.liveSpans()
+	r.frozenSpans = r.liveSpans()
 	// The generations before the flips so far get no spans. So these flips must survive a crash.
 	if err := d.log.WaitDurable(d.log.EndAddress()); err != nil {
 		return err
 	}
-	for _, p := range b.frozenSpans {
+	for _, p := range r.frozenSpans {
 		if err := d.flushPartition(p.partition); err != nil {
 			return err
 		}
 	}
 	for i := range patches {
-		if err := b.catchUpPatch(&patches[i]); err != nil {
+		if err := r.catchUpPatch(&patches[i]); err != nil {
 			return err
 		}
 	}
 	return replace()
 }
 
-func (b *rangeRebuild) Write(read tablerepair.Reader) (paths []string, err error) {
-	b.read = read
+func (r *rangeRebuild) Write(read tablerepair.Reader) (paths []string, err error) {
+	r.read = read
 	for _, space := range keySpaces {
-		if err := b.writeKeySpace(space); err != nil {
+		if err := r.writeKeySpace(space); err != nil {
 			return nil, err
 		}
 	}
-	err = firstError(b.tables.finishTable(), b.store.flushMemtables())
-	return b.tables.paths, err
+	err = firstError(r.tables.finishTable(), r.store.flushMemtables())
+	return r.tables.paths, err
 }
 
-func (b *rangeRebuild) End(err error) error {
+func (r *rangeRebuild) End(err error) error {
 	if err == nil {
-		b.tables.paths = nil
-		if b.hasLostValues {
-			b.store.damage.recordFile(lostFileNumber)
+		r.tables.paths = nil
+		if r.hasLostValues {
+			r.store.damage.recordFile(lostFileNumber)
 		}
 	}
-	return b.store.recordIfLocalDamage(firstError(err, b.values.seal(), b.tables.remove()))
+	return r.store.recordIfLocalDamage(firstError(err, r.values.seal(), r.tables.remove()))
 }
 
-func (b *rangeRebuild) writeKeySpace(space byte) error {
+func (r *rangeRebuild) writeKeySpace(space byte) error {
 	switch space {
 	case keySpaceLog, keySpaceMeta, keySpaceSizes:
-		return b.copyRecords(space)
+		return r.copyRecords(space)
 	case keySpaceFile:
-		return b.writeFileRecords()
+		return r.writeFileRecords()
 	}
-	for _, p := range b.frozenSpans {
+	for _, p := range r.frozenSpans {
 		var err error
 		switch {
 		case p.keySpace != space:
 		case space == keySpaceExpiry || space == keySpaceAnswerTime:
-			err = b.writeIndex(p)
+			err = r.writeIndex(p)
 		default:
-			err = b.forEachRecord(p.span, b.write)
+			err = r.forEachRecord(p.span, r.write)
 		}
 		if err != nil {
 			return err
@@ -195,24 +195,24 @@ func (b *rangeRebuild) writeKeySpace(space byte) error {
 }
 
 // write adds a record to the tables.
-func (b *rangeRebuild) write(key, record []byte) error {
+func (r *rangeRebuild) write(key, record []byte) error {
 	const spaceCheckBytes = 1 << 20
-	before := b.writtenBytes
-	b.writtenBytes += len(key) + len(record)
-	if b.writtenBytes > maxRebuildBytes {
+	before := r.writtenBytes
+	r.writtenBytes += len(key) + len(record)
+	if r.writtenBytes > maxRebuildBytes {
 		return repair.ErrTooLarge
 	}
-	if b.writtenBytes/spaceCheckBytes != before/spaceCheckBytes {
-		if err := b.checkFreeSpace(); err != nil {
+	if r.writtenBytes/spaceCheckBytes != before/spaceCheckBytes {
+		if err := r.checkFreeSpace(); err != nil {
 			return err
 		}
 	}
-	return b.tables.add(key, record)
+	return r.tables.add(key, record)
 }
 
 // copyRecords copies the records that prepare has written.
-func (b *rangeRebuild) copyRecords(space byte) error {
-	d := b.store
+func (r *rangeRebuild) copyRecords(space byte) error {
+	d := r.store
 	var keys [][]byte
 	if space == keySpaceLog || space == keySpaceSizes && d.valueSeparation.Load() {
 		keys = append(keys, []byte{space})
@@ -224,10 +224,10 @@ func (b *rangeRebuild) copyRecords(space byte) error {
 		}
 	}
 	d.mu.Unlock()
-	for _, key := range slices.DeleteFunc(keys, func(key []byte) bool { return !b.span.Has(key) }) {
+	for _, key := range slices.DeleteFunc(keys, func(key []byte) bool { return !r.span.Has(key) }) {
 		record, err := d.copyOfRecord(key)
 		if err == nil && record != nil {
-			err = firstError(checkRecord(key, record), b.write(key, record))
+			err = firstError(checkRecord(key, record), r.write(key, record))
 		}
 		if err != nil {
 			return err
@@ -237,23 +237,23 @@ func (b *rangeRebuild) copyRecords(space byte) error {
 }
 
 // writeFileRecords writes a V record for each file that may have pointers. The collector removes needless ones.
-func (b *rangeRebuild) writeFileRecords() error {
-	files := &b.store.valueFiles
+func (r *rangeRebuild) writeFileRecords() error {
+	files := &r.store.valueFiles
 	var keys [][]byte
 	for _, file := range slices.Concat(files.inState(fileGrowing), files.inState(fileSealed)) {
 		keys = append(keys, fileKey(file.number))
 	}
-	return b.writeKeys(b.span, keys)
+	return r.writeKeys(r.span, keys)
 }
 
 // writeKeys writes empty records for those keys that are in s.
-func (b *rangeRebuild) writeKeys(s keyspan.Span, keys [][]byte) error {
+func (r *rangeRebuild) writeKeys(s keyspan.Span, keys [][]byte) error {
 	slices.SortFunc(keys, bytes.Compare)
 	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
 		if !s.Has(key) {
 			continue
 		}
-		if err := b.write(key, nil); err != nil {
+		if err := r.write(key, nil); err != nil {
 			return err
 		}
 	}
@@ -261,27 +261,27 @@ func (b *rangeRebuild) writeKeys(s keyspan.Span, keys [][]byte) error {
 }
 
 // writeIndex copies a piece of an index. If that is unreadable, it derives the index from the records that it refers to.
-func (b *rangeRebuild) writeIndex(p generationSpan) error {
+func (r *rangeRebuild) writeIndex(p generationSpan) error {
 	var keys [][]byte
-	err := b.forEachRecord(p.span, func(key, _ []byte) error {
+	err := r.forEachRecord(p.span, func(key, _ []byte) error {
 		keys = append(keys, bytes.Clone(key))
 		return nil
 	})
 	if diskio.IsUnreadable(err) {
-		keys, err = b.deriveIndex(p)
+		keys, err = r.deriveIndex(p)
 	}
 	if err != nil {
 		return err
 	}
-	return b.writeKeys(p.span, keys)
+	return r.writeKeys(p.span, keys)
 }
 
-func (b *rangeRebuild) deriveIndex(p generationSpan) (keys [][]byte, err error) {
+func (r *rangeRebuild) deriveIndex(p generationSpan) (keys [][]byte, err error) {
 	source := byte(keySpaceData)
 	if p.keySpace == keySpaceAnswerTime {
 		source = keySpaceAnswer
 	}
-	err = b.forEachRecord(prefixSpan(appendPrefix(nil, source, p.partition, p.generation)), func(key, record []byte) (err error) {
+	err = r.forEachRecord(prefixSpan(appendPrefix(nil, source, p.partition, p.generation)), func(key, record []byte) (err error) {
 		var index []byte
 		if source == keySpaceAnswer {
 			var a Answer
@@ -303,8 +303,8 @@ func (b *rangeRebuild) deriveIndex(p generationSpan) (keys [][]byte, err error) 
 }
 
 // forEachRecord calls f for the records of s in order, and verifies their checksums.
-func (b *rangeRebuild) forEachRecord(s keyspan.Span, f func(key, record []byte) error) error {
-	return b.read(s, func(key, record []byte) error {
+func (r *rangeRebuild) forEachRecord(s keyspan.Span, f func(key, record []byte) error) error {
+	return r.read(s, func(key, record []byte) error {
 		if len(record) > 0 { // index records are empty
 			if err := checkRecord(key, record); err != nil {
 				return err

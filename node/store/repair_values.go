@@ -41,10 +41,10 @@ func (r *repairer) repairValues(ctx context.Context, from repair.Source) error {
 }
 
 // pickValues returns up to limit listed values, at random.
-func (m *damageTracker) pickValues(tried bool, limit int) (picked []pointerSwap) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for at, v := range m.values {
+func (t *damageTracker) pickValues(tried bool, limit int) (picked []pointerSwap) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for at, v := range t.values {
 		if v.repairFailed == tried && len(picked) < limit {
 			picked = append(picked, pointerSwap{dataKey: v.dataKey, from: at})
 		}
@@ -53,10 +53,10 @@ func (m *damageTracker) pickValues(tried bool, limit int) (picked []pointerSwap)
 }
 
 // unsearchedFiles returns the files to search. They count as pending until scrubValueFiles has ended.
-func (m *damageTracker) unsearchedFiles() (files []uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for number, unsearched := range m.files {
+func (t *damageTracker) unsearchedFiles() (files []uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for number, unsearched := range t.files {
 		if unsearched {
 			files = append(files, number)
 		}
@@ -65,13 +65,13 @@ func (m *damageTracker) unsearchedFiles() (files []uint64) {
 }
 
 // forgetRepairedFiles leaves the files without damaged values to the collector again.
-func (m *damageTracker) forgetRepairedFiles() {
-	m.update(func() {
+func (t *damageTracker) forgetRepairedFiles() {
+	t.update(func() {
 		needed := make(map[uint64]bool)
-		for at := range m.values {
+		for at := range t.values {
 			needed[at.file] = true
 		}
-		maps.DeleteFunc(m.files, func(number uint64, unsearched bool) bool { return !unsearched && !needed[number] })
+		maps.DeleteFunc(t.files, func(number uint64, unsearched bool) bool { return !unsearched && !needed[number] })
 	})
 }
 
@@ -213,12 +213,12 @@ func (d *diskStore) copyOfRecord(key []byte) ([]byte, error) {
 }
 
 // recordRepairAttempt records why a value was not repaired; nil: it needs no repair any more.
-func (m *damageTracker) recordRepairAttempt(at valuePointer, failure error) {
-	m.update(func() {
-		if v := m.values[at]; v != nil && failure != nil {
+func (t *damageTracker) recordRepairAttempt(at valuePointer, failure error) {
+	t.update(func() {
+		if v := t.values[at]; v != nil && failure != nil {
 			v.repairFailed, v.lost = true, errors.Is(failure, repair.ErrLost)
 		} else {
-			delete(m.values, at)
+			delete(t.values, at)
 		}
 	})
 }

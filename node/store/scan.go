@@ -132,25 +132,25 @@ type scanPacer struct {
 }
 
 // charge counts work that follows.
-func (e *scanPacer) charge(work int) error {
-	e.costSincePause += work
-	if !knob.Reached("scan.costly", e.costSincePause, costPerPause) {
+func (p *scanPacer) charge(work int) error {
+	p.costSincePause += work
+	if !knob.Reached("scan.costly", p.costSincePause, costPerPause) {
 		return nil
 	}
-	e.costSincePause = 0
-	if e.checkCanceled() == nil && e.pause != nil {
-		e.stopErr = e.pause()
+	p.costSincePause = 0
+	if p.checkCanceled() == nil && p.pause != nil {
+		p.stopErr = p.pause()
 	}
-	return e.stopErr
+	return p.stopErr
 }
 
-func (e *scanPacer) checkCanceled() error {
+func (p *scanPacer) checkCanceled() error {
 	select {
-	case <-e.done:
-		e.stopErr = firstError(e.stopErr, context.Canceled)
+	case <-p.done:
+		p.stopErr = firstError(p.stopErr, context.Canceled)
 	default:
 	}
-	return e.stopErr
+	return p.stopErr
 }
 
 // run opens the scan on the listing that find returns, and calls read.

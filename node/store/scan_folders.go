@@ -34,39 +34,39 @@ type folderCursor struct {
 }
 
 // stepInFolder reports whether the source's next key is still in the present folder.
-func (p *folderCursor) stepInFolder(key []byte) bool {
-	p.steps++
-	if len(p.name) == 0 {
+func (c *folderCursor) stepInFolder(key []byte) bool {
+	c.steps++
+	if len(c.name) == 0 {
 		return false
 	}
-	if !bytes.HasPrefix(key, p.name) {
-		p.name, p.stepFailures = p.name[:0], 0
+	if !bytes.HasPrefix(key, c.name) {
+		c.name, c.stepFailures = c.name[:0], 0
 		return false
 	}
-	p.stepsBeforeSeek--
-	if p.stepsBeforeSeek == 0 {
+	c.stepsBeforeSeek--
+	if c.stepsBeforeSeek == 0 {
 		knob.Mark("scan.folder-steps")
-		p.stepFailures++
-		p.directSeeksLeft = p.stepFailures
+		c.stepFailures++
+		c.directSeeksLeft = c.stepFailures
 	}
 	return true
 }
 
 // enterFolder begins a folder, and reports whether the merge needs its key. A fill must end with a key, so it repeats a
 // supplied folder once it has read far enough.
-func (p *folderCursor) enterFolder(s *scan, name []byte) (needed bool) {
-	p.name, p.stepsBeforeSeek, p.foldersEntered = append(p.name[:0], name...), knob.Value("scan.folder-steps", stepsPerSeek), p.foldersEntered+1
-	if p.directSeeksLeft > 0 || s.store.device.Cold() { // steps could read blocks that a seek skips
-		p.stepsBeforeSeek, p.directSeeksLeft = 0, max(p.directSeeksLeft-1, 0)
+func (c *folderCursor) enterFolder(s *scan, name []byte) (needed bool) {
+	c.name, c.stepsBeforeSeek, c.foldersEntered = append(c.name[:0], name...), knob.Value("scan.folder-steps", stepsPerSeek), c.foldersEntered+1
+	if c.directSeeksLeft > 0 || s.store.device.Cold() { // steps could read blocks that a seek skips
+		c.stepsBeforeSeek, c.directSeeksLeft = 0, max(c.directSeeksLeft-1, 0)
 	}
-	if _, ok := p.emittedFolders[string(name)]; ok && p.skippedFolders < s.Keys && p.steps < maxStepsPerFill {
-		p.skippedFolders++
+	if _, ok := c.emittedFolders[string(name)]; ok && c.skippedFolders < s.Keys && c.steps < maxStepsPerFill {
+		c.skippedFolders++
 		return false
 	}
-	if p.emittedFolders == nil {
-		p.emittedFolders = make(map[string]struct{})
+	if c.emittedFolders == nil {
+		c.emittedFolders = make(map[string]struct{})
 	}
-	p.emittedFolders[string(name)] = struct{}{}
+	c.emittedFolders[string(name)] = struct{}{}
 	return true
 }
 

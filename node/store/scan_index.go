@@ -36,22 +36,22 @@ func (d *diskStore) dataVersionOf(id ring.PartitionID) rangeindex.DataVersion {
 	return rangeindex.DataVersion(d.excisions.Count()<<32 | uint64(d.generation(id)))
 }
 
-func (x *indexer) loop(ctx context.Context) error {
+func (i *indexer) loop(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-x.wakeCh:
+		case <-i.wakeCh:
 		}
-		if err := x.fillIndex(ctx); err != nil && !isLocalDamage(err) { // the index skips a damaged range
+		if err := i.fillIndex(ctx); err != nil && !isLocalDamage(err) { // the index skips a damaged range
 			return err
 		}
 	}
 }
 
 // fillIndex runs a round of the index if one is due.
-func (x *indexer) fillIndex(ctx context.Context) error {
-	d := x.store
+func (i *indexer) fillIndex(ctx context.Context) error {
+	d := i.store
 	if err := d.rlockIfOpen(); err != nil {
 		return err
 	}
@@ -85,22 +85,22 @@ type indexSweeper struct {
 }
 
 // SeekBytes assumes that a seek on a cold disk takes one operation.
-func (w *indexSweeper) SeekBytes() int {
-	if w.Cold() {
+func (i *indexSweeper) SeekBytes() int {
+	if i.Cold() {
 		return cold.PieceBytes
 	}
 	return 0
 }
 
-func (w *indexSweeper) charge(work int) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.pacer.charge(work)
+func (i *indexSweeper) charge(work int) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.pacer.charge(work)
 }
 
-func (w *indexSweeper) Keys(l rangeindex.Listing, visit func(key string, bytes int) bool) error {
-	s := &scan{ScanRange: ScanRange{Reverse: l.Reverse}, store: w.store}
-	s.pacer = &scanPacer{done: w.pacer.done, pause: func() error { return w.charge(costPerPause) }}
+func (i *indexSweeper) Keys(l rangeindex.Listing, visit func(key string, bytes int) bool) error {
+	s := &scan{ScanRange: ScanRange{Reverse: l.Reverse}, store: i.store}
+	s.pacer = &scanPacer{done: i.pacer.done, pause: func() error { return i.charge(costPerPause) }}
 	err := s.run(func() rangeindex.Listing { return l }, func() error {
 		return s.forEachKey(&s.sources[0], func(dataKey, record []byte) (_ bool, err error) {
 			if record == nil {
@@ -112,5 +112,5 @@ func (w *indexSweeper) Keys(l rangeindex.Listing, visit func(key string, bytes i
 			return visit(unsafe.String(unsafe.SliceData(key), len(key)), len(key)+len(record)), nil
 		})
 	})
-	return firstError(err, w.charge(s.pacer.costSincePause))
+	return firstError(err, i.charge(s.pacer.costSincePause))
 }

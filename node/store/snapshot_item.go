@@ -30,11 +30,11 @@ func appendRecordKey(dst []byte, p ring.PartitionID, generation uint32, itemKey 
 type itemArena []byte
 
 // alloc returns an empty slice with a capacity of n. If the arena is too small, it allocates one.
-func (r *itemArena) alloc(n int) (taken []byte) {
-	if n > len(*r) {
+func (a *itemArena) alloc(n int) (taken []byte) {
+	if n > len(*a) {
 		return make([]byte, 0, n)
 	}
-	taken, *r = (*r)[:0:n], (*r)[n:]
+	taken, *a = (*a)[:0:n], (*a)[n:]
 	return taken
 }
 

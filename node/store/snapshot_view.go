@@ -43,11 +43,11 @@ func (v *view) Close() error {
 }
 
 // readValue returns the value of a decoded record in memory of its own. A view of the files must be open.
-func (f *decodedRecord) readValue(files *valueFiles) ([]byte, error) {
-	if f.ptr.separated() {
-		return files.appendValue(nil, f.ptr)
+func (r *decodedRecord) readValue(files *valueFiles) ([]byte, error) {
+	if r.ptr.separated() {
+		return files.appendValue(nil, r.ptr)
 	}
-	return cloneBytes(f.Value.Value), nil
+	return cloneBytes(r.Value.Value), nil
 }
 
 // get reads the state of k, with its value if that has up to maxBytes.

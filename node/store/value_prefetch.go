@@ -34,18 +34,18 @@ type valuePrefetcher struct {
 }
 
 // appendValue needs a call of prefetch first.
-func (a *valuePrefetcher) appendValue(dst []byte, at valuePointer) ([]byte, error) {
-	if stored, ok := a.prefetched[at]; ok {
-		delete(a.prefetched, at)
-		return a.files.appendStored(dst, stored, at)
+func (p *valuePrefetcher) appendValue(dst []byte, at valuePointer) ([]byte, error) {
+	if stored, ok := p.prefetched[at]; ok {
+		delete(p.prefetched, at)
+		return p.files.appendStored(dst, stored, at)
 	}
-	return a.files.appendValue(dst, at)
+	return p.files.appendValue(dst, at)
 }
 
 // prefetch is called before the read of the separated value at which iter stands. It leaves damage to that read.
-func (a *valuePrefetcher) prefetch(files *valueFiles, iter *pebble.Iterator) error {
-	a.files = files
-	if !files.device.Cold() || bytes.Compare(iter.Key(), a.lastKey) <= 0 {
+func (p *valuePrefetcher) prefetch(files *valueFiles, iter *pebble.Iterator) error {
+	p.files = files
+	if !files.device.Cold() || bytes.Compare(iter.Key(), p.lastKey) <= 0 {
 		return nil
 	}
 	ahead, err := iter.Clone(pebble.CloneOptions{})
@@ -60,25 +60,25 @@ func (a *valuePrefetcher) prefetch(files *valueFiles, iter *pebble.Iterator) err
 		if unreadable == nil && f.decode(ahead.Key(), record) == nil && f.ptr.separated() {
 			values = append(values, f.ptr)
 		}
-		a.lastKey = append(a.lastKey[:0], ahead.Key()...)
+		p.lastKey = append(p.lastKey[:0], ahead.Key()...)
 		records, size = records+1, size+f.valueLen
 	}
-	return firstError(diskio.WrapPebbleError(ahead.Close()), a.read(groupAdjacentPointers(values)))
+	return firstError(diskio.WrapPebbleError(ahead.Close()), p.read(groupAdjacentPointers(values)))
 }
 
-func (a *valuePrefetcher) read(spans [][]valuePointer) error {
+func (p *valuePrefetcher) read(spans [][]valuePointer) error {
 	var mu sync.Mutex
-	a.prefetched = make(map[valuePointer][]byte)
-	return a.files.device.Each(len(spans), func(i int) error {
+	p.prefetched = make(map[valuePointer][]byte)
+	return p.files.device.Each(len(spans), func(i int) error {
 		span, first := spans[i], spans[i][0]
 		b := make([]byte, span[len(span)-1].end()-first.offset)
-		if unreadable := a.files.readInBackground(b, first); unreadable == nil {
+		if unreadable := p.files.readInBackground(b, first); unreadable == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, at := range span {
-				a.prefetched[at] = b[at.offset-first.offset:][:at.storedLength]
+				p.prefetched[at] = b[at.offset-first.offset:][:at.storedLength]
 				if len(span) > 1 { // the gaps must not stay in memory
-					a.prefetched[at] = bytes.Clone(a.prefetched[at])
+					p.prefetched[at] = bytes.Clone(p.prefetched[at])
 				}
 			}
 		}

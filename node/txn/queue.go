@@ -74,7 +74,7 @@ type blocker struct {
 	lock           *lock // the lock on its keys that has stood still for the longest time; nil: none
 }
 
-func (o blocker) exists() bool { return o.blocked || o.loading }
+func (b blocker) exists() bool { return b.blocked || b.loading }
 
 // Wait returns false if the keys of a request are free, so that the caller may process it now. Otherwise, the Table takes
 // the request. It later calls either Log.Serve or Log.Answer.

@@ -36,38 +36,38 @@ func newRetrySlots(maxSlots int) *retrySlots {
 //
 // A gateway bounds its admitted requests, and shares them between its clients. During a failover, each of those gets a slot.
 // Otherwise, a flood would take the slots of all other clients.
-func (w *retrySlots) tryAcquire(node ring.NodeID, admitted bool) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	since, known := w.inUseSince[node]
+func (s *retrySlots) tryAcquire(node ring.NodeID, admitted bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	since, known := s.inUseSince[node]
 	if !known {
 		since = time.Now()
 	}
-	if full := w.usedSlots >= w.maxSlots || w.usedByNode[node] >= (w.maxSlots+1)/2; full && (!admitted || time.Since(since) > failoverGracePeriod) {
-		w.refusedCount.Add(1)
+	if full := s.usedSlots >= s.maxSlots || s.usedByNode[node] >= (s.maxSlots+1)/2; full && (!admitted || time.Since(since) > failoverGracePeriod) {
+		s.refusedCount.Add(1)
 		return false
 	}
-	w.inUseSince[node] = since
-	w.usedSlots++
-	w.usedByNode[node]++
+	s.inUseSince[node] = since
+	s.usedSlots++
+	s.usedByNode[node]++
 	return true
 }
 
-func (w *retrySlots) release(node ring.NodeID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.usedSlots--
-	w.usedByNode[node]--
-	if w.usedByNode[node] == 0 {
-		delete(w.usedByNode, node)
-		delete(w.inUseSince, node)
+func (s *retrySlots) release(node ring.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.usedSlots--
+	s.usedByNode[node]--
+	if s.usedByNode[node] == 0 {
+		delete(s.usedByNode, node)
+		delete(s.inUseSince, node)
 	}
 }
 
-func (w *retrySlots) inUse() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.usedSlots
+func (s *retrySlots) inUse() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.usedSlots
 }
 
 // sharedRetrySlot is one slot for all calls of a read of several partitions. Otherwise a few such reads would take all slots.

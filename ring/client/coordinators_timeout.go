@@ -16,25 +16,25 @@ type adaptiveTimeout struct {
 	consecutiveTimeouts int
 }
 
-func (d *adaptiveTimeout) get() time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.timeout
+func (t *adaptiveTimeout) get() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.timeout
 }
 
 // observe records a call to one of so many coordinators. Once all of them were too late, each gets twice as long.
-func (d *adaptiveTimeout) observe(took time.Duration, err error, coordinators int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (t *adaptiveTimeout) observe(took time.Duration, err error, coordinators int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if kverr.CodeOf(err) != kverr.Deadline {
-		d.consecutiveTimeouts = 0
+		t.consecutiveTimeouts = 0
 		if err == nil {
-			d.timeout = min(d.timeout, 2*took)
+			t.timeout = min(t.timeout, 2*took)
 		}
 		return
 	}
-	d.consecutiveTimeouts++
-	if d.consecutiveTimeouts >= coordinators {
-		d.timeout, d.consecutiveTimeouts = min(2*max(d.timeout, took), maxCoordinatorTimeout), 0
+	t.consecutiveTimeouts++
+	if t.consecutiveTimeouts >= coordinators {
+		t.timeout, t.consecutiveTimeouts = min(2*max(t.timeout, took), maxCoordinatorTimeout), 0
 	}
 }

@@ -48,22 +48,22 @@ type sharedScan struct {
 
 // join adds a listing to the next group, and returns its index there. sources are those of all routes, and listings has the part of
 // each. The group is nil if the listing must go alone.
-func (q *scanBatcher) join(sources []*scanSource, listings []*kringv1.ScanRequest_Listing) (g *scanGroup, index int) {
-	if q.unsupported.Load() {
+func (b *scanBatcher) join(sources []*scanSource, listings []*kringv1.ScanRequest_Listing) (g *scanGroup, index int) {
+	if b.unsupported.Load() {
 		return nil, 0
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if g = q.openGroup; g == nil || len(g.requests[0].listings) == maxListingsPerGroup {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if g = b.openGroup; g == nil || len(g.requests[0].listings) == maxListingsPerGroup {
 		g = &scanGroup{requests: make([]sharedScan, len(sources)), done: make(chan struct{})}
 		for i, src := range sources {
 			g.requests[i] = sharedScan{node: src.node, partitions: src.partitions}
 		}
-		before := q.lastGroupDone
-		if !sources[0].node.spawn(func() { q.sendGroup(g, before) }) {
+		before := b.lastGroupDone
+		if !sources[0].node.spawn(func() { b.sendGroup(g, before) }) {
 			return nil, 0
 		}
-		q.openGroup, q.lastGroupDone = g, g.done
+		b.openGroup, b.lastGroupDone = g, g.done
 	}
 	for i, l := range listings {
 		g.requests[i].listings = append(g.requests[i].listings, l)
@@ -72,7 +72,7 @@ func (q *scanBatcher) join(sources []*scanSource, listings []*kringv1.ScanReques
 }
 
 // sendGroup sends the requests of a group when the group before it is answered or late.
-func (q *scanBatcher) sendGroup(g *scanGroup, before <-chan struct{}) {
+func (b *scanBatcher) sendGroup(g *scanGroup, before <-chan struct{}) {
 	if before != nil {
 		select {
 		case <-before:
@@ -80,16 +80,16 @@ func (q *scanBatcher) sendGroup(g *scanGroup, before <-chan struct{}) {
 		}
 	}
 	runtime.Gosched() // more listings join the group
-	q.mu.Lock()
-	if q.openGroup == g {
-		q.openGroup = nil
+	b.mu.Lock()
+	if b.openGroup == g {
+		b.openGroup = nil
 	}
-	q.mu.Unlock()
+	b.mu.Unlock()
 	g.pendingRequests.Store(int32(len(g.requests)))
 	for i := len(g.requests) - 1; i >= 0; i-- {
 		r := &g.requests[i]
 		ask := func() {
-			q.sendRequest(r)
+			b.sendRequest(r)
 			r.ended.Store(true)
 			if g.pendingRequests.Add(-1) == 0 {
 				close(g.done)
@@ -101,9 +101,9 @@ func (q *scanBatcher) sendGroup(g *scanGroup, before <-chan struct{}) {
 	}
 }
 
-func (q *scanBatcher) sendRequest(r *sharedScan) {
+func (b *scanBatcher) sendRequest(r *sharedScan) {
 	resp, err := r.node.scan(r.node.ctx, &kringv1.ScanRequest{
-		Partitions: r.partitions, TimeoutMillis: timeoutMillis(q.timeout), Listings: r.listings,
+		Partitions: r.partitions, TimeoutMillis: timeoutMillis(b.timeout), Listings: r.listings,
 		From: r.listings[0].GetFrom(), To: r.listings[0].GetTo(), Limit: 1, // an older release lists this
 	})
 	switch {
@@ -117,26 +117,26 @@ func (q *scanBatcher) sendRequest(r *sharedScan) {
 	case len(resp.GetRefused()) > 0:
 		r.resp = &kringv1.ScanResponse{Refused: resp.GetRefused()}
 	default:
-		q.unsupported.Store(true)
+		b.unsupported.Store(true)
 	}
 }
 
 // await waits for the request's group or the end of ctx. It reports whether the request has ended. So a watch that stalls names only the
 // partitions of the node that hangs.
-func (r *sharedScan) await(ctx context.Context, g *scanGroup) bool {
+func (s *sharedScan) await(ctx context.Context, g *scanGroup) bool {
 	select {
 	case <-g.done:
 	case <-ctx.Done():
 	}
-	return r.ended.Load()
+	return s.ended.Load()
 }
 
 // answer returns the answer to one listing; nil: there is none.
-func (r *sharedScan) answer(index int) *kringv1.ScanResponse {
-	if len(r.resp.GetListings()) == 0 {
-		return r.resp
+func (s *sharedScan) answer(index int) *kringv1.ScanResponse {
+	if len(s.resp.GetListings()) == 0 {
+		return s.resp
 	}
-	if resp := r.resp.GetListings()[index]; !resp.GetAlone() {
+	if resp := s.resp.GetListings()[index]; !resp.GetAlone() {
 		return resp
 	}
 	return nil

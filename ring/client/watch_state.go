@@ -39,9 +39,9 @@ type stateCursor struct {
 	complete bool   // all keys are listed
 }
 
-// notYetListed reports whether the listing has yet to reach a key. p may be nil.
-func (p *stateCursor) notYetListed(key []byte) bool {
-	return p != nil && !p.complete && bytes.Compare(key, p.lastKey) > 0
+// notYetListed reports whether the listing has yet to reach a key. c may be nil.
+func (c *stateCursor) notYetListed(key []byte) bool {
+	return c != nil && !c.complete && bytes.Compare(key, c.lastKey) > 0
 }
 
 // sendState sends an event of this kind, and the present state.

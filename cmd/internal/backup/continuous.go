@@ -156,16 +156,16 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 }
 
 // resume continues after the last segment of the newest backup. The next step proves that the logs continue there.
-func (s *continuousRun) resume(ctx context.Context, c *archive.Catalog) error {
+func (r *continuousRun) resume(ctx context.Context, c *archive.Catalog) error {
 	ch, ok := c.LastChain()
 	switch {
 	case ch.Base == nil:
 		return nil
-	case !ok || ch.Base.Cluster != s.clusterID:
+	case !ok || ch.Base.Cluster != r.clusterID:
 		return continuityErrorf("another cluster has used the target")
 	case ch.Base.State != archive.Complete:
 		return continuityError{ch.Base.Err}
-	case !slices.Equal(ch.Base.Manifest.PublicKeys, s.PublicKeys.Names()):
+	case !slices.Equal(ch.Base.Manifest.PublicKeys, r.PublicKeys.Names()):
 		return continuityErrorf("the encryption has changed")
 	}
 	end, err := c.ContinuousEnd(ctx)
@@ -180,68 +180,68 @@ func (s *continuousRun) resume(ctx context.Context, c *archive.Catalog) error {
 	if err != nil {
 		return err
 	}
-	s.beginPeriod(ch.Base.Manifest, t, end, archive.NewFolderID())
-	if err := cmp.Or(s.outbox.flush(ctx), s.cuts.restart(func() error { return nil })); err != nil {
+	r.beginPeriod(ch.Base.Manifest, t, end, archive.NewFolderID())
+	if err := cmp.Or(r.outbox.flush(ctx), r.cuts.restart(func() error { return nil })); err != nil {
 		return err
 	}
-	s.TakeOver = false
-	s.Notify(fmt.Sprintf("resuming the continuous backup in %s after %s", s.target, archive.FormatMoment(archive.TimeFromMillis(t.moment))))
-	s.OnBegin(s.clusterID)
+	r.TakeOver = false
+	r.Notify(fmt.Sprintf("resuming the continuous backup in %s after %s", r.target, archive.FormatMoment(archive.TimeFromMillis(t.moment))))
+	r.OnBegin(r.clusterID)
 	return nil
 }
 
 // beginPeriod continues the continuous backup after t in a new folder. The target has it up to end.
-func (s *continuousRun) beginPeriod(base *archive.Manifest, t *logCursor, end archive.SegmentRange, folder string) {
-	s.cursorMu.Lock()
-	defer s.cursorMu.Unlock()
-	s.cursor = t
-	s.outbox.reset(t, end)
-	t.emitFolder(&s.outbox, folder)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.baseBackup, s.auditErr = base, nil
+func (r *continuousRun) beginPeriod(base *archive.Manifest, t *logCursor, end archive.SegmentRange, folder string) {
+	r.cursorMu.Lock()
+	defer r.cursorMu.Unlock()
+	r.cursor = t
+	r.outbox.reset(t, end)
+	t.emitFolder(&r.outbox, folder)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.baseBackup, r.auditErr = base, nil
 }
 
-func (s *continuousRun) inPeriod() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.baseBackup != nil
+func (r *continuousRun) inPeriod() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.baseBackup != nil
 }
 
 // periodIntact reports whether a period has begun, and the last audit has found its files.
-func (s *continuousRun) periodIntact() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.baseBackup != nil && s.auditErr == nil
+func (r *continuousRun) periodIntact() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.baseBackup != nil && r.auditErr == nil
 }
 
 // endPeriod prepares a new period if err is a continuityError. It returns any other error. No loop may run.
-func (s *continuousRun) endPeriod(err error) error {
+func (r *continuousRun) endPeriod(err error) error {
 	if !errors.As(err, new(continuityError)) {
 		return err
 	}
-	s.Notify(fmt.Sprintf("the period has ended, because %v. A backup begins the next one, and no moment is saved until then", err))
-	s.cursor, s.baseBackup, s.auditErr = nil, nil, nil
-	s.outbox.reset(new(logCursor), archive.SegmentRange{Folder: archive.NoFolder})
-	return s.cuts.restart(nil)
+	r.Notify(fmt.Sprintf("the period has ended, because %v. A backup begins the next one, and no moment is saved until then", err))
+	r.cursor, r.baseBackup, r.auditErr = nil, nil, nil
+	r.outbox.reset(new(logCursor), archive.SegmentRange{Folder: archive.NoFolder})
+	return r.cuts.restart(nil)
 }
 
 // run runs one period after the other, until ctx ends or the cluster fails.
-func (s *continuousRun) run(ctx context.Context) error {
+func (r *continuousRun) run(ctx context.Context) error {
 	// If no period lasts, the backups that begin them must not push out all older ones at once.
 	for wait := (backoff.Backoff{Base: cutInterval, Max: backupRetryDelay}); ; {
 		began := time.Now()
 		group, period := errgroup.WithContext(ctx)
 		for _, loop := range []func(context.Context) error{
-			s.cutLoop, s.readLoop, s.writeLoop, s.backupLoop, s.auditLoop, s.reportLoop, s.tokenLoop, s.idleMarkerLoop,
+			r.cutLoop, r.readLoop, r.writeLoop, r.backupLoop, r.auditLoop, r.reportLoop, r.tokenLoop, r.idleMarkerLoop,
 		} {
 			group.Go(func() error { return loop(period) })
 		}
 		failure := group.Wait()
-		if err := s.drain(ctx); ctx.Err() != nil || errors.Is(err, ErrSuperseded) {
+		if err := r.drain(ctx); ctx.Err() != nil || errors.Is(err, ErrSuperseded) {
 			return err
 		}
-		if err := s.endPeriod(failure); err != nil {
+		if err := r.endPeriod(failure); err != nil {
 			return err
 		}
 		if time.Since(began) > backupRetryDelay {
@@ -254,17 +254,17 @@ func (s *continuousRun) run(ctx context.Context) error {
 }
 
 // drain saves the cuts that were taken, as far as the cluster still gives their logs. It waits for the target.
-func (s *continuousRun) drain(ctx context.Context) error {
+func (r *continuousRun) drain(ctx context.Context) error {
 	for more := true; more && ctx.Err() == nil; {
 		var failure error
 		for more && failure == nil {
-			more, failure = s.readNext(ctx)
+			more, failure = r.readNext(ctx)
 		}
-		more = failure == nil && s.outbox.isFull()
-		if err := s.saveIdleTime(); err != nil {
+		more = failure == nil && r.outbox.isFull()
+		if err := r.saveIdleTime(); err != nil {
 			return err
 		}
-		if err := s.retry(ctx, s.outbox.flush); err != nil || failure != nil {
+		if err := r.retry(ctx, r.outbox.flush); err != nil || failure != nil {
 			return cmp.Or(err, failure)
 		}
 	}
@@ -272,19 +272,19 @@ func (s *continuousRun) drain(ctx context.Context) error {
 }
 
 // stop takes a last cut, and returns an error unless a restore finds it in the target.
-func (s *continuousRun) stop(ctx context.Context) error {
-	if !s.inPeriod() {
+func (r *continuousRun) stop(ctx context.Context) error {
+	if !r.inPeriod() {
 		return errors.New("the last writes are not saved, because the backup that begins a period is not complete: run the command again")
 	}
-	s.Notify("stopping: saving the last changes; a second signal ends the command at once")
+	r.Notify("stopping: saving the last changes; a second signal ends the command at once")
 	var last *kringv1.BackupPositions
-	err := s.saveIdleTime()
+	err := r.saveIdleTime()
 	if err == nil {
 		var writing errgroup.Group // the segments that wait are saved even if the cluster is gone
-		writing.Go(func() error { return s.retry(ctx, s.outbox.flush) })
-		err = s.retry(ctx, func(ctx context.Context) (err error) {
-			if last, err = s.saveCut(ctx, true); err == nil {
-				_, err = s.audit(ctx)
+		writing.Go(func() error { return r.retry(ctx, r.outbox.flush) })
+		err = r.retry(ctx, func(ctx context.Context) (err error) {
+			if last, err = r.saveCut(ctx, true); err == nil {
+				_, err = r.audit(ctx)
 			}
 			if errors.Is(err, archive.ErrDamaged) {
 				return permanentError{err}
@@ -298,22 +298,22 @@ func (s *continuousRun) stop(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, cutInterval)
 	defer cancel()
-	if _, err := s.reportProgress(limited, last.GetUnixMillis(), s.outbox.savedFence()); err != nil {
-		s.Notify(fmt.Sprintf("kring status does not show the last moment: %v", err))
+	if _, err := r.reportProgress(limited, last.GetUnixMillis(), r.outbox.savedFence()); err != nil {
+		r.Notify(fmt.Sprintf("kring status does not show the last moment: %v", err))
 	}
-	s.Notify(fmt.Sprintf("the continuous backup has ended, and %s has all writes up to %s", s.target, archive.FormatMoment(archive.TimeFromMillis(last.GetUnixMillis()))))
+	r.Notify(fmt.Sprintf("the continuous backup has ended, and %s has all writes up to %s", r.target, archive.FormatMoment(archive.TimeFromMillis(last.GetUnixMillis()))))
 	return nil
 }
 
 // retry repeats do until it succeeds, or until that is useless. It tells the operator of failures once a minute, and of the
 // success after them.
-func (s *continuousRun) retry(ctx context.Context, do func(context.Context) error) error {
+func (r *continuousRun) retry(ctx context.Context, do func(context.Context) error) error {
 	var last error
 	var lastWarning time.Time
 	for wait := (backoff.Backoff{Base: cutInterval / 4, Max: 2 * cutInterval}); ; {
 		switch err := do(ctx); {
 		case err == nil && last != nil:
-			s.Notify("the continuous backup saves again")
+			r.Notify("the continuous backup saves again")
 			return nil //nolint:nilerr // last is an earlier failure
 		case err == nil || isPermanent(err):
 			return err
@@ -324,9 +324,9 @@ func (s *continuousRun) retry(ctx context.Context, do func(context.Context) erro
 		}
 		if time.Since(lastWarning) >= backupRetryDelay {
 			lastWarning = time.Now()
-			s.Notify(fmt.Sprintf("warning: the continuous backup cannot save its changes now. It keeps them, and tries again: %v", last))
+			r.Notify(fmt.Sprintf("warning: the continuous backup cannot save its changes now. It keeps them, and tries again: %v", last))
 			if errors.Is(last, target.ErrFull) { // the next backup, which would prune, may be hours away
-				newBackupRun(ctx, s.cluster, s.target, TakeOptions{RunOptions: s.RunOptions, Keep: s.Keep}).pruneBeforeBackup(ctx)
+				newBackupRun(ctx, r.cluster, r.target, TakeOptions{RunOptions: r.RunOptions, Keep: r.Keep}).pruneBeforeBackup(ctx)
 			}
 		}
 		if !backoff.Sleep(ctx, wait.Next()) {

@@ -25,25 +25,25 @@ const (
 )
 
 // auditLoop has a backup begin a new period if the target has lost a file that the newest moments need.
-func (s *continuousRun) auditLoop(ctx context.Context) error {
+func (r *continuousRun) auditLoop(ctx context.Context) error {
 	for wait := auditInterval; backoff.Sleep(ctx, wait); {
-		base, err := s.audit(ctx)
+		base, err := r.audit(ctx)
 		if isPermanent(err) {
 			return err
 		}
-		s.mu.Lock()
-		stillApplies := s.baseBackup == base && ctx.Err() == nil
-		news := stillApplies && s.auditErr == nil && err != nil
+		r.mu.Lock()
+		stillApplies := r.baseBackup == base && ctx.Err() == nil
+		news := stillApplies && r.auditErr == nil && err != nil
 		if stillApplies {
-			s.auditErr = err
+			r.auditErr = err
 		}
-		s.mu.Unlock()
+		r.mu.Unlock()
 		wait = auditInterval
 		switch {
 		case news && errors.Is(err, archive.ErrDamaged):
-			s.Notify(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
+			r.Notify(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
 		case news:
-			s.Notify(fmt.Sprintf("warning: the continuous backup cannot check its files, and tries again: %v", err))
+			r.Notify(fmt.Sprintf("warning: the continuous backup cannot check its files, and tries again: %v", err))
 		}
 		if err != nil && !errors.Is(err, archive.ErrDamaged) {
 			wait = auditRetryDelay
@@ -54,21 +54,21 @@ func (s *continuousRun) auditLoop(ctx context.Context) error {
 
 // audit returns ErrDamaged unless the target lists every file that a restore of the newest saved moment needs. It also
 // returns the backup with which that restore begins.
-func (s *continuousRun) audit(ctx context.Context) (*archive.Manifest, error) {
-	s.mu.Lock()
-	base := s.baseBackup
-	s.mu.Unlock()
-	_, end := s.outbox.savedPosition()
-	if err := checkContinuousClaim(ctx, s.claim); err != nil || base == nil || end.Folder == archive.NoFolder {
+func (r *continuousRun) audit(ctx context.Context) (*archive.Manifest, error) {
+	r.mu.Lock()
+	base := r.baseBackup
+	r.mu.Unlock()
+	_, end := r.outbox.savedPosition()
+	if err := checkContinuousClaim(ctx, r.claim); err != nil || base == nil || end.Folder == archive.NoFolder {
 		return base, err
 	}
-	sizes, err := archive.List(ctx, s.target)
+	sizes, err := archive.List(ctx, r.target)
 	if err != nil {
 		return base, err
 	}
 	for name := range sizes {
 		if strings.HasPrefix(name, archive.SuccessorPrefix) && strings.HasSuffix(name, end.MarkerSuffix()) {
-			s.forceSegment.Store(true) // a segment shows that this cluster is alive, and so keeps its target
+			r.forceSegment.Store(true) // a segment shows that this cluster is alive, and so keeps its target
 		}
 	}
 	if !sizes.Has(archive.ManifestName(base.Moment)) {
@@ -77,7 +77,7 @@ func (s *continuousRun) audit(ctx context.Context) (*archive.Manifest, error) {
 	if err := base.CheckListing(sizes); err != nil {
 		return base, err
 	}
-	c := &archive.Catalog{Target: s.target, Listing: sizes, Backups: []*archive.Summary{new(base.Summary())}}
+	c := &archive.Catalog{Target: r.target, Listing: sizes, Backups: []*archive.Summary{new(base.Summary())}}
 	ch := c.Chains()[0]
 	last := slices.IndexFunc(ch.Ranges, func(s archive.SegmentRange) bool { return s.Folder == end.Folder })
 	if last < 0 || !ch.Unpruned {
@@ -125,29 +125,29 @@ func ensureTargetIdentity(ctx context.Context, t target.Target, sizes archive.Li
 }
 
 // reportLoop tells the coordinators how far the continuous backup is. The continuous backup continues without them.
-func (s *continuousRun) reportLoop(ctx context.Context) error {
+func (r *continuousRun) reportLoop(ctx context.Context) error {
 	var reported int64
 	var reportedFence uint64 // kring readonly waits for a new one
 	for failed := false; backoff.Sleep(ctx, cutInterval); {
-		saved, _ := s.outbox.savedPosition()
-		fence := s.outbox.savedFence()
-		if !s.periodIntact() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(reported)).Abs() < reportInterval && fence == reportedFence {
+		saved, _ := r.outbox.savedPosition()
+		fence := r.outbox.savedFence()
+		if !r.periodIntact() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(reported)).Abs() < reportInterval && fence == reportedFence {
 			continue
 		}
-		notes, err := s.reportProgress(ctx, saved, fence)
+		notes, err := r.reportProgress(ctx, saved, fence)
 		switch {
 		case err != nil && !failed && ctx.Err() == nil:
-			s.Notify(fmt.Sprintf("the continuous backup still runs, but kring status and the metrics do not show that: %v", err))
+			r.Notify(fmt.Sprintf("the continuous backup still runs, but kring status and the metrics do not show that: %v", err))
 		case err == nil && len(notes.GetStreams()) == 0:
-			s.warnUnmonitored()
+			r.warnUnmonitored()
 		}
 		reported, reportedFence, failed = saved, fence, err != nil
 	}
 	return context.Cause(ctx)
 }
 
-func (s *continuousRun) reportProgress(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
-	return archive.LazyUpdateNotes(ctx, s.cluster, &kringv1.NoteBackupRequest{
-		StreamUnixMillis: saved, StreamTarget: s.targetIdentity, ReadOnlyFence: fence, NewestLevel: ring.NewestLevel,
+func (r *continuousRun) reportProgress(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
+	return archive.LazyUpdateNotes(ctx, r.cluster, &kringv1.NoteBackupRequest{
+		StreamUnixMillis: saved, StreamTarget: r.targetIdentity, ReadOnlyFence: fence, NewestLevel: ring.NewestLevel,
 	})()
 }

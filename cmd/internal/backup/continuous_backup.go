@@ -20,49 +20,49 @@ const (
 )
 
 // backupLoop returns the error of a backup that should begin a period. It repeats other backups.
-func (s *continuousRun) backupLoop(ctx context.Context) error {
+func (r *continuousRun) backupLoop(ctx context.Context) error {
 	for wait := time.Duration(0); backoff.Sleep(ctx, wait); {
 		wait = cutInterval
-		if !s.backupDue() {
+		if !r.backupDue() {
 			continue
 		}
 		var reason continuityError
-		switch err := s.takeBackup(ctx); {
+		switch err := r.takeBackup(ctx); {
 		case err == nil:
 		case errors.As(err, &reason):
 			return reason
-		case isPermanent(err) || !s.inPeriod() || ctx.Err() != nil:
+		case isPermanent(err) || !r.inPeriod() || ctx.Err() != nil:
 			return err
 		default:
-			wait = min(s.BackupInterval, backupRetryDelay)
-			s.Notify(fmt.Sprintf("the continuous backup still runs, but a backup beside it has failed: %v", err))
+			wait = min(r.BackupInterval, backupRetryDelay)
+			r.Notify(fmt.Sprintf("the continuous backup still runs, but a backup beside it has failed: %v", err))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func (s *continuousRun) backupDue() bool {
-	s.cursorMu.Lock()
-	defer s.cursorMu.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.cursor == nil || errors.Is(s.auditErr, archive.ErrDamaged) {
+func (r *continuousRun) backupDue() bool {
+	r.cursorMu.Lock()
+	defer r.cursorMu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cursor == nil || errors.Is(r.auditErr, archive.ErrDamaged) {
 		return true
 	}
-	age := archive.TimeFromMillis(s.cursor.moment).Sub(s.baseBackup.Moment)
-	idle := slices.EqualFunc(s.cursor.positions, s.baseBackup.Partitions, func(a, b archive.Position) bool { return a.Seq == b.Seq })
-	return age >= s.BackupInterval && (!idle || age >= idleBackupInterval)
+	age := archive.TimeFromMillis(r.cursor.moment).Sub(r.baseBackup.Moment)
+	idle := slices.EqualFunc(r.cursor.positions, r.baseBackup.Partitions, func(a, b archive.Position) bool { return a.Seq == b.Seq })
+	return age >= r.BackupInterval && (!idle || age >= idleBackupInterval)
 }
 
-func (s *continuousRun) takeBackup(ctx context.Context) error {
-	o, began := s.TakeOptions, time.Now()
-	o.cutBackup = &cutBackup{ContinuousCluster: s.cluster, continuous: s}
-	if s.inPeriod() { // no operator waits for this backup
+func (r *continuousRun) takeBackup(ctx context.Context) error {
+	o, began := r.TakeOptions, time.Now()
+	o.cutBackup = &cutBackup{ContinuousCluster: r.cluster, continuous: r}
+	if r.inPeriod() { // no operator waits for this backup
 		o.Progress = func(string, int64, int64) {}
 	}
-	taken, err := Take(ctx, o.cutBackup, s.target, o)
+	taken, err := Take(ctx, o.cutBackup, r.target, o)
 	if taken != nil {
-		s.OnBackupDone(taken, time.Since(began))
+		r.OnBackupDone(taken, time.Since(began))
 	}
 	return err
 }

@@ -50,53 +50,53 @@ func readLogCursor(ctx context.Context, c *archive.Catalog, ch archive.Chain) (*
 }
 
 // advancePast moves the cursor past a segment.
-func (t *logCursor) advancePast(n archive.SegmentName) {
-	t.moment, t.changedSinceCut, t.lastSegmentMoment = n.Moment, n.Partial, n.Moment
+func (c *logCursor) advancePast(n archive.SegmentName) {
+	c.moment, c.changedSinceCut, c.lastSegmentMoment = n.Moment, n.Partial, n.Moment
 	if n.Partial {
-		t.moment = n.After
+		c.moment = n.After
 	}
 }
 
 // addPage adds a page to the next segment.
-func (t *logCursor) addPage(page *kringv1.LogPage) {
-	t.changedPartitions[page.GetPartition()] = true
+func (c *logCursor) addPage(page *kringv1.LogPage) {
+	c.changedPartitions[page.GetPartition()] = true
 	if page.GetSeq() > page.GetSince() {
-		t.pages = append(t.pages, &kringv1.LogPage{Partition: page.GetPartition(), Since: page.GetSince(), Seq: page.GetSeq(), Records: page.GetRecords()})
-		t.bytes, t.changedSinceCut = t.bytes+len(page.GetRecords()), t.changedSinceCut || len(page.GetRecords()) > 0
+		c.pages = append(c.pages, &kringv1.LogPage{Partition: page.GetPartition(), Since: page.GetSince(), Seq: page.GetSeq(), Records: page.GetRecords()})
+		c.bytes, c.changedSinceCut = c.bytes+len(page.GetRecords()), c.changedSinceCut || len(page.GetRecords()) > 0
 	}
 }
 
 // emitSegment hands the next segment to an outbox.
-func (t *logCursor) emitSegment(to *outbox, keys crypt.PublicKeys, moment int64, partial bool) (err error) {
-	u := &outboxItem{name: archive.SegmentName{After: t.moment, Moment: moment, Partial: partial}, changedPositions: make(map[uint32]archive.Position, len(t.changedPartitions))}
-	for id := range t.changedPartitions {
-		u.changedPositions[id] = t.positions[id]
+func (c *logCursor) emitSegment(to *outbox, keys crypt.PublicKeys, moment int64, partial bool) (err error) {
+	u := &outboxItem{name: archive.SegmentName{After: c.moment, Moment: moment, Partial: partial}, changedPositions: make(map[uint32]archive.Position, len(c.changedPartitions))}
+	for id := range c.changedPartitions {
+		u.changedPositions[id] = c.positions[id]
 	}
-	if u.body, err = archive.EncodePages(t.pages, keys); err != nil {
+	if u.body, err = archive.EncodePages(c.pages, keys); err != nil {
 		return err
 	}
-	u.tokens, t.newTokens = t.newTokens, nil
+	u.tokens, c.newTokens = c.newTokens, nil
 	if !partial {
-		u.fence, u.metadata, u.disks = t.fence, t.metadata, t.disks
+		u.fence, u.metadata, u.disks = c.fence, c.metadata, c.disks
 	}
 	to.add(u)
-	t.pages, t.bytes = nil, 0
-	clear(t.changedPartitions)
-	t.advancePast(u.name)
+	c.pages, c.bytes = nil, 0
+	clear(c.changedPartitions)
+	c.advancePast(u.name)
 	return nil
 }
 
 // emitIdleTime hands an empty segment to an outbox if the keys have provably stayed unchanged since the last one.
-func (t *logCursor) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
-	if t.moment <= t.lastSegmentMoment {
+func (c *logCursor) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
+	if c.moment <= c.lastSegmentMoment {
 		return nil
 	}
-	t.lastSegmentMoment = t.moment
-	return (&logCursor{moment: t.moment, fence: t.fence, metadata: t.metadata, disks: t.disks}).emitSegment(to, keys, t.moment, false)
+	c.lastSegmentMoment = c.moment
+	return (&logCursor{moment: c.moment, fence: c.fence, metadata: c.metadata, disks: c.disks}).emitSegment(to, keys, c.moment, false)
 }
 
 // emitFolder makes the segments after the cursor go into a new folder.
-func (t *logCursor) emitFolder(to *outbox, id string) {
-	t.tokens, t.fence, t.metadata = nil, 0, archive.CutMetadata{} // a reader may begin here, so the next segment repeats them
-	to.add(&outboxItem{name: archive.SegmentName{After: t.moment, Moment: t.moment}, newFolder: id})
+func (c *logCursor) emitFolder(to *outbox, id string) {
+	c.tokens, c.fence, c.metadata = nil, 0, archive.CutMetadata{} // a reader may begin here, so the next segment repeats them
+	to.add(&outboxItem{name: archive.SegmentName{After: c.moment, Moment: c.moment}, newFolder: id})
 }

@@ -18,33 +18,33 @@ const (
 )
 
 // idleMarkerLoop writes the idle marker while no segments are written.
-func (s *continuousRun) idleMarkerLoop(ctx context.Context) error {
+func (r *continuousRun) idleMarkerLoop(ctx context.Context) error {
 	var last archive.SegmentRange
 	var shown int64
 	for refused, failed := false, false; backoff.Sleep(ctx, cutInterval); {
-		saved, end := s.outbox.savedPosition()
+		saved, end := r.outbox.savedPosition()
 		if end != last {
 			last, shown = end, saved
 		}
 		every := idleMarkerInterval
-		if s.outbox.savedFence() != 0 {
+		if r.outbox.savedFence() != 0 {
 			every = readOnlyIdleMarkerInterval
 		}
-		if !s.periodIntact() || s.isStandby.Load() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(shown)) < every {
+		if !r.periodIntact() || r.isStandby.Load() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(shown)) < every {
 			continue
 		}
 		shown = saved
 		if !refused {
-			err := s.target.Put(ctx, archive.IdleMarkerName, fmt.Appendf(nil, archive.IdleMarkerLayout, end.Folder, end.Count, saved))
+			err := r.target.Put(ctx, archive.IdleMarkerName, fmt.Appendf(nil, archive.IdleMarkerLayout, end.Folder, end.Count, saved))
 			refused = errors.Is(err, target.ErrRefused)
 			newFailure := err != nil && !refused && !failed
 			if newFailure && ctx.Err() == nil {
-				s.Notify(fmt.Sprintf("warning: a standby cannot see that this idle cluster is alive: %v", err))
+				r.Notify(fmt.Sprintf("warning: a standby cannot see that this idle cluster is alive: %v", err))
 			}
 			failed = err != nil
 		}
 		if refused { // the target forbids overwrites, so an empty segment must do
-			s.forceSegment.Store(true)
+			r.forceSegment.Store(true)
 		}
 	}
 	return context.Cause(ctx)

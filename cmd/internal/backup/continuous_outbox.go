@@ -32,8 +32,8 @@ type outboxItem struct {
 	disks            archive.Disks
 }
 
-func (u *outboxItem) bytes() int {
-	return len(u.body) + positionBytes*(len(u.changedPositions)+len(u.disks)+1)
+func (i *outboxItem) bytes() int {
+	return len(i.body) + positionBytes*(len(i.changedPositions)+len(i.disks)+1)
 }
 
 // outbox writes segments in order. An error leaves it as it was, so the caller may try again.

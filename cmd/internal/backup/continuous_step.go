@@ -45,15 +45,15 @@ func runOnEachWake(ctx context.Context, woken chan struct{}, do func() error) er
 	}
 }
 
-func (s *continuousRun) cutLoop(ctx context.Context) error {
+func (r *continuousRun) cutLoop(ctx context.Context) error {
 	for {
 		began := time.Now()
-		due, interval := s.cuts.isCutDue()
+		due, interval := r.cuts.isCutDue()
 		if due {
-			if _, err := s.cuts.takeCut(ctx, s.forceSegment.Swap(false), ""); err != nil {
+			if _, err := r.cuts.takeCut(ctx, r.forceSegment.Swap(false), ""); err != nil {
 				return err
 			}
-			wake(s.wakeReader)
+			wake(r.wakeReader)
 		}
 		if !backoff.Sleep(ctx, interval-time.Since(began)) {
 			return context.Cause(ctx)
@@ -61,22 +61,22 @@ func (s *continuousRun) cutLoop(ctx context.Context) error {
 	}
 }
 
-func (s *continuousRun) readLoop(ctx context.Context) error {
-	return runOnEachWake(ctx, s.wakeReader, func() error {
-		more, err := s.readNext(ctx)
+func (r *continuousRun) readLoop(ctx context.Context) error {
+	return runOnEachWake(ctx, r.wakeReader, func() error {
+		more, err := r.readNext(ctx)
 		if more {
-			wake(s.wakeReader)
+			wake(r.wakeReader)
 		}
-		wake(s.wakeWriter)
+		wake(r.wakeWriter)
 		return err
 	})
 }
 
-func (s *continuousRun) writeLoop(ctx context.Context) error {
-	return runOnEachWake(ctx, s.wakeWriter, func() error {
-		err := s.retry(ctx, s.outbox.flush)
-		if s.inPeriod() && s.cuts.peek() != nil { // the outbox may have been full
-			wake(s.wakeReader)
+func (r *continuousRun) writeLoop(ctx context.Context) error {
+	return runOnEachWake(ctx, r.wakeWriter, func() error {
+		err := r.retry(ctx, r.outbox.flush)
+		if r.inPeriod() && r.cuts.peek() != nil { // the outbox may have been full
+			wake(r.wakeReader)
 		}
 		return err
 	})
@@ -84,54 +84,54 @@ func (s *continuousRun) writeLoop(ctx context.Context) error {
 
 // saveCut takes a cut, and returns when the target has it. Unless force is set, it may omit a segment without changes. A period
 // must have begun. After an error, the cut still waits.
-func (s *continuousRun) saveCut(ctx context.Context, force bool) (*kringv1.BackupPositions, error) {
-	return s.saveCutAndBeginFolder(ctx, force, "")
+func (r *continuousRun) saveCut(ctx context.Context, force bool) (*kringv1.BackupPositions, error) {
+	return r.saveCutAndBeginFolder(ctx, force, "")
 }
 
 // saveCutAndBeginFolder is saveCut, and begins a folder after the cut.
-func (s *continuousRun) saveCutAndBeginFolder(ctx context.Context, force bool, folder string) (*kringv1.BackupPositions, error) {
+func (r *continuousRun) saveCutAndBeginFolder(ctx context.Context, force bool, folder string) (*kringv1.BackupPositions, error) {
 	for {
-		c, err := s.cuts.takeCut(ctx, force, folder)
+		c, err := r.cuts.takeCut(ctx, force, folder)
 		for err == nil && !c.done.Load() {
 			var more bool
-			if more, err = s.readNext(ctx); err == nil && !more {
-				err = s.outbox.flush(ctx)
+			if more, err = r.readNext(ctx); err == nil && !more {
+				err = r.outbox.flush(ctx)
 			}
 		}
 		if err != nil {
 			return nil, err
 		}
 		if !c.invalid {
-			return c.BackupPositions, s.outbox.flush(ctx)
+			return c.BackupPositions, r.outbox.flush(ctx)
 		}
 	}
 }
 
 // readNext makes one request for the logs of the first waiting cut, or completes that cut. It returns false if no cut waits,
 // if the outbox is full, or if no period has begun.
-func (s *continuousRun) readNext(ctx context.Context) (bool, error) {
-	s.cursorMu.Lock()
-	defer s.cursorMu.Unlock()
-	c, t := s.cuts.peek(), s.cursor
-	if c == nil || t == nil || s.outbox.isFull() {
+func (r *continuousRun) readNext(ctx context.Context) (bool, error) {
+	r.cursorMu.Lock()
+	defer r.cursorMu.Unlock()
+	c, t := r.cuts.peek(), r.cursor
+	if c == nil || t == nil || r.outbox.isFull() {
 		return false, nil
 	}
-	if err := c.validateAfter(t, s.clusterID); err != nil {
+	if err := c.validateAfter(t, r.clusterID); err != nil {
 		return false, err
 	}
 	ranges, err := c.missingRanges(t.positions)
 	switch {
 	case c.invalid:
-		s.cuts.pop()
+		r.cuts.pop()
 		return true, nil
 	case err != nil:
 		return false, err
 	case len(ranges) == 0:
-		return true, s.completeCut(ctx, c)
-	case knob.Reached("backup.segment-bytes", t.bytes, cmp.Or(s.segmentBytes, targetFileBytes)):
-		return true, t.emitSegment(&s.outbox, s.PublicKeys, c.GetUnixMillis(), true)
+		return true, r.completeCut(ctx, c)
+	case knob.Reached("backup.segment-bytes", t.bytes, cmp.Or(r.segmentBytes, targetFileBytes)):
+		return true, t.emitSegment(&r.outbox, r.PublicKeys, c.GetUnixMillis(), true)
 	}
-	resp, err := s.cluster.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.clusterID, Ranges: ranges})
+	resp, err := r.cluster.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: r.clusterID, Ranges: ranges})
 	if err != nil {
 		return false, err
 	}
@@ -145,43 +145,43 @@ func (s *continuousRun) readNext(ctx context.Context) (bool, error) {
 }
 
 // completeCut hands the segment of a cut to the outbox, once the cursor has reached that cut.
-func (s *continuousRun) completeCut(ctx context.Context, c *pendingCut) error {
-	t := s.cursor
+func (r *continuousRun) completeCut(ctx context.Context, c *pendingCut) error {
+	t := r.cursor
 	if !t.changedSinceCut {
 		t.moment = c.GetUnixMillis() // no key has changed
 	}
-	fence := s.fenceToSave(ctx, c)
-	tokens := s.tokens.newest.Load()
+	fence := r.fenceToSave(ctx, c)
+	tokens := r.tokens.newest.Load()
 	if tokens != t.tokens {
 		t.tokens, t.newTokens = tokens, &tokens.packed
 	}
-	facts := archive.CutMetadata{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: s.tokens.state(tokens, c.GetStandby().GetTokensStale())}
+	facts := archive.CutMetadata{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: r.tokens.state(tokens, c.GetStandby().GetTokensStale())}
 	news := fence != t.fence || t.newTokens != nil || facts != t.metadata
 	t.fence, t.metadata, t.disks = fence, facts, archive.DisksAt(c.BackupPositions)
-	s.isStandby.Store(facts.Source != 0)
+	r.isStandby.Store(facts.Source != 0)
 	hasChanges := news || t.changedSinceCut || len(t.changedPartitions) > 0
 	idleSegmentDue := archive.TimeFromMillis(t.moment).Sub(archive.TimeFromMillis(t.lastSegmentMoment)) >= idleSegmentInterval
 	if c.forceSegment || hasChanges || idleSegmentDue {
-		if err := t.emitSegment(&s.outbox, s.PublicKeys, c.GetUnixMillis(), false); err != nil {
+		if err := t.emitSegment(&r.outbox, r.PublicKeys, c.GetUnixMillis(), false); err != nil {
 			return err
 		}
 	}
 	if c.newFolder != "" {
-		t.emitFolder(&s.outbox, c.newFolder)
+		t.emitFolder(&r.outbox, c.newFolder)
 	}
-	s.outbox.setLatestMoment(t.moment)
-	s.cuts.pop()
+	r.outbox.setLatestMoment(t.moment)
+	r.cuts.pop()
 	return nil
 }
 
 // saveIdleTime makes the target show how long the last state has lasted.
-func (s *continuousRun) saveIdleTime() error {
-	s.cursorMu.Lock()
-	defer s.cursorMu.Unlock()
-	if s.cursor == nil {
+func (r *continuousRun) saveIdleTime() error {
+	r.cursorMu.Lock()
+	defer r.cursorMu.Unlock()
+	if r.cursor == nil {
 		return nil
 	}
-	return s.cursor.emitIdleTime(&s.outbox, s.PublicKeys)
+	return r.cursor.emitIdleTime(&r.outbox, r.PublicKeys)
 }
 
 // pendingCut is a cut until the continuous backup has read the logs up to it.

@@ -42,15 +42,15 @@ type savedTokens struct {
 }
 
 // tokenLoop reads the tokens every second. The keys matter more, so it never fails.
-func (s *continuousRun) tokenLoop(ctx context.Context) error {
+func (r *continuousRun) tokenLoop(ctx context.Context) error {
 	for wait, failed := time.Duration(0), false; backoff.Sleep(ctx, wait); {
-		err := s.readTokens(ctx)
+		err := r.readTokens(ctx)
 		wait = cutInterval
 		switch {
 		case errors.Is(err, archive.ErrNotAdmin):
 			wait = backupRetryDelay
 		case err != nil && !failed && ctx.Err() == nil:
-			s.Notify(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
+			r.Notify(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
 		}
 		failed = err != nil
 	}
@@ -58,43 +58,43 @@ func (s *continuousRun) tokenLoop(ctx context.Context) error {
 }
 
 // readTokens makes the next segment save the present tokens, unless an earlier one has them.
-func (s *continuousRun) readTokens(ctx context.Context) error {
-	if s.Control == nil {
+func (r *continuousRun) readTokens(ctx context.Context) error {
+	if r.Control == nil {
 		return archive.ErrNotAdmin
 	}
-	s.tokens.fetchMu.Lock()
-	defer s.tokens.fetchMu.Unlock()
+	r.tokens.fetchMu.Lock()
+	defer r.tokens.fetchMu.Unlock()
 	limited, cancel := context.WithTimeout(ctx, archive.CoordinatorTimeout)
 	defer cancel()
-	list, err := s.Control.Tokens(limited)
+	list, err := r.Control.Tokens(limited)
 	if ctx.Err() == nil {
-		defer s.tokens.lastFetchFailed.Store(err != nil)
+		defer r.tokens.lastFetchFailed.Store(err != nil)
 	}
 	if err != nil {
 		return err
 	}
 	list = cmp.Or(list, new(kringv1.AccessList))
-	if old := s.tokens.newest.Load(); old != nil && proto.Equal(old.list, list) {
+	if old := r.tokens.newest.Load(); old != nil && proto.Equal(old.list, list) {
 		return nil
 	}
 	b, err := proto.Marshal(list)
 	if err == nil {
-		b, err = archive.Pack(b, s.PublicKeys)
+		b, err = archive.Pack(b, r.PublicKeys)
 	}
 	if err == nil {
-		s.tokens.newest.Store(&savedTokens{proto.CloneOf(list), b})
+		r.tokens.newest.Store(&savedTokens{proto.CloneOf(list), b})
 	}
 	return err
 }
 
 // fenceToSave returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must also have the
 // tokens of this moment. If they cannot be read, a later cut names the fence.
-func (s *continuousRun) fenceToSave(ctx context.Context, c *pendingCut) uint64 {
+func (r *continuousRun) fenceToSave(ctx context.Context, c *pendingCut) uint64 {
 	fence := c.GetReadOnlyFence()
-	if fence == 0 || fence == s.cursor.fence {
+	if fence == 0 || fence == r.cursor.fence {
 		return fence
 	}
-	if err := s.readTokens(ctx); err != nil && !errors.Is(err, archive.ErrNotAdmin) {
+	if err := r.readTokens(ctx); err != nil && !errors.Is(err, archive.ErrNotAdmin) {
 		return 0 // tokenLoop reports the error
 	}
 	return fence

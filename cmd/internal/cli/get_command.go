@@ -27,20 +27,20 @@ type GetCommand[T any] struct {
 }
 
 // Command returns the command with its flags.
-func (l GetCommand[T]) Command() *cobra.Command {
+func (g GetCommand[T]) Command() *cobra.Command {
 	var (
 		flags  ClientFlags
 		format string
 	)
 	cmd := &cobra.Command{
-		Use: l.Use, Short: l.Short, Long: l.Long, Example: l.Example, Args: l.Arguments,
+		Use: g.Use, Short: g.Short, Long: g.Long, Example: g.Example, Args: g.Arguments,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if l.Override != nil {
-				if did, err := l.Override(cmd, &flags, format); did {
+			if g.Override != nil {
+				if did, err := g.Override(cmd, &flags, format); did {
 					return err
 				}
 			}
-			path, query, err := l.Request(args)
+			path, query, err := g.Request(args)
 			if err != nil {
 				return err
 			}
@@ -57,14 +57,14 @@ func (l GetCommand[T]) Command() *cobra.Command {
 				if err := c.JSON(ctx, path, query, v); err != nil {
 					return err
 				}
-				return l.PrintTable(cmd.OutOrStdout(), v)
+				return g.PrintTable(cmd.OutOrStdout(), v)
 			})
 		},
 	}
 	flags.Register(cmd)
 	CheckedOutputFlag(cmd, &format)
-	if l.RegisterFlags != nil {
-		l.RegisterFlags(cmd)
+	if g.RegisterFlags != nil {
+		g.RegisterFlags(cmd)
 	}
 	return cmd
 }

@@ -36,12 +36,12 @@ type normalizedValue struct {
 }
 
 // Set implements pflag.Value.
-func (s normalizedValue) Set(text string) error {
-	plain, err := s.normalize(text)
+func (v normalizedValue) Set(text string) error {
+	plain, err := v.normalize(text)
 	if err != nil {
 		return err
 	}
-	return s.Value.Set(plain)
+	return v.Value.Set(plain)
 }
 
 func normalizerOf(f *pflag.Flag) (read func(string) (string, error), ok bool) {

@@ -96,15 +96,15 @@ func (t *trackedConn) validFor(id *Identity) bool {
 }
 
 // closeInvalid closes the connections that id does not accept, and returns how many there were.
-func (o *connSet) closeInvalid(id *Identity) (ended int) {
-	o.mu.Lock()
+func (s *connSet) closeInvalid(id *Identity) (ended int) {
+	s.mu.Lock()
 	var invalid []*trackedConn
-	for t := range o.conns {
+	for t := range s.conns {
 		if !t.validFor(id) {
 			invalid = append(invalid, t)
 		}
 	}
-	o.mu.Unlock()
+	s.mu.Unlock()
 	for _, t := range invalid {
 		_ = t.Close() // its users see the error, and open another connection
 	}

@@ -241,8 +241,8 @@ type opaqueTLSConn struct {
 }
 
 // Accept implements net.Listener. The handshake takes place at the first Read.
-func (h opaqueTLSListener) Accept() (net.Conn, error) {
-	conn, err := h.Listener.Accept()
+func (l opaqueTLSListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
 	if secured, ok := conn.(*tls.Conn); ok {
 		return opaqueTLSConn{Conn: conn, tlsConn: secured}, nil
 	}

@@ -109,12 +109,12 @@ type lazyTruncateWriter struct {
 	truncated bool
 }
 
-func (r *lazyTruncateWriter) Write(p []byte) (int, error) {
-	if !r.truncated {
-		if err := r.file.Truncate(0); err != nil {
+func (w *lazyTruncateWriter) Write(p []byte) (int, error) {
+	if !w.truncated {
+		if err := w.file.Truncate(0); err != nil {
 			return 0, err
 		}
-		r.truncated = true
+		w.truncated = true
 	}
-	return r.file.Write(p)
+	return w.file.Write(p)
 }

@@ -28,9 +28,9 @@ type InProcess struct {
 }
 
 // Start opens the member and runs it.
-func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
+func (p InProcess) Start(t *Topology, spec Member) (Handle, error) {
 	disk := &slowDisk{FS: vfs.Default}
-	m, err := r.open(t, spec, disk)
+	m, err := p.open(t, spec, disk)
 	if err != nil {
 		return nil, err
 	}
@@ -46,11 +46,11 @@ func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
 	return h, nil
 }
 
-func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, error) {
+func (p InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, error) {
 	common := member.CommonConfig{
-		ID: spec.ID, ClusterName: ClusterName, Gossip: spec.Gossip, Join: t.JoinAddresses(), Logger: r.Logger.With("member", spec.ID),
-		MemoryBytes: r.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: r.Version, Settings: r.Settings},
-		AuditWrites: r.AuditWrites,
+		ID: spec.ID, ClusterName: ClusterName, Gossip: spec.Gossip, Join: t.JoinAddresses(), Logger: p.Logger.With("member", spec.ID),
+		MemoryBytes: p.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: p.Version, Settings: p.Settings},
+		AuditWrites: p.AuditWrites,
 	}
 	if path := t.IdentityFile(spec.Role); path != "" {
 		file, err := identity.Open(path, identity.Role(spec.Role), ClusterName, common.Logger)
@@ -65,16 +65,16 @@ func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, 
 			CommonConfig: common, Data: spec.Data, Listen: spec.Listen, Raft: spec.Raft, Metrics: spec.Metrics,
 			BootstrapCoordinators: len(t.MembersWithRole(Coordinator)), BootstrapNodes: len(t.MembersWithRole(Node)),
 			Partitions: t.Partitions, Replicas: t.Replicas, MinInSync: t.MinInSync, OutAfter: t.OutAfter,
-			Release: r.Version,
+			Release: p.Version,
 		})
 	case Node:
 		return member.NewNode(member.NodeConfig{
 			CommonConfig: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics, FS: disk,
 		})
 	case Gateway:
-		h := r.Gateways
+		h := p.Gateways
 		// kring dev has checked the address that the user chose. All others are on loopback.
-		h.Listen, h.ListenTLS, h.InsecureHTTP, h.Version = spec.HTTP, spec.HTTPS, true, r.Version
+		h.Listen, h.ListenTLS, h.InsecureHTTP, h.Version = spec.HTTP, spec.HTTPS, true, p.Version
 		h.Redis = member.Redis{Listen: spec.Redis, ListenTLS: spec.RedisTLS, AllowFlush: t.RedisFlush, KeyOrder: t.RedisKeyOrder}
 		return member.NewGateway(member.GatewayConfig{CommonConfig: common, HTTP: h})
 	}

@@ -22,20 +22,20 @@ type Processes struct {
 }
 
 // Start runs the member's process.
-func (r Processes) Start(t *Topology, m Member) (Handle, error) {
-	if err := os.MkdirAll(r.LogDir, 0o750); err != nil {
+func (p Processes) Start(t *Topology, m Member) (Handle, error) {
+	if err := os.MkdirAll(p.LogDir, 0o750); err != nil {
 		return nil, err
 	}
 	args := Args(t, m)
-	if r.LogLevel != "" {
-		args = append(args, "--log-level", r.LogLevel)
+	if p.LogLevel != "" {
+		args = append(args, "--log-level", p.LogLevel)
 	}
 	c := Command{
-		Name: m.ID, Binary: r.Binary, Args: args, Log: filepath.Join(r.LogDir, m.ID+".log"),
-		Env: append(slices.Clone(r.Env), config.EnvVarName("shutdown-delay")+"=0s"), // there is no load balancer
+		Name: m.ID, Binary: p.Binary, Args: args, Log: filepath.Join(p.LogDir, m.ID+".log"),
+		Env: append(slices.Clone(p.Env), config.EnvVarName("shutdown-delay")+"=0s"), // there is no load balancer
 	}
-	if r.AdaptCommand != nil {
-		r.AdaptCommand(m, &c)
+	if p.AdaptCommand != nil {
+		p.AdaptCommand(m, &c)
 	}
 	return StartProcess(c)
 }

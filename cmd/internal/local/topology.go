@@ -107,16 +107,16 @@ const (
 )
 
 // Validate returns an error that names the wrong value and the right ones.
-func (r *TopologySpec) Validate() error {
+func (s *TopologySpec) Validate() error {
 	switch {
-	case r.Coordinators != 1 && r.Coordinators != 3 && r.Coordinators != 5:
-		return fmt.Errorf("%d coordinators: use 1, 3 or 5", r.Coordinators)
-	case r.Nodes < 1 || r.Nodes > 100:
-		return fmt.Errorf("%d nodes: use 1 to 100", r.Nodes)
-	case r.Gateways < 1 || r.Gateways > 100:
-		return fmt.Errorf("%d gateways: use 1 to 100", r.Gateways)
-	case r.Replicas > uint32(r.Nodes):
-		return fmt.Errorf("%d copies on %d nodes: use at most as many copies as nodes", r.Replicas, r.Nodes)
+	case s.Coordinators != 1 && s.Coordinators != 3 && s.Coordinators != 5:
+		return fmt.Errorf("%d coordinators: use 1, 3 or 5", s.Coordinators)
+	case s.Nodes < 1 || s.Nodes > 100:
+		return fmt.Errorf("%d nodes: use 1 to 100", s.Nodes)
+	case s.Gateways < 1 || s.Gateways > 100:
+		return fmt.Errorf("%d gateways: use 1 to 100", s.Gateways)
+	case s.Replicas > uint32(s.Nodes):
+		return fmt.Errorf("%d copies on %d nodes: use at most as many copies as nodes", s.Replicas, s.Nodes)
 	}
 	return nil
 }

@@ -111,12 +111,12 @@ func newDualListener(first, second net.Listener) *dualListener {
 	return b
 }
 
-func (b *dualListener) accept(l net.Listener) {
+func (d *dualListener) accept(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		select {
-		case b.accepted <- acceptResult{conn, err}:
-		case <-b.closed:
+		case d.accepted <- acceptResult{conn, err}:
+		case <-d.closed:
 			if err == nil {
 				_ = conn.Close() // the listener has closed
 			}
@@ -129,17 +129,17 @@ func (b *dualListener) accept(l net.Listener) {
 }
 
 // Accept implements net.Listener.
-func (b *dualListener) Accept() (net.Conn, error) {
+func (d *dualListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-b.accepted:
+	case c := <-d.accepted:
 		return c.Conn, c.err
-	case <-b.closed:
+	case <-d.closed:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close implements net.Listener.
-func (b *dualListener) Close() error {
-	b.once.Do(func() { close(b.closed) })
-	return errors.Join(ignoreClosed(b.Listener)(), ignoreClosed(b.second)())
+func (d *dualListener) Close() error {
+	d.once.Do(func() { close(d.closed) })
+	return errors.Join(ignoreClosed(d.Listener)(), ignoreClosed(d.second)())
 }

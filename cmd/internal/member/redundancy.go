@@ -25,27 +25,27 @@ func (n *nodeRunner) redundancy() redundancy {
 	return nodeRedundancy{View: view, self: n.config.ID}
 }
 
-func (c nodeRedundancy) members() (ids []string) {
-	if c.Table == nil {
+func (r nodeRedundancy) members() (ids []string) {
+	if r.Table == nil {
 		return nil
 	}
-	for i := range c.Table.Members {
-		ids = append(ids, string(c.Table.Members[i].Node))
+	for i := range r.Table.Members {
+		ids = append(ids, string(r.Table.Members[i].Node))
 	}
 	return ids
 }
 
-func (c nodeRedundancy) whyNeeded(id string, up map[string]bool) string {
-	stays := func(other ring.NodeID) bool { return up[string(other)] && !slices.Contains(c.Silent, string(other)) }
-	behind := func(other ring.NodeID) bool { return slices.Contains(c.Behind, string(other)) }
-	if why := spare.StopBlocker(c.Table, ring.NodeID(id), stays, behind); why != "" {
+func (r nodeRedundancy) whyNeeded(id string, up map[string]bool) string {
+	stays := func(other ring.NodeID) bool { return up[string(other)] && !slices.Contains(r.Silent, string(other)) }
+	behind := func(other ring.NodeID) bool { return slices.Contains(r.Behind, string(other)) }
+	if why := spare.StopBlocker(r.Table, ring.NodeID(id), stays, behind); why != "" {
 		return why
 	}
-	member := c.Table.Member(ring.NodeID(id))
-	if id != c.self || c.Current || member == nil || c.Table.Settings.Replicas < 2 { // another node may well reach the coordinators
+	member := r.Table.Member(ring.NodeID(id))
+	if id != r.self || r.Current || member == nil || r.Table.Settings.Replicas < 2 { // another node may well reach the coordinators
 		return ""
 	}
-	if slices.ContainsFunc(c.Table.Partitions, func(p ring.Partition) bool { return p.IsInSync(member.Replica()) }) {
+	if slices.ContainsFunc(r.Table.Partitions, func(p ring.Partition) bool { return p.IsInSync(member.Replica()) }) {
 		return "no leading coordinator answers, so no other node could take over its partitions"
 	}
 	return ""

@@ -76,7 +76,7 @@ func newImpairer(namespace string) (*impairer, error) {
 }
 
 // open opens the device and the socket in the namespace of the calling thread.
-func (m *impairer) open() error {
+func (i *impairer) open() error {
 	request, err := unix.NewIfreq(tunDeviceName)
 	if err != nil {
 		return err
@@ -89,8 +89,8 @@ func (m *impairer) open() error {
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
 		return errors.Join(err, unix.Close(fd))
 	}
-	m.tun = os.NewFile(uintptr(fd), tunDeviceName)
-	if m.rawSocket, err = unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW); err != nil {
+	i.tun = os.NewFile(uintptr(fd), tunDeviceName)
+	if i.rawSocket, err = unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW); err != nil {
 		return err
 	}
 	// Answers arrive on another link than the route names, which a reverse path filter would refuse.
@@ -99,57 +99,57 @@ func (m *impairer) open() error {
 			return err
 		}
 	}
-	return unix.BindToDevice(m.rawSocket, memberLinkName)
+	return unix.BindToDevice(i.rawSocket, memberLinkName)
 }
 
-func (m *impairer) setImpairment(destination netip.Addr, delay time.Duration, loss float64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	l := m.links[destination]
+func (i *impairer) setImpairment(destination netip.Addr, delay time.Duration, loss float64) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	l := i.links[destination]
 	if l == nil {
 		l = &impairedLink{queue: make(chan delayedPacket, maxQueuedPackets)}
-		m.links[destination] = l
-		m.running.Go(func() { m.sendPackets(destination, l.queue) })
+		i.links[destination] = l
+		i.running.Go(func() { i.sendPackets(destination, l.queue) })
 	}
 	l.delay, l.loss = delay, loss
 }
 
 // readPackets queues the member's packets until the device is closed.
-func (m *impairer) readPackets() {
+func (i *impairer) readPackets() {
 	buffer := make([]byte, 1<<16)
 	for {
-		length, err := m.tun.Read(buffer)
-		m.mu.Lock()
+		length, err := i.tun.Read(buffer)
+		i.mu.Lock()
 		if err != nil {
-			for _, l := range m.links {
+			for _, l := range i.links {
 				close(l.queue)
 			}
-			m.mu.Unlock()
+			i.mu.Unlock()
 			return
 		}
-		l := m.links[netip.AddrFrom4([4]byte(buffer[ipv4DestinationOffset:ipv4HeaderBytes]))]
+		l := i.links[netip.AddrFrom4([4]byte(buffer[ipv4DestinationOffset:ipv4HeaderBytes]))]
 		if length >= ipv4HeaderBytes && buffer[0]>>4 == 4 && l != nil && rand.Float64() >= l.loss && len(l.queue) < maxQueuedPackets {
 			l.queue <- delayedPacket{time.Now().Add(l.delay), append([]byte(nil), buffer[:length]...)}
 		}
-		m.mu.Unlock()
+		i.mu.Unlock()
 	}
 }
 
-func (m *impairer) sendPackets(destination netip.Addr, queue <-chan delayedPacket) {
+func (i *impairer) sendPackets(destination netip.Addr, queue <-chan delayedPacket) {
 	to := &unix.SockaddrInet4{Addr: destination.As4()}
 	for p := range queue {
 		time.Sleep(time.Until(p.sendAt))
-		_ = unix.Sendto(m.rawSocket, p.data, 0, to) // a packet that cannot be sent is lost, which the member must survive anyway
+		_ = unix.Sendto(i.rawSocket, p.data, 0, to) // a packet that cannot be sent is lost, which the member must survive anyway
 	}
 }
 
-func (m *impairer) close() (err error) {
-	if m.tun != nil {
-		err = m.tun.Close()
+func (i *impairer) close() (err error) {
+	if i.tun != nil {
+		err = i.tun.Close()
 	}
-	m.running.Wait()
-	if m.rawSocket >= 0 {
-		err = errors.Join(err, unix.Close(m.rawSocket))
+	i.running.Wait()
+	if i.rawSocket >= 0 {
+		err = errors.Join(err, unix.Close(i.rawSocket))
 	}
 	return err
 }

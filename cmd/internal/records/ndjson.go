@@ -52,32 +52,32 @@ func (r *crToLFReader) Read(p []byte) (int, error) {
 }
 
 // readLine returns the next line. It is valid until the next call.
-func (l *ndjsonReader) readLine() ([]byte, error) {
-	l.line++
-	l.longLine = l.longLine[:0]
+func (n *ndjsonReader) readLine() ([]byte, error) {
+	n.line++
+	n.longLine = n.longLine[:0]
 	for size := 0; ; {
-		part, err := l.source.ReadSlice('\n')
-		if err == nil && len(l.longLine) == 0 {
+		part, err := n.source.ReadSlice('\n')
+		if err == nil && len(n.longLine) == 0 {
 			return part, nil
 		}
 		size += len(part) - 5*bytes.Count(part, []byte(`\u`))
 		if size > maxLineBytes {
-			return nil, fmt.Errorf("line %d has over %d bytes, more than any value: write one object on each line", l.line, maxLineBytes)
+			return nil, fmt.Errorf("line %d has over %d bytes, more than any value: write one object on each line", n.line, maxLineBytes)
 		}
-		l.longLine = append(l.longLine, part...)
+		n.longLine = append(n.longLine, part...)
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
-		case errors.Is(err, io.EOF) && len(l.longLine) > 0:
-			return l.longLine, nil
+		case errors.Is(err, io.EOF) && len(n.longLine) > 0:
+			return n.longLine, nil
 		default:
-			return l.longLine, err
+			return n.longLine, err
 		}
 	}
 }
 
-func (l *ndjsonReader) next() (Record, error) {
+func (n *ndjsonReader) next() (Record, error) {
 	for {
-		text, err := l.readLine()
+		text, err := n.readLine()
 		if err != nil {
 			return Record{}, err
 		}
@@ -85,32 +85,32 @@ func (l *ndjsonReader) next() (Record, error) {
 		if text = bytes.TrimSpace(text); len(text) == 0 {
 			continue
 		}
-		r, err := l.parseRecord(text)
-		if cap(l.longLine) > 16*bufferBytes {
-			l.longLine = nil
+		r, err := n.parseRecord(text)
+		if cap(n.longLine) > 16*bufferBytes {
+			n.longLine = nil
 		}
 		if errors.Is(err, errSummary) {
 			continue
 		}
-		l.keysSinceSummary++
+		n.keysSinceSummary++
 		return r, err
 	}
 }
 
 // errorf returns an error that names the line.
-func (l *ndjsonReader) errorf(format string, args ...any) error {
-	return fmt.Errorf("line %d "+format, append([]any{l.line}, args...)...)
+func (n *ndjsonReader) errorf(format string, args ...any) error {
+	return fmt.Errorf("line %d "+format, append([]any{n.line}, args...)...)
 }
 
 // errSummary is the error of a line that only says that the lines before it are complete.
 var errSummary = errors.New("a summary")
 
 // checkSummary checks the last line of a listing against the lines before it.
-func (l *ndjsonReader) checkSummary(keys []byte) error {
-	if before := fmt.Sprint(l.keysSinceSummary); before != string(keys) {
-		return l.errorf("says that %s keys stand above it, and there are %s: the file is not complete", displayText(string(keys)), before)
+func (n *ndjsonReader) checkSummary(keys []byte) error {
+	if before := fmt.Sprint(n.keysSinceSummary); before != string(keys) {
+		return n.errorf("says that %s keys stand above it, and there are %s: the file is not complete", displayText(string(keys)), before)
 	}
-	l.keysSinceSummary = 0
+	n.keysSinceSummary = 0
 	return errSummary
 }
 
@@ -159,13 +159,13 @@ var fieldsByName = func() map[string]field {
 }()
 
 // field returns the meaning of a name. Gateways ignore its case.
-func (l *ndjsonReader) field(name []byte) field {
+func (n *ndjsonReader) field(name []byte) field {
 	switch {
-	case string(name) == l.Key:
+	case string(name) == n.Key:
 		return fieldKey
-	case l.wholeLine:
+	case n.wholeLine:
 		return fieldUnknown
-	case string(name) == l.Value:
+	case string(name) == n.Value:
 		return fieldValue
 	}
 	if f, ok := fieldsByName[string(name)]; ok {
@@ -181,21 +181,21 @@ type parsedLine struct {
 	needsRewrite bool   // the gateway would not take the line as it is
 }
 
-func (l *ndjsonReader) parseRecord(text []byte) (Record, error) {
+func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 	if !utf8.Valid(text) {
-		return Record{}, l.errEncoding(l.line)
+		return Record{}, n.errEncoding(n.line)
 	}
 	if text[0] != '{' || !json.Valid(text) {
-		return Record{}, l.invalidLineError(text)
+		return Record{}, n.invalidLineError(text)
 	}
-	o := parsedLine{needsRewrite: l.Prefix != "" || l.Key != "key" || l.Value != "value"}
+	o := parsedLine{needsRewrite: n.Prefix != "" || n.Key != "key" || n.Value != "value"}
 	err := forEachMember(text, func(name, value []byte) error {
-		f := l.field(name)
+		f := n.field(name)
 		switch {
 		case f == fieldUnknown:
 			o.unknownField = name
 		case o.fields[f] != nil:
-			return l.errorf("has the field %s twice: leave one of them", displayText(fieldNames[f]))
+			return n.errorf("has the field %s twice: leave one of them", displayText(fieldNames[f]))
 		case string(value) == "null":
 			o.needsRewrite = true
 		default:
@@ -203,24 +203,24 @@ func (l *ndjsonReader) parseRecord(text []byte) (Record, error) {
 		}
 		return nil
 	})
-	if err == nil && !l.wholeLine {
-		err = l.check(&o)
+	if err == nil && !n.wholeLine {
+		err = n.check(&o)
 	}
 	if err != nil {
 		return Record{}, err
 	}
-	key, err := l.key(&o)
+	key, err := n.key(&o)
 	if err != nil {
 		return Record{}, err
 	}
-	r := Record{Line: l.line, KeyHash: hashKey(key)}
+	r := Record{Line: n.line, KeyHash: hashKey(key)}
 	switch {
-	case l.wholeLine:
+	case n.wholeLine:
 		r.Text = appendKey(append(make([]byte, 0, len(text)+len(key)+64), '{'), key)
 		r.Text = append(append(r.Text, `,"content_type":"application/json","value":`...), text...)
 		r.Text = append(r.Text, "}\n"...)
 	case o.needsRewrite:
-		r.Text, err = l.rewriteLine(&o, key, len(text))
+		r.Text, err = n.rewriteLine(&o, key, len(text))
 	default:
 		r.Text = append(append(make([]byte, 0, len(text)+1), text...), '\n')
 	}
@@ -228,25 +228,25 @@ func (l *ndjsonReader) parseRecord(text []byte) (Record, error) {
 }
 
 // check checks what the gateway cannot check: whether the line is meant to be imported, and whether its text is complete.
-func (l *ndjsonReader) check(o *parsedLine) error {
+func (n *ndjsonReader) check(o *parsedLine) error {
 	f := &o.fields
 	op := string(f[fieldOp])
 	switch {
 	case f[fieldComplete] != nil && f[fieldKey] == nil && f[fieldKeyBase64] == nil:
-		return l.checkSummary(f[fieldKeys])
+		return n.checkSummary(f[fieldKeys])
 	case f[fieldError] != nil:
-		return l.errorf("says that this listing is not complete (%s): make it again, for example with kring export", displayText(string(f[fieldError])))
+		return n.errorf("says that this listing is not complete (%s): make it again, for example with kring export", displayText(string(f[fieldError])))
 	case op != "" && op != `"put"` && op != `""`, f[fieldIfVersion] != nil, string(f[fieldIfAbsent]) == "true", string(f[fieldIfExists]) == "true":
-		return l.errorf("has an op or a condition: import only stores values; send such lines to POST %s", api.BatchPath)
+		return n.errorf("has an op or a condition: import only stores values; send such lines to POST %s", api.BatchPath)
 	case exportFields[string(o.unknownField)] != "":
-		return l.errorf("has the field %s, as the keys of %s have, whose values are base64: import the whole export unchanged. "+
+		return n.errorf("has the field %s, as the keys of %s have, whose values are base64: import the whole export unchanged. "+
 			"If the line is not from there, remove the field", displayText(string(o.unknownField)), exportFields[string(o.unknownField)])
 	case o.unknownField != nil:
-		return l.errorf("has the field %s, which import does not know: remove it, name the fields of the key and the value with --key and --value, "+
+		return n.errorf("has the field %s, which import does not know: remove it, name the fields of the key and the value with --key and --value, "+
 			"or store whole lines with --whole-row and a --key other than key", displayText(string(o.unknownField)))
 	}
 	if f[fieldValue] == nil && f[fieldValueBase64] == nil {
-		return l.errorf(`has no value: an empty one is "value":""`)
+		return n.errorf(`has no value: an empty one is "value":""`)
 	}
 	for _, i := range []field{fieldValue, fieldContentType, fieldContentEncoding, fieldMeta} {
 		text := f[i]
@@ -254,7 +254,7 @@ func (l *ndjsonReader) check(o *parsedLine) error {
 			continue
 		}
 		if bytes.Contains(text, []byte(`\u`)) && jsontext.HasLoneSurrogate(text) {
-			return l.errorf("%w: correct the field %s, or write the bytes of a value in value_base64", errSurrogate, fieldNames[i])
+			return n.errorf("%w: correct the field %s, or write the bytes of a value in value_base64", errSurrogate, fieldNames[i])
 		}
 	}
 	if value := f[fieldValue]; len(value) > shortLineBytes && value[0] == '"' && bytes.IndexByte(value, '\\') >= 0 {
@@ -267,10 +267,10 @@ func (l *ndjsonReader) check(o *parsedLine) error {
 const shortLineBytes = 64 << 10
 
 // key returns the key of a line, with the prefix.
-func (l *ndjsonReader) key(o *parsedLine) ([]byte, error) {
+func (n *ndjsonReader) key(o *parsedLine) ([]byte, error) {
 	text, encoded := o.fields[fieldKey], o.fields[fieldKeyBase64]
 	if text != nil && encoded != nil {
-		return nil, l.errorf("has key and key_base64: leave one of them")
+		return nil, n.errorf("has key and key_base64: leave one of them")
 	}
 	quotedKey := text
 	if text == nil {
@@ -278,31 +278,31 @@ func (l *ndjsonReader) key(o *parsedLine) ([]byte, error) {
 	}
 	switch {
 	case quotedKey == nil:
-		return nil, l.errorf("has no field %s: name the field of the key with --key", displayText(l.Key))
-	case quotedKey[0] != '"' && l.wholeLine && quotedKey[0] != '{' && quotedKey[0] != '[': // many programs number their records
-		return append([]byte(l.Prefix), quotedKey...), nil
+		return nil, n.errorf("has no field %s: name the field of the key with --key", displayText(n.Key))
+	case quotedKey[0] != '"' && n.wholeLine && quotedKey[0] != '{' && quotedKey[0] != '[': // many programs number their records
+		return append([]byte(n.Prefix), quotedKey...), nil
 	case quotedKey[0] != '"':
-		return nil, l.errorf("has a key that is not text: write it in quotation marks, such as %s", exampleLine)
+		return nil, n.errorf("has a key that is not text: write it in quotation marks, such as %s", exampleLine)
 	}
 	key, err := decodeString(quotedKey)
 	if err != nil {
-		return nil, l.errorf("%w: correct the key, or write its bytes in key_base64", err)
+		return nil, n.errorf("%w: correct the key, or write its bytes in key_base64", err)
 	}
 	if encoded != nil {
 		key, err = base64.RawURLEncoding.DecodeString(strings.TrimRight(string(key), "="))
 		if err != nil {
-			return nil, l.errorf("has a key_base64 that is not base64url (RFC 4648): %w", err)
+			return nil, n.errorf("has a key_base64 that is not base64url (RFC 4648): %w", err)
 		}
 	}
 	if len(key) == 0 {
-		return nil, l.errorf("has an empty key")
+		return nil, n.errorf("has an empty key")
 	}
-	return append([]byte(l.Prefix), key...), nil
+	return append([]byte(n.Prefix), key...), nil
 }
 
 // rewriteLine replaces the key and a long value in a line. The other fields keep their text.
-func (l *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte, error) {
-	text := appendKey(append(make([]byte, 0, size+len(l.Prefix)+64), '{'), key)
+func (n *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte, error) {
+	text := appendKey(append(make([]byte, 0, size+len(n.Prefix)+64), '{'), key)
 	for f := fieldValue; f < fieldCount; f++ {
 		value := o.fields[f]
 		if value == nil {
@@ -312,7 +312,7 @@ func (l *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte,
 		if f == fieldValue && len(value) > shortLineBytes && value[0] == '"' {
 			decoded, err := decodeString(value)
 			if err != nil {
-				return nil, l.errorf("%w: correct the value", err)
+				return nil, n.errorf("%w: correct the value", err)
 			}
 			text = appendValue(text, decoded)
 			continue
@@ -323,8 +323,8 @@ func (l *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte,
 }
 
 // invalidLineError explains a line that is no JSON object.
-func (l *ndjsonReader) invalidLineError(text []byte) error {
-	if len(text) <= 2 && l.line == 1 {
+func (n *ndjsonReader) invalidLineError(text []byte) error {
+	if len(text) <= 2 && n.line == 1 {
 		return errors.New("line 1 is not a whole JSON object: write one object on each line, for example with: jq -c . FILE")
 	}
 	var o map[string]json.RawMessage
@@ -332,8 +332,8 @@ func (l *ndjsonReader) invalidLineError(text []byte) error {
 	if why == nil {
 		why = errors.New("it begins with " + displayText(string(text[:min(len(text), 10)])))
 	}
-	err := l.errorf("is not a JSON object such as %s: %w", exampleLine, why)
-	if l.line == 1 && l.Format == Auto {
+	err := n.errorf("is not a JSON object such as %s: %w", exampleLine, why)
+	if n.line == 1 && n.Format == Auto {
 		err = fmt.Errorf("%w. If the file is a table, use --format csv", err)
 	}
 	return err

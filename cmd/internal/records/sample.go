@@ -31,21 +31,21 @@ type sampleReader struct {
 }
 
 // Read implements io.Reader.
-func (p *sampleReader) Read(into []byte) (int, error) {
-	if p.offset >= sampleBytes && p.rowsRead > 0 {
-		p.truncated = true
+func (r *sampleReader) Read(into []byte) (int, error) {
+	if r.offset >= sampleBytes && r.rowsRead > 0 {
+		r.truncated = true
 		return 0, io.EOF
 	}
-	if p.offset == len(p.text) {
-		if p.readErr != nil {
-			return 0, p.readErr
+	if r.offset == len(r.text) {
+		if r.readErr != nil {
+			return 0, r.readErr
 		}
 		part := make([]byte, bufferBytes)
-		n, err := p.source.Read(part)
-		p.text, p.readErr = append(p.text, part[:n]...), err
+		n, err := r.source.Read(part)
+		r.text, r.readErr = append(r.text, part[:n]...), err
 	}
-	n := copy(into, p.text[p.offset:])
-	p.offset += n
+	n := copy(into, r.text[r.offset:])
+	r.offset += n
 	return n, nil
 }
 

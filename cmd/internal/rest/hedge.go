@@ -38,21 +38,21 @@ func (c *Client) newHedgedRequest(ctx context.Context, r Request) *hedgedRequest
 
 // next returns the next reply; false: there is none. It begins another attempt unless one is running. If a read gets no
 // reply in time, it begins further ones.
-func (a *hedgedRequest) next(ctx context.Context) (attemptResult, bool) {
-	if len(a.running) == 0 && !a.startAttempt(ctx) {
+func (h *hedgedRequest) next(ctx context.Context) (attemptResult, bool) {
+	if len(h.running) == 0 && !h.startAttempt(ctx) {
 		return attemptResult{}, false
 	}
 	for {
 		var late <-chan time.Time
-		if a.client.preference != nil && !a.request.isMutation() && len(a.untried) > 0 {
+		if h.client.preference != nil && !h.request.isMutation() && len(h.untried) > 0 {
 			late = time.After(min(hedgeDelay, timeLeft(ctx)/3+time.Millisecond))
 		}
 		select {
 		case <-late:
-			a.startAttempt(ctx)
-		case r := <-a.replies:
-			cancel := a.running[r.base]
-			delete(a.running, r.base)
+			h.startAttempt(ctx)
+		case r := <-h.replies:
+			cancel := h.running[r.base]
+			delete(h.running, r.base)
 			if r.err != nil {
 				cancel()
 			} else {
@@ -63,29 +63,29 @@ func (a *hedgedRequest) next(ctx context.Context) (attemptResult, bool) {
 	}
 }
 
-func (a *hedgedRequest) startAttempt(ctx context.Context) bool {
-	if len(a.untried) == 0 {
+func (h *hedgedRequest) startAttempt(ctx context.Context) bool {
+	if len(h.untried) == 0 {
 		return false
 	}
-	base, r := a.untried[0], a.request
-	a.untried = a.untried[1:]
+	base, r := h.untried[0], h.request
+	h.untried = h.untried[1:]
 	ctx, cancel := context.WithCancel(ctx)
-	a.running[base] = cancel
-	r.halveTimeout = a.client.preference != nil && len(a.untried) > 0 && r.isMutation() && r.forOneKey()
+	h.running[base] = cancel
+	r.halveTimeout = h.client.preference != nil && len(h.untried) > 0 && r.isMutation() && r.forOneKey()
 	go func() {
-		response, connected, err := a.client.send(ctx, base, r) //nolint:bodyclose // the receiver closes it
-		a.replies <- attemptResult{base, response, connected, err}
+		response, connected, err := h.client.send(ctx, base, r) //nolint:bodyclose // the receiver closes it
+		h.replies <- attemptResult{base, response, connected, err}
 	}()
 	return true
 }
 
 // stop ends the attempts that are still running.
-func (a *hedgedRequest) stop() {
-	for _, cancel := range a.running {
+func (h *hedgedRequest) stop() {
+	for _, cancel := range h.running {
 		cancel()
 	}
-	for range a.running {
-		if r := <-a.replies; r.err == nil {
+	for range h.running {
+		if r := <-h.replies; r.err == nil {
 			_ = r.response.Body.Close() // nothing is read from it
 		}
 	}

@@ -25,12 +25,12 @@ func NewRetrier(timeout time.Duration) *Retrier {
 }
 
 // RecordSuccess restarts the timeout.
-func (p *Retrier) RecordSuccess() {
-	p.lastSuccess = time.Now()
-	p.backoff.Reset()
+func (r *Retrier) RecordSuccess() {
+	r.lastSuccess = time.Now()
+	r.backoff.Reset()
 }
 
 // WaitForRetry waits before the next attempt. It returns false if there should be none.
-func (p *Retrier) WaitForRetry(ctx context.Context) bool {
-	return time.Since(p.lastSuccess) <= p.timeout && backoff.Sleep(ctx, p.backoff.NextWithoutJitter())
+func (r *Retrier) WaitForRetry(ctx context.Context) bool {
+	return time.Since(r.lastSuccess) <= r.timeout && backoff.Sleep(ctx, r.backoff.NextWithoutJitter())
 }

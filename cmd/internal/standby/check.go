@@ -100,8 +100,8 @@ func (a *applier) readStoredState(ctx context.Context) (*storedState, *kringv1.F
 	return e, s, err
 }
 
-func (p *verifiedState) isValidFor(s *kringv1.FenceState) bool {
-	return !s.GetStandby().GetLost() && s.GetRecoveries() == p.recoveries && levelSupportsRecord(s) == p.recordSupported
+func (v *verifiedState) isValidFor(s *kringv1.FenceState) bool {
+	return !s.GetStandby().GetLost() && s.GetRecoveries() == v.recoveries && levelSupportsRecord(s) == v.recordSupported
 }
 
 // confirmStillVerified returns nil if no write since the last check can have vanished.

@@ -60,27 +60,27 @@ func (a *applier) applyDeletesEarly(ctx context.Context) error {
 
 func isDelete(r *record) bool { return r.GetKind() == kringv1.BackupRecord_KIND_DELETED }
 
-func (l *earlyDeletes) recordStep(s *readback.Step) {
-	l.appliedThrough = s.TargetCut
+func (d *earlyDeletes) recordStep(s *readback.Step) {
+	d.appliedThrough = s.TargetCut
 	for _, r := range s.Records {
 		switch key := string(r.GetKey()); {
-		case !isDelete(r) && l.deletedKeys[key]:
-			delete(l.deletedKeys, key)
-			l.bytes -= len(key) + earlyDeleteOverheadBytes
-		case isDelete(r) && !l.deletedKeys[key] && l.bytes < maxEarlyDeleteBytes:
-			l.deletedKeys[key], l.bytes = true, l.bytes+len(key)+earlyDeleteOverheadBytes
+		case !isDelete(r) && d.deletedKeys[key]:
+			delete(d.deletedKeys, key)
+			d.bytes -= len(key) + earlyDeleteOverheadBytes
+		case isDelete(r) && !d.deletedKeys[key] && d.bytes < maxEarlyDeleteBytes:
+			d.deletedKeys[key], d.bytes = true, d.bytes+len(key)+earlyDeleteOverheadBytes
 		}
 	}
 }
 
-func (l *earlyDeletes) isValidFor(p *progress) bool {
-	return l.appliedThrough != nil && proto.Equal(l.appliedThrough, p.GetApplying())
+func (d *earlyDeletes) isValidFor(p *progress) bool {
+	return d.appliedThrough != nil && proto.Equal(d.appliedThrough, p.GetApplying())
 }
 
 // dropSupersededWrites removes the writes from the records of a step that a delete replaces before the keys are those of a cut again.
-func (l *earlyDeletes) dropSupersededWrites(p *progress, records []*record) []*record {
-	if !l.isValidFor(p) {
+func (d *earlyDeletes) dropSupersededWrites(p *progress, records []*record) []*record {
+	if !d.isValidFor(p) {
 		return records
 	}
-	return slices.DeleteFunc(records, func(r *record) bool { return !isDelete(r) && l.deletedKeys[string(r.GetKey())] })
+	return slices.DeleteFunc(records, func(r *record) bool { return !isDelete(r) && d.deletedKeys[string(r.GetKey())] })
 }

@@ -210,22 +210,22 @@ type pollPacer struct {
 }
 
 // pause waits for the next round after one that has ended with err, which may be nil. It returns false if ctx has ended.
-func (f *pollPacer) pause(ctx context.Context, err error) bool {
+func (p *pollPacer) pause(ctx context.Context, err error) bool {
 	switch {
 	case ctx.Err() != nil:
 		return false
-	case err == nil && f.retryDelay > 0:
-		f.notify("the standby advances again")
-		f.retryDelay, f.lastWarning = 0, time.Time{}
+	case err == nil && p.retryDelay > 0:
+		p.notify("the standby advances again")
+		p.retryDelay, p.lastWarning = 0, time.Time{}
 	case err != nil:
-		f.retryDelay = min(max(2*f.retryDelay, pollInterval), maxRetryDelay)
-		if stop := errors.As(err, new(*readback.LossError)); time.Since(f.lastWarning) >= warnInterval || stop && !f.warnedOfLoss {
-			f.lastWarning, f.warnedOfLoss = time.Now(), stop
-			f.notify(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
+		p.retryDelay = min(max(2*p.retryDelay, pollInterval), maxRetryDelay)
+		if stop := errors.As(err, new(*readback.LossError)); time.Since(p.lastWarning) >= warnInterval || stop && !p.warnedOfLoss {
+			p.lastWarning, p.warnedOfLoss = time.Now(), stop
+			p.notify(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
 		}
 	}
-	if f.idle && err == nil {
+	if p.idle && err == nil {
 		return backoff.Sleep(ctx, idlePollInterval)
 	}
-	return backoff.Sleep(ctx, max(f.retryDelay, pollInterval))
+	return backoff.Sleep(ctx, max(p.retryDelay, pollInterval))
 }

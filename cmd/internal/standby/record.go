@@ -58,12 +58,12 @@ type standbyIdentity struct {
 }
 
 // owns reports whether this standby has written a record or a stamp. Older releases name no cluster, but a standby never changes its source.
-func (o standbyIdentity) owns(r *kringv1.StandbyRecord) bool {
+func (i standbyIdentity) owns(r *kringv1.StandbyRecord) bool {
 	if r.GetClusterId() != "" {
-		return r.GetClusterId() == o.cluster
+		return r.GetClusterId() == i.cluster
 	}
 	source := r.GetProgress().GetSource()
-	return o.source == "" || source == "" || source == o.source
+	return i.source == "" || source == "" || source == i.source
 }
 
 func parseStoredState(keys []*record, partitions uint32, own standbyIdentity) (*storedState, error) {
@@ -103,21 +103,21 @@ type reconciledProgress struct {
 
 // reconcile compares the stored state with the progress that the coordinators or this process have recorded.
 // The keys take precedence.
-func (e *storedState) reconcile(noted *progress, s *kringv1.FenceState) reconciledProgress {
-	v := reconciledProgress{progress: proto.CloneOf(cmp.Or(e.record.GetProgress(), noted))}
+func (ss *storedState) reconcile(noted *progress, s *kringv1.FenceState) reconciledProgress {
+	v := reconciledProgress{progress: proto.CloneOf(cmp.Or(ss.record.GetProgress(), noted))}
 	newest := noted // an applier of an older release advances without a new round
 	v.minLoadMoment = v.MomentUnixMillis
 	if noted.GetRound() == v.Round {
 		v.minLoadMoment = max(v.minLoadMoment, noted.GetMomentUnixMillis())
 	}
-	for _, stamp := range e.stamps {
+	for _, stamp := range ss.stamps {
 		v.minLoadMoment, v.Source = max(v.minLoadMoment, stamp.GetMomentUnixMillis()), cmp.Or(v.Source, stamp.GetSource())
 		if stamp.GetRound() > max(newest.GetRound(), v.Round) {
 			newest = stamp
 		}
 	}
-	v.reloadReason = e.lossReason(noted, s)
-	recordIsCurrent := e.record != nil && newest.GetRound() >= v.Round
+	v.reloadReason = ss.lossReason(noted, s)
+	recordIsCurrent := ss.record != nil && newest.GetRound() >= v.Round
 	if v.reloadReason == "" && recordIsCurrent && !v.extendTo(newest) {
 		v.reloadReason = "its keys have gone back to another load"
 	}
@@ -129,17 +129,17 @@ func (e *storedState) reconcile(noted *progress, s *kringv1.FenceState) reconcil
 }
 
 // lossReason returns why the keys may lack a write that their record counts.
-func (e *storedState) lossReason(noted *progress, s *kringv1.FenceState) string {
+func (ss *storedState) lossReason(noted *progress, s *kringv1.FenceState) string {
 	switch {
-	case e.record == nil && (noted.GetRound() > 0 || len(e.stamps) > 0):
+	case ss.record == nil && (noted.GetRound() > 0 || len(ss.stamps) > 0):
 		return "its keys have lost their record"
-	case s.GetStandby().GetLost() && (e.record == nil || slices.Contains(e.record.GetStamps(), 0)):
+	case s.GetStandby().GetLost() && (ss.record == nil || slices.Contains(ss.record.GetStamps(), 0)):
 		return "a recovery may have dropped writes"
-	case s.GetTokensUnixMillis() < e.record.GetTokensUnixMillis():
+	case s.GetTokensUnixMillis() < ss.record.GetTokensUnixMillis():
 		return "its tokens have gone back in time"
 	}
-	for id, round := range e.record.GetStamps() {
-		reachedRound := e.hasInitialStamp[id] && len(e.stampRounds[id]) > 0 && slices.Min(e.stampRounds[id]) >= round
+	for id, round := range ss.record.GetStamps() {
+		reachedRound := ss.hasInitialStamp[id] && len(ss.stampRounds[id]) > 0 && slices.Min(ss.stampRounds[id]) >= round
 		if round > 0 && !reachedRound {
 			return fmt.Sprintf("partition %d has gone back in time", id)
 		}
@@ -149,16 +149,16 @@ func (e *storedState) lossReason(noted *progress, s *kringv1.FenceState) string 
 
 // extendTo takes account of a progress that is not older than the record, which may have gone back. The keys may have changes up to
 // there. It returns false if the segments cannot make up for that.
-func (v *reconciledProgress) extendTo(later *progress) bool {
-	if later.GetApplied() == nil || v.Applied == nil {
+func (p *reconciledProgress) extendTo(later *progress) bool {
+	if later.GetApplied() == nil || p.Applied == nil {
 		// Only a first load is known by its backup. Later ones may include segments, and delete keys by the positions at their beginning.
-		sameFirst := later.GetLoad().GetFirst() && v.Load.GetFirst()
-		bothLoad := later.GetLoad() != nil && v.Load != nil
-		sameBackup := bothLoad && later.GetLoad().GetBackupUnixMillis() == v.Load.GetBackupUnixMillis()
-		return sameBackup && (sameFirst || later.GetRound() == v.Round)
+		sameFirst := later.GetLoad().GetFirst() && p.Load.GetFirst()
+		bothLoad := later.GetLoad() != nil && p.Load != nil
+		sameBackup := bothLoad && later.GetLoad().GetBackupUnixMillis() == p.Load.GetBackupUnixMillis()
+		return sameBackup && (sameFirst || later.GetRound() == p.Round)
 	}
-	if furthest := cmp.Or(later.GetApplying(), later.GetApplied()); !proto.Equal(furthest, v.Applied) {
-		v.Applying = furthest
+	if furthest := cmp.Or(later.GetApplying(), later.GetApplied()); !proto.Equal(furthest, p.Applied) {
+		p.Applying = furthest
 	}
 	return true
 }

@@ -118,17 +118,17 @@ func outsidePreferredZone(s *Snapshot, n *api.Node) bool {
 // imbalanceAccumulator finds the highest amount relative to its share.
 type imbalanceAccumulator struct{ totalAmount, totalShare, maxAmountPerShare float64 }
 
-func (t *imbalanceAccumulator) add(amount, share float64) {
+func (a *imbalanceAccumulator) add(amount, share float64) {
 	if share > 0 {
-		t.totalAmount, t.totalShare, t.maxAmountPerShare = t.totalAmount+amount, t.totalShare+share, max(t.maxAmountPerShare, amount/share)
+		a.totalAmount, a.totalShare, a.maxAmountPerShare = a.totalAmount+amount, a.totalShare+share, max(a.maxAmountPerShare, amount/share)
 	}
 }
 
-func (t *imbalanceAccumulator) ratio() float64 {
-	if t.totalAmount == 0 {
+func (a *imbalanceAccumulator) ratio() float64 {
+	if a.totalAmount == 0 {
 		return 0
 	}
-	return t.maxAmountPerShare * t.totalShare / t.totalAmount
+	return a.maxAmountPerShare * a.totalShare / a.totalAmount
 }
 
 func oneIf(b bool) int {

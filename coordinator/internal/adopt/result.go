@@ -34,46 +34,46 @@ type Result struct {
 }
 
 // Ready reports whether the coordinators may adopt the result. If not, WaitingFor and RebuildError give the reason.
-func (f *Result) Ready() bool { return len(f.missingNodes) == 0 && len(f.conflicts) == 0 }
+func (r *Result) Ready() bool { return len(r.missingNodes) == 0 && len(r.conflicts) == 0 }
 
 // CheckVersion prevents the adoption if the nodes would refuse the next partition map. Its version will follow last,
 // the newest index of the coordinators' log.
-func (f *Result) CheckVersion(last uint64) {
-	if f.Version > last {
-		f.conflicts = append(f.conflicts, fmt.Sprintf("nodes know of tables up to version %d, above %d: the clock was behind when these coordinators "+
-			"were restored; set it right and restore them again", f.Version, last))
+func (r *Result) CheckVersion(last uint64) {
+	if r.Version > last {
+		r.conflicts = append(r.conflicts, fmt.Sprintf("nodes know of tables up to version %d, above %d: the clock was behind when these coordinators "+
+			"were restored; set it right and restore them again", r.Version, last))
 	}
 }
 
 // WaitingFor tells operators what restored coordinators wait for, if the result is not ready.
-func (f *Result) WaitingFor() string {
-	if len(f.conflicts) > 0 {
-		return "an operator: these coordinators were restored, and the records of the nodes contradict each other: " + strings.Join(f.conflicts, "; ")
+func (r *Result) WaitingFor() string {
+	if len(r.conflicts) > 0 {
+		return "an operator: these coordinators were restored, and the records of the nodes contradict each other: " + strings.Join(r.conflicts, "; ")
 	}
-	names := make([]string, len(f.AwaitedNodes))
-	for i, id := range f.AwaitedNodes {
+	names := make([]string, len(r.AwaitedNodes))
+	for i, id := range r.AwaitedNodes {
 		names[i] = string(id)
 	}
-	return "the records of " + strings.Join(f.missingNodes, ", ") + ": these coordinators were restored, and ask every node before they decide; start " +
+	return "the records of " + strings.Join(r.missingNodes, ", ") + ": these coordinators were restored, and ask every node before they decide; start " +
 		"the missing nodes or, if they are permanently lost: kring coordinator accept-missing " + strings.Join(names, " ")
 }
 
 // RebuildError returns the reason why coordinators cannot be rebuilt from the result, or nil.
-func (f *Result) RebuildError() error {
+func (r *Result) RebuildError() error {
 	switch {
-	case len(f.conflicts) > 0:
-		return fmt.Errorf("coordinator: what the nodes know does not fit together: %s", strings.Join(f.conflicts, "; "))
-	case len(f.missingNodes) > 0:
+	case len(r.conflicts) > 0:
+		return fmt.Errorf("coordinator: what the nodes know does not fit together: %s", strings.Join(r.conflicts, "; "))
+	case len(r.missingNodes) > 0:
 		text := ""
-		if len(f.LossWarnings) > 0 {
-			text = ": " + strings.Join(f.LossWarnings, "; ")
+		if len(r.LossWarnings) > 0 {
+			text = ": " + strings.Join(r.LossWarnings, "; ")
 		}
 		return fmt.Errorf("%w: %d did, and %s did not%s; start them, or accept permanently lost ones as missing", ErrMissingNodes,
-			len(f.AnsweredNodes), strings.Join(f.missingNodes, ", "), text)
-	case f.Table.Settings.ClusterID == "":
+			len(r.AnsweredNodes), strings.Join(r.missingNodes, ", "), text)
+	case r.Table.Settings.ClusterID == "":
 		return errors.New("coordinator: none of the nodes belongs to a cluster, or none knows its settings: give the number of partitions, " +
 			"replicas and min-insync that the cluster was begun with")
-	case !f.Table.Formed():
+	case !r.Table.Formed():
 		return errors.New("coordinator: no node knows of any partition: the cluster had not formed; begin a new one")
 	}
 	return nil
@@ -84,17 +84,17 @@ func (f *Result) RebuildError() error {
 //
 // An operator may have accepted a node as missing that alone knew of an earlier restore. Then the restore count may
 // repeat. Therefore the number of the epoch continues from the log index, which starts higher after each restore.
-func (f *Result) Command(atLeast uint16, index uint64) (*kringv1.AdoptCommand, error) {
-	if f.RestoreCount == math.MaxUint16 {
-		return nil, fmt.Errorf("coordinator: the restore count of epochs is at its end, %d", f.RestoreCount)
+func (r *Result) Command(atLeast uint16, index uint64) (*kringv1.AdoptCommand, error) {
+	if r.RestoreCount == math.MaxUint16 {
+		return nil, fmt.Errorf("coordinator: the restore count of epochs is at its end, %d", r.RestoreCount)
 	}
-	restores := max(f.RestoreCount+1, atLeast)
-	cmd := &kringv1.AdoptCommand{Settings: ringpb.FromSettings(f.Table.Settings), MemberOverrides: state.EncodeOverrides(f.Overrides)}
-	for i := range f.Table.Members {
-		cmd.Members = append(cmd.Members, ringpb.FromMember(&f.Table.Members[i]))
+	restores := max(r.RestoreCount+1, atLeast)
+	cmd := &kringv1.AdoptCommand{Settings: ringpb.FromSettings(r.Table.Settings), MemberOverrides: state.EncodeOverrides(r.Overrides)}
+	for i := range r.Table.Members {
+		cmd.Members = append(cmd.Members, ringpb.FromMember(&r.Table.Members[i]))
 	}
-	for i := range f.Table.Partitions {
-		p := f.Table.Partitions[i].Clone()
+	for i := range r.Table.Partitions {
+		p := r.Table.Partitions[i].Clone()
 		p.Epoch = ring.NewEpoch(restores, max(p.Epoch.Number(), index)+1)
 		cmd.Partitions = append(cmd.Partitions, ringpb.FromPartition(&p))
 	}

@@ -22,23 +22,23 @@ type clusterTag struct {
 
 const clusterSeparator = "#" // not part of any address
 
-func (m *clusterTag) set(id string) {
+func (t *clusterTag) set(id string) {
 	if id != "" {
-		m.id.Store(&id)
+		t.id.Store(&id)
 	}
 }
 
 // localID returns the ID of this coordinator's cluster, or an empty string.
-func (m *clusterTag) localID() string {
-	if id := m.id.Load(); id != nil {
+func (t *clusterTag) localID() string {
+	if id := t.id.Load(); id != nil {
 		return *id
 	}
 	return ""
 }
 
 // encode returns the sender's address for the header of a message.
-func (m *clusterTag) encode(address []byte) []byte {
-	if id := m.localID(); id != "" {
+func (t *clusterTag) encode(address []byte) []byte {
+	if id := t.localID(); id != "" {
 		return append(address, clusterSeparator+id...)
 	}
 	return address
@@ -51,13 +51,13 @@ func (*clusterTag) decode(encoded raft.ServerAddress) raft.ServerAddress {
 }
 
 // check returns an error if a message comes from another cluster.
-func (m *clusterTag) check(h raft.RPCHeader) error {
+func (t *clusterTag) check(h raft.RPCHeader) error {
 	address, theirs, marked := strings.Cut(string(h.Addr), clusterSeparator)
-	switch own := m.localID(); {
+	switch own := t.localID(); {
 	case !marked:
 	case own != "" && theirs != own:
 		return fmt.Errorf("coordinator %s at %s belongs to cluster %s, this one to %s", h.ID, address, theirs, own)
-	case own == "" && m.mayJoin != nil && !m.mayJoin(theirs):
+	case own == "" && t.mayJoin != nil && !t.mayJoin(theirs):
 		return fmt.Errorf("coordinator %s at %s belongs to cluster %s, which has not answered at the addresses in --join", h.ID, address, theirs)
 	}
 	return nil

@@ -75,43 +75,43 @@ func (w *watchdog) extendTimeout(took time.Duration, now time.Time) {
 	}
 }
 
-func (f *watchedOperation) markOverdue() {
-	w := f.watchdog
+func (o *watchedOperation) markOverdue() {
+	w := o.watchdog
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if f.finished {
+	if o.finished {
 		return
 	}
-	f.overdue = true
+	o.overdue = true
 	w.overdueCount++
 	if w.overdueCount == 1 {
-		w.notifyChange(f)
+		w.notifyChange(o)
 	}
 }
 
 // recordError records why the operation takes longer.
-func (f *watchedOperation) recordError(err error) {
-	f.watchdog.mu.Lock()
-	defer f.watchdog.mu.Unlock()
-	f.lastErr = err
+func (o *watchedOperation) recordError(err error) {
+	o.watchdog.mu.Lock()
+	defer o.watchdog.mu.Unlock()
+	o.lastErr = err
 }
 
-func (f *watchedOperation) end() {
-	f.timer.Stop()
-	w := f.watchdog
+func (o *watchedOperation) end() {
+	o.timer.Stop()
+	w := o.watchdog
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	f.finished = true
-	if !f.overdue {
+	o.finished = true
+	if !o.overdue {
 		return
 	}
-	if f.lastErr == nil {
+	if o.lastErr == nil {
 		now := time.Now()
-		w.extendTimeout(now.Sub(f.startedAt), now)
+		w.extendTimeout(now.Sub(o.startedAt), now)
 	}
 	w.overdueCount--
 	if w.overdueCount == 0 {
-		w.notifyChange(f)
+		w.notifyChange(o)
 	}
 }
 

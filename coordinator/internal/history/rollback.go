@@ -21,7 +21,7 @@ type Result struct {
 }
 
 // RolledBack reports whether the coordinators have lost decisions.
-func (f Result) RolledBack() bool { return f.NodeAhead != "" }
+func (r Result) RolledBack() bool { return r.NodeAhead != "" }
 
 // RollbackDetector collects a Result. The zero value has heard no node. It is safe for concurrent use.
 type RollbackDetector struct {
@@ -30,10 +30,10 @@ type RollbackDetector struct {
 }
 
 // Observe adds the report of a node. ahead says that it knows a decision which the coordinators lack.
-func (w *RollbackDetector) Observe(id ring.NodeID, ahead bool, obeyed ring.Fence) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	f := &w.result
+func (d *RollbackDetector) Observe(id ring.NodeID, ahead bool, obeyed ring.Fence) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f := &d.result
 	f.AnyNodeReported, f.Fence = true, role.NewerFence(f.Fence, obeyed)
 	if ahead {
 		f.NodeAhead = cmp.Or(f.NodeAhead, id)
@@ -41,15 +41,15 @@ func (w *RollbackDetector) Observe(id ring.NodeID, ahead bool, obeyed ring.Fence
 }
 
 // Result returns what the nodes have shown since the last call of Reset.
-func (w *RollbackDetector) Result() Result {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.result
+func (d *RollbackDetector) Result() Result {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.result
 }
 
 // Reset ends a term of leadership.
-func (w *RollbackDetector) Reset() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.result = Result{}
+func (d *RollbackDetector) Reset() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.result = Result{}
 }

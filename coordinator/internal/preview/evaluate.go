@@ -18,8 +18,8 @@ import (
 //
 // A node that is down holds up some moves, but only until it is out. If they are done then, that is the outcome, with
 // a warning.
-func (t *dryRun) evaluate(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, error) {
-	outcome, verdict, err := t.simulatePlan(in)
+func (r *dryRun) evaluate(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, error) {
+	outcome, verdict, err := r.simulatePlan(in)
 	if err != nil || verdict.GetObstacle() == "" {
 		return outcome, verdict, err
 	}
@@ -34,7 +34,7 @@ func (t *dryRun) evaluate(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, erro
 	if len(down) == 0 {
 		return outcome, verdict, nil
 	}
-	without, second, err := t.simulatePlan(&later)
+	without, second, err := r.simulatePlan(&later)
 	if err != nil || second.GetObstacle() != "" {
 		return outcome, verdict, err
 	}
@@ -43,18 +43,18 @@ func (t *dryRun) evaluate(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, erro
 	return without, second, nil
 }
 
-func (t *dryRun) simulatePlan(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, error) {
+func (r *dryRun) simulatePlan(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, error) {
 	outcome, err := plan.ToEnd(in)
 	if err != nil {
 		return nil, nil, kverr.Newf(kverr.Internal, "plan: %v", err)
 	}
-	verdict := &kringv1.Verdict{Warnings: failureDomainWarnings(t.tableBefore, outcome.End.Table)}
-	for _, aim := range t.requiredOps {
+	verdict := &kringv1.Verdict{Warnings: failureDomainWarnings(r.tableBefore, outcome.End.Table)}
+	for _, aim := range r.requiredOps {
 		verdict.Obstacle = outcome.Obstacle(aim)
 		if verdict.Obstacle == "" {
 			continue
 		}
-		if aim != t.op {
+		if aim != r.op {
 			verdict.Obstacle = state.Describe(aim) + ": " + verdict.Obstacle
 		}
 		return outcome, verdict, nil

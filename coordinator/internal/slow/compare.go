@@ -22,7 +22,7 @@ const (
 // racks that are a few milliseconds apart nor a cluster that is slow as a whole reach it.
 type threshold struct{ floor, factor float64 } // floor in microseconds
 
-func (b threshold) limitFor(usual float64) float64 { return b.floor + b.factor*usual }
+func (t threshold) limitFor(usual float64) float64 { return t.floor + t.factor*usual }
 
 var (
 	defaultThreshold = threshold{floor: 15_000, factor: 4}
@@ -64,15 +64,15 @@ type slowObservation struct {
 // comparePeerDelays compares the delays of a node with those of the observer's other peers. measured is false if the observer
 // cannot tell. A node is over the threshold only while its newest reports are, so old evidence alone decides nothing.
 // far is the part of the delays that the node's distance explains.
-func (w *nodeReports) comparePeerDelays(of *series, far float64, node ring.NodeID, s signal, b threshold, win window) (c *slowObservation, measured bool) {
+func (r *nodeReports) comparePeerDelays(of *series, far float64, node ring.NodeID, s signal, b threshold, win window) (c *slowObservation, measured bool) {
 	if of.mean(recentReports, false) == 0 {
 		return nil, false
 	}
 	if of.countAtLeast(latestReports, far+b.floor) == 0 {
-		return nil, len(w.peers) > 1
+		return nil, len(r.peers) > 1
 	}
 	var others []float64
-	for id, p := range w.peers {
+	for id, p := range r.peers {
 		if id != node && p.bySignal[s].countAtLeast(latestReports, 1) > 0 { // the delays of a node that has failed are from a time with another load
 			others = append(others, max(p.bySignal[s].mean(win.reports, false)-p.expectedDelay(s), 0))
 		}
@@ -222,12 +222,12 @@ func (c *comparison) diagnoseByMajority(id ring.NodeID, b threshold, win window)
 
 // diagnose names the cause from the slow node's own figures. A process that does not run also syncs late, so stalls come first. If the
 // node sees nothing wrong in itself, the delay arises on the way.
-func (w *nodeReports) diagnose(c *slowObservation, s signal) *diagnosis {
+func (r *nodeReports) diagnose(c *slowObservation, s signal) *diagnosis {
 	if s == signalPacketLoss {
 		return &diagnosis{cause: causeNetwork, reason: fmt.Sprintf("its network loses %.1f%% of the packets, and that of its peers %.1f%%", c.delay/1e4, c.baseline/1e4)}
 	}
 	f := &diagnosis{cause: causeNetwork, reason: "its network is slow"}
-	switch stall, sync := w.timerLag.mean(latestReports+1, false), w.syncLatency.mean(latestReports+1, false); {
+	switch stall, sync := r.timerLag.mean(latestReports+1, false), r.syncLatency.mean(latestReports+1, false); {
 	case stall >= c.delay/4:
 		f.cause, f.reason = causeCPU, "it lacks CPU time or pauses, so its timers are "+formatMicros(stall)+" late"
 	case s == signalAckDelay && sync >= c.delay/3:

@@ -64,45 +64,45 @@ type nodeState struct {
 }
 
 // Reset drops everything, because this coordinator is no longer the leader.
-func (j *Detector) Reset() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.reports, j.nodes, j.lastComparison, j.copies, j.copiesVersion = nil, nil, time.Time{}, nil, 0
+func (d *Detector) Reset() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.reports, d.nodes, d.lastComparison, d.copies, d.copiesVersion = nil, nil, time.Time{}, nil, 0
 }
 
 // RecordHeartbeat takes the delays from an accepted heartbeat, if it has any.
-func (j *Detector) RecordHeartbeat(req *kringv1.HeartbeatRequest, now time.Time) {
+func (d *Detector) RecordHeartbeat(req *kringv1.HeartbeatRequest, now time.Time) {
 	if req.GetDelays() == nil || req.GetRole() != kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
 		return
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.reports == nil {
-		j.reports = reportsByNode{}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.reports == nil {
+		d.reports = reportsByNode{}
 	}
 	id := ring.NodeID(req.GetId())
-	if before := j.reports[id]; before == nil || before.bootCount != req.GetBootCount() {
+	if before := d.reports[id]; before == nil || before.bootCount != req.GetBootCount() {
 		if before != nil {
-			j.reports.dropReportsAbout(id)
+			d.reports.dropReportsAbout(id)
 		}
-		j.reports[id] = &nodeReports{bootCount: req.GetBootCount(), peers: map[ring.NodeID]*linkStats{}}
+		d.reports[id] = &nodeReports{bootCount: req.GetBootCount(), peers: map[ring.NodeID]*linkStats{}}
 	}
-	j.reports.add(id, req, now)
+	d.reports.add(id, req, now)
 }
 
 // Evaluate compares the nodes, and returns the next command to decide, or nil. The leader calls it at least every 200
 // ms.
-func (j *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.syncMembers(in)
-	passed := in.Now.Sub(j.lastComparison)
+func (d *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.syncMembers(in)
+	passed := in.Now.Sub(d.lastComparison)
 	if passed < compareInterval {
 		return nil
 	}
-	j.lastComparison = in.Now
-	c := newComparison(j.reports, in.Table, j.copyCounts(in.Table), in.Now)
-	for id, r := range j.nodes {
+	d.lastComparison = in.Now
+	c := newComparison(d.reports, in.Table, d.copyCounts(in.Table), in.Now)
+	for id, r := range d.nodes {
 		if !r.sidelined {
 			r.recordDiagnosis(c.diagnoseNode(id), in.Now)
 			continue
@@ -121,30 +121,30 @@ func (j *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
 	if in.Table.Settings.Level < ring.SidelineLevel {
 		return nil
 	}
-	return j.nextSidelineCommand(in)
+	return d.nextSidelineCommand(in)
 }
 
 // syncMembers keeps a nodeState for each member, and counts its failures.
-func (j *Detector) syncMembers(in *Input) {
-	if j.nodes == nil {
-		j.nodes = map[ring.NodeID]*nodeState{}
+func (d *Detector) syncMembers(in *Input) {
+	if d.nodes == nil {
+		d.nodes = map[ring.NodeID]*nodeState{}
 	}
-	for id := range j.nodes {
+	for id := range d.nodes {
 		if in.Table.Member(id) == nil {
-			delete(j.nodes, id)
-			delete(j.reports, id)
+			delete(d.nodes, id)
+			delete(d.reports, id)
 		}
 	}
 	var returned []ring.NodeID
 	for i := range in.Table.Members {
 		m := &in.Table.Members[i]
-		r := j.nodes[m.Node]
+		r := d.nodes[m.Node]
 		if r == nil || r.sidelined && !m.Sidelined { // a node that returns begins with a clean record
 			if r != nil {
-				j.reports.dropReportsAbout(m.Node)
+				d.reports.dropReportsAbout(m.Node)
 			}
 			r = &nodeState{}
-			j.nodes[m.Node] = r
+			d.nodes[m.Node] = r
 		}
 		r.sidelined = m.Sidelined
 		if r.outages.observe(m, in.Status[m.Node], in.Now) {
@@ -152,38 +152,38 @@ func (j *Detector) syncMembers(in *Input) {
 		}
 	}
 	for _, id := range returned {
-		j.nodes[id].recordDiagnosis(detectFlapping(id, j.nodes, in.Now), in.Now)
+		d.nodes[id].recordDiagnosis(detectFlapping(id, d.nodes, in.Now), in.Now)
 	}
 }
 
 // recordDiagnosis stores a diagnosis, which may be nil.
-func (r *nodeState) recordDiagnosis(f *diagnosis, now time.Time) {
+func (s *nodeState) recordDiagnosis(f *diagnosis, now time.Time) {
 	switch {
 	case f != nil:
-		r.diagnosis, r.diagnosedAt = f, now
-	case now.Sub(r.diagnosedAt) > diagnosisTTL:
-		r.diagnosis = nil
+		s.diagnosis, s.diagnosedAt = f, now
+	case now.Sub(s.diagnosedAt) > diagnosisTTL:
+		s.diagnosis = nil
 	}
 }
 
-func (j *Detector) copyCounts(t *ring.Table) map[ring.NodeID]int {
-	if j.copies == nil || j.copiesVersion != t.Version {
-		j.copies, j.copiesVersion = map[ring.NodeID]int{}, t.Version
+func (d *Detector) copyCounts(t *ring.Table) map[ring.NodeID]int {
+	if d.copies == nil || d.copiesVersion != t.Version {
+		d.copies, d.copiesVersion = map[ring.NodeID]int{}, t.Version
 		for i := range t.Partitions {
 			for _, r := range t.Partitions[i].InSync {
-				j.copies[r.Node]++
+				d.copies[r.Node]++
 			}
 		}
 	}
-	return j.copies
+	return d.copies
 }
 
 // nextSidelineCommand ends a sideline that is over, or begins one.
-func (j *Detector) nextSidelineCommand(in *Input) *kringv1.SidelineCommand {
+func (d *Detector) nextSidelineCommand(in *Input) *kringv1.SidelineCommand {
 	waiting := false // a slow node cannot be sidelined, because others are
 	for i := range in.Table.Members {
 		m := &in.Table.Members[i]
-		r := j.nodes[m.Node]
+		r := d.nodes[m.Node]
 		if m.Sidelined || r.diagnosis == nil || in.Now.Sub(r.diagnosedAt) > maxReportAge || in.Sidelining.GetOff() {
 			continue
 		}
@@ -196,7 +196,7 @@ func (j *Detector) nextSidelineCommand(in *Input) *kringv1.SidelineCommand {
 		}}}
 	}
 	for _, s := range ActiveSidelines(in.Table, in.Sidelining).GetNodes() {
-		well, hold := j.nodes[ring.NodeID(s.GetNodeId())].healthyDuration, time.Duration(s.GetHoldMillis())*time.Millisecond
+		well, hold := d.nodes[ring.NodeID(s.GetNodeId())].healthyDuration, time.Duration(s.GetHoldMillis())*time.Millisecond
 		if s.GetCause() != CauseOperator && (well >= hold || waiting && well >= earlyReturnDelay) {
 			return &kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_End{End: s.GetNodeId()}}
 		}
@@ -246,11 +246,11 @@ func ActiveSidelines(t *ring.Table, all *kringv1.Sidelining) *kringv1.Sidelining
 }
 
 // SlowNodes returns the reason for each node that is slow and not sidelined.
-func (j *Detector) SlowNodes() map[ring.NodeID]string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (d *Detector) SlowNodes() map[ring.NodeID]string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	reasons := map[ring.NodeID]string{}
-	for id, r := range j.nodes {
+	for id, r := range d.nodes {
 		if r.diagnosis != nil && !r.sidelined {
 			reasons[id] = r.diagnosis.reason
 		}

@@ -51,9 +51,9 @@ func (d *diskStats) operationTime() float64 {
 	return d.busyPercent.mean(recentReports, false) / d.throughput(recentReports).operations
 }
 
-// atLeast reports whether w is factor times the other work, by both measures.
-func (w diskThroughput) atLeast(factor float64, other diskThroughput) bool {
-	return w.operations >= factor*other.operations && w.kibibytes >= factor*other.kibibytes
+// atLeast reports whether t is factor times the other work, by both measures.
+func (t diskThroughput) atLeast(factor float64, other diskThroughput) bool {
+	return t.operations >= factor*other.operations && t.kibibytes >= factor*other.kibibytes
 }
 
 // holdsForPeerMajority reports whether test holds for most of the disks that a node's peers have reported.

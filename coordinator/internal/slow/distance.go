@@ -14,14 +14,14 @@ const distanceMargin = 1.25
 // updateZoneDelays sets the distance of each link. All links between two zones have the same distance, which follows from the
 // shortest round trip that any of their nodes has seen. So a slow link stands out if it was fast once, or if another link between
 // the zones is fast. Within a zone there is no distance. Nodes without a zone count as one zone.
-func (e reportsByNode) updateZoneDelays(t *ring.Table, now time.Time) {
+func (n reportsByNode) updateZoneDelays(t *ring.Table, now time.Time) {
 	zones := make(map[ring.NodeID]string, len(t.Members))
 	for i := range t.Members {
 		zones[t.Members[i].Node], _ = ring.SplitZone(t.Members[i].Zone)
 	}
 	type route struct{ from, to string } // from sorts first
 	shortest, routes := map[route]uint32{}, map[*linkStats]route{}
-	for id, w := range e {
+	for id, w := range n {
 		from, member := zones[id]
 		if !member || now.Sub(w.lastReport) > maxReportAge {
 			continue

@@ -96,44 +96,44 @@ type nodeReports struct {
 }
 
 // add stores a report of a node. Only the sender of a packet sees its loss, so the worse direction counts for a link.
-func (e reportsByNode) add(id ring.NodeID, req *kringv1.HeartbeatRequest, now time.Time) {
-	w := e[id]
+func (n reportsByNode) add(id ring.NodeID, req *kringv1.HeartbeatRequest, now time.Time) {
+	w := n[id]
 	w.add(req, now)
 	for peer := range w.packetLoss {
-		if other := e[peer]; other != nil && now.Sub(other.lastReport) <= maxReportAge {
+		if other := n[peer]; other != nil && now.Sub(other.lastReport) <= maxReportAge {
 			w.peers[peer].bySignal[signalPacketLoss][0] = max(w.packetLoss[peer], other.packetLoss[id])
 		}
 	}
 }
 
-func (w *nodeReports) add(req *kringv1.HeartbeatRequest, now time.Time) {
+func (r *nodeReports) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	d, load := req.GetDelays(), req.GetLoad()
-	w.lastReport, w.packetLoss = now, map[ring.NodeID]uint32{}
+	r.lastReport, r.packetLoss = now, map[ring.NodeID]uint32{}
 	one := map[bool]uint32{true: 1}
-	w.backgroundJobs.push(one[d.GetChores()])
-	w.incomingMoves.push(one[len(req.GetTransfers()) > 0])
-	w.disk.add(d.GetDisk())
-	w.networkRate.push(d.GetNetworkKilobytes())
-	w.syncLatency.push(d.GetSyncMicros())
-	w.timerLag.push(max(d.GetStallMicros(), 1))
-	w.cpu.push(max(d.GetCpuPercent(), 1))
-	w.requestRate.push(uint32(min(max(load.GetReadsPerSecond()+load.GetWritesPerSecond(), 1), 1e9)))
-	for id, p := range w.peers {
+	r.backgroundJobs.push(one[d.GetChores()])
+	r.incomingMoves.push(one[len(req.GetTransfers()) > 0])
+	r.disk.add(d.GetDisk())
+	r.networkRate.push(d.GetNetworkKilobytes())
+	r.syncLatency.push(d.GetSyncMicros())
+	r.timerLag.push(max(d.GetStallMicros(), 1))
+	r.cpu.push(max(d.GetCpuPercent(), 1))
+	r.requestRate.push(uint32(min(max(load.GetReadsPerSecond()+load.GetWritesPerSecond(), 1), 1e9)))
+	for id, p := range r.peers {
 		for s := range p.bySignal {
 			p.bySignal[s].push(0)
 		}
 		if p.bySignal == ([numSignals]series{}) {
-			delete(w.peers, id)
+			delete(r.peers, id)
 		}
 	}
 	for _, reported := range d.GetPeers() {
 		id := ring.NodeID(reported.GetNodeId())
-		if w.peers[id] == nil && len(w.peers) < maxPeers {
-			w.peers[id] = &linkStats{}
+		if r.peers[id] == nil && len(r.peers) < maxPeers {
+			r.peers[id] = &linkStats{}
 		}
-		if p := w.peers[id]; p != nil {
+		if p := r.peers[id]; p != nil {
 			p.bySignal[signalAckDelay][0], p.bySignal[signalBeaconDelay][0], p.bySignal[signalPacketLoss][0] = reported.GetAckMicros(), reported.GetBeaconMicros(), reported.GetLossPerMillion()
-			p.minRTT, w.packetLoss[id] = reported.GetShortestMicros(), reported.GetLossPerMillion()
+			p.minRTT, r.packetLoss[id] = reported.GetShortestMicros(), reported.GetLossPerMillion()
 		}
 	}
 }
@@ -141,8 +141,8 @@ func (w *nodeReports) add(req *kringv1.HeartbeatRequest, now time.Time) {
 type reportsByNode map[ring.NodeID]*nodeReports
 
 // dropReportsAbout drops what the nodes have measured about one of them.
-func (e reportsByNode) dropReportsAbout(id ring.NodeID) {
-	for _, w := range e {
+func (n reportsByNode) dropReportsAbout(id ring.NodeID) {
+	for _, w := range n {
 		delete(w.peers, id)
 		delete(w.packetLoss, id)
 	}

@@ -123,9 +123,9 @@ type dimension struct {
 
 // becameBalanceable reports whether the ordinary partitions were too light to make up for the heavy ones, and no longer are. The whole may have
 // grown in the same proportions, which changes no weight.
-func (q dimension) becameBalanceable(t *ring.Table, stored *kringv1.Skew, least float64) bool {
-	ofNode := ordinaryFraction(stored) * float64(q.nodesPerPartition) / float64(len(t.Members))
-	return q.movesData && len(stored.GetPartitions()) > 0 && float64(stored.GetLeast())/ring.WholeWeight >= ofNode && least*(1+minRelativeChange) < ofNode
+func (d dimension) becameBalanceable(t *ring.Table, stored *kringv1.Skew, least float64) bool {
+	ofNode := ordinaryFraction(stored) * float64(d.nodesPerPartition) / float64(len(t.Members))
+	return d.movesData && len(stored.GetPartitions()) > 0 && float64(stored.GetLeast())/ring.WholeWeight >= ofNode && least*(1+minRelativeChange) < ofNode
 }
 
 // sampleHistory has the last windows of one quantity.

@@ -73,10 +73,10 @@ type memoryPages map[uint64]string
 func (memoryPages) Charge(int, int) error   { return nil }
 func (memoryPages) ReserveMemory(int) error { return nil }
 
-func (h memoryPages) Read(pages []tree.Page) (values []string, _ error) {
+func (p memoryPages) Read(pages []tree.Page) (values []string, _ error) {
 	for _, page := range pages {
 		_, number, _ := tree.ParseKey(page.Key)
-		values = append(values, h[number])
+		values = append(values, p[number])
 	}
 	return values, nil
 }

@@ -71,28 +71,28 @@ func (s *Slots) Enqueue(ctx context.Context, host string, idleTime func() time.D
 	return g, nil
 }
 
-func (l *acceptQueue) tryAdd(g *PendingConn, to pendingGroup) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.size >= l.capacity {
-		victim := l.pickVictim()
+func (q *acceptQueue) tryAdd(g *PendingConn, to pendingGroup) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.size >= q.capacity {
+		victim := q.pickVictim()
 		if victim == nil {
 			return false
 		}
 		victim.cancel(ErrOverload)
-		l.remove(victim)
-		l.evictions.Add(1)
+		q.remove(victim)
+		q.evictions.Add(1)
 	}
-	l.add(g, to)
+	q.add(g, to)
 	return true
 }
 
 // pickVictim returns a connection of the largest group, or nil. Pools open spare connections, so one that has been
 // idle for a whole turn goes first. An unidentified connection may be a probe, so it stays unless it is idle.
-func (l *acceptQueue) pickVictim() *PendingConn {
+func (q *acceptQueue) pickVictim() *PendingConn {
 	var largest pendingGroup
 	size := 0
-	for name, conns := range l.groups {
+	for name, conns := range q.groups {
 		if name.state != pendingQueued {
 			if spare := findIdleConn(conns, SlotTurn); spare != nil {
 				return spare
@@ -103,9 +103,9 @@ func (l *acceptQueue) pickVictim() *PendingConn {
 		}
 	}
 	if largest.state == pendingUnidentified {
-		return findIdleConn(l.groups[largest], minIdleBeforeEviction)
+		return findIdleConn(q.groups[largest], minIdleBeforeEviction)
 	}
-	return l.groups[largest].Back().Value.(*PendingConn)
+	return q.groups[largest].Back().Value.(*PendingConn)
 }
 
 // findIdleConn returns a connection that has been idle for so long, or nil. Each check costs a system call, so it
@@ -123,61 +123,61 @@ func findIdleConn(conns *list.List, minIdle time.Duration) *PendingConn {
 	}
 }
 
-func (l *acceptQueue) add(g *PendingConn, to pendingGroup) {
-	if l.groups[to] == nil {
-		l.groups[to] = list.New()
+func (q *acceptQueue) add(g *PendingConn, to pendingGroup) {
+	if q.groups[to] == nil {
+		q.groups[to] = list.New()
 	}
-	l.size++
-	g.group, g.element, g.lastIdleCheck = to, l.groups[to].PushBack(g), time.Now()
+	q.size++
+	g.group, g.element, g.lastIdleCheck = to, q.groups[to].PushBack(g), time.Now()
 }
 
 // remove reports whether the connection was in the accept queue.
-func (l *acceptQueue) remove(g *PendingConn) bool {
+func (q *acceptQueue) remove(g *PendingConn) bool {
 	if g.element == nil {
 		return false
 	}
-	conns := l.groups[g.group]
+	conns := q.groups[g.group]
 	conns.Remove(g.element)
 	if conns.Len() == 0 {
-		delete(l.groups, g.group)
+		delete(q.groups, g.group)
 	}
 	g.element = nil
-	l.size--
+	q.size--
 	return true
 }
 
-func (g *PendingConn) moveToGroup(to pendingGroup) {
-	l := &g.slots.acceptQueue
+func (c *PendingConn) moveToGroup(to pendingGroup) {
+	l := &c.slots.acceptQueue
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.remove(g) {
-		l.add(g, to)
+	if l.remove(c) {
+		l.add(c, to)
 	}
 }
 
 // Context ends when the pending connection must leave. If it was evicted, the cause is ErrOverload.
-func (g *PendingConn) Context() context.Context { return g.ctx }
+func (c *PendingConn) Context() context.Context { return c.ctx }
 
 // MarkRefused counts the connection for a client whose request the gateway refuses in the accept queue. Such a
 // connection may never be idle.
-func (g *PendingConn) MarkRefused(client string) { g.moveToGroup(pendingGroup{client, pendingRefused}) }
+func (c *PendingConn) MarkRefused(client string) { c.moveToGroup(pendingGroup{client, pendingRefused}) }
 
 // WouldWait reports whether AwaitSlot would find no slot for this client.
-func (g *PendingConn) WouldWait(client string) bool {
+func (c *PendingConn) WouldWait(client string) bool {
 	var trial admission.Ticket
 	defer trial.ReleaseUnmeasured()
-	return !g.slots.budget.Resize(&trial, admission.Caller{Client: client}, 1, false)
+	return !c.slots.budget.Resize(&trial, admission.Caller{Client: client}, 1, false)
 }
 
 // AwaitSlot waits for a slot, and leaves the accept queue. gone is the admission.Request.CallerGone of the wait.
-func (g *PendingConn) AwaitSlot(client string, gone func() bool) (_ *Slot, err error) {
-	defer g.Dequeue()
-	g.moveToGroup(pendingGroup{client, pendingQueued})
-	slot := &Slot{slots: g.slots, caller: admission.Caller{Client: client}}
-	slot.ticket, err = g.slots.budget.Enter(g.ctx, admission.Request{Caller: slot.caller, Cost: 1, CallerGone: gone})
-	if g.ctx.Err() != nil {
+func (c *PendingConn) AwaitSlot(client string, gone func() bool) (_ *Slot, err error) {
+	defer c.Dequeue()
+	c.moveToGroup(pendingGroup{client, pendingQueued})
+	slot := &Slot{slots: c.slots, caller: admission.Caller{Client: client}}
+	slot.ticket, err = c.slots.budget.Enter(c.ctx, admission.Request{Caller: slot.caller, Cost: 1, CallerGone: gone})
+	if c.ctx.Err() != nil {
 		slot.Release()
-		err = context.Cause(g.ctx)
+		err = context.Cause(c.ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -187,12 +187,12 @@ func (g *PendingConn) AwaitSlot(client string, gone func() bool) (_ *Slot, err e
 }
 
 // Dequeue removes the connection from the accept queue.
-func (g *PendingConn) Dequeue() {
-	g.cancel(nil)
-	l := &g.slots.acceptQueue
+func (c *PendingConn) Dequeue() {
+	c.cancel(nil)
+	l := &c.slots.acceptQueue
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.remove(g) {
+	if l.remove(c) {
 		select {
 		case l.spaceFreed <- struct{}{}:
 		default:

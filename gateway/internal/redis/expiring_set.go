@@ -20,32 +20,32 @@ type expiringSet[T comparable] struct {
 	expiries map[T]time.Time
 }
 
-func (r *expiringSet[T]) add(member T) {
+func (s *expiringSet[T]) add(member T) {
 	const most = 4096
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	now := time.Now()
-	if r.expiries == nil || r.empty() {
-		r.expiries = map[T]time.Time{}
+	if s.expiries == nil || s.empty() {
+		s.expiries = map[T]time.Time{}
 	}
-	if len(r.expiries) == most {
-		maps.DeleteFunc(r.expiries, func(_ T, end time.Time) bool { return end.Before(now) })
+	if len(s.expiries) == most {
+		maps.DeleteFunc(s.expiries, func(_ T, end time.Time) bool { return end.Before(now) })
 	}
-	if len(r.expiries) < most {
-		r.expiries[member] = now.Add(r.lifetime)
-		r.lastExpiryNanos.Store(now.Add(r.lifetime).UnixNano())
+	if len(s.expiries) < most {
+		s.expiries[member] = now.Add(s.lifetime)
+		s.lastExpiryNanos.Store(now.Add(s.lifetime).UnixNano())
 	}
 }
 
-func (r *expiringSet[T]) empty() bool { return r.lastExpiryNanos.Load() < time.Now().UnixNano() }
+func (s *expiringSet[T]) empty() bool { return s.lastExpiryNanos.Load() < time.Now().UnixNano() }
 
-func (r *expiringSet[T]) has(member T) bool {
-	if r.empty() {
+func (s *expiringSet[T]) has(member T) bool {
+	if s.empty() {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return time.Now().Before(r.expiries[member])
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().Before(s.expiries[member])
 }
 
 // partitionOf returns 0 while the gateway has no partition map.

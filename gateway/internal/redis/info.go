@@ -209,23 +209,23 @@ func (c *conn) describeCommands(call *call) resp.Value {
 	return resp.Array(out...)
 }
 
-func (v *commandDef) describe() resp.Value {
+func (d *commandDef) describe() resp.Value {
 	flags, none := resp.Value{Kind: resp.KindSet}, resp.Value{Kind: resp.KindSet}
 	var first, last, step int
 	switch {
-	case v.evalForm != nil:
+	case d.evalForm != nil:
 		flags.Items = []resp.Value{resp.Status("noscript"), resp.Status("movablekeys")}
-	case v.spec == nil:
-	case v.spec.Writes():
+	case d.spec == nil:
+	case d.spec.Writes():
 		flags.Items = []resp.Value{resp.Status("write")}
 	default:
 		flags.Items = []resp.Value{resp.Status("readonly")}
 	}
-	if v.spec != nil && v.spec.MovableKeys {
+	if d.spec != nil && d.spec.MovableKeys {
 		flags.Items = append(flags.Items, resp.Status("movablekeys"))
-	} else if v.spec != nil {
-		first, last, step = v.spec.FirstKey, v.spec.LastKey, v.spec.KeyStep
+	} else if d.spec != nil {
+		first, last, step = d.spec.FirstKey, d.spec.LastKey, d.spec.KeyStep
 	}
 	// The last four are ACL categories, tips, key specifications and subcommands.
-	return resp.Array(resp.Bulk(v.name), resp.Int(v.arity), flags, resp.Int(first), resp.Int(last), resp.Int(step), none, none, none, none)
+	return resp.Array(resp.Bulk(d.name), resp.Int(d.arity), flags, resp.Int(first), resp.Int(last), resp.Int(step), none, none, none, none)
 }

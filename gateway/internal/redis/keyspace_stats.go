@@ -35,11 +35,11 @@ const (
 )
 
 // refresh starts renew if that is due, and waits briefly for it.
-func (v *statsRefresher) refresh(s *Server, renew func(context.Context) error) {
-	v.mu.Lock()
-	if v.refreshDone == nil && time.Now().After(v.nextRefresh) {
+func (r *statsRefresher) refresh(s *Server, renew func(context.Context) error) {
+	r.mu.Lock()
+	if r.refreshDone == nil && time.Now().After(r.nextRefresh) {
 		running := make(chan struct{})
-		v.refreshDone = running
+		r.refreshDone = running
 		s.backgroundGroup.Go(func() {
 			release, began := sync.OnceFunc(func() { close(running) }), time.Now()
 			defer release()
@@ -47,20 +47,20 @@ func (v *statsRefresher) refresh(s *Server, renew func(context.Context) error) {
 			if err := renew(s.ctx); err != nil && s.ctx.Err() == nil {
 				s.Log.Warn("Redis's INFO shows older numbers", "error", err)
 			}
-			v.mu.Lock()
-			defer v.mu.Unlock()
-			v.refreshDone, v.nextRefresh = nil, time.Now().Add(max(statsRefreshPauseFactor*time.Since(began), time.Second))
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.refreshDone, r.nextRefresh = nil, time.Now().Add(max(statsRefreshPauseFactor*time.Since(began), time.Second))
 		})
 	}
-	running := v.refreshDone
-	v.mu.Unlock()
+	running := r.refreshDone
+	r.mu.Unlock()
 	if running != nil {
 		<-running
 	}
 }
 
 // keyspaceLines returns the section Keyspace, with the databases that the caller may list. Kring does not count keys with an expiry.
-func (c *keyspaceStats) keyspaceLines(rights *access.Holder) (lines []string) {
+func (s *keyspaceStats) keyspaceLines(rights *access.Holder) (lines []string) {
 	var visible []int
 	for n := range layout.DatabaseCount {
 		if _, err := rangesOf(layout.DatabaseOf(n), "", rights); err == nil {
@@ -70,61 +70,61 @@ func (c *keyspaceStats) keyspaceLines(rights *access.Holder) (lines []string) {
 	if len(visible) == 0 {
 		return nil
 	}
-	c.keyCountRefresher.refresh(c.server, c.countKeys)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	s.keyCountRefresher.refresh(s.server, s.countKeys)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, n := range visible {
-		if c.keysPerDatabase[n] > 0 {
-			lines = append(lines, fmt.Sprintf("db%d:keys=%d,expires=0,avg_ttl=0", n, c.keysPerDatabase[n]))
+		if s.keysPerDatabase[n] > 0 {
+			lines = append(lines, fmt.Sprintf("db%d:keys=%d,expires=0,avg_ttl=0", n, s.keysPerDatabase[n]))
 		}
 	}
 	return lines
 }
 
-func (c *keyspaceStats) countKeys(ctx context.Context) (err error) {
+func (s *keyspaceStats) countKeys(ctx context.Context) (err error) {
 	var keys [layout.DatabaseCount]int64
 	for n := range keys {
-		if keys[n], err = c.server.countKeys(ctx, layout.DatabaseOf(n), nil); err != nil {
+		if keys[n], err = s.server.countKeys(ctx, layout.DatabaseOf(n), nil); err != nil {
 			return fmt.Errorf("count the keys of database %d: %w", n, err)
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.keysPerDatabase = keys
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keysPerDatabase = keys
 	return nil
 }
 
 // expiredKeys returns how many keys have expired in the cluster.
-func (c *keyspaceStats) expiredKeys() uint64 {
-	c.expiryRefresher.refresh(c.server, c.countExpired)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.expiredTotal
+func (s *keyspaceStats) expiredKeys() uint64 {
+	s.expiryRefresher.refresh(s.server, s.countExpired)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.expiredTotal
 }
 
 // countExpired adds the growth of each node's number. Their sum would fall when a node restarts or leaves, and Prometheus
 // would then count all of it again.
-func (c *keyspaceStats) countExpired(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, c.server.config.commandTimeout)
+func (s *keyspaceStats) countExpired(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.server.config.commandTimeout)
 	defer cancel()
-	cluster, err := c.server.Client.Cluster(ctx)
+	cluster, err := s.server.Client.Cluster(ctx)
 	if err != nil {
 		return fmt.Errorf("ask the coordinators for the number of expired keys: %w", err)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if len(cluster.GetNodes()) == 0 { // no coordinator leads
 		return nil
 	}
 	expiredAt := map[string]uint64{}
 	for _, node := range cluster.GetNodes() {
 		id := node.GetMember().GetNodeId()
-		before, now := c.expiredByNode[id], node.GetLoad().GetExpiredKeys()
+		before, now := s.expiredByNode[id], node.GetLoad().GetExpiredKeys()
 		if node.GetLoad() == nil { // the leader has had no heartbeat yet
 			now = before
 		}
-		c.expiredTotal, expiredAt[id] = c.expiredTotal+now-min(before, now), now
+		s.expiredTotal, expiredAt[id] = s.expiredTotal+now-min(before, now), now
 	}
-	c.expiredByNode = expiredAt
+	s.expiredByNode = expiredAt
 	return nil
 }

@@ -211,9 +211,9 @@ type pageWrites struct {
 	treesWithGarbage []tree.Name
 }
 
-func (f *pageWrites) appendOps(ops []client.Op) []client.Op {
+func (p *pageWrites) appendOps(ops []client.Op) []client.Op {
 	options := []client.Option{client.NoDefaultTTL()}
-	for _, w := range f.writes {
+	for _, w := range p.writes {
 		switch {
 		case w.IfVersion != 0:
 			ops = append(ops, client.Op{Kind: client.OpDelete, Key: resp.Bytes(w.Key), Options: []client.Option{client.IfVersion(w.IfVersion)}})

@@ -43,9 +43,9 @@ var errKeyQueueTimeout = kverr.New(kverr.Unavailable, "earlier commands on the k
 
 // awaitRound waits for the turn of j. It returns the round that the caller must run and end. It returns nil if j has ended instead:
 // in a round that another job has run, or at its deadline.
-func (t *keyScheduler) awaitRound(j *job) *round {
+func (s *keyScheduler) awaitRound(j *job) *round {
 	timeout := time.Until(j.deadline) // first, because other rounds can move the deadline
-	r, waits := t.joinRound(j)
+	r, waits := s.joinRound(j)
 	if !waits {
 		return r
 	}
@@ -58,9 +58,9 @@ func (t *keyScheduler) awaitRound(j *job) *round {
 		case <-r.done: // the round keeps j's deadline
 			return nil
 		case <-timer.C:
-			if longer := t.remainingWait(r, j); longer > 0 {
+			if longer := s.remainingWait(r, j); longer > 0 {
 				timer.Reset(longer)
-			} else if t.leaveRound(r, j) {
+			} else if s.leaveRound(r, j) {
 				j.err = errKeyQueueTimeout
 				return nil
 			}
@@ -68,25 +68,25 @@ func (t *keyScheduler) awaitRound(j *job) *round {
 	}
 }
 
-func (t *keyScheduler) joinRound(j *job) (r *round, waits bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (s *keyScheduler) joinRound(j *job) (r *round, waits bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, key := range j.keys {
-		if queue := t.roundsByKey[key]; len(queue) > 0 && (r == nil || queue[len(queue)-1].number > r.number) {
+		if queue := s.roundsByKey[key]; len(queue) > 0 && (r == nil || queue[len(queue)-1].number > r.number) {
 			r = queue[len(queue)-1]
 		}
 	}
-	if r == nil || !t.canJoin(r, j) {
-		t.lastRoundNumber++
-		r = &round{number: t.lastRoundNumber}
+	if r == nil || !s.canJoin(r, j) {
+		s.lastRoundNumber++
+		r = &round{number: s.lastRoundNumber}
 	}
 	r.jobs, r.taskCount = append(r.jobs, j), r.taskCount+len(j.tasks)
 	for _, key := range j.keys {
-		queue := t.roundsByKey[key]
+		queue := s.roundsByKey[key]
 		if len(queue) > 0 && queue[len(queue)-1] == r {
 			continue
 		}
-		t.roundsByKey[key], r.keys, r.blockedKeys = append(queue, r), append(r.keys, key), r.blockedKeys+min(len(queue), 1)
+		s.roundsByKey[key], r.keys, r.blockedKeys = append(queue, r), append(r.keys, key), r.blockedKeys+min(len(queue), 1)
 	}
 	if r.blockedKeys > 0 && r.done == nil {
 		r.runnable, r.done = make(chan struct{}, 1), make(chan struct{})
@@ -94,13 +94,13 @@ func (t *keyScheduler) joinRound(j *job) (r *round, waits bool) {
 	return r, r.blockedKeys > 0
 }
 
-func (t *keyScheduler) canJoin(r *round, j *job) bool {
+func (s *keyScheduler) canJoin(r *round, j *job) bool {
 	if r.blockedKeys == 0 || r.taskCount+len(j.tasks) > maxRoundTasks || j.hasWatchedKeys() || r.jobs[0].hasWatchedKeys() {
 		return false
 	}
 	keys := len(r.keys)
 	for _, key := range j.keys {
-		if queue := t.roundsByKey[key]; len(queue) == 0 || queue[len(queue)-1] != r {
+		if queue := s.roundsByKey[key]; len(queue) == 0 || queue[len(queue)-1] != r {
 			keys++
 		}
 	}
@@ -108,75 +108,75 @@ func (t *keyScheduler) canJoin(r *round, j *job) bool {
 }
 
 // markLongRunning says that the round that has these keys runs a bulk task, or computes for long.
-func (t *keyScheduler) markLongRunning(keys []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (s *keyScheduler) markLongRunning(keys []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, key := range keys {
-		if queue := t.roundsByKey[key]; len(queue) > 0 {
+		if queue := s.roundsByKey[key]; len(queue) > 0 {
 			queue[0].longRunning = true
 		}
 	}
 }
 
 // remainingWait returns how much longer a job may wait, after its time seems to be over.
-func (t *keyScheduler) remainingWait(r *round, j *job) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (s *keyScheduler) remainingWait(r *round, j *job) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if r.blockedKeys == 0 {
 		return 0
 	}
-	if slices.ContainsFunc(j.keys, func(key string) bool { return t.roundsByKey[key][0].longRunning }) {
-		t.resetDeadline(j)
+	if slices.ContainsFunc(j.keys, func(key string) bool { return s.roundsByKey[key][0].longRunning }) {
+		s.resetDeadline(j)
 	}
 	return time.Until(j.deadline)
 }
 
 // resetDeadline gives a job its whole time again, because the wait for a bulk task does not count. It must not run after its client has left.
-func (t *keyScheduler) resetDeadline(j *job) {
+func (s *keyScheduler) resetDeadline(j *job) {
 	switch {
 	case !j.tasks[0].clientLeft():
-		j.deadline, j.deadlineExtended = time.Now().Add(t.jobTimeout), true
+		j.deadline, j.deadlineExtended = time.Now().Add(s.jobTimeout), true
 	case j.deadlineExtended:
 		j.deadline = time.Now()
 	}
 }
 
 // leaveRound takes a job out of its round, and reports whether that was still possible.
-func (t *keyScheduler) leaveRound(r *round, j *job) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (s *keyScheduler) leaveRound(r *round, j *job) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if r.blockedKeys == 0 {
 		return false
 	}
 	r.jobs, r.taskCount = slices.DeleteFunc(r.jobs, func(other *job) bool { return other == j }), r.taskCount-len(j.tasks)
 	if len(r.jobs) == 0 {
-		t.releaseKeys(r)
+		s.releaseKeys(r)
 	}
 	return true
 }
 
-func (t *keyScheduler) finishRound(r *round) {
-	t.mu.Lock()
-	t.releaseKeys(r)
-	t.mu.Unlock()
+func (s *keyScheduler) finishRound(r *round) {
+	s.mu.Lock()
+	s.releaseKeys(r)
+	s.mu.Unlock()
 	if r.done != nil {
 		close(r.done)
 	}
 }
 
 // releaseKeys passes each key of r to the next round that has it.
-func (t *keyScheduler) releaseKeys(r *round) {
+func (s *keyScheduler) releaseKeys(r *round) {
 	if r.longRunning {
-		t.resetWaitingDeadlines(r)
+		s.resetWaitingDeadlines(r)
 	}
 	for _, key := range r.keys {
-		i := slices.Index(t.roundsByKey[key], r)
-		queue := slices.Delete(t.roundsByKey[key], i, i+1)
+		i := slices.Index(s.roundsByKey[key], r)
+		queue := slices.Delete(s.roundsByKey[key], i, i+1)
 		if len(queue) == 0 {
-			delete(t.roundsByKey, key)
+			delete(s.roundsByKey, key)
 			continue
 		}
-		t.roundsByKey[key] = queue
+		s.roundsByKey[key] = queue
 		if next := queue[0]; i == 0 {
 			next.blockedKeys--
 			if next.blockedKeys == 0 {
@@ -187,10 +187,10 @@ func (t *keyScheduler) releaseKeys(r *round) {
 }
 
 // resetWaitingDeadlines renews the jobs that wait for a key of r.
-func (t *keyScheduler) resetWaitingDeadlines(r *round) {
+func (s *keyScheduler) resetWaitingDeadlines(r *round) {
 	behind := map[*round]bool{}
 	for _, key := range r.keys {
-		for _, next := range t.roundsByKey[key] {
+		for _, next := range s.roundsByKey[key] {
 			if next.blockedKeys > 0 {
 				behind[next] = true
 			}
@@ -198,7 +198,7 @@ func (t *keyScheduler) resetWaitingDeadlines(r *round) {
 	}
 	for next := range behind {
 		for _, j := range next.jobs {
-			t.resetDeadline(j)
+			s.resetDeadline(j)
 		}
 	}
 }

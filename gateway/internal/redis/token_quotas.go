@@ -37,60 +37,60 @@ func newTokenQuotas(maxBytes int, lifetime time.Duration) *tokenQuotas {
 
 // addEvicting adds or renews a record with a value. It returns the keys of the oldest records, which it has dropped to
 // make room.
-func (l *tokenQuotas) addEvicting(token, key, note string) (dropped []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	a := l.accountOf(token)
-	a.put(&quotaRecord{key, note, len(note) + recordOverheadBytes, time.Now().Add(l.lifetime)})
-	for a.bytes > l.maxBytes {
+func (q *tokenQuotas) addEvicting(token, key, note string) (dropped []string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	a := q.accountOf(token)
+	a.put(&quotaRecord{key, note, len(note) + recordOverheadBytes, time.Now().Add(q.lifetime)})
+	for a.bytes > q.maxBytes {
 		dropped = append(dropped, a.remove(a.order.Front()))
 	}
 	return dropped
 }
 
 // tryAdd adds or renews the record of a value, unless the account has no room for it.
-func (l *tokenQuotas) tryAdd(token, key string, bytes int) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	a := l.accountOf(token)
-	if a.byKey[key] == nil && a.bytes+bytes+recordOverheadBytes > l.maxBytes {
+func (q *tokenQuotas) tryAdd(token, key string, bytes int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	a := q.accountOf(token)
+	if a.byKey[key] == nil && a.bytes+bytes+recordOverheadBytes > q.maxBytes {
 		return false
 	}
-	a.put(&quotaRecord{key: key, bytes: bytes + recordOverheadBytes, expiresAt: time.Now().Add(l.lifetime)})
+	a.put(&quotaRecord{key: key, bytes: bytes + recordOverheadBytes, expiresAt: time.Now().Add(q.lifetime)})
 	return true
 }
 
 // lookup returns the value of a record.
-func (l *tokenQuotas) lookup(token, key string) (string, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if e := l.accountOf(token).byKey[key]; e != nil {
+func (q *tokenQuotas) lookup(token, key string) (string, bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.accountOf(token).byKey[key]; e != nil {
 		return e.Value.(*quotaRecord).value, true
 	}
 	return "", false
 }
 
-func (l *tokenQuotas) clear() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	clear(l.accounts)
+func (q *tokenQuotas) clear() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	clear(q.accounts)
 }
 
 // accountOf first drops all records that have expired. So the account of a deleted token ends too.
-func (l *tokenQuotas) accountOf(token string) *quotaAccount {
+func (q *tokenQuotas) accountOf(token string) *quotaAccount {
 	now := time.Now()
-	for name, a := range l.accounts {
+	for name, a := range q.accounts {
 		for a.order.Len() > 0 && a.order.Front().Value.(*quotaRecord).expiresAt.Before(now) {
 			a.remove(a.order.Front())
 		}
 		if a.order.Len() == 0 {
-			delete(l.accounts, name)
+			delete(q.accounts, name)
 		}
 	}
-	if l.accounts[token] == nil {
-		l.accounts[token] = &quotaAccount{byKey: map[string]*list.Element{}}
+	if q.accounts[token] == nil {
+		q.accounts[token] = &quotaAccount{byKey: map[string]*list.Element{}}
 	}
-	return l.accounts[token]
+	return q.accounts[token]
 }
 
 func (a *quotaAccount) put(r *quotaRecord) {

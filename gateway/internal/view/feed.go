@@ -67,60 +67,60 @@ type ClusterFeed struct {
 }
 
 // Subscribe counts a new stream. The first stream starts refreshLoop.
-func (s *ClusterFeed) Subscribe() {
-	s.streamsMu.Lock()
-	defer s.streamsMu.Unlock()
-	s.streams++
-	if s.streams > 1 {
+func (f *ClusterFeed) Subscribe() {
+	f.streamsMu.Lock()
+	defer f.streamsMu.Unlock()
+	f.streams++
+	if f.streams > 1 {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background()) // refreshLoop may outlast the request that starts it
-	s.cancel, s.refreshDone = cancel, make(chan struct{})
-	s.mu.Lock()
-	s.changed = make(chan struct{})
-	s.state = ClusterState{Table: s.formedTable()}
-	s.mu.Unlock()
+	f.cancel, f.refreshDone = cancel, make(chan struct{})
+	f.mu.Lock()
+	f.changed = make(chan struct{})
+	f.state = ClusterState{Table: f.formedTable()}
+	f.mu.Unlock()
 	go func() {
-		defer close(s.refreshDone)
-		s.refreshLoop(ctx)
+		defer close(f.refreshDone)
+		f.refreshLoop(ctx)
 	}()
 }
 
 // Unsubscribe removes a stream. The last stream stops refreshLoop and waits until it has returned.
-func (s *ClusterFeed) Unsubscribe() {
-	s.streamsMu.Lock()
-	defer s.streamsMu.Unlock()
-	s.streams--
-	if s.streams == 0 {
-		s.cancel()
-		<-s.refreshDone
+func (f *ClusterFeed) Unsubscribe() {
+	f.streamsMu.Lock()
+	defer f.streamsMu.Unlock()
+	f.streams--
+	if f.streams == 0 {
+		f.cancel()
+		<-f.refreshDone
 	}
 }
 
 // Streams returns the number of open streams.
-func (s *ClusterFeed) Streams() int {
-	s.streamsMu.Lock()
-	defer s.streamsMu.Unlock()
-	return s.streams
+func (f *ClusterFeed) Streams() int {
+	f.streamsMu.Lock()
+	defer f.streamsMu.Unlock()
+	return f.streams
 }
 
 // Newest returns the state, and a channel that is closed when there is a newer one.
-func (s *ClusterFeed) Newest() (ClusterState, <-chan struct{}) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.state, s.changed
+func (f *ClusterFeed) Newest() (ClusterState, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.state, f.changed
 }
 
-func (s *ClusterFeed) update(change func(*ClusterState)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	change(&s.state)
-	close(s.changed)
-	s.changed = make(chan struct{})
+func (f *ClusterFeed) update(change func(*ClusterState)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(&f.state)
+	close(f.changed)
+	f.changed = make(chan struct{})
 }
 
-func (s *ClusterFeed) formedTable() *ring.Table {
-	if t := s.Client.CoordinatorsTable(); t != nil && t.Formed() {
+func (f *ClusterFeed) formedTable() *ring.Table {
+	if t := f.Client.CoordinatorsTable(); t != nil && t.Formed() {
 		return t
 	}
 	return nil
@@ -128,22 +128,22 @@ func (s *ClusterFeed) formedTable() *ring.Table {
 
 // refreshLoop reads the partition map every TablePollInterval, and requests the parts every RefreshInterval. If the members in the
 // map change, it requests the parts at once, so that clients see a failure together with its effects.
-func (s *ClusterFeed) refreshLoop(ctx context.Context) {
+func (f *ClusterFeed) refreshLoop(ctx context.Context) {
 	answers := make(chan [len(PartNames)][]byte, 1)
 	asking, due := false, time.Now()
-	before, _ := s.Newest()
+	before, _ := f.Newest()
 	have := before.Table
 	ticker := time.NewTicker(TablePollInterval)
 	defer ticker.Stop()
 	for {
 		if !asking && !time.Now().Before(due) {
 			asking, due = true, time.Now().Add(RefreshInterval)
-			go func() { answers <- s.fetchParts(ctx) }()
+			go func() { answers <- f.fetchParts(ctx) }()
 		}
 		select {
 		case parts := <-answers:
 			asking = false
-			s.update(func(state *ClusterState) { state.applyParts(parts) })
+			f.update(func(state *ClusterState) { state.applyParts(parts) })
 		case <-ticker.C:
 		case <-ctx.Done():
 			if asking {
@@ -151,50 +151,50 @@ func (s *ClusterFeed) refreshLoop(ctx context.Context) {
 			}
 			return
 		}
-		if t := s.formedTable(); t != nil && t != have {
+		if t := f.formedTable(); t != nil && t != have {
 			if have == nil || !slices.Equal(t.Members, have.Members) {
 				due = time.Now()
 			}
 			have = t
-			s.update(func(state *ClusterState) { state.Table = t })
+			f.update(func(state *ClusterState) { state.Table = t })
 		}
 	}
 }
 
 // applyParts stores the answers of a new round. Parts that have not changed keep their version, and are not sent again.
-func (w *ClusterState) applyParts(parts [len(PartNames)][]byte) {
-	w.Round++
-	w.UpdatedAt = time.Now()
+func (s *ClusterState) applyParts(parts [len(PartNames)][]byte) {
+	s.Round++
+	s.UpdatedAt = time.Now()
 	for i, data := range parts {
-		if w.Parts[i].Version == 0 || !bytes.Equal(data, w.Parts[i].Data) {
-			w.Parts[i] = Part{data, w.Round}
+		if s.Parts[i].Version == 0 || !bytes.Equal(data, s.Parts[i].Data) {
+			s.Parts[i] = Part{data, s.Round}
 		}
 	}
 }
 
 // fetchParts requests all parts from the coordinators at the same time. If no coordinator answers, cluster and members come
 // from the partition map, and the other parts are null.
-func (s *ClusterFeed) fetchParts(ctx context.Context) [len(PartNames)][]byte {
+func (f *ClusterFeed) fetchParts(ctx context.Context) [len(PartNames)][]byte {
 	ctx, cancel := context.WithTimeout(ctx, CoordinatorTimeout)
 	defer cancel()
 	var parts [len(PartNames)]any
 	var asking sync.WaitGroup
 	asking.Go(func() {
-		response, unreachable := s.Client.Cluster(ctx)
+		response, unreachable := f.Client.Cluster(ctx)
 		if unreachable == nil {
-			cluster := s.AddGatewayInfo(Cluster(response))
+			cluster := f.AddGatewayInfo(Cluster(response))
 			parts[0], parts[1] = cluster, LabeledMembers(response, &cluster)
-		} else if table := s.Client.Table(); table != nil {
-			parts[0], parts[1] = s.AddGatewayInfo(ClusterOfTable(table, unreachable)), MembersOfTable(table, unreachable)
+		} else if table := f.Client.Table(); table != nil {
+			parts[0], parts[1] = f.AddGatewayInfo(ClusterOfTable(table, unreachable)), MembersOfTable(table, unreachable)
 		}
 	})
 	asking.Go(func() {
-		if response, err := s.Coordinators.GetRebalance(ctx); err == nil {
+		if response, err := f.Coordinators.GetRebalance(ctx); err == nil {
 			parts[2] = Rebalance(response)
 		}
 	})
 	asking.Go(func() {
-		if response, err := s.Coordinators.ListOperations(ctx, &kringv1.ListOperationsRequest{}); err == nil {
+		if response, err := f.Coordinators.ListOperations(ctx, &kringv1.ListOperationsRequest{}); err == nil {
 			parts[3] = Operations(response).Operations
 		}
 	})
@@ -203,7 +203,7 @@ func (s *ClusterFeed) fetchParts(ctx context.Context) [len(PartNames)][]byte {
 	for i, part := range parts {
 		data, err := jsontext.Marshal(part)
 		if err != nil {
-			s.Log.Error("a part of the cluster's state cannot be sent", "part", PartNames[i], "error", err)
+			f.Log.Error("a part of the cluster's state cannot be sent", "part", PartNames[i], "error", err)
 			data = []byte("null")
 		}
 		out[i] = data

@@ -17,13 +17,13 @@ type tableEvent struct {
 
 // TableEvent returns the event that takes a client from one partition map to another. from is nil if the client has
 // none.
-func (s *ClusterFeed) TableEvent(from, to *ring.Table) (name string, data []byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.lastTableEvent.from != from || s.lastTableEvent.to != to || s.lastTableEvent.data == nil {
-		s.lastTableEvent = newTableEvent(from, to)
+func (f *ClusterFeed) TableEvent(from, to *ring.Table) (name string, data []byte) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.lastTableEvent.from != from || f.lastTableEvent.to != to || f.lastTableEvent.data == nil {
+		f.lastTableEvent = newTableEvent(from, to)
 	}
-	return s.lastTableEvent.name, s.lastTableEvent.data
+	return f.lastTableEvent.name, f.lastTableEvent.data
 }
 
 // newTableEvent builds the event. If the list of nodes has changed, the event contains the whole map, because partitions

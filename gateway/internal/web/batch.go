@@ -493,34 +493,34 @@ type idleTimeoutBody struct {
 }
 
 // idleFor reports whether the client has sent nothing for that long, or has sent everything.
-func (p *idleTimeoutBody) idleFor(least time.Duration) bool {
-	since := p.waitingSinceNanos.Load()
-	return p.reachedEOF.Load() || since != 0 && time.Now().UnixNano()-since >= int64(least)
+func (b *idleTimeoutBody) idleFor(least time.Duration) bool {
+	since := b.waitingSinceNanos.Load()
+	return b.reachedEOF.Load() || since != 0 && time.Now().UnixNano()-since >= int64(least)
 }
 
-func (p *idleTimeoutBody) Read(into []byte) (int, error) {
-	if now := time.Now(); now.Sub(p.deadlineSetAt) > time.Second {
-		if err := p.control.SetReadDeadline(now.Add(batchIdleTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+func (b *idleTimeoutBody) Read(into []byte) (int, error) {
+	if now := time.Now(); now.Sub(b.deadlineSetAt) > time.Second {
+		if err := b.control.SetReadDeadline(now.Add(batchIdleTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return 0, err
 		}
-		p.deadlineSetAt = now
+		b.deadlineSetAt = now
 	}
-	if why := p.stopErr.Load(); why != nil {
+	if why := b.stopErr.Load(); why != nil {
 		return 0, *why
 	}
-	p.waitingSinceNanos.Store(time.Now().UnixNano())
-	n, err := p.body.Read(into)
-	p.waitingSinceNanos.Store(0)
+	b.waitingSinceNanos.Store(time.Now().UnixNano())
+	n, err := b.body.Read(into)
+	b.waitingSinceNanos.Store(0)
 	if err == nil {
 		return n, nil
 	}
-	if why := p.stopErr.Load(); why != nil {
+	if why := b.stopErr.Load(); why != nil {
 		return 0, *why
 	}
 	if errors.Is(err, io.EOF) {
-		p.reachedEOF.Store(true)
+		b.reachedEOF.Store(true)
 		// If the deadline stayed, it would cancel the request's context while the cluster works.
-		if err := p.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		if err := b.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return 0, err
 		}
 		return n, io.EOF
@@ -529,8 +529,8 @@ func (p *idleTimeoutBody) Read(into []byte) (int, error) {
 }
 
 // stop makes this and every later Read return err.
-func (p *idleTimeoutBody) stop(err error) {
-	p.stopErr.Store(&err)
-	p.cancel(err)
-	_ = p.control.SetReadDeadline(time.Unix(1, 0)) // without a connection, nothing blocks
+func (b *idleTimeoutBody) stop(err error) {
+	b.stopErr.Store(&err)
+	b.cancel(err)
+	_ = b.control.SetReadDeadline(time.Unix(1, 0)) // without a connection, nothing blocks
 }

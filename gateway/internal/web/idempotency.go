@@ -29,47 +29,47 @@ func (m *mutation) addIdempotencyKey(r *http.Request, rest func(*fingerprint)) {
 // fingerprint is a hash over several parts, written so that no part can run into the next.
 type fingerprint struct{ hash hash.Hash }
 
-func (h *fingerprint) writeInt(n int64) {
+func (f *fingerprint) writeInt(n int64) {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(n))
-	h.hash.Write(b[:]) // writing to a hash never fails
+	f.hash.Write(b[:]) // writing to a hash never fails
 }
 
-func (h *fingerprint) writeBytes(b []byte) {
-	h.writeInt(int64(len(b)))
-	h.hash.Write(b)
+func (f *fingerprint) writeBytes(b []byte) {
+	f.writeInt(int64(len(b)))
+	f.hash.Write(b)
 }
 
-func (h *fingerprint) writeString(s string) { h.writeBytes([]byte(s)) }
+func (f *fingerprint) writeString(s string) { f.writeBytes([]byte(s)) }
 
-func (h *fingerprint) writeBool(set bool) {
+func (f *fingerprint) writeBool(set bool) {
 	if set {
-		h.writeInt(1)
+		f.writeInt(1)
 	} else {
-		h.writeInt(0)
+		f.writeInt(0)
 	}
 }
 
-func (h *fingerprint) writeVersions(versions []uint64) {
-	h.writeInt(int64(len(versions)))
+func (f *fingerprint) writeVersions(versions []uint64) {
+	f.writeInt(int64(len(versions)))
 	for _, v := range versions {
-		h.writeInt(int64(v))
+		f.writeInt(int64(v))
 	}
 }
 
-func (h *fingerprint) writeCondition(c *client.Condition) {
-	h.writeBool(c.IfExists)
-	h.writeBool(c.IfAbsent)
-	h.writeVersions(c.IfVersions)
-	h.writeVersions(c.IfNotVersions)
+func (f *fingerprint) writeCondition(c *client.Condition) {
+	f.writeBool(c.IfExists)
+	f.writeBool(c.IfAbsent)
+	f.writeVersions(c.IfVersions)
+	f.writeVersions(c.IfNotVersions)
 }
 
-func (h *fingerprint) writeAttributes(a *client.Attributes) {
-	h.writeString(a.ContentType)
-	h.writeString(a.ContentEncoding)
-	h.writeInt(int64(len(a.Metadata)))
+func (f *fingerprint) writeAttributes(a *client.Attributes) {
+	f.writeString(a.ContentType)
+	f.writeString(a.ContentEncoding)
+	f.writeInt(int64(len(a.Metadata)))
 	for _, name := range slices.Sorted(maps.Keys(a.Metadata)) {
-		h.writeString(name)
-		h.writeString(a.Metadata[name])
+		f.writeString(name)
+		f.writeString(a.Metadata[name])
 	}
 }

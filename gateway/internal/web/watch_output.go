@@ -225,12 +225,12 @@ type flushingWriter struct {
 	closed chan struct{}
 }
 
-func (a *flushingWriter) Write(p []byte) (int, error) {
-	n, err := a.writer.Write(p)
-	return n, errors.Join(err, a.Flush())
+func (w *flushingWriter) Write(p []byte) (int, error) {
+	n, err := w.writer.Write(p)
+	return n, errors.Join(err, w.Flush())
 }
 
-func (a *flushingWriter) Close() error {
-	close(a.closed)
+func (w *flushingWriter) Close() error {
+	close(w.closed)
 	return nil
 }

@@ -39,43 +39,43 @@ func Listen(host *memnet.Host, address string) (memberlist.Transport, error) {
 	return g, err
 }
 
-func (g *sockets) accept() {
+func (s *sockets) accept() {
 	for {
-		conn, err := g.listener.Accept()
+		conn, err := s.listener.Accept()
 		if err != nil {
 			return
 		}
 		select {
-		case g.streams <- conn:
-		case <-g.closed:
+		case s.streams <- conn:
+		case <-s.closed:
 			conn.Close()
 		}
 	}
 }
 
-func (g *sockets) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+func (s *sockets) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return net.ParseIP(ip).To4(), port, nil
 }
 
-func (g *sockets) WriteTo(data []byte, address string) (time.Time, error) {
+func (s *sockets) WriteTo(data []byte, address string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err == nil {
-		g.socket.Send(to, data)
+		s.socket.Send(to, data)
 	}
 	return time.Now(), err
 }
 
-func (g *sockets) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+func (s *sockets) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return g.host.Dial(ctx, address)
+	return s.host.Dial(ctx, address)
 }
 
-func (g *sockets) PacketCh() <-chan *memberlist.Packet { return g.packets }
-func (g *sockets) StreamCh() <-chan net.Conn           { return g.streams }
+func (s *sockets) PacketCh() <-chan *memberlist.Packet { return s.packets }
+func (s *sockets) StreamCh() <-chan net.Conn           { return s.streams }
 
-func (g *sockets) Shutdown() error {
-	close(g.closed)
-	g.socket.Close()
-	return g.listener.Close()
+func (s *sockets) Shutdown() error {
+	close(s.closed)
+	s.socket.Close()
+	return s.listener.Close()
 }

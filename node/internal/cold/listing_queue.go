@@ -22,42 +22,42 @@ type ListingQueue struct {
 
 // Do calls read after the earlier callers' reads. It returns ErrBusy at once if those leave too little time until
 // the deadline, and context.Canceled if done is closed before its turn.
-func (t *ListingQueue) Do(done <-chan struct{}, deadline time.Time, read func() error) error {
-	if !t.tryEnqueue(time.Until(deadline)) {
+func (q *ListingQueue) Do(done <-chan struct{}, deadline time.Time, read func() error) error {
+	if !q.tryEnqueue(time.Until(deadline)) {
 		return ErrBusy
 	}
 	select {
-	case t.semaphore <- struct{}{}:
+	case q.semaphore <- struct{}{}:
 	case <-time.After(max(time.Until(deadline)/2, time.Millisecond)): // the estimate was too low
-		t.dequeue(0)
+		q.dequeue(0)
 		return ErrBusy
 	case <-done:
-		t.dequeue(0)
+		q.dequeue(0)
 		return context.Canceled
 	}
 	began := time.Now()
 	err := read()
-	t.dequeue(max(time.Since(began), 1))
-	<-t.semaphore
+	q.dequeue(max(time.Since(began), 1))
+	<-q.semaphore
 	return err
 }
 
-func (t *ListingQueue) tryEnqueue(left time.Duration) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.queued > 0 && time.Duration(t.queued+1)*t.estimatedDuration > left*3/4 {
+func (q *ListingQueue) tryEnqueue(left time.Duration) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.queued > 0 && time.Duration(q.queued+1)*q.estimatedDuration > left*3/4 {
 		return false
 	}
-	t.queued++
+	q.queued++
 	return true
 }
 
 // dequeue ends a wait, or a turn that took so long.
-func (t *ListingQueue) dequeue(took time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.queued--
+func (q *ListingQueue) dequeue(took time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.queued--
 	if took > 0 {
-		t.estimatedDuration = max(took, (t.estimatedDuration*3+took)/4)
+		q.estimatedDuration = max(took, (q.estimatedDuration*3+took)/4)
 	}
 }

@@ -37,49 +37,49 @@ type sequentialRead struct {
 	lastReadNumber uint64 // readCount after its last read
 }
 
-func (s *readaheadDetector) slot(next uint64) *sequentialRead {
-	if s.slots == nil {
-		s.slots = make([]sequentialRead, 1<<slotBits)
+func (d *readaheadDetector) slot(next uint64) *sequentialRead {
+	if d.slots == nil {
+		d.slots = make([]sequentialRead, 1<<slotBits)
 	}
 	const golden = 0x9E3779B97F4A7C15
-	return &s.slots[next*golden>>(64-slotBits)]
+	return &d.slots[next*golden>>(64-slotBits)]
 }
 
 // beginRead returns the stream that a read continues, or a new one. The caller passes it to endRead after the read.
-func (s *readaheadDetector) beginRead(file uint64, offset int64) sequentialRead {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *readaheadDetector) beginRead(file uint64, offset int64) sequentialRead {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	one := sequentialRead{nextPosition: file + uint64(offset)}
-	if known := s.slot(one.nextPosition); known.nextPosition == one.nextPosition {
+	if known := d.slot(one.nextPosition); known.nextPosition == one.nextPosition {
 		one, *known = *known, sequentialRead{}
 	}
-	if s.readCount-one.lastReadNumber > maxInterleavedReads {
+	if d.readCount-one.lastReadNumber > maxInterleavedReads {
 		one.runBytes = 0
 	}
 	one.reads++
 	return one
 }
 
-func (s *readaheadDetector) endRead(one sequentialRead, length int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *readaheadDetector) endRead(one sequentialRead, length int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if one.reads >= minSequentialReads && one.runBytes < readaheadWindowBytes && one.runBytes+length >= readaheadWindowBytes {
-		s.readaheadCredits = min(s.readaheadCredits+2, maxReadaheadCredits)
+		d.readaheadCredits = min(d.readaheadCredits+2, maxReadaheadCredits)
 	}
-	s.readCount++
-	one.nextPosition, one.runBytes, one.lastReadNumber = one.nextPosition+uint64(length), one.runBytes+length, s.readCount
-	*s.slot(one.nextPosition) = one
+	d.readCount++
+	one.nextPosition, one.runBytes, one.lastReadNumber = one.nextPosition+uint64(length), one.runBytes+length, d.readCount
+	*d.slot(one.nextPosition) = one
 }
 
 // readaheadBytes returns how many bytes a stream should read when it misses the page cache.
-func (s *readaheadDetector) readaheadBytes(one sequentialRead) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *readaheadDetector) readaheadBytes(one sequentialRead) int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	switch {
 	case one.reads >= minSequentialReads && one.runBytes >= readaheadWindowBytes:
 		return PieceBytes
-	case one.runBytes > 0 && s.readaheadCredits > 0:
-		s.readaheadCredits--
+	case one.runBytes > 0 && d.readaheadCredits > 0:
+		d.readaheadCredits--
 		return PieceBytes
 	case one.reads >= minSequentialReads:
 		return readaheadWindowBytes
@@ -89,12 +89,12 @@ func (s *readaheadDetector) readaheadBytes(one sequentialRead) int {
 
 // seekMakesRegionHot records a miss that begins a stream, and reports whether it makes its region hot. Scans of many
 // small partitions do that, and so do scans backwards, although none of their streams is long.
-func (s *readaheadDetector) seekMakesRegionHot(file uint64, offset int64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *readaheadDetector) seekMakesRegionHot(file uint64, offset int64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	region, count := file+uint64(offset/PieceBytes), 0
-	s.recentSeeks[s.nextSeekIndex], s.nextSeekIndex = region, (s.nextSeekIndex+1)%seekHistorySize
-	for _, other := range &s.recentSeeks {
+	d.recentSeeks[d.nextSeekIndex], d.nextSeekIndex = region, (d.nextSeekIndex+1)%seekHistorySize
+	for _, other := range &d.recentSeeks {
 		if other == region {
 			count++
 		}

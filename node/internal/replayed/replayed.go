@@ -51,24 +51,24 @@ type indexEntry struct {
 }
 
 // Add records a request. Addresses must rise from call to call.
-func (n *RequestIndex) Add(address uint64, r Request) {
-	if n.count == entriesPerBlock*maxBlocks {
-		n.blocks = slices.Delete(n.blocks, 0, 1)
-		n.count -= entriesPerBlock
+func (ri *RequestIndex) Add(address uint64, r Request) {
+	if ri.count == entriesPerBlock*maxBlocks {
+		ri.blocks = slices.Delete(ri.blocks, 0, 1)
+		ri.count -= entriesPerBlock
 	}
-	if n.count%entriesPerBlock == 0 {
-		n.blocks = append(n.blocks, nil)
+	if ri.count%entriesPerBlock == 0 {
+		ri.blocks = append(ri.blocks, nil)
 	}
-	last := &n.blocks[len(n.blocks)-1]
+	last := &ri.blocks[len(ri.blocks)-1]
 	*last = append(*last, indexEntry{address, r})
-	n.count++
+	ri.count++
 }
 
 // Find returns the request at an address.
-func (n *RequestIndex) Find(address uint64) (Request, bool) {
-	at := func(i int) *indexEntry { return &n.blocks[i/entriesPerBlock][i%entriesPerBlock] }
-	i := sort.Search(n.count, func(i int) bool { return at(i).address >= address })
-	if i == n.count || at(i).address != address {
+func (ri *RequestIndex) Find(address uint64) (Request, bool) {
+	at := func(i int) *indexEntry { return &ri.blocks[i/entriesPerBlock][i%entriesPerBlock] }
+	i := sort.Search(ri.count, func(i int) bool { return at(i).address >= address })
+	if i == ri.count || at(i).address != address {
 		return Request{}, false
 	}
 	return at(i).request, true

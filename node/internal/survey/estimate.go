@@ -30,9 +30,9 @@ type sizeSample struct {
 }
 
 // resembles reports whether no trait differs by more than a size may be wrong.
-func (r *sizeSample) resembles(t traits) bool {
-	bytes := max(absDiff(r.previousBytes, t.previousBytes), absDiff(r.writtenBytes, t.writtenBytes), absDiff(r.valueFileBytes, t.valueFileBytes))
-	return bytes <= r.Bytes/toleranceDivisor && absDiff(r.changes, t.changes) <= r.Records/toleranceDivisor && absDiff(r.diskBytes, t.diskBytes) <= r.diskBytes/toleranceDivisor
+func (s *sizeSample) resembles(t traits) bool {
+	bytes := max(absDiff(s.previousBytes, t.previousBytes), absDiff(s.writtenBytes, t.writtenBytes), absDiff(s.valueFileBytes, t.valueFileBytes))
+	return bytes <= s.Bytes/toleranceDivisor && absDiff(s.changes, t.changes) <= s.Records/toleranceDivisor && absDiff(s.diskBytes, t.diskBytes) <= s.diskBytes/toleranceDivisor
 }
 
 type sizeSamples []sizeSample

@@ -192,12 +192,12 @@ func (s *Surveyor) refreshSize(ctx context.Context, id ring.PartitionID, read *s
 }
 
 // drift returns by how many bytes a size may be wrong now. Each change may have replaced or deleted an average record.
-func (s *measurement) drift(now store.Churn) uint64 {
-	return max(now.Written-s.churn.Written, (now.Changes-s.churn.Changes)*(s.Bytes/max(s.Records, 1)), absDiff(now.Separated, s.churn.Separated))
+func (m *measurement) drift(now store.Churn) uint64 {
+	return max(now.Written-m.churn.Written, (now.Changes-m.churn.Changes)*(m.Bytes/max(m.Records, 1)), absDiff(now.Separated, m.churn.Separated))
 }
 
-func (s *measurement) canDeferRefresh(drift uint64) bool {
-	return s.stable && drift < smallDriftBytes && time.Since(s.measuredAt) < smallDriftGracePeriod
+func (m *measurement) canDeferRefresh(drift uint64) bool {
+	return m.stable && drift < smallDriftBytes && time.Since(m.measuredAt) < smallDriftGracePeriod
 }
 
 func absDiff(a, b uint64) uint64 { return max(a, b) - min(a, b) }

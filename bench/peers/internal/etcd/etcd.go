@@ -98,15 +98,15 @@ type store struct {
 }
 
 // Describe implements bench.Target.
-func (t *store) Describe() bench.Description {
-	return bench.Description{Name: experiment.Etcd, Endpoints: t.endpoints}
+func (s *store) Describe() bench.Description {
+	return bench.Description{Name: experiment.Etcd, Endpoints: s.endpoints}
 }
 
 // Get implements bench.Target. It is linearizable, which is the default of etcd.
-func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
+func (s *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	r, err := t.client.Get(ctx, string(key))
+	r, err := s.client.Get(ctx, string(key))
 	if err != nil {
 		return bench.Read{}, target.ReadError(err)
 	}
@@ -117,10 +117,10 @@ func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
 }
 
 // Put implements bench.Target.
-func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
+func (s *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	r, err := t.client.Put(ctx, string(key), string(value))
+	r, err := s.client.Put(ctx, string(key), string(value))
 	if err != nil {
 		return 0, target.WriteError(err)
 	}
@@ -128,22 +128,22 @@ func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
 }
 
 // PutAll implements bench.Transactor.
-func (t *store) PutAll(ctx context.Context, keys, values [][]byte) error {
+func (s *store) PutAll(ctx context.Context, keys, values [][]byte) error {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	_, err := t.client.Txn(ctx).Then(putOps(keys, values)...).Commit()
+	_, err := s.client.Txn(ctx).Then(putOps(keys, values)...).Commit()
 	return target.WriteError(err)
 }
 
 // Transfer implements bench.Transactor. A write that conflicts returns the current values, so a retry needs no further read.
-func (t *store) Transfer(ctx context.Context, keys, values [][]byte, check func(key, value []byte) error) error {
+func (s *store) Transfer(ctx context.Context, keys, values [][]byte, check func(key, value []byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
 	gets := make([]clientv3.Op, len(keys))
 	for i, key := range keys {
 		gets[i] = clientv3.OpGet(string(key))
 	}
-	r, err := t.client.Txn(ctx).Then(gets...).Commit()
+	r, err := s.client.Txn(ctx).Then(gets...).Commit()
 	if err != nil {
 		return target.ReadError(err)
 	}
@@ -159,7 +159,7 @@ func (t *store) Transfer(ctx context.Context, keys, values [][]byte, check func(
 			}
 			unchanged[i] = clientv3.Compare(clientv3.ModRevision(string(key)), "=", found[0].ModRevision)
 		}
-		r, err = t.client.Txn(ctx).If(unchanged...).Then(putOps(keys, values)...).Else(gets...).Commit()
+		r, err = s.client.Txn(ctx).If(unchanged...).Then(putOps(keys, values)...).Else(gets...).Commit()
 		if err != nil || r.Succeeded {
 			return target.WriteError(err)
 		}
@@ -175,19 +175,19 @@ func putOps(keys, values [][]byte) []clientv3.Op {
 }
 
 // Scan implements bench.Scanner, with one range request.
-func (t *store) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	return t.list(ctx, from, clientv3.WithFromKey(), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit)))
+func (s *store) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
+	return s.list(ctx, from, clientv3.WithFromKey(), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit)))
 }
 
 // ListPrefix lists the keys that begin with prefix, with their values, in one range request.
-func (t *store) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
-	return t.list(ctx, prefix, clientv3.WithPrefix())
+func (s *store) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
+	return s.list(ctx, prefix, clientv3.WithPrefix())
 }
 
-func (t *store) list(ctx context.Context, key []byte, options ...clientv3.OpOption) (keys int, err error) {
+func (s *store) list(ctx context.Context, key []byte, options ...clientv3.OpOption) (keys int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	r, err := t.client.Get(ctx, string(key), options...)
+	r, err := s.client.Get(ctx, string(key), options...)
 	if err != nil {
 		return 0, target.ReadError(err)
 	}
@@ -195,8 +195,8 @@ func (t *store) list(ctx context.Context, key []byte, options ...clientv3.OpOpti
 }
 
 // Watch implements experiment.WatchClient.
-func (t *store) Watch(ctx context.Context, prefix string, ready func(), written func(key, value []byte)) error {
-	for answer := range t.client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
+func (s *store) Watch(ctx context.Context, prefix string, ready func(), written func(key, value []byte)) error {
+	for answer := range s.client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 		if err := answer.Err(); err != nil {
 			return err
 		}
@@ -211,4 +211,4 @@ func (t *store) Watch(ctx context.Context, prefix string, ready func(), written 
 }
 
 // Close implements bench.Target.
-func (t *store) Close() error { return t.client.Close() }
+func (s *store) Close() error { return s.client.Close() }

@@ -128,13 +128,13 @@ type store struct {
 }
 
 // createBucket creates the bucket once the servers have a leader. It returns when all replicas are up to date.
-func (t *store) createBucket(ctx context.Context, g *process.Group) error {
-	js, err := jetstream.New(t.connection)
+func (s *store) createBucket(ctx context.Context, g *process.Group) error {
+	js, err := jetstream.New(s.connection)
 	if err != nil {
 		return err
 	}
 	err = g.AwaitReady(ctx, "no bucket can be made", func(ctx context.Context) error {
-		t.kv, err = js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{
+		s.kv, err = js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{
 			Bucket: bucket, Replicas: serverCount, Storage: jetstream.FileStorage, History: 1,
 		})
 		return err
@@ -164,15 +164,15 @@ func (t *store) createBucket(ctx context.Context, g *process.Group) error {
 }
 
 // Describe implements bench.Target.
-func (t *store) Describe() bench.Description {
-	return bench.Description{Name: t.name, Endpoints: t.servers}
+func (s *store) Describe() bench.Description {
+	return bench.Description{Name: s.name, Endpoints: s.servers}
 }
 
 // Get implements bench.Target. The servers choose the replica that answers.
-func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
+func (s *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	e, err := t.kv.Get(ctx, string(key))
+	e, err := s.kv.Get(ctx, string(key))
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
 		return bench.Read{}, kverr.New(kverr.NotFound, "")
@@ -183,15 +183,15 @@ func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
 }
 
 // Put implements bench.Target.
-func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
+func (s *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	revision, err := t.kv.Put(ctx, string(key), value)
+	revision, err := s.kv.Put(ctx, string(key), value)
 	return revision, target.WriteError(err)
 }
 
 // Close implements bench.Target.
-func (t *store) Close() error {
-	t.connection.Close()
+func (s *store) Close() error {
+	s.connection.Close()
 	return nil
 }

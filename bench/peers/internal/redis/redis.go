@@ -40,17 +40,17 @@ func newStore(servers []string, safe bool) (*store, error) {
 }
 
 // Describe implements bench.Target.
-func (t *store) Describe() bench.Description {
+func (s *store) Describe() bench.Description {
 	name := experiment.RedisDefaults
-	if t.waitForReplica {
+	if s.waitForReplica {
 		name = experiment.Redis
 	}
-	return bench.Description{Name: name, Endpoints: t.servers}
+	return bench.Description{Name: name, Endpoints: s.servers}
 }
 
 // Get implements bench.Target. The primary of the key answers.
-func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
-	value, err := t.client.Do(ctx, t.client.B().Get().Key(string(key)).Build()).AsBytes()
+func (s *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
+	value, err := s.client.Do(ctx, s.client.B().Get().Key(string(key)).Build()).AsBytes()
 	switch {
 	case rueidis.IsRedisNil(err):
 		return bench.Read{}, kverr.New(kverr.NotFound, "")
@@ -61,12 +61,12 @@ func (t *store) Get(ctx context.Context, key, _ []byte) (bench.Read, error) {
 }
 
 // Put implements bench.Target.
-func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
-	if !t.waitForReplica {
-		return 0, target.WriteError(t.client.Do(ctx, t.client.B().Set().Key(string(key)).Value(rueidis.BinaryString(value)).Build()).Error())
+func (s *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
+	if !s.waitForReplica {
+		return 0, target.WriteError(s.client.Do(ctx, s.client.B().Set().Key(string(key)).Value(rueidis.BinaryString(value)).Build()).Error())
 	}
 	// WAIT covers only the writes of its own connection, and blocks that connection. So no other caller may share it.
-	return 0, t.client.Dedicated(func(c rueidis.DedicatedClient) error {
+	return 0, s.client.Dedicated(func(c rueidis.DedicatedClient) error {
 		replies := c.DoMulti(ctx,
 			c.B().Set().Key(string(key)).Value(rueidis.BinaryString(value)).Build(),
 			c.B().Wait().Numreplicas(1).Timeout(target.Timeout.Milliseconds()).Build())
@@ -86,8 +86,8 @@ func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
 const scanCount = 1000
 
 // Scan implements bench.Scanner with SCAN, which returns keys in no order, and some perhaps twice. from has no effect.
-func (t *store) Scan(ctx context.Context, _ []byte, limit int) (keys int, err error) {
-	primaries, err := t.primaries(ctx)
+func (s *store) Scan(ctx context.Context, _ []byte, limit int) (keys int, err error) {
+	primaries, err := s.primaries(ctx)
 	if err != nil {
 		return 0, target.ReadError(err)
 	}
@@ -114,24 +114,24 @@ func (t *store) Scan(ctx context.Context, _ []byte, limit int) (keys int, err er
 }
 
 // primaries returns a client for each primary. Replicas hold the same keys.
-func (t *store) primaries(ctx context.Context) ([]rueidis.Client, error) {
-	t.primariesOnce.Do(func() {
-		for _, node := range t.client.Nodes() {
+func (s *store) primaries(ctx context.Context) ([]rueidis.Client, error) {
+	s.primariesOnce.Do(func() {
+		for _, node := range s.client.Nodes() {
 			role, err := node.Do(ctx, node.B().Role().Build()).ToArray()
 			if err != nil {
-				t.primariesErr = err
+				s.primariesErr = err
 				return
 			}
 			if name, err := role[0].ToString(); err == nil && name == "master" {
-				t.primaryClients = append(t.primaryClients, node)
+				s.primaryClients = append(s.primaryClients, node)
 			}
 		}
 	})
-	return t.primaryClients, t.primariesErr
+	return s.primaryClients, s.primariesErr
 }
 
 // Close implements bench.Target.
-func (t *store) Close() error {
-	t.client.Close()
+func (s *store) Close() error {
+	s.client.Close()
 	return nil
 }

@@ -38,49 +38,49 @@ func NewContinuousBackup(c *chaos.Cluster, dir string, logger *slog.Logger) (*Co
 }
 
 // Close stops the continuous backup.
-func (s *ContinuousBackup) Close() {
-	if s.stop != nil {
-		s.stop()
+func (b *ContinuousBackup) Close() {
+	if b.stop != nil {
+		b.stop()
 	}
-	s.running.Wait()
+	b.running.Wait()
 }
 
-func (s *ContinuousBackup) run(ctx context.Context) {
+func (b *ContinuousBackup) run(ctx context.Context) {
 	o := backup.ContinuousOptions{BackupInterval: time.Minute, OnBegin: func(string) {}, OnBackupDone: func(*backup.TakeResult, time.Duration) {}}
 	o.RunOptions, o.Keep = quietRunOptions(backupParallel), backup.Retention{Last: 2}
-	o.Notify = func(text string) { s.logger.Info("the stream says: " + text) }
+	o.Notify = func(text string) { b.logger.Info("the stream says: " + text) }
 	for backoff.Sleep(ctx, time.Second) {
-		err := backup.Continuous(ctx, s.cluster, s.target, o)
-		s.logger.Info("the stream has stopped", "error", err)
+		err := backup.Continuous(ctx, b.cluster, b.target, o)
+		b.logger.Info("the stream has stopped", "error", err)
 	}
 }
 
 // BackUpAndRestore implements faults.Backups. It waits until the continuous backup has reported another moment, and
 // restores the newest.
-func (s *ContinuousBackup) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
-	if s.stop == nil {
+func (b *ContinuousBackup) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
+	if b.stop == nil {
 		var running context.Context
-		running, s.stop = context.WithCancel(context.WithoutCancel(ctx))
-		s.running.Go(func() { s.run(running) })
+		running, b.stop = context.WithCancel(context.WithoutCancel(ctx))
+		b.running.Go(func() { b.run(running) })
 	}
 	waiting, cancel := context.WithTimeout(ctx, backupProgressTimeout)
 	defer cancel()
 	first := int64(-1)
 	for backoff.Sleep(waiting, 500*time.Millisecond) {
-		notes, err := s.cluster.UpdateNotes(waiting, &kringv1.NoteBackupRequest{})
+		notes, err := b.cluster.UpdateNotes(waiting, &kringv1.NoteBackupRequest{})
 		switch reported := notes.GetStreamUnixMillis(); {
 		case err != nil:
 			return nil, err
 		case first < 0:
 			first = reported
 		case reported != first && reported != 0:
-			return s.restoreValues(ctx, prefix)
+			return b.restoreValues(ctx, prefix)
 		}
 	}
 	return nil, fmt.Errorf("the stream has reported no new moment: %w", waiting.Err())
 }
 
 // Verify returns the periods of the continuous backup, after it has read all their segments.
-func (s *ContinuousBackup) Verify(ctx context.Context) ([]readback.Period, error) {
-	return readback.Periods(ctx, s.target, quietRunOptions(backupParallel), true)
+func (b *ContinuousBackup) Verify(ctx context.Context) ([]readback.Period, error) {
+	return readback.Periods(ctx, b.target, quietRunOptions(backupParallel), true)
 }

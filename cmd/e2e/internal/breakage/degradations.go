@@ -34,14 +34,14 @@ var Degradations = map[faults.Kind]Degradation{
 }
 
 // AffectsLinks reports whether the degradation needs a network of namespaces.
-func (i Degradation) AffectsLinks() bool { return i.PacketDelay > 0 || i.PacketLoss > 0 }
+func (d Degradation) AffectsLinks() bool { return d.PacketDelay > 0 || d.PacketLoss > 0 }
 
 // ImpairLinks degrades the links between a host and others. The zero Degradation restores them.
-func (i Degradation) ImpairLinks(links *netns.Network, id string, others []string) error {
+func (d Degradation) ImpairLinks(links *netns.Network, id string, others []string) error {
 	var failures []error
 	for _, other := range others {
 		if other != id {
-			failures = append(failures, links.Impair(id, other, i.PacketDelay, i.PacketLoss), links.Impair(other, id, i.PacketDelay, i.PacketLoss))
+			failures = append(failures, links.Impair(id, other, d.PacketDelay, d.PacketLoss), links.Impair(other, id, d.PacketDelay, d.PacketLoss))
 		}
 	}
 	return errors.Join(failures...)
@@ -57,26 +57,26 @@ type Degrader struct {
 var _ faults.Illnesses = Degrader{}
 
 // Possible implements faults.Illnesses.
-func (w Degrader) Possible(k faults.Kind) error {
+func (d Degrader) Possible(k faults.Kind) error {
 	switch i := Degradations[k]; {
-	case i.SyncDelay > 0 && w.FaultFiles == nil:
+	case i.SyncDelay > 0 && d.FaultFiles == nil:
 		return errors.New("the nodes were not built with faults")
-	case i.AffectsLinks() && w.Links == nil:
+	case i.AffectsLinks() && d.Links == nil:
 		return errors.New("the members have no network of their own")
 	}
 	return nil
 }
 
 // Infect implements faults.Illnesses.
-func (w Degrader) Infect(id string, k faults.Kind) error {
+func (d Degrader) Infect(id string, k faults.Kind) error {
 	i := Degradations[k]
 	switch {
 	case i.SyncDelay > 0:
-		return w.FaultFiles.writeFaultFile(id, faultdir.SyncSlow, i.SyncDelay.String())
+		return d.FaultFiles.writeFaultFile(id, faultdir.SyncSlow, i.SyncDelay.String())
 	case i.AffectsLinks():
-		return i.ImpairLinks(w.Links, id, w.memberIDs())
+		return i.ImpairLinks(d.Links, id, d.memberIDs())
 	}
-	p, err := w.process(id)
+	p, err := d.process(id)
 	if err == nil {
 		p.Stutter(i.PauseDuration, i.PausePeriod)
 	}
@@ -84,14 +84,14 @@ func (w Degrader) Infect(id string, k faults.Kind) error {
 }
 
 // Heal ends a degradation, and leaves the return of the node to the coordinators.
-func (w Degrader) Heal(id string, k faults.Kind) error {
+func (d Degrader) Heal(id string, k faults.Kind) error {
 	switch i := Degradations[k]; {
 	case i.SyncDelay > 0:
-		return removeIfExists(filepath.Join(w.FaultFiles.MemberDir(id), faultdir.SyncSlow))
+		return removeIfExists(filepath.Join(d.FaultFiles.MemberDir(id), faultdir.SyncSlow))
 	case i.AffectsLinks():
-		return Degradation{}.ImpairLinks(w.Links, id, w.memberIDs())
+		return Degradation{}.ImpairLinks(d.Links, id, d.memberIDs())
 	}
-	p, err := w.process(id)
+	p, err := d.process(id)
 	if err != nil {
 		return err
 	}
@@ -100,20 +100,20 @@ func (w Degrader) Heal(id string, k faults.Kind) error {
 
 // Cure implements faults.Illnesses. The coordinators would wait twice as long after each degradation of a node, and
 // soon for minutes.
-func (w Degrader) Cure(ctx context.Context, id string, k faults.Kind) error {
-	if err := w.Heal(id, k); err != nil {
+func (d Degrader) Cure(ctx context.Context, id string, k faults.Kind) error {
+	if err := d.Heal(id, k); err != nil {
 		return err
 	}
-	_, err := w.Cluster.REST().Sideline(ctx, id, false)
+	_, err := d.Cluster.REST().Sideline(ctx, id, false)
 	return err
 }
 
 // Sidelined implements faults.Illnesses.
-func (w Degrader) Sidelined(ctx context.Context, id string) (string, error) {
+func (d Degrader) Sidelined(ctx context.Context, id string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, chaos.RequestTimeout)
 	defer cancel()
 	var all api.Sidelined
-	err := w.Cluster.REST().JSON(ctx, api.SidelinedPath, nil, &all)
+	err := d.Cluster.REST().JSON(ctx, api.SidelinedPath, nil, &all)
 	for _, s := range all.Nodes {
 		if s.Node == id {
 			return s.Reason, err
@@ -122,16 +122,16 @@ func (w Degrader) Sidelined(ctx context.Context, id string) (string, error) {
 	return "", err
 }
 
-func (w Degrader) process(id string) (*local.Process, error) {
-	p, ok := w.Cluster.Local().Handle(id).(*local.Process)
+func (d Degrader) process(id string) (*local.Process, error) {
+	p, ok := d.Cluster.Local().Handle(id).(*local.Process)
 	if !ok {
 		return nil, fmt.Errorf("%s is no process of its own", id)
 	}
 	return p, nil
 }
 
-func (w Degrader) memberIDs() (ids []string) {
-	for _, m := range w.Cluster.Local().Topology().Members {
+func (d Degrader) memberIDs() (ids []string) {
+	for _, m := range d.Cluster.Local().Topology().Members {
 		ids = append(ids, m.ID)
 	}
 	return ids

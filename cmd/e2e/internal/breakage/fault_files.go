@@ -27,14 +27,14 @@ var (
 )
 
 // MemberDir returns a member's directory of fault files, the value of FaultDirEnvVar.
-func (s FaultFiles) MemberDir(id string) string { return filepath.Join(s.Dir, id) }
+func (f FaultFiles) MemberDir(id string) string { return filepath.Join(f.Dir, id) }
 
-func (s FaultFiles) MakeMemberDir(id string) error { return os.MkdirAll(s.MemberDir(id), 0o750) }
+func (f FaultFiles) MakeMemberDir(id string) error { return os.MkdirAll(f.MemberDir(id), 0o750) }
 
 // writeFaultFile creates a fault file atomically. Before that, it deletes the marker that an earlier fault of this
 // name was triggered.
-func (s FaultFiles) writeFaultFile(id, name, text string) error {
-	path := filepath.Join(s.MemberDir(id), name)
+func (f FaultFiles) writeFaultFile(id, name, text string) error {
+	path := filepath.Join(f.MemberDir(id), name)
 	if err := removeIfExists(strings.TrimSuffix(path, faultdir.OnceSuffix) + faultdir.TriggeredSuffix); err != nil {
 		return err
 	}
@@ -52,29 +52,29 @@ func removeIfExists(path string) error {
 }
 
 // FailSyncs implements faults.Syncs.
-func (s FaultFiles) FailSyncs(id string) error { return s.writeFaultFile(id, "sync-error", "") }
+func (f FaultFiles) FailSyncs(id string) error { return f.writeFaultFile(id, "sync-error", "") }
 
 // HangSyncs implements faults.Syncs.
-func (s FaultFiles) HangSyncs(id string) error { return s.writeFaultFile(id, faultdir.SyncHang, "") }
+func (f FaultFiles) HangSyncs(id string) error { return f.writeFaultFile(id, faultdir.SyncHang, "") }
 
 // MendSyncs implements faults.Syncs.
-func (s FaultFiles) MendSyncs(id string) error { return s.MendDisk(id) }
+func (f FaultFiles) MendSyncs(id string) error { return f.MendDisk(id) }
 
 // FailDisk implements faults.Errors.
-func (s FaultFiles) FailDisk(id, operation, errno string, once bool) error {
+func (f FaultFiles) FailDisk(id, operation, errno string, once bool) error {
 	name := operation + "-" + errno
 	if once {
 		name += faultdir.OnceSuffix
 	}
-	return s.writeFaultFile(id, name, "")
+	return f.writeFaultFile(id, name, "")
 }
 
 // HangDisk implements faults.Errors.
-func (s FaultFiles) HangDisk(id string) error { return s.HangSyncs(id) }
+func (f FaultFiles) HangDisk(id string) error { return f.HangSyncs(id) }
 
 // MendDisk implements faults.Errors.
-func (s FaultFiles) MendDisk(id string) error {
-	entries, err := os.ReadDir(s.MemberDir(id))
+func (f FaultFiles) MendDisk(id string) error {
+	entries, err := os.ReadDir(f.MemberDir(id))
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s FaultFiles) MendDisk(id string) error {
 		if strings.HasPrefix(e.Name(), faultdir.Clock) {
 			continue
 		}
-		if err := removeIfExists(filepath.Join(s.MemberDir(id), e.Name())); err != nil {
+		if err := removeIfExists(filepath.Join(f.MemberDir(id), e.Name())); err != nil {
 			return err
 		}
 	}
@@ -90,14 +90,14 @@ func (s FaultFiles) MendDisk(id string) error {
 }
 
 // Struck implements faults.Errors.
-func (s FaultFiles) Struck(id string) (string, error) {
-	entries, err := os.ReadDir(s.MemberDir(id))
+func (f FaultFiles) Struck(id string) (string, error) {
+	entries, err := os.ReadDir(f.MemberDir(id))
 	if err != nil {
 		return "", err
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), faultdir.TriggeredSuffix) && !strings.HasPrefix(e.Name(), faultdir.Clock) {
-			what, err := os.ReadFile(filepath.Join(s.MemberDir(id), e.Name()))
+			what, err := os.ReadFile(filepath.Join(f.MemberDir(id), e.Name()))
 			return e.Name() + ": " + string(what), err
 		}
 	}
@@ -105,16 +105,16 @@ func (s FaultFiles) Struck(id string) (string, error) {
 }
 
 // SetClock implements faults.Clocks.
-func (s FaultFiles) SetClock(id string, ahead time.Duration) error {
+func (f FaultFiles) SetClock(id string, ahead time.Duration) error {
 	if ahead == 0 {
-		return removeIfExists(filepath.Join(s.MemberDir(id), faultdir.Clock))
+		return removeIfExists(filepath.Join(f.MemberDir(id), faultdir.Clock))
 	}
-	return s.writeFaultFile(id, faultdir.Clock, ahead.String())
+	return f.writeFaultFile(id, faultdir.Clock, ahead.String())
 }
 
 // ClockRead implements faults.Clocks.
-func (s FaultFiles) ClockRead(id string) (bool, error) {
-	_, err := os.Stat(filepath.Join(s.MemberDir(id), faultdir.Clock+faultdir.TriggeredSuffix))
+func (f FaultFiles) ClockRead(id string) (bool, error) {
+	_, err := os.Stat(filepath.Join(f.MemberDir(id), faultdir.Clock+faultdir.TriggeredSuffix))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}

@@ -43,11 +43,11 @@ func NewForeignMembers(first *chaos.Cluster, binary, host, dir string, adapt fun
 }
 
 // Close ends all processes.
-func (s *ForeignMembers) Close() error { return s.EndSecond() }
+func (f *ForeignMembers) Close() error { return f.EndSecond() }
 
 // StartCopy implements faults.Strangers.
-func (s *ForeignMembers) StartCopy(id string, empty bool) error {
-	now := s.firstCluster.Local().Topology()
+func (f *ForeignMembers) StartCopy(id string, empty bool) error {
+	now := f.firstCluster.Local().Topology()
 	original, ok := now.Member(id)
 	if !ok {
 		return fmt.Errorf("no member is called %s", id)
@@ -57,33 +57,33 @@ func (s *ForeignMembers) StartCopy(id string, empty bool) error {
 		return err
 	}
 	m, _ := moved.Member(id)
-	if err := m.SetHost(s.host); err != nil {
+	if err := m.SetHost(f.host); err != nil {
 		return err
 	}
-	m.Data = filepath.Join(s.dir, "copies", id)
+	m.Data = filepath.Join(f.dir, "copies", id)
 	if err := copyLiveDir(m.Data, original.Data, empty); err != nil {
 		return fmt.Errorf("copy of the directory of %s: %w", id, err)
 	}
-	h, err := s.runner.Start(now, m)
+	h, err := f.runner.Start(now, m)
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.duplicates[id] = duplicateProcess{Handle: h, member: m}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.duplicates[id] = duplicateProcess{Handle: h, member: m}
 	return nil
 }
 
-func (s *ForeignMembers) duplicateOf(id string) (duplicateProcess, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c, ok := s.duplicates[id]
+func (f *ForeignMembers) duplicateOf(id string) (duplicateProcess, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c, ok := f.duplicates[id]
 	return c, ok
 }
 
 // EndCopy implements faults.Strangers.
-func (s *ForeignMembers) EndCopy(id string) error {
-	c, ok := s.duplicateOf(id)
+func (f *ForeignMembers) EndCopy(id string) error {
+	c, ok := f.duplicateOf(id)
 	if !ok {
 		return nil // it did not start
 	}
@@ -94,8 +94,8 @@ func (s *ForeignMembers) EndCopy(id string) error {
 const duplicateErrorText = "already runs"
 
 // Copy implements faults.Strangers.
-func (s *ForeignMembers) Copy(ctx context.Context, id string) (faults.CopyState, error) {
-	c, ok := s.duplicateOf(id)
+func (f *ForeignMembers) Copy(ctx context.Context, id string) (faults.CopyState, error) {
+	c, ok := f.duplicateOf(id)
 	if !ok {
 		return faults.CopyState{}, fmt.Errorf("%s has no copy", id)
 	}
@@ -109,9 +109,9 @@ func (s *ForeignMembers) Copy(ctx context.Context, id string) (faults.CopyState,
 			state.Noticed, state.Detail = true, "it has ended: "+duplicateErrorText
 		}
 	default:
-		state.Serves = s.firstCluster.CheckReady(ctx, c.member) == nil
+		state.Serves = f.firstCluster.CheckReady(ctx, c.member) == nil
 	}
-	status, err := s.firstCluster.REST().Cluster(ctx)
+	status, err := f.firstCluster.REST().Cluster(ctx)
 	if err != nil {
 		return state, err
 	}

@@ -34,15 +34,15 @@ const keysPerStart = 50
 var bridgeMemberIDs = []string{"c1", "n1"}
 
 // StartSecond implements faults.Strangers.
-func (s *ForeignMembers) StartSecond(ctx context.Context) error {
-	two := &s.secondCluster
+func (f *ForeignMembers) StartSecond(ctx context.Context) error {
+	two := &f.secondCluster
 	if two.topology == nil {
-		if err := s.initSecondTopology(); err != nil {
+		if err := f.initSecondTopology(); err != nil {
 			return err
 		}
 	}
 	two.cluster = local.New(two.topology, local.Processes{
-		Binary: s.runner.Binary, LogDir: filepath.Join(s.dir, "logs", "second"), Env: s.runner.Env, AdaptCommand: s.joinBothClusters,
+		Binary: f.runner.Binary, LogDir: filepath.Join(f.dir, "logs", "second"), Env: f.runner.Env, AdaptCommand: f.joinBothClusters,
 	})
 	if err := two.cluster.StartAll(); err != nil {
 		return err
@@ -71,44 +71,44 @@ func (s *ForeignMembers) StartSecond(ctx context.Context) error {
 }
 
 // initSecondTopology gives the second cluster its addresses and directories.
-func (s *ForeignMembers) initSecondTopology() error {
-	layout, err := local.NewTopology(local.TopologySpec{Dir: filepath.Join(s.dir, "second"), Coordinators: 3, Nodes: 2, Gateways: 1, Partitions: 32})
+func (f *ForeignMembers) initSecondTopology() error {
+	layout, err := local.NewTopology(local.TopologySpec{Dir: filepath.Join(f.dir, "second"), Coordinators: 3, Nodes: 2, Gateways: 1, Partitions: 32})
 	if err != nil {
 		return err
 	}
 	for i := range layout.Members {
-		if err := layout.Members[i].SetHost(s.host); err != nil {
+		if err := layout.Members[i].SetHost(f.host); err != nil {
 			return err
 		}
 	}
-	s.secondCluster.rest, err = rest.New([]string{layout.FirstWithRole(local.Gateway).Endpoint()})
-	s.secondCluster.topology = layout
+	f.secondCluster.rest, err = rest.New([]string{layout.FirstWithRole(local.Gateway).Endpoint()})
+	f.secondCluster.topology = layout
 	return err
 }
 
 // joinBothClusters adds addresses of the first cluster to --join of the bridges and the gateway.
-func (s *ForeignMembers) joinBothClusters(m local.Member, c *local.Command) {
-	at, first := slices.Index(c.Args, "--join")+1, s.firstCluster.Local().Topology().JoinAddresses()
+func (f *ForeignMembers) joinBothClusters(m local.Member, c *local.Command) {
+	at, first := slices.Index(c.Args, "--join")+1, f.firstCluster.Local().Topology().JoinAddresses()
 	switch {
-	case s.secondCluster.bridgesJoinFirst && slices.Contains(bridgeMemberIDs, m.ID):
+	case f.secondCluster.bridgesJoinFirst && slices.Contains(bridgeMemberIDs, m.ID):
 		c.Args[at] = strings.Join(append(first, c.Args[at]), ",")
-	case s.secondCluster.gatewayJoinsFirst && m.Role == local.Gateway:
+	case f.secondCluster.gatewayJoinsFirst && m.Role == local.Gateway:
 		c.Args[at] = first[0] + "," + c.Args[at]
 	}
-	if s.runner.AdaptCommand != nil {
-		s.runner.AdaptCommand(m, c)
+	if f.runner.AdaptCommand != nil {
+		f.runner.AdaptCommand(m, c)
 	}
 }
 
 // restart stops and starts members, one after the other.
-func (t *secondCluster) restart(ctx context.Context, ids ...string) error {
+func (c *secondCluster) restart(ctx context.Context, ids ...string) error {
 	for _, id := range ids {
-		err := t.cluster.Stop(id)
+		err := c.cluster.Stop(id)
 		if err == nil {
-			err = t.cluster.Start(id)
+			err = c.cluster.Start(id)
 		}
 		if err == nil {
-			err = t.cluster.WaitHealthy(ctx)
+			err = c.cluster.WaitHealthy(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("restart of %s: %w", id, err)
@@ -118,24 +118,24 @@ func (t *secondCluster) restart(ctx context.Context, ids ...string) error {
 }
 
 // EndSecond implements faults.Strangers.
-func (s *ForeignMembers) EndSecond() error {
-	if s.secondCluster.cluster == nil {
+func (f *ForeignMembers) EndSecond() error {
+	if f.secondCluster.cluster == nil {
 		return nil
 	}
 	var failures []error
-	for _, m := range s.secondCluster.topology.Members {
-		if s.secondCluster.cluster.Running(m.ID) {
-			failures = append(failures, s.secondCluster.cluster.Kill(m.ID))
+	for _, m := range f.secondCluster.topology.Members {
+		if f.secondCluster.cluster.Running(m.ID) {
+			failures = append(failures, f.secondCluster.cluster.Kill(m.ID))
 		}
 	}
-	return errors.Join(append(failures, s.secondCluster.cluster.CrashError())...)
+	return errors.Join(append(failures, f.secondCluster.cluster.CrashError())...)
 }
 
 // CheckSecond implements faults.Strangers.
-func (s *ForeignMembers) CheckSecond(ctx context.Context) (keys int, wrong []string, err error) {
+func (f *ForeignMembers) CheckSecond(ctx context.Context) (keys int, wrong []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, chaos.CompareCopiesTimeout)
 	defer cancel()
-	two := &s.secondCluster
+	two := &f.secondCluster
 	for _, key := range two.writtenKeys {
 		value, err := two.get(ctx, key)
 		if err != nil {
@@ -156,8 +156,8 @@ func (s *ForeignMembers) CheckSecond(ctx context.Context) (keys int, wrong []str
 }
 
 // get returns the value of a key. The value of an absent key is empty.
-func (t *secondCluster) get(ctx context.Context, key string) (string, error) {
-	a, err := t.rest.Get(ctx, []byte(key))
+func (c *secondCluster) get(ctx context.Context, key string) (string, error) {
+	a, err := c.rest.Get(ctx, []byte(key))
 	var problem *rest.Problem
 	if errors.As(err, &problem) && problem.Status == http.StatusNotFound {
 		return "", nil

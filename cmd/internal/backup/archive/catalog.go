@@ -64,32 +64,32 @@ func (m *Manifest) Summary() Summary {
 }
 
 // RecordProblem records the first problem of a backup. Damage replaces a problem that may pass.
-func (i *Summary) RecordProblem(err error) {
+func (s *Summary) RecordProblem(err error) {
 	switch {
-	case err == nil, i.State == Damaged:
+	case err == nil, s.State == Damaged:
 	case errors.Is(err, ErrDamaged):
-		i.State, i.Problem, i.Err = Damaged, err.Error(), err
-	case i.State != Unreadable:
-		i.State, i.Problem, i.Err = Unreadable, err.Error(), err
+		s.State, s.Problem, s.Err = Damaged, err.Error(), err
+	case s.State != Unreadable:
+		s.State, s.Problem, s.Err = Unreadable, err.Error(), err
 	}
 }
 
-func (i *Summary) orderTime() time.Time {
-	if i.Manifest == nil {
-		return i.Moment
+func (s *Summary) orderTime() time.Time {
+	if s.Manifest == nil {
+		return s.Moment
 	}
-	return i.Manifest.OrderTime()
+	return s.Manifest.OrderTime()
 }
 
 // TimeoutBudget decides when errors of single files mean that the work must stop. It is safe for concurrent use.
 type TimeoutBudget struct{ timeouts atomic.Int64 }
 
 // FatalError counts err if it is a timeout. It returns an error if ctx has ended or the budget is spent.
-func (p *TimeoutBudget) FatalError(ctx context.Context, err error) error {
+func (b *TimeoutBudget) FatalError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if errors.Is(err, target.ErrTimeout) && p.timeouts.Add(1) >= maxTimeouts {
+	if errors.Is(err, target.ErrTimeout) && b.timeouts.Add(1) >= maxTimeouts {
 		return err
 	}
 	return nil

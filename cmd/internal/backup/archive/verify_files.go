@@ -8,11 +8,11 @@ import (
 )
 
 // Files returns the data files of the backup; nil: its manifest could not be read.
-func (i *Summary) Files() []File {
-	if i.Manifest == nil {
+func (s *Summary) Files() []File {
+	if s.Manifest == nil {
 		return nil
 	}
-	return i.Manifest.Files
+	return s.Manifest.Files
 }
 
 // VerifyFiles checks the checksums of data files, and marks those that are damaged. It returns the problem of each file

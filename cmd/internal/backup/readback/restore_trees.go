@@ -29,7 +29,7 @@ type pendingTree struct {
 }
 
 // addIfHead reports whether a record is the head of pages, and then keeps it. from is its key in the backup.
-func (f *pendingTreeSet) addIfHead(rec *record, from []byte) bool {
+func (s *pendingTreeSet) addIfHead(rec *record, from []byte) bool {
 	if !tree.IsHead(rec.GetAttributes().GetContentType()) {
 		return false
 	}
@@ -42,12 +42,12 @@ func (f *pendingTreeSet) addIfHead(rec *record, from []byte) bool {
 		rec.Value = head.Encode()
 		return false
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.heads == nil {
-		f.heads = map[tree.Name][]pendingTree{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.heads == nil {
+		s.heads = map[tree.Name][]pendingTree{}
 	}
-	f.heads[head.Name] = append(f.heads[head.Name], pendingTree{head: rec, sourceKey: string(from)})
+	s.heads[head.Name] = append(s.heads[head.Name], pendingTree{head: rec, sourceKey: string(from)})
 	return true
 }
 
@@ -146,33 +146,33 @@ func (l *loader) newTreeUpload(ctx context.Context, name tree.Name, s *pendingTr
 	return p
 }
 
-func (p *treeUpload) add(e tree.Entry) error {
-	if p.pendingTree == nil || p.existed {
+func (u *treeUpload) add(e tree.Entry) error {
+	if u.pendingTree == nil || u.existed {
 		return nil
 	}
-	return p.packer.Add(e)
+	return u.packer.Add(e)
 }
 
-// finish sends the head. p may be nil.
-func (p *treeUpload) finish() error {
-	if p == nil || p.pendingTree == nil {
+// finish sends the head. u may be nil.
+func (u *treeUpload) finish() error {
+	if u == nil || u.pendingTree == nil {
 		return nil
 	}
-	for _, number := range p.marks {
-		if err := p.add(tree.Entry{Kind: tree.MarkPage, Number: number}); err != nil {
+	for _, number := range u.marks {
+		if err := u.add(tree.Entry{Kind: tree.MarkPage, Number: number}); err != nil {
 			return err
 		}
 	}
-	if !p.existed {
-		if err := p.packer.Finish(p.head.Attributes.ContentType, string(p.head.Value)); err != nil {
+	if !u.existed {
+		if err := u.packer.Finish(u.head.Attributes.ContentType, string(u.head.Value)); err != nil {
 			return err
 		}
 	}
-	p.head = nil
-	if p.existed {
-		p.loader.addToResult(RestoreResult{Kept: 1})
+	u.head = nil
+	if u.existed {
+		u.loader.addToResult(RestoreResult{Kept: 1})
 	} else {
-		p.loader.addToResult(RestoreResult{Written: 1})
+		u.loader.addToResult(RestoreResult{Written: 1})
 	}
 	return nil
 }

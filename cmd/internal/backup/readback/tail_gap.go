@@ -16,7 +16,7 @@ type LossError struct {
 	Held bool // the target holds the moment before the loss; otherwise the reader may have its last copy
 }
 
-func (s *LossError) Error() string { return "at its source, " + s.Loss.String() }
+func (e *LossError) Error() string { return "at its source, " + e.Loss.String() }
 
 // LoadedBackup describes the backup with which a reader has begun. It shows a recovery that no manifest records: an older release may have
 // taken the backups, or the target may have lost the earlier ones. The zero value says nothing.

@@ -18,11 +18,11 @@ type Location struct {
 }
 
 // String returns the location as Target.String does.
-func (p Location) String() string {
-	if p.Bucket == "" {
-		return p.Path
+func (l Location) String() string {
+	if l.Bucket == "" {
+		return l.Path
 	}
-	return strings.TrimSuffix("s3://"+p.Bucket+"/"+p.Path, "/")
+	return strings.TrimSuffix("s3://"+l.Bucket+"/"+l.Path, "/")
 }
 
 // mistakenLocations are locations that are valid names of directories, but are meant as something else. A backup would create a

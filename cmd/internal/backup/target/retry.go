@@ -23,35 +23,35 @@ type retryingTarget struct {
 	timeout time.Duration
 }
 
-func (p retryingTarget) Put(ctx context.Context, name string, data []byte) error {
-	_, err := retryWithTimeout(ctx, p, "write "+name+" to", func(ctx context.Context) (any, error) { return nil, p.Target.Put(ctx, name, data) })
+func (t retryingTarget) Put(ctx context.Context, name string, data []byte) error {
+	_, err := retryWithTimeout(ctx, t, "write "+name+" to", func(ctx context.Context) (any, error) { return nil, t.Target.Put(ctx, name, data) })
 	return err
 }
 
-func (p retryingTarget) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	b, err := retryWithTimeout(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
+func (t retryingTarget) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	b, err := retryWithTimeout(ctx, t, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return t.Target.Get(ctx, name, offset, length) })
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("%w: only the user who took a backup may read it. Run the command as that user, or chown the files", err)
 	}
 	return b, err
 }
 
-func (p retryingTarget) List(ctx context.Context) (map[string]int64, error) {
-	return retryWithTimeout(ctx, p, "list", p.Target.List)
+func (t retryingTarget) List(ctx context.Context) (map[string]int64, error) {
+	return retryWithTimeout(ctx, t, "list", t.Target.List)
 }
 
-func (p retryingTarget) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
-	return retryWithTimeout(ctx, p, "list "+folder+" in", func(ctx context.Context) (map[string]int64, error) { return p.Target.ListFolder(ctx, folder) })
+func (t retryingTarget) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
+	return retryWithTimeout(ctx, t, "list "+folder+" in", func(ctx context.Context) (map[string]int64, error) { return t.Target.ListFolder(ctx, folder) })
 }
 
-func (p retryingTarget) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
-	return retryWithTimeout(ctx, p, "list "+path.Join(folder, prefix+"*")+" in", func(ctx context.Context) (map[string]int64, error) {
-		return p.Target.ListAfter(ctx, folder, prefix, after)
+func (t retryingTarget) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
+	return retryWithTimeout(ctx, t, "list "+path.Join(folder, prefix+"*")+" in", func(ctx context.Context) (map[string]int64, error) {
+		return t.Target.ListAfter(ctx, folder, prefix, after)
 	})
 }
 
-func (p retryingTarget) Delete(ctx context.Context, name string) error {
-	_, err := retryWithTimeout(ctx, p, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, p.Target.Delete(ctx, name) })
+func (t retryingTarget) Delete(ctx context.Context, name string) error {
+	_, err := retryWithTimeout(ctx, t, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, t.Target.Delete(ctx, name) })
 	return err
 }
 

@@ -23,17 +23,17 @@ type stallDetector struct {
 	timeout   time.Duration
 }
 
-func (g stallDetector) RoundTrip(request *http.Request) (*http.Response, error) {
+func (d stallDetector) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
-	timer := time.AfterFunc(g.timeout, func() {
-		g.transport.CloseIdleConnections() // they have probably been dropped too
+	timer := time.AfterFunc(d.timeout, func() {
+		d.transport.CloseIdleConnections() // they have probably been dropped too
 		cancel(errStalled)
 	})
 	var bytes atomic.Uint64
 	stop := progress.Observe(ctx, &bytes)
 	moved := func(n int) {
 		bytes.Add(uint64(n))
-		timer.Reset(g.timeout)
+		timer.Reset(d.timeout)
 	}
 	end := func() {
 		stop()
@@ -44,7 +44,7 @@ func (g stallDetector) RoundTrip(request *http.Request) (*http.Response, error) 
 	if request.Body != nil && request.Body != http.NoBody {
 		request.Body = watchedBody{request.Body, moved, func() {}}
 	}
-	response, err := g.transport.RoundTrip(request)
+	response, err := d.transport.RoundTrip(request)
 	if err != nil {
 		end()
 		return nil, err

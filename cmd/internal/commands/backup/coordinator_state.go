@@ -57,19 +57,19 @@ func openStateLocation(location string, o target.Options) (stateLocation, error)
 	return stateLocation{target: t}, exit.With(exit.Usage, err)
 }
 
-func (p stateLocation) store(ctx context.Context, cmd *cobra.Command, b []byte, header *kringv1.BackupHeader) error {
+func (l stateLocation) store(ctx context.Context, cmd *cobra.Command, b []byte, header *kringv1.BackupHeader) error {
 	description := describeBackup(header)
 	if crypt.IsEncrypted(b) {
 		description += ", encrypted"
 	}
-	if p.target == nil {
-		return storeBackup(cmd, p.file, b, description)
+	if l.target == nil {
+		return storeBackup(cmd, l.file, b, description)
 	}
 	name := time.UnixMilli(header.GetUnixMillis()).UTC().Format(stateLayout)
-	if err := p.target.Put(ctx, name, b); err != nil {
+	if err := l.target.Put(ctx, name, b); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s/%s: %s, %d bytes\n", p.target, name, description, len(b))
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s/%s: %s, %d bytes\n", l.target, name, description, len(b))
 	return err
 }
 

@@ -40,10 +40,10 @@ func stateDirectory(t target.Target) (string, error) {
 }
 
 // entry returns the text and the path of the file for a target.
-func (m *targetHistory) entry(cluster string, t target.Target) (text, path string, err error) {
+func (h *targetHistory) entry(cluster string, t target.Target) (text, path string, err error) {
 	text = fmt.Sprintln(cluster, t)
 	if isBucket(t) {
-		text = fmt.Sprintln(cluster, t, m.endpoint)
+		text = fmt.Sprintln(cluster, t, h.endpoint)
 	}
 	dir, err := stateDirectory(t)
 	return text, filepath.Join(dir, "used-targets", fmt.Sprintf("%.16x", sha256.Sum256([]byte(text)))), err
@@ -51,17 +51,17 @@ func (m *targetHistory) entry(cluster string, t target.Target) (text, path strin
 
 func isBucket(t target.Target) bool { return strings.HasPrefix(t.String(), "s3://") }
 
-func (m *targetHistory) has(cluster string, t target.Target) bool {
-	text, path, err := m.entry(cluster, t)
+func (h *targetHistory) has(cluster string, t target.Target) bool {
+	text, path, err := h.entry(cluster, t)
 	if err == nil {
 		_, err = os.Stat(path)
 	}
-	return err == nil || m.used[text]
+	return err == nil || h.used[text]
 }
 
-func (m *targetHistory) add(cluster string, t target.Target) error {
-	text, path, err := m.entry(cluster, t)
-	m.used[text] = true
+func (h *targetHistory) add(cluster string, t target.Target) error {
+	text, path, err := h.entry(cluster, t)
+	h.used[text] = true
 	if err != nil {
 		return err
 	}
@@ -71,9 +71,9 @@ func (m *targetHistory) add(cluster string, t target.Target) error {
 	return os.WriteFile(path, []byte(text), 0o600)
 }
 
-func (m *targetHistory) forget(cluster string, t target.Target) error {
-	text, path, err := m.entry(cluster, t)
-	delete(m.used, text)
+func (h *targetHistory) forget(cluster string, t target.Target) error {
+	text, path, err := h.entry(cluster, t)
+	delete(h.used, text)
 	if err != nil {
 		return err
 	}

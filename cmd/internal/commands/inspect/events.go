@@ -61,8 +61,8 @@ type eventsFlags struct {
 }
 
 // hides reports whether e is left out.
-func (a *eventsFlags) hides(e api.Event) bool {
-	return e.IsStep() && !a.moves && a.format != output.JSON
+func (f *eventsFlags) hides(e api.Event) bool {
+	return e.IsStep() && !f.moves && f.format != output.JSON
 }
 
 func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a *eventsFlags) error {

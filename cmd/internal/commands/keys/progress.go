@@ -27,34 +27,34 @@ func newKeyProgress(w io.Writer, total int64) *keyProgress {
 }
 
 // add counts keys and bytes.
-func (t *keyProgress) add(keys uint64, bytes int64) {
-	t.keys += keys
-	t.bytes += bytes
+func (p *keyProgress) add(keys uint64, bytes int64) {
+	p.keys += keys
+	p.bytes += bytes
 	now := time.Now()
-	t.Report(now, func() string { return t.text(now) })
+	p.Report(now, func() string { return p.text(now) })
 }
 
-func (t *keyProgress) text(now time.Time) string {
-	seconds := max(now.Sub(t.startTime).Seconds(), 0.001)
-	keys := wording.Plural(t.keys, "key")
-	if t.keysOnly {
-		return t.label + fmt.Sprintf("%s, %.0f keys/s", keys, float64(t.keys)/seconds)
+func (p *keyProgress) text(now time.Time) string {
+	seconds := max(now.Sub(p.startTime).Seconds(), 0.001)
+	keys := wording.Plural(p.keys, "key")
+	if p.keysOnly {
+		return p.label + fmt.Sprintf("%s, %.0f keys/s", keys, float64(p.keys)/seconds)
 	}
-	text := fmt.Sprintf("%s, %s, %.0f keys/s", keys, output.Size(uint64(t.bytes)), float64(t.keys)/seconds)
-	if t.totalBytes > 0 && t.bytes > t.skippedBytes {
-		share := float64(t.bytes) / float64(t.totalBytes)
-		left := time.Duration(float64(t.totalBytes-t.bytes) / float64(t.bytes-t.skippedBytes) * seconds * float64(time.Second))
+	text := fmt.Sprintf("%s, %s, %.0f keys/s", keys, output.Size(uint64(p.bytes)), float64(p.keys)/seconds)
+	if p.totalBytes > 0 && p.bytes > p.skippedBytes {
+		share := float64(p.bytes) / float64(p.totalBytes)
+		left := time.Duration(float64(p.totalBytes-p.bytes) / float64(p.bytes-p.skippedBytes) * seconds * float64(time.Second))
 		text = fmt.Sprintf("%3.0f%%  %s, %s left", min(share, 1)*100, text, output.Duration(max(left, 0)))
 	}
-	return t.label + text
+	return p.label + text
 }
 
 // finish shows the result, unless the work has failed.
-func (t *keyProgress) finish(err error) {
+func (p *keyProgress) finish(err error) {
 	if err != nil {
-		t.Erase()
+		p.Erase()
 		return
 	}
-	t.totalBytes = 0
-	t.Println(t.text(time.Now()))
+	p.totalBytes = 0
+	p.Println(p.text(time.Now()))
 }

@@ -38,8 +38,8 @@ func withStdinHint(stdin io.Reader, stderr io.Writer, what string) io.Reader {
 }
 
 // Read implements io.Reader.
-func (w *hintingReader) Read(p []byte) (int, error) {
-	n, err := w.Reader.Read(p)
-	w.cancelHint()
+func (r *hintingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.cancelHint()
 	return n, err
 }

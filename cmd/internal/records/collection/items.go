@@ -18,20 +18,20 @@ type itemSorter struct {
 }
 
 // add takes the texts of one element. Only the elements of a list are passed on at once.
-func (o *itemSorter) add(element []string) error {
-	switch o.kind {
+func (s *itemSorter) add(element []string) error {
+	switch s.kind {
 	case List:
-		return o.emit(tree.Item{Value: element[0]})
+		return s.emit(tree.Item{Value: element[0]})
 	case Set:
-		return o.sorter.Add(tree.Item{Key: element[0]})
+		return s.sorter.Add(tree.Item{Key: element[0]})
 	case SortedSet:
 		score, err := parseScore(element[1])
 		if err != nil {
 			return err
 		}
-		return o.sorter.Add(tree.ByName(element[0], score))
+		return s.sorter.Add(tree.ByName(element[0], score))
 	}
-	return o.sorter.Add(tree.Item{Key: element[0], Value: element[1]})
+	return s.sorter.Add(tree.Item{Key: element[0], Value: element[1]})
 }
 
 func parseScore(text string) (float64, error) {
@@ -43,25 +43,25 @@ func parseScore(text string) (float64, error) {
 }
 
 // drain passes on the sorted items. A scan can return a name twice, and then its first element counts.
-func (o *itemSorter) drain() (err error) {
+func (s *itemSorter) drain() (err error) {
 	var byScore spill.Sorter
 	defer func() { err = errors.Join(err, byScore.Close()) }()
 	last, begun := "", false
-	err = o.sorter.Drain(func(item tree.Item) error {
+	err = s.sorter.Drain(func(item tree.Item) error {
 		if begun && item.Key == last {
 			return nil
 		}
 		last, begun = item.Key, true
-		if o.kind == SortedSet {
+		if s.kind == SortedSet {
 			name, score, _ := tree.ParseByName(item) // add has made the item
 			if err := byScore.Add(tree.ByScore(name, score)); err != nil {
 				return err
 			}
 		}
-		return o.emit(item)
+		return s.emit(item)
 	})
 	if err != nil {
 		return err
 	}
-	return byScore.Drain(o.emit)
+	return byScore.Drain(s.emit)
 }

@@ -16,41 +16,41 @@ type importStats struct {
 }
 
 // addBatch adds the records of a chunk. It returns the number of keys that are new.
-func (t *importStats) addBatch(s *batchSender) uint64 {
-	before := t.keys.count
+func (is *importStats) addBatch(s *batchSender) uint64 {
+	before := is.keys.count
 	for i, stored := range s.stored {
 		if !stored || rest.IsNonFinalPart(s.records[i].Text) {
 			continue
 		}
-		t.stored++
-		if !t.keys.add(s.records[i].KeyHash) {
-			t.replaced++
-			if t.firstReplacement == "" {
-				t.firstReplacement = s.records[i].Location()
+		is.stored++
+		if !is.keys.add(s.records[i].KeyHash) {
+			is.replaced++
+			if is.firstReplacement == "" {
+				is.firstReplacement = s.records[i].Location()
 			}
 		}
 	}
-	t.refused += s.refusedCount
-	return t.keys.count - before
+	is.refused += s.refusedCount
+	return is.keys.count - before
 }
 
 // report says which records have replaced others, and after an error, what is stored.
-func (t *importStats) report(notify func(string), err error) {
-	if err != nil && t.stored > 0 {
-		text := fmt.Sprintf("stored: %d records with %d keys", t.stored, t.keys.count)
-		if t.refused > 0 {
-			text += fmt.Sprintf("; refused by the cluster: %d", t.refused)
+func (is *importStats) report(notify func(string), err error) {
+	if err != nil && is.stored > 0 {
+		text := fmt.Sprintf("stored: %d records with %d keys", is.stored, is.keys.count)
+		if is.refused > 0 {
+			text += fmt.Sprintf("; refused by the cluster: %d", is.refused)
 		}
 		notify(text)
 	}
-	if t.replaced == 0 {
+	if is.replaced == 0 {
 		return
 	}
 	least := ""
-	if t.keys.full() {
+	if is.keys.full() {
 		least = "at least "
 	}
-	notify(fmt.Sprintf("%s%d of %d records have replaced earlier ones with the same key, the first in %s", least, t.replaced, t.stored, t.firstReplacement))
+	notify(fmt.Sprintf("%s%d of %d records have replaced earlier ones with the same key, the first in %s", least, is.replaced, is.stored, is.firstReplacement))
 }
 
 // keySet finds repeated keys by their hashes. It grows up to maxSlots, and then knows only the keys that it has.

@@ -13,10 +13,10 @@ func init() {
 // mapAnswer is an answer with named fields.
 type mapAnswer []resp.Value
 
-func (r mapAnswer) with(name string, value resp.Value) mapAnswer {
-	return append(r, resp.Bulk(name), value)
+func (a mapAnswer) with(name string, value resp.Value) mapAnswer {
+	return append(a, resp.Bulk(name), value)
 }
-func (r mapAnswer) value() resp.Value { return resp.Map(r...) }
+func (a mapAnswer) value() resp.Value { return resp.Map(a...) }
 
 func xinfo(c *call) resp.Value {
 	verb := c.lowerArg(1)

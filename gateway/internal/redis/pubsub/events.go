@@ -32,10 +32,10 @@ func ParseNotifyFlags(text string) (NotifyFlags, bool) {
 	return NotifyFlags(strings.Replace(string(given), allClasses, "A", 1)), strings.Trim(text, letters) == ""
 }
 
-func (s NotifyFlags) hasAny(letters string) bool { return strings.ContainsAny(string(s), letters) }
+func (f NotifyFlags) hasAny(letters string) bool { return strings.ContainsAny(string(f), letters) }
 
-// Supported reports whether Kring can send all classes of events that s selects.
-func (s NotifyFlags) Supported() bool { return !s.hasAny(unsupportedClasses) }
+// Supported reports whether Kring can send all classes of events that f selects.
+func (f NotifyFlags) Supported() bool { return !f.hasAny(unsupportedClasses) }
 
 // event is a kind of change.
 type event struct{ name, classes string }
@@ -155,12 +155,12 @@ func (t Topic) isKeyspaceTopic() bool {
 }
 
 // enablesTopic reports whether the flags may enable notifications that match a topic.
-func (s NotifyFlags) enablesTopic(t Topic) bool {
+func (f NotifyFlags) enablesTopic(t Topic) bool {
 	literal := t.literalPrefix()
 	for i := range allDBChannels {
 		for _, e := range events {
-			if s.hasAny(e.classes) &&
-				(s.hasAny("K") && t.mayMatchPrefix(literal, allDBChannels[i].keyspacePrefix) || s.hasAny("E") && t.matches(allDBChannels[i].keyeventPrefix+e.name)) {
+			if f.hasAny(e.classes) &&
+				(f.hasAny("K") && t.mayMatchPrefix(literal, allDBChannels[i].keyspacePrefix) || f.hasAny("E") && t.matches(allDBChannels[i].keyeventPrefix+e.name)) {
 				return true
 			}
 		}
@@ -169,4 +169,4 @@ func (s NotifyFlags) enablesTopic(t Topic) bool {
 }
 
 // active reports whether the flags enable any notification.
-func (s NotifyFlags) active() bool { return s.enablesTopic(Topic{"*", true}) }
+func (f NotifyFlags) active() bool { return f.enablesTopic(Topic{"*", true}) }

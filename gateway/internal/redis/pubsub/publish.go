@@ -47,10 +47,10 @@ func newMessageBatch() *messageBatch {
 }
 
 // add appends messages, and returns the receipt of the first.
-func (p *messageBatch) add(messages []Message) Receipt {
-	first := Receipt{p, len(p.texts) / 2}
+func (b *messageBatch) add(messages []Message) Receipt {
+	first := Receipt{b, len(b.texts) / 2}
 	for _, m := range messages {
-		p.texts, p.bytes = append(p.texts, m.Channel, m.Text), p.bytes+m.Bytes()
+		b.texts, b.bytes = append(b.texts, m.Channel, m.Text), b.bytes+m.Bytes()
 	}
 	return first
 }

@@ -61,7 +61,7 @@ func redisLibrary() *lua.Table {
 	}.Table()
 }
 
-func (r *execution) callCommand(values []lua.Value) resp.Value {
+func (e *execution) callCommand(values []lua.Value) resp.Value {
 	const commandSteps = 20
 	if len(values) == 0 {
 		return resp.Error("ERR Please specify at least one argument for this redis lib call")
@@ -77,78 +77,78 @@ func (r *execution) callCommand(values []lua.Value) resp.Value {
 			return resp.Error("ERR Lua redis lib command arguments must be strings or integers")
 		}
 	}
-	r.CountSteps(commandSteps + len(args))
-	r.CheckBudget() // a command can take long, so look at the clock
-	answer, err := r.host.Call(args)
+	e.CountSteps(commandSteps + len(args))
+	e.CheckBudget() // a command can take long, so look at the clock
+	answer, err := e.host.Call(args)
 	if err != nil {
-		r.Stop(err)
+		e.Stop(err)
 	}
 	return answer
 }
 
 // singleFieldTable returns a table with one field, such as {ok = "OK"}.
-func (r *execution) singleFieldTable(name, value lua.Value) *lua.Table {
-	t := r.NewTable()
-	r.Set(t, name, value)
+func (e *execution) singleFieldTable(name, value lua.Value) *lua.Table {
+	t := e.NewTable()
+	e.Set(t, name, value)
 	return t
 }
 
 // toLua converts the answer of a command.
-func (r *execution) toLua(v resp.Value) lua.Value {
-	r.CountSteps(1)
-	if r.protocol == 2 {
+func (e *execution) toLua(v resp.Value) lua.Value {
+	e.CountSteps(1)
+	if e.protocol == 2 {
 		v = v.InRESP2()
 	}
 	switch v.Kind {
 	case resp.KindNull, resp.KindNullArray:
-		if r.protocol == 2 {
+		if e.protocol == 2 {
 			return false
 		}
 		return nil
 	case resp.KindStatus:
-		return r.singleFieldTable("ok", r.NewString(v.Text))
+		return e.singleFieldTable("ok", e.NewString(v.Text))
 	case resp.KindError:
-		return r.singleFieldTable("err", r.NewString(v.Text))
+		return e.singleFieldTable("err", e.NewString(v.Text))
 	case resp.KindInt:
 		return float64(v.Int)
 	case resp.KindDouble:
-		return r.singleFieldTable("double", v.Float())
+		return e.singleFieldTable("double", v.Float())
 	case resp.KindTable:
-		return r.itemsToLua(resp.Map(v.Items...))
+		return e.itemsToLua(resp.Map(v.Items...))
 	case resp.KindArray, resp.KindSet, resp.KindMap, resp.KindPairs:
-		return r.itemsToLua(v)
+		return e.itemsToLua(v)
 	}
-	return r.NewString(v.Text)
+	return e.NewString(v.Text)
 }
 
-func (r *execution) itemsToLua(v resp.Value) lua.Value {
-	t := r.NewTable()
+func (e *execution) itemsToLua(v resp.Value) lua.Value {
+	t := e.NewTable()
 	for i := range v.Items {
 		switch {
 		case v.Kind == resp.KindArray:
-			r.SetElement(t, i+1, r.toLua(v.Items[i]))
+			e.SetElement(t, i+1, e.toLua(v.Items[i]))
 		case v.Kind == resp.KindSet:
-			r.Set(t, r.toLua(v.Items[i]), true)
+			e.Set(t, e.toLua(v.Items[i]), true)
 		case i%2 == 1:
 		case v.Kind == resp.KindMap:
-			r.Set(t, r.toLua(v.Items[i]), r.toLua(v.Items[i+1]))
+			e.Set(t, e.toLua(v.Items[i]), e.toLua(v.Items[i+1]))
 		default:
-			r.SetElement(t, i/2+1, r.toLua(resp.Array(v.Items[i:i+2]...)))
+			e.SetElement(t, i/2+1, e.toLua(resp.Array(v.Items[i:i+2]...)))
 		}
 	}
 	switch v.Kind {
 	case resp.KindSet:
-		return r.singleFieldTable("set", t)
+		return e.singleFieldTable("set", t)
 	case resp.KindMap:
-		return r.singleFieldTable("map", t)
+		return e.singleFieldTable("map", t)
 	}
 	return t
 }
 
 // toRESP converts the result of a script.
-func (r *execution) toRESP(value lua.Value, depth int) resp.Value {
-	r.CountSteps(1)
-	r.ChargeMemory(2 * resp.ItemOverheadBytes) // includes the spare capacity of its array
+func (e *execution) toRESP(value lua.Value, depth int) resp.Value {
+	e.CountSteps(1)
+	e.ChargeMemory(2 * resp.ItemOverheadBytes) // includes the spare capacity of its array
 	switch v := value.(type) {
 	case string:
 		return resp.Bulk(v)
@@ -156,7 +156,7 @@ func (r *execution) toRESP(value lua.Value, depth int) resp.Value {
 		return resp.Int(lua.ToInteger(v))
 	case bool:
 		answer := resp.BoolInt(v)
-		if r.protocol == 3 {
+		if e.protocol == 3 {
 			answer.Kind = resp.KindBool
 		} else if !v {
 			return resp.Null
@@ -167,38 +167,38 @@ func (r *execution) toRESP(value lua.Value, depth int) resp.Value {
 		if depth == maxDepth {
 			return resp.Error("ERR reached lua stack limit")
 		}
-		return r.tableToRESP(v, depth+1)
+		return e.tableToRESP(v, depth+1)
 	}
 	return resp.Null
 }
 
-func (r *execution) tableToRESP(t *lua.Table, depth int) resp.Value {
+func (e *execution) tableToRESP(t *lua.Table, depth int) resp.Value {
 	for _, form := range [...]struct {
 		field string
 		kind  resp.Kind
 	}{{"err", resp.KindError}, {"ok", resp.KindStatus}, {"big_number", resp.KindBigNumber}} {
-		if text, ok := r.Get(t, form.field).(string); ok {
+		if text, ok := e.Get(t, form.field).(string); ok {
 			return resp.Value{Kind: form.kind, Text: text}
 		}
 	}
-	if n, ok := r.Get(t, "double").(float64); ok {
+	if n, ok := e.Get(t, "double").(float64); ok {
 		return resp.Double(n)
 	}
 	out := resp.Array()
-	if fields, ok := r.Get(t, "map").(*lua.Table); ok {
-		for k, v := range r.Fields(fields) {
-			out.Items = append(out.Items, r.toRESP(k, depth), r.toRESP(v, depth))
+	if fields, ok := e.Get(t, "map").(*lua.Table); ok {
+		for k, v := range e.Fields(fields) {
+			out.Items = append(out.Items, e.toRESP(k, depth), e.toRESP(v, depth))
 		}
 		return resp.Map(out.Items...)
 	}
-	if members, ok := r.Get(t, "set").(*lua.Table); ok {
-		for k := range r.Fields(members) {
-			out.Items = append(out.Items, r.toRESP(k, depth))
+	if members, ok := e.Get(t, "set").(*lua.Table); ok {
+		for k := range e.Fields(members) {
+			out.Items = append(out.Items, e.toRESP(k, depth))
 		}
 		return resp.Value{Kind: resp.KindSet, Items: out.Items}
 	}
-	for i := 1; r.Element(t, i) != nil; i++ {
-		out.Items = append(out.Items, r.toRESP(r.Element(t, i), depth))
+	for i := 1; e.Element(t, i) != nil; i++ {
+		out.Items = append(out.Items, e.toRESP(e.Element(t, i), depth))
 	}
 	return out
 }

@@ -100,21 +100,21 @@ func (s *Script) Run(host Host, keys, args []string) (answer resp.Value, stopped
 	return answer, err
 }
 
-func (r *execution) stringArray(texts []string) *lua.Table {
+func (e *execution) stringArray(texts []string) *lua.Table {
 	const headerBytes = 16 // the request has the bytes
-	t := r.NewTable()
-	r.ChargeMemory(headerBytes * len(texts))
+	t := e.NewTable()
+	e.ChargeMemory(headerBytes * len(texts))
 	for i, s := range texts {
-		r.SetElement(t, i+1, s)
+		e.SetElement(t, i+1, s)
 	}
 	return t
 }
 
 // errorAnswer returns the answer to an error that the script has not caught.
-func (r *execution) errorAnswer(s *Script, raised *lua.Error) resp.Value {
+func (e *execution) errorAnswer(s *Script, raised *lua.Error) resp.Value {
 	text := "ERR " + lua.ToString(raised.Value)
 	if t, ok := raised.Value.(*lua.Table); ok {
-		if field, ok := r.Get(t, "err").(string); ok {
+		if field, ok := e.Get(t, "err").(string); ok {
 			text = field
 		}
 	}

@@ -150,12 +150,12 @@ type Stats struct {
 
 // nextDelay returns the time until the next sweep. It is the duration of the last one, multiplied by the remaining
 // trees for each removed one. So sweeps that free more get more time.
-func (f Stats) nextDelay(every, took time.Duration) time.Duration {
-	removed := f.Dead - f.Failed
+func (s Stats) nextDelay(every, took time.Duration) time.Duration {
+	removed := s.Dead - s.Failed
 	if removed > minWorkers*backlogPerWorker {
 		every /= backlogIntervalDivisor
 	}
-	return max(every, took*time.Duration(min((f.Live+f.Failed)/(removed+1), maxDelayFactor)))
+	return max(every, took*time.Duration(min((s.Live+s.Failed)/(removed+1), maxDelayFactor)))
 }
 
 // Sweep examines one tree, or all if the name is empty.
@@ -205,41 +205,41 @@ type anchorResult struct {
 
 // sweepAnchors starts the work on each anchor or mark. Their order is random, so that gateways which sweep at the same
 // time remove different trees.
-func (w *sweepRun) sweepAnchors(ctx context.Context, items []client.Item) {
+func (r *sweepRun) sweepAnchors(ctx context.Context, items []client.Item) {
 	for _, i := range rand.Perm(len(items)) {
-		for w.activeWorkers >= min(minWorkers+w.Backlog()/backlogPerWorker, maxWorkers) {
-			w.awaitResult()
+		for r.activeWorkers >= min(minWorkers+r.Backlog()/backlogPerWorker, maxWorkers) {
+			r.awaitResult()
 		}
 		// In a standby, a head may have expired while its renewal is in transfer. A result from then must not outlast
 		// the promotion.
-		if w.cluster.Fence().Closed() || ctx.Err() != nil {
+		if r.cluster.Fence().Closed() || ctx.Err() != nil {
 			return
 		}
-		w.activeWorkers++
+		r.activeWorkers++
 		go func() {
-			dead, err := w.isGarbage(ctx, &items[i])
+			dead, err := r.isGarbage(ctx, &items[i])
 			if dead {
-				err = w.remove(ctx, &items[i])
+				err = r.remove(ctx, &items[i])
 			}
-			w.results <- anchorResult{dead, err}
+			r.results <- anchorResult{dead, err}
 		}()
 	}
 }
 
 // awaitResult waits until the work on one anchor or mark has ended.
-func (w *sweepRun) awaitResult() {
-	v := <-w.results
-	w.activeWorkers--
-	w.firstErr = cmp.Or(w.firstErr, v.err)
+func (r *sweepRun) awaitResult() {
+	v := <-r.results
+	r.activeWorkers--
+	r.firstErr = cmp.Or(r.firstErr, v.err)
 	if !v.dead {
-		w.stats.Live++
+		r.stats.Live++
 		return
 	}
-	w.stats.Dead++
+	r.stats.Dead++
 	if v.err != nil {
-		w.stats.Failed++
+		r.stats.Failed++
 	}
-	if w.allTrees && w.stats.Dead > w.Backlog() {
-		w.backlog.Store(int64(w.stats.Dead))
+	if r.allTrees && r.stats.Dead > r.Backlog() {
+		r.backlog.Store(int64(r.stats.Dead))
 	}
 }

@@ -154,9 +154,9 @@ func (ws *Set[C]) ensureQueue(key string) *keyQueue {
 	return a
 }
 
-func (a *keyQueue) wake() {
+func (q *keyQueue) wake() {
 	select {
-	case a.wakeup <- struct{}{}:
+	case q.wakeup <- struct{}{}:
 	default:
 	}
 }

@@ -25,7 +25,7 @@ type Refusal struct {
 	Plan          *api.Plan // set for a dry run
 }
 
-func (e *Refusal) Error() string { return e.Code + ": " + e.Detail }
+func (r *Refusal) Error() string { return r.Code + ": " + r.Detail }
 
 // httpStatus is the HTTP form of a kverr code.
 type httpStatus struct {
@@ -77,9 +77,9 @@ type UnmetConditions struct {
 	AppendKey func(to *jsonout.Text, i int)
 }
 
-func (e *UnmetConditions) Error() string { return e.Cause.Error() }
+func (c *UnmetConditions) Error() string { return c.Cause.Error() }
 
-func (e *UnmetConditions) Unwrap() error { return e.Cause }
+func (c *UnmetConditions) Unwrap() error { return c.Cause }
 
 // NoRoute is the error for a path at which nothing is served.
 var NoRoute error = &Refusal{
@@ -110,15 +110,15 @@ func Encode(p *api.Problem) []byte {
 }
 
 // Text is Encode for a problem with these keys.
-func (e *UnmetConditions) Text(p *api.Problem) *jsonout.Text {
-	if e.AppendKey == nil {
-		p.Keys = e.Keys
+func (c *UnmetConditions) Text(p *api.Problem) *jsonout.Text {
+	if c.AppendKey == nil {
+		p.Keys = c.Keys
 		return &jsonout.Text{JSON: Encode(p)}
 	}
 	text, separator := &jsonout.Text{JSON: bytes.TrimSuffix(Encode(p), []byte("}\n"))}, `,"keys":[`
-	for i := range e.Keys {
+	for i := range c.Keys {
 		text.JSON, separator = append(text.JSON, separator...), ","
-		e.AppendKey(text, i)
+		c.AppendKey(text, i)
 	}
 	text.JSON = append(text.JSON, "]}\n"...)
 	return text

@@ -23,26 +23,26 @@ type Excisions struct {
 }
 
 // Count returns the number of excisions so far.
-func (x *Excisions) Count() uint64 { return x.count.Load() }
+func (e *Excisions) Count() uint64 { return e.count.Load() }
 
-func (x *Excisions) Get(db *pebble.DB, key []byte) ([]byte, io.Closer, error) {
-	x.readMu.RLock()
-	defer x.readMu.RUnlock()
+func (e *Excisions) Get(db *pebble.DB, key []byte) ([]byte, io.Closer, error) {
+	e.readMu.RLock()
+	defer e.readMu.RUnlock()
 	return db.Get(key)
 }
 
 // NewIter returns an iterator, which later excisions do not affect.
-func (x *Excisions) NewIter(db *pebble.DB, o *pebble.IterOptions) (*pebble.Iterator, error) {
-	x.readMu.RLock()
-	defer x.readMu.RUnlock()
+func (e *Excisions) NewIter(db *pebble.DB, o *pebble.IterOptions) (*pebble.Iterator, error) {
+	e.readMu.RLock()
+	defer e.readMu.RUnlock()
 	return db.NewIter(o)
 }
 
 // replace replaces all records of s by those in tables. It is durable on return.
-func (x *Excisions) replace(db *pebble.DB, s keyspan.Span, tables []string) (err error) {
-	x.readMu.Lock()
-	defer x.readMu.Unlock()
-	x.count.Add(1)
+func (e *Excisions) replace(db *pebble.DB, s keyspan.Span, tables []string) (err error) {
+	e.readMu.Lock()
+	defer e.readMu.Unlock()
+	e.count.Add(1)
 	if keys := (pebble.KeyRange{Start: s.From, End: s.To}); len(tables) == 0 {
 		err = db.Excise(context.Background(), keys)
 	} else {

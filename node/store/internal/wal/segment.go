@@ -218,10 +218,10 @@ const (
 )
 
 // isBulk reports whether zeros would cost more than they save. They are cheap for any writes while the log is not busy.
-func (t writeStats) isBulk() bool {
-	large := t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
-	seconds := time.Since(t.startedAt).Seconds()
-	busy := float64(t.bytes) > seconds*busyBytesPerSecond || t.syncTime.Seconds() > seconds*busySyncShare
+func (s writeStats) isBulk() bool {
+	large := s.bytes > s.records*bulkRecordBytes && s.bytes > s.syncs*bulkSyncBytes
+	seconds := time.Since(s.startedAt).Seconds()
+	busy := float64(s.bytes) > seconds*busyBytesPerSecond || s.syncTime.Seconds() > seconds*busySyncShare
 	return large && busy
 }
 

@@ -205,39 +205,39 @@ func (c *Chooser) RecordOutcome(o Outcome) { c.counts[o].Add(1) }
 func (c *Chooser) OutcomeCount(o Outcome) uint64 { return c.counts[o].Load() }
 
 // mayTry reports whether a read may ask the node. After a pause, it allows one read at a time.
-func (k *NodeHealth) mayTry(now time.Time) bool {
-	if !k.failing.Load() {
+func (h *NodeHealth) mayTry(now time.Time) bool {
+	if !h.failing.Load() {
 		return true
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if now.Before(k.retryAt) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if now.Before(h.retryAt) {
 		return false
 	}
-	k.retryAt = now.Add(2 * StallTimeout)
+	h.retryAt = now.Add(2 * StallTimeout)
 	return true
 }
 
 // RecordFailure records that a read from began has failed. Reads that were in progress together count as one failure.
-func (k *NodeHealth) RecordFailure(began, now time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if began.Before(k.backoffStart) {
+func (h *NodeHealth) RecordFailure(began, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if began.Before(h.backoffStart) {
 		return
 	}
-	k.backoff = min(max(2*k.backoff, minBackoff), maxBackoff)
-	k.backoffStart, k.retryAt = now, now.Add(k.backoff)
-	k.failing.Store(true)
+	h.backoff = min(max(2*h.backoff, minBackoff), maxBackoff)
+	h.backoffStart, h.retryAt = now, now.Add(h.backoff)
+	h.failing.Store(true)
 }
 
 // endBackoff ends the pause, unless the read is from before it.
-func (k *NodeHealth) endBackoff(began time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if began.After(k.backoffStart) {
-		k.backoff, k.retryAt = 0, time.Time{}
-		k.latency.nanos.Store(0)
-		k.failing.Store(false)
+func (h *NodeHealth) endBackoff(began time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if began.After(h.backoffStart) {
+		h.backoff, h.retryAt = 0, time.Time{}
+		h.latency.nanos.Store(0)
+		h.failing.Store(false)
 	}
 }
 

@@ -20,19 +20,19 @@ func exactSum(a, b float64) doubleDouble {
 	return doubleDouble{sum, a - (sum - part) + (b - part)}
 }
 
-func (a doubleDouble) plus(b doubleDouble) doubleDouble {
-	sum := exactSum(a.high, b.high)
-	return exactSum(sum.high, sum.low+a.low+b.low)
+func (d doubleDouble) plus(b doubleDouble) doubleDouble {
+	sum := exactSum(d.high, b.high)
+	return exactSum(sum.high, sum.low+d.low+b.low)
 }
 
-func (a doubleDouble) times(b doubleDouble) doubleDouble {
-	product := float64(a.high * b.high)
-	return exactSum(product, math.FMA(a.high, b.high, -product)+a.high*b.low+a.low*b.high)
+func (d doubleDouble) times(b doubleDouble) doubleDouble {
+	product := float64(d.high * b.high)
+	return exactSum(product, math.FMA(d.high, b.high, -product)+d.high*b.low+d.low*b.high)
 }
 
-func (a doubleDouble) dividedBy(b doubleDouble) doubleDouble {
-	quotient := a.high / b.high
-	return exactSum(quotient, a.plus(b.times(doubleDouble{high: -quotient})).high/b.high)
+func (d doubleDouble) dividedBy(b doubleDouble) doubleDouble {
+	quotient := d.high / b.high
+	return exactSum(quotient, d.plus(b.times(doubleDouble{high: -quotient})).high/b.high)
 }
 
 // doubleDoubleLog needs a finite x above 0. It sums the series of 2 artanh((x-1)/(x+1)), for a mantissa near 1.

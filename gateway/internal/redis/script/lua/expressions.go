@@ -25,12 +25,12 @@ func (l expressionList) values(c *Call) []Value { return l.appendTo(make([]Value
 
 type constant struct{ value Value }
 
-func (e *constant) eval(*Call) Value { return e.value }
+func (c *constant) eval(*Call) Value { return c.value }
 
 // parentheses limit an expression to one value, and make it no target of an assignment.
 type parentheses struct{ inner expression }
 
-func (e *parentheses) eval(c *Call) Value { return e.inner.eval(c) }
+func (p *parentheses) eval(c *Call) Value { return p.inner.eval(c) }
 
 // unparen returns an expression without its parentheses.
 func unparen(e expression) expression {
@@ -48,26 +48,26 @@ type local struct {
 	used, captured bool
 }
 
-func (v *local) eval(c *Call) Value {
-	if v.captured {
-		return c.slots[v.slot].(*cell).value
+func (l *local) eval(c *Call) Value {
+	if l.captured {
+		return c.slots[l.slot].(*cell).value
 	}
-	return c.slots[v.slot]
+	return c.slots[l.slot]
 }
 
 // create begins a new instance of the variable. Earlier closures keep theirs.
-func (v *local) create(c *Call, value Value) {
-	if v.captured {
+func (l *local) create(c *Call, value Value) {
+	if l.captured {
 		value = &cell{value}
 	}
-	c.slots[v.slot] = value
+	c.slots[l.slot] = value
 }
 
-func (v *local) assign(c *Call, value Value) {
-	if v.captured {
-		c.slots[v.slot].(*cell).value = value
+func (l *local) assign(c *Call, value Value) {
+	if l.captured {
+		c.slots[l.slot].(*cell).value = value
 	} else {
-		c.slots[v.slot] = value
+		c.slots[l.slot] = value
 	}
 }
 
@@ -76,7 +76,7 @@ type upvalue struct {
 	index int
 }
 
-func (e *upvalue) eval(c *Call) Value { return c.function.upvalues[e.index].value }
+func (u *upvalue) eval(c *Call) Value { return c.function.upvalues[u.index].value }
 
 type global struct {
 	name Value // a string
@@ -84,12 +84,12 @@ type global struct {
 	line int
 }
 
-func (e *global) eval(c *Call) Value {
-	if v := c.getHashed(c.globals, e.name, e.hash); v != nil {
+func (g *global) eval(c *Call) Value {
+	if v := c.getHashed(c.globals, g.name, g.hash); v != nil {
 		return v
 	}
-	c.line = e.line
-	return c.index(c.globals, e.name, nil)
+	c.line = g.line
+	return c.index(c.globals, g.name, nil)
 }
 
 type varargs struct{}
@@ -116,10 +116,10 @@ type index struct {
 	line int
 }
 
-func (e *index) eval(c *Call) Value {
-	object, key := e.evalBoth(c)
-	c.line = e.line
-	return c.index(object, key, e.left)
+func (i *index) eval(c *Call) Value {
+	object, key := i.evalBoth(c)
+	c.line = i.line
+	return c.index(object, key, i.left)
 }
 
 type arithmetic struct {
@@ -144,10 +144,10 @@ type negation struct {
 	line    int
 }
 
-func (e *negation) eval(c *Call) Value {
-	v := e.operand.eval(c)
-	c.line = e.line
-	return c.arithmetic(opNegate, v, v, &operands{e.operand, e.operand})
+func (n *negation) eval(c *Call) Value {
+	v := n.operand.eval(c)
+	c.line = n.line
+	return c.arithmetic(opNegate, v, v, &operands{n.operand, n.operand})
 }
 
 type comparison struct {
@@ -179,32 +179,32 @@ type logical struct {
 	or          bool
 }
 
-func (e *logical) eval(c *Call) Value {
-	if v := e.left.eval(c); IsTrue(v) == e.or {
+func (l *logical) eval(c *Call) Value {
+	if v := l.left.eval(c); IsTrue(v) == l.or {
 		return v
 	}
-	return e.right.eval(c)
+	return l.right.eval(c)
 }
 
 type not struct{ operand expression }
 
-func (e *not) eval(c *Call) Value { return !IsTrue(e.operand.eval(c)) }
+func (n *not) eval(c *Call) Value { return !IsTrue(n.operand.eval(c)) }
 
 type length struct {
 	operand expression
 	line    int
 }
 
-func (e *length) eval(c *Call) Value {
-	v := e.operand.eval(c)
+func (l *length) eval(c *Call) Value {
+	v := l.operand.eval(c)
 	switch v := v.(type) {
 	case string:
 		return float64(len(v))
 	case *Table:
 		return float64(c.Length(v))
 	}
-	c.line = e.line
-	c.failType("get length of", v, variableInfoOf(e.operand))
+	c.line = l.line
+	c.failType("get length of", v, variableInfoOf(l.operand))
 	return nil
 }
 
@@ -279,15 +279,15 @@ type constructorItem struct {
 // elementsPerStore is how many elements Lua collects before it stores them. That decides between {[1] = a, b} and its relatives.
 const elementsPerStore = 50
 
-func (e *tableConstructor) eval(c *Call) Value {
-	t, stored := c.newTable(e.arraySize, e.hashSize), 0
-	waiting := make([]Value, 0, min(e.arraySize, elementsPerStore))
-	c.CountSteps(len(e.items) / 2)
-	for i := range e.items {
+func (tc *tableConstructor) eval(c *Call) Value {
+	t, stored := c.newTable(tc.arraySize, tc.hashSize), 0
+	waiting := make([]Value, 0, min(tc.arraySize, elementsPerStore))
+	c.CountSteps(len(tc.items) / 2)
+	for i := range tc.items {
 		if len(waiting) == elementsPerStore {
 			stored, waiting = c.storeElements(t, stored, waiting), waiting[:0]
 		}
-		if item := &e.items[i]; item.left == nil {
+		if item := &tc.items[i]; item.left == nil {
 			waiting = append(waiting, item.right.eval(c))
 		} else {
 			key, value := item.evalBoth(c)
@@ -295,8 +295,8 @@ func (e *tableConstructor) eval(c *Call) Value {
 			c.Set(t, key, value)
 		}
 	}
-	if e.multiValuedTail != nil {
-		waiting = append(waiting, e.multiValuedTail.evalAll(c)...)
+	if tc.multiValuedTail != nil {
+		waiting = append(waiting, tc.multiValuedTail.evalAll(c)...)
 	}
 	c.storeElements(t, stored, waiting)
 	return t

@@ -78,31 +78,31 @@ func gsub(c *Call) []Value {
 }
 
 // replace adds what gsub puts in place of a match.
-func (p *matcher) replace(out *Builder, with Value, from, to int) {
+func (m *matcher) replace(out *Builder, with Value, from, to int) {
 	var value Value
 	switch with.(type) {
 	case *Function:
-		value = p.invokeOne(with, p.captureValues(from, to)...)
+		value = m.invokeOne(with, m.captureValues(from, to)...)
 	case *Table:
-		value = p.Index(with, p.captureValue(0, from, to))
+		value = m.Index(with, m.captureValue(0, from, to))
 	default:
-		p.expand(out, ToString(with), from, to)
+		m.expand(out, ToString(with), from, to)
 		return
 	}
 	switch {
 	case !IsTrue(value):
-		out.Add(p.s[from:to])
+		out.Add(m.s[from:to])
 	case isStringOrNumber(value):
 		out.Add(ToString(value))
 	default:
-		p.Errorf("invalid replacement value (a %s)", TypeOf(value))
+		m.Errorf("invalid replacement value (a %s)", TypeOf(value))
 	}
 }
 
 // expand adds a template, in which %0 is the match and %1 to %9 are its captures.
-func (p *matcher) expand(out *Builder, template string, from, to int) {
+func (m *matcher) expand(out *Builder, template string, from, to int) {
 	for {
-		p.CountSteps(1)
+		m.CountSteps(1)
 		text, rest, found := strings.Cut(template, "%")
 		out.Add(text)
 		switch {
@@ -112,9 +112,9 @@ func (p *matcher) expand(out *Builder, template string, from, to int) {
 			out.Add("\x00")
 			return
 		case rest[0] == '0':
-			out.Add(p.s[from:to])
+			out.Add(m.s[from:to])
 		case isDigit(rest[0]):
-			out.Add(ToString(p.captureValue(int(rest[0]-'1'), from, to)))
+			out.Add(ToString(m.captureValue(int(rest[0]-'1'), from, to)))
 		default:
 			out.Add(rest[:1])
 		}

@@ -22,10 +22,10 @@ const (
 )
 
 // next returns the first match that begins at or after start.
-func (p *matcher) next(start int, anchored bool) (from, to int, ok bool) {
-	for from = start; from <= len(p.s); from++ {
-		p.captures = p.captures[:0]
-		if to = p.match(from, 0); to != noMatch {
+func (m *matcher) next(start int, anchored bool) (from, to int, ok bool) {
+	for from = start; from <= len(m.s); from++ {
+		m.captures = m.captures[:0]
+		if to = m.match(from, 0); to != noMatch {
 			return from, to, true
 		}
 		if anchored {
@@ -36,61 +36,61 @@ func (p *matcher) next(start int, anchored bool) (from, to int, ok bool) {
 }
 
 // captureValues returns the captures, or the match if the pattern has none.
-func (p *matcher) captureValues(from, to int) []Value {
-	out := make([]Value, max(len(p.captures), 1))
+func (m *matcher) captureValues(from, to int) []Value {
+	out := make([]Value, max(len(m.captures), 1))
 	for i := range out {
-		out[i] = p.captureValue(i, from, to)
+		out[i] = m.captureValue(i, from, to)
 	}
 	return out
 }
 
 // captureValue returns one of the values.
-func (p *matcher) captureValue(i, from, to int) Value {
+func (m *matcher) captureValue(i, from, to int) Value {
 	switch {
-	case i < len(p.captures):
-		from, to = p.captures[i].from, p.captures[i].to
+	case i < len(m.captures):
+		from, to = m.captures[i].from, m.captures[i].to
 	case i > 0:
-		p.Errorf("invalid capture index")
+		m.Errorf("invalid capture index")
 	}
 	switch to {
 	case captureOpen:
-		p.Errorf("unfinished capture")
+		m.Errorf("unfinished capture")
 	case capturePosition:
 		return float64(from + 1)
 	}
-	p.ChargeMemory(stringBytes)
-	return p.s[from:to]
+	m.ChargeMemory(stringBytes)
+	return m.s[from:to]
 }
 
 // match matches the pattern from j against the text from i. It returns the end of the match in the text, or noMatch.
-func (p *matcher) match(i, j int) int {
-	p.recursionDepth++
-	p.ChargeRecursion(p.recursionDepth)
-	end := p.matchItems(i, j)
-	p.recursionDepth--
+func (m *matcher) match(i, j int) int {
+	m.recursionDepth++
+	m.ChargeRecursion(m.recursionDepth)
+	end := m.matchItems(i, j)
+	m.recursionDepth--
 	return end
 }
 
-func (p *matcher) matchItems(i, j int) int {
-	for i != noMatch && j < len(p.pattern) {
-		p.CountSteps(1)
-		rest := p.pattern[j:]
+func (m *matcher) matchItems(i, j int) int {
+	for i != noMatch && j < len(m.pattern) {
+		m.CountSteps(1)
+		rest := m.pattern[j:]
 		switch {
 		case rest[0] == '(' || rest[0] == ')':
-			return p.matchCapture(i, j)
-		case rest == "$" && i < len(p.s):
+			return m.matchCapture(i, j)
+		case rest == "$" && i < len(m.s):
 			return noMatch
 		case rest == "$":
 			return i
 		case len(rest) > 1 && rest[0] == '%' && strings.IndexByte("bf0123456789", rest[1]) >= 0:
-			i, j = p.matchSpecial(i, j)
+			i, j = m.matchSpecial(i, j)
 		default:
-			class := p.classAt(j)
+			class := m.classAt(j)
 			j += len(class)
-			if j < len(p.pattern) && strings.IndexByte("?*+-", p.pattern[j]) >= 0 {
-				return p.matchRepeated(i, j+1, class, p.pattern[j])
+			if j < len(m.pattern) && strings.IndexByte("?*+-", m.pattern[j]) >= 0 {
+				return m.matchRepeated(i, j+1, class, m.pattern[j])
 			}
-			if !p.classMatchesAt(i, class) {
+			if !m.classMatchesAt(i, class) {
 				return noMatch
 			}
 			i++
@@ -100,85 +100,85 @@ func (p *matcher) matchItems(i, j int) int {
 }
 
 // matchCapture opens or closes a capture. If the rest of the pattern does not match, it undoes that.
-func (p *matcher) matchCapture(i, j int) int {
-	if p.pattern[j] == ')' {
-		n := len(p.captures) - 1
-		for n >= 0 && p.captures[n].to != captureOpen {
+func (m *matcher) matchCapture(i, j int) int {
+	if m.pattern[j] == ')' {
+		n := len(m.captures) - 1
+		for n >= 0 && m.captures[n].to != captureOpen {
 			n--
 		}
 		if n < 0 {
-			p.Errorf("invalid pattern capture")
+			m.Errorf("invalid pattern capture")
 		}
-		p.captures[n].to = i
-		end := p.match(i, j+1)
+		m.captures[n].to = i
+		end := m.match(i, j+1)
 		if end == noMatch {
-			p.captures[n].to = captureOpen
+			m.captures[n].to = captureOpen
 		}
 		return end
 	}
-	if len(p.captures) == maxCaptures {
-		p.Errorf("too many captures")
+	if len(m.captures) == maxCaptures {
+		m.Errorf("too many captures")
 	}
 	c, width := captureSpan{i, captureOpen}, 1
-	if strings.HasPrefix(p.pattern[j:], "()") {
+	if strings.HasPrefix(m.pattern[j:], "()") {
 		c.to, width = capturePosition, 2
 	}
-	p.captures = append(p.captures, c)
-	end := p.match(i, j+width)
+	m.captures = append(m.captures, c)
+	end := m.match(i, j+width)
 	if end == noMatch {
-		p.captures = p.captures[:len(p.captures)-1]
+		m.captures = m.captures[:len(m.captures)-1]
 	}
 	return end
 }
 
 // matchSpecial matches %bxy, %f[set] or %1. It returns the positions after it, in the text and in the pattern.
-func (p *matcher) matchSpecial(i, j int) (int, int) {
-	switch rest := p.pattern[j+2:]; p.pattern[j+1] {
+func (m *matcher) matchSpecial(i, j int) (int, int) {
+	switch rest := m.pattern[j+2:]; m.pattern[j+1] {
 	case 'b':
 		if len(rest) < 2 {
-			p.Errorf("unbalanced pattern")
+			m.Errorf("unbalanced pattern")
 		}
-		return p.matchBalanced(i, rest[0], rest[1]), j + 4
+		return m.matchBalanced(i, rest[0], rest[1]), j + 4
 	case 'f':
 		if !strings.HasPrefix(rest, "[") {
-			p.Errorf("missing '[' after '%%f' in pattern")
+			m.Errorf("missing '[' after '%%f' in pattern")
 		}
-		class := p.classAt(j + 2)
-		if inClass(class, p.byteAt(i-1)) || !inClass(class, p.byteAt(i)) {
+		class := m.classAt(j + 2)
+		if inClass(class, m.byteAt(i-1)) || !inClass(class, m.byteAt(i)) {
 			return noMatch, j
 		}
 		return i, j + 2 + len(class)
 	}
-	n := int(p.pattern[j+1]) - '1'
-	if n < 0 || n >= len(p.captures) || p.captures[n].to == captureOpen {
-		p.Errorf("invalid capture index")
+	n := int(m.pattern[j+1]) - '1'
+	if n < 0 || n >= len(m.captures) || m.captures[n].to == captureOpen {
+		m.Errorf("invalid capture index")
 	}
-	if p.captures[n].to == capturePosition {
+	if m.captures[n].to == capturePosition {
 		return noMatch, j
 	}
-	text := p.s[p.captures[n].from:p.captures[n].to]
-	p.CountSteps(len(text) / 256)
-	if !strings.HasPrefix(p.s[i:], text) {
+	text := m.s[m.captures[n].from:m.captures[n].to]
+	m.CountSteps(len(text) / 256)
+	if !strings.HasPrefix(m.s[i:], text) {
 		return noMatch, j
 	}
 	return i + len(text), j + 2
 }
 
 // byteAt returns 0 outside the text.
-func (p *matcher) byteAt(i int) byte {
-	if i < 0 || i >= len(p.s) {
+func (m *matcher) byteAt(i int) byte {
+	if i < 0 || i >= len(m.s) {
 		return 0
 	}
-	return p.s[i]
+	return m.s[i]
 }
 
-func (p *matcher) matchBalanced(i int, opening, closing byte) int {
-	if i == len(p.s) || p.s[i] != opening {
+func (m *matcher) matchBalanced(i int, opening, closing byte) int {
+	if i == len(m.s) || m.s[i] != opening {
 		return noMatch
 	}
-	for level, k := 1, i+1; k < len(p.s); k++ {
-		p.CountSteps(1)
-		switch p.s[k] {
+	for level, k := 1, i+1; k < len(m.s); k++ {
+		m.CountSteps(1)
+		switch m.s[k] {
 		case closing:
 			level--
 		case opening:
@@ -192,10 +192,10 @@ func (p *matcher) matchBalanced(i int, opening, closing byte) int {
 }
 
 // matchRepeated matches a class with its quantifier, and then the pattern from j.
-func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
+func (m *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 	if quantifier == '-' {
 		for ; ; i++ {
-			if end := p.match(i, j); end != noMatch || !p.classMatchesAt(i, class) {
+			if end := m.match(i, j); end != noMatch || !m.classMatchesAt(i, class) {
 				return end
 			}
 		}
@@ -204,11 +204,11 @@ func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 	if quantifier == '+' {
 		least = 1
 	}
-	for p.classMatchesAt(i+count, class) && (quantifier != '?' || count == 0) {
+	for m.classMatchesAt(i+count, class) && (quantifier != '?' || count == 0) {
 		count++
 	}
 	for ; count >= least; count-- {
-		if end := p.match(i+count, j); end != noMatch {
+		if end := m.match(i+count, j); end != noMatch {
 			return end
 		}
 	}
@@ -216,17 +216,17 @@ func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 }
 
 // classMatchesAt reports whether the text has a byte of the class at i.
-func (p *matcher) classMatchesAt(i int, class string) bool {
-	p.CountSteps(1 + len(class)/8)
-	return i < len(p.s) && inClass(class, p.s[i])
+func (m *matcher) classMatchesAt(i int, class string) bool {
+	m.CountSteps(1 + len(class)/8)
+	return i < len(m.s) && inClass(class, m.s[i])
 }
 
 // classAt returns the part of the pattern at j that matches one byte.
-func (p *matcher) classAt(j int) string {
-	rest := p.pattern[j:]
+func (m *matcher) classAt(j int) string {
+	rest := m.pattern[j:]
 	switch {
 	case rest == "%":
-		p.Errorf("malformed pattern (ends with '%%')")
+		m.Errorf("malformed pattern (ends with '%%')")
 	case rest[0] == '%':
 		return rest[:2]
 	case rest[0] != '[':
@@ -241,11 +241,11 @@ func (p *matcher) classAt(j int) string {
 		case rest[k] == '%':
 			k++
 		case rest[k] == ']' && k > first:
-			p.CountSteps(k / 8)
+			m.CountSteps(k / 8)
 			return rest[:k+1]
 		}
 	}
-	p.Errorf("malformed pattern (missing ']')")
+	m.Errorf("malformed pattern (missing ']')")
 	return ""
 }
 

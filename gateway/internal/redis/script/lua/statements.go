@@ -42,11 +42,11 @@ type declaration struct {
 	values    expressionList
 }
 
-func (s *declaration) run(c *Call) flow {
-	if len(s.variables) == 1 && len(s.values) == 1 {
-		s.variables[0].create(c, s.values[0].eval(c))
+func (d *declaration) run(c *Call) flow {
+	if len(d.variables) == 1 && len(d.values) == 1 {
+		d.variables[0].create(c, d.values[0].eval(c))
 	} else {
-		initLocals(c, s.variables, s.values.values(c))
+		initLocals(c, d.variables, d.values.values(c))
 	}
 	return flowNext
 }
@@ -62,9 +62,9 @@ type localFunction struct {
 	function expression
 }
 
-func (s *localFunction) run(c *Call) flow {
-	s.variable.create(c, nil)
-	s.variable.assign(c, s.function.eval(c))
+func (f *localFunction) run(c *Call) flow {
+	f.variable.create(c, nil)
+	f.variable.assign(c, f.function.eval(c))
 	return flowNext
 }
 
@@ -76,29 +76,29 @@ type assignment struct {
 	line            int
 }
 
-func (s *assignment) run(c *Call) flow {
+func (a *assignment) run(c *Call) flow {
 	var few [4]Value
 	operands := few[:]
-	if 2*len(s.targets) > len(few) {
-		operands = make([]Value, 2*len(s.targets))
+	if 2*len(a.targets) > len(few) {
+		operands = make([]Value, 2*len(a.targets))
 	}
-	for i, target := range s.targets {
+	for i, target := range a.targets {
 		switch target := target.(type) {
 		case *index:
 			operands[2*i] = evalUnlessLocal(c, target.left)
 			operands[2*i+1] = evalUnlessLocal(c, target.right)
 		case *local:
-			s.copyOperands(c, operands[:2*i], target)
+			a.copyOperands(c, operands[:2*i], target)
 		}
 	}
-	if len(s.targets) == 1 && len(s.values) == 1 {
-		s.store(c, 0, operands, s.values[0].eval(c))
+	if len(a.targets) == 1 && len(a.values) == 1 {
+		a.store(c, 0, operands, a.values[0].eval(c))
 		return flowNext
 	}
-	values := make([]Value, len(s.targets)) // surplus values must not stay in memory while a metamethod runs
-	copy(values, s.values.values(c))
-	for i := len(s.targets) - 1; i >= 0; i-- {
-		s.store(c, i, operands, values[i])
+	values := make([]Value, len(a.targets)) // surplus values must not stay in memory while a metamethod runs
+	copy(values, a.values.values(c))
+	for i := len(a.targets) - 1; i >= 0; i-- {
+		a.store(c, i, operands, values[i])
 	}
 	return flowNext
 }
@@ -114,24 +114,24 @@ func evalUnlessLocal(c *Call, e expression) Value {
 }
 
 // copyOperands reads the operands of earlier targets that are the variable v.
-func (s *assignment) copyOperands(c *Call, operands []Value, v *local) {
+func (a *assignment) copyOperands(c *Call, operands []Value, v *local) {
 	for i := range operands {
-		if _, ok := operands[i].(deferredOperand); ok && s.operand(i) == expression(v) {
+		if _, ok := operands[i].(deferredOperand); ok && a.operand(i) == expression(v) {
 			operands[i] = v.eval(c)
 		}
 	}
 }
 
-func (s *assignment) operand(i int) expression {
+func (a *assignment) operand(i int) expression {
 	if i%2 == 0 {
-		return s.targets[i/2].(*index).left
+		return a.targets[i/2].(*index).left
 	}
-	return s.targets[i/2].(*index).right
+	return a.targets[i/2].(*index).right
 }
 
-func (s *assignment) store(c *Call, i int, operands []Value, value Value) {
-	c.line = s.line
-	switch target := s.targets[i].(type) {
+func (a *assignment) store(c *Call, i int, operands []Value, value Value) {
+	c.line = a.line
+	switch target := a.targets[i].(type) {
 	case *local:
 		target.assign(c, value)
 	case *upvalue:
@@ -141,7 +141,7 @@ func (s *assignment) store(c *Call, i int, operands []Value, value Value) {
 	case *index:
 		for k := 2 * i; k < 2*i+2; k++ {
 			if _, ok := operands[k].(deferredOperand); ok {
-				operands[k] = s.operand(k).eval(c)
+				operands[k] = a.operand(k).eval(c)
 			}
 		}
 		c.setIndex(operands[2*i], operands[2*i+1], value, target.left)
@@ -169,9 +169,9 @@ func (s *ifStatement) run(c *Call) flow {
 
 type whileLoop branch
 
-func (s *whileLoop) run(c *Call) flow {
-	for IsTrue(s.condition.eval(c)) {
-		if f, ends := s.body.iterate(c); ends {
+func (l *whileLoop) run(c *Call) flow {
+	for IsTrue(l.condition.eval(c)) {
+		if f, ends := l.body.iterate(c); ends {
 			return f
 		}
 	}
@@ -180,9 +180,9 @@ func (s *whileLoop) run(c *Call) flow {
 
 type repeatLoop branch
 
-func (s *repeatLoop) run(c *Call) flow {
+func (l *repeatLoop) run(c *Call) flow {
 	for {
-		if f, ends := s.body.iterate(c); ends || IsTrue(s.condition.eval(c)) {
+		if f, ends := l.body.iterate(c); ends || IsTrue(l.condition.eval(c)) {
 			return f
 		}
 	}
@@ -195,20 +195,20 @@ type numericLoop struct {
 	line               int
 }
 
-func (s *numericLoop) run(c *Call) flow {
+func (l *numericLoop) run(c *Call) flow {
 	var numbers [3]float64
-	for i, v := range [...]Value{s.first.eval(c), s.limit.eval(c), s.step.eval(c)} {
+	for i, v := range [...]Value{l.first.eval(c), l.limit.eval(c), l.step.eval(c)} {
 		var ok bool
 		if numbers[i], ok = c.toNumber(v); !ok {
-			c.line = s.line
+			c.line = l.line
 			c.failf("'for' %s must be a number", [...]string{"initial value", "limit", "step"}[i])
 		}
 	}
 	limit, step := numbers[1], numbers[2]
 	// Lua steps back before the first round, which can change the last digits.
 	for i := numbers[0] - step + step; step > 0 && i <= limit || !(step > 0) && limit <= i; i += step {
-		s.variable.create(c, i)
-		if f, ends := s.body.iterate(c); ends {
+		l.variable.create(c, i)
+		if f, ends := l.body.iterate(c); ends {
 			return f
 		}
 	}
@@ -224,18 +224,18 @@ type genericLoop struct {
 
 var forGeneratorInfo = variableInfo{"local", "(for generator)"}
 
-func (s *genericLoop) run(c *Call) flow {
-	values := s.values.values(c)
+func (l *genericLoop) run(c *Call) flow {
+	values := l.values.values(c)
 	iterator, state, control := valueAt(values, 0), valueAt(values, 1), valueAt(values, 2)
 	for {
-		c.line = s.line
+		c.line = l.line
 		function, args := c.callable(iterator, []Value{state, control}, &variableInfo{})
 		values = c.callNested(function, args, &forGeneratorInfo)
 		if control = valueAt(values, 0); control == nil {
 			return flowNext
 		}
-		initLocals(c, s.variables, values)
-		if f, ends := s.body.iterate(c); ends {
+		initLocals(c, l.variables, values)
+		if f, ends := l.body.iterate(c); ends {
 			return f
 		}
 	}
@@ -255,10 +255,10 @@ func (s *returnStatement) run(c *Call) flow {
 // tailCall replaces the running function with another, so that the stack does not grow.
 type tailCall struct{ call *callExpression }
 
-func (s tailCall) run(c *Call) flow {
-	f, args := s.call.prepare(c)
+func (t tailCall) run(c *Call) flow {
+	f, args := t.call.prepare(c)
 	if f.builtin != nil {
-		c.results = c.call(f, args, &s.call.calleeInfo)
+		c.results = c.call(f, args, &t.call.calleeInfo)
 	} else {
 		c.tailCallee, c.results = f, args
 	}
