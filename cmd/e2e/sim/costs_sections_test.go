@@ -160,7 +160,7 @@ func (m *costMeter) besideWriters(valueBytes int) {
 	}
 	m.sleep(2 * time.Second)
 	for _, r := range m.costRequests("GET", "PUT", "PUT of 16 KiB") {
-		const samples = 24
+		const samples = 80
 		prepare, total := r.open(), time.Duration(0)
 		for range samples {
 			m.sleep(m.between(0, 100*time.Millisecond))
