@@ -167,10 +167,14 @@ func (m *costMeter) requests(names ...string) {
 		prepare := r.open()
 		c := m.typical(17, r.name, prepare)
 		waits := func(extra time.Duration, slow func(*server) (undo func())) float64 {
+			var undos []func()
 			for _, s := range m.servers {
-				defer slow(s)()
+				undos = append(undos, slow(s))
 			}
 			gained := m.typical(5, r.name, prepare)[costMillis] - c[costMillis]
+			for _, undo := range undos {
+				undo()
+			}
 			return max(math.Round(2*gained/float64(extra.Milliseconds()))/2, 0)
 		}
 		c[costRoundTrips] = waits(extraRoundTrip, func(s *server) func() { return m.network.Slow(s.ip, extraRoundTrip/4) })

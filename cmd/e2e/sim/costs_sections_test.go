@@ -150,13 +150,14 @@ func (m *costMeter) concurrently(callers int, names ...string) {
 // with the full timeout.
 func (m *costMeter) besideWriters(valueBytes int) {
 	value, stopped := []byte(m.value(valueBytes)), false
+	var writers []func()
 	for i := range 64 {
 		key := fmt.Append(nil, m.tags[2], i)
-		defer m.beside(func() {
+		writers = append(writers, m.beside(func() {
 			for !stopped {
 				m.call("a write of the load", func() error { return onlyError(m.client.Put(context.Background(), key, value)) })
 			}
-		})()
+		}))
 	}
 	m.sleep(2 * time.Second)
 	for _, r := range m.costRequests("GET", "PUT", "PUT of 16 KiB") {
@@ -177,4 +178,7 @@ func (m *costMeter) besideWriters(valueBytes int) {
 		m.recordTime(fmt.Sprintf("%s, beside values of %d KB", r.name, valueBytes/1000), total/samples)
 	}
 	stopped = true
+	for _, wait := range writers {
+		wait()
+	}
 }

@@ -156,7 +156,7 @@ func formatCosts(rows []costRow, recorded map[string][]string) string {
 		row := &rows[i]
 		line(row.Name, func(column int) string {
 			cell := formatCost(row.Costs[column])
-			if old := recorded[row.Name]; old != nil && costsAgree(old[column], cell, columns[column].tolerance) {
+			if old := recorded[row.Name]; len(old) > column && costsAgree(old[column], cell, columns[column].tolerance) {
 				return old[column]
 			}
 			return cell
