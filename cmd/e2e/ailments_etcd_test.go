@@ -30,13 +30,12 @@ type degradedEtcd struct {
 	degraded *local.Process
 }
 
-// figureEtcdAilments gives etcd the degradations of figureAilments: first a follower, then the leader. Last, it kills
-// each of them. It needs etcd and strace in PATH.
+// figureEtcdAilments gives etcd the degradations of figureAilments: first a follower, then the leader.
+// It needs etcd and strace in PATH.
 func figureEtcdAilments(t *testing.T) {
 	require.NoError(t, netns.CheckSupported())
 	out := sheet.New("ailments-etcd", "fault", "slow follower: write", "read", "failed", "slow leader: write", "read", "failed")
-	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
-	out.Note(t, strings.Replace(version, " Version:", "", 1)+".")
+	out.Note(t, etcdVersion(t)+".")
 	out.Note(t, fmt.Sprintf("Measurement begins %.0f s after the fault.", noticeFor.Seconds()))
 	for _, one := range chosen(hostDegradations) {
 		cells := []string{one.text}
@@ -62,15 +61,12 @@ func figureEtcdAilments(t *testing.T) {
 		}
 		out.Row(t, cells...)
 	}
-	for _, killed := range []struct{ role, leader string }{{"a follower", "e1"}, {"the leader", "e3"}} {
-		t.Run(killed.role+" is killed", func(t *testing.T) {
-			e := startEtcd(t, 0)
-			await.Until(t, killed.leader+" leads", func() bool { return e.makeLeader(t.Context(), killed.leader) })
-			offer(t, e.request, 2*time.Second, 0) // opens the connections
-			require.NoError(t, e.degraded.Kill())
-			sheet.New(out.Sheet, "killed", "after a kill").Row(t, killed.role, gapText(slowest(t, e.request)))
-		})
-	}
+}
+
+func etcdVersion(t *testing.T) string {
+	t.Helper()
+	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
+	return strings.Replace(version, " Version:", "", 1)
 }
 
 // startEtcd starts the members. strace adds slowSync to each sync of e3, and stops it for no other call.

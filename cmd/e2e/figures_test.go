@@ -66,6 +66,7 @@ func TestFigures(t *testing.T) {
 		{"Ailments", func(t *testing.T) { figureAilments(t, "ailments", 3) }},
 		{"FiveAiling", func(t *testing.T) { figureAilments(t, "ailments-five", 5) }},
 		{"EtcdAiling", figureEtcdAilments},
+		{"Failovers", figureFailovers},
 		{"OthersAiling", figureOtherAilments},
 		{"FalseAlarms", figureFalseAlarms},
 		{"NearReads", figureNearReads},

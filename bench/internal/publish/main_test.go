@@ -44,7 +44,8 @@ func TestStrainNeedsEveryFigure(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv(sheet.DirVariable, dir)
 	sheet.New("ailments", "illness", "write").Row(t, "none", "2 / 8")
-	sheet.New("ailments-etcd", "killed", "after a kill").Row(t, "the leader", "1 s")
+	sheet.New("ailments-etcd", "fault", "read").Row(t, "none", "2 / 3")
+	sheet.New("failovers", "killed", "failed requests").Row(t, "etcd's leader", "1 of 400")
 	err := publishFaultTable(dir, t.TempDir())
-	require.ErrorContains(t, err, `"a follower"`)
+	require.ErrorContains(t, err, `"a follower of etcd"`)
 }
