@@ -78,14 +78,14 @@ func problemOf(in *Input, p *ring.Partition, stall *kringv1.Stall) *kringv1.Part
 	case stall != nil:
 		return blocked(primary.StalledSince.UnixMilli())
 	}
-	if full := fullNode(in, p); full != "" {
+	if full := nodeWithFullDisk(in, p); full != "" {
 		return blocked(in.Nodes[full].StalledSince.UnixMilli())
 	}
 	return problem
 }
 
-// fullNode returns a node whose full disk makes p refuse writes, or "".
-func fullNode(in *Input, p *ring.Partition) ring.NodeID {
+// nodeWithFullDisk returns a node whose full disk makes p refuse writes, or "".
+func nodeWithFullDisk(in *Input, p *ring.Partition) ring.NodeID {
 	if in.Nodes[p.Primary.Node].Load.GetDiskFull() {
 		return p.Primary.Node
 	}
@@ -144,7 +144,7 @@ func explainUnavailable(in *Input, p *ring.Partition, stall *kringv1.Stall) wait
 	case stall != nil:
 		return explainStall(primary, stall)
 	}
-	if full := string(fullNode(in, p)); full != primary && full != "" {
+	if full := string(nodeWithFullDisk(in, p)); full != primary && full != "" {
 		return waitReason{"the disk of " + full + " is full", "free space on " + full + ", delete keys, or add a node; to write with fewer copies, stop " + full}
 	}
 	return waitReason{"the disk of the primary " + primary + " is full", "free space on " + primary + ", delete keys, or add a node"}

@@ -25,26 +25,26 @@ const (
 	numPriorities         = priorityBalance + 1
 )
 
-// A small copy takes only a part of a slot among the moves: one of unitsPerSlot for each bytesPerSlotUnit. So one decision
+// A small copy takes only a part of a slot among the moves: one of partsPerSlot for each bytesPerSlotPart. So one decision
 // starts many small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive
 // only TransfersPerNode snapshots at once.
 const (
-	unitsPerSlot     = 8
-	bytesPerSlotUnit = 1 << 20
+	partsPerSlot     = 8
+	bytesPerSlotPart = 1 << 20
 )
 
-// slotUnits returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves,
+// slotPartsOfCopy returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves,
 // each copy takes a whole slot.
-func (in *Input) slotUnits(p ring.PartitionID) uint32 {
+func (in *Input) slotPartsOfCopy(p ring.PartitionID) uint32 {
 	r := in.Rebalance
 	if r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
-		return unitsPerSlot
+		return partsPerSlot
 	}
 	bytes, ok := in.Measured[p]
 	if !ok {
-		return unitsPerSlot
+		return partsPerSlot
 	}
-	return uint32(min(bytes/bytesPerSlotUnit+1, unitsPerSlot))
+	return uint32(min(bytes/bytesPerSlotPart+1, partsPerSlot))
 }
 
 // While clients send requests, a node has only slotsUnderLoad moves in progress: one sends its data while the other one is
@@ -59,48 +59,50 @@ const slotsUnderLightLoad = 6
 // moveSlots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the
 // total.
 type moveSlots struct {
-	input                   *Input
-	hasClients              bool
-	nodeLimit, clusterLimit uint32
-	incoming, outgoing      map[ring.NodeID]uint32
-	used                    uint32
+	input                              *Input
+	hasClients                         bool
+	maxPartsPerNode, maxPartsInCluster uint32
+	incomingParts, outgoingParts       map[ring.NodeID]uint32
+	usedParts                          uint32
 }
 
 func newMoveSlots(in *Input, hasClients bool) *moveSlots {
 	return &moveSlots{
-		input: in, hasClients: hasClients, nodeLimit: in.Rebalance.GetTransfersPerNode() * unitsPerSlot, clusterLimit: in.Rebalance.GetTransfers() * unitsPerSlot,
-		incoming: map[ring.NodeID]uint32{}, outgoing: map[ring.NodeID]uint32{},
+		input: in, hasClients: hasClients,
+		maxPartsPerNode:   in.Rebalance.GetTransfersPerNode() * partsPerSlot,
+		maxPartsInCluster: in.Rebalance.GetTransfers() * partsPerSlot,
+		incomingParts:     map[ring.NodeID]uint32{}, outgoingParts: map[ring.NodeID]uint32{},
 	}
 }
 
-// acquire counts a move. After a restart, all copies of a node may catch up at the same time. Only nodeLimit of them
+// acquire counts a move. After a restart, all copies of a node may catch up at the same time. Only maxPartsPerNode of them
 // count towards the total: the node runs no more at once, so re-replications elsewhere need not wait for the others.
 func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
-	parts := s.input.slotUnits(p.ID)
-	if s.incoming[to] < s.nodeLimit {
-		s.used += parts
+	parts := s.input.slotPartsOfCopy(p.ID)
+	if s.incomingParts[to] < s.maxPartsPerNode {
+		s.usedParts += parts
 	}
-	s.incoming[to] += parts
-	s.outgoing[p.Primary.Node] += parts
+	s.incomingParts[to] += parts
+	s.outgoingParts[p.Primary.Node] += parts
 }
 
-// nodeLimitFor returns how many parts of a slot each node has for moves of a priority.
+// maxPartsPerNodeFor returns how many parts of a slot each node has for moves of a priority.
 // small says that the load is light, and that each copy takes one part.
-func (s *moveSlots) nodeLimitFor(at movePriority, small bool) uint32 {
+func (s *moveSlots) maxPartsPerNodeFor(at movePriority, small bool) uint32 {
 	switch {
 	case !s.hasClients:
-		return s.nodeLimit
+		return s.maxPartsPerNode
 	case small:
-		return min(s.nodeLimit, slotsUnderLightLoad*unitsPerSlot)
+		return min(s.maxPartsPerNode, slotsUnderLightLoad*partsPerSlot)
 	case at < priorityDrain:
-		return min(s.nodeLimit, 2*slotsUnderLoad*unitsPerSlot)
+		return min(s.maxPartsPerNode, 2*slotsUnderLoad*partsPerSlot)
 	}
-	return min(s.nodeLimit, slotsUnderLoad*unitsPerSlot)
+	return min(s.maxPartsPerNode, slotsUnderLoad*partsPerSlot)
 }
 
 func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriority) bool {
-	small := s.input.LightLoad && s.input.slotUnits(p.ID) == 1
-	return s.used < s.clusterLimit && max(s.incoming[to], s.outgoing[p.Primary.Node]) < s.nodeLimitFor(at, small)
+	small := s.input.LightLoad && s.input.slotPartsOfCopy(p.ID) == 1
+	return s.usedParts < s.maxPartsInCluster && max(s.incomingParts[to], s.outgoingParts[p.Primary.Node]) < s.maxPartsPerNodeFor(at, small)
 }
 
 // chooseChanges selects the changes to decide now. Surplus copies leave, and joiners start in the order of their
@@ -120,8 +122,8 @@ func (m *Plan) chooseChanges(in *Input) {
 		v.skipReasons.laggingCopy, v.skipReasons.blockedReceiver = waitReason{}, waitReason{}
 		for _, r := range v.sidelinedCopies {
 			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a slot only at its own node
-				used.incoming[r.Node] += in.slotUnits(p.ID)
-				rereplicating.incoming[r.Node] += in.slotUnits(p.ID)
+				used.incomingParts[r.Node] += in.slotPartsOfCopy(p.ID)
+				rereplicating.incomingParts[r.Node] += in.slotPartsOfCopy(p.ID)
 				v.skipReasons.laggingCopy = m.member(r).lagReason()
 			}
 		}
@@ -143,11 +145,11 @@ func (m *Plan) chooseChanges(in *Input) {
 			m.desiredPrimaries = append(m.desiredPrimaries, v.desiredPrimary)
 		}
 		if v.removable != removeNothing {
-			m.moveCounts.toDrop++
+			m.moveCounts.droppingPartitions++
 			continue
 		}
 		if len(v.toRemove) > 0 && len(v.joining) == 0 && len(v.toAdd) == 0 {
-			m.moveCounts.toDrop++
+			m.moveCounts.droppingPartitions++
 		}
 		if len(v.toAdd) > 0 {
 			at := m.priorityOf(p, v, 0)
@@ -170,11 +172,11 @@ func (m *Plan) chooseChanges(in *Input) {
 // sortBySenders sorts partitions so that their primaries take turns. Moves in progress count as turns. Otherwise the first sender in
 // the queue would get each slot that becomes free, and send alone.
 func (s *moveSlots) sortBySenders(queue []ring.PartitionID) {
-	turns, taken := make(map[ring.PartitionID]uint32, len(queue)), maps.Clone(s.outgoing)
+	turns, taken := make(map[ring.PartitionID]uint32, len(queue)), maps.Clone(s.outgoingParts)
 	for _, id := range queue {
 		sender := s.input.Table.Partitions[id].Primary.Node
 		turns[id] = taken[sender]
-		taken[sender] += s.input.slotUnits(id)
+		taken[sender] += s.input.slotPartsOfCopy(id)
 	}
 	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
 }

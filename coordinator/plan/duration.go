@@ -51,7 +51,7 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		}
 		ofPartition[mv.Partition]++
 		plans = max(plans, ofPartition[mv.Partition])
-		own, cost := uint64(in.slotUnits(mv.Partition)), mv.Bytes+copyCost
+		own, cost := uint64(in.slotPartsOfCopy(mv.Partition)), mv.Bytes+copyCost
 		charged := cost
 		if m.sendsFromLog(primary.Node, mv.Partition) {
 			charged = mv.Bytes
@@ -59,16 +59,16 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		copies, parts, all = copies+1, parts+own, all+charged
 		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
-			work.add(node, uint64(float64(cost)/m.coresOf(node, primary.Node)))
+			work.add(node, uint64(float64(cost)/m.firstReportedCPUQuota(node, primary.Node)))
 		}
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
 	}
 	limits, rate := newMoveSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	ofNode := uint64(limits.nodeLimitFor(priorityBalance, m.throttle.lightLoad && parts == copies))
-	rounds := max(max(sent.highest, received.highest)/ofNode, parts/uint64(limits.clusterLimit))
+	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance, m.throttle.lightLoad && parts == copies))
+	rounds := max(max(sent.highest, received.highest)/ofNode, parts/uint64(limits.maxPartsInCluster))
 	// A node sends only while one of its moves has a slot.
-	senders := min(uint64(limits.clusterLimit), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)
+	senders := min(uint64(limits.maxPartsInCluster), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)
 	return time.Duration(plans)*minReplanInterval + max(
 		sendingTime(max(bytes.highest, all/max(senders, 1)), rate, share),
 		time.Duration(float64(work.highest)/speed*float64(time.Second)),
@@ -86,8 +86,8 @@ func (m *Moves) sendsFromLog(primary ring.NodeID, id ring.PartitionID) bool {
 	return n != nil && slices.Contains(n.fullLogPartitions, uint32(id))
 }
 
-// coresOf returns the CPU quota of the first of the nodes that has reported one, at most 1. The caller must hold mu.
-func (m *Moves) coresOf(nodes ...ring.NodeID) float64 {
+// firstReportedCPUQuota returns the CPU quota of the first of the nodes that has reported one, at most 1. The caller must hold mu.
+func (m *Moves) firstReportedCPUQuota(nodes ...ring.NodeID) float64 {
 	for _, id := range nodes {
 		if n := m.nodes[id]; n != nil && n.times.delays.GetMillicores() > 0 {
 			return min(float64(n.times.delays.GetMillicores())/1000, 1)

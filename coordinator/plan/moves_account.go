@@ -73,8 +73,8 @@ func (a moveAccount) catchUpMillis() (millis uint64, ends bool) {
 	return 0, float64(remainingBytes(a.MoveAccount)) < written && a.GetCopyBytes() == 0 // less than a second behind, so commits will wait for it
 }
 
-// requiredRates returns the bytes a second that each node would need to send, so that its moves gain on the writes and spare its disk.
-func (all moveAccounts) requiredRates() map[ring.NodeID]uint64 {
+// requiredSendRates returns the bytes a second that each node would need to send, so that its moves gain on the writes and spare its disk.
+func (all moveAccounts) requiredSendRates() map[ring.NodeID]uint64 {
 	needs := map[ring.NodeID]uint64{}
 	for _, joiners := range all {
 		for _, a := range joiners {
@@ -88,7 +88,7 @@ func (all moveAccounts) requiredRates() map[ring.NodeID]uint64 {
 
 // rateLimitAdvice tells operators that writes outrun the limit of a node's rate, and which one would suffice. It returns "" if they do not.
 func (all moveAccounts) rateLimitAdvice(limit uint64) string {
-	needs := all.requiredRates()
+	needs := all.requiredSendRates()
 	var node ring.NodeID
 	for _, id := range slices.Sorted(maps.Keys(needs)) {
 		if needs[id] > max(needs[node], limit) {
@@ -134,8 +134,8 @@ func (p *Pace) setMoveAccounts(all moveAccounts) {
 	p.accounts = all
 }
 
-// bytesLeft returns what so many joiners of a partition still lack. At least one of them is receiving its copy.
-func (l *Remaining) bytesLeft(id ring.PartitionID, size uint64, moves int) uint64 {
+// joinersBytesLeft returns what so many joiners of a partition still lack. At least one of them is receiving its copy.
+func (l *Remaining) joinersBytesLeft(id ring.PartitionID, size uint64, moves int) uint64 {
 	known := l.Pace.currentAccounts()[id]
 	left := size * uint64(max(moves-len(known), 0))
 	if len(known) == 0 {

@@ -44,7 +44,7 @@ func (m *Plan) List(in *Input) []Move {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b placed) int {
-		return cmp.Or(cmp.Compare(a.at, b.at), boolCompare(b.UnderWay, a.UnderWay))
+		return cmp.Or(cmp.Compare(a.at, b.at), compareBools(b.UnderWay, a.UnderWay))
 	})
 	moves := make([]Move, len(all))
 	for i := range all {
@@ -97,7 +97,7 @@ func (m *Plan) deferredPartitions() (ids []ring.PartitionID) {
 	return ids
 }
 
-func boolCompare(a, b bool) int {
+func compareBools(a, b bool) int {
 	switch {
 	case a == b:
 		return 0

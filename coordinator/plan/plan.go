@@ -84,15 +84,15 @@ type Plan struct {
 	membersChanged   bool            // the members have changed since the targets were computed
 }
 
-// Counts counts copies, except for toDrop and Ill, which count partitions.
+// Counts counts copies, except for droppingPartitions and Ill, which count partitions.
 type Counts struct {
-	UnderWay int  // joining
-	Begun    int  // start to join with the plan's changes
-	Waiting  int  // join later
-	Held     int  // join after the end of a pause
-	toDrop   int  // partitions that drop copies and need no further joiner
-	Ill      int  // partitions that lack copies which they can get, or have copies on nodes that are away or failed
-	Cramped  bool // a copy does not fit on a node
+	UnderWay           int  // joining
+	Begun              int  // start to join with the plan's changes
+	Waiting            int  // join later
+	Held               int  // join after the end of a pause
+	droppingPartitions int  // partitions that drop copies and need no further joiner
+	Ill                int  // partitions that lack copies which they can get, or have copies on nodes that are away or failed
+	Cramped            bool // a copy does not fit on a node
 }
 
 // partitionTarget is the target configuration of one partition.
@@ -107,7 +107,7 @@ type partitionTarget struct {
 
 // isSizeOutdated reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
 func (t *partitionTarget) isSizeOutdated(bytes uint64) bool {
-	return bytes > t.bytes+t.bytes/8+bytesPerSlotUnit
+	return bytes > t.bytes+t.bytes/8+bytesPerSlotPart
 }
 
 // copyBytesOf returns the size of a copy; 0: unknown.
@@ -174,7 +174,7 @@ func (m *Plan) setMembers(settings ring.Settings, members []planMember) {
 // isComplete reports whether the plan is complete: no copy is joining or about to join or leave, and no handover is planned.
 // Copies held by a pause do not count.
 func (m *Plan) isComplete() bool {
-	return m.isIdle() && m.moveCounts.Waiting == 0 && m.moveCounts.toDrop == 0
+	return m.isIdle() && m.moveCounts.Waiting == 0 && m.moveCounts.droppingPartitions == 0
 }
 
 // isIdle reports whether nothing is in progress or can begin. Steps that are left may wait for ever, so they must not keep

@@ -95,7 +95,7 @@ func (l *Remaining) addCopies(s *Share, id ring.PartitionID, copies, moves int, 
 	size := copySizeOf(l.Bytes, id) * uint64(max(moves, 0))
 	if moving && l.Unopened[id] == "" {
 		s.moving++
-		size = l.bytesLeft(id, copySizeOf(l.Bytes, id), moves)
+		size = l.joinersBytesLeft(id, copySizeOf(l.Bytes, id), moves)
 		s.PerSecond += l.Under[id].PerSecond
 	}
 	s.Copies += uint32(copies)
@@ -201,7 +201,7 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	s, total := l.remainingAndTotal(op)
 	hindered := l.planningBlocker(op).blocks()
 	if !hindered || s.moving > 0 {
-		s.PerSecond = l.rateOf(op, s)
+		s.PerSecond = l.receiveRateOf(op, s)
 	}
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
 	if !l.isBlocked(op) {
@@ -231,10 +231,10 @@ func (l *Remaining) planPredates(op *kringv1.Operation) bool {
 	return !l.planIsCurrent && l.planVersion < op.GetId()
 }
 
-// rateOf returns the bytes a second that op moves. It uses the counters of the nodes: most moves end between two
+// receiveRateOf returns the bytes a second that op moves. It uses the counters of the nodes: most moves end between two
 // heartbeats, and so have no rate of their own. If several operations send to the same nodes, each gets a part by its
 // moves in progress.
-func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
+func (l *Remaining) receiveRateOf(op *kringv1.Operation, s Share) uint64 {
 	all := l.totalReceiveRate()
 	switch kind := op.GetKind(); {
 	case s.Copies == 0 || op.GetState() == state.OpPaused:

@@ -35,7 +35,7 @@ func (c *Cluster) applyRebalance(request *kringv1.Operation) (*dryRun, error) {
 		if c.State.Table.Member(id) != nil {
 			continue
 		}
-		m := ring.Member{Node: id, Zone: cmp.Or(request.GetZone(), smallestZone(c.State.Table)), Weight: cmp.Or(request.GetWeight(), ring.DefaultWeight)}
+		m := ring.Member{Node: id, Zone: cmp.Or(request.GetZone(), lightestZone(c.State.Table)), Weight: cmp.Or(request.GetWeight(), ring.DefaultWeight)}
 		if err := c.addHypotheticalNode(t, m); err != nil {
 			return nil, err
 		}
@@ -54,8 +54,8 @@ func (c *Cluster) addHypotheticalNode(t *dryRun, m ring.Member) error {
 	return r.Err
 }
 
-// smallestZone returns the zone with the least weight among the nodes that stay, or "" if they have no zones.
-func smallestZone(t *ring.Table) string {
+// lightestZone returns the zone with the least weight among the nodes that stay, or "" if they have no zones.
+func lightestZone(t *ring.Table) string {
 	weights := map[string]uint32{}
 	for i := range t.Members {
 		m := &t.Members[i]

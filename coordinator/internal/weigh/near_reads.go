@@ -31,7 +31,7 @@ func (h *sampleHistory) applySustainedNearReads(t *ring.Table, stored, next *kri
 	old, changed := nearReadWeights(stored), false
 	for i := range t.Members {
 		id := t.Members[i].Node
-		median, lasted := h.median(float64(old[id])/ring.WholeWeight, func(w *window) float64 { return w.nearReads[id] })
+		median, lasted := h.median(float64(old[id])/ring.WholeWeight, func(w *sampleWindow) float64 { return w.nearReads[id] })
 		changed, sum = changed || lasted, sum+median
 		if median > 0 {
 			next.NearNodes, next.NearWeights = append(next.NearNodes, string(id)), append(next.NearWeights, uint32(median*ring.WholeWeight))

@@ -130,14 +130,14 @@ func (d dimension) becameBalanceable(t *ring.Table, stored *kringv1.Skew, least 
 
 // sampleHistory has the last windows of one quantity.
 type sampleHistory struct {
-	windows        []window // the oldest first
+	windows        []sampleWindow // the oldest first
 	sums           []float64
 	nearReadSums   map[ring.NodeID]float64
 	sampleCount    uint32        // the samples in sums
 	pendingWeights *kringv1.Skew // the weights that the last window would have set; nil: no change was due
 }
 
-type window struct {
+type sampleWindow struct {
 	fractions []float32               // each partition's part of the total
 	nearReads map[ring.NodeID]float64 // relative to the total, and no part of it
 	total     float64
@@ -195,7 +195,7 @@ func (h *sampleHistory) addSample(amounts []float64, near map[ring.NodeID]float6
 	if h.sampleCount < samples {
 		return false
 	}
-	w := window{fractions: make([]float32, len(amounts)), nearReads: h.nearReadSums, total: total / float64(h.sampleCount)}
+	w := sampleWindow{fractions: make([]float32, len(amounts)), nearReads: h.nearReadSums, total: total / float64(h.sampleCount)}
 	for id, load := range w.nearReads {
 		w.nearReads[id] = min(load/max(total, 1), maxNearReadRatio)
 	}
@@ -234,7 +234,7 @@ type heavyPartition struct {
 }
 
 // median returns the median of a value in all windows. It has lasted if it clearly differs from old, and each window is nearer to it.
-func (h *sampleHistory) median(old float64, of func(*window) float64) (median float64, lasted bool) {
+func (h *sampleHistory) median(old float64, of func(*sampleWindow) float64) (median float64, lasted bool) {
 	var seen [numWindows]float64
 	for i := range h.windows {
 		seen[i] = of(&h.windows[i])
@@ -253,7 +253,7 @@ func (h *sampleHistory) sustainedWeights(stored *kringv1.Skew, old []float64) *k
 	}
 	var found []heavyPartition
 	for id, part := range old {
-		if median, lasted := h.median(part, func(w *window) float64 { return float64(w.fractions[id]) }); lasted {
+		if median, lasted := h.median(part, func(w *sampleWindow) float64 { return float64(w.fractions[id]) }); lasted {
 			found = append(found, heavyPartition{uint32(id), median})
 		} else if wasHeavy[uint32(id)] {
 			found = append(found, heavyPartition{uint32(id), part})
