@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"reflect"
 	"runtime"
 	"runtime/pprof"
 	"slices"
@@ -32,21 +33,29 @@ type stage struct {
 	functions []string // prefixes of their names
 }
 
+// functionNames returns the names that functions have in a profile. Unlike a string, a reference follows a rename.
+func functionNames(functions ...any) (names []string) {
+	for _, f := range functions {
+		names = append(names, runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name())
+	}
+	return names
+}
+
 var stages = []stage{
 	{"client: route, queue, wait", []string{project + "ring/client.(*Client)."}},
-	{"client: a frame made and sent", []string{project + "ring/client.(*batchStream).send"}},
-	{"client: answers taken, callers woken", []string{project + "ring/client.(*batchStream).receive"}},
-	{"node: requests taken", []string{project + "node.(*session).receive"}},
-	{"node: values read", []string{project + "node.(*Node).prepare"}},
+	{"client: a frame made and sent", []string{project + "ring/client.(*batchStream).sendLoop"}},
+	{"client: answers taken, callers woken", []string{project + "ring/client.(*batchStream).receiveLoop"}},
+	{"node: requests taken", functionNames((*session).receive)},
+	{"node: values read", functionNames((*Node).prepareRequest)},
 	{"node: the protocol", []string{project + "node/replica.(*Core)."}},
 	{"node: the log written", []string{project + "node/store/internal/wal.(*Log).run"}},
 	{"node: the log synced", []string{project + "node/store/internal/wal.(*Log).sync"}},
-	{"node: durable, what follows", []string{project + "node.(*engine).synced"}},
-	{"node: frames to peers", []string{project + "node.(*link).run"}},
-	{"node: frames from peers", []string{project + "node.(*Node).Exchange"}},
-	{"node: applied", []string{project + "node.(*engine).applyLoop"}},
-	{"node: answers sent", []string{project + "node.(*session).writeLoop", project + "node.(*session).flush"}},
-	{"node: ticks, heartbeats", []string{project + "node.(*engine).tickLoop", project + "node.(*Node).heartbeats"}},
+	{"node: durable, what follows", functionNames((*engine).onLogSynced)},
+	{"node: frames to peers", functionNames((*link).run)},
+	{"node: frames from peers", functionNames((*Node).Exchange)},
+	{"node: applied", functionNames((*engine).applyLoop)},
+	{"node: answers sent", functionNames((*session).writeLoop, (*session).flush)},
+	{"node: ticks, heartbeats", functionNames((*engine).tickLoop, (*Node).heartbeatLoop)},
 	{"gRPC: bytes from sockets", []string{transport + "(*http2Server).HandleStreams", transport + "(*http2Client).reader"}},
 	{"gRPC: bytes to sockets", []string{transport + "(*loopyWriter).run"}},
 	{"Pebble: flushes, compactions", []string{pebblePackage + "(*DB).compact", pebblePackage + "(*DB).flush", pebblePackage + "(*DB).runCompaction"}},
@@ -95,8 +104,8 @@ func BenchmarkBudget(b *testing.B) {
 	b.Run("get/kept", func(b *testing.B) { stageCosts(b, get) }) // from the value caches of the nodes
 }
 
-// budget measures the CPU time of b.N operations. Then it runs a tenth as many operations and records all their
-// allocations.
+// stageCosts measures the CPU time of b.N operations. Then it runs a tenth as many operations and records all
+// their allocations.
 func stageCosts(b *testing.B, op func(ctx context.Context, i int) error) {
 	var cpu bytes.Buffer
 	require.NoError(b, pprof.StartCPUProfile(&cpu), "-cpuprofile is in the way")
