@@ -73,6 +73,7 @@ func TestEverySettingReachesItsPart(t *testing.T) {
 			}
 		}
 	}
+	require.Equal(t, config.HeartbeatEvery, config.coreConfig().HeartbeatInterval) // the loop pairs fields by name
 }
 
 func listen(t *testing.T) net.Listener {
