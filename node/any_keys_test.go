@@ -283,7 +283,7 @@ func TestManyKeysBesideHotKeys(t *testing.T) {
 	}
 }
 
-// transfer moves one unit between two accounts. An absent account has 0.
+// transferOne moves one unit between two accounts. An absent account has 0.
 func transferOne(ctx context.Context, cl *client.Client, from, to []byte, opts ...client.Option) error {
 	return cl.Update(ctx, [][]byte{from, to}, func(read []client.OpResult) (ops []client.Op, err error) {
 		for i, key := range [][]byte{from, to} {

@@ -22,7 +22,7 @@ func parseDatabase(arg string) (layout.Database, resp.Value) {
 
 var errEmptyKey = limitErrorf("the key is empty: give at least one byte")
 
-// storedKey is db.NameOf, and checks the key.
+// storedKey is db.StoredKey, and checks the key.
 func storedKey(db layout.Database, key string) (string, error) {
 	stored := db.StoredKey(key)
 	switch {
