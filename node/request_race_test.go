@@ -255,6 +255,22 @@ func TestRaceBackupPositionCoversAVisibleWrite(t *testing.T) {
 	})
 }
 
+// Between two epochs as the primary, a node may have dropped the copy that it was reading.
+func TestRaceEpochChangesDuringAPageOfABackup(t *testing.T) {
+	withRace(t, 1, func(t *testing.T, c *raceCluster) {
+		mustPut(t, c.cl, "k", "v")
+		read := func() error {
+			_, err := c.n1.node.backups.ReadPage(t.Context(), &kringv1.ReadPageRequest{})
+			return err
+		}
+		resume := c.hold(c.n1, afterRead, read)
+		c.makePrimary(c.n2, 0)
+		c.makePrimary(c.n1, 0)
+		require.ErrorContains(t, resume(), "has changed its epoch")
+		require.NoError(t, read())
+	})
+}
+
 // After the status OK, a client assumes that its unanswered requests had no effect.
 func TestRaceFrameArrivesAfterTheEndOfItsStream(t *testing.T) {
 	withRace(t, 1, func(t *testing.T, c *raceCluster) {

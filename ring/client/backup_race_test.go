@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,4 +94,40 @@ func TestRaceOlderMapProvesNoFence(t *testing.T) {
 	cancel()
 	_, err = b.AwaitFence(oneAttempt, &kringv1.AwaitFenceRequest{Number: 6})
 	require.ErrorContains(t, err, "does not know the fence yet")
+}
+
+// standbyCoordinator reports a standby that has completely applied the source's keys of one moment.
+type standbyCoordinator struct {
+	kringv1.UnimplementedFenceControlServiceServer
+	momentMillis atomic.Int64
+}
+
+func (c *standbyCoordinator) NoteStandby(context.Context, *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+	moment := c.momentMillis.Load()
+	return &kringv1.FenceState{Standby: &kringv1.StandbyNote{Progress: &kringv1.StandbyProgress{
+		Applied: &kringv1.SegmentPlace{Segments: uint32(moment)}, MomentUnixMillis: moment,
+	}}}, nil
+}
+
+func TestRaceStandbyAppliesChangesDuringACut(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	table := tableOf(1, &fakeNode{id: "n0"})
+	table.Settings.Level, table.Settings.Fence = ring.NewestLevel, ring.Fence{Number: 5, Mode: ring.FenceStandby}
+	seed, c := &fakeCoordinator{address: l.Addr().String(), table: table}, new(standbyCoordinator)
+	server := grpc.NewServer(codec.ServerOptions()...)
+	kringv1.RegisterCoordinatorServiceServer(server, seed)
+	kringv1.RegisterFenceControlServiceServer(server, c)
+	serve(t, server, l)
+	b := Backups{client: open(t, Config{}, seed)}
+
+	for during, want := range map[int64]int64{1000: 1000, 2000: 0} {
+		c.momentMillis.Store(1000)
+		at, failure := b.takeCutWithFence(t.Context(), table, func() (*kringv1.BackupPositions, *kverr.Error) {
+			c.momentMillis.Store(during)
+			return &kringv1.BackupPositions{}, nil
+		})
+		require.Nil(t, failure)
+		require.Equal(t, want, at.GetStandby().GetSourceUnixMillis())
+	}
 }

@@ -79,3 +79,34 @@ func TestRaceLateAnswerCausesNoReset(t *testing.T) {
 	missing("n1", 0)
 	require.ErrorIs(t, x.removeReason, errWatchReset)
 }
+
+// A node has read a run without the filter of a later watch. The run arrives when that node is the primary again.
+func TestRaceRunArrivesAfterTwoFailovers(t *testing.T) {
+	w := newHubWorld(0)
+	n0, n1 := w.nodes[0], w.nodes[1]
+	settle := func(n *hubNode) {
+		for range 4 {
+			w.hub.admitPendingGroups()
+			w.exchange(n, true)
+			w.serve(n, true)
+			for i := range w.watches {
+				w.consume(i)
+			}
+		}
+	}
+	w.watches = append(w.watches, w.begin(Range{Prefix: []byte("a")}, 0))
+	settle(n0)
+	p := ring.PartitionOf([]byte("b1"), hubPartitions)
+	w.logs[p], n0.applied[p] = []string{"b1"}, 1
+	w.serve(n0, false)
+
+	w.hub.applyMap(hubTable(func() int { return 1 }))
+	later := w.begin(Range{Prefix: []byte("b")}, 1)
+	w.watches = append(w.watches, later)
+	settle(n1)
+	require.True(t, later.synced)
+	w.hub.applyMap(hubTable(func() int { return 0 }))
+	settle(n0)
+	require.NoError(t, w.failure)
+	require.EqualValues(t, 1, later.has[p])
+}
