@@ -60,26 +60,32 @@ func putEqualValues(t *testing.T, cl *client.Client, keys int, value []byte) {
 	}
 }
 
-// A large page must take a slot even if a full budget makes each of its answers cheap.
-func TestALargePageWaitsForItsSlotWithoutMemory(t *testing.T) {
-	const keys = 1500
+// A large page must take a slot even if a full budget makes each of its answers cheap. While it waits, it keeps its
+// first answers only if three quarters of the budget stay free.
+func TestALargePageWaitsForItsSlotWithoutScarceMemory(t *testing.T) {
+	const keys, size = 1500, 4 << 20
 	cl := newCluster(t, 3, anyKeys).client()
 	putEqualValues(t, cl, keys, make([]byte, 2000))
-	for _, size := range []int64{1, 4 << 20, 128 << 20} {
-		for limit, want := range map[int][]int64{3: nil, 10_001: {0}} {
-			var heldInWaits []int64
-			budget := admission.NewBudget(size)
-			ctx := admission.WithCostlyScanWait(admission.WithReadAhead(t.Context(), budget), func() bool {
-				heldInWaits = append(heldInWaits, budget.Used())
-				return true
-			})
-			got, err := list(ctx, cl, client.Range{Values: true, Limit: limit})
-			require.NoError(t, err)
-			require.Len(t, got, min(limit, keys))
-			require.Equal(t, want, heldInWaits, "a budget of %d, a limit of %d", size, limit)
-			require.Zero(t, budget.Used())
-		}
+	heldInWaits := func(limit, usedByOthers int) (held []int64) {
+		budget := admission.NewBudget(size)
+		budget.Charge(admission.CallerOf(t.Context()), usedByOthers)
+		ctx := admission.WithCostlyScanWait(admission.WithReadAhead(t.Context(), budget), func() bool {
+			held = append(held, budget.Used()-int64(usedByOthers))
+			return true
+		})
+		got, err := list(ctx, cl, client.Range{Values: true, Limit: limit})
+		require.NoError(t, err)
+		require.Len(t, got, min(limit, keys))
+		require.EqualValues(t, usedByOthers, budget.Used())
+		return held
 	}
+	for _, used := range []int{size / 4, size} {
+		require.Empty(t, heldInWaits(3, used), "a small page waits, with %d bytes in use", used)
+		require.Equal(t, []int64{0}, heldInWaits(10_001, used), "%d bytes are in use", used)
+	}
+	held := heldInWaits(10_001, 0)
+	require.Len(t, held, 1)
+	require.True(t, 0 < held[0] && held[0] <= size/4, held)
 }
 
 func TestAPageWithoutASlotReadsNoKeys(t *testing.T) {
