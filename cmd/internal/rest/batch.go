@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/tree"
@@ -73,6 +74,8 @@ func (c *Client) Atomic(ctx context.Context, lines []byte, idempotency string) (
 	}
 }
 
+var errExportCut = errors.New("the answer has ended early: check any proxy before the gateway")
+
 // Export calls onLine with each line of a listing with values: all keys that begin with prefix, in order. When the
 // stream breaks, it continues after the last key, at another gateway if the first is unreachable. It fails if an
 // attempt ends with an error that is not temporary, or if shouldRetry does not allow another one.
@@ -84,8 +87,11 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 	var reason error // It says why the export has not advanced since its last line.
 	for {
 		last, sure, err := c.exportOnce(ctx, query, onLine)
-		if err == nil && (sure || last == nil) {
+		if err == nil && (sure || last == nil && !query.Has("summary")) {
 			return nil
+		}
+		if err == nil && last == nil {
+			err = errExportCut
 		}
 		if last != nil {
 			reason = nil
@@ -112,8 +118,8 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 			continue
 		}
 		p, answered := errors.AsType[*Problem](err)
-		if answered && p.Status == http.StatusBadRequest && query.Has("summary") {
-			query.Del("summary") // Release 0.2.0 does not know it.
+		if answered && query.Has("summary") && strings.Contains(p.Detail, `parameter "summary"`) {
+			query.Del("summary") // Release 0.2.0 does not know it. An answer without keys then ends the export.
 			continue
 		}
 		if answered && !p.Retryable || !shouldRetry() {

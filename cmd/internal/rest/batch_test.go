@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,7 +13,11 @@ import (
 
 // TestExportThroughAnOldProxy: the end of the connection may be the end of the stream, or a cut. Export asks for the rest.
 func TestExportThroughAnOldProxy(t *testing.T) {
-	parts := map[string]string{"": "{\"key\":\"a\"}\n{\"key\":\"b\"}\n", Base64([]byte("b\x00")): "{\"key\":\"c\"}\n"}
+	parts := map[string]string{
+		"":                      "{\"key\":\"a\"}\n{\"key\":\"b\"}\n",
+		Base64([]byte("b\x00")): "{\"key\":\"c\"}\n",
+		Base64([]byte("c\x00")): "{\"complete\":true,\"keys\":0}\n",
+	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		connection, _, err := http.NewResponseController(w).Hijack()
 		if err == nil {
@@ -44,7 +49,7 @@ func TestOnlyTheGatewayEndsAnExport(t *testing.T) {
 		}
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if summary == "" && r.URL.Query().Has("summary") {
-				w.WriteHeader(http.StatusBadRequest)
+				http.Error(w, `unknown query parameter "summary"`, http.StatusBadRequest)
 				return
 			}
 			fmt.Fprint(w, parts[r.URL.Query().Get("start_base64")])
@@ -55,4 +60,46 @@ func TestOnlyTheGatewayEndsAnExport(t *testing.T) {
 		require.NoError(t, clientOf(t, s.URL).Export(t.Context(), nil, take, func() bool { return false }))
 		require.Equal(t, a+b, got)
 	}
+}
+
+// exportFrom exports from a server whose nth answer is that of answer. It allows so many retries.
+func exportFrom(t *testing.T, retries int, answer func(w http.ResponseWriter, n int)) (lines string, err error) {
+	t.Helper()
+	var answers atomic.Int64
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		answer(w, int(answers.Add(1)))
+	}))
+	defer s.Close()
+	take := func(line []byte) error { lines += string(line); return nil }
+	err = clientOf(t, s.URL).Export(t.Context(), nil, take, func() bool { retries--; return retries >= 0 })
+	return lines, err
+}
+
+// A gateway that waits for a value has sent only empty lines when a proxy cuts its answer.
+func TestAnswerWithoutKeysDoesNotEndAnExport(t *testing.T) {
+	const key = "{\"key\":\"a\"}\n"
+	for _, cut := range []string{"", "\n\n"} {
+		cutOnce := func(w http.ResponseWriter, n int) {
+			if n == 1 {
+				fmt.Fprint(w, cut)
+			} else {
+				fmt.Fprint(w, key+"{\"complete\":true,\"keys\":1}\n")
+			}
+		}
+		lines, err := exportFrom(t, 1, cutOnce)
+		require.NoError(t, err)
+		require.Equal(t, key, lines)
+
+		_, err = exportFrom(t, 0, cutOnce)
+		require.ErrorContains(t, err, "check any proxy")
+	}
+}
+
+func TestExportKeepsItsSummaryAfterAnotherRefusal(t *testing.T) {
+	_, err := exportFrom(t, 0, func(w http.ResponseWriter, n int) {
+		if n == 1 {
+			http.Error(w, "the collection cannot be read", http.StatusBadRequest)
+		}
+	})
+	require.ErrorContains(t, err, "the collection cannot be read")
 }
