@@ -74,6 +74,10 @@ func (c *Client) Atomic(ctx context.Context, lines []byte, idempotency string) (
 	}
 }
 
+// maxCollectionRestarts bounds how often an export begins one collection again. Each attempt delivers lines, so no
+// timeout would end them.
+const maxCollectionRestarts = 10
+
 var errExportCut = errors.New("the answer has ended early: check any proxy before the gateway")
 
 // Export calls onLine with each line of a listing with values: all keys that begin with prefix, in order. When the
@@ -85,7 +89,7 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 		query.Del("prefix_base64")
 	}
 	var reason error // It says why the export has not advanced since its last line.
-	for {
+	for restarts := 0; ; {
 		last, sure, err := c.exportOnce(ctx, query, onLine)
 		if err == nil && (sure || last == nil && !query.Has("summary")) {
 			return nil
@@ -109,8 +113,12 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 			if kerr != nil {
 				return kerr
 			}
-			if err == nil && Base64(next) == query.Get("start_base64") {
-				return errors.New("the export does not advance, because its answers end early: check any proxy before the gateway")
+			restarts++
+			if Base64(next) != query.Get("start_base64") {
+				restarts = 0
+			}
+			if restarts == maxCollectionRestarts {
+				return fmt.Errorf("cannot get past the collection %.100q: %w", next, cmp.Or(err, errExportCut))
 			}
 			query.Set("start_base64", Base64(next))
 		}

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // TestExportThroughAnOldProxy: the end of the connection may be the end of the stream, or a cut. Export asks for the rest.
@@ -102,4 +104,17 @@ func TestExportKeepsItsSummaryAfterAnotherRefusal(t *testing.T) {
 		}
 	})
 	require.ErrorContains(t, err, "the collection cannot be read")
+}
+
+func TestExportNamesACollectionThatItCannotPass(t *testing.T) {
+	const failure = `{"error":"no answer","code":"deadline","retryable":true}` + "\n"
+	part := func(key int) string { return fmt.Sprintf(`{"key":"k%d","content_type":%q}`+"\n", key, tree.PartType) }
+	for ending, reason := range map[string]string{failure: "no answer", "": "check any proxy"} {
+		lines, err := exportFrom(t, 100, func(w http.ResponseWriter, n int) {
+			fmt.Fprint(w, part(min(n/5, 3))+ending) // The first collections need five attempts each.
+		})
+		require.ErrorContains(t, err, `the collection "k3"`)
+		require.ErrorContains(t, err, reason)
+		require.Equal(t, 1+maxCollectionRestarts, strings.Count(lines, part(3)))
+	}
 }
