@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -90,6 +91,22 @@ func TestFlatAndTreeAgree(t *testing.T) {
 		_, err = readParts(slices.Delete(parts, 1, 2)...)
 		require.ErrorIs(t, err, ErrInvalid)
 	}
+}
+
+// After a failed write-back, a file has zeros in place of some of its data.
+func TestZerosInATemporaryFileAreAnError(t *testing.T) {
+	var r PartReader
+	defer r.Close()
+	var part tree.Part
+	element := strings.Repeat("x", tree.PageBytes)
+	for _, v := range write(t, List, 100, []string{element, element, element}) {
+		part, _ = tree.ParsePart(v.bytes)
+		require.NoError(t, r.Add(&part))
+	}
+	_, err := r.pages.WriteAt(make([]byte, 8), tree.PageBytes/2)
+	require.NoError(t, err)
+	_, err = r.Items(&part, func(tree.Item) {})
+	require.ErrorContains(t, err, "has lost data")
 }
 
 func TestEmptyCollectionHasNoRecord(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"slices"
 	"strings"
@@ -52,7 +53,7 @@ type PartReader struct {
 }
 
 const (
-	indexEntryBytes = 16      // offset and length
+	indexEntryBytes = 16      // offset, length and checksum
 	maxPages        = 1 << 36 // keeps the sparse index within the size that file systems allow
 )
 
@@ -89,8 +90,11 @@ func (r *PartReader) storePage(e tree.Entry) (err error) {
 			}
 		}
 	}
-	place := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.pagesEnd)), uint64(len(e.Page)))
-	if _, err = r.pages.WriteAt([]byte(e.Page), r.pagesEnd); err == nil {
+	page := []byte(e.Page)
+	place := binary.BigEndian.AppendUint64(nil, uint64(r.pagesEnd))
+	place = binary.BigEndian.AppendUint32(place, uint32(len(page)))
+	place = binary.BigEndian.AppendUint32(place, crc32.ChecksumIEEE(page))
+	if _, err = r.pages.WriteAt(page, r.pagesEnd); err == nil {
 		_, err = r.index.WriteAt(place, int64(e.Number)*indexEntryBytes)
 	}
 	r.pagesEnd += int64(len(e.Page)) + 1 // so that an empty page counts, too
@@ -146,7 +150,13 @@ func (h partHost) page(number uint64) (string, error) {
 	if _, err := h.index.ReadAt(place[:], int64(number)*indexEntryBytes); err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
-	page := make([]byte, binary.BigEndian.Uint64(place[8:]))
-	_, err := h.pages.ReadAt(page, int64(binary.BigEndian.Uint64(place[:8])))
-	return string(page), err
+	page := make([]byte, binary.BigEndian.Uint32(place[8:]))
+	if _, err := h.pages.ReadAt(page, int64(binary.BigEndian.Uint64(place[:8]))); err != nil {
+		return "", err
+	}
+	// The files are never synced, so nothing else reveals a failed write-back.
+	if crc32.ChecksumIEEE(page) != binary.BigEndian.Uint32(place[12:]) {
+		return "", errors.New("a temporary file has lost data: check the disk of TMPDIR")
+	}
+	return string(page), nil
 }
