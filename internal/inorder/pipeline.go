@@ -144,12 +144,18 @@ func (w *Write) Sent(request [16]byte) {
 // Defer makes Pipeline discard the result of an early write, and run it again.
 func (w *Write) Defer() { w.deferred = true }
 
+// Deferred reports whether Pipeline will discard the result of the present run.
+func Deferred(ctx context.Context) bool {
+	w := WriteOf(ctx)
+	return w != nil && w.deferred && w.After() != nil
+}
+
 // Pipeline returns the result of run. If the task's write was deferred, it calls run again after the predecessor. Timeouts
 // and slots belong inside run, so that the wait between the calls uses neither.
 func Pipeline[R any](ctx context.Context, run func() R) R {
 	result := run()
-	if w := WriteOf(ctx); w != nil && w.deferred {
-		w.awaitPrevious()
+	if Deferred(ctx) {
+		WriteOf(ctx).awaitPrevious()
 		return run()
 	}
 	return result

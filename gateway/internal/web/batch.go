@@ -313,7 +313,11 @@ func (b *batch) admitAndRun(ctx context.Context, number uint64, op *lineOp) batc
 		return failedLine(number, inorder.Refusal(ctx, kverr.As(err)), op.kind == client.OpGet)
 	}
 	defer ticket.Release()
-	return b.runOp(ctx, number, op)
+	answer := b.runOp(ctx, number, op)
+	if inorder.Deferred(ctx) { // it may have taken no time, and would make an overloaded cluster look fast
+		ticket.ReleaseUnmeasured()
+	}
+	return answer
 }
 
 // runOp runs the operation of one line.
