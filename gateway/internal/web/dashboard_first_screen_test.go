@@ -95,7 +95,7 @@ func (s *scene) layOut(t *testing.T) *ring.Table {
 }
 
 // start starts a gateway that shows the scene.
-func (s *scene) start(t *testing.T) *harness {
+func (s *scene) start(t *testing.T, changes ...func(*settings)) *harness {
 	return start(t, func(c *settings) {
 		tw, table, began := c.Client.(*twin), s.layOut(t), time.Now().Add(-40*time.Second).UnixMilli()
 		tw.setTable(table)
@@ -119,6 +119,9 @@ func (s *scene) start(t *testing.T) *harness {
 			}
 		}
 		c.Control = s
+		for _, change := range changes {
+			change(c)
+		}
 	})
 }
 

@@ -45,7 +45,7 @@ export function heavyNow() {
 }
 
 const take = {
-  // Partitions name nodes by their place in `nodes`. held counts the copies of each node, sidelined copies included.
+  // Partitions name nodes by their place in `nodes`. held has the copies of each node: see tally.
   table({ version, replicas, nodes, partitions }) {
     const size = partitions.length
     const table = { version, replicas, size, nodes, primary: new Int16Array(size), copies: Array(size), joining: Array(size), held: [], sidelined: new Set() }
@@ -79,9 +79,9 @@ const take = {
       state.hour.push(...state.history.slice(-1))
       if (state.hour.length > KEPT.hour) state.hour.shift()
     }
-    const { table } = state, retally = Boolean(table) && String([...sidelinedOf(table)]) !== String([...table?.sidelined ?? []])
-    if (retally) tally(table)
-    changed({ table: retally })
+    const { table } = state, sidelined = () => String([...table?.sidelined ?? []]), before = sidelined()
+    if (table) tally(table)
+    changed({ table: sidelined() !== before })
   },
   history({ points }) { state.hour = points.map(([at, requests, errors, p99, moving]) => ({ at: at * 1000, requests, errors, p99, moving })) },
   happened(event) {
@@ -109,10 +109,16 @@ const sidelinedOf = table => new Set((state.members?.nodes ?? []).filter(n => n.
 export const copiesOf = ({ copies, joining, sidelined }, partition) => (sidelined.size
   ? [...copies[partition], ...joining[partition].filter(n => sidelined.has(n))] : copies[partition])
 
+// tally takes the copies of each node from the members, sidelined copies included. The members arrive together with the
+// progress of changes. The partition map arrives at other times, so its counts serve only until the members are known.
 function tally(table) {
   table.sidelined = sidelinedOf(table)
   table.held = table.nodes.map(() => 0)
-  for (let p = 0; p < table.size; p++) for (const n of copiesOf(table, p)) table.held[n]++
+  if (!state.members) for (const nodes of table.copies) for (const n of nodes) table.held[n]++
+  for (const { node, copies, report } of state.members?.nodes ?? []) {
+    const n = table.nodes.indexOf(node)
+    if (n >= 0) table.held[n] = copies + (table.sidelined.has(n) ? report?.joining_copies ?? 0 : 0)
+  }
 }
 
 // The token is kept for this tab only.

@@ -1,5 +1,5 @@
 // The ring: the still map, and on top of it what moves or follows the pointer. Frames are drawn only while something changes, and less
-// often on a slow machine.
+// often on a slow machine. New figures are drawn at once, so that they are always those of the text beside the ring.
 
 import { crowded, ink, inOrder, legible, onTheme, seatNodes, seatOf } from './colours.js'
 import { copiesOf } from './feed.js'
@@ -63,8 +63,12 @@ export class Ring {
     this.model = model
     if (outdated) this.seat(model.table.nodes)
     if (flights.length && !still.matches) this.launch(flights)
-    if (outdated) this.refresh()
-    else this.frame()
+    this.old ||= outdated
+    const figures = JSON.stringify([model.hub, model.table.held])
+    if (figures === this.figures) return this.frame()
+    this.figures = figures
+    this.rest = 0
+    this.draw(performance.now())
   }
 
   refresh() {
