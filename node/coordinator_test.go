@@ -39,6 +39,7 @@ type coordinator struct {
 	limits    *kringv1.TransferLimits
 	asked     []*kringv1.ChangePartitionsRequest_Change
 	deaf      bool // decides nothing
+	sawErrors bool // a heartbeat has reported errors
 	allowed   *int // decides only so many more changes; nil: any number
 	permits   bool // lets nodes give up their stores
 	access    *kringv1.AccessList
@@ -153,6 +154,7 @@ func (m *coordinator) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.beats[ring.NodeID(req.Id)], m.beatAt[ring.NodeID(req.Id)] = req, time.Now()
+	m.sawErrors = m.sawErrors || req.GetLoad().GetErrorsPerSecond() > 0
 	for _, n := range req.GetLatency().GetCounts() {
 		m.measured += n
 	}

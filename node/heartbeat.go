@@ -19,6 +19,7 @@ type lastHeartbeat struct {
 	at               time.Time
 	reads, writes    uint64
 	failures         uint64
+	pauseRefusals    uint64
 	appendedPosition store.Position
 	latencyWindow    *latencyWindow
 }
@@ -45,12 +46,16 @@ func (n *Node) heartbeatLoop(ctx context.Context) {
 func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	stats := n.statsSampler.currentStats()
 	next := lastHeartbeat{at: time.Now(), reads: n.readCount.Load(), writes: n.writeCount.Load(), failures: n.failureCount.Load(), appendedPosition: stats.Appended,
-		latencyWindow: cmp.Or(last.latencyWindow, new(latencyWindow))}
+		latencyWindow: cmp.Or(last.latencyWindow, new(latencyWindow)), pauseRefusals: n.pauseRefusalCount.Load()}
+	failures, stalls := next.failures-last.failures, n.stalledPartitions()
+	if len(stalls) > 0 { // after a short pause, the client's retry succeeds
+		failures += next.pauseRefusals - last.pauseRefusals
+	}
 	load := n.loadReport(stats.Stats)
 	if seconds := next.at.Sub(last.at).Seconds(); seconds > 0 {
 		load.ReadsPerSecond = float64(next.reads-last.reads) / seconds
 		load.WritesPerSecond = float64(next.writes-last.writes) / seconds
-		load.ErrorsPerSecond = float64(next.failures-last.failures) / seconds
+		load.ErrorsPerSecond = float64(failures) / seconds
 	}
 	load.P50Micros, load.P99Micros = next.latencyWindow.quantiles(&n.latencies, next.at)
 	identity := n.cfg.Store.Identity()
@@ -77,7 +82,7 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
-		Stalls:                n.stalledPartitions(),
+		Stalls:                stalls,
 		Standbys:              n.sidelinedCopies(),
 		RefusingPeers:         n.refusingPeers(),
 		CopySizes:             n.surveyor.Report(),

@@ -78,7 +78,13 @@ func (n *Node) recordLatencyAndFailure(r *request) {
 		}
 	}
 	switch r.response.Code {
-	case kverr.Internal, kverr.Busy, kverr.Unavailable, kverr.OutcomeUnknown, kverr.Deadline, kverr.DiskFull, kverr.Corrupt:
+	case kverr.Unavailable:
+		if r.response.RetryAfterMillis == 0 { // only a partition that is about to serve again allows a retry at once
+			n.pauseRefusalCount.Add(1)
+		} else {
+			n.failureCount.Add(1)
+		}
+	case kverr.Internal, kverr.Busy, kverr.OutcomeUnknown, kverr.Deadline, kverr.DiskFull, kverr.Corrupt:
 		n.failureCount.Add(1)
 	default:
 	}

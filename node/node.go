@@ -54,6 +54,7 @@ type Node struct {
 	diskReads             *diskReads
 	readCount, writeCount atomic.Uint64 // requests passed to the protocol since the start
 	failureCount          atomic.Uint64 // requests that failed because of this node, since the start
+	pauseRefusalCount     atomic.Uint64 // refusals while a partition opens or is handed over, since the start
 	latencies             latencyHistogram
 	directClientLatencies latencyHistogram  // requests of Go clients, since the last heartbeat
 	traffic               *traffic.Observer // observes Go clients
