@@ -70,16 +70,23 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 	return b
 }
 
-// hottestOnOverloadedNodes returns the hottest partitions of the nodes that have more load than their share. Operators see them at once, while
-// the weights follow only if the load lasts.
+// hottestOnOverloadedNodes returns the hottest partitions of the nodes that they overload. Operators see them at once,
+// while the weights follow only if the load lasts. A node that only has too many primaries, as during a join, has none.
 func hottestOnOverloadedNodes(t *ring.Table, s *Sample, load float64, nodes map[ring.NodeID]*kringv1.Balance_Node) (ids []int) {
-	least := max(heavyFactor*load/float64(len(t.Partitions)), minListedLoad)
+	mean := load / float64(len(t.Partitions))
+	aboveMean := map[ring.NodeID]float64{} // the load that the busy partitions of a node have above the mean
 	for i := range t.Partitions {
-		n := nodes[t.Partitions[i].Primary.Node]
-		if share := n.GetLoadShare(); s.Load[i] >= least && share > 0 && n.GetLoad()-share >= max(minLoadDifference, minShareDifference*share) {
+		if s.Load[i] >= max(heavyFactor*mean, minListedLoad) {
 			ids = append(ids, i)
+			aboveMean[t.Partitions[i].Primary.Node] += s.Load[i] - mean
 		}
 	}
+	ids = slices.DeleteFunc(ids, func(i int) bool {
+		primary := t.Partitions[i].Primary.Node
+		share := nodes[primary].GetLoadShare()
+		excess := min(nodes[primary].GetLoad()-share, aboveMean[primary])
+		return share <= 0 || excess < max(minLoadDifference, minShareDifference*share)
+	})
 	slices.SortStableFunc(ids, func(a, b int) int { return cmp.Compare(s.Load[b], s.Load[a]) })
 	return ids[:min(len(ids), maxListedHeavy)]
 }
