@@ -12,9 +12,19 @@ import (
 // The zero value is ready.
 type RequestCounts struct {
 	periodStart time.Time // zero: no period has ended yet
-	load        map[uint32]uint64
-	nearReads   uint64
+	period
+	previous period
 }
+
+type period struct {
+	load      map[uint32]uint64
+	nearReads uint64
+	duration  time.Duration // set once it has ended
+}
+
+// minPeriod is the shortest time over which a rate is taken. After a late answer, the next one may follow within a
+// heartbeat, and a single request would then count as five a second.
+const minPeriod = SampleInterval / 2
 
 // Add takes an answer of the node id, during the sample s that has begun at began.
 func (c *RequestCounts) Add(id ring.NodeID, reported *kringv1.CopySizes, s *Sample, began, now time.Time) {
@@ -33,13 +43,19 @@ func (c *RequestCounts) Add(id ring.NodeID, reported *kringv1.CopySizes, s *Samp
 	if !c.periodStart.Before(began) {
 		return
 	}
-	period := now.Sub(c.periodStart)
+	c.duration = now.Sub(c.periodStart)
 	if c.periodStart.IsZero() {
-		period = SampleInterval
+		c.duration = SampleInterval
 	}
-	for partition, load := range c.load {
-		s.Load[partition] += float64(load) / period.Seconds()
+	if c.duration >= minPeriod {
+		c.previous = period{}
 	}
-	s.NearReads[id] = float64(c.nearReads) / period.Seconds()
-	*c = RequestCounts{periodStart: now}
+	seconds := (c.previous.duration + c.duration).Seconds()
+	for _, p := range []period{c.previous, c.period} {
+		for partition, load := range p.load {
+			s.Load[partition] += float64(load) / seconds
+		}
+	}
+	s.NearReads[id] = float64(c.previous.nearReads+c.nearReads) / seconds
+	*c = RequestCounts{periodStart: now, previous: c.period}
 }
