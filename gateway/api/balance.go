@@ -1,6 +1,9 @@
 package api
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Spread says how evenly load and bytes are spread over the nodes. The leader measures them every 7 s, from cluster level 9 on.
 //
@@ -20,12 +23,13 @@ type Spread struct {
 
 // HeavyText counts the heavy partitions, such as "6 hot partitions". It is empty if there are none.
 func (s *Spread) HeavyText() string {
-	text, last := fmt.Sprintf("%d hot and %d large", s.HotPartitions, s.LargePartitions), s.LargePartitions
+	hot := fmt.Sprintf("%d %s", s.HotPartitions, s.hotLabel())
+	text, last := fmt.Sprintf("%s and %d large", hot, s.LargePartitions), s.LargePartitions
 	switch {
 	case s.HotPartitions+s.LargePartitions == 0:
 		return ""
 	case s.LargePartitions == 0:
-		text, last = fmt.Sprintf("%d hot", s.HotPartitions), s.HotPartitions
+		text, last = hot, s.HotPartitions
 	case s.HotPartitions == 0:
 		text = fmt.Sprintf("%d large", s.LargePartitions)
 	}
@@ -33,6 +37,15 @@ func (s *Spread) HeavyText() string {
 		return text + " partition"
 	}
 	return text + " partitions"
+}
+
+// hotLabel returns the word for counts of hot partitions. It is "cooled" once all listed ones are.
+func (s *Spread) hotLabel() string {
+	anyCooled := slices.ContainsFunc(s.Heavy, func(h HeavyPartition) bool { return h.Cooled })
+	if anyCooled && !slices.ContainsFunc(s.Heavy, func(h HeavyPartition) bool { return h.Hot && !h.Cooled }) {
+		return "cooled"
+	}
+	return "hot"
 }
 
 // Peak is the node that has the most load or bytes against its share.
@@ -46,6 +59,7 @@ type Peak struct {
 type HeavyPartition struct {
 	Partition uint32   `json:"partition"`
 	Hot       bool     `json:"hot"`
+	Cooled    bool     `json:"cooled,omitempty"` // it is still placed as a hot one, but its load is low now
 	Large     bool     `json:"large"`
 	Load      float64  `json:"load"`
 	Bytes     uint64   `json:"bytes"`

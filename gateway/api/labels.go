@@ -115,7 +115,9 @@ func (s *Spread) describeHeavyPartitions(node string) (notes []string) {
 			notes = append(notes, fmt.Sprintf("%d %s", own, kind))
 		}
 	}
-	count("hot", s.HotPartitions, func(h *HeavyPartition) (isKind, isOwn bool) { return h.Hot, h.Primary == node })
+	count(s.hotLabel(), s.HotPartitions, func(h *HeavyPartition) (isKind, isOwn bool) {
+		return h.Hot, h.Primary == node
+	})
 	count("large", s.LargePartitions, func(h *HeavyPartition) (isKind, isOwn bool) { return h.Large, slices.Contains(h.Nodes, node) })
 	return notes
 }

@@ -181,11 +181,15 @@ func loadColumns(s *Snapshot, nodes []api.Node) amountColumns {
 }
 
 func heavyKind(h *api.HeavyPartition) string {
+	hot := "hot"
+	if h.Cooled {
+		hot = "cooled"
+	}
 	switch {
 	case h.Hot && h.Large:
-		return "hot+large"
+		return hot + "+large"
 	case h.Hot:
-		return "hot"
+		return hot
 	}
 	return "large"
 }

@@ -54,3 +54,9 @@ func TestSidelinedCopiesCount(t *testing.T) {
 	n.Standing = "full"
 	require.Equal(t, "0+610", copiesText(n), "a full node may drop entries")
 }
+
+func TestCooledPartitionsAreNotCalledHot(t *testing.T) {
+	require.Equal(t, "hot", heavyKind(&api.HeavyPartition{Hot: true}))
+	require.Equal(t, "cooled", heavyKind(&api.HeavyPartition{Hot: true, Cooled: true}))
+	require.Equal(t, "cooled+large", heavyKind(&api.HeavyPartition{Hot: true, Cooled: true, Large: true}))
+}

@@ -42,7 +42,14 @@ func (n noiseThreshold) peak(nodes []*kringv1.Balance_Node, of func(*kringv1.Bal
 
 func rounded(v float64) float64 { return math.Round(v*1000) / 1000 }
 
-func viewSpread(b *kringv1.Balance) *api.Spread {
+// The planner keeps the weight of a hot partition until a lower load has lasted, and in an idle cluster for ever. The
+// partition is cooled while its load is below one of these limits, which are those of a partition without a weight.
+const (
+	minHotLoad   = 5 // requests a second
+	minHotFactor = 2 // times the mean load of a partition
+)
+
+func viewSpread(b *kringv1.Balance, partitions uint32) *api.Spread {
 	if b == nil {
 		return nil
 	}
@@ -58,9 +65,11 @@ func viewSpread(b *kringv1.Balance) *api.Spread {
 		}),
 		Heavy: []api.HeavyPartition{},
 	}
+	hotLoad := max(minHotLoad, minHotFactor*b.GetLoad()/float64(max(partitions, 1)))
 	for _, h := range b.GetHeavy() {
 		v.Heavy = append(v.Heavy, api.HeavyPartition{
 			Partition: h.GetPartition(), Hot: h.GetHot(), Large: h.GetLarge(), Load: rounded(h.GetLoad()), Bytes: h.GetBytes(), Primary: h.GetPrimary(),
+			Cooled: h.GetHot() && h.GetLoad() < hotLoad,
 		})
 	}
 	return v

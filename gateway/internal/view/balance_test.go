@@ -30,7 +30,7 @@ func TestPeaksAreNoNoise(t *testing.T) {
 				NodeId: id, Load: test.loads[i], LoadShare: test.shares[i], Bytes: uint64(test.loads[i]) << 20, BytesShare: uint64(test.shares[i]) << 20,
 			})
 		}
-		v := viewSpread(b)
+		v := viewSpread(b, 1024)
 		require.Equal(t, test.want, v.Busiest, test.name)
 		require.Equal(t, test.want, v.Fullest, test.name)
 	}
@@ -38,9 +38,9 @@ func TestPeaksAreNoNoise(t *testing.T) {
 
 func TestALowLoadKeepsItsPeakOnceItIsEven(t *testing.T) {
 	b := &kringv1.Balance{Nodes: []*kringv1.Balance_Node{{NodeId: "n1", Load: 22, LoadShare: 20}, {NodeId: "n2", Load: 18, LoadShare: 20}}}
-	require.Nil(t, viewSpread(b).Busiest)
+	require.Nil(t, viewSpread(b, 1024).Busiest)
 	b.HotPartitions = 2
-	require.Equal(t, &api.Peak{Node: "n1", Ratio: 1.1}, viewSpread(b).Busiest)
+	require.Equal(t, &api.Peak{Node: "n1", Ratio: 1.1}, viewSpread(b, 1024).Busiest)
 }
 
 func TestViewsCarryBalanceAndGroups(t *testing.T) {
@@ -60,6 +60,32 @@ func TestViewsCarryBalanceAndGroups(t *testing.T) {
 	spread := Cluster(c).Balance
 	LocateHeavyPartitions(spread, &ring.Table{Partitions: []ring.Partition{{InSync: []ring.Replica{{Node: "n1"}, {Node: "n2"}}}}})
 	require.Equal(t, []api.HeavyPartition{
-		{Partition: 0, Primary: "n1", Large: true, Bytes: 3, Nodes: []string{"n1", "n2"}}, {Partition: 7, Hot: true},
+		{Partition: 0, Primary: "n1", Large: true, Bytes: 3, Nodes: []string{"n1", "n2"}},
+		{Partition: 7, Hot: true, Cooled: true},
 	}, spread.Heavy)
+}
+
+func TestAPartitionWithAWeightIsHotOnlyWhileItHasLoad(t *testing.T) {
+	for _, test := range []struct {
+		name       string
+		load, sum  float64
+		note, text string
+	}{
+		{"hot", 13, 400, "1 hot", "1 hot partition"},
+		{"idle cluster", 0, 0, "1 cooled", "1 cooled partition"},
+		{"chance", 2, 400, "1 cooled", "1 cooled partition"},
+		{"as all others", 50, 50_000, "1 cooled", "1 cooled partition"},
+	} {
+		c := &kringv1.GetClusterResponse{
+			Settings: &kringv1.Settings{Partitions: 1024},
+			Nodes:    []*kringv1.NodeInfo{{Member: &kringv1.Member{NodeId: "n1"}}},
+			Balance: &kringv1.Balance{
+				Load: test.sum, HotPartitions: 1,
+				Heavy: []*kringv1.HeavyPartition{{Primary: "n1", Hot: true, Load: test.load}},
+			},
+		}
+		cluster := Cluster(c)
+		require.Equal(t, test.text, cluster.Balance.HeavyText(), test.name)
+		require.Equal(t, test.note, LabeledMembers(c, &cluster).Nodes[0].Note, test.name)
+	}
 }

@@ -171,7 +171,7 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 		Backups:      viewBackups(c.GetBackups()),
 		ReadOnly:     c.GetSettings().GetFence().GetMode() != kringv1.Fence_MODE_UNSPECIFIED,
 		Standby:      viewStandby(c.GetStandby()),
-		Balance:      viewSpread(c.GetBalance()),
+		Balance:      viewSpread(c.GetBalance(), c.GetSettings().GetPartitions()),
 		Checked:      viewChecked(c.GetNodes()),
 		Coordinators: &api.Count{Total: len(c.GetCoordinators())}, Nodes: api.Count{Total: len(c.GetNodes())},
 		Gateways: &gateways, Problems: []api.Problematic{}, NodeProblems: []api.NodeProblem{},

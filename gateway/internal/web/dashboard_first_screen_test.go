@@ -254,6 +254,7 @@ func TestPageShowsTheLimitAndTheHeat(t *testing.T) {
 	p.UntilText("#plot", "hot partitions")
 	p.Eval(`state.events.push({ id: 1e6, type: 'rebalance', count: 1, time: new Date(state.at).toISOString(), text: '' })`, nil)
 	p.UntilText("#plot", "rebalancing")
-	p.Eval(`state.cluster.balance.heavy[0].load = 1`, nil)
+	p.Eval(`Object.assign(state.cluster.balance.heavy[0], { load: 1, cooled: true })`, nil)
 	p.Until(`!document.querySelector('#marks').innerText.includes('hot')`)
+	require.Contains(t, p.Text(".heavy"), "cooled: load 1/s")
 }

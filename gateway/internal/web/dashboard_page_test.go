@@ -124,6 +124,10 @@ func TestPageTellsWhatHappens(t *testing.T) {
 			"n2 has 2.30× its share of the load", "no placement can",
 		},
 		{"evened out", `s.cluster.balance = { hot_partitions: 6 }`, "Balanced, with 6 hot partitions", "primary of fewer others"},
+		{
+			"cooled", `s.cluster.balance = { hot_partitions: 1, heavy: [{ hot: true, cooled: true }] }`,
+			"Balanced, with 1 cooled partition", "primary of fewer others",
+		},
 		{"groups", `s.members.nodes.forEach((n, i) => { n.group = i + 1 })`, "4 partitions on 3 nodes in 3 groups", "within one group"},
 		{"levelling", `s.rebalance.moves_left = 1`, "Evening out the load", "1 copy still to move."},
 	} {

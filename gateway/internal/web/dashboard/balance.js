@@ -15,11 +15,15 @@ export const times = ratio => `${ratio.toFixed(2)}×`
 export const loadRatio = ({ amounts }) => (state.cluster?.balance?.busiest && amounts?.load_share ? amounts.load / amounts.load_share : 0)
 
 /** @param {Api['Spread']} balance */
-export const heavyCount = ({ hot_partitions: hot, large_partitions: large }) => (large
-  ? (hot ? `${hot} hot and ` : '') + count(large, 'large partition') : hot ? count(hot, 'hot partition') : '')
+export function heavyCount({ hot_partitions: hot, large_partitions: large, heavy = [] }) {
+  const label = heavy.some(p => p.cooled) && !heavy.some(p => p.hot && !p.cooled) ? 'cooled' : 'hot'
+  if (large) return (hot ? `${hot} ${label} and ` : '') + count(large, 'large partition')
+  return hot ? count(hot, `${label} partition`) : ''
+}
 
 /** @param {Api['HeavyPartition']} p */
-export const heavyText = p => [p.hot && `hot: load ${short(p.load)}/s`, p.large && `large: ${bytes(p.bytes)}`].filter(Boolean).join(', ')
+export const heavyText = p => [p.hot && `${p.cooled ? 'cooled' : 'hot'}: load ${short(p.load)}/s`,
+  p.large && `large: ${bytes(p.bytes)}`].filter(Boolean).join(', ')
 
 // heavyPartitions lists the hottest and the largest ones. show points at a partition on the ring.
 export function heavyPartitions(show) {

@@ -6,7 +6,6 @@ const RETRY = 1000        // ms before a stream that the browser has given up is
 const REOPEN = 12000      // ms of silence before a stream is replaced that did not end
 const KEPT = { history: 200, hour: 360, events: 500 }
 const POINT = 10000       // ms between two points of the last hour
-const LEAST_HOT = 5       // requests a second
 const NONE = []
 
 /**
@@ -39,10 +38,8 @@ export const stale = () => state.heard > 0 && (state.lost || performance.now() -
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
 
 // heavyNow has the partitions that are hot or large now. The planner remembers a hot one for a while after it has cooled.
-export function heavyNow() {
-  const { heavy = [], load = 0 } = state.cluster?.balance ?? {}, ordinary = load / (state.table?.size ?? 1)
-  return heavy.map(p => ({ ...p, hot: p.hot && p.load >= Math.max(2 * ordinary, LEAST_HOT) })).filter(p => p.hot || p.large)
-}
+export const heavyNow = () => (state.cluster?.balance?.heavy ?? []).map(p => ({ ...p, hot: p.hot && !p.cooled }))
+  .filter(p => p.hot || p.large)
 
 const take = {
   // Partitions name nodes by their place in `nodes`. held has the copies of each node: see tally.
