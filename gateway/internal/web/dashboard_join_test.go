@@ -33,7 +33,7 @@ func openJoin(t *testing.T) (*advancingJoin, *browser.Page) {
 	j.moved.Store(41)
 	h := j.start(t, func(c *settings) { c.Control, c.Client.(*twin).cluster.Nodes[2].Copies = j, 41 })
 	p.Navigate("http://" + h.address)
-	p.UntilText("#change", "41 of 1,024 copies")
+	p.UntilText("#change", "% of the data · 41 of 1,024 copies")
 	p.Eval(`(pen => {
 		const { clearRect, fillText } = pen
 		pen.clearRect = (...area) => { window.ringTexts = []; clearRect.apply(pen, area) }

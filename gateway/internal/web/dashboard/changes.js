@@ -73,7 +73,8 @@ function operation(c, change) {
       button(paused ? 'Resume' : 'Pause', () => change(c, paused ? 'resume' : 'pause'), { 'aria-label': (paused ? 'Resume' : 'Pause') + name }),
       button('Undo', () => change(c, 'cancel'), { 'aria-label': 'Undo' + name })),
     h('p', { class: 'progress' }, bar(done / 100),
-      h('span', {}, c.copies_total ? joined(`${done}%`, `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`, rate(speed)) : 'planning')),
+      h('span', {}, !c.copies_total ? 'planning' : joined(`${done}% of the data`,
+        `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`, rate(speed)))),
     c.message && !state.rebalance?.settings.paused && h('p', { class: 'obstacle' }, c.message))
 }
 
