@@ -95,7 +95,7 @@ func (s *scene) layOut(t *testing.T) *ring.Table {
 }
 
 // start starts a gateway that shows the scene.
-func (s *scene) start(t *testing.T) *harness {
+func (s *scene) start(t *testing.T, changes ...func(*settings)) *harness {
 	return start(t, func(c *settings) {
 		tw, table, began := c.Client.(*twin), s.layOut(t), time.Now().Add(-40*time.Second).UnixMilli()
 		tw.setTable(table)
@@ -119,6 +119,9 @@ func (s *scene) start(t *testing.T) *harness {
 			}
 		}
 		c.Control = s
+		for _, change := range changes {
+			change(c)
+		}
 	})
 }
 
@@ -251,6 +254,7 @@ func TestPageShowsTheLimitAndTheHeat(t *testing.T) {
 	p.UntilText("#plot", "hot partitions")
 	p.Eval(`state.events.push({ id: 1e6, type: 'rebalance', count: 1, time: new Date(state.at).toISOString(), text: '' })`, nil)
 	p.UntilText("#plot", "rebalancing")
-	p.Eval(`state.cluster.balance.heavy[0].load = 1`, nil)
+	p.Eval(`Object.assign(state.cluster.balance.heavy[0], { load: 1, cooled: true })`, nil)
 	p.Until(`!document.querySelector('#marks').innerText.includes('hot')`)
+	require.Contains(t, p.Text(".heavy"), "cooled: load 1/s")
 }
