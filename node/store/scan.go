@@ -35,7 +35,7 @@ type ScanRange struct {
 	// FirstHash and LastHash bound the xxhash64 of the keys, both included. A LastHash of 0 means no bound.
 	FirstHash, LastHash uint64
 	Keys                int // the maximum number of keys
-	Bytes               int // the maximum size of keys and values; but at least one key is returned
+	Bytes               int // the maximum sum of ScannedKey.Bytes; but at least one key is returned
 	// MaxValue is the size above which Scan need not read a value. Such a value still counts for Bytes. 0: no limit.
 	MaxValue int
 	// If Done is closed, Scan soon returns context.Canceled. nil: never.
@@ -55,11 +55,16 @@ type Scanned struct {
 	More  bool   // there are keys after the last one of Keys
 }
 
-// ScannedKey is a key with its value. Without ScanRange.Values, Value.Value is nil.
+// ScannedKey is a key with its value. Without ScanRange.Values, Value.Value and the metadata are nil.
 type ScannedKey struct {
 	Key []byte
 	Value
 	Size int // length of the value
+}
+
+// Bytes returns the size of what k holds. Its attributes can be far larger than its key and value.
+func (k *ScannedKey) Bytes() int {
+	return len(k.Key) + len(k.Value.Value) + k.Attributes.EncodedBytes()
 }
 
 func (d *diskStore) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error) {
@@ -185,7 +190,7 @@ func (s *scan) collect() (out Scanned, err error) {
 	for err == nil && len(s.heap) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
 		src := s.heap[0].src
 		k := &src.keys[src.pos]
-		size += len(k.Key) + len(k.Value.Value)
+		size += k.Bytes()
 		if s.Values && knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
 			size += k.Size
 			if s.MaxValue == 0 || k.Size <= s.MaxValue {

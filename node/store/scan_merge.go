@@ -151,10 +151,10 @@ func (s *scan) fillSource(src *scanSource) error {
 	size, full, folder := 0, false, folderCursor{folderScan: &s.folderScan}
 	values := 0
 	add := func(k *ScannedKey) {
-		s.fillBuf, size = append(s.fillBuf, *k), size+len(k.Key)+len(k.Value.Value)+entryOverhead
+		s.fillBuf, size = append(s.fillBuf, *k), size+k.Bytes()+entryOverhead
 		full = len(s.fillBuf)+folder.skippedFolders >= s.keysPerFill || knob.Reached("scan.partition-bytes", size, s.bytesPerFill) ||
 			0 < src.expectedValueBytes && src.expectedValueBytes <= values
-		values += k.Size
+		values += k.Size + k.Attributes.EncodedBytes()
 	}
 	visit := func(dataKey, record []byte) (bool, error) {
 		key := dataKey[dataKeyPrefixBytes:]
@@ -173,7 +173,9 @@ func (s *scan) fillSource(src *scanSource) error {
 		}
 		k := ScannedKey{Key: s.clone(key), Value: f.Value, Size: f.valueLen}
 		k.Value.Value = nil
-		if s.Values && !knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
+		if !s.Values {
+			k.Attributes.Metadata = nil
+		} else if !knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
 			if err := s.loadValue(&f, &k); err != nil {
 				return false, err
 			}

@@ -79,6 +79,30 @@ func TestTheWorkOfAScanFollowsItsAnswer(t *testing.T) {
 	}
 }
 
+func TestAttributesCountForTheSizeOfAScan(t *testing.T) {
+	const keys = 100
+	h := storetest.NewHandle(t, store.NewMemory(store.Options{}))
+	defer func() { require.NoError(t, h.Close()) }()
+	attributes := entry.Attributes{ContentType: "text/plain", ExpiresMillis: 1 << 50}
+	metadata := []entry.Pair{{Name: "note", Value: string(make([]byte, 1000))}}
+	for i := range keys {
+		e := storetest.Put(uint64(i+1), 1, fmt.Sprintf("%04d", i), "v")
+		e.Attributes, e.Attributes.Metadata = attributes, metadata
+		h.Write(0, e)
+	}
+	in := store.ScanRange{Values: true, Keys: keys, Bytes: 10_000}
+	found, err := h.Store.(store.Scanner).Scan(firstPartitions(1), in)
+	require.NoError(t, err)
+	require.Equal(t, 10, len(found.Keys))
+	require.Equal(t, metadata, found.Keys[0].Attributes.Metadata)
+
+	in.Values = false
+	found, err = h.Store.(store.Scanner).Scan(firstPartitions(1), in)
+	require.NoError(t, err)
+	require.Equal(t, keys, len(found.Keys))
+	require.Equal(t, attributes, found.Keys[0].Attributes)
+}
+
 // checkScan lists a random range in pages, in a random direction.
 func checkScan(t *testing.T, s store.Scanner, r *rand.Rand, model map[string]string, partitions int) {
 	t.Helper()

@@ -19,7 +19,7 @@ import (
 // The limits of one read of the store, and so of an answer.
 const (
 	MaxKeys  = 8192
-	MaxBytes = 4 << 20 // size of keys and values
+	MaxBytes = 4 << 20 // size of keys, values and attributes
 )
 
 const (
@@ -93,7 +93,7 @@ func (b *buffer) continues(partitions []ring.PartitionID, in *store.ScanRange) b
 func (b *buffer) takeAnswer(in *store.ScanRange) store.Scanned {
 	n := 0
 	for size := 0; n < min(len(b.Keys), in.Keys) && size < in.Bytes; n++ {
-		size += len(b.Keys[n].Key) + len(b.Keys[n].Value.Value)
+		size += b.Keys[n].Bytes()
 	}
 	answer := store.Scanned{Keys: b.Keys[:n], More: b.More || n < len(b.Keys)}
 	b.Keys = b.Keys[n:]

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -103,6 +104,15 @@ func TestABufferServesOnlyItsOwnContinuation(t *testing.T) {
 	require.True(t, reads(1, 1, func(r *store.ScanRange) { r.Values = true }))
 	require.True(t, reads(1, 1, func(r *store.ScanRange) { r.Reverse = true }))
 	require.False(t, reads(1, 1, same))
+}
+
+func TestAttributesCountForTheSizeOfAnAnswer(t *testing.T) {
+	r, s := countingReader(t, 100, 1)
+	for i := range s.keys {
+		s.keys[i].Attributes.Metadata = []entry.Pair{{Name: "note", Value: string(make([]byte, 1000))}}
+	}
+	found := nextAnswer(t, r, 1, &store.ScanRange{Values: true, Keys: 100, Bytes: 10_000})
+	require.Equal(t, 10, len(found.Keys))
 }
 
 func TestAbandonedBuffersAreBoundedAndExpire(t *testing.T) {

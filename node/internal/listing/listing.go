@@ -102,7 +102,7 @@ func (r *Reader) ReadCheap(ctx context.Context, partitions []ring.PartitionID, r
 
 func bytesOf(found *store.Scanned) (bytes int) {
 	for k := 0; found != nil && k < len(found.Keys); k++ {
-		bytes += len(found.Keys[k].Key) + len(found.Keys[k].Value.Value)
+		bytes += found.Keys[k].Bytes()
 	}
 	return bytes
 }

@@ -975,7 +975,7 @@ type ScanRequest struct {
 	// that the listing meets in each folder, without its value. Not with count or frozen. From cluster level 12 on.
 	Separator   []byte `protobuf:"bytes,17,opt,name=separator,proto3" json:"separator,omitempty"`
 	PrefixBytes uint32 `protobuf:"varint,18,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
-	// The answer ends once its keys and values have this many bytes. An item whose value alone is larger has only
+	// The answer ends once its items have about this many bytes. An item whose value alone is larger has only
 	// value_bytes, and the sender gets the key when it needs the value. 0: the node's own limit, with all values.
 	// Not with frozen. Older releases ignore it.
 	MaxBytes uint32 `protobuf:"varint,19,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
