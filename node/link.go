@@ -164,9 +164,6 @@ func (l *link) connect(ctx context.Context) error {
 	began := time.Now()
 	hello, err := l.handshake(stream)
 	hang.Stop()
-	if hello.GetQuickAcks() {
-		err = l.packetLoss.expectQuickAcks()
-	}
 	if err != nil {
 		return err
 	}
@@ -181,7 +178,7 @@ func (l *link) connect(ctx context.Context) error {
 	defer watcher.Wait()
 	defer cancel()
 	broken := make(chan error, 1)
-	watcher.Go(func() { broken <- sender.receiveReceipts() })
+	watcher.Go(func() { broken <- sender.receiveReceipts(hello.GetQuickAcks()) })
 	return sender.run(ctx, broken)
 }
 

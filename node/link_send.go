@@ -57,9 +57,18 @@ func (s *frameSender) run(ctx context.Context, broken <-chan error) error {
 	}
 }
 
-// receiveReceipts returns when the stream breaks.
-func (s *frameSender) receiveReceipts() error {
-	for {
+// timerUpdates is the number of a stream's first receipts at which it tries to shorten TCP's timeout. That depends on
+// the shortest round trip so far, and a queue may have delayed the first ones.
+const timerUpdates = 32
+
+// receiveReceipts returns when the stream breaks. quickAcks is from the peer's Hello.
+func (s *frameSender) receiveReceipts(quickAcks bool) error {
+	for receipts := 0; ; receipts++ {
+		if quickAcks && receipts < timerUpdates {
+			if err := s.link.packetLoss.expectQuickAcks(); err != nil {
+				return err
+			}
+		}
 		in, err := s.stream.Recv()
 		if err != nil {
 			return kverr.FromGRPC(err)

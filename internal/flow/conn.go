@@ -2,6 +2,7 @@ package flow
 
 import (
 	"context"
+	"errors"
 	"net"
 
 	"github.com/kringdb/kring/internal/system"
@@ -12,8 +13,17 @@ type Dialer = func(ctx context.Context, address string) (net.Conn, error)
 
 // TCP returns a dialer for Meter.WrapDialer that sets the socket options that gRPC would set, and shortens TCP's timers.
 func TCP() Dialer {
-	dial := system.Dialer(&net.Dialer{Control: setOptions})
-	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
+	dial := system.Dialer(&net.Dialer{Control: setUserTimeout})
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, "tcp", address)
+		if err != nil {
+			return nil, err
+		}
+		if err := shortenTimers(conn); err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+		return conn, nil
+	}
 }
 
 // WrapDialer returns a dialer whose connections m counts.
@@ -58,7 +68,7 @@ func (l countingListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		if raw, err := tcp.SyscallConn(); err != nil || setOptions("", "", raw) != nil {
+		if raw, err := tcp.SyscallConn(); err != nil || setUserTimeout("", "", raw) != nil || shortenTimers(tcp) != nil {
 			return conn, nil //nolint:nilerr // gRPC tries again, and reports the failure without ending the server
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -85,4 +86,27 @@ func TestRetransmissionTimeoutExceedsThePeersAckDelay(t *testing.T) {
 		require.InDelta(t, 20, millis(dialed, unix.TCP_RTO_MIN_US), 4)
 		require.LessOrEqual(t, millis(accepted, unix.TCP_DELACK_MAX_US), millis(dialed, unix.TCP_RTO_MIN_US))
 	}
+	require.NoError(t, dialed.Close())
+	require.NoError(t, ExpectQuickAcks(dialed))
+}
+
+// A short timeout would also shrink the congestion window in each pause, which costs a distant peer too much.
+func TestDistantConnectionKeepsItsRetransmissionTimeout(t *testing.T) {
+	if !QuickAcks() {
+		t.Skip("the kernel lacks the socket options")
+	}
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, unix.Close(fd)) }()
+	timer := func(option int) time.Duration {
+		micros, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, option)
+		require.NoError(t, err)
+		return time.Duration(micros) * time.Microsecond
+	}
+	before := timer(unix.TCP_RTO_MIN_US)
+	require.NoError(t, setTimers(fd, minQuickRTO, 20*time.Millisecond))
+	require.Equal(t, before, timer(unix.TCP_RTO_MIN_US))
+	require.LessOrEqual(t, timer(unix.TCP_DELACK_MAX_US), minQuickRTO)
+	require.NoError(t, setTimers(fd, minQuickRTO, 2*time.Millisecond))
+	require.LessOrEqual(t, timer(unix.TCP_RTO_MIN_US), minQuickRTO)
 }

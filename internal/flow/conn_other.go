@@ -13,5 +13,7 @@ func QuickAcks() bool { return false }
 // ExpectQuickAcks does nothing on this system.
 func ExpectQuickAcks(net.Conn) error { return nil }
 
-// setOptions does nothing, because gRPC sets TCP_USER_TIMEOUT only on Linux.
-func setOptions(_, _ string, _ syscall.RawConn) error { return nil }
+func shortenTimers(net.Conn) error { return nil }
+
+// setUserTimeout does nothing, because gRPC sets TCP_USER_TIMEOUT only on Linux.
+func setUserTimeout(_, _ string, _ syscall.RawConn) error { return nil }
