@@ -141,7 +141,7 @@ func TestAssumptions(t *testing.T) {
 	assumptions := map[string]func(*testing.T){
 		"Buffer": assumeBuffer, "Framing": assumeFraming, "HeaderDeadline": assumeHeaderDeadline, "Refusals": assumeRefusals,
 		"SlowHeader": assumeSlowHeader, "BackgroundRead": assumeBackgroundRead, "EndOfData": assumeEndOfData, "Writes": assumeWrites,
-		"States": assumeStates, "TakeOver": assumeTakeOver, "UnreadBody": assumeUnreadBody,
+		"States": assumeStates, "Hijack": assumeHijack, "UnreadBody": assumeUnreadBody,
 	}
 	doc, err := os.ReadFile("doc.go")
 	require.NoError(t, err)
@@ -276,7 +276,7 @@ func assumeStates(t *testing.T) {
 	require.Empty(t, only(before, "state"))
 }
 
-func assumeTakeOver(t *testing.T) {
+func assumeHijack(t *testing.T) {
 	for version, chunks := range map[string]bool{"1.1": true, "1.0": false} {
 		taken := make(chan net.Conn, 1)
 		p := startPlain(t, "GET / HTTP/"+version+"\r\nHost: h\r\n\r\n", func(w http.ResponseWriter, r *http.Request) {
