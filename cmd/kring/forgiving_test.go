@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -217,7 +218,9 @@ func TestCompletionWithoutAGateway(t *testing.T) {
 }
 
 func TestPatternsAreExplained(t *testing.T) {
-	address, _ := clitest.Gateway(t, func(http.ResponseWriter, *http.Request) {})
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, `{"complete":true,"keys":0}`)
+	})
 	_, _, errs := kring("export", "users/*", "--addr", address)
 	require.Contains(t, errs, "not a pattern: leave out the *")
 	_, _, errs = kring("token", "create", "shop", "--write", "users/*", "--addr", address, "--timeout", "10ms")
