@@ -176,11 +176,15 @@ func formatCost(value float64) string {
 
 // costsAgree also refuses a cost that has fallen, because it could otherwise rise again unnoticed.
 func costsAgree(recorded, measured string, tolerance float64) bool {
-	want, err := strconv.ParseFloat(recorded, 64)
+	figure, isBound := strings.CutPrefix(recorded, "<")
+	want, err := strconv.ParseFloat(figure, 64)
 	if err != nil {
 		return recorded == omitted
 	}
 	got, err := strconv.ParseFloat(measured, 64)
+	if isBound {
+		return err == nil && got < want
+	}
 	return err == nil && math.Abs(got-want) <= tolerance*want
 }
 
@@ -188,6 +192,8 @@ func TestToleranceOfCosts(t *testing.T) {
 	recorded := map[string][]string{"a row": strings.Fields("2 1 100 100 100 - 0 ? 7")}
 	measured := []costRow{{"a row", costs{2.5, 1, 124, 126, 80, 5, 1, 123456, notMeasured}}}
 	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 -"), parseCosts(formatCosts(measured, recorded))["a row"])
+	assert.True(t, costsAgree("<100", "40", 0.25))
+	assert.False(t, costsAgree("<100", "101", 0.25))
 }
 
 // The manual's table has a row's name in its first cell, and then its round trips and syncs.
