@@ -99,9 +99,10 @@ func TestAnswerWithoutKeysDoesNotEndAnExport(t *testing.T) {
 
 func TestExportKeepsItsSummaryAfterAnotherRefusal(t *testing.T) {
 	_, err := exportFrom(t, 0, func(w http.ResponseWriter, n int) {
-		if n == 1 {
-			http.Error(w, "the collection cannot be read", http.StatusBadRequest)
+		if n > 1 {
+			return
 		}
+		http.Error(w, "the collection cannot be read", http.StatusBadRequest)
 	})
 	require.ErrorContains(t, err, "the collection cannot be read")
 }
