@@ -201,10 +201,11 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	s, total := l.remainingAndTotal(op)
 	hindered := l.planningBlocker(op).blocks()
 	if !hindered || s.moving > 0 {
-		s.PerSecond = l.receiveRateOf(op, s)
+		p.BytesPerSecond = l.receiveRateOf(op, s)
 	}
-	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
+	p.CopiesLeft, p.CopiesMoving, p.BytesLeft = s.Copies, s.moving, s.Bytes
 	if !l.isBlocked(op) {
+		s.PerSecond = max(s.PerSecond, p.GetBytesPerSecond()) // young moves show a rising rate first
 		p.EtaMillis = l.operationETAMillis(op, s)
 	}
 	shown := proto.CloneOf(op)
@@ -240,9 +241,9 @@ func (l *Remaining) receiveRateOf(op *kringv1.Operation, s Share) uint64 {
 	case s.Copies == 0 || op.GetState() == state.OpPaused:
 		return 0
 	case kind == state.OpJoin || kind == state.OpUndrain:
-		return max(s.PerSecond, l.Received[ring.NodeID(op.GetNodeId())])
+		return l.Received[ring.NodeID(op.GetNodeId())]
 	case l.soleRunningOperation() != nil:
-		return max(s.PerSecond, all)
+		return all
 	}
 	moving := s.moving
 	for _, other := range l.Control.Open {
@@ -250,7 +251,7 @@ func (l *Remaining) receiveRateOf(op *kringv1.Operation, s Share) uint64 {
 			moving += l.Of(other).moving
 		}
 	}
-	return max(s.PerSecond, all*uint64(s.moving)/uint64(max(moving, 1)))
+	return all * uint64(s.moving) / uint64(max(moving, 1))
 }
 
 // totalReceiveRate returns the bytes a second that all nodes receive.

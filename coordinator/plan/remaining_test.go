@@ -48,6 +48,20 @@ func TestRateComesFromTheNodes(t *testing.T) {
 	}
 }
 
+// The rate of a young move covers less time than that of its node, and can exceed the rate of all moves.
+func TestRateOfAnOperationIsPartOfTheTotal(t *testing.T) {
+	m := newMover(90)
+	m.change(0, []ring.Replica{copyOn("n3")}, []ring.Replica{copyOn("n1"), copyOn("n2")})
+	for _, op := range []*kringv1.Operation{
+		{Id: 7, Kind: state.OpJoin, NodeId: "n3", State: state.OpRunning},
+		{Id: 8, Kind: state.OpDrain, NodeId: "n1", State: state.OpRunning},
+	} {
+		l := m.remaining(op)
+		l.Received, l.Under[0] = map[ring.NodeID]uint64{"n3": 2 << 20}, Share{PerSecond: 3 << 20}
+		require.EqualValues(t, 2<<20, l.Progress(op).GetBytesPerSecond(), op)
+	}
+}
+
 func TestBytesOfAnotherNumberOfCopies(t *testing.T) {
 	op := &kringv1.Operation{Kind: state.OpReplication}
 	for replicas, want := range map[uint32]Share{2: {Copies: 16}, 3: {}, 5: {Copies: 32, Bytes: 320}} {
