@@ -46,8 +46,19 @@ func rounded(v float64) float64 { return math.Round(v*1000) / 1000 }
 // partition is cooled while its load is below one of these limits, which are those of a partition without a weight.
 const (
 	minHotLoad   = 5 // requests a second
-	minHotFactor = 2 // times the mean load of a partition
+	minHotFactor = 2 // times the load of an ordinary partition
 )
+
+// ordinaryLoad returns the mean load of the partitions that are not listed as hot.
+func ordinaryLoad(b *kringv1.Balance, partitions uint32) float64 {
+	load, count := b.GetLoad(), float64(partitions)
+	for _, h := range b.GetHeavy() {
+		if h.GetHot() {
+			load, count = load-h.GetLoad(), count-1
+		}
+	}
+	return load / max(count, 1)
+}
 
 func viewSpread(b *kringv1.Balance, partitions uint32) *api.Spread {
 	if b == nil {
@@ -65,7 +76,7 @@ func viewSpread(b *kringv1.Balance, partitions uint32) *api.Spread {
 		}),
 		Heavy: []api.HeavyPartition{},
 	}
-	hotLoad := max(minHotLoad, minHotFactor*b.GetLoad()/float64(max(partitions, 1)))
+	hotLoad := max(minHotLoad, minHotFactor*ordinaryLoad(b, partitions))
 	for _, h := range b.GetHeavy() {
 		v.Heavy = append(v.Heavy, api.HeavyPartition{
 			Partition: h.GetPartition(), Hot: h.GetHot(), Large: h.GetLarge(), Load: rounded(h.GetLoad()), Bytes: h.GetBytes(), Primary: h.GetPrimary(),

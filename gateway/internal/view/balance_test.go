@@ -89,3 +89,17 @@ func TestAPartitionWithAWeightIsHotOnlyWhileItHasLoad(t *testing.T) {
 		require.Equal(t, test.note, LabeledMembers(c, &cluster).Nodes[0].Note, test.name)
 	}
 }
+
+func clusterWithBalance(partitions uint32, b *kringv1.Balance) *kringv1.GetClusterResponse {
+	return &kringv1.GetClusterResponse{
+		Settings: &kringv1.Settings{Partitions: partitions}, Balance: b,
+		Nodes: []*kringv1.NodeInfo{{Member: &kringv1.Member{NodeId: "n1"}}, {Member: &kringv1.Member{NodeId: "n2"}}},
+	}
+}
+
+func TestAHotterPartitionCoolsNoOther(t *testing.T) {
+	c := clusterWithBalance(64, &kringv1.Balance{Load: 10_000, HotPartitions: 2, Heavy: []*kringv1.HeavyPartition{
+		{Partition: 1, Hot: true, Load: 9000}, {Partition: 2, Hot: true, Load: 300},
+	}})
+	require.False(t, Cluster(c).Balance.Heavy[1].Cooled, "the other partitions have 11 requests a second")
+}
