@@ -23,7 +23,7 @@ type Spread struct {
 
 // HeavyText counts the heavy partitions, such as "6 hot partitions". It is empty if there are none.
 func (s *Spread) HeavyText() string {
-	hot := fmt.Sprintf("%d %s", s.HotPartitions, s.hotLabel())
+	hot := fmt.Sprintf("%d %s", s.HotPartitions, hotLabel(s.Heavy))
 	text, last := fmt.Sprintf("%s and %d large", hot, s.LargePartitions), s.LargePartitions
 	switch {
 	case s.HotPartitions+s.LargePartitions == 0:
@@ -39,10 +39,10 @@ func (s *Spread) HeavyText() string {
 	return text + " partitions"
 }
 
-// hotLabel returns the word for counts of hot partitions. It is "cooled" once all listed ones are.
-func (s *Spread) hotLabel() string {
-	anyCooled := slices.ContainsFunc(s.Heavy, func(h HeavyPartition) bool { return h.Cooled })
-	if anyCooled && !slices.ContainsFunc(s.Heavy, func(h HeavyPartition) bool { return h.Hot && !h.Cooled }) {
+// hotLabel returns the word for counts of hot partitions. It is "cooled" once all of them are.
+func hotLabel(heavy []HeavyPartition) string {
+	anyCooled := slices.ContainsFunc(heavy, func(h HeavyPartition) bool { return h.Cooled })
+	if anyCooled && !slices.ContainsFunc(heavy, func(h HeavyPartition) bool { return h.Hot && !h.Cooled }) {
 		return "cooled"
 	}
 	return "hot"

@@ -115,7 +115,8 @@ func (s *Spread) describeHeavyPartitions(node string) (notes []string) {
 			notes = append(notes, fmt.Sprintf("%d %s", own, kind))
 		}
 	}
-	count(s.hotLabel(), s.HotPartitions, func(h *HeavyPartition) (isKind, isOwn bool) {
+	led := slices.DeleteFunc(slices.Clone(s.Heavy), func(h HeavyPartition) bool { return h.Primary != node })
+	count(hotLabel(led), s.HotPartitions, func(h *HeavyPartition) (isKind, isOwn bool) {
 		return h.Hot, h.Primary == node
 	})
 	count("large", s.LargePartitions, func(h *HeavyPartition) (isKind, isOwn bool) { return h.Large, slices.Contains(h.Nodes, node) })

@@ -103,3 +103,12 @@ func TestAHotterPartitionCoolsNoOther(t *testing.T) {
 	}})
 	require.False(t, Cluster(c).Balance.Heavy[1].Cooled, "the other partitions have 11 requests a second")
 }
+
+func TestANodesNoteDescribesItsOwnPartitions(t *testing.T) {
+	c := clusterWithBalance(1024, &kringv1.Balance{Load: 900, HotPartitions: 2, Heavy: []*kringv1.HeavyPartition{
+		{Partition: 1, Primary: "n1", Hot: true, Load: 500}, {Partition: 2, Primary: "n2", Hot: true},
+	}})
+	cluster := Cluster(c)
+	nodes := LabeledMembers(c, &cluster).Nodes
+	require.Equal(t, []string{"1 hot", "1 cooled"}, []string{nodes[0].Note, nodes[1].Note})
+}
