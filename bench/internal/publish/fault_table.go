@@ -36,7 +36,7 @@ func publishFaultTable(dir, pages string) error {
 	const slow = "each sync takes 100 ms"
 	t := table.Table{Header: []string{"fault", "measurement", "Kring", "etcd"}, Rows: [][]string{
 		afterKills("failed requests", "failed requests"),
-		afterKills("slowest response, median of the kills", "slowest response, median"),
+		afterKills("slowest successful response, median of the kills", "slowest response, median"),
 		{
 			"a host needs 100 ms for each sync", "writes 10 s later, p50 / p99 in ms", keep(kring.Cell(slow, "write")),
 			fmt.Sprintf("leader: %s; follower: %s", keep(etcd.Cell(slow, "slow leader: write")), keep(etcd.Cell(slow, "slow follower: write"))),
