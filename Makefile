@@ -63,7 +63,7 @@ VERSION ?= $(NUMBER)$(addprefix +,$(COMMIT))
 export GOFLAGS += -trimpath
 export CGO_ENABLED ?= 0
 
-# Budgets on 2 cores, with warm build caches: 4 minutes for `make test`, and 18 for `.ci/run`.
+# Budgets on 2 cores, with warm build caches: 4 minutes for `make test`, and 22 for `.ci/run`.
 TEST_FLAGS  ?=
 TEST_TIMEOUT ?= 40m
 RACE_TIMEOUT ?= 30m
