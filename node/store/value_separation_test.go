@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -180,18 +181,23 @@ func (f countingFile) WriteAt(b []byte, offset int64) (int, error) {
 	return f.File.WriteAt(b, offset)
 }
 
+// TestLargeValuesAreWrittenOnce runs on virtual time, where the log is always busy. At a low rate it also writes zeros.
 func TestLargeValuesAreWrittenOnce(t *testing.T) {
-	const count, size = 200, 30 << 10
-	fs := &countingFS{FS: vfs.NewMem()}
-	l := newLarge(t, largeOptions(fs))
-	before := fs.written.Load()
-	for i := range count {
-		l.put(largeKey(i), storetest.Noise(l.seq, size))
-	}
-	require.NoError(t, l.Flush())
-	require.NoError(t, store.Collect(l.Store))
-	require.Less(t, float64(fs.written.Load()-before), count*(1.1*size+2048), "the log pads each write by half a page on average")
-	l.requireAll(l, 5)
+	synctest.Test(t, func(t *testing.T) {
+		const count, size = 200, 30 << 10
+		fs := &countingFS{FS: vfs.NewMem()}
+		l := newLarge(t, largeOptions(fs))
+		synctest.Wait()
+		before := fs.written.Load()
+		for i := range count {
+			l.put(largeKey(i), storetest.Noise(l.seq, size))
+		}
+		require.NoError(t, l.Flush())
+		require.NoError(t, store.Collect(l.Store))
+		require.Less(t, float64(fs.written.Load()-before), count*(1.1*size+2048),
+			"the log pads each write by half a page on average")
+		l.requireAll(l, 5)
+	})
 }
 
 func TestOnlyReadsOfValuesReadValueFiles(t *testing.T) {
