@@ -193,6 +193,7 @@ func TestCleanersContinueBehindTheirTombstones(t *testing.T) {
 			}
 		}
 		search()
+		search() // steps over the last tombstones of the first one, which may lie in several tables
 		require.Less(t, l.blocksOf(search), int64(10))
 		require.Less(t, l.blocksOf(func() {
 			l.seq++
