@@ -182,7 +182,7 @@ func (d *Disk) SetCluster(id string) error {
 	if err := writeIdentity(d.dir, next); err != nil {
 		return err
 	}
-	d.identity = next
+	d.identity.Cluster = id // other goroutines read the remaining fields
 	return nil
 }
 
