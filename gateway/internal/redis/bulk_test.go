@@ -63,7 +63,7 @@ func TestBulkScriptPaysOnlyForKeysThatExist(t *testing.T) {
 	before := store.counts()
 	require.Equal(t, fmt.Sprint(":", jobs+2), p.do("eval", removeJobs, "1", "old"))
 	require.Less(t, store.counts()[0]-before[0], 200, "reads")
-	require.Less(t, store.maxWriteOps, jobs+100)
+	require.Less(t, store.largestWrite(), jobs+100)
 	p.expect("dbsize => :0")
 }
 

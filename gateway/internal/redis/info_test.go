@@ -88,6 +88,7 @@ func TestExpiredKeysNeverFall(t *testing.T) {
 		{[]int{5, 7}, 12}, {[]int{6, silent}, 13}, {nil, 13}, {[]int{6, 9}, 15},
 		{[]int{0, 9}, 15}, {[]int{2, 9}, 17}, {[]int{3}, 18}, // a restart, and a removal
 	} {
+		d.store.mu.Lock()
 		d.store.nodes = nil
 		for i, n := range step.ofNodes {
 			node := &kringv1.NodeInfo{Member: &kringv1.Member{NodeId: strconv.Itoa(i)}}
@@ -96,6 +97,7 @@ func TestExpiredKeysNeverFall(t *testing.T) {
 			}
 			d.store.nodes = append(d.store.nodes, node)
 		}
+		d.store.mu.Unlock()
 		require.NoError(t, d.keyspaceStats.countExpired(t.Context()))
 		require.Equal(t, step.want, d.keyspaceStats.expiredTotal, step.ofNodes)
 	}

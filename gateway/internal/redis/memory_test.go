@@ -364,6 +364,13 @@ func (m *memory) counts() [2]int {
 	return [2]int{m.reads, m.writes}
 }
 
+// largestWrite returns the highest number of operations in one write.
+func (m *memory) largestWrite() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.maxWriteOps
+}
+
 // ofTrees returns the number of pages, anchors and marks.
 func (m *memory) ofTrees() int {
 	return len(m.items(client.Range{Prefix: []byte(ownkeys.PagesPrefix)})) + len(m.items(client.Range{Prefix: []byte(ownkeys.AnchorsPrefix)}))
