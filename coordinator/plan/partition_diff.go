@@ -107,7 +107,8 @@ func (m *Plan) replicasToAdd(p *ring.Partition, target *partitionTarget, s *copy
 	missing := Without(Without(target.holders, p.InSync...), p.Joining...)
 	open := Filter(missing, func(r ring.Replica) bool {
 		c := m.member(r)
-		return c != nil && c.standing <= ring.StandingAside && !c.noSpace
+		// The target may date from a time when p lacked a copy. Only a re-replication may use a low disk.
+		return c != nil && c.standing <= ring.StandingAside && !c.noSpace && (!c.lowDisk || s.missingCopies > 0)
 	})
 	begin = len(open)
 	if s.urgent {

@@ -142,6 +142,21 @@ func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
 	require.Equal(t, 1, rereplications(Condition{Full: true, NoSpace: true}, false), "it returns without space")
 }
 
+// A re-replication may use a low disk. If the missing copy returns first, the same target would be a drain, which may not.
+func TestOutdatedTargetSparesALowDisk(t *testing.T) {
+	table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB), Joining: reps(rC)})
+	table.Member("c").State = ring.MemberDraining
+	v := viewOf(table, Failed)
+	v["d"], v["e"] = Condition{Full: true}, Condition{Leaving: true}
+	m := planOf(t, table, v, nil)
+	require.True(t, applyChanges(t, table, m.changes).Partitions[0].IsJoining(rD))
+
+	returned := table.WithPartition(table.Version+1, ring.Partition{Epoch: 6, Primary: rA, InSync: reps(rA, rB, rC)})
+	m.refresh(inputOf(returned, v, nil))
+	require.Empty(t, m.changes)
+	require.Equal(t, targetsOutdated, m.staleness)
+}
+
 // TestRereplicationHoldsForAnyTable checks random clusters and failures. The rules must allow every change. No partition loses
 // a live copy that it needs, and only nodes that may receive copies get them. After all changes are applied and all
 // joiners have caught up, re-replications end. Every partition with a live copy then has as many copies as the nodes allow.
