@@ -71,7 +71,7 @@ func (w *world) checkJoiners(all []ring.Partition, next *ring.Partition, limits 
 			w.bad("%s may not get a copy of %s", r.Node, describe(p))
 		case moves && (limits.GetPaused() || w.held[r.Node]):
 			w.bad("%s joins %s while moves are paused", r.Node, describe(p))
-		case coming > 0 && writable >= replicas && counted >= replicas && !slices.ContainsFunc(p.Joining, w.table().StandsBy):
+		case coming > 0 && writable >= replicas && counted >= replicas && !slices.ContainsFunc(slices.Concat(p.InSync, p.Joining), w.table().StandsBy):
 			// The replacement of a sidelined copy need not wait for another move.
 			w.bad("%s joins %s, which has enough joiners", r.Node, describe(p))
 		case !urgent && w.capacity == nil: // with capacity, sizes are measured, so small copies share a slot
@@ -144,7 +144,8 @@ func (w *world) checkShares() {
 	}
 	want := min(int(w.table().Settings.Replicas), len(w.table().Members))
 	for i := range w.table().Partitions {
-		if p := &w.table().Partitions[i]; len(p.InSync) != want || len(p.Joining) > 0 {
+		// A draining node keeps a copy that no other node can take, but does not get back one that it has lost.
+		if p := &w.table().Partitions[i]; len(p.InSync) < min(want, taking) || len(p.InSync) > want || len(p.Joining) > 0 {
 			w.bad("partition %d rests with %v in sync, %v joining", i, p.InSync, p.Joining)
 		}
 	}

@@ -48,7 +48,12 @@ func (w *world) able() (count int) {
 
 // checkCopies verifies that a change of the planner keeps the copies and the zones, and fills no disk.
 func (w *world) checkCopies(p, next *ring.Partition, why string) {
-	before, after := w.whole(p), w.whole(next)
+	// A move to a draining node may be cancelled. The planner cannot know that its joiner has just caught up.
+	before := plan.Filter(w.whole(p), func(r ring.Replica) bool {
+		m := w.table().Member(r.Node)
+		return p.IsInSync(r) || m.Aside() || m.State != ring.MemberDraining
+	})
+	after := w.whole(next)
 	if len(after) < min(len(before), w.replicas) {
 		w.bad("%s keeps %d copies: %s", describe(p), len(after), why)
 	}
