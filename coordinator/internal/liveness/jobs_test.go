@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -138,7 +139,7 @@ func (w *world) awaitOperations() {
 				return false
 			}
 		}
-		return w.able() >= w.replicas && w.allAlive() && !w.zonesHold()
+		return w.canHaveAllCopies()
 	}
 	w.await(func() bool { return len(open()) == 0 }, possible, func() (why string) {
 		for _, op := range open() {
@@ -146,6 +147,17 @@ func (w *world) awaitOperations() {
 		}
 		return why
 	})
+}
+
+// canHaveAllCopies reports whether the planner's rules let every partition have all its copies.
+func (w *world) canHaveAllCopies() bool {
+	return w.able() >= w.replicas && w.allAlive() && !w.zonesHold() && !slices.ContainsFunc(w.table().Partitions, w.needsLaggingCopy)
+}
+
+// needsLaggingCopy reports whether p is incomplete without a copy that lags. That copy moves only to a better node, and a slow one is none.
+func (w *world) needsLaggingCopy(p ring.Partition) bool {
+	staying := plan.Filter(w.whole(&p), func(r ring.Replica) bool { return w.table().Member(r.Node).State != ring.MemberDraining })
+	return len(staying) < w.replicas && w.onlySlowNodesAreFree(&p)
 }
 
 // allAlive reports whether every partition has a live in-sync copy.
@@ -180,20 +192,25 @@ func (w *world) newDisk(n *node) {
 
 // restartAll restarts one node after the other, as Kubernetes does: each delays its stop, and the next one follows when it is ready.
 func (w *world) restartAll() {
-	possible := func() bool { return w.able() >= w.replicas && w.allAlive() && !w.zonesHold() }
 	for _, n := range slices.Clone(w.nodes) {
 		if !n.runs {
 			continue
 		}
 		w.note("%s gets SIGTERM", n.id)
-		w.await(func() bool { return w.mustStay(n) == "" }, possible, func() string { return w.mustStay(n) })
+		w.await(func() bool { return w.mustStay(n) == "" }, w.canHaveAllCopies, func() string { return w.mustStay(n) })
 		served := slices.DeleteFunc(slices.Clone(w.table().Partitions), func(p ring.Partition) bool { return !w.serves(&p) || !p.IsInSync(n.replica()) })
+		reported := w.view
 		w.stop(n)
 		for range 3 {
 			w.step()
 		}
 		for _, p := range served {
-			if now := &w.table().Partitions[p.ID]; w.replicas > w.minInSync && len(w.nodes) >= w.replicas && len(w.whole(now)) < w.replicas-1 {
+			// A sidelined copy may fall behind at any time after the heartbeat that allowed the stop. The stop is not the cause of that.
+			now := &w.table().Partitions[p.ID]
+			fellBehind := plan.Filter(plan.Without(now.Joining, w.whole(now)...), func(r ring.Replica) bool {
+				return reported[r.Node].Follows.Has(p.ID) && w.node(r.Node).lags
+			})
+			if w.replicas > w.minInSync && len(w.nodes) >= w.replicas && len(w.whole(now))+len(fellBehind) < w.replicas-1 {
 				w.bad("%s has lost a second copy to the stop of %s", describe(now), n.id)
 			}
 		}
