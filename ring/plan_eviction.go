@@ -6,6 +6,7 @@ type evictionCandidate struct {
 	*placedNode
 	colocation                                int
 	isLarge                                   bool // its partition is large
+	groupsLend                                bool // see placer
 	outsideGroup, isDesiredPrimary, isPrimary bool // a single copy is no primary here, because no other could take over
 }
 
@@ -33,7 +34,7 @@ func evictYieldingFirst(a, b evictionCandidate) bool {
 
 // evictOutOfGroupFirst agrees with returnCopiesToGroups. The copy in its group counts already.
 func evictOutOfGroupFirst(a, b evictionCandidate) bool {
-	return a.outsideGroup && !b.outsideGroup && (a.isLarge || mayReturnToGroup(a.placedNode, b.placedNode, 0))
+	return a.outsideGroup && !b.outsideGroup && (a.isLarge || mayReturnToGroup(a.groupsLend, a.placedNode, b.placedNode, 0))
 }
 
 // evictHigherLargeLoadFirst agrees with balanceLarge.
@@ -78,7 +79,7 @@ func evictJoinerFirst(a, b evictionCandidate) bool { return a.joining && !b.join
 func (p *placer) evictsBefore(part *placedPartition, one, other holder) bool {
 	candidateOf := func(h holder) evictionCandidate {
 		return evictionCandidate{
-			holder: h, placedNode: &p.nodes[h.node], colocation: p.colocationScore(part, h.node, h.node), isLarge: part.largeWeight > 0,
+			holder: h, placedNode: &p.nodes[h.node], colocation: p.colocationScore(part, h.node, h.node), isLarge: part.largeWeight > 0, groupsLend: p.groupsLend,
 			outsideGroup: p.isOutsideGroup(part, h.node), isDesiredPrimary: part.desiredPrimary == h.node, isPrimary: part.primary == h.node && p.copiesPerPartition > 1,
 		}
 	}

@@ -98,6 +98,7 @@ func (p *placer) markGroupImbalance(g *group, perZone []int) {
 	for at, i := range g.nodes {
 		n := &p.nodes[i]
 		n.underfilledByGroup, n.overfilledByGroup = own[at].share < n.copies.fairShare*(1-balanceTolerance/2), own[at].share > n.copies.fairShare*(1+balanceTolerance/2)
+		p.groupsLend = p.groupsLend || n.underfilledByGroup || n.overfilledByGroup
 	}
 }
 
@@ -152,9 +153,12 @@ func (p *placer) returnCopyToGroup(part *placedPartition) bool {
 }
 
 // mayReturnToGroup reports whether an ordinary copy may move back to a node that then has so many more. A copy that mayMoveForBalance has sent away
-// returns only if both nodes stay within their bounds. Otherwise the two rules would undo each other.
-func mayReturnToGroup(borrower, to *placedNode, more int) bool {
-	return !borrower.underfilledByGroup && !to.overfilledByGroup || borrower.copies.aboveMin() && to.copies.load+more <= to.copies.maxLoad
+// returns only if both nodes stay within their bounds. While groups lend copies, so does any other, unless it leaves a node above its cap. No return
+// then adds to the number of copies by which nodes miss their bounds. Each move for balance lowers that number, so the two rules cannot undo each
+// other, not even by way of a third node.
+func mayReturnToGroup(groupsLend bool, borrower, to *placedNode, more int) bool {
+	sentAway := borrower.underfilledByGroup || to.overfilledByGroup
+	return !sentAway && (!groupsLend || borrower.copies.aboveMax()) || borrower.copies.aboveMin() && to.copies.load+more <= to.copies.maxLoad
 }
 
 // pickNodeInGroup returns the emptiest node of the group that can take the copy on from, or none.
@@ -165,7 +169,7 @@ func (p *placer) pickNodeInGroup(part *placedPartition, from int32) int32 {
 		ratio := n.copies.loadRatio(1)
 		if part.largeWeight > 0 {
 			ratio = n.largeLoadRatio(part.largeWeight)
-		} else if !mayReturnToGroup(giver, n, 1) {
+		} else if !mayReturnToGroup(p.groupsLend, giver, n, 1) {
 			continue
 		}
 		if (best == none || ratio < least) && !part.hasCopyOn(to) && p.keepsSpread(part, from, to) && n.canAccept(part) {

@@ -123,6 +123,7 @@ type placer struct {
 	hot, large        heavySet
 	maxHotMoveBytes   int64
 	groups            []group // nil: the plan has none
+	groupsLend        bool    // a node is underfilled or overfilled by its group, so copies may leave their groups for balance
 	returningToGroups bool    // the plan moves a copy to its group
 }
 
