@@ -14,7 +14,7 @@ type evictionCandidate struct {
 // the first that tells them apart decides. The last step of a move drops that copy. So a comparison must agree with the step that has
 // begun the move: otherwise the joiner leaves, and the next plan sends it again.
 var evictionOrder = [...]func(a, b evictionCandidate) bool{
-	evictDownFirst, evictDrainingFirst, evictColocatedFirst, evictYieldingFirst, evictOutOfGroupFirst, evictHigherLargeLoadFirst, keepDesiredPrimary, evictAboveMaxIfOtherAtMin, evictAboveMinEvenIfPrimary, keepPrimary, evictAboveMaxFirst,
+	evictDownFirst, evictDrainingFirst, evictColocatedFirst, evictYieldingFirst, evictOutOfGroupFirst, evictHigherLargeLoadFirst, keepDesiredPrimary, evictAboveMaxFirst, evictAboveMinEvenIfPrimary, keepPrimary,
 	evictNonReceivingFirst, evictFullerFirst, evictJoinerFirst,
 }
 
@@ -45,9 +45,10 @@ func evictHigherLargeLoadFirst(a, b evictionCandidate) bool {
 // keepDesiredPrimary agrees with balanceHotWithMoves: a copy that has come for its load stays.
 func keepDesiredPrimary(_, b evictionCandidate) bool { return b.isDesiredPrimary }
 
-// evictAboveMaxIfOtherAtMin: fillUnderloaded would send the copy to b again, and a has to lose one in any case. This outweighs a handover.
-func evictAboveMaxIfOtherAtMin(a, b evictionCandidate) bool {
-	return a.copies.aboveMax() && !b.copies.aboveMin()
+// evictAboveMaxFirst agrees with shedOverloaded, which takes a primary's copy too. With small shares, a node at its cap may be fuller,
+// relative to its share, than a node above its cap.
+func evictAboveMaxFirst(a, b evictionCandidate) bool {
+	return a.copies.aboveMax() && !b.copies.aboveMax()
 }
 
 // evictAboveMinEvenIfPrimary agrees with fillUnderloaded, which takes a primary's copy too.
@@ -57,11 +58,6 @@ func evictAboveMinEvenIfPrimary(a, b evictionCandidate) bool {
 
 // keepPrimary saves a handover.
 func keepPrimary(_, b evictionCandidate) bool { return b.isPrimary }
-
-// evictAboveMaxFirst agrees with shedOverloaded. With small shares, a node at its cap may be fuller, relative to its share, than a node above its cap.
-func evictAboveMaxFirst(a, b evictionCandidate) bool {
-	return a.copies.aboveMax() && !b.copies.aboveMax()
-}
 
 // evictNonReceivingFirst prefers to keep copies on nodes that may receive them.
 func evictNonReceivingFirst(a, b evictionCandidate) bool { return !a.acceptsCopies && b.acceptsCopies }

@@ -164,8 +164,12 @@ func (part *placedPartition) hasCopyOn(node int32) bool { return part.holderOn(n
 const sameMachinePenalty = 64
 
 // colocationScore measures how many copies of part would fail together with one on node. Each copy in its zone adds 1, and each
-// on its machine adds sameMachinePenalty. The copy on node except does not count.
+// on its machine adds sameMachinePenalty. The copy on node except does not count. A single copy has no colocation, although its
+// partition has two holders during a move.
 func (p *placer) colocationScore(part *placedPartition, node, except int32) int {
+	if p.copiesPerPartition == 1 {
+		return 0
+	}
 	n, sum := &p.nodes[node], 0
 	for _, h := range part.holders {
 		if other := &p.nodes[h.node]; h.node != except && other.zone == n.zone {
