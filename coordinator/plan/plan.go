@@ -174,13 +174,14 @@ func (m *Plan) setMembers(settings ring.Settings, members []planMember) {
 // isComplete reports whether the plan is complete: no copy is joining or about to join or leave, and no handover is planned.
 // Copies held by a pause do not count.
 func (m *Plan) isComplete() bool {
-	return m.isIdle() && m.moveCounts.Waiting == 0 && m.moveCounts.droppingPartitions == 0
+	return m.isIdle() && len(m.desiredPrimaries) == 0 && m.moveCounts.Waiting == 0 && m.moveCounts.droppingPartitions == 0
 }
 
 // isIdle reports whether nothing is in progress or can begin. Steps that are left may wait for ever, so they must not keep
-// the next plan from being computed.
+// the next plan from being computed. Among them are the handovers for balance, while a partition is degraded.
 func (m *Plan) isIdle() bool {
-	return len(m.changes) == 0 && len(m.desiredPrimaries) == 0 && m.moveCounts.UnderWay == 0
+	canBegin := func(w PrimaryWish) bool { return w.required || m.moveCounts.Ill == 0 }
+	return len(m.changes) == 0 && !slices.ContainsFunc(m.desiredPrimaries, canBegin) && m.moveCounts.UnderWay == 0
 }
 
 // needsNextPlan reports whether the plan leaves moves to the next one, and half of its own have begun. The next plan then gives
