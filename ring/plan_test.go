@@ -97,7 +97,9 @@ func checkBalance(t testing.TB, table *Table) {
 		n := &p.nodes[i]
 		id := n.replica.Node
 		require.LessOrEqual(t, copies[id], n.copies.maxLoad, "copies on %s, its share is %.1f", id, n.copies.share)
-		require.LessOrEqual(t, primaries[id], n.primaries.maxLoad, "primaries on %s, its share is %.1f", id, n.primaries.share)
+		if p.copiesPerPartition > 1 { // a single copy is the primary, so the bounds of copies apply
+			require.LessOrEqual(t, primaries[id], n.primaries.maxLoad, "primaries on %s, its share is %.1f", id, n.primaries.share)
+		}
 		if n.hasShare {
 			require.GreaterOrEqual(t, copies[id], n.copies.minLoad, "copies on %s, its share is %.1f", id, n.copies.share)
 		}
