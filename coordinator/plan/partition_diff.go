@@ -107,9 +107,11 @@ func (m *Plan) replicasToAdd(p *ring.Partition, target *partitionTarget, s *copy
 	missing := Without(Without(target.holders, p.InSync...), p.Joining...)
 	open := Filter(missing, func(r ring.Replica) bool {
 		c := m.member(r)
-		// The target may date from a time when p lacked a copy. Only a re-replication may use a low disk.
-		return c != nil && c.standing <= ring.StandingAside && !c.noSpace && (!c.lowDisk || s.missingCopies > 0)
+		return c != nil && c.standing <= ring.StandingAside && !c.noSpace
 	})
+	// Only re-replications may use low disks. The target may date from a time when p lacked more copies.
+	low := Filter(open, func(r ring.Replica) bool { return m.member(r).lowDisk })
+	open = Without(open, low[min(max(s.missingCopies, 0), len(low)):]...)
 	begin = len(open)
 	if s.urgent {
 		begin = min(begin, s.missingCopies)

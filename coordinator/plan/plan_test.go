@@ -157,6 +157,18 @@ func TestOutdatedTargetSparesALowDisk(t *testing.T) {
 	require.Equal(t, targetsOutdated, m.staleness)
 }
 
+func TestOutdatedTargetUsesALowDiskForEachMissingCopy(t *testing.T) {
+	table := testTable(ring.Partition{Primary: rA, InSync: reps(rA), Joining: reps(rC)})
+	table.Settings.MinInSync, table.Member("c").State = 1, ring.MemberDraining
+	v := viewOf(table, Failed)
+	v["b"], v["d"], v["e"] = Condition{Full: true}, Condition{Full: true}, Condition{Leaving: true}
+	m := planOf(t, table, v, nil)
+	require.Equal(t, 2, m.moveCounts.Begun)
+
+	m.refresh(inputOf(table.WithPartition(table.Version+1, ring.Partition{Epoch: 6, Primary: rA, InSync: reps(rA, rC)}), v, nil))
+	require.Equal(t, 1, m.moveCounts.Begun)
+}
+
 // TestRereplicationHoldsForAnyTable checks random clusters and failures. The rules must allow every change. No partition loses
 // a live copy that it needs, and only nodes that may receive copies get them. After all changes are applied and all
 // joiners have caught up, re-replications end. Every partition with a live copy then has as many copies as the nodes allow.
