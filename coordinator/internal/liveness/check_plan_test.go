@@ -71,7 +71,7 @@ func (w *world) checkJoiners(all []ring.Partition, next *ring.Partition, limits 
 			w.bad("%s may not get a copy of %s", r.Node, describe(p))
 		case moves && (limits.GetPaused() || w.held[r.Node]):
 			w.bad("%s joins %s while moves are paused", r.Node, describe(p))
-		case coming > 0 && writable >= replicas && counted >= replicas && !slices.ContainsFunc(slices.Concat(p.InSync, p.Joining), w.table().StandsBy):
+		case coming > len(plan.Filter(slices.Concat(p.InSync, p.Joining), w.table().StandsBy)) && writable >= replicas && counted >= replicas:
 			// The replacement of a sidelined copy need not wait for another move.
 			w.bad("%s joins %s, which has enough joiners", r.Node, describe(p))
 		case !urgent && w.capacity == nil: // with capacity, sizes are measured, so small copies share a slot
