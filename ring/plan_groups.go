@@ -6,7 +6,7 @@ import (
 )
 
 // With groups, each partition has a group (plan_groups_assign.go), and its copies prefer the nodes of that group. Zones, standing and room come
-// first. A copy on a node of another group is borrowed. It returns when a node of its own group can take it.
+// first. A copy on a node of another group is borrowed. It returns when a node of its own group can take it, and mayReturnToGroup allows it.
 
 // group is a group of nodes in the working state of Plan.
 type group struct {
