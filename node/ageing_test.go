@@ -37,8 +37,8 @@ const (
 	agedReads      = 50  // reads of each kind, in a measurement
 )
 
-// stepsOfTable is what one more table adds to a read. Flushes come at random times, so at any age the last one may have left a
-// table that no compaction has taken yet.
+// stepsOfTable is what one more table adds to a read of one partition. Flushes come at random times, so at any age the last one of each
+// node may have left a table that no compaction has taken yet.
 const stepsOfTable = 2
 
 // countingFS counts the reads of tables. Without a block cache, each is a step of a request to another block.
@@ -122,7 +122,11 @@ func TestVirtualAgeing(t *testing.T) {
 			t.Logf("%s: %d, then %d", name, first[name], figure)
 			most := 1.2 * float64(first[name])
 			if strings.HasPrefix(name, "steps") {
-				most = max(most, float64(first[name]+stepsOfTable*agedReads))
+				partitions := int64(1)
+				if strings.HasSuffix(name, "listing") {
+					partitions = agedPartitions
+				}
+				most = max(most, float64(first[name]+stepsOfTable*partitions*agedReads))
 			}
 			assert.LessOrEqual(t, float64(figure), most, name)
 		}
