@@ -17,10 +17,22 @@ type connTrace struct {
 
 func (c *connTrace) addWaitSince(t time.Time) { c.connectionWait += time.Since(t) }
 
-type connTraceKey struct{}
+type (
+	connTraceKey  struct{}
+	runContextKey struct{}
+)
 
-func withConnTrace(ctx context.Context, w *connTrace) context.Context {
-	return context.WithValue(ctx, connTraceKey{}, w)
+// withConnTrace returns the parent of a worker's context. run is the context that all workers share.
+func withConnTrace(run context.Context, w *connTrace) context.Context {
+	return context.WithValue(context.WithValue(run, runContextKey{}, run), connTraceKey{}, w)
+}
+
+// isInterrupted reports whether ctx has ended. The end of a run reaches its workers one after another, so isInterrupted waits for that.
+func isInterrupted(ctx context.Context) bool {
+	if run, ok := ctx.Value(runContextKey{}).(context.Context); ok && run.Err() != nil {
+		<-ctx.Done()
+	}
+	return ctx.Err() != nil
 }
 
 // connTraceFrom returns the connTrace of the operation. Outside a run, it returns one that is never read.

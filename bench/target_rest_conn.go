@@ -143,6 +143,8 @@ func (p *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooled
 		return err
 	}
 	defer p.release(c)
+	// An interruption frees the connections of other requests, so it can end the wait with one.
+	interrupted := isInterrupted(ctx)
 	deadline := p.deadline(ctx) // the server gets the whole timeout, however long the request has waited here
 	dials := c.netConn == nil
 	sent, err := false, p.connect(ctx, c, deadline)
@@ -165,6 +167,8 @@ func (p *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooled
 	if ctx.Err() == nil {
 		p.unanswered.recordError(err)
 		connTraceFrom(ctx).unanswered = true
+	} else if interrupted && !sent {
+		connTraceFrom(ctx).neverSent = true
 	}
 	return noResponseError(ctx, err, mutates && sent)
 }
