@@ -26,13 +26,18 @@ func (p *pair) lose() map[string]string {
 	return keys
 }
 
-func (p *pair) releaseAsPrinted() {
-	words := releaseCommand.FindStringSubmatch(p.said())
+// printedRelease returns the moment of the first release command in a text.
+func (p *pair) printedRelease(text string) time.Time {
+	words := releaseCommand.FindStringSubmatch(text)
 	require.NotNil(p.t, words)
 	moment, err := time.Parse(time.RFC3339, words[2])
 	require.NoError(p.t, err)
+	return moment
+}
+
+func (p *pair) release(moment time.Time) {
 	c := &process{site: p.source}
-	_, err = backup.Release(p.t.Context(), nil, reached{p.target, c}, c.common("release"), moment)
+	_, err := backup.Release(p.t.Context(), nil, reached{p.target, c}, c.common("release"), moment)
 	require.NoError(p.t, err)
 }
 
@@ -76,7 +81,35 @@ func TestStandbyFollowsAReleasedLoss(t *testing.T) {
 				settle()
 				require.Equal(t, p.source.has(), late.has(), "a standby that began after the loss does not stop")
 				require.Equal(t, keys, p.standby.has())
-				p.releaseAsPrinted()
+				p.release(p.printedRelease(p.said()))
+				p.requireFollows()
+			})
+		})
+	}
+}
+
+// The target records the loss at its own last moment, but the standby has loaded a later backup, which the target has lost.
+func TestStandbyThatIsAheadOfTheTargetNeedsItsOwnRelease(t *testing.T) {
+	for name, targetFirst := range map[string]bool{"after the target's": true, "alone": false} {
+		t.Run(name, func(t *testing.T) {
+			followingPair(t, func(t *testing.T, p *pair) {
+				old := p.target.copy()
+				p.gap()
+				p.requireFollows()
+				p.saving.kill()
+				p.target.change(func() { p.target.files = old.files })
+				keys, last := p.lose(), time.Now()
+				p.source.startBackup(backup.Retention{}, time.Hour, false)
+				pass(targetReplicationTimeout + time.Minute)
+				if targetFirst {
+					before := p.said()
+					p.release(p.printedRelease(before))
+					pass(2 * warnInterval)
+					_, advice, _ := strings.Cut(strings.TrimPrefix(p.said(), before), "first back this standby up")
+					last = p.printedRelease(advice)
+				}
+				require.Equal(t, keys, p.standby.has())
+				p.release(last)
 				p.requireFollows()
 			})
 		})
