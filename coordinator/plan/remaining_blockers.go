@@ -125,10 +125,10 @@ func (l *Remaining) moveBlocker(op *kringv1.Operation) waitReason {
 			why = waitReason{kind: waitUnopened, text: l.Unopened[p.ID]}
 		case to != "":
 			why = l.skipReasons[p.ID].blockedReceiver
-		case moves && l.missingCopies(p) < 0:
-			why = l.skipReasons[p.ID].removalBlocker()
 		case kind == state.OpReplication || state.Leaves(op):
 			why = l.skipReason(p.ID)
+		case moves: // only a drop is left
+			why = l.skipReasons[p.ID].removalBlocker()
 		}
 		if why.blocks() {
 			return why

@@ -56,3 +56,16 @@ func TestThePlannerRecordsWhyADrainWaits(t *testing.T) {
 		require.Equal(t, c.want, outcome.End.moveBlocker(&kringv1.Operation{Kind: state.OpDrain, NodeId: "n1"}), name)
 	}
 }
+
+// The partition has no current copy too many. But n1 may leave only when the sidelined copy of n3 has caught up.
+func TestAJoinSaysWhyACopyCannotLeave(t *testing.T) {
+	m, join := newMover(1), &kringv1.Operation{Kind: state.OpJoin, NodeId: "n2"}
+	m.change(0, []ring.Replica{copyOn("n3")}, []ring.Replica{copyOn("n1"), copyOn("n2")})
+	l := &Remaining{Table: m.table, Moves: []Move{{From: copyOn("n1")}}}
+	require.Zero(t, l.moveBlocker(join))
+	behind := waitReason{kind: waitSidelinedBehind, node: "n3"}
+	l.skipReasons = map[ring.PartitionID]skipReasons{0: {laggingCopy: behind}}
+	require.Equal(t, behind, l.moveBlocker(join))
+	l.Moves = nil
+	require.Zero(t, l.moveBlocker(join))
+}
