@@ -58,6 +58,7 @@ func FenceStateOf(t *ring.Table, note *kringv1.StandbyNote, tokens *kringv1.Acce
 	}
 	for i := range t.Partitions {
 		s.Recoveries += t.Partitions[i].SeqFloor + uint64(t.Partitions[i].Epoch.Restores())
+		s.Restored = s.Restored || t.Partitions[i].Epoch.Restores() > 0
 	}
 	return s
 }

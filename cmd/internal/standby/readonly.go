@@ -127,7 +127,8 @@ func expireReadOnlyLease(ctx context.Context, c Cluster, s *kringv1.FenceState) 
 		before[n.GetTarget().GetId()] = n.GetSavedUnixMillis()
 		return n.GetReadOnlyFence() != fenceOf(s).Number
 	})
-	if err != nil || !levelSupportsRecord(s) || len(without)+len(with) == 0 {
+	hasNoBackup := len(without)+len(with) == 0 && !s.GetRestored()
+	if err != nil || !levelSupportsRecord(s) || hasNoBackup {
 		return s, with, err
 	}
 	if s, err = changeFence(ctx, c, newFenceRequest(s, ring.FenceClosing, 0)); err != nil {

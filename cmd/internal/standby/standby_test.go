@@ -178,6 +178,30 @@ func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
 	})
 }
 
+func TestLeaseOutlastsTheCoordinators(t *testing.T) {
+	followingPair(t, func(t *testing.T, p *pair) {
+		p.close()
+		p.saving.kill()
+		p.locked(func() { p.source.replaceCoordinators(nil) })
+		_, err := EnableWrites(t.Context(), &process{site: p.source})
+		require.NoError(t, err)
+		p.source.write()
+		_, err = p.standby.promote(p.target, PromoteOptions{Lossless: true})
+		require.ErrorContains(t, err, "nothing shows that it still is")
+	})
+}
+
+func TestClusterWithoutABackupTakesWritesAtOnce(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		c, began := &process{site: w.newSite("source", 2, ring.NewestLevel)}, time.Now()
+		_, err := DisableWrites(w.t.Context(), c, time.Minute)
+		require.NoError(w.t, err)
+		_, err = EnableWrites(w.t.Context(), c)
+		require.NoError(w.t, err)
+		require.Less(w.t, time.Since(began), time.Second)
+	})
+}
+
 func TestReadOnlyWaitsForEveryContinuousBackup(t *testing.T) {
 	followingPair(t, func(t *testing.T, p *pair) {
 		c := &process{site: p.source}

@@ -167,6 +167,7 @@ type FenceState struct {
 	Level            uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`                                                 // of the cluster; 0: the leader's release knows only level 9
 	Recoveries       uint64                 `protobuf:"fixed64,5,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                                      // changes with every start of a node and every recovery: acknowledged writes can vanish only then
 	TokensUnixMillis int64                  `protobuf:"varint,6,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"` // AccessList.source_unix_millis
+	Restored         bool                   `protobuf:"varint,7,opt,name=restored,proto3" json:"restored,omitempty"`                                           // the coordinators have been restored or rebuilt, so BackupNotes may lack streams
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -241,6 +242,13 @@ func (x *FenceState) GetTokensUnixMillis() int64 {
 		return x.TokensUnixMillis
 	}
 	return 0
+}
+
+func (x *FenceState) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
 }
 
 // StandbyNote is what the coordinators know of a standby. It stays after the promotion.
@@ -837,7 +845,7 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\bprogress\x18\x02 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x1f\n" +
 	"\vbegins_load\x18\x03 \x01(\bR\n" +
 	"beginsLoad\x12!\n" +
-	"\fnewest_level\x18\x04 \x01(\rR\vnewestLevel\"\xe7\x01\n" +
+	"\fnewest_level\x18\x04 \x01(\rR\vnewestLevel\"\x83\x02\n" +
 	"\n" +
 	"FenceState\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.kring.v1.FenceR\x05fence\x12/\n" +
@@ -848,7 +856,8 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\n" +
 	"recoveries\x18\x05 \x01(\x06R\n" +
 	"recoveries\x12,\n" +
-	"\x12tokens_unix_millis\x18\x06 \x01(\x03R\x10tokensUnixMillis\"\xb9\x02\n" +
+	"\x12tokens_unix_millis\x18\x06 \x01(\x03R\x10tokensUnixMillis\x12\x1a\n" +
+	"\brestored\x18\a \x01(\bR\brestored\"\xb9\x02\n" +
 	"\vStandbyNote\x125\n" +
 	"\bprogress\x18\x01 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12*\n" +
 	"\x11noted_unix_millis\x18\x02 \x01(\x03R\x0fnotedUnixMillis\x12.\n" +

@@ -49,7 +49,8 @@ func newReadOnly() *cobra.Command {
 		newFenceCommand(&cobra.Command{
 			Use: "off", Short: "Allow writes again", Example: "  kring readonly off",
 			Long: "Allow writes again. Do not do that after a standby has replaced this cluster: both would take writes.\n\n" +
-				"If the cluster has a continuous backup, the command first waits for 15 s, so that no standby still considers it read-only.",
+				"If the cluster has a continuous backup, the command first waits for 15 s, so that no standby still considers it read-only. " +
+				"It also waits if the coordinators have ever been restored or rebuilt, because they may have forgotten such a backup.",
 		}, false))
 	return cmd
 }
