@@ -47,19 +47,22 @@ func Release(ctx context.Context, c archive.Cluster, t target.Target, o archive.
 }
 
 func (r *backupRun) releaseLoss(ctx context.Context, c *archive.Catalog, moment time.Time) (held bool, _ error) {
-	losses, last := lossesAt(c.HeldLosses(), moment), c.LastBackup()
-	switch held = len(losses) > 0; {
-	case held:
-	case last != nil && !moment.Before(last.Moment):
+	if losses := lossesAt(c.HeldLosses(), moment); len(losses) > 0 {
+		return true, r.markReleased(ctx, losses, nil)
+	}
+	last := c.LastBackup()
+	switch {
+	case last == nil:
+	case !moment.Before(last.Moment):
 		return r.releaseEarly(ctx, c, moment)
-	case last == nil, len(c.HeldLosses()) > 0 && !wasReleased(c, moment):
-		return false, r.notHeldError(moment, "'kring backup list' shows the held moments")
+	case c.Listing.Has(archive.ReleaseMarker(moment)):
+		return false, nil
+	case wasReleased(c, moment): // a standby that was ahead of the target stops again, at its own moment
+		return false, archive.PutIdempotent(ctx, r.target, archive.StandbyReleaseMarker(moment), nil)
+	case len(c.HeldLosses()) == 0: // a standby may have found a loss that no backup records
+		return false, archive.PutIdempotent(ctx, r.target, archive.ReleaseMarker(moment), nil)
 	}
-	// The moment gets a marker of its own. A standby may have stopped there, for a loss that the target records at an earlier moment or not at all.
-	if !slices.ContainsFunc(losses, func(l archive.Loss) bool { return l.Before.Equal(moment) }) && !c.Listing.Has(archive.ReleaseMarker(moment)) {
-		losses = append(losses, archive.Loss{Before: moment})
-	}
-	return held, r.markReleased(ctx, losses, nil)
+	return false, r.notHeldError(moment, "'kring backup list' shows the held moments")
 }
 
 // lossesAt returns the losses whose last moment a restore at this time selects.

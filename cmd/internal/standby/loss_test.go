@@ -90,30 +90,26 @@ func TestStandbyFollowsAReleasedLoss(t *testing.T) {
 
 // The target records the loss at its own last moment, but the standby has loaded a later backup, which the target has lost.
 func TestStandbyThatIsAheadOfTheTargetNeedsItsOwnRelease(t *testing.T) {
-	for name, targetFirst := range map[string]bool{"after the target's": true, "alone": false} {
-		t.Run(name, func(t *testing.T) {
-			followingPair(t, func(t *testing.T, p *pair) {
-				old := p.target.copy()
-				p.gap()
-				p.requireFollows()
-				p.saving.kill()
-				p.target.change(func() { p.target.files = old.files })
-				keys, last := p.lose(), time.Now()
-				p.source.startBackup(backup.Retention{}, time.Hour, false)
-				pass(targetReplicationTimeout + time.Minute)
-				if targetFirst {
-					before := p.said()
-					p.release(p.printedRelease(before))
-					pass(2 * warnInterval)
-					_, advice, _ := strings.Cut(strings.TrimPrefix(p.said(), before), "first back this standby up")
-					last = p.printedRelease(advice)
-				}
-				require.Equal(t, keys, p.standby.has())
-				p.release(last)
-				p.requireFollows()
-			})
-		})
-	}
+	followingPair(t, func(t *testing.T, p *pair) {
+		old := p.target.copy()
+		p.gap()
+		p.requireFollows()
+		p.saving.kill()
+		p.target.change(func() { p.target.files = old.files })
+		settle()
+		keys, recovered := p.lose(), time.Now()
+		p.source.startBackup(backup.Retention{}, time.Hour, false)
+		pass(targetReplicationTimeout + time.Minute)
+		before := p.said()
+		for _, moment := range []time.Time{recovered, recovered, p.printedRelease(before)} {
+			p.release(moment)
+			pass(2 * warnInterval)
+			require.Equal(t, keys, p.standby.has())
+		}
+		_, advice, _ := strings.Cut(strings.TrimPrefix(p.said(), before), "first back this standby up")
+		p.release(p.printedRelease(advice))
+		p.requireFollows()
+	})
 }
 
 func TestManifestThatArrivesBeforeItsSegmentsCausesNoLoad(t *testing.T) {

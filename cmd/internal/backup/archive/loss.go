@@ -65,6 +65,10 @@ func (l Loss) Advice(location string) string {
 // ReleaseMarker returns the name of the file that releases the loss of a moment.
 func ReleaseMarker(before time.Time) string { return fmt.Sprint(ReleasedPrefix, before.UnixMilli()) }
 
+// StandbyReleaseMarker returns the name of the file that releases only the standbys that have stopped at exactly this moment.
+// They may have the last copy of later keys than the target's, so the release of the target's loss must not cover them.
+func StandbyReleaseMarker(moment time.Time) string { return ReleaseMarker(moment) + "-standby" }
+
 // ReleasedMoments returns the released moments of a listing in Unix milliseconds, oldest first.
 func (sizes Listing) ReleasedMoments() (all []int64) {
 	for name := range sizes {

@@ -19,6 +19,7 @@ import (
 //	identity-RANDOM                     tells the coordinators which target a continuous backup writes to
 //	misdated                            a backup was dated before an earlier one, so names do not show the order
 //	released-MOMENT                     an operator has released the loss after MOMENT
+//	released-MOMENT-standby             the same, only for standbys that have stopped at MOMENT
 //	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
 //	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
 //	successor-MOMENT-WHERE-FOLDER-COUNT the same, and its continuous backup ended after COUNT segments of FOLDER

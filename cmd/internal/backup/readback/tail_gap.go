@@ -80,13 +80,14 @@ func (t *Tail) CheckLosses(ctx context.Context, r ReaderState) error {
 		return nil
 	}
 	released, err := t.target.ListAfter(ctx, "", archive.ReleasedPrefix, "")
-	switch held := archive.Listing(released).HeldLosses(losses); {
+	markers, own := archive.Listing(released), archive.Latest(r.Moment, r.LoadedBackup.Moment)
+	switch held := markers.HeldLosses(losses); {
 	case err != nil:
 		return err
 	case len(held) > 0:
 		return &LossError{Loss: held[0], Held: true}
-	case recovered && !archive.Listing(released).ReleasedSince(r.LoadedBackup.Moment):
-		return &LossError{Loss: archive.Loss{Kind: archive.LossByRecovery, Before: archive.Latest(r.Moment, r.LoadedBackup.Moment)}}
+	case recovered && !markers.ReleasedSince(r.LoadedBackup.Moment) && !markers.Has(archive.StandbyReleaseMarker(own)):
+		return &LossError{Loss: archive.Loss{Kind: archive.LossByRecovery, Before: own}}
 	}
 	return nil
 }
