@@ -349,6 +349,7 @@ func (h *history) heal() {
 	}
 	h.sites[0].write()
 	for _, s := range h.sites[1:] {
+		limit := 3 * time.Minute
 		for began, behind := time.Now(), true; behind && !h.t.Failed(); pass(time.Second) {
 			var stuck bool
 			h.locked(func() {
@@ -356,6 +357,9 @@ func (h *history) heal() {
 				behind = s.fence().Standby() && (!role.IsAtConsistentCut(s.state.Standby) || !maps.Equal(s.values(), s.source.values()))
 				problem := s.state.Standby.GetProgress().GetProblem()
 				stuck = behind && (problem == errPromotionRecorded.Error() || problem == errNoRecord.Error() && len(s.recordKeys()) == 0)
+				if strings.Contains(problem, "may still be in transfer") { // interrupted pruning looks like a replica that lags
+					limit = targetReplicationTimeout + 3*time.Minute
+				}
 			})
 			if behind {
 				h.release(s.source)
@@ -364,7 +368,7 @@ func (h *history) heal() {
 				_, err := s.promote(s.source.target, PromoteOptions{Abandon: true})
 				require.NoError(h.t, err)
 			}
-			require.Less(h.t, time.Since(began), 3*time.Minute, "%s does not catch up", s.id)
+			require.Less(h.t, time.Since(began), limit, "%s does not catch up", s.id)
 		}
 	}
 }

@@ -44,6 +44,8 @@ func (a *applier) loadBackup(ctx context.Context, cause error) error {
 			a.endLoad()
 			return err
 		}
+	} else if err := a.confirmStillVerified(ctx); err != nil { // a recovery may have caused the interruption
+		return err
 	}
 	l := a.activeLoad
 	a.Notify(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", archive.FormatMoment(l.BackupMoment), a.cloneProgress().GetLoad().GetDone(), l.Partitions))

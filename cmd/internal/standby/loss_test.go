@@ -3,6 +3,7 @@ package standby
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -143,6 +144,48 @@ func TestManifestThatArrivesBeforeItsSegmentsCausesNoLoad(t *testing.T) {
 			})
 		})
 	}
+}
+
+// rolledBack is a cluster whose nodes start with older disks when a load first looks for surplus keys.
+type rolledBack struct {
+	*process
+	disks []partitionLog
+}
+
+func (r rolledBack) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
+	first := false
+	r.locked(func() {
+		if first = r.losses == 0; first {
+			r.setBack(r.disks, []int{0, 1, 2}, false)
+		}
+	})
+	if first {
+		return nil, errCut
+	}
+	return r.process.ReadPage(ctx, req)
+}
+
+func (r rolledBack) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error {
+	r.locked(func() {
+		if r.read != r.losses {
+			r.failf("the applier writes to older disks, and has not read their record")
+		}
+	})
+	return r.process.ApplyChanges(ctx, req)
+}
+
+// Deletes on the older disks would leave their stamps valid, although keys are missing.
+func TestInterruptedLoadChecksForARecovery(t *testing.T) {
+	followingPair(t, func(t *testing.T, p *pair) {
+		p.applying.kill()
+		p.gap()
+		c := rolledBack{process: &process{site: p.standby}}
+		p.locked(func() { c.disks = slices.Clone(p.standby.logs) })
+		source, o := c.options("applier", p.target)
+		p.standby.start(c.process, func(ctx context.Context) error { return Follow(ctx, c, source, o) })
+		p.requireFollows()
+		p.locked(func() { require.Equal(t, 1, p.standby.losses) })
+	})
 }
 
 func TestFutureStandbyIsClosedBeforeTheFirstBackup(t *testing.T) {
