@@ -131,15 +131,16 @@ func (f *fragile) awaitApplied() {
 	})
 }
 
-// lead makes m the primary of all partitions, so that clients read its copies.
+// lead makes m the primary of all partitions, so that clients read its copies. If its log has lost its end, m hands them
+// back until it has caught up.
 func (f *fragile) lead(m *member) {
 	f.healthy()
-	for _, p := range f.coordinator.current().Partitions {
-		if p.Primary != m.node.self() {
-			f.coordinator.decide(f.t, p.ID, func(p *ring.Partition) { p.Primary = m.node.self() })
-		}
-	}
 	await.Until(f.t, "the node is the only primary", func() bool {
+		for _, p := range f.coordinator.current().Partitions {
+			if p.Primary != m.node.self() && p.IsInSync(m.node.self()) {
+				f.coordinator.decide(f.t, p.ID, func(p *ring.Partition) { p.Primary = m.node.self() })
+			}
+		}
 		primaries, _ := m.node.partitionCounts()
 		return primaries == fragilePartitions
 	})
