@@ -29,7 +29,9 @@ func TestPrograms(t *testing.T) {
 
 		"return table.foreach({a = 1}, function(k, v) return k .. v end)":              "a1",
 		"return table.foreachi({5, 6}, function(i, v) if v > 5 then return i end end)": "2",
-		"return pcall(error, 'x', 0)":                                                  "false x",
+		"return ({type\n(1)})[1]":     "number",
+		"return type\n(1)":            "test:2: ambiguous syntax (function call x new statement) near '('",
+		"return pcall(error, 'x', 0)": "false x",
 		"local m = {__lt = rawequal} return setmetatable({}, m) < setmetatable({}, m)": "false",
 		"local a" + strings.Repeat(", a", 200):                                         "test:1: main function has more than 200 local variables",
 	} {

@@ -195,9 +195,12 @@ func (p *parser) constructor() expression {
 	return e
 }
 
+// peekToken returns the token after the current one. As in Lua 5.1, the current one then counts as part of that token's line.
 func (p *parser) peekToken() token {
 	ahead := p.lexer
-	return ahead.next()
+	next := ahead.next()
+	p.token.line = next.line
+	return next
 }
 
 // roundSize rounds up to four significant bits, as Lua does with the sizes of a constructor.
