@@ -107,30 +107,32 @@ func TestRequestThatIsTooOldGetsANewID(t *testing.T) {
 }
 
 func TestUnknownOutcome(t *testing.T) {
-	h, seen := recorded(failing(2, kverr.OutcomeUnknown))
-	c, n, _ := cluster(t, Config{}, h)
-	res, err := c.Put(t.Context(), []byte("k"), nil)
-	require.NoError(t, err)
-	require.Equal(t, 3, res.Attempts)
-	require.Equal(t, (<-seen).GetRequestId(), (<-seen).GetRequestId())
+	virtually(t, func(t *testing.T) {
+		h, seen := recorded(failing(2, kverr.OutcomeUnknown))
+		c, n, _ := cluster(t, Config{}, h)
+		res, err := c.Put(t.Context(), []byte("k"), nil)
+		require.NoError(t, err)
+		require.Equal(t, 3, res.Attempts)
+		require.Equal(t, (<-seen).GetRequestId(), (<-seen).GetRequestId())
 
-	n.handle(inTurn(answered(kverr.OutcomeUnknown, 0), forgottenAnswer))
-	res, err = c.Put(t.Context(), []byte("k"), nil)
-	e := requireCode(t, kverr.OutcomeUnknown, err)
-	require.Contains(t, e.Message, "2 times")
-	require.Equal(t, 2, res.Attempts)
+		n.handle(inTurn(answered(kverr.OutcomeUnknown, 0), forgottenAnswer))
+		res, err = c.Put(t.Context(), []byte("k"), nil)
+		e := requireCode(t, kverr.OutcomeUnknown, err)
+		require.Contains(t, e.Message, "2 times")
+		require.Equal(t, 2, res.Attempts)
 
-	// The first attempt leaves doubt, and all others are refused until the deadline.
-	n.handle(first(kverr.OutcomeUnknown, kverr.Busy))
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Millisecond)
-	defer cancel()
-	_, err = c.Put(ctx, []byte("k"), nil)
-	requireCode(t, kverr.OutcomeUnknown, err)
+		// The first attempt leaves doubt, and all others are refused until the deadline.
+		n.handle(first(kverr.OutcomeUnknown, kverr.Busy))
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Millisecond)
+		defer cancel()
+		_, err = c.Put(ctx, []byte("k"), nil)
+		requireCode(t, kverr.OutcomeUnknown, err)
 
-	n.handle(failing(2, kverr.OutcomeUnknown))
-	v, err := c.Get(t.Context(), []byte("k"))
-	require.NoError(t, err)
-	require.Equal(t, 3, v.Attempts)
+		n.handle(failing(2, kverr.OutcomeUnknown))
+		v, err := c.Get(t.Context(), []byte("k"))
+		require.NoError(t, err)
+		require.Equal(t, 3, v.Attempts)
+	})
 }
 
 // TestHungPrimaryIsLeftForTheNewOne checks requests that wait at a node, on the wire or queued. They must go to the new

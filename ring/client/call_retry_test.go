@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
-	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -126,26 +125,27 @@ func TestUnknownMemberWaitsForTheTable(t *testing.T) {
 }
 
 func TestNodesThatSendRoundInCirclesAreNotHammered(t *testing.T) {
-	n1, n2, first, _ := moved(t)
-	var hops atomic.Uint64
-	circle := func(other *fakeNode) handler {
-		return func(r *kringv1.Request) (*kringv1.Response, error) {
-			hops.Add(1)
-			p := first.Partitions[r.GetPartition()].Clone()
-			m := first.Member(other.id)
-			p.Epoch, p.Primary, p.InSync = ring.Epoch(r.GetEpoch()).Next(), m.Replica(), []ring.Replica{m.Replica()}
-			return &kringv1.Response{Code: kverr.NotPrimary, Configuration: ringpb.FromPartition(&p)}, nil
+	virtually(t, func(t *testing.T) {
+		n1, n2, first, _ := moved(t)
+		var hops atomic.Uint64
+		circle := func(other *fakeNode) handler {
+			return func(r *kringv1.Request) (*kringv1.Response, error) {
+				hops.Add(1)
+				p := first.Partitions[r.GetPartition()].Clone()
+				m := first.Member(other.id)
+				p.Epoch, p.Primary, p.InSync = ring.Epoch(r.GetEpoch()).Next(), m.Replica(), []ring.Replica{m.Replica()}
+				return &kringv1.Response{Code: kverr.NotPrimary, Configuration: ringpb.FromPartition(&p)}, nil
+			}
 		}
-	}
-	n1.handle(circle(n2))
-	n2.handle(circle(n1))
-	c := open(t, Config{}, startCoordinator(t, first))
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	_, err := c.Get(ctx, []byte("k"))
-	// The time may be up during an attempt, or in a pause.
-	require.Contains(t, []kverr.Code{kverr.Unavailable, kverr.Deadline}, kverr.CodeOf(err), "%v", err)
-	require.Less(t, hops.Load(), uint64(1000))
+		n1.handle(circle(n2))
+		n2.handle(circle(n1))
+		c := open(t, Config{}, startCoordinator(t, first))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err := c.Get(ctx, []byte("k"))
+		requireCode(t, kverr.Unavailable, err)
+		require.Less(t, hops.Load(), uint64(1000))
+	})
 }
 
 func TestRefusalsAreTriedAgainUnderOneRequestID(t *testing.T) {
@@ -169,20 +169,21 @@ func TestRefusalsAreTriedAgainUnderOneRequestID(t *testing.T) {
 }
 
 func TestGivingUpSaysWhenToComeBack(t *testing.T) {
-	slowtest.Mark(t)
-	c, n, _ := cluster(t, Config{}, failing(1<<60, kverr.Busy))
-	for code, want := range map[kverr.Code]kverr.Code{
-		kverr.Busy: kverr.Busy, kverr.Unavailable: kverr.Unavailable, kverr.NotPrimary: kverr.Unavailable,
-	} {
-		n.handle(failing(1<<60, code))
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		_, err := c.Put(ctx, []byte("k"), nil)
-		e := requireCode(t, want, err)
-		require.GreaterOrEqual(t, e.RetryAfter, minRetryAfter)
-		require.Equal(t, kverr.OutcomeNone, kverr.OutcomeOf(e.Code))
-		require.NoError(t, ctx.Err(), "it leaves the caller time to say so")
-		cancel()
-	}
+	virtually(t, func(t *testing.T) {
+		c, n, _ := cluster(t, Config{}, failing(1<<60, kverr.Busy))
+		for code, want := range map[kverr.Code]kverr.Code{
+			kverr.Busy: kverr.Busy, kverr.Unavailable: kverr.Unavailable, kverr.NotPrimary: kverr.Unavailable,
+		} {
+			n.handle(failing(1<<60, code))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := c.Put(ctx, []byte("k"), nil)
+			e := requireCode(t, want, err)
+			require.GreaterOrEqual(t, e.RetryAfter, minRetryAfter)
+			require.Equal(t, kverr.OutcomeNone, kverr.OutcomeOf(e.Code))
+			require.NoError(t, ctx.Err(), "it leaves the caller time to say so")
+			cancel()
+		}
+	})
 }
 
 func TestCancelBetweenAttempts(t *testing.T) {
@@ -205,17 +206,19 @@ func TestCancelBetweenAttempts(t *testing.T) {
 }
 
 func TestDeadlineWithoutAnswer(t *testing.T) {
-	c, _, _ := cluster(t, Config{Timeout: 30 * time.Millisecond}, silent)
-	_, err := c.Get(t.Context(), []byte("k"))
-	requireCode(t, kverr.Deadline, err)
-	_, err = c.Put(t.Context(), []byte("k"), nil)
-	requireCode(t, kverr.OutcomeUnknown, err)
+	virtually(t, func(t *testing.T) {
+		c, _, _ := cluster(t, Config{Timeout: 30 * time.Millisecond}, silent)
+		_, err := c.Get(t.Context(), []byte("k"))
+		requireCode(t, kverr.Deadline, err)
+		_, err = c.Put(t.Context(), []byte("k"), nil)
+		requireCode(t, kverr.OutcomeUnknown, err)
 
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
-	defer cancel()
-	_, err = c.Put(ctx, []byte("k"), nil)
-	requireCode(t, kverr.OutcomeUnknown, err)
-	require.Zero(t, c.Stats().InFlight)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
+		defer cancel()
+		_, err = c.Put(ctx, []byte("k"), nil)
+		requireCode(t, kverr.OutcomeUnknown, err)
+		require.Zero(t, c.Stats().InFlight)
+	})
 }
 
 func TestContextThatHasEndedSendsNothing(t *testing.T) {

@@ -131,8 +131,10 @@ func TestGatewayThatNamesNone(t *testing.T) {
 		notKring.URL:         "404 Not Found: is this the address of a Kring gateway?",
 		"http://127.0.0.1:1": "connection refused",
 	} {
+		c := coordinators(t, StaticSeeds(seed))
+		require.Empty(t, c.orderedSeeds(t.Context())) // asks the gateway, however long that takes
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		_, err := coordinators(t, StaticSeeds(seed)).GetCluster(ctx)
+		_, err := c.GetCluster(ctx)
 		cancel()
 		require.ErrorContains(t, err, want)
 		require.ErrorContains(t, err, seed)
@@ -141,12 +143,14 @@ func TestGatewayThatNamesNone(t *testing.T) {
 }
 
 func TestOpenNamesEverySeedThatFailed(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	_, err := Open(ctx, Config{
-		Seeds: StaticSeeds("127.0.0.1:1", "127.0.0.1:2"), Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+	virtually(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		_, err := Open(ctx, Config{
+			Seeds: StaticSeeds("127.0.0.1:1", "127.0.0.1:2"), Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		})
+		require.ErrorContains(t, err, "coordinator 127.0.0.1:1: ")
+		require.ErrorContains(t, err, "coordinator 127.0.0.1:2: ")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
-	require.ErrorContains(t, err, "coordinator 127.0.0.1:1: ")
-	require.ErrorContains(t, err, "coordinator 127.0.0.1:2: ")
-	require.ErrorIs(t, err, context.DeadlineExceeded)
 }

@@ -2,13 +2,13 @@ package client
 
 import (
 	"context"
-	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -107,35 +107,39 @@ func TestFinalErrorsOfCoordinators(t *testing.T) {
 }
 
 func TestNoCoordinatorAnswersInTime(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and sends nothing
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close()) }()
-	for _, seeds := range [][]string{{l.Addr().String()}, {}} {
-		c := coordinators(t, StaticSeeds(seeds...))
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
-		_, err = c.GetCluster(ctx)
-		e := requireCode(t, kverr.Deadline, err)
-		require.Contains(t, e.Message, "last failure")
-		cancel()
-	}
+	virtually(t, func(t *testing.T) {
+		l, err := system.Listen("127.0.0.1:0") // accepts connections and sends nothing
+		require.NoError(t, err)
+		defer func() { require.NoError(t, l.Close()) }()
+		for _, seeds := range [][]string{{l.Addr().String()}, {}} {
+			c := coordinators(t, StaticSeeds(seeds...))
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
+			_, err = c.GetCluster(ctx)
+			e := requireCode(t, kverr.Deadline, err)
+			require.Contains(t, e.Message, "last failure")
+			cancel()
+		}
+	})
 }
 
 func TestHungCoordinatorDoesNotUseUpShortDeadlines(t *testing.T) {
-	hung, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and sends nothing
-	require.NoError(t, err)
-	defer func() { require.NoError(t, hung.Close()) }()
-	live := startCoordinator(t, tableOf(1, fakeMembers...))
-	c := coordinators(t, StaticSeeds(hung.Addr().String(), live.address))
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	_, err = c.GetCluster(ctx)
-	require.NoError(t, err)
-	require.Equal(t, live.address, c.orderedSeeds(t.Context())[0])
+	virtually(t, func(t *testing.T) {
+		hung, err := system.Listen("127.0.0.1:0") // accepts connections and sends nothing
+		require.NoError(t, err)
+		defer func() { require.NoError(t, hung.Close()) }()
+		live := startCoordinator(t, tableOf(1, fakeMembers...))
+		c := coordinators(t, StaticSeeds(hung.Addr().String(), live.address))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err = c.GetCluster(ctx)
+		require.NoError(t, err)
+		require.Equal(t, live.address, c.orderedSeeds(t.Context())[0])
 
-	ended, end := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
-	defer end()
-	require.Equal(t, minCoordinatorTimeout, timeoutPerCoordinator(ended, 1))
-	require.Equal(t, maxCoordinatorTimeout, timeoutPerCoordinator(t.Context(), 5))
+		ended, end := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
+		defer end()
+		require.Equal(t, minCoordinatorTimeout, timeoutPerCoordinator(ended, 1))
+		require.Equal(t, maxCoordinatorTimeout, timeoutPerCoordinator(t.Context(), 5))
+	})
 }
 
 func TestFormerSeedsAreLetGo(t *testing.T) {
@@ -159,27 +163,29 @@ func TestFormerSeedsAreLetGo(t *testing.T) {
 
 // TestCoordinatorsOfSeveralClusters: a wrong cluster is no reason to give up while another seed may be right.
 func TestCoordinatorsOfSeveralClusters(t *testing.T) {
-	foreign := tableOf(9, fakeMembers...)
-	foreign.Settings.ClusterID = "other"
-	foreignCoordinator, own := startCoordinator(t, foreign), startCoordinator(t, tableOf(1, fakeMembers...))
-	c := coordinators(t, StaticSeeds(foreignCoordinator.address, own.address))
-	c.SetCluster("test")
-	for range 2 { // an older coordinator does not check for which cluster a call is
-		resp, err := c.GetCluster(t.Context())
+	virtually(t, func(t *testing.T) {
+		foreign := tableOf(9, fakeMembers...)
+		foreign.Settings.ClusterID = "other"
+		foreignCoordinator, own := startCoordinator(t, foreign), startCoordinator(t, tableOf(1, fakeMembers...))
+		c := coordinators(t, StaticSeeds(foreignCoordinator.address, own.address))
+		c.SetCluster("test")
+		for range 2 { // an older coordinator does not check for which cluster a call is
+			resp, err := c.GetCluster(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, "test", resp.GetSettings().GetClusterId())
+			c.prefer(foreignCoordinator.address)
+		}
+		foreignCoordinator.refuse(kverr.New(kverr.WrongCluster, "this is cluster other"))
+		_, err := c.Locate(t.Context(), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 3}})
 		require.NoError(t, err)
-		require.Equal(t, "test", resp.GetSettings().GetClusterId())
-		c.prefer(foreignCoordinator.address)
-	}
-	foreignCoordinator.refuse(kverr.New(kverr.WrongCluster, "this is cluster other"))
-	_, err := c.Locate(t.Context(), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 3}})
-	require.NoError(t, err)
 
-	own.refuse(kverr.New(kverr.Unavailable, "it restarts"))
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err = c.GetCluster(ctx)
-	requireCode(t, kverr.Deadline, err)
-	own.refuse(kverr.New(kverr.WrongCluster, "this is a third one"))
-	_, err = c.GetCluster(t.Context())
-	requireCode(t, kverr.WrongCluster, err)
+		own.refuse(kverr.New(kverr.Unavailable, "it restarts"))
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err = c.GetCluster(ctx)
+		requireCode(t, kverr.Deadline, err)
+		own.refuse(kverr.New(kverr.WrongCluster, "this is a third one"))
+		_, err = c.GetCluster(t.Context())
+		requireCode(t, kverr.WrongCluster, err)
+	})
 }

@@ -13,29 +13,29 @@ import (
 )
 
 func TestContextErrorsAreFound(t *testing.T) {
-	c, _, _ := cluster(t, Config{}, silent)
-	calls := map[string]func(context.Context) error{
-		"get": func(ctx context.Context) error { _, err := c.Get(ctx, []byte("k")); return err },
-		"put": func(ctx context.Context) error { _, err := c.Put(ctx, []byte("k"), nil); return err },
-	}
-	for name, call := range calls {
-		t.Run(name, func(t *testing.T) {
+	virtually(t, func(t *testing.T) {
+		c, _, _ := cluster(t, Config{}, silent)
+		calls := map[string]func(context.Context) error{
+			"get": func(ctx context.Context) error { _, err := c.Get(ctx, []byte("k")); return err },
+			"put": func(ctx context.Context) error { _, err := c.Put(ctx, []byte("k"), nil); return err },
+		}
+		for name, call := range calls {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-			defer cancel()
 			err := call(ctx)
-			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.NotErrorIs(t, err, context.Canceled)
+			cancel()
+			require.ErrorIs(t, err, context.DeadlineExceeded, name)
+			require.NotErrorIs(t, err, context.Canceled, name)
 
 			ctx, cancel = context.WithCancel(t.Context())
 			cancel()
 			err = call(ctx)
-			require.ErrorIs(t, err, context.Canceled)
-			require.NotErrorIs(t, err, context.DeadlineExceeded)
-		})
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	require.ErrorIs(t, calls["put"](ctx), ErrOutcomeUnknown, "the node may still apply it")
+			require.ErrorIs(t, err, context.Canceled, name)
+			require.NotErrorIs(t, err, context.DeadlineExceeded, name)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, calls["put"](ctx), ErrOutcomeUnknown, "the node may still apply it")
+	})
 }
 
 func TestErrorsToCompare(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -22,7 +23,7 @@ import (
 // errBreak ends the stream if a fakeNode's handler returns it.
 var errBreak = errors.New("the fake node breaks the stream")
 
-// fakeNode serves the data service on a loopback socket. The test provides the answers.
+// fakeNode serves the data service on a loopback address. The test provides the answers.
 type fakeNode struct {
 	kringv1.UnimplementedDataServiceServer
 	id      ring.NodeID
@@ -76,7 +77,7 @@ func startNode(t testing.TB, id ring.NodeID, h handler) *fakeNode {
 
 func startNodeAt(t testing.TB, id ring.NodeID, address string, h handler) *fakeNode {
 	t.Helper()
-	l, err := net.Listen("tcp", address)
+	l, err := system.Listen(address)
 	require.NoError(t, err)
 	n := &fakeNode{id: id, address: l.Addr().String(), server: grpc.NewServer(codec.ServerOptions()...)}
 	n.handle(h)
@@ -174,7 +175,7 @@ type fakeCoordinator struct {
 
 func startCoordinator(t testing.TB, table *ring.Table) *fakeCoordinator {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := system.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	c := &fakeCoordinator{
 		address: l.Addr().String(), server: grpc.NewServer(codec.ServerOptions()...), table: table, changed: make(chan struct{}),

@@ -139,16 +139,18 @@ func TestLargeValuesTravelApart(t *testing.T) {
 }
 
 func TestUnaryAnswersAsTheStreamDoes(t *testing.T) {
-	c, n, _ := cluster(t, Config{}, echo)
-	v, err := c.Get(t.Context(), []byte("key"), Unary())
-	require.NoError(t, err)
-	require.Equal(t, "key", string(v.Value))
-	require.Zero(t, n.streams.Load())
-	n.server.Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err = c.Put(ctx, []byte("key"), nil, Unary())
-	requireCode(t, kverr.OutcomeUnknown, err)
+	virtually(t, func(t *testing.T) {
+		c, n, _ := cluster(t, Config{}, echo)
+		v, err := c.Get(t.Context(), []byte("key"), Unary())
+		require.NoError(t, err)
+		require.Equal(t, "key", string(v.Value))
+		require.Zero(t, n.streams.Load())
+		n.server.Stop()
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err = c.Put(ctx, []byte("key"), nil, Unary())
+		requireCode(t, kverr.OutcomeUnknown, err)
+	})
 }
 
 func TestClosedClientRefuses(t *testing.T) {
@@ -210,23 +212,25 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 }
 
 func TestOpenSaysWhatIsMissing(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	none := startNodeAt(t, "none", "127.0.0.1:0", echo) // a server, but no coordinator
-	_, err := Open(ctx, Config{Seeds: StaticSeeds(none.address)})
-	e := requireCode(t, kverr.Deadline, err)
-	require.Contains(t, e.Message, none.address)
+	virtually(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		none := startNodeAt(t, "none", "127.0.0.1:0", echo) // a server, but no coordinator
+		_, err := Open(ctx, Config{Seeds: StaticSeeds(none.address)})
+		e := requireCode(t, kverr.Deadline, err)
+		require.Contains(t, e.Message, none.address)
 
-	forming := startCoordinator(t, &ring.Table{Version: 1, Settings: ring.Settings{ClusterID: "test"}})
-	ctx, cancel = context.WithTimeout(t.Context(), time.Second) // enough to reach it on a busy machine
-	defer cancel()
-	_, err = Open(ctx, Config{Seeds: StaticSeeds(forming.address)})
-	require.ErrorContains(t, err, "2 more nodes")
+		forming := startCoordinator(t, &ring.Table{Version: 1, Settings: ring.Settings{ClusterID: "test"}})
+		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = Open(ctx, Config{Seeds: StaticSeeds(forming.address)})
+		require.ErrorContains(t, err, "2 more nodes")
 
-	ctx, cancel = context.WithCancel(t.Context())
-	cancel()
-	_, err = Open(ctx, Config{Seeds: StaticSeeds()})
-	requireCode(t, kverr.Canceled, err)
+		ctx, cancel = context.WithCancel(t.Context())
+		cancel()
+		_, err = Open(ctx, Config{Seeds: StaticSeeds()})
+		requireCode(t, kverr.Canceled, err)
+	})
 }
 
 func TestOpenRefusesAnotherCluster(t *testing.T) {

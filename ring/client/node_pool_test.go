@@ -268,19 +268,21 @@ func TestRemovedMemberIsLetGo(t *testing.T) {
 }
 
 func TestNodeThatIsAwayIsTriedUntilTheDeadline(t *testing.T) {
-	c, n, _ := cluster(t, Config{}, echo)
-	n.server.Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // enough to be refused on a busy machine
-	defer cancel()
-	_, err := c.Put(ctx, []byte("k"), nil)
-	e := requireCode(t, kverr.Unavailable, err)
-	require.Positive(t, e.RetryAfter)
+	virtually(t, func(t *testing.T) {
+		c, n, _ := cluster(t, Config{}, echo)
+		n.server.Stop()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := c.Put(ctx, []byte("k"), nil)
+		e := requireCode(t, kverr.Unavailable, err)
+		require.Positive(t, e.RetryAfter)
 
-	ended := make(chan error, 1)
-	go func() {
-		_, err := c.Put(t.Context(), []byte("k"), nil)
-		ended <- err
-	}()
-	startNodeAt(t, "n1", n.address, echo)
-	require.NoError(t, <-ended, "it comes back in time")
+		ended := make(chan error, 1)
+		go func() {
+			_, err := c.Put(t.Context(), []byte("k"), nil)
+			ended <- err
+		}()
+		startNodeAt(t, "n1", n.address, echo)
+		require.NoError(t, <-ended, "it comes back in time")
+	})
 }
