@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 )
 
 func TestVersionFlag(t *testing.T) {
@@ -89,17 +90,19 @@ func TestPutSaysThatItReadsStandardInput(t *testing.T) {
 }
 
 func TestATimeoutIsCalledOne(t *testing.T) {
-	release := make(chan struct{})
-	address, _ := clitest.Gateway(t, func(http.ResponseWriter, *http.Request) { <-release })
-	t.Cleanup(func() { close(release) })
-	code, _, errs := kring("get", "k", "--timeout", "100ms", "--addr", address)
-	require.Equal(t, exit.Failed, code)
-	require.Contains(t, errs, "timeout: no answer within")
-	require.NotContains(t, errs, "could be reached")
-	code, _, errs = kring("put", "k", "v", "--timeout", "100ms", "--addr", address)
-	require.Equal(t, exit.OutcomeUnknown, code)
-	require.Contains(t, errs, "timeout: no answer within")
-	require.Contains(t, errs, "may or may not have happened")
+	virtual.Run(t, func(t *testing.T) {
+		release := make(chan struct{})
+		address, _ := clitest.Gateway(t, func(http.ResponseWriter, *http.Request) { <-release })
+		t.Cleanup(func() { close(release) })
+		code, _, errs := kring("get", "k", "--timeout", "100ms", "--addr", address)
+		require.Equal(t, exit.Failed, code)
+		require.Contains(t, errs, "timeout: no answer within")
+		require.NotContains(t, errs, "could be reached")
+		code, _, errs = kring("put", "k", "v", "--timeout", "100ms", "--addr", address)
+		require.Equal(t, exit.OutcomeUnknown, code)
+		require.Contains(t, errs, "timeout: no answer within")
+		require.Contains(t, errs, "may or may not have happened")
+	})
 }
 
 // TestErrorsAreJSONToo checks that errors are in JSON wherever -o json stands, even if the error comes before it.

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -107,7 +108,7 @@ func TestRequestThatIsTooOldGetsANewID(t *testing.T) {
 }
 
 func TestUnknownOutcome(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		h, seen := recorded(failing(2, kverr.OutcomeUnknown))
 		c, n, _ := cluster(t, Config{}, h)
 		res, err := c.Put(t.Context(), []byte("k"), nil)

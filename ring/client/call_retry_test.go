@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -125,7 +126,7 @@ func TestUnknownMemberWaitsForTheTable(t *testing.T) {
 }
 
 func TestNodesThatSendRoundInCirclesAreNotHammered(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		n1, n2, first, _ := moved(t)
 		var hops atomic.Uint64
 		circle := func(other *fakeNode) handler {
@@ -169,7 +170,7 @@ func TestRefusalsAreTriedAgainUnderOneRequestID(t *testing.T) {
 }
 
 func TestGivingUpSaysWhenToComeBack(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		c, n, _ := cluster(t, Config{}, failing(1<<60, kverr.Busy))
 		for code, want := range map[kverr.Code]kverr.Code{
 			kverr.Busy: kverr.Busy, kverr.Unavailable: kverr.Unavailable, kverr.NotPrimary: kverr.Unavailable,
@@ -206,7 +207,7 @@ func TestCancelBetweenAttempts(t *testing.T) {
 }
 
 func TestDeadlineWithoutAnswer(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		c, _, _ := cluster(t, Config{Timeout: 30 * time.Millisecond}, silent)
 		_, err := c.Get(t.Context(), []byte("k"))
 		requireCode(t, kverr.Deadline, err)

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
 // TestNodeOfAnotherCluster: the address of a node may pass to a node of another cluster before the partition map changes.
 // That one refuses the requests, and they are retried until the right node answers.
 func TestNodeOfAnotherCluster(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		for _, options := range [][]Option{nil, {Unary()}} {
 			c, n, _ := cluster(t, Config{Timeout: 200 * time.Millisecond}, echo)
 			another, own := "another", "test"

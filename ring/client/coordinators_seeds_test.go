@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -143,7 +144,7 @@ func TestGatewayThatNamesNone(t *testing.T) {
 }
 
 func TestOpenNamesEverySeedThatFailed(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		_, err := Open(ctx, Config{

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/system"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -107,7 +108,7 @@ func TestFinalErrorsOfCoordinators(t *testing.T) {
 }
 
 func TestNoCoordinatorAnswersInTime(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		l, err := system.Listen("127.0.0.1:0") // accepts connections and sends nothing
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()
@@ -123,7 +124,7 @@ func TestNoCoordinatorAnswersInTime(t *testing.T) {
 }
 
 func TestHungCoordinatorDoesNotUseUpShortDeadlines(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		hung, err := system.Listen("127.0.0.1:0") // accepts connections and sends nothing
 		require.NoError(t, err)
 		defer func() { require.NoError(t, hung.Close()) }()
@@ -163,7 +164,7 @@ func TestFormerSeedsAreLetGo(t *testing.T) {
 
 // TestCoordinatorsOfSeveralClusters: a wrong cluster is no reason to give up while another seed may be right.
 func TestCoordinatorsOfSeveralClusters(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		foreign := tableOf(9, fakeMembers...)
 		foreign.Settings.ClusterID = "other"
 		foreignCoordinator, own := startCoordinator(t, foreign), startCoordinator(t, tableOf(1, fakeMembers...))

@@ -8,12 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
 func TestContextErrorsAreFound(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		c, _, _ := cluster(t, Config{}, silent)
 		calls := map[string]func(context.Context) error{
 			"get": func(ctx context.Context) error { _, err := c.Get(ctx, []byte("k")); return err },

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -139,7 +140,7 @@ func TestLargeValuesTravelApart(t *testing.T) {
 }
 
 func TestUnaryAnswersAsTheStreamDoes(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		c, n, _ := cluster(t, Config{}, echo)
 		v, err := c.Get(t.Context(), []byte("key"), Unary())
 		require.NoError(t, err)
@@ -212,7 +213,7 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 }
 
 func TestOpenSaysWhatIsMissing(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		none := startNodeAt(t, "none", "127.0.0.1:0", echo) // a server, but no coordinator

@@ -5,14 +5,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring/client"
 )
 
-func TestMain(m *testing.M) {
-	system.Simulate(client.SimulatedHost)
-	goleak.VerifyTestMain(withCluster{m})
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(withCluster{m}) }
 
 // withCluster starts a cluster for the examples and then runs the tests.
 type withCluster struct{ tests *testing.M }

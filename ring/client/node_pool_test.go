@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -268,7 +269,7 @@ func TestRemovedMemberIsLetGo(t *testing.T) {
 }
 
 func TestNodeThatIsAwayIsTriedUntilTheDeadline(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
 		c, n, _ := cluster(t, Config{}, echo)
 		n.server.Stop()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -16,6 +16,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/system"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 )
 
 func clientOf(t *testing.T, addresses ...string) *Client {
@@ -227,26 +229,31 @@ func TestAnIdempotentMutationIsTriedAtTheNextGateway(t *testing.T) {
 }
 
 func TestOfAReadNothingIsUnknown(t *testing.T) {
-	var asked string
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked = r.Header.Get("Request-Timeout")
-		w.WriteHeader(http.StatusBadGateway)
-	}))
-	defer s.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err := clientOf(t, s.URL).Get(ctx, []byte("k"))
-	require.ErrorContains(t, err, "is it a Kring gateway?")
-	require.Equal(t, exit.Failed, ExitCode(err))
-	long, err := strconv.ParseFloat(asked, 64)
-	require.NoError(t, err)
-	require.Greater(t, long, 0.7)
+	virtual.Run(t, func(t *testing.T) {
+		var asked string
+		l, err := system.Listen("127.0.0.1:0")
+		require.NoError(t, err)
+		s := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			asked = r.Header.Get("Request-Timeout")
+			w.WriteHeader(http.StatusBadGateway)
+		})}}
+		s.Start()
+		defer s.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = clientOf(t, s.URL).Get(ctx, []byte("k"))
+		require.ErrorContains(t, err, "is it a Kring gateway?")
+		require.Equal(t, exit.Failed, ExitCode(err))
+		long, err := strconv.ParseFloat(asked, 64)
+		require.NoError(t, err)
+		require.Greater(t, long, 0.7)
 
-	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err = clientOf(t, s.URL).Get(short, []byte("k"))
-	require.Error(t, err)
-	seconds, err := strconv.ParseFloat(asked, 64)
-	require.NoError(t, err)
-	require.Greater(t, seconds, 0.02, "short as the time is, the gateway gets most of it")
+		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err = clientOf(t, s.URL).Get(short, []byte("k"))
+		require.Error(t, err)
+		seconds, err := strconv.ParseFloat(asked, 64)
+		require.NoError(t, err)
+		require.Greater(t, seconds, 0.02, "short as the time is, the gateway gets most of it")
+	})
 }

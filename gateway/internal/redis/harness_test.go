@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/system"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -34,7 +35,7 @@ type testFrontend struct {
 // open starts a frontend. At the end of the test, it checks that the frontend has returned all its memory and turns.
 func open(t *testing.T, store *memory, change ...func(*core.Config, *Config)) *testFrontend {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := system.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	return openAt(t, l, store, change...)
 }
@@ -79,7 +80,7 @@ func (d *testFrontend) dial() *peer { return dial(d.t, "tcp", d.address) }
 
 func dial(t *testing.T, network, address string) *peer {
 	t.Helper()
-	conn, err := net.Dial(network, address)
+	conn, err := system.Dialer(new(net.Dialer))(t.Context(), network, address)
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	p := &peer{conn, t, bufio.NewReader(conn)}

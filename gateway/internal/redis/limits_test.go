@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -137,16 +138,18 @@ func TestStoppedScriptWritesNothing(t *testing.T) {
 }
 
 func TestConnectionsLeaveSlotsForREST(t *testing.T) {
-	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxConnections, own.commandTimeout = 8, 50*time.Millisecond })
-	var last *peer
-	for range 7 {
-		last = d.dial()
-		last.expect("ping => +PONG")
-	}
-	surplus := d.dial()
-	surplus.expect("ping => -ERR max number of clients reached")
-	surplus.requireClosed()
-	require.Equal(t, "1", last.info("stats")["rejected_connections"])
+	virtual.Run(t, func(t *testing.T) {
+		d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxConnections, own.commandTimeout = 8, 50*time.Millisecond })
+		var last *peer
+		for range 7 {
+			last = d.dial()
+			last.expect("ping => +PONG")
+		}
+		surplus := d.dial()
+		surplus.expect("ping => -ERR max number of clients reached")
+		surplus.requireClosed()
+		require.Equal(t, "1", last.info("stats")["rejected_connections"])
+	})
 }
 
 // TestRefusalsOfKringBeginWithLimit has the refusals that no other test reaches. phpredis hides an error that begins with ERR.
@@ -163,14 +166,16 @@ func TestRefusalsOfKringBeginWithLimit(t *testing.T) {
 }
 
 func TestTimeThatWentIntoWaitingIsNoLimit(t *testing.T) {
-	d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.commandTimeout = 50 * time.Millisecond })
-	d.store.intercept(func(ctx context.Context, _ []client.Op) error {
-		<-ctx.Done() // the read succeeds at the last moment
-		return nil
+	virtual.Run(t, func(t *testing.T) {
+		d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.commandTimeout = 50 * time.Millisecond })
+		d.store.intercept(func(ctx context.Context, _ []client.Op) error {
+			<-ctx.Done() // the read succeeds at the last moment
+			return nil
+		})
+		p := d.dial()
+		p.requireAnswer("-UNAVAILABLE…", p.do("eval", "return redis.call('incr', KEYS[1])", "1", "k"))
+		d.dial().expect("append k x => -UNAVAILABLE…")
 	})
-	p := d.dial()
-	p.requireAnswer("-UNAVAILABLE…", p.do("eval", "return redis.call('incr', KEYS[1])", "1", "k"))
-	d.dial().expect("append k x => -UNAVAILABLE…")
 }
 
 // TestNewBytesCountAsMemory has commands that build more than the gateway's 4 MiB from a few bytes.

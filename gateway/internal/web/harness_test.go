@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -68,7 +69,7 @@ type harness struct {
 // start runs a gateway with a simulated cluster on a real listener until the test ends.
 func start(t testing.TB, change ...func(*settings)) *harness {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := system.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	h := &harness{t: t, twin: newTwin(), control: newFixedControl(), address: listener.Addr().String()}
 	config := defaultSettings()
@@ -123,7 +124,7 @@ func (h *harness) raw(method, request string) *answer {
 
 func (h *harness) dial() net.Conn {
 	h.t.Helper()
-	c, err := net.Dial("tcp", h.address)
+	c, err := system.Dial(h.t.Context(), h.address)
 	require.NoError(h.t, err)
 	require.NoError(h.t, c.SetDeadline(time.Now().Add(testTimeout)))
 	return c

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -146,19 +147,21 @@ func TestMaxConnections(t *testing.T) {
 }
 
 func TestSlowHeader(t *testing.T) {
-	h := start(t, func(c *settings) { c.HeaderTimeout = 50 * time.Millisecond })
-	spare, c := h.dial(), h.dial()
-	defer spare.Close()
-	defer c.Close()
-	_, err := io.WriteString(c, "GET /livez HTTP/1.1\r\nHo")
-	require.NoError(t, err)
-	a := h.readAnswer(newReader(c), http.MethodGet)
-	require.Equal(t, 408, a.StatusCode)
-	require.Equal(t, "slow_header", a.problem(t).Code)
+	virtual.Run(t, func(t *testing.T) {
+		h := start(t, func(c *settings) { c.HeaderTimeout = 50 * time.Millisecond })
+		spare, c := h.dial(), h.dial()
+		defer spare.Close()
+		defer c.Close()
+		_, err := io.WriteString(c, "GET /livez HTTP/1.1\r\nHo")
+		require.NoError(t, err)
+		a := h.readAnswer(newReader(c), http.MethodGet)
+		require.Equal(t, 408, a.StatusCode)
+		require.Equal(t, "slow_header", a.problem(t).Code)
 
-	_, err = io.WriteString(spare, "GET /livez HTTP/1.1\r\nHost: "+h.address+"\r\n\r\n")
-	require.NoError(t, err)
-	require.Equal(t, 200, h.readAnswer(newReader(spare), http.MethodGet).StatusCode, "a connection without a request is idle")
+		_, err = io.WriteString(spare, "GET /livez HTTP/1.1\r\nHost: "+h.address+"\r\n\r\n")
+		require.NoError(t, err)
+		require.Equal(t, 200, h.readAnswer(newReader(spare), http.MethodGet).StatusCode, "a connection without a request is idle")
+	})
 }
 
 func TestSilentConnectionEndsWithoutAnAnswer(t *testing.T) {
@@ -169,54 +172,56 @@ func TestSilentConnectionEndsWithoutAnAnswer(t *testing.T) {
 }
 
 func TestTimeouts(t *testing.T) {
-	h := start(t)
-	var left time.Duration
-	h.twin.before = func(ctx context.Context, _ string, _ []byte) error {
-		left = 0
-		if deadline, ok := ctx.Deadline(); ok {
-			left = time.Until(deadline)
-		}
-		return nil
-	}
-	for _, c := range []struct {
-		query, header string
-		want          time.Duration // 0: none; -1: 400
-	}{
-		{"", "", 0},
-		{"?timeout=2s", "", 2 * time.Second},
-		{"?timeout=250ms", "", 250 * time.Millisecond},
-		{"?timeout=1.5", "", 1500 * time.Millisecond},
-		{"", "Request-Timeout: 3", 3 * time.Second},
-		{"?timeout=2s", "Request-Timeout: 3", 2 * time.Second},
-		{"?timeout=1h", "", time.Minute},
-		{"?timeout=99999999999999999999", "", time.Minute},
-		{"?timeout=0", "", -1},
-		{"?timeout=-1s", "", -1},
-		{"?timeout=", "", -1},
-		{"?timeout=soon", "", -1},
-		{"?timeout=1.2.3", "", -1},
-		{"?timeout=NaN", "", -1},
-		{"", "Request-Timeout: x", -1},
-		{"?timeout=1&timeout=2", "", -1},
-	} {
-		var headers []string
-		if c.header != "" {
-			headers = []string{c.header}
-		}
-		for _, method := range []string{http.MethodGet, http.MethodDelete} {
-			a := h.do(method, keyPathPrefix+"k"+c.query, nil, headers...)
-			if c.want < 0 {
-				require.Equal(t, 400, a.StatusCode, "%+v", c)
-				continue
+	virtual.Run(t, func(t *testing.T) {
+		h := start(t)
+		var left time.Duration
+		h.twin.before = func(ctx context.Context, _ string, _ []byte) error {
+			left = 0
+			if deadline, ok := ctx.Deadline(); ok {
+				left = time.Until(deadline)
 			}
-			require.NotEqual(t, 400, a.StatusCode, "%+v: %s", c, a.body)
-			require.InDelta(t, c.want, left, float64(200*time.Millisecond), "%+v", c)
+			return nil
 		}
-	}
-	require.Equal(t, 503, func() int {
-		h.twin.before = func(ctx context.Context, _ string, _ []byte) error { <-ctx.Done(); return ctx.Err() }
-		return h.do(http.MethodGet, keyPathPrefix+"k?timeout=20ms", nil).StatusCode
-	}())
+		for _, c := range []struct {
+			query, header string
+			want          time.Duration // 0: none; -1: 400
+		}{
+			{"", "", 0},
+			{"?timeout=2s", "", 2 * time.Second},
+			{"?timeout=250ms", "", 250 * time.Millisecond},
+			{"?timeout=1.5", "", 1500 * time.Millisecond},
+			{"", "Request-Timeout: 3", 3 * time.Second},
+			{"?timeout=2s", "Request-Timeout: 3", 2 * time.Second},
+			{"?timeout=1h", "", time.Minute},
+			{"?timeout=99999999999999999999", "", time.Minute},
+			{"?timeout=0", "", -1},
+			{"?timeout=-1s", "", -1},
+			{"?timeout=", "", -1},
+			{"?timeout=soon", "", -1},
+			{"?timeout=1.2.3", "", -1},
+			{"?timeout=NaN", "", -1},
+			{"", "Request-Timeout: x", -1},
+			{"?timeout=1&timeout=2", "", -1},
+		} {
+			var headers []string
+			if c.header != "" {
+				headers = []string{c.header}
+			}
+			for _, method := range []string{http.MethodGet, http.MethodDelete} {
+				a := h.do(method, keyPathPrefix+"k"+c.query, nil, headers...)
+				if c.want < 0 {
+					require.Equal(t, 400, a.StatusCode, "%+v", c)
+					continue
+				}
+				require.NotEqual(t, 400, a.StatusCode, "%+v: %s", c, a.body)
+				require.Equal(t, c.want, left, "%+v", c)
+			}
+		}
+		require.Equal(t, 503, func() int {
+			h.twin.before = func(ctx context.Context, _ string, _ []byte) error { <-ctx.Done(); return ctx.Err() }
+			return h.do(http.MethodGet, keyPathPrefix+"k?timeout=20ms", nil).StatusCode
+		}())
+	})
 }
 
 // TestNotYet checks that the gateway refuses parameters, methods and paths that it does not support.

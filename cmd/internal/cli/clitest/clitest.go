@@ -10,10 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/internal/system"
 )
 
 // Program creates the root of the commands under test.
@@ -39,12 +41,23 @@ func (p Program) Output(args ...string) (code int, stdout, stderr string) {
 // Gateway starts a gateway that answers with h. last is the newest request to it.
 func Gateway(t *testing.T, h http.HandlerFunc) (address string, last *http.Request) {
 	last = &http.Request{}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return Serve(t, func(w http.ResponseWriter, r *http.Request) {
 		*last = *r
 		h(w, r)
-	}))
+	}), last
+}
+
+// Serve answers with h until the test ends, also on virtual time. It returns the server's URL.
+func Serve(t *testing.T, h http.HandlerFunc) string {
+	t.Helper()
+	l, err := system.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: h, ReadHeaderTimeout: time.Minute}}
+	s.Start()
 	t.Cleanup(s.Close)
-	return s.URL, last
+	return s.URL
 }
 
 // File creates a temporary file, and returns its path.

@@ -10,19 +10,22 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 )
 
 // TestWatchTimeoutCoversThePresentState: a gateway sends this first line even if all partitions are offline.
 func TestWatchTimeoutCoversThePresentState(t *testing.T) {
-	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintln(w, `{"event":"position","position":"none"}`)
-		if http.NewResponseController(w).Flush() == nil {
-			<-r.Context().Done()
-		}
+	virtual.Run(t, func(t *testing.T) {
+		address, _ := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintln(w, `{"event":"position","position":"none"}`)
+			if http.NewResponseController(w).Flush() == nil {
+				<-r.Context().Done()
+			}
+		})
+		code, _, errs := kring("watch", "--initial", "--timeout", "100ms", "--addr", address)
+		require.Equal(t, exit.Failed, code)
+		require.Contains(t, errs, "did not begin within 100ms")
 	})
-	code, _, errs := kring("watch", "--initial", "--timeout", "100ms", "--addr", address)
-	require.Equal(t, exit.Failed, code)
-	require.Contains(t, errs, "did not begin within 100ms")
 }
 
 // streaming returns the address of a gateway that sends these lines, and then nothing.

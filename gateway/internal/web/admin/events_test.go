@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/virtual"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -118,12 +119,14 @@ func TestEventsAsAList(t *testing.T) {
 }
 
 func TestEventsStayOpen(t *testing.T) {
-	h := start(t, func(c *settings) { c.MaxTimeout, c.KeepAlive = 100*time.Millisecond, 20*time.Millisecond })
-	e := h.events("/v1/cluster/events")
-	e.block()
-	for range 20 { // longer than the time limit of other answers
-		require.Equal(t, ":", e.block(), "a sign of life")
-	}
+	virtual.Run(t, func(t *testing.T) {
+		h := start(t, func(c *settings) { c.MaxTimeout, c.KeepAlive = 100*time.Millisecond, 20*time.Millisecond })
+		e := h.events("/v1/cluster/events")
+		e.block()
+		for range 20 { // longer than the time limit of other answers
+			require.Equal(t, ":", e.block(), "a sign of life")
+		}
+	})
 }
 
 func TestEventStreamsAreBounded(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/system"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -45,7 +46,7 @@ type harness struct {
 // start serves only the routes of this package, with a simulated cluster, until the test ends.
 func start(t testing.TB, change ...func(*settings)) *harness {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := system.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	h := &harness{t: t, twin: newTwin(), control: newTwinControl(), address: listener.Addr().String()}
 	s := settings{core.DefaultConfig(), DefaultConfig()}
@@ -86,7 +87,7 @@ func (a *answer) problem(t testing.TB) (p api.Problem) {
 // send sends a request with "Name: value" header lines on its own connection, and reads the header of the answer.
 func (h *harness) send(method, target string, body []byte, headers ...string) (*http.Response, net.Conn) {
 	h.t.Helper()
-	c, err := net.Dial("tcp", h.address)
+	c, err := system.Dial(h.t.Context(), h.address)
 	require.NoError(h.t, err)
 	require.NoError(h.t, c.SetDeadline(time.Now().Add(testTimeout)))
 	_, err = fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n%s\r\n%s", method, target, len(body),
