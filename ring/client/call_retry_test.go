@@ -128,10 +128,15 @@ func TestUnknownMemberWaitsForTheTable(t *testing.T) {
 func TestNodesThatSendRoundInCirclesAreNotHammered(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		n1, n2, first, _ := moved(t)
-		var hops atomic.Uint64
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		const tooMany = 1000
+		var hops atomic.Int64
 		circle := func(other *fakeNode) handler {
 			return func(r *kringv1.Request) (*kringv1.Response, error) {
-				hops.Add(1)
+				if hops.Add(1) == tooMany {
+					cancel() // attempts without pauses would never let the deadline pass
+				}
 				p := first.Partitions[r.GetPartition()].Clone()
 				m := first.Member(other.id)
 				p.Epoch, p.Primary, p.InSync = ring.Epoch(r.GetEpoch()).Next(), m.Replica(), []ring.Replica{m.Replica()}
@@ -141,11 +146,9 @@ func TestNodesThatSendRoundInCirclesAreNotHammered(t *testing.T) {
 		n1.handle(circle(n2))
 		n2.handle(circle(n1))
 		c := open(t, Config{}, startCoordinator(t, first))
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		defer cancel()
 		_, err := c.Get(ctx, []byte("k"))
+		require.Less(t, hops.Load(), int64(tooMany))
 		requireCode(t, kverr.Unavailable, err)
-		require.Less(t, hops.Load(), uint64(1000))
 	})
 }
 

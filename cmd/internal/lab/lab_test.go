@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -52,7 +53,7 @@ func TestBenchRunWritesItsFiles(t *testing.T) {
 		}
 		args := []string{
 			"bench", "run", "--addr", address, "--workload", "put", "--duration", "200ms", "--closed", "2",
-			"--process", "self=" + address, "--json", file("r.json"), "--csv", file("r.csv"), "--hlog", file("r.hlog"),
+			"--process", "self=" + strconv.Itoa(os.Getpid()), "--json", file("r.json"), "--csv", file("r.csv"), "--hlog", file("r.hlog"),
 		}
 		code, out, errs := kring(args...)
 		require.Equal(t, exit.OK, code, errs)

@@ -15,7 +15,6 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
-	"github.com/kringdb/kring/internal/testkit/virtual"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -28,28 +27,26 @@ func commandsOn(n int, name string) (commands [][]string) {
 }
 
 func TestPipelineWaitsForAnOutageOnce(t *testing.T) {
-	virtual.Run(t, func(t *testing.T) {
-		for _, keyOrder := range []bool{false, true} {
-			for _, name := range []string{"incr", "watch"} {
-				d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.KeyOrder, c.commandTimeout = keyOrder, 200*time.Millisecond })
-				var calls atomic.Int64
-				d.store.intercept(func(ctx context.Context, _ []client.Op) error {
-					calls.Add(1)
-					<-ctx.Done()
-					return kverr.New(kverr.Unavailable, "offline")
-				})
-				p, commands := d.dial(), commandsOn(1500, name)
-				p.send(append(commands, []string{"ping"})...)
-				for range commands {
-					p.requireAnswer("-UNAVAILABLE…", p.read().String())
-				}
-				require.Equal(t, "+PONG", p.read().String())
-				require.LessOrEqual(t, calls.Load(), map[bool]int64{false: 1, true: 128}[keyOrder], name)
-				d.store.intercept(nil)
-				p.expect("exists k0 => :0")
+	for _, keyOrder := range []bool{false, true} {
+		for _, name := range []string{"incr", "watch"} {
+			d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.KeyOrder, c.commandTimeout = keyOrder, 200*time.Millisecond })
+			var calls atomic.Int64
+			d.store.intercept(func(ctx context.Context, _ []client.Op) error {
+				calls.Add(1)
+				<-ctx.Done()
+				return kverr.New(kverr.Unavailable, "offline")
+			})
+			p, commands := d.dial(), commandsOn(1500, name)
+			p.send(append(commands, []string{"ping"})...)
+			for range commands {
+				p.requireAnswer("-UNAVAILABLE…", p.read().String())
 			}
+			require.Equal(t, "+PONG", p.read().String())
+			require.LessOrEqual(t, calls.Load(), map[bool]int64{false: 1, true: 128}[keyOrder], name)
+			d.store.intercept(nil)
+			p.expect("exists k0 => :0")
 		}
-	})
+	}
 }
 
 func TestPipelineEndsWithItsClient(t *testing.T) {
