@@ -169,7 +169,8 @@ func TestTimeThatWentIntoWaitingIsNoLimit(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.commandTimeout = 50 * time.Millisecond })
 		d.store.intercept(func(ctx context.Context, _ []client.Op) error {
-			<-ctx.Done() // the read succeeds at the last moment
+			<-ctx.Done()
+			<-time.After(time.Millisecond) // the read succeeds just after the deadline
 			return nil
 		})
 		p := d.dial()
