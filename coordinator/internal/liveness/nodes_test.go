@@ -163,6 +163,8 @@ func (w *world) decideAsked() {
 }
 
 func (w *world) runNodes() {
+	// After a handover to a sidelined node, the leader's next change races with that node's handover back. Either may win.
+	leaderWins := map[ring.PartitionID]bool{}
 	for _, n := range w.nodes {
 		if !n.runs {
 			continue
@@ -178,6 +180,7 @@ func (w *world) runNodes() {
 				p.Primary = to
 				w.ask(&p, "planned handover")
 				w.handedOver++
+				leaderWins[p.ID] = w.table().Member(to.Node).Aside() && w.random.IntN(2) == 0
 			}
 		}
 	}
@@ -199,7 +202,7 @@ func (w *world) runNodes() {
 				w.runCopy(n, p)
 			}
 		}
-		if (len(p.Joining) > 0 || slices.ContainsFunc(p.InSync, unfit)) && w.live(p.Primary) != nil {
+		if (len(p.Joining) > 0 || slices.ContainsFunc(p.InSync, unfit)) && w.live(p.Primary) != nil && !leaderWins[p.ID] {
 			w.runPrimary(p)
 		}
 	}
