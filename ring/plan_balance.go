@@ -36,15 +36,17 @@ func (part *placedPartition) copiesWithData() (count int) {
 	return count
 }
 
-// evacuateNodes moves at most one copy of each partition: off draining nodes for ReasonDrain, and otherwise off yielding ones. An operator
-// has decided a drain, so it takes any place. A yielding node keeps its copy unless the new place is better in every respect.
+// evacuateNodes moves at most one copy of each partition: off draining and full nodes for ReasonDrain, and otherwise off yielding
+// ones. An operator has decided a drain, and a full node takes no writes, so any node with room may receive these copies. A
+// yielding node keeps its copy unless the new place is better in every respect.
 func (p *placer) evacuateNodes(why Reason) {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		to := none
 		from := p.pickCopyToEvict(part, func(h holder) bool {
 			n := &p.nodes[h.node]
-			if n.hasShare || n.draining != (why == ReasonDrain) || !h.hasData || !p.movable(part, h) {
+			mustLeave := n.draining || n.standing == StandingFull
+			if n.hasShare || mustLeave != (why == ReasonDrain) || !h.hasData || !p.movable(part, h) {
 				return false
 			}
 			p.computeNodeCosts(part)

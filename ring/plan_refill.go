@@ -112,8 +112,8 @@ func (p *placer) nodeCost(part *placedPartition, node int32) float64 {
 // the emptiest, then those with the lowest cost. pickNodeForCopy exceeds a cap only if all those nodes are at their
 // caps.
 //
-// Only a re-replication or a drain may use a node that stands aside or yields. A re-replication does so last, because its
-// partition needs another in-sync copy more than another zone. Only a re-replication may leave a disk low.
+// Only a re-replication, a drain or a move off a full disk may use a node that stands aside or yields. A re-replication
+// does so last, because its partition needs another in-sync copy more than another zone. Only it may leave a disk low.
 func (p *placer) pickNodeForCopy(part *placedPartition, leaving int32, why Reason) int32 {
 	best, bestOrder, bestCost := none, [6]int{}, 0.0
 	for i := range p.nodes {

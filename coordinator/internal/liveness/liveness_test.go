@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -92,6 +93,23 @@ func TestEveryPair(t *testing.T) {
 						cell(t, s, j, (b+k)%2 == 1, befall{second, 0}, befall{first, 0})
 					}
 				}
+			}
+		}
+	}
+}
+
+// TestAllButOneNodeAreSlow: every job ends and partitions take writes, even if only sidelined nodes can receive copies.
+func TestAllButOneNodeAreSlow(t *testing.T) {
+	slowtest.Mark(t)
+	slow := conditions[slices.IndexFunc(conditions, func(c condition) bool { return c.name == "slow" })]
+	for _, s := range []shape{{2, 1, 1, nil}, {2, 2, 1, nil}, {3, 2, 1, nil}, {3, 3, 2, nil}} {
+		var others []befall
+		for i := 1; i < s.nodes; i++ {
+			others = append(others, befall{slow, i})
+		}
+		for k, j := range jobs {
+			for i, c := range conditions {
+				cell(t, s, j, (i+k)%2 == 0, append(slices.Clip(others), befall{c, 0})...)
 			}
 		}
 	}
