@@ -1,8 +1,10 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -12,19 +14,16 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const (
-	// installBatchBytes is the approximate size of a batch that an install commits to Pebble's memtables.
-	installBatchBytes = 512 << 10
-	// installTableBytes is the size from which the items are written as tables. Items in a memtable must be flushed,
-	// and each flush leaves a file that has to be compacted with all data around it. A table is written once and stays
-	// in its place.
-	installTableBytes = 32 << 10
-)
+// installBatchBytes is the approximate size of a batch of index records that an install commits to Pebble's memtables.
+const installBatchBytes = 512 << 10
 
-// diskInstall writes a snapshot into Pebble under a generation that no read uses. A small snapshot goes through the
-// memtables. A larger one is written as tables, which Pebble ingests at the end (install_tables.go). Its items are sorted
-// already, so they need no compaction, and the memtables stay free for applied data. Index records are not sorted and
-// always go through the memtables.
+// diskInstall writes a snapshot into Pebble under a generation that no read uses. Its items are sorted already, so it
+// writes them as tables, which Pebble ingests at the end (install_tables.go). A table is written once and stays in its
+// place. Items in a memtable would need a flush, and each flush is compacted with all data around it. A join of many
+// small copies would then write its data twenty times.
+//
+// Index records arrive unsorted. They become tables too if they fit into one batch, and otherwise go through the
+// memtables.
 type diskInstall struct {
 	store      *diskStore
 	partition  ring.PartitionID
@@ -32,9 +31,9 @@ type diskInstall struct {
 
 	mu             sync.Mutex // taken after diskStore.closeMu and before diskStore.mu
 	orderChecker   itemOrderChecker
-	itemBatch      *pebble.Batch // nil if empty or if tables is set
+	tables         *tableWriter
 	indexBatch     *pebble.Batch // nil if empty
-	tables         *tableWriter  // nil until itemBatch reaches installTableBytes
+	indexCommitted bool          // the memtables have a part of the index, which no table may overlap
 	unflushedBytes int64         // committed to Pebble since the last flush
 	endErr         error         // why nothing more can be added; nil: it can
 	keyBuf         []byte
@@ -62,6 +61,7 @@ func (d *diskStore) Install(id ring.PartitionID) (Install, error) {
 		store: d, partition: id, generation: d.partitions.getOrCreate(id).allocateGeneration(),
 		values: newValueWriter(&d.valueFiles, d.log, &d.space, &d.options),
 	}
+	n.tables = newTableWriter(d, id, n.generation)
 	d.installs[n] = struct{}{}
 	return n, nil
 }
@@ -122,7 +122,7 @@ func (d *diskInstall) add(item *Item) error {
 	}
 	d.keyBuf, d.hasLostValues = appendRecordKey(d.keyBuf[:0], d.partition, d.generation, item.Key), d.hasLostValues || isLostItem(item)
 	if len(value) < d.store.options.SeparateBytes || !d.store.valueSeparation.Load() {
-		return d.addRecord(item.Value)
+		return d.tables.add(d.keyBuf, item.Value)
 	}
 	at, err := d.values.add(value)
 	if err != nil {
@@ -131,28 +131,7 @@ func (d *diskInstall) add(item *Item) error {
 	d.valueBytes += int64(at.storedLength)
 	head := item.Value[:len(item.Value)-len(value)-crcBytes]
 	d.recordBuf = appendPointer(append(d.recordBuf[:0], head...), 0, d.keyBuf, at)
-	return d.addRecord(d.recordBuf)
-}
-
-// addRecord adds a record under d.keyBuf.
-func (d *diskInstall) addRecord(record []byte) error {
-	if d.tables != nil {
-		return d.tables.add(d.keyBuf, record)
-	}
-	if d.itemBatch == nil {
-		d.itemBatch = d.store.db.NewBatch()
-	}
-	op := d.itemBatch.SetDeferred(len(d.keyBuf), len(record))
-	copy(op.Key, d.keyBuf)
-	copy(op.Value, record)
-	updateChecksum(op.Key, op.Value)
-	if err := op.Finish(); err != nil {
-		return diskio.WrapPebbleError(err)
-	}
-	if !knob.Reached("store.install-table", d.itemBatch.Len(), installTableBytes) {
-		return nil
-	}
-	return d.spillToTables()
+	return d.tables.add(d.keyBuf, d.recordBuf)
 }
 
 // addIndex adds the index record of an item, if it has one.
@@ -171,37 +150,42 @@ func (d *diskInstall) addIndex(item *Item, millis uint64) error {
 	if err := d.indexBatch.Set(d.keyBuf, nil, nil); err != nil {
 		return diskio.WrapPebbleError(err)
 	}
-	if d.indexBatch.Len() < d.batchBytes() {
+	if !knob.Reached("store.install-index", d.indexBatch.Len(), d.batchBytes()) {
 		return nil
 	}
-	return d.commit(&d.indexBatch)
+	d.indexCommitted = true
+	return d.commitIndex()
 }
 
 func (d *diskInstall) batchBytes() int {
 	return int(min(installBatchBytes, d.store.options.MemTableBytes/32))
 }
 
-// spillToTables moves the items added so far from the batch into tables.
-func (d *diskInstall) spillToTables() error {
-	b := d.itemBatch
-	d.itemBatch, d.tables = nil, newTableWriter(d.store, d.partition, d.generation)
-	for reader := b.Reader(); ; {
-		_, key, value, ok, err := reader.Next()
-		if err != nil || !ok {
-			return firstError(diskio.WrapPebbleError(err), diskio.WrapPebbleError(b.Close()))
-		}
-		if err := d.tables.add(key, value); err != nil {
-			return firstError(err, diskio.WrapPebbleError(b.Close()))
-		}
+// moveIndexToTables sorts an index that fits into one batch, and adds it to the tables. That saves a flush.
+func (d *diskInstall) moveIndexToTables() error {
+	b := d.indexBatch
+	if b == nil || d.indexCommitted {
+		return nil
 	}
+	d.indexBatch = nil
+	keys, reader := make([][]byte, 0, b.Count()), b.Reader()
+	_, key, _, ok, err := reader.Next()
+	for ; ok && err == nil; _, key, _, ok, err = reader.Next() {
+		keys = append(keys, key)
+	}
+	err = diskio.WrapPebbleError(err)
+	slices.SortFunc(keys, bytes.Compare)
+	for i := 0; i < len(keys) && err == nil; i++ {
+		err = d.tables.add(keys[i], nil)
+	}
+	return firstError(err, diskio.WrapPebbleError(b.Close()))
 }
 
-// commit commits a batch to Pebble. After each half memtable of data, it waits for a flush. Otherwise a snapshot could
-// fill the memtables faster than they are flushed, which would block all applies (for up to 2 s in BenchmarkInstall).
-// mu must be held.
-func (d *diskInstall) commit(batch **pebble.Batch) error {
-	b := *batch
-	*batch = nil
+// commitIndex commits indexBatch to Pebble. After each half memtable of data, it waits for a flush. Otherwise a
+// snapshot could fill the memtables faster than they are flushed, which would block all applies. mu must be held.
+func (d *diskInstall) commitIndex() error {
+	b := d.indexBatch
+	d.indexBatch = nil
 	if b == nil {
 		return nil
 	}
@@ -258,19 +242,20 @@ func (d *diskInstall) Finish() error {
 
 // flushRemaining writes everything that is left to Pebble. It is durable on return.
 func (d *diskInstall) flushRemaining() error {
+	if err := d.moveIndexToTables(); err != nil {
+		return err
+	}
 	if err := d.syncValueFiles(); err != nil {
 		return err
 	}
-	if err := firstError(d.commit(&d.itemBatch), d.commit(&d.indexBatch)); err != nil {
+	if err := d.commitIndex(); err != nil {
 		return err
 	}
-	if d.tables != nil {
-		d.store.mu.Lock()
-		alone := len(d.store.installs) == 1
-		d.store.mu.Unlock()
-		if err := d.tables.ingest(alone); err != nil {
-			return err
-		}
+	d.store.mu.Lock()
+	alone := len(d.store.installs) == 1
+	d.store.mu.Unlock()
+	if err := d.tables.ingest(alone); err != nil {
+		return err
 	}
 	if d.valueBytes > 0 {
 		d.store.valueSizes.add(makeGenerationID(d.partition, d.generation), d.valueBytes)
@@ -312,14 +297,10 @@ func (d *diskInstall) release() error {
 	if d.valueBytes > 0 {
 		d.store.collector.wake()
 	}
-	for _, batch := range []**pebble.Batch{&d.itemBatch, &d.indexBatch} {
-		if *batch != nil {
-			err, *batch = firstError(err, diskio.WrapPebbleError((*batch).Close())), nil
-		}
+	if d.indexBatch != nil {
+		err, d.indexBatch = firstError(err, diskio.WrapPebbleError(d.indexBatch.Close())), nil
 	}
-	if d.tables != nil {
-		err = firstError(err, d.tables.remove())
-	}
+	err = firstError(err, d.tables.remove())
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
 	delete(d.store.installs, d)

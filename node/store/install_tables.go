@@ -105,7 +105,7 @@ func (w *tableWriter) finishTable() error {
 
 // ingest adds the tables to Pebble. All records are durable on return. alone means that no other install is in progress.
 func (w *tableWriter) ingest(alone bool) error {
-	if err := w.finishTable(); err != nil {
+	if err := w.finishTable(); err != nil || len(w.paths) == 0 {
 		return err
 	}
 	if err := w.store.ingester.add(w.paths, alone); err != nil {

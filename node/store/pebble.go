@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -65,7 +66,7 @@ func openPebbleDB(m *manifest, o Options, background *compactionPacing, space *d
 		L0StopWritesThreshold:       maxSublevels,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 		MaxManifestFileSize:         maxManifestBytes,
-		MaxOpenFiles:                500,
+		MaxOpenFiles:                maxOpenTables(),
 		EventListener:               events,
 		DisableAutomaticCompactions: !compact,
 		Logger:                      logger,
@@ -97,6 +98,18 @@ func openPebbleDB(m *manifest, o Options, background *compactionPacing, space *d
 	background.sublevelsStale.Store(true)
 	scheduler.enable()
 	return db, full, nil
+}
+
+// maxOpenTables returns how many tables stay open between reads. After a join, a node has a few tables for each
+// partition, and opening one takes longer than reading it. Several nodes may share a process, so each takes only a
+// part of the limit of open files.
+func maxOpenTables() int {
+	const least, most, limitDivisor = 500, 4096, 16
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return least
+	}
+	return int(min(max(limit.Cur/limitDivisor, least), most))
 }
 
 // openError is diskio.WrapPebbleError for pebble.Open, which does not mark a table that is missing or has the wrong size as corruption.

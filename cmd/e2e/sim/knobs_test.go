@@ -59,7 +59,7 @@ var tinyValues = map[string][]int{
 	"standby.transaction-bytes":   {200, 8000},
 	"store.cached-value":          {2, 100},
 	"store.history-entries":       {1, 4},
-	"store.install-table":         {1, 2000},
+	"store.install-index":         {1, 200},
 	"store.long-replay":           {20, 200},
 	"store.open-files":            {2, 3},
 	"store.pointers":              {3, 50},
