@@ -312,9 +312,7 @@ func (in *incomingSnapshot) run(ctx context.Context) (err error) {
 		if last, err = in.storeChunk(chunk); err != nil {
 			return err
 		}
-		if len(chunk.Items) > 0 {
-			n.moveBudget.Yield(ctx, in.Partition, time.Since(began))
-		}
+		n.moveBudget.Yield(ctx, in.Partition, len(chunk.Items), time.Since(began))
 	}
 	return nil
 }

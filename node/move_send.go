@@ -140,9 +140,7 @@ func (o *outgoingSnapshot) run() (err error) {
 	}
 	sum, chunk := newItemChecksum(), new(kringv1.SnapshotChunk)
 	reader := chunkReader{snapshot: snapshot}
-	for worked := time.Since(began); ; {
-		n.moveBudget.Yield(o.stream.Context(), o.partition, worked) // before the first chunk too: a small copy has few others
-		began = time.Now()
+	for ; ; began = time.Now() {
 		if chunk.Items, err = reader.next(n.moveBudget.NextChunkBytes(o.partition)); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.partition, err)
 		}
@@ -154,10 +152,11 @@ func (o *outgoingSnapshot) run() (err error) {
 		if len(chunk.Items) == 0 {
 			chunk.Last, chunk.ItemsSent, chunk.Digest = true, sum.count, sum.digest.Sum64()
 		}
-		worked = time.Since(began)
+		took := time.Since(began)
 		if err := o.sendRateLimited(chunk); err != nil || chunk.Last {
 			return err
 		}
+		n.moveBudget.Yield(o.stream.Context(), o.partition, len(chunk.Items), took)
 	}
 }
 

@@ -70,8 +70,7 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 			d.pacing.closing.Store(c.closing)
 			d.pacing.sublevels.Store(c.sublevels)
 			if c.moving {
-				d.Pacer().SetShare(pacer.Snapshot, 1)
-				d.Pacer().PauseAfter(t.Context(), pacer.Snapshot, turn, pacer.Normal)
+				d.Pacer().RecordMove()
 			}
 			if c.flush {
 				category = "pebble-memtable-flush"

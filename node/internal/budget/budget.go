@@ -1,5 +1,6 @@
-// Package budget limits what a node spends on moves: bytes a second, and a part of its time. The coordinators send both limits in
-// their answers to heartbeats, and they stay in force until new ones arrive. docs/internals/moves.md explains how they find them.
+// Package budget limits what a node spends on moves: bytes a second, and pauses between chunks while there are clients.
+// The coordinators send the limits in their answers to heartbeats, and they stay in force until new ones arrive.
+// docs/internals/moves.md explains how they find them.
 package budget
 
 import (
@@ -13,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -27,8 +29,10 @@ const (
 	busyChunkBytes = 128 << 10
 
 	defaultConcurrentSnapshots = 2 // see MaxConcurrentSnapshots
-	// The moves' share of the time, if a leader of an older release says only that there are clients.
-	legacyTimePermille = 250
+
+	// A busy Go process polls the network only every 10 ms, so requests would starve without a pause after each chunk.
+	// A chunk of tiny items takes longer, and gets pausePerItem for each.
+	chunkPause, pausePerItem = time.Millisecond, time.Microsecond
 
 	// burstDuration is how long unused bytes are saved up. A busy node wakes a move late, and the move would otherwise lose them.
 	burstDuration   = 100 * time.Millisecond
@@ -38,11 +42,12 @@ const (
 // Budget is safe for concurrent use. Re-replications have buckets of their own, so that they never wait for other moves.
 type Budget struct {
 	pacer *pacer.Pacer
+	// Each is full while a snapshot pauses. They pause one after the other, so that requests run between any two chunks.
+	movePause, rereplicationPause chan struct{}
 
 	mu                  sync.Mutex
 	currentLimits       *kringv1.TransferLimits // nil: there are no limits yet
 	limitsChanged       chan struct{}           // closed and replaced when the limits change
-	hasClients          bool                    // moves pause for requests
 	moveBucket          tokenBucket
 	rereplicationBucket tokenBucket
 	minRateBuckets      map[ring.PartitionID]*tokenBucket // see SetMinRates
@@ -73,7 +78,12 @@ func (b *tokenBucket) setRate(rate float64, now time.Time) {
 }
 
 // New returns a Budget without limits.
-func New(p *pacer.Pacer) *Budget { return &Budget{pacer: p, limitsChanged: make(chan struct{})} }
+func New(p *pacer.Pacer) *Budget {
+	return &Budget{
+		pacer: p, limitsChanged: make(chan struct{}),
+		movePause: make(chan struct{}, 1), rereplicationPause: make(chan struct{}, 1),
+	}
+}
 
 // SetLimits sets the limits, unless they are nil. Moves that wait for bytes use them at once. It reports whether they have changed.
 func (b *Budget) SetLimits(limits *kringv1.TransferLimits) bool {
@@ -82,16 +92,11 @@ func (b *Budget) SetLimits(limits *kringv1.TransferLimits) bool {
 	if limits == nil || proto.Equal(limits, b.currentLimits) {
 		return false
 	}
-	now, permille := time.Now(), limits.GetTimePermille()
-	if limits.GetFetchesApartMicros() > 0 {
-		permille = cmp.Or(permille, legacyTimePermille)
-	}
+	now := time.Now()
 	b.moveBucket.setRate(float64(limits.GetBytesPerSecond()), now)
 	b.rereplicationBucket.setRate(float64(limits.GetRepairBytesPerSecond()), now)
-	b.pacer.SetShare(pacer.Snapshot, float64(permille)/1000)
-	b.pacer.SetShare(pacer.Rereplication, float64(limits.GetRepairTimePermille())/1000)
 	close(b.limitsChanged)
-	b.currentLimits, b.hasClients, b.limitsChanged = limits, permille > 0, make(chan struct{})
+	b.currentLimits, b.limitsChanged = limits, make(chan struct{})
 	return true
 }
 
@@ -128,9 +133,8 @@ func (b *Budget) MaxConcurrentSnapshots() int {
 
 // HasClients reports whether the coordinators pace moves for the sake of clients.
 func (b *Budget) HasClients() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.hasClients
+	limits := b.limits()
+	return limits.GetTimePermille() > 0 || limits.GetFetchesApartMicros() > 0
 }
 
 // ThrottledRate returns the bytes a second of moves while the throttle lowers them, or 0.
@@ -230,15 +234,24 @@ func (b *Budget) Acquire(ctx context.Context, id ring.PartitionID, bytes int, ev
 	}
 }
 
-// Yield pauses after the work on one chunk, until that work is within the moves' part of the time. The work includes waits for the
-// disk and for a processor, so the pause grows with the node's load.
-func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, worked time.Duration) {
-	job, began := pacer.Snapshot, time.Now()
-	if b.IsRereplication(id) {
-		job = pacer.Rereplication
+// Yield pauses after a chunk of so many items, if there are clients. took is the time that the chunk has taken. It is
+// only reported, because it includes waits for the disk, for locks and for a processor, in which requests have run.
+func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items int, took time.Duration) {
+	b.workNanos.Add(int64(took))
+	if items == 0 || !b.HasClients() {
+		return
 	}
-	b.workNanos.Add(int64(worked))
-	b.pacer.PauseAfter(ctx, job, worked, pacer.Normal)
+	b.pacer.RecordMove()
+	turn, began := b.movePause, time.Now()
+	if b.IsRereplication(id) {
+		turn = b.rereplicationPause
+	}
+	select {
+	case <-ctx.Done():
+	case turn <- struct{}{}:
+		backoff.Sleep(ctx, max(chunkPause, time.Duration(items)*pausePerItem))
+		<-turn
+	}
 	b.yieldNanos.Add(int64(time.Since(began)))
 }
 

@@ -3,7 +3,6 @@ package budget
 import (
 	"context"
 	"math"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -143,47 +142,60 @@ func TestPaceOfLinks(t *testing.T) {
 	})
 }
 
-// Snapshots work on chunks for ten seconds. All together keep to their part of the time, however slow a chunk or a wake-up is.
-func TestSnapshotsKeepToTheirTime(t *testing.T) {
-	const rereplicated, ms, lasts = 7, time.Millisecond, 10 * time.Second
-	for name, tc := range map[string]struct {
-		partitions  []ring.PartitionID
-		chunk, late time.Duration
-		part        float64
+func TestPauseFollowsTheItemsAndNotTheWaits(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		items       int
+		took, pause time.Duration
 	}{
-		"one move":           {[]ring.PartitionID{1}, ms, 0, 0.25},
-		"four moves":         {[]ring.PartitionID{1, 2, 3, 4}, ms, 0, 0.25},
-		"a slow disk":        {[]ring.PartitionID{1}, 25 * ms, 0, 0.25},
-		"late wake-ups":      {[]ring.PartitionID{1}, ms, 2 * ms, 0.25},
-		"a re-replication":   {[]ring.PartitionID{rereplicated}, ms, 0, 0.5},
-		"one beside a move":  {[]ring.PartitionID{1, rereplicated}, ms, 0, 0.75},
-		"a disk that stalls": {[]ring.PartitionID{1}, 4 * time.Second, 0, 0.98},
+		"an ordinary chunk":        {120, ms, ms},
+		"one that waited for long": {120, time.Second, ms},
+		"tiny items":               {3000, ms, 3 * ms},
+		"no items":                 {0, time.Second, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b, began := New(pacer.New()), time.Now()
-				b.SetLimits(&kringv1.TransferLimits{TimePermille: 250, RepairTimePermille: 500, Repairs: []uint32{rereplicated}})
-				var moves sync.WaitGroup
-				for _, id := range tc.partitions {
-					moves.Go(func() {
-						for time.Since(began) < lasts {
-							<-time.After(tc.late + tc.chunk)
-							b.Yield(t.Context(), id, tc.chunk)
-						}
-					})
-				}
-				moves.Wait()
-				require.InEpsilon(t, tc.part, float64(b.Times().GetWorkMicros())/float64(time.Since(began).Microseconds()), 0.05)
-			})
+		synctest.Test(t, func(t *testing.T) {
+			b, began := New(pacer.New()), time.Now()
+			b.SetLimits(&kringv1.TransferLimits{TimePermille: 600})
+			b.Yield(t.Context(), 1, c.items, c.took)
+			require.Equal(t, c.pause, time.Since(began), name)
+			require.EqualValues(t, c.pause.Microseconds(), b.Times().GetYieldMicros(), name)
+			require.EqualValues(t, c.took.Microseconds(), b.Times().GetWorkMicros(), name)
 		})
 	}
+}
+
+// Chunks of concurrent snapshots must not follow each other, because no request would be read meanwhile.
+// A re-replication does not wait for their turns.
+func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const snapshots, chunks, rereplicated = 4, 10, 7
+		b, starts := New(pacer.New()), make(chan time.Time, snapshots*chunks)
+		b.SetLimits(&kringv1.TransferLimits{TimePermille: 600, Repairs: []uint32{rereplicated}})
+		last := time.Now()
+		for id := range ring.PartitionID(snapshots) {
+			go func() {
+				for range chunks {
+					b.Yield(t.Context(), id, 1, 0)
+					starts <- time.Now()
+				}
+			}()
+		}
+		synctest.Wait()
+		b.Yield(t.Context(), rereplicated, 1, 0)
+		require.Equal(t, chunkPause, time.Since(last))
+		for range snapshots * chunks {
+			next := <-starts
+			require.Equal(t, chunkPause, next.Sub(last))
+			last = next
+		}
+	})
 }
 
 func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
 		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
-		b.Yield(t.Context(), 1, time.Second)
+		b.Yield(t.Context(), 1, 1, time.Second)
 		require.False(t, b.HasClients())
 		require.Zero(t, b.Times().GetYieldMicros())
 		require.Equal(t, ChunkBytes, b.NextChunkBytes(1))
@@ -191,18 +203,15 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 	})
 }
 
-// A leader of an older release sends no part of the time, and expects moves to take a quarter while there are clients.
+// A leader of an older release has another field to say that there are clients.
 func TestLimitsOfAnOlderLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
 		b.SetLimits(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
 		require.Equal(t, busyChunkBytes, b.NextChunkBytes(1))
 		require.True(t, b.HasClients())
-		for range 100 {
-			<-time.After(10 * time.Millisecond)
-			b.Yield(t.Context(), 1, 10*time.Millisecond)
-		}
-		require.InEpsilon(t, 3_000_000, b.Times().GetYieldMicros(), 0.01)
+		b.Yield(t.Context(), 1, 1, 0)
+		require.EqualValues(t, chunkPause.Microseconds(), b.Times().GetYieldMicros())
 	})
 }
 

@@ -14,8 +14,9 @@ import (
 
 const (
 	maxPause = 250 * time.Millisecond // so a job notices soon that it has become urgent
-	// Counts from a move's last pause; it bridges the decisions between two moves.
+	// Counts from the last RecordMove; it bridges the decisions between two moves.
 	moveActiveDuration = 3 * time.Second
+	maxQuotaShare      = 0.8 // no job gets more of a CPU quota below one core
 )
 
 // Urgency says which pauses a job can afford at the moment.
@@ -43,15 +44,13 @@ type Pacer struct {
 	mu         sync.Mutex
 	cores      float64
 	lastMoveAt time.Time
-	movesCPU   time.Duration // see TakeMovesCPU
 	jobStates  [len(jobRules)]jobState
 
 	requests requestCounter
 }
 
 type jobState struct {
-	share      cpuShare
-	cpu        cpuEstimate
+	share      float64       // the part of a processor's time; 0: the job does not pause
 	pauseUntil time.Time     // when the job's work so far is within its share
 	pauseSlot  chan struct{} // full while a worker pauses; workers pause one after the other, so that requests run between any two turns
 }
@@ -60,7 +59,7 @@ type jobState struct {
 func New() *Pacer {
 	p := &Pacer{cores: 1}
 	for job := range jobRules {
-		p.jobStates[job] = jobState{share: jobRules[job].defaultShare, pauseSlot: make(chan struct{}, 1)}
+		p.jobStates[job] = jobState{share: jobRules[job].share, pauseSlot: make(chan struct{}, 1)}
 	}
 	return p
 }
@@ -72,11 +71,11 @@ func (p *Pacer) SetCores(cores float64) {
 	p.cores = cores
 }
 
-// SetShare replaces a job's usual share. With 0, the job does not pause.
-func (p *Pacer) SetShare(job Job, share float64) {
+// RecordMove records that a move works beside clients. Jobs that can wait then make way for it.
+func (p *Pacer) RecordMove() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.jobStates[job].share.fraction = share
+	p.lastMoveAt = time.Now()
 }
 
 // PauseAfter pauses after one turn of work, until the job is within its share or ctx ends. Most workers use NewWorker,
@@ -89,7 +88,7 @@ func (p *Pacer) PauseAfter(ctx context.Context, job Job, worked time.Duration, u
 	select {
 	case <-ctx.Done():
 	case p.jobStates[job].pauseSlot <- struct{}{}:
-		backoff.Sleep(ctx, max(time.Until(paid), jobRules[job].minPause))
+		backoff.Sleep(ctx, time.Until(paid))
 		<-p.jobStates[job].pauseSlot
 	}
 }
@@ -99,29 +98,20 @@ func (p *Pacer) chargeWork(job Job, worked time.Duration, urgency Urgency) (paid
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rule, lane, now := &jobRules[job], &p.jobStates[job], time.Now()
-	part, cpu := lane.share, lane.cpu.estimate(worked)
-	if rule.isMove {
-		cpu *= chunkOverheadFactor
-		p.movesCPU += cpu
+	share := lane.share
+	if urgency == CanWait && rule.shareDuringMoves > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration {
+		share = rule.shareDuringMoves
 	}
-	yieldsToMoves := rule.shareDuringMoves.fraction > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration
-	if urgency == CanWait && yieldsToMoves {
-		part = rule.shareDuringMoves
-	}
-	if urgency == Urgent || part.fraction == 0 {
+	if urgency == Urgent || share == 0 {
 		return now, false
 	}
-	if rule.isMove {
-		p.lastMoveAt = now
-	}
-	worked = min(worked, part.maxChargedTime)
-	lasts := float64(worked) / part.fraction
 	if p.cores < 1 {
-		lasts = max(lasts, float64(cpu)/min(part.fraction, maxQuotaShare)/p.cores)
+		share = min(share, maxQuotaShare) * p.cores
 	}
-	owed := max(lane.pauseUntil.Sub(now), -worked-rule.maxCredit) + time.Duration(lasts)
+	worked = min(worked, rule.maxTurn)
+	owed := max(lane.pauseUntil.Sub(now), -worked-rule.maxCredit) + time.Duration(float64(worked)/share)
 	lane.pauseUntil = now.Add(min(owed, maxPause))
-	return lane.pauseUntil, owed > 0 || rule.minPause > 0
+	return lane.pauseUntil, owed > 0
 }
 
 // Worker is one worker of a job. Only one goroutine may use it.

@@ -52,5 +52,5 @@ func (p *Pacer) GrantSpareCPU(job Job, minShare float64, nodes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	spare := 1 - claimed*float64(nodes)/p.cores
-	p.jobStates[job].share.fraction = max(spare, minShare) * max(p.cores, 1) / float64(nodes) // see SetCores
+	p.jobStates[job].share = max(spare, minShare) * max(p.cores, 1) / float64(nodes) // see SetCores
 }

@@ -91,8 +91,7 @@ func TestSurveyMakesWayForMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, began := start(t), time.Now()
 		n.bytes[49] = 60 << 20
-		n.cfg.Pacer.SetShare(pacer.Snapshot, 1)
-		n.cfg.Pacer.PauseAfter(t.Context(), pacer.Snapshot, 0, pacer.Normal)
+		n.cfg.Pacer.RecordMove()
 		require.NotEmpty(t, n.survey(false).GetUnreadPartitions())
 		require.LessOrEqual(t, time.Since(began), answerTimeout+time.Second/4, "the answer does not wait")
 		require.Less(t, 100*n.worked, time.Since(began))
