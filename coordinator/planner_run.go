@@ -23,7 +23,6 @@ func (l *leader) planMoves(now time.Time) error {
 		Out:       nodesToReplace(t, v, l.fsm.memberStateTimes(), l.fsm.sidelining(), l.cfg.OutAfter, l.heartbeats.clusterTime(t, now)),
 		Rebalance: weigh.EffectiveLimits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.copySizes.estimator(l.heartbeats.meanCopyOnDisk), Measured: l.copySizes.measuredSizes(),
 		Weights: weigh.ForPlan(control.Weights, l.heartbeats.clusterTime(t, now)), HasClients: l.moves.HasClients(),
-		LightLoad: l.moves.LightLoad(),
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {

@@ -49,12 +49,9 @@ func (in *Input) slotPartsOfCopy(p ring.PartitionID) uint32 {
 
 // While clients send requests, a node has only slotsUnderLoad moves in progress: one sends its data while the other one is
 // decided. More would share the same budget, so each would end later, and a move gives relief only at its end.
-// Re-replications may take twice as many slots.
+// Re-replications may take twice as many slots. The smallest copies are exempt, because they spend most of their time
+// waiting for decisions.
 const slotsUnderLoad = 2
-
-// The smallest copies spend their time waiting for decisions, and hardly use the budget. Under a light load, they get
-// slotsUnderLightLoad.
-const slotsUnderLightLoad = 6
 
 // moveSlots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the
 // total.
@@ -87,13 +84,11 @@ func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
 }
 
 // maxPartsPerNodeFor returns how many parts of a slot each node has for moves of a priority.
-// small says that the load is light, and that each copy takes one part.
+// small says that each copy takes one part.
 func (s *moveSlots) maxPartsPerNodeFor(at movePriority, small bool) uint32 {
 	switch {
-	case !s.hasClients:
+	case !s.hasClients, small:
 		return s.maxPartsPerNode
-	case small:
-		return min(s.maxPartsPerNode, slotsUnderLightLoad*partsPerSlot)
 	case at < priorityDrain:
 		return min(s.maxPartsPerNode, 2*slotsUnderLoad*partsPerSlot)
 	}
@@ -101,7 +96,7 @@ func (s *moveSlots) maxPartsPerNodeFor(at movePriority, small bool) uint32 {
 }
 
 func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriority) bool {
-	small := s.input.LightLoad && s.input.slotPartsOfCopy(p.ID) == 1
+	small := s.input.slotPartsOfCopy(p.ID) == 1
 	return s.usedParts < s.maxPartsInCluster && max(s.incomingParts[to], s.outgoingParts[p.Primary.Node]) < s.maxPartsPerNodeFor(at, small)
 }
 

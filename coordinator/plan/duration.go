@@ -4,15 +4,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/ring"
 )
 
 const (
 	// handoverInterval is the default time between two heartbeats of a node. The answer to each can request new handovers.
-	handoverInterval = 200 * time.Millisecond
-	// A node with one core sends or receives about bytesPerSecondPerCore bytes a second, if the values have 1 KiB. Beside clients, moves get
-	// cpuShareUnderLoad of that.
-	bytesPerSecondPerCore, cpuShareUnderLoad = 100 << 20, 0.4
+	handoverInterval  = 200 * time.Millisecond
+	cpuShareUnderLoad = 0.4 // about what moves get of a node beside clients
+	// A copy's files and decisions take about as much CPU time as sending so many bytes.
+	copyCPUBytes = 256 << 10
 	// minSlotDuration is the least time for which a move keeps its slot, apart from the waits for its two decisions.
 	minSlotDuration = 100 * time.Millisecond
 )
@@ -33,9 +34,12 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clients := m.throttle.hasClients
-	apart, share, speed := idleBatchInterval, 1.0, float64(bytesPerSecondPerCore)
+	apart, share, speed := idleBatchInterval, 1.0, float64(movecost.BytesPerCoreSecond)
 	if clients {
-		apart, share, speed = GatherForClients, throttleInitialShare, speed*cpuShareUnderLoad
+		share, speed = throttleInitialShare, speed*cpuShareUnderLoad
+	}
+	if clients && !m.throttle.lightLoad {
+		apart = GatherForClients
 	}
 	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
@@ -51,21 +55,20 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		}
 		ofPartition[mv.Partition]++
 		plans = max(plans, ofPartition[mv.Partition])
-		own, cost := uint64(in.slotPartsOfCopy(mv.Partition)), mv.Bytes+copyCost
-		charged := cost
+		own, charged := uint64(in.slotPartsOfCopy(mv.Partition)), mv.Bytes+copyCost
 		if m.sendsFromLog(primary.Node, mv.Partition) {
 			charged = mv.Bytes
 		}
 		copies, parts, all = copies+1, parts+own, all+charged
 		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
-			work.add(node, uint64(float64(cost)/m.firstReportedCPUQuota(node, primary.Node)))
+			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/m.firstReportedCPUQuota(node, primary.Node)))
 		}
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
 	}
 	limits, rate := newMoveSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance, m.throttle.lightLoad && parts == copies))
+	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance, parts == copies))
 	rounds := max(max(sent.highest, received.highest)/ofNode, parts/uint64(limits.maxPartsInCluster))
 	// A node sends only while one of its moves has a slot.
 	senders := min(uint64(limits.maxPartsInCluster), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)

@@ -42,12 +42,14 @@ func TestLeastDuration(t *testing.T) {
 	m.throttle.hasClients = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
 	require.Equal(t, 50*(2*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
+	m.throttle.lightLoad = true
+	require.Equal(t, 50*(2*idleBatchInterval+minSlotDuration), least(1<<40, 200, 200), "a light load delays no decision")
 
 	for i := range moves {
-		moves[i].From, moves[i].Reason = table.Partitions[0].Primary, ring.ReasonDrain
+		moves[i].From, moves[i].To = table.Partitions[0].Primary, ring.Replica{}
 	}
 	m.throttle.hasClients = false
-	require.Equal(t, 12*handoverInterval, least(1<<40, 200, 200), "n1 hands over 50 partitions")
+	require.Equal(t, handoverInterval, least(1<<40, 200, 200), "n1 hands over 50 partitions")
 }
 
 // One decision starts many small copies, from all primaries.

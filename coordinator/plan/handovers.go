@@ -15,8 +15,8 @@ import (
 // stops the writes of one partition for a few milliseconds. So only a few run at a time, and none for balance alone
 // while copies are missing.
 const (
-	maxConcurrentHandovers = 16
-	maxHandoversPerNode    = 4
+	maxConcurrentHandovers = 64
+	maxHandoversPerNode    = 32              // for each heartbeat; a stopping node hands over as many at once
 	handoverTimeout        = 5 * time.Second // how long the leader keeps requesting a handover
 	handoverRetryDelay     = time.Minute     // applies to a handover that got no reaction
 	WellBeforeHandovers    = 3 * time.Second // how long the cluster must have been healthy before handovers for balance

@@ -38,7 +38,7 @@ func primariesOf(table *ring.Table) map[ring.NodeID]int {
 // A node that has failed and returned has no primaries. Its former ones return to it, a few at a time. The leader
 // requests that in its answers to the heartbeats of their present nodes.
 func TestLeadershipComesBack(t *testing.T) {
-	table := fiveNodes(t, 256)
+	table := fiveNodes(t, 1024)
 	led := primariesOf(table)["n2"]
 	table = applyChanges(t, table, Failover(table, viewOf(table, Failed, "n2"), nil))
 	for i := range table.Partitions { // it has caught up
@@ -90,6 +90,7 @@ func TestLeadershipComesBack(t *testing.T) {
 		now = now.Add(200 * time.Millisecond)
 	}
 	require.Greater(t, rounds, 2)
+	require.Less(t, rounds, 6, "200 handovers take a second")
 	require.InDelta(t, led, primariesOf(table)["n2"], float64(led)/10)
 	require.Empty(t, planOf(t, table, in.View, nil).desiredPrimaries, "and then rests")
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -31,7 +30,7 @@ func (m *Plan) sortByLoadRelief(in *Input, queues [][]ring.PartitionID) {
 			if m.targets[id].primary == to {
 				relief += (1 - followerLoadFraction) * (loads[in.Table.Partitions[id].Primary.Node] - loads[to.Node])
 			}
-			reliefs[id] = relief * weights[id] / float64(in.copyBytesOf(id)+movecost.OverheadBytes)
+			reliefs[id] = relief * weights[id] / float64(in.copyBytesOf(id)+copyCPUBytes)
 		}
 		slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(reliefs[b], reliefs[a]) })
 	}

@@ -233,15 +233,13 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 	return rereplications, needs
 }
 
-// maxSnapshotTimePermille is the most time that a node's snapshots get beside clients. The times of concurrent ones add up.
-const maxSnapshotTimePermille = 600
-
 // preemptedRateDivisor divides the rate of a node's other moves while it works on re-replications. They nearly stop, but keep their progress.
 // Backups share that rate, and a continuous one must not fall behind just then. So a node that serves one is exempt.
 const preemptedRateDivisor = 8
 
-// legacySnapshotIntervalMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
-const legacySnapshotIntervalMicros = 16_000
+// These tell nodes that there are clients. Those of older releases also start snapshots so far apart, or give them
+// only so much of their time.
+const legacySnapshotIntervalMicros, legacyTimePermille = 16_000, 600
 
 // Limits returns the limits of moves for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
@@ -269,8 +267,10 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	}
 	if m.throttle.hasClients {
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
-		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
-		limits.TimePermille, limits.RepairTimePermille = maxSnapshotTimePermille, 2*maxSnapshotTimePermille
+		// Busy nodes get all slots, because their snapshots mostly wait for the disk and a processor.
+		slots := min(max(moves, repairs)/throttleBusyMinShare, 1)
+		limits.Transfers = max(uint32(float64(limits.Transfers)*slots), 1)
+		limits.TimePermille, limits.RepairTimePermille = legacyTimePermille, 2*legacyTimePermille
 		limits.FetchesApartMicros = legacySnapshotIntervalMicros
 		limits.Throttled = m.throttle.rateShare < 1
 	}
@@ -368,7 +368,7 @@ func phaseText(p kringv1.TransferProgress_Phase) string {
 // A majority of the coordinators syncs every decision. Then every node and gateway receives it and builds a new
 // partition map. Without batching, moves caused 80 decisions a second, which took more CPU time than the moves
 // themselves. So changes that can wait (ring.CanWait) are decided together, and the planner's steps have the same
-// interval. The interval is usually too short to notice. While clients send requests, it is longer.
+// interval. The interval is usually too short to notice. It is longer while nodes are busy, or clients are delayed.
 const (
 	idleBatchInterval = 20 * time.Millisecond
 	GatherForClients  = 200 * time.Millisecond
@@ -392,8 +392,5 @@ func (m *Moves) LightLoad() bool {
 func (m *Moves) GatherFor() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.throttle.throttling {
-		return GatherForClients
-	}
-	return idleBatchInterval
+	return m.throttle.batchInterval()
 }

@@ -206,10 +206,12 @@ func TestMeter(t *testing.T) {
 	require.InEpsilon(t, 1000, m.perSecond(now), 0.01)
 }
 
-// Decisions have a longer interval while clients send requests.
+// Decisions have a longer interval while they could delay clients.
 func TestGatherFor(t *testing.T) {
 	m := NewMoves()
 	require.Equal(t, idleBatchInterval, m.GatherFor())
 	m.throttle.throttling = true
 	require.Equal(t, GatherForClients, m.GatherFor())
+	m.throttle.lightLoad = true
+	require.Equal(t, idleBatchInterval, m.GatherFor())
 }

@@ -36,7 +36,7 @@ type Input struct {
 	Weights  ring.Weights
 	// HasClients says that clients send requests, so that fewer moves run at once.
 	HasClients bool
-	// LightLoad says that the clients leave room for more small moves.
+	// Deprecated: LightLoad has no effect. Small copies get the same slots under any load.
 	LightLoad bool
 }
 

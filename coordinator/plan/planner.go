@@ -94,7 +94,7 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 
 // isInputUnchanged reports whether another refresh would have the same result.
 func (m *Plan) isInputUnchanged(before, in *Input) bool {
-	return before.Table == in.Table && before.HasClients == in.HasClients && before.LightLoad == in.LightLoad &&
+	return before.Table == in.Table && before.HasClients == in.HasClients &&
 		proto.Equal(before.Rebalance, in.Rebalance) &&
 		sameNodes(before.Held, in.Held) && before.Weights.Equal(&in.Weights) && slices.Equal(m.members, membersOf(in)) &&
 		!slices.ContainsFunc(m.members, func(c planMember) bool { return before.View[c.Node].Follows != in.View[c.Node].Follows })

@@ -89,6 +89,14 @@ func (i *throttleInput) clientLoad() float64 { return max(i.load, i.recentLatenc
 // stepEffectiveAt returns the time since which the reports of latency reflect the current share.
 func (t *throttle) stepEffectiveAt() time.Time { return t.lastStep.Add(throttleSettleDelay) }
 
+// batchInterval returns the time between two decisions about moves.
+func (t *throttle) batchInterval() time.Duration {
+	if t.throttling && !t.lightLoad {
+		return GatherForClients
+	}
+	return idleBatchInterval
+}
+
 // update processes one input and takes a step if one is due.
 func (t *throttle) update(l throttleInput) {
 	t.updateBaseline(l)
@@ -141,13 +149,18 @@ func (t *throttle) recordRateCut(cuts bool) {
 }
 
 // updateBaseline records the baseline p99 while moves cannot be the cause of latency: there are none, or they have the
-// lowest share. If this leader knows no baseline p99 yet, the first share must do.
+// lowest share. If this leader knows no baseline p99 yet, the first share must do. A p99 within the lowest threshold
+// then counts at once, because moves can only have raised it.
 //
 // Latency that stays high at the lowest share comes from the clients' own load, and only the moves can end it. So it replaces all
 // earlier figures, and the share starts again. Each pause of that load raises the share a little, so it counts as the lowest
 // until it has doubled.
 func (t *throttle) updateBaseline(l throttleInput) {
 	t.capBaseline(l)
+	if since := l.latencySinceStep; len(t.baselineP99s) == 0 && since.requests >= minBaselineRequests &&
+		since.p99 <= throttleMinThreshold {
+		t.baselineP99s, t.baselineLoad = []time.Duration{since.p99}, l.clientLoad()
+	}
 	t.atMinShare = t.throttling && (t.rateShare == throttleMinShare || t.atMinShare && t.rateShare < 2*throttleMinShare)
 	innocent := !l.moving || t.atMinShare || t.throttling && len(t.baselineP99s) == 0
 	if !innocent || l.clientLoad() < throttleMinRequestRate/2 || t.baselineStart.IsZero() {

@@ -151,17 +151,18 @@ func TestThrottleLetsGoWithoutClients(t *testing.T) {
 	require.False(t, p.throttle.throttling)
 }
 
-// A leader that is elected during moves does not know the baseline. It measures it at the first share.
+// A leader that is elected during moves does not know the baseline. It measures it at the first share, and needs the
+// whole window only if latency is above the lowest threshold.
 func TestThrottleOfANewLeader(t *testing.T) {
-	p := newPlant(1000, func(moved float64) float64 { return 10 + 100*moved })
-	p.moving = true
-	shares := p.run(latencyWindow)
-	for _, s := range shares[5:] {
-		require.InDelta(t, throttleInitialShare, s, 1e-9)
+	for calm, waits := range map[float64]bool{5: false, 40: true} {
+		p := newPlant(1000, func(moved float64) float64 { return calm * (1 + 10*moved) })
+		p.moving = true
+		require.Equal(t, waits, slices.Max(p.run(latencyWindow)[5:]) == throttleInitialShare, calm)
+		shares := p.run(90 * time.Second)
+		want := throttleTolerance * p.p99(throttleInitialShare)
+		require.InEpsilon(t, want, float64(p.throttle.threshold.Microseconds())/1000, 0.25, calm)
+		require.InDelta(t, 0.35, mean(shares), 0.2, "the share follows the latency")
 	}
-	p.run(90 * time.Second)
-	require.InDelta(t, 49, float64(p.throttle.threshold.Microseconds())/1000, 10)
-	require.Greater(t, p.throttle.rateShare, 2*throttleInitialShare)
 }
 
 // If something else causes the latency, moves do not stay slow permanently.

@@ -110,7 +110,6 @@ func (c *capacity) node(id ring.NodeID) *busyNode {
 
 // addTo adds what the leader knows about sizes and clients.
 func (c *capacity) addTo(in *plan.Input) {
-	in.LightLoad = c.moves.LightLoad()
 	in.HasClients, in.Bytes = c.moves.HasClients(), func(ring.PartitionID) uint64 { return uint64(c.copyBytes) }
 	in.Measured = make(map[ring.PartitionID]uint64, len(c.rates))
 	for id := range c.rates {
@@ -175,14 +174,14 @@ func (c *capacity) sorted() []*transfer {
 // the pauses between the chunks.
 func (c *capacity) budget(node ring.NodeID, id ring.PartitionID) (bytes, seconds float64) {
 	l := c.node(node).limits
-	rate, permille, chunk := l.GetBytesPerSecond(), l.GetTimePermille(), c.chunk
+	rate, chunk := l.GetBytesPerSecond(), c.chunk
 	if slices.Contains(l.GetRepairs(), uint32(id)) {
-		rate, permille, chunk = l.GetRepairBytesPerSecond(), l.GetRepairTimePermille(), largeChunk*chunk
+		rate, chunk = l.GetRepairBytesPerSecond(), largeChunk*chunk
 	}
-	if permille == 0 {
+	if l.GetTimePermille() == 0 { // there are no clients
 		return float64(rate), 1
 	}
-	return float64(rate), min(float64(permille)/1000, max(chunk/(chunk+1), 1-c.node(node).serving))
+	return float64(rate), max(chunk/(chunk+1), 1-c.node(node).serving)
 }
 
 // send advances the running transfers, which share the budgets of their nodes equally. It returns how long each full link delays

@@ -24,7 +24,6 @@ type growth struct {
 	load       float64 // part of the nodes' time, in the smaller one of the two clusters
 	link       float64 // bytes a second to each new node; 0: any number
 	empty      bool    // the partitions have nearly no data
-	tiny       bool    // the values are, so that a chunk takes long
 	dies       bool    // the nodes that leave have failed
 }
 
@@ -41,9 +40,6 @@ type growthResult struct {
 // run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.
 func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 	w := newBusyWorld(g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
-	if g.tiny {
-		w.capacity.chunk *= 20
-	}
 	if g.empty {
 		w.capacity.copyBytes = 1 << 10
 	}
@@ -162,7 +158,6 @@ func TestAblationsOfMoves(t *testing.T) {
 		"gathered decisions":      {small, func(w *world) { w.capacity.ungathered = true }, p99},
 		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
 		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
-		"the part of the time":    {growth{from: 3, to: 6, partitions: 64, load: 0.75, tiny: true}, limits(func(l *kringv1.TransferLimits) { l.TimePermille = 1000 }), p99},
 		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, hiding(func(b *kringv1.HeartbeatRequest) { b.Delays = nil }), took},
 		"the pause after a chunk": {small, func(w *world) { w.capacity.chunk = 1e9 }, p99},
 	} {
