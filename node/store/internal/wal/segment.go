@@ -213,7 +213,7 @@ const (
 
 // The log is busy from this rate on, or if it spends this share of its time in syncs, as it does on a slow disk.
 const (
-	busyBytesPerSecond = 4 << 20
+	busyBytesPerSecond = 2 << 20
 	busySyncShare      = 0.75
 )
 
