@@ -34,6 +34,7 @@ type shape struct {
 	ReadTakes time.Duration
 
 	Measured      bool          // the nodes have the sizes of real ones, and their disks cannot lose power
+	DefaultSizes  bool          // with Measured: the log and the flushes have their defaults too
 	GatewayMemory int64         // 0: 256 MiB
 	Distance      time.Duration // the round trip between the third zone and the others
 }

@@ -19,6 +19,8 @@ import (
 type costSection struct {
 	name, title      string
 	nodes            int
+	partitions       uint32
+	defaultSizes     bool // without measuredSizes
 	keys, valueBytes int
 	gatewayMemory    int64
 	distance         time.Duration // the round trip between n3 and all others
@@ -49,8 +51,9 @@ func measuredSizes(o *store.Options) { o.SegmentBytes, o.FlushEvery = 1<<20, flu
 func (s costSection) run(w *world) {
 	w.network.SetLatency(100 * time.Microsecond)
 	c := w.newCluster("", shape{
-		Coordinators: 1, Nodes: cmp.Or(s.nodes, 3), Gateways: 1, Zones: 3, Partitions: 1024, Replicas: 3, MinInSync: 2,
-		Measured: true, GatewayMemory: cmp.Or(s.gatewayMemory, 8<<30), Distance: s.distance,
+		Coordinators: 1, Nodes: cmp.Or(s.nodes, 3), Gateways: 1, Zones: 3, Partitions: cmp.Or(s.partitions, 1024),
+		Replicas: 3, MinInSync: 2, Measured: true, DefaultSizes: s.defaultSizes,
+		GatewayMemory: cmp.Or(s.gatewayMemory, 8<<30), Distance: s.distance,
 	})
 	m := &costMeter{cluster: c, stores: map[*server]*nodeStore{}}
 	m.caller = c.newProcess("caller", c.of(identity.Gateway)[0].machine)
@@ -134,7 +137,7 @@ func (m *costMeter) since(before costs) costs {
 	for i := range c {
 		c[i] -= before[i]
 	}
-	c[costRoundTrips], c[costSyncs] = notMeasured, notMeasured
+	c[costRoundTrips], c[costSyncs], c[costCopies] = notMeasured, notMeasured, notMeasured
 	return c
 }
 
@@ -195,7 +198,7 @@ func (m *costMeter) job(name string, bytes int, work func()) {
 	for _, column := range []int{costMessages, costSeeks} {
 		c[column] *= 1e6
 	}
-	for column := costMessages; column < costColumns; column++ {
+	for column := costMessages; column <= costAllocated; column++ {
 		c[column] /= float64(bytes)
 	}
 	m.record(name+", per byte", c)

@@ -27,6 +27,14 @@ func costSections() []costSection {
 		}},
 		{name: "larger-values", title: "3,000 values of 6 KB", keys: 3000, valueBytes: 6000, measure: (*costMeter).jobs},
 		{name: "join", title: "20,000 values of 6 KB", keys: 20_000, valueBytes: 6000, measure: (*costMeter).join},
+		{
+			name: "small-copies", title: "default settings; 20,000 values of 1 KB", keys: 20_000, defaultSizes: true,
+			measure: (*costMeter).changes,
+		},
+		{
+			name: "large-copies", title: "the same with 40,000 values in 16 partitions", keys: 40_000, partitions: 16,
+			defaultSizes: true, measure: (*costMeter).changes,
+		},
 		{name: "more-data", title: "ten times the keys", keys: 60_000, measure: func(m *costMeter) {
 			m.requests(append([]string{"GET of 1 KB, not cached"}, listings...)...)
 			m.readingJobs()
@@ -47,9 +55,9 @@ func costSections() []costSection {
 			m.requests("GET", "listing of 10 keys", "PUT", "PUT of 256 KiB", "transaction that writes two keys")
 			m.afterIdleMinute("GET", "listing of 10 keys", "PUT", "PUT of 256 KiB", "transaction that writes two keys")
 		}},
-		{name: "many-callers", title: "200 callers at once; the time of all, and the costs of each", measure: func(m *costMeter) {
+		{name: "many-callers", title: "200 callers in loops; the time and the costs of each request", measure: func(m *costMeter) {
 			m.concurrently(200, "GET", "GET of 256 KiB", "page of 100 keys", "PUT", "increment", "Redis HSET",
-				"transaction that writes two keys")
+				"transaction that writes two keys", "Go Get", "Go Put")
 		}},
 		{name: "saturated-link", title: "64 writers of one hash tag fill n1's link of 20 Mbit/s", keys: 1000, measure: func(m *costMeter) {
 			m.network.Limit(m.server("n1").ip, 20e6/8)
@@ -120,29 +128,47 @@ func (m *costMeter) afterIdleMinute(names ...string) {
 	}
 }
 
+// concurrently lets callers repeat a request. They begin at different moments, so only the client can make their
+// requests share frames.
 func (m *costMeter) concurrently(callers int, names ...string) {
+	const rounds = 6
 	for _, r := range m.costRequests(names...) {
 		var connections []func() func() error
 		for range callers {
 			connections = append(connections, r.open())
 		}
-		c := m.typical(5, r.name, func() func() error {
-			var requests []func() error
+		c := m.typical(3, r.name, func() func() error {
+			var loops []func() error
 			for _, prepare := range connections {
-				requests = append(requests, prepare())
+				loops = append(loops, m.prepareLoop(rounds, prepare))
 			}
 			return func() error {
 				var all errgroup.Group
-				for _, request := range requests {
-					all.Go(request)
+				for _, loop := range loops {
+					all.Go(loop)
 				}
 				return all.Wait()
 			}
 		})
-		for column := costMessages; column < costColumns; column++ {
-			c[column] /= float64(callers)
+		c[costMillis] /= rounds
+		for column := costMessages; column <= costAllocated; column++ {
+			c[column] /= float64(callers * rounds)
 		}
 		m.record(r.name, c)
+	}
+}
+
+func (m *costMeter) prepareLoop(rounds int, prepare func() func() error) func() error {
+	delay, requests := m.between(0, 2*time.Millisecond), make([]func() error, rounds)
+	for i := range requests {
+		requests[i] = prepare()
+	}
+	return func() (err error) {
+		<-time.After(delay)
+		for i := 0; i < rounds && err == nil; i++ {
+			err = requests[i]()
+		}
+		return err
 	}
 }
 

@@ -32,6 +32,7 @@ const (
 	costRead
 	costWritten
 	costAllocated
+	costCopies
 	costColumns
 )
 
@@ -40,7 +41,7 @@ var columns = [costColumns]struct {
 	tolerance float64 // a share of the recorded figure
 }{
 	{"trips", 0.04}, {"syncs", 0.04}, {"ms", 0.25}, {"messages", 0.25}, {"network", 0.15},
-	{"seeks", 0.25}, {"read", 0.25}, {"written", 0.2}, {"allocated", 0.25},
+	{"seeks", 0.25}, {"read", 0.25}, {"written", 0.2}, {"allocated", 0.25}, {"copies", 0.02},
 }
 
 // costs has a figure for each column.
@@ -146,7 +147,7 @@ func formatCosts(rows []costRow, recorded map[string][]string) string {
 	var text strings.Builder
 	line := func(name string, cell func(column int) string) {
 		fmt.Fprintf(&text, "%-44s", name)
-		for column, width := range [costColumns]int{5, 5, 6, 8, 9, 6, 9, 9, 10} {
+		for column, width := range [costColumns]int{5, 5, 6, 8, 9, 6, 9, 9, 10, 6} {
 			fmt.Fprintf(&text, " %*s", width, cell(column))
 		}
 		text.WriteByte('\n')
@@ -189,9 +190,9 @@ func costsAgree(recorded, measured string, tolerance float64) bool {
 }
 
 func TestToleranceOfCosts(t *testing.T) {
-	recorded := map[string][]string{"a row": strings.Fields("2 1 100 100 100 - 0 ? 7")}
-	measured := []costRow{{"a row", costs{2.5, 1, 124, 126, 80, 5, 1, 123456, notMeasured}}}
-	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 -"), parseCosts(formatCosts(measured, recorded))["a row"])
+	recorded := map[string][]string{"a row": strings.Fields("2 1 100 100 100 - 0 ? 7 500")}
+	measured := []costRow{{"a row", costs{2.5, 1, 124, 126, 80, 5, 1, 123456, notMeasured, 512}}}
+	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 - 512"), parseCosts(formatCosts(measured, recorded))["a row"])
 	assert.True(t, costsAgree("<100", "40", 0.25))
 	assert.False(t, costsAgree("<100", "101", 0.25))
 }

@@ -232,6 +232,9 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 		if c.shape.Measured {
 			config.MemoryBytes, config.StoreSizes, config.FS = 2<<30, measuredSizes, countingFS{config.FS, &s.disk}
 		}
+		if c.shape.DefaultSizes {
+			config.StoreSizes = nil
+		}
 		return func() (*member.Member, error) { return member.NewNode(config) }
 	default:
 		common.MemoryBytes = cmp.Or(c.shape.GatewayMemory, common.MemoryBytes)
