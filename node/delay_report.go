@@ -10,8 +10,8 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/flow"
-	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/internal/stall"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -32,7 +32,6 @@ type delayReporter struct {
 
 	lastReportAt      time.Time
 	cpuAtLastReport   time.Duration // CPU time of the process
-	movedAtLastReport uint64        // bytes of moves, sent and received
 	hadBackgroundWork bool          // each report resets it
 
 	minRTTs peerRTTs
@@ -77,7 +76,7 @@ func (prt peerRTTs) updated(t *ring.Table, peers []replica.Delay) peerRTTs {
 }
 
 // addToHeartbeat adds the delays to a heartbeat if they are due.
-func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine, t *ring.Table, stats *statsSample, now time.Time) {
+func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine, moves *budget.Budget, t *ring.Table, stats *statsSample, now time.Time) {
 	d.hadBackgroundWork = d.hadBackgroundWork || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.lastReportAt)
 	if passed < delayReportInterval {
@@ -90,13 +89,10 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 	losses := e.takePacketLossRates()
 	d.minRTTs = d.minRTTs.updated(t, peers)
 	cpu, _ := stall.CPU()
-	moved := req.GetTransferBytesSent() + req.GetTransferBytesReceived()
-	movesCPU := time.Duration(float64(moved-d.movedAtLastReport) / movecost.BytesPerCoreSecond * float64(time.Second))
 	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / stats.cores) }
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stallMeter.MeanLag(passed, now)), Chores: d.hadBackgroundWork,
-		CpuPercent: percent(cpu - d.cpuAtLastReport), MovesCpuPercent: percent(min(movesCPU, cpu-d.cpuAtLastReport)),
-		Millicores: uint32(1000 * stats.cores),
+		CpuPercent: percent(cpu - d.cpuAtLastReport), MovesCpuPercent: percent(min(moves.TakeCPUTime(), cpu-d.cpuAtLastReport)), Millicores: uint32(1000 * stats.cores),
 	}
 	bytes := max(d.networkMeter.Sent.Swap(0), d.networkMeter.Received.Swap(0))
 	req.Delays.NetworkKilobytes = uint32(float64(bytes)/1000/passed.Seconds()) + 1
@@ -108,7 +104,7 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 			ShortestMicros: micros(d.minRTTs[p.Node].minRTT),
 		})
 	}
-	d.lastReportAt, d.cpuAtLastReport, d.movedAtLastReport, d.hadBackgroundWork = now, cpu, moved, false
+	d.lastReportAt, d.cpuAtLastReport, d.hadBackgroundWork = now, cpu, false
 }
 
 // probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced

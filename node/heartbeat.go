@@ -96,7 +96,7 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactionStats().Locks), settingsConcerns(n.coordinatorsBehind.Load()))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
-	n.delayReporter.addToHeartbeat(req, n.engine, n.table.Load(), &stats, next.at)
+	n.delayReporter.addToHeartbeat(req, n.engine, n.moveBudget, n.table.Load(), &stats, next.at)
 	n.diskReads.addToHeartbeat(req)
 	n.repairer.Report(req, stats.Stats)
 	*last = next

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/knob"
+	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -53,6 +54,7 @@ type Budget struct {
 	minRateBuckets      map[ring.PartitionID]*tokenBucket // see SetMinRates
 
 	rateWaitNanos, yieldNanos, workNanos, receiveNanos atomic.Int64 // see Times
+	chunkBytes                                         atomic.Int64 // see TakeCPUTime
 }
 
 // tokenBucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
@@ -238,7 +240,11 @@ func (b *Budget) Acquire(ctx context.Context, id ring.PartitionID, bytes int, ev
 // only reported, because it includes waits for the disk, for locks and for a processor, in which requests have run.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items int, took time.Duration) {
 	b.workNanos.Add(int64(took))
-	if items == 0 || !b.HasClients() {
+	if items == 0 {
+		return
+	}
+	b.chunkBytes.Add(int64(b.NextChunkBytes(id)))
+	if !b.HasClients() {
 		return
 	}
 	b.pacer.RecordMove()
@@ -253,6 +259,12 @@ func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items int, took
 		<-turn
 	}
 	b.yieldNanos.Add(int64(time.Since(began)))
+}
+
+// TakeCPUTime estimates the CPU time of snapshots since the last call. Each chunk counts as a full one, which covers
+// the fixed costs of a small copy.
+func (b *Budget) TakeCPUTime() time.Duration {
+	return time.Duration(float64(b.chunkBytes.Swap(0)) / movecost.BytesPerCoreSecond * float64(time.Second))
 }
 
 // RecordReceiveTime counts the time for which a joiner has waited for a chunk.

@@ -160,6 +160,8 @@ func TestPauseFollowsTheItemsAndNotTheWaits(t *testing.T) {
 			require.Equal(t, c.pause, time.Since(began), name)
 			require.EqualValues(t, c.pause.Microseconds(), b.Times().GetYieldMicros(), name)
 			require.EqualValues(t, c.took.Microseconds(), b.Times().GetWorkMicros(), name)
+			require.InDelta(t, min(c.items, 1)*1250, b.TakeCPUTime().Microseconds(), 1, "%s: waits are no CPU time", name)
+			require.Zero(t, b.TakeCPUTime())
 		})
 	}
 }
