@@ -25,6 +25,7 @@ Search for faults
   sim-pairs         each pair of recoveries, with a continuous backup and a standby
   sim-memory        mixes of large requests at a small gateway (SEEDS=20 FIRST=1)
   sim-links         large values and long jobs on simulated thin links (SEEDS=, FIRST=)
+  sim-batches       batches that are retried through faults (SEEDS=, FIRST=)
   sim-large         a simulated cluster of 100 nodes (NODES=)
   search            all seeded searches, with new seeds (DURATION=)
   soak              real processes under faults and load (DURATION=, SEED=, LASTING=, GROUP_SIZE=, SKEW=)
@@ -77,7 +78,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-batches sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))
@@ -127,6 +128,10 @@ sim-pairs:
 sim-memory: SEEDS = 20
 sim-memory:
 	$(SIM_CLUSTER) -run '^TestMemory$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
+
+sim-batches: SEEDS = 20
+sim-batches:
+	$(SIM_CLUSTER) -run '^TestRetriedBatches$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
 
 sim-links: SEEDS = 20
 sim-links:

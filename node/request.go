@@ -90,6 +90,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	if err := n.checkClusterLevel(r, req); err != nil {
 		return err
 	}
+	req.KeepRefusal = req.KeepRefusal && n.clusterLevel() >= role.RefusalLevel
 	if req.Op == kringv1.Op_OP_TOUCH {
 		r.mutation.entry.Renewal = n.clusterLevel() >= role.RenewalLevel
 	}
@@ -265,6 +266,9 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Others: others,
 	}
 	copy(r.mutation.propose.After[:], req.AfterRequestId)
+	if req.KeepRefusal && req.Op != kringv1.Op_OP_TRANSACT {
+		r.mutation.propose.KeepRefusal = e.Idempotency != nil
+	}
 	return &r.mutation.propose
 }
 

@@ -34,7 +34,7 @@ func fillResponse(resp *kringv1.Response, a *replica.Answer) {
 		return
 	}
 	resp.Value, resp.Attributes, resp.ValueBytes = nil, nil, 0
-	resp.Version, resp.Existed, resp.Message = a.Version, a.Existed, a.Reason
+	resp.Version, resp.Existed, resp.Message, resp.Replayed = a.Version, a.Existed, a.Reason, a.Replayed
 	switch a.Verdict {
 	case replica.NotPrimary:
 		resp.Code = kverr.NotPrimary

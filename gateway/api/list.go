@@ -35,10 +35,11 @@ type KeyTotal struct {
 
 // Deleted is the answer to a DELETE of KeysPath. A stream has one on each line, and its last line has Complete or Error.
 type Deleted struct {
-	Deleted  uint64 `json:"deleted"` // keys so far
-	Complete bool   `json:"complete,omitempty"`
-	Error    string `json:"error,omitempty"`
-	Code     string `json:"code,omitempty"`
+	Deleted   uint64 `json:"deleted"` // keys so far
+	Complete  bool   `json:"complete,omitempty"`
+	Error     string `json:"error,omitempty"`
+	Code      string `json:"code,omitempty"`
+	Retryable bool   `json:"retryable,omitempty"`
 }
 
 // Key is one key of a listing. Keys and values that are not UTF-8 are in the fields with _base64 (base64url).

@@ -28,6 +28,9 @@ const PipelineLevel = 14
 // operation when it has arrived.
 const IntentLevel = 15
 
+// RefusalLevel is the cluster level from which nodes keep the refusals of a batch with an idempotency key.
+const RefusalLevel = 15
+
 // UncertainSettingsText begins the event of restored coordinators that have found different settings of unknown age.
 const UncertainSettingsText = "the restored coordinators cannot tell which settings are the newest"
 

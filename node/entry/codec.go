@@ -87,10 +87,10 @@ func (e *Entry) Validate() error {
 	}
 	switch e.Op {
 	case OpNoop:
-		if len(e.Key) != 0 || len(e.Value) != 0 || e.Attributes.flags() != 0 || e.IsNumber || e.Idempotency != nil {
+		if len(e.Key) != 0 || len(e.Value) != 0 || e.Attributes.flags() != 0 || e.IsNumber {
 			return errors.New("entry: a no-op carries no key, value or attributes")
 		}
-		return nil
+		return e.Idempotency.validate()
 	case OpDelete:
 		if len(e.Value) != 0 || e.Attributes.flags() != 0 || e.IsNumber {
 			return errors.New("entry: a delete carries no value or attributes")

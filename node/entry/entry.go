@@ -14,7 +14,7 @@ type Op uint8
 
 // The operations. Applying an entry twice has the same effect as applying it once.
 const (
-	OpNoop   Op = 1 // opens an epoch
+	OpNoop   Op = 1 // opens an epoch; from cluster level 15 on, it may store an answer instead
 	OpPut    Op = 2
 	OpDelete Op = 3
 	OpExpire Op = 4 // deletes a key that the primary found to be past Attributes.ExpiresMillis

@@ -46,6 +46,9 @@ type Propose struct {
 	KnownCommitted uint64
 	// After is a request that must be in the log already, or the verdict is Conflict (rule 40). Zero: none.
 	After entry.RequestID
+	// KeepRefusal stores a refusal that depends on the key's state under Entry's idempotency key, and accepts a stored
+	// one as the answer (rule 41). Entry must have an idempotency key, and must not be a transaction.
+	KeepRefusal bool
 	// Increment sets the value to the key's current number plus Delta. An absent key counts as 0. Entry must be an
 	// OpPut without a value. An existing key keeps its attributes.
 	Increment bool

@@ -8,8 +8,8 @@ import (
 
 // An idempotency key connects requests with different request IDs. When the entry of the first logged request is
 // applied, its answer is stored in the state. For AnswersKeptMillis, every other request with the same key gets this
-// answer. Refusals (a failed condition, not a number) are not stored. They have changed nothing, so the next request is
-// evaluated from scratch.
+// answer. Refusals (a failed condition, not a number) have changed nothing, so the next request is evaluated from
+// scratch. idempotency_refusal.go has the exception for batches.
 
 // replayIdempotent answers a request whose idempotency key was used before. done means that the request is answered, or will be.
 func (c *Core) replayIdempotent(p *partition, ev *Propose) (done bool, err error) {
@@ -22,7 +22,9 @@ func (c *Core) replayIdempotent(p *partition, ev *Propose) (done bool, err error
 		return true, nil
 	}
 	if seq, ok := p.seqByIdempotencyKey[string(i.Key)]; ok && seq > p.tailBase {
-		if bytes.Equal(p.tail.at(int(seq-p.tailBase-1)).entry.Idempotency.Hash, i.Hash) {
+		if first := p.tail.at(int(seq - p.tailBase - 1)).entry; first.Op == entry.OpNoop {
+			return c.replayRefusal(p, ev, seq, first.Idempotency.Hash), nil
+		} else if bytes.Equal(first.Idempotency.Hash, i.Hash) {
 			c.answerWithCommitted(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})
 		} else {
 			c.answerWithoutLogging(p, seq, ev.Deadline, Answer{Token: ev.Token, Verdict: IdempotencyMismatch})
@@ -38,6 +40,8 @@ func (c *Core) replayIdempotent(p *partition, ev *Propose) (done bool, err error
 		a = Answer{
 			Token: ev.Token, Verdict: OK, Version: kept.Version, Existed: kept.Existed, Number: kept.Number, Replayed: true,
 		}
+	} else if isRefusal(kept.Hash) {
+		return c.replayRefusal(p, ev, 0, kept.Hash), nil
 	}
 	c.answerWithoutLogging(p, 0, ev.Deadline, a)
 	return true, nil

@@ -197,13 +197,19 @@ func (c *Core) evaluateCondition(p *partition, ev *Propose) (done bool, err erro
 	case ev.Increment && !ev.resolveIncrement(&s):
 		refused.Verdict = NotANumber
 	case ev.Touch && !ev.resolveTouch(&s):
-		refused.Verdict, refused.Reason = Invalid, "the key's attributes leave no room for an expiry: store it again with fewer"
+		refused.Verdict, refused.Reason = Invalid, noRoomForExpiry
 	default:
 		return false, nil
+	}
+	if ev.KeepRefusal {
+		c.logRefusal(p, ev, refused)
+		return true, nil
 	}
 	c.answerWithoutLogging(p, pending, ev.Deadline, refused)
 	return true, nil
 }
+
+const noRoomForExpiry = "the key's attributes leave no room for an expiry: store it again with fewer"
 
 // latestState returns a key's state after every entry of the log. read is the applied state, or nil if the key is pinned.
 // pending is the entry that led to the returned state, or 0 if that is applied.

@@ -48,17 +48,20 @@ var batchLimit = inorder.Limit{Tasks: 1024, Bytes: 8 << 20}
 
 // Batch runs many operations at the same time, and returns their results in the same order. Each operation is a call of
 // its own: some may fail while others succeed. Operations on the same key take effect in their order.
+//
+// If all its writes have Once, a batch can be repeated until no error is retryable, and ends as if it had run once. For
+// that, a write with Once is held back after a failed one of its key, unless that was invalid or refused by the key's
+// state. From cluster level 15 on, the cluster remembers such a refusal.
 func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 	results := make([]OpResult, 0, len(ops))
+	var failures inorder.Failures
 	tasks := func(yield func(inorder.Task[OpResult]) bool) {
 		for i := range ops {
 			op := &ops[i]
 			if !yield(inorder.Task[OpResult]{
 				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)), Exclusive: op.Kind == OpDeletePrefix,
 				Pipelined: op.Kind != OpGet && op.Kind != OpDeletePrefix,
-				Run: func(ctx context.Context) OpResult {
-					return inorder.Pipeline(ctx, func() OpResult { return c.runOp(ctx, op) })
-				},
+				Run: func(ctx context.Context) OpResult { return c.runInOrder(ctx, op, uint64(i), &failures) },
 			}) {
 				return
 			}
@@ -72,6 +75,24 @@ func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 		results = append(results, OpResult{Err: contextError(ctx)})
 	}
 	return results
+}
+
+// runInOrder runs the operation with this index in its batch.
+func (c *Client) runInOrder(ctx context.Context, op *Op, index uint64, failures *inorder.Failures) OpResult {
+	once := inorder.WriteOf(ctx) != nil && len(op.Options) > 0 && AskedBy(op.Options...).IdempotencyKey != ""
+	if !once {
+		return inorder.Pipeline(ctx, func() OpResult { return c.runOp(ctx, op) })
+	}
+	r := inorder.Pipeline(ctx, func() OpResult {
+		if err := failures.Check(ctx, op.Key, index); err != nil {
+			return OpResult{Err: err}
+		}
+		return c.runOp(ctx, op)
+	})
+	if r.Err != nil && !inorder.IsRepeatable(kverr.CodeOf(r.Err)) {
+		failures.Record(op.Key, index, kverr.As(r.Err))
+	}
+	return r
 }
 
 func (c *Client) runOp(ctx context.Context, op *Op) (r OpResult) {
@@ -108,6 +129,7 @@ func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *in
 	if q.condition == nil && small && c.HasLevel(role.PipelineLevel) {
 		w.pipelined = write
 	}
+	w.request.KeepRefusal = q.idempotencyKey != "" && c.HasLevel(role.RefusalLevel)
 	if first := write.InDoubt; first != nil {
 		w.requestID, w.request.KnownCommitted = first.Request, first.KnownCommitted
 		q.attemptNumber, q.attempts, q.inDoubt = 1, 1, true
@@ -120,6 +142,9 @@ func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *in
 		o := c.attempt(ctx, q, w)
 		if o.err == nil {
 			return o.response, nil
+		}
+		if w.request.KeepRefusal && isDefinitiveCode(o.err.Code) { // a second run would report it as replayed
+			return o.response, o.err
 		}
 		q.classifyRetry(&o)
 		if q.inDoubt {

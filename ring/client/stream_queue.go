@@ -59,7 +59,7 @@ func putWaiter(w *waiter) {
 	w.request.Attributes, w.request.Condition = nil, nil
 	w.request.IdempotencyKey, w.request.IdempotencyHash, w.request.Parts = nil, nil, nil
 	w.hasReservation, w.isJobRead = false, false
-	w.pipelined, w.request.AfterRequestId = nil, nil
+	w.pipelined, w.request.AfterRequestId, w.request.KeepRefusal = nil, nil, false
 	w.resetResponse()
 	waiterPool.Put(w)
 }

@@ -2,6 +2,7 @@ package collections
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"math/rand/v2"
@@ -56,12 +57,17 @@ func (s Store) Put(ctx context.Context, key, value []byte, options ...client.Opt
 		return client.Result{}, errInvalidPart
 	}
 	final := client.Op{Kind: client.OpPut, Key: key, Options: headOptions(&asked, part.Type)}
+	var once []client.Option
+	if isLast && asked.IdempotencyKey != "" {
+		hash := sha256.Sum256(value) // The head that is stored has a new name each time.
+		once = append(once, client.IdempotencyKey(asked.IdempotencyKey, hash[:]))
+	}
 	if isLast && !head.HasPages() {
 		head.Name = ""
-		return s.core.Client.Put(ctx, key, head.Encode(), final.Options...)
+		return s.core.Client.Put(ctx, key, head.Encode(), append(final.Options, once...)...)
 	}
 	for range maxAttempts {
-		if result, err := s.stagePart(ctx, &part, head, final); !errors.Is(err, errStagingChanged) {
+		if result, err := s.stagePart(ctx, &part, head, final, once); !errors.Is(err, errStagingChanged) {
 			return result, err
 		}
 	}
@@ -84,8 +90,11 @@ func headOptions(asked *client.Asked, kind string) []client.Option {
 // errStagingChanged says that another request or a sweeper has changed the staging.
 var errStagingChanged = errors.New("the staging has changed")
 
-// stagePart stores one part in one transaction. final is the write of the key, without its value.
-func (s Store) stagePart(ctx context.Context, part *tree.Part, head tree.Head, final client.Op) (client.Result, error) {
+// stagePart stores one part in one transaction. final is the write of the key, without its value. options are
+// those of the transaction.
+func (s Store) stagePart(
+	ctx context.Context, part *tree.Part, head tree.Head, final client.Op, options []client.Option,
+) (client.Result, error) {
 	key := string(final.Key)
 	stagingKey := []byte(tree.StagingKey(key))
 	stored, err := s.core.Client.Get(ctx, stagingKey)
@@ -130,7 +139,7 @@ func (s Store) stagePart(ctx context.Context, part *tree.Part, head tree.Head, f
 		client.Op{Kind: client.OpPut, Key: stagingKey, Value: progress, Options: []client.Option{client.IfVersion(stored.Version), client.TTL(stagingLease)}},
 		client.Op{Kind: client.OpPut, Key: []byte(name.AnchorKey()), Value: anchor.Encode(), Options: []client.Option{client.IfVersion(anchorVersion), client.NoDefaultTTL()}},
 	)
-	results, err := s.core.Client.Atomic(ctx, append(ops, pageOps(name, part.Entries)...))
+	results, err := s.core.Client.Atomic(ctx, append(ops, pageOps(name, part.Entries)...), options...)
 	switch {
 	case errors.Is(err, client.ErrPreconditionFailed) && (!state.Complete || results[0].Err == nil):
 		return client.Result{}, errStagingChanged

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -20,7 +21,6 @@ import (
 	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/internal/tree"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -36,6 +36,13 @@ const (
 	batchFlushDelay = 500 * time.Millisecond
 	// maxBufferedAnswerBytes is how many bytes of answers wait for the body's end.
 	maxBufferedAnswerBytes = 8 << 20
+)
+
+// These errors interrupt a batch.
+var (
+	errBatchStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: send the rest to another one")
+	errBodyIdle      = kverr.Newf(kverr.BadRequest, "nothing arrived for %s", batchIdleTimeout)
+	errBodyCut       = kverr.New(kverr.BadRequest, "the body ended early")
 )
 
 // batch is one request of POST /v1/batch. One goroutine reads lines and starts their operations. The handler's goroutine
@@ -59,7 +66,8 @@ type batch struct {
 	readAheadMemory core.MemoryCharge // charged to Core.ReadAheadMemory: values that wait for the answers of earlier lines
 	liveness        clientLiveness
 	body            *idleTimeoutBody
-	readErr         error // why reading stopped before the end of the body; set before the last answer is due
+	readErr         error            // why reading stopped before the end of the body; set before the last answer is due
+	failures        inorder.Failures // is used only with an idempotency key
 
 	pendingAnswers jsonout.Text // answers that are not yet sent
 	chargedBytes   int          // the part of Exchange.Memory that pendingAnswers uses
@@ -76,9 +84,7 @@ type answerOptions struct {
 // batchAnswer is the encoded answer to one line.
 type batchAnswer struct {
 	text      []byte
-	failed    bool
-	code      kringv1.ErrorCode  // set for a failed line
-	outage    bool               // see isOutage
+	err       *kverr.Error       // nil: the line has succeeded
 	value     []byte             // the result of a get; text has its placeholder
 	charge    *core.MemoryCharge // has core.ChargedBytes(len(value)) for it
 	delivered chan struct{}      // closed by appendAnswer
@@ -139,7 +145,8 @@ func (b *batch) serve(r *http.Request) error {
 	}
 	b.exchange.TakeOverBody()
 	b.exchange.IsStreaming = true
-	ctx := admission.WithCaller(context.WithoutCancel(r.Context()), b.admissionCaller)
+	ctx, endLines := context.WithCancelCause(admission.WithCaller(context.WithoutCancel(r.Context()), b.admissionCaller))
+	defer endLines(nil)
 	reading, endReading := context.WithCancelCause(ctx)
 	defer endReading(nil)
 	source := &idleTimeoutBody{body: r.Body, control: b.control, cancel: endReading}
@@ -150,13 +157,19 @@ func (b *batch) serve(r *http.Request) error {
 	header["Cache-Control"] = []string{"no-store"}
 	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
 
-	// A gateway that stops takes no more lines, and answers those that it has.
+	// A gateway that stops takes no more lines. It ends those that it has while there is still time to answer them.
 	over := make(chan struct{})
 	var stopping sync.WaitGroup
 	stopping.Go(func() {
 		select {
 		case <-b.server.core.ShuttingDown():
-			source.stop(kverr.New(kverr.Unavailable, "this gateway is stopping: send the rest to another one"))
+			source.stop(errBatchStopping)
+		case <-over:
+			return
+		}
+		select {
+		case <-time.After(b.server.core.Limits.StopTimeout / 2):
+			endLines(errBatchStopping)
 		case <-over:
 		}
 	})
@@ -175,7 +188,7 @@ func (b *batch) serve(r *http.Request) error {
 			}
 			return b.stopReadingOnError(source, b.flush())
 		})
-	if err == nil {
+	if err == nil || err == ctx.Err() { //nolint:errorlint // only Run's own error says that it has delivered all answers
 		err = b.finish()
 	}
 	if err != nil {
@@ -231,7 +244,8 @@ func (b *batch) yieldTasks(ctx context.Context, yield func(inorder.Task[batchAns
 			b.lineMemory.Add(lineOverheadBytes)
 		}
 		if !yield(task) {
-			return nil
+			b.lines.number-- // the line has not run
+			return context.Cause(ctx)
 		}
 		first = taken
 	}
@@ -273,12 +287,40 @@ func (op *lineOp) isSingleWrite() bool {
 	return op.kind != client.OpGet && op.kind != client.OpDeletePrefix && !isPart
 }
 
-// runLine runs a line. A get reads ahead if the gateway can spare the memory, and otherwise once first is closed.
+// runLine runs a line. first is closed once all earlier lines are answered.
 func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) (answer batchAnswer) {
 	defer b.observe(op, &answer, time.Now())
-	if op.kind != client.OpGet {
-		return inorder.Pipeline(ctx, func() batchAnswer { return b.admitAndRun(ctx, number, op) })
+	if op.kind == client.OpGet {
+		answer = b.runGet(ctx, number, op, first)
+	} else {
+		answer = b.runWrite(ctx, number, op)
 	}
+	if answer.err != nil && answer.err.Code == kverr.Canceled { // or the client has left, and reads no answer
+		return failedLine(number, errBatchStopping, false)
+	}
+	return answer
+}
+
+// runWrite keeps the order of a key's writes also across the retries of a batch with an idempotency key.
+func (b *batch) runWrite(ctx context.Context, number uint64, op *lineOp) batchAnswer {
+	answer := inorder.Pipeline(ctx, func() batchAnswer {
+		if err := b.failures.Check(ctx, op.key, number); err != nil {
+			return failedLine(number, err, false)
+		}
+		return b.admitAndRun(ctx, number, op)
+	})
+	if b.idempotencyKey == "" || answer.err == nil {
+		return answer
+	}
+	// The last part of a tree is a transaction, whose refusal the cluster does not remember.
+	if code := answer.err.Code; !inorder.IsRepeatable(code) || code == kverr.PreconditionFailed && !op.isSingleWrite() {
+		b.failures.Record(op.key, number, answer.err)
+	}
+	return answer
+}
+
+// runGet reads ahead if the gateway can spare the memory, and otherwise once first is closed.
+func (b *batch) runGet(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) batchAnswer {
 	read := func(ctx context.Context) (batchAnswer, int, error) {
 		a := b.admitAndRun(ctx, number, op)
 		return a, core.ChargedBytes(len(a.value)), nil
@@ -350,7 +392,7 @@ func (b *batch) runOp(ctx context.Context, number uint64, op *lineOp) batchAnswe
 	case client.OpDelete:
 		result, err = kv.Delete(ctx, op.key, op.options...)
 		if op.allowAbsent && kverr.CodeOf(err) == kverr.PreconditionFailed && kverr.As(err).Version == 0 {
-			result, err = client.Result{}, nil
+			result, err = client.Result{Replayed: result.Replayed}, nil
 		}
 	case client.OpIncr:
 		var sum int64
@@ -365,10 +407,13 @@ func (b *batch) runOp(ctx context.Context, number uint64, op *lineOp) batchAnswe
 	default:
 		result, err = b.server.store.Put(ctx, op.key, op.value, op.options...)
 	}
-	if err != nil {
-		return failedLine(number, kverr.As(err), false)
-	}
 	answer.Version, answer.Replayed = result.Version, result.Replayed
+	if err != nil {
+		e := kverr.As(err)
+		line := newFailedLine(number, e, false)
+		line.Replayed = result.Replayed
+		return batchAnswer{text: encodeLine(line), err: e}
+	}
 	return batchAnswer{text: encodeLine(&answer)}
 }
 
@@ -384,23 +429,33 @@ func (b *batch) get(ctx context.Context, number uint64, key []byte) batchAnswer 
 
 // failedLine returns the answer to a line that failed.
 func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
-	answer := api.BatchAnswer{
-		Line: number, Version: e.Version, Error: e.Message, Code: kverr.Name(e.Code),
-		Retryable: kverr.Retryable(e.Code) || e.RetryAfter > 0, Outcome: kverr.OutcomeOf(e.Code),
+	return batchAnswer{text: encodeLine(newFailedLine(number, e, read)), err: e}
+}
+
+// failedBatchLine is an api.BatchAnswer with an error.
+type failedBatchLine struct {
+	Line     uint64 `json:"line"`
+	Version  uint64 `json:"version,omitempty"`
+	Replayed bool   `json:"replayed,omitempty"`
+	streamError
+	Outcome kverr.Outcome `json:"outcome"`
+}
+
+func newFailedLine(number uint64, e *kverr.Error, read bool) *failedBatchLine {
+	answer := &failedBatchLine{
+		Line: number, Version: e.Version, streamError: newStreamError(e, e.Message), Outcome: kverr.OutcomeOf(e.Code),
 	}
 	if read {
 		answer.Outcome = kverr.OutcomeNone
 	}
 	switch {
-	case answer.Error != "":
+	case e.Message != "":
 	case e.Code == kverr.NotFound, e.Code == kverr.PreconditionFailed && e.Version == 0:
 		answer.Error = "the key does not exist"
 	case e.Code == kverr.PreconditionFailed:
 		answer.Error = "the current version is " + strconv.FormatUint(e.Version, 10)
-	default:
-		answer.Error = e.Error()
 	}
-	return batchAnswer{text: encodeLine(&answer), failed: true, code: e.Code, outage: isOutage(e.Code)}
+	return answer
 }
 
 func encodeLine(v any) []byte {
@@ -416,10 +471,10 @@ func (b *batch) appendAnswer(ctx context.Context, a *batchAnswer) error {
 	defer close(a.delivered)
 	b.lineMemory.Add(-lineOverheadBytes)
 	b.total.Lines++
-	if a.failed {
+	if a.err != nil {
 		b.total.Failed++
 	}
-	if a.failed || !b.quiet {
+	if a.err != nil || !b.quiet {
 		b.pendingAnswers.AppendObject(a.text, a.value, appendLineString)
 	}
 	memory, size := &b.exchange.Memory, core.ChargedBytes(len(a.value))
@@ -428,7 +483,7 @@ func (b *batch) appendAnswer(ctx context.Context, a *batchAnswer) error {
 	} else {
 		defer b.readAheadMemory.Add(-size)
 	}
-	b.liveness.sawOutage = b.liveness.sawOutage || a.outage
+	b.liveness.sawOutage = b.liveness.sawOutage || a.isOutage()
 	if err := b.checkClient(); err != nil {
 		return err
 	}
@@ -467,14 +522,11 @@ func (b *batch) write() error {
 func (b *batch) finish() error {
 	if b.readErr != nil {
 		// The client must learn which lines had no effect, although it sent them.
-		e := kverr.As(b.readErr)
-		e = &kverr.Error{Code: e.Code, Message: e.Message + "; this line and those after it had no effect", RetryAfter: e.RetryAfter}
-		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, failedLine(b.lines.number+1, e, true).text...)
-	} else if b.summary {
-		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(b.total)...)
-	}
-	if b.readErr != nil {
+		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(interruptionLine(b.lines.number+1, b.readErr))...)
 		return errors.Join(b.flush(), b.readErr)
+	}
+	if b.summary {
+		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(b.total)...)
 	}
 	if b.exchange.Status == 0 {
 		b.exchange.WriteHeader(http.StatusOK)
@@ -483,6 +535,19 @@ func (b *batch) finish() error {
 		}
 	}
 	return b.write()
+}
+
+// interruptionLine returns the answer to the first line that has not run. A retry can always run it.
+func interruptionLine(number uint64, why error) *failedBatchLine {
+	line := newFailedLine(number, kverr.As(why), true)
+	switch {
+	case errors.Is(why, errBodyIdle):
+		line.Code = "slow_body"
+	case errors.Is(why, errBodyCut):
+		line.Code = "incomplete_body"
+	}
+	line.Error, line.Retryable = line.Error+"; this line and those after it had no effect", true
+	return line
 }
 
 // idleTimeoutBody reads a request's body, and waits for each part for batchIdleTimeout.
@@ -529,7 +594,11 @@ func (b *idleTimeoutBody) Read(into []byte) (int, error) {
 		}
 		return n, io.EOF
 	}
-	return 0, kverr.Newf(kverr.BadRequest, "the body ended early, or nothing arrived for %s", batchIdleTimeout)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		b.stopErr.Store(new(error(errBodyIdle)))
+		return 0, errBodyIdle
+	}
+	return 0, errBodyCut
 }
 
 // stop makes this and every later Read return err.

@@ -20,7 +20,7 @@ var errClientLeft = errors.New("the client has left")
 // has only finished sending.
 type clientLiveness struct {
 	request             *http.Request
-	socket              *net.TCPConn // nil with HTTP/2
+	socket              *net.TCPConn // nil with HTTP/2, or another network
 	lastCheck           time.Time
 	lastProgress        time.Time // the time when a line last ended, or the client was last probed
 	linesAtLastProgress uint64    // lines that had ended by then
@@ -37,7 +37,11 @@ func newClientLiveness(r *http.Request) clientLiveness {
 }
 
 // isOutage reports whether a line failed because the cluster did not serve it in time.
-func isOutage(code kverr.Code) bool {
+func (a *batchAnswer) isOutage() bool {
+	if a.err == nil {
+		return false
+	}
+	code := a.err.Code
 	return code == kverr.Unavailable || code == kverr.OutcomeUnknown || code == kverr.Deadline
 }
 
@@ -50,6 +54,9 @@ func (b *batch) checkClient() error {
 	}
 	p.lastCheck = time.Now()
 	if p.socket == nil {
+		if p.request.ProtoMajor == 1 && b.body.stopErr.Load() != nil { // a read deadline has ended the context
+			return nil
+		}
 		return p.request.Context().Err()
 	}
 	// A client's close waits behind the part of the body that the sockets cannot take yet. In an outage, that can be long.

@@ -374,9 +374,10 @@ func (s *listStream) fail(e *kverr.Error) error {
 	if s.exchange.Status == 0 && s.pendingLines.RetainedBytes() == 0 {
 		return e
 	}
-	s.pendingLines.JSON = append(s.pendingLines.JSON, encodeLine(map[string]any{
-		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.encodeCursor(s.lastKey),
-	})...)
+	s.pendingLines.JSON = append(s.pendingLines.JSON, encodeLine(struct {
+		streamError
+		Next string `json:"next"`
+	}{newStreamError(e, e.Error()), s.listing.encodeCursor(s.lastKey)})...)
 	if s.flush() == nil {
 		flushBeforeAbort(s.exchange)
 	}

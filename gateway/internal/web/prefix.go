@@ -89,7 +89,7 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, pre
 	ctx, cancel := srv.untilStop(ctx)
 	defer cancel()
 	var sent time.Time
-	send := func(line api.Deleted) error {
+	send := func(line any) error {
 		sent = time.Now()
 		if x.Status == 0 {
 			x.BeginStream(ndjson)
@@ -114,5 +114,8 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, pre
 	e := kverr.As(err)
 	defer httpconn.ResetOnClose(x.Request)
 	defer flushBeforeAbort(x)
-	return errors.Join(err, send(api.Deleted{Deleted: deleted, Error: e.Message, Code: kverr.Name(e.Code)}))
+	return errors.Join(err, send(struct {
+		Deleted uint64 `json:"deleted"`
+		streamError
+	}{deleted, newStreamError(e, e.Message)}))
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -11,6 +12,19 @@ import (
 )
 
 var errStopping = kverr.Retry(kverr.Unavailable, time.Second, "this gateway is stopping")
+
+// streamError has the fields that the error line of every stream has.
+type streamError struct {
+	Error     string `json:"error"`
+	Code      string `json:"code"`
+	Retryable bool   `json:"retryable"`
+}
+
+// newStreamError describes e with a text, or with its code if that is empty.
+func newStreamError(e *kverr.Error, text string) streamError {
+	code := kverr.Name(e.Code)
+	return streamError{Error: cmp.Or(text, code), Code: code, Retryable: kverr.Retryable(e.Code) || e.RetryAfter > 0}
+}
 
 // untilStop returns a context that ends with errStopping early in the gateway's shutdown. A short stream can still
 // complete, and a long one has time to send its error before the connections close.

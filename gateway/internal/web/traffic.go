@@ -69,15 +69,15 @@ func trafficUseOf(kind client.OpKind, key []byte) traffic.KeyAccess {
 // observe counts an answered line with its latency, and audits it.
 func (b *batch) observe(op *lineOp, answer *batchAnswer, began time.Time) {
 	if op.authorized {
-		b.server.core.ObserveLatency(time.Since(began), answer.outage)
+		b.server.core.ObserveLatency(time.Since(began), answer.isOutage())
 	}
 	bytes := len(op.key) + len(op.value) + len(answer.text) + len(answer.value)
 	b.server.core.Traffic.Observe(op.kind != client.OpGet, bytes, func() traffic.Request {
 		r := b.exchange.Request
 		out := b.server.newTrafficRequest(exchange.TokenOf(r), b.server.proxies.clientAddressOf(r))
 		out.Accesses, out.Outcome = []traffic.KeyAccess{trafficUseOf(op.kind, op.key)}, "ok"
-		if answer.failed {
-			out.Outcome, out.Unauthorized = kverr.Name(answer.code), !op.authorized
+		if answer.err != nil {
+			out.Outcome, out.Unauthorized = kverr.Name(answer.err.Code), !op.authorized
 		}
 		return out
 	})

@@ -93,7 +93,10 @@ func appendPosition(text []byte, c *client.Change, lines bool) []byte {
 }
 
 func appendWatchError(text []byte, e *kverr.Error, lines bool) []byte {
-	line := encodeLine(api.Change{Event: api.ChangeError, Error: e.Error(), Code: kverr.Name(e.Code), Retryable: kverr.Retryable(e.Code)})
+	line := encodeLine(struct {
+		Event string `json:"event"`
+		streamError
+	}{api.ChangeError, newStreamError(e, e.Error())})
 	if lines {
 		return append(text, line...)
 	}

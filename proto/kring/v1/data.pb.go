@@ -285,8 +285,11 @@ type Request struct {
 	// Mutations: the node returns CONFLICT unless this request is among the newest in the partition's log. A sender can
 	// thus keep the order of its writes without waiting for their answers. Absent: none. From cluster level 14 on.
 	AfterRequestId []byte `protobuf:"bytes,103,opt,name=after_request_id,json=afterRequestId,proto3" json:"after_request_id,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Single mutations with an idempotency key: the node also keeps a refusal that depends on the key's state, and returns
+	// it to a repeat with this flag. Nodes ignore it below cluster level 15.
+	KeepRefusal   bool `protobuf:"varint,107,opt,name=keep_refusal,json=keepRefusal,proto3" json:"keep_refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
@@ -513,6 +516,13 @@ func (x *Request) GetAfterRequestId() []byte {
 		return x.AfterRequestId
 	}
 	return nil
+}
+
+func (x *Request) GetKeepRefusal() bool {
+	if x != nil {
+		return x.KeepRefusal
+	}
+	return false
 }
 
 // Attributes are stored with a value and returned with it.
@@ -2217,7 +2227,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
-	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xc1\t\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xe4\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -2252,7 +2262,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x05fence\x18e \x01(\x04R\x05fence\x12\x12\n" +
 	"\x04near\x18f \x01(\bR\x04near\x12\x17\n" +
 	"\ain_zone\x18Y \x01(\bR\x06inZone\x12(\n" +
-	"\x10after_request_id\x18g \x01(\fR\x0eafterRequestId\x1a\x94\x02\n" +
+	"\x10after_request_id\x18g \x01(\fR\x0eafterRequestId\x12!\n" +
+	"\fkeep_refusal\x18k \x01(\bR\vkeepRefusal\x1a\x94\x02\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
