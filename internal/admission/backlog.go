@@ -12,18 +12,31 @@ type Backlog struct {
 	delayPerRequest atomic.Int64 // the time that each request in progress adds
 	expiresAt       atomic.Int64 // when delayPerRequest is outdated
 
-	mu         sync.Mutex
-	roundStart time.Duration
-	samples    []time.Duration
+	lastAnswerAt atomic.Int64
+
+	mu                   sync.Mutex
+	pauseStart, pauseEnd time.Duration // the latest pause of the answers
+	roundStart           time.Duration
+	samples              []time.Duration
 }
 
-// Observe records an answered request. ahead is how many others were in progress when it arrived.
+// Observe records an answered request. ahead is how many others were in progress when it arrived. Its time in a
+// pause does not count.
 func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
-	if ahead < minBacklog {
+	previous := time.Duration(b.lastAnswerAt.Swap(int64(now)))
+	paused := now-previous >= minPause
+	if ahead < minBacklog && !paused {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if paused {
+		b.pauseStart, b.pauseEnd = previous, now
+	}
+	if ahead < minBacklog {
+		return
+	}
+	took -= max(b.pauseEnd-max(b.pauseStart, now-took), 0)
 	if len(b.samples) == 0 || now-b.roundStart > measurementTTL {
 		b.roundStart, b.samples = now, nil
 	}

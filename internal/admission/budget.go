@@ -65,9 +65,10 @@ func (b *Budget) Charge(caller Caller, n int) {
 	c.heldCost += n
 	b.used.Add(int64(n))
 	if n < 0 {
-		b.servedCount++
+		now := b.now()
+		b.recordServed(now)
 		b.dropIfIdle(c)
-		b.admitWaiters(b.now())
+		b.admitWaiters(now)
 	}
 }
 

@@ -372,6 +372,7 @@ func TestBacklog(t *testing.T) {
 	}
 	observe(0, 20*time.Millisecond)
 	assert.Equal(t, 100*time.Millisecond, b.EstimateWait(100*time.Millisecond, 5000), "many requests that are answered quickly")
+	b.Observe(550*time.Millisecond, 0, 0) // the answers do not pause
 	observe(time.Second, 400*time.Millisecond)
 	assert.Equal(t, 800*time.Millisecond, b.EstimateWait(1100*time.Millisecond, 2000))
 	assert.Zero(t, b.EstimateWait(1100*time.Millisecond, 400), "few requests: the disk may be slow")

@@ -26,6 +26,7 @@ type Link struct {
 	window     flow.Window
 	minLatency time.Duration // the shortest transfer since the last one that had the link to itself
 	latency    time.Duration // follows the slower recent transfers
+	stalledFor time.Duration // the timeout of the latest stall; 0: a transfer has ended without one since
 }
 
 // NewLink returns a Link that knows nothing about its bandwidth.
@@ -65,11 +66,12 @@ func (l *Link) Transfer(ctx context.Context, r Request, meter *flow.Meter, trans
 	defer leave()
 	l.mu.Lock()
 	admitted = true
-	began, alone, stall := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost, max(2*l.latency, minLinkStallTimeout)
+	began, alone, stall := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost, l.stallTimeout()
 	l.mu.Unlock()
+	stalled := false
 	defer meter.Watch(stall, func() {
 		l.mu.Lock()
-		l.latency = max(l.latency, stall) // the link may be that slow
+		stalled, l.stalledFor = true, stall
 		l.mu.Unlock()
 		leave()
 	}).Stop()
@@ -79,12 +81,21 @@ func (l *Link) Transfer(ctx context.Context, r Request, meter *flow.Meter, trans
 	defer l.mu.Unlock()
 	now := l.now()
 	took := now - began.At
-	l.latency = max(took, (3*l.latency+took)/4)
+	if stalled { // it has waited for a failover or a lock, and says nothing about the link
+		return nil
+	}
+	l.latency, l.stalledFor = max(took, (3*l.latency+took)/4), 0
 	if 2*bytes >= r.Cost && (alone || took <= cmp.Or(l.minLatency, took)) {
 		l.minLatency, l.window.Span = took, linkHorizon+max(min(2*took, timeout/3-linkHorizon), 0)
 	}
 	l.window.RecordDelivery(now, began, bytes)
 	return nil
+}
+
+// stallTimeout doubles with each stall, because the link may be that slow. Then a transfer ends without one, and
+// measures it.
+func (l *Link) stallTimeout() time.Duration {
+	return max(2*l.latency, 2*l.stalledFor, minLinkStallTimeout)
 }
 
 func (l *Link) fits(int, int) bool { return l.window.Available(l.now()) >= 0 }

@@ -92,3 +92,26 @@ func TestFullLinkCompletesWholeRequests(t *testing.T) {
 		<-time.After(time.Minute) // the queue's timer ends
 	})
 }
+
+// TestFailoverDoesNotSlowTheLink: after a transfer has waited for a node, a short queue must still be served.
+func TestFailoverDoesNotSlowTheLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := NewLink()
+		var meter flow.Meter
+		transfer := func(takes, timeout time.Duration) error {
+			r := Request{Cost: 2 << 20, Deadline: time.Now().Add(timeout)}
+			return link.Transfer(t.Context(), r, &meter, func() int {
+				<-time.After(takes)
+				meter.Received.Add(1 << 20)
+				return 1 << 16
+			})
+		}
+		assert.NoError(t, transfer(4*time.Second, 5*time.Second))
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() { assert.NoError(t, transfer(200*time.Millisecond, 2*time.Second)) })
+		}
+		callers.Wait()
+		<-time.After(time.Minute) // the queue's timer ends
+	})
+}

@@ -53,6 +53,7 @@ type queues struct {
 	clients     map[Caller]*client
 	active      list.List // holds each *client that has waiters or floods, in the order of their last turn
 	servedCount uint64    // counts tickets
+	pauses      pauses
 	ticking     bool
 	lastTick    time.Duration
 
@@ -63,15 +64,15 @@ type queues struct {
 type client struct {
 	Caller
 	flood
-	heldCost            int
-	waiters             list.List     // holds *waiter, the oldest first
-	activeElement       *list.Element // its element in queues.active
-	admittedSinceTick   int
-	admitRate           float64       // recent turns in a nanosecond
-	peakWaiters         int           // the most waiters at a tick since the queue was empty
-	growthTicksLeft     int           // ticks for which the last rise of peakWaiters still counts
-	queuedSince         time.Duration // when its queue stopped being empty
-	admittedSinceQueued int
+	heldCost          int
+	waiters           list.List     // holds *waiter, the oldest first
+	activeElement     *list.Element // its element in queues.active
+	admittedSinceTick int
+	admitRate         float64       // recent turns in a nanosecond
+	peakWaiters       int           // the most waiters at a tick since the queue was empty
+	growthTicksLeft   int           // ticks for which the last rise of peakWaiters still counts
+	queuedSince       time.Duration // when its queue stopped being empty
+	turns             turns         // the turns that have ended since then
 }
 
 // nextWaiter returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
@@ -95,6 +96,7 @@ type waiter struct {
 	Request
 	arrivedAt, admittedAt, deadline time.Duration
 
+	pausedAtArrival time.Duration   // queues.pauses.total when it arrived
 	servedAtArrival uint64          // queues.servedCount when it arrived
 	ctx             context.Context //nolint:containedctx // the queue watches the request's context
 	element         *list.Element   // nil: it has left the queue
@@ -196,6 +198,7 @@ func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
 	w := &waiter{Request: r, arrivedAt: now, deadline: now + maxWait, servedAtArrival: q.servedCount, ctx: ctx, done: make(chan struct{})}
+	w.pausedAtArrival = q.pauses.total(now)
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -203,7 +206,7 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 		w.deadline = r.Deadline.Sub(q.start)
 	}
 	if c.waiters.Len() == 0 {
-		c.queuedSince, c.admittedSinceQueued = now, 0
+		c.queuedSince, c.turns = now, turns{}
 	}
 	w.element = c.waiters.PushBack(w)
 	if r.Resumed {
@@ -257,7 +260,7 @@ func (q *queues) admitWaiters(now time.Duration) {
 			continue
 		}
 		w.admittedAt, w.ticket = now, q.admit(c, w.Cost, w)
-		c.admittedSinceTick, c.admittedSinceQueued = c.admittedSinceTick+1, c.admittedSinceQueued+1
+		c.admittedSinceTick++
 		q.active.MoveToBack(c.activeElement)
 		q.finishWait(c, w, nil)
 	}
@@ -305,7 +308,8 @@ func (t *Ticket) release(served bool) {
 		q.recordTimeout(now, c, w)
 		w.round = 0 // the answer would have come later
 	} else if served {
-		q.servedCount++
+		q.recordServed(now)
+		c.recordTurn(now, t)
 	}
 	q.resource.deallocate(now, *t, served)
 	c.heldCost -= t.cost

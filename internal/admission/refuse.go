@@ -108,13 +108,14 @@ func (q *queues) tick() {
 
 // expireWaiters ends the waits of a client that may not continue.
 func (q *queues) expireWaiters(now time.Duration, c *client) {
+	pace := c.turns.pace()
 	for e, ahead := c.waiters.Front(), 0; e != nil; {
 		w := e.Value.(*waiter)
 		e = e.Next()
 		switch err := q.checkExpired(now, c, w, ahead == 0); {
 		case err != nil:
 			q.abortWait(now, c, w, err)
-		case w.PredictableRate && c.missesDeadline(now, w, ahead):
+		case w.PredictableRate && c.missesDeadline(now, w, pace, ahead):
 			q.abortWait(now, c, w, ErrOverload)
 		default:
 			ahead++
@@ -124,13 +125,11 @@ func (q *queues) expireWaiters(now time.Duration, c *client) {
 
 // missesDeadline reports whether the turn of a request behind so many others would come clearly after its deadline. It first
 // watches the queue for a part of the request's time.
-func (c *client) missesDeadline(now time.Duration, w *waiter, ahead int) bool {
-	watched := now - c.queuedSince
-	if c.admittedSinceQueued < minTimeouts || watched < scale(w.deadline-w.arrivedAt, delayShare) {
+func (c *client) missesDeadline(now time.Duration, w *waiter, pace time.Duration, ahead int) bool {
+	if now-c.queuedSince < scale(w.deadline-w.arrivedAt, delayShare) {
 		return false
 	}
-	done := c.admittedSinceQueued + c.heldCost/max(w.Cost, 1) // those in progress may be about to end
-	return watched/time.Duration(done)*time.Duration(ahead) > scale(w.deadline-now, minStep)
+	return pace*time.Duration(ahead) > scale(w.deadline-now, minStep)
 }
 
 // checkExpired returns an error if the request may wait no longer. Request.CallerGone may cost a system call, so it is called only
@@ -139,9 +138,9 @@ func (q *queues) checkExpired(now time.Duration, c *client, w *waiter, ask bool)
 	switch {
 	case c.maxQueueDelay > 0 && now-w.arrivedAt > max(c.maxQueueDelay-q.socketDelay(now), shortWait):
 		return ErrOverload
-	case q.servedCount != w.servedAtArrival && now+min(maxServiceReserve, (w.deadline-w.arrivedAt)/serviceReserveDivisor) >= w.deadline:
+	case now+min(maxServiceReserve, (w.deadline-w.arrivedAt)/serviceReserveDivisor) >= w.deadline && !q.wasStuck(now, w):
 		return ErrQueueTimeout
-	case now >= w.deadline: // nothing was served meanwhile, so the cluster is stuck and not overloaded
+	case now >= w.deadline: // the cluster was stuck, and not overloaded
 		return context.DeadlineExceeded
 	case ask && now-w.arrivedAt >= shortWait && w.CallerGone != nil && w.CallerGone():
 		return ErrCallerGone
@@ -176,7 +175,7 @@ func (q *queues) recordTimeout(now time.Duration, c *client, w *waiter) {
 	lag := q.socketDelay(now)
 	age := now - w.arrivedAt + w.PriorWait + lag
 	mostlyQueued := age >= shortWait && now-w.admittedAt <= scale(age, 1-queuedShare)
-	outage := lag == 0 && q.servedCount == w.servedAtArrival
+	outage := lag == 0 && q.wasStuck(now, w)
 	impatient := c.waiters.Len() > 0 && now-c.oldestWaiter().arrivedAt > scale(age, shortTimeoutRatio)
 	if c.Backpressured || !mostlyQueued || outage || impatient || w.canceledByServer() {
 		return

@@ -29,7 +29,7 @@ func TestWithdrawnRequestsAreNoFlood(t *testing.T) {
 	for cause, floods := range map[error]bool{context.Canceled: true, errors.New("another try follows"): false} {
 		virtual(t, cause.Error(), func(t *testing.T) {
 			b := NewUncappedBudget(1)
-			b.Charge(Caller{}, 2)
+			b.Charge(Caller{}, 5)
 			ctx, cancel := context.WithCancelCause(t.Context())
 			var all sync.WaitGroup
 			for range minTimeouts {
@@ -38,8 +38,10 @@ func TestWithdrawnRequestsAreNoFlood(t *testing.T) {
 					assert.ErrorIs(t, err, context.Canceled)
 				})
 			}
-			<-time.After(time.Second)
-			b.Charge(Caller{}, -1)
+			for range 4 { // others are served meanwhile
+				<-time.After(time.Second / 4)
+				b.Charge(Caller{}, -1)
+			}
 			cancel(cause)
 			all.Wait()
 			require.Equal(t, floods, b.AnyFlooding())

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
 	"math"
 	"math/rand/v2"
@@ -308,7 +309,7 @@ func (s *scan) fillSources(ctx context.Context) error {
 		changed := s.client.cachedRing.Changed()
 		failure, began := s.assignPartitions(), time.Now()
 		if err := s.refillDrained(ctx); err != nil {
-			if err == errNoSlot || !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
+			if errors.Is(err, errNoSlot) || !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
 				return err
 			}
 			failure = err
@@ -392,6 +393,16 @@ func (s *scan) newSourceID() uint64 {
 // errNoSlot ends a listing at once. A retry would run it without a slot, for a caller that has already refused it.
 var errNoSlot = kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
 
+// outageIn returns the error of a node that could not serve, or nil.
+func outageIn(parts []scanPage) error {
+	for i := range parts {
+		if err := parts[i].err; err != nil && err.Code == kverr.Unavailable {
+			return err
+		}
+	}
+	return nil
+}
+
 // refillDrained asks all drained sources at the same time. The partitions that fail become unassigned.
 func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 	drained := s.drainedSources()
@@ -403,7 +414,7 @@ func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 	if shared && admission.QueuesCostly(ctx) && (len(alone) > 0 || s.mayBeCostly(drained, parts)) {
 		alone = append(alone, s.dropCharged(parts)...)
 		if !admission.AwaitCostlyScan(ctx) {
-			return errNoSlot
+			return errNoSlot.Because(outageIn(parts))
 		}
 		s.memory.budgetDivisor = pageBudgetDivisor
 	}

@@ -121,6 +121,10 @@ func TestTurnsAdmitWhatEndsInTime(t *testing.T) {
 		}
 		served, _ := burst(10 * time.Millisecond)
 		require.Equal(t, 8, served)
+		pause := func() error { <-time.After(5 * time.Second); return nil }
+		require.NoError(t, d.Listings.Do(nil, time.Now().Add(time.Minute), pause))
+		served, _ = burst(10 * time.Millisecond)
+		require.Equal(t, 8, served, "one long turn is a pause of the disk")
 		for _, want := range []time.Duration{1500 * time.Millisecond, 0} { // the second burst has an estimate
 			served, lastRefusal := burst(time.Second)
 			require.Equal(t, 2, served)

@@ -17,7 +17,8 @@ type ListingQueue struct {
 
 	mu                sync.Mutex
 	queued            int           // includes the running listing
-	estimatedDuration time.Duration // the estimate for a turn; it rises at once, and falls slowly
+	estimatedDuration time.Duration // the estimate for a turn; it rises after two long ones, and falls slowly
+	lastDuration      time.Duration
 }
 
 // Do calls read after the earlier callers' reads. It returns ErrBusy at once if those leave too little time until
@@ -58,6 +59,7 @@ func (q *ListingQueue) dequeue(took time.Duration) {
 	defer q.mu.Unlock()
 	q.queued--
 	if took > 0 {
-		q.estimatedDuration = max(took, (q.estimatedDuration*3+took)/4)
+		usual := min(took, q.lastDuration) // a single long turn may have waited for a pause of the disk
+		q.estimatedDuration, q.lastDuration = max(usual, (q.estimatedDuration*3+usual)/4), took
 	}
 }
