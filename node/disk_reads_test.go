@@ -33,6 +33,9 @@ type slowFS struct {
 	bytes   atomic.Int64 // bytes that were read
 	mu      sync.Mutex
 	ready   map[page]time.Time
+
+	serial atomic.Bool // the disk serves one read at a time instead
+	freeAt time.Time
 }
 
 type page struct {
@@ -59,9 +62,13 @@ func (f slowFile) request(offset, length int64) (wait time.Duration) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	latency := time.Duration(f.fs.latency.Load())
+	readyAt := time.Now().Add(latency)
+	if f.fs.serial.Load() && time.Until(f.fs.freeAt) > 0 {
+		readyAt = f.fs.freeAt.Add(latency)
+	}
 	for p := (page{f.name, offset >> 12}); latency > 0 && p.number<<12 < offset+length; p.number++ {
 		if f.fs.ready[p].IsZero() {
-			f.fs.ready[p] = time.Now().Add(latency)
+			f.fs.ready[p], f.fs.freeAt = readyAt, readyAt
 		}
 		wait = max(wait, time.Until(f.fs.ready[p]))
 	}
@@ -77,8 +84,9 @@ func (f slowFile) ReadAt(b []byte, offset int64) (int, error) {
 // coldNode is one node whose keys are only on its disk, except for hotKey.
 type coldNode struct {
 	*member
-	cl   *client.Client
-	disk *slowFS
+	cluster *virtual
+	cl      *client.Client
+	disk    *slowFS
 }
 
 const coldKeys = 1500
@@ -94,7 +102,7 @@ func withColdNode(t *testing.T, partitions uint32, valueBytes int, test func(*te
 			return store.New("n", store.Options{FS: disk, Node: m.id, SegmentBytes: 256 << 10, MemTableBytes: 8 << 20})
 		}
 		v.startAll(1, ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
-		c := &coldNode{member: v.members[0], cl: v.client(), disk: disk}
+		c := &coldNode{member: v.members[0], cluster: v, cl: v.client(), disk: disk}
 		ops, random := make([]client.Op, coldKeys), rand.NewChaCha8([32]byte{})
 		for i := range ops {
 			ops[i] = client.Op{Key: coldKey(i), Value: make([]byte, valueBytes)}
@@ -217,6 +225,28 @@ func TestVirtualLongJobsReadAhead(t *testing.T) {
 			withColdNode(t, job.partitions, job.valueBytes, func(t *testing.T, c *coldNode) {
 				require.Less(t, inReads(func() { require.Equal(t, coldKeys, job.run(t, c)) }), coldKeys/12.)
 			})
+		})
+	}
+}
+
+// TestVirtualStreamOfASlowDiskBeginsAtOnce has values that are read with their keys, and larger ones that are read later.
+func TestVirtualStreamOfASlowDiskBeginsAtOnce(t *testing.T) {
+	for _, valueBytes := range []int{3000, 5000} {
+		withColdNode(t, 8, valueBytes, func(t *testing.T, c *coldNode) {
+			c.cluster.clientTimeout = 5 * time.Second // that of a gateway
+			c.cl = c.cluster.client()
+			c.disk.serial.Store(true)
+			c.disk.latency.Store(int64(time.Second / 100))
+			began, keys := time.Now(), 0
+			for item, err := range c.cl.Scan(t.Context(), client.Range{Prefix: []byte("cold/"), Values: true}) {
+				require.NoError(t, err)
+				require.True(t, keys > 0 || time.Since(began) < 2500*time.Millisecond, time.Since(began))
+				require.Equal(t, fmt.Sprintf("cold/%04d", keys), string(item.Key))
+				require.Len(t, item.Value, valueBytes)
+				keys++
+			}
+			require.Equal(t, coldKeys, keys)
+			require.Less(t, time.Since(began), 2*coldKeys*time.Second/100, "the stream has the pace of the disk")
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -34,6 +35,8 @@ type member struct {
 }
 
 type cluster struct {
+	clientTimeout time.Duration // 0: a minute
+
 	t           testing.TB
 	via         network
 	coordinator *coordinator
@@ -144,7 +147,8 @@ func (c *cluster) openClientIn(zone string, options ...grpc.DialOption) *client.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cl, err := client.Open(ctx, client.Config{
-		Zone: zone, Timeout: time.Minute, Seeds: client.StaticSeeds(c.coordinator.address), Logger: slog.New(slog.DiscardHandler),
+		Zone: zone, Timeout: cmp.Or(c.clientTimeout, time.Minute),
+		Seeds: client.StaticSeeds(c.coordinator.address), Logger: slog.New(slog.DiscardHandler),
 		DialOptions: slices.Concat([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, c.via.dialOptions(clientHost), options),
 	})
 	require.NoError(c.t, err)

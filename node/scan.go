@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -130,9 +131,15 @@ func scanBatch(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv1
 	}
 	answers := slices.Repeat([]*kringv1.ScanResponse{{Alone: true}}, len(req.GetListings()))
 	ranges, indexes := make([]store.ScanRange, 0, len(answers)), make([]int, 0, len(answers))
+	var deadline time.Time // On a slow disk, even a cheap listing can take that long.
+	if millis := req.GetTimeoutMillis(); millis > 0 {
+		deadline = time.Now().Add(time.Duration(millis) * time.Millisecond)
+	}
 	for i, l := range req.GetListings() {
 		if authorizeListing(ctx, l) == nil {
-			ranges, indexes = append(ranges, rangeOf(ctx, l)), append(indexes, i)
+			r := rangeOf(ctx, l)
+			r.Deadline = cmp.Or(deadline, r.Deadline)
+			ranges, indexes = append(ranges, r), append(indexes, i)
 		}
 	}
 	at := n.cfg.Clock()

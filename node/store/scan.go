@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -44,8 +45,10 @@ type ScanRange struct {
 	// Pause may block. Scan returns its error. nil: none.
 	Pause func() error
 	// Deadline makes Scan fail at once if other listings would keep it from the disk until then. A listing of
-	// folders returns fewer keys in order to end before it. Zero: none.
+	// folders or of a cold disk returns fewer keys in order to end before it. Zero: none.
 	Deadline time.Time
+	// ReadAheadBytes is the part of Bytes that no caller waits for yet. With a Deadline, it gets only a short time.
+	ReadAheadBytes int
 }
 
 // Scanned is the result of Scan.
@@ -179,31 +182,32 @@ func (s *scan) collect() (out Scanned, err error) {
 	if s.Count {
 		return s.count()
 	}
+	began := time.Now()
+	s.beginPhase(0)
 	read, err := s.initHeap()
+	s.beginPhase(time.Since(began))
 	out.Keys = make([]ScannedKey, 0, min(read, s.Keys))
-	type largeValue struct {
-		src *scanSource
-		at  int // index in out.Keys
-	}
 	var large []largeValue
-	size, late := 0, s.halfDeadlineCheck()
+	size := 0
 	for err == nil && len(s.heap) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
 		src := s.heap[0].src
 		k := &src.keys[src.pos]
+		before := size
 		size += k.Bytes()
 		if s.Values && knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
 			size += k.Size
 			if s.MaxValue == 0 || k.Size <= s.MaxValue {
-				large = append(large, largeValue{src, len(out.Keys)})
+				large = append(large, largeValue{src, len(out.Keys), before})
 			}
 		}
 		out.Keys = append(out.Keys, *k)
+		refills := src.pos == len(src.keys)-1 && !src.exhausted // only that reads the disk
 		if name := s.folderRule().Of(k.Key); name != nil {
 			err = s.advancePastFolder(name)
 		} else {
 			err = s.advance()
 		}
-		if s.folderScan.foldersEntered > 0 && late() {
+		if s.folderScan.foldersEntered > 0 && s.isLate() || refills && s.hasReadEnough(size) {
 			break
 		}
 	}
@@ -211,12 +215,33 @@ func (s *scan) collect() (out Scanned, err error) {
 	if err == nil && s.store.device.Cold() { // a listing that may not be costly ends before it reads all values at once
 		err = s.pacer.charge(size / bytesPerCostUnit)
 	}
-	if keys := out.Keys; err == nil && len(large) > 0 {
-		err = s.forEachParallel(len(large), true, func(part *scan, i int) error {
-			return part.loadLargeValue(large[i].src, &keys[large[i].at])
-		})
+	if err == nil && len(large) > 0 {
+		err = s.loadLargeValues(&out, large)
 	}
 	return out, err
+}
+
+// largeValue is a value that fillSource has left out.
+type largeValue struct {
+	src         *scanSource
+	at          int // index in Scanned.Keys
+	bytesBefore int // size of the keys before it
+}
+
+// loadLargeValues ends out before the first value for which there is no time.
+func (s *scan) loadLargeValues(out *Scanned, large []largeValue) error {
+	keys := out.Keys
+	err := s.forEachParallel(len(large), true, func(part *scan, i int) error {
+		if i > 0 && part.hasReadEnough(large[i].bytesBefore) {
+			return nil
+		}
+		return part.loadLargeValue(large[i].src, &keys[large[i].at])
+	})
+	if i := slices.IndexFunc(large, func(v largeValue) bool { return keys[v.at].Value.Value == nil }); i >= 0 {
+		clear(keys[large[i].at:])
+		out.Keys, out.More = keys[:large[i].at], true
+	}
+	return err
 }
 
 func (s *scan) count() (Scanned, error) {

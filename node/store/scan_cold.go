@@ -33,6 +33,7 @@ func (s *scan) forEachParallel(count int, pauses bool, read func(part *scan, i i
 	}
 	return s.store.device.Each(count-first, func(i int) error {
 		part := &scan{ScanRange: s.ScanRange, store: s.store, keysPerFill: s.keysPerFill, bytesPerFill: s.bytesPerFill}
+		part.limits = s.limits
 		part.pacer = &scanPacer{pause: func() error { return spend(costPerPause) }}
 		var err error
 		mu.Lock()

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"time"
 
 	"github.com/kringdb/kring/internal/folder"
 	"github.com/kringdb/kring/internal/knob"
@@ -68,13 +67,6 @@ func (c *folderCursor) enterFolder(s *scan, name []byte) (needed bool) {
 	}
 	c.emittedFolders[string(name)] = struct{}{}
 	return true
-}
-
-// halfDeadlineCheck returns a function that reports whether half of the time from now to the deadline has passed. Each folder
-// can cost a seek in every partition, so a scan of thousands must return those that it has.
-func (r *ScanRange) halfDeadlineCheck() (passed func() bool) {
-	began := time.Now()
-	return func() bool { return !r.Deadline.IsZero() && time.Since(began) >= r.Deadline.Sub(began)/2 }
 }
 
 func (r *ScanRange) folderRule() folder.Rule {

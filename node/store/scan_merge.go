@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
@@ -34,6 +35,7 @@ type scan struct {
 	valueFilesView uint64 // its view of the value files
 	iter           *gaps.Iter
 	sources        []scanSource
+	limits         phaseLimits
 
 	keysPerFill, bytesPerFill int        // keys and bytes that are read of a partition at a time
 	heap                      []scanHead // a heap of the partitions that have a key left, ordered by that key
@@ -149,11 +151,12 @@ func (s *scan) advance() error {
 func (s *scan) fillSource(src *scanSource) error {
 	s.fillBuf = s.fillBuf[:0]
 	size, full, folder := 0, false, folderCursor{folderScan: &s.folderScan}
-	values := 0
+	values, usedUpSlice := 0, false
+	var sliceEnd time.Time
 	add := func(k *ScannedKey) {
 		s.fillBuf, size = append(s.fillBuf, *k), size+k.Bytes()+entryOverhead
 		full = len(s.fillBuf)+folder.skippedFolders >= s.keysPerFill || knob.Reached("scan.partition-bytes", size, s.bytesPerFill) ||
-			0 < src.expectedValueBytes && src.expectedValueBytes <= values
+			0 < src.expectedValueBytes && src.expectedValueBytes <= values || usedUpSlice || s.hasReadEnough(0)
 		values += k.Size + k.Attributes.EncodedBytes()
 	}
 	visit := func(dataKey, record []byte) (bool, error) {
@@ -179,6 +182,7 @@ func (s *scan) fillSource(src *scanSource) error {
 			if err := s.loadValue(&f, &k); err != nil {
 				return false, err
 			}
+			usedUpSlice = f.ptr.separated() && s.chargeValueRead(&sliceEnd)
 		}
 		add(&k)
 		return !full, nil

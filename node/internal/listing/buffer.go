@@ -14,7 +14,8 @@ import (
 // Each read of the store seeks in all partitions, however few keys it returns. A long listing with small answers
 // therefore reads as much as one with large answers, and the node buffers the rest for its next requests. A buffer is
 // newer than the start of its listing, so it lacks no write that the listing must show. The client reuses an ID only
-// after an answer without refusals, so the node has confirmed its leases since it filled the buffer.
+// after an answer without refusals, so the node has confirmed its leases since it filled the buffer. On a slow disk,
+// the store leaves the buffer partly empty, so that the answer does not wait for it.
 
 // The limits of one read of the store, and so of an answer.
 const (
@@ -58,6 +59,7 @@ func (r *Reader) Continue(
 		}
 		larger := in
 		larger.Bytes, larger.Keys = b.reserved, max(in.Keys, b.reserved/(MaxBytes/MaxKeys))
+		larger.ReadAheadBytes = b.reserved - in.Bytes
 		var err error
 		b.partitions = partitions
 		if b.Scanned, err = r.Read(ctx, partitions, larger); err != nil {

@@ -118,6 +118,7 @@ func (r *Reader) Read(ctx context.Context, partitions []ring.PartitionID, in sto
 	return r.ReadCostly(ctx, func(pause func() error) (store.Scanned, error) {
 		in.Pause = pause
 		if r.costlyQueue.length() > longQueueLength {
+			in.ReadAheadBytes = max(in.ReadAheadBytes-max(in.Bytes-maxBytesUnderLoad, 0), 0)
 			in.Keys, in.Bytes = min(in.Keys, maxKeysUnderLoad), min(in.Bytes, maxBytesUnderLoad)
 		}
 		return r.store.Scan(partitions, in)
