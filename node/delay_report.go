@@ -30,6 +30,8 @@ type delayReporter struct {
 	networkMeter   flow.Meter   // counts the bytes to and from clients and other nodes
 	diskProbeNanos atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
+	omitsDuplicateReports atomic.Bool // see packetLossMeter
+
 	lastReportAt      time.Time
 	cpuAtLastReport   time.Duration // CPU time of the process
 	hadBackgroundWork bool          // each report resets it
@@ -87,6 +89,8 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 	e.mu.Unlock()
 	sync = cmp.Or(sync, time.Duration(d.diskProbeNanos.Swap(0)))
 	losses := e.takePacketLossRates()
+	reports, known := kernelReportsDuplicates()
+	d.omitsDuplicateReports.Store(known && !reports)
 	d.minRTTs = d.minRTTs.updated(t, peers)
 	cpu, _ := stall.CPU()
 	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / stats.cores) }

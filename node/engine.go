@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -350,8 +351,8 @@ func (e *engine) updateLogRetention() {
 	}
 }
 
-// receiveFrame passes a peer's frame to the protocol. piece says that a part of a larger frame has come with it.
-func (e *engine) receiveFrame(ev *replica.Received, piece bool) {
+// receiveFrame passes a peer's frame to the protocol. in is its message.
+func (e *engine) receiveFrame(ev *replica.Received, in *kringv1.PeerFrame) {
 	e.mu.Lock()
 	at := e.now()
 	if needsLink(ev.Frame) {
@@ -359,6 +360,10 @@ func (e *engine) receiveFrame(ev *replica.Received, piece bool) {
 	}
 	if l := e.links.byPeer[ev.From]; l != nil {
 		l.lastReceivedAt, l.beaconUnacked = at, l.beaconUnacked && ev.Frame.BeaconAck == nil
+		if in.OmitsDuplicateReports {
+			l.packetLoss.peerOmitsDuplicateReports.Store(true)
+		}
+		piece := len(in.Piece) > 0
 		l.bulkActivity.ObserveFrame(at, ev.Frame, piece)
 		if piece {
 			l.lastPieceAt = at

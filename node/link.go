@@ -167,6 +167,8 @@ func (l *link) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	l.packetLoss.peerReportsDuplicates.Store(hello.GetReportsDuplicates())
+	l.packetLoss.peerOmitsDuplicateReports.Store(false)
 	sender := &frameSender{link: l, stream: stream, moveLimiter: budget.LinkLimiter{Budget: l.node.moveBudget}}
 	if hello.GetReceipts() {
 		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began), l.packetLoss.capacity)

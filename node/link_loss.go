@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/internal/flow"
@@ -14,11 +15,23 @@ import (
 )
 
 // packetLossMeter measures the packet loss of a link. Most losses delay no ack noticeably, and a few delay it by a
-// retransmission timeout. So delays alone show a lossy link only after a long time. The kernel counts every loss.
+// retransmission timeout. So delays alone show a lossy link only after a long time. The kernel counts every
+// retransmission, but a pause of the link or the peer causes those too. They count as losses only if the peer's kernel
+// reports the needless ones (D-SACK, RFC 2883). Either host, or a firewall between them, can prevent that.
 type packetLossMeter struct {
 	mu                         sync.Mutex
 	conn                       net.Conn // the newest one; nil: none
 	sentSegments, lostSegments uint32   // segments of conn at the last takeLossRate
+
+	peerReportsDuplicates     atomic.Bool // from its Hello; older releases do not say
+	peerOmitsDuplicateReports atomic.Bool // from any frame since then, because the setting can change
+}
+
+// segmentCounts has a connection's TCP segments with data.
+type segmentCounts struct {
+	sent, retransmitted uint32
+	duplicates          uint32 // retransmissions that the receiver has reported as needless
+	hasSACK             bool   // without it, there are no such reports
 }
 
 // dial opens the link's next connection.
@@ -48,8 +61,21 @@ func (m *packetLossMeter) expectQuickAcks() error {
 func (m *packetLossMeter) takeLossRate() uint32 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	sent, lost, ok := tcpSegmentCounts(m.conn)
-	if !ok || sent == m.sentSegments {
+	counts, ok := tcpSegmentCounts(m.conn)
+	if !ok {
+		return 0
+	}
+	return m.advanceTo(counts)
+}
+
+// advanceTo is takeLossRate for the present counts. mu must be held.
+func (m *packetLossMeter) advanceTo(c segmentCounts) uint32 {
+	sent, lost := c.sent, c.retransmitted-c.duplicates
+	reported := c.hasSACK && (m.peerReportsDuplicates.Load() || c.duplicates > 0)
+	if !reported || m.peerOmitsDuplicateReports.Load() {
+		m.sentSegments, m.lostSegments = sent, lost
+	}
+	if sent == m.sentSegments {
 		return 0
 	}
 	// The counters may wrap. lost also falls when a retransmission turns out to have been needless.

@@ -112,6 +112,7 @@ func (s *frameSender) sendNext() (more bool, err error) {
 		return false, nil
 	}
 	out.DiskPressure, out.ClosedFence = uint32(n.advertisedDiskPressure()), n.fence.ClosedFenceNumber()
+	out.OmitsDuplicateReports = n.delayReporter.omitsDuplicateReports.Load()
 	if err := s.stream.Send(out); err != nil {
 		return false, kverr.FromGRPC(err)
 	}

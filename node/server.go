@@ -151,14 +151,16 @@ func handlePeerFrame(n *Node, from ring.Replica, boot uint64, in *kringv1.PeerFr
 	}
 	n.dropJoinerAppendsIfExhausted(frame)
 	n.moveProgress.recordLogBytes(frame, func(id ring.PartitionID, bytes int) { n.recordBytesReceivedAsJoiner(id, viaLog, bytes) })
-	n.engine.receiveFrame(&replica.Received{From: from, Boot: boot, Frame: frame}, len(in.Piece) > 0)
+	n.engine.receiveFrame(&replica.Received{From: from, Boot: boot, Frame: frame}, in)
 	return nil
 }
 
 func (n *Node) hello() *kringv1.Hello {
+	reportsDuplicates, _ := kernelReportsDuplicates()
 	return &kringv1.Hello{
 		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.bootCount(),
 		LeaseNanos: int64(n.cfg.Lease), Drift: n.cfg.Drift, Receipts: true, QuickAcks: flow.QuickAcks(),
+		ReportsDuplicates: reportsDuplicates,
 	}
 }
 

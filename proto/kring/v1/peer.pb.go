@@ -36,12 +36,13 @@ type PeerFrame struct {
 	NearGrant    *NearGrant             `protobuf:"bytes,11,opt,name=near_grant,json=nearGrant,proto3" json:"near_grant,omitempty"`          // only to a node that has sent a near_request
 	ClosedFence  uint64                 `protobuf:"varint,12,opt,name=closed_fence,json=closedFence,proto3" json:"closed_fence,omitempty"`   // the number of the sender's fence, unless that is open. From cluster level 9 on
 	// The following fields are used only if both Hellos have `receipts`.
-	WantsReceipt    bool   `protobuf:"varint,13,opt,name=wants_receipt,json=wantsReceipt,proto3" json:"wants_receipt,omitempty"`
-	Receipt         uint64 `protobuf:"varint,14,opt,name=receipt,proto3" json:"receipt,omitempty"`                                          // from the called node: it has received so many frames since the Hello
-	Piece           []byte `protobuf:"bytes,15,opt,name=piece,proto3" json:"piece,omitempty"`                                               // the next bytes of another encoded PeerFrame, which is too large to travel whole
-	BytesAfterPiece uint32 `protobuf:"varint,16,opt,name=bytes_after_piece,json=bytesAfterPiece,proto3" json:"bytes_after_piece,omitempty"` // of that frame
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	WantsReceipt          bool   `protobuf:"varint,13,opt,name=wants_receipt,json=wantsReceipt,proto3" json:"wants_receipt,omitempty"`
+	Receipt               uint64 `protobuf:"varint,14,opt,name=receipt,proto3" json:"receipt,omitempty"`                                                            // from the called node: it has received so many frames since the Hello
+	Piece                 []byte `protobuf:"bytes,15,opt,name=piece,proto3" json:"piece,omitempty"`                                                                 // the next bytes of another encoded PeerFrame, which is too large to travel whole
+	BytesAfterPiece       uint32 `protobuf:"varint,16,opt,name=bytes_after_piece,json=bytesAfterPiece,proto3" json:"bytes_after_piece,omitempty"`                   // of that frame
+	OmitsDuplicateReports bool   `protobuf:"varint,20,opt,name=omits_duplicate_reports,json=omitsDuplicateReports,proto3" json:"omits_duplicate_reports,omitempty"` // the sender's kernel does not report duplicate TCP segments at present
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *PeerFrame) Reset() {
@@ -184,6 +185,13 @@ func (x *PeerFrame) GetBytesAfterPiece() uint32 {
 		return x.BytesAfterPiece
 	}
 	return 0
+}
+
+func (x *PeerFrame) GetOmitsDuplicateReports() bool {
+	if x != nil {
+		return x.OmitsDuplicateReports
+	}
+	return false
 }
 
 // NearRequest goes from a follower to a primary. It asks for near leases, with which the follower answers reads.
@@ -481,12 +489,13 @@ type Hello struct {
 	BootCount uint64                 `protobuf:"varint,3,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"`
 	// A lease is safe only if the node that grants it and the node that holds it use the same times. A node with other
 	// settings is therefore refused.
-	LeaseNanos    int64   `protobuf:"varint,4,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"`
-	Drift         float64 `protobuf:"fixed64,5,opt,name=drift,proto3" json:"drift,omitempty"`
-	Receipts      bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"`                    // the sender knows receipts and pieces
-	QuickAcks     bool    `protobuf:"varint,7,opt,name=quick_acks,json=quickAcks,proto3" json:"quick_acks,omitempty"` // the kernel of the sender delays the acknowledgements of TCP only briefly
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LeaseNanos        int64   `protobuf:"varint,4,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"`
+	Drift             float64 `protobuf:"fixed64,5,opt,name=drift,proto3" json:"drift,omitempty"`
+	Receipts          bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"`                                             // the sender knows receipts and pieces
+	QuickAcks         bool    `protobuf:"varint,7,opt,name=quick_acks,json=quickAcks,proto3" json:"quick_acks,omitempty"`                          // the kernel of the sender delays the acknowledgements of TCP only briefly
+	ReportsDuplicates bool    `protobuf:"varint,11,opt,name=reports_duplicates,json=reportsDuplicates,proto3" json:"reports_duplicates,omitempty"` // the kernel of the sender reports duplicate TCP segments (D-SACK)
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -564,6 +573,13 @@ func (x *Hello) GetReceipts() bool {
 func (x *Hello) GetQuickAcks() bool {
 	if x != nil {
 		return x.QuickAcks
+	}
+	return false
+}
+
+func (x *Hello) GetReportsDuplicates() bool {
+	if x != nil {
+		return x.ReportsDuplicates
 	}
 	return false
 }
@@ -1364,7 +1380,7 @@ var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\x98\x05\n" +
+	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\xd0\x05\n" +
 	"\tPeerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.kring.v1.HelloR\x05hello\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12*\n" +
@@ -1384,7 +1400,8 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\rwants_receipt\x18\r \x01(\bR\fwantsReceipt\x12\x18\n" +
 	"\areceipt\x18\x0e \x01(\x04R\areceipt\x12\x14\n" +
 	"\x05piece\x18\x0f \x01(\fR\x05piece\x12*\n" +
-	"\x11bytes_after_piece\x18\x10 \x01(\rR\x0fbytesAfterPiece\"9\n" +
+	"\x11bytes_after_piece\x18\x10 \x01(\rR\x0fbytesAfterPiece\x126\n" +
+	"\x17omits_duplicate_reports\x18\x14 \x01(\bR\x15omitsDuplicateReports\"9\n" +
 	"\vNearRequest\x12\x14\n" +
 	"\x05wants\x18\x01 \x01(\bR\x05wants\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\"\xd2\x02\n" +
@@ -1420,7 +1437,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\x05parts\x18\f \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x120\n" +
 	"\x06states\x18\r \x03(\v2\x18.kring.v1.Response.StateR\x06states\x12\x18\n" +
 	"\aoutcome\x18\x0e \x01(\rR\aoutcome\x12\x16\n" +
-	"\x06reason\x18\x0f \x01(\tR\x06reason\"\xe4\x01\n" +
+	"\x06reason\x18\x0f \x01(\tR\x06reason\"\x93\x02\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
@@ -1432,7 +1449,8 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\x05drift\x18\x05 \x01(\x01R\x05drift\x12\x1a\n" +
 	"\breceipts\x18\x06 \x01(\bR\breceipts\x12\x1d\n" +
 	"\n" +
-	"quick_acks\x18\a \x01(\bR\tquickAcks\"\x90\x03\n" +
+	"quick_acks\x18\a \x01(\bR\tquickAcks\x12-\n" +
+	"\x12reports_duplicates\x18\v \x01(\bR\x11reportsDuplicates\"\x90\x03\n" +
 	"\x06Append\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
