@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -78,8 +77,8 @@ func NewREST(c RESTConfig) (*REST, error) {
 	t := &REST{config: c}
 	for _, a := range c.Addresses {
 		u, err := url.Parse(a)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-			return nil, fmt.Errorf("address %q: write http://HOST:PORT", a)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.RawQuery != "" {
+			return nil, fmt.Errorf("address %q: write http://HOST:PORT, or with a path http://HOST:PORT/PATH", a)
 		}
 		t.pools = append(t.pools, newConnPool(u, c))
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 type connPool struct {
 	address       string // HOST:PORT to dial
 	hostHeader    []byte
+	basePath      string // a proxy serves the gateway below it
 	config        RESTConfig
 	tlsConfig     *tls.Config   // nil: plain connections
 	authHeader    string        // the value of the Authorization header
@@ -68,6 +70,7 @@ const (
 func newConnPool(u *url.URL, c RESTConfig) *connPool {
 	h := &connPool{address: u.Host, hostHeader: []byte(u.Host), config: c}
 	h.idleTokens, h.undialedConns, h.dialSlots = make(chan struct{}, c.Connections), make(chan *pooledConn, c.Connections), make(chan struct{}, maxConcurrentDials)
+	h.basePath = strings.TrimRight(u.EscapedPath(), "/")
 	port := "80"
 	if u.Scheme == "https" {
 		port, h.tlsConfig = "443", &tls.Config{MinVersion: tls.VersionTLS12}
@@ -118,6 +121,10 @@ func (p *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*poole
 			c.request.Header.Set(fasthttp.HeaderAuthorization, p.authHeader)
 		}
 		fill(c)
+		if p.basePath != "" {
+			c.uri = append(append(c.uri[:0], p.basePath...), c.request.Header.RequestURI()...)
+			c.request.Header.SetRequestURIBytes(c.uri)
+		}
 		c.response.SkipBody = c.request.Header.IsHead() // the length in the answer is that of GET
 		if err := c.roundTrip(p.config.MaxValueBytes); err != nil {
 			return true, err

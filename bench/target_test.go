@@ -259,12 +259,26 @@ func TestRESTReadsErrors(t *testing.T) {
 }
 
 func TestRESTRefusesBadAddresses(t *testing.T) {
-	for _, address := range []string{"", "127.0.0.1:8080", "ftp://host", "http://", "http://host/path", "http://host?x=1"} {
+	for _, address := range []string{"", "127.0.0.1:8080", "ftp://host", "http://", "http://host?x=1"} {
 		_, err := bench.NewREST(bench.RESTConfig{Addresses: []string{address}})
 		assert.Error(t, err, "%q", address)
 	}
 	_, err := bench.NewREST(bench.RESTConfig{})
 	assert.Error(t, err)
+}
+
+func TestRESTBelowAPath(t *testing.T) {
+	server := httptest.NewServer(http.StripPrefix("/a b", bench.NewBareHandler(128)))
+	t.Cleanup(server.Close)
+	target, err := bench.NewREST(bench.RESTConfig{Addresses: []string{server.URL + "/a%20b/"}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, target.Close()) }()
+	read, err := target.Get(t.Context(), []byte("key"), nil)
+	require.NoError(t, err)
+	require.Len(t, read.Value, 128)
+	answer, err := target.Send(t.Context(), bench.Request{Method: http.MethodGet, Path: "/v1/kv/key"})
+	require.NoError(t, err)
+	require.Equal(t, http.StatusOK, answer.Status)
 }
 
 func TestURLTarget(t *testing.T) {

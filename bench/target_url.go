@@ -35,7 +35,7 @@ func NewURL(raw string, connections int) (*URL, error) {
 	t := &URL{raw: raw}
 	uri := strings.ReplaceAll(u.RequestURI(), "KRING-KEY", keyPlaceholder)
 	t.uriPrefix, t.uriSuffix, t.hasKeyPlaceholder = strings.Cut(uri, keyPlaceholder)
-	t.pool = newConnPool(u, RESTConfig{
+	t.pool = newConnPool(&url.URL{Scheme: u.Scheme, Host: u.Host}, RESTConfig{
 		Connections: orDefault(connections, defaultConnections), Timeout: defaultRESTTimeout, MaxValueBytes: defaultMaxBody,
 	})
 	return t, nil

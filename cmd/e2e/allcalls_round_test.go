@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -110,7 +111,7 @@ func (r *round) base() string {
 	if i == len(r.bases)-1 && r.https != "" {
 		return "https://" + r.https
 	}
-	return r.bases[i]
+	return cmp.Or(r.proxy, r.bases[i])
 }
 
 // answer is a complete answer of a gateway.

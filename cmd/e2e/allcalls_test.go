@@ -72,6 +72,7 @@ type allCalls struct {
 	bank       bank
 	rebalance  sync.Mutex // held by a scene that needs the settings of kring rebalance as it has set them
 	recording  *recording // nil: the calls are not recorded
+	proxy      string     // all requests and commands use this address; empty: those of the gateways
 	keepsKeys  bool       // a round does not delete its keys
 
 	mu       sync.Mutex
@@ -209,11 +210,24 @@ var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) .*(deadline|allo
 func playOnHealthyCluster(t *testing.T) *allCalls {
 	t.Helper()
 	f := startEncrypted(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
-	a, played := newAllCalls(t, f), maps.Clone(scenes)
+	a := newAllCalls(t, f)
+	a.playAll(t, allScenes(), loadTime(t))
+	return a
+}
+
+// allScenes adds the scenes that the soak cannot play.
+func allScenes() map[string]func(*round) {
+	played := maps.Clone(scenes)
 	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
 	played["cli/stream"] = (*round).cliStream
 	played["operator/nodes"] = (*round).changeNodes
 	played["operator/looks"], played["operator/settings"] = (*round).lookAtCluster, (*round).changeSettings
+	return played
+}
+
+// playAll plays scenes on a healthy cluster.
+func (a *allCalls) playAll(t *testing.T, played map[string]func(*round), duration time.Duration) {
+	t.Helper()
 	// Redis's port has a fixed timeout of under 3 s, which a slow machine can miss beside all other scenes. A scene may do that once.
 	var firstLate sync.Map
 	excused := func(f finding) bool {
@@ -223,9 +237,8 @@ func playOnHealthyCluster(t *testing.T) *allCalls {
 		first, _ := firstLate.LoadOrStore(filepath.Dir(filepath.Clean(f.scene)), f.scene)
 		return first == f.scene
 	}
-	a.run(t.Context(), played, loadTime(t), 200*time.Millisecond, func(f finding) bool { return !excused(f) })
+	a.run(t.Context(), played, duration, 200*time.Millisecond, func(f finding) bool { return !excused(f) })
 	a.conclude(t, played, excused)
-	return a
 }
 
 // TestAllCalls also checks that no call is missing. KRING_E2E_LOAD=15m gives a long run.
@@ -237,12 +250,17 @@ func TestAllCalls(t *testing.T) {
 	}
 	a.requireNoPages(t)
 	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) {
-		for _, call := range slices.Concat(r.routes(), r.commands(), r.redisNames()) {
-			if !a.used[call] && !isLeftOut(call) {
-				t.Errorf("no scene uses %s: add it to one, or to leftOut with a reason", call)
-			}
-		}
+		r.requireUsed(t, slices.Concat(r.routes(), r.commands(), r.redisNames()))
 	}))
+}
+
+func (a *allCalls) requireUsed(t *testing.T, calls []string) {
+	t.Helper()
+	for _, call := range calls {
+		if !a.used[call] && !isLeftOut(call) {
+			t.Errorf("no scene uses %s: add it to one, or to leftOut with a reason", call)
+		}
+	}
 }
 
 func isLeftOut(call string) bool {

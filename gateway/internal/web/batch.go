@@ -432,18 +432,22 @@ func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
 	return batchAnswer{text: encodeLine(newFailedLine(number, e, read)), err: e}
 }
 
-// failedBatchLine is an api.BatchAnswer with an error.
+// failedBatchLine is an api.BatchAnswer with all fields of a streamError.
 type failedBatchLine struct {
-	Line     uint64 `json:"line"`
-	Version  uint64 `json:"version,omitempty"`
-	Replayed bool   `json:"replayed,omitempty"`
-	streamError
-	Outcome kverr.Outcome `json:"outcome"`
+	Line      uint64        `json:"line"`
+	Version   uint64        `json:"version,omitempty"`
+	Replayed  bool          `json:"replayed,omitempty"`
+	Error     string        `json:"error"`
+	Code      string        `json:"code"`
+	Outcome   kverr.Outcome `json:"outcome"`
+	Retryable bool          `json:"retryable"`
 }
 
 func newFailedLine(number uint64, e *kverr.Error, read bool) *failedBatchLine {
+	s := newStreamError(e, e.Message)
 	answer := &failedBatchLine{
-		Line: number, Version: e.Version, streamError: newStreamError(e, e.Message), Outcome: kverr.OutcomeOf(e.Code),
+		Line: number, Version: e.Version,
+		Error: s.Error, Code: s.Code, Outcome: kverr.OutcomeOf(e.Code), Retryable: s.Retryable,
 	}
 	if read {
 		answer.Outcome = kverr.OutcomeNone

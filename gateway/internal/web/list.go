@@ -234,6 +234,9 @@ func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *list
 		}
 		page := newPageEncoder()
 		page.nextCursor, err = srv.fillPage(admission.WithCostlyScanWait(ctx, awaitSlot), l, page)
+		if outage := errors.Unwrap(err); noSlot != nil && kverr.CodeOf(outage) == kverr.Unavailable {
+			noSlot = outage // the pages that have the slots wait for the same node
+		}
 		return page, page.size(), cmp.Or(noSlot, err)
 	})
 	if err != nil {
@@ -243,7 +246,7 @@ func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *list
 	if page.nextCursor != "" {
 		next := x.Request.URL.Query()
 		next.Set("cursor", page.nextCursor)
-		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
+		x.Header()["Link"] = []string{"<" + x.LinkTo(api.KeysPath) + "?" + next.Encode() + `>; rel="next"`}
 	}
 	x.AnswerText(http.StatusOK, "application/json", page.finish())
 	return nil

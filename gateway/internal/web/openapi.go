@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	_ "embed"
 	"net/http"
 
@@ -15,6 +16,10 @@ const openAPIPath = "/openapi.json"
 var openAPI []byte
 
 func getOpenAPI(x *exchange.Exchange, _ *http.Request) error {
-	x.AnswerWithType(http.StatusOK, "application/json", openAPI)
+	text := openAPI
+	if base := x.LinkTo(""); base != "" { // it has no character that JSON must escape
+		text = bytes.Replace(text, []byte(`[{"url": "/"}]`), []byte(`[{"url": "`+base+`"}]`), 1)
+	}
+	x.AnswerWithType(http.StatusOK, "application/json", text)
 	return nil
 }

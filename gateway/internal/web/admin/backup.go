@@ -3,7 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -178,9 +180,17 @@ func backupRoute[T any, Request interface {
 	}
 }
 
+// An answer reports progress with a field that no message has, so that every reader skips it. An interim status such as
+// 102 would not pass proxies. The field's value follows only with the next report or the message. So an answer that ends
+// before its message cannot be decoded, and is never taken for an empty page.
+var (
+	paddingTag   = protowire.AppendTag(nil, protowire.MaxValidNumber, protowire.VarintType)
+	paddingValue = protowire.AppendVarint(nil, 0)
+)
+
 // withBackupTimeout returns the context of a call. A read of data may outlast its timeout while the data arrives, if
-// the client accepts the status 102 as a report of progress. Some proxies mishandle that status, so the gateway sends
-// it only when most of the timeout has passed. The caller must call end before it answers.
+// the client asks for reports of progress. After a report, an error can only break the connection, so the gateway sends
+// one only when most of the timeout has passed. The caller must call end before it answers.
 func withBackupTimeout(
 	ctx context.Context, x *exchange.Exchange, timeout time.Duration,
 ) (_ context.Context, end func()) {
@@ -191,9 +201,12 @@ func withBackupTimeout(
 	}
 	var keepAlive exchange.KeepAlive
 	ctx = keepAlive.OnProgress(ctx, timeout*2/3, func() {
-		if http.NewResponseController(x.ResponseWriter).SetWriteDeadline(time.Now().Add(progress.MaxDuration)) == nil {
-			x.ResponseWriter.WriteHeader(http.StatusProcessing)
+		report := slices.Concat(paddingValue, paddingTag)
+		if x.Status == 0 {
+			x.BeginStream(api.ProtobufType)
+			report = paddingTag
 		}
+		_ = x.FlushWithin(progress.MaxDuration, report) // The next write returns the same error.
 	})
 	ctx, cancel := context.WithTimeout(ctx, progress.MaxDuration)
 	ctx, stop := progress.WithTimeout(ctx, timeout)
@@ -230,6 +243,9 @@ func sendMessage(x *exchange.Exchange, m message) error {
 	body, err := wire.Marshal(m)
 	if err != nil {
 		return err
+	}
+	if x.Status != 0 { // the answer has begun with a report of progress
+		return errors.Join(x.WriteWithin(progress.MaxDuration, paddingValue), x.WriteWithin(progress.MaxDuration, body))
 	}
 	x.Header().Set("Content-Type", api.ProtobufType)
 	x.Answer(http.StatusOK, body)

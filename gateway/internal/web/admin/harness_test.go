@@ -40,6 +40,7 @@ type harness struct {
 	twin    *twin
 	control *twinControl
 	server  *Admin
+	routes  exchange.Routes
 	address string
 }
 
@@ -60,7 +61,8 @@ func start(t testing.TB, change ...func(*settings)) *harness {
 	pool, err := exchange.NewPool(c, func(*exchange.Exchange, bool) {})
 	require.NoError(t, err)
 	mux := chi.NewRouter()
-	h.server = New(c, s.Config, exchange.Routes{Mux: mux})
+	h.routes = exchange.Routes{Mux: mux}
+	h.server = New(c, s.Config, h.routes)
 	frontend := httpconn.New(c, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		x := pool.Begin(w, r)
 		defer x.Finish()

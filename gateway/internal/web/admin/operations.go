@@ -70,7 +70,7 @@ func (a *Admin) postOperation(ctx context.Context, x *exchange.Exchange, q excha
 	if dryRun {
 		return sendPlan(x, view.Plan(resp.GetOperation(), resp.GetPlan()))
 	}
-	x.Header()["Location"] = []string{"/v1/operations/" + strconv.FormatUint(resp.GetOperation().GetId(), 10)}
+	x.Header()["Location"] = []string{x.LinkTo("/v1/operations/" + strconv.FormatUint(resp.GetOperation().GetId(), 10))}
 	return x.SendJSONWithStatus(http.StatusAccepted, view.Operation(resp.GetOperation()))
 }
 

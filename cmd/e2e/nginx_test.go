@@ -1,0 +1,40 @@
+package e2e
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/nginx"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
+)
+
+// TestAllCallsThroughNginx plays each scene of REST and of the commands once, below a path. The tests of package web
+// have the limits, slow answers and stopping gateways behind nginx.
+func TestAllCallsThroughNginx(t *testing.T) {
+	slowtest.Mark(t)
+	nginx.Need(t)
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
+	a := newAllCalls(t, f)
+	var gateways []string
+	for _, base := range f.bases {
+		gateways = append(gateways, strings.TrimPrefix(base, "http://"))
+	}
+	a.proxy = nginx.Start(t, "../../docs/tools.md", nginx.Path, gateways...)
+	played := allScenes()
+	maps.DeleteFunc(played, func(name string, _ func(*round)) bool {
+		return strings.HasPrefix(name, "go/") || strings.HasPrefix(name, "redis/") && name != "redis/trees" // it uses REST too
+	})
+	played["cli/bench"] = func(r *round) {
+		r.contains(r.cli("bench run", "--keys", "100", "--rate", "50", "--warm-up", "0", "--duration", "1s", "--max-failed", "0", "--clean"), "p99")
+	}
+	a.playAll(t, played, 0)
+	if t.Failed() {
+		return
+	}
+	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) { r.requireUsed(t, slices.Concat(r.routes(), r.commands())) }))
+}
