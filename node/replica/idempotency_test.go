@@ -63,3 +63,48 @@ func TestIdempotencyKeyTakenBack(t *testing.T) {
 	r.settle()
 	require.Equal(t, "again: ok version 4", r.told(0))
 }
+
+// TestRefusalIsAnsweredOnceItIsCommitted: a client that got it earlier would send its next write, and a failover could
+// then lose the refusal.
+func TestRefusalIsAnsweredOnceItIsCommitted(t *testing.T) {
+	r := opened(t)
+	r.nodes[2].unsynced = true
+	for _, token := range []string{"first", "again"} {
+		r.nodes[0].core.Step(r.now, &Propose{
+			Token: token, Epoch: 1, Deadline: r.now.add(5 * time.Second), Condition: &Condition{IfExists: true}, KeepRefusal: true,
+			Entry: &entry.Entry{
+				Op: entry.OpPut, Key: []byte("k"), Idempotency: &entry.Idempotency{Key: []byte("a"), Hash: []byte("hash one")},
+			},
+		})
+		r.settle()
+	}
+	require.Empty(t, r.told(0))
+	r.nodes[2].unsynced = false
+	r.settle()
+	require.Regexp(t, `^first: precondition.*; again: precondition`, r.told(0))
+	require.Equal(t, "1@1 2@1", r.log(0))
+}
+
+func FuzzDecodeRefusal(f *testing.F) {
+	hash := []byte("hash one")
+	for _, verdict := range keptVerdicts {
+		f.Add(encodeRefusal(hash, &Answer{Verdict: verdict, Version: 7}))
+	}
+	f.Add(append(refusalPrefix(hash), "too large"...))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		if a, ok := decodeRefusal(hash, stored); ok {
+			require.Equal(t, stored, encodeRefusal(hash, &a))
+		}
+		_, ok := decodeRefusal([]byte("hash two"), stored)
+		require.False(t, ok)
+	})
+}
+
+// TestRefusalKeepsItsFormat: stores hold these bytes.
+func TestRefusalKeepsItsFormat(t *testing.T) {
+	for i, verdict := range []Verdict{PreconditionFailed, NotFound, NotANumber, Invalid} {
+		stored := encodeRefusal([]byte("abc"), &Answer{Verdict: verdict, Version: 7})
+		want := fmt.Sprintf("007265667573616cba7816bf8f01cfea414140de5dae22%02x0700000000000000", i)
+		require.Equal(t, want, fmt.Sprintf("%x", stored))
+	}
+}
