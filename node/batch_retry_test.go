@@ -59,7 +59,8 @@ func TestVirtualRefusalIsLoggedOnlyFromItsLevel(t *testing.T) {
 		require.NoError(t, err)
 		resp, err := c.primary(otherPartition).node.Single(t.Context(), &kringv1.Request{
 			Op: kringv1.Op_OP_INCREMENT, Key: c.b, Partition: uint32(otherPartition), Epoch: uint64(before.Epoch),
-			RequestId: make([]byte, 16), IdempotencyKey: []byte("once"), IdempotencyHash: make([]byte, 8), KeepRefusal: true,
+			RequestId: make([]byte, 16), IdempotencyKey: []byte("once"), IdempotencyHash: make([]byte, 8),
+			KeepRefusal: true,
 		})
 		require.NoError(t, err)
 		require.Equal(t, kverr.NotANumber, resp.GetCode())

@@ -229,7 +229,8 @@ func TestVirtualLongJobsReadAhead(t *testing.T) {
 	}
 }
 
-// TestVirtualStreamOfASlowDiskBeginsAtOnce has values that are read with their keys, and larger ones that are read later.
+// TestVirtualStreamOfASlowDiskBeginsAtOnce has values that are read with their keys, and larger ones that are read
+// later.
 func TestVirtualStreamOfASlowDiskBeginsAtOnce(t *testing.T) {
 	for _, valueBytes := range []int{3000, 5000} {
 		withColdNode(t, 8, valueBytes, func(t *testing.T, c *coldNode) {

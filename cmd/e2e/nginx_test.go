@@ -27,14 +27,18 @@ func TestAllCallsThroughNginx(t *testing.T) {
 	a.proxy = nginx.Start(t, "../../docs/tools.md", nginx.Path, gateways...)
 	played := allScenes()
 	maps.DeleteFunc(played, func(name string, _ func(*round)) bool {
-		return strings.HasPrefix(name, "go/") || strings.HasPrefix(name, "redis/") && name != "redis/trees" // it uses REST too
+		usesREST := name == "redis/trees"
+		return strings.HasPrefix(name, "go/") || strings.HasPrefix(name, "redis/") && !usesREST
 	})
 	played["cli/bench"] = func(r *round) {
-		r.contains(r.cli("bench run", "--keys", "100", "--rate", "50", "--warm-up", "0", "--duration", "1s", "--max-failed", "0", "--clean"), "p99")
+		flags := strings.Fields("--keys 100 --rate 50 --warm-up 0 --duration 1s --max-failed 0 --clean")
+		r.contains(r.cli("bench run", flags...), "p99")
 	}
 	a.playAll(t, played, 0)
 	if t.Failed() {
 		return
 	}
-	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) { r.requireUsed(t, slices.Concat(r.routes(), r.commands())) }))
+	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) {
+		r.requireUsed(t, slices.Concat(r.routes(), r.commands()))
+	}))
 }

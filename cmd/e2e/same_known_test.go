@@ -34,11 +34,13 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
-		section: unreleased, words: "The error line of every stream has `retryable`", reason: "programs took a missing field for false",
+		section: unreleased, words: "The error line of every stream has `retryable`",
+		reason: "programs took a missing field for false",
 		change: `\.retryable: absent → false`,
 	},
 	{
-		section: unreleased, words: "the retry of its batch gets the same refusal", reason: "the retry could apply the line out of order",
+		section: unreleased, words: "the retry of its batch gets the same refusal",
+		reason:  "the retry could apply the line out of order",
 		request: `^POST /v1/batch.*Idempotency-Key`, change: `^repeat\.body\d*\.replayed: absent → true`,
 	},
 	{

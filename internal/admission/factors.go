@@ -6,10 +6,9 @@ import "time"
 const (
 	maxLimit           = 1 << 16
 	maxTargetLatency   = 2 * time.Second
-	smallHolderDivisor = 16                     // a client with less than one such part of a budget makes no way for a large request
-	maxWaiting         = 1 << 16                // bounds a program with any number of goroutines
-	minPause           = 500 * time.Millisecond // without any answer is an outage: the quickest failover takes longer
-	maxWait            = 30 * time.Second       // applies to a request without a deadline. Many proxies give up after twice that
+	smallHolderDivisor = 16               // a client with less than one such part of a budget makes no way for a large request
+	maxWaiting         = 1 << 16          // bounds a program with any number of goroutines
+	maxWait            = 30 * time.Second // applies to a request without a deadline. Many proxies give up after twice that
 )
 
 // The tuned factors. Only TestAblations changes them: it has a load for each one that does worse without it.

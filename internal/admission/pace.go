@@ -5,8 +5,11 @@ import (
 	"time"
 )
 
-// A queue also grows while the cluster pauses, for example in a failover. It is gone soon after, so the time of a pause
-// must not count as work, neither in the queue's pace nor as a sign of a flood.
+// A queue also grows while the cluster pauses, for example in a failover. It is gone soon after, so the time of a
+// pause must not count as work, neither in the queue's pace nor as a sign of a flood.
+
+// minPause without any answer is an outage. The quickest failover takes longer.
+const minPause = 500 * time.Millisecond
 
 // pauses sums the times in which a resource has served nothing for at least minPause.
 type pauses struct {

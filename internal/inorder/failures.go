@@ -60,11 +60,14 @@ func (f *Failures) Record(key []byte, number uint64, err *kverr.Error) {
 
 func (f *failure) precedes(number uint64) bool { return f != nil && f.number < number }
 
-// Check returns the error of a write that must not be sent, or nil. It belongs inside the run of Pipeline. The error is
-// retryable if the earlier failure is.
+// Check returns the error of a write that must not be sent, or nil. It belongs inside the run of Pipeline. The error
+// is retryable if the earlier failure is.
 func (f *Failures) Check(ctx context.Context, key []byte, number uint64) *kverr.Error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.byKey == nil {
+		return nil
+	}
 	first, which := f.byKey[maphash.Bytes(keySeed, key)], "an earlier write of this key has"
 	if !first.precedes(number) {
 		first, which = f.overflow, "too many earlier writes have"

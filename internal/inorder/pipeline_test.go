@@ -44,7 +44,8 @@ func TestATaskWaitsForAllEarlierWrites(t *testing.T) {
 					}
 					var results []bool
 					deliver := func(ok bool) error { results = append(results, ok); return nil }
-					require.NoError(t, Run(t.Context(), Limit{Tasks: 8, Bytes: 8}, slices.Values(tasks), deliver, nothing))
+					err := Run(t.Context(), Limit{Tasks: 8, Bytes: 8}, slices.Values(tasks), deliver, nothing)
+					require.NoError(t, err)
 					require.Equal(t, []bool{true, true, true}, results)
 				})
 			})

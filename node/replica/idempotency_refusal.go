@@ -9,10 +9,11 @@ import (
 	"github.com/kringdb/kring/node/entry"
 )
 
-// The retry of a batch must not evaluate a refused write again: later writes of the batch may have changed its key, and
-// those are only replayed. So the primary logs the refusal as a no-op with the write's idempotency key (rule 41).
+// The retry of a batch must not evaluate a refused write again: later writes of the batch may have changed its key,
+// and those are only replayed. So the primary logs the refusal as a no-op with the write's idempotency key (rule 41).
 //
-// Stores, snapshots and repairs keep it like any other answer, because the refusal takes the place of the request's hash:
+// Stores, snapshots and repairs keep it like any other answer, because the refusal takes the place of the request's
+// hash:
 //
 //	0  refusalMarker
 //	8  the start of the SHA-256 of the request's hash, 15 bytes
@@ -57,8 +58,8 @@ func decodeRefusal(requestHash, stored []byte) (a Answer, ok bool) {
 	return a, true
 }
 
-// logRefusal answers once the refusal is applied. The no-op has no request ID: a repeat of a logged request would get a
-// success, and so would a pipelined write that names it.
+// logRefusal answers once the refusal is applied. The no-op has no request ID: a repeat of a logged request would get
+// a success, and so would a pipelined write that names it.
 func (c *Core) logRefusal(p *partition, ev *Propose, refused Answer) {
 	i := ev.Entry.Idempotency
 	stored := &entry.Idempotency{Key: i.Key, Hash: encodeRefusal(i.Hash, &refused)}
@@ -66,8 +67,8 @@ func (c *Core) logRefusal(p *partition, ev *Propose, refused Answer) {
 	c.answerWithoutLogging(p, p.lastSeq, ev.Deadline, refused)
 }
 
-// replayRefusal answers ev if stored is its refusal. pending is the entry that has it, or 0 if that is applied. Any other
-// request may use the idempotency key, as after a refusal that was not kept.
+// replayRefusal answers ev if stored is its refusal. pending is the entry that has it, or 0 if that is applied. Any
+// other request may use the idempotency key, as after a refusal that was not kept.
 func (c *Core) replayRefusal(p *partition, ev *Propose, pending uint64, stored []byte) (done bool) {
 	a, ok := decodeRefusal(ev.Entry.Idempotency.Hash, stored)
 	if !ok || !ev.KeepRefusal {

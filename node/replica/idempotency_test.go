@@ -71,9 +71,11 @@ func TestRefusalIsAnsweredOnceItIsCommitted(t *testing.T) {
 	r.nodes[2].unsynced = true
 	for _, token := range []string{"first", "again"} {
 		r.nodes[0].core.Step(r.now, &Propose{
-			Token: token, Epoch: 1, Deadline: r.now.add(5 * time.Second), Condition: &Condition{IfExists: true}, KeepRefusal: true,
+			Token: token, Epoch: 1, Deadline: r.now.add(5 * time.Second),
+			Condition: &Condition{IfExists: true}, KeepRefusal: true,
 			Entry: &entry.Entry{
-				Op: entry.OpPut, Key: []byte("k"), Idempotency: &entry.Idempotency{Key: []byte("a"), Hash: []byte("hash one")},
+				Op: entry.OpPut, Key: []byte("k"),
+				Idempotency: &entry.Idempotency{Key: []byte("a"), Hash: []byte("hash one")},
 			},
 		})
 		r.settle()

@@ -2,9 +2,9 @@ package store
 
 import "time"
 
-// On a slow disk, each value can take a read of its own, and each folder a seek in every partition. A scan that ran into
-// its deadline would drop all that it has read, and so would its retry. So each of its two phases, the first fill of
-// all sources and their merge, stops reading in time.
+// On a slow disk, each value can take a read of its own, and each folder a seek in every partition. A scan that ran
+// into its deadline would drop all that it has read, and so would its retry. So each of its two phases, the first fill
+// of all sources and their merge, stops reading in time.
 
 // minReadAheadDuration is how long a phase may read beyond the bytes that are needed now.
 const minReadAheadDuration = 200 * time.Millisecond
@@ -16,8 +16,8 @@ type phaseLimits struct {
 	slice        time.Duration // for one fill after readAheadEnd
 }
 
-// beginPhase gives a phase half of the time that is left. Reading ahead saves later seeks, so it may take as long as the
-// seeks of this scan have.
+// beginPhase gives a phase half of the time that is left. Reading ahead saves later seeks, so it may take as long as
+// the seeks of this scan have.
 func (s *scan) beginPhase(seeksTook time.Duration) {
 	if s.Deadline.IsZero() {
 		return
@@ -32,7 +32,8 @@ func (s *scan) beginPhase(seeksTook time.Duration) {
 
 func (s *scan) isLate() bool { return !s.limits.end.IsZero() && !time.Now().Before(s.limits.end) }
 
-// hasReadEnough reports whether a scan with so many bytes must stop reading. Only a cold disk costs a look at the clock.
+// hasReadEnough reports whether a scan with so many bytes must stop reading. Only a cold disk costs a look at the
+// clock.
 func (s *scan) hasReadEnough(bytes int) bool {
 	switch {
 	case s.limits.end.IsZero() || !s.store.device.Cold():

@@ -14,7 +14,8 @@ import (
 // ErrOutcomeUnknown, or after your own process has restarted. Within one call, the client already retries safely.
 //
 // id has 1 to 255 bytes, such as a UUID or an order number, and applies to one key of the store. The same ID with
-// another value, condition or TTL fails with kverr.IdempotencyMismatch. The cluster remembers refusals only in a Batch.
+// another value, condition or TTL fails with kverr.IdempotencyMismatch. The cluster remembers refusals only in a
+// Batch.
 func Once(id string) Option { return IdempotencyKey(id, nil) }
 
 // contentHash returns a hash of what q requests. It must stay the same in every build, because the program that repeats

@@ -49,9 +49,9 @@ var batchLimit = inorder.Limit{Tasks: 1024, Bytes: 8 << 20}
 // Batch runs many operations at the same time, and returns their results in the same order. Each operation is a call of
 // its own: some may fail while others succeed. Operations on the same key take effect in their order.
 //
-// If all its writes have Once, a batch can be repeated until no error is retryable, and ends as if it had run once. For
-// that, a write with Once is held back after a failed one of its key, unless that was invalid or refused by the key's
-// state. From cluster level 15 on, the cluster remembers such a refusal.
+// If all its writes have Once, a batch can be repeated until no error is retryable, and ends as if it had run once.
+// For that, a write with Once is held back after a failed one of its key, unless that was invalid or refused by the
+// key's state. From cluster level 15 on, the cluster remembers such a refusal.
 func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 	results := make([]OpResult, 0, len(ops))
 	var failures inorder.Failures
@@ -61,7 +61,7 @@ func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 			if !yield(inorder.Task[OpResult]{
 				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)), Exclusive: op.Kind == OpDeletePrefix,
 				Pipelined: op.Kind != OpGet && op.Kind != OpDeletePrefix,
-				Run: func(ctx context.Context) OpResult { return c.runInOrder(ctx, op, uint64(i), &failures) },
+				Run:       func(ctx context.Context) OpResult { return c.runInOrder(ctx, op, uint64(i), &failures) },
 			}) {
 				return
 			}

@@ -41,10 +41,11 @@ func (w *world) retryBatches() {
 		if name == "stop-gateway" {
 			last := len(answers) - 1
 			told := len(answers) == len(b.lines) || last >= 0 && strings.Contains(answers[last].Error, "had no effect")
-			w.check(truth, told, "a stopping gateway has answered %d of %d lines, and not named the rest", last+1, len(b.lines))
+			w.check(truth, told, "a stopping gateway has answered %d lines, and not named the rest", len(answers))
 		}
 		finished := func() error {
-			if len(answers) < len(b.lines) || slices.ContainsFunc(answers, func(a api.BatchAnswer) bool { return a.Retryable }) {
+			retryable := slices.ContainsFunc(answers, func(a api.BatchAnswer) bool { return a.Retryable })
+			if retryable || len(answers) < len(b.lines) {
 				answers = b.send(pick(w, c.of(identity.Gateway)...), "1s")
 				return fmt.Errorf("%d answers", len(answers))
 			}

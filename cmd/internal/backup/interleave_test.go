@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
-// Programs share a target without a lock, so only the order of their calls keeps them apart. These tests run one program
-// completely before each call of another.
+// Programs share a target without a lock, so only the order of their calls keeps them apart. These tests run one
+// program completely before each call of another.
 
 // interleaved is a target that calls other before one of its calls.
 type interleaved struct {
@@ -70,7 +70,8 @@ func atEveryCall(t *testing.T, trial func(beside func(to *memory, other func()) 
 	}
 }
 
-// withUnfinishedBackup returns a target with a checkpoint. Its run has lost the claim, so only that protects its files.
+// withUnfinishedBackup returns a target with a checkpoint. Its run has lost the claim, so only that protects its
+// files.
 func withUnfinishedBackup(t *testing.T) (*model, *memory) {
 	c, to := newModel("source", 2, 1), newMemory()
 	fullBackups(t, c, to, 1)
@@ -162,11 +163,12 @@ func TestEachStepOfAPruneLeavesNoDamage(t *testing.T) {
 	s := startStream(t)
 	for range 2 {
 		s.seconds(2)
+		s.c.millis += 24 * 3600_000
 		require.NoError(t, s.takeBackup(t.Context()))
 	}
 	before := s.to.files
-	prune := func(to target.Target) {
-		_, err := Prune(t.Context(), s.c, to, quiet, Retention{Last: 1}, false)
+	prune := func(to target.Target) { // it deletes one backup, and the segments of another
+		_, err := Prune(t.Context(), s.c, to, quiet, Retention{Last: 1, Daily: 2}, false)
 		require.NoError(t, err)
 	}
 	atEveryCall(t, func(beside func(*memory, func()) target.Target) {

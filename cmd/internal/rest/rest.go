@@ -244,7 +244,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 	}
 	var got atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn:        func(httptrace.GotConnInfo) { got.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { got.Store(true) },
 		// Gateways of release 0.12.0 report progress with the status 102.
 		Got1xxResponse: func(int, textproto.MIMEHeader) error { progress.Report(ctx); return nil },
 	})

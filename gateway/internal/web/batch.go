@@ -526,7 +526,8 @@ func (b *batch) write() error {
 func (b *batch) finish() error {
 	if b.readErr != nil {
 		// The client must learn which lines had no effect, although it sent them.
-		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(interruptionLine(b.lines.number+1, b.readErr))...)
+		last := interruptionLine(b.lines.number+1, b.readErr)
+		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(last)...)
 		return errors.Join(b.flush(), b.readErr)
 	}
 	if b.summary {

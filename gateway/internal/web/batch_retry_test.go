@@ -65,7 +65,8 @@ func TestABatchWhoseBodyIsCutIsRetryable(t *testing.T) {
 	h := start(t)
 	c := h.dial()
 	defer c.Close()
-	_, err := fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99\r\n\r\n%s\n{", api.BatchPath, exampleLine)
+	_, err := fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99\r\n\r\n%s\n{",
+		api.BatchPath, exampleLine)
 	require.NoError(t, err)
 	require.NoError(t, c.(*net.TCPConn).CloseWrite())
 	response, err := http.ReadResponse(newReader(c), nil)
@@ -85,7 +86,8 @@ func TestEveryStreamHasTheSameErrorFields(t *testing.T) {
 			return map[string]error{"a/2": failure}[string(key)]
 		}
 		listing := start(t, func(s *settings) {
-			s.Client = failingTwin{newTwin(), client.Item{Key: []byte("k")}, func(context.Context) error { return failure }}
+			fail := func(context.Context) error { return failure }
+			s.Client = failingTwin{newTwin(), client.Item{Key: []byte("k")}, fail}
 		})
 		for kind, text := range map[string]string{
 			"listing":  streamText(t, http.MethodGet, "http://"+listing.address+"/v1/kv", ""),

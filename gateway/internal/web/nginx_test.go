@@ -24,7 +24,9 @@ func behindNginx(t *testing.T, test func(t *testing.T, proxy func(gateways ...st
 	nginx.Need(t)
 	for name, path := range map[string]string{"at the root": "", "below a path": nginx.Path} {
 		t.Run(name, func(t *testing.T) {
-			test(t, func(gateways ...string) string { return nginx.Start(t, "../../../docs/tools.md", path, gateways...) })
+			test(t, func(gateways ...string) string {
+				return nginx.Start(t, "../../../docs/tools.md", path, gateways...)
+			})
 		})
 	}
 }
@@ -100,7 +102,8 @@ func TestALinkHasOnlyAValidPathPrefix(t *testing.T) {
 	h := start(t)
 	h.batch("", `{"key":"a","value":""}`+"\n"+`{"key":"b","value":""}`)
 	for prefix, want := range map[string]string{
-		"": "", "/": "", "/a/b%20c/": "/a/b%20c", "a": "", "//other.example": "", `/\other.example`: "", "/a>": "", `/"`: "",
+		"": "", "/": "", "/a/b%20c/": "/a/b%20c", "a": "",
+		"//other.example": "", `/\other.example`: "", "/a>": "", `/"`: "",
 	} {
 		link := h.do(http.MethodGet, "/v1/kv?limit=1", nil, "Kring-Path-Prefix: "+prefix).Header.Get("Link")
 		require.True(t, strings.HasPrefix(link, "<"+want+"/v1/kv?"), "%s: %s", prefix, link)
@@ -123,13 +126,13 @@ func TestStreamsOfAStoppingGatewayPassNginx(t *testing.T) {
 		watch := bufio.NewScanner(body)
 		require.True(t, watch.Scan(), "nginx does not hold back a line")
 
-		const lines = 2 * maxBatchLinesInFlight
+		lines := strings.Repeat(exampleLine+"\n", 2*maxBatchLinesInFlight)
 		listing, batch := make(chan string, 1), make(chan string, 1)
 		go func() { defer close(listing); listing <- streamText(t, http.MethodGet, base+"/v1/kv", "") }()
 		<-began
 		go func() {
 			defer close(batch)
-			batch <- streamText(t, http.MethodPost, base+"/v1/batch?timeout=60s", strings.Repeat(exampleLine+"\n", lines))
+			batch <- streamText(t, http.MethodPost, base+"/v1/batch?timeout=60s", lines)
 		}()
 		<-began
 		h.stop()

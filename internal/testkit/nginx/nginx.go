@@ -33,8 +33,8 @@ func Need(t *testing.T) string {
 	return program
 }
 
-// Start runs nginx before the gateways, each IP:PORT, until the test ends. manual is the file docs/tools.md. path is empty
-// or Path. Start returns the URL of the gateways' root, without a slash at the end.
+// Start runs nginx before the gateways, each IP:PORT, until the test ends. manual is the file docs/tools.md. path is
+// empty or Path. Start returns the URL of the gateways' root, without a slash at the end.
 func Start(t *testing.T, manual, path string, gateways ...string) string {
 	t.Helper()
 	program, dir := Need(t), t.TempDir()

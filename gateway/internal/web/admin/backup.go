@@ -180,17 +180,17 @@ func backupRoute[T any, Request interface {
 	}
 }
 
-// An answer reports progress with a field that no message has, so that every reader skips it. An interim status such as
-// 102 would not pass proxies. The field's value follows only with the next report or the message. So an answer that ends
-// before its message cannot be decoded, and is never taken for an empty page.
+// An answer reports progress with a field that no message has, so that every reader skips it. An interim status such
+// as 102 would not pass proxies. The field's value follows only with the next report or the message. So an answer that
+// ends before its message cannot be decoded, and is never taken for an empty page.
 var (
 	paddingTag   = protowire.AppendTag(nil, protowire.MaxValidNumber, protowire.VarintType)
 	paddingValue = protowire.AppendVarint(nil, 0)
 )
 
 // withBackupTimeout returns the context of a call. A read of data may outlast its timeout while the data arrives, if
-// the client asks for reports of progress. After a report, an error can only break the connection, so the gateway sends
-// one only when most of the timeout has passed. The caller must call end before it answers.
+// the client asks for reports of progress. After a report, an error can only break the connection, so the gateway
+// sends one only when most of the timeout has passed. The caller must call end before it answers.
 func withBackupTimeout(
 	ctx context.Context, x *exchange.Exchange, timeout time.Duration,
 ) (_ context.Context, end func()) {

@@ -24,7 +24,9 @@ func TestASlowPagePassesNginx(t *testing.T) {
 	h := start(t)
 	// The page's data arrives until the client has seen a report. Then the call returns the error from results.
 	results := make(chan error)
-	slowPage := func(ctx context.Context, _ *access.Holder, _ *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
+	slowPage := func(
+		ctx context.Context, _ *access.Holder, _ *kringv1.ReadPageRequest,
+	) (*kringv1.ReadPageResponse, error) {
 		for backoff.Sleep(ctx, time.Millisecond) {
 			select {
 			case err := <-results:
