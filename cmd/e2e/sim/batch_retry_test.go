@@ -124,9 +124,10 @@ func (c *cluster) randomBatch(prefix string) *modelBatch {
 		old, exists := b.values[key]
 		number, notANumber := strconv.Atoi(old)
 		condition := pick(c.world, "", "", "if_absent", "if_exists")
-		if op == "put" {
+		switch op {
+		case "put":
 			line["value"] = pick(c.world, fmt.Sprint(100*i), fmt.Sprint("text", i))
-		} else if op == "touch" {
+		case "touch":
 			line["ttl"] = "1h"
 		}
 		if op != "get" && condition != "" {
