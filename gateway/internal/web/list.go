@@ -234,6 +234,9 @@ func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *list
 		}
 		page := newPageEncoder()
 		page.nextCursor, err = srv.fillPage(admission.WithCostlyScanWait(ctx, awaitSlot), l, page)
+		if outage := errors.Unwrap(err); noSlot != nil && kverr.CodeOf(outage) == kverr.Unavailable {
+			noSlot = outage // the pages that have the slots wait for the same node
+		}
 		return page, page.size(), cmp.Or(noSlot, err)
 	})
 	if err != nil {
@@ -243,7 +246,7 @@ func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *list
 	if page.nextCursor != "" {
 		next := x.Request.URL.Query()
 		next.Set("cursor", page.nextCursor)
-		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
+		x.Header()["Link"] = []string{"<" + x.LinkTo(api.KeysPath) + "?" + next.Encode() + `>; rel="next"`}
 	}
 	x.AnswerText(http.StatusOK, "application/json", page.finish())
 	return nil
@@ -374,9 +377,10 @@ func (s *listStream) fail(e *kverr.Error) error {
 	if s.exchange.Status == 0 && s.pendingLines.RetainedBytes() == 0 {
 		return e
 	}
-	s.pendingLines.JSON = append(s.pendingLines.JSON, encodeLine(map[string]any{
-		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.encodeCursor(s.lastKey),
-	})...)
+	s.pendingLines.JSON = append(s.pendingLines.JSON, encodeLine(struct {
+		streamError
+		Next string `json:"next"`
+	}{newStreamError(e, e.Error()), s.listing.encodeCursor(s.lastKey)})...)
 	if s.flush() == nil {
 		flushBeforeAbort(s.exchange)
 	}
