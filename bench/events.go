@@ -2,11 +2,8 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -17,7 +14,8 @@ import (
 type ClusterEvent struct {
 	Time  time.Time `json:"time"` // measured by the clock of the coordinators
 	Text  string    `json:"text"`
-	Type  string    `json:"type,omitempty"`  // named as in the REST API; only the steps of a rebalance need one
+	Type  string    `json:"type,omitempty"`  // named as in the REST API; a failover and the steps of a rebalance need one
+	Node  string    `json:"node,omitempty"`  // empty unless the event is about one node
 	Count int       `json:"count,omitempty"` // number of affected partitions
 }
 
@@ -52,14 +50,23 @@ type eventPoller struct {
 	eventsLost       bool
 	lastErr          error
 
+	clockOffset time.Duration // added to the coordinators' times, so that each event falls between two requests
+	changes     changeLog
+
 	movesInProgress bool // copies may be moving
 	lastMovesPollAt time.Time
 }
 
 // skipEarlierEvents finds the newest event before the run.
 func (p *eventPoller) skipEarlierEvents(ctx context.Context) {
-	p.movesInProgress = true
+	p.movesInProgress, p.changes.outdated = true, true
 	p.pollWithRetries(ctx, nil)
+	// An operation that has ended is not the run's, whatever the clock of the coordinators says.
+	for id, c := range p.changes.operations {
+		if !c.end.IsZero() {
+			p.changes.operations[id] = clusterChange{end: time.Unix(0, 0)}
+		}
+	}
 	if !p.lastEventIDKnown {
 		p.lastPollAt = time.Now()
 	}
@@ -107,6 +114,7 @@ func (p *eventPoller) poll(ctx context.Context, to *Recorder) {
 	if err != nil {
 		return
 	}
+	knownFailovers := len(p.changes.failovers)
 	for _, e := range answer.Events {
 		switch {
 		case to == nil, !p.lastEventIDKnown && e.Time.Before(p.lastPollAt):
@@ -114,27 +122,49 @@ func (p *eventPoller) poll(ctx context.Context, to *Recorder) {
 			p.movesInProgress = true
 			to.updateMoveProgress(func(s *Second) { s.Moved += max(e.Count, 1) })
 		case p.recordedEvents == maxEvents:
-			p.eventsLost = true
+			p.eventsLost, p.changes.outdated = true, true
 		default:
-			// The event happened between the last request and now. That bounds the error if the clocks differ.
-			since := min(max(e.Time.Sub(p.lastPollAt), 0), time.Since(p.lastPollAt))
-			to.recordEvent(p.lastPollAt.Add(since), e.Text)
-			p.recordedEvents++
+			p.record(e, to)
 		}
 	}
 	p.eventsLost = p.eventsLost || p.lastEventIDKnown && answer.Lost
 	p.lastEventID, p.lastEventIDKnown, p.lastPollAt = max(p.lastEventID, answer.Newest), true, asked
+	p.changes.outdated = p.changes.outdated || answer.Lost
+	p.dateFailovers(ctx, p.changes.failovers[knownFailovers:])
+	p.pollOperations(ctx)
 }
 
-// notes returns what is missing from the timeline. An empty timeline must not pass for a quiet cluster.
+// record puts an event on the timeline.
+func (p *eventPoller) record(e ClusterEvent, to *Recorder) {
+	// The event happened between the last request and now. That bounds the error if the clocks differ.
+	at := p.lastPollAt.Add(min(max(e.Time.Add(p.clockOffset).Sub(p.lastPollAt), 0), time.Since(p.lastPollAt)))
+	to.recordEvent(at, e.Text)
+	p.recordedEvents++
+	p.clockOffset, p.changes.outdated = at.Sub(e.Time), true
+	if e.Type == kindFailover {
+		failover := clusterChange{kind: kindFailover, state: stateDone, begin: at, end: at}
+		if e.Node != "" {
+			failover.nodes = []string{e.Node}
+		}
+		p.changes.failovers = append(p.changes.failovers, failover)
+	}
+}
+
+const operationsRefused = "this run may not read operations; give it a valid token with --token-file"
+
+// notes returns what is missing from the timeline and the changes. Their absence must not pass for a quiet cluster.
 func (p *eventPoller) notes() []string {
-	switch code := kverr.CodeOf(p.lastErr); {
-	case code == kverr.Unauthenticated || code == kverr.Forbidden:
-		return []string{"the cluster's events are not recorded: they need an admin token"}
+	switch {
+	case isRefusal(p.lastErr):
+		return []string{"the cluster's events and changes are not recorded: " + operationsRefused}
 	case !p.lastEventIDKnown:
-		return []string{fmt.Sprintf("the cluster's events are not recorded: %v", p.lastErr)}
+		return []string{fmt.Sprintf("the cluster's events and changes are not recorded: %v", p.lastErr)}
 	case p.lastErr != nil:
-		return []string{fmt.Sprintf("the cluster's last events may be missing: %v", p.lastErr)}
+		return []string{fmt.Sprintf("the cluster's last events and changes may be missing: %v", p.lastErr)}
+	case isRefusal(p.changes.lastErr):
+		return []string{"joins and removals are not recorded: " + operationsRefused}
+	case p.changes.lastErr != nil:
+		return []string{fmt.Sprintf("joins and removals may be missing, or shown as not done: %v", p.changes.lastErr)}
 	case p.eventsLost:
 		return []string{"some of the cluster's events are missing, because there were too many"}
 	}
@@ -144,15 +174,8 @@ func (p *eventPoller) notes() []string {
 // Events implements EventSource.
 func (t *REST) Events(ctx context.Context, after uint64) (ClusterEvents, error) {
 	var events ClusterEvents
-	a, err := t.Send(ctx, Request{
-		Method: http.MethodGet, Path: "/v1/cluster/events", Query: "after=" + strconv.FormatUint(after, 10),
-		Header: [][2]string{{"Accept", "application/json"}},
-	})
-	if err != nil {
-		return events, err
-	}
-	if err := json.Unmarshal(a.Body, &events); err != nil {
-		return ClusterEvents{}, kverr.Newf(kverr.BadRequest, "the answer is no list of events: %v", err)
+	if err := t.getJSON(ctx, "/v1/cluster/events", "after="+strconv.FormatUint(after, 10), &events); err != nil {
+		return ClusterEvents{}, err
 	}
 	return events, nil
 }
@@ -169,7 +192,7 @@ func (t *Client) Events(ctx context.Context, after uint64) (ClusterEvents, error
 		for _, e := range r.GetEvents() {
 			events.Events = append(events.Events, ClusterEvent{
 				Time: time.UnixMilli(e.GetUnixMillis()), Text: e.GetText(), Count: int(e.GetCount()),
-				Type: strings.ToLower(strings.TrimPrefix(e.GetType().String(), "TYPE_")),
+				Type: restName(e.GetType(), "TYPE_"), Node: e.GetNodeId(),
 			})
 		}
 		complete = !r.GetMore()

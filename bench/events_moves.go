@@ -2,12 +2,8 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"time"
-
-	"github.com/kringdb/kring/proto/kverr"
 )
 
 // A rebalance has several events for each copy. A run leaves them out of its timeline, and shows the progress in each Second.
@@ -18,17 +14,12 @@ const (
 	eventTypeHandover = "handover"
 )
 
-// movesSource is an EventSource that knows how many copies must still move.
-type movesSource interface {
-	movesLeft(ctx context.Context) (int, error)
-}
-
 const movesPollInterval = 900 * time.Millisecond
 
 // pollMoveProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while
 // copies move. Without an answer, the seconds show only the steps.
 func (p *eventPoller) pollMoveProgress(ctx context.Context, to *Recorder) {
-	source, ok := p.source.(movesSource)
+	source, ok := p.source.(stateSource)
 	if !ok || !p.movesInProgress || time.Since(p.lastMovesPollAt) < movesPollInterval {
 		return
 	}
@@ -60,17 +51,11 @@ func (s *Second) movesText() string {
 }
 
 func (t *REST) movesLeft(ctx context.Context) (int, error) {
-	a, err := t.Send(ctx, Request{Method: http.MethodGet, Path: "/v1/cluster/rebalance"})
-	if err != nil {
-		return 0, err
-	}
 	var rebalance struct {
 		MovesLeft int `json:"moves_left"`
 	}
-	if err := json.Unmarshal(a.Body, &rebalance); err != nil {
-		return 0, kverr.Newf(kverr.BadRequest, "the answer does not describe a rebalance: %v", err)
-	}
-	return rebalance.MovesLeft, nil
+	err := t.getJSON(ctx, "/v1/cluster/rebalance", "", &rebalance)
+	return rebalance.MovesLeft, err
 }
 
 func (t *Client) movesLeft(ctx context.Context) (int, error) {

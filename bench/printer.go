@@ -99,6 +99,7 @@ func (p *Printer) Figures(r *Result) {
 		}
 	}
 	p.printLatencyRow("failed after", r.FailedAfter)
+	p.printChanges(r)
 	p.printProcesses(r)
 	g := r.Generator
 	p.printf("\ngenerator: %.1f CPU seconds, %.0f%% of what it may use\n", g.CPUSeconds, 100*g.CPUShare)

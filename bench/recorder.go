@@ -53,6 +53,8 @@ type Recorder struct {
 	total          opStats
 	tickCounts     opStats // keeps its histograms from one tick to the next
 	seconds        []Second
+	details        []secondDetail // one for each of seconds
+	detailErr      error
 	events         []Event
 	reportedEvents int    // number of events that are already in a Second
 	moveProgress   Second // only Moved and MovesLeft, for the next Second
@@ -84,6 +86,7 @@ type opStats struct {
 	lateOps              uint64
 	lateBlockedOps       uint64
 	skippedOps           uint64
+	stall                stall
 }
 
 func newRecorder(start time.Time) *Recorder {
@@ -166,6 +169,7 @@ func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64
 		return s, false
 	}
 	r.seconds = append(r.seconds, s)
+	r.keepDetail(sum)
 	return s, true
 }
 
@@ -179,6 +183,7 @@ func ensureHistogram(h *histogram) histogram {
 
 func (o *opStats) add(e *opRecord) {
 	o.totalOps++
+	o.stall.merge(stallOf(e))
 	if e.connectionWait > 0 {
 		ensureHistogram(&o.connectionWait).record(e.connectionWait)
 	}
@@ -247,6 +252,7 @@ func (o *opStats) merge(from *opStats) {
 	o.lateOps += from.lateOps
 	o.lateBlockedOps += from.lateBlockedOps
 	o.skippedOps += from.skippedOps
+	o.stall.merge(from.stall)
 }
 
 // reset sets all counts to zero, and keeps the memory of the histograms.

@@ -37,6 +37,8 @@ type Result struct {
 	Generator   Generator         `json:"generator"`
 	Events      []Event           `json:"events"`
 	Seconds     []Second          `json:"seconds"`
+	// Changes has the joins, removals, other operations and failovers that the run has seen through Config.Events.
+	Changes []Change `json:"changes,omitempty"`
 	// Account is nil in the results of earlier releases.
 	Account *Account `json:"account,omitempty"`
 	// Processes is the resource use of the measured processes. UserBytes is the number of bytes of keys and values in
@@ -136,6 +138,9 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 	res.Notes = append(res.Notes, r.unanswered.notes()...)
 	if r.eventPoller != nil {
 		res.Notes = append(res.Notes, r.eventPoller.notes()...)
+		if res.Changes, err = rec.measureChanges(r.eventPoller.changes.all(), stopped); err != nil {
+			return nil, err
+		}
 	}
 	res.Thresholds = c.Thresholds.evaluate(res)
 	return res, nil

@@ -5,6 +5,7 @@ import (
 	"html"
 	"html/template"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -33,6 +34,13 @@ type eventMarker struct {
 	eventNumber int
 }
 
+// band is a shaded interval of the x axis.
+type band struct {
+	from, to       float64
+	cssClass       string // during, or beside for the periods before and after a change
+	label, tooltip string
+}
+
 // chart is one plot.
 type chart struct {
 	title          string
@@ -45,6 +53,7 @@ type chart struct {
 	xName          string
 	series         []series
 	eventMarkers   []eventMarker
+	bands          []band
 	referenceLines []tick // horizontal lines with a label
 }
 
@@ -86,6 +95,7 @@ func (c *chart) pixelY(v float64) (float64, bool) {
 func (c *chart) svg() template.HTML {
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %d %d" role="img" aria-label="%s">`, c.width(), pictureHeight, html.EscapeString(c.title))
+	c.drawBands(&b)
 	c.drawGrid(&b)
 	for _, s := range c.series {
 		c.drawSeries(&b, s)
@@ -97,8 +107,39 @@ func (c *chart) svg() template.HTML {
 		}
 	}
 	c.drawEventMarkers(&b)
+	c.drawBandLabels(&b)
 	b.WriteString(`</svg>`)
 	return template.HTML(b.String()) //nolint:gosec // every text above is escaped
+}
+
+// bandPixels returns the left edge and the width of a band.
+func (c *chart) bandPixels(d band) (left, width float64) {
+	left, _ = c.pixelX(d.from)
+	right, _ := c.pixelX(min(d.to, c.xScale.maxValue))
+	return left, max(right-left, 1)
+}
+
+func (c *chart) drawBands(b *strings.Builder) {
+	for _, d := range c.bands {
+		left, width := c.bandPixels(d)
+		fmt.Fprintf(b, `<rect class="%s" x="%.1f" y="%d" width="%.1f" height="%d"><title>%s</title></rect>`,
+			d.cssClass, left, marginTop, width, plotHeight, html.EscapeString(d.tooltip))
+	}
+}
+
+// drawBandLabels names the bands at their lower edge. It leaves out a label that would overlap an earlier one.
+func (c *chart) drawBandLabels(b *strings.Builder) {
+	var taken [][2]float64
+	for _, d := range c.bands {
+		left, width := c.bandPixels(d)
+		middle, half := left+width/2, float64(digitWidth*len(d.label))/2
+		if slices.ContainsFunc(taken, func(t [2]float64) bool { return middle-half < t[1] && t[0] < middle+half }) {
+			continue
+		}
+		taken = append(taken, [2]float64{middle - half, middle + half})
+		fmt.Fprintf(b, `<text class="tick halo" text-anchor="middle" x="%.1f" y="%d">%s</text>`,
+			middle, marginTop+plotHeight-6, html.EscapeString(d.label))
+	}
 }
 
 func (c *chart) drawGrid(b *strings.Builder) {

@@ -23,6 +23,7 @@ const minPlottedIntervalSeconds = 0.5
 type timeline struct {
 	xScale       scale
 	eventMarkers []eventMarker
+	bands        []band
 	seconds      []bench.Second
 }
 
@@ -35,7 +36,7 @@ func newTimeline(r *bench.Result) timeline {
 	for _, s := range r.Seconds {
 		end = max(end, s.At)
 	}
-	t.xScale = timeScale(end)
+	t.xScale, t.bands = timeScale(end), bandsOf(r.Changes)
 	for i, e := range eventsOf(r) {
 		t.eventMarkers = append(t.eventMarkers, eventMarker{x: max(e.At, 0), eventNumber: i + 1, text: fmt.Sprintf("%d: %s, at %s", i+1, e.Label, formatSeconds(e.At))})
 	}
@@ -43,7 +44,37 @@ func newTimeline(r *bench.Result) timeline {
 }
 
 func (t timeline) newChart(title, note string) chart {
-	return chart{title: title, note: note, xScale: t.xScale, xFormat: formatSeconds, xName: "seconds since the measured part began", eventMarkers: t.eventMarkers}
+	return chart{
+		title: title, note: note, xScale: t.xScale, xFormat: formatSeconds,
+		xName: "seconds since the measured part began", eventMarkers: t.eventMarkers, bands: t.bands,
+	}
+}
+
+// bandsOf returns the periods of the changes, those during them first. The time between two changes is one band.
+func bandsOf(changes []bench.Change) []band {
+	var during, beside []band
+	add := func(p *bench.Period, label string, c bench.Change) {
+		if p == nil {
+			return
+		}
+		d := band{p.From, p.To, "beside", label, fmt.Sprintf("%s the %v: %s/s, p99 %s, %d failed",
+			label, c, formatCount(p.PerSecond), formatMicros(p.P99), p.Failed)}
+		switch i := slices.IndexFunc(beside, func(o band) bool { return o.from == d.from && o.to == d.to }); {
+		case p == c.During:
+			d.cssClass, d.label = "during", c.Kind
+			during = append(during, d)
+		case i >= 0:
+			beside[i].label, beside[i].tooltip = "between", beside[i].tooltip+"\n"+d.tooltip
+		default:
+			beside = append(beside, d)
+		}
+	}
+	for _, c := range changes {
+		add(c.Before, "before", c)
+		add(c.During, "during", c)
+		add(c.After, "after", c)
+	}
+	return append(during, beside...)
 }
 
 // maxPoints is the maximum number of points in a line. If there are more, downsample joins neighbouring points.

@@ -154,6 +154,10 @@ func (v *pageView) addResult(d Document) error {
 		v.Verdict = verdictOf(r)
 	}
 	v.addEvents(eventsOf(r))
+	if header, rows := r.ChangeTable(); len(rows) > 0 {
+		note := "The charts shade these periods."
+		v.Before = append(slices.Clip(v.Before), Table{Title: "Changes", Note: note, Header: header, Rows: rows})
+	}
 	t := newTimeline(r)
 	v.addChart(t.throughputChart(r.Settings))
 	v.addChart(t.latencyChart())

@@ -26,7 +26,7 @@ import (
 // Environment variables change the measurements:
 //
 //   - KRING_FIGURES_DIR: where the figures are kept as JSON, see internal/sheet
-//   - KRING_FIGURES_TIMES: how often a node is killed or stopped (20)
+//   - KRING_FIGURES_TIMES: how often a node is killed or stopped (20), or a cluster grows (3)
 //   - KRING_FIGURES_AWAY: how long a node is down (60s)
 //   - KRING_FIGURES_NO_COORDINATORS: how long no coordinator runs (5m)
 //   - KRING_FIGURES_KEYS: the number of keys of 1 KiB while nodes join and leave (500000)

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -15,167 +16,261 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/sheet"
-	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 const (
-	growthShareMicros       = 3_000 // part of sharePeriodMicros
-	growthKeys              = "200000"
-	growthBefore, growthEnd = 20, 10 // seconds of load before and after the change
-	growthWarmUp            = 5      // seconds
+	growthShareMicros = 3_000 // part of sharePeriodMicros
+	growthKeys        = "200000"
+	// Seconds of load before the change. Compactions take a share of the nodes for some time after it, so the new
+	// level is the rate in the last growthLevel of growthAfter seconds.
+	growthWarmUp, growthBefore = 10, 30
+	growthAfter, growthLevel   = 60, 30
+	growthAfterScheduled       = 10 // a scheduled load has no new level to wait for
 
 	// saturated is the load of saturatingCallers in a closed loop.
 	saturated, saturatingCallers = -1, 512
+	// largeCopies is a number of partitions that gives each copy 3 MB.
+	largeCopies = 64
 )
 
 // growth is a change of the number of nodes. Each node has a fixed share of a core, so a new one brings capacity, as a new host does.
 type growth struct {
 	from, to   int
-	partitions uint32
+	partitions uint32 // 0: the default
 }
 
-func (g growth) String() string { return fmt.Sprintf("%d to %d", g.from, g.to) }
+func (g growth) String() string {
+	if g.partitions != 0 {
+		return fmt.Sprintf("%d to %d, %d partitions", g.from, g.to, g.partitions)
+	}
+	return fmt.Sprintf("%d to %d", g.from, g.to)
+}
 
-// grown is the result of a growth.
+// grown is the result of one run of a growth. Without load, its change has only a duration.
 type grown struct {
-	took       time.Duration
-	seconds    []bench.Second // none without load
-	begin, end int            // the seconds of the change
+	bench.Change
+	seconds []bench.Second
 }
 
-// figureGrowth changes clusters without load, and at parts of their capacity.
-func figureGrowth(t *testing.T) {
-	out := sheet.New("rebalance", growthColumns...)
-	for _, c := range []struct {
-		growth
-		loads []float64
-	}{{growth{3, 6, 64}, []float64{0.8, 1.3}}, {growth{3, 4, 64}, []float64{0.8}}, {growth{6, 3, 64}, []float64{0.8}}} {
-		idle := c.measure(t, 0)
-		out.Row(t, c.String(), "none", rounded(idle.took).String())
-		for _, load := range c.loads {
-			r, name := c.measure(t, load), fmt.Sprintf("%v at %.0f%%", c.growth, 100*load)
-			p99 := r.means(p99In)
-			out.Row(t, r.row(c.String(), fmt.Sprintf("%.0f%%", 100*load))...)
-			atMost(t, out.Sheet, name+": time, relative to no load", r.took.Seconds()/idle.took.Seconds(), 2.5)
-			atMost(t, out.Sheet, name+": p99, relative to the higher of before and after", p99[1]/max(p99[0], p99[2]), 1.5)
+// level returns the rate at the end of the run.
+func (r *grown) level() float64 {
+	var operations, seconds float64
+	for _, s := range r.seconds {
+		if s.At > r.After.To-growthLevel+0.5 && s.At <= r.After.To {
+			operations, seconds = operations+float64(s.Operations), seconds+s.Length
 		}
+	}
+	return operations / seconds
+}
+
+func (r *grown) gain() float64 { return r.level() / r.Before.PerSecond }
+
+func (r *grown) duration() float64 { return r.Duration }
+
+// growthRuns are the runs of one row.
+type growthRuns []*grown
+
+func (runs growthRuns) median(t *testing.T, of func(*grown) float64) float64 {
+	var figures []float64
+	for _, r := range runs {
+		figures = append(figures, of(r))
+	}
+	return sheet.Median(t, figures)
+}
+
+// failed counts the failures of all runs, because a median would hide those of one.
+func (runs growthRuns) failed() (failed uint64) {
+	for _, r := range runs {
+		failed += r.Before.Failed + r.During.Failed + r.After.Failed
+	}
+	return failed
+}
+
+var growthColumns = []string{
+	"nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed",
+}
+
+// addRow adds the medians of the runs to a sheet.
+func (runs growthRuns) addRow(t *testing.T, out sheet.Table, g growth, load float64) {
+	medians := func(of ...func(*grown) float64) string {
+		return fmt.Sprintf("%.0f, %.0f, %.0f", runs.median(t, of[0]), runs.median(t, of[1]), runs.median(t, of[2]))
+	}
+	cells := []string{g.String(), loadText(load), fmt.Sprintf("%.1f s", runs.median(t, (*grown).duration))}
+	if load != 0 {
+		cells = append(cells, medians(
+			func(r *grown) float64 { return r.Before.PerSecond },
+			func(r *grown) float64 { return r.During.PerSecond },
+			(*grown).level,
+		), medians(
+			func(r *grown) float64 { return r.Before.P99 / 1000 },
+			func(r *grown) float64 { return r.During.P99 / 1000 },
+			func(r *grown) float64 { return r.After.P99 / 1000 },
+		), fmt.Sprint(runs.failed()))
+	}
+	out.Row(t, cells...)
+}
+
+func loadText(load float64) string {
+	switch load {
+	case 0:
+		return "none"
+	case saturated:
+		return fmt.Sprint(saturatingCallers, " callers")
+	}
+	return fmt.Sprintf("%.0f%%", 100*load)
+}
+
+// newGrowthSheet returns a sheet, and the number of runs for each of its rows.
+func newGrowthSheet(t *testing.T, name string) (out sheet.Table, times int) {
+	out, times = sheet.New(name, growthColumns...), setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi)
+	out.Note(t, fmt.Sprintf("Medians of %d runs; the failures are those of all runs.", times))
+	return out, times
+}
+
+// figureGrowth changes clusters without load, and at a part of their capacity.
+func figureGrowth(t *testing.T) {
+	const load = 0.8
+	out, times := newGrowthSheet(t, "rebalance")
+	for _, g := range []growth{{3, 6, 0}, {3, 4, 0}, {6, 3, 0}, {3, 6, largeCopies}} {
+		idle, loaded := g.repeat(t, times, 0), g.repeat(t, times, load)
+		idle.addRow(t, out, g, 0)
+		loaded.addRow(t, out, g, load)
+		name := fmt.Sprintf("%v at %s", g, loadText(load))
+		atMost(t, out.Sheet, name+": time, relative to no load",
+			loaded.median(t, (*grown).duration)/idle.median(t, (*grown).duration), 2.5)
+		atMost(t, out.Sheet, name+": p99, relative to the higher of before and after",
+			loaded.median(t, func(r *grown) float64 { return r.During.P99 / max(r.Before.P99, r.After.P99) }), 1.5)
 	}
 }
 
-// figureGrowthPicture draws the README's picture. Its callers send as fast as the cluster answers, so it shows the gain in capacity.
+// figureGrowthPicture draws the README's picture, of the run with the median gain. Its callers send as fast as the
+// cluster answers, so it shows the gain in capacity.
 func figureGrowthPicture(t *testing.T) {
-	r := growth{3, 6, 1024}.measure(t, saturated)
-	out := sheet.New("growth", growthColumns...)
-	out.Row(t, r.row("3 to 6", fmt.Sprint(saturatingCallers, " callers"))...)
+	g := growth{from: 3, to: 6}
+	out, times := newGrowthSheet(t, "growth")
+	runs := g.repeat(t, times, saturated)
+	runs.addRow(t, out, g, saturated)
+	atLeast := func(figure string, of func(*grown) float64, goal float64) {
+		result := runs.median(t, of)
+		sheet.Goal(t, out.Sheet, figure, fmt.Sprintf("%.2f", result), fmt.Sprintf("≥ %g", goal), result >= goal)
+	}
+	atLeast("rate during the join, relative to before",
+		func(r *grown) float64 { return r.During.PerSecond / r.Before.PerSecond }, 0.97)
+	atLeast(fmt.Sprintf("rate %d to %d s after the join, relative to before", growthAfter-growthLevel, growthAfter),
+		(*grown).gain, 1.6)
+	sheet.Goal(t, out.Sheet, "failed requests", fmt.Sprint(runs.failed()), "0", runs.failed() == 0)
+
+	slices.SortFunc(runs, func(a, b *grown) int { return cmp.Compare(a.gain(), b.gain()) })
+	r := runs[(len(runs)-1)/2]
+	out.Note(t, fmt.Sprintf("The picture's run serves %.0f requests a second before a join of %.0f s, %.0f during it, "+
+		"and %.0f after it.", r.Before.PerSecond, r.Duration, r.During.PerSecond, r.level()))
 	if path := os.Getenv("KRING_FIGURES_PICTURE"); path != "" {
 		require.NoError(t, os.WriteFile(path, r.picture(), 0o600))
 	}
 }
 
-// figureGrowthOverload grows an overloaded cluster with the default number of partitions.
+// figureGrowthOverload grows an overloaded cluster.
 func figureGrowthOverload(t *testing.T) {
-	r := growth{3, 6, 1024}.measure(t, 1.3)
-	sheet.New("growth-overload", growthColumns...).Row(t, r.row("3 to 6", "130%")...)
+	const load = 1.3
+	g := growth{from: 3, to: 6}
+	out, times := newGrowthSheet(t, "growth-overload")
+	g.repeat(t, times, load).addRow(t, out, g, load)
 }
 
-var growthColumns = []string{"nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed"}
-
-func (r *grown) row(nodes, load string) []string {
-	served, p99 := r.means(func(s *bench.Second) float64 { return s.PerSecond }), r.means(p99In)
-	return []string{
-		nodes, load, rounded(r.took).String(), fmt.Sprintf("%.0f, %.0f, %.0f", served[0], served[1], served[2]),
-		fmt.Sprintf("%.0f, %.0f, %.0f", p99[0], p99[1], p99[2]), fmt.Sprintf("%.0f", r.means(failedIn)[1]*float64(r.end-r.begin)),
+// repeat runs the growth several times, each in a new cluster.
+func (g growth) repeat(t *testing.T, times int, load float64) (runs growthRuns) {
+	for range times {
+		name := fmt.Sprintf("%v at %s", g, loadText(load))
+		require.True(t, t.Run(name, func(t *testing.T) { runs = append(runs, g.measure(t, load)) }))
 	}
+	return runs
 }
 
-func p99In(s *bench.Second) float64 { return s.P99 / 1000 }
-
-func failedIn(s *bench.Second) (failed float64) {
-	for _, n := range s.Errors {
-		failed += float64(n)
+// measure runs the growth. The load is a part of what 32 callers for each node reach in the smaller cluster.
+func (g growth) measure(t *testing.T, load float64) *grown {
+	var all []string
+	for i := range max(g.from, g.to) {
+		all = append(all, "n"+strconv.Itoa(i+1))
 	}
-	return failed
-}
-
-// means returns the mean of a figure over the seconds before, during and after the change.
-func (r *grown) means(of func(*bench.Second) float64) (means [3]float64) {
-	for i, part := range [...][]bench.Second{r.seconds[growthWarmUp:r.begin], r.seconds[r.begin:r.end], r.seconds[r.end:]} {
-		for j := range part {
-			means[i] += of(&part[j]) / float64(len(part))
+	spec := local.TopologySpec{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}
+	b := startBreakable(t, spec, isolation{later: all[g.from:]})
+	o := operate(t, b.fixture)
+	limit := func(ids []string) {
+		for _, id := range ids {
+			limitCPU(t, b.Handle(id).Pid(), growthShareMicros)
 		}
 	}
-	return means
-}
-
-// measure runs the growth in a new cluster. The load is a part of what 32 callers for each node reach in the smaller cluster.
-func (g growth) measure(t *testing.T, load float64) (r grown) {
-	require.True(t, t.Run(fmt.Sprint(g, " at ", load), func(t *testing.T) {
-		var all []string
-		for i := range max(g.from, g.to) {
-			all = append(all, "n"+strconv.Itoa(i+1))
-		}
-		b := startBreakable(t, local.TopologySpec{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}, isolation{later: all[g.from:]})
-		o := operate(t, b.fixture)
-		limit := func(ids []string) {
-			for _, id := range ids {
-				limitCPU(t, b.Handle(id).Pid(), growthShareMicros)
-			}
-		}
-		o.ok(t, "bench", "load", "--keys", growthKeys, "--value-size", "1024", "--quiet")
-		letPass(t, 8*time.Second) // the nodes finish the compactions of the load
-		limit(all[:g.from])
-		stop := func() {}
-		if load != 0 {
-			stop = r.offer(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
-		}
-		began := time.Now()
-		for _, id := range all[g.from:] {
-			require.NoError(t, b.Start(id))
-		}
+	o.ok(t, "bench", "load", "--keys", growthKeys, "--value-size", "1024", "--quiet")
+	letPass(t, 8*time.Second) // the nodes finish the compactions of the load
+	limit(all[:g.from])
+	var stop func() *grown
+	if load != 0 {
+		stop = offerLoad(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
+	}
+	for _, id := range all[g.from:] {
+		require.NoError(t, b.Start(id))
+	}
+	if g.to > g.from {
+		letPass(t, time.Second/2) // a real host starts the program with a whole core
 		limit(all[g.from:])
-		if g.to < g.from {
-			o.ok(t, slices.Concat([]string{"drain"}, all[g.to:])...)
-		}
-		await.Until(t, "the change is done", func() bool { return o.doneOperations(t) >= max(g.to-g.from, 1) })
-		r.took = time.Since(began)
-		stop()
-		b.requireNoErrorLogged(t)
-		for _, id := range all { // a clean stop of all would flush a gigabyte at once
-			require.NoError(t, b.Kill(id))
-		}
-	}))
+	} else {
+		o.ok(t, slices.Concat([]string{"drain"}, all[g.to:])...)
+	}
+	r := &grown{}
+	r.Duration = o.awaitOperations(t, max(g.to-g.from, 1)).Seconds()
+	if stop != nil {
+		r = stop()
+	}
+	b.requireNoErrorLogged(t)
+	for _, id := range all { // a clean stop of all would flush a gigabyte at once
+		require.NoError(t, b.Kill(id))
+	}
 	return r
 }
 
-// doneOperations counts the operations if all are done. It takes a quarter of a second, so that a caller in a loop causes little load.
-func (o *operated) doneOperations(t *testing.T) int {
-	letPass(t, time.Second/4)
+// awaitOperations waits until so many operations are done. It returns the time from the first start to the last end.
+func (o *operated) awaitOperations(t *testing.T, count int) time.Duration {
 	var all api.Operations
-	require.NoError(t, o.rest[0].JSON(t.Context(), api.OperationsPath, nil, &all))
-	if slices.ContainsFunc(all.Operations, func(op api.Operation) bool { return op.State != "done" }) {
-		return 0
+	isOpen := func(op api.Operation) bool { return op.State != "done" }
+	for began := time.Now(); len(all.Operations) < count || slices.ContainsFunc(all.Operations, isOpen); {
+		require.Less(t, time.Since(began), 10*time.Minute, "the change is not done: %+v", all.Operations)
+		letPass(t, time.Second/2) // the leader computes the progress for each answer
+		all = api.Operations{}
+		require.NoError(t, o.rest[0].JSON(t.Context(), api.OperationsPath, nil, &all))
 	}
-	return len(all.Operations)
+	last := slices.MaxFunc(all.Operations, func(a, b api.Operation) int { return a.Ended.Compare(*b.Ended) })
+	return last.Ended.Sub(all.Operations[len(all.Operations)-1].Started)
 }
 
-// offer measures the capacity, and offers a part of it. It returns when the change should begin. stop stores the seconds in r.
-func (r *grown) offer(t *testing.T, o *operated, callers int, part float64) (stop func()) {
-	run := []string{"bench", "run", "--target", "client", "--coordinators", o.Topology().MembersWithRole(local.Coordinator)[0].Listen, "--reads", "50%",
-		"--keys", growthKeys, "--value-size", "1024", "--no-load", "--process", "none", "--quiet", "--json", "-"}
-	var closed, open bench.Result
-	pace := []string{"--closed", strconv.Itoa(saturatingCallers)}
+// offerLoad measures the capacity, and offers a part of it. It returns when the change should begin. stop returns the
+// change as the load test has reported it.
+func offerLoad(t *testing.T, o *operated, callers int, part float64) (stop func() *grown) {
+	run := []string{
+		"bench", "run", "--target", "client", "--coordinators", o.Topology().FirstWithRole(local.Coordinator).Listen,
+		"--reads", "50%", "--keys", growthKeys, "--value-size", "1024", "--no-load", "--process", "none", "--quiet",
+		"--json", "-",
+	}
+	var closed, result bench.Result
+	pace, after := []string{"--closed", strconv.Itoa(saturatingCallers)}, growthAfter
 	if part != saturated {
-		out := o.ok(t, append(slices.Clip(run), "--closed", strconv.Itoa(callers), "--warm-up", "3s", "--duration", "12s")...)
+		capacity := []string{"--closed", strconv.Itoa(callers), "--warm-up", "3s", "--duration", "12s"}
+		out := o.ok(t, slices.Concat(run, capacity)...)
 		require.NoError(t, json.Unmarshal([]byte(out), &closed), out)
 		pace = []string{"--rate", strconv.Itoa(int(part * closed.Throughput)), "--max-lag", "2s"}
+		after = growthAfterScheduled
 	}
-	cmd, wait := o.begin(t, slices.Concat(run, pace, []string{"--warm-up", "0", "--duration", "0", "--timeout", "2s"})...)
-	letPass(t, growthBefore*time.Second)
-	return func() {
-		letPass(t, growthEnd*time.Second)
+	times := []string{"--warm-up", fmt.Sprint(growthWarmUp, "s"), "--duration", "0", "--timeout", "2s"}
+	cmd, wait := o.begin(t, slices.Concat(run, pace, times)...)
+	letPass(t, (growthWarmUp+growthBefore)*time.Second)
+	return func() *grown {
+		letPass(t, time.Duration(after+1)*time.Second)
 		require.NoError(t, cmd.Process.Signal(os.Interrupt))
 		out, err := wait()
-		require.NoError(t, json.Unmarshal([]byte(out), &open), err)
-		r.seconds, r.begin, r.end = open.Seconds[:len(open.Seconds)-1], growthBefore, growthBefore+int(r.took.Seconds())+1
+		require.NoError(t, json.Unmarshal([]byte(out), &result), err)
+		require.Len(t, result.Changes, 1, "no node fails, and all nodes change together: %v", result.Notes)
+		r := &grown{Change: result.Changes[0], seconds: result.Seconds}
+		require.NotContains(t, []*bench.Period{r.Before, r.During, r.After}, (*bench.Period)(nil))
+		t.Logf("%v: before %+v, during %+v, after %+v", r.Change, *r.Before, *r.During, *r.After)
+		return r
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/kringdb/kring/bench"
 )
@@ -16,10 +17,14 @@ const (
 // picture draws the served requests and the p99 of each second as SVG. It has a background of its own, so it fits both themes of a page.
 func (r *grown) picture() []byte {
 	var b bytes.Buffer
-	seconds := r.seconds[growthWarmUp:]
-	x := func(second int) float64 { // 0: the change begins
-		return pictureLeft + (pictureWidth-pictureLeft-pictureRight)*float64(second+r.begin-growthWarmUp)/float64(len(seconds)-1)
+	from, to := r.Before.From, r.After.To
+	seconds := slices.DeleteFunc(slices.Clone(r.seconds), func(s bench.Second) bool {
+		return s.At <= from || s.At > to || s.Length < 0.5 // the rate of a short last second means nothing
+	})
+	x := func(at float64) float64 {
+		return pictureLeft + (pictureWidth-pictureLeft-pictureRight)*(at-from)/(to-from)
 	}
+	begin, end := x(r.At), x(r.At+r.Duration)
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f 336" font-family="sans-serif" font-size="13" fill="#333">`+"\n", pictureWidth)
 	b.WriteString(`<rect width="100%" height="100%" fill="#fff"/>` + "\n")
 	for i, panel := range []struct {
@@ -35,7 +40,7 @@ func (r *grown) picture() []byte {
 		}
 		step := math.Pow(10, math.Floor(math.Log10(most)))
 		most = math.Ceil(most/step) * step
-		fmt.Fprintf(&b, `<rect x="%.1f" y="%.0f" width="%.1f" height="%.0f" fill="#eef3e6"/>`+"\n", x(0), top, x(r.end-r.begin)-x(0), panelHeight)
+		fmt.Fprintf(&b, `<rect x="%.1f" y="%.0f" width="%.1f" height="%.0f" fill="#eef3e6"/>`+"\n", begin, top, end-begin, panelHeight)
 		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" font-weight="bold">%s</text>`+"\n", pictureLeft, top-12, panel.title)
 		for _, part := range []float64{0, 0.5, 1} {
 			y := top + panelHeight*(1-part)
@@ -44,14 +49,26 @@ func (r *grown) picture() []byte {
 		}
 		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="`, panel.colour)
 		for j := range seconds {
-			fmt.Fprintf(&b, "%.1f,%.1f ", x(j+growthWarmUp-r.begin), top+panelHeight*(1-panel.of(&seconds[j])/most))
+			fmt.Fprintf(&b, "%.1f,%.1f ", x(seconds[j].At-seconds[j].Length/2), top+panelHeight*(1-panel.of(&seconds[j])/most))
 		}
 		b.WriteString(`"/>` + "\n")
+		if i == 0 {
+			y := func(rate float64) float64 { return top + panelHeight*(1-rate/most) }
+			drawLevel(&b, x(from), begin, y(r.Before.PerSecond), fmt.Sprintf("3 nodes: %.0f", r.Before.PerSecond))
+			drawLevel(&b, x(to-growthLevel), x(to), y(r.level()),
+				fmt.Sprintf("6 nodes: %.0f (%+.0f%%)", r.level(), 100*(r.gain()-1)))
+		}
 	}
-	fmt.Fprintf(&b, `<text x="%.1f" y="136" text-anchor="middle">three nodes join three</text>`+"\n", (x(0)+x(r.end-r.begin))/2)
-	for second := -10; second < len(r.seconds)-r.begin-1; second += 10 {
-		fmt.Fprintf(&b, `<text x="%.1f" y="322" text-anchor="middle">%d s</text>`+"\n", x(second), second)
+	fmt.Fprintf(&b, `<text x="%.1f" y="136" text-anchor="middle">three nodes join</text>`+"\n", (begin+end)/2)
+	for second := -20; r.At+float64(second) < to-1; second += 20 {
+		fmt.Fprintf(&b, `<text x="%.1f" y="322" text-anchor="middle">%d s</text>`+"\n", x(r.At+float64(second)), second)
 	}
 	b.WriteString("</svg>\n")
 	return b.Bytes()
+}
+
+// drawLevel draws a mean as a dashed line. Its label stands at the bottom of the upper panel, clear of the curve.
+func drawLevel(b *bytes.Buffer, left, right, y float64, label string) {
+	fmt.Fprintf(b, `<path d="M%.1f %.1fH%.1f" stroke="#333" stroke-dasharray="5 3"/>`, left, y, right)
+	fmt.Fprintf(b, `<text x="%.1f" y="136" text-anchor="middle" font-weight="bold">%s</text>`+"\n", (left+right)/2, label)
 }

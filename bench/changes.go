@@ -1,0 +1,191 @@
+package bench
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/internal/table"
+)
+
+// Change is a change of the cluster during a run, with what the run measured around it. Operations of one kind that
+// overlap, such as the joins of three nodes, are one change.
+type Change struct {
+	// Kind is "failover", or the kind of an operation as the REST API names it, such as "join" or "remove".
+	Kind  string   `json:"kind"`
+	Nodes []string `json:"nodes,omitempty"`
+	// State is "done", "canceled" or "failed". It is "running" if the run did not see the end.
+	State string `json:"state"`
+	// At is the start, in seconds since the measured part began; negative if the change began earlier.
+	At float64 `json:"at_seconds"`
+	// Duration is in seconds. That of a running change ends with the run.
+	Duration float64 `json:"duration_seconds"`
+	// During has the seconds that overlap the change. Before and After have up to a minute each, and stop where
+	// another change begins or ends. A period is nil if the run has measured no such second.
+	Before *Period `json:"before"`
+	During *Period `json:"during"`
+	After  *Period `json:"after"`
+}
+
+// Period describes the operations that ended in consecutive seconds of a run.
+type Period struct {
+	From       float64 `json:"from_seconds"`
+	To         float64 `json:"to_seconds"`
+	Operations uint64  `json:"operations"` // successful operations
+	PerSecond  float64 `json:"operations_per_second"`
+	// P50 and P99 are those of all successful operations of the period, within 1%; 0 if there are none.
+	P50     float64 `json:"p50_us"`
+	P99     float64 `json:"p99_us"`
+	Failed  uint64  `json:"failed"`
+	Skipped uint64  `json:"skipped"` // slots of an open loop that were never started
+}
+
+const (
+	kindFailover = "failover"
+	stateRunning = "running"
+	stateDone    = "done"
+
+	maxPeriodSeconds = 60  // bounds Before and After
+	minPeriodSeconds = 0.5 // the rate of a shorter time means nothing
+)
+
+// clusterChange is a change with times of the generator's clock.
+type clusterChange struct {
+	kind, state string
+	nodes       []string
+	begin, end  time.Time // end is zero while it runs
+}
+
+// mergeOverlapping joins the changes of one kind that overlap. It returns them in the order of their starts.
+func mergeOverlapping(changes []clusterChange) (merged []clusterChange) {
+	slices.SortStableFunc(changes, func(a, b clusterChange) int { return a.begin.Compare(b.begin) })
+	for _, c := range changes {
+		i := slices.IndexFunc(merged, func(m clusterChange) bool { return m.kind == c.kind && !m.end.Before(c.begin) })
+		if i < 0 {
+			merged = append(merged, c)
+			continue
+		}
+		m := &merged[i]
+		m.nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.nodes, c.nodes))))
+		m.end = latest(m.end, c.end)
+		if m.state == stateDone || c.state == stateRunning {
+			m.state = c.state
+		}
+	}
+	return merged
+}
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// measureChanges returns the changes that overlap the measured part, with their periods. The caller holds mu.
+func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (changes []Change, err error) {
+	seen = slices.DeleteFunc(seen, func(c clusterChange) bool {
+		return c.begin.After(stopped) || !c.end.IsZero() && !c.end.After(r.measureStart)
+	})
+	for i := range seen {
+		switch c := &seen[i]; {
+		case c.kind == kindFailover:
+			c.begin, c.end = r.extendToStall(c.begin, c.end)
+		case c.end.IsZero():
+			c.end = stopped
+		}
+	}
+	var borders []float64
+	for _, c := range mergeOverlapping(seen) {
+		at, duration := c.begin.Sub(r.measureStart).Seconds(), c.end.Sub(c.begin).Seconds()
+		changes = append(changes, Change{Kind: c.kind, Nodes: c.nodes, State: c.state, At: at, Duration: duration})
+		borders = append(borders, at, at+duration)
+	}
+	for i := range changes {
+		if err := r.measurePeriods(&changes[i], borders); err != nil {
+			return nil, err
+		}
+	}
+	return changes, nil
+}
+
+// measurePeriods sets the periods of c. borders has the starts and the ends of all changes.
+func (r *Recorder) measurePeriods(c *Change, borders []float64) (err error) {
+	begin, end := c.At, c.At+c.Duration
+	earliest, last := begin-maxPeriodSeconds-1, end+maxPeriodSeconds+1 // with the seconds of the change's borders
+	for _, border := range borders {
+		if border < begin {
+			earliest = max(earliest, border)
+		} else if border > end {
+			last = min(last, border)
+		}
+	}
+	within := func(from, to float64) func(*Second) bool {
+		return func(s *Second) bool { return s.At-s.Length >= from && s.At <= to }
+	}
+	if c.Before, err = r.period(within(earliest, begin)); err != nil {
+		return err
+	}
+	if c.During, err = r.period(func(s *Second) bool { return s.At > begin && s.At-s.Length < end }); err != nil {
+		return err
+	}
+	c.After, err = r.period(within(end, last))
+	return err
+}
+
+// ChangeTable returns the changes of the run as a header and rows of text, with a row for each period.
+func (r *Result) ChangeTable() (header []string, rows [][]string) {
+	for _, c := range r.Changes {
+		name := c.String()
+		for i, p := range []*Period{c.Before, c.During, c.After} {
+			rows = append(rows, append([]string{name, [...]string{"before", "during", "after"}[i]}, p.cells()...))
+			name = ""
+		}
+	}
+	return []string{"change", "period", "seconds", "ops/s", "p50", "p99", "failed"}, rows
+}
+
+func (p *Period) cells() []string {
+	if p == nil {
+		return []string{"not measured", "-", "-", "-", "-"}
+	}
+	failed := formatCount(float64(p.Failed))
+	if p.Skipped > 0 {
+		failed += "; " + formatCount(float64(p.Skipped)) + " not sent"
+	}
+	seconds := fmt.Sprintf("%.0f to %.0f", p.From, p.To)
+	return []string{seconds, formatCount(p.PerSecond), formatMicros(p.P50), formatMicros(p.P99), failed}
+}
+
+// changeNouns has the kinds whose names in the REST API are no nouns.
+var changeNouns = map[string]string{
+	"remove": "removal", "replace": "replacement", "set_weight": "new weight", "set_zone": "new zone",
+	"set_replication": "new replication", "set_groups": "new groups",
+}
+
+// String names the change and its duration, as in "join of n4, 3.2 s".
+func (c Change) String() string {
+	const maxNamedNodes = 4
+	text := cmp.Or(changeNouns[c.Kind], c.Kind)
+	switch n := len(c.Nodes); {
+	case n > maxNamedNodes:
+		text += fmt.Sprintf(" of %d nodes", n)
+	case n > 0:
+		text += " of " + strings.Join(c.Nodes, ", ")
+	}
+	switch c.State {
+	case stateDone:
+		return fmt.Sprintf("%s, %.1f s", text, c.Duration)
+	case stateRunning:
+		return fmt.Sprintf("%s, not done after %.1f s", text, c.Duration)
+	}
+	return fmt.Sprintf("%s, %s after %.1f s", text, c.State, c.Duration)
+}
+
+func (p *Printer) printChanges(r *Result) {
+	if header, rows := r.ChangeTable(); len(rows) > 0 {
+		p.printf("\n%s", table.Table{Header: header, Rows: rows}.Text())
+	}
+}
