@@ -23,7 +23,7 @@ const (
 	growthKeys        = "200000"
 	// Seconds of load before the change. Compactions take a share of the nodes for some time after it, so the new
 	// level is the rate in the last growthLevel of growthAfter seconds.
-	growthWarmUp, growthBefore = 10, 30
+	growthWarmUp, growthBefore = 10, 20
 	growthAfter, growthLevel   = 60, 30
 	growthAfterScheduled       = 10 // a scheduled load has no new level to wait for
 

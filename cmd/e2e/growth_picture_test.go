@@ -11,7 +11,7 @@ import (
 
 const (
 	pictureWidth, pictureLeft, pictureRight = 760.0, 56.0, 16.0
-	panelHeight, panelApart                 = 110.0, 156.0
+	panelHeight, panelApart                 = 110.0, 168.0
 )
 
 // picture draws the served requests and the p99 of each second as SVG. It has a background of its own, so it fits both themes of a page.
@@ -25,7 +25,7 @@ func (r *grown) picture() []byte {
 		return pictureLeft + (pictureWidth-pictureLeft-pictureRight)*(at-from)/(to-from)
 	}
 	begin, end := x(r.At), x(r.At+r.Duration)
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f 336" font-family="sans-serif" font-size="13" fill="#333">`+"\n", pictureWidth)
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f 348" font-family="sans-serif" font-size="13" fill="#333">`+"\n", pictureWidth)
 	b.WriteString(`<rect width="100%" height="100%" fill="#fff"/>` + "\n")
 	for i, panel := range []struct {
 		title, colour string
@@ -38,7 +38,7 @@ func (r *grown) picture() []byte {
 		for j := range seconds {
 			most = max(most, panel.of(&seconds[j]))
 		}
-		step := math.Pow(10, math.Floor(math.Log10(most)))
+		step := math.Pow(10, math.Floor(math.Log10(most))) / 5
 		most = math.Ceil(most/step) * step
 		fmt.Fprintf(&b, `<rect x="%.1f" y="%.0f" width="%.1f" height="%.0f" fill="#eef3e6"/>`+"\n", begin, top, end-begin, panelHeight)
 		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" font-weight="bold">%s</text>`+"\n", pictureLeft, top-12, panel.title)
@@ -54,21 +54,22 @@ func (r *grown) picture() []byte {
 		b.WriteString(`"/>` + "\n")
 		if i == 0 {
 			y := func(rate float64) float64 { return top + panelHeight*(1-rate/most) }
-			drawLevel(&b, x(from), begin, y(r.Before.PerSecond), fmt.Sprintf("3 nodes: %.0f", r.Before.PerSecond))
-			drawLevel(&b, x(to-growthLevel), x(to), y(r.level()),
-				fmt.Sprintf("6 nodes: %.0f (%+.0f%%)", r.level(), 100*(r.gain()-1)))
+			drawLevel(&b, x(from), begin, y(r.Before.PerSecond))
+			drawLevel(&b, x(to-growthLevel), x(to), y(r.level()))
 		}
 	}
-	fmt.Fprintf(&b, `<text x="%.1f" y="136" text-anchor="middle">three nodes join</text>`+"\n", (begin+end)/2)
+	const label = `<text x="%.1f" y="162" text-anchor="%s" fill="#1b6ec2" font-weight="bold">%s</text>` + "\n"
+	fmt.Fprintf(&b, label, x(from), "start", fmt.Sprintf("3 nodes: %.0f", r.Before.PerSecond))
+	fmt.Fprintf(&b, label, x(to), "end", fmt.Sprintf("6 nodes: %.0f (%+.0f%%)", r.level(), 100*(r.gain()-1)))
+	fmt.Fprintf(&b, `<text x="%.1f" y="136" text-anchor="middle">3 nodes join</text>`+"\n", (begin+end)/2)
 	for second := -20; r.At+float64(second) < to-1; second += 20 {
-		fmt.Fprintf(&b, `<text x="%.1f" y="322" text-anchor="middle">%d s</text>`+"\n", x(r.At+float64(second)), second)
+		fmt.Fprintf(&b, `<text x="%.1f" y="334" text-anchor="middle">%d s</text>`+"\n", x(r.At+float64(second)), second)
 	}
 	b.WriteString("</svg>\n")
 	return b.Bytes()
 }
 
-// drawLevel draws a mean as a dashed line. Its label stands at the bottom of the upper panel, clear of the curve.
-func drawLevel(b *bytes.Buffer, left, right, y float64, label string) {
-	fmt.Fprintf(b, `<path d="M%.1f %.1fH%.1f" stroke="#333" stroke-dasharray="5 3"/>`, left, y, right)
-	fmt.Fprintf(b, `<text x="%.1f" y="136" text-anchor="middle" font-weight="bold">%s</text>`+"\n", (left+right)/2, label)
+// drawLevel draws a mean as a dashed line.
+func drawLevel(b *bytes.Buffer, left, right, y float64) {
+	fmt.Fprintf(b, `<path d="M%.1f %.1fH%.1f" stroke="#333" stroke-dasharray="5 3"/>`+"\n", left, y, right)
 }
