@@ -55,8 +55,5 @@ func (m *metrics) addMoveMetrics(moves *plan.Moves) {
 		func(r *kringv1.GetRebalanceResponse) float64 { return r.GetGuardShare() })
 	gauge("moves_guard_p99_seconds", "What clients may wait before moves slow down; 0: the guard is off, or knows too little.",
 		func(r *kringv1.GetRebalanceResponse) float64 { return float64(r.GetGuardP99Micros()) * micros })
-	gauge("clients_p99_seconds", "99th percentile of the latency of all clients, in the last seconds; only while leading.",
-		func(r *kringv1.GetRebalanceResponse) float64 { return float64(r.GetClients().GetP99Micros()) * micros })
-	gauge("clients_requests_per_second", "Requests for values from all clients, of the last seconds; only while leading.",
-		func(r *kringv1.GetRebalanceResponse) float64 { return r.GetClients().GetRequestsPerSecond() })
+	m.scrapeCollectors = append(m.scrapeCollectors, newClientsCollector(moves))
 }

@@ -73,6 +73,7 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 		Leaving:      n.leaving.Load(),
 
 		Latency:               n.directClientLatencies.takeCounts(next.at.Sub(last.at)),
+		ClientCalls:           n.clientCalls.counter.Take(next.at.Sub(last.at)),
 		Transfers:             n.movesToReport(),
 		TransferBytesSent:     n.moveBytesSent.Load(),
 		TransferBytesReceived: n.moveBytesReceived.Load(),

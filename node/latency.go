@@ -47,8 +47,8 @@ func (h *latencyHistogram) takeCounts(period time.Duration) *kringv1.LatencyCoun
 	return counts
 }
 
-// unaryInterceptor counts the latency of the unary calls with which Go clients read and write. A large listing counts as several requests, as
-// in the meter of load, and each of them has its part of the time.
+// unaryInterceptor counts, for the throttle, the latency of the unary calls with which Go clients read and write. A
+// large listing counts as several requests, as in the meter of load, and each of them has its part of the time.
 func (h *latencyHistogram) unaryInterceptor(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	began := time.Now()
 	resp, err := handle(ctx, req)
@@ -66,12 +66,15 @@ func (h *latencyHistogram) unaryInterceptor(ctx context.Context, req any, _ *grp
 }
 
 // recordLatencyAndFailure counts an answered request: its latency if that is measured, and whether it failed because of this node.
-func (n *Node) recordLatencyAndFailure(r *request) {
+func (n *Node) recordLatencyAndFailure(r *request, clientReports bool) {
 	if r.arrivedAt != 0 {
 		now := n.cfg.Clock()
 		n.latencies.observe(time.Duration(now-r.arrivedAt), 1)
 		if r.directClientRequests > 0 {
 			n.directClientLatencies.observe(time.Duration(now-r.arrivedAt), uint64(r.directClientRequests))
+			if !clientReports {
+				n.clientCalls.counter.Observe(time.Duration(now-r.arrivedAt), uint64(r.directClientRequests))
+			}
 		}
 		if r.mutation != nil && r.response.Code == 0 {
 			n.overload.backlog.Observe(time.Duration(now), time.Duration(now-r.arrivedAt), r.inFlightAtArrival)

@@ -24,19 +24,21 @@ func TestVirtualHeartbeatsCountOnlyRequestsOfGoClients(t *testing.T) {
 		})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, gateway.Close()) }()
-		// measured makes ten writes, and returns how many requests the heartbeats have counted since the start.
+		// measured makes ten writes and a listing, and returns how many requests the heartbeats have counted since the start.
 		measured := func(cl *client.Client) uint64 {
 			for range 10 {
 				_, err := cl.Put(t.Context(), []byte("k"), nil)
 				require.NoError(t, err)
 			}
+			_, err := cl.CountKeys(t.Context(), client.Range{Prefix: []byte("{k}")})
+			require.NoError(t, err)
 			v.pass(time.Second)
 			v.coordinator.mu.Lock()
 			defer v.coordinator.mu.Unlock()
 			return v.coordinator.measured
 		}
 		require.Zero(t, measured(gateway), "the gateway reports them")
-		require.EqualValues(t, 10, measured(v.client()))
+		require.EqualValues(t, 11, measured(v.client()))
 	})
 }
 

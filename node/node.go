@@ -56,6 +56,7 @@ type Node struct {
 	failureCount          atomic.Uint64 // requests that failed because of this node, since the start
 	pauseRefusalCount     atomic.Uint64 // refusals while a partition opens or is handed over, since the start
 	latencies             latencyHistogram
+	clientCalls           clientCalls
 	directClientLatencies latencyHistogram  // requests of Go clients, since the last heartbeat
 	traffic               *traffic.Observer // observes Go clients
 	partitionLoad         *survey.Meter
@@ -227,12 +228,15 @@ func (n *Node) Run(ctx context.Context) error {
 	// Stop waits for the handlers, because they use parts that are closed after the server.
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
 	options = append(options, guard.ServerOptions(n.checkToken, n.logRefusedCall)...)
-	options = append(options, grpc.ChainUnaryInterceptor(n.directClientLatencies.unaryInterceptor))
+	options = append(options, grpc.ChainUnaryInterceptor(
+		n.directClientLatencies.unaryInterceptor, n.clientCalls.unaryInterceptor))
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)
 	if n.cfg.Services != nil {
 		n.cfg.Services(server)
 	}
 	kringv1.RegisterDataServiceServer(server, n)
+	n.clientCalls.node = n
+	kringv1.RegisterClientServiceServer(server, &n.clientCalls)
 	kringv1.RegisterFeedServiceServer(server, n)
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)

@@ -29,6 +29,7 @@ type Moves struct {
 	mu                 sync.Mutex
 	nodes              map[ring.NodeID]*nodeMoveStats
 	clientLatency      latencyTracker
+	clientFigures      clientFigures
 	throttle           throttle
 	lastMoveReport     time.Time
 	lastRefresh        time.Time
@@ -81,6 +82,7 @@ func (m *Moves) Forget(now time.Time) {
 	m.throttle, m.lastThrottleUpdate, m.bottleneck, m.accounts = throttle{rateShare: 1}, time.Time{}, bottleneck{}, nil
 	m.lastMoveReport, m.lastRefresh, m.tableVersion, m.recentLatency, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, latencySummary{}, nil, nil
 	m.clientLatency.reset(now)
+	m.clientFigures = clientFigures{}
 	m.requestSteadiness, m.loadSteadiness = steadyLoadDetector{}, steadyLoadDetector{}
 	m.pace.reset()
 }
@@ -93,6 +95,7 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clientLatency.add(req.GetLatency(), now)
+	m.clientFigures.add(req, now)
 	var answered uint64
 	for _, count := range req.GetLatency().GetCounts() {
 		answered += count
@@ -175,6 +178,7 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	if now.Sub(m.lastThrottleUpdate) < limitsRefreshInterval {
 		return
 	}
+	m.clientFigures.refresh(now)
 	m.lastThrottleUpdate, m.recentLatency, m.bottleneck = now, m.clientLatency.summarize(time.Time{}, now, 0), m.findBottleneck(now)
 	m.throttle.update(throttleInput{
 		now: now, settings: settings.GetGuard(), moving: !m.lastMoveReport.IsZero() && now.Sub(m.lastMoveReport) < moveIdleTimeout,
@@ -291,10 +295,7 @@ func (m *Moves) Report(resp *kringv1.GetRebalanceResponse, now time.Time) {
 			resp.LimitedBy = "the clients: " + resp.Outrun
 		}
 	}
-	resp.Clients = &kringv1.ClientLatency{
-		RequestsPerSecond: m.recentLatency.perSecond, ErrorsPerSecond: m.recentLatency.errorsPerSecond,
-		P50Micros: uint64(m.recentLatency.p50.Microseconds()), P99Micros: uint64(m.recentLatency.p99.Microseconds()),
-	}
+	resp.Clients = m.clientFigures.shown
 }
 
 // listTransfers returns the moves, sorted by partition. The caller must hold mu.

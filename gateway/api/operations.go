@@ -261,12 +261,15 @@ func (r *Rebalance) Editable() Limits {
 	return r.Settings
 }
 
-// Clients is the load and latency of all clients. Nodes measure those of Go clients.
+// Clients is the load and latency of all clients in the last 5 s. Gateways measure their clients, and each Go client
+// measures itself. The percentiles are 0 without requests.
 type Clients struct {
 	RequestsPerSecond float64 `json:"requests_per_second"`
 	P50Micros         uint64  `json:"p50_us"`
 	P99Micros         uint64  `json:"p99_us"`
-	ErrorsPerSecond   float64 `json:"errors_per_second"` // answers with a status of 500 or more
+	ErrorsPerSecond   float64 `json:"errors_per_second"` // answers with a status of 500 or more, and their equivalents
+	// Unknown says that the other fields mean nothing, because the leading coordinator is too new to know them.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // Transfer is a copy that a node is receiving.

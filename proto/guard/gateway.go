@@ -7,21 +7,47 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// gatewayHeader marks the streams of a gateway in a cluster without identities. Older releases ignore it.
-const gatewayHeader = "kring-gateway"
+// These headers say who counts the requests of a connection. Older releases ignore those that they do not know.
+const (
+	gatewayHeader   = "kring-gateway" // marks a gateway in a cluster without identities
+	reportingHeader = "kring-reports" // marks a Go client that calls ReportCalls
+)
 
-// AsGateway returns the option that marks the streams of a connection as those of a gateway.
-func AsGateway() grpc.DialOption {
-	return grpc.WithChainStreamInterceptor(func(
-		ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
-	) (grpc.ClientStream, error) {
-		return open(metadata.AppendToOutgoingContext(ctx, gatewayHeader, "true"), desc, cc, method, opts...)
-	})
+// header adds a header to every call and every stream of a connection.
+type header map[string]string
+
+func (h header) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return h, nil
 }
 
-// FromGateway reports whether a gateway has opened the stream with this context. On an encrypted connection, only the
+func (header) RequireTransportSecurity() bool { return false }
+
+type gatewayOption struct{ grpc.DialOption }
+
+// AsGateway returns the option that marks the calls and streams of a connection as those of a gateway.
+func AsGateway() grpc.DialOption {
+	return gatewayOption{grpc.WithPerRPCCredentials(header{gatewayHeader: "true"})}
+}
+
+// IsAsGateway reports whether AsGateway has returned this option.
+func IsAsGateway(option grpc.DialOption) bool {
+	_, is := option.(gatewayOption)
+	return is
+}
+
+// FromGateway reports whether a gateway has made the call with this context. On an encrypted connection, only the
 // certificate counts. A node may contain a gateway.
 func FromGateway(ctx context.Context) bool {
 	c := CallerOf(ctx)
 	return c.Roles&(Gateway|Node) != 0 || c.Plain && len(metadata.ValueFromIncomingContext(ctx, gatewayHeader)) > 0
+}
+
+// AsReportingClient returns the option that marks a connection as that of a Go client which reports its own calls.
+func AsReportingClient() grpc.DialOption {
+	return grpc.WithPerRPCCredentials(header{reportingHeader: "1"})
+}
+
+// FromReportingClient reports whether the caller has the option AsReportingClient.
+func FromReportingClient(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, reportingHeader)) > 0
 }

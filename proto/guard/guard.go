@@ -77,6 +77,8 @@ var rules = map[string]rule{
 	kringv1.DataService_GetBusy_FullMethodName:     {Gateway | Admin, AdminToken}, // it names keys
 	kringv1.DataService_NoteBusy_FullMethodName:    {Node | Gateway, NoToken},
 
+	kringv1.ClientService_ReportCalls_FullMethodName: {Node | Gateway, AnyToken},
+
 	kringv1.CheckService_StartCheck_FullMethodName: {Gateway | Admin, AdminToken},
 	kringv1.CheckService_GetCheck_FullMethodName:   {Gateway | Admin, AdminToken}, // it may name a damaged key
 	kringv1.CheckService_GetDigest_FullMethodName:  {Node, NoToken},

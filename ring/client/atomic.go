@@ -75,11 +75,13 @@ func (c *Client) atomic(ctx context.Context, ops []Op, opts []Option, retries bo
 	}
 	var results []OpResult
 	var err error
+	began := c.reporter.begin(ctx)
 	if other != nil && !q.isMutation {
 		results, err = c.readMultiPartition(ctx, &q, retries)
 	} else {
 		results, err = c.transact(ctx, &q)
 	}
+	c.reporter.end(ctx, began, err)
 	for i := range results {
 		r := &results[i]
 		if e := kverr.As(r.Err); e != nil && e.Code == kverr.PreconditionFailed {

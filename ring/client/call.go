@@ -69,9 +69,13 @@ type attemptOutcome struct {
 }
 
 // do makes attempts until one gets a final answer or the deadline passes.
-func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
+func (c *Client) do(ctx context.Context, q *call) (_ *kringv1.Response, err error) {
 	if err := q.validate(); err != nil {
 		return nil, err
+	}
+	if q.op != kringv1.Op_OP_TRANSACT { // a transaction may take several of these calls, so atomic counts it
+		began := c.reporter.begin(ctx)
+		defer func() { c.reporter.end(ctx, began, err) }()
 	}
 	if q.condition.GetAbsentSince() != 0 {
 		if err := c.requireLevel(ring.AnyKeysLevel, "conditions with AbsentSince"); err != nil {

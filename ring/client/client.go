@@ -5,10 +5,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client/internal/near"
@@ -33,6 +35,7 @@ type Client struct {
 	retrySlots     *retrySlots
 	contendedKeys  contendedKeys
 	feeds          *feedManager
+	reporter       *callReporter // nil in a gateway
 	nearChooser    *near.Chooser // nil: the client has no zone
 
 	requestIDPrefix  [8]byte // first half of every request ID of this client
@@ -92,7 +95,13 @@ func newClient(cfg Config) (*Client, error) {
 	if cfg.Zone != "" || cfg.Beside != "" {
 		c.nearChooser = near.NewChooser(cfg.Zone, cfg.Beside)
 	}
-	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.framesSent)
+	nodeOptions := coordinators.cfg.DialOptions
+	if !slices.ContainsFunc(nodeOptions, guard.IsAsGateway) {
+		c.reporter = &callReporter{client: c, wake: make(chan struct{}, 1)}
+		c.reporter.nodeIndex.Store(uint32(c.requestIDPrefix[0])) // spreads the clients over the nodes
+		nodeOptions = append(slices.Clip(nodeOptions), guard.AsReportingClient())
+	}
+	c.pool = newPool(l, nodeOptions, cfg.Logger, &c.framesSent)
 	c.feeds = newFeedManager(c)
 
 	running, cancel := context.WithCancel(context.Background())
@@ -105,6 +114,9 @@ func newClient(cfg Config) (*Client, error) {
 	c.running.Go(func() { c.refresher.run(running) })
 	c.running.Go(func() { c.feeds.run(running) })
 	c.running.Go(func() { c.withdrawMisroutedLoop(running) })
+	if c.reporter != nil {
+		c.running.Go(func() { c.reporter.run(running) })
+	}
 	return c, nil
 }
 
@@ -230,6 +242,7 @@ func (c *Client) Stats() Stats {
 // kverr.OutcomeUnknown. The others fail with kverr.Canceled, as do later calls. Close may be called again.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
+		c.reporter.report(context.Background(), lastCallReportTimeout)
 		// The streams end first, so that nothing new is sent. Then callers in a pause wake up and fail. The
 		// coordinators' connections close last, once the cached ring no longer uses them.
 		c.closeErr = c.pool.close()

@@ -38,11 +38,14 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(
 	d := prefixDeletion{client: c, scan: newScan(c, &Range{Prefix: prefix})}
 	defer d.scan.attachMemoryBudget(ctx)()
 	d.scan.startCommitPoints = slices.Repeat([]uint64{math.MaxUint64}, len(c.cachedRing.Table().Partitions))
+	report := listingReport{reporter: c.reporter, began: c.reporter.begin(ctx)}
+	ctx = context.WithValue(ctx, partOfCall{}, true)
 	for {
 		ops, more, err := d.nextBatch(ctx)
 		if err == nil {
 			err = d.delete(ctx, ops)
 		}
+		report.observe(ctx, err)
 		if err == nil && more && progress != nil {
 			err = progress(d.deleted)
 		}

@@ -83,8 +83,10 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 			defer s.startReadAhead(ctx)()
 		}
 		s.long = r.Limit == 0 || r.Limit > 2*maxScanPageKeys // A page would leave most of a node's buffer unread.
+		report := listingReport{reporter: c.reporter, began: c.reporter.begin(ctx)}
 		for n := 0; r.Limit == 0 || n < r.Limit; n++ {
 			item, err := s.next(ctx)
+			report.observe(ctx, err)
 			if err != nil {
 				yield(Item{}, err)
 				return
@@ -104,7 +106,9 @@ func (c *Client) CountKeys(ctx context.Context, r Range) (uint64, error) {
 	}
 	s := newScan(c, &r)
 	s.countOnly = true
+	began := c.reporter.begin(ctx)
 	err := s.fillSources(ctx)
+	c.reporter.end(ctx, began, err)
 	return s.count.Load(), err
 }
 
@@ -238,7 +242,7 @@ func (s *scan) next(ctx context.Context) (*kringv1.ScanResponse_Item, error) {
 		if !s.lacksValue(item) {
 			return item, err
 		}
-		if item, err = s.fetchValue(ctx, item); kverr.CodeOf(err) != kverr.NotFound {
+		if item, err = s.fetchValue(context.WithValue(ctx, partOfCall{}, true), item); kverr.CodeOf(err) != kverr.NotFound {
 			return item, err
 		}
 	}

@@ -214,6 +214,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 			CommonConfig: common, Data: s.dir, Listen: s.address(grpcPort), Raft: s.address(raftPort), DiskFault: p.logFault, MinDiskFree: 2 * diskReserve,
 			BootstrapCoordinators: c.shape.Coordinators, BootstrapNodes: c.shape.Nodes, BootstrapToken: token, OutAfter: c.shape.OutAfter,
 			Partitions: c.shape.Partitions, Replicas: c.shape.Replicas, MinInSync: c.shape.MinInSync, GroupSize: c.shape.GroupSize,
+			Metrics: s.address(metricsPort),
 		}
 		if s.joins {
 			config.BootstrapCoordinators = 0

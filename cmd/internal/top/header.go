@@ -147,7 +147,10 @@ func clientsLine(s *Snapshot, o *Options) line {
 	}
 	c := &r.Clients
 	all := []line{append(name, span{text: output.Rate(c.RequestsPerSecond) + " req/s"})}
-	if c.RequestsPerSecond > 0 {
+	if c.Unknown {
+		all = []line{append(name, span{text: "not known yet"})}
+	}
+	if c.P99Micros > 0 {
 		look := normal
 		if r.GuardMicros > 0 && c.P99Micros > r.GuardMicros {
 			look = warn

@@ -49,8 +49,7 @@ func Plain(s *Snapshot, after uint64) string {
 	if r := s.Rebalance.Value; r == nil || s.Rebalance.Error != "" {
 		add("moves not known: %s", sanitize(s.Rebalance.Error))
 	} else {
-		add("clients req/s %s p50 %s p99 %s%s", output.Rate(r.Clients.RequestsPerSecond), output.Latency(r.Clients.P50Micros),
-			output.Latency(r.Clients.P99Micros), plainErrors(r.Clients.ErrorsPerSecond))
+		add("clients %s", plainClients(&r.Clients))
 		left := max(r.MovesLeft, len(r.Transfers))
 		add("moves %d left %d now %s left %s/s%s%s", left, len(r.Transfers), output.Size(r.BytesLeft),
 			output.Size(r.BytesPerSecond), plainThrottle(s), plainETA(r.EtaMillis))
@@ -216,4 +215,16 @@ func (s *Snapshot) noGatewayError() error {
 		return nil
 	}
 	return fmt.Errorf("no gateway answers: %s: %s", s.Gateways[s.CurrentGateway].Address, s.Gateways[s.CurrentGateway].Error)
+}
+
+func plainClients(c *api.Clients) string {
+	p50, p99 := output.Latency(c.P50Micros), output.Latency(c.P99Micros)
+	switch {
+	case c.Unknown:
+		return "not known yet"
+	case c.P99Micros == 0:
+		p50, p99 = "-", "-"
+	}
+	return fmt.Sprintf("req/s %s p50 %s p99 %s%s", output.Rate(c.RequestsPerSecond), p50, p99,
+		plainErrors(c.ErrorsPerSecond))
 }

@@ -68,13 +68,14 @@ func DefaultConfig() Config {
 
 // Core is the state that the frontends of one gateway share. Frontends must not assign to its fields.
 type Core struct {
-	ID       string
-	Version  string // version of the binary
-	Started  time.Time
-	Limits   Limits
-	Client   *Client
-	Log      *slog.Logger
-	Registry *prometheus.Registry
+	ID          string
+	Version     string // version of the binary
+	HTTPAddress string // where others reach the REST frontend
+	Started     time.Time
+	Limits      Limits
+	Client      *Client
+	Log         *slog.Logger
+	Registry    *prometheus.Registry
 
 	Traffic         *traffic.Observer
 	Admission       *Admission
@@ -109,6 +110,8 @@ func New(config Config) (*Core, error) {
 		ID: config.ID, Version: config.Version, Started: now, Limits: config.Limits, Client: newClient(config.Client),
 		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
 		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
+
+		HTTPAddress: config.AdvertiseAddress,
 
 		RequestSlots:    newBudget(int64(config.MaxInFlight), "requests in flight"),
 		BodyMemory:      newMemory(config.MaxBodyBytes, "bytes for values that it receives"),

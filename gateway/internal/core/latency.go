@@ -8,6 +8,7 @@ import (
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/kringdb/kring/internal/clientstats"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -21,19 +22,25 @@ const (
 	latencyRetention = 10 * time.Second
 )
 
-// NoLatency is the latency of a request for which the gateway did not ask the cluster.
-const NoLatency time.Duration = -1
+// NoLatency is the latency of a request that did not ask the cluster, or that has waited for other clients.
+const NoLatency = clientstats.NoLatency
 
-// ObserveLatency records one answered request, for the dashboard and for the throttle that slows transfers down. took
-// runs from the end of the request to the start of the answer. failed means that the fault is not the client's.
+// ObserveLatency records one answered request for keys, for the figures about clients and for the throttle of moves.
+// Frontends call it once for each such request, and never for probes or the calls of operators. took runs from the end
+// of the request to the start of the answer. failed means that the fault is not the client's.
 func (c *Core) ObserveLatency(took time.Duration, failed bool) {
-	if took != NoLatency {
+	if took == NoLatency {
+		c.latencies.untimed.Add(1)
+	} else {
 		c.latencies.record(rand.Uint64(), took)
 	}
 	if failed {
 		c.latencies.failures.Add(1)
 	}
 }
+
+// ObserveLateFailure records that a request has failed after ObserveLatency, when its answer had begun.
+func ObserveLateFailure(c *Core) { c.latencies.failures.Add(1) }
 
 func newLatencyHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, latencyDigits) }
 
@@ -42,11 +49,13 @@ func newLatencyHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, 
 type latencies struct {
 	shards   [latencyShards]latencyShard
 	failures atomic.Uint64 // requests that failed through no fault of the client
+	untimed  atomic.Uint64 // requests with NoLatency
 
 	// Used only by the heartbeats.
 	spareHistogram  *hdr.Histogram // empty; replaces the histogram of a shard
 	pending         *hdr.Histogram // taken from the shards since the last heartbeat that was answered
 	pendingFailures uint64         // taken from failures, likewise
+	pendingUntimed  uint64         // taken from untimed, likewise
 	pendingSince    time.Time      // the time when that heartbeat was sent
 	lastCollected   time.Time
 }
@@ -88,13 +97,16 @@ func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 		l.spareHistogram = taken
 	}
 	l.pendingFailures += l.failures.Swap(0)
+	l.pendingUntimed += l.untimed.Swap(0)
 	l.lastCollected = now
 	over := now.Sub(l.pendingSince)
 	if over > latencyRetention {
 		l.clearPending()
 		return nil
 	}
-	counts := &kringv1.LatencyCounts{OverMillis: uint64(max(over.Milliseconds(), 0)), Failed: l.pendingFailures}
+	counts := &kringv1.LatencyCounts{
+		OverMillis: uint64(max(over.Milliseconds(), 0)), Failed: l.pendingFailures, Untimed: l.pendingUntimed,
+	}
 	for _, bar := range l.pending.Distribution() {
 		if bar.Count > 0 {
 			counts.UpperMicros = append(counts.UpperMicros, uint64(bar.To))
@@ -107,6 +119,6 @@ func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 // clearPending drops the latencies that collectPending returned, because a coordinator has received them.
 func (l *latencies) clearPending() {
 	l.pending.Reset()
-	l.pendingFailures = 0
+	l.pendingFailures, l.pendingUntimed = 0, 0
 	l.pendingSince = l.lastCollected
 }

@@ -86,7 +86,7 @@ func (c *conn) serve() {
 	var admitted bool
 	if c.connSlot, admitted = c.acquireConnSlot(); !admitted {
 		c.stats.refusedConns.Add(1)
-		c.writeAnswer(resp.Error("ERR max number of clients reached"), core.NoLatency)
+		c.writeAnswer(resp.Error("ERR max number of clients reached"))
 		c.flush()
 		return
 	}
@@ -100,7 +100,7 @@ func (c *conn) serve() {
 		c.runRequests(requests)
 		clear(requests)
 		if protocolError, ok := errors.AsType[resp.ProtocolError](err); ok && !c.closing {
-			c.writeAnswer(resp.Error("ERR "+protocolError.Error()), core.NoLatency)
+			c.writeAnswer(resp.Error("ERR " + protocolError.Error()))
 		}
 		c.flush()
 		c.closing = c.closing || err != nil
@@ -224,9 +224,9 @@ func (c *conn) runRequests(requests []request) {
 	}
 }
 
-// writeAnswer sends the answer to a command. took is how long the cluster needed for it.
-func (c *conn) writeAnswer(v resp.Value, took time.Duration) {
-	c.recordAndEncodeAnswer(v, took)
+// writeAnswer sends the answer to a command.
+func (c *conn) writeAnswer(v resp.Value) {
+	c.recordAndEncodeAnswer(v)
 	c.flushIfLarge(func() {})
 }
 
@@ -242,14 +242,11 @@ func (c *conn) flushIfLarge(release func()) {
 	}
 }
 
-func (c *conn) recordAndEncodeAnswer(v resp.Value, took time.Duration) {
-	code := ""
+func (c *conn) recordAndEncodeAnswer(v resp.Value) {
 	if v.IsError() {
-		code = errorCodeOf(v)
-		c.metrics.errors.WithLabelValues(code).Inc()
+		c.metrics.errors.WithLabelValues(errorCodeOf(v)).Inc()
 		c.stats.errors.Add(1)
 	}
-	c.ObserveLatency(took, code == codeUnavailable || code == codeUncertain || code == "OOM")
 	c.appendAnswer(v)
 }
 

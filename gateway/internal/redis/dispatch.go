@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
@@ -153,6 +152,7 @@ func (c *conn) runLocal(call *call) {
 	if call.flags&flagChangesConnState == 0 {
 		c.runPipeline()
 	}
+	arrived := time.Now()
 	if call.flags&flagNeedsCluster != 0 {
 		err := c.checkBacklog()
 		if err == nil && call.flags&flagWholeDatabase != 0 {
@@ -162,6 +162,7 @@ func (c *conn) runLocal(call *call) {
 		if err != nil {
 			c.markRefused(call.commandDef)
 			c.stats.recordAnswer(call.commandDef, errorAnswer(err), 0)
+			c.observeRefusal(call, errorAnswer(err))
 			c.enqueueAnswer(errorAnswer(err))
 			return
 		}
@@ -170,11 +171,10 @@ func (c *conn) runLocal(call *call) {
 	if answer := call.connHandler(c, call); answer.Kind != alreadyAnswered.Kind {
 		c.recordIfTimedOut(answer, time.Since(began))
 		c.stats.recordAnswer(call.commandDef, answer, time.Since(began))
-		c.observeLocal(call, answer)
+		c.observeLocal(call, answer, time.Since(arrived))
 		if call.flags&flagWholeDatabase != 0 {
 			c.releaseAdmission()
-			c.ObserveLatency(time.Since(began), false)
-			c.recordAndEncodeAnswer(answer, core.NoLatency)
+			c.recordAndEncodeAnswer(answer)
 			c.flushIfLarge(c.listingMemory.Close)
 			return
 		}
@@ -262,7 +262,7 @@ func (c *conn) unknownCommand(name string) resp.Value {
 // enqueueAnswer sends an answer after those of the pipeline.
 func (c *conn) enqueueAnswer(v resp.Value) {
 	if len(c.pipeline.tasks) == 0 {
-		c.writeAnswer(v, core.NoLatency)
+		c.writeAnswer(v)
 		return
 	}
 	c.enqueueTask(&task{answer: v}, v.Size())

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net"
 	runtimemetrics "runtime/metrics"
 	"slices"
 	"strconv"
@@ -66,10 +67,28 @@ func (c *conn) info(call *call) resp.Value {
 
 func (c *conn) serverInfo(*call) []string {
 	uptime := int(time.Since(c.Started).Seconds())
-	return []string{
+	return append([]string{
 		infoField("redis_version", script.RedisVersion), "redis_mode:standalone", "arch_bits:64", "server_name:kring",
 		infoField("kring_version", c.Version), infoField("kring_gateway", c.ID), infoField("uptime_in_seconds", uptime), infoField("uptime_in_days", uptime/(24*3600)),
+	}, c.gatewayInfo()...)
+}
+
+// gatewayInfo has what /readyz tells balancers, and where this gateway serves the state of its cluster.
+func (c *conn) gatewayInfo() []string {
+	state := "ready"
+	if c.Stopping() {
+		state = "stopping"
+	} else if c.Ready() != nil {
+		state = "not_ready"
 	}
+	fields := []string{infoField("kring_state", state)}
+	if _, port, err := net.SplitHostPort(c.HTTPAddress); err == nil {
+		fields = append(fields, infoField("kring_http_port", port))
+	}
+	if t := c.Client.Table(); t != nil {
+		fields = append(fields, infoField("kring_cluster_id", t.Settings.ClusterID))
+	}
+	return fields
 }
 
 // replicationInfo has the role by which balancers find the server that takes writes. A server that answers READONLY is a replica in Redis.

@@ -114,7 +114,6 @@ func (c *conn) unsubscribe(call *call) resp.Value {
 			c.leaveBroker()
 		}
 	}
-	c.ObserveLatency(core.NoLatency, false)
 	c.closing = c.closing || !c.out.AwaitRoom()
 	return alreadyAnswered
 }

@@ -17,8 +17,9 @@ import (
 // before, they would get about 1,000 writes a second. So the tasks run in one attempt, and end in one transaction. That keeps
 // their order: Redis may also run consecutive commands without interruption.
 type pipeline struct {
-	tasks       []*task
-	keys, bytes int
+	tasks         []*task
+	keys, bytes   int
+	admissionWait time.Duration // a part of the latency of each task
 }
 
 // maxPipelineKeys leaves room in a round for other pipelines.
@@ -39,7 +40,10 @@ func (c *conn) runPipeline() {
 		return
 	}
 	defer c.releaseAdmission()
-	switch err := c.awaitAdmission(tasks, c.pipeline.keys, c.pipeline.bytes); {
+	began := time.Now()
+	err := c.awaitAdmission(tasks, c.pipeline.keys, c.pipeline.bytes)
+	c.pipeline.admissionWait = time.Since(began)
+	switch {
 	case err != nil:
 		c.refuseTasks(tasks, err, core.NoLatency)
 	case c.config.KeyOrder && len(tasks) > 1:
@@ -191,13 +195,10 @@ func (t *task) fail(err error) {
 func (c *conn) finishTask(t *task, took time.Duration) {
 	c.recordIfTimedOut(t.answer, took)
 	c.stats.recordAnswer(t.commandDef, t.answer, took)
-	if len(t.keyAccesses) == 0 && !t.needsCluster() {
-		took = core.NoLatency
-	}
 	t.countReceivers()
 	c.runAfterExec(t)
-	c.observeTask(t)
-	c.recordAndEncodeAnswer(t.answer, took)
+	c.observeTask(t, took)
+	c.recordAndEncodeAnswer(t.answer)
 	t.answer = alreadyAnswered // the values must not stay in memory while the other tasks run
 	c.flushIfLarge(func() { c.releaseAnswerMemory(t) })
 }

@@ -2,14 +2,35 @@ package redis
 
 import (
 	"strings"
+	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/traffic"
 )
 
-// observeTask counts each command of an answered task, and audits it.
-func (c *conn) observeTask(t *task) {
+// Only commands that need the cluster count as the requests of clients. Balancers and libraries send the others, such
+// as PING and INFO, to check or to set up a connection.
+
+// observeRequest counts an answered request for the figures about clients.
+func (c *conn) observeRequest(answer resp.Value, took time.Duration) {
+	code := ""
+	if answer.IsError() {
+		code = errorCodeOf(answer)
+	}
+	c.ObserveLatency(took, code == codeUnavailable || code == codeUncertain || code == "OOM")
+}
+
+// observeTask counts an answered task as one request. The meter and the audit get each of its commands.
+func (c *conn) observeTask(t *task, took time.Duration) {
+	if len(t.keyAccesses) == 0 && !t.needsCluster() {
+		return
+	}
+	if took != core.NoLatency {
+		took += c.pipeline.admissionWait
+	}
+	c.observeRequest(t.answer, took)
 	for i := range t.steps {
 		s, answer := &t.steps[i], t.answer
 		if t.isMulti && answer.Kind == resp.KindArray {
@@ -21,11 +42,23 @@ func (c *conn) observeTask(t *task) {
 
 // observeRefusal counts a command that has not passed its checks.
 func (c *conn) observeRefusal(call *call, refusal resp.Value) {
+	if call.commandDef != nil && call.flags&flagNeedsCluster != 0 {
+		c.observeRequest(refusal, core.NoLatency)
+	} else if call.commandDef != nil {
+		return
+	}
 	c.observeTraffic(call.args, call.commandDef != nil && call.spec != nil && call.spec.Writes(), refusal, func() []traffic.KeyAccess { return nil })
 }
 
 // observeLocal counts a command that is no task, and audits it. Only FLUSHDB and FLUSHALL of them write keys.
-func (c *conn) observeLocal(call *call, answer resp.Value) {
+func (c *conn) observeLocal(call *call, answer resp.Value, took time.Duration) {
+	if call.flags&flagNeedsCluster == 0 {
+		return
+	}
+	if call.flags&flagWholeDatabase == 0 { // WAIT and SUBSCRIBE take as long as their callers wish
+		took = core.NoLatency
+	}
+	c.observeRequest(answer, took)
 	flushes := strings.HasPrefix(call.name, "flush")
 	c.observeTraffic(call.args, flushes, answer, func() []traffic.KeyAccess {
 		if !flushes || errorCodeOf(answer) == "NOPERM" {

@@ -25,9 +25,12 @@ type History struct {
 // second].
 type historyPoint [5]int64
 
-// Add appends the figures of one moment.
+// Add appends the figures of one moment, unless those about clients are not known.
 func (h *History) Add(r *kringv1.GetRebalanceResponse, now time.Time) {
 	c := r.GetClients()
+	if c == nil {
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for len(h.points) > 0 && h.points[len(h.points)-1][0] >= now.Unix() {

@@ -29,7 +29,10 @@ func TestHistoryKeepsAnHour(t *testing.T) {
 	require.Equal(t, historyPoint{1_700_000_100, 10, 1, 900, 10}, sent.Points[0], "a rare error is not rounded to none")
 	require.Less(t, len(text), 100<<10)
 
-	h.Add(&kringv1.GetRebalanceResponse{}, begun.Add(30*time.Minute))
+	h.Add(&kringv1.GetRebalanceResponse{}, begun.Add(2*time.Hour))
+	require.Equal(t, sent.Points, h.points, "figures that are not known are no zeros")
+
+	h.Add(&kringv1.GetRebalanceResponse{Clients: &kringv1.ClientLatency{}}, begun.Add(30*time.Minute))
 	require.Equal(t, begun.Add(30*time.Minute).Unix(), h.points[len(h.points)-1][0])
 	require.Less(t, len(h.points), MaxHistoryPoints, "after the clock was set back, times still rise")
 }

@@ -156,7 +156,7 @@ func Rebalance(r *kringv1.GetRebalanceResponse) api.Rebalance {
 		GuardShare: r.GetGuardShare(), LimitedBy: r.GetLimitedBy(),
 		Nodes: viewBalance(r.GetNodes()), Transfers: make([]api.Transfer, len(r.GetTransfers())),
 		Clients: api.Clients{RequestsPerSecond: r.GetClients().GetRequestsPerSecond(), P50Micros: r.GetClients().GetP50Micros(), P99Micros: r.GetClients().GetP99Micros(),
-			ErrorsPerSecond: r.GetClients().GetErrorsPerSecond()},
+			ErrorsPerSecond: r.GetClients().GetErrorsPerSecond(), Unknown: r.GetClients() == nil},
 	}
 	for i, t := range r.GetTransfers() {
 		v.Transfers[i] = api.Transfer{

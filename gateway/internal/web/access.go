@@ -31,8 +31,7 @@ func requiredAccess(method, path string) accessLevel {
 	case path == "/livez", path == "/readyz", path == "/writablez",
 		reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
 		return needsNothing
-	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, admin.HandlerAuthorizes(path),
-		isKeyPath(path):
+	case isDataPath(path), path == api.UsagePath, admin.HandlerAuthorizes(path):
 		return needsKeyRights
 	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, api.TokensPath), !reads:
 		return needsAdmin
@@ -40,6 +39,12 @@ func requiredAccess(method, path string) accessLevel {
 		return needsAdmin
 	}
 	return needsToken
+}
+
+// isDataPath reports whether applications read, write or watch keys at a path.
+func isDataPath(path string) bool {
+	return isKeyPath(path) || path == api.KeysPath || path == api.BatchPath || path == api.WatchKeysPath ||
+		path == api.ElementsPath
 }
 
 // authorize checks every request before its handler runs. It logs administrative requests, and at most one refused

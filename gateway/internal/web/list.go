@@ -379,6 +379,7 @@ func (s *listStream) fail(e *kverr.Error) error {
 	})...)
 	if s.flush() == nil {
 		flushBeforeAbort(s.exchange)
+		s.exchange.ObserveBrokenAnswer(e)
 	}
 	return s.abort()
 }

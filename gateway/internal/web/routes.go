@@ -81,6 +81,7 @@ func (srv *Server) methodNotAllowed(x *exchange.Exchange, r *http.Request) error
 func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := srv.exchanges.Begin(w, r)
 	defer x.Finish()
+	x.ForKeys = r.Method != http.MethodOptions && isDataPath(r.URL.Path)
 	if err := srv.serve(x, r); err != nil {
 		x.Fail(err)
 	}

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/clientstats"
 	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -68,9 +70,11 @@ func trafficUseOf(kind client.OpKind, key []byte) traffic.KeyAccess {
 
 // observe counts an answered line with its latency, and audits it.
 func (b *batch) observe(op *lineOp, answer *batchAnswer, began time.Time) {
+	took := core.NoLatency
 	if op.authorized {
-		b.server.core.ObserveLatency(time.Since(began), answer.outage)
+		took = time.Since(began)
 	}
+	b.server.core.ObserveLatency(took, answer.failed && clientstats.IsFailure(answer.code))
 	bytes := len(op.key) + len(op.value) + len(answer.text) + len(answer.value)
 	b.server.core.Traffic.Observe(op.kind != client.OpGet, bytes, func() traffic.Request {
 		r := b.exchange.Request

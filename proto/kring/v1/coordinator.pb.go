@@ -294,7 +294,9 @@ type HeartbeatRequest struct {
 	Transfers       []*TransferProgress `protobuf:"bytes,20,rep,name=transfers,proto3" json:"transfers,omitempty"`                                     // nodes: what they take in now, at most 256
 	// Gateways: of requests for values answered since the last heartbeat that was answered. Nodes: of requests that came from no
 	// gateway, since the last heartbeat.
-	Latency               *LatencyCounts `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`
+	Latency *LatencyCounts `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`
+	// Nodes: the calls of Go clients since the last heartbeat, as operators see them. Only older releases leave it out.
+	ClientCalls           *LatencyCounts `protobuf:"bytes,113,opt,name=client_calls,json=clientCalls,proto3" json:"client_calls,omitempty"`
 	TransferBytesSent     uint64         `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
 	TransferBytesReceived uint64         `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
 	MoveTimes             *MoveTimes     `protobuf:"bytes,24,opt,name=move_times,json=moveTimes,proto3" json:"move_times,omitempty"`                                        // nodes
@@ -459,6 +461,13 @@ func (x *HeartbeatRequest) GetTransfers() []*TransferProgress {
 func (x *HeartbeatRequest) GetLatency() *LatencyCounts {
 	if x != nil {
 		return x.Latency
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetClientCalls() *LatencyCounts {
+	if x != nil {
+		return x.ClientCalls
 	}
 	return nil
 }
@@ -3202,7 +3211,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\x94\v\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xd0\v\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -3223,7 +3232,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\aleaving\x18\r \x01(\bR\aleaving\x12)\n" +
 	"\x10partitions_ahead\x18\x0e \x01(\rR\x0fpartitionsAhead\x128\n" +
 	"\ttransfers\x18\x14 \x03(\v2\x1a.kring.v1.TransferProgressR\ttransfers\x121\n" +
-	"\alatency\x18\x15 \x01(\v2\x17.kring.v1.LatencyCountsR\alatency\x12.\n" +
+	"\alatency\x18\x15 \x01(\v2\x17.kring.v1.LatencyCountsR\alatency\x12:\n" +
+	"\fclient_calls\x18q \x01(\v2\x17.kring.v1.LatencyCountsR\vclientCalls\x12.\n" +
 	"\x13transfer_bytes_sent\x18\x16 \x01(\x04R\x11transferBytesSent\x126\n" +
 	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x122\n" +
 	"\n" +
@@ -3588,84 +3598,85 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	8,  // 3: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
 	41, // 4: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
 	42, // 5: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	12, // 6: kring.v1.HeartbeatRequest.move_times:type_name -> kring.v1.MoveTimes
-	43, // 7: kring.v1.HeartbeatRequest.move_accounts:type_name -> kring.v1.MoveAccount
-	44, // 8: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	45, // 9: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	46, // 10: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	7,  // 11: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	6,  // 12: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	5,  // 13: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
-	40, // 14: kring.v1.HeartbeatRequest.decision:type_name -> kring.v1.Decision
-	47, // 15: kring.v1.HeartbeatRequest.fence:type_name -> kring.v1.Fence
-	32, // 16: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
-	48, // 17: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
-	48, // 18: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
-	13, // 19: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	11, // 20: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	10, // 21: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	49, // 22: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	40, // 23: kring.v1.HeartbeatResponse.decision:type_name -> kring.v1.Decision
-	47, // 24: kring.v1.HeartbeatResponse.fence:type_name -> kring.v1.Fence
-	50, // 25: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	51, // 26: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	39, // 27: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	52, // 28: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	22, // 29: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	23, // 30: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	24, // 31: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	25, // 32: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	19, // 33: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	33, // 34: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	34, // 35: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	53, // 36: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	44, // 37: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	54, // 38: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	55, // 39: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	56, // 40: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	57, // 41: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
-	19, // 42: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	39, // 43: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	8,  // 44: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	5,  // 45: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
-	1,  // 46: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	51, // 47: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	50, // 48: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	51, // 49: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	50, // 50: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	35, // 51: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	36, // 52: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	37, // 53: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	38, // 54: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	51, // 55: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	51, // 56: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	58, // 57: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	50, // 58: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	51, // 59: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	58, // 60: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 61: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 62: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	14, // 63: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	16, // 64: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	17, // 65: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	26, // 66: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	28, // 67: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	30, // 68: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	20, // 69: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 70: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	9,  // 71: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	15, // 72: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	59, // 73: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	18, // 74: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	27, // 75: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	29, // 76: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	31, // 77: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	21, // 78: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	70, // [70:79] is the sub-list for method output_type
-	61, // [61:70] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	42, // 6: kring.v1.HeartbeatRequest.client_calls:type_name -> kring.v1.LatencyCounts
+	12, // 7: kring.v1.HeartbeatRequest.move_times:type_name -> kring.v1.MoveTimes
+	43, // 8: kring.v1.HeartbeatRequest.move_accounts:type_name -> kring.v1.MoveAccount
+	44, // 9: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	45, // 10: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	46, // 11: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	7,  // 12: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	6,  // 13: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	5,  // 14: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
+	40, // 15: kring.v1.HeartbeatRequest.decision:type_name -> kring.v1.Decision
+	47, // 16: kring.v1.HeartbeatRequest.fence:type_name -> kring.v1.Fence
+	32, // 17: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
+	48, // 18: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	48, // 19: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	13, // 20: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	11, // 21: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	10, // 22: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	49, // 23: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	40, // 24: kring.v1.HeartbeatResponse.decision:type_name -> kring.v1.Decision
+	47, // 25: kring.v1.HeartbeatResponse.fence:type_name -> kring.v1.Fence
+	50, // 26: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	51, // 27: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	39, // 28: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	52, // 29: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	22, // 30: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	23, // 31: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	24, // 32: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	25, // 33: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	19, // 34: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	33, // 35: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	34, // 36: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	53, // 37: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	44, // 38: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	54, // 39: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	55, // 40: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	56, // 41: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	57, // 42: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
+	19, // 43: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	39, // 44: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 45: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	5,  // 46: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 47: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	51, // 48: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	50, // 49: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	51, // 50: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	50, // 51: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	35, // 52: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	36, // 53: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	37, // 54: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	38, // 55: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	51, // 56: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	51, // 57: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	58, // 58: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	50, // 59: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	51, // 60: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	58, // 61: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 62: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 63: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	14, // 64: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	16, // 65: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	17, // 66: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	26, // 67: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	28, // 68: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	30, // 69: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	20, // 70: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 71: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 72: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	15, // 73: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	59, // 74: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	18, // 75: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	27, // 76: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	29, // 77: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	31, // 78: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	21, // 79: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	71, // [71:80] is the sub-list for method output_type
+	62, // [62:71] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }

@@ -1953,7 +1953,7 @@ type ClientLatency struct {
 	RequestsPerSecond float64                `protobuf:"fixed64,1,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	P50Micros         uint64                 `protobuf:"varint,2,opt,name=p50_micros,json=p50Micros,proto3" json:"p50_micros,omitempty"`
 	P99Micros         uint64                 `protobuf:"varint,3,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"`
-	ErrorsPerSecond   float64                `protobuf:"fixed64,4,opt,name=errors_per_second,json=errorsPerSecond,proto3" json:"errors_per_second,omitempty"` // answers with a status of 500 or more
+	ErrorsPerSecond   float64                `protobuf:"fixed64,4,opt,name=errors_per_second,json=errorsPerSecond,proto3" json:"errors_per_second,omitempty"` // requests that failed through no fault of their client
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2539,7 +2539,8 @@ type LatencyCounts struct {
 	UpperMicros   []uint64               `protobuf:"varint,1,rep,packed,name=upper_micros,json=upperMicros,proto3" json:"upper_micros,omitempty"` // rising; buckets without a request are left out
 	Counts        []uint64               `protobuf:"varint,2,rep,packed,name=counts,proto3" json:"counts,omitempty"`                              // side by side with upper_micros
 	OverMillis    uint64                 `protobuf:"varint,3,opt,name=over_millis,json=overMillis,proto3" json:"over_millis,omitempty"`           // that it covers
-	Failed        uint64                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`                                     // answers with a status of 500 or more in this time, to requests of all kinds
+	Failed        uint64                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`                                     // requests in this time that failed through no fault of their client
+	Untimed       uint64                 `protobuf:"varint,11,opt,name=untimed,proto3" json:"untimed,omitempty"`                                  // further requests, whose duration is no latency: refusals, watches and blocking reads
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2598,6 +2599,13 @@ func (x *LatencyCounts) GetOverMillis() uint64 {
 func (x *LatencyCounts) GetFailed() uint64 {
 	if x != nil {
 		return x.Failed
+	}
+	return 0
+}
+
+func (x *LatencyCounts) GetUntimed() uint64 {
+	if x != nil {
+		return x.Untimed
 	}
 	return 0
 }
@@ -3024,13 +3032,14 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x18written_bytes_per_second\x18\b \x01(\x04R\x15writtenBytesPerSecond\x123\n" +
 	"\x16hurry_bytes_per_second\x18\t \x01(\x04R\x13hurryBytesPerSecond\x12\x1c\n" +
 	"\tabandoned\x18\n" +
-	" \x01(\rR\tabandoned\"\x83\x01\n" +
+	" \x01(\rR\tabandoned\"\x9d\x01\n" +
 	"\rLatencyCounts\x12!\n" +
 	"\fupper_micros\x18\x01 \x03(\x04R\vupperMicros\x12\x16\n" +
 	"\x06counts\x18\x02 \x03(\x04R\x06counts\x12\x1f\n" +
 	"\vover_millis\x18\x03 \x01(\x04R\n" +
 	"overMillis\x12\x16\n" +
-	"\x06failed\x18\x04 \x01(\x04R\x06failed\"X\n" +
+	"\x06failed\x18\x04 \x01(\x04R\x06failed\x12\x18\n" +
+	"\auntimed\x18\v \x01(\x04R\auntimed\"X\n" +
 	"\x14SetDefaultTTLRequest\x12(\n" +
 	"\x04rule\x18\x01 \x01(\v2\x14.kring.v1.DefaultTTLR\x04rule\x12\x16\n" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\"C\n" +

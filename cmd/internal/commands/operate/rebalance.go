@@ -200,12 +200,25 @@ func printLimits(w io.Writer, l *api.Limits) error {
 	return err
 }
 
+func clientsText(c *api.Clients) string {
+	if c.Unknown {
+		return "not known yet"
+	}
+	text := fmt.Sprintf("%.0f requests/s", c.RequestsPerSecond)
+	if c.P99Micros > 0 {
+		text += fmt.Sprintf(", p50 %s, p99 %s", microsText(c.P50Micros), microsText(c.P99Micros))
+	}
+	if c.ErrorsPerSecond > 0 {
+		text += fmt.Sprintf(", %.1f errors/s", c.ErrorsPerSecond)
+	}
+	return text
+}
+
 func printRebalance(w io.Writer, r *api.Rebalance) error {
 	if err := printLimits(w, &r.Settings); err != nil {
 		return err
 	}
-	lines := []string{fmt.Sprintf("clients       %.0f requests/s, p50 %s, p99 %s", r.Clients.RequestsPerSecond,
-		microsText(r.Clients.P50Micros), microsText(r.Clients.P99Micros))}
+	lines := []string{"clients       " + clientsText(&r.Clients)}
 	if r.GuardMicros > 0 && r.LimitedBy == "" {
 		lines[0] += fmt.Sprintf("; above %s moves slow down", microsText(r.GuardMicros))
 	}

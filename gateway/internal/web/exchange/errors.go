@@ -23,6 +23,7 @@ var (
 func (x *Exchange) Fail(err error) {
 	// The answer has begun. Only a closed connection tells the client that it is incomplete.
 	if x.Status != 0 {
+		x.ObserveBrokenAnswer(err)
 		panic(http.ErrAbortHandler)
 	}
 	var p api.Problem

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
@@ -35,6 +34,8 @@ type Exchange struct {
 	LatencyStart   time.Time     // start of the client latency: the request, with the body of a PUT, has arrived
 	ClusterLatency time.Duration // time until the cluster answered; 0: it was not asked
 	IsStreaming    bool          // the duration of the answer is no latency, and is not measured
+
+	ForKeys bool // it is the request of a client, and neither a probe nor the call of an operator
 
 	// The observer of the Pool reads these fields.
 	Status          int                        // 0: the header is not sent
@@ -91,18 +92,11 @@ func (x *Exchange) WriteHeader(status int) {
 	now := time.Now()
 	x.headerValues = appendMillis(x.headerValues, now.Sub(x.Started))
 	x.endHeaderField("Server-Timing")
-	took := core.NoLatency
-	if x.ClusterLatency > 0 || status < http.StatusBadRequest && isRangePath(x.Request.URL.Path) {
-		took = now.Sub(x.LatencyStart)
-	}
-	x.pool.core.ObserveLatency(took, status >= http.StatusInternalServerError)
+	x.observeAnswer(now)
 
 	x.applyHeaderFields(x.Header())
 	x.ResponseWriter.WriteHeader(status)
 }
-
-// isRangePath reports whether a path lists, counts or deletes many keys. Its latency is the time until the answer begins.
-func isRangePath(path string) bool { return path == api.KeysPath || path == api.ElementsPath }
 
 // Write counts the bytes that it sends. If no header was sent, it first sends one with status 200, as net/http does.
 func (x *Exchange) Write(p []byte) (int, error) {

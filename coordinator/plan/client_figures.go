@@ -1,0 +1,96 @@
+package plan
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/internal/clientstats"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+const (
+	// clientReportDelay is the time after which the heartbeats have brought all requests of a moment.
+	clientReportDelay = 250 * time.Millisecond
+	// leaderSearchDuration is the time that members need to find a new leader. Its figures would be too low until then.
+	leaderSearchDuration = 2 * time.Second
+	// minClientWindow is the shortest time of which a rate is shown.
+	minClientWindow = time.Second
+
+	numRateBuckets = int64((latencyWindow+clientReportDelay)/latencyBucketDuration) + 2
+)
+
+// clientFigures computes the figures about clients that operators see. They differ from the throttle's input for Go
+// clients: operators see the calls that those report, with their retries and the way over the network, and the throttle
+// reads how long the nodes took.
+type clientFigures struct {
+	completeSince time.Time // every member reports to this coordinator; zero: it does not lead
+	lastOlderNode time.Time // the last heartbeat of a node that takes no reports of Go clients
+	latency       latencyTracker
+	rates         [numRateBuckets]rateBucket
+	shown         *kringv1.ClientLatency // nil: not known
+}
+
+// rateBucket has the requests that ended in one latencyBucketDuration.
+type rateBucket struct {
+	number           int64
+	requests, failed float64
+}
+
+// add takes the report of a heartbeat. While a node of an older release counts the requests of Go clients itself, all
+// nodes must do so: the clients' own reports have those requests too.
+func (f *clientFigures) add(req *kringv1.HeartbeatRequest, now time.Time) {
+	if f.completeSince.IsZero() {
+		f.latency.reset(now)
+		f.completeSince = now.Add(leaderSearchDuration)
+	}
+	report := req.GetLatency()
+	switch {
+	case req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY:
+	case req.GetClientCalls() == nil:
+		f.lastOlderNode = now
+	case now.Sub(f.lastOlderNode) > moveReportTTL:
+		report = req.GetClientCalls()
+	}
+	requests := clientstats.Requests(report)
+	if requests == 0 && report.GetFailed() == 0 {
+		return
+	}
+	f.latency.add(report, now)
+	f.spread(float64(min(requests, maxLatencyCount)), float64(min(report.GetFailed(), maxLatencyCount)),
+		time.Duration(min(max(report.GetOverMillis(), 1), uint64(time.Hour.Milliseconds())))*time.Millisecond, now)
+}
+
+// spread divides a report among the buckets that it covers. A gateway that has reached no leader for some seconds
+// reports all their requests at once.
+func (f *clientFigures) spread(requests, failed float64, over time.Duration, now time.Time) {
+	from, to, width := now.Add(-over).UnixNano(), now.UnixNano(), int64(latencyBucketDuration)
+	last := bucketNumber(now)
+	for number := max(from/width, last-numRateBuckets+1); number <= last; number++ {
+		b := &f.rates[number%numRateBuckets]
+		if b.number != number {
+			*b = rateBucket{number: number}
+		}
+		share := float64(min(to, (number+1)*width)-max(from, number*width)) / float64(over)
+		b.requests, b.failed = b.requests+share*requests, b.failed+share*failed
+	}
+}
+
+// refresh computes the figures of the last latencyWindow.
+func (f *clientFigures) refresh(now time.Time) {
+	end := bucketNumber(now.Add(-clientReportDelay)) // the first bucket that is incomplete
+	first := max(end-int64(latencyWindow/latencyBucketDuration), bucketNumber(f.completeSince))
+	window := time.Duration(end-first) * latencyBucketDuration
+	if f.completeSince.IsZero() || window < minClientWindow {
+		f.shown = nil
+		return
+	}
+	latency := f.latency.summarize(time.Time{}, now, 0)
+	f.shown = &kringv1.ClientLatency{
+		P50Micros: uint64(latency.p50.Microseconds()), P99Micros: uint64(latency.p99.Microseconds()),
+	}
+	for _, b := range f.rates {
+		if first <= b.number && b.number < end {
+			f.shown.RequestsPerSecond += b.requests / window.Seconds()
+			f.shown.ErrorsPerSecond += b.failed / window.Seconds()
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package plan
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+func requestsOver(requests uint64, over time.Duration) *kringv1.LatencyCounts {
+	return &kringv1.LatencyCounts{
+		UpperMicros: []uint64{1000}, Counts: []uint64{requests}, OverMillis: uint64(over.Milliseconds()),
+	}
+}
+
+func TestClientsCountOnceBesideOlderNodes(t *testing.T) {
+	const interval = 200 * time.Millisecond
+	// A Go client sends 100 requests a second to two nodes, and reports all of them to the first.
+	first := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval), ClientCalls: requestsOver(20, interval)}
+	older := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval)}
+	upgraded := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval), ClientCalls: &kringv1.LatencyCounts{}}
+	var f clientFigures
+	now := time.Unix(1000, 0)
+	for _, second := range []*kringv1.HeartbeatRequest{older, upgraded} {
+		for end := now.Add(10 * time.Second); now.Before(end); now = now.Add(interval) {
+			f.add(first, now)
+			f.add(second, now)
+			f.refresh(now)
+			if f.shown != nil {
+				require.InEpsilon(t, 100, f.shown.GetRequestsPerSecond(), 0.01)
+			}
+		}
+		require.NotNil(t, f.shown)
+	}
+}
+
+func TestNewLeaderShowsNoBacklogAsARate(t *testing.T) {
+	var f clientFigures
+	now, shown := time.Unix(1000, 0), 0
+	for _, seconds := range []time.Duration{4, 1, 1, 1, 1, 4, 1} { // the gateway finds no leader at first, and once more
+		now = now.Add(seconds * time.Second)
+		report := requestsOver(100*uint64(seconds), seconds*time.Second)
+		f.add(&kringv1.HeartbeatRequest{Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Latency: report}, now)
+		f.refresh(now)
+		if f.shown != nil {
+			require.InEpsilon(t, 100, f.shown.GetRequestsPerSecond(), 0.01)
+			shown++
+		}
+	}
+	require.Equal(t, 3, shown, "the figures of the first seconds are not known")
+}
