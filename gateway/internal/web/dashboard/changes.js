@@ -2,7 +2,7 @@
 
 import { changes, isOpen, labelOf, left, running } from './account.js'
 import { h } from './dom.js'
-import { state } from './feed.js'
+import { knownClients, state } from './feed.js'
 import { bar, button, dot } from './parts.js'
 import { bytes, count, latency, list, moment, number, percent, short, span } from './text.js'
 
@@ -33,16 +33,32 @@ export function present({ change, pauseAll }) {
       last && h('p', { class: 'progress' }, h('span', {}, 'Last change: ', subject(last), `, ${ending(last)}`)))
   return [h('ul', {}, open.length ? open.slice(0, MOST).map(c => operation(c, change)) : unordered),
     open.length > MOST && h('a', { href: '#/activity' }, `${open.length - MOST} more`),
-    h('p', { class: 'limit' }, h('span', {}, limit), open.length > 0 && pause), r && clients(r.clients, open)]
+    h('p', { class: 'limit' }, h('span', {}, limit), open.length > 0 && pause), r && clients(open)]
 }
 
-// clients sets the latency beside its median in the minute before the oldest open change.
-/** @param {Api['Clients']} now */
-function clients({ requests_per_second: requests, p99_us: p99, errors_per_second: errors }, open) {
-  const began = Math.min(...open.map(c => Date.parse(c.started ?? '')))
-  const calm = state.hour.filter(p => p.p99 > 0 && p.at < began && p.at > began - 6e4).map(p => p.p99).sort((a, b) => a - b), before = calm[calm.length >> 1]
-  return h('p', { class: 'clients' }, h('b', {}, 'Clients: '), !requests && !errors ? 'no requests' : [
-    `${short(requests)} requests/s, p99 ${latency(p99)}${before ? ` (${latency(before)} before)` : ''}, `,
+const RECENT = 15e3 // ms; the last hour has a point for every 10 s
+let baseline = { id: 0, p99: 0 }
+
+// p99Before returns the p99 of the last seconds before a change, or 0. It keeps that figure while the change lasts,
+// because the page forgets single seconds.
+/** @param {import('./account.js').Change} c */
+function p99Before({ id = 0, started = '' }) {
+  if (baseline.id !== id || !baseline.p99) {
+    const began = Date.parse(started), earlier = p => p.known !== false && p.at <= began && p.at > began - RECENT
+    baseline = { id, p99: (state.history.findLast(earlier) ?? state.hour.findLast(earlier))?.p99 ?? 0 }
+  }
+  return baseline.p99
+}
+
+// clients sets the latency beside that before the newest open change.
+function clients(open) {
+  const line = text => h('p', { class: 'clients' }, h('b', {}, 'Clients: '), text), now = knownClients()
+  if (!now) return line('not known yet')
+  const { requests_per_second: requests, p99_us: p99, errors_per_second: errors } = now
+  if (!requests && !errors) return line('no requests')
+  const newest = open.reduce((a, b) => (b.id > a.id ? b : a), open[0]), before = newest && p99Before(newest)
+  return line([`${short(requests)} requests/s, `,
+    p99 > 0 && `p99 ${latency(p99)}${before ? ` (${latency(before)} before)` : ''}, `,
     errors > 0 ? h('em', { class: 'down' }, `${short(Math.ceil(errors))} errors/s`) : 'no errors'])
 }
 

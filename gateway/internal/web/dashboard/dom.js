@@ -10,10 +10,11 @@ export const h = (tag, props, ...children) => ({ tag, props: props ?? {}, childr
 // gets the element that had the same key; keys are unique among siblings, and always of one tag.
 export function fill(parent, ...children) {
   const wanted = children.flat(Infinity).filter(c => c || c === 0)
-  const keyed = new Map(), others = new Set()
+  const keyed = new Map(), others = new Set(), repeated = []
   for (const node of parent.childNodes) {
     const key = drawn.get(node)?.props.key
     if (key === undefined) others.add(node)
+    else if (keyed.has(key)) repeated.push(node)
     else keyed.set(key, node)
   }
   const nodes = wanted.map(w => {
@@ -26,7 +27,7 @@ export function fill(parent, ...children) {
     else if (node.data !== String(w)) node.data = w
     return node
   })
-  for (const node of [...others, ...keyed.values()]) node.remove()
+  for (const node of [...others, ...keyed.values(), ...repeated]) node.remove()
   nodes.forEach((node, i) => { if (parent.childNodes[i] !== node) parent.insertBefore(node, parent.childNodes[i] ?? null) })
 }
 

@@ -37,6 +37,9 @@ export const silence = () => performance.now() - state.heard
 export const stale = () => state.heard > 0 && (state.lost || performance.now() - state.alive > STALE)
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
 
+// knownClients returns the figures about clients, or null: no coordinator answers, or the leader is too new.
+export const knownClients = () => (state.rebalance && !state.rebalance.clients.unknown ? state.rebalance.clients : null)
+
 // heavyNow has the partitions that are hot or large now. The planner remembers a hot one for a while after it has cooled.
 export const heavyNow = () => (state.cluster?.balance?.heavy ?? []).map(p => ({ ...p, hot: p.hot && !p.cooled }))
   .filter(p => p.hot || p.large)
@@ -66,15 +69,17 @@ const take = {
     changed({ table: true, flights })
   },
   now({ time, ...parts }) {
+    if (isAnother(parts.cluster?.cluster_id)) return startOver()
     Object.assign(state, parts)
     state.at = Date.parse(time)
-    const r = state.rebalance
-    state.history.push({ at: state.at, known: Boolean(r), requests: r?.clients.requests_per_second ?? 0, errors: Math.ceil(r?.clients.errors_per_second ?? 0),
-      p99: r?.clients.p99_us ?? 0, moving: r?.bytes_per_second ?? 0, hot: heavyNow().some(p => p.hot) })
+    const c = knownClients()
+    state.history.push({ at: state.at, known: Boolean(c), requests: c?.requests_per_second ?? 0,
+      errors: Math.ceil(c?.errors_per_second ?? 0), p99: c?.p99_us ?? 0,
+      moving: state.rebalance?.bytes_per_second ?? 0, hot: heavyNow().some(p => p.hot) })
     if (state.history.length > KEPT.history) state.history.shift()
-    if (r && state.at - (state.hour.at(-1)?.at ?? 0) >= POINT) {
+    if (c && state.at - (state.hour.at(-1)?.at ?? 0) >= POINT) {
       state.hour.push(...state.history.slice(-1))
-      if (state.hour.length > KEPT.hour) state.hour.shift()
+      state.hour = state.hour.filter(p => p.at > state.at - KEPT.hour * POINT)
     }
     const { table } = state, sidelined = () => String([...table?.sidelined ?? []]), before = sidelined()
     if (table) tally(table)
@@ -82,13 +87,24 @@ const take = {
   },
   history({ points }) { state.hour = points.map(([at, requests, errors, p99, moving]) => ({ at: at * 1000, requests, errors, p99, moving })) },
   happened(event) {
+    // Coordinators that were restored from a backup send their events again, and reuse the IDs of later ones.
+    while ((state.events.at(-1)?.id ?? -1) >= event.id) state.events.pop()
     const last = state.events.at(-1), step = event.type === 'moves' || event.type === 'handover'
     if (step && last?.steps) Object.assign(last, { steps: last.steps + (event.count ?? 1), time: event.time, id: event.id })
     else state.events.push(step ? { id: event.id, type: 'steps', steps: event.count ?? 1, from: event.time, time: event.time } : event)
     if (state.events.length > KEPT.events) state.events.shift()
     changed({})
   },
-  lost() {},
+}
+
+let clusterID = ''
+const isAnother = id => Boolean(id) && id !== (clusterID ||= id)
+
+// startOver loads the page again, because another cluster now has this address. Every view holds something of the old
+// one: its events, its keys, or a plan to remove one of its nodes.
+function startOver() {
+  close()
+  location.reload()
 }
 
 function place(table, i, [primary, copies, joining = NONE]) {
@@ -172,7 +188,7 @@ async function open() {
 function hear(block) {
   const { id, event, data } = Object.fromEntries(block.split('\n').map(line => line.split(/: (.*)/s)))
   last = id ?? last
-  if (!(event in take)) return
+  if (!(event in take) || !stream) return
   state.heard = performance.now()
   try {
     take[event](JSON.parse(data))

@@ -5,7 +5,7 @@ import { UNEVEN } from './balance.js'
 import { inOrder } from './colours.js'
 import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
-import { now, state } from './feed.js'
+import { knownClients, now, state } from './feed.js'
 import { partsOf } from './names.js'
 import { bar, button, dot, spark, zoneOf } from './parts.js'
 import { bytes, count, latency, moment, number, short, span } from './text.js'
@@ -22,11 +22,12 @@ export function figures() {
   const figure = (name, value, unit, below) => h('div', {}, h('dt', {}, name), h('dd', {}, h('b', {}, value), unit && h('small', {}, unit), below))
   const peak = (name, ratio, otherwise) => (ratio === undefined ? figure(name, otherwise)
     : figure(name, ratio.toFixed(2), '× share', bar(ratio / 2, { mark: 1 / 2, tone: ratio > UNEVEN ? 'over' : undefined })))
-  const line = part => spark(state.history.slice(-120).map(second => second[part]))
+  const line = part => spark(state.history.slice(-120).filter(second => second.known).map(second => second[part]))
+  const c = knownClients()
   return h('dl', { class: 'figures' },
-    figure('Requests', r ? short(r.clients.requests_per_second) : '–', '/s',
-      r && r.clients.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(r.clients.errors_per_second)) : line('requests')),
-    figure('Latency, p99', r?.clients.p99_us ? latency(r.clients.p99_us) : '–', '', line('p99')),
+    figure('Requests', c ? short(c.requests_per_second) : '–', '/s',
+      c && c.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(c.errors_per_second)) : line('requests')),
+    figure('Latency, p99', c?.p99_us ? latency(c.p99_us) : '–', '', line('p99')),
     figure('Moves', r?.moves_left ? bytes(r.bytes_per_second) : 'none', r?.moves_left ? '/s' : '', line('moving')),
     peak('Busiest node', balance?.busiest?.ratio, balance ? 'low load' : '–'), peak('Fullest node', fullest, '–'))
 }

@@ -1,0 +1,106 @@
+package web
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
+)
+
+func TestPageShowsOnlyThePresentCluster(t *testing.T) {
+	slowtest.Mark(t)
+	old, present := start(t), start(t)
+	old.control.events[1].Text, present.control.events[1].Text = "of the old cluster", "of the present cluster"
+	table := *present.twin.table
+	table.Settings.ClusterID = "another"
+	present.twin.table, present.twin.cluster.Settings.ClusterId = &table, "another"
+	var behind atomic.Pointer[string]
+	var streams atomic.Int64 // those of the present cluster that begin with its first event
+	behind.Store(&old.address)
+	front := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			if behind.Load() == &present.address && r.In.URL.RawQuery == "after=0" {
+				streams.Add(1)
+			}
+			r.SetURL(&url.URL{Scheme: "http", Host: *behind.Load()})
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+	})
+	t.Cleanup(front.Close)
+	t.Cleanup(front.CloseClientConnections)
+	p := browser.Open(t)
+	p.Navigate(front.URL + "/#/activity")
+	p.UntilText("#panel", "of the old cluster")
+	behind.Store(&present.address)
+	front.CloseClientConnections()
+	await.Until(t, "the page is loaded again", func() bool { return streams.Load() > 0 })
+	p.UntilText("#panel", "of the present cluster")
+	require.NotContains(t, p.Text("#panel"), "of the old cluster")
+
+	var rows int
+	p.Eval(`import('/dashboard/dom.js').then(({ fill, h }) => {
+		const list = document.createElement('ol')
+		for (let i = 0; i < 5; i++) fill(list, h('li', { key: 1 }), h('li', { key: 1 }))
+		return list.children.length
+	})`, &rows)
+	require.Equal(t, 2, rows, "rows with the same key do not pile up")
+}
+
+// drawChanged changes the state of the page, draws a part of it, and returns the result of measure. All that happens
+// before the stream can replace the state.
+func drawChanged(p *browser.Page, change, into, part, measure string) (result string) {
+	p.Eval(fmt.Sprintf(`Promise.all(['feed', 'dom', 'changes', 'nodes'].map(name => import('/dashboard/' + name + '.js')))
+		.then(([{ state }, { fill }, { present }, { nodes }]) => {
+			%s
+			const into = document.getElementById('%s')
+			fill(into, %s)
+			return %s
+		})`, change, into, part, measure), &result)
+	return result
+}
+
+func TestPageComparesWithTheSecondsBeforeAChange(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t), browser.Open(t)
+	p.Navigate("http://" + h.address)
+	p.UntilText("#change", "Clients")
+	line := func(change string) string {
+		return drawChanged(p, change, "change", "present({})", "into.querySelector('.clients').textContent")
+	}
+	require.Contains(t, line(`
+		const began = Date.now(), point = (ago, p99) => ({ at: began - 1000 * ago, known: true, p99 })
+		const open = (id, kind, ago) => ({ id, kind, state: 'running', started: new Date(began - 1000 * ago).toISOString() })
+		state.hour = [55, 45, 35, 25, 15].map(ago => point(ago, 90000)) // a bulk load
+		state.history = [point(1, 2000), point(-1, 7000)]
+		state.operations = [open(902, 'join', 0), open(901, 'drain', 20)]`), "(2.0 ms before)")
+	require.Equal(t, "Clients: not known yet", line(`state.rebalance.clients = { unknown: true }`))
+}
+
+func TestLongTextsLeaveRoomForANodesName(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t), browser.Open(t)
+	p.Navigate("http://" + h.address)
+	p.UntilText("#panel", "n3")
+	for _, width := range []int64{1440, 1024, 700, 360} {
+		p.Resize(width, 800)
+		require.Empty(t, drawChanged(p, `
+			const [a, b] = state.members.nodes
+			Object.assign(a, { label: 'up', note: '`+strings.Repeat("a long note ", 40)+`' })
+			a.report.load = {}
+			Object.assign(b, { label: 'sidelined', waiting_copies: 16000, copies: 16000, zone: 'z'.repeat(60), group: 1 })
+			b.report.load = { errors_per_second: 123456 }`, "panel", "nodes({}, {})",
+			`[...into.querySelectorAll('tbody .name')].filter(name => name.scrollWidth > name.clientWidth ||
+				name.getBoundingClientRect().right > name.closest('th').getBoundingClientRect().right + 1).map(n => n.title).join()`,
+		), "at a width of %d", width)
+	}
+}
