@@ -29,7 +29,8 @@ type Audit struct {
 // maxFindings is the maximum length of AuditReport.Findings.
 const maxFindings = 100
 
-// AuditReport is the result of an audit. The audit passes if Missing, Corrupt, Older and Unreadable are all 0.
+// AuditReport is the result of an audit. The audit passes if a write was acknowledged, and Missing, Corrupt, Older and
+// Unreadable are all 0.
 type AuditReport struct {
 	Keys         uint64        `json:"keys"`         // all keys in the audit
 	Acknowledged uint64        `json:"acknowledged"` // writes
@@ -51,12 +52,27 @@ type ErrorCounts map[string]uint64
 
 // Verdict returns the result of Verify in one sentence. If writes are lost, Err has the sentence.
 func (r AuditReport) Verdict() string {
-	return fmt.Sprintf("all %s acknowledged writes are there", formatCount(float64(r.Acknowledged)))
+	acknowledged := formatCount(float64(r.Acknowledged))
+	switch {
+	case r.Acknowledged == 0:
+		return "nothing was checked, because no write was acknowledged"
+	case r.Verified < r.Acknowledged:
+		return fmt.Sprintf("only %s of %s acknowledged writes were found", formatCount(float64(r.Verified)), acknowledged)
+	case r.Acknowledged < r.Keys:
+		return fmt.Sprintf("all %s acknowledged writes are there; the other %s keys of the audit were not acknowledged",
+			acknowledged, formatCount(float64(r.Keys-r.Acknowledged)))
+	}
+	return fmt.Sprintf("all %s acknowledged writes are there", acknowledged)
 }
 
 // Err returns nil if the audit passed, and otherwise an error that counts the losses.
 func (r AuditReport) Err() error {
-	if r.Missing+r.Corrupt+r.Older+r.Unreadable == 0 {
+	switch {
+	case r.Missing+r.Corrupt+r.Older+r.Unreadable > 0:
+	case r.Acknowledged == 0:
+		return fmt.Errorf("none of %d writes was acknowledged, so the audit proves nothing: "+
+			"check the address and the cluster, and write again with a new file", r.Keys)
+	default:
 		return nil
 	}
 	return fmt.Errorf("audit of %d acknowledged keys: %d missing, %d corrupt, %d at an older version, %d unreadable",

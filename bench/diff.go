@@ -124,8 +124,17 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	if len(all) == 0 && !failures.Regression {
 		return nil, nil, errors.New("the results have no figure in common: compare runs in which operations succeeded, and no sweeps")
 	}
-	return append(all, failures, compareOutages(a, b)), notes, nil
+	all = append(all, failures, compareOutages(a, b))
+	regressed := slices.ContainsFunc(all, func(d Difference) bool { return d.Regression })
+	if !regressed && (!slices.ContainsFunc(a, isComplete) || !slices.ContainsFunc(b, isComplete)) {
+		return nil, nil, errors.New("every run of one side was interrupted before its --duration ended: repeat it")
+	}
+	return all, notes, nil
 }
+
+// isComplete reports whether a run has lasted as long as planned. A part of it can show a regression, but not that there
+// is none.
+func isComplete(r *Result) bool { return !r.Interrupted || r.Settings.Duration == 0 }
 
 // checkComparable returns an error if the runs differ in their settings or the format is wrong. It returns a note for
 // anything else that weakens the comparison.

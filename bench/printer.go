@@ -76,7 +76,7 @@ func (p *Printer) Summary(r *Result) {
 func (p *Printer) Figures(r *Result) {
 	p.printf("\n%s: workload %s, %s", r.Target.Name, r.Settings.Workload, loopText(r.Settings))
 	if r.Settings.Keys > 0 {
-		p.printf(", %d keys %s, values of %s bytes, seed %d", r.Settings.Keys, r.Settings.Distribution, r.Settings.ValueSizes, r.Settings.Seed)
+		p.printf(", %d keys %s, %s, seed %d", r.Settings.Keys, r.Settings.Distribution, r.valuesText(), r.Settings.Seed)
 	}
 	p.printf("\n%d operations in %.1f s: %.0f/s, %d failed (%s)", r.Operations, r.Elapsed, r.Throughput, r.Failed, formatErrors(r.Errors))
 	if r.CutOff > 0 {
@@ -109,6 +109,18 @@ func (p *Printer) Figures(r *Result) {
 	p.printThresholds(r.Thresholds)
 }
 
+// valuesText describes the values of the run. Reads return what earlier runs have left, whatever size was asked for.
+func (r *Result) valuesText() string {
+	s := &r.Settings
+	switch {
+	case s.Workload == "incr":
+		return "counters"
+	case r.MeanReadBytes == 0 || r.MeanReadBytes == float64(s.ValueSize):
+		return "values of " + s.ValueSizes + " bytes"
+	}
+	return fmt.Sprintf("values of %s bytes asked for, %.0f read on average", s.ValueSizes, r.MeanReadBytes)
+}
+
 func (p *Printer) printThresholds(all []Threshold) {
 	for _, t := range all {
 		outcome := "met"
@@ -121,6 +133,17 @@ func (p *Printer) printThresholds(all []Threshold) {
 
 // Verdict returns the result in one sentence: whether the target held the rate, or what it reached, and how fast it was.
 func (r *Result) Verdict() string {
+	text := "nothing was measured"
+	if r.Operations+r.failedOrMissingOps() > 0 {
+		text = r.rateVerdict()
+	}
+	if r.Interrupted && r.Settings.Duration > 0 {
+		text += fmt.Sprintf("; interrupted after %.1f s of %g s", r.Elapsed, r.Settings.Duration)
+	}
+	return text
+}
+
+func (r *Result) rateVerdict() string {
 	reached := formatCount(r.Throughput) + "/s"
 	switch {
 	case r.Settings.Loop != "open":

@@ -79,6 +79,7 @@ type opStats struct {
 	errorsByKind         [kindCount]map[kverr.Code]uint64
 	totalOps             uint64 // all operations, whatever their outcome
 	userBytes            uint64 // bytes of keys and values in successful writes
+	reads, readBytes     uint64 // successful gets, and the bytes of their values
 	interruptedOps       uint64
 	interruptedUnsentOps uint64
 	queuedForConnOps     uint64 // operations that found all connections in use
@@ -198,6 +199,9 @@ func (o *opStats) add(e *opRecord) {
 		ensureHistogram(&o.latency[e.kind]).record(e.latency())
 		ensureHistogram(&o.serviceTime[e.kind]).record(e.endedAt.Sub(e.sentAt))
 		o.userBytes += uint64(e.writtenBytes)
+		if e.kind == OpGet {
+			o.reads, o.readBytes = o.reads+1, o.readBytes+uint64(e.readBytes)
+		}
 	case outcomeFailed:
 		ensureHistogram(&o.failedLatency).record(e.latency())
 		if !e.unanswered {
@@ -245,6 +249,7 @@ func (o *opStats) merge(from *opStats) {
 	}
 	o.totalOps += from.totalOps
 	o.userBytes += from.userBytes
+	o.reads, o.readBytes = o.reads+from.reads, o.readBytes+from.readBytes
 	o.interruptedOps += from.interruptedOps
 	o.interruptedUnsentOps += from.interruptedUnsentOps
 	o.queuedForConnOps += from.queuedForConnOps

@@ -20,12 +20,15 @@ const periodDigits = 2
 
 // stall has the operations that show how long clients have waited for a failover.
 type stall struct {
-	oldestSentAt, oldestEndedAt time.Time // of the operation that was sent first
-	lastOutageAt                time.Time // end of the last operation that found no primary in time
+	slowestSentAt, slowestEndedAt time.Time // of the operation with the longest service time
+	lastOutageAt                  time.Time // end of the last operation that found no primary in time
 }
 
 func stallOf(e *opRecord) stall {
-	s := stall{oldestSentAt: e.sentAt, oldestEndedAt: e.endedAt}
+	if e.sentAt.IsZero() {
+		return stall{}
+	}
+	s := stall{slowestSentAt: e.sentAt, slowestEndedAt: e.endedAt}
 	if e.outcome == outcomeFailed && (e.unanswered || e.code == kverr.Unavailable) {
 		s.lastOutageAt = e.endedAt
 	}
@@ -33,8 +36,8 @@ func stallOf(e *opRecord) stall {
 }
 
 func (s *stall) merge(from stall) {
-	if !from.oldestSentAt.IsZero() && (s.oldestSentAt.IsZero() || from.oldestSentAt.Before(s.oldestSentAt)) {
-		s.oldestSentAt, s.oldestEndedAt = from.oldestSentAt, from.oldestEndedAt
+	if from.slowestEndedAt.Sub(from.slowestSentAt) > s.slowestEndedAt.Sub(s.slowestSentAt) {
+		s.slowestSentAt, s.slowestEndedAt = from.slowestSentAt, from.slowestEndedAt
 	}
 	s.lastOutageAt = latest(s.lastOutageAt, from.lastOutageAt)
 }
@@ -99,10 +102,10 @@ func (r *Recorder) extendToStall(silentSince, decidedAt time.Time) (begin, end t
 	begin, end = silentSince, decidedAt
 	for i := range r.details {
 		d := &r.details[i]
-		if d.oldestSentAt.Before(decidedAt) && d.oldestEndedAt.After(decidedAt) {
-			end = latest(end, d.oldestEndedAt)
-			if d.oldestSentAt.Before(begin) {
-				begin = d.oldestSentAt
+		if d.slowestSentAt.Before(decidedAt) && d.slowestEndedAt.After(decidedAt) {
+			end = latest(end, d.slowestEndedAt)
+			if d.slowestSentAt.Before(begin) {
+				begin = d.slowestSentAt
 			}
 		}
 		if d.lastOutageAt.Before(decidedAt.Add(maxLeaseWait)) {

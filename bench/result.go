@@ -3,6 +3,7 @@ package bench
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -48,6 +49,9 @@ type Result struct {
 	ProcessSeconds  []ProcessSecond `json:"process_seconds,omitempty"`
 	UserBytes       uint64          `json:"user_bytes_written"`
 	DiskPerUserByte float64         `json:"disk_bytes_per_user_byte,omitempty"`
+	// MeanReadBytes is the mean size of the values that single reads returned. Earlier runs may have left other sizes
+	// than Settings.ValueSizes.
+	MeanReadBytes float64 `json:"mean_read_value_bytes,omitempty"`
 	// FewestOfAWorker is the smallest number of operations that a worker of a closed loop has completed in the measured
 	// part. If it is 0, a worker has made no progress.
 	FewestOfAWorker uint64 `json:"fewest_of_a_worker,omitempty"`
@@ -110,6 +114,9 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 		return nil, err
 	}
 	res.Operations, res.UserBytes = res.Latency.Count, total.userBytes
+	if total.reads > 0 {
+		res.MeanReadBytes = float64(total.readBytes) / float64(total.reads)
+	}
 	if res.FailedAfter, err = total.failedLatency.summarizeWithHDR(); err != nil {
 		return nil, err
 	}
@@ -181,7 +188,7 @@ func (r *Result) WriteJSON(w io.Writer) error {
 	return nil
 }
 
-// Err returns an error if values were read back with wrong bytes, or if every operation failed or hung.
+// Err returns an error if values were read back with wrong bytes, or if no operation succeeded.
 func (r *Result) Err() error {
 	switch n := r.Errors[kverr.Name(kverr.Corrupt)]; {
 	case n > 0:
@@ -190,6 +197,8 @@ func (r *Result) Err() error {
 		return fmt.Errorf("all of %d operations failed: %s", r.Failed, formatErrors(r.Errors))
 	case r.Operations == 0 && r.failedOrMissingOps() > 0:
 		return fmt.Errorf("none of %d operations was answered", r.failedOrMissingOps())
+	case r.Operations == 0:
+		return errors.New("nothing was measured, because no operation ended in the measured part")
 	}
 	return nil
 }

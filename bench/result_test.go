@@ -73,6 +73,7 @@ func TestResultSchema(t *testing.T) {
 	result.Processes = []bench.ProcessUse{{Name: "n1", DiskWritten: &disk}}
 	result.ProcessSeconds = []bench.ProcessSecond{{CPU: map[string]float64{"n1": 1}, Memory: map[string]uint64{"n1": 1}}}
 	result.DiskPerUserByte = 1
+	result.Changes = []bench.Change{{Nodes: []string{"n4"}, During: &bench.Period{}}}
 	var b bytes.Buffer
 	require.NoError(t, result.WriteJSON(&b))
 	var tree any

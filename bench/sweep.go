@@ -98,6 +98,9 @@ func (s Sweep) Run(ctx context.Context) (*SweepResult, error) {
 	})
 	r.setKneeAndVerdict()
 	r.Interrupted = ctx.Err() != nil
+	if err != nil && len(r.Steps) > 0 {
+		r.Verdict += "; the sweep was cut short"
+	}
 	if least := s.Thresholds.MinRate; least > 0 {
 		r.Thresholds = []Threshold{{Name: "min_rate", Met: r.Knee >= least, Text: fmt.Sprintf("%.1f/s held, at least %g/s required", r.Knee, least)}}
 	}
@@ -243,6 +246,7 @@ func (s *Sweep) runStep(ctx context.Context, r *SweepResult, p Pace) (*Result, e
 		return nil, err
 	}
 	r.addEventsAndNotes(res)
+	r.Target, r.Settings, r.Machine, r.Versions = res.Target, res.Settings, res.Machine, res.Versions
 	if err := ctx.Err(); err != nil { // an incomplete step says nothing
 		return nil, fmt.Errorf("the sweep was cut short: %w", err)
 	}
@@ -250,7 +254,6 @@ func (s *Sweep) runStep(ctx context.Context, r *SweepResult, p Pace) (*Result, e
 	if err := res.Err(); err != nil && (len(r.Steps) == 0 || res.Errors[kverr.Name(kverr.Corrupt)] > 0) {
 		return nil, err
 	}
-	r.Target, r.Settings, r.Machine, r.Versions = res.Target, res.Settings, res.Machine, res.Versions
 	return res, nil
 }
 
@@ -367,7 +370,10 @@ func (p *Printer) SweepFigures(r *SweepResult) {
 			p.printf(", held back by the generator")
 		}
 	}
-	p.printf("\np99 may be at most %s\n", formatMicros(r.LimitP99))
+	p.printf("\n")
+	if r.LimitP99 > 0 {
+		p.printf("p99 may be at most %s\n", formatMicros(r.LimitP99))
+	}
 	for _, e := range r.Events {
 		p.printf("%7.1f  -- %s\n", e.At, e.Label)
 	}

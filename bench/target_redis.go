@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/url"
 	"strconv"
-	"sync/atomic"
 
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -18,9 +17,9 @@ import (
 // redisTarget sends each operation as one Redis command. It uses the connections of REST, because a client library would
 // repeat commands, and would not say whether a failed one was sent.
 type redisTarget struct {
-	config        RESTConfig
-	pools         []*connPool
-	nextPoolIndex atomic.Uint64
+	config RESTConfig
+	gatewaySet
+	rest *REST // the source of events; nil until Events has found it
 }
 
 // NewRedis returns the Target that speaks Redis's protocol. The addresses are redis://HOST:PORT, or with rediss for TLS. The
@@ -32,6 +31,7 @@ func NewRedis(c RESTConfig) (Target, error) {
 		return nil, errors.New("give at least one address, and positive connections, timeout and value size")
 	}
 	t := &redisTarget{config: c}
+	t.probe, t.probesAlways = t.probeInfo, true
 	for _, a := range c.Addresses {
 		u, err := url.Parse(a)
 		if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.Port() == "" || a != u.Scheme+"://"+u.Host {
@@ -40,7 +40,7 @@ func NewRedis(c RESTConfig) (Target, error) {
 		if u.Scheme == "rediss" {
 			u.Scheme = "https"
 		}
-		t.pools = append(t.pools, newConnPool(u, c))
+		t.add(u, c)
 	}
 	return t, nil
 }
@@ -49,11 +49,10 @@ func (t *redisTarget) Describe() Description {
 	return Description{Name: "redis", Endpoints: t.config.Addresses}
 }
 
-func (t *redisTarget) connPools() []*connPool { return t.pools }
-
 func (t *redisTarget) Close() error {
-	for _, h := range t.pools {
-		h.close()
+	t.close()
+	if t.rest != nil {
+		t.rest.close()
 	}
 	return nil
 }
@@ -101,8 +100,17 @@ func (t *redisTarget) Increment(ctx context.Context, key []byte, delta int64) (i
 
 // do sends one command, exactly once. The text of the reply may be in buffer.
 func (t *redisTarget) do(ctx context.Context, mutates bool, buffer []byte, words ...[]byte) (r redisReply, err error) {
-	h := t.pools[t.nextPoolIndex.Add(1)%uint64(len(t.pools))]
-	err = h.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
+	err = t.send(func(p *connPool) (err error) {
+		r, err = t.doAt(ctx, p, mutates, buffer, words...)
+		return err
+	})
+	return r, err
+}
+
+func (t *redisTarget) doAt(
+	ctx context.Context, p *connPool, mutates bool, buffer []byte, words ...[]byte,
+) (r redisReply, err error) {
+	err = p.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
 		if c.needsAuth && t.config.Token != "" {
 			r, err = t.sendCommand(c, nil, []byte("AUTH"), []byte(t.config.Token))
 			if err != nil || r.isError {

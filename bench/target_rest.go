@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -23,7 +22,7 @@ import (
 // RESTConfig describes how to reach the gateways.
 type RESTConfig struct {
 	// Addresses are the base URLs of the gateways, "http://HOST:PORT" or with https. There must be at least one. Requests
-	// use them in turn.
+	// use them in turn, except for those that have announced their stop.
 	Addresses []string
 	// Connections is the number of connections to each address, and so the maximum number of requests in progress
 	// there. Default 64.
@@ -50,9 +49,8 @@ const (
 // CPU of net/http's client. REST manages a fixed number of connections itself. So a context can cut off a single call,
 // and no request is ever repeated without the caller's knowledge.
 type REST struct {
-	config        RESTConfig
-	pools         []*connPool
-	nextPoolIndex atomic.Uint64
+	config RESTConfig
+	gatewaySet
 }
 
 // Config returns the configuration, with its defaults filled in.
@@ -75,13 +73,13 @@ func NewREST(c RESTConfig) (*REST, error) {
 	if c.Connections < 0 || c.Timeout < 0 || c.MaxValueBytes < 0 {
 		return nil, errors.New("connections, timeout and value size must be positive")
 	}
-	t := &REST{config: c}
+	t := &REST{config: c, gatewaySet: gatewaySet{probe: probeHTTP}}
 	for _, a := range c.Addresses {
 		u, err := url.Parse(a)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
 			return nil, fmt.Errorf("address %q: write http://HOST:PORT", a)
 		}
-		t.pools = append(t.pools, newConnPool(u, c))
+		t.add(u, c)
 	}
 	return t, nil
 }
@@ -91,13 +89,9 @@ func (t *REST) Describe() Description {
 	return Description{Name: "rest", Endpoints: t.config.Addresses}
 }
 
-func (t *REST) connPools() []*connPool { return t.pools }
-
 // Close implements Target.
 func (t *REST) Close() error {
-	for _, h := range t.pools {
-		h.close()
-	}
+	t.close()
 	return nil
 }
 
@@ -141,17 +135,16 @@ func (t *REST) Increment(ctx context.Context, key []byte, delta int64) (number i
 	return number, version, err
 }
 
-// nextPool returns the next gateway in turn.
-func (t *REST) nextPool() *connPool {
-	if len(t.pools) == 1 {
-		return t.pools[0]
-	}
-	return t.pools[t.nextPoolIndex.Add(1)%uint64(len(t.pools))]
+// roundTrip is that of the next gateway.
+func (t *REST) roundTrip(
+	ctx context.Context, mutates bool, fill func(*pooledConn), read func(*fasthttp.Response) error,
+) error {
+	return t.send(func(p *connPool) error { return p.roundTrip(ctx, mutates, fill, read) })
 }
 
 // do sends one request. If it succeeds, do calls ok with the answer, which is valid only during that call.
 func (t *REST) do(ctx context.Context, kind Kind, key, value []byte, version uint64, ok func(*fasthttp.Response)) error {
-	return t.nextPool().roundTrip(ctx, kind.Mutates(), func(c *pooledConn) {
+	return t.roundTrip(ctx, kind.Mutates(), func(c *pooledConn) {
 		c.uri = appendPath(append(c.uri[:0], kvPath...), key)
 		if kind == OpIncr {
 			c.uri = append(append(c.uri, "?incr="...), value...)

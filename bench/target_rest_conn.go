@@ -30,6 +30,7 @@ type connPool struct {
 	undialedConns chan *pooledConn
 	dialSlots     chan struct{} // has an element for each request that may connect
 	unanswered    unansweredCounter
+	gateway       gatewayState
 
 	// idleConns has the idle connections, with the last used one on top. If they were used in turn, the many that a
 	// stall has opened would each stay idle for maxIdleDuration, and every request would connect again.
@@ -122,6 +123,9 @@ func (p *connPool) roundTrip(ctx context.Context, mutates bool, fill func(*poole
 		if err := c.roundTrip(p.config.MaxValueBytes); err != nil {
 			return true, err
 		}
+		if c.response.ConnectionClose() {
+			p.gateway.announceStop()
+		}
 		if c.response.ConnectionClose() || c.reader.Buffered() > 0 { // the next request must not take those bytes for its answer
 			c.disconnect()
 		}
@@ -164,6 +168,9 @@ func (p *connPool) withConn(ctx context.Context, mutates bool, talk func(*pooled
 		return nil
 	}
 	c.disconnect()
+	if !sent && ctx.Err() == nil && p.gateway.hasSubstitute() {
+		return unsentError{noResponseError(ctx, err, false)}
+	}
 	if ctx.Err() == nil {
 		p.unanswered.recordError(err)
 		connTraceFrom(ctx).unanswered = true

@@ -34,7 +34,7 @@ func (t *REST) Send(ctx context.Context, r Request) (Answer, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		kind = OpPut
 	}
-	err := t.nextPool().roundTrip(ctx, kind.Mutates(), func(c *pooledConn) {
+	err := t.roundTrip(ctx, kind.Mutates(), func(c *pooledConn) {
 		if r.Path == "" {
 			c.uri = appendPath(append(c.uri[:0], kvPath...), r.Key)
 		} else {

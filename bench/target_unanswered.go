@@ -35,7 +35,8 @@ type pooledTarget interface {
 type unansweredMonitor struct {
 	pools           []*connPool
 	totals          []unansweredCounter
-	wasUnresponsive []bool // state of each pool at the last poll
+	stops           []int64 // gatewayState.stops of each pool at the last poll
+	wasUnresponsive []bool  // state of each pool at the last poll
 }
 
 func newUnansweredMonitor(t Target) *unansweredMonitor {
@@ -46,13 +47,18 @@ func newUnansweredMonitor(t Target) *unansweredMonitor {
 	w.totals, w.wasUnresponsive = make([]unansweredCounter, len(w.pools)), make([]bool, len(w.pools))
 	for _, h := range w.pools {
 		_, _ = h.unanswered.readAndReset() // discards the counts from before the run
+		w.stops = append(w.stops, h.gateway.stops.Load())
 	}
 	return w
 }
 
-// pollEvents returns an event for each address that has begun to leave requests unanswered.
+// pollEvents returns an event for each address that has begun to leave requests unanswered, or to stop.
 func (m *unansweredMonitor) pollEvents() (events []string) {
 	for i, h := range m.pools {
+		if stops := h.gateway.stops.Load(); stops > m.stops[i] {
+			m.stops[i] = stops
+			events = append(events, h.address+" stops: the other addresses get its requests until it is ready again")
+		}
 		count, last := h.unanswered.readAndReset()
 		if count > 0 && !m.wasUnresponsive[i] {
 			events = append(events, fmt.Sprintf("%s does not answer: %v", h.address, last))

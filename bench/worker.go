@@ -124,7 +124,7 @@ func (w *workerState) runNextOp(ctx context.Context, intended time.Time) error {
 	w.connTrace.unanswered = w.connTrace.unanswered || code == kverr.Deadline || code == kverr.OutcomeUnknown
 	w.recordOp(&opRecord{
 		kind: w.op.Kind, outcome: w.classifyOutcome(ctx, err), scheduledAt: intended, sentAt: start.Add(w.connTrace.connectionWait), endedAt: end, code: code,
-		writtenBytes: w.writtenBytes(), connTrace: w.connTrace,
+		writtenBytes: w.writtenBytes(), readBytes: len(value), connTrace: w.connTrace,
 	})
 	if r.config.Observe != nil {
 		r.config.Observe(Observation{
@@ -232,6 +232,9 @@ func scan(ctx context.Context, target Target, op *Operation) error {
 	if !ok || op.Prefix {
 		return kverr.Newf(kverr.BadRequest, "target %q cannot list keys", target.Describe().Name)
 	}
-	_, err := t.Scan(ctx, op.Key, op.Limit)
+	keys, err := t.Scan(ctx, op.Key, op.Limit)
+	if err == nil && keys == 0 { // an empty listing is fast, and says nothing about the workload
+		return kverr.Newf(kverr.NotFound, "no key follows %q", op.Key)
+	}
 	return err
 }

@@ -146,6 +146,9 @@ func (v *pageView) addResult(d Document) error {
 		Fact{Name: "p99.9", Value: formatMicros(r.Latency.P999)}, Fact{Name: "Slowest", Value: formatMicros(r.Latency.Max)},
 		Fact{Name: "Failed", Value: formatCount(float64(r.Failed)), Note: errorsText(r.Errors), Bad: r.Failed > 0},
 	)
+	if size := r.MeanReadBytes; size > 0 && size != float64(r.Settings.ValueSize) {
+		v.Facts = append(v.Facts, Fact{Name: "Values read", Value: formatCount(size) + " bytes", Note: "on average"})
+	}
 	if r.Generator.Bottleneck {
 		v.Warnings = append(v.Warnings, "The generator was the bottleneck: these figures say more of it than of the target.")
 	}

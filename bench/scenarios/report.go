@@ -188,7 +188,7 @@ func countMovedCopies(before, after map[uint32][]string) (moved, least int) {
 }
 
 // Err returns an error if a write was lost, a check found a violation, or an event failed. It also returns an error if
-// the cluster was not healthy at the end, or if Result has one.
+// no history was checked, if the cluster was not healthy at the end, or if Result has one.
 func (r *Report) Err() error {
 	var wrong []string
 	if r.Lost > 0 {
@@ -198,6 +198,9 @@ func (r *Report) Err() error {
 		if v.Violations > 0 {
 			wrong = append(wrong, fmt.Sprintf("%s: %d violations, the first: %s", v.Check, v.Violations, v.Findings[0]))
 		}
+	}
+	if text, bad := r.linearizabilityText(); bad && len(wrong) == 0 {
+		wrong = append(wrong, "sampled keys: "+text)
 	}
 	for _, s := range r.Steps {
 		wrong = append(wrong, s.Errors...)

@@ -49,7 +49,8 @@ func TestDocumentedExamples(t *testing.T) {
 			continue // the block fetches or builds Kring
 		}
 		code = strings.NewReplacer("bin/kring", kring, documented, d.addr, "dev add", "dev add --data "+data,
-			"--keys 20000", "--keys 2000", "bench run", "bench run --duration 1s", "curl", "curl --silent --show-error --fail").Replace(code)
+			"--keys 20000", "--keys 2000", "--duration 30s", "--duration 2s", "sleep 5", "sleep 1",
+			"curl", "curl --silent --show-error --fail").Replace(code)
 		printed.WriteString(run(code, "sh", "-ec", code))
 	}
 	for _, part := range []string{"hello", "healthy", "# Kring\n"} {

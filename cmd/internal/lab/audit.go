@@ -14,7 +14,7 @@ import (
 )
 
 const auditHelp = `Write new keys, once each, and record the acknowledged writes in a file. Later, for example after a
-fault, run 'kring bench audit verify' to check that none of them was lost.`
+fault, run 'kring bench audit verify' to check that none of them was lost. The command fails if no write is acknowledged.`
 
 func newAuditWrite() *cobra.Command {
 	var (
@@ -38,6 +38,9 @@ func newAuditWrite() *cobra.Command {
 				audit := bench.Audit{Target: t, Acks: acks, Workers: workers, Attempts: attempts}
 				audit.OnSecond = benchProgress(cmd, settings.Count)
 				report, err := audit.Write(ctx)
+				if err == nil {
+					err = report.Err()
+				}
 				return errors.Join(err, acks.Close(), output.WriteJSON(cmd.OutOrStdout(), report))
 			})
 		},
@@ -54,7 +57,8 @@ func newAuditWrite() *cobra.Command {
 }
 
 const auditVerifyHelp = `Read every key that 'kring bench audit write' recorded as acknowledged, through any gateway. The
-command fails if a key is missing or unreadable, or has a different value or an older version.`
+command fails if a key is missing or unreadable, or has a different value or an older version. It also fails if the file
+has no acknowledged write.`
 
 func newAuditVerify() *cobra.Command {
 	var (

@@ -5,7 +5,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,7 +41,24 @@ func NewCommand() *cobra.Command {
 	cli.AddGroup(cmd, "users", "Measure and check your cluster:", newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
 	cli.AddGroup(cmd, "developers", "For Kring's developers:", newRatio(), newHandler(), newCompare(), newCompareTurn(), newStandard(), newCost(),
 		newVolume(), newOverload())
+	surviveClosedPipes(cmd)
 	return cmd
+}
+
+// surviveClosedPipes makes a write to a closed pipe an error in all commands below cmd. Otherwise a reader that leaves,
+// as tee does at Ctrl-C, would end the process before it has saved its results and removed its keys and clusters.
+func surviveClosedPipes(cmd *cobra.Command) {
+	for _, below := range cmd.Commands() {
+		surviveClosedPipes(below)
+	}
+	if run := cmd.RunE; run != nil {
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			caught := make(chan os.Signal, 1)
+			signal.Notify(caught, syscall.SIGPIPE)
+			defer signal.Stop(caught)
+			return run(cmd, args)
+		}
+	}
 }
 
 const (
@@ -76,8 +96,9 @@ type targetFlags struct {
 
 func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.kind, "target", targetREST, "rest: through gateways; client: the Go client, straight to the nodes; redis: Redis's port")
-	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn; redis: redis://HOST:PORT or rediss://HOST:PORT")
-	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil, "client: the coordinators' gRPC addresses, as kring dev prints them")
+	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn unless one stops; redis: redis://HOST:PORT or rediss://HOST:PORT")
+	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil,
+		"client: the coordinators' gRPC addresses, as kring dev prints them; redis: another source of events")
 	cmd.Flags().StringVar(&f.zone, "zone", "", "client: read from copies in this zone, as a gateway with --zone does")
 	cmd.Flags().IntVar(&f.connections, "connections", 0, "rest, redis: maximum connections per gateway (default: one per operation in flight)")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "timeout of each request")

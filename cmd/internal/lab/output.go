@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -39,11 +40,13 @@ type benchOutput struct {
 	histograms *bench.HistogramLog
 	json, html io.Writer
 	files      outputFiles
+
+	endRun context.CancelFunc // set by untilUnread
 }
 
 // open opens the files. If quiet is set, the figures of each second are not printed.
 func (f *runOutputFlags) open(cmd *cobra.Command, quiet bool) (*benchOutput, error) {
-	o := &benchOutput{files: outputFiles{cmd: cmd}, quiet: quiet}
+	o := &benchOutput{files: outputFiles{cmd: cmd}, quiet: quiet, endRun: func() {}}
 	if err := o.openFiles(f); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
@@ -89,7 +92,17 @@ func (o *benchOutput) attach(c *bench.Config) {
 		default:
 			o.printer.Second(s)
 		}
+		onlyText := o.json == nil && o.html == nil && o.csv == nil && o.histograms == nil
+		if onlyText && o.printer.Err() != nil {
+			o.endRun()
+		}
 	}
+}
+
+// untilUnread returns the context of a run. It ends if the text is the only output, and its reader has left.
+func (o *benchOutput) untilUnread(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, o.endRun = context.WithCancel(ctx)
+	return ctx, o.endRun
 }
 
 // save writes the result to the file of --json, and the page to the file of --html.

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
-	"os/signal"
 	"regexp"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -25,7 +23,6 @@ type outputFiles struct {
 	resultOnStdout    bool // a result goes to standard output
 	openFiles         []*os.File
 	regularFileByFlag map[string]os.FileInfo
-	sigpipe           chan os.Signal
 }
 
 // open returns the writer for the path of a flag, or nil if the path is empty. "-" is standard output. It replaces only a regular
@@ -33,10 +30,6 @@ type outputFiles struct {
 func (o *outputFiles) open(flag, path string) (io.Writer, error) {
 	if path == "" {
 		return nil, nil
-	}
-	if o.sigpipe == nil { // otherwise a reader of the text that leaves would end the process, and the result with it
-		o.sigpipe = make(chan os.Signal, 1)
-		signal.Notify(o.sigpipe, syscall.SIGPIPE)
 	}
 	switch {
 	case path == "-" || isFileOf(o.cmd.OutOrStdout(), path):
@@ -95,9 +88,6 @@ func (o *outputFiles) close() error {
 	var failures []error
 	for _, file := range o.openFiles {
 		failures = append(failures, file.Close())
-	}
-	if o.sigpipe != nil {
-		signal.Stop(o.sigpipe)
 	}
 	return errors.Join(failures...)
 }

@@ -113,6 +113,9 @@ func pageOf(path string, document []byte) (report.Document, error) {
 		if err := decode(&r); err != nil {
 			return report.Document{}, err
 		}
+		if r.Scenario == nil || r.Result == nil {
+			return report.Document{}, exit.Usagef("%s is no complete result of kring bench scenario", path)
+		}
 		return r.Page(), nil
 	case kind.Steps != nil:
 		var r bench.SweepResult

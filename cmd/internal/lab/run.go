@@ -18,7 +18,8 @@ import (
 )
 
 const runHelp = `Run a load test against a cluster. The command prints each second's results and the cluster's events,
-and ends with a summary and a verdict.
+and ends with a summary and a verdict. For each join, removal and failover during the run, the summary has its duration,
+and the rate, the latency and the failures before, during and after it.
 
 --rate runs an open loop: operations start on a schedule, and latency counts from the scheduled start, so stalls show in
 full. The service time, counted from the actual start, is printed too. --closed runs a closed loop: each worker starts
@@ -57,6 +58,9 @@ outage. Without thresholds, a slow run exits with 0.
 --sweep finds the knee, the highest rate that the cluster sustains. It runs open loops at rising rates until latency or
 throughput misses its target, and then bisects the last interval. If the load generator was the bottleneck, the knee is
 a lower bound. --sweep-beyond 3 continues up to three times the knee, and --html plots throughput against offered load.
+
+Several gateways: a gateway in --addr that announces its stop gets no requests until it is ready again, so a rolling restart
+needs no proxy. A request that may have arrived is never repeated.
 
 Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
 
@@ -235,17 +239,16 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 
 // measure carries out the runs or the sweep. It prints all results except the last verdict, which it returns.
 func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput) (verdict string, err error) {
-	c.Events, _ = c.Target.(bench.EventSource)
-	if target, ok := c.Target.(*bench.REST); ok { // in a stall, the load occupies all connections of the target
-		config := target.Config()
-		config.Connections = 1
-		events, failure := bench.NewREST(config)
-		if failure != nil {
-			return "", failure
-		}
-		defer func() { err = errors.Join(err, events.Close()) }()
-		c.Events = events
+	ctx, cancel := out.untilUnread(ctx)
+	defer cancel()
+	events, err := f.target.openEventSource(ctx, c.Target)
+	if err != nil {
+		return "", err
 	}
+	if events != c.Target {
+		defer func() { err = errors.Join(err, events.Close()) }()
+	}
+	c.Events, _ = events.(bench.EventSource)
 	if f.sweep.enabled {
 		return f.sweep.run(ctx, c, out, f.quiet)
 	}
@@ -267,6 +270,21 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 		}
 	}
 	return verdict, errors.Join(missed...)
+}
+
+// openEventSource returns the target that reads the cluster's events during a run against load, which may be load itself.
+func (f *targetFlags) openEventSource(ctx context.Context, load bench.Target) (bench.Target, error) {
+	if target, ok := load.(*bench.REST); ok { // in a stall, the load occupies all connections of the target
+		config := target.Config()
+		config.Connections = 1
+		return bench.NewREST(config)
+	}
+	if f.kind == targetRedis && len(f.coordinators) > 0 {
+		direct := *f
+		direct.kind = targetClient
+		return direct.open(ctx)
+	}
+	return load, nil
 }
 
 // runOnce returns the result if the run has started, even with an error.

@@ -148,6 +148,8 @@ func runScenario(ctx context.Context, s *scenarios.Scenario, cluster *scenarioCl
 		return err
 	}
 	defer func() { err = errors.Join(err, sampled.Close()) }()
+	ctx, cancel := out.untilUnread(ctx)
+	defer cancel()
 	var attached bench.Config
 	out.attach(&attached)
 	report, err := scenarios.Run(ctx, scenarios.Config{
