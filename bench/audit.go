@@ -57,9 +57,10 @@ func (r AuditReport) Verdict() string {
 	case r.Acknowledged == 0:
 		return "nothing was checked, because no write was acknowledged"
 	case r.Verified < r.Acknowledged:
-		return fmt.Sprintf("only %s of %s acknowledged writes were found", formatCount(float64(r.Verified)), acknowledged)
+		return fmt.Sprintf("only %s of %s acknowledged writes were found",
+			formatCount(float64(r.Verified)), acknowledged)
 	case r.Acknowledged < r.Keys:
-		return fmt.Sprintf("all %s acknowledged writes are there; the other %s keys of the audit were not acknowledged",
+		return fmt.Sprintf("all %s acknowledged writes are there; the other %s keys were not acknowledged",
 			acknowledged, formatCount(float64(r.Keys-r.Acknowledged)))
 	}
 	return fmt.Sprintf("all %s acknowledged writes are there", acknowledged)

@@ -74,7 +74,9 @@ func (c *scriptedCluster) movesLeft(context.Context) (int, error) { return 0, ni
 
 func (c *scriptedCluster) operations(context.Context) (all []clusterOperation, _ error) {
 	for i, op := range c.script {
-		one := clusterOperation{ID: uint64(i), Kind: op.kind, Node: op.node, State: "running", Started: c.clock(op.begin)}
+		one := clusterOperation{
+			ID: uint64(i), Kind: op.kind, Node: op.node, State: "running", Started: c.clock(op.begin),
+		}
 		if op.end <= c.now() {
 			one.State, one.Ended = "done", c.clock(op.end)
 		}
@@ -89,12 +91,12 @@ func (c *scriptedCluster) silences(context.Context) (map[string]time.Duration, e
 	return map[string]time.Duration{"n2": time.Duration((c.now() - c.diesAt) * float64(time.Second))}, nil
 }
 
-func (c *scriptedCluster) run(t *testing.T, seconds time.Duration) (r *Result) {
+func (c *scriptedCluster) run(t *testing.T, seconds int) (r *Result) {
 	synctest.Test(t, func(t *testing.T) {
 		c.Memory, c.began = NewMemory(), time.Now()
 		r = runMix(t.Context(), t, Config{
 			Target: c, Events: c, Workload: mixOf(t, "put", 10, 16), Pace: Pace{Rate: 100, Workers: 64},
-			Duration: seconds * time.Second,
+			Duration: time.Duration(seconds) * time.Second,
 		})
 	})
 	return r

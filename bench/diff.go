@@ -132,8 +132,8 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	return all, notes, nil
 }
 
-// isComplete reports whether a run has lasted as long as planned. A part of it can show a regression, but not that there
-// is none.
+// isComplete reports whether a run has lasted as long as planned. A part of it can show a regression, but not that
+// there is none.
 func isComplete(r *Result) bool { return !r.Interrupted || r.Settings.Duration == 0 }
 
 // checkComparable returns an error if the runs differ in their settings or the format is wrong. It returns a note for

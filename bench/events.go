@@ -14,7 +14,7 @@ import (
 type ClusterEvent struct {
 	Time  time.Time `json:"time"` // measured by the clock of the coordinators
 	Text  string    `json:"text"`
-	Type  string    `json:"type,omitempty"`  // named as in the REST API; a failover and the steps of a rebalance need one
+	Type  string    `json:"type,omitempty"`  // as in the REST API; failovers and the steps of a rebalance need one
 	Node  string    `json:"node,omitempty"`  // empty unless the event is about one node
 	Count int       `json:"count,omitempty"` // number of affected partitions
 }

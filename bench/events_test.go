@@ -41,7 +41,10 @@ func TestRunSaysThatEventsAreMissing(t *testing.T) {
 		from uint64 // the first request that fails
 		code kverr.Code
 		note string
-	}{{0, kverr.Forbidden, "may not read operations"}, {0, kverr.Unavailable, "not recorded"}, {1, kverr.Unavailable, "may be missing"}} {
+	}{
+		{0, kverr.Forbidden, "may not read operations"}, {0, kverr.Unavailable, "not recorded"},
+		{1, kverr.Unavailable, "may be missing"},
+	} {
 		source := eventsFunc(func(after uint64) (ClusterEvents, error) {
 			if after >= test.from {
 				return ClusterEvents{}, kverr.New(test.code, "no")

@@ -76,7 +76,8 @@ func (p *Printer) Summary(r *Result) {
 func (p *Printer) Figures(r *Result) {
 	p.printf("\n%s: workload %s, %s", r.Target.Name, r.Settings.Workload, loopText(r.Settings))
 	if r.Settings.Keys > 0 {
-		p.printf(", %d keys %s, %s, seed %d", r.Settings.Keys, r.Settings.Distribution, r.valuesText(), r.Settings.Seed)
+		p.printf(", %d keys %s, %s, seed %d",
+			r.Settings.Keys, r.Settings.Distribution, r.valuesText(), r.Settings.Seed)
 	}
 	p.printf("\n%d operations in %.1f s: %.0f/s, %d failed (%s)", r.Operations, r.Elapsed, r.Throughput, r.Failed, formatErrors(r.Errors))
 	if r.CutOff > 0 {

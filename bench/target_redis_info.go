@@ -33,8 +33,8 @@ func (t *redisTarget) probeInfo(ctx context.Context, p *connPool) readiness {
 	return ready
 }
 
-// Events implements EventSource. Redis's protocol has no events, so they come from the HTTP ports of the same gateways.
-// It is not safe for concurrent use.
+// Events implements EventSource. Redis's protocol has no events, so they come from the HTTP ports of the same
+// gateways. It is not safe for concurrent use.
 func (t *redisTarget) Events(ctx context.Context, after uint64) (ClusterEvents, error) {
 	if t.rest == nil {
 		var err error

@@ -9,8 +9,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// clientsCollector exports the figures about clients. While they are not known, as on a coordinator that does not lead,
-// it exports none: a zero would look like an outage.
+// clientsCollector exports the figures about clients. While they are not known, as on a coordinator that does not
+// lead, it exports none: a zero would look like an outage.
 type clientsCollector struct {
 	moves                      *plan.Moves
 	requests, errors, p50, p99 *prometheus.Desc

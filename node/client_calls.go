@@ -35,7 +35,8 @@ func (c *clientCalls) ReportCalls(
 	return &kringv1.ReportCallsResponse{}, nil
 }
 
-// unaryInterceptor counts the unary calls of clients that do not report, and the listings of all for the traffic meter.
+// unaryInterceptor counts the unary calls of clients that do not report, and the listings of all for the traffic
+// meter.
 func (c *clientCalls) unaryInterceptor(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
@@ -66,15 +67,16 @@ func (c *clientCalls) observeListings(ctx context.Context, listings, bytes int) 
 	}
 }
 
-// callsOf returns for how many calls a unary request counts. A listing of all partitions reaches every primary, so only
-// that of the first partition counts it.
+// callsOf returns for how many calls a unary request counts. A listing of all partitions reaches every primary, so
+// only that of the first partition counts it.
 func callsOf(req any) uint64 {
 	switch req := req.(type) {
 	case *kringv1.Request:
 		return 1
 	case *kringv1.ScanRequest:
 		isFirst := func(p *kringv1.ScanRequest_Partition) bool { return p.GetId() == 0 }
-		if !req.GetPositions() && (len(req.GetPartitions()) == 1 || slices.ContainsFunc(req.GetPartitions(), isFirst)) {
+		partitions := req.GetPartitions()
+		if !req.GetPositions() && (len(partitions) == 1 || slices.ContainsFunc(partitions, isFirst)) {
 			return uint64(max(len(req.GetListings()), 1))
 		}
 	}

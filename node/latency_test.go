@@ -24,7 +24,8 @@ func TestVirtualHeartbeatsCountOnlyRequestsOfGoClients(t *testing.T) {
 		})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, gateway.Close()) }()
-		// measured makes ten writes and a listing, and returns how many requests the heartbeats have counted since the start.
+		// measured makes ten writes and a listing, and returns how many requests the heartbeats have counted since the
+		// start.
 		measured := func(cl *client.Client) uint64 {
 			for range 10 {
 				_, err := cl.Put(t.Context(), []byte("k"), nil)

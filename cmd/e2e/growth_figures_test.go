@@ -162,8 +162,8 @@ func figureGrowthPicture(t *testing.T) {
 
 	slices.SortFunc(runs, func(a, b *grown) int { return cmp.Compare(a.gain(), b.gain()) })
 	r := runs[(len(runs)-1)/2]
-	out.Note(t, fmt.Sprintf("The picture's run serves %.0f requests a second before a join of %.0f s, %.0f during it, "+
-		"and %.0f after it.", r.Before.PerSecond, r.Duration, r.During.PerSecond, r.level()))
+	out.Note(t, fmt.Sprintf("The picture's run serves %.0f requests a second before a join of %.0f s, "+
+		"%.0f during it, and %.0f after it.", r.Before.PerSecond, r.Duration, r.During.PerSecond, r.level()))
 	if path := os.Getenv("KRING_FIGURES_PICTURE"); path != "" {
 		require.NoError(t, os.WriteFile(path, r.picture(), 0o600))
 	}

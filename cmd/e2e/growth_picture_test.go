@@ -25,7 +25,8 @@ func (r *grown) picture() []byte {
 		return pictureLeft + (pictureWidth-pictureLeft-pictureRight)*(at-from)/(to-from)
 	}
 	begin, end := x(r.At), x(r.At+r.Duration)
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f 348" font-family="sans-serif" font-size="13" fill="#333">`+"\n", pictureWidth)
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f 348" `+
+		`font-family="sans-serif" font-size="13" fill="#333">`+"\n", pictureWidth)
 	b.WriteString(`<rect width="100%" height="100%" fill="#fff"/>` + "\n")
 	for i, panel := range []struct {
 		title, colour string
@@ -40,7 +41,8 @@ func (r *grown) picture() []byte {
 		}
 		step := math.Pow(10, math.Floor(math.Log10(most))) / 5
 		most = math.Ceil(most/step) * step
-		fmt.Fprintf(&b, `<rect x="%.1f" y="%.0f" width="%.1f" height="%.0f" fill="#eef3e6"/>`+"\n", begin, top, end-begin, panelHeight)
+		fmt.Fprintf(&b, `<rect x="%.1f" y="%.0f" width="%.1f" height="%.0f" fill="#eef3e6"/>`+"\n",
+			begin, top, end-begin, panelHeight)
 		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" font-weight="bold">%s</text>`+"\n", pictureLeft, top-12, panel.title)
 		for _, part := range []float64{0, 0.5, 1} {
 			y := top + panelHeight*(1-part)
@@ -49,7 +51,8 @@ func (r *grown) picture() []byte {
 		}
 		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="`, panel.colour)
 		for j := range seconds {
-			fmt.Fprintf(&b, "%.1f,%.1f ", x(seconds[j].At-seconds[j].Length/2), top+panelHeight*(1-panel.of(&seconds[j])/most))
+			fmt.Fprintf(&b, "%.1f,%.1f ",
+				x(seconds[j].At-seconds[j].Length/2), top+panelHeight*(1-panel.of(&seconds[j])/most))
 		}
 		b.WriteString(`"/>` + "\n")
 		if i == 0 {
@@ -63,7 +66,8 @@ func (r *grown) picture() []byte {
 	fmt.Fprintf(&b, label, x(to), "end", fmt.Sprintf("6 nodes: %.0f (%+.0f%%)", r.level(), 100*(r.gain()-1)))
 	fmt.Fprintf(&b, `<text x="%.1f" y="136" text-anchor="middle">3 nodes join</text>`+"\n", (begin+end)/2)
 	for second := -20; r.At+float64(second) < to-1; second += 20 {
-		fmt.Fprintf(&b, `<text x="%.1f" y="334" text-anchor="middle">%d s</text>`+"\n", x(r.At+float64(second)), second)
+		fmt.Fprintf(&b, `<text x="%.1f" y="334" text-anchor="middle">%d s</text>`+"\n",
+			x(r.At+float64(second)), second)
 	}
 	b.WriteString("</svg>\n")
 	return b.Bytes()

@@ -3,14 +3,14 @@ package plan
 import (
 	"time"
 
-	"github.com/kringdb/kring/internal/clientstats"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 const (
 	// clientReportDelay is the time after which the heartbeats have brought all requests of a moment.
 	clientReportDelay = 250 * time.Millisecond
-	// leaderSearchDuration is the time that members need to find a new leader. Its figures would be too low until then.
+	// leaderSearchDuration is the time that members need to find a new leader. Its figures would be too low until
+	// then.
 	leaderSearchDuration = 2 * time.Second
 	// minClientWindow is the shortest time of which a rate is shown.
 	minClientWindow = time.Second
@@ -19,8 +19,8 @@ const (
 )
 
 // clientFigures computes the figures about clients that operators see. They differ from the throttle's input for Go
-// clients: operators see the calls that those report, with their retries and the way over the network, and the throttle
-// reads how long the nodes took.
+// clients: operators see the calls that those report, with their retries and the way over the network, and the
+// throttle reads how long the nodes took.
 type clientFigures struct {
 	completeSince time.Time // every member reports to this coordinator; zero: it does not lead
 	lastOlderNode time.Time // the last heartbeat of a node that takes no reports of Go clients
@@ -50,7 +50,10 @@ func (f *clientFigures) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	case now.Sub(f.lastOlderNode) > moveReportTTL:
 		report = req.GetClientCalls()
 	}
-	requests := clientstats.Requests(report)
+	requests := report.GetUntimed()
+	for _, count := range report.GetCounts() {
+		requests += count
+	}
 	if requests == 0 && report.GetFailed() == 0 {
 		return
 	}

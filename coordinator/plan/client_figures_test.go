@@ -39,9 +39,11 @@ func TestClientsCountOnceBesideOlderNodes(t *testing.T) {
 func TestNewLeaderShowsNoBacklogAsARate(t *testing.T) {
 	var f clientFigures
 	now, shown := time.Unix(1000, 0), 0
-	for _, seconds := range []time.Duration{4, 1, 1, 1, 1, 4, 1} { // the gateway finds no leader at first, and once more
-		now = now.Add(seconds * time.Second)
-		report := requestsOver(100*uint64(seconds), seconds*time.Second)
+	// The gateway finds no leader at first, and once more.
+	for _, seconds := range []uint64{4, 1, 1, 1, 1, 4, 1} {
+		over := time.Duration(seconds) * time.Second
+		now = now.Add(over)
+		report := requestsOver(100*seconds, over)
 		f.add(&kringv1.HeartbeatRequest{Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Latency: report}, now)
 		f.refresh(now)
 		if f.shown != nil {

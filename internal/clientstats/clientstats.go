@@ -24,8 +24,8 @@ const (
 	maxReportedCount = 1 << 24
 )
 
-// IsFailure reports whether a request has failed through no fault of its client. REST answers these codes with a status
-// of 500 or more.
+// IsFailure reports whether a request has failed through no fault of its client. REST answers these codes with a
+// status of 500 or more.
 func IsFailure(code kverr.Code) bool {
 	switch code {
 	case kverr.Internal, kverr.NotPrimary, kverr.Busy, kverr.Unavailable, kverr.OutcomeUnknown, kverr.Deadline,
@@ -85,15 +85,6 @@ func (c *Counter) Take(period time.Duration) *kringv1.LatencyCounts {
 		}
 	}
 	return report
-}
-
-// Requests returns the number of requests in a report.
-func Requests(report *kringv1.LatencyCounts) uint64 {
-	n := report.GetUntimed()
-	for _, count := range report.GetCounts() {
-		n += count
-	}
-	return n
 }
 
 func bucketOf(micros uint64) int {

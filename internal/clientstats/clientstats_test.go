@@ -17,9 +17,9 @@ func TestLatenciesSurviveTheWayThroughANode(t *testing.T) {
 		client.Observe(NoLatency, 3)
 		client.ObserveFailure()
 		require.True(t, node.Add(client.Take(time.Second)))
-		require.Zero(t, Requests(client.Take(time.Second)))
+		require.Zero(t, requests(client.Take(time.Second)))
 		got := node.Take(time.Second)
-		require.EqualValues(t, 5, Requests(got))
+		require.EqualValues(t, 5, requests(got))
 		require.EqualValues(t, 1, got.GetFailed())
 		require.GreaterOrEqual(t, got.GetUpperMicros()[0], micros)
 		require.LessOrEqual(t, got.GetUpperMicros()[0], micros+micros/32)
@@ -44,9 +44,17 @@ func FuzzAdd(f *testing.F) {
 		var c Counter
 		want := uint64(0)
 		if c.Add(&report) {
-			want = Requests(&report)
+			want = requests(&report)
 		}
-		require.Equal(t, want, Requests(c.Take(0)))
+		require.Equal(t, want, requests(c.Take(0)))
 		require.LessOrEqual(t, want, uint64((buckets+1)*maxReportedCount))
 	})
+}
+
+func requests(report *kringv1.LatencyCounts) uint64 {
+	n := report.GetUntimed()
+	for _, count := range report.GetCounts() {
+		n += count
+	}
+	return n
 }

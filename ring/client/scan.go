@@ -242,7 +242,7 @@ func (s *scan) next(ctx context.Context) (*kringv1.ScanResponse_Item, error) {
 		if !s.lacksValue(item) {
 			return item, err
 		}
-		if item, err = s.fetchValue(context.WithValue(ctx, partOfCall{}, true), item); kverr.CodeOf(err) != kverr.NotFound {
+		if item, err = s.fetchValue(ctx, item); kverr.CodeOf(err) != kverr.NotFound {
 			return item, err
 		}
 	}

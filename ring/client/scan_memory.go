@@ -89,7 +89,7 @@ func (s *scan) fetchValue(ctx context.Context, item *kringv1.ScanResponse_Item) 
 	if !admission.CanFitBytes(ctx, int(item.GetValueBytes())) {
 		return nil, errNoMemory
 	}
-	v, err := s.client.Get(progress.AsJob(ctx), item.GetKey())
+	v, err := s.client.Get(context.WithValue(progress.AsJob(ctx), partOfCall{}, true), item.GetKey())
 	if err != nil {
 		e := *kverr.As(err)
 		e.Message = fmt.Sprintf("reading the value of %.100q (%s): %s",

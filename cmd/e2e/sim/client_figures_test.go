@@ -247,8 +247,12 @@ func sentGoKinds(c *client.Client) []sentKind {
 		kind(1, func(ctx context.Context, key []byte) error { return onlyError(c.Get(ctx, key)) }),
 		kind(1, func(ctx context.Context, key []byte) error { return onlyError(c.DeletePrefix(ctx, key, nil)) }),
 		kind(1, func(ctx context.Context, _ []byte) error { return onlyError(c.CountKeys(ctx, prefix)) }),
-		kind(1, func(ctx context.Context, k []byte) error { return onlyError(c.Atomic(ctx, twoKeys(client.OpPut, k))) }),
-		kind(1, func(ctx context.Context, k []byte) error { return onlyError(c.Atomic(ctx, twoKeys(client.OpGet, k))) }),
+		kind(1, func(ctx context.Context, key []byte) error {
+			return onlyError(c.Atomic(ctx, twoKeys(client.OpPut, key)))
+		}),
+		kind(1, func(ctx context.Context, key []byte) error {
+			return onlyError(c.Atomic(ctx, twoKeys(client.OpGet, key)))
+		}),
 		kind(1, func(ctx context.Context, key []byte) error {
 			return c.Batch(ctx, []client.Op{{Kind: client.OpGet, Key: key}})[0].Err
 		}),
@@ -261,7 +265,8 @@ func sentGoKinds(c *client.Client) []sentKind {
 	}
 }
 
-// own returns the senders' figures of the 5 s before end. The percentiles are those of ranks that are higher by spread.
+// own returns the senders' figures of the 5 s before end. The percentiles are those of ranks that are higher by
+// spread.
 func (s *senders) own(end time.Time, spread float64) (figures [4]float64) {
 	const window = 5 * time.Second
 	s.answersMu.Lock()
@@ -341,7 +346,8 @@ func (s *senders) compareViews() {
 	text := need(ask(s.world, func(ctx context.Context) (string, error) { return s.fetch(ctx, "GET", url, "") }))
 	metric := func(name string) float64 { return number(text, `\nkring_coordinator_clients_`+name+` (\S+)`) }
 	s.compare("the metrics", [4]float64{
-		metric("requests_per_second"), metric("errors_per_second"), 1e6 * metric("p50_seconds"), 1e6 * metric("p99_seconds"),
+		metric("requests_per_second"), metric("errors_per_second"),
+		1e6 * metric("p50_seconds"), 1e6 * metric("p99_seconds"),
 	})
 
 	url = s.gateways()[0] + "/v1/cluster/watch"

@@ -14,7 +14,8 @@ import (
 )
 
 const auditHelp = `Write new keys, once each, and record the acknowledged writes in a file. Later, for example after a
-fault, run 'kring bench audit verify' to check that none of them was lost. The command fails if no write is acknowledged.`
+fault, run 'kring bench audit verify' to check that none of them was lost.
+The command fails if no write is acknowledged.`
 
 func newAuditWrite() *cobra.Command {
 	var (
@@ -57,8 +58,8 @@ func newAuditWrite() *cobra.Command {
 }
 
 const auditVerifyHelp = `Read every key that 'kring bench audit write' recorded as acknowledged, through any gateway. The
-command fails if a key is missing or unreadable, or has a different value or an older version. It also fails if the file
-has no acknowledged write.`
+command fails if a key is missing or unreadable, or has a different value or an older version.
+It also fails if the file has no acknowledged write.`
 
 func newAuditVerify() *cobra.Command {
 	var (

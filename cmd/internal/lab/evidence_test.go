@@ -136,7 +136,8 @@ func TestRunLeavesAGatewayThatStops(t *testing.T) {
 				acceptAfterDelay(w, r)
 			})
 			path := filepath.Join(t.TempDir(), "run.json")
-			code, out, errs := kringf("bench run --workload put --no-load --rate 20 --duration 5s --json %s --addr %s,%s",
+			code, out, errs := kringf(
+				"bench run --workload put --no-load --rate 20 --duration 5s --json %s --addr %s,%s",
 				path, steady, restarting)
 			require.Equal(t, exit.OK, code, errs)
 			text, err := os.ReadFile(path)

@@ -45,8 +45,9 @@ func NewCommand() *cobra.Command {
 	return cmd
 }
 
-// surviveClosedPipes makes a write to a closed pipe an error in all commands below cmd. Otherwise a reader that leaves,
-// as tee does at Ctrl-C, would end the process before it has saved its results and removed its keys and clusters.
+// surviveClosedPipes makes a write to a closed pipe an error in all commands below cmd. Otherwise a reader that
+// leaves, as tee does at Ctrl-C, would end the process before it has saved its results and removed its keys and
+// clusters.
 func surviveClosedPipes(cmd *cobra.Command) {
 	for _, below := range cmd.Commands() {
 		surviveClosedPipes(below)
@@ -96,7 +97,8 @@ type targetFlags struct {
 
 func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.kind, "target", targetREST, "rest: through gateways; client: the Go client, straight to the nodes; redis: Redis's port")
-	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn unless one stops; redis: redis://HOST:PORT or rediss://HOST:PORT")
+	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr},
+		"gateways, used in turn unless one stops; redis: redis://HOST:PORT or rediss://HOST:PORT")
 	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil,
 		"client: the coordinators' gRPC addresses, as kring dev prints them; redis: another source of events")
 	cmd.Flags().StringVar(&f.zone, "zone", "", "client: read from copies in this zone, as a gateway with --zone does")

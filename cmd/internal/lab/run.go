@@ -18,8 +18,8 @@ import (
 )
 
 const runHelp = `Run a load test against a cluster. The command prints each second's results and the cluster's events,
-and ends with a summary and a verdict. For each join, removal and failover during the run, the summary has its duration,
-and the rate, the latency and the failures before, during and after it.
+and ends with a summary and a verdict. For each join, removal and failover during the run, the summary has
+its duration, and the rate, the latency and the failures before, during and after it.
 
 --rate runs an open loop: operations start on a schedule, and latency counts from the scheduled start, so stalls show in
 full. The service time, counted from the actual start, is printed too. --closed runs a closed loop: each worker starts
@@ -59,8 +59,8 @@ outage. Without thresholds, a slow run exits with 0.
 throughput misses its target, and then bisects the last interval. If the load generator was the bottleneck, the knee is
 a lower bound. --sweep-beyond 3 continues up to three times the knee, and --html plots throughput against offered load.
 
-Several gateways: a gateway in --addr that announces its stop gets no requests until it is ready again, so a rolling restart
-needs no proxy. A request that may have arrived is never repeated.
+Several gateways: a gateway in --addr that announces its stop gets no requests until it is ready again, so a
+rolling restart needs no proxy. A request that may have arrived is never repeated.
 
 Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
 
@@ -272,7 +272,8 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 	return verdict, errors.Join(missed...)
 }
 
-// openEventSource returns the target that reads the cluster's events during a run against load, which may be load itself.
+// openEventSource returns the target that reads the cluster's events during a run against load, which may be load
+// itself.
 func (f *targetFlags) openEventSource(ctx context.Context, load bench.Target) (bench.Target, error) {
 	if target, ok := load.(*bench.REST); ok { // in a stall, the load occupies all connections of the target
 		config := target.Config()

@@ -59,7 +59,8 @@ func TestPageShowsOnlyThePresentCluster(t *testing.T) {
 // drawChanged changes the state of the page, draws a part of it, and returns the result of measure. All that happens
 // before the stream can replace the state.
 func drawChanged(p *browser.Page, change, into, part, measure string) (result string) {
-	p.Eval(fmt.Sprintf(`Promise.all(['feed', 'dom', 'changes', 'nodes'].map(name => import('/dashboard/' + name + '.js')))
+	p.Eval(fmt.Sprintf(`Promise.all(['feed', 'dom', 'changes', 'nodes']
+		.map(name => import('/dashboard/' + name + '.js')))
 		.then(([{ state }, { fill }, { present }, { nodes }]) => {
 			%s
 			const into = document.getElementById('%s')
@@ -79,7 +80,8 @@ func TestPageComparesWithTheSecondsBeforeAChange(t *testing.T) {
 	}
 	require.Contains(t, line(`
 		const began = Date.now(), point = (ago, p99) => ({ at: began - 1000 * ago, known: true, p99 })
-		const open = (id, kind, ago) => ({ id, kind, state: 'running', started: new Date(began - 1000 * ago).toISOString() })
+		const open = (id, kind, ago) => ({ id, kind, state: 'running',
+			started: new Date(began - 1000 * ago).toISOString() })
 		state.hour = [55, 45, 35, 25, 15].map(ago => point(ago, 90000)) // a bulk load
 		state.history = [point(1, 2000), point(-1, 7000)]
 		state.operations = [open(902, 'join', 0), open(901, 'drain', 20)]`), "(2.0 ms before)")
@@ -97,10 +99,12 @@ func TestLongTextsLeaveRoomForANodesName(t *testing.T) {
 			const [a, b] = state.members.nodes
 			Object.assign(a, { label: 'up', note: '`+strings.Repeat("a long note ", 40)+`' })
 			a.report.load = {}
-			Object.assign(b, { label: 'sidelined', waiting_copies: 16000, copies: 16000, zone: 'z'.repeat(60), group: 1 })
+			Object.assign(b, { label: 'sidelined', waiting_copies: 16000, copies: 16000 })
+			Object.assign(b, { zone: 'z'.repeat(60), group: 1 })
 			b.report.load = { errors_per_second: 123456 }`, "panel", "nodes({}, {})",
 			`[...into.querySelectorAll('tbody .name')].filter(name => name.scrollWidth > name.clientWidth ||
-				name.getBoundingClientRect().right > name.closest('th').getBoundingClientRect().right + 1).map(n => n.title).join()`,
+				name.getBoundingClientRect().right > name.closest('th').getBoundingClientRect().right + 1)
+				.map(n => n.title).join()`,
 		), "at a width of %d", width)
 	}
 }

@@ -38,7 +38,7 @@ export const stale = () => state.heard > 0 && (state.lost || performance.now() -
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
 
 // knownClients returns the figures about clients, or null: no coordinator answers, or the leader is too new.
-export const knownClients = () => (state.rebalance && !state.rebalance.clients.unknown ? state.rebalance.clients : null)
+export const knownClients = () => (state.rebalance?.clients.unknown ? null : state.rebalance?.clients ?? null)
 
 // heavyNow has the partitions that are hot or large now. The planner remembers a hot one for a while after it has cooled.
 export const heavyNow = () => (state.cluster?.balance?.heavy ?? []).map(p => ({ ...p, hot: p.hot && !p.cooled }))

@@ -27,7 +27,8 @@ func (x *Exchange) observeAnswer(now time.Time) {
 	x.pool.core.ObserveLatency(took, failed)
 }
 
-// ObserveBrokenAnswer counts the failure of a listing or a deletion whose answer has begun, unless its client has left.
+// ObserveBrokenAnswer counts the failure of a listing or a deletion whose answer has begun, unless its client has
+// left.
 func (x *Exchange) ObserveBrokenAnswer(err error) {
 	counted := x.ForKeys && x.Status < http.StatusBadRequest && isRangePath(x.Request.URL.Path)
 	if counted && x.Request.Context().Err() == nil && clientstats.IsFailure(kverr.CodeOf(err)) {
