@@ -192,6 +192,11 @@ func (s *senders) sentRESTKinds(gateway string) []sentKind {
 	return []sentKind{
 		kind(1, true, "PUT", "/v1/kv/KEY?TIMEOUT", "value"),
 		kind(1, true, "GET", "/v1/kv/KEY?TIMEOUT", ""),
+		{1, true, func(ctx context.Context, key string) error { // the gateway has a longer timeout
+			ctx, cancel := context.WithTimeout(ctx, senderTimeout)
+			defer cancel()
+			return s.request(ctx, "GET", gateway+"/v1/kv/"+key, "")
+		}},
 		kind(1, true, "DELETE", "/v1/kv/KEY?TIMEOUT", ""),
 		kind(1, true, "POST", "/v1/kv/KEY?incr=1&TIMEOUT", ""),
 		kind(1, false, "GET", "/v1/kv/KEY?nonsense=1", ""),

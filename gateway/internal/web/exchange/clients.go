@@ -10,8 +10,11 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// observeAnswer counts a client's request when its answer begins. A client that has left while it waited for the
-// cluster has seen its own timeout, so its request has failed too.
+// minClientTimeout is the wait for the cluster after which a client that leaves has seen its own timeout, so that its
+// request has failed. One that leaves earlier has lost interest, as at the end of a long poll.
+const minClientTimeout = 100 * time.Millisecond
+
+// observeAnswer counts a client's request when its answer begins.
 func (x *Exchange) observeAnswer(now time.Time) {
 	if !x.ForKeys || x.ObservedPerLine {
 		return
@@ -22,7 +25,8 @@ func (x *Exchange) observeAnswer(now time.Time) {
 	}
 	failed := x.Status >= http.StatusInternalServerError
 	if x.Outcome == kverr.Name(kverr.Canceled) {
-		failed = x.ClusterLatency > 0 || isRangePath(x.Request.URL.Path)
+		waited := x.ClusterLatency > 0 || isRangePath(x.Request.URL.Path)
+		failed = waited && now.Sub(x.LatencyStart) >= minClientTimeout
 	}
 	x.pool.core.ObserveLatency(took, failed)
 }
