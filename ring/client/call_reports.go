@@ -23,6 +23,8 @@ const (
 	callReportTimeout  = time.Second
 	// lastCallReportTimeout bounds the report in Close, without which a short program would never be counted.
 	lastCallReportTimeout = 100 * time.Millisecond
+	// maxCallReportAttempts bounds the age of reported calls. Those of a long outage would appear as a spike after it.
+	maxCallReportAttempts = 5
 )
 
 // callReporter counts the client's calls for the cluster's figures about clients. A node cannot do that: it sees each
@@ -34,6 +36,7 @@ type callReporter struct {
 	hasCalls  atomic.Bool   // a report is due
 	wake      chan struct{} // capacity 1; receives when hasCalls is set
 	nodeIndex atomic.Uint32 // selects the node that gets the reports
+	failures  atomic.Uint32 // reports that have failed since the last success
 }
 
 // partOfCall is the key of a context whose calls belong to one that is counted.
@@ -89,7 +92,7 @@ func (r *callReporter) run(ctx context.Context) {
 	}
 }
 
-// report sends the counts to a node that the client already uses. If that fails, the next calls take them to another.
+// report sends the counts to a node that the client already uses. If that fails, the next report tries another.
 func (r *callReporter) report(ctx context.Context, timeout time.Duration) {
 	if r == nil || !r.hasCalls.Swap(false) {
 		return
@@ -110,12 +113,14 @@ func (r *callReporter) report(ctx context.Context, timeout time.Duration) {
 	n := nodes[r.nodeIndex.Load()%uint32(len(nodes))]
 	_, err := kringv1.NewClientServiceClient(n.conn).ReportCalls(ctx, &kringv1.ReportCallsRequest{Calls: calls})
 	if err == nil {
+		r.failures.Store(0)
 		return
 	}
 	r.nodeIndex.Add(1)
 	// After a timeout, the node may have the report. An older node has counted the requests itself.
-	if status.Code(err) == codes.Unavailable {
+	if status.Code(err) == codes.Unavailable && r.failures.Add(1)%maxCallReportAttempts != 0 {
 		r.calls.Add(calls)
+		r.markDue()
 	}
 }
 
