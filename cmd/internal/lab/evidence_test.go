@@ -151,3 +151,16 @@ func TestRunLeavesAGatewayThatStops(t *testing.T) {
 		})
 	}
 }
+
+// Earlier releases ignored --coordinators beside --target redis, so scripts may name some that do not run.
+func TestRedisRunNeedsNoCoordinator(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		noCoordinator := strings.TrimPrefix(clitest.Serve(t, acceptAfterDelay), "http://")
+		flags := targetFlags{kind: targetRedis, coordinators: []string{noCoordinator}, timeout: time.Second}
+		source, err := flags.openEventSource(t.Context(), bench.NewMemory())
+		require.NoError(t, err)
+		_, err = source.(bench.EventSource).Events(t.Context(), 0)
+		require.ErrorContains(t, err, "no coordinator", "a note of the run says why it has no events")
+		require.NoError(t, source.Close())
+	})
+}

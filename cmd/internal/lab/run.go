@@ -283,10 +283,26 @@ func (f *targetFlags) openEventSource(ctx context.Context, load bench.Target) (b
 	if f.kind == targetRedis && len(f.coordinators) > 0 {
 		direct := *f
 		direct.kind = targetClient
-		return direct.open(ctx)
+		events, err := direct.open(ctx)
+		if err != nil {
+			return &missingEvents{Target: load, reason: err}, nil //nolint:nilerr // the run reports it in a note
+		}
+		return events, nil
 	}
 	return load, nil
 }
+
+// missingEvents is a source of events that could not be opened. The load does not depend on it.
+type missingEvents struct {
+	bench.Target
+	reason error
+}
+
+func (m *missingEvents) Events(context.Context, uint64) (bench.ClusterEvents, error) {
+	return bench.ClusterEvents{}, m.reason
+}
+
+func (*missingEvents) Close() error { return nil }
 
 // runOnce returns the result if the run has started, even with an error.
 func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (*bench.Result, error) {
