@@ -53,6 +53,8 @@ type Recorder struct {
 	total          opStats
 	tickCounts     opStats // keeps its histograms from one tick to the next
 	seconds        []Second
+	details        []secondDetail // one for each of seconds
+	detailErr      error
 	events         []Event
 	reportedEvents int    // number of events that are already in a Second
 	moveProgress   Second // only Moved and MovesLeft, for the next Second
@@ -77,6 +79,7 @@ type opStats struct {
 	errorsByKind         [kindCount]map[kverr.Code]uint64
 	totalOps             uint64 // all operations, whatever their outcome
 	userBytes            uint64 // bytes of keys and values in successful writes
+	reads, readBytes     uint64 // successful gets, and the bytes of their values
 	interruptedOps       uint64
 	interruptedUnsentOps uint64
 	queuedForConnOps     uint64 // operations that found all connections in use
@@ -84,6 +87,7 @@ type opStats struct {
 	lateOps              uint64
 	lateBlockedOps       uint64
 	skippedOps           uint64
+	stall                stall
 }
 
 func newRecorder(start time.Time) *Recorder {
@@ -166,6 +170,7 @@ func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64
 		return s, false
 	}
 	r.seconds = append(r.seconds, s)
+	r.keepDetail(sum)
 	return s, true
 }
 
@@ -179,6 +184,7 @@ func ensureHistogram(h *histogram) histogram {
 
 func (o *opStats) add(e *opRecord) {
 	o.totalOps++
+	o.stall.merge(stallOf(e))
 	if e.connectionWait > 0 {
 		ensureHistogram(&o.connectionWait).record(e.connectionWait)
 	}
@@ -193,6 +199,9 @@ func (o *opStats) add(e *opRecord) {
 		ensureHistogram(&o.latency[e.kind]).record(e.latency())
 		ensureHistogram(&o.serviceTime[e.kind]).record(e.endedAt.Sub(e.sentAt))
 		o.userBytes += uint64(e.writtenBytes)
+		if e.kind == OpGet {
+			o.reads, o.readBytes = o.reads+1, o.readBytes+uint64(e.readBytes)
+		}
 	case outcomeFailed:
 		ensureHistogram(&o.failedLatency).record(e.latency())
 		if !e.unanswered {
@@ -240,6 +249,7 @@ func (o *opStats) merge(from *opStats) {
 	}
 	o.totalOps += from.totalOps
 	o.userBytes += from.userBytes
+	o.reads, o.readBytes = o.reads+from.reads, o.readBytes+from.readBytes
 	o.interruptedOps += from.interruptedOps
 	o.interruptedUnsentOps += from.interruptedUnsentOps
 	o.queuedForConnOps += from.queuedForConnOps
@@ -247,6 +257,7 @@ func (o *opStats) merge(from *opStats) {
 	o.lateOps += from.lateOps
 	o.lateBlockedOps += from.lateBlockedOps
 	o.skippedOps += from.skippedOps
+	o.stall.merge(from.stall)
 }
 
 // reset sets all counts to zero, and keeps the memory of the histograms.

@@ -3,6 +3,7 @@ package bench
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -37,6 +38,8 @@ type Result struct {
 	Generator   Generator         `json:"generator"`
 	Events      []Event           `json:"events"`
 	Seconds     []Second          `json:"seconds"`
+	// Changes has the joins, removals, other operations and failovers that the run has seen through Config.Events.
+	Changes []Change `json:"changes,omitempty"`
 	// Account is nil in the results of earlier releases.
 	Account *Account `json:"account,omitempty"`
 	// Processes is the resource use of the measured processes. UserBytes is the number of bytes of keys and values in
@@ -46,6 +49,9 @@ type Result struct {
 	ProcessSeconds  []ProcessSecond `json:"process_seconds,omitempty"`
 	UserBytes       uint64          `json:"user_bytes_written"`
 	DiskPerUserByte float64         `json:"disk_bytes_per_user_byte,omitempty"`
+	// MeanReadBytes is the mean size of the values that single reads returned. Earlier runs may have left other sizes
+	// than Settings.ValueSizes.
+	MeanReadBytes float64 `json:"mean_read_value_bytes,omitempty"`
 	// FewestOfAWorker is the smallest number of operations that a worker of a closed loop has completed in the measured
 	// part. If it is 0, a worker has made no progress.
 	FewestOfAWorker uint64 `json:"fewest_of_a_worker,omitempty"`
@@ -108,6 +114,9 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 		return nil, err
 	}
 	res.Operations, res.UserBytes = res.Latency.Count, total.userBytes
+	if total.reads > 0 {
+		res.MeanReadBytes = float64(total.readBytes) / float64(total.reads)
+	}
 	if res.FailedAfter, err = total.failedLatency.summarizeWithHDR(); err != nil {
 		return nil, err
 	}
@@ -136,6 +145,9 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 	res.Notes = append(res.Notes, r.unanswered.notes()...)
 	if r.eventPoller != nil {
 		res.Notes = append(res.Notes, r.eventPoller.notes()...)
+		if res.Changes, err = rec.measureChanges(r.eventPoller.changes.all(), stopped); err != nil {
+			return nil, err
+		}
 	}
 	res.Thresholds = c.Thresholds.evaluate(res)
 	return res, nil
@@ -176,7 +188,7 @@ func (r *Result) WriteJSON(w io.Writer) error {
 	return nil
 }
 
-// Err returns an error if values were read back with wrong bytes, or if every operation failed or hung.
+// Err returns an error if values were read back with wrong bytes, or if no operation succeeded.
 func (r *Result) Err() error {
 	switch n := r.Errors[kverr.Name(kverr.Corrupt)]; {
 	case n > 0:
@@ -185,6 +197,8 @@ func (r *Result) Err() error {
 		return fmt.Errorf("all of %d operations failed: %s", r.Failed, formatErrors(r.Errors))
 	case r.Operations == 0 && r.failedOrMissingOps() > 0:
 		return fmt.Errorf("none of %d operations was answered", r.failedOrMissingOps())
+	case r.Operations == 0:
+		return errors.New("nothing was measured, because no operation ended in the measured part")
 	}
 	return nil
 }

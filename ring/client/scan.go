@@ -84,8 +84,10 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 			defer s.startReadAhead(ctx)()
 		}
 		s.long = r.Limit == 0 || r.Limit > 2*maxScanPageKeys // A page would leave most of a node's buffer unread.
+		report := listingReport{reporter: c.reporter, began: c.reporter.begin(ctx)}
 		for n := 0; r.Limit == 0 || n < r.Limit; n++ {
 			item, err := s.next(ctx)
+			report.observe(ctx, err)
 			if err != nil {
 				yield(Item{}, err)
 				return
@@ -105,7 +107,9 @@ func (c *Client) CountKeys(ctx context.Context, r Range) (uint64, error) {
 	}
 	s := newScan(c, &r)
 	s.countOnly = true
+	began := c.reporter.begin(ctx)
 	err := s.fillSources(ctx)
+	c.reporter.end(ctx, began, err)
 	return s.count.Load(), err
 }
 

@@ -383,6 +383,7 @@ func (s *listStream) fail(e *kverr.Error) error {
 	}{newStreamError(e, e.Error()), s.listing.encodeCursor(s.lastKey)})...)
 	if s.flush() == nil {
 		flushBeforeAbort(s.exchange)
+		s.exchange.ObserveBrokenAnswer(e)
 	}
 	return s.abort()
 }
