@@ -24,7 +24,7 @@ func NewRoot(commands ...*cobra.Command) *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			err := config.Apply(cmd, os.LookupEnv)
-			warnOfUnknownVariables(cmd, os.Environ())
+			warnOfIneffectiveSettings(cmd, os.Environ())
 			return exit.With(exit.Usage, err)
 		},
 		Args: RangeArgs(0, 0, "a command"),
@@ -50,7 +50,7 @@ func Execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr
 	code := exit.Code(err)
 	if wantsJSON(cmd, args) {
 		warnings, _ := UnknownVariables(root, os.Environ())
-		printProblem(stderr, err, warnings)
+		printProblem(stderr, err, append(warnings, config.FileWarnings(cmd)...))
 		return code
 	}
 	if err == nil {

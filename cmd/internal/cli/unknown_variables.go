@@ -23,13 +23,14 @@ func UnknownVariables(root *cobra.Command, environ []string) (warnings, services
 	return warnings, services
 }
 
-// warnOfUnknownVariables prints a warning for each environment variable that looks like a setting but is none. Members log the
-// warnings, and one more line with the variables that Kubernetes sets.
-func warnOfUnknownVariables(cmd *cobra.Command, environ []string) {
+// warnOfIneffectiveSettings prints the warnings about the environment and the file. Members log the warnings, and one
+// more line with the variables that Kubernetes sets.
+func warnOfIneffectiveSettings(cmd *cobra.Command, environ []string) {
 	if isCompletion(cmd) || wantsJSON(cmd, nil) { // Execute prints the warnings in JSON
 		return
 	}
 	warnings, services := UnknownVariables(cmd.Root(), environ)
+	warnings = append(warnings, config.FileWarnings(cmd)...)
 	warn := func(text string) { fmt.Fprintf(cmd.ErrOrStderr(), "kring: warning: %s\n", text) }
 	if cmd.Flags().Lookup("cluster-name") != nil { // cmd runs a member
 		format := cmd.Flags().Lookup("log-format").Value.String()

@@ -69,7 +69,10 @@ func Apply(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	if file == nil || file.Value.String() == "" {
 		return nil
 	}
-	values, err := loadFile(file.Value.String(), cmd)
+	values, warnings, err := loadFile(file.Value.String(), cmd)
+	if err == nil {
+		err = cmd.Flags().SetAnnotation(FileFlag, fileWarningsAnnotation, warnings)
+	}
 	if err != nil {
 		return err
 	}

@@ -24,16 +24,16 @@ type fileSetting struct {
 }
 
 // loadFile returns the file's settings for cmd. The command's own section takes precedence over the top level.
-func loadFile(path string, cmd *cobra.Command) ([]fileSetting, error) {
+func loadFile(path string, cmd *cobra.Command) (values []fileSetting, warnings []string, _ error) {
 	text, err := parse.File(path, maxFileBytes)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	values, err := parseFile(text, cmd)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	if values, err = parseFile(text, cmd); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return values, nil
+	warnings, err = warningsOf(path, text, values)
+	return values, warnings, err
 }
 
 func parseFile(file []byte, cmd *cobra.Command) ([]fileSetting, error) {
