@@ -84,6 +84,9 @@ const SettingsUnsure Kind = "settings_unsure"
 // LossHeld is a warning: the cluster has lost writes, and its backups keep the moment before that until its release.
 const LossHeld Kind = "loss_held"
 
+// PlainConnections is a warning: a member has an identity, but also accepts members without one.
+const PlainConnections Kind = "plain_connections"
+
 // StandbyBehind makes a standby degraded: it could not take over with the source's recent keys.
 const StandbyBehind Kind = "standby_behind"
 
@@ -92,7 +95,7 @@ var (
 		StandbyBehind}
 	warningKinds = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
 		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
-		LossHeld}
+		LossHeld, PlainConnections}
 )
 
 // Kinds returns all kinds of this release.

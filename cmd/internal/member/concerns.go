@@ -19,7 +19,13 @@ func (c *CommonConfig) identityConcerns() []*kringv1.Concern {
 	if c.Security.File == nil {
 		return nil
 	}
-	return c.Security.File.Concerns(time.Now())
+	out := c.Security.File.Concerns(time.Now())
+	if c.Security.AcceptPlain {
+		out = append(out, concern.New(concern.PlainConnections,
+			"once all members have an identity, restart them with --accept-insecure in place of --insecure, and then with neither",
+			"has an identity, but also accepts connections without one"))
+	}
+	return out
 }
 
 // concerns returns the concerns of a node's identity, zone, stop and replaced data directories.

@@ -77,9 +77,12 @@ func (m *Member) webCertificates(c *CommonConfig, h *HTTP) (*identity.WebCertifi
 	if m.webCerts != nil {
 		return m.webCerts, nil
 	}
-	hosts := h.AllowedHosts
-	if host, _, err := net.SplitHostPort(h.Advertise); err == nil && !slices.Contains(hosts, host) {
-		hosts = append(slices.Clone(hosts), host)
+	hosts := slices.Clone(h.AllowedHosts)
+	for _, address := range []string{h.Advertise, h.ListenTLS, h.Redis.ListenTLS} { // no interface needs to list them
+		host, _, err := net.SplitHostPort(address)
+		if err == nil && host != "" && !net.ParseIP(host).IsUnspecified() && !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
+		}
 	}
 	certificates, err := identity.NewWebCertificates(c.Security.File, identity.WebFiles{Certificate: h.Certificate, Key: h.Key}, hosts, c.Logger)
 	if err != nil {
