@@ -98,7 +98,8 @@ func reasonToAwaitNodes(members []gossip.Member, needed int, withinBootstrapWait
 	}
 	switch {
 	case len(used) > 0:
-		return fmt.Sprintf("nodes of an existing cluster are there (%s), and no coordinator has its data: start the coordinators with their "+
+		return fmt.Sprintf("an operator: nodes of an existing cluster are there (%s), and no coordinator has its data: "+
+			"start the coordinators with their "+
 			"old directories, or run 'kring coordinator restore' or 'kring coordinator rebuild'; for a new cluster, stop these nodes and "+
 			"restart the coordinators", strings.Join(used[:min(len(used), maxNamedNodes)], ", "))
 	case withinBootstrapWait && fresh < needed:
@@ -177,6 +178,9 @@ func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	census := evaluateBootstrap(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.legacyFoundingValues(), members)
 	if err := c.cfg.Gossip.SetFreshSeen(census.digest); err != nil {
 		return err
+	}
+	if census.waitReason != "" { // the status shows it after "waiting for"
+		census.waitReason = "coordinators: " + census.waitReason
 	}
 	// A single coordinator sees all expected ones immediately. If this coordinator has addresses to join, it must
 	// look for others there before it founds a cluster.

@@ -49,6 +49,7 @@ type Summary struct {
 type collector struct {
 	Config
 	gateways map[string]string // addresses by ID
+	removed  map[string]bool   // nodes that only gossip knows, by Member.String
 
 	mu      sync.Mutex
 	archive *zip.Writer
@@ -57,7 +58,7 @@ type collector struct {
 
 // Collect writes a zip archive to w. A member that does not answer is no error: the summary and missing.txt name it.
 func Collect(ctx context.Context, w io.Writer, config Config) (Summary, error) {
-	c := &collector{Config: config, gateways: map[string]string{}, archive: zip.NewWriter(w)}
+	c := &collector{Config: config, gateways: map[string]string{}, removed: map[string]bool{}, archive: zip.NewWriter(w)}
 	members, err := c.listMembers(ctx)
 	if err != nil {
 		return Summary{}, err
@@ -97,6 +98,10 @@ func (c *collector) listMembers(ctx context.Context) ([]Member, error) {
 	if err != nil {
 		c.recordMissing("the coordinators' list of members", err.Error())
 	}
+	for _, m := range members {
+		isRegistered := slices.ContainsFunc(registered.Nodes, func(n api.Node) bool { return n.Node == m.ID })
+		c.removed[m.String()] = err == nil && m.Role == "node" && !isRegistered
+	}
 	for _, m := range registered.Coordinators {
 		members = append(members, Member{Role: "coordinator", ID: m.ID})
 	}
@@ -131,6 +136,10 @@ func (c *collector) addMember(ctx context.Context, m Member) error {
 	report, err := c.fetchReport(ctx, m)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if err != nil && c.removed[m.String()] {
+		c.summary.Members--
+		return ctx.Err()
+	}
 	if err != nil {
 		c.recordMissing(m.String(), err.Error())
 		return ctx.Err()

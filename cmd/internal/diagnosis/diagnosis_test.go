@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"archive/zip"
 	"bytes"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -57,6 +59,15 @@ func TestCollectKeepsWhatItGets(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "kring-debug/gateway/_._g1/goroutines.txt", archive.File[0].Name)
 	require.Equal(t, "kring-debug/missing.txt", archive.File[len(archive.File)-1].Name)
+
+	mux.HandleFunc(api.MembersPath, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"nodes": []}`)
+	})
+	summary, err = Collect(t.Context(), new(bytes.Buffer), config)
+	require.NoError(t, err)
+	require.Equal(t, []int{1, 1}, []int{summary.Members, summary.Answered}, "a removed node is not missing")
+	require.NotContains(t, strings.Join(summary.Missing, "\n"), "n1")
 
 	for _, profile := range []string{"", "-1s", "1h", "soon"} {
 		answer := httptest.NewRecorder()

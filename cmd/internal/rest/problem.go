@@ -82,13 +82,15 @@ type Problem struct {
 func (p *Problem) Error() string {
 	text := cmp.Or(p.Detail, p.Title, http.StatusText(p.Status))
 	if p.Code == "" {
-		if strings.Contains(text, "HTTP request to an HTTPS server") { // net/http
+		if strings.Contains(text, "HTTP request to an HTTPS server") || strings.Contains(text, "port serves HTTPS") {
 			return "the port expects HTTPS: write https:// in --addr"
 		}
 		return fmt.Sprintf("answered %d %s without a code of Kring's: is it a Kring gateway?", p.Status, text)
 	}
 	return fmt.Sprintf("%s (%d %s)", text, p.Status, p.Code)
 }
+
+var errUnknownAuthority = errors.New("to trust the gateway's certificate, name the cluster's ca.pem with --ca or KRING_CA")
 
 // Codes of problems that have their own exit codes.
 const (

@@ -220,6 +220,9 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 		return nil, refusal
 	}
 	failure.elapsed = time.Since(began)
+	if _, unknown := errors.AsType[x509.UnknownAuthorityError](errors.Join(failure.failures...)); unknown {
+		failure.failures = append(failure.failures, errUnknownAuthority)
+	}
 	if !failure.connected && !timedOut(failure.failures) && ctx.Err() == nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(failure.failures...))
 	}

@@ -88,7 +88,7 @@ func newTokenCreate() *cobra.Command {
 				return exit.With(exit.Usage, err)
 			}
 			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				if _, err := coordinators.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: t}, kringv1.AccessServiceClient.PutToken); err != nil {
+				if err := putToken(ctx, cmd.ErrOrStderr(), c, t); err != nil {
 					return err
 				}
 				if secret != "" {
@@ -106,6 +106,25 @@ func newTokenCreate() *cobra.Command {
 	f.StringVar(&expires, "expires", "", "time until the token expires, such as 90d; empty: never")
 	f.Uint32Var(&rate, "rate", 0, "requests a second, at each gateway and node; 0: no limit")
 	return cmd
+}
+
+// putToken stores a token, and says so if that replaces another one.
+func putToken(ctx context.Context, stderr io.Writer, c *coordinators.Client, t *kringv1.Token) error {
+	before, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
+	if err != nil {
+		return err
+	}
+	_, err = coordinators.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: t}, kringv1.AccessServiceClient.PutToken)
+	hasSameName := func(old *kringv1.Token) bool { return old.GetName() == t.GetName() }
+	if err != nil || !slices.ContainsFunc(before.GetList().GetTokens(), hasSameName) {
+		return err
+	}
+	if t.GetName() == access.Anonymous {
+		fmt.Fprintln(stderr, "Replaced the rights of requests without a token.")
+	} else {
+		fmt.Fprintf(stderr, "Replaced the token %s. Requests with its old secret now get 401.\n", t.GetName())
+	}
+	return nil
 }
 
 func newTokenGenerate() *cobra.Command {
