@@ -77,7 +77,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check platform-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))
@@ -280,7 +280,12 @@ tidy:
 tidy-check:
 	cd $(PEERS) && $(GO) mod tidy -diff
 
-lint: tidy-check golangci proto-lint proto-breaking proto-check api-check dashboard-check
+lint: tidy-check golangci proto-lint proto-breaking proto-check api-check dashboard-check platform-check
+
+# No test runs on these systems, but the manual says that the binary and the Go client compile for them.
+platform-check:
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/kring
+	GOOS=windows GOARCH=amd64 $(GO) build ./ring/client
 
 # The dashboard's JavaScript agrees with openapi.json. Needs npm.
 dashboard-check:

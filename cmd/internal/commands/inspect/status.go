@@ -24,7 +24,7 @@ import (
 const statusHelp = `Show the health of the cluster, what is wrong, and what helps.
 
   healthy    every partition serves, and the cluster has all its copies and
-             coordinators: any one member may stop
+             coordinators; with three of each, any one member may stop
   degraded   every partition serves, but copies or members are missing, or
              there is a "problem"
   partial    some partitions do not serve
