@@ -25,7 +25,8 @@ package ring
 //	   nodes list folders, and mark renewals in their logs
 //	13 nodes mark renewals within transactions
 //	14 nodes keep the order of pipelined writes
-const NewestLevel = 14
+//	15 coordinators keep the intent of each move, and count a copy for an operation when it has arrived
+const NewestLevel = 15
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5

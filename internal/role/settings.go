@@ -24,6 +24,10 @@ const AtomicRenewalLevel = 13
 // PipelineLevel is the cluster level from which a write can name the request that must precede it in the log.
 const PipelineLevel = 14
 
+// IntentLevel is the cluster level from which coordinators keep the intent of each move, and count a copy for an
+// operation when it has arrived.
+const IntentLevel = 15
+
 // UncertainSettingsText begins the event of restored coordinators that have found different settings of unknown age.
 const UncertainSettingsText = "the restored coordinators cannot tell which settings are the newest"
 
