@@ -47,6 +47,10 @@ type Placement struct {
 	Lead Replica
 	// Later is the number of further copies that later plans move, because the partition is on its way to another group.
 	Later int
+	// Destination has the holders after all later plans. It is nil unless the plan has looked ahead.
+	Destination []Replica
+	// Group is the Member.Group whose nodes should hold the partition; 0: the plan has no groups.
+	Group uint32
 	// Preferred is the choice of the consistent-hash ring.
 	Preferred NodeID
 	// Reason says why the partition should change.
@@ -90,6 +94,9 @@ type Target struct {
 	Version    uint64      // version of the partition map that it was computed for
 	Placements []Placement // Placements[i] is partition i's
 	Nodes      []NodeTarget
+	// Held is the number of partitions whose moves for balance would return a copy (see Intent.Visited). It is 0 until
+	// no other move is left.
+	Held int
 }
 
 // Room is how many more bytes a node can take, joiners not subtracted. Negative numbers admit not even an empty copy.
@@ -117,6 +124,11 @@ type PlanOptions struct {
 	Preferred []NodeID
 	// Weights name the heavy partitions.
 	Weights Weights
+	// Intents has the partitions whose earlier moves matter for this plan.
+	Intents map[PartitionID]Intent
+	// LookAhead lets a plan with groups or large partitions take only steps that later plans will not revise. It takes
+	// several times as long.
+	LookAhead bool
 }
 
 // Plan returns where every partition should be, and moves as little as it can. It is pure and does not depend on the
@@ -125,7 +137,8 @@ type PlanOptions struct {
 //  1. Every surviving copy stays, except for the moves below. A partition takes part in at most one move in a plan, and
 //     only if its in-sync set is complete and alive. So a plan costs at most one copy of three.
 //  2. Joiners count as copies, so a plan continues the moves in progress instead of choosing other nodes. If a
-//     partition has too many copies with them, the one that it needs least leaves. Missing copies are refilled, in
+//     partition has too many copies with them, the one that its Intent names leaves, or else the one that it needs
+//     least. Missing copies are refilled, in
 //     partitions with the fewest copies first. The preferred owner gets the copy unless another node lacks far more;
 //     otherwise weighted rendezvous hashing chooses the node. Copies are spread over zones, and no node gets more than
 //     ceil(share·1.05).
@@ -141,8 +154,14 @@ type PlanOptions struct {
 //
 // A node gets only copies that fit. A node that stands aside gets one only by rules 2 and 3, if no better node can.
 //
-// If each plan is carried out before the next one is made, nothing is left to move after a few rounds.
+// If each plan is carried out before the next one is made, nothing is left to move after a few rounds. With groups and
+// heavy partitions, only Intent.Visited guarantees that.
 func Plan(t *Table, options PlanOptions) (*Target, error) {
+	if options.LookAhead && (t.Settings.GroupSize > 0 || len(options.Weights.Bytes.Heavy) > 0) {
+		if target, err := planTowardsDestinations(t, options); target != nil || err != nil {
+			return target, err
+		}
+	}
 	p, err := loadPlacer(t, options)
 	if err != nil {
 		return nil, err
@@ -150,6 +169,14 @@ func Plan(t *Table, options PlanOptions) (*Target, error) {
 	p.run(t)
 	target := p.buildTarget(t.Partitions)
 	target.Version = t.Version
+	if p.refusedReturn && p.countMovingPartitions() == 0 {
+		if p, err = loadPlacer(t, options); err != nil {
+			return nil, err
+		}
+		p.allowsReturns = true
+		p.run(t)
+		target.Held = p.countMovingPartitions()
+	}
 	return target, nil
 }
 

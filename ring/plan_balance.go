@@ -20,7 +20,7 @@ func (p *placer) dropSurplus() {
 }
 
 func (p *placer) dropSurplusOf(part *placedPartition) {
-	for !part.offline && part.fullyReplicated && len(part.holders) > p.copiesPerPartition {
+	for !part.offline && !part.keepsSource && part.fullyReplicated && len(part.holders) > p.copiesPerPartition {
 		h := p.pickCopyToEvict(part, func(holder) bool { return true })
 		if h.hasData && (!p.mayEvict(part, h) || part.copiesWithData() == 1) {
 			return
@@ -152,7 +152,7 @@ func (p *placer) fillNode(node int32, goal int) {
 			if round == 0 && c.cost >= 0 {
 				break
 			}
-			if !n.checkSpace(c.part) {
+			if !p.acceptsForBalance(c.part, node) {
 				continue
 			}
 			if from := p.pickDonor(c.part, node, round, primaries); from != none {

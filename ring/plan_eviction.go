@@ -1,22 +1,32 @@
 package ring
 
+import "slices"
+
 // evictionCandidate is a copy that may have to leave its partition.
 type evictionCandidate struct {
 	holder
 	*placedNode
 	colocation                                int
 	isLarge                                   bool // its partition is large
+	leaves                                    bool // its partition has a destination without it
 	groupsLend                                bool // see placer
 	outsideGroup, isDesiredPrimary, isPrimary bool // a single copy is no primary here, because no other could take over
 }
 
-// evictionOrder has the comparisons that choose the copy that a partition needs least. Each reports whether a should leave before b, and
-// the first that tells them apart decides. The last step of a move drops that copy. So a comparison must agree with the step that has
-// begun the move: otherwise the joiner leaves, and the next plan sends it again.
-var evictionOrder = [...]func(a, b evictionCandidate) bool{
-	evictDownFirst, evictDrainingFirst, evictColocatedFirst, evictYieldingFirst, evictOutOfGroupFirst, evictHigherLargeLoadFirst, keepDesiredPrimary, evictAboveMaxFirst, evictAboveMinEvenIfPrimary, keepPrimary,
+// evictionRule reports whether a should leave before b. In a list of rules, the first that tells them apart decides.
+type evictionRule func(a, b evictionCandidate) bool
+
+// requiredEvictionOrder protects redundancy, so it overrules the Intent of a move.
+var requiredEvictionOrder = []evictionRule{evictDownFirst, evictDrainingFirst, evictColocatedFirst, evictYieldingFirst}
+
+// evictionOrder chooses the copy that a partition needs least, if no Intent names it. It then guesses what an earlier
+// plan wanted. So a rule must agree with the step that may have begun the move: otherwise the joiner leaves, and the
+// next plan sends it again.
+var evictionOrder = append(slices.Clip(requiredEvictionOrder),
+	evictOutOfDestinationFirst, evictFullerYieldingFirst, evictOutOfGroupFirst, evictHigherLargeLoadFirst,
+	keepDesiredPrimary, evictAboveMaxFirst, evictAboveMinEvenIfPrimary, keepPrimary,
 	evictNonReceivingFirst, evictFullerFirst, evictJoinerFirst,
-}
+)
 
 // evictDownFirst: the content of a copy on a node that is down cannot be checked.
 func evictDownFirst(a, b evictionCandidate) bool { return !a.alive && b.alive }
@@ -27,9 +37,14 @@ func evictDrainingFirst(a, b evictionCandidate) bool { return a.draining && !b.d
 // evictColocatedFirst agrees with spreadZones.
 func evictColocatedFirst(a, b evictionCandidate) bool { return a.colocation > b.colocation }
 
-// evictYieldingFirst agrees with evacuateNodes for yielding nodes. Of two, the fuller one is relieved.
-func evictYieldingFirst(a, b evictionCandidate) bool {
-	return !a.hasShare && (b.hasShare || !a.draining && a.copies.load > b.copies.load)
+// evictYieldingFirst agrees with evacuateNodes for yielding nodes.
+func evictYieldingFirst(a, b evictionCandidate) bool { return !a.hasShare && b.hasShare }
+
+func evictOutOfDestinationFirst(a, b evictionCandidate) bool { return a.leaves && !b.leaves }
+
+// evictFullerYieldingFirst relieves the fuller of two yielding nodes.
+func evictFullerYieldingFirst(a, b evictionCandidate) bool {
+	return !a.hasShare && !a.draining && a.copies.load > b.copies.load
 }
 
 // evictOutOfGroupFirst agrees with returnCopiesToGroups. The copy in its group counts already.
@@ -73,14 +88,20 @@ func evictJoinerFirst(a, b evictionCandidate) bool { return a.joining && !b.join
 
 // evictsBefore reports whether part needs one copy less than the other.
 func (p *placer) evictsBefore(part *placedPartition, one, other holder) bool {
-	candidateOf := func(h holder) evictionCandidate {
-		return evictionCandidate{
-			holder: h, placedNode: &p.nodes[h.node], colocation: p.colocationScore(part, h.node, h.node), isLarge: part.largeWeight > 0, groupsLend: p.groupsLend,
-			outsideGroup: p.isOutsideGroup(part, h.node), isDesiredPrimary: part.desiredPrimary == h.node, isPrimary: part.primary == h.node && p.copiesPerPartition > 1,
-		}
+	return precedes(evictionOrder, p.evictionCandidateOf(part, one), p.evictionCandidateOf(part, other))
+}
+
+func (p *placer) evictionCandidateOf(part *placedPartition, h holder) evictionCandidate {
+	return evictionCandidate{
+		holder: h, placedNode: &p.nodes[h.node], colocation: p.colocationScore(part, h.node, h.node),
+		isLarge: part.largeWeight > 0, groupsLend: p.groupsLend, outsideGroup: p.isOutsideGroup(part, h.node),
+		isDesiredPrimary: part.desiredPrimary == h.node, isPrimary: part.primary == h.node && p.copiesPerPartition > 1,
+		leaves: part.destination != nil && p.isMisplaced(part, h.node),
 	}
-	a, b := candidateOf(one), candidateOf(other)
-	for _, first := range evictionOrder {
+}
+
+func precedes(order []evictionRule, a, b evictionCandidate) bool {
+	for _, first := range order {
 		if before := first(a, b); before != first(b, a) {
 			return before
 		}

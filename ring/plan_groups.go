@@ -10,8 +10,9 @@ import (
 
 // group is a group of nodes in the working state of Plan.
 type group struct {
-	nodes []int32
-	quota // counts the partitions whose group it is
+	number uint32 // Member.Group
+	nodes  []int32
+	quota  // counts the partitions whose group it is
 }
 
 // addGroups finds the groups and their shares. With fewer than two that can hold partitions, the plan has no groups.
@@ -28,7 +29,7 @@ func (p *placer) addGroups(t *Table) {
 			continue
 		}
 		if _, known := index[number]; !known {
-			index[number], groups = int32(len(groups)), append(groups, group{})
+			index[number], groups = int32(len(groups)), append(groups, group{number: number})
 		}
 		n.group = index[number]
 		groups[n.group].nodes = append(groups[n.group].nodes, int32(i))
@@ -172,7 +173,8 @@ func (p *placer) pickNodeInGroup(part *placedPartition, from int32) int32 {
 		} else if !mayReturnToGroup(p.groupsLend, giver, n, 1) {
 			continue
 		}
-		if (best == none || ratio < least) && !part.hasCopyOn(to) && p.keepsSpread(part, from, to) && n.canAccept(part) {
+		if (best == none || ratio < least) && !part.hasCopyOn(to) && p.keepsSpread(part, from, to) &&
+			p.acceptsForBalance(part, to) {
 			best, least = to, ratio
 		}
 	}

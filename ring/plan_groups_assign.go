@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// The partition map does not store the group of a partition. It is the one with most of its copies, until the balance of the groups gives it
-// another. The balance first chooses partitions that already have a copy in the new group. So each plan continues the moves of the last one.
+// The group of a partition is the one that its Intent names, or else the one with most of its copies, until the balance
+// of the groups gives it another. The balance first chooses partitions that already have a copy in the new group.
 
 // assignGroups gives each partition a group. Heavy partitions come first, as they do among nodes.
 func (p *placer) assignGroups() {
@@ -14,6 +14,11 @@ func (p *placer) assignGroups() {
 		return
 	}
 	p.setGroupBounds()
+	for i := range p.partitions {
+		if g := p.intendedGroup(&p.partitions[i]); g != none {
+			p.assignGroup(&p.partitions[i], g)
+		}
+	}
 	p.assignByCopies()
 	p.balanceHeavyAcrossGroups(p.large.parts, func(part *placedPartition) float64 { return part.largeWeight }, func(*placedPartition) bool { return true })
 	p.balanceHeavyAcrossGroups(p.hot.parts, func(part *placedPartition) float64 { return part.hotWeight }, p.mayMoveForLoad)
@@ -145,7 +150,8 @@ func (p *placer) emptiestGroup(groups iter.Seq[int32], may func(int32) bool) int
 // mayMoveToGroup reports whether a group can become the new group of part: the move has begun or can begin, and the group has a place for each
 // copy.
 func (p *placer) mayMoveToGroup(part *placedPartition, to int32) bool {
-	if to == part.group || !part.stable && p.copiesInGroup(part, to) == 0 {
+	committed := len(part.intent.Visited) > 0 && p.intendedGroup(part) != none // nothing has changed since its choice
+	if to == part.group || committed || !part.stable && p.copiesInGroup(part, to) == 0 {
 		return false
 	}
 	places := 0

@@ -148,7 +148,8 @@ func (b *hotBalancer) moveCopy(from int32) bool {
 		}
 		return filterIndexes(nodes, wanted, func(to int32) bool {
 			n := &b.nodes[to]
-			return (overloaded || b.underloaded(to)) && !part.hasCopyOn(to) && n.eligibleAsPrimary(part) && b.pickHolderToReplace(part, to) != none && n.canAccept(part)
+			return (overloaded || b.underloaded(to)) && !part.hasCopyOn(to) && n.eligibleAsPrimary(part) &&
+				b.pickHolderToReplace(part, to) != none && b.acceptsForBalance(part, to)
 		})
 	})
 	if found {

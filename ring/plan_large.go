@@ -39,7 +39,7 @@ func (p *placer) copyReceivers(part *placedPartition, from int32, wanted func(in
 		nodes = 0
 	}
 	return filterIndexes(nodes, wanted, func(to int32) bool {
-		return !part.hasCopyOn(to) && p.keepsGroupAndSpread(part, from, to) && p.nodes[to].canAccept(part)
+		return !part.hasCopyOn(to) && p.keepsGroupAndSpread(part, from, to) && p.acceptsForBalance(part, to)
 	})
 }
 

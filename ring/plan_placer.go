@@ -93,7 +93,10 @@ type placedPartition struct {
 	fullyReplicated bool  // at least placer.copiesPerPartition in-sync copies are alive
 	stable          bool  // the same, and none is joining: one copy may move
 	copyEvicted     bool  // a copy with data has moved in this plan
+	keepsSource     bool  // its only copy stays until the successor has the data, but no longer counts as load
 	offline         bool
+	intent          Intent
+	destination     []int32 // nodes, see plan_destination.go; nil: not known
 
 	hotWeight, largeWeight float64 // its weights; 0: it is ordinary
 	group                  int32   // index in placer.groups, or none
@@ -125,6 +128,10 @@ type placer struct {
 	groups            []group // nil: the plan has none
 	groupsLend        bool    // a node is underfilled or overfilled by its group, so copies may leave their groups for balance
 	returningToGroups bool    // the plan moves a copy to its group
+
+	allowsReturns bool      // Intent.Visited does not bind
+	refusedReturn bool      // Intent.Visited has ruled out a receiver
+	retainedRatio []float64 // see measureRetainedCopies; nil: all copies are on nodes with a share, or can move there
 }
 
 func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
@@ -168,6 +175,7 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 			owner = p.indexOfNode(p.preferredNodes[i])
 		}
 		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, desiredPrimary: none, group: none, preferredNode: owner, fullyReplicated: true, stable: true}
+		p.partitions[i].intent = options.Intents[PartitionID(i)]
 		if options.Bytes != nil && len(options.Rooms) > 0 {
 			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
 		}
@@ -266,7 +274,7 @@ func (p *placer) setCopyBounds() {
 	for i := range p.nodes {
 		p.nodes[i].copies.heavyOffset = p.large.asOrdinaryPartitions(p.nodes[i].largeWeight)
 	}
-	p.computeMachineShares(len(p.partitions) - len(p.large.parts))
+	p.computeCopyShares(len(p.partitions) - len(p.large.parts))
 	for i := range p.nodes {
 		p.nodes[i].copies.setBounds(p.copyTolerance())
 	}
@@ -318,13 +326,26 @@ func (p *placer) loadPartitions(partitions []Partition) {
 			to.desiredPrimary = to.primary
 		}
 	}
-	if len(p.large.parts) > 0 {
+	p.measureRetainedCopies()
+	if len(p.large.parts) > 0 || p.retainedRatio != nil {
 		p.setCopyBounds()
 	}
 }
 
 // run takes the steps of a plan. Each step builds on the results of the earlier ones.
 func (p *placer) run(t *Table) {
+	p.restoreRedundancy(t)
+	p.returnCopiesToGroups()
+	p.balanceLarge()
+	p.balanceHotWithMoves()
+	p.fillUnderloaded()
+	p.shedOverloaded()
+	p.choosePrimaries()
+}
+
+// restoreRedundancy takes the steps that come before all moves for balance.
+func (p *placer) restoreRedundancy(t *Table) {
+	p.dropReplacedCopies()
 	if t.Settings.GroupSize > 0 {
 		p.addGroups(t.Grouped())
 		p.assignGroups()
@@ -335,12 +356,6 @@ func (p *placer) run(t *Table) {
 	p.evacuateNodes(ReasonDrain)
 	p.spreadZones()
 	p.evacuateNodes(ReasonBalance) // runs after the zones, so that it takes no place that would add one
-	p.returnCopiesToGroups()
-	p.balanceLarge()
-	p.balanceHotWithMoves()
-	p.fillUnderloaded()
-	p.shedOverloaded()
-	p.choosePrimaries()
 }
 
 // buildTarget converts the plan to a Target.
@@ -366,6 +381,9 @@ func (p *placer) buildTarget(now []Partition) *Target {
 		to.Primary = p.nodes[from.primary].replica
 		if from.desiredPrimary != none {
 			to.Lead = p.nodes[from.desiredPrimary].replica
+		}
+		if from.group != none {
+			to.Group = p.groups[from.group].number
 		}
 		if now != nil {
 			to.Reason = p.changeReason(to, &now[i])

@@ -105,10 +105,64 @@ func computeShares(zones [][]*quota, copies, partitions int) {
 	}
 }
 
+// measureRetainedCopies finds the copies that yielding nodes cannot give away, because no other place keeps the zones.
+// retainedRatio[k] becomes the part of all partitions that have k of them.
+func (p *placer) measureRetainedCopies() {
+	counts := make([]float64, p.replicas+1)
+	for i := range p.partitions {
+		part, retained := &p.partitions[i], 0
+		for _, h := range part.holders {
+			n := &p.nodes[h.node]
+			retained += oneIf(!n.hasShare && !n.draining && !p.hasOtherPlace(part, h.node))
+		}
+		counts[min(retained, p.replicas)]++
+	}
+	if all := float64(len(p.partitions)); counts[0] < all {
+		for _, count := range counts {
+			p.retainedRatio = append(p.retainedRatio, count/all)
+		}
+	}
+}
+
+// hasOtherPlace reports whether a node with a share could hold the copy of part on from, without a loss of spread. A
+// partition with a surplus may have that node already.
+func (p *placer) hasOtherPlace(part *placedPartition, from int32) bool {
+	if len(part.holders) > p.copiesPerPartition && !slices.ContainsFunc(part.holders, func(h holder) bool {
+		return p.colocationScore(part, h.node, h.node) > p.colocationScore(part, from, from)
+	}) {
+		return true
+	}
+	for i := range p.nodes {
+		if p.nodes[i].hasShare && !part.hasCopyOn(int32(i)) && p.keepsSpread(part, from, int32(i)) {
+			return true
+		}
+	}
+	return false
+}
+
+// computeCopyShares divides those copies of so many partitions that yielding nodes do not retain. Otherwise the other
+// nodes would all be below their shares, and none would give a copy to a new node.
+func (p *placer) computeCopyShares(partitions int) {
+	if p.retainedRatio == nil {
+		p.computeMachineShares(p.replicas, partitions)
+		return
+	}
+	shares := make([]float64, len(p.nodes))
+	for retained, ratio := range p.retainedRatio[:p.replicas] {
+		p.computeMachineShares(p.replicas-retained, partitions)
+		for i := range p.nodes {
+			shares[i] += float64(ratio * p.nodes[i].copies.share)
+		}
+	}
+	for i := range p.nodes {
+		p.nodes[i].copies.share = math.Round(shares[i]*1e6) / 1e6
+	}
+}
+
 // computeMachineShares is computeShares for nodes that may share machines. If there is a machine for each copy, a machine holds a
 // partition at most once, and its nodes divide its share by weight. Otherwise the copies are spread evenly over the machines.
 // The shares then ignore zones. With more than three copies, zones may keep a node from reaching its share.
-func (p *placer) computeMachineShares(partitions int) {
+func (p *placer) computeMachineShares(copies, partitions int) {
 	zones, onMachine := make([][]*quota, p.zoneCount), make([][]*quota, p.machineCount)
 	machines, zoneOf, counting := make([]quota, p.machineCount), make([]int32, p.machineCount), 0
 	for i := range p.nodes {
@@ -120,8 +174,8 @@ func (p *placer) computeMachineShares(partitions int) {
 			onMachine[n.machine] = append(onMachine[n.machine], &n.copies)
 		}
 	}
-	if counting < p.replicas && p.machineCount < len(p.nodes) {
-		computeShares(onMachine, p.replicas, partitions)
+	if counting < copies && p.machineCount < len(p.nodes) {
+		computeShares(onMachine, copies, partitions)
 		return
 	}
 	for m := range machines {
@@ -129,7 +183,7 @@ func (p *placer) computeMachineShares(partitions int) {
 			zones[zoneOf[m]] = append(zones[zoneOf[m]], &machines[m])
 		}
 	}
-	computeShares(zones, p.replicas, partitions)
+	computeShares(zones, copies, partitions)
 	for m := range machines {
 		distributeSameCap(onMachine[m], machines[m].share)
 	}

@@ -51,7 +51,7 @@ func (p *placer) addMissingCopiesTo(partitions []*placedPartition) {
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) isGoodReceiver(part *placedPartition, node int32) bool {
-	if node == none || part.largeWeight > 0 || p.isOutsideGroup(part, node) || !p.nodes[node].copies.belowMax() || part.hasCopyOn(node) || !p.nodes[node].canAccept(part) {
+	if node == none || part.largeWeight > 0 || p.isMisplaced(part, node) || !p.nodes[node].copies.belowMax() || part.hasCopyOn(node) || !p.nodes[node].canAccept(part) {
 		return false
 	}
 	leaving := p.drainingHolder(part)
@@ -115,7 +115,7 @@ func (p *placer) nodeCost(part *placedPartition, node int32) float64 {
 // Only a re-replication, a drain or a move off a full disk may use a node that stands aside or yields. A re-replication
 // does so last, because its partition needs another in-sync copy more than another zone. Only it may leave a disk low.
 func (p *placer) pickNodeForCopy(part *placedPartition, leaving int32, why Reason) int32 {
-	best, bestOrder, bestCost := none, [6]int{}, 0.0
+	best, bestOrder, bestCost := none, [7]int{}, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		if n.standing > StandingAside || !n.acceptsCopies && why > ReasonDrain || part.hasCopyOn(int32(i)) {
@@ -135,9 +135,10 @@ func (p *placer) pickNodeForCopy(part *placedPartition, leaving int32, why Reaso
 		if part.largeWeight > 0 {
 			tier, cost = 0, n.largeLoadRatio(part.largeWeight)
 		}
-		order := [6]int{
+		order := [7]int{
+			oneIf(slices.Contains(part.intent.Behind, n.replica.Node)),
 			oneIf(tight), oneIf(why == ReasonRepair && !n.acceptsCopies), p.colocationScore(part, int32(i), leaving), oneIf(!n.acceptsCopies),
-			oneIf(p.isOutsideGroup(part, int32(i)) || n.overfilledByGroup && tier == 3), tier,
+			oneIf(p.isMisplaced(part, int32(i)) || part.destination == nil && n.overfilledByGroup && tier == 3), tier,
 		}
 		if best == none || cmp.Or(slices.Compare(order[:], bestOrder[:]), cmp.Compare(cost, bestCost)) < 0 {
 			best, bestOrder, bestCost = int32(i), order, cost
@@ -192,13 +193,18 @@ func (p *placer) addCopy(part *placedPartition, node int32) {
 // replaceCopy moves a copy of part from node from to node to. If partitions have a single copy, the old one stays until the
 // new one has the data. A later plan then drops it as surplus. The load of from counts as if the copy had left.
 func (p *placer) replaceCopy(part *placedPartition, from, to int32) {
-	if p.copiesPerPartition == 1 && !p.initialLayout && part.holderOn(from).hasData {
-		part.copyEvicted = true
-		p.nodes[from].adjustCopyCount(part, -1)
-	} else {
-		p.removeCopy(part, from)
-	}
+	p.releaseCopy(part, from)
 	p.addCopy(part, to)
+}
+
+// releaseCopy is the half of replaceCopy that concerns the old copy.
+func (p *placer) releaseCopy(part *placedPartition, node int32) {
+	if p.copiesPerPartition == 1 && !p.initialLayout && part.holderOn(node).hasData && part.copiesWithData() == 1 {
+		part.copyEvicted, part.keepsSource = true, true
+		p.nodes[node].adjustCopyCount(part, -1)
+	} else {
+		p.removeCopy(part, node)
+	}
 }
 
 // holderOn returns the copy of part on node. If there is none, its node is none.

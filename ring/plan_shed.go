@@ -48,7 +48,8 @@ func (p *placer) pickReceiver(part *placedPartition, from int32, upToMax bool) i
 	best, ratio := none, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		if !n.copies.hasRoom(upToMax) || part.hasCopyOn(int32(i)) || !n.canAccept(part) || !p.mayMoveForBalance(part, from, int32(i)) {
+		if !n.copies.hasRoom(upToMax) || part.hasCopyOn(int32(i)) || !p.acceptsForBalance(part, int32(i)) ||
+			!p.mayMoveForBalance(part, from, int32(i)) {
 			continue
 		}
 		if r := n.copies.loadRatio(1); best == none || r < ratio {
@@ -81,7 +82,7 @@ func (p *placer) shedViaChain(node int32) bool {
 			}
 			left := unseen[:0]
 			for _, to := range unseen {
-				if part.hasCopyOn(to) || !p.nodes[to].checkSpace(part) || !p.keepsGroupAndSpread(part, at, to) {
+				if part.hasCopyOn(to) || !p.acceptsForBalance(part, to) || !p.keepsGroupAndSpread(part, at, to) {
 					left = append(left, to)
 					continue
 				}
