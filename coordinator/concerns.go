@@ -70,7 +70,7 @@ func (c *Coordinator) evaluateHealth(s *state.State, now time.Time) (v healthRep
 	c.concerns.mu.Unlock()
 	offset := c.heartbeats.clusterTime(s.Table, now).Sub(wallNow(now))
 	in.Nodes, in.Gateways = c.heartbeats.healthReports(s.Table, oldVersion, offset, now)
-	in.Slow = c.slowDetector.SlowNodes()
+	in.Slow, in.HeldPartitions = c.slowDetector.SlowNodes(), c.planner.HeldPartitions()
 	if sample := c.copySizes.lastSample(); sample != nil {
 		v.balance = weigh.Balance(s.Table, s.Weights, sample, c.planner.Targets())
 		in.Balance, in.BusiestKeys, in.LargestKeys = v.balance, sample.BusiestKeys, sample.LargestKeys

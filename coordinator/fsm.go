@@ -146,6 +146,17 @@ func (m *stateMachine) operatorControl() state.Control {
 	return m.state.Control()
 }
 
+// controlAndTable returns operatorControl and the partition map of the same moment, so that the intents fit the map.
+func (m *stateMachine) controlAndTable() (state.Control, *ring.Table) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	control := m.state.Control()
+	if m.state.Restored != nil { // its map is not published
+		control.Intents = state.Intents{}
+	}
+	return control, m.mapFeed.table()
+}
+
 // operations returns all stored operations, sorted by id. The result must not be modified.
 func (m *stateMachine) operations() []*kringv1.Operation {
 	m.mu.Lock()

@@ -13,11 +13,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// remainingWork returns what the current plan has left to do. It reads the operations before the partition map, so a plan for
-// this map takes them into account.
+// remainingWork returns what the current plan has left to do.
 func (c *Coordinator) remainingWork(now time.Time) *plan.Remaining {
-	l := &plan.Remaining{Control: c.fsm.operatorControl(), Table: c.mapFeed.table(), Under: map[ring.PartitionID]plan.Share{}, Pace: c.moves.Pace(), Now: now,
-		CopyCost: movecost.OverheadBytes}
+	l := &plan.Remaining{Under: map[ring.PartitionID]plan.Share{}, Pace: c.moves.Pace(), Now: now}
+	l.Control, l.Table = c.fsm.controlAndTable()
+	l.CopyCost = movecost.OverheadBytes
 	var report kringv1.GetRebalanceResponse
 	c.moves.Report(&report, now)
 	for _, t := range report.GetTransfers() {

@@ -209,6 +209,9 @@ func (c *Coordinator) getRebalanceStatus(context.Context, *kringv1.GetRebalanceR
 		resp.MovesLeft++
 		resp.BytesLeft += left
 	}
+	for _, m := range l.LaterMoves() {
+		resp.MovesLeft, resp.BytesLeft = resp.GetMovesLeft()+1, resp.GetBytesLeft()+m.Bytes
+	}
 	resp.EtaMillis = l.MillisLeft()
 	resp.Nodes = l.Balance()
 	return resp, nil

@@ -9,7 +9,7 @@ import (
 
 // planMoves takes the next steps of the plan: it proposes changes and requests handovers.
 func (l *leader) planMoves(now time.Time) error {
-	t := l.mapFeed.table()
+	control, t := l.fsm.controlAndTable()
 	v := l.heartbeats.healthView(t, l.gossipLiveness(), now)
 	if !t.Formed() || v == nil {
 		return nil
@@ -17,12 +17,12 @@ func (l *leader) planMoves(now time.Time) error {
 	if l.rollbackDetector.Result().RolledBack() { // an old map may name too few copies, or the wrong ones
 		return nil
 	}
-	control := l.fsm.operatorControl()
 	in := &plan.Input{
 		Table: t, View: v, Preferred: l.preferredOwners(t),
 		Out:       nodesToReplace(t, v, l.fsm.memberStateTimes(), l.fsm.sidelining(), l.cfg.OutAfter, l.heartbeats.clusterTime(t, now)),
 		Rebalance: weigh.EffectiveLimits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.copySizes.estimator(l.heartbeats.meanCopyOnDisk), Measured: l.copySizes.measuredSizes(),
 		Weights: weigh.ForPlan(control.Weights, l.heartbeats.clusterTime(t, now)), HasClients: l.moves.HasClients(),
+		Intents: control.Intents,
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {

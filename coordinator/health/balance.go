@@ -65,3 +65,13 @@ func (l *concernList) addBalancePaused(in *Input) {
 		l.add("", concern.New(concern.BalancePaused, "run 'kring rebalance resume'", "the automatic balance is paused"))
 	}
 }
+
+// addHeldMoves adds a concern if the planner has stopped the balance, because further moves would undo earlier ones.
+func (l *concernList) addHeldMoves(in *Input) {
+	if in.HeldPartitions > 0 {
+		l.add("", concern.New(concern.MovesHeld,
+			"check the shares in 'kring rebalance'; the next change of a node, a weight or the groups ends the hold",
+			"moves for balance of %s are held, because they would undo earlier moves",
+			wording.Plural(in.HeldPartitions, "partition")))
+	}
+}

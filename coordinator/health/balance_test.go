@@ -54,3 +54,12 @@ func TestPauseOfTheBalanceIsAWarning(t *testing.T) {
 		require.Len(t, l, count)
 	}
 }
+
+func TestHeldMovesAreAWarning(t *testing.T) {
+	var l concernList
+	l.addHeldMoves(&Input{})
+	require.Empty(t, l)
+	l.addHeldMoves(&Input{HeldPartitions: 2})
+	require.Equal(t, "moves for balance of 2 partitions are held, because they would undo earlier moves", l[0].GetReason())
+	require.False(t, l[0].GetDegrades())
+}

@@ -55,6 +55,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addSharedFailureDomains(in.State.Table)
 	l.addHeavyPartitions(in)
 	l.addBalancePaused(in)
+	l.addHeldMoves(in)
 	l.addTooFewPartitions(in.State.Table)
 	l.addStoppedBackups(in)
 	l.addDataLossConcerns(in)

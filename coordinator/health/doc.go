@@ -27,6 +27,8 @@ type Input struct {
 	Level        *kringv1.Level
 	Slow         map[ring.NodeID]string // why each node that holds up the others is slow
 	Balance      *kringv1.Balance       // nil: not measured
+	// HeldPartitions is the number of partitions whose moves for balance would return a copy.
+	HeldPartitions int
 	// The busiest and the largest key of some heavy partitions.
 	BusiestKeys, LargestKeys map[ring.PartitionID]string
 }

@@ -135,7 +135,9 @@ func (m *Plan) chooseChanges(in *Input) {
 		m.markPausedJoiners(in, p, v)
 		if v.removable != removeNothing && !m.membersChanged && len(m.changes) < maxChangesPerRefresh && v.mayRemoveCopies(in, p) {
 			next, why := v.withoutRemovable(p)
-			m.changes = append(m.changes, changeCommand(&next, why))
+			change := changeCommand(&next, why)
+			change.Inputs = m.inputsHash
+			m.changes = append(m.changes, change)
 		} else if v.desiredPrimary != (PrimaryWish{}) { // a handover names an epoch, so it would fail beside the change
 			m.desiredPrimaries = append(m.desiredPrimaries, v.desiredPrimary)
 		}
@@ -216,7 +218,10 @@ func (m *Plan) startJoiners(in *Input, p *ring.Partition, at movePriority, count
 	}
 	if reason != "" {
 		change := changeCommand(&next, reason)
-		change.Moves = begun
+		change.Moves, change.Inputs = begun, m.inputsHash
+		if m.inputsHash != 0 {
+			change.Group = m.targets[p.ID].group
+		}
 		m.changes = append(m.changes, change)
 	}
 }

@@ -15,8 +15,10 @@ type planMember struct {
 	primaryRank int
 	copiesLost  bool // its copies no longer count: it is out, or draining and failed
 	evacuating  bool // its copies move to better places: its disk is low, or it has been sidelined for long
+	out         bool // see Input.Out
 	lowDisk     bool
 	noSpace     bool
+	lagging     PartitionSet // see lagging.go
 	causeInfo   cause.Node
 }
 
@@ -31,6 +33,7 @@ func membersOf(in *Input) []planMember {
 		c.Boot, c.Start, c.Address = 0, 0, ""
 		c.primaryRank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)
 		c.copiesLost = c.standing == ring.StandingFailed && (in.Out[m.Node] || c.isDraining())
+		c.out, c.lagging = in.Out[m.Node], in.lagging[m.Node]
 		c.lowDisk = in.View[m.Node].Full || m.Full
 		c.evacuating = in.Out[m.Node] || c.lowDisk
 		c.causeInfo.Evacuating = c.evacuating || c.isDraining()
@@ -89,6 +92,7 @@ type copyStatus struct {
 	liveCopies    int            // live in-sync copies
 	holders       []ring.Replica // in-sync and sidelined copies that count
 	joining       []ring.Replica // other joiners that count
+	discounted    []ring.Replica // see discountedCopies
 	missingCopies int
 	urgent        bool
 }
@@ -107,10 +111,13 @@ func (m *Plan) assessCopies(settings *ring.Settings, p *ring.Partition) copyStat
 			}
 		}
 	}
-	s.missingCopies = int(settings.Replicas) - len(s.holders) - len(s.joining)
 	s.urgent = s.liveCopies > 0 && missing > 0
 	if s.urgent {
 		s.holders, s.joining, s.missingCopies = Filter(s.holders, m.isLive), Filter(s.joining, m.isLive), missing
+	} else {
+		s.discounted = m.discountedCopies(p, &s)
+		s.holders = Without(s.holders, s.discounted...)
+		s.missingCopies = int(settings.Replicas) - len(s.holders) - len(s.joining)
 	}
 	if !slices.ContainsFunc(s.holders, m.isLive) { // only full disks have the data
 		s.holders = slices.Concat(s.holders, Filter(p.InSync, m.isLive)[:min(s.liveCopies, 1)])
@@ -141,8 +148,10 @@ func Without(set []ring.Replica, other ...ring.Replica) []ring.Replica {
 }
 
 // planningTable returns t with only the copies that count, so ring.Plan adds the missing ones. It also returns the
-// urgent partitions.
-func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]bool) {
+// urgent partitions, and fills intents.
+func (m *Plan) planningTable(
+	t *ring.Table, intents map[ring.PartitionID]ring.Intent,
+) (*ring.Table, map[ring.PartitionID]bool) {
 	next := *t
 	next.Members = slices.Clone(t.Members)
 	for i := range next.Members {
@@ -157,6 +166,13 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 			continue // no live node has the data: the partition stays unchanged
 		}
 		p.InSync, p.Joining = s.holders, s.joining
+		if m.intents.Of(p.ID) != nil || len(s.discounted) > 0 {
+			intent := m.placementIntent(p.ID)
+			for _, r := range s.discounted {
+				intent.Behind = append(intent.Behind, r.Node)
+			}
+			intents[p.ID] = intent
+		}
 		if s.urgent {
 			urgent[p.ID] = true
 		}
@@ -167,6 +183,8 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 // placementOptions returns what ring.Plan must know beside the planning table.
 func (m *Plan) placementOptions(in *Input) ring.PlanOptions {
 	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes, Weights: in.Weights}
+	options.LookAhead = m.inputsHash != 0 && in.allowsLookahead()
+	options.Intents = map[ring.PartitionID]ring.Intent{}
 	for i := range m.members {
 		c := &m.members[i]
 		if c.copiesLost {
@@ -182,13 +200,16 @@ func (m *Plan) placementOptions(in *Input) ring.PlanOptions {
 	return options
 }
 
-// replicasToKeep returns the replicas that p keeps: the holders of its target, and the copies on full disks that these do not make up
-// for yet. Such a copy does not count, but it stays while p would otherwise have fewer copies or fewer zones than it should.
-func (m *Plan) replicasToKeep(p *ring.Partition, holders, present []ring.Replica) []ring.Replica {
+// replicasToKeep returns the replicas that p keeps: the holders of its target, and the discounted copies and those on
+// full disks that the holders do not make up for yet. Such a copy does not count, but it stays while p would otherwise
+// have fewer copies or fewer zones than it should.
+func (m *Plan) replicasToKeep(p *ring.Partition, holders, present, discounted []ring.Replica) []ring.Replica {
 	keeps, replicas := holders, int(m.settings.Replicas)
 	for _, set := range [...][]ring.Replica{p.InSync, p.Joining} {
 		for _, r := range set {
-			if c := m.member(r); c == nil || !c.Full || c.copiesLost || c.isDraining() || slices.Contains(holders, r) {
+			c := m.member(r)
+			uncounted := c != nil && (c.Full || slices.Contains(discounted, r))
+			if !uncounted || c.copiesLost || c.isDraining() || slices.Contains(holders, r) {
 				continue
 			}
 			others := Without(keeps, Without(holders, present...)...)
@@ -198,6 +219,14 @@ func (m *Plan) replicasToKeep(p *ring.Partition, holders, present []ring.Replica
 		}
 	}
 	return keeps
+}
+
+// addsZone reports whether r, a joiner of p, is alive in a zone that the copies in sync lack.
+func (m *Plan) addsZone(p *ring.Partition, r ring.Replica) bool {
+	staying := Filter(p.InSync, func(r ring.Replica) bool { return m.isLive(r) && !m.isDraining(r) })
+	zones := m.countZones(staying)
+	return m.isLive(r) && !m.isDraining(r) && zones < int(m.settings.Replicas) &&
+		m.countZones(append(slices.Clip(staying), r)) > zones
 }
 
 // countZones counts the zones of replicas. A machine or a node without a zone is a zone of its own.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -82,19 +84,59 @@ func copySizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64
 func (m *Plan) Remaining(in *Input) *Remaining {
 	return &Remaining{
 		Table: in.Table, Moves: m.List(in), nodeTargets: m.nodeTargets, nodesToReplace: in.Out, planIsCurrent: true, hasStepsLeft: !m.isComplete(), planVersion: m.tableVersion,
-		Bytes: in.Bytes, View: in.View, deferredPartitions: m.deferredPartitions(), skipReasons: m.skipsByPartition(), receiveBlockers: m.receiveBlockers(),
+		Bytes: in.Bytes, View: in.View, skipReasons: m.skipsByPartition(), receiveBlockers: m.receiveBlockers(),
+		deferredMoves: m.deferredMoves(in), laterMoves: m.forecast(in),
 	}
 }
 
-// deferredPartitions returns the partitions of which later plans move further copies, once for each copy. A complete
-// plan has no successor.
-func (m *Plan) deferredPartitions() (ids []ring.PartitionID) {
+// deferredMoves returns the moves to other groups that m leaves to later plans. A complete plan has no successor.
+func (m *Plan) deferredMoves(in *Input) (moves []Move) {
 	for i := range m.targets {
-		if later := m.targets[i].deferredMoves; later > 0 && !m.isComplete() {
-			ids = append(ids, slices.Repeat([]ring.PartitionID{ring.PartitionID(i)}, later)...)
+		if id, later := ring.PartitionID(i), m.targets[i].deferredMoves; later > 0 && !m.isComplete() {
+			move := Move{Partition: id, Reason: ring.ReasonBalance, Bytes: in.copyBytesOf(id), unplaced: true}
+			moves = append(moves, slices.Repeat([]Move{move}, later)...)
 		}
 	}
-	return ids
+	return moves
+}
+
+// allowsLookahead reports whether the cluster is small enough for the leader to follow a plan to its end. In a larger
+// one, that would delay its other work by seconds.
+func (in *Input) allowsLookahead() bool {
+	return len(in.Table.Partitions)*len(in.Table.Members) <= 1<<20
+}
+
+// forecast returns a function that lists the moves of the plans after m. These assume that unreachable nodes return,
+// unless they are out. The function plans at its first call, and does not need m.
+func (m *Plan) forecast(in *Input) func() []Move {
+	deferred := m.deferredMoves(in)
+	if !in.allowsLookahead() {
+		return func() []Move { return deferred }
+	}
+	next := m.inputAtTargets(in, m.List(in))
+	return sync.OnceValue(func() []Move {
+		for id, c := range next.View {
+			member := next.Table.Member(id)
+			mayReturn := member != nil && member.State != ring.MemberDraining && !next.Out[id]
+			if mayReturn && (c.Health != Healthy || c.Leaving) {
+				c.Health, c.Leaving = Healthy, false
+				next.View[id], next.previous = c, nil
+			}
+		}
+		outcome, err := ToEnd(next)
+		if err != nil {
+			return deferred // the leader's next plan fails too, and reports the error
+		}
+		return slices.DeleteFunc(outcome.Moves, func(m Move) bool { return m.To.IsZero() })
+	})
+}
+
+// inputAtTargets returns in after the moves of the plan.
+func (m *Plan) inputAtTargets(in *Input, moves []Move) *Input {
+	next := *in
+	next.Table, next.Intents, next.previous = m.tableAtTargets(in.Table), m.intentsAfter(moves), m.targets
+	next.View = in.View.withRoomAfterMoves(balanceOf(in.Table, in.Bytes), balanceOf(next.Table, in.Bytes))
+	return &next
 }
 
 func compareBools(a, b bool) int {
@@ -130,6 +172,9 @@ type nodeBalance struct {
 func ToEnd(in *Input) (*Outcome, error) {
 	w := &Outcome{Before: balanceOf(in.Table, in.Bytes)}
 	next := *in
+	if next.lagging == nil {
+		_, next.lagging = lagTracker(nil).observe(in, time.Unix(0, 0))
+	}
 	for round := range maxPlanRounds {
 		m, err := Make(&next)
 		if err != nil {
@@ -146,11 +191,10 @@ func ToEnd(in *Input) (*Outcome, error) {
 			w.After[i].Share = w.End.nodeTarget(w.After[i].Node).Share
 			w.Before[i].Share = w.After[i].Share
 		}
-		if round > 0 && len(w.End.Moves) == 0 && len(m.desiredPrimaries) == 0 {
+		if len(w.End.Moves) == 0 && len(m.desiredPrimaries) == 0 {
 			break
 		}
-		next.Table = m.tableAtTargets(next.Table)
-		next.View = in.View.withRoomAfterMoves(w.Before, balanceOf(next.Table, in.Bytes))
+		next = *m.inputAtTargets(&next, w.End.Moves)
 	}
 	return w, nil
 }

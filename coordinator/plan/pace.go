@@ -24,12 +24,11 @@ const (
 // copies follows from it, because their size says little about the time to move them.
 type Pace struct {
 	mu         sync.Mutex
-	table      *ring.Table      // nil: none seen yet
-	startedAt  time.Time        // when the present moves began
-	lastActive time.Time        // when a copy was last moving or finished
-	rateLimit  uint64           // the limit of each node during the buckets
-	buckets    []paceBucket     // oldest first
-	joinTotals map[uint64]Share // totals of open joins by operation, see Remaining.joinProgress
+	table      *ring.Table  // nil: none seen yet
+	startedAt  time.Time    // when the present moves began
+	lastActive time.Time    // when a copy was last moving or finished
+	rateLimit  uint64       // the limit of each node during the buckets
+	buckets    []paceBucket // oldest first
 
 	accounts moveAccounts
 }
@@ -45,7 +44,7 @@ type paceBucket struct {
 func (p *Pace) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.table, p.startedAt, p.lastActive, p.buckets, p.joinTotals, p.accounts = nil, time.Time{}, time.Time{}, nil, nil, nil
+	p.table, p.startedAt, p.lastActive, p.buckets, p.accounts = nil, time.Time{}, time.Time{}, nil, nil
 }
 
 // setRateLimit starts a new measurement if the rate limit has changed.

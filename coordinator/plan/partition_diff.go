@@ -68,11 +68,19 @@ func (m *Plan) diffPartition(settings *ring.Settings, p *ring.Partition, target 
 			v.staleness = targetsInvalid
 		}
 		return v // the target was computed for another situation
+	case slices.ContainsFunc(s.holders, func(r ring.Replica) bool { return slices.Contains(target.discounted, r.Node) }):
+		v.staleness = targetsOutdated
+		return v // the target ignores a copy that counts again
 	}
 	covered := len(Without(target.holders, present...)) == 0
-	v.toKeep, v.sidelinedCopies = m.replicasToKeep(p, target.holders, present), Filter(target.holders, func(r ring.Replica) bool { return p.IsJoining(r) && m.isIndefiniteJoiner(r) })
+	v.toKeep = m.replicasToKeep(p, target.holders, present, s.discounted)
+	v.sidelinedCopies = Filter(target.holders, func(r ring.Replica) bool { return p.IsJoining(r) && m.isIndefiniteJoiner(r) })
 	v.toRemove = Without(slices.Concat(p.InSync, Without(s.holders, p.InSync...)), v.toKeep...)
 	surplus := Without(Without(p.Joining, v.toKeep...), v.toRemove...)
+	if !covered { // a joiner may have caught up already, so it keeps its zone until the target has arrived
+		kept := Filter(surplus, func(r ring.Replica) bool { return m.addsZone(p, r) })
+		v.toKeep, surplus = slices.Concat(v.toKeep, kept), Without(surplus, kept...)
+	}
 	if replicas == 1 && len(v.toRemove) == 0 && len(target.holders) > 1 && !covered {
 		v.toRemove = p.InSync // the only copy stays in the target until its successor is in sync
 	}

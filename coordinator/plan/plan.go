@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
 // The planner computes how the cluster gets from the current partition map to the target placement. The result is the
 // changes to decide now, the handovers to request now, and the remaining moves. The planner is pure and keeps no state
-// outside the partition map, so a new leader continues where the old one stopped.
+// outside the partition map and the stored intents, so a new leader continues where the old one stopped.
 //
 //   - Make before break: a copy joins, catches up and is in sync before another leaves. A plan never shrinks an in-sync
 //     set below Settings.Replicas live copies.
@@ -38,6 +39,9 @@ type Input struct {
 	HasClients bool
 	// Deprecated: LightLoad has no effect. Small copies get the same slots under any load.
 	LightLoad bool
+	Intents   state.Intents // those of Table
+	lagging   laggingCopies
+	previous  []partitionTarget // of the last plan for the same members, settings and weights; may be nil
 }
 
 // Move is one copy that moves, is re-replicated, or is dropped.
@@ -50,6 +54,7 @@ type Move struct {
 	UnderWay  bool   // To is joining
 	paused    bool   // see partitionDiff.addPaused
 	urgent    bool   // the partition accepts no writes until another copy is in sync
+	unplaced  bool   // a later plan chooses From and To
 }
 
 // touches reports whether the copy moves from or to id.
@@ -81,7 +86,10 @@ type Plan struct {
 	hasDeferredMoves bool    // it leaves moves to the next plan, because it moves only one copy of a partition
 	targets          []partitionTarget
 	diffs            []partitionDiff // indexed by partition
-	membersChanged   bool            // the members have changed since the targets were computed
+	intents          state.Intents
+	inputsHash       uint64 // see hashInputs
+	heldPartitions   int    // see ring.Target.Held
+	membersChanged   bool   // the members have changed since the targets were computed
 }
 
 // Counts counts copies, except for droppingPartitions and Ill, which count partitions.
@@ -98,11 +106,14 @@ type Counts struct {
 // partitionTarget is the target configuration of one partition.
 type partitionTarget struct {
 	holders       []ring.Replica
-	primary       ring.Replica // zero: no node has the data
-	urgent        bool         // computed from the live copies alone
-	bytes         uint64       // the size of a copy for which it was computed
-	interim       bool         // several copies are on draining nodes, and only the next plan moves the next one
-	deferredMoves int          // copies that later plans move
+	primary       ring.Replica   // zero: no node has the data
+	discounted    []ring.NodeID  // their copies did not count, see discountedCopies
+	urgent        bool           // computed from the live copies alone
+	bytes         uint64         // the size of a copy for which it was computed
+	interim       bool           // several copies are on draining nodes, and only the next plan moves the next one
+	deferredMoves int            // copies that later plans move
+	group         uint32         // see ring.Placement
+	destination   []ring.Replica // see ring.Placement
 }
 
 // isSizeOutdated reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
@@ -131,6 +142,7 @@ const (
 func Make(in *Input) (*Plan, error) {
 	m := &Plan{tableVersion: in.Table.Version, partitionWeights: in.Weights, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
 	m.setMembers(in.Table.Settings, membersOf(in))
+	m.intents, m.inputsHash = in.Intents, m.hashInputs()
 	if err := m.computeTargets(in); err != nil {
 		return nil, err
 	}
@@ -150,6 +162,7 @@ func (m *Plan) refresh(in *Input) {
 	if m.membersChanged || !m.partitionWeights.Equal(&in.Weights) {
 		m.staleness = targetsOutdated
 	}
+	m.intents = in.Intents
 	m.refreshDiffs(in)
 	m.chooseChanges(in)
 	if (m.isIdle() || m.needsNextPlan()) && in.Table.Version != m.tableVersion {
@@ -192,7 +205,8 @@ func (m *Plan) needsNextPlan() bool {
 
 func (m *Plan) computeTargets(in *Input) error {
 	t, options := in.Table, m.placementOptions(in)
-	planning, urgent := m.planningTable(t)
+	planning, urgent := m.planningTable(t, options.Intents)
+	addDestinations(in, options.Intents)
 	target, err := ring.Plan(planning, options)
 	if err != nil {
 		return fmt.Errorf("plan: %w", err)
@@ -203,11 +217,12 @@ func (m *Plan) computeTargets(in *Input) error {
 		placed := &target.Placements[i]
 		drops := placed.Drops(&planning.Partitions[i])
 		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, deferredMoves: placed.Later,
+			group: placed.Group, destination: placed.Destination, discounted: options.Intents[ring.PartitionID(i)].Behind,
 			urgent: urgent[ring.PartitionID(i)], bytes: in.copyBytesOf(ring.PartitionID(i)),
 			interim: slices.ContainsFunc(placed.Holders, m.isDraining) && slices.ContainsFunc(drops, m.isDraining)}
 		m.movingPartitions, m.hasDeferredMoves = m.movingPartitions+min(len(drops), 1), m.hasDeferredMoves || m.targets[i].interim
 	}
-	m.nodeTargets = target.Nodes
+	m.nodeTargets, m.heldPartitions = target.Nodes, target.Held
 	m.hasDeferredMoves = m.hasDeferredMoves || m.movingPartitions > len(m.targets)/2 && slices.ContainsFunc(m.nodeTargets, func(n ring.NodeTarget) bool { return n.Off > 0 })
 	m.nodesWithoutRoom = nodeSet{}
 	for _, n := range m.nodeTargets {

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -27,6 +28,9 @@ type Planner struct {
 	plan            *Plan     // nil: no plan yet
 	computedAt      time.Time // when its targets were computed
 	computeDuration time.Duration
+	laterMoves      func() []Move // see Plan.forecast
+	lag             lagTracker
+	peaks           *progressPeaks
 }
 
 // Forget drops the plan, because this coordinator is no longer the leader.
@@ -34,6 +38,7 @@ func (p *Planner) Forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.input, p.plan, p.computedAt, p.computeDuration = nil, nil, time.Time{}, 0
+	p.laterMoves, p.lag, p.peaks = nil, nil, nil
 }
 
 // Steps returns the next steps of the plan: the changes to decide and the handovers to request. There must be a plan.
@@ -53,16 +58,28 @@ func (p *Planner) Targets() []ring.NodeTarget {
 	return p.plan.nodeTargets
 }
 
+// HeldPartitions returns the number of partitions whose moves for balance are held, because they would return a copy.
+func (p *Planner) HeldPartitions() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.plan == nil {
+		return 0
+	}
+	return p.plan.heldPartitions
+}
+
 // Tell adds the remaining steps of the plan to l. It adds nothing if there is no plan: on other coordinators and on a
 // new leader.
 func (p *Planner) Tell(l *Remaining) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.peaks = cmp.Or(p.peaks, &progressPeaks{byOperation: map[uint64]account{}})
+	l.peaks = p.peaks
 	if p.plan != nil {
 		l.Moves, l.nodeTargets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
 		l.planIsCurrent = p.input.Table == l.Table && p.plan.staleness == targetsFresh
 		l.planVersion, l.nodesToReplace, l.hasStepsLeft = p.plan.tableVersion, p.input.Out, !p.plan.isComplete()
-		l.deferredPartitions = p.plan.deferredPartitions()
+		l.deferredMoves, l.laterMoves = p.plan.deferredMoves(p.input), p.laterMoves
 		l.skipReasons, l.receiveBlockers = p.plan.skipsByPartition(), p.plan.receiveBlockers()
 	}
 }
@@ -71,7 +88,9 @@ func (p *Planner) Tell(l *Remaining) {
 func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := clock()
+	now, observed := clock(), *in
+	p.lag, observed.lagging = p.lag.observe(in, now)
+	in = &observed
 	if p.plan != nil {
 		if !p.plan.isInputUnchanged(p.input, in) {
 			p.plan.refresh(in)
@@ -82,13 +101,16 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 		if p.plan.staleness != targetsInvalid && (!due || p.plan.staleness == targetsFresh && !retries) {
 			return 0, nil
 		}
+		if !p.plan.membersChanged && p.plan.partitionWeights.Equal(&in.Weights) {
+			observed.previous = p.plan.targets
+		}
 	}
 	plan, err := Make(in)
 	p.computedAt, p.computeDuration = now, clock().Sub(now)
 	if err != nil {
 		return 0, err
 	}
-	p.input, p.plan = in, plan
+	p.input, p.plan, p.laterMoves = in, plan, plan.forecast(in)
 	return p.computeDuration, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,14 +16,16 @@ import (
 
 // Remaining holds the remaining steps of the leader's plan at one moment.
 type Remaining struct {
-	Table              *ring.Table
-	Control            state.Control
-	Moves              []Move
-	deferredPartitions []ring.PartitionID // see Plan.deferredPartitions
-	nodeTargets        []ring.NodeTarget
-	skipReasons        map[ring.PartitionID]skipReasons
-	receiveBlockers    map[ring.NodeID]waitReason
-	nodesToReplace     map[ring.NodeID]bool // see Input.Out
+	Table           *ring.Table
+	Control         state.Control
+	Moves           []Move
+	deferredMoves   []Move         // see Plan.deferredMoves
+	laterMoves      func() []Move  // see Plan.forecast; nil: there is no plan
+	peaks           *progressPeaks // nil: this is no report of the leader
+	nodeTargets     []ring.NodeTarget
+	skipReasons     map[ring.PartitionID]skipReasons
+	receiveBlockers map[ring.NodeID]waitReason
+	nodesToReplace  map[ring.NodeID]bool // see Input.Out
 	// planIsCurrent: the plan is up to date with Table, so a step that it does not contain is done.
 	planIsCurrent bool
 	hasStepsLeft  bool   // the plan has steps left, after which another plan may follow
@@ -45,10 +48,28 @@ type Share struct {
 	Bytes, PerSecond uint64
 }
 
-// Of returns the remaining work of op. A drain, removal or replacement is done when no partition names its nodes,
+// LaterMoves returns the moves that the plans after the present one are expected to have.
+func (l *Remaining) LaterMoves() []Move {
+	if l.laterMoves == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(l.laterMoves()), func(m Move) bool {
+		return l.Table.Partitions[m.Partition].IsInSync(m.To)
+	})
+}
+
+// Of returns the work that keeps op from being done. A drain, removal or replacement is done when no partition names its nodes,
 // whatever the plan says. A change of the number of copies is done when every partition has that number. For all other
 // kinds, the plan's moves from and to the node count.
 func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
+	l.eachRequired(op, func(id ring.PartitionID, copies, moves int, moving bool) {
+		l.addCopies(&s, id, copies, moves, moving)
+	})
+	return s
+}
+
+// eachRequired calls add for the parts of Of, with the arguments of addCopies.
+func (l *Remaining) eachRequired(op *kringv1.Operation, add func(id ring.PartitionID, copies, moves int, moving bool)) {
 	switch {
 	case state.Leaves(op):
 		leaving := leavingNodes(op)
@@ -57,14 +78,14 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 			if own := leaving.countReplicas(p.InSync) + leaving.countReplicas(p.Joining); own > 0 {
 				lacking := l.missingCopies(p) + leaving.countReplicas(p.InSync) + leaving.countReplicas(l.caughtUpSidelined(p))
 				foreign := max(lacking-own, 0) // the first joiners replace copies that other nodes have lost
-				l.addCopies(&s, p.ID, own, min(own, lacking), l.isMoving(p) && leaving.countReplicas(p.Joining)+foreign < len(p.Joining))
+				add(p.ID, own, min(own, lacking), l.isMoving(p) && leaving.countReplicas(p.Joining)+foreign < len(p.Joining))
 			}
 		}
 		// The map stops naming a failed node when the re-replication of its copy begins.
 		for i, dead := 0, l.hasFailedNode(op); dead && i < len(l.Moves); i++ {
 			m := &l.Moves[i]
 			if p := &l.Table.Partitions[m.Partition]; m.Reason == ring.ReasonRepair && !m.To.IsZero() && !leaving.holdsCopyOf(p) {
-				l.addCopies(&s, m.Partition, 1, 1, m.UnderWay)
+				add(m.Partition, 1, len(Without([]ring.Replica{m.To}, p.InSync...)), m.UnderWay)
 			}
 		}
 	case op.GetKind() == state.OpReplication:
@@ -72,22 +93,21 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 			p := &l.Table.Partitions[i]
 			switch missing, moving := l.missingCopies(p), l.isMoving(p); {
 			case missing > 0 || moving:
-				l.addCopies(&s, p.ID, max(missing, 1), max(missing, 1), moving && missing > 0) // any other move is no progress of op
+				add(p.ID, max(missing, 1), missing, moving && missing > 0) // any other move is no progress of op
 			case missing < 0:
-				s.Copies++ // to delete a copy moves no bytes
+				add(p.ID, 1, 0, false) // to delete a copy moves no bytes
 			}
 		}
 	default:
 		for i := range l.Moves {
 			if m := &l.Moves[i]; l.isMoveRequiredBy(m, op) {
-				l.addCopies(&s, m.Partition, 1, 1, m.UnderWay)
+				add(m.Partition, 1, 1, m.UnderWay)
 			}
 		}
-		for _, id := range l.deferredPartitions {
-			l.addCopies(&s, id, 1, 1, false)
+		for i := range l.deferredMoves {
+			add(l.deferredMoves[i].Partition, 1, 1, false)
 		}
 	}
-	return s
 }
 
 // addCopies adds copies of a partition to s. Only so many of them still need a move: the others wait to be dropped.
@@ -198,7 +218,8 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	if state.Ended(op) {
 		return p
 	}
-	s, total := l.remainingAndTotal(op)
+	a := l.accountOf(op)
+	s, total := a.left, a.total()
 	hindered := l.planningBlocker(op).blocks()
 	if !hindered || s.moving > 0 {
 		p.BytesPerSecond = l.receiveRateOf(op, s)
@@ -211,6 +232,12 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	shown := proto.CloneOf(op)
 	if shown.GetMessage() == "" {
 		shown.Message = cmp.Or(l.waitMessage(op, s), l.rateLimitAdvice(op))
+	}
+	if setback := l.setbackMessage(op, &a); setback != "" {
+		shown.Message = strings.TrimPrefix(shown.GetMessage()+"; "+setback, "; ")
+	}
+	if op.GetMoved() != nil {
+		shown.Moved = &kringv1.Amount{Copies: a.arrived.Copies, Bytes: a.arrived.Bytes}
 	}
 	shown.CopiesTotal, shown.BytesTotal = total.Copies, total.Bytes
 	p.Operation = shown
@@ -276,15 +303,24 @@ func (l *Remaining) waitMessage(op *kringv1.Operation, s Share) string {
 	if why.blocks() && !l.isStalled(op) && l.isAnyJoinProgressing(op) {
 		return "" // the change as a whole makes progress
 	}
-	if !why.blocks() && s.Copies > 0 {
+	if !why.blocks() && l.Of(op).Copies > 0 {
 		why = cmp.Or(l.pauseBlocker(op), l.moveBlocker(op))
 	} else if !why.blocks() && l.hasIndirectMoves(op) {
 		why = l.clusterBlocker()
 	}
-	if !why.blocks() {
+	paused := slices.ContainsFunc(l.Moves, func(m Move) bool { return m.paused })
+	nextPlanFollows := why.kind == waitOtherMoves && s.Copies > 0 && !paused
+	if !why.blocks() || nextPlanFollows {
 		return ""
 	}
 	return "waits: " + l.explainWait(why)
+}
+
+// isAnyJoinProgressing reports whether op is a join, and another node that joins is receiving copies.
+func (l *Remaining) isAnyJoinProgressing(op *kringv1.Operation) bool {
+	return op.GetKind() == state.OpJoin && slices.ContainsFunc(l.Control.Open, func(other *kringv1.Operation) bool {
+		return other.GetKind() == state.OpJoin && l.Of(other).moving > 0
+	})
 }
 
 // Balance returns the copies and primaries of every node, now and after the current plan.

@@ -1,41 +1,161 @@
 package plan
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// The state counts each move for an operation when the move begins (Operation.Moved). This file applies the same rule to the moves
-// that are still to come. So the announcement, the progress and the final report count the same moves.
+// account is the state of an operation's moves. The preview, the announcement and the progress all report it, and the
+// summary has its final value of arrived. Its total is arrived and pending together.
+type account struct {
+	arrived Share
+	pending Share // with the whole size of each copy
+	left    Share // pending, without the bytes that joiners have received
+	lost    int   // copies that had arrived, and are no longer in sync
+}
 
-// remainingAndTotal returns the remaining work of op, and its total.
-func (l *Remaining) remainingAndTotal(op *kringv1.Operation) (left, total Share) {
-	left, total = l.attributedWork(op)
-	if op.GetKind() == state.OpJoin {
-		return l.joinProgress(op, left, total)
+func (a *account) total() Share {
+	return Share{Copies: a.arrived.Copies + a.pending.Copies, Bytes: a.arrived.Bytes + a.pending.Bytes}
+}
+
+// expect adds what pending lacks of an estimate.
+func (a *account) expect(s Share) {
+	if s.Copies <= a.pending.Copies {
+		return
 	}
-	own, moved := l.Of(op), op.GetMoved()
+	more := s.minus(a.pending)
+	a.pending.add(more)
+	a.left.add(more)
+}
+
+func (s *Share) add(more Share) { s.Copies, s.Bytes = s.Copies+more.Copies, s.Bytes+more.Bytes }
+
+func (s Share) minus(other Share) Share {
+	return Share{Copies: s.Copies - min(s.Copies, other.Copies), Bytes: s.Bytes - min(s.Bytes, other.Bytes)}
+}
+
+// pendingCopies are the copies of one partition that an operation waits for.
+type pendingCopies struct {
+	receivers []ring.NodeID
+	atLeast   int  // also counts copies that have no receiver yet
+	moving    bool // one of them receives data
+}
+
+// accountOf returns the account of an open operation.
+func (l *Remaining) accountOf(op *kringv1.Operation) account {
+	a := account{arrived: Share{Copies: op.GetMoved().GetCopies(), Bytes: op.GetMoved().GetBytes()}}
+	pending := make([]pendingCopies, len(l.Table.Partitions))
+	l.addPlannedMoves(&a, op, pending)
+	l.addStoredMoves(&a, op, pending)
+	if state.Leaves(op) || op.GetKind() == state.OpReplication { // the map shows their work even if no plan has it
+		l.eachRequired(op, func(id ring.PartitionID, _, moves int, moving bool) {
+			pending[id].atLeast = max(pending[id].atLeast, moves)
+			pending[id].moving = pending[id].moving || moving && moves > 0
+		})
+	}
+	for i, c := range pending {
+		if id, count := ring.PartitionID(i), max(len(c.receivers), c.atLeast); count > 0 {
+			l.addCopies(&a.pending, id, count, count, false)
+			l.addCopies(&a.left, id, count, count, c.moving)
+		}
+	}
+	l.addEstimates(&a, op)
+	return a
+}
+
+// addPlannedMoves adds the moves of this plan and the later ones that count for op, unless they are stored.
+func (l *Remaining) addPlannedMoves(a *account, op *kringv1.Operation, pending []pendingCopies) {
+	counts := l.attributedTo(op)
+	countsBegun := l.Table.Settings.Level < role.IntentLevel || a.arrived.Copies > 0
+	for _, m := range slices.Concat(l.Moves, l.LaterMoves()) {
+		p, c := &l.Table.Partitions[m.Partition], &pending[m.Partition] // the map may be newer than the plan
+		if p.IsInSync(m.To) || !m.unplaced && slices.Contains(c.receivers, m.To.Node) {
+			continue
+		}
+		begun := p.IsJoining(m.To)
+		if begun && (!countsBegun || l.isStored(&m)) || !counts(&m) {
+			continue
+		}
+		c.receivers = append(c.receivers, m.To.Node)
+		if begun { // Operation.Moved has it already
+			a.arrived, c.moving = a.arrived.minus(Share{Copies: 1, Bytes: m.Bytes}), l.isMoving(p)
+		}
+	}
+}
+
+// attributedTo returns a function that reports whether a move adds a copy and counts for op.
+func (l *Remaining) attributedTo(op *kringv1.Operation) func(*Move) bool {
+	return func(m *Move) bool {
+		return (m.unplaced || !m.To.IsZero()) && state.CountsFor(l.Table, l.Control.Open, op, m.Planned())
+	}
+}
+
+func (l *Remaining) isStored(m *Move) bool {
+	return slices.ContainsFunc(l.Control.Intents.Of(m.Partition).GetMoves(), func(stored *kringv1.StoredMove) bool {
+		return ringpb.ToReplica(stored.GetTo()) == m.To
+	})
+}
+
+// addStoredMoves adds the moves that have begun for op.
+func (l *Remaining) addStoredMoves(a *account, op *kringv1.Operation, pending []pendingCopies) {
+	for i, intent := range l.Control.Intents.ByPartition {
+		p, c := &l.Table.Partitions[i], &pending[i]
+		for _, m := range intent.GetMoves() {
+			if !slices.Contains(m.GetOperationIds(), op.GetId()) {
+				continue
+			}
+			to := ringpb.ToReplica(m.GetTo())
+			failed := l.isNodeFailed(to.Node)
+			if m.GetPassedOn() || !failed && state.HasArrived(l.Table, p, m) {
+				a.arrived.add(Share{Copies: 1, Bytes: m.GetBytes()})
+				continue
+			}
+			if m.GetArrived() {
+				a.lost++
+			}
+			named := l.Table.Holds(to) && (p.IsJoining(to) || p.IsInSync(to))
+			switch {
+			case !named || failed && l.nodesToReplace[to.Node] || l.Table.Member(to.Node).State == ring.MemberDraining:
+				c.atLeast = max(c.atLeast, min(l.missingCopies(p), 1)) // the copy needs another receiver
+			case !l.View.Follows(l.Table, p, to) && !slices.Contains(c.receivers, to.Node):
+				c.receivers, c.moving = append(c.receivers, to.Node), c.moving || !failed && l.isMoving(p)
+			}
+		}
+	}
+}
+
+// addEstimates completes an account for which moves are not known.
+func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
+	node, isJoin := ring.NodeID(op.GetNodeId()), op.GetKind() == state.OpJoin
 	announced := Share{Copies: op.GetCopiesTotal(), Bytes: op.GetBytesTotal()}
-	switch {
-	case l.planPredates(op) && (own.Copies == 0 || l.Bytes == nil):
-		own.Copies = cmp.Or(own.Copies, announced.Copies-min(announced.Copies, moved.GetCopies()))
-		own.Bytes = announced.Bytes - min(announced.Bytes, moved.GetBytes())
-	case own.Copies == 0 && l.isStalled(op):
-		own.Copies = uint32(l.nodeTarget(ring.NodeID(op.GetNodeId())).Off)
+	switch stalled := l.isStalled(op); {
+	case isJoin && (l.planPredates(op) || stalled && l.nodeTarget(node).Share == 0):
+		a.expect(l.fairShareOfCopies(node).minus(l.copiesOnNode(node)))
+	case l.planPredates(op) && (a.pending.Copies == 0 || op.GetMoved() != nil):
+		a.expect(announced.minus(a.arrived))
+	case stalled && a.pending.Copies == 0 && !state.Leaves(op):
+		off := l.nodeTarget(node).Off
+		a.expect(Share{Copies: uint32(off), Bytes: uint64(off) * l.meanCopyBytes()})
 	}
-	// The announcement stays if the account lacks work: moves that have no place yet, copies that are only deleted, or moves that
-	// count for a newer operation.
-	byMap := state.Leaves(op) || op.GetKind() == state.OpReplication
-	lacks := byMap && (own.Bytes > left.Bytes || total.Copies == 0) || state.OfCluster(op) && len(l.Control.Open) > 1
-	if lacks || moved == nil || l.planPredates(op) || l.isStalled(op) {
-		total = total.atLeast(announced)
+	if l.Bytes == nil { // a new leader knows no sizes yet
+		mean := a.arrived.Bytes / uint64(max(a.arrived.Copies, 1))
+		a.pending.Bytes = max(announced.minus(a.arrived).Bytes, mean*uint64(a.pending.Copies))
+		a.left.Bytes = a.pending.Bytes
 	}
-	left = left.atLeast(own)
-	return left, total.atLeast(left)
+	onlyDeletes := a.total().Copies == 0
+	if onlyDeletes {
+		a.expect(l.Of(op))
+	}
+	if isJoin && op.GetMoved() == nil { // below ring.OperationsLevel
+		a.arrived = l.copiesOnNode(node)
+	} else if onlyDeletes || op.GetMoved() == nil {
+		a.arrived = announced.minus(a.pending)
+	}
 }
 
 // isStalled reports whether the plan lacks moves of op for another reason than that other moves come first.
@@ -53,76 +173,45 @@ func (l *Remaining) hasIndirectMoves(op *kringv1.Operation) bool {
 	if !grouped && (state.Leaves(op) || state.OfCluster(op)) || l.Control.Rebalance.GetPaused() {
 		return false
 	}
-	pays := l.attributedTo(op)
+	isOwn := l.attributedTo(op)
+	counts := func(m Move) bool {
+		return !m.paused && (m.Reason == ring.ReasonBalance || m.Reason == ring.ReasonSpread) && isOwn(&m)
+	}
 	replans := !l.planIsCurrent || l.hasStepsLeft && len(l.Moves) == 0 // the next plan follows the handovers
-	return grouped && replans || len(l.deferredPartitions) > 0 && pays(deferredMove) || slices.ContainsFunc(l.Moves, func(m Move) bool {
-		return !m.paused && (m.Reason == ring.ReasonBalance || m.Reason == ring.ReasonSpread) && pays(&m)
-	})
+	return grouped && replans || slices.ContainsFunc(l.deferredMoves, counts) || slices.ContainsFunc(l.Moves, counts)
 }
 
-// deferredMove stands for a move of a later plan, whose nodes are not known yet.
-var deferredMove = &Move{To: ring.Replica{Store: 1}, Reason: ring.ReasonBalance}
-
-// attributedWork returns the planned moves that are left for op, and all its moves from its start to the end of the plan.
-func (l *Remaining) attributedWork(op *kringv1.Operation) (left, total Share) {
-	total = Share{Copies: op.GetMoved().GetCopies(), Bytes: op.GetMoved().GetBytes()}
-	add := func(id ring.PartitionID, begun bool) {
-		l.addCopies(&left, id, 1, 1, begun)
-		if !begun {
-			total.Copies, total.Bytes = total.Copies+1, total.Bytes+copySizeOf(l.Bytes, id)
+// copiesOnNode returns the in-sync copies of a node. It uses only the partition map, so the next leader returns the same.
+func (l *Remaining) copiesOnNode(node ring.NodeID) (held Share) {
+	for i := range l.Table.Partitions {
+		if p := &l.Table.Partitions[i]; state.NamesNode(p.InSync, node) {
+			held.add(Share{Copies: 1, Bytes: copySizeOf(l.Bytes, p.ID)})
 		}
 	}
-	pays := l.attributedTo(op)
-	for i := range l.Moves {
-		// The partition map may be newer than the plan.
-		if m, p := &l.Moves[i], &l.Table.Partitions[l.Moves[i].Partition]; pays(m) && !p.IsInSync(m.To) {
-			add(p.ID, p.IsJoining(m.To))
-		}
-	}
-	if pays(deferredMove) {
-		for _, id := range l.deferredPartitions {
-			add(id, false)
-		}
-	}
-	return left, total
+	return held
 }
 
-// attributedTo returns a function that reports whether a move counts for op. A move counts for the operations of its nodes. Any other move counts for
-// the newest operation that may have caused it.
-func (l *Remaining) attributedTo(op *kringv1.Operation) func(*Move) bool {
-	others := slices.DeleteFunc(slices.Clone(l.Control.Open), func(o *kringv1.Operation) bool { return o.GetId() == op.GetId() })
-	return func(m *Move) bool {
-		switch {
-		case m.To.IsZero():
-			return false
-		case l.involvesNodesOf(m, op):
-			return true
+// fairShareOfCopies returns the copies of a node by its weight, beside the nodes that are up.
+func (l *Remaining) fairShareOfCopies(node ring.NodeID) Share {
+	var own, all uint64
+	for i := range l.Table.Members {
+		m := &l.Table.Members[i]
+		if m.Node == node {
+			own = uint64(m.Weight)
 		}
-		return mayCauseIndirectMove(op, m) && !slices.ContainsFunc(others, func(o *kringv1.Operation) bool {
-			return l.involvesNodesOf(m, o) || o.GetId() > op.GetId() && o.GetState() == state.OpRunning && mayCauseIndirectMove(o, m)
-		})
-	}
-}
-
-// involvesNodesOf reports whether m changes the copies of a node of op in the way that op needs.
-func (l *Remaining) involvesNodesOf(m *Move, op *kringv1.Operation) bool {
-	return slices.ContainsFunc(state.Subjects(op), func(id string) bool {
-		node := ring.NodeID(id)
-		if !state.Leaves(op) {
-			return m.touches(node)
+		if m.Node == node || m.State == ring.MemberUp {
+			all += uint64(m.Weight)
 		}
-		return m.From.Node == node || m.Reason == ring.ReasonRepair && state.NamesNode(l.Table.Partitions[m.Partition].Joining, node)
-	})
-}
-
-// mayCauseIndirectMove reports whether op can be the cause of a move between other nodes.
-func mayCauseIndirectMove(op *kringv1.Operation, m *Move) bool {
-	return m.Reason != ring.ReasonRepair || state.Leaves(op) || op.GetKind() == state.OpReplication
-}
-
-// atLeast returns s with no fewer copies and bytes than other has.
-func (s Share) atLeast(other Share) Share {
-	return Share{
-		Copies: max(s.Copies, other.Copies), moving: max(s.moving, other.moving), Bytes: max(s.Bytes, other.Bytes), PerSecond: max(s.PerSecond, other.PerSecond),
 	}
+	partitions := uint64(len(l.Table.Partitions))
+	copies := min(partitions, partitions*uint64(l.Table.Settings.Replicas)*own/max(all, 1))
+	return Share{Copies: uint32(copies), Bytes: l.meanCopyBytes() * copies}
+}
+
+// meanCopyBytes returns the mean size of a copy.
+func (l *Remaining) meanCopyBytes() (bytes uint64) {
+	for i := range l.Table.Partitions {
+		bytes += copySizeOf(l.Bytes, l.Table.Partitions[i].ID)
+	}
+	return bytes / uint64(max(len(l.Table.Partitions), 1))
 }

@@ -181,12 +181,25 @@ func (l *Remaining) unreachableReason(node ring.NodeID) waitReason {
 	return waitReason{}
 }
 
-// explainWait returns the sentence for a wait. It advises no removal that a replacement forbids.
+// explainWait returns the sentence for a wait. It advises no removal that the cluster would refuse.
 func (l *Remaining) explainWait(why waitReason) string {
+	if why.kind != waitDown {
+		return why.String()
+	}
 	for _, op := range l.Control.Open {
-		if why.kind == waitDown && op.GetKind() == state.OpReplace && op.GetOtherNodeId() == string(why.node) {
-			why.kind, why.op = waitSuccessorDown, op
+		if op.GetKind() == state.OpReplace && op.GetOtherNodeId() == string(why.node) {
+			why.op = op
 		}
+	}
+	others := 0 // that are up after the cancellation
+	for i := range l.Table.Members {
+		m := &l.Table.Members[i]
+		if !l.isNodeFailed(m.Node) && (m.State == ring.MemberUp || string(m.Node) == why.op.GetNodeId()) {
+			others++
+		}
+	}
+	if m := l.Table.Member(why.node); others < int(l.Table.Settings.Replicas) && m != nil && m.State != ring.MemberDraining {
+		why.kind = waitDownAndNeeded
 	}
 	return why.String()
 }
@@ -199,9 +212,13 @@ func (l *Remaining) nodeTarget(node ring.NodeID) ring.NodeTarget {
 	return ring.NodeTarget{}
 }
 
-// missingCopies returns how many copies p lacks. It is negative if p has too many.
+// missingCopies returns how many copies p lacks. It is negative if p has too many. A sidelined copy on a node that is
+// out is no surplus: it may stay for the sake of its zone.
 func (l *Remaining) missingCopies(p *ring.Partition) int {
-	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(l.caughtUpSidelined(p))
+	following := l.caughtUpSidelined(p)
+	out := nodeSet(l.nodesToReplace).countReplicas(following)
+	missing := int(l.Table.Settings.Replicas) - len(p.InSync) - len(following)
+	return max(missing, min(missing+out, 0))
 }
 
 // caughtUpSidelined returns the sidelined copies of p that could enter its in-sync set at once.

@@ -16,10 +16,8 @@ import (
 
 // Count sets the totals of op, which starts with l's plan. From ring.OperationsLevel on, it also sets what Minimum needs later.
 func (l *Remaining) Count(op *kringv1.Operation) {
-	s := l.Of(op)
-	_, all := l.attributedWork(op)
-	all = all.atLeast(s)
-	op.CopiesTotal, op.BytesTotal = all.Copies, all.Bytes
+	a := l.accountOf(op)
+	op.CopiesTotal, op.BytesTotal = a.total().Copies, a.total().Bytes
 	if l.Table.Settings.Level < ring.OperationsLevel {
 		return
 	}
@@ -33,7 +31,7 @@ func (l *Remaining) Count(op *kringv1.Operation) {
 			}
 		}
 	} else if op.GetKind() == state.OpGroups {
-		least = s
+		least = l.Of(op)
 	} else {
 		held := l.copiesOnNode(ring.NodeID(op.GetNodeId()))
 		op.HeldBefore = &kringv1.Amount{Copies: held.Copies, Bytes: held.Bytes}

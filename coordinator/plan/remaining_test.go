@@ -26,12 +26,13 @@ func TestJoinKeepsItsTotalWhileItsNodeIsAway(t *testing.T) {
 
 	m.table.Members[2].State = ring.MemberDown
 	away := m.remaining(join)
-	away.Moves = nil
+	planned := away.Moves
+	away.Moves, away.laterMoves = nil, func() []Move { return planned }
 	require.Equal(t, [2]uint32{80, 90}, progress(away))
 	require.Zero(t, away.Progress(join).GetEtaMillis())
 	require.Equal(t, "waits: n3 is down: start it, or remove it", away.Progress(join).GetOperation().GetMessage())
 
-	m.pace.reset()
+	away.laterMoves = nil
 	require.Equal(t, [2]uint32{50, 60}, progress(away), "a new leader tells the fair share")
 }
 

@@ -18,9 +18,11 @@ func (l *Remaining) MillisLeft() uint64 {
 	var all Share
 	for i := range l.Moves {
 		if m := &l.Moves[i]; !m.To.IsZero() {
-			all.Copies++
-			all.Bytes += l.moveBytesLeft(m)
+			all.add(Share{Copies: 1, Bytes: l.moveBytesLeft(m)})
 		}
+	}
+	for _, m := range l.LaterMoves() {
+		all.add(Share{Copies: 1, Bytes: m.Bytes})
 	}
 	for _, t := range l.Under {
 		all.PerSecond += t.PerSecond

@@ -13,7 +13,7 @@ import (
 type waitReason struct {
 	kind waitKind
 	node ring.NodeID
-	op   *kringv1.Operation // set for waitPaused and waitSuccessorDown
+	op   *kringv1.Operation // the paused operation, or the replacement whose successor is down
 	text string             // set for waitUnopened
 }
 
@@ -23,7 +23,7 @@ const (
 	waitNone waitKind = iota
 	waitUnreachable
 	waitDown
-	waitSuccessorDown // op forbids the removal of the node
+	waitDownAndNeeded // too few other nodes are up for its removal
 	waitSuccessorAbsent
 	waitDiskSpace
 	waitSidelined
@@ -44,9 +44,15 @@ func (w waitReason) String() string {
 	case waitUnreachable:
 		return node + " is stopping or unreachable"
 	case waitDown:
+		if w.op != nil {
+			return fmt.Sprintf("%s is down: start it, or cancel operation %d and remove it", node, w.op.GetId())
+		}
 		return node + " is down: start it, or remove it"
-	case waitSuccessorDown:
-		return fmt.Sprintf("%s is down: start it, or cancel operation %d and remove it", node, w.op.GetId())
+	case waitDownAndNeeded:
+		if w.op != nil {
+			return fmt.Sprintf("%s is down: start it, or add a node, cancel operation %d and remove %[1]s", node, w.op.GetId())
+		}
+		return node + " is down: start it, or add a node and then remove " + node
 	case waitSuccessorAbsent:
 		return node + " has not joined yet: start it (kring node --id " + node + " --data DIR --join ADDRESS)"
 	case waitDiskSpace:

@@ -31,7 +31,7 @@ func (s *State) adoptTable(index uint64, now int64, c *kringv1.AdoptCommand) err
 	}
 	s.failOpenOperations(index, now)
 	before := s.Table
-	s.Table, s.tableUnpublished = next, true
+	s.Table, s.tableUnpublished, s.Intents = next, true, Intents{}
 	s.markStandbyLost()
 	s.markRestoresInherited()
 	s.syncCopiedTokensToNote()
@@ -69,6 +69,7 @@ func (s *State) failOpenOperations(index uint64, now int64) {
 	for _, op := range s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }) {
 		next := proto.CloneOf(op)
 		next.State, next.EndedUnixMillis, next.Message = OpFailed, now, "the coordinators were restored: where it is still wanted, start it again"
+		s.finishMoveAccounting(next, nil)
 		s.Operations.Put(index, next)
 		s.recordOperationEvent(next, operationStateText(OpFailed))
 	}

@@ -25,7 +25,7 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 	decided := make([]ring.Partition, 0, len(out))
 	seen := make(map[ring.PartitionID]bool, len(out))
 	moves := newChangeCounts()
-	var begun []*kringv1.PlannedMove
+	operations := make([][][]uint64, len(out)) // for each move of each change
 	for i, change := range c.GetChanges() {
 		p, err := s.partitionAfterChange(change)
 		if err == nil && seen[p.ID] {
@@ -39,12 +39,22 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 		out[i].Partition = p
 		decided = append(decided, p)
 		moves.add(&s.Table.Partitions[p.ID], &p)
-		begun = append(begun, change.GetMoves()...)
+		operations[i] = s.attributeMoves(change)
 	}
-	if len(decided) > 0 {
-		s.attributeMoves(index, begun)
-		s.setPartitions(index, now, decided)
-		s.recordMoveEvents(moves)
+	if len(decided) == 0 {
+		return out
+	}
+	s.setPartitions(index, now, decided)
+	s.recordMoveEvents(moves)
+	intents := intentEditor{State: s}
+	for i, change := range c.GetChanges() {
+		switch {
+		case out[i].Err != nil:
+		case change.GetInputs() != 0:
+			intents.storeIntent(change, operations[i])
+		default:
+			s.countBegunMoves(index, change, operations[i])
+		}
 	}
 	return out
 }

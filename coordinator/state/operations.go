@@ -208,6 +208,7 @@ func (s *State) cancelSupersededOperations(index uint64, now int64, by *kringv1.
 		}
 		next.State, next.EndedUnixMillis = OpCanceled, now
 		next.Message = "operation " + IDText(by.GetId()) + " took its place: " + Describe(by)
+		s.finishMoveAccounting(next, nil)
 		s.Operations.Put(index, next)
 		s.recordOperationEvent(next, "ended")
 	}
@@ -335,7 +336,7 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 		fallthrough
 	case OpDone, OpFailed:
 		next.EndedUnixMillis = now
-		finishMoveAccounting(next, c.GetMinimum())
+		s.finishMoveAccounting(next, c.GetMinimum())
 		// A join starts without a total. At its end, the total is the number of copies that the node has.
 		if op.GetKind() == OpJoin {
 			next.CopiesTotal = uint32(s.CopiesOf(ring.NodeID(op.GetNodeId())))

@@ -126,7 +126,7 @@ func (s *State) removeMember(index uint64, now int64, c *kringv1.RemoveMemberCom
 		}
 	}
 	next.State, next.EndedUnixMillis, next.Message = OpDone, now, ""
-	finishMoveAccounting(next, c.GetMinimum())
+	s.finishMoveAccounting(next, c.GetMinimum())
 	s.Operations.Put(index, next)
 	s.recordOperationEvent(next, operationStateText(OpDone))
 	return next, nil

@@ -84,6 +84,7 @@ type Control struct {
 	Rebalance *kringv1.Rebalance   // has defaults for zero fields
 	Chosen    *kringv1.Rebalance   // has no defaults filled in
 	Weights   *kringv1.Weights     // decided by the leader; not covered by version
+	Intents   Intents              // not covered by version
 }
 
 // Paused returns the nodes with paused operations: plans omit their moves. If all is true, the moves for all drains and
@@ -107,6 +108,6 @@ func (c *Control) Paused() (nodes map[ring.NodeID]bool, all bool) {
 func (s *State) Control() Control {
 	return Control{
 		version: s.Operations.Version, Rebalance: WithDefaults(s.rebalanceSettings), Chosen: s.rebalanceSettings, Weights: s.Weights,
-		Open: s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }),
+		Open: s.Operations.filterOpen(func(*kringv1.Operation) bool { return true }), Intents: s.Intents,
 	}
 }

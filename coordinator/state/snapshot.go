@@ -30,7 +30,7 @@ func Encode(s *State) ([]byte, error) {
 		Operations:               s.Operations.List, Rebalance: s.rebalanceSettings, MemberOverrides: EncodeOverrides(s.Overrides), Events: s.Events,
 		OperationsVersion: s.Operations.Version, LeavingCoordinators: encodeLeavingCoordinators(s.Leaving), Restored: s.Restored,
 		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
-		Decisions: s.Decisions,
+		Decisions: s.Decisions, Intents: s.Intents.encode(), IntentInputs: s.Intents.Inputs,
 	}
 	for i := range s.Table.Members {
 		id := s.Table.Members[i].Node
@@ -91,6 +91,10 @@ func Decode(b []byte) (*State, error) {
 	}
 	for _, r := range in.GetRetiredStores() {
 		s.Retired[ring.StoreID(r.GetStoreId())] = retiredStore{ring.NodeID(r.GetNodeId()), r.GetRemoved()}
+	}
+	s.Intents, err = decodeIntents(&in, len(table.Partitions))
+	if err != nil {
+		return nil, err
 	}
 	return s, s.decodeOperatorControl(&in)
 }

@@ -28,6 +28,7 @@ type State struct {
 
 	Retired map[ring.StoreID]retiredStore // disks that are refused permanently
 
+	Intents           Intents
 	Operations        operations
 	rebalanceSettings *kringv1.Rebalance // the settings as the operator wrote them; never nil, never modified
 	Overrides         map[ring.NodeID]Override
@@ -239,11 +240,14 @@ func (s *State) setPartitions(index uint64, now int64, changed []ring.Partition)
 		next.Partitions = slices.Clone(next.Partitions)
 		s.tableUnpublished = true
 	}
+	s.Table = &next
+	intents := intentEditor{State: s}
 	for _, p := range changed {
+		before := next.Partitions[p.ID]
 		next.Partitions[p.ID] = p
 		s.recordPartitionChangeTime(now, &p)
+		intents.advanceIntent(&before)
 	}
-	s.Table = &next
 }
 
 // recordPartitionChangeTime records now as the time of p's new configuration.
@@ -277,7 +281,7 @@ func (s *State) Clone() *State {
 		Operations:        operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
 		rebalanceSettings: s.rebalanceSettings, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
 		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
-		Decisions: slices.Clip(s.Decisions),
-		Events:    s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
+		Decisions: slices.Clip(s.Decisions), Intents: s.Intents,
+		Events: s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
 	}
 }

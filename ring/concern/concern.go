@@ -63,6 +63,9 @@ const (
 // BalancePaused is a warning: an operator has stopped the automatic balance.
 const BalancePaused Kind = "balance_paused"
 
+// MovesHeld is a warning: the balance has stopped early, because further moves would undo earlier ones.
+const MovesHeld Kind = "moves_held"
+
 // MovesOutrun is a warning: clients write to moving partitions faster than the rate limit of moves can follow.
 const MovesOutrun Kind = "moves_outrun"
 
@@ -92,7 +95,7 @@ var (
 		StandbyBehind}
 	warningKinds = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
 		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
-		LossHeld}
+		LossHeld, MovesHeld}
 )
 
 // Kinds returns all kinds of this release.

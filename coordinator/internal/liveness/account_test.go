@@ -94,7 +94,8 @@ func (w *world) figures(kind kringv1.OperationKind, first uint64) (total, left, 
 		if op.GetId() < first || op.GetKind() != kind {
 			continue
 		}
-		p, own := l.Progress(op), int(op.GetMoved().GetCopies())
+		p := l.Progress(op)
+		own := int(p.GetOperation().GetMoved().GetCopies())
 		moved, left = moved+own, left+int(p.GetCopiesLeft())
 		if !state.Ended(op) {
 			own = int(p.GetOperation().GetCopiesTotal())
@@ -115,28 +116,20 @@ func (w *world) checkAccount(t *testing.T) {
 		}
 		before = w.table()
 		total, left, _ := w.figures(oldest.GetKind(), oldest.GetId())
-		if w.table().Settings.GroupSize == 0 {
-			require.LessOrEqual(t, total-left, arrived, "no copy counts as moved before it is in sync")
-		}
+		require.LessOrEqual(t, total-left, arrived, "no copy counts as moved before it is in sync")
 		totals = append(totals, total)
 		return false
 	})
 	require.Empty(t, w.wrong)
 	require.Empty(t, w.state.Control().Open)
 	_, _, moved := w.figures(oldest.GetKind(), oldest.GetId())
-	if joins := len(w.nodes) - w.shape.nodes; joins > 1 && w.table().Settings.GroupSize > 0 {
-		require.Contains(t, []int{arrived, arrived + 1}, moved, "a move between two nodes that join counts for both")
-	} else {
-		require.Equal(t, arrived, moved, "the final report")
-	}
+	require.Equal(t, arrived, moved, "the final report")
 	if oldest.GetKind() == state.OpJoin {
 		totals = totals[2:] // a join has a plan only after a second
 	}
-	// A plan only estimates what the plans after it move. Without groups, only several joins in zones need more than one plan.
+	// Of several joins, the first plan may know only one. Without groups, the second plan may differ from its forecast.
 	tolerance := 0.0
-	if w.table().Settings.GroupSize > 0 {
-		tolerance = 0.4 * float64(arrived)
-	} else if len(w.nodes) > w.shape.nodes+1 && len(w.zones) > 0 {
+	if len(w.nodes) > w.shape.nodes+1 && (len(w.zones) > 0 || w.table().Settings.GroupSize > 0) {
 		tolerance = 1
 	}
 	totals = slices.Compact(totals)

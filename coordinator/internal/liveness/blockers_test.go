@@ -25,7 +25,12 @@ func (w *world) requireWait(t *testing.T, op *kringv1.Operation) {
 	for range outAfter/w.tick - 1 {
 		require.False(t, w.stepFor(op).Done(op), "step %d", w.steps)
 	}
-	require.Equal(t, "waits: n1 is down: start it, or remove it", w.stepFor(op).Progress(op).GetOperation().GetMessage())
+	advice := "waits: n1 is down: start it, or remove it"
+	removal := &kringv1.StartOperationCommand{Operation: &kringv1.Operation{Kind: state.OpRemove, NodeId: "n1"}}
+	if _, err := w.state.Clone().StartOperation(w.index+1, 0, removal); err != nil {
+		advice = "waits: n1 is down: start it, or add a node and then remove n1"
+	}
+	require.Equal(t, advice, w.stepFor(op).Progress(op).GetOperation().GetMessage())
 }
 
 // requireEnd waits for the end of op, and returns the in-sync copies of its node.

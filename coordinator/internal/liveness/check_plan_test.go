@@ -145,7 +145,8 @@ func (w *world) checkShares() {
 	want := min(int(w.table().Settings.Replicas), len(w.table().Members))
 	for i := range w.table().Partitions {
 		// A draining node keeps a copy that no other node can take, but does not get back one that it has lost.
-		if p := &w.table().Partitions[i]; len(p.InSync) < min(want, taking) || len(p.InSync) > want || len(p.Joining) > 0 {
+		p := &w.table().Partitions[i]
+		if least := min(want, taking+w.keptByDraining(p)); len(p.InSync) < least || len(p.InSync) > want || len(p.Joining) > 0 {
 			w.bad("partition %d rests with %v in sync, %v joining", i, p.InSync, p.Joining)
 		}
 	}
@@ -169,6 +170,16 @@ func (w *world) checkShares() {
 			w.bad("%s leads %d partitions, its share is %.1f", m.Node, got, lead)
 		}
 	}
+}
+
+// keptByDraining counts the draining nodes that have had their copy of p in sync since the last event.
+func (w *world) keptByDraining(p *ring.Partition) (count int) {
+	for _, r := range w.atLastEvent.Partitions[p.ID].InSync {
+		if m := w.table().Member(r.Node); w.live(r) != nil && m.State == ring.MemberDraining {
+			count++
+		}
+	}
+	return count
 }
 
 // checkZones verifies that no zone has two copies of a partition more than another zone with a free node.

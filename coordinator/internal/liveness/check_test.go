@@ -82,7 +82,7 @@ func (w *world) checkRest() {
 		if !w.serves(p) && able >= max(w.minInSync, min(w.replicas, 2)) && w.hasRoomInItsZones(p) {
 			w.bad("%s takes no writes", describe(p))
 		}
-		if whole := len(w.whole(p)); whole < min(w.replicas, able) && w.hasRoomInItsZones(p) && !w.onlySlowNodesAreFree(p) {
+		if whole := len(w.whole(p)); whole < min(w.replicas, able) && w.hasRoomInItsZones(p) {
 			w.bad("%s has %d copies, and %d nodes are able", describe(p), whole, able)
 		}
 		w.checkPrimary(p)
@@ -96,15 +96,6 @@ func (w *world) checkRest() {
 	if w.index != before {
 		w.bad("a new leader finds work where the old one had come to rest")
 	}
-}
-
-// onlySlowNodesAreFree reports whether p has a sidelined copy that lags, and only slow nodes could replace it. They may lag too.
-func (w *world) onlySlowNodesAreFree(p *ring.Partition) bool {
-	held := slices.Concat(p.InSync, p.Joining)
-	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.runs && n.lags && p.IsJoining(n.replica()) }) &&
-		!slices.ContainsFunc(w.nodes, func(n *node) bool {
-			return n.runs && !n.slow && n.disk == largeDisk && !slices.Contains(held, n.replica())
-		})
 }
 
 // hasRoomInItsZones is false if a copy of p must stay on an unhealthy node, because its zone has no other place and no

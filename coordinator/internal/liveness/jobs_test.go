@@ -151,13 +151,7 @@ func (w *world) awaitOperations() {
 
 // canHaveAllCopies reports whether the planner's rules let every partition have all its copies.
 func (w *world) canHaveAllCopies() bool {
-	return w.able() >= w.replicas && w.allAlive() && !w.zonesHold() && !slices.ContainsFunc(w.table().Partitions, w.needsLaggingCopy)
-}
-
-// needsLaggingCopy reports whether p is incomplete without a copy that lags. That copy moves only to a better node, and a slow one is none.
-func (w *world) needsLaggingCopy(p ring.Partition) bool {
-	staying := plan.Filter(w.whole(&p), func(r ring.Replica) bool { return w.table().Member(r.Node).State != ring.MemberDraining })
-	return len(staying) < w.replicas && w.onlySlowNodesAreFree(&p)
+	return w.able() >= w.replicas && w.allAlive() && !w.zonesHold()
 }
 
 // allAlive reports whether every partition has a live in-sync copy.
@@ -167,10 +161,10 @@ func (w *world) allAlive() bool {
 	})
 }
 
-// zonesHold reports whether a zone keeps a copy on a node that cannot follow the writes.
+// zonesHold reports whether a zone keeps a copy on a full disk.
 func (w *world) zonesHold() bool {
 	return len(w.zones) > 0 && slices.ContainsFunc(w.nodes, func(n *node) bool {
-		return n.runs && (n.lags || w.table().Member(n.id).Standing() == ring.StandingFull) && w.state.CopiesOf(n.id) > 0
+		return n.runs && w.table().Member(n.id).Standing() == ring.StandingFull && w.state.CopiesOf(n.id) > 0
 	})
 }
 

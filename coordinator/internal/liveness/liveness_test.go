@@ -122,33 +122,51 @@ func TestRandomWorlds(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			seeded.LogOnFailure(t, seed)
-			random := rand.New(rand.NewPCG(seed, 1))
-			s := shape{replicas: []int{1, 2, 3, 3, 3, 4, 5}[random.IntN(7)]}
-			s.nodes, s.minInSync = max(s.replicas, 2)+random.IntN(7-s.replicas), max(s.replicas-random.IntN(3), 1)
-			s.zones = [][]string{nil, nil, {"a", "b"}, {"a", "b", "c"}, {"c", "a", "b", "a", "a"}}[random.IntN(5)]
-			w := newWorld(s, seed)
-			w.note("%s", s)
-			if seed%4 == 0 {
-				for len(w.nodes) < 2*s.replicas+int(seed/4%3) {
-					w.addNode()
-				}
-				w.setGroups(s.replicas)
-			}
-			if seed%3 == 0 {
-				w.skew(random)
-			}
-			for range 1 + random.IntN(6) {
-				w.happen()
-				for range 1 + random.IntN(40) {
-					w.step()
-				}
-			}
-			j := jobs[random.IntN(len(jobs))]
-			w.note("job: %s", j.name)
-			j.do(w)
-			w.end(t)
+			runRandomWorld(t, seed)
 		})
 	}
+}
+
+// TestRareWorlds runs seeds of TestRandomWorlds that have found defects.
+func TestRareWorlds(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"a lagging node is alone in its zone":       931173,
+		"fewer copies beside a lagging one":         904922,
+		"a joiner has the second zone":              5004153,
+		"a sidelined copy is in sync after its lag": 7007250,
+		"a move begins beside a lagging copy":       7106471,
+		"a drain follows such a move":               7112631,
+	} {
+		t.Run(name, func(t *testing.T) { runRandomWorld(t, seed) })
+	}
+}
+
+func runRandomWorld(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 1))
+	s := shape{replicas: []int{1, 2, 3, 3, 3, 4, 5}[random.IntN(7)]}
+	s.nodes, s.minInSync = max(s.replicas, 2)+random.IntN(7-s.replicas), max(s.replicas-random.IntN(3), 1)
+	s.zones = [][]string{nil, nil, {"a", "b"}, {"a", "b", "c"}, {"c", "a", "b", "a", "a"}}[random.IntN(5)]
+	w := newWorld(s, seed)
+	w.note("%s", s)
+	if seed%4 == 0 {
+		for len(w.nodes) < 2*s.replicas+int(seed/4%3) {
+			w.addNode()
+		}
+		w.setGroups(s.replicas)
+	}
+	if seed%3 == 0 {
+		w.skew(random)
+	}
+	for range 1 + random.IntN(6) {
+		w.happen()
+		for range 1 + random.IntN(40) {
+			w.step()
+		}
+	}
+	j := jobs[random.IntN(len(jobs))]
+	w.note("job: %s", j.name)
+	j.do(w)
+	w.end(t)
 }
 
 func (w *world) happen() {

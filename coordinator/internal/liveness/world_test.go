@@ -73,6 +73,7 @@ type world struct {
 
 	left        map[moveKey]bool // replicas that have left a partition since the last event
 	began, back int              // copies that have started to join, and those of them that were in left
+	atLastEvent *ring.Table
 	handedOver  int
 	moved       int64 // bytes
 
@@ -122,6 +123,7 @@ func formWorld(s shape, sizes []int64, seed uint64) *world {
 		}
 	}
 	w.must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Form{Form: form}})
+	w.atLastEvent = w.table()
 	return w
 }
 
@@ -134,6 +136,7 @@ func (w *world) note(format string, args ...any) {
 // happened notes an event. A copy that returns after an event is no oscillation.
 func (w *world) happened(format string, args ...any) {
 	clear(w.left)
+	w.atLastEvent = w.table()
 	w.note(format, args...)
 }
 
@@ -219,6 +222,7 @@ func (w *world) planMoves() {
 	in := &plan.Input{
 		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: weigh.EffectiveLimits(w.state.Control().Rebalance, w.state.Control().Open),
 		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now), Held: w.held,
+		Intents: w.state.Intents,
 	}
 	if !maps.Equal(in.Out, w.wasOut) {
 		w.wasOut = in.Out

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -68,6 +69,15 @@ func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationRes
 	}
 	copies, bytes := countNewCopies(outcome.Moves)
 	out.Copies, out.Bytes = uint32(copies), bytes
+	if control := c.State.Control(); len(control.Open) > 1 && t.op.GetKind() != state.OpRebalance {
+		own := proto.CloneOf(t.op)
+		outcome.Start.Control = control
+		outcome.Start.Count(own)
+		if others := copies - int(own.GetCopiesTotal()); others > 0 {
+			out.Copies, out.Bytes = own.GetCopiesTotal(), own.GetBytesTotal()
+			out.Notes = append(out.Notes, "other operations move "+wording.Plural(others, "copy")+" more")
+		}
+	}
 	if note := c.suggestAlternative(before, t.op, copies); note != "" {
 		out.Notes = append(out.Notes, note)
 	}
@@ -92,6 +102,7 @@ func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv
 	}
 	cmd = &kringv1.StartOperationCommand{Operation: proto.CloneOf(t.op), Token: token}
 	left := first.Remaining(in)
+	left.Control = c.State.Control()
 	left.Count(cmd.Operation)
 	if len(left.Cramped()) == 0 {
 		return cmd, "", nil // in a large cluster, the further rounds would delay the start by seconds
@@ -139,7 +150,7 @@ func (c *Cluster) nextLogIndex() uint64 {
 // the former, so that one late heartbeat changes no result.
 func (c *Cluster) planInput() *plan.Input {
 	in := c.Input
-	in.Table, in.View = c.State.Table.Grouped(), maps.Clone(in.View)
+	in.Table, in.View, in.Intents = c.State.Table.Grouped(), maps.Clone(in.View), c.State.Intents
 	for id, condition := range in.View {
 		if m := in.Table.Member(id); condition.Health == plan.Suspect && m != nil && m.State != ring.MemberDown {
 			condition.Health = plan.Healthy

@@ -67,7 +67,7 @@ func (x ChangeCoordinatorCommand_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeCoordinatorCommand_Kind.Descriptor instead.
 func (ChangeCoordinatorCommand_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 0}
 }
 
 // CoordinatorCommand is one entry of the coordinators' raft log. Every coordinator must apply it with the same effect,
@@ -902,6 +902,9 @@ type ChangePartitionCommand struct {
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                  // for people
 	AskedBy       *Replica               `protobuf:"bytes,4,opt,name=asked_by,json=askedBy,proto3" json:"asked_by,omitempty"` // absent: the coordinators themselves. desired.released counts only from the primary
 	Moves         []*PlannedMove         `protobuf:"bytes,50,rep,name=moves,proto3" json:"moves,omitempty"`                   // the transfers that the planner begins with this change; from cluster level 9 on
+	// The planner sets the following fields from cluster level 15 on.
+	Inputs        uint64 `protobuf:"fixed64,51,opt,name=inputs,proto3" json:"inputs,omitempty"` // a hash of the members, settings and weights for which it has planned; never 0
+	Group         uint32 `protobuf:"varint,52,opt,name=group,proto3" json:"group,omitempty"`    // the group to which the moves bring the partition; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -971,6 +974,174 @@ func (x *ChangePartitionCommand) GetMoves() []*PlannedMove {
 	return nil
 }
 
+func (x *ChangePartitionCommand) GetInputs() uint64 {
+	if x != nil {
+		return x.Inputs
+	}
+	return 0
+}
+
+func (x *ChangePartitionCommand) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+// PartitionIntent says what the moves of a partition are for.
+type PartitionIntent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Moves         []*StoredMove          `protobuf:"bytes,2,rep,name=moves,proto3" json:"moves,omitempty"`     // those that have not ended, or that count for an open operation
+	Group         uint32                 `protobuf:"varint,3,opt,name=group,proto3" json:"group,omitempty"`    // the partition's group, until all its copies are there; 0: none
+	Visited       []string               `protobuf:"bytes,4,rep,name=visited,proto3" json:"visited,omitempty"` // the nodes from or to which a copy has moved under CoordinatorSnapshot.intent_inputs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionIntent) Reset() {
+	*x = PartitionIntent{}
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionIntent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionIntent) ProtoMessage() {}
+
+func (x *PartitionIntent) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionIntent.ProtoReflect.Descriptor instead.
+func (*PartitionIntent) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PartitionIntent) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionIntent) GetMoves() []*StoredMove {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *PartitionIntent) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *PartitionIntent) GetVisited() []string {
+	if x != nil {
+		return x.Visited
+	}
+	return nil
+}
+
+// StoredMove is a move that has begun.
+type StoredMove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"` // the node whose copy leaves; empty: none, or the move has ended
+	To            *Replica               `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`                                          // estimated
+	OperationIds  []uint64               `protobuf:"varint,4,rep,packed,name=operation_ids,json=operationIds,proto3" json:"operation_ids,omitempty"` // the open operations for which it counts
+	Arrived       bool                   `protobuf:"varint,5,opt,name=arrived,proto3" json:"arrived,omitempty"`                                      // the new copy has had all data, and the partition has named it ever since
+	PassedOn      bool                   `protobuf:"varint,6,opt,name=passed_on,json=passedOn,proto3" json:"passed_on,omitempty"`                    // the new copy has left in good order, as the source of a later move does
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredMove) Reset() {
+	*x = StoredMove{}
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredMove) ProtoMessage() {}
+
+func (x *StoredMove) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredMove.ProtoReflect.Descriptor instead.
+func (*StoredMove) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StoredMove) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *StoredMove) GetTo() *Replica {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *StoredMove) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *StoredMove) GetOperationIds() []uint64 {
+	if x != nil {
+		return x.OperationIds
+	}
+	return nil
+}
+
+func (x *StoredMove) GetArrived() bool {
+	if x != nil {
+		return x.Arrived
+	}
+	return false
+}
+
+func (x *StoredMove) GetPassedOn() bool {
+	if x != nil {
+		return x.PassedOn
+	}
+	return false
+}
+
 // ChangePartitionsCommand contains many compare-and-sets, each decided or refused separately.
 type ChangePartitionsCommand struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
@@ -981,7 +1152,7 @@ type ChangePartitionsCommand struct {
 
 func (x *ChangePartitionsCommand) Reset() {
 	*x = ChangePartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1164,7 @@ func (x *ChangePartitionsCommand) String() string {
 func (*ChangePartitionsCommand) ProtoMessage() {}
 
 func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1177,7 @@ func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChangePartitionsCommand) GetChanges() []*ChangePartitionCommand {
@@ -1027,7 +1198,7 @@ type RecoverPartitionsCommand struct {
 
 func (x *RecoverPartitionsCommand) Reset() {
 	*x = RecoverPartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1210,7 @@ func (x *RecoverPartitionsCommand) String() string {
 func (*RecoverPartitionsCommand) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1223,7 @@ func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecoverPartitionsCommand) GetItems() []*RecoverPartitionsCommand_Item {
@@ -1072,7 +1243,7 @@ type SetMemberStatesCommand struct {
 
 func (x *SetMemberStatesCommand) Reset() {
 	*x = SetMemberStatesCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1255,7 @@ func (x *SetMemberStatesCommand) String() string {
 func (*SetMemberStatesCommand) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1268,7 @@ func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberStatesCommand.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetMemberStatesCommand) GetChanges() []*SetMemberStatesCommand_MemberStateChange {
@@ -1119,7 +1290,7 @@ type StartOperationCommand struct {
 
 func (x *StartOperationCommand) Reset() {
 	*x = StartOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1302,7 @@ func (x *StartOperationCommand) String() string {
 func (*StartOperationCommand) ProtoMessage() {}
 
 func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1315,7 @@ func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationCommand.ProtoReflect.Descriptor instead.
 func (*StartOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StartOperationCommand) GetOperation() *Operation {
@@ -1175,7 +1346,7 @@ type ChangeOperationCommand struct {
 
 func (x *ChangeOperationCommand) Reset() {
 	*x = ChangeOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1358,7 @@ func (x *ChangeOperationCommand) String() string {
 func (*ChangeOperationCommand) ProtoMessage() {}
 
 func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1371,7 @@ func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationCommand.ProtoReflect.Descriptor instead.
 func (*ChangeOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeOperationCommand) GetId() uint64 {
@@ -1241,7 +1412,7 @@ type SetRebalanceCommand struct {
 
 func (x *SetRebalanceCommand) Reset() {
 	*x = SetRebalanceCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1424,7 @@ func (x *SetRebalanceCommand) String() string {
 func (*SetRebalanceCommand) ProtoMessage() {}
 
 func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1437,7 @@ func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceCommand.ProtoReflect.Descriptor instead.
 func (*SetRebalanceCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetRebalanceCommand) GetRebalance() *Rebalance {
@@ -1289,7 +1460,7 @@ type RemoveMemberCommand struct {
 
 func (x *RemoveMemberCommand) Reset() {
 	*x = RemoveMemberCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1472,7 @@ func (x *RemoveMemberCommand) String() string {
 func (*RemoveMemberCommand) ProtoMessage() {}
 
 func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1485,7 @@ func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberCommand.ProtoReflect.Descriptor instead.
 func (*RemoveMemberCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveMemberCommand) GetNodeId() string {
@@ -1358,7 +1529,7 @@ type ChangeCoordinatorCommand struct {
 
 func (x *ChangeCoordinatorCommand) Reset() {
 	*x = ChangeCoordinatorCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1541,7 @@ func (x *ChangeCoordinatorCommand) String() string {
 func (*ChangeCoordinatorCommand) ProtoMessage() {}
 
 func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1554,7 @@ func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCoordinatorCommand.ProtoReflect.Descriptor instead.
 func (*ChangeCoordinatorCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChangeCoordinatorCommand) GetId() string {
@@ -1421,7 +1592,7 @@ type AdoptCommand struct {
 
 func (x *AdoptCommand) Reset() {
 	*x = AdoptCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1604,7 @@ func (x *AdoptCommand) String() string {
 func (*AdoptCommand) ProtoMessage() {}
 
 func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1617,7 @@ func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCommand.ProtoReflect.Descriptor instead.
 func (*AdoptCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AdoptCommand) GetSettings() *Settings {
@@ -1489,7 +1660,7 @@ type RaiseLevelCommand struct {
 
 func (x *RaiseLevelCommand) Reset() {
 	*x = RaiseLevelCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1672,7 @@ func (x *RaiseLevelCommand) String() string {
 func (*RaiseLevelCommand) ProtoMessage() {}
 
 func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1685,7 @@ func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelCommand.ProtoReflect.Descriptor instead.
 func (*RaiseLevelCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RaiseLevelCommand) GetLevel() uint32 {
@@ -1541,7 +1712,7 @@ type AcceptMissingCommand struct {
 
 func (x *AcceptMissingCommand) Reset() {
 	*x = AcceptMissingCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1724,7 @@ func (x *AcceptMissingCommand) String() string {
 func (*AcceptMissingCommand) ProtoMessage() {}
 
 func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1737,7 @@ func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptMissingCommand.ProtoReflect.Descriptor instead.
 func (*AcceptMissingCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AcceptMissingCommand) GetNodeIds() []string {
@@ -1601,13 +1772,15 @@ type CoordinatorSnapshot struct {
 	Weights                  *Weights                                  `protobuf:"bytes,80,opt,name=weights,proto3" json:"weights,omitempty"`                                                    // from cluster level 9 on
 	Standby                  *StandbyNote                              `protobuf:"bytes,81,opt,name=standby,proto3" json:"standby,omitempty"`                                                    // likewise
 	Decisions                []*Decision                               `protobuf:"bytes,82,rep,name=decisions,proto3" json:"decisions,omitempty"`                                                // the newest, by rising index; from cluster level 12 on
+	Intents                  []*PartitionIntent                        `protobuf:"bytes,83,rep,name=intents,proto3" json:"intents,omitempty"`                                                    // sorted by partition; from cluster level 15 on
+	IntentInputs             uint64                                    `protobuf:"fixed64,84,opt,name=intent_inputs,json=intentInputs,proto3" json:"intent_inputs,omitempty"`                    // ChangePartitionCommand.inputs of the planner's last change
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
 
 func (x *CoordinatorSnapshot) Reset() {
 	*x = CoordinatorSnapshot{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1792,7 @@ func (x *CoordinatorSnapshot) String() string {
 func (*CoordinatorSnapshot) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1805,7 @@ func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CoordinatorSnapshot) GetFormat() uint32 {
@@ -1775,6 +1948,20 @@ func (x *CoordinatorSnapshot) GetDecisions() []*Decision {
 	return nil
 }
 
+func (x *CoordinatorSnapshot) GetIntents() []*PartitionIntent {
+	if x != nil {
+		return x.Intents
+	}
+	return nil
+}
+
+func (x *CoordinatorSnapshot) GetIntentInputs() uint64 {
+	if x != nil {
+		return x.IntentInputs
+	}
+	return 0
+}
+
 type RecoverPartitionsCommand_Item struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1787,7 +1974,7 @@ type RecoverPartitionsCommand_Item struct {
 
 func (x *RecoverPartitionsCommand_Item) Reset() {
 	*x = RecoverPartitionsCommand_Item{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1986,7 @@ func (x *RecoverPartitionsCommand_Item) String() string {
 func (*RecoverPartitionsCommand_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1999,7 @@ func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11, 0}
 }
 
 func (x *RecoverPartitionsCommand_Item) GetPartition() uint32 {
@@ -1857,7 +2044,7 @@ type SetMemberStatesCommand_MemberStateChange struct {
 
 func (x *SetMemberStatesCommand_MemberStateChange) Reset() {
 	*x = SetMemberStatesCommand_MemberStateChange{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +2056,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) String() string {
 func (*SetMemberStatesCommand_MemberStateChange) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +2069,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.M
 
 // Deprecated: Use SetMemberStatesCommand_MemberStateChange.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand_MemberStateChange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12, 0}
 }
 
 func (x *SetMemberStatesCommand_MemberStateChange) GetNodeId() string {
@@ -1939,7 +2126,7 @@ type CoordinatorSnapshot_Restored struct {
 
 func (x *CoordinatorSnapshot_Restored) Reset() {
 	*x = CoordinatorSnapshot_Restored{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +2138,7 @@ func (x *CoordinatorSnapshot_Restored) String() string {
 func (*CoordinatorSnapshot_Restored) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +2151,7 @@ func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_Restored.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_Restored) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *CoordinatorSnapshot_Restored) GetRestores() uint32 {
@@ -1992,7 +2179,7 @@ type CoordinatorSnapshot_LeavingCoordinator struct {
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) Reset() {
 	*x = CoordinatorSnapshot_LeavingCoordinator{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2191,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) String() string {
 func (*CoordinatorSnapshot_LeavingCoordinator) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2204,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use CoordinatorSnapshot_LeavingCoordinator.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_LeavingCoordinator) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 1}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 1}
 }
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) GetId() string {
@@ -2044,7 +2231,7 @@ type CoordinatorSnapshot_OperationToken struct {
 
 func (x *CoordinatorSnapshot_OperationToken) Reset() {
 	*x = CoordinatorSnapshot_OperationToken{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2243,7 @@ func (x *CoordinatorSnapshot_OperationToken) String() string {
 func (*CoordinatorSnapshot_OperationToken) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2256,7 @@ func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use CoordinatorSnapshot_OperationToken.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_OperationToken) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 2}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 2}
 }
 
 func (x *CoordinatorSnapshot_OperationToken) GetOperationId() uint64 {
@@ -2098,7 +2285,7 @@ type CoordinatorSnapshot_RetiredStore struct {
 
 func (x *CoordinatorSnapshot_RetiredStore) Reset() {
 	*x = CoordinatorSnapshot_RetiredStore{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2297,7 @@ func (x *CoordinatorSnapshot_RetiredStore) String() string {
 func (*CoordinatorSnapshot_RetiredStore) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2310,7 @@ func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_RetiredStore.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_RetiredStore) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 3}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 3}
 }
 
 func (x *CoordinatorSnapshot_RetiredStore) GetNodeId() string {
@@ -2157,7 +2344,7 @@ type CoordinatorSnapshot_MemberSince struct {
 
 func (x *CoordinatorSnapshot_MemberSince) Reset() {
 	*x = CoordinatorSnapshot_MemberSince{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2356,7 @@ func (x *CoordinatorSnapshot_MemberSince) String() string {
 func (*CoordinatorSnapshot_MemberSince) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2369,7 @@ func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_MemberSince.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_MemberSince) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 4}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 4}
 }
 
 func (x *CoordinatorSnapshot_MemberSince) GetNodeId() string {
@@ -2265,13 +2452,28 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
 	"group_size\x18\x02 \x01(\rR\tgroupSize\">\n" +
 	"\x10SetGroupsCommand\x12*\n" +
-	"\amembers\x18\x01 \x03(\v2\x10.kring.v1.MemberR\amembers\"\xe1\x01\n" +
+	"\amembers\x18\x01 \x03(\v2\x10.kring.v1.MemberR\amembers\"\x8f\x02\n" +
 	"\x16ChangePartitionCommand\x12%\n" +
 	"\x0eexpected_epoch\x18\x01 \x01(\x04R\rexpectedEpoch\x12-\n" +
 	"\adesired\x18\x02 \x01(\v2\x13.kring.v1.PartitionR\adesired\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12,\n" +
 	"\basked_by\x18\x04 \x01(\v2\x11.kring.v1.ReplicaR\aaskedBy\x12+\n" +
-	"\x05moves\x182 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\"U\n" +
+	"\x05moves\x182 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\x12\x16\n" +
+	"\x06inputs\x183 \x01(\x06R\x06inputs\x12\x14\n" +
+	"\x05group\x184 \x01(\rR\x05group\"\x8b\x01\n" +
+	"\x0fPartitionIntent\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12*\n" +
+	"\x05moves\x18\x02 \x03(\v2\x14.kring.v1.StoredMoveR\x05moves\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\rR\x05group\x12\x18\n" +
+	"\avisited\x18\x04 \x03(\tR\avisited\"\xb5\x01\n" +
+	"\n" +
+	"StoredMove\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\tR\x04from\x12!\n" +
+	"\x02to\x18\x02 \x01(\v2\x11.kring.v1.ReplicaR\x02to\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12#\n" +
+	"\roperation_ids\x18\x04 \x03(\x04R\foperationIds\x12\x18\n" +
+	"\aarrived\x18\x05 \x01(\bR\aarrived\x12\x1b\n" +
+	"\tpassed_on\x18\x06 \x01(\bR\bpassedOn\"U\n" +
 	"\x17ChangePartitionsCommand\x12:\n" +
 	"\achanges\x18\x01 \x03(\v2 .kring.v1.ChangePartitionCommandR\achanges\"\xfe\x01\n" +
 	"\x18RecoverPartitionsCommand\x12=\n" +
@@ -2327,7 +2529,7 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vstops_older\x18\x02 \x01(\bR\n" +
 	"stopsOlder\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xaf\f\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\x89\r\n" +
 	"\x13CoordinatorSnapshot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12%\n" +
 	"\x05table\x18\x02 \x01(\v2\x0f.kring.v1.TableR\x05table\x12L\n" +
@@ -2352,7 +2554,9 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"sidelining\x12+\n" +
 	"\aweights\x18P \x01(\v2\x11.kring.v1.WeightsR\aweights\x12/\n" +
 	"\astandby\x18Q \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x120\n" +
-	"\tdecisions\x18R \x03(\v2\x12.kring.v1.DecisionR\tdecisions\x1aQ\n" +
+	"\tdecisions\x18R \x03(\v2\x12.kring.v1.DecisionR\tdecisions\x123\n" +
+	"\aintents\x18S \x03(\v2\x19.kring.v1.PartitionIntentR\aintents\x12#\n" +
+	"\rintent_inputs\x18T \x01(\x06R\fintentInputs\x1aQ\n" +
 	"\bRestored\x12\x1a\n" +
 	"\brestores\x18\x01 \x01(\rR\brestores\x12)\n" +
 	"\x10accepted_missing\x18\x02 \x03(\tR\x0facceptedMissing\x1a:\n" +
@@ -2383,7 +2587,7 @@ func file_kring_v1_coordinator_state_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(ChangeCoordinatorCommand_Kind)(0),               // 0: kring.v1.ChangeCoordinatorCommand.Kind
 	(*CoordinatorCommand)(nil),                       // 1: kring.v1.CoordinatorCommand
@@ -2394,126 +2598,131 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*FormClusterCommand)(nil),                       // 6: kring.v1.FormClusterCommand
 	(*SetGroupsCommand)(nil),                         // 7: kring.v1.SetGroupsCommand
 	(*ChangePartitionCommand)(nil),                   // 8: kring.v1.ChangePartitionCommand
-	(*ChangePartitionsCommand)(nil),                  // 9: kring.v1.ChangePartitionsCommand
-	(*RecoverPartitionsCommand)(nil),                 // 10: kring.v1.RecoverPartitionsCommand
-	(*SetMemberStatesCommand)(nil),                   // 11: kring.v1.SetMemberStatesCommand
-	(*StartOperationCommand)(nil),                    // 12: kring.v1.StartOperationCommand
-	(*ChangeOperationCommand)(nil),                   // 13: kring.v1.ChangeOperationCommand
-	(*SetRebalanceCommand)(nil),                      // 14: kring.v1.SetRebalanceCommand
-	(*RemoveMemberCommand)(nil),                      // 15: kring.v1.RemoveMemberCommand
-	(*ChangeCoordinatorCommand)(nil),                 // 16: kring.v1.ChangeCoordinatorCommand
-	(*AdoptCommand)(nil),                             // 17: kring.v1.AdoptCommand
-	(*RaiseLevelCommand)(nil),                        // 18: kring.v1.RaiseLevelCommand
-	(*AcceptMissingCommand)(nil),                     // 19: kring.v1.AcceptMissingCommand
-	(*CoordinatorSnapshot)(nil),                      // 20: kring.v1.CoordinatorSnapshot
-	(*RecoverPartitionsCommand_Item)(nil),            // 21: kring.v1.RecoverPartitionsCommand.Item
-	(*SetMemberStatesCommand_MemberStateChange)(nil), // 22: kring.v1.SetMemberStatesCommand.MemberStateChange
-	(*CoordinatorSnapshot_Restored)(nil),             // 23: kring.v1.CoordinatorSnapshot.Restored
-	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 24: kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	(*CoordinatorSnapshot_OperationToken)(nil),       // 25: kring.v1.CoordinatorSnapshot.OperationToken
-	(*CoordinatorSnapshot_RetiredStore)(nil),         // 26: kring.v1.CoordinatorSnapshot.RetiredStore
-	(*CoordinatorSnapshot_MemberSince)(nil),          // 27: kring.v1.CoordinatorSnapshot.MemberSince
-	(*NoteBackupRequest)(nil),                        // 28: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),                     // 29: kring.v1.RaiseVersionsRequest
-	(*SetDefaultTTLRequest)(nil),                     // 30: kring.v1.SetDefaultTTLRequest
-	(*SidelineCommand)(nil),                          // 31: kring.v1.SidelineCommand
-	(*SetPrimaryZonesRequest)(nil),                   // 32: kring.v1.SetPrimaryZonesRequest
-	(*Weights)(nil),                                  // 33: kring.v1.Weights
-	(*ChangeFenceRequest)(nil),                       // 34: kring.v1.ChangeFenceRequest
-	(*NoteStandbyRequest)(nil),                       // 35: kring.v1.NoteStandbyRequest
-	(*Event)(nil),                                    // 36: kring.v1.Event
-	(*Settings)(nil),                                 // 37: kring.v1.Settings
-	(*Token)(nil),                                    // 38: kring.v1.Token
-	(*AccessList)(nil),                               // 39: kring.v1.AccessList
-	(*Member)(nil),                                   // 40: kring.v1.Member
-	(*Partition)(nil),                                // 41: kring.v1.Partition
-	(*Replica)(nil),                                  // 42: kring.v1.Replica
-	(*PlannedMove)(nil),                              // 43: kring.v1.PlannedMove
-	(*Operation)(nil),                                // 44: kring.v1.Operation
-	(OperationState)(0),                              // 45: kring.v1.OperationState
-	(*Amount)(nil),                                   // 46: kring.v1.Amount
-	(*Rebalance)(nil),                                // 47: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 48: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 49: kring.v1.Table
-	(*BackupNotes)(nil),                              // 50: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 51: kring.v1.Sidelining
-	(*StandbyNote)(nil),                              // 52: kring.v1.StandbyNote
-	(*Decision)(nil),                                 // 53: kring.v1.Decision
-	(MemberState)(0),                                 // 54: kring.v1.MemberState
+	(*PartitionIntent)(nil),                          // 9: kring.v1.PartitionIntent
+	(*StoredMove)(nil),                               // 10: kring.v1.StoredMove
+	(*ChangePartitionsCommand)(nil),                  // 11: kring.v1.ChangePartitionsCommand
+	(*RecoverPartitionsCommand)(nil),                 // 12: kring.v1.RecoverPartitionsCommand
+	(*SetMemberStatesCommand)(nil),                   // 13: kring.v1.SetMemberStatesCommand
+	(*StartOperationCommand)(nil),                    // 14: kring.v1.StartOperationCommand
+	(*ChangeOperationCommand)(nil),                   // 15: kring.v1.ChangeOperationCommand
+	(*SetRebalanceCommand)(nil),                      // 16: kring.v1.SetRebalanceCommand
+	(*RemoveMemberCommand)(nil),                      // 17: kring.v1.RemoveMemberCommand
+	(*ChangeCoordinatorCommand)(nil),                 // 18: kring.v1.ChangeCoordinatorCommand
+	(*AdoptCommand)(nil),                             // 19: kring.v1.AdoptCommand
+	(*RaiseLevelCommand)(nil),                        // 20: kring.v1.RaiseLevelCommand
+	(*AcceptMissingCommand)(nil),                     // 21: kring.v1.AcceptMissingCommand
+	(*CoordinatorSnapshot)(nil),                      // 22: kring.v1.CoordinatorSnapshot
+	(*RecoverPartitionsCommand_Item)(nil),            // 23: kring.v1.RecoverPartitionsCommand.Item
+	(*SetMemberStatesCommand_MemberStateChange)(nil), // 24: kring.v1.SetMemberStatesCommand.MemberStateChange
+	(*CoordinatorSnapshot_Restored)(nil),             // 25: kring.v1.CoordinatorSnapshot.Restored
+	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 26: kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	(*CoordinatorSnapshot_OperationToken)(nil),       // 27: kring.v1.CoordinatorSnapshot.OperationToken
+	(*CoordinatorSnapshot_RetiredStore)(nil),         // 28: kring.v1.CoordinatorSnapshot.RetiredStore
+	(*CoordinatorSnapshot_MemberSince)(nil),          // 29: kring.v1.CoordinatorSnapshot.MemberSince
+	(*NoteBackupRequest)(nil),                        // 30: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),                     // 31: kring.v1.RaiseVersionsRequest
+	(*SetDefaultTTLRequest)(nil),                     // 32: kring.v1.SetDefaultTTLRequest
+	(*SidelineCommand)(nil),                          // 33: kring.v1.SidelineCommand
+	(*SetPrimaryZonesRequest)(nil),                   // 34: kring.v1.SetPrimaryZonesRequest
+	(*Weights)(nil),                                  // 35: kring.v1.Weights
+	(*ChangeFenceRequest)(nil),                       // 36: kring.v1.ChangeFenceRequest
+	(*NoteStandbyRequest)(nil),                       // 37: kring.v1.NoteStandbyRequest
+	(*Event)(nil),                                    // 38: kring.v1.Event
+	(*Settings)(nil),                                 // 39: kring.v1.Settings
+	(*Token)(nil),                                    // 40: kring.v1.Token
+	(*AccessList)(nil),                               // 41: kring.v1.AccessList
+	(*Member)(nil),                                   // 42: kring.v1.Member
+	(*Partition)(nil),                                // 43: kring.v1.Partition
+	(*Replica)(nil),                                  // 44: kring.v1.Replica
+	(*PlannedMove)(nil),                              // 45: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 46: kring.v1.Operation
+	(OperationState)(0),                              // 47: kring.v1.OperationState
+	(*Amount)(nil),                                   // 48: kring.v1.Amount
+	(*Rebalance)(nil),                                // 49: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 50: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 51: kring.v1.Table
+	(*BackupNotes)(nil),                              // 52: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 53: kring.v1.Sidelining
+	(*StandbyNote)(nil),                              // 54: kring.v1.StandbyNote
+	(*Decision)(nil),                                 // 55: kring.v1.Decision
+	(MemberState)(0),                                 // 56: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
 	5,  // 1: kring.v1.CoordinatorCommand.register:type_name -> kring.v1.RegisterMemberCommand
 	6,  // 2: kring.v1.CoordinatorCommand.form:type_name -> kring.v1.FormClusterCommand
 	8,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
-	11, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
-	9,  // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
-	10, // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
-	12, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
-	13, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
-	14, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
-	15, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
-	16, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
-	17, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
-	19, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
-	18, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
+	13, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
+	11, // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
+	12, // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
+	14, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
+	15, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
+	16, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
+	17, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
+	18, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
+	19, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
+	21, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
+	20, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
 	4,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
-	28, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
-	29, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
+	30, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
+	31, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
 	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
-	30, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
-	31, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
-	32, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
-	33, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
+	32, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
+	33, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
+	34, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
+	35, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
 	7,  // 23: kring.v1.CoordinatorCommand.set_groups:type_name -> kring.v1.SetGroupsCommand
-	34, // 24: kring.v1.CoordinatorCommand.change_fence:type_name -> kring.v1.ChangeFenceRequest
-	35, // 25: kring.v1.CoordinatorCommand.note_standby:type_name -> kring.v1.NoteStandbyRequest
-	36, // 26: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	37, // 27: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	38, // 28: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	39, // 29: kring.v1.SetTokenCommand.list:type_name -> kring.v1.AccessList
-	40, // 30: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	41, // 31: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	40, // 32: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
-	41, // 33: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	42, // 34: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	43, // 35: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
-	8,  // 36: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	21, // 37: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	22, // 38: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	44, // 39: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	45, // 40: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	46, // 41: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
-	47, // 42: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	46, // 43: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
-	0,  // 44: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	37, // 45: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	40, // 46: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	41, // 47: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	48, // 48: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	49, // 49: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	27, // 50: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	26, // 51: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	44, // 52: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	25, // 53: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	47, // 54: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	48, // 55: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	36, // 56: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	24, // 57: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	23, // 58: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	39, // 59: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	50, // 60: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	51, // 61: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	33, // 62: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
-	52, // 63: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
-	53, // 64: kring.v1.CoordinatorSnapshot.decisions:type_name -> kring.v1.Decision
-	42, // 65: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	54, // 66: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	36, // 24: kring.v1.CoordinatorCommand.change_fence:type_name -> kring.v1.ChangeFenceRequest
+	37, // 25: kring.v1.CoordinatorCommand.note_standby:type_name -> kring.v1.NoteStandbyRequest
+	38, // 26: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	39, // 27: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	40, // 28: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	41, // 29: kring.v1.SetTokenCommand.list:type_name -> kring.v1.AccessList
+	42, // 30: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	43, // 31: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	42, // 32: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
+	43, // 33: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	44, // 34: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	45, // 35: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	10, // 36: kring.v1.PartitionIntent.moves:type_name -> kring.v1.StoredMove
+	44, // 37: kring.v1.StoredMove.to:type_name -> kring.v1.Replica
+	8,  // 38: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	23, // 39: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	24, // 40: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	46, // 41: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	47, // 42: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	48, // 43: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	49, // 44: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	48, // 45: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 46: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	39, // 47: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	42, // 48: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	43, // 49: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	50, // 50: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	51, // 51: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	29, // 52: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	28, // 53: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	46, // 54: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	27, // 55: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	49, // 56: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	50, // 57: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	38, // 58: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	26, // 59: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	25, // 60: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	41, // 61: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	52, // 62: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	53, // 63: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	35, // 64: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	54, // 65: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
+	55, // 66: kring.v1.CoordinatorSnapshot.decisions:type_name -> kring.v1.Decision
+	9,  // 67: kring.v1.CoordinatorSnapshot.intents:type_name -> kring.v1.PartitionIntent
+	44, // 68: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	56, // 69: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2563,7 +2772,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_state_proto_rawDesc), len(file_kring_v1_coordinator_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

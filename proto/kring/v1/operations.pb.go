@@ -333,14 +333,16 @@ type Operation struct {
 	NodeIds           []string `protobuf:"bytes,50,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	DrainingBeforeIds []string `protobuf:"bytes,51,rep,name=draining_before_ids,json=drainingBeforeIds,proto3" json:"draining_before_ids,omitempty"` // those of node_ids that drained before
 	InheritedWeight   uint32   `protobuf:"varint,52,opt,name=inherited_weight,json=inheritedWeight,proto3" json:"inherited_weight,omitempty"`        // replace: other_node_id has it in place of weight_before; 0: it keeps its own
-	Moved             *Amount  `protobuf:"bytes,53,opt,name=moved,proto3" json:"moved,omitempty"`                                                    // the transfers that have begun for it; absent: it started below cluster level 9
-	Minimum           *Amount  `protobuf:"bytes,54,opt,name=minimum,proto3" json:"minimum,omitempty"`                                                // that it must move; final when it is done
-	HeldBefore        *Amount  `protobuf:"bytes,55,opt,name=held_before,json=heldBefore,proto3" json:"held_before,omitempty"`                        // by node_id, unless that node leaves
-	Add               uint32   `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                                       // rebalance: nodes that do not exist yet, with weight and zone if those are set
-	GroupSize         uint32   `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`                          // set groups; 0: none
-	GroupSizeBefore   uint32   `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The copies that have arrived for it. Below cluster level 15, a copy counts from the begin of its move. Absent: it
+	// started below cluster level 9.
+	Moved           *Amount `protobuf:"bytes,53,opt,name=moved,proto3" json:"moved,omitempty"`
+	Minimum         *Amount `protobuf:"bytes,54,opt,name=minimum,proto3" json:"minimum,omitempty"`                         // that it must move; final when it is done
+	HeldBefore      *Amount `protobuf:"bytes,55,opt,name=held_before,json=heldBefore,proto3" json:"held_before,omitempty"` // by node_id, unless that node leaves
+	Add             uint32  `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                // rebalance: nodes that do not exist yet, with weight and zone if those are set
+	GroupSize       uint32  `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`   // set groups; 0: none
+	GroupSizeBefore uint32  `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {

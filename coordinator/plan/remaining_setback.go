@@ -1,0 +1,59 @@
+package plan
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/kringdb/kring/internal/wording"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// emptyCopyBytes is what the percentage of an operation adds to the size of each copy (api.Operation.Fraction).
+const emptyCopyBytes = 4 << 10
+
+func (a *account) percent() float64 {
+	weight := func(s Share) float64 { return float64(s.Bytes) + float64(s.Copies)*emptyCopyBytes }
+	return math.Round(100 * weight(a.arrived) / max(weight(a.total()), 1))
+}
+
+// progressPeaks has the account of each open operation at the highest percentage that this leader has reported.
+type progressPeaks struct {
+	mu          sync.Mutex
+	byOperation map[uint64]account
+}
+
+// record returns the peak of an operation, which may be a itself. It forgets operations that are not open.
+func (p *progressPeaks) record(id uint64, a *account, open []*kringv1.Operation) account {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peak, known := p.byOperation[id]
+	if !known {
+		maps.DeleteFunc(p.byOperation, func(kept uint64, _ account) bool {
+			return !slices.ContainsFunc(open, func(op *kringv1.Operation) bool { return op.GetId() == kept })
+		})
+	}
+	if a.percent() >= peak.percent() {
+		peak, p.byOperation[id] = *a, *a
+	}
+	return peak
+}
+
+// setbackMessage returns why the progress of op is lower than it has been, or "".
+func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
+	peak := *a
+	if l.peaks != nil && l.planVersion > 0 { // a new leader has only estimates until its first plan
+		peak = l.peaks.record(op.GetId(), a, l.Control.Open)
+	}
+	lost, more := max(a.lost, int(peak.arrived.minus(a.arrived).Copies)), a.total().minus(peak.total()).Copies
+	switch {
+	case lost > 0:
+		return "progress fell: " + wording.Plural(lost, "copy") + " had arrived, and then fell out of sync"
+	case a.percent() >= peak.percent():
+		return ""
+	case more > 0:
+		return "progress fell: the target has changed, and needs " + wording.Plural(int(more), "copy") + " more"
+	}
+	return "progress fell: the remaining copies are larger than estimated"
+}
