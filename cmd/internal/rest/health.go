@@ -15,7 +15,7 @@ import (
 const maxHeartbeatAge = time.Second
 
 // Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync or sidelined on
-// live nodes, and the coordinators have a leader. Otherwise missing says what is wrong.
+// live nodes, no operation is moving copies, and the coordinators have a leader. Otherwise missing says what is wrong.
 func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error) {
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
@@ -23,6 +23,13 @@ func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error
 	}
 	if cluster.Health != api.HealthHealthy && !onlySidelined(cluster) {
 		return false, cluster.Summary(), nil
+	}
+	operations, err := c.Operations(ctx)
+	if err != nil {
+		return false, "", err
+	}
+	if missing = runningChange(operations); missing != "" {
+		return false, missing, nil
 	}
 	if n := cluster.Partitions.JoiningCopies; n != nil && *n > 0 {
 		return false, fmt.Sprintf("%d copies are being brought up to date", *n), nil
@@ -33,6 +40,26 @@ func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error
 	}
 	missing = unhealthyReason(members, cluster.Partitions.Total)
 	return missing == "", missing, nil
+}
+
+// runningChange describes an operation that will move further copies without an operator, or returns "". Between two of
+// its plans no copy is joining. An operation that is paused or waits may do so for ever, so it does not count.
+func runningChange(all *api.Operations) string {
+	for i := range all.Operations {
+		op := &all.Operations[i]
+		if op.Progress == nil || op.Label() != "running" {
+			continue
+		}
+		for j := range all.Operations {
+			if all.Operations[j].ID == op.PartOf && all.Operations[j].Whole().Progress != nil {
+				op = &all.Operations[j]
+			}
+		}
+		op = op.Whole()
+		return fmt.Sprintf("operation %d is running: %d of %d copies have moved", op.ID,
+			max(op.CopiesTotal-op.Progress.CopiesLeft, 0), op.CopiesTotal)
+	}
+	return ""
 }
 
 // onlySidelined reports whether sidelined nodes alone make the cluster degraded. Their copies count, so any other node may stop.

@@ -68,6 +68,13 @@ func TestHealthNeedsAll(t *testing.T) {
 		"3 copies are being brought up to date": func(c, _ map[string]any) {
 			c["partitions"] = map[string]any{"total": 4, "joining_copies": 3}
 		},
+		"operation 7 is running: 40 of 100 copies have moved": func(c, _ map[string]any) {
+			c["operations"] = []any{
+				map[string]any{"id": 9, "state": "paused", "progress": map[string]any{"copies_left": 1}},
+				map[string]any{"id": 8, "state": "running", "message": "waits: n9 has not joined yet", "progress": map[string]any{}},
+				map[string]any{"id": 7, "state": "running", "copies_total": 100, "progress": map[string]any{"copies_left": 60}},
+			}
+		},
 		"the coordinators have no leader": func(_, m map[string]any) {
 			m["coordinators"] = []any{map[string]any{"id": "c1", "alive": true}}
 		},

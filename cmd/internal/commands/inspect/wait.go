@@ -13,7 +13,8 @@ import (
 
 const waitHelp = `Wait until the cluster has formed. With --healthy, wait until every partition has an open primary and all its copies
 in sync, no copy is catching up, and all coordinators are up with a leader. A copy on a sidelined node counts while it
-follows the writes. All this must hold for the time given by --for, so that a node that has just stopped is noticed.
+follows the writes. A join or another operation must have ended, unless it is paused or waits for something else. All
+this must hold for the time given by --for, so that a node that has just stopped is noticed.
 
 Standard error shows what is missing. The exit code is 0 on success and 1 after --timeout. Use the command between the
 steps of a rolling restart:
