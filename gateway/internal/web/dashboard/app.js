@@ -216,7 +216,7 @@ function hubOf(table) {
   const stopped = stoppedOf(state).length
   if (stopped) return { title: number(stopped), lines: ['cannot serve', `of ${number(table.size)}`], bad: true }
   const c = running(state).find(one => one.copies_total), done = c?.progress?.percent ?? 0
-  return c ? { title: `${done}%`, lines: [`${number(c.copies_total - left(c))} of ${number(c.copies_total)}`, 'copies moved'], part: done / 100 } : hubAtRest(table)
+  return c ? { title: `${done}%`, lines: ['of the data', `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`], part: done / 100 } : hubAtRest(table)
 }
 
 let news = {} // what has changed since the ring was drawn last

@@ -15,6 +15,10 @@ const words = { // while it runs for one node, for several, and when it is done
   set_replication: ['Number of copies changes', '', 'Number of copies changed'],
   set_groups: ['Groups change', '', 'Groups changed'],
 }
+const nouns = { // for a change that has not reached its aim
+  join: 'Join of', drain: 'Drain of', undrain: 'Return of', remove: 'Removal of', replace: 'Replacement of',
+  set_weight: 'New weight of', set_zone: 'New zone of', set_replication: 'New number of copies', set_groups: 'New groups',
+}
 const ends = { done: '', canceled: 'undone ', failed: 'failed ' }
 const remaining = millis => (millis ? `about ${span(Math.max(millis, 1000))} left` : '')
 const rate = perSecond => perSecond > 0 && `${bytes(perSecond)}/s`
@@ -55,6 +59,7 @@ export function operations({ change }) {
 
 /** @param {import('./account.js').Change} c */
 function subject(c) {
+  if (!isOpen(c) && c.state !== 'done') return [`${nouns[c.kind] ?? c.kind} `, h('b', {}, list(c.nodes)), c.by && [' by ', h('b', {}, c.by)]]
   const verb = words[c.kind]?.[!isOpen(c) ? 2 : c.nodes.length > 1 ? 1 : 0] || c.kind
   return [c.nodes.length === 1 && dot(c.nodes[0], isOpen(c)), h('b', {}, list(c.nodes)), ` ${verb}`, c.by && [' by ', h('b', {}, c.by)]]
 }
