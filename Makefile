@@ -23,6 +23,7 @@ Search for faults
   sim               a million simulated runs of the replication protocol (SEEDS=, FIRST=)
   sim-cluster       whole clusters on virtual time, with overlapping faults (SEEDS=, FIRST=)
   sim-pairs         each pair of recoveries, with a continuous backup and a standby
+  sim-accounts      the figures of interrupted operations against the nodes' copies (SEEDS=20 FIRST=1)
   sim-memory        mixes of large requests at a small gateway (SEEDS=20 FIRST=1)
   sim-links         large values and long jobs on simulated thin links (SEEDS=, FIRST=)
   sim-large         a simulated cluster of 100 nodes (NODES=)
@@ -77,7 +78,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-accounts sim-memory sim-links sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))
@@ -123,6 +124,10 @@ sim-cluster:
 sim-pairs: SEEDS =
 sim-pairs:
 	$(SIM_CLUSTER) -run '^TestPairs$$' $(if $(SEEDS),-seeds $(SEEDS)) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
+
+sim-accounts: SEEDS = 20
+sim-accounts:
+	$(SIM_CLUSTER) -run '^TestAccounts$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
 
 sim-memory: SEEDS = 20
 sim-memory:

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/access"
 )
 
@@ -30,6 +31,7 @@ type shape struct {
 	History     time.Duration
 	OutAfter    time.Duration // 0: the default
 	RaftEntries uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches
+	Level       uint32        // until the first storm raises it; 0: the newest
 	// Time of a read from a node's tables and value files; 0: all data is in memory.
 	ReadTakes time.Duration
 
@@ -56,6 +58,9 @@ func (w *world) randomShape() shape {
 	}
 	if s.Nodes >= 6 && w.chance(40) {
 		s.GroupSize = 3
+	}
+	if w.seed%4 == 2 {
+		s.Level = ring.NewestLevel - 1
 	}
 	return s
 }

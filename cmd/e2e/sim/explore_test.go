@@ -146,6 +146,12 @@ func (c *cluster) storm(p *protection) {
 	}
 	repeat(c, nodeOperations(), nodeOperations().some(c.world, 50), 2*time.Second)
 	repeat(c, settingOperations(), settingOperations().some(c.world, 50), 2*time.Second)
+	if c.shape.Level != 0 {
+		running = append(running, c.beside(func() {
+			c.sleep(time.Until(until) / 2)
+			c.tryToRaiseLevel()
+		}))
+	}
 	if p != nil {
 		repeat(p.standby, faultActs(), faults, 6*time.Second)
 		running = append(running, c.beside(p.interruptApplier))
@@ -168,6 +174,10 @@ func (c *cluster) heal() {
 		undo()
 	}
 	c.await(c.prefix+"the cluster heals", c.notWhole)
+	if c.shape.Level != 0 {
+		c.insist(words("level raise"))
+		c.shape.Level = 0
+	}
 	if c.damaged {
 		c.sleep(2 * time.Second) // a gateway may still be connecting to a node that has just returned
 		r := c.kring("check", "--wait")

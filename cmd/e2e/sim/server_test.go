@@ -215,6 +215,9 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 			BootstrapCoordinators: c.shape.Coordinators, BootstrapNodes: c.shape.Nodes, BootstrapToken: token, OutAfter: c.shape.OutAfter,
 			Partitions: c.shape.Partitions, Replicas: c.shape.Replicas, MinInSync: c.shape.MinInSync, GroupSize: c.shape.GroupSize,
 		}
+		if c.shape.Level != 0 {
+			config.BootstrapLevel = new(c.shape.Level)
+		}
 		if s.joins {
 			config.BootstrapCoordinators = 0
 		}
