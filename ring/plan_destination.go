@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// With groups or large partitions, a change takes several plans, and later ones revise the choices of earlier ones. Each
-// revision would waste a move. So the plans are first followed to their end in memory, where revisions cost nothing. The
-// holders of a partition there are its destination, and the real plan only takes the next step towards it.
+// With groups or large partitions, a change takes several plans, and later ones revise the choices of earlier ones.
+// Each revision would waste a move. So the plans are first followed to their end in memory, where revisions cost
+// nothing. The holders of a partition there are its destination, and the real plan takes the next step towards it.
 
 // maxLookaheadPlans ends the search for destinations if the plans go in a circle.
 const maxLookaheadPlans = 12

@@ -51,7 +51,8 @@ func (p *placer) isReplacementValid(part *placedPartition, from, to holder) bool
 	}) {
 		return false
 	}
-	return p.hasVisited(part, to.node) || part.largeWeight == 0 && source.copies.aboveMin() && !receiver.copies.aboveMax()
+	return p.hasVisited(part, to.node) ||
+		part.largeWeight == 0 && source.copies.aboveMin() && !receiver.copies.aboveMax()
 }
 
 func (p *placer) hasVisited(part *placedPartition, node int32) bool {

@@ -51,7 +51,8 @@ func (p *placer) addMissingCopiesTo(partitions []*placedPartition) {
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) isGoodReceiver(part *placedPartition, node int32) bool {
-	if node == none || part.largeWeight > 0 || p.isMisplaced(part, node) || !p.nodes[node].copies.belowMax() || part.hasCopyOn(node) || !p.nodes[node].canAccept(part) {
+	if node == none || part.largeWeight > 0 || p.isMisplaced(part, node) || !p.nodes[node].copies.belowMax() ||
+		part.hasCopyOn(node) || !p.nodes[node].canAccept(part) {
 		return false
 	}
 	leaving := p.drainingHolder(part)

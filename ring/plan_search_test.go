@@ -181,7 +181,8 @@ func TestEveryPlanEnds(t *testing.T) {
 	for kind, s := range sums {
 		name := fmt.Sprintf("groups %v, heavy %v, a new plan in each move %v", kind&1 != 0, kind&2 != 0, kind&4 != 0)
 		wasted := float64(s.moves-s.net) / float64(max(s.net, 1))
-		t.Logf("%s: %d changes, %d end with held moves, %.2f%% of %d moves wasted", name, s.runs, s.held, 100*wasted, s.moves)
+		t.Logf("%s: %d changes, %d end with held moves, %.2f%% of %d moves wasted",
+			name, s.runs, s.held, 100*wasted, s.moves)
 		if s.runs >= 50 {
 			require.Less(t, wasted, 0.01, name)
 			require.LessOrEqual(t, s.held, 1+s.runs/100, name)

@@ -60,6 +60,7 @@ func TestHeldMovesAreAWarning(t *testing.T) {
 	l.addHeldMoves(&Input{})
 	require.Empty(t, l)
 	l.addHeldMoves(&Input{HeldPartitions: 2})
-	require.Equal(t, "moves for balance of 2 partitions are held, because they would undo earlier moves", l[0].GetReason())
+	require.Equal(t, "moves for balance of 2 partitions are held, because they would undo earlier moves",
+		l[0].GetReason())
 	require.False(t, l[0].GetDegrades())
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -15,7 +14,7 @@ import (
 // hashInputs returns a hash of what may justify the return of a copy: the members, settings and weights. It omits
 // figures that change all the time, such as free space. It returns 0 if the cluster stores no intents.
 func (m *Plan) hashInputs() uint64 {
-	if m.settings.Level < role.IntentLevel {
+	if m.settings.Level < state.IntentLevel {
 		return 0
 	}
 	w := &m.partitionWeights
@@ -46,7 +45,7 @@ func (m *Plan) placementIntent(id ring.PartitionID) ring.Intent {
 	return intent
 }
 
-// addDestinations adds what the last plan has found by looking ahead. That is not stored: a new leader looks ahead again.
+// addDestinations adds what the last plan has found by looking ahead. A new leader looks ahead again.
 func addDestinations(in *Input, intents map[ring.PartitionID]ring.Intent) {
 	for i := range in.previous {
 		old, p := &in.previous[i], &in.Table.Partitions[i]

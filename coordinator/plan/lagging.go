@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -29,13 +29,14 @@ func (old lagTracker) observe(in *Input, now time.Time) (lagTracker, laggingCopi
 	t, next, lasting := in.Table, lagTracker{}, laggingCopies{}
 	for i := range t.Members {
 		m := &t.Members[i]
-		if !m.Sidelined || !in.Out[m.Node] || t.Settings.Level < role.IntentLevel {
+		if !m.Sidelined || !in.Out[m.Node] || t.Settings.Level < state.IntentLevel {
 			continue
 		}
 		var ids []ring.PartitionID
 		for j := range t.Partitions {
 			p, key := &t.Partitions[j], copyKey{ring.PartitionID(j), m.Node}
-			if !p.IsJoining(m.Replica()) || in.View[p.Primary.Node].Health != Healthy || in.View[m.Node].Follows.Has(p.ID) {
+			isReported := in.View[p.Primary.Node].Health == Healthy
+			if !p.IsJoining(m.Replica()) || !isReported || in.View[m.Node].Follows.Has(p.ID) {
 				continue
 			}
 			since, known := old[key]
@@ -63,7 +64,7 @@ func (m *Plan) discountedCopies(p *ring.Partition, s *copyStatus) []ring.Replica
 		c := m.member(r)
 		return p.IsJoining(r) && c.Sidelined && c.out && !c.isDraining()
 	}
-	if m.settings.Level < role.IntentLevel || len(p.Joining) == 0 || !slices.ContainsFunc(s.holders, isOut) {
+	if m.settings.Level < state.IntentLevel || len(p.Joining) == 0 || !slices.ContainsFunc(s.holders, isOut) {
 		return nil
 	}
 	lags := func(r ring.Replica) bool { return m.member(r).lagging.Has(p.ID) }

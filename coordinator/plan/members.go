@@ -202,7 +202,7 @@ func (m *Plan) placementOptions(in *Input) ring.PlanOptions {
 
 // replicasToKeep returns the replicas that p keeps: the holders of its target, and the discounted copies and those on
 // full disks that the holders do not make up for yet. Such a copy does not count, but it stays while p would otherwise
-// have fewer copies or fewer zones than it should.
+// have fewer copies or fewer zones than it should. A discounted copy may be behind, so it makes up for no other.
 func (m *Plan) replicasToKeep(p *ring.Partition, holders, present, discounted []ring.Replica) []ring.Replica {
 	keeps, replicas := holders, int(m.settings.Replicas)
 	for _, set := range [...][]ring.Replica{p.InSync, p.Joining} {
@@ -212,7 +212,7 @@ func (m *Plan) replicasToKeep(p *ring.Partition, holders, present, discounted []
 			if !uncounted || c.copiesLost || c.isDraining() || slices.Contains(holders, r) {
 				continue
 			}
-			others := Without(keeps, Without(holders, present...)...)
+			others := Without(Without(keeps, Without(holders, present...)...), discounted...)
 			if len(others) < replicas || m.countZones(others) < min(m.countZones(append(slices.Clip(others), r)), replicas) {
 				keeps = append(slices.Clip(keeps), r)
 			}

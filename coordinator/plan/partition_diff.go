@@ -68,13 +68,17 @@ func (m *Plan) diffPartition(settings *ring.Settings, p *ring.Partition, target 
 			v.staleness = targetsInvalid
 		}
 		return v // the target was computed for another situation
-	case slices.ContainsFunc(s.holders, func(r ring.Replica) bool { return slices.Contains(target.discounted, r.Node) }):
+	case slices.ContainsFunc(s.holders, func(r ring.Replica) bool {
+		return slices.Contains(target.discounted, r.Node)
+	}):
 		v.staleness = targetsOutdated
 		return v // the target ignores a copy that counts again
 	}
 	covered := len(Without(target.holders, present...)) == 0
 	v.toKeep = m.replicasToKeep(p, target.holders, present, s.discounted)
-	v.sidelinedCopies = Filter(target.holders, func(r ring.Replica) bool { return p.IsJoining(r) && m.isIndefiniteJoiner(r) })
+	v.sidelinedCopies = Filter(target.holders, func(r ring.Replica) bool {
+		return p.IsJoining(r) && m.isIndefiniteJoiner(r)
+	})
 	v.toRemove = Without(slices.Concat(p.InSync, Without(s.holders, p.InSync...)), v.toKeep...)
 	surplus := Without(Without(p.Joining, v.toKeep...), v.toRemove...)
 	if !covered { // a joiner may have caught up already, so it keeps its zone until the target has arrived

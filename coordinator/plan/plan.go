@@ -217,8 +217,9 @@ func (m *Plan) computeTargets(in *Input) error {
 		placed := &target.Placements[i]
 		drops := placed.Drops(&planning.Partitions[i])
 		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, deferredMoves: placed.Later,
-			group: placed.Group, destination: placed.Destination, discounted: options.Intents[ring.PartitionID(i)].Behind,
-			urgent: urgent[ring.PartitionID(i)], bytes: in.copyBytesOf(ring.PartitionID(i)),
+			group: placed.Group, destination: placed.Destination,
+			discounted: options.Intents[ring.PartitionID(i)].Behind,
+			urgent:     urgent[ring.PartitionID(i)], bytes: in.copyBytesOf(ring.PartitionID(i)),
 			interim: slices.ContainsFunc(placed.Holders, m.isDraining) && slices.ContainsFunc(drops, m.isDraining)}
 		m.movingPartitions, m.hasDeferredMoves = m.movingPartitions+min(len(drops), 1), m.hasDeferredMoves || m.targets[i].interim
 	}

@@ -58,9 +58,9 @@ func (l *Remaining) LaterMoves() []Move {
 	})
 }
 
-// Of returns the work that keeps op from being done. A drain, removal or replacement is done when no partition names its nodes,
-// whatever the plan says. A change of the number of copies is done when every partition has that number. For all other
-// kinds, the plan's moves from and to the node count.
+// Of returns the work that keeps op from being done. A drain, removal or replacement is done when no partition
+// names its nodes, whatever the plan says. A change of the number of copies is done when every partition has that
+// number. For all other kinds, the plan's moves from and to the node count.
 func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 	l.eachRequired(op, func(id ring.PartitionID, copies, moves int, moving bool) {
 		l.addCopies(&s, id, copies, moves, moving)

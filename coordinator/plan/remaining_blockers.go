@@ -198,7 +198,8 @@ func (l *Remaining) explainWait(why waitReason) string {
 			others++
 		}
 	}
-	if m := l.Table.Member(why.node); others < int(l.Table.Settings.Replicas) && m != nil && m.State != ring.MemberDraining {
+	m := l.Table.Member(why.node)
+	if others < int(l.Table.Settings.Replicas) && m != nil && m.State != ring.MemberDraining {
 		why.kind = waitDownAndNeeded
 	}
 	return why.String()

@@ -50,7 +50,8 @@ func (w waitReason) String() string {
 		return node + " is down: start it, or remove it"
 	case waitDownAndNeeded:
 		if w.op != nil {
-			return fmt.Sprintf("%s is down: start it, or add a node, cancel operation %d and remove %[1]s", node, w.op.GetId())
+			return fmt.Sprintf("%s is down: start it, or add a node, cancel operation %d and remove %[1]s",
+				node, w.op.GetId())
 		}
 		return node + " is down: start it, or add a node and then remove " + node
 	case waitSuccessorAbsent:

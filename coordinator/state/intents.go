@@ -6,12 +6,16 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// Intents says what the moves of each partition are for, from role.IntentLevel on. The planner names them in its
+// IntentLevel is the cluster level from which the state has Intents.
+const IntentLevel = role.IntentLevel
+
+// Intents says what the moves of each partition are for. The planner names them in its
 // changes. Only the leader reads them, so they are no part of the partition map.
 type Intents struct {
 	Inputs uint64 // a hash of the planner's inputs at its last change
@@ -111,7 +115,9 @@ func addMove(in *kringv1.PartitionIntent, move *kringv1.StoredMove) {
 		}
 		return same && !old.GetPassedOn()
 	})
-	move.OperationIds = slices.DeleteFunc(move.OperationIds, func(id uint64) bool { return slices.Contains(counted, id) })
+	move.OperationIds = slices.DeleteFunc(move.OperationIds, func(id uint64) bool {
+		return slices.Contains(counted, id)
+	})
 	in.Moves = append(in.Moves, move)
 }
 
@@ -143,7 +149,9 @@ func (e *intentEditor) advanceIntent(before *ring.Partition) {
 }
 
 func (in Intents) encode() []*kringv1.PartitionIntent {
-	return slices.DeleteFunc(slices.Clone(in.ByPartition), func(one *kringv1.PartitionIntent) bool { return one == nil })
+	return slices.DeleteFunc(slices.Clone(in.ByPartition), func(one *kringv1.PartitionIntent) bool {
+		return one == nil
+	})
 }
 
 func decodeIntents(snapshot *kringv1.CoordinatorSnapshot, partitions int) (Intents, error) {
@@ -153,7 +161,8 @@ func decodeIntents(snapshot *kringv1.CoordinatorSnapshot, partitions int) (Inten
 	}
 	for _, one := range snapshot.GetIntents() {
 		if int64(one.GetPartition()) >= int64(partitions) {
-			return in, fmt.Errorf("coordinator: snapshot: an intent for partition %d of %d", one.GetPartition(), partitions)
+			return in, fmt.Errorf("coordinator: snapshot: an intent for partition %d of %d",
+				one.GetPartition(), partitions)
 		}
 		in.ByPartition[one.GetPartition()] = one
 	}

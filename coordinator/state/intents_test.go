@@ -39,7 +39,9 @@ func newMove(t *testing.T) *oneMove {
 }
 
 // change removes r from partition 0, and then adds it to the set that into returns, unless into is nil.
-func (m *oneMove) change(r ring.Replica, into func(*ring.Partition) *[]ring.Replica, plan *kringv1.ChangePartitionCommand) {
+func (m *oneMove) change(
+	r ring.Replica, into func(*ring.Partition) *[]ring.Replica, plan *kringv1.ChangePartitionCommand,
+) {
 	p := m.State.Table.Partitions[0].Clone()
 	p.InSync, p.Joining = statetest.RemoveNode(p.InSync, r.Node), statetest.RemoveNode(p.Joining, r.Node)
 	if into != nil {

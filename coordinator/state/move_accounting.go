@@ -12,8 +12,8 @@ import (
 )
 
 // Each operation has an account of its moves, which is replicated, so that a new leader continues it. A stored move
-// (intents.go) names its open operations, and counts for them while HasArrived holds. The end of an operation adds these
-// moves to Operation.Moved. Below role.IntentLevel, that field counts each move when it begins.
+// (intents.go) names its open operations, and counts for them while HasArrived holds. The end of an operation adds
+// these moves to Operation.Moved. Below role.IntentLevel, that field counts each move when it begins.
 
 // HasArrived reports whether the copy of a move counts as moved in p: it has all data and is on a node that is not
 // down, or a later move has replaced it.
@@ -113,7 +113,8 @@ func CountsFor(t *ring.Table, open []*kringv1.Operation, op *kringv1.Operation, 
 	}
 	isNewerCause := func(o *kringv1.Operation) bool { return o.GetId() > op.GetId() && isCause(o) }
 	isInvolved := func(o *kringv1.Operation) bool { return involves(t, o, mv) }
-	return isInvolved(op) || isCause(op) && !slices.ContainsFunc(open, isNewerCause) && !slices.ContainsFunc(open, isInvolved)
+	return isInvolved(op) ||
+		isCause(op) && !slices.ContainsFunc(open, isNewerCause) && !slices.ContainsFunc(open, isInvolved)
 }
 
 // involves reports whether a move changes the copies of a node of op in the way that op needs.

@@ -125,7 +125,8 @@ func (a *accountant) audit() {
 			record.copies[held] = true
 		}
 		if p := op.Progress; p != nil {
-			a.check(truth, op.Moved.Copies+p.CopiesLeft == op.CopiesTotal, "%s %s has moved %d of %d copies, and %d are left",
+			a.check(truth, op.Moved.Copies+p.CopiesLeft == op.CopiesTotal,
+				"%s %s has moved %d of %d copies, and %d are left",
 				op.Kind, op.Node, op.Moved.Copies, op.CopiesTotal, p.CopiesLeft)
 		}
 		if !record.closed {
@@ -198,8 +199,8 @@ func (a *accountant) compare(op *api.Operation, record *operationRecord, before 
 		}
 	}
 	a.compared++
-	a.check(truth, least <= op.Moved.Copies && op.Moved.Copies <= most, "%s %s has moved %d copies, and the nodes hold %d to %d",
-		op.Kind, op.Node, op.Moved.Copies, least, most)
+	a.check(truth, least <= op.Moved.Copies && op.Moved.Copies <= most,
+		"%s %s has moved %d copies, and the nodes hold %d to %d", op.Kind, op.Node, op.Moved.Copies, least, most)
 	record.closed = op.Ended != nil
 	if record.closed {
 		return
@@ -207,6 +208,7 @@ func (a *accountant) compare(op *api.Operation, record *operationRecord, before 
 	// The percentage also has the bytes of the moves in progress, which come and go.
 	percent := 100 * op.Moved.Copies / max(op.CopiesTotal, 1)
 	a.check(truth, percent >= record.percent-2 || strings.Contains(op.Message, "progress fell"),
-		"%s %s falls from %d%% to %d%% of its copies, and says %q", op.Kind, op.Node, record.percent, percent, op.Message)
+		"%s %s falls from %d%% to %d%% of its copies, and says %q",
+		op.Kind, op.Node, record.percent, percent, op.Message)
 	record.percent = percent
 }

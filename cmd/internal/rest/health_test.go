@@ -71,8 +71,10 @@ func TestHealthNeedsAll(t *testing.T) {
 		"operation 7 is running: 40 of 100 copies have moved": func(c, _ map[string]any) {
 			c["operations"] = []any{
 				map[string]any{"id": 9, "state": "paused", "progress": map[string]any{"copies_left": 1}},
-				map[string]any{"id": 8, "state": "running", "message": "waits: n9 has not joined yet", "progress": map[string]any{}},
-				map[string]any{"id": 7, "state": "running", "copies_total": 100, "progress": map[string]any{"copies_left": 60}},
+				map[string]any{"id": 8, "state": "running", "message": "waits: n9",
+					"progress": map[string]any{}},
+				map[string]any{"id": 7, "state": "running", "copies_total": 100,
+					"progress": map[string]any{"copies_left": 60}},
 			}
 		},
 		"the coordinators have no leader": func(_, m map[string]any) {

@@ -90,7 +90,8 @@ func (a *auditor) check(op *kringv1.Operation, record *operationRecord) {
 	}
 	percent := min(int(math.Round(100*float64(moved)/float64(max(total, 1)))), 99) // all copies have the same size
 	if percent < record.percent && !strings.Contains(shown.GetMessage(), "progress fell") {
-		a.bad("%s falls from %d%% to %d%%, and says %q", state.Describe(op), record.percent, percent, shown.GetMessage())
+		a.bad("%s falls from %d%% to %d%%, and says %q",
+			state.Describe(op), record.percent, percent, shown.GetMessage())
 	}
 	record.percent = percent
 }
@@ -149,7 +150,8 @@ func TestAccountsFollowTheTruth(t *testing.T) {
 			t.Parallel()
 			seeded.LogOnFailure(t, seed)
 			random := rand.New(rand.NewPCG(seed, 15))
-			w := newFineWorld(shape{3 + random.IntN(5), 3, 2, [][]string{nil, {"a", "b", "c"}}[random.IntN(2)]}, 32, seed)
+			s := shape{3 + random.IntN(5), 3, 2, [][]string{nil, {"a", "b", "c"}}[random.IntN(2)]}
+			w := newFineWorld(s, 32, seed)
 			w.step()
 			if seed%3 == 0 {
 				w.setGroups(3)

@@ -146,7 +146,8 @@ func (w *world) checkShares() {
 	for i := range w.table().Partitions {
 		// A draining node keeps a copy that no other node can take, but does not get back one that it has lost.
 		p := &w.table().Partitions[i]
-		if least := min(want, taking+w.keptByDraining(p)); len(p.InSync) < least || len(p.InSync) > want || len(p.Joining) > 0 {
+		least := min(want, taking+w.keptByDraining(p))
+		if len(p.InSync) < least || len(p.InSync) > want || len(p.Joining) > 0 {
 			w.bad("partition %d rests with %v in sync, %v joining", i, p.InSync, p.Joining)
 		}
 	}

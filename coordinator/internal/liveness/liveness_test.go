@@ -136,6 +136,7 @@ func TestRareWorlds(t *testing.T) {
 		"a sidelined copy is in sync after its lag": 7007250,
 		"a move begins beside a lagging copy":       7106471,
 		"a drain follows such a move":               7112631,
+		"a full disk and a lag in one zone":         7216199,
 	} {
 		t.Run(name, func(t *testing.T) { runRandomWorld(t, seed) })
 	}

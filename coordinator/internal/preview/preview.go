@@ -3,6 +3,7 @@
 package preview
 
 import (
+	"fmt"
 	"maps"
 	"time"
 
@@ -10,7 +11,6 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -75,7 +75,7 @@ func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationRes
 		outcome.Start.Count(own)
 		if others := copies - int(own.GetCopiesTotal()); others > 0 {
 			out.Copies, out.Bytes = own.GetCopiesTotal(), own.GetBytesTotal()
-			out.Notes = append(out.Notes, "other operations move "+wording.Plural(others, "copy")+" more")
+			out.Notes = append(out.Notes, fmt.Sprintf("further copies that move for other operations: %d", others))
 		}
 	}
 	if note := c.suggestAlternative(before, t.op, copies); note != "" {
