@@ -161,7 +161,11 @@ func (p *placer) mayMoveToGroup(part *placedPartition, to int32) bool {
 		if p.copiesInGroup(part, to) == 0 { // the room shrinks by more than the copies take
 			needed += needed / 8
 		}
-		places += oneIf(part.hasCopyOn(i) || n.canAccept(part) && needed <= n.freeSpace.Ample)
+		if part.hasCopyOn(i) || n.canAccept(part) && needed <= n.freeSpace.Ample {
+			places++
+		} else if n.acceptsCopies {
+			n.lacksSpace = true // so that the leader plans again when there may be more room
+		}
 	}
 	return places >= p.copiesPerPartition
 }

@@ -202,7 +202,7 @@ func (m *Plan) placementOptions(in *Input) ring.PlanOptions {
 
 // replicasToKeep returns the replicas that p keeps: the holders of its target, and the discounted copies and those on
 // full disks that the holders do not make up for yet. Such a copy does not count, but it stays while p would otherwise
-// have fewer copies or fewer zones than it should. A discounted copy may be behind, so it makes up for no other.
+// have fewer copies or fewer zones than it should. As a joiner it may be behind, so it makes up for no other zone.
 func (m *Plan) replicasToKeep(p *ring.Partition, holders, present, discounted []ring.Replica) []ring.Replica {
 	keeps, replicas := holders, int(m.settings.Replicas)
 	for _, set := range [...][]ring.Replica{p.InSync, p.Joining} {
@@ -213,7 +213,9 @@ func (m *Plan) replicasToKeep(p *ring.Partition, holders, present, discounted []
 				continue
 			}
 			others := Without(Without(keeps, Without(holders, present...)...), discounted...)
-			if len(others) < replicas || m.countZones(others) < min(m.countZones(append(slices.Clip(others), r)), replicas) {
+			current := Filter(others, func(o ring.Replica) bool { return p.IsInSync(o) || slices.Contains(holders, o) })
+			addsZone := m.countZones(current) < min(m.countZones(append(slices.Clip(current), r)), replicas)
+			if len(others) < replicas || addsZone {
 				keeps = append(slices.Clip(keeps), r)
 			}
 		}

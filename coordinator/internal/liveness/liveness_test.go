@@ -137,6 +137,8 @@ func TestRareWorlds(t *testing.T) {
 		"a move begins beside a lagging copy":       7106471,
 		"a drain follows such a move":               7112631,
 		"a full disk and a lag in one zone":         7216199,
+		"two full disks in one zone":                7301651,
+		"the room for a group wavers":               7412352,
 	} {
 		t.Run(name, func(t *testing.T) { runRandomWorld(t, seed) })
 	}
