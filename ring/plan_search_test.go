@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -90,8 +91,8 @@ func (s *planSequence) step(t *testing.T) (changed bool) {
 		}
 		if len(intent.Replacements) > 0 {
 			p.InSync = slices.Concat(p.InSync, adds)
-		} else if p.InSync, p.Primary = placed.Holders, placed.Primary; !placed.Lead.IsZero() {
-			p.Primary = placed.Lead
+		} else {
+			p.InSync, p.Primary = placed.Holders, cmp.Or(placed.Lead, placed.Primary)
 		}
 		if !slices.ContainsFunc(p.InSync, func(r Replica) bool { return next.Member(r.Node).Group != intent.Group }) {
 			intent.Group = 0
