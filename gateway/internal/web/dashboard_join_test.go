@@ -40,7 +40,7 @@ func openJoin(t *testing.T) (*advancingJoin, *browser.Page) {
 		pen.fillText = (text, ...place) => { ringTexts.push(text); fillText.call(pen, text, ...place) }
 		dispatchEvent(new HashChangeEvent('hashchange'))
 	})(document.querySelector('#ring').getContext('2d'))`, nil)
-	p.Until(`window.ringTexts?.includes('41 of 1,024')`)
+	p.Until(`window.ringTexts?.includes('41 of 1,024 copies')`)
 	return j, p
 }
 
@@ -54,7 +54,7 @@ func TestRingChangesTogetherWithTheCard(t *testing.T) {
 	p.Until(`window.textsBesideCard`)
 	var texts []string
 	p.Eval(`textsBesideCard`, &texts)
-	require.Contains(t, texts, "64 of 1,024")
+	require.Contains(t, texts, "64 of 1,024 copies")
 	require.Empty(t, p.Faults())
 }
 
