@@ -11,22 +11,29 @@ import (
 // A sidelined copy that does not follow the log is no redundancy. Once its node is out, the partition gets another
 // copy, also in a zone that has one. The sidelined copy then stays only for the sake of its zone (replicasToKeep).
 
-// minLagDuration is how long a copy must be behind before it stops counting. A new primary needs a moment to report
-// which copies follow.
-const minLagDuration = 5 * time.Second
+// minLagDuration is how long a copy must have been behind before it stops counting. A new primary needs a moment to
+// report which copies follow. The times add up, because a copy behind a thin link catches up now and then.
+const minLagDuration = 3 * time.Second
 
 type copyKey struct {
 	partition ring.PartitionID
 	node      ring.NodeID
 }
 
-// lagTracker has the time since which each sidelined copy on a node that is out has been behind. The zero value has
-// observed nothing, and assumes that such copies have been behind for long. So a new leader agrees with the old one.
-type lagTracker map[copyKey]time.Time
+// lagTracker has the time for which each sidelined copy on a node that is out has been behind.
+type lagTracker struct {
+	behind     map[copyKey]time.Duration
+	observedAt time.Time
+}
 
-// observe returns the tracker for in, and the copies that have been behind for at least minLagDuration.
-func (old lagTracker) observe(in *Input, now time.Time) (lagTracker, laggingCopies) {
-	t, next, lasting := in.Table, lagTracker{}, laggingCopies{}
+// observe returns the tracker for in, and the copies that are behind and have been so for minLagDuration. A nil tracker
+// assumes that of all copies that are behind. So a new leader agrees with the old one.
+func (old *lagTracker) observe(in *Input, now time.Time) (*lagTracker, laggingCopies) {
+	t, next, lasting := in.Table, &lagTracker{map[copyKey]time.Duration{}, now}, laggingCopies{}
+	elapsed, before := minLagDuration, map[copyKey]time.Duration(nil)
+	if old != nil {
+		elapsed, before = min(now.Sub(old.observedAt), time.Second), old.behind
+	}
 	for i := range t.Members {
 		m := &t.Members[i]
 		if !m.Sidelined || !in.Out[m.Node] || t.Settings.Level < state.IntentLevel {
@@ -35,16 +42,15 @@ func (old lagTracker) observe(in *Input, now time.Time) (lagTracker, laggingCopi
 		var ids []ring.PartitionID
 		for j := range t.Partitions {
 			p, key := &t.Partitions[j], copyKey{ring.PartitionID(j), m.Node}
-			isReported := in.View[p.Primary.Node].Health == Healthy
-			if !p.IsJoining(m.Replica()) || !isReported || in.View[m.Node].Follows.Has(p.ID) {
+			if !p.IsJoining(m.Replica()) {
 				continue
 			}
-			since, known := old[key]
-			if !known && old != nil {
-				since = now
+			next.behind[key] = before[key]
+			if in.View[p.Primary.Node].Health != Healthy || in.View[m.Node].Follows.Has(p.ID) {
+				continue
 			}
-			next[key] = since
-			if now.Sub(since) >= minLagDuration {
+			next.behind[key] += elapsed
+			if next.behind[key] >= minLagDuration {
 				ids = append(ids, p.ID)
 			}
 		}

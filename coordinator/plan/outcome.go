@@ -173,7 +173,7 @@ func ToEnd(in *Input) (*Outcome, error) {
 	w := &Outcome{Before: balanceOf(in.Table, in.Bytes)}
 	next := *in
 	if next.lagging == nil {
-		_, next.lagging = lagTracker(nil).observe(in, time.Unix(0, 0))
+		_, next.lagging = (*lagTracker)(nil).observe(in, time.Time{})
 	}
 	for round := range maxPlanRounds {
 		m, err := Make(&next)

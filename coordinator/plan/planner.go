@@ -28,8 +28,7 @@ type Planner struct {
 	plan            *Plan     // nil: no plan yet
 	computedAt      time.Time // when its targets were computed
 	computeDuration time.Duration
-	laterMoves      func() []Move // see Plan.forecast
-	lag             lagTracker
+	lag             *lagTracker
 	peaks           *progressPeaks
 }
 
@@ -38,7 +37,7 @@ func (p *Planner) Forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.input, p.plan, p.computedAt, p.computeDuration = nil, nil, time.Time{}, 0
-	p.laterMoves, p.lag, p.peaks = nil, nil, nil
+	p.lag, p.peaks = nil, nil
 }
 
 // Steps returns the next steps of the plan: the changes to decide and the handovers to request. There must be a plan.
@@ -79,7 +78,7 @@ func (p *Planner) Tell(l *Remaining) {
 		l.Moves, l.nodeTargets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
 		l.planIsCurrent = p.input.Table == l.Table && p.plan.staleness == targetsFresh
 		l.planVersion, l.nodesToReplace, l.hasStepsLeft = p.plan.tableVersion, p.input.Out, !p.plan.isComplete()
-		l.deferredMoves, l.laterMoves = p.plan.deferredMoves(p.input), p.laterMoves
+		l.deferredMoves, l.laterMoves = p.plan.deferredMoves(p.input), p.plan.laterMoves
 		l.skipReasons, l.receiveBlockers = p.plan.skipsByPartition(), p.plan.receiveBlockers()
 	}
 }
@@ -110,7 +109,7 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 	if err != nil {
 		return 0, err
 	}
-	p.input, p.plan, p.laterMoves = in, plan, plan.forecast(in)
+	p.input, p.plan, plan.laterMoves = in, plan, plan.forecast(in)
 	return p.computeDuration, nil
 }
 

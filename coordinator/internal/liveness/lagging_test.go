@@ -35,15 +35,25 @@ func TestALaggingCopyIsNoRedundancy(t *testing.T) {
 	w.verify(t)
 }
 
-func TestAShortLagMovesNothing(t *testing.T) {
+func TestShortLagsAddUp(t *testing.T) {
 	w := newWorld(loneZone, 1)
 	w.nodes[0].slow = true
 	w.rest()
-	w.nodes[0].lags = true
-	w.pass(time.Second)
-	w.nodes[0].lags = false
+	lagBriefly := func() {
+		w.nodes[0].lags = true
+		w.pass(500 * time.Millisecond)
+		w.nodes[0].lags = false
+		w.pass(10 * time.Second)
+		w.verify(t)
+	}
+	w.tick = 100 * time.Millisecond
+	lagBriefly()
+	require.Zero(t, w.began, "a new primary may report late")
+	for range 10 {
+		lagBriefly()
+	}
 	w.end(t)
-	require.Zero(t, w.began)
+	require.Equal(t, partitions, w.began)
 }
 
 func TestAJoinerGetsItsShareBesideASidelinedZone(t *testing.T) {
