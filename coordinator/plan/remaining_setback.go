@@ -13,12 +13,17 @@ import (
 // emptyCopyBytes is what the percentage of an operation adds to the size of each copy (api.Operation.Fraction).
 const emptyCopyBytes = 4 << 10
 
-func (a *account) percent() float64 {
-	weight := func(s Share) float64 { return float64(s.Bytes) + float64(s.Copies)*emptyCopyBytes }
-	return math.Round(100 * weight(a.arrived) / max(weight(a.total()), 1))
+// isBehind reports whether a shows less progress than other, by its percentage or by its part of the copies.
+func (a *account) isBehind(other *account) bool {
+	percent := func(of *account, weight func(Share) float64) float64 {
+		return math.Round(100 * weight(of.arrived) / max(weight(of.total()), 1))
+	}
+	bytes := func(s Share) float64 { return float64(s.Bytes) + float64(s.Copies)*emptyCopyBytes }
+	copies := func(s Share) float64 { return float64(s.Copies) }
+	return percent(a, bytes) < percent(other, bytes) || percent(a, copies) < percent(other, copies)
 }
 
-// progressPeaks has the account of each open operation at the highest percentage that this leader has reported.
+// progressPeaks has the account of each open operation at the highest progress that this leader has reported.
 type progressPeaks struct {
 	mu          sync.Mutex
 	byOperation map[uint64]account
@@ -34,7 +39,7 @@ func (p *progressPeaks) record(id uint64, a *account, open []*kringv1.Operation)
 			return !slices.ContainsFunc(open, func(op *kringv1.Operation) bool { return op.GetId() == kept })
 		})
 	}
-	if a.percent() >= peak.percent() {
+	if !a.isBehind(&peak) {
 		peak, p.byOperation[id] = *a, *a
 	}
 	return peak
@@ -50,7 +55,7 @@ func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
 	switch {
 	case lost > 0:
 		return "progress fell: " + wording.Plural(lost, "copy") + " had arrived, and then fell out of sync"
-	case a.percent() >= peak.percent():
+	case !a.isBehind(&peak):
 		return ""
 	case more > 0:
 		return "progress fell: the target has changed, and needs " + wording.Plural(int(more), "copy") + " more"
