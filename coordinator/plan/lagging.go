@@ -13,7 +13,7 @@ import (
 
 // minLagDuration is how long a copy must have been behind before it stops counting. A new primary needs a moment to
 // report which copies follow. The times add up, because a copy behind a thin link catches up now and then.
-const minLagDuration = 3 * time.Second
+const minLagDuration = time.Second
 
 type copyKey struct {
 	partition ring.PartitionID
@@ -32,7 +32,7 @@ func (old *lagTracker) observe(in *Input, now time.Time) (*lagTracker, laggingCo
 	t, next, lasting := in.Table, &lagTracker{map[copyKey]time.Duration{}, now}, laggingCopies{}
 	elapsed, before := minLagDuration, map[copyKey]time.Duration(nil)
 	if old != nil {
-		elapsed, before = min(now.Sub(old.observedAt), time.Second), old.behind
+		elapsed, before = min(now.Sub(old.observedAt), minLagDuration/2), old.behind
 	}
 	for i := range t.Members {
 		m := &t.Members[i]

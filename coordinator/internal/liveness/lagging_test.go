@@ -41,7 +41,7 @@ func TestShortLagsAddUp(t *testing.T) {
 	w.rest()
 	lagBriefly := func() {
 		w.nodes[0].lags = true
-		w.pass(500 * time.Millisecond)
+		w.pass(200 * time.Millisecond)
 		w.nodes[0].lags = false
 		w.pass(10 * time.Second)
 		w.verify(t)
