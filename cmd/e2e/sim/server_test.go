@@ -216,6 +216,9 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 			Partitions: c.shape.Partitions, Replicas: c.shape.Replicas, MinInSync: c.shape.MinInSync, GroupSize: c.shape.GroupSize,
 			Metrics: s.address(metricsPort),
 		}
+		if c.shape.Level != 0 {
+			config.BootstrapLevel = new(c.shape.Level)
+		}
 		if s.joins {
 			config.BootstrapCoordinators = 0
 		}
