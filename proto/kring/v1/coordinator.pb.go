@@ -296,7 +296,7 @@ type HeartbeatRequest struct {
 	// gateway, since the last heartbeat.
 	Latency *LatencyCounts `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`
 	// Nodes: the calls of Go clients since the last heartbeat, as operators see them. Only older releases leave it out.
-	ClientCalls           *LatencyCounts `protobuf:"bytes,113,opt,name=client_calls,json=clientCalls,proto3" json:"client_calls,omitempty"`
+	ClientCalls           *LatencyCounts `protobuf:"bytes,107,opt,name=client_calls,json=clientCalls,proto3" json:"client_calls,omitempty"`
 	TransferBytesSent     uint64         `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
 	TransferBytesReceived uint64         `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
 	MoveTimes             *MoveTimes     `protobuf:"bytes,24,opt,name=move_times,json=moveTimes,proto3" json:"move_times,omitempty"`                                        // nodes
@@ -3233,7 +3233,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10partitions_ahead\x18\x0e \x01(\rR\x0fpartitionsAhead\x128\n" +
 	"\ttransfers\x18\x14 \x03(\v2\x1a.kring.v1.TransferProgressR\ttransfers\x121\n" +
 	"\alatency\x18\x15 \x01(\v2\x17.kring.v1.LatencyCountsR\alatency\x12:\n" +
-	"\fclient_calls\x18q \x01(\v2\x17.kring.v1.LatencyCountsR\vclientCalls\x12.\n" +
+	"\fclient_calls\x18k \x01(\v2\x17.kring.v1.LatencyCountsR\vclientCalls\x12.\n" +
 	"\x13transfer_bytes_sent\x18\x16 \x01(\x04R\x11transferBytesSent\x126\n" +
 	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x122\n" +
 	"\n" +

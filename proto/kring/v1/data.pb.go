@@ -287,7 +287,7 @@ type Request struct {
 	AfterRequestId []byte `protobuf:"bytes,103,opt,name=after_request_id,json=afterRequestId,proto3" json:"after_request_id,omitempty"`
 	// Single mutations with an idempotency key: the node also keeps a refusal that depends on the key's state, and returns
 	// it to a repeat with this flag. Nodes ignore it below cluster level 15.
-	KeepRefusal   bool `protobuf:"varint,107,opt,name=keep_refusal,json=keepRefusal,proto3" json:"keep_refusal,omitempty"`
+	KeepRefusal   bool `protobuf:"varint,104,opt,name=keep_refusal,json=keepRefusal,proto3" json:"keep_refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2263,7 +2263,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x04near\x18f \x01(\bR\x04near\x12\x17\n" +
 	"\ain_zone\x18Y \x01(\bR\x06inZone\x12(\n" +
 	"\x10after_request_id\x18g \x01(\fR\x0eafterRequestId\x12!\n" +
-	"\fkeep_refusal\x18k \x01(\bR\vkeepRefusal\x1a\x94\x02\n" +
+	"\fkeep_refusal\x18h \x01(\bR\vkeepRefusal\x1a\x94\x02\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +

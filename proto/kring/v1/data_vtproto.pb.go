@@ -260,7 +260,7 @@ func (m *Request) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x6
 		i--
-		dAtA[i] = 0xd8
+		dAtA[i] = 0xc0
 	}
 	if len(m.AfterRequestId) > 0 {
 		i -= len(m.AfterRequestId)
@@ -3983,7 +3983,7 @@ func (m *Request) UnmarshalVT(dAtA []byte) error {
 				m.AfterRequestId = []byte{}
 			}
 			iNdEx = postIndex
-		case 107:
+		case 104:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field KeepRefusal", wireType)
 			}
@@ -9166,7 +9166,7 @@ func (m *Request) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.AfterRequestId = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
-		case 107:
+		case 104:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field KeepRefusal", wireType)
 			}

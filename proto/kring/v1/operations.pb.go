@@ -2542,7 +2542,7 @@ type LatencyCounts struct {
 	Counts        []uint64               `protobuf:"varint,2,rep,packed,name=counts,proto3" json:"counts,omitempty"`                              // side by side with upper_micros
 	OverMillis    uint64                 `protobuf:"varint,3,opt,name=over_millis,json=overMillis,proto3" json:"over_millis,omitempty"`           // that it covers
 	Failed        uint64                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`                                     // requests in this time that failed through no fault of their client
-	Untimed       uint64                 `protobuf:"varint,11,opt,name=untimed,proto3" json:"untimed,omitempty"`                                  // further requests, whose duration is no latency: refusals, watches and blocking reads
+	Untimed       uint64                 `protobuf:"varint,5,opt,name=untimed,proto3" json:"untimed,omitempty"`                                   // further requests, whose duration is no latency: refusals, watches and blocking reads
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3041,7 +3041,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\vover_millis\x18\x03 \x01(\x04R\n" +
 	"overMillis\x12\x16\n" +
 	"\x06failed\x18\x04 \x01(\x04R\x06failed\x12\x18\n" +
-	"\auntimed\x18\v \x01(\x04R\auntimed\"X\n" +
+	"\auntimed\x18\x05 \x01(\x04R\auntimed\"X\n" +
 	"\x14SetDefaultTTLRequest\x12(\n" +
 	"\x04rule\x18\x01 \x01(\v2\x14.kring.v1.DefaultTTLR\x04rule\x12\x16\n" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\"C\n" +

@@ -40,7 +40,7 @@ type PeerFrame struct {
 	Receipt               uint64 `protobuf:"varint,14,opt,name=receipt,proto3" json:"receipt,omitempty"`                                                            // from the called node: it has received so many frames since the Hello
 	Piece                 []byte `protobuf:"bytes,15,opt,name=piece,proto3" json:"piece,omitempty"`                                                                 // the next bytes of another encoded PeerFrame, which is too large to travel whole
 	BytesAfterPiece       uint32 `protobuf:"varint,16,opt,name=bytes_after_piece,json=bytesAfterPiece,proto3" json:"bytes_after_piece,omitempty"`                   // of that frame
-	OmitsDuplicateReports bool   `protobuf:"varint,20,opt,name=omits_duplicate_reports,json=omitsDuplicateReports,proto3" json:"omits_duplicate_reports,omitempty"` // the sender's kernel does not report duplicate TCP segments at present
+	OmitsDuplicateReports bool   `protobuf:"varint,17,opt,name=omits_duplicate_reports,json=omitsDuplicateReports,proto3" json:"omits_duplicate_reports,omitempty"` // the sender's kernel does not report duplicate TCP segments at present
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -491,9 +491,9 @@ type Hello struct {
 	// settings is therefore refused.
 	LeaseNanos        int64   `protobuf:"varint,4,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"`
 	Drift             float64 `protobuf:"fixed64,5,opt,name=drift,proto3" json:"drift,omitempty"`
-	Receipts          bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"`                                             // the sender knows receipts and pieces
-	QuickAcks         bool    `protobuf:"varint,7,opt,name=quick_acks,json=quickAcks,proto3" json:"quick_acks,omitempty"`                          // the kernel of the sender delays the acknowledgements of TCP only briefly
-	ReportsDuplicates bool    `protobuf:"varint,11,opt,name=reports_duplicates,json=reportsDuplicates,proto3" json:"reports_duplicates,omitempty"` // the kernel of the sender reports duplicate TCP segments (D-SACK)
+	Receipts          bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"`                                            // the sender knows receipts and pieces
+	QuickAcks         bool    `protobuf:"varint,7,opt,name=quick_acks,json=quickAcks,proto3" json:"quick_acks,omitempty"`                         // the kernel of the sender delays the acknowledgements of TCP only briefly
+	ReportsDuplicates bool    `protobuf:"varint,8,opt,name=reports_duplicates,json=reportsDuplicates,proto3" json:"reports_duplicates,omitempty"` // the kernel of the sender reports duplicate TCP segments (D-SACK)
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1401,7 +1401,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\areceipt\x18\x0e \x01(\x04R\areceipt\x12\x14\n" +
 	"\x05piece\x18\x0f \x01(\fR\x05piece\x12*\n" +
 	"\x11bytes_after_piece\x18\x10 \x01(\rR\x0fbytesAfterPiece\x126\n" +
-	"\x17omits_duplicate_reports\x18\x14 \x01(\bR\x15omitsDuplicateReports\"9\n" +
+	"\x17omits_duplicate_reports\x18\x11 \x01(\bR\x15omitsDuplicateReports\"9\n" +
 	"\vNearRequest\x12\x14\n" +
 	"\x05wants\x18\x01 \x01(\bR\x05wants\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\"\xd2\x02\n" +
@@ -1450,7 +1450,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\breceipts\x18\x06 \x01(\bR\breceipts\x12\x1d\n" +
 	"\n" +
 	"quick_acks\x18\a \x01(\bR\tquickAcks\x12-\n" +
-	"\x12reports_duplicates\x18\v \x01(\bR\x11reportsDuplicates\"\x90\x03\n" +
+	"\x12reports_duplicates\x18\b \x01(\bR\x11reportsDuplicates\"\x90\x03\n" +
 	"\x06Append\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +

@@ -61,7 +61,7 @@ func (m *PeerFrame) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1
 		i--
-		dAtA[i] = 0xa0
+		dAtA[i] = 0x88
 	}
 	if m.BytesAfterPiece != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BytesAfterPiece))
@@ -557,7 +557,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			dAtA[i] = 0
 		}
 		i--
-		dAtA[i] = 0x58
+		dAtA[i] = 0x40
 	}
 	if m.QuickAcks {
 		i--
@@ -2272,7 +2272,7 @@ func (m *PeerFrame) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-		case 20:
+		case 17:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field OmitsDuplicateReports", wireType)
 			}
@@ -3288,7 +3288,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.QuickAcks = bool(v != 0)
-		case 11:
+		case 8:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field ReportsDuplicates", wireType)
 			}
@@ -5568,7 +5568,7 @@ func (m *PeerFrame) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
-		case 20:
+		case 17:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field OmitsDuplicateReports", wireType)
 			}
@@ -6592,7 +6592,7 @@ func (m *Hello) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.QuickAcks = bool(v != 0)
-		case 11:
+		case 8:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field ReportsDuplicates", wireType)
 			}
