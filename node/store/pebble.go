@@ -66,7 +66,7 @@ func openPebbleDB(m *manifest, o Options, background *compactionPacing, space *d
 		L0StopWritesThreshold:       maxSublevels,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 		MaxManifestFileSize:         maxManifestBytes,
-		MaxOpenFiles:                maxOpenTables(),
+		MaxOpenFiles:                maxOpenTables(openFileLimit()),
 		EventListener:               events,
 		DisableAutomaticCompactions: !compact,
 		Logger:                      logger,
@@ -100,16 +100,21 @@ func openPebbleDB(m *manifest, o Options, background *compactionPacing, space *d
 	return db, full, nil
 }
 
-// maxOpenTables returns how many tables stay open between reads. After a join, a node has a few tables for each
-// partition, and opening one takes longer than reading it. Several nodes may share a process, so each takes only a
-// part of the limit of open files.
-func maxOpenTables() int {
-	const least, most, limitDivisor = 500, 4096, 16
+// maxOpenTables returns how many tables stay open between reads, for a limit of open files. After a join, a node has a
+// few tables for each partition, and opening one takes longer than reading it. Several nodes may share a process, so
+// each takes only a part of the limit. A gateway in the process leaves only 4,096 files for the store and all links.
+func maxOpenTables(fileLimit uint64) int {
+	const least, most, limitDivisor = 500, 2048, 16
+	return int(min(max(fileLimit/limitDivisor, least), most))
+}
+
+// openFileLimit returns the process's limit of open files; 0: unknown.
+func openFileLimit() uint64 {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return least
+		return 0
 	}
-	return int(min(max(limit.Cur/limitDivisor, least), most))
+	return uint64(limit.Cur) //nolint:unconvert // it is signed on FreeBSD
 }
 
 // openError is diskio.WrapPebbleError for pebble.Open, which does not mark a table that is missing or has the wrong size as corruption.

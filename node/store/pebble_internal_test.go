@@ -53,3 +53,12 @@ func TestUnknownSpaceIsNoFailure(t *testing.T) {
 	require.NoError(t, db.Compact(t.Context(), []byte("a"), []byte("z"), false))
 	require.NoError(t, db.Close())
 }
+
+// A gateway in the same process may use all but 4,096 files. A node stops if it cannot open a file.
+func TestOpenTablesLeaveFilesForTheLogAndLinks(t *testing.T) {
+	const leftByGateway, logAndLinks = 4096, 1024
+	for limit, want := range map[uint64]int{0: 500, 1024: 500, 16384: 1024, 65536: 2048, 1 << 63: 2048} {
+		require.Equal(t, want, maxOpenTables(limit), "%d files", limit)
+		require.LessOrEqual(t, maxOpenTables(limit)+maxOpenValueFiles+logAndLinks, leftByGateway, "%d files", limit)
+	}
+}
