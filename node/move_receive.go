@@ -312,7 +312,7 @@ func (in *incomingSnapshot) run(ctx context.Context) (err error) {
 		if last, err = in.storeChunk(chunk); err != nil {
 			return err
 		}
-		n.moveBudget.Yield(ctx, in.Partition, len(chunk.Items), time.Since(began))
+		n.moveBudget.Yield(ctx, in.Partition, len(chunk.Items), chunk.SizeVT(), time.Since(began))
 	}
 	return nil
 }

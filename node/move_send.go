@@ -156,7 +156,7 @@ func (o *outgoingSnapshot) run() (err error) {
 		if err := o.sendRateLimited(chunk); err != nil || chunk.Last {
 			return err
 		}
-		n.moveBudget.Yield(o.stream.Context(), o.partition, len(chunk.Items), took)
+		n.moveBudget.Yield(o.stream.Context(), o.partition, len(chunk.Items), chunk.SizeVT(), took)
 	}
 }
 

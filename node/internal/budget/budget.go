@@ -236,14 +236,14 @@ func (b *Budget) Acquire(ctx context.Context, id ring.PartitionID, bytes int, ev
 	}
 }
 
-// Yield pauses after a chunk of so many items, if there are clients. took is the time that the chunk has taken. It is
-// only reported, because it includes waits for the disk, for locks and for a processor, in which requests have run.
-func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items int, took time.Duration) {
+// Yield pauses after a chunk of so many items and bytes, if there are clients. took is the chunk's time. It is only
+// reported, because it includes waits for the disk, for locks and for a processor, in which requests have run.
+func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items, bytes int, took time.Duration) {
 	b.workNanos.Add(int64(took))
 	if items == 0 {
 		return
 	}
-	b.chunkBytes.Add(int64(b.NextChunkBytes(id)))
+	b.chunkBytes.Add(int64(max(bytes, b.NextChunkBytes(id))))
 	if !b.HasClients() {
 		return
 	}
@@ -261,8 +261,8 @@ func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items int, took
 	b.yieldNanos.Add(int64(time.Since(began)))
 }
 
-// TakeCPUTime estimates the CPU time of snapshots since the last call. Each chunk counts as a full one, which covers
-// the fixed costs of a small copy.
+// TakeCPUTime estimates the CPU time of snapshots since the last call. A chunk counts at least as a full one, which
+// covers the fixed costs of a small copy.
 func (b *Budget) TakeCPUTime() time.Duration {
 	return time.Duration(float64(b.chunkBytes.Swap(0)) / movecost.BytesPerCoreSecond * float64(time.Second))
 }

@@ -156,7 +156,7 @@ func TestPauseFollowsTheItemsAndNotTheWaits(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b, began := New(pacer.New()), time.Now()
 			b.SetLimits(&kringv1.TransferLimits{TimePermille: 600})
-			b.Yield(t.Context(), 1, c.items, c.took)
+			b.Yield(t.Context(), 1, c.items, 100, c.took)
 			require.Equal(t, c.pause, time.Since(began), name)
 			require.EqualValues(t, c.pause.Microseconds(), b.Times().GetYieldMicros(), name)
 			require.EqualValues(t, c.took.Microseconds(), b.Times().GetWorkMicros(), name)
@@ -164,6 +164,13 @@ func TestPauseFollowsTheItemsAndNotTheWaits(t *testing.T) {
 			require.Zero(t, b.TakeCPUTime())
 		})
 	}
+}
+
+// A large value is not split. If its chunk counted as a usual one, moves would make a node look busy with requests.
+func TestCPUTimeOfALargeValue(t *testing.T) {
+	b := New(pacer.New())
+	b.Yield(t.Context(), 1, 1, 4*mib, 0)
+	require.InDelta(t, 40_000, b.TakeCPUTime().Microseconds(), 1)
 }
 
 // Chunks of concurrent snapshots must not follow each other, because no request would be read meanwhile.
@@ -177,13 +184,13 @@ func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
 		for id := range ring.PartitionID(snapshots) {
 			go func() {
 				for range chunks {
-					b.Yield(t.Context(), id, 1, 0)
+					b.Yield(t.Context(), id, 1, 100, 0)
 					starts <- time.Now()
 				}
 			}()
 		}
 		synctest.Wait()
-		b.Yield(t.Context(), rereplicated, 1, 0)
+		b.Yield(t.Context(), rereplicated, 1, 100, 0)
 		require.Equal(t, chunkPause, time.Since(last))
 		for range snapshots * chunks {
 			next := <-starts
@@ -197,7 +204,7 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
 		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
-		b.Yield(t.Context(), 1, 1, time.Second)
+		b.Yield(t.Context(), 1, 1, 100, time.Second)
 		require.False(t, b.HasClients())
 		require.Zero(t, b.Times().GetYieldMicros())
 		require.Equal(t, ChunkBytes, b.NextChunkBytes(1))
@@ -212,7 +219,7 @@ func TestLimitsOfAnOlderLeader(t *testing.T) {
 		b.SetLimits(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
 		require.Equal(t, busyChunkBytes, b.NextChunkBytes(1))
 		require.True(t, b.HasClients())
-		b.Yield(t.Context(), 1, 1, 0)
+		b.Yield(t.Context(), 1, 1, 100, 0)
 		require.EqualValues(t, chunkPause.Microseconds(), b.Times().GetYieldMicros())
 	})
 }
