@@ -318,7 +318,7 @@ func TestOnlyASteadyLoadOfBatchesSlowsMoves(t *testing.T) {
 	}
 }
 
-func TestOnlyALightLoadLeavesMoreSlots(t *testing.T) {
+func TestLightLoadNeedsSpareCPUAndLowLatency(t *testing.T) {
 	for _, c := range []struct {
 		busy, light bool
 		p99         time.Duration
