@@ -129,16 +129,19 @@ func (g *grouping) formGroups(all, loose []int, joins bool) {
 		if len(members) < 2*g.minSize && (!joins || len(members) == g.minSize) {
 			continue
 		}
-		if kept := g.pickMembers(g.sortedByCopies(members)[0], members, false); g.isValidGroup(kept) {
-			spare = append(spare, slices.DeleteFunc(slices.Clone(members), func(i int) bool { return slices.Contains(kept, i) })...)
+		given := g.spareMembers(members, preferClose)
+		// Whether a group splits must not depend on its copies: plans move them, and would each see other groups.
+		if len(loose) == 0 && !g.isValidGroup(given) {
+			given = g.spareMembers(members, preferLargeZones)
 		}
+		spare = append(spare, given...)
 	}
 	pool := slices.Concat(g.sortedByCopies(loose), g.sortedByCopies(spare))
 	var number uint32
 	var placed []int
-	for _, onlyClose := range [...]bool{true, false} {
+	for _, rule := range [...]pickRule{onlyClose, preferClose} {
 		for at := 0; at < len(pool) && g.isValidGroup(pool); {
-			formed := g.pickMembers(pool[at], pool, onlyClose)
+			formed := g.pickMembers(pool[at], pool, rule)
 			if !g.isValidGroup(formed) {
 				at++
 				continue
@@ -156,6 +159,15 @@ func (g *grouping) formGroups(all, loose []int, joins bool) {
 	}
 }
 
+// spareMembers returns the members without which a group is still valid.
+func (g *grouping) spareMembers(members []int, rule pickRule) []int {
+	kept := g.pickMembers(g.sortedByCopies(members)[0], members, rule)
+	if !g.isValidGroup(kept) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(members), func(i int) bool { return slices.Contains(kept, i) })
+}
+
 // sortedByCopies sorts members by their copies, the fullest first.
 func (g *grouping) sortedByCopies(members []int) []int {
 	return slices.SortedFunc(slices.Values(members), func(a, b int) int {
@@ -163,8 +175,17 @@ func (g *grouping) sortedByCopies(members []int) []int {
 	})
 }
 
+// pickRule says how much it matters for a group that its members are close, which is to share many partitions.
+type pickRule int
+
+const (
+	onlyClose pickRule = iota
+	preferClose
+	preferLargeZones // leaves the members of small zones for another group, even if they are close
+)
+
 // pickMembers returns first and the members of pool that suit it best, up to the size of a group.
-func (g *grouping) pickMembers(first int, pool []int, onlyClose bool) []int {
+func (g *grouping) pickMembers(first int, pool []int, rule pickRule) []int {
 	inZone := map[int32]int{}
 	for _, i := range pool {
 		inZone[g.zoneOf[i]]++
@@ -174,11 +195,14 @@ func (g *grouping) pickMembers(first int, pool []int, onlyClose bool) []int {
 		best, bestOrder := -1, [4]int{}
 		for _, i := range pool {
 			near := g.sharesManyPartitions(i, chosen)
-			if slices.Contains(chosen, i) || onlyClose && !near {
+			if slices.Contains(chosen, i) || rule == onlyClose && !near {
 				continue
 			}
 			// Large zones come first, so that small ones last for the most groups.
 			order := [4]int{g.colocationScore(i, chosen), oneIf(!near), -inZone[g.zoneOf[i]], -g.sharedPartitions(i, first)}
+			if rule == preferLargeZones {
+				order[1], order[2] = order[2], order[1]
+			}
 			if best < 0 || slices.Compare(order[:], bestOrder[:]) < 0 {
 				best, bestOrder = i, order
 			}

@@ -199,3 +199,14 @@ func TestPlansEndWithoutLookahead(t *testing.T) {
 		s.run(t)
 	}
 }
+
+// In this seed, a drain dissolves one of two groups. The merged group can split again only if each half gets one of the
+// two nodes of a small zone. The leader stores groups only after a change of the members, so no move may change them.
+func TestMovesDoNotChangeTheGroups(t *testing.T) {
+	s := randomChange(t, 204835, true, true)
+	net := s.run(t)
+	require.Equal(t, groupsOf(s.table), Groups(s.table))
+	require.Len(t, slices.Compact(slices.Sorted(slices.Values(Groups(s.table)))), 3, "two groups and the drained node")
+	require.Equal(t, net, s.moves)
+	require.Zero(t, s.held)
+}
