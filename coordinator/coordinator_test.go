@@ -53,7 +53,7 @@ func TestWaitingSaysWhatIsMissing(t *testing.T) {
 			return resp.GetWaitingFor()
 		}
 		await.Until(t, "one coordinator missing", func() bool {
-			return waiting(c.processes[0]) == "2 of 3 coordinators are there (c1, c3): start 1 more"
+			return waiting(c.processes[0]) == "coordinators: 2 of 3 coordinators are there (c1, c3): start 1 more"
 		})
 		_, err := c.processes[0].client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
 		statetest.Refused(t, kverr.NotLeader, kverr.FromGRPC(err))
@@ -135,7 +135,8 @@ func TestFreshCoordinatorDoesNotBootstrapBesideAnother(t *testing.T) {
 		await.Until(t, "it sees the data of the other", func() bool {
 			resp, err := late.client().GetCluster(timeout(t), &kringv1.GetClusterRequest{})
 			require.NoError(t, err)
-			return resp.GetWaitingFor() == "coordinator c1 has the data of a cluster and c0 has none: waiting to be taken in by its leader; "+
+			return resp.GetWaitingFor() == "coordinators: coordinator c1 has the data of a cluster and c0 has none: "+
+				"waiting to be taken in by its leader; "+
 				"where c0 is new, add it: kring coordinator add c0"
 		})
 		require.Zero(t, late.coordinator.consensus.LastIndex())

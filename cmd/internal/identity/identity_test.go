@@ -135,6 +135,7 @@ func server(t *testing.T, s Security) string {
 	kringv1.RegisterDiagnosisServiceServer(g, kringv1.UnimplementedDiagnosisServiceServer{})
 	kringv1.RegisterCheckServiceServer(g, kringv1.UnimplementedCheckServiceServer{})
 	kringv1.RegisterUsageServiceServer(g, kringv1.UnimplementedUsageServiceServer{})
+	kringv1.RegisterClientServiceServer(g, kringv1.UnimplementedClientServiceServer{})
 	kringv1.RegisterFenceServiceServer(g, kringv1.UnimplementedFenceServiceServer{})
 	kringv1.RegisterFenceControlServiceServer(g, kringv1.UnimplementedFenceControlServiceServer{})
 	ended := make(chan error, 1)
