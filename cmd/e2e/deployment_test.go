@@ -129,7 +129,7 @@ func TestDeploymentGuide(t *testing.T) {
 			last = h.run(all[0], h.adapt(script, all[0]))
 		}
 	}
-	require.Regexp(t, `full .* complete`, last[strings.Index(last, "MOMENT"):])
+	require.Regexp(t, `MOMENT .*\n.* full .* complete`, last)
 	require.NotContains(t, onWorkstation("kring status"), "has an identity, but")
 	require.Contains(t, onWorkstation("kring token create shop --admin --coordinator 10.0.0.1:7100"), "Replaced the token shop")
 	require.NotContains(t, onWorkstation("kring token create other --admin --coordinator 10.0.0.1:7100"), "Replaced")

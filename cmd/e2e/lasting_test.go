@@ -114,8 +114,12 @@ func TestJobsBesideASidelinedNode(t *testing.T) {
 	t.Parallel()
 	b := startFour(t, isolation{})
 	b.befall(t, "sidelined")
-	sidelined := b.member(t, degradedNode).Report.StandbyCopies
-	require.Positive(t, sidelined)
+	sidelined := 0
+	await.Until(t, "all its copies have left the in-sync sets, and follow the logs", func() bool {
+		n := b.member(t, degradedNode)
+		sidelined = n.Report.StandbyCopies
+		return n.Copies == 0 && sidelined > 0 && sidelined == n.Report.JoiningCopies
+	})
 	require.Regexp(t, fmt.Sprintf(`n1 +intact +%d `, sidelined), b.succeeds(t, "check", "--wait"))
 	b.loaded(t, 0, "", func(func() map[string]uint64) {
 		for _, id := range []string{"n2", degradedNode} {
