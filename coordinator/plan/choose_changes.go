@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/cause"
+	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -49,9 +50,14 @@ func (in *Input) slotPartsOfCopy(p ring.PartitionID) uint32 {
 
 // While clients send requests, a node has only slotsUnderLoad moves in progress: one sends its data while the other one is
 // decided. More would share the same budget, so each would end later, and a move gives relief only at its end.
-// Re-replications may take twice as many slots. The smallest copies are exempt, because they spend most of their time
-// waiting for decisions.
+// Re-replications may take twice as many slots.
 const slotsUnderLoad = 2
+
+// isTinyCopy reports whether a copy of p fits into one chunk of a snapshot. Such a move mostly waits for decisions, so
+// slotsUnderLoad does not apply to it. As many larger copies would fill the joiner's disk queue.
+func (in *Input) isTinyCopy(p ring.PartitionID) bool {
+	return in.slotPartsOfCopy(p) == 1 && in.Measured[p] <= movecost.BusyChunkBytes
+}
 
 // moveSlots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the
 // total.
@@ -84,10 +90,10 @@ func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
 }
 
 // maxPartsPerNodeFor returns how many parts of a slot each node has for moves of a priority.
-// small says that each copy takes one part.
-func (s *moveSlots) maxPartsPerNodeFor(at movePriority, small bool) uint32 {
+// For tiny, see isTinyCopy.
+func (s *moveSlots) maxPartsPerNodeFor(at movePriority, tiny bool) uint32 {
 	switch {
-	case !s.hasClients, small:
+	case !s.hasClients, tiny:
 		return s.maxPartsPerNode
 	case at < priorityDrain:
 		return min(s.maxPartsPerNode, 2*slotsUnderLoad*partsPerSlot)
@@ -96,8 +102,8 @@ func (s *moveSlots) maxPartsPerNodeFor(at movePriority, small bool) uint32 {
 }
 
 func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriority) bool {
-	small := s.input.slotPartsOfCopy(p.ID) == 1
-	return s.usedParts < s.maxPartsInCluster && max(s.incomingParts[to], s.outgoingParts[p.Primary.Node]) < s.maxPartsPerNodeFor(at, small)
+	busiest := max(s.incomingParts[to], s.outgoingParts[p.Primary.Node])
+	return s.usedParts < s.maxPartsInCluster && busiest < s.maxPartsPerNodeFor(at, s.input.isTinyCopy(p.ID))
 }
 
 // chooseChanges selects the changes to decide now. Surplus copies leave, and joiners start in the order of their

@@ -36,14 +36,11 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 	clients := m.throttle.hasClients
 	apart, share, speed := idleBatchInterval, 1.0, float64(movecost.BytesPerCoreSecond)
 	if clients {
-		share, speed = throttleInitialShare, speed*cpuShareUnderLoad
-	}
-	if clients && !m.throttle.lightLoad {
-		apart = GatherForClients
+		apart, share, speed = GatherForClients, throttleInitialShare, speed*cpuShareUnderLoad
 	}
 	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
-	plans, ofPartition := 1, map[ring.PartitionID]int{}
+	plans, ofPartition, allTiny := 1, map[ring.PartitionID]int{}, true
 	for i := range moves {
 		mv := &moves[i]
 		primary := in.Table.Partitions[mv.Partition].Primary
@@ -60,6 +57,7 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 			charged = mv.Bytes
 		}
 		copies, parts, all = copies+1, parts+own, all+charged
+		allTiny = allTiny && in.isTinyCopy(mv.Partition)
 		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
 			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/m.firstReportedCPUQuota(node, primary.Node)))
@@ -68,7 +66,7 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		received.add(mv.To.Node, own)
 	}
 	limits, rate := newMoveSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance, parts == copies))
+	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance, allTiny))
 	rounds := max(max(sent.highest, received.highest)/ofNode, parts/uint64(limits.maxPartsInCluster))
 	// A node sends only while one of its moves has a slot.
 	senders := min(uint64(limits.maxPartsInCluster), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)

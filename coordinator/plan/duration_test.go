@@ -42,8 +42,6 @@ func TestLeastDuration(t *testing.T) {
 	m.throttle.hasClients = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
 	require.Equal(t, 50*(2*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
-	m.throttle.lightLoad = true
-	require.Equal(t, 50*(2*idleBatchInterval+minSlotDuration), least(1<<40, 200, 200), "a light load delays no decision")
 
 	for i := range moves {
 		moves[i].From, moves[i].To = table.Partitions[0].Primary, ring.Replica{}
@@ -55,9 +53,11 @@ func TestLeastDuration(t *testing.T) {
 // One decision starts many small copies, from all primaries.
 func TestSmallCopiesShareSlots(t *testing.T) {
 	table := joined(fiveNodes(t, 1024), "n6")
+	hasClients := false
 	begun := func(bytes uint64, measured bool, limits *kringv1.Rebalance) (copies, senders int) {
 		in := inputOf(table, viewOf(table, Healthy), nil)
 		in.Rebalance, in.Measured = state.WithDefaults(limits), map[ring.PartitionID]uint64{}
+		in.HasClients = hasClients
 		for i := 0; measured && i < len(table.Partitions); i++ {
 			in.Measured[ring.PartitionID(i)] = bytes
 		}
@@ -77,4 +77,10 @@ func TestSmallCopiesShareSlots(t *testing.T) {
 	require.Equal(t, 8, copies, "a copy of unknown size")
 	copies, _ = begun(0, true, &kringv1.Rebalance{TransfersPerNode: 1})
 	require.Equal(t, 1, copies, "an operator has lowered the limit")
+
+	hasClients = true
+	for bytes, want := range map[uint64]int{20 << 10: 64, 200 << 10: 16, 1 << 30: 2} {
+		copies, _ := begun(bytes, true, nil)
+		require.Equal(t, want, copies, "%d bytes, beside clients", bytes)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -14,7 +15,7 @@ import (
 // hashInputs returns a hash of what may justify the return of a copy: the members, settings and weights. It omits
 // figures that change all the time, such as free space. It returns 0 if the cluster stores no intents.
 func (m *Plan) hashInputs() uint64 {
-	if m.settings.Level < state.IntentLevel {
+	if m.settings.Level < clusterlevel.Intents {
 		return 0
 	}
 	w := &m.partitionWeights

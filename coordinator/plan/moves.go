@@ -369,10 +369,10 @@ func phaseText(p kringv1.TransferProgress_Phase) string {
 // A majority of the coordinators syncs every decision. Then every node and gateway receives it and builds a new
 // partition map. Without batching, moves caused 80 decisions a second, which took more CPU time than the moves
 // themselves. So changes that can wait (ring.CanWait) are decided together, and the planner's steps have the same
-// interval. The interval is usually too short to notice. It is longer while nodes are busy, or clients are delayed.
+// interval. The interval is usually too short to notice. While clients send requests, it is longer.
 const (
 	idleBatchInterval = 20 * time.Millisecond
-	GatherForClients  = 200 * time.Millisecond
+	GatherForClients  = 100 * time.Millisecond
 )
 
 // HasClients reports whether moves make way for the requests of clients.
@@ -383,6 +383,8 @@ func (m *Moves) HasClients() bool {
 }
 
 // LightLoad reports whether the nodes have time to spare, and the present moves have not delayed the clients.
+//
+// Deprecated: Nothing depends on it.
 func (m *Moves) LightLoad() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -393,5 +395,8 @@ func (m *Moves) LightLoad() bool {
 func (m *Moves) GatherFor() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.throttle.batchInterval()
+	if m.throttle.throttling {
+		return GatherForClients
+	}
+	return idleBatchInterval
 }

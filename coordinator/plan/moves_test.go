@@ -212,6 +212,4 @@ func TestGatherFor(t *testing.T) {
 	require.Equal(t, idleBatchInterval, m.GatherFor())
 	m.throttle.throttling = true
 	require.Equal(t, GatherForClients, m.GatherFor())
-	m.throttle.lightLoad = true
-	require.Equal(t, idleBatchInterval, m.GatherFor())
 }

@@ -37,7 +37,7 @@ type Input struct {
 	Weights  ring.Weights
 	// HasClients says that clients send requests, so that fewer moves run at once.
 	HasClients bool
-	// Deprecated: LightLoad has no effect. Small copies get the same slots under any load.
+	// Deprecated: LightLoad has no effect. Moves get the same slots under any load.
 	LightLoad bool
 	Intents   state.Intents // those of Table
 	lagging   laggingCopies

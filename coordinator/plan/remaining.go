@@ -78,7 +78,8 @@ func (l *Remaining) eachRequired(op *kringv1.Operation, add func(id ring.Partiti
 			if own := leaving.countReplicas(p.InSync) + leaving.countReplicas(p.Joining); own > 0 {
 				lacking := l.missingCopies(p) + leaving.countReplicas(p.InSync) + leaving.countReplicas(l.caughtUpSidelined(p))
 				foreign := max(lacking-own, 0) // the first joiners replace copies that other nodes have lost
-				add(p.ID, own, min(own, lacking), l.isMoving(p) && leaving.countReplicas(p.Joining)+foreign < len(p.Joining))
+				begun := l.isMoving(p) && leaving.countReplicas(p.Joining)+foreign < len(p.Joining)
+				add(p.ID, own, min(own, lacking), begun)
 			}
 		}
 		// The map stops naming a failed node when the re-replication of its copy begins.

@@ -89,14 +89,6 @@ func (i *throttleInput) clientLoad() float64 { return max(i.load, i.recentLatenc
 // stepEffectiveAt returns the time since which the reports of latency reflect the current share.
 func (t *throttle) stepEffectiveAt() time.Time { return t.lastStep.Add(throttleSettleDelay) }
 
-// batchInterval returns the time between two decisions about moves.
-func (t *throttle) batchInterval() time.Duration {
-	if t.throttling && !t.lightLoad {
-		return GatherForClients
-	}
-	return idleBatchInterval
-}
-
 // update processes one input and takes a step if one is due.
 func (t *throttle) update(l throttleInput) {
 	t.updateBaseline(l)

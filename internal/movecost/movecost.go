@@ -5,5 +5,9 @@ package movecost
 // and syncs write to the disk. Without it, the throttle could not slow the moves of tiny copies.
 const OverheadBytes = 32 << 10
 
+// BusyChunkBytes is the size of a snapshot's chunks while clients send requests. It is less than a millisecond of work,
+// for which a request may wait.
+const BusyChunkBytes = 128 << 10
+
 // BytesPerCoreSecond is about how many bytes a node sends or receives in a second of CPU time, with values of 1 KiB.
 const BytesPerCoreSecond = 100 << 20

@@ -296,18 +296,19 @@ func (c *capacity) report() {
 
 // finishTransfers adds the joiners that have caught up. If the leader gathers their requests, they cost one decision.
 func (c *capacity) finishTransfers() {
-	gathers := c.moves.GatherFor() > lookEvery && !c.ungathered
+	gathers := c.moves.GatherFor() >= lookEvery && !c.ungathered
 	if gathers && c.w.now.Sub(c.caughtUp) < c.moves.GatherFor() {
 		return
 	}
 	c.caughtUp = c.w.now
 	for _, x := range c.sorted() {
-		if x.left > 0 {
+		took := time.Duration(c.w.steps-x.since) * lookEvery
+		if x.left > 0 || gathers && took < 2*c.moves.GatherFor() { // a move keeps its slot for two decisions
 			continue
 		}
 		c.w.node(x.replica.Node).copies[x.partition] = diskCopy{stored: true, current: true}
 		c.phase.sent[c.w.table().Partitions[x.partition].Primary.Node]++
-		c.phase.longestMove = max(c.phase.longestMove, time.Duration(c.w.steps-x.since)*lookEvery)
+		c.phase.longestMove = max(c.phase.longestMove, took)
 		if !gathers || c.decisions == 0 {
 			c.decisions += 2 // the planner's next step follows
 		}

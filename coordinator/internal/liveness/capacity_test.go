@@ -139,6 +139,7 @@ func TestOverloadedClusterGetsItsCure(t *testing.T) {
 func TestAblationsOfMoves(t *testing.T) {
 	slowtest.Mark(t)
 	small := growth{from: 3, to: 6, partitions: 512, load: 0.75}
+	worst := func(r growthResult) float64 { return r.during.worstP99 }
 	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
 	input := func(change func(*plan.Input)) func(*world) { return func(w *world) { w.tamper = change } }
 	limits := func(change func(*kringv1.TransferLimits)) func(*world) {
@@ -159,7 +160,7 @@ func TestAblationsOfMoves(t *testing.T) {
 		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
 		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
 		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, hiding(func(b *kringv1.HeartbeatRequest) { b.Delays = nil }), took},
-		"the pause after a chunk": {small, func(w *world) { w.capacity.chunk = 1e9 }, p99},
+		"the pause after a chunk": {small, func(w *world) { w.capacity.chunk = 1e9 }, worst},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, known := with[c.growth]; !known {

@@ -26,8 +26,6 @@ import (
 const (
 	// ChunkBytes is the size of the items in one message of a snapshot, unless one item is larger.
 	ChunkBytes = 256 << 10
-	// busyChunkBytes replaces it while clients send requests. It is less than a millisecond of work, for which a request may wait.
-	busyChunkBytes = 128 << 10
 
 	defaultConcurrentSnapshots = 2 // see MaxConcurrentSnapshots
 
@@ -43,7 +41,7 @@ const (
 // Budget is safe for concurrent use. Re-replications have buckets of their own, so that they never wait for other moves.
 type Budget struct {
 	pacer *pacer.Pacer
-	// Each is full while a snapshot pauses. They pause one after the other, so that requests run between any two chunks.
+	// Each is full while a snapshot pauses. They pause in turns, so that requests run between any two chunks.
 	movePause, rereplicationPause chan struct{}
 
 	mu                  sync.Mutex
@@ -150,7 +148,7 @@ func (b *Budget) ThrottledRate() uint64 {
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
 	if b.HasClients() && !b.IsRereplication(id) {
-		return knob.Value("move.chunk-bytes", busyChunkBytes)
+		return knob.Value("move.chunk-bytes", movecost.BusyChunkBytes)
 	}
 	return knob.Value("move.chunk-bytes", ChunkBytes)
 }

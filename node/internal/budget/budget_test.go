@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -160,7 +161,8 @@ func TestPauseFollowsTheItemsAndNotTheWaits(t *testing.T) {
 			require.Equal(t, c.pause, time.Since(began), name)
 			require.EqualValues(t, c.pause.Microseconds(), b.Times().GetYieldMicros(), name)
 			require.EqualValues(t, c.took.Microseconds(), b.Times().GetWorkMicros(), name)
-			require.InDelta(t, min(c.items, 1)*1250, b.TakeCPUTime().Microseconds(), 1, "%s: waits are no CPU time", name)
+			require.InDelta(t, min(c.items, 1)*1250, b.TakeCPUTime().Microseconds(), 1, "%s: waits are no CPU time",
+				name)
 			require.Zero(t, b.TakeCPUTime())
 		})
 	}
@@ -217,7 +219,7 @@ func TestLimitsOfAnOlderLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
 		b.SetLimits(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
-		require.Equal(t, busyChunkBytes, b.NextChunkBytes(1))
+		require.Equal(t, movecost.BusyChunkBytes, b.NextChunkBytes(1))
 		require.True(t, b.HasClients())
 		b.Yield(t.Context(), 1, 1, 100, 0)
 		require.EqualValues(t, chunkPause.Microseconds(), b.Times().GetYieldMicros())
