@@ -255,7 +255,7 @@ func (c cost) record(t *testing.T, name, copies string) {
 	t.Helper()
 	met := "-" // the first layout happens once
 	if copies != "" {
-		met = sheet.MetCell(c.cpu < scaleGoal)
+		met = sheet.SingleRunCell(c.cpu < scaleGoal)
 	}
 	sheet.New("scale", "plan after", "ms", "ms of CPU", "allocations", "MiB allocated", "copies to make", "goal met").Row(t, name,
 		fmt.Sprintf("%.1f", c.wall.Seconds()*1e3), fmt.Sprintf("%.1f", c.cpu.Seconds()*1e3), fmt.Sprint(c.mallocs),

@@ -28,7 +28,8 @@ func (r *Compare) Summary() string {
 	for _, s := range summaryRows {
 		t.Rows = append(t.Rows, []string{s.title, r.medianThroughputText(Kring, s.step), r.medianThroughputText(KringREST, s.step), r.medianThroughputText(Etcd, s.step)})
 	}
-	return fmt.Sprintf("%s\n%s of %g s on %s, with %d cores (%s) for all servers and clients. Other values have %d bytes.\n",
+	return fmt.Sprintf("%s\n%s of %g s on %s, with %d cores (%s) for all servers and clients. "+
+		"Values have %d bytes, except in the last row.\n",
 		t.Markdown(), roundsText(r.Rounds), r.Duration, r.Started.Format("2006-01-02"),
 		r.Machine.Cores, strings.TrimSpace(r.Machine.CPU), r.ValueSize)
 }

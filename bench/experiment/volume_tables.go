@@ -116,9 +116,9 @@ func (v *Volume) tables() []table.Table {
 func evaluateGoal(figures []float64, least, most float64) (goal, met string) {
 	switch {
 	case len(figures) > 0 && least > 0:
-		return fmt.Sprintf("≥ %g", least), sheet.MetCell(slices.Min(figures) >= least)
+		return fmt.Sprintf("≥ %g", least), sheet.SingleRunCell(slices.Min(figures) >= least)
 	case len(figures) > 0 && most > 0:
-		return fmt.Sprintf("≤ %g", most), sheet.MetCell(slices.Max(figures) <= most)
+		return fmt.Sprintf("≤ %g", most), sheet.SingleRunCell(slices.Max(figures) <= most)
 	}
 	return "-", "-"
 }

@@ -12,10 +12,18 @@ const metColumn, missedCell = "met", "no"
 
 var goalHeader = []string{"figure", "result", "goal", metColumn}
 
-// MetCell returns the cell that says whether a goal is met.
+// MetCell returns the cell that says whether a median of at least three runs meets a goal.
 func MetCell(yes bool) string {
 	if yes {
 		return "yes"
+	}
+	return missedCell
+}
+
+// SingleRunCell is MetCell for a single run, which can show a miss, but does not prove that the goal is met.
+func SingleRunCell(yes bool) string {
+	if yes {
+		return "once"
 	}
 	return missedCell
 }

@@ -122,14 +122,3 @@ func (s Sheet) Markdown(taken string) string {
 	text += goals
 	return text
 }
-
-// Cell returns the cell in a column of the row that begins with row.
-func (s Sheet) Cell(row, column string) (string, error) {
-	for _, t := range s.Tables {
-		r, c := slices.IndexFunc(t.Rows, func(cells []string) bool { return cells[0] == row }), slices.Index(t.Header, column)
-		if r >= 0 && c >= 0 {
-			return t.Rows[r][c], nil
-		}
-	}
-	return "", fmt.Errorf("no table has the row %q and the column %q", row, column)
-}

@@ -23,11 +23,6 @@ func TestRowsFindTheirTables(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "Today.\nRedis 7.\n\n| command | rate |\n|---|---|\n| SET | 9 |\n| GET | 20 |\n\n| goal | met |\n|---|---|\n| a\\|b |  |\n",
 		s.Markdown("Today."))
-	cell, err := s.Cell("GET", "rate")
-	require.NoError(t, err)
-	require.Equal(t, "20", cell)
-	_, err = s.Cell("GET", "met")
-	require.Error(t, err)
 }
 
 func FuzzRead(f *testing.F) {
@@ -40,8 +35,7 @@ func FuzzRead(f *testing.F) {
 			return
 		}
 		for _, one := range s.Tables {
-			_, err := s.Cell(one.Rows[0][0], one.Header[len(one.Header)-1])
-			require.NoError(t, err)
+			require.Len(t, one.Rows[0], len(one.Header))
 		}
 	})
 }

@@ -1,8 +1,8 @@
 // Publish puts figures into the pages. bench/measure runs it at the top of the repository.
 //
 //	publish sheets DIR TAKEN   each sheet in DIR, after the sentence TAKEN, into its place in bench/results
-//	publish strain DIR         the README's table of what users see under strain, from the figures in DIR
 //	publish missed             prints each goal that a page in bench/results misses
+//	publish check              fails if a page has fewer misses than at its last commit, for the same code
 package main
 
 import (
@@ -19,12 +19,12 @@ import (
 )
 
 func main() {
-	err := errors.New("usage: publish sheets DIR TAKEN, publish strain DIR, or publish missed")
+	err := errors.New("usage: publish sheets DIR TAKEN, publish missed, or publish check")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "sheets":
 		err = publishSheets(args[1], args[2], "bench/results")
-	case len(args) == 2 && args[0] == "strain":
-		err = publishFaultTable(args[1], ".")
+	case len(args) == 1 && args[0] == "check":
+		err = checkMissesStay(".", "bench/results")
 	case len(args) == 1 && args[0] == "missed":
 		err = printMissedGoals(os.Stdout, "bench/results")
 	}

@@ -39,13 +39,3 @@ func TestAMissedGoalIsPrinted(t *testing.T) {
 	require.NoError(t, printMissedGoals(&out, pages))
 	require.Equal(t, "Missed goals: 1\n  moves.md: figure: p99; result: 1.6; goal: ≤ 1.5\n", out.String())
 }
-
-func TestStrainNeedsEveryFigure(t *testing.T) {
-	dir := t.TempDir()
-	t.Setenv(sheet.DirVariable, dir)
-	sheet.New("ailments", "illness", "write").Row(t, "none", "2 / 8")
-	sheet.New("ailments-etcd", "fault", "read").Row(t, "none", "2 / 3")
-	sheet.New("failovers", "killed", "failed requests").Row(t, "etcd's leader", "1 of 400")
-	err := publishFaultTable(dir, t.TempDir())
-	require.ErrorContains(t, err, `"a follower of etcd"`)
-}

@@ -63,7 +63,7 @@ func (s *overloadSystem) goalMetText(step overloadStep) string {
 	if step.Times <= 1 || !strings.HasPrefix(s.Title, "Kring") {
 		return "-"
 	}
-	return sheet.MetCell(step.Succeeded >= 0.7*s.Capacity && step.Unknown < 0.01 && step.P99 < 500)
+	return sheet.SingleRunCell(step.Succeeded >= 0.7*s.Capacity && step.Unknown < 0.01 && step.P99 < 500)
 }
 
 func (r *overloadReport) WriteText(w io.Writer) error { return r.WriteMarkdown(w, "") }
