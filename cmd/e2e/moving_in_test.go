@@ -35,6 +35,9 @@ func (i *importing) follow(t *testing.T, text string, replacements ...string) st
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
+	scripts, err := filepath.Abs("../../deploy/export")
+	require.NoError(t, err)
+	replacements = append(replacements, "deploy/export", scripts)
 	code := strings.NewReplacer(replacements...).Replace(movingIn(t, "sh", text))
 	require.NotContains(t, code, "10.0.0.")
 	cmd := exec.CommandContext(t.Context(), "bash", "-eo", "pipefail", "-c", code)
@@ -75,7 +78,6 @@ func TestMovingIn(t *testing.T) {
 			}
 			i := f.importing(t)
 			send(t, i.database(t, 0), "flushall")
-			i.save(t, "kring.jq", movingIn(t, "jq", "def base64"))
 			test.run(t, i)
 		})
 	}
@@ -96,8 +98,8 @@ func followShortStop(t *testing.T, i *importing) {
 	require.NoError(t, s.Set(t.Context(), "binary", largeBinary(), 0).Err())
 	send(t, redisClient(t, s.address, 2, 1), "set a 1")
 	require.Contains(t, i.follow(t, "kring import redis://10.0.0.5:6379\n", "10.0.0.5:6379", s.address), "are equal")
-	i.save(t, "back.py", movingIn(t, "python", "import redis"))
-	require.Contains(t, i.follow(t, "back.py", "python3", pythonWithRedis(t), "10.0.0.9:6379", i.redis[0], "10.0.0.5:6379", back.address), "are equal")
+	require.Contains(t, i.follow(t, "to_redis.py", "python3", pythonWithRedis(t),
+		"10.0.0.9:6379", i.redis[0], "10.0.0.5:6379", back.address), "are equal")
 	requireSame(t, contents(t, s.Client), contents(t, back.Client))
 }
 
