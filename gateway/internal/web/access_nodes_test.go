@@ -93,7 +93,7 @@ func TestGatewayBeforeTheCluster(t *testing.T) {
 	slowtest.Mark(t)
 	for _, secure := range []bool{false, true} {
 		h, _ := leaderless(t, secure, nil)
-		h.twin.setTable(nil)
+		h.twin.SetTable(nil)
 		want := 200
 		if secure {
 			want = 503
@@ -109,11 +109,11 @@ func TestGatewayBeforeTheCluster(t *testing.T) {
 func TestTokensOfAnotherCluster(t *testing.T) {
 	h, _ := leaderless(t, false, nil)
 	table := h.twin.Table()
-	h.twin.setTable(nil)
+	h.twin.SetTable(nil)
 	h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{ClusterId: "another"})
 	require.Equal(t, 503, h.do(http.MethodPut, "/v1/kv/k", []byte("x")).StatusCode, "the request would reach this cluster")
 	require.Equal(t, 503, h.do(http.MethodGet, "/v1/tokens", nil).StatusCode)
-	h.twin.setTable(table)
+	h.twin.SetTable(table)
 	require.Equal(t, 503, h.do(http.MethodGet, "/v1/kv/k", nil).StatusCode)
 	h.server.core.UpdateAccessList(&kringv1.HeartbeatResponse{ClusterId: "k-test"})
 	require.Equal(t, 404, h.do(http.MethodGet, "/v1/kv/k", nil).StatusCode)

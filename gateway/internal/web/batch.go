@@ -66,7 +66,7 @@ type batch struct {
 	readAheadMemory core.MemoryCharge // charged to Core.ReadAheadMemory: values that wait for the answers of earlier lines
 	liveness        clientLiveness
 	body            *idleTimeoutBody
-	readErr         error            // why reading stopped before the end of the body; set before the last answer is due
+	readErr         error            // why reading stopped early; set before the last answer is due
 	failures        inorder.Failures // is used only with an idempotency key
 
 	pendingAnswers jsonout.Text // answers that are not yet sent
@@ -145,7 +145,8 @@ func (b *batch) serve(r *http.Request) error {
 	}
 	b.exchange.TakeOverBody()
 	b.exchange.IsStreaming = true
-	ctx, endLines := context.WithCancelCause(admission.WithCaller(context.WithoutCancel(r.Context()), b.admissionCaller))
+	ctx := admission.WithCaller(context.WithoutCancel(r.Context()), b.admissionCaller)
+	ctx, endLines := context.WithCancelCause(ctx)
 	defer endLines(nil)
 	reading, endReading := context.WithCancelCause(ctx)
 	defer endReading(nil)
@@ -188,7 +189,8 @@ func (b *batch) serve(r *http.Request) error {
 			}
 			return b.stopReadingOnError(source, b.flush())
 		})
-	if err == nil || err == ctx.Err() { //nolint:errorlint // only Run's own error says that it has delivered all answers
+	//nolint:errorlint // only Run's own error says that it has delivered all answers
+	if err == nil || err == ctx.Err() {
 		err = b.finish()
 	}
 	if err != nil {

@@ -51,14 +51,14 @@ func TestCurrentValuesOfATransaction(t *testing.T) {
 // A 412 must not show a state in which its conditions hold.
 func TestAWriteRunsAgainIfItsConditionHoldsByThen(t *testing.T) {
 	h := start(t)
-	h.twin.mu.Lock()
+	h.twin.Mu.Lock()
 	h.twin.before = func(_ context.Context, op string, _ []byte) error {
 		if op == "atomic" {
 			h.twin.put("k", "created meanwhile", client.Attributes{})
 		}
 		return nil
 	}
-	h.twin.mu.Unlock()
+	h.twin.Mu.Unlock()
 	require.Equal(t, 204, h.do(http.MethodPut, "/v1/kv/k?current=true", []byte("new"), "If-Match: *").StatusCode)
 	require.Equal(t, "new", string(h.do(http.MethodGet, "/v1/kv/k", nil).body))
 }

@@ -26,16 +26,16 @@ func TestPageShowsSharesGroupsAndSidelinedCopies(t *testing.T) {
 			one.InSync, one.Joining = []ring.Replica{{Node: "n001"}, {Node: "n003"}}, []ring.Replica{{Node: "n002"}}
 			one.Primary = one.InSync[0]
 		}
-		big.cluster.Balance = &kringv1.Balance{HotPartitions: 1, LargePartitions: 1, Heavy: []*kringv1.HeavyPartition{
+		big.Info.Balance = &kringv1.Balance{HotPartitions: 1, LargePartitions: 1, Heavy: []*kringv1.HeavyPartition{
 			{Partition: 517, Primary: "n001", Hot: true, Load: 700}, {Partition: 88, Primary: "n001", Large: true, Bytes: 150 << 20},
 		}}
-		for i, n := range big.cluster.Nodes {
+		for i, n := range big.Info.Nodes {
 			n.Member.Group, n.Member.Zone = uint32(i/4+1), "eu-central-1a"
-			big.cluster.Balance.Nodes = append(big.cluster.Balance.Nodes, &kringv1.Balance_Node{
+			big.Info.Balance.Nodes = append(big.Info.Balance.Nodes, &kringv1.Balance_Node{
 				NodeId: n.GetMember().GetNodeId(), Load: float64(750 - i), LoadShare: 500, Bytes: 3 << 30, BytesShare: 3 << 30,
 			})
 		}
-		aside := big.cluster.Nodes[1]
+		aside := big.Info.Nodes[1]
 		aside.Member.Sidelined, aside.Copies, aside.Joining = true, 0, uint32(len(table.Partitions))
 	}), browser.Open(t)
 	p.Navigate("http://" + h.address)
@@ -55,7 +55,7 @@ func TestPageShowsSharesGroupsAndSidelinedCopies(t *testing.T) {
 func TestPageShowsTheLagOfAStandby(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t, func(c *settings) {
-		c.Client.(*twin).cluster.Standby = &kringv1.StandbyNote{
+		c.Client.(*twin).Info.Standby = &kringv1.StandbyNote{
 			Progress:          &kringv1.StandbyProgress{Target: "s3://backups/eu", Applied: new(kringv1.SegmentPlace)},
 			CurrentUnixMillis: time.Now().Add(-100 * time.Hour).UnixMilli(),
 		}

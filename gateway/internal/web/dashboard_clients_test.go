@@ -21,9 +21,9 @@ func TestPageShowsOnlyThePresentCluster(t *testing.T) {
 	slowtest.Mark(t)
 	old, present := start(t), start(t)
 	old.control.events[1].Text, present.control.events[1].Text = "of the old cluster", "of the present cluster"
-	table := *present.twin.table
+	table := *present.twin.Map
 	table.Settings.ClusterID = "another"
-	present.twin.table, present.twin.cluster.Settings.ClusterId = &table, "another"
+	present.twin.Map, present.twin.Info.Settings.ClusterId = &table, "another"
 	var behind atomic.Pointer[string]
 	var streams atomic.Int64 // those of the present cluster that begin with its first event
 	behind.Store(&old.address)

@@ -98,14 +98,15 @@ func (s *scene) layOut(t *testing.T) *ring.Table {
 func (s *scene) start(t *testing.T, changes ...func(*settings)) *harness {
 	return start(t, func(c *settings) {
 		tw, table, began := c.Client.(*twin), s.layOut(t), time.Now().Add(-40*time.Second).UnixMilli()
-		tw.setTable(table)
-		tw.cluster.Nodes, tw.cluster.Balance, s.fixedControl = nil, &kringv1.Balance{}, newFixedControl()
+		tw.SetTable(table)
+		tw.Info.Nodes, tw.Info.Balance, s.fixedControl = nil, &kringv1.Balance{}, newFixedControl()
 		share := uint32(3 * len(table.Partitions) / s.size)
 		for i := range table.Members {
 			n := infoOf(table, &table.Members[i])
 			n.StateSinceUnixMillis = began
-			tw.cluster.Nodes, s.balance = append(tw.cluster.Nodes, n), append(s.balance, &kringv1.NodeBalance{NodeId: n.GetMember().GetNodeId(), CopiesAfter: share, Share: float64(share)})
-			tw.cluster.Balance.Nodes = append(tw.cluster.Balance.Nodes, &kringv1.Balance_Node{
+			tw.Info.Nodes, s.balance = append(tw.Info.Nodes, n), append(s.balance,
+				&kringv1.NodeBalance{NodeId: n.GetMember().GetNodeId(), CopiesAfter: share, Share: float64(share)})
+			tw.Info.Balance.Nodes = append(tw.Info.Balance.Nodes, &kringv1.Balance_Node{
 				NodeId: n.GetMember().GetNodeId(), Load: 5 * float64(n.GetPrimaries()), LoadShare: 2 * float64(share), Bytes: uint64(n.GetCopies()) << 24, BytesShare: uint64(share) << 24,
 			})
 		}

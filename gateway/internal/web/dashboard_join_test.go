@@ -31,7 +31,7 @@ func (j *advancingJoin) ListOperations(
 func openJoin(t *testing.T) (*advancingJoin, *browser.Page) {
 	j, p := &advancingJoin{scene: scene{size: 3, what: "join"}}, browser.Open(t)
 	j.moved.Store(41)
-	h := j.start(t, func(c *settings) { c.Control, c.Client.(*twin).cluster.Nodes[2].Copies = j, 41 })
+	h := j.start(t, func(c *settings) { c.Control, c.Client.(*twin).Info.Nodes[2].Copies = j, 41 })
 	p.Navigate("http://" + h.address)
 	p.UntilText("#change", "% of the data · 41 of 1,024 copies")
 	p.Eval(`(pen => {

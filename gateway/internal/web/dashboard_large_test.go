@@ -43,17 +43,19 @@ func startLarge(t *testing.T) *harness {
 		big, started := c.Client.(*twin), time.Now().Add(-3*time.Hour).UnixMilli()
 		bigTwin(big, rand.New(rand.NewPCG(1, 2)))
 		c.Client = allBusy{big}
-		for i, n := range big.cluster.Nodes {
+		for i, n := range big.Info.Nodes {
 			n.StartedUnixMillis, n.Joining = started, uint32(i%3)
 			n.Load = &kringv1.Load{ReadsPerSecond: 12000, P99Micros: 1500, DiskFreeBytes: 900 << 30}
 		}
-		big.cluster.Nodes[76].Load = &kringv1.Load{ReadsPerSecond: 10, ErrorsPerSecond: 12, P99Micros: 4200, DiskFreeBytes: 7 << 30}
-		big.cluster.Nodes[89].Suspect = true
-		big.cluster.Coordinators[0].StartedUnixMillis, big.cluster.Gateways = started, nil
+		big.Info.Nodes[76].Load = &kringv1.Load{ReadsPerSecond: 10, ErrorsPerSecond: 12, P99Micros: 4200,
+			DiskFreeBytes: 7 << 30}
+		big.Info.Nodes[89].Suspect = true
+		big.Info.Coordinators[0].StartedUnixMillis, big.Info.Gateways = started, nil
 		for i := range 20 {
-			big.cluster.Gateways = append(big.cluster.Gateways, &kringv1.GatewayInfo{Id: fmt.Sprint("g", i+1), StartedUnixMillis: started})
+			big.Info.Gateways = append(big.Info.Gateways,
+				&kringv1.GatewayInfo{Id: fmt.Sprint("g", i+1), StartedUnixMillis: started})
 		}
-		big.cluster.Gateways[16].LastHeartbeatMillisAgo = 9000
+		big.Info.Gateways[16].LastHeartbeatMillisAgo = 9000
 		drain := drainOfN3()
 		drain.NodeId = "n003"
 		c.Control.(*fixedControl).operations = []*kringv1.Operation{drain}

@@ -56,13 +56,13 @@ func TestPageShowsHostileNamesAsText(t *testing.T) {
 	const markup = `<img src=x onerror="document.title='taken'">`
 	names := []string{markup, `"><script>document.title='taken'</script>`, `'; $(touch taken); '`}
 	h := start(t, func(c *settings) { c.ClusterName = markup })
-	table := *h.twin.table
+	table := *h.twin.Map
 	table.Members = append([]ring.Member(nil), table.Members...)
 	for i, name := range names {
 		table.Members[i].Node = ring.NodeID(name)
-		h.twin.cluster.Nodes[i].Member.NodeId, h.twin.cluster.Nodes[i].Member.Zone = name, markup
+		h.twin.Info.Nodes[i].Member.NodeId, h.twin.Info.Nodes[i].Member.Zone = name, markup
 	}
-	h.twin.table = &table
+	h.twin.Map = &table
 	h.control.events[1].Text = markup
 	h.control.operations = []*kringv1.Operation{{
 		Id: 1, Kind: kringv1.OperationKind_OPERATION_KIND_DRAIN, NodeId: names[1], CopiesTotal: 4, Message: markup,

@@ -21,11 +21,11 @@ import (
 func bigTwin(t *twin, chance *rand.Rand) {
 	const nodes, partitions, replicas = 100, 16384, 3
 	table := &ring.Table{Version: 42, Settings: ring.Settings{ClusterID: "k-test", Partitions: partitions, Replicas: replicas, MinInSync: 2}}
-	t.cluster.Nodes = nil
+	t.Info.Nodes = nil
 	for i := range nodes {
 		m := ring.Member{Node: ring.NodeID(fmt.Sprintf("n%03d", i+1)), Store: ring.StoreID(i + 1), Boot: 1, Weight: 100, State: ring.MemberUp}
 		table.Members = append(table.Members, m)
-		t.cluster.Nodes = append(t.cluster.Nodes, &kringv1.NodeInfo{
+		t.Info.Nodes = append(t.Info.Nodes, &kringv1.NodeInfo{
 			Member: &kringv1.Member{NodeId: string(m.Node), StoreId: uint64(m.Store), Weight: 100, State: kringv1.MemberState_MEMBER_STATE_UP},
 			Load:   &kringv1.Load{ReadsPerSecond: 10}, Copies: partitions * replicas / nodes, StateSinceUnixMillis: twinStarted,
 		})
@@ -38,7 +38,7 @@ func bigTwin(t *twin, chance *rand.Rand) {
 		p.Primary = p.InSync[0]
 		table.Partitions = append(table.Partitions, p)
 	}
-	t.setTable(table)
+	t.SetTable(table)
 }
 
 // moveSome starts or completes the move of a copy in some partitions, as a rebalance does.
@@ -57,7 +57,7 @@ func moveSome(t *twin, chance *rand.Rand) {
 		p.Epoch = p.Epoch.Next()
 		changed = append(changed, p)
 	}
-	t.setTable(table.WithPartitions(table.Version+1, changed...))
+	t.SetTable(table.WithPartitions(table.Version+1, changed...))
 }
 
 // TestPageStaysFlat keeps the page open over a large cluster that changes all the time. The memory of the page and the

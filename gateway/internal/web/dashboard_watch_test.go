@@ -85,13 +85,13 @@ func TestPageShowsMembers(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	started := time.Now().Add(-3 * time.Hour).UnixMilli()
-	n := h.twin.cluster.Nodes[0]
+	n := h.twin.Info.Nodes[0]
 	n.StartedUnixMillis, n.StateSinceUnixMillis = started, time.Now().Add(-time.Minute).UnixMilli()
 	n.Load = &kringv1.Load{ReadsPerSecond: 10, ErrorsPerSecond: 12, P99Micros: 4200, DiskFreeBytes: 7 << 30}
-	h.twin.cluster.Coordinators = []*kringv1.CoordinatorInfo{
+	h.twin.Info.Coordinators = []*kringv1.CoordinatorInfo{
 		{Id: "c1", Alive: true, Leader: true, StartedUnixMillis: started}, {Id: "c2", StartedUnixMillis: started},
 	}
-	h.twin.cluster.Gateways = []*kringv1.GatewayInfo{{Id: "g7", HttpAddress: "127.0.0.1:1", StartedUnixMillis: started}}
+	h.twin.Info.Gateways = []*kringv1.GatewayInfo{{Id: "g7", HttpAddress: "127.0.0.1:1", StartedUnixMillis: started}}
 	p.Navigate("http://" + h.address)
 	p.UntilText("#panel", "12 errors/s")
 	for _, text := range []string{"4.2 ms", "7.0 GiB", "leading coordinator, up 3 h", "not responding", "g7 gateway, up 3 h"} {

@@ -27,15 +27,17 @@ func TestPageShowsTheWorstFirst(t *testing.T) {
 	slowtest.Mark(t)
 	s, p := &scene{size: 21, what: "drain", zones: true, prefix: "prod-kring-node-", errors: 3}, browser.Open(t)
 	h := s.start(t)
-	h.twin.mu.Lock()
-	for _, n := range h.twin.cluster.GetNodes() {
+	h.twin.Mu.Lock()
+	for _, n := range h.twin.Info.GetNodes() {
 		n.Down = new(strings.HasSuffix(n.GetMember().GetZone(), "c"))
 	}
-	h.twin.cluster.Problems = []*kringv1.PartitionProblem{{Partition: 100, Kind: kringv1.PartitionProblem_KIND_UNDER_REPLICATED}}
+	h.twin.Info.Problems = []*kringv1.PartitionProblem{{Partition: 100,
+		Kind: kringv1.PartitionProblem_KIND_UNDER_REPLICATED}}
 	for _, partition := range []uint32{200, 333, 334, 700, 905} {
-		h.twin.cluster.Problems = append(h.twin.cluster.Problems, &kringv1.PartitionProblem{Partition: partition, Kind: kringv1.PartitionProblem_KIND_OFFLINE})
+		h.twin.Info.Problems = append(h.twin.Info.Problems,
+			&kringv1.PartitionProblem{Partition: partition, Kind: kringv1.PartitionProblem_KIND_OFFLINE})
 	}
-	h.twin.mu.Unlock()
+	h.twin.Mu.Unlock()
 	p.Navigate("http://" + h.address)
 	p.UntilText("#story", "Zone eu-central-1c is down. 5 of 1,024 partitions cannot serve")
 	require.Contains(t, requireLabelsApart(t, p, s), "cannot serve")

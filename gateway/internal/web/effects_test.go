@@ -24,16 +24,16 @@ import (
 
 // outcome sends a request to a cluster with the keys k and k2. It returns the answer and the keys afterwards.
 func (h *harness) outcome(method, target, body string, headers ...string) (text string, refused bool) {
-	h.twin.mu.Lock()
+	h.twin.Mu.Lock()
 	clear(h.twin.values)
 	clear(h.twin.answers)
 	h.twin.version = 0
-	h.twin.mu.Unlock()
+	h.twin.Mu.Unlock()
 	h.twin.put("k", "1", client.Attributes{})
 	h.twin.put("k2", "2", client.Attributes{})
 	a := h.do(method, target, []byte(body), append(headers, "Request-Id: same")...)
-	h.twin.mu.Lock()
-	defer h.twin.mu.Unlock()
+	h.twin.Mu.Lock()
+	defer h.twin.Mu.Unlock()
 	refused = a.StatusCode == http.StatusBadRequest || bytes.Contains(a.body, []byte(`"code":"bad_request"`))
 	return fmt.Sprintf("%d %s %+v %d", a.StatusCode, a.body, h.twin.values, len(h.twin.answers)), refused
 }

@@ -20,8 +20,8 @@ import (
 
 // beforeCall runs f before the nth call of this kind, counted from 1.
 func (t *twin) beforeCall(kind string, n int64, f func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.Mu.Lock()
+	defer t.Mu.Unlock()
 	var calls atomic.Int64
 	t.before = func(_ context.Context, op string, _ []byte) error {
 		if op == kind && calls.Add(1) == n {

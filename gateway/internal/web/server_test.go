@@ -181,10 +181,10 @@ func TestReadiness(t *testing.T) {
 	h := start(t)
 	require.Equal(t, 200, h.do(http.MethodGet, "/readyz", nil).StatusCode)
 	require.Equal(t, 200, h.do(http.MethodHead, "/readyz", nil).StatusCode)
-	h.twin.cluster = nil
+	h.twin.Info = nil
 	require.Equal(t, 200, h.do(http.MethodGet, "/readyz", nil).StatusCode, "coordinators are not needed")
 	for _, table := range []*ring.Table{nil, {Version: 1}} {
-		h.twin.setTable(table)
+		h.twin.SetTable(table)
 		a := h.do(http.MethodGet, "/readyz", nil)
 		require.Equal(t, 503, a.StatusCode)
 		require.NotEmpty(t, a.problem(t).Detail)

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/webtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -21,70 +21,24 @@ import (
 // twin is a core.Backend in memory, which simulates a cluster. It has one copy of each value, and counts versions over all
 // keys.
 type twin struct {
-	mu      sync.Mutex
+	*webtest.ClusterState
 	values  map[string]client.Value
 	answers map[string]twinAnswer // indexed by key and idempotency key
 	version uint64
-	table   *ring.Table
 	stats   client.Stats
-	cluster *kringv1.GetClusterResponse // nil: no coordinator answers
 
 	// before runs before every call for a key. If it fails, the call returns its error.
 	before func(ctx context.Context, op string, key []byte) error
 }
 
 func newTwin() *twin {
-	n := func(id ring.NodeID) ring.Replica { return ring.Replica{Node: id, Store: ring.StoreID(len(id)) << 60} }
-	members := []ring.Member{
-		{Node: "n1", Store: n("n1").Store, Boot: 1, Address: "127.0.0.1:7101", Weight: 100, State: ring.MemberUp},
-		{Node: "n2", Store: n("n2").Store, Boot: 1, Address: "127.0.0.1:7102", Zone: "east", Weight: 100, State: ring.MemberUp},
-		{Node: "n3", Store: n("n3").Store, Boot: 2, Address: "127.0.0.1:7103", Weight: 100, State: ring.MemberUp},
+	return &twin{
+		ClusterState: webtest.NewClusterState(), values: map[string]client.Value{}, answers: map[string]twinAnswer{},
 	}
-	t := &ring.Table{
-		Version: 42, Settings: ring.Settings{ClusterID: "k-test", Partitions: 4, Replicas: 3, MinInSync: 2}, Members: members,
-	}
-	in := []ring.Replica{n("n1"), n("n2"), n("n3")}
-	for i := range 4 {
-		t.Partitions = append(t.Partitions, ring.Partition{
-			ID: ring.PartitionID(i), Epoch: ring.NewEpoch(0, uint64(i+1)), Primary: in[i%3], InSync: in,
-		})
-	}
-	return &twin{values: make(map[string]client.Value), answers: make(map[string]twinAnswer), table: t, cluster: twinCluster()}
-}
-
-func twinCluster() *kringv1.GetClusterResponse {
-	node := func(id, address, zone string, boot uint64) *kringv1.NodeInfo {
-		return &kringv1.NodeInfo{
-			Member: &kringv1.Member{
-				NodeId: id, StoreId: 2 << 60, BootCount: boot, Address: address, Zone: zone, Weight: 100,
-				State: kringv1.MemberState_MEMBER_STATE_UP,
-			},
-			Load: &kringv1.Load{ReadsPerSecond: 10}, LastHeartbeatMillisAgo: 20, GossipAlive: true,
-			Primaries: 1, Copies: 4, StateSinceUnixMillis: 1_700_000_000_000, TableVersion: 42,
-		}
-	}
-	return &kringv1.GetClusterResponse{
-		Settings:     &kringv1.Settings{ClusterId: "k-test", Partitions: 4, Replicas: 3, MinInSync: 2},
-		TableVersion: 42, Formed: true, OutAfterMillis: 300_000,
-		Coordinators: []*kringv1.CoordinatorInfo{{Id: "c1", Address: "127.0.0.1:7001", Leader: true, Alive: true, AppliedIndex: 42}},
-		Nodes: []*kringv1.NodeInfo{
-			node("n1", "127.0.0.1:7101", "", 1), node("n2", "127.0.0.1:7102", "east", 1), node("n3", "127.0.0.1:7103", "", 2),
-		},
-		Gateways: []*kringv1.GatewayInfo{{Id: "g1", HttpAddress: "127.0.0.1:8080", LastHeartbeatMillisAgo: 30}},
-	}
-}
-
-// partition returns the partition of a key. It does not use the real hash, but a key always has the same partition.
-func (t *twin) partition(key []byte) *ring.Partition {
-	sum := 0
-	for _, b := range key {
-		sum += int(b)
-	}
-	return &t.table.Partitions[sum%len(t.table.Partitions)]
 }
 
 func (t *twin) enter(ctx context.Context, op string, key []byte) (client.Result, error) {
-	p := t.partition(key)
+	p := t.PartitionOf(key)
 	r := client.Result{Partition: p.ID, Epoch: p.Epoch, Node: p.Primary.Node, Attempts: 1}
 	if t.before != nil {
 		if err := t.before(ctx, op, key); err != nil {
@@ -99,8 +53,8 @@ func (t *twin) Get(ctx context.Context, key []byte, _ ...client.Option) (client.
 	if err != nil {
 		return client.Value{Result: r}, err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.Mu.Lock()
+	defer t.Mu.Unlock()
 	v, ok := t.values[string(key)]
 	if !ok {
 		return client.Value{Result: r}, &kverr.Error{Code: kverr.NotFound}
@@ -145,8 +99,8 @@ func (t *twin) mutate(
 		return 0, r, err
 	}
 	asked := client.AskedBy(options...)
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.Mu.Lock()
+	defer t.Mu.Unlock()
 	record := fmt.Sprintf("%q %q", key, asked.IdempotencyKey)
 	if a, ok := t.answers[record]; ok {
 		if a.hash != string(asked.IdempotencyHash) {
@@ -256,31 +210,6 @@ func (t *twin) Check(context.Context, bool) []client.NodeCheck {
 	return []client.NodeCheck{{Node: "n1", State: &kringv1.CheckState{Differences: []*kringv1.CheckState_Difference{{From: []*kringv1.Replica{{NodeId: "n2"}}}}}}}
 }
 
-func (t *twin) CoordinatorsTable() *ring.Table {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.table
-}
-
-func (t *twin) setTable(table *ring.Table) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.table = table
-}
-
-func (t *twin) Locate(key []byte) client.Location {
-	return client.Location{
-		Partition: *t.partition(key), Preferred: "n2", Members: t.table.Members, TableVersion: t.table.Version,
-	}
-}
-
-func (t *twin) Cluster(context.Context) (*kringv1.GetClusterResponse, error) {
-	if t.cluster == nil {
-		return nil, kverr.New(kverr.Unavailable, "no coordinator answers")
-	}
-	return t.cluster, nil
-}
-
 // Busy reports a hot key on n1, two gateways of which g1 has changed its node, and that n3 is of an older release.
 func (t *twin) Busy(context.Context, int) []client.NodeBusy {
 	gateway := func(id string, age uint32, rate float64) *kringv1.GetBusyResponse_Gateway {
@@ -331,8 +260,8 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 		return nil, err
 	}
 	asked := client.AskedBy(options...)
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.Mu.Lock()
+	defer t.Mu.Unlock()
 	out := make([]client.OpResult, len(ops))
 	record := fmt.Sprintf("atomic %q", asked.IdempotencyKey)
 	if a, ok := t.answers[record]; ok {
@@ -403,9 +332,9 @@ func (t *twin) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, 
 			if r.Limit > 0 && i >= r.Limit {
 				return
 			}
-			t.mu.Lock()
+			t.Mu.Lock()
 			v := t.values[key]
-			t.mu.Unlock()
+			t.Mu.Unlock()
 			item := client.Item{Key: []byte(key), Version: v.Version, Size: uint64(len(v.Value))}
 			item.Attributes.Expires = v.Attributes.Expires
 			if r.Values {
@@ -423,8 +352,8 @@ func (t *twin) CountKeys(_ context.Context, r client.Range) (uint64, error) {
 }
 
 func (t *twin) keys(r *client.Range) (out []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.Mu.Lock()
+	defer t.Mu.Unlock()
 	for key := range t.values {
 		if strings.HasPrefix(key, string(r.Prefix)) && key >= string(r.Start) && (len(r.End) == 0 || key < string(r.End)) {
 			out = append(out, key)

@@ -18,7 +18,7 @@ import (
 )
 
 func TestCopiesInPages(t *testing.T) {
-	table := newTwin().table
+	table := newTwin().Map
 	last := len(table.Partitions) - 1
 	for query, want := range map[string][]ring.PartitionID{"": nil, "limit=2": {0, 1}, "from=1&limit=1": {1}} {
 		q, err := exchange.ParseQuery(query, "from", "limit")

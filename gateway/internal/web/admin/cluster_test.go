@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/webtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -33,7 +34,7 @@ func TestCluster(t *testing.T) {
 	require.Equal(t, 4, v.Partitions.Total)
 
 	// A node that is down lowers the health only if it holds copies.
-	n3 := h.twin.cluster.GetNodes()[2]
+	n3 := h.twin.Info.GetNodes()[2]
 	n3.Member.State = kringv1.MemberState_MEMBER_STATE_DOWN
 	for copies, want := range map[uint32]string{0: api.HealthHealthy, 4: api.HealthDegraded} {
 		n3.Copies = copies
@@ -70,7 +71,7 @@ func TestCluster(t *testing.T) {
 	problem := func(partition uint32, kind kringv1.PartitionProblem_Kind) *kringv1.PartitionProblem {
 		return &kringv1.PartitionProblem{Partition: partition, Kind: kind, SinceUnixMillis: 1_700_000_000_123}
 	}
-	h.twin.cluster.Problems = []*kringv1.PartitionProblem{problem(1, kringv1.PartitionProblem_KIND_UNDER_REPLICATED)}
+	h.twin.Info.Problems = []*kringv1.PartitionProblem{problem(1, kringv1.PartitionProblem_KIND_UNDER_REPLICATED)}
 	v = api.Cluster{}
 	h.json("/v1/cluster", &v)
 	require.Equal(t, api.HealthDegraded, v.Health)
@@ -78,14 +79,14 @@ func TestCluster(t *testing.T) {
 	require.Equal(t, "under_replicated", v.Problems[0].Kind)
 	require.Equal(t, int64(1_700_000_000_123), v.Problems[0].Since.UnixMilli())
 
-	h.twin.cluster.Problems = append(h.twin.cluster.Problems, problem(1, kringv1.PartitionProblem_KIND_LEADERLESS),
+	h.twin.Info.Problems = append(h.twin.Info.Problems, problem(1, kringv1.PartitionProblem_KIND_LEADERLESS),
 		problem(2, kringv1.PartitionProblem_KIND_OFFLINE))
 	v = api.Cluster{}
 	h.json("/v1/cluster", &v)
 	require.Equal(t, api.HealthPartial, v.Health)
 	require.Equal(t, []int{1, 1, 1}, []int{*v.Partitions.UnderReplicated, *v.Partitions.Leaderless, *v.Partitions.Offline})
 
-	h.twin.cluster = &kringv1.GetClusterResponse{WaitingFor: "2 nodes", ExpectedNodes: 5, ExpectedCoordinators: 3}
+	h.twin.Info = &kringv1.GetClusterResponse{WaitingFor: "2 nodes", ExpectedNodes: 5, ExpectedCoordinators: 3}
 	v = api.Cluster{}
 	h.json("/v1/cluster", &v)
 	require.Equal(t, api.HealthForming, v.Health)
@@ -94,9 +95,9 @@ func TestCluster(t *testing.T) {
 
 	// A coordinator without a leader answers from memory. After a restart it remembers nothing.
 	for _, formed := range []bool{true, false} {
-		h.twin.cluster = twinCluster()
-		h.twin.cluster.Coordinators[0].Leader, h.twin.cluster.Formed = false, formed
-		h.twin.cluster.WaitingFor = "a leader, none is elected: 1 of 3 coordinators are alive, 2 must be"
+		h.twin.Info = webtest.HealthyInfo()
+		h.twin.Info.Coordinators[0].Leader, h.twin.Info.Formed = false, formed
+		h.twin.Info.WaitingFor = "a leader, none is elected: 1 of 3 coordinators are alive, 2 must be"
 		v = api.Cluster{}
 		h.json("/v1/cluster", &v)
 		require.Equal(t, api.HealthUnknown, v.Health)
@@ -104,7 +105,7 @@ func TestCluster(t *testing.T) {
 		require.Contains(t, v.WaitingFor, "none is elected")
 	}
 
-	h.twin.cluster = nil
+	h.twin.Info = nil
 	v = api.Cluster{}
 	h.json("/v1/cluster", &v)
 	require.Equal(t, api.HealthUnknown, v.Health)
@@ -124,7 +125,7 @@ func TestMembers(t *testing.T) {
 	require.True(t, v.Coordinators[0].Leader)
 	require.Equal(t, "g1", v.Gateways[0].ID)
 
-	h.twin.cluster = nil
+	h.twin.Info = nil
 	v = api.Members{}
 	h.json("/v1/cluster/members", &v)
 	require.False(t, v.CoordinatorsReachable)
@@ -147,7 +148,7 @@ func TestRing(t *testing.T) {
 	require.Equal(t, 412, h.do(http.MethodGet, "/v1/cluster/ring", nil, `If-Match: "41"`).StatusCode)
 	next := *h.twin.Table()
 	next.Version = 43
-	h.twin.setTable(&next)
+	h.twin.SetTable(&next)
 	a = h.do(http.MethodGet, "/v1/cluster/ring", nil, `If-None-Match: "42"`)
 	require.Equal(t, 200, a.StatusCode)
 	require.Equal(t, `"43"`, a.Header.Get("ETag"))
@@ -156,9 +157,9 @@ func TestRing(t *testing.T) {
 	// The gateway routes by configurations that nodes report. But one version of the map has only one body.
 	moved := next.Partitions[0].Clone()
 	moved.Epoch, moved.Primary = moved.Epoch.Next(), moved.InSync[1]
-	h.twin.mu.Lock()
+	h.twin.Mu.Lock()
 	h.twin.newer = []ring.Partition{moved}
-	h.twin.mu.Unlock()
+	h.twin.Mu.Unlock()
 	require.Equal(t, moved.Epoch, h.twin.Table().Partitions[0].Epoch)
 	again := h.do(http.MethodGet, "/v1/cluster/ring", nil)
 	require.Equal(t, `"43"`, again.Header.Get("ETag"))
@@ -220,12 +221,12 @@ func TestCopiesWithoutAnIdleNode(t *testing.T) {
 	} {
 		twin := newTwin()
 		idle := ring.Member{Node: "n4", Store: 4, Boot: 1, Address: "127.0.0.1:7104", Weight: 100, State: c.state}
-		twin.table.Members = append(twin.table.Members, idle)
+		twin.Map.Members = append(twin.Map.Members, idle)
 		twin.silent = "n4"
 		if c.joining {
-			twin.table.Partitions[1].Joining = []ring.Replica{idle.Replica()}
+			twin.Map.Partitions[1].Joining = []ring.Replica{idle.Replica()}
 		}
-		v := view.Copies(twin.table, twin.CountCopies(t.Context()))
+		v := view.Copies(twin.Map, twin.CountCopies(t.Context()))
 		require.Equal(t, c.complete, v.Complete, name)
 		require.Zero(t, v.Incomplete, name)
 		require.Equal(t, []api.Silent{{Node: "n4", Error: "connection refused"}}, v.Silent, name)
@@ -233,7 +234,7 @@ func TestCopiesWithoutAnIdleNode(t *testing.T) {
 }
 
 func TestCopiesThatDiffer(t *testing.T) {
-	table := newTwin().table
+	table := newTwin().Map
 	same := func() []client.NodeCopies {
 		var out []client.NodeCopies
 		for _, m := range table.Members {

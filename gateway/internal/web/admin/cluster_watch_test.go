@@ -43,11 +43,11 @@ func TestWatchSendsThePartitionMapAndItsChanges(t *testing.T) {
 	table := h.twin.Table()
 	moved := table.Partitions[1].Clone()
 	moved.Epoch, moved.Primary, moved.InSync, moved.Joining = moved.Epoch.Next(), moved.InSync[0], moved.InSync[:2], moved.InSync[2:]
-	h.twin.setTable(table.WithPartition(43, moved))
+	h.twin.SetTable(table.WithPartition(43, moved))
 	require.JSONEq(t, `{"version":43,"partitions":{"1":[0,[0,1],[2]]}}`, e.next("moved"), "only what has changed")
 
 	table = h.twin.Table().WithMember(44, ring.Member{Node: "a<b>", Store: 9, Boot: 1, Weight: 100, State: ring.MemberUp})
-	h.twin.setTable(table)
+	h.twin.SetTable(table)
 	require.JSONEq(t, `{"version":44,"replicas":3,"nodes":["a<b>","n1","n2","n3"],
 		"partitions":[[1,[1,2,3]],[1,[1,2],[3]],[3,[1,2,3]],[1,[1,2,3]]]}`, e.next("table"), "places have shifted")
 
@@ -104,7 +104,7 @@ func TestWatchResumesEvents(t *testing.T) {
 // coordinator answers.
 func TestWatchWithoutCoordinators(t *testing.T) {
 	h := start(t)
-	h.twin.cluster, h.control.mute = nil, make(chan struct{})
+	h.twin.Info, h.control.mute = nil, make(chan struct{})
 	e := h.events(watchPath + "?after=0")
 	require.Equal(t, 200, e.head.StatusCode)
 	require.Equal(t, "retry: 1000", e.block())

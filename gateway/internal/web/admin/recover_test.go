@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/webtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -20,11 +21,11 @@ const recoverPath = "/v1/cluster/recover"
 func lost(t *testing.T) *harness {
 	h := start(t)
 	for _, p := range []uint32{1, 3} {
-		h.twin.cluster.Problems = append(h.twin.cluster.Problems, &kringv1.PartitionProblem{
+		h.twin.Info.Problems = append(h.twin.Info.Problems, &kringv1.PartitionProblem{
 			Partition: p, Kind: kringv1.PartitionProblem_KIND_OFFLINE, SinceUnixMillis: 1_700_000_060_000,
 		})
 	}
-	h.twin.cluster.Problems = append(h.twin.cluster.Problems, &kringv1.PartitionProblem{
+	h.twin.Info.Problems = append(h.twin.Info.Problems, &kringv1.PartitionProblem{
 		Partition: 2, Kind: kringv1.PartitionProblem_KIND_LEADERLESS,
 	})
 	h.twin.silent = "n3"
@@ -68,10 +69,10 @@ func TestRecoverLists(t *testing.T) {
 	h.json(recoverPath, &v)
 	require.Len(t, v.Partitions[0].Copies, 1, "a node that has nothing is none that has a copy")
 
-	h.twin.cluster = twinCluster()
+	h.twin.Info = webtest.HealthyInfo()
 	a := h.json(recoverPath, &v)
 	require.Contains(t, string(a.body), `"partitions": []`)
-	h.twin.cluster = nil
+	h.twin.Info = nil
 	require.Equal(t, 503, h.do(http.MethodGet, recoverPath, nil).StatusCode)
 }
 
