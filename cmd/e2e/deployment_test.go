@@ -32,7 +32,11 @@ const hostPrograms = `
 scp() { to=${*: -1}; host=${to#root@}; cp "${@:1:$#-1}" "$HOSTS/${host%%:*}/etc/kring/"; }
 chown() { :; }
 systemctl() {
-	if [ "$1" = start ]; then (set -a; . "$ROOT/etc/kring/backup.env"; . "$ROOT/$2"); else echo "${@:3}" >>"$ROOT/enabled"; fi
+	if [ "$1" = start ]; then
+		(set -a; . "$ROOT/etc/kring/backup.env"; . "$ROOT/$2")
+	else
+		echo "${@:3}" >>"$ROOT/enabled"
+	fi
 }
 `
 
@@ -57,7 +61,8 @@ func (h *hosts) shell(host, script string) *exec.Cmd {
 	prelude := fmt.Sprintf("kring() { command %q \"$@\"; }%s", h.kring, hostPrograms)
 	cmd := exec.CommandContext(h.t.Context(), "bash", "-ec", prelude+script)
 	cmd.Dir = h.dir
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + h.dir, "HOSTS=" + h.dir, "ROOT=" + filepath.Join(h.dir, host)}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + h.dir, "HOSTS=" + h.dir,
+		"ROOT=" + filepath.Join(h.dir, host)}
 	return cmd
 }
 
@@ -97,7 +102,8 @@ func (h *hosts) install(number int) (host string) {
 	settings += "metrics: ''\nhttp: ''\n"
 	require.NoError(h.t, os.WriteFile(root+"/etc/kring/kring.yaml", []byte(h.adapt(settings, host)), 0o600))
 	for _, unit := range []string{"kring-coordinator", "kring-node", "kring-gateway", "kring-backup"} {
-		command := regexp.MustCompile(`\nExecStart=(.*)`).FindStringSubmatch(h.read("../../deploy/systemd/" + unit + ".service"))
+		service := h.read("../../deploy/systemd/" + unit + ".service")
+		command := regexp.MustCompile(`\nExecStart=(.*)`).FindStringSubmatch(service)
 		require.NoError(h.t, os.WriteFile(filepath.Join(root, unit), []byte(h.adapt(command[1], host)), 0o600))
 	}
 	return host
@@ -114,7 +120,8 @@ func TestDeploymentGuide(t *testing.T) {
 	all, last := []string{h.install(1), h.install(2), h.install(3)}, ""
 	const session = "[ ! -f session ] || . ./session\n%s\nexport -p | grep KRING_ >session || true"
 	onWorkstation := func(script string) string { return h.run("", fmt.Sprintf(session, h.adapt(script, ""))) }
-	for _, block := range regexp.MustCompile("(?s)```sh\n# on (.*?)\n(.*?)```").FindAllStringSubmatch(h.read("../../docs/deploy.md"), -1) {
+	commands := regexp.MustCompile("(?s)```sh\n# on (.*?)\n(.*?)```")
+	for _, block := range commands.FindAllStringSubmatch(h.read("../../docs/deploy.md"), -1) {
 		switch where, script := block[1], block[2]; where {
 		case "the workstation":
 			onWorkstation(script)
@@ -131,14 +138,16 @@ func TestDeploymentGuide(t *testing.T) {
 	}
 	require.Regexp(t, `MOMENT .*\n.* full .* complete`, last)
 	require.NotContains(t, onWorkstation("kring status"), "has an identity, but")
-	require.Contains(t, onWorkstation("kring token create shop --admin --coordinator 10.0.0.1:7100"), "Replaced the token shop")
+	require.Contains(t, onWorkstation("kring token create shop --admin --coordinator 10.0.0.1:7100"),
+		"Replaced the token shop")
 	require.NotContains(t, onWorkstation("kring token create other --admin --coordinator 10.0.0.1:7100"), "Replaced")
 	require.Contains(t, onWorkstation("KRING_CA= kring status || true"), "KRING_CA")
 	require.Contains(t, onWorkstation("kring status --addr http://10.0.0.1:8443 || true"), "write https:// in --addr")
 
-	h.startMember(h.adapt("gateway --id g4 --identity prod/gateway.pem --accept-insecure --http '' --https 10.0.0.4:8443 "+
-		"--gossip 10.0.0.4:7302 --join 10.0.0.1:7102", ""))
-	onWorkstation("timeout 60 bash -c 'until " + h.kring + " status | grep \"g4 has an identity, but\"; do sleep 0.2; done'")
+	h.startMember(h.adapt("gateway --id g4 --identity prod/gateway.pem --accept-insecure --http '' "+
+		"--https 10.0.0.4:8443 --gossip 10.0.0.4:7302 --join 10.0.0.1:7102", ""))
+	onWorkstation("timeout 60 bash -c 'until " + h.kring +
+		" status | grep \"g4 has an identity, but\"; do sleep 0.2; done'")
 }
 
 // TestSingleNodeRecipe starts a cluster with the flags that the FAQ gives.
@@ -149,7 +158,8 @@ func TestSingleNodeRecipe(t *testing.T) {
 	flags := regexp.MustCompile("Start the coordinator with `(.*?)`").FindStringSubmatch(h.read("../../docs/faq.md"))
 	for _, member := range []string{
 		"coordinator --id c1 --data c1 --listen 10.0.0.1:7100 --raft 10.0.0.1:7101 --gossip 10.0.0.1:7102 " + flags[1],
-		"node --id n1 --data n1 --listen 10.0.0.1:7200 --gossip 10.0.0.1:7202 --join 10.0.0.1:7102 --http 10.0.0.1:8080",
+		"node --id n1 --data n1 --listen 10.0.0.1:7200 --gossip 10.0.0.1:7202 --join 10.0.0.1:7102 " +
+			"--http 10.0.0.1:8080",
 	} {
 		h.startMember(h.adapt(member, "") + " --metrics ''")
 	}

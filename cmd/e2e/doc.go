@@ -2,6 +2,7 @@
 // that they kill and restart. The package has no code of its own. With -short, nearly all are skipped.
 //
 // Tests that mostly wait run in parallel. Those that measure, or that need both cores, run alone.
+// The files figures_*_test.go take the published measurements.
 //
 // Environment variables set the size of the tests:
 //

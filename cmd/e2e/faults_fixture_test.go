@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -16,9 +17,9 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
+	"github.com/kringdb/kring/cmd/e2e/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/resources"
 )
 
@@ -47,6 +48,8 @@ type isolation struct {
 
 	zones map[string]string // zones of the nodes and gateways, by ID
 	later []string          // nodes that do not start with the cluster, which forms without them
+
+	binary string // that of the members; empty: this source
 }
 
 // possible returns the isolation that the kinds of faults need, as far as this machine supports it. It logs what is not
@@ -103,7 +106,8 @@ func startBreakable(t *testing.T, request local.TopologySpec, i isolation) *brea
 		b.network = b.links
 	}
 	runner := local.Processes{
-		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
+		Binary: cmp.Or(i.binary, kring), LogDir: filepath.Join(dir, "logs"),
+		Env: resources.SharedMachineEnv(len(layout.Members)),
 		AdaptCommand: func(m local.Member, c *local.Command) {
 			expectNodes(layout, c, len(i.later))
 			if zone := i.zones[m.ID]; zone != "" {

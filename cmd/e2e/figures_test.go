@@ -50,7 +50,6 @@ func TestFigures(t *testing.T) {
 		{"Return", figureReturn},
 		{"Growth", figureGrowth},
 		{"GrowthPicture", figureGrowthPicture},
-		{"GrowthOverload", figureGrowthOverload},
 		{"Guard", figureGuard},
 		{"MoveCost", figureMoveCost},
 		{"Join", figureJoin},
@@ -63,8 +62,7 @@ func TestFigures(t *testing.T) {
 		{"BackupStream", figureBackupStream},
 		{"BackupPeers", figureBackupPeers},
 		{"Standby", figureStandby},
-		{"Ailments", func(t *testing.T) { figureAilments(t, "ailments", 3) }},
-		{"FiveAiling", func(t *testing.T) { figureAilments(t, "ailments-five", 5) }},
+		{"Ailments", figureAilments},
 		{"EtcdAiling", figureEtcdAilments},
 		{"Failovers", figureFailovers},
 		{"OthersAiling", figureOtherAilments},
@@ -214,7 +212,7 @@ func figureNoCoordinators(t *testing.T) {
 	g := m.End()
 	failureTable.Row(t, fmt.Sprintf("no coordinators for %.0f s", away.Seconds()), fmt.Sprintf("%d writes acknowledged, longest gap %v; %d requests failed",
 		after.Acknowledged()-before.Acknowledged(), g.Longest.Round(time.Millisecond), failedSince(before, after)), "none fails",
-		met(t, failedSince(before, after) == 0))
+		metOnce(t, failedSince(before, after) == 0))
 	for _, id := range b.control.Coordinators() {
 		require.NoError(t, b.Start(id))
 	}
@@ -288,7 +286,7 @@ func figureReturn(t *testing.T) {
 	sent := bytes() - before
 	failureTable.Row(t, fmt.Sprintf("a node with %s returns after %.0f s", mib(float64(held)), away.Seconds()),
 		fmt.Sprintf("in sync after %v; it receives %s, of which %s are its usual traffic", rounded(took), mib(float64(sent)),
-			mib(float64(usual)*took.Seconds())), "no full copy", met(t, sent < held/2))
+			mib(float64(usual)*took.Seconds())), "no full copy", metOnce(t, sent < held/2))
 	logMetrics(t, b, id)
 }
 

@@ -55,9 +55,13 @@ func TestPictures(t *testing.T) {
 	d.pictures(directory, "remove")
 }
 
+// The README is about 900 pixels wide, so the animation has the narrowest window with two columns.
+const filmWidth, filmHeight = 1100, 720
+
 // film records a join, a kill and a return. A frame stands for two seconds, and is shown for half a second.
 func (d *dashboard) film(path string) {
-	d.Resize(1440, 900)
+	d.Resize(filmWidth, filmHeight)
+	d.Eval(`document.styleSheets[0].insertRule('p:has(#command) { display: none }')`, nil) // it has a temporary path
 	film := d.Film()
 	frames := func(least int, until string) {
 		for done := false; !done || least > 0; least-- {

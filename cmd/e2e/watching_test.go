@@ -46,7 +46,7 @@ func watchMoves(t *testing.T, f *fixture) *moveWatch {
 	logger := slog.New(slog.NewTextHandler(t.Output(), nil))
 	coordinators, err := client.NewCoordinators(client.CoordinatorsConfig{Seeds: client.StaticSeeds(addresses...), Logger: logger})
 	require.NoError(t, err)
-	watcher, err := client.NewWatcher(client.WatcherConfig{Coordinators: coordinators, Logger: logger})
+	watcher, err := client.NewCachedRing(client.CachedRingConfig{Coordinators: coordinators, Logger: logger})
 	require.NoError(t, err)
 	w := &moveWatch{ready: make(chan struct{}), tally: newMoveTally(nil)}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 )
 
 // TestAccounts compares the figures of operations with the copies that the nodes hold, five times a second. Operations
@@ -24,7 +24,7 @@ func (w *world) interruptOperations() {
 		s.GroupSize = 3
 	}
 	if w.seed%3 == 0 {
-		s.Level = pick[uint32](w, 9, role.IntentLevel-1)
+		s.Level = pick[uint32](w, 9, clusterlevel.Intents-1)
 	}
 	c := w.newCluster("", s)
 	kept := c.newLedger()
@@ -95,7 +95,7 @@ type accountant struct {
 	gone     map[heldCopy]bool // copies that a partition has given up after they were in sync
 	arriving map[heldCopy]bool // new copies that have not been in sync yet
 	records  map[uint64]*operationRecord
-	hasLevel bool   // the cluster had role.IntentLevel at the last audit
+	hasLevel bool   // the cluster had clusterlevel.Intents at the last audit
 	version  uint64 // of the partition map
 	compared int
 }
@@ -104,7 +104,7 @@ type accountant struct {
 type operationRecord struct {
 	copies  map[heldCopy]bool // the new copies that were joining
 	percent int
-	closed  bool // it has ended, or has begun below role.IntentLevel
+	closed  bool // it has ended, or has begun below clusterlevel.Intents
 }
 
 // audit reads the operations first. So the nodes have all copies that the figures count, and perhaps a few more.
@@ -139,7 +139,7 @@ func (a *accountant) audit() {
 		}
 	}
 	status, err := ask(a.world, a.rest.Cluster)
-	a.hasLevel = err == nil && status.Level != nil && status.Level.Level >= role.IntentLevel
+	a.hasLevel = err == nil && status.Level != nil && status.Level.Level >= clusterlevel.Intents
 }
 
 // readMap records the copies that have entered or left the partition map.

@@ -20,7 +20,9 @@ func (m *costMeter) changes() {
 	wait := m.beside(func() {
 		for i := 0; !stopped; i++ {
 			key, next := fmt.Append(nil, "load/", i%1000), time.Now().Add(10*time.Millisecond)
-			m.call("a write of the load", func() error { return onlyError(m.client.Put(context.Background(), key, value)) })
+			m.call("a write of the load", func() error {
+				return onlyError(m.client.Put(context.Background(), key, value))
+			})
 			m.sleep(time.Until(next))
 		}
 	})

@@ -55,10 +55,11 @@ func costSections() []costSection {
 			m.requests("GET", "listing of 10 keys", "PUT", "PUT of 256 KiB", "transaction that writes two keys")
 			m.afterIdleMinute("GET", "listing of 10 keys", "PUT", "PUT of 256 KiB", "transaction that writes two keys")
 		}},
-		{name: "many-callers", title: "200 callers in loops; the time and the costs of each request", measure: func(m *costMeter) {
-			m.concurrently(200, "GET", "GET of 256 KiB", "page of 100 keys", "PUT", "increment", "Redis HSET",
-				"transaction that writes two keys", "Go Get", "Go Put")
-		}},
+		{name: "many-callers", title: "200 callers in loops; the time and the costs of each request",
+			measure: func(m *costMeter) {
+				m.concurrently(200, "GET", "GET of 256 KiB", "page of 100 keys", "PUT", "increment", "Redis HSET",
+					"transaction that writes two keys", "Go Get", "Go Put")
+			}},
 		{name: "saturated-link", title: "64 writers of one hash tag fill n1's link of 20 Mbit/s", keys: 1000, measure: func(m *costMeter) {
 			m.network.Limit(m.server("n1").ip, 20e6/8)
 			m.besideWriters(6000)

@@ -192,7 +192,8 @@ func costsAgree(recorded, measured string, tolerance float64) bool {
 func TestToleranceOfCosts(t *testing.T) {
 	recorded := map[string][]string{"a row": strings.Fields("2 1 100 100 100 - 0 ? 7 500")}
 	measured := []costRow{{"a row", costs{2.5, 1, 124, 126, 80, 5, 1, 123456, notMeasured, 512}}}
-	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 - 512"), parseCosts(formatCosts(measured, recorded))["a row"])
+	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 - 512"),
+		parseCosts(formatCosts(measured, recorded))["a row"])
 	assert.True(t, costsAgree("<100", "40", 0.25))
 	assert.False(t, costsAgree("<100", "101", 0.25))
 }

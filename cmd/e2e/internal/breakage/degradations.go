@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/e2e/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/faultdir"
 )

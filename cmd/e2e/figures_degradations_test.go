@@ -18,8 +18,8 @@ import (
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
+	"github.com/kringdb/kring/cmd/e2e/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/sheet"
@@ -200,13 +200,20 @@ func met(t *testing.T, yes bool) string {
 	return sheet.MetCell(yes)
 }
 
+// metOnce is met for a figure that rests on a single run.
+func metOnce(t *testing.T, yes bool) string {
+	t.Helper()
+	met(t, yes)
+	return sheet.SingleRunCell(yes)
+}
+
 // figureAilments degrades n3, and in the end kills n1 too.
-func figureAilments(t *testing.T, name string, nodes int) {
-	out := sheet.New(name, "fault", "write", "read", "failed", "sidelined", "goal met", "after a kill")
+func figureAilments(t *testing.T) {
+	out := sheet.New("ailments", "fault", "write", "read", "failed", "sidelined", "goal met", "after a kill")
 	var calm *seen
 	for _, one := range chosen(hostDegradations) {
 		t.Run(string(one.kind), func(t *testing.T) {
-			a := startDegradedCluster(t, 1, nodes, one.kind)
+			a := startDegradedCluster(t, 1, 3, one.kind)
 			if one.kind != noDegradation {
 				require.NoError(t, a.degrader().Infect("n3", one.kind))
 			}
@@ -219,7 +226,7 @@ func figureAilments(t *testing.T, name string, nodes int) {
 			found, named := a.firstSideline(t, began)
 			gap, failed := a.gapAfterKill(t, "n1")
 			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), found,
-				met(t, s.near(calm) && named == (one.kind != noDegradation)), gapText(gap, failed))
+				metOnce(t, s.near(calm) && named == (one.kind != noDegradation)), gapText(gap, failed))
 			if one.kind != noDegradation {
 				require.NoError(t, a.degrader().Heal("n3", one.kind))
 			}
@@ -266,8 +273,8 @@ func figureOtherAilments(t *testing.T) {
 			require.NotNil(t, calm, "the healthy cluster was not measured")
 			answer := a.answerTo(t, leader)
 			gap, failed := a.gapAfterKill(t, "n1")
-			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), answer, met(t, s.near(calm) && gap < gapGoal),
-				gapText(gap, failed))
+			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), answer,
+				metOnce(t, s.near(calm) && gap < gapGoal), gapText(gap, failed))
 		})
 	}
 }
@@ -306,5 +313,6 @@ func figureFalseAlarms(t *testing.T) {
 		}
 	}))
 	failureTable.Row(t, fmt.Sprintf("%v at %.0f requests a second, with a join, a doubled weight and %d backups", time.Since(began).Round(time.Second), rate, backups),
-		fmt.Sprintf("%.0f nodes sidelined, %.0f declared failed", sidelined, b.failovers(t)), "none is sidelined", met(t, sidelined == 0))
+		fmt.Sprintf("%.0f nodes sidelined, %.0f declared failed", sidelined, b.failovers(t)),
+		"none is sidelined", metOnce(t, sidelined == 0))
 }

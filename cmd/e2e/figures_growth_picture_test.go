@@ -14,7 +14,8 @@ const (
 	panelHeight, panelApart                 = 110.0, 168.0
 )
 
-// picture draws the served requests and the p99 of each second as SVG. It has a background of its own, so it fits both themes of a page.
+// picture draws the served requests and the p99 of each second as SVG. It has a background of its own, so it fits both
+// themes of a page.
 func (r *grown) picture() []byte {
 	var b bytes.Buffer
 	from, to := r.Before.From, r.After.To
@@ -46,7 +47,8 @@ func (r *grown) picture() []byte {
 		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" font-weight="bold">%s</text>`+"\n", pictureLeft, top-12, panel.title)
 		for _, part := range []float64{0, 0.5, 1} {
 			y := top + panelHeight*(1-part)
-			fmt.Fprintf(&b, `<path d="M%.0f %.0fH%.0f" stroke="#ccc"/><text x="%.0f" y="%.0f" text-anchor="end">%.0f</text>`+"\n",
+			fmt.Fprintf(&b, `<path d="M%.0f %.0fH%.0f" stroke="#ccc"/>`+
+				`<text x="%.0f" y="%.0f" text-anchor="end">%.0f</text>`+"\n",
 				pictureLeft, y, pictureWidth-pictureRight, pictureLeft-6, y+4, part*most)
 		}
 		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="`, panel.colour)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/netns"
+	"github.com/kringdb/kring/cmd/e2e/internal/netns"
 	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/testkit/await"
 )

@@ -16,8 +16,8 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/e2e/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/sheet"
 )
@@ -82,7 +82,7 @@ func figureNearReads(t *testing.T) {
 
 	out := sheet.New("near-reads", "figure", "without `--zone`", "with `--zone`", "goal", "goal met")
 	row := func(figure, goal string, reached bool, cell func(*zoneFigures) string) {
-		out.Row(t, figure, cell(without), cell(with), goal, met(t, reached))
+		out.Row(t, figure, cell(without), cell(with), goal, metOnce(t, reached))
 	}
 	millis := func(d time.Duration) string { return fmt.Sprintf("%.1f ms", d.Seconds()*1000) }
 	const noise, addedGap = 2 * time.Millisecond, 300 * time.Millisecond

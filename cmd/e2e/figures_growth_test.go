@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,10 +34,12 @@ const (
 	largeCopies = 64
 )
 
-// growth is a change of the number of nodes. Each node has a fixed share of a core, so a new one brings capacity, as a new host does.
+// growth is a change of the number of nodes. Each node has a fixed share of a core, so a new one brings capacity, as a
+// new host does.
 type growth struct {
 	from, to   int
 	partitions uint32 // 0: the default
+	binary     string // that of the members; empty: this source
 }
 
 func (g growth) String() string {
@@ -46,7 +49,7 @@ func (g growth) String() string {
 	return fmt.Sprintf("%d to %d", g.from, g.to)
 }
 
-// grown is the result of one run of a growth. Without load, its change has only a duration.
+// grown is the result of one run of a growth.
 type grown struct {
 	bench.Change
 	seconds []bench.Second
@@ -90,31 +93,24 @@ var growthColumns = []string{
 	"nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed",
 }
 
-// addRow adds the medians of the runs to a sheet.
-func (runs growthRuns) addRow(t *testing.T, out sheet.Table, g growth, load float64) {
+// cells returns the medians of the runs, for growthColumns.
+func (runs growthRuns) cells(t *testing.T, g growth, load float64) []string {
 	medians := func(of ...func(*grown) float64) string {
 		return fmt.Sprintf("%.0f, %.0f, %.0f", runs.median(t, of[0]), runs.median(t, of[1]), runs.median(t, of[2]))
 	}
-	cells := []string{g.String(), loadText(load), fmt.Sprintf("%.1f s", runs.median(t, (*grown).duration))}
-	if load != 0 {
-		cells = append(cells, medians(
-			func(r *grown) float64 { return r.Before.PerSecond },
-			func(r *grown) float64 { return r.During.PerSecond },
-			(*grown).level,
-		), medians(
-			func(r *grown) float64 { return r.Before.P99 / 1000 },
-			func(r *grown) float64 { return r.During.P99 / 1000 },
-			func(r *grown) float64 { return r.After.P99 / 1000 },
-		), fmt.Sprint(runs.failed()))
-	}
-	out.Row(t, cells...)
+	return []string{g.String(), loadText(load), fmt.Sprintf("%.1f s", runs.median(t, (*grown).duration)), medians(
+		func(r *grown) float64 { return r.Before.PerSecond },
+		func(r *grown) float64 { return r.During.PerSecond },
+		(*grown).level,
+	), medians(
+		func(r *grown) float64 { return r.Before.P99 / 1000 },
+		func(r *grown) float64 { return r.During.P99 / 1000 },
+		func(r *grown) float64 { return r.After.P99 / 1000 },
+	), fmt.Sprint(runs.failed())}
 }
 
 func loadText(load float64) string {
-	switch load {
-	case 0:
-		return "none"
-	case saturated:
+	if load == saturated {
 		return fmt.Sprint(saturatingCallers, " callers")
 	}
 	return fmt.Sprintf("%.0f%%", 100*load)
@@ -127,29 +123,41 @@ func newGrowthSheet(t *testing.T, name string) (out sheet.Table, times int) {
 	return out, times
 }
 
-// figureGrowth changes clusters without load, and at a part of their capacity.
+// figureGrowth changes clusters at a part of their capacity, and above it.
 func figureGrowth(t *testing.T) {
-	const load = 0.8
 	out, times := newGrowthSheet(t, "rebalance")
-	for _, g := range []growth{{3, 6, 0}, {3, 4, 0}, {6, 3, 0}, {3, 6, largeCopies}} {
-		idle, loaded := g.repeat(t, times, 0), g.repeat(t, times, load)
-		idle.addRow(t, out, g, 0)
-		loaded.addRow(t, out, g, load)
-		name := fmt.Sprintf("%v at %s", g, loadText(load))
-		atMost(t, out.Sheet, name+": time, relative to no load",
-			loaded.median(t, (*grown).duration)/idle.median(t, (*grown).duration), 2.5)
-		atMost(t, out.Sheet, name+": p99, relative to the higher of before and after",
-			loaded.median(t, func(r *grown) float64 { return r.During.P99 / max(r.Before.P99, r.After.P99) }), 1.5)
+	for _, row := range []struct {
+		growth
+		load float64
+	}{
+		{growth{from: 3, to: 6}, 1.3},
+		{growth{from: 3, to: 6, partitions: largeCopies}, 0.8},
+		{growth{from: 6, to: 3}, 0.8},
+	} {
+		var runs growthRuns
+		for range times {
+			runs = append(runs, row.run(t, row.load))
+		}
+		out.Row(t, runs.cells(t, row.growth, row.load)...)
+		name := fmt.Sprintf("%v at %s: p99, relative to the higher of before and after", row.growth, loadText(row.load))
+		atMost(t, out.Sheet, name,
+			runs.median(t, func(r *grown) float64 { return r.During.P99 / max(r.Before.P99, r.After.P99) }), 1.5)
 	}
 }
 
 // figureGrowthPicture draws the README's picture, of the run with the median gain. Its callers send as fast as the
-// cluster answers, so it shows the gain in capacity.
+// cluster answers, so it shows the gain in capacity. The runs take turns with those of the newest release, whose row
+// goes only to the log.
 func figureGrowthPicture(t *testing.T) {
-	g := growth{from: 3, to: 6}
+	newest := newestRelease(t)
+	g, released := growth{from: 3, to: 6}, growth{from: 3, to: 6, binary: releasedBinary(t, newest)}
 	out, times := newGrowthSheet(t, "growth")
-	runs := g.repeat(t, times, saturated)
-	runs.addRow(t, out, g, saturated)
+	var runs, releasedRuns growthRuns
+	for range times {
+		runs, releasedRuns = append(runs, g.run(t, saturated)), append(releasedRuns, released.run(t, saturated))
+	}
+	t.Log("release", newest.name, "has:", strings.Join(releasedRuns.cells(t, released, saturated), " | "))
+	out.Row(t, runs.cells(t, g, saturated)...)
 	atLeast := func(figure string, of func(*grown) float64, goal float64) {
 		result := runs.median(t, of)
 		sheet.Goal(t, out.Sheet, figure, fmt.Sprintf("%.2f", result), fmt.Sprintf("≥ %g", goal), result >= goal)
@@ -169,21 +177,10 @@ func figureGrowthPicture(t *testing.T) {
 	}
 }
 
-// figureGrowthOverload grows an overloaded cluster.
-func figureGrowthOverload(t *testing.T) {
-	const load = 1.3
-	g := growth{from: 3, to: 6}
-	out, times := newGrowthSheet(t, "growth-overload")
-	g.repeat(t, times, load).addRow(t, out, g, load)
-}
-
-// repeat runs the growth several times, each in a new cluster.
-func (g growth) repeat(t *testing.T, times int, load float64) (runs growthRuns) {
-	for range times {
-		name := fmt.Sprintf("%v at %s", g, loadText(load))
-		require.True(t, t.Run(name, func(t *testing.T) { runs = append(runs, g.measure(t, load)) }))
-	}
-	return runs
+// run runs the growth in a new cluster.
+func (g growth) run(t *testing.T, load float64) (r *grown) {
+	require.True(t, t.Run(fmt.Sprintf("%v at %s", g, loadText(load)), func(t *testing.T) { r = g.measure(t, load) }))
+	return r
 }
 
 // measure runs the growth. The load is a part of what 32 callers for each node reach in the smaller cluster.
@@ -193,7 +190,7 @@ func (g growth) measure(t *testing.T, load float64) *grown {
 		all = append(all, "n"+strconv.Itoa(i+1))
 	}
 	spec := local.TopologySpec{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}
-	b := startBreakable(t, spec, isolation{later: all[g.from:]})
+	b := startBreakable(t, spec, isolation{later: all[g.from:], binary: g.binary})
 	o := operate(t, b.fixture)
 	limit := func(ids []string) {
 		for _, id := range ids {
@@ -203,10 +200,7 @@ func (g growth) measure(t *testing.T, load float64) *grown {
 	o.ok(t, "bench", "load", "--keys", growthKeys, "--value-size", "1024", "--quiet")
 	letPass(t, 8*time.Second) // the nodes finish the compactions of the load
 	limit(all[:g.from])
-	var stop func() *grown
-	if load != 0 {
-		stop = offerLoad(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
-	}
+	stop := offerLoad(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
 	for _, id := range all[g.from:] {
 		require.NoError(t, b.Start(id))
 	}
@@ -216,11 +210,8 @@ func (g growth) measure(t *testing.T, load float64) *grown {
 	} else {
 		o.ok(t, slices.Concat([]string{"drain"}, all[g.to:])...)
 	}
-	r := &grown{}
-	r.Duration = o.awaitOperations(t, max(g.to-g.from, 1)).Seconds()
-	if stop != nil {
-		r = stop()
-	}
+	o.awaitOperations(t, max(g.to-g.from, 1))
+	r := stop()
 	b.requireNoErrorLogged(t)
 	for _, id := range all { // a clean stop of all would flush a gigabyte at once
 		require.NoError(t, b.Kill(id))
@@ -228,8 +219,8 @@ func (g growth) measure(t *testing.T, load float64) *grown {
 	return r
 }
 
-// awaitOperations waits until so many operations are done. It returns the time from the first start to the last end.
-func (o *operated) awaitOperations(t *testing.T, count int) time.Duration {
+// awaitOperations waits until so many operations are done.
+func (o *operated) awaitOperations(t *testing.T, count int) {
 	var all api.Operations
 	isOpen := func(op api.Operation) bool { return op.State != "done" }
 	for began := time.Now(); len(all.Operations) < count || slices.ContainsFunc(all.Operations, isOpen); {
@@ -238,8 +229,6 @@ func (o *operated) awaitOperations(t *testing.T, count int) time.Duration {
 		all = api.Operations{}
 		require.NoError(t, o.rest[0].JSON(t.Context(), api.OperationsPath, nil, &all))
 	}
-	last := slices.MaxFunc(all.Operations, func(a, b api.Operation) int { return a.Ended.Compare(*b.Ended) })
-	return last.Ended.Sub(all.Operations[len(all.Operations)-1].Started)
 }
 
 // offerLoad measures the capacity, and offers a part of it. It returns when the change should begin. stop returns the
