@@ -60,6 +60,7 @@ linters:
             - {pkg: github.com/kringdb/kring/bench/targettest, desc: tests only}
             - {pkg: github.com/kringdb/kring/cmd/internal/backup/target/s3test, desc: tests only}
             - {pkg: github.com/kringdb/kring/coordinator/state/statetest, desc: tests only}
+            - {pkg: github.com/kringdb/kring/gateway/internal/web/webtest, desc: tests only}
             - {pkg: github.com/kringdb/kring/node/store/storetest, desc: tests only}
         only-coordinator-knows-gossip-and-raft:
           files: ["!${base-path}/coordinator/**", "!${base-path}/cmd/e2e/sim/**", "!**/testkit/memgossip/**"]
@@ -86,12 +87,13 @@ linters:
           deny:
             - {pkg: github.com/kringdb/kring/bench, desc: "only lab, chaos and tests import what measures and breaks Kring"}
         ring-is-pure:
-          files: ["${base-path}/ring/*.go", "${base-path}/internal/cause/*.go", "!$test"]
+          files: ["${base-path}/ring/*.go", "${base-path}/internal/cause/*.go", "${base-path}/internal/clusterlevel/*.go", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/internal/cause$
+            - github.com/kringdb/kring/internal/clusterlevel$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: package ring imports nothing of ours but internal/cause}
+            - {pkg: github.com/kringdb/kring, desc: package ring imports only constants of ours}
             - {pkg: google.golang.org, desc: package ring is pure}
             - {pkg: github.com/cockroachdb, desc: package ring is pure}
             - {pkg: log/slog, desc: package ring does not log}
@@ -127,6 +129,7 @@ linters:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
+            - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role
             - github.com/kringdb/kring/internal/wording
           deny: &decides
@@ -148,6 +151,7 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/internal/cause$
             - github.com/kringdb/kring/internal/wording
+            - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/movecost
           deny: *decides
         coordinator-preview-is-pure:
@@ -171,6 +175,7 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/plan$
             - github.com/kringdb/kring/coordinator/internal/slow$
+            - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role$
             - github.com/kringdb/kring/internal/wording$
           deny: *decides
@@ -194,6 +199,7 @@ linters:
           allow:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role
             - github.com/kringdb/kring/ring/access
             - github.com/kringdb/kring/ring/ringpb
@@ -253,6 +259,7 @@ linters:
             - github.com/kringdb/kring/gateway/internal/web/exchange
             - github.com/kringdb/kring/gateway/internal/web/httpconn
             - github.com/kringdb/kring/gateway/internal/web/problem
+            - github.com/kringdb/kring/gateway/internal/web/webtest
           deny:
             - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: "admin and dashboard know neither web nor each other"}
         web-exchange-knows-no-handler:
@@ -344,6 +351,10 @@ linters:
     govet:
       enable-all: true
       disable: [fieldalignment, shadow]
+
+    lll: # for make width-check
+      line-length: 120
+      tab-width: 4
 
     nolintlint:
       require-explanation: true

@@ -59,6 +59,7 @@ BEFORE  := $(BIN)/proto-before
 NUMBER  := $(shell cat cmd/kring/VERSION)
 COMMIT  := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=8 --exclude '*' 2>/dev/null))
 VERSION ?= $(NUMBER)$(addprefix +,$(COMMIT))
+LAST_RELEASE := $(shell awk '/^[0-9]/ { commit = $$3 } END { print commit }' .ci/releases.txt)
 
 # With the same flags, `make build`, the tests and the packages share each compiled package.
 # Without cgo the binary needs no C library, so that it runs on every Linux. Only the race detector needs cgo.
@@ -79,7 +80,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-accounts sim-memory sim-links sim-batches sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check platform-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-accounts sim-memory sim-links sim-batches sim-large costs search race soak measure figures pictures scale lint golangci width-check proto proto-lint proto-breaking proto-check api-check dashboard-check platform-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))
@@ -237,7 +238,7 @@ package: $(TOOLS)/nfpm
 	$(FILES)/bin/kring completion zsh > $(SHARE)/zsh/site-functions/_kring
 	$(FILES)/bin/kring completion fish > $(SHARE)/fish/vendor_completions.d/kring.fish
 	cp LICENSE README.md CHANGELOG.md deploy/kring.yaml $(SHARE)/doc/kring
-	cp -r --parents docs bench/results $(SHARE)/doc/kring
+	cp -r --parents docs bench/results deploy/export $(SHARE)/doc/kring
 	for unit in deploy/systemd/*; do sed 's|/usr/local/bin/|/usr/bin/|' $$unit > $(FILES)/lib/systemd/system/$$(basename $$unit); done
 	tar -czf $(PACKAGE)/kring_$(PACKAGE_VERSION)_linux_$(PACKAGE_ARCH).tar.gz --owner=0 --group=0 --transform 's|^\.|kring|' -C $(FILES) .
 	for packager in deb rpm; do $(TOOLS)/nfpm package -f deploy/package/nfpm.yaml -p $$packager -t $(PACKAGE) || exit 1; done
@@ -290,7 +291,7 @@ tidy:
 tidy-check:
 	cd $(PEERS) && $(GO) mod tidy -diff
 
-lint: tidy-check golangci proto-lint proto-breaking proto-check api-check dashboard-check platform-check
+lint: tidy-check golangci width-check proto-lint proto-breaking proto-check api-check dashboard-check platform-check
 
 # No test runs on these systems, but the manual says that the binary and the Go client compile for them.
 platform-check:
@@ -309,6 +310,12 @@ golangci: $(TOOLS)/golangci-lint
 	$(TOOLS)/golangci-lint run --allow-parallel-runners ./...
 	cd $(PEERS) && $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
 
+# Only the lines that have changed since the last release must keep the width.
+width-check: $(TOOLS)/golangci-lint
+	@if git cat-file -e '$(LAST_RELEASE)^{commit}' 2>/dev/null; then \
+		$(TOOLS)/golangci-lint run --allow-parallel-runners --enable-only lll --new-from-rev $(LAST_RELEASE) ./...; \
+	else echo 'line width: skipped, this copy lacks the commit of the last release'; fi
+
 # --- The protocol ---------------------------------------------------------------------------------------------------
 
 GENERATORS := $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/protoc-gen-go-vtproto
@@ -321,7 +328,7 @@ proto-lint: $(TOOLS)/buf
 	cd proto && $(TOOLS)/buf lint && $(TOOLS)/buf format -d --exit-code
 
 # The protocol must stay compatible with the last release.
-PROTO_BASE ?= $(shell awk '/^[0-9]/ { commit = $$3 } END { print commit }' .ci/releases.txt)
+PROTO_BASE ?= $(LAST_RELEASE)
 
 # A copy of the base's files, not buf's own reading of git: that wants history, which shallow clones lack.
 proto-breaking: $(TOOLS)/buf

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -33,7 +34,7 @@ func (l *leader) adoptAccessList(f *adopt.Result) error {
 	// The state accepts tokens only from a certain level on, and the backup may be older than that level.
 	needed := uint32(ring.TokenLevel)
 	if role.HasStandbyTokenFields(f.Access.GetList()) {
-		needed = role.StandbyRecordLevel
+		needed = clusterlevel.StandbyRecord
 	}
 	f.Table.Settings.Level = max(f.Table.Settings.Level, needed)
 	if s.Table.Settings.Level < needed {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -50,7 +50,7 @@ func (c *Coordinator) updateBackupNotes(_ context.Context, req *kringv1.NoteBack
 	if r := req.GetLosses(); r != nil && (!validTargetName(r.GetTarget()) || proto.Size(r) > maxLossReportBytes) {
 		return nil, kverr.New(kverr.BadRequest, "the report of losses is too long, or its target is not valid")
 	}
-	if c.mapFeed.table().Settings.Level < role.HistoryLevel {
+	if c.mapFeed.table().Settings.Level < clusterlevel.History {
 		req.Losses = nil
 	}
 	if f := c.mapFeed.table().Settings.Fence; f.Closed() && req.GetRestore() != nil && !req.GetForget() {

@@ -98,7 +98,8 @@ func reasonToAwaitNodes(members []gossip.Member, needed int, withinBootstrapWait
 	}
 	switch {
 	case len(used) > 0:
-		return fmt.Sprintf("an operator: nodes of an existing cluster are there (%s), and no coordinator has its data: "+
+		return fmt.Sprintf("an operator: nodes of an existing cluster are there (%s), "+
+			"and no coordinator has its data: "+
 			"start the coordinators with their "+
 			"old directories, or run 'kring coordinator restore' or 'kring coordinator rebuild'; for a new cluster, stop these nodes and "+
 			"restart the coordinators", strings.Join(used[:min(len(used), maxNamedNodes)], ", "))

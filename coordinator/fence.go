@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -64,9 +65,10 @@ func (s fenceServer) proposeFenceCommand(name string, cmd *kringv1.CoordinatorCo
 		return nil, kverr.Newf(kverr.UpgradeFirst, "read-only clusters and standbys need cluster level %d, and the level is %d", ring.FenceLevel, level)
 	}
 	state.DiscardUnknown(cmd.ProtoReflect())
-	if p := cmd.GetNoteStandby().GetProgress(); level < role.StandbyRecordLevel &&
+	if p := cmd.GetNoteStandby().GetProgress(); level < clusterlevel.StandbyRecord &&
 		(p.GetRound() != 0 || p.GetRecoveries() != 0 || p.GetTokensStale() || role.HasStandbyTokenFields(cmd.GetChangeFence().GetTokens())) {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "this request needs cluster level %d, and the level is %d", role.StandbyRecordLevel, level)
+		return nil, kverr.Newf(kverr.UpgradeFirst, "this request needs cluster level %d, and the level is %d",
+			clusterlevel.StandbyRecord, level)
 	}
 	if _, err := s.c.proposeIdempotent(name, cmd); err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -175,8 +175,8 @@ func roleText(r kringv1.HeartbeatRole) string {
 // levelToRecord returns what the coordinators record of the newest level that an applier or a continuous backup
 // reports. Older releases report none.
 func levelToRecord(t *ring.Table, reported uint32) uint32 {
-	if t.Settings.Level < role.RevisionLevel {
+	if t.Settings.Level < clusterlevel.Revisions {
 		return 0
 	}
-	return max(reported, role.RevisionLevel-1)
+	return max(reported, clusterlevel.Revisions-1)
 }

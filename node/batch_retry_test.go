@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -23,7 +23,7 @@ func withOnce(key []byte, ops ...client.Op) []client.Op {
 
 func TestVirtualRepeatedBatchGetsItsRefusalsAgain(t *testing.T) {
 	settings := pipelining
-	settings.Level = role.RefusalLevel
+	settings.Level = clusterlevel.Refusals
 	withTraps(t, settings, func(t *testing.T, c *trapped) {
 		ops := withOnce(c.b,
 			client.Op{Kind: client.OpTouch},

@@ -25,8 +25,9 @@ var exempt = map[string][]string{
 	"every copy has this work, so no handover moves it": {"Exchange"},
 	"the budget of moves limits it":                     {"Snapshot", "ReadPage", "ReadLogs", "ReserveBytes", "GetDigest", "GetValue", "ReadRange"},
 	"an operator starts it, and it ends":                {"CountCopies", "GetUsage", "StartCheck", "GetCheck", "HoldWrites", "AwaitFence"},
-	"it reads no partition":                             {"GetBusy", "NoteBusy", "ReportCalls", "GetRecords", "GetAccess", "GetPositions", "Echo", "GetDiagnosis"},
-	"the node behind the relay counts it":               {"Connect"},
+	"it reads no partition": {"GetBusy", "NoteBusy", "ReportCalls", "GetRecords",
+		"GetAccess", "GetPositions", "Echo", "GetDiagnosis"},
+	"the node behind the relay counts it": {"Connect"},
 }
 
 // ofCoordinators has the services that no node serves.

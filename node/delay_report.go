@@ -78,7 +78,8 @@ func (prt peerRTTs) updated(t *ring.Table, peers []replica.Delay) peerRTTs {
 }
 
 // addToHeartbeat adds the delays to a heartbeat if they are due.
-func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine, moves *budget.Budget, t *ring.Table, stats *statsSample, now time.Time) {
+func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine, moves *budget.Budget, t *ring.Table,
+	stats *statsSample, now time.Time) {
 	d.hadBackgroundWork = d.hadBackgroundWork || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.lastReportAt)
 	if passed < delayReportInterval {
@@ -96,7 +97,9 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / stats.cores) }
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stallMeter.MeanLag(passed, now)), Chores: d.hadBackgroundWork,
-		CpuPercent: percent(cpu - d.cpuAtLastReport), MovesCpuPercent: percent(min(moves.TakeCPUTime(), cpu-d.cpuAtLastReport)), Millicores: uint32(1000 * stats.cores),
+		CpuPercent:      percent(cpu - d.cpuAtLastReport),
+		MovesCpuPercent: percent(min(moves.TakeCPUTime(), cpu-d.cpuAtLastReport)),
+		Millicores:      uint32(1000 * stats.cores),
 	}
 	bytes := max(d.networkMeter.Sent.Swap(0), d.networkMeter.Received.Swap(0))
 	req.Delays.NetworkKilobytes = uint32(float64(bytes)/1000/passed.Seconds()) + 1

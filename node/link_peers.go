@@ -4,13 +4,11 @@ import (
 	"math"
 	"slices"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring"
 )
 
 const (
-	// onDemandLinksLevel is the cluster level from which all nodes open links on demand. Older releases expect a link from every member.
-	onDemandLinksLevel = 9
-
 	// The coordinators evaluate a node by what its peers measure, and each peer compares it with another one. A node
 	// that shares partitions with fewer than minPartitionPeers nodes therefore gets monitoring peers. Without them, a
 	// sidelined node whose copies were replaced would never be found healthy.
@@ -21,7 +19,7 @@ const (
 // permanentPeers returns the replicas with which self keeps permanent links: those that share a partition with it, its
 // monitoring peers, and those that it monitors. The relation is symmetric.
 func permanentPeers(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
-	if level := t.Settings.Level; level >= ring.AnyKeysLevel && level < onDemandLinksLevel {
+	if level := t.Settings.Level; level >= ring.AnyKeysLevel && level < clusterlevel.OnDemandLinks {
 		all := make(map[ring.Replica]bool, len(t.Members))
 		for i := range t.Members {
 			if m := &t.Members[i]; m.Node != self.Node {
@@ -31,7 +29,7 @@ func permanentPeers(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
 		return all
 	}
 	found := partitionPeers(t, self, math.MaxInt)
-	if t.Settings.Level < onDemandLinksLevel {
+	if t.Settings.Level < clusterlevel.OnDemandLinks {
 		return found
 	}
 	var up []ring.Replica

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
@@ -19,7 +20,8 @@ import (
 
 var idleNodes = flag.Int("idle.nodes", 18, "nodes of the larger cluster in TestVirtualIdleCost; a multiple of 3")
 
-var inGroups = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, Level: onDemandLinksLevel, GroupSize: 3}
+var inGroups = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2,
+	Level: clusterlevel.OnDemandLinks, GroupSize: 3}
 
 func (m *member) linkCount() int {
 	e := m.node.engine
@@ -80,7 +82,8 @@ func TestVirtualIdleCost(t *testing.T) {
 func TestVirtualLinksWaitForTheLevel(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 6, inGroups)
-		for _, c := range []struct{ level, links uint32 }{{onDemandLinksLevel - 1, 5}, {onDemandLinksLevel, 2}} {
+		for _, c := range []struct{ level, links uint32 }{{clusterlevel.OnDemandLinks - 1, 5},
+			{clusterlevel.OnDemandLinks, 2}} {
 			v.setLevel(c.level)
 			v.pass(linkIdleTimeout + time.Second)
 			links, _ := v.idleCost(t)

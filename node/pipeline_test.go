@@ -12,14 +12,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
-var pipelining = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, Level: role.PipelineLevel}
+var pipelining = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, Level: clusterlevel.Pipelines}
 
 func incrementsOf(key []byte, count int) []client.Op {
 	return slices.Repeat([]client.Op{{Kind: client.OpIncr, Key: key, Delta: 1}}, count)
@@ -45,7 +45,7 @@ func requireCountsUp(t *testing.T, results []client.OpResult) {
 }
 
 func TestVirtualPipelineNeedsItsLevel(t *testing.T) {
-	for level, inFlight := range map[uint32]int{role.PipelineLevel - 1: 1, role.PipelineLevel: 16} {
+	for level, inFlight := range map[uint32]int{clusterlevel.Pipelines - 1: 1, clusterlevel.Pipelines: 16} {
 		settings := pipelining
 		settings.Level = level
 		withTraps(t, settings, func(t *testing.T, c *trapped) {

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/wire"
@@ -77,7 +77,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	}
 	n.addDefaultTTLs(req)
 	for _, part := range req.Parts {
-		part.Renewal = part.Renewal && n.clusterLevel() >= role.AtomicRenewalLevel
+		part.Renewal = part.Renewal && n.clusterLevel() >= clusterlevel.AtomicRenewals
 	}
 	if err := r.validate(req, partitions); err != nil {
 		return err
@@ -90,9 +90,9 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	if err := n.checkClusterLevel(r, req); err != nil {
 		return err
 	}
-	req.KeepRefusal = req.KeepRefusal && n.clusterLevel() >= role.RefusalLevel
+	req.KeepRefusal = req.KeepRefusal && n.clusterLevel() >= clusterlevel.Refusals
 	if req.Op == kringv1.Op_OP_TOUCH {
-		r.mutation.entry.Renewal = n.clusterLevel() >= role.RenewalLevel
+		r.mutation.entry.Renewal = n.clusterLevel() >= clusterlevel.Renewals
 	}
 	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || transactionWrites(req)) && !fence.Exempt(req) {
 		var refusal *kverr.Error

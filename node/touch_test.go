@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
@@ -177,7 +177,8 @@ func TestVirtualTouches(t *testing.T) {
 
 // Nodes of a lower level cannot decode the mark of a renewal in a transaction.
 func TestVirtualRenewalsInATransaction(t *testing.T) {
-	for level, want := range map[uint32]string{role.RenewalLevel: "renewed", role.AtomicRenewalLevel: "written"} {
+	for level, want := range map[uint32]string{clusterlevel.Renewals: "renewed",
+		clusterlevel.AtomicRenewals: "written"} {
 		bubble.Run(t, func(t *testing.T) {
 			v := newVirtual(t, 3, ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2, Level: level})
 			v.healthy()

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // faultAction defines how a kind of fault is injected. Each step may be nil.
@@ -178,7 +180,7 @@ func (af *activeFault) hotKeyPrimary(ctx context.Context) (string, error) {
 
 // sleep pauses within a fault.
 func (af *activeFault) sleep(ctx context.Context, d time.Duration) error {
-	if !sleep(ctx, d) {
+	if !backoff.Sleep(ctx, d) {
 		return ctx.Err()
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // The kinds in which one node is degraded, but not dead. In every second one, another node is killed while the
@@ -49,7 +51,7 @@ func injectDegradation(ctx context.Context, s *activeFault) ([]string, error) {
 	if err := s.config.Illnesses.Infect(degraded, s.plan.Kind); err != nil {
 		return []string{degraded}, err
 	}
-	for s.clock.Now()-began < sidelineTimeout && !s.effectProven && sleep(ctx, pollInterval) {
+	for s.clock.Now()-began < sidelineTimeout && !s.effectProven && backoff.Sleep(ctx, pollInterval) {
 		if reason, err := s.config.Illnesses.Sidelined(ctx, degraded); err == nil && reason != "" {
 			s.markEffectProven("%s was sidelined after %v: %s", degraded, (s.clock.Now() - began).Round(100*time.Millisecond), reason)
 		}

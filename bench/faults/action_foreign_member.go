@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // foreignMemberActions start processes beside the cluster that look like its members. No client may notice them.
@@ -32,7 +34,8 @@ func checkMemberNotDisplaced(ctx context.Context, s *activeFault) (bool, string,
 	id := s.targets[0]
 	c, err := s.config.Strangers.Copy(ctx, id)
 	// On a slow machine, the copy can take longer to open its store than the fault was planned to last.
-	for until := s.clock.Now() + confirmTimeout; err == nil && !c.Noticed && !c.Serves && !c.Displaces && s.clock.Now() < until && sleep(ctx, pollInterval); {
+	for until := s.clock.Now() + confirmTimeout; err == nil && !c.Noticed && !c.Serves && !c.Displaces &&
+		s.clock.Now() < until && backoff.Sleep(ctx, pollInterval); {
 		c, err = s.config.Strangers.Copy(ctx, id)
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -156,7 +157,8 @@ func (w *appendWorkload) write(ctx context.Context, writes []Write, idempotencyK
 	call := w.clock.Now()
 	err := w.put(ctx, writes, idempotencyKey)
 	outcome := outcomeOf(err)
-	for repeat := 0; outcome == Unknown && idempotencyKey != "" && repeat < maxWriteRetries && sleep(ctx, writeRetryDelay); repeat++ {
+	for repeat := 0; outcome == Unknown && idempotencyKey != "" && repeat < maxWriteRetries &&
+		backoff.Sleep(ctx, writeRetryDelay); repeat++ {
 		// If an earlier attempt had been applied, a retry would return its answer. So a failed condition is final.
 		again := w.put(ctx, writes, idempotencyKey)
 		if again == nil || kverr.CodeOf(again) == kverr.PreconditionFailed {
@@ -274,7 +276,8 @@ func (w *appendWorkload) auditOne(ctx context.Context, e *groupSummary) error {
 		keys[key] = key
 	}
 	read, found, err := w.read(ctx, e.name, keys)
-	for attempts := 0; kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && sleep(ctx, readBackRetryDelay); attempts++ {
+	for attempts := 0; kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts &&
+		backoff.Sleep(ctx, readBackRetryDelay); attempts++ {
 		read, found, err = w.read(ctx, e.name, keys)
 	}
 	if err != nil {

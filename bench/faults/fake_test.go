@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -72,7 +73,7 @@ func (s *fakeStore) enter(ctx context.Context) error {
 	s.mu.Lock()
 	wait := time.Duration(s.random.IntN(int(4 * time.Millisecond)))
 	s.mu.Unlock()
-	if !sleep(ctx, wait) {
+	if !backoff.Sleep(ctx, wait) {
 		return kverr.As(ctx.Err())
 	}
 	if s.cluster != nil && !s.cluster.serves() {
@@ -315,7 +316,7 @@ func (s *fakeStore) BackUpAndRestore(ctx context.Context, prefix string) (map[st
 		values[key] = string(s.entries[key].value)
 		if s.flaw.tornBackups {
 			s.mu.Unlock()
-			sleep(ctx, 20*time.Millisecond)
+			backoff.Sleep(ctx, 20*time.Millisecond)
 			s.mu.Lock()
 		}
 	}

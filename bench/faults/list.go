@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -118,7 +119,7 @@ func (c *listClient) append(ctx context.Context, name, element, next string, ver
 	call := w.clock.Now()
 	a, err := w.store.Put(ctx, name, []byte(next), o)
 	outcome := outcomeOf(err)
-	for repeat := 1; outcome == Unknown && repeat <= maxWriteRetries && sleep(ctx, writeRetryDelay); repeat++ {
+	for repeat := 1; outcome == Unknown && repeat <= maxWriteRetries && backoff.Sleep(ctx, writeRetryDelay); repeat++ {
 		a, err = w.store.Put(ctx, name, []byte(next), o)
 		switch code := kverr.CodeOf(err); {
 		case err == nil:
@@ -141,18 +142,6 @@ func (c *listClient) append(ctx context.Context, name, element, next string, ver
 		w.primaryChecker.recordPrimaryAnswer(w.workloadEnv.hotHashTag(c.hotKeyIndex), a.Served)
 	}
 	return outcome
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // observeContents records contents that an operation read or wrote. The contents known before the operation began are

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -165,7 +166,8 @@ func (w *listingWorkload) audit(ctx context.Context) {
 		attempts := 0
 		for again := true; again; again = c.cursor != "" {
 			err := c.readPage(ctx)
-			for ; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && sleep(ctx, readBackRetryDelay); attempts++ {
+			for ; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts &&
+				backoff.Sleep(ctx, readBackRetryDelay); attempts++ {
 				err = c.readPage(ctx)
 			}
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/table"
 )
 
@@ -161,7 +162,7 @@ func (r *runner) awaitEqualCopies(ctx context.Context) (unequal []string, equal 
 	until, remind := r.clock.Now()+r.config.RecoverWithin, r.newWaitLogger("equal copies")
 	for {
 		unequal, equal, err = r.config.Cluster.Unequal(ctx)
-		if err == nil && len(unequal) == 0 || r.clock.Now() >= until || !sleep(ctx, confirmPollInterval) {
+		if err == nil && len(unequal) == 0 || r.clock.Now() >= until || !backoff.Sleep(ctx, confirmPollInterval) {
 			return unequal, equal, err
 		}
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench/internal/health"
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // Config configures one run. The zero value of a field that names a default selects that default.
@@ -176,7 +177,8 @@ func (r *runner) injectFaults(ctx context.Context) {
 	for r.recoveryFailure == "" {
 		p := schedule.Next()
 		over := r.config.Duration > 0 && r.clock.Now() >= r.config.Duration
-		if over || r.load.reachedIncrementLimit() || r.config.Faults > 0 && p.Number > r.config.Faults || !sleep(ctx, p.Pause) {
+		if over || r.load.reachedIncrementLimit() || r.config.Faults > 0 && p.Number > r.config.Faults ||
+			!backoff.Sleep(ctx, p.Pause) {
 			return
 		}
 		s := &activeFault{runner: r, plan: p, random: rand.New(rand.NewPCG(p.Seed, 4)), storeIDsBefore: make(map[string]string)}
@@ -201,7 +203,7 @@ func (af *activeFault) awaitRecovery(ctx context.Context, a faultAction, f *Faul
 	supervised := make(chan struct{})
 	go func() {
 		defer close(supervised)
-		for restarts := 0; restarts < maxRestarts && sleep(watching, pollInterval); {
+		for restarts := 0; restarts < maxRestarts && backoff.Sleep(watching, pollInterval); {
 			for _, id := range slices.Concat(af.coordinatorsAndNodes(), af.config.Cluster.Gateways()) {
 				if state, err := af.config.Cluster.State(id); err != nil || state != Ended {
 					continue
@@ -218,7 +220,7 @@ func (af *activeFault) awaitRecovery(ctx context.Context, a faultAction, f *Faul
 			}
 		}
 	}()
-	if missing = af.awaitHealthy(ctx); missing == "" && a.memberMayExit && sleep(ctx, af.config.EndWithin) {
+	if missing = af.awaitHealthy(ctx); missing == "" && a.memberMayExit && backoff.Sleep(ctx, af.config.EndWithin) {
 		missing = af.awaitHealthy(ctx)
 	}
 	stop()
@@ -295,7 +297,7 @@ func (af *activeFault) run(ctx context.Context) Fault {
 // holdAndCheckEffect proves the effect of the fault while the fault lasts.
 func (af *activeFault) holdAndCheckEffect(ctx context.Context, a faultAction, f *Fault) {
 	until := f.Begun + af.plan.Hold
-	if a.mustTakeEffect && !sleep(ctx, until-af.clock.Now()) {
+	if a.mustTakeEffect && !backoff.Sleep(ctx, until-af.clock.Now()) {
 		return
 	}
 	f.Effective = af.effectProven
@@ -308,12 +310,12 @@ func (af *activeFault) holdAndCheckEffect(ctx context.Context, a faultAction, f 
 		if err != nil && af.clock.Now() >= until {
 			f.Errors = append(f.Errors, "proof: "+err.Error())
 		}
-		if err == nil && yes || af.clock.Now() >= until || !sleep(ctx, pollInterval) {
+		if err == nil && yes || af.clock.Now() >= until || !backoff.Sleep(ctx, pollInterval) {
 			break
 		}
 	}
 	if !af.effectProven {
-		sleep(ctx, until-af.clock.Now())
+		backoff.Sleep(ctx, until-af.clock.Now())
 	}
 }
 
@@ -344,7 +346,7 @@ func (af *activeFault) confirmEffectAfterHeal(ctx context.Context, a faultAction
 			f.Evidence = append(f.Evidence, evidence)
 			return
 		}
-		sleep(ctx, confirmPollInterval)
+		backoff.Sleep(ctx, confirmPollInterval)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
@@ -27,7 +28,7 @@ func violated(t *testing.T, f flaw, d time.Duration, c LoadConfig, mayBeEmpty ..
 		c.Backups = store
 		l := NewLoad(store, NewClock(), 1, c)
 		l.Start(t.Context())
-		require.True(t, sleep(t.Context(), d))
+		require.True(t, backoff.Sleep(t.Context(), d))
 		l.Stop()
 		l.Audit(t.Context())
 		for _, v := range l.Verdicts() {
@@ -348,7 +349,7 @@ func TestScheduleComesFromTheSeed(t *testing.T) {
 func TestGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGaps(NewClock(), 3)
-		wait := func(d time.Duration) { require.True(t, sleep(t.Context(), d)) }
+		wait := func(d time.Duration) { require.True(t, backoff.Sleep(t.Context(), d)) }
 		acknowledge := func(keys ...int) {
 			for _, k := range keys {
 				g.Acknowledged(k, g.clock.Now())
@@ -385,11 +386,11 @@ func TestProbe(t *testing.T) {
 		store.cluster = cluster
 		p := NewProbe(store, []string{"a", "b", "c"}, 10*time.Millisecond)
 		p.Start(t.Context())
-		require.True(t, sleep(t.Context(), time.Second))
+		require.True(t, backoff.Sleep(t.Context(), time.Second))
 		require.Empty(t, p.Counts().Errors)
 		m := p.Gaps().Mark()
 		require.NoError(t, cluster.Kill("n1"))
-		require.True(t, sleep(t.Context(), 700*time.Millisecond))
+		require.True(t, backoff.Sleep(t.Context(), 700*time.Millisecond))
 		require.NoError(t, cluster.Start("n1"))
 		<-m.All()
 		r := m.End()
@@ -405,7 +406,7 @@ func TestProbe(t *testing.T) {
 		}
 		p := NewProbe(newFakeStore(flaw{loseAcknowledged: true}), keys, time.Millisecond)
 		p.Start(t.Context())
-		require.True(t, sleep(t.Context(), time.Second))
+		require.True(t, backoff.Sleep(t.Context(), time.Second))
 		require.ErrorContains(t, p.Stop(t.Context()), "acknowledged at version")
 	})
 }

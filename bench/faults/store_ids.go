@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // storeIDChecker checks that nodes keep their stores. A node replaces its store only if the data in it is damaged. So
@@ -84,7 +86,7 @@ func (r *runner) pollUntil(ctx context.Context, goal string, ask func(ctx contex
 			missing = err.Error()
 		}
 		remind(missing)
-		if !sleep(ctx, pollInterval) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return missing
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -147,7 +148,8 @@ func (w *transferWorkload) createAccounts(ctx context.Context) error {
 // audit reads all accounts once more.
 func (w *transferWorkload) audit(ctx context.Context) {
 	_, _, err := w.readAccounts(ctx)
-	for attempts := 0; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts && sleep(ctx, readBackRetryDelay); attempts++ {
+	for attempts := 0; err != nil && kverr.Retryable(kverr.CodeOf(err)) && attempts < readBackAttempts &&
+		backoff.Sleep(ctx, readBackRetryDelay); attempts++ {
 		_, _, err = w.readAccounts(ctx)
 	}
 	if err != nil {

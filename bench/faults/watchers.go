@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/system"
 )
 
@@ -206,7 +207,7 @@ func (c *watchClient) step(ctx context.Context) {
 
 // watch resumes one stream after the other.
 func (c *watchClient) watch(ctx context.Context) {
-	for sleep(ctx, pollInterval) {
+	for backoff.Sleep(ctx, pollInterval) {
 		stream, cancel := context.WithTimeout(ctx, [...]time.Duration{longWatchDuration, shortWatchDuration}[c.id%2])
 		versions := make(map[string]uint64)
 		err := c.runStream(stream, func(change Change) { c.recordChange(change, versions) })
@@ -280,7 +281,8 @@ func (w *watchWorkload) audit(ctx context.Context) {
 	defer w.wg.Wait()
 	for _, c := range w.allClients {
 		missing, differs := c.checkAllChangesSeen(), c.compareWithListing(ctx)
-		for n := 0; (missing != nil || differs != nil) && n < watchAuditAttempts && sleep(ctx, readBackRetryDelay); n++ {
+		for n := 0; (missing != nil || differs != nil) && n < watchAuditAttempts &&
+			backoff.Sleep(ctx, readBackRetryDelay); n++ {
 			missing, differs = c.checkAllChangesSeen(), c.compareWithListing(ctx)
 		}
 		if c.stop != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -31,7 +32,7 @@ func TestStatusNamesJobsThatAreTooOldForTheLevel(t *testing.T) {
 	require.Empty(t, named(11, 11, 11, 1))
 	require.Equal(t, []string{"the applier"}, named(10, 0, 0, 0))
 	require.Equal(t, []string{"the continuous backup into /t", "the applier"}, named(11, 10, 10, 1))
-	for level := uint32(role.RevisionLevel); level <= ring.NewestLevel+1; level++ {
+	for level := uint32(clusterlevel.Revisions); level <= ring.NewestLevel+1; level++ {
 		require.Equal(t, []string{"the continuous backup into /t"}, named(level, level-1, level, 1))
 		require.Equal(t, []string{"the applier"}, named(level, level+1, level-1, 1))
 	}

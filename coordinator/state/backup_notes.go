@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -56,7 +56,7 @@ func (s *State) updateBackupNotes(now int64, c *kringv1.NoteBackupRequest) error
 
 // markRestoresInherited marks the notes of restores that come from the coordinators' backup.
 func (s *State) markRestoresInherited() {
-	if s.Table.Settings.Level < role.RevisionLevel {
+	if s.Table.Settings.Level < clusterlevel.Revisions {
 		return
 	}
 	s.Backups = proto.CloneOf(s.Backups)

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -65,7 +66,7 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 }
 
 func (s *State) supportsStandbyRecord() bool {
-	return s.Table.Settings.Level >= role.StandbyRecordLevel
+	return s.Table.Settings.Level >= clusterlevel.StandbyRecord
 }
 
 // updateStandbyNote applies the command. The note is replaced and never modified, because others read it.

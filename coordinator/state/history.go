@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -18,7 +18,7 @@ func (s *State) appendToDecisionHistory(index uint64, cmd *kringv1.CoordinatorCo
 	case *kringv1.CoordinatorCommand_Adopt: // it replaces all earlier decisions, also those that the backup lacks
 		s.Decisions = nil
 	}
-	if s.Table.Settings.Level >= role.HistoryLevel {
+	if s.Table.Settings.Level >= clusterlevel.History {
 		s.Decisions = s.Decisions.appendBounded(&kringv1.Decision{Index: index, UnixMillis: cmd.GetUnixMillis()})
 	}
 }

@@ -6,14 +6,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
-
-// IntentLevel is the cluster level from which the state has Intents.
-const IntentLevel = role.IntentLevel
 
 // Intents says what the moves of each partition are for. The planner names them in its
 // changes. Only the leader reads them, so they are no part of the partition map.

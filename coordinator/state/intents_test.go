@@ -9,7 +9,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -25,7 +25,7 @@ type oneMove struct {
 
 func newMove(t *testing.T) *oneMove {
 	m := &oneMove{Scribe: statetest.Formed(t), t: t}
-	m.Must(state.RaiseLevelTo(role.IntentLevel))
+	m.Must(state.RaiseLevelTo(clusterlevel.Intents))
 	p := m.State.Table.Partitions[0]
 	for i := range m.State.Table.Members {
 		if r := m.State.Table.Members[i].Replica(); !p.IsInSync(r) {

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -15,7 +15,7 @@ const maxLossNotes = 32
 // earlier one, because both have the same last backup. A standby gets its keys back without an operator.
 func (s *State) recordRecoveryLoss(now int64) {
 	settings := s.Table.Settings
-	if settings.Level < role.HistoryLevel || settings.Fence.Standby() || s.Backups.GetNewestUnixMillis() == 0 {
+	if settings.Level < clusterlevel.History || settings.Fence.Standby() || s.Backups.GetNewestUnixMillis() == 0 {
 		return
 	}
 	note := &kringv1.LossNote{MomentUnixMillis: now}

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -13,7 +13,7 @@ import (
 
 // Each operation has an account of its moves, which is replicated, so that a new leader continues it. A stored move
 // (intents.go) names its open operations, and counts for them while HasArrived holds. The end of an operation adds
-// these moves to Operation.Moved. Below role.IntentLevel, that field counts each move when it begins.
+// these moves to Operation.Moved. Below clusterlevel.Intents, that field counts each move when it begins.
 
 // HasArrived reports whether the copy of a move counts as moved in p: it has all data and is on a node that is not
 // down, or a later move has replaced it.
@@ -109,7 +109,7 @@ func (s *State) countBegunMoves(index uint64, c *kringv1.ChangePartitionCommand,
 func CountsFor(t *ring.Table, open []*kringv1.Operation, op *kringv1.Operation, mv *kringv1.PlannedMove) bool {
 	// The total of an operation must not change with a pause, but old logs must keep their meaning.
 	isCause := func(o *kringv1.Operation) bool {
-		return mayCause(o, mv) && (o.GetState() == OpRunning || t.Settings.Level >= role.IntentLevel)
+		return mayCause(o, mv) && (o.GetState() == OpRunning || t.Settings.Level >= clusterlevel.Intents)
 	}
 	isNewerCause := func(o *kringv1.Operation) bool { return o.GetId() > op.GetId() && isCause(o) }
 	isInvolved := func(o *kringv1.Operation) bool { return involves(t, o, mv) }
@@ -121,7 +121,7 @@ func CountsFor(t *ring.Table, open []*kringv1.Operation, op *kringv1.Operation, 
 func involves(t *ring.Table, op *kringv1.Operation, mv *kringv1.PlannedMove) bool {
 	p, rereplicates := t.Partition(ring.PartitionID(mv.GetPartition())), mv.GetReason() == ring.ReasonRepair.String()
 	// Views add up joins, so a move between two nodes that join must count only once.
-	onlyReceives := op.GetKind() == OpJoin && t.Settings.Level >= role.IntentLevel
+	onlyReceives := op.GetKind() == OpJoin && t.Settings.Level >= clusterlevel.Intents
 	return slices.ContainsFunc(Subjects(op), func(id string) bool {
 		if !Leaves(op) {
 			return id == mv.GetTo() || id == mv.GetFrom() && !onlyReceives

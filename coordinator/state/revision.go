@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/ring"
 )
@@ -9,7 +10,8 @@ import (
 // then, the settings of a backup keep their old revision.
 func (s *State) bumpSettingsRevision(index uint64, before ring.Settings, wasRestored bool) {
 	now := s.Table.Settings
-	if now.Level < role.RevisionLevel || s.Restored != nil || !wasRestored && now.Revision != 0 && role.WithRevisedSettings(now, before) == now {
+	if now.Level < clusterlevel.Revisions || s.Restored != nil ||
+		!wasRestored && now.Revision != 0 && role.WithRevisedSettings(now, before) == now {
 		return
 	}
 	next := *s.Table

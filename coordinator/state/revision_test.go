@@ -7,7 +7,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -22,9 +22,9 @@ func TestRevisionRisesOnlyWithTheSettingsThatItDates(t *testing.T) {
 		s.Must(cmd)
 		return s.State.Table.Settings.Revision > before
 	}
-	require.False(t, rises(state.RaiseLevelTo(role.RevisionLevel-1)))
+	require.False(t, rises(state.RaiseLevelTo(clusterlevel.Revisions-1)))
 	require.False(t, rises(ttl("a")), "older coordinators would not do the same")
-	require.True(t, rises(state.RaiseLevelTo(role.RevisionLevel)))
+	require.True(t, rises(state.RaiseLevelTo(clusterlevel.Revisions)))
 	require.True(t, rises(ttl("b")))
 	require.False(t, rises(ttl("b")))
 	require.False(t, rises(statetest.RegisterCommand("", statetest.Member(1))))

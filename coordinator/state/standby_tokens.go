@@ -12,8 +12,9 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// A standby has tokens of its own, and copies of its source's. From role.StandbyRecordLevel on, the list of tokens says which are which. Nodes
-// keep that list, so a restore or a rebuild of the coordinators loses nothing of it. Below that level, only StandbyNote.tokens does.
+// A standby has tokens of its own, and copies of its source's. From clusterlevel.StandbyRecord on, the list of tokens
+// says which are which. Nodes keep that list, so a restore or a rebuild of the coordinators loses nothing of it. Below
+// that level, only StandbyNote.tokens does.
 
 func (s *State) isCopiedToken(t *kringv1.Token) bool {
 	_, noted := slices.BinarySearch(s.Standby.GetTokens(), t.GetName())
@@ -75,7 +76,7 @@ func (s *State) retireToken(old *kringv1.Token) {
 	}
 }
 
-// markCopiedTokens moves the origin of the tokens into their list, when the cluster reaches role.StandbyRecordLevel.
+// markCopiedTokens moves the origin of the tokens into their list, when the cluster reaches clusterlevel.StandbyRecord.
 func (s *State) markCopiedTokens(index uint64) {
 	if len(s.Standby.GetTokens()) == 0 || role.HasStandbyTokenFields(s.Access) {
 		return

@@ -138,7 +138,8 @@ func (q *queues) checkExpired(now time.Duration, c *client, w *waiter, ask bool)
 	switch {
 	case c.maxQueueDelay > 0 && now-w.arrivedAt > max(c.maxQueueDelay-q.socketDelay(now), shortWait):
 		return ErrOverload
-	case now+min(maxServiceReserve, (w.deadline-w.arrivedAt)/serviceReserveDivisor) >= w.deadline && !q.wasStuck(now, w):
+	case now+min(maxServiceReserve, (w.deadline-w.arrivedAt)/serviceReserveDivisor) >= w.deadline &&
+		!q.wasStuck(now, w):
 		return ErrQueueTimeout
 	case now >= w.deadline: // the cluster was stuck, and not overloaded
 		return context.DeadlineExceeded

@@ -12,9 +12,6 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// StandbyRecordLevel is the cluster level from which a standby keeps its record among its keys, and tokens say where they came from.
-const StandbyRecordLevel = 10
-
 // A cut of a read-only cluster is a lease. A standby relies on it for ReadOnlyLeaseDuration. A cluster with a continuous backup takes
 // writes again only ReadOnlyReleaseDelay after it has ended such cuts. The difference covers the clocks, and the way of the fence to the nodes.
 const (
@@ -42,7 +39,8 @@ func NewerFence(a, b ring.Fence) ring.Fence {
 	return b
 }
 
-// HasStandbyTokenFields reports whether a list of tokens has the fields that a standby sets from StandbyRecordLevel on.
+// HasStandbyTokenFields reports whether a list of tokens has the fields that a standby sets from
+// clusterlevel.StandbyRecord on.
 func HasStandbyTokenFields(list *kringv1.AccessList) bool {
 	return list.GetSourceUnixMillis() != 0 || len(list.GetRevoked()) > 0 || slices.ContainsFunc(list.GetTokens(), (*kringv1.Token).GetCopied)
 }

@@ -5,32 +5,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// RevisionLevel is the cluster level from which settings have a revision, and coordinators record the releases of
-// appliers and continuous backups.
-const RevisionLevel = 11
-
-// HistoryLevel is the cluster level from which coordinators keep their newest decisions, and notes of losses.
-const HistoryLevel = 12
-
-// FolderLevel is the cluster level from which nodes list folders.
-const FolderLevel = 12
-
-// RenewalLevel is the cluster level from which nodes mark the log entries that change only a TTL.
-const RenewalLevel = 12
-
-// AtomicRenewalLevel is the cluster level from which the parts of a transaction can have that mark too.
-const AtomicRenewalLevel = 13
-
-// PipelineLevel is the cluster level from which a write can name the request that must precede it in the log.
-const PipelineLevel = 14
-
-// IntentLevel is the cluster level from which coordinators keep the intent of each move, and count a copy for an
-// operation when it has arrived.
-const IntentLevel = 15
-
-// RefusalLevel is the cluster level from which nodes keep the refusals of a batch with an idempotency key.
-const RefusalLevel = 15
-
 // UncertainSettingsText begins the event of restored coordinators that have found different settings of unknown age.
 const UncertainSettingsText = "the restored coordinators cannot tell which settings are the newest"
 

@@ -165,9 +165,10 @@ func TestValidate(t *testing.T) {
 		"expiry of a value": {
 			Op: entry.OpExpire, Key: []byte("k"), Value: []byte("v"), Attributes: entry.Attributes{ExpiresMillis: 1},
 		},
-		"no number":         put(func(e *entry.Entry) { e.IsNumber, e.Value = true, []byte("007") }),
-		"number too large":  put(func(e *entry.Entry) { e.IsNumber, e.Value = true, []byte("9223372036854775808") }),
-		"no-op, short hash": {Op: entry.OpNoop, Idempotency: &entry.Idempotency{Key: []byte("k"), Hash: make([]byte, 7)}},
+		"no number":        put(func(e *entry.Entry) { e.IsNumber, e.Value = true, []byte("007") }),
+		"number too large": put(func(e *entry.Entry) { e.IsNumber, e.Value = true, []byte("9223372036854775808") }),
+		"no-op, short hash": {Op: entry.OpNoop,
+			Idempotency: &entry.Idempotency{Key: []byte("k"), Hash: make([]byte, 7)}},
 		"long idempotency key": put(func(e *entry.Entry) {
 			e.Idempotency = &entry.Idempotency{Key: make([]byte, 256), Hash: make([]byte, 8)}
 		}),

@@ -3,8 +3,8 @@ package client
 import (
 	"context"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/inorder"
-	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -126,10 +126,10 @@ var errDeferred = kverr.New(kverr.Conflict, "the write must wait for the previou
 func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *inorder.Write) (*kringv1.Response, error) {
 	// Larger values may take different streams, and would overtake each other. A touch logs a value of any size.
 	small := w.bytes < c.pool.limits.mediumValue() && q.op != kringv1.Op_OP_TOUCH
-	if q.condition == nil && small && c.HasLevel(role.PipelineLevel) {
+	if q.condition == nil && small && c.HasLevel(clusterlevel.Pipelines) {
 		w.pipelined = write
 	}
-	w.request.KeepRefusal = q.idempotencyKey != "" && c.HasLevel(role.RefusalLevel)
+	w.request.KeepRefusal = q.idempotencyKey != "" && c.HasLevel(clusterlevel.Refusals)
 	if first := write.InDoubt; first != nil {
 		w.requestID, w.request.KnownCommitted = first.Request, first.KnownCommitted
 		q.attemptNumber, q.attempts, q.inDoubt = 1, 1, true

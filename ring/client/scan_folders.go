@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -18,7 +18,7 @@ func (c *Client) checkSeparator(r *Range) error {
 	case r.Frozen != 0:
 		return kverr.New(kverr.BadRequest, "a frozen state has no folders: leave out the separator")
 	}
-	return c.requireLevel(role.FolderLevel, "listings with a separator")
+	return c.requireLevel(clusterlevel.Folders, "listings with a separator")
 }
 
 // countKeysAndFolders counts keys and folders. It must list them, because several nodes can have the same folder.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/keyfilter"
-	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -135,7 +135,7 @@ func (c *Client) checkWatch(r *Range, o WatchOptions) error {
 	case len(r.Separator) > 0:
 		return kverr.New(kverr.BadRequest, "a watch has no folders: leave out the separator")
 	case o.SkipRenewals:
-		return c.requireLevel(role.RenewalLevel, "watches without renewals")
+		return c.requireLevel(clusterlevel.Renewals, "watches without renewals")
 	}
 	return c.requireLevel(ring.WatchLevel, "watches")
 }

@@ -3,6 +3,8 @@ package concern
 import kringv1 "github.com/kringdb/kring/proto/kring/v1"
 
 // OfOverload returns the concern of a member that has recently refused so many requests a second for overload; none for 0.
+//
+// Deprecated: Use OfOverloadBy.
 func OfOverload(refusedPerSecond float64) []*kringv1.Concern {
 	return OfOverloadBy(refusedPerSecond, "")
 }

@@ -37,7 +37,8 @@ func warningsOf(path string, file []byte, values []fileSetting) (warnings []stri
 	for _, v := range values {
 		if reference := variableReference.FindString(v.value); reference != "" {
 			warnings = append(warnings, fmt.Sprintf(
-				"%s: line %d: %s: %s is used as it is, because the file does not expand variables: write the value, or set %s",
+				"%s: line %d: %s: %s is used as it is, because the file does not expand variables: write the value, "+
+					"or set %s",
 				path, v.line, v.name, reference, EnvVarName(v.name)))
 		}
 	}

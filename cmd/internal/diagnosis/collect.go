@@ -58,7 +58,8 @@ type collector struct {
 
 // Collect writes a zip archive to w. A member that does not answer is no error: the summary and missing.txt name it.
 func Collect(ctx context.Context, w io.Writer, config Config) (Summary, error) {
-	c := &collector{Config: config, gateways: map[string]string{}, removed: map[string]bool{}, archive: zip.NewWriter(w)}
+	c := &collector{Config: config, gateways: map[string]string{}, removed: map[string]bool{},
+		archive: zip.NewWriter(w)}
 	members, err := c.listMembers(ctx)
 	if err != nil {
 		return Summary{}, err

@@ -91,8 +91,8 @@ func TestBenchScenarioShowsItsFiles(t *testing.T) {
 	assert.Equal(t, out, again)
 }
 
-func TestTransferredSumsWhatNodesTookIn(t *testing.T) {
-	n, err := parseReceivedBytes(strings.NewReader(`# HELP x
+func TestParseReceivedBytes(t *testing.T) {
+	n, err := parseReceivedBytes(strings.NewReader(`# TYPE kring_node_transfer_bytes_total counter
 kring_node_transfer_bytes_total{cause="move",direction="in",via="snapshot"} 1.5e+06
 kring_node_transfer_bytes_total{cause="repair",direction="in",via="log"} 7
 kring_node_transfer_bytes_total{cause="repair",direction="out",via="log"} 9000
@@ -100,7 +100,7 @@ kring_node_transfer_bytes_total{cause="repair",direction="out",via="log"} 9000
 	require.NoError(t, err)
 	assert.EqualValues(t, 1_500_007, n)
 	_, err = parseReceivedBytes(strings.NewReader("x 1\n"))
-	assert.Error(t, err, "a node that does not tell is not one that took in nothing")
+	assert.Error(t, err, "a missing metric must not count as 0")
 }
 
 func TestOutOfPlace(t *testing.T) {

@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -11,9 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/scenarios"
@@ -219,24 +220,23 @@ func (c *scenarioCluster) fetchReceivedBytes(ctx context.Context, url string) (u
 
 // parseReceivedBytes returns how many bytes a node has received in transfers, according to its metrics.
 func parseReceivedBytes(r io.Reader) (uint64, error) {
-	sum, there := 0., false
-	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		labels, ok := strings.CutPrefix(lines.Text(), "kring_node_transfer_bytes_total{")
-		if !ok || !strings.Contains(labels, `direction="in"`) {
-			continue
-		}
-		v, err := strconv.ParseFloat(labels[strings.LastIndexByte(labels, ' ')+1:], 64)
-		if err != nil {
-			return 0, fmt.Errorf("metrics: %w", err)
-		}
-		sum, there = sum+v, true
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(r)
+	if err != nil {
+		return 0, fmt.Errorf("metrics: %w", err)
 	}
-	if !there && lines.Err() == nil {
+	transfers, sum := families["kring_node_transfer_bytes_total"].GetMetric(), 0.
+	if len(transfers) == 0 {
 		return 0, errors.New("metrics: nothing about transfers")
 	}
-	return uint64(sum), lines.Err()
+	for _, series := range transfers {
+		for _, label := range series.GetLabel() {
+			if label.GetName() == "direction" && label.GetValue() == "in" {
+				sum += series.GetCounter().GetValue()
+			}
+		}
+	}
+	return uint64(sum), nil
 }
 
 // Copies implements scenarios.Cluster.

@@ -22,7 +22,8 @@ func (c *CommonConfig) identityConcerns() []*kringv1.Concern {
 	out := c.Security.File.Concerns(time.Now())
 	if c.Security.AcceptPlain {
 		out = append(out, concern.New(concern.PlainConnections,
-			"once all members have an identity, restart them with --accept-insecure in place of --insecure, and then with neither",
+			"once all members have an identity, restart them with --accept-insecure in place of --insecure, and "+
+				"then with neither",
 			"has an identity, but also accepts connections without one"))
 	}
 	return out

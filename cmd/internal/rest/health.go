@@ -84,7 +84,7 @@ func (c *Client) StableHealthCheck(duration time.Duration) func(ctx context.Cont
 			since = now
 		}
 		if left := duration - now.Sub(since); left > 0 {
-			return false, fmt.Sprintf("healthy for %s without a break", duration), nil
+			return false, fmt.Sprintf("the cluster is healthy, and must stay so for %s", duration), nil
 		}
 		return true, "", nil
 	}

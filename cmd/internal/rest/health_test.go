@@ -105,7 +105,7 @@ func TestHealthNeedsAll(t *testing.T) {
 	require.Equal(t, "2 of 4 partitions are open", why)
 }
 
-func TestSteadyStartsAnewAfterAnyLookThatWasNot(t *testing.T) {
+func TestStableHealthCheckRestartsAfterAFailure(t *testing.T) {
 	d := &told{}
 	d.cluster, d.members = healthyCluster()
 	s := httptest.NewServer(d)
@@ -116,7 +116,7 @@ func TestSteadyStartsAnewAfterAnyLookThatWasNot(t *testing.T) {
 		ok, missing, err := look(t.Context())
 		require.NoError(t, err)
 		require.False(t, ok)
-		require.Contains(t, missing, "without a break")
+		require.Contains(t, missing, "must stay so")
 	}
 	ok, _, err := c.StableHealthCheck(0)(t.Context())
 	require.NoError(t, err)

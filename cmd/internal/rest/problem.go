@@ -90,7 +90,8 @@ func (p *Problem) Error() string {
 	return fmt.Sprintf("%s (%d %s)", text, p.Status, p.Code)
 }
 
-var errUnknownAuthority = errors.New("to trust the gateway's certificate, name the cluster's ca.pem with --ca or KRING_CA")
+var errUnknownAuthority = errors.New(
+	"to trust the gateway's certificate, name the cluster's ca.pem with --ca or KRING_CA")
 
 // Codes of problems that have their own exit codes.
 const (

@@ -67,7 +67,8 @@ func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.verified.recordSupported && slices.Contains(a.verified.committedRounds, 0) { // the standby has begun below role.StandbyRecordLevel
+	// The standby has begun below clusterlevel.StandbyRecord.
+	if a.verified.recordSupported && slices.Contains(a.verified.committedRounds, 0) {
 		if err := a.saveProgress(ctx, func(*progress) {}); err != nil {
 			return nil, err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -209,7 +209,7 @@ func TestFutureStandbyIsClosedBeforeTheFirstBackup(t *testing.T) {
 func TestRecordOfAnotherClusterCountsForNothing(t *testing.T) {
 	for name, id := range map[string]string{"named": "source", "of an older release": ""} {
 		t.Run(name, func(t *testing.T) {
-			followingAt(t, role.StandbyRecordLevel-1, func(t *testing.T, p *pair) {
+			followingAt(t, clusterlevel.StandbyRecord-1, func(t *testing.T, p *pair) {
 				value, err := proto.Marshal(&kringv1.StandbyRecord{
 					Progress: &progress{Source: "earlier", Round: 70}, Stamps: make([]uint64, 5), Promoted: true, ClusterId: id,
 				})

@@ -120,7 +120,7 @@ func EnableWrites(ctx context.Context, c Cluster) (*ReadOnlyResult, error) {
 
 // expireReadOnlyLease ends the cuts that call the cluster read-only, and waits until their lease is over. A later cut in the target would not
 // do, because a standby may read a replica of the target. It returns the targets whose continuous backups have saved nothing meanwhile.
-// Below role.StandbyRecordLevel, it only returns those that have saved such a cut.
+// Below clusterlevel.StandbyRecord, it only returns those that have saved such a cut.
 func expireReadOnlyLease(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, _ error) {
 	before := map[string]int64{}
 	without, with, err := awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool {

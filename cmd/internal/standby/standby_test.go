@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/ownkeys"
-	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -407,7 +407,7 @@ func TestMessagesStayBehind(t *testing.T) {
 
 func TestStandbyContinuesWhenItsLevelRises(t *testing.T) {
 	followingAt(t, ring.FenceLevel, func(t *testing.T, p *pair) {
-		p.locked(func() { require.NoError(t, p.standby.decide(state.RaiseLevelTo(role.StandbyRecordLevel))) })
+		p.locked(func() { require.NoError(t, p.standby.decide(state.RaiseLevelTo(clusterlevel.StandbyRecord))) })
 		settle()
 		p.applying.kill()
 		p.locked(func() { p.standby.replaceCoordinators(nil) })

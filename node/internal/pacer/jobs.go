@@ -13,7 +13,7 @@ const (
 	LogFile                 // fills the next file of the log with zeros; urgent if the log waits for it
 	Survey                  // measures the sizes of partitions; never urgent
 	Usage                   // serves "kring du"; urgent on an idle node
-	Listing                 // serves a costly listing or count; urgent on an idle node; the node sets its share by its processors
+	Listing                 // serves a costly listing or count with spare CPU time; urgent on an idle node
 	SmallListing            // the same for those that take one turn
 	Indexing                // reads keys for the range index; urgent on an idle node
 	AnswerGC                // deletes expired answers to idempotency keys; urgent if it falls behind
@@ -50,7 +50,8 @@ const nearlyStopped = 1e-4
 
 // pacingRule says how a job pauses.
 type pacingRule struct {
-	timeSlice time.Duration // the work between two pauses, for which a request may wait; timers are too coarse for less than 200 µs
+	// The work between two pauses, for which a request may wait; timers are too coarse for less than 200 µs.
+	timeSlice time.Duration
 	// The most that counts of one turn. A longer turn has waited for the disk, a lock or a processor, which is no work.
 	maxTurn          time.Duration
 	share            float64       // a part of a processor's time; 0: no pauses until GrantSpareCPU sets it
