@@ -8,7 +8,7 @@ import "github.com/kringdb/kring/internal/clusterlevel"
 // operator raises the level. After that, older members are refused.
 const NewestLevel = clusterlevel.Newest
 
-// The cluster levels of some additions. docs/deploy.md lists all levels.
+// The cluster levels of some additions. docs/reference/operations.md lists all levels.
 const (
 	TransactionLevel      = clusterlevel.Transactions
 	TokenLevel            = clusterlevel.Tokens

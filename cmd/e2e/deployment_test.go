@@ -142,6 +142,8 @@ func TestDeploymentGuide(t *testing.T) {
 		"Replaced the token shop")
 	require.NotContains(t, onWorkstation("kring token create other --admin --coordinator 10.0.0.1:7100"), "Replaced")
 	require.Contains(t, onWorkstation("KRING_CA= kring status || true"), "KRING_CA")
+	require.NotContains(t, onWorkstation("KRING_CA= kring wait --healthy --timeout 2s || true"), `\n`)
+	require.NotContains(t, onWorkstation("kring debug --profile 3s"), "missing", "a report takes longer than a hedge")
 	require.Contains(t, onWorkstation("kring status --addr http://10.0.0.1:8443 || true"), "write https:// in --addr")
 
 	h.startMember(h.adapt("gateway --id g4 --identity prod/gateway.pem --accept-insecure --http '' "+

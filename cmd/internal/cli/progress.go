@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -67,7 +68,7 @@ func WithWaitMessages(w io.Writer, condition WaitCondition) WaitCondition {
 		ok, missing, err := condition(ctx)
 		text := missing
 		if err != nil {
-			text = err.Error()
+			text = strings.ReplaceAll(err.Error(), "\n", "; ") // joined errors have a line each
 		}
 		if !ok && text != lastText && ctx.Err() == nil && (lastText == "" || time.Since(at) >= waitMessageInterval) {
 			lastText, at = text, time.Now()

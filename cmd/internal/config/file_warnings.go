@@ -43,7 +43,8 @@ func warningsOf(path string, file []byte, values []fileSetting) (warnings []stri
 		}
 	}
 	if place := secondDocument(text); place != "" {
-		warnings = append(warnings, path+": "+place+": only the first YAML document counts: delete the --- above it")
+		warnings = append(warnings,
+			path+": "+place+": only the first YAML document counts: delete the --- or ... above it")
 	}
 	return warnings, nil
 }

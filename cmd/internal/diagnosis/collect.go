@@ -168,13 +168,19 @@ func (c *collector) fetchReport(ctx context.Context, m Member) (*Report, error) 
 	if err == nil || m.Role != "gateway" || address == "" {
 		return report, err
 	}
-	// The address has no scheme. Over a network, the client sends the token only with HTTPS.
-	direct, err := rest.NewWithOptions([]string{"https://" + address, "http://" + address}, c.Options)
-	if err != nil {
-		return nil, err
+	// The address has no scheme. One client with both would take a slow report for a reason to try the other one.
+	ask := func(scheme string) error {
+		direct, err := rest.NewWithOptions([]string{scheme + address}, c.Options)
+		if err != nil {
+			return err
+		}
+		defer direct.Close()
+		return direct.JSON(ctx, reportPath, query, report)
 	}
-	defer direct.Close()
-	return report, direct.JSON(ctx, reportPath, query, report)
+	if err = ask("https://"); errors.Is(err, http.ErrSchemeMismatch) {
+		err = ask("http://") // over a network, the client then sends no token
+	}
+	return report, err
 }
 
 func (c *collector) recordMissing(what, why string) {
