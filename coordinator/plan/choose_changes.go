@@ -26,38 +26,33 @@ const (
 	numPriorities         = priorityBalance + 1
 )
 
-// A small copy takes only a part of a slot among the moves: one of partsPerSlot for each bytesPerSlotPart. So one decision
-// starts many small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive
-// only TransfersPerNode snapshots at once.
+// A small copy takes only a part of a slot among the moves: an eighth for each MiB. So one decision starts many small
+// copies, whose decisions would otherwise cost more than their data. Nodes still send and receive only
+// TransfersPerNode snapshots at once.
 const (
-	partsPerSlot     = 8
-	bytesPerSlotPart = 1 << 20
+	partsPerSlot, partsPerSmallCopy = 32, 4
+	smallCopyBytes                  = 1 << 20
 )
 
-// slotPartsOfCopy returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves,
-// each copy takes a whole slot.
-func (in *Input) slotPartsOfCopy(p ring.PartitionID) uint32 {
-	r := in.Rebalance
-	if r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
+// partsOf returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves, each copy
+// takes a whole slot. Beside clients, a copy of one chunk takes a single part, because it mostly waits for their slower
+// decisions. As many larger copies would fill the joiner's disk queue.
+func (s *moveSlots) partsOf(p ring.PartitionID) uint32 {
+	r := s.input.Rebalance
+	bytes, measured := s.input.Measured[p]
+	switch {
+	case !measured, r.GetTransfersPerNode() < state.DefaultTransfersPerNode, r.GetTransfers() < state.DefaultTransfers:
 		return partsPerSlot
+	case s.hasClients && bytes <= movecost.BusyChunkBytes:
+		return 1
 	}
-	bytes, ok := in.Measured[p]
-	if !ok {
-		return partsPerSlot
-	}
-	return uint32(min(bytes/bytesPerSlotPart+1, partsPerSlot))
+	return uint32(min((bytes/smallCopyBytes+1)*partsPerSmallCopy, partsPerSlot))
 }
 
 // While clients send requests, a node has only slotsUnderLoad moves in progress: one sends its data while the other one is
 // decided. More would share the same budget, so each would end later, and a move gives relief only at its end.
 // Re-replications may take twice as many slots.
 const slotsUnderLoad = 2
-
-// isTinyCopy reports whether a copy of p fits into one chunk of a snapshot. Such a move mostly waits for decisions, so
-// slotsUnderLoad does not apply to it. As many larger copies would fill the joiner's disk queue.
-func (in *Input) isTinyCopy(p ring.PartitionID) bool {
-	return in.slotPartsOfCopy(p) == 1 && in.Measured[p] <= movecost.BusyChunkBytes
-}
 
 // moveSlots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the
 // total.
@@ -81,7 +76,7 @@ func newMoveSlots(in *Input, hasClients bool) *moveSlots {
 // acquire counts a move. After a restart, all copies of a node may catch up at the same time. Only maxPartsPerNode of them
 // count towards the total: the node runs no more at once, so re-replications elsewhere need not wait for the others.
 func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
-	parts := s.input.slotPartsOfCopy(p.ID)
+	parts := s.partsOf(p.ID)
 	if s.incomingParts[to] < s.maxPartsPerNode {
 		s.usedParts += parts
 	}
@@ -90,10 +85,9 @@ func (s *moveSlots) acquire(p *ring.Partition, to ring.NodeID) {
 }
 
 // maxPartsPerNodeFor returns how many parts of a slot each node has for moves of a priority.
-// For tiny, see isTinyCopy.
-func (s *moveSlots) maxPartsPerNodeFor(at movePriority, tiny bool) uint32 {
+func (s *moveSlots) maxPartsPerNodeFor(at movePriority) uint32 {
 	switch {
-	case !s.hasClients, tiny:
+	case !s.hasClients:
 		return s.maxPartsPerNode
 	case at < priorityDrain:
 		return min(s.maxPartsPerNode, 2*slotsUnderLoad*partsPerSlot)
@@ -103,7 +97,7 @@ func (s *moveSlots) maxPartsPerNodeFor(at movePriority, tiny bool) uint32 {
 
 func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriority) bool {
 	busiest := max(s.incomingParts[to], s.outgoingParts[p.Primary.Node])
-	return s.usedParts < s.maxPartsInCluster && busiest < s.maxPartsPerNodeFor(at, s.input.isTinyCopy(p.ID))
+	return s.usedParts < s.maxPartsInCluster && busiest < s.maxPartsPerNodeFor(at)
 }
 
 // chooseChanges selects the changes to decide now. Surplus copies leave, and joiners start in the order of their
@@ -123,8 +117,8 @@ func (m *Plan) chooseChanges(in *Input) {
 		v.skipReasons.laggingCopy, v.skipReasons.blockedReceiver = waitReason{}, waitReason{}
 		for _, r := range v.sidelinedCopies {
 			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a slot only at its own node
-				used.incomingParts[r.Node] += in.slotPartsOfCopy(p.ID)
-				rereplicating.incomingParts[r.Node] += in.slotPartsOfCopy(p.ID)
+				used.incomingParts[r.Node] += used.partsOf(p.ID)
+				rereplicating.incomingParts[r.Node] += used.partsOf(p.ID)
 				v.skipReasons.laggingCopy = m.member(r).lagReason()
 			}
 		}
@@ -179,7 +173,7 @@ func (s *moveSlots) sortBySenders(queue []ring.PartitionID) {
 	for _, id := range queue {
 		sender := s.input.Table.Partitions[id].Primary.Node
 		turns[id] = taken[sender]
-		taken[sender] += s.input.slotPartsOfCopy(id)
+		taken[sender] += s.partsOf(id)
 	}
 	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
 }

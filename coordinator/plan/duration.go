@@ -40,7 +40,8 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 	}
 	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
-	plans, ofPartition, allTiny := 1, map[ring.PartitionID]int{}, true
+	plans, ofPartition := 1, map[ring.PartitionID]int{}
+	limits, rate := newMoveSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
 	for i := range moves {
 		mv := &moves[i]
 		primary := in.Table.Partitions[mv.Partition].Primary
@@ -52,12 +53,11 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		}
 		ofPartition[mv.Partition]++
 		plans = max(plans, ofPartition[mv.Partition])
-		own, charged := uint64(in.slotPartsOfCopy(mv.Partition)), mv.Bytes+copyCost
+		own, charged := uint64(limits.partsOf(mv.Partition)), mv.Bytes+copyCost
 		if m.sendsFromLog(primary.Node, mv.Partition) {
 			charged = mv.Bytes
 		}
 		copies, parts, all = copies+1, parts+own, all+charged
-		allTiny = allTiny && in.isTinyCopy(mv.Partition)
 		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
 			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/m.firstReportedCPUQuota(node, primary.Node)))
@@ -65,8 +65,7 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
 	}
-	limits, rate := newMoveSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance, allTiny))
+	ofNode := uint64(limits.maxPartsPerNodeFor(priorityBalance))
 	rounds := max(max(sent.highest, received.highest)/ofNode, parts/uint64(limits.maxPartsInCluster))
 	// A node sends only while one of its moves has a slot.
 	senders := min(uint64(limits.maxPartsInCluster), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)

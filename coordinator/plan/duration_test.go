@@ -43,6 +43,14 @@ func TestLeastDuration(t *testing.T) {
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
 	require.Equal(t, 50*(2*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
 
+	in := &Input{Table: table, Rebalance: state.WithDefaults(nil), Measured: map[ring.PartitionID]uint64{}}
+	for i := range moves {
+		in.Measured[ring.PartitionID(i)], moves[i].Bytes = 1, 1
+	}
+	tiny := m.LeastDuration(in, moves, 0)
+	in.Measured[0] = 200 << 10
+	require.Equal(t, tiny, m.LeastDuration(in, moves, 0), "a larger copy does not slow the tiny ones down")
+
 	for i := range moves {
 		moves[i].From, moves[i].To = table.Partitions[0].Primary, ring.Replica{}
 	}

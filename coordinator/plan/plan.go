@@ -119,7 +119,7 @@ type partitionTarget struct {
 
 // isSizeOutdated reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
 func (t *partitionTarget) isSizeOutdated(bytes uint64) bool {
-	return bytes > t.bytes+t.bytes/8+bytesPerSlotPart
+	return bytes > t.bytes+t.bytes/8+smallCopyBytes
 }
 
 // copyBytesOf returns the size of a copy; 0: unknown.
