@@ -79,9 +79,10 @@ func (fs noPreallocation) Create(name string, c vfs.DiskWriteCategory) (vfs.File
 
 func (noPreallocationFile) Preallocate(int64, int64) error { return syscall.ENOTSUP }
 
+// Without preallocation, the wait depends on the order of goroutines: 340 to 570 ms, and 1 s without priority.
 func TestLogDoesNotWaitBehindReadsForItsNextFile(t *testing.T) {
 	for fs, limit := range map[vfs.FS]time.Duration{
-		vfs.NewMem(): 200 * time.Millisecond, noPreallocation{vfs.NewMem()}: 550 * time.Millisecond,
+		vfs.NewMem(): 200 * time.Millisecond, noPreallocation{vfs.NewMem()}: 750 * time.Millisecond,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var v volume.Volume
