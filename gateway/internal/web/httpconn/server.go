@@ -64,6 +64,7 @@ func New(c *core.Core, handler http.Handler, config Config) *Server {
 		ConnContext: connContext,
 		ConnState:   s.connState,
 	}
+	limitHeadersOnlyBySize(s.http)
 	return s
 }
 
