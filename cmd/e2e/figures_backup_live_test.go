@@ -87,19 +87,28 @@ func trimmedLog(t *testing.T) {
 	o, dir := startOperated(t, 1, 4), t.TempDir()
 	o.limit(t, func(l *api.Limits) { l.Guard.Off = true })
 	o.fill(t, 30_000)
-	var moments atomic.Int64
-	counted := func(path string, body []byte) bool { return atMoment(path, body) && moments.Add(1) > 0 }
-	_, err := o.disturb(t, o.bases[0], counted, func(*exec.Cmd) {
+	// The command repeats the request that the proxy holds, so only a moment after a further page is a later one.
+	var trimmed, scanned, laterMoment atomic.Bool
+	watched := func(path string, body []byte) bool {
+		if path == api.BackupPagePath && trimmed.Load() {
+			scanned.Store(true)
+		}
+		if atMoment(path, body) && scanned.Load() {
+			laterMoment.Store(true)
+		}
+		return atMoment(path, body)
+	}
+	_, err := o.disturb(t, o.bases[0], watched, func(*exec.Cmd) {
 		o.ok(t, "del", "--prefix", "users/000001")
 		o.ok(t, "put", "users/00020000", "changed")
 		for range 1300 { // the history has at most 1 GiB
 			_, err := o.rest[0].Put(t.Context(), []byte("large"), make([]byte, 1<<20), rest.PutOptions{})
 			require.NoError(t, err)
 		}
-		moments.Store(0) // the command has repeated the request that the proxy holds
+		trimmed.Store(true)
 	}, "backup", dir, "--timeout", "10m", "--addr")
 	require.NoError(t, err)
-	require.Positive(t, moments.Load(), "the backup scans again, and chooses a later moment")
+	require.True(t, laterMoment.Load(), "the backup scans again, and chooses a later moment")
 	o.ok(t, "restore", dir, "--to-prefix", "old/")
 	require.Equal(t, o.digest(t, "users/"), o.digest(t, "old/users/"))
 }
