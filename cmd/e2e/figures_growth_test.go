@@ -89,6 +89,11 @@ func (runs growthRuns) failed() (failed uint64) {
 	return failed
 }
 
+// reportFailures adds the goal that no request fails.
+func (runs growthRuns) reportFailures(t *testing.T, out sheet.Table) {
+	sheet.Goal(t, out.Sheet, "failed requests", fmt.Sprint(runs.failed()), "0", runs.failed() == 0)
+}
+
 var growthColumns = []string{
 	"nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed",
 }
@@ -126,6 +131,7 @@ func newGrowthSheet(t *testing.T, name string) (out sheet.Table, times int) {
 // figureGrowth changes clusters at a part of their capacity, and above it.
 func figureGrowth(t *testing.T) {
 	out, times := newGrowthSheet(t, "rebalance")
+	var all growthRuns
 	for _, row := range []struct {
 		growth
 		load float64
@@ -142,7 +148,9 @@ func figureGrowth(t *testing.T) {
 		name := fmt.Sprintf("%v at %s: p99, relative to the higher of before and after", row.growth, loadText(row.load))
 		atMost(t, out.Sheet, name,
 			runs.median(t, func(r *grown) float64 { return r.During.P99 / max(r.Before.P99, r.After.P99) }), 1.5)
+		all = append(all, runs...)
 	}
+	all.reportFailures(t, out)
 }
 
 // figureGrowthPicture draws the README's picture, of the run with the median gain. Its callers send as fast as the
@@ -166,7 +174,7 @@ func figureGrowthPicture(t *testing.T) {
 		func(r *grown) float64 { return r.During.PerSecond / r.Before.PerSecond }, 0.97)
 	atLeast(fmt.Sprintf("rate %d to %d s after the join, relative to before", growthAfter-growthLevel, growthAfter),
 		(*grown).gain, 1.6)
-	sheet.Goal(t, out.Sheet, "failed requests", fmt.Sprint(runs.failed()), "0", runs.failed() == 0)
+	runs.reportFailures(t, out)
 
 	slices.SortFunc(runs, func(a, b *grown) int { return cmp.Compare(a.gain(), b.gain()) })
 	r := runs[(len(runs)-1)/2]
