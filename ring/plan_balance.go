@@ -6,7 +6,7 @@ import (
 )
 
 // dropSurplus removes copies from partitions that have too many, joiners included. This is the last step of a move. A
-// plan removes at most one copy with data from a partition, and never the last one.
+// plan removes at most one live copy with data from a partition, and never the last one.
 func (p *placer) dropSurplus() {
 	for _, part := range p.large.parts { // first, because the bounds of the others follow from them
 		p.dropSurplusOf(part)
@@ -22,7 +22,8 @@ func (p *placer) dropSurplus() {
 func (p *placer) dropSurplusOf(part *placedPartition) {
 	for !part.offline && !part.keepsSource && part.fullyReplicated && len(part.holders) > p.copiesPerPartition {
 		h := p.pickCopyToEvict(part, func(holder) bool { return true })
-		if h.hasData && (!p.mayEvict(part, h) || part.copiesWithData() == 1) {
+		isLiveCopy := h.hasData && p.nodes[h.node].alive
+		if isLiveCopy && (!p.mayEvict(part, h) || part.copiesWithData() == 1) {
 			return
 		}
 		p.removeCopy(part, h.node)

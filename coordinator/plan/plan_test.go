@@ -126,6 +126,26 @@ func TestRereplication(t *testing.T) {
 	}
 }
 
+// A copy leaves only if all copies of the target are alive. So the target must not keep a surplus copy that is down.
+func TestSurplusCopiesThatAreDownLeaveTogether(t *testing.T) {
+	for name, test := range map[string]struct {
+		failed []ring.NodeID
+		copies int
+	}{
+		"live copies leave one at a time": {nil, 3},
+		"both surplus copies are down":    {[]ring.NodeID{"c", "d"}, 2},
+		"too few copies are alive":        {[]ring.NodeID{"b", "c", "d"}, 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB, rC, rD)})
+			table.Settings.Replicas, table.Settings.MinInSync = 2, 1
+			after := applyChanges(t, table, planOf(t, table, viewOf(table, Failed, test.failed...), nil).changes)
+			require.Len(t, after.Partitions[0].InSync, test.copies)
+			require.Contains(t, after.Partitions[0].InSync, rA)
+		})
+	}
+}
+
 // TestRestartWithAFullDiskMovesNoData: a clean stop makes all copies of a node joiners. They count until the node returns or is out.
 func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
 	table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB), Joining: reps(rC)})
