@@ -247,7 +247,7 @@ func TestTheNextGatewayIsAsked(t *testing.T) {
 	a.stop()
 	s = until(t, w, "the second answers", func(s *Snapshot) bool { return s.Cluster.Value.ClusterID == "b" })
 	require.Equal(t, 1, s.CurrentGateway)
-	require.Equal(t, "connection refused", s.Gateways[0].Error)
+	require.NotEmpty(t, s.Gateways[0].Error) // a request that meets the stop gets a reset instead of a refusal
 	require.Empty(t, s.Gateways[1].Error)
 	c.tell(512)
 	s = until(t, w, "events continue", func(s *Snapshot) bool { return len(s.Events) > 1 })
