@@ -201,6 +201,8 @@ func (a *application) p99() time.Duration { return a.latencies[(len(a.latencies)
 // or on a busy machine. Then they declare their timeout.
 func (c *cell) loadWithLongTimeout(callers, rounds int, length time.Duration) {
 	a := c.application("patient", 2*time.Minute)
+	// Otherwise the pool also opens spare connections. They can fill the accept queue, which then refuses callers.
+	a.client.Transport.(*http.Transport).MaxConnsPerHost = callers
 	a.declared = len(c.value) > 100 || !c.idle
 	for range rounds {
 		loop(callers, length, a.put)
