@@ -65,6 +65,7 @@ func (h *heartbeatTracker) healthView(t *ring.Table, gossipAlive func(ring.NodeI
 	}
 	maps.DeleteFunc(h.readdedByPrimary, func(id ring.NodeID, _ bool) bool { return v[id].Health != plan.Failed })
 	h.recordSidelinedCopies(t, v)
+	h.recordOpeningNodes(t, v)
 	return v
 }
 

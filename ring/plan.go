@@ -135,7 +135,8 @@ type PlanOptions struct {
 // order of any input. The rules, the most important first:
 //
 //  1. Every surviving copy stays, except for the moves below. A partition takes part in at most one move in a plan, and
-//     only if its in-sync set is complete and alive. So a plan costs at most one copy of three.
+//     only if its in-sync set is complete and alive. So a plan costs at most one live copy of three. Surplus copies
+//     that are down may leave together.
 //  2. Joiners count as copies, so a plan continues the moves in progress instead of choosing other nodes. If a
 //     partition has too many copies with them, the one that its Intent names leaves, or else the one that it needs
 //     least. Missing copies are refilled, in

@@ -241,8 +241,8 @@ func (p *placer) movable(part *placedPartition, h holder) bool {
 	return p.initialLayout || !h.hasData && !h.joining || h.hasData && part.stable && p.mayEvict(part, h)
 }
 
-// mayEvict reports whether part may lose h, a copy with data. It loses one in each plan. A yielding sidelined copy may be the second,
-// because the first cannot leave while the sidelined copy is behind.
+// mayEvict reports whether part may lose h, a live copy with data: only as the first copy that it loses in this plan. A
+// yielding sidelined copy may be the second, because the first cannot leave while the sidelined copy is behind.
 func (p *placer) mayEvict(part *placedPartition, h holder) bool {
 	n := &p.nodes[h.node]
 	return !part.copyEvicted || n.standing == StandingAside && !n.hasShare && part.copiesWithData() > 1

@@ -50,11 +50,12 @@ func checkPlacement(t testing.TB, table *Table, options PlanOptions, p *Partitio
 		require.Equal(t, p.InSync, placed.Holders)
 		return
 	}
-	evicted := len(without(survivors, placed.Holders))
-	if evicted > 1 {
-		t.Errorf("partition %d loses %d surviving copies in one plan", p.ID, evicted)
+	isDown := func(r Replica) bool { return table.Member(r.Node).State == MemberDown }
+	evicted := without(survivors, placed.Holders)
+	if lost := alive - len(slices.DeleteFunc(without(survivors, evicted), isDown)); lost > 1 {
+		t.Errorf("partition %d loses %d live copies in one plan", p.ID, lost)
 	}
-	if evicted == 1 && alive < want {
+	if len(evicted) > 0 && alive < want {
 		t.Errorf("partition %d loses a copy although only %d of %d are alive", p.ID, alive, want)
 	}
 	if !slices.Contains(survivors, placed.Primary) || !slices.Contains(placed.Holders, placed.Primary) {
@@ -73,7 +74,7 @@ func checkPlacement(t testing.TB, table *Table, options PlanOptions, p *Partitio
 			t.Errorf("partition %d: new copy on %s, which cannot take one", p.ID, r)
 		}
 	}
-	if placed.Reason == ReasonNone && (evicted > 0 || len(placed.Adds(p)) > 0 || placed.Primary != p.Primary) {
+	if placed.Reason == ReasonNone && (len(evicted) > 0 || len(placed.Adds(p)) > 0 || placed.Primary != p.Primary) {
 		t.Errorf("partition %d changes without a reason", p.ID)
 	}
 }

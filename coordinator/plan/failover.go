@@ -17,7 +17,7 @@ import (
 //     while it has fewer primaries than its share. Otherwise the node with the fewest primaries for its share is chosen.
 //   - Lost replicas leave the in-sync set while at least min_insync replicas stay: first those whose disk is gone, then
 //     the old primary. If its node still has the disk, the replica becomes a joiner and returns automatically. If fewer
-//     than min_insync live replicas are left, or only one, it stays in sync: see demote.
+//     than min_insync live replicas are left, or only one, it stays in sync: see mayDropSilent.
 //   - A partition without a live in-sync replica stays unchanged, so that the first replica to return can continue.
 //
 // preferred may be nil.
@@ -72,26 +72,11 @@ func hasLostReplica(t *ring.Table, living map[ring.Replica]bool, p *ring.Partiti
 
 // removeLostReplicas removes lost replicas from p's in-sync set as far as min_insync allows, and joiners whose disk is gone. p's
 // primary stays. It returns the node of the first replica removed from the in-sync set, or "".
-//
-// If too few live replicas are left to serve, a smaller set would not help, so replicas that may return stay in it. The
-// same applies if only one live replica is left. It may have just started with an older copy of its data directory
-// (rule 27). It decides itself when to continue without the others.
-//
-// Suspect replicas do not count as live. If all nodes fail together, their failures are noticed one after the other.
-// Demoting the first would make the partition wait for the others after the restart.
 func removeLostReplicas(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (first ring.NodeID) {
 	p.Joining = slices.DeleteFunc(p.Joining, func(r ring.Replica) bool { return !t.Holds(r) })
-	var lost []ring.Replica
-	live := 0
-	for _, r := range p.InSync {
-		switch {
-		case r != p.Primary && v.isLost(t, r):
-			lost = append(lost, r)
-		case v[r.Node].Health == Healthy:
-			live++
-		}
-	}
-	if live < max(2, int(t.Settings.MinInSync)) {
+	stays := func(r ring.Replica) bool { return r == p.Primary || !v.isLost(t, r) }
+	lost := slices.DeleteFunc(slices.Clone(p.InSync), stays)
+	if !v.mayDropSilent(t, p.InSync) {
 		lost = slices.DeleteFunc(lost, t.Holds)
 	}
 	rank := func(r ring.Replica) int {
@@ -117,6 +102,20 @@ func removeLostReplicas(t *ring.Table, v View, p *ring.Partition, oldPrimary rin
 		}
 	}
 	return first
+}
+
+// mayDropSilent reports whether replicas that are silent, but may return, may leave an in-sync set in which those of
+// remaining stay. Failovers and plans both obey it.
+//
+// If too few healthy replicas remain to serve, a smaller set would not help. The same applies if only one remains. It
+// may have just started with an older copy of its data directory (rule 27), and decides itself when to continue
+// without the others.
+//
+// Suspect replicas do not count. If all nodes fail together, their failures are noticed one after the other.
+// Demoting the first would make the partition wait for the others after the restart.
+func (v View) mayDropSilent(t *ring.Table, remaining []ring.Replica) bool {
+	healthy := Filter(remaining, func(r ring.Replica) bool { return t.Holds(r) && v[r.Node].Health == Healthy })
+	return len(healthy) >= max(2, int(t.Settings.MinInSync))
 }
 
 // primaryCounts counts the primaries on each node.

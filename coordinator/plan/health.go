@@ -35,6 +35,9 @@ type Condition struct {
 	Reporters int
 	// MayRun: even if it is silent, its process may only lack CPU time.
 	MayRun bool
+	// Opening: it is not known to serve all partitions of which it is the primary. It is set only if
+	// Settings.Replicas is 1.
+	Opening bool
 	// Follows has the partitions in which it is a sidelined copy that follows the log closely.
 	Follows PartitionSet
 }

@@ -166,12 +166,19 @@ func (m *Plan) desiredPrimaryOf(p *ring.Partition, target *partitionTarget, v *p
 // mayRemoveCopies reports whether the copies that leave p may do so now. The remaining ones must have all data, and be enough to serve. If
 // they need a sidelined copy for that, its primary adds it to the in-sync set.
 func (d *partitionDiff) mayRemoveCopies(in *Input, p *ring.Partition) bool {
-	if d.removable != removeCopies || len(d.sidelinedCopies) == 0 {
+	if d.removable != removeCopies {
 		return true
 	}
-	settings := in.Table.Settings
-	return len(Without(p.InSync, d.toRemove...)) >= int(max(settings.MinInSync, min(settings.Replicas, 2))) &&
-		!d.skipReasons.laggingCopy.blocks()
+	t, remaining := in.Table, Without(p.InSync, d.toRemove...)
+	isSilent := func(r ring.Replica) bool { return p.IsInSync(r) && t.Holds(r) && in.View[r.Node].Health != Healthy }
+	if slices.ContainsFunc(d.toRemove, isSilent) && !in.View.mayDropSilent(t, remaining) {
+		return false
+	}
+	if len(remaining) < 2 && in.View[p.Primary.Node].Opening && !p.Released {
+		return false // only an opening or a handover shows that the primary's log is complete (rule 27)
+	}
+	needed := int(max(t.Settings.MinInSync, min(t.Settings.Replicas, 2)))
+	return len(d.sidelinedCopies) == 0 || len(remaining) >= needed && !d.skipReasons.laggingCopy.blocks()
 }
 
 // withoutRemovable returns p without the copies that may leave, and the reason.

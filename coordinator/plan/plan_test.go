@@ -126,22 +126,50 @@ func TestRereplication(t *testing.T) {
 	}
 }
 
-// A copy leaves only if all copies of the target are alive. So the target must not keep a surplus copy that is down.
-func TestSurplusCopiesThatAreDownLeaveTogether(t *testing.T) {
+// Surplus copies that are down leave together, because a copy leaves only if all copies of the target are alive. They
+// stay unless two healthy copies remain: a single one may be an older copy of its data directory (rule 27).
+func TestSurplusCopiesThatAreDown(t *testing.T) {
 	for name, test := range map[string]struct {
-		failed []ring.NodeID
-		copies int
+		replicas        uint32
+		failed, suspect []ring.NodeID
+		copies          int
 	}{
-		"live copies leave one at a time": {nil, 3},
-		"both surplus copies are down":    {[]ring.NodeID{"c", "d"}, 2},
-		"too few copies are alive":        {[]ring.NodeID{"b", "c", "d"}, 4},
+		"live copies leave one at a time": {2, nil, nil, 3},
+		"both surplus copies are down":    {2, []ring.NodeID{"c", "d"}, nil, 2},
+		"too few copies are alive":        {2, []ring.NodeID{"b", "c", "d"}, nil, 4},
+		"a copy that stays is suspect":    {2, []ring.NodeID{"c", "d"}, []ring.NodeID{"b"}, 4},
+		"a single copy would stay":        {1, []ring.NodeID{"b", "c", "d"}, nil, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB, rC, rD)})
-			table.Settings.Replicas, table.Settings.MinInSync = 2, 1
-			after := applyChanges(t, table, planOf(t, table, viewOf(table, Failed, test.failed...), nil).changes)
+			table.Settings.Replicas, table.Settings.MinInSync = test.replicas, 1
+			v := viewOf(table, Failed, test.failed...)
+			for _, id := range test.suspect {
+				v[id] = Condition{Health: Suspect}
+			}
+			after := applyChanges(t, table, planOf(t, table, v, nil).changes)
 			require.Len(t, after.Partitions[0].InSync, test.copies)
 			require.Contains(t, after.Partitions[0].InSync, rA)
+		})
+	}
+}
+
+// A restarted primary may lack writes that the other copy has, until it has compared their logs.
+func TestTheSecondCopyStaysWhileThePrimaryOpens(t *testing.T) {
+	for name, test := range map[string]struct {
+		opening, released bool
+		copies            int
+	}{
+		"the primary opens":     {true, false, 2},
+		"the primary serves":    {false, false, 1},
+		"it was handed the log": {true, true, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			table := drained(testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB), Released: test.released}), "b")
+			table.Settings.Replicas, table.Settings.MinInSync = 1, 1
+			v := viewOf(table, Healthy)
+			v["a"] = Condition{Opening: test.opening}
+			require.Len(t, applyChanges(t, table, planOf(t, table, v, nil).changes).Partitions[0].InSync, test.copies)
 		})
 	}
 }
@@ -226,6 +254,10 @@ func TestRereplicationHoldsForAnyTable(t *testing.T) {
 			})
 			// If the primary's copy is the one to leave, it stays until another replica can take over.
 			stays := slices.Contains(planOf(t, table, v, out).targets[i].holders, p.Primary)
+			hasSuspect := countHealthy(table, v, p.InSync) < len(living(table, v, p.InSync))
+			if countHealthy(table, v, p.InSync) < len(p.InSync) && (table.Settings.Replicas == 1 || hasSuspect) {
+				continue // the primary decides when to continue without the others
+			}
 			if s.liveCopies >= int(table.Settings.Replicas) && (canLead || stays && table.Settings.Replicas > 1 && table.Member(p.Primary.Node).State != ring.MemberDraining) {
 				require.LessOrEqual(t, len(p.InSync)+len(p.Joining), int(table.Settings.Replicas), "%+v", p)
 			}
@@ -246,6 +278,10 @@ func handOverNeeded(t *rapid.T, table *ring.Table, v View, out map[ring.NodeID]b
 	return table
 }
 
+func countHealthy(table *ring.Table, v View, set []ring.Replica) int {
+	return len(Filter(living(table, v, set), func(r ring.Replica) bool { return v[r.Node].Health == Healthy }))
+}
+
 // mayJoin reports whether m may get a copy. A disk that is low takes only those of re-replications.
 func mayJoin(v View, m *ring.Member, rereplications bool) bool {
 	c := v[m.Node]
@@ -258,6 +294,11 @@ func checkRereplication(t *rapid.T, before, after *ring.Table, v View) {
 		require.Equal(t, old.Primary, now.Primary)
 		least := min(len(living(before, v, old.InSync)), int(after.Settings.Replicas))
 		require.GreaterOrEqual(t, len(living(after, v, now.InSync)), least, "a living copy was given up")
+		for _, r := range Without(old.InSync, now.InSync...) {
+			if before.Holds(r) && v[r.Node].Health != Healthy {
+				require.GreaterOrEqual(t, countHealthy(after, v, now.InSync), 2, "%s may have had more writes", r)
+			}
+		}
 		for _, r := range now.Joining {
 			if !old.IsJoining(r) {
 				rereplications := len(living(before, v, old.InSync)) < int(after.Settings.Replicas)

@@ -118,7 +118,10 @@ func (m *Plan) isInputUnchanged(before, in *Input) bool {
 	return before.Table == in.Table && before.HasClients == in.HasClients &&
 		proto.Equal(before.Rebalance, in.Rebalance) &&
 		sameNodes(before.Held, in.Held) && before.Weights.Equal(&in.Weights) && slices.Equal(m.members, membersOf(in)) &&
-		!slices.ContainsFunc(m.members, func(c planMember) bool { return before.View[c.Node].Follows != in.View[c.Node].Follows })
+		!slices.ContainsFunc(m.members, func(c planMember) bool {
+			was, is := before.View[c.Node], in.View[c.Node]
+			return was.Follows != is.Follows || was.Opening != is.Opening
+		})
 }
 
 func sameNodes(a, b map[ring.NodeID]bool) bool {

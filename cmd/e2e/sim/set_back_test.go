@@ -217,3 +217,28 @@ func TestReleaseBeforeTheNextBackupCoversOneLoss(t *testing.T) {
 		})
 	}
 }
+
+// The only copy that stays must be a complete one, although the primary restarts from an older disk.
+func TestSetBackNodeDoesNotBecomeTheOnlyCopy(t *testing.T) {
+	for _, nodes := range []int{2, 3} {
+		for _, delay := range []time.Duration{0, 20 * time.Second} {
+			t.Run(fmt.Sprintf("%d nodes, the others start after %v", nodes, delay), func(t *testing.T) {
+				s := shape{Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: 8, MinInSync: 2}
+				s.Replicas = uint32(nodes)
+				playIn(t, s, func(c *cluster, kept *ledger) {
+					all := c.of(identity.Node)
+					setBack := snapshot(all[0])
+					kept.add(c, 100)
+					forAll(all[1:], (*server).kill)
+					setBack()
+					c.sleep(noticeWithin)
+					c.insist(words("replicas 1 --yes"))
+					c.replicas = 1
+					all[0].start()
+					c.sleep(delay)
+					forAll(all[1:], (*server).start)
+				})
+			})
+		}
+	}
+}
