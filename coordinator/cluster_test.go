@@ -29,6 +29,7 @@ import (
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 )
 
 const (
@@ -329,7 +330,6 @@ type fakeNode struct {
 	member      *kringv1.Member
 	clusterID   string
 	newestLevel uint32 // 0: as members of the first release
-	followsMap  bool   // it reports the version of the last answer
 }
 
 func newNode(i int) *fakeNode {
@@ -366,8 +366,8 @@ func (n *fakeNode) beat(t *testing.T, c *cluster) (stop func()) {
 	}
 	req := &kringv1.HeartbeatRequest{
 		ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
-		StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(), Load: &kringv1.Load{ReadsPerSecond: 7},
-		NewestLevel: n.newestLevel,
+		StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(), NewestLevel: n.newestLevel,
+		Load: &kringv1.Load{ReadsPerSecond: 7, PartitionsPrimary: ring.MaxPartitions}, // all its partitions are open
 	}
 	go func() {
 		defer close(done)
@@ -377,9 +377,7 @@ func (n *fakeNode) beat(t *testing.T, c *cluster) (stop func()) {
 			call, cancel := context.WithTimeout(ctx, time.Second)
 			resp, err := clients[i%len(clients)].Heartbeat(call, req)
 			cancel()
-			if n.followsMap {
-				req.TableVersion = max(req.TableVersion, resp.GetTableVersion())
-			}
+			req.TableVersion = max(req.TableVersion, resp.GetTableVersion())
 			if err != nil && ctx.Err() == nil && kverr.Retryable(kverr.CodeOf(kverr.FromGRPC(err))) {
 				select {
 				case <-ctx.Done():

@@ -21,7 +21,7 @@ func (c *cluster) found(levels ...uint32) {
 	c.allReady()
 	for i, level := range levels {
 		n := newNode(i + 1)
-		n.newestLevel, n.followsMap = level, true
+		n.newestLevel = level
 		_, err := n.register(c.t, c.processes[0])
 		require.NoError(c.t, err)
 		n.beat(c.t, c)

@@ -85,7 +85,6 @@ func TestRaiseLevel(t *testing.T) {
 			n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.fsm.clusterID(), ring.NewestLevel, 2
 			_, err := n.register(t, c.processes[0])
 			require.NoError(t, err)
-			n.followsMap = true
 			n.beat(t, c)
 		}
 		resp, err := raise()
