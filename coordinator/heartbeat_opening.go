@@ -5,8 +5,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// recordOpeningNodes sets Condition.Opening in v. A node's count of open partitions is proof only for the partition map
-// that it holds. The caller must hold mu.
+// recordOpeningNodes sets Condition.Opening in v. It ignores a count of open partitions from an earlier start, or from
+// a node with an older partition map. The caller must hold mu.
 func (h *heartbeatTracker) recordOpeningNodes(t *ring.Table, v plan.View) {
 	if t.Settings.Replicas > 1 {
 		return

@@ -179,7 +179,8 @@ func explainStall(primary string, stall *kringv1.Stall) waitReason {
 	case kringv1.Stall_CAUSE_LOG_END:
 		return waitReason{
 			"the primary " + primary + " has restarted, and waits for " + other + ", which may have newer writes",
-			"start " + other + ", with an empty directory if its disk is lost; after 5 minutes, another node takes its place if there is one",
+			"start " + other + ", with an empty directory if its disk is lost; " +
+				"after 5 minutes, the partition continues without it if enough other copies can be in sync",
 		}
 	case kringv1.Stall_CAUSE_SET_BACK:
 		return waitReason{
