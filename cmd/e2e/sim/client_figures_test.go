@@ -147,12 +147,21 @@ func startSenders(c *cluster) *senders {
 func (s *senders) send(kind sentKind, key string) {
 	began := time.Now()
 	err := kind.send(context.Background(), key)
+	failed := failedLines(0)
+	if err != nil && !errors.As(err, &failed) {
+		failed = failedLines(kind.requests)
+	}
 	s.answersMu.Lock()
 	defer s.answersMu.Unlock()
-	for range kind.requests {
-		s.answers = append(s.answers, sentRequest{time.Now(), time.Since(began), kind.timed, err != nil})
+	for i := range kind.requests {
+		s.answers = append(s.answers, sentRequest{time.Now(), time.Since(began), kind.timed, i < int(failed)})
 	}
 }
+
+// failedLines is the error of an answer in which only so many lines have failed.
+type failedLines int
+
+func (n failedLines) Error() string { return fmt.Sprintf("%d lines have failed", int(n)) }
 
 func (s *senders) open(ctx context.Context, method, url, body string) (*http.Response, error) {
 	r := need(http.NewRequestWithContext(ctx, method, url, strings.NewReader(body)))
@@ -171,8 +180,10 @@ func (s *senders) fetch(ctx context.Context, method, url, body string) (string, 
 		return "", err
 	}
 	text, err := io.ReadAll(answer.Body)
-	if answer.StatusCode >= http.StatusInternalServerError || strings.Contains(string(text), `"retryable":true`) {
+	if answer.StatusCode >= http.StatusInternalServerError {
 		err = errors.New(answer.Status)
+	} else if n := strings.Count(string(text), `"retryable":true`); n > 0 {
+		err = failedLines(n)
 	}
 	return string(text), errors.Join(err, answer.Body.Close())
 }
