@@ -124,6 +124,7 @@ type model struct {
 	random   *rand.Rand
 	logs     []modelLog
 	millis   int64
+	cuts     []int64                     // the times of all cuts, in the order in which they were taken
 	moments  map[int64]map[string]string // the state at each exact position
 	notes    map[string]*kringv1.RestoreNote
 	newest   int64  // backup in the coordinators' notes
@@ -315,7 +316,7 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 		m.millis += 1000
 	}
 	if exact {
-		m.moments[m.millis] = m.values()
+		m.moments[m.millis], m.cuts = m.values(), append(m.cuts, m.millis)
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
 	if !m.noMarks {

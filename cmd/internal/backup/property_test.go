@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -222,15 +223,22 @@ func (h *history) checkPeriods() (checked int) {
 		require.Empty(h.t, p.Problem)
 	}
 	for _, moment := range h.saved {
-		if !slices.ContainsFunc(periods, func(p readback.Period) bool { return !moment.Before(p.From) && !moment.After(p.To) }) {
+		covering := slices.DeleteFunc(slices.Clone(periods), func(p readback.Period) bool {
+			return moment.Before(p.From) || moment.After(p.To)
+		})
+		if len(covering) == 0 {
 			continue
 		}
-		into, o := newModel("source", 1, 1), restoringAll()
+		into, o, warned := newModel("source", 1, 1), restoringAll(), false
 		o.RunOptions, o.At, o.BatchKeys = h.common, moment, 0
+		o.Notify = func(text string) { warned = warned || strings.Contains(text, "may have passed twice") }
 		result, err := readback.Restore(h.t.Context(), into, h.to, o)
 		if err != nil {
 			require.ErrorContains(h.t, err, "a clock was wrong")
 			continue
+		}
+		if warned && maps.Equal(h.keysIn(covering[len(covering)-1], moment), into.values()) {
+			continue // after a wrong clock, the period that was saved last counts
 		}
 		require.Equal(h.t, h.keysAt(result.Moment), into.values(), "at %s", moment)
 		if result.Moment.Equal(moment) {
@@ -244,6 +252,15 @@ func (h *history) checkPeriods() (checked int) {
 func (h *history) keysAt(moment time.Time) map[string]string {
 	cuts := slices.DeleteFunc(slices.Collect(maps.Keys(h.c.moments)), func(cut int64) bool { return cut > moment.UnixMilli() })
 	return h.c.moments[slices.Max(cuts)]
+}
+
+// keysIn is keysAt for the cuts of one period.
+func (h *history) keysIn(p readback.Period, moment time.Time) map[string]string {
+	cuts := h.c.cuts[max(slices.Index(h.c.cuts, p.From.UnixMilli()), 0):]
+	for len(cuts) > 1 && cuts[0] < cuts[1] && cuts[1] <= moment.UnixMilli() {
+		cuts = cuts[1:]
+	}
+	return h.c.moments[cuts[0]]
 }
 
 // read restores a backup into an empty cluster.
