@@ -260,7 +260,8 @@ func (c *pendingCut) advancePosition(positions []archive.Position, page *kringv1
 	id := page.GetPartition()
 	switch {
 	case page.GetTrimmed():
-		return continuityErrorf("the nodes no longer have the log of partition %d: the continuous backup was interrupted or too slow for their --history", id)
+		return continuityErrorf("the nodes no longer have the log of partition %d: its only copy has moved, "+
+			"or the continuous backup was interrupted or too slow for their --history", id)
 	case id >= uint32(len(positions)) || page.GetSince() != positions[id].Seq || page.GetSeq() > c.Partitions[id].GetSeq():
 		return fmt.Errorf("the gateway has sent a page of partition %d that was not asked for", id)
 	case !c.provesContinuity(&positions[id], page):
