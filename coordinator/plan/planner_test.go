@@ -9,6 +9,22 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
+func TestPlannerNoticesThatThePrimaryHasOpened(t *testing.T) {
+	table := drained(testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB)}), "b")
+	table.Settings.Replicas, table.Settings.MinInSync = 1, 1
+	var planner Planner
+	copies := func(opening bool) []ring.Replica {
+		v := viewOf(table, Healthy)
+		v["a"] = Condition{Opening: opening}
+		_, err := planner.Refresh(inputOf(table, v, nil), func() time.Time { return time.Time{} })
+		require.NoError(t, err)
+		changes, _, _ := planner.Steps()
+		return applyChanges(t, table, changes).Partitions[0].InSync
+	}
+	require.Equal(t, reps(rA, rB), copies(true))
+	require.Equal(t, reps(rA), copies(false))
+}
+
 // Handovers for balance wait until no partition is degraded, so the re-replication that ends this must not wait for them. In a
 // healthy cluster they can begin, and new targets wait for their end.
 func TestRetryForRoomWaitsOnlyForHandoversThatCanBegin(t *testing.T) {
