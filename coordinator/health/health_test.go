@@ -88,7 +88,7 @@ func TestEveryPartitionThatWaitsSaysWhy(t *testing.T) {
 				c.down(n2)
 				c.stall("n1", kringv1.Stall_CAUSE_LOG_END, "n2")
 			},
-			leaderless, "waits for n2, which may have newer writes", "with an empty directory",
+			leaderless, "waits for n2, which may have newer writes", "writes that only n2 has are lost",
 		},
 		"a cut link":                       {func(c *cluster) { c.stall("n1", kringv1.Stall_CAUSE_SILENT, "n3") }, blocked, "no answer from n3", "network"},
 		"an older copy":                    {func(c *cluster) { c.stall("n1", kringv1.Stall_CAUSE_SET_BACK, "n2") }, blocked, "n2 was replaced", "empty directory"},

@@ -180,7 +180,8 @@ func explainStall(primary string, stall *kringv1.Stall) waitReason {
 		return waitReason{
 			"the primary " + primary + " has restarted, and waits for " + other + ", which may have newer writes",
 			"start " + other + ", with an empty directory if its disk is lost; " +
-				"after 5 minutes, the partition continues without it if enough other copies can be in sync",
+				"after 5 minutes, the partition continues without it if enough other copies can be in sync, " +
+				"and writes that only " + other + " has are lost",
 		}
 	case kringv1.Stall_CAUSE_SET_BACK:
 		return waitReason{
