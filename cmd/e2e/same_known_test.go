@@ -44,6 +44,12 @@ var knownDifferences = []difference{
 		request: `^POST /v1/batch.*Idempotency-Key`, change: `^repeat\.body\d*\.replayed: absent → true`,
 	},
 	{
+		section: unreleased, words: "the retry of its batch gets the same refusal",
+		reason:  "the retry applied a line that the first answer had refused, after later lines",
+		request: `^POST /v1/batch.*Idempotency-Key`, now: `\nrepeat: .*"replayed":true,"error"`,
+		change: `^repeat\.body\d*\.((code|error|outcome): absent → |failed: )`,
+	},
+	{
 		section: "0.11.0", words: "a 412 also has each key's TTL", reason: "programs ignore fields that they do not know",
 		request: `current=`, change: `keys.*\.(ttl|expires|meta|meta_base64)\b[^:]*: absent`,
 	},
