@@ -253,8 +253,10 @@ func TestRemovalOfSeveralNodes(t *testing.T) {
 			_, err := n.register(t, c.leader())
 			require.NoError(t, err)
 			n.beat(t, c)
+			if i == 2 {
+				c.formed() // a node that registers earlier has no join to wait for
+			}
 		}
-		c.formed()
 		await.Until(t, "the joins have ended", func() bool {
 			left := c.leader().coordinator.remainingWork(time.Now())
 			return len(left.Control.Open) == 0 && len(left.Moves) == 0
