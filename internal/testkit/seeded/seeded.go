@@ -81,10 +81,17 @@ func LogOnFailure(t testing.TB, seed uint64) {
 	})
 }
 
-// ReproCommand returns a line with the command that runs one seed of the test.
+// ReproCommand returns a line with the command that runs one seed of the test. It includes the variables that
+// configure end-to-end tests, because some tests are skipped without them.
 func ReproCommand(t testing.TB, seed uint64) string {
 	test, _, _ := strings.Cut(t.Name(), "/")
-	return fmt.Sprintf("repeat: go test ./%s -run '^%s$' -v -seed %d -seeds 1", packageDir(t), test, seed)
+	variables := ""
+	for _, variable := range os.Environ() {
+		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "KRING_E2E_") && value != "" {
+			variables += fmt.Sprintf("%s=%q ", name, value)
+		}
+	}
+	return fmt.Sprintf("repeat: %sgo test ./%s -run '^%s$' -v -seed %d -seeds 1", variables, packageDir(t), test, seed)
 }
 
 // packageDir returns the working directory, below the root of the module.

@@ -3,6 +3,7 @@ package seeded
 import (
 	"flag"
 	"fmt"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -31,8 +32,20 @@ func TestAFailureNamesItsSeed(t *testing.T) {
 			r.failed = seed == failing
 		}
 		r.cleanups[0]()
-		require.Equal(t, want, r.log)
+		require.Equal(t, want, variablesPattern.ReplaceAllString(r.log, ""))
 	}
+}
+
+var variablesPattern = regexp.MustCompile(`KRING_E2E_\w+="[^"]*" `)
+
+func TestReproCommandSetsTheVariables(t *testing.T) {
+	t.Setenv("KRING_E2E_SOAK", "2m")
+	t.Setenv("KRING_E2E_SKEW", "")
+	t.Setenv("KRING_TOKEN", "secret")
+	command := ReproCommand(t, 1)
+	require.Regexp(t, `KRING_E2E_SOAK="2m" .*go test `, command)
+	require.NotContains(t, command, "SKEW")
+	require.NotContains(t, command, "secret")
 }
 
 func TestFlagsReplaceTheSeeds(t *testing.T) {
