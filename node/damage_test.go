@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,39 +55,6 @@ func TestCopiesCompleteEachOther(t *testing.T) {
 			})
 		})
 	}
-}
-
-// TestDamagedStrayCopy: such a copy cannot catch up, so its damage ends with its deletion. A check must wait for that.
-func TestDamagedStrayCopy(t *testing.T) {
-	bubble.Run(t, func(t *testing.T) {
-		f := newFragile(t, 1, 3, ring.Settings{Replicas: 2, MinInSync: 2})
-		change := func(to func(*ring.Partition)) {
-			for id := range ring.PartitionID(fragilePartitions) {
-				f.coordinator.decide(t, id, to)
-			}
-		}
-		change(func(p *ring.Partition) {
-			p.Joining = []ring.Replica{f.members[slices.IndexFunc(f.members, func(m *member) bool { return !p.IsInSync(m.node.self()) })].node.self()}
-		})
-		await.Until(t, "all nodes have all partitions", func() bool {
-			return !slices.ContainsFunc(f.coordinator.current().Partitions, func(p ring.Partition) bool { return len(p.Joining) > 0 })
-		})
-		keys, out := f.fillPartition(60, 1000), f.members[2]
-		change(func(p *ring.Partition) {
-			p.Primary = f.members[0].node.self()
-			p.InSync = slices.DeleteFunc(p.InSync, func(r ring.Replica) bool { return r == out.node.self() })
-		})
-		f.healthy()
-		f.put(keys[0], f.noise(1000))
-		f.flipValue(out, keys[30], ".sst")
-
-		began := time.Now()
-		state := f.check(out, func() {})
-		require.Empty(t, state.GetDamage(), "kring check --wait ends at the first report of damage")
-		require.False(t, state.GetRunning())
-		require.Greater(t, time.Since(began), strayGracePeriod/2)
-		require.Zero(t, out.node.repairer.Damage().Pending)
-	})
 }
 
 // A copy that moves away during a check gets no more entries, so no replica can be compared with it. That is no finding.

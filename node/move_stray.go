@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
@@ -16,7 +17,7 @@ import (
 // other nodes have replaced this one while it was down. While the partition lacks copies, the stray copy may still be
 // needed, at least by an operator (`kring recover`). The node deletes it when the partition has had all its
 // copies for strayGracePeriod. These must be on nodes that are up, according to the newest partition map. After that, this node
-// can only get a full copy again.
+// can only get a full copy again. A stray copy that blocks a repair goes sooner (dropDamaged).
 const (
 	strayCheckInterval      = 5 * time.Second
 	strayGracePeriod        = 30 * time.Second // a new epoch restarts it
@@ -36,36 +37,29 @@ func (h *heartbeatResponse) isBehind(id ring.NodeID) bool {
 	return h == nil || slices.Contains(h.laggingNodes, string(id))
 }
 
-// strayCollector records since when each stray copy has been redundant.
+// strayCollector deletes stray copies.
 type strayCollector struct {
-	node           *Node
+	node *Node
+
+	// mu is held from the choice of copies until their deletion. The store permits one finished Install of a
+	// partition at a time.
+	mu             sync.Mutex
 	redundantSince map[replica.Stray]time.Time
 }
 
-// dropStraysLoop deletes redundant stray copies until ctx ends. An error comes from the store.
-func (n *Node) dropStraysLoop(ctx context.Context) error {
-	s := strayCollector{node: n}
+// run deletes redundant stray copies until ctx ends. An error comes from the store.
+func (s *strayCollector) run(ctx context.Context) error {
 	return backoff.Every(ctx, strayCheckInterval, func(context.Context) error { return s.dropRedundant(time.Now()) })
 }
 
 // dropRedundant deletes the copies that have been redundant for strayGracePeriod.
 func (s *strayCollector) dropRedundant(now time.Time) error {
-	n := s.node
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	before := s.redundantSince
 	s.redundantSince = make(map[replica.Stray]time.Time)
-	n.engine.mu.Lock()
-	found := n.engine.core.Strays()
-	n.engine.mu.Unlock()
-	n.metrics.strayCopies.Set(float64(len(found)))
-	t := n.table.Load()
-	if t == nil || n.leaving.Load() || !n.isMapCurrent(t, now) {
-		return nil
-	}
 	dropped := 0
-	for _, stray := range found {
-		if !isStrayRedundant(t, stray, n.lastHeartbeatResponse.Load()) {
-			continue
-		}
+	for _, stray := range s.deletable(spare.CanDeleteStray, now) {
 		since, ok := before[stray]
 		if !ok {
 			since = now
@@ -74,12 +68,48 @@ func (s *strayCollector) dropRedundant(now time.Time) error {
 		if now.Sub(since) < strayGracePeriod || dropped == maxStrayDropsPerCheck {
 			continue
 		}
-		if err := n.dropStrayCopy(stray); err != nil {
+		if _, err := s.node.dropStrayCopy(stray); err != nil {
 			return err
 		}
 		dropped++
 	}
 	return nil
+}
+
+// dropDamaged deletes the damaged stray copies that the cluster can spare, without a grace period.
+func (s *strayCollector) dropDamaged(damaged map[ring.PartitionID]bool) (count int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, stray := range s.deletable(spare.CanDeleteDamagedStray, time.Now()) {
+		if !damaged[stray.Partition] {
+			continue
+		}
+		dropped, err := s.node.dropStrayCopy(stray)
+		if err != nil {
+			return count, err
+		}
+		if dropped {
+			count++
+		}
+	}
+	return count, nil
+}
+
+// strayRule reports whether a partition can do without a stray copy.
+type strayRule func(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool
+
+// deletable returns the stray copies that canDelete permits to delete. There are none while the map may be old.
+func (s *strayCollector) deletable(canDelete strayRule, now time.Time) []replica.Stray {
+	n := s.node
+	n.engine.mu.Lock()
+	found := n.engine.core.Strays()
+	n.engine.mu.Unlock()
+	n.metrics.strayCopies.Set(float64(len(found)))
+	t, last := n.table.Load(), n.lastHeartbeatResponse.Load()
+	if t == nil || n.leaving.Load() || !n.isMapCurrent(t, now) {
+		return nil
+	}
+	return slices.DeleteFunc(found, func(stray replica.Stray) bool { return !canDelete.permits(t, stray, last) })
 }
 
 // isMapCurrent reports whether the coordinators' last answer is recent, and t is at least as new as their partition map was
@@ -89,29 +119,28 @@ func (n *Node) isMapCurrent(t *ring.Table, now time.Time) bool {
 	return h != nil && now.Sub(h.receivedAt) <= maxHeartbeatResponseAge && t.Version >= h.tableVersion
 }
 
-// isStrayRedundant reports whether the partition has all its copies without the stray one. It returns false if t has the
-// partition in another epoch than the stray copy.
-func isStrayRedundant(t *ring.Table, stray replica.Stray, last *heartbeatResponse) bool {
+// permits applies the rule. It returns false if t has the partition in another epoch than the stray copy.
+func (r strayRule) permits(t *ring.Table, stray replica.Stray, last *heartbeatResponse) bool {
 	p := t.Partition(stray.Partition)
-	return p != nil && p.Epoch == stray.Epoch && spare.CanDeleteStray(t, p, last.isBehind)
+	return p != nil && p.Epoch == stray.Epoch && r(t, p, last.isBehind)
 }
 
 // dropStrayCopy replaces a stray copy with an empty generation, unless the protocol needs the copy again. The store deletes the
 // old data later, and frees its space gradually.
-func (n *Node) dropStrayCopy(stray replica.Stray) error {
+func (n *Node) dropStrayCopy(stray replica.Stray) (dropped bool, err error) {
 	install, err := n.cfg.Store.Install(stray.Partition)
 	if err == nil {
 		err = install.Finish()
 	}
 	if err != nil {
-		return fmt.Errorf("node: partition %d: the unneeded copy cannot be deleted: %w", stray.Partition, err)
+		return false, fmt.Errorf("node: partition %d: the unneeded copy cannot be deleted: %w", stray.Partition, err)
 	}
 	ev := &replica.Drop{Partition: stray.Partition, Epoch: stray.Epoch, Generation: install.Generation()}
 	n.engine.step(ev)
 	if ev.Ignored {
-		return install.Abort()
+		return false, install.Abort()
 	}
 	n.metrics.copiesDropped.Inc()
 	n.log.Info("deleted an unneeded copy", "partition", stray.Partition, "epoch", stray.Epoch)
-	return nil
+	return true, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/spare"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
@@ -73,7 +74,7 @@ func TestVirtualStrayCopy(t *testing.T) {
 	})
 }
 
-func TestUseless(t *testing.T) {
+func TestStrayRules(t *testing.T) {
 	member := func(node ring.NodeID, store ring.StoreID, state ring.MemberState) ring.Member {
 		return ring.Member{Node: node, Store: store, State: state}
 	}
@@ -84,7 +85,7 @@ func TestUseless(t *testing.T) {
 			Epoch: 5, Primary: ring.Replica{Node: "n1", Store: 1}, InSync: []ring.Replica{{Node: "n1", Store: 1}, {Node: "n2", Store: 2}, {Node: "n3", Store: 3}},
 		}},
 	}
-	stray := replica.Stray{Epoch: 5}
+	stray, isStrayRedundant := replica.Stray{Epoch: 5}, strayRule(spare.CanDeleteStray).permits
 	require.True(t, isStrayRedundant(table, stray, nil))
 	require.False(t, isStrayRedundant(table, replica.Stray{Epoch: 6}, nil), "the protocol knows of more")
 	require.False(t, isStrayRedundant(table, replica.Stray{Epoch: 4}, nil))
@@ -95,4 +96,16 @@ func TestUseless(t *testing.T) {
 	p := table.Partitions[0].Clone()
 	p.InSync, p.Joining = p.InSync[:2], p.InSync[2:]
 	require.False(t, isStrayRedundant(table.WithPartition(2, p), stray, nil), "one joins")
+
+	for _, c := range []struct {
+		replicas, minInSync uint32
+		needed              int
+	}{{3, 2, 2}, {3, 1, 2}, {3, 3, 3}, {5, 3, 3}, {2, 1, 2}, {1, 1, 1}} {
+		table.Settings.Replicas, table.Settings.MinInSync = c.replicas, c.minInSync
+		for live := range 4 {
+			p.InSync, p.Joining = table.Partitions[0].InSync[:live], nil
+			got := strayRule(spare.CanDeleteDamagedStray).permits(table.WithPartition(2, p), stray, nil)
+			require.Equal(t, live >= c.needed, got, "a damaged copy with %d live ones: %+v", live, c)
+		}
+	}
 }

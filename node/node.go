@@ -88,6 +88,7 @@ type Node struct {
 	moveBudget        *budget.Budget
 	checker           *integrity.Checker
 	repairer          *integrity.Repairer
+	strays            *strayCollector
 	frozenStates      *frozen.States
 	surveyor          *survey.Surveyor
 	relay             *relay.Server
@@ -270,7 +271,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.delayReporter.stallMeter.Run)
 	forever(n.probeDisk)
 	run(n.engine.expireLoop)
-	run(n.dropStraysLoop)
+	run(n.strays.run)
 	run(n.frozenStates.Run)
 	forever(n.checker.Run)
 	forever(n.repairer.Run)

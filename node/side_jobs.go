@@ -39,9 +39,11 @@ func (n *Node) createSideJobs() {
 	n.backups = backupServer{backup.New(backup.Config{
 		Host: h, Position: n.engine.position, WaitForBudget: n.reserveSentBytes, ChargeBudget: n.chargeSentBytes, ThrottledRate: n.moveBudget.ThrottledRate,
 	}), n.engine}
+	n.strays = &strayCollector{node: n}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
 		Host: h, CheckInterval: n.cfg.CheckEvery, DialOptions: n.dialOptions(), WaitForBudget: n.waitForMoveBudget, Fail: n.engine.fail,
-		HasTokens: func() bool { return n.accessList.Load().Version() != 0 },
+		HasTokens:           func() bool { return n.accessList.Load().Version() != 0 },
+		DeleteDamagedStrays: n.strays.dropDamaged,
 	})
 	if scanner := n.capabilities.scanner; scanner != nil {
 		n.listings = listing.New(h, scanner)

@@ -39,11 +39,21 @@ func (o *OtherReplicas) CanSpare(m *ring.Member, replicas, minInSync int) bool {
 // CanDeleteStray reports whether p has all its copies on nodes that are up, so that another node may delete its former copy. behind
 // reports whether the sidelined copies of a node may lack data.
 func CanDeleteStray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool {
-	here := 0
+	return liveCopies(t, p, behind) >= t.Settings.Replicas
+}
+
+// CanDeleteDamagedStray is CanDeleteStray for a copy that cannot be repaired. It keeps the copies in the same block
+// unreadable, so it does not wait for a dead node. As in CanSpare, two copies must remain even if min_insync is 1.
+func CanDeleteDamagedStray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool {
+	return liveCopies(t, p, behind) >= min(max(2, t.Settings.MinInSync), t.Settings.Replicas)
+}
+
+// liveCopies counts the complete copies of p on nodes that are up.
+func liveCopies(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) (here uint32) {
 	for _, r := range t.Copies(p) {
 		if t.Holds(r) && t.Member(r.Node).State != ring.MemberDown && (p.IsInSync(r) || !behind(r.Node)) {
 			here++
 		}
 	}
-	return here >= int(t.Settings.Replicas)
+	return here
 }

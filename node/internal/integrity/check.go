@@ -40,6 +40,8 @@ type Config struct {
 	WaitForBudget func(ctx context.Context, bytes int) error // waits for the rate limit of moves
 	HasTokens     func() bool                                // the cluster has tokens, so the status must not show keys
 	Fail          func(error)                                // stops the node
+	// DeleteDamagedStrays deletes those of some stray copies that the cluster can spare, and returns their number.
+	DeleteDamagedStrays func(damaged map[ring.PartitionID]bool) (int, error)
 }
 
 // Checker reads all data of the node in the background, so that damage is found while other copies can still repair it.

@@ -11,18 +11,18 @@ import (
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
 
 const (
-	minRepairInterval       = 20 * time.Millisecond // the least time between two attempts
-	repairRetryMin          = 100 * time.Millisecond
-	repairRetryMax          = 10 * time.Second // far below the time for which a node keeps a stray copy: a returning node may have the only intact copy
-	repairStuckTimeout      = 10 * time.Second // damage is reported once its repair has failed for this long
-	strayRepairStuckTimeout = 90 * time.Second // the same for damage in a stray copy, which ends with the deletion of that copy
-	replaceStoreAfter       = 5 * time.Minute  // if a table stays damaged for this long, the node asks for an empty store
-	replaceHeadroom         = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
+	minRepairInterval = 20 * time.Millisecond // the least time between two attempts
+	repairRetryMin    = 100 * time.Millisecond
+	// repairRetryMax is far below the time for which a node keeps a stray copy, because a returning node may have the
+	// only intact copy.
+	repairRetryMax     = 10 * time.Second
+	repairStuckTimeout = 10 * time.Second // damage is reported once its repair has failed for this long
+	replaceStoreAfter  = 5 * time.Minute  // if a table stays damaged for this long, the node asks for an empty store
+	replaceHeadroom    = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
 )
 
 // Repairer repairs the damage that the store has found, with data from other replicas (docs/internals/damage.md). The node
@@ -76,7 +76,7 @@ func (r *Repairer) Run(ctx context.Context) {
 
 // attemptRepair tries once to repair all damage. left reports whether there is some afterwards.
 func (r *Repairer) attemptRepair(ctx context.Context) (progress, left bool) {
-	source := &repairSource{node: r.node, checker: r.checker, peers: newPeerConnections(r.node), timedOutNodes: make(map[ring.NodeID]error)}
+	source := newRepairSource(r.node, r.checker)
 	defer source.peers.close()
 	before := r.disk.Damage()
 	r.recordTableDamage(&before, time.Now())
@@ -86,6 +86,14 @@ func (r *Repairer) attemptRepair(ctx context.Context) (progress, left bool) {
 	if progress {
 		r.node.Log.Warn("damaged data was repaired: check the disk", "pieces", after.Repaired-before.Repaired,
 			"fetched_bytes", after.FetchedBytes-before.FetchedBytes)
+	}
+	if len(source.damagedStrays) > 0 {
+		deleted, deleteErr := r.node.DeleteDamagedStrays(source.damagedStrays)
+		if deleted > 0 {
+			r.node.Log.Warn("damaged stray copies were deleted: check the disk", "copies", deleted)
+			return true, true // the next attempt shows whether any other damage stays
+		}
+		err = errors.Join(err, deleteErr)
 	}
 	if ctx.Err() == nil {
 		r.recordAttempt(&after, err, time.Now())
@@ -130,11 +138,7 @@ func (r *Repairer) setUnrepairable(err error) {
 func (r *Repairer) stuckError() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	timeout := repairStuckTimeout
-	if errors.Is(r.lastErr, errStray) {
-		timeout = strayRepairStuckTimeout
-	}
-	if !r.failingSince.IsZero() && time.Since(r.failingSince) >= timeout {
+	if !r.failingSince.IsZero() && time.Since(r.failingSince) >= repairStuckTimeout {
 		return r.lastErr
 	}
 	return r.overdueError()

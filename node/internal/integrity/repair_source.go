@@ -20,9 +20,6 @@ import (
 
 const repairCallTimeout = 5 * time.Second
 
-// errStray means that a damaged copy gets no more entries, so the newer records of other replicas do not fit it.
-var errStray = errors.New("this copy is no longer in use; the repair continues when the node has deleted it, or has joined the partition again")
-
 func isStray(p *ring.Partition, self ring.Replica) bool {
 	return !p.IsInSync(self) && !p.IsJoining(self)
 }
@@ -32,10 +29,18 @@ type repairSource struct {
 	node          *Config
 	checker       *Checker
 	peers         peerConnections
-	timedOutNodes map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
+	timedOutNodes map[ring.NodeID]error     // nodes that have not answered in time; this attempt does not wait for them again
+	damagedStrays map[ring.PartitionID]bool // the copies for which it has returned repair.ErrStray
 }
 
 var _ repair.Source = (*repairSource)(nil)
+
+func newRepairSource(node *Config, checker *Checker) *repairSource {
+	return &repairSource{
+		node: node, checker: checker, peers: newPeerConnections(node),
+		timedOutNodes: make(map[ring.NodeID]error), damagedStrays: make(map[ring.PartitionID]bool),
+	}
+}
 
 // call runs f with a connection to m and a time limit.
 func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.Context, *grpc.ClientConn) error) error {
@@ -87,7 +92,8 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 	case len(open) == 0:
 		return nil, repair.ErrLost
 	case isStray(p, self):
-		return nil, errStray
+		s.damagedStrays[v.Partition] = true
+		return nil, repair.ErrStray
 	case len(failures) == 0:
 		return nil, fmt.Errorf("in-sync replica %s is down", open[0].Node)
 	}
@@ -118,7 +124,7 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 	for _, m := range others {
 		page, err = s.rangeFrom(ctx, m, r, stray)
 		switch {
-		case err == nil || errors.Is(err, errStray):
+		case err == nil || errors.Is(err, repair.ErrStray):
 			return page, err
 		case isOldRelease(err):
 			old++
@@ -147,7 +153,8 @@ func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.R
 			page.Items = append(page.Items, repair.Item{Key: item.GetKey(), Value: item.GetValue()})
 		}
 		if stray && page.Applied > c.disk.LastApplied(r.Partition) {
-			return errStray
+			s.damagedStrays[r.Partition] = true
+			return repair.ErrStray
 		}
 		if err := c.awaitApplied(ctx, r.Partition, page.Applied); err != nil {
 			return fmt.Errorf("the copy here has not caught up with it: %w", err)

@@ -24,6 +24,10 @@ var (
 	ErrTooLarge = errors.New("the damaged piece is too large for a repair in place")
 	// ErrOldRelease means that all other in-sync replicas run a release that cannot send a range of records.
 	ErrOldRelease = errors.New("the other replicas run an older release")
+	// ErrStray means that the damaged copy gets no more entries, so the newer data of other replicas does not fit it.
+	// An attempt still asks for all other pieces, so that its Source learns of every such copy.
+	ErrStray = errors.New("this copy is no longer in use, and the node deletes it " +
+		"as soon as enough other copies of the partition are up")
 )
 
 // Store is a store that can repair itself.

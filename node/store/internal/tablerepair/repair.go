@@ -19,6 +19,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 )
@@ -114,21 +115,23 @@ func (t Tables) spansToReplace(ctx context.Context, number uint64) ([]keyspan.Sp
 	return spans, nil
 }
 
-// replaceSpan does all steps for one range.
+// replaceSpan does all steps for one range. It replaces all of it or nothing. An excision that ends within a damaged
+// block would lose records, because Pebble ignores the failed read when it looks for the bounds of what remains.
 func (t Tables) replaceSpan(ctx context.Context, s keyspan.Span, b Rebuild) error {
 	var patches []Patch
+	var stray error
 	for _, part := range b.ReplicatedSpans() {
-		gap, err := t.unreadableSpanIn(part)
-		if err != nil {
+		fetched, err := t.fetchUnreadable(ctx, part, b)
+		switch {
+		case errors.Is(err, repair.ErrStray):
+			stray = cmp.Or(stray, err)
+		case err != nil:
 			return err
 		}
-		for !gap.Empty() {
-			patch, err := b.Fetch(ctx, gap)
-			if err != nil {
-				return err
-			}
-			patches, gap.From = append(patches, patch), patch.Span.To
-		}
+		patches = append(patches, fetched...)
+	}
+	if stray != nil {
+		return stray
 	}
 	return b.Freeze(patches, func() error {
 		paths, err := b.Write(func(s keyspan.Span, f func(key, record []byte) error) error { return t.visitPatched(patches, s, f) })
@@ -137,6 +140,22 @@ func (t Tables) replaceSpan(ctx context.Context, s keyspan.Span, b Rebuild) erro
 		}
 		return t.Excisions.replace(t.DB, s, paths)
 	})
+}
+
+// fetchUnreadable fetches the records of part that Pebble cannot read.
+func (t Tables) fetchUnreadable(ctx context.Context, part keyspan.Span, b Rebuild) (patches []Patch, err error) {
+	gap, err := t.unreadableSpanIn(part)
+	if err != nil {
+		return nil, err
+	}
+	for !gap.Empty() {
+		patch, err := b.Fetch(ctx, gap)
+		if err != nil {
+			return nil, err
+		}
+		patches, gap.From = append(patches, patch), patch.Span.To
+	}
+	return patches, nil
 }
 
 // unreadableSpanIn returns the part of s between the first and the last record that Pebble cannot read; empty: it can read all.
