@@ -29,7 +29,7 @@ type repairSource struct {
 	node          *Config
 	checker       *Checker
 	peers         peerConnections
-	timedOutNodes map[ring.NodeID]error     // nodes that have not answered in time; this attempt does not wait for them again
+	timedOutNodes map[ring.NodeID]error     // this attempt does not wait for them again
 	damagedStrays map[ring.PartitionID]bool // the copies for which it has returned repair.ErrStray
 }
 
