@@ -22,8 +22,8 @@ type strayFixture struct {
 	keys [fragilePartitions][]string
 }
 
-// newStrayFixture writes keys, and then removes the last node from some partitions. Those get further writes, so
-// its stray copies are behind. The node is the primary of the other partitions.
+// newStrayFixture writes keys, and then removes the last node from some partitions. It is the primary of the
+// others.
 func newStrayFixture(t *testing.T, keyCount, valueBytes int, strays ...ring.PartitionID) *strayFixture {
 	f := &strayFixture{fragile: newFragile(t, 1, 4, threeCopies)}
 	f.out = f.members[3]
@@ -53,12 +53,15 @@ func newStrayFixture(t *testing.T, keyCount, valueBytes int, strays ...ring.Part
 			p.Primary = leads.node.self()
 		})
 	}
+	await.Until(t, "the node has the new map", func() bool {
+		return f.out.node.table.Load().Version == f.coordinator.current().Version
+	})
 	f.healthy()
-	for _, id := range strays {
-		f.put(f.keys[id][0], f.noise(valueBytes))
-	}
 	return f
 }
+
+// outrun writes to a partition, so that its stray copy is behind.
+func (f *strayFixture) outrun(id ring.PartitionID) { f.put(f.keys[id][0], f.noise(100)) }
 
 func (f *strayFixture) hasCopy(id ring.PartitionID) bool {
 	return f.out.store.(store.Historian).LastApplied(id) > 0
@@ -79,6 +82,7 @@ func TestDamagedBlockWithStrayCopy(t *testing.T) {
 		t.Run(fmt.Sprintf("%d nodes down", down), func(t *testing.T) {
 			bubble.Run(t, func(t *testing.T) {
 				f := newStrayFixture(t, 8, 100, 0)
+				f.outrun(0)
 				for _, m := range f.members[3-down : 3] {
 					f.kill(m)
 					f.setState(m.id, ring.MemberDown)
@@ -91,6 +95,20 @@ func TestDamagedBlockWithStrayCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The stray copy comes last in the block, so an attempt that fetched in order would be repeated.
+func TestRepairBesideStrayCopyFetchesOnce(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		const valueBytes = 300
+		f := newStrayFixture(t, 6, valueBytes, 1)
+		f.flipValue(f.out, f.keys[0][0], ".sst")
+		f.requirePromptRepair()
+		require.False(t, f.hasCopy(1))
+		needed := len(f.keys[0])*valueBytes + len(f.want["filler"])
+		require.InEpsilon(t, needed, f.out.node.repairer.Damage().FetchedBytes, 0.2)
+		f.requireAnswers()
+	})
 }
 
 func TestOnlyDamagedStrayCopiesAreDeletedEarly(t *testing.T) {
@@ -121,6 +139,7 @@ func TestDamagedStrayCopiesAreDeletedTogether(t *testing.T) {
 func TestDamagedStrayCopyOfEndangeredPartitionStays(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		f := newStrayFixture(t, 8, 100, 0)
+		f.outrun(0)
 		for _, m := range f.members[1:3] {
 			f.setState(m.id, ring.MemberDown)
 		}
@@ -131,10 +150,24 @@ func TestDamagedStrayCopyOfEndangeredPartitionStays(t *testing.T) {
 		require.Len(t, f.concerns(f.out, concern.Damaged), 1)
 		f.pass(2 * strayGracePeriod)
 		require.True(t, f.hasCopy(0))
+		require.Zero(t, f.out.node.repairer.Damage().FetchedBytes, "the retries fetch what they cannot use")
 
 		f.setState(f.members[1].id, ring.MemberUp)
 		await.Until(t, "the block is repaired", func() bool { return f.out.node.repairer.Damage().Pending == 0 })
 		require.False(t, f.hasCopy(0))
 		f.requireAnswers()
+	})
+}
+
+// A node without a coordinator cannot know which copies the partition still has.
+func TestDamagedStrayCopyStaysWithoutACoordinator(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		f := newStrayFixture(t, 8, 100, 0)
+		f.outrun(0)
+		f.fabric.setCut("coordinator", string(f.out.id), true)
+		f.pass(2 * maxHeartbeatResponseAge)
+		f.flipValue(f.out, f.keys[0][1], ".sst")
+		require.Contains(t, f.check(f.out, func() {}).GetDamage(), "no longer in use")
+		require.True(t, f.hasCopy(0))
 	})
 }

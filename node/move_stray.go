@@ -17,7 +17,7 @@ import (
 // other nodes have replaced this one while it was down. While the partition lacks copies, the stray copy may still be
 // needed, at least by an operator (`kring recover`). The node deletes it when the partition has had all its
 // copies for strayGracePeriod. These must be on nodes that are up, according to the newest partition map. After that, this node
-// can only get a full copy again. A stray copy that blocks a repair goes sooner (dropDamaged).
+// can only get a full copy again. A damaged stray copy goes sooner (DropDamaged).
 const (
 	strayCheckInterval      = 5 * time.Second
 	strayGracePeriod        = 30 * time.Second // a new epoch restarts it
@@ -76,8 +76,16 @@ func (s *strayCollector) dropRedundant(now time.Time) error {
 	return nil
 }
 
-// dropDamaged deletes the damaged stray copies that the cluster can spare, without a grace period.
-func (s *strayCollector) dropDamaged(damaged map[ring.PartitionID]bool) (count int, err error) {
+// Spare implements integrity.StrayCopies.
+func (s *strayCollector) Spare() (ids []ring.PartitionID) {
+	for _, stray := range s.deletable(spare.CanDeleteDamagedStray, time.Now()) {
+		ids = append(ids, stray.Partition)
+	}
+	return ids
+}
+
+// DropDamaged implements integrity.StrayCopies. It grants no grace period.
+func (s *strayCollector) DropDamaged(damaged map[ring.PartitionID]bool) (count int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, stray := range s.deletable(spare.CanDeleteDamagedStray, time.Now()) {

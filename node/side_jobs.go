@@ -42,8 +42,8 @@ func (n *Node) createSideJobs() {
 	n.strays = &strayCollector{node: n}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
 		Host: h, CheckInterval: n.cfg.CheckEvery, DialOptions: n.dialOptions(), WaitForBudget: n.waitForMoveBudget, Fail: n.engine.fail,
-		HasTokens:           func() bool { return n.accessList.Load().Version() != 0 },
-		DeleteDamagedStrays: n.strays.dropDamaged,
+		HasTokens: func() bool { return n.accessList.Load().Version() != 0 },
+		Strays:    n.strays,
 	})
 	if scanner := n.capabilities.scanner; scanner != nil {
 		n.listings = listing.New(h, scanner)

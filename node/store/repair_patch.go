@@ -83,6 +83,17 @@ func (r *repairer) fillPage(view *view, s keyspan.Span, page *repair.Page) (err 
 	return diskio.WrapPebbleError(iter.Error())
 }
 
+// Admit asks about every gap, so that one attempt finds all copies to delete.
+func (r *rangeRebuild) Admit(gaps []keyspan.Span) (failure error) {
+	for _, gap := range gaps {
+		id := partitionOf(gap.From)
+		if err := r.source.Admit(id); err != nil && failure == nil {
+			failure = fmt.Errorf("partition %d: %w", id, err)
+		}
+	}
+	return failure
+}
+
 // Fetch leaves the checksums of the records invalid, until catchUpPatch.
 func (r *rangeRebuild) Fetch(ctx context.Context, gap keyspan.Span) (p tablerepair.Patch, err error) {
 	id := partitionOf(gap.From)

@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
+	"github.com/kringdb/kring/ring"
 )
 
 func repairs(s store.Store) repair.Store {
@@ -77,6 +78,8 @@ func (w *twins) write(e entry.Entry) {
 }
 
 func (w *twins) Value(context.Context, repair.Value) ([]byte, error) { return nil, repair.ErrLost }
+
+func (w *twins) Admit(ring.PartitionID) error { return nil }
 
 func (w *twins) Range(_ context.Context, r repair.Range) (repair.Page, error) {
 	page, err := repairs(w.intact).ReadRange(r)

@@ -202,6 +202,8 @@ func (l *listed) restart() {
 
 func (l *listed) Value(context.Context, repair.Value) ([]byte, error) { return nil, repair.ErrLost }
 
+func (l *listed) Admit(ring.PartitionID) error { return nil }
+
 func (l *listed) Range(_ context.Context, r repair.Range) (repair.Page, error) {
 	return repairs(l.replica).ReadRange(r)
 }

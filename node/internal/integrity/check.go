@@ -40,8 +40,16 @@ type Config struct {
 	WaitForBudget func(ctx context.Context, bytes int) error // waits for the rate limit of moves
 	HasTokens     func() bool                                // the cluster has tokens, so the status must not show keys
 	Fail          func(error)                                // stops the node
-	// DeleteDamagedStrays deletes those of some stray copies that the cluster can spare, and returns their number.
-	DeleteDamagedStrays func(damaged map[ring.PartitionID]bool) (int, error)
+	Strays        StrayCopies
+}
+
+// StrayCopies are the node's copies of partitions of which it is no longer a member.
+type StrayCopies interface {
+	// Spare returns the copies that the node may delete now if they are damaged.
+	Spare() []ring.PartitionID
+	// DropDamaged deletes those damaged copies that are still spare, and returns their number. An error comes from
+	// the store.
+	DropDamaged(damaged map[ring.PartitionID]bool) (int, error)
 }
 
 // Checker reads all data of the node in the background, so that damage is found while other copies can still repair it.

@@ -88,12 +88,14 @@ func (r *Repairer) attemptRepair(ctx context.Context) (progress, left bool) {
 			"fetched_bytes", after.FetchedBytes-before.FetchedBytes)
 	}
 	if len(source.damagedStrays) > 0 {
-		deleted, deleteErr := r.node.DeleteDamagedStrays(source.damagedStrays)
+		deleted, err := r.node.Strays.DropDamaged(source.damagedStrays)
+		if err != nil {
+			r.node.Fail(err)
+		}
 		if deleted > 0 {
 			r.node.Log.Warn("damaged stray copies were deleted: check the disk", "copies", deleted)
 			return true, true // the next attempt shows whether any other damage stays
 		}
-		err = errors.Join(err, deleteErr)
 	}
 	if ctx.Err() == nil {
 		r.recordAttempt(&after, err, time.Now())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,6 +21,10 @@ import (
 
 const repairCallTimeout = 5 * time.Second
 
+// errStray means that a damaged copy gets no more entries, so the newer records of other replicas do not fit it.
+var errStray = errors.New("this copy is no longer in use; the node deletes it " +
+	"as soon as the coordinators report enough other live copies of the partition")
+
 func isStray(p *ring.Partition, self ring.Replica) bool {
 	return !p.IsInSync(self) && !p.IsJoining(self)
 }
@@ -30,14 +35,15 @@ type repairSource struct {
 	checker       *Checker
 	peers         peerConnections
 	timedOutNodes map[ring.NodeID]error     // this attempt does not wait for them again
-	damagedStrays map[ring.PartitionID]bool // the copies for which it has returned repair.ErrStray
+	damagedStrays map[ring.PartitionID]bool // the copies to delete after the attempt, if the cluster can spare them
+	spareStrays   func() []ring.PartitionID // StrayCopies.Spare, as of its first call
 }
 
 var _ repair.Source = (*repairSource)(nil)
 
 func newRepairSource(node *Config, checker *Checker) *repairSource {
 	return &repairSource{
-		node: node, checker: checker, peers: newPeerConnections(node),
+		node: node, checker: checker, peers: newPeerConnections(node), spareStrays: sync.OnceValue(node.Strays.Spare),
 		timedOutNodes: make(map[ring.NodeID]error), damagedStrays: make(map[ring.PartitionID]bool),
 	}
 }
@@ -93,7 +99,7 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 		return nil, repair.ErrLost
 	case isStray(p, self):
 		s.damagedStrays[v.Partition] = true
-		return nil, repair.ErrStray
+		return nil, errStray
 	case len(failures) == 0:
 		return nil, fmt.Errorf("in-sync replica %s is down", open[0].Node)
 	}
@@ -111,6 +117,15 @@ func (s *repairSource) valueFrom(ctx context.Context, m *ring.Member, v repair.V
 	return value, err
 }
 
+// Admit also refuses a stray copy that is not behind yet, because the partition's next write would fail the attempt.
+func (s *repairSource) Admit(id ring.PartitionID) error {
+	if !slices.Contains(s.spareStrays(), id) {
+		return nil
+	}
+	s.damagedStrays[id] = true
+	return errStray
+}
+
 // Range takes the page from the first in-sync replica that can read its beginning.
 func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.Page, err error) {
 	t := s.node.Table()
@@ -124,7 +139,7 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 	for _, m := range others {
 		page, err = s.rangeFrom(ctx, m, r, stray)
 		switch {
-		case err == nil || errors.Is(err, repair.ErrStray):
+		case err == nil || errors.Is(err, errStray):
 			return page, err
 		case isOldRelease(err):
 			old++
@@ -153,8 +168,7 @@ func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.R
 			page.Items = append(page.Items, repair.Item{Key: item.GetKey(), Value: item.GetValue()})
 		}
 		if stray && page.Applied > c.disk.LastApplied(r.Partition) {
-			s.damagedStrays[r.Partition] = true
-			return repair.ErrStray
+			return errStray
 		}
 		if err := c.awaitApplied(ctx, r.Partition, page.Applied); err != nil {
 			return fmt.Errorf("the copy here has not caught up with it: %w", err)

@@ -24,10 +24,6 @@ var (
 	ErrTooLarge = errors.New("the damaged piece is too large for a repair in place")
 	// ErrOldRelease means that all other in-sync replicas run a release that cannot send a range of records.
 	ErrOldRelease = errors.New("the other replicas run an older release")
-	// ErrStray means that the damaged copy gets no more entries, so the newer data of other replicas does not fit it.
-	// An attempt still asks for all other pieces, so that its Source learns of every such copy.
-	ErrStray = errors.New("this copy is no longer in use, and the node deletes it " +
-		"as soon as enough other copies of the partition are up")
 )
 
 // Store is a store that can repair itself.
@@ -50,6 +46,9 @@ type Store interface {
 type Source interface {
 	// Value returns a value that v.Matches accepts. The error wraps ErrLost if no in-sync replica can ever have it.
 	Value(ctx context.Context, v Value) ([]byte, error)
+	// Admit returns an error if the node is going to delete its damaged copy of a partition instead of repairing it.
+	// It does no I/O. The store calls it for all damaged copies in a range of a table before it fetches any of them.
+	Admit(id ring.PartitionID) error
 	// Range returns the first page of a range from an in-sync replica. On return, the local store has applied the
 	// partition up to Page.Applied.
 	Range(ctx context.Context, r Range) (Page, error)

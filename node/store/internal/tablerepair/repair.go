@@ -19,7 +19,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 )
@@ -28,7 +27,9 @@ import (
 type Rebuild interface {
 	// ReplicatedSpans returns the parts of the range whose records other replicas have, in the order of their keys.
 	ReplicatedSpans() []keyspan.Span
-	// Fetch returns the first page of a gap from another replica. The gap lies within one of those parts.
+	// Admit returns an error if any of the gaps must not be fetched. Each gap lies within one of those parts.
+	Admit(gaps []keyspan.Span) error
+	// Fetch returns the first page of a gap from another replica.
 	Fetch(ctx context.Context, gap keyspan.Span) (Patch, error)
 	// Freeze stops all writes to Pebble, brings Pebble and the patches to the applied position, and runs replace.
 	Freeze(patches []Patch, replace func() error) error
@@ -118,20 +119,28 @@ func (t Tables) spansToReplace(ctx context.Context, number uint64) ([]keyspan.Sp
 // replaceSpan does all steps for one range. It replaces all of it or nothing. An excision that ends within a damaged
 // block would lose records, because Pebble ignores the failed read when it looks for the bounds of what remains.
 func (t Tables) replaceSpan(ctx context.Context, s keyspan.Span, b Rebuild) error {
-	var patches []Patch
-	var stray error
+	var gaps []keyspan.Span
 	for _, part := range b.ReplicatedSpans() {
-		fetched, err := t.fetchUnreadable(ctx, part, b)
-		switch {
-		case errors.Is(err, repair.ErrStray):
-			stray = cmp.Or(stray, err)
-		case err != nil:
+		gap, err := t.unreadableSpanIn(part)
+		if err != nil {
 			return err
 		}
-		patches = append(patches, fetched...)
+		if !gap.Empty() {
+			gaps = append(gaps, gap)
+		}
 	}
-	if stray != nil {
-		return stray
+	if err := b.Admit(gaps); err != nil {
+		return err
+	}
+	var patches []Patch
+	for _, gap := range gaps {
+		for !gap.Empty() {
+			patch, err := b.Fetch(ctx, gap)
+			if err != nil {
+				return err
+			}
+			patches, gap.From = append(patches, patch), patch.Span.To
+		}
 	}
 	return b.Freeze(patches, func() error {
 		paths, err := b.Write(func(s keyspan.Span, f func(key, record []byte) error) error { return t.visitPatched(patches, s, f) })
@@ -140,22 +149,6 @@ func (t Tables) replaceSpan(ctx context.Context, s keyspan.Span, b Rebuild) erro
 		}
 		return t.Excisions.replace(t.DB, s, paths)
 	})
-}
-
-// fetchUnreadable fetches the records of part that Pebble cannot read.
-func (t Tables) fetchUnreadable(ctx context.Context, part keyspan.Span, b Rebuild) (patches []Patch, err error) {
-	gap, err := t.unreadableSpanIn(part)
-	if err != nil {
-		return nil, err
-	}
-	for !gap.Empty() {
-		patch, err := b.Fetch(ctx, gap)
-		if err != nil {
-			return nil, err
-		}
-		patches, gap.From = append(patches, patch), patch.Span.To
-	}
-	return patches, nil
 }
 
 // unreadableSpanIn returns the part of s between the first and the last record that Pebble cannot read; empty: it can read all.
