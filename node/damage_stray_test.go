@@ -171,3 +171,26 @@ func TestDamagedStrayCopyStaysWithoutACoordinator(t *testing.T) {
 		require.True(t, f.hasCopy(0))
 	})
 }
+
+// A damaged value blocks no other copy. Its stray copy stays, because it may have the only intact copy of another one.
+func TestDamagedValueLeavesTheStrayCopy(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		f := newStrayFixture(t, 8, fragileLarge, 0)
+		overwritten, needed := f.keys[0][0], f.keys[0][1]
+		f.flipValue(f.out, overwritten, ".val")
+		f.outrun(0)
+		f.pass(time.Second) // the followers apply that write, and no longer serve the old version
+		_, _, err := f.out.store.Get(0, []byte(overwritten))
+		require.ErrorIs(t, err, store.ErrCorrupt)
+		f.pass(strayGracePeriod / 2)
+		require.NotZero(t, f.out.node.repairer.Damage().Pending)
+		require.Empty(t, f.concerns(f.out, concern.Damaged))
+
+		for _, m := range f.members[:3] {
+			f.flipValue(m, needed, ".val")
+		}
+		f.requireAnswers()
+		await.Until(t, "the damage ends", func() bool { return f.out.node.repairer.Damage().Pending == 0 })
+		require.False(t, f.hasCopy(0))
+	})
+}

@@ -17,7 +17,7 @@ import (
 // other nodes have replaced this one while it was down. While the partition lacks copies, the stray copy may still be
 // needed, at least by an operator (`kring recover`). The node deletes it when the partition has had all its
 // copies for strayGracePeriod. These must be on nodes that are up, according to the newest partition map. After that, this node
-// can only get a full copy again. A damaged stray copy goes sooner (DropDamaged).
+// can only get a full copy again. A stray copy in a damaged table goes sooner (DropDamaged).
 const (
 	strayCheckInterval      = 5 * time.Second
 	strayGracePeriod        = 30 * time.Second // a new epoch restarts it

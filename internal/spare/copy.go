@@ -42,7 +42,7 @@ func CanDeleteStray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) b
 	return liveCopies(t, p, behind) >= t.Settings.Replicas
 }
 
-// CanDeleteDamagedStray is CanDeleteStray for a copy that cannot be repaired. It keeps the copies in the same block
+// CanDeleteDamagedStray is CanDeleteStray for a copy in a damaged block. It keeps the other copies in that block
 // unreadable, so it does not wait for a dead node. As in CanSpare, two copies must remain even if min_insync is 1.
 func CanDeleteDamagedStray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool {
 	return liveCopies(t, p, behind) >= min(max(2, t.Settings.MinInSync), t.Settings.Replicas)

@@ -303,7 +303,7 @@ func TestCommandsLookBeyondACutCoordinator(t *testing.T) {
 }
 
 // A client has overwritten a value, so only a stray copy has that version. Its damage ends with the deletion of that copy.
-func TestCheckDeletesAStrayCopyWithADamagedValue(t *testing.T) {
+func TestCheckWaitsForAStrayValue(t *testing.T) {
 	play(t, 1, func(c *cluster) {
 		overwrite := func() {
 			for i := range hotKeys {
@@ -321,7 +321,6 @@ func TestCheckDeletesAStrayCopyWithADamagedValue(t *testing.T) {
 		}
 		r := c.kring("check", "--wait")
 		c.check(progress, r.err() == nil, "kring check fails: %s", r.output)
-		deletions := c.logs.take(s.id)["damaged stray copies were deleted: check the disk"]
-		c.check(progress, deletions > 0, "%s has found no damage", s)
+		c.check(progress, c.logs.take(s.id)["damaged data cannot be repaired now; the node continues, and tries again"] > 0, "%s has found no damage", s)
 	})
 }

@@ -45,7 +45,7 @@ type Config struct {
 
 // StrayCopies are the node's copies of partitions of which it is no longer a member.
 type StrayCopies interface {
-	// Spare returns the copies that the node may delete now if they are damaged.
+	// Spare returns the copies that the node may delete now if they block the repair of a table.
 	Spare() []ring.PartitionID
 	// DropDamaged deletes those damaged copies that are still spare, and returns their number. An error comes from
 	// the store.

@@ -32,10 +32,6 @@ import (
 // Each replica compares with the next one in the order of node IDs. So all copies are equal if no node finds a difference.
 // A sidelined copy compares with an in-sync replica in the same way. If a node finds a difference, it compares with all replicas, which shows the copy that is wrong.
 const (
-	// peerRepairTimeout is how long a comparison waits for a replica that repairs its copy. Up to 0.12.0, a repair
-	// can take this long, because it waits for the regular deletion of stray copies.
-	peerRepairTimeout = 90 * time.Second
-
 	maxRangeKeys  = 8192
 	maxRangeBytes = 4 << 20
 
@@ -154,7 +150,7 @@ func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id rin
 		if !result.notCompared || ctx.Err() != nil {
 			return result, ctx.Err()
 		}
-		peerRepairing := kverr.As(kverr.FromGRPC(failure)).RetryAfter > 0 && time.Since(began) < peerRepairTimeout
+		peerRepairing := kverr.As(kverr.FromGRPC(failure)).RetryAfter > 0 && time.Since(began) < strayRepairStuckTimeout // the other replica repairs its copy
 		if attempt >= compareAttempts && !peerRepairing || status.Code(failure) == codes.Unimplemented {
 			c.node.Log.Debug("a range of keys was not compared", "partition", id, "error", failure)
 			return result, nil

@@ -23,6 +23,10 @@ const (
 	repairStuckTimeout = 10 * time.Second // damage is reported once its repair has failed for this long
 	replaceStoreAfter  = 5 * time.Minute  // if a table stays damaged for this long, the node asks for an empty store
 	replaceHeadroom    = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
+
+	// strayRepairStuckTimeout replaces repairStuckTimeout for a value of a stray copy. No client reads it, and its
+	// damage ends with the regular deletion of that copy.
+	strayRepairStuckTimeout = 90 * time.Second
 )
 
 // Repairer repairs the damage that the store has found, with data from other replicas (docs/internals/damage.md). The node
@@ -140,7 +144,11 @@ func (r *Repairer) setUnrepairable(err error) {
 func (r *Repairer) stuckError() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.failingSince.IsZero() && time.Since(r.failingSince) >= repairStuckTimeout {
+	timeout := repairStuckTimeout
+	if errors.Is(r.lastErr, errStray) && r.tablesDamagedSince.IsZero() {
+		timeout = strayRepairStuckTimeout
+	}
+	if !r.failingSince.IsZero() && time.Since(r.failingSince) >= timeout {
 		return r.lastErr
 	}
 	return r.overdueError()

@@ -23,7 +23,7 @@ const repairCallTimeout = 5 * time.Second
 
 // errStray means that a damaged copy gets no more entries, so the newer records of other replicas do not fit it.
 var errStray = errors.New("this copy is no longer in use; the node deletes it " +
-	"as soon as the coordinators report enough other live copies of the partition")
+	"after the coordinators have reported enough other live copies of the partition")
 
 func isStray(p *ring.Partition, self ring.Replica) bool {
 	return !p.IsInSync(self) && !p.IsJoining(self)
@@ -98,8 +98,7 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 	case len(open) == 0:
 		return nil, repair.ErrLost
 	case isStray(p, self):
-		s.damagedStrays[v.Partition] = true
-		return nil, errStray
+		return nil, errStray // it blocks no other copy, so the stray copy keeps its grace period
 	case len(failures) == 0:
 		return nil, fmt.Errorf("in-sync replica %s is down", open[0].Node)
 	}
