@@ -132,17 +132,26 @@ func (f *fragile) awaitApplied() {
 }
 
 // lead makes m the primary of all partitions, so that clients read its copies. If its log has lost its end, m hands them
-// back until it has caught up.
+// back. It gets them again when it has caught up, because another primary needs time to send it what it lacks.
 func (f *fragile) lead(m *member) {
 	f.healthy()
+	assigned := make(map[ring.PartitionID]bool)
 	await.Until(f.t, "the node is the only primary", func() bool {
 		for _, p := range f.coordinator.current().Partitions {
-			if p.Primary != m.node.self() && p.IsInSync(m.node.self()) {
+			if p.Primary != m.node.self() && p.IsInSync(m.node.self()) && (!assigned[p.ID] || !f.isBehind(m, p.ID)) {
+				assigned[p.ID] = true
 				f.coordinator.decide(f.t, p.ID, func(p *ring.Partition) { p.Primary = m.node.self() })
 			}
 		}
 		primaries, _ := m.node.partitionCounts()
 		return primaries == fragilePartitions
+	})
+}
+
+// isBehind reports whether another node has applied more entries of a partition than m.
+func (f *fragile) isBehind(m *member, id ring.PartitionID) bool {
+	return slices.ContainsFunc(f.members, func(other *member) bool {
+		return other.store.(store.Historian).LastApplied(id) > m.store.(store.Historian).LastApplied(id)
 	})
 }
 
