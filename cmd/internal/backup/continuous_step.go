@@ -20,7 +20,7 @@ const (
 	claimCheckInterval  = 30 * time.Second
 	// A clock may step back this far within a period. The moments then rise by a millisecond until it has caught up.
 	maxClockStepBack = 10 * time.Second
-	// nodeHistoryDuration is the default of the nodes' --history; see pendingCut.provesContinuity.
+	// nodeHistoryDuration is the default of the nodes' --history; see pendingCut.primarySurvived.
 	nodeHistoryDuration = 10 * time.Minute
 )
 
@@ -147,8 +147,11 @@ func (r *continuousRun) readNext(ctx context.Context) (bool, error) {
 // completeCut hands the segment of a cut to the outbox, once the cursor has reached that cut.
 func (r *continuousRun) completeCut(ctx context.Context, c *pendingCut) error {
 	t := r.cursor
-	if !t.changedSinceCut {
-		t.moment = c.GetUnixMillis() // no key has changed
+	// Logs without changes do not prove an idle time if all disks may have been set back since the last cut, or if the
+	// clock may have skipped that time, which then passes with other keys after a correction.
+	unchanged := !t.changedSinceCut && c.primarySurvived
+	if unchanged {
+		t.moment = c.GetUnixMillis()
 	}
 	fence := r.fenceToSave(ctx, c)
 	tokens := r.tokens.newest.Load()
@@ -159,7 +162,7 @@ func (r *continuousRun) completeCut(ctx context.Context, c *pendingCut) error {
 	news := fence != t.fence || t.newTokens != nil || facts != t.metadata
 	t.fence, t.metadata, t.disks = fence, facts, archive.DisksAt(c.BackupPositions)
 	r.isStandby.Store(facts.Source != 0)
-	hasChanges := news || t.changedSinceCut || len(t.changedPartitions) > 0
+	hasChanges := news || !unchanged || len(t.changedPartitions) > 0
 	idleSegmentDue := archive.TimeFromMillis(t.moment).Sub(archive.TimeFromMillis(t.lastSegmentMoment)) >= idleSegmentInterval
 	if c.forceSegment || hasChanges || idleSegmentDue {
 		if err := t.emitSegment(&r.outbox, r.PublicKeys, c.GetUnixMillis(), false); err != nil {

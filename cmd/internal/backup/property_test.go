@@ -85,7 +85,7 @@ func (h *history) chance(in int) bool { return h.c.random.IntN(in) == 0 }
 func (h *history) event() {
 	switch c := h.c; c.random.IntN(6) {
 	case 0:
-		c.millis += []int64{-1, 1}[c.random.IntN(2)] * (30*24*3600_000 + c.random.Int64N(1000))
+		h.jumpClock()
 	case 1:
 		for _, key := range slices.Sorted(maps.Keys(below(c.values(), "a/"))) {
 			c.delete(key)
@@ -96,6 +96,10 @@ func (h *history) event() {
 		h.fault()
 		c.churn(c.random.IntN(60))
 	}
+}
+
+func (h *history) jumpClock() {
+	h.c.millis += []int64{-1, 1}[h.c.random.IntN(2)] * (30*24*3600_000 + h.c.random.Int64N(1000))
 }
 
 // fault is something that may also happen during a command.
@@ -186,7 +190,7 @@ func (h *history) streamOn() {
 	if h.chance(4) {
 		h.stream = nil // it is killed
 	}
-	ok := h.disturbed(2, func() (err error) {
+	ok := h.disturbed(2*h.c.random.IntN(2), func() (err error) {
 		if h.stream == nil {
 			if h.stream, err = openContinuous(ctx, h.c, h.to, o); err != nil {
 				return err
@@ -194,6 +198,9 @@ func (h *history) streamOn() {
 		}
 		for range 4 {
 			s := h.stream
+			if h.chance(16) {
+				h.jumpClock()
+			}
 			if s.cursor == nil || h.chance(8) {
 				if err := s.endPeriod(s.takeBackup(ctx)); err != nil {
 					return err
@@ -212,6 +219,12 @@ func (h *history) streamOn() {
 	})
 	if !ok {
 		h.stream = nil
+	}
+	periods, err := readback.Periods(ctx, h.to, quiet, false)
+	require.NoError(h.t, err)
+	for _, p := range periods {
+		middle := p.From.Add(p.To.Sub(p.From) / 2)
+		require.NotEmpty(h.t, h.statesAt(middle), "the period %v has a time that the clock has skipped", p)
 	}
 }
 
@@ -254,6 +267,18 @@ func (h *history) keysAt(moment time.Time) map[string]string {
 	return h.c.moments[slices.Max(cuts)]
 }
 
+// statesAt returns the keys for each time that the clock has shown a moment. Only a wrong clock does that twice.
+func (h *history) statesAt(moment time.Time) (states []map[string]string) {
+	at := moment.UnixMilli()
+	for i, cut := range h.c.cuts {
+		superseded := i+1 < len(h.c.cuts) && cut < h.c.cuts[i+1] && h.c.cuts[i+1] <= at
+		if cut <= at && at-cut < nodeHistoryDuration.Milliseconds() && !superseded {
+			states = append(states, h.c.moments[cut])
+		}
+	}
+	return states
+}
+
 // keysIn is keysAt for the cuts of one period.
 func (h *history) keysIn(p readback.Period, moment time.Time) map[string]string {
 	cuts := h.c.cuts[max(slices.Index(h.c.cuts, p.From.UnixMilli()), 0):]
@@ -293,12 +318,16 @@ func (h *history) restore() {
 	}
 	h.restores++
 	have := h.c.values()
-	for key, value := range below(h.keysAt(result.Moment), "a/") {
-		require.Contains(h.t, have, key)
-		if o.Overwrite {
-			require.Equal(h.t, value, have[key], key)
+	restored := func(state map[string]string) bool {
+		for key, value := range below(state, "a/") {
+			if got, ok := have[key]; !ok || o.Overwrite && got != value {
+				return false
+			}
 		}
+		return true
 	}
+	states := h.statesAt(result.Moment)
+	require.True(h.t, slices.ContainsFunc(states, restored), "%v at %s is none of %v", have, result.Moment, states)
 }
 
 func (h *history) prune() {

@@ -46,15 +46,29 @@ func (c *Catalog) Locate(ctx context.Context, at time.Time, o RunOptions) (Resto
 		return alone, err
 	case refusal != nil && !found.inPeriod:
 		return alone, refusal
-	case errors.Is(refusal, errWrongClock):
-		o.Notify(fmt.Sprintf("warning: a clock was wrong, so %s may have passed twice. The continuous backup that was saved last counts", FormatMoment(at)))
 	case refusal == nil && !found.Moment.After(newest): // a backup beside the continuous backup is newer
 		return alone, nil
+	case errors.Is(refusal, errWrongClock), c.overlapsLaterChain(found.RestorePoint):
+		o.Notify(fmt.Sprintf("warning: a clock was wrong, so %s may have passed twice. "+
+			"The restore uses the last period that has this time", FormatMoment(found.Moment)))
 	}
 	if i := new(BrokenChainError); refusal == nil && errors.As(found.Problem, &i) {
 		i.LastGood = Latest(i.LastGood, newest)
 	}
 	return found.RestorePoint, found.Problem
+}
+
+// overlapsLaterChain reports whether a chain that was begun after that of a point has an earlier date than the point.
+func (c *Catalog) overlapsLaterChain(p RestorePoint) bool {
+	for _, ch := range slices.Backward(c.Chains()) {
+		if ch.Base == p.Chain.Base {
+			break
+		}
+		if p.Moment.Sub(ch.Base.Moment) > MaxClockSkew {
+			return true
+		}
+	}
+	return false
 }
 
 // FindInChains returns the newest point of all chains up to a time, or the zero value. If periods overlap, the one that was

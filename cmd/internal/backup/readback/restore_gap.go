@@ -50,7 +50,8 @@ func (r *restoreRun) provablyIdle(ctx context.Context) (bool, error) {
 		return false, ignoreDamage(err) // the restore reports it with the last good moment
 	}
 	positions := cut.Positions
-	if i := slices.IndexFunc(r.catalog.Backups, func(i *archive.Summary) bool { return i.Manifest != nil && i.Moment.After(r.At) }); i >= 0 {
+	takenAfter := func(b *archive.Summary) bool { return b.Manifest != nil && !b.Misdated && b.Moment.After(r.At) }
+	if i := slices.IndexFunc(r.catalog.Backups, takenAfter); i >= 0 {
 		next := r.catalog.Backups[i].Manifest
 		return next.Cluster == r.manifest.Cluster && next.OrderTime().After(r.manifest.OrderTime()) && slices.EqualFunc(positions, next.Partitions, func(p, q archive.Position) bool {
 			return p.UnchangedAt(&kringv1.BackupPosition{Seq: q.Seq, Epoch: q.Epoch, Run: q.DecodedMark().GetRun()})

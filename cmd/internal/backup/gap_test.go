@@ -1,0 +1,111 @@
+package backup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
+)
+
+// restoreElsewhere restores a time into another cluster, which proves nothing about the source. It also returns the
+// warnings.
+func (s *streamed) restoreElsewhere(at time.Time) (keys map[string]string, warnings string) {
+	s.t.Helper()
+	into, o := newModel("elsewhere", 1, 1), restoringAll()
+	o.At, o.Versions, o.Notify = at, readback.VersionsKeep, func(text string) { warnings += text }
+	_, err := readback.Restore(s.t.Context(), into, s.to, o)
+	require.NoError(s.t, err)
+	return into.values(), warnings
+}
+
+func (s *streamed) advanceClock(by time.Duration) time.Time {
+	s.c.millis += by.Milliseconds()
+	return archive.TimeFromMillis(s.c.millis)
+}
+
+// TestSkippedTimeIsAGap: the clock jumps forward on an idle cluster. It is corrected, and a key is written.
+func TestSkippedTimeIsAGap(t *testing.T) {
+	const jump = 30 * 24 * time.Hour
+	for name, afterJump := range map[string]func(*streamed){
+		"cut":             func(s *streamed) { s.cut() },
+		"restart and cut": func(s *streamed) { s.restart(); s.cut() },
+		"backup":          func(s *streamed) { require.NoError(s.t, s.takeBackup(s.t.Context())) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startStream(t)
+			s.seconds(2)
+			s.advanceClock(jump)
+			afterJump(s)
+			s.advanceClock(-jump)
+			old := s.c.values()
+			s.c.put("new", "1")
+			afterWrite := s.advanceClock(time.Minute)
+			take(t, s.c, s.to)
+
+			keys, warnings := s.restoreElsewhere(afterWrite)
+			require.Equal(t, old, keys)
+			require.Contains(t, warnings, "no moment between")
+			keys, _ = s.restoreElsewhere(s.advanceClock(time.Minute))
+			require.Equal(t, s.c.values(), keys, "the backup after the correction is newer than the period")
+		})
+	}
+}
+
+// TestUndoneWritesAreAGap: during a pause, a key is written, and all disks are set back to the last cut.
+func TestUndoneWritesAreAGap(t *testing.T) {
+	s := startStream(t)
+	s.seconds(2)
+	disks := s.c.snapshot()
+	s.c.put("undone", "1")
+	afterWrite := s.advanceClock(time.Minute)
+	s.advanceClock(time.Minute)
+	s.c.setBack(disks)
+	s.cut()
+	_, warnings := s.restoreElsewhere(afterWrite)
+	require.Contains(t, warnings, "no moment between")
+}
+
+func TestShortPauseOfAnIdleClusterIsNoGap(t *testing.T) {
+	s := startStream(t)
+	s.seconds(2)
+	old := s.c.values()
+	inPause := s.advanceClock(4 * time.Minute)
+	s.advanceClock(5 * time.Minute)
+	s.c.failOver()
+	s.restart()
+	s.cut()
+	for range 5 { // the limit applies between two cuts, and not to the whole idle time
+		s.advanceClock(4 * time.Minute)
+		s.cut()
+	}
+	s.seconds(1)
+	require.Len(t, s.periods(true), 1)
+	keys, warnings := s.restoreElsewhere(inPause)
+	require.Equal(t, old, keys)
+	require.Empty(t, warnings)
+}
+
+// TestOverlappingPeriodsWarn: the clock is ahead for a while. The time that it has shown then lies in a gap of the
+// next period.
+func TestOverlappingPeriodsWarn(t *testing.T) {
+	s := startStream(t)
+	before := s.seconds(2)
+	s.advanceClock(time.Hour)
+	ahead := s.seconds(2)
+	s.advanceClock(-time.Hour + time.Minute)
+	_, err := s.saveCut(t.Context(), false)
+	require.NoError(t, s.endPeriod(err))
+	require.NoError(t, s.takeBackup(t.Context()))
+	after := s.seconds(2)
+
+	_, warnings := s.restoreElsewhere(ahead[0])
+	require.Contains(t, warnings, "may have passed twice")
+	for _, moment := range append(before, after...) {
+		keys, warnings := s.restoreElsewhere(moment)
+		require.Equal(t, s.c.moments[moment.UnixMilli()], keys)
+		require.Empty(t, warnings)
+	}
+}
