@@ -180,6 +180,11 @@ func (r *continuousRun) resume(ctx context.Context, c *archive.Catalog) error {
 	if err != nil {
 		return err
 	}
+	if idleUntil, err := archive.ReadIdleMarker(ctx, r.target, end); err != nil {
+		r.Notify(fmt.Sprintf("the idle time after the last segment may become a gap: %v", err))
+	} else {
+		t.moment = max(t.moment, idleUntil.UnixMilli())
+	}
 	r.beginPeriod(ch.Base.Manifest, t, end, archive.NewFolderID())
 	if err := cmp.Or(r.outbox.flush(ctx), r.cuts.restart(func() error { return nil })); err != nil {
 		return err

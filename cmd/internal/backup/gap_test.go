@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -107,5 +108,30 @@ func TestOverlappingPeriodsWarn(t *testing.T) {
 		keys, warnings := s.restoreElsewhere(moment)
 		require.Equal(t, s.c.moments[moment.UnixMilli()], keys)
 		require.Empty(t, warnings)
+	}
+}
+
+// TestIdleTimeBeforeAKillIsNoGap: the host of a continuous backup and of all nodes crashes between two idle segments.
+func TestIdleTimeBeforeAKillIsNoGap(t *testing.T) {
+	for name, stale := range map[string]bool{"current marker": false, "marker of an earlier segment": true} {
+		t.Run(name, func(t *testing.T) {
+			s := startStream(t)
+			s.seconds(2)
+			idle := s.advanceClock(time.Minute)
+			s.cut()
+			saved, end := s.outbox.savedPosition()
+			if stale {
+				end.Count--
+			}
+			marker := fmt.Appendf(nil, archive.IdleMarkerLayout, end.Folder, end.Count, saved)
+			require.NoError(t, s.to.Put(t.Context(), archive.IdleMarkerName, marker))
+			s.advanceClock(time.Minute)
+			s.c.restart()
+			s.restart()
+			s.cut()
+			keys, warnings := s.restoreElsewhere(idle)
+			require.Equal(t, s.c.values(), keys)
+			require.Equal(t, stale, warnings != "", warnings)
+		})
 	}
 }

@@ -18,8 +18,8 @@ type Gap struct {
 }
 
 func (g *Gap) String() string {
-	return fmt.Sprintf("the target has no moment between %s and %s (%s), so the writes of that time are missing", archive.FormatMoment(g.From),
-		archive.FormatMoment(g.To), g.To.Sub(g.From).Round(time.Second))
+	return fmt.Sprintf("the target has no moment between %s and %s (%s), so any writes of that time are missing",
+		archive.FormatMoment(g.From), archive.FormatMoment(g.To), g.To.Sub(g.From).Round(time.Second))
 }
 
 // checkGap warns if the point lies long before At, unless the keys provably had the same state at both times.
