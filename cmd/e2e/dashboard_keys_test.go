@@ -36,6 +36,21 @@ func (d *dashboard) stored(t *testing.T, key string) api.Key {
 	return k
 }
 
+// testMoreKeysAfterTyping asks for more keys while the page still shows those of the earlier prefix.
+func (d *dashboard) testMoreKeysAfterTyping(t *testing.T) {
+	const rows = "document.querySelectorAll('.keys tbody tr').length"
+	d.Click("Reload")
+	d.Until(rows + " === 50")
+	d.Eval(`(() => {
+		const prefix = document.querySelector('#prefix'), more = document.querySelector('.keys .foot button')
+		prefix.value = 'list/'
+		prefix.dispatchEvent(new Event('input', { bubbles: true }))
+		more.click()
+	})()`, nil)
+	d.Until(rows + " !== 50")
+	require.Equal(t, 60, strings.Count(d.Text(".keys tbody"), "list/"))
+}
+
 // testManageKey creates a key, changes one part after the other, and deletes it.
 func (d *dashboard) testManageKey(t *testing.T) {
 	const key = "own/../<i>a b?"

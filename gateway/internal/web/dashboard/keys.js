@@ -37,22 +37,23 @@ addEventListener('beforeunload', e => { if (unsaved.size || hasWork(list.open?.f
 
 let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are dropped
 
-// read shows the keys that a query selects, after those that stay.
-/** @param {typeof list?} stay */
-async function read(query, stay, changed) {
+// read shows the first pages of the keys. It uses no cursor, because the prefix may have changed since the last answer.
+/** @param {number} pages */
+async function read(pages, changed) {
   clearTimeout(timer) // this reading has the typed prefix; a later one would undo "Show more"
   const number = ++newest
   const separator = list.separator && `&separator=${encodeURIComponent(list.separator)}`
+  const limit = Math.min(pages * PAGE, MOST)
   reading++
   try {
     /** @type {Api['Keys']} */
-    const page = await call('GET', `v1/kv?${parameter('prefix', list.prefix)}${separator}&${query}`)
-    const keys = [...stay?.keys ?? [], ...page.keys ?? []], folders = [...stay?.folders ?? [], ...foldersOf(page)]
+    const page = await call('GET', `v1/kv?${parameter('prefix', list.prefix)}${separator}&limit=${limit}`)
+    const keys = page.keys ?? [], folders = foldersOf(page)
     if (number === newest) Object.assign(list, { keys: withOpenKey(keys), folders, next: page.next ?? '', error: '' })
   } catch (e) {
     if (e.code === 'upgrade_first' && separator && !separatorTyped) { // the cluster cannot list folders yet
       list.separator = ''
-      await read(query, stay, changed)
+      await read(pages, changed)
     }
     if (number === newest) Object.assign(list, { keys: list.keys ?? [], error: e.message + (list.keys?.length ? ' The keys below may be old.' : '') })
   }
@@ -74,9 +75,10 @@ function withOpenKey(keys) {
   return keys
 }
 
-const first = changed => read(`limit=${PAGE}`, null, changed)
-const more = changed => read(`limit=${PAGE}&cursor=${list.next}`, list, changed)
-const refresh = changed => read(`limit=${Math.min(Math.ceil((rows() || 1) / PAGE) * PAGE, MOST)}`, null, changed)
+const shownPages = () => Math.ceil((rows() || 1) / PAGE)
+const first = changed => read(1, changed)
+const more = changed => read(shownPages() + 1, changed)
+const refresh = changed => read(shownPages(), changed)
 
 // shownRange returns the query of the keys that the list covers, so that changes of other keys do not reach the page.
 // A folder can have any number of busy keys. Beside folders, the page therefore watches only the open key.
