@@ -149,14 +149,14 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 	if s.targetIdentity, err = ensureTargetIdentity(ctx, t, backups.Listing); err != nil {
 		return nil, err
 	}
-	if err := s.endPeriod(s.resume(ctx, backups)); err != nil {
+	if err := s.endPeriod(s.resume(ctx, backups, at.GetUnixMillis())); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
 // resume continues after the last segment of the newest backup. The next step proves that the logs continue there.
-func (r *continuousRun) resume(ctx context.Context, c *archive.Catalog) error {
+func (r *continuousRun) resume(ctx context.Context, c *archive.Catalog, clusterMillis int64) error {
 	ch, ok := c.LastChain()
 	switch {
 	case ch.Base == nil:
@@ -182,7 +182,7 @@ func (r *continuousRun) resume(ctx context.Context, c *archive.Catalog) error {
 	}
 	if idleUntil, err := archive.ReadIdleMarker(ctx, r.target, end); err != nil {
 		r.Notify(fmt.Sprintf("the idle time after the last segment may become a gap: %v", err))
-	} else {
+	} else if idleUntil.UnixMilli() <= clusterMillis { // a later marker was written while the clock was wrong
 		t.moment = max(t.moment, idleUntil.UnixMilli())
 	}
 	r.beginPeriod(ch.Base.Manifest, t, end, archive.NewFolderID())

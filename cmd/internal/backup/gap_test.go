@@ -135,3 +135,20 @@ func TestIdleTimeBeforeAKillIsNoGap(t *testing.T) {
 		})
 	}
 }
+
+// TestIdleMarkerFromTheFutureIsIgnored: the clock jumps forward, the continuous backup is killed, and the clock is
+// corrected. A key is written at a time that the marker calls idle.
+func TestIdleMarkerFromTheFutureIsIgnored(t *testing.T) {
+	s := startStream(t)
+	s.seconds(2)
+	_, end := s.outbox.savedPosition()
+	future := s.c.millis + (3 * time.Minute).Milliseconds()
+	marker := fmt.Appendf(nil, archive.IdleMarkerLayout, end.Folder, end.Count, future)
+	require.NoError(t, s.to.Put(t.Context(), archive.IdleMarkerName, marker))
+	s.restart()
+	s.c.put("new", "1")
+	s.cut()
+	keys, _ := s.restoreElsewhere(archive.TimeFromMillis(s.c.millis))
+	require.Equal(t, s.c.values(), keys)
+	require.Len(t, s.periods(false), 1)
+}
