@@ -59,6 +59,7 @@ const (
 type slowObservation struct {
 	delay, baseline float64
 	crossZone       bool // a distance was subtracted from delay
+	shared          bool // the observer has repeatedly waited a similar time for another peer
 }
 
 // comparePeerDelays compares the delays of a node with those of the observer's other peers. measured is false if the observer
@@ -85,7 +86,12 @@ func (r *nodeReports) comparePeerDelays(of *series, far float64, node ring.NodeI
 	if wait < limit || of.countAtLeast(win.reports, limit) < win.minExceeding || of.countAtLeast(latestReports, limit) == 0 {
 		return nil, true
 	}
-	return &slowObservation{max(wait, of.mean(win.minExceeding, false)) - far, usual, far > 0}, true
+	c = &slowObservation{delay: max(wait, of.mean(win.minExceeding, false)) - far, baseline: usual, crossZone: far > 0}
+	for id, p := range r.peers {
+		similar := p.bySignal[s].countAtLeast(win.reports, p.expectedDelay(s)+(wait-far)/b.factor)
+		c.shared = c.shared || id != node && similar >= win.minExceeding-1
+	}
+	return c, true
 }
 
 // median returns the middle value, or the higher of the two in the middle. It sorts values, which must not be empty.
@@ -214,7 +220,11 @@ func (c *comparison) diagnoseByMajority(id ring.NodeID, b threshold, win window)
 		measured = measured || asked > 0
 		if 2*len(complaints) > asked {
 			slices.SortFunc(complaints, func(a, b *slowObservation) int { return cmp.Compare(a.delay, b.delay) })
-			return own.diagnose(complaints[len(complaints)/2], s), true
+			f := own.diagnose(complaints[len(complaints)/2], s)
+			if s == signalAckDelay && f.delayedInTransit && entriesExplainDelay(complaints, asked) {
+				continue
+			}
+			return f, true
 		}
 	}
 	return nil, measured

@@ -23,3 +23,48 @@ func TestOnlyAThinnerLinkIsSidelined(t *testing.T) {
 	require.LessOrEqual(t, c.until("n1"), 5)
 	require.Equal(t, causeNetwork, c.begun[0].GetCause())
 }
+
+// n2 is the only busy primary. It sends large entries to n1 and n3, and small ones to all followers but n1.
+func TestLargeEntriesAreNoEvidence(t *testing.T) {
+	const largeMillis = 900
+	for name, test := range map[string]struct {
+		otherFollower int    // milliseconds until n3 acks a large entry
+		syncMicros    uint32 // of n1
+		beaconMicros  uint32 // of n1
+		cause         string
+	}{
+		"equal links":                {otherFollower: 600},
+		"only n1 is late":            {otherFollower: 20, cause: causeNetwork},
+		"the beacons of n1 are late": {otherFollower: 600, beaconMicros: 100_000, cause: causeNetwork},
+		"n1 syncs late":              {otherFollower: 600, syncMicros: 1000 * largeMillis, cause: causeDisk},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 5)
+			c.change = func(by string, d *kringv1.Delays, _ *kringv1.Load) {
+				if by == "n1" {
+					d.SyncMicros += test.syncMicros
+				}
+				large := by == "n2" && c.second%2 == 0
+				for _, p := range d.GetPeers() {
+					if by != "n2" || p.GetNodeId() == "n1" {
+						p.AckMicros = 0
+					}
+					if p.GetNodeId() == "n1" {
+						p.BeaconMicros += test.beaconMicros
+					}
+				}
+				if large {
+					delay(d, false, only("n1", largeMillis))
+					delay(d, false, only("n3", test.otherFollower))
+				}
+			}
+			c.pass(100)
+			if test.cause == "" {
+				require.Empty(t, c.begun)
+				return
+			}
+			require.Equal(t, []string{"n1"}, c.sidelined())
+			require.Equal(t, test.cause, c.begun[0].GetCause())
+		})
+	}
+}
