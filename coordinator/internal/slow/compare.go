@@ -105,6 +105,7 @@ type diagnosis struct {
 	cause, reason    string
 	minHold          time.Duration // how long the node must be healthy before it returns
 	delayedInTransit bool          // the delay arises on the way to the node, where copies that are moving would explain it
+	inconclusive     bool          // too weak to sideline a node, but no proof that a sidelined one has recovered
 }
 
 // comparison compares the nodes at one moment.
@@ -164,7 +165,7 @@ func (c *comparison) diagnoseNode(id ring.NodeID) *diagnosis {
 		if f != nil && f.cause == causeNetwork && c.loadSaturatesLink(id, win) {
 			continue
 		}
-		if f != nil && (!receives || !f.delayedInTransit) {
+		if f != nil && !f.inconclusive && (!receives || !f.delayedInTransit) {
 			return f
 		}
 	}
@@ -220,14 +221,14 @@ func (c *comparison) diagnoseByMajority(id ring.NodeID, b threshold, win window)
 		measured = measured || asked > 0
 		if 2*len(complaints) > asked {
 			slices.SortFunc(complaints, func(a, b *slowObservation) int { return cmp.Compare(a.delay, b.delay) })
-			f := own.diagnose(complaints[len(complaints)/2], s)
-			if s == signalAckDelay && f.delayedInTransit && entriesExplainDelay(complaints, asked) {
-				continue
+			f = own.diagnose(complaints[len(complaints)/2], s)
+			f.inconclusive = s == signalAckDelay && f.delayedInTransit && entriesMayExplainDelay(complaints)
+			if !f.inconclusive {
+				return f, true
 			}
-			return f, true
 		}
 	}
-	return nil, measured
+	return f, measured
 }
 
 // diagnose names the cause from the slow node's own figures. A process that does not run also syncs late, so stalls come first. If the

@@ -31,15 +31,10 @@ func (c *comparison) loadSaturatesLink(id ring.NodeID, win window) bool {
 	return 2*lighter >= len(c.observers[id])
 }
 
-// entriesExplainDelay reports whether the late acks of a node may be due to the entries that it gets. A large entry
-// takes long on any link, and a node that gets only large ones seems slower than a peer that also gets small ones.
-// Such an entry is late at its other follower too, so only a majority without a shared delay is evidence.
-func entriesExplainDelay(complaints []*slowObservation, asked int) bool {
-	exclusive := 0
-	for _, c := range complaints {
-		if !c.shared {
-			exclusive++
-		}
-	}
-	return 2*exclusive <= asked
+// entriesMayExplainDelay reports whether the late acks of a node may be due to the entries that it gets. A large entry
+// takes long on any link, so a follower that gets only large ones seems slower than one that also gets small ones. Such
+// an entry is late at its other follower too. So are all entries if two links are thin, but then several primaries
+// complain.
+func entriesMayExplainDelay(complaints []*slowObservation) bool {
+	return len(complaints) == 1 && complaints[0].shared
 }

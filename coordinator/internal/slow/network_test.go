@@ -68,3 +68,33 @@ func TestLargeEntriesAreNoEvidence(t *testing.T) {
 		})
 	}
 }
+
+func TestThinLinksDoNotHideEachOther(t *testing.T) {
+	c := newCluster(t, 7)
+	c.change = func(_ string, d *kringv1.Delays, _ *kringv1.Load) {
+		delay(d, false, only("n1", 200))
+		delay(d, false, only("n2", 200))
+	}
+	c.pass(600)
+	require.Equal(t, []string{"n1", "n2"}, c.sidelined())
+	require.Len(t, c.begun, 2)
+}
+
+// n2 is the only busy primary, and all its followers are late now and then.
+func TestSharedDelayEndsNoSideline(t *testing.T) {
+	c := newCluster(t, 5)
+	c.change = func(by string, d *kringv1.Delays, _ *kringv1.Load) {
+		delay(d, false, only("n1", 60))
+		if c.second%14 == 0 {
+			delay(d, false, all(20))
+		}
+		for _, p := range d.GetPeers() {
+			if by != "n2" {
+				p.AckMicros = 0
+			}
+		}
+	}
+	c.pass(600)
+	require.Equal(t, []string{"n1"}, c.sidelined())
+	require.Len(t, c.begun, 1)
+}
