@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
@@ -50,6 +51,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 		require.ElementsMatch(t, keys, c.Keys(ctx, "*").Val())
 		scanned, _ := c.Scan(ctx, 0, "*", 1000).Val()
 		require.ElementsMatch(t, keys, scanned)
+		await.Until(t, "INFO has a count", func() bool { return strings.Contains(c.Info(ctx, "keyspace").Val(), "db0:") })
 		require.Contains(t, c.Info(ctx, "keyspace").Val(), "db0:keys=3,")
 	})
 	t.Run("listings", func(t *testing.T) {
