@@ -113,7 +113,7 @@ func closeWhileANodeHangs(t *testing.T, o *operated) map[string]string {
 	}
 	await.Until(t, "a write", func() bool { return acknowledged[0].Load() > 0 })
 	node := o.Handle("n2").Pid()
-	require.NoError(t, syscall.Kill(node, syscall.SIGSTOP))
+	pauseProcess(t, node)
 	_, wait := o.begin(t, "readonly", "on")
 	out, err := wait()
 	var keys map[string]string

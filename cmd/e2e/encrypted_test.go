@@ -135,11 +135,12 @@ func TestClientsThatLeave(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	f := startEncrypted(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true})
-	signal := func(s syscall.Signal) { require.NoError(t, syscall.Kill(f.Handle("n1").Pid(), s)) }
-	defer signal(syscall.SIGCONT)
+	node := f.Handle("n1").Pid()
 	for secure, ports := range map[bool][2]string{false: {strings.TrimPrefix(f.bases[0], "http://"), f.redis[0]}, true: {f.https, f.redisTLS}} {
 		web, redis := ports[0], ports[1]
 		t.Run(fmt.Sprint("TLS=", secure), func(t *testing.T) {
+			resume := func() { require.NoError(t, syscall.Kill(node, syscall.SIGCONT)) }
+			defer resume()
 			t.Log("a worker quits while it waits")
 			worker := openWire(t, redis, secure, "BRPOP jobs 0\r\n")
 			f.gatewayShows(t, "kring_gateway_redis_blocked_clients 1")
@@ -151,12 +152,12 @@ func TestClientsThatLeave(t *testing.T) {
 			producer := openWire(t, redis, secure, "LPUSH jobs job\r\nRPOP jobs\r\n")
 			producer.finish()
 			require.Equal(t, []string{":1", "$3", "job"}, []string{producer.line(), producer.line(), producer.line()})
-			signal(syscall.SIGSTOP)
+			pauseProcess(t, node)
 			writer := openWire(t, web, secure, fmt.Sprintf("PUT /v1/kv/%v?timeout=1m HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv", secure))
 			writer.finish()
 			_, err := writer.in.Peek(1)
 			require.NoError(t, err)
-			signal(syscall.SIGCONT)
+			resume()
 			require.Equal(t, "HTTP/1.1 201 Created", writer.line())
 
 			t.Log("clients leave while the node pauses")
@@ -166,13 +167,13 @@ func TestClientsThatLeave(t *testing.T) {
 				fmt.Sprintf("POST /v1/batch?timeout=1m HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(lines), lines),
 			} {
 				f.gatewayShows(t, "kring_gateway_http_in_flight 0")
-				signal(syscall.SIGSTOP)
+				pauseProcess(t, node)
 				client, began := openWire(t, web, secure, request), time.Now()
 				f.gatewayShows(t, "kring_gateway_http_in_flight 1")
 				require.NoError(t, client.Close())
 				f.gatewayShows(t, "kring_gateway_http_in_flight 0")
 				require.Less(t, time.Since(began), time.Minute/2, "the request has waited for its timeout")
-				signal(syscall.SIGCONT)
+				resume()
 			}
 		})
 	}

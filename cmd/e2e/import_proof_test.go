@@ -74,7 +74,7 @@ func importFromReplicas(t *testing.T, i *importing) {
 	t.Log("a replica does not notice that the server above it is frozen")
 	pid, err := strconv.Atoi(middle.InfoMap(t.Context(), "server").Item("Server", "process_id"))
 	require.NoError(t, err)
-	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
+	pauseProcess(t, pid)
 	out := i.expect(t, exit.Failed, last.url(), "--compare", "--timeout", "1s")
 	require.NoError(t, syscall.Kill(pid, syscall.SIGCONT))
 	requireContains(t, out, "does not confirm")
