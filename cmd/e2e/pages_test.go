@@ -51,8 +51,9 @@ func TestPagesAreNoKeys(t *testing.T) {
 		require.ElementsMatch(t, keys, c.Keys(ctx, "*").Val())
 		scanned, _ := c.Scan(ctx, 0, "*", 1000).Val()
 		require.ElementsMatch(t, keys, scanned)
-		await.Until(t, "INFO has a count", func() bool { return strings.Contains(c.Info(ctx, "keyspace").Val(), "db0:") })
-		require.Contains(t, c.Info(ctx, "keyspace").Val(), "db0:keys=3,")
+		info := func() string { return c.Info(ctx, "keyspace").Val() }
+		await.Until(t, "INFO has a count", func() bool { return strings.Contains(info(), "db0:") })
+		require.Contains(t, info(), "db0:keys=3,")
 	})
 	t.Run("listings", func(t *testing.T) {
 		require.Equal(t, keys, strings.Fields(run("ls")))
