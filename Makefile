@@ -149,11 +149,6 @@ costs:
 sim-large:
 	$(SIM_CLUSTER) -run '^TestLargeCluster$$' -nodes $(or $(NODES),100) -reports $(REPORTS) $(TEST_FLAGS)
 
-# In Go 1.26 the race detector crashes when two threads run timers of one testing/synctest bubble. Go 1.27 does not. The go
-# command fetches it.
-RACE_TOOLCHAIN ?= go1.27.5
-
-race: export GOTOOLCHAIN = $(RACE_TOOLCHAIN)
 race: export CGO_ENABLED = 1
 race:
 	@$(GO) test -race -timeout $(RACE_TIMEOUT) $(TEST_FLAGS) $(RACE_PACKAGES)
@@ -373,10 +368,10 @@ PROTOBUF_VERSION := $(shell awk '$$1 == "google.golang.org/protobuf" { print $$2
 VTPROTO_VERSION  := $(shell awk '$$1 == "github.com/planetscale/vtprotobuf" { print $$2 }' go.mod)
 
 $(eval $(call tool,apidiff,golang.org/x/exp/cmd/apidiff,v0.0.0-20261211212107-2c960c75c82f))
-$(eval $(call tool,buf,github.com/bufbuild/buf/cmd/buf,v1.75.0))
-$(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,v2.15.0))
+$(eval $(call tool,buf,github.com/bufbuild/buf/cmd/buf,v1.76.0))
+$(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,v2.16.0))
 $(eval $(call tool,gotestsum,gotest.tools/gotestsum,v1.13.0))
-$(eval $(call tool,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm,v2.48.0))
+$(eval $(call tool,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm,v2.49.1))
 $(eval $(call tool,protoc-gen-go,google.golang.org/protobuf/cmd/protoc-gen-go,$(PROTOBUF_VERSION)))
 $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-grpc,v1.6.2))
 $(eval $(call tool,protoc-gen-go-vtproto,github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto,$(VTPROTO_VERSION)))

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// axeCore checks the accessibility of pages for keyboard and screen-reader users. It is version 4.14.1 of npm's
+// axeCore checks the accessibility of pages for keyboard and screen-reader users. It is version 4.14.2 of npm's
 // axe-core, unchanged.
 //
 //go:embed axe-core/axe.min.js

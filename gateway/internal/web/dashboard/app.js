@@ -43,12 +43,14 @@ const ring = new Ring(element('ring'), (at, clicked) => {
 const select = node => set({ node, key: '', partition: -1, modulo: false, point: null })
 
 // pointAt shows what the pointer is on. A pointer that has not moved since a form closed points at nothing: the page has changed under it.
+/** @type {{x: number, y: number}?} */
 let rests = null
 const pointAt = (point, e) => {
   if (rests && Math.hypot(e.clientX - rests.x, e.clientY - rests.y) < 4) return
   rests = null
   set({ point })
 }
+/** @type {{x: number, y: number}?} */
 let pointer = null
 for (const event of /** @type {const} */ (['pointermove', 'pointerdown'])) addEventListener(event, e => { pointer = { x: e.clientX, y: e.clientY } }, { passive: true })
 

@@ -132,7 +132,11 @@ async function reveal(name, { changed, point }) {
 }
 
 // route follows the address of this view, which may name a key or a prefix.
-let shownAt = '', named = null, entered = null
+let shownAt = ''
+/** @type {{key?: string, key_base64?: string}?} */
+let named = null
+/** @type {{key?: string, key_base64?: string}?} */
+let entered = null
 /** @param {URLSearchParams} query */
 export function route(query) {
   const name = { key: query.get('key') ?? undefined, key_base64: query.get('key_base64') ?? undefined }

@@ -56,6 +56,8 @@ func New(c *core.Core, handler http.Handler, config Config) *Server {
 		IdleTimeout:                  config.IdleTimeout,
 		WriteTimeout:                 config.WriteTimeout,
 		MaxHeaderBytes:               config.MaxHeaderBytes,
+		// Only the size limits headers, because the metadata of one value can need more than Go's 500 lines.
+		MaxHeaderValueCount: config.MaxHeaderBytes,
 		// These are errors of single connections, such as clients that disconnect.
 		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context {
@@ -64,7 +66,6 @@ func New(c *core.Core, handler http.Handler, config Config) *Server {
 		ConnContext: connContext,
 		ConnState:   s.connState,
 	}
-	limitHeadersOnlyBySize(s.http)
 	return s
 }
 
