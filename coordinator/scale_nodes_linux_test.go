@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -273,9 +274,7 @@ func (s *swarm) act() {
 		t := s.table.Load()
 		s.mu.Lock()
 		nodes := make(map[ring.NodeID]*simNode, len(s.nodes))
-		for id, n := range s.nodes {
-			nodes[id] = n
-		}
+		maps.Copy(nodes, s.nodes)
 		s.mu.Unlock()
 		if t.Version == version && len(nodes) == living && (len(s.due) == 0 || time.Now().Before(next)) {
 			continue

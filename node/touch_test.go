@@ -184,7 +184,7 @@ func TestVirtualRenewalsInATransaction(t *testing.T) {
 			v.healthy()
 			cl, ctx := v.client(), t.Context()
 			var ops []client.Op
-			for _, tag := range strings.Fields("{a} {b} {c} {d} {e} {f}") {
+			for tag := range strings.FieldsSeq("{a} {b} {c} {d} {e} {f}") {
 				ops = append(ops, client.Op{Key: []byte(tag + "renewed"), Options: []client.Option{client.Renewal()}},
 					client.Op{Key: []byte(tag + "written")})
 			}

@@ -159,7 +159,7 @@ func TestTransfers(t *testing.T) {
 	moved := make(chan struct{}, 600)
 	for w := range 4 {
 		workers.Go(func() {
-			for i := 0; i < 150; i++ {
+			for i := range 150 {
 				from, to := (w+i)%accounts, (w+2*i+1)%accounts
 				if from == to {
 					moved <- struct{}{}

@@ -104,7 +104,7 @@ func send(t *testing.T, c redis.Cmdable, commands ...string) {
 	p := c.Pipeline()
 	for _, command := range commands {
 		var args []any
-		for _, word := range strings.Split(command, " ") {
+		for word := range strings.SplitSeq(command, " ") {
 			args = append(args, word)
 		}
 		p.Do(t.Context(), args...)

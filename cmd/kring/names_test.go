@@ -29,10 +29,10 @@ func hasRetiredWord(name string) bool {
 }
 
 func TestNoIdentifierHasARetiredWord(t *testing.T) {
-	for _, name := range strings.Fields("patience diskPatience mostKeys NoteFlush isIll wishes judged RESTDoor") {
+	for name := range strings.FieldsSeq("patience diskPatience mostKeys NoteFlush isIll wishes judged RESTDoor") {
 		require.True(t, hasRetiredWord(name), name)
 	}
-	for _, name := range strings.Fields("timeout atMost note fill arrivals recommend NoteBusy") {
+	for name := range strings.FieldsSeq("timeout atMost note fill arrivals recommend NoteBusy") {
 		require.False(t, hasRetiredWord(name), name)
 	}
 	retired := map[string]bool{} // caches the results, because names repeat

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -160,9 +161,7 @@ func TestWhenTheClusterIsWell(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			table := testTable(test.p)
 			v := viewOf(table, Healthy)
-			for id, c := range test.v {
-				v[id] = c
-			}
+			maps.Copy(v, test.v)
 			require.Equal(t, test.want, planOf(t, table, v, nil).moveCounts.Ill == 0)
 		})
 	}

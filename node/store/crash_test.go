@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"sync"
@@ -229,9 +230,7 @@ func (w *workload) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	applied := make(map[ring.PartitionID]uint64, len(w.applied))
-	for id, seq := range w.applied {
-		applied[id] = seq
-	}
+	maps.Copy(applied, w.applied)
 	w.wrecks = append(w.wrecks, &wreck{
 		fs: clone, seed: w.seed, before: w.base, records: w.records[:len(w.records):len(w.records)], durable: durable,
 		applied: applied, index: index, retained: retained,

@@ -163,7 +163,7 @@ func (t *damageTracker) decode(b []byte) error {
 		return err
 	}
 	for i, record := range []func(uint64){t.recordTable, t.recordFile} {
-		for _, text := range strings.Fields(values[i]) {
+		for text := range strings.FieldsSeq(values[i]) {
 			number, err := strconv.ParseUint(text, 10, 64)
 			if err != nil {
 				return err

@@ -48,7 +48,7 @@ func decodeStarts(b []byte) (s startIDs, err error) {
 	if s.current, err = strconv.ParseUint(values[0], 16, 64); err != nil {
 		return startIDs{}, err
 	}
-	for _, text := range strings.Fields(values[1]) {
+	for text := range strings.FieldsSeq(values[1]) {
 		n, err := strconv.ParseUint(text, 16, 64)
 		if err != nil {
 			return startIDs{}, err

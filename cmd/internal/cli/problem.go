@@ -39,8 +39,7 @@ func printProblem(w io.Writer, err error, warnings []string) {
 	if err != nil {
 		v.Error = err.Error()
 	}
-	var p *rest.Problem
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*rest.Problem](err); ok {
 		v.Code, v.Status, v.Retryable, v.Outcome, v.Keys = p.Code, p.Status, &p.Retryable, p.Outcome, p.Keys
 	}
 	text, err := jsontext.Marshal(v)
@@ -53,8 +52,7 @@ func printProblem(w io.Writer, err error, warnings []string) {
 // messageOf returns the text of an error for a terminal. Text of a server is one line, whatever it contains.
 func messageOf(err error) string {
 	text := err.Error()
-	var p *rest.Problem
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*rest.Problem](err); ok {
 		text = strings.ReplaceAll(text, p.Error(), output.Escape(p.Error()))
 	}
 	return output.EscapeLines(text)

@@ -44,8 +44,7 @@ func Code(err error) int {
 	if err == nil {
 		return OK
 	}
-	var e *codedError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*codedError](err); ok {
 		return e.code
 	}
 	return Failed

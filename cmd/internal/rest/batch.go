@@ -104,8 +104,7 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 			return interruptedAfter(ctx, reason)
 		}
 		reason = err
-		var refused *callbackError
-		if errors.As(err, &refused) {
+		if refused, ok := errors.AsType[*callbackError](err); ok {
 			return refused.error
 		}
 		if last != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,9 +33,7 @@ var _ faults.Disks = (*Disks)(nil)
 // disk of its own.
 func NewDisks(dirs map[string]string, small []string) *Disks {
 	d := &Disks{smallDiskNodes: small, currentDirs: make(map[string]string), originalDirs: dirs}
-	for id, dir := range dirs {
-		d.currentDirs[id] = dir
-	}
+	maps.Copy(d.currentDirs, dirs)
 	return d
 }
 

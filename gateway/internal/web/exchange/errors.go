@@ -27,8 +27,7 @@ func (x *Exchange) Fail(err error) {
 		panic(http.ErrAbortHandler)
 	}
 	var p api.Problem
-	var refused *problem.Refusal
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*problem.Refusal](err); ok {
 		p = api.Problem{
 			Title: refused.Title, Status: refused.Status, Detail: refused.Detail, Code: refused.Code,
 			Retryable: refused.Retryable, Outcome: kverr.OutcomeNone, Plan: refused.Plan,
