@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -91,16 +92,19 @@ func TestFoldersOfAnySizeAppearOnce(t *testing.T) {
 	}
 }
 
-// A scan pauses after each piece of work, so the pauses measure its cost.
+// A scan pauses after each piece of work, so the pauses measure its cost. The time is virtual, because a few delayed
+// reads make the disk count as cold, and a scan of a cold disk seeks past each folder.
 func TestFoldersCostAboutTheirCount(t *testing.T) {
 	for _, size := range []int{20, 100, 600} {
-		s, pauses := newFolderStore(t, 32, slices.Repeat([]int{size}, 6000/size)), 0
-		in := store.ScanRange{Keys: 1000, Pause: func() error { pauses++; return nil }}
-		s.list(t, in)
-		ofFolders := pauses
-		in.Count, pauses = true, 0
-		s.list(t, in)
-		require.LessOrEqual(t, ofFolders, 3*pauses, "folders of %d keys", size)
+		synctest.Test(t, func(t *testing.T) {
+			s, pauses := newFolderStore(t, 32, slices.Repeat([]int{size}, 6000/size)), 0
+			in := store.ScanRange{Keys: 1000, Pause: func() error { pauses++; return nil }}
+			s.list(t, in)
+			ofFolders := pauses
+			in.Count, pauses = true, 0
+			s.list(t, in)
+			require.LessOrEqual(t, ofFolders, 3*pauses, "folders of %d keys", size)
+		})
 	}
 }
 
