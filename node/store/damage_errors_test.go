@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -119,42 +120,47 @@ func TestErrorsUnderway(t *testing.T) {
 	} {
 		for _, errno := range errnos {
 			t.Run(fmt.Sprintf("%s/%d", name, errno), func(t *testing.T) {
-				on := stopped(t)
-				var armed atomic.Bool
-				s, err := reopen(errorfs.Wrap(on, errorfs.InjectorFunc(func(op errorfs.Op) error {
-					if armed.Load() && match(op) {
-						return errno
-					}
-					return nil
-				})))
-				require.NoError(t, err)
-				h := storetest.NewHandle(t, s)
-				armed.Store(true)
-				switch name {
-				case "table":
-					h.Write(6, storetest.Puts(1, 1, 1)...)
-					err = h.Flush()
-				case "read":
-					for seq := 1; err == nil && seq <= 60; seq++ { // some blocks are cached
-						_, _, err = h.Get(5, fmt.Append(nil, "key-", seq))
-					}
-				case "new segment":
-					err = h.Await(h.Log(5, storetest.Put(101, 1, "large", strings.Repeat("v", 100<<10))))
-				default:
-					err = h.Await(h.Log(5, storetest.Puts(101, 101, 1)...))
-				}
-				require.ErrorIs(t, err, store.ErrClosed)
-				err = h.Await(1 << 40)
-				require.ErrorIs(t, err, errno)
-				require.False(t, store.Damaged(err))
-				require.NoError(t, h.Close())
-				s, err = reopen(on)
-				require.NoError(t, err)
-				require.GreaterOrEqual(t, s.Recovered()[0].Last, uint64(100))
-				require.NoError(t, s.Close())
+				// In real time, delayed reads could make the disk count as cold, and its cache would serve all reads.
+				synctest.Test(t, func(t *testing.T) { requireStopOnError(t, name, match, errno) })
 			})
 		}
 	}
+}
+
+func requireStopOnError(t *testing.T, name string, match func(errorfs.Op) bool, errno syscall.Errno) {
+	on := stopped(t)
+	var armed atomic.Bool
+	s, err := reopen(errorfs.Wrap(on, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if armed.Load() && match(op) {
+			return errno
+		}
+		return nil
+	})))
+	require.NoError(t, err)
+	h := storetest.NewHandle(t, s)
+	armed.Store(true)
+	switch name {
+	case "table":
+		h.Write(6, storetest.Puts(1, 1, 1)...)
+		err = h.Flush()
+	case "read":
+		for seq := 1; err == nil && seq <= 60; seq++ { // some blocks are cached
+			_, _, err = h.Get(5, fmt.Append(nil, "key-", seq))
+		}
+	case "new segment":
+		err = h.Await(h.Log(5, storetest.Put(101, 1, "large", strings.Repeat("v", 100<<10))))
+	default:
+		err = h.Await(h.Log(5, storetest.Puts(101, 101, 1)...))
+	}
+	require.ErrorIs(t, err, store.ErrClosed)
+	err = h.Await(1 << 40)
+	require.ErrorIs(t, err, errno)
+	require.False(t, store.Damaged(err))
+	require.NoError(t, h.Close())
+	s, err = reopen(on)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, s.Recovered()[0].Last, uint64(100))
+	require.NoError(t, s.Close())
 }
 
 // unreadableFS returns EIO for every read of a file while fails is true.
