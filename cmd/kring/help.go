@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -16,7 +17,22 @@ func wrapHelp(cmd *cobra.Command) {
 	}
 }
 
-// wrappedUsage returns cobra's usage template with the flags wrapped at output.Width.
+func init() { cobra.AddTemplateFunc("flagUsages", flagUsages) }
+
+// wrappedUsage returns cobra's usage template, with the flags listed by flagUsages.
 func wrappedUsage(cmd *cobra.Command) string {
-	return strings.ReplaceAll(cmd.UsageTemplate(), ".FlagUsages", ".FlagUsagesWrapped 80")
+	return strings.ReplaceAll(cmd.UsageTemplate(), ".FlagUsages", " | flagUsages")
+}
+
+// flagUsages lists flags, wrapped at output.Width.
+func flagUsages(flags *pflag.FlagSet) string {
+	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.VisitAll(func(f *pflag.Flag) {
+		plain := *f
+		if f.Value.Type() == "bool" { // without its method IsBoolFlag, pflag does not print "--help[=true|false]"
+			plain.Value = struct{ pflag.Value }{f.Value}
+		}
+		shown.AddFlag(&plain)
+	})
+	return shown.FlagUsagesWrapped(output.Width)
 }

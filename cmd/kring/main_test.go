@@ -49,6 +49,14 @@ func TestHelpStatesLimitsAndDefaults(t *testing.T) {
 	}
 }
 
+func TestHelpShowsSwitchesWithoutAValue(t *testing.T) {
+	for args, want := range map[string]string{"--help": "-v, --version  ", "put --help": "-h, --help  "} {
+		_, out, _ := kring(strings.Fields(args)...)
+		require.Contains(t, out, want)
+		require.NotContains(t, out, "true|false")
+	}
+}
+
 func TestUsageErrors(t *testing.T) {
 	for _, test := range []struct {
 		args, message string
