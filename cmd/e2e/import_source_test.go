@@ -204,12 +204,9 @@ func collectionText(t *testing.T, c *redis.Client, key string) string {
 	switch kind {
 	case "hash", "set":
 		scan := map[string]*redis.ScanCmd{"hash": c.HScan(ctx, key, 0, "", piece), "set": c.SScan(ctx, key, 0, "", piece)}[kind].Iterator()
-		for scan.Next(ctx) {
-			text := scan.Val()
-			if kind == "hash" && scan.Next(ctx) {
-				text += "=" + scan.Val()
-			}
-			texts = append(texts, text)
+		words := map[string]int{"hash": 2, "set": 1}[kind]
+		for element := range slices.Chunk(slices.Collect(scan.Vals(ctx)), words) {
+			texts = append(texts, strings.Join(element, "="))
 		}
 		require.NoError(t, scan.Err())
 		slices.Sort(texts)

@@ -49,7 +49,7 @@ func TestStandbyReadsAndGaps(t *testing.T) {
 	p.standby.fails(t, "--promote' (409 read_only)", "put", "k", "v")
 	p.standby.fails(t, "is a standby", "readonly", "off")
 	scanned := 0
-	for keys := at.Scan(ctx, 0, "users/*", 100).Iterator(); keys.Next(ctx); {
+	for range at.Scan(ctx, 0, "users/*", 100).Iterator().Vals(ctx) {
 		scanned++
 	}
 	require.Equal(t, 2000, scanned, "the cursors pass the fence")

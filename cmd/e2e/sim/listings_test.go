@@ -86,8 +86,8 @@ func (w *world) listAmongChanges() {
 		expect("KEYS", stable, fmt.Sprint(need(ask(w, keys))))
 		expect("SCAN", stable, need(ask(w, func(ctx context.Context) (all string, _ error) {
 			found := port.ScanType(ctx, 0, "app/*", 1, "hash").Iterator()
-			for found.Next(ctx) {
-				all += found.Val()
+			for key := range found.Vals(ctx) {
+				all += key
 			}
 			return all, found.Err()
 		})))

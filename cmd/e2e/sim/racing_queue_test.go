@@ -178,9 +178,7 @@ func (q *queue) scanOverRedis(client.Range) ([]string, error) {
 	gateway := pick(q.world, q.overRedis...)
 	return ask(q.world, func(ctx context.Context) (keys []string, _ error) {
 		all := gateway.Scan(ctx, 0, q.prefix+"*", 0).Iterator()
-		for all.Next(ctx) {
-			keys = append(keys, all.Val())
-		}
+		keys = slices.Collect(all.Vals(ctx))
 		return keys, all.Err()
 	})
 }

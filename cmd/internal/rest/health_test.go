@@ -42,12 +42,12 @@ func healthyCluster() (cluster, members map[string]any) {
 		}
 	}
 	return map[string]any{
-			"health": "healthy", "formed": true, "coordinators_reachable": true,
-			"partitions": map[string]any{"total": 4, "joining_copies": 0},
-		}, map[string]any{
-			"coordinators": []any{map[string]any{"id": "c1", "leader": true, "alive": true}},
-			"nodes":        []any{node("n1", 2, 10), node("n2", 2, 20)},
-		}
+		"health": "healthy", "formed": true, "coordinators_reachable": true,
+		"partitions": map[string]any{"total": 4, "joining_copies": 0},
+	}, map[string]any{
+		"coordinators": []any{map[string]any{"id": "c1", "leader": true, "alive": true}},
+		"nodes":        []any{node("n1", 2, 10), node("n2", 2, 20)},
+	}
 }
 
 // TestHealthNeedsAll checks that each of these problems alone makes a rolling restart wait.

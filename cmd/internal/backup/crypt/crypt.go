@@ -64,7 +64,7 @@ func readRecipients(item string) ([]age.Recipient, error) {
 	if bytes.Contains(text, []byte(secretPrefix)) {
 		return nil, errors.New("this is a secret key: give its public key (age1…), and keep the secret one away from the backup job")
 	}
-	return age.ParseRecipients(bytes.NewReader(text))
+	return age.ParseRecipients(bytes.NewReader(text)) //nolint:staticcheck // its successor refuses X25519 keys
 }
 
 func readKeyFile(path string) ([]byte, error) {
@@ -140,9 +140,15 @@ func (k SecretKeys) Decrypt(message []byte) ([]byte, error) {
 // IsEncrypted reports whether data begins like an age message.
 func IsEncrypted(data []byte) bool { return bytes.HasPrefix(data, []byte(ageHeader)) }
 
+// newIdentity returns an X25519 key. A post-quantum public key has about 2,000 characters, and age reads it only from
+// version 1.3. Users who want one can make it with age-keygen.
+func newIdentity() (*age.X25519Identity, error) {
+	return age.GenerateX25519Identity() //nolint:staticcheck // see above
+}
+
 // NewKeys returns a new pair of keys that exists only in memory.
 func NewKeys() (PublicKeys, SecretKeys, error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := newIdentity()
 	if err != nil {
 		return PublicKeys{}, SecretKeys{}, err
 	}
@@ -152,7 +158,7 @@ func NewKeys() (PublicKeys, SecretKeys, error) {
 
 // NewKey returns the content of a file with a new secret key, and its public key.
 func NewKey() (file []byte, public string, err error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := newIdentity()
 	if err != nil {
 		return nil, "", err
 	}
