@@ -242,7 +242,7 @@ func TestRolesMayShareAnID(t *testing.T) {
 		require.Len(t, p.Members(), 3)
 		await.Until(t, "an answer from --join", func() bool { return len(p.Seeds()) > 0 })
 		require.Equal(t, []string{"127.0.0.1:5001"}, p.Seeds())
-		require.True(t, p.Joined())
+		await.Until(t, "the end of the join, which lists the members earlier", p.Joined)
 	}
 	n.kill()
 	until(t, a.Gossip, "the node's death", known(a, RoleNode, false))
