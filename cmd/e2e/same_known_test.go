@@ -34,17 +34,17 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
-		section: unreleased, words: "The error line of every stream has `retryable`",
+		section: "0.13.0", words: "The error line of every stream has `retryable`",
 		reason: "programs took a missing field for false",
 		change: `\.retryable: absent → false`,
 	},
 	{
-		section: unreleased, words: "the retry of its batch gets the same refusal",
+		section: "0.13.0", words: "the retry of its batch gets the same refusal",
 		reason:  "the retry could apply the line out of order",
 		request: `^POST /v1/batch.*Idempotency-Key`, change: `^repeat\.body\d*\.replayed: absent → true`,
 	},
 	{
-		section: unreleased, words: "the retry of its batch gets the same refusal",
+		section: "0.13.0", words: "the retry of its batch gets the same refusal",
 		reason:  "the retry applied a line that the first answer had refused, after later lines",
 		request: `^POST /v1/batch.*Idempotency-Key`, now: `\nrepeat: .*"replayed":true,"error"`,
 		change: `^repeat\.body\d*\.((code|error|outcome): absent → |failed: )`,
