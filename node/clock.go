@@ -142,6 +142,13 @@ func (e *engine) clusterUnixNanos() int64 {
 	return int64(e.clock.unix(e.now()))
 }
 
+// nowMillis returns the cluster time in Unix milliseconds.
+func (e *engine) nowMillis() uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.clock.millis(e.now())
+}
+
 // clockSkew returns how far the wall clock is ahead of the cluster time.
 func (e *engine) clockSkew() time.Duration {
 	e.mu.Lock()

@@ -102,3 +102,31 @@ func TestVirtualExpiryBehindRenewals(t *testing.T) {
 		require.Less(t, delay.GetSampleSum(), 1.0)
 	})
 }
+
+// TestListingsOmitExpiredKeys lists keys that no round of expiry has removed yet.
+func TestListingsOmitExpiredKeys(t *testing.T) {
+	c := &cluster{t: t, via: loopback{}}
+	c.startAll(1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+	cl, e := c.client(), c.members[0].node.engine
+	e.expiryMu.Lock()
+	defer e.expiryMu.Unlock()
+	for key, ttl := range map[string]time.Duration{"a": -1, "b": 1, "gone/a": -1, "mixed/a": -1, "mixed/b": 1} {
+		mustPut(t, cl, key, "v", client.WithAttributes(client.Attributes{Expires: time.Now().Add(ttl * time.Hour)}))
+	}
+	require.EqualValues(t, 5, c.keys())
+	for _, test := range []struct {
+		client.Range
+		want []string
+	}{
+		{client.Range{Values: true}, []string{"b", "mixed/b"}},
+		{client.Range{Limit: 1}, []string{"b"}},
+		{client.Range{Separator: []byte("/")}, []string{"b", "mixed/"}},
+	} {
+		got, err := list(t.Context(), cl, test.Range)
+		require.NoError(t, err)
+		require.Equal(t, test.want, got)
+	}
+	count, err := cl.CountKeys(t.Context(), client.Range{})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, count)
+}

@@ -97,7 +97,7 @@ func readListing(ctx context.Context, n *Node, partitions []ring.PartitionID, re
 	if req.GetFrozen() != 0 {
 		found, err = n.listings.ReadCostly(ctx, func(func() error) (store.Scanned, error) { return n.frozenStates.Scan(partitions, req) })
 	} else {
-		r := rangeOf(ctx, req)
+		r := rangeOf(ctx, req, n.engine.nowMillis())
 		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
 		found, err = n.listings.Continue(ctx, req.GetListingId(), partitions, r)
 	}
@@ -135,9 +135,10 @@ func scanBatch(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv1
 	if millis := req.GetTimeoutMillis(); millis > 0 {
 		deadline = time.Now().Add(time.Duration(millis) * time.Millisecond)
 	}
+	now := n.engine.nowMillis()
 	for i, l := range req.GetListings() {
 		if authorizeListing(ctx, l) == nil {
-			r := rangeOf(ctx, l)
+			r := rangeOf(ctx, l, now)
 			r.Deadline = cmp.Or(deadline, r.Deadline)
 			ranges, indexes = append(ranges, r), append(indexes, i)
 		}
@@ -219,10 +220,10 @@ func folderRuleOf(req listingRequest) folder.Rule {
 	return folder.Rule{Separator: req.GetSeparator(), PrefixBytes: int(min(req.GetPrefixBytes(), ring.MaxKeyBytes))}
 }
 
-func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
+func rangeOf(ctx context.Context, req listingRequest, nowMillis uint64) store.ScanRange {
 	r := store.ScanRange{
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
-		Keys: maxScanKeys, Bytes: maxScanBytes, Done: ctx.Done(),
+		Keys: maxScanKeys, Bytes: maxScanBytes, Done: ctx.Done(), NowMillis: nowMillis,
 		Separator: req.GetSeparator(), PrefixBytes: folderRuleOf(req).PrefixBytes,
 	}
 	r.Deadline, _ = ctx.Deadline()

@@ -3,6 +3,7 @@ package entry
 import (
 	"encoding/binary"
 	"fmt"
+	"math/bits"
 )
 
 // IsZero reports whether no attribute is set.
@@ -81,6 +82,26 @@ func DecodeAttributes(b []byte, a *Attributes) (rest []byte, err error) {
 		return b[2:], nil
 	}
 	return a.decodePrefix(b[2:], flags)
+}
+
+// PeekExpiry returns the ExpiresMillis that DecodeAttributes would find. It allocates and checks nothing, so its result
+// means nothing if b is malformed.
+func PeekExpiry(b []byte) uint64 {
+	d := decoder{b: b}
+	flags := d.uint16()
+	if flags&flagExpires == 0 {
+		return 0
+	}
+	skipStrings := func(n int) {
+		for range n {
+			d.readBytes(int(d.uint16()))
+		}
+	}
+	skipStrings(bits.OnesCount16(flags & (flagContentType | flagContentEncoding)))
+	if flags&flagMetadata != 0 {
+		skipStrings(2 * int(d.uint16()))
+	}
+	return d.uint64()
 }
 
 func (a *Attributes) appendTo(dst []byte) []byte {

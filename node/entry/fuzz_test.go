@@ -62,11 +62,13 @@ func FuzzDecodeConfiguration(f *testing.F) {
 func FuzzDecodeAttributes(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var a entry.Attributes
+		expiry := entry.PeekExpiry(b)
 		rest, err := entry.DecodeAttributes(b, &a)
 		if err != nil {
 			require.ErrorIs(t, err, entry.ErrMalformed)
 			return
 		}
+		require.Equal(t, a.ExpiresMillis, expiry)
 		require.Equal(t, b, append(entry.AppendAttributes(nil, &a), rest...))
 	})
 }

@@ -126,14 +126,9 @@ func decodeFormat(format byte, dataKey, b []byte, v *Value) error {
 	return nil
 }
 
-// expiryOf returns the expiry in a record that has not left the memory, so it skips the checksum. A nil record has none.
-func expiryOf(record []byte) (uint64, error) {
-	if record == nil {
-		return 0, nil
-	}
-	var a entry.Attributes
-	_, err := entry.DecodeAttributes(record[valueHeaderBytes:], &a)
-	return a.ExpiresMillis, err
+// expiryOf returns the expiry in a record, without verifying its checksum. A nil record has none.
+func expiryOf(record []byte) uint64 {
+	return entry.PeekExpiry(record[min(valueHeaderBytes, len(record)):])
 }
 
 func valueChecksum(dataKey, body []byte) uint32 {

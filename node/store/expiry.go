@@ -61,11 +61,7 @@ func (d *diskStore) indexExpiries(b *pebble.Batch, id ring.PartitionID, p *stage
 	var all []byte
 	var records [][]byte
 	for _, key := range keys {
-		millis, err := expiryOf(p.values[key])
-		if err != nil {
-			return err
-		}
-		if millis != 0 {
+		if millis := expiryOf(p.values[key]); millis != 0 {
 			start := len(all)
 			all = append(appendExpiryKey(all, id, p.generation, millis, nil), key...)
 			records, x.maxExpiryMillis = append(records, all[start:]), max(x.maxExpiryMillis, millis)

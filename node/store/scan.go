@@ -37,6 +37,8 @@ type ScanRange struct {
 	FirstHash, LastHash uint64
 	Keys                int // the maximum number of keys
 	Bytes               int // the maximum sum of ScannedKey.Bytes; but at least one key is returned
+	// NowMillis makes Scan omit the keys that have expired by that Unix time. 0: it omits none.
+	NowMillis uint64
 	// MaxValue is the size above which Scan need not read a value. Such a value still counts for Bytes. 0: no limit.
 	MaxValue int
 	// If Done is closed, Scan soon returns context.Canceled. nil: never.

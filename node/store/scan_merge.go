@@ -302,7 +302,7 @@ func (s *scan) mergeWithStaged(src *scanSource, visit func(dataKey, record []byt
 			s.visitedKeys++
 		}
 		if (order < 0 || record != nil) && s.inHashRange(dataKey) {
-			if more, err := visit(dataKey, record); err != nil || !more {
+			if more, err := s.visitUnlessExpired(dataKey, record, visit); err != nil || !more {
 				return dataKey, err
 			}
 		}
@@ -313,6 +313,24 @@ func (s *scan) mergeWithStaged(src *scanSource, visit func(dataKey, record []byt
 			valid = move()
 		}
 	}
+}
+
+// visitUnlessExpired returns the result of visit, or true for a key that has expired.
+func (s *scan) visitUnlessExpired(
+	dataKey, record []byte, visit func(dataKey, record []byte) (bool, error),
+) (more bool, err error) {
+	if s.NowMillis == 0 {
+		return visit(dataKey, record)
+	}
+	if record == nil {
+		if record, err = s.iter.ValueAndErr(); err != nil {
+			return false, diskio.WrapPebbleError(err)
+		}
+	}
+	if expiry := expiryOf(record); expiry == 0 || expiry > s.NowMillis {
+		return visit(dataKey, record)
+	}
+	return true, s.decode(dataKey, record, new(decodedRecord)) // damage must not hide a key
 }
 
 // compareIterToStaged compares the iterator's key with the next staged one. A missing key comes last.

@@ -17,7 +17,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestScanMatchesAModel compares listings with a sorted map, while keys are written, deleted and flushed.
+// scanMillis is the time at which checkScan lists.
+const scanMillis = 1 << 40
+
+// TestScanMatchesAModel compares listings with a sorted map, while keys are written, deleted and flushed, and expire.
 func TestScanMatchesAModel(t *testing.T) {
 	slowtest.Mark(t)
 	for seed := range uint64(20) {
@@ -40,6 +43,13 @@ func TestScanMatchesAModel(t *testing.T) {
 			case 3:
 				require.NoError(t, h.Flush())
 				model[key] = string(e.Value)
+			case 4, 5:
+				e.Attributes = entry.Attributes{ContentType: "a/b", ExpiresMillis: scanMillis + r.Uint64N(3) - 1}
+				e.Attributes.Metadata = []entry.Pair{{Name: "a", Value: "1"}, {Name: "b"}}[:r.IntN(3)]
+				model[key] = string(e.Value)
+				if e.Attributes.Expired(scanMillis) {
+					delete(model, key)
+				}
 			default:
 				model[key] = string(e.Value)
 			}
@@ -119,6 +129,7 @@ func checkScan(t *testing.T, s store.Scanner, r *rand.Rand, model map[string]str
 	in := store.ScanRange{
 		From: bound(), To: bound(), Reverse: r.IntN(2) == 0, Values: r.IntN(2) == 0, Keys: 1 + r.IntN(60), Bytes: 1 << (8 + r.IntN(12)),
 	}
+	in.NowMillis = scanMillis
 	if r.IntN(3) == 0 {
 		in.FirstHash, in.LastHash = r.Uint64()/2, 1<<63|r.Uint64()
 	}
