@@ -242,7 +242,7 @@ func TestOfAReadNothingIsUnknown(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err = clientOf(t, s.URL).Get(ctx, []byte("k"))
-		require.ErrorContains(t, err, "is it a Kring gateway?")
+		require.ErrorContains(t, err, "a proxy answered 502")
 		require.Equal(t, exit.Failed, ExitCode(err))
 		long, err := strconv.ParseFloat(asked, 64)
 		require.NoError(t, err)
@@ -256,4 +256,24 @@ func TestOfAReadNothingIsUnknown(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, seconds, 0.02, "short as the time is, the gateway gets most of it")
 	})
+}
+
+func TestErrorsOfAProxyNameTheirCause(t *testing.T) {
+	for status, want := range map[int]struct {
+		text      string
+		retryable bool
+	}{
+		http.StatusRequestEntityTooLarge: {"a proxy answered 413 Request Entity Too Large: it limits the size", false},
+		http.StatusBadGateway:            {"its gateway is unreachable", true},
+		http.StatusServiceUnavailable:    {"it can reach no gateway", true},
+		http.StatusGatewayTimeout:        {"the proxy's time limit", true},
+		http.StatusNotFound:              {"is it a Kring gateway?", false},
+	} {
+		answer := httptest.NewRecorder()
+		answer.Header().Set("Content-Type", "text/html")
+		answer.WriteHeader(status)
+		p := problemOf(answer.Result())
+		require.ErrorContains(t, p, want.text)
+		require.Equal(t, want.retryable, p.Retryable, status)
+	}
 }
