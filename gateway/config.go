@@ -72,6 +72,8 @@ type Config struct {
 	MaxConnections  int           // connections served at a time, at all listeners together; more wait
 	MaxEventStreams int           // event streams at a time; more return 503
 	MaxWatchers     int           // watchers of keys at a time, besides MaxConnections; more return 503. 0: the default
+	// Memory for watchers, and for the keys that Redis clients wait for or subscribe to; more are refused. 0: the default.
+	MaxWatchStateBytes int64
 	// Bytes that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default.
 	MaxWatchBytes   int64
 	MaxHeaderBytes  int           // size of the request line and header; a fully escaped key of 4 KiB takes 12 KiB
@@ -131,6 +133,7 @@ func DefaultConfig() Config {
 		IdleTimeout:     rest.IdleTimeout,
 
 		MaxWaitingConnections: shared.MaxWaitingConnections,
+		MaxWatchStateBytes:    shared.MaxWatchStateBytes,
 	}
 }
 
@@ -159,6 +162,7 @@ func (c *Config) Validate() error {
 	check(c.MaxEventStreams > 0, "MaxEventStreams is %d: set at least 1", c.MaxEventStreams)
 	check(c.MaxWatchers >= 0, "MaxWatchers is %d: set at least 1", c.MaxWatchers)
 	check(c.MaxWatchBytes >= 0, "MaxWatchBytes is %d: set 128 MiB (%d)", c.MaxWatchBytes, web.DefaultConfig().MaxWatchBytes)
+	check(c.MaxWatchStateBytes >= 0, "MaxWatchStateBytes is %d: set the memory of the gateway", c.MaxWatchStateBytes)
 	check(c.MaxHeaderBytes >= 16<<10, "MaxHeaderBytes is %d: set at least %d, or long keys do not fit", c.MaxHeaderBytes, 16<<10)
 	check(c.HeaderTimeout > 0, "HeaderTimeout is %v: set some seconds", c.HeaderTimeout)
 	check(c.IdleTimeout > 0, "IdleTimeout is %v: set some minutes", c.IdleTimeout)
@@ -181,7 +185,7 @@ func (c *Config) coreConfig() core.Config {
 			MaxInFlight: c.MaxInFlight, MaxConnections: c.MaxConnections, MaxWaitingConnections: c.MaxWaitingConnections,
 			DefaultTimeout: c.DefaultTimeout, MaxTimeout: c.MaxTimeout,
 			BodyGrace: c.BodyGrace, BodyBytesPerSec: c.BodyBytesPerSec,
-			ShutdownDelay: c.ShutdownDelay, StopTimeout: c.StopTimeout,
+			ShutdownDelay: c.ShutdownDelay, StopTimeout: c.StopTimeout, MaxWatchStateBytes: c.MaxWatchStateBytes,
 		},
 	}
 }

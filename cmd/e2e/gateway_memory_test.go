@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -111,4 +112,42 @@ func TestGatewayStaysWithinItsMemory(t *testing.T) {
 		return "MULTI\r\nSETBIT " + key + " 8000000 1\r\n" + strings.Repeat("APPEND "+key+" x\r\nGET "+key+"\r\n", 100) + "EXEC\r\n"
 	}, 203)
 	t.Logf("the gateway has taken %d MiB", f.peakMiB(t))
+}
+
+// TestConnectionsHoldOnlyTheirBudget opens many connections that each make the gateway keep something.
+func TestConnectionsHoldOnlyTheirBudget(t *testing.T) {
+	slowtest.Mark(t)
+	const mib = 256
+	large := strings.Repeat("x", 1e6)
+	keys := func(connection, count int) (names []string) {
+		for i := range count {
+			names = append(names, fmt.Sprint(connection, "/", i))
+		}
+		return names
+	}
+	for name, c := range map[string]struct {
+		connections int
+		command     func(connection int) []string
+	}{
+		"awaited keys": {200, func(i int) []string { return slices.Concat([]string{"blpop"}, keys(i, 100), []string{"3"}) }},
+		"library name": {400, func(int) []string { return []string{"client", "setinfo", "lib-name", large} }},
+		"password":     {400, func(int) []string { return []string{"auth", large} }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spec := local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}
+			f := startEncrypted(t, spec, memoryLimit(mib))
+			var wires []*wire
+			for i := range c.connections {
+				wires = append(wires, openWire(t, f.redis[0], false, encodeCommand(c.command(i)...)))
+			}
+			served := 0
+			for _, w := range wires {
+				if w.skipAnswer()[0] != '-' {
+					served++
+				}
+			}
+			require.Greater(t, served, c.connections/5)
+			require.Less(t, f.peakMiB(t), mib)
+		})
+	}
 }

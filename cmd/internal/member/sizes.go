@@ -50,6 +50,7 @@ func sizeGateway(c *gateway.Config, memory int64) {
 	c.MaxWaitingConnections = int(memoryFraction(memory, connection/2, 512, int64(c.MaxWaitingConnections)))
 	c.MaxWatchers = int(memoryFraction(memory, watcher, 256, int64(c.MaxWatchers)))
 	c.MaxWatchBytes = memoryFraction(memory, 8, 4<<20, c.MaxWatchBytes)
+	c.MaxWatchStateBytes = memoryFraction(memory, 1, 8<<20, c.MaxWatchStateBytes)
 	c.MaxInFlight = int(memoryFraction(memory, connection, 256, int64(c.MaxInFlight)))
 }
 

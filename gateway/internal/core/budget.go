@@ -38,11 +38,23 @@ func (b *Budget) TryReserve(caller admission.Caller, n int) (release func(), err
 	return func() { b.Charge(caller, -n) }, nil
 }
 
+// TryHold is TryCharge for what a client may keep for long. It refuses more than the limit even if the budget is empty.
+func (b *Budget) TryHold(caller admission.Caller, n int) bool {
+	return int64(n) <= b.Limit() && b.TryCharge(caller, n)
+}
+
 // ForceAdd counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
 func (b *Budget) ForceAdd(n int64) { b.Add(n) }
 
 // Release gives back n of what ForceAdd has counted.
 func (b *Budget) Release(n int64) { b.Add(-n) }
+
+// WatcherBytes is what a watcher of REST costs in Core.WatchMemory, with its goroutines and its socket.
+const WatcherBytes = 22 << 10
+
+// KeyWatchBytes returns what a watch for Redis clients costs in Core.WatchMemory. Its goroutines have deeper stacks than
+// those of a watcher, because they run commands, and several layers have a copy of the key.
+func KeyWatchBytes(key string) int { return 32<<10 + 4*len(key) }
 
 // SmallValueBytes is the size up to which a body, or a value that is being sent, is not counted. With the default MaxInFlight,
 // such values take at most 32 MiB together. Most of them fit into the buffers of a connection, so a slow client does not

@@ -41,7 +41,10 @@ type Config struct {
 	Limits
 }
 
-const defaultWaitingConnections = 8192
+const (
+	defaultWaitingConnections = 8192
+	defaultWatchStateBytes    = 3 << 30
+)
 
 // maxConcurrentCostlyPages is as many as a node reads at a time. Further ones would only make each other late.
 const maxConcurrentCostlyPages = 10
@@ -55,6 +58,7 @@ func DefaultConfig() Config {
 			MaxValueBytes:         1 << 20,
 			MaxBodyBytes:          256 << 20,
 			MaxAnswerBytes:        256 << 20,
+			MaxWatchStateBytes:    defaultWatchStateBytes,
 			MaxInFlight:           8192,
 			MaxConnections:        16384,
 			MaxWaitingConnections: defaultWaitingConnections,
@@ -83,6 +87,7 @@ type Core struct {
 	BodyMemory      *MemoryBudget // requests that are arriving or running
 	AnswerMemory    *MemoryBudget // values that are being read or sent, and scripts
 	ReadAheadMemory *MemoryBudget // values that were read before their turn; no request waits for it
+	WatchMemory     *Budget       // watchers, and the keys and prefixes that the gateway watches for Redis clients
 	CostlyPageSlots *Budget       // slots for the costly pages of listings
 	CPUSlots        *Budget       // slots for long computations
 	ConnSlots       *Slots        // at most Limits.MaxConnections
@@ -117,6 +122,8 @@ func New(config Config) (*Core, error) {
 		BodyMemory:      newMemory(config.MaxBodyBytes, "bytes for values that it receives"),
 		AnswerMemory:    newMemory(2*config.MaxAnswerBytes, "bytes for values that it sends"),
 		ReadAheadMemory: &MemoryBudget{Budget: newBudget(config.MaxAnswerBytes/2, "bytes that it reads ahead")},
+		WatchMemory: NewBudget(admission.NewSlotBudget(cmp.Or(config.MaxWatchStateBytes, defaultWatchStateBytes)),
+			"watchers and awaited keys: use another gateway, or give it more memory"),
 		CostlyPageSlots: newBudget(maxConcurrentCostlyPages, "large pages of listings"),
 		CPUSlots:        NewBudget(admission.NewUncappedBudget(int64(processors)), "processors for scripts and large replies"),
 		ConnSlots:       NewSlots(config.MaxConnections, cmp.Or(config.MaxWaitingConnections, defaultWaitingConnections)),

@@ -19,6 +19,7 @@ type Limits struct {
 	MaxValueBytes         int64
 	MaxBodyBytes          int64
 	MaxAnswerBytes        int64
+	MaxWatchStateBytes    int64
 	MaxInFlight           int
 	MaxConnections        int
 	MaxWaitingConnections int

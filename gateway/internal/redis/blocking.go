@@ -96,6 +96,7 @@ func (c *conn) awaitUnblock(s *step, wait *command.Wait, seen uint64) waiters.Ou
 		keys[i] = s.db.StoredKey(name)
 	}
 	w := waiters.NewWaiter(blockedCommand{Wait: wait, spec: s.spec, db: s.db, caller: c.caller, socket: c.tcp}, keys, wait.EndsOnDelete)
+	w.Caller = c.admissionCaller()
 	var timeout <-chan time.Time
 	if wait.Timeout > 0 {
 		timer := time.NewTimer(wait.Timeout)

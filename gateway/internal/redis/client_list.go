@@ -113,7 +113,7 @@ func (c *conn) listClients(call *call) resp.Value {
 // setInfo is CLIENT SETINFO.
 func (c *conn) setInfo(call *call) resp.Value {
 	const maxBytes = 128
-	value := strings.Map(printable, call.args[3][:min(len(call.args[3]), maxBytes)])
+	value := strings.Map(printable, strings.Clone(call.args[3][:min(len(call.args[3]), maxBytes)]))
 	switch call.lowerArg(2) {
 	case "lib-name":
 		c.library = value

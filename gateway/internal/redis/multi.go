@@ -4,11 +4,13 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -215,6 +217,13 @@ func (c *conn) addWatches(call *call) error {
 	for size := len(keys); len(keys) > 0; {
 		piece := keys[:min(size, len(keys))]
 		results, err := core.ReadMetered(c.callerContext(), memory, c.memoryWaitFunc(memory), func(ctx context.Context) ([]client.OpResult, int, error) {
+			turn, err := c.Admission.Enter(ctx, false, admission.Request{
+				Caller: memory.Caller, Cost: admission.Cost(len(piece), 0), Deadline: time.Now().Add(c.config.clientTimeout),
+			})
+			if err != nil {
+				return nil, 0, err
+			}
+			defer turn.Release()
 			ctx, cancel := context.WithTimeout(ctx, c.config.commandTimeout)
 			defer cancel()
 			results, err := c.Client.Atomic(ctx, getOpsFor(piece))

@@ -203,3 +203,17 @@ func TestSubscriptionThatCannotBeginEndsItsConnection(t *testing.T) {
 	}
 	d.dial().expect("config get maxmemory => *[$maxmemory $0]", "config get notify* => -UNAVAILABLE…")
 }
+
+func TestNotificationsAndBlockingPopsShareTheMemoryForWatches(t *testing.T) {
+	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxWatchStateBytes = int64(10 * core.KeyWatchBytes("")) })
+	const refusal = "-UNAVAILABLE this gateway has reached its limit of watchers and awaited keys…"
+	subscriber, worker := d.dial(), d.dial()
+	subscriber.selectEvents("KEA")
+	greedy := d.dial()
+	greedy.requireAnswer(refusal, greedy.do(numbered("subscribe", 11, "__keyspace@0__:#")...))
+	subscriber.do(numbered("subscribe", 6, "__keyspace@0__:#")...)
+	worker.expect("blpop a b c d e 0.01 => " + refusal)
+	require.NoError(t, subscriber.Close())
+	await.Until(t, "the watches have ended", func() bool { return d.WatchMemory.Used() == 0 })
+	require.NotContains(t, worker.do("blpop", "a", "b", "c", "d", "e", "0.01"), "UNAVAILABLE")
+}

@@ -97,9 +97,9 @@ func New(c *core.Core, config Config) *Server {
 	s.cursors, s.keyspaceStats.server, s.metrics, s.stats = newCursorStore(s), s, newMetrics(s), newStats()
 	s.broker = pubsub.New(s.ctx, pubsub.Config{
 		Cluster: c.Client, GatewayID: c.ID, Log: c.Log, Timeout: config.commandTimeout, MaxValueBytes: int(c.Limits.MaxValueBytes),
-		OnDisconnect: s.metrics.droppedSubscribers.Inc,
+		OnDisconnect: s.metrics.droppedSubscribers.Inc, WatchMemory: c.WatchMemory,
 	})
-	s.waiters = waiters.New[blockedCommand](s.ctx, c.Client, s.serveWaiters, c.Log)
+	s.waiters = waiters.New[blockedCommand](s.ctx, c.Client, c.WatchMemory, s.serveWaiters, c.Log)
 	s.sweeper = sweep.New(c.Client, s.metrics.sweptPages.Add)
 	return s
 }

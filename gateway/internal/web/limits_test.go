@@ -251,3 +251,20 @@ func TestNotYet(t *testing.T) {
 	require.Equal(t, 400, h.do(http.MethodGet, keyPathPrefix+"k?consistency=linearizable&x=1", nil).StatusCode)
 	require.Equal(t, 404, h.do(http.MethodGet, keyPathPrefix+"k?consistency=linearizable", nil).StatusCode)
 }
+
+func TestHeadersWithManyFieldsAreCharged(t *testing.T) {
+	h := start(t, func(s *settings) { s.MaxBodyBytes = s.MaxValueBytes })
+	var fields []string
+	for i := range 3000 {
+		fields = append(fields, fmt.Sprintf("%x: ", i))
+	}
+	status := func(fields ...string) int { return h.do(http.MethodGet, "/v1/kv/k", nil, fields...).StatusCode }
+	require.Equal(t, http.StatusNotFound, status(fields...))
+	memory := h.server.core.BodyMemory
+	await.Until(t, "the request has returned its memory", func() bool { return memory.Used() == 0 })
+
+	memory.ForceAdd(memory.Limit())
+	defer memory.Release(memory.Limit())
+	require.Equal(t, "busy", h.do(http.MethodGet, "/v1/kv/k", nil, fields[:300]...).problem(t).Code)
+	require.Equal(t, http.StatusNotFound, status(append(fields[:200], "Cookie: "+strings.Repeat("c", 20<<10))...))
+}

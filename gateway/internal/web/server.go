@@ -69,6 +69,7 @@ func New(c *core.Core, config Config) (*Server, error) {
 		"watchers: use another gateway, or give it more memory and open files")
 	srv.watchers.longPollSlots = core.NewBudget(admission.NewSlotBudget(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),
 		"requests with wait=: use /v1/watch")
+	srv.watchers.memory = c.WatchMemory
 	srv.watchers.sendSlots = newSendSlots(config.MaxWatchBytes)
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
 	var err error

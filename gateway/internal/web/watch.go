@@ -31,6 +31,7 @@ type watcherSet struct {
 	largeChanges  largeChanges
 	sendSlots     *sendSlots
 	watcherSlots  *core.Budget
+	memory        *core.Budget // Core.WatchMemory
 	longPollSlots *core.Budget // requests with wait=
 
 	mu      sync.Mutex
@@ -271,6 +272,9 @@ func (ws *watcherSet) add(w *watcher) error {
 		return errStopping
 	case !ws.watcherSlots.TryCharge(w.admissionCaller, 1):
 		return ws.watcherSlots.ErrFull
+	case !ws.memory.TryHold(w.admissionCaller, core.WatcherBytes):
+		ws.watcherSlots.Charge(w.admissionCaller, -1)
+		return ws.memory.ErrFull
 	case ws.all == nil:
 		ws.all = make(map[*watcher]struct{})
 	}
@@ -285,6 +289,7 @@ func (ws *watcherSet) remove(w *watcher) {
 	defer ws.mu.Unlock()
 	delete(ws.all, w)
 	ws.watcherSlots.Charge(w.admissionCaller, -1)
+	ws.memory.Charge(w.admissionCaller, -core.WatcherBytes)
 	ws.running.Done()
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/output"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -36,6 +37,7 @@ type Config struct {
 	Log           *slog.Logger
 	Timeout       time.Duration // bounds a write that the broker makes
 	MaxValueBytes int           // Publish joins messages up to this size
+	WatchMemory   *core.Budget  // has the watches for notifications
 	OnDisconnect  func()        // counts a subscriber that the broker has disconnected
 }
 

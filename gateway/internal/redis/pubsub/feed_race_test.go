@@ -10,8 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/output"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -45,7 +47,10 @@ func withHeldBroker(t *testing.T, test func(*testing.T, *heldBroker)) {
 		for _, key := range []string{layout.MessagesKey, layout.NotifySettingKey, "k"} {
 			h.watches[key] = make(chan *client.Change)
 		}
-		h.broker = New(t.Context(), Config{Cluster: h, Log: slog.New(slog.DiscardHandler), OnDisconnect: func() {}})
+		h.broker = New(t.Context(), Config{
+			Cluster: h, Log: slog.New(slog.DiscardHandler), OnDisconnect: func() {},
+			WatchMemory: core.NewBudget(admission.NewSlotBudget(1<<20), "watches"),
+		})
 		h.broker.countReporter.startOnce.Do(func() {}) // The broker stores no counts.
 		t.Cleanup(h.broker.Close)
 		test(t, h)

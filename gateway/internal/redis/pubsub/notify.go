@@ -5,8 +5,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -63,7 +65,7 @@ func (b *Broker) reconcileWatch(w *keyWatch) {
 	case b.watches[w.scope] != w: // it has failed
 	case unused:
 		w.feed.stop()
-		delete(b.watches, w.scope)
+		b.removeWatch(w)
 	case !b.notifyFlags.active():
 		w.feed.stop()
 		w.feed = nil
@@ -76,9 +78,16 @@ func (b *Broker) reconcileWatch(w *keyWatch) {
 	}
 }
 
+func (b *Broker) removeWatch(w *keyWatch) {
+	if b.watches[w.scope] == w {
+		delete(b.watches, w.scope)
+		b.config.WatchMemory.Charge(admission.Caller{}, -core.KeyWatchBytes(w.scope.storedKey))
+	}
+}
+
 func (b *Broker) failWatch(w *keyWatch, err error) {
 	b.config.Log.Warn("disconnecting Redis subscribers, because they could miss keyspace notifications", "prefix", w.scope.storedKey, "error", err)
-	delete(b.watches, w.scope)
+	b.removeWatch(w)
 	for _, pattern := range []bool{false, true} {
 		for name := range w.namesOf(pattern) {
 			for s := range b.topicsOf(pattern)[name] {
@@ -138,14 +147,18 @@ func (b *Broker) acquireWatches(ctx context.Context, s *Subscriber, topics []Top
 func (b *Broker) refWatches(scopes map[keyScope]struct{}) (held []*keyWatch, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	total := len(b.watches)
+	total, bytes := len(b.watches), 0
 	for s := range scopes {
 		if b.watches[s] == nil {
 			total++
+			bytes += core.KeyWatchBytes(s.storedKey)
 		}
 	}
 	if total > MaxScopes {
 		return nil, kverr.Newf(kverr.ValueTooLarge, "this gateway has reached its limit of %d keys and prefixes with notifications: subscribe to a shorter prefix", MaxScopes)
+	}
+	if bytes > 0 && !b.config.WatchMemory.TryHold(admission.Caller{}, bytes) { // subscribers share the watches
+		return nil, b.config.WatchMemory.ErrFull
 	}
 	for s := range scopes {
 		if b.watches[s] == nil {

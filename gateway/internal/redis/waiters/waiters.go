@@ -14,7 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -28,6 +30,7 @@ type Cluster interface {
 type Set[C any] struct {
 	ctx       context.Context
 	cluster   Cluster
+	memory    *core.Budget
 	serveKey  func(key string) error
 	log       *slog.Logger
 	running   sync.WaitGroup
@@ -45,18 +48,22 @@ type keyQueue struct {
 	endOnDeleteCount int       // waiters whose wait ends when the key is deleted
 	lastChangeSeq    uint64    // Set.changeSeq at its last change
 	emptySince       time.Time
-	wakeup           chan struct{} // says that an attempt must check the key
+	wakeup           chan struct{}      // says that an attempt must check the key
+	payer            admission.Caller   // the client of its first waiter
+	cancel           context.CancelFunc // ends the key's goroutines
 }
 
 // Waiter is one blocking command.
 type Waiter[C any] struct {
 	Command      C
+	Caller       admission.Caller // pays for the wait, and for the watches that it starts
 	keys         []string
 	endsOnDelete bool
 	outcome      chan Outcome
 
 	// Guarded by Set.mu.
 	queueElements map[*keyQueue]*list.Element
+	chargedBytes  int  // the memory of queueElements
 	claimedBy     any  // the attempt that runs its command, or commits it
 	missedWakeup  bool // another attempt has passed it meanwhile
 	leaving       bool // the client has stopped waiting meanwhile
@@ -79,6 +86,8 @@ type Outcome struct {
 
 const (
 	maxAwaitedKeys = 50_000
+	// elementBytes is the memory of a waiter's place in one queue, without the key.
+	elementBytes = 256
 	// idleWatchTimeout is how long a watch outlasts the last waiter. A worker waits again after each job.
 	idleWatchTimeout = 10 * time.Second
 	retryDelay       = 50 * time.Millisecond
@@ -86,8 +95,10 @@ const (
 
 // New returns an empty Set, whose goroutines end with ctx. When a key with waiters may have changed, the Set calls serve. That function
 // must run an attempt that claims the key's waiters. If it fails, the Set calls it again after a pause.
-func New[C any](ctx context.Context, cluster Cluster, serve func(key string) error, log *slog.Logger) *Set[C] {
-	return &Set[C]{ctx: ctx, cluster: cluster, serveKey: serve, log: log, keys: map[string]*keyQueue{}}
+func New[C any](
+	ctx context.Context, cluster Cluster, memory *core.Budget, serve func(key string) error, log *slog.Logger,
+) *Set[C] {
+	return &Set[C]{ctx: ctx, cluster: cluster, memory: memory, serveKey: serve, log: log, keys: map[string]*keyQueue{}}
 }
 
 // Close waits for the goroutines of the Set. Its context must have ended.
@@ -114,17 +125,24 @@ func (ws *Set[C]) LeavingCount(key string) (n int) {
 func (ws *Set[C]) ChangeSeq() uint64 { return ws.changeSeq.Load() }
 
 // Enqueue queues a waiter. seen is the result of ChangeSeq from before the read that has found nothing. If the Set has
-// too many keys, it fails with kverr.ValueTooLarge.
+// too many keys, it fails with kverr.ValueTooLarge, and if it lacks memory, with kverr.Busy.
 func (ws *Set[C]) Enqueue(w *Waiter[C], seen uint64) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if len(ws.keys)+len(w.keys) > maxAwaitedKeys {
-		return kverr.Newf(kverr.ValueTooLarge, "the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
+	if ws.admit(w) != nil {
+		for _, a := range ws.keys { // a watch that only outlasts its waiters makes room
+			if a.queue.Len() == 0 {
+				ws.removeQueue(a)
+			}
+		}
+		if err := ws.admit(w); err != nil {
+			return err
+		}
 	}
 	ws.count.Add(1) // HasWaiters reads the count without the lock, so it must rise before a wakeup starts an attempt.
 	w.queueElements, w.missedWakeup, w.leaving = make(map[*keyQueue]*list.Element, len(w.keys)), false, false
 	for _, key := range w.keys {
-		a := ws.ensureQueue(key)
+		a := ws.keys[key]
 		if w.queueElements[a] != nil {
 			continue
 		}
@@ -139,19 +157,44 @@ func (ws *Set[C]) Enqueue(w *Waiter[C], seen uint64) error {
 	return nil
 }
 
-func (ws *Set[C]) ensureQueue(key string) *keyQueue {
-	if a := ws.keys[key]; a != nil {
-		return a
+// admit charges the memory of a waiter, and starts the queues that it lacks. After an error, it has changed nothing.
+func (ws *Set[C]) admit(w *Waiter[C]) error {
+	var missing map[string]struct{}
+	own, watches := 0, 0
+	for _, key := range w.keys {
+		own += elementBytes + 2*len(key)
+		if _, counted := missing[key]; !counted && ws.keys[key] == nil {
+			if missing == nil {
+				missing = map[string]struct{}{}
+			}
+			missing[key], watches = struct{}{}, watches+core.KeyWatchBytes(key)
+		}
 	}
-	a := &keyQueue{key: strings.Clone(key), wakeup: make(chan struct{}, 1)}
-	ws.keys[a.key] = a
+	if len(ws.keys)+len(missing) > maxAwaitedKeys {
+		return kverr.Newf(kverr.ValueTooLarge, "the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
+	}
+	if !ws.memory.TryHold(w.Caller, own+watches) {
+		return ws.memory.ErrFull
+	}
+	w.chargedBytes = own
+	for key := range missing {
+		ws.startQueue(key, w.Caller)
+	}
+	return nil
+}
+
+func (ws *Set[C]) startQueue(key string, payer admission.Caller) {
 	ctx, cancel := context.WithCancel(ws.ctx)
+	a := &keyQueue{key: strings.Clone(key), wakeup: make(chan struct{}, 1), payer: payer, cancel: cancel}
+	ws.keys[a.key] = a
 	ws.running.Go(func() { ws.watch(ctx, a) })
-	ws.running.Go(func() {
-		defer cancel()
-		ws.serveLoop(ctx, a)
-	})
-	return a
+	ws.running.Go(func() { ws.serveLoop(ctx, a) })
+}
+
+func (ws *Set[C]) removeQueue(a *keyQueue) {
+	a.cancel()
+	delete(ws.keys, a.key)
+	ws.memory.Charge(a.payer, -core.KeyWatchBytes(a.key))
 }
 
 func (q *keyQueue) wake() {
@@ -209,23 +252,19 @@ func (ws *Set[C]) serveLoop(ctx context.Context, a *keyQueue) {
 		case <-retry:
 			due = a.wakeup
 		case <-idle.C:
-			if ws.removeIfIdle(a) {
-				return
-			}
+			ws.removeIfIdle(a)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (ws *Set[C]) removeIfIdle(a *keyQueue) bool {
+func (ws *Set[C]) removeIfIdle(a *keyQueue) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if a.queue.Len() > 0 || time.Since(a.emptySince) < idleWatchTimeout {
-		return false
+	if ws.keys[a.key] == a && a.queue.Len() == 0 && time.Since(a.emptySince) >= idleWatchTimeout {
+		ws.removeQueue(a)
 	}
-	delete(ws.keys, a.key)
-	return true
 }
 
 // HasWaiters reports whether a key has waiters.
@@ -324,5 +363,6 @@ func (ws *Set[C]) remove(w *Waiter[C]) {
 		}
 	}
 	w.queueElements = nil
+	ws.memory.Charge(w.Caller, -w.chargedBytes)
 	ws.count.Add(-1)
 }

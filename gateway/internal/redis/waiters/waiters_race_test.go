@@ -44,7 +44,7 @@ type heldSet struct {
 func withHeldSet(t *testing.T, test func(*testing.T, *heldSet)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &heldSet{watch: make(scriptedWatch), serving: make(chan struct{})}
-		s.Set = New[string](t.Context(), s.watch, func(string) error {
+		s.Set = New[string](t.Context(), s.watch, memoryForKeys(100), func(string) error {
 			select {
 			case s.serving <- struct{}{}:
 			case <-t.Context().Done():

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -36,8 +38,13 @@ func (p puts) WatchBatches(ctx context.Context, _ client.Range, _ client.WatchOp
 	}
 }
 
+// memoryForKeys returns a budget with room for the watches of so many short keys, and for some waiters.
+func memoryForKeys(keys int) *core.Budget {
+	return core.NewBudget(admission.NewUncappedBudget(int64(keys*core.KeyWatchBytes("")+32*elementBytes)), "watches")
+}
+
 func open(t *testing.T, cluster puts, serve func(string) error) *Set[string] {
-	ws := New[string](t.Context(), cluster, serve, slog.New(slog.DiscardHandler))
+	ws := New[string](t.Context(), cluster, memoryForKeys(4), serve, slog.New(slog.DiscardHandler))
 	t.Cleanup(ws.Close)
 	return ws
 }
@@ -95,4 +102,30 @@ func TestLimitOfKeys(t *testing.T) {
 	}
 	require.Equal(t, kverr.ValueTooLarge, kverr.CodeOf(ws.Enqueue(NewWaiter("w", keys, false), 0)))
 	require.Zero(t, ws.Len())
+}
+
+func TestWaitsStayWithinTheirMemory(t *testing.T) {
+	ws := open(t, nil, serveNone)
+	wait := func(keys ...string) (*Waiter[string], error) {
+		w := NewWaiter("w", keys, false)
+		return w, ws.Enqueue(w, 0)
+	}
+	_, err := wait("a", "b", "c", "d", "e")
+	require.Equal(t, ws.memory.ErrFull, err)
+	first, err := wait("a", "b", "c", "a")
+	require.NoError(t, err)
+	used := ws.memory.Used()
+	_, err = wait("d", "e")
+	require.Equal(t, ws.memory.ErrFull, err)
+	require.Equal(t, used, ws.memory.Used(), "a refused wait has started nothing")
+	_, err = wait("a", "d")
+	require.NoError(t, err, "waiters share the watch of a key")
+
+	ws.Cancel(first)
+	_, err = wait("b", "e")
+	require.NoError(t, err, "watches without waiters make room")
+	for err == nil {
+		_, err = wait("a")
+		require.Less(t, ws.Len(), int64(32), "each waiter counts")
+	}
 }

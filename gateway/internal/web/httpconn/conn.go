@@ -48,6 +48,7 @@ type Conn struct {
 	betweenRequests atomic.Bool   // nothing has been read since the last answer
 	remoteAddress   string        // empty until it is needed
 	firstReadDone   bool          // readRequestStart has read from it
+	header          headerCharge
 	answerState
 }
 
@@ -88,6 +89,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 	}
 	n, err := read(p)
 	switch {
+	case n > 0 && !c.answering.Load() && !c.header.add(c, p[:n]):
+		return 0, errHeaderRefused
 	case n > 0:
 		c.entry.idleChecks.Store(0)
 		if errors.Is(err, io.EOF) { // TLS reports the end early. The next read reports it again
@@ -141,6 +144,9 @@ func (c *Conn) Write(p []byte) (int, error) {
 	if status == http.StatusBadRequest && c.headerTimedOut.Load() {
 		status = http.StatusRequestTimeout
 	}
+	if c.header.refused.Load() {
+		status, text = http.StatusServiceUnavailable, kverr.As(c.server.core.BodyMemory.ErrFull).Message
+	}
 	if _, err := c.writeAnswer(problemRefusal(status, text, c.server.config.MaxHeaderBytes)); err != nil {
 		return 0, err
 	}
@@ -173,6 +179,8 @@ func problemRefusal(status int, text string, maxHeader int) []byte {
 	case http.StatusRequestTimeout:
 		p.Code, p.Retryable = "slow_header", true
 		p.Detail = "the request line and header did not arrive in time"
+	case http.StatusServiceUnavailable:
+		p.Code, p.Retryable = kverr.Name(kverr.Busy), true
 	case http.StatusRequestHeaderFieldsTooLarge:
 		p.Code = "header_too_large"
 		p.Detail = fmt.Sprintf("the request line and header have over %d bytes, the limit of this gateway", maxHeader)

@@ -277,6 +277,9 @@ func (s *Server) connState(c net.Conn, state http.ConnState) {
 		}
 		p.slot.Release()
 	}
+	if own != nil && (ended || state == http.StateIdle) {
+		own.header.release(own)
+	}
 	if own != nil && state == http.StateIdle {
 		own.endAnswer()
 	}
