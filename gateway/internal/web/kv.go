@@ -80,23 +80,23 @@ func (srv *Server) readKey(x *exchange.Exchange, r *http.Request, call readCall)
 	if err != nil {
 		return v, false, err
 	}
-	switch conditions.ForRead(v.Version) {
-	case http.StatusPreconditionFailed:
+	status := conditions.ForRead(v.Version)
+	if status == http.StatusPreconditionFailed {
 		return v, false, &kverr.Error{Code: kverr.PreconditionFailed, Version: v.Version}
-	case http.StatusNotModified:
-		x.NoCache()
-		x.SetETag(v.Version)
-		x.WriteHeader(http.StatusNotModified)
-		return v, true, nil
 	}
+	// A cache replaces its stored headers with those of a 304, so that needs all that change without a new version.
 	x.SetETag(v.Version)
-	header := x.Header()
 	x.NoCache()
-	header["Content-Security-Policy"] = headerValueSandbox
-	header["Accept-Ranges"] = headerValueBytes
-	setAttributes(header, &v.Attributes)
 	if v.TTL > 0 {
 		x.SetSecondsHeader("Kring-Ttl", v.TTL)
 	}
+	if status == http.StatusNotModified {
+		x.WriteHeader(status)
+		return v, true, nil
+	}
+	header := x.Header()
+	header["Content-Security-Policy"] = headerValueSandbox
+	header["Accept-Ranges"] = headerValueBytes
+	setAttributes(header, &v.Attributes)
 	return v, false, nil
 }

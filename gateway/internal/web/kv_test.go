@@ -304,3 +304,26 @@ func TestErrorsOfTheCluster(t *testing.T) {
 		require.NotEqual(t, http.StatusGatewayTimeout, p.Status)
 	}
 }
+
+func TestA304HasThePresentTTL(t *testing.T) {
+	h := start(t)
+	tag := h.do(http.MethodPut, "/v1/kv/k?ttl=600", []byte("v")).Header.Get("ETag")
+	for _, method := range []string{http.MethodGet, http.MethodHead} {
+		a := h.do(method, "/v1/kv/k", nil, "If-None-Match: "+tag)
+		require.Equal(t, http.StatusNotModified, a.StatusCode)
+		require.Equal(t, "600", a.Header.Get("Kring-TTL"))
+	}
+}
+
+func TestAnEmptyParameterSwitchesNothingOn(t *testing.T) {
+	h := start(t)
+	h.batch("", `{"key":"a","value":""}`+"\n"+`{"key":"b","value":""}`)
+	for _, target := range []string{"/v1/kv?reverse=", "/v1/kv?count=&limit=1", "/v1/watch?initial="} {
+		require.Contains(t, h.do(http.MethodGet, target, nil).problem(t).Detail, "must be true or false", target)
+	}
+	for _, name := range []string{"atomic", "quiet", "summary"} {
+		require.Contains(t, h.post("/v1/batch?"+name+"=", exampleLine).problem(t).Detail, name+" must be true or false")
+	}
+	require.Equal(t, h.do(http.MethodGet, "/v1/kv?reverse=true&limit=1", nil).body,
+		h.do(http.MethodGet, "/v1/kv?reverse&limit=1", nil).body, "the name alone is a choice")
+}

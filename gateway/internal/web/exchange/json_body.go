@@ -8,6 +8,7 @@ import (
 	"io"
 	"reflect"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/internal/parse"
@@ -43,6 +44,7 @@ func DecodeJSON(body []byte, into any, example string) error {
 func ExplainJSON(err error, text []byte, into any, example string) string {
 	var syntax *json.SyntaxError
 	var wrong *json.UnmarshalTypeError
+	var date *time.ParseError
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return "the body ends in the middle of its JSON: send all of it, such as " + example
@@ -58,10 +60,12 @@ func ExplainJSON(err error, text []byte, into any, example string) string {
 		return fmt.Sprintf("the body is %s: send a JSON object such as %s", jsonKind(wrong.Value), example)
 	case errors.As(err, &wrong):
 		text := fmt.Sprintf("%s must be %s, and is %s", wrong.Field, describeType(wrong.Type), jsonKind(wrong.Value))
-		if wrong.Value == "string" {
+		if zero := reflect.Zero(wrong.Type); wrong.Value == "string" && (zero.Kind() == reflect.Bool || zero.CanInt() || zero.CanUint()) {
 			text += ": leave out the quotes"
 		}
 		return text
+	case errors.As(err, &date):
+		return fmt.Sprintf("%.100q is not %s", date.Value, timeForm)
 	}
 	if name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
 		return fmt.Sprintf("%s is not a field of this call: send some of %s", name, strings.Join(jsonFields(reflect.TypeOf(into)), ", "))
@@ -78,15 +82,23 @@ func jsonKind(value string) string {
 	case "bool":
 		return "true or false"
 	case "number":
-		return strings.TrimSpace("the number " + number)
+		if number == "" {
+			return "a number"
+		}
+		return "the number " + number
 	case "array":
 		return "a list"
 	}
 	return "an object"
 }
 
+const timeForm = `a time in double quotes, such as "2030-01-01T00:00:00Z" (RFC 3339)`
+
 // describeType describes the type of a field.
 func describeType(t reflect.Type) string {
+	if t == reflect.TypeFor[time.Time]() {
+		return timeForm
+	}
 	switch t.Kind() {
 	case reflect.String:
 		return "text in double quotes"

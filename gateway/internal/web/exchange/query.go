@@ -48,7 +48,10 @@ func TextOrBase64(name []byte) (text, encoded string) {
 }
 
 // Query is a request's parsed query; the zero value is an empty one.
-type Query struct{ url.Values }
+type Query struct {
+	url.Values
+	raw string
+}
 
 // ParseQuery refuses a malformed query, a parameter with two values, and a parameter that is not in allowed. If the gateway
 // ignored a misspelled parameter, the client would expect it to work.
@@ -71,7 +74,7 @@ func ParseQuery(raw string, allowed ...string) (Query, error) {
 			return Query{}, kverr.Newf(kverr.BadRequest, "%s= is given twice, with different values", name)
 		}
 	}
-	return Query{values}, nil
+	return Query{values, raw}, nil
 }
 
 // valuesDiffer reports whether the repeats of a parameter or a header contradict each other.
@@ -88,15 +91,16 @@ func (q Query) Lookup(name string) (string, bool) {
 	return v[0], true
 }
 
-// Bool returns a parameter that is true or false. A parameter without a value is true.
+// Bool returns a parameter that is true or false. Its name alone means true. An empty value is refused, because some
+// clients send it for an option that is not set, and others for the name alone.
 func (q Query) Bool(name string) (bool, error) {
 	text, given := q.Lookup(name)
-	if !given || text == "" {
+	if !given || text == "" && slices.Contains(strings.Split(q.raw, "&"), name) {
 		return given, nil
 	}
 	b, err := parse.Bool(text)
 	if err != nil {
-		return false, kverr.Newf(kverr.BadRequest, "%s must be true or false", name)
+		return false, kverr.Newf(kverr.BadRequest, "%s must be true or false, or be left out", name)
 	}
 	return b, nil
 }
