@@ -10,6 +10,10 @@ import (
 // BatchPath takes many operations in one request.
 const BatchPath = "/v1/batch"
 
+// DuplexHeader, set to "true", lets the answers of a batch begin before its last line has arrived. The client promises
+// that it reads while it sends, and that no proxy on the way cuts an upload once its answer has begun.
+const DuplexHeader = "Kring-Duplex"
+
 // NoTTL is the TTL with which a touch makes a key permanent.
 const NoTTL = "none"
 

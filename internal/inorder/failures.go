@@ -20,6 +20,10 @@ var keySeed = maphash.MakeSeed()
 
 // Failures has the first failed write of each key of a batch. The zero value is ready, and safe for concurrent use.
 type Failures struct {
+	// Reserve charges the memory of a further failure. Without that memory, the failure holds back the later writes of
+	// all keys. nil: only maxFailedKeys applies.
+	Reserve func(bytes int) bool
+
 	mu       sync.Mutex
 	byKey    map[uint64]*failure // keyed by a hash, because keys can be long
 	overflow *failure            // the first failure that byKey had no room for
@@ -48,7 +52,7 @@ func (f *Failures) Record(key []byte, number uint64, err *kverr.Error) {
 	hash := maphash.Bytes(keySeed, key)
 	switch known := f.byKey[hash]; {
 	case known.precedes(number):
-	case known != nil || len(f.byKey) < maxFailedKeys:
+	case known != nil || f.hasRoomFor(err):
 		if f.byKey == nil {
 			f.byKey = map[uint64]*failure{}
 		}
@@ -58,6 +62,11 @@ func (f *Failures) Record(key []byte, number uint64, err *kverr.Error) {
 	}
 }
 
+func (f *Failures) hasRoomFor(err *kverr.Error) bool {
+	const overheadBytes = 192
+	return len(f.byKey) < maxFailedKeys && (f.Reserve == nil || f.Reserve(overheadBytes+len(err.Message)))
+}
+
 func (f *failure) precedes(number uint64) bool { return f != nil && f.number < number }
 
 // Check returns the error of a write that must not be sent, or nil. It belongs inside the run of Pipeline. The error
@@ -65,7 +74,7 @@ func (f *failure) precedes(number uint64) bool { return f != nil && f.number < n
 func (f *Failures) Check(ctx context.Context, key []byte, number uint64) *kverr.Error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.byKey == nil {
+	if f.byKey == nil && f.overflow == nil {
 		return nil
 	}
 	first, which := f.byKey[maphash.Bytes(keySeed, key)], "an earlier write of this key has"

@@ -235,6 +235,13 @@ func (h *Holder) Take() error {
 	return kverr.Retry(kverr.RateLimited, time.Second, fmt.Sprintf("the token %s allows %d requests a second here", h.Name(), h.token.GetRequestsPerSecond()))
 }
 
+// Refund undoes one Take.
+func (h *Holder) Refund() {
+	if h != nil && h.limiter != nil {
+		h.limiter.AllowN(time.Now(), -1)
+	}
+}
+
 // Admin returns an error unless h is an administrator.
 func (h *Holder) Admin() error {
 	if h == nil || h.token.GetAdmin() {

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,25 +21,31 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// TestRetriedBatches repeats random batches with an Idempotency-Key through faults, until no line is retryable. The
-// answers and the keys must then be those of one run in order.
+// TestRetriedBatches repeats random batches with an Idempotency-Key through faults and limits, until no line is
+// retryable. The answers and the keys must then be those of one run in order.
 func TestRetriedBatches(t *testing.T) { search(t, "sim-batches", 1, (*world).retryBatches) }
 
 func (w *world) retryBatches() {
-	c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Replicas: 3, MinInSync: 2})
+	w.secure()
+	c := w.newCluster("", shape{
+		Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Replicas: 3, MinInSync: 2, GatewayMemory: 16 << 20,
+	})
 	w.network.SetLatency(2 * time.Millisecond)
 	faults := batchFaults(c)
+	limits, firstLimit := slices.Sorted(maps.Keys(batchLimits)), w.random.IntN(len(batchLimits))
 	for round, name := range slices.Sorted(maps.Keys(faults)) {
-		w.say("fault: %s", name)
+		limit := limits[(firstLimit+round)%len(limits)]
+		w.say("fault: %s; limit: %s", name, limit)
 		w.outcome.Counts["fault "+name]++
 		b := c.randomBatch(fmt.Sprint("batch", round, "/"))
+		batchLimits[limit](b)
 		gateway := pick(w, c.of(identity.Gateway)...)
 		healed := w.beside(func() {
 			w.sleep(w.between(20*time.Millisecond, 200*time.Millisecond))
 			faults[name](gateway)
 		})
 		answers := b.send(gateway, pick(w, "300ms", "2s", "30s"))
-		if name == "stop-gateway" {
+		if name == "stop-gateway" && b.attemptTimeout == 0 {
 			last := len(answers) - 1
 			told := len(answers) == len(b.lines) || last >= 0 && strings.Contains(answers[last].Error, "had no effect")
 			w.check(truth, told, "a stopping gateway has answered %d lines, and not named the rest", len(answers))
@@ -55,8 +62,33 @@ func (w *world) retryBatches() {
 		healed()
 		c.await("the cluster is whole", c.notWhole)
 		b.checkResult(answers)
-		b.checkResult(b.send(gateway, "5s")) // the client may have lost even a complete answer
+		answers = nil // the client may have lost even a complete answer
+		c.await("no line is retryable", finished)
+		b.checkResult(answers)
 	}
+}
+
+// batchLimits are limits that one attempt of a batch exceeds.
+var batchLimits = map[string]func(*modelBatch){
+	"none": func(*modelBatch) {},
+	"rate": func(b *modelBatch) { b.limitRate(pick(b.world, 20, 100)) },
+	// The client, or a proxy, gives up long before the rate has allowed all lines.
+	"rate and time": func(b *modelBatch) { b.limitRate(50); b.attemptTimeout = 3 * time.Second },
+	// The lines take several times the gateway's memory for bodies, and the answers of gets much of that for answers.
+	"memory": func(b *modelBatch) {
+		meta := `,"meta":{"note":"` + strings.Repeat("m", 8000) + `"}` + strings.Repeat(" ", 80_000) + "}"
+		for i, line := range b.lines {
+			if strings.Contains(line, `"op":"put"`) {
+				b.lines[i] = strings.TrimSuffix(line, "}") + meta
+			}
+		}
+	},
+}
+
+func (b *modelBatch) limitRate(rate int) {
+	created := b.kring("token", "create", strings.TrimSuffix(b.prefix, "/"), "--write", b.prefix, "--rate", fmt.Sprint(rate))
+	must(created.err())
+	b.token = strings.Fields(created.output[strings.Index(created.output, "kring_"):])[0]
 }
 
 // batchFaults returns faults that return once they are healed. Each gets the gateway of the first attempt.
@@ -110,12 +142,15 @@ type modelBatch struct {
 	lines  []string
 	codes  []string // the error of each write; empty: none
 	values map[string]string
+
+	token          string
+	attemptTimeout time.Duration // 0: none
 }
 
 const anyCode = "*" // a retry reads again
 
 func (c *cluster) randomBatch(prefix string) *modelBatch {
-	b := &modelBatch{cluster: c, prefix: prefix, values: map[string]string{}}
+	b := &modelBatch{cluster: c, prefix: prefix, values: map[string]string{}, token: c.firstToken()}
 	for i := range 300 {
 		// A key is used only in a part of the batch, so that no later put hides a wrong value.
 		key := fmt.Sprint(prefix, i/30, "/", c.random.IntN(3))
@@ -157,12 +192,15 @@ func (c *cluster) randomBatch(prefix string) *modelBatch {
 
 // send returns the answers that arrive.
 func (b *modelBatch) send(gateway *server, timeout string) (answers []api.BatchAnswer) {
-	client := need(rest.New([]string{"http://" + gateway.address(httpPort)}))
+	client := need(rest.NewWithOptions([]string{"http://" + gateway.address(httpPort)}, rest.Options{}))
 	defer client.Close()
 	b.outside(func() {
-		response, err := client.Do(context.Background(), rest.Request{
+		ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(b.attemptTimeout, time.Hour))
+		defer cancel()
+		response, err := client.Do(ctx, rest.Request{
 			Method: http.MethodPost, Path: api.BatchPath, Query: url.Values{"timeout": {timeout}},
-			Header: http.Header{"Idempotency-Key": {b.prefix}}, Body: []byte(strings.Join(b.lines, "\n")),
+			Header: http.Header{"Idempotency-Key": {b.prefix}, "Authorization": {"Bearer " + b.token}},
+			Body:   []byte(strings.Join(b.lines, "\n")),
 		})
 		if err != nil {
 			return

@@ -2,6 +2,7 @@ package core
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/ring/access"
@@ -15,8 +16,14 @@ type Caller struct {
 	token access.Finder
 }
 
+// maxSecretBytes bounds what a Caller keeps of a secret.
+const maxSecretBytes = 128
+
 // Caller returns the caller with this secret. With an empty secret, the caller is anonymous.
 func (c *Core) Caller(secret string) *Caller {
+	if len(secret) > maxSecretBytes { // it is no token, but a cluster without tokens accepts it
+		secret = strings.Clone(secret[:maxSecretBytes])
+	}
 	return &Caller{core: c, token: access.Finder{Secret: secret}}
 }
 
@@ -43,6 +50,13 @@ func (c *Caller) CheckRate() error {
 		return err
 	}
 	return h.Take()
+}
+
+// RefundRate undoes CheckRate for a request that has had no effect.
+func (c *Caller) RefundRate() {
+	if h, err := c.Rights(); err == nil { // a token that is no longer valid has no rate
+		h.Refund()
+	}
 }
 
 // CheckRead returns an error unless the caller may read key.

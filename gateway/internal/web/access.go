@@ -119,8 +119,10 @@ func authorizeOp(caller *core.Caller, op *lineOp) error {
 
 // authorizeBatchOp is authorizeOp for batches without a fixed size. Each operation counts as a request.
 func authorizeBatchOp(caller *core.Caller, op *lineOp) error {
-	if err := caller.CheckRate(); err != nil {
-		return err
+	if !op.countedAgainstRate {
+		if err := caller.CheckRate(); err != nil {
+			return err
+		}
 	}
 	return authorizeOp(caller, op)
 }

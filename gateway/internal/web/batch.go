@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,37 +18,26 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
-	"github.com/kringdb/kring/internal/jsontext"
+	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
 const (
-	maxBatchLinesInFlight = 256                  // operations of one request that are in progress
-	maxBatchBytesInFlight = 4 << 20              // what they hold, unless the gateway has little memory
-	batchIdleTimeout      = time.Minute          // longest silence of the client between two lines
-	lineOverheadBytes     = core.SmallValueBytes // the goroutine of a line in progress, and later its small answer
-	maxLineNumberDigits   = 20                   // length of a line number in an idempotency key
-	// batchFlushDelay is how long the client must be silent before it gets answers ahead of the body's end. Some clients wait
-	// for an answer before they send the next line.
-	batchFlushDelay = 500 * time.Millisecond
-	// maxBufferedAnswerBytes is how many bytes of answers wait for the body's end.
-	maxBufferedAnswerBytes = 8 << 20
+	maxBatchLinesInFlight = 256                    // operations of one request that are in progress
+	maxBatchBytesInFlight = 4 << 20                // what they hold, unless the gateway has little memory
+	lineOverheadBytes     = core.SmallValueBytes   // the goroutine of a line in progress, and later its small answer
+	maxLineNumberDigits   = 20                     // length of a line number in an idempotency key
+	batchTickInterval     = 250 * time.Millisecond // how often a batch that waits sends its answers, and checks its client
 )
 
-// These errors interrupt a batch.
-var (
-	errBatchStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: send the rest to another one")
-	errBodyIdle      = kverr.Newf(kverr.BadRequest, "nothing arrived for %s", batchIdleTimeout)
-	errBodyCut       = kverr.New(kverr.BadRequest, "the body ended early")
-)
+var errBatchStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: send the rest to another one")
 
 // batch is one request of POST /v1/batch. One goroutine reads lines and starts their operations. The handler's goroutine
 // writes the answers, in the order of the lines.
 //
-// The answers wait until the body has ended, up to a limit: many proxies forward nothing more of a request once its answer
-// has begun.
+// No answer leaves while lines are still arriving: see mayAnswer.
 type batch struct {
 	server           *Server
 	exchange         *exchange.Exchange
@@ -60,16 +48,19 @@ type batch struct {
 	maxBytesInFlight int64 // bytes that operations in progress may hold
 	timeout          time.Duration
 	idempotencyKey   string
+	duplex           bool // the client has sent api.DuplexHeader
 	answerOptions
 
-	lineMemory      core.MemoryCharge // charged to Core.BodyMemory: lineOverheadBytes for each line in progress
+	lineMemory      core.MemoryCharge // charged to Core.BodyMemory: the lineCost of each line in progress
 	readAheadMemory core.MemoryCharge // charged to Core.ReadAheadMemory: values that wait for the answers of earlier lines
 	liveness        clientLiveness
-	body            *idleTimeoutBody
+	upload          *upload
+	startedLines    atomic.Uint64
 	readErr         error            // why reading stopped early; set before the last answer is due
 	failures        inorder.Failures // is used only with an idempotency key
 
-	pendingAnswers jsonout.Text // answers that are not yet sent
+	heldAnswers    spool        // answers that wait for the end of the upload
+	pendingAnswers jsonout.Text // answers that follow heldAnswers
 	chargedBytes   int          // the part of Exchange.Memory that pendingAnswers uses
 	total          api.BatchTotal
 }
@@ -87,6 +78,7 @@ type batchAnswer struct {
 	err       *kverr.Error       // nil: the line has succeeded
 	value     []byte             // the result of a get; text has its placeholder
 	charge    *core.MemoryCharge // has core.ChargedBytes(len(value)) for it
+	lineCost  int                // its part of batch.lineMemory
 	delivered chan struct{}      // closed by appendAnswer
 }
 
@@ -119,6 +111,11 @@ func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
+	if text := r.Header.Get(api.DuplexHeader); text != "" {
+		if b.duplex, err = parse.Bool(text); err != nil {
+			return kverr.Newf(kverr.BadRequest, "%s must be true or false", api.DuplexHeader)
+		}
+	}
 	b.idempotencyKey = r.Header.Get("Idempotency-Key")
 	if len(b.idempotencyKey) > client.MaxIdempotencyKeyBytes-maxLineNumberDigits-1 {
 		return kverr.Newf(kverr.BadRequest, "Idempotency-Key has %d bytes: for a batch at most %d, because the line number is added",
@@ -134,12 +131,13 @@ func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	defer b.lineMemory.Close()
 	defer b.readAheadMemory.Close()
 	x.Memory.Caller, b.pendingAnswers.MaxInlineBytes = b.admissionCaller, streamWriteBytes
+	b.heldAnswers.memory, b.failures.Reserve = &x.Memory, x.Memory.TryAdd
 	x.ObservedPerLine = true
 	return b.serve(r)
 }
 
 func (b *batch) serve(r *http.Request) error {
-	// The client may send and read at the same time. Otherwise, net/http would read the whole body before the first answer.
+	// Otherwise, net/http would read the rest of the body, without a deadline, before it sends an early answer.
 	if err := b.control.EnableFullDuplex(); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
@@ -150,9 +148,8 @@ func (b *batch) serve(r *http.Request) error {
 	defer endLines(nil)
 	reading, endReading := context.WithCancelCause(ctx)
 	defer endReading(nil)
-	source := &idleTimeoutBody{body: r.Body, control: b.control, cancel: endReading}
-	b.body, b.liveness = source, newClientLiveness(r)
-	b.lines = newLineReader(source, maxLineBytes(&b.server.core.Limits))
+	b.upload, b.liveness = newUpload(r.Body, b.control, &b.exchange.Memory, endReading), newClientLiveness(r)
+	b.lines = newLineReader(b.upload, maxLineBytes(&b.server.core.Limits))
 	header := b.exchange.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
@@ -164,7 +161,7 @@ func (b *batch) serve(r *http.Request) error {
 	stopping.Go(func() {
 		select {
 		case <-b.server.core.ShuttingDown():
-			source.stop(errBatchStopping)
+			b.upload.stop(errBatchStopping)
 		case <-over:
 			return
 		}
@@ -179,16 +176,14 @@ func (b *batch) serve(r *http.Request) error {
 
 	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
 	// until checkClient finds that the client has left.
-	limit := inorder.Limit{Tasks: maxBatchLinesInFlight, Bytes: b.maxBytesInFlight, IdleInterval: batchFlushDelay / 2}
+	limit := inorder.Limit{Tasks: maxBatchLinesInFlight, Bytes: b.maxBytesInFlight, IdleInterval: batchTickInterval}
 	err := inorder.Run(ctx, limit,
-		func(yield func(inorder.Task[batchAnswer]) bool) { b.readErr = b.yieldTasks(reading, yield) },
-		func(a batchAnswer) error { return b.stopReadingOnError(source, b.appendAnswer(reading, &a)) },
-		func() error {
-			if err := b.checkClient(); err != nil || !source.idleFor(batchFlushDelay) {
-				return b.stopReadingOnError(source, err)
-			}
-			return b.stopReadingOnError(source, b.flush())
-		})
+		func(yield func(inorder.Task[batchAnswer]) bool) {
+			b.readErr = b.stopReadingOnError(b.yieldTasks(reading, yield))
+		},
+		func(a batchAnswer) error { return b.stopReadingOnError(b.appendAnswer(reading, &a)) },
+		func() error { return b.stopReadingOnError(b.whileWaiting()) })
+	b.upload.wait()
 	//nolint:errorlint // only Run's own error says that it has delivered all answers
 	if err == nil || err == ctx.Err() {
 		err = b.finish()
@@ -211,9 +206,9 @@ func (b *batch) awaitMemory(ctx context.Context, c *core.MemoryCharge, bytes int
 }
 
 // stopReadingOnError ends the reading of the body after an error.
-func (b *batch) stopReadingOnError(source *idleTimeoutBody, err error) error {
+func (b *batch) stopReadingOnError(err error) error {
 	if err != nil {
-		source.stop(err)
+		b.upload.stop(err)
 	}
 	return err
 }
@@ -233,18 +228,19 @@ func (b *batch) yieldTasks(ctx context.Context, yield func(inorder.Task[batchAns
 			return err
 		}
 		taken := make(chan struct{})
-		task := b.taskOf(text, line, first, taken)
+		task := b.taskOf(ctx, text, line, first, taken)
 		if task.Run == nil {
 			line.Close()
 			continue
 		}
-		if !b.lineMemory.TryAdd(lineOverheadBytes) { // the lines then run one at a time
+		if cost := lineCost(len(text)); !b.lineMemory.TryAdd(cost) { // the lines then run one at a time
 			select {
 			case <-first:
 			case <-ctx.Done():
 			}
-			b.lineMemory.Add(lineOverheadBytes)
+			b.lineMemory.Add(cost)
 		}
+		b.startedLines.Add(1)
 		if !yield(task) {
 			b.lines.number-- // the line has not run
 			return context.Cause(ctx)
@@ -253,9 +249,15 @@ func (b *batch) yieldTasks(ctx context.Context, yield func(inorder.Task[batchAns
 	}
 }
 
+// lineCost returns the memory of a line in progress that its own charge does not cover. That charge ignores a short line,
+// although its key or value is copied several times.
+func lineCost(size int) int { return lineOverheadBytes + 3*min(size, core.SmallValueBytes) }
+
 // taskOf returns the task of a line, which closes its memory. A malformed line fails alone. Run is nil for a line that
 // gets no answer.
-func (b *batch) taskOf(text []byte, memory *core.MemoryCharge, first, taken chan struct{}) inorder.Task[batchAnswer] {
+func (b *batch) taskOf(
+	ctx context.Context, text []byte, memory *core.MemoryCharge, first, taken chan struct{},
+) inorder.Task[batchAnswer] {
 	number, task := b.lines.number, inorder.Task[batchAnswer]{Bytes: int64(len(text))}
 	op, err := parseLine(text, b.exchange.Request, &b.server.core.Limits)
 	switch {
@@ -269,7 +271,9 @@ func (b *batch) taskOf(text []byte, memory *core.MemoryCharge, first, taken chan
 	default:
 		task.Key, task.Exclusive = string(op.key), op.kind == client.OpDeletePrefix
 		task.Pipelined = op.isSingleWrite()
+		op.countedAgainstRate = b.idempotencyKey != "" && b.awaitRate(ctx, first)
 	}
+	cost := lineCost(len(text))
 	task.Run = func(ctx context.Context) (answer batchAnswer) {
 		defer memory.Close()
 		if err != nil {
@@ -277,10 +281,33 @@ func (b *batch) taskOf(text []byte, memory *core.MemoryCharge, first, taken chan
 		} else {
 			answer = b.runLine(ctx, number, op, first)
 		}
-		answer.delivered = taken
+		answer.delivered, answer.lineCost = taken, cost
 		return answer
 	}
 	return task
+}
+
+// awaitRate waits until the token's rate allows a line, and reports whether it has counted the line. A batch with an
+// idempotency key can only be repeated as a whole, so if its lines failed instead, each retry would fail at the same
+// line. first is closed once all earlier lines are answered, and those that were replayed have returned their share.
+func (b *batch) awaitRate(ctx context.Context, first <-chan struct{}) bool {
+	for {
+		err := b.caller.CheckRate()
+		if kverr.CodeOf(err) != kverr.RateLimited {
+			return err == nil
+		}
+		var refilled <-chan time.Time
+		if first == nil {
+			refilled = time.After(kverr.As(err).RetryAfter)
+		}
+		select {
+		case <-first:
+			first = nil
+		case <-refilled:
+		case <-ctx.Done():
+			return false
+		}
+	}
 }
 
 // isSingleWrite reports whether the line is one write of the client. A part of a tree takes several.
@@ -409,6 +436,9 @@ func (b *batch) runOp(ctx context.Context, number uint64, op *lineOp) batchAnswe
 	default:
 		result, err = b.server.store.Put(ctx, op.key, op.value, op.options...)
 	}
+	if result.Replayed { // so that a retry gets further than the attempt that the client has given up
+		b.caller.RefundRate()
+	}
 	answer.Version, answer.Replayed = result.Version, result.Replayed
 	if err != nil {
 		e := kverr.As(err)
@@ -427,190 +457,4 @@ func (b *batch) get(ctx context.Context, number uint64, key []byte) batchAnswer 
 	item := client.Item{Key: key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes}
 	answer := api.BatchAnswer{Line: number, Version: v.Version, Key: new(viewKeyWithPlaceholder(item, true))}
 	return batchAnswer{text: encodeLine(&answer), value: v.Value}
-}
-
-// failedLine returns the answer to a line that failed.
-func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
-	return batchAnswer{text: encodeLine(newFailedLine(number, e, read)), err: e}
-}
-
-// failedBatchLine is an api.BatchAnswer with all fields of a streamError.
-type failedBatchLine struct {
-	Line      uint64        `json:"line"`
-	Version   uint64        `json:"version,omitempty"`
-	Replayed  bool          `json:"replayed,omitempty"`
-	Error     string        `json:"error"`
-	Code      string        `json:"code"`
-	Outcome   kverr.Outcome `json:"outcome"`
-	Retryable bool          `json:"retryable"`
-}
-
-func newFailedLine(number uint64, e *kverr.Error, read bool) *failedBatchLine {
-	s := newStreamError(e, e.Message)
-	answer := &failedBatchLine{
-		Line: number, Version: e.Version,
-		Error: s.Error, Code: s.Code, Outcome: kverr.OutcomeOf(e.Code), Retryable: s.Retryable,
-	}
-	if read {
-		answer.Outcome = kverr.OutcomeNone
-	}
-	switch {
-	case e.Message != "":
-	case e.Code == kverr.NotFound, e.Code == kverr.PreconditionFailed && e.Version == 0:
-		answer.Error = "the key does not exist"
-	case e.Code == kverr.PreconditionFailed:
-		answer.Error = "the current version is " + strconv.FormatUint(e.Version, 10)
-	}
-	return answer
-}
-
-func encodeLine(v any) []byte {
-	line, err := jsontext.Marshal(v)
-	if err != nil { // strings, numbers and booleans always encode
-		panic(err)
-	}
-	return append(line, '\n')
-}
-
-// appendAnswer takes the answer to the next line.
-func (b *batch) appendAnswer(ctx context.Context, a *batchAnswer) error {
-	defer close(a.delivered)
-	b.lineMemory.Add(-lineOverheadBytes)
-	b.total.Lines++
-	if a.err != nil {
-		b.total.Failed++
-	}
-	if a.err != nil || !b.quiet {
-		b.pendingAnswers.AppendObject(a.text, a.value, appendLineString)
-	}
-	memory, size := &b.exchange.Memory, core.ChargedBytes(len(a.value))
-	if a.charge == memory {
-		b.chargedBytes += size
-	} else {
-		defer b.readAheadMemory.Add(-size)
-	}
-	b.liveness.sawOutage = b.liveness.sawOutage || a.isOutage()
-	if err := b.checkClient(); err != nil {
-		return err
-	}
-	// A connection has memory for one write. Answers that find no further memory leave early as a last resort.
-	more := max(b.pendingAnswers.RetainedBytes()-streamWriteBytes, 0) - b.chargedBytes
-	switch due := b.body.reachedEOF.Load() || b.pendingAnswers.RetainedBytes() >= maxBufferedAnswerBytes; {
-	case b.pendingAnswers.RetainedBytes() < streamWriteBytes:
-		memory.Add(more)
-	case due || b.awaitMemory(ctx, memory, more) != nil:
-		return b.flush()
-	}
-	b.chargedBytes += more
-	return nil
-}
-
-// flush sends the collected answers.
-func (b *batch) flush() error {
-	if b.pendingAnswers.RetainedBytes() == 0 {
-		return nil
-	}
-	if err := b.write(); err != nil {
-		return err
-	}
-	return b.control.Flush()
-}
-
-// write writes the collected answers. The last of them leave with the end of the answer.
-func (b *batch) write() error {
-	err := b.exchange.DrainWithin(streamWriteTimeout, &b.pendingAnswers)
-	b.exchange.Memory.Add(-b.chargedBytes)
-	b.chargedBytes = 0
-	return err
-}
-
-// finish sends the last line.
-func (b *batch) finish() error {
-	if b.readErr != nil {
-		// The client must learn which lines had no effect, although it sent them.
-		last := interruptionLine(b.lines.number+1, b.readErr)
-		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(last)...)
-		return errors.Join(b.flush(), b.readErr)
-	}
-	if b.summary {
-		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, encodeLine(b.total)...)
-	}
-	if b.exchange.Status == 0 {
-		b.exchange.WriteHeader(http.StatusOK)
-		if err := b.control.Flush(); err != nil { // makes all answers streams, also short ones
-			return err
-		}
-	}
-	return b.write()
-}
-
-// interruptionLine returns the answer to the first line that has not run. A retry can always run it.
-func interruptionLine(number uint64, why error) *failedBatchLine {
-	line := newFailedLine(number, kverr.As(why), true)
-	switch {
-	case errors.Is(why, errBodyIdle):
-		line.Code = "slow_body"
-	case errors.Is(why, errBodyCut):
-		line.Code = "incomplete_body"
-	}
-	line.Error, line.Retryable = line.Error+"; this line and those after it had no effect", true
-	return line
-}
-
-// idleTimeoutBody reads a request's body, and waits for each part for batchIdleTimeout.
-type idleTimeoutBody struct {
-	body              io.Reader
-	control           *http.ResponseController
-	cancel            context.CancelCauseFunc // ends the reader's wait for memory
-	deadlineSetAt     time.Time
-	stopErr           atomic.Pointer[error] // why nothing more may be read
-	waitingSinceNanos atomic.Int64          // the Unix time since which Read waits for the client; 0: it does not
-	reachedEOF        atomic.Bool           // all of the body has arrived
-}
-
-// idleFor reports whether the client has sent nothing for that long, or has sent everything.
-func (b *idleTimeoutBody) idleFor(least time.Duration) bool {
-	since := b.waitingSinceNanos.Load()
-	return b.reachedEOF.Load() || since != 0 && time.Now().UnixNano()-since >= int64(least)
-}
-
-func (b *idleTimeoutBody) Read(into []byte) (int, error) {
-	if now := time.Now(); now.Sub(b.deadlineSetAt) > time.Second {
-		if err := b.control.SetReadDeadline(now.Add(batchIdleTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-			return 0, err
-		}
-		b.deadlineSetAt = now
-	}
-	if why := b.stopErr.Load(); why != nil {
-		return 0, *why
-	}
-	b.waitingSinceNanos.Store(time.Now().UnixNano())
-	n, err := b.body.Read(into)
-	b.waitingSinceNanos.Store(0)
-	if err == nil {
-		return n, nil
-	}
-	if why := b.stopErr.Load(); why != nil {
-		return 0, *why
-	}
-	if errors.Is(err, io.EOF) {
-		b.reachedEOF.Store(true)
-		// If the deadline stayed, it would cancel the request's context while the cluster works.
-		if err := b.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
-			return 0, err
-		}
-		return n, io.EOF
-	}
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		b.stopErr.Store(new(error(errBodyIdle)))
-		return 0, errBodyIdle
-	}
-	return 0, errBodyCut
-}
-
-// stop makes this and every later Read return err.
-func (b *idleTimeoutBody) stop(err error) {
-	b.stopErr.Store(&err)
-	b.cancel(err)
-	_ = b.control.SetReadDeadline(time.Unix(1, 0)) // without a connection, nothing blocks
 }

@@ -90,6 +90,8 @@ type lineOp struct {
 	options    []client.Option
 	authorized bool // the sender's rights have been checked
 
+	countedAgainstRate bool // the line has had its turn within the token's rate
+
 	condition   client.Condition // also in options
 	allowAbsent bool             // the delete of a listed key also succeeds if the key is absent
 }

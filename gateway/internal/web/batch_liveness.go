@@ -22,14 +22,17 @@ type clientLiveness struct {
 	request             *http.Request
 	socket              *net.TCPConn // nil with HTTP/2, or another network
 	lastCheck           time.Time
-	lastProgress        time.Time // the time when a line last ended, or the client was last probed
+	lastProgress        time.Time // the time when the cluster last served a line, or the client was last probed
 	linesAtLastProgress uint64    // lines that had ended by then
-	probed              bool      // the client was sent something after it had finished
+	peerClosed          bool      // the end of the client's data has reached the socket
 	sawOutage           bool      // the cluster has failed a line since the last check
+	silentSince         time.Time // the start of the present interval of keepAlive
+	couldAnswer         bool      // the result of mayAnswer at the last check
 }
 
 func newClientLiveness(r *http.Request) clientLiveness {
-	p := clientLiveness{request: r, lastCheck: time.Now(), lastProgress: time.Now()}
+	now := time.Now()
+	p := clientLiveness{request: r, lastCheck: now, lastProgress: now, silentSince: now}
 	if r.ProtoMajor == 1 {
 		p.socket = httpconn.Socket(r)
 	}
@@ -53,28 +56,25 @@ func (b *batch) checkClient() error {
 		return nil
 	}
 	p.lastCheck = time.Now()
+	if err := b.keepAlive(); err != nil {
+		return err
+	}
 	if p.socket == nil {
-		if p.request.ProtoMajor == 1 && b.body.stopErr.Load() != nil { // a read deadline has ended the context
+		if p.request.ProtoMajor == 1 && b.upload.endedByDeadline() { // that has ended the context too
 			return nil
 		}
 		return p.request.Context().Err()
 	}
-	// A client's close waits behind the part of the body that the sockets cannot take yet. In an outage, that can be long.
-	finished := !p.probed && socket.PeerClosed(p.socket)
-	if finished || p.sawOutage && !b.body.reachedEOF.Load() {
-		p.probed, p.sawOutage = p.probed || finished, false
-		if len(b.pendingAnswers.JSON) == 0 {
-			b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, ' ') // JSON allows it before the next answer
-		}
-		if err := b.flush(); err != nil {
+	// A client that has left replies to data with a reset. One that has only finished sending does not.
+	if !p.peerClosed && socket.PeerClosed(p.socket) {
+		p.peerClosed = true
+		if err := b.sendSomething(); err != nil {
 			return err
 		}
 	}
-	if b.total.Lines != p.linesAtLastProgress || b.body.idleFor(0) {
-		p.linesAtLastProgress, p.lastProgress = b.total.Lines, p.lastCheck
-	} else if c := b.exchange.Conn; c != nil && p.lastCheck.Sub(p.lastProgress) >= batchFlushDelay { // the lines wait for the cluster
-		p.lastProgress = p.lastCheck
-		if !c.Probe() {
+	if b.isStalled() {
+		b.exchange.Conn.PromiseOK(p.request)
+		if !b.exchange.ProbeWithin(streamWriteTimeout) {
 			return errClientLeft
 		}
 	}
@@ -82,4 +82,50 @@ func (b *batch) checkClient() error {
 		return errClientLeft
 	}
 	return nil
+}
+
+// isStalled reports whether a probe is due because the lines wait for the cluster. A client's close waits behind the
+// part of the body that the sockets cannot take yet, and in an outage that can be long. The pauses between the probes
+// grow with the age of the batch, because a connection has only about a thousand.
+func (b *batch) isStalled() bool {
+	const minPause = 500 * time.Millisecond
+	p := &b.liveness
+	progressed := b.total.Lines != p.linesAtLastProgress && !p.sawOutage || b.upload.isDrained()
+	p.linesAtLastProgress, p.sawOutage = b.total.Lines, false
+	if !progressed && p.lastCheck.Sub(p.lastProgress) < max(minPause, p.lastCheck.Sub(b.exchange.Started)/100) {
+		return false
+	}
+	p.lastProgress = p.lastCheck
+	return !progressed
+}
+
+// keepAlive prevents that a proxy gives up a slow batch, as nginx does after a minute without an answer. The end of the
+// upload may long have reached the socket, and the answer can begin once the gateway has read it.
+func (b *batch) keepAlive() error {
+	p := &b.liveness
+	if !p.couldAnswer && b.mayAnswer() {
+		p.couldAnswer, p.silentSince = true, p.lastCheck
+	}
+	if p.lastCheck.Sub(p.silentSince) < b.server.config.KeepAlive {
+		return nil
+	}
+	p.silentSince = p.lastCheck
+	switch {
+	case !p.couldAnswer:
+		if !b.upload.isDrained() {
+			b.upload.readAheadInBackground(b.maxHeldBytes() / 4)
+		}
+		return nil
+	case b.summary:
+		return b.sendSomething()
+	}
+	return b.flush() // each line that is in progress gets an answer within its timeout
+}
+
+// sendSomething sends the collected answers, or else a space. JSON allows that before the next answer.
+func (b *batch) sendSomething() error {
+	if !b.hasAnswers() {
+		b.pendingAnswers.JSON = append(b.pendingAnswers.JSON, ' ')
+	}
+	return b.flush()
 }

@@ -39,9 +39,11 @@ func (s *stalled) Put(ctx context.Context, key, value []byte, options ...client.
 }
 
 // startStalledBatch sends as much of a batch as the sockets take, and returns when its first line waits.
-func startStalledBatch(t *testing.T, query string, lines int) (*harness, *stalled, *net.TCPConn) {
+func startStalledBatch(
+	t *testing.T, query string, lines int, change ...func(*settings),
+) (*harness, *stalled, *net.TCPConn) {
 	cluster := &stalled{open: make(chan struct{})}
-	h := start(t, func(s *settings) { cluster.Backend, s.Client = s.Client, cluster })
+	h := start(t, append(change, func(s *settings) { cluster.Backend, s.Client = s.Client, cluster })...)
 	body, c := strings.Repeat(`{"key":"k","value":"v"}`+"\n", lines), h.dial().(*net.TCPConn)
 	go fmt.Fprintf(c, "POST %s?quiet=true%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", api.BatchPath, query, len(body), body)
 	await.Until(t, "a line to wait", func() bool { return cluster.waiting.Load() > 0 })

@@ -20,7 +20,8 @@ func TestAnOpenBatchHoldsNoMemory(t *testing.T) {
 	h := start(t)
 	c := h.dial()
 	defer c.Close()
-	_, err := fmt.Fprintf(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999999\r\n\r\n%s\n", exampleLine)
+	const head = "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nKring-Duplex: true\r\nContent-Length: 9999999\r\n\r\n"
+	_, err := fmt.Fprintln(c, head+exampleLine)
 	require.NoError(t, err)
 	_, err = newReader(c).ReadString('}')
 	require.NoError(t, err)

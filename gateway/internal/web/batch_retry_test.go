@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -121,4 +123,37 @@ func lastLineOf(t *testing.T, text string) (fields map[string]any) {
 	text = strings.TrimSpace(text)
 	require.NoError(t, json.Unmarshal([]byte(text[strings.LastIndex(text, "\n")+1:]), &fields), text)
 	return fields
+}
+
+// TestABatchWithAnIdempotencyKeyWaitsForItsRate spends the token's whole burst, and half as much again.
+func TestABatchWithAnIdempotencyKeyWaitsForItsRate(t *testing.T) {
+	slowtest.Mark(t)
+	const rate = 100
+	h, tokens := start(t), newHolders(t)
+	setRate := func(rate uint32) {
+		tokens.list.Version++
+		for _, token := range tokens.list.GetTokens() {
+			token.RequestsPerSecond = rate
+		}
+		tokens.use(h.server)
+	}
+	token := "Authorization: Bearer " + tokens.secrets["narrow"]
+	lines := strings.Repeat(`{"op":"incr","key":"shop/n"}`+"\n", 3*rate/2)
+	setRate(rate)
+	began := time.Now()
+	require.Empty(t, strings.Trim(codesOf(h.batch("", lines, token, "Idempotency-Key: K")), ","))
+	require.Greater(t, time.Since(began), time.Second/2, "the rate holds")
+	require.Equal(t, "150", h.twin.value("shop/n"))
+
+	setRate(1) // the lines would take longer than testTimeout
+	var retry *answer
+	await.Until(t, "the request is admitted", func() bool {
+		retry = h.post(api.BatchPath, lines, token, "Idempotency-Key: K")
+		return retry.StatusCode != http.StatusTooManyRequests
+	})
+	require.Equal(t, 3*rate/2, strings.Count(string(retry.body), `"replayed":true`), "replayed lines are free")
+
+	await.Until(t, "lines without a key fail, so that their client can send them again", func() bool {
+		return strings.Contains(string(h.post(api.BatchPath, lines, token).body), `"line":150,"error":"the token narrow`)
+	})
 }

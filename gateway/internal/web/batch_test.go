@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -121,6 +120,7 @@ func TestBatchRefusals(t *testing.T) {
 	for _, test := range []struct{ query, body, header, detail string }{
 		{"", "", "A: b", "the body is empty"},
 		{"?quiet=maybe", "{}", "A: b", "true or false"},
+		{"", "{}", "Kring-Duplex: maybe", "true or false"},
 		{"", "{}", "Idempotency-Key: " + strings.Repeat("k", 250), "the line number is added"},
 	} {
 		a := h.do(http.MethodPost, api.BatchPath+test.query, []byte(test.body), test.header)
@@ -144,11 +144,10 @@ func TestQuietBatchAndRepeats(t *testing.T) {
 
 // TestAnswersComeWhileTheClientSends and the connection serves further requests afterwards.
 func TestAnswersComeWhileTheClientSends(t *testing.T) {
-	slowtest.Mark(t)
 	h := start(t)
 	c := h.dial()
 	defer c.Close()
-	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: %s\r\nTransfer-Encoding: chunked\r\n\r\n", api.BatchPath, h.address)
+	fmt.Fprint(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nKring-Duplex: true\r\nTransfer-Encoding: chunked\r\n\r\n")
 	chunk := func(text string) { fmt.Fprintf(c, "%x\r\n%s\r\n", len(text), text) }
 	chunk(`{"key":"k1","value":"1"}` + "\n")
 	from := bufio.NewReader(c)

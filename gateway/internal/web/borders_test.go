@@ -103,6 +103,7 @@ func TestBatchAnswersASilentClient(t *testing.T) {
 	body, lines := io.Pipe()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+h.address+"/v1/batch", body)
 	require.NoError(t, err)
+	request.Header.Set(api.DuplexHeader, "true")
 	answered := make(chan *http.Response, 1)
 	go func() {
 		response, err := http.DefaultClient.Do(request)

@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/progress"
-	"github.com/kringdb/kring/internal/testkit/nginx"
+	"github.com/kringdb/kring/internal/testkit/proxy"
 	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -20,7 +20,7 @@ import (
 )
 
 func TestASlowPagePassesNginx(t *testing.T) {
-	nginx.Need(t)
+	proxy.Nginx.Need(t)
 	h := start(t)
 	// The page's data arrives until the client has seen a report. Then the call returns the error from results.
 	results := make(chan error)
@@ -38,7 +38,7 @@ func TestASlowPagePassesNginx(t *testing.T) {
 		return nil, ctx.Err()
 	}
 	h.routes.Add(api.BackupPagePath, backupRoute(h.server, authorizeBackup, slowPage), http.MethodPost)
-	target := nginx.Start(t, "../../../../docs/tools.md", "", h.address) + api.BackupPagePath + "?timeout=1s"
+	target := proxy.Nginx.Start(t, h.address) + api.BackupPagePath + "?timeout=1s"
 	client := &http.Client{Timeout: testTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, failure := range []error{nil, kverr.New(kverr.Unavailable, "no primary")} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, target, http.NoBody)

@@ -59,6 +59,11 @@ func (x *Exchange) FlushWithin(timeout time.Duration, text []byte) error {
 	return http.NewResponseController(x.ResponseWriter).Flush()
 }
 
+// ProbeWithin is httpconn.Conn.Probe for an answer that may begin after the server's own timeout for writes.
+func (x *Exchange) ProbeWithin(timeout time.Duration) bool {
+	return x.Conn == nil || x.Conn.SetWriteDeadline(time.Now().Add(timeout)) == nil && x.Conn.Probe()
+}
+
 // CountUnsent counts an answer whose client has disconnected, or does not read.
 func (x *Exchange) CountUnsent() { x.pool.UnsentAnswers.Inc() }
 

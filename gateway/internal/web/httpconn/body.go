@@ -26,6 +26,7 @@ const (
 	discardChunkBytes = 64 << 10 // bytes that are read under one deadline
 	discardTimeout    = 20 * time.Second
 	lingerTimeout     = 500 * time.Millisecond // the same for an answer that is cut off
+	lastLineDelay     = 100 * time.Millisecond
 )
 
 // DiscardRemainingBody reads and drops the rest of a body after the answer. Most clients read the answer only after they have sent
@@ -47,9 +48,11 @@ func DiscardRemainingBody(w http.ResponseWriter, r *http.Request, grace time.Dur
 	}
 }
 
-// CloseIncomplete ends the connection after an answer that is not complete.
+// CloseIncomplete ends the connection after an answer that is not complete. It first lets the client read the last line,
+// because Node.js's fetch drops what its program has not read when the connection breaks.
 func CloseIncomplete(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(net.Conn); ok { // otherwise, it belongs to another server
+		time.Sleep(lastLineDelay)
 		closeWriteAndDrain(c)
 	}
 }

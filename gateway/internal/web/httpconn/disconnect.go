@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,11 +17,18 @@ import (
 // begins with the same bytes, so the connection sends one of them early.
 const statusLinePrefix = "HTTP/1."
 
+// If the status is known, probes can also send the rest of the status line, and then spaces, which become a part of the
+// reason phrase. The header stays incomplete, so no proxy sees an answer. nginx allows a header 4 KiB.
+const okStatusLine = statusLinePrefix + "1 200 OK"
+
+var okProbes = okStatusLine + strings.Repeat(" ", 1000)
+
 // answerState is what a Conn knows about the present answer.
 type answerState struct {
 	mu             sync.Mutex
 	statusLineSent bool // the status line of the answer is sent
 	probeBytesSent int  // its bytes that were sent early
+	promisedOK     bool // it is okStatusLine
 	endlessStream  bool // it is a stream without an end, and the client could still send when it began
 }
 
@@ -30,7 +38,7 @@ func (c *Conn) endAnswer() {
 	c.betweenRequests.Store(true)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.statusLineSent, c.endlessStream = false, false
+	c.statusLineSent, c.endlessStream, c.promisedOK = false, false, false
 }
 
 // BeginEndlessStream precedes the header of a stream that only its client ends. Such a stream can be silent for long, so no reset
@@ -40,6 +48,16 @@ func (c *Conn) BeginEndlessStream() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.endlessStream = !socket.PeerClosed(socket.TCPConnOf(c)) && c.probeBytesSent == 0
+	}
+}
+
+// PromiseOK says that the answer to r has the status 200, which allows many more probes. The caller must have begun to
+// read the body, so that no 100 Continue follows. c may be nil.
+func (c *Conn) PromiseOK(r *http.Request) {
+	if c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.promisedOK = r.ProtoAtLeast(1, 1)
 	}
 }
 
@@ -93,10 +111,14 @@ func (c *Conn) Probe() bool {
 }
 
 func (c *Conn) probeLocked() bool {
-	if c.statusLineSent || c.endlessStream || c.entry != nil && !c.answering.Load() || c.probeBytesSent == len(statusLinePrefix) {
+	probes := statusLinePrefix
+	if c.promisedOK {
+		probes = okProbes
+	}
+	if c.statusLineSent || c.endlessStream || c.entry != nil && !c.answering.Load() || c.probeBytesSent == len(probes) {
 		return !c.endlessStream
 	}
-	n, err := io.WriteString(c.Conn, statusLinePrefix[c.probeBytesSent:c.probeBytesSent+1])
+	n, err := io.WriteString(c.Conn, probes[c.probeBytesSent:c.probeBytesSent+1])
 	c.probeBytesSent += n
 	return err == nil
 }
@@ -104,6 +126,7 @@ func (c *Conn) probeLocked() bool {
 // writeAnswer writes a part of a handler's answer.
 func (c *Conn) writeAnswer(p []byte) (int, error) {
 	c.mu.Lock()
+	c.probeBytesSent = min(c.probeBytesSent, len(okStatusLine))
 	sent := min(c.probeBytesSent, len(p))
 	c.probeBytesSent -= sent
 	if !c.statusLineSent && bytes.HasPrefix(p, []byte(refusalStart+"100 ")) { // the answer follows later, and no probe may come between

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,22 +15,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/internal/testkit/nginx"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/system"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/proxy"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
-// behindNginx runs a test with both configurations of the manual. proxy starts nginx, and returns its URL.
-func behindNginx(t *testing.T, test func(t *testing.T, proxy func(gateways ...string) string)) {
-	nginx.Need(t)
-	for name, path := range map[string]string{"at the root": "", "below a path": nginx.Path} {
-		t.Run(name, func(t *testing.T) {
-			test(t, func(gateways ...string) string {
-				return nginx.Start(t, "../../../docs/tools.md", path, gateways...)
-			})
+// behind runs a test with each of the proxies. front starts the proxy, and returns its URL.
+func behind(t *testing.T, proxies []proxy.Proxy, test func(t *testing.T, front func(gateways ...string) string)) {
+	for _, p := range proxies {
+		t.Run(p.Name, func(t *testing.T) {
+			p.Need(t)
+			test(t, func(gateways ...string) string { return p.Start(t, gateways...) })
 		})
 	}
 }
+
+var (
+	documentedProxies = []proxy.Proxy{proxy.Nginx, proxy.NginxBelowPath}
+	allProxies        = slices.Concat(documentedProxies, proxy.WithDefaults)
+)
 
 // fetch sends a request that must have this status.
 func fetch(t *testing.T, status int, method, target, body string, header http.Header) *answer {
@@ -47,9 +54,9 @@ func fetch(t *testing.T, status int, method, target, body string, header http.He
 }
 
 func TestLargestRequestsPassNginx(t *testing.T) {
-	behindNginx(t, func(t *testing.T, proxy func(...string) string) {
+	behind(t, documentedProxies, func(t *testing.T, front func(...string) string) {
 		const largest = client.MaxValueBytes
-		base := proxy(start(t, func(s *settings) { s.MaxValueBytes = largest }).address)
+		base := front(start(t, func(s *settings) { s.MaxValueBytes = largest }).address)
 		many := http.Header{"Kring-Meta-A_b.c": {"1"}}
 		for i := range 990 { // nginx takes 1,000 headers
 			many.Set(fmt.Sprintf("Kring-Meta-%04x", i), "four")
@@ -79,10 +86,11 @@ func TestLargestRequestsPassNginx(t *testing.T) {
 	})
 }
 
-func TestLinksLeadThroughNginx(t *testing.T) {
-	behindNginx(t, func(t *testing.T, proxy func(...string) string) {
+func TestLinksLeadThroughProxies(t *testing.T) {
+	slowtest.Mark(t)
+	behind(t, allProxies, func(t *testing.T, front func(...string) string) {
 		h := start(t)
-		base := proxy(h.address)
+		base := front(h.address)
 		h.batch("", `{"key":"a","value":""}`+"\n"+`{"key":"b","value":""}`)
 		page := fetch(t, http.StatusOK, http.MethodGet, base+"/v1/kv?limit=1", "", nil)
 		link, _, _ := strings.Cut(page.Header.Get("Link")[1:], ">")
@@ -110,21 +118,21 @@ func TestALinkHasOnlyAValidPathPrefix(t *testing.T) {
 	}
 }
 
-// TestStreamsOfAStoppingGatewayPassNginx stops a gateway while its cluster answers nothing.
-func TestStreamsOfAStoppingGatewayPassNginx(t *testing.T) {
+// TestStreamsOfAStoppingGatewayPassProxies stops a gateway while its cluster answers nothing.
+func TestStreamsOfAStoppingGatewayPassProxies(t *testing.T) {
 	slowtest.Mark(t)
-	behindNginx(t, func(t *testing.T, proxy func(...string) string) {
+	behind(t, allProxies, func(t *testing.T, front func(...string) string) {
 		began := make(chan struct{}, 1000)
 		hang := func(ctx context.Context) error { began <- struct{}{}; <-ctx.Done(); return ctx.Err() }
 		h := start(t, func(s *settings) {
 			s.Client.(*twin).before = func(ctx context.Context, _ string, _ []byte) error { return hang(ctx) }
 			s.Client = failingTwin{s.Client.(*twin), client.Item{Key: []byte("k")}, hang}
 		})
-		base, either := proxy(h.address), proxy(h.address, start(t).address)
+		base := front(h.address)
 		body := openWatch(t, base+"/v1/watch", "", http.Header{"Accept": {ndjson}})
 		defer body.Close()
 		watch := bufio.NewScanner(body)
-		require.True(t, watch.Scan(), "nginx does not hold back a line")
+		require.True(t, watch.Scan(), "the proxy does not hold back a line")
 
 		lines := strings.Repeat(exampleLine+"\n", 2*maxBatchLinesInFlight)
 		listing, batch := make(chan string, 1), make(chan string, 1)
@@ -145,8 +153,36 @@ func TestStreamsOfAStoppingGatewayPassNginx(t *testing.T) {
 		require.Contains(t, answers[len(answers)-1].Error, "had no effect")
 		require.True(t, watch.Scan())
 		require.Contains(t, watch.Text(), `"position":"last"`)
-		for range 4 {
-			fetch(t, http.StatusOK, http.MethodPost, either+"/v1/batch", exampleLine, nil)
+	})
+}
+
+func TestNginxPassesOverAStoppedGateway(t *testing.T) {
+	h := start(t)
+	either := proxy.Nginx.Start(t, h.address, start(t).address)
+	h.stop()
+	await.Until(t, "the gateway has stopped", func() bool {
+		c, err := system.Dial(t.Context(), h.address)
+		return err != nil || c.Close() != nil
+	})
+	for range 4 {
+		fetch(t, http.StatusOK, http.MethodPost, either+"/v1/batch", exampleLine, nil)
+	}
+}
+
+// TestLargeValuesPassProxies leaves out ingress-nginx without the chart's annotations, which refuses them.
+func TestLargeValuesPassProxies(t *testing.T) {
+	slowtest.Mark(t)
+	proxies := []proxy.Proxy{proxy.Caddy, proxy.Traefik, proxy.HAProxy, proxy.ChartIngress}
+	behind(t, proxies, func(t *testing.T, front func(...string) string) {
+		const largest = client.MaxValueBytes
+		target := front(start(t, func(s *settings) { s.MaxValueBytes = largest }).address) +
+			"/v1/kv-base64/" + exchange.EncodeBase64([]byte(strings.Repeat("/../", core.MaxKeyBytes/4)))
+		meta := http.Header{"Kring-Meta-A": {strings.Repeat("v", 5000)}, "Kring-Meta-B": {strings.Repeat("v", 3000)}}
+		fetch(t, http.StatusCreated, http.MethodPut, target, strings.Repeat("v", largest), meta)
+		got := fetch(t, http.StatusOK, http.MethodGet, target, "", nil)
+		require.Len(t, got.body, largest)
+		for name := range meta {
+			require.Equal(t, meta.Get(name), got.Header.Get(name), name)
 		}
 	})
 }

@@ -9,22 +9,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/testkit/nginx"
+	"github.com/kringdb/kring/internal/testkit/proxy"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
-// TestAllCallsThroughNginx plays each scene of REST and of the commands once, below a path. The tests of package web
-// have the limits, slow answers and stopping gateways behind nginx.
-func TestAllCallsThroughNginx(t *testing.T) {
+// TestAllCallsThroughProxies plays each scene of REST and of the commands once behind each proxy. The tests of package
+// web have the limits, uploads that pause, slow answers and stopping gateways.
+func TestAllCallsThroughProxies(t *testing.T) {
 	slowtest.Mark(t)
-	nginx.Need(t)
+	for _, p := range append([]proxy.Proxy{proxy.NginxBelowPath}, proxy.WithDefaults...) {
+		t.Run(p.Name, func(t *testing.T) { playAllCallsThrough(t, p) })
+	}
+}
+
+func playAllCallsThrough(t *testing.T, p proxy.Proxy) {
+	p.Need(t)
 	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a := newAllCalls(t, f)
 	var gateways []string
 	for _, base := range f.bases {
 		gateways = append(gateways, strings.TrimPrefix(base, "http://"))
 	}
-	a.proxy = nginx.Start(t, "../../docs/tools.md", nginx.Path, gateways...)
+	a.proxy = p.Start(t, gateways...)
 	played := allScenes()
 	maps.DeleteFunc(played, func(name string, _ func(*round)) bool {
 		usesREST := name == "redis/trees"
