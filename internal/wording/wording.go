@@ -31,7 +31,8 @@ func Size(n uint64) string {
 	return fmt.Sprintf("%.1f %ciB", value, "KMGTPE"[prefix])
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+// plainWord matches words that need no quotes. zsh expands a word that begins with =.
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-][\w@%+=:,./-]*$`)
 
 // ShellWord returns text as one word of a POSIX shell, for commands that users copy.
 func ShellWord(text string) string {

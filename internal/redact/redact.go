@@ -1,0 +1,46 @@
+// Package redact removes secrets and the names of keys from text that users pass on.
+package redact
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Hidden stands for removed text.
+const Hidden = "[hidden]"
+
+var scheme = regexp.MustCompile(`^\s*\w+://`)
+
+// Address returns an address without its user and password, either of which may be a token. The address need not be
+// valid: a password with a character such as / or # makes it invalid, and the error then quotes it.
+func Address(address string) string {
+	at := strings.LastIndexByte(address, '@')
+	if at < 0 {
+		return address
+	}
+	return scheme.FindString(address) + address[at+1:]
+}
+
+// Addresses is Address for a list.
+func Addresses(addresses []string) []string {
+	var out []string
+	for _, a := range addresses {
+		out = append(out, Address(a))
+	}
+	return out
+}
+
+// Quoted is a regular expression for a string in double quotes, as in Go and JSON.
+const Quoted = `"(?:[^"\\\n]|\\.)*"`
+
+// namedKeys matches the forms in which members name keys: key "a", key is "a", keys ("a", "b") and key 0161.
+var namedKeys = regexp.MustCompile(
+	`\b(key |key is |keys \()(?:` + Quoted + `(?:, ` + Quoted + `)*|(?:[0-9a-f]{2}){2,}\b)`)
+
+// KeyNames returns a message of a member without the names of keys.
+func KeyNames(message string) string {
+	if !strings.Contains(message, "key") {
+		return message
+	}
+	return namedKeys.ReplaceAllString(message, "${1}"+Hidden)
+}
