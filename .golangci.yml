@@ -132,6 +132,7 @@ linters:
             - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role
             - github.com/kringdb/kring/internal/wording
+            - github.com/kringdb/kring/internal/machine$
           deny: &decides
             - {pkg: github.com/kringdb/kring, desc: "what coordinators decide depends on ring, proto and coordinator/state alone"}
             - {pkg: google.golang.org/grpc, desc: "it is pure: package coordinator serves"}
@@ -153,6 +154,7 @@ linters:
             - github.com/kringdb/kring/internal/wording
             - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/movecost
+            - github.com/kringdb/kring/internal/machine$
           deny: *decides
         coordinator-preview-is-pure:
           files: ["${base-path}/coordinator/internal/preview/*.go", "!$test"]
@@ -164,6 +166,7 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/plan$
             - github.com/kringdb/kring/coordinator/health$
+            - github.com/kringdb/kring/internal/machine$
           deny: *decides
         coordinator-health-is-pure:
           files: ["${base-path}/coordinator/health/*.go", "!$test"]
@@ -178,6 +181,7 @@ linters:
             - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role$
             - github.com/kringdb/kring/internal/wording$
+            - github.com/kringdb/kring/internal/machine$
           deny: *decides
         coordinator-slow-is-pure:
           files: ["${base-path}/coordinator/internal/slow/*.go", "!$test"]
@@ -204,6 +208,7 @@ linters:
             - github.com/kringdb/kring/ring/access
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
+            - github.com/kringdb/kring/internal/wording$
           deny: *decides
         consensus-knows-no-cluster:
           files: ["${base-path}/coordinator/internal/consensus/**"]

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/internal/machine"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -242,7 +243,7 @@ func (l *leader) formCluster(now time.Time) error {
 	} else if l.cfg.GroupSize > 0 {
 		l.cfg.Logger.Warn("the cluster forms without groups, because a member runs an older release: upgrade it, then run 'kring level raise' and 'kring groups'")
 	}
-	partitions, err := ring.Initial(settings, alive)
+	partitions, err := ring.Initial(settings, machine.Resolve(&ring.Table{Members: alive}).Members)
 	if err != nil {
 		return fmt.Errorf("initial layout: %w", err)
 	}

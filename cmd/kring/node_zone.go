@@ -32,7 +32,7 @@ type zoneFlags struct{ zone, machine, service string }
 func (f *zoneFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.zone, "zone", "", "rack or data centre: copies of a partition are spread over zones; empty: a zone of its own")
 	flags.StringVar(&f.machine, "machine", "",
-		"machine that this node may share with others: copies of a partition are spread over machines; empty: a machine of its own")
+		"machine of this node: copies of a partition are spread over machines; empty: the host in the node's address")
 	f.registerService(flags)
 }
 
@@ -92,7 +92,7 @@ func (f *zoneFlags) resolveZoneWith(
 	if joined == string(last) {
 		return joined, nil
 	}
-	err = durable.WriteFile(path, []byte(joined), 0o640)
+	err = durable.WriteFile(path, []byte(joined), 0o600)
 	if err != nil {
 		logger.Warn("the zone is not saved for the next start", "error", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -28,6 +29,7 @@ func (l *concernList) addSharedFailureDomains(t *ring.Table) {
 // Exposures returns the worst machines, and then the worst zones. A partition counts for one of them only if it has at least
 // minCopies copies there.
 func Exposures(t *ring.Table, minCopies int) []Exposure {
+	t = machine.Resolve(t)
 	zones, machines := map[ring.NodeID]string{}, map[ring.NodeID]string{}
 	for i := range t.Members {
 		m := &t.Members[i]

@@ -36,3 +36,11 @@ func TestSharedMachinesAndZones(t *testing.T) {
 		})
 	}
 }
+
+func TestNodesAtOneAddressShareAMachine(t *testing.T) {
+	c := healthy()
+	for i, address := range []string{"10.0.0.1:7200", "10.0.0.1:7210", "10.0.0.2:7200"} {
+		c.State.Table.Members[i].Address = address
+	}
+	require.Equal(t, []Exposure{{"machine", "10.0.0.1", 1}}, Exposures(c.State.Table, 2))
+}

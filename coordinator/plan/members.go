@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/internal/cause"
+	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -26,9 +27,10 @@ func (m *planMember) isDraining() bool { return m.State == ring.MemberDraining }
 
 // membersOf returns in's members in the order of the partition map.
 func membersOf(in *Input) []planMember {
-	out := make([]planMember, len(in.Table.Members))
-	for i := range in.Table.Members {
-		m := &in.Table.Members[i]
+	members := machine.Resolve(in.Table).Members
+	out := make([]planMember, len(members))
+	for i := range members {
+		m := &members[i]
 		c := planMember{Member: in.View.effectiveMember(m), standing: in.View.Standing(m), noSpace: in.View[m.Node].NoSpace}
 		c.Boot, c.Start, c.Address = 0, 0, ""
 		c.primaryRank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)

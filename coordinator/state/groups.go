@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/kringdb/kring/internal/machine"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -44,7 +45,7 @@ func (s *State) setNodeGroup(index uint64, now int64, id ring.NodeID, group uint
 // Regroup returns the command that gives each member of t the group that it should have; nil: all have it.
 func Regroup(t *ring.Table) *kringv1.CoordinatorCommand {
 	c := &kringv1.SetGroupsCommand{}
-	for i, group := range ring.Groups(t) {
+	for i, group := range ring.Groups(machine.Resolve(t)) {
 		if m := &t.Members[i]; m.Group != group {
 			c.Members = append(c.Members, &kringv1.Member{NodeId: string(m.Node), Group: group})
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -64,7 +65,7 @@ func (c *Cluster) notes(t *dryRun, outcome *plan.Outcome) []string {
 // groupNotes lists the groups of the final partition map.
 func groupNotes(t *ring.Table) (notes []string) {
 	groups := map[uint32][]string{}
-	for i, group := range ring.Groups(t) {
+	for i, group := range ring.Groups(machine.Resolve(t)) {
 		if group != 0 {
 			groups[group] = append(groups[group], string(t.Members[i].Node))
 		}
