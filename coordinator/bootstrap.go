@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/consensus"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const (
@@ -55,7 +56,7 @@ func evaluateBootstrap(self string, expected int, settings string, members []gos
 	switch differences := describeFoundingMismatch(fresh); {
 	case len(used) > 0:
 		c.waitReason = fmt.Sprintf("coordinator %s has the data of a cluster and %s has none: waiting to be taken in by its leader; where %[2]s "+
-			"is new, add it: kring coordinator add %[2]s", strings.Join(used, ", "), self)
+			"is new, add it: kring coordinator add %[3]s", strings.Join(used, ", "), self, wording.ShellWord(self))
 	case expected == 0:
 		c.waitReason = fmt.Sprintf("no coordinator with data is reachable, and %s does not form a cluster (bootstrap-coordinators 0): waiting for "+
 			"one", self)

@@ -76,7 +76,7 @@ func (d *devSession) printReady() {
 	d.printf("Ready after %.1f s: %s, %s.\n", time.Since(d.startTime).Seconds(), wording.Plural(t.Partitions, "partition"), copies)
 	k, addr, nodes := cli.ProgramName(), "", t.MembersWithRole(local.Node)
 	if d.address() != cli.DefaultAddr {
-		addr = " --addr " + d.address()
+		addr = " --addr " + wording.ShellWord(d.address())
 	}
 	if t.Identities != "" {
 		d.printf(`
@@ -101,7 +101,8 @@ One more node, a crash and back, and one node fewer:
   %[3]s dev kill %[5]s
   %[3]s dev start %[5]s
   %[3]s remove %[5]s%[4]s
-`, sampleFile(), d.address(), k, addr, nodes[min(1, len(nodes)-1)].ID, redisLines(t))
+`, sampleFile(), wording.ShellWord(d.address()), k, addr, wording.ShellWord(nodes[min(1, len(nodes)-1)].ID),
+		redisLines(t))
 	if d.flags.demo {
 		d.printf("\nSample traffic writes keys below %s. The dashboard shows its counts, makes some keys hot, and stops it.\n", sample.Prefix)
 	}

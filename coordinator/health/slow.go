@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/internal/slow"
+	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -15,7 +16,7 @@ func (l *concernList) addSlowNodes(in *Input) {
 	for _, s := range slow.ActiveSidelines(t, all).GetNodes() {
 		remedy := fmt.Sprintf("repair or replace its host; it returns after %s without trouble", time.Duration(s.GetHoldMillis())*time.Millisecond)
 		if s.GetCause() == slow.CauseOperator {
-			remedy = "run 'kring sideline " + s.GetNodeId() + " --end'"
+			remedy = "run: kring sideline " + wording.ShellWord(s.GetNodeId()) + " --end"
 		}
 		l.addDegradingIfHasCopies(in, ring.NodeID(s.GetNodeId()), concern.Sidelined, concern.Slow, remedy, "is sidelined: "+s.GetReason())
 	}
@@ -28,7 +29,8 @@ func (l *concernList) addSlowNodes(in *Input) {
 		case t.Settings.Level < ring.SidelineLevel:
 			remedy += fmt.Sprintf("from cluster level %d on, the coordinators sideline such a node", ring.SidelineLevel)
 		case all.GetOff():
-			remedy += "automatic sidelining is off, but 'kring sideline " + string(m.Node) + "' works"
+			remedy += "automatic sidelining is off, but you can run: kring sideline " +
+				wording.ShellWord(string(m.Node))
 		case !slow.CanSideline(t, m):
 			remedy += "too many other nodes are sidelined"
 		default:

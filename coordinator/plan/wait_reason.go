@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -55,7 +56,8 @@ func (w waitReason) String() string {
 		}
 		return node + " is down: start it, or add a node and then remove " + node
 	case waitSuccessorAbsent:
-		return node + " has not joined yet: start it (kring node --id " + node + " --data DIR --join ADDRESS)"
+		return node + " has not joined yet: start it (kring node --id " + wording.ShellWord(node) +
+			" --data DIR --join ADDRESS)"
 	case waitDiskSpace:
 		return "the disk of " + node + " has no room for more copies: free space on it, or add a node"
 	case waitSidelined:

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -120,7 +121,8 @@ func (s *State) checkOperationConflicts(op *kringv1.Operation, m *ring.Member) e
 		}
 	case OpWeight:
 		if draining {
-			return kverr.Newf(kverr.Conflict, "node %s drains, so its weight counts for nothing: kring undrain %s first", m.Node, m.Node)
+			return kverr.Newf(kverr.Conflict,
+				"node %s drains, so its weight counts for nothing: kring undrain %s first", m.Node, shellWord(m.Node))
 		}
 	}
 	return nil
@@ -133,10 +135,10 @@ func (s *State) checkNotAlreadyDrained(m *ring.Member) error {
 	switch {
 	case copies == 0:
 		return kverr.Newf(kverr.Conflict, "node %s has been drained already: kring remove %s forgets it, kring undrain %s gives it its "+
-			"share again", m.Node, m.Node, m.Node)
+			"share again", m.Node, shellWord(m.Node), shellWord(m.Node))
 	case s.Table.Settings.Level < ring.OperationsLevel: // coordinators of older releases would refuse the command
 		return kverr.Newf(kverr.Conflict, "node %s drains without an operation, and still has %d copies: kring members shows them, "+
-			"kring undrain %s ends the drain", m.Node, copies, m.Node)
+			"kring undrain %s ends the drain", m.Node, copies, shellWord(m.Node))
 	}
 	return nil
 }
@@ -211,13 +213,14 @@ func (s *State) checkReplace(m *ring.Member, by string) error {
 		coming = []string{by}
 	case other == nil:
 		return kverr.Newf(kverr.NotFound, "there is no node %q to take the place of %s: start it (kring node --id %s --data DIR --join "+
-			"ADDRESS), then ask again; there are %s", by, m.Node, by, s.memberNames())
+			"ADDRESS), then ask again; there are %s", by, m.Node, shellWord(by), s.memberNames())
 	case other.Node == m.Node:
 		return kverr.Newf(kverr.BadRequest, "node %s cannot take its own place: with an empty disk start it under its id as before", m.Node)
 	case other.State == ring.MemberDown:
 		return kverr.Newf(kverr.Conflict, "node %s is down: it must be up to take the place of %s", other.Node, m.Node)
 	case other.State == ring.MemberDraining:
-		return kverr.Newf(kverr.Conflict, "node %s drains: it cannot take the place of %s; kring undrain %s first", other.Node, m.Node, other.Node)
+		return kverr.Newf(kverr.Conflict, "node %s drains: it cannot take the place of %s; kring undrain %s first",
+			other.Node, m.Node, shellWord(other.Node))
 	}
 	if conflicting := s.replacementsBy(by); len(conflicting) > 0 {
 		return kverr.Newf(kverr.Conflict, "node %s takes the place of %s already, by operation %d", by, conflicting[0].GetNodeId(), conflicting[0].GetId())
@@ -243,7 +246,7 @@ func (s *State) checkReplication(replicas, minInSync uint32) error {
 func (s *State) checkCancel(op *kringv1.Operation) error {
 	switch op.GetKind() {
 	case OpJoin:
-		return kverr.Newf(kverr.Conflict, "a join is undone by a drain: kring drain %s", op.GetNodeId())
+		return kverr.Newf(kverr.Conflict, "a join is undone by a drain: kring drain %s", shellWord(op.GetNodeId()))
 	case OpReplication:
 		return s.checkReplication(op.GetReplicasBefore(), op.GetMinInSyncBefore())
 	}
@@ -306,3 +309,6 @@ func operationStateText(state kringv1.OperationState) string {
 
 // IDText returns an operation's ID in the form that clients use.
 func IDText(id uint64) string { return strconv.FormatUint(id, 10) }
+
+// shellWord returns the name of a node for a command that the operator copies.
+func shellWord[Name ~string](node Name) string { return wording.ShellWord(string(node)) }

@@ -168,3 +168,12 @@ func TestOlderLevelsStoreNoNewFields(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalQuotesTheNameInItsCommands(t *testing.T) {
+	s, node := statetest.Formed(t), statetest.Member(9)
+	node.NodeId = "db(2);a"
+	s.Must(statetest.RegisterCommand(s.State.Table.Settings.ClusterID, node))
+	drain := &kringv1.Operation{Kind: state.OpDrain, NodeId: node.GetNodeId()}
+	s.Must(statetest.OpChangeCommand(s.Start(drain).GetId(), state.OpDone, ""))
+	require.ErrorContains(t, s.Apply(statetest.StartCommand(drain, "")), "kring remove 'db(2);a' forgets it")
+}

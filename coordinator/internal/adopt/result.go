@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -52,7 +53,7 @@ func (r *Result) WaitingFor() string {
 	}
 	names := make([]string, len(r.AwaitedNodes))
 	for i, id := range r.AwaitedNodes {
-		names[i] = string(id)
+		names[i] = wording.ShellWord(string(id))
 	}
 	return "the records of " + strings.Join(r.missingNodes, ", ") + ": these coordinators were restored, and ask every node before they decide; start " +
 		"the missing nodes or, if they are permanently lost: kring coordinator accept-missing " + strings.Join(names, " ")

@@ -5,7 +5,7 @@ import { state } from './feed.js'
 import { button, dot } from './parts.js'
 
 // quote makes any name one word of a shell.
-export const quote = word => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)
+export const quote = word => (/^(?!=)[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)
 
 // freeName is the next one after those of all nodes that the page has seen. The cluster refuses the directory of a removed node.
 export function freeName() {
