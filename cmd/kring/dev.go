@@ -23,6 +23,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/sample"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -117,6 +118,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	ctx, stop := service.SignalContextWithGrace(cmd.Context(), limit)
 	defer stop()
+	datadir.CreatePrivately()
 	dir, temporary, err := devDir(flags.data)
 	if err != nil {
 		return err
@@ -144,6 +146,9 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	if err := t.Save(dir); err != nil {
 		return err
+	}
+	for _, node := range t.MembersWithRole(local.Node) { // in this process, they do not see the real file system
+		datadir.MakePrivate(node.Data, logger)
 	}
 	d := &devSession{
 		cmd: cmd, flags: flags, dir: dir, temporary: temporary, startTime: began, readyCh: make(chan struct{}),
@@ -189,7 +194,7 @@ func devDir(data string) (dir string, temporary bool, err error) {
 	if dir, err = filepath.Abs(data); err != nil {
 		return "", false, err
 	}
-	return dir, false, os.MkdirAll(dir, 0o750)
+	return dir, false, os.MkdirAll(dir, 0o700)
 }
 
 // devTopology returns the cluster that is kept in dir, or else a new one as the flags describe it. It writes nothing.

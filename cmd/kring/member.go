@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/member"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/datadir"
 )
 
 // Default addresses. Each role has its own range of ports, so that one member of each role runs on a machine without
@@ -193,12 +194,14 @@ func runUntilSafeToStop(ctx context.Context, m *member.Member, logger *slog.Logg
 	return m.Run(running)
 }
 
-// ensureDataDir creates the data directory if it is missing. If dir is empty, it returns a usage error.
+// ensureDataDir creates the data directory if it is missing, and makes the member's files private. If dir is empty, it
+// returns a usage error.
 func ensureDataDir(dir, example string) error {
 	if dir == "" {
 		return exit.Usagef("no --data: say where to keep what must survive, such as --data %s", example)
 	}
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+	datadir.CreatePrivately()
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil

@@ -41,6 +41,7 @@ func newSalvage() *cobra.Command {
 			if id == "" {
 				return exit.Usagef("no --id: name the new node, such as --id n1-saved")
 			}
+			datadir.CreatePrivately()
 			return salvage(cmd.OutOrStdout(), args[0], args[1], ring.NodeID(id))
 		},
 	}
@@ -96,6 +97,7 @@ func salvage(w io.Writer, from, to string, id ring.NodeID) error {
 	if copied == 0 {
 		return errors.New("no partition can be read")
 	}
-	_, err = fmt.Fprintf(w, "%s copied. Start a node with --id %s --data %s, then run kring recover.\n", wording.Plural(copied, "partition"), id, to)
+	_, err = fmt.Fprintf(w, "%s copied. Start a node with --id %s --data %s, then run kring recover.\n",
+		wording.Plural(copied, "partition"), wording.ShellWord(string(id)), wording.ShellWord(to))
 	return err
 }

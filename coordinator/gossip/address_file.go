@@ -9,7 +9,7 @@ import (
 
 const (
 	maxSavedAddresses = 8 // each unreachable address costs up to streamTimeout
-	addressFileMode   = 0o640
+	addressFileMode   = 0o600
 )
 
 // loadAddresses reads the addresses of the members of an earlier run. The configured addresses may be out of

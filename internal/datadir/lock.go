@@ -15,7 +15,7 @@ import (
 var ErrInUse = errors.New("in use by another process")
 
 const (
-	lockMode          = 0o640
+	lockMode          = 0o600
 	lockTimeout       = 5 * time.Second // limit for the end of a member that was replaced or killed
 	lockRetryInterval = 50 * time.Millisecond
 )

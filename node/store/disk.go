@@ -325,7 +325,7 @@ func (d *diskStore) prepareDirectory(id Identity, found bool) (Identity, error) 
 		}
 	}
 	for _, sub := range []string{d.logDir(), d.dataDir()} {
-		if err := fs.MkdirAll(sub, 0o755); err != nil {
+		if err := fs.MkdirAll(sub, 0o700); err != nil {
 			return Identity{}, fmt.Errorf("store: %w", err)
 		}
 	}

@@ -109,7 +109,7 @@ func replaceFiles(dir string, o Options, q quarantineMarker, accept Accept) erro
 // moveToQuarantine moves the store's files from dir into its subdirectory into. It skips those that are already moved.
 func moveToQuarantine(fs vfs.FS, dir, into string) error {
 	target := fs.PathJoin(dir, into)
-	if err := fs.MkdirAll(target, 0o755); err != nil {
+	if err := fs.MkdirAll(target, 0o700); err != nil {
 		return err
 	}
 	if err := diskio.SyncDir(fs, dir); err != nil {

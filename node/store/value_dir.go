@@ -51,7 +51,7 @@ func (f *valueFiles) missingFileError(number uint64) error {
 func (f *valueFiles) prepareDirectory() error {
 	barrier := f.fs.PathJoin(f.dataDir, downgradeBarrierDir)
 	for _, dir := range []string{f.dir(), barrier} {
-		if err := f.fs.MkdirAll(dir, 0o755); err != nil {
+		if err := f.fs.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
 	}

@@ -21,17 +21,20 @@ const (
 	nextFolder   = "next" // the new identities while a rotation is in progress
 )
 
-// modeOf returns the mode of an identity file. On its way to a member, the file keeps it. There, it belongs to root, and
-// the member's user reads it through its group.
-func modeOf(role Role) fs.FileMode {
-	if role == Admin {
+// modeOf returns the mode of the identity file at path. On its way to a member, the file keeps it. There, it belongs to
+// root, and the member's user reads it through its group. The group gets that right only in a folder that it cannot
+// enter.
+func modeOf(role Role, path string) fs.FileMode {
+	if old, err := os.Stat(path); err == nil { // a rotation keeps the operator's choice
+		return old.Mode().Perm() & 0o660
+	}
+	if folder, err := os.Stat(filepath.Dir(path)); role == Admin || err != nil || folder.Mode()&0o077 != 0 {
 		return 0o600
 	}
 	return 0o640
 }
 
-// Write writes the identities of a cluster to a folder that only its owner can read, and the authorities that clients
-// trust.
+// Write writes the identities of a cluster, which only their owner can read, and the authorities that clients trust.
 func Write(dir string, identities map[Role]*Identity, clients []*x509.Certificate) error {
 	if err := durable.MkdirAll(dir); err != nil {
 		return err
@@ -51,7 +54,8 @@ func writeRoles(dir string, identities map[Role]*Identity) error {
 		if err != nil {
 			return err
 		}
-		if err := durable.WriteFile(filepath.Join(dir, string(role)+".pem"), text, modeOf(role)); err != nil {
+		path := filepath.Join(dir, string(role)+".pem")
+		if err := durable.WriteFile(path, text, modeOf(role, path)); err != nil {
 			return err
 		}
 	}

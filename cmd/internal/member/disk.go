@@ -22,7 +22,7 @@ const (
 	// defaultDiskTimeout limits closing a disk and marking it as damaged. After that, the node abandons the disk. All
 	// acknowledged writes are on it or on other nodes, and the process must end before another one can take its place.
 	defaultDiskTimeout = 5 * time.Second
-	dataMode           = 0o750
+	dataMode           = 0o700
 )
 
 // storeOptions returns the options of the next store. When that store stops, n.diskStopped receives the reason.
@@ -67,6 +67,7 @@ func (n *nodeRunner) lockDirectory() error {
 		}
 		return lock.Close()
 	})
+	datadir.MakePrivate(n.config.Data, n.config.Logger)
 	return nil
 }
 

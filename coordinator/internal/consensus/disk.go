@@ -21,8 +21,8 @@ const (
 	catchingUpFile    = "NEW" // exists while catchingUp is set
 	identityFormat    = 1
 	retainedSnapshots = 2
-	directoryMode     = 0o750
-	fileMode          = 0o640
+	directoryMode     = 0o700
+	fileMode          = 0o600
 	firstTerm         = 1
 	currentTermKey    = "CurrentTerm" // the key that hashicorp/raft uses in the stable store
 )
@@ -69,6 +69,7 @@ func OpenDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *Disk, er
 	if d.identity, err = checkIdentity(dir, id); err != nil {
 		return d, err
 	}
+	datadir.MakePrivate(dir, logger)
 	if err := d.checkRemoved(); err != nil {
 		return d, err
 	}

@@ -94,7 +94,7 @@ func MakeDir(fs vfs.FS, dir string) error {
 		}
 		d = parent
 	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	for _, d := range above {
