@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
 // DefaultAddr is the default address of the gateways that `kring dev` and `kring gateway` start.
@@ -97,6 +98,7 @@ func Suggestions(cmd *cobra.Command, name string) string {
 func SecretFlags(cmd *cobra.Command, ca, tokenFile *string) {
 	cmd.Flags().StringVar(ca, "ca", "", "ca.pem of a cluster with HTTPS")
 	cmd.Flags().StringVar(tokenFile, "token-file", "", "file with a token")
+	config.AlternativeVariable(cmd.Flags().Lookup("token-file"), rest.TokenVariable)
 	for _, name := range []string{"ca", "token-file"} {
 		cmd.Flags().Lookup(name).Hidden = true
 	}

@@ -16,6 +16,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,20 +42,43 @@ const commandLineOnly = "kring-command-line-only"
 // name.
 func CommandLineOnly(f *pflag.Flag) { f.Annotations = map[string][]string{commandLineOnly: {"true"}} }
 
+const alternativeVariable = "kring-alternative-variable"
+
+// AlternativeVariable names a variable that gives the same setting as f in another form, such as a token in place of
+// its file. If that variable is set, only the command line can set f.
+func AlternativeVariable(f *pflag.Flag, name string) {
+	f.Annotations = map[string][]string{alternativeVariable: {name}}
+}
+
+// appliedAnnotation marks the flags that Apply has set.
+const appliedAnnotation = "kring-applied"
+
+// Overrides reports whether the command line sets the flag name, and not the flag other. If the two are ways to say the
+// same, other then has no effect, even if the environment or the file sets it.
+func Overrides(flags *pflag.FlagSet, name, other string) bool {
+	onCommandLine := func(f *pflag.Flag) bool { return f.Changed && f.Annotations[appliedAnnotation] == nil }
+	return onCommandLine(flags.Lookup(name)) && !onCommandLine(flags.Lookup(other))
+}
+
 // Apply sets the flags of cmd that the command line does not set, from the environment and the file. lookup reads the
 // environment, as os.LookupEnv does.
 func Apply(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	given := make(map[string]bool)
 	cmd.Flags().Visit(func(f *pflag.Flag) { given[f.Name] = true })
+	isSet := func(variable string) bool {
+		value, _ := lookup(variable)
+		return strings.TrimSpace(value) != ""
+	}
 	set := func(f *pflag.Flag, value, source string) error {
-		if given[f.Name] || f.Annotations[commandLineOnly] != nil {
+		if given[f.Name] || f.Annotations[commandLineOnly] != nil ||
+			slices.ContainsFunc(f.Annotations[alternativeVariable], isSet) {
 			return nil
 		}
 		given[f.Name] = true
 		if err := cmd.Flags().Set(f.Name, value); err != nil {
 			return fmt.Errorf("%s: %w", source, err)
 		}
-		return nil
+		return cmd.Flags().SetAnnotation(f.Name, appliedAnnotation, []string{source})
 	}
 	var problems []error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {

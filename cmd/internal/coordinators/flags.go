@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -35,7 +37,7 @@ func (f *Flags) Register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.addresses, "coordinator", []string{cli.CoordinatorListen},
 		"the --listen addresses of coordinators, separated by commas")
 	cmd.Flags().StringSliceVar(&f.Gateways, "addr", []string{cli.DefaultAddr},
-		"gateways that are asked for the coordinators if --coordinator is not set and none runs at its default")
+		"gateways that are asked for the coordinators if --coordinator is not set")
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", cli.WaitTimeout, "how long to wait")
 	cmd.Flags().StringVar(&f.Identity, "identity", "", "admin.pem of a cluster with identities")
 	cli.SecretFlags(cmd, &f.CA, &f.TokenFile)
@@ -62,21 +64,17 @@ func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client)
 	defer stop()
 	ctx, cancel := context.WithTimeout(interruptible, f.Timeout)
 	defer cancel()
+	if config.Overrides(cmd.Flags(), "token-file", "identity") {
+		f.Identity = ""
+	}
 	options, err := f.DialOptions()
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	waiting := func(err error) { fmt.Fprintf(cmd.ErrOrStderr(), "waiting: %s\n", output.Printable(err.Error())) }
-	addresses := f.addresses
-	if !cmd.Flags().Changed("coordinator") {
-		switch found, err := f.discoverAddresses(ctx); {
-		case err == nil:
-			addresses = found
-		case cmd.Flags().Changed("timeout"): // a script may wait for a coordinator that starts on this machine
-			waiting(err)
-		default:
-			return err
-		}
+	addresses, err := f.chooseAddresses(ctx, cmd.Flags(), waiting)
+	if err != nil {
+		return err
 	}
 	c, err := Open(addresses, options...)
 	if err != nil {
@@ -84,6 +82,30 @@ func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client)
 	}
 	c.OnWait = func(err error) { waiting(f.explainError(err)) }
 	return cmp.Or(f.explainError(do(ctx, c)), c.Close())
+}
+
+// chooseAddresses returns the coordinators of the cluster that the user has named. A coordinator on this machine may
+// belong to another cluster than the gateway in --addr, so that gateway comes first.
+func (f *Flags) chooseAddresses(ctx context.Context, flags *pflag.FlagSet, waiting func(error)) ([]string, error) {
+	onlyGateway := config.Overrides(flags, "addr", "coordinator")
+	if flags.Changed("coordinator") && !onlyGateway {
+		return f.addresses, nil
+	}
+	if flags.Changed("addr") {
+		found, err := cli.CallWithTimeout(ctx, discoveryTimeout, f.AddressesFromGateway)
+		if err == nil {
+			return found, nil
+		}
+		if onlyGateway {
+			return nil, fmt.Errorf("name a coordinator with --coordinator IP:7100: no gateway names one: %w", err)
+		}
+	}
+	found, err := f.discoverAddresses(ctx)
+	if err != nil && flags.Changed("timeout") { // a script may wait for a coordinator that starts on this machine
+		waiting(err)
+		return f.addresses, nil
+	}
+	return found, err
 }
 
 // explainError adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.

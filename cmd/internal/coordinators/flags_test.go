@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/config"
 )
 
 // TestCoordinatorsAreFound checks that the default address is used if a coordinator listens there. If none does, a
@@ -38,6 +40,32 @@ func TestCoordinatorsAreFound(t *testing.T) {
 	found, err = flags.discoverAddresses(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"10.0.0.2:7100", "10.0.0.1:7100"}, found, "the live one first")
+}
+
+// TestNamedGatewayChoosesTheCluster has a coordinator of another cluster at the default address.
+func TestNamedGatewayChoosesTheCluster(t *testing.T) {
+	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"coordinators": [{"id": "c1", "address": "theirs:7100"}]}`)
+	}))
+	defer gateway.Close()
+	for _, test := range []struct{ flags, addr, coordinator, want string }{
+		{"--addr=" + gateway.URL, "", "", "theirs:7100"},
+		{"--addr=" + gateway.URL, "", "variable:7100", "theirs:7100"},
+		{"", gateway.URL, "", "theirs:7100"},
+		{"", gateway.URL, "variable:7100", "variable:7100"},
+		{"--coordinator=flag:7100", gateway.URL, "", "flag:7100"},
+	} {
+		flags, cmd := &Flags{}, &cobra.Command{}
+		flags.Register(cmd)
+		flags.addresses = []string{gateway.Listener.Addr().String()}
+		require.NoError(t, cmd.ParseFlags([]string{test.flags}))
+		variables := map[string]string{"KRING_ADDR": test.addr, "KRING_COORDINATOR": test.coordinator}
+		require.NoError(t, config.Apply(cmd, func(name string) (string, bool) { return variables[name], true }))
+		found, err := flags.chooseAddresses(t.Context(), cmd.Flags(), nil)
+		require.NoError(t, err)
+		require.Equal(t, []string{test.want}, found, "%+v", test)
+	}
 }
 
 // listing returns a command that lists the coordinators.

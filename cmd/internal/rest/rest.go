@@ -58,7 +58,11 @@ const TokenVariable = "KRING_TOKEN"
 
 // OptionsFromEnv returns the options that KRING_CA, KRING_TOKEN and KRING_TOKEN_FILE set.
 func OptionsFromEnv() (Options, error) {
-	return ReadOptions(os.Getenv("KRING_CA"), os.Getenv("KRING_TOKEN_FILE"))
+	file := os.Getenv("KRING_TOKEN_FILE")
+	if strings.TrimSpace(os.Getenv(TokenVariable)) != "" {
+		file = ""
+	}
+	return ReadOptions(os.Getenv("KRING_CA"), file)
 }
 
 // ReadOptions returns the options with these files. Without a token file, it uses KRING_TOKEN.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/ring/access"
 )
 
 const (
@@ -15,10 +16,14 @@ const (
 	maxCABytes    = 4 << 20 // the authorities of a whole system take 250 KiB
 )
 
-// readToken returns the token in KRING_TOKEN, or that in file. Both may be empty.
+// readToken returns the token in file or, without a file, that in KRING_TOKEN, which may be empty.
 func readToken(file string) (string, error) {
-	if text := strings.TrimSpace(strings.TrimPrefix(os.Getenv(TokenVariable), "\ufeff")); text != "" || file == "" {
+	if file == "" {
+		text := strings.TrimSpace(strings.TrimPrefix(os.Getenv(TokenVariable), "\ufeff"))
 		return text, checkToken(TokenVariable, text)
+	}
+	if _, err := access.HashOf(strings.TrimSpace(file)); err == nil { // the error for a missing file would print it
+		return "", errors.New("the name of the token's file is itself a token: put it into " + TokenVariable)
 	}
 	text, err := parse.File(file, maxTokenBytes)
 	if err == nil {
