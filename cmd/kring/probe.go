@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/redact"
 )
 
 const probeHelp = `Ask members on this machine whether they are ready, for the health check of a container or a supervisor. The exit code
@@ -98,6 +99,7 @@ func probeAll(ctx context.Context, w io.Writer, addresses []string, path string)
 
 // probe asks one member, over HTTP and then over HTTPS unless the address says which. It returns an error if none answers.
 func probe(ctx context.Context, client *http.Client, address, path string) (text string, ready bool, err error) {
+	address = redact.Address(address) // probes need no token
 	bases := []string{strings.TrimSuffix(address, "/")}
 	if !strings.Contains(address, "://") {
 		if _, _, err := net.SplitHostPort(address); err != nil {

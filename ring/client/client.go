@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -184,7 +185,8 @@ func (c *Client) notFormedError(ctx context.Context, last error) error {
 		if last == nil {
 			last = errors.New("none has been reached yet")
 		}
-		return kverr.Newf(code, "no coordinator of the seeds %q sent the partition map: %v", c.cfg.Seeds(), last)
+		return kverr.Newf(code, "no coordinator of the seeds %q sent the partition map: %v",
+			redact.Addresses(c.cfg.Seeds()), last)
 	}
 	ask, cancel := context.WithTimeout(context.WithoutCancel(ctx), formationQueryTimeout)
 	defer cancel()

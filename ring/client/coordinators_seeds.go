@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/grpc/resolver"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -76,6 +77,7 @@ type seed struct {
 func parseSeed(s string) (seed, error) {
 	const want = `write a coordinator's gRPC address such as "10.0.0.1:7100", or a gateway's URL such as "http://10.0.0.1:8080"`
 	trimmed := strings.TrimSpace(s)
+	s = redact.Address(s) // for errors
 	scheme, _, isURL := strings.Cut(trimmed, "://")
 	switch {
 	case trimmed == "":
@@ -187,7 +189,7 @@ func (l *seedList) noAddressError() error {
 func fetchCoordinatorAddresses(ctx context.Context, u *url.URL, security *Security) (addresses []string, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("gateway %s: %w", u.Redacted(), err)
+			err = fmt.Errorf("gateway %s: %w", redact.Address(u.String()), err)
 		}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)

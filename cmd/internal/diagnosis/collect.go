@@ -25,7 +25,7 @@ import (
 // maxConcurrentRequests limits the requests in progress, and so the reports in the memory of the gateway.
 const maxConcurrentRequests = 16
 
-// clusterFiles names the answers of the REST API that an archive has. None of them has keys, values or tokens.
+// clusterFiles names the answers of the REST API that an archive has. None of them has values or tokens.
 var clusterFiles = map[string]string{
 	"status.json": api.ClusterPath, "members.json": api.MembersPath, "partition-map.json": api.RingPath,
 	"events.json": api.EventsPath + "?after=0", "operations.json": api.OperationsPath, "rebalance.json": api.RebalancePath,
@@ -127,7 +127,7 @@ func (c *collector) addAPIResponse(ctx context.Context, name, path string) error
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		return c.addFile(append(answer, '\n'), name)
+		return c.addFile(append(withoutKeyNames(answer), '\n'), name)
 	}
 	c.recordMissing(name, err.Error())
 	return nil
@@ -151,7 +151,11 @@ func (c *collector) addMember(ctx context.Context, m Member) error {
 		c.recordMissing(m.String(), problem)
 	}
 	for _, name := range slices.Sorted(maps.Keys(report.GetFiles())) {
-		if err := c.addFile(report.GetFiles()[name], m.Role, m.ID, name); err != nil {
+		content := report.GetFiles()[name]
+		if name == logFile {
+			content = logWithoutKeyNames(content)
+		}
+		if err := c.addFile(content, m.Role, m.ID, name); err != nil {
 			return err
 		}
 	}

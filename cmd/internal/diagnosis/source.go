@@ -29,6 +29,9 @@ import (
 // MaxProfileDuration limits the duration of a CPU profile.
 const MaxProfileDuration = 20 * time.Second
 
+// logFile is the name of a member's recent log lines in its Report.
+const logFile = "log.txt"
+
 // Report is the description of one member.
 type Report = kringv1.GetDiagnosisResponse
 
@@ -53,7 +56,7 @@ func (s *Source) Register(server grpc.ServiceRegistrar) {
 
 // GetDiagnosis returns all files that it can create, and a problem for each other one.
 func (s *Source) GetDiagnosis(ctx context.Context, req *kringv1.GetDiagnosisRequest) (*Report, error) {
-	r := &Report{Files: map[string][]byte{"log.txt": logging.Recent()}}
+	r := &Report{Files: map[string][]byte{logFile: logging.Recent()}}
 	add := func(name string, write func(io.Writer) error) {
 		var b bytes.Buffer
 		if err := write(&b); err != nil {

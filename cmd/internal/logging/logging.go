@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/grpclog"
+
+	"github.com/kringdb/kring/internal/redact"
 )
 
 // The log formats that New accepts.
@@ -36,7 +38,7 @@ func newHandler(w io.Writer, format, level string) (slog.Handler, error) {
 	if err := l.UnmarshalText([]byte(strings.ToUpper(level))); err != nil {
 		return nil, fmt.Errorf("log level %q: use debug, info, warn or error", level)
 	}
-	options := &slog.HandlerOptions{Level: l}
+	options := &slog.HandlerOptions{Level: l, ReplaceAttr: withoutKeyNames}
 	switch format {
 	case Text:
 		return slog.NewTextHandler(w, options), nil
@@ -44,6 +46,23 @@ func newHandler(w io.Writer, format, level string) (slog.Handler, error) {
 		return slog.NewJSONHandler(w, options), nil
 	}
 	return nil, fmt.Errorf("log format %q: use text or json", format)
+}
+
+// withoutKeyNames removes the names of keys from errors and reasons, because logs reach more readers than the data.
+// A line that exists to name a key, as in the audit log, has it in the attribute "key".
+func withoutKeyNames(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == "key" {
+		return a
+	}
+	if a.Value.Kind() == slog.KindAny {
+		if err, ok := a.Value.Any().(error); ok {
+			a.Value = slog.StringValue(fmt.Sprint(err)) // unlike Error, Sprint accepts a nil pointer
+		}
+	}
+	if a.Value.Kind() == slog.KindString {
+		a.Value = slog.StringValue(redact.KeyNames(a.Value.String()))
+	}
+	return a
 }
 
 // ForMember is New for a process that must continue even if writing to its log blocks or fails. It also makes the

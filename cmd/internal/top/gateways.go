@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/redact"
 )
 
 // gatewayPool sends requests to one gateway until it fails, and then to the next one, in a circle.
@@ -26,7 +27,8 @@ func newGatewayPool(addresses []string, o rest.Options) (*gatewayPool, error) {
 		if err != nil {
 			return nil, err
 		}
-		g.clients, g.states = append(g.clients, c), append(g.states, Gateway{Address: strings.TrimPrefix(strings.TrimSpace(a), "http://")})
+		shown := strings.TrimPrefix(redact.Address(strings.TrimSpace(a)), "http://")
+		g.clients, g.states = append(g.clients, c), append(g.states, Gateway{Address: shown})
 	}
 	if len(g.clients) == 0 {
 		_, err := rest.New(nil)

@@ -17,8 +17,8 @@ import (
 )
 
 const debugHelp = `Write a zip archive for a bug report. It has the cluster's status, events, operations and partition map. For each
-member, it has the settings, recent log lines, metrics, goroutines, and profiles of CPU and memory. It has no values,
-tokens or identities, but it names addresses and paths.
+member, it has the settings, recent log lines, metrics, goroutines, and profiles of CPU and memory. It has no names of
+keys, and no values, tokens or identities. It names addresses, paths and the prefixes in your settings.
 
 The gateway asks the coordinators and nodes, so you need to reach only gateways. On a cluster with tokens, you need that
 of an administrator. If a member does not answer, the command still succeeds, and missing.txt in the archive says why.
