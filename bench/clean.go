@@ -20,8 +20,8 @@ const maxCleanPasses = 4
 // Clean deletes the keys of the range whose values the harness wrote. Targets of Kring delete a key only at the version
 // that was checked. onSecond, if not nil, is called once a second with the number of deleted keys.
 func Clean(ctx context.Context, t Target, keys KeyRange, onSecond func(removed uint64)) (Cleaned, error) {
-	if keys.Count == 0 || keys.Count > MaxKeys || keys.First > MaxKeys-keys.Count {
-		return Cleaned{}, fmt.Errorf("a range needs at least one key, and numbers below %d", uint64(MaxKeys))
+	if err := keys.validate(); err != nil {
+		return Cleaned{}, err
 	}
 	removed, stop := startProgressCounter(onSecond)
 	defer stop()

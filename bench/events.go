@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kringdb/kring/internal/redact"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -138,7 +139,7 @@ func (p *eventPoller) poll(ctx context.Context, to *Recorder) {
 func (p *eventPoller) record(e ClusterEvent, to *Recorder) {
 	// The event happened between the last request and now. That bounds the error if the clocks differ.
 	at := p.lastPollAt.Add(min(max(e.Time.Add(p.clockOffset).Sub(p.lastPollAt), 0), time.Since(p.lastPollAt)))
-	to.recordEvent(at, e.Text)
+	to.recordEvent(at, redact.KeyNames(e.Text)) // a warning may name a key of an application
 	p.recordedEvents++
 	p.clockOffset, p.changes.outdated = at.Sub(e.Time), true
 	if e.Type == kindFailover {

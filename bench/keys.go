@@ -40,20 +40,11 @@ func (r KeyRange) parseKeyNumber(key []byte) (number uint64, ok bool) {
 	return number, err == nil
 }
 
-// hasBenchValue reports whether the harness wrote the value of k. The name of a key is no proof: an application may
-// use it, too.
-func (r KeyRange) hasBenchValue(k storedKey) bool {
-	switch {
-	case r.Counters:
-		_, err := strconv.ParseUint(string(k.value), 10, 63)
-		return err == nil
-	case len(k.value) == 0:
-		return r.Empty
-	case len(k.value) < MinValueSize:
-		return bytes.Equal(k.value, AppendValue(nil, k.key, loadCounterBase+k.number, len(k.value)))
+func (r KeyRange) validate() error {
+	if r.Count == 0 || r.Count > MaxKeys || r.First > MaxKeys-r.Count {
+		return fmt.Errorf("a range needs at least one key, and numbers below %d", uint64(MaxKeys))
 	}
-	_, err := CheckValue(k.key, k.value)
-	return err == nil
+	return nil
 }
 
 // storedKey is a key that exists in the target.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -118,7 +119,8 @@ func (c *CSV) Second(s Second) {
 	}
 	line := []string{
 		number(s.At), number(s.Length), count(s.Operations), number(s.PerSecond), number(s.P50), number(s.P99), number(s.P999), number(s.Max),
-		count(failures), strings.Join(errs, " "), strconv.Itoa(s.Outstanding), count(s.Late), count(s.Skipped), strings.Join(events, "; "),
+		count(failures), strings.Join(errs, " "), strconv.Itoa(s.Outstanding), count(s.Late), count(s.Skipped),
+		textCell(strings.Join(events, "; ")),
 	}
 	for _, name := range kindNames {
 		line = append(line, count(s.ByKind[name]))
@@ -126,3 +128,10 @@ func (c *CSV) Second(s Second) {
 	_ = c.w.Write(append(line, number(s.Rate), count(s.CutOff), count(s.Unsent)))
 	c.w.Flush() // keep the data that was measured before a crash
 }
+
+// formulaStart matches where a spreadsheet would begin a formula: at the start of a cell, or after a semicolon or a
+// tab, at which spreadsheets in some languages split the line.
+var formulaStart = regexp.MustCompile(`(^|[;\t\r\n])([\s"]*[=+\-@])`)
+
+// textCell returns text that spreadsheets show as text. Events begin with the names of nodes, which users choose.
+func textCell(text string) string { return formulaStart.ReplaceAllString(text, "$1'$2") }

@@ -5,29 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// maxSurveyValueBytes limits the values that a survey reads. Of later keys it lists only names and sizes, so that a
-// large data set is not read before each run.
+// maxSurveyValueBytes limits the values that a survey reads for a workload that writes nothing. Of later keys it lists
+// only names and sizes, so that a large data set is not read before each such run.
 const maxSurveyValueBytes = 256 << 20
 
 // Survey is the state of a workload's keys before a run.
 type Survey struct {
-	// Missing counts the keys that the workload reads and that Load must write first. They are absent, or an earlier
+	// Missing counts the keys that the workload needs and that Load must write first. They are absent, or an earlier
 	// run left a value that is too short for a checksum.
 	Missing uint64
-	// Foreign counts the keys with a value that the harness did not write. FirstForeign is one of them.
-	Foreign      uint64
-	FirstForeign string
+	ForeignKeys
 	// OtherSize counts the keys that the workload reads and whose value has another size than the workload writes.
 	OtherSize uint64
 	// End is the number after the last key of the harness. Earlier inserts can put it above the workload's keys.
 	End uint64
-	// Listed is false if the target does not list keys. The survey then knows only the keys that the workload reads.
-	Listed bool
 
 	mix            *Mix
 	missingRanges  []missingKeyRange // sorted by key
@@ -41,10 +38,11 @@ type missingKeyRange struct{ first, count, version uint64 }
 // TakeSurvey looks at the keys of m in the target, and changes none. onSecond, if not nil, is called once a second with
 // the number of keys found.
 func TakeSurvey(ctx context.Context, t Target, m *Mix, onSecond func(found uint64)) (*Survey, error) {
-	s := &Survey{mix: m, Listed: true}
+	s := &Survey{mix: m}
 	found, stop := startProgressCounter(onSecond)
 	defer stop()
-	walk := keyWalk{target: t, keys: m.Range(), needsValues: func() bool { return s.valueBytesRead < maxSurveyValueBytes }}
+	walk := keyWalk{target: t, keys: m.Range()}
+	walk.needsValues = func() bool { return m.Writes() || s.valueBytesRead < maxSurveyValueBytes }
 	walk.visit = func(keys []storedKey) error {
 		for _, k := range keys {
 			s.recordKey(k)
@@ -57,11 +55,9 @@ func TakeSurvey(ctx context.Context, t Target, m *Mix, onSecond func(found uint6
 	}
 	err := walk.walkByListing(ctx)
 	if errors.Is(err, errNoListing) {
-		s.Listed, err = false, nil
-		if m.Reads() {
-			walk.keys.Count = m.Keys.Count - min(walk.keys.First, m.Keys.Count)
-			err = walk.walkByGets(ctx)
-		}
+		m.insertsIfAbsent = true // without a listing, the keys behind those of the workload stay unknown
+		walk.keys.Count = m.Keys.Count - min(walk.keys.First, m.Keys.Count)
+		err = walk.walkByGets(ctx)
 	}
 	s.markAbsentBelow(m.Keys.Count)
 	return s, err
@@ -71,10 +67,7 @@ func (s *Survey) recordKey(k storedKey) {
 	s.markAbsentBelow(k.number)
 	s.nextKeyNumber, s.valueBytesRead = k.number+1, s.valueBytesRead+uint64(len(k.value))
 	if k.value != nil && !s.mix.Range().hasBenchValue(k) {
-		s.Foreign++
-		if s.Foreign == 1 {
-			s.FirstForeign = string(k.key)
-		}
+		s.add(k.key)
 		return
 	}
 	s.End = k.number + 1
@@ -91,7 +84,7 @@ func (s *Survey) recordKey(k storedKey) {
 // markAbsentBelow records that no key exists between the last visited one and number.
 func (s *Survey) markAbsentBelow(number uint64) {
 	number = min(number, s.mix.Keys.Count)
-	if s.mix.Reads() && s.nextKeyNumber < number {
+	if s.mix.NeedsKeys() && s.nextKeyNumber < number {
 		s.missingRanges, s.Missing = append(s.missingRanges, missingKeyRange{first: s.nextKeyNumber, count: number - s.nextKeyNumber}), s.Missing+number-s.nextKeyNumber
 	}
 }
@@ -134,8 +127,12 @@ func (s *Survey) nextBatch() (changes []keyMutation, bytes uint64) {
 		g := &s.missingRanges[0]
 		key := s.mix.Keys.Append(nil, g.first)
 		size := s.mix.Sizes.next(rand.New(rand.NewPCG(s.mix.Seed, g.first)))
-		changes = append(changes, keyMutation{key: key, value: AppendValue(nil, key, loadCounterBase+g.first, size), expectedVersion: g.version})
-		bytes += uint64(len(key) + size)
+		value := AppendValue(nil, key, loadCounterBase+g.first, size)
+		if s.mix.hasOpKind(OpIncr) {
+			value = strconv.AppendUint(nil, counterStart(key), 10)
+		}
+		changes = append(changes, keyMutation{key: key, value: value, expectedVersion: g.version})
+		bytes += uint64(len(key) + len(value))
 		g.first, g.count = g.first+1, g.count-1
 		if g.count == 0 {
 			s.missingRanges = s.missingRanges[1:]

@@ -95,12 +95,13 @@ type Description struct {
 // Operation is one operation of a workload. Key and Value belong to the Source that filled them, until its next call of
 // Next.
 type Operation struct {
-	Kind    Kind
-	Key     []byte
-	Value   []byte // value to write
-	Version uint64 // OpCAS: the expected version, 0 for an absent key
-	Limit   int    // OpScan: how many keys to list; 0: all
-	Prefix  bool   // OpScan: list the keys that begin with Key, with their values
+	Kind     Kind
+	Key      []byte
+	Value    []byte // value to write
+	Version  uint64 // OpCAS: the expected version, 0 for an absent key
+	Limit    int    // OpScan: how many keys to list; 0: all
+	Prefix   bool   // OpScan: list the keys that begin with Key, with their values
+	ifAbsent bool   // OpInsert: the key may belong to an application
 	// Keys and Values are those of OpTransfer and OpPutAll. Key and Value are the first of them.
 	Keys, Values [][]byte
 }

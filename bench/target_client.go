@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -31,7 +32,9 @@ func NewClient(c *client.Client) *Client { return &Client{client: c} }
 func (t *Client) Stats() client.Stats { return t.client.Stats() }
 
 // Describe implements Target.
-func (t *Client) Describe() Description { return Description{Name: "client", Endpoints: t.seeds} }
+func (t *Client) Describe() Description {
+	return Description{Name: "client", Endpoints: redact.Addresses(t.seeds)}
+}
 
 // Get implements Target. The value is in the client's own memory.
 func (t *Client) Get(ctx context.Context, key, _ []byte) (Read, error) {

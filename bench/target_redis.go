@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -34,8 +35,10 @@ func NewRedis(c RESTConfig) (Target, error) {
 	t.probe, t.probesAlways = t.probeInfo, true
 	for _, a := range c.Addresses {
 		u, err := url.Parse(a)
-		if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.Port() == "" || a != u.Scheme+"://"+u.Host {
-			return nil, fmt.Errorf("address %q: write that of Redis's port as redis://HOST:PORT, or rediss://HOST:PORT for TLS", a)
+		if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.Port() == "" ||
+			redact.Address(a) != u.Scheme+"://"+u.Host {
+			return nil, fmt.Errorf("address %q: write that of Redis's port as redis://HOST:PORT, "+
+				"or rediss://HOST:PORT for TLS", redact.Address(a))
 		}
 		if u.Scheme == "rediss" {
 			u.Scheme = "https"
@@ -46,7 +49,7 @@ func NewRedis(c RESTConfig) (Target, error) {
 }
 
 func (t *redisTarget) Describe() Description {
-	return Description{Name: "redis", Endpoints: t.config.Addresses}
+	return Description{Name: "redis", Endpoints: redact.Addresses(t.config.Addresses)}
 }
 
 func (t *redisTarget) Close() error {
@@ -111,8 +114,8 @@ func (t *redisTarget) doAt(
 	ctx context.Context, p *connPool, mutates bool, buffer []byte, words ...[]byte,
 ) (r redisReply, err error) {
 	err = p.withConn(ctx, mutates, func(c *pooledConn) (sent bool, err error) {
-		if c.needsAuth && t.config.Token != "" {
-			r, err = t.sendCommand(c, nil, []byte("AUTH"), []byte(t.config.Token))
+		if c.needsAuth && p.secret != "" {
+			r, err = t.sendCommand(c, nil, []byte("AUTH"), []byte(p.secret))
 			if err != nil || r.isError {
 				return false, err
 			}

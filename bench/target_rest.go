@@ -13,6 +13,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -33,7 +34,7 @@ type RESTConfig struct {
 	MaxValueBytes int
 	// TLS is for https addresses; nil: the authorities of the system.
 	TLS *tls.Config
-	// Token is sent with each request. Empty: none.
+	// Token is sent with each request over TLS or to this machine. Other requests carry the password in their address.
 	Token string
 }
 
@@ -76,7 +77,8 @@ func NewREST(c RESTConfig) (*REST, error) {
 	for _, a := range c.Addresses {
 		u, err := url.Parse(a)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.RawQuery != "" {
-			return nil, fmt.Errorf("address %q: write http://HOST:PORT, or with a path http://HOST:PORT/PATH", a)
+			return nil, fmt.Errorf("address %q: write http://HOST:PORT, or with a path http://HOST:PORT/PATH",
+				redact.Address(a))
 		}
 		t.add(u, c)
 	}
@@ -85,7 +87,7 @@ func NewREST(c RESTConfig) (*REST, error) {
 
 // Describe implements Target.
 func (t *REST) Describe() Description {
-	return Description{Name: "rest", Endpoints: t.config.Addresses}
+	return Description{Name: "rest", Endpoints: redact.Addresses(t.config.Addresses)}
 }
 
 // Close implements Target.

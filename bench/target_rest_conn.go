@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"io"
 	"net"
@@ -27,6 +28,7 @@ type connPool struct {
 	basePath      string // a proxy serves the gateway below it
 	config        RESTConfig
 	tlsConfig     *tls.Config   // nil: plain connections
+	secret        string        // for Redis's AUTH; empty: none
 	authHeader    string        // the value of the Authorization header
 	idleTokens    chan struct{} // has an element for each connection in idleConns
 	undialedConns chan *pooledConn
@@ -83,8 +85,13 @@ func newConnPool(u *url.URL, c RESTConfig) *connPool {
 	if u.Port() == "" {
 		h.address = net.JoinHostPort(u.Hostname(), port)
 	}
-	if c.Token != "" {
-		h.authHeader = "Bearer " + c.Token
+	// Others could read the token on a connection that is not encrypted, unless that stays on this machine.
+	isPrivate := h.tlsConfig != nil || u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
+	if c.Token != "" && isPrivate {
+		h.secret, h.authHeader = c.Token, "Bearer "+c.Token
+	} else if u.User != nil {
+		h.secret, _ = u.User.Password()
+		h.authHeader = "Basic " + base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+h.secret))
 	}
 	for range c.Connections {
 		h.undialedConns <- &pooledConn{}

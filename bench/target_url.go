@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -27,12 +28,15 @@ type URL struct {
 func NewURL(raw string, connections int) (*URL, error) {
 	u, err := url.Parse(strings.ReplaceAll(raw, keyPlaceholder, "KRING-KEY"))
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" {
-		return nil, fmt.Errorf("URL %q: write http://HOST:PORT/path", raw)
+		return nil, fmt.Errorf("URL %q: write http://HOST:PORT/path", redact.Address(raw))
 	}
 	if connections < 0 {
 		return nil, fmt.Errorf("%d connections: give 1 or more", connections)
 	}
 	t := &URL{raw: raw}
+	if u.User != nil {
+		t.raw = redact.Address(raw)
+	}
 	uri := strings.ReplaceAll(u.RequestURI(), "KRING-KEY", keyPlaceholder)
 	t.uriPrefix, t.uriSuffix, t.hasKeyPlaceholder = strings.Cut(uri, keyPlaceholder)
 	t.pool = newConnPool(&url.URL{Scheme: u.Scheme, Host: u.Host}, RESTConfig{

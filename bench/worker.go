@@ -197,7 +197,11 @@ func (w *workerState) callTarget(ctx context.Context) (value []byte, version uin
 			version, err = target.Put(ctx, op.Key, op.Value)
 		}
 	case OpPut, OpInsert:
-		version, err = target.Put(ctx, op.Key, op.Value)
+		if op.ifAbsent {
+			version, err = target.CompareAndSwap(ctx, op.Key, op.Value, 0)
+		} else {
+			version, err = target.Put(ctx, op.Key, op.Value)
+		}
 	case OpDelete:
 		version, err = target.Delete(ctx, op.Key)
 	case OpCAS:

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 // Workload determines the operations of a run.
@@ -67,10 +69,11 @@ type MixConfig struct {
 // Mix is a workload with a fixed share for each kind of operation, such as YCSB's core workloads.
 type Mix struct {
 	MixConfig
-	opShares     []opShare
-	inserts      *insertTracker
-	valueCounter atomic.Uint64 // numbers the written values; unique in the run
-	runsStarted  atomic.Uint64
+	opShares        []opShare
+	inserts         *insertTracker
+	valueCounter    atomic.Uint64 // numbers the written values; unique in the run
+	runsStarted     atomic.Uint64
+	insertsIfAbsent bool // set by a survey, before any run
 }
 
 // opShare is the part of a workload that belongs to one kind of operation. The parts of a workload add up to 1.
@@ -184,6 +187,9 @@ func (m *Mix) Reads() bool {
 	return m.hasOpKind(OpGet) || m.hasOpKind(OpScan) || m.hasOpKind(OpTransfer)
 }
 
+// NeedsKeys reports whether the keys must exist before a run. Counters do, so that their values show who wrote them.
+func (m *Mix) NeedsKeys() bool { return m.Reads() || m.hasOpKind(OpIncr) }
+
 // Writes reports whether the workload changes keys.
 func (m *Mix) Writes() bool {
 	return slices.ContainsFunc(m.opShares, func(s opShare) bool { return s.kind.Mutates() })
@@ -258,7 +264,7 @@ func (s *mixSource) Next(op *Operation) {
 	}
 	number = s.mix.inserts.storedKeyNumber(number)
 	s.key = s.mix.Keys.Append(s.key[:0], number)
-	*op = Operation{Kind: kind, Key: s.key}
+	*op = Operation{Kind: kind, Key: s.key, ifAbsent: s.insertInFlight && s.mix.insertsIfAbsent}
 	switch kind {
 	case OpScan:
 		switch s.mix.Workload {
@@ -303,6 +309,6 @@ func (s *mixSource) chooseOpKind() Kind {
 func (s *mixSource) Done(err error) {
 	if s.insertInFlight {
 		s.insertInFlight = false
-		s.mix.inserts.finishInsert(s.insertNumber, err == nil)
+		s.mix.inserts.finishInsert(s.insertNumber, err == nil || kverr.CodeOf(err) == kverr.PreconditionFailed)
 	}
 }

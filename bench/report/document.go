@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/internal/wording"
 )
 
@@ -265,7 +266,8 @@ func processTable(r *bench.Result) Table {
 func settingsFacts(started time.Time, s bench.Settings, m bench.Machine, versions bench.Versions, target bench.Description) []Fact {
 	facts := []Fact{
 		startTimeFact(started),
-		{Name: "Target", Value: strings.Join(append([]string{target.Name}, target.Endpoints...), " ")},
+		{Name: "Target", Value: strings.TrimSpace(target.Name + " " +
+			strings.Join(redact.Addresses(target.Endpoints), " "))},
 		{Name: "Keys", Value: fmt.Sprintf("%s, %s", formatCount(float64(s.Keys)), s.Distribution)},
 		{Name: "Values", Value: s.ValueSizes + " bytes"}, {Name: "Seed", Value: fmt.Sprint(s.Seed)},
 	}

@@ -15,7 +15,7 @@ import (
 
 const auditHelp = `Write new keys, once each, and record the acknowledged writes in a file. Later, for example after a
 fault, run 'kring bench audit verify' to check that none of them was lost.
-The command fails if no write is acknowledged.`
+The command fails if no write is acknowledged. If a key holds a value of another program, it stops and changes nothing.`
 
 func newAuditWrite() *cobra.Command {
 	var (
@@ -32,6 +32,10 @@ func newAuditWrite() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			target.maxInFlight = workers
 			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) (err error) {
+				keys := bench.KeyRange{Prefix: settings.Prefix, Count: settings.Count}
+				if err := checkNoForeignKeys(ctx, t, keys, cmd.ErrOrStderr(), false); err != nil {
+					return err
+				}
 				acks, err := bench.CreateAcks(file, settings)
 				if err != nil {
 					return err

@@ -16,7 +16,7 @@ import (
 const cleanHelp = `Remove the keys that 'kring bench run' and 'kring bench load' left. Both print this command with the right flags.
 
 A key is removed only if its name is the prefix and twelve digits, and if kring bench wrote its value. Other keys with the
-same prefix stay. Counters and empty values carry no checksum, so they are removed only with --counters or --empty.`
+same prefix stay. An empty value does not show who wrote it, so it is removed only with --empty.`
 
 func newClean() *cobra.Command {
 	var (

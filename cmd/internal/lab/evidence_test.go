@@ -49,7 +49,9 @@ func TestRunReportsOnlyWhatItMeasured(t *testing.T) {
 		t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
 		address := clitest.Serve(t, func(w http.ResponseWriter, r *http.Request) {
 			acceptAfterDelay(w, r)
-			_, _ = io.WriteString(w, `{"keys":[]}`)
+			if r.URL.Path != "/v1/kv" {
+				_, _ = io.WriteString(w, "eleven byte")
+			}
 		})
 		for _, test := range []struct {
 			flags string
@@ -93,7 +95,6 @@ func TestRunEndsAndCleansWhenItsReaderLeaves(t *testing.T) {
 			acceptAfterDelay(w, r)
 			if r.URL.Path == "/v1/kv" {
 				listings.Add(1)
-				_, _ = io.WriteString(w, `{"keys":[]}`)
 			}
 		})
 		cmd := NewCommand()
@@ -101,7 +102,7 @@ func TestRunEndsAndCleansWhenItsReaderLeaves(t *testing.T) {
 		cmd.SetErr(io.Discard)
 		cmd.SetArgs(strings.Fields("run --workload put --no-load --rate 5 --duration 0 --clean --addr " + address))
 		require.ErrorIs(t, cmd.Execute(), syscall.EPIPE)
-		require.NotZero(t, listings.Load(), "the clean-up has looked for the keys")
+		require.EqualValues(t, 2, listings.Load(), "the check and the clean-up have listed the keys")
 	})
 }
 

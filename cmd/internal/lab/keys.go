@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/internal/wording"
 )
 
@@ -32,29 +33,33 @@ type runKeys struct {
 // prepare makes sure that the keys which the workload reads exist, and that it overwrites no key of an application.
 func (k *runKeys) prepare(ctx context.Context) error {
 	f := k.flags
-	switch {
-	case f.noLoad:
-		k.mayHaveWritten = k.mix.Writes()
-		if k.mix.Reads() {
-			k.notes = append(k.notes, "with --no-load, keys that were never loaded count as not_found: leave it out, or use kring bench load")
-		}
-		return nil
-	case f.load:
-		loaded, err := benchLoad(ctx, bench.LoadConfig{Target: k.target, Keys: k.mix.Keys, Sizes: k.mix.Sizes, Seed: k.mix.Seed}, k.textOut, f.quiet)
-		k.mayHaveWritten, k.allKeysExist = loaded.Keys > 0, err == nil
-		if k.allKeysExist {
-			printLoaded(k.textOut, loaded)
-		}
-		return err
+	skipsLoad := f.noLoad && k.mix.ReadsLoaded() // counters are always loaded
+	if skipsLoad && k.mix.Reads() {
+		k.notes = append(k.notes, "with --no-load, keys that were never loaded count as not_found: "+
+			"leave it out, or use kring bench load")
 	}
-	survey, err := bench.TakeSurvey(ctx, k.target, k.mix, newProgressPrinter(k.textOut, f.quiet, "check: %d keys found\n"))
+	if skipsLoad && !k.mix.Writes() {
+		return nil
+	}
+	if f.load && !k.mix.Writes() { // the survey would read only some of the values
+		if err := checkNoForeignKeys(ctx, k.target, k.mix.Range(), k.textOut, f.quiet); err != nil {
+			return err
+		}
+		return k.loadAll(ctx)
+	}
+	survey, err := bench.TakeSurvey(ctx, k.target, k.mix, newProgressPrinter(k.textOut, f.quiet, checkProgress))
 	if err != nil {
 		return fmt.Errorf("check the keys before the run: %w", err)
 	}
 	checksValues := k.mix.Reads() && k.mix.Verifies() && !f.skipVerify
-	if survey.Foreign > 0 && (checksValues || survey.Listed && k.mix.Writes()) {
-		return exit.Usagef("%s of this run, such as %q, with a value that kring bench did not write: choose another --key-prefix. "+
-			"To overwrite such keys, use kring bench load", wording.Plural(int(survey.Foreign), "key"), survey.FirstForeign)
+	switch {
+	case survey.Foreign > 0 && (checksValues || k.mix.Writes()):
+		return foreignKeysError(survey.ForeignKeys)
+	case skipsLoad:
+		k.mayHaveWritten = true
+		return nil
+	case f.load:
+		return k.loadAll(ctx)
 	}
 	if survey.OtherSize > 0 {
 		k.notes = append(k.notes, fmt.Sprintf("earlier runs left %s with another size than --value-size %s: --load writes all keys again",
@@ -69,8 +74,38 @@ func (k *runKeys) prepare(ctx context.Context) error {
 		}
 		printLoaded(k.textOut, loaded)
 	}
-	k.allKeysExist = k.mix.Reads() && survey.Foreign == 0
+	k.allKeysExist = k.mix.NeedsKeys() && survey.Foreign == 0
 	return nil
+}
+
+// loadAll writes every key of the workload.
+func (k *runKeys) loadAll(ctx context.Context) error {
+	config := bench.LoadConfig{Target: k.target, Keys: k.mix.Keys, Sizes: k.mix.Sizes, Seed: k.mix.Seed}
+	loaded, err := benchLoad(ctx, config, k.textOut, k.flags.quiet)
+	k.mayHaveWritten, k.allKeysExist = loaded.Keys > 0, err == nil
+	if k.allKeysExist {
+		printLoaded(k.textOut, loaded)
+	}
+	return err
+}
+
+const checkProgress = "check: %d keys found\n"
+
+// checkNoForeignKeys returns an error if overwriting the range would destroy a value of another program.
+func checkNoForeignKeys(ctx context.Context, t bench.Target, keys bench.KeyRange, text io.Writer, quiet bool) error {
+	found, err := bench.FindForeignKeys(ctx, t, keys, newProgressPrinter(text, quiet, checkProgress))
+	switch {
+	case err != nil:
+		return fmt.Errorf("check the keys before writing them: %w", err)
+	case found.Foreign > 0:
+		return foreignKeysError(found)
+	}
+	return nil
+}
+
+func foreignKeysError(found bench.ForeignKeys) error {
+	return exit.Usagef("%s of this run, such as %q, with a value that kring bench did not write: "+
+		"choose another --key-prefix", wording.Plural(int(found.Foreign), "key"), found.FirstForeign)
 }
 
 // finish removes the keys if --clean is given, and otherwise names them. Further keys of earlier runs and loads are not this run's.
@@ -122,7 +157,8 @@ func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
 	}
 	for _, flag := range []struct{ name, value, unset string }{
 		{"--key-prefix", prefix, bench.DefaultKeyPrefix}, {"--target", f.kind, targetREST},
-		{"--addr", strings.Join(f.addresses, ","), cli.DefaultAddr}, {"--coordinators", strings.Join(f.coordinators, ","), ""},
+		{"--addr", strings.Join(redact.Addresses(f.addresses), ","), cli.DefaultAddr},
+		{"--coordinators", strings.Join(redact.Addresses(f.coordinators), ","), ""},
 		{"--ca", f.caFile, ""}, {"--token-file", f.tokenFile, ""},
 	} {
 		if flag.value != flag.unset {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/internal/spawn"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -169,5 +171,10 @@ func (f *targetFlags) withTarget(cmd *cobra.Command, do func(ctx context.Context
 		return err
 	}
 	defer func() { err = errors.Join(err, target.Close()) }()
-	return do(ctx, target)
+	err = do(ctx, target)
+	if kverr.CodeOf(err) == kverr.Unauthenticated {
+		return fmt.Errorf("%w (the token goes to another machine only over TLS: "+
+			"write https:// or rediss:// in --addr)", err)
+	}
+	return err
 }

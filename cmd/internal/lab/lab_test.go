@@ -36,9 +36,10 @@ func kring(args ...string) (code int, stdout, stderr string) {
 }
 
 // acceptAfterDelay takes time to answer. Otherwise, a closed loop would keep virtual time from passing.
-func acceptAfterDelay(w http.ResponseWriter, _ *http.Request) {
+func acceptAfterDelay(w http.ResponseWriter, r *http.Request) {
 	<-time.After(10 * time.Millisecond)
 	w.Header().Set("ETag", `"1"`)
+	accept(w, r)
 }
 
 // TestBenchRunWritesItsFiles checks that a run writes every requested file. Its server answers all requests alike.

@@ -34,7 +34,8 @@ const loadHelp = `Load test data for 'kring bench run'. The command writes each 
 The same --keys, --key-prefix, --value-size and --seed produce the same data. Use --first to continue an earlier load or
 to split one across machines, and --rate to limit the impact on other clients.
 
-Existing keys with the same names are overwritten. 'kring bench clean' removes the test data.`
+If one of the keys holds a value of another program, the command stops and changes nothing. 'kring bench clean' removes
+the test data.`
 
 func newLoad() *cobra.Command {
 	var (
@@ -60,10 +61,15 @@ func newLoad() *cobra.Command {
 			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) error {
 				config.Target = t
 				text := cmd.OutOrStdout()
+				written := bench.KeyRange{
+					Prefix: keys.Prefix, First: config.First, Count: keys.Count, Empty: config.Sizes.Least() == 0,
+				}
+				if err := checkNoForeignKeys(ctx, t, written, text, quiet); err != nil {
+					return err
+				}
 				loaded, err := benchLoad(ctx, config, text, quiet)
 				if !quiet && loaded.Keys > 0 {
-					left := bench.KeyRange{Prefix: keys.Prefix, First: config.First, Count: keys.Count, Empty: config.Sizes.Least() == 0}
-					target.printLeftoverKeys(text, left, err == nil)
+					target.printLeftoverKeys(text, written, err == nil)
 				}
 				if err == nil {
 					printLoaded(text, loaded)

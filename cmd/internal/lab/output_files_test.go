@@ -28,7 +28,12 @@ func shortRun(t *testing.T, handler http.HandlerFunc, flags string) []string {
 	return strings.Fields("bench run --workload put --no-load --duration 100ms --quiet --addr " + server.URL + " " + flags)
 }
 
-func accept(http.ResponseWriter, *http.Request) {}
+// accept answers as a server that takes every write, and lists no keys.
+func accept(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/v1/kv" {
+		_, _ = io.WriteString(w, `{"keys":[]}`)
+	}
+}
 
 func TestSweepWritesToPipesAndLogs(t *testing.T) {
 	from, pipe, err := os.Pipe()

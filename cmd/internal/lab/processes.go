@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/redact"
 )
 
 // processFlags holds the flag that selects the processes whose CPU, memory and disk a run measures.
@@ -44,7 +45,8 @@ func (f *processFlags) newProcessLister(t *targetFlags) (func() map[string]bench
 		case ok && name != "" && err == nil && pid > 0:
 			fixed[name] = bench.ProcessRef{Pid: pid}
 		default:
-			return nil, exit.Usagef("--process %q: write NAME=PID, NAME=http://HOST:PORT/metrics, dev, or none alone", word)
+			return nil, exit.Usagef("--process %q: write NAME=PID, NAME=http://HOST:PORT/metrics, dev, or none alone",
+				redact.Address(word))
 		}
 	}
 	if dev {

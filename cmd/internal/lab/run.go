@@ -131,8 +131,8 @@ func newRun() *cobra.Command {
 	flags.DurationVar(&f.pace.MaxLag, "max-lag", 10*time.Second, "open loop: operations that are later than this are skipped")
 	flags.DurationVar(&f.warmUp, "warm-up", 0, "warm-up time before the measurement")
 	flags.DurationVar(&f.duration, "duration", 10*time.Second, "duration of the measurement; 0: until interrupted")
-	flags.BoolVar(&f.load, "load", false, "first write every key, whatever it holds (otherwise only missing keys are written)")
-	flags.BoolVar(&f.noLoad, "no-load", false, "neither check nor load the keys: reads of missing keys fail with not_found")
+	flags.BoolVar(&f.load, "load", false, "first write every key again (otherwise only missing keys are written)")
+	flags.BoolVar(&f.noLoad, "no-load", false, "do not load the keys: reads of missing keys fail with not_found")
 	flags.BoolVar(&f.clean, "clean", false, "afterwards remove the keys of --keys, and those that this run has inserted")
 	flags.BoolVar(&f.skipVerify, "no-verify", false, "do not check the values read")
 	flags.IntVar(&f.repeat, "repeat", 1, "number of runs; --json saves them all for kring bench diff")
@@ -193,7 +193,7 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 		return exit.With(exit.Usage, err)
 	}
 	if f.load && !workload.ReadsLoaded() {
-		return exit.Usagef("--load writes values that are no numbers: leave it out, counters begin at 0")
+		return exit.Usagef("--load writes values that are no numbers: leave it out, the run creates its counters")
 	}
 	f.pace.Workers = f.closedLoopWorkers
 	if f.pace.Open() || f.sweep.enabled {

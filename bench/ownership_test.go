@@ -1,0 +1,48 @@
+package bench
+
+import (
+	"encoding/csv"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestTargetWithoutListingsKeepsForeignKeys has one key among those of a workload, and one where its inserts will
+// arrive.
+func TestTargetWithoutListingsKeepsForeignKeys(t *testing.T) {
+	target := NewMemory()
+	target.set([]byte("user000000000012"), []byte("theirs"))
+	s, err := TakeSurvey(t.Context(), target, mixOf(t, "put", 20, 32), nil)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, s.Foreign)
+
+	mix := mixOf(t, "d", 10, 32)
+	s, err = TakeSurvey(t.Context(), target, mix, nil)
+	require.NoError(t, err)
+	_, err = s.Load(t.Context(), target, nil)
+	require.NoError(t, err)
+	runMix(t.Context(), t, Config{Target: target, Workload: mix, Operations: 2000})
+	require.Equal(t, "theirs", string(target.values["user000000000012"].value))
+	require.Contains(t, target.values, "user000000000013")
+}
+
+func TestNamesOfNodesAreNoFormulas(t *testing.T) {
+	var out strings.Builder
+	NewCSV(&out).Second(Second{Events: []Event{{Label: "=1+1 down"}, {Label: "n-1;@a up"}, {Label: "-2 up"}}})
+	rows, err := csv.NewReader(strings.NewReader(out.String())).ReadAll()
+	require.NoError(t, err)
+	require.Contains(t, rows[1], "'=1+1 down; n-1;'@a up;' -2 up")
+}
+
+func TestTokenLeavesTheMachineOnlyEncrypted(t *testing.T) {
+	for address, want := range map[string]string{
+		"https://kv.example": "token", "http://127.0.0.1:1": "token",
+		"http://kv.example": "", "redis://:own@kv.example:1": "own",
+	} {
+		u, err := url.Parse(address)
+		require.NoError(t, err)
+		require.Equal(t, want, newConnPool(u, RESTConfig{Token: "token"}).secret, address)
+	}
+}
