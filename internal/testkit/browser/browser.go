@@ -18,6 +18,8 @@ import (
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // waitTimeout bounds each wait. Only a failing test waits that long.
@@ -94,6 +96,19 @@ func (p *Page) Navigate(address string) {
 	p.t.Helper()
 	p.faults.allow(address)
 	run(p, "open "+address, chromedp.Navigate(address))
+}
+
+// Reloads calls cause, and waits until the page has loaded again.
+func (p *Page) Reloads(cause func()) {
+	p.t.Helper()
+	p.Eval("window.loadedBefore = true", nil)
+	cause()
+	await.Until(p.t, "the page has loaded again", func() bool {
+		// The evaluation fails while one document replaces the other.
+		const isNew = "!window.loadedBefore && document.readyState === 'complete'"
+		loaded, err := chromedp.Run(p.ctx, chromedp.Evaluate[bool](isNew))
+		return err == nil && loaded
+	})
 }
 
 // Eval evaluates a JavaScript expression in the page and awaits a promise. It decodes the JSON value into result,

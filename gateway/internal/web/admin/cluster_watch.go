@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
 )
 
 // watchCluster streams all that a live view of the cluster needs: the partition map and its changes, the state of the
@@ -36,6 +38,7 @@ type watchStream struct {
 	sentTable        *ring.Table
 	sentPartVersions [len(view.PartNames)]uint64
 	sentRound        uint64
+	sentRights       *access.Holder
 }
 
 // run sends changes until one side ends the stream.
@@ -45,6 +48,9 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 	defer keepAlive.Stop()
 	s.begin()
 	s.buffer = append(s.buffer, '\n')
+	if err := s.appendRights(); err != nil {
+		return err
+	}
 	if past, problem := a.History.JSON(); problem != nil {
 		return problem
 	} else if past != nil {
@@ -75,10 +81,45 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 	return nil
 }
 
+// rightsView is the event "access": the caller's token, and the prefixes of the keys that it may read.
+type rightsView struct {
+	Name     string       `json:"name"`
+	Readable []prefixView `json:"readable"`
+}
+
+type prefixView struct {
+	Prefix       string `json:"prefix,omitempty"`
+	PrefixBase64 string `json:"prefix_base64,omitempty"`
+}
+
+// appendRights appends the caller's rights if the list of tokens has changed. A cluster without tokens has none to
+// send.
+func (s *watchStream) appendRights() error {
+	h, err := s.x.Rights()
+	if err != nil || h == nil || h == s.sentRights {
+		return err
+	}
+	v := rightsView{Name: h.Name()}
+	for _, prefix := range h.Readable(nil) {
+		text, encoded := exchange.TextOrBase64(prefix)
+		v.Readable = append(v.Readable, prefixView{text, encoded})
+	}
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	s.appendBlock("access", data)
+	s.sentRights = h
+	return nil
+}
+
 // sendState sends the partition map or its changes, and then the parts of the state that have changed since the last
 // call.
 func (s *watchStream) sendState(state view.ClusterState) error {
 	s.buffer = s.buffer[:0]
+	if err := s.appendRights(); err != nil {
+		return err
+	}
 	if state.Table != s.sentTable {
 		name, data := s.feed.TableEvent(s.sentTable, state.Table)
 		s.appendBlock(name, data)

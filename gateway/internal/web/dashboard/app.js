@@ -7,7 +7,7 @@ import { events, operations, present } from './changes.js'
 import { chart } from './chart.js'
 import { addNode, followDev, handy, traffic } from './dev.js'
 import { fill, h } from './dom.js'
-import { call, heavyNow, now, silence, stale, start, state, unlock } from './feed.js'
+import { call, heavyNow, now, silence, stale, start, state } from './feed.js'
 import { hour } from './hour.js'
 import { freeName, joinForm } from './join.js'
 import { keys, route as routeKeys } from './keys.js'
@@ -19,6 +19,7 @@ import { bar, button, focusOn, zoneOf } from './parts.js'
 import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
+import { account, signInForm } from './sign-in.js'
 import { compare, lacksCopies, lag, stoppedOf, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
 import { route as routeUsage, usage } from './usage.js'
@@ -55,10 +56,10 @@ let pointer = null
 for (const event of /** @type {const} */ (['pointermove', 'pointerdown'])) addEventListener(event, e => { pointer = { x: e.clientX, y: e.clientY } }, { passive: true })
 
 let opener // has the focus again when a form closes
-function openForm(form) {
+function openForm(form, first = '#form') {
   opener = document.activeElement
   set({ form, error: '' })
-  focusOn('#form')
+  focusOn(first)
 }
 function closeForm() {
   set({ form: null })
@@ -107,6 +108,7 @@ function draw() {
   fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health),
     modes().map(text => h('span', { class: 'pill' }, text)))
   fill(element('live'), state.heard > 0 && (old ? `as of ${clock(state.at)}` : 'live'))
+  fill(element('account'), account(() => openForm({ signIn: true }, '#token')))
   const others = old ? (state.members?.gateways ?? []).map(g => g.address).filter(a => a && a !== location.host) : []
   fill(element('story'),
     h('div', { class: `told ${told.tone ?? ''}` }, h('h1', {}, told.title),
@@ -165,17 +167,11 @@ function comparison({ title, node, kring, modulo }) {
     row('theirs', `hash mod ${modulo.after}`, modulo.part, view.modulo, { modulo: true }, () => set({ modulo: !view.modulo, node: '', key: '', partition: -1 })))
 }
 
-function tokenForm() {
-  const enter = () => unlock(input('token').value)
-  return h('section', { class: 'card form', 'aria-labelledby': 'form' }, h('header', {}, h('h2', { id: 'form', tabindex: -1 }, 'Your token')),
-    h('p', {}, 'It is kept until you close this tab. An administrator creates one with: ', h('code', {}, 'kring token create NAME --read PREFIX')),
-    h('p', { class: 'fields' }, h('label', {}, 'Token ', h('input', { id: 'token', type: 'password', autocomplete: 'off', onkeydown: e => { if (e.key === 'Enter') enter() } }))),
-    h('p', { class: 'actions' }, h('span', {}, state.locked), button('Open the page', enter, { class: 'main' })))
-}
-
 function panel() {
-  if (state.locked) return tokenForm()
   const { form, tab } = view
+  if (state.locked) return signInForm()
+  if (!state.answered) return null // the views would ask for data that may need a token
+  if (form?.signIn) return signInForm(closeForm)
   if (form?.kind) return planForm(form, { close: closeForm, confirm, change: c => { changeForm({ ...c, plan: null }); replan() } })
   if (form) return joinForm(form, { close: closeForm, change: changeForm })
   if (tab === 'activity') return [hour(), operations({ change }), busy({ changed: paint, point: lookUp }), events()]

@@ -14,7 +14,8 @@ const NONE = []
  * @typedef {{at: number, known?: boolean, requests: number, errors: number, p99: number, moving: number, hot?: boolean}} Point
  * @typedef {{table: Table?, cluster: Api['Cluster']?, members: Api['Members']?, rebalance: Api['Rebalance']?, operations: Api['Operation'][]?,
  *   events: (Api['Event'] & {steps?: number, from?: string})[], history: Point[], hour: Point[],
- *   heard: number, alive: number, lost: boolean, at: number, locked: string}} State
+ *   heard: number, alive: number, lost: boolean, at: number, locked: string, answered: boolean,
+ *   access: {name: string, readable: import('./key.js').Name[]}?}} State
  */
 
 /** @type {State} */
@@ -29,6 +30,8 @@ export const state = {
   lost: false,      // the stream broke, and the gateway refused another
   at: 0,            // when that was, by the gateway's clock
   locked: '',       // why the gateway refuses the token, or wants one; '': it does not
+  answered: false,  // the gateway has answered without asking for a token, or has failed to answer
+  access: null,     // the token's name, and the prefixes that it may read; null: the cluster has no tokens
 }
 
 /** @type {(what: {table?: boolean, flights?: object[]}) => void} */
@@ -45,6 +48,10 @@ export const heavyNow = () => (state.cluster?.balance?.heavy ?? []).map(p => ({ 
   .filter(p => p.hot || p.large)
 
 const take = {
+  access({ name, readable }) {
+    state.access = { name, readable: readable.map(p => (p.prefix_base64 ? { key_base64: p.prefix_base64 } : { key: p.prefix ?? '' })) }
+    changed({})
+  },
   // Partitions name nodes by their place in `nodes`. held has the copies of each node: see tally.
   table({ version, replicas, nodes, partitions }) {
     const size = partitions.length
@@ -69,7 +76,7 @@ const take = {
     changed({ table: true, flights })
   },
   now({ time, ...parts }) {
-    if (isAnother(parts.cluster?.cluster_id)) return startOver()
+    if (isAnother(parts.cluster?.cluster_id)) return startOver(true)
     Object.assign(state, parts)
     state.at = Date.parse(time)
     const c = knownClients()
@@ -100,10 +107,13 @@ const take = {
 let clusterID = ''
 const isAnother = id => Boolean(id) && id !== (clusterID ||= id)
 
-// startOver loads the page again, because another cluster now has this address. Every view holds something of the old
-// one: its events, its keys, or a plan to remove one of its nodes.
-function startOver() {
+// startOver loads the page again, because the cluster or the viewer's rights are no longer the same. Every view holds
+// something of before: events, keys, or a plan to remove a node. The address may name a key too, and loses it unless
+// keepAddress is set. Nothing may delay this, not even unsaved text.
+function startOver(keepAddress = false) {
   close()
+  document.body.hidden = true
+  if (!keepAddress) history.replaceState(null, '', location.hash.replace(/\?.*/s, '') || '#/')
   location.reload()
 }
 
@@ -138,19 +148,50 @@ function tally(table) {
 let token = ''
 try { token = sessionStorage.kringToken ?? '' } catch { /* until the page is closed */ }
 
-export function unlock(text) {
-  token = text.trim()
-  try { sessionStorage.kringToken = token } catch { /* until the page is closed */ }
+let hasData = false // the gateway has answered a request with this token
+let refusedAt = ''  // the address at which it last refused a request for lack of rights
+/** @type {string | undefined} */
+let rights          // the data of the stream's first event access; '': the cluster had no tokens
+
+export const hasToken = () => token !== ''
+
+// keep stores the token, and reports whether it will survive a reload.
+function keep(text) {
+  token = text
+  try { sessionStorage.kringToken = token } catch { return false }
+  return true
+}
+
+// signIn uses a token from now on. A link that needed one still leads to its page.
+export function signIn(text) {
+  if (keep(text.trim()) && hasData) return startOver(refusedAt === location.hash)
+  rights = undefined
   open()
+}
+
+export function signOut() {
+  keep('')
+  startOver()
+}
+
+// lock shows the form for a token, and returns the error for the request that the gateway has refused.
+function lock(why) {
+  if (hasData) startOver()
+  state.locked = why
+  changed({})
+  return new Error(why)
 }
 
 // request is fetch with the token.
 async function request(path, { headers, ...options }) {
-  const answer = await fetch(path, { ...options, headers: token ? { ...headers, Authorization: `Bearer ${token}` } : headers })
+  if (/[^!-~]/.test(token)) throw lock('this is no token: it has a space, or a character that is invisible or not ASCII')
+  const sent = token, at = location.hash
+  const answer = await fetch(path, { ...options, headers: sent ? { ...headers, Authorization: `Bearer ${sent}` } : headers })
+  if (answer.status === 403) refusedAt = at
+  hasData ||= answer.ok
   if (answer.status !== 401) return answer
-  state.locked = (await answer.json()).detail
-  changed({})
-  throw new Error(state.locked)
+  const { detail = 'a token is needed' } = await answer.json().catch(() => ({})) // a proxy may have answered
+  throw sent === token ? lock(detail) : new Error(detail)
 }
 
 let stream, retry, last = '0'
@@ -173,10 +214,12 @@ async function open() {
         const blocks = (text + piece.value).split('\n\n')
         text = blocks.pop() ?? ''
         blocks.forEach(hear)
+        markAnswered()
       }
     }
   } catch { /* the connection broke, or a newer one replaced it */ }
   if (stream !== mine || state.locked) return
+  markAnswered()
   retry = setTimeout(open, RETRY)
   if (!heard && !state.lost) {
     state.lost = true
@@ -184,12 +227,19 @@ async function open() {
   }
 }
 
+function markAnswered() {
+  if (!state.answered) changed({})
+  state.answered = true
+}
+
 // hear takes one event: lines of "name: value".
 function hear(block) {
   const { id, event, data } = Object.fromEntries(block.split('\n').map(line => line.split(/: (.*)/s)))
   last = id ?? last
   if (!(event in take) || !stream) return
-  state.heard = performance.now()
+  rights ??= event === 'access' ? data : ''
+  if (event === 'access' && data !== rights) return startOver()
+  if (event !== 'access') state.heard = performance.now()
   try {
     take[event](JSON.parse(data))
   } catch (e) { reportError(e) } // open would take it for a broken connection

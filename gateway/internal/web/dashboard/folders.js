@@ -1,6 +1,7 @@
 // The folders of the Keys view, and the path back from them. Their names can be any bytes.
 
 import { h } from './dom.js'
+import { state } from './feed.js'
 import { idOf, parameter } from './key.js'
 import { nameOf } from './text.js'
 
@@ -30,9 +31,20 @@ export const textOf = name => name.key ?? /^[ -~]*/.exec(bytesOf(name))?.[0] ?? 
 /** @param {Name} prefix */
 export const addressOf = prefix => `#/keys?${parameter('prefix', prefix)}`
 
-/** @param {Api['Keys']} page @returns {Name[]} */
+/** @param {Partial<Api['Keys']>} page @returns {Name[]} */
 export const foldersOf = ({ prefixes = [], prefixes_base64 = [] }) =>
   [...prefixes.map(key => ({ key })), ...prefixes_base64.map(key_base64 => ({ key_base64 }))]
+
+// readablePrefixes returns the prefixes of the viewer's token in byte order, without those that another one covers.
+export function readablePrefixes() {
+  const all = [...new Set((state.access?.readable ?? [{ key: '' }]).map(bytesOf))].sort()
+  return all.filter(p => !all.some(other => other !== p && p.startsWith(other))).map(fromBytes)
+}
+
+// readableBelow returns the readable prefixes that are longer than this one, and begin with it. If there are any, the
+// gateway would refuse to list it.
+/** @param {Name} prefix */
+export const readableBelow = prefix => readablePrefixes().filter(p => bytesOf(p) !== bytesOf(prefix) && bytesOf(p).startsWith(bytesOf(prefix)))
 
 /** @param {Name} folder */
 export const folderRow = folder => h('tr', { key: `folder ${idOf(folder)}`, class: 'folder' },

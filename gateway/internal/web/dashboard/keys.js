@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { createForm, hasWork, newKey } from './edit.js'
 import { call, state, watch } from './feed.js'
-import { addressOf, folderRow, foldersOf, furtherFolders, path, textOf } from './folders.js'
+import { addressOf, folderRow, foldersOf, furtherFolders, path, readableBelow, readablePrefixes, textOf } from './folders.js'
 import { details, idOf, load, opened, parameter } from './key.js'
 import { button, focusOn, literal } from './parts.js'
 import { bytes, count, nameOf } from './text.js'
@@ -33,7 +33,10 @@ function setOpen(k) {
   if (k) unsaved.delete(idOf(k))
 }
 
-addEventListener('beforeunload', e => { if (unsaved.size || hasWork(list.open?.form) || hasWork(list.creating)) e.preventDefault() })
+addEventListener('beforeunload', e => {
+  const startsOver = document.body.hidden
+  if (!startsOver && (unsaved.size || hasWork(list.open?.form) || hasWork(list.creating))) e.preventDefault()
+})
 
 let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are dropped
 
@@ -46,14 +49,19 @@ async function read(pages, changed) {
   const limit = Math.min(pages * PAGE, MOST)
   reading++
   try {
-    /** @type {Api['Keys']} */
-    const page = await call('GET', `v1/kv?${parameter('prefix', list.prefix)}${separator}&limit=${limit}`)
-    const keys = page.keys ?? [], folders = foldersOf(page)
+    const below = readableBelow(list.prefix)
+    /** @type {Partial<Api['Keys']>} */
+    const page = await (below.length ? {} : call('GET', `v1/kv?${parameter('prefix', list.prefix)}${separator}&limit=${limit}`))
+    const keys = page.keys ?? [], folders = [...below, ...foldersOf(page)]
     if (number === newest) Object.assign(list, { keys: withOpenKey(keys), folders, next: page.next ?? '', error: '' })
   } catch (e) {
     if (e.code === 'upgrade_first' && separator && !separatorTyped) { // the cluster cannot list folders yet
       list.separator = ''
       await read(pages, changed)
+    }
+    if (number === newest && e.code === 'forbidden') { // offer the prefixes that the token may read
+      setOpen(null)
+      Object.assign(list, { keys: [], folders: readablePrefixes().filter(p => p.key !== ''), next: '' })
     }
     if (number === newest) Object.assign(list, { keys: list.keys ?? [], error: e.message + (list.keys?.length ? ' The keys below may be old.' : '') })
   }
@@ -156,12 +164,17 @@ export function keys({ changed, point }) {
   }
   if (named) reveal(named, { changed, point })
   named = null
-  if (!list.keys && !newest) first(changed)
+  if (!list.keys && !newest) {
+    const [only, other] = readablePrefixes()
+    if (only && !other) list.prefix = only
+    first(changed)
+  }
   if (list.keys && !following && !document.hidden) follow(changed)
   const { open, creating } = list
   if (open) load(open, list.prefix, changed)
   const address = open ? `#/keys?${parameter('key', open.key)}` : addressOf(list.prefix)
-  if (!revealing && shownAt === location.hash && location.hash !== address) history.replaceState(null, '', shownAt = address)
+  // A link that the token may not open stays in the address, for a viewer who signs in.
+  if (!revealing && !(list.error && !list.keys?.length) && shownAt === location.hash && location.hash !== address) history.replaceState(null, '', shownAt = address)
   const toggle = k => {
     setOpen(list.open && idOf(list.open.key) === idOf(k) ? null : k)
     point(list.open?.key.key ?? '')
