@@ -38,7 +38,7 @@ func NewRedis(c RESTConfig) (Target, error) {
 		if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.Port() == "" ||
 			redact.Address(a) != u.Scheme+"://"+u.Host {
 			return nil, fmt.Errorf("address %q: write that of Redis's port as redis://HOST:PORT, "+
-				"or rediss://HOST:PORT for TLS", redact.Address(a))
+				"or rediss://HOST:PORT for TLS", redact.InvalidAddress(a))
 		}
 		if u.Scheme == "rediss" {
 			u.Scheme = "https"

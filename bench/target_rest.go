@@ -78,7 +78,7 @@ func NewREST(c RESTConfig) (*REST, error) {
 		u, err := url.Parse(a)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.RawQuery != "" {
 			return nil, fmt.Errorf("address %q: write http://HOST:PORT, or with a path http://HOST:PORT/PATH",
-				redact.Address(a))
+				redact.InvalidAddress(a))
 		}
 		t.add(u, c)
 	}

@@ -28,7 +28,7 @@ type URL struct {
 func NewURL(raw string, connections int) (*URL, error) {
 	u, err := url.Parse(strings.ReplaceAll(raw, keyPlaceholder, "KRING-KEY"))
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" {
-		return nil, fmt.Errorf("URL %q: write http://HOST:PORT/path", redact.Address(raw))
+		return nil, fmt.Errorf("URL %q: write http://HOST:PORT/path", redact.InvalidAddress(raw))
 	}
 	if connections < 0 {
 		return nil, fmt.Errorf("%d connections: give 1 or more", connections)

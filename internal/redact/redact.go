@@ -11,14 +11,19 @@ const Hidden = "[hidden]"
 
 var scheme = regexp.MustCompile(`^\s*\w+://`)
 
-// Address returns an address without its user and password, either of which may be a token. The address need not be
-// valid: a password with a character such as / or # makes it invalid, and the error then quotes it.
-func Address(address string) string {
+// Address returns an address without its user and password, either of which may be a token.
+func Address(address string) string { return replaceUser(address, "") }
+
+// InvalidAddress is Address for the error that refuses an address. It marks the place of the password, because a
+// character such as / or # in it may be the cause.
+func InvalidAddress(address string) string { return replaceUser(address, Hidden+"@") }
+
+func replaceUser(address, with string) string {
 	at := strings.LastIndexByte(address, '@')
 	if at < 0 {
 		return address
 	}
-	return scheme.FindString(address) + address[at+1:]
+	return scheme.FindString(address) + with + address[at+1:]
 }
 
 // Addresses is Address for a list.

@@ -17,6 +17,7 @@ func TestAddress(t *testing.T) {
 	} {
 		require.Equal(t, want, Address(address))
 	}
+	require.Equal(t, "http://[hidden]@host", InvalidAddress("http://ci:s/e@host"))
 }
 
 func TestKeyNames(t *testing.T) {

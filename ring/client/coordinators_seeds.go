@@ -77,7 +77,7 @@ type seed struct {
 func parseSeed(s string) (seed, error) {
 	const want = `write a coordinator's gRPC address such as "10.0.0.1:7100", or a gateway's URL such as "http://10.0.0.1:8080"`
 	trimmed := strings.TrimSpace(s)
-	s = redact.Address(s) // for errors
+	s = redact.InvalidAddress(s) // for errors
 	scheme, _, isURL := strings.Cut(trimmed, "://")
 	switch {
 	case trimmed == "":

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/internal/testkit/virtual"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -50,7 +51,7 @@ func TestParseSeed(t *testing.T) {
 		"ftp://c1:7100", "user@c1:7100", "c1:7100/path",
 	} {
 		_, err := parseSeed(malformed)
-		assert.ErrorContains(t, err, fmt.Sprintf("%q", malformed))
+		assert.ErrorContains(t, err, fmt.Sprintf("%q", redact.InvalidAddress(malformed)))
 	}
 }
 

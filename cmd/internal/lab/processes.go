@@ -46,7 +46,7 @@ func (f *processFlags) newProcessLister(t *targetFlags) (func() map[string]bench
 			fixed[name] = bench.ProcessRef{Pid: pid}
 		default:
 			return nil, exit.Usagef("--process %q: write NAME=PID, NAME=http://HOST:PORT/metrics, dev, or none alone",
-				redact.Address(word))
+				redact.InvalidAddress(word))
 		}
 	}
 	if dev {

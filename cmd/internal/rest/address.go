@@ -29,7 +29,7 @@ func parseAddress(address string) ([]*url.URL, error) {
 	}
 	u, err := url.Parse(host)
 	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
-		return nil, fmt.Errorf("address %q: write http://HOST:PORT", redact.Address(address))
+		return nil, fmt.Errorf("address %q: write http://HOST:PORT", redact.InvalidAddress(address))
 	}
 	u.Path = strings.TrimSuffix(u.Path, "/")
 	if !plain || u.Port() != "" {
