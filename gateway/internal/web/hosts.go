@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kringdb/kring/gateway/internal/web/problem"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // hostCheck decides which Host headers are allowed. IP addresses always are, because DNS rebinding needs a name. So is
@@ -90,6 +91,6 @@ func errUnknownHost(host string) error {
 		Status: http.StatusMisdirectedRequest, Code: "misdirected", Title: "Unknown host",
 		Detail: fmt.Sprintf("the Host header is %q, and this gateway does not answer to that name. If clients use it, start the gateway with "+
 			"--allow-host %s. If a proxy has set it, make the proxy pass the client's Host header on (nginx: proxy_set_header Host $http_host), "+
-			"and allow that name", host, name),
+			"and allow that name", host, wording.ShellWord(name)),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // Browsers let a page use a server at another origin only if that server agrees (CORS). The gateway never agrees to
@@ -93,11 +94,13 @@ func (c *originCheck) handleCORS(x *exchange.Exchange, r *http.Request) (answere
 func errCrossOrigin(origin string, r *http.Request) error {
 	detail := "a page of another origin has sent this request: to allow that, give its origin to the gateway's --allow-origin"
 	if page, err := url.Parse(origin); err == nil && page.Host != "" {
-		detail = fmt.Sprintf("a page at %s has sent this request: to allow that, start the gateway with --allow-origin %[1]s", origin)
+		detail = fmt.Sprintf("a page at %s has sent this request: to allow that, start the gateway with --allow-origin %s",
+			origin, wording.ShellWord(origin))
 		if r.Header["Sec-Fetch-Site"] == nil {
 			detail = fmt.Sprintf("the page is at %s, but the Host header is %q. If a proxy is in front of the gateway, make it pass the Host header "+
 				"on (nginx: proxy_set_header Host $http_host), and start the gateway with --allow-host %s. For a page on another origin, "+
-				"start the gateway with --allow-origin %[1]s", origin, r.Host, page.Hostname())
+				"start the gateway with --allow-origin %s",
+				origin, r.Host, wording.ShellWord(page.Hostname()), wording.ShellWord(origin))
 		}
 	}
 	return &problem.Refusal{Status: http.StatusForbidden, Code: "cross_origin", Title: "Cross-origin request refused", Detail: detail}

@@ -86,7 +86,7 @@ func (b *Broker) removeWatch(w *keyWatch) {
 }
 
 func (b *Broker) failWatch(w *keyWatch, err error) {
-	b.config.Log.Warn("disconnecting Redis subscribers, because they could miss keyspace notifications", "prefix", w.scope.storedKey, "error", err)
+	b.config.Log.Warn("disconnecting Redis subscribers, because they could miss keyspace notifications", "error", err)
 	b.removeWatch(w)
 	for _, pattern := range []bool{false, true} {
 		for name := range w.namesOf(pattern) {

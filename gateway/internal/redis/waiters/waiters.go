@@ -209,7 +209,7 @@ func (ws *Set[C]) watch(ctx context.Context, a *keyQueue) {
 	for pause := retryDelay; ; pause = min(2*pause, time.Second) {
 		for changes, err := range ws.cluster.WatchBatches(ctx, client.OneKey([]byte(a.key)), client.WatchOptions{}) {
 			if err != nil && ctx.Err() == nil && pause == retryDelay {
-				ws.log.Warn("cannot watch a key for which Redis clients wait: the gateway tries again", "key", a.key, "error", err)
+				ws.log.Warn("cannot watch a key for which Redis clients wait: the gateway tries again", "error", err)
 			}
 			for _, change := range changes {
 				if change.Kind != client.ChangePosition && change.Kind != client.ChangeStalled {
