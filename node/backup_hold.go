@@ -132,6 +132,15 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
+	resp, err := s.takenPositions(req)
+	if err != nil || req.GetHold() != 0 || req.GetStream() {
+		return resp, err
+	}
+	return resp, s.AwaitApplied(ctx, resp.GetPartitions())
+}
+
+// takenPositions ends the request's hold, and returns how far the engine has taken entries to apply them.
+func (s backupServer) takenPositions(req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, error) {
 	e, disks := s.engine, s.DiskHistories(s.Table(), req.GetStream())
 	defer e.resumeDecisions(req.GetHold())
 	e.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
@@ -71,6 +72,24 @@ func (s *Server) tryReserveBytes(ctx context.Context, bytes int) bool {
 	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
 	defer cancel()
 	return s.WaitForBudget(ctx, bytes) == nil
+}
+
+// AwaitApplied returns when the store has the entries up to these positions, or a gRPC error. An export relies on that:
+// it lists the keys afterwards, and reads only the later entries from the logs.
+func (s *Server) AwaitApplied(ctx context.Context, positions []*kringv1.BackupPosition) error {
+	wait := backoff.Backoff{Base: 100 * time.Microsecond, Max: busyRetryAfter} // usually, one write to the store is left
+	for _, at := range positions {
+		for {
+			// The next primary opens only after it has applied all committed entries.
+			if p, open := s.Position(ring.PartitionID(at.GetPartition())); !open || p.Applied >= at.GetSeq() {
+				break
+			}
+			if !backoff.Sleep(ctx, wait.NextWithoutJitter()) {
+				return kverr.ToGRPC(kverr.As(ctx.Err()))
+			}
+		}
+	}
+	return nil
 }
 
 // PositionAt returns the position of entry seq in the log of a primary at p.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -36,9 +37,10 @@ const (
 
 func (a *Admin) backupRoutes(routes exchange.Routes) {
 	notes := new(restoreNoteLimiter)
-	routes.Add(api.BackupPositionsPath, backupRoute(a, authorizeBackup, backupsMethod(a, client.Backups.Positions)), http.MethodPost)
-	routes.Add(api.BackupPagePath, backupRoute(a, authorizeBackup, backupsMethod(a, client.Backups.ReadPage)), http.MethodPost)
-	routes.Add(api.BackupLogsPath, backupRoute(a, authorizeBackup, backupsMethod(a, client.Backups.ReadLogs)), http.MethodPost)
+	cuts, post := rate.NewLimiter(exportCutsPerSecond, exportCutBurst), http.MethodPost
+	routes.Add(api.BackupPositionsPath, exportableRoute(a, cuts, client.Backups.Positions, (*prefixScope).positions), post)
+	routes.Add(api.BackupPagePath, exportableRoute(a, cuts, client.Backups.ReadPage, (*prefixScope).readPage), post)
+	routes.Add(api.BackupLogsPath, exportableRoute(a, cuts, client.Backups.ReadLogs, (*prefixScope).readLogs), post)
 	routes.Add(api.BackupNotesPath, backupRoute(a, authorizeBackupNote, notes.wrap(backupsMethod(a, client.Backups.Note))), http.MethodPost)
 	routes.Add(api.BackupTokensPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Tokens.ListTokens)), http.MethodPost)
 	routes.Add(api.RestoreKeysPath, backupRoute(a, a.authorizeRestore, a.restoreKeys), http.MethodPost)

@@ -1,0 +1,157 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"slices"
+
+	"golang.org/x/time/rate"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/tree"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// A cut makes all writes of the cluster wait for a round trip. These limit the cuts that the tokens of applications
+// may request at one gateway.
+const (
+	exportCutsPerSecond = 5
+	exportCutBurst      = 20
+)
+
+// prefixScope limits the reading calls of backups to the keys with one prefix; see api.ExportPrefixHeader.
+type prefixScope struct {
+	prefix []byte
+	client *core.Client
+	cuts   *rate.Limiter
+
+	treeInScope map[tree.Name]bool // the anchors that this request has read
+}
+
+// exportableRoute is the route of a call that backups and exports share. A backup never gets the answer of an export,
+// so it cannot take the keys of one prefix for all keys.
+func exportableRoute[T any, Request interface {
+	*T
+	message
+}, Response message](
+	a *Admin, cuts *rate.Limiter,
+	forBackup func(client.Backups, context.Context, Request) (Response, error),
+	forExport func(*prefixScope, context.Context, client.Backups, Request) (Response, error),
+) exchange.Handler {
+	backup := backupRoute(a, authorizeBackup, backupsMethod(a, forBackup))
+	return func(x *exchange.Exchange, r *http.Request) error {
+		prefix, err := exchange.DecodeBase64(r.Header.Get(api.ExportPrefixHeader))
+		if err != nil {
+			return kverr.Newf(kverr.BadRequest, "%s must be a prefix in base64url", api.ExportPrefixHeader)
+		}
+		if len(prefix) == 0 {
+			return backup(x, r)
+		}
+		scope := &prefixScope{prefix: prefix, client: a.core.Client, cuts: cuts, treeInScope: map[tree.Name]bool{}}
+		authorize := func(h *access.Holder, _ Request) error { return h.List(prefix, nil, nil) }
+		call := func(b client.Backups, ctx context.Context, req Request) (Response, error) {
+			return forExport(scope, ctx, b, req)
+		}
+		return backupRoute(a, authorize, backupsMethod(a, call))(x, r)
+	}
+}
+
+func (s *prefixScope) positions(
+	ctx context.Context, b client.Backups, req *kringv1.BackupPositionsRequest,
+) (*kringv1.BackupPositions, error) {
+	if req.GetExact() && s.cuts.Wait(ctx) != nil {
+		return nil, kverr.New(kverr.Busy, "too many exports end at once: try again")
+	}
+	return b.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: req.GetExact()})
+}
+
+// readLogs returns the changes of the keys in the scope, and of the pages of their collections.
+func (s *prefixScope) readLogs(
+	ctx context.Context, b client.Backups, req *kringv1.ReadLogsRequest,
+) (*kringv1.LogPages, error) {
+	resp, err := b.ReadLogs(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, page := range resp.GetPages() {
+		var all, kept kringv1.BackupRecords
+		if err := all.UnmarshalVT(page.GetRecords()); err != nil {
+			return nil, err
+		}
+		for _, r := range all.GetRecords() {
+			visible, err := s.includes(ctx, r.GetKey())
+			if err != nil {
+				return nil, err
+			}
+			if visible {
+				kept.Records = append(kept.Records, r)
+			}
+		}
+		if page.Records, err = kept.MarshalVT(); err != nil {
+			return nil, err
+		}
+	}
+	return resp, nil
+}
+
+// readPage returns only the pages of the collection in which the request begins, if that is in the scope.
+func (s *prefixScope) readPage(
+	ctx context.Context, b client.Backups, req *kringv1.ReadPageRequest,
+) (*kringv1.ReadPageResponse, error) {
+	name, _, isTreeKey := tree.ParseKey(string(bytes.TrimSuffix(req.GetFrom(), []byte{0})))
+	if req.GetLog() || !isTreeKey {
+		return nil, kverr.New(kverr.Forbidden, "an export reads only the pages of collections with this call")
+	}
+	if visible, err := s.includesTree(ctx, name); !visible {
+		return new(kringv1.ReadPageResponse), err
+	}
+	resp, err := b.ReadPage(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	var page kringv1.BackupRecords
+	if err := page.UnmarshalVT(resp.GetRecords()); err != nil {
+		return nil, err
+	}
+	pagePrefix := []byte(name.PagePrefix())
+	page.Records = slices.DeleteFunc(page.Records, func(r *kringv1.BackupRecord) bool {
+		return !bytes.HasPrefix(r.GetKey(), pagePrefix)
+	})
+	records, err := page.MarshalVT()
+	return &kringv1.ReadPageResponse{
+		Records: records, Postponed: resp.GetPostponed(),
+		More: resp.GetMore() && bytes.HasPrefix(resp.GetLastKey(), pagePrefix),
+	}, err
+}
+
+// includes reports whether a stored key is in the scope.
+func (s *prefixScope) includes(ctx context.Context, key []byte) (bool, error) {
+	if tree.HiddenPrefixOf(key) == "" {
+		return bytes.HasPrefix(key, s.prefix), nil
+	}
+	name, _, ok := tree.ParseKey(string(key))
+	if !ok {
+		return false, nil
+	}
+	return s.includesTree(ctx, name)
+}
+
+// includesTree reports whether the anchor of a tree names a key in the scope. A deleted tree is in no scope.
+func (s *prefixScope) includesTree(ctx context.Context, name tree.Name) (bool, error) {
+	if visible, known := s.treeInScope[name]; known {
+		return visible, nil
+	}
+	stored, err := s.client.Get(ctx, []byte(name.AnchorKey()))
+	if err != nil && kverr.CodeOf(err) != kverr.NotFound {
+		return false, err
+	}
+	anchor, ok := tree.ParseAnchor(string(stored.Value))
+	s.treeInScope[name] = ok && bytes.HasPrefix([]byte(anchor.Key), s.prefix)
+	return s.treeInScope[name], nil
+}
