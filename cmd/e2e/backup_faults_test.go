@@ -54,7 +54,7 @@ func TestBackupCommandsUnderFaults(t *testing.T) {
 		}
 		o.fails(t, "has damaged backups", "backup", "verify", dir)
 		o.fails(t, "has written no keys", "restore", dir, "--to-prefix", "old/")
-		require.Empty(t, o.ok(t, "export", "old/"))
+		require.Empty(t, o.ok(t, "ls", "old/"))
 	})
 }
 

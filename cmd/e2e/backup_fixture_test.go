@@ -202,6 +202,9 @@ func (o *operated) requireChains(t *testing.T, prefix string, least [chainCount]
 		for line := range strings.Lines(o.ok(t, "export", begin)) {
 			var k api.Key
 			require.NoError(t, json.Unmarshal([]byte(line), &k))
+			if k.Key == "" { // the summary of an export without keys
+				break
+			}
 			require.Equal(t, fmt.Sprintf("%s%09d}%c", begin, keys/2, 'a'+keys%2), k.Key)
 			keys++
 		}

@@ -76,7 +76,7 @@ func rehearse(t *testing.T, o *operated, dir string) {
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%.2000s", out)
 	require.Contains(t, string(out), "keys written: 10000")
-	require.Empty(t, o.ok(t, "export", "old/"))
+	require.Empty(t, o.ok(t, "ls", "old/"))
 
 	// In a terminal, the lines after a refused restore run too.
 	o.ok(t, "put", "old/users/own", "1")

@@ -226,10 +226,8 @@ func importAndExport(t *testing.T, d *devRun) {
 	_, code := d.kring(t, nil, importing...)
 	require.Equal(t, exit.Failed, code)
 	require.Equal(t, "7000", strings.TrimSpace(d.ok(t, "ls", "users/", "--count")), "all before the bad line")
-	require.FileExists(t, table+".progress")
 	write(row)
 	d.ok(t, importing...)
-	require.NoFileExists(t, table+".progress")
 	require.Equal(t, "name 9999", d.ok(t, "get", "users/u09999"))
 
 	exported := d.ok(t, "export", "users/")

@@ -157,12 +157,11 @@ func importNoTornKey(t *testing.T, i *importing) {
 				url := strings.Replace(s.interfere(t, test.command, times, test.write...), "//", "//"+user, 1)
 				return i.expect(t, code, url, "--skip-unfit")
 			}
-			run(exit.OK, 3)
+			requireContains(t, run(exit.Failed, 3), "clients have written to the source")
 			requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 			requireContains(t, run(exit.Failed, 1000), fmt.Sprintf("cannot be read: key %q", test.key), "the copy lacks 1 key")
 			require.Zero(t, i.database(t, 0).Exists(t.Context(), test.key).Val())
 			require.EqualValues(t, 1100, i.database(t, 0).SCard(t.Context(), "set").Val())
-			require.Empty(t, i.progressFiles(t))
 		}
 	}
 	rotate := []any{"lmove", "list", "list", "left", "right"}

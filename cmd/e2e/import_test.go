@@ -147,13 +147,6 @@ func (i *importing) database(t *testing.T, n int) *redis.Client {
 	return redisClient(t, i.redis[0], 2, n)
 }
 
-func (i *importing) progressFiles(t *testing.T) []string {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(i.dir, "*.progress"))
-	require.NoError(t, err)
-	return files
-}
-
 func requireContains(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
@@ -176,7 +169,7 @@ func TestImportFromRedis(t *testing.T) {
 		{"Protected", importProtected},
 		{"Rate", importAtRate},
 		{"Refused", importRefused},
-		{"Resumes", importResumesAfterCollection},
+		{"Repeated", importAgainAfterChanges},
 		{"KeysChange", importWhileKeysChange},
 		{"SourceRestarts", importWhileSourceRestarts},
 		{"Cluster", importFromCluster},
@@ -321,6 +314,14 @@ func importProtected(t *testing.T, i *importing) {
 	i.expect(t, exit.OK, s.url(), "--compare")
 	i.env = nil
 	refused("REDISCLI_AUTH", s.url())
+
+	t.Log("a user without a password")
+	send(t, s, "acl setuser mover nopass")
+	i.expect(t, exit.OK, "redis://mover@"+s.address, "--compare")
+
+	t.Log("a server that repeats the arguments of unknown commands")
+	old := startSource(t, "--rename-command", "auth", "", "--rename-command", "hello", "")
+	refused("unknown command", "redis://:secret@"+old.address)
 }
 
 func importAtRate(t *testing.T, i *importing) {
@@ -348,8 +349,8 @@ func importRefused(t *testing.T, i *importing) {
 	require.Contains(t, out.String(), "kring: answered 403")
 }
 
-// importResumesAfterCollection: one answer of SCAN has all keys, so its cursor cannot say which of them are stored.
-func importResumesAfterCollection(t *testing.T, i *importing) {
+// importAgainAfterChanges: between the two runs, the cluster loses the stored keys, and the source changes them.
+func importAgainAfterChanges(t *testing.T, i *importing) {
 	s := startSource(t)
 	sendEach(t, s, 3*3000, func(n int) string { return fmt.Sprintf("rpush %d %0100d", n%3, n) })
 	const beginning = len(`{"key":"0"`)
@@ -358,18 +359,12 @@ func importResumesAfterCollection(t *testing.T, i *importing) {
 		if first == nil {
 			first = batch[:beginning]
 		}
-		if bytes.HasPrefix(batch, first) {
-			return true
-		}
-		await.Until(t, "the progress file", func() bool { return len(i.progressFiles(t)) > 0 })
-		return false
+		return bytes.HasPrefix(batch, first)
 	}, s.url())
 	require.True(t, killed)
-	out, _ := i.interrupt(t, func(batch []byte) bool {
-		require.False(t, bytes.Contains(batch, first), "the complete list is sent again")
-		return true
-	}, s.url())
-	requireContains(t, out, "continuing after 1 ", "\n2 keys")
+	send(t, i.database(t, 0), "flushall")
+	send(t, s, "lpop 0", "lpop 1", "lpop 2")
+	requireContains(t, i.expect(t, exit.OK, s.url()), "\n3 keys")
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 }
 
@@ -388,7 +383,7 @@ func importWhileKeysChange(t *testing.T, i *importing) {
 			}
 		}
 	})
-	requireContains(t, i.expect(t, exit.OK, "redis://"+address), "may have changed")
+	requireContains(t, i.expect(t, exit.Failed, "redis://"+address), "clients have written to the source")
 	require.Equal(t, []string{"a", "b", "stays"}, slices.Sorted(maps.Keys(contents(t, i.database(t, 0)))))
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 }
@@ -495,7 +490,7 @@ func TestImportThroughFaults(t *testing.T) {
 			})
 			return false
 		}
-		return !first("the command is killed", sent > n*3/4 && len(i.progressFiles(t)) > 0)
+		return !first("the command is killed", sent > n*3/4)
 	}
 	var out string
 	began := time.Now()
@@ -504,7 +499,6 @@ func TestImportThroughFaults(t *testing.T) {
 	}
 	t.Logf("after %s, with at most %d MiB:\n%s", time.Since(began), i.peakMiB, out)
 	require.Len(t, done, 4)
-	require.Contains(t, out, "continuing after")
 	require.Less(t, i.peakMiB, 256)
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 	requireContains(t, i.expect(t, exit.OK, s.url(), "--compare"), fmt.Sprintf("are equal: %d keys", s.DBSize(t.Context()).Val()))

@@ -60,7 +60,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 		require.Equal(t, "value", strings.TrimSpace(run("ls", "--reverse", "--limit", "1")))
 		require.Equal(t, "3\n", run("ls", "--count"))
 		for _, prefix := range append(tree.HiddenPrefixes[:], ".", ".redis/") {
-			require.Empty(t, run("ls", prefix)+run("export", prefix))
+			require.Equal(t, `{"complete":true,"keys":0}`+"\n", run("ls", prefix)+run("export", prefix))
 			require.Equal(t, "0\n", run("ls", "--count", prefix))
 			require.Regexp(t, `\n0 B +0% +0 +\(total\)`, run("du", prefix))
 		}

@@ -221,9 +221,9 @@ func TestCompletionWithoutAGateway(t *testing.T) {
 }
 
 func TestPatternsAreExplained(t *testing.T) {
-	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, clitest.WithIdleLogs(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, `{"complete":true,"keys":0}`)
-	})
+	}))
 	_, _, errs := kring("export", "users/*", "--addr", address)
 	require.Contains(t, errs, "not a pattern: leave out the *")
 	_, _, errs = kring("token", "create", "shop", "--write", "users/*", "--addr", address, "--timeout", "10ms")

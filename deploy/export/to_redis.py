@@ -39,11 +39,18 @@ def copy_stream(kring: redis.Redis, target: redis.Redis, key: bytes) -> None:
             after = b"(" + p["message_id"]
 
 
+if len(sys.argv) != 3:
+    sys.exit(__doc__)
+if any("db" in redis.connection.parse_url(url) for url in sys.argv[1:]):  # it would replace each db below
+    sys.exit("the script copies all databases: leave the number out of both addresses")
+if redis.Redis.from_url(sys.argv[2]).info("keyspace"):
+    sys.exit("the target has keys, which the copy could replace: name an empty server as the second address")
+
 for db in range(16):
     kring, target = (redis.Redis.from_url(url, db=db) for url in sys.argv[1:])
     for key in kring.scan_iter(count=500):
         kind, expires = kring.type(key), kring.execute_command("PEXPIRETIME", key)
-        target.delete(key)
+        target.delete(key)  # a scan may return a key twice
         if kind == b"string" and (value := kring.get(key)) is not None:
             target.set(key, value)
         elif kind == b"hash":

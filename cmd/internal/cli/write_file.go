@@ -16,18 +16,18 @@ import (
 var openFilePattern = regexp.MustCompile(`^/(dev|proc/[^/]+)/fd/|^/dev/std(out|err)$`)
 
 // WriteFile writes to stdout if path is "" or "-", replaces a regular file once the new one is complete, and writes into
-// anything else, such as a pipe or a device.
+// anything else, such as a pipe or a device. Only its owner can read a new file.
 func WriteFile(ctx context.Context, path string, stdout io.Writer, write func(io.Writer) error) error {
 	if path != "" && path != "-" && path != "/dev/stdout" {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return durable.ReplaceFile(path, 0o644, write)
+			return durable.ReplaceFile(path, 0o600, write)
 		}
 		if err != nil {
 			return err
 		}
 		if info.Mode().IsRegular() && !openFilePattern.MatchString(path) {
-			return durable.ReplaceFile(path, info.Mode().Perm(), write)
+			return durable.ReplaceFile(path, 0o600, write)
 		}
 	}
 	return PrintInterruptibly(ctx, func() error {

@@ -1,7 +1,6 @@
 package records
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -76,9 +75,11 @@ func (e *consulExport) readKey() (Record, bool, error) {
 		return Record{}, false, fmt.Errorf("%s is in another namespace than the keys before it: export each namespace alone, "+
 			"and import it with a --prefix of its own", KeyName(name))
 	}
-	// Consul writes the escape of U+FFFD for a byte that is not UTF-8, and writes a real U+FFFD as it is.
-	if strings.Count(name, "\ufffd") > bytes.Count(k.Key, []byte("\ufffd")) {
-		return Record{}, false, e.OnOmission(Omission{What: KeyName(name), Why: "the export has replaced bytes of its name that are not UTF-8"})
+	// Consul writes U+FFFD for a byte that is not UTF-8. Whether it uses an escape depends on its release of Go, so
+	// such a name cannot be told from one that really has this character.
+	if strings.ContainsRune(name, utf8.RuneError) {
+		const why = "its name has U+FFFD, with which the export replaces bytes that are not UTF-8"
+		return Record{}, false, e.OnOmission(Omission{What: KeyName(name), Why: why})
 	}
 	p, temporary := Put{Key: []byte(name), Value: value}, ""
 	if k.Session != "" {

@@ -10,17 +10,17 @@ import (
 	"github.com/kringdb/kring/internal/jsontext"
 )
 
-// appendKey appends the member for a key.
-func appendKey(to, key []byte) []byte {
+// AppendKey appends the member for a key.
+func AppendKey(to, key []byte) []byte {
 	if !utf8.Valid(key) {
 		return appendBase64(append(to, `"key_base64":`...), key)
 	}
 	return jsontext.AppendString(append(to, `"key":`...), key)
 }
 
-// appendValue appends the member for a value. It uses base64 for text that is mostly control characters: gateways limit
+// AppendValue appends the member for a value. It uses base64 for text that is mostly control characters: gateways limit
 // the length of a line, and each of these characters takes six bytes as JSON text.
-func appendValue(to, value []byte) []byte {
+func AppendValue(to, value []byte) []byte {
 	begin, most := len(to), 64+len(value)/3*4
 	if utf8.Valid(value) {
 		to = slices.Grow(to, len(value)+16)

@@ -70,7 +70,8 @@ func TestExportsAreRecognized(t *testing.T) {
 		},
 		consulList: {`{"key":"a","value":"one","meta":{"consul-flags":"7"},"ttl":"none"}`, `{"key":"b/","value":"","ttl":"none"}`, `temporary key "c": a session holds it`},
 		`[{"key":"a\ufffd","flags":0,"value":""},{"key":"` + "\ufffd" + `","flags":0,"value":""}]`: {
-			"unfit key \"a\ufffd\": the export has replaced bytes of its name that are not UTF-8", "{\"key\":\"\ufffd\",\"value\":\"\",\"ttl\":\"none\"}",
+			"unfit key \"a\ufffd\": its name has U+FFFD, with which the export replaces bytes that are not UTF-8",
+			"unfit key \"\ufffd\": its name has U+FFFD, with which the export replaces bytes that are not UTF-8",
 		},
 	} {
 		for _, from := range []io.Reader{strings.NewReader(file), iotest.OneByteReader(strings.NewReader(file))} {

@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records/cells"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/jsontext"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // maxLineBytes is the longest line of JSON, in which an escape such as \u0000 counts as one byte: the largest value in
@@ -23,11 +25,11 @@ const maxLineBytes = cells.MaxCellBytes/3*4 + 256<<10
 // ndjsonReader reads one JSON object from each line.
 type ndjsonReader struct {
 	*Options
-	wholeLine        bool // the value is the line
-	source           *bufio.Reader
-	longLine         []byte // holds a line that is longer than the buffer
-	line             int
-	keysSinceSummary uint64
+	wholeLine bool // the value is the line
+	source    *bufio.Reader
+	longLine  []byte // holds a line that is longer than the buffer
+	line      int
+	listing   listingCheck
 }
 
 func newNDJSONReader(from *bufio.Reader, o *Options, crEndsRow bool) *ndjsonReader {
@@ -78,6 +80,9 @@ func (n *ndjsonReader) readLine() ([]byte, error) {
 func (n *ndjsonReader) next() (Record, error) {
 	for {
 		text, err := n.readLine()
+		if errors.Is(err, io.EOF) {
+			return Record{}, cmp.Or(n.listing.checkEnd(), err)
+		}
 		if err != nil {
 			return Record{}, err
 		}
@@ -92,7 +97,6 @@ func (n *ndjsonReader) next() (Record, error) {
 		if errors.Is(err, errSummary) {
 			continue
 		}
-		n.keysSinceSummary++
 		return r, err
 	}
 }
@@ -100,18 +104,6 @@ func (n *ndjsonReader) next() (Record, error) {
 // errorf returns an error that names the line.
 func (n *ndjsonReader) errorf(format string, args ...any) error {
 	return fmt.Errorf("line %d "+format, append([]any{n.line}, args...)...)
-}
-
-// errSummary is the error of a line that only says that the lines before it are complete.
-var errSummary = errors.New("a summary")
-
-// checkSummary checks the last line of a listing against the lines before it.
-func (n *ndjsonReader) checkSummary(keys []byte) error {
-	if before := fmt.Sprint(n.keysSinceSummary); before != string(keys) {
-		return n.errorf("says that %s keys stand above it, and there are %s: the file is not complete", displayText(string(keys)), before)
-	}
-	n.keysSinceSummary = 0
-	return errSummary
 }
 
 const exampleLine = `{"key":"a","value":"1"}`
@@ -140,7 +132,7 @@ const (
 	fieldError // marks a listing that is not complete
 	fieldMetaBase64
 	fieldComplete // appears in the last line of a listing with a summary
-	fieldKeys     // appears in the same line
+	fieldKeys     // appears in the same line, and in the first and the last line of an export
 	fieldCount
 )
 
@@ -181,6 +173,15 @@ type parsedLine struct {
 	needsRewrite bool   // the gateway would not take the line as it is
 }
 
+// permanentEnd ends the line of a key to which no default TTL applies.
+const permanentEnd = `,"ttl":"` + api.NoTTL + "\"}\n"
+
+// isPermanentKey reports whether the line describes a stored key that never expires. Exports and listings give each key
+// its size, and omit expires. A line that a user has written gets the default TTL of its prefix, as a put does.
+func (o *parsedLine) isPermanentKey() bool {
+	return o.fields[fieldBytes] != nil && o.fields[fieldExpires] == nil && o.fields[fieldTTL] == nil
+}
+
 func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 	if !utf8.Valid(text) {
 		return Record{}, n.errEncoding(n.line)
@@ -214,15 +215,22 @@ func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 		return Record{}, err
 	}
 	r := Record{Line: n.line, KeyHash: hashKey(key)}
+	isPart := string(o.fields[fieldContentType]) == `"`+tree.PartType+`"`
+	if err := n.listing.addRecord(n.line, o.fields[fieldKeys], isPart); err != nil {
+		return Record{}, err
+	}
 	switch {
 	case n.wholeLine:
-		r.Text = appendKey(append(make([]byte, 0, len(text)+len(key)+64), '{'), key)
+		r.Text = AppendKey(append(make([]byte, 0, len(text)+len(key)+64), '{'), key)
 		r.Text = append(append(r.Text, `,"content_type":"application/json","value":`...), text...)
 		r.Text = append(r.Text, "}\n"...)
 	case o.needsRewrite:
 		r.Text, err = n.rewriteLine(&o, key, len(text))
 	default:
-		r.Text = append(append(make([]byte, 0, len(text)+1), text...), '\n')
+		r.Text = append(append(make([]byte, 0, len(text)+len(permanentEnd)), text...), '\n')
+	}
+	if err == nil && o.isPermanentKey() {
+		r.Text = append(r.Text[:len(r.Text)-len("}\n")], permanentEnd...)
 	}
 	return r, err
 }
@@ -233,9 +241,11 @@ func (n *ndjsonReader) check(o *parsedLine) error {
 	op := string(f[fieldOp])
 	switch {
 	case f[fieldComplete] != nil && f[fieldKey] == nil && f[fieldKeyBase64] == nil:
-		return n.checkSummary(f[fieldKeys])
+		return cmp.Or(n.listing.addSummary(n.line, f[fieldKeys]), errSummary)
 	case f[fieldError] != nil:
 		return n.errorf("says that this listing is not complete (%s): make it again, for example with kring export", displayText(string(f[fieldError])))
+	case op == `"delete"` && n.listing.isOpen() && f[fieldIfVersion] == nil && f[fieldVersion] == nil:
+		return nil // the export has listed a key that was deleted before its moment
 	case op != "" && op != `"put"` && op != `""`, f[fieldIfVersion] != nil, string(f[fieldIfAbsent]) == "true", string(f[fieldIfExists]) == "true":
 		return n.errorf("has an op or a condition: import only stores values; send such lines to POST %s", api.BatchPath)
 	case exportFields[string(o.unknownField)] != "":
@@ -302,7 +312,7 @@ func (n *ndjsonReader) key(o *parsedLine) ([]byte, error) {
 
 // rewriteLine replaces the key and a long value in a line. The other fields keep their text.
 func (n *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte, error) {
-	text := appendKey(append(make([]byte, 0, size+len(n.Prefix)+64), '{'), key)
+	text := AppendKey(append(make([]byte, 0, size+len(n.Prefix)+64), '{'), key)
 	for f := fieldValue; f < fieldCount; f++ {
 		value := o.fields[f]
 		if value == nil {
@@ -314,7 +324,7 @@ func (n *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte,
 			if err != nil {
 				return nil, n.errorf("%w: correct the value", err)
 			}
-			text = appendValue(text, decoded)
+			text = AppendValue(text, decoded)
 			continue
 		}
 		text = append(append(append(append(text, '"'), fieldNames[f]...), `":`...), value...)
@@ -333,7 +343,9 @@ func (n *ndjsonReader) invalidLineError(text []byte) error {
 		why = errors.New("it begins with " + displayText(string(text[:min(len(text), 10)])))
 	}
 	err := n.errorf("is not a JSON object such as %s: %w", exampleLine, why)
-	if n.line == 1 && n.Format == Auto {
+	if n.listing.isOpen() {
+		err = fmt.Errorf("%w. The export has failed or was cut: export the keys again", err)
+	} else if n.line == 1 && n.Format == Auto {
 		err = fmt.Errorf("%w. If the file is a table, use --format csv", err)
 	}
 	return err

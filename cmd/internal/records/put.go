@@ -20,7 +20,7 @@ type Put struct {
 // Record returns the record that stores the key.
 func (p *Put) Record() Record {
 	text := make([]byte, 0, len(p.Key)+len(p.Value)+len(p.ContentType)+80)
-	text = appendValue(append(appendKey(append(text, '{'), p.Key), ','), p.Value)
+	text = AppendValue(append(AppendKey(append(text, '{'), p.Key), ','), p.Value)
 	if p.ContentType != "" {
 		text = jsontext.AppendString(append(text, `,"content_type":`...), p.ContentType)
 	}

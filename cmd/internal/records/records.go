@@ -58,14 +58,16 @@ type File struct {
 	Description []string
 	// IsExport says that the file is an export of another database.
 	IsExport bool
-	// Empty says that the file has no text.
-	Empty bool
 
-	next func() (Record, error)
+	next       func() (Record, error)
+	uniqueKeys uniqueKeys
 }
 
 // Next returns the next record, or io.EOF after the last. Errors name the line.
 func (f *File) Next() (Record, error) { return f.next() }
+
+// Close removes the temporary files that a large table needs. It does not close the reader.
+func (f *File) Close() error { return f.uniqueKeys.overflow.Close() }
 
 // bufferBytes is the size of the buffer in which the beginning of a file is looked at.
 const bufferBytes = 64 << 10
@@ -87,11 +89,14 @@ func Open(r io.Reader, o Options) (*File, error) {
 	}
 	f := &File{Description: []string{"encoding: " + encoding}}
 	if len(first) == 0 {
-		if o.Format == Etcd || o.Format == Consul {
+		switch o.Format {
+		case Etcd, Consul:
 			return nil, errors.New("the file is empty, so its export has failed: export the keys again")
+		case Auto:
+			return nil, errors.New("the file is empty, so its export may have failed: export the keys again. " +
+				"If there are none, give --format ndjson")
 		}
 		o.Notice("the file is empty: if it should have keys, export them again")
-		f.Empty = true
 		f.next = func() (Record, error) { return Record{}, io.EOF }
 		return f, nil
 	}
@@ -110,6 +115,9 @@ func Open(r io.Reader, o Options) (*File, error) {
 	}
 	f.Description = append(f.Description, "format: JSON, one object on each line")
 	f.next = newNDJSONReader(from, &o, crEndsRow).next
+	if o.Key != "key" { // the lines are the rows of a table, and no sequence of changes
+		f.next = f.uniqueKeys.check(f.next)
+	}
 	return f, nil
 }
 

@@ -20,7 +20,13 @@ type tableReader struct {
 	header                 []string
 	jsonNames              [][]byte // the names of the columns, as JSON
 	keyColumn, valueColumn int      // valueColumn is -1 for whole rows
-	warnedRepeatedHeader   bool
+
+	// These let checkRow recognize the rows that are no records.
+	headerNames         [][]byte // as in the file, in lower case and sorted
+	namedColumns, width int      // width ends with the last column that has a name
+	quotedHeader        bool
+	hasRecords          bool
+	afterGap            bool // a blank row separates the current row from the last record
 }
 
 // openTable finds out how the table is written, and reads up to its header.
@@ -50,9 +56,10 @@ func (f *File) openTable(from io.Reader, o *Options, crEndsRow bool) error {
 	} else if err := t.nameColumns(); err != nil {
 		return err
 	}
+	t.rememberHeader(l)
 	f.describe(l, t)
 	t.warnOfUnstored(l)
-	f.next = t.next
+	f.next = f.uniqueKeys.check(t.next)
 	return nil
 }
 
@@ -179,7 +186,7 @@ func (t *tableReader) next() (Record, error) {
 		if err := t.rows.Read(); err != nil {
 			return Record{}, explainCellError(err)
 		}
-		blank := true
+		filled := 0
 		for i := range t.rows.Len() {
 			cell := t.rows.Cell(i)
 			if !utf8.Valid(cell) {
@@ -189,27 +196,20 @@ func (t *tableReader) next() (Record, error) {
 				return Record{}, fmt.Errorf("line %d has %d fields, but there are %d columns: put a value that contains the separator in quotation marks",
 					t.rows.Line(), t.rows.Len(), len(t.header))
 			}
-			blank = blank && isBlank(cell)
+			if !isBlank(cell) {
+				filled++
+			}
 		}
-		if !blank {
-			t.warnIfRepeatedHeader()
-			return t.record()
+		if filled == 0 {
+			t.afterGap = t.hasRecords
+			continue
 		}
-	}
-}
-
-// warnIfRepeatedHeader says that a record is the same as the header. Usually, several tables were joined.
-func (t *tableReader) warnIfRepeatedHeader() {
-	if t.warnedRepeatedHeader || string(t.rows.Cell(t.keyColumn)) != t.header[t.keyColumn] || t.rows.Len() < 2 {
-		return
-	}
-	for i, name := range t.header {
-		if string(t.rows.Cell(i)) != name {
-			return
+		if err := t.checkRow(filled); err != nil {
+			return Record{}, err
 		}
+		t.hasRecords, t.afterGap = true, false
+		return t.record()
 	}
-	t.warnedRepeatedHeader = true
-	t.Notice(fmt.Sprintf("line %d repeats the header, and is stored like any other row", t.rows.Line()))
 }
 
 func isBlank(cell []byte) bool { return len(bytes.TrimSpace(cell)) == 0 }
@@ -220,9 +220,6 @@ func (t *tableReader) record() (Record, error) {
 	if len(cell) == 0 {
 		return Record{}, fmt.Errorf("line %d has no key: column %s is empty", t.rows.Line(), displayText(t.header[t.keyColumn]))
 	}
-	if t.rows.Len() == 1 && bytes.HasPrefix(cell, []byte("```")) {
-		return Record{}, fmt.Errorf("line %d is the end of a block of text in a web page or document: remove it", t.rows.Line())
-	}
 	key := cell
 	if t.Prefix != "" {
 		key = append([]byte(t.Prefix), cell...)
@@ -230,11 +227,11 @@ func (t *tableReader) record() (Record, error) {
 	r := Record{Line: t.rows.Line(), KeyHash: hashKey(key)}
 	if t.valueColumn >= 0 {
 		value := t.rows.Cell(t.valueColumn)
-		r.Text = append(appendKey(append(make([]byte, 0, len(key)+len(value)+32), '{'), key), ',')
-		r.Text = append(appendValue(r.Text, value), "}\n"...)
+		r.Text = append(AppendKey(append(make([]byte, 0, len(key)+len(value)+32), '{'), key), ',')
+		r.Text = append(AppendValue(r.Text, value), "}\n"...)
 		return r, nil
 	}
-	r.Text = append(appendKey(append(make([]byte, 0, 512), '{'), key), `,"value":{`...)
+	r.Text = append(AppendKey(append(make([]byte, 0, 512), '{'), key), `,"value":{`...)
 	begin := len(r.Text)
 	for i, name := range t.jsonNames {
 		cell := t.rows.Cell(i)

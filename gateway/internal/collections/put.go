@@ -30,7 +30,7 @@ var (
 	errInvalidPart = kverr.New(kverr.BadRequest, "the value is no part of a Redis collection: copy the lines of kring export unchanged")
 	// errPartOutOfOrder is temporary, because a batch continues after a line that has failed.
 	errPartOutOfOrder = kverr.New(kverr.Unavailable, "this part of a Redis collection lacks the parts before it, or they are more than an hour old: "+
-		"send all of them again in their order; for kring import, delete FILE.progress")
+		"send all of them again in their order, or run kring import again")
 )
 
 // Put is client.Put. It also takes the parts of a tree, in their order. A part may be repeated. Only the last one changes the key,

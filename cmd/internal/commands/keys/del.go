@@ -79,7 +79,7 @@ func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
 		shown.keysOnly = true
 		deleted, err := c.DeletePrefix(ctx, prefix, func(deleted uint64) {
 			stalled.Reset(f.client.Timeout)
-			shown.add(deleted-shown.keys, 0)
+			shown.add(int64(deleted)-shown.keys, 0)
 		})
 		shown.Erase()
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/records/cells"
+	"github.com/kringdb/kring/cmd/internal/records/exporter"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/cmd/internal/records/redis"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -32,8 +32,8 @@ FILE has one of four formats, which import recognizes by their beginnings:
 
 URL is redis://[USER@]HOST[:PORT][/DATABASE], or rediss:// for TLS. It names a Redis or Valkey server, or any node of a Redis
 Cluster. Without DATABASE, import copies all databases. Put the password into REDISCLI_AUTH, or write USER:PASSWORD. The
-import only reads the source, and takes no snapshot: stop the writers for an exact copy. If a key changes during each reading,
-import names it and exits with 1. --match selects the keys of one application in a shared Redis.
+import only reads the source, and takes no snapshot: if clients write to it meanwhile, import stores what it has read
+and exits with 1. --match selects the keys of one application in a shared Redis.
 
 If data of Redis, etcd or Consul does not fit into the cluster, import names it and stores nothing. From a pipe, it stores
 the keys before it. --skip-unfit stores all that fits. Import always skips keys with a lease, and Consul's locks.
@@ -48,11 +48,11 @@ would be stored, with the separator, encoding and header that import has found. 
 Text is UTF-8 or, with a byte-order mark, UTF-16. For other files, name the --encoding. A value has at most %d MiB, or
 the limit of the cluster. A row of a table has at most %d MiB and %d cells.
 
-Records for one key take effect in their order, and the summary counts the replaced ones.
-The import waits while nodes fail. It stops at the first record that
-cannot be read or stored, and names its line. After an interruption, run the same command again: it continues where
-FILE.progress says, unless FILE, the options or the cluster have changed. For Redis, that file is redis-HOST-PORT.progress
-in the working directory.`,
+The import waits while nodes fail. It stops at the first record that cannot be read or stored, and names its line. That
+includes a ruler, a footer, a repeated header, a cut row, a second row with the same key and another value, and the
+end of an export that has failed. In NDJSON without --key, lines for one key take effect in their order.
+
+After an error or an interruption, run the same command again: it stores all records again.`,
 	maxValueBytes>>20, cells.MaxRowBytes>>20, cells.MaxCells)
 
 const importExamples = `  kring import all.ndjson
@@ -152,26 +152,25 @@ func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clien
 
 func (f *importFlags) newImport(c *rest.Client) *importer.Import {
 	return &importer.Import{
-		Options: f.Options, Fingerprint: f.fingerprint(), SkipUnfit: f.skipUnfit,
+		Options: f.Options, SkipUnfit: f.skipUnfit,
 		Target:   &importer.Target{Client: c, Timeout: f.Timeout, Notice: f.Notice, Optional: f.dryRun},
 		NewMeter: func(name string, size int64) importer.Meter { return f.report.newMeter(name, size) },
 	}
-}
-
-// fingerprint returns the options on which the number of a record depends.
-func (f *importFlags) fingerprint() string {
-	return strings.Join([]string{
-		f.Format, f.Encoding, f.Prefix, f.Key, f.Value, fmt.Sprint(f.WholeRow), strings.Join(f.Addresses, ","),
-		f.columns, fmt.Sprint(f.HeaderLine), f.Separator, f.Quotes,
-	}, "\n")
 }
 
 // newComparison returns the comparison of an import's source with the cluster.
 func (f *importFlags) newComparison(i *importer.Import) *importer.Comparison {
 	exportAll := func(ctx context.Context, prefixes []string, w io.Writer) (err error) {
 		meter := f.report.newMeter("cluster", 0)
+		addLine := func(line []byte) error {
+			if !rest.IsNonFinalPart(line) {
+				meter.Add(1, 0)
+			}
+			_, err := w.Write(line)
+			return err
+		}
 		for n := 0; n < len(prefixes) && err == nil; n++ {
-			err = export(ctx, i.Target.Client, f.Timeout, []byte(prefixes[n]), w, meter.keyProgress)
+			err = exporter.List(ctx, i.Target.Client, f.Timeout, []byte(prefixes[n]), addLine)
 		}
 		meter.End(err)
 		return err

@@ -54,7 +54,7 @@ func TestImportChecksAnExportFirst(t *testing.T) {
 // TestEmptyFileProvesNothing: an export that fails leaves an empty file.
 func TestEmptyFileProvesNothing(t *testing.T) {
 	address, path := (&fakeStore{cluster: "c1"}).start(t), clitest.File(t, "etcd.json", "")
-	for _, flags := range [][]string{{"--compare"}, {"--format", "etcd"}, {"--format", "consul", "--dry-run"}} {
+	for _, flags := range [][]string{{}, {"--compare"}, {"--format", "etcd"}, {"--format", "consul", "--dry-run"}} {
 		code, _, errs := kring(append([]string{"import", path, "--addr", address}, flags...)...)
 		require.NotEqual(t, exit.OK, code, flags)
 		require.Contains(t, errs, "the file is empty")
@@ -68,7 +68,7 @@ func TestImportSaysThatAFileHasNoRate(t *testing.T) {
 	require.Contains(t, errs, "this import has no limit")
 }
 
-func TestImportOfAnExportResumes(t *testing.T) {
+func TestImportOfAnExportIsRepeated(t *testing.T) {
 	const all = importer.MaxRequestRecords + 10
 	path := clitest.File(t, "etcd.json", etcdExport(all, leasedKey))
 	s := &fakeStore{cluster: "c1", fail: func(request int, _ *api.BatchLine) *api.BatchAnswer {
@@ -83,6 +83,5 @@ func TestImportOfAnExportResumes(t *testing.T) {
 	require.Contains(t, errs, fmt.Sprintf(`key "%d": no`, importer.MaxRequestRecords))
 	code, _, errs = kring("import", path, "--addr", address)
 	require.Equal(t, exit.OK, code, errs)
-	require.Len(t, s.lines, all)
 	require.Len(t, s.values, all)
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -80,8 +79,6 @@ func (f *importFlags) runRedis(cmd *cobra.Command, url string) error {
 	}
 	return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 		i := f.newImport(c)
-		// No other option changes what is stored, so the import also resumes at another gateway.
-		i.Fingerprint = strings.Join(append([]string{f.Prefix}, f.match...), "\x00")
 		switch {
 		case f.dryRun:
 			return i.PreviewRedis(ctx, source, f.report.printLine)

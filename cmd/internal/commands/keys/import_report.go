@@ -57,7 +57,7 @@ func (r *importReport) newMeter(name string, size int64) importMeter {
 func (m importMeter) Add(keys uint64, bytes int64) {
 	m.report.mu.Lock()
 	defer m.report.mu.Unlock()
-	m.add(keys, bytes)
+	m.add(int64(keys), bytes)
 }
 
 func (m importMeter) End(err error) {

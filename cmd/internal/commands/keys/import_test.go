@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -34,7 +35,6 @@ type fakeStore struct {
 	values  map[string]string // JSON texts
 	fail    func(request int, line *api.BatchLine) *api.BatchAnswer
 	batches int
-	starts  int // requests for the cluster's ID that fail, because the gateway starts
 }
 
 func (s *fakeStore) start(t *testing.T) string {
@@ -51,12 +51,6 @@ func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	if r.URL.Path == api.ClusterPath {
 		w.Header().Set("Content-Type", "application/json")
-		if s.starts > 0 {
-			s.starts--
-			w.WriteHeader(http.StatusServiceUnavailable)
-			_, _ = io.WriteString(w, `{"code":"unavailable","retryable":true}`) // the client sees it
-			return
-		}
 		fmt.Fprintf(w, `{"cluster_id":%q}`, s.cluster)
 		return
 	}
@@ -88,7 +82,11 @@ func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // TestImportKeepsTheOrderOfAKey: records that fail for the moment are sent again, and never put an old value over a new
 // one.
 func TestImportKeepsTheOrderOfAKey(t *testing.T) {
-	path := clitest.File(t, "changes.csv", "key,value\nk,1\nx,1\nk,2\nk,3\nx,2\n")
+	var lines strings.Builder
+	for _, change := range strings.Fields("k1 x1 k2 k3 x2") {
+		fmt.Fprintf(&lines, "{\"key\":%q,\"value\":%q}\n", change[:1], change[1:])
+	}
+	path := clitest.File(t, "changes.ndjson", lines.String())
 	for outcome, arrived := range map[string]string{
 		"none":    "k k x",               // later records have replaced those that failed
 		"unknown": "k x k k x k x k k x", // all again, because the first ones may take effect late
@@ -104,7 +102,7 @@ func TestImportKeepsTheOrderOfAKey(t *testing.T) {
 		require.Equal(t, map[string]string{"k": `"3"`, "x": `"2"`}, s.values)
 		require.Equal(t, strings.Fields(arrived), s.lines, outcome)
 		require.Contains(t, errs, "2 keys")
-		require.Contains(t, errs, "3 of 5 records have replaced earlier ones with the same key, the first in line 4")
+		require.Contains(t, errs, "3 of 5 records have replaced earlier ones with the same key, the first in line 3")
 	}
 }
 
@@ -126,9 +124,8 @@ func TestImportStopsAtARefusedRecord(t *testing.T) {
 	require.Equal(t, map[string]string{"a": `"1"`, "c": `"3"`}, s.values)
 }
 
-// TestRefusedRecordsAreNotStored, although a later record with the same key is.
-// TestImportContinuesInItsClusterOnly: another cluster at the same address gets all records.
-func TestImportContinuesInItsClusterOnly(t *testing.T) {
+// TestRepeatedImportStoresAllRecords, because those of the interrupted run may have been deleted or changed since.
+func TestRepeatedImportStoresAllRecords(t *testing.T) {
 	var text strings.Builder
 	const all = importer.MaxRequestRecords + 10
 	for i := range all {
@@ -143,23 +140,47 @@ func TestImportContinuesInItsClusterOnly(t *testing.T) {
 		return nil
 	}}
 	address := s.start(t)
-	for range 2 {
-		code, _, errs := kring("import", path, "--addr", address)
-		require.Equal(t, exit.Failed, code, errs)
-		s.starts = 1
-	}
-	require.Len(t, s.lines, all-1+4, "the second run begins with the refused record")
-	s.fail, s.lines, s.cluster = nil, nil, "c2"
 	code, _, errs := kring("import", path, "--addr", address)
+	require.Equal(t, exit.Failed, code, errs)
+	s.fail, s.values = nil, map[string]string{}
+	code, _, errs = kring("import", path, "--addr", address)
 	require.Equal(t, exit.OK, code, errs)
-	require.Contains(t, errs, "not of this cluster")
-	require.Len(t, s.lines, all)
-	require.NoFileExists(t, path+".progress")
+	require.Len(t, s.values, all)
 }
 
-// TestImportNeedsNoRoomBesideTheFile: a named pipe cannot be continued, and a place where nothing can be written is no
-// reason to fail.
-func TestImportNeedsNoRoomBesideTheFile(t *testing.T) {
+// TestImportPassesABodyLimit: a proxy refuses no request at the usual limit, and only a few at a lower one.
+func TestImportPassesABodyLimit(t *testing.T) {
+	var text strings.Builder
+	const all = 2500
+	for i := range all {
+		fmt.Fprintf(&text, "%d,%01000d\n", i, i)
+	}
+	path := clitest.File(t, "all.csv", "key,value\n"+text.String())
+	for limit, wantRefusals := range map[int64]int{1_000_000: 0, 200_000: 3, 500: 10} {
+		s := &fakeStore{values: map[string]string{}}
+		var refusals atomic.Int64
+		proxy := clitest.Serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.ContentLength <= limit {
+				s.ServeHTTP(w, r)
+				return
+			}
+			refusals.Add(1)
+			_, _ = io.Copy(io.Discard, r.Body) // the client sees it
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+		})
+		code, _, errs := kring("import", path, "--addr", proxy)
+		require.EqualValues(t, wantRefusals, refusals.Load())
+		if limit < 1000 {
+			require.Equal(t, exit.Failed, code)
+			require.Contains(t, errs, "line 2: the record takes 1023 bytes, and a proxy")
+			continue
+		}
+		require.Equal(t, exit.OK, code, errs)
+		require.Len(t, s.lines, all)
+	}
+}
+
+func TestImportFromANamedPipe(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
 	s := &fakeStore{cluster: "c1"}
@@ -181,13 +202,13 @@ func TestImportDryRun(t *testing.T) {
 	}
 }
 
-// TestExportFiles: a pipe, a device and a link stay what they are, and - is standard output.
+// TestExportFiles: a pipe, a device and a link stay what they are, - is standard output, and a file is private.
 func TestExportFiles(t *testing.T) {
-	const line = `{"key":"a","version":1,"bytes":1,"value":"1"}` + "\n"
-	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
-		_, err := io.WriteString(w, line+`{"complete":true,"keys":1}`+"\n")
+	const line = `{"key":"a","version":1,"bytes":1,"value":"1","keys":1}` + "\n"
+	address, _ := clitest.Gateway(t, clitest.WithIdleLogs(func(w http.ResponseWriter, _ *http.Request) {
+		_, err := io.WriteString(w, strings.Replace(line, `,"keys":1`, "", 1)+`{"complete":true,"keys":1}`+"\n")
 		require.NoError(t, err)
-	})
+	}))
 	dir := t.TempDir()
 	export := func(path string) string {
 		code, out, errs := kring("export", "--addr", address, "--file", path)
@@ -213,14 +234,14 @@ func TestExportFiles(t *testing.T) {
 		text, err := os.ReadFile(target)
 		require.NoError(t, err)
 		require.Equal(t, line, string(text))
-		require.NoError(t, os.Chmod(target, 0o600))
+		info, err := os.Stat(target)
+		require.NoError(t, err)
+		require.Equal(t, os.FileMode(0o600), info.Mode())
+		require.NoError(t, os.Chmod(target, 0o644)) // as earlier releases left it
 	}
 	info, err := os.Lstat(link)
 	require.NoError(t, err)
 	require.NotZero(t, info.Mode()&os.ModeSymlink)
-	info, err = os.Stat(target)
-	require.NoError(t, err)
-	require.Equal(t, os.FileMode(0o600), info.Mode())
 }
 
 // slowReader takes the first part of an export late.
@@ -234,11 +255,11 @@ func (s *slowReader) Write(p []byte) (int, error) {
 // TestExportWaitsForItsReader: a pause of the reader is no silence of the cluster.
 func TestExportWaitsForItsReader(t *testing.T) {
 	slowtest.Mark(t)
-	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, clitest.WithIdleLogs(func(w http.ResponseWriter, _ *http.Request) {
 		line := `{"key":"a","value":"` + strings.Repeat("x", 1000) + `"}` + "\n"
 		_, err := io.WriteString(w, strings.Repeat(line, 400)+`{"complete":true,"keys":400}`+"\n")
 		require.NoError(t, err)
-	})
+	}))
 	pause := make(chan time.Time)
 	go func() {
 		pause <- <-time.After(2500 * time.Millisecond)
@@ -266,5 +287,14 @@ func TestErrorsCannotControlTheTerminal(t *testing.T) {
 func TestShellWord(t *testing.T) {
 	for text, want := range map[string]string{"/a/b-1": "/a/b-1", "it's $(x)": `'it'\''s $(x)'`, "": "''", "a b": "'a b'"} {
 		require.Equal(t, want, wording.ShellWord(text))
+	}
+}
+
+func TestMistypedSourceKeepsItsPassword(t *testing.T) {
+	for _, source := range []string{"redis:/ann:hunter2@host", "reddis://:hunter2@host", "ann:hunter2@host:6379"} {
+		code, _, errs := kring("import", source, "--addr", "http://127.0.0.1:1")
+		require.Equal(t, exit.Usage, code)
+		require.Contains(t, errs, "write redis://")
+		require.NotContains(t, errs, "hunter2")
 	}
 }

@@ -52,14 +52,14 @@ func TestImportEndsAtTheFirstSignal(t *testing.T) {
 // TestPrintingEndsAtTheFirstSignal, although less or another reader of standard output has paused.
 func TestPrintingEndsAtTheFirstSignal(t *testing.T) {
 	long := strings.Repeat("a", 1<<20) // more than a pipe holds
-	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
+	address, _ := clitest.Gateway(t, clitest.WithIdleLogs(func(w http.ResponseWriter, r *http.Request) {
 		text := `{"key":"a","value":"` + long + `"}` + "\n"
 		if r.Header.Get("Accept") == "application/json" {
 			w.Header().Set("Content-Type", "application/json")
 			text = `{"keys":[{"key":"` + long + `"}]}`
 		}
 		_, _ = io.WriteString(w, text) // the command ends before it has read all
-	})
+	}))
 	for _, args := range []string{"get a", "ls", "export"} {
 		cmd := child(t, args+" --addr "+address)
 		stdout, err := cmd.StdoutPipe()

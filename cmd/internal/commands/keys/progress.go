@@ -13,13 +13,12 @@ import (
 // keyProgress shows on standard error how far work on many keys has come.
 type keyProgress struct {
 	cli.Progress
-	label        string // begins each line
-	keysOnly     bool   // the bytes are not known
-	totalBytes   int64  // 0: not known
-	skippedBytes int64  // the part of totalBytes that an earlier run has done
-	startTime    time.Time
-	keys         uint64
-	bytes        int64
+	label      string // begins each line
+	keysOnly   bool   // the bytes are not known
+	totalBytes int64  // 0: not known
+	startTime  time.Time
+	keys       int64
+	bytes      int64
 }
 
 func newKeyProgress(w io.Writer, total int64) *keyProgress {
@@ -27,7 +26,7 @@ func newKeyProgress(w io.Writer, total int64) *keyProgress {
 }
 
 // add counts keys and bytes.
-func (p *keyProgress) add(keys uint64, bytes int64) {
+func (p *keyProgress) add(keys, bytes int64) {
 	p.keys += keys
 	p.bytes += bytes
 	now := time.Now()
@@ -41,9 +40,9 @@ func (p *keyProgress) text(now time.Time) string {
 		return p.label + fmt.Sprintf("%s, %.0f keys/s", keys, float64(p.keys)/seconds)
 	}
 	text := fmt.Sprintf("%s, %s, %.0f keys/s", keys, output.Size(uint64(p.bytes)), float64(p.keys)/seconds)
-	if p.totalBytes > 0 && p.bytes > p.skippedBytes {
+	if p.totalBytes > 0 && p.bytes > 0 {
 		share := float64(p.bytes) / float64(p.totalBytes)
-		left := time.Duration(float64(p.totalBytes-p.bytes) / float64(p.bytes-p.skippedBytes) * seconds * float64(time.Second))
+		left := time.Duration(float64(p.totalBytes-p.bytes) / float64(p.bytes) * seconds * float64(time.Second))
 		text = fmt.Sprintf("%3.0f%%  %s, %s left", min(share, 1)*100, text, output.Duration(max(left, 0)))
 	}
 	return p.label + text

@@ -109,6 +109,21 @@ func (r *Reader) IsQuoted(i int) bool {
 // Line returns the line in which the current row begins, counted from 1.
 func (r *Reader) Line() int { return r.line }
 
+// AtEnd reports whether only empty rows follow the current one. It may read ahead, so cells that were returned before
+// are no longer valid.
+func (r *Reader) AtEnd() bool {
+	const maxLookahead = 1 << 20 // more empty rows than that count as a continuation
+	for i := r.rowBytes; i < r.rowBytes+maxLookahead; i++ {
+		if r.rowStart+i == r.bufEnd && !r.fillBuffer() {
+			return errors.Is(r.readErr, io.EOF)
+		}
+		if c := r.buf[r.rowStart+i]; c != '\n' && c != '\r' && c != ' ' && c != r.Separator {
+			break
+		}
+	}
+	return false
+}
+
 // Read reads the next row. An empty line is a row with one empty cell. It returns io.EOF after the last row, and *Error
 // for a row that cannot be read, after which the reader cannot continue.
 func (r *Reader) Read() error {

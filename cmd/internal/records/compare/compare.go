@@ -23,7 +23,7 @@ type Comparison struct {
 	Source, Cluster Side
 
 	displayName  func(key string) string
-	sorter       spill.Sorter // each value is the mark of a side, and a summary
+	sorter       spill.Sorter // each value is the mark of a side, and a summary unless the key is deleted
 	parts        collection.PartReader
 	sourceReread bool // the source was read twice
 }
@@ -82,6 +82,9 @@ func (s *Side) addLine(text []byte) error {
 	key, err := decode(line.Key, line.KeyBase64)
 	if err != nil || s.comparison.displayName(key) == "" {
 		return err
+	}
+	if line.Op == "delete" {
+		return s.comparison.sorter.Add(tree.Item{Key: key, Value: string([]byte{s.tag})})
 	}
 	state, err := summarize(&line, &s.comparison.parts)
 	if err != nil {

@@ -41,8 +41,11 @@ func (s *keySummary) append(b []byte) []byte {
 	return append(b, s.kind...)
 }
 
-// parseSummary is the inverse of append.
+// parseSummary is the inverse of append. It returns nil for an empty text.
 func parseSummary(text string) *keySummary {
+	if text == "" {
+		return nil
+	}
 	number := func(i int) uint64 { return binary.BigEndian.Uint64([]byte(text[8*i : 8*i+8])) }
 	return &keySummary{size: number(0), contentHash: number(1), groupsHash: number(2), attributesHash: number(3), expires: int64(number(4)), kind: text[40:]}
 }

@@ -44,11 +44,8 @@ func (c *Comparison) CompareFile(ctx context.Context, in *File) (err error) {
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	if file.Empty && c.Format == records.Auto {
-		return errors.New("the file is empty, so its export may have failed: export the keys again. If there are none, give --format ndjson")
-	}
 	sides := compare.New(fileKeyName)
-	defer func() { err = errors.Join(err, sides.Close()) }()
+	defer func() { err = errors.Join(err, sides.Close(), file.Close()) }()
 	for {
 		r, err := file.Next()
 		if errors.Is(err, io.EOF) {
@@ -86,39 +83,38 @@ func (c *Comparison) CompareRedis(ctx context.Context, source *redis.Source) (er
 	if err := c.Export(ctx, source.StoredPrefixes(), &sides.Cluster); err != nil {
 		return err
 	}
-	change, err := source.ChangeSince(ctx, first.end)
+	change, err := source.ChangeSince(ctx, first.Reading)
 	if err != nil {
 		return err
 	}
-	c.sourceChanged = max(change, first.change) == redis.Written
+	c.sourceChanged = max(change, first.Change) == redis.Written
 	if change != redis.Unchanged && !c.sourceChanged {
 		var left omissionCounts
 		second, err := c.readSource(ctx, source, "source again", sides.RereadSide(), left.countAndWarn(func(string) {}))
 		if err != nil {
 			return err
 		}
-		c.sourceChanged = second.change == redis.Written || left.changing.Load() > 0 || left.unfit.Load() > c.omitted.unfit.Load()
+		c.sourceChanged = second.Change == redis.Written || left.changing.Load() > 0 || left.unfit.Load() > c.omitted.unfit.Load()
 	}
 	return c.reportResult(ctx, sides)
 }
 
 // readResult is the result of one reading of a source.
 type readResult struct {
-	keys   int
-	end    redis.Position
-	change redis.Change
+	redis.Reading
+	keys int
 }
 
 func (c *Comparison) readSource(ctx context.Context, source *redis.Source, name string, w io.Writer, omit func(records.Omission) error) (p readResult, err error) {
 	meter := c.NewMeter(name, 0)
-	p.change, err = source.Read(ctx, redis.Position{}, redis.Sink{
+	p.Reading, err = source.Read(ctx, redis.Sink{
 		OnOmission: omit,
 		OnRecord: func(r records.Record) error {
 			_, err := w.Write(r.Text)
 			return err
 		},
-		OnProgress: func(keys int, at redis.Position) error {
-			p.keys, p.end = p.keys+keys, at
+		OnProgress: func(keys int) error {
+			p.keys += keys
 			meter.Add(uint64(keys), 0)
 			return nil
 		},

@@ -1,6 +1,8 @@
-// Package importer stores the records of a file or of a Redis server in a cluster. It reads the next records while it sends the
-// last ones, repeats those that fail for a time, and records its progress in a file, so that an interrupted import
-// resumes.
+// Package importer stores the records of a file or of a Redis server in a cluster. It reads the next records while it
+// sends the last ones, and repeats those that fail for a time.
+//
+// Each run stores all records. It could skip those of an interrupted run only if it knew that neither the source nor
+// the cluster has changed since, and to prove that, it would have to read all of them from both.
 package importer
 
 import (
@@ -17,8 +19,6 @@ import (
 type Import struct {
 	records.Options // the import sets those for exports
 	Target          *Target
-	// Fingerprint has the options on which the number of a record depends. An import resumes only with the same one.
-	Fingerprint string
 	// SkipUnfit says to leave out the data of another database that does not fit. Otherwise, such data stops the import.
 	SkipUnfit bool
 	// NewMeter begins to show the progress of one pass. Passes that store nothing have a name. size is the bytes of the whole pass;
@@ -40,9 +40,7 @@ func (i *Import) options(ctx context.Context, omit func(records.Omission) error)
 
 // Run stores the records of a file, and closes it.
 func (i *Import) Run(ctx context.Context, file *File) (err error) {
-	progress := &file.progress
-	progress.Options = i.Fingerprint
-	if err = progress.load(ctx, i.Target, i.Notice); err == nil && progress.path != "" && progress.Records == 0 {
+	if file.regular {
 		err = i.checkExport(ctx, io.NewSectionReader(file.file, 0, file.size))
 	}
 	if err != nil {
@@ -51,7 +49,7 @@ func (i *Import) Run(ctx context.Context, file *File) (err error) {
 	}
 	var sum importStats
 	var omitted omissionCounts
-	r := startReading(ctx, file, i.options(ctx, omitted.warnOrFail(i.SkipUnfit, i.Notice)), progress.Records)
+	r := startReading(ctx, file, i.options(ctx, omitted.warnOrFail(i.SkipUnfit, i.Notice)))
 	defer r.stop()
 	meter, read := i.NewMeter("", file.size), int64(0)
 	defer func() {
@@ -62,20 +60,18 @@ func (i *Import) Run(ctx context.Context, file *File) (err error) {
 	for {
 		part, err := r.next(ctx)
 		if errors.Is(err, io.EOF) {
-			return progress.remove()
+			return nil
 		}
 		if err != nil {
-			return progress.saveAfterError(err)
+			return err
 		}
-		s := batchSender{client: i.Target.Client, timeout: i.Target.Timeout, records: part.records, stored: make([]bool, len(part.records))}
+		s := i.Target.newSender(part.records)
 		err = s.send(ctx)
-		progress.Records += uint64(s.storedPrefixLen())
-		meter.Add(sum.addBatch(&s), part.endOffset-read)
+		meter.Add(sum.addBatch(s), part.endOffset-read)
 		read = part.endOffset
 		if err != nil {
-			return progress.saveAfterError(err)
+			return err
 		}
-		progress.maybeSave(i.Notice)
 	}
 }
 
@@ -108,13 +104,14 @@ const PreviewRecords = 10
 
 // Preview reads a whole file, and closes it. It says how the file is read, and shows its first records and all that an import
 // would leave out.
-func (i *Import) Preview(ctx context.Context, in *File, show func(text []byte) error) error {
+func (i *Import) Preview(ctx context.Context, in *File, show func(text []byte) error) (err error) {
 	defer in.close()
 	var found omissionCounts
 	file, err := records.Open(in, i.options(ctx, found.countAndList(show)))
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
+	defer func() { err = errors.Join(err, file.Close()) }()
 	for _, line := range file.Description {
 		i.Notice(line)
 	}

@@ -3,7 +3,6 @@ package importer
 import (
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -21,7 +20,6 @@ func TestRefusedRecordsAreNotStored(t *testing.T) {
 	require.Equal(t, 1, refused)
 	require.Empty(t, again)
 	require.Equal(t, []bool{true, false, true, true}, s.stored)
-	require.Equal(t, 1, s.storedPrefixLen())
 	again, _, err = s.applyResults([]int{2, 3}, []api.BatchAnswer{{Line: 3}})
 	require.ErrorContains(t, err, "line 3 of 2")
 	require.Equal(t, []int{2, 3}, again, "an answer that makes no sense is no success")
@@ -35,17 +33,6 @@ func TestKeySet(t *testing.T) {
 		}
 	}
 	require.Equal(t, uint64(3*initialSlots), k.count)
-}
-
-func TestProgressWithoutRoom(t *testing.T) {
-	var said []string
-	p := progressFile{path: filepath.Join(t.TempDir(), "none", "f.progress"), Records: 1, Cluster: "c1"}
-	for range 2 {
-		p.maybeSave(func(text string) { said = append(said, text) })
-	}
-	require.Len(t, said, 1)
-	require.Contains(t, said[0], "starts at the first record")
-	require.NoError(t, p.remove())
 }
 
 func TestClockOfTheGatewayApplies(t *testing.T) {

@@ -2,33 +2,43 @@ package importer
 
 import (
 	"context"
+	"errors"
 	"io"
+	"io/fs"
 	"os"
+	"regexp"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
 )
 
-// Bounds of one request.
+// Bounds of one request. Proxies commonly limit a body to 1 MiB or 1 MB. A longer record has a request of its own.
 const (
 	MaxRequestRecords = 4000
-	maxRequestBytes   = 1 << 20
+	maxRequestBytes   = 1_000_000
 )
 
 // File is the file that is imported.
 type File struct {
 	io.Reader
-	file     *os.File // nil for standard input
-	size     int64    // 0: not known
-	progress progressFile
+	file    *os.File // nil for standard input
+	size    int64    // 0: not known
+	regular bool     // it can be read twice, and no read blocks
 }
 
 // Stream returns a file that is read only once, such as standard input.
 func Stream(r io.Reader) *File { return &File{Reader: r} }
 
-// Open opens a file. Only the import of a regular file can resume.
+// addressWithSecret matches a mistyped address that may have a password or a token, which no message must repeat.
+var addressWithSecret = regexp.MustCompile(`://|:.*@`)
+
+// Open opens a file.
 func Open(path string) (*File, error) {
 	file, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) && addressWithSecret.MatchString(path) {
+		return nil, exit.Usagef("the source is no file, and no address of Redis: write redis://[USER@]HOST[:PORT], " +
+			"or rediss:// for TLS")
+	}
 	if err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
@@ -38,9 +48,8 @@ func Open(path string) (*File, error) {
 		f.close()
 		return nil, err
 	}
-	if stat.Mode().IsRegular() { // a pipe or device cannot be read twice
-		f.size = stat.Size()
-		f.progress = progressFile{path: path + ".progress", Size: f.size, Modified: stat.ModTime()}
+	if stat.Mode().IsRegular() {
+		f.size, f.regular = stat.Size(), true
 	}
 	return f, nil
 }
@@ -79,27 +88,28 @@ type chunkReader struct {
 	waitOnStop bool  // reading always ends soon, so stop may wait for it
 }
 
-// startReading reads the records after the first skip ones.
-func startReading(ctx context.Context, file *File, o records.Options, skip uint64) *chunkReader {
+// startReading reads the records of a file, and closes it.
+func startReading(ctx context.Context, file *File, o records.Options) *chunkReader {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &chunkReader{chunks: make(chan chunk, 1), cancel: cancel, waitOnStop: file.progress.path != ""}
+	r := &chunkReader{chunks: make(chan chunk, 1), cancel: cancel, waitOnStop: file.regular}
 	go func() {
 		defer close(r.chunks)
 		defer file.close()
 		source := &countingReader{Reader: file}
 		from, err := records.Open(source, o)
-		part := chunk{err: exit.With(exit.Usage, err)}
-		for {
-			if err == nil {
-				part = readChunk(from, &skip)
-				part.endOffset, err = source.n, part.err
-			}
+		if err != nil {
+			r.chunks <- chunk{err: exit.With(exit.Usage, err)} // the channel has room
+			return
+		}
+		defer func() { _ = from.Close() }() // Next has returned the errors of its temporary files
+		var part chunk
+		var excess []records.Record
+		for part.err == nil {
+			part, excess = readChunk(from, excess)
+			part.endOffset = source.n
 			select {
 			case r.chunks <- part:
 			case <-ctx.Done():
-				return
-			}
-			if err != nil {
 				return
 			}
 		}
@@ -107,23 +117,27 @@ func startReading(ctx context.Context, file *File, o records.Options, skip uint6
 	return r
 }
 
-// readChunk reads the records of one request, without those to skip.
-func readChunk(from *records.File, skip *uint64) (part chunk) {
+// readChunk reads the records of one request. It returns the record that no longer fits, with which the next call
+// begins.
+func readChunk(from *records.File, first []records.Record) (part chunk, excess []records.Record) {
+	part.records = first
 	size := 0
-	for n := 0; n < MaxRequestRecords && size < maxRequestBytes; n++ {
+	for i := range first {
+		size += len(first[i].Text)
+	}
+	for len(part.records) < MaxRequestRecords && size < maxRequestBytes {
 		record, err := from.Next()
 		if err != nil {
 			part.err = err
-			return part
+			break
 		}
-		if *skip > 0 {
-			*skip--
-			continue
+		size += len(record.Text)
+		if size > maxRequestBytes && len(part.records) > 0 {
+			return part, []records.Record{record}
 		}
 		part.records = append(part.records, record)
-		size += len(record.Text)
 	}
-	return part
+	return part, nil
 }
 
 // next returns the next chunk. It returns the records before one that cannot be read, and the error afterwards.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"strconv"
-	"strings"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -18,17 +17,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// RunRedis stores the keys of a source. Unless it resumes or may skip keys, it first checks that all of them fit. If the source
-// has changed meanwhile, it shows that as its result.
+// RunRedis stores the keys of a source. Unless it may skip keys, it first checks that all of them fit. It fails if
+// clients have written to the source meanwhile, and shows a line if that is not known.
 func (i *Import) RunRedis(ctx context.Context, source *redis.Source, show func(text []byte) error) (err error) {
 	if err := i.prepareSource(ctx, source); err != nil {
 		return err
 	}
-	progress := &progressFile{path: progressPath(source.Address), Options: i.Fingerprint}
-	if err := progress.load(ctx, i.Target, i.Notice); err != nil {
-		return err
-	}
-	if progress.Records == 0 && !i.SkipUnfit {
+	if !i.SkipUnfit {
 		var found omissionCounts
 		if _, err := i.checkRedis(ctx, source, found.countAndWarn(i.Notice)); err != nil {
 			return err
@@ -37,9 +32,7 @@ func (i *Import) RunRedis(ctx context.Context, source *redis.Source, show func(t
 			return err
 		}
 	}
-	c := &redisCopier{Import: i, source: source, progress: progress, startPosition: progress.Position, meter: i.NewMeter("", 0)}
-	c.omitted.unfit.Store(progress.Unfit)
-	c.omitted.changing.Store(progress.Changing)
+	c := &redisCopier{Import: i, source: source, meter: i.NewMeter("", 0)}
 	err = c.run(ctx)
 	if ctx.Err() != nil {
 		err = exit.ErrInterrupted
@@ -48,29 +41,24 @@ func (i *Import) RunRedis(ctx context.Context, source *redis.Source, show func(t
 	c.meter.End(err)
 	c.omitted.report(i.Notice)
 	if err != nil {
-		return progress.saveAfterError(err)
-	}
-	if err := progress.remove(); err != nil { // the next run must read all keys again
 		return err
 	}
 	switch changing := c.omitted.changing.Load(); {
 	case changing > 0:
 		return fmt.Errorf("the copy lacks %s that changed during each reading: stop the writers of the source, and import again",
 			wording.Plural(int(changing), "key"))
-	case progress.Records == 0 && c.omitted.unfit.Load() == 0 && len(source.Match) > 0:
+	case c.storedKeys == 0 && c.omitted.unfit.Load() == 0 && len(source.Match) > 0:
 		return errNoMatch
-	case c.sourceChange != redis.Unchanged:
+	case c.reading.Change == redis.Written:
+		return errors.New("clients have written to the source during the import, so the copy may lack their changes: " +
+			"stop the writers, import again, and check the copy with --compare")
+	case c.reading.Change != redis.Unchanged:
 		return show([]byte("the source may have changed during the import: stop its writers, import again, and check the copy with --compare\n"))
 	}
 	return nil
 }
 
 var errNoMatch = errors.New("no key of the source matches --match: a pattern must match the whole key, such as 'shop:*'")
-
-// progressPath returns the name of the progress file in the working directory.
-func progressPath(a redis.Address) string {
-	return "redis-" + strings.NewReplacer(":", "-", "/", "-", "[", "", "]", "").Replace(a.String()) + ".progress"
-}
 
 // prepareSource gives the source the limits and the clock of the cluster.
 func (i *Import) prepareSource(ctx context.Context, source *redis.Source) (err error) {
@@ -87,7 +75,7 @@ func (i *Import) prepareSource(ctx context.Context, source *redis.Source) (err e
 // checkRedis passes all that does not fit to omit, and returns the number of the other keys.
 func (i *Import) checkRedis(ctx context.Context, source *redis.Source, omit func(records.Omission) error) (keys int, err error) {
 	meter := i.NewMeter("checked", 0)
-	_, err = source.Read(ctx, redis.Position{}, redis.Sink{OnOmission: omit, OnProgress: func(n int, _ redis.Position) error {
+	_, err = source.Read(ctx, redis.Sink{OnOmission: omit, OnProgress: func(n int) error {
 		keys += n
 		meter.Add(uint64(n), 0)
 		return nil
@@ -119,15 +107,14 @@ const maxConcurrentRequests = 4
 // redisCopier stores the records of a source in several requests at once.
 type redisCopier struct {
 	*Import
-	source        *redis.Source
-	startPosition redis.Position
-	progress      *progressFile
-	meter         Meter
-	omitted       omissionCounts
+	source     *redis.Source
+	meter      Meter
+	omitted    omissionCounts
+	storedKeys uint64
 
 	// Results of the reading.
-	sourceChange redis.Change
-	readErr      error
+	reading redis.Reading
+	readErr error
 }
 
 // request is the records of one request, and what is done once they and all earlier ones are stored.
@@ -135,9 +122,7 @@ type request struct {
 	records            []records.Record
 	bytes              int
 	keys               uint64
-	hasCollectionParts bool            // a collection continues in the next request, or from the last one
-	endPosition        *redis.Position // nil: the position has not advanced
-	unfit, changing    int64           // omissions up to endPosition
+	hasCollectionParts bool // a collection continues in the next request, or from the last one
 	err                error
 }
 
@@ -152,7 +137,8 @@ func (c *redisCopier) run(ctx context.Context) error {
 			stop()
 			return r.err
 		}
-		c.recordProgress(r)
+		c.storedKeys += r.keys
+		c.meter.Add(r.keys, int64(r.bytes))
 		return nil
 	}
 	limit := inorder.Limit{Tasks: maxConcurrentRequests, Bytes: maxConcurrentRequests * maxRequestBytes}
@@ -167,8 +153,7 @@ func (c *redisCopier) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]
 			r := next
 			number++
 			task := inorder.Task[*request]{Key: strconv.Itoa(number), Bytes: int64(r.bytes), Run: func(ctx context.Context) *request {
-				s := batchSender{client: c.Target.Client, timeout: c.Target.Timeout, records: r.records, stored: make([]bool, len(r.records))}
-				r.err = s.send(ctx)
+				r.err = c.Target.newSender(r.records).send(ctx)
 				return r
 			}}
 			if r.hasCollectionParts {
@@ -180,29 +165,22 @@ func (c *redisCopier) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]
 			}
 			return nil
 		}
-		c.sourceChange, c.readErr = c.source.Read(ctx, c.startPosition, redis.Sink{
+		c.reading, c.readErr = c.source.Read(ctx, redis.Sink{
 			OnOmission: c.omitted.warnOrFail(c.SkipUnfit, c.Notice),
 			OnRecord: func(r records.Record) error {
+				if next.bytes > 0 && next.bytes+len(r.Text) > maxRequestBytes {
+					if err := send(); err != nil {
+						return err
+					}
+				}
 				next.records, next.bytes = append(next.records, r), next.bytes+len(r.Text)
 				next.hasCollectionParts = next.hasCollectionParts || rest.IsNonFinalPart(r.Text)
-				if next.bytes < maxRequestBytes {
-					return nil
-				}
-				return send()
+				return nil
 			},
-			OnProgress: func(keys int, at redis.Position) error {
-				next.keys, next.endPosition, next.unfit, next.changing = uint64(keys), &at, c.omitted.unfit.Load(), c.omitted.changing.Load()
+			OnProgress: func(keys int) error {
+				next.keys = uint64(keys)
 				return send()
 			},
 		})
-	}
-}
-
-// recordProgress records the progress of a request that is stored.
-func (c *redisCopier) recordProgress(r *request) {
-	c.meter.Add(r.keys, int64(r.bytes))
-	if r.endPosition != nil {
-		c.progress.Records, c.progress.Position, c.progress.Unfit, c.progress.Changing = c.progress.Records+r.keys, *r.endPosition, r.unfit, r.changing
-		c.progress.maybeSave(c.Notice)
 	}
 }

@@ -1,11 +1,12 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
-	"time"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -17,24 +18,19 @@ import (
 // batchSender stores the records of one chunk. It repeats those that fail for a time, so that the records of one key still take
 // effect in their order.
 type batchSender struct {
-	client       *rest.Client
-	timeout      time.Duration
+	target       *Target
 	records      []records.Record
 	stored       []bool // indexed like records; also true for a record that a later one of its key has replaced
 	refusedCount int
 }
 
-// storedPrefixLen returns how many records are stored before the first that is not.
-func (s *batchSender) storedPrefixLen() int {
-	if i := slices.Index(s.stored, false); i >= 0 {
-		return i
-	}
-	return len(s.records)
+func (t *Target) newSender(all []records.Record) *batchSender {
+	return &batchSender{target: t, records: all, stored: make([]bool, len(all))}
 }
 
 // send sends all records. After one that is refused, it still stores those before it.
 func (s *batchSender) send(ctx context.Context) error {
-	retries := rest.NewRetrier(s.timeout)
+	retries := rest.NewRetrier(s.target.Timeout)
 	left := make([]int, len(s.records)) // positions in s.records
 	for i := range left {
 		left[i] = i
@@ -42,25 +38,35 @@ func (s *batchSender) send(ctx context.Context) error {
 	var refusal error
 	var lines []byte
 	for len(left) > 0 {
-		lines = lines[:0]
-		for _, i := range left {
-			lines = append(lines, s.records[i].Text...)
-		}
-		call, cancel := progress.WithTimeout(ctx, s.timeout)
-		failures, err := s.client.SendBatch(call, lines)
+		var sent []int
+		lines, sent = s.fillRequest(lines[:0], left)
+		call, cancel := progress.WithTimeout(ctx, s.target.Timeout)
+		failures, err := s.target.Client.SendBatch(call, lines)
 		cancel()
-		var p *rest.Problem
+		p, answered := errors.AsType[*rest.Problem](err)
 		switch {
-		case errors.As(err, &p) && !p.Retryable:
+		case answered && p.Status == http.StatusRequestEntityTooLarge && p.Code == "":
+			if len(sent) == 1 {
+				return errors.Join(refusal, errProxyLimit(&s.records[sent[0]]))
+			}
+			s.target.proxyLimit.Store(int64(len(lines) / 2))
+			continue
+		case answered && !p.Retryable:
 			return errors.Join(refusal, err)
 		case err == nil:
-			if len(failures) < len(left) {
+			if len(failures) < len(sent) {
 				retries.RecordSuccess()
 			}
+			var again []int
 			var refused int
-			if left, refused, err = s.applyResults(left, failures); refused >= 0 {
+			again, refused, err = s.applyResults(sent, failures)
+			left = slices.Concat(again, left[len(sent):])
+			if refused >= 0 {
 				refusal, err = err, nil
 				left = slices.DeleteFunc(left, func(i int) bool { return i > refused })
+			}
+			if len(again) == 0 {
+				continue
 			}
 		}
 		if len(left) > 0 && !retries.WaitForRetry(ctx) {
@@ -71,6 +77,24 @@ func (s *batchSender) send(ctx context.Context) error {
 		}
 	}
 	return refusal
+}
+
+// fillRequest appends the first records that are left to lines: as many as a proxy may accept, and at least one.
+func (s *batchSender) fillRequest(lines []byte, left []int) (_ []byte, sent []int) {
+	limit := int(cmp.Or(s.target.proxyLimit.Load(), maxRequestBytes))
+	for n, i := range left {
+		if n > 0 && len(lines)+len(s.records[i].Text) > limit {
+			return lines, left[:n]
+		}
+		lines = append(lines, s.records[i].Text...)
+	}
+	return lines, left
+}
+
+func errProxyLimit(r *records.Record) error {
+	return fmt.Errorf("%s: the record takes %d bytes, and a proxy before the gateway refuses a request of that size "+
+		"(413): raise the proxy's limit for request bodies (in nginx, client_max_body_size), or name a gateway in --addr",
+		r.Location(), len(r.Text))
 }
 
 // applyResults records which of the sent records are stored, and returns those to send again. refused is the position

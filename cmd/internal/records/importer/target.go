@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -24,6 +25,7 @@ type Target struct {
 	// Optional says that the work needs no cluster. If no gateway answers at once, the defaults then apply.
 	Optional bool
 
+	proxyLimit         atomic.Int64 // half of the last request that a proxy has refused; 0: there was none
 	cachedCluster      *api.Cluster
 	clusterErr         error // why cachedCluster is empty
 	clockOffset        *time.Duration

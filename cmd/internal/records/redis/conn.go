@@ -49,7 +49,8 @@ func (s *Source) connect(ctx context.Context, address string, database int) *con
 	c := &conn{maxReplyBytes: max(minReplyLimit, replyLimitFactor*s.MaxValue)}
 	c.client = redis.NewClient(&redis.Options{
 		Addr: address, DB: database, Username: s.User, Password: s.Password,
-		Protocol: 2, DisableIdentity: true, // all versions then answer in the same form
+		AuthEmptyPassword: true,                     // otherwise, a user without a password would act as the default user
+		Protocol:          2, DisableIdentity: true, // all versions then answer in the same form
 		PoolSize: 1, MaxRetries: -1, DialerRetries: 1, DialTimeout: s.Timeout, ReadTimeout: s.Timeout,
 		Dialer: func(dialing context.Context, _, address string) (net.Conn, error) {
 			socket, err := s.dial(dialing, address)
@@ -197,6 +198,9 @@ func isTransient(err error) bool {
 // explainError says that an error is one of the source, and what to do.
 func (s *Source) explainError(err error) error {
 	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
+	if refusal, _, found := strings.Cut(err.Error(), ", with args beginning with"); found {
+		err = errors.New(refusal) // A server that does not know AUTH repeats the password.
+	}
 	advice := ""
 	switch {
 	case redis.IsAuthError(err):

@@ -89,7 +89,7 @@ func (r *readRun) scan(ctx context.Context, p *primary, database int) error {
 	s := &scan{readRun: r, conn: r.connect(ctx, p.address, database), primary: p, database: database}
 	defer s.close()
 	s.runID = &p.runID
-	for cursor := cmp.Or(r.position.Cursors[id], "0"); ; {
+	for cursor := cmp.Or(r.position.cursors[id], "0"); ; {
 		next, names, err := parseScanReply(s.do(ctx, "scan", cursor, "count", r.batchSize()))
 		if err == nil {
 			err = s.readKeysWithRetry(ctx, names)
@@ -164,13 +164,13 @@ func (s *scan) readKeys(ctx context.Context, names []string) error {
 // readLargeOnce reads a large collection, unless an earlier try of this step has completed it.
 func (s *scan) readLargeOnce(ctx context.Context, k key) error {
 	id := xxhash.Sum64String(s.primary.scanID(s.database) + "/" + k.name)
-	if slices.Contains(s.position.Large, id) {
+	if slices.Contains(s.position.large, id) {
 		return nil
 	}
 	if err := s.readLarge(ctx, k); err != nil {
 		return s.recordOutcome(k.name, err)
 	}
-	s.position.Large = append(s.position.Large, id)
+	s.position.large = append(s.position.large, id)
 	return s.reportProgress(1)
 }
 

@@ -56,24 +56,30 @@ type Source struct {
 type Sink struct {
 	OnRecord   func(records.Record) error // nil: the source is only checked, and its strings are not read
 	OnOmission func(records.Omission) error
-	// OnProgress is called after each step and after each large collection, with the number of new keys that fit. A later Read from
-	// this position repeats none of them. OnProgress may keep the position.
-	OnProgress func(keys int, at Position) error
+	// OnProgress is called after each step and after each large collection, with the number of new keys that fit.
+	OnProgress func(keys int) error
 }
 
-// Position says how far a source is read. The zero value is its beginning.
-type Position struct {
-	Cursors map[string]string `json:"cursors"` // keyed by primary.scanID; "0": the scan is complete
-	Writes  map[string]string `json:"writes"`  // primary.writeCounter at the beginning, by the primary's address
-	// Large has hashes of the large collections that are complete in the current step. One step can have a thousand of them.
-	Large []uint64 `json:"large,omitempty"`
+// position says how far a source is read, so that the reading continues there after an error.
+type position struct {
+	cursors map[string]string // keyed by primary.scanID; "0": the scan is complete
+	writes  map[string]string // primary.writeCounter at the beginning, by the primary's address
+	// large has hashes of the large collections that are complete in the current step. One step can have a thousand of them.
+	large []uint64
 }
 
 const (
 	endCursor = "0"
-	// definitionsScanID stands in Position.Cursors for all that is no key.
+	// definitionsScanID stands in position.cursors for all that is no key.
 	definitionsScanID = "definitions"
 )
+
+// Reading is the result of Read.
+type Reading struct {
+	Change Change // whether the source has changed during the reading
+
+	writes map[string]string // as in position
+}
 
 // localError is an error that is not the source's. No retry helps, although it may wrap an error of the network.
 type localError struct{ error }
@@ -87,11 +93,10 @@ func wrapLocalError(err error) error {
 	return localError{err}
 }
 
-// Read passes all keys after a position to a sink. It waits while the source fails. If a server restarts, or if its slots change,
-// Read begins that server's keys again. It reports whether the source has changed since the first position.
-func (s *Source) Read(ctx context.Context, from Position, to Sink) (Change, error) {
-	r := &readRun{Source: s, sink: to, position: Position{Cursors: map[string]string{}, Writes: from.Writes, Large: slices.Clone(from.Large)}}
-	maps.Copy(r.position.Cursors, from.Cursors)
+// Read passes all keys to a sink. It waits while the source fails. If a server restarts, or if its slots change,
+// Read begins that server's keys again.
+func (s *Source) Read(ctx context.Context, to Sink) (Reading, error) {
+	r := &readRun{Source: s, sink: to, position: position{cursors: map[string]string{}}}
 	if s.Rate > 0 && s.limiter == nil {
 		s.limiter = rate.NewLimiter(rate.Limit(s.Rate), s.batchSize())
 	}
@@ -100,7 +105,7 @@ func (s *Source) Read(ctx context.Context, from Position, to Sink) (Change, erro
 		complete, err = r.runPendingScans(ctx)
 		return complete, r.progressed, err
 	})
-	return r.sourceChange, err
+	return Reading{Change: r.sourceChange, writes: r.position.writes}, err
 }
 
 // retry repeats try until it is complete. After temporary errors, it ends when Timeout has passed without progress.
@@ -144,7 +149,7 @@ func (s *Source) notifyOnce(text string) {
 type readRun struct {
 	*Source
 	sink         Sink
-	position     Position
+	position     position
 	progressed   bool // there was progress since the last round
 	sourceChange Change
 }
@@ -161,15 +166,15 @@ func (r *readRun) runPendingScans(ctx context.Context) (complete bool, err error
 			keys += n
 		}
 	}
-	if r.position.Writes == nil {
-		r.position.Writes = writes
+	if r.position.writes == nil {
+		r.position.writes = writes
 	}
-	r.sourceChange = r.compareWriteCounters(r.position.Writes, writes)
+	r.sourceChange = r.compareWriteCounters(r.position.writes, writes)
 	if !r.reportedKeyCount {
 		r.reportedKeyCount = true
 		r.Notice(fmt.Sprintf("the source has %s on %s", wording.Plural(int(keys), "key"), wording.Plural(len(all), "server")))
 	}
-	if r.position.Cursors[definitionsScanID] != endCursor {
+	if r.position.cursors[definitionsScanID] != endCursor {
 		if err := r.checkDefinitions(ctx, all[0]); err != nil {
 			return false, err
 		}
@@ -177,7 +182,7 @@ func (r *readRun) runPendingScans(ctx context.Context) (complete bool, err error
 	complete = true
 	for _, p := range all {
 		for _, database := range slices.Sorted(maps.Keys(p.keyCounts)) {
-			if r.position.Cursors[p.scanID(database)] == endCursor {
+			if r.position.cursors[p.scanID(database)] == endCursor {
 				continue
 			}
 			complete = false
@@ -196,14 +201,14 @@ func (r *readRun) finishStep(id, cursor string, keys int, omissions []records.Om
 			return wrapLocalError(err)
 		}
 	}
-	r.position.Cursors[id], r.position.Large = cursor, nil
+	r.position.cursors[id], r.position.large = cursor, nil
 	return r.reportProgress(keys)
 }
 
-// reportProgress gives the sink the new position.
+// reportProgress passes the number of new keys to the sink.
 func (r *readRun) reportProgress(keys int) error {
 	r.progressed = true
-	return wrapLocalError(r.sink.OnProgress(keys, Position{Cursors: maps.Clone(r.position.Cursors), Writes: r.position.Writes, Large: slices.Clone(r.position.Large)}))
+	return wrapLocalError(r.sink.OnProgress(keys))
 }
 
 // checkDefinitions finds slots without a primary, functions and search indexes. All primaries of a cluster have the same.

@@ -59,11 +59,11 @@ func (s *Source) compareWriteCounters(before, after map[string]string) (change C
 	return change
 }
 
-// ChangeSince reports whether the source has changed since the beginning of the reading that has reached a position.
-func (s *Source) ChangeSince(ctx context.Context, at Position) (change Change, err error) {
+// ChangeSince reports whether the source has changed since the beginning of a reading.
+func (s *Source) ChangeSince(ctx context.Context, first Reading) (change Change, err error) {
 	err = s.retry(ctx, func() (complete, progressed bool, err error) {
 		all, err := s.discoverPrimaries(ctx)
-		change = s.compareWriteCounters(at.Writes, writeCountersOf(all))
+		change = s.compareWriteCounters(first.writes, writeCountersOf(all))
 		return err == nil, false, err
 	})
 	return change, err

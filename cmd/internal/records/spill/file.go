@@ -15,7 +15,7 @@ type File struct {
 // Create returns a new file in the directory for temporary files. Where the system allows it, the file has no name, so that a
 // killed process leaves nothing behind.
 func Create() (*File, error) {
-	f, err := os.CreateTemp("", "kring-import-")
+	f, err := os.CreateTemp("", "kring-")
 	if err != nil {
 		return nil, ExplainError(err)
 	}

@@ -1,0 +1,277 @@
+package exporter
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	modelPartitions = 4
+	modelMillis     = 1_000_000 // the time of the model's clock
+)
+
+// model is a gateway whose keys change at random before each line of a listing and before each call.
+type model struct {
+	t      *testing.T
+	mu     sync.Mutex
+	random *rand.Rand
+	values map[string]string
+	logs   [modelPartitions][]*kringv1.BackupRecord
+	// changeOdds is n if one of n steps changes a key; 0: none does.
+	changeOdds int
+	trims      int               // readings of a log that are still to fail
+	breaks     bool              // the listing fails after its first key
+	atCut      map[string]string // the keys at the last cut
+}
+
+func newModel(t *testing.T, seed uint64, keys int) *model {
+	m := &model{t: t, random: rand.New(rand.NewPCG(seed, seed)), values: map[string]string{}}
+	for range keys {
+		m.change()
+	}
+	return m
+}
+
+func (m *model) change() {
+	names := []string{"a", "a\n", "a\"", "a\xff", "ä", "b", "b\\", "ba", "c", "c\u2028"}
+	r := &kringv1.BackupRecord{Key: []byte([]string{"p/", "p/", "q/"}[m.random.IntN(3)] + names[m.random.IntN(len(names))])}
+	delete(m.values, string(r.Key))
+	switch m.random.IntN(5) {
+	case 0:
+		r.Kind = kringv1.BackupRecord_KIND_DELETED
+	case 1:
+		r.Attributes = &kringv1.Attributes{ExpiresUnixMillis: modelMillis}
+	default:
+		r.Value = fmt.Append(nil, m.random.Uint32(), strings.Repeat("v", m.random.IntN(2)*m.random.IntN(writeBufferBytes/5)))
+		m.values[string(r.Key)] = string(r.Value)
+	}
+	id := ring.PartitionOf(r.Key, modelPartitions)
+	m.logs[id] = append(m.logs[id], r)
+}
+
+func (m *model) step() {
+	if m.changeOdds > 0 && m.random.IntN(m.changeOdds) == 0 {
+		m.change()
+	}
+}
+
+// ServeHTTP implements http.Handler.
+func (m *model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.step()
+	body, err := io.ReadAll(r.Body)
+	require.NoError(m.t, err)
+	var answer []byte
+	switch r.URL.Path {
+	case api.KeysPath:
+		answer = m.list()
+	case api.BackupPositionsPath:
+		var req kringv1.BackupPositionsRequest
+		require.NoError(m.t, req.UnmarshalVT(body))
+		answer, err = m.positions(req.GetExact()).MarshalVT()
+	case api.BackupLogsPath:
+		var req kringv1.ReadLogsRequest
+		require.NoError(m.t, req.UnmarshalVT(body))
+		answer, err = m.readLogs(&req).MarshalVT()
+	}
+	require.NoError(m.t, err)
+	w.Header().Set("Content-Type", api.ProtobufType)
+	_, err = w.Write(answer)
+	require.NoError(m.t, err)
+}
+
+func (m *model) list() []byte {
+	var text bytes.Buffer
+	for last := "p/"; ; m.step() {
+		keys := slices.Sorted(maps.Keys(m.values))
+		next := slices.IndexFunc(keys, func(key string) bool { return key > last })
+		if next < 0 || !strings.HasPrefix(keys[next], "p/") {
+			return append(text.Bytes(), `{"complete":true}`+"\n"...)
+		}
+		last = keys[next]
+		require.NoError(m.t, writeLine(&text, []byte(last), []byte(m.values[last]), nil))
+		if m.breaks {
+			return append(text.Bytes(), `{"error":"no","code":"bad_request"}`+"\n"...)
+		}
+	}
+}
+
+func (m *model) positions(exact bool) *kringv1.BackupPositions {
+	at := &kringv1.BackupPositions{ClusterId: "c1", UnixMillis: modelMillis}
+	for id, log := range m.logs {
+		at.Partitions = append(at.Partitions, &kringv1.BackupPosition{Partition: uint32(id), Seq: uint64(len(log))})
+	}
+	if exact {
+		m.atCut = maps.Clone(m.values)
+		maps.DeleteFunc(m.atCut, func(key, _ string) bool { return !strings.HasPrefix(key, "p/") })
+	}
+	return at
+}
+
+// readLogs returns one entry of one partition.
+func (m *model) readLogs(req *kringv1.ReadLogsRequest) *kringv1.LogPages {
+	r := req.GetRanges()[m.random.IntN(len(req.GetRanges()))]
+	page := &kringv1.LogPage{Partition: r.GetPartition(), Seq: r.GetSince() + 1}
+	if page.Trimmed = m.trims > 0 && m.random.IntN(2) == 0; page.Trimmed {
+		m.trims--
+	}
+	var err error
+	page.Records, err = (&kringv1.BackupRecords{Records: m.logs[page.Partition][r.GetSince():page.Seq]}).MarshalVT()
+	require.NoError(m.t, err)
+	return &kringv1.LogPages{Pages: []*kringv1.LogPage{page}}
+}
+
+// export returns the text of an export, and the number of keys that it has reported.
+func (m *model) export(toFile bool) (text string, keys int, _ error) {
+	server := httptest.NewServer(m)
+	defer server.Close()
+	client, err := rest.NewWithOptions([]string{server.URL}, rest.Options{})
+	require.NoError(m.t, err)
+	e := Export{Client: client, Timeout: time.Minute, Prefix: []byte("p/"), OnProgress: func(n, _ int64) { keys += int(n) }}
+	f, err := os.Create(filepath.Join(m.t.TempDir(), "export"))
+	require.NoError(m.t, err)
+	if toFile {
+		err = e.Save(m.t.Context(), f)
+	} else {
+		err = e.Stream(m.t.Context(), f)
+	}
+	require.NoError(m.t, f.Close())
+	written, readErr := os.ReadFile(f.Name())
+	require.NoError(m.t, readErr)
+	return string(written), keys, err
+}
+
+// importText applies the records that an import reads. order has their keys.
+func importText(t *testing.T, text string) (values map[string]string, order []string, _ error) {
+	t.Helper()
+	f, err := records.Open(strings.NewReader(text), records.Options{Format: records.Auto, Key: "key", Value: "value"})
+	values = map[string]string{}
+	for err == nil {
+		var r records.Record
+		if r, err = f.Next(); err != nil {
+			break
+		}
+		var line struct {
+			Op, Key, Value string
+			KeyBase64      string `json:"key_base64"`
+		}
+		require.NoError(t, json.Unmarshal(r.Text, &line))
+		decoded, err := rest.FromBase64(line.KeyBase64)
+		require.NoError(t, err)
+		key := line.Key + string(decoded)
+		order = append(order, key)
+		if line.Op == "delete" {
+			require.Contains(t, values, key, "the export deletes only keys that it has listed")
+			delete(values, key)
+		} else {
+			values[key] = line.Value
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return values, order, err
+}
+
+func TestExportHasTheKeysOfItsCut(t *testing.T) {
+	for seed := range uint64(60) {
+		for _, toFile := range []bool{false, true} {
+			m := newModel(t, seed, []int{0, 2, 40}[seed%3])
+			m.changeOdds, m.trims = []int{0, 1, 1, 1, 3}[seed%5], int(seed%4)
+			text, keys, err := m.export(toFile)
+			require.NoError(t, err, seed)
+			got, order, err := importText(t, text)
+			require.NoError(t, err, "seed %d: %.300s", seed, text)
+			require.Equal(t, m.atCut, got, seed)
+			require.Len(t, got, keys, seed)
+			if toFile || m.changeOdds == 0 {
+				require.Equal(t, slices.Sorted(maps.Keys(got)), order, "seed %d: each key once, in byte order", seed)
+			}
+		}
+	}
+}
+
+func TestNoBeginningOfAnExportIsImported(t *testing.T) {
+	m := newModel(t, 1, 40)
+	for key := range m.values {
+		m.values[key] = "short"
+	}
+	text, _, err := m.export(false)
+	require.NoError(t, err)
+	for length := range len(text) - len("\n") {
+		_, _, err := importText(t, text[:length])
+		require.Error(t, err, text[:length])
+		if strings.HasSuffix(text[:length], "\n") {
+			_, _, err = importText(t, text[:length]+text)
+			require.ErrorContains(t, err, "lacks its last line", "a complete export follows a failed one")
+		}
+	}
+	lines := slices.Collect(strings.Lines(text))
+	_, _, err = importText(t, strings.Join(slices.Delete(slices.Clone(lines), 1, 2), ""))
+	require.ErrorContains(t, err, "del(.keys)")
+	for _, whole := range []string{text + text, strings.Join(lines[2:], ""), strings.Join(lines[1:3], "")} {
+		_, _, err = importText(t, whole)
+		require.NoError(t, err, "joined exports and selected lines are no failures")
+	}
+}
+
+func TestFailedExportSaysSoInItsText(t *testing.T) {
+	m := newModel(t, 1, 40)
+	m.breaks = true
+	text, _, err := m.export(false)
+	require.Error(t, err)
+	_, _, err = importText(t, text)
+	require.ErrorContains(t, err, "line 2 says that this listing is not complete")
+}
+
+func TestExportEndsIfLogsNeverReachBack(t *testing.T) {
+	m := newModel(t, 1, 40)
+	m.changeOdds, m.trims = 1, 1<<30
+	_, _, err := m.export(true)
+	require.ErrorContains(t, err, "nodes drop their logs")
+}
+
+func TestMarksDoNotDependOnTheSizeOfWrites(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                "{\"complete\":true,\"keys\":7}\n",
+		"{a}\n":           "{a,\"keys\":7}\n",
+		"{a}\n{b}\n{c}\n": "{a,\"keys\":0}\n{b}\n{c,\"keys\":7}\n",
+	} {
+		for size := 1; size <= len(text)+1; size++ {
+			var out bytes.Buffer
+			m := &markingWriter{to: &out}
+			for piece := range slices.Chunk([]byte(text), size) {
+				_, err := m.Write(piece)
+				require.NoError(t, err)
+			}
+			unmarked, err := io.ReadAll(m.unmarked(bytes.NewReader(out.Bytes())))
+			require.NoError(t, err)
+			require.Equal(t, text, string(unmarked), size)
+			require.NoError(t, m.finish(7, false))
+			require.Equal(t, want, out.String(), size)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package records
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+)
+
+// errSummary is the error of a line that only says that the lines before it are complete.
+var errSummary = errors.New("a summary")
+
+// listingCheck finds the exports and listings in a file that are not complete.
+//
+// The first line of an export has the field "keys":0, and its last line has the number of its records there. A listing
+// or an export of an earlier release has at most a summary, and a user's file has neither. A file may hold several.
+type listingCheck struct {
+	openedAt int    // first line of the export whose last line is still missing; 0: none
+	records  uint64 // since that line or the last summary, without the non-final parts of collections
+	partAt   int    // line of the last record, if that is a non-final part; otherwise 0
+}
+
+const editedExportAdvice = "export the keys again. If you have edited the file, remove the field keys from its lines, " +
+	"for example with: jq -c 'del(.keys)' FILE"
+
+func (c *listingCheck) isOpen() bool { return c.openedAt > 0 }
+
+// addRecord checks a line with a key. keys is the text of its field keys, or nil.
+func (c *listingCheck) addRecord(line int, keys []byte, isNonFinalPart bool) error {
+	begins := string(keys) == "0"
+	if begins {
+		if err := c.checkEnd(); err != nil {
+			return err
+		}
+		*c = listingCheck{openedAt: line}
+	}
+	c.partAt = line
+	if !isNonFinalPart {
+		c.partAt = 0
+		c.records++
+	}
+	switch {
+	case keys == nil || begins:
+	case !c.isOpen(): // an export of one key, or some lines of a larger one
+		c.records = 1
+	case string(keys) != strconv.FormatUint(c.records, 10):
+		return fmt.Errorf("line %d ends an export with %s keys, and the file has %d of them: %s",
+			line, displayText(string(keys)), c.records, editedExportAdvice)
+	default:
+		c.openedAt = 0
+	}
+	return nil
+}
+
+// addSummary checks the last line of a listing against the lines before it.
+func (c *listingCheck) addSummary(line int, keys []byte) error {
+	if string(keys) == "0" { // all of an export without keys
+		return nil
+	}
+	if before := strconv.FormatUint(c.records, 10); before != string(keys) {
+		return fmt.Errorf("line %d says that %s keys stand above it, and there are %s: the file is not complete",
+			line, displayText(string(keys)), before)
+	}
+	*c = listingCheck{}
+	return nil
+}
+
+// checkEnd returns an error if the lines so far cannot be the end of a file.
+func (c *listingCheck) checkEnd() error {
+	switch {
+	case c.isOpen():
+		return fmt.Errorf("the export that begins in line %d lacks its last line, so it has failed or was cut: %s",
+			c.openedAt, editedExportAdvice)
+	case c.partAt > 0:
+		return fmt.Errorf("line %d is a part of a collection whose last part is missing: export the keys again", c.partAt)
+	}
+	return nil
+}
