@@ -157,7 +157,7 @@ func importNoTornKey(t *testing.T, i *importing) {
 				url := strings.Replace(s.interfere(t, test.command, times, test.write...), "//", "//"+user, 1)
 				return i.expect(t, code, url, "--skip-unfit")
 			}
-			requireContains(t, run(exit.Failed, 3), "clients have written to the source")
+			requireContains(t, run(exit.Failed, 3), "the source has changed")
 			requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 			requireContains(t, run(exit.Failed, 1000), fmt.Sprintf("cannot be read: key %q", test.key), "the copy lacks 1 key")
 			require.Zero(t, i.database(t, 0).Exists(t.Context(), test.key).Val())

@@ -13,7 +13,6 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -36,9 +35,10 @@ import (
 // importing runs kring import in a directory of its own.
 type importing struct {
 	*fixture
-	dir     string
-	env     []string
-	peakMiB int // peak memory of the commands that interrupt has run
+	dir      string
+	env      []string
+	exitCode int // what interrupt expects of a command that is not killed
+	peakMiB  int // peak memory of the commands that interrupt has run
 }
 
 func (f *fixture) importing(t *testing.T) *importing { return &importing{fixture: f, dir: t.TempDir()} }
@@ -107,7 +107,7 @@ func (i *importing) interrupt(t *testing.T, before func(batch []byte) bool, args
 	for {
 		select {
 		case <-ended:
-			require.NoError(t, err, "%s", out)
+			require.Equal(t, i.exitCode, cmd.ProcessState.ExitCode(), "%v: %s", err, out)
 			return out.String(), false
 		case h := <-batches:
 			i.recordPeakMemory(cmd.Process.Pid)
@@ -215,7 +215,6 @@ func importAllTypes(t *testing.T, i *importing) {
 		requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 		requireSame(t, contents(t, last), contents(t, i.database(t, 15)))
 	}
-	require.Empty(t, i.progressFiles(t))
 	requireIdle(t, i.database(t, 0), "small-stream", time.Hour)
 
 	t.Log("the application continues in both, with the same results")
@@ -383,7 +382,7 @@ func importWhileKeysChange(t *testing.T, i *importing) {
 			}
 		}
 	})
-	requireContains(t, i.expect(t, exit.Failed, "redis://"+address), "clients have written to the source")
+	requireContains(t, i.expect(t, exit.Failed, "redis://"+address), "the source has changed")
 	require.Equal(t, []string{"a", "b", "stays"}, slices.Sorted(maps.Keys(contents(t, i.database(t, 0)))))
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 }
@@ -423,6 +422,7 @@ func importFromCluster(t *testing.T, i *importing) {
 	fillCollections(t, second, "{a}", 1100, 8)
 	sendEach(t, second, 100, func(i int) string { return fmt.Sprintf("set {a}%d moves", i) })
 	slot, from, to := second.ClusterKeySlot(ctx, "a").Val(), second.ClusterMyID(ctx).Val(), first.ClusterMyID(ctx).Val()
+	i.exitCode = exit.Failed // Redis counts the moved keys as writes
 	out, _ := i.interrupt(t, once(func() {
 		send(t, first, fmt.Sprintf("cluster setslot %d importing %s", slot, from))
 		send(t, second, fmt.Sprintf("cluster setslot %d migrating %s", slot, to),

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -77,7 +78,10 @@ func (w *world) listAmongChanges() {
 		limited := c.listingText("prefix=app/&values=true&limit=10&summary=true", "application/x-ndjson")
 		c.check(safety, strings.HasSuffix(limited, `"keys":10}`+"\n"), "a stream ends before its limit")
 		expect("a stream", stable, c.listingText("prefix=app/&values=true", "application/x-ndjson"))
-		expect("an export", stable, c.kring("export", "app/").output)
+		exported := filepath.Join(w.dir, "export")
+		err := c.kring("export", "app/", "--file", exported).err()
+		c.check(progress, err == nil, "an export fails: %v", err)
+		expect("an export", stable, string(need(os.ReadFile(exported))))
 		// A watch reads one collection at a time, so it catches up only after the writers have paused.
 		pausing := c.beside(func() { c.sleep(3 * time.Second); paused = true })
 		expect("a watch", stable, c.presentState("app/"))

@@ -75,7 +75,9 @@ func (e *Export) run(ctx context.Context, w io.Writer, correct func(*output, *ch
 
 // copyMoment writes the listing, and collects the changes that lead from it to one moment.
 func (e *Export) copyMoment(ctx context.Context, out *output, changes *changeSet) (err error) {
-	logs := &logFollower{cluster: e.Client.ExportClient(e.Timeout, e.Prefix), prefix: e.Prefix, changes: changes}
+	logs := &logFollower{
+		cluster: e.Client.ExportClient(e.Timeout, e.Prefix), prefix: e.Prefix, changes: changes, trees: newTreeCopies(),
+	}
 	defer func() { err = errors.Join(err, logs.trees.close()) }()
 	list := func(ctx context.Context, onLine func(line []byte) error) error {
 		return List(ctx, e.Client, e.Timeout, e.Prefix, onLine)

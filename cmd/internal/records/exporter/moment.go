@@ -44,7 +44,7 @@ type logFollower struct {
 	clusterID string
 	cursors   []logCursor               // by partition
 	lost      map[ring.PartitionID]bool // partitions whose keys must be listed again
-	trees     treeCopies
+	trees     *treeCopies
 }
 
 // logCursor says how far a log is read.

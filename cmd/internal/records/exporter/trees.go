@@ -21,13 +21,20 @@ const partBytes = 256 << 10
 
 // treeCopies gets the large Redis collections that have changed, as they were at a cut.
 //
-// The log has such a collection's head, but only the pages that have changed. So the export reads all its pages after
-// the cut. Their stamps show whether they belong to the head. If one has changed again, the export takes another cut.
-// The log then keeps the copied pages up to date, so even a collection that always changes needs only two cuts.
+// The log has such a collection's head, but only the pages that have changed. If the head needs others, the export
+// reads them after the cut. Their stamps show whether they belong to the head. If one has changed since, the export
+// takes another cut. The log then keeps all pages up to date, so a collection that always changes needs only two cuts.
+//
+// The memory grows by about 50 bytes for each page, which holds some KiB.
 type treeCopies struct {
 	data    spill.Buffer                  // heads and pages
 	pending map[string]span               // by key, the encoded records of the heads whose lines are still missing
-	pages   map[tree.Name]map[uint64]span // by number, the pages of the trees that were read
+	pages   map[tree.Name]map[uint64]span // by number
+	wasRead map[tree.Name]bool            // pages also has those that the log lacks
+}
+
+func newTreeCopies() *treeCopies {
+	return &treeCopies{pending: map[string]span{}, pages: map[tree.Name]map[uint64]span{}, wasRead: map[tree.Name]bool{}}
 }
 
 // span is a place in treeCopies.data.
@@ -51,6 +58,7 @@ func (t *treeCopies) close() error { return t.data.Close() }
 func (t *treeCopies) discard(inPartition func(key []byte) bool) {
 	maps.DeleteFunc(t.pending, func(key string, _ span) bool { return inPartition([]byte(key)) })
 	clear(t.pages)
+	clear(t.wasRead)
 }
 
 // applyHead takes the new head of a collection from a log.
@@ -62,24 +70,33 @@ func (t *treeCopies) applyHead(r *kringv1.BackupRecord, changes *changeSet) erro
 	if err != nil {
 		return err
 	}
-	if t.pending == nil {
-		t.pending, t.pages = map[string]span{}, map[tree.Name]map[uint64]span{}
-	}
 	t.pending[string(r.GetKey())], err = t.store(encoded)
 	return err
 }
 
-// applyPageChange takes the change of a hidden key. It keeps only pages of the trees that were read.
+// applyPageChange takes the change of a hidden key, and ignores those that are no pages.
 func (t *treeCopies) applyPageChange(r *kringv1.BackupRecord) (err error) {
-	name, number, _ := tree.ParseKey(string(r.GetKey()))
-	switch pages := t.pages[name]; {
-	case pages == nil || !bytes.HasPrefix(r.GetKey(), []byte(name.PagePrefix())):
-	case r.GetKind() == kringv1.BackupRecord_KIND_DELETED:
-		delete(pages, number)
-	default:
-		pages[number], err = t.store(r.GetValue())
+	name, number, ok := tree.ParseKey(string(r.GetKey()))
+	if !ok || !bytes.HasPrefix(r.GetKey(), []byte(name.PagePrefix())) {
+		return nil
 	}
+	if r.GetKind() == kringv1.BackupRecord_KIND_DELETED {
+		delete(t.pages[name], number)
+		if len(t.pages[name]) == 0 {
+			t.forget(name)
+		}
+		return nil
+	}
+	if t.pages[name] == nil {
+		t.pages[name] = map[uint64]span{}
+	}
+	t.pages[name][number], err = t.store(r.GetValue())
 	return err
+}
+
+func (t *treeCopies) forget(name tree.Name) {
+	delete(t.pages, name)
+	delete(t.wasRead, name)
 }
 
 // errPageChanged says that a copied page does not belong to the head.
@@ -100,25 +117,26 @@ func (t *treeCopies) complete(ctx context.Context, f *logFollower, cut *kringv1.
 		if !ok {
 			return damagedError(key, tree.ErrInvalid)
 		}
-		readBeforeCut := t.pages[head.Name] != nil
-		if !readBeforeCut {
+		err = t.addLines(r, head, f.changes)
+		if errors.Is(err, errPageChanged) {
+			if t.wasRead[head.Name] { // A gateway omits the changes of a tree while it belongs to another prefix.
+				t.forget(head.Name)
+			}
 			if err := t.readPages(ctx, f.cluster, head.Name, cut); err != nil {
 				return err
 			}
+			err = t.addLines(r, head, f.changes)
 		}
-		switch err := t.addLines(r, head, f.changes); {
-		case err == nil:
+		if err == nil {
 			delete(t.pending, key)
-		case !errors.Is(err, errPageChanged):
+		} else if !errors.Is(err, errPageChanged) {
 			return err
-		case readBeforeCut: // A gateway omits the pages of a tree that is deleted or renamed meanwhile.
-			delete(t.pages, head.Name)
 		}
 	}
 	return nil
 }
 
-// readPages copies the pages of a tree. They have at least the changes up to the cut.
+// readPages copies the pages of a tree that the log has not supplied. They have at least the changes up to the cut.
 func (t *treeCopies) readPages(ctx context.Context, c cluster, name tree.Name, cut *kringv1.BackupPositions) error {
 	prefix := []byte(name.PagePrefix())
 	at := cut.GetPartitions()[ring.PartitionOf(prefix, uint32(len(cut.GetPartitions())))]
@@ -126,7 +144,7 @@ func (t *treeCopies) readPages(ctx context.Context, c cluster, name tree.Name, c
 		ClusterId: cut.GetClusterId(), Partition: at.GetPartition(), Until: at.GetSeq(),
 		From: []byte(name.PageKey(1)), // the lowest in byte order, too
 	}
-	t.pages[name] = map[uint64]span{}
+	t.wasRead[name] = true
 	for {
 		resp, err := c.ReadPage(ctx, req)
 		if err != nil {
@@ -140,10 +158,14 @@ func (t *treeCopies) readPages(ctx context.Context, c cluster, name tree.Name, c
 			if !bytes.HasPrefix(r.GetKey(), prefix) {
 				return nil
 			}
+			req.From = append(r.GetKey(), 0)
+			_, number, _ := tree.ParseKey(string(r.GetKey()))
+			if _, known := t.pages[name][number]; known {
+				continue
+			}
 			if err := t.applyPageChange(r); err != nil {
 				return err
 			}
-			req.From = append(r.GetKey(), 0)
 		}
 		if !resp.GetMore() && !resp.GetPostponed() {
 			return nil

@@ -50,8 +50,8 @@ func (i *Import) RunRedis(ctx context.Context, source *redis.Source, show func(t
 	case c.storedKeys == 0 && c.omitted.unfit.Load() == 0 && len(source.Match) > 0:
 		return errNoMatch
 	case c.reading.Change == redis.Written:
-		return errors.New("clients have written to the source during the import, so the copy may lack their changes: " +
-			"stop the writers, import again, and check the copy with --compare")
+		return errors.New("the source has changed during the import, so the copy may lack some of its writes: " +
+			"stop its writers, import again, and check the copy with --compare")
 	case c.reading.Change != redis.Unchanged:
 		return show([]byte("the source may have changed during the import: stop its writers, import again, and check the copy with --compare\n"))
 	}

@@ -84,6 +84,7 @@ func (s *prefixScope) readLogs(
 		if err := all.UnmarshalVT(page.GetRecords()); err != nil {
 			return nil, err
 		}
+		s.recordAnchors(all.GetRecords())
 		for _, r := range all.GetRecords() {
 			visible, err := s.includes(ctx, r.GetKey())
 			if err != nil {
@@ -130,6 +131,24 @@ func (s *prefixScope) readPage(
 	}, err
 }
 
+// recordAnchors takes the owners of trees from their changes, because the trees may have been deleted since.
+func (s *prefixScope) recordAnchors(changes []*kringv1.BackupRecord) {
+	for _, r := range changes {
+		if tree.HiddenPrefixOf(r.GetKey()) == "" {
+			continue
+		}
+		name, number, ok := tree.ParseKey(string(r.GetKey()))
+		if ok && number == 0 {
+			s.recordAnchor(name, r.GetValue())
+		}
+	}
+}
+
+func (s *prefixScope) recordAnchor(name tree.Name, value []byte) {
+	anchor, ok := tree.ParseAnchor(string(value))
+	s.treeInScope[name] = ok && bytes.HasPrefix([]byte(anchor.Key), s.prefix)
+}
+
 // includes reports whether a stored key is in the scope.
 func (s *prefixScope) includes(ctx context.Context, key []byte) (bool, error) {
 	if tree.HiddenPrefixOf(key) == "" {
@@ -151,7 +170,6 @@ func (s *prefixScope) includesTree(ctx context.Context, name tree.Name) (bool, e
 	if err != nil && kverr.CodeOf(err) != kverr.NotFound {
 		return false, err
 	}
-	anchor, ok := tree.ParseAnchor(string(stored.Value))
-	s.treeInScope[name] = ok && bytes.HasPrefix([]byte(anchor.Key), s.prefix)
+	s.recordAnchor(name, stored.Value)
 	return s.treeInScope[name], nil
 }
