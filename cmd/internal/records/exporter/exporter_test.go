@@ -135,7 +135,8 @@ func (m *model) positions(exact bool) *kringv1.BackupPositions {
 func (m *model) readLogs(req *kringv1.ReadLogsRequest) *kringv1.LogPages {
 	r := req.GetRanges()[m.random.IntN(len(req.GetRanges()))]
 	page := &kringv1.LogPage{Partition: r.GetPartition(), Seq: r.GetSince() + 1}
-	if page.Trimmed = m.trims > 0 && m.random.IntN(2) == 0; page.Trimmed {
+	page.Trimmed = m.trims > 0 && m.random.IntN(2) == 0
+	if page.Trimmed {
 		m.trims--
 	}
 	var err error
