@@ -101,6 +101,12 @@ func followShortStop(t *testing.T, i *importing) {
 	require.Contains(t, i.follow(t, "to_redis.py", "python3", pythonWithRedis(t),
 		"10.0.0.9:6379", i.redis[0], "10.0.0.5:6379", back.address), "are equal")
 	requireSame(t, contents(t, s.Client), contents(t, back.Client))
+	for target, why := range map[string]string{back.url(): "the target has keys", back.url() + "/2": "all databases"} {
+		script := exec.CommandContext(t.Context(), pythonWithRedis(t), "../../deploy/export/to_redis.py", s.url(), target)
+		out, err := script.CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(out), why)
+	}
 }
 
 // followRDB lets the server load the file slowly. It answers with LOADING meanwhile.

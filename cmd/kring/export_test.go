@@ -100,7 +100,8 @@ func (s *shop) exportBesideTransaction(t *testing.T) {
 	s.t = t
 	s.ok("", "txn", "put", "shop/a/ann", "100", "put", "shop/a/job", "1", "put", "shop/z/bob", "0")
 	out := &pausingWriter{pause: sync.OnceFunc(func() {
-		s.ok("", "txn", "put", "shop/a/ann", "70", "put", "shop/z/bob", "30", "delete", "shop/a/job", "put", "shop/a/new", "1")
+		s.ok("", "txn", "put", "shop/a/ann", "70", "put", "shop/z/bob", "30",
+			"delete", "shop/a/job", "put", "shop/a/new", "1")
 		require.NoError(t, s.port.LMove(t.Context(), "shop/waiting", "shop/active", "left", "right").Err())
 	})}
 	var errs bytes.Buffer

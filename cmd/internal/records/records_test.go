@@ -161,7 +161,8 @@ func TestCellsKeepTheirBytes(t *testing.T) {
 	} {
 		require.Equal(t, want, read1(t, file, nil))
 	}
-	require.Equal(t, `r={"k":"r","a":"<1>","column 3":"x"} s={"k":"s","a":""}`, read1(t, "k,a,\nr,<1>,x\ns,\n", wholeRows("k")))
+	require.Equal(t, `r={"k":"r","a":"<1>","column 3":"x"} s={"k":"s","a":""}`,
+		read1(t, "k,a,\nr,<1>,x\ns,\n", wholeRows("k")))
 }
 
 // TestHeaderIsTheRowThatFitsTheTable: titles, notes and records may have the same word as a column.

@@ -13,8 +13,9 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
-const exportHelp = `Write all keys that begin with PREFIX, or all keys, with their values: one JSON object on each line, in byte order.
-kring import reads this format. A stream of Redis, or a collection that exceeds one value, takes several lines.
+const exportHelp = `Write all keys that begin with PREFIX, or all keys, with their values: one JSON object
+on each line, in byte order. kring import reads this format. A stream of Redis, or a collection that exceeds one value,
+takes several lines.
 
 The export has the keys of one moment at its end, with whole transactions. If nodes or gateways fail, it waits and
 continues. Its first line has the field "keys":0, and its last line has their number there, so kring import refuses

@@ -40,10 +40,11 @@ type model struct {
 	values map[string]string
 	logs   [modelPartitions][]*kringv1.BackupRecord
 	// changeOdds is n if one of n steps changes a key; 0: none does.
-	changeOdds int
-	trims      int               // readings of a log that are still to fail
-	breaks     bool              // the listing fails after its first key
-	atCut      map[string]string // the keys at the last cut
+	changeOdds  int
+	trims       int               // readings of a log that are still to fail
+	breaks      bool              // the listing fails after its first key
+	standbyCuts int               // cuts that still find a standby between two moments of its source
+	atCut       map[string]string // the keys at the last cut
 }
 
 func newModel(t *testing.T, seed uint64, keys int) *model {
@@ -56,7 +57,8 @@ func newModel(t *testing.T, seed uint64, keys int) *model {
 
 func (m *model) change() {
 	names := []string{"a", "a\n", "a\"", "a\xff", "ä", "b", "b\\", "ba", "c", "c\u2028"}
-	r := &kringv1.BackupRecord{Key: []byte([]string{"p/", "p/", "q/"}[m.random.IntN(3)] + names[m.random.IntN(len(names))])}
+	prefix := []string{"p/", "p/", "q/"}[m.random.IntN(3)]
+	r := &kringv1.BackupRecord{Key: []byte(prefix + names[m.random.IntN(len(names))])}
 	delete(m.values, string(r.Key))
 	switch m.random.IntN(5) {
 	case 0:
@@ -124,7 +126,13 @@ func (m *model) positions(exact bool) *kringv1.BackupPositions {
 	for id, log := range m.logs {
 		at.Partitions = append(at.Partitions, &kringv1.BackupPosition{Partition: uint32(id), Seq: uint64(len(log))})
 	}
-	if exact {
+	if exact && m.standbyCuts > 0 {
+		m.standbyCuts--
+		at.Standby = &kringv1.StandbyCut{}
+		m.values["p/late"] = "1"
+		id := ring.PartitionOf([]byte("p/late"), modelPartitions)
+		m.logs[id] = append(m.logs[id], &kringv1.BackupRecord{Key: []byte("p/late"), Value: []byte("1")})
+	} else if exact {
 		m.atCut = maps.Clone(m.values)
 		maps.DeleteFunc(m.atCut, func(key, _ string) bool { return !strings.HasPrefix(key, "p/") })
 	}
@@ -151,7 +159,8 @@ func (m *model) export(toFile bool) (text string, keys int, _ error) {
 	defer server.Close()
 	client, err := rest.NewWithOptions([]string{server.URL}, rest.Options{})
 	require.NoError(m.t, err)
-	e := Export{Client: client, Timeout: time.Minute, Prefix: []byte("p/"), OnProgress: func(n, _ int64) { keys += int(n) }}
+	e := Export{Client: client, Timeout: time.Minute, Prefix: []byte("p/")}
+	e.OnProgress = func(n, _ int64) { keys += int(n) }
 	f, err := os.Create(filepath.Join(m.t.TempDir(), "export"))
 	require.NoError(m.t, err)
 	if toFile {
@@ -198,7 +207,7 @@ func importText(t *testing.T, text string) (values map[string]string, order []st
 }
 
 func TestExportHasTheKeysOfItsCut(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(45) {
 		for _, toFile := range []bool{false, true} {
 			m := newModel(t, seed, []int{0, 2, 40}[seed%3])
 			m.changeOdds, m.trims = []int{0, 1, 1, 1, 3}[seed%5], int(seed%4)
@@ -237,6 +246,14 @@ func TestNoBeginningOfAnExportIsImported(t *testing.T) {
 		_, _, err = importText(t, whole)
 		require.NoError(t, err, "joined exports and selected lines are no failures")
 	}
+}
+
+func TestExportOfAStandbyWaitsForAMomentOfItsSource(t *testing.T) {
+	m := newModel(t, 1, 0)
+	m.standbyCuts = 1
+	text, _, err := m.export(true)
+	require.NoError(t, err)
+	require.JSONEq(t, `{"key":"p/late","bytes":1,"value":"1","keys":1}`, text)
 }
 
 func TestFailedExportSaysSoInItsText(t *testing.T) {

@@ -77,7 +77,8 @@ func (f *logFollower) begin(ctx context.Context) error {
 
 // explainRefusal adds the remedy to the errors of a cluster that is too old for an export.
 func explainRefusal(err error) error {
-	if p, ok := errors.AsType[*rest.Problem](err); errors.Is(err, rest.ErrOlderGateway) || ok && p.Code == "upgrade_first" {
+	p, answered := errors.AsType[*rest.Problem](err)
+	if errors.Is(err, rest.ErrOlderGateway) || answered && p.Code == "upgrade_first" {
 		return fmt.Errorf("an export reads the logs as a backup does, and %w. Until then, export with the "+
 			"cluster's own release", err)
 	}

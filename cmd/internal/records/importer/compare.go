@@ -94,7 +94,8 @@ func (c *Comparison) CompareRedis(ctx context.Context, source *redis.Source) (er
 		if err != nil {
 			return err
 		}
-		c.sourceChanged = second.Change == redis.Written || left.changing.Load() > 0 || left.unfit.Load() > c.omitted.unfit.Load()
+		c.sourceChanged = second.Change == redis.Written || left.changing.Load() > 0 ||
+			left.unfit.Load() > c.omitted.unfit.Load()
 	}
 	return c.reportResult(ctx, sides)
 }

@@ -64,7 +64,7 @@ type Sink struct {
 type position struct {
 	cursors map[string]string // keyed by primary.scanID; "0": the scan is complete
 	writes  map[string]string // primary.writeCounter at the beginning, by the primary's address
-	// large has hashes of the large collections that are complete in the current step. One step can have a thousand of them.
+	// large has hashes of the large collections that are complete in the current step, which can have a thousand.
 	large []uint64
 }
 
