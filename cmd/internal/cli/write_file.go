@@ -27,7 +27,7 @@ func WriteFile(ctx context.Context, path string, stdout io.Writer, write func(io
 			return err
 		}
 		if info.Mode().IsRegular() && !openFilePattern.MatchString(path) {
-			return durable.ReplaceFile(path, info.Mode().Perm(), write)
+			return durable.ReplaceFile(path, 0o600, write)
 		}
 	}
 	return PrintInterruptibly(ctx, func() error {
