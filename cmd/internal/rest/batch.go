@@ -18,8 +18,8 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 )
 
-// SendBatch sends lines as one batch, and returns the answers to those that failed. On an error, some lines may have
-// been applied.
+// SendBatch sends lines as one batch, and returns the answers to those that failed. Each line must be an operation
+// with a line end. On an error, some lines may have been applied.
 func (c *Client) SendBatch(ctx context.Context, lines []byte) ([]api.BatchAnswer, error) {
 	ctx, done := withResetOnAbort(ctx)
 	defer done()
@@ -41,10 +41,15 @@ func (c *Client) SendBatch(ctx context.Context, lines []byte) ([]api.BatchAnswer
 		if err := decoder.Decode(&line); err != nil {
 			return failures, fmt.Errorf("the connection to the gateway broke before the batch was answered: %w", err)
 		}
-		if line.Line == 0 { // the total
-			return failures, nil
+		if line.Line > 0 {
+			failures = append(failures, line.BatchAnswer)
+			continue
 		}
-		failures = append(failures, line.BatchAnswer)
+		if sent := bytes.Count(lines, []byte("\n")); line.Lines != uint64(sent) || line.Failed != uint64(len(failures)) {
+			return failures, fmt.Errorf("the gateway has counted %d of %d lines, and %d of its %d failures have arrived: "+
+				"check any proxy before the gateway", line.Lines, sent, len(failures), line.Failed)
+		}
+		return failures, nil
 	}
 }
 
