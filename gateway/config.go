@@ -72,7 +72,8 @@ type Config struct {
 	MaxConnections  int           // connections served at a time, at all listeners together; more wait
 	MaxEventStreams int           // event streams at a time; more return 503
 	MaxWatchers     int           // watchers of keys at a time, besides MaxConnections; more return 503. 0: the default
-	// Memory for watchers, and for the keys that Redis clients wait for or subscribe to; more are refused. 0: the default.
+	// Memory for watchers, and for the keys that Redis clients wait for or subscribe to; more are refused. 0: the
+	// default.
 	MaxWatchStateBytes int64
 	// Bytes that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default.
 	MaxWatchBytes   int64

@@ -110,8 +110,11 @@ func TestListingsOmitExpiredKeys(t *testing.T) {
 	cl, e := c.client(), c.members[0].node.engine
 	e.expiryMu.Lock()
 	defer e.expiryMu.Unlock()
-	for key, ttl := range map[string]time.Duration{"a": -1, "b": 1, "gone/a": -1, "mixed/a": -1, "mixed/b": 1} {
-		mustPut(t, cl, key, "v", client.WithAttributes(client.Attributes{Expires: time.Now().Add(ttl * time.Hour)}))
+	past, future := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	for key, at := range map[string]time.Time{
+		"a": past, "b": future, "gone/a": past, "mixed/a": past, "mixed/b": future,
+	} {
+		mustPut(t, cl, key, "v", client.WithAttributes(client.Attributes{Expires: at}))
 	}
 	require.EqualValues(t, 5, c.keys())
 	for _, test := range []struct {

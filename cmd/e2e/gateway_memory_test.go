@@ -129,7 +129,9 @@ func TestConnectionsHoldOnlyTheirBudget(t *testing.T) {
 		connections int
 		command     func(connection int) []string
 	}{
-		"awaited keys": {200, func(i int) []string { return slices.Concat([]string{"blpop"}, keys(i, 100), []string{"3"}) }},
+		"awaited keys": {200, func(i int) []string {
+			return slices.Concat([]string{"blpop"}, keys(i, 100), []string{"3"})
+		}},
 		"library name": {400, func(int) []string { return []string{"client", "setinfo", "lib-name", large} }},
 		"password":     {400, func(int) []string { return []string{"auth", large} }},
 	} {

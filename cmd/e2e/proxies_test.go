@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -47,4 +49,37 @@ func playAllCallsThrough(t *testing.T, p proxy.Proxy) {
 	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) {
 		r.requireUsed(t, slices.Concat(r.routes(), r.commands()))
 	}))
+}
+
+// TestCommandsBehindAProxyWithAStoppedGateway has proxies that do not know of the stop.
+func TestCommandsBehindAProxyWithAStoppedGateway(t *testing.T) {
+	slowtest.Mark(t)
+	const keys = 3000 // they exceed the ingress's limit for a body
+	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4})
+	running, stopped := strings.TrimPrefix(f.bases[0], "http://"), strings.TrimPrefix(f.bases[1], "http://")
+	halfAlive := map[string]string{}
+	for _, p := range proxy.WithDefaults {
+		halfAlive[p.Name] = p.Start(t, running, stopped)
+	}
+	dead := proxy.Caddy.Start(t, stopped)
+	require.NoError(t, <-f.stopLater("g2"))
+
+	i := f.importing(t)
+	for name, base := range halfAlive {
+		var lines bytes.Buffer
+		for key := range keys {
+			fmt.Fprintf(&lines, `{"key":"%s/%d","value":"%01000d"}`+"\n", name, key, key)
+		}
+		cmd, out := i.command(t, base, "-")
+		cmd.Stdin = &lines
+		require.NoError(t, cmd.Run(), "%s: %s", name, out)
+		cmd, out = i.command(t, base)
+		cmd.Args = []string{"kring", "export", name + "/", "--addr", base}
+		require.NoError(t, cmd.Run(), "%s: %.300s", name, out)
+		require.Equal(t, keys, strings.Count(out.String(), `{"key":`), name)
+	}
+	cmd, out := i.command(t, dead, "-", "--timeout", "1s")
+	cmd.Stdin = strings.NewReader(`{"key":"a","value":"1"}`)
+	require.Error(t, cmd.Run())
+	require.Contains(t, out.String(), "a proxy answered 502 Bad Gateway: its gateway is unreachable or has stopped")
 }

@@ -10,7 +10,7 @@ import (
 // BatchPath takes many operations in one request.
 const BatchPath = "/v1/batch"
 
-// DuplexHeader, set to "true", lets the answers of a batch begin before its last line has arrived. The client promises
+// DuplexHeader lets the answers of a batch begin before its last line has arrived. By "true", the client promises
 // that it reads while it sends, and that no proxy on the way cuts an upload once its answer has begun.
 const DuplexHeader = "Kring-Duplex"
 

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -86,9 +87,10 @@ var batchLimits = map[string]func(*modelBatch){
 }
 
 func (b *modelBatch) limitRate(rate int) {
-	created := b.kring("token", "create", strings.TrimSuffix(b.prefix, "/"), "--write", b.prefix, "--rate", fmt.Sprint(rate))
+	created := b.kring("token", "create", strings.TrimSuffix(b.prefix, "/"), "--write", b.prefix, "--rate",
+		fmt.Sprint(rate))
 	must(created.err())
-	b.token = strings.Fields(created.output[strings.Index(created.output, "kring_"):])[0]
+	b.token = regexp.MustCompile(`kring_\S+`).FindString(created.output)
 }
 
 // batchFaults returns faults that return once they are healed. Each gets the gateway of the first attempt.

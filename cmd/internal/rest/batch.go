@@ -45,9 +45,11 @@ func (c *Client) SendBatch(ctx context.Context, lines []byte) ([]api.BatchAnswer
 			failures = append(failures, line.BatchAnswer)
 			continue
 		}
-		if sent := bytes.Count(lines, []byte("\n")); line.Lines != uint64(sent) || line.Failed != uint64(len(failures)) {
-			return failures, fmt.Errorf("the gateway has counted %d of %d lines, and %d of its %d failures have arrived: "+
-				"check any proxy before the gateway", line.Lines, sent, len(failures), line.Failed)
+		sent := bytes.Count(lines, []byte("\n"))
+		if line.Lines != uint64(sent) || line.Failed != uint64(len(failures)) {
+			return failures,
+				fmt.Errorf("the gateway has counted %d of %d lines, and %d of its %d failures have arrived: "+
+					"check any proxy before the gateway", line.Lines, sent, len(failures), line.Failed)
 		}
 		return failures, nil
 	}

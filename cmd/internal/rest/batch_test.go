@@ -125,7 +125,9 @@ func TestABatchIsStoredOnlyIfItsTotalFits(t *testing.T) {
 		`{"lines":2,"failed":0}`: true, `{"line":2,"error":"e"}{"lines":2,"failed":1}`: true,
 		`{"lines":1,"failed":0}`: false, `{"lines":2,"failed":1}`: false, `{"status":"ok"}`: false,
 	} {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, answer) }))
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, answer)
+		}))
 		_, err := clientOf(t, s.URL).SendBatch(t.Context(), []byte("{}\n{}\n"))
 		s.Close()
 		require.Equal(t, fits, err == nil, "%s: %v", answer, err)

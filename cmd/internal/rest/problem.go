@@ -95,18 +95,20 @@ func (p *Problem) Error() string {
 
 // proxyErrors explains the statuses with which proxies refuse a request. A gateway adds a code to each of its own.
 var proxyErrors = map[int]string{
-	http.StatusRequestTimeout:              "the request has not arrived within its time limit",
-	http.StatusRequestEntityTooLarge:       "it limits the size of requests; raise that limit, such as nginx's client_max_body_size",
+	http.StatusRequestTimeout: "the request has not arrived within its time limit",
+	http.StatusRequestEntityTooLarge: "it limits the size of requests; raise that limit, such as " +
+		"nginx's client_max_body_size",
 	http.StatusRequestURITooLong:           headerLimitCause,
 	http.StatusRequestHeaderFieldsTooLarge: headerLimitCause,
 	http.StatusTooManyRequests:             "it limits the rate of requests",
-	http.StatusBadGateway: "its gateway is unreachable or has stopped, or the answer's headers exceed the proxy's buffer, " +
-		"such as nginx's proxy_buffer_size",
+	http.StatusBadGateway: "its gateway is unreachable or has stopped, or the answer's headers exceed the " +
+		"proxy's buffer, such as nginx's proxy_buffer_size",
 	http.StatusServiceUnavailable: "it can reach no gateway",
 	http.StatusGatewayTimeout:     "the gateway has not answered within the proxy's time limit",
 }
 
-const headerLimitCause = "it limits the size of keys and headers; raise that limit, such as nginx's large_client_header_buffers"
+const headerLimitCause = "it limits the size of keys and headers; raise that limit, such as nginx's " +
+	"large_client_header_buffers"
 
 var errUnknownAuthority = errors.New(
 	"to trust the gateway's certificate, name the cluster's ca.pem with --ca or KRING_CA")

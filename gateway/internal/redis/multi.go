@@ -218,7 +218,8 @@ func (c *conn) addWatches(call *call) error {
 		piece := keys[:min(size, len(keys))]
 		results, err := core.ReadMetered(c.callerContext(), memory, c.memoryWaitFunc(memory), func(ctx context.Context) ([]client.OpResult, int, error) {
 			turn, err := c.Admission.Enter(ctx, false, admission.Request{
-				Caller: memory.Caller, Cost: admission.Cost(len(piece), 0), Deadline: time.Now().Add(c.config.clientTimeout),
+				Caller: memory.Caller, Cost: admission.Cost(len(piece), 0),
+				Deadline: time.Now().Add(c.config.clientTimeout),
 			})
 			if err != nil {
 				return nil, 0, err

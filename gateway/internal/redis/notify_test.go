@@ -205,7 +205,9 @@ func TestSubscriptionThatCannotBeginEndsItsConnection(t *testing.T) {
 }
 
 func TestNotificationsAndBlockingPopsShareTheMemoryForWatches(t *testing.T) {
-	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxWatchStateBytes = int64(10 * core.KeyWatchBytes("")) })
+	d := open(t, newMemory(), func(c *core.Config, _ *Config) {
+		c.MaxWatchStateBytes = int64(10 * core.KeyWatchBytes(""))
+	})
 	const refusal = "-UNAVAILABLE this gateway has reached its limit of watchers and awaited keys…"
 	subscriber, worker := d.dial(), d.dial()
 	subscriber.selectEvents("KEA")

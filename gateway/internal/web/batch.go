@@ -25,11 +25,12 @@ import (
 )
 
 const (
-	maxBatchLinesInFlight = 256                    // operations of one request that are in progress
-	maxBatchBytesInFlight = 4 << 20                // what they hold, unless the gateway has little memory
-	lineOverheadBytes     = core.SmallValueBytes   // the goroutine of a line in progress, and later its small answer
-	maxLineNumberDigits   = 20                     // length of a line number in an idempotency key
-	batchTickInterval     = 250 * time.Millisecond // how often a batch that waits sends its answers, and checks its client
+	maxBatchLinesInFlight = 256                  // operations of one request that are in progress
+	maxBatchBytesInFlight = 4 << 20              // what they hold, unless the gateway has little memory
+	lineOverheadBytes     = core.SmallValueBytes // the goroutine of a line in progress, and later its small answer
+	maxLineNumberDigits   = 20                   // length of a line number in an idempotency key
+	// batchTickInterval is how often a batch that waits sends its answers, and checks its client.
+	batchTickInterval = 250 * time.Millisecond
 )
 
 var errBatchStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: send the rest to another one")
@@ -249,8 +250,8 @@ func (b *batch) yieldTasks(ctx context.Context, yield func(inorder.Task[batchAns
 	}
 }
 
-// lineCost returns the memory of a line in progress that its own charge does not cover. That charge ignores a short line,
-// although its key or value is copied several times.
+// lineCost returns the memory of a line in progress that its own charge does not cover. That charge ignores a short
+// line, although its key or value is copied several times.
 func lineCost(size int) int { return lineOverheadBytes + 3*min(size, core.SmallValueBytes) }
 
 // taskOf returns the task of a line, which closes its memory. A malformed line fails alone. Run is nil for a line that

@@ -18,7 +18,8 @@ const minHeldBytes = 8 << 20
 
 var errBatchTooLarge = kverr.New(kverr.ValueTooLarge,
 	"the answers wait for the end of the upload, and this gateway has no room for more of them: "+
-		"split the batch, send it with quiet=true, or read while you send and set the header "+api.DuplexHeader+": true")
+		"split the batch, send it with quiet=true, or read while you send and set the header "+
+		api.DuplexHeader+": true")
 
 // mayAnswer reports whether the answer may begin.
 //
@@ -68,8 +69,8 @@ func (b *batch) appendAnswer(ctx context.Context, a *batchAnswer) error {
 	return nil
 }
 
-// holdAnswers moves the pending answers to those that wait. If too many wait, it makes the upload end: it reads the rest
-// into memory, or else it interrupts the batch.
+// holdAnswers moves the pending answers to those that wait. If too many wait, it makes the upload end: it reads the
+// rest into memory, or else it interrupts the batch.
 func (b *batch) holdAnswers(ctx context.Context) {
 	reserve := func(bytes int) error { return b.awaitMemory(ctx, &b.exchange.Memory, bytes) }
 	var blocks [][]byte
@@ -147,7 +148,8 @@ func (b *batch) finish() error {
 	}
 	if b.exchange.Status == 0 {
 		b.exchange.WriteHeader(http.StatusOK)
-		if err := b.exchange.FlushWithin(streamWriteTimeout, nil); err != nil { // makes all answers streams, also short ones
+		// The flush makes all answers streams, also short ones.
+		if err := b.exchange.FlushWithin(streamWriteTimeout, nil); err != nil {
 			return err
 		}
 	}

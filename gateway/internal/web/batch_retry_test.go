@@ -154,6 +154,7 @@ func TestABatchWithAnIdempotencyKeyWaitsForItsRate(t *testing.T) {
 	require.Equal(t, 3*rate/2, strings.Count(string(retry.body), `"replayed":true`), "replayed lines are free")
 
 	await.Until(t, "lines without a key fail, so that their client can send them again", func() bool {
-		return strings.Contains(string(h.post(api.BatchPath, lines, token).body), `"line":150,"error":"the token narrow`)
+		return strings.Contains(string(h.post(api.BatchPath, lines, token).body),
+			`"line":150,"error":"the token narrow`)
 	})
 }

@@ -147,7 +147,8 @@ func TestAnswersComeWhileTheClientSends(t *testing.T) {
 	h := start(t)
 	c := h.dial()
 	defer c.Close()
-	fmt.Fprint(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nKring-Duplex: true\r\nTransfer-Encoding: chunked\r\n\r\n")
+	fmt.Fprint(c,
+		"POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nKring-Duplex: true\r\nTransfer-Encoding: chunked\r\n\r\n")
 	chunk := func(text string) { fmt.Fprintf(c, "%x\r\n%s\r\n", len(text), text) }
 	chunk(`{"key":"k1","value":"1"}` + "\n")
 	from := bufio.NewReader(c)

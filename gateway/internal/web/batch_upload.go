@@ -92,8 +92,9 @@ func (u *upload) Read(into []byte) (n int, err error) {
 		case <-u.arrived:
 		case u.turn <- struct{}{}:
 			if u.ahead.size() == 0 {
-				defer func() { <-u.turn }()
-				return u.receive(into)
+				n, err = u.receive(into)
+				<-u.turn
+				return n, err
 			}
 			<-u.turn
 		}

@@ -125,7 +125,9 @@ func TestPausingBatchesArriveWhole(t *testing.T) {
 		for i := range puts {
 			text = fmt.Appendf(text, `{"key":"%s/%d","value":"%s"}`+"\n", prefix, i, valueOf(i))
 		}
-		body := &pausingBody{parts: [][]byte{append([]byte(beginning.lines), text[:200]...)}, pause: 1500 * time.Millisecond}
+		body := &pausingBody{
+			parts: [][]byte{append([]byte(beginning.lines), text[:200]...)}, pause: 1500 * time.Millisecond,
+		}
 		for part := range slices.Chunk(text[200:], len(text)/40) {
 			body.parts = append(body.parts, part)
 		}
@@ -170,7 +172,8 @@ func TestAStoppingGatewayNamesTheRestOfAPausingBatch(t *testing.T) {
 				assert.NoError(t, err)
 				assert.Eventually(t, func() bool { return h.twin.value("a") != "" }, testTimeout, time.Millisecond)
 				h.stop()
-				assert.Eventually(t, func() bool { return h.server.core.RequestSlots.Used() == 0 }, testTimeout, time.Millisecond)
+				assert.Eventually(t, func() bool { return h.server.core.RequestSlots.Used() == 0 }, testTimeout,
+					time.Millisecond)
 				_, _ = io.WriteString(upload, `2"}`+"\n") // the client may have ended
 			}()
 			text, err := post(t.Context(), base+api.BatchPath+"?quiet=true", body)
@@ -225,7 +228,8 @@ func TestABatchNeedsRoomForItsAnswersOrForItsRest(t *testing.T) {
 	require.Empty(t, h.twin.value("last"))
 	await.Until(t, "nothing is held", func() bool { return h.server.core.AnswerMemory.Used() == 0 })
 
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+h.address+api.BatchPath, strings.NewReader(both))
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+h.address+api.BatchPath,
+		strings.NewReader(both))
 	require.NoError(t, err)
 	r.Header.Set(api.DuplexHeader, "true")
 	response, err := http.DefaultClient.Do(r)
@@ -268,7 +272,8 @@ func TestProbesPassProxies(t *testing.T) {
 	})
 	behind(t, allProxies, func(t *testing.T, front func(...string) string) {
 		before := probed.Load()
-		text, err := postWithGo(t.Context(), front(h.address)+api.BatchPath+"?quiet=true", strings.NewReader(exampleLine))
+		text, err := postWithGo(t.Context(), front(h.address)+api.BatchPath+"?quiet=true",
+			strings.NewReader(exampleLine))
 		require.NoError(t, err)
 		require.JSONEq(t, `{"lines":1,"failed":0}`, string(text))
 		require.Greater(t, probed.Load(), before)

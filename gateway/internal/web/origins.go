@@ -94,8 +94,8 @@ func (c *originCheck) handleCORS(x *exchange.Exchange, r *http.Request) (answere
 func errCrossOrigin(origin string, r *http.Request) error {
 	detail := "a page of another origin has sent this request: to allow that, give its origin to the gateway's --allow-origin"
 	if page, err := url.Parse(origin); err == nil && page.Host != "" {
-		detail = fmt.Sprintf("a page at %s has sent this request: to allow that, start the gateway with --allow-origin %s",
-			origin, wording.ShellWord(origin))
+		detail = fmt.Sprintf("a page at %s has sent this request: to allow that, start the gateway with "+
+			"--allow-origin %s", origin, wording.ShellWord(origin))
 		if r.Header["Sec-Fetch-Site"] == nil {
 			detail = fmt.Sprintf("the page is at %s, but the Host header is %q. If a proxy is in front of the gateway, make it pass the Host header "+
 				"on (nginx: proxy_set_header Host $http_host), and start the gateway with --allow-host %s. For a page on another origin, "+

@@ -81,7 +81,8 @@ func ingressSite(address string, gateways []string, annotations map[string]strin
 func chartAnnotations(t *testing.T) map[string]string {
 	annotations := map[string]string{}
 	pattern := regexp.MustCompile(`"nginx\.ingress\.kubernetes\.io/([a-z-]+)" "([^"]*)"`)
-	for _, match := range pattern.FindAllStringSubmatch(repositoryFile(t, "deploy/helm/kring/templates/ingress.yaml"), -1) {
+	template := repositoryFile(t, "deploy/helm/kring/templates/ingress.yaml")
+	for _, match := range pattern.FindAllStringSubmatch(template, -1) {
 		annotations[match[1]] = match[2]
 	}
 	return annotations

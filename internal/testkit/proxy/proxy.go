@@ -37,8 +37,8 @@ var (
 	Caddy = Proxy{
 		Name: "caddy", program: "caddy", arguments: []string{"run", "--adapter", "caddyfile", "--config", configFile},
 		config: func(_ *testing.T, address string, gateways []string) string {
-			return fmt.Sprintf("{\n\tadmin off\n\tauto_https off\n}\nhttp://%s {\n\tbind 127.0.0.1\n\treverse_proxy %s\n}\n",
-				address, strings.Join(gateways, " "))
+			return fmt.Sprintf("{\n\tadmin off\n\tauto_https off\n}\n"+
+				"http://%s {\n\tbind 127.0.0.1\n\treverse_proxy %s\n}\n", address, strings.Join(gateways, " "))
 		},
 	}
 	// Traefik has one router.
@@ -57,7 +57,8 @@ var (
 	HAProxy = Proxy{
 		Name: "haproxy", program: "haproxy", arguments: []string{"-db", "-f", configFile},
 		config: func(_ *testing.T, address string, gateways []string) string {
-			return "global\nmaxconn 400\ndefaults\nmode http\ntimeout connect 5s\ntimeout client 50s\ntimeout server 50s\n" +
+			return "global\nmaxconn 400\ndefaults\nmode http\n" +
+				"timeout connect 5s\ntimeout client 50s\ntimeout server 50s\n" +
 				"listen kring\nbind " + address + "\n" + each("server %s %[1]s\n", gateways)
 		},
 	}

@@ -171,7 +171,8 @@ func (ws *Set[C]) admit(w *Waiter[C]) error {
 		}
 	}
 	if len(ws.keys)+len(missing) > maxAwaitedKeys {
-		return kverr.Newf(kverr.ValueTooLarge, "the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
+		return kverr.Newf(kverr.ValueTooLarge,
+			"the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
 	}
 	if !ws.memory.TryHold(w.Caller, own+watches) {
 		return ws.memory.ErrFull

@@ -60,7 +60,8 @@ func ExplainJSON(err error, text []byte, into any, example string) string {
 		return fmt.Sprintf("the body is %s: send a JSON object such as %s", jsonKind(wrong.Value), example)
 	case errors.As(err, &wrong):
 		text := fmt.Sprintf("%s must be %s, and is %s", wrong.Field, describeType(wrong.Type), jsonKind(wrong.Value))
-		if zero := reflect.Zero(wrong.Type); wrong.Value == "string" && (zero.Kind() == reflect.Bool || zero.CanInt() || zero.CanUint()) {
+		zero := reflect.Zero(wrong.Type)
+		if wrong.Value == "string" && (zero.Kind() == reflect.Bool || zero.CanInt() || zero.CanUint()) {
 			text += ": leave out the quotes"
 		}
 		return text

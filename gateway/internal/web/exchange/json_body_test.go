@@ -15,13 +15,16 @@ import (
 // TestJSONErrorsNameAFormThatWorks gives each field of each request every kind of JSON value.
 func TestJSONErrorsNameAFormThatWorks(t *testing.T) {
 	forms := map[string]string{
-		"text in double quotes": `"a"`, "true or false": "true", "a whole number": "1", "a list": "[]", "an object": "{}",
+		"text in double quotes": `"a"`, "true or false": "true", "a whole number": "1", "a list": "[]",
+		"an object":               "{}",
 		"a time in double quotes": `"2030-01-01T00:00:00Z"`,
 	}
 	kinds := map[string]string{
 		`"a"`: "text", "true": "true or false", "7": "number", "-1.5": "number", "[]": "a list", "{}": "an object",
 	}
-	for _, request := range []any{api.BatchLine{}, api.TokenRequest{}, api.OperationRequest{}, api.Limits{}, api.PrimariesRequest{}} {
+	for _, request := range []any{
+		api.BatchLine{}, api.TokenRequest{}, api.OperationRequest{}, api.Limits{}, api.PrimariesRequest{},
+	} {
 		typ := reflect.TypeOf(request)
 		for field := range typ.Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")

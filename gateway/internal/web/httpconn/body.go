@@ -48,8 +48,8 @@ func DiscardRemainingBody(w http.ResponseWriter, r *http.Request, grace time.Dur
 	}
 }
 
-// CloseIncomplete ends the connection after an answer that is not complete. It first lets the client read the last line,
-// because Node.js's fetch drops what its program has not read when the connection breaks.
+// CloseIncomplete ends the connection after an answer that is not complete. It first lets the client read the last
+// line, because Node.js's fetch drops what its program has not read when the connection breaks.
 func CloseIncomplete(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(net.Conn); ok { // otherwise, it belongs to another server
 		time.Sleep(lastLineDelay)
