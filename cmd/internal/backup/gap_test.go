@@ -89,28 +89,6 @@ func TestShortPauseOfAnIdleClusterIsNoGap(t *testing.T) {
 	require.Empty(t, warnings)
 }
 
-// TestOverlappingPeriodsWarn: the clock is ahead for a while. The time that it has shown then lies in a gap of the
-// next period.
-func TestOverlappingPeriodsWarn(t *testing.T) {
-	s := startStream(t)
-	before := s.seconds(2)
-	s.advanceClock(time.Hour)
-	ahead := s.seconds(2)
-	s.advanceClock(-time.Hour + time.Minute)
-	_, err := s.saveCut(t.Context(), false)
-	require.NoError(t, s.endPeriod(err))
-	require.NoError(t, s.takeBackup(t.Context()))
-	after := s.seconds(2)
-
-	_, warnings := s.restoreElsewhere(ahead[0])
-	require.Contains(t, warnings, "may have passed twice")
-	for _, moment := range append(before, after...) {
-		keys, warnings := s.restoreElsewhere(moment)
-		require.Equal(t, s.c.moments[moment.UnixMilli()], keys)
-		require.Empty(t, warnings)
-	}
-}
-
 // TestIdleTimeBeforeAKillIsNoGap: the host of a continuous backup and of all nodes crashes between two idle segments.
 func TestIdleTimeBeforeAKillIsNoGap(t *testing.T) {
 	for name, stale := range map[string]bool{"current marker": false, "marker of an earlier segment": true} {

@@ -51,8 +51,12 @@ func (r *backupRun) targetHeads(ctx context.Context, c *archive.Catalog) (all []
 	if chained.RestorePoint, err = c.NewestPoint(ctx, ch); err != nil {
 		return nil, err
 	}
+	// Standbys place a loss by its dates. So an end with a later date than the backup counts, even if it is older.
 	if ch.Base != last && !chained.Moment.After(last.Moment) {
-		return []targetHead{alone}, nil
+		order, err := c.Compare(ctx, chained.RestorePoint, last)
+		if order <= 0 && !errors.Is(err, archive.ErrAmbiguous) {
+			return []targetHead{alone}, err
+		}
 	}
 	chained.Cut, err = c.CutOf(ctx, chained.RestorePoint, ch.Base.Manifest)
 	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) { // the moments before the damage still count

@@ -221,7 +221,7 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 	for _, r := range notes.GetRestores() {
 		moment := archive.TimeFromMillis(r.GetMomentUnixMillis())
 		if !c.Listing.Has(archive.ManifestName(moment)) {
-			found, err := c.FindInChains(ctx, moment)
+			found, err := c.Find(ctx, moment)
 			if err != nil {
 				return nil, err
 			}

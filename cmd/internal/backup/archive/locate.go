@@ -25,11 +25,21 @@ type RestorePoint struct {
 	LastSegment  SegmentName // the last segment to read after the backup; zero: none
 }
 
-// locateResult is the newest point of a chain up to a time.
+// cutMoment returns the moment of the point's cut. Moment is later if the cluster has been idle since.
+func (p *RestorePoint) cutMoment() time.Time {
+	if p.LastSegment == (SegmentName{}) {
+		return p.BackupMoment
+	}
+	return TimeFromMillis(p.LastSegment.Moment)
+}
+
+// locateResult is the newest point up to a time.
 type locateResult struct {
 	RestorePoint
 	inPeriod bool  // the time lies in a period
 	Problem  error // why the point cannot be restored
+	// earlierPass is set if a clock was set back, so that an older period has the time too.
+	earlierPass *RestorePoint
 }
 
 // Locate returns the newest point that is not after at. A zero at means the newest of all. The catalog must have been read
@@ -40,17 +50,18 @@ func (c *Catalog) Locate(ctx context.Context, at time.Time, o RunOptions) (Resto
 	if c.LastBackup() == nil || refusal == nil && newest.Equal(at) {
 		return alone, refusal
 	}
-	found, err := c.FindInChains(ctx, at)
+	found, err := c.Find(ctx, at)
 	switch {
 	case err != nil:
 		return alone, err
+	case found.earlierPass != nil && errors.Is(refusal, ErrFuture): // the time has passed only once so far
+		return *found.earlierPass, nil
+	case found.earlierPass != nil:
+		return alone, fmt.Errorf("%w, so %s can mean the keys of %s, before its correction, or those of %s, after it: %w",
+			errWrongClock, FormatMoment(at), FormatMoment(found.earlierPass.cutMoment()), FormatMoment(found.cutMoment()),
+			ErrAmbiguous)
 	case refusal != nil && !found.inPeriod:
 		return alone, refusal
-	case refusal == nil && !found.Moment.After(newest): // a backup beside the continuous backup is newer
-		return alone, nil
-	case errors.Is(refusal, errWrongClock), c.overlapsLaterChain(found.RestorePoint):
-		o.Notify(fmt.Sprintf("warning: a clock was wrong, so %s may have passed twice. "+
-			"The restore uses the last period that has this time", FormatMoment(found.Moment)))
 	}
 	if i := new(BrokenChainError); refusal == nil && errors.As(found.Problem, &i) {
 		i.LastGood = Latest(i.LastGood, newest)
@@ -58,54 +69,74 @@ func (c *Catalog) Locate(ctx context.Context, at time.Time, o RunOptions) (Resto
 	return found.RestorePoint, found.Problem
 }
 
-// overlapsLaterChain reports whether a chain that was begun after that of a point has an earlier date than the point.
-func (c *Catalog) overlapsLaterChain(p RestorePoint) bool {
-	for _, ch := range slices.Backward(c.Chains()) {
-		if ch.Base == p.Chain.Base {
-			break
-		}
-		if p.Moment.Sub(ch.Base.Moment) > MaxClockSkew {
-			return true
-		}
-	}
-	return false
-}
-
-// FindInChains returns the newest point of all chains up to a time, or the zero value. If periods overlap, the one that was
-// saved last counts.
-func (c *Catalog) FindInChains(ctx context.Context, at time.Time) (best locateResult, _ error) {
-	if at.IsZero() {
-		ch, ok := c.LastChain()
-		switch {
-		case !ok:
-			return best, nil
-		case ch.Base == c.LastBackup():
-			return c.findInChain(ctx, ch, TimeFromMillis(math.MaxInt64/2))
-		}
-		// Only the dates say whether segments are newer than the last backup. The chain's own backup is older, whatever its date.
-		found, err := c.findInChain(ctx, ch, time.Now().Add(MaxClockSkew))
-		if found.LastSegment == (SegmentName{}) && found.Problem == nil {
-			return best, err
-		}
-		return found, err
-	}
+// Find returns the newest point that is dated up to at, or the zero value. A zero at means the newest of all. The exact
+// moment of a cut selects that cut, even if a clock has passed it twice.
+func (c *Catalog) Find(ctx context.Context, at time.Time) (best locateResult, _ error) {
 	chains := c.Chains()
 	for _, l := range c.HeldLosses() { // the clock may have gone back with the disks, and have passed that moment again
-		if i := slices.IndexFunc(chains, func(ch Chain) bool { return ch.Base.Moment.Equal(l.Backup) }); i >= 0 && l.Before.Equal(at) {
+		i := slices.IndexFunc(chains, func(ch Chain) bool { return ch.Base.Moment.Equal(l.Backup) })
+		if i >= 0 && l.Before.Equal(at) {
 			return c.findInChain(ctx, chains[i], at)
 		}
 	}
-	for _, ch := range slices.Backward(chains) {
-		if ch.Base.Moment.After(at) || ch.endsBy(at) {
-			continue
+	if at.IsZero() {
+		at, chains = TimeFromMillis(math.MaxInt64/2), chains[max(len(chains)-1, 0):]
+	}
+	var last *Summary
+	for _, info := range c.Backups {
+		if !info.Moment.After(at) {
+			last, best.RestorePoint = info, RestorePoint{Moment: info.Moment, BackupMoment: info.Moment}
 		}
+	}
+	chains = slices.DeleteFunc(chains, func(ch Chain) bool { return ch.Base.Moment.After(at) || ch.endsBy(at) })
+	for i, ch := range slices.Backward(chains) {
 		found, err := c.findInChain(ctx, ch, at)
-		if err != nil || found.inPeriod && found.Problem == nil {
+		switch {
+		case err != nil:
 			return found, err
-		}
-		if found.Moment.After(best.Moment) {
+		case ch.Base == last:
 			best = found
+		case i == len(chains)-1 || found.Moment.After(last.Moment): // otherwise a later period has replaced it
+			if best, err = c.chooseNewer(ctx, best, found, last, at); err != nil {
+				return best, err
+			}
 		}
+	}
+	return best, nil
+}
+
+// chooseNewer returns the point that counts for at. best is the backup last, or a point after it. The chain of found
+// began before that backup.
+func (c *Catalog) chooseNewer(
+	ctx context.Context, best, found locateResult, last *Summary, at time.Time,
+) (locateResult, error) {
+	intact := found.Problem == nil
+	switch {
+	case best.Problem == nil && best.cutMoment().Equal(at):
+		return best, nil
+	case intact && found.cutMoment().Equal(at):
+		return found, nil
+	}
+	order, err := c.Compare(ctx, found.RestorePoint, last)
+	if err != nil {
+		return best, err
+	}
+	if order < 0 {
+		datedLater := found.Moment.Sub(last.Moment) > MaxMomentSpacing && last.Cluster == found.Chain.Base.Cluster
+		if datedLater && intact && found.inPeriod {
+			best.earlierPass = &found.RestorePoint
+		}
+		return best, nil
+	}
+	// If best has a chain too, two processes have run at once, and their dates are of one clock.
+	if best.inPeriod && best.Problem == nil {
+		return best, nil
+	}
+	replacesBackup := order > 0 && best.Chain.Base == nil
+	replacesDamage := best.Problem != nil && intact && found.inPeriod
+	isLater := found.Moment.After(best.Moment) && time.Until(found.Moment) <= MaxClockSkew
+	if replacesBackup || replacesDamage || isLater {
+		return found, nil
 	}
 	return best, nil
 }

@@ -21,7 +21,7 @@ func (r *restoreRun) locateExactly(ctx context.Context, moment time.Time) (archi
 	if err != nil {
 		return archive.RestorePoint{}, false, err
 	}
-	found, err := c.FindInChains(ctx, moment)
+	found, err := c.Find(ctx, moment)
 	if err = cmp.Or(err, found.Problem); err != nil || !found.Moment.Equal(moment) {
 		return archive.RestorePoint{}, false, err
 	}
