@@ -70,7 +70,7 @@ func (f *backupChangesFlags) parseOptions(cmd *cobra.Command) (o readback.Change
 		return o, err
 	}
 	if o.Since.IsZero() || !o.Since.Before(o.Until) {
-		return o, exit.Usagef("--since %q must be earlier than --until %q. A time without a zone is UTC", f.since, f.until)
+		return o, exit.Usagef("--since %q must be earlier than --until %q", f.since, f.until)
 	}
 	return o, nil
 }

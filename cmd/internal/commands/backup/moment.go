@@ -1,7 +1,10 @@
 package backup
 
 import (
+	"cmp"
+	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,9 +28,10 @@ var (
 	}
 	unixSeconds = regexp.MustCompile(`^@?(\d{9,10})(?:\.(\d{1,9}))?$`) // 1973 to 2286; a shorter number may be a year or a date
 	// goSuffix matches what time.Time.String adds after the offset.
-	goSuffix   = regexp.MustCompile(`( [-+]\d{4}) (?:[A-Za-z]+|[-+]\d+)(?: m=[-+][\d.]+)?$`)
-	zoneWord   = regexp.MustCompile(`^(.*) ([A-Z][A-Za-z]{2,4}|[-+]\d\d(?::?\d\d)?)( \d{4})?$`)
-	utcLayouts = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
+	goSuffix = regexp.MustCompile(`( [-+]\d{4}) (?:[A-Za-z]+|[-+]\d+)(?: m=[-+][\d.]+)?$`)
+	zoneWord = regexp.MustCompile(`^(.*) ([A-Z][A-Za-z]{2,4}|[-+]\d\d(?::?\d\d)?)( \d{4})?$`)
+
+	zonelessLayouts = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
 )
 
 // parseMoment parses --at. A time means exactly that instant, so that no backup of a later mistake is chosen. The zone of
@@ -36,13 +40,14 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	for _, layouts := range [][]string{zonedLayouts, utcLayouts} {
-		if t, ok := parseDate(text, layouts); ok {
-			return t, nil
-		}
-	}
-	if t, ok := parseWithoutYear(text, now); ok {
+	if t, ok := parseDate(text, zonedLayouts); ok {
 		return t, nil
+	}
+	if wall, ok := parseDate(text, zonelessLayouts); ok { // Kring prints dates in UTC, and operators read their own clock
+		return onlyReading(text, append(localReadings(wall, now.Location()), wall))
+	}
+	if wall, ok := parseWithoutYear(text, now); ok {
+		return onlyReading(text, localReadings(wall, now.Location()))
 	}
 	if t, ok := parseUnix(text); ok {
 		return t, nil
@@ -54,8 +59,42 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	if age, err := parse.Duration(strings.TrimSuffix(text, " ago")); err == nil && age >= 0 && strings.Trim(text, "0123456789.:") != "" {
 		return now.Add(-age), nil
 	}
-	return time.Time{}, exit.Usagef("%q is no time: give a moment from 'kring backup list', a time such as 2026-03-01T04:00 (UTC), Unix seconds, "+
-		"or an age such as 2h", text)
+	return time.Time{}, exit.Usagef("%q is no time: give a moment from 'kring backup list', "+
+		"a time such as 2026-03-01T04:00Z, Unix seconds, or an age such as 2h", text)
+}
+
+// localReadings returns the instants at which the clocks of a zone show the date and time that wall has in UTC. Around
+// a change of the zone's offset, there may be two or none.
+func localReadings(wall time.Time, zone *time.Location) (readings []time.Time) {
+	for _, days := range []int{-1, 1} {
+		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()
+		t := wall.Add(-time.Duration(offset) * time.Second).In(zone)
+		if _, actual := t.Zone(); actual == offset {
+			readings = append(readings, t)
+		}
+	}
+	return readings
+}
+
+// onlyReading returns the instant that a text means, or a usage error that spells out each of its readings.
+func onlyReading(text string, readings []time.Time) (time.Time, error) {
+	slices.SortStableFunc(readings, time.Time.Compare)
+	readings = slices.CompactFunc(readings, time.Time.Equal)
+	switch len(readings) {
+	case 0:
+		return time.Time{}, exit.Usagef("the clocks of this machine have skipped %q: give the time with its offset", text)
+	case 1:
+		return readings[0], nil
+	}
+	var choices []string
+	for _, t := range readings {
+		name, offset := t.Zone()
+		if offset%60 != 0 { // RFC 3339 has no seconds in an offset
+			t = t.UTC()
+		}
+		choices = append(choices, fmt.Sprintf("%s (%s)", t.Format(time.RFC3339Nano), cmp.Or(name, "local time")))
+	}
+	return time.Time{}, exit.Usagef("%q has no zone, and can mean %s: give one of them", text, strings.Join(choices, " or "))
 }
 
 func parseUnix(text string) (time.Time, bool) {
@@ -108,19 +147,15 @@ func parseDate(text string, layouts []string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// lacksZone reports whether parseMoment reads a time as UTC only because it has no zone.
-func lacksZone(text string) bool {
-	_, ok := parseDate(text, utcLayouts)
-	return ok
-}
-
-// parseWithoutYear parses the local times without a year that kring events, kring operations and kring top print. It takes the
-// last such time. One that is slightly ahead stays in the future, and is not read as a year or a day ago.
-func parseWithoutYear(text string, now time.Time) (time.Time, bool) {
+// parseWithoutYear parses the local times without a year that kring events, kring operations and kring top print. It
+// takes the last such time. One that is slightly ahead stays in the future, and is not read as a year or a day ago.
+// The result has the local date and time in UTC.
+func parseWithoutYear(text string, now time.Time) (wall time.Time, ok bool) {
 	text = strings.Join(strings.Fields(text), " ")
 	on := func(year int, month time.Month, day int, t time.Time) time.Time {
-		return time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())
+		return time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), time.UTC)
 	}
+	now = on(now.Year(), now.Month(), now.Day(), now)
 	if t, err := time.Parse("Jan 2 15:04:05", text); err == nil {
 		year := now.Year()
 		if on(year, t.Month(), t.Day(), t).After(now.AddDate(0, 1, 0)) {

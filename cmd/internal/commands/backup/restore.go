@@ -71,7 +71,7 @@ func newKeysRestore() *cobra.Command {
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
-	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00 (UTC), Unix seconds, "+
+	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00Z, Unix seconds, "+
 		"a time as kring, PostgreSQL, Go or date prints it, or an age such as 2h")
 	flags.BoolVar(&o.FailOnGap, "fail-on-gap", false, "fail if the target may lack writes of more than 3 s before --at")
 	flags.StringVar(&f.prefix, "prefix", "", "restore only the keys that begin with this")
@@ -121,7 +121,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 		}
 		end()
 		if errors.Is(err, archive.ErrFuture) {
-			return exit.Usagef("%w\nA time without a zone is UTC. For local time, add the zone, as in %s", err, time.Now().Format(time.RFC3339))
+			return exit.With(exit.Usage, err)
 		}
 		if err != nil {
 			return err
@@ -154,13 +154,8 @@ func (f *keysRestoreFlags) parseOptions(cmd *cobra.Command) (o readback.RestoreO
 	case o.NoKeys && !o.Tokens && !o.Settings:
 		return o, exit.Usagef("--no-keys leaves nothing to restore: add --tokens or --settings")
 	}
-	if o.At, err = parseMoment(f.at, time.Now()); err != nil {
-		return o, err
-	}
-	if _, offset := o.At.Local().Zone(); offset != 0 && lacksZone(f.at) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", output.LocalTime(o.At))
-	}
-	return o, nil
+	o.At, err = parseMoment(f.at, time.Now())
+	return o, err
 }
 
 func (f *keysRestoreFlags) abandonRestores(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {

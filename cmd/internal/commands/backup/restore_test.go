@@ -24,6 +24,36 @@ func TestParseMoment(t *testing.T) {
 	}
 }
 
+func TestAmbiguousTimesAreRefused(t *testing.T) {
+	now := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
+	in := func(name string) time.Time {
+		zone, err := time.LoadLocation(name)
+		require.NoError(t, err)
+		return now.In(zone)
+	}
+	for _, c := range []struct {
+		zone, text string
+		readings   []string
+	}{
+		{"America/New_York", "2026-03-01 04:00:00", []string{"2026-03-01T04:00:00Z", "2026-03-01T04:00:00-05:00"}},
+		{"Asia/Tokyo", "2026-03-01", []string{"2026-03-01T00:00:00Z", "2026-03-01T00:00:00+09:00"}},
+		{"Europe/London", "2026-07-01T04:00", []string{"2026-07-01T04:00:00Z", "2026-07-01T04:00:00+01:00"}},
+		{"America/New_York", "Nov 1 01:30:00", []string{"2026-11-01T01:30:00-04:00", "2026-11-01T01:30:00-05:00"}},
+		{"America/New_York", "Mar 8 02:30:00", nil}, // the clocks have skipped it
+	} {
+		_, err := parseMoment(c.text, in(c.zone))
+		require.Equal(t, exit.Usage, exit.Code(err), c.text)
+		for _, reading := range c.readings {
+			require.ErrorContains(t, err, reading)
+			_, err := parseMoment(reading, in(c.zone))
+			require.NoError(t, err, "the remedy")
+		}
+	}
+	got, err := parseMoment("2026-01-01T04:00", in("Europe/London"))
+	require.NoError(t, err, "both readings are one instant")
+	require.Equal(t, time.Date(2026, 1, 1, 4, 0, 0, 0, time.UTC), got.UTC())
+}
+
 func TestTimesOfOtherPrograms(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)
@@ -77,7 +107,12 @@ func TestListFoldsSingleMoments(t *testing.T) {
 // TestPrintedTimesCanBePasted uses the layouts of kring events, operations, top and ls, in a zone east of Greenwich.
 func TestPrintedTimesCanBePasted(t *testing.T) {
 	want := time.Date(2025, 12, 31, 23, 30, 5, 0, time.FixedZone("", 9*3600))
-	texts := []string{output.LocalTime(want), archive.FormatMoment(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
+	local, err := parseMoment(output.LocalTime(want), time.Now()) // in the zone of this machine
+	require.NoError(t, err)
+	require.Equal(t, want.UTC(), local.UTC())
+	texts := []string{
+		archive.FormatMoment(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC",
+	}
 	for _, layout := range []string{"Jan 02 15:04:05.000", "Jan 2 15:04:05", "15:04:05", "2006-01-02 15:04:05Z07:00", time.RFC3339} {
 		texts = append(texts, want.Format(layout))
 	}
