@@ -55,7 +55,7 @@ func ReadPublicKeys(items []string) (PublicKeys, error) {
 
 func readRecipients(item string) ([]age.Recipient, error) {
 	text := []byte(item)
-	if isKey := strings.HasPrefix(item, secretPrefix) || strings.HasPrefix(item, publicPrefix) && !strings.ContainsAny(item, "./"); !isKey {
+	if isKey := strings.Contains(item, secretPrefix) || strings.HasPrefix(item, publicPrefix) && !strings.ContainsAny(item, "./"); !isKey {
 		var err error
 		if text, err = readKeyFile(item); err != nil {
 			return nil, fmt.Errorf("give a public key (age1…) or a file with such keys: %w", err)
@@ -101,7 +101,7 @@ type SecretKeys struct{ identities []age.Identity }
 func ReadSecretKeys(paths []string) (SecretKeys, error) {
 	var keys SecretKeys
 	for _, path := range paths {
-		if strings.HasPrefix(path, secretPrefix) { // an error about the file would print the key
+		if strings.Contains(path, secretPrefix) { // an error about the file would print the key
 			return SecretKeys{}, errors.New("give the name of a file with the secret key, not the key itself")
 		}
 		text, err := readKeyFile(path)

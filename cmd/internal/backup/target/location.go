@@ -1,6 +1,7 @@
 package target
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -39,6 +40,13 @@ var mistakenLocations = []struct {
 	{regexp.MustCompile(`^\\\\|^[^/]*:|^[^/]+@[^/]+\.[A-Za-z]{2,}(/|$)`), "mount other machines as a directory, or write s3://BUCKET/PREFIX"},
 }
 
+var (
+	// hasPassword matches USER:PASSWORD@HOST, and a URL with a user, which may be a token. A password may contain slashes.
+	hasPassword = regexp.MustCompile(`^\w+://[^/]*@|^\w+://[^/]*:.*@|^[^/:]+:([^/].*)?@`)
+	// hasSecretQuery matches the queries with which other tools take credentials.
+	hasSecretQuery = regexp.MustCompile(`(?i)\?.*(key|secret|token|password|signature|credential)[\w-]*=`)
+)
+
 // timeOfDay matches the colons in a name such as kring-2026-03-01T04:00:00+01:00.
 var timeOfDay = regexp.MustCompile(`([-T_ +]|^)\d\d:\d\d(:\d\d)?`)
 
@@ -46,8 +54,15 @@ var timeOfDay = regexp.MustCompile(`([-T_ +]|^)\d\d:\d\d(:\d\d)?`)
 func Parse(location string, existing bool) (Location, error) {
 	scheme, rest, isURL := strings.Cut(location, "://")
 	switch {
+	case hasPassword.MatchString(timeOfDay.ReplaceAllString(location, "0")) && (!existing || !exists(location)): // the other errors quote the location
+		return Location{}, errors.New("TARGET must not contain credentials: write s3://BUCKET/PREFIX, and set " +
+			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a local directory of this name, begin it with ./")
 	case isURL && strings.EqualFold(scheme, "s3"):
 		bucket, prefix, _ := strings.Cut(rest, "/")
+		if hasSecretQuery.MatchString(rest) { // as a part of the prefix, its secrets would appear in messages and in the status
+			return Location{}, errors.New("write s3://BUCKET/PREFIX without a query: credentials come from " +
+				"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server from --s3-endpoint")
+		}
 		if err := s3utils.CheckValidBucketName(bucket); err != nil {
 			return Location{}, fmt.Errorf("write s3://BUCKET/PREFIX: %w", err)
 		}
@@ -56,7 +71,9 @@ func Parse(location string, existing bool) (Location, error) {
 		path, err := url.PathUnescape(rest)
 		return Location{Path: filepath.Clean(path)}, err
 	case isURL || location == "":
-		return Location{}, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server in --s3-endpoint", location)
+		shown, _, _ := strings.Cut(location, "?") // a query may have a signature or a key
+		return Location{}, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server "+
+			"in --s3-endpoint", shown)
 	case location == "~" || strings.HasPrefix(location, "~/"):
 		home, err := os.UserHomeDir()
 		if err != nil {

@@ -128,6 +128,21 @@ func TestLocationsThatCannotBeMeant(t *testing.T) {
 	require.NoError(t, err, "but that one can be restored")
 }
 
+func TestErrorsOfLocationsHaveNoSecret(t *testing.T) {
+	for _, location := range []string{
+		"s3://AKIA:hunter2@bucket/kring", "s3://AKIA:a/hunter2@bucket", "https://hunter2@host/bucket", "me:hunter2@nas/srv",
+		"sftp://me:hunter2@nas", "https://host/bucket?sig=hunter2", "s3://bucket/kring?region=eu&secret_key=hunter2",
+	} {
+		_, err := Parse(location, false)
+		require.Error(t, err, location)
+		require.NotContains(t, err.Error(), "hunter2")
+	}
+	for _, location := range []string{"s3://bucket/me@example", "s3://bucket/a:b@c", "./a:b@c"} {
+		_, err := Parse(location, false)
+		require.NoError(t, err, location)
+	}
+}
+
 func TestListAfterCostsOnlyItsNames(t *testing.T) {
 	server := s3test.Start(t)
 	for name, value := range server.Environment(t) {
