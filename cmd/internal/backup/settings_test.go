@@ -19,6 +19,7 @@ type control struct {
 	settings api.Settings
 	limits   api.Limits
 	list     *kringv1.AccessList
+	ttls     []api.DefaultTTL
 	narrow   bool // the caller is no administrator
 }
 
@@ -36,6 +37,15 @@ func (c *control) Settings(context.Context) (api.Settings, api.Limits, error) {
 
 func (c *control) SetLimits(_ context.Context, limits api.Limits) error {
 	c.limits = limits
+	return nil
+}
+
+func (c *control) DefaultTTLs(context.Context) ([]api.DefaultTTL, error) {
+	return append([]api.DefaultTTL{}, c.ttls...), nil
+}
+
+func (c *control) SetDefaultTTL(_ context.Context, rule api.DefaultTTL) error {
+	c.ttls = append(archive.WithoutPrefixesOf(c.ttls, []api.DefaultTTL{rule}), rule)
 	return nil
 }
 
@@ -89,6 +99,33 @@ func TestSettingsAndTokens(t *testing.T) {
 	_, err = readback.Restore(t.Context(), into, to, restore)
 	require.ErrorContains(t, err, "no administrator took it")
 	require.Empty(t, into.values(), "both are refused before the first key")
+}
+
+func TestDefaultTTLsAreRestoredWithTheSettings(t *testing.T) {
+	c, to := backedUp(t)
+	old, o := newControl(), taking()
+	old.ttls = []api.DefaultTTL{{Prefix: "logins/", TTL: "30m0s"}, {PrefixBase64: "_w", TTL: api.NoTTL}}
+	o.Control = old
+	_, err := Take(t.Context(), c, to, o)
+	require.NoError(t, err)
+
+	own := api.DefaultTTL{Prefix: "own/", TTL: "1h0m0s"}
+	now, restore := newControl(), restoringAll()
+	now.ttls, restore.Control = []api.DefaultTTL{own, {Prefix: "logins/", TTL: "1s"}}, now
+	result, err := readback.Restore(t.Context(), newModel("new", 2, 1), to, restore)
+	require.NoError(t, err)
+	require.Contains(t, result.NotRestored[0], "default TTLs")
+
+	restore.Settings, restore.DryRun = true, true
+	_, err = readback.Restore(t.Context(), newModel("new", 2, 1), to, restore)
+	require.NoError(t, err)
+	require.Len(t, now.ttls, 2, "a dry run changes nothing")
+
+	restore.DryRun = false
+	result, err = readback.Restore(t.Context(), newModel("new", 2, 1), to, restore)
+	require.NoError(t, err)
+	require.ElementsMatch(t, append(old.ttls, own), now.ttls)
+	require.Contains(t, result.NotRestored[0], `"own/"`)
 }
 
 func TestPruningSparesTheLastTokensAndSettings(t *testing.T) {

@@ -19,7 +19,10 @@ func (r *backupRun) addSettings(ctx context.Context, m *archive.Manifest) (err e
 	limited, cancel := context.WithTimeout(ctx, archive.CoordinatorTimeout)
 	defer cancel()
 	var s archive.SavedSettings
-	if s.Cluster, s.Limits, err = r.Control.Settings(limited); err != nil {
+	if s.Cluster, s.Limits, err = r.Control.Settings(limited); err == nil {
+		s.DefaultTTLs, err = r.Control.DefaultTTLs(limited)
+	}
+	if err != nil {
 		r.Notify(fmt.Sprintf("this backup lacks the cluster's settings and tokens: %v", err))
 		return context.Cause(ctx)
 	}

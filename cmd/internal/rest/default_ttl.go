@@ -1,7 +1,9 @@
 package rest
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 
@@ -20,4 +22,23 @@ func (c *Client) RemoveDefaultTTL(ctx context.Context, prefix []byte) (*api.Defa
 
 func (c *Client) changeDefaultTTL(ctx context.Context, method string, query url.Values) (*api.DefaultTTLs, error) {
 	return sendJSON[api.DefaultTTLs](ctx, c, method, api.DefaultTTLsPath, query, http.Header{idempotencyKeyHeader: {"default-ttl"}}, nil)
+}
+
+// DefaultTTLs returns the rules for default TTLs. Unless it fails, the result is not nil.
+func (b *BackupClient) DefaultTTLs(ctx context.Context) ([]api.DefaultTTL, error) {
+	all := api.DefaultTTLs{Rules: []api.DefaultTTL{}}
+	err := b.get(ctx, api.DefaultTTLsPath, &all)
+	if errors.Is(err, ErrOlderGateway) { // its release has no default TTLs
+		err = nil
+	}
+	return all.Rules, err
+}
+
+// SetDefaultTTL stores a rule that DefaultTTLs has returned.
+func (b *BackupClient) SetDefaultTTL(ctx context.Context, rule api.DefaultTTL) error {
+	query := url.Values{"prefix_base64": {cmp.Or(rule.PrefixBase64, Base64([]byte(rule.Prefix)))}, "ttl": {rule.TTL}}
+	return b.retry(ctx, func(ctx context.Context, c *Client) error {
+		_, err := c.changeDefaultTTL(ctx, http.MethodPut, query)
+		return err
+	})
 }

@@ -30,6 +30,8 @@ var errCut = errors.New("cut off")
 
 // site is a cluster with the coordinators' real state, and a model of its nodes. The lock of its world guards it.
 type site struct {
+	defaultTTLs []api.DefaultTTL
+
 	*world
 	id     string
 	target *bucket // the target of its continuous backup
@@ -432,6 +434,16 @@ type control struct {
 
 func (c control) Settings(context.Context) (api.Settings, api.Limits, error) {
 	return api.Settings{}, api.Limits{}, nil
+}
+
+func (c control) DefaultTTLs(context.Context) (rules []api.DefaultTTL, _ error) {
+	c.p.locked(func() { rules = append([]api.DefaultTTL{}, c.p.defaultTTLs...) })
+	return rules, nil
+}
+
+func (c control) SetDefaultTTL(_ context.Context, rule api.DefaultTTL) error {
+	c.p.locked(func() { c.p.defaultTTLs = append(c.p.defaultTTLs, rule) })
+	return nil
 }
 
 func (c control) Tokens(ctx context.Context) (*kringv1.AccessList, error) {

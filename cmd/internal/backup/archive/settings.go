@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
+	"strconv"
 
 	"google.golang.org/protobuf/proto"
 
@@ -19,6 +21,8 @@ var ErrNotAdmin = errors.New("only an administrator may read and restore the tok
 type SettingsClient interface {
 	Settings(ctx context.Context) (api.Settings, api.Limits, error)
 	SetLimits(ctx context.Context, limits api.Limits) error
+	DefaultTTLs(ctx context.Context) ([]api.DefaultTTL, error)
+	SetDefaultTTL(ctx context.Context, rule api.DefaultTTL) error
 	// Tokens returns the tokens with their hashes; nil: none was ever made, and everyone may do everything.
 	Tokens(ctx context.Context) (*kringv1.AccessList, error)
 	PutToken(ctx context.Context, token *kringv1.Token) error
@@ -30,6 +34,8 @@ type SavedSettings struct {
 	Limits  api.Limits   `json:"limits"`
 	Access  []byte       `json:"access,omitempty"` // an encoded AccessList
 	Open    bool         `json:"open,omitempty"`   // the cluster had no tokens
+
+	DefaultTTLs []api.DefaultTTL `json:"default_ttls,omitzero"` // nil: the release that took the backup did not save them
 
 	Tokens []*kringv1.Token `json:"-"` // decoded from Access
 }
@@ -62,4 +68,21 @@ func (m *Manifest) SavedTokens(keys crypt.SecretKeys) (*kringv1.AccessList, erro
 		return nil, err
 	}
 	return &kringv1.AccessList{Tokens: s.Tokens, SourceUnixMillis: m.Moment.UnixMilli()}, nil
+}
+
+// WithoutPrefixesOf returns the rules for whose prefixes others has none.
+func WithoutPrefixesOf(rules, others []api.DefaultTTL) []api.DefaultTTL {
+	return slices.DeleteFunc(slices.Clone(rules), func(rule api.DefaultTTL) bool {
+		return slices.ContainsFunc(others, func(other api.DefaultTTL) bool {
+			return other.Prefix == rule.Prefix && other.PrefixBase64 == rule.PrefixBase64
+		})
+	})
+}
+
+// QuotePrefix returns the prefix of a rule for a message.
+func QuotePrefix(rule api.DefaultTTL) string {
+	if rule.PrefixBase64 != "" {
+		return rule.PrefixBase64 + " (base64)"
+	}
+	return strconv.Quote(rule.Prefix)
 }

@@ -32,7 +32,7 @@ type RestoreOptions struct {
 	Versions  string        // VersionsAuto, VersionsRaise or VersionsKeep
 	Timeout   time.Duration // how long copies may take to catch up after versions were raised
 
-	Settings bool                   // also restore the limits for transfers
+	Settings bool                   // also restore the default TTLs and the limits for transfers
 	Tokens   bool                   // also restore the tokens
 	NoKeys   bool                   // restore only those
 	Control  archive.SettingsClient // needed for Settings and Tokens
@@ -55,6 +55,7 @@ type RestoreResult struct {
 
 	Target       string         `json:"target"`
 	Limits       bool           `json:"limits,omitempty"`       // the limits for transfers are those of the backup
+	DefaultTTLs  int            `json:"default_ttls,omitempty"` // how many rules the backup has
 	LimitsMoment time.Time      `json:"limits_moment,omitzero"` // segments have no limits, so these may be older than Moment
 	Tokens       []string       `json:"tokens,omitempty"`       // the backup's tokens that the cluster now has
 	NotRestored  []string       `json:"not_restored,omitempty"` // each with its reason

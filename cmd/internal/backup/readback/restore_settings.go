@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
 )
@@ -36,12 +37,17 @@ func (r *restoreRun) checkSettings(ctx context.Context, m *archive.Manifest) (*a
 func (r *restoreRun) restoreSettings(ctx context.Context, s *archive.SavedSettings, replaces bool, result *RestoreResult) error {
 	switch {
 	case r.Settings:
+		if err := r.restoreDefaultTTLs(ctx, s.DefaultTTLs, result); err != nil {
+			return err
+		}
 		if err := r.restoreLimits(ctx, s, result); err != nil {
 			return err
 		}
 	case replaces && s == nil:
 		result.addNotRestored("settings and tokens: the backup has none")
 		return nil
+	case replaces && !r.NoKeys && len(s.DefaultTTLs) > 0:
+		result.addNotRestored("settings, so new keys get no default TTLs: --settings --no-keys restores them")
 	case replaces && !r.NoKeys:
 		result.addNotRestored("settings: --settings --no-keys restores them")
 	}
@@ -55,6 +61,31 @@ func (r *restoreRun) restoreSettings(ctx context.Context, s *archive.SavedSettin
 		result.addNotRestored("tokens: the backup has none, because no administrator took it")
 	default:
 		result.addNotRestored("tokens: --tokens --no-keys restores them")
+	}
+	return nil
+}
+
+// restoreDefaultTTLs sets the saved rules. It removes none, but names those that the backup lacks.
+func (r *restoreRun) restoreDefaultTTLs(ctx context.Context, saved []api.DefaultTTL, result *RestoreResult) error {
+	if saved == nil {
+		result.addNotRestored("default TTLs: the release that took the backup did not save them; " +
+			"'kring default-ttl set' adds them")
+		return nil
+	}
+	present, err := r.Control.DefaultTTLs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, rule := range saved {
+		if !r.DryRun && !slices.Contains(present, rule) {
+			if err := r.Control.SetDefaultTTL(ctx, rule); err != nil {
+				return fmt.Errorf("the default TTL of %s: %w", archive.QuotePrefix(rule), err)
+			}
+		}
+	}
+	result.DefaultTTLs = len(saved)
+	for _, rule := range archive.WithoutPrefixesOf(present, saved) {
+		result.addNotRestored("the absence of a default TTL for %s: this cluster keeps its rule", archive.QuotePrefix(rule))
 	}
 	return nil
 }

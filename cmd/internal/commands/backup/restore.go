@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const keysRestoreHelp = `Write the keys of a backup to a running cluster of any size. TARGET is where 'kring backup' has put the backups. The
@@ -82,7 +83,8 @@ func newKeysRestore() *cobra.Command {
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count what would change")
 	flags.StringVar(&o.Versions, "versions", readback.VersionsAuto, "for a backup of another cluster: raise, keep, or auto (raise if empty)")
 	flags.BoolVar(&o.Tokens, "tokens", false, "also restore the tokens whose names this cluster does not use")
-	flags.BoolVar(&o.Settings, "settings", false, "also restore the limits of 'kring rebalance', and compare the other settings")
+	flags.BoolVar(&o.Settings, "settings", false,
+		"also restore the default TTLs and the limits of 'kring rebalance', and compare the other settings")
 	flags.BoolVar(&o.NoKeys, "no-keys", false, "restore only --tokens and --settings")
 	flags.BoolVar(&f.abandon, "abandon", false, "forget the unfinished restores in the range; their keys stay")
 	flags.BoolVar(&f.follow, "follow", false, "make an empty cluster a standby that follows a continuous backup")
@@ -188,7 +190,11 @@ func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) str
 		text += describeRestoredKeys(r, o)
 	}
 	if r.Limits {
-		text += "\nsettings: the limits of 'kring rebalance'"
+		text += "\nsettings: "
+		if r.DefaultTTLs > 0 {
+			text += wording.Plural(r.DefaultTTLs, "default TTL") + " and "
+		}
+		text += "the limits of 'kring rebalance'"
 		if !r.LimitsMoment.IsZero() && !r.LimitsMoment.Equal(r.Moment) {
 			text += " of " + archive.FormatMoment(r.LimitsMoment)
 		}
