@@ -174,7 +174,7 @@ func (a *applier) follow(ctx context.Context) error {
 		f.idle = time.Since(a.lastChangeTime) > idleAfter
 		switch stop := (*readback.LossError)(nil); {
 		case errors.As(cmp.Or(err, problem), &stop):
-			err = a.explainLoss(stop, problem != nil)
+			err = a.explainLoss(stop)
 		case problem != nil:
 			err = fmt.Errorf("%w; after 'kring backup verify', the continuous backup begins again with a backup", problem)
 		}
@@ -185,12 +185,9 @@ func (a *applier) follow(ctx context.Context) error {
 	}
 }
 
-// explainLoss says what an operator can choose. atCut says that the keys are those of one moment.
-func (a *applier) explainLoss(stop *readback.LossError, atCut bool) error {
-	promote := "kring restore " + wording.ShellWord(a.Target) + " --promote"
-	if !atCut {
-		promote += " --abandon"
-	}
+// explainLoss says what an operator can choose.
+func (a *applier) explainLoss(stop *readback.LossError) error {
+	promote := "kring restore " + wording.ShellWord(a.Target) + " --promote --abandon"
 	advice := stop.Advice(a.Target)
 	if !stop.Held {
 		advice = "The target may not have that moment any more, so first back this standby up. To delete the lost keys here too, run:\n" +

@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -26,8 +27,9 @@ const (
 // PromoteOptions are the options of Promote.
 type PromoteOptions struct {
 	Options
-	Lossless bool // fail unless the source is provably read-only since the last cut
-	Abandon  bool // read nothing from the source, which may then be nil, and keep the keys as they are
+	Lossless bool                   // fail unless the source is provably read-only since the last cut
+	Abandon  bool                   // read nothing from the source, which may then be nil, and keep the keys as they are
+	Control  archive.SettingsClient // receives the source's default TTLs
 }
 
 // PromoteResult describes a promotion.
@@ -47,8 +49,8 @@ type PromoteResult struct {
 	TokensStale bool `json:"tokens_stale,omitempty"`
 }
 
-// Promote makes a standby a normal cluster, with the state of the newest cut in the target. It may be repeated. If it fails, the
-// applier continues.
+// Promote makes a standby a normal cluster, with the newest keys in the target, or fails. It may be repeated.
+// If it fails, the applier continues.
 func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*PromoteResult, error) {
 	s, err := readFenceState(ctx, c)
 	if err != nil {
@@ -69,6 +71,7 @@ func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*
 }
 
 func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Source, o PromoteOptions) (*kringv1.FenceState, error) {
+	var defaultTTLs []api.DefaultTTL
 	if !o.Abandon { // a wrong argument must not stop the applier
 		base, err := source.Base(ctx, time.Time{}, time.Time{})
 		switch {
@@ -80,6 +83,11 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 		if err != nil {
 			return nil, err
 		}
+		if err := source.CheckNoNewerBackup(ctx); err != nil {
+			return nil, fmt.Errorf("%w\nTo get those keys, start the continuous backup at the source again, or restore "+
+				"TARGET into a new cluster. --abandon promotes this cluster with the keys that it has", err)
+		}
+		defaultTTLs = base.DefaultTTLs
 	}
 	lease, err := takeWriteLease(ctx, c, s, ring.FencePromoting)
 	for try := 1; errors.Is(err, errFenceTakenOver) && try < maxPromotionAttempts; try++ { // the applier has changed the fence just then
@@ -91,6 +99,9 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 		return nil, err
 	}
 	err = newApplier(lease, source, o.Options).finishPromotion(ctx, o)
+	if err == nil {
+		err = addDefaultTTLs(ctx, defaultTTLs, o)
+	}
 	if err == nil {
 		_, err = lease.ensureFence(ctx)
 	}
@@ -105,6 +116,26 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 		o.Notify(fmt.Sprintf("the applier continues only in %s, because %v", promotionReportTimeout, failure))
 	}
 	return nil, err
+}
+
+// addDefaultTTLs gives the cluster the rules of its source before clients write, so that their keys expire as before.
+// As with tokens, the cluster's own rule for a prefix wins.
+func addDefaultTTLs(ctx context.Context, rules []api.DefaultTTL, o PromoteOptions) error {
+	if len(rules) == 0 {
+		return nil
+	}
+	own, err := o.Control.DefaultTTLs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, rule := range archive.WithoutPrefixesOf(rules, own) {
+		if err := o.Control.SetDefaultTTL(ctx, rule); err != nil {
+			return fmt.Errorf("the default TTL of %s: %w", archive.QuotePrefix(rule), err)
+		}
+		o.Notify(fmt.Sprintf("copied from the source's last backup: the default TTL %s for %s",
+			rule.TTL, archive.QuotePrefix(rule)))
+	}
+	return nil
 }
 
 // finishPromotion applies the remaining cuts, and records the promotion in the keys. No applier changes them after
@@ -168,8 +199,11 @@ func (a *applier) finalCatchUp(ctx context.Context, lossless bool) error {
 			a.Notify(fmt.Sprintf("trying again: %v", err))
 		case err != nil:
 			return fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
-		case !awaitsProof || problem != nil || time.Since(began) > readOnlyProofTimeout:
-			return nil //nolint:nilerr // the keys are those of a cut, and the progress has the problem
+		case problem != nil:
+			return fmt.Errorf("the standby cannot reach the newest moment in %s: %w\n--abandon promotes it with the keys of %s",
+				a.Target, problem, archive.FormatMoment(time.UnixMilli(p.GetMomentUnixMillis())))
+		case !awaitsProof || time.Since(began) > readOnlyProofTimeout:
+			return nil
 		default:
 			backoff.Sleep(ctx, pollInterval)
 		}
@@ -178,11 +212,7 @@ func (a *applier) finalCatchUp(ctx context.Context, lossless bool) error {
 
 func possibleLossError(p *progress) error {
 	moment := archive.FormatMoment(time.UnixMilli(p.GetMomentUnixMillis()))
-	switch {
-	case p.GetProblem() != "":
-		return fmt.Errorf("the source may have writes after %s, the last moment that can be read: %s. To do without them, omit --fail-on-gap",
-			moment, p.GetProblem())
-	case p.GetSourceReadOnly():
+	if p.GetSourceReadOnly() {
 		return fmt.Errorf("the source was read-only at %s, but nothing shows that it still is: start its continuous backup, check the clocks "+
 			"of both regions, or omit --fail-on-gap", moment)
 	}

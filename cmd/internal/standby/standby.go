@@ -31,6 +31,7 @@ type Cluster interface {
 type Source interface {
 	Base(ctx context.Context, wanted, minMoment time.Time) (*readback.Base, error)
 	Follow(ctx context.Context, from readback.ReaderState, visit func(*readback.Step) error) (readback.FollowResult, error)
+	CheckNoNewerBackup(ctx context.Context) error
 	CheckLosses(ctx context.Context, r readback.ReaderState) error
 }
 

@@ -217,6 +217,7 @@ func (s *site) startPromotion(from *bucket, o PromoteOptions, result **PromoteRe
 	return s.start(p, func(ctx context.Context) (err error) {
 		var source Source
 		source, o.Options = p.options("promotion", from)
+		o.Control = control{p: p}
 		*result, err = Promote(ctx, p, source, o)
 		return err
 	})

@@ -36,6 +36,7 @@ type Tail struct {
 	lastListTime    time.Time // zero: the catalog is in doubt
 	newestMarker    string    // the newest marker before that listing
 	lastChain       archive.Chain
+	hasLaterBackups bool // plain backups were taken after that of lastChain
 
 	verifiedThrough archive.SegmentRange // where expectedSeqs is valid
 	damagedSegment  archive.SegmentName  // was damaged at the last reading; zero: none
@@ -103,6 +104,7 @@ func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.
 				return nil, info.Err
 			}
 			if info.Manifest != nil && info.Manifest.Folder != "" {
+				t.hasLaterBackups = info != c.LastBackup()
 				info.Manifest.Files, c.Backups = nil, []*archive.Summary{info}
 				return c, nil
 			}
@@ -115,6 +117,32 @@ func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.
 		return nil, fmt.Errorf("%s %w yet, because its first backup is not complete", t.target, ErrNotContinuous)
 	}
 	return nil, fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
+}
+
+// CheckNoNewerBackup returns an error if a plain backup has newer keys than the end of the continuous backup. No
+// segment leads to those keys. It covers the backups that the last call of Base has seen.
+func (t *Tail) CheckNoNewerBackup(ctx context.Context) error {
+	if !t.hasLaterBackups {
+		return nil
+	}
+	c, err := archive.ReadCatalog(ctx, t.target, t.RunOptions, time.Time{})
+	if err != nil {
+		return err
+	}
+	ch, _ := c.LastChain()
+	if ch.Base == nil || ch.Base == c.LastBackup() {
+		return nil
+	}
+	end, err := c.NewestPoint(ctx, ch)
+	if err != nil {
+		return err
+	}
+	order, err := c.Compare(ctx, end, c.LastBackup())
+	if order >= 0 && !errors.Is(err, archive.ErrAmbiguous) {
+		return err
+	}
+	return fmt.Errorf("the continuous backup in %s ends at %s, and does not reach the keys of the backup of %s",
+		t.target, archive.FormatMoment(end.Moment), archive.FormatMoment(c.LastBackup().Moment))
 }
 
 // rangesFrom returns the folders from one on, up to the end of its period.

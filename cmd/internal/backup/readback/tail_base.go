@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -28,6 +29,7 @@ type Base struct {
 	SeqFloorSum    uint64              // see LoadedBackup
 	Tokens         *kringv1.AccessList // nil: it has none, because no administrator took it
 	TokensStale    bool
+	DefaultTTLs    []api.DefaultTTL // as of BackupMoment
 	// Open checks the backup's files. walk passes each key of a partition to visit, which may keep it. It is safe for concurrent use.
 	Open func(ctx context.Context) (walk Walk, err error)
 
@@ -75,7 +77,13 @@ func (t *Tail) Base(ctx context.Context, wanted, minMoment time.Time) (*Base, er
 		r.spool, r.largePageSlots = b.spool, semaphore.NewWeighted(1)
 		return r.walkCloned, nil
 	}
-	var err error
+	settings, err := m.ReadSettings(t.SecretKeys)
+	if err != nil {
+		return nil, err
+	}
+	if settings != nil {
+		b.DefaultTTLs = settings.DefaultTTLs
+	}
 	if b.Tokens, err = m.SavedTokens(t.SecretKeys); err != nil {
 		return nil, err
 	}

@@ -69,9 +69,14 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 			}
 			return err
 		}
-		result, err := standby.Promote(ctx, cluster, source, standby.PromoteOptions{Options: o, Lossless: f.options.FailOnGap, Abandon: f.abandon})
+		result, err := standby.Promote(ctx, cluster, source, standby.PromoteOptions{
+			Options: o, Lossless: f.options.FailOnGap, Abandon: f.abandon, Control: cluster,
+		})
 		if err != nil {
 			return err
+		}
+		if f.abandon {
+			common.Notify("--abandon copies no default TTLs from the source: 'kring default-ttl set' adds them")
 		}
 		awaitTokens(ctx, cluster, common, result)
 		end()
