@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/clusterlevel"
+	"github.com/kringdb/kring/internal/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -37,7 +39,7 @@ func (s server) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsReq
 }
 
 // updateBackupNotes also proposes an empty request, so that the answer has everything that was decided before.
-func (c *Coordinator) updateBackupNotes(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+func (c *Coordinator) updateBackupNotes(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	if r := req.GetRestore(); len(r.GetToPrefix()) > ring.MaxKeyBytes || len(r.GetOptions()) > sha256.Size {
 		return nil, kverr.New(kverr.BadRequest, "the prefix or the options of the restore are too long")
 	}
@@ -53,6 +55,9 @@ func (c *Coordinator) updateBackupNotes(_ context.Context, req *kringv1.NoteBack
 	if c.mapFeed.table().Settings.Level < clusterlevel.History {
 		req.Losses = nil
 	}
+	if c.mapFeed.table().Settings.Level < clusterlevel.UsedTargets || req.GetBackupUnixMillis() == 0 {
+		req.TargetHash = 0
+	}
 	if f := c.mapFeed.table().Settings.Fence; f.Closed() && req.GetRestore() != nil && !req.GetForget() {
 		return nil, kverr.New(kverr.ReadOnly, f.Reason()) // the restore ends before it raises versions, or counts as unfinished
 	}
@@ -61,7 +66,10 @@ func (c *Coordinator) updateBackupNotes(_ context.Context, req *kringv1.NoteBack
 	}
 	req.NewestLevel = levelToRecord(c.mapFeed.table(), req.GetNewestLevel())
 	if r := req.GetRestore(); r != nil {
-		r.Inherited = false
+		r.Inherited, r.Closed = false, false
+	}
+	if err := prepareClosedRange(ctx, c, req); err != nil {
+		return nil, err
 	}
 	level := uint32(ring.BackupLevel)
 	if req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
@@ -71,7 +79,22 @@ func (c *Coordinator) updateBackupNotes(_ context.Context, req *kringv1.NoteBack
 	if err != nil {
 		return nil, err
 	}
-	return c.fsm.backupNotes(), nil
+	notes := cmp.Or(proto.CloneOf(c.fsm.backupNotes()), new(kringv1.BackupNotes))
+	settings, _ := c.fsm.settingsAndStandby()
+	notes.Fence = settings.Fence.Number
+	return notes, nil
+}
+
+// prepareClosedRange checks a request that would close or open a range. Coordinators that were set back must not change
+// the fence, because its new number could override a later role that only the nodes know.
+func prepareClosedRange(ctx context.Context, c *Coordinator, req *kringv1.NoteBackupRequest) error {
+	settings := c.mapFeed.table().Settings
+	req.CloseRange = req.GetCloseRange() && settings.Level >= clusterlevel.ClosedRanges
+	opens := req.GetForget() && restoring.Has(settings.Fence.Restoring, string(req.GetRestore().GetToPrefix()))
+	if req.CloseRange || opens {
+		return checkNoRollback(ctx, c)
+	}
+	return nil
 }
 
 func (c *Coordinator) raiseVersionFloors(_ context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
@@ -105,9 +128,12 @@ func (m *stateMachine) backupNotes() *kringv1.BackupNotes {
 	return m.state.Backups
 }
 
-// redactedBackupNotes returns the notes without prefixes, which may be confidential.
+// redactedBackupNotes returns the notes without prefixes and targets, which may be confidential.
 func redactedBackupNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
 	notes = proto.CloneOf(notes)
+	if notes != nil {
+		notes.UsedTargets = nil
+	}
 	for _, r := range notes.GetRestores() {
 		r.ToPrefix, r.Options = nil, nil
 	}

@@ -41,6 +41,9 @@ func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequ
 			return nil, err
 		}
 	}
+	if next := req.GetNext(); next != nil { // only the state sets these, and older coordinators stop at them
+		next.Restoring, next.Loading = nil, false
+	}
 	return s.proposeFenceCommand("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
 }
 

@@ -235,7 +235,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.cfg.Services != nil {
 		n.cfg.Services(server)
 	}
-	kringv1.RegisterDataServiceServer(server, n)
+	kringv1.RegisterDataServiceServer(server, n.fence.GuardListings(n))
 	n.clientCalls.node = n
 	kringv1.RegisterClientServiceServer(server, &n.clientCalls)
 	kringv1.RegisterFeedServiceServer(server, n)

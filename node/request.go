@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/clusterlevel"
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/wire"
@@ -102,6 +103,9 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 			}
 			r.fenceErr = refusal
 		}
+	}
+	if r.fenceErr == nil && n.fence.Closes(req) {
+		return restoring.ErrClosed
 	}
 	if full := n.diskReader().nodeWithoutSpace(r, req); full != "" && r.fenceErr == nil {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)

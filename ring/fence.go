@@ -19,6 +19,11 @@ type Fence struct {
 	Holder   uint64 // random ID of the process that has set the fence
 	Mode     FenceMode
 	Promoted bool // the cluster was a standby, and never becomes one again
+	// Restoring lists the prefixes that are closed to the reads and writes of clients until their restores end, in any
+	// Mode. Its encoding is internal; empty: none. From cluster level 16 on.
+	Restoring string
+	// Loading closes all keys in the same way, until a standby has completed its first load. Its end keeps Number.
+	Loading bool
 }
 
 // Closed reports whether nodes refuse the writes of clients.

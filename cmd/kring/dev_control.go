@@ -40,7 +40,7 @@ func (d *devSession) Start(id string) error {
 	defer cancel()
 	m, _ := d.cluster.Topology().Member(id)
 	h, waited := d.cluster.Handle(id), make(chan error, 1)
-	go func() { waited <- local.AwaitReady(ctx, m.Endpoint()+"/readyz") }()
+	go func() { waited <- local.AwaitReady(ctx, m.Endpoint()+"/readyz?exclude=restore") }()
 	select {
 	case <-h.Done():
 		return cmp.Or(h.Err(), fmt.Errorf("%s has exited", id))

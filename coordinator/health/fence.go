@@ -15,8 +15,14 @@ const (
 	maxApplierSilence = 15 * time.Second
 )
 
-// addFenceConcerns adds a warning for a read-only cluster, and a problem for a standby that could not take over with recent keys.
+// addFenceConcerns adds a warning for a read-only cluster. It adds a problem for closed ranges, and for a standby that
+// could not take over with recent keys.
 func (l *concernList) addFenceConcerns(in *Input) {
+	if in.State.Table.Settings.Fence.Restoring != "" {
+		l.add("", concern.New(concern.Restoring,
+			"wait for it; if it has stopped, repeat it, or run 'kring restore --abandon' to open the keys as they are",
+			"a restore has closed its keys to clients until it is complete"))
+	}
 	switch in.State.Table.Settings.Fence.Mode {
 	case ring.FenceClosing:
 		l.add("", concern.New(concern.ReadOnly, "run 'kring readonly on' again, or 'kring readonly off'",

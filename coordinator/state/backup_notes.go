@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/clusterlevel"
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -18,15 +19,17 @@ import (
 const (
 	maxRestoreNotes    = 64
 	maxContinuousNotes = 16
+	maxUsedTargets     = 64
 )
 
 // updateBackupNotes applies the command. The notes are replaced and never modified, because others read them.
-func (s *State) updateBackupNotes(now int64, c *kringv1.NoteBackupRequest) error {
+func (s *State) updateBackupNotes(index uint64, now int64, c *kringv1.NoteBackupRequest) error {
 	next := &kringv1.BackupNotes{
 		// A moment in the future would silence the alert for old backups.
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
 		Restores:         slices.Clone(s.Backups.GetRestores()),
 		Losses:           updateLossNotes(s.Backups.GetLosses(), c.GetLosses()),
+		UsedTargets:      addUsedTarget(s.Backups.GetUsedTargets(), c.GetTargetHash()),
 	}
 	continuous, err := updateContinuousNotes(Streams(s.Backups), now, c)
 	if err != nil {
@@ -38,7 +41,11 @@ func (s *State) updateBackupNotes(now int64, c *kringv1.NoteBackupRequest) error
 			next.Streams = continuous
 		}
 	}
+	fence := s.Table.Settings.Fence
 	if r := proto.CloneOf(c.GetRestore()); r != nil {
+		prefix := string(r.GetToPrefix())
+		r.Closed = !c.GetForget() && (c.GetCloseRange() || restoring.Has(fence.Restoring, prefix))
+		fence.Restoring = restoring.Set(fence.Restoring, prefix, r.Closed)
 		next.Restores = slices.DeleteFunc(next.Restores, func(old *kringv1.RestoreNote) bool {
 			return bytes.Equal(old.GetToPrefix(), r.GetToPrefix())
 		})
@@ -47,21 +54,44 @@ func (s *State) updateBackupNotes(now int64, c *kringv1.NoteBackupRequest) error
 			next.Restores = append(next.Restores, r)
 		}
 	}
-	if len(next.Restores) > maxRestoreNotes {
-		return kverr.Newf(kverr.BadRequest, "%d restores are not finished: complete some, or run 'kring restore --abandon'", maxRestoreNotes)
+	if len(next.Restores) > maxRestoreNotes || len(fence.Restoring) > restoring.MaxBytes {
+		return kverr.Newf(kverr.BadRequest, "%d restores are not finished: complete some, or run 'kring restore --abandon'",
+			len(next.Restores)-1)
+	}
+	if fence != s.Table.Settings.Fence {
+		fence.Number = max(index, fence.Number+1)
+		s.setFence(index, fence)
 	}
 	s.Backups = next
 	return nil
 }
 
-// markRestoresInherited marks the notes of restores that come from the coordinators' backup.
+// addUsedTarget returns the most recently used targets after a backup into one; 0: there was no backup.
+func addUsedTarget(used []uint64, target uint64) []uint64 {
+	if target == 0 {
+		return used
+	}
+	used = append(slices.DeleteFunc(slices.Clone(used), func(t uint64) bool { return t == target }), target)
+	return used[max(len(used)-maxUsedTargets, 0):]
+}
+
+// markRestoresInherited marks the notes of restores that come from the coordinators' backup. The fence comes from the
+// nodes, and decides which ranges are closed. Each of those gets a note, so that an operator can see and abandon it.
 func (s *State) markRestoresInherited() {
 	if s.Table.Settings.Level < clusterlevel.Revisions {
 		return
 	}
+	closed := s.Table.Settings.Fence.Restoring
 	s.Backups = proto.CloneOf(s.Backups)
+	for prefix := range restoring.Prefixes(closed) {
+		s.Backups = cmp.Or(s.Backups, new(kringv1.BackupNotes))
+		hasPrefix := func(r *kringv1.RestoreNote) bool { return string(r.GetToPrefix()) == prefix }
+		if !slices.ContainsFunc(s.Backups.Restores, hasPrefix) {
+			s.Backups.Restores = append(s.Backups.Restores, &kringv1.RestoreNote{ToPrefix: []byte(prefix)})
+		}
+	}
 	for _, r := range s.Backups.GetRestores() {
-		r.Inherited = true
+		r.Inherited, r.Closed = true, restoring.Has(closed, string(r.GetToPrefix()))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -32,6 +33,29 @@ func TestBackupNotes(t *testing.T) {
 	require.EqualValues(t, 1000, s.State.Backups.GetStreamUnixMillis())
 	require.NoError(t, note(&kringv1.NoteBackupRequest{ForgetStream: true}))
 	require.Zero(t, s.State.Backups.GetStreamUnixMillis())
+}
+
+func TestRestoreKeepsItsRangeClosedUntilItsNoteIsRemoved(t *testing.T) {
+	s := statetest.Formed(t)
+	note := func(prefix string, req *kringv1.NoteBackupRequest) ring.Fence {
+		req.Restore = &kringv1.RestoreNote{ToPrefix: []byte(prefix)}
+		s.Must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
+		return s.State.Table.Settings.Fence
+	}
+	require.Zero(t, note("merged/", &kringv1.NoteBackupRequest{}))
+	closed := note("a/", &kringv1.NoteBackupRequest{CloseRange: true})
+	require.True(t, restoring.ClosesKey(closed, []byte("a/1")))
+	require.Equal(t, closed, note("a/", &kringv1.NoteBackupRequest{}), "a report of progress")
+	require.True(t, s.State.Backups.GetRestores()[1].GetClosed())
+
+	readOnly := &kringv1.ChangeFenceRequest{Number: closed.Number, Next: &kringv1.Fence{Mode: kringv1.Fence_MODE_CLOSING}}
+	s.Must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: readOnly}})
+	s.ThroughSnapshot()
+	require.Equal(t, closed.Restoring, s.State.Table.Settings.Fence.Restoring)
+
+	open := note("a/", &kringv1.NoteBackupRequest{Forget: true})
+	require.Equal(t, ring.Fence{Number: open.Number, Mode: ring.FenceClosing}, open)
+	require.Greater(t, open.Number, closed.Number)
 }
 
 func TestEachContinuousBackupHasItsNote(t *testing.T) {

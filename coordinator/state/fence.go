@@ -44,6 +44,9 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	f := ringpb.ToFence(c.GetNext())
 	promotes := old.Standby() && !f.Closed()
 	f.Number, f.Promoted = max(index, old.Number+1), old.Promoted || promotes
+	f.Restoring = old.Restoring
+	beginsStandby := !old.Standby() && s.Table.Settings.Level >= clusterlevel.ClosedRanges
+	f.Loading = f.Standby() && (old.Loading || beginsStandby)
 	withdraws := old.Mode == ring.FenceReadOnly && f.Mode == ring.FenceClosing && s.supportsStandbyRecord() // see role.ReadOnlyLeaseDuration
 	switch {
 	case !withdraws && !slices.Contains(fenceTransitions[old.Mode], f.Mode):
@@ -53,9 +56,7 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	case promotes && !c.GetAbandon() && !role.IsAtConsistentCut(s.Standby):
 		return kverr.New(kverr.Conflict, "the keys of the standby are not those of one moment: run the command again")
 	}
-	next := *s.Table
-	next.Version, next.Settings.Fence = index, f
-	s.Table = &next
+	s.setFence(index, f)
 	if f.Standby() && (s.Standby == nil || !old.Standby()) {
 		s.Standby = &kringv1.StandbyNote{NotedUnixMillis: now, CurrentUnixMillis: now}
 	}
@@ -65,12 +66,18 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	return nil
 }
 
+func (s *State) setFence(index uint64, f ring.Fence) {
+	next := *s.Table
+	next.Version, next.Settings.Fence = index, f
+	s.Table = &next
+}
+
 func (s *State) supportsStandbyRecord() bool {
 	return s.Table.Settings.Level >= clusterlevel.StandbyRecord
 }
 
 // updateStandbyNote applies the command. The note is replaced and never modified, because others read it.
-func (s *State) updateStandbyNote(now int64, c *kringv1.NoteStandbyRequest) {
+func (s *State) updateStandbyNote(index uint64, now int64, c *kringv1.NoteStandbyRequest) {
 	f, p := s.Table.Settings.Fence, c.GetProgress()
 	if !f.Standby() || f.Number != c.GetNumber() || p.GetReport() <= s.Standby.GetProgress().GetReport() {
 		return
@@ -81,6 +88,10 @@ func (s *State) updateStandbyNote(now int64, c *kringv1.NoteStandbyRequest) {
 	}
 	next.Progress, next.NotedUnixMillis, next.Lost = proto.CloneOf(p), now, next.GetLost() && !c.GetBeginsLoad()
 	next.ApplierLevel = c.GetNewestLevel()
+	if f.Loading && p.GetApplied() != nil {
+		f.Loading = false // the number stays, because the applier continues to write under it
+		s.setFence(index, f)
+	}
 }
 
 // mutableStandbyNote replaces the note by a copy, and returns that for changes.

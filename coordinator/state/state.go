@@ -115,13 +115,13 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
-		r.Err = s.updateBackupNotes(now, c.NoteBackup)
+		r.Err = s.updateBackupNotes(index, now, c.NoteBackup)
 	case *kringv1.CoordinatorCommand_RaiseVersions:
 		r.Err = s.raiseVersionFloors(index, now, c.RaiseVersions)
 	case *kringv1.CoordinatorCommand_ChangeFence:
 		r.Err = s.changeFence(index, now, c.ChangeFence)
 	case *kringv1.CoordinatorCommand_NoteStandby:
-		s.updateStandbyNote(now, c.NoteStandby)
+		s.updateStandbyNote(index, now, c.NoteStandby)
 	case *kringv1.CoordinatorCommand_NoteEvents:
 		s.recordEvents(c.NoteEvents)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:

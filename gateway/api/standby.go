@@ -11,6 +11,9 @@ const (
 	RestoreChangesPath  = "/v1/restore/changes"
 )
 
+// RestoreRangePath takes a CheckRangeRequest of fence.proto, with which a restore checks that its range is empty.
+const RestoreRangePath = "/v1/restore/range"
+
 // Standby describes a cluster that follows the continuous backup of another one.
 type Standby struct {
 	Source string `json:"source,omitempty"` // ID of that cluster

@@ -4,7 +4,7 @@
 package clusterlevel
 
 // Newest is the highest level that this release supports.
-const Newest = 15
+const Newest = 16
 
 // The additions, in the order of their levels. A released one never changes.
 const (
@@ -57,4 +57,7 @@ const (
 
 	Intents  = 15 // coordinators keep the intent of each move, and count a copy when it has arrived
 	Refusals = 15 // nodes keep the refusals of a batch with an idempotency key
+
+	ClosedRanges = 16 // the fence closes the keys that a restore or a standby's first load has yet to complete
+	UsedTargets  = 16 // coordinators remember the targets of backups
 )

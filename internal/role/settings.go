@@ -1,6 +1,7 @@
 package role
 
 import (
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -30,6 +31,9 @@ func MergeNewerSettings(mapped, kept ring.Settings) ring.Settings {
 func CheckWritable(t *ring.Table, f ring.Fence) error {
 	if f.Closed() {
 		return kverr.New(kverr.ReadOnly, f.Reason())
+	}
+	if restoring.ClosesAll(f) {
+		return restoring.ErrClosed
 	}
 	up := func(r ring.Replica) bool {
 		m := t.Member(r.Node)

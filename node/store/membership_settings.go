@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,6 +21,7 @@ import (
 // A cluster with a level refuses those releases anyway. Format 3 adds the default TTLs, and is written only if there are
 // some. Format 4 also has the size of groups, and is written only if there are groups. Format 5 also has the fence, and is
 // written only if that was ever closed. Format 6 also has the revision, and is written only if there is one.
+// Format 7 also has the ranges that the fence closes, and is written only while there are some.
 const (
 	settingsFile           = "SETTINGS"
 	settingsFormat         = "kring-settings 1"
@@ -28,6 +30,7 @@ const (
 	settingsFormatGroups   = "kring-settings 4"
 	settingsFormatFence    = "kring-settings 5"
 	settingsFormatRevision = "kring-settings 6"
+	settingsFormatClosed   = "kring-settings 7"
 	fenceLayout            = "%d %d %d %t"
 )
 
@@ -45,9 +48,13 @@ func encodeSettings(s ring.Settings) []byte {
 	fields = append(fields, textField{"level", number(s.Level)})
 	ttls := textField{"default_ttls", hex.EncodeToString([]byte(s.DefaultTTLs))}
 	fence := textField{"fence", fmt.Sprintf(fenceLayout, s.Fence.Number, s.Fence.Holder, s.Fence.Mode, s.Fence.Promoted)}
+	revision := textField{"revision", strconv.FormatUint(s.Revision, 10)}
 	switch {
+	case s.Fence.Loading || s.Fence.Restoring != "":
+		return encodeText(settingsFormatClosed, append(fields, textField{"group_size", number(s.GroupSize)},
+			textField{"loading", strconv.FormatBool(s.Fence.Loading)},
+			textField{"restoring", hex.EncodeToString([]byte(s.Fence.Restoring))}, revision, fence, ttls)...)
 	case s.Revision != 0:
-		revision := textField{"revision", strconv.FormatUint(s.Revision, 10)}
 		return encodeText(settingsFormatRevision, append(fields, textField{"group_size", number(s.GroupSize)}, revision, fence, ttls)...)
 	case s.Fence != ring.Fence{}:
 		return encodeText(settingsFormatFence, append(fields, textField{"group_size", number(s.GroupSize)}, fence, ttls)...)
@@ -79,16 +86,27 @@ func decodeSettings(b []byte) (s ring.Settings, err error) {
 		format, numbers = settingsFormatRevision, append(numbers, &s.Level, &s.GroupSize)
 		names = append(names, "level", "group_size", "revision", "fence", "default_ttls")
 	}
+	if bytes.HasPrefix(b, []byte(settingsFormatClosed+"\n")) {
+		format, numbers = settingsFormatClosed, append(numbers, &s.Level, &s.GroupSize)
+		names = append(names, "level", "group_size", "loading", "restoring", "revision", "fence", "default_ttls")
+	}
 	values, err := decodeText(b, format, names...)
 	if err != nil {
 		return ring.Settings{}, err
 	}
-	if format == settingsFormatRevision {
+	if format == settingsFormatClosed {
+		prefixes, err := hex.DecodeString(values[len(values)-4])
+		if err != nil {
+			return ring.Settings{}, err
+		}
+		s.Fence.Restoring, s.Fence.Loading = string(prefixes), values[len(values)-5] == "true"
+	}
+	if slices.Contains(names, "revision") {
 		if s.Revision, err = strconv.ParseUint(values[len(values)-3], 10, 64); err != nil {
 			return ring.Settings{}, err
 		}
 	}
-	if f := &s.Fence; format == settingsFormatFence || format == settingsFormatRevision {
+	if f := &s.Fence; slices.Contains(names, "fence") {
 		if _, err := fmt.Sscanf(values[len(values)-2], fenceLayout, &f.Number, &f.Holder, &f.Mode, &f.Promoted); err != nil {
 			return ring.Settings{}, err
 		}

@@ -82,8 +82,12 @@ func (b Backups) takeCutWithFence(
 		return b.takeStandbyCut(ctx, cut)
 	}
 	at, failure := cut()
-	if failure != nil || f.Mode != ring.FenceReadOnly {
-		return at, failure
+	if failure != nil {
+		return nil, failure
+	}
+	at.Restoring = []byte(cmp.Or(f.Restoring, b.client.Table().Settings.Fence.Restoring))
+	if f.Mode != ring.FenceReadOnly {
+		return at, nil
 	}
 	// The partition map of this gateway may be old. If the nodes still obey its fence after the cut, they did so during the cut.
 	if obeyed, err := b.awaitFenceOnNodes(ctx, t, &kringv1.AwaitFenceRequest{Number: f.Number}); err == nil && obeyed.GetNumber() <= f.Number {

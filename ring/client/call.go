@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/internal/progress"
+	"github.com/kringdb/kring/internal/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -102,6 +103,7 @@ func (c *Client) do(ctx context.Context, q *call) (_ *kringv1.Response, err erro
 	w.isJobRead = !ok && !q.isMutation && progress.IsJob(ctx)
 	w.deadline, w.streamEnforcesDeadline = deadline, !ok && !w.isJobRead
 	c.initRequest(w, q)
+	w.request.Restore = restoring.HasPass(ctx)
 	// A job reads from primaries, because a near read would abandon a long transfer.
 	if c.nearChooser != nil && c.nearChooser.Zone() != "" && !w.isJobRead && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
@@ -311,6 +313,9 @@ const (
 // the caller. classifyRetry has the rules.
 func (c *Client) prepareRetry(ctx context.Context, q *call, o *attemptOutcome, w *waiter, b *backoff.Backoff) error {
 	v := q.classifyRetry(o)
+	if !q.inDoubt && c.staysClosed(o.err) {
+		v = actionFail
+	}
 	switch v {
 	case actionFail:
 		if o.requestTooOld {
@@ -349,6 +354,13 @@ func (c *Client) prepareRetry(ctx context.Context, q *call, o *attemptOutcome, w
 		return e
 	}
 	return nil
+}
+
+// staysClosed reports whether a request should fail at once, because a restore has closed its keys. A restore may take
+// hours, and waiting requests would fill the slots that other keys need. If only the node regards the keys as closed,
+// it has probably not heard of the restore's end yet.
+func (c *Client) staysClosed(err *kverr.Error) bool {
+	return restoring.ClosesAny(c.cachedRing.Table().Settings.Fence) && errors.Is(err, restoring.ErrClosed)
 }
 
 // acquireRetrySlot takes a slot for a waiting request, unless it has one already. A request in doubt needs none. There are

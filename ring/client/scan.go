@@ -316,6 +316,9 @@ func (s *scan) fillSources(ctx context.Context) error {
 			if errors.Is(err, errNoSlot) || !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
 				return err
 			}
+			if s.client.staysClosed(err) {
+				return err
+			}
 			failure = err
 		}
 		if len(s.unassigned) == 0 && len(s.drainedSources()) == 0 {

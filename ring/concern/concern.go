@@ -93,9 +93,12 @@ const PlainConnections Kind = "plain_connections"
 // StandbyBehind makes a standby degraded: it could not take over with the source's recent keys.
 const StandbyBehind Kind = "standby_behind"
 
+// Restoring makes the cluster degraded: a restore has closed a range of keys to clients.
+const Restoring Kind = "restoring"
+
 var (
 	degradingKinds = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
-		StandbyBehind}
+		StandbyBehind, Restoring}
 	warningKinds = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
 		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
 		LossHeld, MovesHeld, PlainConnections}

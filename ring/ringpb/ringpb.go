@@ -111,12 +111,18 @@ func FromFence(f ring.Fence) *kringv1.Fence {
 	if f == (ring.Fence{}) {
 		return nil
 	}
-	return &kringv1.Fence{Number: f.Number, Mode: kringv1.Fence_Mode(f.Mode), Holder: f.Holder, Promoted: f.Promoted}
+	return &kringv1.Fence{
+		Number: f.Number, Mode: kringv1.Fence_Mode(f.Mode), Holder: f.Holder, Promoted: f.Promoted,
+		Restoring: []byte(f.Restoring), Loading: f.Loading,
+	}
 }
 
 // ToFence decodes f.
 func ToFence(f *kringv1.Fence) ring.Fence {
-	return ring.Fence{Number: f.GetNumber(), Mode: ring.FenceMode(f.GetMode()), Holder: f.GetHolder(), Promoted: f.GetPromoted()}
+	return ring.Fence{
+		Number: f.GetNumber(), Mode: ring.FenceMode(f.GetMode()), Holder: f.GetHolder(), Promoted: f.GetPromoted(),
+		Restoring: string(f.GetRestoring()), Loading: f.GetLoading(),
+	}
 }
 
 // FromTable encodes t.

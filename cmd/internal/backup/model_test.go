@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -139,6 +140,9 @@ type model struct {
 	run, epoch uint64 // the run and epoch of all primaries
 	steady     bool   // only exact positions take time
 	noMarks    bool   // like the nodes of an older release
+
+	neverCloses bool   // like a cluster below clusterlevel.ClosedRanges
+	beforeFence func() // runs before the nodes obey a fence; nil: nothing
 }
 
 type modelLog struct {
@@ -319,6 +323,9 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 		m.moments[m.millis], m.cuts = m.values(), append(m.cuts, m.millis)
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
+	for prefix, n := range m.notes {
+		at.Restoring = []byte(restoring.Set(string(at.Restoring), prefix, n.GetClosed()))
+	}
 	if !m.noMarks {
 		starts := append([]*kringv1.DiskStart{{}}, m.starts...)
 		at.Disks = []*kringv1.DiskHistory{{Starts: starts, LogEnd: m.logEnd, Copies: 1}}
@@ -420,10 +427,13 @@ func (m *model) UpdateNotes(_ context.Context, req *kringv1.NoteBackupRequest) (
 	case req.Forget:
 		delete(m.notes, string(req.Restore.ToPrefix))
 	case req.Restore != nil:
+		req.Restore.Closed = req.CloseRange && !m.neverCloses || m.notes[string(req.Restore.ToPrefix)].GetClosed()
 		m.notes[string(req.Restore.ToPrefix)] = req.Restore
 	}
 	m.newest, m.streamed = max(m.newest, req.BackupUnixMillis), max(m.streamed, req.StreamUnixMillis)
-	return &kringv1.BackupNotes{ClusterId: m.id, NewestUnixMillis: m.newest, Restores: slices.Collect(maps.Values(m.notes))}, nil
+	return &kringv1.BackupNotes{
+		ClusterId: m.id, NewestUnixMillis: m.newest, Restores: slices.Collect(maps.Values(m.notes)), Fence: 1,
+	}, nil
 }
 
 func (m *model) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
@@ -460,6 +470,13 @@ func (m *model) HasKeys(_ context.Context, prefix []byte) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(below(m.values(), string(prefix))) > 0, m.pass()
+}
+
+func (m *model) HasKeysAfterFence(ctx context.Context, prefix []byte, _ uint64) (bool, error) {
+	if m.beforeFence != nil {
+		m.beforeFence()
+	}
+	return m.HasKeys(ctx, prefix)
 }
 
 func below(all map[string]string, prefix string) map[string]string {

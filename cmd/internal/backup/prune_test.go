@@ -43,7 +43,9 @@ func TestKeepSparesTheBackupOfAnUnfinishedRestore(t *testing.T) {
 	for key := range want {
 		c.delete(key)
 	}
-	require.Error(t, interruptRestore(t, c, to, restoringAll()))
+	merge := restoringAll()
+	merge.Merge = true // otherwise the cluster refuses backups meanwhile
+	require.Error(t, interruptRestore(t, c, to, merge))
 
 	o := taking()
 	o.Full, o.Keep.Last = true, 1

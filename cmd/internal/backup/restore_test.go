@@ -77,7 +77,7 @@ func TestResume(t *testing.T) {
 	o.Merge, o.Overwrite = true, true
 	_, err = readback.Restore(t.Context(), abandoned, from, o)
 	require.ErrorContains(t, err, "--abandon")
-	_, err = readback.Abandon(t.Context(), abandoned, nil)
+	_, err = readback.Abandon(t.Context(), abandoned, nil, quiet.Notify)
 	require.NoError(t, err)
 	_, err = readback.Restore(t.Context(), abandoned, from, o)
 	require.NoError(t, err)

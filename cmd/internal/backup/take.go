@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/knob"
+	"github.com/kringdb/kring/internal/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -28,6 +29,7 @@ type TakeOptions struct {
 	Control          archive.SettingsClient // nil: the backup has no settings and tokens
 	// OnEmptyTarget is called, maybe twice, if the target has no backup. An error ends the run. It may be nil.
 	OnEmptyTarget func(cluster string) error
+	TargetHash    uint64 // the coordinators remember it with a complete backup; 0: nothing
 
 	cutBackup     *cutBackup    // nil: the backup is not of a continuous backup
 	gracePeriod   time.Duration // see standbyGracePeriod; 0: none
@@ -72,6 +74,9 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	}
 	at, err := r.copyTo(ctx, w)
 	if err == nil {
+		err = r.checkRestores(at)
+	}
+	if err == nil {
 		err = r.addSettings(ctx, w.manifest)
 	}
 	if err == nil {
@@ -98,6 +103,19 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	before.AdjustBarriers(ctx, w.manifest.Moment, o.RunOptions)
 	err = r.cleanUp(ctx, w)
 	return &TakeResult{Summary: w.manifest.Summary(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deletedBackups}, err
+}
+
+// checkRestores refuses a plain backup of a cluster whose restore is not complete, because it would pass for the newest
+// state of all keys. The restore of a prefix must not cost the other keys their backups.
+func (r *backupRun) checkRestores(at *kringv1.BackupPositions) error {
+	switch closed := string(at.GetRestoring()); {
+	case restoring.Has(closed, "") && r.cutBackup == nil:
+		return errors.New("the restore of this cluster is not finished, so keys are missing: complete it, or run " +
+			"'kring restore --abandon'")
+	case closed != "":
+		r.Notify("warning: a restore is not finished, so this backup has only a part of its range")
+	}
+	return nil
 }
 
 // TimeUntilDue returns how long a schedule with this interval must wait for its next backup, and the ID of the cluster. It refuses
@@ -210,7 +228,7 @@ func (r *backupRun) cleanUp(ctx context.Context, w *writer) error {
 			r.Notify(fmt.Sprintf("later backups ignore a file that stays: %v", err))
 		}
 	}
-	note := &kringv1.NoteBackupRequest{BackupUnixMillis: w.manifest.Moment.UnixMilli()}
+	note := &kringv1.NoteBackupRequest{BackupUnixMillis: w.manifest.Moment.UnixMilli(), TargetHash: r.TargetHash}
 	var err error
 	if note.Losses, err = lossReport(ctx, r.target, w.manifest.Losses, w.manifest.SeqFloorSum()); err != nil {
 		r.Notify(fmt.Sprintf("kring status may not show the held moments: %v", err))

@@ -198,7 +198,7 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 		if !c.Running(m.ID) {
 			continue
 		}
-		if err := AwaitReady(ctx, m.Endpoint()+"/readyz"); err != nil {
+		if err := AwaitReady(ctx, m.Endpoint()+"/readyz?exclude=restore"); err != nil {
 			return errors.Join(c.CrashError(), fmt.Errorf("%s is not ready: %w", m.ID, err))
 		}
 	}

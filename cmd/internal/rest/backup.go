@@ -94,7 +94,10 @@ func (b *BackupClient) RaiseVersions(ctx context.Context, req *kringv1.RaiseVers
 
 // HasKeys reports whether a key of a user begins with prefix. The gateways' own keys do not count.
 func (b *BackupClient) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
-	first, err := b.firstKey(ctx, prefix, "")
+	if occupied, err := b.HasKeysAfterFence(ctx, prefix, 0); !errors.Is(err, ErrOlderGateway) {
+		return occupied, err
+	}
+	first, err := b.firstKey(ctx, prefix, "") // beside a gateway of an older release, no range is closed
 	if err == nil && first >= ownkeys.RangeStart && first < ownkeys.RangeEnd {
 		first, err = b.firstKey(ctx, prefix, ownkeys.RangeEnd)
 	}

@@ -35,6 +35,13 @@ func (b *BackupClient) AwaitFence(ctx context.Context, number uint64) (down []st
 	return resp.GetDown(), err
 }
 
+// HasKeysAfterFence is HasKeys, once the nodes obey a fence. It needs only the right to read the range.
+func (b *BackupClient) HasKeysAfterFence(ctx context.Context, prefix []byte, fence uint64) (bool, error) {
+	resp := new(kringv1.CheckRangeResponse)
+	err := b.post(ctx, api.RestoreRangePath, &kringv1.CheckRangeRequest{Prefix: prefix, Fence: fence}, resp)
+	return resp.GetHasKeys(), err
+}
+
 // ReadStandbyRecord is AwaitFence, and then returns the keys that hold the record of a standby.
 func (b *BackupClient) ReadStandbyRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error) {
 	resp := new(kringv1.AwaitFenceResponse)

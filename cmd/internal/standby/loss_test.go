@@ -249,6 +249,10 @@ func TestRestoreOfAStandbysBackupNamesTheMomentOfItsKeys(t *testing.T) {
 // counting is a cluster for the dry run of a restore.
 type counting struct{ *process }
 
+func (c counting) HasKeysAfterFence(ctx context.Context, prefix []byte, _ uint64) (bool, error) {
+	return c.HasKeys(ctx, prefix)
+}
+
 func (counting) RestoreKeys(context.Context, *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	return new(kringv1.RestoreKeysResponse), nil
 }

@@ -114,7 +114,7 @@ spec:
             - {name: gossip, containerPort: 7302}
             - {name: metrics, containerPort: 7303}
           startupProbe: {httpGet: {path: /livez, port: web}, periodSeconds: 1, failureThreshold: 60, terminationGracePeriodSeconds: 30}
-          readinessProbe: {httpGet: {path: /readyz, port: web}, periodSeconds: 1, timeoutSeconds: 3, failureThreshold: 2}
+          readinessProbe: {httpGet: {path: "/readyz?exclude=restore", port: web}, periodSeconds: 1, timeoutSeconds: 3, failureThreshold: 2}
           livenessProbe: {httpGet: {path: /livez, port: web}, periodSeconds: 10, timeoutSeconds: 3, failureThreshold: 6, terminationGracePeriodSeconds: 30}
           resources:
             limits:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -15,6 +16,7 @@ var errRawTree = kverr.New(kverr.BadRequest, "the backup has large Redis collect
 
 // RestoreKeys is client.Backups.RestoreKeys. A part of a tree must be the only record of its request.
 func (s Store) RestoreKeys(ctx context.Context, b client.Backups, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	ctx = restoring.WithPass(ctx)
 	for _, r := range req.GetRecords() {
 		switch contentType := r.GetAttributes().GetContentType(); {
 		case req.GetDryRun():

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -118,6 +119,9 @@ func (c *Core) Ready() error {
 	}
 	if err := checkNodesReachable(table, c.Client.Detours()); err != nil {
 		return kverr.New(kverr.Unavailable, err.Error())
+	}
+	if restoring.ClosesAll(c.Client.Fence()) { // must come last, because a probe can exclude this error
+		return restoring.ErrClosed
 	}
 	return nil
 }

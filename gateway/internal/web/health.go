@@ -1,12 +1,14 @@
 package web
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/role"
 )
 
@@ -15,18 +17,28 @@ type healthView struct {
 	Status       string       `json:"status"`
 	TableVersion uint64       `json:"table_version,omitempty"`
 	Detours      []api.Detour `json:"detours,omitempty"`
+	Restoring    bool         `json:"restoring,omitempty"` // a restore has closed keys to clients
 }
 
 func (srv *Server) getLive(x *exchange.Exchange, _ *http.Request) error {
 	return x.SendJSON(healthView{Status: "live"})
 }
 
-// getReady reports whether the gateway can serve keys.
-func (srv *Server) getReady(x *exchange.Exchange, _ *http.Request) error {
-	if err := srv.core.Ready(); err != nil {
+// getReady reports whether the gateway can serve keys. It cannot while a restore has closed all of them. But the restore
+// itself needs a gateway, so a balancer that is its only way to one asks with ?exclude=restore.
+func (srv *Server) getReady(x *exchange.Exchange, r *http.Request) error {
+	err := srv.core.Ready()
+	if errors.Is(err, restoring.ErrClosed) && r.URL.Query().Get("exclude") == "restore" {
+		err = nil
+	}
+	if err != nil {
 		return err
 	}
-	return x.SendJSON(healthView{Status: "ready", TableVersion: srv.core.Client.Table().Version, Detours: view.Detours(srv.core.Client.Detours())})
+	c := srv.core.Client
+	return x.SendJSON(healthView{
+		Status: "ready", TableVersion: c.Table().Version, Detours: view.Detours(c.Detours()),
+		Restoring: restoring.ClosesAny(c.Fence()),
+	})
 }
 
 // getWritable is getReady for a balancer in front of a source and its standby. It refuses unless the cluster takes writes.
@@ -88,6 +100,7 @@ func (srv *Server) getIndex(x *exchange.Exchange, r *http.Request) error {
 			"POST /v1/backup/notes",
 			"POST /v1/backup/tokens",
 			"POST /v1/restore/keys",
+			"POST /v1/restore/range",
 			"POST /v1/restore/versions",
 			"POST /v1/restore/token",
 			"POST /v1/restore/fence",

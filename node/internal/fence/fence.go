@@ -1,4 +1,4 @@
-// Package fence refuses the writes that the cluster's fence forbids, and proves that the earlier ones have ended.
+// Package fence refuses the requests that the cluster's fence forbids, and proves that the earlier writes have ended.
 package fence
 
 import (
@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/node/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -68,6 +69,9 @@ func (g *Gate) CurrentFence() ring.Fence {
 	return ring.Fence{}
 }
 
+// refusesWrites reports whether a fence refuses the writes of clients to some or all keys.
+func refusesWrites(f ring.Fence) bool { return f.Closed() || restoring.ClosesAny(f) }
+
 func isDrained(p *Permit) bool { return p.writesInFlight.Load() == 0 }
 
 // ObservePeerFence takes the result of a peer's ClosedFenceNumber. A handover can make a node primary before its
@@ -84,7 +88,7 @@ func (g *Gate) ClosedFenceNumber() uint64 {
 	switch p, heard := g.current.Load(), g.highestPeerFence.Load(); {
 	case p == nil || heard > p.fence.Number:
 		return heard
-	case p.fence.Closed():
+	case refusesWrites(p.fence):
 		return p.fence.Number
 	}
 	return 0
@@ -124,7 +128,8 @@ func (g *Gate) AdmitWrite(number uint64) (*Permit, *kverr.Error) {
 	}
 }
 
-// awaitDrained returns the fence once it has at least this number. If it is closed, all writes of earlier fences are then answered.
+// awaitDrained returns the fence once it has at least this number. If it refuses writes, all those of earlier fences
+// are then answered.
 func (g *Gate) awaitDrained(ctx context.Context, number uint64) (f ring.Fence, err error) {
 	var ahead bool
 	err = poll(ctx, "it does not know the fence yet, or earlier writes are still in flight", func() bool {
@@ -135,7 +140,7 @@ func (g *Gate) awaitDrained(ctx context.Context, number uint64) (f ring.Fence, e
 			return false
 		}
 		f, ahead, g.drainingPermits = p.fence, g.aheadOfMap, slices.DeleteFunc(g.drainingPermits, isDrained)
-		return !ahead && f.Number >= number && (!f.Closed() || len(g.drainingPermits) == 0)
+		return !ahead && f.Number >= number && (!refusesWrites(f) || len(g.drainingPermits) == 0)
 	})
 	if ahead {
 		return f, errAheadOfCoordinators

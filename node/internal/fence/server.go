@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	pollTimeout  = time.Second // limits each step of a call; the gateway then asks again
-	pollInterval = 5 * time.Millisecond
+	pollTimeout = time.Second // limits each step of a call; the gateway then asks again
+	// A short restore waits for two fences, so the first polls come quickly.
+	minPollInterval, maxPollInterval = 250 * time.Microsecond, 5 * time.Millisecond
 )
 
 // Server serves AwaitFence.
@@ -46,7 +47,9 @@ func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 		for _, p := range s.LeasedPositions() {
 			switch end := ends[p.Partition]; {
 			case end.Epoch != p.Epoch: // the gateway asks again
-			case f.Closed() && (p.Applied < end.Last || p.Unsettled):
+			case refusesWrites(f) && p.Applied < end.Last:
+				return false
+			case f.Closed() && p.Unsettled: // beside a closed range, the transactions on other keys never pause
 				return false
 			default:
 				resp.Partitions = append(resp.Partitions, &kringv1.BackupPosition{Partition: uint32(p.Partition), Epoch: uint64(p.Epoch)})
@@ -61,8 +64,8 @@ func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 func poll(ctx context.Context, reason string, done func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	for !done() {
-		if !backoff.Sleep(ctx, pollInterval) {
+	for wait := (backoff.Backoff{Base: minPollInterval, Max: maxPollInterval}); !done(); {
+		if !backoff.Sleep(ctx, wait.Next()) {
 			return kverr.New(kverr.Unavailable, reason)
 		}
 	}

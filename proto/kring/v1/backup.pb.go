@@ -282,6 +282,7 @@ type BackupPositions struct {
 	ReadOnlyFence uint64                 `protobuf:"varint,5,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // from a gateway: the number of the fence, if the cluster was read-only before the call; 0: it was not
 	Standby       *StandbyCut            `protobuf:"bytes,6,opt,name=standby,proto3" json:"standby,omitempty"`                                     // from a gateway, for exact positions; absent: the cluster is no standby
 	Disks         []*DiskHistory         `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`                                         // of the nodes that have answered; older nodes and gateways send none
+	Restoring     []byte                 `protobuf:"bytes,16,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // from a gateway, for exact positions: Fence.restoring
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,6 +362,13 @@ func (x *BackupPositions) GetStandby() *StandbyCut {
 func (x *BackupPositions) GetDisks() []*DiskHistory {
 	if x != nil {
 		return x.Disks
+	}
+	return nil
+}
+
+func (x *BackupPositions) GetRestoring() []byte {
+	if x != nil {
+		return x.Restoring
 	}
 	return nil
 }
@@ -1401,6 +1409,8 @@ type BackupNotes struct {
 	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // the newest moment that all streams have saved; 0: no stream is expected
 	Streams          []*StreamNote          `protobuf:"bytes,5,rep,name=streams,proto3" json:"streams,omitempty"`                                              // from cluster level 9 on; empty unless a stream has named its target
 	Losses           []*LossNote            `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`                                                // from cluster level 12 on
+	Fence            uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`                                                 // only in the answer of NoteBackup: the number of the fence after the request
+	UsedTargets      []uint64               `protobuf:"fixed64,8,rep,packed,name=used_targets,json=usedTargets,proto3" json:"used_targets,omitempty"`          // the newest values of NoteBackupRequest.target_hash, oldest first
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1473,6 +1483,20 @@ func (x *BackupNotes) GetStreams() []*StreamNote {
 func (x *BackupNotes) GetLosses() []*LossNote {
 	if x != nil {
 		return x.Losses
+	}
+	return nil
+}
+
+func (x *BackupNotes) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *BackupNotes) GetUsedTargets() []uint64 {
+	if x != nil {
+		return x.UsedTargets
 	}
 	return nil
 }
@@ -1608,6 +1632,7 @@ type RestoreNote struct {
 	Partitions       uint32                 `protobuf:"varint,5,opt,name=partitions,proto3" json:"partitions,omitempty"`                                       // of the backup
 	NotedUnixMillis  int64                  `protobuf:"varint,6,opt,name=noted_unix_millis,json=notedUnixMillis,proto3" json:"noted_unix_millis,omitempty"`    // set by the coordinators
 	Inherited        bool                   `protobuf:"varint,7,opt,name=inherited,proto3" json:"inherited,omitempty"`                                         // the coordinators have it from their backup, so the restore may have ended; from cluster level 11 on
+	Closed           bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                                               // set by the coordinators: the range is closed to clients; from cluster level 16 on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1691,6 +1716,13 @@ func (x *RestoreNote) GetInherited() bool {
 	return false
 }
 
+func (x *RestoreNote) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
 type NoteBackupRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"` // a backup of this moment is complete
@@ -1704,6 +1736,8 @@ type NoteBackupRequest struct {
 	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote; ignored below cluster level 9
 	NewestLevel   uint32        `protobuf:"varint,8,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`         // that the stream supports; 0: at most 10. Ignored below cluster level 11
 	Losses        *LossReport   `protobuf:"bytes,9,opt,name=losses,proto3" json:"losses,omitempty"`                                       // ignored below cluster level 12
+	CloseRange    bool          `protobuf:"varint,10,opt,name=close_range,json=closeRange,proto3" json:"close_range,omitempty"`           // close the range of restore to clients until its note is removed; ignored below cluster level 16
+	TargetHash    uint64        `protobuf:"fixed64,11,opt,name=target_hash,json=targetHash,proto3" json:"target_hash,omitempty"`          // of the location that has the backup of backup_unix_millis; ignored below cluster level 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1799,6 +1833,20 @@ func (x *NoteBackupRequest) GetLosses() *LossReport {
 		return x.Losses
 	}
 	return nil
+}
+
+func (x *NoteBackupRequest) GetCloseRange() bool {
+	if x != nil {
+		return x.CloseRange
+	}
+	return false
+}
+
+func (x *NoteBackupRequest) GetTargetHash() uint64 {
+	if x != nil {
+		return x.TargetHash
+	}
+	return 0
 }
 
 // RaiseVersionsRequest skips a partition that has another epoch, or joiners.
@@ -2271,7 +2319,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x06stream\x18\x02 \x01(\bR\x06stream\"F\n" +
 	"\x16BackupPositionsRequest\x12\x14\n" +
 	"\x05exact\x18\x01 \x01(\bR\x05exact\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xb1\x02\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xcf\x02\n" +
 	"\x0fBackupPositions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1f\n" +
@@ -2284,7 +2332,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"heldMicros\x12&\n" +
 	"\x0fread_only_fence\x18\x05 \x01(\x04R\rreadOnlyFence\x12.\n" +
 	"\astandby\x18\x06 \x01(\v2\x14.kring.v1.StandbyCutR\astandby\x12+\n" +
-	"\x05disks\x18\a \x03(\v2\x15.kring.v1.DiskHistoryR\x05disks\"]\n" +
+	"\x05disks\x18\a \x03(\v2\x15.kring.v1.DiskHistoryR\x05disks\x12\x1c\n" +
+	"\trestoring\x18\x10 \x01(\fR\trestoring\"]\n" +
 	"\n" +
 	"StandbyCut\x12,\n" +
 	"\x12source_unix_millis\x18\x01 \x01(\x03R\x10sourceUnixMillis\x12!\n" +
@@ -2372,7 +2421,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"M\n" +
 	"\x13RestoreKeysResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\rR\aexisted\x12\x1c\n" +
-	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\x97\x02\n" +
+	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xd0\x02\n" +
 	"\vBackupNotes\x12,\n" +
 	"\x12newest_unix_millis\x18\x01 \x01(\x03R\x10newestUnixMillis\x121\n" +
 	"\brestores\x18\x02 \x03(\v2\x15.kring.v1.RestoreNoteR\brestores\x12\x1d\n" +
@@ -2380,7 +2429,9 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12.\n" +
 	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\x12*\n" +
-	"\x06losses\x18\x06 \x03(\v2\x12.kring.v1.LossNoteR\x06losses\"\xb3\x01\n" +
+	"\x06losses\x18\x06 \x03(\v2\x12.kring.v1.LossNoteR\x06losses\x12\x14\n" +
+	"\x05fence\x18\a \x01(\x04R\x05fence\x12!\n" +
+	"\fused_targets\x18\b \x03(\x06R\vusedTargets\"\xb3\x01\n" +
 	"\n" +
 	"StreamNote\x12.\n" +
 	"\x06target\x18\x01 \x01(\v2\x16.kring.v1.StreamTargetR\x06target\x12*\n" +
@@ -2389,7 +2440,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\fnewest_level\x18\x04 \x01(\rR\vnewestLevel\"2\n" +
 	"\fStreamTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xf0\x01\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\x88\x02\n" +
 	"\vRestoreNote\x12\x1b\n" +
 	"\tto_prefix\x18\x01 \x01(\fR\btoPrefix\x12\x18\n" +
 	"\aoptions\x18\x02 \x01(\fR\aoptions\x12,\n" +
@@ -2399,7 +2450,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12*\n" +
 	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\x12\x1c\n" +
-	"\tinherited\x18\a \x01(\bR\tinherited\"\x93\x03\n" +
+	"\tinherited\x18\a \x01(\bR\tinherited\x12\x16\n" +
+	"\x06closed\x18\b \x01(\bR\x06closed\"\xd5\x03\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
@@ -2409,7 +2461,12 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\rstream_target\x18\x06 \x01(\v2\x16.kring.v1.StreamTargetR\fstreamTarget\x12&\n" +
 	"\x0fread_only_fence\x18\a \x01(\x04R\rreadOnlyFence\x12!\n" +
 	"\fnewest_level\x18\b \x01(\rR\vnewestLevel\x12,\n" +
-	"\x06losses\x18\t \x01(\v2\x14.kring.v1.LossReportR\x06losses\"\x85\x01\n" +
+	"\x06losses\x18\t \x01(\v2\x14.kring.v1.LossReportR\x06losses\x12\x1f\n" +
+	"\vclose_range\x18\n" +
+	" \x01(\bR\n" +
+	"closeRange\x12\x1f\n" +
+	"\vtarget_hash\x18\v \x01(\x06R\n" +
+	"targetHash\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +

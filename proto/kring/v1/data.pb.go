@@ -288,6 +288,7 @@ type Request struct {
 	// Single mutations with an idempotency key: the node also keeps a refusal that depends on the key's state, and returns
 	// it to a repeat with this flag. Nodes ignore it below cluster level 15.
 	KeepRefusal   bool `protobuf:"varint,104,opt,name=keep_refusal,json=keepRefusal,proto3" json:"keep_refusal,omitempty"`
+	Restore       bool `protobuf:"varint,105,opt,name=restore,proto3" json:"restore,omitempty"` // the request is part of a restore, and passes the ranges that the fence closes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,6 +522,13 @@ func (x *Request) GetAfterRequestId() []byte {
 func (x *Request) GetKeepRefusal() bool {
 	if x != nil {
 		return x.KeepRefusal
+	}
+	return false
+}
+
+func (x *Request) GetRestore() bool {
+	if x != nil {
+		return x.Restore
 	}
 	return false
 }
@@ -993,6 +1001,7 @@ type ScanRequest struct {
 	// the listing's next requests from that state. After an error or a refusal, the sender must choose another number.
 	// Not with count, separator or hashes. Older releases ignore it.
 	ListingId     uint64 `protobuf:"fixed64,20,opt,name=listing_id,json=listingId,proto3" json:"listing_id,omitempty"`
+	Restore       bool   `protobuf:"varint,105,opt,name=restore,proto3" json:"restore,omitempty"` // as in Request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,6 +1174,13 @@ func (x *ScanRequest) GetListingId() uint64 {
 		return x.ListingId
 	}
 	return 0
+}
+
+func (x *ScanRequest) GetRestore() bool {
+	if x != nil {
+		return x.Restore
+	}
+	return false
 }
 
 type ScanResponse struct {
@@ -2227,7 +2243,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
-	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xe4\t\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xfe\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -2263,7 +2279,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x04near\x18f \x01(\bR\x04near\x12\x17\n" +
 	"\ain_zone\x18Y \x01(\bR\x06inZone\x12(\n" +
 	"\x10after_request_id\x18g \x01(\fR\x0eafterRequestId\x12!\n" +
-	"\fkeep_refusal\x18h \x01(\bR\vkeepRefusal\x1a\x94\x02\n" +
+	"\fkeep_refusal\x18h \x01(\bR\vkeepRefusal\x12\x18\n" +
+	"\arestore\x18i \x01(\bR\arestore\x1a\x94\x02\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -2345,7 +2362,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\x95\a\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xaf\a\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2371,7 +2388,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fprefix_bytes\x18\x12 \x01(\rR\vprefixBytes\x12\x1b\n" +
 	"\tmax_bytes\x18\x13 \x01(\rR\bmaxBytes\x12\x1d\n" +
 	"\n" +
-	"listing_id\x18\x14 \x01(\x06R\tlistingId\x1a\xe9\x01\n" +
+	"listing_id\x18\x14 \x01(\x06R\tlistingId\x12\x18\n" +
+	"\arestore\x18i \x01(\bR\arestore\x1a\xe9\x01\n" +
 	"\aListing\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x18\n" +

@@ -762,6 +762,103 @@ func (x *AwaitFenceResponse) GetNumber() uint64 {
 	return 0
 }
 
+// CheckRangeRequest is the body of POST /v1/restore/range.
+type CheckRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"` // the gateway first calls AwaitFence with this number; 0: it does not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRangeRequest) Reset() {
+	*x = CheckRangeRequest{}
+	mi := &file_kring_v1_fence_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRangeRequest) ProtoMessage() {}
+
+func (x *CheckRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_fence_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRangeRequest.ProtoReflect.Descriptor instead.
+func (*CheckRangeRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_fence_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CheckRangeRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *CheckRangeRequest) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+type CheckRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HasKeys       bool                   `protobuf:"varint,1,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"` // a key of a user begins with the prefix, even if its range is closed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRangeResponse) Reset() {
+	*x = CheckRangeResponse{}
+	mi := &file_kring_v1_fence_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRangeResponse) ProtoMessage() {}
+
+func (x *CheckRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_fence_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRangeResponse.ProtoReflect.Descriptor instead.
+func (*CheckRangeResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_fence_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CheckRangeResponse) GetHasKeys() bool {
+	if x != nil {
+		return x.HasKeys
+	}
+	return false
+}
+
 type StandbyProgress_Load struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"`
@@ -774,7 +871,7 @@ type StandbyProgress_Load struct {
 
 func (x *StandbyProgress_Load) Reset() {
 	*x = StandbyProgress_Load{}
-	mi := &file_kring_v1_fence_proto_msgTypes[9]
+	mi := &file_kring_v1_fence_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +883,7 @@ func (x *StandbyProgress_Load) String() string {
 func (*StandbyProgress_Load) ProtoMessage() {}
 
 func (x *StandbyProgress_Load) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_fence_proto_msgTypes[9]
+	mi := &file_kring_v1_fence_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -914,7 +1011,12 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"partitions\x12\x12\n" +
 	"\x04down\x18\x02 \x03(\tR\x04down\x12.\n" +
 	"\x06record\x18\x03 \x03(\v2\x16.kring.v1.BackupRecordR\x06record\x12\x16\n" +
-	"\x06number\x18\x04 \x01(\x04R\x06number2\x9b\x01\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\"A\n" +
+	"\x11CheckRangeRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"/\n" +
+	"\x12CheckRangeResponse\x12\x19\n" +
+	"\bhas_keys\x18\x01 \x01(\bR\ahasKeys2\x9b\x01\n" +
 	"\x13FenceControlService\x12A\n" +
 	"\vChangeFence\x12\x1c.kring.v1.ChangeFenceRequest\x1a\x14.kring.v1.FenceState\x12A\n" +
 	"\vNoteStandby\x12\x1c.kring.v1.NoteStandbyRequest\x1a\x14.kring.v1.FenceState2W\n" +
@@ -934,7 +1036,7 @@ func file_kring_v1_fence_proto_rawDescGZIP() []byte {
 	return file_kring_v1_fence_proto_rawDescData
 }
 
-var file_kring_v1_fence_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_kring_v1_fence_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_kring_v1_fence_proto_goTypes = []any{
 	(*ChangeFenceRequest)(nil),   // 0: kring.v1.ChangeFenceRequest
 	(*NoteStandbyRequest)(nil),   // 1: kring.v1.NoteStandbyRequest
@@ -945,25 +1047,27 @@ var file_kring_v1_fence_proto_goTypes = []any{
 	(*SegmentPlace)(nil),         // 6: kring.v1.SegmentPlace
 	(*AwaitFenceRequest)(nil),    // 7: kring.v1.AwaitFenceRequest
 	(*AwaitFenceResponse)(nil),   // 8: kring.v1.AwaitFenceResponse
-	(*StandbyProgress_Load)(nil), // 9: kring.v1.StandbyProgress.Load
-	(*Fence)(nil),                // 10: kring.v1.Fence
-	(*AccessList)(nil),           // 11: kring.v1.AccessList
-	(*BackupPosition)(nil),       // 12: kring.v1.BackupPosition
-	(*BackupRecord)(nil),         // 13: kring.v1.BackupRecord
+	(*CheckRangeRequest)(nil),    // 9: kring.v1.CheckRangeRequest
+	(*CheckRangeResponse)(nil),   // 10: kring.v1.CheckRangeResponse
+	(*StandbyProgress_Load)(nil), // 11: kring.v1.StandbyProgress.Load
+	(*Fence)(nil),                // 12: kring.v1.Fence
+	(*AccessList)(nil),           // 13: kring.v1.AccessList
+	(*BackupPosition)(nil),       // 14: kring.v1.BackupPosition
+	(*BackupRecord)(nil),         // 15: kring.v1.BackupRecord
 }
 var file_kring_v1_fence_proto_depIdxs = []int32{
-	10, // 0: kring.v1.ChangeFenceRequest.next:type_name -> kring.v1.Fence
-	11, // 1: kring.v1.ChangeFenceRequest.tokens:type_name -> kring.v1.AccessList
+	12, // 0: kring.v1.ChangeFenceRequest.next:type_name -> kring.v1.Fence
+	13, // 1: kring.v1.ChangeFenceRequest.tokens:type_name -> kring.v1.AccessList
 	4,  // 2: kring.v1.NoteStandbyRequest.progress:type_name -> kring.v1.StandbyProgress
-	10, // 3: kring.v1.FenceState.fence:type_name -> kring.v1.Fence
+	12, // 3: kring.v1.FenceState.fence:type_name -> kring.v1.Fence
 	3,  // 4: kring.v1.FenceState.standby:type_name -> kring.v1.StandbyNote
 	4,  // 5: kring.v1.StandbyNote.progress:type_name -> kring.v1.StandbyProgress
-	9,  // 6: kring.v1.StandbyProgress.load:type_name -> kring.v1.StandbyProgress.Load
+	11, // 6: kring.v1.StandbyProgress.load:type_name -> kring.v1.StandbyProgress.Load
 	6,  // 7: kring.v1.StandbyProgress.applied:type_name -> kring.v1.SegmentPlace
 	6,  // 8: kring.v1.StandbyProgress.applying:type_name -> kring.v1.SegmentPlace
 	4,  // 9: kring.v1.StandbyRecord.progress:type_name -> kring.v1.StandbyProgress
-	12, // 10: kring.v1.AwaitFenceResponse.partitions:type_name -> kring.v1.BackupPosition
-	13, // 11: kring.v1.AwaitFenceResponse.record:type_name -> kring.v1.BackupRecord
+	14, // 10: kring.v1.AwaitFenceResponse.partitions:type_name -> kring.v1.BackupPosition
+	15, // 11: kring.v1.AwaitFenceResponse.record:type_name -> kring.v1.BackupRecord
 	0,  // 12: kring.v1.FenceControlService.ChangeFence:input_type -> kring.v1.ChangeFenceRequest
 	1,  // 13: kring.v1.FenceControlService.NoteStandby:input_type -> kring.v1.NoteStandbyRequest
 	7,  // 14: kring.v1.FenceService.AwaitFence:input_type -> kring.v1.AwaitFenceRequest
@@ -991,7 +1095,7 @@ func file_kring_v1_fence_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_fence_proto_rawDesc), len(file_kring_v1_fence_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -176,7 +176,7 @@ const (
 //
 // FenceService is what a node offers to gateways, from cluster level 9 on.
 type FenceServiceClient interface {
-	// AwaitFence returns when the node obeys this fence or a later one. Unless the fence is open, the writes that the node has admitted
+	// AwaitFence returns when the node obeys this fence or a later one. Unless the fence is open for all keys, the writes that the node has admitted
 	// before have then ended. The answer has the partitions for which the node has the lease, and in which no such write can still commit.
 	AwaitFence(ctx context.Context, in *AwaitFenceRequest, opts ...grpc.CallOption) (*AwaitFenceResponse, error)
 }
@@ -205,7 +205,7 @@ func (c *fenceServiceClient) AwaitFence(ctx context.Context, in *AwaitFenceReque
 //
 // FenceService is what a node offers to gateways, from cluster level 9 on.
 type FenceServiceServer interface {
-	// AwaitFence returns when the node obeys this fence or a later one. Unless the fence is open, the writes that the node has admitted
+	// AwaitFence returns when the node obeys this fence or a later one. Unless the fence is open for all keys, the writes that the node has admitted
 	// before have then ended. The answer has the partitions for which the node has the lease, and in which no such write can still commit.
 	AwaitFence(context.Context, *AwaitFenceRequest) (*AwaitFenceResponse, error)
 	mustEmbedUnimplementedFenceServiceServer()

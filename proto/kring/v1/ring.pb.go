@@ -544,11 +544,14 @@ func (x *Settings) GetRevision() uint64 {
 
 // Fence says who may change keys (package ring: Fence).
 type Fence struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // rises with every change
-	Mode          Fence_Mode             `protobuf:"varint,2,opt,name=mode,proto3,enum=kring.v1.Fence_Mode" json:"mode,omitempty"`
-	Holder        uint64                 `protobuf:"fixed64,3,opt,name=holder,proto3" json:"holder,omitempty"`    // random ID of the process that has set it
-	Promoted      bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"` // the cluster was a standby
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Number   uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // rises with every change
+	Mode     Fence_Mode             `protobuf:"varint,2,opt,name=mode,proto3,enum=kring.v1.Fence_Mode" json:"mode,omitempty"`
+	Holder   uint64                 `protobuf:"fixed64,3,opt,name=holder,proto3" json:"holder,omitempty"`    // random ID of the process that has set it
+	Promoted bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"` // the cluster was a standby
+	// From cluster level 16 on.
+	Restoring     []byte `protobuf:"bytes,5,opt,name=restoring,proto3" json:"restoring,omitempty"` // the prefixes that restores have closed to clients, each after its length in two bytes, big-endian
+	Loading       bool   `protobuf:"varint,6,opt,name=loading,proto3" json:"loading,omitempty"`    // all keys are closed to clients, because the standby has not completed its first load
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -607,6 +610,20 @@ func (x *Fence) GetHolder() uint64 {
 func (x *Fence) GetPromoted() bool {
 	if x != nil {
 		return x.Promoted
+	}
+	return false
+}
+
+func (x *Fence) GetRestoring() []byte {
+	if x != nil {
+		return x.Restoring
+	}
+	return nil
+}
+
+func (x *Fence) GetLoading() bool {
+	if x != nil {
+		return x.Loading
 	}
 	return false
 }
@@ -947,12 +964,14 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\n" +
 	"group_size\x18F \x01(\rR\tgroupSize\x12%\n" +
 	"\x05fence\x18G \x01(\v2\x0f.kring.v1.FenceR\x05fence\x12\x1a\n" +
-	"\brevision\x18H \x01(\x04R\brevision\"\xe7\x01\n" +
+	"\brevision\x18H \x01(\x04R\brevision\"\x9f\x02\n" +
 	"\x05Fence\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x14.kring.v1.Fence.ModeR\x04mode\x12\x16\n" +
 	"\x06holder\x18\x03 \x01(\x06R\x06holder\x12\x1a\n" +
-	"\bpromoted\x18\x04 \x01(\bR\bpromoted\"h\n" +
+	"\bpromoted\x18\x04 \x01(\bR\bpromoted\x12\x1c\n" +
+	"\trestoring\x18\x05 \x01(\fR\trestoring\x12\x18\n" +
+	"\aloading\x18\x06 \x01(\bR\aloading\"h\n" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMODE_CLOSING\x10\x01\x12\x12\n" +

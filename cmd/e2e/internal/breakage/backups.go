@@ -79,6 +79,10 @@ func (*memoryCluster) UpdateNotes(context.Context, *kringv1.NoteBackupRequest) (
 	return &kringv1.BackupNotes{ClusterId: "memory"}, nil
 }
 
+func (m *memoryCluster) HasKeysAfterFence(ctx context.Context, prefix []byte, _ uint64) (bool, error) {
+	return m.HasKeys(ctx, prefix)
+}
+
 func (m *memoryCluster) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	for _, r := range req.GetRecords() {
 		m.records[string(r.GetKey())] = append(m.records[string(r.GetKey())], r)

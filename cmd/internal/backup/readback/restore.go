@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/wording"
@@ -70,7 +72,7 @@ func (r *RestoreResult) addNotRestored(format string, args ...any) {
 // restoreRun is one run of Restore.
 type restoreRun struct {
 	RestoreOptions
-	cluster         archive.Cluster
+	cluster         Cluster
 	clusterID       string
 	target          target.Target
 	catalog         *archive.Catalog
@@ -83,14 +85,16 @@ type restoreRun struct {
 	settings        *archive.SavedSettings // nil: the backup has none
 	reader          *reader
 	isResumed       bool
-	firstPartition  int // partitions of the backup that earlier runs have restored
+	firstPartition  int    // partitions of the backup that earlier runs have restored
+	closingFence    uint64 // the number of a fence that closes the range; 0: the range is open
 	pinned          bool
 	pins            []archive.Pin // the pins to delete at the end
 }
 
-// Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The coordinators
-// have a note of its progress until it is complete. The tokens come last, so that no application sees half of its keys.
-func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreOptions) (*RestoreResult, error) {
+// Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The
+// coordinators have a note of its progress until it is complete. Unless it merges, clients cannot reach its range
+// meanwhile. The tokens come after the keys, so that no application sees half of a merge either.
+func Restore(ctx context.Context, c Cluster, t target.Target, o RestoreOptions) (*RestoreResult, error) {
 	r := &restoreRun{RestoreOptions: o, cluster: c, target: t}
 	counts, err := r.prepare(ctx)
 	defer r.closeSpool()
@@ -107,11 +111,20 @@ func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreO
 			return nil, err
 		}
 	}
+	// The settings precede the opening of the range, so that the first writes of clients get their default TTLs.
+	settingsErr := r.restoreSettings(ctx, r.settings, r.coversAllKeys() && r.manifest.Cluster != r.clusterID, result)
+	if r.pinned {
+		if err := r.unpinBackup(ctx); err != nil {
+			return nil, fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. "+
+				"Run the same command again", err)
+		}
+	}
 	if r.successorMarker != "" {
 		result.Continues = r.markAsSuccessor(ctx)
 	}
-	if err := r.restoreSettings(ctx, r.settings, r.coversAllKeys() && r.manifest.Cluster != r.clusterID, result); err != nil {
-		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, archive.FormatMoment(r.point.Moment))
+	if settingsErr != nil {
+		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s",
+			settingsErr, archive.FormatMoment(r.point.Moment))
 	}
 	return result, nil
 }
@@ -182,8 +195,14 @@ func (r *restoreRun) prepare(ctx context.Context) ([]int64, error) {
 			return nil, err
 		}
 	}
-	counts, err := r.verifyAndCountKeys(ctx)
-	switch {
+	var counts []int64
+	group, running := errgroup.WithContext(ctx)
+	group.Go(func() error { return r.awaitClosed(running) })
+	group.Go(func() (err error) {
+		counts, err = r.verifyAndCountKeys(running)
+		return err
+	})
+	switch err := group.Wait(); {
 	case err != nil:
 		return nil, err
 	case sum(counts) == 0:
@@ -267,6 +286,9 @@ func (r *restoreRun) verifyAndCountKeys(ctx context.Context) (counts []int64, er
 // resume continues an unfinished restore with the same options, at its moment. Otherwise it checks that the range may be
 // written.
 func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) error {
+	if err := r.checkNoOverlap(notes); err != nil {
+		return err
+	}
 	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
 	if err != nil || !occupied { // whatever an earlier run has written is gone
 		return err
@@ -281,6 +303,9 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 		switch {
 		case err != nil:
 			return err
+		case n.GetMomentUnixMillis() == 0:
+			return fmt.Errorf("a restore of these keys is not finished, and restored coordinators do not know its backup. "+
+				"Forget it, and then restore with --merge:\n%s", abandonCommand(r.ToPrefix))
 		case !found:
 			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
 		case !bytes.Equal(n.GetOptions(), r.Hash()):
@@ -291,8 +316,8 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 			advice = "resume it with --at " + archive.FormatMoment(moment)
 		}
 		if advice != "" {
-			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s. Or forget it:\n"+
-				"kring restore --abandon --to-prefix %s", archive.FormatMoment(moment), advice, wording.ShellWord(string(r.ToPrefix)))
+			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s. Or forget it:\n%s",
+				archive.FormatMoment(moment), advice, abandonCommand(r.ToPrefix))
 		}
 		r.point, r.isResumed, r.firstPartition = earlier, true, int(n.GetDone())
 		r.Notify(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", archive.FormatMoment(moment), n.GetDone(), n.GetPartitions()))
@@ -301,8 +326,11 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 	if r.Merge {
 		return nil
 	}
-	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, and "+
-		"--to-prefix restores beside them", describePrefix(r.ToPrefix))
+	return r.occupiedError()
+}
+
+func abandonCommand(prefix []byte) string {
+	return "kring restore --abandon --to-prefix " + wording.ShellWord(string(prefix))
 }
 
 func describePrefix(prefix []byte) string {
@@ -325,8 +353,11 @@ func (o *RestoreOptions) Hash() []byte {
 	return sum[:]
 }
 
-// Abandon removes the notes of the unfinished restores within a prefix, and returns them. Their keys stay.
-func Abandon(ctx context.Context, c archive.Cluster, prefix []byte) (abandoned []*kringv1.RestoreNote, err error) {
+// Abandon removes the notes of the unfinished restores within a prefix, and returns them. Their keys stay, and are
+// open to clients again.
+func Abandon(
+	ctx context.Context, c Cluster, prefix []byte, notify func(string),
+) (abandoned []*kringv1.RestoreNote, err error) {
 	notes, err := c.UpdateNotes(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return nil, err
@@ -335,8 +366,12 @@ func Abandon(ctx context.Context, c archive.Cluster, prefix []byte) (abandoned [
 		if !bytes.HasPrefix(n.GetToPrefix(), prefix) {
 			continue
 		}
-		if _, err := c.UpdateNotes(ctx, &kringv1.NoteBackupRequest{Restore: n, Forget: true}); err != nil {
+		after, err := c.UpdateNotes(ctx, &kringv1.NoteBackupRequest{Restore: n, Forget: true})
+		if err != nil {
 			return abandoned, err
+		}
+		if n.GetClosed() {
+			awaitOpen(ctx, c, n.GetToPrefix(), after.GetFence(), notify)
 		}
 		abandoned = append(abandoned, n)
 	}

@@ -53,18 +53,17 @@ func (r *restoreRun) loadKeys(ctx context.Context, counts []int64, result *Resto
 		if err != nil {
 			return l.reportInterruption(ctx, err)
 		}
+		if err := r.checkNoClientWrote(ctx, l.result.Kept); err != nil {
+			return err
+		}
 		after := archive.FetchNodeStartIDs(ctx, r.cluster, r.RunOptions)
 		if !before.AllEnded(after) {
 			*result = l.result
-			break
+			return nil
 		}
 		r.Notify("all nodes have restarted during the restore: checking the keys again")
-		before, r.firstPartition = after, len(counts)
+		before, r.firstPartition, r.isResumed = after, len(counts), true
 	}
-	if err := r.unpinBackup(ctx); err != nil {
-		return fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. Run the same command again", err)
-	}
-	return nil
 }
 
 func (r *restoreRun) newLoader(counts []int64, result *RestoreResult) *loader {
@@ -96,15 +95,21 @@ func (l *loader) restoreAll(ctx context.Context, counts []int64) error {
 func (l *loader) reportInterruption(ctx context.Context, err error) error {
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), progressReportInterval)
 	defer cancel()
-	if l.reportProgress(last, l.firstUnrestored(), false) != nil {
+	if l.reportProgress(last, l.firstUnrestored()) != nil {
 		l.Notify("the coordinators did not note the last progress: the next run repeats some keys")
 	}
 	var at string
 	if moment := l.point.Moment; !l.At.IsZero() && !l.At.Equal(moment) { // an age selects another backup later
 		at = ", with --at " + archive.FormatMoment(moment)
 	}
-	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+
-		"Run the same command again to resume it%s", err, l.firstUnrestored(), len(l.partitionDone), l.result.Written, at)
+	var closed string
+	if l.closingFence != 0 {
+		closed = "\nUntil then, its range stays closed to clients. To open it with the keys that it has, run:\n" +
+			abandonCommand(l.ToPrefix)
+	}
+	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least "+
+		"%d keys. Run the same command again to resume it%s%s",
+		err, l.firstUnrestored(), len(l.partitionDone), l.result.Written, at, closed)
 }
 
 // startProgressReports sends the progress to the coordinators until stop is called. The restore continues without them.
@@ -118,7 +123,7 @@ func (l *loader) startProgressReports(ctx context.Context) (stop func()) {
 				return
 			case <-time.After(progressReportInterval):
 			}
-			if err := l.reportProgress(ctx, l.firstUnrestored(), false); err != nil && ctx.Err() == nil {
+			if err := l.reportProgress(ctx, l.firstUnrestored()); err != nil && ctx.Err() == nil {
 				l.Notify(fmt.Sprintf("the coordinators did not note the progress: %v", err))
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // restore may have only the right to read the target, so it continues without the pin.
 func (r *restoreRun) pinBackup(ctx context.Context) error {
 	r.pinned = true // also if the answer is lost
-	if err := r.reportProgress(ctx, r.firstPartition, false); err != nil {
+	if err := r.beginNote(ctx); err != nil {
 		return err
 	}
 	own := archive.Pin{Moment: r.manifest.Moment.UnixMilli(), StartMillis: time.Now().UnixMilli(), ClusterHash: archive.ShortHash(r.clusterID), PrefixHash: archive.ShortHash(string(r.ToPrefix))}
@@ -34,15 +34,21 @@ func (r *restoreRun) pinBackup(ctx context.Context) error {
 	return nil
 }
 
-// unpinBackup reverses pinBackup.
+// unpinBackup reverses pinBackup, which opens the range.
 func (r *restoreRun) unpinBackup(ctx context.Context) error {
-	if err := r.reportProgress(ctx, len(r.manifest.Partitions), true); err != nil {
+	req := r.noteRequest(len(r.manifest.Partitions))
+	req.Forget = true
+	notes, err := r.cluster.UpdateNotes(ctx, req)
+	if err != nil {
 		return err
 	}
 	for _, p := range r.pins {
 		if err := r.target.Delete(ctx, p.Name()); err != nil && !errors.Is(err, target.ErrRefused) {
 			r.Notify(fmt.Sprintf("pruning may spare this backup for some days: %v", err))
 		}
+	}
+	if r.closingFence != 0 {
+		awaitOpen(ctx, r.cluster, r.ToPrefix, notes.GetFence(), r.Notify)
 	}
 	return nil
 }
@@ -55,15 +61,21 @@ func (r *restoreRun) unpinAfterFailure(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), archive.CoordinatorTimeout)
 	defer cancel()
 	if err := r.unpinBackup(ctx); err != nil {
-		r.Notify(fmt.Sprintf("'kring status' may show this restore as not finished, until 'kring restore --abandon': %v", err))
+		r.Notify(fmt.Sprintf("this restore may count as not finished, and keep its range closed, until "+
+			"'kring restore --abandon': %v", err))
 	}
 }
 
-func (r *restoreRun) reportProgress(ctx context.Context, done int, finished bool) error {
-	_, err := r.cluster.UpdateNotes(ctx, &kringv1.NoteBackupRequest{Forget: finished, Restore: &kringv1.RestoreNote{
-		ToPrefix: r.ToPrefix, Options: r.Hash(), MomentUnixMillis: r.point.Moment.UnixMilli(), Done: uint32(done), Partitions: uint32(len(r.manifest.Partitions)),
-	}})
+func (r *restoreRun) reportProgress(ctx context.Context, done int) error {
+	_, err := r.cluster.UpdateNotes(ctx, r.noteRequest(done))
 	return err
+}
+
+func (r *restoreRun) noteRequest(done int) *kringv1.NoteBackupRequest {
+	return &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{
+		ToPrefix: r.ToPrefix, Options: r.Hash(), MomentUnixMillis: r.point.Moment.UnixMilli(),
+		Done: uint32(done), Partitions: uint32(len(r.manifest.Partitions)),
+	}}
 }
 
 // markAsSuccessor allows the cluster to continue the target's backups, unless the old cluster has saved more during the restore. It

@@ -25,8 +25,9 @@ const (
 )
 
 const (
-	raisePollInterval = 100 * time.Millisecond
-	raiseBatches      = 16 // a cluster with keys raises one in so many partitions at a time
+	minRaisePollInterval, maxRaisePollInterval = 5 * time.Millisecond, 100 * time.Millisecond
+
+	raiseBatches = 16 // a cluster with keys raises one in so many partitions at a time
 )
 
 // versionOffset returns how much further than necessary a cluster raises its versions. Otherwise two clusters that begin with one backup
@@ -74,6 +75,7 @@ func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.RunOptions,
 	if err != nil {
 		return err
 	}
+	wait := backoff.Backoff{Base: minRaisePollInterval, Max: maxRaisePollInterval}
 	for best, moved := -1, time.Now(); ; {
 		at, err := c.Positions(ctx, false)
 		if err != nil {
@@ -103,7 +105,7 @@ func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.RunOptions,
 				return err
 			}
 		}
-		if !backoff.Sleep(ctx, raisePollInterval) {
+		if !backoff.Sleep(ctx, wait.Next()) {
 			return context.Cause(ctx)
 		}
 	}

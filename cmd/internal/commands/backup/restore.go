@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -29,8 +28,9 @@ After 'kring backup --continuous', --at selects any second. 'kring backup change
 The restore prints the moment that it has used. If that lies more than 3 s before --at, and keys may have changed in
 between, it warns. With --fail-on-gap, it fails instead, and writes nothing.
 
-Clients see the keys as they arrive. After an interruption, the same command resumes, on any machine. It checks that the
-keys of the earlier run are still there. Until then, 'kring status' shows the restore as not finished.
+Unless the restore merges, clients cannot read or write its range until it is complete. After an interruption, the same
+command resumes, on any machine. Until then, 'kring status' shows the restore as not finished. To give it up, and open
+the range with the keys that it has, use --abandon.
 
 If the cluster is gone, restore into a new one with --tokens and --settings. Applications then keep their tokens, and the
 new cluster can continue the backups in TARGET.
@@ -39,14 +39,14 @@ Restored keys get new versions, so an old ETag never matches. For that, the rest
 cluster first, which needs an administrator. Otherwise a token needs --write for the range.
 
 With --follow, an empty cluster becomes a standby: it loads a continuous backup, and then applies the changes of every
-second, until a signal ends this process, the applier. A standby serves reads, and refuses writes. 'kring status' shows
-its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads TARGET. If the source
-loses writes, the standby keeps its keys until 'kring backup release'.
+second, until a signal ends this process, the applier. A standby refuses writes, and serves reads after its first load.
+'kring status' shows its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads
+TARGET. If the source loses writes, the standby keeps its keys until 'kring backup release'.
 
 --promote makes a standby a normal cluster, with the keys of the newest moment in TARGET. It may be repeated. Before a
 planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source is
-still read-only. If TARGET is lost or too old, --promote --abandon keeps the keys as they are.
-All this needs an administrator.`
+still read-only. If TARGET is lost, or the standby cannot reach its newest moment, --promote --abandon keeps the keys as
+they are. All this needs an administrator.`
 
 const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --settings   into a new cluster
   kring restore DIR --prefix users/ --at 2h --merge      undo a wrong delete
@@ -86,7 +86,8 @@ func newKeysRestore() *cobra.Command {
 	flags.BoolVar(&o.Settings, "settings", false,
 		"also restore the default TTLs and the limits of 'kring rebalance', and compare the other settings")
 	flags.BoolVar(&o.NoKeys, "no-keys", false, "restore only --tokens and --settings")
-	flags.BoolVar(&f.abandon, "abandon", false, "forget the unfinished restores in the range; their keys stay")
+	flags.BoolVar(&f.abandon, "abandon", false,
+		"forget the unfinished restores in the range, and open their keys as they are")
 	flags.BoolVar(&f.follow, "follow", false, "make an empty cluster a standby that follows a continuous backup")
 	flags.BoolVar(&f.promote, "promote", false, "make a standby a normal cluster")
 	config.CommandLineOnly(flags.Lookup("follow")) // other commands have that flag too
@@ -104,7 +105,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	if f.abandon {
 		return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
-			return f.abandonRestores(ctx, cmd.OutOrStdout(), c, o.ToPrefix)
+			return f.abandonRestores(ctx, cmd, c, o.ToPrefix)
 		})
 	}
 	t, err := f.target.openExisting(args, f.client.Timeout)
@@ -160,8 +161,11 @@ func (f *keysRestoreFlags) parseOptions(cmd *cobra.Command) (o readback.RestoreO
 	return o, err
 }
 
-func (f *keysRestoreFlags) abandonRestores(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
-	notes, err := readback.Abandon(ctx, c.BackupClient(f.client.Timeout, 1), prefix)
+func (f *keysRestoreFlags) abandonRestores(
+	ctx context.Context, cmd *cobra.Command, c *rest.Client, prefix []byte,
+) error {
+	notify := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) }
+	notes, err := readback.Abandon(ctx, c.BackupClient(f.client.Timeout, 1), prefix, notify)
 	if err != nil {
 		return err
 	}
@@ -172,7 +176,8 @@ func (f *keysRestoreFlags) abandonRestores(ctx context.Context, w io.Writer, c *
 	for _, n := range notes {
 		prefixes = append(prefixes, string(n.GetToPrefix()))
 	}
-	return f.target.print(w, map[string]any{"abandoned": prefixes}, fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay", prefixes))
+	return f.target.print(cmd.OutOrStdout(), map[string]any{"abandoned": prefixes},
+		fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay, and are open to clients", prefixes))
 }
 
 func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) string {

@@ -103,7 +103,8 @@ spec:
 {{- define "kring.probes" -}}
 {{- $at := printf "port: %s%s" (index . 1) (ternary ", scheme: HTTPS" "" (first .).Values.security.enabled) -}}
 startupProbe: {httpGet: {path: /livez, {{ $at }}}, periodSeconds: 1, failureThreshold: {{ last . }}, terminationGracePeriodSeconds: 30}
-readinessProbe: {httpGet: {path: /readyz, {{ $at }}}, periodSeconds: 1, timeoutSeconds: 3, failureThreshold: 2}
+{{- /* A restore and a standby's applier reach the gateways through their service, so closed keys must not empty it. */}}
+readinessProbe: {httpGet: {path: {{ ternary "\"/readyz?exclude=restore\"" "/readyz" (eq (index . 1) "web") }}, {{ $at }}}, periodSeconds: 1, timeoutSeconds: 3, failureThreshold: 2}
 livenessProbe: {httpGet: {path: /livez, {{ $at }}}, periodSeconds: 10, timeoutSeconds: 3, failureThreshold: 6, terminationGracePeriodSeconds: 30}
 {{- end -}}
 

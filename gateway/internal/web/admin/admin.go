@@ -95,6 +95,7 @@ func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	routes.Add(api.TokensPath+"/{name}", a.tokensHandler(deleteToken), remove)
 
 	a.backupRoutes(routes)
+	a.restoreRangeRoutes(routes)
 	a.devRoutes(routes)
 	if config.Debug != nil {
 		routes.Add(DebugPath+"*", a.getDebug, http.MethodGet)

@@ -1,0 +1,68 @@
+package backup
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+func TestOnlyAMergeLeavesItsRangeOpen(t *testing.T) {
+	_, to := backedUp(t)
+	for _, merge := range []bool{false, true} {
+		into, o := newModel("source", 2, 1), restoringAll()
+		o.Merge = merge
+		into.between = func() { require.Equal(t, !merge, into.notes[""].GetClosed()) }
+		_, err := readback.Restore(t.Context(), into, to, o)
+		require.NoError(t, err)
+		require.Empty(t, into.notes)
+	}
+}
+
+func TestWriteJustBeforeTheRangeClosesEndsTheRestore(t *testing.T) {
+	_, to := backedUp(t)
+	into := newModel("source", 2, 1)
+	into.beforeFence = func() { into.put("counter", "1") }
+	_, err := readback.Restore(t.Context(), into, to, restoringAll())
+	require.ErrorContains(t, err, "the cluster has keys")
+	require.Equal(t, map[string]string{"counter": "1"}, into.values())
+	require.Empty(t, into.notes, "the range is open again")
+}
+
+func TestRestoreThatCannotCloseItsRangeFailsAfterAWrite(t *testing.T) {
+	c, to := backedUp(t)
+	into := newModel("source", 2, 1)
+	into.neverCloses = true
+	key := slices.Min(slices.Collect(maps.Keys(c.values())))
+	into.between = func() { into.put(key, "of a client") }
+	_, err := readback.Restore(t.Context(), into, to, restoringAll())
+	require.ErrorContains(t, err, "--overwrite")
+	_, err = readback.Restore(t.Context(), into, to, restoringAll())
+	require.ErrorContains(t, err, "the cluster has keys", "a repeat does not accept the client's value")
+}
+
+func TestClosedRangeStopsOverlappingRestoresAndWholeBackups(t *testing.T) {
+	_, to := backedUp(t)
+	restore := func(closed, prefix string) (*model, error) {
+		into, o := newModel("source", 2, 1), restoringAll()
+		into.notes[closed] = &kringv1.RestoreNote{ToPrefix: []byte(closed), Closed: true}
+		o.Prefix, o.ToPrefix = []byte(prefix), []byte(prefix)
+		_, err := readback.Restore(t.Context(), into, to, o)
+		return into, err
+	}
+	_, err := restore("a/", "")
+	require.ErrorContains(t, err, "kring restore --abandon --to-prefix a/")
+	allClosed, err := restore("", "a/")
+	require.ErrorContains(t, err, "overlaps")
+	partClosed, err := restore("b/", "a/")
+	require.NoError(t, err)
+
+	_, err = Take(t.Context(), allClosed, newMemory(), taking())
+	require.ErrorContains(t, err, "keys are missing")
+	_, err = Take(t.Context(), partClosed, newMemory(), taking())
+	require.NoError(t, err)
+}
