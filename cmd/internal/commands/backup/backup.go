@@ -22,6 +22,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 const keysBackupHelp = `Save all keys and values as of one moment, while clients keep working. TARGET is a directory or s3://BUCKET/PREFIX. The
@@ -58,7 +59,6 @@ type keysBackupFlags struct {
 
 	continuous, abandonContinuous bool
 
-	scheduled     bool // probably no operator reads the messages
 	targetHistory *targetHistory
 	gateways      *rest.Client // has the credentials that were read last
 }
@@ -104,7 +104,7 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	if err := checkRetention(cmd.ErrOrStderr(), f.takeOptions.Keep, interval); err != nil {
 		return err
 	}
-	f.scheduled, f.targetHistory = f.interval > 0 || !f.takeOptions.Keep.KeepsAll() || len(args) == 0, newTargetHistory(f.target.options.Endpoint)
+	f.targetHistory = newTargetHistory(f.target.options.Endpoint)
 	switch {
 	case f.continuous:
 		return f.runContinuous(cmd, args)
@@ -154,7 +154,9 @@ func (f *keysBackupFlags) withBackupRun(cmd *cobra.Command, args []string, do fu
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, r.options.RunOptions, r.endProgress = f.target.beginOperation(ctx, cmd.ErrOrStderr())
 		r.cluster, r.options.Control = cluster, cluster
-		r.options.OnEmptyTarget = func(id string) error { return f.checkEmptyTarget(id, t, r.options.Notify) }
+		r.options.TargetHash = f.targetHistory.hash(t)
+		notes := archive.LazyUpdateNotes(ctx, cluster, new(kringv1.NoteBackupRequest))
+		r.options.OnEmptyTarget = func(id string) error { return f.checkEmptyTarget(id, t, notes, r.options.Notify) }
 		return do(ctx, cmd, r)
 	})
 }
@@ -179,20 +181,23 @@ func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
 	return nil
 }
 
-// checkEmptyTarget evaluates a target that has no backups.
-func (f *keysBackupFlags) checkEmptyTarget(cluster string, t target.Target, notify func(string)) error {
-	if !f.targetHistory.has(cluster, t) {
+// checkEmptyTarget refuses a target without backups if this cluster has used it before. The coordinators know that for
+// all users and machines. The local history covers lower cluster levels, and a backup while no coordinator answers.
+func (f *keysBackupFlags) checkEmptyTarget(
+	cluster string, t target.Target, fetchNotes func() (*kringv1.BackupNotes, error), notify func(string),
+) error {
+	if f.newTarget {
 		return nil
 	}
-	gone := fmt.Sprintf("the earlier backups in %s have disappeared", t)
-	if f.scheduled && !f.newTarget {
-		return fmt.Errorf("%s: check that its disk is mounted. If you have removed them, give --new-target once", gone)
+	if f.targetHistory.has(cluster, t) {
+		return vanishedError(t)
 	}
-	if !f.newTarget {
-		notify(gone + ": check that its disk is mounted")
+	notes, err := fetchNotes()
+	if err != nil {
+		notify(fmt.Sprintf("cannot ask the coordinators whether %s has had backups before: %v", t, err))
 	}
-	if err := f.targetHistory.forget(cluster, t); err != nil {
-		notify(fmt.Sprintf("cannot note that the target is new: %v", err))
+	if slices.Contains(notes.GetUsedTargets(), f.targetHistory.hash(t)) {
+		return vanishedError(t)
 	}
 	return nil
 }
@@ -200,9 +205,7 @@ func (f *keysBackupFlags) checkEmptyTarget(cluster string, t target.Target, noti
 func (f *keysBackupFlags) recordTargetUse(cmd *cobra.Command, cluster string, t target.Target) {
 	// These flags allow one exception, and not one in each round.
 	f.newTarget, f.takeOptions.TakeOver = false, false
-	if err := f.targetHistory.add(cluster, t); err != nil && f.scheduled && !isBucket(t) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the next start will not notice an unmounted disk (set XDG_STATE_HOME to a writable directory): %v\n", err)
-	}
+	f.targetHistory.record(cmd.ErrOrStderr(), cluster, t)
 }
 
 // runPeriodically ends if its first step fails, because the cause is then probably a wrong setting. It retries later ones. After a

@@ -37,9 +37,10 @@ restore one: replace the lost coordinators.`
 
 func newCoordinatorBackup() *cobra.Command {
 	var (
-		flags   coordinators.Flags
-		options target.Options
-		public  publicKeyFlag
+		flags     coordinators.Flags
+		options   target.Options
+		public    publicKeyFlag
+		newTarget bool
 	)
 	cmd := &cobra.Command{
 		Use: "backup TARGET", Short: "Back up the coordinators' state", Long: backupHelp,
@@ -55,6 +56,7 @@ func newCoordinatorBackup() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			place.newTarget = newTarget
 			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				b, err := coordinators.Backup(ctx, c)
 				if err != nil {
@@ -74,6 +76,7 @@ func newCoordinatorBackup() *cobra.Command {
 	flags.Register(cmd)
 	registerS3(cmd, &options)
 	public.register(cmd)
+	cmd.Flags().BoolVar(&newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
 	return cmd
 }
 

@@ -34,6 +34,9 @@ var stateNamePattern = regexp.MustCompile(`^coordinators-\d{8}T\d{6}\.\d{3}Z$`)
 type stateLocation struct {
 	file   string        // "-": standard output
 	target target.Target // nil: use file
+
+	endpoint  string // see targetHistory
+	newTarget bool   // the earlier backups may be gone
 }
 
 // openStateLocation takes a local path for a file, unless it is a directory or ends with a slash. Its errors are usage errors.
@@ -54,7 +57,7 @@ func openStateLocation(location string, o target.Options) (stateLocation, error)
 		return stateLocation{file: location}, nil
 	}
 	t, err := target.Open(location, o)
-	return stateLocation{target: t}, exit.With(exit.Usage, err)
+	return stateLocation{target: t, endpoint: o.Endpoint}, exit.With(exit.Usage, err)
 }
 
 func (l stateLocation) store(ctx context.Context, cmd *cobra.Command, b []byte, header *kringv1.BackupHeader) error {
@@ -66,9 +69,20 @@ func (l stateLocation) store(ctx context.Context, cmd *cobra.Command, b []byte, 
 		return storeBackup(cmd, l.file, b, description)
 	}
 	name := time.UnixMilli(header.GetUnixMillis()).UTC().Format(stateLayout)
+	history, owner := newTargetHistory(l.endpoint), "coordinators of "+header.GetClusterId()
+	if history.has(owner, l.target) && !l.newTarget {
+		files, err := l.target.List(ctx)
+		if err != nil {
+			return err
+		}
+		if len(files) == 0 {
+			return vanishedError(l.target)
+		}
+	}
 	if err := l.target.Put(ctx, name, b); err != nil {
 		return err
 	}
+	history.record(cmd.ErrOrStderr(), owner, l.target)
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s/%s: %s, %d bytes\n", l.target, name, description, len(b))
 	return err
 }

@@ -3,9 +3,9 @@ package backup
 import (
 	"cmp"
 	"crypto/sha256"
-	"errors"
+	"encoding/binary"
 	"fmt"
-	"io/fs"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -49,6 +49,16 @@ func (h *targetHistory) entry(cluster string, t target.Target) (text, path strin
 	return text, filepath.Join(dir, "used-targets", fmt.Sprintf("%.16x", sha256.Sum256([]byte(text)))), err
 }
 
+// hash identifies a target to the coordinators.
+func (h *targetHistory) hash(t target.Target) uint64 {
+	name := t.String()
+	if isBucket(t) {
+		name += " " + h.endpoint
+	}
+	sum := sha256.Sum256([]byte(name))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
 func isBucket(t target.Target) bool { return strings.HasPrefix(t.String(), "s3://") }
 
 func (h *targetHistory) has(cluster string, t target.Target) bool {
@@ -71,14 +81,15 @@ func (h *targetHistory) add(cluster string, t target.Target) error {
 	return os.WriteFile(path, []byte(text), 0o600)
 }
 
-func (h *targetHistory) forget(cluster string, t target.Target) error {
-	text, path, err := h.entry(cluster, t)
-	delete(h.used, text)
-	if err != nil {
-		return err
+// record is add after a complete backup, which its failure does not undo.
+func (h *targetHistory) record(messages io.Writer, cluster string, t target.Target) {
+	if err := h.add(cluster, t); err != nil && !isBucket(t) {
+		fmt.Fprintf(messages, "the next start may not notice an unmounted disk (set XDG_STATE_HOME to a writable "+
+			"directory): %v\n", err)
 	}
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+}
+
+func vanishedError(t target.Target) error {
+	return fmt.Errorf("the earlier backups in %s have disappeared: check that its disk is mounted. "+
+		"If you have removed them, give --new-target once", t)
 }
