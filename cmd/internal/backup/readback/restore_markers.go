@@ -36,7 +36,7 @@ func (r *restoreRun) pinBackup(ctx context.Context) error {
 
 // unpinBackup reverses pinBackup, which opens the range.
 func (r *restoreRun) unpinBackup(ctx context.Context) error {
-	req := r.noteRequest(len(r.manifest.Partitions))
+	req := r.progressRequest(len(r.manifest.Partitions))
 	req.Forget = true
 	notes, err := r.cluster.UpdateNotes(ctx, req)
 	if err != nil {
@@ -67,11 +67,11 @@ func (r *restoreRun) unpinAfterFailure(ctx context.Context) {
 }
 
 func (r *restoreRun) reportProgress(ctx context.Context, done int) error {
-	_, err := r.cluster.UpdateNotes(ctx, r.noteRequest(done))
+	_, err := r.cluster.UpdateNotes(ctx, r.progressRequest(done))
 	return err
 }
 
-func (r *restoreRun) noteRequest(done int) *kringv1.NoteBackupRequest {
+func (r *restoreRun) progressRequest(done int) *kringv1.NoteBackupRequest {
 	return &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{
 		ToPrefix: r.ToPrefix, Options: r.Hash(), MomentUnixMillis: r.point.Moment.UnixMilli(),
 		Done: uint32(done), Partitions: uint32(len(r.manifest.Partitions)),

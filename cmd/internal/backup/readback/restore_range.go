@@ -41,7 +41,7 @@ func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
 
 // beginNote stores the first note of this run, which closes the range if it must start empty.
 func (r *restoreRun) beginNote(ctx context.Context) error {
-	req := r.noteRequest(r.firstPartition)
+	req := r.progressRequest(r.firstPartition)
 	req.CloseRange = r.mustStartEmpty()
 	notes, err := r.cluster.UpdateNotes(ctx, req)
 	if err != nil {
