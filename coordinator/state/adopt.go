@@ -33,7 +33,7 @@ func (s *State) adoptTable(index uint64, now int64, c *kringv1.AdoptCommand) err
 	before := s.Table
 	s.Table, s.tableUnpublished, s.Intents = next, true, Intents{}
 	s.markStandbyLost()
-	s.markRestoresInherited()
+	s.markRestoresInherited(now)
 	s.syncCopiedTokensToNote()
 	s.MemberSince = SinceThen(before, next, s.MemberSince, now)
 	s.PartitionChanged, s.PartitionShort = make([]int64, len(next.Partitions)), make([]int64, len(next.Partitions))

@@ -77,7 +77,7 @@ func addUsedTarget(used []uint64, target uint64) []uint64 {
 
 // markRestoresInherited marks the notes of restores that come from the coordinators' backup. The fence comes from the
 // nodes, and decides which ranges are closed. Each of those gets a note, so that an operator can see and abandon it.
-func (s *State) markRestoresInherited() {
+func (s *State) markRestoresInherited(now int64) {
 	if s.Table.Settings.Level < clusterlevel.Revisions {
 		return
 	}
@@ -87,7 +87,8 @@ func (s *State) markRestoresInherited() {
 		s.Backups = cmp.Or(s.Backups, new(kringv1.BackupNotes))
 		hasPrefix := func(r *kringv1.RestoreNote) bool { return string(r.GetToPrefix()) == prefix }
 		if !slices.ContainsFunc(s.Backups.Restores, hasPrefix) {
-			s.Backups.Restores = append(s.Backups.Restores, &kringv1.RestoreNote{ToPrefix: []byte(prefix)})
+			note := &kringv1.RestoreNote{ToPrefix: []byte(prefix), NotedUnixMillis: now}
+			s.Backups.Restores = append(s.Backups.Restores, note)
 		}
 	}
 	for _, r := range s.Backups.GetRestores() {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -65,4 +66,19 @@ func TestClosedRangeStopsOverlappingRestoresAndWholeBackups(t *testing.T) {
 	require.ErrorContains(t, err, "keys are missing")
 	_, err = Take(t.Context(), partClosed, newMemory(), taking())
 	require.NoError(t, err)
+}
+
+func TestRangeThatOnlyTheNodesRememberResumesWithAt(t *testing.T) {
+	c, to := backedUp(t)
+	into, o := newModel("source", 2, 1), restoringAll()
+	require.Error(t, interruptRestore(t, into, to, o))
+	moment := into.notes[""].GetMomentUnixMillis()
+	into.notes[""] = &kringv1.RestoreNote{Closed: true, Inherited: true}
+	_, err := readback.Restore(t.Context(), into, to, o)
+	require.ErrorContains(t, err, "give its moment in --at")
+	o.At = time.UnixMilli(moment)
+	_, err = readback.Restore(t.Context(), into, to, o)
+	require.NoError(t, err)
+	require.Equal(t, c.values(), into.values())
+	require.Empty(t, into.notes)
 }

@@ -85,8 +85,9 @@ type restoreRun struct {
 	settings        *archive.SavedSettings // nil: the backup has none
 	reader          *reader
 	isResumed       bool
-	firstPartition  int    // partitions of the backup that earlier runs have restored
-	closingFence    uint64 // the number of a fence that closes the range; 0: the range is open
+	firstPartition  int                  // partitions of the backup that earlier runs have restored
+	closingFence    uint64               // the number of a fence that closes the range; 0: the range is open
+	nodeStartIDs    archive.NodeStartIDs // the processes before the first write
 	pinned          bool
 	pins            []archive.Pin // the pins to delete at the end
 }
@@ -198,6 +199,12 @@ func (r *restoreRun) prepare(ctx context.Context) ([]int64, error) {
 	var counts []int64
 	group, running := errgroup.WithContext(ctx)
 	group.Go(func() error { return r.awaitClosed(running) })
+	if !r.DryRun {
+		group.Go(func() error {
+			r.nodeStartIDs = archive.FetchNodeStartIDs(running, r.cluster, r.RunOptions)
+			return nil
+		})
+	}
 	group.Go(func() (err error) {
 		counts, err = r.verifyAndCountKeys(running)
 		return err
@@ -297,15 +304,20 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 		if !bytes.Equal(n.GetToPrefix(), r.ToPrefix) {
 			continue
 		}
+		if n.GetMomentUnixMillis() == 0 { // only the nodes have remembered that the range is closed
+			if r.At.IsZero() {
+				return fmt.Errorf("a restore of these keys is not finished, and restored coordinators do not know its "+
+					"backup: give its moment in --at. Or forget it:\n%s", abandonCommand(r.ToPrefix))
+			}
+			r.isResumed = true
+			return nil
+		}
 		moment := time.UnixMilli(n.GetMomentUnixMillis())
 		earlier, found, err := r.locateExactly(ctx, moment)
 		var advice string
 		switch {
 		case err != nil:
 			return err
-		case n.GetMomentUnixMillis() == 0:
-			return fmt.Errorf("a restore of these keys is not finished, and restored coordinators do not know its backup. "+
-				"Forget it, and then restore with --merge:\n%s", abandonCommand(r.ToPrefix))
 		case !found:
 			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
 		case !bytes.Equal(n.GetOptions(), r.Hash()):

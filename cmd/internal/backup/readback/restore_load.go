@@ -45,7 +45,7 @@ func (r *restoreRun) loadKeys(ctx context.Context, counts []int64, result *Resto
 		*result = l.result
 		return err
 	}
-	for before := archive.FetchNodeStartIDs(ctx, r.cluster, r.RunOptions); ; {
+	for before := r.nodeStartIDs; ; {
 		l := r.newLoader(counts, result)
 		stop := l.startProgressReports(ctx)
 		err := l.restoreAll(ctx, counts)

@@ -282,6 +282,10 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 		rows = append(rows, []string{"stream", text})
 	}
 	for _, r := range b.Restores {
+		if r.Moment.UnixMilli() == 0 { // rebuilt coordinators know only that its range is closed
+			rows = append(rows, []string{"restore", "not finished"})
+			continue
+		}
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
 			archive.FormatMoment(r.Moment), output.Duration(max(now.Sub(r.Reported), 0)))})
 	}

@@ -34,11 +34,18 @@ func (a *Admin) checkRange(
 			return nil, err
 		}
 	}
-	for _, r := range []client.Range{{End: []byte(ownkeys.RangeStart)}, {Start: []byte(ownkeys.RangeEnd)}} {
-		r.Prefix, r.Limit = req.GetPrefix(), 1
-		for _, err := range a.core.Client.Scan(restoring.WithPass(ctx), r) {
-			return &kringv1.CheckRangeResponse{HasKeys: err == nil}, err
-		}
+	first, err := a.firstKey(ctx, client.Range{Prefix: req.GetPrefix()})
+	if err == nil && first >= ownkeys.RangeStart && first < ownkeys.RangeEnd {
+		first, err = a.firstKey(ctx, client.Range{Prefix: req.GetPrefix(), Start: []byte(ownkeys.RangeEnd)})
 	}
-	return new(kringv1.CheckRangeResponse), nil
+	return &kringv1.CheckRangeResponse{HasKeys: first != ""}, err
+}
+
+// firstKey returns the first key of a range, or "".
+func (a *Admin) firstKey(ctx context.Context, r client.Range) (string, error) {
+	r.Limit = 1
+	for item, err := range a.core.Client.Scan(restoring.WithPass(ctx), r) {
+		return string(item.Key), err
+	}
+	return "", nil
 }
