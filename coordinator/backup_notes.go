@@ -11,7 +11,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/clusterlevel"
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -39,7 +39,9 @@ func (s server) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsReq
 }
 
 // updateBackupNotes also proposes an empty request, so that the answer has everything that was decided before.
-func (c *Coordinator) updateBackupNotes(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+func (c *Coordinator) updateBackupNotes(
+	ctx context.Context, req *kringv1.NoteBackupRequest,
+) (*kringv1.BackupNotes, error) {
 	if r := req.GetRestore(); len(r.GetToPrefix()) > ring.MaxKeyBytes || len(r.GetOptions()) > sha256.Size {
 		return nil, kverr.New(kverr.BadRequest, "the prefix or the options of the restore are too long")
 	}

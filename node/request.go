@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/clusterlevel"
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/wire"

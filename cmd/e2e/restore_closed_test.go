@@ -63,7 +63,9 @@ func TestRestoreClosesItsRange(t *testing.T) {
 		require.ErrorContains(t, err, closed)
 	}
 	require.NoError(t, redis.Publish(ctx, "channel", "text").Err(), "the gateways' own keys stay open")
-	require.Equal(t, []int{503, 503, 200}, []int{probe("/readyz"), probe("/writablez"), probe("/readyz?exclude=restore")})
+	for path, status := range map[string]int{"/readyz": 503, "/writablez": 503, "/readyz?exclude=restore": 200} {
+		require.Equal(t, status, probe(path), path)
+	}
 	o.fails(t, "keys are missing", "backup", dir)
 	o.ok(t, "restore", dir)
 	require.EqualValues(t, 1001, redis.Incr(ctx, "users/counter").Val())

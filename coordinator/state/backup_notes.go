@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/clusterlevel"
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -55,8 +55,8 @@ func (s *State) updateBackupNotes(index uint64, now int64, c *kringv1.NoteBackup
 		}
 	}
 	if len(next.Restores) > maxRestoreNotes || len(fence.Restoring) > restoring.MaxBytes {
-		return kverr.Newf(kverr.BadRequest, "%d restores are not finished: complete some, or run 'kring restore --abandon'",
-			len(next.Restores)-1)
+		return kverr.Newf(kverr.BadRequest,
+			"%d restores are not finished: complete some, or run 'kring restore --abandon'", len(next.Restores)-1)
 	}
 	if fence != s.Table.Settings.Fence {
 		fence.Number = max(index, fence.Number+1)

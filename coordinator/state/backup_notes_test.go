@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/state/statetest"
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -48,7 +48,8 @@ func TestRestoreKeepsItsRangeClosedUntilItsNoteIsRemoved(t *testing.T) {
 	require.Equal(t, closed, note("a/", &kringv1.NoteBackupRequest{}), "a report of progress")
 	require.True(t, s.State.Backups.GetRestores()[1].GetClosed())
 
-	readOnly := &kringv1.ChangeFenceRequest{Number: closed.Number, Next: &kringv1.Fence{Mode: kringv1.Fence_MODE_CLOSING}}
+	closing := &kringv1.Fence{Mode: kringv1.Fence_MODE_CLOSING}
+	readOnly := &kringv1.ChangeFenceRequest{Number: closed.Number, Next: closing}
 	s.Must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: readOnly}})
 	s.ThroughSnapshot()
 	require.Equal(t, closed.Restoring, s.State.Table.Settings.Fence.Restoring)

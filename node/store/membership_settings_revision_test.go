@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -25,7 +25,8 @@ func TestSettingsKeepTheClosedRanges(t *testing.T) {
 		{Number: 8, Restoring: strings.Repeat("\xff", restoring.MaxBytes)},
 	} {
 		s := ring.Settings{
-			ClusterID: "c", Partitions: 4, Replicas: 2, MinInSync: 1, Level: ring.NewestLevel, Revision: 3, Fence: fence,
+			ClusterID: "c", Partitions: 4, Replicas: 2, MinInSync: 1, Level: ring.NewestLevel, Revision: 3,
+			Fence: fence,
 		}
 		read, err := decodeSettings(encodeSettings(s))
 		require.NoError(t, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/flow/trickle"
 	"github.com/kringdb/kring/internal/progress"
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )

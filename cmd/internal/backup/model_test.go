@@ -12,8 +12,8 @@ import (
 	"sync"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
-	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )

@@ -27,9 +27,10 @@ const (
 // PromoteOptions are the options of Promote.
 type PromoteOptions struct {
 	Options
-	Lossless bool                   // fail unless the source is provably read-only since the last cut
-	Abandon  bool                   // read nothing from the source, which may then be nil, and keep the keys as they are
-	Control  archive.SettingsClient // receives the source's default TTLs
+	Lossless bool // fail unless the source is provably read-only since the last cut
+	Abandon  bool // read nothing from the source, which may then be nil, and keep the keys as they are
+
+	Control archive.SettingsClient // receives the source's default TTLs
 }
 
 // PromoteResult describes a promotion.
@@ -84,8 +85,8 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 			return nil, err
 		}
 		if err := source.CheckNoNewerBackup(ctx); err != nil {
-			return nil, fmt.Errorf("%w\nTo get those keys, start the continuous backup at the source again, or restore "+
-				"TARGET into a new cluster. --abandon promotes this cluster with the keys that it has", err)
+			return nil, fmt.Errorf("%w\nTo get those keys, start the continuous backup at the source again, or "+
+				"restore TARGET into a new cluster. --abandon promotes this cluster with the keys that it has", err)
 		}
 		defaultTTLs = base.DefaultTTLs
 	}
@@ -200,7 +201,8 @@ func (a *applier) finalCatchUp(ctx context.Context, lossless bool) error {
 		case err != nil:
 			return fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
 		case problem != nil:
-			return fmt.Errorf("the standby cannot reach the newest moment in %s: %w\n--abandon promotes it with the keys of %s",
+			return fmt.Errorf("the standby cannot reach the newest moment in %s: %w\n"+
+				"--abandon promotes it with the keys of %s",
 				a.Target, problem, archive.FormatMoment(time.UnixMilli(p.GetMomentUnixMillis())))
 		case !awaitsProof || time.Since(began) > readOnlyProofTimeout:
 			return nil

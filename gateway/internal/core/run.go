@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/proto/kverr"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
-	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/role/restoring"
 )
 
 // healthView is the answer of /livez, /readyz and /writablez.
@@ -24,8 +24,8 @@ func (srv *Server) getLive(x *exchange.Exchange, _ *http.Request) error {
 	return x.SendJSON(healthView{Status: "live"})
 }
 
-// getReady reports whether the gateway can serve keys. It cannot while a restore has closed all of them. But the restore
-// itself needs a gateway, so a balancer that is its only way to one asks with ?exclude=restore.
+// getReady reports whether the gateway can serve keys. It cannot while a restore has closed all of them. But the
+// restore itself needs a gateway, so a balancer that is its only way to one asks with ?exclude=restore.
 func (srv *Server) getReady(x *exchange.Exchange, r *http.Request) error {
 	err := srv.core.Ready()
 	if errors.Is(err, restoring.ErrClosed) && r.URL.Query().Get("exclude") == "restore" {

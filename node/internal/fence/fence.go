@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/kringdb/kring/internal/ownkeys"
-	"github.com/kringdb/kring/internal/restoring"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/node/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"

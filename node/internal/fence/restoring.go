@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/kringdb/kring/internal/restoring"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -39,7 +39,7 @@ func (l listingGuard) Scan(ctx context.Context, req *kringv1.ScanRequest) (*krin
 		return restoring.ClosesRange(f, string(one.GetFrom()), string(one.GetTo()))
 	}
 	switch shared := req.GetListings(); {
-	case slices.ContainsFunc(shared, closes): // the client repeats each listing alone, so that only the closed ones fail
+	case slices.ContainsFunc(shared, closes): // the client repeats each listing alone, and only closed ones fail
 		return &kringv1.ScanResponse{Listings: slices.Repeat([]*kringv1.ScanResponse{{Alone: true}}, len(shared))}, nil
 	case len(shared) == 0 && restoring.ClosesRange(f, string(req.GetFrom()), string(req.GetTo())):
 		return nil, kverr.ToGRPC(restoring.ErrClosed)

@@ -57,9 +57,9 @@ func (c *Catalog) Locate(ctx context.Context, at time.Time, o RunOptions) (Resto
 	case found.earlierPass != nil && errors.Is(refusal, ErrFuture): // the time has passed only once so far
 		return *found.earlierPass, nil
 	case found.earlierPass != nil:
-		return alone, fmt.Errorf("%w, so %s can mean the keys of %s, before its correction, or those of %s, after it: %w",
-			errWrongClock, FormatMoment(at), FormatMoment(found.earlierPass.cutMoment()), FormatMoment(found.cutMoment()),
-			ErrAmbiguous)
+		first, second := FormatMoment(found.earlierPass.cutMoment()), FormatMoment(found.cutMoment())
+		return alone, fmt.Errorf("%w, so %s can mean the keys of %s, before its correction, or those of %s: %w",
+			errWrongClock, FormatMoment(at), first, second, ErrAmbiguous)
 	case refusal != nil && !found.inPeriod:
 		return alone, refusal
 	}

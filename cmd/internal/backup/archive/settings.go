@@ -35,7 +35,7 @@ type SavedSettings struct {
 	Access  []byte       `json:"access,omitempty"` // an encoded AccessList
 	Open    bool         `json:"open,omitempty"`   // the cluster had no tokens
 
-	DefaultTTLs []api.DefaultTTL `json:"default_ttls,omitzero"` // nil: the release that took the backup did not save them
+	DefaultTTLs []api.DefaultTTL `json:"default_ttls,omitzero"` // nil: an older release took the backup
 
 	Tokens []*kringv1.Token `json:"-"` // decoded from Access
 }

@@ -55,7 +55,8 @@ func ReadPublicKeys(items []string) (PublicKeys, error) {
 
 func readRecipients(item string) ([]age.Recipient, error) {
 	text := []byte(item)
-	if isKey := strings.Contains(item, secretPrefix) || strings.HasPrefix(item, publicPrefix) && !strings.ContainsAny(item, "./"); !isKey {
+	isPublicKey := strings.HasPrefix(item, publicPrefix) && !strings.ContainsAny(item, "./")
+	if !isPublicKey && !strings.Contains(item, secretPrefix) {
 		var err error
 		if text, err = readKeyFile(item); err != nil {
 			return nil, fmt.Errorf("give a public key (age1…) or a file with such keys: %w", err)

@@ -107,8 +107,8 @@ func (l *loader) reportInterruption(ctx context.Context, err error) error {
 		closed = "\nUntil then, its range stays closed to clients. To open it with the keys that it has, run:\n" +
 			abandonCommand(l.ToPrefix)
 	}
-	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least "+
-		"%d keys. Run the same command again to resume it%s%s",
+	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written "+
+		"at least %d keys. Run the same command again to resume it%s%s",
 		err, l.firstUnrestored(), len(l.partitionDone), l.result.Written, at, closed)
 }
 

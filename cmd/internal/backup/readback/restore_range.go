@@ -32,8 +32,8 @@ func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
 		other := n.GetToPrefix()
 		overlaps := bytes.HasPrefix(other, r.ToPrefix) != bytes.HasPrefix(r.ToPrefix, other) // equal ranges resume
 		if n.GetClosed() && overlaps && !r.DryRun {
-			return fmt.Errorf("the restore of the keys%s is not finished, and its range overlaps this one: complete it, "+
-				"or forget it:\n%s", describePrefix(other), abandonCommand(other))
+			return fmt.Errorf("the restore of the keys%s is not finished, and its range overlaps this one: "+
+				"complete it, or forget it:\n%s", describePrefix(other), abandonCommand(other))
 		}
 	}
 	return nil
@@ -50,8 +50,8 @@ func (r *restoreRun) beginNote(ctx context.Context) error {
 	if r.isClosedIn(notes) {
 		r.closingFence = notes.GetFence()
 	} else if req.CloseRange {
-		r.Notify(fmt.Sprintf("below cluster level %d, the range stays open to clients: the restore fails if they write "+
-			"one of its keys first", clusterlevel.ClosedRanges))
+		r.Notify(fmt.Sprintf("below cluster level %d, the range stays open to clients: the restore fails if they "+
+			"write one of its keys first", clusterlevel.ClosedRanges))
 	}
 	return nil
 }
@@ -75,8 +75,8 @@ func (r *restoreRun) awaitClosed(ctx context.Context) error {
 }
 
 func (r *restoreRun) occupiedError() error {
-	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, and "+
-		"--to-prefix restores beside them", describePrefix(r.ToPrefix))
+	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, "+
+		"and --to-prefix restores beside them", describePrefix(r.ToPrefix))
 }
 
 // awaitOpen returns when the nodes serve a range again, so that the next command finds its keys.
@@ -100,6 +100,6 @@ func (r *restoreRun) checkNoClientWrote(ctx context.Context, kept int64) error {
 	}
 	r.unpinAfterFailure(ctx) // otherwise the same command would resume, and accept those keys
 	return fmt.Errorf("%d keys of the backup existed when their turn came, so clients have probably written them "+
-		"during the restore. All other keys are restored. Stop the clients and repeat the command with --overwrite, or "+
-		"keep their values with --merge", kept)
+		"during the restore. All other keys are restored. Stop the clients and repeat the command with --overwrite, "+
+		"or keep their values with --merge", kept)
 }

@@ -85,7 +85,8 @@ func (r *restoreRun) restoreDefaultTTLs(ctx context.Context, saved []api.Default
 	}
 	result.DefaultTTLs = len(saved)
 	for _, rule := range archive.WithoutPrefixesOf(present, saved) {
-		result.addNotRestored("the absence of a default TTL for %s: this cluster keeps its rule", archive.QuotePrefix(rule))
+		result.addNotRestored("the default TTL of %s: the backup has none, and this cluster keeps its own",
+			archive.QuotePrefix(rule))
 	}
 	return nil
 }

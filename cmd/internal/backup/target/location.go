@@ -41,7 +41,8 @@ var mistakenLocations = []struct {
 }
 
 var (
-	// hasPassword matches USER:PASSWORD@HOST, and a URL with a user, which may be a token. A password may contain slashes.
+	// hasPassword matches USER:PASSWORD@HOST, and a URL with a user, which may be a token. A password may
+	// contain slashes.
 	hasPassword = regexp.MustCompile(`^\w+://[^/]*@|^\w+://[^/]*:.*@|^[^/:]+:([^/].*)?@`)
 	// hasSecretQuery matches the queries with which other tools take credentials.
 	hasSecretQuery = regexp.MustCompile(`(?i)\?.*(key|secret|token|password|signature|credential)[\w-]*=`)
@@ -53,13 +54,14 @@ var timeOfDay = regexp.MustCompile(`([-T_ +]|^)\d\d:\d\d(:\d\d)?`)
 // Parse checks a location. If existing is set, it accepts any name that exists in the file system.
 func Parse(location string, existing bool) (Location, error) {
 	scheme, rest, isURL := strings.Cut(location, "://")
+	secret := hasPassword.MatchString(timeOfDay.ReplaceAllString(location, "0"))
 	switch {
-	case hasPassword.MatchString(timeOfDay.ReplaceAllString(location, "0")) && (!existing || !exists(location)): // the other errors quote the location
+	case secret && (!existing || !exists(location)): // the other errors quote the location
 		return Location{}, errors.New("TARGET must not contain credentials: write s3://BUCKET/PREFIX, and set " +
 			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a local directory of this name, begin it with ./")
 	case isURL && strings.EqualFold(scheme, "s3"):
 		bucket, prefix, _ := strings.Cut(rest, "/")
-		if hasSecretQuery.MatchString(rest) { // as a part of the prefix, its secrets would appear in messages and in the status
+		if hasSecretQuery.MatchString(rest) { // as a part of the prefix, it would appear in messages and the status
 			return Location{}, errors.New("write s3://BUCKET/PREFIX without a query: credentials come from " +
 				"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server from --s3-endpoint")
 		}
@@ -72,8 +74,8 @@ func Parse(location string, existing bool) (Location, error) {
 		return Location{Path: filepath.Clean(path)}, err
 	case isURL || location == "":
 		shown, _, _ := strings.Cut(location, "?") // a query may have a signature or a key
-		return Location{}, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server "+
-			"in --s3-endpoint", shown)
+		return Location{}, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a "+
+			"server in --s3-endpoint", shown)
 	case location == "~" || strings.HasPrefix(location, "~/"):
 		home, err := os.UserHomeDir()
 		if err != nil {

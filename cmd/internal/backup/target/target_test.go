@@ -130,8 +130,9 @@ func TestLocationsThatCannotBeMeant(t *testing.T) {
 
 func TestErrorsOfLocationsHaveNoSecret(t *testing.T) {
 	for _, location := range []string{
-		"s3://AKIA:hunter2@bucket/kring", "s3://AKIA:a/hunter2@bucket", "https://hunter2@host/bucket", "me:hunter2@nas/srv",
-		"sftp://me:hunter2@nas", "https://host/bucket?sig=hunter2", "s3://bucket/kring?region=eu&secret_key=hunter2",
+		"s3://AKIA:hunter2@bucket/kring", "s3://AKIA:a/hunter2@bucket", "https://hunter2@host/bucket",
+		"me:hunter2@nas/srv", "sftp://me:hunter2@nas", "https://host/bucket?sig=hunter2",
+		"s3://bucket/kring?region=eu&secret_key=hunter2",
 	} {
 		_, err := Parse(location, false)
 		require.Error(t, err, location)

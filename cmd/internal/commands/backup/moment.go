@@ -43,7 +43,8 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	if t, ok := parseDate(text, zonedLayouts); ok {
 		return t, nil
 	}
-	if wall, ok := parseDate(text, zonelessLayouts); ok { // Kring prints dates in UTC, and operators read their own clock
+	if wall, ok := parseDate(text, zonelessLayouts); ok {
+		// Kring prints moments in UTC, and operators read their own clock.
 		return onlyReading(text, append(localReadings(wall, now.Location()), wall))
 	}
 	if wall, ok := parseWithoutYear(text, now); ok {
@@ -82,7 +83,7 @@ func onlyReading(text string, readings []time.Time) (time.Time, error) {
 	readings = slices.CompactFunc(readings, time.Time.Equal)
 	switch len(readings) {
 	case 0:
-		return time.Time{}, exit.Usagef("the clocks of this machine have skipped %q: give the time with its offset", text)
+		return time.Time{}, exit.Usagef("the local clocks have skipped %q: give the time with its offset", text)
 	case 1:
 		return readings[0], nil
 	}
@@ -94,7 +95,8 @@ func onlyReading(text string, readings []time.Time) (time.Time, error) {
 		}
 		choices = append(choices, fmt.Sprintf("%s (%s)", t.Format(time.RFC3339Nano), cmp.Or(name, "local time")))
 	}
-	return time.Time{}, exit.Usagef("%q has no zone, and can mean %s: give one of them", text, strings.Join(choices, " or "))
+	return time.Time{}, exit.Usagef("%q has no zone, and can mean %s: give one of them",
+		text, strings.Join(choices, " or "))
 }
 
 func parseUnix(text string) (time.Time, bool) {

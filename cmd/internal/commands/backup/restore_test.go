@@ -111,7 +111,8 @@ func TestPrintedTimesCanBePasted(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want.UTC(), local.UTC())
 	texts := []string{
-		archive.FormatMoment(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC",
+		archive.FormatMoment(want), want.UTC().Format("20060102T150405.000Z"),
+		want.UTC().Format(time.DateTime) + " UTC",
 	}
 	for _, layout := range []string{"Jan 02 15:04:05.000", "Jan 2 15:04:05", "15:04:05", "2006-01-02 15:04:05Z07:00", time.RFC3339} {
 		texts = append(texts, want.Format(layout))
