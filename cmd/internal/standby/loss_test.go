@@ -53,10 +53,10 @@ func TestStandbyThatIsBehindStopsAtTheLastMomentBeforeALoss(t *testing.T) {
 		settle()
 		require.Equal(t, keys, p.standby.has())
 		require.Contains(t, p.problem(), "a forced recovery")
-		require.Contains(t, p.said(), "\nkring restore source-target --promote")
-		_, err := p.standby.promote(p.target, PromoteOptions{Lossless: true})
-		require.ErrorContains(t, err, "a forced recovery")
-		result := p.mustPromote(PromoteOptions{})
+		require.Contains(t, p.said(), "\nkring restore source-target --promote --abandon")
+		_, err := p.standby.promote(p.target, PromoteOptions{})
+		require.ErrorContains(t, err, "a forced recovery", "the target has newer moments")
+		result := p.mustPromote(PromoteOptions{Abandon: true})
 		require.True(t, result.Exact)
 		require.Contains(t, result.Problem, "a forced recovery")
 		require.Equal(t, keys, p.standby.has())
@@ -248,6 +248,10 @@ func TestRestoreOfAStandbysBackupNamesTheMomentOfItsKeys(t *testing.T) {
 
 // counting is a cluster for the dry run of a restore.
 type counting struct{ *process }
+
+func (c counting) HasKeysAfterFence(ctx context.Context, prefix []byte, _ uint64) (bool, error) {
+	return c.HasKeys(ctx, prefix)
+}
 
 func (counting) RestoreKeys(context.Context, *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	return new(kringv1.RestoreKeysResponse), nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const keysRestoreHelp = `Write the keys of a backup to a running cluster of any size. TARGET is where 'kring backup' has put the backups. The
@@ -28,8 +28,9 @@ After 'kring backup --continuous', --at selects any second. 'kring backup change
 The restore prints the moment that it has used. If that lies more than 3 s before --at, and keys may have changed in
 between, it warns. With --fail-on-gap, it fails instead, and writes nothing.
 
-Clients see the keys as they arrive. After an interruption, the same command resumes, on any machine. It checks that the
-keys of the earlier run are still there. Until then, 'kring status' shows the restore as not finished.
+Unless the restore merges, clients cannot read or write its range until it is complete. After an interruption, the same
+command resumes, on any machine. Until then, 'kring status' shows the restore as not finished. To give it up, and open
+the range with the keys that it has, use --abandon.
 
 If the cluster is gone, restore into a new one with --tokens and --settings. Applications then keep their tokens, and the
 new cluster can continue the backups in TARGET.
@@ -38,14 +39,14 @@ Restored keys get new versions, so an old ETag never matches. For that, the rest
 cluster first, which needs an administrator. Otherwise a token needs --write for the range.
 
 With --follow, an empty cluster becomes a standby: it loads a continuous backup, and then applies the changes of every
-second, until a signal ends this process, the applier. A standby serves reads, and refuses writes. 'kring status' shows
-its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads TARGET. If the source
-loses writes, the standby keeps its keys until 'kring backup release'.
+second, until a signal ends this process, the applier. A standby refuses writes, and serves reads after its first load.
+'kring status' shows its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads
+TARGET. If the source loses writes, the standby keeps its keys until 'kring backup release'.
 
 --promote makes a standby a normal cluster, with the keys of the newest moment in TARGET. It may be repeated. Before a
 planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source is
-still read-only. If TARGET is lost or too old, --promote --abandon keeps the keys as they are.
-All this needs an administrator.`
+still read-only. If TARGET is lost, or the standby cannot reach its newest moment, --promote --abandon keeps the keys as
+they are. All this needs an administrator.`
 
 const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --settings   into a new cluster
   kring restore DIR --prefix users/ --at 2h --merge      undo a wrong delete
@@ -71,7 +72,7 @@ func newKeysRestore() *cobra.Command {
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
-	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00 (UTC), Unix seconds, "+
+	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00Z, Unix seconds, "+
 		"a time as kring, PostgreSQL, Go or date prints it, or an age such as 2h")
 	flags.BoolVar(&o.FailOnGap, "fail-on-gap", false, "fail if the target may lack writes of more than 3 s before --at")
 	flags.StringVar(&f.prefix, "prefix", "", "restore only the keys that begin with this")
@@ -82,9 +83,11 @@ func newKeysRestore() *cobra.Command {
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count what would change")
 	flags.StringVar(&o.Versions, "versions", readback.VersionsAuto, "for a backup of another cluster: raise, keep, or auto (raise if empty)")
 	flags.BoolVar(&o.Tokens, "tokens", false, "also restore the tokens whose names this cluster does not use")
-	flags.BoolVar(&o.Settings, "settings", false, "also restore the limits of 'kring rebalance', and compare the other settings")
+	flags.BoolVar(&o.Settings, "settings", false,
+		"also restore the default TTLs and the limits of 'kring rebalance', and compare the other settings")
 	flags.BoolVar(&o.NoKeys, "no-keys", false, "restore only --tokens and --settings")
-	flags.BoolVar(&f.abandon, "abandon", false, "forget the unfinished restores in the range; their keys stay")
+	flags.BoolVar(&f.abandon, "abandon", false,
+		"forget the unfinished restores in the range, and open their keys as they are")
 	flags.BoolVar(&f.follow, "follow", false, "make an empty cluster a standby that follows a continuous backup")
 	flags.BoolVar(&f.promote, "promote", false, "make a standby a normal cluster")
 	config.CommandLineOnly(flags.Lookup("follow")) // other commands have that flag too
@@ -102,7 +105,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	if f.abandon {
 		return f.client.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
-			return f.abandonRestores(ctx, cmd.OutOrStdout(), c, o.ToPrefix)
+			return f.abandonRestores(ctx, cmd, c, o.ToPrefix)
 		})
 	}
 	t, err := f.target.openExisting(args, f.client.Timeout)
@@ -121,7 +124,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 		}
 		end()
 		if errors.Is(err, archive.ErrFuture) {
-			return exit.Usagef("%w\nA time without a zone is UTC. For local time, add the zone, as in %s", err, time.Now().Format(time.RFC3339))
+			return exit.With(exit.Usage, err)
 		}
 		if err != nil {
 			return err
@@ -154,17 +157,15 @@ func (f *keysRestoreFlags) parseOptions(cmd *cobra.Command) (o readback.RestoreO
 	case o.NoKeys && !o.Tokens && !o.Settings:
 		return o, exit.Usagef("--no-keys leaves nothing to restore: add --tokens or --settings")
 	}
-	if o.At, err = parseMoment(f.at, time.Now()); err != nil {
-		return o, err
-	}
-	if _, offset := o.At.Local().Zone(); offset != 0 && lacksZone(f.at) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", output.LocalTime(o.At))
-	}
-	return o, nil
+	o.At, err = parseMoment(f.at, time.Now())
+	return o, err
 }
 
-func (f *keysRestoreFlags) abandonRestores(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
-	notes, err := readback.Abandon(ctx, c.BackupClient(f.client.Timeout, 1), prefix)
+func (f *keysRestoreFlags) abandonRestores(
+	ctx context.Context, cmd *cobra.Command, c *rest.Client, prefix []byte,
+) error {
+	notify := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) }
+	notes, err := readback.Abandon(ctx, c.BackupClient(f.client.Timeout, 1), prefix, notify)
 	if err != nil {
 		return err
 	}
@@ -175,7 +176,8 @@ func (f *keysRestoreFlags) abandonRestores(ctx context.Context, w io.Writer, c *
 	for _, n := range notes {
 		prefixes = append(prefixes, string(n.GetToPrefix()))
 	}
-	return f.target.print(w, map[string]any{"abandoned": prefixes}, fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay", prefixes))
+	return f.target.print(cmd.OutOrStdout(), map[string]any{"abandoned": prefixes},
+		fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay, and are open to clients", prefixes))
 }
 
 func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) string {
@@ -193,7 +195,11 @@ func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) str
 		text += describeRestoredKeys(r, o)
 	}
 	if r.Limits {
-		text += "\nsettings: the limits of 'kring rebalance'"
+		text += "\nsettings: "
+		if r.DefaultTTLs > 0 {
+			text += wording.Plural(r.DefaultTTLs, "default TTL") + " and "
+		}
+		text += "the limits of 'kring rebalance'"
 		if !r.LimitsMoment.IsZero() && !r.LimitsMoment.Equal(r.Moment) {
 			text += " of " + archive.FormatMoment(r.LimitsMoment)
 		}
