@@ -31,7 +31,7 @@ func requiredAccess(method, path string) accessLevel {
 	case path == "/livez", path == "/readyz", path == "/writablez",
 		reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
 		return needsNothing
-	case isDataPath(path), path == api.UsagePath, path == api.RestoreRangePath, admin.HandlerAuthorizes(path):
+	case isDataPath(path), path == api.UsagePath, admin.HandlerAuthorizes(path):
 		return needsKeyRights
 	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, api.TokensPath), !reads:
 		return needsAdmin

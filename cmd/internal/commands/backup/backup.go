@@ -38,7 +38,7 @@ from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE
 the backup slows down when client latency rises.
 
   kring backup              all keys at one moment, for 'kring restore'
-  kring export              keys as JSON for other programs; no single moment
+  kring export              keys as JSON for other programs
   kring coordinator backup  members, partition map and tokens; no keys`
 
 const keysBackupExamples = `  kring backup /mnt/backups/kring

@@ -57,7 +57,7 @@ func (a *Admin) backupRoutes(routes exchange.Routes) {
 func HandlerAuthorizes(path string) bool {
 	switch path {
 	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath,
-		api.RestoreProgressPath, api.RestoreChangesPath:
+		api.RestoreProgressPath, api.RestoreChangesPath, api.RestoreRangePath:
 		return true
 	}
 	return false
