@@ -132,4 +132,16 @@ func TestListingsOmitExpiredKeys(t *testing.T) {
 	count, err := cl.CountKeys(t.Context(), client.Range{})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, count)
+
+	present := 0 // A watch follows the log, which reports each expiry later.
+	for change, err := range cl.Watch(t.Context(), client.Range{}, client.WatchOptions{Initial: true}) {
+		require.NoError(t, err)
+		if change.Kind == client.ChangeSynced {
+			break
+		}
+		if change.Kind == client.ChangePut {
+			present++
+		}
+	}
+	require.Equal(t, 5, present)
 }

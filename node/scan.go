@@ -214,6 +214,7 @@ type listingRequest interface {
 	GetMaxBytes() uint32
 	GetSeparator() []byte
 	GetPrefixBytes() uint32
+	GetKeepExpired() bool
 }
 
 func folderRuleOf(req listingRequest) folder.Rule {
@@ -223,10 +224,13 @@ func folderRuleOf(req listingRequest) folder.Rule {
 func rangeOf(ctx context.Context, req listingRequest, nowMillis uint64) store.ScanRange {
 	r := store.ScanRange{
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
-		Keys: maxScanKeys, Bytes: maxScanBytes, Done: ctx.Done(), NowMillis: nowMillis,
+		Keys: maxScanKeys, Bytes: maxScanBytes, Done: ctx.Done(),
 		Separator: req.GetSeparator(), PrefixBytes: folderRuleOf(req).PrefixBytes,
 	}
 	r.Deadline, _ = ctx.Deadline()
+	if !req.GetKeepExpired() {
+		r.NowMillis = nowMillis
+	}
 	if limit := req.GetMaxBytes(); limit > 0 {
 		r.Bytes, r.MaxValue = min(r.Bytes, int(limit)), int(limit)
 	}

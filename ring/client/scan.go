@@ -142,6 +142,7 @@ type scan struct {
 	frozenID    uint64       // see Range.Frozen
 	frozenKeys  [][]byte
 	long        bool          // nodes may buffer keys for its next requests
+	keepExpired bool          // see ScanRequest.keep_expired
 	countOnly   bool          // only count keys
 	count       atomic.Uint64 // keys of the partitions that have answered
 	appliedSeqs []uint64      // not nil: only read the last applied entry of each partition, or of the only one
@@ -593,7 +594,7 @@ func (s *scan) buildListing(last []byte, limit int) *kringv1.ScanRequest_Listing
 	from, to := s.rangeAfter(last)
 	return s.limitToWindow(s.memory.limitToBudget(&kringv1.ScanRequest_Listing{
 		From: from, To: to, Reverse: s.reverse, Values: s.withValues, Limit: uint32(min(limit, int(s.pageLimit))), Count: s.countOnly,
-		Separator: s.folders.Separator, PrefixBytes: uint32(s.folders.PrefixBytes),
+		Separator: s.folders.Separator, PrefixBytes: uint32(s.folders.PrefixBytes), KeepExpired: s.keepExpired,
 	}))
 }
 
@@ -607,7 +608,7 @@ func (s *scan) requestPage(ctx context.Context, src *scanSource, l *kringv1.Scan
 		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
 		TimeoutMillis: timeoutMillis(timeout), WantCommitted: s.startCommitPoints != nil, Positions: s.appliedSeqs != nil,
 		Frozen: s.frozenID, Keys: s.frozenKeys, Partial: true, Separator: l.Separator, PrefixBytes: l.PrefixBytes,
-		MaxBytes: l.MaxBytes, ListingId: src.id,
+		MaxBytes: l.MaxBytes, ListingId: src.id, KeepExpired: l.KeepExpired,
 	}
 	defer s.memory.add(-held)
 	resp, err := src.node.scanWithinWindow(withClientHeader(ctx), req, src.lastPageBytes)

@@ -1000,8 +1000,11 @@ type ScanRequest struct {
 	// A random number that all requests of one long listing share; 0: none. The node may read beyond max_bytes, and answer
 	// the listing's next requests from that state. After an error or a refusal, the sender must choose another number.
 	// Not with count, separator or hashes. Older releases ignore it.
-	ListingId     uint64 `protobuf:"fixed64,20,opt,name=listing_id,json=listingId,proto3" json:"listing_id,omitempty"`
-	Restore       bool   `protobuf:"varint,105,opt,name=restore,proto3" json:"restore,omitempty"` // as in Request
+	ListingId uint64 `protobuf:"fixed64,20,opt,name=listing_id,json=listingId,proto3" json:"listing_id,omitempty"`
+	// Also return the keys that have expired, until the log says so. A renewal from just before the expiry may still be
+	// uncommitted, and a watch that skips renewals would never learn of its key.
+	KeepExpired   bool `protobuf:"varint,21,opt,name=keep_expired,json=keepExpired,proto3" json:"keep_expired,omitempty"`
+	Restore       bool `protobuf:"varint,105,opt,name=restore,proto3" json:"restore,omitempty"` // as in Request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1174,6 +1177,13 @@ func (x *ScanRequest) GetListingId() uint64 {
 		return x.ListingId
 	}
 	return 0
+}
+
+func (x *ScanRequest) GetKeepExpired() bool {
+	if x != nil {
+		return x.KeepExpired
+	}
+	return false
 }
 
 func (x *ScanRequest) GetRestore() bool {
@@ -1821,6 +1831,7 @@ type ScanRequest_Listing struct {
 	Separator     []byte                 `protobuf:"bytes,7,opt,name=separator,proto3" json:"separator,omitempty"`
 	PrefixBytes   uint32                 `protobuf:"varint,8,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
 	MaxBytes      uint32                 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	KeepExpired   bool                   `protobuf:"varint,10,opt,name=keep_expired,json=keepExpired,proto3" json:"keep_expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1916,6 +1927,13 @@ func (x *ScanRequest_Listing) GetMaxBytes() uint32 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *ScanRequest_Listing) GetKeepExpired() bool {
+	if x != nil {
+		return x.KeepExpired
+	}
+	return false
 }
 
 type ScanRequest_Partition struct {
@@ -2362,7 +2380,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xaf\a\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xf5\a\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2388,8 +2406,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fprefix_bytes\x18\x12 \x01(\rR\vprefixBytes\x12\x1b\n" +
 	"\tmax_bytes\x18\x13 \x01(\rR\bmaxBytes\x12\x1d\n" +
 	"\n" +
-	"listing_id\x18\x14 \x01(\x06R\tlistingId\x12\x18\n" +
-	"\arestore\x18i \x01(\bR\arestore\x1a\xe9\x01\n" +
+	"listing_id\x18\x14 \x01(\x06R\tlistingId\x12!\n" +
+	"\fkeep_expired\x18\x15 \x01(\bR\vkeepExpired\x12\x18\n" +
+	"\arestore\x18i \x01(\bR\arestore\x1a\x8c\x02\n" +
 	"\aListing\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x18\n" +
@@ -2399,7 +2418,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1c\n" +
 	"\tseparator\x18\a \x01(\fR\tseparator\x12!\n" +
 	"\fprefix_bytes\x18\b \x01(\rR\vprefixBytes\x12\x1b\n" +
-	"\tmax_bytes\x18\t \x01(\rR\bmaxBytes\x1a1\n" +
+	"\tmax_bytes\x18\t \x01(\rR\bmaxBytes\x12!\n" +
+	"\fkeep_expired\x18\n" +
+	" \x01(\bR\vkeepExpired\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xb8\x04\n" +
