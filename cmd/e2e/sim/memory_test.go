@@ -180,7 +180,7 @@ func (s *sharing) checkPrompt(from *memnet.Host, what string, size int) {
 	}
 }
 
-const charges = "http_body_bytes|http_answer_bytes|read_ahead_bytes"
+const charges = "http_body_bytes|http_answer_bytes|read_ahead_bytes|held_batch_bytes"
 
 // metric returns the sum of the gateway's metrics whose names match.
 func (s *sharing) metric(names string) (sum int) {

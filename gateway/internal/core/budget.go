@@ -52,9 +52,9 @@ func (b *Budget) Release(n int64) { b.Add(-n) }
 // WatcherBytes is what a watcher of REST costs in Core.WatchMemory, with its goroutines and its socket.
 const WatcherBytes = 22 << 10
 
-// KeyWatchBytes returns what a watch for Redis clients costs in Core.WatchMemory. Its goroutines have deeper stacks
-// than those of a watcher, because they run commands, and several layers have a copy of the key.
-func KeyWatchBytes(key string) int { return 32<<10 + 4*len(key) }
+// KeyWatchBytes returns what a watch for Redis clients costs in Core.WatchMemory. That is about twice its memory,
+// so that such watches leave room for the requests of their clients. Several layers have a copy of the key.
+func KeyWatchBytes(key string) int { return 48<<10 + 4*len(key) }
 
 // SmallValueBytes is the size up to which a body, or a value that is being sent, is not counted. With the default MaxInFlight,
 // such values take at most 32 MiB together. Most of them fit into the buffers of a connection, so a slow client does not

@@ -87,6 +87,7 @@ type Core struct {
 	BodyMemory      *MemoryBudget // requests that are arriving or running
 	AnswerMemory    *MemoryBudget // values that are being read or sent, and scripts
 	ReadAheadMemory *MemoryBudget // values that were read before their turn; no request waits for it
+	HeldMemory      *MemoryBudget // what batches hold until their uploads end, which may take any time
 	WatchMemory     *Budget       // watchers, and the keys and prefixes that the gateway watches for Redis clients
 	CostlyPageSlots *Budget       // slots for the costly pages of listings
 	CPUSlots        *Budget       // slots for long computations
@@ -122,6 +123,7 @@ func New(config Config) (*Core, error) {
 		BodyMemory:      newMemory(config.MaxBodyBytes, "bytes for values that it receives"),
 		AnswerMemory:    newMemory(2*config.MaxAnswerBytes, "bytes for values that it sends"),
 		ReadAheadMemory: &MemoryBudget{Budget: newBudget(config.MaxAnswerBytes/2, "bytes that it reads ahead")},
+		HeldMemory:      newMemory(config.MaxAnswerBytes, "bytes for batches whose uploads have not ended"),
 		WatchMemory: NewBudget(admission.NewSlotBudget(cmp.Or(config.MaxWatchStateBytes, defaultWatchStateBytes)),
 			"watchers and awaited keys: use another gateway, or give it more memory"),
 		CostlyPageSlots: newBudget(maxConcurrentCostlyPages, "large pages of listings"),

@@ -30,6 +30,7 @@ func (c *Core) registerMetrics() error {
 		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.BodyMemory),
 		gauge("http_answer_bytes", "Bytes of values over 4 KiB being read or sent.", c.AnswerMemory),
 		gauge("read_ahead_bytes", "Bytes that listings and batches have read ahead.", c.ReadAheadMemory),
+		gauge("held_batch_bytes", "Bytes that batches hold until their uploads end.", c.HeldMemory),
 	} {
 		errs = append(errs, c.Registry.Register(collector))
 	}

@@ -54,6 +54,7 @@ type batch struct {
 
 	lineMemory      core.MemoryCharge // charged to Core.BodyMemory: the lineCost of each line in progress
 	readAheadMemory core.MemoryCharge // charged to Core.ReadAheadMemory: values that wait for the answers of earlier lines
+	heldMemory      core.MemoryCharge // charged to Core.HeldMemory: heldAnswers, and the upload that was read ahead
 	liveness        clientLiveness
 	upload          *upload
 	startedLines    atomic.Uint64
@@ -129,10 +130,12 @@ func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	b.admissionCaller = admission.Caller{Client: x.Caller.Client, Backpressured: true}
 	b.lineMemory = core.MemoryCharge{Memory: srv.core.BodyMemory, Caller: b.admissionCaller}
 	b.readAheadMemory = core.MemoryCharge{Memory: srv.core.ReadAheadMemory, Caller: b.admissionCaller}
+	b.heldMemory = core.MemoryCharge{Memory: srv.core.HeldMemory, Caller: b.admissionCaller}
+	defer b.heldMemory.Close()
 	defer b.lineMemory.Close()
 	defer b.readAheadMemory.Close()
 	x.Memory.Caller, b.pendingAnswers.MaxInlineBytes = b.admissionCaller, streamWriteBytes
-	b.heldAnswers.memory, b.failures.Reserve = &x.Memory, x.Memory.TryAdd
+	b.heldAnswers.memory, b.failures.Reserve = &b.heldMemory, x.Memory.TryAdd
 	x.ObservedPerLine = true
 	return b.serve(r)
 }
@@ -149,7 +152,7 @@ func (b *batch) serve(r *http.Request) error {
 	defer endLines(nil)
 	reading, endReading := context.WithCancelCause(ctx)
 	defer endReading(nil)
-	b.upload, b.liveness = newUpload(r.Body, b.control, &b.exchange.Memory, endReading), newClientLiveness(r)
+	b.upload, b.liveness = newUpload(r.Body, b.control, &b.heldMemory, endReading), newClientLiveness(r)
 	b.lines = newLineReader(b.upload, maxLineBytes(&b.server.core.Limits))
 	header := b.exchange.Header()
 	header["Content-Type"] = []string{ndjson}

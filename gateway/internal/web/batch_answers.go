@@ -18,7 +18,7 @@ const minHeldBytes = 8 << 20
 
 var errBatchTooLarge = kverr.New(kverr.ValueTooLarge,
 	"the answers wait for the end of the upload, and this gateway has no room for more of them: "+
-		"split the batch, send it with quiet=true, or read while you send and set the header "+
+		"split the batch, or read while you send and set the header "+
 		api.DuplexHeader+": true")
 
 // mayAnswer reports whether the answer may begin.
@@ -32,7 +32,7 @@ func (b *batch) mayAnswer() bool { return b.duplex || b.upload.hasEnded() || b.l
 // maxHeldBytes returns how much memory the answers may take before the upload has ended. The rest of the upload may
 // then take as much again.
 func (b *batch) maxHeldBytes() int {
-	return max(int(b.server.core.AnswerMemory.Limit()/8), minHeldBytes)
+	return max(int(b.server.core.HeldMemory.Limit()/4), minHeldBytes)
 }
 
 // appendAnswer takes the answer to the next line.
@@ -72,7 +72,7 @@ func (b *batch) appendAnswer(ctx context.Context, a *batchAnswer) error {
 // holdAnswers moves the pending answers to those that wait. If too many wait, it makes the upload end: it reads the
 // rest into memory, or else it interrupts the batch.
 func (b *batch) holdAnswers(ctx context.Context) {
-	reserve := func(bytes int) error { return b.awaitMemory(ctx, &b.exchange.Memory, bytes) }
+	reserve := func(bytes int) error { return b.awaitMemory(ctx, &b.heldMemory, bytes) }
 	var blocks [][]byte
 	for piece := range b.pendingAnswers.Pieces {
 		blocks = append(blocks, compress(piece))

@@ -11,7 +11,11 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-var errClientLeft = errors.New("the client has left")
+var (
+	errClientLeft    = errors.New("the client has left")
+	errBatchInOutage = kverr.New(kverr.Unavailable,
+		"the cluster fails lines of this batch, and its rest is too large to wait at the gateway: send it again")
+)
 
 // clientLiveness finds out whether the client of a batch still waits. Without it, the lines of a client that has left could wait
 // for the end of an outage, and then replace newer values.
@@ -26,6 +30,7 @@ type clientLiveness struct {
 	linesAtLastProgress uint64    // lines that had ended by then
 	peerClosed          bool      // the end of the client's data has reached the socket
 	sawOutage           bool      // the cluster has failed a line since the last check
+	drainedForOutage    bool      // the gateway has begun to read ahead as far as it can
 	silentSince         time.Time // the start of the present interval of keepAlive
 	couldAnswer         bool      // the result of mayAnswer at the last check
 }
@@ -59,7 +64,11 @@ func (b *batch) checkClient() error {
 	if err := b.keepAlive(); err != nil {
 		return err
 	}
+	if p.sawOutage && !b.mayAnswer() {
+		b.drainDuringOutage()
+	}
 	if p.socket == nil {
+		p.sawOutage = false
 		if p.request.ProtoMajor == 1 && b.upload.endedByDeadline() { // that has ended the context too
 			return nil
 		}
@@ -73,6 +82,7 @@ func (b *batch) checkClient() error {
 		}
 	}
 	if b.isStalled() {
+		b.readAheadForAnswer()
 		b.exchange.Conn.PromiseOK(p.request)
 		if !b.exchange.ProbeWithin(streamWriteTimeout) {
 			return errClientLeft
@@ -82,6 +92,23 @@ func (b *batch) checkClient() error {
 		return errClientLeft
 	}
 	return nil
+}
+
+// drainDuringOutage reads all that the client sends. Probes end at a proxy, which sees the close of its client only
+// once it has forwarded everything before that. If the rest of the batch does not fit, the batch ends.
+func (b *batch) drainDuringOutage() {
+	if b.upload.readAheadFailed.Load() && !b.upload.isDrained() && b.liveness.drainedForOutage {
+		b.upload.discard(errBatchInOutage)
+		return
+	}
+	b.liveness.drainedForOutage = b.upload.readAheadInBackground(b.maxHeldBytes()) || b.liveness.drainedForOutage
+}
+
+// readAheadForAnswer looks for the end of a slow batch's upload, which may long have reached the socket.
+func (b *batch) readAheadForAnswer() {
+	if !b.mayAnswer() && !b.upload.isDrained() && !b.liveness.drainedForOutage {
+		b.upload.readAheadInBackground(b.maxHeldBytes() / 4)
+	}
 }
 
 // isStalled reports whether a probe is due because the lines wait for the cluster. A client's close waits behind the
@@ -99,8 +126,7 @@ func (b *batch) isStalled() bool {
 	return !progressed
 }
 
-// keepAlive prevents that a proxy gives up a slow batch, as nginx does after a minute without an answer. The end of the
-// upload may long have reached the socket, and the answer can begin once the gateway has read it.
+// keepAlive prevents that a proxy gives up a slow batch, as nginx does after a minute without an answer.
 func (b *batch) keepAlive() error {
 	p := &b.liveness
 	if !p.couldAnswer && b.mayAnswer() {
@@ -112,9 +138,7 @@ func (b *batch) keepAlive() error {
 	p.silentSince = p.lastCheck
 	switch {
 	case !p.couldAnswer:
-		if !b.upload.isDrained() {
-			b.upload.readAheadInBackground(b.maxHeldBytes() / 4)
-		}
+		b.readAheadForAnswer()
 		return nil
 	case b.summary:
 		return b.sendSomething()

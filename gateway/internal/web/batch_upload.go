@@ -39,11 +39,12 @@ type upload struct {
 	deadlineSetAt time.Time     // guarded by turn
 	receiving     atomic.Bool   // a read of the body is in progress
 
-	ahead        spool
-	arrived      chan struct{} // says that ahead has grown
-	unread       []byte        // the rest of a block that Read has taken from ahead
-	inBackground atomic.Bool   // readAheadInBackground is running
-	background   sync.WaitGroup
+	ahead           spool
+	arrived         chan struct{} // says that ahead has grown
+	unread          []byte        // the rest of a block that Read has taken from ahead
+	inBackground    atomic.Bool   // readAheadInBackground is running
+	readAheadFailed atomic.Bool   // its last run has ended before the body, for lack of room
+	background      sync.WaitGroup
 
 	consumedBytes atomic.Int64          // bytes that Read has returned
 	end           atomic.Pointer[error] // why the body has no more bytes: io.EOF, errBodyIdle or errBodyCut
@@ -165,19 +166,23 @@ func (u *upload) readAhead(limit int, reserve func(bytes int) error) (err error)
 }
 
 // readAheadInBackground reads ahead until the body ends, limit bytes wait, or the gateway has no memory to spare.
-func (u *upload) readAheadInBackground(limit int) {
+// It reports whether it has begun, which it does not while an earlier call still reads.
+func (u *upload) readAheadInBackground(limit int) bool {
 	if u.inBackground.Swap(true) {
-		return
+		return false
 	}
+	u.readAheadFailed.Store(false)
 	u.background.Go(func() {
 		defer u.inBackground.Store(false)
-		_ = u.readAhead(limit, func(bytes int) error { // after an error, Read continues where it has stopped
+		err := u.readAhead(limit, func(bytes int) error {
 			if u.ahead.memory.TryAdd(bytes) {
 				return nil
 			}
 			return core.ErrNoMemory
 		})
+		u.readAheadFailed.Store(err != nil) // Read continues where it has stopped
 	})
+	return true
 }
 
 // wait returns when nothing reads in the background. The upload must have ended.

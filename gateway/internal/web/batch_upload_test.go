@@ -226,7 +226,7 @@ func TestABatchNeedsRoomForItsAnswersOrForItsRest(t *testing.T) {
 	require.EqualValues(t, len(answers), last.Line)
 	require.Contains(t, last.Error, "split the batch")
 	require.Empty(t, h.twin.value("last"))
-	await.Until(t, "nothing is held", func() bool { return h.server.core.AnswerMemory.Used() == 0 })
+	await.Until(t, "nothing is held", func() bool { return h.server.core.HeldMemory.Used() == 0 })
 
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+h.address+api.BatchPath,
 		strings.NewReader(both))
@@ -278,4 +278,55 @@ func TestProbesPassProxies(t *testing.T) {
 		require.JSONEq(t, `{"lines":1,"failed":0}`, string(text))
 		require.Greater(t, probed.Load(), before)
 	})
+}
+
+// TestABatchEndsWithItsClientBehindAProxy leaves during an outage, while much of the upload waits on the way.
+func TestABatchEndsWithItsClientBehindAProxy(t *testing.T) {
+	slowtest.Mark(t)
+	line := `{"key":"k","value":"` + strings.Repeat("v", 400) + `"}` + "\n"
+	for _, p := range []proxy.Proxy{proxy.Caddy, proxy.Traefik, proxy.HAProxy} {
+		t.Run(p.Name, func(t *testing.T) {
+			t.Parallel()
+			cluster := &stalled{open: make(chan struct{})}
+			h := start(t, func(s *settings) { cluster.Backend, s.Client = s.Client, cluster })
+			target := p.Start(t, h.address) + api.BatchPath + "?quiet=true&timeout=1s"
+			ctx, leave := context.WithCancel(t.Context())
+			var posting sync.WaitGroup
+			posting.Go(func() {
+				_, err := postWithGo(ctx, target, strings.NewReader(strings.Repeat(line, 200_000)))
+				assert.Error(t, err)
+			})
+			await.Until(t, "a line to wait", func() bool { return cluster.waiting.Load() > 0 })
+			leave()
+			posting.Wait()
+			await.Until(t, "the batch to end", func() bool { return h.server.core.RequestSlots.Used() == 0 })
+		})
+	}
+}
+
+func TestAnOutageEndsABatchWhoseRestDoesNotFit(t *testing.T) {
+	slowtest.Mark(t)
+	cluster := &stalled{open: make(chan struct{})}
+	h := start(t, func(s *settings) { cluster.Backend, s.Client, s.MaxAnswerBytes = s.Client, cluster, 16<<20 })
+	line := `{"key":"k","value":"` + randomText(40_000) + `"}` + "\n"
+	text, err := h.sendThenRead("?timeout=200ms", strings.Repeat(line, 1000))
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	last := lastLineOf(t, string(text))
+	require.Contains(t, last["error"], "its rest is too large")
+	require.Equal(t, true, last["retryable"])
+}
+
+// TestPausingBatchesLeaveMemoryForOtherAnswers has more batches than their budget can hold.
+func TestPausingBatchesLeaveMemoryForOtherAnswers(t *testing.T) {
+	h := start(t, func(s *settings) { s.MaxAnswerBytes = 4 << 20 })
+	h.do(http.MethodPut, "/v1/kv/large", []byte(randomText(1<<20)))
+	gets := strings.Repeat(`{"op":"get","key":"large"}`+"\n", 3)
+	for range 4 {
+		c := h.dial()
+		defer c.Close()
+		_, err := fmt.Fprintf(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n\r\n%s", gets)
+		require.NoError(t, err)
+	}
+	await.Until(t, "the batches hold all they may", func() bool { return h.server.core.HeldMemory.Used() > 5<<20 })
+	require.Len(t, h.do(http.MethodGet, "/v1/kv/large?timeout=50s", nil).body, 1<<20)
 }
