@@ -53,7 +53,7 @@ func (c *listingCheck) addRecord(line int, keys []byte, isNonFinalPart bool) err
 
 // addSummary checks the last line of a listing against the lines before it.
 func (c *listingCheck) addSummary(line int, keys []byte) error {
-	if string(keys) == "0" { // all of an export without keys
+	if keys == nil || string(keys) == "0" { // the marks were removed, or this is all of an export without keys
 		return nil
 	}
 	if before := strconv.FormatUint(c.records, 10); before != string(keys) {

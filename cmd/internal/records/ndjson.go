@@ -179,7 +179,15 @@ const permanentEnd = `,"ttl":"` + api.NoTTL + "\"}\n"
 // isPermanentKey reports whether the line describes a stored key that never expires. Exports and listings give each key
 // its size, and omit expires. A line that a user has written gets the default TTL of its prefix, as a put does.
 func (o *parsedLine) isPermanentKey() bool {
-	return o.fields[fieldBytes] != nil && o.fields[fieldExpires] == nil && o.fields[fieldTTL] == nil
+	f := &o.fields
+	return f[fieldBytes] != nil && f[fieldExpires] == nil && f[fieldTTL] == nil && !o.isWithdrawal()
+}
+
+// isWithdrawal reports whether an export has written the line, because a key was deleted after it had been listed.
+func (o *parsedLine) isWithdrawal() bool {
+	f := &o.fields
+	return string(f[fieldOp]) == `"delete"` && string(f[fieldBytes]) == "0" && f[fieldVersion] == nil &&
+		f[fieldIfVersion] == nil && f[fieldValue] == nil
 }
 
 func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
@@ -244,8 +252,8 @@ func (n *ndjsonReader) check(o *parsedLine) error {
 		return cmp.Or(n.listing.addSummary(n.line, f[fieldKeys]), errSummary)
 	case f[fieldError] != nil:
 		return n.errorf("says that this listing is not complete (%s): make it again, for example with kring export", displayText(string(f[fieldError])))
-	case op == `"delete"` && n.listing.isOpen() && f[fieldIfVersion] == nil && f[fieldVersion] == nil:
-		return nil // the export has listed a key that was deleted before its moment
+	case o.isWithdrawal():
+		return nil
 	case op != "" && op != `"put"` && op != `""`, f[fieldIfVersion] != nil, string(f[fieldIfAbsent]) == "true", string(f[fieldIfExists]) == "true":
 		return n.errorf("has an op or a condition: import only stores values; send such lines to POST %s", api.BatchPath)
 	case exportFields[string(o.unknownField)] != "":

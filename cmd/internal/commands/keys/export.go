@@ -2,15 +2,19 @@ package keys
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/records/exporter"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const exportHelp = `Write all keys that begin with PREFIX, or all keys, with their values: one JSON object
@@ -21,8 +25,9 @@ The export has the keys of one moment at its end, with whole transactions. If no
 continues. Its first line has the field "keys":0, and its last line has their number there, so kring import refuses
 an export that has failed. An export without keys consists of the line of --summary.
 
-With --file, the file appears once it is complete, and only you can read it. Standard output, pipes and devices get
-the keys as they arrive. A key that changes meanwhile gets another line at the end, with "op":"delete" if it is gone.`
+With --file, the file appears once it is complete, and only you can read it. A pipe, a device or the end of another
+file gets the keys as they arrive. There, a key that changes meanwhile gets another line at the end, with "op":"delete"
+if it is gone.`
 
 const exportExamples = `  kring export --file all.ndjson
   kring export users/ --file users.ndjson
@@ -46,8 +51,10 @@ func newExport() *cobra.Command {
 					// Any file besides these two is the temporary one that will replace the path.
 					if replacement, ok := w.(*os.File); ok && w != stdout && replacement.Name() != file {
 						err = e.Save(ctx, replacement)
+					} else if redirected, ok := openRedirection(w, cmd.ErrOrStderr()); ok {
+						err = errors.Join(e.Save(ctx, redirected), redirected.reader.Close())
 					} else {
-						err = e.Stream(ctx, w)
+						return streamExport(ctx, &e, w, p)
 					}
 					p.finish(err)
 					return err
@@ -63,4 +70,47 @@ func newExport() *cobra.Command {
 	cmd.Flags().StringVarP(&file, "file", "f", "", "write to this file, pipe or device; -: standard output")
 	cmd.Flags().BoolVar(&summary, "summary", false, "end with a line that has only the number of keys")
 	return cmd
+}
+
+// streamExport writes an export that cannot be corrected in place, and says so if that has mattered.
+func streamExport(ctx context.Context, e *exporter.Export, w io.Writer, p *keyProgress) error {
+	corrected, err := e.Stream(ctx, w)
+	p.finish(err)
+	if err == nil && corrected > 0 {
+		p.Println(fmt.Sprintf("the last lines are those of %s that changed during the export, and replace earlier "+
+			"ones: --file writes each key once", wording.Plural(corrected, "key")))
+	}
+	return err
+}
+
+// redirection is a file that the shell has opened only for writing, as in kring export > FILE.
+type redirection struct {
+	*os.File
+	reader *os.File
+}
+
+// ReadAt implements io.ReaderAt.
+func (r redirection) ReadAt(p []byte, offset int64) (int, error) { return r.reader.ReadAt(p, offset) }
+
+// openRedirection returns w if it is an empty regular file that only the export writes, and that it may read. The
+// caller closes the reader.
+func openRedirection(w, stderr io.Writer) (_ redirection, ok bool) {
+	f, ok := w.(*os.File)
+	if !ok {
+		return redirection{}, false
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() > 0 {
+		return redirection{}, false
+	}
+	if messages, ok := stderr.(*os.File); ok {
+		if other, err := messages.Stat(); err == nil && os.SameFile(info, other) {
+			return redirection{}, false
+		}
+	}
+	if flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0); err != nil || flags&unix.O_APPEND != 0 {
+		return redirection{}, false
+	}
+	reader, err := os.Open(fmt.Sprint("/dev/fd/", f.Fd())) // Linux opens the file anew; macOS refuses
+	return redirection{File: f, reader: reader}, err == nil
 }

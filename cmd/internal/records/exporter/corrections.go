@@ -15,8 +15,7 @@ type correction struct {
 }
 
 // forEachCorrection joins the listed keys with the changes, both of which are in byte order.
-func forEachCorrection(listed *keyIndex, changes *changeSet, take func(*correction) error) error {
-	readLine := listed.reader()
+func forEachCorrection(readLine func() (listedLine, error), changes *changeSet, take func(*correction) error) error {
 	line, err := readLine()
 	if err != nil {
 		return err
@@ -78,8 +77,8 @@ func (c *correction) writeText(out *output, changes *changeSet) (length int64, e
 func (c *correction) addedKeys() int64 { return count(len(c.pieces) > 0) - count(c.wasListed) }
 
 // appendCorrections writes a line for each changed key after the listing.
-func appendCorrections(out *output, changes *changeSet) error {
-	return forEachCorrection(&out.listed, changes, func(c *correction) error {
+func appendCorrections(out *output, listed *keyIndex, changes *changeSet) error {
+	write := func(c *correction) error {
 		if len(c.pieces) == 0 && !c.wasListed {
 			return nil
 		}
@@ -91,6 +90,15 @@ func appendCorrections(out *output, changes *changeSet) error {
 		length, err := c.writeText(out, changes)
 		out.onProgress(c.addedKeys(), length)
 		return err
+	}
+	switch {
+	case listed.lost == nil:
+		return forEachCorrection(listed.reader(), changes, write)
+	case changes.lostLogs: // only the names could show which keys are gone
+		return listed.lost
+	}
+	return changes.drain(func(key []byte, pieces []keyState) error { // any changed key may have been listed
+		return write(&correction{key: key, pieces: pieces, wasListed: true})
 	})
 }
 
@@ -98,19 +106,28 @@ func appendCorrections(out *output, changes *changeSet) error {
 type File interface {
 	io.WriteSeeker
 	io.ReaderAt
+	io.WriterAt
 	Truncate(size int64) error
 }
 
-// mergeCorrections replaces the lines of the changed keys in a file. It writes the corrected text behind the listing,
-// and then moves it to the beginning, so it needs no space on another disk.
+// mergeCorrections replaces the lines of the changed keys in a file. It first moves the listing towards the end, by
+// as much as the text can grow. So the corrected text never overtakes it, and the disk needs no room for a second copy.
 func mergeCorrections(f File, out *output, changes *changeSet) error {
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	listing, listingEnd := bufio.NewReaderSize(out.marks.unmarked(f), writeBufferBytes), out.marks.written
+	old, gap := *out.marks, changes.lines.Len()+int64(len(firstLineMark))
+	if err := moveBy(f, old.written, gap); err != nil {
+		return err
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	moved := io.NewSectionReader(f, gap, old.written)
+	listing := bufio.NewReaderSize(old.unmarked(moved), writeBufferBytes)
 	*out.marks = markingWriter{to: f}
 	var read int64
-	err := forEachCorrection(&out.listed, changes, func(c *correction) error {
+	err := forEachCorrection(lineReader(old.unmarked(moved)), changes, func(c *correction) error {
 		if err := copyBytes(out.Writer, listing, c.offset-read); err != nil {
 			return err
 		}
@@ -126,28 +143,29 @@ func mergeCorrections(f File, out *output, changes *changeSet) error {
 	if err != nil {
 		return err
 	}
-	if err := copyBytes(out.Writer, listing, out.listed.listingBytes-read); err != nil {
+	if _, err := listing.WriteTo(out.Writer); err != nil {
 		return err
 	}
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	return moveToStart(f, listingEnd, out.marks.written)
+	return f.Truncate(out.marks.written)
 }
 
-// moveToStart makes a range of a file its whole content, and leaves the file's position at the new end.
-func moveToStart(f File, offset, length int64) error {
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
+// moveBy copies the first length bytes of a file to the offset gap. The two ranges may overlap.
+func moveBy(f File, length, gap int64) error {
+	buffer := make([]byte, writeBufferBytes)
+	for end := length; end > 0; {
+		piece := buffer[:min(end, writeBufferBytes)]
+		end -= int64(len(piece))
+		if _, err := f.ReadAt(piece, end); err != nil {
+			return err
+		}
+		if _, err := f.WriteAt(piece, end+gap); err != nil {
+			return err
+		}
 	}
-	to := bufio.NewWriterSize(f, writeBufferBytes)
-	if err := copyBytes(to, io.NewSectionReader(f, offset, length), length); err != nil {
-		return err
-	}
-	if err := to.Flush(); err != nil {
-		return err
-	}
-	return f.Truncate(length)
+	return nil
 }
 
 // copyBytes is io.CopyN through the writer's own buffer. io.CopyN may bypass that buffer, and allocate another one.

@@ -7,7 +7,8 @@
 //  3. It takes a cut, which is later than every listed key, and reads the logs up to it.
 //  4. It corrects the keys that the logs have changed (corrections.go).
 //
-// Only the changes and the names of the listed keys wait in temporary files, so a pipe gets the keys as they arrive.
+// Only the changes wait in temporary files, and for a pipe the names of the listed keys. So a pipe gets the keys as
+// they arrive.
 package exporter
 
 import (
@@ -32,30 +33,37 @@ type Export struct {
 	OnProgress func(keys, bytes int64)
 }
 
-// Stream writes the export to w. The corrections follow the listing, so the last line of a key counts.
-func (e *Export) Stream(ctx context.Context, w io.Writer) error {
-	return e.run(ctx, w, appendCorrections)
+// Stream writes the export to w. The corrections follow the listing, so the last line of a key counts. It returns the
+// number of corrected keys.
+func (e *Export) Stream(ctx context.Context, w io.Writer) (corrected int64, err error) {
+	listed := new(keyIndex)
+	err = e.run(ctx, &output{marks: &markingWriter{to: w}, onListed: listed.add}, func(o *output, c *changeSet) error {
+		before := o.records
+		defer func() { corrected = o.records - before }()
+		return appendCorrections(o, listed, c)
+	})
+	return corrected, errors.Join(err, listed.close())
 }
 
 // Save writes the export into an empty file, with each key once and in byte order.
 func (e *Export) Save(ctx context.Context, f File) error {
-	return e.run(ctx, f, func(o *output, c *changeSet) error { return mergeCorrections(f, o, c) })
+	out := &output{marks: &markingWriter{to: f}}
+	return e.run(ctx, out, func(o *output, c *changeSet) error { return mergeCorrections(f, o, c) })
 }
 
 // output is the text of an export while it is written.
 type output struct {
 	*bufio.Writer
-	marks      *markingWriter // below the buffer
-	listed     keyIndex
-	records    int64 // lines with a key, without the non-final parts of collections
+	marks      *markingWriter                      // below the buffer
+	records    int64                               // lines with a key, without the non-final parts of collections
+	onListed   func(line []byte, final bool) error // may be nil
 	onProgress func(keys, bytes int64)
 }
 
-func (e *Export) run(ctx context.Context, w io.Writer, correct func(*output, *changeSet) error) (err error) {
-	out := &output{marks: &markingWriter{to: w}, onProgress: e.OnProgress}
-	out.Writer = bufio.NewWriterSize(out.marks, writeBufferBytes)
+func (e *Export) run(ctx context.Context, out *output, correct func(*output, *changeSet) error) (err error) {
+	out.Writer, out.onProgress = bufio.NewWriterSize(out.marks, writeBufferBytes), e.OnProgress
 	changes := new(changeSet)
-	defer func() { err = errors.Join(err, out.listed.close(), changes.close()) }()
+	defer func() { err = errors.Join(err, changes.close()) }()
 	if err := e.copyMoment(ctx, out, changes); err != nil {
 		if out.Flush() == nil {
 			_ = out.marks.fail() // An import also misses the mark of the last line, and err says more.
@@ -94,8 +102,10 @@ func (e *Export) copyMoment(ctx context.Context, out *output, changes *changeSet
 // addListed writes a line of the listing.
 func (o *output) addListed(line []byte) error {
 	final := !rest.IsNonFinalPart(line)
-	if err := o.listed.add(line, final); err != nil {
-		return err
+	if o.onListed != nil {
+		if err := o.onListed(line, final); err != nil {
+			return err
+		}
 	}
 	o.records += count(final)
 	o.onProgress(count(final), int64(len(line)))

@@ -2,6 +2,7 @@ package exporter
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -166,7 +168,7 @@ func (m *model) export(toFile bool) (text string, keys int, _ error) {
 	if toFile {
 		err = e.Save(m.t.Context(), f)
 	} else {
-		err = e.Stream(m.t.Context(), f)
+		_, err = e.Stream(m.t.Context(), f)
 	}
 	require.NoError(m.t, f.Close())
 	written, readErr := os.ReadFile(f.Name())
@@ -245,6 +247,80 @@ func TestNoBeginningOfAnExportIsImported(t *testing.T) {
 	for _, whole := range []string{text + text, strings.Join(lines[2:], ""), strings.Join(lines[1:3], "")} {
 		_, _, err = importText(t, whole)
 		require.NoError(t, err, "joined exports and selected lines are no failures")
+	}
+}
+
+func TestExportWithoutItsMarksIsImported(t *testing.T) {
+	var deletions int
+	for seed := range uint64(10) {
+		m := newModel(t, seed, 40)
+		m.changeOdds = 1
+		text, _, err := m.export(false)
+		require.NoError(t, err)
+		deletions += strings.Count(text, `"op":"delete"`)
+		got, _, err := importText(t, regexp.MustCompile(`,"keys":\d+`).ReplaceAllString(text, "")+`{"complete":true}`)
+		require.NoError(t, err)
+		require.Equal(t, m.atCut, got)
+	}
+	require.Positive(t, deletions)
+}
+
+// boundedFile is a file on a disk with room for limit bytes.
+type boundedFile struct {
+	*os.File
+	limit int64
+}
+
+func (f boundedFile) Truncate(size int64) error {
+	if info, err := f.Stat(); err != nil || info.Size() > f.limit {
+		return cmp.Or(err, errors.New("the disk is full"))
+	}
+	return f.File.Truncate(size)
+}
+
+// TestLargeExportNeedsNoOtherSpace has more names of keys than stay in memory, and changes two keys.
+func TestLargeExportNeedsNoOtherSpace(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "export"))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, file.Close()) }()
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	const keys = 9000
+	name := func(n int) string { return fmt.Sprintf("p/%04d%01000d", n, 0) }
+	var listing bytes.Buffer
+	want := map[string]string{"p/0000": "new"}
+	for n := range keys {
+		require.NoError(t, writeLine(&listing, []byte(name(n)), []byte("old"), nil))
+		want[name(n)] = "old"
+	}
+	delete(want, name(keys/2))
+	m := newModel(t, 1, 0)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != api.KeysPath {
+			m.ServeHTTP(w, r)
+			return
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.logs[0] = append(m.logs[0], &kringv1.BackupRecord{Key: []byte("p/0000"), Value: []byte("new")},
+			&kringv1.BackupRecord{Key: []byte(name(keys / 2)), Kind: kringv1.BackupRecord_KIND_DELETED})
+		_, _ = fmt.Fprintf(w, "%s{\"complete\":true}\n", &listing) // the export sees it
+	}))
+	defer server.Close()
+	client, err := rest.NewWithOptions([]string{server.URL}, rest.Options{})
+	require.NoError(t, err)
+	e := Export{Client: client, Timeout: time.Minute, OnProgress: func(_, _ int64) {}}
+
+	var piped strings.Builder
+	corrected, err := e.Stream(t.Context(), &piped)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, corrected)
+	require.NoError(t, e.Save(t.Context(), boundedFile{File: file, limit: int64(listing.Len()) + 1000}))
+	saved, err := os.ReadFile(file.Name())
+	require.NoError(t, err)
+	for _, text := range []string{piped.String(), string(saved)} {
+		got, _, err := importText(t, text)
+		require.NoError(t, err)
+		require.True(t, maps.Equal(want, got))
 	}
 }
 

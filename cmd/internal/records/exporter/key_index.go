@@ -18,16 +18,16 @@ import (
 //
 //	length of the line * 2 + whether it is final, shared bytes, length of the rest, the rest
 type keyIndex struct {
-	entries      spill.Buffer
-	listingBytes int64
-	lastMember   []byte
-	scratch      []byte
+	entries    spill.Buffer
+	lost       error // why the entries could not be stored; only an export that cannot do without them fails
+	lastMember []byte
+	scratch    []byte
 }
 
 // add records a line. final is false for the parts of a collection before its last one.
 func (x *keyIndex) add(line []byte, final bool) error {
 	member, err := keyMember(line)
-	if err != nil {
+	if err != nil || x.lost != nil {
 		return err
 	}
 	shared := 0
@@ -38,14 +38,13 @@ func (x *keyIndex) add(line []byte, final bool) error {
 	entry = binary.AppendUvarint(binary.AppendUvarint(entry, uint64(shared)), uint64(len(member)-shared))
 	x.scratch = append(entry, member[shared:]...)
 	x.lastMember = append(x.lastMember[:shared], member[shared:]...)
-	x.listingBytes += int64(len(line))
-	_, err = x.entries.Write(x.scratch)
-	return err
+	_, x.lost = x.entries.Write(x.scratch)
+	return nil
 }
 
 func (x *keyIndex) close() error { return x.entries.Close() }
 
-// listedLine is an entry of a keyIndex.
+// listedLine describes a line of the listing.
 type listedLine struct {
 	key    []byte // valid until the next entry is read; nil: the listing has ended
 	length int64
@@ -72,6 +71,26 @@ func (x *keyIndex) reader() func() (listedLine, error) {
 		}
 		key, err := decodeKeyMember(member)
 		return listedLine{key: key, length: int64(size / 2), final: size%2 == 1}, err
+	}
+}
+
+// lineReader is keyIndex.reader for a listing whose text is at hand.
+func lineReader(listing io.Reader) func() (listedLine, error) {
+	lines := bufio.NewReaderSize(listing, writeBufferBytes)
+	return func() (listedLine, error) {
+		line, err := lines.ReadBytes('\n')
+		if errors.Is(err, io.EOF) && len(line) == 0 {
+			return listedLine{}, nil
+		}
+		if err != nil {
+			return listedLine{}, err
+		}
+		member, err := keyMember(line)
+		if err != nil {
+			return listedLine{}, err
+		}
+		key, err := decodeKeyMember(member)
+		return listedLine{key: key, length: int64(len(line)), final: !rest.IsNonFinalPart(line)}, err
 	}
 }
 

@@ -37,9 +37,9 @@ func writeLine(w io.Writer, key, value []byte, a *kringv1.Attributes) error {
 	return finishLine(w, text)
 }
 
-// writeDeletion writes the line that withdraws a listed key.
+// writeDeletion writes the line that withdraws a listed key. Its size tells an import that it is an export's line.
 func writeDeletion(w io.Writer, key []byte) error {
-	return finishLine(w, append(records.AppendKey([]byte{'{'}, key), `,"op":"delete"`...))
+	return finishLine(w, append(records.AppendKey([]byte{'{'}, key), `,"bytes":0,"op":"delete"`...))
 }
 
 func finishLine(w io.Writer, text []byte) error {
