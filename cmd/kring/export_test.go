@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -94,6 +95,53 @@ func TestExportIsOneMoment(t *testing.T) {
 	t.Run("a transaction while the reader pauses", s.exportBesideTransaction)
 	t.Run("collections that keep changing", s.exportBesideWriter)
 	t.Run("a token sees only its prefix", s.readOtherPrefix)
+	t.Run("a token sees a renamed collection only while it has its prefix", s.readRenamedCollection)
+}
+
+// readRenamedCollection reads the logs in ranges that end while a list belongs to another prefix.
+func (s *shop) readRenamedCollection(t *testing.T) {
+	options, err := rest.ReadOptions("", s.tokenFile)
+	require.NoError(t, err)
+	limited, err := rest.NewWithOptions([]string{s.address}, options)
+	require.NoError(t, err)
+	defer limited.Close()
+	ctx, own := t.Context(), limited.ExportClient(time.Minute, []byte("shop/"))
+	var cuts []*kringv1.BackupPositions
+	cut := func(changes ...redis.Cmder) {
+		for _, change := range changes {
+			require.NoError(t, change.Err())
+		}
+		at, err := own.Positions(ctx, false)
+		require.NoError(t, err)
+		cuts = append(cuts, at)
+	}
+	// read returns the changes after each of these cuts, up to the next one, from one request for each partition.
+	read := func(steps ...int) (text string) {
+		for i := range cuts[0].GetPartitions() {
+			req := &kringv1.ReadLogsRequest{ClusterId: cuts[0].GetClusterId()}
+			for _, step := range steps {
+				since, until := cuts[step].GetPartitions()[i].GetSeq(), cuts[step+1].GetPartitions()[i].GetSeq()
+				r := &kringv1.LogRange{Partition: uint32(i), Since: since, Until: until, MarkSeq: since}
+				req.Ranges = append(req.Ranges, r)
+			}
+			logs, err := own.ReadLogs(ctx, req)
+			require.NoError(t, err)
+			for _, page := range logs.GetPages() {
+				text += string(page.GetRecords())
+			}
+		}
+		return text
+	}
+	const middle = shopJobs / 2
+	cut()
+	cut(s.port.LSet(ctx, "secret/jobs", middle, "<before>"))
+	cut(s.port.LSet(ctx, "secret/jobs", middle, ""), s.port.Rename(ctx, "secret/jobs", "shop/jobs"))
+	cut(s.port.LSet(ctx, "shop/jobs", middle, "<during>"))
+	require.False(t, strings.Contains(read(0), "<before>"))
+	require.True(t, strings.Contains(read(2), "<during>"))
+	cut(s.port.Rename(ctx, "shop/jobs", "secret/jobs"))
+	cut(s.port.LSet(ctx, "secret/jobs", middle, "<after>"))
+	require.False(t, strings.Contains(read(1, 4), "<after>"))
 }
 
 func (s *shop) exportBesideTransaction(t *testing.T) {
@@ -107,6 +155,7 @@ func (s *shop) exportBesideTransaction(t *testing.T) {
 	var errs bytes.Buffer
 	args := []string{"export", "shop/", "--addr", s.address, "--token-file", s.tokenFile}
 	require.Equal(t, exit.OK, run(args, nil, out, &errs), errs.String())
+	require.Contains(t, errs.String(), "keys that changed during the export")
 	const equal = "are equal: 5 keys"
 	s.ok("", "default-ttl", "set", "copy/", "1h")
 	s.ok(out.String(), "import", "-", "--prefix", "copy/")
@@ -139,6 +188,16 @@ func (s *shop) exportBesideWriter(t *testing.T) {
 		return err
 	})
 	file := filepath.Join(t.TempDir(), "shop.ndjson")
+	if runtime.GOOS == "linux" {
+		stdout, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o600) // as a shell does for >
+		require.NoError(t, err)
+		var errs bytes.Buffer
+		require.Equal(t, exit.OK, run([]string{"export", "shop/", "--addr", s.address}, nil, stdout, &errs), &errs)
+		require.NoError(t, stdout.Close())
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Equal(t, 1, bytes.Count(text, []byte(`{"key":"shop/count"`)), "a redirection has each key once")
+	}
 	for round, args := range [][]string{{"shop/", "--token-file", s.tokenFile}, {"shop/"}, {}} {
 		s.ok("", append([]string{"export", "--file", file}, args...)...)
 		copied := fmt.Sprint(round, "/")

@@ -31,7 +31,13 @@ type prefixScope struct {
 	client *core.Client
 	cuts   *rate.Limiter
 
-	treeInScope map[tree.Name]bool // the anchors that this request has read
+	storedOwners map[tree.Name]treeOwner // from the anchors that this request has read
+}
+
+// treeOwner is what an anchor says about its tree. RENAME can move a tree into the scope or out of it.
+type treeOwner struct {
+	inScope bool
+	since   uint64 // the anchor's version, which is the entry of the log that has written it
 }
 
 // exportableRoute is the route of a call that backups and exports share. A backup never gets the answer of an export,
@@ -53,7 +59,9 @@ func exportableRoute[T any, Request interface {
 		if len(prefix) == 0 {
 			return backup(x, r)
 		}
-		scope := &prefixScope{prefix: prefix, client: a.core.Client, cuts: cuts, treeInScope: map[tree.Name]bool{}}
+		scope := &prefixScope{
+			prefix: prefix, client: a.core.Client, cuts: cuts, storedOwners: map[tree.Name]treeOwner{},
+		}
 		authorize := func(h *access.Holder, _ Request) error { return h.List(prefix, nil, nil) }
 		call := func(b client.Backups, ctx context.Context, req Request) (Response, error) {
 			return forExport(scope, ctx, b, req)
@@ -84,9 +92,9 @@ func (s *prefixScope) readLogs(
 		if err := all.UnmarshalVT(page.GetRecords()); err != nil {
 			return nil, err
 		}
-		s.recordAnchors(all.GetRecords())
+		owners := s.changedOwners(all.GetRecords())
 		for _, r := range all.GetRecords() {
-			visible, err := s.includes(ctx, r.GetKey())
+			visible, err := s.includes(ctx, r.GetKey(), page.GetSeq(), owners)
 			if err != nil {
 				return nil, err
 			}
@@ -109,7 +117,7 @@ func (s *prefixScope) readPage(
 	if req.GetLog() || !isTreeKey {
 		return nil, kverr.New(kverr.Forbidden, "an export reads only the pages of collections with this call")
 	}
-	if visible, err := s.includesTree(ctx, name); !visible {
+	if owner, err := s.storedOwner(ctx, name); !owner.inScope {
 		return new(kringv1.ReadPageResponse), err
 	}
 	resp, err := b.ReadPage(ctx, req)
@@ -131,26 +139,31 @@ func (s *prefixScope) readPage(
 	}, err
 }
 
-// recordAnchors takes the owners of trees from their changes, because the trees may have been deleted since.
-func (s *prefixScope) recordAnchors(changes []*kringv1.BackupRecord) {
+// changedOwners returns the owners that trees had after these changes, because they may have been deleted since.
+func (s *prefixScope) changedOwners(changes []*kringv1.BackupRecord) map[tree.Name]treeOwner {
+	owners := map[tree.Name]treeOwner{}
 	for _, r := range changes {
 		if tree.HiddenPrefixOf(r.GetKey()) == "" {
 			continue
 		}
 		name, number, ok := tree.ParseKey(string(r.GetKey()))
 		if ok && number == 0 {
-			s.recordAnchor(name, r.GetValue())
+			owners[name] = treeOwner{inScope: s.includesOwner(r.GetValue())}
 		}
 	}
+	return owners
 }
 
-func (s *prefixScope) recordAnchor(name tree.Name, value []byte) {
+// includesOwner reports whether the value of an anchor names a key in the scope. A deleted tree is in no scope.
+func (s *prefixScope) includesOwner(value []byte) bool {
 	anchor, ok := tree.ParseAnchor(string(value))
-	s.treeInScope[name] = ok && bytes.HasPrefix([]byte(anchor.Key), s.prefix)
+	return ok && bytes.HasPrefix([]byte(anchor.Key), s.prefix)
 }
 
-// includes reports whether a stored key is in the scope.
-func (s *prefixScope) includes(ctx context.Context, key []byte) (bool, error) {
+// includes reports whether a stored key was in the scope after the changes of a page of its log, which ends at seq.
+func (s *prefixScope) includes(
+	ctx context.Context, key []byte, seq uint64, changedOwners map[tree.Name]treeOwner,
+) (bool, error) {
 	if tree.HiddenPrefixOf(key) == "" {
 		return bytes.HasPrefix(key, s.prefix), nil
 	}
@@ -158,18 +171,22 @@ func (s *prefixScope) includes(ctx context.Context, key []byte) (bool, error) {
 	if !ok {
 		return false, nil
 	}
-	return s.includesTree(ctx, name)
+	if owner, changed := changedOwners[name]; changed {
+		return owner.inScope, nil
+	}
+	owner, err := s.storedOwner(ctx, name)
+	return owner.inScope && owner.since <= seq, err
 }
 
-// includesTree reports whether the anchor of a tree names a key in the scope. A deleted tree is in no scope.
-func (s *prefixScope) includesTree(ctx context.Context, name tree.Name) (bool, error) {
-	if visible, known := s.treeInScope[name]; known {
-		return visible, nil
+// storedOwner returns the owner that a tree has now.
+func (s *prefixScope) storedOwner(ctx context.Context, name tree.Name) (treeOwner, error) {
+	if owner, known := s.storedOwners[name]; known {
+		return owner, nil
 	}
 	stored, err := s.client.Get(ctx, []byte(name.AnchorKey()))
 	if err != nil && kverr.CodeOf(err) != kverr.NotFound {
-		return false, err
+		return treeOwner{}, err
 	}
-	s.recordAnchor(name, stored.Value)
-	return s.treeInScope[name], nil
+	s.storedOwners[name] = treeOwner{inScope: s.includesOwner(stored.Value), since: stored.Version}
+	return s.storedOwners[name], nil
 }
