@@ -26,7 +26,8 @@ type tableReader struct {
 	namedColumns, width int      // width ends with the last column that has a name
 	quotedHeader        bool
 	hasRecords          bool
-	afterGap            bool // a blank row separates the current row from the last record
+	afterGap            bool // a blank row is above the current row
+	hasAdjacentRows     bool // some record is not below a blank row; in double-spaced files, gaps mean nothing
 }
 
 // openTable finds out how the table is written, and reads up to its header.
@@ -201,13 +202,13 @@ func (t *tableReader) next() (Record, error) {
 			}
 		}
 		if filled == 0 {
-			t.afterGap = t.hasRecords
+			t.afterGap = true
 			continue
 		}
 		if err := t.checkRow(filled); err != nil {
 			return Record{}, err
 		}
-		t.hasRecords, t.afterGap = true, false
+		t.hasRecords, t.hasAdjacentRows, t.afterGap = true, t.hasAdjacentRows || !t.afterGap, false
 		return t.record()
 	}
 }

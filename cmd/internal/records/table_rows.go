@@ -58,7 +58,7 @@ func (t *tableReader) describeLayoutRow(filled int) string {
 		return "is a footer, " + displayText(string(text)) + ": remove it (psql omits it with --csv); " + quotingAdvice
 	case len(text) <= len("grand totals:") && text[0] > '9' && totalCell.Match(text) && t.rows.AtEnd():
 		return "looks like the total of the table: remove it; if it is a record, move it above another one"
-	case filled == 1 && t.afterGap && t.namedColumns > 1 && t.rows.AtEnd():
+	case filled == 1 && t.afterGap && t.hasAdjacentRows && t.namedColumns > 1 && t.rows.OnlyNotesFollow():
 		return "looks like a note below the table: remove it; if it is a record, remove the empty line above it"
 	}
 	return ""

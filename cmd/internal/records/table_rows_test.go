@@ -84,3 +84,15 @@ func TestSharedKeysAreFoundBeyondTheMemory(t *testing.T) {
 		require.NoError(t, f.Close())
 	}
 }
+
+func TestNotesOfSeveralLines(t *testing.T) {
+	o, _ := options(nil)
+	for _, notes := range []string{"By Ann,\nConfidential,\n", "By Ann,\r\n\r\n\"Acme, Inc.\",\"\"\r\nPage 1"} {
+		_, err := read("key,value\na,1\n\n"+notes, o)
+		require.ErrorContains(t, err, "line 4 looks like a note", notes)
+	}
+	for _, rows := range []string{"a,1\n\nb,\nc,\"3\"\n", "\na,1\n\nb,\n\nc,\n\n"} {
+		_, err := read("key,value\n"+rows, o)
+		require.NoError(t, err, rows)
+	}
+}

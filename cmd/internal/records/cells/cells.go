@@ -124,6 +124,29 @@ func (r *Reader) AtEnd() bool {
 	return false
 }
 
+// OnlyNotesFollow reports whether the file ends after a few more rows that have at most their first cell. Like AtEnd,
+// it may read ahead.
+func (r *Reader) OnlyNotesFollow() bool {
+	const maxLookahead = 4 << 10
+	var quoted, inLaterCell bool
+	for i := r.rowBytes; i < r.rowBytes+maxLookahead; i++ {
+		if r.rowStart+i == r.bufEnd && !r.fillBuffer() {
+			return errors.Is(r.readErr, io.EOF)
+		}
+		switch c := r.buf[r.rowStart+i]; {
+		case c == '"':
+			quoted = !quoted
+		case !quoted && (c == '\n' || c == '\r'):
+			inLaterCell = false
+		case !quoted && c == r.Separator:
+			inLaterCell = true
+		case inLaterCell && c != ' ':
+			return false
+		}
+	}
+	return r.AtEnd()
+}
+
 // Read reads the next row. An empty line is a row with one empty cell. It returns io.EOF after the last row, and *Error
 // for a row that cannot be read, after which the reader cannot continue.
 func (r *Reader) Read() error {
