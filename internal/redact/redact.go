@@ -16,7 +16,12 @@ func Address(address string) string { return replaceUser(address, "") }
 
 // InvalidAddress is Address for the error that refuses an address. It marks the place of the password, because a
 // character such as / or # in it may be the cause.
-func InvalidAddress(address string) string { return replaceUser(address, Hidden+"@") }
+func InvalidAddress(address string) string {
+	return cutPassword.ReplaceAllString(replaceUser(address, Hidden+"@"), "${1}"+Hidden)
+}
+
+// cutPassword matches SCHEME://USER:TEXT, where TEXT is no port. It remains if a comma in a password splits a list.
+var cutPassword = regexp.MustCompile(`^(\s*\w+://[^:/@\[]*:)\d*[^\d/].*`)
 
 func replaceUser(address, with string) string {
 	at := strings.LastIndexByte(address, '@')

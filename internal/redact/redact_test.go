@@ -18,6 +18,8 @@ func TestAddress(t *testing.T) {
 		require.Equal(t, want, Address(address))
 	}
 	require.Equal(t, "http://[hidden]@host", InvalidAddress("http://ci:s/e@host"))
+	require.Equal(t, "http://ci:[hidden]", InvalidAddress("http://ci:1sec"), "the first half of ci:1sec,ret@host")
+	require.Equal(t, "ftp://host:21/a", InvalidAddress("ftp://host:21/a"))
 }
 
 func TestKeyNames(t *testing.T) {

@@ -19,8 +19,8 @@ type listingCheck struct {
 	partAt   int    // line of the last record, if that is a non-final part; otherwise 0
 }
 
-const editedExportAdvice = "export the keys again. If you have edited the file, remove the field keys from its " +
-	"lines, for example with: jq -c 'del(.keys)' FILE"
+const editedExportAdvice = "export the keys again. If you have selected or edited lines, remove the field keys " +
+	"from them, for example with: jq -c 'del(.keys)' FILE"
 
 func (c *listingCheck) isOpen() bool { return c.openedAt > 0 }
 
