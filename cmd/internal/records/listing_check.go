@@ -19,8 +19,8 @@ type listingCheck struct {
 	partAt   int    // line of the last record, if that is a non-final part; otherwise 0
 }
 
-const editedExportAdvice = "export the keys again. If you have edited the file, remove the field keys from its " +
-	"lines, for example with: jq -c 'del(.keys)' FILE"
+const editedExportAdvice = "export the keys again. If you have selected or edited lines, remove the field keys " +
+	"from them, for example with: jq -c 'del(.keys)' FILE"
 
 func (c *listingCheck) isOpen() bool { return c.openedAt > 0 }
 
@@ -53,7 +53,7 @@ func (c *listingCheck) addRecord(line int, keys []byte, isNonFinalPart bool) err
 
 // addSummary checks the last line of a listing against the lines before it.
 func (c *listingCheck) addSummary(line int, keys []byte) error {
-	if string(keys) == "0" { // all of an export without keys
+	if keys == nil || string(keys) == "0" { // the marks were removed, or this is all of an export without keys
 		return nil
 	}
 	if before := strconv.FormatUint(c.records, 10); before != string(keys) {
