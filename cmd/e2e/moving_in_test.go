@@ -102,7 +102,8 @@ func followShortStop(t *testing.T, i *importing) {
 		"10.0.0.9:6379", i.redis[0], "10.0.0.5:6379", back.address), "are equal")
 	requireSame(t, contents(t, s.Client), contents(t, back.Client))
 	for target, why := range map[string]string{back.url(): "the target has keys", back.url() + "/2": "all databases"} {
-		script := exec.CommandContext(t.Context(), pythonWithRedis(t), "../../deploy/export/to_redis.py", s.url(), target)
+		script := exec.CommandContext(t.Context(), pythonWithRedis(t), "../../deploy/export/to_redis.py", s.url(),
+			target)
 		out, err := script.CombinedOutput()
 		require.Error(t, err)
 		require.Contains(t, string(out), why)

@@ -202,7 +202,8 @@ func (s *shop) exportBesideWriter(t *testing.T) {
 		s.ok("", append([]string{"export", "--file", file}, args...)...)
 		copied := fmt.Sprint(round, "/")
 		s.ok("", "import", file, "--prefix", copied)
-		active, waiting := s.port.LRange(ctx, copied+"shop/active", 0, -1), s.port.LRange(ctx, copied+"shop/waiting", 0, -1)
+		active := s.port.LRange(ctx, copied+"shop/active", 0, -1)
+		waiting := s.port.LRange(ctx, copied+"shop/waiting", 0, -1)
 		jobs := map[string]bool{}
 		for _, job := range append(active.Val(), waiting.Val()...) {
 			require.False(t, jobs[job], "a job is in both lists")
@@ -250,7 +251,8 @@ func (s *shop) readOtherPrefix(t *testing.T) {
 				page.From = r.GetKey()
 				pages, err := own.ReadPage(t.Context(), page)
 				require.NoError(t, err)
-				ownText = fmt.Append(ownText, string(pages.GetRecords()), string(pages.GetFirstKey()), string(pages.GetLastKey()))
+				ownText = fmt.Append(ownText, string(pages.GetRecords()), string(pages.GetFirstKey()),
+					string(pages.GetLastKey()))
 			}
 		}
 	}

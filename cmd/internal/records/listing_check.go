@@ -71,7 +71,8 @@ func (c *listingCheck) checkEnd() error {
 		return fmt.Errorf("the export that begins in line %d lacks its last line, so it has failed or was cut: %s",
 			c.openedAt, editedExportAdvice)
 	case c.partAt > 0:
-		return fmt.Errorf("line %d is a part of a collection whose last part is missing: export the keys again", c.partAt)
+		return fmt.Errorf("line %d is a part of a collection whose last part is missing: export the keys again",
+			c.partAt)
 	}
 	return nil
 }

@@ -15,8 +15,9 @@ var (
 	// rulerCell matches the lines that psql, sqlcmd, mysql and Markdown draw.
 	rulerCell = regexp.MustCompile(`^[-=─━═+|:┼ \t]*[-=─━═][-=─━═+|:┼ \t]*$`)
 	// footerCell matches the counts that database clients print, such as "(2 rows)" or "2 rows selected.".
-	footerCell = regexp.MustCompile(`(?i)^(\(\d+ \pL.*\)|\d+ (row|record)(s|\(s\))?( (in set|selected|affected)\b.*)?)$`)
-	totalCell  = regexp.MustCompile(`(?i)^((grand )?totals?|sum):?$`)
+	footerCell = regexp.MustCompile(
+		`(?i)^(\(\d+ \pL.*\)|\d+ (row|record)(s|\(s\))?( (in set|selected|affected)\b.*)?)$`)
+	totalCell = regexp.MustCompile(`(?i)^((grand )?totals?|sum):?$`)
 )
 
 const quotingAdvice = "if it is a record, put its key in quotation marks"
@@ -109,8 +110,8 @@ func (t *tableReader) describeShortRow() string {
 	if have >= t.width || have >= needed && !t.rows.AtEnd() {
 		return ""
 	}
-	return fmt.Sprintf("has only %d of %d cells, so it is cut or is no record: copy the file again, or remove the line; "+
-		"if its other cells are empty, add their separators", have, t.width)
+	return fmt.Sprintf("has only %d of %d cells, so it is cut or is no record: copy the file again, or remove "+
+		"the line; if its other cells are empty, add their separators", have, t.width)
 }
 
 // rememberHeader prepares the checks of the rows. The reader must be at the header, if the file has one.

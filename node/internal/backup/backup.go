@@ -77,7 +77,8 @@ func (s *Server) tryReserveBytes(ctx context.Context, bytes int) bool {
 // AwaitApplied returns when the store has the entries up to these positions, or a gRPC error. An export relies on that:
 // it lists the keys afterwards, and reads only the later entries from the logs.
 func (s *Server) AwaitApplied(ctx context.Context, positions []*kringv1.BackupPosition) error {
-	wait := backoff.Backoff{Base: 100 * time.Microsecond, Max: busyRetryAfter} // usually, one write to the store is left
+	// usually, one write to the store is left
+	wait := backoff.Backoff{Base: 100 * time.Microsecond, Max: busyRetryAfter}
 	for _, at := range positions {
 		for {
 			// The next primary opens only after it has applied all committed entries.

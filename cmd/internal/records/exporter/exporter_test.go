@@ -68,7 +68,8 @@ func (m *model) change() {
 	case 1:
 		r.Attributes = &kringv1.Attributes{ExpiresUnixMillis: modelMillis}
 	default:
-		r.Value = fmt.Append(nil, m.random.Uint32(), strings.Repeat("v", m.random.IntN(2)*m.random.IntN(writeBufferBytes/5)))
+		r.Value = fmt.Append(nil, m.random.Uint32(),
+			strings.Repeat("v", m.random.IntN(2)*m.random.IntN(writeBufferBytes/5)))
 		m.values[string(r.Key)] = string(r.Value)
 	}
 	id := ring.PartitionOf(r.Key, modelPartitions)

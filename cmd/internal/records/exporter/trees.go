@@ -34,7 +34,9 @@ type treeCopies struct {
 }
 
 func newTreeCopies() *treeCopies {
-	return &treeCopies{pending: map[string]span{}, pages: map[tree.Name]map[uint64]span{}, wasRead: map[tree.Name]bool{}}
+	return &treeCopies{
+		pending: map[string]span{}, pages: map[tree.Name]map[uint64]span{}, wasRead: map[tree.Name]bool{},
+	}
 }
 
 // span is a place in treeCopies.data.

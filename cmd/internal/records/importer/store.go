@@ -93,8 +93,8 @@ func (s *batchSender) fillRequest(lines []byte, left []int) (_ []byte, sent []in
 
 func errProxyLimit(r *records.Record) error {
 	return fmt.Errorf("%s: the record takes %d bytes, and a proxy before the gateway refuses a request of that size "+
-		"(413): raise the proxy's limit for request bodies (in nginx, client_max_body_size), or name a gateway in --addr",
-		r.Location(), len(r.Text))
+		"(413): raise the proxy's limit for request bodies (in nginx, client_max_body_size), or name a "+
+		"gateway in --addr", r.Location(), len(r.Text))
 }
 
 // applyResults records which of the sent records are stored, and returns those to send again. refused is the position

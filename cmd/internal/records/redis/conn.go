@@ -49,7 +49,8 @@ func (s *Source) connect(ctx context.Context, address string, database int) *con
 	c := &conn{maxReplyBytes: max(minReplyLimit, replyLimitFactor*s.MaxValue)}
 	c.client = redis.NewClient(&redis.Options{
 		Addr: address, DB: database, Username: s.User, Password: s.Password,
-		AuthEmptyPassword: true,                     // otherwise, a user without a password would act as the default user
+		// otherwise, a user without a password would act as the default user
+		AuthEmptyPassword: true,
 		Protocol:          2, DisableIdentity: true, // all versions then answer in the same form
 		PoolSize: 1, MaxRetries: -1, DialerRetries: 1, DialTimeout: s.Timeout, ReadTimeout: s.Timeout,
 		Dialer: func(dialing context.Context, _, address string) (net.Conn, error) {

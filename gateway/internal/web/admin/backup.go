@@ -38,7 +38,8 @@ const (
 func (a *Admin) backupRoutes(routes exchange.Routes) {
 	notes := new(restoreNoteLimiter)
 	cuts, post := rate.NewLimiter(exportCutsPerSecond, exportCutBurst), http.MethodPost
-	routes.Add(api.BackupPositionsPath, exportableRoute(a, cuts, client.Backups.Positions, (*prefixScope).positions), post)
+	routes.Add(api.BackupPositionsPath, exportableRoute(a, cuts, client.Backups.Positions, (*prefixScope).positions),
+		post)
 	routes.Add(api.BackupPagePath, exportableRoute(a, cuts, client.Backups.ReadPage, (*prefixScope).readPage), post)
 	routes.Add(api.BackupLogsPath, exportableRoute(a, cuts, client.Backups.ReadLogs, (*prefixScope).readLogs), post)
 	routes.Add(api.BackupNotesPath, backupRoute(a, authorizeBackupNote, notes.wrap(backupsMethod(a, client.Backups.Note))), http.MethodPost)
