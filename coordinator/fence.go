@@ -41,8 +41,9 @@ func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequ
 			return nil, err
 		}
 	}
-	if next := req.GetNext(); next != nil { // only the state sets these, and older coordinators stop at them
-		next.Restoring, next.Loading = nil, false
+	if next := req.GetNext(); next != nil { // older coordinators stop at these fields
+		next.Restoring = nil
+		next.Loading = next.GetLoading() && s.c.mapFeed.table().Settings.Level >= clusterlevel.ClosedRanges
 	}
 	return s.proposeFenceCommand("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
 }

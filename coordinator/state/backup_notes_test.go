@@ -59,6 +59,25 @@ func TestRestoreKeepsItsRangeClosedUntilItsNoteIsRemoved(t *testing.T) {
 	require.Greater(t, open.Number, closed.Number)
 }
 
+// The applier of an earlier release lists the keys before its load, and would wait forever for closed ones.
+func TestOnlyItsApplierClosesANewStandby(t *testing.T) {
+	for _, requested := range []bool{false, true} {
+		s := statetest.Formed(t)
+		s.State.Table.Settings.Level = ring.NewestLevel
+		change := func(mode kringv1.Fence_Mode, loading bool) bool {
+			req := &kringv1.ChangeFenceRequest{
+				Number: s.State.Table.Settings.Fence.Number, Next: &kringv1.Fence{Mode: mode, Loading: loading},
+			}
+			s.Must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
+			return s.State.Table.Settings.Fence.Loading
+		}
+		require.False(t, change(kringv1.Fence_MODE_CLOSING, true))
+		require.False(t, change(kringv1.Fence_MODE_READ_ONLY, true))
+		require.Equal(t, requested, change(kringv1.Fence_MODE_STANDBY, requested))
+		require.Equal(t, requested, change(kringv1.Fence_MODE_STANDBY, !requested), "an applier takes over")
+	}
+}
+
 func TestEachContinuousBackupHasItsNote(t *testing.T) {
 	s := statetest.Formed(t)
 	note := func(name, id string, saved int64) error {

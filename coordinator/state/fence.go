@@ -45,8 +45,8 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	promotes := old.Standby() && !f.Closed()
 	f.Number, f.Promoted = max(index, old.Number+1), old.Promoted || promotes
 	f.Restoring = old.Restoring
-	beginsStandby := !old.Standby() && s.Table.Settings.Level >= clusterlevel.ClosedRanges
-	f.Loading = f.Standby() && (old.Loading || beginsStandby)
+	beginsClosed := f.Loading && !old.Standby() && s.Table.Settings.Level >= clusterlevel.ClosedRanges
+	f.Loading = f.Standby() && (old.Loading || beginsClosed)
 	withdraws := old.Mode == ring.FenceReadOnly && f.Mode == ring.FenceClosing && s.supportsStandbyRecord() // see role.ReadOnlyLeaseDuration
 	switch {
 	case !withdraws && !slices.Contains(fenceTransitions[old.Mode], f.Mode):

@@ -51,9 +51,11 @@ func readFenceState(ctx context.Context, c Cluster) (*kringv1.FenceState, error)
 
 func fenceOf(s *kringv1.FenceState) ring.Fence { return ringpb.ToFence(s.GetFence()) }
 
-// newFenceRequest returns the request that replaces the fence of s.
+// newFenceRequest returns the request that replaces the fence of s. A new standby begins with its keys closed.
 func newFenceRequest(s *kringv1.FenceState, mode ring.FenceMode, holder uint64) *kringv1.ChangeFenceRequest {
-	return &kringv1.ChangeFenceRequest{Number: fenceOf(s).Number, Next: &kringv1.Fence{Mode: kringv1.Fence_Mode(mode), Holder: holder}}
+	return &kringv1.ChangeFenceRequest{Number: fenceOf(s).Number, Next: &kringv1.Fence{
+		Mode: kringv1.Fence_Mode(mode), Holder: holder, Loading: mode == ring.FenceStandby && !fenceOf(s).Standby(),
+	}}
 }
 
 // changeFence sends a request of newFenceRequest. It returns errFenceTakenOver unless the fence is then the requested one.

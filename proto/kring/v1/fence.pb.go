@@ -25,7 +25,7 @@ const (
 type ChangeFenceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`   // of the present fence
-	Next          *Fence                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`        // only its mode and holder count; absent: the fence stays
+	Next          *Fence                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`        // only its mode, its holder and, for a new standby, loading count; absent: the fence stays
 	Tokens        *AccessList            `protobuf:"bytes,3,opt,name=tokens,proto3" json:"tokens,omitempty"`    // of a standby's source; absent: the tokens stay
 	Abandon       bool                   `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"` // open a standby although its keys may not be those of one cut
 	unknownFields protoimpl.UnknownFields
