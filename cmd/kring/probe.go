@@ -47,7 +47,7 @@ func newProbe() *cobra.Command {
 			if timeout <= 0 {
 				return exit.Usagef("--timeout %s: must be above 0", timeout)
 			}
-			path := "/readyz"
+			path := "/readyz?exclude=restore" // a supervisor must not replace the gateway that a restore uses
 			if live {
 				path = "/livez"
 			}

@@ -24,6 +24,12 @@ func TestProbe(t *testing.T) {
 	}
 	ready, secure := serve(httptest.NewServer, http.StatusOK), serve(httptest.NewTLSServer, http.StatusOK)
 	starting := serve(httptest.NewServer, http.StatusServiceUnavailable)
+	closed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("exclude") != "restore" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer closed.Close()
 	gone := httptest.NewServer(nil)
 	gone.Close()
 	silent := gone.Listener.Addr().String()
@@ -36,6 +42,7 @@ func TestProbe(t *testing.T) {
 		{[]string{"probe", "http://" + ready + "/"}, exit.OK},
 		{[]string{"probe", secure}, exit.OK},
 		{[]string{"probe", "https://" + secure}, exit.OK},
+		{[]string{"probe", closed.URL}, exit.OK}, // a restore has closed all keys
 		{[]string{"probe", starting}, exit.Failed},
 		{[]string{"probe", "--live", starting}, exit.OK},
 		{[]string{"probe", silent}, exit.Failed},

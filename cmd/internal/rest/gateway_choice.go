@@ -102,9 +102,11 @@ func (c *Client) findReadyGateway(ctx context.Context, order []*url.URL) (best *
 	return best
 }
 
-// readiness returns the status of a gateway's /readyz; 0: it does not answer.
+// readiness returns the status of a gateway's /readyz; 0: it does not answer. Closed keys do not count, because they
+// are the same at all gateways.
 func (c *Client) readiness(ctx context.Context, base *url.URL) int {
-	response, _, err := c.send(ctx, base, Request{Method: http.MethodHead, Path: "/readyz"})
+	probe := Request{Method: http.MethodHead, Path: "/readyz", Query: url.Values{"exclude": {"restore"}}}
+	response, _, err := c.send(ctx, base, probe)
 	if err != nil || response.Body.Close() != nil {
 		return 0
 	}

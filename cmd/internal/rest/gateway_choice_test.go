@@ -51,6 +51,16 @@ func TestAChangeAvoidsAGatewayThatCannotServe(t *testing.T) {
 	require.ErrorContains(t, err, "503 unavailable", "a refusal says more than a closed port")
 }
 
+func TestARestoreAvoidsAGatewayThatIsCutOff(t *testing.T) {
+	cutOff := serve(t, unavailable)
+	restoring := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("exclude") != "restore" {
+			unavailable(w, r)
+		}
+	})
+	require.Equal(t, restoring, clientOf(t, cutOff, restoring).gatewayOrder(t.Context())[0].String())
+}
+
 func TestAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 	unknown, refuses, good := serve(t, ready(outcomeUnknown)), serve(t, unavailable), serve(t, ready(answering(200, "{}")))
 	_, err := clientOf(t, unknown, refuses, good).Delete(t.Context(), []byte("k"), nil)
