@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/tree"
 )
 
@@ -136,7 +137,8 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 			query.Del("summary") // Release 0.2.0 does not know it. An answer without keys then ends the export.
 			continue
 		}
-		if answered && !p.Retryable || !shouldRetry() {
+		// A restore may take hours, or wait for an operator.
+		if answered && (!p.Retryable || p.Detail == restoring.ErrClosed.Message) || !shouldRetry() {
 			return interruptedAfter(ctx, err)
 		}
 	}

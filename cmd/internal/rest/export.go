@@ -2,13 +2,16 @@ package rest
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -27,10 +30,19 @@ func (c *Client) ExportClient(timeout time.Duration, prefix []byte) *ExportClien
 	return &ExportClient{backups: backups, prefix: prefix}
 }
 
-// Positions returns the positions of all partitions. Exact ones are those of one moment.
+// Positions returns the positions of all partitions. Exact ones are those of one moment. It refuses a moment at which a
+// restore has closed keys of the prefix, because the logs would add a part of them to a listing that has passed them.
 func (e *ExportClient) Positions(ctx context.Context, exact bool) (*kringv1.BackupPositions, error) {
 	resp := new(kringv1.BackupPositions)
-	return resp, e.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: exact}, resp)
+	if err := e.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: exact}, resp); err != nil {
+		return nil, err
+	}
+	for closed := range restoring.Prefixes(string(resp.GetRestoring())) {
+		if strings.HasPrefix(closed, string(e.prefix)) || strings.HasPrefix(string(e.prefix), closed) {
+			return nil, errors.New(restoring.ErrClosed.Message)
+		}
+	}
+	return resp, nil
 }
 
 // ReadLogs reads log entries of many partitions.
