@@ -46,6 +46,28 @@ func TestRestoreThatCannotCloseItsRangeFailsAfterAWrite(t *testing.T) {
 	require.ErrorContains(t, err, "the cluster has keys", "a repeat does not accept the client's value")
 }
 
+func TestOwnKeysOfGatewaysAreNoWritesOfClients(t *testing.T) {
+	const script = ".redis/scripts/e0e1" // survives FLUSHALL
+	c, to := newModel("source", 2, 1), newMemory()
+	c.put(script, "return 1")
+	c.put("counter", "1000")
+	_, err := Take(t.Context(), c, to, taking())
+	require.NoError(t, err)
+	for key, fails := range map[string]bool{script: false, "counter": true} {
+		into := newModel("source", 2, 1)
+		into.neverCloses = true
+		into.between = func() { into.put(key, "return 1") }
+		result, err := readback.Restore(t.Context(), into, to, restoringAll())
+		if fails {
+			require.ErrorContains(t, err, "clients have probably written them")
+			continue
+		}
+		require.NoError(t, err)
+		require.EqualValues(t, 1, result.Kept)
+		require.Equal(t, c.values(), into.values())
+	}
+}
+
 func TestClosedRangeStopsOverlappingRestoresAndWholeBackups(t *testing.T) {
 	_, to := backedUp(t)
 	restore := func(closed, prefix string) (*model, error) {

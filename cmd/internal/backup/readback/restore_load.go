@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
@@ -28,7 +29,8 @@ const (
 type loader struct {
 	*restoreRun
 	totalKeys          int64
-	ttlExtensionMillis uint64 // added to every expiry
+	ttlExtensionMillis uint64       // added to every expiry
+	ownKept            atomic.Int64 // the gateways' own keys among result.Kept
 
 	mu            sync.Mutex
 	result        RestoreResult
@@ -53,7 +55,7 @@ func (r *restoreRun) loadKeys(ctx context.Context, counts []int64, result *Resto
 		if err != nil {
 			return l.reportInterruption(ctx, err)
 		}
-		if err := r.checkNoClientWrote(ctx, l.result.Kept); err != nil {
+		if err := r.checkNoClientWrote(ctx, l.result.Kept-l.ownKept.Load()); err != nil {
 			return err
 		}
 		after := archive.FetchNodeStartIDs(ctx, r.cluster, r.RunOptions)
@@ -207,13 +209,31 @@ func (l *loader) rewriteKeyAndExpiry(rec *record) bool {
 	return a.ExpiresUnixMillis > uint64(time.Now().UnixMilli())
 }
 
+// send writes a batch. The gateways' own keys get a request of their own, because a range that counts as empty may have
+// them, and an answer does not say which keys existed.
 func (l *loader) send(ctx context.Context, batch []*record) error {
-	return l.sendUntilAccepted(ctx, batch, l.DryRun, func(keys, existed int64) {
+	count := func(keys, existed int64) {
 		if l.Overwrite {
 			l.addToResult(RestoreResult{Written: keys, Replaced: existed})
 		} else {
 			l.addToResult(RestoreResult{Written: keys - existed, Kept: existed})
 		}
+	}
+	var own []*record
+	ofUsers := batch[:0]
+	for _, rec := range batch {
+		if string(rec.Key) >= ownkeys.RangeStart && string(rec.Key) < ownkeys.RangeEnd {
+			own = append(own, rec)
+		} else {
+			ofUsers = append(ofUsers, rec)
+		}
+	}
+	if err := l.sendUntilAccepted(ctx, ofUsers, l.DryRun, count); err != nil {
+		return err
+	}
+	return l.sendUntilAccepted(ctx, own, l.DryRun, func(keys, existed int64) {
+		count(keys, existed)
+		l.ownKept.Add(existed)
 	})
 }
 

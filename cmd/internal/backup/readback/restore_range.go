@@ -89,7 +89,7 @@ func awaitOpen(ctx context.Context, c Cluster, prefix []byte, fence uint64, noti
 }
 
 // checkNoClientWrote covers a range that should have been closed and was not: the cluster's level is too low, or an
-// operator has abandoned this restore. kept is the number of keys that existed before the first pass wrote them.
+// operator has abandoned this restore. kept is the number of users' keys that existed when their turn came.
 func (r *restoreRun) checkNoClientWrote(ctx context.Context, kept int64) error {
 	if !r.mustStartEmpty() || kept == 0 {
 		return nil
