@@ -323,7 +323,7 @@ func TestPausingBatchesLeaveMemoryForOtherAnswers(t *testing.T) {
 	gets := strings.Repeat(`{"op":"get","key":"large"}`+"\n", 3)
 	for range 4 {
 		c := h.dial()
-		defer c.Close()
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
 		_, err := fmt.Fprintf(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n\r\n%s", gets)
 		require.NoError(t, err)
 	}
