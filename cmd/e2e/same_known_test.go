@@ -34,6 +34,19 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
+		section: unreleased, words: "a 304 has `Kring-TTL`", reason: "a cache kept the TTL of its first answer",
+		now: `^answer: 304`, change: `header\.Kring-Ttl: absent → `,
+	},
+	{
+		section: unreleased, words: "closes its range until it is complete", reason: "the index lists one more call",
+		now: `POST /v1/restore/range`, change: `\.calls\[\d+\]: absent → `,
+	},
+	{
+		section: unreleased, words: "An option with an empty value returns 400",
+		reason:  "the release switched on an option that the client had not set",
+		request: `^\S+ \S*=(&|\s|$)`, now: `must be true or false, or be left out`,
+	},
+	{
 		section: "0.13.0", words: "The error line of every stream has `retryable`",
 		reason: "programs took a missing field for false",
 		change: `\.retryable: absent → false`,

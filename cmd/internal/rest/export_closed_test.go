@@ -25,7 +25,8 @@ func TestExportDoesNotWaitForAClosedRange(t *testing.T) {
 		"a node is down":      {answering(503, fmt.Sprintf(problem, "detail", "no primary")), true},
 	} {
 		waits := false
-		err := clientOf(t, serve(t, c.gateway)).Export(t.Context(), nil, func([]byte) error { return nil }, func() bool {
+		gateway := clientOf(t, serve(t, c.gateway))
+		err := gateway.Export(t.Context(), nil, func([]byte) error { return nil }, func() bool {
 			waits = true
 			return false
 		})
