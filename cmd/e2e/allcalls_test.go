@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -74,6 +75,8 @@ type allCalls struct {
 	recording  *recording // nil: the calls are not recorded
 	proxy      string     // all requests and commands use this address; empty: those of the gateways
 	keepsKeys  bool       // a round does not delete its keys
+
+	mayCutAnswers bool // see proxy.Proxy.MayCutAnswers; each scene must still pass a round
 
 	mu       sync.Mutex
 	used     map[string]bool // names of the calls that were made
@@ -231,6 +234,9 @@ func (a *allCalls) playAll(t *testing.T, played map[string]func(*round), duratio
 	// Redis's port has a fixed timeout of under 3 s, which a slow machine can miss beside all other scenes. A scene may do that once.
 	var firstLate sync.Map
 	excused := func(f finding) bool {
+		if a.mayCutAnswers && strings.Contains(f.text, io.ErrUnexpectedEOF.Error()) {
+			return true
+		}
 		if !lateInRedis.MatchString(f.text) {
 			return false
 		}

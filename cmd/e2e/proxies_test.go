@@ -32,7 +32,7 @@ func playAllCallsThrough(t *testing.T, p proxy.Proxy) {
 	for _, base := range f.bases {
 		gateways = append(gateways, strings.TrimPrefix(base, "http://"))
 	}
-	a.proxy = p.Start(t, gateways...)
+	a.proxy, a.mayCutAnswers = p.Start(t, gateways...), p.MayCutAnswers
 	played := allScenes()
 	maps.DeleteFunc(played, func(name string, _ func(*round)) bool {
 		usesREST := name == "redis/trees"

@@ -272,8 +272,8 @@ func TestProbesPassProxies(t *testing.T) {
 	})
 	behind(t, allProxies, func(t *testing.T, front func(...string) string) {
 		before := probed.Load()
-		text, err := postWithGo(t.Context(), front(h.address)+api.BatchPath+"?quiet=true",
-			strings.NewReader(exampleLine))
+		chunked := io.MultiReader(strings.NewReader(exampleLine)) // see proxy.Proxy.MayCutAnswers
+		text, err := postWithGo(t.Context(), front(h.address)+api.BatchPath+"?quiet=true", chunked)
 		require.NoError(t, err)
 		require.JSONEq(t, `{"lines":1,"failed":0}`, string(text))
 		require.Greater(t, probed.Load(), before)

@@ -24,6 +24,10 @@ const configFile = "config.yaml"
 // Proxy is a program with a configuration.
 type Proxy struct {
 	Name string
+	// MayCutAnswers says that the proxy, if it is short of CPU time, can break the stream that answers a request with a
+	// Content-Length. Go's transport reads such a body once more after its last byte. If Go's server has closed the
+	// body by then, because the answer has begun, the transport drops the connection to the gateway.
+	MayCutAnswers bool
 
 	program   string
 	arguments []string // ADDRESS stands for the proxy's own
@@ -35,7 +39,8 @@ type Proxy struct {
 var (
 	// Caddy is Caddy's reverse_proxy.
 	Caddy = Proxy{
-		Name: "caddy", program: "caddy", arguments: []string{"run", "--adapter", "caddyfile", "--config", configFile},
+		Name: "caddy", program: "caddy", MayCutAnswers: true,
+		arguments: []string{"run", "--adapter", "caddyfile", "--config", configFile},
 		config: func(_ *testing.T, address string, gateways []string) string {
 			return fmt.Sprintf("{\n\tadmin off\n\tauto_https off\n}\n"+
 				"http://%s {\n\tbind 127.0.0.1\n\treverse_proxy %s\n}\n", address, strings.Join(gateways, " "))
@@ -43,7 +48,7 @@ var (
 	}
 	// Traefik has one router.
 	Traefik = Proxy{
-		Name: "traefik", program: "traefik",
+		Name: "traefik", program: "traefik", MayCutAnswers: true,
 		arguments: []string{
 			"--entrypoints.web.address=ADDRESS", "--providers.file.filename=" + configFile,
 			"--global.checknewversion=false", "--global.sendanonymoususage=false",
