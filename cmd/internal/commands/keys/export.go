@@ -111,6 +111,6 @@ func openRedirection(w, stderr io.Writer) (_ redirection, ok bool) {
 	if flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0); err != nil || flags&unix.O_APPEND != 0 {
 		return redirection{}, false
 	}
-	reader, err := os.Open(fmt.Sprint("/dev/fd/", f.Fd())) // Linux opens the file anew; macOS refuses
+	reader, err := os.Open(fmt.Sprint("/dev/fd/", f.Fd())) // Linux reopens the file; macOS refuses
 	return redirection{File: f, reader: reader}, err == nil
 }
