@@ -327,6 +327,9 @@ func TestPausingBatchesLeaveMemoryForOtherAnswers(t *testing.T) {
 		_, err := fmt.Fprintf(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n\r\n%s", gets)
 		require.NoError(t, err)
 	}
-	await.Until(t, "the batches hold all they may", func() bool { return h.server.core.HeldMemory.Used() > 5<<20 })
+	// One batch gets room for its three answers. What the others get depends on their order.
+	await.Until(t, "answers wait outside the memory of other answers", func() bool {
+		return h.server.core.HeldMemory.Used() > 5<<19 && h.server.core.AnswerMemory.Used() == 0
+	})
 	require.Len(t, h.do(http.MethodGet, "/v1/kv/large?timeout=50s", nil).body, 1<<20)
 }
