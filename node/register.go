@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -166,12 +167,24 @@ func (n *Node) applyMap(t *ring.Table) {
 	}
 	t = n.persistSettings(t) // first, so that the disk has the role before it has a write of that role
 	n.fence.Set(t.Settings.Fence, n.cfg.Store.Settings().Fence)
-	n.table.Store(t)
+	uncacheHandedOver(n.cfg.Store, n.cfg.ID, n.table.Swap(t), changed)
 	n.engine.updateLinks(permanentPeers(t, n.self()))
 	if len(retired) > 0 {
 		n.engine.step(&replica.Configure{Retired: retired})
 	}
 	n.applyConfigurations(changed)
+}
+
+// uncacheHandedOver frees the cache of the changed partitions whose primary the node no longer is.
+func uncacheHandedOver(s store.Store, self ring.NodeID, old *ring.Table, changed []ring.Partition) {
+	if old == nil {
+		return
+	}
+	for i := range changed {
+		if was := old.Partition(changed[i].ID); was != nil && was.Primary.Node == self && changed[i].Primary.Node != self {
+			s.(interface{ Uncache(ring.PartitionID) }).Uncache(was.ID)
+		}
+	}
 }
 
 // retiredSince returns the in-sync replicas of t whose data directory is no longer that of a member. It may omit those that were

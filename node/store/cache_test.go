@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,7 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
+	"github.com/kringdb/kring/ring"
 )
 
 // cachedStore opens a store whose value cache has a size of cache bytes.
@@ -69,8 +71,8 @@ func TestValuesAreKept(t *testing.T) {
 	require.False(t, ok, "another partition")
 }
 
-// TestWrittenValuesAreKept checks that reads find a new value in memory until it is flushed. If the key was cached
-// before the write, the cache has the new value after the flush. Deleted keys leave the cache.
+// TestWrittenValuesAreKept checks that reads find a new value in memory until it is flushed. The flush then caches
+// it if the node serves the partition's reads, and otherwise removes the key from the cache.
 func TestWrittenValuesAreKept(t *testing.T) {
 	h := cachedStore(t, 1<<20)
 	read := func(key, value string, hits uint64) {
@@ -95,9 +97,45 @@ func TestWrittenValuesAreKept(t *testing.T) {
 	read("a", "2", 1)
 	read("b", "", 1)
 	require.NoError(t, h.Flush())
-	read("a", "2", 1)
+	read("a", "2", 0)
 	read("b", "", 0)
 	read("c", "2", 0)
+	writeAsPrimary(t, h, 3, storetest.Put(7, 1, "a", "3"), storetest.Put(8, 1, "d", "3"))
+	require.NoError(t, h.Flush())
+	read("a", "3", 1)
+	read("d", "3", 1)
+}
+
+func writeAsPrimary(t *testing.T, h *storetest.Handle, p ring.PartitionID, entries ...*entry.Entry) {
+	require.NoError(t, h.Await(h.Log(p, entries...)))
+	for _, e := range entries {
+		require.NoError(t, h.Apply([]store.Applied{{Partition: p, Entry: e, ReadHere: true}}))
+	}
+}
+
+func TestUncacheFreesOnlyItsPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := cachedStore(t, 1<<20)
+		for p := range ring.PartitionID(2) {
+			writeAsPrimary(t, h, p, storetest.Put(1, 1, "flushed", "1"))
+		}
+		require.NoError(t, h.Flush())
+		for p := range ring.PartitionID(2) {
+			writeAsPrimary(t, h, p, storetest.Put(2, 1, "staged", "1"))
+		}
+		h.Store.(interface{ Uncache(ring.PartitionID) }).Uncache(0)
+		synctest.Wait()
+		require.NoError(t, h.Flush())
+		for p := range ring.PartitionID(2) {
+			for _, key := range []string{"flushed", "staged"} {
+				before := h.Stats().CacheHits
+				v, _, err := h.Get(p, []byte(key))
+				require.NoError(t, err)
+				require.Equal(t, "1", string(v.Value))
+				require.EqualValues(t, p, h.Stats().CacheHits-before, "%s of partition %d", key, p)
+			}
+		}
+	})
 }
 
 // TestCachedReadsAreNeverOld checks that a read returns no older value than the one that was applied when the read

@@ -70,6 +70,7 @@ type diskStore struct {
 	generations [ring.MaxPartitions]atomic.Uint32
 
 	membership
+	cachePurger
 
 	flusher    flusher
 	reclaimer  reclaimer
@@ -193,6 +194,7 @@ func newDisk(dir string, options Options) *diskStore {
 	d.manifest.fs, d.manifest.dir = d.options.FS, d.dataDir()
 	d.flushThreshold = jitter(d.options.FlushBytes)
 	d.cache.init(d.options.ValueCacheBytes)
+	d.cachePurger = cachePurger{worker: newWorker(), values: &d.cache, staged: &d.staged, pacer: d.Pacer()}
 	d.initIndex()
 	return d
 }
@@ -364,6 +366,7 @@ func (d *diskStore) start() {
 	d.pruner.run(d.log, d.pruner.loop)
 	d.answers.run(d.log, d.answers.loop)
 	d.indexer.run(d.log, d.indexer.loop)
+	d.cachePurger.run(d.log, d.cachePurger.loop)
 }
 
 func (d *diskStore) reportSynced(position uint64, err error) {
@@ -440,6 +443,7 @@ func (d *diskStore) Close() (err error) {
 		}()
 	}
 	d.pacing.closing.Store(true)
+	d.cachePurger.close()
 	d.indexer.close()
 	d.answers.close()
 	d.pruner.close()
