@@ -21,8 +21,7 @@ import (
 const (
 	strayCheckInterval      = 5 * time.Second
 	strayGracePeriod        = 30 * time.Second // a new epoch restarts it
-	maxStrayDropsPerCheck   = 64
-	maxHeartbeatResponseAge = 5 * time.Second // after this time without an answer to a heartbeat, the partition map may be old
+	maxHeartbeatResponseAge = 5 * time.Second  // after this time without an answer to a heartbeat, the partition map may be old
 )
 
 // heartbeatResponse is the coordinators' answer to the newest heartbeat.
@@ -58,20 +57,18 @@ func (s *strayCollector) dropRedundant(now time.Time) error {
 	defer s.mu.Unlock()
 	before := s.redundantSince
 	s.redundantSince = make(map[replica.Stray]time.Time)
-	dropped := 0
 	for _, stray := range s.deletable(spare.CanDeleteStray, now) {
 		since, ok := before[stray]
 		if !ok {
 			since = now
 		}
 		s.redundantSince[stray] = since
-		if now.Sub(since) < strayGracePeriod || dropped == maxStrayDropsPerCheck {
+		if now.Sub(since) < strayGracePeriod {
 			continue
 		}
 		if _, err := s.node.dropStrayCopy(stray); err != nil {
 			return err
 		}
-		dropped++
 	}
 	return nil
 }

@@ -33,14 +33,12 @@ type reclaimer struct {
 	flushCount   atomic.Uint64 // calls of onFlush
 	garbageBytes atomic.Int64  // bytes of deleted keys, at the last estimate
 
-	deferredSpans []keyspan.Span // deleted ranges that are not worth a compaction yet; used only by loop
-	deferredBytes uint64
-	nextSampleAt  time.Time // no sample is taken earlier; used only by loop
+	nextSampleAt time.Time // no sample is taken earlier; used only by loop
 
 	mu            sync.Mutex     // no other lock is taken while it is held
 	waitingRanges []deletedRange // deleted, oldest first; to be compacted after a wait
 	readyRanges   []deletedRange // due for compaction now
-	currentRange  deletedRange   // taken from readyRanges for the present round
+	currentRanges []deletedRange // taken from readyRanges for the present round
 	batchDelay    time.Duration  // the wait from the newest deletion in waitingRanges to their compaction
 	nextSweepAt   time.Time      // the next check of the tombstones; zero: none is due
 	scanWaste     scanWaste
@@ -80,7 +78,7 @@ func (j *reclaimJob) remainingPause(factor int) time.Duration {
 
 func (r *reclaimer) loop(ctx context.Context) error {
 	jobs := []*reclaimJob{
-		{plan: r.planDeletedRange, finish: r.finishDeletedRange},
+		{plan: r.planDeletedRanges, finish: r.finishDeletedRanges},
 		{plan: func(c *reclaimJob) ([]keyspan.Span, time.Duration, error) { return r.planSweep(ctx, c) }, finish: r.finishSweep},
 		{plan: r.planScanWaste, finish: r.finishScanWaste},
 	}

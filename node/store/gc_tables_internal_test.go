@@ -40,18 +40,18 @@ func (d *deleting) drop(p ring.PartitionID, at time.Duration) {
 // wait.
 func (d *deleting) requireWait(t *testing.T, at, wait time.Duration) {
 	t.Helper()
-	_, ok, again := d.reclaimer.nextDeletedRange(d.began.Add(at))
-	require.False(t, ok, "compacted at %v", at)
+	due, again := d.reclaimer.takeDeletedRanges(d.began.Add(at))
+	require.Empty(t, due, "compacted at %v", at)
 	require.Equal(t, wait, again)
 }
 
 // requireNext checks that the data of exactly these partitions is ready for a compaction at the time began+at.
 func (d *deleting) requireNext(t *testing.T, at time.Duration, partitions ...ring.PartitionID) {
 	t.Helper()
-	for _, p := range partitions {
-		v, ok, _ := d.reclaimer.nextDeletedRange(d.began.Add(at))
-		require.True(t, ok, "partition %d waits at %v", p, at)
-		require.Equal(t, p, v.partition)
+	due, _ := d.reclaimer.takeDeletedRanges(d.began.Add(at))
+	require.Len(t, due, len(partitions), "at %v", at)
+	for i, p := range partitions {
+		require.Equal(t, p, due[i].partition)
 	}
 	require.Empty(t, d.reclaimer.readyRanges)
 }

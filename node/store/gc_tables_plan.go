@@ -19,7 +19,7 @@ import (
 //   - Deleted keys, if they take much of the tables or the disk is low. A sweep compacts all tables.
 //   - The ranges in which listings have wasted as much work on tombstones as the compaction costs.
 const (
-	minReclaimBytes = 64 << 10 // bytes of tombstones' data, or of all deleted ranges together; less is left to Pebble
+	minReclaimBytes = 64 << 10 // bytes of tombstones' data; less is left to Pebble
 	// maxReclaimDelayFactor limits the wait since the first deletion, as a multiple of the wait since the last one.
 	maxReclaimDelayFactor = 30
 
@@ -51,6 +51,13 @@ type deletedRange struct {
 	deletedAt                    time.Time
 }
 
+func (v deletedRange) span(space byte) keyspan.Span {
+	return keyspan.Span{
+		From: appendPrefix(nil, space, v.partition, v.fromGeneration),
+		To:   appendPrefix(nil, space, v.partition, v.toGeneration),
+	}
+}
+
 // onFlush records that Pebble has flushed, or that the disk has become low or full, or has room again. The reclaimer
 // checks the tombstones some time later. Pebble needs that time for its estimate, and further deletes share the sweep.
 func (r *reclaimer) onFlush() {
@@ -71,10 +78,10 @@ func (d *diskStore) scheduleReclaim() {
 	deleted, snapshots := d.deletedGenerations, d.snapshotCount
 	d.deletedGenerations = nil
 	d.mu.Unlock()
-	for _, v := range deleted {
-		v.lastVisibleSnapshot = snapshots
-		d.reclaimer.addDeletedRange(v)
+	for i := range deleted {
+		deleted[i].lastVisibleSnapshot = snapshots
 	}
+	d.reclaimer.addDeletedRanges(deleted)
 	d.reclaimer.onFlush()
 }
 
@@ -89,76 +96,89 @@ func (d *diskStore) oldestSnapshot() uint64 {
 	return oldest
 }
 
-func (r *reclaimer) addDeletedRange(v deletedRange) {
+func (r *reclaimer) addDeletedRanges(ranges []deletedRange) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	v.deletedAt = time.Now()
-	r.waitingRanges = append(r.waitingRanges, v)
+	for _, v := range ranges {
+		v.deletedAt = time.Now()
+		r.waitingRanges = append(r.waitingRanges, v)
+	}
 }
 
 func (r *reclaimer) deletedRangeCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.waitingRanges) + len(r.readyRanges)
+	return len(r.waitingRanges) + len(r.readyRanges) + len(r.currentRanges)
 }
 
-// planDeletedRange returns the spans of the next deleted range. After each one, the job pauses for as long as it has
-// worked. So deleted ranges take at most half of the disk's time. Small ranges wait until they are worth a compaction
-// together.
-func (r *reclaimer) planDeletedRange(c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error) {
+// planDeletedRanges returns the compactions for all deleted ranges that are due. After a round, the job pauses for as
+// long as it has worked. So deleted ranges take at most half of the disk's time.
+//
+// On a node with many writes, Pebble's own compactions have usually removed a range by then, together with its
+// tombstone. So only the parts count that lie in tables with tombstones. Pebble's estimate of the bytes below a range
+// tombstone cannot decide this, because it omits level 0.
+func (r *reclaimer) planDeletedRanges(c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error) {
 	if wait := c.remainingPause(1); wait > 0 {
 		return nil, wait, nil
 	}
-	v, ok, wait := r.nextDeletedRange(time.Now())
-	if !ok {
+	due, wait := r.takeDeletedRanges(time.Now())
+	if len(due) == 0 {
 		return nil, wait, nil
 	}
-	r.currentRange = v
-	ranges, total := r.deferredSpans, r.deferredBytes
-	for _, space := range generationKeySpaces {
-		s := keyspan.Span{From: appendPrefix(nil, space, v.partition, v.fromGeneration), To: appendPrefix(nil, space, v.partition, v.toGeneration)}
-		bytes, err := r.db.EstimateDiskUsage(s.From, s.To)
-		if err := r.store.tolerateLocalDamage(diskio.WrapPebbleError(err)); err != nil {
-			return nil, 0, err
-		}
-		if bytes > 0 {
-			ranges, total = append(ranges, s), total+bytes
+	levels, err := r.db.SSTables()
+	if err != nil {
+		return nil, never, err
+	}
+	var tombstoned, left []keyspan.Span
+	for _, t := range slices.Concat(levels...) {
+		if known := t.TableStats.NumEntries > 0; !known || t.TableStats.NumDeletions > 0 {
+			tombstoned = append(tombstoned, spanOfTable(&t))
 		}
 	}
-	if total < minReclaimBytes {
-		r.deferredSpans, r.deferredBytes = ranges, total
-		return nil, 0, nil
+	tombstoned = keyspan.Merge(tombstoned)
+	for _, v := range due {
+		for _, space := range generationKeySpaces {
+			if s := coveringSpanWithin(tombstoned, v.span(space)); !s.Empty() {
+				left = append(left, s)
+			}
+		}
+	}
+	if ranges, _ = r.splitIntoCompactions(left, levels[lowestLevel]); len(ranges) == 0 {
+		r.finishDeletedRanges(false)
 	}
 	return ranges, 0, nil
 }
 
-func (r *reclaimer) finishDeletedRange(outOfSpace bool) {
+func (r *reclaimer) finishDeletedRanges(outOfSpace bool) {
+	r.mu.Lock()
+	left := r.currentRanges
+	r.currentRanges = nil
+	r.mu.Unlock()
 	if outOfSpace {
-		r.addDeletedRange(r.currentRange)
-	} else {
-		r.deferredSpans, r.deferredBytes = nil, 0
+		r.addDeletedRanges(left)
 	}
 }
 
-// nextDeletedRange returns a range that can be compacted now. If there is none, wait is when to ask again. A range
+// takeDeletedRanges returns the ranges that can be compacted now. If there are none, wait is when to ask again. A range
 // waits while an open snapshot shows it, because a compaction could not remove it.
-func (r *reclaimer) nextDeletedRange(now time.Time) (next deletedRange, ok bool, wait time.Duration) {
+func (r *reclaimer) takeDeletedRanges(now time.Time) (due []deletedRange, wait time.Duration) {
 	oldest := r.store.oldestSnapshot()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.readyRanges) == 0 && len(r.waitingRanges) > 0 {
 		if wait = r.remainingBatchDelay(now); wait > 0 {
-			return deletedRange{}, false, wait
+			return nil, wait
 		}
 		r.readyRanges, r.waitingRanges, r.batchDelay = r.waitingRanges, nil, jitter(2*r.options.ReclaimAfter)
 	}
-	for i, v := range r.readyRanges {
+	r.readyRanges = slices.DeleteFunc(r.readyRanges, func(v deletedRange) bool {
 		if v.lastVisibleSnapshot < oldest {
-			r.readyRanges = slices.Delete(r.readyRanges, i, i+1)
-			return v, true, 0
+			due = append(due, v)
 		}
-	}
-	return deletedRange{}, false, never
+		return v.lastVisibleSnapshot < oldest
+	})
+	r.currentRanges = due
+	return due, never
 }
 
 // remainingBatchDelay returns how long the deleted ranges still wait for further ones. On a low disk, they do not
