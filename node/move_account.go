@@ -19,10 +19,7 @@ func newMoveAccounts(n *Node) *account.Tracker {
 			return status
 		},
 		CopyBytes: func(id ring.PartitionID) uint64 {
-			if bytes, measured := n.surveyor.Size(id); measured {
-				return bytes
-			}
-			return n.cfg.Store.Size(id)
+			return n.surveyor.Size(id)
 		},
 	})
 }

@@ -53,6 +53,7 @@ type Config struct {
 type Surveyor struct {
 	cfg            Config
 	wakeup         chan struct{} // capacity 1
+	diskSizes      diskSizes
 	currentRequest atomic.Pointer[request]
 	result         atomic.Pointer[kringv1.CopySizes]
 
@@ -80,6 +81,7 @@ type measurement struct {
 // New returns a Surveyor. It starts nothing.
 func New(cfg Config) *Surveyor {
 	s := &Surveyor{cfg: cfg, wakeup: make(chan struct{}, 1), sizes: map[ring.PartitionID]*measurement{}}
+	s.diskSizes = diskSizes{store: cfg.Store, known: map[ring.PartitionID]diskSize{}}
 	s.currentRequest.Store(&request{})
 	return s
 }
@@ -109,13 +111,13 @@ func (s *Surveyor) Report() *kringv1.CopySizes {
 	return &kringv1.CopySizes{}
 }
 
-// Size returns the size of a partition in the last answer. measured is false if that has none.
-func (s *Surveyor) Size(id ring.PartitionID) (bytes uint64, measured bool) {
+// Size returns the size of a partition in the last answer, or else its space on disk.
+func (s *Surveyor) Size(id ring.PartitionID) uint64 {
 	result := s.result.Load()
 	if at, found := slices.BinarySearch(result.GetPartitions(), uint32(id)); found {
-		return result.GetBytes()[at], true
+		return result.GetBytes()[at]
 	}
-	return 0, false
+	return s.diskSizes.get(id)
 }
 
 // Run measures on request until ctx ends.
@@ -130,7 +132,7 @@ func (s *Surveyor) Run(ctx context.Context) {
 		if wanted.surveyID == 0 {
 			continue
 		}
-		s.worker = s.cfg.Pacer.NewWorker(pacer.Survey, nil)
+		s.worker = s.cfg.Pacer.NewWorker(pacer.Survey, s.cfg.Pacer.DueIfIdle)
 		if err := s.refreshSizes(ctx, wanted); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("could not measure a copy, so the coordinators keep its earlier size", "error", err)
 		}
@@ -153,7 +155,7 @@ func (s *Surveyor) refreshSizes(ctx context.Context, wanted *request) (failure e
 		old, churn := s.sizes[id], s.cfg.Store.Churn(id)
 		if old == nil || old.churn.Generation != churn.Generation {
 			delete(s.sizes, id)
-			drifts[id] = s.cfg.Store.Size(id) + churn.Written
+			drifts[id] = s.diskSizes.get(id) + churn.Written
 			s.pause(ctx)
 		} else if drift := old.drift(churn); drift > old.Bytes/toleranceDivisor && (!wanted.routine || !old.canDeferRefresh(drift)) {
 			drifts[id] = drift
@@ -238,7 +240,7 @@ func (s *Surveyor) publishResult(wanted *request) {
 	for _, id := range s.cfg.Primaries() {
 		size := s.sizes[id]
 		if size == nil {
-			out.UnreadPartitions, out.UnreadBytes = append(out.UnreadPartitions, uint32(id)), append(out.UnreadBytes, s.cfg.Store.Size(id))
+			out.UnreadPartitions, out.UnreadBytes = append(out.UnreadPartitions, uint32(id)), append(out.UnreadBytes, s.diskSizes.get(id))
 			continue
 		}
 		out.Partitions, out.Bytes = append(out.Partitions, uint32(id)), append(out.Bytes, size.Bytes)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -27,10 +28,15 @@ type node struct {
 	read      []ring.PartitionID
 	worked    time.Duration
 	surveys   uint64
+	estimates int // calls of Size
 	answered  chan struct{}
 }
 
-func (n *node) Size(id ring.PartitionID) uint64       { return (n.bytes[id] - n.unflushed[id]) / 10 }
+func (n *node) Size(id ring.PartitionID) uint64 {
+	n.estimates++
+	return (n.bytes[id] - n.unflushed[id]) / 10
+}
+
 func (n *node) Churn(id ring.PartitionID) store.Churn { return n.churn[id] }
 
 func (n *node) MeasureCopy(id ring.PartitionID, _ uint64, pause func() bool) (store.Measured, error) {
@@ -87,9 +93,42 @@ func TestLargePartitionAmongManySmallOnes(t *testing.T) {
 	})
 }
 
+// serveRequests keeps the node busy until the test ends.
+func (n *node) serveRequests(t *testing.T) {
+	go func() {
+		for t.Context().Err() == nil {
+			for range 10 {
+				n.cfg.Pacer.RecordRequest()
+			}
+			backoff.Sleep(t.Context(), 10*time.Millisecond)
+		}
+	}()
+	synctest.Wait()
+}
+
+// A busy node leaves most partitions unread for a long time, and must not estimate those again for each answer.
+func TestBusyNodeSpendsLittleOnSurveys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, began := start(t), time.Now()
+		n.bytes[49] = 4 << 30
+		n.serveRequests(t)
+		for range 20 {
+			require.NotEmpty(t, n.survey(true).GetUnreadPartitions())
+			require.EqualValues(t, 1<<20/10, n.Surveyor.Size(1))
+		}
+		require.LessOrEqual(t, 50*n.worked, time.Since(began))
+		require.LessOrEqual(t, n.estimates, len(n.bytes)+1)
+
+		n.write(1, 1<<20)
+		n.bytes[2], n.churn[2].Generation = 0, 1
+		require.Equal(t, []uint64{2 << 20 / 10, 0}, n.survey(true).GetUnreadBytes()[1:3])
+	})
+}
+
 func TestSurveyMakesWayForMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, began := start(t), time.Now()
+		n.serveRequests(t)
 		n.bytes[49] = 60 << 20
 		n.cfg.Pacer.RecordMove()
 		require.NotEmpty(t, n.survey(false).GetUnreadPartitions())
