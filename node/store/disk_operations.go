@@ -150,6 +150,7 @@ func (d *diskStore) recordApplied(batch []Applied, origins entryOrigins) {
 		d.markDirty(id)
 		d.dirtyBytes += flushWeight(e, origins.at(i))
 	}
+	d.pacing.dirtyPercent.Store(100 * d.dirtyBytes / d.flushThreshold)
 	if ended := d.advanceReplay(len(batch)); ended || d.dirtyBytes >= d.flushThreshold {
 		d.pacing.flushCanWait.Store(false)
 		notify(d.flusher.flushNowCh)

@@ -233,6 +233,7 @@ func (d *diskStore) prepareFlush(batch *pebble.Batch, always bool) (keep wal.Bou
 	d.dirtyPartitions = d.dirtyPartitions[:0]
 	clear(d.dirtyBitmap[:])
 	d.pacing.flushCanWait.Store(d.dirtyBytes >= d.flushThreshold && !always && !d.space.isLow())
+	d.pacing.dirtyPercent.Store(0)
 	d.dirtyBytes, d.flushThreshold = 0, jitter(d.options.FlushBytes)
 	return keep, d.log.EndAddress(), nil
 }

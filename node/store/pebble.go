@@ -43,7 +43,7 @@ func openPebbleDB(m *manifest, o Options, background *compactionPacing, space *d
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { endStall = background.device.Prioritize(cold.WorkTables) },
 		WriteStallEnd:   func() { endStall() },
 		BackgroundError: func(err error) { fail(err); scheduler.backOffAfterError(err) },
-		FlushEnd:        background.onFlushEnd,
+		FlushEnd:        func(pebble.FlushInfo) { background.sublevelsStale.Store(true) },
 		TableIngested:   func(pebble.TableIngestInfo) { background.sublevelsStale.Store(true) },
 		CompactionEnd: func(info pebble.CompactionInfo) {
 			background.sublevelsStale.Store(true)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,9 +22,8 @@ const (
 	urgentSublevels = 8
 	// With stallSublevels runs, flushes wait for compactions (awaitCompactions). With maxSublevels, Pebble blocks writes even if it cannot compact.
 	stallSublevels, maxSublevels = 12, 1000
-	// With fewer runs than yieldSublevels, they make way for moves. The gap up to urgentSublevels lets them catch up with their usual
-	// pauses. If flushes follow each other within minFlushIntervalToYield, as those of small copies do, the runs could block writes within a few pauses.
-	yieldSublevels, minFlushIntervalToYield = 5, 500 * time.Millisecond
+	// Pebble begins to compact at calmSublevels runs. Each further one raises the share of compactions.
+	calmSublevels = 2
 	// With so many runs, a compaction without room stops the store. Further flushes would only fill the disk.
 	noSpaceFatalSublevels = 11
 	// These are Pebble's names for the writes of compactions and flushes.
@@ -43,8 +41,8 @@ type compactionPacing struct {
 	closing        atomic.Bool               // flushes and compactions must not pause
 	sublevels      atomic.Int32              // runs in Pebble's level 0, see refreshSublevels
 	sublevelsStale atomic.Bool               // a flush, a compaction or an ingestion has ended since that count
-	flushCanWait   atomic.Bool               // a flush is in progress, no install waits for it, and the next one is not due
-	lastFlushNanos atomic.Int64              // when the last flush ended, in Unix nanoseconds
+	flushCanWait   atomic.Bool               // a flush is in progress, and nothing waits for it
+	dirtyPercent   atomic.Int64              // how much of the next flush has been applied
 }
 
 func newCompactionPacing() compactionPacing {
@@ -54,12 +52,6 @@ func newCompactionPacing() compactionPacing {
 
 // Pacer implements pacer.Owner.
 func (d *diskStore) Pacer() *pacer.Pacer { return d.pacing.pacer }
-
-// onFlushEnd is Pebble's event. So it also sees the flushes of installs.
-func (p *compactionPacing) onFlushEnd(pebble.FlushInfo) {
-	p.sublevelsStale.Store(true)
-	p.lastFlushNanos.Store(time.Now().UnixNano())
-}
 
 // refreshSublevels renews sublevels. Pebble's events cannot do that, because they hold its lock.
 func (p *compactionPacing) refreshSublevels() {
@@ -81,20 +73,36 @@ func (p *compactionPacing) awaitCompactions() {
 	}
 }
 
-// beginJob starts a flush or a compaction. canWait reports whether it may make way for moves.
-func (p *compactionPacing) beginJob(job pacer.Job, canWait func() bool) *pacer.Worker {
-	return p.pacer.NewWorker(job, func() pacer.Urgency { return p.urgency(canWait()) })
+// beginFlush starts a flush. It speeds up as the next one approaches.
+func (p *compactionPacing) beginFlush() *pacer.Worker {
+	return p.pacer.NewWorker(pacer.Flush, func() pacer.Urgency {
+		return p.urgency(p.flushCanWait.Load(), pacer.Urgency(p.dirtyPercent.Load())/100)
+	})
 }
 
-func (p *compactionPacing) urgency(canWait bool) pacer.Urgency {
+// beginCompaction starts a compaction. It speeds up with each run that waits for it.
+func (p *compactionPacing) beginCompaction(space *diskSpace) *pacer.Worker {
+	return p.pacer.NewWorker(pacer.Compaction, func() pacer.Urgency {
+		return p.urgency(!space.isLow(), p.compactionBacklog())
+	})
+}
+
+// compactionBacklog reaches pacer.Due one run before compactions become urgent.
+func (p *compactionPacing) compactionBacklog() pacer.Urgency {
 	p.refreshSublevels()
-	switch runs := p.sublevels.Load(); {
-	case p.closing.Load() || runs >= urgentSublevels || p.device.Prioritized(cold.WorkTables):
+	return pacer.Urgency(max(p.sublevels.Load()-calmSublevels, 0)) / (urgentSublevels - 1 - calmSublevels)
+}
+
+// urgency returns the backlog of a job that can wait, unless writes would soon wait for it, or the node is idle.
+func (p *compactionPacing) urgency(canWait bool, backlog pacer.Urgency) pacer.Urgency {
+	p.refreshSublevels()
+	switch {
+	case p.closing.Load() || p.sublevels.Load() >= urgentSublevels || p.device.Prioritized(cold.WorkTables):
 		return pacer.Urgent
-	case canWait && runs < yieldSublevels && time.Since(time.Unix(0, p.lastFlushNanos.Load())) > minFlushIntervalToYield:
-		return pacer.CanWait
+	case !canWait:
+		return pacer.Due
 	}
-	return pacer.Normal
+	return min(max(backlog, p.pacer.DueIfIdle()), pacer.Due)
 }
 
 // pacedFS is Pebble's file system. Writers of its tables pause.
@@ -121,12 +129,12 @@ func (f pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 	table := &pacedTableFile{File: file, buffer: make([]byte, 0, tableWriteBytes)}
 	if category == categoryCompaction && f.space != nil {
 		table.space, table.minFreeBytes = f.space, f.space.compactionMargin()
-		table.work = f.pacing.beginJob(pacer.Compaction, func() bool { return !f.space.isLow() })
+		table.work = f.pacing.beginCompaction(f.space)
 	} else {
 		if category == categoryFlush {
 			f.pacing.awaitCompactions()
 		}
-		table.work = f.pacing.beginJob(pacer.Flush, f.pacing.flushCanWait.Load)
+		table.work = f.pacing.beginFlush()
 	}
 	return table, nil
 }

@@ -40,27 +40,27 @@ func (f slowFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-// The writer of a table pauses for as long as it worked, unless that is urgent. A compaction that can wait makes way for moves.
-// Writers of other files never pause.
+// Beside requests, the writer of a table pauses less as its backlog grows. Writers of other files never pause.
 func TestTablesAreWrittenWithPauses(t *testing.T) {
-	const writes, table, turn = 10, "000007.sst", time.Millisecond
+	const writes, table, turn = 5, "000007.sst", time.Millisecond
 	for name, c := range map[string]struct {
-		file                                    string
-		flush, unhurried, closing, moving, full bool
-		sublevels                               int32
-		pause                                   time.Duration
+		file                                          string
+		flush, unhurried, closing, moving, full, idle bool
+		sublevels                                     int32
+		dirtyPercent                                  int64
+		pause                                         time.Duration
 	}{
-		"a compaction":            {file: table, pause: turn},
-		"an urgent one":           {file: table, sublevels: urgentSublevels, moving: true},
-		"in a closing store":      {file: table, closing: true, moving: true},
-		"two flushes after moves": {file: table, sublevels: yieldSublevels + 2, pause: turn},
-		"one beside moves":        {file: table, moving: true, pause: 250 * turn},
-		"with many runs":          {file: table, moving: true, sublevels: yieldSublevels, pause: turn},
-		"on a full disk":          {file: table, moving: true, full: true, pause: turn},
-		"a flush beside them":     {file: table, moving: true, flush: true, pause: turn},
-		"one that has time":       {file: table, moving: true, flush: true, unhurried: true, pause: 6 * turn},
-		"one without moves":       {file: table, flush: true, unhurried: true, pause: turn},
-		"another file":            {file: "MANIFEST-000001", moving: true},
+		"a compaction":        {file: table, sublevels: calmSublevels, pause: 13 * turn},
+		"on an idle node":     {file: table, idle: true, pause: turn},
+		"with many runs":      {file: table, moving: true, sublevels: urgentSublevels - 1, pause: turn},
+		"an urgent one":       {file: table, sublevels: urgentSublevels, moving: true},
+		"in a closing store":  {file: table, closing: true, moving: true},
+		"one beside moves":    {file: table, moving: true, pause: 49 * turn},
+		"on a full disk":      {file: table, moving: true, full: true, pause: turn},
+		"an awaited flush":    {file: table, flush: true, pause: turn},
+		"one that has time":   {file: table, flush: true, unhurried: true, pause: 9 * turn},
+		"before the next one": {file: table, flush: true, unhurried: true, dirtyPercent: 100, pause: turn},
+		"another file":        {file: "MANIFEST-000001", moving: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, category := &diskStore{pacing: newCompactionPacing()}, categoryCompaction
@@ -69,6 +69,10 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 			d.pacing.flushCanWait.Store(c.unhurried)
 			d.pacing.closing.Store(c.closing)
 			d.pacing.sublevels.Store(c.sublevels)
+			d.pacing.dirtyPercent.Store(c.dirtyPercent)
+			if !c.idle {
+				makeBusy(d.Pacer())
+			}
 			if c.moving {
 				d.Pacer().RecordMove()
 			}
@@ -86,6 +90,14 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 			require.InDelta(t, writes*(turn+c.pause), time.Since(begun), float64(time.Microsecond), name)
 			require.NoError(t, file.Close())
 		})
+	}
+}
+
+// makeBusy lets a pacer see requests, for the next 200 ms at least.
+func makeBusy(p *pacer.Pacer) {
+	p.UrgentIfIdle()
+	for range 10 {
+		p.RecordRequest()
 	}
 }
 
@@ -140,25 +152,18 @@ func TestPausesFollowTheBacklog(t *testing.T) {
 	require.NoError(t, o.FS.MkdirAll("data", 0o700))
 	db, _, err := openPebbleDB(&manifest{fs: o.FS, dir: "data"}, o, &d.pacing, &diskSpace{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
-	makesWay := func() bool { return d.pacing.urgency(true) == pacer.CanWait }
-	require.True(t, makesWay())
-	for range yieldSublevels + 1 { // Pebble may move the first table down
+	require.Equal(t, pacer.CanWait, d.pacing.compactionBacklog())
+	var backlogs []pacer.Urgency
+	for range urgentSublevels - 1 {
 		require.NoError(t, db.Set([]byte("key"), nil, pebble.NoSync))
 		require.NoError(t, db.Flush())
+		backlogs = append(backlogs, d.pacing.compactionBacklog())
 	}
-	require.NotZero(t, d.pacing.lastFlushNanos.Swap(0))
-	require.False(t, makesWay(), "also long after the flushes")
+	require.IsIncreasing(t, backlogs[calmSublevels+1:]) // Pebble may move the first table down
 	close(fs.release)
 	require.NoError(t, db.Compact(t.Context(), []byte("a"), []byte("z"), false))
-	require.True(t, makesWay())
+	require.Equal(t, pacer.CanWait, d.pacing.compactionBacklog())
 	require.NoError(t, db.Close())
-
-	synctest.Test(t, func(t *testing.T) {
-		d.pacing.onFlushEnd(pebble.FlushInfo{})
-		require.False(t, makesWay(), "more flushes may follow")
-		<-time.After(2 * minFlushIntervalToYield)
-		require.True(t, makesWay())
-	})
 }
 
 func TestFlushesWaitForSlowCompactions(t *testing.T) {
@@ -207,15 +212,15 @@ func TestFlushesHavePriorityDuringAWriteStall(t *testing.T) {
 		}
 		require.NoError(t, write(12))
 		synctest.Wait()
-		before := b.urgency(false)
+		before := b.urgency(false, 0)
 		go func() { done <- write(40) }()
 		synctest.Wait()
-		during := b.urgency(false)
+		during := b.urgency(false, 0)
 		close(release)
 		require.NoError(t, <-done)
-		after := b.urgency(false)
+		after := b.urgency(false, 0)
 		require.NoError(t, db.Close())
-		require.Equal(t, []pacer.Urgency{pacer.Normal, pacer.Urgent, pacer.Normal}, []pacer.Urgency{before, during, after})
+		require.Equal(t, []pacer.Urgency{pacer.Due, pacer.Urgent, pacer.Due}, []pacer.Urgency{before, during, after})
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/cold"
-	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
@@ -191,6 +190,15 @@ func (s *stagingBuffer) minExpiry(id ring.PartitionID) uint64 {
 	return s.partitions[id].minExpiryMillis
 }
 
+// stopServingReads keeps the partition's staged data out of the value cache, unless a later entry asks for that again.
+func (s *stagingBuffer) stopServingReads(id ring.PartitionID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if int(id) < len(s.partitions) {
+		s.partitions[id].servesReads = false
+	}
+}
+
 // makeImmutable freezes the staged data of a partition, so that new entries are staged separately. It returns nil if
 // there is none.
 func (s *stagingBuffer) makeImmutable(id ring.PartitionID) *stagedPartition {
@@ -248,7 +256,7 @@ func (d *diskStore) flushStaged(urgent bool) error {
 	count := len(d.staged.partitions)
 	d.staged.bytes = 0
 	d.staged.mu.Unlock()
-	work := d.pacing.beginJob(pacer.Flush, d.pacing.flushCanWait.Load)
+	work := d.pacing.beginFlush()
 	for id := range count {
 		if err := d.log.Err(); err != nil {
 			return err // Pebble may block forever

@@ -11,36 +11,40 @@ const (
 	Compaction              // merges tables; urgent as a flush is
 	ValueGC                 // counts and rewrites value files; urgent on a low disk, or if it falls behind
 	LogFile                 // fills the next file of the log with zeros; urgent if the log waits for it
-	Survey                  // measures the sizes of partitions; never urgent
+	Survey                  // measures the sizes of partitions; never urgent, and due on an idle node
 	Usage                   // serves "kring du"; urgent on an idle node
 	Listing                 // serves a costly listing or count with spare CPU time; urgent on an idle node
 	SmallListing            // the same for those that take one turn
 	Indexing                // reads keys for the range index; urgent on an idle node
 	AnswerGC                // deletes expired answers to idempotency keys; urgent if it falls behind
+	CachePurge              // removes cached values that the node no longer serves; urgent on an idle node
 	WatchHistory            // reads old changes that no resumed watch selects; urgent on an idle node
 )
 
 const ms, us = time.Millisecond, time.Microsecond
 
-// jobRules shows what background work leaves to requests. Beside moves, flushes, compactions and surveys that can wait take a seventh of a
-// processor together.
+// jobRules shows what background work leaves to requests. Every write waits for three nodes, so a burst of work on any
+// node slows the whole cluster. Jobs with a backlog therefore begin with a small share, which grows with that backlog.
 var jobRules = [...]pacingRule{
-	Flush: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, shareDuringMoves: 1. / 7},
-	// A compaction would also rewrite data that is about to leave.
-	Compaction: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, shareDuringMoves: nearlyStopped},
+	Flush: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, leastShare: 1. / 10},
+	// During moves, a compaction would also rewrite data that is about to leave.
+	Compaction: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, leastShare: 1. / 14, leastShareDuringMoves: 1. / 50},
 	// The collector would fall behind the writes if it lost the time of late wake-ups.
 	ValueGC: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, maxCredit: 50 * ms},
 	// Its turns are mostly writes to the device, and its pauses leave the device to the log's syncs.
 	LogFile: {maxTurn: 10 * ms, share: 1. / 2},
-	Survey:  {timeSlice: 200 * us, maxTurn: ms, share: 1. / 10, shareDuringMoves: nearlyStopped},
+	Survey: {
+		timeSlice: 200 * us, maxTurn: ms, share: 1. / 10, leastShare: 1. / 60, leastShareDuringMoves: nearlyStopped,
+	},
 	// With a quarter, three nodes on two cores more than doubled the clients' p99. With a tenth, an estimate was wrong by 17%.
 	Usage:   {timeSlice: 200 * us, maxTurn: 1600 * us, share: 1. / 7},
 	Listing: {timeSlice: 500 * us, maxTurn: 4 * ms},
 	// A burst of small listings does not pause.
 	SmallListing: {maxTurn: 4 * ms, maxCredit: 20 * ms},
 	// The index saves more time than it takes.
-	Indexing: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3},
-	AnswerGC: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3, maxCredit: 50 * ms},
+	Indexing:   {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3},
+	CachePurge: {timeSlice: 500 * us, maxTurn: ms, share: 1. / 50},
+	AnswerGC:   {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3, maxCredit: 50 * ms},
 	// A watch that resumes after a short interruption does not pause.
 	WatchHistory: {maxTurn: 10 * ms, share: 1. / 3, maxCredit: 50 * ms},
 }
@@ -53,8 +57,10 @@ type pacingRule struct {
 	// The work between two pauses, for which a request may wait; timers are too coarse for less than 200 µs.
 	timeSlice time.Duration
 	// The most that counts of one turn. A longer turn has waited for the disk, a lock or a processor, which is no work.
-	maxTurn          time.Duration
-	share            float64       // a part of a processor's time; 0: no pauses until GrantSpareCPU sets it
-	shareDuringMoves float64       // replaces share while moves run beside clients and the job CanWait; 0: share stays
-	maxCredit        time.Duration // a busy node wakes a worker late, and the job makes up for so much of that
+	maxTurn time.Duration
+	share   float64 // a part of a processor's time; 0: no pauses until GrantSpareCPU sets it
+	// The part of the whole node's time while the job CanWait; 0: share. It rises to share in equal ratios with the urgency.
+	leastShare            float64
+	leastShareDuringMoves float64       // replaces leastShare while moves run beside clients; 0: leastShare stays
+	maxCredit             time.Duration // a busy node wakes a worker late, and the job makes up for so much of that
 }

@@ -6,6 +6,7 @@ package pacer
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -19,12 +20,12 @@ const (
 	maxQuotaShare      = 0.8 // no job gets more of a CPU quota below one core
 )
 
-// Urgency says which pauses a job can afford at the moment.
-type Urgency uint8
+// Urgency says which pauses a job can afford at the moment. Between CanWait and Due, it measures the job's backlog.
+type Urgency float64
 
 const (
-	CanWait Urgency = iota // the job also makes way for moves
-	Normal                 // it takes only its usual pauses
+	CanWait Urgency = iota // the job has its least share
+	Due                    // it has its full share
 	Urgent                 // it does not pause
 )
 
@@ -71,7 +72,7 @@ func (p *Pacer) SetCores(cores float64) {
 	p.cores = cores
 }
 
-// RecordMove records that a move works beside clients. Jobs that can wait then make way for it.
+// RecordMove records that a move works beside clients. Jobs with a small backlog then make way for it.
 func (p *Pacer) RecordMove() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,12 +99,15 @@ func (p *Pacer) chargeWork(job Job, worked time.Duration, urgency Urgency) (paid
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rule, lane, now := &jobRules[job], &p.jobStates[job], time.Now()
-	share := lane.share
-	if urgency == CanWait && rule.shareDuringMoves > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration {
-		share = rule.shareDuringMoves
-	}
+	share, least := lane.share, rule.leastShare
 	if urgency == Urgent || share == 0 {
 		return now, false
+	}
+	if rule.leastShareDuringMoves > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration {
+		least = rule.leastShareDuringMoves
+	}
+	if least *= max(p.cores, 1); least > 0 && least < share {
+		share = least * math.Pow(share/least, float64(urgency))
 	}
 	if p.cores < 1 {
 		share = min(share, maxQuotaShare) * p.cores

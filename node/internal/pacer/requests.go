@@ -45,6 +45,9 @@ func (p *Pacer) RecordRequest() { p.requests.count.Add(1) }
 // UrgentIfIdle is the urgency of reads for which a client waits. They pause only if that helps other requests.
 func (p *Pacer) UrgentIfIdle() Urgency { return UrgentIf(p.requests.recentCount() < minBusyRequests) }
 
+// DueIfIdle is the urgency of work without a backlog. It takes more than its least share only if no request is delayed.
+func (p *Pacer) DueIfIdle() Urgency { return min(p.UrgentIfIdle(), Due) }
+
 // GrantSpareCPU gives a job the processors that the recent requests do not need, and at least minShare of them.
 // nodes is the number of nodes that divide the processors.
 func (p *Pacer) GrantSpareCPU(job Job, minShare float64, nodes int) {
