@@ -184,6 +184,7 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 		now: now, settings: settings.GetGuard(), moving: !m.lastMoveReport.IsZero() && now.Sub(m.lastMoveReport) < moveIdleTimeout,
 		urgency: m.urgency, load: m.clientLoad(now), cpuBusy: m.bottleneck.cpuBusy && m.bottleneck.kind != bottleneckLink,
 		bursty:        !m.requestSteadiness.isSteady(now) && !m.loadSteadiness.isSteady(now),
+		usedShare:     m.bytesPerSender(now) / float64(settings.GetNodeBytesPerSecond()),
 		recentLatency: m.recentLatency, latencySinceStep: m.clientLatency.summarize(m.throttle.stepEffectiveAt(), now, m.throttle.threshold),
 	})
 }
@@ -340,6 +341,17 @@ func (m *Moves) bytesPerSecond(now time.Time) uint64 {
 		sum += n.receivedBytes.perSecond(now)
 	}
 	return uint64(sum)
+}
+
+// bytesPerSender returns the mean rate of the nodes that send copies. The caller must hold mu.
+func (m *Moves) bytesPerSender(now time.Time) float64 {
+	senders := map[string]bool{}
+	for _, n := range m.nodes {
+		for _, move := range n.incoming {
+			senders[move.progress.GetFrom().GetNodeId()] = true
+		}
+	}
+	return float64(m.bytesPerSecond(now)) / float64(max(len(senders), 1))
 }
 
 // Received returns the rate at which each node receives copies, in bytes a second.

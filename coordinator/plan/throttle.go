@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -31,6 +32,11 @@ const (
 	// threshold that an operator has set holds on busy nodes too.
 	throttleBusyMinShare = 0.4
 	throttleCriticalP99  = 500 * time.Millisecond
+	// Above throttleCriticalP99, the threshold is only so many times the baseline p99.
+	throttleCriticalTolerance = 1.5
+	// A cut halves the rate that the moves have reached, because a limit above that has no effect. The reports of that
+	// rate have gaps, so one cut divides the share by at most this much.
+	throttleMaxCut = 16
 
 	// The baseline p99 is at most maxBaselineFactor times the present one, if that rests on so many requests.
 	maxBaselineFactor, minBaselineRequests = 2, 50
@@ -79,6 +85,7 @@ type throttleInput struct {
 	load             float64
 	cpuBusy          bool           // a node that works for moves is short of CPU time, and no link limits them
 	bursty           bool           // the load comes in bursts, with idle seconds in between
+	usedShare        float64        // the share that the senders have reached; 0: unknown
 	recentLatency    latencySummary // covers the last latencyWindow
 	latencySinceStep latencySummary // requests answered since throttle.stepEffectiveAt
 }
@@ -120,7 +127,8 @@ func (t *throttle) update(l throttleInput) {
 	case floored && (slow || t.rateShare < throttleBusyMinShare):
 		t.rateShare, t.congested = min(max(t.rateShare/2, throttleBusyMinShare), t.rateShare*2), t.congested || slow
 	case slow:
-		t.rateShare, t.congested = max(t.rateShare/2, throttleMinShare), true
+		used := min(cmp.Or(l.usedShare, 1), t.rateShare)
+		t.rateShare, t.congested = max(used/2, t.rateShare/throttleMaxCut, throttleMinShare), true
 	case t.congested:
 		t.rateShare = min(max(t.rateShare*throttleSlowGrowth, min(t.rateShare*2, t.recoveryShare)), 1)
 	default:
@@ -197,7 +205,8 @@ func (t *throttle) baselineP99() time.Duration {
 func (t *throttle) latencyThreshold(l throttleInput) time.Duration {
 	threshold := time.Duration(l.settings.GetP99Micros()) * time.Microsecond
 	if threshold == 0 && len(t.baselineP99s) > 0 {
-		threshold = max(throttleTolerance*t.baselineP99(), throttleMinThreshold)
+		most := max(throttleCriticalP99, time.Duration(throttleCriticalTolerance*float64(t.baselineP99())))
+		threshold = min(max(throttleTolerance*t.baselineP99(), throttleMinThreshold), most)
 	}
 	if l.urgency > urgencyNormal {
 		threshold *= rereplicationTolerance
