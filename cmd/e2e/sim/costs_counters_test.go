@@ -25,18 +25,23 @@ func (m *costMeter) counters() (c costs) {
 	c[costMillis] = float64(time.Since(m.began)) / float64(time.Millisecond)
 	c[costMessages], c[costNetwork] = float64(traffic.Writes+traffic.Datagrams), float64(traffic.Bytes)
 	for _, s := range m.of(identity.Node) {
-		c[costRead] += float64(s.disk.readBytes.Load())
-		c[costWritten] += float64(s.disk.writtenBytes.Load())
-		stats := m.pebbleMetrics(s)
-		c[costSeeks] += float64(stats.BlockCache.Hits + stats.BlockCache.Misses)
-		for _, category := range stats.CategoryStats { // readBytes has the blocks that were not in the cache
-			c[costRead] += float64(category.CategoryStats.BlockBytesInCache)
-		}
+		m.addNodeCounters(&c, s)
 	}
 	runtime.ReadMemStats(&after)
 	c[costAllocated] = float64(before.TotalAlloc - m.ownAllocations)
 	m.ownAllocations += after.TotalAlloc - before.TotalAlloc
 	return c
+}
+
+// addNodeCounters adds the totals of a node's store.
+func (m *costMeter) addNodeCounters(c *costs, s *server) {
+	c[costRead] += float64(s.disk.readBytes.Load())
+	c[costWritten] += float64(s.disk.writtenBytes.Load())
+	stats := m.pebbleMetrics(s)
+	c[costSeeks] += float64(stats.BlockCache.Hits + stats.BlockCache.Misses)
+	for _, category := range stats.CategoryStats { // readBytes has the blocks that were not in the cache
+		c[costRead] += float64(category.CategoryStats.BlockBytesInCache)
+	}
 }
 
 // nodeStore is the Pebble of a node, with its last metrics.

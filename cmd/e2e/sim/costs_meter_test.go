@@ -17,14 +17,14 @@ import (
 
 // costSection is a cluster, and the rows that are measured in it. Zero fields take the defaults that costsFile names.
 type costSection struct {
-	name, title      string
-	nodes            int
-	partitions       uint32
-	defaultSizes     bool // without measuredSizes
-	keys, valueBytes int
-	gatewayMemory    int64
-	distance         time.Duration // the round trip between n3 and all others
-	measure          func(*costMeter)
+	name, title               string
+	nodes                     int
+	partitions                uint32
+	defaultSizes              bool // without measuredSizes
+	keys, valueBytes          int
+	gatewayMemory, valueCache int64
+	distance                  time.Duration // the round trip between n3 and all others
+	measure                   func(*costMeter)
 }
 
 // costMeter measures the rows of a section.
@@ -53,7 +53,7 @@ func (s costSection) run(w *world) {
 	c := w.newCluster("", shape{
 		Coordinators: 1, Nodes: cmp.Or(s.nodes, 3), Gateways: 1, Zones: 3, Partitions: cmp.Or(s.partitions, 1024),
 		Replicas: 3, MinInSync: 2, Measured: true, DefaultSizes: s.defaultSizes,
-		GatewayMemory: cmp.Or(s.gatewayMemory, 8<<30), Distance: s.distance,
+		GatewayMemory: cmp.Or(s.gatewayMemory, 8<<30), Distance: s.distance, ValueCache: s.valueCache,
 	})
 	m := &costMeter{cluster: c, stores: map[*server]*nodeStore{}}
 	m.caller = c.newProcess("caller", c.of(identity.Gateway)[0].machine)
@@ -122,11 +122,15 @@ func (m *costMeter) record(name string, c costs) {
 	m.outcome.Costs = append(m.outcome.Costs, costRow{name, c})
 }
 
-func (m *costMeter) recordTime(name string, took time.Duration) {
-	var c costs
+func unmeasuredCosts() (c costs) {
 	for i := range c {
 		c[i] = notMeasured
 	}
+	return c
+}
+
+func (m *costMeter) recordTime(name string, took time.Duration) {
+	c := unmeasuredCosts()
 	c[costMillis] = float64(took) / float64(time.Millisecond)
 	m.record(name, c)
 }

@@ -35,6 +35,14 @@ func costSections() []costSection {
 			name: "large-copies", title: "the same with 40,000 values in 16 partitions", keys: 40_000, partitions: 16,
 			defaultSizes: true, measure: (*costMeter).changes,
 		},
+		{
+			name: "fresh", title: "six nodes, whose caches hold the keys that they serve; the costs of three nodes", nodes: 6,
+			keys: growthKeys, partitions: growthPartitions, valueCache: growthCache, measure: (*costMeter).halves,
+		},
+		{
+			name: "grown", title: "the same after n4 to n6 have joined",
+			keys: growthKeys, partitions: growthPartitions, valueCache: growthCache, measure: (*costMeter).grown,
+		},
 		{name: "more-data", title: "ten times the keys", keys: 60_000, measure: func(m *costMeter) {
 			m.requests(append([]string{"GET of 1 KB, not cached"}, listings...)...)
 			m.readingJobs()
