@@ -12,7 +12,6 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/consensus"
-	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -237,11 +236,3 @@ func (c *Config) validateTimes() error {
 func (c *Config) settings(clusterID string) ring.Settings {
 	return ring.Settings{ClusterID: clusterID, Partitions: c.Partitions, Replicas: c.Replicas, MinInSync: c.MinInSync}
 }
-
-// Default limits of moves.
-const (
-	DefaultTransfersPerNode          = state.DefaultTransfersPerNode
-	DefaultTransfers                 = state.DefaultTransfers
-	DefaultNodeBytesPerSecond        = state.DefaultNodeBytesPerSecond
-	DefaultRepairFloorBytesPerSecond = state.DefaultRepairFloorBytesPerSecond
-)

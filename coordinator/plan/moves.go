@@ -382,15 +382,6 @@ func (m *Moves) HasClients() bool {
 	return m.throttle.hasClients
 }
 
-// LightLoad reports whether the nodes have time to spare, and the present moves have not delayed the clients.
-//
-// Deprecated: Nothing depends on it.
-func (m *Moves) LightLoad() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.throttle.lightLoad
-}
-
 // GatherFor returns the interval between decisions about moves.
 func (m *Moves) GatherFor() time.Duration {
 	m.mu.Lock()

@@ -37,11 +37,9 @@ type Input struct {
 	Weights  ring.Weights
 	// HasClients says that clients send requests, so that fewer moves run at once.
 	HasClients bool
-	// Deprecated: LightLoad has no effect. Moves get the same slots under any load.
-	LightLoad bool
-	Intents   state.Intents // those of Table
-	lagging   laggingCopies
-	previous  []partitionTarget // of the last plan for the same members, settings and weights; may be nil
+	Intents    state.Intents // those of Table
+	lagging    laggingCopies
+	previous   []partitionTarget // of the last plan for the same members, settings and weights; may be nil
 }
 
 // Move is one copy that moves, is re-replicated, or is dropped.

@@ -53,7 +53,6 @@ type throttle struct {
 	recoveryShare  float64         // the share after the first of the last cuts in a row; 0: a return to it has failed
 	hasClients     bool            // the throttle was on and there were clients at the last update
 	throttling     bool            // hasClients holds, and there were moves
-	lightLoad      bool            // the nodes were not busy and client latency was low at the last update
 	lastStep       time.Time       // when the share was last evaluated
 	threshold      time.Duration   // latency limit at the last update; 0: off or unknown
 	baselineP99s   []time.Duration // the newest ones, oldest first
@@ -97,7 +96,6 @@ func (t *throttle) update(l throttleInput) {
 		least /= 2 // avoids switching on and off repeatedly
 	}
 	t.hasClients = !l.settings.GetOff() && !l.bursty && l.clientLoad() >= least
-	t.lightLoad = !l.cpuBusy && !t.congested && l.recentLatency.p99 <= max(t.threshold, throttleMinThreshold)
 	if !t.hasClients || !t.throttling || !l.moving {
 		t.throttling, t.lastStep, t.threshold, t.rateShare, t.congested = t.hasClients && l.moving, l.now, 0, throttleInitialShare, false
 		if !t.hasClients {

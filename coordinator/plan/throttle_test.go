@@ -318,17 +318,6 @@ func TestOnlyASteadyLoadOfBatchesSlowsMoves(t *testing.T) {
 	}
 }
 
-func TestLightLoadNeedsSpareCPUAndLowLatency(t *testing.T) {
-	for _, c := range []struct {
-		busy, light bool
-		p99         time.Duration
-	}{{false, true, time.Millisecond}, {true, false, time.Millisecond}, {false, false, time.Second}} {
-		var g throttle
-		g.update(throttleInput{now: movesBegun, moving: true, cpuBusy: c.busy, recentLatency: latencySummary{perSecond: 300, p99: c.p99}})
-		require.Equal(t, c.light, g.lightLoad)
-	}
-}
-
 func TestThrottleUndoesOnlyCutsThatHaveNotHelped(t *testing.T) {
 	for _, harmless := range []float64{1, 0.05} { // the share up to which moves cause no latency
 		limit := 1.0

@@ -2,14 +2,8 @@ package concern
 
 import kringv1 "github.com/kringdb/kring/proto/kring/v1"
 
-// OfOverload returns the concern of a member that has recently refused so many requests a second for overload; none for 0.
-//
-// Deprecated: Use OfOverloadBy.
-func OfOverload(refusedPerSecond float64) []*kringv1.Concern {
-	return OfOverloadBy(refusedPerSecond, "")
-}
-
-// OfOverloadBy is OfOverload with the client that causes the most load; empty: not known.
+// OfOverloadBy returns the concern of a member that has recently refused so many requests a second for overload; none
+// for 0. client causes the most load; empty: not known.
 func OfOverloadBy(refusedPerSecond float64, client string) []*kringv1.Concern {
 	if refusedPerSecond == 0 {
 		return nil
