@@ -16,7 +16,7 @@ import (
 func decodeFrame(t *testing.T, f frame) *kringv1.WatchRingResponse {
 	t.Helper()
 	var resp kringv1.WatchRingResponse
-	require.NoError(t, resp.UnmarshalVT(f.encoded.Materialize()))
+	require.NoError(t, resp.UnmarshalVTUnsafe(f.encoded.Materialize()))
 	return &resp
 }
 

@@ -59,7 +59,7 @@ func TestReadLogs(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, resp.Pages, 1)
 		var page kringv1.BackupRecords
-		require.NoError(t, page.UnmarshalVT(resp.Pages[0].Records))
+		require.NoError(t, page.UnmarshalVTUnsafe(resp.Pages[0].Records))
 		var text string
 		for _, r := range page.Records {
 			text += fmt.Sprintf("%s=%s ", r.Key, r.Value)

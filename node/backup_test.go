@@ -107,7 +107,7 @@ func TestPages(t *testing.T) {
 		resp, err := b.ReadPage(ctx, req)
 		require.NoError(t, err)
 		var page kringv1.BackupRecords
-		require.NoError(t, page.UnmarshalVT(resp.Records))
+		require.NoError(t, page.UnmarshalVTUnsafe(resp.Records))
 		for _, r := range page.Records {
 			text += fmt.Sprintf("%s%s%d ", r.Key, []string{"=", " deleted ", " unchanged "}[r.Kind], len(r.Value))
 		}

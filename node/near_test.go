@@ -222,7 +222,7 @@ func TestNearLeasesSurviveTheWire(t *testing.T) {
 	encoded, err := new(frameEncoder).encode(sent, 1).MarshalVT()
 	require.NoError(t, err)
 	var in kringv1.PeerFrame
-	require.NoError(t, in.UnmarshalVT(encoded))
+	require.NoError(t, in.UnmarshalVTUnsafe(encoded))
 	received, err := decodeFrame(&in, 2)
 	require.NoError(t, err)
 	require.Equal(t, sent, received)

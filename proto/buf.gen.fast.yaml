@@ -9,4 +9,4 @@ plugins:
     out: .
     opt:
       - paths=source_relative
-      - features=marshal+unmarshal+unmarshal_unsafe+size
+      - features=marshal+unmarshal_unsafe+size

@@ -30,12 +30,12 @@ func nth(part string, n int64) stage {
 
 func atMoment(path string, body []byte) bool {
 	var req kringv1.BackupPositionsRequest
-	return path == api.BackupPositionsPath && req.UnmarshalVT(body) == nil && req.GetExact()
+	return path == api.BackupPositionsPath && req.UnmarshalVTUnsafe(body) == nil && req.GetExact()
 }
 
 func atLastNote(path string, body []byte) bool {
 	var req kringv1.NoteBackupRequest
-	return path == api.BackupNotesPath && req.UnmarshalVT(body) == nil && (req.GetForget() || req.GetBackupUnixMillis() != 0)
+	return path == api.BackupNotesPath && req.UnmarshalVTUnsafe(body) == nil && (req.GetForget() || req.GetBackupUnixMillis() != 0)
 }
 
 // following is the request after s.

@@ -245,7 +245,7 @@ func (s *shop) readOtherPrefix(t *testing.T) {
 		require.NoError(t, err)
 		allText = append(allText, logs.GetPages()[0].GetRecords()...)
 		var changed kringv1.BackupRecords
-		require.NoError(t, changed.UnmarshalVT(logs.GetPages()[0].GetRecords()))
+		require.NoError(t, changed.UnmarshalVTUnsafe(logs.GetPages()[0].GetRecords()))
 		for _, r := range changed.GetRecords() {
 			if _, number, _ := tree.ParseKey(string(r.GetKey())); number == 1 {
 				page.From = r.GetKey()

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -264,14 +265,15 @@ func (a *applier) deleteSurplus(ctx context.Context) error {
 
 func addSurplus(b *batcher, page *kringv1.ReadPageResponse) error {
 	var keys kringv1.BackupRecords
-	if err := keys.UnmarshalVT(page.GetRecords()); err != nil {
+	if err := keys.UnmarshalVTUnsafe(page.GetRecords()); err != nil {
 		return err
 	}
 	for _, r := range keys.GetRecords() {
 		if r.GetKind() != kringv1.BackupRecord_KIND_UNCHANGED || isExcludedKey(r) {
 			continue
 		}
-		if err := b.add(&record{Key: r.GetKey(), Kind: kringv1.BackupRecord_KIND_DELETED}); err != nil {
+		key := bytes.Clone(r.GetKey()) // or a batch would keep whole pages in memory
+		if err := b.add(&record{Key: key, Kind: kringv1.BackupRecord_KIND_DELETED}); err != nil {
 			return err
 		}
 	}

@@ -31,7 +31,7 @@ func (p *Position) DecodedMark() *kringv1.BackupMark {
 		return nil
 	}
 	mark := new(kringv1.BackupMark)
-	if mark.UnmarshalVT(p.Mark) != nil {
+	if mark.UnmarshalVTUnsafe(p.Mark) != nil {
 		return new(kringv1.BackupMark)
 	}
 	return mark

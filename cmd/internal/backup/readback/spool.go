@@ -179,7 +179,7 @@ func (s *spool) changes(partition int, prefix []byte) cursor {
 		}
 		rec, encoded := new(record), s.pending[partition][keys[0]]
 		keys = keys[1:]
-		return rec, rec.UnmarshalVT(encoded)
+		return rec, rec.UnmarshalVTUnsafe(slices.Clone(encoded)) // the record shares memory with the buffer
 	})
 }
 

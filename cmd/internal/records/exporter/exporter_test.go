@@ -95,11 +95,11 @@ func (m *model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = m.list()
 	case api.BackupPositionsPath:
 		var req kringv1.BackupPositionsRequest
-		require.NoError(m.t, req.UnmarshalVT(body))
+		require.NoError(m.t, req.UnmarshalVTUnsafe(body))
 		answer, err = m.positions(req.GetExact()).MarshalVT()
 	case api.BackupLogsPath:
 		var req kringv1.ReadLogsRequest
-		require.NoError(m.t, req.UnmarshalVT(body))
+		require.NoError(m.t, req.UnmarshalVTUnsafe(body))
 		answer, err = m.readLogs(&req).MarshalVT()
 	}
 	require.NoError(m.t, err)

@@ -226,7 +226,7 @@ func (f *logFollower) applyPage(page *kringv1.LogPage, at *kringv1.BackupPositio
 		return nil
 	}
 	var changed kringv1.BackupRecords
-	if err := changed.UnmarshalVT(page.GetRecords()); err != nil {
+	if err := changed.UnmarshalVTUnsafe(page.GetRecords()); err != nil {
 		return err
 	}
 	for _, r := range changed.GetRecords() {

@@ -112,7 +112,7 @@ func (t *treeCopies) complete(ctx context.Context, f *logFollower, cut *kringv1.
 			return err
 		}
 		r := new(kringv1.BackupRecord)
-		if err := r.UnmarshalVT(encoded); err != nil {
+		if err := r.UnmarshalVTUnsafe(encoded); err != nil {
 			return err
 		}
 		head, ok := tree.ParseHead(string(r.GetValue()))
@@ -153,14 +153,14 @@ func (t *treeCopies) readPages(ctx context.Context, c cluster, name tree.Name, c
 			return err
 		}
 		var page kringv1.BackupRecords
-		if err := page.UnmarshalVT(resp.GetRecords()); err != nil {
+		if err := page.UnmarshalVTUnsafe(resp.GetRecords()); err != nil {
 			return err
 		}
 		for _, r := range page.GetRecords() {
 			if !bytes.HasPrefix(r.GetKey(), prefix) {
 				return nil
 			}
-			req.From = append(r.GetKey(), 0)
+			req.From = slices.Concat(r.GetKey(), []byte{0})
 			_, number, _ := tree.ParseKey(string(r.GetKey()))
 			if _, known := t.pages[name][number]; known {
 				continue

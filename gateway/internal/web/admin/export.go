@@ -89,7 +89,7 @@ func (s *prefixScope) readLogs(
 	}
 	for _, page := range resp.GetPages() {
 		var all, kept kringv1.BackupRecords
-		if err := all.UnmarshalVT(page.GetRecords()); err != nil {
+		if err := all.UnmarshalVTUnsafe(page.GetRecords()); err != nil {
 			return nil, err
 		}
 		owners := s.changedOwners(all.GetRecords())
@@ -125,7 +125,7 @@ func (s *prefixScope) readPage(
 		return nil, err
 	}
 	var page kringv1.BackupRecords
-	if err := page.UnmarshalVT(resp.GetRecords()); err != nil {
+	if err := page.UnmarshalVTUnsafe(resp.GetRecords()); err != nil {
 		return nil, err
 	}
 	pagePrefix := []byte(name.PagePrefix())
