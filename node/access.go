@@ -67,10 +67,6 @@ func (n *Node) updateAccessList(answer *kringv1.HeartbeatResponse) {
 
 // persistAccessLoop stores every new list of tokens on disk until ctx ends. Heartbeats do not wait for the disk.
 func (n *Node) persistAccessLoop(ctx context.Context) {
-	keeper := n.capabilities.accessKeeper
-	if keeper == nil {
-		return
-	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -81,7 +77,7 @@ func (n *Node) persistAccessLoop(ctx context.Context) {
 		known.ClusterId = n.clusterID()
 		b, err := proto.Marshal(known)
 		if err == nil {
-			err = keeper.KeepAccess(b)
+			err = n.cfg.Store.KeepAccess(b)
 		}
 		if err != nil {
 			n.log.Warn("could not keep the list of tokens on the disk", "error", err)
@@ -95,12 +91,8 @@ func (n *Node) lastKnownAccessList() *kringv1.KnownAccess {
 	if list := n.accessList.Load(); list != nil {
 		return list.Known()
 	}
-	keeper := n.capabilities.accessKeeper
-	if keeper == nil {
-		return nil
-	}
 	var known kringv1.KnownAccess
-	b, err := keeper.Access()
+	b, err := n.cfg.Store.Access()
 	if err == nil && b != nil {
 		err = proto.Unmarshal(b, &known)
 	}

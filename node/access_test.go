@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/await"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -36,7 +35,7 @@ func TestTokensOutliveARestart(t *testing.T) {
 	c.coordinator.mu.Unlock()
 	await.Until(t, "the list is on the disk", func() bool {
 		var kept kringv1.KnownAccess
-		b, err := m.store.(store.AccessKeeper).Access()
+		b, err := m.store.Access()
 		require.NoError(t, err)
 		require.NoError(t, proto.Unmarshal(b, &kept))
 		return proto.Equal(list, kept.GetList())

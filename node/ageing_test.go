@@ -72,8 +72,6 @@ type agedStore struct {
 	age *atomic.Int64
 }
 
-func (s agedStore) Unwrap() store.Store { return s.Store }
-
 func (s agedStore) Apply(batch []store.Applied) error {
 	batch = slices.Clone(batch)
 	for i := range batch {

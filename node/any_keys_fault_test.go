@@ -49,9 +49,6 @@ type trap struct {
 // trappedStore is a store at whose entries a test can stop.
 type trappedStore struct {
 	store.Store
-	store.Checker
-	store.PendingKeeper
-	store.Walker
 	cluster *trapped
 }
 
@@ -136,7 +133,7 @@ func withTraps(t *testing.T, settings ring.Settings, f func(t *testing.T, c *tra
 			if err != nil {
 				return nil, err
 			}
-			return &trappedStore{s, s.(store.Checker), s.(store.PendingKeeper), s.(store.Walker), c}, nil
+			return &trappedStore{s, c}, nil
 		}
 		c.startAll(max(3, 3*int(settings.GroupSize)), settings)
 		c.cl = c.client()

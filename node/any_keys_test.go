@@ -16,7 +16,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -76,7 +75,7 @@ func (c *cluster) nothingPending() {
 				return false
 			}
 			for p := range c.coordinator.settings.Partitions {
-				pending, err := m.store.(store.PendingKeeper).Pending(ring.PartitionID(p))
+				pending, err := m.store.Pending(ring.PartitionID(p))
 				require.NoError(c.t, err)
 				if len(pending) > 0 {
 					return false

@@ -20,25 +20,20 @@ import (
 // forgetful is a store whose log may begin at its last entry, as after a snapshot.
 type forgetful struct {
 	store.Store
-	store.Historian
 	trimmed func() bool
 }
-
-func (f forgetful) Unwrap() store.Store { return f.Store }
 
 func (f forgetful) History(id ring.PartitionID, after, limit uint64, maxBytes int) ([][]byte, error) {
 	if f.trimmed() {
 		return nil, store.ErrTrimmed
 	}
-	return f.Historian.History(id, after, limit, maxBytes)
+	return f.Store.History(id, after, limit, maxBytes)
 }
 
 func TestReadLogs(t *testing.T) {
 	var trimmed sync.Map // a set of ring.NodeID
 	c := &cluster{t: t, via: loopback{}, configure: func(cfg *Config) {
-		history, ok := cfg.Store.(store.Historian)
-		require.True(t, ok)
-		cfg.Store = forgetful{cfg.Store, history, func() bool { _, is := trimmed.Load(cfg.ID); return is }}
+		cfg.Store = forgetful{cfg.Store, func() bool { _, is := trimmed.Load(cfg.ID); return is }}
 	}}
 	c.startAll(2, ring.Settings{Partitions: 1, Replicas: 2, MinInSync: 2, Level: ring.StreamLevel})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -74,8 +69,7 @@ func TestReadLogs(t *testing.T) {
 
 	trimmed.Store(cl.Table().Partitions[0].Primary.Node, true)
 	for _, m := range c.members {
-		history, ok := m.store.(store.Historian)
-		require.True(t, ok)
+		history := m.store
 		await.Until(t, "the follower has applied the range", func() bool { return history.LastApplied(0) >= versions[3] })
 	}
 	follower, text := read(versions[0], versions[3])

@@ -24,12 +24,9 @@ import (
 // checkedStore changes what a store applies, and what its check reads.
 type checkedStore struct {
 	store.Store
-	store.Checker
 	wrongKey string                       // its values are applied with other bytes
 	sums     func(ring.PartitionID) error // called before this node's own check reads a range; nil: none
 }
-
-func (s checkedStore) Unwrap() store.Store { return s.Store }
 
 func (s checkedStore) Apply(batch []store.Applied) error {
 	batch = slices.Clone(batch)
@@ -52,7 +49,7 @@ func (s checkedStore) Sums(p ring.PartitionID, r store.SumRange) (*store.Sums, e
 	if r.Values {
 		r.Keys = 16 // so that a partition has several ranges
 	}
-	return s.Checker.Sums(p, r)
+	return s.Store.Sums(p, r)
 }
 
 const checkedPartitions = 4
@@ -69,7 +66,7 @@ func checkedCluster(t *testing.T, nodes int, first checkedStore, configure func(
 		if m.id == "n1" {
 			wrapped = first
 		}
-		wrapped.Store, wrapped.Checker = s, s.(store.Checker)
+		wrapped.Store = s
 		return wrapped, nil
 	}
 	c.startAll(nodes, ring.Settings{Partitions: checkedPartitions, Replicas: uint32(nodes), MinInSync: 1, Level: ring.NewestLevel})

@@ -122,7 +122,7 @@ func (f *fragile) awaitApplied() {
 	await.Until(f.t, "all nodes have applied everything", func() bool {
 		for id := range ring.PartitionID(fragilePartitions) {
 			for _, m := range f.members {
-				if m.store.(store.Historian).LastApplied(id) != f.members[0].store.(store.Historian).LastApplied(id) {
+				if m.store.LastApplied(id) != f.members[0].store.LastApplied(id) {
 					return false
 				}
 			}
@@ -151,7 +151,7 @@ func (f *fragile) lead(m *member) {
 // isBehind reports whether another node has applied more entries of a partition than m.
 func (f *fragile) isBehind(m *member, id ring.PartitionID) bool {
 	return slices.ContainsFunc(f.members, func(other *member) bool {
-		return other.store.(store.Historian).LastApplied(id) > m.store.(store.Historian).LastApplied(id)
+		return other.store.LastApplied(id) > m.store.LastApplied(id)
 	})
 }
 

@@ -64,7 +64,7 @@ func newStrayFixture(t *testing.T, keyCount, valueBytes int, strays ...ring.Part
 func (f *strayFixture) outrun(id ring.PartitionID) { f.put(f.keys[id][0], f.noise(100)) }
 
 func (f *strayFixture) hasCopy(id ring.PartitionID) bool {
-	return f.out.store.(store.Historian).LastApplied(id) > 0
+	return f.out.store.LastApplied(id) > 0
 }
 
 // requirePromptRepair requires that a check ends without damage, long before an intact stray copy is deleted.

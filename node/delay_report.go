@@ -117,9 +117,8 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 // probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced
 // would seem well, and get them back.
 func (n *Node) probeDisk(ctx context.Context) {
-	disk := n.capabilities.prober
 	var syncs uint64
-	for disk != nil && backoff.Sleep(ctx, delayReportInterval) {
+	for backoff.Sleep(ctx, delayReportInterval) {
 		if !isSidelined(n.table.Load(), n.cfg.ID) {
 			continue
 		}
@@ -129,7 +128,7 @@ func (n *Node) probeDisk(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
-		done, err := disk.Probe()
+		done, err := n.cfg.Store.Probe()
 		if err != nil {
 			n.log.Warn("the disk could not be timed", "error", err)
 		}

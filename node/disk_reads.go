@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kringdb/kring/node/internal/cold"
-	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -32,18 +31,8 @@ const (
 // errNotInMemory means that a read would have to wait for the disk.
 var errNotInMemory = errors.New("node: the key is not in memory")
 
-// coldStore is a store that knows which reads may wait for its disk.
-type coldStore interface {
-	Disk() *cold.Disk
-	// InMemory is Get or Head without a read of a file. If known is false, the other results mean nothing.
-	InMemory(p ring.PartitionID, key []byte, withValue bool) (v store.Value, size int, found, known bool)
-	// GetUpTo is Get for a value of up to maxBytes bytes, and Head for a longer one.
-	GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v store.Value, size int, found bool, err error)
-}
-
 // diskReads runs the reads that may wait for the disk.
 type diskReads struct {
-	store        coldStore // nil: the disk is never cold
 	disk         *cold.Disk
 	requestPool  *cold.Pool // admit and the protocol bound its queue
 	protocolPool *cold.Pool // so that applies and replication never queue behind clients
@@ -55,11 +44,8 @@ type diskReads struct {
 	lastUsageAt time.Time
 }
 
-func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
-	d := &diskReads{disk: cold.New(p), protocolPool: cold.NewPool(func() int { return maxConcurrentProtocolReads })}
-	if s != nil {
-		d.store, d.disk = s, s.Disk()
-	}
+func newDiskReads(disk *cold.Disk) *diskReads {
+	d := &diskReads{disk: disk, protocolPool: cold.NewPool(func() int { return maxConcurrentProtocolReads })}
 	d.requestPool = cold.NewPool(d.disk.MaxConcurrentReaders)
 	d.lastUsage, d.lastUsageAt = d.disk.Usage(), time.Now()
 	return d
@@ -142,26 +128,23 @@ func (e *engine) startLoads() {
 
 // withMemoryClaim returns a reader that adds all its values to a claim.
 func (d diskReader) withMemoryClaim(claim *cold.MemoryClaim) diskReader {
-	if d.diskReads.store != nil {
-		d.store = memoryClaimingStore{d.store, d.diskReads.store, claim}
-	}
+	d.store = memoryClaimingStore{d.store, claim}
 	return d
 }
 
 // memoryClaimingStore claims the memory of a large value before it reads that value.
 type memoryClaimingStore struct {
 	store.Store
-	coldStore   coldStore
 	memoryClaim *cold.MemoryClaim
 }
 
 func (s memoryClaimingStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
-	if !s.coldStore.Disk().Cold() { // the request reads one value after the other
+	if !s.Disk().Cold() { // the request reads one value after the other
 		return s.Store.Get(p, key)
 	}
 	for claimed := 0; ; { // a third attempt needs a write that has made the value longer
 		maxBytes := max(claimed, cold.UnmeteredBytes)
-		v, size, found, err := s.coldStore.GetUpTo(p, key, maxBytes)
+		v, size, found, err := s.GetUpTo(p, key, maxBytes)
 		if size > claimed && !s.memoryClaim.Add(size-claimed) {
 			return store.Value{}, false, replica.ErrReadTooLarge
 		}
@@ -182,7 +165,7 @@ func (d diskReader) nonBlocking() diskReader {
 func (d diskReader) get(p ring.PartitionID, key []byte, withValue bool) (store.Value, int, bool, error) {
 	switch {
 	case d.onlyMemory:
-		if v, size, found, known := d.diskReads.store.InMemory(p, key, withValue); known {
+		if v, size, found, known := d.store.InMemory(p, key, withValue); known {
 			return v, size, found, nil
 		}
 		return store.Value{}, 0, false, errNotInMemory

@@ -80,11 +80,10 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 
 // diskReader lets the protocol read the store.
 type diskReader struct {
-	store        store.Store
-	capabilities *storeCapabilities
-	peerDisks    *peerDisks
-	diskReads    *diskReads
-	onlyMemory   bool // see nonBlocking
+	store      store.Store
+	peerDisks  *peerDisks
+	diskReads  *diskReads
+	onlyMemory bool // see nonBlocking
 }
 
 func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (replica.State, error) {
@@ -94,10 +93,7 @@ func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (repli
 
 // Replayed implements replayed.Store.
 func (d diskReader) Replayed(p ring.PartitionID, seq uint64) (replayed.Request, bool) {
-	if d.capabilities.replayedRequests == nil {
-		return replayed.Request{}, false
-	}
-	return d.capabilities.replayedRequests.Replayed(p, seq)
+	return d.store.Replayed(p, seq)
 }
 
 // readStates reads the keys of a transaction. It stops where their values are too large, which the protocol refuses.
@@ -123,13 +119,7 @@ func (d diskReader) Kept(p ring.PartitionID, idempotencyKey []byte) (replica.Kep
 	return replica.Kept{Version: a.Version, Millis: a.Millis, Existed: a.Existed, Number: a.Number, Hash: a.Hash}, ok, err
 }
 
-// Pending returns nothing for a store that is no PendingKeeper. applyLoop stops the node before such a store gets a lock.
-func (d diskReader) Pending(p ring.PartitionID) ([]*entry.Entry, error) {
-	if keeper := d.capabilities.pendingKeeper; keeper != nil {
-		return keeper.Pending(p)
-	}
-	return nil, nil
-}
+func (d diskReader) Pending(p ring.PartitionID) ([]*entry.Entry, error) { return d.store.Pending(p) }
 
 func (d diskReader) Full() bool { return d.store.Full() }
 
@@ -255,7 +245,6 @@ const maxApplyBatchBytes = 1 << 20 // about the most bytes of entries that the s
 func (e *engine) applyLoop(ctx context.Context) {
 	var batch []replica.Apply
 	var forStore []store.Applied
-	keepsPending := e.reader.capabilities.pendingKeeper != nil
 	for {
 		select {
 		case <-ctx.Done():
@@ -281,9 +270,6 @@ func (e *engine) applyLoop(ctx context.Context) {
 				forStore = append(forStore, store.Applied{
 					Partition: batch[i].Partition, Entry: batch[i].Entry, ReadHere: batch[i].Led || batch[i].Near, Millis: millis,
 				})
-				if !keepsPending && batch[i].Entry.Run != nil {
-					err = errors.New("its store cannot keep the locks of transactions: it must be a store.PendingKeeper")
-				}
 			}
 			if err == nil {
 				err = e.store.Apply(forStore)

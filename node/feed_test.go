@@ -157,7 +157,7 @@ func TestWatchAtTheEdgeOfTheHistory(t *testing.T) {
 	}
 	var edges [2]uint64
 	for i, m := range c.members {
-		history := m.store.(store.Historian)
+		history := m.store
 		await.Until(t, "all is applied", func() bool { return history.LastApplied(0) >= last })
 		require.NoError(t, m.store.Flush())
 		for ; ; edges[i]++ {

@@ -22,7 +22,7 @@ var transientPrefixes = [][]byte{[]byte(ownkeys.CursorsPrefix), []byte(ownkeys.M
 const maxStandbyRecordBytes = 128 << 10
 
 func (n *Node) diskReader() diskReader {
-	return diskReader{store: n.cfg.Store, capabilities: &n.capabilities, peerDisks: &n.peerDisks, diskReads: n.diskReads}
+	return diskReader{store: n.cfg.Store, peerDisks: &n.peerDisks, diskReads: n.diskReads}
 }
 
 // fullestReplica returns the in-sync copy of a partition whose disk is fullest.
@@ -155,7 +155,7 @@ func (d diskReader) localDiskPressure() diskPressure {
 	if !d.Full() {
 		return pressureNone
 	}
-	if s := d.capabilities.diskSpace; s != nil && !s.Exhausted() {
+	if !d.store.Exhausted() {
 		return pressureFull
 	}
 	return pressureExhausted

@@ -33,8 +33,6 @@ type heldStore struct {
 	hidesHistory atomic.Bool // The store finds no entries for feeds, as after a start.
 }
 
-func (s *heldStore) Unwrap() store.Store { return s.Store }
-
 func (s *heldStore) reach(step storeStep) {
 	if hook, ok := s.hooks.LoadAndDelete(step); ok {
 		hook.(func())()
@@ -53,19 +51,19 @@ func (s *heldStore) Head(p ring.PartitionID, key []byte) (store.Value, int, bool
 
 func (s *heldStore) Scan(partitions []ring.PartitionID, r store.ScanRange) (store.Scanned, error) {
 	defer s.reach(afterRead)
-	return s.Store.(store.Scanner).Scan(partitions, r)
+	return s.Store.Scan(partitions, r)
 }
 
 func (s *heldStore) LastApplied(p ring.PartitionID) uint64 {
 	defer s.reach(afterRead)
-	return s.Store.(store.Historian).LastApplied(p)
+	return s.Store.LastApplied(p)
 }
 
 func (s *heldStore) History(p ring.PartitionID, after, limit uint64, maxBytes int) ([][]byte, error) {
 	if s.hidesHistory.Load() {
 		return nil, nil
 	}
-	return s.Store.(store.Historian).History(p, after, limit, maxBytes)
+	return s.Store.History(p, after, limit, maxBytes)
 }
 
 func (s *heldStore) Expired(p ring.PartitionID, before uint64, limit int) ([]store.Expiry, uint64, error) {

@@ -68,7 +68,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.Gauges()...)
 	collectors = append(collectors, n.diskReads.collectors()...)
-	collectors = append(collectors, backlog.Gauges(n.capabilities.gcBacklog)...)
+	collectors = append(collectors, backlog.Gauges(n.cfg.Store)...)
 	m.registry = registry
 	for _, c := range collectors {
 		if err := registry.Register(c); err != nil {

@@ -8,12 +8,8 @@ import (
 
 // newMoveAccounts gives package account what it needs of n.
 func newMoveAccounts(n *Node) *account.Tracker {
-	disk := n.capabilities.moveAccounts
-	if disk == nil {
-		n.log.Warn("slow moves may start over, because the store is not the one that store.New returned")
-	}
 	return account.New(account.Config{
-		Store: disk, Log: n.log, SetMinRates: n.moveBudget.SetMinRates,
+		Store: n.cfg.Store, Log: n.log, SetMinRates: n.moveBudget.SetMinRates,
 		Status: func() (status []replica.Status) {
 			n.engine.withCore(func(_ replica.Time, core *replica.Core) { status = core.Status() })
 			return status

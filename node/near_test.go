@@ -146,8 +146,6 @@ type damagedStore struct {
 	damaged *atomic.Value
 }
 
-func (s damagedStore) Unwrap() store.Store { return s.Store }
-
 func (s damagedStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
 	if s.damaged.Load() == s.Identity().Node {
 		return store.Value{}, false, store.ErrCorrupt

@@ -84,7 +84,7 @@ type Node struct {
 	deferrableChanges *configChanger
 	snapshotReceiver  *snapshotReceiver
 	pacer             *pacer.Pacer
-	listings          *listing.Reader // nil: the store cannot list keys
+	listings          *listing.Reader
 	moveBudget        *budget.Budget
 	checker           *integrity.Checker
 	repairer          *integrity.Repairer
@@ -96,7 +96,6 @@ type Node struct {
 	moveProgress      moveProgress
 	catchUp           catchUp
 	moveAccounts      *account.Tracker
-	capabilities      storeCapabilities
 	statsSampler      *statsSampler
 	backups           backupServer
 	fence             fence.Server
@@ -145,9 +144,8 @@ func New(cfg Config) (*Node, error) {
 		allNodesStopping: make(chan struct{}, 1), missingFromMap: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1),
 		closeClientStreams: make(chan struct{}), closePeerStreams: make(chan struct{}),
 	}
-	n.capabilities = capabilitiesOf(cfg.Store)
-	n.pacer = pacerOf(n.capabilities.pacerOwner, n.log)
-	n.diskReads = newDiskReads(n.capabilities.coldStore, n.pacer)
+	n.pacer = cfg.Store.Pacer()
+	n.diskReads = newDiskReads(cfg.Store.Disk())
 	n.moveBudget = budget.New(n.pacer)
 	n.traffic = traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.urgentChanges, n.deferrableChanges, n.snapshotReceiver = newConfigChanger(n), newConfigChanger(n), newSnapshotReceiver(n)
@@ -158,7 +156,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.engine.urgentChanges, n.engine.deferrableChanges, n.engine.snapshotReceiver, n.engine.reportSetBack = n.urgentChanges, n.deferrableChanges, n.snapshotReceiver, n.reportSetBack
 	n.engine.links.node = n
-	n.lineage = lineage.New(cfg.Store, n.capabilities.lineage, n.log)
+	n.lineage = lineage.New(cfg.Store, n.log)
 	n.createSideJobs()
 	n.statsSampler = &statsSampler{node: n}
 	n.backups.DiskHistories = n.lineage.DiskHistories

@@ -12,7 +12,6 @@ import (
 	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/internal/cold"
-	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/listing"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
@@ -33,9 +32,6 @@ const (
 // every partition. So no write can be missing that was acknowledged before the request: another primary could have
 // acknowledged it only after this node's leases had expired.
 func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
-	if n.listings == nil {
-		return nil, kverr.ToGRPC(kverr.New(kverr.BadRequest, "this node's store cannot list keys"))
-	}
 	if err := n.checkCluster(ctx); err != nil {
 		return nil, err
 	}
@@ -187,14 +183,10 @@ func (n *Node) omitRefusedPartitions(resp *kringv1.ScanResponse, refused []*krin
 
 // appliedPositions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
 func (n *Node) appliedPositions(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
-	history := n.capabilities.Historian
-	if history == nil {
-		return nil, kverr.ToGRPC(feed.ErrNoHistory)
-	}
 	at := n.cfg.Clock()
 	applied := make([]uint64, len(req.GetPartitions()))
 	for i, p := range req.GetPartitions() {
-		applied[i] = history.LastApplied(ring.PartitionID(p.GetId()))
+		applied[i] = n.cfg.Store.LastApplied(ring.PartitionID(p.GetId()))
 	}
 	refused, _, err := n.confirmReadLeases(ctx, req, at)
 	if err != nil || len(refused) > 0 {

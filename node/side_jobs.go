@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,7 +14,6 @@ import (
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/listing"
-	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -29,7 +27,6 @@ func (n *Node) createSideJobs() {
 	h := host.Host{
 		Store: n.cfg.Store, Pacer: n.pacer, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
 		Table: n.table.Load, IsClusterFormed: n.isClusterFormed, PartitionCount: n.partitionCount, Disk: n.diskReads.disk,
-		Capabilities: n.capabilities.Capabilities,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: flow.TCP(), Go: n.streamReceivers.Go, Closing: n.closePeerStreams}
@@ -45,22 +42,9 @@ func (n *Node) createSideJobs() {
 		HasTokens: func() bool { return n.accessList.Load().Version() != 0 },
 		Strays:    n.strays,
 	})
-	if scanner := n.capabilities.scanner; scanner != nil {
-		n.listings = listing.New(h, scanner)
-	}
-	n.frozenStates = &frozen.States{
-		Store: n.cfg.Store, Freezer: n.capabilities.freezer, MaxKeys: maxScanKeys, MaxBytes: maxScanBytes,
-	}
+	n.listings = listing.New(h, n.cfg.Store)
+	n.frozenStates = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: maxScanBytes}
 	connectFence(&n.fence, n.engine, n.checkCluster)
-}
-
-// pacerOf returns the pacer that a node shares with its store.
-func pacerOf(owner pacer.Owner, log *slog.Logger) *pacer.Pacer {
-	if owner != nil {
-		return owner.Pacer()
-	}
-	log.Warn("the store does not make way for moves, because it is not the one that store.New returned")
-	return pacer.New()
 }
 
 // connectFence gives package fence what it needs of the engine.
@@ -102,7 +86,7 @@ func (n *Node) chargeSentBytes(bytes int) {
 // newSurveyor gives package survey what it needs of n.
 func newSurveyor(n *Node) *survey.Surveyor {
 	return survey.New(survey.Config{
-		Store: n.capabilities.measurer, Logs: n.capabilities.logReader,
+		Store: n.cfg.Store, Logs: n.cfg.Store,
 		Load: n.partitionLoad, Log: n.log, Pacer: n.pacer, OnAnswer: func() { wake(n.heartbeatNow) },
 		Primaries: func() (ids []ring.PartitionID) {
 			t, self := n.table.Load(), n.self()

@@ -54,12 +54,7 @@ func (ss *statsSampler) update(now time.Time) {
 // currentStats returns the last sample, which must exist, with the present progress of the log. The coordinators recognize a
 // hung disk by that progress, so it must never be stale.
 func (ss *statsSampler) currentStats() statsSample {
-	s, disk := *ss.lastSample.Load(), ss.node.capabilities.logStats
-	if disk == nil {
-		s.Stats = ss.node.cfg.Store.Stats()
-		return s
-	}
-	log := disk.LogStats()
+	s, log := *ss.lastSample.Load(), ss.node.cfg.Store.LogStats()
 	s.Appended, s.Synced = log.Appended, log.Synced
 	s.Syncs, s.SyncP99 = log.Syncs, log.SyncP99
 	return s

@@ -15,7 +15,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -148,7 +147,7 @@ func TestVirtualTouches(t *testing.T) {
 			found, err := caller.Head(t.Context(), key)
 			require.NoError(t, err)
 			m := v.members[slices.IndexFunc(v.members, func(m *member) bool { return m.id == found.Node })]
-			history := m.store.(store.Historian)
+			history := m.store
 			before := history.LastApplied(0)
 			v.fabric.setCut(string(m.id), clientHost, true) // the answer is lost, so the client asks the next primary
 			var touched client.Result

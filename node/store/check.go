@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Checker is a Store whose data can be checked while it is in use. New and NewMemory return Checkers.
+// Checker is the part of a Store that checks its data while it is in use.
 //
 // If CheckTable or Sums find damage, the error wraps ErrCorrupt, and the store continues. It records a damaged value
 // or table for a repair. Sums continues after a damaged value, because the digest needs only the value's checksum.
@@ -29,8 +29,6 @@ type Checker interface {
 	// KeepCheckRecord stores the progress of the check, at most 32 KiB. It is durable on return.
 	KeepCheckRecord(record []byte) error
 }
-
-var _ Checker = (*diskStore)(nil)
 
 // The check file is text (text_file.go). It is in data/, so that a new store does not inherit it.
 const (

@@ -19,7 +19,7 @@ var allKeys = store.SumRange{Keys: 1 << 20, Bytes: 1 << 30, Values: true}
 
 func sums(t *testing.T, s store.Store, r store.SumRange) *store.Sums {
 	t.Helper()
-	got, err := s.(store.Checker).Sums(5, r)
+	got, err := s.Sums(5, r)
 	require.NoError(t, err)
 	return got
 }
@@ -94,7 +94,7 @@ func TestCheckTableIgnoresTheCache(t *testing.T) {
 		l.put(largeKey(i), storetest.Noise(l.seq, 200))
 	}
 	require.NoError(t, l.Flush())
-	checker := l.Store.(store.Checker)
+	checker := l.Store
 	var numbers []uint64
 	var err error
 	await.Until(t, "Pebble has compacted its tables into one", func() bool {

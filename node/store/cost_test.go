@@ -144,7 +144,7 @@ func (m *metered) settle() int64 {
 
 // list lists some keys of a prefix that ends with a slash. It returns the pieces of work that this has taken.
 func (m *metered) list(prefix string, keys int, reverse bool) (pieces int) {
-	found, err := m.Store.(store.Scanner).Scan(costPartitions, store.ScanRange{
+	found, err := m.Store.Scan(costPartitions, store.ScanRange{
 		From: []byte(prefix + "/"), To: []byte(prefix + "0"), Keys: keys, Bytes: 1 << 20, Reverse: reverse,
 		Pause: func() error { pieces++; return nil },
 	})

@@ -17,7 +17,7 @@ import (
 // replica catches up through more log than without it. After a restart, the flusher indexes the history in the
 // background. Older releases delete it.
 
-// Historian is a Store that can tell what has changed. New and NewMemory return Historians.
+// Historian is the part of a Store that tells what has changed.
 type Historian interface {
 	// LastApplied returns the sequence number of a partition's last applied entry.
 	LastApplied(p ring.PartitionID) uint64

@@ -18,7 +18,7 @@ import (
 func oldest(t *testing.T, s store.Store) uint64 {
 	t.Helper()
 	store.IndexHistory(s)
-	history := s.(store.Historian)
+	history := s
 	for after := history.LastApplied(5); after > 0; after-- {
 		got, err := history.History(5, after-1, math.MaxUint64, 1)
 		if err != nil {
@@ -82,7 +82,7 @@ func TestHistory(t *testing.T) {
 	require.Greater(t, damaged, limited)
 
 	require.NoError(t, h.Await(h.Log(5, storetest.Put(401, 1, "key", "not committed"))))
-	history := h.Store.(store.Historian)
+	history := h.Store
 	for _, after := range []uint64{400, 401} {
 		got, err := history.History(5, after, math.MaxUint64, 1<<20)
 		require.NoError(t, err)

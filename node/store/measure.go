@@ -12,9 +12,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Measurer is a Store that can measure its copies. New returns one.
+// Measurer is the part of a Store that measures its copies.
 type Measurer interface {
-	// Size estimates the space of a partition on disk, without reading it.
+	// Size estimates how much disk space a partition's data takes: compressed, and without what was applied since the
+	// last flush. It reads little. It returns 0 on a stopped store.
 	Size(id ring.PartitionID) uint64
 	// Churn returns counters that tell how much a partition has changed. It does no I/O.
 	Churn(id ring.PartitionID) Churn

@@ -10,7 +10,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Sizer is a Store that can tell the sizes of keys without reading value files. New and NewMemory return Sizers.
+// Sizer is the part of a Store that tells the sizes of keys without reading value files.
 type Sizer interface {
 	// Sizes calls visit for the applied keys from from up to to, in byte order, until it returns false. visit must not block,
 	// and must not keep the key.

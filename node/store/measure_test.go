@@ -16,7 +16,7 @@ import (
 
 func (l *large) measure(exactBytes uint64) (m store.Measured, turns int) {
 	l.t.Helper()
-	m, err := l.Store.(store.Measurer).MeasureCopy(5, exactBytes, func() bool { turns++; return true })
+	m, err := l.Store.MeasureCopy(5, exactBytes, func() bool { turns++; return true })
 	require.NoError(l.t, err)
 	return m, turns
 }
@@ -44,7 +44,7 @@ func TestMeasureCopy(t *testing.T) {
 				require.NoError(t, l.Flush())
 				check(keys, "after a flush")
 			}
-			churn := l.Store.(store.Measurer).Churn(5)
+			churn := l.Store.Churn(5)
 			require.EqualValues(t, 3*keys, churn.Changes)
 			require.InEpsilon(t, 3*keys*len(value), churn.Written, 0.1)
 			for i := range keys / 2 {
@@ -52,7 +52,7 @@ func TestMeasureCopy(t *testing.T) {
 			}
 			check(keys/2, "after half of the values were emptied")
 
-			_, err := l.Store.(store.Measurer).MeasureCopy(5, 0, func() bool { return false })
+			_, err := l.Store.MeasureCopy(5, 0, func() bool { return false })
 			require.ErrorIs(t, err, context.Canceled)
 		})
 	}

@@ -17,15 +17,6 @@ const (
 	maxAccessBytes = 64 << 20
 )
 
-// AccessKeeper is implemented by a Store that can also keep the list of tokens.
-type AccessKeeper interface {
-	// Access returns what KeepAccess stored last; nil: nothing.
-	Access() ([]byte, error)
-	// KeepAccess stores the list of tokens. It is durable on return.
-	KeepAccess(list []byte) error
-}
-
-// Access implements AccessKeeper.
 func (m *membership) Access() (list []byte, err error) {
 	name := m.fs.PathJoin(m.dir, accessFile)
 	f, err := m.fs.Open(name)
@@ -48,7 +39,6 @@ func (m *membership) Access() (list []byte, err error) {
 	return list, nil
 }
 
-// KeepAccess implements AccessKeeper.
 func (m *membership) KeepAccess(list []byte) error {
 	return writeText(m.fs, m.dir, accessFile, encodeText(accessFormat, textField{"tokens", base64.StdEncoding.EncodeToString(list)}))
 }

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/kringdb/kring/node/store"
 )
 
 // TestAccess checks that the list of tokens survives restarts, and that a damaged list is not used.
@@ -13,16 +11,16 @@ func TestAccess(t *testing.T) {
 	fs := stopped(t)
 	s, err := reopen(fs)
 	require.NoError(t, err)
-	list, err := s.(store.AccessKeeper).Access()
+	list, err := s.Access()
 	require.NoError(t, err)
 	require.Nil(t, list, "nothing was stored yet")
-	require.NoError(t, s.(store.AccessKeeper).KeepAccess([]byte("first")))
-	require.NoError(t, s.(store.AccessKeeper).KeepAccess([]byte("second\n")))
+	require.NoError(t, s.KeepAccess([]byte("first")))
+	require.NoError(t, s.KeepAccess([]byte("second\n")))
 	require.NoError(t, s.Close())
 
 	s, err = reopen(fs)
 	require.NoError(t, err)
-	list, err = s.(store.AccessKeeper).Access()
+	list, err = s.Access()
 	require.NoError(t, err)
 	require.Equal(t, "second\n", string(list))
 
@@ -30,7 +28,7 @@ func TestAccess(t *testing.T) {
 	bad := readFile(t, fs, path)
 	bad[len(bad)/2] ^= 1
 	writeFile(t, fs, path, bad)
-	_, err = s.(store.AccessKeeper).Access()
+	_, err = s.Access()
 	require.ErrorContains(t, err, "ACCESS")
 	require.NoError(t, s.Close())
 	s, err = reopen(fs)

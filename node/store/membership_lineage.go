@@ -12,7 +12,7 @@ const (
 	lineageFormat = "kring-history 1"
 )
 
-// Lineage implements lineage.Disk.
+// Lineage implements Store.
 func (m *membership) Lineage() ([]byte, error) {
 	b, found, err := readText(m.fs, m.dir, lineageFile)
 	if err != nil || !found {
@@ -25,13 +25,13 @@ func (m *membership) Lineage() ([]byte, error) {
 	return base64.StdEncoding.DecodeString(values[0])
 }
 
-// KeepLineage implements lineage.Disk.
+// KeepLineage implements Store.
 func (m *membership) KeepLineage(b []byte) error {
 	field := textField{"history", base64.StdEncoding.EncodeToString(b)}
 	return writeText(m.fs, m.dir, lineageFile, encodeText(lineageFormat, field))
 }
 
-// LogEnds implements lineage.Disk.
+// LogEnds implements Store.
 func (d *diskStore) LogEnds() (found, now uint64) { return d.logEndAtOpen, d.logEnd() }
 
 func (d *diskStore) logEnd() uint64 {

@@ -203,7 +203,7 @@ func checkEpochs(r entry.Recovered, p *modelPartition) error {
 func checkHistory(s store.Store, r entry.Recovered, p *modelPartition) error {
 	store.IndexHistory(s)
 	for seq := r.Trim; seq > 0; seq-- {
-		got, err := s.(store.Historian).History(r.Partition, seq-1, seq, 1)
+		got, err := s.History(r.Partition, seq-1, seq, 1)
 		switch {
 		case errors.Is(err, store.ErrTrimmed):
 			return nil
@@ -324,7 +324,7 @@ func checkSlots(s store.Store, id ring.PartitionID, want map[string]*entry.Entry
 	if f, ok := s.(*recoveredStore); ok {
 		s = f.Store
 	}
-	pending, err := s.(store.PendingKeeper).Pending(id)
+	pending, err := s.Pending(id)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func evictedStore(t *testing.T, valueBytes int) store.Store {
 	require.NoError(t, store.CompactAll(s))
 	evict(t, dir)
 	for i := 0; i < len(entries); i += len(entries) / 16 { // the next compaction must rewrite every table
-		h.Write(0, storetest.Put(s.(store.Historian).LastApplied(0)+1, 1, string(entries[i].Key), ""))
+		h.Write(0, storetest.Put(s.LastApplied(0)+1, 1, string(entries[i].Key), ""))
 	}
 	return s
 }
@@ -58,14 +58,14 @@ func deviceBytes(t *testing.T) int {
 
 func TestSequentialWorkReadsPiecesOfRealFiles(t *testing.T) {
 	walk := func(s store.Store) error {
-		return s.(store.Walker).Walk(0, nil, func([]byte, *store.Value) bool { return true })
+		return s.Walk(0, nil, func([]byte, *store.Value) bool { return true })
 	}
 	for name, job := range map[string]struct {
 		valueBytes int
 		run        func(store.Store) error
 	}{
 		"a count": {1000, func(s store.Store) error {
-			_, err := s.(store.Scanner).Scan([]ring.PartitionID{0}, store.ScanRange{Count: true})
+			_, err := s.Scan([]ring.PartitionID{0}, store.ScanRange{Count: true})
 			return err
 		}},
 		"a compaction":             {1000, func(s store.Store) error { return errors.Join(s.Flush(), store.CompactAll(s)) }},

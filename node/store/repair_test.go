@@ -121,7 +121,7 @@ func (w *twins) requireRepaired() repair.Report {
 	for range 2 {
 		require.Empty(w.t, w.unreadable())
 		require.Equal(w.t, sums(w.t, w.intact.Store, allKeys).Digest(), sums(w.t, w.local.Store, allKeys).Digest())
-		checker := w.local.Store.(store.Checker)
+		checker := w.local.Store
 		numbers, err := checker.Tables()
 		require.NoError(w.t, err)
 		for _, number := range numbers {

@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Scanner is a Store that can list keys. New and NewMemory return Scanners.
+// Scanner is the part of a Store that lists keys.
 type Scanner interface {
 	// Scan lists applied keys of the partitions in byte order, all as of one moment after the call began. A key that has
 	// expired is listed until an entry deletes it.

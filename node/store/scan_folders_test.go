@@ -26,7 +26,7 @@ type folderStore struct {
 func newFolderStore(t testing.TB, partitions uint32, sizes []int) *folderStore {
 	h := storetest.NewHandle(t, store.NewMemory(store.Options{}))
 	t.Cleanup(func() { require.NoError(t, h.Close()) })
-	s, seqs := &folderStore{Scanner: h.Store.(store.Scanner)}, make([]uint64, partitions)
+	s, seqs := &folderStore{Scanner: h.Store}, make([]uint64, partitions)
 	for id := range ring.PartitionID(partitions) {
 		s.ids = append(s.ids, id)
 	}

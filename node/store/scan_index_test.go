@@ -90,7 +90,7 @@ func (l *listed) open() {
 }
 
 func (l *listed) scan(r store.ScanRange) (store.Scanned, error) {
-	return l.local.Store.(store.Scanner).Scan(l.partitions, r)
+	return l.local.Store.Scan(l.partitions, r)
 }
 
 // train makes the index learn the range around a missing key.
@@ -274,7 +274,7 @@ func (l *listed) repair() {
 	l.flush()
 	var largest vfs.File
 	var size int64
-	checker := l.local.Store.(store.Checker)
+	checker := l.local.Store
 	numbers, err := checker.Tables()
 	require.NoError(l.t, err)
 	for _, number := range numbers {
@@ -404,7 +404,7 @@ func BenchmarkPrefix(b *testing.B) {
 		scan := func() {
 			r := below(fmt.Sprintf("user/%07d/", rand.IntN(users)))
 			r.Values = true
-			_, err := h.Store.(store.Scanner).Scan(ids, r)
+			_, err := h.Store.Scan(ids, r)
 			require.NoError(b, err)
 		}
 		for range 2000 {

@@ -56,7 +56,7 @@ func TestScanMatchesAModel(t *testing.T) {
 			h.Write(id, e)
 		}
 		for range 30 {
-			checkScan(t, h.Store.(store.Scanner), r, model, len(seqs))
+			checkScan(t, h.Store, r, model, len(seqs))
 		}
 		require.NoError(t, h.Close())
 	}
@@ -75,14 +75,14 @@ func TestTheWorkOfAScanFollowsItsAnswer(t *testing.T) {
 	require.NoError(t, h.Flush())
 	pauses := 0
 	in := store.ScanRange{Values: true, Keys: 8192, Bytes: 100_000, Pause: func() error { pauses++; return nil }}
-	found, err := h.Store.(store.Scanner).Scan(firstPartitions(partitions), in)
+	found, err := h.Store.Scan(firstPartitions(partitions), in)
 	require.NoError(t, err)
 	require.Len(t, found.Keys, 50)
 	require.LessOrEqual(t, pauses, 1)
 
 	for maxValue, want := range map[int]int{0: 9000, 9000: 9000, 8999: 0} {
 		in.From, in.MaxValue = []byte("large"), maxValue
-		found, err = h.Store.(store.Scanner).Scan(firstPartitions(partitions), in)
+		found, err = h.Store.Scan(firstPartitions(partitions), in)
 		require.NoError(t, err)
 		require.Len(t, found.Keys[0].Value.Value, want)
 		require.Equal(t, 9000, found.Keys[0].Size)
@@ -101,13 +101,13 @@ func TestAttributesCountForTheSizeOfAScan(t *testing.T) {
 		h.Write(0, e)
 	}
 	in := store.ScanRange{Values: true, Keys: keys, Bytes: 10_000}
-	found, err := h.Store.(store.Scanner).Scan(firstPartitions(1), in)
+	found, err := h.Store.Scan(firstPartitions(1), in)
 	require.NoError(t, err)
 	require.Equal(t, 10, len(found.Keys))
 	require.Equal(t, metadata, found.Keys[0].Attributes.Metadata)
 
 	in.Values = false
-	found, err = h.Store.(store.Scanner).Scan(firstPartitions(1), in)
+	found, err = h.Store.Scan(firstPartitions(1), in)
 	require.NoError(t, err)
 	require.Equal(t, keys, len(found.Keys))
 	require.Equal(t, attributes, found.Keys[0].Attributes)
@@ -187,7 +187,7 @@ func TestScanSeeksPastFolders(t *testing.T) {
 	for _, reverse := range []bool{false, true} {
 		for separator, entries := range map[string]int{"/": 3, ":": 4000} {
 			costly := false
-			found, err := h.Store.(store.Scanner).Scan([]ring.PartitionID{0, 1}, store.ScanRange{
+			found, err := h.Store.Scan([]ring.PartitionID{0, 1}, store.ScanRange{
 				Separator: []byte(separator), Reverse: reverse, Keys: 5000, Bytes: 1 << 20,
 				Pause: func() error { costly = true; return nil },
 			})
@@ -219,7 +219,7 @@ func BenchmarkScan(b *testing.B) {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			in := store.ScanRange{Keys: n, Bytes: 4 << 20}
 			for b.Loop() {
-				page, err := h.Store.(store.Scanner).Scan(ids, in)
+				page, err := h.Store.Scan(ids, in)
 				require.NoError(b, err)
 				in.From = nil
 				if page.More {

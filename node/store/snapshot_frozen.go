@@ -11,12 +11,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Freezer is a Store that can keep a state of a partition for later reads. New and NewMemory return Freezers.
-type Freezer interface {
-	// Freeze returns the partition's applied state. Until it is closed, the store keeps the data that later entries replace.
-	Freeze(p ring.PartitionID) (Frozen, error)
-}
-
 // Frozen is one state of a partition. It is safe for concurrent use.
 type Frozen interface {
 	// Read returns those of the keys that exist, with their values: as many as fit maxBytes, but at least one.

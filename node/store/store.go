@@ -4,6 +4,11 @@ import (
 	"errors"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/backlog"
+	"github.com/kringdb/kring/node/internal/cold"
+	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -102,6 +107,14 @@ type Stats struct {
 // Store is a node's storage. All methods are safe for concurrent use. But the caller must order the Append calls for
 // one partition, and likewise its Apply calls.
 type Store interface {
+	Scanner
+	Checker
+	Measurer
+	Sizer
+	backlog.Store
+	replayed.Store
+	pacer.Owner
+
 	Identity() Identity
 	// SetClusterID records that cluster id has accepted this start of the store. The record is durable on return. It
 	// returns ErrForeign if another cluster is recorded.
@@ -120,6 +133,16 @@ type Store interface {
 	TablesAbove() uint64
 	// RaiseTablesAbove stores version if it is higher than the stored one. It is durable on return.
 	RaiseTablesAbove(version uint64) error
+	// Access returns what KeepAccess stored last; nil: nothing.
+	Access() ([]byte, error)
+	// KeepAccess stores the list of tokens. It is durable on return.
+	KeepAccess(list []byte) error
+	// Lineage returns what KeepLineage has stored last; nil: nothing.
+	Lineage() ([]byte, error)
+	// KeepLineage returns when b is durable.
+	KeepLineage(b []byte) error
+	// LogEnds returns how far the log was durable at this start, and how far it is now. Neither ever falls.
+	LogEnds() (found, now uint64)
 	// Recovered returns what New found of each partition, in partition order. Partitions without any record are absent.
 	// The entries that it reports stay readable until the caller has loaded them, even on a full disk. The caller says so
 	// with Start, or with its first Append.
@@ -146,6 +169,12 @@ type Store interface {
 	// Entries returns the encoded entries from..to (inclusive) of a partition's log: as many as fit maxBytes, but at
 	// least one. They may not be synced yet. It returns ErrTrimmed if the log does not hold from.
 	Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error)
+	// KeepLog, EntryBytes, LogSince, Space and FlushSoon serve the accounts of moves. account.Store describes them.
+	KeepLog(after map[ring.PartitionID]uint64)
+	EntryBytes(id ring.PartitionID, after, through uint64) uint64
+	LogSince(id ring.PartitionID, after uint64) uint64
+	Space() (free, reserve uint64, ok bool)
+	FlushSoon()
 
 	// Apply makes committed entries visible, all at once. Entries of one partition, no-ops included, come in order of
 	// their sequence numbers. Each must follow the last applied one and be in the log. Otherwise the caller has a bug,
@@ -156,6 +185,20 @@ type Store interface {
 	Get(p ring.PartitionID, key []byte) (Value, bool, error)
 	// Head is Get with the value's length in place of the value: Value.Value is nil.
 	Head(p ring.PartitionID, key []byte) (Value, int, bool, error)
+	// Disk returns the device, which knows whether reads are likely to wait for it.
+	Disk() *cold.Disk
+	// InMemory is Get or Head without a read of a file. If known is false, the other results mean nothing.
+	InMemory(p ring.PartitionID, key []byte, withValue bool) (v Value, size int, found, known bool)
+	// GetUpTo is Get for a value of up to maxBytes bytes, and Head for a longer one.
+	GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v Value, size int, found bool, err error)
+	// Walk calls visit for the applied keys from from on, in byte order, until it returns false. All keys are of one
+	// moment after the call began. visit must not block, and must not keep its arguments.
+	Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error
+	// Freeze returns the partition's applied state. Until it is closed, the store keeps the data that later entries replace.
+	Freeze(p ring.PartitionID) (Frozen, error)
+	// Pending returns the applied entries that fill a partition's slots, in the order of the slots. Nothing may be applied
+	// to the partition meanwhile. After a crash, the result is exact only once the log has been applied again.
+	Pending(p ring.PartitionID) ([]*entry.Entry, error)
 
 	// Snapshot begins to read a partition's current applied state, which another node will install. Applies wait only
 	// while it begins. A partition without any record gives an empty snapshot with Seq 0.
@@ -166,9 +209,6 @@ type Store interface {
 	// Options.RetainMoreBytes of any age, so that other nodes can catch up. Otherwise RetainFor and RetainBytes decide,
 	// which is the default. While the store is Full, on has no effect.
 	RetainMore(on bool)
-	// Size estimates how much disk space a partition's data takes: compressed, and without what was applied since the
-	// last flush. It reads little. It returns 0 on a stopped store.
-	Size(p ring.PartitionID) (bytes uint64)
 
 	// Expired lists up to limit keys that expire at or before a time in Unix milliseconds, earliest first. No further
 	// key expires before next; 0: none expires. Expired reads at most a few times limit records of its index and removes
@@ -179,13 +219,21 @@ type Store interface {
 
 	// Count audits one partition's applied data. It reads all of it, so it is slow.
 	Count(p ring.PartitionID) (Copy, error)
+	// Repairs returns the part of the store that finds and repairs damage.
+	Repairs() repair.Store
 	Stats() Stats
+	// LogStats returns only the figures of the log. Unlike Stats, it never waits for Pebble.
+	LogStats() Stats
+	// Probe makes one synced write that changes nothing, so that the caller can time an idle disk.
+	Probe() (done bool, err error)
 	// Full reports whether less than Options.ReserveBytes of the disk is free. The store itself refuses nothing then.
 	// The caller should admit no new changes, which leaves space for the changes in progress and for the next start of
 	// the store. A write that finds no space stops the store. Full takes no lock and does no I/O. The store checks the
 	// disk with every flush and every new log file, and every second while the disk is full. If the free space is
 	// unknown, Full returns false.
 	Full() bool
+	// Exhausted reports whether a full disk has less than half of Options.ReserveBytes free. Like Full, it does no I/O.
+	Exhausted() bool
 	// Flush makes all applied data durable, which allows the log to be trimmed.
 	Flush() error
 	// Close syncs the log, flushes and stops the store. If a sync hangs, Close never returns. If the store fails during

@@ -23,16 +23,6 @@ const (
 	txnSlotBytes  = 4
 )
 
-// PendingKeeper is a Store that keeps the locks and decisions of transactions over several partitions. New and NewMemory
-// return PendingKeepers.
-type PendingKeeper interface {
-	// Pending returns the applied entries that fill a partition's slots, in the order of the slots. Nothing may be applied
-	// to the partition meanwhile. After a crash, the result is exact only once the log has been applied again.
-	Pending(p ring.PartitionID) ([]*entry.Entry, error)
-}
-
-var _ PendingKeeper = (*diskStore)(nil)
-
 func appendPendingKey(dst []byte, p ring.PartitionID, generation, slot uint32) []byte {
 	return binary.BigEndian.AppendUint32(appendPrefix(dst, keySpacePending, p, generation), slot)
 }

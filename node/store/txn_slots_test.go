@@ -34,7 +34,7 @@ func TestPendingInSnapshots(t *testing.T) {
 		e.Place(uint64(1+i), 1, uint64(1+i)<<16)
 	}
 	pending := func(s store.Store) []*entry.Entry {
-		entries, err := s.(store.PendingKeeper).Pending(5)
+		entries, err := s.Pending(5)
 		require.NoError(t, err)
 		return entries
 	}

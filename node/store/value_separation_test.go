@@ -211,7 +211,7 @@ func TestOnlyReadsOfValuesReadValueFiles(t *testing.T) {
 	require.NoError(t, store.Collect(l.Store)) // it samples each file once
 	before := fs.read.Load()
 
-	scanner := l.Store.(store.Scanner)
+	scanner := l.Store
 	listed, err := scanner.Scan([]ring.PartitionID{5}, store.ScanRange{Keys: 100, Bytes: 1 << 20})
 	require.NoError(t, err)
 	require.Len(t, listed.Keys, 51)
@@ -235,7 +235,7 @@ func TestOnlyReadsOfValuesReadValueFiles(t *testing.T) {
 	}
 	require.EqualValues(t, 50*largeBytes, fs.read.Load()-before)
 	walked := 0
-	require.NoError(t, l.Store.(store.Walker).Walk(5, []byte("key"), func(key []byte, v *store.Value) bool {
+	require.NoError(t, l.Store.Walk(5, []byte("key"), func(key []byte, v *store.Value) bool {
 		walked++
 		return l.want[string(key)] == string(v.Value)
 	}))
@@ -476,7 +476,7 @@ func TestSnapshotKeepsOnlyWhatItNeeds(t *testing.T) {
 	require.Less(t, l.valueBytes(), int64(3*once))
 	require.InEpsilon(t, once, snapshot.(account.RetainingSnapshot).Kept(), 0.25)
 
-	disk := l.Store.(account.Store)
+	disk := l.Store
 	require.Zero(t, disk.LogSince(6, 1))
 	l.Write(6, storetest.Put(2, 1, "cold", "written"))
 	disk.KeepLog(map[ring.PartitionID]uint64{6: 1})

@@ -10,13 +10,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Walker is a Store that can show the keys of one partition without copying them. New and NewMemory return Walkers.
-type Walker interface {
-	// Walk calls visit for the applied keys from from on, in byte order, until it returns false. All keys are of one
-	// moment after the call began. visit must not block, and must not keep its arguments.
-	Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error
-}
-
 func (d *diskStore) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error {
 	if err := d.rlockIfOpen(); err != nil {
 		return err

@@ -119,7 +119,7 @@ func TestListingSkipsTombstonesOutsideOfItsRange(t *testing.T) {
 		for _, r := range []store.ScanRange{{}, {Reverse: true}, {Count: true}} {
 			r.From, r.To, r.Keys, r.Bytes = []byte("m/"), []byte("m0"), 100, 1<<20
 			require.Less(t, l.blocksOf(func() {
-				found, err := l.Store.(store.Scanner).Scan([]ring.PartitionID{4, 5, 6}, r)
+				found, err := l.Store.Scan([]ring.PartitionID{4, 5, 6}, r)
 				require.NoError(t, err)
 				require.Equal(t, 5, len(found.Keys)+int(found.Count))
 			}), int64(20), "%+v", r)
@@ -141,7 +141,7 @@ func TestListingsStopSteppingOverTheirOwnTombstones(t *testing.T) {
 			l.Commit(5, l.logged(&entry.Entry{Op: entry.OpDelete, Seq: l.seq, Epoch: 1, Key: fmt.Appendf(nil, "queue/%06d", i)}))
 		}
 		first := func() {
-			found, err := l.Store.(store.Scanner).Scan([]ring.PartitionID{5}, store.ScanRange{From: []byte("queue/"), Keys: 1})
+			found, err := l.Store.Scan([]ring.PartitionID{5}, store.ScanRange{From: []byte("queue/"), Keys: 1})
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprintf("queue/%06d", tombstones), string(found.Keys[0].Key))
 		}
@@ -163,7 +163,7 @@ func TestListingEndsWithItsCaller(t *testing.T) {
 	l.writeAll("k", 10, asPut)
 	gone := make(chan struct{})
 	close(gone)
-	_, err := l.Store.(store.Scanner).Scan([]ring.PartitionID{5}, store.ScanRange{Count: true, Done: gone})
+	_, err := l.Store.Scan([]ring.PartitionID{5}, store.ScanRange{Count: true, Done: gone})
 	require.ErrorIs(t, err, context.Canceled)
 	require.NoError(t, l.Flush(), "the store continues")
 }

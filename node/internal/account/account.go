@@ -49,7 +49,7 @@ type RetainingSnapshot interface{ Kept() uint64 }
 
 // Config is what a Tracker needs of its node.
 type Config struct {
-	Store Store // nil: the Tracker keeps no accounts
+	Store Store
 	Log   *slog.Logger
 	// Status returns the state of the node's partitions. The Tracker holds no lock during the call.
 	Status func() []replica.Status
@@ -117,7 +117,7 @@ func (tr *Tracker) Report() []*kringv1.MoveAccount {
 // Update updates the accounts and acts on them, if that is due. t is the node's partition map, and may be nil.
 // Calls must not overlap.
 func (tr *Tracker) Update(t *ring.Table, self ring.Replica, now time.Time) {
-	if tr.cfg.Store == nil || t == nil || now.Sub(tr.updatedAt) < updateInterval {
+	if t == nil || now.Sub(tr.updatedAt) < updateInterval {
 		return
 	}
 	sends := func(p ring.Partition) bool { return len(p.Joining) > 0 && p.Primary == self }

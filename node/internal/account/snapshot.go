@@ -20,9 +20,6 @@ type OutgoingSnapshot struct {
 // BeginSnapshot enters a snapshot into the account of its joiner. The caller must call End before it closes the snapshot.
 func (tr *Tracker) BeginSnapshot(id ring.PartitionID, joiner ring.Replica, snapshot Snapshot) *OutgoingSnapshot {
 	s := &OutgoingSnapshot{tracker: tr, key: moveKey{id, joiner}, snapshot: snapshot, size: max(snapshot.Bytes(), tr.cfg.CopyBytes(id)), abandoned: make(chan struct{})}
-	if tr.cfg.Store == nil {
-		return s
-	}
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	m := &move{snapshot: s, pinsLog: true, joinerSeq: snapshot.Seq(), lastAnsweredAt: time.Now(), lagShrankAt: time.Now()}

@@ -18,11 +18,8 @@ type Backlog struct {
 // Store is a store that cleans up.
 type Store interface{ Backlog() Backlog }
 
-// Gauges returns the metrics of a store, or none if it is nil.
+// Gauges returns the metrics of a store.
 func Gauges(s Store) []prometheus.Collector {
-	if s == nil {
-		return nil
-	}
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}

@@ -20,10 +20,6 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	history := s.Capabilities.Historian
-	if history == nil {
-		return nil, kverr.ToGRPC(pageError(errNoHistory))
-	}
 	defer s.pagesInFlight.Add(-1)
 	if s.pagesInFlight.Add(1) > maxConcurrentPages {
 		return nil, kverr.ToGRPC(errTooManyPages)
@@ -34,7 +30,7 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 			knob.Mark("backup.log-bytes")
 			break
 		}
-		switch p, err := readRange(history, r, &left); {
+		switch p, err := readRange(s.Store, r, &left); {
 		case errors.Is(err, errHistoryPending):
 		case errors.Is(err, store.ErrTrimmed):
 			resp.Pages = append(resp.Pages, &kringv1.LogPage{Partition: r.GetPartition(), Trimmed: true})

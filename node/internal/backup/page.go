@@ -12,7 +12,6 @@ import (
 
 	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -27,7 +26,6 @@ const (
 	maxConcurrentPages = 16
 )
 
-var errNoHistory = errors.New("this node's store has no history")
 var errTooManyPages = kverr.Retry(kverr.Busy, busyRetryAfter, "this node has reached its limit of concurrent reads for backups")
 
 // ReadPage reads keys or log entries for a backup. It needs no lease: a page may be old, as long as it has everything up
@@ -65,7 +63,7 @@ func (s *Server) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 	}
 	p := new(page)
 	p.Position = s.PositionAt(before, before.Applied)
-	if err := p.fill(s.Capabilities, req); err != nil {
+	if err := p.fill(s.Store, req); err != nil {
 		return nil, pageError(err)
 	}
 	// In another epoch, this copy may have been dropped or replaced while it was read.
@@ -90,25 +88,21 @@ type page struct {
 }
 
 // fill checks the caller's mark, reads the records, and makes a new mark. p.Position must be set.
-func (p *page) fill(disk host.Capabilities, req *kringv1.ReadPageRequest) error {
-	history := disk.Historian
-	if history == nil {
-		return errNoHistory
-	}
-	proven, err := continuesMark(history, p.Position, req.GetMark())
+func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
+	proven, err := continuesMark(disk, p.Position, req.GetMark())
 	p.Unproven = !proven
 	if p.Unproven || err != nil {
 		return err
 	}
 	if req.GetLog() {
-		err = p.readLog(history, req)
+		err = p.readLog(disk, req)
 	} else {
-		err = p.readKeys(disk.Walker, req)
+		err = p.readKeys(disk, req)
 	}
 	if err != nil {
 		return err
 	}
-	p.Mark, err = newMark(history, p.Position)
+	p.Mark, err = newMark(disk, p.Position)
 	return err
 }
 
@@ -129,12 +123,9 @@ func (p *page) add(r *kringv1.BackupRecord) error {
 	return err
 }
 
-func (p *page) readKeys(walker store.Walker, req *kringv1.ReadPageRequest) error {
-	if walker == nil {
-		return errors.New("this node's store cannot list keys")
-	}
+func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
 	var failure error
-	err := walker.Walk(ring.PartitionID(req.GetPartition()), req.GetFrom(), func(key []byte, v *store.Value) bool {
+	err := disk.Walk(ring.PartitionID(req.GetPartition()), req.GetFrom(), func(key []byte, v *store.Value) bool {
 		p.More = knob.Reached("backup.page-bytes", p.bytesRead, pageBytes)
 		if p.More {
 			return false

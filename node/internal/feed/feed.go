@@ -43,9 +43,6 @@ const (
 	batchDelay = 2 * time.Millisecond
 )
 
-// ErrNoHistory refuses a call that needs the log of changes.
-var ErrNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell what has changed")
-
 // Server has the open feeds of a node.
 type Server struct {
 	host.Host
@@ -139,14 +136,11 @@ func (s *Server) Serve(stream feedStream, caller Caller) error {
 	if err := s.CheckCluster(stream.Context()); err != nil {
 		return err
 	}
-	if s.Capabilities.Historian == nil {
-		return kverr.ToGRPC(ErrNoHistory)
-	}
 	if !s.IsClusterFormed() {
 		return kverr.ToGRPC(wire.ErrNoMap)
 	}
 	f := &feed{
-		server: s, history: s.Capabilities.Historian, stream: stream, caller: caller, fromGateway: guard.FromGateway(stream.Context()),
+		server: s, history: s.Store, stream: stream, caller: caller, fromGateway: guard.FromGateway(stream.Context()),
 		changed: make(chan struct{}, 1), cursors: make(map[ring.PartitionID]*cursor),
 	}
 	if !s.add(f) {

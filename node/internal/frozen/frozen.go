@@ -18,8 +18,7 @@ import (
 // States has the frozen states of a node. Each keeps overwritten data on the disk, so their number and their time are bounded.
 type States struct {
 	Store             store.Store
-	Freezer           store.Freezer // nil: the store cannot freeze
-	MaxKeys, MaxBytes int           // limits of one answer
+	MaxKeys, MaxBytes int // limits of one answer
 
 	mu     sync.Mutex
 	states []*frozenState // the least recently used first
@@ -42,14 +41,13 @@ var errStateReleased = kverr.New(kverr.PreconditionFailed, "the node no longer h
 
 // Scan serves a listing with ScanRequest.frozen.
 func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (store.Scanned, error) {
-	freezer := f.Freezer
-	if freezer == nil || len(partitions) != 1 || len(req.GetKeys()) > f.MaxKeys {
+	if len(partitions) != 1 || len(req.GetKeys()) > f.MaxKeys {
 		return store.Scanned{}, kverr.Newf(kverr.BadRequest, "a frozen state has one partition, and a request at most %d keys", f.MaxKeys)
 	}
 	state := f.getAndTouch(req.GetFrozen(), partitions[0])
 	switch {
 	case state == nil && len(req.GetKeys()) == 0:
-		frozen, err := freezer.Freeze(partitions[0])
+		frozen, err := f.Store.Freeze(partitions[0])
 		if err != nil {
 			return store.Scanned{}, err
 		}

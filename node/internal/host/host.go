@@ -7,24 +7,13 @@ import (
 
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
-	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
 
-// Capabilities are the optional interfaces of the store that side jobs use. Each is nil if the store lacks it.
-type Capabilities struct {
-	Historian store.Historian
-	Walker    store.Walker
-	Sizer     store.Sizer
-	Checker   store.Checker
-	Repairs   interface{ Repairs() repair.Store }
-}
-
 // Host is what all side jobs need. Each job declares its other needs beside it.
 type Host struct {
 	Store           store.Store
-	Capabilities    Capabilities
 	Pacer           *pacer.Pacer
 	Disk            *cold.Disk
 	Log             *slog.Logger

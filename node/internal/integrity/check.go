@@ -65,7 +65,7 @@ type Checker struct {
 	kringv1.UnimplementedCheckServiceServer
 	node           *Config
 	repairer       *Repairer
-	disk           store.Checker // nil: the store cannot be checked
+	disk           store.Checker
 	checkRequested chan struct{} // capacity 1: a check was requested
 	servingSlots   chan struct{} // one token for each digest that is computed for another node
 
@@ -85,21 +85,16 @@ var errRestart = errors.New("another check was requested")
 // New loads the progress of the last check. It starts nothing.
 func New(n *Config) (*Checker, *Repairer) {
 	c := &Checker{node: n, checkRequested: make(chan struct{}, 1), servingSlots: make(chan struct{}, maxConcurrentDigests), record: new(kringv1.CheckRecord)}
-	c.disk = n.Capabilities.Checker
-	if c.disk != nil {
-		b, err := c.disk.CheckRecord()
-		if err = errors.Join(err, proto.Unmarshal(b, c.record)); err != nil {
-			n.Log.Warn("the progress of the background check is lost", "error", err)
-			c.record.Reset()
-		}
+	c.disk = n.Store
+	b, err := c.disk.CheckRecord()
+	if err = errors.Join(err, proto.Unmarshal(b, c.record)); err != nil {
+		n.Log.Warn("the progress of the background check is lost", "error", err)
+		c.record.Reset()
 	}
 	if c.record.State == nil {
 		c.record = &kringv1.CheckRecord{State: new(kringv1.CheckState), SinceUnixMillis: time.Now().UnixMilli()}
 	}
-	c.repairer = &Repairer{node: n, checker: c}
-	if s := n.Capabilities.Repairs; s != nil {
-		c.repairer.disk = s.Repairs()
-	}
+	c.repairer = &Repairer{node: n, checker: c, disk: n.Store.Repairs()}
 	return c, c.repairer
 }
 
@@ -117,7 +112,7 @@ func (c *Checker) progress() *kringv1.CheckRecord {
 
 // Run checks until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
-	for c.disk != nil && c.awaitNextCheck(ctx) {
+	for c.awaitNextCheck(ctx) {
 		err := c.check(ctx)
 		switch {
 		case err == nil || ctx.Err() != nil || errors.Is(err, errRestart):
@@ -238,10 +233,8 @@ func (c *Checker) checkTables(ctx context.Context, after uint64) error {
 		}
 		c.updateRecord(func(r *kringv1.CheckRecord) { r.Table = number })
 	}
-	if disk := c.repairer.disk; disk != nil {
-		if err := disk.CheckFiles(pace); err != nil {
-			return err
-		}
+	if err := c.repairer.disk.CheckFiles(pace); err != nil {
+		return err
 	}
 	c.updateRecord(func(r *kringv1.CheckRecord) { r.TablesDone = true })
 	return c.repairer.awaitRepairs(ctx)

@@ -24,16 +24,9 @@ const (
 	digestRangeFactor = 16
 )
 
-func (c *Checker) validateCall(ctx context.Context) error {
-	if c.disk == nil {
-		return kverr.ToGRPC(kverr.New(kverr.BadRequest, "this node's store cannot be checked"))
-	}
-	return c.node.CheckCluster(ctx)
-}
-
 // StartCheck starts a check now.
 func (c *Checker) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) (*kringv1.CheckState, error) {
-	if err := c.validateCall(ctx); err != nil {
+	if err := c.node.CheckCluster(ctx); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
@@ -51,7 +44,7 @@ func (c *Checker) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) 
 
 // GetCheck returns the state of the check.
 func (c *Checker) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kringv1.CheckState, error) {
-	if err := c.validateCall(ctx); err != nil {
+	if err := c.node.CheckCluster(ctx); err != nil {
 		return nil, err
 	}
 	return c.State(), nil
@@ -59,7 +52,7 @@ func (c *Checker) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kr
 
 // GetDigest returns the digest of a range for another replica.
 func (c *Checker) GetDigest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
-	if err := c.validateCall(ctx); err != nil {
+	if err := c.node.CheckCluster(ctx); err != nil {
 		return nil, err
 	}
 	resp, err := c.digest(ctx, req)

@@ -12,13 +12,13 @@ import (
 
 func TestCheckObeysTheLimitOfMoves(t *testing.T) {
 	allowed, errLimit := 64<<20, errors.New("the limit allows no more")
-	c, _ := New(&Config{WaitForBudget: func(_ context.Context, bytes int) error {
+	c := &Checker{node: &Config{WaitForBudget: func(_ context.Context, bytes int) error {
 		allowed -= bytes
 		if allowed < 0 {
 			return errLimit
 		}
 		return nil
-	}})
+	}}}
 	c.limiter, c.lastSavedAt = rate.NewLimiter(rate.Inf, checkPaceBytes), time.Now().Add(time.Hour)
 	require.NoError(t, c.pace(t.Context(), 64<<20))
 	require.ErrorIs(t, c.pace(t.Context(), checkPaceBytes), errLimit)

@@ -34,7 +34,7 @@ const (
 type Repairer struct {
 	node    *Config
 	checker *Checker
-	disk    repair.Store // nil: the store cannot be repaired
+	disk    repair.Store
 
 	mu                 sync.Mutex
 	lastErr            error     // result of the last attempt; nil: it has left no damage
@@ -44,17 +44,11 @@ type Repairer struct {
 }
 
 func (r *Repairer) Damage() repair.Report {
-	if r.disk == nil {
-		return repair.Report{}
-	}
 	return r.disk.Damage()
 }
 
 // Run repairs until ctx ends.
 func (r *Repairer) Run(ctx context.Context) {
-	if r.disk == nil {
-		return
-	}
 	retry := backoff.Backoff{Base: repairRetryMin, Max: repairRetryMax}
 	for again := (<-chan time.Time)(nil); ; {
 		select {

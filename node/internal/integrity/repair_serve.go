@@ -23,7 +23,7 @@ func (c *Checker) validatePeerCall(ctx context.Context, cluster string, called *
 	case partition >= n.PartitionCount():
 		return kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "partition %d of %d", partition, n.PartitionCount()))
 	}
-	return c.validateCall(ctx)
+	return c.node.CheckCluster(ctx)
 }
 
 // GetValue returns one version of a value for another node's repair. A version has the same bytes on every copy that has
@@ -60,7 +60,7 @@ func (c *Checker) ReadRange(ctx context.Context, req *kringv1.ReadRangeRequest) 
 func (c *Checker) readRange(ctx context.Context, req *kringv1.ReadRangeRequest) (*kringv1.ReadRangeResponse, error) {
 	id, disk := ring.PartitionID(req.GetPartition()), c.repairer.disk
 	stale := kverr.Newf(kverr.StaleEpoch, "it has no in-sync copy of partition %d", id)
-	if disk == nil || !c.inSync(id) {
+	if !c.inSync(id) {
 		return nil, stale
 	}
 	if err := c.acquireServingSlot(ctx, id, req.GetLeastApplied()); err != nil {

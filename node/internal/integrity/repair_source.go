@@ -129,7 +129,7 @@ func (s *repairSource) Admit(id ring.PartitionID) error {
 func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.Page, err error) {
 	t := s.node.Table()
 	p := t.Partition(r.Partition)
-	if p == nil || s.checker.disk == nil {
+	if p == nil {
 		return page, fmt.Errorf("partition %d cannot be repaired here", r.Partition)
 	}
 	self := s.node.Self()

@@ -21,19 +21,9 @@ const (
 	persistInterval = time.Second // the minimum time between writes, because moves cause many decisions
 )
 
-// Disk is what a Record needs of a store. With any other store, it keeps only the decision, in memory.
-type Disk interface {
-	// Lineage returns what KeepLineage has stored last; nil: nothing.
-	Lineage() ([]byte, error)
-	// KeepLineage returns when b is durable.
-	KeepLineage(b []byte) error
-	// LogEnds returns how far the log was durable at this start, and how far it is now. Neither ever falls.
-	LogEnds() (found, now uint64)
-}
-
 // Record is the evidence of one node. It is safe for concurrent use.
 type Record struct {
-	disk                Disk // may be nil
+	disk                store.Store
 	log                 *slog.Logger
 	self                ring.Replica
 	starts              []*kringv1.DiskStart
@@ -42,13 +32,10 @@ type Record struct {
 	changed             chan struct{} // capacity 1
 }
 
-// New reads the record of a store, and adds the present start. disk is s as a Disk, or nil.
-func New(s store.Store, disk Disk, log *slog.Logger) *Record {
-	id := s.Identity()
+// New reads the record of a store, and adds the present start.
+func New(disk store.Store, log *slog.Logger) *Record {
+	id := disk.Identity()
 	r := &Record{log: log, self: ring.Replica{Node: id.Node, Store: id.Store}, changed: make(chan struct{}, 1)}
-	if disk == nil {
-		return r
-	}
 	var kept kringv1.NodeHistory
 	b, err := disk.Lineage()
 	if err == nil {
@@ -60,7 +47,7 @@ func New(s store.Store, disk Disk, log *slog.Logger) *Record {
 		r.starts = kept.Starts[max(len(kept.Starts)+1-maxStarts, 0):]
 		r.latestDecision.Store(kept.GetDecision())
 	}
-	start, _ := s.Starts()
+	start, _ := disk.Starts()
 	found, _ := disk.LogEnds()
 	r.disk, r.starts = disk, append(r.starts, &kringv1.DiskStart{BootCount: id.Boot, StartId: start, LogEnd: found})
 	r.changed <- struct{}{}
@@ -69,7 +56,7 @@ func New(s store.Store, disk Disk, log *slog.Logger) *Record {
 
 // Run stores each change until ctx ends, and then the last one. Heartbeats do not wait for the disk.
 func (r *Record) Run(ctx context.Context) {
-	for r.disk != nil && (ctx.Err() == nil || len(r.changed) > 0) {
+	for ctx.Err() == nil || len(r.changed) > 0 {
 		select {
 		case <-ctx.Done():
 		case <-r.changed:
@@ -113,9 +100,6 @@ func (r *Record) ObserveHeartbeat(answer *kringv1.HeartbeatResponse) {
 
 // DiskHistories returns this node's part of BackupPositions.disks. brief omits the earlier starts.
 func (r *Record) DiskHistories(t *ring.Table, brief bool) []*kringv1.DiskHistory {
-	if r.disk == nil {
-		return nil
-	}
 	h := &kringv1.DiskHistory{StoreId: uint64(r.self.Store), Starts: r.starts, Copies: t.Settings.Replicas}
 	_, h.LogEnd = r.disk.LogEnds()
 	if brief {

@@ -17,9 +17,6 @@ const shortLogEntries = 16
 // addCompleteLogs adds to an answer the partitions whose new copies can get the log instead of a snapshot.
 func (s *Surveyor) addCompleteLogs(answer *kringv1.CopySizes) *kringv1.CopySizes {
 	logs := s.cfg.Logs
-	if logs == nil {
-		return answer
-	}
 	for _, id := range s.cfg.Primaries() {
 		if _, trimmed := logs.Entries(id, 1, 0, 0); trimmed != nil { // an empty range reads nothing
 			continue

@@ -39,8 +39,8 @@ const (
 
 // Config is what a Surveyor needs of its node.
 type Config struct {
-	Store      store.Measurer // nil: the node reports nothing
-	Logs       LogReader      // nil: it reports no logs
+	Store      store.Measurer
+	Logs       LogReader
 	Log        *slog.Logger
 	Primaries  func() []ring.PartitionID // sorted
 	Load       *Meter
@@ -90,7 +90,7 @@ func (s *Surveyor) Request(survey uint64, routine bool) {
 		return
 	}
 	s.currentRequest.Store(&request{survey, routine, time.Now()})
-	if survey != 0 && s.cfg.Store != nil {
+	if survey != 0 {
 		select {
 		case s.wakeup <- struct{}{}:
 		default:
@@ -100,9 +100,6 @@ func (s *Surveyor) Request(survey uint64, routine bool) {
 
 // Report returns the answer for a heartbeat. It repeats the answer until the coordinators stop requesting it.
 func (s *Surveyor) Report() *kringv1.CopySizes {
-	if s.cfg.Store == nil {
-		return nil
-	}
 	if result := s.result.Load(); result != nil && result.GetSurvey() == s.currentRequest.Load().surveyID {
 		return result
 	}

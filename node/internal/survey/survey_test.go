@@ -52,6 +52,13 @@ func (n *node) write(id ring.PartitionID, bytes uint64) {
 	n.bytes[id], n.churn[id].Written, n.churn[id].Changes = n.bytes[id]+bytes, n.churn[id].Written+bytes, n.churn[id].Changes+bytes>>10
 }
 
+// trimmedLogs is a store whose logs all lack their beginning.
+type trimmedLogs struct{ LogReader }
+
+func (trimmedLogs) Entries(ring.PartitionID, uint64, uint64, int) ([][]byte, error) {
+	return nil, store.ErrTrimmed
+}
+
 func start(t *testing.T) *node {
 	n := &node{broken: 99, answered: make(chan struct{}, 1)}
 	var ids []ring.PartitionID
@@ -60,6 +67,7 @@ func start(t *testing.T) *node {
 	}
 	n.Surveyor = New(Config{
 		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, OnAnswer: func() { n.answered <- struct{}{} },
+		Logs:       trimmedLogs{},
 		Pacer:      pacer.New(),
 		Load:       NewMeter(func() uint32 { return uint32(len(ids)) }),
 		LargestKey: func(context.Context, ring.PartitionID) ([]byte, error) { return []byte("queue"), nil },

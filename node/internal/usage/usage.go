@@ -45,10 +45,6 @@ func (s *Server) GetUsage(ctx context.Context, req *kringv1.GetUsageRequest) (*k
 }
 
 func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kringv1.GetUsageResponse, error) {
-	sizer := s.Capabilities.Sizer
-	if sizer == nil {
-		return nil, kverr.New(kverr.BadRequest, "this node's store cannot measure keys")
-	}
 	count := s.PartitionCount()
 	if err := checkRequest(req, count); err != nil {
 		return nil, err
@@ -65,7 +61,7 @@ func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kr
 	var lacking []uint32
 	req.Partitions, lacking = s.splitByInSync(req.GetPartitions())
 
-	from := &source{Sizer: sizer, ColdSource: s.Disk, ctx: ctx, server: s, timeBudget: allowed}
+	from := &source{Sizer: s.Store, ColdSource: s.Disk, ctx: ctx, server: s, timeBudget: allowed}
 	from.worker = s.Pacer.NewWorker(pacer.Usage, s.Pacer.UrgentIfIdle)
 	resp, err := keyusage.Measure(from, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
