@@ -14,33 +14,27 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web"
 	"github.com/kringdb/kring/gateway/internal/web/admin"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// Fixed limits.
-const (
-	MaxKeyBytes = ring.MaxKeyBytes // size of a decoded key
-	// MaxAttributeBytes bounds Content-Type, Content-Encoding and Kring-Meta-* of one value together. A name counts
-	// without its prefix Kring-Meta-.
-	MaxAttributeBytes = web.MaxAttributeBytes
-	valueBytesCeiling = 16 << 20 // upper limit of Config.MaxValueBytes
-)
+const valueBytesCeiling = 16 << 20 // upper limit of Config.MaxValueBytes
 
-// Config says what a gateway serves, and sets its limits. Start with DefaultConfig, and set ID, Listener and Client.
+// Config says what a gateway serves, and sets its limits. Start with DefaultConfig, and set ID and Listener.
 type Config struct {
 	ID       string       // the gateway's name for operators, such as "g1"
 	Listener net.Listener // serves HTTP, with or without TLS; already bound. Run closes it
 	// AdvertiseAddress is the "IP:PORT" at which others reach the listener. Empty: the listener's own address.
 	AdvertiseAddress string
-	Client           Backend
-	Heartbeat        Heartbeat // nil: the gateway sends none
+	Heartbeat        core.Heartbeat // nil: the gateway sends none
 	HeartbeatEvery   time.Duration
 	// Concerns adds to what the heartbeats report about this gateway, such as certificates that expire. nil: nothing.
 	Concerns  concern.Source
-	AskAccess AskAccess // nil: the gateway learns the tokens only from the leading coordinator
-	Control   Control   // nil: the gateway refuses operations and events
-	Secure    bool      // the gateway has an identity, and its connections to other members are encrypted
+	AskAccess core.AskAccess // nil: the gateway learns the tokens only from the leading coordinator
+	Control   admin.Control  // nil: the gateway refuses operations and events
+	// FetchCluster works before Open has found the cluster, so that operators can watch it form.
+	// nil: the gateway asks its client.
+	FetchCluster core.FetchCluster
+	Secure       bool // the gateway has an identity, and its connections to other members are encrypted
 	// ClusterName, JoinAddresses and Program are for the command that adds a node. They are the cluster's gossip name,
 	// gossip addresses of coordinators, and the path of the kring binary. GET /v1/cluster shows them, but Program only
 	// if Listener is on loopback. All are optional.
@@ -101,7 +95,7 @@ type Config struct {
 	AuditWrites []string
 	// NoteBusy is client.Client.NoteBusy. Set it if the nodes know the client as a gateway's, by its certificate or by
 	// guard.AsGateway. Nodes do not count the keys of such a client.
-	NoteBusy NoteBusy
+	NoteBusy core.NoteBusy
 	// MaxWaitingConnections is how many connections may wait besides MaxConnections. Above it, those of the client with
 	// the most get 503. 0: the default.
 	MaxWaitingConnections int
@@ -148,7 +142,6 @@ func (c *Config) Validate() error {
 	}
 	check(c.ID != "", "ID is empty: give the gateway a name, such as g1")
 	check(c.Listener != nil, "Listener is nil: bind one first")
-	check(c.Client != nil, "Client is nil: open one first")
 	check(c.MaxValueBytes > 0 && c.MaxValueBytes <= valueBytesCeiling,
 		"MaxValueBytes is %d: set 1 to %d", c.MaxValueBytes, valueBytesCeiling)
 	check(c.DefaultTimeout >= 0 && c.DefaultTimeout <= c.MaxTimeout,
@@ -177,9 +170,9 @@ func (c *Config) Validate() error {
 
 func (c *Config) coreConfig() core.Config {
 	return core.Config{
-		ID: c.ID, AdvertiseAddress: c.AdvertiseAddress, Version: c.Version, Client: c.Client, Secure: c.Secure,
+		ID: c.ID, AdvertiseAddress: c.AdvertiseAddress, Version: c.Version, Secure: c.Secure,
 		Heartbeat: c.Heartbeat, HeartbeatInterval: c.HeartbeatEvery, Concerns: c.Concerns, FetchAccess: c.AskAccess,
-		AuditWrites: c.AuditWrites, ReportRates: c.NoteBusy,
+		AuditWrites: c.AuditWrites, ReportRates: c.NoteBusy, FetchCluster: c.FetchCluster,
 		Logger: c.Logger, Registry: c.Registry,
 		Limits: core.Limits{
 			MaxValueBytes: c.MaxValueBytes, MaxBodyBytes: c.MaxBodyBytes, MaxAnswerBytes: c.MaxAnswerBytes,

@@ -3,17 +3,16 @@ package gateway
 import (
 	"context"
 	"net"
-	"net/http"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis"
 	"github.com/kringdb/kring/gateway/internal/web"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // Gateway serves a cluster over HTTP, and optionally over Redis's protocol. New creates it, and Run serves.
 type Gateway struct {
 	core  *core.Core
-	web   *web.Server
 	ports []core.Port
 }
 
@@ -33,7 +32,7 @@ func New(config Config) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{core: shared, web: rest, ports: []core.Port{{Frontend: rest, Listener: config.Listener}}}
+	g := &Gateway{core: shared, ports: []core.Port{{Frontend: rest, Listener: config.Listener}}}
 	if config.RedisListener == nil && config.RedisTLSListener == nil {
 		return g, nil
 	}
@@ -46,14 +45,20 @@ func New(config Config) (*Gateway, error) {
 	return g, nil
 }
 
-// Handler returns the gateway's routes without its listener, for tests and for other servers. Nothing in front of it
-// may clean or redirect paths, as http.ServeMux does.
-func (g *Gateway) Handler() http.Handler { return g }
+// Open calls open until it returns a client, and then serves keys with it. Until then, the gateway refuses requests for
+// keys with the last error of open. If ctx ends first, Open returns its error. Call it once, beside Run, and close the
+// client after Run has returned.
+func (g *Gateway) Open(ctx context.Context, open func(context.Context) (*client.Client, error)) error {
+	return g.core.Client.Open(ctx, func(ctx context.Context) (core.Backend, error) { return open(ctx) })
+}
 
-// ServeHTTP serves every request.
-func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) { g.web.ServeHTTP(w, r) }
+// IsOpen reports whether Open has found the cluster.
+func (g *Gateway) IsOpen() bool { return g.core.Client.Table() != nil }
 
 // Run serves until ctx ends, and for Config.ShutdownDelay after that. Then it stops accepting connections, and waits at most
 // Config.StopTimeout for requests in flight. It closes the remaining connections and returns nil. If a listener fails,
 // Run returns an error early.
 func (g *Gateway) Run(ctx context.Context) error { return g.core.Run(ctx, g.ports...) }
+
+// Renewable is implemented by connections that can become outdated, because their certificate has been replaced.
+type Renewable = core.Renewable

@@ -21,23 +21,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var _ interface {
-	Backend
-	Lister
-	Transactor
-	Toucher
-	PrefixDeleter
-	KeyWatcher
-	BackupCalls
-	BusyNodes
-	CheckedNodes
-	Detours
-} = (*Opening)(nil)
-
 func TestValidate(t *testing.T) {
 	empty := Config{}
 	err := empty.Validate()
-	for _, part := range []string{"ID", "Listener", "Client", "MaxValueBytes", "MaxInFlight", "MaxHeaderBytes", "BodyGrace"} {
+	for _, part := range []string{"ID", "Listener", "MaxValueBytes", "MaxInFlight", "MaxHeaderBytes", "BodyGrace"} {
 		require.ErrorContains(t, err, part)
 	}
 	_, err = New(empty)
@@ -62,12 +49,12 @@ func TestEverySettingReachesItsPart(t *testing.T) {
 			f.Set(reflect.ValueOf([]string{strconv.Itoa(i)}))
 		}
 	}
-	config.Listener, config.Client, config.Control = listen(t), new(Opening), new(client.Coordinators)
+	config.Listener, config.Control = listen(t), new(client.Coordinators)
 	config.Debug, config.Dev, config.Logger, config.Registry = http.NewServeMux(), http.NewServeMux(), slog.Default(), prometheus.NewRegistry()
 	for _, part := range []reflect.Value{reflect.ValueOf(config.coreConfig()), reflect.ValueOf(config.webConfig())} {
 		for _, f := range reflect.VisibleFields(part.Type()) {
 			got := part.FieldByIndex(f.Index)
-			require.False(t, got.IsZero(), f.Name)
+			require.Equal(t, f.Name == "Client", got.IsZero(), f.Name) // Open supplies the client
 			if given := fields.FieldByName(f.Name); given.IsValid() && given.Kind() != reflect.Func {
 				require.Equal(t, given.Interface(), got.Interface(), f.Name)
 			}
@@ -88,7 +75,7 @@ func listen(t *testing.T) net.Listener {
 // it took.
 func TestEveryPortTakesTheOnlySlotInTurn(t *testing.T) {
 	config := DefaultConfig()
-	config.ID, config.Client, config.Logger, config.MaxConnections = "g1", new(Opening), slog.New(slog.DiscardHandler), 1
+	config.ID, config.Logger, config.MaxConnections = "g1", slog.New(slog.DiscardHandler), 1
 	config.Listener, config.RedisListener, config.RedisTLSListener = listen(t), listen(t), listen(t)
 	g, err := New(config)
 	require.NoError(t, err)
@@ -108,8 +95,8 @@ func TestEveryPortTakesTheOnlySlotInTurn(t *testing.T) {
 	}
 	for range 2 {
 		require.Equal(t, "HTTP/1.1 200 OK\r\n", ask(config.Listener, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"))
-		require.Equal(t, "+PONG\r\n", ask(config.RedisListener, "PING\r\n"))
-		require.Equal(t, "+PONG\r\n", ask(config.RedisTLSListener, "PING\r\n"))
+		require.Equal(t, "+OK\r\n", ask(config.RedisListener, "QUIT\r\n"))
+		require.Equal(t, "+OK\r\n", ask(config.RedisTLSListener, "QUIT\r\n"))
 	}
 	stop()
 	require.NoError(t, <-ended)

@@ -102,7 +102,8 @@ func (m *Member) serveHTTP(
 	if config.RedisTLSListener, err = m.listenRedisTLS(c, &h); err != nil {
 		return nil, err
 	}
-	config.Registry, config.Client, config.Heartbeat, config.Control = registry, b, b.heartbeat, coordinators
+	config.Registry, config.Heartbeat = registry, b.heartbeat
+	config.Control, config.FetchCluster = coordinators, coordinators.GetCluster
 	config.AskAccess, config.NoteBusy, config.AuditWrites = newAccessFetcher(c.Security.DialOptions(identity.Node)), b.reportBusy, c.AuditWrites
 	config.Secure = c.Security.File != nil && !c.Security.SendPlain
 	if file := c.Security.File; file != nil {
@@ -128,15 +129,17 @@ func (m *Member) serveHTTP(
 		}
 		opened.DialOptions = append(opened.DialOptions, guard.AsGateway())
 		sizeClient(&opened, &config)
-		return b.run(ctx, opened)
+		return b.run(ctx, g, opened)
 	})
 	m.addService("gateway", g.Run)
-	return func() bool { return b.NotReady() == "" }, nil
+	return g.IsOpen, nil
 }
 
 // newAccessFetcher returns a function that asks one node for the list of tokens. Each call opens a connection of its own,
 // because gateways ask only when they start while no coordinator leads.
-func newAccessFetcher(security []grpc.DialOption) gateway.AskAccess {
+func newAccessFetcher(
+	security []grpc.DialOption,
+) func(context.Context, string, *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error) {
 	return func(ctx context.Context, address string, req *kringv1.GetAccessRequest) (_ *kringv1.GetAccessResponse, err error) {
 		conn, err := grpc.NewClient("passthrough:///"+address, append(codec.DialOptions(), security...)...)
 		if err != nil {
@@ -183,10 +186,8 @@ func gatewayConfig(c *CommonConfig, h HTTP, l net.Listener, advertised string) g
 	return config
 }
 
-// backend is the gateway's client, also before the cluster has formed. Its Cluster always asks the coordinators, so
-// that operators can watch the cluster form.
+// backend has the connections of a gateway to its cluster.
 type backend struct {
-	gateway.Opening
 	coordinators     *client.Coordinators
 	gossip           *gossip.Gossip
 	client           atomic.Pointer[client.Client] // nil until it is open
@@ -210,9 +211,12 @@ func (b *backend) reportBusy(ctx context.Context, req *kringv1.NoteBusyRequest) 
 	return b.client.Load().NoteBusy(ctx, req)
 }
 
-// Cluster asks a coordinator for the state of the cluster, even before the cluster has formed.
-func (b *backend) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, error) {
-	return b.coordinators.GetCluster(ctx)
+// Table returns the newest partition map, or nil before the first one.
+func (b *backend) Table() *ring.Table {
+	if c := b.client.Load(); c != nil {
+		return c.Table()
+	}
+	return nil
 }
 
 // pinCluster makes the gateway accept only members of this cluster.
@@ -222,9 +226,9 @@ func (b *backend) pinCluster(clusterID string) error {
 }
 
 // run opens the client and keeps it open until ctx ends.
-func (b *backend) run(ctx context.Context, config client.Config) error {
+func (b *backend) run(ctx context.Context, g *gateway.Gateway, config client.Config) error {
 	var opened *client.Client
-	err := b.Opening.Run(ctx, func(attempt context.Context) (gateway.Backend, error) {
+	err := g.Open(ctx, func(attempt context.Context) (*client.Client, error) {
 		config.ClusterID = b.gossip.ClusterID() // a node has one before its gateway opens
 		c, err := client.Open(attempt, config)
 		if err != nil {

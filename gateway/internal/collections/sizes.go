@@ -5,7 +5,6 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/internal/usage"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -23,13 +22,9 @@ const (
 
 // Usage is client.Usage. It adds up the answers, and adds the pages that are in another partition than their collection's key.
 func (s Store) Usage(ctx context.Context, prefix []byte, within [][]byte) (*kringv1.GetUsageResponse, []client.UsageGap, error) {
-	nodes, err := core.BackendAs[core.Measurer](ctx, s.core.Client.Backend, kverr.BadRequest, "measure keys")
-	if err != nil {
-		return nil, nil, err
-	}
 	tally := usage.NewTally(prefix)
 	var distant []*kringv1.DistantCollection
-	gaps, err := nodes.Usage(ctx, prefix, within, func(r *kringv1.GetUsageResponse) {
+	gaps, err := s.core.Client.Usage(ctx, prefix, within, func(r *kringv1.GetUsageResponse) {
 		tally.Merge(r)
 		if distant = append(distant, r.GetDistant()...); len(distant) > maxUsageHeadReads {
 			distant = distant[:maxUsageHeadReads]

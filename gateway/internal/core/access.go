@@ -15,7 +15,7 @@ type AccessPurpose uint8
 
 // The purposes can be combined.
 const (
-	// ForKeys needs the tokens of the gateway's own cluster.
+	// ForKeys needs the tokens of the gateway's own cluster, so it is refused until the Client is open.
 	ForKeys AccessPurpose = 0
 	// ForState only reads the state of the cluster. Without identities, everyone may read what the cluster waits for.
 	ForState AccessPurpose = 1
@@ -37,8 +37,13 @@ func (c *Core) Rights(secret string, use AccessPurpose) (*access.Holder, error) 
 // accessListFor returns the list of tokens that applies to a purpose; nil: everyone is allowed. Without heartbeats,
 // there is no list.
 func (c *Core) accessListFor(use AccessPurpose) (*access.List, error) {
-	if list := c.accessList(); list != nil || c.config.Heartbeat == nil {
+	switch list := c.accessList(); {
+	case list != nil: // it needs a partition map, so the client is open
 		return list, nil
+	case c.config.Heartbeat == nil && use == ForKeys:
+		return nil, c.Client.checkOpen()
+	case c.config.Heartbeat == nil:
+		return nil, nil
 	}
 	if table := c.Client.Table(); use&ForState != 0 && !c.config.Secure && (table == nil || !table.Formed()) {
 		return nil, nil
@@ -50,8 +55,8 @@ func (c *Core) accessListFor(use AccessPurpose) (*access.List, error) {
 	if list != nil {
 		return list, nil
 	}
-	if reason := c.Client.notReadyReason(); reason != "" {
-		return nil, clusterNotFoundError(reason)
+	if err := c.Client.checkOpen(); err != nil {
+		return nil, err
 	}
 	return nil, kverr.Retry(kverr.Unavailable, time.Second, tokensUnknownMessage)
 }

@@ -1,11 +1,12 @@
 package core
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -14,77 +15,114 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// Client is a Backend together with the optional interfaces that are released. If the Backend lacks one, the calls of that
-// interface return an error. Add none: a new call reaches the Backend through BackendAs.
+// Client is the gateway's way to its cluster. A gateway listens before it has found that cluster, so that operators see
+// at /readyz what is missing. Until then, Backend is nil.
+//
+// The methods that this file declares work at any time. Call the others only after one of these has proven that there
+// is a Backend: Core.Rights has accepted a request for keys, Table has returned a map, or AwaitOpen has returned true.
 type Client struct {
-	Backend
-	Lister
-	Transactor
-	Toucher
-	PrefixDeleter
-	KeyWatcher
-	BackupCalls
+	Backend // written once, before isOpen
+
+	isOpen         atomic.Bool
+	opened         chan struct{}          // closed after isOpen is set
+	notReadyReason atomic.Pointer[string] // why the last attempt of Open has failed
+	fetchCluster   FetchCluster
 
 	// The fence that the nodes obey while the coordinators are rolled back; otherwise nil.
 	nodesFence atomic.Pointer[kringv1.Fence]
 }
 
-func newClient(b Backend) *Client {
-	refusing := new(Opening) // it has every optional call, and says which one b lacks
-	refusing.backend.Store(&b)
-	return &Client{
-		Backend:       b,
-		Lister:        backendAsOr[Lister](b, refusing),
-		Transactor:    backendAsOr[Transactor](b, refusing),
-		Toucher:       backendAsOr[Toucher](b, refusing),
-		PrefixDeleter: backendAsOr[PrefixDeleter](b, refusing),
-		KeyWatcher:    backendAsOr[KeyWatcher](b, refusing),
-		BackupCalls:   backendAsOr[BackupCalls](b, refusing),
+// FetchCluster asks a coordinator for the state of the cluster.
+type FetchCluster func(ctx context.Context) (*kringv1.GetClusterResponse, error)
+
+func newClient(b Backend, fetchCluster FetchCluster) *Client {
+	c := &Client{opened: make(chan struct{}), fetchCluster: fetchCluster}
+	if b != nil {
+		c.setBackend(b)
+	}
+	return c
+}
+
+func (c *Client) setBackend(b Backend) {
+	c.Backend = b
+	c.isOpen.Store(true)
+	close(c.opened)
+}
+
+// Open gives each attempt at most openAttemptTimeout, and waits for openRetryDelay after a failure.
+const (
+	openAttemptTimeout = 2 * time.Second
+	openRetryDelay     = 200 * time.Millisecond
+)
+
+// Open calls open until it returns a Backend, and then uses that one. If ctx ends first, Open returns its error. Call
+// it at most once, and only without Config.Client.
+func (c *Client) Open(ctx context.Context, open func(context.Context) (Backend, error)) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, openAttemptTimeout)
+		backend, err := open(attempt)
+		cancel()
+		if err == nil {
+			c.setBackend(backend)
+			return nil
+		}
+		c.notReadyReason.Store(new(err.Error()))
+		if !backoff.Sleep(ctx, openRetryDelay) {
+			return fmt.Errorf("gateway: ended before the cluster was found: %w", ctx.Err())
+		}
 	}
 }
 
-// lazyBackend is implemented by an Opening, and by a Backend that embeds one.
-type lazyBackend interface {
-	awaitBackend(ctx context.Context) (Backend, error)
-	backendReady() <-chan struct{}
+// AwaitOpen waits until there is a Backend. It returns false if ctx ends first.
+func (c *Client) AwaitOpen(ctx context.Context) bool {
+	select {
+	case <-c.opened:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
-// BackendAs returns the Backend as the interface T, which the caller declares with the calls that it needs. It waits
-// for the real Backend of an Opening. If that lacks the calls, the error has this code, and says what the gateway
-// cannot do.
-func BackendAs[T any](ctx context.Context, b Backend, code kverr.Code, what string) (calls T, err error) {
-	if own, ok := b.(T); ok {
-		return own, nil
+// ifOpen returns the result of a call, or the zero value while there is no Backend.
+func ifOpen[T any](c *Client, call func(Backend) T) (result T) {
+	if c.isOpen.Load() {
+		result = call(c.Backend)
 	}
-	if o, ok := b.(lazyBackend); ok {
-		return awaitBackendAs[T](ctx, o, code, what)
-	}
-	return calls, kverr.New(code, "this gateway cannot "+what)
+	return result
 }
 
-// awaitBackendAs is BackendAs for the real Backend of an Opening.
-func awaitBackendAs[T any](ctx context.Context, o lazyBackend, code kverr.Code, what string) (calls T, err error) {
-	b, err := o.awaitBackend(ctx)
-	if err != nil {
-		return calls, err
-	}
-	return BackendAs[T](ctx, b, code, what)
-}
+// Table returns the newest partition map, or nil before the first one.
+func (c *Client) Table() *ring.Table { return ifOpen(c, Backend.Table) }
 
-// backendAsOr returns b if it implements the interface T, and otherwise the substitute.
-func backendAsOr[T any](b Backend, substitute T) T {
-	if t, ok := b.(T); ok {
-		return t
-	}
-	return substitute
-}
+// CoordinatorsTable returns the newest partition map from the coordinators, or nil before the first one.
+func (c *Client) CoordinatorsTable() *ring.Table { return ifOpen(c, Backend.CoordinatorsTable) }
 
 // Detours returns the nodes that the gateway does not reach directly.
-func (c *Client) Detours() []client.Detour {
-	if b, ok := c.Backend.(Detours); ok {
-		return b.Detours()
+func (c *Client) Detours() []client.Detour { return ifOpen(c, Backend.Detours) }
+
+// Stats returns the figures of the client.
+func (c *Client) Stats() client.Stats { return ifOpen(c, Backend.Stats) }
+
+// WatchStats returns the figures of the client's watches.
+func (c *Client) WatchStats() client.WatchStats { return ifOpen(c, Backend.WatchStats) }
+
+// Backups returns the calls for backups and restores.
+func (c *Client) Backups() (client.Backups, error) {
+	if err := c.checkOpen(); err != nil {
+		return client.Backups{}, err
 	}
-	return nil
+	return c.Backend.Backups()
+}
+
+// Cluster asks a coordinator for the state of the cluster.
+func (c *Client) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, error) {
+	if c.fetchCluster != nil {
+		return c.fetchCluster(ctx)
+	}
+	if err := c.checkOpen(); err != nil {
+		return nil, err
+	}
+	return c.Backend.Cluster(ctx)
 }
 
 // Level returns the cluster level. Without a partition map, it is not known.
@@ -104,32 +142,23 @@ func (c *Client) Fence() ring.Fence {
 	return ring.Fence{}
 }
 
-const noCoordinatorMessage = "no coordinator has answered yet"
-
 // NoTableError returns the error of a gateway that has no partition map. It says why the map is missing.
 func (c *Client) NoTableError() error {
-	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway holds no partition map: "+cmp.Or(c.notReadyReason(), noCoordinatorMessage))
+	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway holds no partition map: "+c.reason())
 }
 
-// notReadyReason returns the reason why the Backend has not found its cluster; empty: it has.
-func (c *Client) notReadyReason() string {
-	if b, ok := c.Backend.(interface{ NotReady() string }); ok {
-		return b.NotReady()
+// checkOpen returns an error while there is no Backend.
+func (c *Client) checkOpen() error {
+	if c.isOpen.Load() {
+		return nil
 	}
-	return ""
+	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway has not found its cluster yet: "+c.reason())
 }
 
-func clusterNotFoundError(reason string) error {
-	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway has not found its cluster yet: "+reason)
-}
-
-// clusterFound returns a channel that is closed once the gateway belongs to a cluster; nil: it does from its start.
-func (c *Client) clusterFound() <-chan struct{} {
-	if o, ok := c.Backend.(lazyBackend); ok {
-		return o.backendReady()
+// reason says why the gateway has no partition map.
+func (c *Client) reason() string {
+	if reason := c.notReadyReason.Load(); reason != nil && !c.isOpen.Load() {
+		return *reason
 	}
-	return nil
+	return "no coordinator has answered yet"
 }
-
-// ErrNoBackups is the error of a gateway that lacks the calls for backups.
-var ErrNoBackups = kverr.New(kverr.Unavailable, "this gateway cannot serve backups and restores now")

@@ -28,7 +28,8 @@ type Config struct {
 	ID                string
 	AdvertiseAddress  string
 	Version           string
-	Client            Backend
+	Client            Backend      // nil: Client.Open supplies it
+	FetchCluster      FetchCluster // nil: the Backend is asked
 	Heartbeat         Heartbeat
 	HeartbeatInterval time.Duration
 	Concerns          concern.Source
@@ -113,7 +114,8 @@ type Core struct {
 func New(config Config) (*Core, error) {
 	now, processors := time.Now(), min(runtime.GOMAXPROCS(0), runtime.NumCPU())
 	c := &Core{
-		ID: config.ID, Version: config.Version, Started: now, Limits: config.Limits, Client: newClient(config.Client),
+		ID: config.ID, Version: config.Version, Started: now, Limits: config.Limits,
+		Client:   newClient(config.Client, config.FetchCluster),
 		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
 		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
 

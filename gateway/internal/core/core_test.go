@@ -23,16 +23,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// mapOnly is a Backend that has only a partition map, and one value for every key.
+// mapOnly is a Backend that has only a partition map.
 type mapOnly struct{ Backend }
 
 func (mapOnly) Table() *ring.Table {
 	return &ring.Table{Settings: ring.Settings{ClusterID: "k-test", Level: 3}}
 }
 
-func (mapOnly) Get(context.Context, []byte, ...client.Option) (client.Value, error) {
-	return client.Value{Value: []byte("v")}, nil
-}
+func (mapOnly) Detours() []client.Detour { return nil }
 
 func newCore(t *testing.T, change ...func(*Config)) *Core {
 	t.Helper()
@@ -125,62 +123,6 @@ func TestGatewayBesideReleasedNodes(t *testing.T) {
 	require.NotNil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
 	table.Settings.Level = ring.TokenLevel
 	require.Nil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
-}
-
-// TestOpeningWaits: a call to a gateway that has just started waits until the gateway has found its cluster.
-func TestOpeningWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		opening := new(Opening)
-		c := newCore(t, func(c *Config) { c.Client = opening })
-		_, known := c.Client.Level()
-		require.False(t, known)
-		answered := make(chan error, 1)
-		go func() {
-			_, err := c.Client.Get(t.Context(), []byte("k"))
-			answered <- err
-		}()
-		synctest.Wait()
-		require.Empty(t, answered)
-		require.NoError(t, opening.Run(t.Context(), func(context.Context) (Backend, error) { return mapOnly{}, nil }))
-		require.NoError(t, <-answered)
-		level, _ := c.Client.Level()
-		require.EqualValues(t, 3, level)
-	})
-}
-
-type greeter struct{ mapOnly }
-
-func (greeter) Greet() string { return "hello" }
-
-// TestANewCallIsWrittenOnce: neither Client nor Opening knows Greet.
-func TestANewCallIsWrittenOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		greet := func(b Backend) string {
-			calls, err := BackendAs[interface{ Greet() string }](t.Context(), b, kverr.Unavailable, "greet")
-			if err != nil {
-				return kverr.As(err).Message
-			}
-			return calls.Greet()
-		}
-		for backend, want := range map[Backend]string{greeter{}: "hello", mapOnly{}: "this gateway cannot greet"} {
-			require.Equal(t, want, greet(backend))
-			embedding := new(struct{ Opening })
-			require.Contains(t, greet(embedding), "has not found its cluster yet")
-			require.NoError(t, embedding.Run(t.Context(), func(context.Context) (Backend, error) { return backend, nil }))
-			require.Equal(t, want, greet(embedding))
-		}
-	})
-}
-
-func TestClientNamesWhatTheBackendLacks(t *testing.T) {
-	c := newCore(t).Client
-	_, err := c.Atomic(t.Context(), nil)
-	require.ErrorContains(t, err, "cannot run transactions")
-	var errs []error
-	for _, err := range c.Scan(t.Context(), client.Range{}) {
-		errs = append(errs, err)
-	}
-	require.ErrorContains(t, errors.Join(errs...), "cannot list keys")
 }
 
 func TestObserve(t *testing.T) {

@@ -24,7 +24,10 @@ func (c *Core) runHeartbeats(ctx context.Context) {
 	ticker := time.NewTicker(c.config.HeartbeatInterval)
 	defer ticker.Stop()
 	sent, failed := c.heartbeatCounter.WithLabelValues("ok"), c.heartbeatCounter.WithLabelValues("failed")
-	found := c.Client.clusterFound()
+	var found <-chan struct{}
+	if !c.Client.isOpen.Load() {
+		found = c.Client.opened
+	}
 	for learned := false; ; {
 		if c.sendHeartbeat(ctx) {
 			sent.Inc()

@@ -54,7 +54,11 @@ func (c *Core) Run(ctx context.Context, ports ...Port) error {
 		running.Go(func() { c.runHeartbeats(beating) })
 	}
 	if c.config.ReportRates != nil {
-		running.Go(func() { c.runRateReports(beating) })
+		running.Go(func() {
+			if c.Client.AwaitOpen(beating) {
+				c.runRateReports(beating)
+			}
+		})
 	}
 
 	delay := c.Limits.ShutdownDelay

@@ -382,3 +382,5 @@ func atLevel6() *memory {
 	m.level = ring.AnyKeysLevel
 	return m
 }
+
+func (*memory) Detours() []client.Detour { return nil }

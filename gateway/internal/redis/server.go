@@ -111,7 +111,11 @@ func (s *Server) Serve(l net.Listener) error {
 	s.listeners = append(s.listeners, l)
 	if !s.stopping.Load() {
 		s.startBackgroundOnce.Do(func() {
-			s.backgroundGroup.Go(func() { s.sweeper.Run(s.ctx, s.config.sweepInterval, s.Log) })
+			s.backgroundGroup.Go(func() {
+				if s.Client.AwaitOpen(s.ctx) {
+					s.sweeper.Run(s.ctx, s.config.sweepInterval, s.Log)
+				}
+			})
 			s.backgroundGroup.Go(func() { s.pageCache.runExpiry(s.ctx, cmp.Or(s.config.cacheTickInterval, pageCacheTickInterval)) })
 		})
 	}

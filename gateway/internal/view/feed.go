@@ -50,7 +50,7 @@ type Coordinators interface {
 // ClusterFeed keeps the state for all streams of a gateway. One goroutine refreshes it while at least one stream is
 // open. Set the exported fields before use.
 type ClusterFeed struct {
-	Client         core.Cluster
+	Client         *core.Client
 	Coordinators   Coordinators
 	Log            *slog.Logger
 	AddGatewayInfo func(api.Cluster) api.Cluster // adds what only this gateway knows

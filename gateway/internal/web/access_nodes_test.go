@@ -124,10 +124,11 @@ func TestTokensOfAnotherCluster(t *testing.T) {
 func TestFirstHeartbeatReachesAnotherCluster(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		tokens := newHolders(t)
-		opening, beaten := &core.Opening{}, make(chan struct{}, 1)
+		beaten := make(chan struct{}, 1)
+		var twin core.Backend
 		h := start(t, func(c *settings) {
-			twin := c.Client
-			c.Client, c.shared.Secure, c.HeartbeatInterval = opening, secure, time.Hour
+			twin = c.Client
+			c.Client, c.shared.Secure, c.HeartbeatInterval = nil, secure, time.Hour
 			c.Heartbeat = func(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 				if req.GetClusterId() == "" { // the other cluster has no tokens
 					beaten <- struct{}{}
@@ -135,13 +136,14 @@ func TestFirstHeartbeatReachesAnotherCluster(t *testing.T) {
 				}
 				return &kringv1.HeartbeatResponse{ClusterId: req.GetClusterId(), Access: tokens.list}, nil
 			}
-			go func() {
-				<-beaten
-				if err := opening.Run(context.Background(), func(context.Context) (core.Backend, error) { return twin, nil }); err != nil {
-					t.Error(err)
-				}
-			}()
 		})
+		go func() {
+			<-beaten
+			open := func(context.Context) (core.Backend, error) { return twin, nil }
+			if err := h.server.core.Client.Open(context.Background(), open); err != nil {
+				t.Error(err)
+			}
+		}()
 		require.Equal(t, 401, h.do(http.MethodPut, "/v1/kv/k", []byte("x")).StatusCode)
 		admin := "Authorization: Bearer " + tokens.secrets["admin"]
 		require.Equal(t, 201, h.do(http.MethodPut, "/v1/kv/k", []byte("x"), admin).StatusCode)

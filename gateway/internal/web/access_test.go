@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
@@ -69,9 +70,14 @@ func (h *holders) use(srv *Server) {
 // status returns the status of an answer, whose body may never end.
 func (h *harness) status(method, target, secret string) int {
 	h.t.Helper()
+	return h.statusWithBody(method, target, secret, nil)
+}
+
+func (h *harness) statusWithBody(method, target, secret string, body []byte) int {
+	h.t.Helper()
 	ctx, cancel := context.WithCancel(h.t.Context())
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+h.address+target, nil)
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+h.address+target, bytes.NewReader(body))
 	require.NoError(h.t, err)
 	r.Header.Set("Accept", "text/event-stream")
 	if secret != "" {

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/webtest"
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -49,7 +49,7 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 func TestRestoreOfTheLargestValue(t *testing.T) {
 	const largest = 1000
 	h := start(t, func(c *settings) { c.MaxValueBytes, c.MaxBodyBytes = largest, largest })
-	for bytes, want := range map[int]string{largest: core.ErrNoBackups.Message, 4 << 20: "--max-value-bytes"} {
+	for bytes, want := range map[int]string{largest: webtest.ErrNoBackups.Message, 4 << 20: "--max-value-bytes"} {
 		body, err := (&kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{{Key: []byte("k"), Value: make([]byte, bytes)}}}).MarshalVT()
 		require.NoError(t, err)
 		require.Contains(t, h.do(http.MethodPost, api.RestoreKeysPath, body).problem(t).Detail, want)

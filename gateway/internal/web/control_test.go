@@ -72,3 +72,31 @@ func (c *fixedControl) WatchEvents(ctx context.Context, _ *kringv1.WatchEventsRe
 	<-ctx.Done()
 	return ctx.Err()
 }
+
+func (*fixedControl) RaiseLevel(context.Context, *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
+	return &kringv1.RaiseLevelResponse{Level: &kringv1.Level{}}, nil
+}
+
+func (*fixedControl) SetDefaultTTL(_ context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
+	return &kringv1.SetDefaultTTLResponse{Rules: []*kringv1.DefaultTTL{req.GetRule()}}, nil
+}
+
+func (*fixedControl) SetPrimaryZones(context.Context, *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
+	return &kringv1.SetPrimaryZonesResponse{}, nil
+}
+
+func (*fixedControl) SetSideline(_ context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
+	return &kringv1.SetSidelineResponse{Sidelining: &kringv1.Sidelining{Nodes: []*kringv1.Sideline{{NodeId: req.GetBegin()}}}}, nil
+}
+
+func (*fixedControl) ListTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
+	return &kringv1.ListTokensResponse{}, nil
+}
+
+func (*fixedControl) PutToken(context.Context, *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
+	return &kringv1.PutTokenResponse{}, nil
+}
+
+func (*fixedControl) RevokeToken(context.Context, *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
+	return &kringv1.RevokeTokenResponse{Existed: true}, nil
+}

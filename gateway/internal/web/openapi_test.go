@@ -3,7 +3,6 @@ package web
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -20,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/gateway/internal/web/admin"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -97,7 +95,7 @@ func TestOpenAPICalls(t *testing.T) {
 		for method := range item.Operations() {
 			c := describeCall(t, method, path, item)
 			t.Run(c.OperationID, func(t *testing.T) {
-				h := start(t, func(c *settings) { c.Control = fullControl{c.Control} })
+				h := start(t)
 				h.twin.put("a", "1", client.Attributes{})
 				if strings.HasPrefix(path, api.OperationsPath) && c.body == nil {
 					h.control.operations = []*kringv1.Operation{drainOfN3()}
@@ -136,37 +134,6 @@ func (c *describedCall) checkAnswer(t *testing.T, h *harness) {
 		require.NoError(t, json.NewDecoder(a.Body).Decode(&body))
 		require.NoError(t, content.Schema.Value.VisitJSON(body))
 	}
-}
-
-// fullControl also accepts every call about levels and tokens.
-type fullControl struct{ admin.Control }
-
-func (fullControl) RaiseLevel(context.Context, *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
-	return &kringv1.RaiseLevelResponse{Level: &kringv1.Level{}}, nil
-}
-
-func (fullControl) SetDefaultTTL(_ context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
-	return &kringv1.SetDefaultTTLResponse{Rules: []*kringv1.DefaultTTL{req.GetRule()}}, nil
-}
-
-func (fullControl) SetPrimaryZones(context.Context, *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
-	return &kringv1.SetPrimaryZonesResponse{}, nil
-}
-
-func (fullControl) SetSideline(_ context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
-	return &kringv1.SetSidelineResponse{Sidelining: &kringv1.Sidelining{Nodes: []*kringv1.Sideline{{NodeId: req.GetBegin()}}}}, nil
-}
-
-func (fullControl) ListTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
-	return &kringv1.ListTokensResponse{}, nil
-}
-
-func (fullControl) PutToken(context.Context, *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
-	return &kringv1.PutTokenResponse{}, nil
-}
-
-func (fullControl) RevokeToken(context.Context, *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	return &kringv1.RevokeTokenResponse{Existed: true}, nil
 }
 
 // TestOpenAPISchemas compares each schema with the Go type that the gateway encodes or decodes.

@@ -19,7 +19,8 @@ const (
 	keyBase64PathPrefix = "/v1/kv-base64/"
 )
 
-// MaxAttributeBytes is explained at gateway.MaxAttributeBytes.
+// MaxAttributeBytes bounds Content-Type, Content-Encoding and Kring-Meta-* of one value together. A name counts without
+// its prefix Kring-Meta-.
 const MaxAttributeBytes = 8 << 10
 
 var errEncodedPathPrefix = kverr.New(kverr.BadRequest, "the part of the path before the key must not be percent-encoded")

@@ -195,8 +195,7 @@ func TestReadiness(t *testing.T) {
 }
 
 func TestOpening(t *testing.T) {
-	opening := new(core.Opening)
-	h := start(t, func(c *settings) { c.Client = opening })
+	h := start(t, func(c *settings) { c.Client = nil })
 	for _, target := range []string{
 		"/readyz", keyPathPrefix + "k", "/v1/cluster", "/v1/cluster/members", "/v1/cluster/ring", "/v1/cluster/locate?key=a",
 		"/v1/cluster/copies",
@@ -209,7 +208,7 @@ func TestOpening(t *testing.T) {
 	require.Equal(t, 200, h.do(http.MethodGet, "/metrics", nil).StatusCode)
 
 	attempts := 0
-	require.NoError(t, opening.Run(t.Context(), func(context.Context) (core.Backend, error) {
+	require.NoError(t, h.server.core.Client.Open(t.Context(), func(context.Context) (core.Backend, error) {
 		attempts++
 		if attempts == 1 {
 			return nil, errors.New("waiting for 2 more nodes")
@@ -228,7 +227,8 @@ func TestOpening(t *testing.T) {
 
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	err := new(core.Opening).Run(ended, func(context.Context) (core.Backend, error) { return nil, errors.New("no") })
+	unopened := start(t, func(c *settings) { c.Client = nil }).server.core.Client
+	err := unopened.Open(ended, func(context.Context) (core.Backend, error) { return nil, errors.New("no") })
 	require.ErrorIs(t, err, context.Canceled)
 }
 

@@ -90,9 +90,9 @@ func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	routes.Get(api.SidelinedPath, a.withTimeout(view.CoordinatorTimeout, a.listSidelined))
 	routes.Add(api.SidelinedPath, a.controlHandler(a.switchSidelining, "automatic"), put)
 	routes.Add(api.SidelinedPath+"/{node}", a.controlHandler(a.changeSideline), put, remove)
-	routes.Get(api.TokensPath, a.tokensHandler(listTokens))
-	routes.Add(api.TokensPath+"/{name}", a.tokensHandler(putToken), put)
-	routes.Add(api.TokensPath+"/{name}", a.tokensHandler(deleteToken), remove)
+	routes.Get(api.TokensPath, a.controlHandler(a.listTokens))
+	routes.Add(api.TokensPath+"/{name}", a.controlHandler(a.putToken), put)
+	routes.Add(api.TokensPath+"/{name}", a.controlHandler(a.deleteToken), remove)
 
 	a.backupRoutes(routes)
 	a.restoreRangeRoutes(routes)

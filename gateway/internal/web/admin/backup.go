@@ -14,7 +14,6 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/collections"
-	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/traffic"
@@ -43,10 +42,10 @@ func (a *Admin) backupRoutes(routes exchange.Routes) {
 	routes.Add(api.BackupPagePath, exportableRoute(a, cuts, client.Backups.ReadPage, (*prefixScope).readPage), post)
 	routes.Add(api.BackupLogsPath, exportableRoute(a, cuts, client.Backups.ReadLogs, (*prefixScope).readLogs), post)
 	routes.Add(api.BackupNotesPath, backupRoute(a, authorizeBackupNote, notes.wrap(backupsMethod(a, client.Backups.Note))), http.MethodPost)
-	routes.Add(api.BackupTokensPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Tokens.ListTokens)), http.MethodPost)
+	routes.Add(api.BackupTokensPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Control.ListTokens)), http.MethodPost)
 	routes.Add(api.RestoreKeysPath, backupRoute(a, a.authorizeRestore, a.restoreKeys), http.MethodPost)
 	routes.Add(api.RestoreVersionsPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.RaiseVersions)), http.MethodPost)
-	routes.Add(api.RestoreTokenPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Tokens.PutToken)), http.MethodPost)
+	routes.Add(api.RestoreTokenPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Control.PutToken)), http.MethodPost)
 	routes.Add(api.RestoreFencePath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.ChangeFence)), http.MethodPost)
 	routes.Add(api.RestoreBarrierPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.AwaitFence)), http.MethodPost)
 	routes.Add(api.RestoreProgressPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.NoteStandby)), http.MethodPost)
@@ -126,14 +125,13 @@ func backupsMethod[Request, Response any](
 }
 
 func tokensMethod[Request, Response any](
-	a *Admin, method func(Tokens, context.Context, Request) (Response, error),
+	a *Admin, method func(Control, context.Context, Request) (Response, error),
 ) backupCall[Request, Response] {
 	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
-		tokens, ok := a.config.Control.(Tokens)
-		if !ok {
-			return none, core.ErrNoBackups
+		if a.config.Control == nil {
+			return none, errNoControl
 		}
-		return method(tokens, ctx, req)
+		return method(a.config.Control, ctx, req)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
-	"github.com/kringdb/kring/proto/kverr"
 )
 
 const busyTimeout = 2 * time.Second
@@ -18,9 +17,5 @@ func (a *Admin) getBusy(ctx context.Context, x *exchange.Exchange, _ exchange.Qu
 	if table == nil || !table.Formed() {
 		return a.core.Client.NoTableError()
 	}
-	nodes, err := core.BackendAs[core.BusyNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for busy keys")
-	if err != nil {
-		return err
-	}
-	return x.SendJSON(view.Busy(table, nodes.Busy(ctx, core.MaxBusyRows), core.MaxBusyRows))
+	return x.SendJSON(view.Busy(table, a.core.Client.Busy(ctx, core.MaxBusyRows), core.MaxBusyRows))
 }

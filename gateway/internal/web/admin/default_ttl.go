@@ -13,11 +13,6 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// DefaultTTLs is implemented by a Control that can also change default TTLs, such as *client.Coordinators.
-type DefaultTTLs interface {
-	SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error)
-}
-
 func viewDefaultTTLs(rules ring.DefaultTTLs) api.DefaultTTLs {
 	all := api.DefaultTTLs{Rules: []api.DefaultTTL{}}
 	for r := range rules.All() {
@@ -59,11 +54,7 @@ func (a *Admin) changeDefaultTTL(ctx context.Context, x *exchange.Exchange, q ex
 		}
 		req.Rule.Millis = uint64(ttl.Milliseconds())
 	}
-	control, ok := a.config.Control.(DefaultTTLs)
-	if !ok {
-		return kverr.New(kverr.Unavailable, "this gateway cannot change default TTLs")
-	}
-	resp, err := control.SetDefaultTTL(ctx, req)
+	resp, err := a.config.Control.SetDefaultTTL(ctx, req)
 	if err != nil {
 		return a.explainLevelTooLow(err, "default TTLs need", ring.DefaultTTLLevel)
 	}

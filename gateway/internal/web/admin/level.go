@@ -10,17 +10,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Levels is implemented by a Control that can also raise the cluster level, such as *client.Coordinators.
-type Levels interface {
-	RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error)
-}
-
 // putLevel raises the cluster level. Level 0 stands for the newest level that the coordinators support.
 func (a *Admin) putLevel(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
-	levels, ok := a.config.Control.(Levels)
-	if !ok {
-		return kverr.New(kverr.Unavailable, "this gateway cannot raise the cluster level")
-	}
 	var body struct {
 		Level uint32 `json:"level"`
 	}
@@ -30,7 +21,7 @@ func (a *Admin) putLevel(ctx context.Context, x *exchange.Exchange, _ exchange.Q
 	if body.Level > ring.NewestLevel {
 		return kverr.Newf(kverr.BadRequest, "level %d is not known to this release, the newest is %d", body.Level, ring.NewestLevel)
 	}
-	resp, err := levels.RaiseLevel(ctx, &kringv1.RaiseLevelRequest{Level: body.Level})
+	resp, err := a.config.Control.RaiseLevel(ctx, &kringv1.RaiseLevelRequest{Level: body.Level})
 	if err != nil {
 		return err
 	}

@@ -23,8 +23,4 @@ func TestRaiseLevel(t *testing.T) {
 	var v api.Level
 	require.NoError(t, json.Unmarshal(a.body, &v))
 	require.Equal(t, api.Level{Level: 1, Newest: 1, HeldBack: []string{}}, v)
-
-	// A program may use a Control of the first release, which cannot raise the level.
-	older := start(t, func(c *settings) { c.Control = struct{ Control }{c.Control} })
-	require.Equal(t, 503, older.do(http.MethodPut, "/v1/cluster/level", []byte(`{}`)).StatusCode)
 }

@@ -32,7 +32,7 @@ const (
 	exampleRecover   = `{"partitions":[{"partition":7,"epoch":"2","node":"n1","store":"00000000000000a1"}]}`
 )
 
-// Control has the calls to the coordinators that the gateway needs for operations and events. *client.Coordinators
+// Control has the calls to the coordinators that the gateway needs for operators. *client.Coordinators
 // implements it. Errors are *kverr.Error or errors of a context.
 type Control interface {
 	StartOperation(ctx context.Context, req *kringv1.StartOperationRequest) (*kringv1.StartOperationResponse, error)
@@ -40,6 +40,13 @@ type Control interface {
 	ListOperations(ctx context.Context, req *kringv1.ListOperationsRequest) (*kringv1.ListOperationsResponse, error)
 	SetRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error)
 	GetRebalance(ctx context.Context) (*kringv1.GetRebalanceResponse, error)
+	RaiseLevel(context.Context, *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error)
+	SetDefaultTTL(context.Context, *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error)
+	SetPrimaryZones(context.Context, *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error)
+	SetSideline(context.Context, *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error)
+	PutToken(context.Context, *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error)
+	RevokeToken(context.Context, *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error)
+	ListTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
 	// WatchEvents calls take with each answer, until take fails or ctx ends.
 	WatchEvents(ctx context.Context, req *kringv1.WatchEventsRequest, take func(*kringv1.WatchEventsResponse) error) error
 }

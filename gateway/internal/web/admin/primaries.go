@@ -12,11 +12,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// zonePreferrer is implemented by a Control that can also prefer zones for primaries, such as *client.Coordinators.
-type zonePreferrer interface {
-	SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error)
-}
-
 func (a *Admin) getPrimaries(x *exchange.Exchange, r *http.Request) error {
 	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
@@ -39,13 +34,10 @@ func (a *Admin) putPrimaries(ctx context.Context, x *exchange.Exchange, _ exchan
 		return kverr.New(kverr.BadRequest, err.Error())
 	}
 	t := a.core.Client.Table()
-	control, ok := a.config.Control.(zonePreferrer)
-	switch {
-	case t == nil:
+	if t == nil {
 		return a.core.Client.NoTableError()
-	case !ok:
-		return kverr.New(kverr.Unavailable, "this gateway cannot prefer zones")
 	}
+	control := a.config.Control
 	if _, err := control.SetPrimaryZones(ctx, &kringv1.SetPrimaryZonesRequest{Zones: body.Zones}); err != nil {
 		return a.explainLevelTooLow(translateNotFound(err), "preferred zones need", ring.StandingLevel)
 	}

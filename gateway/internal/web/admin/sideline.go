@@ -13,11 +13,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// sideliner is implemented by a Control that can also sideline nodes, such as *client.Coordinators.
-type sideliner interface {
-	SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error)
-}
-
 func viewSidelined(all *kringv1.Sidelining) api.Sidelined {
 	v := api.Sidelined{Automatic: !all.GetOff(), Nodes: []api.Sideline{}}
 	for _, s := range all.GetNodes() {
@@ -58,11 +53,7 @@ func (a *Admin) changeSideline(ctx context.Context, x *exchange.Exchange, _ exch
 }
 
 func (a *Admin) setSideline(ctx context.Context, x *exchange.Exchange, req *kringv1.SetSidelineRequest) error {
-	control, ok := a.config.Control.(sideliner)
-	if !ok {
-		return kverr.New(kverr.Unavailable, "this gateway cannot sideline nodes")
-	}
-	resp, err := control.SetSideline(ctx, req)
+	resp, err := a.config.Control.SetSideline(ctx, req)
 	if err != nil {
 		return a.explainLevelTooLow(translateNotFound(err), "sidelining needs", ring.SidelineLevel)
 	}

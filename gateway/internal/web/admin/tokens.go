@@ -19,26 +19,8 @@ import (
 
 const exampleToken = `{"write":["shop/"],"read":["prices/"]}`
 
-// Tokens is implemented by a Control that can also change the list of tokens, such as *client.Coordinators.
-type Tokens interface {
-	PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error)
-	RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error)
-	ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
-}
-
-// tokensHandler is controlHandler for calls about tokens.
-func (a *Admin) tokensHandler(do func(context.Context, *exchange.Exchange, Tokens) error) exchange.Handler {
-	return a.controlHandler(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
-		tokens, ok := a.config.Control.(Tokens)
-		if !ok {
-			return kverr.New(kverr.Unavailable, "this gateway cannot change tokens")
-		}
-		return do(ctx, x, tokens)
-	})
-}
-
-func listTokens(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
-	resp, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
+func (a *Admin) listTokens(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	resp, err := a.config.Control.ListTokens(ctx, &kringv1.ListTokensRequest{})
 	if err != nil {
 		return err
 	}
@@ -78,7 +60,7 @@ func tokenName(r *http.Request) (string, error) {
 }
 
 // putToken creates a token and returns its secret, which is stored nowhere.
-func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+func (a *Admin) putToken(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	name, err := tokenName(x.Request)
 	if err != nil {
 		return err
@@ -105,7 +87,7 @@ func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
 			return err
 		}
 	}
-	if _, err := tokens.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
+	if _, err := a.config.Control.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
 		return err
 	}
 	awaitTokenPropagation(ctx, tokens)
@@ -114,12 +96,12 @@ func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
 	return x.SendJSON(v)
 }
 
-func deleteToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+func (a *Admin) deleteToken(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	name, err := url.PathUnescape(chi.URLParam(x.Request, "name"))
 	if err != nil || !utf8.ValidString(name) {
 		return kverr.New(kverr.BadRequest, "the name is not UTF-8")
 	}
-	resp, err := tokens.RevokeToken(ctx, &kringv1.RevokeTokenRequest{Name: name})
+	resp, err := a.config.Control.RevokeToken(ctx, &kringv1.RevokeTokenRequest{Name: name})
 	switch {
 	case err != nil:
 		return err
@@ -139,7 +121,7 @@ func awaitTokenPropagation(ctx context.Context, tokens Tokens) {
 	ctx, cancel := context.WithTimeout(ctx, tokenPropagationTimeout)
 	defer cancel()
 	for {
-		list, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
+		list, err := a.config.Control.ListTokens(ctx, &kringv1.ListTokensRequest{})
 		if err == nil && len(list.GetBehind()) == 0 || !backoff.Sleep(ctx, tokenPollInterval) {
 			return
 		}

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/webtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -17,7 +16,6 @@ import (
 
 // twin is a core.Backend that simulates the state of a cluster. It has keys only for counts.
 type twin struct {
-	core.KV
 	*webtest.ClusterState
 	keys    []string
 	newer   []ring.Partition                                  // newer configurations from nodes

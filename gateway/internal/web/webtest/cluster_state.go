@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -13,6 +14,8 @@ import (
 
 // ClusterState answers the calls that describe a cluster. A fake backend embeds it.
 type ClusterState struct {
+	core.Backend // nil: a simulated cluster adds the calls that its tests need
+
 	Mu   sync.Mutex // guards Map, and the fields of the backend
 	Map  *ring.Table
 	Info *kringv1.GetClusterResponse // nil: no coordinator answers
@@ -101,3 +104,12 @@ func (s *ClusterState) Cluster(context.Context) (*kringv1.GetClusterResponse, er
 	}
 	return s.Info, nil
 }
+
+// Detours returns none.
+func (*ClusterState) Detours() []client.Detour { return nil }
+
+// ErrNoBackups is the error of Backups.
+var ErrNoBackups = kverr.New(kverr.Unavailable, "a simulated cluster serves no backups")
+
+// Backups fails, because its result needs a real client.
+func (*ClusterState) Backups() (client.Backups, error) { return client.Backups{}, ErrNoBackups }
