@@ -83,9 +83,9 @@ linters:
           deny:
             - {pkg: github.com/kringdb/kring/cmd/internal/cli/clitest, desc: tests only}
         only-the-lab-sees-bench:
-          files: ["!$test", "!${base-path}/bench/**", "!${base-path}/cmd/internal/lab/**", "!${base-path}/cmd/internal/chaos/**", "!${base-path}/cmd/e2e/**"]
+          files: ["!$test", "!${base-path}/bench/**", "!${base-path}/cmd/internal/lab/**", "!${base-path}/cmd/kring-measure/**", "!${base-path}/cmd/internal/chaos/**", "!${base-path}/cmd/e2e/**"]
           deny:
-            - {pkg: github.com/kringdb/kring/bench, desc: "only lab, chaos and tests import what measures and breaks Kring"}
+            - {pkg: github.com/kringdb/kring/bench, desc: "only lab, kring-measure, chaos and tests import what measures and breaks Kring"}
         ring-is-pure:
           files: ["${base-path}/ring/*.go", "${base-path}/internal/cause/*.go", "${base-path}/internal/clusterlevel/*.go", "!$test"]
           list-mode: lax

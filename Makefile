@@ -36,6 +36,7 @@ Measure
   figures           print the measurements of faults and moves (RUN=)
   scale             1,000 simulated nodes under real coordinators (SCALE=, NODES=)
   bench             the standard workloads, in about 5 minutes (ROUNDS=)
+  build-measure     build bin/kring-measure, which has the benchmarks for developers
   bench-micro       the micro-benchmarks (BENCH=)
   bench-compare     compare Kring with etcd, NATS and the Redis in PATH (ROUNDS=)
   bench-peers       build etcd, NATS and their load generator; bench-peers-test tests them
@@ -80,7 +81,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-accounts sim-memory sim-links sim-batches sim-large costs search race soak measure figures pictures scale lint golangci width-check proto proto-lint proto-breaking proto-check api-check dashboard-check platform-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build build-measure test test-all sim sim-cluster sim-pairs sim-accounts sim-memory sim-links sim-batches sim-large costs search race soak measure figures pictures scale lint golangci width-check proto proto-lint proto-breaking proto-check api-check dashboard-check platform-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))
@@ -90,6 +91,9 @@ run: build
 
 build:
 	$(GO) build -ldflags '-X main.version=$(VERSION)' -o $(BIN)/kring ./cmd/kring
+
+build-measure: build
+	$(GO) build -o $(BIN)/kring-measure ./cmd/kring-measure
 
 # The replication protocol's simulator: 20,000 seeds with the tests, a million at leisure (`make sim`, from seed FIRST on). What
 # fails is printed with the command that replays it.
@@ -193,8 +197,8 @@ scale:
 
 ROUNDS ?= 3
 
-bench: build
-	$(BIN)/kring bench standard --rounds $(ROUNDS) --json $(BIN)/standard.json
+bench: build-measure
+	$(BIN)/kring-measure standard --rounds $(ROUNDS) --json $(BIN)/standard.json
 
 bench-micro:
 	$(GO) test -run '^$$' -bench '$(BENCH)' $(BENCH_FLAGS) -timeout 30m ./...
@@ -209,11 +213,11 @@ bench-peers:
 	cd $(PEERS)/servers/nats && $(GO) build -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
 	-@$(BIN)/peers/kring-bench-peer check --binaries $(BIN)/peers etcd redis nats
 
-bench-peers-test: build bench-peers
+bench-peers-test: build-measure bench-peers
 	cd $(PEERS) && KRINGTEST_BINARIES=$(BIN) $(GO) test -count=1 -timeout 20m $(TEST_FLAGS) ./...
 
-bench-compare: build bench-peers
-	$(BIN)/kring bench compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json
+bench-compare: build-measure bench-peers
+	$(BIN)/kring-measure compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json
 
 # --- Packages -------------------------------------------------------------------------------------------------------
 
@@ -380,7 +384,7 @@ $(eval $(call tool,protoc-gen-go-vtproto,github.com/planetscale/vtprotobuf/cmd/p
 tools: $(GENERATORS) $(TOOLS)/apidiff $(TOOLS)/golangci-lint
 
 clean:
-	rm -rf $(BIN)/kring $(BIN)/image $(BIN)/peers $(SCRATCH) $(BEFORE)
+	rm -rf $(BIN)/kring $(BIN)/kring-measure $(BIN)/image $(BIN)/peers $(SCRATCH) $(BEFORE)
 	$(GO) clean -testcache
 
 clean-tools:

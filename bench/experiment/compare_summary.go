@@ -10,7 +10,7 @@ import (
 )
 
 // SummaryPlace is the place for the summary of a comparison in a page.
-const SummaryPlace Place = "kring bench compare --summary"
+const SummaryPlace Place = "kring-measure compare --summary"
 
 // summaryRows are the steps of the summary.
 var summaryRows = []struct{ title, step string }{

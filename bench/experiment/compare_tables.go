@@ -133,4 +133,4 @@ func (r *Compare) notes() (all []string) {
 }
 
 // ComparePlace is the place for the tables in a page.
-const ComparePlace Place = "kring bench compare"
+const ComparePlace Place = "kring-measure compare"

@@ -115,6 +115,6 @@ func TestPageSaysWhatIsAmiss(t *testing.T) {
 	assert.Equal(t, want, d.Study.Warnings)
 	require.NoError(t, d.Write(&bytes.Buffer{}))
 	var markdown bytes.Buffer
-	require.NoError(t, r.WriteMarkdown(&markdown, "kring bench cost"))
+	require.NoError(t, r.WriteMarkdown(&markdown, "kring-measure cost"))
 	assert.Contains(t, markdown.String(), want[0]+" "+want[1]+"\n")
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // CostPlace is the place for the cost tables in a page.
-const CostPlace Place = "kring bench cost"
+const CostPlace Place = "kring-measure cost"
 
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
 func (c *Cost) WriteMarkdown(w io.Writer, command string) error {

@@ -83,7 +83,7 @@ func TestCostMeasuresAClusterForEachPoint(t *testing.T) {
 	assert.Contains(t, told[5], "point 2 of 2")
 	assert.Contains(t, told[5], "3 nodes, values of 64 B, 20 keys")
 	var b bytes.Buffer
-	require.NoError(t, r.WriteMarkdown(&b, "kring bench cost"))
+	require.NoError(t, r.WriteMarkdown(&b, "kring-measure cost"))
 	assert.Contains(t, b.String(), "| 5 | 32 | 50 | get | open, 100/s |")
 	assert.Contains(t, b.String(), "| 3 | 64 | 20 | put | 64 callers |")
 	assert.NotContains(t, b.String(), "number of keys", "nothing was measured along it")

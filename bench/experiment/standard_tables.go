@@ -11,7 +11,7 @@ import (
 )
 
 // StandardPlace is the place for the tables of the standard set in a page.
-const StandardPlace Place = "kring bench standard"
+const StandardPlace Place = "kring-measure standard"
 
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
 func (r *Standard) WriteMarkdown(w io.Writer, command string) error {

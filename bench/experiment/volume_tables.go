@@ -15,7 +15,7 @@ import (
 const VolumeFormat = 1
 
 // VolumePlace is the place for the table in a page.
-const VolumePlace Place = "kring bench volume"
+const VolumePlace Place = "kring-measure volume"
 
 // Volume is the result of RunVolume: the output of --json.
 type Volume struct {

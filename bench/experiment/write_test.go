@@ -11,7 +11,7 @@ import (
 )
 
 func TestPlaceUpdate(t *testing.T) {
-	const place Place = "kring bench something"
+	const place Place = "kring-measure something"
 	page := "# A\n\n" + place.Begin() + "\nold\n" + place.End() + "\n\nrest\n"
 	got, err := place.Update(page, "new | table\n")
 	require.NoError(t, err)

@@ -1,4 +1,4 @@
-// Command kring-bench-peer measures etcd, Redis Cluster and NATS for `kring bench compare`, which starts it. It is a
+// Command kring-bench-peer measures etcd, Redis Cluster and NATS for `kring-measure compare`, which starts it. It is a
 // separate module, so that Kring itself does not depend on the clients of these systems.
 package main
 
@@ -32,7 +32,7 @@ func main() {
 
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
-		Use: "kring-bench-peer", Short: "Measure peers for kring bench compare, which starts this", SilenceUsage: true, SilenceErrors: true,
+		Use: "kring-bench-peer", Short: "Measure peers for kring-measure compare, which starts this", SilenceUsage: true, SilenceErrors: true,
 	}
 	turn := &cobra.Command{
 		Use: "turn", Short: "Start, load, measure and stop one system, as standard input says", Args: cobra.NoArgs,

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,13 +21,21 @@ import (
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
-// benchmark runs kring bench with processes. It checks that the command leaves nothing in its data directory.
+// measureBinary builds kring-measure beside kring, where it looks for the build to measure.
+var measureBinary = sync.OnceValues(func() (string, error) {
+	if _, err := binary(); err != nil {
+		return "", err
+	}
+	return build("kring-measure", "kring-measure")
+})
+
+// benchmark runs kring-measure with processes. It checks that the command leaves nothing in its data directory.
 func benchmark(t *testing.T, args ...string) (stdout string) {
 	t.Helper()
-	kring, err := binary()
+	measure, err := measureBinary()
 	require.NoError(t, err)
 	data := t.TempDir()
-	cmd := exec.CommandContext(t.Context(), kring, append(append([]string{"bench"}, args...), "--dir", data)...)
+	cmd := exec.CommandContext(t.Context(), measure, append(args, "--dir", data)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = time.Minute
 	var errs bytes.Buffer
@@ -62,7 +71,7 @@ func checkBenchStandard(t *testing.T) {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	for _, want := range []string{
-		"# Before\n\n", "kring bench standard --quick --seed 3\n", "| PUT | Go | 256 |", "| YCSB A, zipfian | Go | 64 |", "| GET | REST | 64 |",
+		"# Before\n\n", "kring-measure standard --quick --seed 3\n", "| PUT | Go | 256 |", "| YCSB A, zipfian | Go | 64 |", "| GET | REST | 64 |",
 		"open loop, ", "1000 keys", "\n\nafter\n",
 	} {
 		assert.Contains(t, string(text), want)
@@ -92,7 +101,7 @@ func checkBenchStandard(t *testing.T) {
 // page.
 func checkBenchCost(t *testing.T) {
 	place, dir := experiment.CostPlace, t.TempDir()
-	page, figures, plots, again := pageFor(t, place.Begin(), place.End()), filepath.Join(dir, "c.json"), filepath.Join(dir, "c.html"), filepath.Join(dir, "a.html")
+	page, figures, plots := pageFor(t, place.Begin(), place.End()), filepath.Join(dir, "c.json"), filepath.Join(dir, "c.html")
 	out := benchmark(t, "cost", "--quick", "--keys", "30", "--nodes", "4", "--value-sizes", "1048576", "--key-counts", "500", "--rate", "50",
 		"--duration", "300ms", "--markdown", page, "--json", figures, "--html", plots)
 	for _, want := range []string{"point 1 of 3, after ", "point 3 of 3, after ", "4 nodes, values of 128 B, 30 keys", "3 nodes, values of 1 MiB, 30 keys", "500 keys"} {
@@ -120,12 +129,6 @@ func checkBenchCost(t *testing.T) {
 	for _, want := range []string{"CPU a request, against the number of nodes", "Throughput, against the size of values", "; nodes: 4</title>", "; keys: 500</title>"} {
 		assert.Contains(t, string(drawn), want)
 	}
-	kring, err := binary()
-	require.NoError(t, err)
-	require.NoError(t, exec.CommandContext(t.Context(), kring, "bench", "report", figures, "--html", again).Run())
-	same, err := os.ReadFile(again)
-	require.NoError(t, err)
-	assert.Equal(t, string(drawn), string(same), "drawn later")
 }
 
 // TestBenchRunOwnsItsKeys runs on a new cluster, beside keys of an application.

@@ -31,17 +31,19 @@ const (
 
 // binary builds kring once for all tests. breakableBinary builds it with the tag faults.
 var (
-	binary          = sync.OnceValues(func() (string, error) { return build("kring") })
-	breakableBinary = sync.OnceValues(func() (string, error) { return build("kring-faults", "-tags", "faults") })
+	binary          = sync.OnceValues(func() (string, error) { return build("kring", "kring") })
+	breakableBinary = sync.OnceValues(func() (string, error) {
+		return build("kring-faults", "kring", "-tags", "faults")
+	})
 )
 
 // withoutDWARF shortens the link. Stack traces and profiles do not need that data.
 const withoutDWARF = "-ldflags=-w"
 
-func build(name string, flags ...string) (string, error) {
+func build(name, command string, flags ...string) (string, error) {
 	path := filepath.Join(scratch, name)
 	arguments := append([]string{"build", withoutDWARF, "-o", path}, flags...)
-	output, err := exec.Command("go", append(arguments, "github.com/kringdb/kring/cmd/kring")...).CombinedOutput()
+	output, err := exec.Command("go", append(arguments, "../"+command)...).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, output)
 	}

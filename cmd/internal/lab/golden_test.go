@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
@@ -32,18 +31,7 @@ func requireGolden(t *testing.T, name, got string) {
 	require.Equal(t, string(want), got, name)
 }
 
-func TestReleasedFieldsAndTables(t *testing.T) {
-	for name, r := range map[string]experimentReport{"standard": &experiment.Standard{}, "cost": &experiment.Cost{}, "compare": &experiment.Compare{}} {
-		want, err := os.ReadFile(saved(name + ".json"))
-		require.NoError(t, err)
-		require.NoError(t, json.Unmarshal(want, r))
-		var fields, text bytes.Buffer
-		require.NoError(t, r.WriteJSON(&fields))
-		require.JSONEq(t, string(want), fields.String(), name)
-		require.NoError(t, r.WriteMarkdown(&text, "kring bench "+name))
-		require.NoError(t, r.WriteText(&text))
-		requireGolden(t, name+"-tables.txt", text.String())
-	}
+func TestReleasedScenarioTables(t *testing.T) {
 	var r scenarios.Report
 	var text bytes.Buffer
 	scenario, err := os.ReadFile(saved("scenario.json"))
@@ -56,7 +44,7 @@ func TestReleasedFieldsAndTables(t *testing.T) {
 // TestReleasedResultsAreDrawn compares the words and numbers of each page.
 func TestReleasedResultsAreDrawn(t *testing.T) {
 	markup := regexp.MustCompile(`(?s)(<style.*?</style>|<[^>]*>| )+`)
-	for _, name := range []string{"run", "sweep", "scenario", "cost"} {
+	for _, name := range []string{"run", "sweep", "scenario"} {
 		code, page, errs := kring("bench", "report", saved(name+".json"))
 		require.Equal(t, exit.OK, code, errs)
 		requireGolden(t, name+"-page.txt", regexp.MustCompile(`\s*\n\s*`).ReplaceAllString(markup.ReplaceAllString(page, " "), "\n"))

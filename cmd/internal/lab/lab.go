@@ -40,19 +40,17 @@ func NewCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
-	cli.AddGroup(cmd, "users", "Measure and check your cluster:", newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
-	cli.AddGroup(cmd, "developers", "For Kring's developers:", newRatio(), newHandler(), newCompare(), newCompareTurn(), newStandard(), newCost(),
-		newVolume(), newOverload())
-	surviveClosedPipes(cmd)
+	cmd.AddCommand(newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
+	SurviveClosedPipes(cmd)
 	return cmd
 }
 
-// surviveClosedPipes makes a write to a closed pipe an error in all commands below cmd. Otherwise a reader that
+// SurviveClosedPipes makes a write to a closed pipe an error in all commands below cmd. Otherwise a reader that
 // leaves, as tee does at Ctrl-C, would end the process before it has saved its results and removed its keys and
 // clusters.
-func surviveClosedPipes(cmd *cobra.Command) {
+func SurviveClosedPipes(cmd *cobra.Command) {
 	for _, below := range cmd.Commands() {
-		surviveClosedPipes(below)
+		SurviveClosedPipes(below)
 	}
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {

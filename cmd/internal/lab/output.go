@@ -39,18 +39,18 @@ type benchOutput struct {
 	csv        *bench.CSV
 	histograms *bench.HistogramLog
 	json, html io.Writer
-	files      outputFiles
+	files      OutputFiles
 
 	endRun context.CancelFunc // set by untilUnread
 }
 
 // open opens the files. If quiet is set, the figures of each second are not printed.
 func (f *runOutputFlags) open(cmd *cobra.Command, quiet bool) (*benchOutput, error) {
-	o := &benchOutput{files: outputFiles{cmd: cmd}, quiet: quiet, endRun: func() {}}
+	o := &benchOutput{files: OutputFiles{Command: cmd}, quiet: quiet, endRun: func() {}}
 	if err := o.openFiles(f); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
-	o.textOut = o.files.textWriter()
+	o.textOut = o.files.TextWriter()
 	o.printer = bench.NewPrinter(o.textOut)
 	if width := terminalWidth(o.textOut); width > 0 && !f.linePerSecond && !quiet {
 		o.liveDisplay = bench.NewLive(o.textOut, "kring bench", width)
@@ -65,7 +65,7 @@ func (o *benchOutput) openFiles(f *runOutputFlags) error {
 		to         *io.Writer
 	}{{"json", f.json, &o.json}, {"html", f.html, &o.html}, {"csv", f.csv, &csv}, {"hlog", f.histograms, &histograms}} {
 		var err error
-		if *file.to, err = o.files.open(file.flag, file.path); err != nil {
+		if *file.to, err = o.files.Open(file.flag, file.path); err != nil {
 			return err
 		}
 	}
@@ -132,7 +132,7 @@ func (o *benchOutput) close() error {
 	if o.histograms != nil {
 		failures = append(failures, o.histograms.Err())
 	}
-	return errors.Join(append(failures, o.files.close())...)
+	return errors.Join(append(failures, o.files.Close())...)
 }
 
 // terminalWidth returns the width of the terminal w in characters. It returns 0 if w is no terminal, or one that cannot

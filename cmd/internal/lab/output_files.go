@@ -16,10 +16,10 @@ const resultFileMode = 0o644 // results are for others to read
 // inheritedFilePattern matches the names of the files that the shell has opened for this process.
 var inheritedFilePattern = regexp.MustCompile(`^/(dev|proc/(self|\d+))/fd/\d+$`)
 
-// outputFiles holds the files to which a command writes its results. The command opens them before it measures, so that a
+// OutputFiles holds the files to which a command writes its results. The command opens them before it measures, so that a
 // wrong path costs no run.
-type outputFiles struct {
-	cmd               *cobra.Command
+type OutputFiles struct {
+	Command           *cobra.Command
 	resultOnStdout    bool // a result goes to standard output
 	openFiles         []*os.File
 	regularFileByFlag map[string]os.FileInfo
@@ -27,16 +27,16 @@ type outputFiles struct {
 
 // open returns the writer for the path of a flag, or nil if the path is empty. "-" is standard output. It replaces only a regular
 // file that the user has named. Pipes, devices and the files of the shell keep what they have.
-func (o *outputFiles) open(flag, path string) (io.Writer, error) {
+func (o *OutputFiles) Open(flag, path string) (io.Writer, error) {
 	if path == "" {
 		return nil, nil
 	}
 	switch {
-	case path == "-" || isFileOf(o.cmd.OutOrStdout(), path):
+	case path == "-" || isFileOf(o.Command.OutOrStdout(), path):
 		o.resultOnStdout = true
-		return o.cmd.OutOrStdout(), nil
-	case isFileOf(o.cmd.ErrOrStderr(), path):
-		return o.cmd.ErrOrStderr(), nil
+		return o.Command.OutOrStdout(), nil
+	case isFileOf(o.Command.ErrOrStderr(), path):
+		return o.Command.ErrOrStderr(), nil
 	}
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, resultFileMode) //nolint:gosec // see resultFileMode
 	if err != nil {
@@ -77,14 +77,15 @@ func isFileOf(w io.Writer, path string) bool {
 }
 
 // textWriter returns the writer for what users read. It stays apart from a result on standard output.
-func (o *outputFiles) textWriter() io.Writer {
+func (o *OutputFiles) TextWriter() io.Writer {
 	if o.resultOnStdout {
-		return o.cmd.ErrOrStderr()
+		return o.Command.ErrOrStderr()
 	}
-	return o.cmd.OutOrStdout()
+	return o.Command.OutOrStdout()
 }
 
-func (o *outputFiles) close() error {
+// Close closes the files that Open has opened.
+func (o *OutputFiles) Close() error {
 	var failures []error
 	for _, file := range o.openFiles {
 		failures = append(failures, file.Close())

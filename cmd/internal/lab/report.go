@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/report"
 	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/cmd/internal/cli"
@@ -24,7 +23,6 @@ benchmark, the page shows:
   - throughput and latency over time, with the cluster's events
   - CPU and memory of the members
   - the steps and moves of a scenario, or the knee of a sweep
-  - the plots of 'kring bench cost'
 
 If the file has several results, as after --repeat, the page lists their verdicts and then shows each one. To get the
 page directly, pass --html to the benchmark.`
@@ -45,12 +43,12 @@ func newReport() *cobra.Command {
 			if err := report.WriteAll(&b, pages); err != nil {
 				return exit.Usagef("%s: %w", args[0], err)
 			}
-			files := outputFiles{cmd: cmd}
-			to, err := files.open("html", cmp.Or(path, "-"))
+			files := OutputFiles{Command: cmd}
+			to, err := files.Open("html", cmp.Or(path, "-"))
 			if err == nil {
 				_, err = b.WriteTo(to)
 			}
-			return errors.Join(err, files.close())
+			return errors.Join(err, files.Close())
 		},
 	}
 	cmd.Flags().StringVar(&path, "html", "", "file to write (default: standard output)")
@@ -94,18 +92,11 @@ func pageOf(path string, document []byte) (report.Document, error) {
 		Steps   json.RawMessage `json:"steps"`
 		Seconds json.RawMessage `json:"seconds"`
 		Done    json.RawMessage `json:"scenario_steps"`
-		Cost    json.RawMessage `json:"cost_points"`
 	}
 	if err := decode(&kind); err != nil {
 		return report.Document{}, err
 	}
 	switch {
-	case kind.Cost != nil && kind.Format != experiment.CostFormat:
-		return report.Document{}, exit.Usagef("%s has format %d of kring bench cost, this program reads %d", path, kind.Format, experiment.CostFormat)
-	case kind.Cost != nil:
-		var r experiment.Cost
-		err := decode(&r)
-		return r.Page(), err
 	case kind.Format != bench.ResultFormat:
 		return report.Document{}, exit.Usagef("%s has format %d, this program reads %d", path, kind.Format, bench.ResultFormat)
 	case kind.Done != nil:
@@ -126,5 +117,5 @@ func pageOf(path string, document []byte) (report.Document, error) {
 		err := decode(&r)
 		return pageOfRun(&r), err
 	}
-	return report.Document{}, exit.Usagef("%s is no result of kring bench run, scenario or cost", path)
+	return report.Document{}, exit.Usagef("%s is no result of kring bench run or scenario", path)
 }

@@ -85,7 +85,7 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 			return nil, err
 		}
 	}
-	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
+	waiting, cancel := context.WithTimeout(ctx, ReadyTimeout)
 	defer cancel()
 	return c, c.cluster.WaitHealthy(waiting)
 }
@@ -255,10 +255,10 @@ func (c *scenarioCluster) Copies(ctx context.Context) (map[uint32][]string, erro
 }
 
 // Processes implements scenarios.Cluster.
-func (c *scenarioCluster) Processes() map[string]bench.ProcessRef { return runningMembers(c.cluster) }
+func (c *scenarioCluster) Processes() map[string]bench.ProcessRef { return RunningMembers(c.cluster) }
 
-// runningMembers returns the processes of the members that run now, by member id.
-func runningMembers(c *local.Cluster) map[string]bench.ProcessRef {
+// RunningMembers returns the processes of the members that run now, by member id.
+func RunningMembers(c *local.Cluster) map[string]bench.ProcessRef {
 	refs := make(map[string]bench.ProcessRef)
 	for _, m := range c.Topology().Members {
 		if c.Running(m.ID) {
@@ -267,3 +267,7 @@ func runningMembers(c *local.Cluster) map[string]bench.ProcessRef {
 	}
 	return refs
 }
+
+// ReadyTimeout bounds the start of a cluster for a measurement. It is longer than for kring dev, where an operator
+// waits.
+const ReadyTimeout = 2 * time.Minute

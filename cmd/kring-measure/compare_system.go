@@ -1,43 +1,41 @@
-package lab
+package main
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// compareTurnCommandName is the hidden command whose process measures one of Kring's own systems for bench compare.
+// compareTurnCommandName is the hidden command whose process measures one of Kring's own systems for compare.
 const compareTurnCommandName = "compare-turn"
 
 func newCompareTurn() *cobra.Command {
 	return &cobra.Command{
-		Use: compareTurnCommandName, Hidden: true, Short: "Measure one system for bench compare",
+		Use: compareTurnCommandName, Hidden: true, Short: "Measure one system for compare",
 		Args: cli.RangeArgs(0, 0, "nothing"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := service.SignalContext(cmd.Context())
 			defer stop()
-			return experiment.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), func(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
-				return openComparedSystem(ctx, s, cmd.Root().Version)
-			})
+			return experiment.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), openComparedSystem)
 		},
 	}
 }
 
 // openComparedSystem starts one of Kring's own systems.
-func openComparedSystem(ctx context.Context, s experiment.Setup, version string) (*experiment.Running, error) {
+func openComparedSystem(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
 	switch s.System {
 	case experiment.Kring, experiment.KringTwo, experiment.KringREST, experiment.BaselineServers:
-		return openComparedCluster(ctx, s, version)
+		return openComparedCluster(ctx, s)
 	case experiment.Handler:
 		return openComparedHandler(ctx, s)
 	}
@@ -46,17 +44,21 @@ func openComparedSystem(ctx context.Context, s experiment.Setup, version string)
 
 const comparedNodes = 3
 
-func openComparedCluster(ctx context.Context, s experiment.Setup, version string) (running *experiment.Running, err error) {
+func openComparedCluster(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
 	copies := 3
 	if s.System == experiment.KringTwo {
 		copies = 2
 	}
-	binary, err := os.Executable()
+	binary, err := kringBinary()
 	if err != nil {
 		return nil, err
 	}
 	if s.System == experiment.BaselineServers {
-		binary, version = s.Baseline, "of the baseline"
+		binary = s.Baseline
+	}
+	version, err := versionOf(ctx, binary)
+	if err != nil {
+		return nil, err
 	}
 	c, err := startClusterWithBinary(ctx, binary, s.Dir, comparedNodes, copies)
 	if err != nil {
@@ -86,7 +88,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 		running.Connect = func(ctx context.Context) (experiment.WatchClient, error) { return openWatchClient(ctx, c.Topology()) }
 		running.Target, err = stopGatewayAndOpenClient(ctx, c)
 	}
-	running.Processes = runningMembers(c)
+	running.Processes = lab.RunningMembers(c)
 	running.Kill = func() error { return c.Kill(c.Topology().FirstWithRole(local.Node).ID) }
 	return running, err
 }

@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"bytes"
@@ -50,7 +50,7 @@ Six steps measure transactions:
                  write 10 of them
 
 With --baseline, another build of kring takes its turn in put-64, put-1 (one caller) and get-64. Its servers also run
-tag-64, with the Go client of this build.
+tag-64, with the Go client of this build. A baseline after 0.13.0 needs its own kring-measure beside it.
 
 Three steps compare watching with etcd. In each, 100 watchers follow one prefix, and a write ends when the last watcher has it.
 So the latency is the delay of that watcher, and the throughput counts events. In watch (64 writers) and watch-delay (50 writes a
@@ -60,10 +60,10 @@ The peers' servers and clients are not part of kring: 'make bench-peers' builds 
 bin/peers, and says what to install for Redis.`
 
 const compareExamples = `  make bench-peers
-  kring bench compare --peers etcd,redis,nats
-  kring bench compare --peers etcd --steps put-64 --rounds 5 --json c.json
-  kring bench compare --peers etcd --steps watch,watch-shared,watch-delay
-  kring bench compare --markdown bench/results/compare.md`
+  kring-measure compare --peers etcd,redis,nats
+  kring-measure compare --peers etcd --steps put-64 --rounds 5 --json c.json
+  kring-measure compare --peers etcd --steps watch,watch-shared,watch-delay
+  kring-measure compare --markdown bench/results/compare.md`
 
 // peerBinary is the program that measures the peers. It contains their clients.
 const peerBinary = "kring-bench-peer"
@@ -146,13 +146,17 @@ func (f *compareFlags) startTurn(s experiment.System) (experiment.Turn, error) {
 		return experiment.StartTurn(filepath.Join(f.binariesDir, peerBinary), "turn")
 	}
 	if s.Name == experiment.Baseline {
+		// This turn measures the baseline's own client. Up to 0.13.0, the command for that was part of kring.
+		if own, err := exec.LookPath(f.baselineBinary + "-measure"); err == nil {
+			return experiment.StartTurn(own, compareTurnCommandName)
+		}
 		return experiment.StartTurn(f.baselineBinary, "bench", compareTurnCommandName)
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return experiment.StartTurn(self, "bench", compareTurnCommandName)
+	return experiment.StartTurn(self, compareTurnCommandName)
 }
 
 // findPeers finds the program that measures the peers, and lets it check that their servers are installed.

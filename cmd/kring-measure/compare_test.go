@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"io"
@@ -33,7 +33,7 @@ func TestBenchCompareSaysWhatIsMissing(t *testing.T) {
 		"no disk":     {[]string{"--peers", "", "--dir", filepath.Join(empty, "absent")}, "no such file"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, _, errs := kring(append([]string{"bench", "compare"}, test.args...)...)
+			code, _, errs := measure(append([]string{"compare"}, test.args...)...)
 			assert.Equal(t, exit.Usage, code)
 			assert.Contains(t, errs, test.want)
 		})
@@ -81,6 +81,6 @@ func TestResultsHaveTheMarkers(t *testing.T) {
 		"bench/results/compare.md": experiment.ComparePlace, "bench/results/cost.md": experiment.CostPlace,
 		"bench/results/values.md": experiment.VolumePlace, "README.md": experiment.SummaryPlace,
 	} {
-		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", name), section: place}.check("markdown"))
+		require.NoError(t, markdownPage{path: filepath.Join("..", "..", name), section: place}.check("markdown"))
 	}
 }

@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"context"
@@ -37,10 +37,9 @@ func newCost() *cobra.Command {
 	values := experiment.DefaultCostAxes()
 	cmd := &cobra.Command{
 		Use: "cost", Short: "Measure request cost by node count, value size and key count", Long: costHelp,
-		Example: `  kring bench cost --html c.html --markdown bench/results/cost.md
-  kring bench cost --axes nodes --nodes 3,6 --rate 1000
-  kring bench cost --axes keys --many-keys --duration 10s
-  kring bench report c.json --html c.html`,
+		Example: `  kring-measure cost --html c.html --markdown bench/results/cost.md
+  kring-measure cost --axes nodes --nodes 3,6 --rate 1000
+  kring-measure cost --axes keys --many-keys --duration 10s`,
 		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}

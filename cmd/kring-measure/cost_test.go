@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"io"
@@ -31,44 +31,9 @@ func TestBenchCostSaysWhatIsWrong(t *testing.T) {
 		"--axes nodes --duration 0s":      "the duration must be above 0",
 		"--axes nodes --dir /absent/here": "no such file",
 	} {
-		code, _, errs := kring(append([]string{"bench", "cost"}, strings.Fields(args)...)...)
+		code, _, errs := measure(append([]string{"cost"}, strings.Fields(args)...)...)
 		assert.Equal(t, exit.Usage, code, args)
 		assert.Contains(t, errs, want, args)
-	}
-}
-
-const costFigures = `{"format": 1, "keys": 7, "cost_points": [
-	{"axis": "nodes", "nodes": 3, "value_size_bytes": 128, "keys": 7, "steps": [
-		{"workload": "put", "figures": {"operations_per_second": 1234, "cpu_seconds_per_million": {"node": 150}}}]},
-	{"axis": "nodes", "nodes": 9, "value_size_bytes": 128, "keys": 7, "steps": [
-		{"workload": "put", "figures": {"operations_per_second": 999, "cpu_seconds_per_million": {"node": 300}}}]}]}`
-
-func TestBenchReportDrawsCost(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "cost.json")
-	draw := func(figures string) (int, string, string) {
-		require.NoError(t, os.WriteFile(path, []byte(figures), 0o600))
-		return kring("bench", "report", path)
-	}
-	code, page, errs := draw(costFigures)
-	require.Equal(t, exit.OK, code, errs)
-	for _, want := range []string{"PUT, 64 callers: 150 µs; nodes: 3", "PUT, 64 callers: 999/s; nodes: 9", "CPU of a PUT, 3 to 9 nodes", "<polyline"} {
-		assert.Contains(t, page, want)
-	}
-	for name, test := range map[string]struct{ figures, want string }{
-		"another format": {strings.Replace(costFigures, `"format": 1`, `"format": 7`, 1), "format 7 of kring bench cost, this program reads 1"},
-		"cut off":        {costFigures[:len(costFigures)-2], "is no result of kring bench"},
-		"no points":      {`{"format": 1, "cost_points": []}`, "no point was measured"},
-		"another axis":   {strings.ReplaceAll(costFigures, `"axis": "nodes"`, `"axis": "height"`), "no point was measured"},
-		"impossible":     {strings.Replace(costFigures, `"node": 150`, `"node": -150`, 1), "-150, at nodes: 3, has no place on the axis"},
-		"no size":        {strings.NewReplacer(`"axis": "nodes"`, `"axis": "value-size"`, `bytes": 128`, `bytes": 0`).Replace(costFigures), "0 has no place on the axis"},
-		"a text":         {strings.Replace(costFigures, "1234", `"fast"`, 1), "is no result of kring bench"},
-		"another result": {`{"format": 1, "standard_steps": []}`, "is no result of kring bench run, scenario or cost"},
-	} {
-		code, page, errs := draw(test.figures)
-		assert.Equal(t, exit.Usage, code, name)
-		assert.Contains(t, errs, test.want, name)
-		assert.Contains(t, errs, path, name)
-		assert.Empty(t, page, name)
 	}
 }
 
@@ -104,5 +69,5 @@ func saveExperiment(t *testing.T, f *experimentFlags, cmd *cobra.Command, r expe
 	out, err := f.openOutputs(cmd)
 	require.NoError(t, err)
 	require.NoError(t, f.save(out, r, complete))
-	require.NoError(t, out.close())
+	require.NoError(t, out.Close())
 }

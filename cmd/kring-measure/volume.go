@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/local"
 )
 
@@ -30,8 +31,8 @@ const volumeHelp = `Measure how one node copes with more data. For each volume, 
 After steps 4 and 5, it waits until the node's data takes at most 1.5 times the size of the live values. The disk needs
 free space for 2.5 times the largest volume.`
 
-const volumeExamples = `  kring bench volume
-  kring bench volume --gigabytes 0.5,5 --value-size 64KiB`
+const volumeExamples = `  kring-measure volume
+  kring-measure volume --gigabytes 0.5,5 --value-size 64KiB`
 
 type volumeFlags struct {
 	experimentFlags
@@ -88,7 +89,7 @@ func startSingleNode(ctx context.Context, dir string) (*experiment.SingleNode, e
 	return &experiment.SingleNode{
 		Client: target,
 		Node: func() map[string]bench.ProcessRef {
-			return map[string]bench.ProcessRef{node.ID: runningMembers(c)[node.ID]}
+			return map[string]bench.ProcessRef{node.ID: lab.RunningMembers(c)[node.ID]}
 		},
 		Restart: func() error {
 			if err := c.Kill(node.ID); err != nil {

@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"context"
@@ -24,8 +24,8 @@ loop, and prints each round's ratio and the median. {key} in a URL's path stands
 
 For example, to compare a gateway with a bare HTTP handler:
 
-  kring bench handler --http 127.0.0.1:9090 &
-  kring bench ratio --a 'http://127.0.0.1:8080/v1/kv/{key}' \
+  kring-measure handler --http 127.0.0.1:9090 &
+  kring-measure ratio --a 'http://127.0.0.1:8080/v1/kv/{key}' \
       --b 'http://127.0.0.1:9090/v1/kv/{key}'`
 
 func newRatio() *cobra.Command {

@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"context"
@@ -12,22 +12,20 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/ring/client"
 )
 
-// Timeouts for clusters that are started for a measurement.
-const (
-	requestTimeout = 10 * time.Second // the same for all systems
-	readyTimeout   = 2 * time.Minute  // bounds a start; longer than for kring dev, where an operator waits
-)
+// requestTimeout is the same for all systems.
+const requestTimeout = 10 * time.Second
 
 // startBenchCluster starts a cluster of processes, with one coordinator and one gateway, and returns once it is
 // healthy.
 func startBenchCluster(ctx context.Context, dir string, nodes, copies int) (*local.Cluster, error) {
-	binary, err := os.Executable()
+	binary, err := kringBinary()
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +42,7 @@ func startClusterWithBinary(ctx context.Context, binary, dir string, nodes, copi
 	if err := c.StartAll(); err != nil {
 		return nil, err
 	}
-	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
+	waiting, cancel := context.WithTimeout(ctx, lab.ReadyTimeout)
 	defer cancel()
 	if err := c.WaitHealthy(waiting); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -64,7 +62,7 @@ func openRESTTarget(t *local.Topology, connections int) (bench.Target, error) {
 	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.FirstWithRole(local.Gateway).Endpoint()}, Connections: connections, Timeout: requestTimeout})
 }
 
-// startBareHandler starts kring bench handler in a process of its own. A key's URL is url followed by the key.
+// startBareHandler starts kring-measure handler in a process of its own. A key's URL is url followed by the key.
 func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.Process, url string, err error) {
 	ports, err := freeport.Find(1)
 	if err != nil {
@@ -76,14 +74,14 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.
 	}
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	p, err = local.StartProcess(local.Command{
-		Name: "handler", Binary: binary, Args: []string{"bench", "handler", "--http", address, "--value-size", strconv.Itoa(valueSize)},
+		Name: "handler", Binary: binary, Args: []string{"handler", "--http", address, "--value-size", strconv.Itoa(valueSize)},
 		Log: filepath.Join(dir, "handler.log"),
 	})
 	if err != nil {
 		return nil, "", err
 	}
 	url = "http://" + address + "/v1/kv/"
-	waiting, cancel := context.WithTimeout(ctx, readyTimeout)
+	waiting, cancel := context.WithTimeout(ctx, lab.ReadyTimeout)
 	defer cancel()
 	if err := p.WaitReady(waiting, url+"x"); err != nil {
 		return nil, "", errors.Join(err, p.Stop(requestTimeout))
@@ -120,7 +118,7 @@ func newClusterStarter(dir string) experiment.Start {
 			return nil, err
 		}
 		closers = append(closers, processes.Close)
-		c = &experiment.Cluster{Processes: runningMembers(processes), Roles: map[string]string{}}
+		c = &experiment.Cluster{Processes: lab.RunningMembers(processes), Roles: map[string]string{}}
 		for _, m := range processes.Topology().Members {
 			c.Roles[m.ID] = string(m.Role)
 		}

@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"context"
@@ -22,8 +22,8 @@ Every round measures all steps, and even rounds reverse their order. The tables 
 latency, write amplification, and each role's peak memory and CPU seconds per million operations. The defaults take
 about 5 minutes.`
 
-const standardExamples = `  kring bench standard
-  kring bench standard --rounds 5 --json standard.json`
+const standardExamples = `  kring-measure standard
+  kring-measure standard --rounds 5 --json standard.json`
 
 type standardFlags struct {
 	experimentFlags

@@ -1,4 +1,4 @@
-package lab
+package main
 
 import (
 	"bytes"
@@ -6,13 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/report"
 	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
@@ -90,10 +94,10 @@ func (f *experimentFlags) runInScratchDir(cmd *cobra.Command, name string, measu
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, out.close()) }()
+	defer func() { err = errors.Join(err, out.Close()) }()
 	ctx, stop := service.SignalContext(cmd.Context())
 	defer stop()
-	return withScratchDir(ctx, f.dir, name, func(dir string) error {
+	return lab.WithScratchDir(ctx, f.dir, name, func(dir string) error {
 		r, err := measure(ctx, dir)
 		if r == nil {
 			return err
@@ -104,23 +108,23 @@ func (f *experimentFlags) runInScratchDir(cmd *cobra.Command, name string, measu
 
 // experimentOutput holds the open files of an experiment. json and html are nil unless they were requested.
 type experimentOutput struct {
-	outputFiles
+	lab.OutputFiles
 	json, html io.Writer
 }
 
 func (f *experimentFlags) openOutputs(cmd *cobra.Command) (*experimentOutput, error) {
-	out := &experimentOutput{outputFiles: outputFiles{cmd: cmd}}
+	out := &experimentOutput{OutputFiles: lab.OutputFiles{Command: cmd}}
 	var jsonErr, htmlErr error
-	out.json, jsonErr = out.open("json", f.json)
-	out.html, htmlErr = out.open("html", f.html)
+	out.json, jsonErr = out.Open("json", f.json)
+	out.html, htmlErr = out.Open("html", f.html)
 	if err := errors.Join(f.page().check("markdown"), jsonErr, htmlErr); err != nil {
-		return nil, errors.Join(err, out.close())
+		return nil, errors.Join(err, out.Close())
 	}
 	return out, nil
 }
 
 func (f *experimentFlags) save(out *experimentOutput, r experimentReport, complete bool) error {
-	failures := []error{r.WriteText(out.textWriter())}
+	failures := []error{r.WriteText(out.TextWriter())}
 	if out.json != nil {
 		failures = append(failures, r.WriteJSON(out.json))
 	}
@@ -131,6 +135,27 @@ func (f *experimentFlags) save(out *experimentOutput, r experimentReport, comple
 		return errors.Join(failures...)
 	}
 	var page bytes.Buffer
-	failures = append(failures, r.WriteMarkdown(&page, f.commandLine(out.cmd)), f.page().update(page.String()))
+	failures = append(failures, r.WriteMarkdown(&page, f.commandLine(out.Command)), f.page().update(page.String()))
 	return errors.Join(failures...)
+}
+
+// outputFlagNames are the flags that select where figures go. They do not affect the figures, and their paths are
+// valid on one machine only.
+var outputFlagNames = []string{"dir", "html", "json", "markdown", "quiet"}
+
+// reproducibleCommandLine returns the command with the given flags that affect the figures. A page shows it, so that
+// readers can repeat the measurement.
+func reproducibleCommandLine(cmd *cobra.Command) string {
+	var b strings.Builder
+	b.WriteString(cmd.CommandPath())
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if slices.Contains(outputFlagNames, flag.Name) {
+			return
+		}
+		fmt.Fprintf(&b, " --%s", flag.Name)
+		if flag.Value.Type() != "bool" {
+			fmt.Fprintf(&b, " %s", strings.Trim(flag.Value.String(), "[]"))
+		}
+	})
+	return b.String()
 }
