@@ -288,7 +288,7 @@ func TestRaceFrameArrivesAfterTheEndOfItsStream(t *testing.T) {
 
 // growingStore has a value that doubles before each of the first three reads.
 type growingStore struct {
-	coldStore
+	store.Store
 	size int
 }
 
@@ -304,10 +304,10 @@ func (s *growingStore) GetUpTo(
 
 func TestRaceValueGrowsDuringAColdRead(t *testing.T) {
 	withColdNode(t, 1, 1500, func(t *testing.T, c *coldNode) {
-		growing := &growingStore{c.node.diskReads.store, cold.UnmeteredBytes}
+		growing := &growingStore{c.node.cfg.Store, cold.UnmeteredBytes}
 		claim := c.node.diskReads.disk.NewMemoryClaim(replica.MaxReadBytes)
 		defer claim.Release()
-		v, _, err := memoryClaimingStore{coldStore: growing, memoryClaim: claim}.Get(0, raceKey)
+		v, _, err := memoryClaimingStore{Store: growing, memoryClaim: claim}.Get(0, raceKey)
 		require.NoError(t, err)
 		require.Equal(t, growing.size, len(v.Value))
 	})
