@@ -90,7 +90,7 @@ func (a *Admin) putToken(ctx context.Context, x *exchange.Exchange, _ exchange.Q
 	if _, err := a.config.Control.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
 		return err
 	}
-	awaitTokenPropagation(ctx, tokens)
+	a.awaitTokenPropagation(ctx)
 	v := viewToken(t)
 	v.Secret = secret
 	return x.SendJSON(v)
@@ -108,7 +108,7 @@ func (a *Admin) deleteToken(ctx context.Context, x *exchange.Exchange, _ exchang
 	case !resp.GetExisted():
 		return translateNotFound(kverr.Newf(kverr.NotFound, "there is no token %s", name))
 	}
-	awaitTokenPropagation(ctx, tokens)
+	a.awaitTokenPropagation(ctx)
 	x.WriteHeader(http.StatusNoContent)
 	return nil
 }
@@ -117,7 +117,7 @@ const tokenPropagationTimeout, tokenPollInterval = 2 * time.Second, 25 * time.Mi
 
 // awaitTokenPropagation waits until all gateways and nodes use the newest list of tokens, because the caller's next request may reach
 // any of them. The change is made in any case, so a member that stays behind only ends the wait.
-func awaitTokenPropagation(ctx context.Context, tokens Tokens) {
+func (a *Admin) awaitTokenPropagation(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, tokenPropagationTimeout)
 	defer cancel()
 	for {
