@@ -60,7 +60,7 @@ type Config struct {
 
 	// Clock returns the time that leases are measured with, in nanoseconds. It must never step back, and must count the
 	// time during which the machine is suspended. nil: the system's boot-time clock. Only tests set it.
-	Clock func() replica.Time
+	Clock func() Time
 
 	Logger   *slog.Logger          // nil: slog.Default
 	Registry prometheus.Registerer // nil: no metrics are exported. Run unregisters the node's metrics when it ends
@@ -123,3 +123,6 @@ func (c *Config) replicaConfig() replica.Config {
 	p.Boot = identity.Boot
 	return p
 }
+
+// Time is what Config.Clock returns.
+type Time = replica.Time

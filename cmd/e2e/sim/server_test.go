@@ -18,7 +18,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/node/store"
 )
 
@@ -228,9 +228,9 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 			CommonConfig: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: c.shape.storeSizes,
 			Metrics: s.address(metricsPort),
 			History: c.shape.History,
-			Clock: func() replica.Time {
+			Clock: func() node.Time {
 				p.awaitResume()
-				return replica.Time(time.Since(c.began)) + 1
+				return node.Time(time.Since(c.began)) + 1
 			},
 		}
 		if c.shape.Measured {

@@ -25,8 +25,8 @@ import (
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
+	"github.com/kringdb/kring/node/store/storetest"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -330,15 +330,6 @@ func TestSyncFailsWhenClosed(t *testing.T) {
 	require.NoError(t, n.closeDisk())
 }
 
-// rotten is a store whose damage only shows when its log is read.
-type rotten struct{ store.Store }
-
-func (rotten) Recovered() []entry.Recovered { return []entry.Recovered{{Partition: 2, Last: 7}} }
-
-func (rotten) Entries(ring.PartitionID, uint64, uint64, int) ([][]byte, error) {
-	return nil, fmt.Errorf("block 3: %w", store.ErrCorrupt)
-}
-
 // TestDamagedWhenTheNodeIsMade checks damage that the opening of the store did not find. The replication protocol finds
 // it when it reads the recovered log.
 func TestDamagedWhenTheNodeIsMade(t *testing.T) {
@@ -348,7 +339,7 @@ func TestDamagedWhenTheNodeIsMade(t *testing.T) {
 		member: m, registry: admin.NewRegistry(), diskTimeout: time.Minute,
 	}
 	require.NoError(t, n.openDisk())
-	n.disk = rotten{n.disk}
+	n.disk = storetest.Rotten{Store: n.disk}
 	listener, err := net.Listen("tcp", loopback)
 	require.NoError(t, err)
 	n.address = listener.Addr().String()

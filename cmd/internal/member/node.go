@@ -16,7 +16,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/node"
-	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -38,7 +37,7 @@ type NodeConfig struct {
 	FS              vfs.FS        // nil: the system's
 
 	// A simulation has its own clock for leases, and small files. nil: the defaults.
-	Clock      func() replica.Time
+	Clock      func() node.Time
 	StoreSizes func(*store.Options)
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
+	"github.com/kringdb/kring/node/store/storetest"
 )
 
 func newDir(t *testing.T, id string) (*Disks, string) {
@@ -31,19 +31,9 @@ func TestFlippedLogIsNotOpened(t *testing.T) {
 	require.ErrorIs(t, err, faults.ErrNothingThere)
 	s, err := store.New(dir, store.Options{Node: "n1"})
 	require.NoError(t, err)
-	synced := make(chan store.Position, 1)
-	s.Start(func(p store.Position, err error) {
-		require.NoError(t, err)
-		synced <- p
-	})
+	h := storetest.NewHandle(t, s)
 	for seq := range uint64(10) {
-		record := entry.Record{
-			Kind: entry.RecordEntry, Partition: 1, Seq: seq + 1, Epoch: 1,
-			Payload: entry.Encode(nil, &entry.Entry{Op: entry.OpPut, Epoch: 1, Key: []byte("key"), Value: []byte("value")}),
-		}
-		for position := s.Append([]entry.Record{record}); <-synced < position; {
-			continue // the position of an earlier sync
-		}
+		require.NoError(t, h.Await(h.Log(1, storetest.Put(seq+1, 1, "key", "value"))))
 	}
 	require.NoError(t, s.Close())
 	where, err := disks.FlipLog("n1", random)
