@@ -27,8 +27,8 @@ func blocks(t *testing.T, page, language string) (code []string) {
 	return code
 }
 
-// TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address, the
-// directory and the size of the load test differ.
+// TestDocumentedExamples runs the README's commands, the program on the Go client's page, and the Go examples of
+// 0.13.0. Only the address, the directory and the size of the load test differ.
 func TestDocumentedExamples(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
@@ -60,6 +60,17 @@ func TestDocumentedExamples(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "main.go")
 	require.NoError(t, os.WriteFile(program, []byte(strings.ReplaceAll(programs[0], documented, d.addr)), 0o600))
 	require.Contains(t, run(programs[0], "go", "run", program), "hi, version ")
+
+	released := []string{"run", withoutDWARF}
+	for _, name := range []string{"main.go", "fragments.go"} {
+		code, err := os.ReadFile(filepath.Join("testdata", "released-examples", name))
+		require.NoError(t, err)
+		path := filepath.Join(filepath.Dir(program), name)
+		require.NoError(t, os.WriteFile(path, []byte(strings.ReplaceAll(string(code), documented, d.addr)), 0o600))
+		released = append(released, path)
+	}
+	require.Regexp(t, "README: hello, true\nthe cache has the transfer\nhi, version ",
+		run("the examples of 0.13.0", "go", released...))
 }
 
 // TestArchitectureNamesFunctions finds each function that the architecture page names in the file beside it.
