@@ -301,7 +301,7 @@ platform-check:
 dashboard-check:
 	.ci/dashboard/check
 
-# Exported Go interfaces stay compatible with all releases. Commands, flags and REST routes are checked by tests.
+# The public Go API stays compatible with the last release. Commands, flags and REST routes are checked by tests.
 api-check: $(TOOLS)/apidiff
 	.ci/api/check $(TOOLS)/apidiff
 

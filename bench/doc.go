@@ -1,5 +1,7 @@
 // Package bench measures Kring, and checks Kring's guarantees during the measurement.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // A Workload chooses the next operation, a Target carries it out, a Runner sets the pace, and a Recorder keeps the
 // results. The parts know each other only by their interfaces. So the fault tests and the drivers of the peers bring
 // their own targets. History checkers receive every operation through Config.Observe.

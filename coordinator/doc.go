@@ -2,6 +2,8 @@
 // configuration of every partition in a raft log. They send this partition map to every client that asks. No value ever
 // passes through a coordinator. Reads and writes continue while all coordinators are unreachable.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // # The path of a decision
 //
 //  1. A call arrives at any coordinator (server.go), which forwards it to the leader (runOnLeader).

@@ -2,6 +2,8 @@
 // token and the gateway's limits, and calls the cluster through the Go client. A gateway can lose all of its state without
 // harm.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // For a request for a key, the gateway asks no coordinator, because the Go client holds the partition map. It caches no
 // values.
 //

@@ -1,6 +1,8 @@
 // Package node is a storage node. It keeps copies of partitions on its disk, serves the partitions of which it is the
 // primary, and follows the primaries of the others.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // # The path of a write
 //
 //  1. A client's stream delivers a frame of requests (session.receive). The node checks each request against the limits

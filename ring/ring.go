@@ -1,6 +1,8 @@
 // Package ring computes the placement of data: which partition a key belongs to, which nodes hold the partition, and
 // how its configuration may change. The package is pure: no I/O, no goroutines, no clocks, no logging.
 //
+// Only Epoch, NodeID and PartitionID are part of Kring's public Go API: any release may change the rest.
+//
 // This file defines the types. plan.go computes where copies should be. change.go checks changes of a
 // configuration. diff.go computes and applies changes of the partition map.
 package ring

@@ -1,5 +1,7 @@
 // Package experiment starts systems on this machine, and measures them with fixed lists of steps.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 //   - RunStandard shows how fast the data path is and what it costs.
 //   - RunCost shows how the cost of a request depends on the number of nodes, the value size and the number of keys.
 //   - RunCompare measures Kring beside other stores.

@@ -1,5 +1,7 @@
 // Package faults injects faults into a running cluster under load and checks what the clients observed.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // Run starts the load: registers, unique inserts, lists that grow by compare-and-set, counters, expiring keys, listings,
 // transactions and backups. It then injects one fault after the other. A seed decides the schedule. Finally Run
 // heals the cluster and reads back every acknowledged write. The report contains:

@@ -1,5 +1,7 @@
 // Package scenarios changes a cluster under load, as a YAML file describes, and reports the effects on users:
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 //   - the time until the cluster noticed a change
 //   - the time until every sampled key could be written again, and until all copies were in place
 //   - the bytes that moved, and the minimum that had to move

@@ -1,4 +1,6 @@
 // Package targettest is a test suite that every bench.Target must pass.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package targettest
 
 import (

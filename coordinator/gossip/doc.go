@@ -1,6 +1,8 @@
 // Package gossip keeps the list of a cluster's processes (coordinators, nodes and gateways) with hashicorp/memberlist,
 // and reports which of them are alive. The list is a hint. The coordinators decide by heartbeats and raft.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // A process that belongs to a cluster publishes a digest of the cluster's ID, in GossipMeta.cluster. It ignores every
 // member with another digest, and does not pass on what it hears of them. So two clusters with the same name stay apart,
 // even if one process has joined both. A process without a digest is new, or of an older release. All clusters accept it,

@@ -3,6 +3,8 @@
 // same state. So nothing here may read a clock, a random number or a setting of the process. If one coordinator refuses
 // a command, all refuse it.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // state.go holds the state and Apply, which calls one method for each kind of command. snapshot.go writes and reads the
 // whole state. register.go decides whether a node may join, return, or replace its data directory. Package ring holds
 // the rules for configuration changes.

@@ -1,6 +1,8 @@
 // Package api declares the JSON that gateways exchange with their clients. The gateway writes these types, and the
 // command line reads them. gateway/internal/web/openapi.json describes the calls.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // Epochs and store IDs are strings, because they may need more than the 53 bits that JSON readers keep of a number.
 package api
 

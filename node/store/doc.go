@@ -1,6 +1,8 @@
 // Package store is a node's storage on disk. One segmented log holds the records of all partitions; a write is durable
 // once the log is synced. Pebble holds the applied data. After a crash, New replays the log entries that Pebble lacks.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // # The path of a write
 //
 //  1. Store.Append queues the entry for the log, and records its location in the partition's index (logIndex).

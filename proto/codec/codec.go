@@ -1,6 +1,8 @@
 // Package codec encodes and decodes Kring's messages for gRPC. It uses generated code instead of reflection, and pooled
 // buffers. Decoded byte fields alias the received frame instead of copying it. The package also holds the gRPC settings
 // that both ends must agree on.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package codec
 
 import (

@@ -1,5 +1,7 @@
 // Package guard decides who may call which gRPC method. A caller is a member, which its certificate shows, or holds a
 // token. A method that is not in the table is refused.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package guard
 
 import (

@@ -1,5 +1,7 @@
 // Package access decides what a caller may do. A token has rights by prefixes of keys, or is that of an administrator.
 // Gateways, nodes and coordinators use the same list, which the coordinators keep.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package access
 
 import (

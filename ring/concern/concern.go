@@ -2,6 +2,8 @@
 // operator acts. Members report their own concerns in heartbeats, and the leading coordinator adds the others. Each
 // concern appears in the status, as an event and in a metric.
 //
+// This package is not part of Kring's public Go API: any release may change it.
+//
 // Concerns are about members. Package coordinator/health also explains partitions that do not serve.
 package concern
 

@@ -1,5 +1,7 @@
 // Package ringpb converts the types of package ring to protobuf messages and back. It is a separate package, so that
 // ring itself imports neither protobuf nor gRPC.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package ringpb
 
 import (

@@ -1,4 +1,6 @@
 // Package statetest applies commands to a coordinator's state in tests.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package statetest
 
 import (

@@ -1,4 +1,6 @@
 // Package storetest tests what every store.Store must do, on any file system.
+//
+// This package is not part of Kring's public Go API: any release may change it.
 package storetest
 
 import (
