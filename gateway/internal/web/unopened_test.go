@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/admin"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -31,7 +32,8 @@ func TestEveryCallBeforeTheClientIsOpen(t *testing.T) {
 				c := describeCall(t, method, path, item)
 				status := h.statusWithBody(method, c.path+"?"+c.query.Encode(), tokens.secrets["admin"], c.body)
 				require.Zero(t, testutil.ToFloat64(h.server.core.Panics), "%s %s", method, path)
-				if isDataPath(c.path) || admin.HandlerAuthorizes(c.path) {
+				// An EventSource gets 200, and a stream that makes it retry.
+				if path != api.WatchKeysPath && (isDataPath(c.path) || admin.HandlerAuthorizes(c.path)) {
 					require.Equal(t, http.StatusServiceUnavailable, status, "%s %s", method, path)
 				}
 			}

@@ -15,6 +15,8 @@ const twinStarted = 1_700_000_000_000
 
 // twinControl is a Control in memory. Its operations never move anything, and the test creates its events.
 type twinControl struct {
+	Control // nil: no test makes the other calls
+
 	mu         sync.Mutex
 	operations []*kringv1.Operation // newest last
 	tokens     map[string]*kringv1.Operation
