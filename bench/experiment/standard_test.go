@@ -124,7 +124,8 @@ func TestTablesSayWhatWasMeasured(t *testing.T) {
 	require.NoError(t, r.WriteMarkdown(&b, "kring-measure standard --rounds 1"))
 	page := b.String()
 	for _, want := range []string{
-		"A chip", "go1.99", "5 keys, values of 16 bytes", "\nkring-measure standard --rounds 1\n", "The generator was the bottleneck, in a round or more, of: x.",
+		"A chip", "go1.99", "5 keys, values of 16 bytes", "\nkring-measure standard --rounds 1\n",
+		"The generator was the bottleneck, in a round or more, of: x.",
 		"| PUT | REST | open loop, 600/s | 1234 (1234–1234) | 1.50 (1.50–1.50) | 9.00 (9.00–9.00) | 20.00 (20.00–20.00) | 3 | 2 |",
 		"| PUT | REST | open loop, 600/s | 30.0 (30.0–30.0) | - | 7.0 (7.0–7.0) | 37.0 (37.0–37.0) | 8.0 (8.0–8.0) | 4.5 (4.5–4.5) |",
 		"| PUT | REST | open loop, 600/s | 61 (61–61) | - | 9 (9–9) |",

@@ -32,7 +32,8 @@ func main() {
 
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
-		Use: "kring-bench-peer", Short: "Measure peers for kring-measure compare, which starts this", SilenceUsage: true, SilenceErrors: true,
+		Use: "kring-bench-peer", Short: "Measure peers for kring-measure compare, which starts this",
+		SilenceUsage: true, SilenceErrors: true,
 	}
 	turn := &cobra.Command{
 		Use: "turn", Short: "Start, load, measure and stop one system, as standard input says", Args: cobra.NoArgs,

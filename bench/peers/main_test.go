@@ -71,7 +71,8 @@ func TestCompare(t *testing.T) {
 	dir := binaries(t)
 	file, page := filepath.Join(t.TempDir(), "compare.json"), filepath.Join(t.TempDir(), "page.md")
 	require.NoError(t, os.WriteFile(page, []byte("# Before\n"+experiment.ComparePlace.Begin()+"\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o600))
-	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "kring-measure"), "compare", "--rounds", "2", "--duration", "300ms",
+	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "kring-measure"), "compare",
+		"--rounds", "2", "--duration", "300ms",
 		"--warm-up", "100ms", "--keys", "500", "--markdown", page, "--json", file)
 	cmd.WaitDelay = time.Minute
 	var errs bytes.Buffer

@@ -35,7 +35,8 @@ func atMoment(path string, body []byte) bool {
 
 func atLastNote(path string, body []byte) bool {
 	var req kringv1.NoteBackupRequest
-	return path == api.BackupNotesPath && req.UnmarshalVTUnsafe(body) == nil && (req.GetForget() || req.GetBackupUnixMillis() != 0)
+	return path == api.BackupNotesPath && req.UnmarshalVTUnsafe(body) == nil &&
+		(req.GetForget() || req.GetBackupUnixMillis() != 0)
 }
 
 // following is the request after s.

@@ -71,7 +71,8 @@ func checkBenchStandard(t *testing.T) {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	for _, want := range []string{
-		"# Before\n\n", "kring-measure standard --quick --seed 3\n", "| PUT | Go | 256 |", "| YCSB A, zipfian | Go | 64 |", "| GET | REST | 64 |",
+		"# Before\n\n", "kring-measure standard --quick --seed 3\n",
+		"| PUT | Go | 256 |", "| YCSB A, zipfian | Go | 64 |", "| GET | REST | 64 |",
 		"open loop, ", "1000 keys", "\n\nafter\n",
 	} {
 		assert.Contains(t, string(text), want)
@@ -101,7 +102,8 @@ func checkBenchStandard(t *testing.T) {
 // page.
 func checkBenchCost(t *testing.T) {
 	place, dir := experiment.CostPlace, t.TempDir()
-	page, figures, plots := pageFor(t, place.Begin(), place.End()), filepath.Join(dir, "c.json"), filepath.Join(dir, "c.html")
+	page := pageFor(t, place.Begin(), place.End())
+	figures, plots := filepath.Join(dir, "c.json"), filepath.Join(dir, "c.html")
 	out := benchmark(t, "cost", "--quick", "--keys", "30", "--nodes", "4", "--value-sizes", "1048576", "--key-counts", "500", "--rate", "50",
 		"--duration", "300ms", "--markdown", page, "--json", figures, "--html", plots)
 	for _, want := range []string{"point 1 of 3, after ", "point 3 of 3, after ", "4 nodes, values of 128 B, 30 keys", "3 nodes, values of 1 MiB, 30 keys", "500 keys"} {

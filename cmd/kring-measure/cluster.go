@@ -74,8 +74,9 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.
 	}
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	p, err = local.StartProcess(local.Command{
-		Name: "handler", Binary: binary, Args: []string{"handler", "--http", address, "--value-size", strconv.Itoa(valueSize)},
-		Log: filepath.Join(dir, "handler.log"),
+		Name: "handler", Binary: binary,
+		Args: []string{"handler", "--http", address, "--value-size", strconv.Itoa(valueSize)},
+		Log:  filepath.Join(dir, "handler.log"),
 	})
 	if err != nil {
 		return nil, "", err

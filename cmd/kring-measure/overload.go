@@ -29,7 +29,8 @@ var overloadFactors = []float64{1.5, 3, 10, 0.5}
 // newOverload returns the command that writes bench/results/overload.md. Only bench/measure runs it.
 func newOverload() *cobra.Command {
 	f := compareFlags{experimentFlags: experimentFlags{
-		pageSection: experiment.Place("kring-measure overload"), commandLine: func(cmd *cobra.Command) string { return cmd.CommandPath() },
+		pageSection: experiment.Place("kring-measure overload"),
+		commandLine: func(cmd *cobra.Command) string { return cmd.CommandPath() },
 	}}
 	cmd := &cobra.Command{
 		Use: "overload", Hidden: true, Short: "Offer Kring and etcd more writes than they can serve",

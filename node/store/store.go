@@ -194,10 +194,11 @@ type Store interface {
 	// Walk calls visit for the applied keys from from on, in byte order, until it returns false. All keys are of one
 	// moment after the call began. visit must not block, and must not keep its arguments.
 	Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error
-	// Freeze returns the partition's applied state. Until it is closed, the store keeps the data that later entries replace.
+	// Freeze returns the partition's applied state. Until it is closed, the store keeps the data that later
+	// entries replace.
 	Freeze(p ring.PartitionID) (Frozen, error)
-	// Pending returns the applied entries that fill a partition's slots, in the order of the slots. Nothing may be applied
-	// to the partition meanwhile. After a crash, the result is exact only once the log has been applied again.
+	// Pending returns the applied entries that fill a partition's slots, in the order of the slots. Nothing may be
+	// applied to the partition meanwhile. After a crash, the result is exact only once the log has been applied again.
 	Pending(p ring.PartitionID) ([]*entry.Entry, error)
 
 	// Snapshot begins to read a partition's current applied state, which another node will install. Applies wait only

@@ -16,8 +16,8 @@ const resultFileMode = 0o644 // results are for others to read
 // inheritedFilePattern matches the names of the files that the shell has opened for this process.
 var inheritedFilePattern = regexp.MustCompile(`^/(dev|proc/(self|\d+))/fd/\d+$`)
 
-// OutputFiles holds the files to which a command writes its results. The command opens them before it measures, so that a
-// wrong path costs no run.
+// OutputFiles holds the files to which a command writes its results. The command opens them before it measures,
+// so that a wrong path costs no run.
 type OutputFiles struct {
 	Command           *cobra.Command
 	resultOnStdout    bool // a result goes to standard output

@@ -46,6 +46,8 @@ type memory struct {
 	before func(ctx context.Context, ops []client.Op) error
 }
 
+func (*memory) Detours() []client.Detour { return nil }
+
 func newMemory() *memory {
 	return &memory{level: ring.NewestLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, guardOf: map[string][]int{}, changed: make(chan struct{})}
 }
@@ -382,5 +384,3 @@ func atLevel6() *memory {
 	m.level = ring.AnyKeysLevel
 	return m
 }
-
-func (*memory) Detours() []client.Detour { return nil }

@@ -13,7 +13,9 @@ import (
 // TestEveryCommandBeforeTheClientIsOpen: core.Client has no Backend then, so a command that uses it would panic. The
 // harness fails after a panic.
 func TestEveryCommandBeforeTheClientIsOpen(t *testing.T) {
-	d := open(t, nil, func(shared *core.Config, own *Config) { shared.Client, own.sweepInterval = nil, time.Millisecond })
+	d := open(t, nil, func(shared *core.Config, own *Config) {
+		shared.Client, own.sweepInterval = nil, time.Millisecond
+	})
 	for name, def := range commandTable {
 		if name != def.name {
 			continue

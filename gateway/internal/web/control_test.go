@@ -77,16 +77,23 @@ func (*fixedControl) RaiseLevel(context.Context, *kringv1.RaiseLevelRequest) (*k
 	return &kringv1.RaiseLevelResponse{Level: &kringv1.Level{}}, nil
 }
 
-func (*fixedControl) SetDefaultTTL(_ context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
+func (*fixedControl) SetDefaultTTL(
+	_ context.Context, req *kringv1.SetDefaultTTLRequest,
+) (*kringv1.SetDefaultTTLResponse, error) {
 	return &kringv1.SetDefaultTTLResponse{Rules: []*kringv1.DefaultTTL{req.GetRule()}}, nil
 }
 
-func (*fixedControl) SetPrimaryZones(context.Context, *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
+func (*fixedControl) SetPrimaryZones(
+	context.Context, *kringv1.SetPrimaryZonesRequest,
+) (*kringv1.SetPrimaryZonesResponse, error) {
 	return &kringv1.SetPrimaryZonesResponse{}, nil
 }
 
-func (*fixedControl) SetSideline(_ context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
-	return &kringv1.SetSidelineResponse{Sidelining: &kringv1.Sidelining{Nodes: []*kringv1.Sideline{{NodeId: req.GetBegin()}}}}, nil
+func (*fixedControl) SetSideline(
+	_ context.Context, req *kringv1.SetSidelineRequest,
+) (*kringv1.SetSidelineResponse, error) {
+	nodes := []*kringv1.Sideline{{NodeId: req.GetBegin()}}
+	return &kringv1.SetSidelineResponse{Sidelining: &kringv1.Sidelining{Nodes: nodes}}, nil
 }
 
 func (*fixedControl) ListTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {

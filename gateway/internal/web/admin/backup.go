@@ -42,7 +42,8 @@ func (a *Admin) backupRoutes(routes exchange.Routes) {
 	routes.Add(api.BackupPagePath, exportableRoute(a, cuts, client.Backups.ReadPage, (*prefixScope).readPage), post)
 	routes.Add(api.BackupLogsPath, exportableRoute(a, cuts, client.Backups.ReadLogs, (*prefixScope).readLogs), post)
 	routes.Add(api.BackupNotesPath, backupRoute(a, authorizeBackupNote, notes.wrap(backupsMethod(a, client.Backups.Note))), http.MethodPost)
-	routes.Add(api.BackupTokensPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Control.ListTokens)), http.MethodPost)
+	routes.Add(api.BackupTokensPath,
+		backupRoute(a, authorizeAdmin, tokensMethod(a, Control.ListTokens)), http.MethodPost)
 	routes.Add(api.RestoreKeysPath, backupRoute(a, a.authorizeRestore, a.restoreKeys), http.MethodPost)
 	routes.Add(api.RestoreVersionsPath, backupRoute(a, authorizeAdmin, backupsMethod(a, client.Backups.RaiseVersions)), http.MethodPost)
 	routes.Add(api.RestoreTokenPath, backupRoute(a, authorizeAdmin, tokensMethod(a, Control.PutToken)), http.MethodPost)
