@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/time/rate"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 func TestCheckObeysTheLimitOfMoves(t *testing.T) {
@@ -19,6 +21,7 @@ func TestCheckObeysTheLimitOfMoves(t *testing.T) {
 		}
 		return nil
 	}}}
+	c.record = &kringv1.CheckRecord{State: new(kringv1.CheckState)}
 	c.limiter, c.lastSavedAt = rate.NewLimiter(rate.Inf, checkPaceBytes), time.Now().Add(time.Hour)
 	require.NoError(t, c.pace(t.Context(), 64<<20))
 	require.ErrorIs(t, c.pace(t.Context(), checkPaceBytes), errLimit)
