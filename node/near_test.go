@@ -146,8 +146,6 @@ type damagedStore struct {
 	damaged *atomic.Value
 }
 
-func (s damagedStore) Unwrap() store.Store { return s.Store }
-
 func (s damagedStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
 	if s.damaged.Load() == s.Identity().Node {
 		return store.Value{}, false, store.ErrCorrupt
@@ -222,7 +220,7 @@ func TestNearLeasesSurviveTheWire(t *testing.T) {
 	encoded, err := new(frameEncoder).encode(sent, 1).MarshalVT()
 	require.NoError(t, err)
 	var in kringv1.PeerFrame
-	require.NoError(t, in.UnmarshalVT(encoded))
+	require.NoError(t, in.UnmarshalVTUnsafe(encoded))
 	received, err := decodeFrame(&in, 2)
 	require.NoError(t, err)
 	require.Equal(t, sent, received)
