@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -51,12 +52,34 @@ func (f *ForeignKeys) add(key []byte) {
 // FindForeignKeys reads every key of the range that exists, and changes none. Call it before anything that overwrites
 // the range. onSecond, if not nil, is called once a second with the number of keys found.
 func FindForeignKeys(ctx context.Context, t Target, keys KeyRange, onSecond func(found uint64)) (ForeignKeys, error) {
-	var foreign ForeignKeys
 	if err := keys.validate(); err != nil {
-		return foreign, err
+		return ForeignKeys{}, err
 	}
 	found, stop := startProgressCounter(onSecond)
 	defer stop()
+	return findForeignKeys(ctx, t, keys, found)
+}
+
+// WasLoaded reports whether samples from all parts of m's keys are complete, and have the values of the harness. An
+// earlier load has then checked all keys. It is false for a mix that inserts further keys.
+func WasLoaded(ctx context.Context, t Target, m *Mix) (bool, error) {
+	const samples, sampleKeys = 8, 256
+	all := m.Range()
+	if m.hasOpKind(OpInsert) || all.Count <= samples*sampleKeys { // a survey of so few takes no longer
+		return false, nil
+	}
+	for i := range uint64(samples) {
+		sample, found := all, new(atomic.Uint64)
+		sample.First, sample.Count = (all.Count-sampleKeys)*i/(samples-1), sampleKeys
+		foreign, err := findForeignKeys(ctx, t, sample, found)
+		if err != nil || foreign.Foreign > 0 || found.Load() < sampleKeys {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func findForeignKeys(ctx context.Context, t Target, keys KeyRange, found *atomic.Uint64) (foreign ForeignKeys, _ error) {
 	walk := keyWalk{target: t, keys: keys, needsValues: func() bool { return true }}
 	walk.visit = func(stored []storedKey) error {
 		for _, k := range stored {

@@ -46,3 +46,23 @@ func TestTokenLeavesTheMachineOnlyEncrypted(t *testing.T) {
 		require.Equal(t, want, newConnPool(u, RESTConfig{Token: "token"}).secret, address)
 	}
 }
+
+func TestSamplesShowOnlyACompleteLoad(t *testing.T) {
+	const keys = 10_000
+	target, mix := NewMemory(), mixOf(t, "a", keys, 32)
+	wasLoaded := func(m *Mix) bool {
+		loaded, err := WasLoaded(t.Context(), target, m)
+		require.NoError(t, err)
+		return loaded
+	}
+	require.False(t, wasLoaded(mix))
+	s, err := TakeSurvey(t.Context(), target, mix, nil)
+	require.NoError(t, err)
+	_, err = s.Load(t.Context(), target, nil)
+	require.NoError(t, err)
+	require.True(t, wasLoaded(mix))
+	require.False(t, wasLoaded(mixOf(t, "a", keys+1, 32)), "the load has not checked the last key")
+	require.False(t, wasLoaded(mixOf(t, "d", keys, 32)), "nor those that inserts would reach")
+	target.set([]byte("user000000000042"), []byte("theirs"))
+	require.False(t, wasLoaded(mix))
+}

@@ -41,6 +41,15 @@ func (k *runKeys) prepare(ctx context.Context) error {
 	if skipsLoad && !k.mix.Writes() {
 		return nil
 	}
+	if skipsLoad { // reading all keys would delay the run, and fill the caches that it measures
+		loaded, err := bench.WasLoaded(ctx, k.target, k.mix)
+		if err != nil {
+			return fmt.Errorf("check the keys before the run: %w", err)
+		}
+		if k.mayHaveWritten = loaded; loaded {
+			return nil
+		}
+	}
 	if f.load && !k.mix.Writes() { // the survey would read only some of the values
 		if err := checkNoForeignKeys(ctx, k.target, k.mix.Range(), k.textOut, f.quiet); err != nil {
 			return err
