@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -39,7 +38,6 @@ const (
 type growth struct {
 	from, to   int
 	partitions uint32 // 0: the default
-	binary     string // that of the members; empty: this source
 }
 
 func (g growth) String() string {
@@ -154,17 +152,16 @@ func figureGrowth(t *testing.T) {
 }
 
 // figureGrowthPicture draws the README's picture, of the run with the median gain. Its callers send as fast as the
-// cluster answers, so it shows the gain in capacity. The runs take turns with those of the newest release, whose row
-// goes only to the log.
+// cluster answers, so it shows the gain in capacity. The runs take turns with those of a cluster that began large.
 func figureGrowthPicture(t *testing.T) {
-	newest := newestRelease(t)
-	g, released := growth{from: 3, to: 6}, growth{from: 3, to: 6, binary: releasedBinary(t, newest)}
+	g := growth{from: 3, to: 6}
 	out, times := newGrowthSheet(t, "growth")
-	var runs, releasedRuns growthRuns
+	var runs growthRuns
+	var freshRates []float64
 	for range times {
-		runs, releasedRuns = append(runs, g.run(t, saturated)), append(releasedRuns, released.run(t, saturated))
+		runs, freshRates = append(runs, g.run(t, saturated)), append(freshRates, freshRate(t, g.to))
 	}
-	t.Log("release", newest.name, "has:", strings.Join(releasedRuns.cells(t, released, saturated), " | "))
+	fresh := sheet.Median(t, freshRates)
 	out.Row(t, runs.cells(t, g, saturated)...)
 	atLeast := func(figure string, of func(*grown) float64, goal float64) {
 		result := runs.median(t, of)
@@ -173,15 +170,18 @@ func figureGrowthPicture(t *testing.T) {
 	atLeast("rate during the join, relative to before",
 		func(r *grown) float64 { return r.During.PerSecond / r.Before.PerSecond }, 0.97)
 	atLeast(fmt.Sprintf("rate %d to %d s after the join, relative to before", growthAfter-growthLevel, growthAfter),
-		(*grown).gain, 1.6)
+		(*grown).gain, 1.75)
+	atLeast("the same rate, relative to a cluster that began with six nodes",
+		func(r *grown) float64 { return r.level() / fresh }, 0.9)
 	runs.reportFailures(t, out)
 
 	slices.SortFunc(runs, func(a, b *grown) int { return cmp.Compare(a.gain(), b.gain()) })
 	r := runs[(len(runs)-1)/2]
 	out.Note(t, fmt.Sprintf("The picture's run serves %.0f requests a second before a join of %.0f s, "+
-		"%.0f during it, and %.0f after it.", r.Before.PerSecond, r.Duration, r.During.PerSecond, r.level()))
+		"%.0f during it, and %.0f after it. A cluster that began with six nodes serves %.0f.",
+		r.Before.PerSecond, r.Duration, r.During.PerSecond, r.level(), fresh))
 	if path := os.Getenv("KRING_FIGURES_PICTURE"); path != "" {
-		require.NoError(t, os.WriteFile(path, r.picture(), 0o600))
+		require.NoError(t, os.WriteFile(path, r.picture(fresh), 0o600))
 	}
 }
 
@@ -191,39 +191,91 @@ func (g growth) run(t *testing.T, load float64) (r *grown) {
 	return r
 }
 
+// growing is the cluster of a growth.
+type growing struct {
+	*breakable
+	operator *operated
+	nodes    []string // with those that have not started yet
+}
+
+// start returns the cluster before the change, with its keys and its quotas.
+func (g growth) start(t *testing.T) *growing {
+	c := new(growing)
+	for i := range max(g.from, g.to) {
+		c.nodes = append(c.nodes, "n"+strconv.Itoa(i+1))
+	}
+	spec := local.TopologySpec{Coordinators: 1, Nodes: len(c.nodes), Gateways: 1, Partitions: g.partitions}
+	c.breakable = startBreakable(t, spec, isolation{later: c.nodes[g.from:]})
+	c.operator = operate(t, c.fixture)
+	c.operator.ok(t, growthCommand(c.operator, "load", "--workers", strconv.Itoa(saturatingCallers))...)
+	letPass(t, 8*time.Second) // the nodes finish the compactions of the load
+	c.limit(t, c.nodes[:g.from])
+	return c
+}
+
+func (c *growing) limit(t *testing.T, ids []string) {
+	for _, id := range ids {
+		limitCPU(t, c.Handle(id).Pid(), growthShareMicros)
+	}
+}
+
+// end kills the nodes, because a clean stop of all would flush a gigabyte at once.
+func (c *growing) end(t *testing.T) {
+	c.requireNoErrorLogged(t)
+	for _, id := range c.nodes {
+		require.NoError(t, c.Kill(id))
+	}
+}
+
+// growthCommand returns a command of kring bench for the keys of a growth.
+func growthCommand(o *operated, command string, flags ...string) []string {
+	words := []string{
+		"bench", command, "--target", "client", "--coordinators", o.Topology().FirstWithRole(local.Coordinator).Listen,
+		"--keys", growthKeys, "--value-size", "1024", "--quiet",
+	}
+	if command == "run" {
+		words = append(words, "--reads", "50%", "--no-load", "--process", "none", "--json", "-")
+	}
+	return append(words, flags...)
+}
+
+// closedRate returns what so many callers reach.
+func closedRate(t *testing.T, o *operated, callers, warmUpSeconds, seconds int) float64 {
+	var result bench.Result
+	out := o.ok(t, growthCommand(o, "run", "--closed", strconv.Itoa(callers),
+		"--warm-up", fmt.Sprint(warmUpSeconds, "s"), "--duration", fmt.Sprint(seconds, "s"))...)
+	require.NoError(t, json.Unmarshal([]byte(out), &result), out)
+	return result.Throughput
+}
+
+// freshRate returns the rate of a saturated cluster that began with so many nodes.
+func freshRate(t *testing.T, nodes int) (rate float64) {
+	require.True(t, t.Run(fmt.Sprintf("%d from the start", nodes), func(t *testing.T) {
+		c := growth{from: nodes, to: nodes}.start(t)
+		rate = closedRate(t, c.operator, saturatingCallers, growthWarmUp, growthLevel)
+		t.Logf("%.0f a second", rate)
+		c.end(t)
+	}))
+	return rate
+}
+
 // measure runs the growth. The load is a part of what 32 callers for each node reach in the smaller cluster.
 func (g growth) measure(t *testing.T, load float64) *grown {
-	var all []string
-	for i := range max(g.from, g.to) {
-		all = append(all, "n"+strconv.Itoa(i+1))
-	}
-	spec := local.TopologySpec{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}
-	b := startBreakable(t, spec, isolation{later: all[g.from:], binary: g.binary})
-	o := operate(t, b.fixture)
-	limit := func(ids []string) {
-		for _, id := range ids {
-			limitCPU(t, b.Handle(id).Pid(), growthShareMicros)
-		}
-	}
-	o.ok(t, "bench", "load", "--keys", growthKeys, "--value-size", "1024", "--quiet")
-	letPass(t, 8*time.Second) // the nodes finish the compactions of the load
-	limit(all[:g.from])
+	c := g.start(t)
+	o, all := c.operator, c.nodes
 	stop := offerLoad(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
 	for _, id := range all[g.from:] {
-		require.NoError(t, b.Start(id))
+		require.NoError(t, c.Start(id))
 	}
 	if g.to > g.from {
 		letPass(t, time.Second/2) // a real host starts the program with a whole core
-		limit(all[g.from:])
+		c.limit(t, all[g.from:])
 	} else {
 		o.ok(t, slices.Concat([]string{"drain"}, all[g.to:])...)
 	}
 	o.awaitOperations(t, max(g.to-g.from, 1))
 	r := stop()
-	b.requireNoErrorLogged(t)
-	for _, id := range all { // a clean stop of all would flush a gigabyte at once
-		require.NoError(t, b.Kill(id))
-	}
+	c.end(t)
 	return r
 }
 
@@ -242,22 +294,14 @@ func (o *operated) awaitOperations(t *testing.T, count int) {
 // offerLoad measures the capacity, and offers a part of it. It returns when the change should begin. stop returns the
 // change as the load test has reported it.
 func offerLoad(t *testing.T, o *operated, callers int, part float64) (stop func() *grown) {
-	run := []string{
-		"bench", "run", "--target", "client", "--coordinators", o.Topology().FirstWithRole(local.Coordinator).Listen,
-		"--reads", "50%", "--keys", growthKeys, "--value-size", "1024", "--no-load", "--process", "none", "--quiet",
-		"--json", "-",
-	}
-	var closed, result bench.Result
+	var result bench.Result
 	pace, after := []string{"--closed", strconv.Itoa(saturatingCallers)}, growthAfter
 	if part != saturated {
-		capacity := []string{"--closed", strconv.Itoa(callers), "--warm-up", "3s", "--duration", "12s"}
-		out := o.ok(t, slices.Concat(run, capacity)...)
-		require.NoError(t, json.Unmarshal([]byte(out), &closed), out)
-		pace = []string{"--rate", strconv.Itoa(int(part * closed.Throughput)), "--max-lag", "2s"}
+		pace = []string{"--rate", strconv.Itoa(int(part * closedRate(t, o, callers, 3, 12))), "--max-lag", "2s"}
 		after = growthAfterScheduled
 	}
 	times := []string{"--warm-up", fmt.Sprint(growthWarmUp, "s"), "--duration", "0", "--timeout", "2s"}
-	cmd, wait := o.begin(t, slices.Concat(run, pace, times)...)
+	cmd, wait := o.begin(t, growthCommand(o, "run", append(pace, times...)...)...)
 	letPass(t, (growthWarmUp+growthBefore)*time.Second)
 	return func() *grown {
 		letPass(t, time.Duration(after+1)*time.Second)
