@@ -37,7 +37,7 @@ type shape struct {
 
 	Measured      bool          // the nodes have the sizes of real ones, and their disks cannot lose power
 	DefaultSizes  bool          // with Measured: the log and the flushes have their defaults too
-	ValueCache    int64         // with Measured: the bytes of each node's value cache; 0: the default
+	SmallCache    bool          // with Measured: the nodes have growthSizes
 	GatewayMemory int64         // 0: 256 MiB
 	Distance      time.Duration // the round trip between the third zone and the others
 }

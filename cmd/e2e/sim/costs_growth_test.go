@@ -6,7 +6,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -15,14 +17,34 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// The cache holds a sixth of the keys with room to spare, but not a third.
-const growthKeys, growthPartitions, growthCache = 6000, 192, 1500 << 10
+const growthKeys, growthPartitions, growthReclaimAfter = 6000, 192, 15 * time.Second
 
-// grown adds three nodes to three whose caches are full of keys that were read often.
-func (m *costMeter) grown() {
+// growthSizes has a cache that holds a sixth of the keys with room to spare, but not a third.
+func growthSizes(o *store.Options) {
+	measuredSizes(o)
+	o.ValueCacheBytes, o.ReclaimAfter = 1700<<10, growthReclaimAfter
+}
+
+var peerFrames = regexp.MustCompile(`\nkring_node_peer_frames_total (\S+)`)
+
+// fillCaches reads all keys several times. From now on, the client has no zone, so that only primaries serve its reads.
+func (m *costMeter) fillCaches() {
+	config := m.clientConfig()
+	config.Zone = ""
+	m.as(m.caller, func() { m.client = need(client.Open(context.Background(), config)) })
 	for range 4 {
 		m.readAll()
 	}
+}
+
+func (m *costMeter) fresh() {
+	m.fillCaches()
+	m.halves()
+}
+
+// grown adds three nodes to three whose caches are full of keys that were read often.
+func (m *costMeter) grown() {
+	m.fillCaches()
 	for range 3 {
 		s := m.add(identity.Node)
 		s.start()
@@ -33,21 +55,24 @@ func (m *costMeter) grown() {
 	m.halves()
 }
 
-// halves records what a request costs the first three nodes, and the last three. The writes last until the copies that
-// have moved away are deleted and compacted.
+// halves records what a request costs the first three nodes, and the last three. The measured writes begin when the
+// copies that have moved away are deleted, and last until the reclaimer has come to them.
 func (m *costMeter) halves() {
-	m.readAll()
-	m.recordHalves("read", growthKeys, m.readAll, costSeeks, costRead)
-	const seconds, rate = int(2*store.DefaultReclaimAfter/time.Second) + 60, 40
-	m.recordHalves("write", seconds*rate, func() {
+	const rate, untilDeleted, untilReclaimed = 50, 45, 40
+	write := func(seconds int) {
 		for range seconds {
 			ops := make([]client.Op, rate)
 			for i := range ops {
-				ops[i] = client.Op{Kind: client.OpPut, Key: dataKey(m.random.IntN(growthKeys)), Value: []byte(m.value(1000))}
+				key := dataKey(m.random.IntN(growthKeys))
+				ops[i] = client.Op{Kind: client.OpPut, Key: key, Value: []byte(m.value(1000))}
 			}
 			m.sleep(time.Second - m.call("writing", func() error { return m.batch(ops) }))
 		}
-	}, costMessages, costWritten)
+	}
+	m.readAll()
+	m.recordHalves("read", growthKeys, m.readAll, costSeeks, costRead)
+	write(untilDeleted)
+	m.recordHalves("write", untilReclaimed*rate, func() { write(untilReclaimed) }, costMessages, costWritten)
 }
 
 func dataKey(i int) []byte { return fmt.Appendf(nil, "%s%06d", dataPrefix, i) }
@@ -76,7 +101,7 @@ func (m *costMeter) recordHalves(request string, count int, work func(), shown .
 				defer answer.Body.Close()
 				return io.ReadAll(answer.Body)
 			}))
-			halves[i/3][costMessages] += number(string(text), `\nkring_node_peer_frames_total (\S+)`)
+			halves[i/3][costMessages] += need(strconv.ParseFloat(string(peerFrames.FindSubmatch(text)[1]), 64))
 			m.addNodeCounters(&halves[i/3], s)
 		}
 		return halves

@@ -17,14 +17,15 @@ import (
 
 // costSection is a cluster, and the rows that are measured in it. Zero fields take the defaults that costsFile names.
 type costSection struct {
-	name, title               string
-	nodes                     int
-	partitions                uint32
-	defaultSizes              bool // without measuredSizes
-	keys, valueBytes          int
-	gatewayMemory, valueCache int64
-	distance                  time.Duration // the round trip between n3 and all others
-	measure                   func(*costMeter)
+	name, title      string
+	nodes            int
+	partitions       uint32
+	defaultSizes     bool // without measuredSizes
+	keys, valueBytes int
+	gatewayMemory    int64
+	smallCache       bool
+	distance         time.Duration // the round trip between n3 and all others
+	measure          func(*costMeter)
 }
 
 // costMeter measures the rows of a section.
@@ -53,7 +54,7 @@ func (s costSection) run(w *world) {
 	c := w.newCluster("", shape{
 		Coordinators: 1, Nodes: cmp.Or(s.nodes, 3), Gateways: 1, Zones: 3, Partitions: cmp.Or(s.partitions, 1024),
 		Replicas: 3, MinInSync: 2, Measured: true, DefaultSizes: s.defaultSizes,
-		GatewayMemory: cmp.Or(s.gatewayMemory, 8<<30), Distance: s.distance, ValueCache: s.valueCache,
+		GatewayMemory: cmp.Or(s.gatewayMemory, 8<<30), Distance: s.distance, SmallCache: s.smallCache,
 	})
 	m := &costMeter{cluster: c, stores: map[*server]*nodeStore{}}
 	m.caller = c.newProcess("caller", c.of(identity.Gateway)[0].machine)

@@ -37,11 +37,11 @@ func costSections() []costSection {
 		},
 		{
 			name: "fresh", title: "six nodes, whose caches hold the keys that they serve; the costs of three nodes", nodes: 6,
-			keys: growthKeys, partitions: growthPartitions, valueCache: growthCache, measure: (*costMeter).halves,
+			keys: growthKeys, partitions: growthPartitions, smallCache: true, measure: (*costMeter).fresh,
 		},
 		{
 			name: "grown", title: "the same after n4 to n6 have joined",
-			keys: growthKeys, partitions: growthPartitions, valueCache: growthCache, measure: (*costMeter).grown,
+			keys: growthKeys, partitions: growthPartitions, smallCache: true, measure: (*costMeter).grown,
 		},
 		{name: "more-data", title: "ten times the keys", keys: 60_000, measure: func(m *costMeter) {
 			m.requests(append([]string{"GET of 1 KB, not cached"}, listings...)...)

@@ -236,8 +236,8 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 		if c.shape.Measured {
 			config.MemoryBytes, config.StoreSizes, config.FS = 2<<30, measuredSizes, countingFS{config.FS, &s.disk}
 		}
-		if c.shape.ValueCache > 0 {
-			config.StoreSizes = func(o *store.Options) { measuredSizes(o); o.ValueCacheBytes = c.shape.ValueCache }
+		if c.shape.SmallCache {
+			config.StoreSizes = growthSizes
 		}
 		if c.shape.DefaultSizes {
 			config.StoreSizes = nil
