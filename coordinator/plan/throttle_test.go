@@ -17,15 +17,16 @@ import (
 
 // plant simulates a cluster for the throttle: client latency rises with the actual move rate.
 type plant struct {
-	throttle throttle
-	window   latencyTracker
-	rng      *rand.Rand
-	now      time.Time
-	settings *kringv1.Guard
-	requests float64                     // a second
-	p99      func(moved float64) float64 // milliseconds, for the share of the rate in use
-	moving   bool
-	all      *hdr.Histogram
+	throttle  throttle
+	window    latencyTracker
+	rng       *rand.Rand
+	now       time.Time
+	settings  *kringv1.Guard
+	requests  float64                     // a second
+	p99       func(moved float64) float64 // milliseconds, for the share of the rate in use
+	moving    bool
+	usedShare float64 // what the senders report
+	all       *hdr.Histogram
 }
 
 func newPlant(requests float64, p99 func(float64) float64) *plant {
@@ -52,7 +53,7 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			continue
 		}
 		p.throttle.update(throttleInput{
-			now: p.now, settings: p.settings, moving: p.moving,
+			now: p.now, settings: p.settings, moving: p.moving, usedShare: p.usedShare,
 			recentLatency:    p.window.summarize(time.Time{}, p.now, 0),
 			latencySinceStep: p.window.summarize(p.throttle.stepEffectiveAt(), p.now, p.throttle.threshold),
 		})
@@ -350,4 +351,32 @@ func TestThrottleLearnsLatencyThatComesAndGoes(t *testing.T) {
 	p.moving = true
 	p.run(time.Minute)
 	require.Less(t, mean(p.run(5*time.Minute)), 0.05, "moves that cause the latency stay slow")
+}
+
+// On a small node, moves reach only a part of their limit. The first cut must slow them, and the latency must not
+// approach the clients' timeouts although it was high before.
+func TestFirstCutSlowsMovesBelowTheirLimit(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		baseline, p99 time.Duration
+		used, want    float64
+	}{
+		{baseline: 10 * ms, p99: 40 * ms, used: 0.25, want: 0.125},
+		{baseline: 10 * ms, p99: 40 * ms, used: 0, want: 0.5},
+		{baseline: 10 * ms, p99: 40 * ms, used: 3, want: 0.5},
+		{baseline: 10 * ms, p99: 40 * ms, used: 1e-6, want: 1. / throttleMaxCut},
+		{baseline: 10 * ms, p99: 20 * ms, used: 0.25, want: 1},
+		{baseline: 600 * ms, p99: 1200 * ms, used: 0.25, want: 0.125},
+		{baseline: 600 * ms, p99: 700 * ms, used: 0.25, want: 1},
+	} {
+		p := newPlant(20_000, func(float64) float64 { return float64(c.baseline / ms) })
+		p.run(time.Minute)
+		p.moving = true
+		p.run(10 * time.Second)
+		require.InDelta(t, 1, p.throttle.rateShare, 0)
+		p.p99, p.usedShare = func(float64) float64 { return float64(c.p99 / ms) }, c.used
+		shares := p.run(3 * time.Second)
+		first := max(slices.IndexFunc(shares, func(share float64) bool { return share < 1 }), 0)
+		require.InDelta(t, c.want, shares[first], 1e-9, "%+v", c)
+	}
 }
