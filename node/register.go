@@ -167,7 +167,7 @@ func (n *Node) applyMap(t *ring.Table) {
 	}
 	t = n.persistSettings(t) // first, so that the disk has the role before it has a write of that role
 	n.fence.Set(t.Settings.Fence, n.cfg.Store.Settings().Fence)
-	uncacheHandedOver(n.cfg.Store, n.cfg.ID, n.table.Swap(t), changed)
+	uncacheHandedOver(n.cfg.Store, n.self(), n.table.Swap(t), changed)
 	n.engine.updateLinks(permanentPeers(t, n.self()))
 	if len(retired) > 0 {
 		n.engine.step(&replica.Configure{Retired: retired})
@@ -175,14 +175,16 @@ func (n *Node) applyMap(t *ring.Table) {
 	n.applyConfigurations(changed)
 }
 
-// uncacheHandedOver frees the cache of the changed partitions whose primary the node no longer is.
-func uncacheHandedOver(s store.Store, self ring.NodeID, old *ring.Table, changed []ring.Partition) {
+// uncacheHandedOver frees the cache of the changed partitions of which the node is no longer the primary, or no longer
+// a follower, which may have served near reads.
+func uncacheHandedOver(s store.Store, self ring.Replica, old *ring.Table, changed []ring.Partition) {
 	if old == nil {
 		return
 	}
 	for i := range changed {
-		if was := old.Partition(changed[i].ID); was != nil && was.Primary.Node == self && changed[i].Primary.Node != self {
-			s.(interface{ Uncache(ring.PartitionID) }).Uncache(was.ID)
+		was, is := old.Partition(changed[i].ID), &changed[i]
+		if was != nil && (was.Primary == self && is.Primary != self || was.IsInSync(self) && !is.IsInSync(self)) {
+			s.Uncache(was.ID)
 		}
 	}
 }

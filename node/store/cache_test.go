@@ -123,7 +123,7 @@ func TestUncacheFreesOnlyItsPartition(t *testing.T) {
 		for p := range ring.PartitionID(2) {
 			writeAsPrimary(t, h, p, storetest.Put(2, 1, "staged", "1"))
 		}
-		h.Store.(interface{ Uncache(ring.PartitionID) }).Uncache(0)
+		h.Uncache(0)
 		synctest.Wait()
 		require.NoError(t, h.Flush())
 		for p := range ring.PartitionID(2) {

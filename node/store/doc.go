@@ -48,7 +48,7 @@
 //	answer.go, expiry.go, txn_slots.go  answers to idempotent requests, the index of expiries, locks of transactions
 //	log_*.go                            the log's index, replay, history, pins, jumps and relocation
 //	staged.go, flush*.go                applied data in memory, and its flush to Pebble
-//	lookup.go, cache.go                 reads of one key
+//	lookup.go, cache*.go                reads of one key
 //	scan*.go, walk.go                   listings
 //	value_*.go                          large values and their files
 //	snapshot*.go, install*.go           reading and installing a partition's state

@@ -47,6 +47,7 @@ type reclaimer struct {
 // garbageStore is the reclaimer's only access to the store's state.
 type garbageStore interface {
 	oldestSnapshot() uint64
+	flushMemtables() error
 	sampleGarbage(ctx context.Context, tables []pebble.SSTableInfo) (int64, error)
 	tolerateLocalDamage(err error) error
 }

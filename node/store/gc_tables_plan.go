@@ -125,6 +125,9 @@ func (r *reclaimer) planDeletedRanges(c *reclaimJob) (ranges []keyspan.Span, wai
 	if len(due) == 0 {
 		return nil, wait, nil
 	}
+	if err := r.store.flushMemtables(); err != nil { // they may have the tombstones that New has written
+		return nil, never, err
+	}
 	levels, err := r.db.SSTables()
 	if err != nil {
 		return nil, never, err

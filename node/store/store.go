@@ -191,6 +191,8 @@ type Store interface {
 	InMemory(p ring.PartitionID, key []byte, withValue bool) (v Value, size int, found, known bool)
 	// GetUpTo is Get for a value of up to maxBytes bytes, and Head for a longer one.
 	GetUpTo(p ring.PartitionID, key []byte, maxBytes int) (v Value, size int, found bool, err error)
+	// Uncache frees the cached values of a partition whose reads have gone to another node. It does not wait for that.
+	Uncache(p ring.PartitionID)
 	// Walk calls visit for the applied keys from from on, in byte order, until it returns false. All keys are of one
 	// moment after the call began. visit must not block, and must not keep its arguments.
 	Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error
