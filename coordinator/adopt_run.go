@@ -206,9 +206,18 @@ func (f *recordsFetcher) fetchOne(ctx context.Context, address string, table boo
 	return adopt.DecodeRecords(resp)
 }
 
-// checkCanPropose returns an error if this coordinator does not lead, if it was restored and still waits for the nodes, or if
-// a new cluster has no settings yet. Calls that make decisions or return them check it first.
+// checkCanPropose returns an error unless checkKnowsCluster passes, and the cluster level is at the floor. Calls that
+// make decisions or return them check it first.
 func (c *Coordinator) checkCanPropose() error {
+	if err := checkKnowsCluster(c); err != nil {
+		return err
+	}
+	return checkAtFloor(c)
+}
+
+// checkKnowsCluster returns an error if this coordinator does not lead, if it was restored and still waits for the
+// nodes, or if a new cluster has no settings yet.
+func checkKnowsCluster(c *Coordinator) error {
 	if err := c.checkLeading(); err != nil {
 		return err
 	}

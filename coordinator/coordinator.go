@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/history"
 	"github.com/kringdb/kring/coordinator/internal/slow"
 	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -73,6 +74,10 @@ func New(cfg Config) (*Coordinator, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.BootstrapLevel < clusterlevel.Floor {
+		cfg.Logger.Warn("--bootstrap-level is below the lowest level of this release, at which a new cluster forms",
+			"level", clusterlevel.Floor)
+	}
 	if err := checkGossipAddresses(&cfg); err != nil {
 		return nil, err
 	}
@@ -107,14 +112,16 @@ func checkGossipAddresses(cfg *Config) error {
 	return nil
 }
 
-// Ready reports whether this coordinator serves and the coordinators can decide: there is a leader and a cluster id.
+// Ready reports whether this coordinator serves and the coordinators can decide: there is a leader and a cluster id,
+// and no member keeps the cluster level below the floor.
 func (c *Coordinator) Ready() bool {
 	select {
 	case <-c.stopping:
 		return false
 	default:
 	}
-	return c.started.Load() && c.consensus.Leader() != "" && c.mapFeed.table().Settings.ClusterID != ""
+	return c.started.Load() && c.consensus.Leader() != "" && c.mapFeed.table().Settings.ClusterID != "" &&
+		checkNoMemberBelowFloor(c, time.Now()) == nil
 }
 
 // Voters returns the IDs of the coordinators that have a vote. It returns none while this coordinator knows none.
@@ -197,6 +204,7 @@ func (c *Coordinator) runAll(ctx context.Context, d *consensus.Disk) error {
 	group.Go(func() error { return c.awaitAndSaveClusterID(ctx, d) })
 	group.Go(func() error { return c.watchDuplicateID(ctx) })
 	group.Go(func() error { return c.watchPeers(ctx) })
+	group.Go(func() error { logMembersBelowFloor(ctx, c); return nil })
 	group.Go(func() error { c.heartbeats.stallMeter.Run(ctx); return nil })
 	if d.CatchingUp() {
 		group.Go(func() error { return c.bootstrapAndCatchUp(ctx, d) })

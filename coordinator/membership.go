@@ -12,7 +12,7 @@ import (
 
 // registerNode registers the start of a node. It runs only on the leader.
 func (c *Coordinator) registerNode(_ context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
-	if err := c.checkCanPropose(); err != nil {
+	if err := checkKnowsCluster(c); err != nil {
 		return nil, err
 	}
 	if err := checkSupportsLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
@@ -21,6 +21,9 @@ func (c *Coordinator) registerNode(_ context.Context, req *kringv1.RegisterReque
 	if err := compareDecisionHistory(c, &kringv1.HeartbeatRequest{
 		ClusterId: req.GetClusterId(), Id: req.GetMember().GetNodeId(), Decision: req.GetDecision(),
 	}); err != nil {
+		return nil, err
+	}
+	if err := checkAtFloor(c); err != nil { // only now, because the raise needs the evidence of a rollback
 		return nil, err
 	}
 	if id := req.GetMember().GetNodeId(); req.GetOnlyReplaces() && c.mapFeed.table().Member(ring.NodeID(id)) == nil {
@@ -63,7 +66,7 @@ func (c *Coordinator) registerNode(_ context.Context, req *kringv1.RegisterReque
 
 // handleHeartbeat records a heartbeat and answers it. It runs only on the leader.
 func (c *Coordinator) handleHeartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
-	if err := c.checkCanPropose(); err != nil {
+	if err := checkKnowsCluster(c); err != nil {
 		return nil, err
 	}
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {

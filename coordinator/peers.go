@@ -100,6 +100,9 @@ func (c *Coordinator) peerStatus(id string) (found peerStatus, alive bool) {
 // localConcerns returns the concerns that this coordinator sees in itself.
 func (c *Coordinator) localConcerns(servers []raft.Server) []*kringv1.Concern {
 	own := c.cfg.Concerns.Get()
+	if err := checkNoMemberBelowFloor(c, time.Now()); err != nil {
+		own = append(own, concern.New(concern.Level, "see the changelog", "is not ready: %v", err))
+	}
 	var refusing []string
 	for _, s := range servers {
 		if found, alive := c.peerStatus(string(s.ID)); alive && found.raftUnreachable {

@@ -82,10 +82,14 @@ func checkNoRollback(ctx context.Context, c *Coordinator) error {
 			return kverr.Retry(kverr.Unavailable, leaderTickInterval, "the new leader has not heard the nodes yet: ask again")
 		}
 	}
-	if found := c.rollbackDetector.Result(); found.RolledBack() {
-		return kverr.Newf(kverr.Conflict, "%s: %s", rollbackReason(found), history.RollbackRemedy)
+	return rollbackError(c.rollbackDetector.Result())
+}
+
+func rollbackError(found history.Result) error {
+	if !found.RolledBack() {
+		return nil
 	}
-	return nil
+	return kverr.Newf(kverr.Conflict, "%s: %s", rollbackReason(found), history.RollbackRemedy)
 }
 
 // awaitsFirstHeartbeats reports whether this leader is new, and has not heard a node that should be running.

@@ -39,6 +39,11 @@ func (n *Node) runMembership(ctx context.Context) error {
 	background.Go(func() { n.statsSampler.run(ctx) })
 	background.Go(func() { n.heartbeatLoop(ctx) })
 	background.Go(func() { n.reregisterLoop(ctx, expel) })
+	background.Go(func() {
+		if err := awaitFirstMap(ctx, n, cachedRing); err != nil {
+			expel(err)
+		}
+	})
 	err = cachedRing.Run(ctx, n.applyMap)
 	background.Wait()
 	if expelled := context.Cause(ctx); err == nil && !errors.Is(expelled, context.Canceled) {

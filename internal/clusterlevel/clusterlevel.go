@@ -6,6 +6,17 @@ package clusterlevel
 // Newest is the highest level that this release supports.
 const Newest = 16
 
+// Floor is the lowest level at which this release serves, and FloorRelease the release before this one, whose highest
+// level it is. The leader raises a cluster that was stored at a lower level.
+const (
+	Floor        = 15
+	FloorRelease = "0.13.0"
+)
+
+// UpgradeAdvice tells operators what to do after they have started this release beside one before FloorRelease.
+const UpgradeAdvice = "Either return to the old release and upgrade to " + FloorRelease + " first, " +
+	"or stop all members and start them with this release"
+
 // The additions, in the order of their levels. A released one never changes.
 const (
 	Transactions = 2 // nodes store transactions

@@ -8,10 +8,12 @@ package standby
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -46,7 +48,12 @@ type Options struct {
 var errFenceTakenOver = errors.New("another command has taken over this cluster: see kring status")
 
 func readFenceState(ctx context.Context, c Cluster) (*kringv1.FenceState, error) {
-	return c.ReportStandby(ctx, new(kringv1.NoteStandbyRequest))
+	s, err := c.ReportStandby(ctx, new(kringv1.NoteStandbyRequest))
+	if err == nil && s.GetLevel() < clusterlevel.Floor { // only gateways of older releases serve such a cluster
+		return nil, fmt.Errorf("this release needs cluster level %d: upgrade the cluster, or use its own release",
+			clusterlevel.Floor)
+	}
+	return s, err
 }
 
 func fenceOf(s *kringv1.FenceState) ring.Fence { return ringpb.ToFence(s.GetFence()) }
